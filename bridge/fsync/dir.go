@@ -41,6 +41,18 @@ func isFixed(info os.FileInfo, now time.Time) bool {
 	return age > 3*time.Second || age > 20*time.Millisecond && info.ModTime().Nanosecond() != 0
 }
 
+// isSame says that the names are those that were read.
+func (d *dir) isSame() bool {
+	if !d.fixed {
+		return false
+	}
+	info, err := os.Stat(d.path)
+	return err == nil && same(d.was, info)
+}
+
+// file is the path of a name.
+func (d *dir) file(name string) string { return d.path + string(filepath.Separator) + name }
+
 // read reads the names, and says so, unless they must be the same as before.
 func (d *dir) read() (again bool, err error) {
 	now := time.Now()
@@ -93,7 +105,7 @@ func (d *dir) sync() (renamed bool, err error) {
 
 // syncFile puts a file on disk if it has changed.
 func (d *dir) syncFile(name string) error {
-	path := filepath.Join(d.path, name)
+	path := d.file(name)
 	info, err := os.Stat(path) // Before the sync: what is written meanwhile is for the next one.
 	if err == nil && same(d.synced[name], info) {
 		return nil

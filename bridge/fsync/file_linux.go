@@ -23,11 +23,6 @@ func syncData(path string) error {
 	})
 }
 
-// beginWriting hands the content of a file to the disk and does not wait. What goes wrong with it is told to the sync that follows.
-func beginWriting(path string) {
-	_ = with(path, func(f *os.File) error { return unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE) })
-}
-
 // InMemory says that the files of a directory are in memory, so that nothing makes them durable.
 func InMemory(dir string) (bool, error) {
 	kind, err := fileSystem(dir)

@@ -14,7 +14,12 @@ func syncData(path string) error {
 	})
 }
 
-func beginWriting(string) {}
+// aio does nothing here: see aio_linux.go.
+type aio struct{}
+
+func (*aio) syncData([]string, func(int, error)) {}
+
+func (*aio) close() {}
 
 // InMemory says that the files of a directory are in memory, so that nothing makes them durable. That is not known here.
 func InMemory(string) (bool, error) { return false, nil }

@@ -46,14 +46,18 @@ func isBlock(name string) bool {
 	return strings.HasSuffix(name, ".blk") || strings.HasSuffix(name, ".key")
 }
 
-// writeBack has the system begin to write the newest block, as far as that is known. Files that have grown are then noted in the log of the
-// file system together, not by each sync apart.
-func (st *stream) writeBack() {
-	st.files.Lock()
-	defer st.files.Unlock()
-	if names := st.blocks.names; len(names) > 0 {
-		beginWriting(filepath.Join(st.blocks.path, names[len(names)-1]))
+// grown returns the newest block as it is now, if it has changed and all else is on disk; else nil. files is held.
+func (st *stream) grown() os.FileInfo {
+	names := st.blocks.names
+	if len(names) == 0 || !st.meta.isSame() || !st.blocks.isSame() || !st.list.isSame() {
+		return nil
 	}
+	newest := names[len(names)-1]
+	info, err := os.Stat(st.blocks.file(newest))
+	if err != nil || same(st.blocks.synced[newest], info) {
+		return nil
+	}
+	return info
 }
 
 // sync puts on disk what has changed; whole: also how far the consumers are. files is held. fs.ErrNotExist: the stream has no files.

@@ -49,6 +49,7 @@ type Syncer struct {
 	ordered bool // its file system keeps the order: see rewrite_linux.go
 	more    func() bool
 	fault   atomic.Pointer[error]
+	aio     aio // owned by serve
 
 	wake chan struct{}
 	stop chan struct{}
@@ -135,6 +136,7 @@ func (s *Syncer) find(at string) *stream {
 
 // serve makes one round after the other for those who wait, and a last one after the end.
 func (s *Syncer) serve() {
+	defer s.aio.close()
 	var took time.Duration // the last round
 	for {
 		select {
@@ -174,18 +176,54 @@ func (s *Syncer) round() bool {
 	s.waiting = make(map[*stream][]func(error), len(waiting))
 	s.mu.Unlock()
 	list := slices.Collect(maps.Keys(waiting))
+	tell := func(st *stream, err error) {
+		for _, done := range waiting[st] {
+			done(err)
+		}
+		delete(waiting, st)
+	}
 	if len(list) > 1 {
-		for _, st := range list {
-			st.writeBack()
+		for part := range slices.Chunk(list, most) {
+			for _, st := range s.syncGrown(part) {
+				tell(st, s.Fault())
+			}
 		}
 	}
-	faults := s.syncAll(list, most, false)
-	for i, st := range list {
-		for _, done := range waiting[st] {
-			done(faults[i])
-		}
+	rest := slices.Collect(maps.Keys(waiting))
+	for i, err := range s.syncAll(rest, most, false) {
+		tell(rest[i], err)
 	}
 	return len(list) > 0
+}
+
+// syncGrown puts those of the streams on disk, together, of which only the newest block has changed, and returns them.
+func (s *Syncer) syncGrown(list []*stream) (synced []*stream) {
+	var (
+		grown  []*stream
+		blocks []os.FileInfo
+		paths  []string
+	)
+	for _, st := range list {
+		st.files.Lock() // Nobody else holds more than one.
+		defer st.files.Unlock()
+		if block := st.grown(); block != nil {
+			grown, blocks, paths = append(grown, st), append(blocks, block), append(paths, st.blocks.file(block.Name()))
+		}
+	}
+	s.aio.syncData(paths, func(i int, err error) {
+		if err != nil {
+			s.Fail(err)
+			return
+		}
+		st := grown[i]
+		st.blocks.synced[blocks[i].Name()] = blocks[i]
+		if st.rewrites.prepare(&st.blocks, false) != nil {
+			st.blocks.fixed = false // Its own sync tries again, and tells.
+			return
+		}
+		synced = append(synced, st)
+	})
+	return synced
 }
 
 // syncAll puts streams on disk, so many at a time, and returns what came of each.

@@ -58,7 +58,9 @@ func (a *aio) syncData(paths []string, done func(int, error)) {
 	if errno != 0 {
 		return
 	}
-	failed := func(i uint64, err error) { done(int(i), &syncError{&fs.PathError{Op: "fdatasync", Path: paths[i], Err: err}}) }
+	failed := func(i uint64, err error) {
+		done(int(i), &syncError{&fs.PathError{Op: "fdatasync", Path: paths[i], Err: err}})
+	}
 	var events [most]ioEvent
 	for open > 0 {
 		n, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, a.context, open, open, uintptr(unsafe.Pointer(&events)), 0, 0)

@@ -28,6 +28,8 @@ const (
 	patiencePart = 4
 	// patientStreams is for how many streams of a round it waits so long.
 	patientStreams = 8
+	// patienceMost bounds all that, for the rounds after one in which the disk stood still.
+	patienceMost = 50 * time.Millisecond
 	// own begins the directories of the streams that are waited for: those of natstomp's own account.
 	own = "$G/streams/"
 )
@@ -137,7 +139,7 @@ func (s *Syncer) find(at string) *stream {
 // serve makes one round after the other for those who wait, and a last one after the end.
 func (s *Syncer) serve() {
 	defer s.aio.close()
-	var took time.Duration // the last round
+	var limit time.Duration
 	for {
 		select {
 		case <-s.wake:
@@ -145,20 +147,20 @@ func (s *Syncer) serve() {
 			s.round()
 			return
 		}
-		s.linger(max(patience, took/patiencePart))
-		if began := time.Now(); s.round() {
-			took = time.Since(began)
+		s.linger(max(patience, limit))
+		began := time.Now()
+		if streams := s.round(); streams > 0 { // It falls slowly: else one short round would cut the next one short, too.
+			limit = max(limit/2, time.Since(began)/patiencePart*time.Duration(min(streams, patientStreams)))
+			limit = min(limit, patienceMost)
 		}
 	}
 }
 
-// linger waits for acknowledgements that are about to come, so long for each stream that would else be put on disk twice.
-func (s *Syncer) linger(each time.Duration) {
+// linger waits for acknowledgements that are about to come, up to a limit.
+func (s *Syncer) linger(limit time.Duration) {
 	for began := time.Now(); ; {
 		runtime.Gosched() // Who is about to publish goes first.
-		s.mu.Lock()
-		left := each*time.Duration(min(len(s.waiting), patientStreams)) - time.Since(began)
-		s.mu.Unlock()
+		left := limit - time.Since(began)
 		if left <= 0 || !s.more() {
 			return
 		}
@@ -169,8 +171,8 @@ func (s *Syncer) linger(each time.Duration) {
 	}
 }
 
-// round puts the streams on disk that somebody waits for, and tells them. false: nobody does.
-func (s *Syncer) round() bool {
+// round puts the streams on disk that somebody waits for, and tells them, and returns how many they were.
+func (s *Syncer) round() int {
 	s.mu.Lock()
 	waiting := s.waiting
 	s.waiting = make(map[*stream][]func(error), len(waiting))
@@ -193,7 +195,7 @@ func (s *Syncer) round() bool {
 	for i, err := range s.syncAll(rest, most, false) {
 		tell(rest[i], err)
 	}
-	return len(list) > 0
+	return len(list)
 }
 
 // syncGrown puts those of the streams on disk, together, of which only the newest block has changed, and returns them.

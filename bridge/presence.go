@@ -160,9 +160,20 @@ func (p *presence) update(q *queue) (began bool, err error) {
 	}
 }
 
-// used says whether any node has subscriptions on a queue. One that does not answer in time, though somebody listens,
-// has not: that may be a subscription to everything.
-func (p *presence) used(q *queue, within time.Duration) bool {
+// used says whether any node has subscriptions on a queue. Where messages would be lost, one that stands still has, until NATS
+// gives up its connection. Only an answer in time counts where none would, or while somebody listens to the subjects of all queues:
+// NATS does not tell that interest from a node's.
+func (p *presence) used(q *queue, onlyEmpty bool, within time.Duration) bool {
+	if !onlyEmpty {
+		overheard, err := p.b.Listens(usersRoot + "nobody") // No queue's stream has that name.
+		if err != nil {
+			return true
+		}
+		if !overheard {
+			listens, err := p.b.Listens(usersRoot + q.Name)
+			return listens || err != nil
+		}
+	}
 	_, err := p.b.cfg.Control.Request(usersRoot+q.Name, nil, within)
 	return !errors.Is(err, nats.ErrNoResponders) && !errors.Is(err, nats.ErrTimeout)
 }

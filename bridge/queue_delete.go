@@ -161,7 +161,7 @@ func (qs *queues) deleteHeld(ctx context.Context, q *queue, onlyEmpty bool) (unl
 		return nil, nil
 	case err != nil:
 		return nil, err
-	case qs.presence.used(q, brieflyTimeout):
+	case qs.presence.used(q, onlyEmpty, brieflyTimeout):
 		err = ErrInUse
 	case onlyEmpty:
 		err = qs.close(ctx, q)
@@ -198,7 +198,7 @@ func (qs *queues) mayDelete(q *queue, onlyEmpty bool) error {
 		}
 	case err != nil:
 		return err
-	case c.CachedInfo().NumWaiting > 0 || qs.presence.used(q, within):
+	case c.CachedInfo().NumWaiting > 0 || qs.presence.used(q, onlyEmpty, within):
 		q.usedByOthers(true)
 		return ErrInUse
 	case !onlyEmpty && q.usedByOthers(false):

@@ -396,3 +396,33 @@ func TestSettingsChangeAtStart(t *testing.T) {
 		t.Errorf("policy of the durable: %v", p)
 	}
 }
+
+// TestSilenceOfUsers: a node that stands still keeps its queue as long as NATS has its interest. Who listens to much keeps none.
+func TestSilenceOfUsers(t *testing.T) {
+	for subject, want := range map[string]error{
+		"_natstomp.users." + bridge.QueueStream("x"): bridge.ErrInUse,
+		"_natstomp.>": nil,
+		">":           nil,
+	} {
+		t.Run(subject, func(t *testing.T) {
+			t.Parallel()
+			g := newRig(t, nil)
+			g.stored("/queue/x", "1")
+			silent, err := g.nc.SubscribeSync(subject)
+			if err = errors.Join(err, g.nc.Flush()); err != nil {
+				t.Fatal(err)
+			}
+			if want != nil {
+				for range 3 {
+					if err := g.ExpireQueue("x"); !errors.Is(err, want) || !g.exists("x") {
+						t.Fatalf("got %v, want %v and the queue", err, want)
+					}
+				}
+				if err := silent.Unsubscribe(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			comesTrue(t, "the queue is deleted", func() bool { return g.ExpireQueue("x") == nil && !g.exists("x") })
+		})
+	}
+}

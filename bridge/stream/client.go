@@ -3,10 +3,13 @@ package stream
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/router"
@@ -165,6 +168,23 @@ func (c *Client) ending() bool { return c.life.Err() != nil }
 
 // FlushControl returns when the server has handled what was sent over Control.
 func (c *Client) FlushControl() error { return c.cfg.Control.FlushTimeout(leaveTimeout) }
+
+// Listens says whether NATS knows of anybody who listens to a subject, by an empty request. It does not wait for them to answer.
+func (c *Client) Listens(subject string) (bool, error) {
+	sub, err := c.cfg.Control.SubscribeSync(c.cfg.Control.NewInbox())
+	if err != nil {
+		return false, err
+	}
+	defer sub.Unsubscribe() //nolint:errcheck // fails only when the connection is gone, and then it is done
+	if err = c.cfg.Control.PublishRequest(subject, sub.Subject, nil); err == nil {
+		err = c.FlushControl() // That there is nobody comes before its end.
+	}
+	if err != nil {
+		return false, err
+	}
+	_, err = sub.NextMsg(0)
+	return !errors.Is(err, nats.ErrNoResponders), nil
+}
 
 // Known are the streams that this node has found.
 func (c *Client) Known() (list []*Stream) {

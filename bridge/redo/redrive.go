@@ -1,6 +1,7 @@
 package redo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
@@ -87,6 +89,7 @@ type mover struct {
 	from    jetstream.Stream
 	letters jetstream.Consumer
 	stay    []stream.Delivery
+	pin     string // what an exclusive queue knows it by
 }
 
 // end gives back what stays.
@@ -103,22 +106,11 @@ func (m *mover) end() error {
 // move looks at up to so many letters, and moves all of them that can be, or none.
 func (m *mover) move(most int) (seen, moved int, err error) {
 	w := Work{Remember: letterMemory, Since: time.Now()}
-	var batch jetstream.MessageBatch
-	if groups := m.letters.CachedInfo().Config.PriorityGroups; len(groups) == 0 {
-		batch, err = m.letters.FetchNoWait(most)
-	} else {
-		batch, err = m.letters.Fetch(most, jetstream.FetchMaxWait(sharedWait), jetstream.FetchPriorityGroup(groups[0]))
-	}
-	if err != nil {
-		return 0, 0, fmt.Errorf("reading dead letters: %w", err)
-	}
-	for letter := range batch.Messages() {
-		at, ok := message.PositionOf(letter.Reply())
-		if !ok {
-			continue
-		}
+	letters, err := m.fetch(most)
+	for _, letter := range letters {
+		at, _ := message.PositionOf(letter.Reply)
 		seen++
-		d := stream.Delivery{Reply: letter.Reply(), Sequence: at.Sequence, Count: at.Count, Size: len(letter.Data())}
+		d := stream.Delivery{Reply: letter.Reply, Sequence: at.Sequence, Count: at.Count, Size: len(letter.Data)}
 		to, ok := m.r.origin(letter)
 		if !ok {
 			m.stay = append(m.stay, d)
@@ -126,13 +118,51 @@ func (m *mover) move(most int) (seen, moved int, err error) {
 		}
 		w.IDs = append(w.IDs, "letter-"+at.Stream+"-"+strconv.FormatUint(at.Sequence, 10)+"-"+strconv.FormatInt(at.Stored.UnixNano(), 36))
 		w.Acks = append(w.Acks, d)
-		w.Sends = append(w.Sends, bridge.Send{Route: to, Stored: message.Passed(letter.Headers()), Body: letter.Data()})
+		w.Sends = append(w.Sends, bridge.Send{Route: to, Stored: message.Passed(letter.Header), Body: letter.Data})
 	}
-	if err := batch.Error(); err != nil {
+	if err != nil {
 		return seen, 0, errors.Join(fmt.Errorf("reading dead letters: %w", err), m.r.cfg.Bridge.GiveBack(w.Acks))
 	}
 	moved, err = m.r.revive(w)
 	return seen, moved, err
+}
+
+// fetch takes up to so many letters, until JetStream says that there are no more: nats.go takes a second of silence for that. What has
+// come is returned beside an error too.
+func (m *mover) fetch(most int) (letters []*nats.Msg, err error) {
+	conn, info := m.r.cfg.Control, m.letters.CachedInfo()
+	got := make(chan *nats.Msg, most+1)
+	sub, err := conn.ChanSubscribe(conn.NewInbox(), got)
+	if err != nil {
+		return nil, err
+	}
+	defer sub.Unsubscribe() //nolint:errcheck // fails only when the connection is gone, and then it is done
+	request := fmt.Appendf(nil, `{"batch":%d,"no_wait":true}`, most)
+	if groups := info.Config.PriorityGroups; len(groups) > 0 {
+		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d,"group":%q,"id":%q}`, most, sharedWait, groups[0], m.pin)
+	}
+	ctx, cancel := m.r.cfg.Bridge.Within(stream.APITimeout)
+	defer cancel()
+	err = conn.PublishRequest(m.r.cfg.APIPrefix()+"CONSUMER.MSG.NEXT."+info.Stream+"."+info.Name, sub.Subject, request)
+	for err == nil && len(letters) < most {
+		select {
+		case letter := <-got:
+			_, ok := message.PositionOf(letter.Reply)
+			switch status := letter.Header.Get("Status"); {
+			case ok:
+				letters, m.pin = append(letters, letter), cmp.Or(letter.Header.Get("Nats-Pin-Id"), m.pin)
+			case status == "404" || status == "408": // There are no more, or none for this pull.
+				return letters, nil
+			case message.NoResponders(letter):
+				err = nats.ErrNoResponders
+			default:
+				err = fmt.Errorf("JetStream answers %s %s", status, letter.Header.Get("Description"))
+			}
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
+	return letters, err
 }
 
 // revive moves letters, and says how many. One that was moved before, by a node that died over it, is left to the record of that.
@@ -163,10 +193,10 @@ func (r *Redo) revive(w Work) (moved int, err error) {
 }
 
 // origin is the queue that a dead letter comes from. What somebody else has put there comes from the queue that it is named after.
-func (r *Redo) origin(letter jetstream.Msg) (router.Route, bool) {
-	from := message.DeadFrom(letter.Headers())
+func (r *Redo) origin(letter *nats.Msg) (router.Route, bool) {
+	from := message.DeadFrom(letter.Header)
 	if from == "" {
-		channel, _ := r.cfg.Router.Channel(router.Queues, letter.Subject())
+		channel, _ := r.cfg.Router.Channel(router.Queues, letter.Subject)
 		from = "/queue/" + strings.TrimPrefix(channel, deadRoot)
 	}
 	route, err := r.cfg.Router.Parse(from, router.Send)

@@ -137,14 +137,17 @@ func (r *Redo) store(ctx context.Context, rec *record, again bool) ([]marker, er
 	if len(topics) == 0 {
 		return markers, nil
 	}
-	return append(markers, marker{streamName, r.records.Marker(rec.id)}), r.sendTopics(ctx, rec.id, topics, again)
+	return append(markers, marker{streamName, r.records.Marker(topicsSent + rec.id)}), r.sendTopics(ctx, rec.id, topics, again)
 }
+
+// topicsSent begins the ids of the markers of topics, to tell them from Work.IDs, which outlive their record.
+const topicsSent = "topics."
 
 // sendTopics sends to topics that are kept. Their marker follows them, in the stream of the records: who listens gets them twice only if the
 // process dies in between.
 func (r *Redo) sendTopics(ctx context.Context, id string, sends []bridge.Send, again bool) error {
 	if again {
-		if sent, err := r.WasDone(id); sent || err != nil {
+		if sent, err := r.WasDone(topicsSent + id); sent || err != nil {
 			return err
 		}
 	}
@@ -157,7 +160,7 @@ func (r *Redo) sendTopics(ctx context.Context, id string, sends []bridge.Send, a
 		return err
 	}
 	r.records.Window.Enter(1, 0)
-	r.records.PublishOnce([]string{id}, markerLife, 0, func(err error) { done <- err })
+	r.records.PublishOnce([]string{topicsSent + id}, markerLife, 0, func(err error) { done <- err })
 	return await(ctx, done, 1)
 }
 

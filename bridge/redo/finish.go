@@ -178,13 +178,13 @@ func (r *Redo) sweep(now time.Time) {
 	r.mu.Unlock()
 }
 
-// tidy removes the markers that a process has left in the queues of the embedded server when it was killed. Nobody works on anything yet.
+// tidy removes the markers that a process has left in the streams of the embedded server when it was killed. Nobody works on anything yet.
 func (r *Redo) tidy(ctx context.Context) error {
 	r.mu.Lock()
 	open := len(r.done) + len(r.seen)
 	r.mu.Unlock()
 	if open > 0 {
-		return nil // They have markers that are needed. The next start will do.
+		return nil // They have markers that are needed. The others expire, or go after the next kill.
 	}
 	var marked []string
 	list := r.cfg.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.Markers))
@@ -198,5 +198,5 @@ func (r *Redo) tidy(ctx context.Context) error {
 			return err
 		}
 	}
-	return list.Err()
+	return errors.Join(list.Err(), r.purge(streamName, r.records.Marker(topicsSent+">")))
 }

@@ -124,7 +124,9 @@ func (r *Redo) bury(batch []Letter) {
 		switch {
 		case err == nil:
 			w.Sends = append(w.Sends, s)
-		case !errors.Is(err, jetstream.ErrMsgNotFound): // Else it has expired, or somebody has removed it.
+		case errors.Is(err, jetstream.ErrMsgNotFound):
+			r.cfg.Logger.Info("a message does not become a dead letter: it has expired, or was removed", "channel", l.From.Channel, "sequence", l.Sequence)
+		default:
 			l.Done(fmt.Errorf("reading a dead letter: %w", err))
 			continue
 		}

@@ -375,3 +375,34 @@ func TestCertificateAsKey(t *testing.T) {
 		admitted(t, s, token(t, c.Now(), signers()[alg], values{"kid": "any"}, nil))
 	}
 }
+
+// TestFetchFromBeforeTheKey: a fetch that ends during the check of a token may have begun before its key was there.
+func TestFetchFromBeforeTheKey(t *testing.T) {
+	c := newClock()
+	old, fresh := jwks(t, jwk("old", "", signers()["RS256"].Key)), signers()["ES256"]
+	i := newIssuer(t, nil)
+	begun := make(chan struct{})
+	checking, check := context.WithCancel(t.Context())
+	defer check()
+	i.do(func(w http.ResponseWriter, _ *http.Request) {
+		close(begun)
+		<-checking.Done()
+		_, _ = w.Write(old)
+	})
+	var armed atomic.Bool
+	s, err := auth.NewAt(i.config(t), func() time.Time {
+		if armed.Load() {
+			check() // It asks how old the keys are.
+		}
+		return c.Now()
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	run(t, s)
+	<-begun
+	i.serve(jwks(t, jwk("fresh", "", fresh.Key)))
+	text := token(t, c.Now(), fresh, values{"kid": "fresh"}, nil)
+	armed.Store(true)
+	admitted(t, s, text)
+}

@@ -145,16 +145,25 @@ func (k *keyring) want() {
 	}
 }
 
+// nextRound is closed when the next attempt ends.
+func (k *keyring) nextRound() <-chan struct{} {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.round
+}
+
 // renew has the keys fetched for a token that none of them fits: its key is new, also where it has the name of an old one. It waits
 // for that, or until ctx ends, and reports whether it is worth looking again. Tokens cannot cause more than one attempt a
-// minute together.
-func (k *keyring) renew(ctx context.Context) bool {
+// minute together. round is nextRound from before the keys were read.
+func (k *keyring) renew(ctx context.Context, round <-chan struct{}) bool {
 	if k.url == nil {
 		return false
 	}
 	k.mu.Lock()
-	round := k.round
 	switch {
+	case round != k.round && k.fault == nil: // One has brought keys meanwhile.
+		k.mu.Unlock()
+		return true
 	case !k.tried || k.fetching: // One is under way.
 	case k.now().Sub(k.asked) >= askedInterval:
 		k.asked, k.fetching = k.now(), true // Who comes now waits with us.
@@ -163,10 +172,11 @@ func (k *keyring) renew(ctx context.Context) bool {
 		k.mu.Unlock()
 		return false
 	}
+	round = k.round
 	k.mu.Unlock()
 	select {
 	case <-round:
-		return true
+		return k.lastFault() == nil
 	case <-ctx.Done():
 		return false
 	}

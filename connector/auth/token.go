@@ -89,11 +89,17 @@ func (t *tokens) verify(ctx context.Context, text string) (claims, error) {
 	if err != nil {
 		return nil, err
 	}
-	claims, err := t.try(text, t.keys(), header)
-	if t.ring != nil && keyTrouble(err) && t.ring.renew(ctx) {
+	if t.ring == nil {
 		return t.try(text, t.keys(), header)
 	}
-	return claims, err
+	for fetches := 0; ; fetches++ {
+		round := t.ring.nextRound() // Before the keys are read.
+		claims, err := t.try(text, t.keys(), header)
+		// The first fetch that ends may have begun before the token's key was there; the second has not.
+		if !keyTrouble(err) || fetches == 2 || !t.ring.renew(ctx, round) {
+			return claims, err
+		}
+	}
 }
 
 // keys returns all keys of now.

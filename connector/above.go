@@ -1,7 +1,10 @@
 package connector
 
 import (
+	"maps"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
@@ -15,11 +18,16 @@ type above struct {
 	route router.Route
 	group string
 	view  message.View
+	turn  chan struct{} // one token, for who asks the policy and acts on it: the last one to act has seen the newest
 
 	// Guarded by conn.mu.
 	topic   topicSubscription // nil while the client may not read it
-	opening bool              // somebody is making it
+	opening int               // subscriptions that NATS has not confirmed yet
+	waiting []func()          // for there to be none
 }
+
+// aboveTimeout bounds how long Reload waits for NATS, which may be away.
+const aboveTimeout = 3 * time.Second
 
 // aboveOf returns what a subscription to topics hears besides; nil: nothing.
 func (c *conn) aboveOf(s *subscription, group string) *above {
@@ -27,7 +35,7 @@ func (c *conn) aboveOf(s *subscription, group string) *above {
 	if !ok || route.Pattern != router.Events {
 		return nil
 	}
-	a := &above{route: route, group: group, view: s.view()}
+	a := &above{route: route, group: group, view: s.view(), turn: make(chan struct{}, 1)}
 	if _, _, exchange := router.ExchangeOf(route); s.destination == "" && !route.Wildcard && !exchange {
 		a.view.Destination = route.Prefix() + route.Channel
 		if !a.view.Dots {
@@ -52,40 +60,72 @@ func (c *conn) storedAbove(s *subscription) string {
 // attune makes the subscription hear the channel above its tail if the client may read that now, and else not. live is called
 // once NATS knows; it must not block.
 func (s *subscription) attune(live func()) {
-	a, c := s.above, s.conn
-	for again := a != nil; again; {
-		again = false
-		allowed := c.allowed(authz.Read, &a.route)
-		c.mu.Lock()
-		var ended topicSubscription
-		if !allowed {
-			ended, a.topic = a.topic, nil
-		} else if a.topic == nil && !a.opening && !s.closed {
-			a.opening, again = true, true // The policy may change meanwhile.
-		}
-		c.mu.Unlock()
-		if ended != nil {
-			ended.Close()
-		}
-		if again {
-			s.openAbove(live)
-			live = func() {}
+	if a := s.above; a != nil {
+		a.turn <- struct{}{}
+		defer func() { <-a.turn }()
+		if s.conn.allowed(authz.Read, &a.route) {
+			s.openAbove()
+		} else {
+			s.leaveAbove()
 		}
 	}
+	s.whenAttuned(live)
+}
+
+// whenAttuned calls live once NATS knows what attune has begun.
+func (s *subscription) whenAttuned(live func()) {
+	s.conn.mu.Lock()
+	if a := s.above; a != nil && a.opening > 0 {
+		a.waiting, live = append(a.waiting, live), func() {}
+	}
+	s.conn.mu.Unlock()
 	live()
 }
 
-// openAbove is for whoever has set opening. A fault, such as a NATS that does not allow it, leaves the rest as it is.
-func (s *subscription) openAbove(live func()) {
+// awaitAttuned returns when NATS knows what attune has begun for any session, or after aboveTimeout.
+func (s *Server) awaitAttuned() {
+	limit := time.After(aboveTimeout)
+	for _, c := range s.sessions() {
+		c.mu.Lock()
+		subs := slices.Collect(maps.Values(c.subs))
+		c.mu.Unlock()
+		for _, sub := range subs {
+			live := make(chan struct{})
+			sub.whenAttuned(func() { close(live) })
+			select {
+			case <-live:
+			case <-limit:
+				return
+			}
+		}
+	}
+}
+
+// openAbove is for whoever has the turn. A fault, such as a NATS that does not allow it, leaves the rest as it is.
+func (s *subscription) openAbove() {
 	a, c := s.above, s.conn
+	c.mu.Lock()
+	if a.topic != nil || s.closed {
+		c.mu.Unlock()
+		return
+	}
+	a.opening++
+	c.mu.Unlock()
 	topic := c.srv.backend.SubscribeTopic(a.route, a.group, a.view, s, func(err error) {
 		if err != nil {
 			c.log.Debug("the channel above a wildcard tail is not heard", "channel", a.route.Channel, "err", err)
 		}
-		live()
+		var waiting []func()
+		c.mu.Lock()
+		if a.opening--; a.opening == 0 {
+			waiting, a.waiting = a.waiting, nil
+		}
+		c.mu.Unlock()
+		for _, live := range waiting {
+			live()
+		}
 	})
 	c.mu.Lock()
-	a.opening = false
 	if !s.closed {
 		a.topic, topic = topic, nil
 	}
@@ -95,7 +135,7 @@ func (s *subscription) openAbove(live func()) {
 	}
 }
 
-// leaveAbove ends what attune has begun. The subscription is closed.
+// leaveAbove ends what attune has begun. It is for whoever has the turn, or has closed the subscription.
 func (s *subscription) leaveAbove() {
 	if s.above == nil {
 		return

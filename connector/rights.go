@@ -63,6 +63,7 @@ func (s *Server) Reload() error {
 	err := errors.Join(s.reloadCertificates(), s.logins.Reload())
 	if s.policy != nil {
 		err = errors.Join(err, s.policy.Reload())
+		s.awaitAttuned()
 	}
 	return err
 }

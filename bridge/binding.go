@@ -45,11 +45,7 @@ func (bs *bindings) find(to *router.Binding) (*stream.Stream, error) {
 	if to.Stream == "" {
 		return st, nil
 	}
-	var s jetstream.Stream
-	err := bs.b.Retry(func(ctx context.Context) (err error) {
-		s, err = bs.b.cfg.JS.Stream(ctx, to.Stream)
-		return err
-	})
+	s, err := bs.b.FindStream(to.Stream)
 	if err != nil {
 		return nil, notThere(to, err)
 	}
@@ -108,14 +104,14 @@ func (bs *bindings) onlySubject(to *router.Binding) (string, error) {
 	return "", fmt.Errorf("binding of %s: %w", to.Destination, ErrNoSubject)
 }
 
-// durable returns the consumer that a destination is bound to.
-func (bs *bindings) durable(to *router.Binding) (*stream.Consumer, error) {
+// durable returns the consumer that a destination is bound to, and what NATS says of it now.
+func (bs *bindings) durable(to *router.Binding) (*stream.Consumer, *jetstream.ConsumerInfo, error) {
 	if to.Consumer == "" {
-		return nil, fmt.Errorf("binding of %s: %w", to.Destination, ErrNoConsumer)
+		return nil, nil, fmt.Errorf("binding of %s: %w", to.Destination, ErrNoConsumer)
 	}
 	st, err := bs.stream(to)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var c jetstream.Consumer
 	err = bs.b.Retry(func(ctx context.Context) (err error) {
@@ -123,11 +119,11 @@ func (bs *bindings) durable(to *router.Binding) (*stream.Consumer, error) {
 		return err
 	})
 	if err != nil {
-		return nil, notThere(to, err)
+		return nil, nil, notThere(to, err)
 	}
 	cfg := c.CachedInfo().Config
 	if cfg.AckPolicy != jetstream.AckExplicitPolicy {
-		return nil, fmt.Errorf("binding of %s: %w", to.Destination, ErrNotShared)
+		return nil, nil, fmt.Errorf("binding of %s: %w", to.Destination, ErrNotShared)
 	}
-	return st.Consumer(to.Consumer, cfg, stream.ErrNotThere), nil
+	return st.Consumer(to.Consumer, cfg, stream.ErrNotThere), c.CachedInfo(), nil
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -165,11 +167,7 @@ func (qs *queues) drop(q *queue) {
 func (qs *queues) list() []*queue {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	list := make([]*queue, 0, len(qs.known))
-	for _, q := range qs.known {
-		list = append(list, q)
-	}
-	return list
+	return slices.Collect(maps.Values(qs.known))
 }
 
 // join returns the queue of a route, made if need be, with one subscription more. expires, if not 0, is after what time
@@ -238,7 +236,7 @@ type QueueOptions struct {
 func (b *Bridge) SubscribeQueue(route router.Route, view message.View, room int, hold stream.Hold, o QueueOptions, r stream.Receiver) (*stream.Subscription, error) {
 	options := stream.SubscribeOptions{View: view.Of(route), Room: room, Hold: hold, Priority: o.Priority}
 	if route.Bound != nil {
-		d, err := b.bindings.durable(route.Bound)
+		d, _, err := b.bindings.durable(route.Bound)
 		if err != nil {
 			return nil, err
 		}
@@ -266,19 +264,10 @@ func (b *Bridge) BrowseQueue(route router.Route, first uint64, limit int, view m
 	if route.Bound == nil {
 		return browse.Start(cfg)
 	}
-	d, err := b.bindings.durable(route.Bound)
+	d, info, err := b.bindings.durable(route.Bound)
 	if err != nil {
 		return nil, err
 	}
-	var c jetstream.Consumer
-	err = b.Retry(func(ctx context.Context) (err error) {
-		c, err = b.cfg.JS.Consumer(ctx, d.Source.Name, d.Name)
-		return err
-	})
-	if err != nil {
-		return nil, notThere(route.Bound, err)
-	}
-	info := c.CachedInfo()
 	cfg.Stream, cfg.First, cfg.Filters = d.Source.Name, max(first, info.AckFloor.Stream+1), filtersOf(info.Config)
 	if cfg.Filters[0] == "" {
 		cfg.Filters = []string{">"}

@@ -68,16 +68,17 @@ func (qs *queues) recover(ctx context.Context, stored []*jetstream.StreamInfo) e
 	return nil
 }
 
-// stored lists all streams of the server, before anything is done with one: the list has a time limit as a whole.
-func (b *Bridge) stored(ctx context.Context) (infos []*jetstream.StreamInfo, err error) {
+// stored lists streams of the server, before anything is done with one: the list has a time limit as a whole. What was listed is returned
+// beside an error too.
+func (b *Bridge) stored(ctx context.Context, which ...jetstream.StreamListOpt) (infos []*jetstream.StreamInfo, err error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	list := b.cfg.JS.ListStreams(ctx)
+	list := b.cfg.JS.ListStreams(ctx, which...)
 	for info := range list.Info() {
 		infos = append(infos, info)
 	}
 	if err := list.Err(); err != nil {
-		return nil, fmt.Errorf("listing the streams: %w", err)
+		return infos, fmt.Errorf("listing the streams: %w", err)
 	}
 	return infos, nil
 }
@@ -147,10 +148,8 @@ func (b *Bridge) Join(ctx context.Context) error {
 
 // search makes the queues known that NATS has. It changes nothing there.
 func (qs *queues) search(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
-	defer cancel()
-	list := qs.b.cfg.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.Markers))
-	for info := range list.Info() {
+	stored, err := qs.b.stored(ctx, jetstream.WithStreamListSubject(stream.Markers))
+	for _, info := range stored {
 		if qs.find(info.Config.Metadata[channelKey]) != nil {
 			continue
 		}
@@ -159,10 +158,7 @@ func (qs *queues) search(ctx context.Context) error {
 			qs.add(q)
 		}
 	}
-	if err := list.Err(); err != nil {
-		return fmt.Errorf("listing the queues: %w", err)
-	}
-	return nil
+	return err
 }
 
 // sideBySide calls f for each of a list, for several at once: f waits for NATS, whose answers are long in coming where the

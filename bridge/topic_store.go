@@ -292,17 +292,14 @@ func (t *storedTopics) read() error {
 	t.refreshing.Store(false) // What changes from now on is to be read again.
 	kept, has := &subjects{exact: map[string]*store{}}, map[string][]string{topicsStream: nil, durablesStream: nil}
 	for _, s := range []*store{&t.configured, &t.durable} {
-		var info *jetstream.StreamInfo
-		err := t.b.Retry(func(ctx context.Context) (err error) {
-			info, err = t.b.Info(ctx, s.name)
-			return err
-		})
+		found, err := t.b.FindStream(s.name)
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
 			continue
 		}
 		if err != nil {
 			return err
 		}
+		info := found.CachedInfo()
 		if s == &t.durable {
 			t.looked.CompareAndSwap(nil, info)
 		}

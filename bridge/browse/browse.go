@@ -111,11 +111,7 @@ func (s *Reader) run() {
 }
 
 func (s *Reader) show() error {
-	var st jetstream.Stream
-	err := s.Client.Retry(func(ctx context.Context) (err error) {
-		st, err = s.Broker.JS.Stream(ctx, s.Stream)
-		return err
-	})
+	st, err := s.Client.FindStream(s.Stream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return s.end()
 	}

@@ -109,13 +109,11 @@ func (c *Client) attempt(ctx context.Context, limit time.Duration, f func(contex
 var ErrNoRoom = errors.New("no room for another stream")
 
 // Codes by which JetStream refuses a stream for its size.
-var noRoomCodes = []jetstream.ErrorCode{10002, 10028, 10047, 10122}
+var noRoomCodes = []int{10002, 10028, 10047, 10122}
 
 // RoomFault is err, with ErrNoRoom where it says that.
 func RoomFault(err error) error {
-	var api *jetstream.APIError
-	if errors.As(err, &api) && (slices.Contains(noRoomCodes, api.ErrorCode) ||
-		api.ErrorCode == codeNoPeers && strings.Contains(api.Description, "insufficient storage")) {
+	if Refused(err, noRoomCodes...) || Refused(err, codeNoPeers) && strings.Contains(err.Error(), "insufficient storage") {
 		return fmt.Errorf("%w: %w", ErrNoRoom, err)
 	}
 	return err
@@ -133,8 +131,7 @@ func awayFor(err error) bool {
 		return true
 	}
 	var api *jetstream.APIError
-	return errors.As(err, &api) && (api.Code == 503 || api.Code == 429 ||
-		slices.Contains([]jetstream.ErrorCode{codeNotLeader, codeNoPeers}, api.ErrorCode))
+	return errors.As(err, &api) && (api.Code == 503 || api.Code == 429) || Refused(err, codeNotLeader, codeNoPeers)
 }
 
 // Away says that something failed because NATS was away, or did not answer.
@@ -149,6 +146,15 @@ func (c *Client) Info(ctx context.Context, stream string) (*jetstream.StreamInfo
 		return nil, err
 	}
 	return s.CachedInfo(), nil
+}
+
+// FindStream asks NATS for a stream, within Retry.
+func (c *Client) FindStream(name string) (s jetstream.Stream, err error) {
+	err = c.Retry(func(ctx context.Context) (err error) {
+		s, err = c.cfg.JS.Stream(ctx, name)
+		return err
+	})
+	return s, err
 }
 
 // Refusal is the code with which JetStream refused what led to err; 0 if it was not JetStream.

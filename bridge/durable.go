@@ -104,7 +104,7 @@ func (b *Bridge) attach(route router.Route, above string, id DurableID, start *s
 		return nil, ErrDurableSelector
 	}
 	if !slices.Equal(filtersOf(cfg), filters) { // Its position stays.
-		setFilters(&cfg, filters)
+		stream.SetFilters(&cfg, filters)
 		err := b.Retry(func(ctx context.Context) error {
 			_, err := b.cfg.JS.UpdateConsumer(ctx, st.Name, cfg)
 			return err
@@ -145,13 +145,6 @@ func filtersOf(cfg jetstream.ConsumerConfig) []string {
 	return []string{cfg.FilterSubject}
 }
 
-func setFilters(cfg *jetstream.ConsumerConfig, filters []string) {
-	cfg.FilterSubject, cfg.FilterSubjects = "", filters
-	if len(filters) == 1 {
-		cfg.FilterSubject, cfg.FilterSubjects = filters[0], nil
-	}
-}
-
 // makeDurable makes the consumer of a durable subscription. Where another node was faster it returns that one.
 func (b *Bridge) makeDurable(ctx context.Context, in string, filters []string, id DurableID, start *stream.Start, selector string) (jetstream.Consumer, error) {
 	if err := b.roomForDurable(ctx, in); err != nil {
@@ -160,20 +153,13 @@ func (b *Bridge) makeDurable(ctx context.Context, in string, filters []string, i
 	if start == nil {
 		start = &stream.Start{}
 	}
-	cfg := jetstream.ConsumerConfig{
-		Durable:       id.consumer(),
-		Description:   "natstomp durable subscription",
-		AckPolicy:     jetstream.AckExplicitPolicy,
-		AckWait:       stream.AckWait,
-		MaxDeliver:    -1,
-		MaxAckPending: -1,
-		MaxWaiting:    maxWaiting,
-		Metadata:      map[string]string{identityKey: id.Identity, nameKey: id.Name, startKey: start.String()},
-	}
+	cfg := sharedConfig(id.consumer())
+	cfg.Description = "natstomp durable subscription"
+	cfg.Metadata = map[string]string{identityKey: id.Identity, nameKey: id.Name, startKey: start.String()}
 	if selector != "" {
 		cfg.Metadata[selectorKey] = selector
 	}
-	setFilters(&cfg, filters)
+	stream.SetFilters(&cfg, filters)
 	start.Apply(&cfg)
 	c, err := b.cfg.JS.CreateConsumer(ctx, in, cfg)
 	if errors.Is(err, jetstream.ErrConsumerExists) || errors.Is(err, jetstream.ErrConsumerNameAlreadyInUse) {

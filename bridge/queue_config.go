@@ -1,9 +1,9 @@
 package bridge
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
-	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -64,31 +64,31 @@ const (
 	deliveredKey = "natstomp_delivered"
 )
 
-// streamConfig is the stream of a queue.
-func (qs *queues) streamConfig(q *queue) jetstream.StreamConfig {
-	maxBytes := q.settings.MaxBytes
-	if maxBytes == 0 {
-		maxBytes = -1
+// streamConfig is what the streams of queues and of topics have in common. A limit of 0 is none.
+func (b *Bridge) streamConfig(name string, maxBytes int64, maxAge time.Duration) jetstream.StreamConfig {
+	window := b.cfg.Queues.DedupWindow
+	if maxAge > 0 {
+		window = min(window, maxAge) // JetStream allows no more.
 	}
-	c := jetstream.StreamConfig{
-		Name:               q.Name,
-		Replicas:           qs.b.cfg.Replicas(),
-		Description:        "natstomp queue " + q.channel,
-		Subjects:           []string{q.subject, q.Marker(">")},
-		Retention:          jetstream.WorkQueuePolicy,
-		Storage:            qs.b.cfg.Storage(),
-		MaxBytes:           maxBytes,
-		MaxAge:             q.settings.MaxAge,
-		Discard:            jetstream.DiscardNew,
-		Duplicates:         qs.b.cfg.Queues.DedupWindow,
+	return jetstream.StreamConfig{
+		Name:               name,
+		Replicas:           b.cfg.Replicas(),
+		Storage:            b.cfg.Storage(),
+		MaxBytes:           cmp.Or(maxBytes, -1),
+		MaxAge:             maxAge,
+		Duplicates:         window,
 		AllowMsgTTL:        true,
 		AllowAtomicPublish: true,
 		AllowDirect:        true,
-		Metadata:           map[string]string{channelKey: q.channel},
 	}
-	if c.MaxAge > 0 && c.Duplicates > c.MaxAge {
-		c.Duplicates = c.MaxAge // JetStream wants it so.
-	}
+}
+
+// streamConfig is the stream of a queue.
+func (qs *queues) streamConfig(q *queue) jetstream.StreamConfig {
+	c := qs.b.streamConfig(q.Name, q.settings.MaxBytes, q.settings.MaxAge)
+	c.Description, c.Metadata = "natstomp queue "+q.channel, map[string]string{channelKey: q.channel}
+	c.Subjects = []string{q.subject, q.Marker(">")}
+	c.Retention, c.Discard = jetstream.WorkQueuePolicy, jetstream.DiscardNew
 	if asked := q.asked.Load(); asked > 0 {
 		c.Metadata[expiresKey] = strconv.FormatInt(asked, 10)
 	}
@@ -109,34 +109,27 @@ func differ(have, want jetstream.StreamConfig) bool {
 	return !slices.Equal(have.Subjects, want.Subjects) || have.MaxBytes != want.MaxBytes || have.MaxAge != want.MaxAge ||
 		have.Duplicates != want.Duplicates || have.AllowMsgTTL != want.AllowMsgTTL ||
 		have.AllowAtomicPublish != want.AllowAtomicPublish || have.AllowDirect != want.AllowDirect ||
-		!maps.Equal(own(have.Metadata), own(want.Metadata))
+		have.Metadata[channelKey] != want.Metadata[channelKey] || have.Metadata[expiresKey] != want.Metadata[expiresKey]
 }
 
-// own are the entries of a stream's metadata that natstomp made; the server adds some of its own.
-func own(metadata map[string]string) map[string]string {
-	mine := make(map[string]string, len(metadata))
-	for _, key := range []string{channelKey, expiresKey} {
-		if v, ok := metadata[key]; ok {
-			mine[key] = v
-		}
+// sharedConfig is what the consumers of queues and of durable subscriptions have in common.
+func sharedConfig(name string) jetstream.ConsumerConfig {
+	return jetstream.ConsumerConfig{
+		Durable:       name,
+		AckPolicy:     jetstream.AckExplicitPolicy,
+		AckWait:       stream.AckWait,
+		MaxDeliver:    -1,
+		MaxAckPending: -1,
+		MaxWaiting:    maxWaiting,
 	}
-	return mine
 }
 
 // consumerConfig is the shared durable. On the embedded server its state is in memory: JetStream writes delivery counts
 // of a file late, so the mark must speak for what was before a restart anyway (DESIGN section 4.3). On an external NATS
 // it is kept as the stream is. What is stored up to the sequence delivered may have been delivered before.
 func (qs *queues) consumerConfig(q *queue, delivered uint64) jetstream.ConsumerConfig {
-	c := jetstream.ConsumerConfig{
-		Durable:       stream.DurableName,
-		FilterSubject: q.subject,
-		AckPolicy:     jetstream.AckExplicitPolicy,
-		AckWait:       stream.AckWait,
-		MaxDeliver:    -1,
-		MaxAckPending: -1,
-		MaxWaiting:    maxWaiting,
-		MemoryStorage: !qs.b.cfg.External(),
-	}
+	c := sharedConfig(stream.DurableName)
+	c.FilterSubject, c.MemoryStorage = q.subject, !qs.b.cfg.External()
 	if delivered > 0 {
 		c.Metadata = map[string]string{deliveredKey: strconv.FormatUint(delivered, 10)}
 	}

@@ -112,7 +112,7 @@ func (s *store) open() (*stream.Stream, error) {
 		}
 		st.Ensure = func(ctx context.Context) error {
 			again := st.IsKnown()
-			made, err := s.create(ctx, st)
+			made, err := st.Make(ctx, s.config(st), s.adopt)
 			switch {
 			case err != nil || !again || !s.grows:
 				return err
@@ -125,59 +125,15 @@ func (s *store) open() (*stream.Stream, error) {
 	})
 }
 
-// create makes the stream if it is not there. made: it was not.
-func (s *store) create(ctx context.Context, st *stream.Stream) (made bool, err error) {
-	info, err := st.Seen(ctx)
-	made = info == nil
-	if made && err == nil {
-		want := s.config()
-		if !s.grows {
-			want.Subjects = append(want.Subjects, st.Marker(">"))
-		}
-		_, err = s.b.cfg.JS.CreateStream(ctx, want)
-		if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
-			err = s.adopt(ctx, want)
-		}
-		if err == nil {
-			info, err = s.b.Info(ctx, s.name)
-		}
+func (s *store) config(st *stream.Stream) jetstream.StreamConfig {
+	c := s.b.streamConfig(s.name, s.b.cfg.Store.MaxBytes, s.b.cfg.Store.MaxAge)
+	c.Description, c.Metadata = s.about, map[string]string{storeKey: "1"}
+	c.Retention, c.Discard = s.retention, jetstream.DiscardOld
+	c.Subjects = []string{s.subjects}
+	if !s.grows {
+		c.Subjects = append(c.Subjects, st.Marker(">"))
 	}
-	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		err = stream.ErrDeleting // Or another node is making it: in a cluster it is there a moment later.
-	}
-	if err != nil {
-		return made, fmt.Errorf("making stream %s: %w", s.name, stream.RoomFault(err))
-	}
-	st.Found(info)
-	return made, nil
-}
-
-func (s *store) config() jetstream.StreamConfig {
-	cfg := &s.b.cfg
-	maxBytes := cfg.Store.MaxBytes
-	if maxBytes == 0 {
-		maxBytes = -1
-	}
-	window := cfg.Queues.DedupWindow
-	if cfg.Store.MaxAge > 0 {
-		window = min(window, cfg.Store.MaxAge) // JetStream allows no more.
-	}
-	return jetstream.StreamConfig{
-		Name:               s.name,
-		Replicas:           s.b.cfg.Replicas(),
-		Description:        s.about,
-		Subjects:           []string{s.subjects},
-		Retention:          s.retention,
-		Storage:            cfg.Storage(),
-		MaxAge:             cfg.Store.MaxAge,
-		MaxBytes:           maxBytes,
-		Discard:            jetstream.DiscardOld,
-		Duplicates:         window,
-		AllowMsgTTL:        true,
-		AllowAtomicPublish: true,
-		AllowDirect:        true,
-		Metadata:           map[string]string{storeKey: "1"},
-	}
+	return c
 }
 
 // adopt uses the stream that exists: ours is brought up to date, somebody else's is left alone.
@@ -191,7 +147,6 @@ func (s *store) adopt(ctx context.Context, want jetstream.StreamConfig) error {
 	if s.grows {
 		want.Subjects = have.Subjects
 	}
-	same := slices.Equal(have.Subjects, want.Subjects)
 	switch {
 	case !ours && !s.grows && slices.Contains(have.Subjects, want.Subjects[0]):
 		return nil
@@ -199,8 +154,7 @@ func (s *store) adopt(ctx context.Context, want jetstream.StreamConfig) error {
 		return fmt.Errorf("%w: %v", ErrForeignStore, have.Subjects)
 	case s.b.cfg.External():
 		return s.b.enable(ctx, have, want.Subjects...) // Its limits are whoever's who made it first.
-	case same && have.MaxAge == want.MaxAge && have.MaxBytes == want.MaxBytes && have.Duplicates == want.Duplicates &&
-		have.AllowMsgTTL == want.AllowMsgTTL && have.AllowAtomicPublish == want.AllowAtomicPublish:
+	case !differ(have, want):
 		return nil
 	}
 	want.Storage, want.Replicas = have.Storage, have.Replicas

@@ -131,28 +131,16 @@ func (r *Redo) launch(f func()) bool {
 
 // ensure makes the stream of the records if it is not there.
 func (r *Redo) ensure(ctx context.Context) error {
-	info, err := r.records.Seen(ctx)
-	if info == nil && err == nil {
-		cfg := jetstream.StreamConfig{
-			Name: streamName, Description: "natstomp transactions over several queues", Subjects: []string{recordRoot + ">", r.records.Marker(">")},
-			Storage: r.cfg.Storage(), Replicas: r.cfg.Replicas(), Discard: jetstream.DiscardNew, MaxBytes: -1,
-			AllowMsgTTL: true, AllowAtomicPublish: true, // Not AllowDirect: only the leader has what was stored just now.
-		}
-		if !r.cfg.External() {
-			cfg.MaxBytes = maxBytes
-		}
-		if _, err = r.cfg.JS.CreateStream(ctx, cfg); errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
-			err = nil // Another node was faster.
-		}
-		if err == nil {
-			info, err = r.cfg.Bridge.Info(ctx, streamName)
-		}
+	cfg := jetstream.StreamConfig{
+		Name: streamName, Description: "natstomp transactions over several queues", Subjects: []string{recordRoot + ">", r.records.Marker(">")},
+		Storage: r.cfg.Storage(), Replicas: r.cfg.Replicas(), Discard: jetstream.DiscardNew, MaxBytes: -1,
+		AllowMsgTTL: true, AllowAtomicPublish: true, // Not AllowDirect: only the leader has what was stored just now.
 	}
-	if err != nil {
-		return stream.RoomFault(err)
+	if !r.cfg.External() {
+		cfg.MaxBytes = maxBytes
 	}
-	r.records.Found(info)
-	return nil
+	_, err := r.records.Make(ctx, cfg, nil)
+	return err
 }
 
 // Do does the work, and returns when that is done: what the caller stores next comes behind it. It returns stream.ErrDuplicate if work with

@@ -157,6 +157,39 @@ func (c *Client) FindStream(name string) (s jetstream.Stream, err error) {
 	return s, err
 }
 
+// Make makes the stream if it is not there, and says whether it was not. Where one of its name has other settings, adopt says whether that
+// will do; nil: it does.
+func (st *Stream) Make(ctx context.Context, cfg jetstream.StreamConfig, adopt func(context.Context, jetstream.StreamConfig) error) (made bool, err error) {
+	info, err := st.Seen(ctx)
+	made = info == nil
+	if made && err == nil {
+		if _, err = st.c.cfg.JS.CreateStream(ctx, cfg); errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
+			if err = nil; adopt != nil {
+				err = adopt(ctx, cfg)
+			}
+		}
+		if err == nil {
+			info, err = st.c.Info(ctx, st.Name)
+		}
+	}
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		err = ErrDeleting // Or another node is making it: in a cluster it is there a moment later.
+	}
+	if err != nil {
+		return made, fmt.Errorf("making stream %s: %w", st.Name, RoomFault(err))
+	}
+	st.Found(info)
+	return made, nil
+}
+
+// SetFilters has a consumer be for those subjects.
+func SetFilters(cfg *jetstream.ConsumerConfig, filters []string) {
+	cfg.FilterSubject, cfg.FilterSubjects = "", filters
+	if len(filters) == 1 {
+		cfg.FilterSubject, cfg.FilterSubjects = filters[0], nil
+	}
+}
+
 // Refusal is the code with which JetStream refused what led to err; 0 if it was not JetStream.
 func Refusal(err error) int {
 	if err == nil {

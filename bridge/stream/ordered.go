@@ -244,16 +244,13 @@ func (s *Ordered) renew(ctx context.Context) error {
 	cfg := jetstream.ConsumerConfig{
 		Name:              rand.Text(),
 		Description:       "natstomp subscription",
-		FilterSubjects:    s.filters,
 		AckPolicy:         jetstream.AckNonePolicy,
 		MaxDeliver:        -1,
 		MemoryStorage:     true,
 		Replicas:          1,
 		InactiveThreshold: orderedInactive,
 	}
-	if len(s.filters) == 1 {
-		cfg.FilterSubject, cfg.FilterSubjects = s.filters[0], nil
-	}
+	SetFilters(&cfg, s.filters)
 	info, err := s.c.Info(ctx, s.source.Name) // Another node may have made it anew while this one was cut off.
 	if err != nil {
 		return err

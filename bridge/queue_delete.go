@@ -61,14 +61,8 @@ func (q *queue) hasExpired() bool {
 
 // expire deletes queues that have expired, with what is in them, until no queue is to be deleted any more.
 func (qs *queues) expire() {
-	tick := time.NewTicker(expiryInterval)
-	defer tick.Stop()
-	for searched := time.Now(); ; {
-		select {
-		case <-tick.C:
-		case <-qs.life.Done():
-			return
-		}
+	searched := time.Now()
+	for range stream.Ticks(qs.life, expiryInterval) {
 		if time.Since(searched) > searchInterval {
 			searched = time.Now()
 			if err := qs.search(qs.life); err != nil {

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/stream"
 )
 
 // dropInterval is how often the stream of durable subscriptions is looked at.
@@ -13,14 +15,7 @@ const dropInterval = 10 * time.Second
 // watchDrops counts the messages that the size of the stream takes before every durable subscription has had them, until the bridge
 // stops. JetStream tells nobody.
 func (t *storedTopics) watchDrops() {
-	tick := time.NewTicker(dropInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-t.b.Lifetime().Done():
-			return
-		}
+	for range stream.Ticks(t.b.Lifetime(), dropInterval) {
 		before := t.looked.Load()
 		if before == nil {
 			continue // There is no such subscription.

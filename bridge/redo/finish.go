@@ -42,14 +42,7 @@ type sight struct {
 
 // watch looks for records that nobody works on, and removes what is left of others, until Stop.
 func (r *Redo) watch() {
-	tick := time.NewTicker(lookInterval)
-	defer tick.Stop()
-	for round := 1; ; round++ {
-		select {
-		case <-tick.C:
-		case <-r.stop:
-			return
-		}
+	for round := range stream.Ticks(r.life, lookInterval) {
 		r.sweep(time.Now())
 		if round%int(abandoned/lookInterval) != 0 {
 			continue

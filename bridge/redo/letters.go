@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -58,62 +57,55 @@ func IsDead(route router.Route) bool {
 	return route.Pattern == router.Queues && strings.HasPrefix(route.Channel, deadRoot)
 }
 
-// letters are the dead letters that are to be moved, all that wait at a time.
-type letters struct {
-	r *Redo
-
-	mu      sync.Mutex
-	waiting []Letter // guarded by mu
-	moving  bool     // guarded by mu; a goroutine moves them
-}
-
 // Bury moves a message to its dead-letter queue. It does not block.
 func (r *Redo) Bury(l Letter) {
-	ls := &r.letters
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	if !ls.moving {
-		ls.moving = r.launch(ls.move)
-	}
+	var err error
+	r.mu.Lock()
 	switch {
-	case !ls.moving:
-		l.Done(stream.ErrStopped)
-	case len(ls.waiting) >= mostWaiting:
-		l.Done(errBusy)
+	case r.life.Err() != nil:
+		err = stream.ErrStopped
+	case len(r.letters) >= mostWaiting:
+		err = errBusy
 	default:
-		ls.waiting = append(ls.waiting, l)
+		r.letters = append(r.letters, l)
+		if !r.moving {
+			r.moving = true
+			r.wg.Go(r.buryAll)
+		}
+	}
+	r.mu.Unlock()
+	if err != nil {
+		l.Done(err)
 	}
 }
 
-// move moves until none is left.
-func (ls *letters) move() {
+// buryAll moves letters, all that wait at a time, until none is left.
+func (r *Redo) buryAll() {
 	for {
-		ls.mu.Lock()
+		r.mu.Lock()
 		n, octets := 0, 0
-		for n < len(ls.waiting) && n < mostLetters && (n == 0 || octets+ls.waiting[n].Size <= mostOctets) {
-			octets += ls.waiting[n].Size
+		for n < len(r.letters) && n < mostLetters && (n == 0 || octets+r.letters[n].Size <= mostOctets) {
+			octets += r.letters[n].Size
 			n++
 		}
-		batch := ls.waiting[:n:n]
-		ls.waiting = ls.waiting[n:]
-		ls.moving = n > 0
-		ls.mu.Unlock()
+		batch := r.letters[:n:n]
+		r.letters = r.letters[n:]
+		r.moving = n > 0
+		r.mu.Unlock()
 		if n == 0 {
 			return
 		}
-		ls.r.bury(batch)
+		r.bury(batch)
 	}
 }
 
 // bury moves letters, those together that can be.
 func (r *Redo) bury(batch []Letter) {
-	select {
-	case <-r.stop:
+	if r.life.Err() != nil {
 		for _, l := range batch {
 			l.Done(stream.ErrStopped)
 		}
 		return
-	default:
 	}
 	w := Work{Since: time.Now()}
 	var ready []Letter

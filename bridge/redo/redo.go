@@ -53,16 +53,17 @@ type Config struct {
 type Redo struct {
 	cfg     Config
 	records *stream.Stream
-	letters letters
 
 	mu      sync.Mutex
 	working map[string]bool  // guarded by mu; records that this node works on, or is done with
 	seen    map[string]sight // guarded by mu; records that nobody of this node works on
 	done    []trace          // guarded by mu; of work that is done
+	letters []Letter         // guarded by mu; those that are to be moved
+	moving  bool             // guarded by mu; a goroutine moves them
 
-	stop    chan struct{}
+	life    context.Context // ends with Stop, under mu: no goroutine is started any more
+	endLife context.CancelFunc
 	wg      sync.WaitGroup
-	stopped bool // guarded by mu; no goroutine is started any more
 }
 
 // Work is what happens as a whole.
@@ -79,10 +80,10 @@ type Work struct {
 
 // New returns a Redo that is not started.
 func New(cfg Config) *Redo {
-	r := &Redo{cfg: cfg, working: make(map[string]bool), seen: make(map[string]sight), stop: make(chan struct{})}
+	r := &Redo{cfg: cfg, working: make(map[string]bool), seen: make(map[string]sight)}
 	r.records = stream.NewStream(cfg.Bridge.Client, streamName)
 	r.records.Ensure = r.ensure
-	r.letters.r = r
+	r.life, r.endLife = context.WithCancel(context.Background())
 	return r
 }
 
@@ -98,16 +99,15 @@ func (r *Redo) Start(ctx context.Context) error {
 			}
 		}
 	}
-	r.launch(r.watch)
+	r.wg.Go(r.watch)
 	return nil
 }
 
 // Stop waits for the work that is being done. The Bridge must not have stopped.
 func (r *Redo) Stop() {
 	r.mu.Lock()
-	r.stopped = true
+	r.endLife()
 	r.mu.Unlock()
-	close(r.stop)
 	r.wg.Wait()
 	rest := markerRest // Who else uses the embedded server ends with it.
 	if r.cfg.External() {
@@ -116,17 +116,6 @@ func (r *Redo) Stop() {
 	soon := time.Now().Add(aloneRest)
 	r.sweep(soon) // Records first, then their markers.
 	r.sweep(soon.Add(rest))
-}
-
-// launch runs f on a goroutine that Stop joins. False: that was called.
-func (r *Redo) launch(f func()) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.stopped {
-		return false
-	}
-	r.wg.Go(f)
-	return true
 }
 
 // ensure makes the stream of the records if it is not there.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"iter"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -160,6 +161,23 @@ func (c *Client) Pause(d time.Duration) {
 	select {
 	case <-timer.C:
 	case <-c.life.Done():
+	}
+}
+
+// Ticks counts intervals, from 1, until ctx ends.
+func Ticks(ctx context.Context, interval time.Duration) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		tick := time.NewTicker(interval)
+		defer tick.Stop()
+		for n := 1; ; n++ {
+			select {
+			case <-tick.C:
+			case <-ctx.Done():
+			}
+			if ctx.Err() != nil || !yield(n) {
+				return
+			}
+		}
 	}
 }
 

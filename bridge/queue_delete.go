@@ -61,14 +61,8 @@ func (q *queue) hasExpired() bool {
 
 // expire deletes queues that have expired, with what is in them, until no queue is to be deleted any more.
 func (qs *queues) expire() {
-	tick := time.NewTicker(expiryInterval)
-	defer tick.Stop()
-	for searched := time.Now(); ; {
-		select {
-		case <-tick.C:
-		case <-qs.life.Done():
-			return
-		}
+	searched := time.Now()
+	for range stream.Ticks(qs.life, expiryInterval) {
 		if time.Since(searched) > searchInterval {
 			searched = time.Now()
 			if err := qs.search(qs.life); err != nil {
@@ -161,7 +155,7 @@ func (qs *queues) deleteHeld(ctx context.Context, q *queue, onlyEmpty bool) (unl
 		return nil, nil
 	case err != nil:
 		return nil, err
-	case qs.presence.used(q, brieflyTimeout):
+	case qs.presence.used(q, onlyEmpty, brieflyTimeout):
 		err = ErrInUse
 	case onlyEmpty:
 		err = qs.close(ctx, q)
@@ -198,7 +192,7 @@ func (qs *queues) mayDelete(q *queue, onlyEmpty bool) error {
 		}
 	case err != nil:
 		return err
-	case c.CachedInfo().NumWaiting > 0 || qs.presence.used(q, within):
+	case c.CachedInfo().NumWaiting > 0 || qs.presence.used(q, onlyEmpty, within):
 		q.usedByOthers(true)
 		return ErrInUse
 	case !onlyEmpty && q.usedByOthers(false):

@@ -109,13 +109,11 @@ func (c *Client) attempt(ctx context.Context, limit time.Duration, f func(contex
 var ErrNoRoom = errors.New("no room for another stream")
 
 // Codes by which JetStream refuses a stream for its size.
-var noRoomCodes = []jetstream.ErrorCode{10002, 10028, 10047, 10122}
+var noRoomCodes = []int{10002, 10028, 10047, 10122}
 
 // RoomFault is err, with ErrNoRoom where it says that.
 func RoomFault(err error) error {
-	var api *jetstream.APIError
-	if errors.As(err, &api) && (slices.Contains(noRoomCodes, api.ErrorCode) ||
-		api.ErrorCode == codeNoPeers && strings.Contains(api.Description, "insufficient storage")) {
+	if Refused(err, noRoomCodes...) || Refused(err, codeNoPeers) && strings.Contains(err.Error(), "insufficient storage") {
 		return fmt.Errorf("%w: %w", ErrNoRoom, err)
 	}
 	return err
@@ -133,8 +131,7 @@ func awayFor(err error) bool {
 		return true
 	}
 	var api *jetstream.APIError
-	return errors.As(err, &api) && (api.Code == 503 || api.Code == 429 ||
-		slices.Contains([]jetstream.ErrorCode{codeNotLeader, codeNoPeers}, api.ErrorCode))
+	return errors.As(err, &api) && (api.Code == 503 || api.Code == 429) || Refused(err, codeNotLeader, codeNoPeers)
 }
 
 // Away says that something failed because NATS was away, or did not answer.
@@ -149,6 +146,48 @@ func (c *Client) Info(ctx context.Context, stream string) (*jetstream.StreamInfo
 		return nil, err
 	}
 	return s.CachedInfo(), nil
+}
+
+// FindStream asks NATS for a stream, within Retry.
+func (c *Client) FindStream(name string) (s jetstream.Stream, err error) {
+	err = c.Retry(func(ctx context.Context) (err error) {
+		s, err = c.cfg.JS.Stream(ctx, name)
+		return err
+	})
+	return s, err
+}
+
+// Make makes the stream if it is not there, and says whether it was not. Where one of its name has other settings, adopt says whether that
+// will do; nil: it does.
+func (st *Stream) Make(ctx context.Context, cfg jetstream.StreamConfig, adopt func(context.Context, jetstream.StreamConfig) error) (made bool, err error) {
+	info, err := st.Seen(ctx)
+	made = info == nil
+	if made && err == nil {
+		if _, err = st.c.cfg.JS.CreateStream(ctx, cfg); errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
+			if err = nil; adopt != nil {
+				err = adopt(ctx, cfg)
+			}
+		}
+		if err == nil {
+			info, err = st.c.Info(ctx, st.Name)
+		}
+	}
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		err = ErrDeleting // Or another node is making it: in a cluster it is there a moment later.
+	}
+	if err != nil {
+		return made, fmt.Errorf("making stream %s: %w", st.Name, RoomFault(err))
+	}
+	st.Found(info)
+	return made, nil
+}
+
+// SetFilters has a consumer be for those subjects.
+func SetFilters(cfg *jetstream.ConsumerConfig, filters []string) {
+	cfg.FilterSubject, cfg.FilterSubjects = "", filters
+	if len(filters) == 1 {
+		cfg.FilterSubject, cfg.FilterSubjects = filters[0], nil
+	}
 }
 
 // Refusal is the code with which JetStream refused what led to err; 0 if it was not JetStream.

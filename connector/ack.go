@@ -39,8 +39,12 @@ func (c *conn) acknowledge(f *frame.Frame) error {
 		c.done(receipt)
 		return nil
 	}
+	var room []stream.Delivery
+	if receipt == "" && !s.nack { // Nobody keeps it then.
+		room = c.acked[:0]
+	}
 	c.mu.Lock()
-	ds, err := c.take(s)
+	ds, err := c.take(s, room)
 	c.mu.Unlock()
 	if err != nil {
 		return err
@@ -116,9 +120,9 @@ func (c *conn) find(f *frame.Frame, id []byte) (*subscription, uint64, error) {
 	return s, n, nil
 }
 
-// take removes from what the client holds all messages that a settlement covers, in the order of delivery.
+// take removes from what the client holds all messages that a settlement covers, and appends them to ds in the order of delivery.
 // conn.mu is held.
-func (c *conn) take(s settlement) ([]stream.Delivery, error) {
+func (c *conn) take(s settlement, ds []stream.Delivery) ([]stream.Delivery, error) {
 	sub := s.sub
 	if !sub.settles(s.n) {
 		return nil, s.unknown()
@@ -130,7 +134,6 @@ func (c *conn) take(s settlement) ([]stream.Delivery, error) {
 		}
 		return nil, nil
 	}
-	var ds []stream.Delivery
 	if sub.mode == ackClient {
 		// Cumulative within its own subscription only (STOMP 1.2, ACK).
 		for sub.ackFloor < s.n {

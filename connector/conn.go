@@ -14,6 +14,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/listen"
@@ -58,6 +59,7 @@ type conn struct {
 	txBytes   int
 	locals    map[local]*subscription // by destination
 	routes    map[string]router.Route // parsed destinations of SENDs
+	acked     [1]stream.Delivery      // room for what an ACK covers
 	published bool                    // a SEND that is not stored may not have reached NATS yet
 	tokens    string                  // begins the reply-to of every request that this connection answers
 	span      trace.Span              // of the SEND that is being handled; nil: it has none
@@ -233,9 +235,8 @@ func (c *conn) fail(err error, receipt string) {
 	c.fault = err
 	if e := clientError(err); !stops(err) && e.Text != "" {
 		c.srv.metrics.Failed(e.countedAs())
-		c.out.fresh.count(frame.Error)
 		last := errorFrame(c.version, e, receipt)
-		c.out.keep(append(c.out.tail(len(last)), last...))
+		c.out.keep(frame.Error, 1, append(c.out.tail(len(last)), last...))
 	}
 	c.out.closed = true
 	c.receipts.room.Broadcast()

@@ -70,7 +70,6 @@ func (c *conn) open(version frame.Version, wish frame.Heartbeat, login string) e
 		return errFailed
 	}
 	c.beat = beat
-	c.out.fresh.count(frame.Connected)
 	b := append(c.out.tail(512), "CONNECTED\nversion:"...)
 	b = append(b, version.String()...)
 	if version > frame.V10 {
@@ -80,7 +79,7 @@ func (c *conn) open(version frame.Version, wish frame.Heartbeat, login string) e
 	b = append(b, "\nsession:"+c.session+"\nserver:natstomp/"+c.srv.cfg.Version...)
 	b = append(b, "\ndurability:"+c.srv.backend.Durability()...)
 	b = append(b, "\nx-max-body:"+strconv.Itoa(c.maxBody)+"\n"...)
-	c.out.keep(append(appendMetadata(b, c.metadata), "\n\x00\n"...))
+	c.out.keep(frame.Connected, 1, append(appendMetadata(b, c.metadata), "\n\x00\n"...))
 	c.mu.Unlock()
 	c.kick()
 	c.audit.Info(clientConnected, "session", c.session, "identity", printable(c.identity), "version", version.String(), "transport", c.via.String())

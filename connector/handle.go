@@ -108,6 +108,10 @@ func flag(f *frame.Frame, name string) (bool, error) {
 // what to do instead.
 func unsupported(f *frame.Frame, names map[string]string) error {
 	for _, h := range f.Headers {
+		switch string(h.Name) {
+		case "destination", "content-length", "content-type", "receipt": // Of nearly each SEND: they are not looked up.
+			continue
+		}
 		if hint, ok := names[string(h.Name)]; ok && nothing[string(h.Name)] != string(h.Value) {
 			return refuse("header %s on %s is not supported; %s", h.Name, f.Command, hint)
 		}

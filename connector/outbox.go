@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/frame"
 )
 
 const (
@@ -61,12 +62,11 @@ type autoAck struct {
 type outbox struct {
 	chunks   []chunk
 	autos    []autoAck
-	appended uint64     // octets ever accepted
-	taken    uint64     // octets ever handed to the writer
-	written  uint64     // octets ever written
-	wroteAt  time.Time  // when the last of them were
-	closed   bool       // nothing more is accepted; the writer ends when all is written
-	fresh    sentFrames // what the next keep brings
+	appended uint64    // octets ever accepted
+	taken    uint64    // octets ever handed to the writer
+	written  uint64    // octets ever written
+	wroteAt  time.Time // when the last of them were
+	closed   bool      // nothing more is accepted; the writer ends when all is written
 }
 
 // pending is the octets that are not written yet.
@@ -85,13 +85,12 @@ func (o *outbox) tail(room int) []byte {
 	return buf
 }
 
-// keep puts back the buffer that tail returned, extended by whole frames.
-func (o *outbox) keep(buf []byte) {
+// keep puts back the buffer that tail returned, extended by so many whole frames of a command.
+func (o *outbox) keep(command frame.Command, frames uint32, buf []byte) {
 	last := &o.chunks[len(o.chunks)-1]
 	o.appended += uint64(len(buf) - len(last.data))
 	last.data = buf
-	last.frames.add(o.fresh)
-	o.fresh = sentFrames{}
+	last.frames.count(command, frames)
 }
 
 // join appends octets that belong to the frame just begun and that other connections write too.

@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/frame"
 )
 
 // add appends one frame and returns where it ends.
 func (o *outbox) add(text string) uint64 {
-	o.keep(append(o.tail(len(text)), text...))
+	o.keep(frame.Message, 1, append(o.tail(len(text)), text...))
 	return o.appended
 }
 
@@ -50,7 +51,7 @@ func TestOutboxBurstEndsWithWholeFrame(t *testing.T) {
 	var o outbox
 	body := bytes.Repeat([]byte{'b'}, burstSize)
 	for range 3 {
-		o.keep(append(o.tail(5), "head "...))
+		o.keep(frame.Message, 1, append(o.tail(5), "head "...))
 		o.join(body)
 	}
 	for i := range 3 {
@@ -67,7 +68,7 @@ func TestOutboxBurstEndsWithWholeFrame(t *testing.T) {
 func TestOutboxNeverWritesIntoSharedOctets(t *testing.T) {
 	var o outbox
 	shared := append(make([]byte, 0, 100), "shared"...)
-	o.keep(append(o.tail(2), "a "...))
+	o.keep(frame.Message, 1, append(o.tail(2), "a "...))
 	o.join(shared)
 	o.add("b")
 	if text, _ := o.flush(); text != "a sharedb" {

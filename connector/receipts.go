@@ -118,8 +118,7 @@ func (c *conn) popReceipts() {
 			break
 		}
 		if s.receipt != "" && !c.out.closed {
-			c.out.fresh.count(frame.Receipt)
-			c.out.keep(appendReceipt(c.out.tail(receiptRoom+len(s.receipt)), c.version, s))
+			c.out.keep(frame.Receipt, 1, appendReceipt(c.out.tail(receiptRoom+len(s.receipt)), c.version, s))
 		}
 		if s.then != nil {
 			s.then()

@@ -97,7 +97,7 @@ func (s *subscription) acceptRequest(q *rpc.Incoming) (refusal string) {
 		s.waiting = q.Append(s.appendHead(s.waiting, ""), address)
 		return ""
 	}
-	c.out.keep(q.Append(s.appendHead(c.out.tail(s.headRoom()+q.Size()), ""), address))
+	c.out.keep(frame.Message, 1, q.Append(s.appendHead(c.out.tail(s.headRoom()+q.Size()), ""), address))
 	return ""
 }
 

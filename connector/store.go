@@ -186,7 +186,7 @@ func (s *subscription) DeliverStored(tail []byte) bool {
 		if s.mode != ackAuto {
 			s.window.issue(s.last + 1)
 		}
-		c.out.keep(append(s.appendHead(c.out.tail(s.headRoom()+len(tail)), ""), tail...))
+		c.out.keep(frame.Message, 1, append(s.appendHead(c.out.tail(s.headRoom()+len(tail)), ""), tail...))
 	}
 	c.mu.Unlock()
 	if taken {

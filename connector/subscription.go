@@ -132,8 +132,6 @@ func (s *subscription) appendHead(dst []byte, origin string) []byte {
 	s.conn.traffic.delivered[s.route.Pattern].Add(1)
 	if s.awaitsReceipt {
 		s.parked++
-	} else {
-		s.conn.out.fresh.count(frame.Message)
 	}
 	dst = append(dst, s.head...)
 	dst = strconv.AppendUint(dst, s.last, 10)
@@ -187,8 +185,9 @@ func (s *subscription) acceptTopic(tail []byte, shared bool, origin string) (put
 		ended := s.overflow()
 		return false, !ended, ended
 	}
+	idle := len(c.out.chunks) == 0 // Else the writer has been woken for those, and takes all.
 	s.put(tail, shared, origin)
-	return true, false, !s.awaitsReceipt
+	return true, false, idle && !s.awaitsReceipt
 }
 
 // crowded says that the connection has no room for so many octets more. conn.mu is held.
@@ -212,11 +211,11 @@ func (s *subscription) put(tail []byte, shared bool, origin string) {
 	}
 	b := s.appendHead(c.out.tail(room), origin)
 	if shared {
-		c.out.keep(b)
+		c.out.keep(frame.Message, 1, b)
 		c.out.join(tail)
 		return
 	}
-	c.out.keep(append(b, tail...))
+	c.out.keep(frame.Message, 1, append(b, tail...))
 }
 
 // overflow is the slow-consumer policy. conn.mu is held.
@@ -257,7 +256,7 @@ func (s *subscription) acceptQueue(tail []byte, d stream.Delivery) bool {
 	if s.closed || c.failed.Load() || c.out.closed || !s.room(d.Size) {
 		return false
 	}
-	c.out.keep(append(s.appendHead(c.out.tail(s.headRoom()+len(tail)), d.Origin), tail...))
+	c.out.keep(frame.Message, 1, append(s.appendHead(c.out.tail(s.headRoom()+len(tail)), d.Origin), tail...))
 	s.unacked++
 	c.unacked++
 	c.unackedBytes += d.Size
@@ -336,8 +335,7 @@ func (s *subscription) Lost(err error) {
 func (s *subscription) release() {
 	s.awaitsReceipt = false
 	if len(s.waiting) > 0 {
-		s.conn.out.fresh[frame.Message-frame.Connected] += s.parked
-		s.conn.out.keep(append(s.conn.out.tail(len(s.waiting)), s.waiting...))
+		s.conn.out.keep(frame.Message, s.parked, append(s.conn.out.tail(len(s.waiting)), s.waiting...))
 		s.waiting = nil
 	}
 	if s.pull != nil {

@@ -20,7 +20,7 @@ const (
 // sentFrames counts frames of the server, by command from CONNECTED on.
 type sentFrames [sentKinds]uint32
 
-func (s *sentFrames) count(c frame.Command) { s[c-frame.Connected]++ }
+func (s *sentFrames) count(c frame.Command, n uint32) { s[c-frame.Connected] += n }
 
 func (s *sentFrames) add(more sentFrames) {
 	for i, n := range more {

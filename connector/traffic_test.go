@@ -26,10 +26,10 @@ func BenchmarkCounting(b *testing.B) {
 	})
 	b.Run("delivery", func(b *testing.B) {
 		var t traffic
-		var o outbox
+		var frames sentFrames
 		for b.Loop() {
 			t.delivered[router.Events].Add(1)
-			o.fresh.count(frame.Message)
+			frames.count(frame.Message, 1)
 		}
 	})
 	b.Run("burst out", func(b *testing.B) {

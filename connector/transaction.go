@@ -221,7 +221,7 @@ func (c *conn) settleRest(t *transaction) {
 			continue
 		}
 		c.mu.Lock()
-		ds, err := c.take(s.settle)
+		ds, err := c.take(s.settle, nil)
 		c.mu.Unlock()
 		if err == nil {
 			c.settleUnconfirmed(s.settle, ds)
@@ -391,7 +391,7 @@ func (c *conn) takeAll(acks []settlement) (taken [][]stream.Delivery, since time
 	}
 	taken = make([][]stream.Delivery, len(acks))
 	for i, s := range acks {
-		taken[i], _ = c.take(s) // An earlier one may have covered it.
+		taken[i], _ = c.take(s, nil) // An earlier one may have covered it.
 	}
 	return taken, since, nil
 }

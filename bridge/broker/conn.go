@@ -40,7 +40,7 @@ type Conn struct {
 	// Accepts tells the answers to RequestAsync from what others send to the same inbox. Default: all are. It must be set
 	// before the first request.
 	Accepts func(*nats.Msg) bool
-	// hold calls release when an answer may be given, or with why it means nothing; nil: at once.
+	// hold calls release when an answer may be given, or with what the disk has said; nil: at once.
 	hold func(m *nats.Msg, release func(error))
 	held atomic.Int64 // answers that may not be given yet
 
@@ -211,7 +211,7 @@ func (c *Conn) receive(m *nats.Msg) {
 	c.held.Add(1)
 	c.hold(m, func(err error) {
 		c.held.Add(-1)
-		c.answer(token, m, err)
+		c.answer(token, m, storeFault(err))
 	})
 }
 

@@ -60,7 +60,7 @@ func (b *Broker) holdPubAck(m *nats.Msg, release func(error)) {
 		release(nil) // No stream has answered.
 		return
 	}
-	b.synced.Wait(name, func(err error) { release(storeFault(err)) })
+	b.synced.Wait(name, release)
 }
 
 // Sync returns when all that the embedded server has written is on disk, or with why it may not be. An external NATS is as it is set up.

@@ -58,9 +58,9 @@ type Syncer struct {
 	wg   sync.WaitGroup
 
 	mu      sync.Mutex
-	streams map[string]*stream        // guarded by mu; by directory within dir
-	waiting map[*stream][]func(error) // guarded by mu; for the next round
-	ended   bool                      // guarded by mu; nobody waits any more
+	streams map[string]*stream       // guarded by mu; by directory within dir
+	waiting map[string][]func(error) // guarded by mu; by stream, for the next round
+	ended   bool                     // guarded by mu; nobody waits any more
 }
 
 // New returns a Syncer that has begun to put the store in dir on disk: the "jetstream" directory of a server, which exists. more says that
@@ -83,7 +83,7 @@ func New(dir string, more func() bool) (*Syncer, error) {
 func start(dir string, more func() bool, ordered bool) *Syncer {
 	s := &Syncer{
 		dir: dir, more: more, ordered: ordered, wake: make(chan struct{}, 1), stop: make(chan struct{}),
-		streams: make(map[string]*stream), waiting: make(map[*stream][]func(error)),
+		streams: make(map[string]*stream), waiting: make(map[string][]func(error)),
 	}
 	s.wg.Go(s.serve)
 	s.wg.Go(s.run)
@@ -114,9 +114,8 @@ func (s *Syncer) Wait(name string, done func(error)) {
 		done(ErrStopped)
 		return
 	}
-	st := s.find(own + name)
 	first := len(s.waiting) == 0
-	s.waiting[st] = append(s.waiting[st], done)
+	s.waiting[name] = append(s.waiting[name], done)
 	s.mu.Unlock()
 	if first || !s.more() {
 		select {
@@ -174,8 +173,11 @@ func (s *Syncer) linger(limit time.Duration) {
 // round puts the streams on disk that somebody waits for, and tells them, and returns how many they were.
 func (s *Syncer) round() int {
 	s.mu.Lock()
-	waiting := s.waiting
-	s.waiting = make(map[*stream][]func(error), len(waiting))
+	waiting := make(map[*stream][]func(error), len(s.waiting))
+	for name, done := range s.waiting {
+		waiting[s.find(own+name)] = done
+	}
+	clear(s.waiting)
 	s.mu.Unlock()
 	list := slices.Collect(maps.Keys(waiting))
 	tell := func(st *stream, err error) {
@@ -314,11 +316,7 @@ func (s *Syncer) list() (list []*stream, err error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for at, st := range s.streams {
-		if !there[at] && s.waiting[st] == nil {
-			delete(s.streams, at)
-		}
-	}
+	maps.DeleteFunc(s.streams, func(at string, _ *stream) bool { return !there[at] })
 	for at := range there {
 		list = append(list, s.find(at))
 	}

@@ -206,5 +206,5 @@ func Refusal(err error) int {
 func Refused(err error, codes ...int) bool { return slices.Contains(codes, Refusal(err)) }
 
 func isOutage(err error) bool {
-	return errors.Is(err, broker.ErrAway) || errors.Is(err, nats.ErrDisconnected)
+	return err != nil && (errors.Is(err, broker.ErrAway) || errors.Is(err, nats.ErrDisconnected))
 }

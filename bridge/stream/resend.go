@@ -45,7 +45,7 @@ type resender struct {
 	backoff    time.Duration // guarded by mu
 	changed    time.Time     // guarded by mu; what was sent before may have been missed
 	retryAt    time.Time     // guarded by mu
-	tended     bool          // guarded by mu; Client.resend looks after it
+	tended     atomic.Bool   // written under mu; Client.resend looks after it. false: nothing is unacked
 }
 
 // resendState is how a resender deals with what it is given.
@@ -90,8 +90,7 @@ func (r *resender) send(what sendable) {
 		r.state, r.generation, r.heard = flowing, r.conn.Generation(), now
 	}
 	r.unacked = append(r.unacked, u)
-	tended := r.tended
-	r.tended = true
+	tended := r.tended.Swap(true)
 	if r.state == flowing {
 		r.transmit(u, now)
 	} else {
@@ -120,6 +119,9 @@ func (r *resender) transmit(u *unacked, now time.Time) {
 
 // sendOnce sends what is not worth waiting for: it fails with broker.ErrAway where something waits.
 func (r *resender) sendOnce(m *nats.Msg) error {
+	if !r.tended.Load() {
+		return r.conn.PublishMsg(m)
+	}
 	r.mu.Lock()
 	flows, behind, generation := r.state == flowing, len(r.unacked) > 0, r.generation
 	r.mu.Unlock()
@@ -273,8 +275,8 @@ func (r *resender) tend(now time.Time) (more bool) {
 	if silent && r.stuck != nil {
 		r.stuck()
 	}
-	r.tended = len(r.unacked) > 0
-	return r.tended
+	r.tended.Store(len(r.unacked) > 0)
+	return len(r.unacked) > 0
 }
 
 // resume has what waits sent, without the pause after a first setback: what it waited for is there, since then. What was sent

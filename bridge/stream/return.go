@@ -192,25 +192,7 @@ func (c *Client) overheard() (bool, error) {
 	if c.opening.Load() > 0 {
 		return true, nil
 	}
-	got := make(chan *nats.Msg, 1)
-	inbox := c.cfg.Control.NewInbox()
-	sub, err := c.cfg.Control.ChanSubscribe(inbox, got)
-	if err != nil {
-		return false, err
-	}
-	defer sub.Unsubscribe() //nolint:errcheck // fails only when the connection is gone, and then it is done
-	if err := c.cfg.Control.PublishRequest(c.cfg.Control.NewInbox(), inbox, nil); err != nil {
-		return false, err
-	}
-	if err := c.FlushControl(); err != nil {
-		return false, err
-	}
-	select {
-	case m := <-got:
-		return m.Header.Get("Status") != "503", nil // Nobody listens to a subject that nobody knows.
-	default:
-		return true, nil
-	}
+	return c.Listens(c.cfg.Control.NewInbox()) // Nobody else listens to a subject that nobody knows.
 }
 
 // linger keeps the inboxes until the pulls that wait have ended, or can be ended, and gives back at once what they bring.

@@ -99,9 +99,13 @@ func (b *Broker) Links() map[string]*Conn {
 	return map[string]*Conn{DataRole.String(): b.Data, ControlRole.String(): b.Control, WideRole.String(): b.Wide}
 }
 
+// writeBuffer is after how many octets a publisher hands over to the embedded server at the latest. With less than a window of SENDs both take
+// turns so often that each stream gets one or two at a time.
+const writeBuffer = 256 << 10
+
 func (b *Broker) connect() error {
 	for r, c := range b.conns() {
-		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(gatherers{b.srv}))
+		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(gatherers{b.srv}), nats.WriteBufferSize(writeBuffer))
 		if b.login != nil {
 			opts = append(opts, b.login)
 		}

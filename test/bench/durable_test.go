@@ -137,7 +137,7 @@ func startNatstomp(b *testing.B, dir string) durablePeer {
 		}
 	})
 	return durablePeer{"natstomp", func(p *peer, stored *sink, queues, window int) error {
-		return sendReceipted(p, stored, srv.TCPAddr, queues, window)
+		return sendReceipted(p, stored, srv.TCPAddr, "", queues, window)
 	}}
 }
 
@@ -157,12 +157,12 @@ func startRabbitMQ(b *testing.B, dir string) durablePeer {
 		}
 	})
 	return durablePeer{"rabbitmq", func(p *peer, stored *sink, queues, window int) error {
-		return sendReceipted(p, stored, broker.Address(), queues, window)
+		return sendReceipted(p, stored, broker.Address(), "persistent:true\n", queues, window) // Only RabbitMQ has to be told.
 	}}
 }
 
-// sendReceipted has a producer that sends to the queues in turn and counts receipts.
-func sendReceipted(p *peer, stored *sink, address string, queues, window int) error {
+// sendReceipted has a producer that sends to the queues in turn, with these lines of headers, and counts receipts.
+func sendReceipted(p *peer, stored *sink, address, headers string, queues, window int) error {
 	c, err := stompclient.Dial(address)
 	if err != nil {
 		return err
@@ -179,7 +179,7 @@ func sendReceipted(p *peer, stored *sink, address string, queues, window int) er
 	names, next := queueNames(queues), 0
 	most := window + queues // So that a window fits in from any of the queues on.
 	for i := range most {
-		octets = append(octets, sendFrames(1, "/queue/"+names[i%queues], "receipt:1\npersistent:true\n")...)
+		octets = append(octets, sendFrames(1, "/queue/"+names[i%queues], "receipt:1\n"+headers)...)
 	}
 	size := len(octets) / most
 	p.send = func(n int) error {

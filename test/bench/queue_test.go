@@ -36,7 +36,7 @@ func BenchmarkQueue(b *testing.B) {
 
 func benchQueue(b *testing.B, srv *testserver.Server, load queueLoad) {
 	defer useCores()()
-	peers := queuePeers(b, srv, load)
+	peers := queuePeers(b, srv, "bench", load)
 	results := make([]queueResults, len(peers))
 	costs := make([]cost, len(peers))
 	turn := func(i int, d time.Duration) {
@@ -72,6 +72,39 @@ func benchQueue(b *testing.B, srv *testserver.Server, load queueLoad) {
 		b.ReportMetric(median(stomp.waits), "receipt_p50_us")
 		reportRatio(b, median(stomp.waits), median(viaGo.waits), "receipt_p50_ratio_to_natsgo")
 	}
+}
+
+// BenchmarkQueueCeiling shows what a front end can reach at most on the core of its NATS server: there nats.go runs beside that server, which in
+// BenchmarkQueue has a core of its own. So nats.go works here on either core in turn, without any STOMP.
+func BenchmarkQueueCeiling(b *testing.B) {
+	srv := server(b)
+	if !target.pinned {
+		b.Skip("it needs two cores and taskset")
+	}
+	defer useCores()()
+	load := queueLoad{window: 100, consumers: 4, prefetch: 64}
+	peers := queuePeers(b, srv, "limit", load)
+	var stomp, apart, beside queueResults
+	turn := func(p *queuePeer, core string, d time.Duration, r *queueResults) {
+		err := moveTo(core)
+		if err == nil {
+			_, err = p.work(load.window, d, r)
+		}
+		if err != nil {
+			b.Fatal(err)
+		}
+	}
+	rounds(b, func(d time.Duration) {
+		turn(peers[1], serverCore, d, &beside)
+		turn(peers[1], loadCore, d, &apart)
+		turn(peers[0], loadCore, d, &stomp)
+	})
+	if err := errors.Join(peers[0].drained(), peers[1].drained()); err != nil {
+		b.Fatal(err)
+	}
+	reportRatio(b, median(beside.consumed), median(apart.consumed), "ceiling_ratio_to_natsgo")
+	reportRatio(b, median(stomp.consumed), median(apart.consumed), "consumed_ratio_to_natsgo")
+	reportRatio(b, median(stomp.consumed), median(beside.consumed), "consumed_ratio_to_ceiling")
 }
 
 // A queuePeer is one way to use a queue.
@@ -153,8 +186,8 @@ func (q *queuePeer) drained() error {
 	}
 }
 
-// queuePeers connects both peers, natstomp first.
-func queuePeers(b *testing.B, srv *testserver.Server, load queueLoad) []*queuePeer {
+// queuePeers connects both peers, natstomp first, to queues whose names have the prefix.
+func queuePeers(b *testing.B, srv *testserver.Server, prefix string, load queueLoad) []*queuePeer {
 	b.Helper()
 	var peers []*queuePeer
 	for _, start := range []struct {
@@ -164,7 +197,7 @@ func queuePeers(b *testing.B, srv *testserver.Server, load queueLoad) []*queuePe
 		q := &queuePeer{peer: newPeer(start.name)}
 		q.stored, q.consumed = q.sink(), q.sink()
 		b.Cleanup(q.close)
-		channel := fmt.Sprintf("bench.%d.%d.%s", load.window, load.consumers, start.name)
+		channel := fmt.Sprintf("%s.%d.%d.%s", prefix, load.window, load.consumers, start.name)
 		if err := start.open(q, srv, channel, load); err != nil {
 			b.Fatalf("%s: %v", q.name, err)
 		}

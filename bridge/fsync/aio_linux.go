@@ -2,6 +2,7 @@ package fsync
 
 import (
 	"io/fs"
+	"os"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -10,8 +11,11 @@ import (
 // aio hands the fdatasyncs of many files to the kernel in one call (io_submit(2), Linux 4.18), so that they share one commit of the file
 // system's log and one flush of the disk. Goroutines do not achieve that: Go starts another thread only for a call that has blocked for a
 // while, so on few cores their calls come one after the other, each with a flush of its own. The zero value is ready, for one goroutine.
+// Package unix has no functions for these calls, hence unsafe.
 type aio struct {
-	context uintptr // 0: none yet
+	context uintptr  // 0: none yet
+	paths   []string // what was submitted
+	open    uintptr  // how many of those are not over
 }
 
 // iocb is that of linux/aio_abi.h.
@@ -35,9 +39,9 @@ type ioEvent struct {
 // cmdFdatasync is IOCB_CMD_FDSYNC.
 const cmdFdatasync = 3
 
-// syncData puts the content of files on disk, no more than most, and calls done for each, by its index, with nil or a *syncError. It leaves
-// out those that it cannot open, and all that the kernel does not take: it may be old, or not allow the calls.
-func (a *aio) syncData(paths []string, done func(int, error)) {
+// submit begins to put the content of files on disk, no more than most; await must follow. It leaves out those that it cannot open, and all
+// that the kernel does not take: it may be old, or not allow the calls.
+func (a *aio) submit(paths []string) {
 	if a.context == 0 {
 		if _, _, errno := unix.Syscall(unix.SYS_IO_SETUP, most, uintptr(unsafe.Pointer(&a.context)), 0); errno != 0 {
 			return
@@ -49,44 +53,47 @@ func (a *aio) syncData(paths []string, done func(int, error)) {
 		if err != nil {
 			continue
 		}
-		defer unix.Close(fd)
 		// All have their room on the disk then, before the first commit. What goes wrong is told to the sync.
 		_ = unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE)
 		calls = append(calls, &iocb{data: uint64(i), opcode: cmdFdatasync, fd: uint32(fd)})
 	}
-	open, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, a.context, uintptr(len(calls)), uintptr(unsafe.Pointer(unsafe.SliceData(calls))))
-	if errno != 0 {
-		return
+	taken, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, a.context, uintptr(len(calls)), uintptr(unsafe.Pointer(unsafe.SliceData(calls))))
+	if errno == 0 {
+		a.paths, a.open = paths, taken
 	}
-	failed := func(i uint64, err error) {
-		done(int(i), &syncError{&fs.PathError{Op: "fdatasync", Path: paths[i], Err: err}})
+	for _, call := range calls {
+		_ = unix.Close(int(call.fd)) // The kernel keeps the file for its sync.
 	}
+}
+
+// await returns the indexes of the files that submit has put on disk. An error says that what was written may be lost.
+func (a *aio) await() (synced []int, err error) {
 	var events [most]ioEvent
-	for open > 0 {
-		n, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, a.context, open, open, uintptr(unsafe.Pointer(&events)), 0, 0)
+	for a.open > 0 {
+		n, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, a.context, a.open, a.open, uintptr(unsafe.Pointer(&events)), 0, 0)
 		if errno == unix.EINTR {
 			continue
 		}
-		if errno != 0 { // One may have failed, and nobody will be told again.
-			failed(calls[0].data, errno)
+		if errno != 0 { // A sync may have failed, and nobody will be told again.
 			a.close()
-			return
+			return nil, os.NewSyscallError("io_getevents", errno)
 		}
 		for _, e := range events[:n] {
 			if e.result < 0 {
-				failed(e.data, unix.Errno(-e.result))
+				err = &fs.PathError{Op: "fdatasync", Path: a.paths[e.data], Err: unix.Errno(-e.result)}
 			} else {
-				done(int(e.data), nil)
+				synced = append(synced, int(e.data))
 			}
 		}
-		open -= n
+		a.open -= n
 	}
+	return synced, err
 }
 
 // close gives back what the kernel holds.
 func (a *aio) close() {
 	if a.context != 0 {
 		_, _, _ = unix.Syscall(unix.SYS_IO_DESTROY, a.context, 0, 0) // Fails only where there is none.
-		a.context = 0
+		*a = aio{}
 	}
 }

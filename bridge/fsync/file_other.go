@@ -17,7 +17,9 @@ func syncData(path string) error {
 // aio does nothing here: see aio_linux.go.
 type aio struct{}
 
-func (*aio) syncData([]string, func(int, error)) {}
+func (*aio) submit([]string) {}
+
+func (*aio) await() ([]int, error) { return nil, nil }
 
 func (*aio) close() {}
 

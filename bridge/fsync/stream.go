@@ -7,12 +7,14 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"time"
 )
 
 // stream is what is known of the files of one stream.
 type stream struct {
 	dir     string
 	ordered bool
+	awaited time.Time // guarded by Syncer.mu; when its last round began
 
 	files     sync.Mutex
 	meta      dir             // guarded by files; what the stream is
@@ -46,10 +48,15 @@ func isBlock(name string) bool {
 	return strings.HasSuffix(name, ".blk") || strings.HasSuffix(name, ".key")
 }
 
-// grown returns the newest block as it is now, if it has changed and all else is on disk; else nil. files is held.
+// hasSameFiles says that no file was made, replaced or removed since all was put on disk. files is held.
+func (st *stream) hasSameFiles() bool {
+	return st.meta.isSame() && st.blocks.isSame() && st.list.isSame()
+}
+
+// grown returns the newest block that is known as it is now, if it has changed; else nil. files is held.
 func (st *stream) grown() os.FileInfo {
 	names := st.blocks.names
-	if len(names) == 0 || !st.meta.isSame() || !st.blocks.isSame() || !st.list.isSame() {
+	if len(names) == 0 {
 		return nil
 	}
 	newest := names[len(names)-1]

@@ -18,6 +18,8 @@ import (
 const (
 	// interval is how often everything is put on disk that nobody waits for.
 	interval = time.Second
+	// busy is how long after its round a stream is left out of that: the next round would have to wait for it.
+	busy = interval / 10
 	// most is how many streams are put on disk at a time.
 	most = 64
 	// behind is the same for those that nobody waits for.
@@ -175,7 +177,8 @@ func (s *Syncer) round() int {
 	s.mu.Lock()
 	waiting := make(map[*stream][]func(error), len(s.waiting))
 	for name, done := range s.waiting {
-		waiting[s.find(own+name)] = done
+		st := s.find(own + name)
+		waiting[st], st.awaited = done, time.Now()
 	}
 	clear(s.waiting)
 	s.mu.Unlock()
@@ -200,7 +203,7 @@ func (s *Syncer) round() int {
 	return len(list)
 }
 
-// syncGrown puts those of the streams on disk, together, of which only the newest block has changed, and returns them.
+// syncGrown puts the newest blocks of streams on disk, together, and returns the streams of which nothing else has changed.
 func (s *Syncer) syncGrown(list []*stream) (synced []*stream) {
 	var (
 		grown  []*stream
@@ -214,19 +217,26 @@ func (s *Syncer) syncGrown(list []*stream) (synced []*stream) {
 			grown, blocks, paths = append(grown, st), append(blocks, block), append(paths, st.blocks.file(block.Name()))
 		}
 	}
-	s.aio.syncData(paths, func(i int, err error) {
-		if err != nil {
-			s.Fail(err)
-			return
-		}
+	s.aio.submit(paths)
+	complete := make([]bool, len(grown))
+	for i, st := range grown { // While the disk works.
+		complete[i] = st.hasSameFiles()
+	}
+	written, err := s.aio.await()
+	if err != nil {
+		s.Fail(err)
+	}
+	for _, i := range written {
 		st := grown[i]
 		st.blocks.synced[blocks[i].Name()] = blocks[i]
-		if st.rewrites.prepare(&st.blocks, false) != nil {
+		switch {
+		case !complete[i]:
+		case st.rewrites.prepare(&st.blocks, false) != nil:
 			st.blocks.fixed = false // Its own sync tries again, and tells.
-			return
+		default:
+			synced = append(synced, st)
 		}
-		synced = append(synced, st)
-	})
+	}
 	return synced
 }
 
@@ -277,7 +287,11 @@ func (s *Syncer) run() {
 	for {
 		select {
 		case <-tick.C:
-			_ = s.all(false) // What has not failed for good is tried again; see Fault.
+			list, _ := s.list() // What has not failed for good is tried again; see Fault.
+			s.mu.Lock()
+			list = slices.DeleteFunc(list, func(st *stream) bool { return time.Since(st.awaited) < busy })
+			s.mu.Unlock()
+			s.syncAll(list, behind, false)
 		case <-s.stop:
 			return
 		}

@@ -180,7 +180,7 @@ func TestRefusedByMany(t *testing.T) {
 // finishes that, or has the message still: it is a dead letter once.
 func TestDeadLetterBetweenTwoCalls(t *testing.T) {
 	t.Parallel()
-	n := single(t, "")
+	n := stepsNATS(t)
 	survivor := testserver.Start(t, "--nats-url", n.url())
 	c := rig.Connect(t, survivor.TCPAddr)
 	rounds, step, cut := *steps/2, int64(0), 0

@@ -20,6 +20,17 @@ import (
 
 var steps = flag.Int("steps", 40, "how often a natstomp is ended between two calls to NATS")
 
+var stepsClustered = flag.Bool("steps-clustered", false, "that NATS is a cluster of three")
+
+// stepsNATS starts the NATS of such a test, and returns a server of it.
+func stepsNATS(t *testing.T) *natsServer {
+	t.Helper()
+	if *stepsClustered {
+		return natsCluster(t)[0]
+	}
+	return single(t, "")
+}
+
 // counting is a link to NATS that passes on one message of its client at a time, and says so before.
 type counting struct {
 	l    net.Listener
@@ -115,7 +126,7 @@ func answer(w *rig.Client) (stompclient.Frame, error) {
 // in comes out everywhere, once.
 func TestCommitBetweenTwoCalls(t *testing.T) {
 	t.Parallel()
-	n := single(t, "")
+	n := stepsNATS(t)
 	survivor := testserver.Start(t, "--nats-url", n.url())
 	c := rig.Connect(t, survivor.TCPAddr, "client-id", "steps")
 	cut, step := 0, int64(0)

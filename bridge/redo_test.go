@@ -77,6 +77,26 @@ func TestRedriveUnderEachPolicy(t *testing.T) {
 	}
 }
 
+// At that limit JetStream leaves a pull open though it was not to wait.
+func TestRedriveUnderALimitOfPendingAcks(t *testing.T) {
+	g := newRig(t, func(*bridge.Config) {})
+	for range 3 {
+		g.stored("/queue/dlq/x", "letter")
+	}
+	c, err := g.js.Consumer(t.Context(), bridge.QueueStream("dlq.x"), stream.DurableName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg := c.CachedInfo().Config
+	cfg.MaxAckPending = 2
+	if _, err := g.js.UpdateConsumer(t.Context(), bridge.QueueStream("dlq.x"), cfg); err != nil {
+		t.Fatal(err)
+	}
+	if done, err := g.redo(&logged{}).Redrive(t.Context(), "dlq.x"); err != nil || done.Moved != 3 {
+		t.Errorf("got %+v, %v, want 3 moved", done, err)
+	}
+}
+
 // TestMarkersAfterAKill: the process ended when a record was removed and its markers were not. What the client calls the work stays.
 func TestMarkersAfterAKill(t *testing.T) {
 	g := newRig(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"kept"} })

@@ -43,9 +43,8 @@ const cmdFdatasync = 3
 // that the kernel does not take: it may be old, or not allow the calls.
 func (a *aio) submit(paths []string) {
 	if a.context == 0 {
-		if _, _, errno := unix.Syscall(unix.SYS_IO_SETUP, most, uintptr(unsafe.Pointer(&a.context)), 0); errno != 0 {
-			return
-		}
+		// Where it fails io_submit does, too. The single syncs that follow still gain by what is begun here.
+		_, _, _ = unix.Syscall(unix.SYS_IO_SETUP, most, uintptr(unsafe.Pointer(&a.context)), 0)
 	}
 	var calls []*iocb
 	for i, path := range paths {

@@ -1,7 +1,6 @@
 package redo
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +21,8 @@ import (
 var ErrNoLetters = errors.New("there is no dead-letter queue")
 
 const (
-	// sharedWait is how long a dead-letter queue with a priority group is asked for more: JetStream does not say that it has none.
+	// sharedWait is how long a dead-letter queue with a priority group, or a limit of pending acks, is asked for more: JetStream does not
+	// say that it has none.
 	sharedWait = time.Second
 	// letterMemory is how long it is known of a dead letter that it was moved. One comes again, if at all, after stream.AckWait.
 	letterMemory = time.Hour
@@ -140,6 +140,8 @@ func (m *mover) fetch(most int) (letters []*nats.Msg, err error) {
 	request := fmt.Appendf(nil, `{"batch":%d,"no_wait":true}`, most)
 	if groups := info.Config.PriorityGroups; len(groups) > 0 {
 		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d,"group":%q,"id":%q}`, most, sharedWait, groups[0], m.pin)
+	} else if info.Config.MaxAckPending > 0 {
+		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, most, sharedWait)
 	}
 	ctx, cancel := m.r.cfg.Bridge.Within(stream.APITimeout)
 	defer cancel()
@@ -150,7 +152,10 @@ func (m *mover) fetch(most int) (letters []*nats.Msg, err error) {
 			_, ok := message.PositionOf(letter.Reply)
 			switch status := letter.Header.Get("Status"); {
 			case ok:
-				letters, m.pin = append(letters, letter), cmp.Or(letter.Header.Get("Nats-Pin-Id"), m.pin)
+				letters = append(letters, letter)
+				if info.Config.PriorityPolicy == jetstream.PriorityPolicyPinned {
+					m.pin = message.Last(letter.Header, "Nats-Pin-Id")
+				}
 			case status == "404" || status == "408": // There are no more, or none for this pull.
 				return letters, nil
 			case message.NoResponders(letter):

@@ -11,7 +11,6 @@ import (
 // aio hands the fdatasyncs of many files to the kernel in one call (io_submit(2), Linux 4.18), so that they share one commit of the file
 // system's log and one flush of the disk. Goroutines do not achieve that: Go starts another thread only for a call that has blocked for a
 // while, so on few cores their calls come one after the other, each with a flush of its own. The zero value is ready, for one goroutine.
-// Package unix has no functions for these calls, hence unsafe.
 type aio struct {
 	context uintptr  // 0: none yet
 	paths   []string // what was submitted
@@ -41,6 +40,8 @@ const cmdFdatasync = 3
 
 // submit begins to put the content of files on disk, no more than most; await must follow. It leaves out those that it cannot open, and all
 // that the kernel does not take: it may be old, or not allow the calls.
+//
+//nolint:gosec // Package unix has no functions for these calls.
 func (a *aio) submit(paths []string) {
 	if a.context == 0 {
 		// Where it fails io_submit does, too. The single syncs that follow still gain by what is begun here.
@@ -66,6 +67,8 @@ func (a *aio) submit(paths []string) {
 }
 
 // await returns the indexes of the files that submit has put on disk. An error says that what was written may be lost.
+//
+//nolint:gosec // Package unix has no functions for these calls.
 func (a *aio) await() (synced []int, err error) {
 	var events [most]ioEvent
 	for a.open > 0 {

@@ -8,7 +8,7 @@ import "strings"
 
 // onNATS returns a channel as it is written in a subject. It allocates only where they differ.
 func onNATS(channel string) string {
-	if !strings.Contains(channel, " ") && !strings.Contains(channel, "%2") {
+	if strings.IndexByte(channel, ' ') < 0 && strings.IndexByte(channel, '%') < 0 {
 		return channel
 	}
 	var b strings.Builder
@@ -27,7 +27,7 @@ func onNATS(channel string) string {
 
 // offNATS returns the channel that onNATS writes as subject, which has no blank.
 func offNATS(subject string) string {
-	if !strings.Contains(subject, "%2") {
+	if strings.IndexByte(subject, '%') < 0 {
 		return subject
 	}
 	var b strings.Builder
@@ -64,6 +64,6 @@ func escape(s string) int {
 // edged reports whether a token of a channel begins or ends with a blank. No destination can say that: programs and brokers
 // drop such blanks here and there.
 func edged(channel string) bool {
-	return strings.Contains(channel, " ") &&
+	return strings.IndexByte(channel, ' ') >= 0 &&
 		(channel[0] == ' ' || channel[len(channel)-1] == ' ' || strings.Contains(channel, " .") || strings.Contains(channel, ". "))
 }

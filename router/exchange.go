@@ -11,11 +11,8 @@ const (
 	exchangeRoot   = "stomp.exchange."
 )
 
-// exchange makes the Route of a path that begins with "exchange/".
+// exchange makes the Route of a path that begins with "exchange/", and is none of amq.topic.
 func (r *Router) exchange(path string, use Use) (Route, error) {
-	if key, ok := strings.CutPrefix(path, topicExchange); ok {
-		return r.route(Events, key, use)
-	}
 	name, key, ok := strings.Cut(path[len(exchangePath):], "/")
 	direct := strings.HasPrefix(path, directExchange)
 	if !ok || strings.HasPrefix(name, "amq.") && !direct {

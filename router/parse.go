@@ -10,51 +10,57 @@ const (
 	maxDestination = 512 // Octets of the raw value.
 	maxTokens      = 32  // Tokens of the channel.
 
+	usualName  = 128   // Octets up to which a name is put together on the stack.
 	maxSubject = 1_024 // Octets of a subject; only one with escaped blanks could have more.
 )
 
 // Parse reads the value of a destination header, as it stands after the frame's unescaping. The error is an *Error
 // that wraps ErrDestination.
-func (r *Router) Parse(destination string, use Use) (Route, error) {
-	route, err := r.parse(destination, use)
-	if err != nil {
+func (r *Router) Parse(destination string, use Use) (route Route, err error) {
+	if err := r.parse(&route, destination, use); err != nil {
 		return Route{}, newError(destination, err)
 	}
 	return route, nil
 }
 
-func (r *Router) parse(destination string, use Use) (Route, error) {
+// parse fills in a route: to return it from step to step takes a fifth of the time.
+func (r *Router) parse(route *Route, destination string, use Use) error {
 	if len(destination) > maxDestination {
-		return Route{}, fmt.Errorf("it has %d octets, the limit is %d", len(destination), maxDestination)
+		return fmt.Errorf("it has %d octets, the limit is %d", len(destination), maxDestination)
 	}
 	if err := checkText(destination); err != nil {
-		return Route{}, err
+		return err
 	}
 	destination = strings.Trim(destination, " ")
 	path := strings.TrimPrefix(destination, "/")
 	if path == "" {
-		return Route{}, errEmpty
+		return errEmpty
 	}
 	if path[0] == '/' || path[len(path)-1] == '/' || strings.Contains(path, "//") {
-		return Route{}, errEmptySegment
+		return errEmptySegment
 	}
 	if err := checkForeign(path); err != nil {
-		return Route{}, err
+		return err
 	}
-	if strings.IndexByte(destination, '/') < 0 {
+	if len(path) == len(destination) && strings.IndexByte(path, '/') < 0 {
 		if r.bare == 0 {
-			return Route{}, errBare
+			return errBare
 		}
-		return r.route(r.bare, path, use)
+		return r.route(route, r.bare, path, use)
 	}
 	if strings.HasPrefix(path, exchangePath) {
-		return r.exchange(path, use)
+		if key, ok := strings.CutPrefix(path, topicExchange); ok {
+			return r.route(route, Events, key, use)
+		}
+		var err error
+		*route, err = r.exchange(path, use)
+		return err
 	}
 	pattern, path, err := r.selectPattern(path)
 	if err != nil {
-		return Route{}, err
+		return err
 	}
-	return r.route(pattern, path, use)
+	return r.route(route, pattern, path, use)
 }
 
 // checkForeign refuses by name what other brokers understand and we do not: taken for a channel of the default
@@ -133,23 +139,23 @@ func (r *Router) Guessed(destination string) bool {
 }
 
 // route makes the Route of a path, whose tokens are separated by slashes and dots alike.
-func (r *Router) route(pattern Pattern, path string, use Use) (Route, error) {
+func (r *Router) route(route *Route, pattern Pattern, path string, use Use) error {
 	subject, wildcard, err := write(r.subjects[pattern], pattern, path, use)
 	if err != nil {
-		return Route{}, err
+		return err
 	}
-	route, err := r.place(pattern, subject, wildcard)
-	if err == nil && use == Send && route.virtual() {
+	err = r.place(route, pattern, subject, wildcard)
+	if err == nil && use == Send && pattern == Queues && route.virtual() {
 		err = errVirtual
 	}
-	return route, err
+	return err
 }
 
 // write returns the channel of a path behind a prefix, and whether it has wildcards.
 func write(prefix string, pattern Pattern, path string, use Use) (written string, wildcard bool, err error) {
-	var b strings.Builder // The subject, of which the channel is the tail: one allocation for both.
-	b.Grow(len(prefix) + len(path))
-	b.WriteString(prefix)
+	var room [usualName]byte
+	b := append(room[:0], prefix...) // The subject, of which the channel is the tail: one allocation for both.
+	marked := strings.IndexByte(path, '*') >= 0 || strings.IndexByte(path, '>') >= 0
 	for n, more := 1, true; more; n++ {
 		if n > maxTokens {
 			return "", false, errTokens
@@ -167,39 +173,39 @@ func write(prefix string, pattern Pattern, path string, use Use) (written string
 				return "", false, err
 			}
 			token, wildcard = wild, true
-		} else if strings.IndexByte(token, '*') >= 0 || strings.IndexByte(token, '>') >= 0 {
+		} else if marked && (strings.IndexByte(token, '*') >= 0 || strings.IndexByte(token, '>') >= 0) {
 			return "", false, errInside
 		}
-		b.WriteString(token)
+		b = append(b, token...)
 		if more {
-			b.WriteByte('.')
+			b = append(b, '.')
 		}
 	}
-	return b.String(), wildcard, nil
+	return string(b), wildcard, nil
 }
 
 // place makes the Route of a pattern's subject prefix with a channel behind it.
-func (r *Router) place(pattern Pattern, subject string, wildcard bool) (Route, error) {
+func (r *Router) place(route *Route, pattern Pattern, subject string, wildcard bool) error {
 	prefix := r.subjects[pattern]
-	route := Route{Pattern: pattern, Channel: subject[len(prefix):], Subject: subject, Wildcard: wildcard}
+	*route = Route{Pattern: pattern, Channel: subject[len(prefix):], Subject: subject, Wildcard: wildcard}
 	if written := onNATS(route.Channel); written != route.Channel {
 		route.Subject = prefix + written
 	}
 	switch pattern {
 	case Reply, TempQueue, TempTopic, User:
 		route.Subject = ""
-		return route, nil
+		return nil
 	case Events:
 		if err := r.checkReserved(subject); err != nil {
-			return Route{}, err
+			return err
 		}
 		route.Wide = subject[0] == '*' || subject[0] == '>'
 	}
-	r.bind(&route)
+	r.bind(route)
 	if len(route.Subject) > maxSubject {
-		return Route{}, errSubject
+		return errSubject
 	}
-	return route, nil
+	return nil
 }
 
 // Above returns the route that a wildcard tail stands for where it stands for no token: of a for a.>, which NATS takes for one
@@ -213,7 +219,8 @@ func (r *Router) Above(route Route) (Route, bool) {
 	if rest, of := strings.CutPrefix(channel, exchangeRoot); of && route.Pattern == Events {
 		return r.ofExchange(channel, "", wildcard), route.Filter == "" && strings.Contains(rest, ".") // Behind the name there is a key.
 	}
-	above, err := r.place(route.Pattern, r.subjects[route.Pattern]+channel, wildcard)
+	var above Route
+	err := r.place(&above, route.Pattern, r.subjects[route.Pattern]+channel, wildcard)
 	return above, err == nil
 }
 

@@ -84,17 +84,14 @@ func destination(p Pattern, channel string, dots bool) (string, bool) {
 	if dots {
 		return prefix + channel, true
 	}
-	var b strings.Builder
-	b.Grow(len(prefix) + len(channel))
-	b.WriteString(prefix)
-	for i := 0; i < len(channel); i++ {
-		if c := channel[i]; c == '.' {
-			b.WriteByte('/')
-		} else {
-			b.WriteByte(c)
+	var room [usualName]byte
+	b := append(append(room[:0], prefix...), channel...)
+	for i := len(prefix); i < len(b); i++ {
+		if b[i] == '.' {
+			b[i] = '/'
 		}
 	}
-	return b.String(), true
+	return string(b), true
 }
 
 // tokensFilled reports whether a channel in dot form has a token, and no empty one.

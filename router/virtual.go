@@ -18,8 +18,11 @@ func (r Route) virtualTopic() string {
 		return ""
 	}
 	rest, ok := strings.CutPrefix(r.Channel, virtualQueue)
+	if !ok {
+		return ""
+	}
 	_, topic, _ := strings.Cut(rest, ".") // Behind the name of the consumer, which is one token.
-	if !ok || !strings.HasPrefix(topic, virtualTopic) {
+	if !strings.HasPrefix(topic, virtualTopic) {
 		return ""
 	}
 	return topic
@@ -32,6 +35,7 @@ func (r *Router) VirtualTopic(route Route) (Route, bool) {
 	if channel == "" {
 		return Route{}, false
 	}
-	topic, err := r.place(Events, r.subjects[Events]+channel, false)
+	var topic Route
+	err := r.place(&topic, Events, r.subjects[Events]+channel, false)
 	return topic, err == nil
 }

@@ -4,6 +4,7 @@ import (
 	"net"
 	"runtime"
 	"sync"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
@@ -35,7 +36,8 @@ func gather(nc net.Conn) net.Conn {
 
 type gatherer struct {
 	net.Conn
-	ahead sync.WaitGroup
+	ahead    sync.WaitGroup
+	deadline time.Time // of writes; owned by who writes
 
 	mu     sync.Mutex
 	change sync.Cond
@@ -93,6 +95,16 @@ func (c *gatherer) Read(p []byte) (int, error) {
 	c.read += n
 	c.change.Broadcast()
 	return n, nil
+}
+
+// SetWriteDeadline implements net.Conn, as far as nats.go needs it: that sets one a minute ahead before each write, and takes it away
+// afterwards. A pipe makes a timer for each, so it is only moved on, once a second.
+func (c *gatherer) SetWriteDeadline(t time.Time) error {
+	if !t.After(c.deadline) {
+		return nil
+	}
+	c.deadline = t.Add(time.Second)
+	return c.Conn.SetWriteDeadline(c.deadline)
 }
 
 // Close implements net.Conn.

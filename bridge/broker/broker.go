@@ -104,6 +104,9 @@ func (b *Broker) Links() map[string]*Conn {
 const writeBuffer = 256 << 10
 
 func (b *Broker) connect() error {
+	if own := b.srv.GlobalAccount(); own != nil {
+		b.Data.requests.listeners = own.Interest
+	}
 	for r, c := range b.conns() {
 		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(gatherers{b.srv}), nats.WriteBufferSize(writeBuffer))
 		if b.login != nil {

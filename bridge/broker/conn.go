@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,6 +26,9 @@ var (
 
 // PendingBytes bounds what nats.go holds for one subscription while its handler works.
 const PendingBytes = 64 << 20
+
+// inboxSize gives 50 random bits. Each octet of a reply subject is parsed three times for each stored message.
+const inboxSize = 10
 
 // Conn is one of natstomp's connections to NATS: a *nats.Conn that has one inbox for the answers to all requests (RequestAsync),
 // one round trip at a time for all who want to know that the server has what they sent (FlushAsync), and a number for each
@@ -64,14 +66,14 @@ func NewConn(nc *nats.Conn, timeout time.Duration) (*Conn, error) {
 func newConn(timeout time.Duration) *Conn {
 	return &Conn{
 		timeout: timeout, abandoned: make(chan struct{}), closed: make(chan struct{}),
-		flush: flusher{wake: make(chan struct{}, 1)}, requests: requests{pending: make(map[uint64]request)},
+		flush: flusher{wake: make(chan struct{}, 1)},
 	}
 }
 
 func (c *Conn) start(nc *nats.Conn) error {
 	c.Conn = nc
 	// No inbox of NATS's: who listens to a stored topic would show it as the reply-to of the message.
-	c.requests.prefix = "_natstomp.answer." + rand.Text() + "."
+	c.requests.prefix = "_natstomp.a." + rand.Text()[:inboxSize] + "."
 	sub, err := nc.Subscribe(c.requests.prefix+"*", c.receive)
 	if err != nil {
 		return err
@@ -147,137 +149,4 @@ func linkFault(err error) error {
 		}
 	}
 	return fmt.Errorf("%w: %s", ErrAway, err.Error()) // Not wrapped: a fault of this link is none of the client's.
-}
-
-// sweepInterval is how often overdue answers are looked for.
-const sweepInterval = 250 * time.Millisecond
-
-// requests is one inbox for the answers to many requests: the last token of the reply subject tells which one.
-type requests struct {
-	prefix string
-
-	mu      sync.Mutex
-	next    uint64             // guarded by mu
-	pending map[uint64]request // guarded by mu
-	stopped bool               // guarded by mu; nothing is waited for any more
-}
-
-type request struct {
-	deadline time.Time
-	done     func(*nats.Msg, error)
-}
-
-// RequestAsync publishes m, which it does not change, and calls done exactly once: with the answer, or with the fault. done
-// must not block and must not keep the answer.
-func (c *Conn) RequestAsync(m *nats.Msg, done func(*nats.Msg, error)) {
-	token, reply := c.requests.expect(time.Now().Add(c.timeout), done)
-	asked := *m
-	asked.Reply = reply
-	if err := c.PublishMsg(&asked); err != nil {
-		if done := c.requests.take(token); done != nil {
-			done(nil, err)
-		}
-	}
-}
-
-func (r *requests) expect(deadline time.Time, done func(*nats.Msg, error)) (token uint64, reply string) {
-	r.mu.Lock()
-	r.next++
-	token = r.next
-	stopped := r.stopped
-	if !stopped {
-		r.pending[token] = request{deadline, done}
-	}
-	r.mu.Unlock()
-	if stopped {
-		done(nil, ErrStopped)
-	}
-	var room [64]byte
-	return token, string(strconv.AppendUint(append(room[:0], r.prefix...), token, 36))
-}
-
-func (c *Conn) receive(m *nats.Msg) {
-	if c.Accepts != nil && !c.Accepts(m) {
-		return
-	}
-	token, err := strconv.ParseUint(m.Subject[len(c.requests.prefix):], 36, 64)
-	if err != nil {
-		return
-	}
-	if c.hold == nil {
-		c.answer(token, m, nil)
-		return
-	}
-	c.held.Add(1)
-	c.hold(m, func(err error) {
-		c.held.Add(-1)
-		c.answer(token, m, storeFault(err))
-	})
-}
-
-// expects says that the server has not answered all requests.
-func (c *Conn) expects() bool {
-	c.requests.mu.Lock()
-	defer c.requests.mu.Unlock()
-	return int64(len(c.requests.pending)) > c.held.Load()
-}
-
-// answer ends a request, unless it has ended before.
-func (c *Conn) answer(token uint64, m *nats.Msg, err error) {
-	done := c.requests.take(token)
-	switch {
-	case done == nil:
-	case err != nil:
-		done(nil, err)
-	default:
-		done(m, nil)
-	}
-}
-
-func (r *requests) take(token uint64) func(*nats.Msg, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	done := r.pending[token].done
-	delete(r.pending, token)
-	return done
-}
-
-// runTimeouts answers what nobody answers in time.
-func (c *Conn) runTimeouts() {
-	tick := time.NewTicker(sweepInterval)
-	defer tick.Stop()
-	var still Standstill
-	for {
-		select {
-		case now := <-tick.C:
-			if !still.Over(now, sweepInterval) {
-				c.requests.expire(func(q request) bool { return !q.deadline.After(now) }, ErrTimeout)
-			}
-		case <-c.abandoned:
-			return
-		}
-	}
-}
-
-// failRequests answers all requests, now and later, with ErrStopped.
-func (c *Conn) failRequests() {
-	c.requests.mu.Lock()
-	c.requests.stopped = true
-	c.requests.mu.Unlock()
-	c.requests.expire(func(request) bool { return true }, ErrStopped)
-}
-
-func (r *requests) expire(due func(request) bool, err error) {
-	var late []request
-	r.mu.Lock()
-	for token, q := range r.pending {
-		if due(q) {
-			delete(r.pending, token)
-			late = append(late, q)
-		}
-	}
-	r.mu.Unlock()
-	for _, q := range late {
-		q.done(nil, err)
-	}
 }

@@ -2,7 +2,7 @@
 // through one connection per role. It also keeps the marks file, which tells after a restart what may have been delivered
 // before (DESIGN section 4.3).
 //
-//	connections      conn.go (also answers), flush.go, link.go (broken ones), denied.go (what NATS refuses)
+//	connections      conn.go, request.go (answers), flush.go, link.go (broken ones), denied.go (what NATS refuses)
 //	embedded server  embedded.go, gather.go, disk.go, durable.go (what a PubAck is worth), torn.go, lock_unix.go, marks.go
 //	external server  external.go, group.go (its connections move together), join.go
 //

@@ -16,7 +16,7 @@ func TestOthersAnswerAPublish(t *testing.T) {
 	for _, ack := range []string{`{"stream":"X","seq":1}`, `{"error":{"code":503,"err_code":10077,"description":"full"},"stream":"X","seq":0}`} {
 		got := make(chan string, 2)
 		service, err := g.nc.Subscribe("answered", func(m *nats.Msg) {
-			for _, answer := range []string{"done", "", `{"ok":true}`, `{"stream":7}`, "null", ack, "done again"} {
+			for _, answer := range []string{"done", "", `{"ok":true}`, `{"stream":7}`, `{"error":{"code":500,"description":"out of stock"}}`, "null", ack, "done again"} {
 				if err := m.Respond([]byte(answer)); err != nil {
 					t.Error(err)
 				}

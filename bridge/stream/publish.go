@@ -292,7 +292,7 @@ func PubAck(m *nats.Msg) error {
 		return errNoAck
 	}
 	switch {
-	case ack.Error == nil && ack.Stream == "":
+	case ack.Stream == "": // A refusal names the stream too, the error of a service does not.
 		return errNoAck
 	case ack.Error == nil && ack.Duplicate:
 		return ErrDuplicate

@@ -105,10 +105,10 @@ func (c *conn) find(f *frame.Frame, id []byte) (*subscription, uint64, error) {
 		return nil, n, nil
 	}
 	s := c.byIndex[index]
-	if last, gone := c.gone[index]; ok && s == nil && (gone && n <= last || index <= c.forgotten) {
-		return nil, n, nil
-	}
 	if !ok || s == nil {
+		if last, gone := c.gone[index]; ok && (gone && n <= last || index <= c.forgotten) {
+			return nil, n, nil
+		}
 		return nil, 0, unknownMessage(f.Command, quotable(id))
 	}
 	if named, has := f.Lookup("subscription"); has && c.subs[string(named)] != s {

@@ -142,23 +142,26 @@ func (c *conn) take(s settlement, ds []stream.Delivery) ([]stream.Delivery, erro
 				ds = append(ds, sub.drop(sub.ackFloor))
 			}
 		}
-		c.settleLate(sub, func(n uint64) bool { return n <= s.n })
+		c.settleLate(s)
 		return ds, nil
 	}
 	if _, ok := sub.pending[s.n]; ok {
 		return append(ds, sub.drop(s.n)), nil
 	}
-	c.settleLate(sub, func(n uint64) bool { return n == s.n })
+	c.settleLate(s)
 	return nil, nil
 }
 
 // settleLate accepts and counts the ACK of messages that were held too long: they are with somebody else. conn.mu is
 // held.
-func (c *conn) settleLate(s *subscription, covered func(n uint64) bool) {
-	before := len(s.late)
-	s.late = slices.DeleteFunc(s.late, covered)
-	c.srv.lateAcks.Add(uint64(before - len(s.late)))
+func (c *conn) settleLate(s settlement) {
+	before := len(s.sub.late)
+	s.sub.late = slices.DeleteFunc(s.sub.late, s.covers)
+	c.srv.lateAcks.Add(uint64(before - len(s.sub.late)))
 }
+
+// covers says whether the settlement is about the message of that number too.
+func (s settlement) covers(n uint64) bool { return n == s.n || n < s.n && s.sub.mode == ackClient }
 
 // settles says whether n is a message that the client may settle. conn.mu is held.
 func (s *subscription) settles(n uint64) bool {

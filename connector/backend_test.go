@@ -60,6 +60,9 @@ func (*InMemory) Durability() string { return "memory" }
 
 func (*InMemory) CheckSize(bridge.Send) error { return nil }
 
+// WasDone is as with a NATS that is away.
+func (*InMemory) WasDone(string) (bool, error) { return false, nats.ErrDisconnected }
+
 func (*InMemory) Stores(route router.Route) bool { return route.Pattern == router.Queues }
 
 func (b *InMemory) SendQueue(s bridge.Send, done func(error)) { b.SendBatch([]bridge.Send{s}, done) }

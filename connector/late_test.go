@@ -143,3 +143,39 @@ func TestAckOfALongEndedSubscription(t *testing.T) {
 		c.Receipt("late")
 	})
 }
+
+// TestCommitCoversWhatWasHeldTooLong: another client works on the earlier message, which the cumulative ACK is about too.
+func TestCommitCoversWhatWasHeldTooLong(t *testing.T) {
+	inMemory(t, func(cfg *connector.Config) { cfg.Queues.RedeliveryDelay = 0 }, func(t *testing.T, g *node) {
+		p, c, d := g.dial(), g.dial(), g.dial()
+		c.subscribe("/queue/late", "client", "prefetch-count", "1", "x-ack-wait", "5000")
+		p.store("/queue/late", []byte("0"))
+		c.Next("MESSAGE")
+		again := c.Next("MESSAGE")
+		c.Ask("BEGIN", "transaction", "t")
+		c.Do("ACK", "id", again.Get("ack"), "transaction", "t")
+		c.Do("COMMIT", "transaction", "t", "receipt", "c")
+		c.Refused("COMMIT refused")
+		d.subscribe("/queue/late", "auto")
+		d.Message("0")
+	})
+}
+
+// TestCommitThatMayHaveBeenDone: it is not known, so what it acknowledges stays.
+func TestCommitThatMayHaveBeenDone(t *testing.T) {
+	inMemory(t, nil, func(t *testing.T, g *node) {
+		c, d := g.dial(), g.dial()
+		c.store("/queue/in", []byte("job"))
+		c.subscribe("/queue/in", "client-individual")
+		job := c.Next("MESSAGE")
+		c.Ask("BEGIN", "transaction", "t")
+		c.Do("ACK", "id", job.Get("ack"), "transaction", "t")
+		c.send("/queue/out", []byte("made"), "transaction", "t")
+		c.Do("COMMIT", "transaction", "t", "x-dedup-id", "k", "receipt", "c")
+		if got := c.Refused("NATS is not available").Get("receipt-id"); got != "c" {
+			t.Errorf("the ERROR has receipt-id %q, want c", got)
+		}
+		d.subscribe("/queue/in", "auto")
+		d.Message("job")
+	})
+}

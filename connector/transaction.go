@@ -1,7 +1,6 @@
 package connector
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -167,13 +166,17 @@ func (c *conn) commit(f *frame.Frame) error {
 		return err
 	}
 	if id != "" { // First: what it acknowledged is settled if it was done.
-		if done, err := c.srv.backend.WasDone(id); done || err != nil {
+		done, err := c.srv.backend.WasDone(id)
+		if err != nil {
+			return err
+		}
+		if done {
 			c.settleRest(t)
-			c.settle(c.reserve(c.receiptOf(f), t.bytes, nil), cmp.Or(err, stream.ErrDuplicate))
+			c.settle(c.reserve(c.receiptOf(f), t.bytes, nil), stream.ErrDuplicate)
 			return nil
 		}
 	}
-	p, err := c.plan(t, id != "")
+	p, err := c.plan(t, id != "" && len(t.steps) > 0) // Nothing is remembered of nothing, for which no right is needed.
 	if err != nil {
 		return err
 	}
@@ -377,7 +380,7 @@ func (c *conn) takeAll(acks []settlement) (taken [][]stream.Delivery, since time
 	since = time.Now()
 	for _, s := range acks {
 		switch {
-		case s.sub == nil || s.sub.closed || slices.Contains(s.sub.late, s.n):
+		case s.sub == nil || s.sub.closed || slices.ContainsFunc(s.sub.late, s.covers):
 			c.srv.lateAcks.Add(1)
 			return nil, since, errLateCommit
 		case !s.sub.settles(s.n):

@@ -3,6 +3,7 @@ package connector
 import (
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
@@ -71,20 +72,24 @@ func (s *subscription) fail(d stream.Delivery) bool {
 	return s.maxDeliveries > 0 && n >= s.maxDeliveries && !redo.IsDead(s.route)
 }
 
-// bury has a message moved to the dead-letter queue. done, if not nil, is called when it is there; it must not block. What cannot be moved
-// comes again, after the largest delay.
+// bury has a message moved to the dead-letter queue. What cannot be moved comes again, after the largest delay, and its next failure is one
+// too many again. done, if not nil, is called when JetStream has the one or the other; it must not block.
 func (s *subscription) bury(d stream.Delivery, reason redo.Reason, done func(error)) {
 	srv := s.conn.srv
-	srv.deadLetters[reason].Add(1)
+	if done == nil {
+		done = func(error) {}
+	}
 	srv.backend.Bury(redo.Letter{Delivery: d, From: s.route, Reason: reason, Done: func(err error) {
-		srv.failures.forget(s, []stream.Delivery{d})
-		if err != nil && !errors.Is(err, stream.ErrStopped) && !errors.Is(err, redo.ErrInDoubt) { // Else it is moved later, or comes again.
+		switch {
+		case err == nil:
+			srv.deadLetters[reason].Add(1)
+			srv.failures.forget(s, []stream.Delivery{d})
+		case !errors.Is(err, stream.ErrStopped) && !errors.Is(err, redo.ErrInDoubt): // Else it is moved later, or comes again.
 			srv.log.Warn("a dead letter cannot be moved and comes again", "destination", s.route.Prefix()+s.route.Channel, "err", err)
-			err = srv.backend.Nack(d, srv.cfg.Queues.RedeliveryDelayMax)
+			srv.backend.ConfirmNack([]stream.Delivery{d}, func(stream.Delivery) time.Duration { return srv.cfg.Queues.RedeliveryDelayMax }, done)
+			return
 		}
-		if done != nil {
-			done(err)
-		}
+		done(err)
 	}})
 }
 

@@ -47,7 +47,14 @@ func newNode(t testing.TB, srv *server.Server, change func(*bridge.Config)) *rig
 		t.Fatal(err)
 	}
 	t.Cleanup(nc.Close)
-	g := &rig{t: t, nc: nc, nats: inProcess(t, srv)}
+	return startBridge(t, nc, inProcess(t, srv), change)
+}
+
+// startBridge starts a bridge on a NATS, to which nc is a native client.
+func startBridge(t testing.TB, nc *nats.Conn, on *broker.Broker, change func(*bridge.Config)) *rig {
+	t.Helper()
+	g := &rig{t: t, nc: nc, nats: on}
+	var err error
 	if g.js, err = jetstream.New(g.nc); err != nil {
 		t.Fatal(err)
 	}

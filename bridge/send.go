@@ -178,6 +178,10 @@ func (b *Bridge) SendBatch(sends []Send, done func(error)) {
 // SendOnce is SendBatch, for SENDs that began at that time, and stores with them the marker of an id, which is kept for so long: a
 // second call with it stores nothing, and done is told ErrDuplicate. It returns the stream that has the marker; nil: none.
 func (b *Bridge) SendOnce(id string, keep time.Duration, sends []Send, since time.Time, done func(error)) *stream.Stream {
+	if most := b.maxAge(sends[0].Route); most > 0 && time.Since(since) >= most { // They would be gone by now, and so may their marker be.
+		done(nil)
+		return nil
+	}
 	to, msgs, size := b.messages(sends, 1, since, done)
 	if to != nil {
 		to.PublishOnce([]string{id}, keep, size, done, msgs...)
@@ -261,12 +265,23 @@ func (b *Bridge) MayDelay(s *Send) error {
 	case s.Options.Delay == 0:
 	case s.Route.Bound != nil:
 		return ErrNoDelay
-	case b.cfg.Queues.Settings != nil:
-		if most := b.cfg.Queues.Settings(s.Route.Channel).MaxAge; most > 0 && s.Options.Delay >= most {
+	default:
+		if most := b.maxAge(s.Route); most > 0 && s.Options.Delay >= most {
 			return ErrDelayAge
 		}
 	}
 	return nil
+}
+
+// maxAge is how long the stream of a route that is not bound keeps a message; 0: for ever.
+func (b *Bridge) maxAge(route router.Route) time.Duration {
+	switch {
+	case route.Pattern != router.Queues:
+		return b.cfg.Store.MaxAge
+	case b.cfg.Queues.Settings != nil:
+		return b.cfg.Queues.Settings(route.Channel).MaxAge
+	}
+	return 0
 }
 
 // target returns where a SEND is stored, and on which subject.

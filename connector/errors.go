@@ -13,6 +13,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
@@ -84,6 +85,7 @@ var told = []struct {
 	as    *ClientError
 }{
 	{stream.ErrQueueFull, errQueueFull},
+	{redo.ErrManyIDs, &ClientError{Text: "refused, nothing happened; there is no room to remember more x-dedup-id of COMMIT until some have expired (transactions.remember)"}},
 	{broker.ErrStore, &ClientError{Text: "messages cannot be stored at the moment, the server's disk is full or gone", reason: "store"}},
 	{bridge.ErrQueueLimit, &ClientError{Text: "no more queues can be created, limits.queues is reached", reason: "queue_limit"}},
 	{bridge.ErrQueueName, &ClientError{Text: "the queue cannot be made because its stream's name is taken, choose another channel"}},

@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
-	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
 )
@@ -55,55 +53,12 @@ func (r *Redo) prepare(sends []bridge.Send) error {
 // overhead is about what a message, or a marker, takes in a stream besides headers and body.
 const overhead = 300
 
-// checkInputs returns ErrLate if an input that was held for long, perhaps by a client that was cut off, has left its work queue.
-func (r *Redo) checkInputs(w Work) error {
-	if len(w.Acks) == 0 || time.Since(w.Since) < stream.AckWait-abandoned {
-		return nil // It cannot have been delivered to anybody else.
-	}
-	return r.cfg.Bridge.Retry(func(ctx context.Context) error {
-		from := make(sources)
-		for _, d := range w.Acks {
-			at, ok := message.PositionOf(d.Reply)
-			if !ok {
-				continue
-			}
-			if _, err := r.read(ctx, from, at); errors.Is(err, jetstream.ErrMsgNotFound) {
-				return ErrLate
-			} else if err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-}
-
-// sources are streams that messages are read from.
-type sources map[string]jetstream.Stream
-
-// read returns a message, as the leader of its stream has it: others may lag behind. Another one that has its place is none.
-func (r *Redo) read(ctx context.Context, from sources, at message.Position) (*jetstream.RawStreamMsg, error) {
-	source := from[at.Stream]
-	if source == nil {
-		var err error
-		if source, err = r.cfg.JS.Stream(ctx, at.Stream); err != nil {
-			return nil, err
-		}
-		source.CachedInfo().Config.AllowDirect = false // What GetMsg goes by.
-		from[at.Stream] = source
-	}
-	m, err := source.GetMsg(ctx, at.Sequence)
-	if err == nil && !m.Time.Equal(at.Stored) {
-		err = jetstream.ErrMsgNotFound
-	}
-	return m, err
-}
-
 // apply does what a record says. again: some of it may be done already. The inputs are settled whatever becomes of the rest, or somebody
 // else would get them.
 func (r *Redo) apply(ctx context.Context, rec *record, again bool) ([]marker, error) {
 	settled := make(chan error, 1)
 	if again {
-		settled <- r.remove(ctx, rec.Acks)
+		settled <- r.remove(ctx, rec)
 	} else {
 		r.cfg.Bridge.ConfirmAck(rec.Acks, func(err error) { settled <- err })
 	}
@@ -189,37 +144,6 @@ func await(ctx context.Context, answers <-chan error, count int) error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// remove settles deliveries that their consumers may not know any more: then a work queue still has the messages.
-func (r *Redo) remove(ctx context.Context, ds []stream.Delivery) error {
-	from := make(sources)
-	for _, d := range ds {
-		at, ok := message.PositionOf(d.Reply)
-		if !ok {
-			continue
-		}
-		_, err := r.read(ctx, from, at)
-		if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrMsgNotFound) {
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		if from[at.Stream].CachedInfo().Config.Retention != jetstream.WorkQueuePolicy {
-			err = r.cfg.Bridge.Ack(d)
-		} else if err = from[at.Stream].DeleteMsg(ctx, at.Sequence); errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
-			// That is any refusal. Somebody else may have been faster; a stream that denies deletes still takes an ack.
-			err = errors.Join(err, r.cfg.Bridge.Ack(d))
-			if _, fault := r.read(ctx, from, at); errors.Is(fault, jetstream.ErrMsgNotFound) {
-				err = nil
-			}
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // purge removes what a stream has on a subject.

@@ -6,9 +6,9 @@
 // and the record removed. Whoever finds a record does what may be missing; nothing happens twice by that, since each part leaves a marker
 // beside its messages until the record is gone.
 //
-//	redo.go      what is decided and done    record.go    how a record is kept
-//	finish.go    what others left undone     letters.go   dead letters
-//	                                         redrive.go   and their way back
+//	redo.go, apply.go  what is decided and done    record.go    how a record is kept
+//	input.go           what it takes, once         letters.go   dead letters
+//	finish.go          what others left undone     redrive.go   and their way back
 //
 // Neighbours: connector calls it, package bridge stores the messages.
 package redo

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -34,10 +35,11 @@ type trace struct {
 	alone   bool      // no other node has begun with it
 }
 
-// sight is a record that nobody seems to work on.
+// sight is a record that this node has found: another one has written it, or this one has given it up.
 type sight struct {
 	since time.Time
-	told  bool // the log has why it cannot be finished
+	told  bool                              // owned by who finishes; the log has why it cannot be
+	acks  atomic.Pointer[[]stream.Delivery] // its inputs; nil: it was not read for them
 }
 
 // watch looks for records that nobody works on, and removes what is left of others, until Stop.
@@ -55,76 +57,90 @@ func (r *Redo) watch() {
 	}
 }
 
-// finishAll does what records say that this node does not work on and has known for so long.
+// finishAll does what records say that this node does not work on and has known for so long, the oldest first.
 func (r *Redo) finishAll(ctx context.Context, age time.Duration) error {
-	from, err := r.cfg.JS.Stream(ctx, streamName)
-	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		return nil
-	}
+	from, parts, err := r.list(ctx)
 	if err != nil {
 		return err
 	}
-	info, err := from.Info(ctx, jetstream.WithSubjectFilter(recordRoot+">"))
-	if err != nil {
-		return err
-	}
-	parts := make(map[string]int)
-	for subject := range info.State.Subjects {
-		parts[recordOf(subject)]++
-	}
-	for _, id := range r.left(parts, age) {
-		rec, err := r.load(ctx, from, id, parts[id])
-		if errors.Is(err, jetstream.ErrMsgNotFound) {
-			continue // Somebody has finished it.
-		}
-		var markers []marker
-		if err == nil {
-			markers, err = r.apply(ctx, rec, true)
-		}
-		if err != nil {
-			r.tell(id, err)
+	sights := r.sights(parts)
+	for _, id := range slices.SortedFunc(maps.Keys(sights), func(a, b string) int { return sights[a].since.Compare(sights[b].since) }) {
+		s := sights[id]
+		if time.Since(s.since) < age || r.works(id) {
 			continue
 		}
-		r.begin(id)
-		r.keep(rec, markers, false)
-		r.cfg.Logger.Info("a transaction was finished that was cut off", "id", id)
+		if err := r.finish(ctx, from, id, parts[id]); err != nil && !s.told {
+			s.told = true
+			r.cfg.Logger.Warn("a transaction waits to be finished", "id", id, "err", err)
+		}
 	}
 	return nil
 }
 
-// tell logs, once, why a record cannot be finished.
-func (r *Redo) tell(id string, err error) {
-	r.mu.Lock()
-	s := r.seen[id]
-	told := s.told
-	s.told = true
-	r.seen[id] = s
-	r.mu.Unlock()
-	if !told {
-		r.cfg.Logger.Warn("a transaction waits to be finished", "id", id, "err", err)
+// finish does what a record says, which is kept in so many parts.
+func (r *Redo) finish(ctx context.Context, from jetstream.Stream, id string, parts int) error {
+	rec, err := r.load(ctx, from, id, parts)
+	if errors.Is(err, jetstream.ErrMsgNotFound) {
+		return nil // Somebody has finished it.
 	}
+	if err != nil {
+		return err
+	}
+	markers, err := r.apply(ctx, rec, true)
+	if err != nil {
+		return err
+	}
+	r.begin(id)
+	r.keep(rec, markers, false)
+	r.cfg.Logger.Info("a transaction was finished that was cut off", "id", id)
+	return nil
 }
 
-// left are the records that nobody seems to work on, the oldest first.
-func (r *Redo) left(parts map[string]int, age time.Duration) []string {
-	now := time.Now()
+// list returns the stream of the records, and in how many parts it has each, by id. They are on disk: the server shows one whose sync has
+// failed too, and nothing must be done for that.
+func (r *Redo) list(ctx context.Context) (from jetstream.Stream, parts map[string]int, err error) {
+	from, err = r.cfg.JS.Stream(ctx, streamName)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		r.crowded.Store(false)
+		return nil, nil, nil
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	info, err := from.Info(ctx, jetstream.WithSubjectFilter(recordRoot+">"))
+	if err != nil {
+		return nil, nil, err
+	}
+	r.crowded.Store(int64(info.State.Bytes) > roomOf(info.Config)/2)
+	if len(info.State.Subjects) == 0 {
+		return from, nil, nil
+	}
+	parts = make(map[string]int)
+	for subject := range info.State.Subjects {
+		parts[recordOf(subject)]++
+	}
+	return from, parts, r.cfg.AwaitDurable(ctx, streamName)
+}
+
+// roomOf is how many octets the stream of the records may have.
+func roomOf(cfg jetstream.StreamConfig) int64 {
+	if cfg.MaxBytes > 0 {
+		return cfg.MaxBytes
+	}
+	return maxBytes
+}
+
+// sights notes which records there are, and returns those that this node has found.
+func (r *Redo) sights(parts map[string]int) map[string]*sight {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.seen, func(id string, _ sight) bool { return parts[id] == 0 })
-	var left []string
+	maps.DeleteFunc(r.seen, func(id string, _ *sight) bool { return parts[id] == 0 })
 	for id := range parts {
-		if r.working[id] {
-			continue
-		}
-		if _, known := r.seen[id]; !known {
-			r.seen[id] = sight{since: now}
-		}
-		if now.Sub(r.seen[id].since) >= age {
-			left = append(left, id)
+		if r.seen[id] == nil && !r.working[id] {
+			r.seen[id] = &sight{since: time.Now()}
 		}
 	}
-	slices.SortFunc(left, func(a, b string) int { return r.seen[a].since.Compare(r.seen[b].since) })
-	return left
+	return maps.Clone(r.seen)
 }
 
 // keep notes that the work of a record is done.

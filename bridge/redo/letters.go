@@ -135,6 +135,9 @@ func (r *Redo) bury(batch []Letter) {
 		}
 		return
 	}
+	if errors.Is(err, ErrLate) {
+		err = nil // Other work has had it, most likely the same move.
+	}
 	for _, l := range ready {
 		l.Done(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -20,17 +21,19 @@ import (
 const (
 	// streamName is the stream of the records.
 	streamName = "natstomp_redo"
-	// maxBytes bounds it where it reserves nothing.
+	// maxBytes bounds it where it reserves nothing. Everywhere the IDs that it remembers have half of that, so that there is room for records.
 	maxBytes = 1 << 30
 	// markerLife is how long a part's marker outlives a record that nobody finishes. It is removed with the record.
 	markerLife = 7 * 24 * time.Hour
 )
 
 var (
-	// ErrInDoubt says that NATS did not say whether it has the record of some work: it is done later, or never.
+	// ErrInDoubt says that NATS, or the disk, did not say whether it has the record of some work: it is done later, or never.
 	ErrInDoubt = errors.New("it is not known whether the transaction is decided")
 	// ErrLate says that an input has been settled by somebody else.
 	ErrLate = errors.New("a message is settled already")
+	// ErrManyIDs says that there is no room to remember the IDs of more work, until some have expired.
+	ErrManyIDs = errors.New("too many ids of transactions are remembered")
 )
 
 // Config is what a Redo works with. All fields are required, but for CleanStart.
@@ -53,13 +56,14 @@ type Config struct {
 type Redo struct {
 	cfg     Config
 	records *stream.Stream
+	crowded atomic.Bool // that was half full at the last look
 
 	mu      sync.Mutex
-	working map[string]bool  // guarded by mu; records that this node works on, or is done with
-	seen    map[string]sight // guarded by mu; records that nobody of this node works on
-	done    []trace          // guarded by mu; of work that is done
-	letters []Letter         // guarded by mu; those that are to be moved
-	moving  bool             // guarded by mu; a goroutine moves them
+	working map[string]bool   // guarded by mu; records that this node works on, or is done with
+	seen    map[string]*sight // guarded by mu; records that it has found
+	done    []trace           // guarded by mu; of work that is done
+	letters []Letter          // guarded by mu; those that are to be moved
+	moving  bool              // guarded by mu; a goroutine moves them
 
 	life    context.Context // ends with Stop, under mu: no goroutine is started any more
 	endLife context.CancelFunc
@@ -80,7 +84,7 @@ type Work struct {
 
 // New returns a Redo that is not started.
 func New(cfg Config) *Redo {
-	r := &Redo{cfg: cfg, working: make(map[string]bool), seen: make(map[string]sight)}
+	r := &Redo{cfg: cfg, working: make(map[string]bool), seen: make(map[string]*sight)}
 	r.records = stream.NewStream(cfg.Bridge.Client, streamName)
 	r.records.Ensure = r.ensure
 	r.life, r.endLife = context.WithCancel(context.Background())
@@ -137,6 +141,9 @@ func (r *Redo) ensure(ctx context.Context) error {
 // nor will. Work that is decided while NATS does not let it be done within the time-out is done later, which is no error.
 func (r *Redo) Do(w Work) error {
 	rec := &record{id: rand.Text(), at: time.Now(), Work: w}
+	if len(w.IDs) > 0 && r.crowded.Load() {
+		return ErrManyIDs
+	}
 	if err := r.prepare(w.Sends); err != nil {
 		return err
 	}
@@ -146,7 +153,7 @@ func (r *Redo) Do(w Work) error {
 	r.begin(rec.id)
 	if err := r.decide(rec); err != nil {
 		r.end(rec.id)
-		if stream.Away(err) || errors.Is(err, stream.ErrStopped) {
+		if stream.Away(err) || errors.Is(err, stream.ErrStopped) || errors.Is(err, broker.ErrStore) {
 			err = fmt.Errorf("%w: %w", ErrInDoubt, err)
 		}
 		return err
@@ -170,6 +177,12 @@ func (r *Redo) begin(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.working[id] = true
+}
+
+func (r *Redo) works(id string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.working[id]
 }
 
 func (r *Redo) end(id string) {

@@ -37,6 +37,8 @@ type Delivery struct {
 	Sequence uint64
 	// Count is JetStream's count of its deliveries, this one included.
 	Count uint64
+	// Redelivered says that it may not be the first.
+	Redelivered bool
 	// Size is its octets, for the limits.
 	Size int
 	// Origin names the connection that has sent it, if that is known.

@@ -290,12 +290,8 @@ func (s *Subscription) take(m *nats.Msg) {
 		s.c.delays.giveBack(d, time.UnixMilli(due))
 		return
 	}
-	x := message.Stored{
-		Redelivered: at.Count > 1 || at.Sequence <= s.source.Mark.Sequence(),
-		Count:       at.Count,
-		Sequence:    at.Sequence,
-		Timestamp:   at.Stored.UnixMilli(),
-	}
+	d.Redelivered = at.Count > 1 || at.Sequence <= s.source.Mark.Sequence()
+	x := message.Stored{Redelivered: d.Redelivered, Count: at.Count, Sequence: at.Sequence, Timestamp: at.Stored.UnixMilli()}
 	destination, ok := s.View.Shown(s.c.cfg.Router, m.Subject)
 	if !ok || s.d.early(at.Sequence, at.Stored) || s.overdue(m, &x) || !s.wants(&s.View, m, &x) {
 		// It is never shown, so nobody could settle it.

@@ -1,0 +1,164 @@
+package redo
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/bridge/stream"
+)
+
+// catchUpPage is how many messages catchUp asks for at a time.
+const catchUpPage = 64
+
+// input is a message of a consumer, whichever delivery of it.
+type input struct {
+	stream, consumer string
+	sequence         uint64
+	stored           int64 // in ns since the epoch: a stream that is made anew begins its sequences again
+}
+
+func inputOf(at message.Position) input {
+	return input{at.Stream, at.Consumer, at.Sequence, at.Stored.UnixNano()}
+}
+
+// checkInputs returns ErrLate if other work has had an input: one that was delivered before, perhaps by a node that died when it had decided; or
+// one that was held for long, perhaps by a client that was cut off.
+func (r *Redo) checkInputs(w Work) error {
+	long := time.Since(w.Since) >= stream.AckWait-abandoned
+	doubted := slices.DeleteFunc(slices.Clone(w.Acks), func(d stream.Delivery) bool { return !long && !d.Redelivered })
+	if len(doubted) == 0 {
+		return nil
+	}
+	return r.cfg.Bridge.Retry(func(ctx context.Context) error {
+		taken, err := r.takenInputs(ctx) // First: when a record is gone, its inputs are.
+		if err != nil {
+			return err
+		}
+		from := make(sources)
+		for _, d := range doubted {
+			at, ok := message.PositionOf(d.Reply)
+			if !ok {
+				continue
+			}
+			if taken[inputOf(at)] {
+				return errors.Join(ErrLate, r.cfg.Bridge.Ack(d)) // Or it comes again and again until that work is finished.
+			}
+			if _, err := r.read(ctx, from, at); errors.Is(err, jetstream.ErrMsgNotFound) {
+				return ErrLate
+			} else if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// takenInputs are those of the records that this node has not written, or has given up. Each record is read once for that.
+func (r *Redo) takenInputs(ctx context.Context) (map[input]bool, error) {
+	from, parts, err := r.list(ctx)
+	if err != nil {
+		return nil, err
+	}
+	taken := make(map[input]bool)
+	for id, s := range r.sights(parts) {
+		acks := s.acks.Load()
+		if acks == nil {
+			rec, err := r.load(ctx, from, id, parts[id])
+			if errors.Is(err, jetstream.ErrMsgNotFound) {
+				continue // Somebody has finished it.
+			}
+			if err != nil {
+				return nil, err
+			}
+			acks = new(rec.Acks)
+			s.acks.Store(acks)
+		}
+		for _, d := range *acks {
+			at, _ := message.PositionOf(d.Reply)
+			taken[inputOf(at)] = true
+		}
+	}
+	return taken, nil
+}
+
+// sources are streams that messages are read from.
+type sources map[string]jetstream.Stream
+
+// read returns a message, as the leader of its stream has it: others may lag behind. Another one that has its place is none.
+func (r *Redo) read(ctx context.Context, from sources, at message.Position) (*jetstream.RawStreamMsg, error) {
+	source := from[at.Stream]
+	if source == nil {
+		var err error
+		if source, err = r.cfg.JS.Stream(ctx, at.Stream); err != nil {
+			return nil, err
+		}
+		source.CachedInfo().Config.AllowDirect = false // What GetMsg goes by.
+		from[at.Stream] = source
+	}
+	m, err := source.GetMsg(ctx, at.Sequence)
+	if err == nil && !m.Time.Equal(at.Stored) {
+		err = jetstream.ErrMsgNotFound
+	}
+	return m, err
+}
+
+// remove settles the inputs of a record, whose deliveries their consumers may not know any more: then a work queue still has the messages.
+func (r *Redo) remove(ctx context.Context, rec *record) error {
+	from := make(sources)
+	for _, d := range slices.Backward(rec.Acks) { // So that a consumer catches up once.
+		at, ok := message.PositionOf(d.Reply)
+		if !ok {
+			continue
+		}
+		_, err := r.read(ctx, from, at)
+		if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrMsgNotFound) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if from[at.Stream].CachedInfo().Config.Retention != jetstream.WorkQueuePolicy {
+			passed := r.catchUp(ctx, at, rec.at)
+			err = errors.Join(r.cfg.Bridge.Ack(d), r.cfg.Bridge.GiveBack(passed))
+		} else if err = from[at.Stream].DeleteMsg(ctx, at.Sequence); errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
+			// That is any refusal. Somebody else may have been faster; a stream that denies deletes still takes an ack.
+			err = errors.Join(err, r.cfg.Bridge.Ack(d))
+			if _, fault := r.read(ctx, from, at); errors.Is(fault, jetstream.ErrMsgNotFound) {
+				err = nil
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// catchUp has a consumer of the embedded server deliver up to a message that it had delivered before a time, and returns those deliveries. JetStream
+// saves late how far a consumer is, and ignores the ack of what lies ahead.
+func (r *Redo) catchUp(ctx context.Context, to message.Position, before time.Time) (passed []stream.Delivery) {
+	if r.cfg.External() {
+		return nil // It has not ended with the process.
+	}
+	c, err := r.cfg.JS.Consumer(ctx, to.Stream, to.Consumer)
+	if err != nil || c.CachedInfo().Created.After(before) {
+		return nil // It was deleted.
+	}
+	for last, got := c.CachedInfo().Delivered.Stream, -1; last < to.Sequence && got < len(passed); {
+		got = len(passed)
+		page, err := c.FetchNoWait(catchUpPage)
+		if err != nil {
+			break
+		}
+		for m := range page.Messages() {
+			at, _ := message.PositionOf(m.Reply())
+			last, passed = max(last, at.Sequence), append(passed, stream.Delivery{Reply: m.Reply(), Sequence: at.Sequence})
+		}
+	}
+	return passed
+}

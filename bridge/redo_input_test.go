@@ -174,15 +174,17 @@ func TestRecordThatTheDiskRefused(t *testing.T) {
 	c := newConsumer(1)
 	defer g.leaveAll(g.subscribe("/queue/in", c), c)
 	c.want(t, "job")
-	g.do(redo.Work{Sends: g.to("/queue/out")})
+	r := g.redo(&logged{})
+	if err := r.Do(redo.Work{Sends: g.to("/queue/out")}); err != nil {
+		t.Fatal(err)
+	}
 	// A device cannot be synced, so a link to one is put beside the records.
 	if err := os.Symlink(os.DevNull, filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", redoStream, "msgs", "0.blk")); err != nil {
 		t.Fatal(err)
 	}
-	r := g.redo(&logged{})
 	err = r.Do(redo.Work{Sends: g.to("/queue/out"), Acks: c.takeHeld(), Since: time.Now()})
-	if !errors.Is(err, broker.ErrStore) {
-		t.Fatalf("got %v, want %v", err, broker.ErrStore)
+	if !errors.Is(err, broker.ErrStore) || !errors.Is(err, redo.ErrInDoubt) {
+		t.Errorf("got %v, want %v for %v", err, redo.ErrInDoubt, broker.ErrStore)
 	}
 	if err := r.Start(t.Context()); !errors.Is(err, broker.ErrStore) || g.waiting("in") != 1 {
 		t.Errorf("a look at the records: got %v and %d inputs left, want %v and 1", err, g.waiting("in"), broker.ErrStore)

@@ -39,6 +39,7 @@ const (
 	nameKey     = "natstomp_name"
 	startKey    = "natstomp_start"
 	selectorKey = "natstomp_selector"
+	patternKey  = "natstomp_pattern" // of an exchange, where the filter takes more
 )
 
 // DurableID names a durable subscription. Both parts together do.
@@ -89,7 +90,7 @@ func (b *Bridge) attach(route router.Route, above string, id DurableID, start *s
 		c, err = b.cfg.JS.Consumer(ctx, st.Name, id.consumer())
 		if errors.Is(err, jetstream.ErrConsumerNotFound) {
 			made, isNew = true, true
-			c, err = b.makeDurable(ctx, st.Name, filters, id, start, selector)
+			c, err = b.makeDurable(ctx, st.Name, filters, id, start, map[string]string{selectorKey: selector, patternKey: route.Filter})
 		}
 		return err
 	})
@@ -145,8 +146,9 @@ func filtersOf(cfg jetstream.ConsumerConfig) []string {
 	return []string{cfg.FilterSubject}
 }
 
-// makeDurable makes the consumer of a durable subscription. Where another node was faster it returns that one.
-func (b *Bridge) makeDurable(ctx context.Context, in string, filters []string, id DurableID, start *stream.Start, selector string) (jetstream.Consumer, error) {
+// makeDurable makes the consumer of a durable subscription, with metadata that say which messages it wants. Where another node was faster it
+// returns that one.
+func (b *Bridge) makeDurable(ctx context.Context, in string, filters []string, id DurableID, start *stream.Start, wants map[string]string) (jetstream.Consumer, error) {
 	if err := b.roomForDurable(ctx, in); err != nil {
 		return nil, err
 	}
@@ -156,8 +158,10 @@ func (b *Bridge) makeDurable(ctx context.Context, in string, filters []string, i
 	cfg := sharedConfig(id.consumer())
 	cfg.Description = "natstomp durable subscription"
 	cfg.Metadata = map[string]string{identityKey: id.Identity, nameKey: id.Name, startKey: start.String()}
-	if selector != "" {
-		cfg.Metadata[selectorKey] = selector
+	for key, value := range wants {
+		if value != "" {
+			cfg.Metadata[key] = value
+		}
 	}
 	stream.SetFilters(&cfg, filters)
 	start.Apply(&cfg)
@@ -207,7 +211,7 @@ func (id DurableID) same(have jetstream.ConsumerConfig, route router.Route, star
 	switch {
 	case have.Metadata[identityKey] != id.Identity || have.Metadata[nameKey] != id.Name:
 		return fmt.Errorf("consumer %s is another's", have.Durable)
-	case filtersOf(have)[0] != filterOf(route):
+	case filtersOf(have)[0] != filterOf(route) || have.Metadata[patternKey] != route.Filter:
 		return ErrDurableFilter
 	case start != nil && have.Metadata[startKey] != start.String():
 		return ErrDurableStart
@@ -222,7 +226,7 @@ func (b *Bridge) DurableRoute(id DurableID) (router.Route, error) {
 	if err != nil {
 		return router.Route{}, err
 	}
-	route := router.Route{Pattern: router.Events, Subject: filtersOf(have)[0]}
+	route := router.Route{Pattern: router.Events, Subject: filtersOf(have)[0], Filter: have.Metadata[patternKey]}
 	if stream == storeStream {
 		route.Pattern = router.Store
 	}

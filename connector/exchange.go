@@ -45,9 +45,9 @@ type target struct {
 // exchange is a compiled Exchange, or one that the host program decides about.
 type exchange struct {
 	Exchange
-	keys    []string   // by binding, in the form that a route has
-	targets [][]target // by binding
-	turn    atomic.Uint32
+	keys    []string        // by binding, in the form that a route has
+	targets [][]target      // by binding
+	turns   []atomic.Uint32 // of round-robin, by the first binding of a key
 	choose  func(*Message) []string
 }
 
@@ -61,7 +61,7 @@ func newExchanges(r *router.Router, cfg Config) (exchanges, error) {
 		x[name] = &exchange{choose: choose}
 	}
 	for _, e := range cfg.Destinations.Exchanges {
-		c := &exchange{Exchange: e, targets: make([][]target, len(e.Bindings))}
+		c := &exchange{Exchange: e, targets: make([][]target, len(e.Bindings)), turns: make([]atomic.Uint32, len(e.Bindings))}
 		for i, b := range e.Bindings {
 			c.keys = append(c.keys, dotted(b.Key))
 			for _, to := range b.To {
@@ -174,7 +174,8 @@ func (x *expansion) next(e *exchange, t target, key string) ([]target, error) {
 	}
 	one := rand.IntN(len(next)) //nolint:gosec // A choice, no secret.
 	if e.Choose == "round-robin" {
-		one = int(e.turn.Add(1)-1) % len(next)
+		first := slices.IndexFunc(e.keys, func(bound string) bool { return e.matches(bound, key) })
+		one = int((e.turns[first].Add(1) - 1) % uint32(len(next)))
 	}
 	return next[one : one+1], nil
 }

@@ -217,3 +217,19 @@ func TestExchangesAreValidated(t *testing.T) {
 		}
 	}
 }
+
+// TestRoundRobinOfEachKey: the messages of one key do not take the turns of another.
+func TestRoundRobinOfEachKey(t *testing.T) {
+	g := start(t, func(cfg *connector.Config) {
+		cfg.Destinations.Exchanges = []connector.Exchange{{Name: "jobs", Type: "distribution", Choose: "round-robin", Bindings: []connector.ExchangeBinding{
+			{Key: "eu", To: []string{"/topic/a", "/topic/b"}}, {Key: "us", To: []string{"/topic/c", "/topic/d"}},
+		}}}
+	})
+	got, c := hearAll(t, g), g.dial()
+	for _, key := range []string{"eu", "us", "eu", "us"} {
+		c.Publish("/exchange/jobs/"+key, "x")
+	}
+	if where, want := got.arrive(t, 4), "/topic/a /topic/b /topic/c /topic/d"; where != want {
+		t.Errorf("they went to %s, want %s", where, want)
+	}
+}

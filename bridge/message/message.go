@@ -1,6 +1,7 @@
 package message
 
 import (
+	"cmp"
 	"net/url"
 	"slices"
 	"strconv"
@@ -352,24 +353,25 @@ type View struct {
 	// Dots says that a destination made from a subject has dots between its tokens, not slashes.
 	Dots bool
 
-	route router.Route // the subscription's, where Destination is empty
+	route router.Route // the subscription's, where the subject of each message counts
 }
 
 // Of returns the view of a subscription of route.
 func (v View) Of(route router.Route) View {
-	if v.Destination == "" {
+	if v.Destination == "" || route.Filter != "" {
 		v.route = route
 	}
 	return v
 }
 
 // Shown is what the destination header says for a message on subject. false: a native publisher's subject that no STOMP
-// client could name.
+// client could name, or one that the pattern of the route does not take.
 func (v *View) Shown(r *router.Router, subject string) (string, bool) {
-	if v.Destination != "" {
+	if v.Destination != "" && v.route.Filter == "" {
 		return v.Destination, true
 	}
-	return r.Shown(v.route, subject, v.Dots)
+	shown, ok := r.Shown(v.route, subject, v.Dots)
+	return cmp.Or(v.Destination, shown), ok
 }
 
 // Wants says whether the receiver wants to see a message. stored is nil on a topic.

@@ -34,8 +34,8 @@ func (s *Server) accept(l net.Listener) {
 }
 
 // admit starts the session of a new socket. The slot below limits.connections is taken here; who gets none is told so
-// at the handshake.
-func (s *Server) admit(nc net.Conn, h handshake) {
+// at the handshake. nil: the socket is closed instead.
+func (s *Server) admit(nc net.Conn, h handshake) *conn {
 	raw := nc
 	for over, ok := raw.(interface{ NetConn() net.Conn }); ok; over, ok = raw.(interface{ NetConn() net.Conn }) {
 		raw = over.NetConn()
@@ -51,12 +51,13 @@ func (s *Server) admit(nc net.Conn, h handshake) {
 	if c == nil {
 		s.turnedAway[why].Add(1)
 		_ = nc.Close() // Nobody was promised anything.
-		return
+		return nil
 	}
 	s.wg.Go(func() {
 		defer s.forget(c)
 		c.serve()
 	})
+	return c
 }
 
 // enter makes the session of a new socket and gives it a slot, or tells why there is none for it. s.mu is held.
@@ -119,15 +120,21 @@ func (s *Server) seat(c *conn) error {
 	return nil
 }
 
+// unseat takes back what seat gave, once.
+func (s *Server) unseat(c *conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c.user == "" {
+		return
+	}
+	if s.users[c.user]--; s.users[c.user] == 0 {
+		delete(s.users, c.user)
+	}
+}
+
 // freeSlot gives back the slot of a session that only waits for its peer to close.
 func (s *Server) freeSlot(c *conn) {
 	s.mu.Lock()
-	if c.user != "" {
-		if s.users[c.user]--; s.users[c.user] == 0 {
-			delete(s.users, c.user)
-		}
-		c.user = "" // It has none any more.
-	}
 	if !c.refused && c.via != viaLocal {
 		s.taken--
 		c.refused = true // It has none any more.

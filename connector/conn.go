@@ -91,7 +91,7 @@ type conn struct {
 	fault        error                      // guarded by mu; why the server ended the session
 	lost         []autoAck                  // guarded by mu; deliveries that were dropped unwritten
 	broken       bool                       // guarded by mu; the client left without a word
-	revoked      bool                       // guarded by mu; the session has lost what it rests on
+	revoked      bool                       // guarded by mu; the session has lost what it rests on, or was dismissed
 	queues       map[*subscription]struct{} // guarded by mu; queue subscriptions that pull
 	unacked      int                        // guarded by mu; messages that the client holds
 	unackedBytes int                        // guarded by mu; octets of those

@@ -324,3 +324,23 @@ func TestPublishFromMany(t *testing.T) {
 		t.Errorf("got %d messages, want %d", count.Load(), publishers*each)
 	}
 }
+
+// TestPublishIsNotSpoiledForTheNext: its sessions are used again.
+func TestPublishIsNotSpoiledForTheNext(t *testing.T) {
+	s := server(t, embedded(t))
+	err := s.Publish(t.Context(), "/topic/a", map[string]string{"reply-to": "/temp-queue/r"}, nil)
+	if err == nil || !strings.Contains(err.Error(), "hears no answer") {
+		t.Errorf("with a reply-to of its own: got %v, want it refused", err)
+	}
+	publish(t, s, "/topic/a", nil, "1")
+	connections := s.Connections()
+	if len(connections) == 0 {
+		t.Fatal("the session of Publish is not listed")
+	}
+	for _, c := range connections {
+		if _, err := s.Disconnect(t.Context(), c.ID, "maintenance"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	publish(t, s, "/topic/a", nil, "2")
+}

@@ -57,6 +57,7 @@ func (c *conn) finish(receipt string, cause error) {
 	c.returnLost()
 	c.work.Wait()
 	why := c.why(cause)
+	c.srv.unseat(c) // The user may come again while hooks take their time.
 	c.farewell(why)
 	c.srv.freeSlot(c)
 	c.part(why, quiet)

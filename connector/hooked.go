@@ -51,6 +51,9 @@ func (c *conn) ask(hook string, call func() error) (err error) {
 		return nil
 	case errors.As(err, &told) && told != nil:
 		return told
+	case c.srv.stopping.Load(), c.srv.draining.Load() && c.via != viaLocal:
+		c.log.Debug("a hook failed while the server stops", "hook", hook, "err", err)
+		return errStopping // Its context has ended, most likely. The client connects again.
 	}
 	return errors.New("hook " + hook + ": " + err.Error())
 }
@@ -109,11 +112,11 @@ func (c *conn) askLogin(f *frame.Frame) error {
 	}
 	if err == nil {
 		c.mu.Lock()
-		c.metadata = user.Metadata
+		c.metadata = maps.Clone(user.Metadata)
 		c.mu.Unlock()
 		return c.assume(auth.Identity{Name: user.Name, Roles: user.Roles, Expires: user.Expires, Source: auth.Program})
 	}
-	if errors.Is(c.turnAway(err), errStopping) {
+	if stops(err) || stops(c.turnAway(err)) {
 		return errStopping
 	}
 	return err

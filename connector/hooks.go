@@ -39,7 +39,7 @@ type Hooks struct {
 	// Disconnected is told of the end of each session that Connected was told of, however it came, after Unsubscribed for what the
 	// client was still subscribed to. The session is not among Connections any more, and what it held has gone back to its queues. The
 	// error is nil after a DISCONNECT, a *ClientError with what the client was told, ErrStopped, io.EOF where the client has just closed,
-	// or another reason.
+	// or another reason. Until it returns the session counts for limits.connections.
 	Disconnected func(s *Session, why error)
 	// Subscribed is told of a subscription, before the client gets its RECEIPT.
 	Subscribed func(s *Session, sub ConnectionSubscription)

@@ -2,9 +2,12 @@ package connector_test
 
 import (
 	"context"
+	"errors"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/rig"
 )
@@ -85,5 +88,102 @@ func TestLoginThatComesTooLate(t *testing.T) {
 		c := g.pipe()
 		c.Octets("CONNECT\n\n\x00")
 		c.Refused("internal error")
+	})
+}
+
+// TestHookThatAStopInterrupts: its client gets no ERROR, so that it connects again.
+func TestHookThatAStopInterrupts(t *testing.T) {
+	asked, why := make(chan struct{}, 1), make(chan error, 1)
+	wait := func(ctx context.Context) error {
+		asked <- struct{}{}
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	for name, hooks := range map[string]connector.Hooks{
+		"Allow": {Allow: func(ctx context.Context, _ *connector.Session, _ authz.Action, _ string) error { return wait(ctx) }},
+		"Send":  {Send: func(ctx context.Context, _ *connector.Session, _ *connector.Message) error { return wait(ctx) }},
+	} {
+		hooks.Disconnected = func(_ *connector.Session, err error) { why <- err }
+		t.Run(name, func(t *testing.T) {
+			g := start(t, func(cfg *connector.Config) { cfg.Hooks = hooks })
+			c := g.dial()
+			c.send("/topic/a", nil, "receipt", "never")
+			<-asked
+			var stopped sync.WaitGroup
+			defer stopped.Wait()
+			stopped.Go(g.stop)
+			if err := c.ExpectClose(rig.Patience); err != nil {
+				t.Error(err)
+			}
+			_ = c.Close()
+			if err := <-why; !errors.Is(err, connector.ErrStopped) {
+				t.Errorf("Disconnected is told %v, want %v", err, connector.ErrStopped)
+			}
+		})
+	}
+}
+
+func TestUserComesAgainWhileDisconnectedIsBusy(t *testing.T) {
+	told, free := make(chan struct{}, 2), make(chan struct{})
+	g := start(t, func(cfg *connector.Config) {
+		cfg.Limits.ConnectionsPerUser = 1
+		cfg.Hooks.Login = func(context.Context, *connector.Login) (*connector.User, error) {
+			return &connector.User{Name: "ann"}, nil
+		}
+		cfg.Hooks.Disconnected = func(*connector.Session, error) {
+			told <- struct{}{}
+			<-free
+		}
+	})
+	defer close(free)
+	g.dial().Ask("DISCONNECT")
+	<-told
+	g.dial().Alive()
+}
+
+// TestMetadataIsEachSessionsOwn: a program may return one map for all, and write to that of a session in its hooks.
+func TestMetadataIsEachSessionsOwn(t *testing.T) {
+	shared := map[string]string{"plan": "free"}
+	inMemory(t, func(cfg *connector.Config) {
+		cfg.Hooks.Login = func(context.Context, *connector.Login) (*connector.User, error) {
+			return &connector.User{Metadata: shared}, nil
+		}
+		cfg.Hooks.Send = func(_ context.Context, s *connector.Session, m *connector.Message) error {
+			s.User().Metadata["sent"] += "x"
+			m.Body = []byte(s.User().Metadata["sent"])
+			return nil
+		}
+	}, func(_ *testing.T, g *node) {
+		c, d := g.dial(), g.dial()
+		c.subscribe("/topic/a", "auto")
+		for _, step := range []struct {
+			by   *client
+			want string
+		}{{c, "x"}, {c, "xx"}, {d, "x"}} {
+			step.by.send("/topic/a", nil)
+			c.Message(step.want)
+		}
+	})
+}
+
+// TestLastWordsBeforeDisconnect: a program says why, and then ends the session.
+func TestLastWordsBeforeDisconnect(t *testing.T) {
+	var id string // of the last session
+	inMemory(t, func(cfg *connector.Config) {
+		cfg.Hooks.Connected = func(s *connector.Session) { id = s.ID() }
+	}, func(t *testing.T, g *node) {
+		c := g.dial()
+		c.subscribe("/topic/notices", "auto")
+		words := numbered(3, 300<<10) // More than is written at once.
+		for _, body := range words {
+			publish(t, g.Server.Server, "/topic/notices", nil, string(body))
+		}
+		if found, err := g.Disconnect(t.Context(), id, "good bye"); !found || err != nil {
+			t.Fatalf("got %v, %v, want true", found, err)
+		}
+		for range words {
+			c.Next("MESSAGE")
+		}
+		c.Refused("good bye")
 	})
 }

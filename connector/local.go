@@ -71,6 +71,7 @@ func (l *localEnd) deafen() { _ = l.in.Close() } // A pipe's close does not fail
 // programEnd is the other one. Reading and writing are for one goroutine each.
 type programEnd struct {
 	out, in net.Conn
+	session *conn
 	dec     *frame.Decoder
 	frame   frame.Frame
 	buf     []byte
@@ -83,8 +84,8 @@ func (s *Server) openLocal() (*programEnd, error) {
 	}
 	requests, requested := net.Pipe()
 	answered, answers := net.Pipe()
-	s.admit(&localEnd{Conn: answers, in: requested}, handshake{})
 	l := &programEnd{out: requests, in: answered, dec: frame.NewDecoder(answered, frame.Limits{})}
+	l.session = s.admit(&localEnd{Conn: answers, in: requested}, handshake{})
 	connect := frame.Frame{Command: frame.Connect, Headers: []frame.Header{header("accept-version", "1.2")}}
 	if err := l.exchange(&connect, frame.Connected); err != nil {
 		l.close()
@@ -226,11 +227,14 @@ func (s *Server) PublishJSON(ctx context.Context, destination string, headers ma
 // takeLocal returns an idle session, or a new one.
 func (s *Server) takeLocal() (*programEnd, error) {
 	s.mu.Lock()
-	if n := len(s.idle); n > 0 {
+	for n := len(s.idle); n > 0; n-- {
 		l := s.idle[n-1]
 		s.idle = s.idle[:n-1]
-		s.mu.Unlock()
-		return l, nil
+		if !l.session.failed.Load() {
+			s.mu.Unlock()
+			return l, nil
+		}
+		l.close() // Somebody has disconnected it.
 	}
 	s.mu.Unlock()
 	return s.openLocal()

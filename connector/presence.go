@@ -20,7 +20,7 @@ func (e *SilentError) Error() string { return fmt.Sprintf("these nodes do not an
 type dismissal struct{ ID, Text string }
 
 // Disconnect ends the session of that Session.ID or Connection.ID, on whatever node: the client gets an ERROR with the text, or just a
-// closed connection if that is empty, and what it held goes to others. It returns false if there is no such session, with a *SilentError if
+// closed connection if that is empty, after what was on its way to it, which it has 1 s to read; what it held goes to others. It returns false if there is no such session, with a *SilentError if
 // a node that may have it did not answer within 2 s. It does not wait for the end.
 func (s *Server) Disconnect(ctx context.Context, id, text string) (bool, error) {
 	d := dismissal{id, text}
@@ -53,7 +53,7 @@ func (s *Server) dismiss(d dismissal) bool {
 		session := c.shown.session
 		c.mu.Unlock()
 		c.audit.Info("client.kicked", "session", session)
-		c.revoke(&ClientError{Text: d.Text, reason: "kicked"})
+		c.dismiss(&ClientError{Text: d.Text, reason: "kicked"}, false)
 		return true
 	}
 	return false

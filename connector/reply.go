@@ -113,6 +113,9 @@ func (c *conn) localFor(destination []byte, route router.Route) (*subscription, 
 	if route.Pattern == router.Reply {
 		return nil, refuse("header reply-to names %s, which is not subscribed on this connection", quotable(destination))
 	}
+	if c.via == viaLocal { // An answer would come to whoever publishes next.
+		return nil, refuse("header reply-to names %s, where Publish hears no answer; name a topic or a queue, and Subscribe to it", quotable(destination))
+	}
 	key := string(destination)
 	if _, taken := c.subs[key]; taken {
 		return nil, refuse("header reply-to names %s, which is the id of another subscription on this connection", quotable(key))

@@ -189,11 +189,16 @@ func (c *conn) recheck() {
 }
 
 // revoke ends a session that has lost what it rests on. What waits to be written it has no right to any more: the ERROR
-// comes next. finish waits for no client that does not read it.
-func (c *conn) revoke(err error) {
+// comes next.
+func (c *conn) revoke(err error) { c.dismiss(err, true) }
+
+// dismiss ends a session with an ERROR, behind what waits to be written or in its place. finish waits for no client that does not read it.
+func (c *conn) dismiss(err error, discard bool) {
 	c.mu.Lock()
 	if !c.failed.Load() {
-		c.lost = append(c.lost, c.out.discard()...)
+		if discard {
+			c.lost = append(c.lost, c.out.discard()...)
+		}
 		c.revoked = true
 		c.fail(err, "")
 	}

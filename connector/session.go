@@ -12,8 +12,8 @@ type Session struct{ c *conn }
 // ID names the session: the Connection.ID, which no other one, on any node, has.
 func (s *Session) ID() string { return s.c.id }
 
-// User returns who the client is. Metadata is the map that Hooks.Login returned, not a copy: the hooks of the session may change
-// it, since they are called one after the other; nobody else may.
+// User returns who the client is. Metadata is the session's own copy of what Hooks.Login returned, the same map each time. Its hooks may
+// change it, since they are called one after the other; where they do, nobody else may even read it, a Handler neither.
 func (s *Session) User() User {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()

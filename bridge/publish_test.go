@@ -1,12 +1,14 @@
 package bridge_test
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
@@ -67,5 +69,29 @@ func TestClientHeadersMeanNothingToNATS(t *testing.T) {
 	}
 	if got, want := s.CachedInfo().State.Msgs, uint64(11); got != want {
 		t.Errorf("%d messages stored, want %d", got, want)
+	}
+}
+
+// TestPubAckOfAnotherStream: a service on the subject of a queue passes on that of what it has stored itself.
+func TestPubAckOfAnotherStream(t *testing.T) {
+	g := newRig(t, nil)
+	g.stored("/queue/a", "1")
+	info, err := g.Info(t.Context(), bridge.QueueStream("a"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	info.Config.NoAck = true // So the test says when the queue answers, and what.
+	if _, err := g.js.UpdateStream(t.Context(), info.Config); err != nil {
+		t.Fatal(err)
+	}
+	_, err = g.nc.Subscribe("stomp.>", func(m *nats.Msg) {
+		_ = m.Respond([]byte(`{"stream":"AUDIT","seq":1}`)) // What is not sent is missed below.
+		_ = m.Respond([]byte(`{"error":{"description":"maximum bytes exceeded"},"stream":"` + info.Config.Name + `"}`))
+	})
+	if err = errors.Join(err, g.nc.Flush()); err != nil {
+		t.Fatal(err)
+	}
+	if err := g.send("/queue/a", "2"); !errors.Is(err, stream.ErrQueueFull) {
+		t.Errorf("got %v, want %v", err, stream.ErrQueueFull)
 	}
 }

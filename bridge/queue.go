@@ -74,7 +74,7 @@ func (qs *queues) newQueue(channel, subject string) *queue {
 		durable: st.Consumer(stream.DurableName, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream),
 	}
 	st.Ensure = func(ctx context.Context) error { return qs.create(ctx, q) }
-	st.Expires = q.expiry
+	st.Expires, st.OneSubject = q.expiry, true
 	if settings := qs.b.cfg.Queues.Settings; settings != nil {
 		q.settings = settings(channel)
 	}

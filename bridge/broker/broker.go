@@ -104,9 +104,7 @@ func (b *Broker) Links() map[string]*Conn {
 const writeBuffer = 256 << 10
 
 func (b *Broker) connect() error {
-	if own := b.srv.GlobalAccount(); own != nil {
-		b.Data.requests.listeners = own.Interest
-	}
+	b.Data.requests.reuses = b.cfg.Embedded.ConfigFile == "" // That may have leaf nodes, and other accounts.
 	for r, c := range b.conns() {
 		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(gatherers{b.srv}), nats.WriteBufferSize(writeBuffer))
 		if b.login != nil {

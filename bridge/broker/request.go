@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"strconv"
 	"strings"
 	"sync"
@@ -19,48 +20,43 @@ const (
 // requests is one inbox for the answers to many requests. The last token of a reply subject is a place in list, a dash, and a number
 // that no other has.
 //
-// It takes a server long to find the way to a subject that is new to it. So the next request in a place has the same reply subject,
-// but only where no second answer can come and pass for its own: one alone, the stream, has heard the last one, and has answered.
+// It takes a server long to find the way to a subject that is new to it. So where a stream has answered, the next request to that stream
+// has the same reply subject. It answers once; what others say there, late or not, does not name it and is not taken.
 type requests struct {
 	prefix string
-	// listeners is how many hear a subject; nil: that is not known.
-	listeners func(subject string) int
+	reuses bool // no other server can hear what is sent, so no other stream of the same name
 
 	mu      sync.Mutex
 	list    []request // guarded by mu
 	free    []int     // guarded by mu; places in list
 	numbers uint64    // guarded by mu; the last that was given out
-	single  string    // guarded by mu; a subject that one alone heard after the last answer came
 	stopped bool      // guarded by mu; nothing is waited for any more
 }
 
 type request struct {
 	reply  string // empty in a free place: the next one needs a new one
-	single bool   // one alone hears it
+	stream string // that alone may answer; empty: anybody
 	sweeps int    // that it has waited for
 	done   func(*nats.Msg, error)
 }
 
 // RequestAsync publishes m, which it does not change, and calls done exactly once: with the answer, or with the fault. done
 // must not block and must not keep the answer.
-func (c *Conn) RequestAsync(m *nats.Msg, done func(*nats.Msg, error)) {
+func (c *Conn) RequestAsync(m *nats.Msg, done func(*nats.Msg, error)) { c.StoreAsync("", m, done) }
+
+// StoreAsync is RequestAsync for which only a stream's word counts, or the server's that there is none; with an empty name anybody's. The
+// name is one that JSON does not escape. Who hears m must have no reason to store in that stream, and to pass the PubAck on.
+func (c *Conn) StoreAsync(stream string, m *nats.Msg, done func(*nats.Msg, error)) {
 	asked := *m
-	asked.Reply = c.requests.expect(m.Subject, done)
+	asked.Reply = c.requests.expect(stream, done)
 	if err := c.PublishMsg(&asked); err != nil {
 		c.requests.end(asked.Reply, nil, err)
 	}
 }
 
-// expect returns the reply subject for a request to a subject.
-func (r *requests) expect(subject string, done func(*nats.Msg, error)) (reply string) {
+// expect returns the reply subject of a request.
+func (r *requests) expect(stream string, done func(*nats.Msg, error)) (reply string) {
 	r.mu.Lock()
-	if r.listeners != nil && r.single != subject {
-		r.mu.Unlock()
-		single := r.listeners(subject) == 1
-		if r.mu.Lock(); single {
-			r.single = subject
-		}
-	}
 	if r.stopped {
 		r.mu.Unlock()
 		done(nil, ErrStopped)
@@ -72,13 +68,13 @@ func (r *requests) expect(subject string, done func(*nats.Msg, error)) (reply st
 	}
 	at := r.free[len(r.free)-1]
 	r.free = r.free[:len(r.free)-1]
-	if reply = r.list[at].reply; reply == "" {
+	if reply = r.list[at].reply; reply == "" || r.list[at].stream != stream {
 		r.numbers++
 		var room [64]byte
 		token := strconv.AppendInt(append(room[:0], r.prefix...), int64(at), 36)
 		reply = string(strconv.AppendUint(append(token, '-'), r.numbers, 36))
 	}
-	r.list[at] = request{reply: reply, single: r.single == subject, done: done}
+	r.list[at] = request{reply: reply, stream: stream, done: done}
 	return reply
 }
 
@@ -109,11 +105,11 @@ func (r *requests) end(reply string, answer *nats.Msg, err error) {
 	place, _, _ := strings.Cut(reply[len(r.prefix):], "-")
 	at, _ := strconv.ParseUint(place, 36, 64) // Whatever it is, the whole subject is compared.
 	r.mu.Lock()
-	if at >= uint64(len(r.list)) || r.list[at].done == nil || r.list[at].reply != reply {
+	if at >= uint64(len(r.list)) || r.list[at].done == nil || r.list[at].reply != reply || !isFrom(answer, r.list[at].stream) {
 		r.mu.Unlock()
 		return
 	}
-	done := r.take(int(at), err == nil)
+	done := r.take(int(at), err == nil && len(answer.Data) > 0)
 	r.mu.Unlock()
 	if err != nil {
 		answer = nil
@@ -121,14 +117,27 @@ func (r *requests) end(reply string, answer *nats.Msg, err error) {
 	done(answer, err)
 }
 
+// streamKey is what the name of its stream follows in a PubAck.
+var streamKey = []byte(`"stream":"`)
+
+// isFrom says whether what has come of a request may be the word of a stream, or of the server about it.
+func isFrom(answer *nats.Msg, stream string) bool {
+	if answer == nil || stream == "" || len(answer.Data) == 0 {
+		return true
+	}
+	_, rest, _ := bytes.Cut(answer.Data, streamKey)
+	name, _, _ := bytes.Cut(rest, []byte{'"'})
+	return string(name) == stream
+}
+
 // take frees the place of a request, and returns who waits for it. r.mu is held.
 func (r *requests) take(at int, answered bool) (done func(*nats.Msg, error)) {
 	q := &r.list[at]
-	if !answered || !q.single {
+	if !answered || !r.reuses || q.stream == "" {
 		q.reply = ""
 	}
 	done, q.done = q.done, nil
-	r.free, r.single = append(r.free, at), ""
+	r.free = append(r.free, at)
 	return done
 }
 

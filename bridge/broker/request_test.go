@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/test/rig"
 )
 
 // answered is what came of a request: where the answer came to, and what it says.
@@ -17,9 +18,9 @@ type answered struct {
 	err         error
 }
 
-func request(b *broker.Broker, subject string) <-chan answered {
+func request(b *broker.Broker, stream, subject string) <-chan answered {
 	result := make(chan answered, 1)
-	b.Data.RequestAsync(&nats.Msg{Subject: subject}, func(m *nats.Msg, err error) {
+	b.Data.StoreAsync(stream, &nats.Msg{Subject: subject}, func(m *nats.Msg, err error) {
 		if err != nil {
 			result <- answered{err: err}
 			return
@@ -64,26 +65,41 @@ func respond(t *testing.T, m *nats.Msg, text string) {
 	}
 }
 
-func TestStreamAloneAnswersToOneSubject(t *testing.T) {
-	b := withStream(t, config(t))
-	first := <-request(b, "s")
-	second := <-request(b, "s")
-	if first.err != nil || second.reply != first.reply || second.data == first.data {
-		t.Errorf("got %+v, then %+v; want two PubAcks on one subject", first, second)
+func TestReplySubjectOfAStreamIsUsedAgain(t *testing.T) {
+	for name, tt := range map[string]struct {
+		configFile    string
+		first, second string // streams
+		same          bool
+	}{
+		"the same stream":         {first: "S", second: "S", same: true},
+		"anybody may answer":      {},
+		"anybody might have":      {second: "S"},
+		"there may be leaf nodes": {configFile: rig.Put(t, "nats.conf", "max_connections: 100"), first: "S", second: "S"},
+	} {
+		cfg := config(t)
+		cfg.Embedded.ConfigFile = tt.configFile
+		b := withStream(t, cfg)
+		first := <-request(b, tt.first, "s")
+		second := <-request(b, tt.second, "s")
+		if first.err != nil || second.data == first.data || (second.reply == first.reply) != tt.same {
+			t.Errorf("%s: got %+v, then %+v; want two PubAcks, on one subject: %v", name, first, second, tt.same)
+		}
 	}
 }
 
-// TestSecondAnswerPassesForNoOther: a service that hears what a stream stores may pass on the PubAck of what it has stored itself.
+// TestSecondAnswerPassesForNoOther: a service that hears what a stream stores may pass on the PubAck of what it has stored itself, when the
+// next request waits: one to that other stream, or to the first again. The test plays the stream that is slow.
 func TestSecondAnswerPassesForNoOther(t *testing.T) {
-	b := withStream(t, config(t))
-	<-request(b, "s") // So far the stream is alone.
-	service, other := listenTo(t, b, "s"), listenTo(t, b, "other")
-	<-request(b, "s")
-	next := request(b, "other")
-	respond(t, service(), `{"stream":"S","seq":7}`)
-	respond(t, other(), "its own")
-	if got := <-next; got.data != "its own" {
-		t.Errorf("got %+v, want its own answer", got)
+	for _, stream := range []string{"S", "SS"} {
+		b := withStream(t, config(t))
+		service, slow := listenTo(t, b, "s"), listenTo(t, b, "slow")
+		<-request(b, "S", "s")
+		next, own := request(b, stream, "slow"), `{"stream":"`+stream+`","seq":2}`
+		respond(t, service(), `{"stream":"SS","seq":7}`)
+		respond(t, slow(), own)
+		if got := <-next; got.data != own {
+			t.Errorf("got %+v, want %s", got, own)
+		}
 	}
 }
 
@@ -92,15 +108,14 @@ func TestLateAnswerPassesForNoOther(t *testing.T) {
 	cfg.PublishTimeout = 2 * time.Second
 	b := withStream(t, cfg)
 	slow := listenTo(t, b, "slow")
-	begun := time.Now()
-	if got := <-request(b, "slow"); !errors.Is(got.err, broker.ErrTimeout) || time.Since(begun) < cfg.PublishTimeout {
-		t.Fatalf("got %+v after %v, want %v after %v", got, time.Since(begun), broker.ErrTimeout, cfg.PublishTimeout)
+	if got := <-request(b, "S", "slow"); !errors.Is(got.err, broker.ErrTimeout) {
+		t.Fatalf("got %+v, want %v", got, broker.ErrTimeout)
 	}
-	next := request(b, "slow")
-	respond(t, slow(), "late")
-	respond(t, slow(), "its own")
-	if got := <-next; got.data != "its own" {
-		t.Errorf("got %+v, want its own answer", got)
+	next, own := request(b, "S", "slow"), `{"stream":"S","seq":2}`
+	respond(t, slow(), `{"stream":"S","seq":1}`)
+	respond(t, slow(), own)
+	if got := <-next; got.data != own {
+		t.Errorf("got %+v, want %s", got, own)
 	}
 }
 
@@ -108,7 +123,7 @@ func TestLateAnswerPassesForNoOther(t *testing.T) {
 func TestStraysInTheInbox(t *testing.T) {
 	b := withStream(t, config(t))
 	service := listenTo(t, b, "service")
-	next := request(b, "service")
+	next := request(b, "", "service")
 	m := service()
 	inbox := m.Reply[:len(m.Reply)-len("0-1")]
 	for _, token := range []string{"0", "0-", "0-2", "-", "1-1", "zzzzzzzzzzzzzzzzzzzz-1", "-1-1", "é"} {

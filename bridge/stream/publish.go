@@ -183,7 +183,7 @@ func (bt *batch) transmit(try int, link uint64) {
 		}
 	}
 	bt.link.Store(link + 1)
-	to.c.publish(msgs, func(m *nats.Msg, err error) {
+	to.publish(msgs, func(m *nats.Msg, err error) {
 		if isOutage(err) {
 			bt.link.Store(0) // Nobody has heard it.
 		}
@@ -229,9 +229,13 @@ func (bt *batch) finish(err error) {
 
 // publish publishes one message, or an atomic batch under a new id, and calls done with the answer. The messages are not
 // changed.
-func (c *Client) publish(msgs []*nats.Msg, done func(*nats.Msg, error)) {
+func (st *Stream) publish(msgs []*nats.Msg, done func(*nats.Msg, error)) {
+	c, only := st.c, ""
+	if st.OneSubject {
+		only = st.Name
+	}
 	if len(msgs) == 1 {
-		c.cfg.Data.RequestAsync(msgs[0], done)
+		c.cfg.Data.StoreAsync(only, msgs[0], done)
 		return
 	}
 	id := c.batches.next()
@@ -245,7 +249,7 @@ func (c *Client) publish(msgs []*nats.Msg, done func(*nats.Msg, error)) {
 		m.Header[broker.BatchSequenceHeader] = []string{strconv.Itoa(i + 1)}
 		if i == len(msgs)-1 {
 			m.Header[broker.BatchCommitHeader] = []string{"1"}
-			c.cfg.Data.RequestAsync(&m, done)
+			c.cfg.Data.StoreAsync(only, &m, done)
 			return
 		}
 		if err := c.cfg.Data.PublishMsg(&m); err != nil {

@@ -35,6 +35,8 @@ type Stream struct {
 	Window  *Window
 	batches chan struct{} // one token for each atomic batch on the way
 	sends   resender
+	// OneSubject says that all its messages have the same subject: who hears one and stores something does so elsewhere.
+	OneSubject bool
 	// Ensure makes what is missing of the stream; nil: it is not natstomp's to make.
 	Ensure func(context.Context) error
 	// Expires is after what time natstomp may delete it; 0: never. nil: the same.

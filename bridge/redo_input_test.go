@@ -76,11 +76,7 @@ func (g *rig) decideOnly(sends []bridge.Send, d stream.Delivery) {
 func TestInputOfARecordThatWasLeft(t *testing.T) {
 	for name, again := range map[string]func(*rig, stream.Delivery) error{
 		"COMMIT": func(g *rig, d stream.Delivery) error {
-			err := g.redo(&logged{}).Do(redo.Work{Sends: g.to("/queue/out"), Acks: []stream.Delivery{d}, Since: time.Now()})
-			if !errors.Is(err, redo.ErrLate) {
-				return errors.Join(errors.New("it is not refused as late"), err)
-			}
-			return nil
+			return g.redo(&logged{}).Do(redo.Work{Sends: g.to("/queue/out"), Acks: []stream.Delivery{d}, Since: time.Now()})
 		},
 		"dead letter": func(g *rig, d stream.Delivery) error {
 			done := make(chan error, 1)
@@ -98,8 +94,8 @@ func TestInputOfARecordThatWasLeft(t *testing.T) {
 			g.decideOnly(g.to("/queue/out"), first)
 			second := first
 			second.Redelivered = true
-			if err := again(g, second); err != nil {
-				t.Error(err)
+			if err := again(g, second); !errors.Is(err, redo.ErrLate) {
+				t.Errorf("got %v, want %v", err, redo.ErrLate)
 			}
 			eventually(t, "inputs left", func() (got, want any) { return g.waiting("in"), uint64(1) })
 			g.restart()
@@ -130,6 +126,23 @@ func TestInputThatCameAgainIsNoRecords(t *testing.T) {
 		t.Fatalf("got %+v, want it redelivered", c.held[0])
 	}
 	g.do(redo.Work{Sends: g.to("/queue/out"), Acks: c.takeHeld()})
+}
+
+// TestInputThatHasExpired: it came again and was removed while its client worked. No other work has had it.
+func TestInputThatHasExpired(t *testing.T) {
+	g := newRig(t, nil)
+	g.stored("/queue/in", "job")
+	r, c := g.restart(), newConsumer(1)
+	defer g.leaveAll(g.subscribe("/queue/in", c), c)
+	c.want(t, "job")
+	if _, err := g.nats.Purge(t.Context(), bridge.QueueStream("in"), ">"); err != nil {
+		t.Fatal(err)
+	}
+	held := c.takeHeld()
+	held[0].Redelivered = true
+	if err := r.Do(redo.Work{Sends: g.to("/queue/out"), Acks: held, Since: time.Now()}); err != nil || g.waiting("out") != 1 {
+		t.Errorf("got %v and %d outputs, want one", err, g.waiting("out"))
+	}
 }
 
 // TestInputThatTheDurableHasForgotten: the server was killed before it had saved that the input was delivered.
@@ -183,7 +196,8 @@ func TestRecordThatTheDiskRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = r.Do(redo.Work{Sends: g.to("/queue/out"), Acks: c.takeHeld(), Since: time.Now()})
-	if !errors.Is(err, broker.ErrStore) || !errors.Is(err, redo.ErrInDoubt) {
+	// Unless the sync of each second has met the link first, and the work was refused at once.
+	if written := g.left(redoStream) > 1; !errors.Is(err, broker.ErrStore) || written && !errors.Is(err, redo.ErrInDoubt) {
 		t.Errorf("got %v, want %v for %v", err, redo.ErrInDoubt, broker.ErrStore)
 	}
 	if err := r.Start(t.Context()); !errors.Is(err, broker.ErrStore) || g.waiting("in") != 1 {

@@ -178,10 +178,6 @@ func (b *Bridge) SendBatch(sends []Send, done func(error)) {
 // SendOnce is SendBatch, for SENDs that began at that time, and stores with them the marker of an id, which is kept for so long: a
 // second call with it stores nothing, and done is told ErrDuplicate. It returns the stream that has the marker; nil: none.
 func (b *Bridge) SendOnce(id string, keep time.Duration, sends []Send, since time.Time, done func(error)) *stream.Stream {
-	if most := b.maxAge(sends[0].Route); most > 0 && time.Since(since) >= most { // They would be gone by now, and so may their marker be.
-		done(nil)
-		return nil
-	}
 	to, msgs, size := b.messages(sends, 1, since, done)
 	if to != nil {
 		to.PublishOnce([]string{id}, keep, size, done, msgs...)
@@ -266,15 +262,15 @@ func (b *Bridge) MayDelay(s *Send) error {
 	case s.Route.Bound != nil:
 		return ErrNoDelay
 	default:
-		if most := b.maxAge(s.Route); most > 0 && s.Options.Delay >= most {
+		if most := b.MaxAge(s.Route); most > 0 && s.Options.Delay >= most {
 			return ErrDelayAge
 		}
 	}
 	return nil
 }
 
-// maxAge is how long the stream of a route that is not bound keeps a message; 0: for ever.
-func (b *Bridge) maxAge(route router.Route) time.Duration {
+// MaxAge is how long the stream of a route that is not bound keeps a message; 0: for ever.
+func (b *Bridge) MaxAge(route router.Route) time.Duration {
 	switch {
 	case route.Pattern != router.Queues:
 		return b.cfg.Store.MaxAge

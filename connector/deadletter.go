@@ -84,6 +84,8 @@ func (s *subscription) bury(d stream.Delivery, reason redo.Reason, done func(err
 		case err == nil:
 			srv.deadLetters[reason].Add(1)
 			srv.failures.forget(s, []stream.Delivery{d})
+		case errors.Is(err, redo.ErrLate): // Other work has had it, most likely the same move.
+			err = nil
 		case !errors.Is(err, stream.ErrStopped) && !errors.Is(err, redo.ErrInDoubt): // Else it is moved later, or comes again.
 			srv.log.Warn("a dead letter cannot be moved and comes again", "destination", s.route.Prefix()+s.route.Channel, "err", err)
 			srv.backend.ConfirmNack([]stream.Delivery{d}, func(stream.Delivery) time.Duration { return srv.cfg.Queues.RedeliveryDelayMax }, done)

@@ -144,7 +144,7 @@ func TestAckOfALongEndedSubscription(t *testing.T) {
 	})
 }
 
-// TestCommitCoversWhatWasHeldTooLong: another client works on the earlier message, which the cumulative ACK is about too.
+// TestCommitCoversWhatWasHeldTooLong: the cumulative ACK is about the earlier delivery too, and another client may have had that since.
 func TestCommitCoversWhatWasHeldTooLong(t *testing.T) {
 	inMemory(t, func(cfg *connector.Config) { cfg.Queues.RedeliveryDelay = 0 }, func(t *testing.T, g *node) {
 		p, c, d := g.dial(), g.dial(), g.dial()

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -78,6 +80,9 @@ func (r *Redo) store(ctx context.Context, rec *record, again bool) ([]marker, er
 		}
 		parts = add(parts, s)
 	}
+	if again {
+		parts = slices.DeleteFunc(parts, func(part []bridge.Send) bool { return r.hasAgedOut(rec, part) })
+	}
 	var markers []marker
 	done := make(chan error, len(rec.Sends))
 	for _, part := range parts {
@@ -93,6 +98,18 @@ func (r *Redo) store(ctx context.Context, rec *record, again bool) ([]marker, er
 		return markers, nil
 	}
 	return append(markers, marker{streamName, r.records.Marker(topicsSent + rec.id)}), r.sendTopics(ctx, rec.id, topics, again)
+}
+
+// hasAgedOut says that the stream of a part would have removed it by now, and so may have its marker.
+func (r *Redo) hasAgedOut(rec *record, part []bridge.Send) bool {
+	to := part[0].Route
+	most := r.cfg.Bridge.MaxAge(to)
+	if most == 0 || time.Since(rec.at) < most {
+		return false
+	}
+	r.cfg.Logger.Warn("a part of a transaction is older than max_age by now and is left out; it may have been stored before",
+		"id", rec.id, "destination", to.Prefix()+to.Channel, "messages", len(part))
+	return true
 }
 
 // topicsSent begins the ids of the markers of topics, to tell them from Work.IDs, which outlive their record.

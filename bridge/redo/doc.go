@@ -8,7 +8,7 @@
 //
 //	redo.go, apply.go  what is decided and done    record.go    how a record is kept
 //	input.go           what it takes, once         letters.go   dead letters
-//	finish.go          what others left undone     redrive.go   and their way back
+//	finish.go          what others left undone     redrive.go   and their way back, by fetch.go
 //
 // Neighbours: connector calls it, package bridge stores the messages.
 package redo

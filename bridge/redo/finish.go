@@ -24,6 +24,8 @@ const (
 	markerRest = time.Minute
 	// lookInterval is how often this node looks for what is to be removed, and in every fifth round for records.
 	lookInterval = time.Second
+	// lookGap is after what time one of those looks is missing, catchUpTime after what time they have finished all that the first has found.
+	lookGap, catchUpTime = abandoned * 3 / 2, 2*abandoned + lookInterval
 )
 
 // trace is what is left of work that is done.
@@ -52,9 +54,29 @@ func (r *Redo) watch() {
 		ctx, cancel := r.cfg.Bridge.Within(r.cfg.Timeout)
 		if err := r.finishAll(ctx, abandoned); err != nil {
 			r.cfg.Logger.Debug("transactions of others could not be looked at", "err", err)
+		} else {
+			r.looked(catchUpTime)
 		}
 		cancel()
 	}
+}
+
+// looked notes that the records were looked at. If the look before is long ago, it takes so much longer until all that was left is finished.
+func (r *Redo) looked(behind time.Duration) {
+	now := time.Now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now.Sub(r.lastLook) > lookGap {
+		r.keptUp = now.Add(behind)
+	}
+	r.lastLook = now
+}
+
+// hasKeptUp says that, since a time, each record that was left has been finished before its inputs could come again.
+func (r *Redo) hasKeptUp(since time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return time.Since(r.lastLook) <= lookGap && !since.Before(r.keptUp)
 }
 
 // finishAll does what records say that this node does not work on and has known for so long, the oldest first.

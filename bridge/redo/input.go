@@ -26,11 +26,17 @@ func inputOf(at message.Position) input {
 	return input{at.Stream, at.Consumer, at.Sequence, at.Stored.UnixNano()}
 }
 
-// checkInputs returns ErrLate if other work has had an input: one that was delivered before, perhaps by a node that died when it had decided; or
-// one that was held for long, perhaps by a client that was cut off.
+// checkInputs returns ErrLate if other work has had an input: one that was held for long, perhaps by a client that was cut off; or one that came
+// again while nobody may have been there to finish the record of a node that died.
 func (r *Redo) checkInputs(w Work) error {
-	long := time.Since(w.Since) >= stream.AckWait-abandoned
-	doubted := slices.DeleteFunc(slices.Clone(w.Acks), func(d stream.Delivery) bool { return !long && !d.Redelivered })
+	doubted := w.Acks
+	switch {
+	case time.Since(w.Since) >= stream.AckWait-abandoned:
+	case r.hasKeptUp(w.Since):
+		return nil
+	default:
+		doubted = slices.DeleteFunc(slices.Clone(doubted), func(d stream.Delivery) bool { return !d.Redelivered })
+	}
 	if len(doubted) == 0 {
 		return nil
 	}
@@ -58,8 +64,11 @@ func (r *Redo) checkInputs(w Work) error {
 	})
 }
 
-// takenInputs are those of the records that this node has not written, or has given up. Each record is read once for that.
+// takenInputs are those of the records that this node has not written, or has given up. None where it has kept up with them.
 func (r *Redo) takenInputs(ctx context.Context) (map[input]bool, error) {
+	if r.hasKeptUp(time.Now()) {
+		return nil, nil
+	}
 	from, parts, err := r.list(ctx)
 	if err != nil {
 		return nil, err
@@ -123,8 +132,8 @@ func (r *Redo) remove(ctx context.Context, rec *record) error {
 			return err
 		}
 		if from[at.Stream].CachedInfo().Config.Retention != jetstream.WorkQueuePolicy {
-			passed := r.catchUp(ctx, at, rec.at)
-			err = errors.Join(r.cfg.Bridge.Ack(d), r.cfg.Bridge.GiveBack(passed))
+			passed, fault := r.catchUp(ctx, at, rec.at)
+			err = errors.Join(fault, r.cfg.Bridge.Ack(d), r.cfg.Bridge.GiveBack(passed))
 		} else if err = from[at.Stream].DeleteMsg(ctx, at.Sequence); errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
 			// That is any refusal. Somebody else may have been faster; a stream that denies deletes still takes an ack.
 			err = errors.Join(err, r.cfg.Bridge.Ack(d))
@@ -141,24 +150,27 @@ func (r *Redo) remove(ctx context.Context, rec *record) error {
 
 // catchUp has a consumer of the embedded server deliver up to a message that it had delivered before a time, and returns those deliveries. JetStream
 // saves late how far a consumer is, and ignores the ack of what lies ahead.
-func (r *Redo) catchUp(ctx context.Context, to message.Position, before time.Time) (passed []stream.Delivery) {
+func (r *Redo) catchUp(ctx context.Context, to message.Position, before time.Time) (passed []stream.Delivery, err error) {
 	if r.cfg.External() {
-		return nil // It has not ended with the process.
+		return nil, nil // It has not ended with the process.
 	}
 	c, err := r.cfg.JS.Consumer(ctx, to.Stream, to.Consumer)
-	if err != nil || c.CachedInfo().Created.After(before) {
-		return nil // It was deleted.
+	if errors.Is(err, jetstream.ErrConsumerNotFound) || err == nil && c.CachedInfo().Created.After(before) {
+		return nil, nil // It was deleted.
 	}
-	for last, got := c.CachedInfo().Delivered.Stream, -1; last < to.Sequence && got < len(passed); {
-		got = len(passed)
-		page, err := c.FetchNoWait(catchUpPage)
-		if err != nil {
-			break
+	if err != nil {
+		return nil, err
+	}
+	from := fetcher{r: r, consumer: c.CachedInfo()}
+	for last := from.consumer.Delivered.Stream; last < to.Sequence; {
+		page, err := from.fetch(catchUpPage)
+		for _, m := range page {
+			at, _ := message.PositionOf(m.Reply)
+			last, passed = max(last, at.Sequence), append(passed, stream.Delivery{Reply: m.Reply, Sequence: at.Sequence})
 		}
-		for m := range page.Messages() {
-			at, _ := message.PositionOf(m.Reply())
-			last, passed = max(last, at.Sequence), append(passed, stream.Delivery{Reply: m.Reply(), Sequence: at.Sequence})
+		if err != nil || len(page) == 0 {
+			return passed, err
 		}
 	}
-	return passed
+	return passed, nil
 }

@@ -48,7 +48,8 @@ type Letter struct {
 	From router.Route
 	// Reason says why.
 	Reason Reason
-	// Done is called when it is there, or with the fault: then it is where it was, and still to be settled. It must not block.
+	// Done is called when it is there, or with the fault: then it is where it was, and still to be settled, unless that is ErrLate. It must
+	// not block.
 	Done func(error)
 }
 
@@ -134,9 +135,6 @@ func (r *Redo) bury(batch []Letter) {
 			r.bury(ready[i : i+1])
 		}
 		return
-	}
-	if errors.Is(err, ErrLate) {
-		err = nil // Other work has had it, most likely the same move.
 	}
 	for _, l := range ready {
 		l.Done(err)

@@ -58,12 +58,14 @@ type Redo struct {
 	records *stream.Stream
 	crowded atomic.Bool // that was half full at the last look
 
-	mu      sync.Mutex
-	working map[string]bool   // guarded by mu; records that this node works on, or is done with
-	seen    map[string]*sight // guarded by mu; records that it has found
-	done    []trace           // guarded by mu; of work that is done
-	letters []Letter          // guarded by mu; those that are to be moved
-	moving  bool              // guarded by mu; a goroutine moves them
+	mu       sync.Mutex
+	working  map[string]bool   // guarded by mu; records that this node works on, or is done with
+	seen     map[string]*sight // guarded by mu; records that it has found
+	done     []trace           // guarded by mu; of work that is done
+	letters  []Letter          // guarded by mu; those that are to be moved
+	moving   bool              // guarded by mu; a goroutine moves them
+	lastLook time.Time         // guarded by mu; at the records, that has succeeded
+	keptUp   time.Time         // guarded by mu; see hasKeptUp
 
 	life    context.Context // ends with Stop, under mu: no goroutine is started any more
 	endLife context.CancelFunc
@@ -97,6 +99,7 @@ func (r *Redo) Start(ctx context.Context) error {
 		if err := r.finishAll(ctx, 0); err != nil {
 			return err
 		}
+		r.looked(0)
 		if !r.cfg.CleanStart {
 			if err := r.tidy(ctx); err != nil {
 				return err

@@ -20,13 +20,8 @@ import (
 // ErrNoLetters says that there is no such dead-letter queue.
 var ErrNoLetters = errors.New("there is no dead-letter queue")
 
-const (
-	// sharedWait is how long a dead-letter queue with a priority group, or a limit of pending acks, is asked for more: JetStream does not
-	// say that it has none.
-	sharedWait = time.Second
-	// letterMemory is how long it is known of a dead letter that it was moved. One comes again, if at all, after stream.AckWait.
-	letterMemory = time.Hour
-)
+// letterMemory is how long it is known of a dead letter that it was moved. One comes again, if at all, after stream.AckWait.
+const letterMemory = time.Hour
 
 // DeadLetters is the channel of the dead-letter queue of a queue, which may be that itself.
 func DeadLetters(queue router.Route) string {
@@ -49,10 +44,14 @@ type Redriven struct {
 // Redrive moves the messages of a dead-letter queue back to the queues that they come from, in their order and each once, whatever fails
 // meanwhile; it begins with nothing more when ctx is over. Those that clients hold, or that wait for a delay, are not looked at.
 func (r *Redo) Redrive(ctx context.Context, channel string) (done Redriven, err error) {
-	m := &mover{r: r}
+	m := &mover{fetcher: fetcher{r: r}}
 	err = r.cfg.Bridge.Retry(func(ctx context.Context) (err error) {
-		if m.from, err = r.cfg.JS.Stream(ctx, bridge.QueueStream(channel)); err == nil {
-			m.letters, err = m.from.Consumer(ctx, stream.DurableName)
+		if m.from, err = r.cfg.JS.Stream(ctx, bridge.QueueStream(channel)); err != nil {
+			return err
+		}
+		letters, err := m.from.Consumer(ctx, stream.DurableName)
+		if err == nil {
+			m.consumer = letters.CachedInfo()
 		}
 		return err
 	})
@@ -85,17 +84,15 @@ func (r *Redo) Redrive(ctx context.Context, channel string) (done Redriven, err 
 
 // mover moves dead letters of one queue back.
 type mover struct {
-	r       *Redo
-	from    jetstream.Stream
-	letters jetstream.Consumer
-	stay    []stream.Delivery
-	pin     string // what an exclusive queue knows it by
+	fetcher
+	from jetstream.Stream
+	stay []stream.Delivery
 }
 
 // end gives back what stays.
 func (m *mover) end() error {
 	err := m.r.cfg.Bridge.GiveBack(m.stay)
-	if cfg := m.letters.CachedInfo().Config; cfg.PriorityPolicy == jetstream.PriorityPolicyPinned {
+	if cfg := m.consumer.Config; cfg.PriorityPolicy == jetstream.PriorityPolicyPinned {
 		ctx, cancel := m.r.cfg.Bridge.Within(stream.APITimeout)
 		defer cancel()
 		err = errors.Join(err, m.from.UnpinConsumer(ctx, cfg.Name, cfg.PriorityGroups[0]))
@@ -125,49 +122,6 @@ func (m *mover) move(most int) (seen, moved int, err error) {
 	}
 	moved, err = m.r.revive(w)
 	return seen, moved, err
-}
-
-// fetch takes up to so many letters, until JetStream says that there are no more: nats.go takes a second of silence for that. What has
-// come is returned beside an error too.
-func (m *mover) fetch(most int) (letters []*nats.Msg, err error) {
-	conn, info := m.r.cfg.Control, m.letters.CachedInfo()
-	got := make(chan *nats.Msg, most+1)
-	sub, err := conn.ChanSubscribe(conn.NewInbox(), got)
-	if err != nil {
-		return nil, err
-	}
-	defer sub.Unsubscribe() //nolint:errcheck // fails only when the connection is gone, and then it is done
-	request := fmt.Appendf(nil, `{"batch":%d,"no_wait":true}`, most)
-	if groups := info.Config.PriorityGroups; len(groups) > 0 {
-		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d,"group":%q,"id":%q}`, most, sharedWait, groups[0], m.pin)
-	} else if info.Config.MaxAckPending > 0 {
-		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, most, sharedWait)
-	}
-	ctx, cancel := m.r.cfg.Bridge.Within(stream.APITimeout)
-	defer cancel()
-	err = conn.PublishRequest(m.r.cfg.APIPrefix()+"CONSUMER.MSG.NEXT."+info.Stream+"."+info.Name, sub.Subject, request)
-	for err == nil && len(letters) < most {
-		select {
-		case letter := <-got:
-			_, ok := message.PositionOf(letter.Reply)
-			switch status := letter.Header.Get("Status"); {
-			case ok:
-				letters = append(letters, letter)
-				if info.Config.PriorityPolicy == jetstream.PriorityPolicyPinned {
-					m.pin = message.Last(letter.Header, "Nats-Pin-Id")
-				}
-			case status == "404" || status == "408": // There are no more, or none for this pull.
-				return letters, nil
-			case message.NoResponders(letter):
-				err = nats.ErrNoResponders
-			default:
-				err = fmt.Errorf("JetStream answers %s %s", status, letter.Header.Get("Description"))
-			}
-		case <-ctx.Done():
-			err = ctx.Err()
-		}
-	}
-	return letters, err
 }
 
 // revive moves letters, and says how many. One that was moved before, by a node that died over it, is left to the record of that.

@@ -83,7 +83,7 @@ func New(cfg Config) *Bridge {
 	b := &Bridge{cfg: cfg, log: cfg.Logger}
 	b.Client = stream.New(stream.Config{
 		Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, Audit: cfg.Audit, PublishTimeout: cfg.PublishTimeout,
-		AfterOutage: b.afterOutage,
+		AfterOutage: func() { b.storedTopics.refresh() },
 	})
 	b.topics = newFanout(b)
 	b.queues = newQueues(b)
@@ -131,11 +131,6 @@ func (b *Bridge) Stop(ctx context.Context) map[string]uint64 {
 	b.Node.Stop()
 	b.storedTopics.stop()
 	return marks
-}
-
-// afterOutage looks at what this node knows of NATS after the control link has come back.
-func (b *Bridge) afterOutage() {
-	b.storedTopics.refresh()
 }
 
 // Stats is what a Bridge has counted since it was made.

@@ -323,8 +323,8 @@ func (b *Bridge) DeleteDurable(route router.Route, id DurableID) error {
 	if err != nil {
 		return err
 	}
-	if stream == durablesStream && b.storedTopics.tidying.CompareAndSwap(false, true) {
-		b.Launch(b.storedTopics.tidy)
+	if stream == durablesStream {
+		b.storedTopics.tidySoon()
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ const (
 	usersRoot = "_natstomp.users."
 	// queueRoot begins the subjects on which a node tells the others something about a queue.
 	queueRoot      = "_natstomp.queue."
-	noticeUnused   = "unused"   // the node has no subscription on a queue any more
+	noticeUsed     = "used"     // the node has had a subscription on a queue until now
 	noticeDeleting = "deleting" // the node is about to delete the stream of a queue
 	noticeDeleted  = "deleted"  // it has done that, or given up
 	// nodeHeader names the node that says something.
@@ -66,8 +66,8 @@ func (p *presence) start() (err error) {
 func (p *presence) hear(notice string, about []byte) {
 	channel := string(about)
 	switch notice {
-	case noticeUnused:
-		p.b.queues.unusedElsewhere(channel)
+	case noticeUsed:
+		p.b.queues.usedElsewhere(channel)
 	case noticeDeleting:
 		p.mu.Lock()
 		p.deleting[channel] = time.Now()

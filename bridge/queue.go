@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,6 +23,8 @@ import (
 const (
 	// maxWaiting is how many pulls may wait at one queue: more than any node has subscriptions on it.
 	maxWaiting = 65_536
+	// DeadLetterRoot begins the channels of dead-letter queues.
+	DeadLetterRoot = "dlq."
 )
 
 // ErrQueueLimit says that creating one more queue by use would pass the limit.
@@ -111,7 +115,7 @@ func (qs *queues) lookup(route router.Route, limited bool) (*queue, error) {
 	for {
 		qs.mu.Lock()
 		q := qs.known[route.Channel]
-		full := limited && q == nil && qs.isFull()
+		full := limited && q == nil && qs.isFull(route.Channel)
 		if q == nil && !full {
 			q = qs.newQueue(route.Channel, route.Subject)
 			qs.known[route.Channel] = q
@@ -126,19 +130,25 @@ func (qs *queues) lookup(route router.Route, limited bool) (*queue, error) {
 	}
 }
 
-// isFull says whether one more queue would pass the limit. qs.mu is held.
-func (qs *queues) isFull() bool {
+// isFull says whether the queue of one more channel would pass the limit. qs.mu is held.
+func (qs *queues) isFull(channel string) bool {
 	limit := qs.b.cfg.Queues.Limit
 	if limit == 0 || len(qs.known) < limit {
 		return false
 	}
 	n := 0
 	for _, q := range qs.known {
-		if !q.settings.Keep {
+		if q.countsWith(channel) {
 			n++
 		}
 	}
 	return n >= limit
+}
+
+// countsWith says whether the queue counts for the limit of that of a channel. Dead-letter queues have the limit for themselves: they do not go,
+// and must neither keep others from being made nor lack room for them.
+func (q *queue) countsWith(channel string) bool {
+	return !q.settings.Keep && strings.HasPrefix(q.channel, DeadLetterRoot) == strings.HasPrefix(channel, DeadLetterRoot)
 }
 
 // make sees to it that the stream and the durable of a queue are there. The first caller makes them, the others wait.
@@ -187,7 +197,10 @@ func (qs *queues) join(route router.Route, expires time.Duration) (*queue, error
 		if !q.Window.Join() {
 			continue // Deleted meanwhile.
 		}
-		if err := qs.enrol(q); err != nil {
+		if err = qs.enrol(q); err == nil {
+			err = qs.autoDelete(q)
+		}
+		if err != nil {
 			qs.part(q)
 			return nil, err
 		}
@@ -207,6 +220,25 @@ func (qs *queues) enrol(q *queue) error {
 	return qs.b.Retry(q.Ensure)
 }
 
+// autoDelete has a queue that was there expire from now on, if the operator wants that of it once it has had a consumer.
+func (qs *queues) autoDelete(q *queue) error {
+	after := q.settings.AutoDelete.Milliseconds()
+	if asked := q.asked.Load(); after == 0 || asked > 0 && asked <= after {
+		return nil
+	}
+	return qs.b.Retry(func(ctx context.Context) error {
+		info, err := qs.b.Info(ctx, q.Name)
+		if err != nil || info.Config.Metadata[channelKey] != q.channel { // One that somebody has made on NATS is never deleted.
+			return err
+		}
+		info.Config.Metadata[expiresKey] = strconv.FormatInt(after, 10)
+		if _, err = qs.b.cfg.JS.UpdateStream(ctx, info.Config); err == nil {
+			q.asked.Store(after)
+		}
+		return err
+	})
+}
+
 // part ends one subscription of a queue.
 func (qs *queues) part(q *queue) {
 	q.touch()
@@ -215,7 +247,7 @@ func (qs *queues) part(q *queue) {
 	}
 	_, err := qs.presence.update(q)
 	if err == nil && q.expiry() > 0 {
-		err = qs.presence.publish(noticeUnused, q.channel)
+		err = qs.presence.publish(noticeUsed, q.channel)
 	}
 	if err != nil {
 		qs.b.log.Debug("the end of a queue's use was not told", "stream", q.Name, "err", err)

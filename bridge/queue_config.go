@@ -53,6 +53,8 @@ type QueueSettings struct {
 	Policy stream.Policy
 	// Expires is after what time without use it is deleted, with what is in it; 0 is never.
 	Expires time.Duration
+	// AutoDelete is the same from its first subscription on.
+	AutoDelete time.Duration
 	// Keep says that it is declared: it is never deleted and does not count for the limit.
 	Keep bool
 }

@@ -19,6 +19,8 @@ import (
 const (
 	// expiryInterval is how often queues are looked at that may have expired.
 	expiryInterval = time.Second
+	// tellings is how often that a queue is in use is told within its time.
+	tellings = 20
 	// searchInterval is how often a node looks for queues that others made, who may have died since.
 	searchInterval = time.Minute
 	// deletionTime bounds a deletion, and lockTime is after what time the server forgets the lock of a node that died.
@@ -62,7 +64,8 @@ func (q *queue) hasExpired() bool {
 // expire deletes queues that have expired, with what is in them, until no queue is to be deleted any more.
 func (qs *queues) expire() {
 	searched := time.Now()
-	for range stream.Ticks(qs.life, expiryInterval) {
+	for tick := range stream.Ticks(qs.life, expiryInterval) {
+		qs.tellUse(tick)
 		if time.Since(searched) > searchInterval {
 			searched = time.Now()
 			if err := qs.search(qs.life); err != nil {
@@ -84,21 +87,35 @@ func (qs *queues) expire() {
 	}
 }
 
+// tellUse tells the other nodes, at some ticks, of the queues that would expire and that this one uses: it may die without a word.
+func (qs *queues) tellUse(tick int) {
+	if !qs.b.cfg.External() {
+		return // They would end with it.
+	}
+	for _, q := range qs.list() {
+		if expires := q.expiry(); expires > 0 && tick%max(int(expires/tellings/expiryInterval), 1) == 0 && !q.Window.IsUnused() {
+			_ = qs.presence.publish(noticeUsed, q.channel) // Without NATS nobody deletes it.
+		}
+	}
+}
+
 // makeRoom deletes the queue that is empty and longest out of use, for that of another channel. false: there is none.
 func (qs *queues) makeRoom(channel string) bool {
 	if time.Since(time.Unix(0, qs.crowded.Load())) < crowdedPause {
 		return false
 	}
 	others := qs.deleting.Load() > 0
-	list := slices.DeleteFunc(qs.list(), func(q *queue) bool { return q.settings.Keep || !q.Window.IsUnused() })
+	list := slices.DeleteFunc(qs.list(), func(q *queue) bool { return !q.countsWith(channel) || !q.Window.IsUnused() })
 	slices.SortFunc(list, func(a, b *queue) int { return a.lastUse().Compare(b.lastUse()) })
+	begun := time.Now()
 	for _, q := range list {
 		if qs.delete(q, true) == nil {
 			qs.b.log.Info("an empty queue made room, limits.queues is reached", "stream", q.Name, "for", QueueStream(channel))
 			return true
 		}
-		if qs.life.Err() != nil {
-			return false
+		if qs.life.Err() != nil || time.Since(begun) > qs.b.cfg.PublishTimeout {
+			others = false
+			break
 		}
 	}
 	if others { // They have made room, or do so just now.
@@ -181,8 +198,9 @@ func (qs *queues) mayDelete(q *queue, onlyEmpty bool) error {
 	if info.Config.Metadata[channelKey] != q.channel || onlyEmpty && info.State.Msgs > 0 {
 		return ErrInUse // Or it is somebody else's, who made it on NATS.
 	}
-	if !onlyEmpty && time.Since(info.Created) < q.expiry() {
-		return ErrInUse // It was made anew, and has its whole time.
+	q.expireAsMade(info.Config.Metadata) // Not as a SUBSCRIBE that failed has asked, or as an earlier queue of its name did.
+	if !onlyEmpty && (!q.hasExpired() || time.Since(info.Created) < q.expiry()) {
+		return ErrInUse // Or it was made anew, and has its whole time.
 	}
 	c, err := qs.b.cfg.JS.Consumer(ctx, q.Name, stream.DurableName)
 	switch {
@@ -317,8 +335,8 @@ func (qs *queues) find(channel string) *queue {
 	return qs.known[channel]
 }
 
-// unusedElsewhere notes that another node used a queue until now.
-func (qs *queues) unusedElsewhere(channel string) {
+// usedElsewhere notes that another node used a queue until now.
+func (qs *queues) usedElsewhere(channel string) {
 	if q := qs.find(channel); q != nil {
 		q.touch()
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -110,16 +111,13 @@ func (s *store) open() (*stream.Stream, error) {
 		if s.grows {
 			st.SendAgainAs(repeated)
 		}
+		var opened atomic.Bool
 		st.Ensure = func(ctx context.Context) error {
-			again := st.IsKnown()
-			made, err := st.Make(ctx, s.config(st), s.adopt)
-			switch {
-			case err != nil || !again || !s.grows:
+			err := st.Make(ctx, s.config(st), s.adopt)
+			if err != nil || !s.grows || !opened.Swap(true) {
 				return err
-			case made:
-				return s.b.storedTopics.open(ctx) // Its subjects are gone. So are its durable subscriptions.
 			}
-			return s.b.storedTopics.read() // It may have lost the subject of what waits for it.
+			return s.b.storedTopics.mend(ctx, s) // It may have lost the subject of what waits for it.
 		}
 		return st, s.b.Retry(st.Ensure)
 	})

@@ -13,7 +13,7 @@ import (
 const dropInterval = 10 * time.Second
 
 // watchDrops counts the messages that the size of the stream takes before every durable subscription has had them, until the bridge
-// stops. JetStream tells nobody.
+// stops, and notices subscriptions that have gone. JetStream tells nobody of either.
 func (t *storedTopics) watchDrops() {
 	for range stream.Ticks(t.b.Lifetime(), dropInterval) {
 		before := t.looked.Load()
@@ -23,6 +23,9 @@ func (t *storedTopics) watchDrops() {
 		ctx, cancel := t.b.Within(dropInterval)
 		if info, err := t.b.Info(ctx, t.durable.name); err == nil { // Somebody else tells of a fault.
 			t.looked.Store(info)
+			if info.State.Consumers < before.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1 {
+				t.tidySoon() // It may have been deleted on NATS.
+			}
 			if n := evicted(&before.State, &info.State, info.Config.MaxBytes); n > 0 {
 				t.b.durableDrops.Add(n)
 				t.warnOfDrops(ctx, n)

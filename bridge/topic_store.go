@@ -45,7 +45,8 @@ type storedTopics struct {
 	configured store // what the configuration names
 	durable    store // what durable subscriptions are for, until each of them has it
 	kept       atomic.Pointer[subjects]
-	reading    chan struct{} // one token, for who reads which subjects are kept
+	listed     atomic.Pointer[[]string] // of the configuration, but for those of other streams. They count as kept while their stream lacks them too
+	reading    chan struct{}            // one token, for who reads which subjects are kept
 	changes    *nats.Subscription
 	looked     atomic.Pointer[jetstream.StreamInfo] // what watchDrops compares with
 
@@ -72,6 +73,7 @@ func newStoredTopics(b *Bridge) *storedTopics {
 type subjects struct {
 	exact map[string]*store
 	wild  []wildSubject
+	lacks bool // some that are listed: their stream has vanished
 }
 
 type wildSubject struct {
@@ -136,6 +138,9 @@ func (t *storedTopics) start(ctx context.Context) (err error) {
 	if err := errors.Join(t.configured.recover(ctx), t.durable.recover(ctx)); err != nil {
 		return err
 	}
+	if _, err := t.b.Info(ctx, durablesStream); err == nil {
+		t.tidy() // A durable subscription may have been deleted on NATS, or just before a kill.
+	}
 	return t.open(ctx)
 }
 
@@ -160,12 +165,14 @@ func (t *storedTopics) open(ctx context.Context) error {
 		}
 		t.b.log.Error("a topic of destinations.stored_topics is not stored: another stream has its subject, or a part", "subject", subject, "stream", other)
 	}
+	t.listed.Store(&free)
 	_, err := t.b.Info(ctx, topicsStream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) && len(free) == 0 {
 		return t.read()
 	}
 	if _, err = t.configured.open(); errors.Is(err, ErrForeignStore) {
 		t.b.log.Error("destinations.stored_topics are not stored", "err", err)
+		t.listed.Store(nil)
 		return t.read()
 	}
 	if err != nil {
@@ -268,6 +275,9 @@ func (t *storedTopics) change(s *store, to func(ctx context.Context, have []stri
 				return err
 			}
 			cfg := info.Config
+			if cfg.Metadata[storeKey] == "" {
+				return ErrForeignStore
+			}
 			if cfg.Subjects, err = to(ctx, cfg.Subjects); err != nil || slices.Equal(cfg.Subjects, info.Config.Subjects) {
 				return err
 			}
@@ -310,6 +320,14 @@ func (t *storedTopics) read() error {
 			}
 		}
 	}
+	if listed := t.listed.Load(); listed != nil {
+		for _, subject := range *listed {
+			if !covered(has[topicsStream], subject) { // A SEND waits until it is, and gets no RECEIPT before.
+				has[topicsStream], kept.lacks = append(has[topicsStream], subject), true
+				kept.add(subject, &t.configured)
+			}
+		}
+	}
 	t.kept.Store(kept)
 	for _, st := range t.b.Known() {
 		if subjects, ours := has[st.Name]; ours {
@@ -319,9 +337,24 @@ func (t *storedTopics) read() error {
 	return nil
 }
 
-// refresh is read for whoever has nobody to tell of a fault. The next change, or link, brings it again.
+// mend is read for a stream that was looked after, and may have been made anew: that of the listed topics takes their subjects again.
+func (t *storedTopics) mend(ctx context.Context, s *store) error {
+	if err := t.read(); err != nil || s != &t.configured || !t.kept.Load().lacks {
+		return err
+	}
+	return t.open(ctx)
+}
+
+// refresh is read for whoever has nobody to tell of a fault. The next change, link or SEND brings it again.
 func (t *storedTopics) refresh() {
-	if err := t.read(); err != nil {
+	err := t.read()
+	if err == nil && t.kept.Load().lacks { // Native publishers are to be kept again, too.
+		var st *stream.Stream
+		if st, err = t.configured.open(); err == nil {
+			err = t.b.Retry(st.Ensure)
+		}
+	}
+	if err != nil {
 		t.b.log.Debug("it is not known which topics are stored", "err", err)
 	}
 }
@@ -394,6 +427,13 @@ func (t *storedTopics) keep(filters []string, made bool) error {
 	return err
 }
 
+// tidySoon has tidy called, unless that is about to be.
+func (t *storedTopics) tidySoon() {
+	if t.tidying.CompareAndSwap(false, true) {
+		t.b.Launch(t.tidy)
+	}
+}
+
 // tidy takes the subjects out that no durable subscription needs any more.
 func (t *storedTopics) tidy() {
 	defer t.tidying.Store(false)
@@ -401,7 +441,7 @@ func (t *storedTopics) tidy() {
 		t.tidying.Store(false) // Who is deleted from now on may not be seen.
 		return t.needed(ctx, &t.durable, have, nil)
 	})
-	if err != nil {
+	if err != nil && !errors.Is(err, ErrForeignStore) {
 		t.b.log.Warn("a topic is still kept though no durable subscription is left on it", "err", err)
 	}
 }

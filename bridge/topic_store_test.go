@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
@@ -289,5 +290,74 @@ func TestTopicIsNoLongerKeptInAnOutage(t *testing.T) {
 		if err != nil || string(m.Data) != fmt.Sprint(i) {
 			t.Fatalf("got %v, %v, want %d", m, err, i)
 		}
+	}
+}
+
+// TestListedTopicsWhoseStreamHasVanished: a node reads which topics are kept while the stream is missing, after an outage for example.
+func TestListedTopicsWhoseStreamHasVanished(t *testing.T) {
+	for name, reads := range map[string]func(*testing.T, *rig){
+		"for a durable subscription": func(_ *testing.T, g *rig) {
+			c := newConsumer(1)
+			g.attach("/topic/other", bridge.DurableID{Name: "n"}, nil, c).Stop(c.takeHeld)
+		},
+		"after an outage": func(t *testing.T, g *rig) {
+			t.Helper()
+			g.LinkUp(true)
+			comesTrue(t, "it is there again without a SEND", func() bool { return slices.Equal(g.keptSubjects("TOPICS"), []string{"news"}) })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := newRig(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"news"} })
+			g.hear("/topic/news") // So NATS does not say that nobody has it.
+			if err := g.js.DeleteStream(t.Context(), "TOPICS"); err != nil {
+				t.Fatal(err)
+			}
+			reads(t, g)
+			if !g.Stores(g.route("/topic/news", router.Send)) {
+				t.Fatal("a SEND would get its RECEIPT without being stored")
+			}
+			g.stored("/topic/news", "kept")
+			if stored, lost := g.left("TOPICS"), g.Stats().LostStreams; stored != 1 || lost != 1 {
+				t.Errorf("got %d messages and %d lost streams, want 1 and 1", stored, lost)
+			}
+		})
+	}
+}
+
+// TestDurableThatWasDeletedOnNATS: its subject leaves the stream all the same.
+func TestDurableThatWasDeletedOnNATS(t *testing.T) {
+	t.Parallel() // It waits most of the time.
+	for name, notices := range map[string]func(*testing.T, *server.Server){
+		"at a start": func(t *testing.T, srv *server.Server) {
+			t.Helper()
+			if got := newNode(t, srv, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"a"} }).keptSubjects("TOPICS"); len(got) != 1 {
+				t.Errorf("got %q, want the topic stored", got)
+			}
+		},
+		"meanwhile": func(*testing.T, *server.Server) {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			srv, c := startNATS(t), newConsumer(1)
+			g := newNode(t, srv, nil)
+			g.attach("/topic/a", bridge.DurableID{Name: "n"}, nil, c).Stop(c.takeHeld)
+			s, err := g.js.Stream(t.Context(), "DURABLE_TOPICS")
+			if err == nil {
+				err = s.DeleteConsumer(t.Context(), <-s.ConsumerNames(t.Context()).Name())
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			notices(t, srv)
+			comesTrue(t, "the topic is kept no more", func() bool { return len(g.keptSubjects("DURABLE_TOPICS")) == 0 })
+		})
+	}
+}
+
+// TestForeignStreamKeepsItsSubjects: it only has the name of natstomp's, and no consumer.
+func TestForeignStreamKeepsItsSubjects(t *testing.T) {
+	srv := startNATS(t)
+	newNode(t, srv, nil).stream("DURABLE_TOPICS", "a", "b")
+	if got := newNode(t, srv, nil).keptSubjects("DURABLE_TOPICS"); !slices.Equal(got, []string{"a", "b"}) {
+		t.Errorf("got %q after a start, want a and b", got)
 	}
 }

@@ -91,6 +91,9 @@ func (q *Queues) isAutoDelete(channel string) bool {
 func (s *Server) queueSettings(channel string) bridge.QueueSettings {
 	set := s.cfg.Queues.queueSetting(channel)
 	b := bridge.QueueSettings{MaxBytes: int64(set.MaxBytes), MaxAge: set.MaxAge, Expires: set.Expires, Keep: s.declared[channel]}
+	if !b.Keep && s.cfg.Queues.isAutoDelete(channel) {
+		b.AutoDelete = autoDeleteAfter
+	}
 	if set.MaxBytes == Auto {
 		if b.MaxBytes = embeddedQueueBytes; s.cfg.NATS.External() {
 			b.MaxBytes = 0

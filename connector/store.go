@@ -27,7 +27,7 @@ var (
 	notOnStore = map[string]string{
 		"browser":                      "reading a stored topic takes nothing away, use x-start with first",
 		"auto-delete":                  "a subscription that is not durable ends with its connection, a durable one with UNSUBSCRIBE",
-		"activemq.maximumRedeliveries": "a message of a durable subscription comes again until it is acknowledged",
+		"activemq.maximumRedeliveries": "the server decides, see queues.max_deliveries",
 		"activemq.exclusive":           "exclusive consumers are for queues",
 		"activemq.priority":            "prioritised consumers are for queues",
 		"x-group":                      "the connections that attach to one durable subscription share its messages",

@@ -16,8 +16,6 @@ import (
 )
 
 const (
-	// deadRoot begins the channels of dead-letter queues.
-	deadRoot = "dlq."
 	// mostLetters and mostOctets bound what is moved at a time.
 	mostLetters, mostOctets = 100, 4 << 20
 	// mostWaiting bounds those that wait to be moved.
@@ -55,7 +53,7 @@ type Letter struct {
 
 // IsDead says that a channel is a dead-letter queue's. It has none of its own.
 func IsDead(route router.Route) bool {
-	return route.Pattern == router.Queues && strings.HasPrefix(route.Channel, deadRoot)
+	return route.Pattern == router.Queues && strings.HasPrefix(route.Channel, bridge.DeadLetterRoot)
 }
 
 // Bury moves a message to its dead-letter queue. It does not block.
@@ -157,9 +155,9 @@ func (r *Redo) deadLetter(ctx context.Context, l Letter, from sources) (s bridge
 			return s, fmt.Errorf("no destination has the subject of message %d of %s", at.Sequence, at.Stream)
 		}
 	}
-	if s.Route, err = r.cfg.Router.Parse("/queue/"+deadRoot+channel, router.Send); err != nil {
+	if s.Route, err = r.cfg.Router.Parse("/queue/"+bridge.DeadLetterRoot+channel, router.Send); err != nil {
 		return s, err
 	}
 	s.Stored, s.Body = message.Dead(m.Header, l.Reason.String(), l.From.Prefix()+strings.ReplaceAll(channel, ".", "/")), m.Data
-	return s, r.cfg.Bridge.EnsureQueue(s.Route, false)
+	return s, r.cfg.Bridge.EnsureQueue(s.Route, true)
 }

@@ -135,8 +135,7 @@ func (r *Redo) ensure(ctx context.Context) error {
 	if !r.cfg.External() {
 		cfg.MaxBytes = maxBytes
 	}
-	_, err := r.records.Make(ctx, cfg, nil)
-	return err
+	return r.records.Make(ctx, cfg, nil)
 }
 
 // Do does the work, and returns when that is done: what the caller stores next comes behind it. It returns stream.ErrDuplicate if work with

@@ -28,7 +28,7 @@ func DeadLetters(queue router.Route) string {
 	if IsDead(queue) {
 		return queue.Channel
 	}
-	return deadRoot + queue.Channel
+	return bridge.DeadLetterRoot + queue.Channel
 }
 
 // Redriven is what became of dead letters.
@@ -156,7 +156,7 @@ func (r *Redo) origin(letter *nats.Msg) (router.Route, bool) {
 	from := message.DeadFrom(letter.Header)
 	if from == "" {
 		channel, _ := r.cfg.Router.Channel(router.Queues, letter.Subject)
-		from = "/queue/" + strings.TrimPrefix(channel, deadRoot)
+		from = "/queue/" + strings.TrimPrefix(channel, bridge.DeadLetterRoot)
 	}
 	route, err := r.cfg.Router.Parse(from, router.Send)
 	return route, err == nil && route.Pattern == router.Queues && route.Bound == nil

@@ -157,12 +157,10 @@ func (c *Client) FindStream(name string) (s jetstream.Stream, err error) {
 	return s, err
 }
 
-// Make makes the stream if it is not there, and says whether it was not. Where one of its name has other settings, adopt says whether that
-// will do; nil: it does.
-func (st *Stream) Make(ctx context.Context, cfg jetstream.StreamConfig, adopt func(context.Context, jetstream.StreamConfig) error) (made bool, err error) {
+// Make makes the stream if it is not there. Where one of its name has other settings, adopt says whether that will do; nil: it does.
+func (st *Stream) Make(ctx context.Context, cfg jetstream.StreamConfig, adopt func(context.Context, jetstream.StreamConfig) error) error {
 	info, err := st.Seen(ctx)
-	made = info == nil
-	if made && err == nil {
+	if info == nil && err == nil {
 		if _, err = st.c.cfg.JS.CreateStream(ctx, cfg); errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 			if err = nil; adopt != nil {
 				err = adopt(ctx, cfg)
@@ -176,10 +174,10 @@ func (st *Stream) Make(ctx context.Context, cfg jetstream.StreamConfig, adopt fu
 		err = ErrDeleting // Or another node is making it: in a cluster it is there a moment later.
 	}
 	if err != nil {
-		return made, fmt.Errorf("making stream %s: %w", st.Name, RoomFault(err))
+		return fmt.Errorf("making stream %s: %w", st.Name, RoomFault(err))
 	}
 	st.Found(info)
-	return made, nil
+	return nil
 }
 
 // SetFilters has a consumer be for those subjects.

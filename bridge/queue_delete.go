@@ -198,9 +198,9 @@ func (qs *queues) mayDelete(q *queue, onlyEmpty bool) error {
 	if info.Config.Metadata[channelKey] != q.channel || onlyEmpty && info.State.Msgs > 0 {
 		return ErrInUse // Or it is somebody else's, who made it on NATS.
 	}
-	q.expireAsMade(info.Config.Metadata) // Not as a SUBSCRIBE that failed has asked, or as an earlier queue of its name did.
-	if !onlyEmpty && (!q.hasExpired() || time.Since(info.Created) < q.expiry()) {
-		return ErrInUse // Or it was made anew, and has its whole time.
+	believed := q.expiry() // Perhaps as a SUBSCRIBE that failed has asked, or as an earlier queue of its name did.
+	if q.expireAsMade(info.Config.Metadata); !onlyEmpty && (q.expiry() != believed || time.Since(info.Created) < believed) {
+		return ErrInUse // The next look decides. One that was made anew has its whole time.
 	}
 	c, err := qs.b.cfg.JS.Consumer(ctx, q.Name, stream.DurableName)
 	switch {

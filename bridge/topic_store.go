@@ -45,7 +45,7 @@ type storedTopics struct {
 	configured store // what the configuration names
 	durable    store // what durable subscriptions are for, until each of them has it
 	kept       atomic.Pointer[subjects]
-	listed     atomic.Pointer[[]string] // of the configuration, but for those of other streams. They count as kept while their stream lacks them too
+	wanted     atomic.Pointer[[]string] // of the configuration, but for those of other streams. They count as kept while their stream lacks them too
 	reading    chan struct{}            // one token, for who reads which subjects are kept
 	changes    *nats.Subscription
 	looked     atomic.Pointer[jetstream.StreamInfo] // what watchDrops compares with
@@ -165,14 +165,14 @@ func (t *storedTopics) open(ctx context.Context) error {
 		}
 		t.b.log.Error("a topic of destinations.stored_topics is not stored: another stream has its subject, or a part", "subject", subject, "stream", other)
 	}
-	t.listed.Store(&free)
+	t.wanted.Store(&free)
 	_, err := t.b.Info(ctx, topicsStream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) && len(free) == 0 {
 		return t.read()
 	}
 	if _, err = t.configured.open(); errors.Is(err, ErrForeignStore) {
 		t.b.log.Error("destinations.stored_topics are not stored", "err", err)
-		t.listed.Store(nil)
+		t.wanted.Store(nil)
 		return t.read()
 	}
 	if err != nil {
@@ -320,8 +320,8 @@ func (t *storedTopics) read() error {
 			}
 		}
 	}
-	if listed := t.listed.Load(); listed != nil {
-		for _, subject := range *listed {
+	if wanted := t.wanted.Load(); wanted != nil {
+		for _, subject := range *wanted {
 			if !covered(has[topicsStream], subject) { // A SEND waits until it is, and gets no RECEIPT before.
 				has[topicsStream], kept.lacks = append(has[topicsStream], subject), true
 				kept.add(subject, &t.configured)

@@ -102,8 +102,8 @@ func (c *Conn) expects() bool {
 
 // end ends a request with its answer, or with a fault, unless it has ended before.
 func (r *requests) end(reply string, answer *nats.Msg, err error) {
-	place, _, _ := strings.Cut(reply[len(r.prefix):], "-")
-	at, _ := strconv.ParseUint(place, 36, 64) // Whatever it is, the whole subject is compared.
+	index, _, _ := strings.Cut(reply[len(r.prefix):], "-")
+	at, _ := strconv.ParseUint(index, 36, 64) // Whatever it is, the whole subject is compared.
 	r.mu.Lock()
 	if at >= uint64(len(r.list)) || r.list[at].done == nil || r.list[at].reply != reply || !isFrom(answer, r.list[at].stream) {
 		r.mu.Unlock()

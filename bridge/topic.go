@@ -2,6 +2,7 @@ package bridge
 
 import (
 	"fmt"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -19,6 +20,13 @@ import (
 )
 
 const originHeader = message.OriginHeader
+
+const (
+	// cacheSize is about how many octets a core keeps at hand.
+	cacheSize = 1280 << 10
+	// leastWrite is how many octets are worth a write to a socket.
+	leastWrite = 8 << 10
+)
 
 // TopicReceiver takes the messages of one topic subscription.
 type TopicReceiver interface {
@@ -67,6 +75,7 @@ type topic struct {
 	// Owned by the NATS dispatcher.
 	scratch []byte
 	number  uint64 // of the message
+	given   int    // octets that a receiver has got since it could write last
 }
 
 // receivers are those that want the same messages, written alike. Those of one view stand together. Never changed once
@@ -235,7 +244,7 @@ func (t *topic) dispatch(m *nats.Msg) {
 	shared := len(m.Data) >= message.SharedTail
 	var tail []byte // as view has it
 	var view *message.View
-	groups := *t.groups.Load()
+	groups, served := *t.groups.Load(), 0
 	for i := range groups {
 		g := &groups[i]
 		if !g.choice.wants(m, t.number) {
@@ -250,6 +259,23 @@ func (t *topic) dispatch(m *nats.Msg) {
 		for _, r := range g.list {
 			r.DeliverTopic(tail, shared, origin)
 		}
+		served += len(g.list)
+	}
+	if !shared {
+		t.yield(len(tail), served)
+	}
+}
+
+// yield lets the receivers write what they were given, so many octets more each, while the processor's cache still has it. On a single core
+// they would not come to that before the dispatcher has nothing left.
+func (t *topic) yield(octets, receivers int) {
+	share := cacheSize / max(receivers, 1)
+	if share < leastWrite {
+		return // Too many: they gain more by long writes.
+	}
+	if t.given += octets; t.given >= share {
+		t.given = 0
+		runtime.Gosched()
 	}
 }
 

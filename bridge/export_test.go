@@ -58,5 +58,5 @@ func (b *Bridge) ExpireQueue(channel string) error {
 	if q == nil {
 		return nil
 	}
-	return b.queues.delete(q, false)
+	return b.queues.delete(q, false, q.expiry())
 }

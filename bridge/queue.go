@@ -42,7 +42,8 @@ type queues struct {
 	life     context.Context // ends when no queue is to be deleted any more
 	endLife  context.CancelFunc
 	deleting atomic.Int64 // queues that this node is deleting
-	crowded  atomic.Int64 // when no queue could make room, in ns since the epoch
+	// When no queue could make room, and no dead-letter queue, in ns since the epoch.
+	crowded, crowdedDead atomic.Int64
 
 	mu    sync.Mutex
 	known map[string]*queue // guarded by mu; by channel
@@ -148,8 +149,10 @@ func (qs *queues) isFull(channel string) bool {
 // countsWith says whether the queue counts for the limit of that of a channel. Dead-letter queues have the limit for themselves: they do not go,
 // and must neither keep others from being made nor lack room for them.
 func (q *queue) countsWith(channel string) bool {
-	return !q.settings.Keep && strings.HasPrefix(q.channel, DeadLetterRoot) == strings.HasPrefix(channel, DeadLetterRoot)
+	return !q.settings.Keep && isDeadLetters(q.channel) == isDeadLetters(channel)
 }
+
+func isDeadLetters(channel string) bool { return strings.HasPrefix(channel, DeadLetterRoot) }
 
 // make sees to it that the stream and the durable of a queue are there. The first caller makes them, the others wait.
 func (qs *queues) make(q *queue) error {

@@ -74,9 +74,13 @@ func (qs *queues) expire() {
 		}
 		expired := slices.DeleteFunc(qs.list(), func(q *queue) bool { return !q.hasExpired() })
 		sideBySide(expired, func(q *queue) {
-			switch err := qs.delete(q, false); {
+			expires := q.expiry()
+			if expires == 0 {
+				return // It has just turned out to be one that stays.
+			}
+			switch err := qs.delete(q, false, expires); {
 			case err == nil:
-				qs.b.log.Info("queue deleted, it was not in use", "stream", q.Name, "expires", q.expiry().String())
+				qs.b.log.Info("queue deleted, it was not in use", "stream", q.Name, "expires", expires.String())
 			case errors.Is(err, ErrInUse):
 			case stream.Away(err) || qs.life.Err() != nil:
 				qs.b.log.Debug("queue not deleted yet", "stream", q.Name, "err", err)
@@ -101,7 +105,11 @@ func (qs *queues) tellUse(tick int) {
 
 // makeRoom deletes the queue that is empty and longest out of use, for that of another channel. false: there is none.
 func (qs *queues) makeRoom(channel string) bool {
-	if time.Since(time.Unix(0, qs.crowded.Load())) < crowdedPause {
+	crowded := &qs.crowded
+	if isDeadLetters(channel) {
+		crowded = &qs.crowdedDead
+	}
+	if time.Since(time.Unix(0, crowded.Load())) < crowdedPause {
 		return false
 	}
 	others := qs.deleting.Load() > 0
@@ -109,7 +117,7 @@ func (qs *queues) makeRoom(channel string) bool {
 	slices.SortFunc(list, func(a, b *queue) int { return a.lastUse().Compare(b.lastUse()) })
 	begun := time.Now()
 	for _, q := range list {
-		if qs.delete(q, true) == nil {
+		if qs.delete(q, true, 0) == nil {
 			qs.b.log.Info("an empty queue made room, limits.queues is reached", "stream", q.Name, "for", QueueStream(channel))
 			return true
 		}
@@ -122,7 +130,7 @@ func (qs *queues) makeRoom(channel string) bool {
 		qs.b.Pause(deletingPause)
 		return true
 	}
-	qs.crowded.Store(time.Now().UnixNano())
+	crowded.Store(time.Now().UnixNano())
 	return false
 }
 
@@ -132,10 +140,10 @@ func (q *queue) lastUse() time.Time {
 	return q.touched
 }
 
-// delete deletes a queue that nobody uses, with what is in it, or only if it is empty. Who wants to use it meanwhile waits,
-// on this node at the gate of its window, on others for the lock, and makes it anew.
-func (qs *queues) delete(q *queue, onlyEmpty bool) error {
-	err := qs.mayDelete(q, onlyEmpty)
+// delete deletes a queue that nobody uses, only if it is empty, or with what is in it if it still expires after that time. Who wants to use
+// it meanwhile waits, on this node at the gate of its window, on others for the lock, and makes it anew.
+func (qs *queues) delete(q *queue, onlyEmpty bool, expires time.Duration) error {
+	err := qs.mayDelete(q, onlyEmpty, expires)
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNotFound):
 		if !q.Window.Retire() {
@@ -184,7 +192,7 @@ func (qs *queues) deleteHeld(ctx context.Context, q *queue, onlyEmpty bool) (unl
 }
 
 // mayDelete returns nil if nobody seems to use a queue.
-func (qs *queues) mayDelete(q *queue, onlyEmpty bool) error {
+func (qs *queues) mayDelete(q *queue, onlyEmpty bool, expires time.Duration) error {
 	ctx, cancel := context.WithTimeout(qs.life, deletionTime)
 	defer cancel()
 	within := presenceTimeout
@@ -198,8 +206,8 @@ func (qs *queues) mayDelete(q *queue, onlyEmpty bool) error {
 	if info.Config.Metadata[channelKey] != q.channel || onlyEmpty && info.State.Msgs > 0 {
 		return ErrInUse // Or it is somebody else's, who made it on NATS.
 	}
-	believed := q.expiry() // Perhaps as a SUBSCRIBE that failed has asked, or as an earlier queue of its name did.
-	if q.expireAsMade(info.Config.Metadata); !onlyEmpty && (q.expiry() != believed || time.Since(info.Created) < believed) {
+	q.expireAsMade(info.Config.Metadata) // Not as a SUBSCRIBE that failed has asked, or as an earlier queue of its name did.
+	if !onlyEmpty && (q.expiry() != expires || time.Since(info.Created) < expires) {
 		return ErrInUse // The next look decides. One that was made anew has its whole time.
 	}
 	c, err := qs.b.cfg.JS.Consumer(ctx, q.Name, stream.DurableName)
@@ -326,7 +334,7 @@ func (b *Bridge) DeleteQueue(route router.Route) error {
 	if err != nil {
 		return err
 	}
-	return b.queues.delete(q, true)
+	return b.queues.delete(q, true, 0)
 }
 
 func (qs *queues) find(channel string) *queue {

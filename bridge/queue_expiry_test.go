@@ -72,7 +72,10 @@ func TestDeadLetterQueuesAreCountedApart(t *testing.T) {
 		}
 	}
 	g.stored("/queue/orders", "1")
-	g.stored("/queue/invoices", "1")
+	if err := g.EnsureQueue(g.route("/queue/empty", router.Send), true); err != nil {
+		t.Fatal(err)
+	}
+	g.stored("/queue/invoices", "1") // The empty one makes room, though no dead-letter queue could a moment ago.
 	if err := g.send("/queue/third", "1"); !errors.Is(err, bridge.ErrQueueLimit) {
 		t.Errorf("got %v, want %v", err, bridge.ErrQueueLimit)
 	}

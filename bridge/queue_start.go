@@ -150,7 +150,10 @@ func (b *Bridge) Join(ctx context.Context) error {
 func (qs *queues) search(ctx context.Context) error {
 	stored, err := qs.b.stored(ctx, jetstream.WithStreamListSubject(stream.Markers))
 	for _, info := range stored {
-		if qs.find(info.Config.Metadata[channelKey]) != nil {
+		if q := qs.find(info.Config.Metadata[channelKey]); q != nil {
+			if q.IsKnown() && q.Name == info.Config.Name {
+				q.expireAsMade(info.Config.Metadata) // Another node may have changed that; see autoDelete.
+			}
 			continue
 		}
 		if q, ok := qs.queueOf(info); ok {

@@ -170,6 +170,33 @@ func TestInputThatTheDurableHasForgotten(t *testing.T) {
 	c.want(t, append(bodies[:70:70], bodies[80:]...)...)
 }
 
+// TestInputThatAConsumerCannotComeTo: as above, but it may have one message out only. The record stays, and refuses a second use of the input.
+func TestInputThatAConsumerCannotComeTo(t *testing.T) {
+	g := newRig(t, nil)
+	id, c := bridge.DurableID{Name: "d"}, newConsumer(2)
+	s := g.attach("/topic-store/in", id, &stream.Start{Kind: stream.StartFirst}, c)
+	g.stored("/topic-store/in", "1", "2")
+	c.want(t, "1", "2")
+	second := c.takeHeld()[1:]
+	g.do(redo.Work{Sends: g.to("/queue/out"), Acks: second})
+	g.leaveAll(s, c)
+	durable, err := g.js.Consumer(t.Context(), "STORE", g.consumers()[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg := durable.CachedInfo().Config
+	cfg.MaxAckPending = 1
+	_, err = g.js.UpdateConsumer(t.Context(), "STORE", cfg)
+	if _, fault := g.js.ResetConsumerToSequence(t.Context(), "STORE", cfg.Durable, 1); err != nil || fault != nil {
+		t.Fatal(err, fault)
+	}
+	second[0].Redelivered = true
+	r := g.restart()
+	if err := r.Do(redo.Work{Sends: g.to("/queue/out"), Acks: second, Since: time.Now()}); !errors.Is(err, redo.ErrLate) {
+		t.Errorf("got %v, want %v", err, redo.ErrLate)
+	}
+}
+
 // TestRecordThatTheDiskRefused: the server shows it, but after a restart it may be gone, so its input stays.
 func TestRecordThatTheDiskRefused(t *testing.T) {
 	cfg := broker.DefaultConfig()

@@ -2,6 +2,7 @@ package bridge
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -261,23 +262,25 @@ func (b *Bridge) MayDelay(s *Send) error {
 	case s.Options.Delay == 0:
 	case s.Route.Bound != nil:
 		return ErrNoDelay
-	default:
-		if most := b.MaxAge(s.Route); most > 0 && s.Options.Delay >= most {
+	case b.cfg.Queues.Settings != nil:
+		if most := b.cfg.Queues.Settings(s.Route.Channel).MaxAge; most > 0 && s.Options.Delay >= most {
 			return ErrDelayAge
 		}
 	}
 	return nil
 }
 
-// MaxAge is how long the stream of a route that is not bound keeps a message; 0: for ever.
-func (b *Bridge) MaxAge(route router.Route) time.Duration {
-	switch {
-	case route.Pattern != router.Queues:
-		return b.cfg.Store.MaxAge
-	case b.cfg.Queues.Settings != nil:
-		return b.cfg.Queues.Settings(route.Channel).MaxAge
+// MaxAge asks NATS how long the stream of a route, which is made if need be, keeps a message; 0: for ever.
+func (b *Bridge) MaxAge(ctx context.Context, route router.Route) (time.Duration, error) {
+	st, _, err := b.target(route)
+	if err != nil {
+		return 0, err
 	}
-	return 0
+	info, err := b.Info(ctx, st.Name)
+	if err != nil {
+		return 0, err
+	}
+	return info.Config.MaxAge, nil
 }
 
 // target returns where a SEND is stored, and on which subject.

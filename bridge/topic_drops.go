@@ -23,7 +23,8 @@ func (t *storedTopics) watchDrops() {
 		ctx, cancel := t.b.Within(dropInterval)
 		if info, err := t.b.Info(ctx, t.durable.name); err == nil { // Somebody else tells of a fault.
 			t.looked.Store(info)
-			if info.State.Consumers < before.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1 {
+			fewer := info.State.Consumers < before.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1
+			if fewer && info.Config.Metadata[storeKey] != "" {
 				t.tidySoon() // It may have been deleted on NATS.
 			}
 			if n := evicted(&before.State, &info.State, info.Config.MaxBytes); n > 0 {

@@ -170,22 +170,20 @@ func (t *storedTopics) open(ctx context.Context) error {
 	if errors.Is(err, jetstream.ErrStreamNotFound) && len(free) == 0 {
 		return t.read()
 	}
-	if _, err = t.configured.open(); errors.Is(err, ErrForeignStore) {
-		t.b.log.Error("destinations.stored_topics are not stored", "err", err)
-		t.wanted.Store(nil)
-		return t.read()
+	if _, err = t.configured.open(); err == nil {
+		err = t.change(&t.configured, func(ctx context.Context, have []string) (_ []string, err error) {
+			if !t.b.cfg.External() {
+				have, err = t.needed(ctx, &t.configured, have, free)
+			}
+			return wider(have, free), err
+		})
 	}
-	if err != nil {
+	if !errors.Is(err, ErrForeignStore) {
 		return err
 	}
-	return t.change(&t.configured, func(ctx context.Context, have []string) ([]string, error) {
-		if !t.b.cfg.External() {
-			if have, err = t.needed(ctx, &t.configured, have, free); err != nil {
-				return nil, err
-			}
-		}
-		return wider(have, free), nil
-	})
+	t.b.log.Error("destinations.stored_topics are not stored", "err", err)
+	t.wanted.Store(nil)
+	return t.read()
 }
 
 // keeper returns a stream, no queue's and not that one, which has subjects of a filter, empty if there is none; whole says that it has all.

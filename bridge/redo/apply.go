@@ -60,7 +60,11 @@ const overhead = 300
 func (r *Redo) apply(ctx context.Context, rec *record, again bool) ([]marker, error) {
 	settled := make(chan error, 1)
 	if again {
-		settled <- r.remove(ctx, rec)
+		err := r.remove(ctx, rec)
+		if err != nil {
+			r.fallBehind()
+		}
+		settled <- err
 	} else {
 		r.cfg.Bridge.ConfirmAck(rec.Acks, func(err error) { settled <- err })
 	}
@@ -81,7 +85,7 @@ func (r *Redo) store(ctx context.Context, rec *record, again bool) ([]marker, er
 		parts = add(parts, s)
 	}
 	if again {
-		parts = slices.DeleteFunc(parts, func(part []bridge.Send) bool { return r.hasAgedOut(rec, part) })
+		parts = slices.DeleteFunc(parts, func(part []bridge.Send) bool { return r.hasAgedOut(ctx, rec, part) })
 	}
 	var markers []marker
 	done := make(chan error, len(rec.Sends))
@@ -101,11 +105,11 @@ func (r *Redo) store(ctx context.Context, rec *record, again bool) ([]marker, er
 }
 
 // hasAgedOut says that the stream of a part would have removed it by now, and so may have its marker.
-func (r *Redo) hasAgedOut(rec *record, part []bridge.Send) bool {
+func (r *Redo) hasAgedOut(ctx context.Context, rec *record, part []bridge.Send) bool {
 	to := part[0].Route
-	most := r.cfg.Bridge.MaxAge(to)
-	if most == 0 || time.Since(rec.at) < most {
-		return false
+	most, err := r.cfg.Bridge.MaxAge(ctx, to)
+	if err != nil || most == 0 || time.Since(rec.at) < most {
+		return false // Rather twice than never.
 	}
 	r.cfg.Logger.Warn("a part of a transaction is older than max_age by now and is left out; it may have been stored before",
 		"id", rec.id, "destination", to.Prefix()+to.Channel, "messages", len(part))

@@ -66,10 +66,17 @@ func (r *Redo) looked(behind time.Duration) {
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if now.Sub(r.lastLook) > lookGap {
+	if now.Sub(r.lastLook) > lookGap && now.Add(behind).After(r.keptUp) {
 		r.keptUp = now.Add(behind)
 	}
 	r.lastLook = now
+}
+
+// fallBehind notes that a record may still have inputs which were not settled.
+func (r *Redo) fallBehind() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.keptUp = time.Now().Add(catchUpTime)
 }
 
 // hasKeptUp says that, since a time, each record that was left has been finished before its inputs could come again.
@@ -106,6 +113,7 @@ func (r *Redo) finish(ctx context.Context, from jetstream.Stream, id string, par
 		return nil // Somebody has finished it.
 	}
 	if err != nil {
+		r.fallBehind()
 		return err
 	}
 	markers, err := r.apply(ctx, rec, true)

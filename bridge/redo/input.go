@@ -1,6 +1,7 @@
 package redo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -14,6 +15,9 @@ import (
 
 // catchUpPage is how many messages catchUp asks for at a time.
 const catchUpPage = 64
+
+// errBehind says that a consumer delivers no more for now, at its limit of pending acks for example.
+var errBehind = errors.New("the consumer of an input has not come to it again")
 
 // input is a message of a consumer, whichever delivery of it.
 type input struct {
@@ -155,8 +159,8 @@ func (r *Redo) catchUp(ctx context.Context, to message.Position, before time.Tim
 		return nil, nil // It has not ended with the process.
 	}
 	c, err := r.cfg.JS.Consumer(ctx, to.Stream, to.Consumer)
-	if errors.Is(err, jetstream.ErrConsumerNotFound) || err == nil && c.CachedInfo().Created.After(before) {
-		return nil, nil // It was deleted.
+	if errors.Is(err, jetstream.ErrConsumerNotFound) || err == nil && (c.CachedInfo().Created.After(before) || c.CachedInfo().NumPending == 0) {
+		return nil, nil // It was deleted, or has nothing ahead.
 	}
 	if err != nil {
 		return nil, err
@@ -169,7 +173,7 @@ func (r *Redo) catchUp(ctx context.Context, to message.Position, before time.Tim
 			last, passed = max(last, at.Sequence), append(passed, stream.Delivery{Reply: m.Reply, Sequence: at.Sequence})
 		}
 		if err != nil || len(page) == 0 {
-			return passed, err
+			return passed, cmp.Or(err, errBehind)
 		}
 	}
 	return passed, nil

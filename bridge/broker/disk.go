@@ -18,8 +18,8 @@ const (
 	// could not be emptied.
 	diskReserve = 64 << 20
 	diskShare   = 4
-	// diskFresh is how long a look at the disk holds.
-	diskFresh = 2 * time.Millisecond
+	// diskFresh is how long a look at the disk holds. Others cannot write the reserve in that time.
+	diskFresh = 10 * time.Millisecond
 )
 
 // disk is where the embedded server has its store.

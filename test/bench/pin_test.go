@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"strconv"
 
@@ -17,10 +18,14 @@ const (
 	loadCore   = "1"
 )
 
-// launch starts the server and says in words which cores it and the load run on.
+// launch starts the server, with a policy as DESIGN section 12 has it, and says in words which cores it and the load run on.
 func launch(dir string) (srv *testserver.Server, where string, err error) {
+	policy := filepath.Join(dir, "policy.csv")
+	if err := os.WriteFile(policy, []byte("p, *, *, >, *, allow\n"), 0o600); err != nil {
+		return nil, "", err
+	}
 	where, err = onServerCore(func() error {
-		srv, err = testserver.Launch(dir)
+		srv, err = testserver.Launch(dir, "--authz-policy", policy)
 		return err
 	})
 	return srv, where, err

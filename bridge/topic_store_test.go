@@ -256,6 +256,7 @@ func TestListedTopicsChange(t *testing.T) {
 		g.ackHeld(c)
 		s.Stop(c.takeHeld)
 		g.attach("/topic/a/b", bridge.DurableID{Name: "other"}, nil, newConsumer(1)).Stop(c.takeHeld)
+		g.end() // Or it would take back what it has listed.
 	}
 	if _, err := newNode(t, srv, nil).attachTo("/topic/*/b", bridge.DurableID{Name: "wide"}, nil, c); !errors.Is(err, bridge.ErrWideDurable) {
 		t.Errorf("got %v, want %v", err, bridge.ErrWideDurable)

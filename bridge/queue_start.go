@@ -143,7 +143,7 @@ func (b *Bridge) Join(ctx context.Context) error {
 		return err
 	}
 	b.Joined()
-	return b.storedTopics.open(ctx)
+	return b.storedTopics.open(ctx, false)
 }
 
 // search makes the queues known that NATS has. It changes nothing there.

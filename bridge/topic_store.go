@@ -141,7 +141,7 @@ func (t *storedTopics) start(ctx context.Context) (err error) {
 	if _, err := t.b.Info(ctx, durablesStream); err == nil {
 		t.tidy() // A durable subscription may have been deleted on NATS, or just before a kill.
 	}
-	return t.open(ctx)
+	return t.open(ctx, true)
 }
 
 func (t *storedTopics) stop() {
@@ -150,9 +150,9 @@ func (t *storedTopics) stop() {
 	}
 }
 
-// open has the stream of the listed topics take their subjects, and reads which are kept. On an external NATS other nodes may
-// list more.
-func (t *storedTopics) open(ctx context.Context) error {
+// open has the stream of the listed topics take their subjects, and reads which are kept. alone: no other node may list more,
+// so what is not needed goes.
+func (t *storedTopics) open(ctx context.Context, alone bool) error {
 	var free []string
 	for _, subject := range t.b.cfg.Store.Topics {
 		other, _, err := t.keeper(ctx, subject, topicsStream)
@@ -172,7 +172,7 @@ func (t *storedTopics) open(ctx context.Context) error {
 	}
 	if _, err = t.configured.open(); err == nil {
 		err = t.change(&t.configured, func(ctx context.Context, have []string) (_ []string, err error) {
-			if !t.b.cfg.External() {
+			if alone {
 				have, err = t.needed(ctx, &t.configured, have, free)
 			}
 			return wider(have, free), err
@@ -340,7 +340,7 @@ func (t *storedTopics) mend(ctx context.Context, s *store) error {
 	if err := t.read(); err != nil || s != &t.configured || !t.kept.Load().lacks {
 		return err
 	}
-	return t.open(ctx)
+	return t.open(ctx, false)
 }
 
 // refresh is read for whoever has nobody to tell of a fault. The next change, link or SEND brings it again.

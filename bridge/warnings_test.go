@@ -23,6 +23,7 @@ func TestOldStoresAreNamed(t *testing.T) {
 		if got := strings.Count(log.String(), "stomp.store.news"); got != want {
 			t.Errorf("%s: %d warnings, want %d:\n%s", topic, got, want, log)
 		}
+		g.end()
 	}
 	g := newNode(t, srv, nil)
 	if _, err := g.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "natstomp_delay", Subjects: []string{"_natstomp.delay.>"}}); err != nil {

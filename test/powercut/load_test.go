@@ -31,6 +31,9 @@ const (
 	rest    = 150 * time.Millisecond
 )
 
+// maxBytes is the size of the queues. From 32 MiB on, as by default, JetStream makes blocks of 8 MiB, which it may write anew twice.
+const maxBytes = "100MiB"
+
 func queueName(i int) string { return "/queue/powercut/" + strconv.Itoa(i) }
 
 // story is what happened to a message: after how many operations of the disk. 0 is never.
@@ -45,6 +48,8 @@ type load struct {
 	d    *disk
 	srv  *testserver.Server
 	late time.Duration // how long what was confirmed may be lost
+	// backlog sends all to one queue that nobody consumes meanwhile, which is then drained fast.
+	backlog bool
 
 	mu      sync.Mutex
 	stories []story // guarded by mu; by the number that begins the message
@@ -119,6 +124,9 @@ func (l *load) send() error {
 	waiting := make([]int, 0, window+1)
 	for n := range messages {
 		queue := rand.IntN(1 + n*queues/messages)
+		if l.backlog {
+			queue = 1
+		}
 		number := l.begin(queue)
 		body := fmt.Appendf(nil, "%d|%s", number, padding[:rand.IntN(len(padding))])
 		if err := c.Send(rig.Send(queueName(queue), body, "receipt", strconv.Itoa(number))); err != nil {
@@ -192,6 +200,10 @@ func (l *load) consume(queue int, end <-chan struct{}) error {
 			}
 		}
 		held = held[:0]
-		time.Sleep(rest)
+		if l.backlog {
+			time.Sleep(rest / 30)
+		} else {
+			time.Sleep(rest)
+		}
 	}
 }

@@ -44,7 +44,7 @@ func start(t *testing.T, kind, durability string) *store {
 	d := newDisk(t, at, 400<<20)
 	rig.NewFileSystem(t, kind, filepath.Join(at, "disk"))
 	dir, end := rig.Mount(t, filepath.Join(at, "disk"))
-	srv, err := testserver.Launch(dir, "--nats-embedded-durability", durability, "--queues-max-bytes", "30MiB")
+	srv, err := testserver.Launch(dir, "--nats-embedded-durability", durability, "--queues-max-bytes", maxBytes)
 	if err != nil {
 		end()
 		t.Fatal(err)
@@ -57,15 +57,22 @@ func TestPowerCuts(t *testing.T) {
 		kind, durability string
 		late             time.Duration // how long what was confirmed may be lost
 		cuts             int
+		backlog          bool
 	}{
-		{"xfs", "fsync", 0, *cuts},
-		{"ext4", "fsync", 0, *cuts * 2 / 3},
-		{"xfs", "os", 4 * time.Second, 12}, // A second, and what a busy machine adds.
-		{"ext4", "os", 4 * time.Second, 12},
+		{"xfs", "fsync", 0, *cuts, false},
+		{"ext4", "fsync", 0, *cuts * 2 / 3, false},
+		{"xfs", "os", 4 * time.Second, 12, false}, // A second, and what a busy machine adds.
+		{"ext4", "os", 4 * time.Second, 12, false},
+		{"xfs", "fsync", 0, *cuts / 3, true}, // It fails: see the known fault in docs/delivery.md.
+		{"ext4", "fsync", 0, *cuts / 3, true},
 	} {
-		t.Run(test.kind+" "+test.durability, func(t *testing.T) {
+		name := test.kind + " " + test.durability
+		if test.backlog {
+			name = "backlog " + name
+		}
+		t.Run(name, func(t *testing.T) {
 			s := start(t, test.kind, test.durability)
-			l := &load{d: s.disk, srv: s.srv, late: test.late}
+			l := &load{d: s.disk, srv: s.srv, late: test.late, backlog: test.backlog}
 			l.run(t)
 			last := s.at.Load()
 			s.end()
@@ -89,7 +96,7 @@ func TestPowerCuts(t *testing.T) {
 	}
 }
 
-// moments are when the power is cut, one third of them while nobody sends.
+// moments are when the power is cut, one third of them while nobody sends; with a backlog all.
 func moments(l *load, last uint64, n int) []uint64 {
 	first := last
 	for _, s := range l.stories {
@@ -99,7 +106,7 @@ func moments(l *load, last uint64, n int) []uint64 {
 	}
 	at := make([]uint64, n)
 	for i := range at {
-		if i%3 == 0 {
+		if i%3 == 0 || l.backlog {
 			at[i] = l.drained + rand.Uint64N(last-l.drained+1)
 		} else {
 			at[i] = first + rand.Uint64N(l.drained-first+1)
@@ -140,7 +147,7 @@ func (l *load) check(t *testing.T, at uint64, content []byte) (r result) {
 	defer os.Remove(file)
 	dir, end := rig.Mount(t, file)
 	defer end()
-	srv, err := testserver.Launch(dir, "--nats-embedded-durability", "os", "--queues-max-bytes", "30MiB")
+	srv, err := testserver.Launch(dir, "--nats-embedded-durability", "os", "--queues-max-bytes", maxBytes)
 	if err != nil {
 		t.Errorf("cut after %d operations: %v", at, err)
 		return r

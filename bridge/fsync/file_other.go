@@ -30,9 +30,13 @@ func InMemory(string) (bool, error) { return false, nil }
 func Reread(string) error { return nil }
 
 // rewrites does nothing here: see rewrite_linux.go.
-type rewrites struct{ off bool }
+type rewrites struct{}
 
-func (*rewrites) prepare(*dir, bool) error { return nil }
+func newRewrites() *rewrites { return nil }
+
+func (*rewrites) prepare(*dir) error { return nil }
+
+func (*rewrites) close() {}
 
 func writeThrough(string) error { return nil }
 

@@ -1,94 +1,104 @@
 package fsync
 
 import (
+	"encoding/binary"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
 
-// JetStream writes a block anew when more than half of it is consumed, to a file that it then gives the name of the old one, and syncs it
-// later. XFS may have the name on disk before the content: after a power cut all that was in the block is lost, however old. So the new
-// file is there already when JetStream opens it, and has the attribute by which the system puts each write on disk at once.
+// JetStream writes a block anew whenever more than half of it is consumed, to a file that it then gives the name of the old one, and syncs
+// it later. XFS may have the name on disk before the content: after a power cut all that was in the block is lost, however old. So the
+// directory of the blocks hands on to each new file the attribute by which the system puts each write on disk at once. A new block gets
+// it, too, which only makes it slow: there it is taken away as soon as the system tells of the file, or else by the next sync.
 // ext4, btrfs and ZFS keep the order themselves.
 
 const (
 	// syncAttribute is what "chattr +S" sets. A directory hands it on to what is made in it.
 	syncAttribute = 0x8
-	// rewriteSize is from what size on the newest block gets such a file. JetStream leaves smaller ones alone as long as they are the newest,
-	// and while they have under 2 MiB for some time longer.
-	rewriteSize = 1 << 20
-	zfsMagic    = 0x2fc12fc1
+	zfsMagic      = 0x2fc12fc1
 )
 
-// rewrites prepares the files to which JetStream writes the blocks of a stream anew.
+// rewrites has the blocks put on disk at once that JetStream writes anew. It is safe for concurrent use.
 type rewrites struct {
-	off    bool   // they are not needed, or the file system has no such attribute
-	newest string // block that has such a file though it is the newest
+	fd     int      // of events
+	events *os.File // of inotify(7); nil where the system has none to spare
+	wg     sync.WaitGroup
+
+	mu   sync.Mutex
+	dirs map[int]string // guarded by mu; by watch descriptor; nil after close
 }
 
-// prepare makes those files that are missing, and removes those of blocks that are gone. renamed says that the names of the blocks may be
-// others since the last time.
-func (r *rewrites) prepare(blocks *dir, renamed bool) error {
-	newest := blocks.names[len(blocks.names)-1]
-	info := blocks.synced[newest]
-	large := info != nil && info.Size() >= rewriteSize
-	if r.off || !renamed && (!large || r.newest == newest) {
+// newRewrites returns rewrites that the caller ends with close.
+func newRewrites() *rewrites {
+	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
+	if err != nil {
+		return &rewrites{}
+	}
+	r := &rewrites{fd: fd, events: os.NewFile(uintptr(fd), "inotify"), dirs: make(map[int]string)}
+	r.wg.Go(r.run)
+	return r
+}
+
+// prepare sees to a directory of blocks that may be new, or have other blocks than the last time.
+func (r *rewrites) prepare(blocks *dir) error {
+	r.mu.Lock()
+	if r.dirs != nil {
+		if watch, err := unix.InotifyAddWatch(r.fd, blocks.path, unix.IN_CREATE); err == nil { // Else it is left to the next sync.
+			r.dirs[watch] = blocks.path
+		}
+	}
+	r.mu.Unlock()
+	err := setSync(blocks.path, true)
+	if err == nil && len(blocks.names) > 0 {
+		err = setSync(blocks.file(blocks.names[len(blocks.names)-1]), false)
+	}
+	if errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}
-	old := blocks.names[:len(blocks.names)-1]
-	if large {
-		old, r.newest = blocks.names, newest
-	}
-	entries, err := os.ReadDir(blocks.path)
-	if err != nil {
-		return err
-	}
-	there := make(map[string]bool)
-	for _, entry := range entries {
-		if number, ok := strings.CutSuffix(entry.Name(), ".new"); ok {
-			there[number+".blk"] = true
-		}
-	}
-	for _, name := range old {
-		if !there[name] && strings.HasSuffix(name, ".blk") {
-			err = errors.Join(err, addRewrite(rewriteOf(blocks.path, name)))
-		}
-		delete(there, name)
-	}
-	for name := range there {
-		if blockNumber(name) < blockNumber(newest) {
-			err = errors.Join(err, os.Remove(rewriteOf(blocks.path, name)))
-		}
-	}
-	// JetStream may write on in a block that it has written anew, after a restart.
-	err = errors.Join(err, setSync(filepath.Join(blocks.path, newest), false))
-	if errors.Is(err, errors.ErrUnsupported) {
-		r.off, err = true, nil
-	}
 	return err
 }
 
-func rewriteOf(dir, block string) string {
-	return filepath.Join(dir, strings.TrimSuffix(block, ".blk")+".new")
+// run takes the attribute from each new block, until close.
+func (r *rewrites) run() {
+	buffer := make([]byte, 4096)
+	for {
+		n, err := r.events.Read(buffer)
+		if err != nil {
+			return
+		}
+		for event := buffer[:n]; len(event) > 0; { // Each has watch descriptor, mask, cookie and the length of the name that follows.
+			watch, mask := int(binary.NativeEndian.Uint32(event)), binary.NativeEndian.Uint32(event[4:])
+			end := unix.SizeofInotifyEvent + binary.NativeEndian.Uint32(event[12:])
+			name := unix.ByteSliceToString(event[unix.SizeofInotifyEvent:end])
+			event = event[end:]
+			r.mu.Lock()
+			path, known := r.dirs[watch]
+			if mask&unix.IN_IGNORED != 0 { // The directory is gone.
+				delete(r.dirs, watch)
+			}
+			r.mu.Unlock()
+			if known && strings.HasSuffix(name, ".blk") {
+				_ = setSync(filepath.Join(path, name), false) // The next sync tries again, and tells.
+			}
+		}
+	}
 }
 
-// addRewrite makes one such file.
-func addRewrite(path string) error {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-	if errors.Is(err, fs.ErrExist) {
-		return nil // JetStream is at it.
+// close stops watching. prepare still works.
+func (r *rewrites) close() {
+	r.mu.Lock()
+	r.dirs = nil
+	r.mu.Unlock()
+	if r.events != nil {
+		_ = r.events.Close() // Nothing was written.
 	}
-	if err != nil {
-		return err
-	}
-	if err = errors.Join(f.Close(), setSync(path, true)); err != nil {
-		err = errors.Join(err, os.Remove(path))
-	}
-	return err
+	r.wg.Wait()
 }
 
 // setSync gives a file the attribute, or takes it away.

@@ -37,12 +37,36 @@ func TestRewrittenBlocksAreWrittenThrough(t *testing.T) {
 	if writesThrough(t, filepath.Join(msgs, "1.blk")) {
 		t.Error("so are ordinary blocks")
 	}
-	if !writesThrough(t, filepath.Join(msgs, "1.new")) {
-		t.Error("there is no file for the block to be written anew")
-	}
 	consume(t, c, 1000)
 	if !writesThrough(t, filepath.Join(msgs, "1.blk")) {
-		t.Error("JetStream has not used the file")
+		t.Error("a block that was written anew is not")
+	}
+	again := filepath.Join(msgs, "1.new") // As JetStream makes it for the next time, which may be before any sync.
+	if err := os.WriteFile(again, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if !writesThrough(t, again) {
+		t.Error("a block that is written anew twice is not")
+	}
+}
+
+func TestNewBlocksAreNotWrittenThroughUntilASync(t *testing.T) {
+	r := newRewrites()
+	defer r.close()
+	if r.events == nil {
+		t.Skip("the system has no inotify instance to spare")
+	}
+	blocks := &dir{path: t.TempDir()}
+	if err := r.prepare(blocks); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(blocks.file("2.blk"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for deadline := time.Now().Add(30 * time.Second); writesThrough(t, blocks.file("2.blk")); time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("it is")
+		}
 	}
 }
 

@@ -12,28 +12,26 @@ import (
 
 // stream is what is known of the files of one stream.
 type stream struct {
-	dir     string
-	ordered bool
-	awaited time.Time // guarded by Syncer.mu; when its last round began
+	dir      string
+	rewrites *rewrites // nil where the file system keeps the order: see rewrite_linux.go
+	awaited  time.Time // guarded by Syncer.mu; when its last round began
 
 	files     sync.Mutex
 	meta      dir             // guarded by files; what the stream is
 	blocks    dir             // guarded by files; its messages
-	rewrites  rewrites        // guarded by files
 	list      dir             // guarded by files; has a directory for each consumer
 	consumers map[string]*dir // guarded by files; by name: what it is, and how far
 }
 
-// newStream returns a stream by its directory; ordered says that the file system keeps the order: see rewrite_linux.go.
-func newStream(path string, ordered bool) *stream {
+// newStream returns a stream by its directory.
+func newStream(path string, rewrites *rewrites) *stream {
 	return &stream{
 		dir:       path,
 		meta:      dir{path: path, mine: isMeta},
 		blocks:    dir{path: filepath.Join(path, "msgs"), mine: isBlock},
 		list:      dir{path: filepath.Join(path, "obs"), mine: isFinished},
 		consumers: make(map[string]*dir),
-		rewrites:  rewrites{off: ordered},
-		ordered:   ordered,
+		rewrites:  rewrites,
 	}
 }
 
@@ -98,10 +96,10 @@ func (st *stream) syncChanges(whole bool) error {
 
 func (st *stream) syncBlocks() error {
 	renamed, err := st.blocks.sync()
-	if err != nil || len(st.blocks.names) == 0 {
+	if err != nil || !renamed || st.rewrites == nil {
 		return err
 	}
-	return st.rewrites.prepare(&st.blocks, renamed)
+	return st.rewrites.prepare(&st.blocks)
 }
 
 // syncConsumers puts new consumers on disk. JetStream writes again and again how far one is: an old position brings messages twice, so
@@ -138,7 +136,7 @@ func (d *dir) isAnother() bool {
 // newConsumer puts a consumer on disk of which nothing is known.
 func (st *stream) newConsumer(name string) (*dir, error) {
 	d := &dir{path: filepath.Join(st.list.path, name), mine: isFinished}
-	if !st.ordered { // What says how far it is gets replaced again and again.
+	if st.rewrites != nil { // What says how far it is gets replaced again and again.
 		if err := writeThrough(d.path); err != nil {
 			return nil, err
 		}

@@ -49,11 +49,11 @@ var (
 
 // Syncer puts the streams of a JetStream store on disk. It is safe for concurrent use.
 type Syncer struct {
-	dir     string
-	ordered bool // its file system keeps the order: see rewrite_linux.go
-	more    func() bool
-	fault   atomic.Pointer[error]
-	aio     aio // owned by serve
+	dir      string
+	rewrites *rewrites // nil where its file system keeps the order: see rewrite_linux.go
+	more     func() bool
+	fault    atomic.Pointer[error]
+	aio      aio // owned by serve
 
 	wake chan struct{}
 	stop chan struct{}
@@ -84,8 +84,11 @@ func New(dir string, more func() bool) (*Syncer, error) {
 
 func start(dir string, more func() bool, ordered bool) *Syncer {
 	s := &Syncer{
-		dir: dir, more: more, ordered: ordered, wake: make(chan struct{}, 1), stop: make(chan struct{}),
+		dir: dir, more: more, wake: make(chan struct{}, 1), stop: make(chan struct{}),
 		streams: make(map[string]*stream), waiting: make(map[string][]func(error)),
+	}
+	if !ordered {
+		s.rewrites = newRewrites()
 	}
 	s.wg.Go(s.serve)
 	s.wg.Go(s.run)
@@ -131,7 +134,7 @@ func (s *Syncer) Wait(name string, done func(error)) {
 func (s *Syncer) find(at string) *stream {
 	st := s.streams[at]
 	if st == nil {
-		st = newStream(filepath.Join(s.dir, at), s.ordered)
+		st = newStream(filepath.Join(s.dir, at), s.rewrites)
 		s.streams[at] = st
 	}
 	return st
@@ -229,11 +232,7 @@ func (s *Syncer) syncGrown(list []*stream) (synced []*stream) {
 	for _, i := range written {
 		st := grown[i]
 		st.blocks.synced[blocks[i].Name()] = blocks[i]
-		switch {
-		case !complete[i]:
-		case st.rewrites.prepare(&st.blocks, false) != nil:
-			st.blocks.fixed = false // Its own sync tries again, and tells.
-		default:
+		if complete[i] {
 			synced = append(synced, st)
 		}
 	}
@@ -345,6 +344,9 @@ func (s *Syncer) Stop() error {
 	s.mu.Unlock()
 	close(s.stop)
 	s.wg.Wait()
+	if s.rewrites != nil {
+		s.rewrites.close()
+	}
 	if err := s.all(true); err != nil {
 		return err
 	}

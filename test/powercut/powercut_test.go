@@ -63,7 +63,7 @@ func TestPowerCuts(t *testing.T) {
 		{"ext4", "fsync", 0, *cuts * 2 / 3, false},
 		{"xfs", "os", 4 * time.Second, 12, false}, // A second, and what a busy machine adds.
 		{"ext4", "os", 4 * time.Second, 12, false},
-		{"xfs", "fsync", 0, *cuts / 3, true}, // It fails: see the known fault in docs/delivery.md.
+		{"xfs", "fsync", 0, *cuts / 3, true},
 		{"ext4", "fsync", 0, *cuts / 3, true},
 	} {
 		name := test.kind + " " + test.durability

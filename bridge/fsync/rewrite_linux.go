@@ -54,14 +54,10 @@ func (r *rewrites) prepare(blocks *dir) error {
 		}
 	}
 	r.mu.Unlock()
-	err := setSync(blocks.path, true)
-	if err == nil && len(blocks.names) > 0 {
-		err = setSync(blocks.file(blocks.names[len(blocks.names)-1]), false)
+	if err := writeThrough(blocks.path); err != nil || len(blocks.names) == 0 {
+		return err
 	}
-	if errors.Is(err, errors.ErrUnsupported) {
-		return nil
-	}
-	return err
+	return setSync(blocks.file(blocks.names[len(blocks.names)-1]), false)
 }
 
 // run takes the attribute from each new block, until close.
@@ -101,7 +97,7 @@ func (r *rewrites) close() {
 	r.wg.Wait()
 }
 
-// setSync gives a file the attribute, or takes it away.
+// setSync gives a file the attribute, or takes it away, where the file is there and the system lets it.
 func setSync(path string, on bool) error {
 	err := with(path, func(f *os.File) error {
 		have, err := unix.IoctlGetUint32(int(f.Fd()), unix.FS_IOC_GETFLAGS)
@@ -113,23 +109,18 @@ func setSync(path string, on bool) error {
 			err = unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, int(want))
 		}
 		if errors.Is(err, unix.ENOTTY) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EPERM) { // No such attributes, or not for us.
-			err = errors.ErrUnsupported
+			return nil
 		}
 		return err
 	})
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}
 	return err
 }
 
 // writeThrough has everything put on disk at once that is written to new files of a directory.
-func writeThrough(dir string) error {
-	if err := setSync(dir, true); !errors.Is(err, errors.ErrUnsupported) {
-		return err
-	}
-	return nil
-}
+func writeThrough(dir string) error { return setSync(dir, true) }
 
 // keepsOrder says that a file system has the content of a file on disk before the name that it got later.
 func keepsOrder(dir string) (bool, error) {

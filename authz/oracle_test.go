@@ -11,6 +11,7 @@ import (
 	"github.com/casbin/casbin/v2/model"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // scene is a policy and who asks, small enough to look at every channel there is.
@@ -216,7 +217,7 @@ func wide(rules []authz.Rule, pattern string) bool {
 // subscription would get, and asks for each channel by itself.
 func TestOracle(t *testing.T) {
 	left := 100_000
-	if raceEnabled || testing.Short() {
+	if tier.Race || testing.Short() {
 		left = 10_000
 	}
 	r := rand.New(rand.NewPCG(4, 8))

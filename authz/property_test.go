@@ -7,6 +7,7 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // pieces are what destinations are put together from, to come close to each other and to what is special.
@@ -24,7 +25,7 @@ var prefixes = []string{
 // decision on the parsed value equals one that is taken, by other code, on the NATS subject alone.
 func TestD6OneValue(t *testing.T) {
 	n := 1_000_000
-	if raceEnabled || testing.Short() {
+	if tier.Race || testing.Short() {
 		n = 20_000
 	}
 	rules := []authz.Rule{

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestAllocations holds a remembered decision to what Allowed promises.
@@ -47,7 +48,7 @@ func TestC13CacheDies(t *testing.T) {
 // TestC13Memory asks a session for a million channels, the longest there are.
 func TestC13Memory(t *testing.T) {
 	asked := 1_000_000
-	if raceEnabled || testing.Short() {
+	if tier.Race || testing.Short() {
 		asked = 10_000
 	}
 	s := newSession(t, newAuthorizer(t, "p, alice, events, x.>, write, allow"), "alice")

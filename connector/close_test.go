@@ -8,6 +8,7 @@ import (
 	"net"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
@@ -33,7 +34,7 @@ func TestDisconnectIsNoReset(t *testing.T) {
 			}
 		}
 		c.Receipt("bye")
-		if f, err := c.Read(rig.Patience); !errors.Is(err, io.EOF) {
+		if f, err := c.Read(poll.Timeout); !errors.Is(err, io.EOF) {
 			t.Fatalf("session %d: %s, %v behind the RECEIPT, want %v", i, f, err, io.EOF)
 		}
 		_ = c.Close() // It is over.
@@ -65,7 +66,7 @@ func TestHalfClosedClientGetsItsAnswers(t *testing.T) {
 		for _, id := range []string{"1", "2", "3", "4"} {
 			c.Receipt(id)
 		}
-		if f, err := c.Read(rig.Patience); !errors.Is(err, io.EOF) {
+		if f, err := c.Read(poll.Timeout); !errors.Is(err, io.EOF) {
 			t.Errorf("client %d: %s, %v behind the RECEIPTs, want %v", i, f, err, io.EOF)
 		}
 		_ = c.Close() // It is over.

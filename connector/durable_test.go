@@ -5,7 +5,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
@@ -23,7 +23,7 @@ func TestDeletingOneselfEndsNothing(t *testing.T) {
 				destination := fmt.Sprintf("%sown/%d/%d", prefix, i, round)
 				for _, command := range []string{"SUBSCRIBE", "UNSUBSCRIBE"} {
 					f := stompclient.New(command, "id", "1", "destination", destination, "activemq.subscriptionName", fmt.Sprint(i))
-					if err := c.Confirm(f, rig.Patience); err != nil {
+					if err := c.Confirm(f, poll.Timeout); err != nil {
 						t.Errorf("client %d, round %d, %s: %v", i, round, command, err)
 						return
 					}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
@@ -82,7 +83,7 @@ func (r received) next(t *testing.T) connector.Message {
 	select {
 	case m := <-r:
 		return m
-	case <-time.After(rig.Patience):
+	case <-time.After(poll.Timeout):
 		t.Fatal("no message came")
 		return connector.Message{}
 	}

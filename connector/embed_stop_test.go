@@ -11,6 +11,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -32,7 +33,7 @@ func TestCloseFinishesWhatIsHandled(t *testing.T) {
 	<-begun
 	closed := make(chan error, 1)
 	go func() { closed <- l.Close() }()
-	rig.Holds(t, "Close has begun", l.Closing)
+	poll.True(t, "Close has begun", l.Closing)
 	select {
 	case err := <-closed:
 		t.Fatalf("Close returned while the handler ran: %v", err)
@@ -110,7 +111,7 @@ func TestShutdownLetsHandlersFinish(t *testing.T) {
 	<-begun
 	stopped := make(chan struct{})
 	go func() { defer close(stopped); rig.Shutdown(t, s) }()
-	rig.Holds(t, "Shutdown has reached the listener", l.Closing)
+	poll.True(t, "Shutdown has reached the listener", l.Closing)
 	select {
 	case <-stopped:
 		t.Fatal("Shutdown did not wait for the handler")

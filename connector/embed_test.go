@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
@@ -22,7 +22,7 @@ func TestProgramAndClientOnOneTopic(t *testing.T) {
 	if err := c.Send(stompclient.New("SUBSCRIBE", "id", "1", "destination", "/topic/a.b", "receipt", "r")); err != nil {
 		t.Fatal(err)
 	}
-	if f, err := c.Read(rig.Patience); err != nil || f.Get("receipt-id") != "r" {
+	if f, err := c.Read(poll.Timeout); err != nil || f.Get("receipt-id") != "r" {
 		t.Fatalf("got %v, %v", f, err)
 	}
 	got := make(received, 10)
@@ -30,7 +30,7 @@ func TestProgramAndClientOnOneTopic(t *testing.T) {
 
 	odd := "line\nand:colon\\\r"
 	publish(t, s, "/topic/a/b", map[string]string{"odd": odd}, "from Go")
-	f, err := c.Read(rig.Patience)
+	f, err := c.Read(poll.Timeout)
 	if err != nil || string(f.Body) != "from Go" || f.Get("odd") != odd || f.Get("destination") != "/topic/a.b" {
 		t.Errorf("the client got %v, %v", f, err)
 	}
@@ -155,7 +155,7 @@ func TestStoredTopicOfAProgram(t *testing.T) {
 	}
 	closed := make(chan error, 1)
 	go func() { closed <- first.Close() }()
-	rig.Holds(t, "Close has begun", first.Closing)
+	poll.True(t, "Close has begun", first.Closing)
 	release()
 	if err := <-closed; err != nil {
 		t.Error(err)
@@ -259,7 +259,7 @@ func TestSlowConsumerIsTold(t *testing.T) {
 	for range 100 { // Many more than it takes: each is on NATS when Publish returns, but may be on its way to the listener.
 		publish(t, s, "/topic/x", nil, body)
 	}
-	rig.Holds(t, "the listener overflows", func() bool {
+	poll.True(t, "the listener overflows", func() bool {
 		return !strings.Contains(get(t, s, "/metrics", 200), `natstomp_slow_consumers_total{action="close"} 0`)
 	})
 	close(release)
@@ -320,7 +320,7 @@ func TestPublishFromMany(t *testing.T) {
 	wg.Wait()
 	select {
 	case <-all:
-	case <-time.After(rig.Patience):
+	case <-time.After(poll.Timeout):
 		t.Errorf("got %d messages, want %d", count.Load(), publishers*each)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
@@ -29,7 +30,7 @@ func TestLeavingAGroup(t *testing.T) {
 	var reader, sender sync.WaitGroup
 	reader.Go(func() {
 		for {
-			f, err := stays.Read(rig.Patience)
+			f, err := stays.Read(poll.Timeout)
 			if err != nil || f.Command != "MESSAGE" {
 				return // The RECEIPT of DISCONNECT.
 			}
@@ -47,7 +48,7 @@ func TestLeavingAGroup(t *testing.T) {
 			m := rig.Send("/topic/work", fmt.Sprint(sent))
 			if sent%50 != 0 {
 				_ = publisher.Send(m) // Missing below.
-			} else if err := publisher.Confirm(m, rig.Patience); err != nil {
+			} else if err := publisher.Confirm(m, poll.Timeout); err != nil {
 				t.Error(err)
 				return
 			}
@@ -81,7 +82,7 @@ func TestLeavingAGroup(t *testing.T) {
 	}
 	close(enough)
 	sender.Wait()
-	rig.Holds(t, "all messages were read, or counted", func() bool {
+	poll.True(t, "all messages were read, or counted", func() bool {
 		lost := g.metric(`natstomp_deliveries_total{pattern="events"}`) - g.metric(`natstomp_frames_sent_total{command="MESSAGE"}`)
 		mu.Lock()
 		defer mu.Unlock()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -112,7 +113,7 @@ func TestHookThatAStopInterrupts(t *testing.T) {
 			var stopped sync.WaitGroup
 			defer stopped.Wait()
 			stopped.Go(g.stop)
-			if err := c.ExpectClose(rig.Patience); err != nil {
+			if err := c.ExpectClose(poll.Timeout); err != nil {
 				t.Error(err)
 			}
 			_ = c.Close()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -390,7 +391,7 @@ func life(g *node, login string) {
 	c.Ask("UNSUBSCRIBE", "id", "1")
 	c.Ask("DISCONNECT")
 	if login == "slow" {
-		if err := c.ExpectClose(rig.Patience); err != nil {
+		if err := c.ExpectClose(poll.Timeout); err != nil {
 			g.t.Error(err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector/listen"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
@@ -37,7 +38,7 @@ func TestKeepAliveBelowEverything(t *testing.T) {
 		t.Fatal(err)
 	}
 	accepted := make(chan *net.TCPConn, 1)
-	wrapped := tls.NewListener(listen.Stall(shownSockets{l, accepted}, rig.Patience), &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12})
+	wrapped := tls.NewListener(listen.Stall(shownSockets{l, accepted}, poll.Timeout), &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12})
 	go func() { _ = s.Serve(wrapped) }() // It ends with the server.
 	nc, err := tls.Dial("tcp", l.Addr().String(), rig.Authority().Trust())
 	if err != nil {

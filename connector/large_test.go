@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 func TestLargeMessageBehindSmallOnesComes(t *testing.T) {
@@ -69,8 +69,8 @@ func TestManyConsumersOfLargeMessagesLeaveTheLinkToNATSUp(t *testing.T) {
 				t.Fatalf("message %d came twice", n)
 			}
 			seen[n] = true
-		case <-time.After(rig.Patience):
-			t.Fatalf("nothing for %s, %d of %d messages came; the server logged\n%.2000s", rig.Patience, len(seen), messages, g.Log)
+		case <-time.After(poll.Timeout):
+			t.Fatalf("nothing for %s, %d of %d messages came; the server logged\n%.2000s", poll.Timeout, len(seen), messages, g.Log)
 		}
 	}
 	for _, c := range all {
@@ -105,7 +105,7 @@ func TestClientThatReadsNothingHoldsABoundedAmount(t *testing.T) {
 	for i := range subscriptions {
 		c.Do("SUBSCRIBE", "id", fmt.Sprint(i), "destination", "/queue/big", "ack", "client")
 	}
-	rig.Holds(t, "the client's limit is used up", g.TakeStarved)
+	poll.True(t, "the client's limit is used up", g.TakeStarved)
 	grown := 0
 	for i := range 50 {
 		p.send("/queue/victim", []byte(fmt.Sprint(i)))

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
@@ -60,7 +61,7 @@ func exchange(t *testing.T, c *stompclient.Conn, f stompclient.Frame, command st
 	if err := c.Send(f); err != nil {
 		t.Fatal(err)
 	}
-	got, err := c.Read(rig.Patience)
+	got, err := c.Read(poll.Timeout)
 	if err != nil || got.Command != command {
 		t.Fatalf("%s was answered by %s, %v; want %s", f, got, err, command)
 	}
@@ -75,13 +76,13 @@ func TestMetrics(t *testing.T) {
 	exchange(t, a, stompclient.New("SUBSCRIBE", "id", "1", "destination", "/queue/q", "ack", "client", "receipt", "1"), "RECEIPT")
 	exchange(t, b, stompclient.New("SUBSCRIBE", "id", "1", "destination", "/topic/t", "receipt", "1"), "RECEIPT")
 	exchange(t, b, stompclient.New("SEND", "destination", "/queue/q", "receipt", "2"), "RECEIPT")
-	if f, err := a.Read(rig.Patience); err != nil || f.Command != "MESSAGE" {
+	if f, err := a.Read(poll.Timeout); err != nil || f.Command != "MESSAGE" {
 		t.Fatalf("got %s, %v", f, err)
 	}
 	for range 3 {
 		exchange(t, b, stompclient.New("SEND", "destination", "/topic/t"), "MESSAGE")
 	}
-	rig.Holds(t, "the last frame is counted", func() bool {
+	poll.True(t, "the last frame is counted", func() bool {
 		scrape := get(t, s, "/metrics", 200)
 		return strings.Contains(scrape, "\n"+`natstomp_frames_sent_total{command="MESSAGE"} 4`+"\n") &&
 			strings.Contains(scrape, "\nnatstomp_pending_bytes 0\n") // Its octets are taken off after that.
@@ -121,7 +122,7 @@ func TestMetrics(t *testing.T) {
 	want(t, s, `natstomp_expired_messages_total 1`, `natstomp_deleted_queues_total 0`)
 	exchange(t, b, stompclient.New("SUBSCRIBE", "id", "2", "destination", "/queue/gone", "x-expires", "1", "receipt", "4"), "RECEIPT")
 	exchange(t, b, stompclient.New("UNSUBSCRIBE", "id", "2", "receipt", "5"), "RECEIPT")
-	rig.Holds(t, "the queue is deleted", func() bool {
+	poll.True(t, "the queue is deleted", func() bool {
 		return strings.Contains(get(t, s, "/metrics", 200), "\nnatstomp_deleted_queues_total 1\n")
 	})
 
@@ -132,7 +133,7 @@ func TestMetrics(t *testing.T) {
 	exchange(t, a, stompclient.New("SEND", "destination", "/queue//", "receipt", "3"), "ERROR")
 	_ = third.Close()
 	_ = a.Close()
-	rig.Holds(t, "one connection is left", func() bool { return s.Sessions() == 1 && len(s.Connections()) == 1 })
+	poll.True(t, "one connection is left", func() bool { return s.Sessions() == 1 && len(s.Connections()) == 1 })
 	want(t, s,
 		`natstomp_connections{transport="tcp",version="1.2"} 1`,
 		`natstomp_connections_total{transport="tcp"} 3`,
@@ -173,12 +174,12 @@ func TestFramesBeforeTheReceiptAreCountedOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, command := range []string{"RECEIPT", "MESSAGE"} {
-			if f, err := c.Read(rig.Patience); err != nil || f.Command != command {
+			if f, err := c.Read(poll.Timeout); err != nil || f.Command != command {
 				t.Fatalf("got %s, %v; want %s", f, err, command)
 			}
 		}
 	}
-	rig.Holds(t, "all are counted", func() bool {
+	poll.True(t, "all are counted", func() bool {
 		scrape := get(t, s, "/metrics", 200)
 		return strings.Contains(scrape, fmt.Sprintf("natstomp_frames_sent_total{command=\"MESSAGE\"} %d\n", rounds)) &&
 			strings.Contains(scrape, fmt.Sprintf("natstomp_frames_sent_total{command=\"RECEIPT\"} %d\n", rounds))
@@ -228,7 +229,7 @@ func TestRegisterer(t *testing.T) {
 // queuesCounted waits for the series of the queues: a scrape does not wait long for them.
 func queuesCounted(t *testing.T, g prometheus.Gatherer) {
 	t.Helper()
-	rig.Holds(t, "the queues are counted", func() bool {
+	poll.True(t, "the queues are counted", func() bool {
 		n, err := testutil.GatherAndCount(g, "natstomp_queues")
 		return err == nil && n == 1
 	})
@@ -255,7 +256,7 @@ func TestConnections(t *testing.T) {
 	exchange(t, c, stompclient.New("SUBSCRIBE", "id", "s-1", "destination", "/queue/a/b", "ack", "client-individual", "receipt", "1"), "RECEIPT")
 	exchange(t, c, stompclient.New("SUBSCRIBE", "id", "s-2", "destination", "/topic/>", "receipt", "2"), "RECEIPT")
 	publish(t, s, "/queue/a.b", nil, "held")
-	f, err := c.Read(rig.Patience)
+	f, err := c.Read(poll.Timeout)
 	if err != nil || f.Command != "MESSAGE" {
 		t.Fatalf("got %s, %v", f, err)
 	}
@@ -267,7 +268,7 @@ func TestConnections(t *testing.T) {
 	}
 	first := list[0]
 	if first.Session != "ann" || first.Login != "ann" || first.Version != "1.2" || first.Transport != "tcp" ||
-		!strings.HasPrefix(first.Remote, "127.0.0.1:") || !strings.HasPrefix(f.Get("message-id"), first.ID+"-") || time.Since(first.ConnectedAt) > rig.Patience ||
+		!strings.HasPrefix(first.Remote, "127.0.0.1:") || !strings.HasPrefix(f.Get("message-id"), first.ID+"-") || time.Since(first.ConnectedAt) > poll.Timeout ||
 		first.Unacked != 1 || first.FramesIn != 3 || first.OctetsIn == 0 || first.OctetsOut == 0 {
 		t.Errorf("got %+v", first)
 	}

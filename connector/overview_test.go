@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -35,7 +36,7 @@ func TestOverview(t *testing.T) {
 			Reads bool `json:"reads_only"`
 		}
 	}
-	rig.Holds(t, "a sample has the answer of NATS", func() bool { // It waits only a second for that.
+	poll.True(t, "a sample has the answer of NATS", func() bool { // It waits only a second for that.
 		if err := json.Unmarshal([]byte(get(t, s, "/api/v1/overview", 200)), &o); err != nil {
 			t.Fatal(err)
 		}

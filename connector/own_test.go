@@ -5,7 +5,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
@@ -28,7 +28,7 @@ func TestClientsThatJoinATopicTogetherSeeTheirOwnMessages(t *testing.T) {
 					return
 				}
 				for {
-					f, err := c.Read(rig.Patience)
+					f, err := c.Read(poll.Timeout)
 					if err != nil {
 						t.Errorf("client %d, round %d: its own message did not come: %v", i, round, err)
 						return

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
@@ -28,7 +28,7 @@ func (g *node) readiness(query string) (int, string) {
 // storing waits until the store's check says so much, while clients can be served all the time.
 func (g *node) storing(want int, reason string) {
 	g.t.Helper()
-	rig.Holds(g.t, "readyz?store", func() bool {
+	poll.True(g.t, "readyz?store", func() bool {
 		status, text := g.readiness("?store")
 		return status == want && strings.Contains(text, reason)
 	})
@@ -50,7 +50,7 @@ func (g *node) storing(want int, reason string) {
 func (g *node) said(times int) {
 	g.t.Helper()
 	for _, text := range []string{`"level":"ERROR","msg":"messages cannot be stored"`, `"msg":"messages can be stored again"`} {
-		rig.Holds(g.t, text, func() bool { return strings.Count(g.Log.String(), text) >= times }) // It may follow /readyz.
+		poll.True(g.t, text, func() bool { return strings.Count(g.Log.String(), text) >= times }) // It may follow /readyz.
 		if got := strings.Count(g.Log.String(), text); got != times {
 			g.t.Errorf("log: got %d times %s, want %d", got, text, times)
 		}

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
@@ -98,7 +98,7 @@ func TestGroupWithNoLocalIsRefused(t *testing.T) {
 	if err := c.Close(); err != nil {
 		t.Fatal(err)
 	}
-	rig.Holds(t, "the member has left", func() bool { return g.Sessions() == 1 })
+	poll.True(t, "the member has left", func() bool { return g.Sessions() == 1 })
 	p := g.dial()
 	for i := range 20 {
 		p.send("/topic/g", []byte(fmt.Sprint(i)))

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -38,7 +39,7 @@ func TestMessagesHeldAtShutdownAreNotHandedRound(t *testing.T) {
 	stopped := make(chan struct{})
 	go func() { defer close(stopped); g.Stop() }()
 	for _, c := range append(all, p) {
-		if err := c.ExpectClose(rig.Patience); err != nil { // Nothing else comes before.
+		if err := c.ExpectClose(poll.Timeout); err != nil { // Nothing else comes before.
 			t.Error(err)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // TestMessagesOfASlowConsumerComeBackAtOnce: what the slow-consumer policy discards of ack:auto must not wait for the
@@ -24,7 +24,7 @@ func TestMessagesOfASlowConsumerComeBackAtOnce(t *testing.T) {
 	p.store("/queue/slow", numbered(messages, size)...)
 	c.subscribeAs("flood", "/topic/flood", "auto")
 	c.subscribe("/queue/slow", "auto", "prefetch-count", "100")
-	rig.Holds(t, "the consumer has all that may wait for it", g.TakeStarved)
+	poll.True(t, "the consumer has all that may wait for it", g.TakeStarved)
 	d.subscribe("/queue/slow", "client", "prefetch-count", "1000")
 	for range 4 {
 		p.send("/topic/flood", make([]byte, 1<<20))
@@ -44,7 +44,7 @@ func TestMessagesOfASlowConsumerComeBackAtOnce(t *testing.T) {
 	}
 	// Only now the slow one reads what was on its way into the socket.
 	for {
-		f, err := c.Read(rig.Patience)
+		f, err := c.Read(poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -98,14 +98,14 @@ func TestAutoMessagesComeBackInOrderAfterAReset(t *testing.T) {
 				if err := c.Reset(); err != nil {
 					t.Fatal(err)
 				}
-				rig.Holds(t, "the session is over", func() bool { return g.Sessions() == 1 })
+				poll.True(t, "the session is over", func() bool { return g.Sessions() == 1 })
 				p.store(queue, []byte(fmt.Sprint(messages))) // There is always one to come.
 				d := g.dial()
 				d.subscribe(queue, "auto", "prefetch-count", "1000")
 				first := number(t, d.Next("MESSAGE")) // What the socket had is gone.
 				d.inOrder(first+1, messages)
 				_ = d.Close() // Without anything in hand.
-				rig.Holds(t, "the session is over", func() bool { return g.Sessions() == 1 })
+				poll.True(t, "the session is over", func() bool { return g.Sessions() == 1 })
 			}
 		})
 	}
@@ -122,7 +122,7 @@ func TestReturnedMessagesOf100KiBComeInOrder(t *testing.T) {
 		c.subscribe("/queue/large", "client", "prefetch-count", "60")
 		c.inOrder(0, messages-1)
 		_ = c.Close() // Without ACK.
-		rig.Holds(t, "the session is over", func() bool { return g.Sessions() == 1 })
+		poll.True(t, "the session is over", func() bool { return g.Sessions() == 1 })
 	}
 }
 
@@ -142,7 +142,7 @@ func TestUnsubscribeFreesRoomForTheOthersAtOnce(t *testing.T) {
 	g.TakeStarved()
 	begin := time.Now()
 	c.subscribeAs("b", "/queue/b", "client")
-	rig.Holds(t, "a subscription finds no room", g.TakeStarved)
+	poll.True(t, "a subscription finds no room", g.TakeStarved)
 	c.Do("UNSUBSCRIBE", "id", "a")
 	if got := c.Next("MESSAGE").Get("subscription"); got != "b" {
 		t.Errorf("got a message of subscription %q, want b", got)

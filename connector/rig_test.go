@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
@@ -162,7 +163,7 @@ func (c *client) inOrder(first, last int) {
 func (c *client) nextBut(command string) stompclient.Frame {
 	c.t.Helper()
 	for {
-		f, err := c.Read(rig.Patience)
+		f, err := c.Read(poll.Timeout)
 		if err != nil {
 			c.t.Fatal(err)
 		}

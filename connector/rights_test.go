@@ -13,6 +13,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/tokens"
 )
@@ -50,7 +51,7 @@ func TestUserRemovedDuringLogin(t *testing.T) {
 			t.Fatal(err)
 		}
 		for {
-			switch f, err := c.Read(rig.Patience); {
+			switch f, err := c.Read(poll.Timeout); {
 			case err != nil:
 				t.Fatalf("a session of somebody who is not in the users file any more goes on: %v", err)
 			case f.Command == "ERROR":
@@ -81,7 +82,7 @@ func TestStopDuringLogin(t *testing.T) {
 		g.stop()
 		waited := 0
 		for i, c := range all {
-			f, err := c.Read(rig.Patience)
+			f, err := c.Read(poll.Timeout)
 			if f.Command == "CONNECTED" {
 				continue
 			}
@@ -133,7 +134,7 @@ func TestRevokedReaderIsNotWaitedFor(t *testing.T) {
 		if err := g.Reload(); err != nil {
 			t.Fatal(err)
 		}
-		rig.Holds(t, "the end of the session that does not read", func() bool { return g.Sessions() == 1 })
+		poll.True(t, "the end of the session that does not read", func() bool { return g.Sessions() == 1 })
 		if took := time.Since(begun); took > 15*time.Second {
 			t.Errorf("the session went on for %v without its right", took)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
@@ -85,7 +86,7 @@ func TestTLSListener(t *testing.T) {
 	}
 	g.Stop()
 	for {
-		f, err := live.Read(rig.Patience)
+		f, err := live.Read(poll.Timeout)
 		if errors.Is(err, io.EOF) {
 			break
 		}
@@ -115,7 +116,7 @@ func TestPlainOnTLS(t *testing.T) {
 	if text, _ := io.ReadAll(resp.Body); resp.StatusCode != http.StatusBadRequest || !strings.Contains(string(text), "this port speaks TLS") {
 		t.Errorf("got %s %q", resp.Status, text)
 	}
-	rig.Holds(t, "log", func() bool { return strings.Count(g.Log.String(), "the client does not speak TLS") == 2 })
+	poll.True(t, "log", func() bool { return strings.Count(g.Log.String(), "the client does not speak TLS") == 2 })
 }
 
 // TestFailedHandshakesInALoop: what one client writes into the log with them is bounded as with all else.

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // sockJSSite is where SockJS is served, for a test that makes each request itself. test/interop has the real client.
@@ -35,7 +35,7 @@ func startSockJS(t *testing.T, change func(*connector.Config)) (*node, sockJSSit
 		cfg.Listeners.WS.Address = "127.0.0.1:0"
 		change(cfg)
 	})
-	client := &http.Client{Transport: &http.Transport{}, Timeout: 6 * rig.Patience}
+	client := &http.Client{Transport: &http.Transport{}, Timeout: 6 * poll.Timeout}
 	t.Cleanup(client.CloseIdleConnections)
 	return g, sockJSSite{t, client, "http://" + g.At("ws") + "/sockjs"}
 }
@@ -191,7 +191,7 @@ func TestSockJSLimits(t *testing.T) {
 	first.until("limits.body").until("c[1008,")
 
 	_, site = startSockJS(t, func(cfg *connector.Config) { cfg.Limits.ConnectTimeout = time.Second })
-	rig.Until(t, func() error { // The limit is that of a request's headers too, which a busy machine may miss.
+	poll.Until(t, func() error { // The limit is that of a request's headers too, which a busy machine may miss.
 		a, err := site.client.Get(site.url + "/0/a/eventsource")
 		if err != nil {
 			return err
@@ -218,7 +218,7 @@ func TestSockJSGivesBack(t *testing.T) {
 	site.ask("POST /0/b/xhr", nil).until("CONNECTED").end()
 	site.send("b", "SUBSCRIBE\nid:1\ndestination:/queue/b\n\n\x00")
 	other.store("/queue/b", []byte("not fetched"))
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		for _, c := range g.Connections() {
 			if c.Transport == "sockjs" && c.Unacked == 1 && c.Subscriptions[0].Channel == "b" {
 				_, err := g.Disconnect(t.Context(), c.ID, "")
@@ -260,7 +260,7 @@ func TestSockJSShutdown(t *testing.T) {
 	listening.until("RECEIPT")
 	g.stop()
 	listening.until(`c[1001,"server shutting down"]`)
-	rig.Holds(t, "all requests have ended", func() bool { return requests.Load() == 0 })
+	poll.True(t, "all requests have ended", func() bool { return requests.Load() == 0 })
 	for _, request := range []string{"GET /info", "POST /0/c/xhr", "GET /0/c/websocket"} {
 		if a := site.ask(request, nil); a.status != http.StatusServiceUnavailable {
 			t.Errorf("%s: got %d", request, a.status)

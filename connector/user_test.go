@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -23,7 +24,7 @@ func natives(t *testing.T, change func(*connector.Config)) (*node, *nats.Conn) {
 			change(cfg)
 		}
 	})
-	nc, err := nats.Connect(g.Status().NATS.ClientAddress, nats.Timeout(rig.Patience))
+	nc, err := nats.Connect(g.Status().NATS.ClientAddress, nats.Timeout(poll.Timeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +61,7 @@ func TestUserDestinations(t *testing.T) {
 	}
 	hears := func(subject, body string) {
 		t.Helper()
-		if m, err := heard.NextMsg(rig.Patience); err != nil || m.Subject != subject || string(m.Data) != body {
+		if m, err := heard.NextMsg(poll.Timeout); err != nil || m.Subject != subject || string(m.Data) != body {
 			t.Errorf("a native client got %v, %v", m, err)
 		}
 	}
@@ -247,7 +248,7 @@ func TestPresenceAndDisconnectOfTwoNodes(t *testing.T) {
 			if g.Ready() != nil {
 				continue
 			}
-			rig.Until(t, func() error { // A node that has just begun is known a moment later.
+			poll.Until(t, func() error { // A node that has just begun is known a moment later.
 				users, err := g.Presence(t.Context())
 				if err != nil {
 					return err
@@ -276,7 +277,7 @@ func TestPresenceAndDisconnectOfTwoNodes(t *testing.T) {
 		}
 		if c.text != "" {
 			c.end.Refused(c.text)
-		} else if err := c.end.ExpectClose(rig.Patience); err != nil {
+		} else if err := c.end.ExpectClose(poll.Timeout); err != nil {
 			t.Errorf("with an empty text: %v", err)
 		}
 	}

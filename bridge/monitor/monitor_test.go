@@ -12,7 +12,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/monitor"
 	"github.com/natstomp/natstomp/router"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -20,8 +21,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // start makes a Monitor on a server of its own, with a queue that is bound to the consumer workers of ORDERS.
 func start(t *testing.T) (*monitor.Monitor, *router.Router, jetstream.JetStream) {
 	t.Helper()
-	_, nc := rig.InProcess(t)
-	c, err := broker.NewConn(nc, rig.Patience)
+	_, nc := natstest.InProcess(t)
+	c, err := broker.NewConn(nc, poll.Timeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,7 +132,7 @@ func TestRates(t *testing.T) {
 		t.Fatal(err)
 	}
 	// It was measured over at least that time, and the 250 ms of the first look.
-	least, ratio := 20/(time.Since(began)+rig.Patience).Seconds(), list[0].Out/list[0].In
+	least, ratio := 20/(time.Since(began)+poll.Timeout).Seconds(), list[0].Out/list[0].In
 	if list[0].In < least || list[0].In > 20/0.25 || ratio < 1.49 || ratio > 1.51 {
 		t.Errorf("got %+v, want 20 in and 30 out over a moment", list[0])
 	}

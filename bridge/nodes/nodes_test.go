@@ -13,7 +13,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/nodes"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -21,8 +22,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // join starts a node that answers with what answer makes of a request.
 func join(t *testing.T, srv *server.Server, answer nodes.Handler) (*nodes.Group, *broker.Conn) {
 	t.Helper()
-	nc, _ := rig.Native(t, "", nats.InProcessServer(srv))
-	c, err := broker.NewConn(nc, rig.Patience)
+	nc, _ := natstest.Connect(t, "", nats.InProcessServer(srv))
+	c, err := broker.NewConn(nc, poll.Timeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +53,7 @@ func ask(t *testing.T, g *nodes.Group, request []byte) (answered, silent []strin
 
 // TestAsk: every node answers, with whatever much; one that has ended is not missed, one that stands still is named.
 func TestAsk(t *testing.T) {
-	srv, _ := rig.InProcess(t)
+	srv, _ := natstest.InProcess(t)
 	echo := func(request []byte) []byte { return bytes.Clone(request) }
 	first, _ := join(t, srv, echo)
 	defer first.Stop()
@@ -62,7 +63,7 @@ func TestAsk(t *testing.T) {
 	slices.Sort(names)
 	for _, size := range []int{1, 900 << 10} {
 		// Who has just come is known as soon as its first word is here, which its connection carries before a request.
-		deadline := time.Now().Add(rig.Patience)
+		deadline := time.Now().Add(poll.Timeout)
 		for {
 			answered, silent := ask(t, first, bytes.Repeat([]byte("x"), size))
 			if slices.Equal(answered, names) && slices.Equal(silent, []string{third.Name()}) {
@@ -75,7 +76,7 @@ func TestAsk(t *testing.T) {
 	}
 	third.Stop()
 	second.Stop()
-	for deadline := time.Now().Add(rig.Patience); ; {
+	for deadline := time.Now().Add(poll.Timeout); ; {
 		answered, silent := ask(t, first, []byte("y"))
 		if len(silent) == 0 {
 			if !slices.Contains(answered, first.Name()) {
@@ -91,13 +92,13 @@ func TestAsk(t *testing.T) {
 
 // TestKilledNodesAreNotMissed ends a node without a word: NATS knows at once that nobody is there.
 func TestKilledNodesAreNotMissed(t *testing.T) {
-	srv, _ := rig.InProcess(t)
+	srv, _ := natstest.InProcess(t)
 	echo := func(request []byte) []byte { return bytes.Clone(request) }
 	first, _ := join(t, srv, echo)
 	defer first.Stop()
 	second, conn := join(t, srv, echo)
 	defer second.Stop()
-	for deadline := time.Now().Add(rig.Patience); ; {
+	for deadline := time.Now().Add(poll.Timeout); ; {
 		if answered, _ := ask(t, first, []byte("x")); len(answered) == 2 {
 			break
 		}
@@ -106,7 +107,7 @@ func TestKilledNodesAreNotMissed(t *testing.T) {
 		}
 	}
 	conn.Close()
-	rig.Holds(t, "NATS has seen the connection end", func() bool {
+	poll.True(t, "NATS has seen the connection end", func() bool {
 		return !srv.GlobalAccount().SubscriptionInterest("_natstomp.nodes.name." + second.Name())
 	})
 	if answered, silent := ask(t, first, []byte("x")); !slices.Equal(answered, []string{first.Name()}) || len(silent) > 0 {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -53,7 +54,7 @@ func serving(t *testing.T) (*connector.Server, urls) {
 	t.Cleanup(func() {
 		ws.Close()
 		wss.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), rig.Patience)
+		ctx, cancel := context.WithTimeout(context.Background(), poll.Timeout)
 		defer cancel()
 		if err := s.Shutdown(ctx); err != nil {
 			t.Error(err)
@@ -93,7 +94,7 @@ func (c *command) code(t *testing.T) int {
 	select {
 	case code := <-c.done:
 		return code
-	case <-time.After(rig.Patience):
+	case <-time.After(poll.Timeout):
 		t.Fatalf("it did not end; stdout %q, stderr %q", c.out.String(), c.err.String())
 		return -1
 	}
@@ -115,7 +116,7 @@ func wants(t *testing.T, code int, stderr string, args ...string) string {
 // subscribed waits until a sub is.
 func (c *command) subscribed(t *testing.T) {
 	t.Helper()
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		if text := c.err.String(); !strings.Contains(text, "subscribed to") {
 			return fmt.Errorf("it did not subscribe: %q", text)
 		}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 func TestPubAndSubOnAllTransports(t *testing.T) {
@@ -174,7 +174,7 @@ func TestHeartbeatsOfASub(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(rig.Patience)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(poll.Timeout)); err != nil {
 		t.Fatal(err)
 	}
 	in := bufio.NewReader(conn)

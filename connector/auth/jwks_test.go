@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/auth"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
@@ -123,7 +123,7 @@ func TestJ19Rotation(t *testing.T) {
 	if err := s.Reload(); err != nil {
 		t.Error(err)
 	}
-	rig.Holds(t, "fetch by Reload", func() bool {
+	poll.True(t, "fetch by Reload", func() bool {
 		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: byOld})
 		return err == nil
 	})
@@ -150,7 +150,7 @@ func TestFirstFetchIsWaitedFor(t *testing.T) {
 			}
 		})
 	}
-	rig.Holds(t, "fetch", func() bool { return i.asked.Load() == 1 })
+	poll.True(t, "fetch", func() bool { return i.asked.Load() == 1 })
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	if _, err := s.Authenticate(ctx, auth.Credentials{Passcode: token(t, c.Now(), key, nil, nil)}); err == nil {
@@ -171,7 +171,7 @@ func TestJ5UnknownKid(t *testing.T) {
 	elsewhere := newIssuer(t, jwks(t, jwk("unknown", "ES256", key.Key)))
 	s := service(t, i.config(t), c)
 	run(t, s)
-	rig.Holds(t, "first fetch", func() bool { return s.Ready() == nil })
+	poll.True(t, "first fetch", func() bool { return s.Ready() == nil })
 	for minute := int64(0); minute < 3; minute++ {
 		var wg sync.WaitGroup
 		for n := range 1000 {
@@ -204,7 +204,7 @@ func TestNewKeyOfOldName(t *testing.T) {
 		i := newIssuer(t, jwks(t, jwk("key", "", old.Key)))
 		s := service(t, i.config(t), c)
 		run(t, s)
-		rig.Holds(t, "first fetch", func() bool { return s.Ready() == nil })
+		poll.True(t, "first fetch", func() bool { return s.Ready() == nil })
 		head := values{"kid": kid}
 		if _, err := s.Authenticate(soon(t), auth.Credentials{Passcode: token(t, c.Now(), old, head, nil)}); err != nil {
 			t.Fatalf("kid %v: got %v (%s)", kid, err, reason(err))
@@ -227,7 +227,7 @@ func TestNewKeyOfOldName(t *testing.T) {
 				}
 			})
 		}
-		rig.Holds(t, "fetch", func() bool { return i.asked.Load() == 3 })
+		poll.True(t, "fetch", func() bool { return i.asked.Load() == 3 })
 		admitted(t, s, token(t, c.Now(), fresh, head, nil)) // While the issuer does not answer.
 		close(let)
 		wg.Wait()
@@ -243,7 +243,7 @@ func TestStaleKeysAreUsedForADay(t *testing.T) {
 	i := newIssuer(t, jwks(t, jwk("a", "", key.Key)))
 	s := service(t, i.config(t), c)
 	run(t, s)
-	rig.Holds(t, "first fetch", func() bool { return s.Ready() == nil })
+	poll.True(t, "first fetch", func() bool { return s.Ready() == nil })
 	for name, answer := range map[string]http.HandlerFunc{
 		"error":      func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "x", http.StatusInternalServerError) },
 		"no content": func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) },
@@ -299,7 +299,7 @@ func TestKeysAreNotFetchedOverOpenLines(t *testing.T) {
 	s := service(t, cfg, c)
 	i.Config.ErrorLog = discard()
 	run(t, s)
-	rig.Holds(t, "fault", func() bool { return s.Fault() != nil })
+	poll.True(t, "fault", func() bool { return s.Fault() != nil })
 	if i.asked.Load() != 0 || s.Ready() == nil {
 		t.Error("keys were fetched from whom nobody trusts")
 	}
@@ -316,10 +316,10 @@ func TestKeySetFile(t *testing.T) {
 	run(t, s)
 	admitted(t, s, token(t, c.Now(), old, nil, nil))
 	replace(t, path, []byte(`{"keys":[]}`))
-	rig.Holds(t, "fault", func() bool { return s.Fault() != nil })
+	poll.True(t, "fault", func() bool { return s.Fault() != nil })
 	admitted(t, s, token(t, c.Now(), old, nil, nil))
 	replace(t, path, jwks(t, jwk("fresh", "", fresh.Key)))
-	rig.Holds(t, "rotation", func() bool {
+	poll.True(t, "rotation", func() bool {
 		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: token(t, c.Now(), fresh, nil, nil)})
 		return err == nil
 	})

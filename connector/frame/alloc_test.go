@@ -6,10 +6,11 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func TestDecodeAllocatesNothing(t *testing.T) {
-	if raceEnabled {
+	if tier.Race {
 		t.Skip("the race detector allocates")
 	}
 	for _, test := range []struct {
@@ -46,7 +47,7 @@ func TestDecodeAllocatesNothing(t *testing.T) {
 }
 
 func TestAppendAllocatesNothing(t *testing.T) {
-	if raceEnabled {
+	if tier.Race {
 		t.Skip("the race detector allocates")
 	}
 	f := frame.Frame{
@@ -73,7 +74,7 @@ func TestAppendAllocatesNothing(t *testing.T) {
 }
 
 func TestLookupAllocatesNothing(t *testing.T) {
-	if raceEnabled {
+	if tier.Race {
 		t.Skip("the race detector allocates")
 	}
 	f := frame.Frame{Headers: headers("a", "1", "receipt", strconv.Itoa(1234567))}

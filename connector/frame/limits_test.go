@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func TestLimits(t *testing.T) {
@@ -234,7 +235,7 @@ func TestEndlessHeartbeats(t *testing.T) {
 // TestOctetByOctetIsLinear reads large frames in crumbs. A decoder that looks again at what it has
 // seen would take minutes for them.
 func TestOctetByOctetIsLinear(t *testing.T) {
-	if raceEnabled {
+	if tier.Race {
 		t.Skip("times under the race detector say nothing")
 	}
 	const large = 2 << 20

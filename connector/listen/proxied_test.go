@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/listen"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -96,12 +97,12 @@ func TestProxiedRefuses(t *testing.T) {
 		signature + "\x21\x31\x00\xd8/tmp/a" + strings.Repeat("\x00", 210), // A client on a Unix socket.
 	} {
 		nc := comes(t, l, octets)
-		_ = nc.SetReadDeadline(time.Now().Add(rig.Patience)) // A read tells.
+		_ = nc.SetReadDeadline(time.Now().Add(poll.Timeout)) // A read tells.
 		if got, err := io.ReadAll(nc); len(got) > 0 || err != nil && !strings.Contains(err.Error(), "reset") {
 			t.Errorf("%q: got %q, %v", octets, got, err)
 		}
 	}
-	rig.Holds(t, "log", func() bool { return strings.Count(log.String(), "connection of a proxy refused") == 6 })
+	poll.True(t, "log", func() bool { return strings.Count(log.String(), "connection of a proxy refused") == 6 })
 }
 
 // TestProxiedFromElsewhere: who is no proxy is a client, whatever he says.
@@ -141,7 +142,7 @@ func TestSlowProxies(t *testing.T) {
 		t.Errorf("it took %v behind slow ones", took)
 	}
 	for _, nc := range slow {
-		_ = nc.SetReadDeadline(time.Now().Add(rig.Patience)) // A read tells.
+		_ = nc.SetReadDeadline(time.Now().Add(poll.Timeout)) // A read tells.
 		if _, err := nc.Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
 			t.Errorf("got %v, want its end", err)
 		}

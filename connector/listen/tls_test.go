@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/listen"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -80,7 +81,7 @@ func TestT2Reload(t *testing.T) {
 	hour := time.Now().Add(time.Hour)
 	second, secondKey := issue(a, "second", time.Now().Add(-time.Minute), hour)
 	f.put(t, second, secondKey)
-	rig.Holds(t, "second certificate", serves("second"))
+	poll.True(t, "second certificate", serves("second"))
 	if err := talk(old); err != nil {
 		t.Errorf("a connection from before: %v", err)
 	}
@@ -97,7 +98,7 @@ func TestT2Reload(t *testing.T) {
 		{"broken", "x", secondKey, "failed to find any PEM data"},
 	} {
 		f.put(t, tt.cert, tt.key)
-		rig.Holds(t, tt.name, func() bool { return strings.Contains(s.log.String(), tt.want) })
+		poll.True(t, tt.name, func() bool { return strings.Contains(s.log.String(), tt.want) })
 		if !serves("second")() {
 			t.Errorf("%s: the certificate from before is not in use any more", tt.name)
 		}
@@ -105,10 +106,10 @@ func TestT2Reload(t *testing.T) {
 	if err := os.Remove(f.Certificate); err != nil {
 		t.Fatal(err)
 	}
-	rig.Holds(t, "missing file", func() bool { return strings.Contains(s.log.String(), "no such file") })
+	poll.True(t, "missing file", func() bool { return strings.Contains(s.log.String(), "no such file") })
 	third, thirdKey := issue(a, "third", time.Now().Add(-time.Minute), hour)
 	f.put(t, third, thirdKey)
-	rig.Holds(t, "third certificate", serves("third"))
+	poll.True(t, "third certificate", serves("third"))
 	if err := talk(old); err != nil {
 		t.Errorf("the connection from before all that: %v", err)
 	}
@@ -184,7 +185,7 @@ func TestClientCertificates(t *testing.T) {
 			t.Errorf("%s: got %v", tt.name, err)
 		}
 		if tt.want != "" {
-			rig.Holds(t, "log of "+tt.name, func() bool { return strings.Contains(s.log.String(), tt.want) })
+			poll.True(t, "log of "+tt.name, func() bool { return strings.Contains(s.log.String(), tt.want) })
 			continue
 		}
 		cert := listen.PeerCertificate(<-s.conns)

@@ -18,6 +18,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/test/interop/judges"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -209,7 +210,7 @@ func startSyncAlways(b *testing.B, dir string) durablePeer {
 		_ = cmd.Process.Signal(os.Interrupt)
 		_ = cmd.Wait() // It says how it was ended.
 	})
-	rig.Until(b, func() error {
+	poll.Until(b, func() error {
 		nc, err := net.Dial("tcp", address)
 		if err == nil {
 			_ = nc.Close()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -30,7 +31,7 @@ func TestStartBeforeNATS(t *testing.T) {
 	}
 	refused(t, srv)
 	n.start(t)
-	if err := srv.Await(rig.Patience); err != nil {
+	if err := srv.Await(poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
 	if got, want := durability(t, srv), "nats;r=1"; got != want {
@@ -64,7 +65,7 @@ func refused(t *testing.T, srv *testserver.Server) {
 // away waits until natstomp has noticed that NATS is away.
 func away(t *testing.T, srv *testserver.Server) {
 	t.Helper()
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		text, err := srv.Readiness()
 		if err == nil && text == "ok" {
 			err = errors.New("still ready")
@@ -112,7 +113,7 @@ func TestSessionOverAnOutage(t *testing.T) {
 	} {
 		c.DoFrame(f)
 	}
-	rig.Holds(t, "the frames up to t2 are read", func() bool { // What is read when NATS is back is not dropped.
+	poll.True(t, "the frames up to t2 are read", func() bool { // What is read when NATS is back is not dropped.
 		waiting, err := strconv.Atoi(rig.Metric(t, srv.AdminAddr, "natstomp_pending_receipts"))
 		return err == nil && waiting >= 3
 	})
@@ -148,7 +149,7 @@ func TestSessionOverAnOutage(t *testing.T) {
 		}
 	}
 	_, js := native(t, n.url())
-	rig.Until(t, func() error { return messages(t, js, "held", 1) }) // The first two are acknowledged, the third is held.
+	poll.Until(t, func() error { return messages(t, js, "held", 1) }) // The first two are acknowledged, the third is held.
 }
 
 // messages says whether a queue's stream holds so many messages.
@@ -223,7 +224,7 @@ func TestStopWithoutNATS(t *testing.T) {
 			for c, f := range waiting {
 				c.DoFrame(f)
 			}
-			rig.Holds(t, "the frames", func() bool {
+			poll.True(t, "the frames", func() bool {
 				return rig.Metric(t, srv.AdminAddr, "natstomp_pending_receipts") == strconv.Itoa(len(waiting))
 			})
 			start := time.Now()
@@ -232,7 +233,7 @@ func TestStopWithoutNATS(t *testing.T) {
 			}
 			t.Logf("stopped in %v", time.Since(start))
 			for c, f := range waiting {
-				if err := c.ExpectClose(rig.Patience); err != nil {
+				if err := c.ExpectClose(poll.Timeout); err != nil {
 					t.Errorf("after %s: %v", f, err)
 				}
 			}
@@ -298,7 +299,7 @@ func TestLostStore(t *testing.T) {
 			}
 			n.start(t)
 			c.AskFrame(rig.Send("/queue/lost", "3"))
-			rig.Holds(t, "the loss", func() bool { return rig.Metric(t, srv.AdminAddr, "natstomp_lost_streams_total") == "1" })
+			poll.True(t, "the loss", func() bool { return rig.Metric(t, srv.AdminAddr, "natstomp_lost_streams_total") == "1" })
 		})
 	}
 }

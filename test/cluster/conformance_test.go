@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/test/conformance"
+	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -69,7 +70,7 @@ type started struct {
 
 func newServers(t *testing.T, n *natsServer) *servers {
 	t.Helper()
-	return &servers{dir: testserver.StoreDir(t), nats: n, known: map[string]*started{}}
+	return &servers{dir: natstest.StoreDir(t), nats: n, known: map[string]*started{}}
 }
 
 func (ss *servers) get(s *conformance.Script) (*testserver.Server, error) {

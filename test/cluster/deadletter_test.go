@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -66,7 +67,7 @@ func (r *refuser) run(t *testing.T, messages int, disturb func(i int) (more bool
 func (r *refuser) next(t *testing.T) {
 	t.Helper()
 	for r.conn == nil {
-		rig.Until(t, func() (err error) {
+		poll.Until(t, func() (err error) {
 			r.conn, err = rig.Open(r.srv.TCPAddr)
 			return err
 		})
@@ -76,7 +77,7 @@ func (r *refuser) next(t *testing.T) {
 			r.conn = nil
 		}
 	}
-	f, err := r.conn.Read(2 * rig.Patience)
+	f, err := r.conn.Read(2 * poll.Timeout)
 	if err != nil || f.Command == "ERROR" {
 		t.Logf("a connection has ended: %v %s", err, f)
 		_ = r.conn.Close()
@@ -161,7 +162,7 @@ func TestRefusedByMany(t *testing.T) {
 		_ = w.Close()
 	}
 	_, js := native(t, srv.NATSURL)
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		s, err := js.Stream(t.Context(), rig.QueueStream("many"))
 		if err != nil {
 			return err
@@ -276,7 +277,7 @@ func workOnce(srv *testserver.Server) error {
 		return err
 	}
 	for range 10 {
-		job, err := c.Expect("MESSAGE", rig.Patience)
+		job, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			return err
 		}
@@ -290,7 +291,7 @@ func workOnce(srv *testserver.Server) error {
 		return err
 	}
 	for {
-		f, err := c.Read(2 * rig.Patience)
+		f, err := c.Read(2 * poll.Timeout)
 		switch {
 		case err != nil:
 			return err

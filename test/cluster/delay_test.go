@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -58,7 +59,7 @@ func TestDelayOverCutLinks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		info, err := s.Info(t.Context())
 		if err == nil && info.State.Msgs > 0 {
 			m, _ := s.GetMsg(t.Context(), info.State.FirstSeq)

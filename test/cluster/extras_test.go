@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -61,7 +62,7 @@ func deleteWhileUsed(t *testing.T, a, b *testserver.Server, js jetstream.JetStre
 		pause := time.NewTimer(time.Duration(i*7919%3_000) * time.Millisecond)
 		<-pause.C
 		if i == rounds/2 { // However long the deletion takes.
-			rig.Until(t, func() error {
+			poll.Until(t, func() error {
 				_, err := js.Stream(t.Context(), rig.QueueStream("session"))
 				if errors.Is(err, jetstream.ErrStreamNotFound) {
 					return nil
@@ -97,7 +98,7 @@ func delayOverAKill(t *testing.T, a, b *testserver.Server, js jetstream.JetStrea
 		pub.AskFrame(rig.Send("/queue/late", strconv.Itoa(i), "x-delay", strconv.FormatInt(delay.Milliseconds(), 10)))
 	}
 	sub.DoFrame(rig.Subscribe("s", "/queue/late", "ack", "client-individual"))
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		c, err := js.Consumer(t.Context(), rig.QueueStream("late"), "stomp")
 		if err == nil && c.CachedInfo().NumPending > 0 {
 			err = errors.New("the messages have not been given back")
@@ -123,7 +124,7 @@ func delayOverAKill(t *testing.T, a, b *testserver.Server, js jetstream.JetStrea
 	}
 	t.Logf("all came %v after the delay", time.Since(due).Round(time.Millisecond))
 	n.start(t)
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		s, err := js.Stream(t.Context(), rig.QueueStream("late"))
 		if err == nil && s.CachedInfo().State.Msgs > 0 {
 			err = fmt.Errorf("%d messages are left", s.CachedInfo().State.Msgs)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -133,10 +134,10 @@ func TestTopicDurablesInACluster(t *testing.T) {
 	for i := range count {
 		c := rig.Connect(t, servers[i%2].TCPAddr, "client-id", "reader")
 		wg.Go(func() {
-			if err := c.Confirm(subscribe(i), rig.Patience); err != nil {
+			if err := c.Confirm(subscribe(i), poll.Timeout); err != nil {
 				t.Errorf("durable %d: %v", i, err)
 			}
-			if err := c.Confirm(stompclient.New("DISCONNECT"), rig.Patience); err != nil { // It takes nothing from now on.
+			if err := c.Confirm(stompclient.New("DISCONNECT"), poll.Timeout); err != nil { // It takes nothing from now on.
 				t.Errorf("durable %d: %v", i, err)
 			}
 			_ = c.Close()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -71,7 +72,7 @@ func (l *load) produce(t *testing.T, srv *testserver.Server, name string) {
 			if open == 0 {
 				break
 			}
-			f, err := c.Read(rig.Patience)
+			f, err := c.Read(poll.Timeout)
 			if err != nil || f.Command != "RECEIPT" {
 				l.fault("producer %s: got %s (%w), want a RECEIPT", name, f, err)
 				return
@@ -105,7 +106,7 @@ func (l *load) consume(t *testing.T, srv *testserver.Server) {
 	l.mu.Unlock()
 	l.wg.Go(func() {
 		for {
-			f, err := c.Read(2 * rig.Patience)
+			f, err := c.Read(2 * poll.Timeout)
 			if err != nil && l.over() {
 				return
 			}
@@ -157,7 +158,7 @@ func (l *load) delivered(f stompclient.Frame) {
 func (l *load) more(t *testing.T, n int64) {
 	t.Helper()
 	want := l.receipts.Load() + n
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if err := errors.Join(l.errs...); err != nil {
@@ -174,7 +175,7 @@ func (l *load) more(t *testing.T, n int64) {
 func (l *load) finish(t *testing.T, js jetstream.JetStream) {
 	t.Helper()
 	l.stop.Store(true)
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if err := errors.Join(l.errs...); err != nil {

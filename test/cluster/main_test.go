@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -15,6 +16,6 @@ func TestMain(m *testing.M) {
 		_ = flag.Set("test.parallel", "10")
 	}
 	// It is longer than the ack wait of the queues (30 s): what was on its way to a link that broke comes again after that.
-	rig.Patience = 45 * time.Second
+	poll.Timeout = 45 * time.Second
 	rig.Main(m, nil)
 }

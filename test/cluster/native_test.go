@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/nats-io/nats.go/micro"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -60,7 +61,7 @@ func topicToNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetSt
 		t.Fatal(err)
 	}
 	c.AskFrame(rig.Send("/topic/out/x", "hello", "kind", "k"))
-	m, err := sub.NextMsg(rig.Patience)
+	m, err := sub.NextMsg(poll.Timeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +89,7 @@ func queueToNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetSt
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := consumer.Next(jetstream.FetchMaxWait(rig.Patience))
+	m, err := consumer.Next(jetstream.FetchMaxWait(poll.Timeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +121,7 @@ func storeToNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetSt
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := consumer.Next(jetstream.FetchMaxWait(rig.Patience))
+	m, err := consumer.Next(jetstream.FetchMaxWait(poll.Timeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -212,7 +213,7 @@ func requestFromNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.J
 	}
 	answers := make(chan answer, 1)
 	go func() {
-		m, err := nc.RequestMsg(message("stomp.query.stomp", "k", "hello"), rig.Patience)
+		m, err := nc.RequestMsg(message("stomp.query.stomp", "k", "hello"), poll.Timeout)
 		answers <- answer{m, err}
 	}()
 	f := c.Any()

@@ -15,6 +15,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -31,7 +33,7 @@ type natsServer struct {
 // newNATS prepares a server; config is added to what it needs.
 func newNATS(t *testing.T, name string, port int, config string) *natsServer {
 	t.Helper()
-	s := &natsServer{name: name, dir: testserver.StoreDir(t), port: port}
+	s := &natsServer{name: name, dir: natstest.StoreDir(t), port: port}
 	text := fmt.Sprintf("server_name: %s\nlisten: \"127.0.0.1:%d\"\njetstream { store_dir: %q, max_file_store: 1TB }\nlog_file: %q\n%s\n",
 		name, port, filepath.Join(s.dir, "store"), filepath.Join(s.dir, "log"), config)
 	if err := os.WriteFile(s.config(), []byte(text), 0o600); err != nil {
@@ -76,7 +78,7 @@ func (s *natsServer) start(t *testing.T) {
 	if err := s.run(); err != nil {
 		t.Fatal(err)
 	}
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		nc, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", s.port))
 		if err == nil {
 			_ = nc.Close()
@@ -123,7 +125,7 @@ func natsCluster(t *testing.T) []*natsServer {
 		}
 	}
 	_, js := native(t, urls(servers))
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		cfg := jetstream.StreamConfig{Name: "formed", Subjects: []string{"formed"}, Replicas: 3, Storage: jetstream.MemoryStorage}
 		if _, err := js.CreateStream(t.Context(), cfg); err != nil {
 			return err
@@ -144,7 +146,7 @@ func urls(servers []*natsServer) string {
 // native is a NATS client of its own, beside natstomp, that outlives outages.
 func native(t *testing.T, url string) (*nats.Conn, jetstream.JetStream) {
 	t.Helper()
-	return rig.Native(t, url, nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond), nats.Timeout(nats.DefaultTimeout),
+	return natstest.Connect(t, url, nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond), nats.Timeout(nats.DefaultTimeout),
 		nats.RetryOnFailedConnect(true), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
 }
 
@@ -152,7 +154,7 @@ func native(t *testing.T, url string) (*nats.Conn, jetstream.JetStream) {
 func leader(t *testing.T, js jetstream.JetStream, servers []*natsServer, stream string) *natsServer {
 	t.Helper()
 	var found *natsServer
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		s, err := js.Stream(t.Context(), stream)
 		if err != nil {
 			return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -74,7 +75,7 @@ func (p *policyNodes) push(policy string) (string, error) {
 func (p *policyNodes) inForce(rules int) {
 	p.t.Helper()
 	for _, node := range p.nodes {
-		rig.Until(p.t, func() error {
+		poll.Until(p.t, func() error {
 			if got, want := rig.Metric(p.t, node.AdminAddr, "natstomp_policy_rules"), fmt.Sprint(rules); got != want {
 				return fmt.Errorf("%s rules are in force, want %s", got, want)
 			}
@@ -86,7 +87,7 @@ func (p *policyNodes) inForce(rules int) {
 // ready waits until a node's readiness says what begins so.
 func ready(t *testing.T, node *testserver.Server, want string) {
 	t.Helper()
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		got, err := node.Readiness()
 		if err == nil && !strings.Contains(got, want) {
 			err = fmt.Errorf("readiness is %q, want %q", got, want)
@@ -134,7 +135,7 @@ func TestPolicyPush(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, node := range p.nodes {
-			rig.Until(t, func() error {
+			poll.Until(t, func() error {
 				text := rig.Fetch(t, "http://"+node.AdminAddr+"/metrics")
 				if want := fmt.Sprintf("natstomp_policy_reloads_total{result=\"refused\"} %d\n", i+1); !strings.Contains(text, want) ||
 					!strings.Contains(text, "natstomp_settings_refused 1\n") {
@@ -209,7 +210,7 @@ func (p *policyNodes) away(js jetstream.JetStream) {
 	for _, c := range root {
 		c.Refused("access denied, ")
 	}
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		kv, err := js.KeyValue(t.Context(), "natstomp_policy")
 		if err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -26,12 +27,12 @@ func TestPresenceAfterAKill(t *testing.T) {
 		}
 		return slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(nodes))...)))
 	}
-	rig.Holds(t, "both are present", func() bool { return fmt.Sprint(present()) == "[ann bob]" })
+	poll.True(t, "both are present", func() bool { return fmt.Sprint(present()) == "[ann bob]" })
 	second.Kill()
 	killed := time.Now()
 	if got := present(); slices.Contains(got, "bob") {
 		t.Errorf("got %q", got)
 	}
 	t.Logf("answered %v after the kill", time.Since(killed))
-	rig.Holds(t, "the other one is present", func() bool { return fmt.Sprint(present()) == "[ann]" })
+	poll.True(t, "the other one is present", func() bool { return fmt.Sprint(present()) == "[ann]" })
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -53,7 +54,7 @@ func TestRedriveBetweenTwoCalls(t *testing.T) {
 		t.Errorf("only %d of %d were cut off", cut, *steps)
 	}
 	t.Logf("%d of %d were cut off", cut, *steps)
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		var q struct {
 			Messages int
 			Dead     int `json:"dead_letters"`

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -114,9 +115,9 @@ func startVictim(t *testing.T, n *natsServer) (*testserver.Server, *counting) {
 
 // answer reads what a worker with a prefetch of 1 is answered when it has settled its message. The next one may come first.
 func answer(w *rig.Client) (stompclient.Frame, error) {
-	f, err := w.Read(rig.Patience)
+	f, err := w.Read(poll.Timeout)
 	if f.Command == "MESSAGE" {
-		return w.Read(rig.Patience)
+		return w.Read(poll.Timeout)
 	}
 	return f, err
 }

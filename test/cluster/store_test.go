@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -12,7 +13,7 @@ import (
 // storing waits until the store's check of a node says that; clients can be served all the time.
 func storing(t *testing.T, srv *testserver.Server, want string) {
 	t.Helper()
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		got := rig.Fetch(t, "http://"+srv.AdminAddr+"/readyz?store")
 		if !strings.Contains(got, want) {
 			return fmt.Errorf("readyz?store is %q, want %q", got, want)

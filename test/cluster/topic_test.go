@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -32,7 +33,7 @@ func newTopicLoad(t *testing.T, from, to *testserver.Server) *topicLoad {
 	l.wg.Go(func() { l.note(l.publish(pub.Conn)) })
 	l.wg.Go(func() {
 		for {
-			f, err := sub.Read(2 * rig.Patience)
+			f, err := sub.Read(2 * poll.Timeout)
 			if err != nil || f.Command != "MESSAGE" {
 				l.note(fmt.Errorf("topic subscriber: got %s (%w)", f, err))
 				return
@@ -71,7 +72,7 @@ func (l *topicLoad) publish(c *stompclient.Conn) error {
 		if err := c.Send(rig.Send("/topic/load", body, "receipt", body)); err != nil {
 			return err
 		}
-		f, err := c.Read(rig.Patience)
+		f, err := c.Read(poll.Timeout)
 		if err != nil || f.Command != "RECEIPT" || f.Get("receipt-id") != body {
 			return fmt.Errorf("topic publisher: got %s (%w), want the receipt of %s", f, err, body)
 		}

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -15,7 +17,7 @@ import (
 // ACK after the hold time-out are no faults of the connection, and they are counted.
 func TestLateIsCounted(t *testing.T) {
 	srv := testserver.Start(t)
-	nc, _ := rig.Native(t, srv.NATSURL)
+	nc, _ := natstest.Connect(t, srv.NATSURL)
 	sub, err := nc.SubscribeSync("stomp.query.late")
 	if err != nil {
 		t.Fatal(err)
@@ -26,7 +28,7 @@ func TestLateIsCounted(t *testing.T) {
 	c := rig.Connect(t, srv.TCPAddr)
 	c.Ask("SUBSCRIBE", "id", "r", "destination", "/reply/a")
 	c.DoFrame(stompclient.New("SEND", "destination", "/query/late", "reply-to", "/reply/a", "timeout", "50"))
-	m, err := sub.NextMsg(rig.Patience)
+	m, err := sub.NextMsg(poll.Timeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +43,7 @@ func TestLateIsCounted(t *testing.T) {
 	if err := nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	rig.Until(t, func() error { return wantMetric(t, srv, `natstomp_dropped_replies_total{reason="late"}`, "3") })
+	poll.Until(t, func() error { return wantMetric(t, srv, `natstomp_dropped_replies_total{reason="late"}`, "3") })
 
 	c.Ask("SUBSCRIBE", "id", "q", "destination", "/queue/late", "ack", "client-individual", "x-ack-wait", "4000", "prefetch-count", "1")
 	c.DoFrame(stompclient.New("SEND", "destination", "/queue/late"))
@@ -69,7 +71,7 @@ func TestSilentClientIsLogged(t *testing.T) {
 	quiet := rig.Connect(t, srv.TCPAddr) // Asked for no beats.
 	began := time.Now()
 	silent := rig.Connect(t, srv.TCPAddr, "heart-beat", "100,0", "login", "silent")
-	if err := silent.ExpectClose(rig.Patience); err != nil {
+	if err := silent.ExpectClose(poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
 	if took := time.Since(began); took < 200*time.Millisecond {

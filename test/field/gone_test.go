@@ -15,6 +15,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -50,7 +52,7 @@ func TestReportHeartbeatsEndWithTheirConnection(t *testing.T) {
 		},
 		func(c *stompclient.Conn) error {
 			_, err := c.Connect("1.1", "heart-beat", "0,100")
-			return errors.Join(err, c.Send(stompclient.New("SUBSCRIBE", "id", "1", "destination", "/queue/gone")), c.ReadBeat(rig.Patience))
+			return errors.Join(err, c.Send(stompclient.New("SUBSCRIBE", "id", "1", "destination", "/queue/gone")), c.ReadBeat(poll.Timeout))
 		},
 	}
 	round := func(count int) {
@@ -65,19 +67,19 @@ func TestReportHeartbeatsEndWithTheirConnection(t *testing.T) {
 		wg.Wait()
 	}
 	round(40)
-	rig.Until(t, func() error { return connections(server, 0) })
+	poll.Until(t, func() error { return connections(server, 0) })
 	before := runtime.NumGoroutine()
 	for range 5 {
 		round(40)
 	}
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		// What the test itself left, such as timers of sockets, is in both figures.
 		if got := runtime.NumGoroutine(); got > before {
 			return fmt.Errorf("%d goroutines, want %d as before; %w", got, before, connections(server, 0))
 		}
 		return nil
 	})
-	ctx, cancel := context.WithTimeout(context.Background(), rig.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), poll.Timeout)
 	defer cancel()
 	if err := server.Shutdown(ctx); err != nil {
 		t.Error(err)
@@ -114,7 +116,7 @@ func comeAndGo(addresses map[string]string, i int, do func(*stompclient.Conn) er
 // also where there is nobody to take them; a native consumer gets them next.
 func TestReportPendingFallsToZero(t *testing.T) {
 	srv := testserver.Start(t)
-	_, js := rig.Native(t, srv.NATSURL)
+	_, js := natstest.Connect(t, srv.NATSURL)
 	c := rig.Connect(t, srv.TCPAddr)
 	c.Ask("SUBSCRIBE", "id", "s", "destination", "/queue/pending", "ack", "client")
 	const held = 10
@@ -136,7 +138,7 @@ func TestReportPendingFallsToZero(t *testing.T) {
 		t.Fatal(err)
 	}
 	for n := range held {
-		m, err := durable.Next(jetstream.FetchMaxWait(rig.Patience))
+		m, err := durable.Next(jetstream.FetchMaxWait(poll.Timeout))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -197,12 +199,12 @@ func refusedOnce(srv *testserver.Server) error {
 	if err := c.Send(stompclient.New("SUBSCRIBE", "id", "sub-0", "destination", "/exchange/secret")); err != nil {
 		return err
 	}
-	f, err := c.Read(rig.Patience)
+	f, err := c.Read(poll.Timeout)
 	if err == nil && f.Command != "ERROR" {
 		err = fmt.Errorf("got %s, want an ERROR", f)
 	}
 	if err != nil {
 		return err
 	}
-	return c.ExpectClose(rig.Patience)
+	return c.ExpectClose(poll.Timeout)
 }

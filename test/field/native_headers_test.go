@@ -10,6 +10,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -115,7 +117,7 @@ func TestNativeHeadersAreHarmless(t *testing.T) {
 }
 
 func (w nativeWay) check(t *testing.T, srv *testserver.Server, version string, r *rand.Rand) {
-	nc, js := rig.Native(t, srv.NATSURL)
+	nc, js := natstest.Connect(t, srv.NATSURL)
 	unique := "v" + strings.ReplaceAll(version, ".", "")
 	destination, subject := w.destination, w.subject
 	if !w.answer {
@@ -205,7 +207,7 @@ func (w nativeWay) answers(t *testing.T, nc *nats.Conn, c *rig.Client, subject s
 		c.DoFrame(stompclient.New("SEND", "destination", "/command/native/b", "reply-to", "/reply/a"))
 	}
 	for n, h := range headers {
-		m, err := sub.NextMsg(rig.Patience)
+		m, err := sub.NextMsg(poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -14,6 +14,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -35,7 +37,7 @@ var waiting = []string{"first", "second"}
 // end all octets accounted for. What it did to the queue is what it asked for.
 func TestReplayAgainstTheServer(t *testing.T) {
 	srv := testserver.Start(t)
-	nc, js := rig.Native(t, srv.NATSURL)
+	nc, js := natstest.Connect(t, srv.NATSURL)
 	c := rig.Connect(t, srv.TCPAddr)
 	c.Ask("SEND", "destination", "/queue/"+replayedQueue) // Makes the queue.
 	queue := theStream(t, js, replayedStream)
@@ -137,7 +139,7 @@ func (r *replay) run(s *stream, cut func([]piece) []piece) {
 	}
 	select {
 	case <-ended:
-	case <-time.After(rig.Patience):
+	case <-time.After(poll.Timeout):
 		r.t.Fatal("the server did not close")
 	}
 }
@@ -156,7 +158,7 @@ func (r *replay) dial(kind string) *stompclient.Conn {
 
 func (r *replay) read(conn *stompclient.Conn) {
 	for {
-		f, err := conn.Read(rig.Patience)
+		f, err := conn.Read(poll.Timeout)
 		r.mu.Lock()
 		switch {
 		case err != nil:
@@ -180,7 +182,7 @@ func (r *replay) read(conn *stompclient.Conn) {
 // message waits for the nth message and returns its id; false: the connection ended. On a topic somebody must send it.
 func (r *replay) message(n int, onTopic bool) (id string, ok bool) {
 	r.t.Helper()
-	rig.Until(r.t, func() error {
+	poll.Until(r.t, func() error {
 		r.mu.Lock()
 		got := len(r.messages)
 		if got >= n {
@@ -219,7 +221,7 @@ func (r *replay) check(way string, queue jetstream.Stream) {
 	if !r.want.explicitAcks || !onQueue {
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.t.Context(), rig.Patience)
+	ctx, cancel := context.WithTimeout(r.t.Context(), poll.Timeout)
 	defer cancel()
 	info, err := queue.Info(ctx)
 	if err != nil {

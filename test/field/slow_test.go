@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -38,7 +39,7 @@ func TestReportSlowSubscriber(t *testing.T) {
 	if got := sessions(t, srv)["slow"].PendingBytes; got == 0 || got > pending+2*len(body) {
 		t.Errorf("%d octets are shown to wait for the slow one, want some, and about %d at most", got, pending)
 	}
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		if got := sessions(t, srv)["quick"].PendingBytes; got != 0 {
 			return fmt.Errorf("%d octets are shown to wait for the one that reads", got)
 		}
@@ -89,7 +90,7 @@ func TestReportConsumerAtItsCap(t *testing.T) {
 		held = append(held, c.Next("MESSAGE").Get("ack"))
 	}
 	for n := 3; ; n++ {
-		rig.Until(t, func() error {
+		poll.Until(t, func() error {
 			got := fmt.Sprint(sessions(t, srv)["holds"].Subscriptions)
 			if want := "[{idle 0 0} {full 3 0}]"; got != want {
 				return fmt.Errorf("%s is shown, want %s", got, want)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/tokens"
@@ -66,24 +67,24 @@ func TestAuditLog(t *testing.T) {
 	}
 	sends.Publish("/topic/a/b", "", "receipt", "all")
 	sends.Receipt("all")
-	rig.Holds(t, "slow", func() bool { return len(g.audit("client.slow")) > 0 })
+	poll.True(t, "slow", func() bool { return len(g.audit("client.slow")) > 0 })
 	want["client.slow"] = slow
 
 	rig.Replace(t, policy, "p, *, events, a.>, *, allow\np, *, queues, >, *, allow\np, x, queues, >, *, allow\n")
 	// The watcher loads it. With Reload there would be a second line whenever the watcher was first.
-	rig.Holds(t, "reloaded", func() bool { return len(g.audit("policy.reloaded")) > begun })
+	poll.True(t, "reloaded", func() bool { return len(g.audit("policy.reloaded")) > begun })
 	if got := g.audit("policy.reloaded"); len(got) != begun+1 || got[begun]["rules"] != 3.0 {
 		t.Errorf("got the lines %v", got)
 	}
 	rig.Replace(t, policy, "p, broken\n")
-	rig.Holds(t, "refused", func() bool { return len(g.audit("policy.refused")) > 0 })
+	poll.True(t, "refused", func() bool { return len(g.audit("policy.refused")) > 0 })
 	if got := g.audit("policy.refused"); len(got) != 1 {
 		t.Errorf("got the lines %v", got)
 	}
 	if err := g.Reload(); err == nil {
 		t.Error("a broken policy is taken")
 	}
-	rig.Holds(t, "timeout", func() bool { return len(g.audit("client.timeout")) > 0 })
+	poll.True(t, "timeout", func() bool { return len(g.audit("client.timeout")) > 0 })
 
 	sessions := map[string]string{
 		"client.denied": "denied_one", "client.timeout": "silent", "session.expired": "expired", "client.kicked": "kicked", "client.slow": "slow",
@@ -141,7 +142,7 @@ func TestLogInjection(t *testing.T) {
 				if err := c.Write([]byte(raw)); err != nil {
 					t.Fatal(err)
 				}
-				if f, err := c.Read(rig.Patience); err == nil && f.Command == "CONNECTED" {
+				if f, err := c.Read(poll.Timeout); err == nil && f.Command == "CONNECTED" {
 					_ = c.Close()
 				}
 			}
@@ -175,7 +176,7 @@ func TestLogInjection(t *testing.T) {
 			if c, err := g.open(rig.Visit{Over: "ws", Header: header}); err == nil {
 				_ = c.Close()
 			}
-			rig.Holds(t, "end of all sessions", func() bool { return strings.Count(g.Log.String(), "client.error") >= 12 })
+			poll.True(t, "end of all sessions", func() bool { return strings.Count(g.Log.String(), "client.error") >= 12 })
 			g.lines("") // Each line is one record, or this fails.
 			for _, log := range []string{g.Log.String(), text.String()} {
 				for line := range strings.Lines(log) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -45,7 +46,7 @@ func TestDamping(t *testing.T) {
 			took = append(took, d)
 		})
 	}
-	rig.Holds(t, "refusals", func() bool { return g.refusals("passcode") == "30" })
+	poll.True(t, "refusals", func() bool { return g.refusals("passcode") == "30" })
 	// Now the address has used up what it has for seconds.
 	begun := time.Now()
 	for range 10 {
@@ -97,7 +98,7 @@ func TestRefusedLoginsFreeWhatTheyHeld(t *testing.T) {
 	c.Refused("connection limit reached")
 	_ = c.Close()
 	// A client that leaves while its answer is late, and one that never asks, free theirs too.
-	rig.Holds(t, "end of what was open", func() bool { return descriptors(t) <= before+2*(slots-1) })
+	poll.True(t, "end of what was open", func() bool { return descriptors(t) <= before+2*(slots-1) })
 	if failed := g.audit("client.auth_failed"); len(failed) != 60 {
 		t.Errorf("got %d audit lines, want 60", len(failed))
 	}
@@ -117,7 +118,7 @@ func TestDampedClientThatLeaves(t *testing.T) {
 		_ = c.Close()
 	}
 	begun := time.Now()
-	rig.Holds(t, "all slots", func() bool {
+	poll.True(t, "all slots", func() bool {
 		var open []*rig.Client
 		defer func() {
 			for _, c := range open {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/tokens"
@@ -27,7 +28,7 @@ func endsAt(t *testing.T, c *rig.Client, end time.Time, text string) {
 	if got := f.Get("message"); got != text {
 		t.Errorf("the ERROR says %q, want %q", got, text)
 	}
-	if err := c.ExpectClose(rig.Patience); err != nil {
+	if err := c.ExpectClose(poll.Timeout); err != nil {
 		t.Error(err)
 	}
 }
@@ -105,7 +106,7 @@ func TestExpiryOfAPausedSession(t *testing.T) {
 		precise(t, c)
 		c.MemoryLimit = 64 << 20
 	})
-	rig.Holds(t, "pause", func() bool { return len(g.lines("memory.paused")) > 0 })
+	poll.True(t, "pause", func() bool { return len(g.lines("memory.paused")) > 0 })
 	end := soon(6 * time.Second)
 	c := g.login("passcode", token(t, tokens.Values{"exp": end.Unix()}))
 	c.Publish("/topic/a", "1", "receipt", "never")

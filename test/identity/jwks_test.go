@@ -14,6 +14,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/tokens"
 )
@@ -99,7 +100,7 @@ func TestJ5UnknownKid(t *testing.T) {
 	if err := g.Reload(); err != nil {
 		t.Error(err)
 	}
-	rig.Holds(t, "another attempt", func() bool { return source.count() == 3 })
+	poll.True(t, "another attempt", func() bool { return source.count() == 3 })
 	g.login("passcode", tokens.Sign(t, time.Now(), second, tokens.Values{"kid": "second"}, nil))
 	if failed := g.audit("client.auth_failed"); len(failed) != strangers+1 {
 		t.Errorf("got %d audit lines of refused logins, want %d", len(failed), strangers+1)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/tokens"
@@ -62,7 +63,7 @@ func ways() []way {
 			}
 			f := stompclient.New("SEND", "destination", "/$auth/refresh", "receipt", "r").WithBody([]byte(s.token))
 			if s.err = s.conn.Send(f); s.err == nil {
-				s.frame, s.err = s.conn.Read(rig.Patience)
+				s.frame, s.err = s.conn.Read(poll.Timeout)
 			}
 		}},
 	}
@@ -164,7 +165,7 @@ func (s *showing) mustBeRefused(t *testing.T, name, way string) {
 		t.Errorf("%s: got %s, %v, want the ERROR %q", name, s.frame, s.err, want)
 		return
 	}
-	if err := s.conn.ExpectClose(rig.Patience); err != nil {
+	if err := s.conn.ExpectClose(poll.Timeout); err != nil {
 		t.Errorf("%s: %v", name, err)
 	}
 }
@@ -188,7 +189,7 @@ func TestEveryAlgorithm(t *testing.T) {
 			}
 		}
 	}
-	rig.Holds(t, "end of the sessions", func() bool { return len(g.Connections()) == 0 })
+	poll.True(t, "end of the sessions", func() bool { return len(g.Connections()) == 0 })
 	for _, r := range g.audit("client.connected") {
 		if r["identity"] != "alice" || r["session"] != "alice" {
 			t.Fatalf("got the audit line %v", r)
@@ -220,7 +221,7 @@ func TestIdentityOfToken(t *testing.T) {
 	}
 	c := g.login("login", "root", "passcode", token(t, nil))
 	c.Subscribe("1", "/topic/own/alice")
-	rig.Holds(t, "end of the others", func() bool { return len(g.Connections()) == 1 })
+	poll.True(t, "end of the others", func() bool { return len(g.Connections()) == 1 })
 	if got := g.Connections(); got[0].Login != "alice" {
 		t.Errorf("got the connection %+v", got[0])
 	}
@@ -306,16 +307,16 @@ func TestJ20ExpiryDuringConnect(t *testing.T) {
 		f := s.frame
 		if f.Command == "CONNECTED" {
 			var err error
-			if f, err = s.conn.Read(rig.Patience); err != nil {
+			if f, err = s.conn.Read(poll.Timeout); err != nil {
 				t.Error(err)
 			}
 		}
 		if got := f.Get("message"); f.Command != "ERROR" || got != auth.RefusedText && got != "token expired" {
 			t.Errorf("got %s", f)
 		}
-		if err := s.conn.ExpectClose(rig.Patience); err != nil {
+		if err := s.conn.ExpectClose(poll.Timeout); err != nil {
 			t.Error(err)
 		}
 	})
-	rig.Holds(t, "end of the sessions", func() bool { return len(g.Connections()) == 0 })
+	poll.True(t, "end of the sessions", func() bool { return len(g.Connections()) == 0 })
 }

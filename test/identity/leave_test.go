@@ -10,6 +10,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -70,7 +71,7 @@ func TestAuditOfEnds(t *testing.T) {
 	refused.Do("SEND", "destination", "/topic/a")
 	refused.Next("ERROR")
 
-	rig.Holds(t, "the ends before the stop", func() bool { return len(g.audit("client.disconnected")) == len(want)-3 })
+	poll.True(t, "the ends before the stop", func() bool { return len(g.audit("client.disconnected")) == len(want)-3 })
 	g.Stop()
 	if got := len(g.audit("client.connected")); got != len(want) {
 		t.Errorf("got %d logins, want %d", got, len(want))
@@ -107,7 +108,7 @@ func TestDeafClients(t *testing.T) {
 			for range 15 { // Less than limits.pending_bytes, more than sockets take.
 				publisher.Publish("/topic/a", strings.Repeat("x", 1<<20))
 			}
-			rig.Holds(t, "the end", func() bool { return len(g.audit("client.disconnected")) == 1 })
+			poll.True(t, "the end", func() bool { return len(g.audit("client.disconnected")) == 1 })
 			if all := g.audit("client.slow"); len(all) != 1 || all[0]["reason"] != "limits.write_stall" || all[0]["session"] != "deaf" {
 				t.Errorf("got the lines %v", all)
 			}

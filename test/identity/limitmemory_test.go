@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -160,7 +161,7 @@ func (row *memory) test(t *testing.T) {
 		m.Refused(row.refused)
 		_ = m.Close()
 	})
-	rig.Holds(t, "end of all", func() bool {
+	poll.True(t, "end of all", func() bool {
 		return rig.Metric(t, g.At("admin"), `natstomp_connections{transport="tcp",version="1.2"}`) == "0"
 	})
 	if left := (inHeap() - begun) / holders; left > row.left+slack {
@@ -185,7 +186,7 @@ func (row *memory) send(t *testing.T, g *rig.Server, all []*holder, octets strin
 	for _, m := range all {
 		m.Octets(octets)
 	}
-	rig.Holds(t, "all of it", func() bool { return received() >= before+len(all)*len(octets) })
+	poll.True(t, "all of it", func() bool { return received() >= before+len(all)*len(octets) })
 }
 
 // inHeap is the octets in the heap that somebody still needs.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -66,7 +67,7 @@ func TestLimits(t *testing.T) {
 // wantSlots waits until all slots are free, and uses them all.
 func (g *server) wantSlots() {
 	g.t.Helper()
-	rig.Holds(g.t, "free slots", func() bool {
+	poll.True(g.t, "free slots", func() bool {
 		var open []*rig.Client
 		defer func() {
 			for _, c := range open {
@@ -82,7 +83,7 @@ func (g *server) wantSlots() {
 		}
 		return true
 	})
-	rig.Holds(g.t, "end of them", func() bool { return len(g.Connections()) == 0 })
+	poll.True(g.t, "end of them", func() bool { return len(g.Connections()) == 0 })
 }
 
 // first is a client that has not sent its CONNECT.
@@ -170,7 +171,7 @@ func sessionLimits() []limit {
 				b.Refused("connection limit reached for this user, limits.connections_per_user is 1")
 			}
 			_ = a.Close()
-			rig.Holds(g.t, "the user's slot", func() bool { return len(g.Connections()) == 1 })
+			poll.True(g.t, "the user's slot", func() bool { return len(g.Connections()) == 1 })
 			g.login("client-id", "a")
 			g.login() // Who has no name is nobody's second.
 			c.Alive()
@@ -286,7 +287,7 @@ func pauses(g *server, c *rig.Client, queue, body string, least, most int) {
 	c.Do("BEGIN", "transaction", "t", "receipt", "t")
 	got := least
 	for {
-		m, err := c.Read(rig.Patience)
+		m, err := c.Read(poll.Timeout)
 		if err != nil || m.Command == "RECEIPT" {
 			break
 		}
@@ -329,10 +330,10 @@ func timeLimits() []limit {
 			if got := beats.Login("heart-beat", "1,1").Get("heart-beat"); got != "150,150" {
 				g.t.Errorf("answers %q", got)
 			}
-			if err := beats.ReadBeat(rig.Patience); err != nil {
+			if err := beats.ReadBeat(poll.Timeout); err != nil {
 				g.t.Error(err)
 			}
-			rig.Holds(g.t, "end of the silent one", func() bool { return len(g.audit("client.timeout")) == 1 })
+			poll.True(g.t, "end of the silent one", func() bool { return len(g.audit("client.timeout")) == 1 })
 			c.Alive() // It has asked for none.
 		}},
 		{"frames_per_second", func(l *connector.Limits) { l.FramesPerSecond = 10 }, func(g *server, c *rig.Client) {
@@ -348,7 +349,7 @@ func timeLimits() []limit {
 		{"pending_bytes", stuck, func(g *server, c *rig.Client) {
 			flood(g, c).Alive()
 			for {
-				if f, err := c.Read(rig.Patience); err != nil || f.Command == "ERROR" {
+				if f, err := c.Read(poll.Timeout); err != nil || f.Command == "ERROR" {
 					if f.Get("message") != "slow consumer" { // The text that the design fixes.
 						g.t.Errorf("got %s, %v", f, err)
 					}
@@ -364,7 +365,7 @@ func timeLimits() []limit {
 			got := 0
 			c.Do("UNSUBSCRIBE", "id", "1", "receipt", "u")
 			for {
-				f, err := c.Read(rig.Patience)
+				f, err := c.Read(poll.Timeout)
 				if err != nil || f.Command != "MESSAGE" {
 					if f.Get("receipt-id") != "u" {
 						g.t.Errorf("got %s, %v", f, err)
@@ -381,7 +382,7 @@ func timeLimits() []limit {
 		}},
 		{"write_stall", func(l *connector.Limits) { stuck(l); l.PendingBytes, l.WriteStall = 64<<20, 300*time.Millisecond }, func(g *server, c *rig.Client) {
 			flood(g, c).Alive()
-			rig.Holds(g.t, "end of the one that does not read", func() bool { return len(g.Connections()) == 1 })
+			poll.True(g.t, "end of the one that does not read", func() bool { return len(g.Connections()) == 1 })
 			if all := g.audit("client.slow"); len(all) != 1 || all[0]["reason"] != "limits.write_stall" {
 				g.t.Errorf("got the audit lines %v", all)
 			}

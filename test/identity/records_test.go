@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -65,7 +66,7 @@ func short(_, _ string, c syscall.RawConn) error {
 // records connects to a listener with TLS of that version.
 func (g *server) records(over string, version uint16) *records {
 	g.t.Helper()
-	raw, err := (&net.Dialer{LocalAddr: elsewhere(), Timeout: rig.Patience, Control: short}).Dial("tcp", g.At(over))
+	raw, err := (&net.Dialer{LocalAddr: elsewhere(), Timeout: poll.Timeout, Control: short}).Dial("tcp", g.At(over))
 	if err != nil {
 		g.t.Fatal(err)
 	}
@@ -77,7 +78,7 @@ func (g *server) records(over string, version uint16) *records {
 	config.CipherSuites = []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256}
 	s := &sniffer{Conn: raw}
 	r := &records{Conn: tls.Client(s, config), t: g.t, raw: raw}
-	if err := raw.SetDeadline(time.Now().Add(rig.Patience)); err != nil {
+	if err := raw.SetDeadline(time.Now().Add(poll.Timeout)); err != nil {
 		g.t.Fatal(err)
 	}
 	if err := r.Handshake(); err != nil {
@@ -191,7 +192,7 @@ func (r *records) update(dst []byte) []byte {
 
 // put writes octets as they are. An error says that the server has closed.
 func (r *records) put(octets []byte) error {
-	if err := r.raw.SetWriteDeadline(time.Now().Add(rig.Patience)); err != nil {
+	if err := r.raw.SetWriteDeadline(time.Now().Add(poll.Timeout)); err != nil {
 		r.t.Fatal(err)
 	}
 	_, err := r.raw.Write(octets)
@@ -209,7 +210,7 @@ func (r *records) say(data string) {
 // hear reads until what it has read ends so.
 func (r *records) hear(end string) string {
 	r.t.Helper()
-	if err := r.SetReadDeadline(time.Now().Add(rig.Patience)); err != nil {
+	if err := r.SetReadDeadline(time.Now().Add(poll.Timeout)); err != nil {
 		r.t.Fatal(err)
 	}
 	var all []byte

@@ -11,6 +11,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/tokens"
 )
@@ -30,14 +31,14 @@ func TestReportDeniedSubscription(t *testing.T) {
 		for i, destination := range wanted {
 			c.Do("SUBSCRIBE", "id", fmt.Sprint(i), "destination", destination, "receipt", destination)
 		}
-		f, err := c.Read(rig.Patience)
-		for ; err == nil && f.Command == "RECEIPT"; f, err = c.Read(rig.Patience) {
+		f, err := c.Read(poll.Timeout)
+		for ; err == nil && f.Command == "RECEIPT"; f, err = c.Read(poll.Timeout) {
 		}
 		denied := f.Get("receipt-id")
 		if err != nil || f.Command != "ERROR" || !strings.HasSuffix(f.Get("message"), "no right to read "+denied) {
 			t.Fatalf("got %s, %v, want an ERROR that names the destination", f, err)
 		}
-		if err := c.ExpectClose(rig.Patience); err != nil {
+		if err := c.ExpectClose(poll.Timeout); err != nil {
 			t.Fatal(err)
 		}
 		wanted = slices.DeleteFunc(wanted, func(d string) bool { return d == denied })
@@ -143,7 +144,7 @@ func TestReportConnectionsOfAUser(t *testing.T) {
 			}
 			c.Refused("disconnected by an operator")
 		}
-		rig.Holds(t, "end of it", func() bool { return len(g.Connections()) == most-1+len(others) })
+		poll.True(t, "end of it", func() bool { return len(g.Connections()) == most-1+len(others) })
 		c = come("tcp", "alice", soon(5*time.Second))
 		refused()
 		c.Refused("token expired")

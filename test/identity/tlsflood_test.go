@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
@@ -46,7 +47,7 @@ func message(over, text string) string {
 // closed waits for the server to close, whatever it sends before.
 func (r *records) closed() {
 	r.t.Helper()
-	if err := r.raw.SetReadDeadline(time.Now().Add(rig.Patience)); err != nil {
+	if err := r.raw.SetReadDeadline(time.Now().Add(poll.Timeout)); err != nil {
 		r.t.Fatal(err)
 	}
 	if _, err := io.Copy(io.Discard, r.raw); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -144,7 +145,7 @@ func TestT5KeyUpdatesThatNobodyReads(t *testing.T) {
 	})
 	for _, over := range []string{"tls", "wss"} {
 		r, other := g.secured(over, tls.VersionTLS13), g.login()
-		if err := r.raw.SetDeadline(time.Now().Add(6 * rig.Patience)); err != nil { // To make the records takes its time.
+		if err := r.raw.SetDeadline(time.Now().Add(6 * poll.Timeout)); err != nil { // To make the records takes its time.
 			t.Fatal(err)
 		}
 		beat := message(over, "\n")
@@ -178,7 +179,7 @@ func TestT5KeyUpdatesThatNobodyReads(t *testing.T) {
 		if slowest > 10*time.Second {
 			t.Errorf("over %s: somebody else was answered after %v", over, slowest)
 		}
-		rig.Holds(t, "end of the session", func() bool { return len(g.Connections()) == 1 })
+		poll.True(t, "end of the session", func() bool { return len(g.Connections()) == 1 })
 		_ = other.Close()
 		g.wantSlots()
 	}
@@ -222,7 +223,7 @@ func TestSlowReadersOfLargeMessages(t *testing.T) {
 func (g *server) slow(over string, step int, pause time.Duration) *rig.Client {
 	g.t.Helper()
 	dial := func(context.Context, string, string) (net.Conn, error) {
-		nc, err := (&net.Dialer{LocalAddr: elsewhere(), Timeout: rig.Patience, Control: short}).Dial("tcp", g.At(over))
+		nc, err := (&net.Dialer{LocalAddr: elsewhere(), Timeout: poll.Timeout, Control: short}).Dial("tcp", g.At(over))
 		if err != nil {
 			return nil, err
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
@@ -86,7 +87,7 @@ func TestUnackedOfManySubscriptions(t *testing.T) {
 func until(t *testing.T, c *rig.Client, command string) func(yield func(stompclient.Frame) bool) {
 	return func(yield func(stompclient.Frame) bool) {
 		for {
-			f, err := c.Read(rig.Patience)
+			f, err := c.Read(poll.Timeout)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -128,7 +129,7 @@ func TestClientCertificate(t *testing.T) {
 	durable := []string{"durable-subscription-name", "d", "ack", "client"}
 	billing.Subscribe("1", "/topic-store/kept", durable...)
 	_ = billing.Close()
-	rig.Holds(t, "end of the session", func() bool { return len(g.Connections()) == 0 })
+	poll.True(t, "end of the session", func() bool { return len(g.Connections()) == 0 })
 	other := g.come(with("spiffe://example.org/other"))
 	other.Login()
 	other.Subscribe("1", "/topic-store/kept", durable...)

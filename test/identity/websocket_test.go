@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 const (
@@ -40,7 +40,7 @@ func (g *server) socket(headers ...string) (*socket, http.Header) {
 		g.t.Fatal(err)
 	}
 	g.t.Cleanup(func() { _ = nc.Close() })
-	if err := nc.SetDeadline(time.Now().Add(rig.Patience)); err != nil {
+	if err := nc.SetDeadline(time.Now().Add(poll.Timeout)); err != nil {
 		g.t.Fatal(err)
 	}
 	lines := append([]string{
@@ -181,7 +181,7 @@ func TestOneByteFragments(t *testing.T) {
 	if _, payload := open.frame(); !bytes.HasPrefix(payload, []byte("CONNECTED\n")) {
 		t.Fatalf("got %q", payload)
 	}
-	rig.Holds(t, "all fragments", func() bool {
+	poll.True(t, "all fragments", func() bool {
 		all := g.Connections()
 		return len(all) == 1 && all[0].OctetsIn >= fragments
 	})

@@ -15,6 +15,8 @@ import (
 
 	"github.com/go-stomp/stomp/v3"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -39,7 +41,7 @@ func TestReportCertificatesOfClients(t *testing.T) {
 	}
 	host, port, _ := strings.Cut(m[1], ":")
 	run := func(name string, args ...string) error {
-		ctx, cancel := context.WithTimeout(t.Context(), rig.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 		defer cancel()
 		out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
 		if err != nil {
@@ -64,13 +66,13 @@ func TestReportCertificatesOfClients(t *testing.T) {
 		if err := send(); err == nil {
 			t.Errorf("%s: a message is taken from a client without a certificate", name)
 		}
-		rig.Holds(t, "the reason for the refusal of "+name+" in the log", func() bool { return strings.Count(srv.Log(), reason) > before })
+		poll.True(t, "the reason for the refusal of "+name+" in the log", func() bool { return strings.Count(srv.Log(), reason) > before })
 		if err := send(ownCert, ownKey); err != nil {
 			t.Errorf("%s: with a certificate: %v", name, err)
 		}
 	}
-	_, js := rig.Native(t, srv.NATSURL)
-	ctx, cancel := context.WithTimeout(t.Context(), rig.Patience)
+	_, js := natstest.Connect(t, srv.NATSURL)
+	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	name, err := js.StreamNameBySubject(ctx, "stomp.queue.billing")
 	if err != nil {
@@ -100,7 +102,7 @@ func sendByGoStomp(authority, address string, shown ...string) error {
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}
-	socket, err := tls.DialWithDialer(&net.Dialer{Timeout: rig.Patience}, "tcp", address, config)
+	socket, err := tls.DialWithDialer(&net.Dialer{Timeout: poll.Timeout}, "tcp", address, config)
 	if err != nil {
 		return err
 	}

@@ -71,7 +71,7 @@ func TestConnect(t *testing.T) {
 				if got := headers["server"]; !strings.HasPrefix(got, "natstomp/") {
 					t.Errorf("%s: server is %q, want natstomp/...", v.Name, got)
 				}
-				if got := headers["durability"]; got != "os" && got != "memory" { // See testserver.StoreDir.
+				if got := headers["durability"]; got != "os" && got != "memory" { // See natstest.StoreDir.
 					t.Errorf("%s: durability is %q, want os or memory", v.Name, got)
 				}
 				if got, want := headers["x-max-body"], strconv.Itoa(4<<20); got != want {

@@ -13,7 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
@@ -60,7 +61,7 @@ func TestDocsStompPy(t *testing.T) {
 	if err := os.WriteFile(file, source, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), rig.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	wantOutput(t, withContext(ctx, pythonCommand(t, file)))
 	wantEmptyOrders(t, srv)
@@ -90,7 +91,7 @@ func TestDocsJavaScript(t *testing.T) {
 			if err := os.WriteFile(file, program(t, clientsDoc, language, address, actual), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), rig.Patience)
+			ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 			defer cancel()
 			wantOutput(t, exec.CommandContext(ctx, "node", file))
 			wantEmptyOrders(t, srv)
@@ -127,7 +128,7 @@ func TestDocsGoStomp(t *testing.T) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("the program does not build: %v\n%s", err, out)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), rig.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	wantOutput(t, exec.CommandContext(ctx, binary))
 	wantEmptyOrders(t, srv)
@@ -150,8 +151,8 @@ func wantEmptyOrders(t *testing.T, srv *testserver.Server) {
 	if !bytes.Contains(text, []byte("consumer next "+name+" stomp")) {
 		t.Errorf("%s does not name the stream %s", clientsDoc, name)
 	}
-	_, js := rig.Native(t, srv.NATSURL)
-	ctx, cancel := context.WithTimeout(t.Context(), rig.Patience)
+	_, js := natstest.Connect(t, srv.NATSURL)
+	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	stream, err := js.Stream(ctx, name)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -111,10 +111,10 @@ func TestChat(t *testing.T) {
 		if err := c.Send(f); err != nil {
 			t.Fatal(err)
 		}
-		if answer, err := c.Read(rig.Patience); err != nil || answer.Command != "ERROR" {
+		if answer, err := c.Read(poll.Timeout); err != nil || answer.Command != "ERROR" {
 			t.Errorf("%s: got %s, %v; want an ERROR", f, answer, err)
 		}
-		if _, err := c.Read(rig.Patience); err == nil {
+		if _, err := c.Read(poll.Timeout); err == nil {
 			t.Errorf("%s: the connection is still open", f)
 		}
 	}

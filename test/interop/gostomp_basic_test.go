@@ -8,7 +8,7 @@ import (
 
 	"github.com/go-stomp/stomp/v3"
 
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // versions are those that both clients speak.
@@ -312,7 +312,7 @@ func (s *goSub) leave() error {
 
 // untilEnd waits until the subscription has ended.
 func (s *goSub) untilEnd() error {
-	timeout := time.NewTimer(rig.Patience)
+	timeout := time.NewTimer(poll.Timeout)
 	defer timeout.Stop()
 	for {
 		select {

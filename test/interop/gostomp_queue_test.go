@@ -9,7 +9,7 @@ import (
 
 	"github.com/go-stomp/stomp/v3"
 
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // attach connects and subscribes.
@@ -111,7 +111,7 @@ func goCompeting(r *goRun) error {
 	for n := range r.Count {
 		select {
 		case err = <-seen:
-		case <-time.After(rig.Patience):
+		case <-time.After(poll.Timeout):
 			err = errors.New("no further message")
 		}
 		if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/go-stomp/stomp/v3"
 	"github.com/go-stomp/stomp/v3/frame"
 
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
@@ -142,15 +142,15 @@ func (r *goRun) dialVersion(who, version string, opts ...func(*stomp.Conn) error
 
 	opts = append(opts,
 		stomp.ConnOpt.Logger(silent{}),
-		stomp.ConnOpt.RcvReceiptTimeout(rig.Patience),
-		stomp.ConnOpt.DisconnectReceiptTimeout(rig.Patience),
+		stomp.ConnOpt.RcvReceiptTimeout(poll.Timeout),
+		stomp.ConnOpt.DisconnectReceiptTimeout(poll.Timeout),
 		stomp.ConnOpt.UnsubscribeReceiptTimeout(time.Second),
 		stomp.ConnOpt.ResponseHeaders(func(h *frame.Header) { r.reportFrame("connected", who, h, nil) }),
 	)
 	if version != "" {
 		opts = append(opts, stomp.ConnOpt.AcceptVersion(stomp.Version(version)))
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), rig.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), poll.Timeout)
 	defer cancel()
 	c, err := stomp.ConnectWithContext(ctx, socket, opts...)
 	if err != nil {
@@ -302,7 +302,7 @@ func (s *goSub) nextAny() (*stomp.Message, error) {
 		s.early = s.early[1:]
 		return m, nil
 	}
-	timeout := time.NewTimer(rig.Patience)
+	timeout := time.NewTimer(poll.Timeout)
 	defer timeout.Stop()
 	select {
 	case m, ok := <-s.messages:

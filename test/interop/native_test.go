@@ -12,6 +12,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -63,7 +65,7 @@ func TestNativeTopicSubscriber(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	each(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
-		nc, _ := rig.Native(t, srv.NATSURL)
+		nc, _ := natstest.Connect(t, srv.NATSURL)
 		ch := channel(t)
 		sub, err := nc.SubscribeSync(subject(ch))
 		if err != nil {
@@ -77,7 +79,7 @@ func TestNativeTopicSubscriber(t *testing.T) {
 			Version: version, Destination: "/topic/" + ch, Messages: sent,
 		}).finish(t)
 		for i, want := range sent {
-			got, err := sub.NextMsg(rig.Patience)
+			got, err := sub.NextMsg(poll.Timeout)
 			if err != nil {
 				t.Fatalf("message %d: %v", i, err)
 			}
@@ -96,7 +98,7 @@ func TestNativeTopicPublisher(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	each(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
-		nc, _ := rig.Native(t, srv.NATSURL)
+		nc, _ := natstest.Connect(t, srv.NATSURL)
 		ch := channel(t)
 		consumer := c.start(t, srv, "consume", options{
 			Version: version, Destination: "/topic/" + ch, Ack: "auto", Count: len(natsSamples(c, version)),
@@ -134,14 +136,14 @@ func TestNativeQueuePublisher(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	each(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
-		_, js := rig.Native(t, srv.NATSURL)
+		_, js := natstest.Connect(t, srv.NATSURL)
 		ch := channel(t)
 		consumer := c.start(t, srv, "consume", options{
 			Version: version, Destination: "/queue/" + ch, Ack: "client-individual", Count: len(natsSamples(c, version)),
 		})
 		consumer.await(t, "ready", 1) // The first use has made the queue.
 		for i, m := range natsSamples(c, version) {
-			ctx, cancel := context.WithTimeout(t.Context(), rig.Patience)
+			ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 			ack, err := js.PublishMsg(ctx, toNATS("stomp.queue."+subject(ch), m))
 			cancel()
 			if err != nil {
@@ -165,21 +167,21 @@ func TestNativeQueueConsumer(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	each(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
-		_, js := rig.Native(t, srv.NATSURL)
+		_, js := natstest.Connect(t, srv.NATSURL)
 		ch := channel(t)
 		sent := natsSamples(c, version)
 		c.start(t, srv, "publish", options{
 			Version: version, Destination: "/queue/" + ch, Messages: sent,
 		}).finish(t)
 
-		ctx, cancel := context.WithTimeout(t.Context(), 2*rig.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 		defer cancel()
 		durable, err := js.Consumer(ctx, rig.QueueStream(subject(ch)), "stomp")
 		if err != nil {
 			t.Fatalf("the shared durable of stream %s: %v", rig.QueueStream(subject(ch)), err)
 		}
 		for taken := 0; taken < len(sent); {
-			batch, err := durable.Fetch(len(sent)-taken, jetstream.FetchMaxWait(rig.Patience))
+			batch, err := durable.Fetch(len(sent)-taken, jetstream.FetchMaxWait(poll.Timeout))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -199,7 +201,7 @@ func TestNativeQueueConsumer(t *testing.T) {
 		if _, err := js.Publish(ctx, "stomp.queue."+subject(ch), []byte("given back")); err != nil {
 			t.Fatal(err)
 		}
-		m, err := durable.Next(jetstream.FetchMaxWait(rig.Patience))
+		m, err := durable.Next(jetstream.FetchMaxWait(poll.Timeout))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -226,7 +228,7 @@ func TestNativeCompeting(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	const share = 40
-	_, js := rig.Native(t, srv.NATSURL)
+	_, js := natstest.Connect(t, srv.NATSURL)
 	ch := channel(t)
 	var running []*session
 	for _, c := range clients {
@@ -237,7 +239,7 @@ func TestNativeCompeting(t *testing.T) {
 		s.await(t, "ready", 1)
 		running = append(running, s)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*rig.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 	defer cancel()
 	durable, err := js.Consumer(ctx, rig.QueueStream(subject(ch)), "stomp")
 	if err != nil {
@@ -247,7 +249,7 @@ func TestNativeCompeting(t *testing.T) {
 	settled := make(chan error, 1)
 	go func() { // Takes its own share.
 		for range share {
-			m, err := durable.Next(jetstream.FetchMaxWait(rig.Patience))
+			m, err := durable.Next(jetstream.FetchMaxWait(poll.Timeout))
 			if err != nil {
 				settled <- err
 				return
@@ -287,7 +289,7 @@ func TestNativeWildcard(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	each(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
-		nc, js := rig.Native(t, srv.NATSURL)
+		nc, js := natstest.Connect(t, srv.NATSURL)
 		ch := channel(t)
 		all := c.start(t, srv, "consume", options{
 			Version: version, Destination: "/topic/" + ch + "/>", Ack: "auto", Count: 3,
@@ -297,7 +299,7 @@ func TestNativeWildcard(t *testing.T) {
 		})
 		all.await(t, "ready", 1)
 		one.await(t, "ready", 1)
-		ctx, cancel := context.WithTimeout(t.Context(), rig.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 		defer cancel()
 		_, err := js.Publish(ctx, "stomp.queue."+subject(ch)+".none", []byte("no such queue"))
 		if err == nil || !errors.Is(err, jetstream.ErrNoStreamResponse) {

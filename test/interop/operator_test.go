@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -122,7 +123,7 @@ func crowded(t *testing.T, srv *testserver.Server) {
 				}
 			}
 			for i := first; i < manyQueues; i += openers {
-				if err := clients[first].Confirm(rig.Send(fmt.Sprintf("/queue/many/%d", i), "x"), rig.Patience); err != nil {
+				if err := clients[first].Confirm(rig.Send(fmt.Sprintf("/queue/many/%d", i), "x"), poll.Timeout); err != nil {
 					t.Error(err)
 					return
 				}

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 const readme = "../../README.md"
@@ -44,7 +44,7 @@ func TestReadme(t *testing.T) {
 	shell(t, env, install)
 	watchNATS(t, env, sub, func() { shell(t, env, pub) }, "Hello, NATS")
 
-	ctx, cancel := context.WithTimeout(t.Context(), rig.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	script := program(t, readme, "bash", "/dev/tcp/127.0.0.1/61613", "/dev/tcp/"+host+"/"+port)
 	out, err := exec.CommandContext(ctx, "bash", "-eu", "-c", string(script)).CombinedOutput()

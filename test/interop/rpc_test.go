@@ -12,7 +12,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/micro"
 
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
@@ -88,7 +89,7 @@ func TestMicroServiceAnswers(t *testing.T) {
 	srv := testserver.Start(t)
 	for _, pattern := range []string{"query", "command"} {
 		each(t, []string{"1.0", "1.1", "1.2"}, func(t *testing.T, c client, version string) {
-			nc, _ := rig.Native(t, srv.NATSURL)
+			nc, _ := natstest.Connect(t, srv.NATSURL)
 			ch := channel(t, pattern)
 			service, err := micro.AddService(nc, micro.Config{Name: "doubler", Version: "1.0.0"})
 			if err != nil {
@@ -136,13 +137,13 @@ func TestClientAnswersNative(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--rpc-stomp-responders")
 	each(t, []string{"1.0", "1.1", "1.2"}, func(t *testing.T, c client, version string) {
-		nc, _ := rig.Native(t, srv.NATSURL)
+		nc, _ := natstest.Connect(t, srv.NATSURL)
 		ch := channel(t)
 		responder := c.start(t, srv, "respond", options{Version: version, Destination: "/query/" + ch, Count: rpcRequests})
 		responder.await(t, "ready", 1)
 		for n := range rpcRequests {
 			body := fmt.Sprint(n)
-			m, err := nc.RequestMsg(&nats.Msg{Subject: "stomp.query." + subject(ch), Data: []byte(body)}, rig.Patience)
+			m, err := nc.RequestMsg(&nats.Msg{Subject: "stomp.query." + subject(ch), Data: []byte(body)}, poll.Timeout)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -152,7 +153,7 @@ func TestClientAnswersNative(t *testing.T) {
 		}
 		responder.finish(t)
 		began := time.Now()
-		if _, err := nc.Request("stomp.query."+subject(ch), nil, rig.Patience); !errors.Is(err, nats.ErrNoResponders) || time.Since(began) > rig.Patience/2 {
+		if _, err := nc.Request("stomp.query."+subject(ch), nil, poll.Timeout); !errors.Is(err, nats.ErrNoResponders) || time.Since(began) > poll.Timeout/2 {
 			t.Errorf("after the responder left: got %v after %v, want %v at once", err, time.Since(began), nats.ErrNoResponders)
 		}
 	})

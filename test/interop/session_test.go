@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // session is one running scenario.
@@ -67,7 +67,7 @@ func (s *session) seen() events {
 // await returns once there are count events of the kind.
 func (s *session) await(t *testing.T, kind string, count int) events {
 	t.Helper()
-	timeout := time.NewTimer(rig.Patience)
+	timeout := time.NewTimer(poll.Timeout)
 	defer timeout.Stop()
 	for {
 		s.mu.Lock()
@@ -81,7 +81,7 @@ func (s *session) await(t *testing.T, kind string, count int) events {
 		case <-s.ended:
 			t.Fatalf("%s ended (%v) with %d of %d events %s; all:\n%s", s.label, s.err, len(found), count, kind, s.seen())
 		case <-timeout.C:
-			t.Fatalf("%s: %d of %d events %s after %v; all:\n%s", s.label, len(found), count, kind, rig.Patience, s.seen())
+			t.Fatalf("%s: %d of %d events %s after %v; all:\n%s", s.label, len(found), count, kind, poll.Timeout, s.seen())
 		}
 	}
 }
@@ -89,12 +89,12 @@ func (s *session) await(t *testing.T, kind string, count int) events {
 // finish waits for the end of the scenario and returns all its events. A scenario that could not go on fails the test.
 func (s *session) finish(t *testing.T) events {
 	t.Helper()
-	timeout := time.NewTimer(2 * rig.Patience)
+	timeout := time.NewTimer(2 * poll.Timeout)
 	defer timeout.Stop()
 	select {
 	case <-s.ended:
 	case <-timeout.C:
-		t.Fatalf("%s: not done after %v; so far:\n%s", s.label, 2*rig.Patience, s.seen())
+		t.Fatalf("%s: not done after %v; so far:\n%s", s.label, 2*poll.Timeout, s.seen())
 	}
 	if s.err != nil {
 		t.Fatalf("%s: %v; seen:\n%s", s.label, s.err, s.seen())

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -101,7 +102,7 @@ func watchNATS(t *testing.T, env []string, command string, do func(), want strin
 		_ = cmd.Wait()
 	}()
 	// It says that it subscribes before the server knows, so what is to be seen may have to happen again.
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		if strings.Contains(log.String(), "Subscribing on") {
 			do()
 		}

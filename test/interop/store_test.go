@@ -6,7 +6,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
@@ -84,7 +85,7 @@ func TestNativeStorePublisher(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	each(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
-		nc, js := rig.Native(t, srv.NATSURL)
+		nc, js := natstest.Connect(t, srv.NATSURL)
 		ch := channel(t)
 		consumer := c.start(t, srv, "consume", options{
 			Version: version, Destination: "/topic-store/" + ch, Ack: "auto", Count: 2 * len(natsSamples(c, version)),
@@ -92,7 +93,7 @@ func TestNativeStorePublisher(t *testing.T) {
 		})
 		consumer.await(t, "ready", 1)
 		for i, m := range natsSamples(c, version) {
-			ctx, cancel := context.WithTimeout(t.Context(), rig.Patience)
+			ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 			ack, err := js.PublishMsg(ctx, toNATS("stomp.store."+subject(ch), m))
 			cancel()
 			if err != nil || ack.Stream != "STORE" {
@@ -117,18 +118,18 @@ func TestNativeStoreConsumer(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	each(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
-		_, js := rig.Native(t, srv.NATSURL)
+		_, js := natstest.Connect(t, srv.NATSURL)
 		ch := channel(t)
 		sent := append(natsSamples(c, version), outgoing{Body: []byte("bare")})
 		c.start(t, srv, "publish", options{Version: version, Destination: "/topic-store/" + ch, Messages: sent}).finish(t)
-		ctx, cancel := context.WithTimeout(t.Context(), 2*rig.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 		defer cancel()
 		ordered, err := js.OrderedConsumer(ctx, "STORE", jetstream.OrderedConsumerConfig{FilterSubjects: []string{"stomp.store." + subject(ch)}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for i, want := range sent {
-			m, err := ordered.Next(jetstream.FetchMaxWait(rig.Patience))
+			m, err := ordered.Next(jetstream.FetchMaxWait(poll.Timeout))
 			if err != nil {
 				t.Fatalf("message %d: %v", i, err)
 			}
@@ -142,7 +143,7 @@ func TestNativeStoreDurable(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	each(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
-		_, js := rig.Native(t, srv.NATSURL)
+		_, js := natstest.Connect(t, srv.NATSURL)
 		ch := channel(t)
 		attach := options{
 			Version: version, Destination: "/topic-store/" + ch, Ack: "client-individual", Count: 1,
@@ -150,7 +151,7 @@ func TestNativeStoreDurable(t *testing.T) {
 		}
 		consumer := c.start(t, srv, "consume", attach)
 		consumer.await(t, "ready", 1)
-		ctx, cancel := context.WithTimeout(t.Context(), 2*rig.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 		defer cancel()
 		publish := func(body string) {
 			t.Helper()
@@ -163,7 +164,7 @@ func TestNativeStoreDurable(t *testing.T) {
 
 		publish("1")
 		publish("2")
-		m, err := durableOf(ctx, t, js, ch).Next(jetstream.FetchMaxWait(rig.Patience))
+		m, err := durableOf(ctx, t, js, ch).Next(jetstream.FetchMaxWait(poll.Timeout))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -22,6 +23,6 @@ func TestEveryLook(t *testing.T) {
 			continue
 		}
 		path = strings.NewReplacer("/stomp/{name}", "/stomp/app.js", "{name}", "many.1").Replace(path)
-		rig.Holds(t, path+" answers", func() bool { return n.send(http.MethodGet, path+"?action=read&destination=/topic/a") == http.StatusOK })
+		poll.True(t, path+" answers", func() bool { return n.send(http.MethodGet, path+"?action=read&destination=/topic/a") == http.StatusOK })
 	}
 }

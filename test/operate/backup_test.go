@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -70,7 +71,7 @@ func TestBackup(t *testing.T) {
 		c.Subscribe("1", "/queue/orders", "ack", "client-individual", "prefetch-count", "1")
 		c.Do("ACK", "id", c.Message(body).Get("ack"), "receipt", "acked")
 		for { // The next message may come first. It goes back.
-			f, err := c.Read(rig.Patience)
+			f, err := c.Read(poll.Timeout)
 			if err != nil {
 				t.Fatal(err)
 			}

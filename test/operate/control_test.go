@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -50,7 +51,7 @@ func TestConnectionsOfAllNodes(t *testing.T) {
 	if _, total := second.sessions("--search", "PAGED-"); total != 3 {
 		t.Errorf("got %d sessions of one node, want 3", total)
 	}
-	rig.Holds(t, "all nodes know each other", func() bool {
+	poll.True(t, "all nodes know each other", func() bool {
 		_, total := second.sessions("--cluster", "--search", "paged-")
 		return total == 9
 	})
@@ -82,7 +83,7 @@ func TestConnectionsOfAllNodes(t *testing.T) {
 		t.Errorf("got %s", f)
 	}
 	_ = clients[other.TCPAddr+"ben"].Close()
-	rig.Holds(t, "the session is over", func() bool {
+	poll.True(t, "the session is over", func() bool {
 		_, total := other.sessions("--search", "paged-ben")
 		return total == 0
 	})
@@ -112,7 +113,7 @@ func TestDrain(t *testing.T) {
 	if out := n.run("drain"); !strings.Contains(out, "1 session ended") {
 		t.Errorf("got %s", out)
 	}
-	if f, err := holder.Read(rig.Patience); err == nil {
+	if f, err := holder.Read(poll.Timeout); err == nil {
 		t.Errorf("got %s, want the end", f)
 	}
 	if c, err := rig.Open(n.TCPAddr); err == nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -37,7 +38,7 @@ var nodes struct {
 }
 
 func TestMain(m *testing.M) {
-	rig.Patience = 45 * time.Second // What a killed node has left takes others up to 20 s.
+	poll.Timeout = 45 * time.Second // What a killed node has left takes others up to 20 s.
 	rig.Main(m, func() error {
 		var errs []error
 		for _, s := range []*testserver.Server{nodes.second, nodes.first} {
@@ -90,7 +91,7 @@ func fill(srv *testserver.Server) error {
 			}
 			defer c.Close()
 			for q := i; q < manyQueues && errs[i] == nil; q += makers {
-				errs[i] = c.Confirm(rig.Send(fmt.Sprintf("/queue/many/%d", q), "0"), rig.Patience)
+				errs[i] = c.Confirm(rig.Send(fmt.Sprintf("/queue/many/%d", q), "0"), poll.Timeout)
 			}
 		})
 	}
@@ -98,7 +99,7 @@ func fill(srv *testserver.Server) error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	nc, err := nats.Connect(srv.NATSURL, nats.Timeout(rig.Patience))
+	nc, err := nats.Connect(srv.NATSURL, nats.Timeout(poll.Timeout))
 	if err != nil {
 		return err
 	}

@@ -7,14 +7,15 @@ import (
 
 	"github.com/nats-io/nats.go/micro"
 
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // TestMicro: whoever asks NATS for its micro services hears of every node, and no more of one that has ended.
 func TestMicro(t *testing.T) {
 	first, second := two(t)
 	other := third(t)
-	nc, _ := rig.Native(t, first.NATSURL)
+	nc, _ := natstest.Connect(t, first.NATSURL)
 	// known asks all services until those nodes answer, which it knows by their STOMP addresses, and nobody else.
 	known := func(verb string, nodes ...*node) {
 		t.Helper()
@@ -22,7 +23,7 @@ func TestMicro(t *testing.T) {
 		for _, n := range nodes {
 			want[n.TCPAddr] = true
 		}
-		rig.Holds(t, "the nodes answer "+verb, func() bool {
+		poll.True(t, "the nodes answer "+verb, func() bool {
 			inbox := nc.NewInbox()
 			answers, err := nc.SubscribeSync(inbox)
 			if err != nil {
@@ -33,7 +34,7 @@ func TestMicro(t *testing.T) {
 			}
 			got := map[string]bool{}
 			for range nodes {
-				answer, err := answers.NextMsg(rig.Patience / 4)
+				answer, err := answers.NextMsg(poll.Timeout / 4)
 				if err != nil {
 					return false // NATS may not have heard of the newest node yet.
 				}

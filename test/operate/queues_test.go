@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
@@ -118,7 +119,7 @@ func TestQueueInUse(t *testing.T) {
 		t.Errorf("got %s, want the message that came after the purge", f)
 	}
 	reader.Ask("DISCONNECT")
-	rig.Holds(t, "the queue has no consumer", func() bool { return second.show("in.use").Consumers == 0 })
+	poll.True(t, "the queue has no consumer", func() bool { return second.show("in.use").Consumers == 0 })
 	if out := second.run("queues", "delete", "in.use", "--yes"); !strings.Contains(out, "1 message went") {
 		t.Errorf("got %s", out)
 	}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -79,7 +81,7 @@ func TestRedriveKilled(t *testing.T) {
 	first, second := two(t)
 	const letters, kills = 1_500, 3
 	bury(t, first.TCPAddr, "/queue/killed", letters)
-	nc, js := rig.Native(t, first.NATSURL)
+	nc, js := natstest.Connect(t, first.NATSURL)
 	rig.Hasten(t, js, rig.QueueStream("dlq.killed"))
 	for range kills {
 		victim := &node{testserver.Start(t, "--limits-queues", "0", "--nats-url", first.NATSURL), t}
@@ -92,7 +94,7 @@ func TestRedriveKilled(t *testing.T) {
 			_, err := victim.try("queues", "redrive", "killed")
 			ended <- err
 		}()
-		_, err = back.NextMsg(rig.Patience)
+		_, err = back.NextMsg(poll.Timeout)
 		victim.Kill()
 		cut := <-ended
 		if err = errors.Join(err, back.Unsubscribe()); err != nil {
@@ -104,7 +106,7 @@ func TestRedriveKilled(t *testing.T) {
 			break // The next might find none.
 		}
 	}
-	rig.Holds(t, "no dead letter is left", func() bool {
+	poll.True(t, "no dead letter is left", func() bool {
 		second.run("queues", "redrive", "killed")
 		return second.dead("killed") == 0
 	})

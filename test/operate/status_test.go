@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -13,7 +14,7 @@ import (
 // shows waits until what a command prints matches all of the expressions.
 func (n *node) shows(command string, want ...string) {
 	n.t.Helper()
-	rig.Until(n.t, func() error {
+	poll.Until(n.t, func() error {
 		out, err := n.try(strings.Fields(command)...)
 		for _, w := range want {
 			if !regexp.MustCompile(w).MatchString(out) {

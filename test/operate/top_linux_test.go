@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -68,7 +69,7 @@ func TestTopOnATerminal(t *testing.T) {
 		if _, err := io.WriteString(user, step.key); err != nil {
 			t.Fatal(err)
 		}
-		rig.Holds(t, step.want, func() bool { return strings.Contains(shown.String(), step.want) })
+		poll.True(t, step.want, func() bool { return strings.Contains(shown.String(), step.want) })
 	}
 	if _, err := io.WriteString(user, "q"); err != nil {
 		t.Fatal(err)

@@ -16,6 +16,8 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -35,7 +37,7 @@ func startTraced(t *testing.T) *traced {
 	n := &traced{spans: tracetest.NewInMemoryExporter()}
 	tracing := connector.Tracing{Provider: sdktrace.NewTracerProvider(sdktrace.WithSyncer(n.spans))}
 	n.first = rig.Start(t, func(c *connector.Config) {
-		c.Tracing, c.NATS.Embedded.Listen, c.NATS.Embedded.StoreDir = tracing, "127.0.0.1:0", testserver.StoreDir(t)
+		c.Tracing, c.NATS.Embedded.Listen, c.NATS.Embedded.StoreDir = tracing, "127.0.0.1:0", natstest.StoreDir(t)
 		c.Queues.Settings = []connector.QueueSetting{{Queue: "small", MaxBytes: 5 << 20}}
 	})
 	n.nats = "nats://" + n.first.Status().NATS.ClientAddress
@@ -43,14 +45,14 @@ func startTraced(t *testing.T) *traced {
 		c.NATS = connector.DefaultConfig().NATS
 		c.Tracing, c.NATS.URL, c.RPC.StompResponders = tracing, n.nats, true
 	})
-	rig.Until(t, n.second.Ready)
+	poll.Until(t, n.second.Ready)
 	return n
 }
 
 // want waits until these, in sorted order, are the spans below a traceparent: name, destination, tracestate and fault.
 func (n *traced) want(t *testing.T, parent string, want ...string) {
 	t.Helper()
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		var got []string
 		for _, s := range n.spans.GetSpans() {
 			if fmt.Sprintf("00-%s-%s-01", s.SpanContext.TraceID(), s.Parent.SpanID()) != parent {
@@ -89,7 +91,7 @@ func TestTraceOverNodes(t *testing.T) {
 	receiver.Message("both")
 	n.want(t, traceparent(101), "stomp deliver /queue/a", "stomp deliver /topic/a", "stomp send /queue/a,/topic/a")
 
-	nc, _ := rig.Native(t, n.nats)
+	nc, _ := natstest.Connect(t, n.nats)
 	if err := nc.PublishMsg(&nats.Msg{Subject: "a", Data: []byte("native"), Header: nats.Header{"Traceparent": {traceparent(102)}}}); err != nil {
 		t.Fatal(err)
 	}
@@ -146,7 +148,7 @@ func TestTraceExport(t *testing.T) {
 	c.DoFrame(rig.Send("/topic/exported", "private", "note", "private", "traceparent", fmt.Sprintf("00-%x-%x-01", "id of this trace", "a parent")))
 	c.Message("private")
 	for _, text := range []string{"stomp send", "stomp deliver", "/topic/exported", "id of this trace", "a parent", "service.name"} {
-		rig.Holds(t, "the collector has "+text, func() bool { return strings.Contains(exported.String(), text) })
+		poll.True(t, "the collector has "+text, func() bool { return strings.Contains(exported.String(), text) })
 	}
 	if strings.Contains(exported.String(), "private") {
 		t.Errorf("got %q, want neither body nor headers", exported.String())

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -73,7 +75,7 @@ func work(srv *testserver.Server) (job int, err error) {
 	if err := c.Send(rig.Subscribe("s", inQueue, "ack", "client-individual", "prefetch-count", "1")); err != nil {
 		return 0, err
 	}
-	in, err := c.Expect("MESSAGE", rig.Patience)
+	in, err := c.Expect("MESSAGE", poll.Timeout)
 	if err != nil {
 		return 0, err
 	}
@@ -91,9 +93,9 @@ func work(srv *testserver.Server) (job int, err error) {
 			return 0, err
 		}
 	}
-	f, err := c.Read(rig.Patience)
+	f, err := c.Read(poll.Timeout)
 	if f.Command == "MESSAGE" { // The next job, which goes back.
-		f, err = c.Read(rig.Patience)
+		f, err = c.Read(poll.Timeout)
 	}
 	if err == nil && f.Command != "RECEIPT" {
 		err = fmt.Errorf("%w: %s", errRefused, f)
@@ -104,7 +106,7 @@ func work(srv *testserver.Server) (job int, err error) {
 // checkCommits starts natstomp on a disk as it was left after so many operations, and counts what there is of each job.
 func checkCommits(t *testing.T, at uint64, content []byte, receipted []uint64) {
 	t.Helper()
-	file := writeImage(t, testserver.StoreDir(t), content)
+	file := writeImage(t, natstest.StoreDir(t), content)
 	defer os.Remove(file)
 	dir, end := rig.Mount(t, file)
 	defer end()

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -134,7 +135,7 @@ func (l *load) send() error {
 		}
 		waiting = append(waiting, number)
 		for len(waiting) > window || n == messages-1 && len(waiting) > 0 {
-			f, err := c.Read(rig.Patience)
+			f, err := c.Read(poll.Timeout)
 			if err != nil {
 				return err
 			}

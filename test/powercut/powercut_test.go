@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -142,7 +144,7 @@ func (r *result) add(o result) {
 // check starts natstomp on a disk as it was left after so many operations, and reads all queues.
 func (l *load) check(t *testing.T, at uint64, content []byte) (r result) {
 	t.Helper()
-	images := testserver.StoreDir(t)
+	images := natstest.StoreDir(t)
 	file := writeImage(t, images, content)
 	defer os.Remove(file)
 	dir, end := rig.Mount(t, file)
@@ -169,7 +171,7 @@ func (l *load) check(t *testing.T, at uint64, content []byte) (r result) {
 			}
 		}
 	}
-	_, js := rig.Native(t, srv.NATSURL)
+	_, js := natstest.Connect(t, srv.NATSURL)
 	for queue := range wanted {
 		if wanted[queue] == nil {
 			continue
@@ -243,7 +245,7 @@ func TestDiskThatRefuses(t *testing.T) {
 			if told == 0 {
 				t.Error("no sender was told")
 			}
-			rig.Until(t, func() error {
+			poll.Until(t, func() error {
 				if text := rig.Fetch(t, "http://"+s.srv.AdminAddr+"/readyz?verbose"); !strings.Contains(text, "did not take") {
 					return fmt.Errorf("readiness says %s", text)
 				}

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
@@ -93,7 +94,7 @@ func (c *Client) Ask(command string, nameValue ...string) {
 // AskFrame is DoFrame, and waits for the receipt, which must be what comes next.
 func (c *Client) AskFrame(f stompclient.Frame) {
 	c.tb.Helper()
-	if err := c.Confirm(f, Patience); err != nil {
+	if err := c.Confirm(f, poll.Timeout); err != nil {
 		c.tb.Fatal(err)
 	}
 }
@@ -113,7 +114,7 @@ func (c *Client) Subscribe(id, destination string, nameValue ...string) {
 // Any reads a frame.
 func (c *Client) Any() stompclient.Frame {
 	c.tb.Helper()
-	f, err := c.Read(Patience)
+	f, err := c.Read(poll.Timeout)
 	if err != nil {
 		c.tb.Fatal(err)
 	}
@@ -123,7 +124,7 @@ func (c *Client) Any() stompclient.Frame {
 // Next reads a frame, which must be of that command.
 func (c *Client) Next(command string) stompclient.Frame {
 	c.tb.Helper()
-	f, err := c.Expect(command, Patience)
+	f, err := c.Expect(command, poll.Timeout)
 	if err != nil {
 		c.tb.Fatal(err)
 	}
@@ -157,7 +158,7 @@ func (c *Client) Refused(text string) stompclient.Frame {
 	} else if strings.ContainsAny(got, `:\`) {
 		c.tb.Fatalf("the ERROR says %q, with a colon or a backslash", got)
 	}
-	if err := c.ExpectClose(Patience); err != nil {
+	if err := c.ExpectClose(poll.Timeout); err != nil {
 		c.tb.Fatal(err)
 	}
 	return f

@@ -6,12 +6,14 @@ import (
 	"net/http"
 	"regexp"
 	"testing"
+
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // Fetch returns what is answered to a GET, on a connection of its own.
 func Fetch(tb testing.TB, url string) string {
 	tb.Helper()
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: Patience}
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: poll.Timeout}
 	resp, err := client.Get(url)
 	if err != nil {
 		tb.Fatal(err)

@@ -8,41 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/test/poll"
 )
-
-// Native is a NATS client of its own, beside natstomp. The test's end closes it.
-func Native(tb testing.TB, url string, options ...nats.Option) (*nats.Conn, jetstream.JetStream) {
-	tb.Helper()
-	nc, err := nats.Connect(url, append([]nats.Option{nats.Timeout(Patience)}, options...)...)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	tb.Cleanup(nc.Close)
-	js, err := jetstream.New(nc)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	return nc, js
-}
-
-// InProcess starts a NATS server in this process, with JetStream and without a port, and connects to it. The test's end stops both.
-func InProcess(tb testing.TB) (*server.Server, *nats.Conn) {
-	tb.Helper()
-	srv, err := server.NewServer(&server.Options{DontListen: true, NoSigs: true, NoLog: true, JetStream: true, StoreDir: tb.TempDir()})
-	if err != nil {
-		tb.Fatal(err)
-	}
-	srv.Start()
-	tb.Cleanup(func() { srv.Shutdown(); srv.WaitForShutdown() })
-	if !srv.ReadyForConnections(Patience) {
-		tb.Fatal("NATS is not ready")
-	}
-	nc, _ := Native(tb, "", nats.InProcessServer(srv))
-	return srv, nc
-}
 
 // QueueStream is the name of the stream of a queue's channel in dot form, as the documentation has it.
 func QueueStream(channel string) string {
@@ -68,7 +37,7 @@ func Hasten(tb testing.TB, js jetstream.JetStream, stream string) {
 // AwaitRedone returns when no redo record is left, so that nothing more will be done for a node that has died.
 func AwaitRedone(tb testing.TB, js jetstream.JetStream) {
 	tb.Helper()
-	Until(tb, func() error {
+	poll.Until(tb, func() error {
 		records, err := js.Stream(tb.Context(), "natstomp_redo")
 		if err != nil {
 			return err

@@ -13,6 +13,8 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/logqueue"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
@@ -42,7 +44,7 @@ func Config(store string) connector.Config {
 func Start(tb testing.TB, change func(*connector.Config)) *Server {
 	tb.Helper()
 	s := &Server{tb: tb, Log: &Log{}}
-	cfg := Config(tb.TempDir())
+	cfg := Config(natstest.StoreDir(tb))
 	cfg.Logger = s.Log.Logger()
 	if change != nil {
 		change(&cfg)
@@ -65,10 +67,10 @@ func Start(tb testing.TB, change func(*connector.Config)) *Server {
 	return s
 }
 
-// Shutdown stops a server within Patience.
+// Shutdown stops a server within poll.Timeout.
 func Shutdown(tb testing.TB, s *connector.Server) {
 	tb.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), poll.Timeout)
 	defer cancel()
 	if err := s.Shutdown(ctx); err != nil {
 		tb.Errorf("Shutdown: %v", err)
@@ -106,7 +108,7 @@ func (s *Server) Open(v Visit) (*stompclient.Conn, error) {
 	if v.Trust == nil {
 		v.Trust = Authority().Trust()
 	}
-	dialer := &net.Dialer{LocalAddr: v.From, Timeout: Patience}
+	dialer := &net.Dialer{LocalAddr: v.From, Timeout: poll.Timeout}
 	address := s.At(v.Over)
 	var nc net.Conn
 	var err error
@@ -159,7 +161,7 @@ func (l *Log) Write(p []byte) (int, error) {
 // String returns what was written so far, with all that was given to the logger.
 func (l *Log) String() string {
 	if l.queue != nil {
-		l.queue.Flush(Patience)
+		l.queue.Flush(poll.Timeout)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

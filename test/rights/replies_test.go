@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/connector"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // TestD1Reserved reaches for what NATS and natstomp keep for themselves, with every right there is.
@@ -117,7 +117,7 @@ func TestD4ReplyToOfAMessage(t *testing.T) {
 		if f := anna.Message(to); f.Get("reply-to") != to {
 			t.Errorf("got reply-to %q, want %q", f.Get("reply-to"), to)
 		}
-		m, err := responder.NextMsg(rig.Patience)
+		m, err := responder.NextMsg(poll.Timeout)
 		if err != nil || m.Reply != "" {
 			t.Errorf("reply-to %q became the NATS reply subject %q, %v", to, m.Reply, err)
 		}
@@ -143,7 +143,7 @@ func TestD5GuessedInboxes(t *testing.T) {
 	anna.Ask("SEND", "destination", "/topic/shown", "reply-to", "/temp-queue/t")
 	var real [2]string
 	for i, sub := range []*nats.Subscription{seen, shown} {
-		m, err := sub.NextMsg(rig.Patience)
+		m, err := sub.NextMsg(poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -6,6 +6,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
@@ -65,7 +67,7 @@ func (s *server) dial(transport string) *rig.Client {
 // native is a NATS client beside it.
 func (s *server) native() *nats.Conn {
 	s.t.Helper()
-	nc, _ := rig.Native(s.t, "nats://"+s.Status().NATS.ClientAddress)
+	nc, _ := natstest.Connect(s.t, "nats://"+s.Status().NATS.ClientAddress)
 	return nc
 }
 
@@ -87,7 +89,7 @@ func (s *server) listen(nc *nats.Conn, subject string) *nats.Subscription {
 func outcome(t *testing.T, c *rig.Client) (refusal string, messages []stompclient.Frame) {
 	t.Helper()
 	for {
-		f, err := c.Read(rig.Patience)
+		f, err := c.Read(poll.Timeout)
 		switch {
 		case err != nil:
 			t.Fatal(err)

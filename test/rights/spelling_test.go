@@ -5,11 +5,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/test/rig"
-
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // secretPolicy allows everything to everybody, and to mallory nothing below secret: what slips past the parser is allowed.
@@ -171,8 +170,8 @@ func TestC6Placeholder(t *testing.T) {
 			c := s.dial("tcp")
 			c.Do("CONNECT", "accept-version", "1.2", "login", login)
 			c.Do(command, "id", "1", "destination", destination, "receipt", "asked")
-			if f, err := c.Read(rig.Patience); err != nil || f.Command == "CONNECTED" {
-				if f, err = c.Read(rig.Patience); err != nil || f.Command != "ERROR" {
+			if f, err := c.Read(poll.Timeout); err != nil || f.Command == "CONNECTED" {
+				if f, err = c.Read(poll.Timeout); err != nil || f.Command != "ERROR" {
 					t.Errorf("%q: %s %s: got %s, %v, want an ERROR", login, command, destination, f, err)
 				}
 			}

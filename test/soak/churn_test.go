@@ -17,6 +17,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -36,15 +38,15 @@ func TestChurn(t *testing.T) {
 		t.Fatal(err)
 	}
 	srv := testserver.Start(t, "--nats-embedded-config-file", config, "--log-level", "debug")
-	_, js := rig.Native(t, srv.NATSURL)
+	_, js := natstest.Connect(t, srv.NATSURL)
 	keeper := rig.Connect(t, srv.TCPAddr) // What is there before must be there afterwards.
 	keeper.AskFrame(rig.Subscribe("k", "/topic/churn/kept"))
 	churn(t, srv, warmUp)
-	client := &http.Client{Timeout: rig.Patience, Transport: &http.Transport{}}
+	client := &http.Client{Timeout: poll.Timeout, Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
 	before := settled(t, func() usage { return observe(t, srv, js, client) })
 	churn(t, srv, churns)
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		if after := observe(t, srv, js, client); after != before {
 			return fmt.Errorf("got %+v, want %+v as before", after, before)
 		}
@@ -57,7 +59,7 @@ func TestChurn(t *testing.T) {
 // wantAll reads, as one consumer, all that is in the queue: nothing is stranded with those that have gone.
 func wantAll(t *testing.T, srv *testserver.Server, js jetstream.JetStream) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), rig.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	s, err := js.Stream(ctx, rig.QueueStream("churn"))
 	if err != nil {
@@ -67,7 +69,7 @@ func wantAll(t *testing.T, srv *testserver.Server, js jetstream.JetStream) {
 	c := rig.Connect(t, srv.TCPAddr)
 	c.AskFrame(rig.Subscribe("all", "/queue/churn", "ack", "client"))
 	for n := range stored {
-		f, err := c.Expect("MESSAGE", rig.Patience)
+		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			t.Fatalf("message %d of %d: %v", n, stored, err)
 		}
@@ -83,7 +85,7 @@ func TestChurnGoroutines(t *testing.T) {
 	churn(t, srv, warmUp)
 	before := settled(t, runtime.NumGoroutine)
 	churn(t, srv, churns)
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		if n := runtime.NumGoroutine(); n > before {
 			return fmt.Errorf("%d goroutines, want %d as before", n, before)
 		}
@@ -95,7 +97,7 @@ func TestChurnGoroutines(t *testing.T) {
 func settled[T comparable](t *testing.T, figure func() T) T {
 	t.Helper()
 	value, since := figure(), time.Now()
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		if next := figure(); next != value {
 			value, since = next, time.Now()
 		}
@@ -166,7 +168,7 @@ const connectFrame = "CONNECT\naccept-version:1.2\nlogin:churn\n\n\x00"
 func leaveAfter(command string) func(*stompclient.Conn) error {
 	return func(c *stompclient.Conn) error {
 		for {
-			f, err := c.Read(rig.Patience)
+			f, err := c.Read(poll.Timeout)
 			if err != nil {
 				return fmt.Errorf("waiting for %s: %w", command, err)
 			}
@@ -205,7 +207,7 @@ func observe(t *testing.T, srv *testserver.Server, js jetstream.JetStream, clien
 	t.Helper()
 	info := consumerInfo(t, js, "churn")
 	u := usage{pulls: info.NumWaiting}
-	ctx, cancel := context.WithTimeout(t.Context(), rig.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	account, err := js.AccountInfo(ctx)
 	if err != nil {

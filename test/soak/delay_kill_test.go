@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -102,7 +103,7 @@ func TestDelayKill(t *testing.T) {
 		c := rig.Connect(t, srv.TCPAddr)
 		go func() { _ = consumeFrom(c.Conn, s, fmt.Sprint("/queue/delay/kill/", q)) }() // Ends with the connection.
 	}
-	deadline := time.Now().Add(longestDelay*time.Millisecond + rig.Patience)
+	deadline := time.Now().Add(longestDelay*time.Millisecond + poll.Timeout)
 	for s.missing() != nil && time.Now().Before(deadline) {
 		time.Sleep(50 * time.Millisecond)
 	}
@@ -155,7 +156,7 @@ func produceDelayed(srv *testserver.Server, s *schedule, queue, name string, r *
 		if err := c.Write(frames); err != nil {
 			return err
 		}
-		f, err := c.Read(rig.Patience)
+		f, err := c.Read(poll.Timeout)
 		if err != nil {
 			return err
 		}
@@ -180,7 +181,7 @@ func consumeFrom(c *stompclient.Conn, s *schedule, queue string) error {
 		return err
 	}
 	for {
-		f, err := c.Read(10 * rig.Patience)
+		f, err := c.Read(10 * poll.Timeout)
 		if err != nil {
 			return err
 		}
@@ -212,7 +213,7 @@ func TestExpiryKill(t *testing.T) {
 			}
 			ends[body] = time.Now().Add(time.Duration(ms) * time.Millisecond)
 			c.DoFrame(f)
-			if f, err := c.Read(rig.Patience); err != nil || f.Command != "RECEIPT" {
+			if f, err := c.Read(poll.Timeout); err != nil || f.Command != "RECEIPT" {
 				t.Fatal(unexpected(f, err, "a RECEIPT"))
 			}
 		}
@@ -225,7 +226,7 @@ func TestExpiryKill(t *testing.T) {
 		c.DoFrame(rig.Subscribe("b", queue, "browser", "true"))
 		shown := make(map[string]bool)
 		for {
-			f, err := c.Read(rig.Patience)
+			f, err := c.Read(poll.Timeout)
 			if err != nil || f.Command != "MESSAGE" {
 				t.Fatal(unexpected(f, err, "a MESSAGE"))
 			}

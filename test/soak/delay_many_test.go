@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -40,10 +42,10 @@ func TestManyDelayed(t *testing.T) {
 		sub := rig.Connect(t, srv.TCPAddr)
 		begin := time.Now()
 		sub.Subscribe("s", queue, "ack", "client-individual", "prefetch-count", "1")
-		_, js := rig.Native(t, srv.NATSURL)
+		_, js := natstest.Connect(t, srv.NATSURL)
 		for left := consumerInfo(t, js, "delay.many").NumPending; left > 0; { // As long as it goes on.
 			before := left
-			rig.Holds(t, "more messages are looked at", func() bool {
+			poll.True(t, "more messages are looked at", func() bool {
 				left = consumerInfo(t, js, "delay.many").NumPending
 				return left < before
 			})

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -92,7 +93,7 @@ func (h *holdings) readAndDrop(i int, v *victim) error {
 func (h *holdings) rescueAll(c *stompclient.Conn) error {
 	seen := map[int]bool{}
 	for len(seen) < manyMessages {
-		f, err := c.Expect("MESSAGE", rig.Patience)
+		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			return fmt.Errorf("after %d of %d messages: %w", len(seen), manyMessages, err)
 		}

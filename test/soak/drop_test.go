@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -145,11 +146,11 @@ type victim struct {
 // consume subscribes and reads so many messages while more are on their way. In the client modes it acknowledges a
 // third of them, confirmed.
 func (v *victim) consume(queue string, count int) error {
-	if err := v.conn.Confirm(rig.Subscribe("v", queue, "ack", v.mode, "prefetch-count", fmt.Sprint(pulled)), rig.Patience); err != nil {
+	if err := v.conn.Confirm(rig.Subscribe("v", queue, "ack", v.mode, "prefetch-count", fmt.Sprint(pulled)), poll.Timeout); err != nil {
 		return err
 	}
 	for n := 1; len(v.got) < count; n++ {
-		f, err := v.conn.Expect("MESSAGE", rig.Patience)
+		f, err := v.conn.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			return err
 		}
@@ -180,7 +181,7 @@ func (v *victim) take(f stompclient.Frame) int {
 // untilReceipt reads messages up to a RECEIPT.
 func (v *victim) untilReceipt(id string) error {
 	for {
-		f, err := v.conn.Read(rig.Patience)
+		f, err := v.conn.Read(poll.Timeout)
 		switch {
 		case err != nil:
 			return fmt.Errorf("waiting for the receipt %s: %w", id, err)
@@ -209,7 +210,7 @@ func (v *victim) halfClose() error {
 		return err
 	}
 	for {
-		f, err := v.conn.Read(rig.Patience)
+		f, err := v.conn.Read(poll.Timeout)
 		var timeout net.Error
 		switch {
 		case errors.As(err, &timeout) && timeout.Timeout():
@@ -237,7 +238,7 @@ func (v *victim) rescue(r *stompclient.Conn, queue string, ordered bool) (took [
 	}
 	last := map[bool]int{}
 	for n := 0; n < len(due); {
-		f, err := r.Expect("MESSAGE", rig.Patience)
+		f, err := r.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			return took, fmt.Errorf("%d of %d messages: %w", n, len(due), err)
 		}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -39,7 +40,7 @@ func TestDurableKill(t *testing.T) {
 	}
 	c := attach(t, srv)
 	for left := l.missing(); len(left) > 0; left = l.missing() {
-		f, err := c.Expect("MESSAGE", rig.Patience)
+		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			t.Fatalf("%d receipted messages are lost, such as %s: %v", len(left), left[0], err)
 		}
@@ -111,7 +112,7 @@ func (l *ledger) round(t *testing.T, srv *testserver.Server, round int, kill fun
 	l.mu.Lock()
 	goal := len(l.receipted) + 500
 	l.mu.Unlock()
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if got := len(l.receipted); got < goal {
@@ -138,7 +139,7 @@ func (l *ledger) publish(c *stompclient.Conn, round int) error {
 
 func (l *ledger) receipts(c *stompclient.Conn) error {
 	for {
-		f, err := c.Read(rig.Patience)
+		f, err := c.Read(poll.Timeout)
 		if err != nil {
 			return nil //nolint:nilerr // the kill
 		}
@@ -154,7 +155,7 @@ func (l *ledger) receipts(c *stompclient.Conn) error {
 // consume acknowledges two of three messages until the connection ends.
 func (l *ledger) consume(c *stompclient.Conn) error {
 	for n := 0; ; n++ {
-		f, err := c.Expect("MESSAGE", rig.Patience)
+		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			if f.Command == "ERROR" {
 				return errors.New(f.String())

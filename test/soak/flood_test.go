@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -103,11 +103,11 @@ func floodWith(t *testing.T, srv *testserver.Server, version string, octets []by
 func wantRefused(t *testing.T, conns []*stompclient.Conn) {
 	t.Helper()
 	for i, c := range conns {
-		f, err := c.Read(rig.Patience)
+		f, err := c.Read(poll.Timeout)
 		if err != nil || f.Command != "ERROR" || !strings.Contains(f.Get("message"), "limits.") {
 			t.Fatalf("connection %d: got %s (%v), want an ERROR that names a limit", i, f, err)
 		}
-		if err := c.ExpectClose(rig.Patience); err != nil {
+		if err := c.ExpectClose(poll.Timeout); err != nil {
 			t.Fatalf("connection %d: %v", i, err)
 		}
 	}
@@ -129,7 +129,7 @@ func wantOpen(t *testing.T, conns []*stompclient.Conn) {
 // wantDescriptors waits until the process has no more open files than before.
 func wantDescriptors(t *testing.T, srv *testserver.Server, most int) {
 	t.Helper()
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		if n := srv.Descriptors(t); n > most {
 			return fmt.Errorf("%d descriptors, %d before", n, most)
 		}
@@ -202,10 +202,10 @@ func drip(c *stompclient.Conn) error {
 // wantConnectTimeout reads the end of a connection on which CONNECT never came.
 func wantConnectTimeout(c *stompclient.Conn, talks bool) error {
 	if talks {
-		f, err := c.Read(rig.Patience)
+		f, err := c.Read(poll.Timeout)
 		if err != nil || f.Command != "ERROR" || !strings.Contains(f.Get("message"), "limits.connect_timeout") {
 			return unexpected(f, err, "the ERROR limits.connect_timeout")
 		}
 	}
-	return c.ExpectClose(rig.Patience)
+	return c.ExpectClose(poll.Timeout)
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -55,7 +56,7 @@ func TestMemoryHeld(t *testing.T) {
 				holders.launch(func() error { return c.hold(srv, stop) })
 			}
 			if c.forces {
-				rig.Until(t, func() error {
+				poll.Until(t, func() error {
 					if scrape(t, srv, "natstomp_errors_total{reason=\"memory_limit\"}") == 0 {
 						return errors.New("nobody was told to go")
 					}
@@ -87,7 +88,7 @@ func TestMemoryHeld(t *testing.T) {
 func publishBeside(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan struct{}, longest *atomic.Int64) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err == nil {
-		err = c.Confirm(rig.Subscribe("1", "/topic/beside"), rig.Patience)
+		err = c.Confirm(rig.Subscribe("1", "/topic/beside"), poll.Timeout)
 	}
 	ready.Done()
 	for n := 0; err == nil; n++ {
@@ -98,7 +99,7 @@ func publishBeside(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan st
 		}
 		begun := time.Now()
 		if err = c.Send(rig.Send("/topic/beside", fmt.Append(nil, n))); err == nil {
-			_, err = c.Expect("MESSAGE", max(rig.Patience, heldPause*slowness))
+			_, err = c.Expect("MESSAGE", max(poll.Timeout, heldPause*slowness))
 		}
 		longest.Store(max(longest.Load(), int64(time.Since(begun))))
 	}
@@ -112,11 +113,11 @@ func consumeBeside(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan st
 	for i := 0; i < stored && err == nil; i++ {
 		f := rig.Send("/queue/beside", bytes.Repeat([]byte("x"), size))
 		if err = c.Send(f); err == nil && i%100 == 0 {
-			err = c.Confirm(f, rig.Patience)
+			err = c.Confirm(f, poll.Timeout)
 		}
 	}
 	if err == nil {
-		err = c.Confirm(rig.Subscribe("1", "/queue/beside"), rig.Patience) // Until its SENDs are read it is a publisher, which may be paused.
+		err = c.Confirm(rig.Subscribe("1", "/queue/beside"), poll.Timeout) // Until its SENDs are read it is a publisher, which may be paused.
 	}
 	ready.Done()
 	tick := time.NewTicker(25 * time.Millisecond)
@@ -127,7 +128,7 @@ func consumeBeside(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan st
 			return c.Close()
 		case <-tick.C:
 		}
-		_, err = c.Expect("MESSAGE", rig.Patience)
+		_, err = c.Expect("MESSAGE", poll.Timeout)
 	}
 	if err == nil {
 		return c.Close() // It has read all there is before the others were done.

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -17,7 +19,7 @@ import (
 // what arrives says what the broker says, NATS acts on none, and those that are nobody's arrive as they were.
 func TestForgedHeaders(t *testing.T) {
 	srv := testserver.Start(t)
-	nc, js := rig.Native(t, srv.NATSURL)
+	nc, js := natstest.Connect(t, srv.NATSURL)
 	seen, err := nc.SubscribeSync("forged")
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +58,7 @@ func TestForgedHeaders(t *testing.T) {
 		wantHeaders(t, f, acting)
 	}
 	for range count {
-		m, err := seen.NextMsg(rig.Patience)
+		m, err := seen.NextMsg(poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -66,7 +68,7 @@ func TestForgedHeaders(t *testing.T) {
 			}
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), rig.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	s, err := js.Stream(ctx, rig.QueueStream("forged"))
 	if err != nil {
@@ -170,7 +172,7 @@ func TestNativeOctets(t *testing.T) {
 func readOctets(c *stompclient.Conn) error {
 	got := map[string]int{}
 	for ends := 0; ends < 2 || got["queue"] < 15; {
-		f, err := c.Expect("MESSAGE", rig.Patience) // Strict about what it reads.
+		f, err := c.Expect("MESSAGE", poll.Timeout) // Strict about what it reads.
 		if err != nil {
 			return fmt.Errorf("after %v: %w", got, err)
 		}

@@ -13,6 +13,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -23,7 +25,7 @@ import (
 func TestHostileBytes(t *testing.T) {
 	const slots = 100
 	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(slots))
-	nc, js := rig.Native(t, srv.NATSURL)
+	nc, js := natstest.Connect(t, srv.NATSURL)
 	effects, err := nc.SubscribeSync(">")
 	if err != nil {
 		t.Fatal(err)
@@ -81,7 +83,7 @@ func (a attack) run(srv *testserver.Server) error {
 		return err
 	})
 	if a.want != "" {
-		f, err := c.Read(rig.Patience)
+		f, err := c.Read(poll.Timeout)
 		if err != nil {
 			return fmt.Errorf("want an ERROR: %w", err)
 		}
@@ -92,7 +94,7 @@ func (a attack) run(srv *testserver.Server) error {
 			return fmt.Errorf("the ERROR's body is %q, its message %q", got, f.Get("message"))
 		}
 	}
-	return c.ExpectClose(rig.Patience)
+	return c.ExpectClose(poll.Timeout)
 }
 
 // wantNoEffects looks at all that NATS saw.
@@ -123,7 +125,7 @@ func wantSlots(t *testing.T, srv *testserver.Server, slots, taken int) {
 		}
 	}()
 	for n := taken; n < slots; n++ {
-		rig.Until(t, func() error {
+		poll.Until(t, func() error {
 			c, err := rig.Open(srv.TCPAddr)
 			if err != nil {
 				return fmt.Errorf("with %d of %d connections open: %w", n, slots, err)
@@ -195,7 +197,7 @@ func (e *echo) run() error {
 		if err := e.conn.Send(rig.Send("/topic/echo", []byte("echo"))); err != nil {
 			return err
 		}
-		if _, err := e.conn.Expect("MESSAGE", rig.Patience); err != nil {
+		if _, err := e.conn.Expect("MESSAGE", poll.Timeout); err != nil {
 			return err
 		}
 		e.took = append(e.took, time.Since(start))
@@ -212,7 +214,7 @@ func (e *echo) run() error {
 func quiet(t *testing.T, e *echo, count int64) {
 	t.Helper()
 	before := e.sent.Load()
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		if n := e.sent.Load() - before; n < count {
 			return fmt.Errorf("%d echoes, want %d", n, count)
 		}

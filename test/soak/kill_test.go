@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -35,7 +37,7 @@ func killUnderLoad(t *testing.T, srv *testserver.Server) {
 		h.lap(true)
 		team := killLoad(srv, h, life)
 		least := 100 + r.IntN(1_000)
-		rig.Until(t, func() error {
+		poll.Until(t, func() error {
 			if n := h.lap(false); n < least {
 				return fmt.Errorf("life %d: %d receipts, want %d", life, n, least)
 			}
@@ -102,7 +104,7 @@ func produceKill(srv *testserver.Server, h *history, queue, name string) error {
 	body := func(n int) string { return fmt.Sprintf("%s message %d", name, n) }
 	for n := 0; ; n++ {
 		if n >= outstanding {
-			f, err := c.Read(rig.Patience)
+			f, err := c.Read(poll.Timeout)
 			if err != nil {
 				return err
 			}
@@ -139,7 +141,7 @@ func produceTransactions(srv *testserver.Server, h *history, queue, name string)
 		if err := c.Write(frames); err != nil {
 			return err
 		}
-		f, err := c.Read(rig.Patience)
+		f, err := c.Read(poll.Timeout)
 		if err != nil {
 			return err
 		}
@@ -173,7 +175,7 @@ func (c *killConsumer) run(srv *testserver.Server, queue string) error {
 		return err
 	}
 	for {
-		f, err := c.conn.Read(rig.Patience)
+		f, err := c.conn.Read(poll.Timeout)
 		if err != nil {
 			return err
 		}
@@ -190,7 +192,7 @@ func (c *killConsumer) run(srv *testserver.Server, queue string) error {
 // rest reads what the socket still gives after a write has failed: it was delivered, too.
 func (c *killConsumer) rest(err error) error {
 	for {
-		f, readErr := c.conn.Read(rig.Patience)
+		f, readErr := c.conn.Read(poll.Timeout)
 		if readErr != nil {
 			return err
 		}
@@ -230,15 +232,15 @@ func (c *killConsumer) heldAfter() int {
 // drainQueues acknowledges all that the queues hold.
 func drainQueues(t *testing.T, srv *testserver.Server, h *history) {
 	t.Helper()
-	_, js := rig.Native(t, srv.NATSURL)
+	_, js := natstest.Connect(t, srv.NATSURL)
 	var team crew
 	for _, queue := range killQueues {
 		c := rig.Connect(t, srv.TCPAddr)
 		c.DoFrame(rig.Subscribe("d", queue, "ack", "client", "prefetch-count", "500"))
 		team.launch(func() error { return drainQueue(c.Conn, h) })
 		channel := "kill." + queue[len("/queue/kill/"):]
-		rig.Until(t, func() error {
-			ctx, cancel := context.WithTimeout(t.Context(), rig.Patience)
+		poll.Until(t, func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 			defer cancel()
 			s, err := js.Stream(ctx, rig.QueueStream(channel))
 			if err != nil {
@@ -259,7 +261,7 @@ func drainQueues(t *testing.T, srv *testserver.Server, h *history) {
 // drainQueue acknowledges each message until the connection is closed.
 func drainQueue(c *stompclient.Conn, h *history) error {
 	for {
-		f, err := c.Read(2 * rig.Patience)
+		f, err := c.Read(2 * poll.Timeout)
 		if err != nil {
 			return nil //nolint:nilerr // Closed by the test, when the queue is empty.
 		}

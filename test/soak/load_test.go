@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
@@ -32,7 +33,7 @@ func produceLoad(c *stompclient.Conn, queue string, stop *atomic.Bool, sent *ato
 			open += inFlight / 2
 		}
 		for range inFlight / 2 {
-			f, err := c.Read(rig.Patience)
+			f, err := c.Read(poll.Timeout)
 			if err != nil || f.Command != "RECEIPT" {
 				return unexpected(f, err, "a RECEIPT of "+queue)
 			}
@@ -48,7 +49,7 @@ func produceLoad(c *stompclient.Conn, queue string, stop *atomic.Bool, sent *ato
 // consumeLoad reads, and acknowledges where that is asked for, until the connection is closed.
 func consumeLoad(c *stompclient.Conn, received *atomic.Int64) error {
 	for n := 1; ; n++ {
-		f, err := c.Read(2 * rig.Patience)
+		f, err := c.Read(2 * poll.Timeout)
 		if err != nil {
 			return nil //nolint:nilerr // Closed by the test; what is missing shows in the count.
 		}
@@ -68,7 +69,7 @@ func consumeLoad(c *stompclient.Conn, received *atomic.Int64) error {
 func waitEqual(got, want *atomic.Int64) error {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.Now().Add(rig.Patience); got.Load() != want.Load(); <-tick.C {
+	for deadline := time.Now().Add(poll.Timeout); got.Load() != want.Load(); <-tick.C {
 		if time.Now().After(deadline) {
 			return fmt.Errorf("%d messages received, want %d", got.Load(), want.Load())
 		}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -61,7 +62,7 @@ func (p *piped) start() {
 			_ = p.cmd.Wait()
 		}
 	})
-	rig.Until(p.t, func() error {
+	poll.Until(p.t, func() error {
 		c, err := stompclient.Dial(p.tcp)
 		if err == nil {
 			err = c.Close()
@@ -91,7 +92,7 @@ func (p *piped) stopped() {
 		if err != nil {
 			p.t.Errorf("the stop was not clean: %v", err)
 		}
-	case <-time.After(rig.Patience):
+	case <-time.After(poll.Timeout):
 		_ = p.cmd.Process.Kill()
 		p.t.Fatalf("it did not stop within %v: %v", time.Since(begun), <-ended)
 	}
@@ -127,7 +128,7 @@ func TestLogThatNobodyReads(t *testing.T) {
 	}
 	defer r.Close()
 	defer w.Close()
-	rig.Holds(t, "the pipe is full", func() bool {
+	poll.True(t, "the pipe is full", func() bool {
 		if err := w.SetWriteDeadline(time.Now().Add(100 * time.Millisecond)); err != nil {
 			t.Fatal(err)
 		}
@@ -162,7 +163,7 @@ func TestLogThatIsClosed(t *testing.T) {
 		t.Errorf("got %q, %v", line, err)
 	}
 	_ = r.Close()
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		c, err := stompclient.Dial(p.tcp)
 		if err == nil {
 			err = c.Close()
@@ -197,7 +198,7 @@ func TestInterruptedPipeline(t *testing.T) {
 	p.start()
 	_ = w.Close()
 	p.use(20)
-	rig.Holds(t, "tee has written the start block", func() bool {
+	poll.True(t, "tee has written the start block", func() bool {
 		text, err := os.ReadFile(file)
 		return err == nil && strings.Contains(string(text), "\nready\n")
 	})
@@ -311,7 +312,7 @@ func TestConnectLoop(t *testing.T) {
 	}
 	other := visit("127.2.0.2")
 	for _, message := range []string{"client.connected", "client.disconnected"} {
-		rig.Holds(t, message+" of somebody else", func() bool { return lines(message, other) == 1 })
+		poll.True(t, message+" of somebody else", func() bool { return lines(message, other) == 1 })
 	}
 	srv.Stop()
 	if n := lines("client.connected", `127.2.0.1","repeated":`); n != 1 {

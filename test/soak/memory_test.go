@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -51,7 +52,7 @@ func TestMemoryLimit(t *testing.T) {
 		_ = c.Close() // Ends a write that waits.
 	}
 	begun := time.Now()
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		if scrape(t, srv, "natstomp_memory_alarm") != 0 {
 			return fmt.Errorf("publishers still wait")
 		}
@@ -60,7 +61,7 @@ func TestMemoryLimit(t *testing.T) {
 	reader, writer := rig.Connect(t, srv.TCPAddr), rig.Connect(t, srv.TCPAddr)
 	reader.AskFrame(rig.Subscribe("r", "/topic/after"))
 	writer.AskFrame(rig.Send("/topic/after", []byte("hello")))
-	if _, err := reader.Expect("MESSAGE", rig.Patience); err != nil {
+	if _, err := reader.Expect("MESSAGE", poll.Timeout); err != nil {
 		t.Errorf("after the flood: %v", err)
 	}
 	recovered := time.Since(begun)
@@ -136,7 +137,7 @@ func consume(c *stompclient.Conn, consumed *atomic.Int64) error {
 		return err
 	}
 	for i := range backlog {
-		f, err := c.Expect("MESSAGE", rig.Patience)
+		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			return fmt.Errorf("message %d of the queue: %w", i, err)
 		}

@@ -11,9 +11,10 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
-	"github.com/natstomp/natstomp/test/testserver"
 )
 
 var (
@@ -37,7 +38,7 @@ const (
 func TestModel(t *testing.T) {
 	t.Logf("-model-seed %d -model-steps %d", *modelSeed, *modelSteps)
 	srv := rig.Start(t, func(cfg *connector.Config) {
-		cfg.NATS.Embedded.Listen, cfg.NATS.Embedded.StoreDir = "127.0.0.1:0", testserver.StoreDir(t)
+		cfg.NATS.Embedded.Listen, cfg.NATS.Embedded.StoreDir = "127.0.0.1:0", natstest.StoreDir(t)
 		cfg.Queues.MaxDeliveries, cfg.Queues.MaxReturns = modelDeliveries, modelReturns
 		cfg.Queues.RedeliveryDelay, cfg.Queues.RedeliveryDelayMax = time.Millisecond, 10*time.Millisecond
 	})
@@ -109,7 +110,7 @@ func (m *model) finish() {
 	if m.sleeper.conn != nil {
 		m.sleeper.disconnect()
 	}
-	rig.Until(m.t, func() error {
+	poll.Until(m.t, func() error {
 		for _, w := range m.workers {
 			for len(w.held) > 0 {
 				w.settle("ACK", "")
@@ -133,9 +134,9 @@ func (m *model) finish() {
 			m.t.Errorf("no dead letter of the reason %s, so that nothing was shown", reason)
 		}
 	}
-	_, js := rig.Native(m.t, m.srv.Status().NATS.ClientAddress)
+	_, js := natstest.Connect(m.t, m.srv.Status().NATS.ClientAddress)
 	for name, subjects := range map[string]string{rig.QueueStream("model"): ">", rig.QueueStream("dlq.model"): ">", "natstomp_redo": "_natstomp.redo.>"} {
-		rig.Until(m.t, func() error {
+		poll.Until(m.t, func() error {
 			s, err := js.Stream(m.t.Context(), name)
 			if err != nil {
 				return err

@@ -11,6 +11,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -39,7 +41,7 @@ func bodies() [][]byte {
 // both ways: all arrive, in order, octet by octet.
 func TestThousandInOrder(t *testing.T) {
 	srv := testserver.Start(t)
-	nc, js := rig.Native(t, srv.NATSURL)
+	nc, js := natstest.Connect(t, srv.NATSURL)
 	want := bodies()
 	t.Run("topic to core NATS", func(t *testing.T) {
 		sub, err := nc.SubscribeSync("thousand.out")
@@ -54,7 +56,7 @@ func TestThousandInOrder(t *testing.T) {
 		}
 		sendBodies(t, srv, "/topic/thousand/out", want)
 		for i := range want {
-			m, err := sub.NextMsg(rig.Patience)
+			m, err := sub.NextMsg(poll.Timeout)
 			if err != nil {
 				t.Fatalf("message %d: %v", i, err)
 			}
@@ -73,7 +75,7 @@ func TestThousandInOrder(t *testing.T) {
 	})
 	t.Run("queue to a pull consumer", func(t *testing.T) {
 		sendBodies(t, srv, "/queue/thousand/out", want)
-		ctx, cancel := context.WithTimeout(t.Context(), rig.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 		defer cancel()
 		durable, err := js.Consumer(ctx, rig.QueueStream("thousand.out"), "stomp")
 		if err != nil {
@@ -119,7 +121,7 @@ func sendBodies(t *testing.T, srv *testserver.Server, destination string, all []
 func readBodies(t *testing.T, c *stompclient.Conn, all [][]byte) {
 	t.Helper()
 	for i, want := range all {
-		f, err := c.Expect("MESSAGE", rig.Patience)
+		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			t.Fatalf("message %d: %v", i, err)
 		}
@@ -144,7 +146,7 @@ func wantBody(t *testing.T, i int, got, want []byte) {
 // is larger from native NATS is shown all the same: nobody could be told.
 func TestLargestBody(t *testing.T) {
 	srv := testserver.Start(t)
-	nc, _ := rig.Native(t, srv.NATSURL)
+	nc, _ := natstest.Connect(t, srv.NATSURL)
 	body := bytes.Repeat([]byte("b"), maxBody)
 	plain := func(destination string, body []byte) stompclient.Frame {
 		f := stompclient.New("SEND", "destination", destination, "filler", strings.Repeat("f", 7_000))
@@ -166,7 +168,7 @@ func TestLargestBody(t *testing.T) {
 			}
 			c.AskFrame(rig.Subscribe("s", destination))
 			c.DoFrame(frame(destination, body))
-			f, err := c.Expect("MESSAGE", rig.Patience)
+			f, err := c.Expect("MESSAGE", poll.Timeout)
 			if err != nil {
 				t.Fatalf("%s, %s: %v", destination, name, err)
 			}
@@ -191,11 +193,11 @@ func wantTooLarge(t *testing.T, c *stompclient.Conn, f stompclient.Frame) {
 		_ = c.Send(f) // It need not take it all.
 		return nil
 	})
-	got, err := c.Read(rig.Patience)
+	got, err := c.Read(poll.Timeout)
 	if err != nil || got.Command != "ERROR" || !strings.Contains(got.Get("message"), fmt.Sprintf("limits.body is %d", maxBody)) {
 		t.Errorf("one octet more: got %s (%v), want the ERROR limits.body", got, err)
 	}
-	if err := c.ExpectClose(rig.Patience); err != nil {
+	if err := c.ExpectClose(poll.Timeout); err != nil {
 		t.Error(err)
 	}
 	_ = c.Close()

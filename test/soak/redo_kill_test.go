@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -132,7 +133,7 @@ func (m *mill) produce(srv *testserver.Server) error {
 		m.mu.Lock()
 		m.sent[n] = false
 		m.mu.Unlock()
-		if err := c.Confirm(rig.Send(redoIn, strconv.Itoa(n)), rig.Patience); err != nil {
+		if err := c.Confirm(rig.Send(redoIn, strconv.Itoa(n)), poll.Timeout); err != nil {
 			return err
 		}
 		m.mu.Lock()
@@ -171,7 +172,7 @@ func (m *mill) grind(srv *testserver.Server) error {
 			}
 		}
 		for job = nil; ; {
-			f, err := c.Read(rig.Patience)
+			f, err := c.Read(poll.Timeout)
 			if err != nil {
 				return err
 			}
@@ -245,7 +246,7 @@ func (m *mill) count() int {
 // until waits until so much has come out.
 func (m *mill) until(t *testing.T, least int) {
 	t.Helper()
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		if n := m.count(); n < least {
 			return fmt.Errorf("%d came out, want %d", n, least)
 		}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -71,13 +73,13 @@ func TestReplay(t *testing.T) {
 // storeAll stores the messages with a native client.
 func storeAll(t *testing.T, srv *testserver.Server, messages int) {
 	t.Helper()
-	nc, _ := rig.Native(t, srv.NATSURL)
+	nc, _ := natstest.Connect(t, srv.NATSURL)
 	js, err := jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(4_000))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range messages {
-		if _, err := js.PublishAsync(replaySubject, payload(replayBody, 1, i), jetstream.WithStallWait(rig.Patience)); err != nil {
+		if _, err := js.PublishAsync(replaySubject, payload(replayBody, 1, i), jetstream.WithStallWait(poll.Timeout)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -86,7 +88,7 @@ func storeAll(t *testing.T, srv *testserver.Server, messages int) {
 	case <-time.After(5 * time.Minute):
 		t.Fatal("the store is not filled")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), rig.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), poll.Timeout)
 	defer cancel()
 	s, err := js.Stream(ctx, "STORE")
 	if err != nil {
@@ -110,7 +112,7 @@ func replay(t *testing.T, srv *testserver.Server, messages int, each time.Durati
 	}
 	started := time.Now()
 	for i := range messages {
-		f, err := c.Expect("MESSAGE", rig.Patience)
+		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			t.Fatalf("message %d: %v", i, err)
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -47,7 +48,7 @@ func TestRevocation(t *testing.T) {
 	writer := r.connect(t, "writer", time.Hour)
 	for i, c := range others {
 		writer.DoFrame(rig.Send(fmt.Sprintf("/topic/kept/%d", i), []byte("still there")))
-		if f, err := c.Expect("MESSAGE", rig.Patience); err != nil || string(f.Body) != "still there" {
+		if f, err := c.Expect("MESSAGE", poll.Timeout); err != nil || string(f.Body) != "still there" {
 			t.Fatalf("session %d that kept its right: got %s, %v", i, f, err)
 		}
 	}
@@ -104,7 +105,7 @@ func (r *revocation) watch(t *testing.T, conns []*rig.Client) (finish func()) {
 	for i, c := range conns {
 		team.launch(func() error {
 			for n := int64(1); ; n++ {
-				f, err := c.Read(rig.Patience)
+				f, err := c.Read(poll.Timeout)
 				switch {
 				case err != nil || f.Command != "MESSAGE":
 					return unexpected(f, err, "a message of a session that keeps its right")
@@ -175,7 +176,7 @@ func allEnded(t *testing.T, conns []*rig.Client, text string, begun time.Time) t
 	var team crew
 	for _, c := range conns {
 		team.launch(func() error {
-			f, err := c.Read(rig.Patience)
+			f, err := c.Read(poll.Timeout)
 			if err != nil || f.Command != "ERROR" || !strings.HasPrefix(f.Get("message"), text) {
 				return unexpected(f, err, "the ERROR "+text)
 			}
@@ -225,7 +226,7 @@ func (r *revocation) byPolicy(t *testing.T) {
 		owner.AskFrame(stompclient.New("ACK", "id", f.Get("ack")))
 		owner.AskFrame(stompclient.New("UNSUBSCRIBE", "id", "o"))
 		r.load(t, bothPolicy)
-		rig.Until(t, func() error {
+		poll.Until(t, func() error {
 			if got := scrape(t, r.srv, "natstomp_policy_rules"); got != strings.Count(bothPolicy, "\n") {
 				return fmt.Errorf("%d rules are in force", got)
 			}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -31,13 +32,13 @@ func TestReportRoundsOfClients(t *testing.T) {
 		}
 		for i, c := range conns {
 			if i%2 == 0 {
-				if err := c.Confirm(stompclient.New("DISCONNECT"), rig.Patience); err != nil {
+				if err := c.Confirm(stompclient.New("DISCONNECT"), poll.Timeout); err != nil {
 					t.Fatal(err)
 				}
 			}
 			_ = c.Close() // Its end is seen on the other side.
 		}
-		rig.Until(t, func() error {
+		poll.Until(t, func() error {
 			if n := len(server.Connections()); n != 0 {
 				return fmt.Errorf("%d sessions are left", n)
 			}
@@ -51,7 +52,7 @@ func TestReportRoundsOfClients(t *testing.T) {
 	for number := roundsWarm; number < rounds; number++ {
 		round(number)
 	}
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		if n := runtime.NumGoroutine(); n > goroutines {
 			return fmt.Errorf("%d goroutines, want %d as before", n, goroutines)
 		}
@@ -78,7 +79,7 @@ func openRound(t *testing.T, srv *testserver.Server, own string) *stompclient.Co
 			t.Fatal(err)
 		}
 	}
-	if err := c.Confirm(rig.Send("/topic/nobody", ""), rig.Patience); err != nil {
+	if err := c.Confirm(rig.Send("/topic/nobody", ""), poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
 	return c

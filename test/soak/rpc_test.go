@@ -14,6 +14,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -46,7 +48,7 @@ var askings = []asking{
 // that lives has one answer, each of one that died at most one, and nobody gets an answer to what he did not ask.
 func TestEachRequestIsAnsweredOnce(t *testing.T) {
 	srv := testserver.Start(t, "--rpc-stomp-responders", "--limits-rpc-pending", "150")
-	nc, _ := rig.Native(t, srv.NATSURL)
+	nc, _ := natstest.Connect(t, srv.NATSURL)
 	nativeResponders(t, nc)
 	ctx, cancel := context.WithCancel(t.Context())
 	var responders, requesters sync.WaitGroup
@@ -237,7 +239,7 @@ func (s *session) id(i int) string { return s.name + "/" + strconv.Itoa(i) }
 // what comes.
 func (s *session) read(dies bool) error {
 	for range s.kinds {
-		f, err := s.conn.Expect("MESSAGE", rig.Patience)
+		f, err := s.conn.Expect("MESSAGE", poll.Timeout)
 		if err != nil && dies {
 			return nil
 		}
@@ -256,7 +258,7 @@ func (s *session) read(dies bool) error {
 			return fmt.Errorf("request %s: got %d answers, want 1", s.id(i), n)
 		}
 	}
-	return s.conn.Confirm(stompclient.New("DISCONNECT"), rig.Patience)
+	return s.conn.Confirm(stompclient.New("DISCONNECT"), poll.Timeout)
 }
 
 // take notes one answer and checks that it is one to the request.

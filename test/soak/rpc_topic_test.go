@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -15,7 +17,7 @@ import (
 // wait for their answer, turn by turn.
 func TestRequestsInFlightDelayNoTopic(t *testing.T) {
 	srv := testserver.Start(t)
-	nc, _ := rig.Native(t, srv.NATSURL)
+	nc, _ := natstest.Connect(t, srv.NATSURL)
 	sub, err := nc.SubscribeSync("stomp.query.slow")
 	if err != nil {
 		t.Fatal(err)
@@ -45,7 +47,7 @@ func TestRequestsInFlightDelayNoTopic(t *testing.T) {
 		t.Errorf("median round trip: got %v, want about the %v of a quiet connection", got, base)
 	}
 	for range inFlight {
-		m, err := sub.NextMsg(rig.Patience)
+		m, err := sub.NextMsg(poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -69,7 +71,7 @@ func roundTrip(t *testing.T, c *stompclient.Conn, destination string) time.Durat
 	if err := c.Send(rig.Send(destination, "")); err != nil {
 		t.Fatal(err)
 	}
-	f, err := c.Expect("MESSAGE", rig.Patience)
+	f, err := c.Expect("MESSAGE", poll.Timeout)
 	if err != nil || f.Get("destination") != destination {
 		t.Fatalf("got %s, %v, want the topic's message", f, err)
 	}

@@ -13,6 +13,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -30,13 +32,13 @@ func TestSessionQueuesLeaveNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	srv := testserver.Start(t, "--config", config)
-	_, js := rig.Native(t, srv.NATSURL)
+	_, js := natstest.Connect(t, srv.NATSURL)
 	application, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer application.Close()
-	if err := application.Confirm(rig.Send("/queue/orders", "kept"), rig.Patience); err != nil {
+	if err := application.Confirm(rig.Send("/queue/orders", "kept"), poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
 	var pages crew
@@ -48,7 +50,7 @@ func TestSessionQueuesLeaveNothing(t *testing.T) {
 				return err
 			}
 			queue := fmt.Sprintf("/queue/errors-user%d", i)
-			if err := page.Confirm(rig.Subscribe("sub-1", queue), rig.Patience); err != nil {
+			if err := page.Confirm(rig.Subscribe("sub-1", queue), poll.Timeout); err != nil {
 				return err
 			}
 			sending.Lock()
@@ -60,11 +62,11 @@ func TestSessionQueuesLeaveNothing(t *testing.T) {
 	if err := pages.wait(); err != nil {
 		t.Fatal(err)
 	}
-	if err := application.Confirm(rig.Send("/queue/orders", "kept"), rig.Patience); err != nil { // All before it is stored.
+	if err := application.Confirm(rig.Send("/queue/orders", "kept"), poll.Timeout); err != nil { // All before it is stored.
 		t.Fatal(err)
 	}
 	left := time.Now()
-	for deadline := left.Add(max(2**sessionExpires, rig.Patience)); ; time.Sleep(100 * time.Millisecond) {
+	for deadline := left.Add(max(2**sessionExpires, poll.Timeout)); ; time.Sleep(100 * time.Millisecond) {
 		queues := queueStreams(t, js)
 		if len(queues) == 1 && strings.HasPrefix(queues[0], "Q_orders_") {
 			break
@@ -118,7 +120,7 @@ func TestOldQueuesMakeRoom(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			err = c.Confirm(rig.Send(fmt.Sprintf("/queue/new-%d", i), "x"), rig.Patience)
+			err = c.Confirm(rig.Send(fmt.Sprintf("/queue/new-%d", i), "x"), poll.Timeout)
 			return errors.Join(err, c.Close())
 		})
 	}
@@ -126,7 +128,7 @@ func TestOldQueuesMakeRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("%d more at once took %v", fresh, time.Since(began).Round(time.Millisecond))
-	_, js := rig.Native(t, srv.NATSURL)
+	_, js := natstest.Connect(t, srv.NATSURL)
 	if n := len(queueStreams(t, js)); n > limit {
 		t.Errorf("there are %d queues, want %d at most", n, limit)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -33,7 +34,7 @@ func TestSlowQueueReader(t *testing.T) {
 	judge(t, func() time.Duration { return c.run(t, 150, nil) }, func(round int) time.Duration {
 		slow := c.stall(t)
 		gap := c.run(t, 400, func() {
-			rig.Until(t, func() error {
+			poll.Until(t, func() error {
 				if got := strings.Count(srv.Log(), "client.slow"); got < round {
 					return fmt.Errorf("%d slow readers in the log, want %d", got, round)
 				}
@@ -80,7 +81,7 @@ func newConsumers(t *testing.T, srv *testserver.Server) *consumers {
 // consume reads until the test ends.
 func (c *consumers) consume(i int, conn *stompclient.Conn) error {
 	for {
-		f, err := conn.Expect("MESSAGE", 2*rig.Patience)
+		f, err := conn.Expect("MESSAGE", 2*poll.Timeout)
 		if err == nil {
 			c.note(sharedQueue, f, i)
 			if ack, found := f.Lookup("ack"); found {
@@ -129,7 +130,7 @@ func messageKey(queue string, round, number int) string {
 // all waits until every message of a run was delivered to somebody.
 func (c *consumers) all(t *testing.T, queue string, count int) {
 	t.Helper()
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if c.fault != nil {
@@ -161,7 +162,7 @@ func (c *consumers) run(t *testing.T, ticks int, after func()) time.Duration {
 	team.launch(func() error { return c.publish(ticks) })
 	team.launch(func() error {
 		for number := range ticks * perTick {
-			f, err := c.publisher.Read(rig.Patience)
+			f, err := c.publisher.Read(poll.Timeout)
 			if want := fmt.Sprint(number); err != nil || f.Command != "RECEIPT" || f.Get("receipt-id") != want {
 				return unexpected(f, err, "the receipt "+want)
 			}
@@ -222,7 +223,7 @@ func (c *consumers) stall(t *testing.T) *rig.Client {
 func (c *consumers) drain(t *testing.T, slow *rig.Client) {
 	t.Helper()
 	for {
-		f, err := slow.Expect("MESSAGE", rig.Patience)
+		f, err := slow.Expect("MESSAGE", poll.Timeout)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatal("the connection of a reader that was too slow is still open")
 		}
@@ -246,7 +247,7 @@ func (c *consumers) finishBulk(t *testing.T) {
 	var team crew
 	team.launch(func() error {
 		for {
-			f, err := rest.Expect("MESSAGE", rig.Patience)
+			f, err := rest.Expect("MESSAGE", poll.Timeout)
 			if err != nil {
 				return nil //nolint:nilerr // Closed below, when all was seen.
 			}

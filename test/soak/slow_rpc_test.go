@@ -6,6 +6,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -19,7 +21,7 @@ var slowFlags = []string{
 // got it can still answer.
 func TestSlowResponderIsRefusedAtOnce(t *testing.T) {
 	srv := testserver.Start(t, append(slowFlags, "--limits-rpc-pending", "100000")...)
-	nc, _ := rig.Native(t, srv.NATSURL)
+	nc, _ := natstest.Connect(t, srv.NATSURL)
 	r := rig.Connect(t, srv.TCPAddr)
 	r.AskFrame(rig.Subscribe("1", "/query/slow"))
 	const inbox = "_INBOX.slow"
@@ -45,7 +47,7 @@ func TestSlowResponderIsRefusedAtOnce(t *testing.T) {
 			if n == 0 {
 				break
 			}
-			m, err := answers.NextMsg(rig.Patience)
+			m, err := answers.NextMsg(poll.Timeout)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -61,7 +63,7 @@ func TestSlowResponderIsRefusedAtOnce(t *testing.T) {
 	// Now it reads, and answers whatever it got.
 	go func() {
 		for {
-			f, err := r.Expect("MESSAGE", rig.Patience)
+			f, err := r.Expect("MESSAGE", poll.Timeout)
 			if err != nil {
 				return // What is missing shows below.
 			}
@@ -72,7 +74,7 @@ func TestSlowResponderIsRefusedAtOnce(t *testing.T) {
 	}()
 	answered := 0
 	for refused+answered < sent {
-		m, err := answers.NextMsg(rig.Patience)
+		m, err := answers.NextMsg(poll.Timeout)
 		if err != nil {
 			t.Fatalf("%d requests, %d refused, %d answered: %v", sent, refused, answered, err)
 		}
@@ -89,7 +91,7 @@ func TestSlowResponderIsRefusedAtOnce(t *testing.T) {
 // would be dropped, for an answer left out would be waited for in vain.
 func TestSlowRequesterLosesNoSingleAnswer(t *testing.T) {
 	srv := testserver.Start(t, slowFlags...)
-	nc, _ := rig.Native(t, srv.NATSURL)
+	nc, _ := natstest.Connect(t, srv.NATSURL)
 	body := make([]byte, 64<<10)
 	if _, err := nc.Subscribe("stomp.query.large", func(m *nats.Msg) { _ = m.Respond(body) }); err != nil {
 		t.Fatal(err)
@@ -107,7 +109,7 @@ func TestSlowRequesterLosesNoSingleAnswer(t *testing.T) {
 	}
 	seen := map[string]bool{}
 	for {
-		f, err := c.Read(rig.Patience)
+		f, err := c.Read(poll.Timeout)
 		if err != nil {
 			t.Fatalf("after %d answers: %v, want an ERROR", len(seen), err)
 		}

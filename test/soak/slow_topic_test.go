@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -28,7 +29,7 @@ func TestSlowTopicReader(t *testing.T) {
 		r := newReaders(t, srv)
 		judge(t, func() time.Duration { return r.run(t, idleCount) }, func(round int) time.Duration {
 			return r.stalled(t, func(c *stompclient.Conn) {
-				rig.Until(t, func() error {
+				poll.Until(t, func() error {
 					if got := strings.Count(srv.Log(), "client.slow"); got < round {
 						return fmt.Errorf("%d slow readers in the log, want %d", got, round)
 					}
@@ -53,7 +54,7 @@ func wantCutOff(t *testing.T, c *stompclient.Conn) {
 	t.Helper()
 	next := map[string]int{}
 	for {
-		f, err := c.Read(rig.Patience)
+		f, err := c.Read(poll.Timeout)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatal("the connection of a reader that was too slow is still open")
 		}
@@ -120,7 +121,7 @@ func (r *readers) run(t *testing.T, count int) time.Duration {
 	for i, c := range r.conns {
 		team.launch(func() error {
 			for number := range count {
-				f, err := c.Expect("MESSAGE", rig.Patience)
+				f, err := c.Expect("MESSAGE", poll.Timeout)
 				if err != nil {
 					return fmt.Errorf("subscriber %d, message %d of %d: %w", i, number, count, err)
 				}
@@ -179,7 +180,7 @@ func (r *readers) wantHole(t *testing.T, c *stompclient.Conn) {
 				return err
 			}
 			for _, other := range r.conns {
-				f, err := other.Expect("MESSAGE", rig.Patience)
+				f, err := other.Expect("MESSAGE", poll.Timeout)
 				if err == nil {
 					err = wantPayload(f, r.runs, marker)
 				}
@@ -196,7 +197,7 @@ func (r *readers) wantHole(t *testing.T, c *stompclient.Conn) {
 	})
 	got, last := 0, map[string]int{}
 	for marked := 0; marked < greed; {
-		f, err := c.Expect("MESSAGE", rig.Patience)
+		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			t.Errorf("a slow reader under slow_consumer: drop: %v", err)
 			break

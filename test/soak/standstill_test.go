@@ -15,6 +15,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -44,7 +46,7 @@ func TestStandstill(t *testing.T) {
 	worker := rig.Connect(t, srv.TCPAddr)
 	worker.AskFrame(rig.Subscribe("w", "/queue/jobs", "ack", "client-individual", "x-ack-wait", "4000"))
 
-	conn, _ := rig.Native(t, srv.NATSURL)
+	conn, _ := natstest.Connect(t, srv.NATSURL)
 	asked := make(chan *nats.Msg, 1)
 	if _, err := conn.ChanSubscribe("stomp.query.slow", asked); err != nil {
 		t.Fatal(err)
@@ -65,7 +67,7 @@ func TestStandstill(t *testing.T) {
 	half := dialHalf(t, srv)
 
 	signal(t, srv, syscall.SIGSTOP)
-	rig.Until(t, func() error { return stands(srv.PID()) })
+	poll.Until(t, func() error { return stands(srv.PID()) })
 	go read()
 	worker.DoFrame(stompclient.New("ACK", "id", job, "receipt", "done"))
 	half.Octets("\n\x00")
@@ -78,7 +80,7 @@ func TestStandstill(t *testing.T) {
 	requester.Message("!")
 	worker.Receipt("done")
 	half.Next("CONNECTED")
-	if err := silent.ExpectClose(rig.Patience); err != nil {
+	if err := silent.ExpectClose(poll.Timeout); err != nil {
 		t.Errorf("the silent client: %v", err)
 	}
 	if err := <-slow; err != nil {
@@ -173,7 +175,7 @@ func behind(t *testing.T, srv *testserver.Server) (result <-chan error, read fun
 	}
 	ended := make(chan error, 1)
 	return ended, func() {
-		got, err := int64(0), nc.SetReadDeadline(time.Now().Add(standstill+rig.Patience))
+		got, err := int64(0), nc.SetReadDeadline(time.Now().Add(standstill+poll.Timeout))
 		if err == nil {
 			got, err = io.CopyN(io.Discard, nc, messages*size)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -69,7 +70,7 @@ func TestStopWithAllKindsOfClients(t *testing.T) {
 		t.Errorf("the stop took %v, want at most %v", took, stopWithin)
 	}
 	for i, c := range polite {
-		if f, err := c.Read(rig.Patience); !errors.Is(err, io.EOF) {
+		if f, err := c.Read(poll.Timeout); !errors.Is(err, io.EOF) {
 			t.Errorf("client %d got %s (%v), want just the end", i, f, err)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -55,7 +56,7 @@ func TestCleanStop(t *testing.T) {
 	next := rig.Connect(t, srv.TCPAddr)
 	next.AskFrame(rig.Subscribe("n", queue, "ack", "auto"))
 	for number := 20; number <= stopMessages; number++ {
-		f, err := next.Expect("MESSAGE", rig.Patience)
+		f, err := next.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			t.Fatalf("message %d: %v", number, err)
 		}
@@ -74,7 +75,7 @@ func stopCleanly(t *testing.T, srv *testserver.Server, c *rig.Client) {
 	if err := srv.Terminate(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.ExpectClose(rig.Patience); err != nil {
+	if err := c.ExpectClose(poll.Timeout); err != nil {
 		t.Error(err)
 	}
 	if err := srv.Stop(); err != nil {
@@ -93,7 +94,7 @@ func TestStopUnderLoad(t *testing.T) {
 	for life := range 3 {
 		h.lap(true)
 		team := killLoad(srv, h, life)
-		rig.Until(t, func() error {
+		poll.Until(t, func() error {
 			if n := h.lap(false); n < 500 {
 				return fmt.Errorf("life %d: %d receipts, want 500", life, n)
 			}

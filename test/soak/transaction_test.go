@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -83,7 +85,7 @@ func (w *twin) do(frames ...stompclient.Frame) error {
 	}
 	for range frames {
 		for {
-			f, err := w.conn.Read(rig.Patience)
+			f, err := w.conn.Read(poll.Timeout)
 			if err != nil {
 				return fmt.Errorf("waiting for the receipts of %v: %w", frames, err)
 			}
@@ -164,7 +166,7 @@ func (w *twin) finish(twins []*twin) error {
 		topics += len(other.committed)
 	}
 	for len(w.queued) < len(w.committed) || len(w.topics) < topics {
-		f, err := w.conn.Read(rig.Patience)
+		f, err := w.conn.Read(poll.Timeout)
 		if err != nil {
 			return fmt.Errorf("%d of %d from the queue, %d of %d from the topic: %w",
 				len(w.queued), len(w.committed), len(w.topics), topics, err)
@@ -200,9 +202,9 @@ func (w *twin) finish(twins []*twin) error {
 // wantNothingLeft looks at the queues from outside: they hold what was not acknowledged, each its own.
 func wantNothingLeft(t *testing.T, srv *testserver.Server, twins []*twin) {
 	t.Helper()
-	_, js := rig.Native(t, srv.NATSURL)
+	_, js := natstest.Connect(t, srv.NATSURL)
 	for _, w := range twins {
-		ctx, cancel := context.WithTimeout(t.Context(), rig.Patience)
+		ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 		defer cancel()
 		s, err := js.Stream(ctx, rig.QueueStream("tx."+w.name))
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -25,7 +26,7 @@ func BenchmarkWideFilterCost(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		if err := c.Confirm(rig.Subscribe("w", "/topic/>"), rig.Patience); err != nil {
+		if err := c.Confirm(rig.Subscribe("w", "/topic/>"), poll.Timeout); err != nil {
 			b.Fatal(err)
 		}
 		with = append(with, r.run(b))

@@ -8,6 +8,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -53,7 +55,7 @@ func TestWideFilter(t *testing.T) {
 	load := queueLoad(t, srv, &stop)
 	load.launch(func() error { return noise(t, srv, &stop) })
 	topics := rig.Connect(t, srv.TCPAddr)
-	nc, _ := rig.Native(t, srv.NATSURL)
+	nc, _ := natstest.Connect(t, srv.NATSURL)
 	for n := range wideTopics {
 		body := fmt.Appendf(nil, "stomp %d", n)
 		topics.DoFrame(rig.Send([]string{"/topic/a", "/topic/a/b"}[n%2], body))
@@ -85,7 +87,7 @@ func watch(c *stompclient.Conn, one, two bool) error {
 	next := map[string]int{"/topic/a stomp": 0, "/topic/a native": 0, "/topic/a/b stomp": 1, "/topic/a/b native": 1}
 	want := map[string]bool{"/topic/a": one, "/topic/a/b": two}
 	for {
-		f, err := c.Expect("MESSAGE", rig.Patience)
+		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			return fmt.Errorf("after %v: %w", next, err)
 		}
@@ -116,7 +118,7 @@ func watch(c *stompclient.Conn, one, two bool) error {
 
 // noise uses, as a native client, what no topic may have, until it is told to stop.
 func noise(t *testing.T, srv *testserver.Server, stop *atomic.Bool) error {
-	nc, js := rig.Native(t, srv.NATSURL)
+	nc, js := natstest.Connect(t, srv.NATSURL)
 	subjects := []string{
 		"stomp", "stomp.b", "stomp.queue.none", "stomp.store.x", "stomp.command.svc", "stomp.query.svc", "stomp.a.b.c",
 		"_natstomp", "_natstomp.b", "_natstomp.once.x", "_INBOX.b", "_INBOX.x.y", "_R_", "_R_.b",

@@ -6,6 +6,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"sync"
+
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // built are the programs of this test process.
@@ -15,10 +17,14 @@ var built struct {
 	paths map[string]string
 }
 
-// Binary builds ./cmd/natstomp on its first call and returns the path of the program.
+// Binary returns the path of the natstomp program. The Makefile builds it once for all packages and passes the path in
+// TEST_BINARY. Without that variable, the first call builds it.
 func Binary() (string, error) {
+	if path := os.Getenv("TEST_BINARY"); path != "" {
+		return path, nil
+	}
 	var args []string
-	if raceEnabled {
+	if tier.Race {
 		args = append(args, "-race")
 	}
 	return Build("natstomp", "github.com/natstomp/natstomp/cmd/natstomp", args...)

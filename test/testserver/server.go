@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/natstomp/natstomp/test/natstest"
 )
 
 const (
@@ -48,7 +50,7 @@ type Server struct {
 // shown.
 func Start(tb testing.TB, args ...string) *Server {
 	tb.Helper()
-	s, err := Launch(tb.TempDir(), args...)
+	s, err := Launch(natstest.StoreDir(tb), args...)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -78,7 +80,7 @@ func Launch(dir string, args ...string) (*Server, error) {
 // StartEarly is Start for a server whose NATS may be away: it returns when the listeners are open. See Await.
 func StartEarly(tb testing.TB, args ...string) *Server {
 	tb.Helper()
-	s := &Server{dir: tb.TempDir(), args: args, early: true}
+	s := &Server{dir: natstest.StoreDir(tb), args: args, early: true}
 	if err := s.Restart(); err != nil {
 		tb.Fatal(err)
 	}

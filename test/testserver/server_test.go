@@ -8,6 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -60,7 +61,7 @@ func TestStop(t *testing.T) {
 	if err := s.Terminate(); err != nil {
 		t.Error(err)
 	}
-	if err := c.ExpectClose(rig.Patience); err != nil {
+	if err := c.ExpectClose(poll.Timeout); err != nil {
 		t.Error(err)
 	}
 	for range 2 { // The second does nothing.

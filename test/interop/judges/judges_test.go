@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/test/interop/judges"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -65,7 +67,7 @@ func check(t *testing.T, s *judges.Session, srv judges.Server) {
 		if done && slices.Contains(inTurn, s.Name) && slices.Contains(s.Steps[step].Words, "SUBSCRIBE") {
 			awaitPull(t, srv, unique(s, ""))
 		}
-		return failed || done, rig.Patience
+		return failed || done, poll.Timeout
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -95,8 +97,8 @@ var inTurn = []string{"queue/two-consumers", "subscribe/two-on-one-queue"}
 // awaitPull waits until somebody has asked a queue of natstomp for a message.
 func awaitPull(t *testing.T, srv judges.Server, channel string) {
 	t.Helper()
-	_, js := rig.Native(t, srv.(natstomp).NATSURL)
-	rig.Until(t, func() error {
+	_, js := natstest.Connect(t, srv.(natstomp).NATSURL)
+	poll.Until(t, func() error {
 		c, err := js.Consumer(t.Context(), rig.QueueStream(channel), "stomp")
 		if err == nil && c.CachedInfo().NumWaiting == 0 {
 			return fmt.Errorf("no pull waits at %s", channel)

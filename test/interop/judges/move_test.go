@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/test/interop/judges"
-	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
@@ -50,7 +50,7 @@ func TestMove(t *testing.T) {
 				t.Fatal(err)
 			}
 			command := strings.NewReplacer("old.example:61613", old, "new.example:61613", target, "/queue/orders", queue).Replace(blocks[1][1])
-			ctx, cancel := context.WithTimeout(t.Context(), 2*rig.Patience)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 			defer cancel()
 			cmd := exec.CommandContext(ctx, "sh", "-ec", command)
 			cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH=/usr/bin:"+os.Getenv("PATH")) // Debian's Python has stomp.py.
@@ -95,7 +95,7 @@ func fill(t *testing.T, address, queue string) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := c.Expect("RECEIPT", rig.Patience); err != nil {
+	if _, err := c.Expect("RECEIPT", poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -108,7 +108,7 @@ func wantMoved(t *testing.T, address, queue string) {
 		t.Fatal(err)
 	}
 	for n := range waiting {
-		m, err := c.Expect("MESSAGE", rig.Patience)
+		m, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -130,7 +130,7 @@ func wantEmpty(t *testing.T, address, queue string) {
 			t.Fatal(err)
 		}
 	}
-	if m, err := c.Expect("MESSAGE", rig.Patience); err != nil || string(m.Body) != "last" {
+	if m, err := c.Expect("MESSAGE", poll.Timeout); err != nil || string(m.Body) != "last" {
 		t.Errorf("the old queue has %s, %v", m, err)
 	}
 }

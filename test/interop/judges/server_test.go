@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/test/interop/judges"
+	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
@@ -70,7 +71,7 @@ type entry struct {
 }
 
 func newPool(t *testing.T, name string) *pool {
-	p := &pool{t: t, name: name, dir: testserver.StoreDir(t), servers: map[string]*entry{}}
+	p := &pool{t: t, name: name, dir: natstest.StoreDir(t), servers: map[string]*entry{}}
 	t.Cleanup(func() {
 		for key, e := range p.servers {
 			if e.err != nil {

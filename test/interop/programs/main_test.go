@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
 
@@ -60,7 +61,7 @@ func (p *program) stop() {
 	_ = p.cmd.Process.Signal(syscall.SIGTERM) // It may have ended.
 	select {
 	case <-p.ended:
-	case <-time.After(rig.Patience):
+	case <-time.After(poll.Timeout):
 		_ = p.cmd.Process.Kill()
 		<-p.ended
 	}
@@ -69,7 +70,7 @@ func (p *program) stop() {
 // says waits until the program has said a line that contains each of the texts, one after the other.
 func (p *program) says(texts ...string) {
 	p.t.Helper()
-	deadline := time.NewTimer(rig.Patience)
+	deadline := time.NewTimer(poll.Timeout)
 	defer deadline.Stop()
 	var said []string
 	for _, text := range texts {
@@ -82,7 +83,7 @@ func (p *program) says(texts ...string) {
 				said = append(said, line)
 				found = strings.Contains(line, text)
 			case <-deadline.C:
-				p.t.Fatalf("no %q within %v; the program said:\n%s", text, rig.Patience, strings.Join(said, "\n"))
+				p.t.Fatalf("no %q within %v; the program said:\n%s", text, poll.Timeout, strings.Join(said, "\n"))
 			}
 		}
 	}

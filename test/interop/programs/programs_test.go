@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
 )
@@ -67,7 +68,7 @@ func TestSyslogNG(t *testing.T) {
 		"--persist-file", filepath.Join(dir, "persist"), "--pidfile", filepath.Join(dir, "pid"), "--control", filepath.Join(dir, "ctl")))
 
 	var logger net.Conn
-	rig.Until(t, func() error {
+	poll.Until(t, func() error {
 		var err error
 		logger, err = net.Dial("tcp", loopback(source))
 		return err

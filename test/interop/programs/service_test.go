@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
@@ -69,7 +70,7 @@ func TestService(t *testing.T) {
 		"NATSTOMP_LISTENERS_WS_ADDRESS=off", "NATSTOMP_LISTENERS_ADMIN_ADDRESS=off", "NATSTOMP_NATS_EMBEDDED_LISTEN=off", "NATSTOMP_LOG_FORMAT=json")
 	p := run(t, "systemd", cmd)
 	said := make([]byte, 100)
-	_ = manager.SetReadDeadline(time.Now().Add(rig.Patience)) // A read tells.
+	_ = manager.SetReadDeadline(time.Now().Add(poll.Timeout)) // A read tells.
 	if n, err := manager.Read(said); err != nil || string(said[:n]) != "READY=1" {
 		t.Errorf("got %q, %v", said[:n], err)
 	}
@@ -99,7 +100,7 @@ func TestHAProxy(t *testing.T) {
 	run(t, "haproxy", exec.Command("haproxy", "-db", "-f", file))
 	for _, port := range ports {
 		var nc net.Conn
-		rig.Until(t, func() error {
+		poll.Until(t, func() error {
 			var err error
 			nc, err = (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}).Dial("tcp", loopback(port))
 			return err

@@ -8,7 +8,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/stream"
-	"github.com/natstomp/natstomp/connector/listen"
+	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
 const (

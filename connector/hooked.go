@@ -16,7 +16,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/listen"
+	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
 // noHooks are those of the program's own sessions.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/auth"
-	"github.com/natstomp/natstomp/connector/listen"
+	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
 // maxHandshake is the octets of a WebSocket handshake's HTTP headers; cookies and tokens are among them.

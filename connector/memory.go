@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/pressure"
-	"github.com/natstomp/natstomp/connector/listen"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/pressure"
-	"github.com/natstomp/natstomp/connector/listen"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/natstomp/natstomp/connector/listen"
+	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
 // socket is what a listener of the configuration listens on.

@@ -24,9 +24,9 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/connector/internal/pressure"
-	"github.com/natstomp/natstomp/connector/listen"
 	"github.com/natstomp/natstomp/connector/logqueue"
 	"github.com/natstomp/natstomp/router"
 )

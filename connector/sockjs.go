@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/natstomp/natstomp/connector/listen"
+	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
 // SockJS returns a handler that serves STOMP over SockJS below the path prefix, for the mux of a host program and a page's new SockJS(url):

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/listen"
+	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/router"
 )
 

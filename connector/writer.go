@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/listen"
+	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
 // writeLoop writes the outbox to the socket until it is closed and empty, or the socket fails.

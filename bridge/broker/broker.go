@@ -15,7 +15,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/fsync"
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
 // ErrNotReady says that NATS cannot be used at the moment.

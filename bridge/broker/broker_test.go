@@ -14,7 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/bridge/fsync"
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

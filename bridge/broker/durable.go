@@ -12,7 +12,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/natstomp/natstomp/bridge/fsync"
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
 // rewriteInterval is how often the embedded server looks whether blocks are worth writing anew. It syncs them then, too, but that is left

@@ -18,7 +18,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/natstomp/natstomp/bridge/fsync"
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
 // startTimeout bounds the recovery of the store.

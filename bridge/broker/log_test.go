@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/natstomp/natstomp/bridge/fsync"
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
 // The server syncs now and then, too, and says in its log alone that it failed.

@@ -9,7 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/natstomp/natstomp/bridge/fsync"
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
 // marksFile lies in the store directory.

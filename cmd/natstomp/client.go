@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/listen"
 )
 
 // dialTimeout bounds connecting up to CONNECTED.
@@ -102,7 +101,7 @@ func (t *target) open(ctx context.Context) (net.Conn, error) {
 	case "tls":
 		return (&tls.Dialer{NetDialer: dialer, Config: t.tls}).DialContext(ctx, "tcp", t.url.Host)
 	}
-	return listen.DialWebSocket(ctx, t.url.String(), t.tls)
+	return dialWebSocket(ctx, t.url.String(), t.tls)
 }
 
 // connect is the handshake. It returns the interval of heart-beats to send, 0 for none.

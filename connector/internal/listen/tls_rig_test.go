@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/listen"
+	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/test/rig"
 )
 

@@ -1,4 +1,4 @@
-package listen_test
+package main
 
 import (
 	"context"
@@ -10,14 +10,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/natstomp/natstomp/connector/listen"
+	"github.com/coder/websocket"
 )
 
 // TestDial connects both ends of this package with each other.
 func TestDial(t *testing.T) {
 	conns := make(chan net.Conn, 1)
 	h := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		nc, err := listen.Upgrade(w, r, nil, 0)
+		ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{Subprotocols: []string{"v12.stomp"}})
 		if err != nil {
 			t.Error(err)
 			return
@@ -25,10 +25,10 @@ func TestDial(t *testing.T) {
 		if got := w.Header().Get("Sec-WebSocket-Protocol"); got != "v12.stomp" {
 			t.Errorf("subprotocol: got %q", got)
 		}
-		conns <- nc
+		conns <- &webSocketConn{ws: ws}
 	}))
 	defer h.Close()
-	client, err := listen.DialWebSocket(t.Context(), "ws"+strings.TrimPrefix(h.URL, "http"), nil)
+	client, err := dialWebSocket(t.Context(), "ws"+strings.TrimPrefix(h.URL, "http"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,12 +61,12 @@ func TestDialIsRefused(t *testing.T) {
 	h := httptest.NewServer(http.NotFoundHandler())
 	defer h.Close()
 	url := "ws" + strings.TrimPrefix(h.URL, "http")
-	if _, err := listen.DialWebSocket(t.Context(), url, nil); err == nil || !strings.Contains(err.Error(), "404") {
+	if _, err := dialWebSocket(t.Context(), url, nil); err == nil || !strings.Contains(err.Error(), "404") {
 		t.Errorf("got %v", err)
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := listen.DialWebSocket(ended, url, nil); err == nil {
+	if _, err := dialWebSocket(ended, url, nil); err == nil {
 		t.Error("with an ended context: no error")
 	}
 }

@@ -33,7 +33,7 @@ func TestDisconnectIsNoReset(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c.Receipt("bye")
+		c.ExpectReceipt("bye")
 		if f, err := c.Read(poll.Timeout); !errors.Is(err, io.EOF) {
 			t.Fatalf("session %d: %s, %v behind the RECEIPT, want %v", i, f, err, io.EOF)
 		}
@@ -45,7 +45,7 @@ func TestDisconnectIsNoReset(t *testing.T) {
 func TestHalfClosedClientGetsItsAnswers(t *testing.T) {
 	g := start(t, nil)
 	for i := range 20 {
-		c := g.Come(rig.Visit{})
+		c := g.Dial(rig.DialOptions{})
 		var all []byte
 		for _, f := range []stompclient.Frame{
 			stompclient.New("CONNECT", "accept-version", "1.2", "host", "x"),
@@ -62,9 +62,9 @@ func TestHalfClosedClientGetsItsAnswers(t *testing.T) {
 		if err := c.NetConn().(*net.TCPConn).CloseWrite(); err != nil {
 			t.Fatal(err)
 		}
-		c.Next("CONNECTED")
+		c.ExpectFrame("CONNECTED")
 		for _, id := range []string{"1", "2", "3", "4"} {
-			c.Receipt(id)
+			c.ExpectReceipt(id)
 		}
 		if f, err := c.Read(poll.Timeout); !errors.Is(err, io.EOF) {
 			t.Errorf("client %d: %s, %v behind the RECEIPTs, want %v", i, f, err, io.EOF)

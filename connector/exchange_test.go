@@ -63,7 +63,7 @@ func TestExchanges(t *testing.T) {
 		{"/exchange/other/eu", ""},
 	} {
 		for _, send := range []func(){
-			func() { c.AskFrame(rig.Send(tt.to, "x")) },
+			func() { c.SendFrameWithReceipt(rig.Send(tt.to, "x")) },
 			func() { c.Publish(tt.to, "x") },
 			func() { publish(t, g.Server.Server, tt.to, nil, "x") },
 		}[:map[bool]int{true: 1, false: 3}[strings.Contains(tt.to, "jobs")]] {
@@ -77,7 +77,7 @@ func TestExchanges(t *testing.T) {
 		}
 		if strings.HasPrefix(tt.to, "/exchange/topic/") {
 			c.Publish(tt.to, "x")
-			if f := c.Message("x"); f.Get("destination") != tt.to {
+			if f := c.ExpectMessage("x"); f.Get("destination") != tt.to {
 				t.Errorf("got %s", f)
 			}
 			if where := got.arrive(t, len(strings.Fields(tt.want))); where != tt.want {
@@ -94,11 +94,11 @@ func TestExchanges(t *testing.T) {
 		t.Errorf("got %v, want either now and then", chosen)
 	}
 	got.none(t)
-	c.Do("SEND", "destination", "/exchange/jobs/us", "receipt", "r")
-	c.Refused("no destination is bound")
+	c.SendCommand("SEND", "destination", "/exchange/jobs/us", "receipt", "r")
+	c.ExpectError("no destination is bound")
 	c = g.dial()
-	c.Do("SUBSCRIBE", "destination", "/exchange/jobs/eu", "id", "1")
-	c.Refused("subscribe to its destinations")
+	c.SendCommand("SUBSCRIBE", "destination", "/exchange/jobs/eu", "id", "1")
+	c.ExpectError("subscribe to its destinations")
 }
 
 // TestExchangeOfTheProgram lets a function say where messages go.
@@ -127,15 +127,15 @@ func TestExchangeOfTheProgram(t *testing.T) {
 	})
 	got := hearAll(t, g)
 	c := g.dial()
-	c.AskFrame(rig.Send("/exchange/by-size/x", "ok", "to", "/topic/b"))
+	c.SendFrameWithReceipt(rig.Send("/exchange/by-size/x", "ok", "to", "/topic/b"))
 	if where := got.arrive(t, 4); where != "/topic/b /topic/every /topic/one /topic/two" {
 		t.Errorf("it went to %s", where)
 	}
-	c.AskFrame(rig.Send("/exchange/by-size/x", "nowhere"))
+	c.SendFrameWithReceipt(rig.Send("/exchange/by-size/x", "nowhere"))
 	for _, body := range []string{"panic", "rubbish", "request", "many", "circle"} {
 		c := g.dial()
 		c.Publish("/exchange/by-size/x", body)
-		if f := c.Refused("internal error"); f.Get("message") != "internal error" {
+		if f := c.ExpectError("internal error"); f.Get("message") != "internal error" {
 			t.Errorf("%s: got %s", body, f)
 		}
 		if err := g.Publish(t.Context(), "/exchange/by-size/x", nil, []byte(body)); err == nil {
@@ -155,17 +155,17 @@ func TestComposites(t *testing.T) {
 		"/queue/a,/queue/b,/topic/c":                             "/queue/a /queue/b /topic/c",
 		"/topic/b,/exchange/fanout/both,/topic-store/x,/topic/b": "/topic/b /topic/every /topic/one /topic/two",
 	} {
-		c.AskFrame(rig.Send(to, "x"))
+		c.SendFrameWithReceipt(rig.Send(to, "x"))
 		c.Publish(to, "y")
-		c.Ask("BEGIN", "transaction", "t")
-		c.AskFrame(rig.Send(to, "z", "transaction", "t"))
+		c.SendWithReceipt("BEGIN", "transaction", "t")
+		c.SendFrameWithReceipt(rig.Send(to, "z", "transaction", "t"))
 		publish(t, g.Server.Server, to, nil, "w")
 		first := strings.Fields(want)
 		if where := got.arrive(t, 3*len(first)); strings.Join(slices.Compact(strings.Fields(where)), " ") != want {
 			t.Errorf("%s went to %s, want %s", to, where, want)
 		}
 		got.none(t)
-		c.Ask("COMMIT", "transaction", "t")
+		c.SendWithReceipt("COMMIT", "transaction", "t")
 		if where := got.arrive(t, len(first)); where != want {
 			t.Errorf("%s went to %s at COMMIT, want %s", to, where, want)
 		}
@@ -175,12 +175,12 @@ func TestComposites(t *testing.T) {
 		strings.Repeat("/topic/a,", 16) + "/topic/a": "at most 16",
 	} {
 		c := g.dial()
-		c.Do("SEND", "destination", to, "receipt", "r")
-		c.Refused(want)
+		c.SendCommand("SEND", "destination", to, "receipt", "r")
+		c.ExpectError(want)
 	}
 	c = g.dial()
-	c.Do("SUBSCRIBE", "destination", "/topic/a,/topic/b", "id", "1")
-	c.Refused("comma")
+	c.SendCommand("SUBSCRIBE", "destination", "/topic/a,/topic/b", "id", "1")
+	c.ExpectError("comma")
 	got.none(t)
 }
 

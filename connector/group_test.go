@@ -55,8 +55,8 @@ func TestLeavingAGroup(t *testing.T) {
 		}
 	})
 	leave := []func(c *client){
-		func(c *client) { c.Do("UNSUBSCRIBE", "id", "1", "receipt", "end") },
-		func(c *client) { c.Do("DISCONNECT", "receipt", "end") },
+		func(c *client) { c.SendCommand("UNSUBSCRIBE", "id", "1", "receipt", "end") },
+		func(c *client) { c.SendCommand("DISCONNECT", "receipt", "end") },
 		func(c *client) {
 			if !g.kick(c) {
 				t.Error("there is no such connection")
@@ -67,17 +67,17 @@ func TestLeavingAGroup(t *testing.T) {
 		c := g.dial()
 		c.subscribe("/topic/work", "auto", "x-group", "w")
 		for range i % 7 {
-			note(c.Next("MESSAGE"))
+			note(c.ExpectFrame("MESSAGE"))
 		}
 		leave[i%len(leave)](c)
-		for f := c.Any(); ; f = c.Any() {
+		for f := c.ReadAny(); ; f = c.ReadAny() {
 			if f.Command != "MESSAGE" { // The RECEIPT, or the ERROR.
 				break
 			}
 			note(f)
 		}
 		if i%len(leave) == 0 {
-			c.Alive()
+			c.ExpectIdle()
 		}
 	}
 	close(enough)
@@ -91,7 +91,7 @@ func TestLeavingAGroup(t *testing.T) {
 	if drops := g.metric("natstomp_group_drops_total"); drops != 0 {
 		t.Errorf("%d messages found no other member", drops)
 	}
-	stays.Do("DISCONNECT", "receipt", "end")
+	stays.SendCommand("DISCONNECT", "receipt", "end")
 	reader.Wait()
 	for body, times := range got {
 		if times != 1 {

@@ -25,9 +25,9 @@ func TestGuessedDestinations(t *testing.T) {
 		for range 2 {
 			c := s.dial()
 			for _, to := range []string{"/foo/bar", "/foo.bar", "/topic/foo/bar", "/queue/a", "a", "/topic/a"} {
-				c.Ask("SEND", "destination", to)
+				c.SendWithReceipt("SEND", "destination", to)
 			}
-			c.Ask("SUBSCRIBE", "id", "1", "destination", "/listened/to")
+			c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/listened/to")
 		}
 		if got := lines(); got != 1 || lines(`"destination":"/foo/bar"`, `"default_pattern":"events"`) != 1 {
 			t.Errorf("got %d lines, want one about /foo/bar:\n%s", got, s.Log)
@@ -37,7 +37,7 @@ func TestGuessedDestinations(t *testing.T) {
 		for i := range 1_100 {
 			c.send(fmt.Sprintf("/many/%d", i), nil)
 		}
-		c.Ask("SEND", "destination", "/many/0")
+		c.SendWithReceipt("SEND", "destination", "/many/0")
 		if got := lines("/many/"); got != 999 {
 			t.Errorf("got %d lines, want 999", got)
 		}

@@ -20,16 +20,16 @@ func TestBlockedHooksHoldNoMessage(t *testing.T) {
 		from     string
 		giveBack func(c *client, ids []string)
 	}{
-		"UNSUBSCRIBE":              {queue, func(c *client, _ []string) { c.Do("UNSUBSCRIBE", "id", "1") }},
-		"DISCONNECT":               {queue, func(c *client, _ []string) { c.Do("DISCONNECT") }},
-		"UNSUBSCRIBE of a durable": {durable, func(c *client, _ []string) { c.Do("UNSUBSCRIBE", "id", "1") }},
-		"NACK":                     {queue, func(c *client, ids []string) { c.Do("NACK", "id", ids[0], "requeue", "false") }},
-		"NACK with a receipt":      {queue, func(c *client, ids []string) { c.Do("NACK", "id", ids[0], "requeue", "false", "receipt", "r") }},
+		"UNSUBSCRIBE":              {queue, func(c *client, _ []string) { c.SendCommand("UNSUBSCRIBE", "id", "1") }},
+		"DISCONNECT":               {queue, func(c *client, _ []string) { c.SendCommand("DISCONNECT") }},
+		"UNSUBSCRIBE of a durable": {durable, func(c *client, _ []string) { c.SendCommand("UNSUBSCRIBE", "id", "1") }},
+		"NACK":                     {queue, func(c *client, ids []string) { c.SendCommand("NACK", "id", ids[0], "requeue", "false") }},
+		"NACK with a receipt":      {queue, func(c *client, ids []string) { c.SendCommand("NACK", "id", ids[0], "requeue", "false", "receipt", "r") }},
 		"NACK at COMMIT": {queue, func(c *client, ids []string) {
-			c.Do("BEGIN", "transaction", "t")
-			c.Do("ACK", "id", ids[1], "transaction", "t")
-			c.Do("NACK", "id", ids[0], "requeue", "false", "transaction", "t")
-			c.Do("COMMIT", "transaction", "t")
+			c.SendCommand("BEGIN", "transaction", "t")
+			c.SendCommand("ACK", "id", ids[1], "transaction", "t")
+			c.SendCommand("NACK", "id", ids[0], "requeue", "false", "transaction", "t")
+			c.SendCommand("COMMIT", "transaction", "t")
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -41,11 +41,11 @@ func TestBlockedHooksHoldNoMessage(t *testing.T) {
 			c, next := g.dial(), g.dial()
 			c.Subscribe("1", tt.from, "ack", "client-individual", "durable", "true")
 			next.store(tt.from, []byte("x"), []byte("y"))
-			ids := []string{c.Message("x").Get("ack"), c.Message("y").Get("ack")}
+			ids := []string{c.ExpectMessage("x").Get("ack"), c.ExpectMessage("y").Get("ack")}
 			next.Subscribe("1", tt.from, "durable", "true")
 			next.Subscribe("2", "/queue/dlq/a")
 			tt.giveBack(c, ids)
-			next.Next("MESSAGE")
+			next.ExpectFrame("MESSAGE")
 		})
 	}
 }
@@ -58,7 +58,7 @@ func TestMetadataIsNoLength(t *testing.T) {
 			return &connector.User{Metadata: map[string]string{"content-length": "99"}}, nil
 		}
 	})
-	g.Come(rig.Visit{Over: "ws"}).Login()
+	g.Dial(rig.DialOptions{Listener: "ws"}).Login()
 }
 
 // TestUserWhoseTimeIsOver is not let in, not even for what comes in one write with CONNECT.
@@ -71,9 +71,9 @@ func TestUserWhoseTimeIsOver(t *testing.T) {
 		}
 	})
 	for range 4 {
-		c := g.Come(rig.Visit{})
-		c.Octets("CONNECT\n\n\x00SUBSCRIBE\ndestination:/topic/a\n\n\x00")
-		c.Refused("token expired")
+		c := g.Dial(rig.DialOptions{})
+		c.SendRaw("CONNECT\n\n\x00SUBSCRIBE\ndestination:/topic/a\n\n\x00")
+		c.ExpectError("token expired")
 	}
 	d.want(t)
 }
@@ -87,8 +87,8 @@ func TestLoginThatComesTooLate(t *testing.T) {
 		}
 	}, func(_ *testing.T, g *node) {
 		c := g.pipe()
-		c.Octets("CONNECT\n\n\x00")
-		c.Refused("internal error")
+		c.SendRaw("CONNECT\n\n\x00")
+		c.ExpectError("internal error")
 	})
 }
 
@@ -137,9 +137,9 @@ func TestUserComesAgainWhileDisconnectedIsBusy(t *testing.T) {
 		}
 	})
 	defer close(free)
-	g.dial().Ask("DISCONNECT")
+	g.dial().SendWithReceipt("DISCONNECT")
 	<-told
-	g.dial().Alive()
+	g.dial().ExpectIdle()
 }
 
 // TestMetadataIsEachSessionsOwn: a program may return one map for all, and write to that of a session in its hooks.
@@ -162,7 +162,7 @@ func TestMetadataIsEachSessionsOwn(t *testing.T) {
 			want string
 		}{{c, "x"}, {c, "xx"}, {d, "x"}} {
 			step.by.send("/topic/a", nil)
-			c.Message(step.want)
+			c.ExpectMessage(step.want)
 		}
 	})
 }
@@ -183,8 +183,8 @@ func TestLastWordsBeforeDisconnect(t *testing.T) {
 			t.Fatalf("got %v, %v, want true", found, err)
 		}
 		for range words {
-			c.Next("MESSAGE")
+			c.ExpectFrame("MESSAGE")
 		}
-		c.Refused("good bye")
+		c.ExpectError("good bye")
 	})
 }

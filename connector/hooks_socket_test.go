@@ -39,7 +39,7 @@ func TestLoginByCookie(t *testing.T) {
 	defer site.Close()
 	open := func(header http.Header) *rig.Client {
 		t.Helper()
-		conn, err := stompclient.DialWebSocketBy(site.Client(), strings.Replace(site.URL, "http", "ws", 1), header)
+		conn, err := stompclient.DialWebSocketWithClient(site.Client(), strings.Replace(site.URL, "http", "ws", 1), header)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -49,8 +49,8 @@ func TestLoginByCookie(t *testing.T) {
 		t.Errorf("got %s", f)
 	}
 	c := open(nil)
-	c.Do("CONNECT", "accept-version", "1.2")
-	c.Refused("log in first")
+	c.SendCommand("CONNECT", "accept-version", "1.2")
+	c.ExpectError("log in first")
 }
 
 // TestManyComeAndGoOverSockets, at once, and none is told of twice or never.

@@ -81,17 +81,17 @@ func TestHooksWatchASession(t *testing.T) {
 		for _, body := range []string{"x", "y", "z"} {
 			publish(t, g.Server.Server, "/queue/b", nil, body)
 		}
-		first, second, third := c.Message("x"), c.Message("y"), c.Message("z")
-		c.Ask("ACK", "id", first.Get("ack"))
-		c.Ask("BEGIN", "transaction", "t")
-		c.Ask("ACK", "id", second.Get("ack"), "transaction", "t")
+		first, second, third := c.ExpectMessage("x"), c.ExpectMessage("y"), c.ExpectMessage("z")
+		c.SendWithReceipt("ACK", "id", first.Get("ack"))
+		c.SendWithReceipt("BEGIN", "transaction", "t")
+		c.SendWithReceipt("ACK", "id", second.Get("ack"), "transaction", "t")
 		d.want(t, "settled 2 true true")
-		c.Ask("COMMIT", "transaction", "t")
-		c.Ask("NACK", "id", third.Get("ack"), "x-delay", "1000000")
+		c.SendWithReceipt("COMMIT", "transaction", "t")
+		c.SendWithReceipt("NACK", "id", third.Get("ack"), "x-delay", "1000000")
 		d.want(t, "settled 2 true true", "settled 2 true false")
-		c.Ask("UNSUBSCRIBE", "id", "1")
+		c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
 		d.want(t, "unsubscribed 1 /topic/a")
-		c.Ask("DISCONNECT")
+		c.SendWithReceipt("DISCONNECT")
 		_ = c.Close()
 		synctest.Wait()
 		d.want(t, "unsubscribed 2 /queue/b", "disconnected ann <nil>")
@@ -114,10 +114,10 @@ func TestDisconnectedSaysWhy(t *testing.T) {
 			end  func(*client)
 			want func(error) bool
 		}{
-			{"DISCONNECT", func(c *client) { c.Ask("DISCONNECT") }, func(err error) bool { return err == nil }},
+			{"DISCONNECT", func(c *client) { c.SendWithReceipt("DISCONNECT") }, func(err error) bool { return err == nil }},
 			{"close", func(c *client) { _ = c.Close() }, func(err error) bool { return errors.Is(err, io.EOF) }},
-			{"ERROR", func(c *client) { c.Do("NONSENSE"); c.Next("ERROR") }, func(err error) bool { return errors.As(err, &told) }},
-			{"operator", func(c *client) { g.kick(c); c.Next("ERROR") }, func(err error) bool { return errors.As(err, &told) }},
+			{"ERROR", func(c *client) { c.SendCommand("NONSENSE"); c.ExpectFrame("ERROR") }, func(err error) bool { return errors.As(err, &told) }},
+			{"operator", func(c *client) { g.kick(c); c.ExpectFrame("ERROR") }, func(err error) bool { return errors.As(err, &told) }},
 			{"silence", func(c *client) { time.Sleep(3 * time.Second) }, func(err error) bool { return err != nil && strings.Contains(err.Error(), "silent") }},
 		} {
 			c := g.pipe()
@@ -130,8 +130,8 @@ func TestDisconnectedSaysWhy(t *testing.T) {
 			}
 		}
 		c := g.pipe()
-		c.Do("CONNECT", "accept-version", "9")
-		c.Next("ERROR")
+		c.SendCommand("CONNECT", "accept-version", "9")
+		c.ExpectFrame("ERROR")
 		_ = c.Close()
 		last := g.pipe()
 		last.Login()
@@ -186,31 +186,31 @@ func TestHooksDecide(t *testing.T) {
 		}
 		c.Subscribe("1", "/topic/a")
 		c.Publish("/topic/a", "hello", "private", "1", "kept", "2", "id", "3", "receipt", "r")
-		got := c.Message("hello!")
-		c.Receipt("r")
+		got := c.ExpectMessage("hello!")
+		c.ExpectReceipt("r")
 		if got.Get("from") != "user ann" || got.Get("kept") != "2" || got.Get("id") != "3" || got.Get("private") != "" {
 			t.Errorf("got %s", got)
 		}
-		c.AskFrame(rig.Send("/topic/a", "handle"))
-		c.Ask("BEGIN", "transaction", "t")
-		c.AskFrame(rig.Send("/topic/a", "handle", "transaction", "t"))
-		c.AskFrame(rig.Send("/topic/a", "later", "transaction", "t"))
-		c.Do("COMMIT", "transaction", "t")
-		c.Message("later!")
-		c.Alive()
+		c.SendFrameWithReceipt(rig.Send("/topic/a", "handle"))
+		c.SendWithReceipt("BEGIN", "transaction", "t")
+		c.SendFrameWithReceipt(rig.Send("/topic/a", "handle", "transaction", "t"))
+		c.SendFrameWithReceipt(rig.Send("/topic/a", "later", "transaction", "t"))
+		c.SendCommand("COMMIT", "transaction", "t")
+		c.ExpectMessage("later!")
+		c.ExpectIdle()
 		c.Publish("/topic/a", "refuse", "receipt", "r")
-		if f := c.Refused("no such words here"); f.Get("receipt-id") != "r" {
+		if f := c.ExpectError("no such words here"); f.Get("receipt-id") != "r" {
 			t.Errorf("got %s", f)
 		}
 		for _, do := range []string{"SEND", "SUBSCRIBE"} {
 			c := g.pipe()
 			c.Login(login...)
-			c.Do(do, "destination", "/topic/secret/plan", "id", "1")
-			c.Refused("that is secret")
+			c.SendCommand(do, "destination", "/topic/secret/plan", "id", "1")
+			c.ExpectError("that is secret")
 		}
 		c = g.pipe()
-		c.Do("CONNECT", "accept-version", "1.2", "login", "bob", "passcode", "wrong")
-		c.Refused("who are you, bob?")
+		c.SendCommand("CONNECT", "accept-version", "1.2", "login", "bob", "passcode", "wrong")
+		c.ExpectError("who are you, bob?")
 	})
 }
 
@@ -277,7 +277,7 @@ func TestHooksThatReturnRubbish(t *testing.T) {
 		c := g.dial()
 		c.Subscribe("1", "/topic/a")
 		c.Publish("/topic/a", "gone", "x", "1")
-		if f := c.Message(""); f.Get("x") != "" {
+		if f := c.ExpectMessage(""); f.Get("x") != "" {
 			t.Errorf("got %s", f)
 		}
 	})
@@ -291,12 +291,12 @@ func refusesAll(t *testing.T, hook string, hooks connector.Hooks) {
 		subscribe(t, g.Server.Server, "/topic/a", nil, seen.handle)
 		c := g.pipe()
 		if hook == "Login" {
-			c.Do("CONNECT", "accept-version", "1.2")
+			c.SendCommand("CONNECT", "accept-version", "1.2")
 		} else {
 			c.Login()
 			c.Publish("/topic/a", "x")
 		}
-		if f := c.Refused("internal error"); f.Get("message") != "internal error" || string(f.Body) != "internal error" {
+		if f := c.ExpectError("internal error"); f.Get("message") != "internal error" || string(f.Body) != "internal error" {
 			t.Errorf("%s: got %s", hook, f)
 		}
 		synctest.Wait()
@@ -322,9 +322,9 @@ func TestWatchingHooksThatFail(t *testing.T) {
 		c := g.dial()
 		c.Subscribe("1", "/topic/a", "ack", "client")
 		c.Publish("/topic/a", "x")
-		c.Ask("ACK", "id", c.Message("x").Get("ack"))
-		c.Ask("UNSUBSCRIBE", "id", "1")
-		c.Ask("DISCONNECT")
+		c.SendWithReceipt("ACK", "id", c.ExpectMessage("x").Get("ack"))
+		c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
+		c.SendWithReceipt("DISCONNECT")
 		_ = c.Close()
 		synctest.Wait()
 		log := g.Log.String()
@@ -387,9 +387,9 @@ func life(g *node, login string) {
 	c.Login("login", login)
 	c.Subscribe("1", "/topic/"+login, "ack", "client-individual")
 	c.Publish("/topic/"+login, "x")
-	c.Ask("ACK", "id", c.Message("x").Get("ack"))
-	c.Ask("UNSUBSCRIBE", "id", "1")
-	c.Ask("DISCONNECT")
+	c.SendWithReceipt("ACK", "id", c.ExpectMessage("x").Get("ack"))
+	c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
+	c.SendWithReceipt("DISCONNECT")
 	if login == "slow" {
 		if err := c.ExpectClose(poll.Timeout); err != nil {
 			g.t.Error(err)
@@ -464,18 +464,18 @@ func TestTenThousandComeAndGo(t *testing.T) {
 		for n := range clients {
 			c := g.pipe()
 			c.Login()
-			c.Do("SUBSCRIBE", "id", "1", "destination", "/topic/a", "receipt", "1")
+			c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/topic/a", "receipt", "1")
 			switch n % 4 {
 			case 0:
-				c.Receipt("1")
-				c.Ask("DISCONNECT")
+				c.ExpectReceipt("1")
+				c.SendWithReceipt("DISCONNECT")
 			case 1:
-				c.Receipt("1")
-				c.Do("NONSENSE")
-				c.Next("ERROR")
+				c.ExpectReceipt("1")
+				c.SendCommand("NONSENSE")
+				c.ExpectFrame("ERROR")
 			case 2:
-				c.Receipt("1")
-				c.Ask("UNSUBSCRIBE", "id", "1")
+				c.ExpectReceipt("1")
+				c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
 			}
 			_ = c.Close()
 		}

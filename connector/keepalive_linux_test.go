@@ -29,7 +29,7 @@ func (l shownSockets) Accept() (net.Conn, error) {
 // TestKeepAliveBelowEverything: keep-alive is set on the socket, whatever it is wrapped in (DESIGN section 3, FR-154).
 func TestKeepAliveBelowEverything(t *testing.T) {
 	s := rig.Start(t, nil)
-	pair, err := tls.LoadX509KeyPair(rig.Authority().Server(t))
+	pair, err := tls.LoadX509KeyPair(rig.Authority().ServerCertFiles(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func TestKeepAliveBelowEverything(t *testing.T) {
 	accepted := make(chan *net.TCPConn, 1)
 	wrapped := tls.NewListener(listen.Stall(shownSockets{l, accepted}, poll.Timeout), &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12})
 	go func() { _ = s.Serve(wrapped) }() // It ends with the server.
-	nc, err := tls.Dial("tcp", l.Addr().String(), rig.Authority().Trust())
+	nc, err := tls.Dial("tcp", l.Addr().String(), rig.Authority().ClientConfig())
 	if err != nil {
 		t.Fatal(err)
 	}

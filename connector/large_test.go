@@ -40,7 +40,7 @@ func TestManyConsumersOfLargeMessagesLeaveTheLinkToNATSUp(t *testing.T) {
 		all[i] = g.dial()
 	}
 	for i, c := range all {
-		c.Do("SUBSCRIBE", "id", "1", "destination", fmt.Sprint("/queue/k", i%queues), "ack", "client")
+		c.SendCommand("SUBSCRIBE", "id", "1", "destination", fmt.Sprint("/queue/k", i%queues), "ack", "client")
 	}
 	numbers := make(chan int, messages)
 	var readers sync.WaitGroup
@@ -103,7 +103,7 @@ func TestClientThatReadsNothingHoldsABoundedAmount(t *testing.T) {
 	before := heap()
 	c := g.dial()
 	for i := range subscriptions {
-		c.Do("SUBSCRIBE", "id", fmt.Sprint(i), "destination", "/queue/big", "ack", "client")
+		c.SendCommand("SUBSCRIBE", "id", fmt.Sprint(i), "destination", "/queue/big", "ack", "client")
 	}
 	poll.True(t, "the client's limit is used up", g.TakeStarved)
 	grown := 0

@@ -28,19 +28,19 @@ func TestLateAckIsAcceptedOnce(t *testing.T) {
 				p, c, d := g.dial(), g.dial(), g.dial()
 				c.subscribe("/queue/late", mode, "prefetch-count", "1")
 				p.store("/queue/late", []byte("0"))
-				held := c.Next("MESSAGE")
+				held := c.ExpectFrame("MESSAGE")
 				d.subscribe("/queue/late", "client-individual", long...)
-				again := d.Next("MESSAGE") // c has held it too long.
+				again := d.ExpectFrame("MESSAGE") // c has held it too long.
 				if got, want := again.Get("redelivered"), "true"; got != want {
 					t.Errorf("redelivered:%s, want %s", got, want)
 				}
-				c.Do(command, "id", held.Get("ack"), "receipt", "late")
-				c.Receipt("late")
+				c.SendCommand(command, "id", held.Get("ack"), "receipt", "late")
+				c.ExpectReceipt("late")
 				if got := g.LateAcks(); got != 1 {
 					t.Errorf("%d late ACKs are counted, want 1", got)
 				}
-				c.Do(command, "id", held.Get("ack"), "receipt", "twice")
-				if got := c.Refused("is settled already").Get("receipt-id"); got != "twice" {
+				c.SendCommand(command, "id", held.Get("ack"), "receipt", "twice")
+				if got := c.ExpectError("is settled already").Get("receipt-id"); got != "twice" {
 					t.Errorf("the ERROR has receipt-id %q, want twice", got)
 				}
 				if got := g.LateAcks(); got != 1 {
@@ -49,7 +49,7 @@ func TestLateAckIsAcceptedOnce(t *testing.T) {
 				_ = d.Close() // Without ACK: the message must still be there.
 				e := g.dial()
 				e.subscribe("/queue/late", "auto")
-				if got, want := e.Next("MESSAGE").Get("x-delivery-count"), "3"; got != want {
+				if got, want := e.ExpectFrame("MESSAGE").Get("x-delivery-count"), "3"; got != want {
 					t.Errorf("x-delivery-count:%s, want %s", got, want)
 				}
 			})
@@ -64,12 +64,12 @@ func TestCumulativeAckCoversWhatWasHeldTooLong(t *testing.T) {
 	p, c, d := g.dial(), g.dial(), g.dial()
 	c.subscribe("/queue/late", "client", "prefetch-count", "1")
 	p.store("/queue/late", []byte("0"))
-	first := c.Next("MESSAGE")
+	first := c.ExpectFrame("MESSAGE")
 	d.subscribe("/queue/late", "client", append(long, "prefetch-count", "1")...)
-	d.Next("MESSAGE")
+	d.ExpectFrame("MESSAGE")
 	p.store("/queue/late", []byte("1"))
-	second := c.Next("MESSAGE")
-	c.Do("ACK", "id", second.Get("ack"), "receipt", "both")
+	second := c.ExpectFrame("MESSAGE")
+	c.SendCommand("ACK", "id", second.Get("ack"), "receipt", "both")
 	// Held for no longer than it takes or not, the second may come again before the RECEIPT.
 	f := c.nextBut("MESSAGE")
 	if f.Command != "RECEIPT" || f.Get("receipt-id") != "both" {
@@ -78,7 +78,7 @@ func TestCumulativeAckCoversWhatWasHeldTooLong(t *testing.T) {
 	if got := g.LateAcks(); got == 0 {
 		t.Error("no late ACK is counted")
 	}
-	c.Do("ACK", "id", first.Get("ack"))
+	c.SendCommand("ACK", "id", first.Get("ack"))
 	if f := c.nextBut("MESSAGE"); f.Command != "ERROR" {
 		t.Errorf("got %s for an ACK of what is settled already, want an ERROR", f)
 	}
@@ -97,14 +97,14 @@ func TestAckMayCrossTheUnsubscribe(t *testing.T) {
 					}
 					ids := make([]string, 3)
 					for i := range ids {
-						ids[i] = c.Next("MESSAGE").Get("ack")
+						ids[i] = c.ExpectFrame("MESSAGE").Get("ack")
 					}
-					c.Do("UNSUBSCRIBE", "id", "1", "receipt", "u")
-					c.Do("ACK", "id", ids[0], "receipt", "a")
-					c.Do("NACK", "id", ids[2])
-					c.Do("NACK", "id", ids[1], "receipt", "n")
+					c.SendCommand("UNSUBSCRIBE", "id", "1", "receipt", "u")
+					c.SendCommand("ACK", "id", ids[0], "receipt", "a")
+					c.SendCommand("NACK", "id", ids[2])
+					c.SendCommand("NACK", "id", ids[1], "receipt", "n")
 					for _, id := range []string{"u", "a", "n"} {
-						c.Receipt(id)
+						c.ExpectReceipt(id)
 					}
 					if got := g.LateAcks(); got != 3 {
 						t.Errorf("%d late ACKs are counted, want 3", got)
@@ -115,8 +115,8 @@ func TestAckMayCrossTheUnsubscribe(t *testing.T) {
 						d.inOrder(0, 2) // All went back; none is settled.
 					}
 					c.subscribe(destination, mode) // Under the same id; not the same subscription.
-					c.Do("ACK", "id", ids[0][:len(ids[0])-1]+"9", "receipt", "never")
-					if got := c.Refused("delivered on this connection").Get("receipt-id"); got != "never" {
+					c.SendCommand("ACK", "id", ids[0][:len(ids[0])-1]+"9", "receipt", "never")
+					if got := c.ExpectError("delivered on this connection").Get("receipt-id"); got != "never" {
 						t.Errorf("the ERROR has receipt-id %q, want never", got)
 					}
 				})
@@ -134,13 +134,13 @@ func TestAckOfALongEndedSubscription(t *testing.T) {
 		for n := range 300 {
 			c.subscribe("/topic/many", "client-individual")
 			p.send("/topic/many", []byte("x"))
-			if m := c.Next("MESSAGE"); n == 0 {
+			if m := c.ExpectFrame("MESSAGE"); n == 0 {
 				first = m.Get("ack")
 			}
-			c.Ask("UNSUBSCRIBE", "id", "1")
+			c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
 		}
-		c.Do("ACK", "id", first, "receipt", "late")
-		c.Receipt("late")
+		c.SendCommand("ACK", "id", first, "receipt", "late")
+		c.ExpectReceipt("late")
 	})
 }
 
@@ -150,14 +150,14 @@ func TestCommitCoversWhatWasHeldTooLong(t *testing.T) {
 		p, c, d := g.dial(), g.dial(), g.dial()
 		c.subscribe("/queue/late", "client", "prefetch-count", "1", "x-ack-wait", "5000")
 		p.store("/queue/late", []byte("0"))
-		c.Next("MESSAGE")
-		again := c.Next("MESSAGE")
-		c.Ask("BEGIN", "transaction", "t")
-		c.Do("ACK", "id", again.Get("ack"), "transaction", "t")
-		c.Do("COMMIT", "transaction", "t", "receipt", "c")
-		c.Refused("COMMIT refused")
+		c.ExpectFrame("MESSAGE")
+		again := c.ExpectFrame("MESSAGE")
+		c.SendWithReceipt("BEGIN", "transaction", "t")
+		c.SendCommand("ACK", "id", again.Get("ack"), "transaction", "t")
+		c.SendCommand("COMMIT", "transaction", "t", "receipt", "c")
+		c.ExpectError("COMMIT refused")
 		d.subscribe("/queue/late", "auto")
-		d.Message("0")
+		d.ExpectMessage("0")
 	})
 }
 
@@ -167,15 +167,15 @@ func TestCommitThatMayHaveBeenDone(t *testing.T) {
 		c, d := g.dial(), g.dial()
 		c.store("/queue/in", []byte("job"))
 		c.subscribe("/queue/in", "client-individual")
-		job := c.Next("MESSAGE")
-		c.Ask("BEGIN", "transaction", "t")
-		c.Do("ACK", "id", job.Get("ack"), "transaction", "t")
+		job := c.ExpectFrame("MESSAGE")
+		c.SendWithReceipt("BEGIN", "transaction", "t")
+		c.SendCommand("ACK", "id", job.Get("ack"), "transaction", "t")
 		c.send("/queue/out", []byte("made"), "transaction", "t")
-		c.Do("COMMIT", "transaction", "t", "x-dedup-id", "k", "receipt", "c")
-		if got := c.Refused("NATS is not available").Get("receipt-id"); got != "c" {
+		c.SendCommand("COMMIT", "transaction", "t", "x-dedup-id", "k", "receipt", "c")
+		if got := c.ExpectError("NATS is not available").Get("receipt-id"); got != "c" {
 			t.Errorf("the ERROR has receipt-id %q, want c", got)
 		}
 		d.subscribe("/queue/in", "auto")
-		d.Message("job")
+		d.ExpectMessage("job")
 	})
 }

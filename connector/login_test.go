@@ -18,9 +18,9 @@ func TestClockThatIsSetBack(t *testing.T) {
 		c := g.pipe()
 		c.Login("passcode", token)
 		g.LookAtTheClock()
-		c.Ask("BEGIN", "transaction", "t")
+		c.SendWithReceipt("BEGIN", "transaction", "t")
 		g.LookAtTheClock()
-		c.Refused("token expired")
+		c.ExpectError("token expired")
 		if late := time.Since(end); late < 0 || late > time.Second {
 			t.Errorf("ended %s after its token", late)
 		}

@@ -44,7 +44,7 @@ func TestClientsThatJoinATopicTogetherSeeTheirOwnMessages(t *testing.T) {
 			return
 		}
 		for _, c := range clients {
-			c.Do("UNSUBSCRIBE", "id", id)
+			c.SendCommand("UNSUBSCRIBE", "id", id)
 		}
 	}
 }

@@ -64,12 +64,12 @@ func TestClientsBehindProxies(t *testing.T) {
 		first  = "PROXY TCP4 203.0.113.7 192.0.2.1 4711 61613\r\n"
 		second = "\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c\xcb\x00\x71\x07\xc0\x00\x02\x01\x12\x67\xf0\xad"
 	)
-	transport := &http.Transport{TLSClientConfig: signer.Trust(), DisableKeepAlives: true}
+	transport := &http.Transport{TLSClientConfig: signer.ClientConfig(), DisableKeepAlives: true}
 	web := &http.Client{Transport: transport}
 	for over, dial := range map[string]func(address string) (*stompclient.Conn, error){
 		"tcp": stompclient.Dial,
 		"tls": func(address string) (*stompclient.Conn, error) {
-			nc, err := tls.Dial("tcp", address, signer.Trust())
+			nc, err := tls.Dial("tcp", address, signer.ClientConfig())
 			if err != nil {
 				return nil, err
 			}
@@ -79,11 +79,11 @@ func TestClientsBehindProxies(t *testing.T) {
 			return stompclient.DialWebSocket("ws://" + address + "/stomp")
 		},
 		"wss": func(address string) (*stompclient.Conn, error) {
-			return stompclient.DialWebSocketBy(web, "wss://"+address+"/stomp", nil)
+			return stompclient.DialWebSocketWithClient(web, "wss://"+address+"/stomp", nil)
 		},
 	} {
 		for version, header := range map[string]string{"1": first, "2": second} {
-			conn, err := dial(proxy(t, header, g.At(over)))
+			conn, err := dial(proxy(t, header, g.ListenerAddr(over)))
 			if err != nil {
 				t.Fatalf("%s, version %s: %v", over, version, err)
 			}
@@ -91,7 +91,7 @@ func TestClientsBehindProxies(t *testing.T) {
 			c.Login("login", over+version)
 			c.Subscribe("1", "/topic/"+over+version)
 			c.Publish("/topic/"+over+version, strings.Repeat("x", 100_000))
-			c.Message(strings.Repeat("x", 100_000))
+			c.ExpectMessage(strings.Repeat("x", 100_000))
 		}
 	}
 	clients := g.Connections()
@@ -106,7 +106,7 @@ func TestClientsBehindProxies(t *testing.T) {
 
 	// The admin listener takes them for what they are: on another machine.
 	for path, want := range map[string]int{"/readyz": http.StatusOK, "/api/v1/connections": http.StatusUnauthorized} {
-		resp, err := web.Get("http://" + proxy(t, first, g.At("admin")) + path)
+		resp, err := web.Get("http://" + proxy(t, first, g.ListenerAddr("admin")) + path)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -115,7 +115,7 @@ func TestClientsBehindProxies(t *testing.T) {
 			t.Errorf("%s: got %s, want %d", path, resp.Status, want)
 		}
 	}
-	if resp, err := web.Get("http://" + g.At("admin") + "/readyz"); err == nil {
+	if resp, err := web.Get("http://" + g.ListenerAddr("admin") + "/readyz"); err == nil {
 		_ = resp.Body.Close()
 		t.Errorf("without a header: got %s", resp.Status)
 	}

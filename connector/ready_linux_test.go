@@ -87,7 +87,7 @@ func TestFullDisk(t *testing.T) {
 	f := stompclient.Frame{Command: "RECEIPT"}
 	for ; f.Command == "RECEIPT"; stored++ {
 		c.send("/queue/a", body, "receipt", "r")
-		f = c.Any()
+		f = c.ReadAny()
 	}
 	stored--
 	if f.Get("message") != notStored {
@@ -100,7 +100,7 @@ func TestFullDisk(t *testing.T) {
 	c = g.dial()
 	c.subscribe("/queue/a", "client-individual")
 	for range stored {
-		c.Do("ACK", "id", c.Next("MESSAGE").Get("ack"))
+		c.SendCommand("ACK", "id", c.ExpectFrame("MESSAGE").Get("ack"))
 	}
 	g.storing(http.StatusOK, "ok")
 	c.store("/queue/b", body)
@@ -110,7 +110,7 @@ func TestFullDisk(t *testing.T) {
 		t.Fatalf("filling the disk: got %v, want that it is full", err)
 	}
 	c.send("/queue/b", []byte("x"), "receipt", "r")
-	c.Refused(notStored)
+	c.ExpectError(notStored)
 	g.storing(http.StatusServiceUnavailable, "is full")
 	if err := os.Remove(fill); err != nil {
 		t.Fatal(err)
@@ -135,9 +135,9 @@ func TestStoreIsGone(t *testing.T) {
 	if status, text := g.readiness("?verbose"); status != http.StatusOK || !strings.Contains(text, `{"name":"store","ok":false,"reason":"messages cannot be stored`) {
 		t.Errorf("readyz?verbose: got %d %s", status, text)
 	}
-	c.Ask("SEND", "destination", "/topic/a")
+	c.SendWithReceipt("SEND", "destination", "/topic/a")
 	c.send("/queue/a", []byte("y"), "receipt", "r")
-	c.Refused(notStored)
+	c.ExpectError(notStored)
 	if err := os.Mkdir(store, 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,7 @@ func TestReceiptsWaitForTheFramesBefore(t *testing.T) {
 				c.send("/queue/a", nil, "receipt", "first")
 				c.send("/queue/b", nil, "receipt", "second")
 				c.send("/topic/a", []byte("0"), "receipt", "third")
-				c.Do("BEGIN", "transaction", "t", "receipt", "fourth")
+				c.SendCommand("BEGIN", "transaction", "t", "receipt", "fourth")
 				d.inOrder(0, 0) // The topic's SEND has taken effect.
 				confirm[1](nil)
 				if f, err := c.Read(time.Second); !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -33,13 +33,13 @@ func TestReceiptsWaitForTheFramesBefore(t *testing.T) {
 				}
 				confirm[0](tt.fault)
 				if tt.fault != nil {
-					if got := c.Refused("queue full").Get("receipt-id"); got != "first" {
+					if got := c.ExpectError("queue full").Get("receipt-id"); got != "first" {
 						t.Errorf("the ERROR has receipt-id %q, want first", got)
 					}
 					return
 				}
 				for _, id := range []string{"first", "second", "third", "fourth"} {
-					c.Receipt(id)
+					c.ExpectReceipt(id)
 				}
 			})
 		})

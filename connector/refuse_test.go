@@ -21,13 +21,13 @@ func TestQueueWhoseStreamNameIsTakenIsRefused(t *testing.T) {
 	c.inOrder(0, 0)
 	for range 2 {
 		d := g.dial()
-		d.Do("SUBSCRIBE", "id", "1", "destination", other, "receipt", "r")
-		if got := d.Refused(refusal).Get("receipt-id"); got != "r" {
+		d.SendCommand("SUBSCRIBE", "id", "1", "destination", other, "receipt", "r")
+		if got := d.ExpectError(refusal).Get("receipt-id"); got != "r" {
 			t.Errorf("the ERROR has receipt-id %q, want r", got)
 		}
 		d = g.dial()
 		d.send(other, []byte("stray"), "receipt", "s")
-		if got := d.Refused(refusal).Get("receipt-id"); got != "s" {
+		if got := d.ExpectError(refusal).Get("receipt-id"); got != "s" {
 			t.Errorf("the ERROR has receipt-id %q, want s", got)
 		}
 	}
@@ -68,16 +68,16 @@ func TestCommitWithAPartThatNATSCannotTakeDoesNothing(t *testing.T) {
 			})
 			c, d := g.dial(), g.dial()
 			d.subscribeAs("t", topic, "auto")
-			c.Do("BEGIN", "transaction", "t")
+			c.SendCommand("BEGIN", "transaction", "t")
 			c.send(queue, []byte("stored"), "transaction", "t")
 			tt.parts(c)
 			// The server may have refused and closed already, which the ERROR tells.
 			_ = c.Send(stompclient.New("COMMIT", "transaction", "t", "receipt", "c"))
-			c.Refused(tt.refusal)
+			c.ExpectError(tt.refusal)
 			p := g.dial()
 			p.store(queue, []byte("0"))
 			p.send(topic, []byte("0"), "receipt", "t")
-			p.Receipt("t")
+			p.ExpectReceipt("t")
 			d.inOrder(0, 0) // On the topic there is nothing else.
 			d.subscribeAs("q", queue, "auto")
 			d.inOrder(0, 0) // Nor in the queue.
@@ -89,8 +89,8 @@ func TestGroupWithNoLocalIsRefused(t *testing.T) {
 	g := start(t, nil)
 	c, d := g.dial(), g.dial()
 	d.subscribe("/topic/g", "auto", "x-group", "w")
-	c.Do("SUBSCRIBE", "id", "1", "destination", "/topic/g", "x-group", "w", "no-local", "true", "receipt", "r")
-	if got := c.Refused("x-group and no-local").Get("receipt-id"); got != "r" {
+	c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/topic/g", "x-group", "w", "no-local", "true", "receipt", "r")
+	if got := c.ExpectError("x-group and no-local").Get("receipt-id"); got != "r" {
 		t.Errorf("the ERROR has receipt-id %q, want r", got)
 	}
 	c = g.dial()
@@ -123,14 +123,14 @@ func TestIDThatCannotBeEchoedIsRefused(t *testing.T) {
 			{"1.1", "id", stompclient.New("SUBSCRIBE", "destination", "/topic/echo", "id", "a\rb")},
 		} {
 			c := g.dialVersion(tt.version)
-			c.DoFrame(tt.frame)
-			f := c.Refused("header " + tt.header + " holds what STOMP " + tt.version + " cannot represent")
+			c.SendFrame(tt.frame)
+			f := c.ExpectError("header " + tt.header + " holds what STOMP " + tt.version + " cannot represent")
 			if id, has := f.Lookup("receipt-id"); has {
 				t.Errorf("%s %s: the ERROR has receipt-id %q", tt.version, tt.frame, id)
 			}
 		}
 		c := g.dial()
 		c.send("/topic/echo", nil, "receipt", "a\r\n:\\b")
-		c.Receipt("a\r\n:\\b") // 1.2 can.
+		c.ExpectReceipt("a\r\n:\\b") // 1.2 can.
 	})
 }

@@ -26,7 +26,7 @@ func TestMessagesHeldAtShutdownAreNotHandedRound(t *testing.T) {
 		c.subscribe("/queue/held", "client", "prefetch-count", "10")
 		p.store("/queue/held", numbered(each, 0)...)
 		for range each {
-			c.Next("MESSAGE")
+			c.ExpectFrame("MESSAGE")
 		}
 		all = append(all, c)
 	}
@@ -50,7 +50,7 @@ func TestMessagesHeldAtShutdownAreNotHandedRound(t *testing.T) {
 	c.subscribe("/queue/held", "client")
 	for range holders {
 		for want := range each {
-			f := c.Next("MESSAGE")
+			f := c.ExpectFrame("MESSAGE")
 			if got := number(t, f); got != want {
 				t.Fatalf("got message %d, want %d", got, want)
 			}
@@ -60,7 +60,7 @@ func TestMessagesHeldAtShutdownAreNotHandedRound(t *testing.T) {
 		}
 	}
 	c.subscribeAs("2", "/queue/other", "client")
-	f := c.Next("MESSAGE")
+	f := c.ExpectFrame("MESSAGE")
 	if v, has := f.Lookup("redelivered"); has {
 		t.Errorf("redelivered:%s on a message that nobody has had", v)
 	}
@@ -122,7 +122,7 @@ func TestFailedStartKeepsTheMarks(t *testing.T) {
 			d := g.dial()
 			d.subscribe("/queue/marks", "client")
 			for i, want := range tt.want {
-				f := d.Next("MESSAGE")
+				f := d.ExpectFrame("MESSAGE")
 				if got := f.Get("redelivered") == "true"; number(t, f) != i || got != want {
 					t.Errorf("%s: want message %d with redelivered %t", f, i, want)
 				}

@@ -69,7 +69,7 @@ func TestMessagesOfASlowConsumerComeBackAtOnce(t *testing.T) {
 // nextNew is the number of the next message, which must not be among those seen.
 func (c *client) nextNew(seen map[int]bool) int {
 	c.t.Helper()
-	n := number(c.t, c.Next("MESSAGE"))
+	n := number(c.t, c.ExpectFrame("MESSAGE"))
 	if seen[n] {
 		c.t.Fatalf("message %d came twice", n)
 	}
@@ -102,7 +102,7 @@ func TestAutoMessagesComeBackInOrderAfterAReset(t *testing.T) {
 				p.store(queue, []byte(fmt.Sprint(messages))) // There is always one to come.
 				d := g.dial()
 				d.subscribe(queue, "auto", "prefetch-count", "1000")
-				first := number(t, d.Next("MESSAGE")) // What the socket had is gone.
+				first := number(t, d.ExpectFrame("MESSAGE")) // What the socket had is gone.
 				d.inOrder(first+1, messages)
 				_ = d.Close() // Without anything in hand.
 				poll.True(t, "the session is over", func() bool { return g.Sessions() == 1 })
@@ -143,8 +143,8 @@ func TestUnsubscribeFreesRoomForTheOthersAtOnce(t *testing.T) {
 	begin := time.Now()
 	c.subscribeAs("b", "/queue/b", "client")
 	poll.True(t, "a subscription finds no room", g.TakeStarved)
-	c.Do("UNSUBSCRIBE", "id", "a")
-	if got := c.Next("MESSAGE").Get("subscription"); got != "b" {
+	c.SendCommand("UNSUBSCRIBE", "id", "a")
+	if got := c.ExpectFrame("MESSAGE").Get("subscription"); got != "b" {
 		t.Errorf("got a message of subscription %q, want b", got)
 	}
 	if took := time.Since(begin); took >= tick {

@@ -74,7 +74,7 @@ func (g *node) dial() *client {
 func (g *node) dialVersion(version string) *client {
 	g.t.Helper()
 	if g.memory == nil {
-		return &client{rig.ConnectVersion(g.t, g.At("tcp"), version), g.t}
+		return &client{rig.ConnectVersion(g.t, g.ListenerAddr("tcp"), version), g.t}
 	}
 	c := g.pipe()
 	if _, err := c.Connect(version); err != nil {
@@ -101,7 +101,7 @@ func (g *node) pipe() *client {
 // send sends a message.
 func (c *client) send(destination string, body []byte, nameValue ...string) {
 	c.t.Helper()
-	c.DoFrame(rig.Send(destination, body, nameValue...))
+	c.SendFrame(rig.Send(destination, body, nameValue...))
 }
 
 // store sends messages to a queue and returns when all are stored.
@@ -110,7 +110,7 @@ func (c *client) store(destination string, bodies ...[]byte) {
 	for i, body := range bodies {
 		if i == len(bodies)-1 {
 			c.send(destination, body, "receipt", "stored") // Receipts come in order: it speaks for all.
-			c.Receipt("stored")
+			c.ExpectReceipt("stored")
 			return
 		}
 		c.send(destination, body)
@@ -125,8 +125,8 @@ func (c *client) subscribe(destination, ack string, nameValue ...string) {
 
 func (c *client) subscribeAs(id, destination, ack string, nameValue ...string) {
 	c.t.Helper()
-	c.Do("SUBSCRIBE", append(nameValue, "id", id, "destination", destination, "ack", ack, "receipt", "sub-"+id)...)
-	c.Receipt("sub-" + id)
+	c.SendCommand("SUBSCRIBE", append(nameValue, "id", id, "destination", destination, "ack", ack, "receipt", "sub-"+id)...)
+	c.ExpectReceipt("sub-" + id)
 }
 
 // numbered are bodies that begin with their numbers, of about so many octets each.
@@ -153,7 +153,7 @@ func number(t *testing.T, f stompclient.Frame) int {
 func (c *client) inOrder(first, last int) {
 	c.t.Helper()
 	for want := first; want <= last; want++ {
-		if got := number(c.t, c.Next("MESSAGE")); got != want {
+		if got := number(c.t, c.ExpectFrame("MESSAGE")); got != want {
 			c.t.Fatalf("got message %d, want %d of %d to %d", got, want, first, last)
 		}
 	}

@@ -45,7 +45,7 @@ func TestUserRemovedDuringLogin(t *testing.T) {
 	write(t, file, "alice:"+hash+":\n")
 	inMemory(t, func(cfg *connector.Config) { cfg.Auth.Mode, cfg.Auth.UsersFile = "users", file }, func(t *testing.T, g *node) {
 		c := g.pipe()
-		c.Do("CONNECT", "accept-version", "1.2", "login", "alice", "passcode", "wonderland")
+		c.SendCommand("CONNECT", "accept-version", "1.2", "login", "alice", "passcode", "wonderland")
 		write(t, file, "bob:"+hash+":\n")
 		if err := g.Reload(); err != nil {
 			t.Fatal(err)
@@ -76,7 +76,7 @@ func TestStopDuringLogin(t *testing.T) {
 		var all []*client
 		for i := range clients {
 			c := g.pipe()
-			c.Do("CONNECT", "accept-version", "1.2", "login", fmt.Sprint("alice", i), "passcode", "wonderland")
+			c.SendCommand("CONNECT", "accept-version", "1.2", "login", fmt.Sprint("alice", i), "passcode", "wonderland")
 			all = append(all, c)
 		}
 		g.stop()
@@ -108,7 +108,7 @@ func TestExpiryWhenTheClockIsPutBack(t *testing.T) {
 		c := g.pipe()
 		c.Login("passcode", token)
 		g.PutClockBack(300 * time.Millisecond)
-		c.Refused("token expired")
+		c.ExpectError("token expired")
 	})
 }
 
@@ -127,7 +127,7 @@ func TestRevokedReaderIsNotWaitedFor(t *testing.T) {
 		writer := g.dial()
 		for i := range 100 {
 			writer.send("/topic/a", []byte(fmt.Sprint(i)), "receipt", "sent")
-			writer.Receipt("sent")
+			writer.ExpectReceipt("sent")
 		}
 		write(t, file, "p, *, events, b, *, allow\n")
 		begun := time.Now()
@@ -151,7 +151,7 @@ func TestDeletingADurableNeedsTheRight(t *testing.T) {
 	write(t, file, both)
 	g := start(t, func(cfg *connector.Config) { cfg.Authz.Policy = file })
 	connect := func() *client {
-		return &client{rig.Connect(t, g.At("tcp"), "login", "anna"), t}
+		return &client{rig.Connect(t, g.ListenerAddr("tcp"), "login", "anna"), t}
 	}
 	load := func(policy string) {
 		write(t, file, policy)
@@ -162,7 +162,7 @@ func TestDeletingADurableNeedsTheRight(t *testing.T) {
 	c := connect()
 	c.subscribe("/topic-store/secret", "client", "durable-subscription-name", "d")
 	load(strings.Split(both, "\n")[1] + "\n")
-	c.Refused("access denied, no right to read /topic-store/secret")
+	c.ExpectError("access denied, no right to read /topic-store/secret")
 	for _, destination := range []string{"", "/topic-store/open", "/topic-store/secret"} {
 		c := connect()
 		headers := []string{"id", "1", "durable-subscription-name", "d", "receipt", "deleted"}
@@ -173,13 +173,13 @@ func TestDeletingADurableNeedsTheRight(t *testing.T) {
 		if destination == "/topic-store/open" {
 			want = "the durable subscription d has another destination"
 		}
-		c.Do("UNSUBSCRIBE", headers...)
-		c.Refused(want)
+		c.SendCommand("UNSUBSCRIBE", headers...)
+		c.ExpectError(want)
 	}
 	load(both)
 	c = connect()
-	c.Do("UNSUBSCRIBE", "id", "1", "durable-subscription-name", "d", "receipt", "deleted")
-	c.Receipt("deleted")
-	c.Do("UNSUBSCRIBE", "id", "1", "durable-subscription-name", "d", "receipt", "deleted")
-	c.Refused("no durable subscription d exists")
+	c.SendCommand("UNSUBSCRIBE", "id", "1", "durable-subscription-name", "d", "receipt", "deleted")
+	c.ExpectReceipt("deleted")
+	c.SendCommand("UNSUBSCRIBE", "id", "1", "durable-subscription-name", "d", "receipt", "deleted")
+	c.ExpectError("no durable subscription d exists")
 }

@@ -24,7 +24,7 @@ import (
 func secureServer(t *testing.T, change func(*connector.Config)) (g *node, signer *rig.Issuer, files connector.TLSListener) {
 	t.Helper()
 	signer = rig.NewIssuer()
-	files.CertFile, files.KeyFile = signer.Server(t)
+	files.CertFile, files.KeyFile = signer.ServerCertFiles(t)
 	g = start(t, func(c *connector.Config) {
 		c.Listeners.TLS = connector.TLSListener{Address: "127.0.0.1:0", CertFile: files.CertFile, KeyFile: files.KeyFile}
 		c.Listeners.WSS = connector.WSListener{
@@ -40,7 +40,7 @@ func secureServer(t *testing.T, change func(*connector.Config)) (g *node, signer
 // secureClient connects over TLS.
 func (g *node) secureClient(trust *tls.Config) *client {
 	g.t.Helper()
-	c := g.Come(rig.Visit{Over: "tls", Trust: trust})
+	c := g.Dial(rig.DialOptions{Listener: "tls", TLS: trust})
 	c.Login()
 	return &client{c, g.t}
 }
@@ -51,32 +51,32 @@ func relay(t *testing.T, from, to *client, topic string) {
 	to.Subscribe(topic, topic)
 	body := strings.Repeat("x", 100_000)
 	from.Publish(topic, body)
-	to.Message(body)
+	to.ExpectMessage(body)
 }
 
 func TestTLSListener(t *testing.T) {
 	g, signer, files := secureServer(t, nil)
-	trust := signer.Trust()
+	trust := signer.ClientConfig()
 	live := g.secureClient(trust)
 	relay(t, live, g.dial(), "/topic/a")
 	old := trust.Clone()
 	old.MinVersion, old.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
-	if nc, err := tls.Dial("tcp", g.At("tls"), old); err == nil {
+	if nc, err := tls.Dial("tcp", g.ListenerAddr("tls"), old); err == nil {
 		_ = nc.Close()
 		t.Error("TLS 1.1 is accepted")
 	}
 	signer = rig.NewIssuer()
-	cert, key := rig.Encode(signer.Sign(x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}, time.Now().Add(time.Hour)))
-	rig.Replace(t, files.CertFile, cert)
-	rig.Replace(t, files.KeyFile, key)
-	trust = signer.Trust()
+	cert, key := rig.EncodeKeyPair(signer.Sign(x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}, time.Now().Add(time.Hour)))
+	rig.ReplaceFile(t, files.CertFile, cert)
+	rig.ReplaceFile(t, files.KeyFile, key)
+	trust = signer.ClientConfig()
 	if err := g.Reload(); err != nil {
 		t.Fatal(err)
 	}
 	next := g.secureClient(trust) // Trusts the new certificate only.
 	relay(t, live, next, "/topic/b")
 	relay(t, next, live, "/topic/c")
-	rig.Replace(t, files.KeyFile, "x")
+	rig.ReplaceFile(t, files.KeyFile, "x")
 	if err := g.Reload(); err == nil {
 		t.Error("a broken key: got no error")
 	}
@@ -99,7 +99,7 @@ func TestTLSListener(t *testing.T) {
 // TestPlainOnTLS: STOMP in clear on the port of TLS is answered in clear.
 func TestPlainOnTLS(t *testing.T) {
 	g, _, _ := secureServer(t, nil)
-	nc, err := net.Dial("tcp", g.At("tls"))
+	nc, err := net.Dial("tcp", g.ListenerAddr("tls"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +108,7 @@ func TestPlainOnTLS(t *testing.T) {
 	if f, err := c.Connect("1.2"); err == nil || f.Command != "ERROR" || !strings.Contains(f.Get("message"), "this port speaks TLS") {
 		t.Errorf("got %s, %v", f, err)
 	}
-	resp, err := http.Get("http://" + g.At("wss") + "/stomp")
+	resp, err := http.Get("http://" + g.ListenerAddr("wss") + "/stomp")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +124,7 @@ func TestFailedHandshakesInALoop(t *testing.T) {
 	g, _, _ := secureServer(t, nil)
 	const visits, told = 100, 30
 	for range visits {
-		nc, err := net.Dial("tcp", g.At("tls"))
+		nc, err := net.Dial("tcp", g.ListenerAddr("tls"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -147,12 +147,12 @@ func TestFailedHandshakesInALoop(t *testing.T) {
 // TestWSSListener with a client that sends what a browser does.
 func TestWSSListener(t *testing.T) {
 	g, signer, _ := secureServer(t, nil)
-	trust := signer.Trust()
+	trust := signer.ClientConfig()
 	transport := &http.Transport{TLSClientConfig: trust}
 	defer transport.CloseIdleConnections()
 	dial := func(origin string) (*websocket.Conn, error) {
 		header := http.Header{"Origin": {origin}, "User-Agent": {"Mozilla/5.0"}, "Cache-Control": {"no-cache"}, "Accept-Encoding": {"gzip, deflate, br"}}
-		ws, _, err := websocket.Dial(t.Context(), "wss://"+g.At("wss")+"/stomp", &websocket.DialOptions{
+		ws, _, err := websocket.Dial(t.Context(), "wss://"+g.ListenerAddr("wss")+"/stomp", &websocket.DialOptions{
 			HTTPClient: &http.Client{Transport: transport}, HTTPHeader: header, Subprotocols: []string{"v12.stomp", "v11.stomp"},
 			CompressionMode: websocket.CompressionContextTakeover,
 		})
@@ -189,7 +189,7 @@ func TestWSSListener(t *testing.T) {
 
 // TestT6ListenerThatCannotStart is fatal, unless it is optional.
 func TestT6ListenerThatCannotStart(t *testing.T) {
-	cert, key := rig.Authority().Server(t)
+	cert, key := rig.Authority().ServerCertFiles(t)
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -237,10 +237,10 @@ func TestT6ListenerThatCannotStart(t *testing.T) {
 func TestClientCertificateIsAsked(t *testing.T) {
 	own := rig.Authority()
 	g, signer, _ := secureServer(t, func(c *connector.Config) {
-		c.Listeners.TLS.ClientCAFile = rig.Put(t, "authority.pem", string(own.PEM()))
+		c.Listeners.TLS.ClientCAFile = rig.WriteFile(t, "authority.pem", string(own.PEM()))
 	})
-	trust := signer.Trust()
-	nc, err := tls.Dial("tcp", g.At("tls"), trust)
+	trust := signer.ClientConfig()
+	nc, err := tls.Dial("tcp", g.ListenerAddr("tls"), trust)
 	if err == nil {
 		_, err = stompclient.NewConn(nc).Connect("1.2") // With TLS 1.3 the client hears of it at its first read.
 		_ = nc.Close()
@@ -248,6 +248,6 @@ func TestClientCertificateIsAsked(t *testing.T) {
 	if err == nil {
 		t.Error("a client without a certificate is let in")
 	}
-	trust.Certificates = []tls.Certificate{own.Named(t, "urn:a", time.Now().Add(time.Hour))}
+	trust.Certificates = []tls.Certificate{own.ClientCert(t, "urn:a", time.Now().Add(time.Hour))}
 	relay(t, g.secureClient(trust), g.dial(), "/topic/a")
 }

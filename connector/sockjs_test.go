@@ -37,7 +37,7 @@ func startSockJS(t *testing.T, change func(*connector.Config)) (*node, sockJSSit
 	})
 	client := &http.Client{Transport: &http.Transport{}, Timeout: 6 * poll.Timeout}
 	t.Cleanup(client.CloseIdleConnections)
-	return g, sockJSSite{t, client, "http://" + g.At("ws") + "/sockjs"}
+	return g, sockJSSite{t, client, "http://" + g.ListenerAddr("ws") + "/sockjs"}
 }
 
 // sockJSAnswer is an answer whose body may still be coming.
@@ -129,7 +129,7 @@ func TestSockJSRequests(t *testing.T) {
 func TestSockJSSetting(t *testing.T) {
 	for path, want := range map[string]int{"off": 404, "/ws": 200} {
 		g, site := startSockJS(t, func(cfg *connector.Config) { cfg.Listeners.WS.SockJS = path })
-		site.url = "http://" + g.At("ws")
+		site.url = "http://" + g.ListenerAddr("ws")
 		if got, usual := site.ask("GET /ws/info", nil).status, site.ask("GET /sockjs/info", nil).status; got != want || usual != http.StatusNotFound {
 			t.Errorf("%s: got %d, and %d at the usual path", path, got, usual)
 		}
@@ -211,7 +211,7 @@ func TestSockJSGivesBack(t *testing.T) {
 	other.store("/queue/a", []byte("held"))
 	_ = site.stream("a", "SUBSCRIBE\nid:1\ndestination:/queue/a\nack:client\n\n\x00").until("held").Close()
 	other.Subscribe("1", "/queue/a")
-	other.Message("held")
+	other.ExpectMessage("held")
 
 	site.ask("POST /0/b/xhr", nil).end()
 	site.send("b", connectFrame)
@@ -228,7 +228,7 @@ func TestSockJSGivesBack(t *testing.T) {
 		return errors.New("the message does not wait for the client")
 	})
 	other.Subscribe("2", "/queue/b")
-	other.Message("not fetched")
+	other.ExpectMessage("not fetched")
 }
 
 // TestSockJSShutdown tells who listens, and leaves no request behind: neither one that does not read nor one that sends without end.

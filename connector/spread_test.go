@@ -31,7 +31,7 @@ func TestExchangeOfTheProgramSeesItsKey(t *testing.T) {
 		}}
 	})
 	got := hearAll(t, g)
-	g.dial().AskFrame(rig.Send("/exchange/x/k, /exchange/f/part", "x"))
+	g.dial().SendFrameWithReceipt(rig.Send("/exchange/x/k, /exchange/f/part", "x"))
 	if where := got.arrive(t, 2); where != "/topic/bound /topic/part" {
 		t.Errorf("it went to %s", where)
 	}
@@ -49,7 +49,7 @@ func TestTwoWaysToOneDestination(t *testing.T) {
 	c.Subscribe("1", "/user/*")
 	for _, to := range []string{"/user/a,/exchange/own/k", "/exchange/one/k,/exchange/one/k", "/user/last"} {
 		c.Publish(to, to)
-		c.Message(to)
+		c.ExpectMessage(to)
 	}
 }
 
@@ -60,7 +60,7 @@ func TestCompositeWithAFullQueue(t *testing.T) {
 	c := g.dial()
 	c.store("/queue/full", body, body, body, body)
 	c.send("/queue/a,/topic-store/b,/queue/full", body, "receipt", "r")
-	c.Refused("queue full")
+	c.ExpectError("queue full")
 	for _, to := range []string{"/queue/a", "/topic-store/b"} {
 		if list, err := g.History(t.Context(), to, connector.HistoryOptions{}); len(list) > 0 || err != nil {
 			t.Errorf("%s: got %d messages, %v", to, len(list), err)

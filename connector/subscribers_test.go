@@ -14,8 +14,8 @@ func TestSubscribersOfADestination(t *testing.T) {
 		refused := func(text string, nameValue ...string) {
 			t.Helper()
 			c := g.as("ann")
-			c.Do("SUBSCRIBE", append(nameValue, "id", "1", "destination", alias)...)
-			c.Refused(text)
+			c.SendCommand("SUBSCRIBE", append(nameValue, "id", "1", "destination", alias)...)
+			c.ExpectError(text)
 			_ = c.Close()
 		}
 		refused("selector", "selector", "(") // It takes no place.
@@ -23,9 +23,9 @@ func TestSubscribersOfADestination(t *testing.T) {
 		first.Subscribe("1", to)
 		second.Subscribe("1", alias)
 		refused("limits.subscribers is 2")
-		first.Ask("UNSUBSCRIBE", "id", "1")
+		first.SendWithReceipt("UNSUBSCRIBE", "id", "1")
 		first.Subscribe("2", to)
-		second.Ask("DISCONNECT")
+		second.SendWithReceipt("DISCONNECT")
 		first.Subscribe("3", to)
 		refused("limits.subscribers is 2")
 	}

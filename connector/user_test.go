@@ -35,7 +35,7 @@ func natives(t *testing.T, change func(*connector.Config)) (*node, *nats.Conn) {
 // as connects a client under a name.
 func (g *node) as(login string) *client {
 	g.t.Helper()
-	return &client{rig.Connect(g.t, g.At("tcp"), "login", login), g.t}
+	return &client{rig.Connect(g.t, g.ListenerAddr("tcp"), "login", login), g.t}
 }
 
 func TestUserDestinations(t *testing.T) {
@@ -47,7 +47,7 @@ func TestUserDestinations(t *testing.T) {
 	all := func(text string) {
 		t.Helper()
 		for _, c := range []*client{phone, laptop} {
-			if f := c.Message(text); f.Get("destination") != "/user/queue/events" || f.Get("subscription") != "1" || f.Get("x") != "1" {
+			if f := c.ExpectMessage(text); f.Get("destination") != "/user/queue/events" || f.Get("subscription") != "1" || f.Get("x") != "1" {
 				t.Errorf("got %s", f)
 			}
 		}
@@ -81,7 +81,7 @@ func TestUserDestinations(t *testing.T) {
 	phone.Publish("/user/queue/events", "own", "x", "1")
 	all("own")
 	lee.Publish("/user/queue/events", "lee")
-	lee.Message("lee")
+	lee.ExpectMessage("lee")
 	hears("stomp.user.ann.queue.events", "own")
 	hears("stomp.user.ann%2Elee.queue.events", "lee")
 
@@ -89,7 +89,7 @@ func TestUserDestinations(t *testing.T) {
 		t.Errorf("to nobody: got %d, %v", n, err)
 	}
 	for _, c := range []*client{phone, laptop, lee} {
-		c.Alive()
+		c.ExpectIdle()
 	}
 }
 
@@ -109,7 +109,7 @@ func TestPublishToUserOnTopics(t *testing.T) {
 	}
 	var where []string
 	for range 6 {
-		f := ann.Message("hello")
+		f := ann.ExpectMessage("hello")
 		where = append(where, f.Get("subscription")+f.Get("destination"))
 	}
 	slices.Sort(where)
@@ -120,7 +120,7 @@ func TestPublishToUserOnTopics(t *testing.T) {
 	if n, err := g.PublishToUser(t.Context(), "ann", "/topic/news/eu", nil, nil); n != 3 || err != nil {
 		t.Errorf("without x the selectors take %d, %v", n, err)
 	}
-	bob.Alive()
+	bob.ExpectIdle()
 	got.none(t)
 }
 
@@ -139,12 +139,12 @@ func TestPublishToSession(t *testing.T) {
 		if n, err := g.PublishToSession(t.Context(), ids[1].ID, to, nil, []byte(to)); n != 1 || err != nil {
 			t.Errorf("%s: got %d, %v", to, n, err)
 		}
-		second.Message(to)
+		second.ExpectMessage(to)
 	}
 	if n, err := g.PublishToSession(t.Context(), "AAAAAAAAAAAA", "/queue/events", nil, nil); n != 0 || err != nil {
 		t.Errorf("to nobody: got %d, %v", n, err)
 	}
-	first.Alive()
+	first.ExpectIdle()
 	if m, err := heard.NextMsg(1); err == nil {
 		t.Errorf("a native client got %v", m)
 	}
@@ -154,13 +154,13 @@ func TestRefusalsOfUserDestinations(t *testing.T) {
 	g, _ := natives(t, nil)
 	for _, do := range []string{"SEND", "SUBSCRIBE"} {
 		c := g.as("")
-		c.Do(do, "destination", "/user/queue/events", "id", "1")
-		c.Refused("no login")
+		c.SendCommand(do, "destination", "/user/queue/events", "id", "1")
+		c.ExpectError("no login")
 	}
 	for header, value := range map[string]string{"x-group": "g", "durable-subscription-name": "d", "x-start": "first", "browser": "true"} {
 		c := g.as("ann")
-		c.Do("SUBSCRIBE", "destination", "/user/queue/events", "id", "1", header, value)
-		c.Refused("header " + header)
+		c.SendCommand("SUBSCRIBE", "destination", "/user/queue/events", "id", "1", header, value)
+		c.ExpectError("header " + header)
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -208,7 +208,7 @@ func TestUsersOfTwoNodes(t *testing.T) {
 	all := func(text string) {
 		t.Helper()
 		for _, c := range anns {
-			c.Message(text)
+			c.ExpectMessage(text)
 		}
 	}
 	for _, to := range []string{"/queue/events", "/topic/news"} {
@@ -230,10 +230,10 @@ func TestUsersOfTwoNodes(t *testing.T) {
 		}
 	}
 	for i, s := range second.Connections() {
-		[]*client{anns[1], anns[3], bob}[i].Message(s.ID)
+		[]*client{anns[1], anns[3], bob}[i].ExpectMessage(s.ID)
 	}
 	for _, c := range append(anns, bob) {
-		c.Alive()
+		c.ExpectIdle()
 	}
 }
 
@@ -276,7 +276,7 @@ func TestPresenceAndDisconnectOfTwoNodes(t *testing.T) {
 			t.Errorf("got %t, %v", found, err)
 		}
 		if c.text != "" {
-			c.end.Refused(c.text)
+			c.end.ExpectError(c.text)
 		} else if err := c.end.ExpectClose(poll.Timeout); err != nil {
 			t.Errorf("with an empty text: %v", err)
 		}

@@ -26,10 +26,10 @@ const (
 // arrows lists what each package of ours may import of ours. A package that is not listed may import nothing of ours.
 // A name ending in "/..." stands for every package below it.
 var arrows = map[string][]string{
-	"cmd/natstomp": {"connector", "connector/auth", "authz", "policies", "bridge/broker", "connector/frame", "connector/listen", "connector/logqueue"},
+	"cmd/natstomp": {"connector", "connector/auth", "authz", "policies", "bridge/broker", "connector/frame", "connector/internal/listen", "connector/logqueue"},
 	"connector": {
 		"bridge", "bridge/broker", "bridge/browse", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo", "bridge/rpc", "bridge/stream", "bridge/user", "router", "router/selector", "authz",
-		"connector/frame", "connector/auth", "connector/listen", "connector/logqueue", "connector/internal/...",
+		"connector/frame", "connector/auth", "connector/internal/listen", "connector/logqueue", "connector/internal/...",
 	},
 	"bridge":         {"bridge/broker", "bridge/browse", "bridge/message", "bridge/rpc", "bridge/stream", "router", "router/selector", "connector/frame"},
 	"bridge/monitor": {"bridge/broker", "router"},
@@ -40,7 +40,7 @@ var arrows = map[string][]string{
 	"bridge/user":    {"bridge/broker", "bridge/message", "router", "connector/frame"},
 	"bridge/rpc":     {"bridge/broker", "bridge/message", "router", "connector/frame"},
 	"bridge/message": {"router", "router/selector", "connector/frame"},
-	"bridge/broker":  {"bridge/fsync"},
+	"bridge/broker":  {"bridge/internal/fsync"},
 }
 
 // homes lists the packages in which each third-party library may be used. A library that is not listed has none yet:
@@ -51,14 +51,14 @@ var homes = map[string][]string{
 	"github.com/nats-io/nkeys":                                {"bridge/broker"},
 	"github.com/synadia-io/orbit.go/natscontext":              {"bridge/broker"},
 	"golang.org/x/sync":                                       {"bridge/monitor"},
-	"golang.org/x/sys":                                        {"bridge/broker", "bridge/fsync", "cmd/natstomp", "connector/listen"},
+	"golang.org/x/sys":                                        {"bridge/broker", "bridge/internal/fsync", "cmd/natstomp", "connector/internal/listen"},
 	"github.com/casbin/casbin/v2":                             {"authz"},
-	"github.com/fsnotify/fsnotify":                            {"authz", "connector/listen"},
+	"github.com/fsnotify/fsnotify":                            {"authz", "connector/internal/listen"},
 	"github.com/golang-jwt/jwt/v5":                            {"connector/auth"},
 	"github.com/MicahParks/keyfunc/v3":                        {"connector/auth"},
 	"golang.org/x/crypto":                                     {"connector/auth"},
-	"github.com/coder/websocket":                              {"connector/listen"},
-	"github.com/pires/go-proxyproto":                          {"connector/listen"},
+	"github.com/coder/websocket":                              {"connector/internal/listen"},
+	"github.com/pires/go-proxyproto":                          {"connector/internal/listen"},
 	"github.com/prometheus/client_golang":                     {"connector/internal/metrics", "connector/internal/admin"},
 	"github.com/prometheus/client_golang/prometheus":          {"connector", "connector/internal/metrics", "connector/internal/admin"},
 	"github.com/prometheus/client_golang/prometheus/promhttp": {"connector/internal/metrics", "connector/internal/admin"},
@@ -237,8 +237,8 @@ func TestRules(t *testing.T) {
 		{"bridge/rpc/request.go", module + "/bridge", false},
 		{"bridge/rpc/request.go", module + "/bridge/message", true},
 		{"bridge/message/view.go", module + "/bridge/broker", false},
-		{"bridge/broker/durable.go", module + "/bridge/fsync", true},
-		{"bridge/stream/batch.go", module + "/bridge/fsync", false},
+		{"bridge/broker/durable.go", module + "/bridge/internal/fsync", true},
+		{"bridge/stream/batch.go", module + "/bridge/internal/fsync", false},
 		{"router/selector/parser.go", module + "/router", false},
 		{"router/selector/parser.go", "github.com/nats-io/nats.go", false},
 		{"bridge/topic_test.go", module + "/bridge/broker", true},

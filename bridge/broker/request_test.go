@@ -74,7 +74,7 @@ func TestReplySubjectOfAStreamIsUsedAgain(t *testing.T) {
 		"the same stream":         {first: "S", second: "S", same: true},
 		"anybody may answer":      {},
 		"anybody might have":      {second: "S"},
-		"there may be leaf nodes": {configFile: rig.Put(t, "nats.conf", "max_connections: 100"), first: "S", second: "S"},
+		"there may be leaf nodes": {configFile: rig.WriteFile(t, "nats.conf", "max_connections: 100"), first: "S", second: "S"},
 	} {
 		cfg := config(t)
 		cfg.Embedded.ConfigFile = tt.configFile

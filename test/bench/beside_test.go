@@ -92,7 +92,7 @@ func store(b *testing.B, srv *testserver.Server, destination string) {
 			b.Fatal(err)
 		}
 	}
-	c.AskFrame(rig.Send(destination, body))
+	c.SendFrameWithReceipt(rig.Send(destination, body))
 }
 
 // readInBulk has subscribers read what is stored, until stop is called.

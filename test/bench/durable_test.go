@@ -200,7 +200,7 @@ func startSyncAlways(b *testing.B, dir string) durablePeer {
 		b.Fatal(err)
 	}
 	address := net.JoinHostPort("127.0.0.1", strconv.Itoa(rig.FreePorts(b, 1)[0]))
-	config := rig.Put(b, "nats.conf", fmt.Sprintf("listen: %q\njetstream { store_dir: %q, sync_interval: always, max_file_store: 1TB }\n",
+	config := rig.WriteFile(b, "nats.conf", fmt.Sprintf("listen: %q\njetstream { store_dir: %q, sync_interval: always, max_file_store: 1TB }\n",
 		address, subdirectory(b, dir, "nats")))
 	cmd := exec.Command(program, "-c", config)
 	if _, err := onServerCore(cmd.Start); err != nil {

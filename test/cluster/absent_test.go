@@ -16,9 +16,9 @@ func TestAbsentServer(t *testing.T) {
 	t.Parallel()
 	nodes := natsCluster(t)
 	srv := testserver.Start(t, "--nats-url", urls(nodes))
-	rig.Connect(t, srv.TCPAddr).AskFrame(rig.Send("/queue/absent", "x"))
+	rig.Connect(t, srv.TCPAddr).SendFrameWithReceipt(rig.Send("/queue/absent", "x"))
 	poll.True(t, "no server is absent", func() bool {
-		return strings.Contains(rig.Fetch(t, "http://"+srv.AdminAddr+"/api/v1/queues"), `"absent_servers":[]`)
+		return strings.Contains(rig.HTTPGet(t, "http://"+srv.AdminAddr+"/api/v1/queues"), `"absent_servers":[]`)
 	})
 	_, js := native(t, urls(nodes))
 	home, leads := homeOf(t, nodes, srv), leader(t, js, nodes, rig.QueueStream("absent"))

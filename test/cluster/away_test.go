@@ -31,13 +31,13 @@ func TestStartBeforeNATS(t *testing.T) {
 	}
 	refused(t, srv)
 	n.start(t)
-	if err := srv.Await(poll.Timeout); err != nil {
+	if err := srv.WaitReady(poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
 	if got, want := durability(t, srv), "nats;r=1"; got != want {
 		t.Errorf("durability: got %q, want %q", got, want)
 	}
-	rig.Connect(t, srv.TCPAddr).AskFrame(rig.Send("/queue/late", "x"))
+	rig.Connect(t, srv.TCPAddr).SendFrameWithReceipt(rig.Send("/queue/late", "x"))
 	_, js := native(t, n.url())
 	if _, err := js.Stream(t.Context(), rig.QueueStream("declared")); err != nil {
 		t.Errorf("the declared queue: %v", err)
@@ -52,8 +52,8 @@ func refused(t *testing.T, srv *testserver.Server) {
 		t.Fatal(err)
 	}
 	c := rig.NewClient(t, conn)
-	c.Do("CONNECT", "accept-version", "1.2")
-	if got := c.Any(); got.Command != "ERROR" || got.Get("message") != notAvailable {
+	c.SendCommand("CONNECT", "accept-version", "1.2")
+	if got := c.ReadAny(); got.Command != "ERROR" || got.Get("message") != notAvailable {
 		t.Errorf("got %s, want ERROR %s", got, notAvailable)
 	}
 	text, err := srv.Readiness()
@@ -81,15 +81,15 @@ func TestSessionOverAnOutage(t *testing.T) {
 	n := single(t, "")
 	srv := testserver.Start(t, "--nats-url", n.url())
 	c, sub := rig.Connect(t, srv.TCPAddr), rig.Connect(t, srv.TCPAddr)
-	sub.AskFrame(rig.Subscribe("s", "/topic/out"))
+	sub.SendFrameWithReceipt(rig.Subscribe("s", "/topic/out"))
 	for _, body := range []string{"1", "2", "3"} {
-		c.AskFrame(rig.Send("/queue/held", body))
+		c.SendFrameWithReceipt(rig.Send("/queue/held", body))
 	}
-	c.AskFrame(rig.Send("/queue/out", "stored 0"))
-	c.DoFrame(rig.Subscribe("held", "/queue/held", "ack", "client-individual"))
+	c.SendFrameWithReceipt(rig.Send("/queue/out", "stored 0"))
+	c.SendFrame(rig.Subscribe("held", "/queue/held", "ack", "client-individual"))
 	var acks []string
 	for range 3 {
-		acks = append(acks, c.Any().Get("ack"))
+		acks = append(acks, c.ReadAny().Get("ack"))
 	}
 	n.stop()
 	away(t, srv)
@@ -111,7 +111,7 @@ func TestSessionOverAnOutage(t *testing.T) {
 		rig.Send("/topic/out", "waits 3", "transaction", "tx"),
 		stompclient.New("COMMIT", "transaction", "tx", "receipt", "c1"),
 	} {
-		c.DoFrame(f)
+		c.SendFrame(f)
 	}
 	poll.True(t, "the frames up to t2 are read", func() bool { // What is read when NATS is back is not dropped.
 		waiting, err := strconv.Atoi(rig.Metric(t, srv.AdminAddr, "natstomp_pending_receipts"))
@@ -121,7 +121,7 @@ func TestSessionOverAnOutage(t *testing.T) {
 	var receipts []string
 	bodies := map[string][]string{}
 	for len(receipts) < 7 || len(bodies["queue"]) < 4 || len(bodies["held"]) < 1 {
-		switch f := c.Any(); f.Command {
+		switch f := c.ReadAny(); f.Command {
 		case "RECEIPT":
 			receipts = append(receipts, f.Get("receipt-id"))
 		case "MESSAGE":
@@ -144,7 +144,7 @@ func TestSessionOverAnOutage(t *testing.T) {
 		t.Errorf("given back: got %q, want %q", got, want)
 	}
 	for _, want := range []string{"waits 1", "waits 2", "waits 3"} {
-		if got := sub.Any(); string(got.Body) != want {
+		if got := sub.ReadAny(); string(got.Body) != want {
 			t.Errorf("topic: got %s, want %q", got, want)
 		}
 	}
@@ -169,7 +169,7 @@ func TestPublishTimeout(t *testing.T) {
 	n := single(t, "")
 	srv := testserver.Start(t, "--nats-url", n.url(), "--nats-publish-timeout", "5s", "--limits-heartbeat", "100ms")
 	queue, topic := rig.Connect(t, srv.TCPAddr, "heart-beat", "0,100"), rig.Connect(t, srv.TCPAddr, "heart-beat", "0,100")
-	queue.AskFrame(rig.Send("/queue/late", "x"))
+	queue.SendFrameWithReceipt(rig.Send("/queue/late", "x"))
 	n.stop()
 	away(t, srv)
 	for c, f := range map[*rig.Client]stompclient.Frame{
@@ -177,8 +177,8 @@ func TestPublishTimeout(t *testing.T) {
 		topic: rig.Send("/topic/late", "y", "receipt", "late"),
 	} {
 		start, beats := time.Now(), c.Beats()
-		c.DoFrame(f)
-		got := c.Any()
+		c.SendFrame(f)
+		got := c.ReadAny()
 		if beats = c.Beats() - beats; beats < 3 {
 			t.Errorf("got %d heart-beats while the client waited, want one each 100 ms at least", beats)
 		}
@@ -202,9 +202,9 @@ func TestStopWithoutNATS(t *testing.T) {
 			p := newProxy(t, "127.0.0.1:"+strconv.Itoa(n.port))
 			srv := testserver.Start(t, "--nats-url", p.url())
 			c := rig.Connect(t, srv.TCPAddr)
-			c.AskFrame(rig.Send("/queue/stop", "x"))
-			c.DoFrame(rig.Subscribe("s", "/queue/stop", "ack", "client"))
-			c.Any()
+			c.SendFrameWithReceipt(rig.Send("/queue/stop", "x"))
+			c.SendFrame(rig.Subscribe("s", "/queue/stop", "ack", "client"))
+			c.ReadAny()
 			waiting := map[*rig.Client]stompclient.Frame{c: rig.Send("/queue/stop", "y", "receipt", "never")}
 			for _, f := range []stompclient.Frame{
 				rig.Send("/queue/new", "y", "receipt", "never"),
@@ -222,7 +222,7 @@ func TestStopWithoutNATS(t *testing.T) {
 				away(t, srv)
 			}
 			for c, f := range waiting {
-				c.DoFrame(f)
+				c.SendFrame(f)
 			}
 			poll.True(t, "the frames", func() bool {
 				return rig.Metric(t, srv.AdminAddr, "natstomp_pending_receipts") == strconv.Itoa(len(waiting))
@@ -248,14 +248,14 @@ func TestDeletedStream(t *testing.T) {
 	a, b := testserver.Start(t, "--nats-url", n.url()), testserver.Start(t, "--nats-url", n.url())
 	_, js := native(t, n.url())
 	ca, reader := rig.Connect(t, a.TCPAddr), rig.Connect(t, b.TCPAddr)
-	ca.AskFrame(rig.Send("/queue/deleted/q", "x"))
-	reader.DoFrame(rig.Subscribe("s", "/queue/deleted/q"))
-	reader.Any()
+	ca.SendFrameWithReceipt(rig.Send("/queue/deleted/q", "x"))
+	reader.SendFrame(rig.Subscribe("s", "/queue/deleted/q"))
+	reader.ReadAny()
 	if err := js.DeleteStream(t.Context(), rig.QueueStream("deleted.q")); err != nil {
 		t.Fatal(err)
 	}
-	ca.AskFrame(rig.Send("/queue/deleted/q", "y"))
-	if f := reader.Any(); string(f.Body) != "y" {
+	ca.SendFrameWithReceipt(rig.Send("/queue/deleted/q", "y"))
+	if f := reader.ReadAny(); string(f.Body) != "y" {
 		t.Errorf("got %s, want y", f)
 	}
 	for _, srv := range []*testserver.Server{a, b} {
@@ -279,7 +279,7 @@ func TestLostStore(t *testing.T) {
 			srv := testserver.Start(t, "--nats-url", n.url())
 			c := rig.Connect(t, srv.TCPAddr)
 			store, old := filepath.Join(n.dir, "store"), filepath.Join(n.dir, "old")
-			c.AskFrame(rig.Send("/queue/lost", "1"))
+			c.SendFrameWithReceipt(rig.Send("/queue/lost", "1"))
 			if name == "old" {
 				n.stop()
 				if err := os.CopyFS(old, os.DirFS(store)); err != nil {
@@ -287,7 +287,7 @@ func TestLostStore(t *testing.T) {
 				}
 				n.start(t)
 			}
-			c.AskFrame(rig.Send("/queue/lost", "2"))
+			c.SendFrameWithReceipt(rig.Send("/queue/lost", "2"))
 			n.stop()
 			if err := os.RemoveAll(store); err != nil {
 				t.Fatal(err)
@@ -298,7 +298,7 @@ func TestLostStore(t *testing.T) {
 				}
 			}
 			n.start(t)
-			c.AskFrame(rig.Send("/queue/lost", "3"))
+			c.SendFrameWithReceipt(rig.Send("/queue/lost", "3"))
 			poll.True(t, "the loss", func() bool { return rig.Metric(t, srv.AdminAddr, "natstomp_lost_streams_total") == "1" })
 		})
 	}

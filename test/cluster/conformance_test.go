@@ -144,10 +144,10 @@ func TestRights(t *testing.T) {
 	n := single(t, documentedUsers(t))
 	srv := testserver.Start(t, "--nats-url", "nats://stomp:secret@127.0.0.1:"+strconv.Itoa(n.port))
 	c := rig.Connect(t, srv.TCPAddr)
-	c.AskFrame(rig.Subscribe("s", "/topic/app/x"))
-	c.AskFrame(rig.Send("/queue/x", "x"))
-	c.DoFrame(rig.Send("/topic/app/x", "y"))
-	if got := c.Any(); string(got.Body) != "y" {
+	c.SendFrameWithReceipt(rig.Subscribe("s", "/topic/app/x"))
+	c.SendFrameWithReceipt(rig.Send("/queue/x", "x"))
+	c.SendFrame(rig.Send("/topic/app/x", "y"))
+	if got := c.ReadAny(); string(got.Body) != "y" {
 		t.Errorf("got %s, want the message", got)
 	}
 	for _, f := range []stompclient.Frame{
@@ -157,8 +157,8 @@ func TestRights(t *testing.T) {
 		rig.Subscribe("s", "/topic/other/x", "receipt", "r", "x-group", "g"),
 	} {
 		c := rig.Connect(t, srv.TCPAddr)
-		c.DoFrame(f)
-		if got := c.Any(); got.Command != "ERROR" || got.Get("message") != "the NATS server does not let natstomp use this destination" {
+		c.SendFrame(f)
+		if got := c.ReadAny(); got.Command != "ERROR" || got.Get("message") != "the NATS server does not let natstomp use this destination" {
 			t.Errorf("%s: got %s, want the ERROR about rights", f, got)
 		}
 	}

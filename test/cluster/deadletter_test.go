@@ -32,7 +32,7 @@ func (r *refuser) run(t *testing.T, messages int, disturb func(i int) (more bool
 	t.Helper()
 	c := rig.Connect(t, r.srv.TCPAddr)
 	for i := range messages {
-		c.AskFrame(rig.Send(refusedQueue, strconv.Itoa(i)))
+		c.SendFrameWithReceipt(rig.Send(refusedQueue, strconv.Itoa(i)))
 	}
 	r.seen, r.letters = map[string]int{}, map[string]map[string]bool{}
 	disturbed := 0
@@ -46,8 +46,8 @@ func (r *refuser) run(t *testing.T, messages int, disturb func(i int) (more bool
 	}
 	// Nothing comes after the last one.
 	c = rig.Connect(t, r.srv.TCPAddr)
-	c.AskFrame(rig.Send(refusedQueue, "end"))
-	c.AskFrame(rig.Send(letterQueue, "end"))
+	c.SendFrameWithReceipt(rig.Send(refusedQueue, "end"))
+	c.SendFrameWithReceipt(rig.Send(letterQueue, "end"))
 	for r.seen["end"] == 0 || len(r.letters["end"]) == 0 {
 		r.next(t)
 	}
@@ -138,23 +138,23 @@ func TestRefusedByMany(t *testing.T) {
 	srv := testserver.Start(t, "--queues-redelivery-delay", "10m", "--queues-redelivery-delay-max", "10m") // None comes to a second one.
 	c := rig.Connect(t, srv.TCPAddr)
 	for i := range messages {
-		c.AskFrame(rig.Send("/queue/many", strconv.Itoa(i)))
+		c.SendFrameWithReceipt(rig.Send("/queue/many", strconv.Itoa(i)))
 	}
 	done := map[string]bool{}
 	for i := range messages {
 		w := rig.Connect(t, srv.TCPAddr)
-		w.DoFrame(rig.Subscribe("s", "/queue/many", "ack", "client-individual"))
-		f := w.Next("MESSAGE")
+		w.SendFrame(rig.Subscribe("s", "/queue/many", "ack", "client-individual"))
+		f := w.ExpectFrame("MESSAGE")
 		if done[string(f.Body)] {
 			t.Fatalf("%s comes before its delay is over", f)
 		}
 		done[string(f.Body)] = true
-		w.Do("NACK", "id", f.Get("ack"))
+		w.SendCommand("NACK", "id", f.Get("ack"))
 		if i%2 == 0 {
-			w.Do("UNSUBSCRIBE", "id", "s")
+			w.SendCommand("UNSUBSCRIBE", "id", "s")
 		}
-		w.Do("DISCONNECT", "receipt", "bye")
-		for f := w.Any(); f.Command != "RECEIPT"; f = w.Any() {
+		w.SendCommand("DISCONNECT", "receipt", "bye")
+		for f := w.ReadAny(); f.Command != "RECEIPT"; f = w.ReadAny() {
 			if f.Command != "MESSAGE" {
 				t.Fatal(f)
 			}
@@ -186,14 +186,14 @@ func TestDeadLetterBetweenTwoCalls(t *testing.T) {
 	c := rig.Connect(t, survivor.TCPAddr)
 	rounds, step, cut := *steps/2, int64(0), 0
 	for i := range rounds {
-		c.AskFrame(rig.Send(refusedQueue, strconv.Itoa(i)))
+		c.SendFrameWithReceipt(rig.Send(refusedQueue, strconv.Itoa(i)))
 		victim, p := startVictim(t, n)
 		w := rig.Connect(t, victim.TCPAddr)
-		w.DoFrame(rig.Subscribe("s", refusedQueue, "ack", "client-individual", "prefetch-count", "1"))
-		job := w.Next("MESSAGE")
-		w.Alive()
+		w.SendFrame(rig.Subscribe("s", refusedQueue, "ack", "client-individual", "prefetch-count", "1"))
+		job := w.ExpectFrame("MESSAGE")
+		w.ExpectIdle()
 		p.left.Store(step)
-		w.Do("NACK", "id", job.Get("ack"), "requeue", "false", "receipt", "r")
+		w.SendCommand("NACK", "id", job.Get("ack"), "requeue", "false", "receipt", "r")
 		f, err := answer(w)
 		if err == nil {
 			if f.Command != "RECEIPT" {
@@ -233,7 +233,7 @@ func TestCommitOverKilledLeaders(t *testing.T) {
 	srv := testserver.Start(t, "--nats-url", urls(nodes))
 	c := rig.Connect(t, srv.TCPAddr)
 	for i := range messages {
-		c.AskFrame(rig.Send("/queue/steps/in", strconv.Itoa(i)))
+		c.SendFrameWithReceipt(rig.Send("/queue/steps/in", strconv.Itoa(i)))
 	}
 	done, stop, ended := make(chan error), make(chan struct{}), make(chan struct{})
 	go func() {

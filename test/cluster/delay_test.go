@@ -23,9 +23,9 @@ func TestDelayOverCutLinks(t *testing.T) {
 	pub, sub := rig.Connect(t, srv.TCPAddr), rig.Connect(t, srv.TCPAddr)
 	for i := range messages {
 		delay := time.Second + time.Duration(i)*step
-		pub.AskFrame(rig.Send("/queue/cut", strconv.Itoa(i), "x-delay", strconv.FormatInt(delay.Milliseconds(), 10)))
+		pub.SendFrameWithReceipt(rig.Send("/queue/cut", strconv.Itoa(i), "x-delay", strconv.FormatInt(delay.Milliseconds(), 10)))
 	}
-	sub.DoFrame(rig.Subscribe("s", "/queue/cut", "ack", "client-individual"))
+	sub.SendFrame(rig.Subscribe("s", "/queue/cut", "ack", "client-individual"))
 	for i := range 6 {
 		whole := time.NewTimer(500 * time.Millisecond)
 		<-whole.C
@@ -41,7 +41,7 @@ func TestDelayOverCutLinks(t *testing.T) {
 	}
 	places := map[string]string{}
 	for len(places) < messages {
-		f := sub.Any()
+		f := sub.ReadAny()
 		if f.Command == "RECEIPT" {
 			continue
 		}
@@ -52,7 +52,7 @@ func TestDelayOverCutLinks(t *testing.T) {
 			t.Errorf("%s is stored twice: as %s too", f, place)
 		}
 		places[string(f.Body)] = f.Get("x-seq")
-		sub.DoFrame(stompclient.New("ACK", "id", f.Get("ack"), "receipt", "a")) // One without receipt may be lost in the outage.
+		sub.SendFrame(stompclient.New("ACK", "id", f.Get("ack"), "receipt", "a")) // One without receipt may be lost in the outage.
 	}
 	_, js := native(t, n.url())
 	s, err := js.Stream(t.Context(), rig.QueueStream("cut"))

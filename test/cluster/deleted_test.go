@@ -15,18 +15,18 @@ func TestDeletedDurableSaysNothingAboutOthers(t *testing.T) {
 	n := single(t, "")
 	srv := testserver.Start(t, "--nats-url", n.url())
 	stays, goes, third := rig.Connect(t, srv.TCPAddr, "client-id", "stays"), rig.Connect(t, srv.TCPAddr, "client-id", "goes"), rig.Connect(t, srv.TCPAddr, "client-id", "goes")
-	stays.AskFrame(rig.Subscribe("s", "/topic-store/shared", "durable", "true", "ack", "client-individual", "prefetch-count", "1"))
-	goes.AskFrame(rig.Subscribe("g", "/topic-store/shared", "durable", "true", "ack", "client-individual"))
-	third.AskFrame(rig.Send("/topic-store/shared", "1"))
-	first := stays.Any() // It has no credit any more, and no open pull.
-	goes.Any()
-	third.AskFrame(stompclient.New("UNSUBSCRIBE", "id", "g", "durable", "true"))
-	if f := goes.Any(); f.Command != "ERROR" {
+	stays.SendFrameWithReceipt(rig.Subscribe("s", "/topic-store/shared", "durable", "true", "ack", "client-individual", "prefetch-count", "1"))
+	goes.SendFrameWithReceipt(rig.Subscribe("g", "/topic-store/shared", "durable", "true", "ack", "client-individual"))
+	third.SendFrameWithReceipt(rig.Send("/topic-store/shared", "1"))
+	first := stays.ReadAny() // It has no credit any more, and no open pull.
+	goes.ReadAny()
+	third.SendFrameWithReceipt(stompclient.New("UNSUBSCRIBE", "id", "g", "durable", "true"))
+	if f := goes.ReadAny(); f.Command != "ERROR" {
 		t.Fatalf("got %s, want the ERROR that the durable subscription was deleted", f)
 	}
-	third.AskFrame(rig.Send("/topic-store/shared", "2"))
-	stays.DoFrame(stompclient.New("ACK", "id", first.Get("ack")))
-	f := stays.Any()
+	third.SendFrameWithReceipt(rig.Send("/topic-store/shared", "2"))
+	stays.SendFrame(stompclient.New("ACK", "id", first.Get("ack")))
+	f := stays.ReadAny()
 	if f.Command != "MESSAGE" || string(f.Body) != "2" || f.Get("redelivered") != "" {
 		t.Errorf("got %s, want message 2 for the first time", f)
 	}

@@ -20,7 +20,7 @@ import (
 func TestClusterExtras(t *testing.T) {
 	t.Parallel()
 	nodes := natsCluster(t)
-	args := []string{"--nats-url", urls(nodes), "--config", rig.Put(t, "natstomp.yaml", "queues: {settings: [{queue: session, expires: 1s}]}\n")}
+	args := []string{"--nats-url", urls(nodes), "--config", rig.WriteFile(t, "natstomp.yaml", "queues: {settings: [{queue: session, expires: 1s}]}\n")}
 	a, b := testserver.Start(t, args...), testserver.Start(t, args...)
 	_, js := native(t, urls(nodes))
 	deleteWhileUsed(t, a, b, js)
@@ -41,13 +41,13 @@ func deleteWhileUsed(t *testing.T, a, b *testserver.Server, js jetstream.JetStre
 	deleted := 0
 	for i := range rounds {
 		c := rig.Connect(t, a.TCPAddr)
-		c.AskFrame(rig.Subscribe("s", "/queue/session"))
+		c.SendFrameWithReceipt(rig.Subscribe("s", "/queue/session"))
 		for k := range batch {
-			pub.AskFrame(rig.Send("/queue/session", fmt.Sprintf("%d-%d", i, k)))
+			pub.SendFrameWithReceipt(rig.Send("/queue/session", fmt.Sprintf("%d-%d", i, k)))
 		}
 		got := map[string]bool{} // What the last consumer gives back may come behind what follows.
 		for len(got) < batch {
-			f := c.Any()
+			f := c.ReadAny()
 			if body := string(f.Body); body != "left" {
 				if got[body] || !strings.HasPrefix(body, fmt.Sprint(i, "-")) {
 					t.Fatalf("round %d: got %s", i, f)
@@ -73,7 +73,7 @@ func deleteWhileUsed(t *testing.T, a, b *testserver.Server, js jetstream.JetStre
 		if _, err := js.Stream(t.Context(), rig.QueueStream("session")); errors.Is(err, jetstream.ErrStreamNotFound) {
 			deleted++
 		}
-		pub.AskFrame(rig.Send("/queue/session", "left"))
+		pub.SendFrameWithReceipt(rig.Send("/queue/session", "left"))
 	}
 	t.Logf("deleted before %d of %d rounds", deleted, rounds)
 	if deleted == 0 || deleted == rounds {
@@ -95,9 +95,9 @@ func delayOverAKill(t *testing.T, a, b *testserver.Server, js jetstream.JetStrea
 	var due time.Time // of the last one
 	for i := range messages {
 		due = time.Now().Add(delay)
-		pub.AskFrame(rig.Send("/queue/late", strconv.Itoa(i), "x-delay", strconv.FormatInt(delay.Milliseconds(), 10)))
+		pub.SendFrameWithReceipt(rig.Send("/queue/late", strconv.Itoa(i), "x-delay", strconv.FormatInt(delay.Milliseconds(), 10)))
 	}
-	sub.DoFrame(rig.Subscribe("s", "/queue/late", "ack", "client-individual"))
+	sub.SendFrame(rig.Subscribe("s", "/queue/late", "ack", "client-individual"))
 	poll.Until(t, func() error {
 		c, err := js.Consumer(t.Context(), rig.QueueStream("late"), "stomp")
 		if err == nil && c.CachedInfo().NumPending > 0 {
@@ -109,7 +109,7 @@ func delayOverAKill(t *testing.T, a, b *testserver.Server, js jetstream.JetStrea
 	n.kill()
 	places := map[string]string{}
 	for len(places) < messages {
-		f := sub.Any()
+		f := sub.ReadAny()
 		if f.Command == "RECEIPT" {
 			continue
 		}
@@ -120,7 +120,7 @@ func delayOverAKill(t *testing.T, a, b *testserver.Server, js jetstream.JetStrea
 			t.Errorf("%s is stored twice: as %s too", f, place)
 		}
 		places[string(f.Body)] = f.Get("x-seq")
-		sub.DoFrame(stompclient.New("ACK", "id", f.Get("ack"), "receipt", "a")) // One without receipt may be lost in the outage.
+		sub.SendFrame(stompclient.New("ACK", "id", f.Get("ack"), "receipt", "a")) // One without receipt may be lost in the outage.
 	}
 	t.Logf("all came %v after the delay", time.Since(due).Round(time.Millisecond))
 	n.start(t)

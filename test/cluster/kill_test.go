@@ -23,7 +23,7 @@ func TestClusterKill(t *testing.T) {
 	nodes := natsCluster(t)
 	a, b := testserver.Start(t, "--nats-url", urls(nodes)), testserver.Start(t, "--nats-url", urls(nodes))
 	c := rig.Connect(t, a.TCPAddr)
-	c.AskFrame(rig.Send("/queue/kill", "first:0"))
+	c.SendFrameWithReceipt(rig.Send("/queue/kill", "first:0"))
 	if got, want := durability(t, a), "nats;r=3"; got != want {
 		t.Errorf("durability: got %q, want %q", got, want)
 	}
@@ -61,20 +61,20 @@ func TestOtherNodeGoesOn(t *testing.T) {
 	n := single(t, "")
 	a, b := testserver.Start(t, "--nats-url", n.url()), testserver.Start(t, "--nats-url", n.url())
 	ca, cb := rig.Connect(t, a.TCPAddr), rig.Connect(t, b.TCPAddr)
-	ca.AskFrame(rig.Subscribe("s", "/queue/other", "ack", "client-individual", "prefetch-count", "1"))
-	cb.AskFrame(rig.Send("/queue/other", "held"))
-	if got := ca.Any(); string(got.Body) != "held" {
+	ca.SendFrameWithReceipt(rig.Subscribe("s", "/queue/other", "ack", "client-individual", "prefetch-count", "1"))
+	cb.SendFrameWithReceipt(rig.Send("/queue/other", "held"))
+	if got := ca.ReadAny(); string(got.Body) != "held" {
 		t.Fatalf("got %s, want the held message", got)
 	}
-	cb.AskFrame(rig.Subscribe("s", "/queue/other", "ack", "client-individual"))
+	cb.SendFrameWithReceipt(rig.Subscribe("s", "/queue/other", "ack", "client-individual"))
 	a.Kill()
 	start := time.Now()
-	cb.DoFrame(rig.Send("/queue/other", "next"))
-	got := cb.Any()
+	cb.SendFrame(rig.Send("/queue/other", "next"))
+	got := cb.ReadAny()
 	if took := time.Since(start); string(got.Body) != "next" || got.Get("redelivered") != "" || took > recovery {
 		t.Errorf("got %s after %v, want the next message within %v", got, took, recovery)
 	}
-	got = cb.Any()
+	got = cb.ReadAny()
 	if string(got.Body) != "held" || got.Get("redelivered") != "true" {
 		t.Errorf("got %s, want the held message with redelivered:true", got)
 	}
@@ -97,24 +97,24 @@ func otherNodeServesADurable(t *testing.T, destination string) {
 	sub := rig.Subscribe("d", destination, "durable", "true", "ack", "client-individual", "prefetch-count", "1")
 	ca, cb := rig.Connect(t, a.TCPAddr, "client-id", "reader"), rig.Connect(t, b.TCPAddr, "client-id", "reader")
 	pub := rig.Connect(t, b.TCPAddr)
-	ca.AskFrame(sub)
+	ca.SendFrameWithReceipt(sub)
 	for _, body := range []string{"1", "2"} {
-		pub.AskFrame(rig.Send(destination, body))
+		pub.SendFrameWithReceipt(rig.Send(destination, body))
 	}
-	ca.DoFrame(stompclient.New("ACK", "id", ca.Any().Get("ack")))
-	if got := ca.Any(); string(got.Body) != "2" { // Asked for behind the ACK, which has therefore arrived.
+	ca.SendFrame(stompclient.New("ACK", "id", ca.ReadAny().Get("ack")))
+	if got := ca.ReadAny(); string(got.Body) != "2" { // Asked for behind the ACK, which has therefore arrived.
 		t.Fatalf("got %s, want the second message", got)
 	}
 	a.Kill()
 	start := time.Now()
-	cb.AskFrame(sub)
-	pub.DoFrame(rig.Send(destination, "3"))
-	got := cb.Any()
+	cb.SendFrameWithReceipt(sub)
+	pub.SendFrame(rig.Send(destination, "3"))
+	got := cb.ReadAny()
 	if took := time.Since(start); string(got.Body) != "3" || got.Get("redelivered") != "" || took > recovery {
 		t.Errorf("got %s after %v, want the next message within %v", got, took, recovery)
 	}
-	cb.DoFrame(stompclient.New("ACK", "id", got.Get("ack")))
-	if got = cb.Any(); string(got.Body) != "2" || got.Get("redelivered") != "true" {
+	cb.SendFrame(stompclient.New("ACK", "id", got.Get("ack")))
+	if got = cb.ReadAny(); string(got.Body) != "2" || got.Get("redelivered") != "true" {
 		t.Errorf("got %s, want the second message with redelivered:true", got)
 	}
 }
@@ -152,12 +152,12 @@ func TestTopicDurablesInACluster(t *testing.T) {
 	_, js := native(t, urls(nodes))
 	leader(t, js, nodes, "DURABLE_TOPICS").kill()
 	for i, c := range publishers {
-		c.AskFrame(rig.Send(fmt.Sprintf("/topic/replicated/%d", i), fmt.Sprint(i)))
+		c.SendFrameWithReceipt(rig.Send(fmt.Sprintf("/topic/replicated/%d", i), fmt.Sprint(i)))
 	}
 	for i, c := range readers {
-		c.DoFrame(subscribe(i))
+		c.SendFrame(subscribe(i))
 		for {
-			f := c.Any()
+			f := c.ReadAny()
 			if f.Command == "MESSAGE" {
 				if string(f.Body) != fmt.Sprint(i) {
 					t.Errorf("durable %d: got %s", i, f)

@@ -100,7 +100,7 @@ func (l *load) confirmed(body string) {
 func (l *load) consume(t *testing.T, srv *testserver.Server) {
 	t.Helper()
 	c := rig.Connect(t, srv.TCPAddr)
-	c.AskFrame(rig.Subscribe("s", l.queue, "ack", "client-individual"))
+	c.SendFrameWithReceipt(rig.Subscribe("s", l.queue, "ack", "client-individual"))
 	l.mu.Lock()
 	l.conns = append(l.conns, c.Conn)
 	l.mu.Unlock()

@@ -60,7 +60,7 @@ func topicToNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetSt
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.AskFrame(rig.Send("/topic/out/x", "hello", "kind", "k"))
+	c.SendFrameWithReceipt(rig.Send("/topic/out/x", "hello", "kind", "k"))
 	m, err := sub.NextMsg(poll.Timeout)
 	if err != nil {
 		t.Fatal(err)
@@ -72,11 +72,11 @@ func topicToNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetSt
 }
 
 func topicFromNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetStream) {
-	c.AskFrame(rig.Subscribe("s", "/topic/in/*"))
+	c.SendFrameWithReceipt(rig.Subscribe("s", "/topic/in/*"))
 	if err := nc.PublishMsg(message("in.x", "k", "hello")); err != nil {
 		t.Fatal(err)
 	}
-	f := c.Any()
+	f := c.ReadAny()
 	wantFrame(t, f, "k", "hello")
 	if got, want := f.Get("destination"), "/topic/in/x"; got != want {
 		t.Errorf("destination: got %s, want %s", got, want)
@@ -84,7 +84,7 @@ func topicFromNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.Jet
 }
 
 func queueToNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetStream) {
-	c.AskFrame(rig.Send("/queue/out", "hello", "kind", "k"))
+	c.SendFrameWithReceipt(rig.Send("/queue/out", "hello", "kind", "k"))
 	consumer, err := js.Consumer(t.Context(), rig.QueueStream("out"), "stomp")
 	if err != nil {
 		t.Fatal(err)
@@ -103,20 +103,20 @@ func queueToNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetSt
 }
 
 func queueFromNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetStream) {
-	c.AskFrame(rig.Subscribe("s", "/queue/in", "ack", "client"))
+	c.SendFrameWithReceipt(rig.Subscribe("s", "/queue/in", "ack", "client"))
 	if _, err := js.PublishMsg(t.Context(), message("stomp.queue.in", "k", "hello")); err != nil {
 		t.Fatal(err)
 	}
-	f := c.Any()
+	f := c.ReadAny()
 	wantFrame(t, f, "k", "hello")
-	c.AskFrame(stompclient.New("ACK", "id", f.Get("ack")))
+	c.SendFrameWithReceipt(stompclient.New("ACK", "id", f.Get("ack")))
 	if err := messages(t, js, "in", 0); err != nil {
 		t.Error(err)
 	}
 }
 
 func storeToNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetStream) {
-	c.AskFrame(rig.Send("/topic-store/out/x", "hello", "kind", "k"))
+	c.SendFrameWithReceipt(rig.Send("/topic-store/out/x", "hello", "kind", "k"))
 	consumer, err := js.OrderedConsumer(t.Context(), "STORE", jetstream.OrderedConsumerConfig{FilterSubjects: []string{"stomp.store.out.x"}})
 	if err != nil {
 		t.Fatal(err)
@@ -130,13 +130,13 @@ func storeToNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetSt
 
 func storeFromNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetStream) {
 	// The stream is made at the first use of a stored topic.
-	c.AskFrame(rig.Subscribe("new", "/topic-store/in/x"))
+	c.SendFrameWithReceipt(rig.Subscribe("new", "/topic-store/in/x"))
 	if _, err := js.PublishMsg(t.Context(), message("stomp.store.in.x", "k", "hello")); err != nil {
 		t.Fatal(err)
 	}
-	wantFrame(t, c.Any(), "k", "hello")
-	c.DoFrame(rig.Subscribe("d", "/topic-store/in/x", "durable-subscription-name", "d", "x-start", "first", "ack", "client"))
-	f := c.Any()
+	wantFrame(t, c.ReadAny(), "k", "hello")
+	c.SendFrame(rig.Subscribe("d", "/topic-store/in/x", "durable-subscription-name", "d", "x-start", "first", "ack", "client"))
+	f := c.ReadAny()
 	wantFrame(t, f, "k", "hello")
 	if f.Get("subscription") != "d" {
 		t.Errorf("got %s, want it for the durable subscription", f)
@@ -159,9 +159,9 @@ func respond(t *testing.T, nc *nats.Conn, subject string) {
 
 func requestToNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetStream) {
 	respond(t, nc, "stomp.query.echo")
-	c.AskFrame(rig.Subscribe("r", "/reply/r"))
-	c.DoFrame(rig.Send("/query/echo", "hello", "kind", "k", "reply-to", "/reply/r", "correlation-id", "1"))
-	f := c.Any()
+	c.SendFrameWithReceipt(rig.Subscribe("r", "/reply/r"))
+	c.SendFrame(rig.Send("/query/echo", "hello", "kind", "k", "reply-to", "/reply/r", "correlation-id", "1"))
+	f := c.ReadAny()
 	wantFrame(t, f, "k", "hello answered")
 	if f.Get("correlation-id") != "1" || f.Get("x-error") != "" {
 		t.Errorf("got %s, want correlation-id:1 and no x-error", f)
@@ -186,13 +186,13 @@ func requestToMicro(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetS
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.AskFrame(rig.Subscribe("r", "/reply/r"))
+	c.SendFrameWithReceipt(rig.Subscribe("r", "/reply/r"))
 	for body, want := range map[string]map[string]string{
 		"go":   {"x-executed": "true", "x-error": "", "body": "done"},
 		"fail": {"x-executed": "false", "x-error": "service", "x-error-code": "422", "x-error-text": "not today", "body": "detail"},
 	} {
-		c.DoFrame(rig.Send("/command/odd", body, "reply-to", "/reply/r"))
-		f := c.Any()
+		c.SendFrame(rig.Send("/command/odd", body, "reply-to", "/reply/r"))
+		f := c.ReadAny()
 		for name, value := range want {
 			got := f.Get(name)
 			if name == "body" {
@@ -206,7 +206,7 @@ func requestToMicro(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetS
 }
 
 func requestFromNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetStream) {
-	c.AskFrame(rig.Subscribe("s", "/query/stomp"))
+	c.SendFrameWithReceipt(rig.Subscribe("s", "/query/stomp"))
 	type answer struct {
 		m   *nats.Msg
 		err error
@@ -216,9 +216,9 @@ func requestFromNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.J
 		m, err := nc.RequestMsg(message("stomp.query.stomp", "k", "hello"), poll.Timeout)
 		answers <- answer{m, err}
 	}()
-	f := c.Any()
+	f := c.ReadAny()
 	wantFrame(t, f, "k", "hello")
-	c.AskFrame(rig.Send(f.Get("reply-to"), "hello answered", "kind", "k2"))
+	c.SendFrameWithReceipt(rig.Send(f.Get("reply-to"), "hello answered", "kind", "k2"))
 	a := <-answers
 	if a.err != nil {
 		t.Fatal(a.err)

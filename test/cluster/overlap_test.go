@@ -35,7 +35,7 @@ func TestBesideStreamsOfOthers(t *testing.T) {
 			}
 			srv := testserver.Start(t, "--nats-url", n.url())
 			rig.Connect(t, srv.TCPAddr)
-			log := srv.LogWith(t, "client.connected")
+			log := srv.WaitForLog(t, "client.connected")
 			for what, works := range map[string]bool{"no queue can be made": tt.queues, "there are no stored topics": tt.store} {
 				if said := strings.Contains(log, what); said == works {
 					t.Errorf("the log says that %s: got %v, want %v", what, said, !works)
@@ -44,26 +44,26 @@ func TestBesideStreamsOfOthers(t *testing.T) {
 			for destination, works := range map[string]bool{"/queue/a/b": tt.queues, "/topic-store/a/b": tt.store} {
 				c := rig.Connect(t, srv.TCPAddr)
 				if !works {
-					c.DoFrame(rig.Send(destination, "x", "receipt", "r"))
-					c.Refused(refused)
+					c.SendFrame(rig.Send(destination, "x", "receipt", "r"))
+					c.ExpectError(refused)
 					continue
 				}
 				c.Subscribe("1", destination)
-				c.DoFrame(rig.Send(destination, "x"))
-				c.Message("x")
+				c.SendFrame(rig.Send(destination, "x"))
+				c.ExpectMessage("x")
 			}
 			respond(t, nc, "stomp.command.a")
 			c := rig.Connect(t, srv.TCPAddr)
 			c.Subscribe("1", "/topic/a/b")
-			c.DoFrame(rig.Send("/topic/a/b", "x"))
-			c.Message("x")
+			c.SendFrame(rig.Send("/topic/a/b", "x"))
+			c.ExpectMessage("x")
 			c.Subscribe("2", "/reply/r")
-			c.DoFrame(rig.Send("/command/a", "ask", "reply-to", "/reply/r"))
-			if f := c.Next("MESSAGE"); f.Get("x-executed") != "true" || strings.Contains(string(f.Body), "stream") {
+			c.SendFrame(rig.Send("/command/a", "ask", "reply-to", "/reply/r"))
+			if f := c.ExpectFrame("MESSAGE"); f.Get("x-executed") != "true" || strings.Contains(string(f.Body), "stream") {
 				t.Errorf("got %s, want the answer", f)
 			}
-			c.DoFrame(rig.Send("/topic/a/c", "ask", "reply-to", "/temp-queue/t"))
-			c.Alive()
+			c.SendFrame(rig.Send("/topic/a/c", "ask", "reply-to", "/temp-queue/t"))
+			c.ExpectIdle()
 		})
 	}
 }

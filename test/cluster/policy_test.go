@@ -121,7 +121,7 @@ func TestPolicyPush(t *testing.T) {
 	for i, node := range p.nodes {
 		ready(t, node, "ok")
 		sessions[i] = rig.Connect(t, node.TCPAddr)
-		sessions[i].AskFrame(rig.Subscribe("s", "/topic/app/x"))
+		sessions[i].SendFrameWithReceipt(rig.Subscribe("s", "/topic/app/x"))
 	}
 
 	// By other means a broken policy gets into the bucket; the nodes refuse it, say so and keep what they have.
@@ -136,7 +136,7 @@ func TestPolicyPush(t *testing.T) {
 		}
 		for _, node := range p.nodes {
 			poll.Until(t, func() error {
-				text := rig.Fetch(t, "http://"+node.AdminAddr+"/metrics")
+				text := rig.HTTPGet(t, "http://"+node.AdminAddr+"/metrics")
 				if want := fmt.Sprintf("natstomp_policy_reloads_total{result=\"refused\"} %d\n", i+1); !strings.Contains(text, want) ||
 					!strings.Contains(text, "natstomp_settings_refused 1\n") {
 					return fmt.Errorf("the metrics do not say %s", want)
@@ -160,7 +160,7 @@ func TestPolicyPush(t *testing.T) {
 	}
 	pushed := time.Now()
 	for _, c := range sessions {
-		c.Refused("access denied, ")
+		c.ExpectError("access denied, ")
 	}
 	if took := time.Since(pushed); took > pushedWithin {
 		t.Errorf("a push took %v to reach both nodes, and the command itself %v", took, pushed.Sub(begun))
@@ -175,9 +175,9 @@ func TestPolicyPush(t *testing.T) {
 func (p *policyNodes) stillThere(sessions []*rig.Client) {
 	p.t.Helper()
 	for i, node := range p.nodes {
-		rig.Connect(p.t, node.TCPAddr).AskFrame(rig.Send("/topic/app/x", fmt.Sprint(i)))
+		rig.Connect(p.t, node.TCPAddr).SendFrameWithReceipt(rig.Send("/topic/app/x", fmt.Sprint(i)))
 		for _, c := range sessions {
-			if f := c.Any(); f.Command != "MESSAGE" || string(f.Body) != fmt.Sprint(i) {
+			if f := c.ReadAny(); f.Command != "MESSAGE" || string(f.Body) != fmt.Sprint(i) {
 				p.t.Fatalf("got %s, want message %d", f, i)
 			}
 		}
@@ -190,7 +190,7 @@ func (p *policyNodes) away(js jetstream.JetStream) {
 	root := make([]*rig.Client, len(p.nodes))
 	for i, node := range p.nodes {
 		root[i] = rig.Connect(t, node.TCPAddr, "login", "root")
-		root[i].AskFrame(rig.Subscribe("s", "/topic/app/x"))
+		root[i].SendFrameWithReceipt(rig.Subscribe("s", "/topic/app/x"))
 	}
 	p.n.stop()
 	if out, err := p.push("p, nobody, events, x, *, allow\n"); err == nil {
@@ -201,14 +201,14 @@ func (p *policyNodes) away(js jetstream.JetStream) {
 		ready(t, node, "ok")
 	}
 	for _, c := range root {
-		c.AskFrame(stompclient.New("BEGIN", "transaction", "t")) // It was kept, with its subscription.
+		c.SendFrameWithReceipt(stompclient.New("BEGIN", "transaction", "t")) // It was kept, with its subscription.
 	}
 	if out, err := p.push("p, nobody, events, x, *, allow\np, nobody, events, y, *, allow\np, nobody, events, z, *, allow\n"); err != nil {
 		t.Fatalf("got %q, %v", out, err)
 	}
 	p.inForce(3)
 	for _, c := range root {
-		c.Refused("access denied, ")
+		c.ExpectError("access denied, ")
 	}
 	poll.Until(t, func() error {
 		kv, err := js.KeyValue(t.Context(), "natstomp_policy")

@@ -18,7 +18,7 @@ func TestPresenceAfterAKill(t *testing.T) {
 	t.Parallel()
 	first := rig.Start(t, func(cfg *connector.Config) { cfg.NATS.Embedded.Listen = "127.0.0.1:0" })
 	second := testserver.Start(t, "--nats-url", "nats://"+first.Status().NATS.ClientAddress)
-	rig.Connect(t, first.At("tcp"), "login", "ann")
+	rig.Connect(t, first.ListenerAddr("tcp"), "login", "ann")
 	rig.Connect(t, second.TCPAddr, "login", "bob")
 	present := func() []string {
 		nodes, err := first.Presence(t.Context())

@@ -23,12 +23,12 @@ func TestRedriveBetweenTwoCalls(t *testing.T) {
 	letters := 0
 	bury := func() {
 		for range 3 {
-			c.AskFrame(rig.Send("/queue/dlq/steps", strconv.Itoa(letters)))
+			c.SendFrameWithReceipt(rig.Send("/queue/dlq/steps", strconv.Itoa(letters)))
 			letters++
 		}
 	}
 	bury()
-	rig.Hasten(t, js, rig.QueueStream("dlq.steps"))
+	rig.ShortenAckWait(t, js, rig.QueueStream("dlq.steps"))
 	redrive := func(srv *testserver.Server) error {
 		out, err := srv.Command("queues", "redrive", "steps", "--listeners-admin-address", srv.AdminAddr)
 		if err != nil {
@@ -59,19 +59,19 @@ func TestRedriveBetweenTwoCalls(t *testing.T) {
 			Messages int
 			Dead     int `json:"dead_letters"`
 		}
-		err := errors.Join(redrive(survivor), json.Unmarshal([]byte(rig.Fetch(t, "http://"+survivor.AdminAddr+"/api/v1/queues/steps")), &q))
+		err := errors.Join(redrive(survivor), json.Unmarshal([]byte(rig.HTTPGet(t, "http://"+survivor.AdminAddr+"/api/v1/queues/steps")), &q))
 		if err == nil && (q.Messages < letters || q.Dead > 0) {
 			err = fmt.Errorf("%d of %d are back, %d are dead letters", q.Messages, letters, q.Dead)
 		}
 		return err
 	})
-	rig.AwaitRedone(t, js)
-	c.DoFrame(rig.Subscribe("s", "/queue/steps"))
+	rig.WaitForRedo(t, js)
+	c.SendFrame(rig.Subscribe("s", "/queue/steps"))
 	seen := map[string]int{}
 	for range letters {
-		seen[string(c.Next("MESSAGE").Body)]++
+		seen[string(c.ExpectFrame("MESSAGE").Body)]++
 	}
-	c.Alive() // No other has come.
+	c.ExpectIdle() // No other has come.
 	for i := range letters {
 		if got := seen[strconv.Itoa(i)]; got != 1 {
 			t.Errorf("message %d is back %d times", i, got)

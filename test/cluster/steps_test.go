@@ -132,18 +132,18 @@ func TestCommitBetweenTwoCalls(t *testing.T) {
 	c := rig.Connect(t, survivor.TCPAddr, "client-id", "steps")
 	cut, step := 0, int64(0)
 	for i := range *steps {
-		c.AskFrame(rig.Send("/queue/steps/in", strconv.Itoa(i)))
+		c.SendFrameWithReceipt(rig.Send("/queue/steps/in", strconv.Itoa(i)))
 		victim, p := startVictim(t, n)
 		w := rig.Connect(t, victim.TCPAddr, "client-id", "steps")
-		w.DoFrame(rig.Subscribe("s", "/queue/steps/in", "ack", "client-individual", "prefetch-count", "1"))
-		job := w.Next("MESSAGE")
+		w.SendFrame(rig.Subscribe("s", "/queue/steps/in", "ack", "client-individual", "prefetch-count", "1"))
+		job := w.ExpectFrame("MESSAGE")
 		tx := transaction(job, fmt.Sprint("steps", i))
 		for _, f := range tx[:len(tx)-1] {
-			w.DoFrame(f)
+			w.SendFrame(f)
 		}
-		w.Alive() // All of them are read.
+		w.ExpectIdle() // All of them are read.
 		p.left.Store(step)
-		w.DoFrame(tx[len(tx)-1])
+		w.SendFrame(tx[len(tx)-1])
 		f, err := answer(w)
 		if err == nil {
 			if f.Command != "RECEIPT" {
@@ -161,9 +161,9 @@ func TestCommitBetweenTwoCalls(t *testing.T) {
 		step++
 		again := rig.Connect(t, survivor.TCPAddr, "client-id", "steps")
 		for _, f := range tx {
-			again.DoFrame(f)
+			again.SendFrame(f)
 		}
-		if f := again.Any(); f.Command == "RECEIPT" && f.Get("x-duplicate") != "true" {
+		if f := again.ReadAny(); f.Command == "RECEIPT" && f.Get("x-duplicate") != "true" {
 			t.Errorf("got %s: a transaction was done with the ACK of another connection", f)
 		}
 		_ = again.Close()
@@ -183,15 +183,15 @@ func TestKilledAfterCommit(t *testing.T) {
 	_, js := native(t, n.url())
 	c, w := rig.Connect(t, survivor.TCPAddr), rig.Connect(t, victim.TCPAddr)
 	c.Subscribe("s", "/topic/kept")
-	w.Ask("BEGIN", "transaction", "t")
-	w.DoFrame(rig.Send("/queue/a", "job", "transaction", "t"))
-	w.DoFrame(rig.Send("/topic/kept", "event", "transaction", "t"))
-	w.Ask("COMMIT", "transaction", "t")
+	w.SendWithReceipt("BEGIN", "transaction", "t")
+	w.SendFrame(rig.Send("/queue/a", "job", "transaction", "t"))
+	w.SendFrame(rig.Send("/topic/kept", "event", "transaction", "t"))
+	w.SendWithReceipt("COMMIT", "transaction", "t")
 	victim.Kill()
-	c.Message("event")
-	rig.AwaitRedone(t, js)
-	c.DoFrame(rig.Send("/topic/kept", "next"))
-	c.Message("next")
+	c.ExpectMessage("event")
+	rig.WaitForRedo(t, js)
+	c.SendFrame(rig.Send("/topic/kept", "next"))
+	c.ExpectMessage("next")
 }
 
 // transaction takes a message, and stores it in four places. With an id it can be repeated, and has a receipt.
@@ -212,20 +212,20 @@ var places = []string{"/queue/steps/a", "/queue/steps/b", "/queue/steps/c", "/to
 func counted(t *testing.T, srv *testserver.Server, count int) {
 	t.Helper()
 	w := rig.Connect(t, srv.TCPAddr)
-	w.DoFrame(rig.Subscribe("s", "/queue/steps/in", "ack", "client-individual", "prefetch-count", "1"))
+	w.SendFrame(rig.Subscribe("s", "/queue/steps/in", "ack", "client-individual", "prefetch-count", "1"))
 	for i, to := range places {
 		if i < len(places)-1 {
-			w.DoFrame(rig.Subscribe(to, to))
+			w.SendFrame(rig.Subscribe(to, to))
 		} else {
-			w.DoFrame(rig.Subscribe(to, to, "x-start", "first"))
+			w.SendFrame(rig.Subscribe(to, to, "x-start", "first"))
 		}
 	}
 	got := map[string]int{}
 	for rest := count * len(places); rest > 0; {
-		f := w.Any()
+		f := w.ReadAny()
 		if f.Get("subscription") == "s" {
 			for _, f := range transaction(f, "") {
-				w.DoFrame(f)
+				w.SendFrame(f)
 			}
 			continue
 		}
@@ -237,7 +237,7 @@ func counted(t *testing.T, srv *testserver.Server, count int) {
 			t.Fatal(f)
 		}
 	}
-	w.Alive()
+	w.ExpectIdle()
 	for i := range count {
 		for _, to := range places {
 			if n := got[fmt.Sprint(to, " ", i)]; n != 1 {

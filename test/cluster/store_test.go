@@ -14,7 +14,7 @@ import (
 func storing(t *testing.T, srv *testserver.Server, want string) {
 	t.Helper()
 	poll.Until(t, func() error {
-		got := rig.Fetch(t, "http://"+srv.AdminAddr+"/readyz?store")
+		got := rig.HTTPGet(t, "http://"+srv.AdminAddr+"/readyz?store")
 		if !strings.Contains(got, want) {
 			return fmt.Errorf("readyz?store is %q, want %q", got, want)
 		}
@@ -32,10 +32,10 @@ func TestNoQuorum(t *testing.T) {
 	nodes := natsCluster(t)
 	srv := testserver.Start(t, "--nats-url", urls(nodes), "--nats-publish-timeout", "15s")
 	c := rig.Connect(t, srv.TCPAddr)
-	c.AskFrame(rig.Send("/queue/quorum", "1"))
+	c.SendFrameWithReceipt(rig.Send("/queue/quorum", "1"))
 	storing(t, srv, "ok")
 	nodes[0].kill()
-	c.AskFrame(rig.Send("/queue/quorum", "2"))
+	c.SendFrameWithReceipt(rig.Send("/queue/quorum", "2"))
 	nodes[1].kill()
 	storing(t, srv, "messages cannot be stored: NATS confirms nothing")
 	if got := rig.Metric(t, srv.AdminAddr, "natstomp_store_alarm"); got != "1" {
@@ -43,13 +43,13 @@ func TestNoQuorum(t *testing.T) {
 	}
 	c = rig.Connect(t, srv.TCPAddr) // Clients are served: topics need no quorum.
 	c.Subscribe("s", "/topic/quorum")
-	c.AskFrame(rig.Send("/topic/other", "x"))
+	c.SendFrameWithReceipt(rig.Send("/topic/other", "x"))
 	nodes[0].start(t)
 	nodes[1].start(t)
 	storing(t, srv, "ok")
-	c.AskFrame(rig.Send("/queue/quorum", "3"))
+	c.SendFrameWithReceipt(rig.Send("/queue/quorum", "3"))
 	for _, text := range []string{`"level":"ERROR","msg":"messages cannot be stored"`, `"msg":"messages can be stored again"`} {
-		if got := strings.Count(srv.LogWith(t, text), text); got != 1 {
+		if got := strings.Count(srv.WaitForLog(t, text), text); got != 1 {
 			t.Errorf("log: got %d times %s, want 1", got, text)
 		}
 	}

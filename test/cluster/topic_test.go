@@ -29,7 +29,7 @@ func newTopicLoad(t *testing.T, from, to *testserver.Server) *topicLoad {
 	t.Helper()
 	l := &topicLoad{seen: map[int]bool{}}
 	sub, pub := rig.Connect(t, to.TCPAddr), rig.Connect(t, from.TCPAddr)
-	sub.AskFrame(rig.Subscribe("s", "/topic/load"))
+	sub.SendFrameWithReceipt(rig.Subscribe("s", "/topic/load"))
 	l.wg.Go(func() { l.note(l.publish(pub.Conn)) })
 	l.wg.Go(func() {
 		for {

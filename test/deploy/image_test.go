@@ -70,7 +70,7 @@ func TestImageServes(t *testing.T) {
 	c := rig.Connect(t, srv.TCPAddr)
 	c.Subscribe("1", "/queue/orders")
 	c.Publish("/queue/orders", "one coffee")
-	c.Message("one coffee")
+	c.ExpectMessage("one coffee")
 	if names := slices.Sorted(maps.Keys(s.Listeners)); !slices.Equal(names, []string{"admin", "tcp", "ws"}) {
 		t.Errorf("got the listeners %q", names)
 	}

@@ -169,12 +169,12 @@ var clauses = map[string][]clause{
 		{"nor from a native publisher", "native/broker-owned native/broker-owned-packed test/field.TestNativeHeadersAreHarmless"},
 	},
 	"3, WebSocket: every script but those for TCP alone runs over it too": {
-		{"subprotocols", "test/field.TestReportSubprotocols connector/listen.TestSubprotocols"},
+		{"subprotocols", "test/field.TestReportSubprotocols connector/internal/listen.TestSubprotocols"},
 		{"messages of any size, split and joined, text and binary", "frame/body-4mib frame/octet-by-octet frame/many-in-one-write test/field.TestReportMessages"},
-		{"one frame per message, text where it is UTF-8", "test/field.TestReportMessages connector/listen.TestOneFramePerMessage"},
+		{"one frame per message, text where it is UTF-8", "test/field.TestReportMessages connector/internal/listen.TestOneFramePerMessage"},
 		{"DISCONNECT's RECEIPT before the close", "receipt/disconnect"},
 		{"no compression", "test/field.TestReportSubprotocols"},
-		{"origins", "connector/listen.TestOrigins connector/listen.TestRefusedOriginIsAnswered test/interop.TestOrigin"},
+		{"origins", "connector/internal/listen.TestOrigins connector/internal/listen.TestRefusedOriginIsAnswered test/interop.TestOrigin"},
 	},
 	"4.1": {
 		{"one NATS subscription per subject and node", "bridge.TestFanoutSharesOneSubscription"},

@@ -26,13 +26,13 @@ func TestLateIsCounted(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := rig.Connect(t, srv.TCPAddr)
-	c.Ask("SUBSCRIBE", "id", "r", "destination", "/reply/a")
-	c.DoFrame(stompclient.New("SEND", "destination", "/query/late", "reply-to", "/reply/a", "timeout", "50"))
+	c.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/a")
+	c.SendFrame(stompclient.New("SEND", "destination", "/query/late", "reply-to", "/reply/a", "timeout", "50"))
 	m, err := sub.NextMsg(poll.Timeout)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := c.Next("MESSAGE").Get("x-error"); got != "timeout" {
+	if got := c.ExpectFrame("MESSAGE").Get("x-error"); got != "timeout" {
 		t.Errorf("got x-error %q, want timeout", got)
 	}
 	for range 3 {
@@ -45,12 +45,12 @@ func TestLateIsCounted(t *testing.T) {
 	}
 	poll.Until(t, func() error { return wantMetric(t, srv, `natstomp_dropped_replies_total{reason="late"}`, "3") })
 
-	c.Ask("SUBSCRIBE", "id", "q", "destination", "/queue/late", "ack", "client-individual", "x-ack-wait", "4000", "prefetch-count", "1")
-	c.DoFrame(stompclient.New("SEND", "destination", "/queue/late"))
-	held := c.Next("MESSAGE")
-	again := c.Next("MESSAGE")
-	c.Ask("ACK", "id", held.Get("ack"))
-	c.Ask("ACK", "id", again.Get("ack"))
+	c.SendWithReceipt("SUBSCRIBE", "id", "q", "destination", "/queue/late", "ack", "client-individual", "x-ack-wait", "4000", "prefetch-count", "1")
+	c.SendFrame(stompclient.New("SEND", "destination", "/queue/late"))
+	held := c.ExpectFrame("MESSAGE")
+	again := c.ExpectFrame("MESSAGE")
+	c.SendWithReceipt("ACK", "id", held.Get("ack"))
+	c.SendWithReceipt("ACK", "id", again.Get("ack"))
 	if err := wantMetric(t, srv, "natstomp_late_acks_total", "1"); err != nil {
 		t.Error(err)
 	}
@@ -77,8 +77,8 @@ func TestSilentClientIsLogged(t *testing.T) {
 	if took := time.Since(began); took < 200*time.Millisecond {
 		t.Errorf("closed after %v, want 200ms", took)
 	}
-	srv.LogWith(t, "client.timeout")
-	quiet.Ask("SEND", "destination", "/topic/x")
+	srv.WaitForLog(t, "client.timeout")
+	quiet.SendWithReceipt("SEND", "destination", "/topic/x")
 	for line := range strings.Lines(srv.Log()) {
 		if strings.Contains(line, "client.timeout") && !strings.Contains(line, `"session":"silent"`) {
 			t.Errorf("got %s, want the silent client only", line)

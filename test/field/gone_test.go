@@ -118,13 +118,13 @@ func TestReportPendingFallsToZero(t *testing.T) {
 	srv := testserver.Start(t)
 	_, js := natstest.Connect(t, srv.NATSURL)
 	c := rig.Connect(t, srv.TCPAddr)
-	c.Ask("SUBSCRIBE", "id", "s", "destination", "/queue/pending", "ack", "client")
+	c.SendWithReceipt("SUBSCRIBE", "id", "s", "destination", "/queue/pending", "ack", "client")
 	const held = 10
 	for n := range held {
-		c.DoFrame(stompclient.New("SEND", "destination", "/queue/pending").WithBody([]byte(strconv.Itoa(n))))
+		c.SendFrame(stompclient.New("SEND", "destination", "/queue/pending").WithBody([]byte(strconv.Itoa(n))))
 	}
 	for range held {
-		c.Next("MESSAGE")
+		c.ExpectFrame("MESSAGE")
 	}
 	durable, err := theStream(t, js, "Q_pending_").Consumer(t.Context(), "stomp")
 	if err != nil {
@@ -162,7 +162,7 @@ func TestReportPendingFallsToZero(t *testing.T) {
 func TestReportClientThatComesBack(t *testing.T) {
 	srv := testserver.Start(t)
 	other := rig.Connect(t, srv.TCPAddr)
-	other.Ask("SUBSCRIBE", "id", "1", "destination", "/topic/other")
+	other.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/other")
 	var loops sync.WaitGroup
 	for range 8 {
 		loops.Go(func() {
@@ -175,11 +175,11 @@ func TestReportClientThatComesBack(t *testing.T) {
 		})
 	}
 	for range 200 {
-		other.DoFrame(stompclient.New("SEND", "destination", "/topic/other"))
-		other.Next("MESSAGE")
+		other.SendFrame(stompclient.New("SEND", "destination", "/topic/other"))
+		other.ExpectFrame("MESSAGE")
 	}
 	loops.Wait()
-	other.Ask("SEND", "destination", "/topic/other/end")
+	other.SendWithReceipt("SEND", "destination", "/topic/other/end")
 	if got, want := strings.Count(srv.Log(), "client.error"), 400; got > want {
 		t.Errorf("%d lines of errors in the log, want at most one for each of %d ERRORs", got, want)
 	}

@@ -47,7 +47,7 @@ func each(destination string) func(string) string {
 func to(destination func(string) string, nameValue ...string) func(*headerRig, string) *rig.Client {
 	return func(r *headerRig, version string) *rig.Client {
 		c := rig.ConnectVersion(r.t, r.srv.TCPAddr, version, "client-id", version)
-		c.Ask("SUBSCRIBE", append([]string{"id", "s", "destination", destination(version)}, nameValue...)...)
+		c.SendWithReceipt("SUBSCRIBE", append([]string{"id", "s", "destination", destination(version)}, nameValue...)...)
 		return c
 	}
 }
@@ -87,15 +87,15 @@ var ways = []way{
 func answerer(reply, asks string) func(*headerRig, string) *rig.Client {
 	return func(r *headerRig, version string) *rig.Client {
 		c := rig.ConnectVersion(r.t, r.srv.TCPAddr, version)
-		c.Ask("SUBSCRIBE", "id", "s", "destination", reply)
+		c.SendWithReceipt("SUBSCRIBE", "id", "s", "destination", reply)
 		at := each(asks)(version)
-		r.sender.Ask("SUBSCRIBE", "id", at, "destination", at)
+		r.sender.SendWithReceipt("SUBSCRIBE", "id", at, "destination", at)
 		r.replies[at] = nil
 		for n := range r.rounds {
-			c.DoFrame(stompclient.New("SEND", "destination", at, "reply-to", reply, "timeout", "30000").WithBody([]byte(strconv.Itoa(n))))
+			c.SendFrame(stompclient.New("SEND", "destination", at, "reply-to", reply, "timeout", "30000").WithBody([]byte(strconv.Itoa(n))))
 		}
 		for range r.rounds {
-			r.replies[at] = append(r.replies[at], r.sender.Next("MESSAGE").Get("reply-to"))
+			r.replies[at] = append(r.replies[at], r.sender.ExpectFrame("MESSAGE").Get("reply-to"))
 		}
 		return c
 	}
@@ -141,7 +141,7 @@ func (g *headerRig) check(w way) {
 		destinations[at] = append(destinations[at], version)
 	}
 	if slices.Contains(w.extra, "/reply/none") {
-		g.sender.Ask("SUBSCRIBE", "id", "none", "destination", "/reply/none")
+		g.sender.SendWithReceipt("SUBSCRIBE", "id", "none", "destination", "/reply/none")
 	}
 	sent := make([][]stompclient.Header, g.rounds)
 	for n := range sent {
@@ -152,11 +152,11 @@ func (g *headerRig) check(w way) {
 	}
 	for version, c := range receivers {
 		if w.name == "browser" {
-			c.DoFrame(stompclient.New("SUBSCRIBE", "id", "s", "destination", w.destination(version), "browser", "true"))
+			c.SendFrame(stompclient.New("SUBSCRIBE", "id", "s", "destination", w.destination(version), "browser", "true"))
 		}
 		seen := map[int]bool{}
 		for range sent {
-			f := c.Next("MESSAGE")
+			f := c.ExpectFrame("MESSAGE")
 			n, err := strconv.Atoi(strings.TrimSuffix(string(f.Body), "\x00end"))
 			if err != nil || n >= len(sent) || seen[n] {
 				g.t.Fatalf("%s: got %s, want each message once", version, f)
@@ -176,7 +176,7 @@ func (g *headerRig) check(w way) {
 // send sends every message to one destination.
 func (g *headerRig) send(w way, at string, sent [][]stompclient.Header) {
 	if w.transacted {
-		g.sender.Ask("BEGIN", "transaction", "t")
+		g.sender.SendWithReceipt("BEGIN", "transaction", "t")
 	}
 	for n, headers := range sent {
 		f := stompclient.New("SEND", "destination", at)
@@ -194,12 +194,12 @@ func (g *headerRig) send(w way, at string, sent [][]stompclient.Header) {
 		if w.transacted {
 			f.Headers = append(f.Headers, stompclient.Header{Name: "transaction", Value: "t"})
 		}
-		g.sender.DoFrame(f.WithBody([]byte(strconv.Itoa(n) + "\x00end")))
+		g.sender.SendFrame(f.WithBody([]byte(strconv.Itoa(n) + "\x00end")))
 	}
 	if w.transacted {
-		g.sender.Ask("COMMIT", "transaction", "t")
+		g.sender.SendWithReceipt("COMMIT", "transaction", "t")
 	}
-	g.sender.Ask("SEND", "destination", "/topic/barrier")
+	g.sender.SendWithReceipt("SEND", "destination", "/topic/barrier")
 }
 
 // difference names the first header in which the two differ.

@@ -125,13 +125,13 @@ func (w nativeWay) check(t *testing.T, srv *testserver.Server, version string, r
 	}
 	c := rig.ConnectVersion(t, srv.TCPAddr, version)
 	if w.browse {
-		c.Ask("SEND", "destination", destination) // Makes the queue.
+		c.SendWithReceipt("SEND", "destination", destination) // Makes the queue.
 		next := rig.ConnectVersion(t, srv.TCPAddr, version)
-		next.Ask("SUBSCRIBE", "id", "all", "destination", destination)
+		next.SendWithReceipt("SUBSCRIBE", "id", "all", "destination", destination)
 		takeOne(t, next)
 		_ = next.Close() // Its end is not part of the test.
 	} else {
-		c.Ask("SUBSCRIBE", "id", "s", "destination", destination)
+		c.SendWithReceipt("SUBSCRIBE", "id", "s", "destination", destination)
 	}
 	const messages = 60
 	headers := make([]nats.Header, messages)
@@ -161,11 +161,11 @@ func (w nativeWay) check(t *testing.T, srv *testserver.Server, version string, r
 		}
 	}
 	if w.browse {
-		c.DoFrame(stompclient.New("SUBSCRIBE", "id", "s", "destination", destination, "browser", "true"))
+		c.SendFrame(stompclient.New("SUBSCRIBE", "id", "s", "destination", destination, "browser", "true"))
 	}
 	seen := map[string]bool{}
 	for range messages {
-		f := c.Next("MESSAGE") // Strict about what it reads.
+		f := c.ExpectFrame("MESSAGE") // Strict about what it reads.
 		n, err := strconv.Atoi(string(f.Body))
 		if err != nil || n >= messages || seen[string(f.Body)] {
 			t.Fatalf("got %s, want each message once", f)
@@ -181,16 +181,16 @@ func (w nativeWay) check(t *testing.T, srv *testserver.Server, version string, r
 		}
 	}
 	if w.browse {
-		c.Next("MESSAGE") // browser:end
+		c.ExpectFrame("MESSAGE") // browser:end
 	}
-	c.Ask("SEND", "destination", "/topic/barrier/"+unique)
+	c.SendWithReceipt("SEND", "destination", "/topic/barrier/"+unique)
 }
 
 // takeOne reads the one message that is there and waits until it is settled.
 func takeOne(t *testing.T, c *rig.Client) {
 	t.Helper()
-	c.Next("MESSAGE")
-	c.Ask("UNSUBSCRIBE", "id", "all")
+	c.ExpectFrame("MESSAGE")
+	c.SendWithReceipt("UNSUBSCRIBE", "id", "all")
 }
 
 // answers has a native responder answer the requests of c with those headers.
@@ -204,7 +204,7 @@ func (w nativeWay) answers(t *testing.T, nc *nats.Conn, c *rig.Client, subject s
 		t.Fatal(err)
 	}
 	for range headers {
-		c.DoFrame(stompclient.New("SEND", "destination", "/command/native/b", "reply-to", "/reply/a"))
+		c.SendFrame(stompclient.New("SEND", "destination", "/command/native/b", "reply-to", "/reply/a"))
 	}
 	for n, h := range headers {
 		m, err := sub.NextMsg(poll.Timeout)

@@ -39,7 +39,7 @@ func TestReplayAgainstTheServer(t *testing.T) {
 	srv := testserver.Start(t)
 	nc, js := natstest.Connect(t, srv.NATSURL)
 	c := rig.Connect(t, srv.TCPAddr)
-	c.Ask("SEND", "destination", "/queue/"+replayedQueue) // Makes the queue.
+	c.SendWithReceipt("SEND", "destination", "/queue/"+replayedQueue) // Makes the queue.
 	queue := theStream(t, js, replayedStream)
 	all := streams(t)
 	if got, want := len(all), 69; got != want {

@@ -45,7 +45,7 @@ func TestNoSecretIsShown(t *testing.T) {
 				shown[strings.Join(command, " ")] = out
 			}
 			for _, path := range []string{"/metrics", "/readyz", "/api/stomp/connections"} {
-				shown[path] = rig.Fetch(t, "http://"+srv.AdminAddr+path)
+				shown[path] = rig.HTTPGet(t, "http://"+srv.AdminAddr+path)
 			}
 			shown["log"] = srv.Log()
 			for where, text := range shown {

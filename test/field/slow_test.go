@@ -23,15 +23,15 @@ func TestReportSlowSubscriber(t *testing.T) {
 	slow, quick := rig.Connect(t, srv.TCPAddr, "login", "slow"), rig.Connect(t, srv.TCPAddr, "login", "quick")
 	publisher := rig.Connect(t, srv.TCPAddr, "login", "publisher")
 	for _, c := range []*rig.Client{slow, quick} {
-		c.Ask("SUBSCRIBE", "id", "1", "destination", "/topic/news")
+		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/news")
 	}
 	body := bytes.Repeat([]byte{'x'}, 60_000)
 	message := func(n int) stompclient.Frame {
 		return stompclient.New("SEND", "destination", "/topic/news", "n", strconv.Itoa(n)).WithBody(body)
 	}
 	for n := range count {
-		publisher.DoFrame(message(n))
-		if got := quick.Next("MESSAGE").Get("n"); got != strconv.Itoa(n) {
+		publisher.SendFrame(message(n))
+		if got := quick.ExpectFrame("MESSAGE").Get("n"); got != strconv.Itoa(n) {
 			t.Fatalf("the one that reads got message %s, want %d", got, n)
 		}
 	}
@@ -56,16 +56,16 @@ func TestReportSlowSubscriber(t *testing.T) {
 	}
 	last := -1
 	for range count - dropped {
-		n, err := strconv.Atoi(slow.Next("MESSAGE").Get("n"))
+		n, err := strconv.Atoi(slow.ExpectFrame("MESSAGE").Get("n"))
 		if err != nil || n <= last || n >= count {
 			t.Fatalf("the slow one got message %d after %d, %v", n, last, err)
 		}
 		last = n
 	}
 	for n := count; n < count+10; n++ {
-		publisher.DoFrame(message(n))
+		publisher.SendFrame(message(n))
 		for name, c := range map[string]*rig.Client{"slow": slow, "quick": quick} {
-			if got := c.Next("MESSAGE").Get("n"); got != strconv.Itoa(n) {
+			if got := c.ExpectFrame("MESSAGE").Get("n"); got != strconv.Itoa(n) {
 				t.Fatalf("%s got message %s afterwards, want %d", name, got, n)
 			}
 		}
@@ -80,14 +80,14 @@ func TestReportSlowSubscriber(t *testing.T) {
 func TestReportConsumerAtItsCap(t *testing.T) {
 	srv := testserver.Start(t)
 	c := rig.Connect(t, srv.TCPAddr, "login", "holds")
-	c.Ask("SUBSCRIBE", "id", "idle", "destination", "/queue/idle", "ack", "client-individual", "prefetch-count", "3")
+	c.SendWithReceipt("SUBSCRIBE", "id", "idle", "destination", "/queue/idle", "ack", "client-individual", "prefetch-count", "3")
 	for range 10 {
-		c.Ask("SEND", "destination", "/queue/full")
+		c.SendWithReceipt("SEND", "destination", "/queue/full")
 	}
-	c.DoFrame(stompclient.New("SUBSCRIBE", "id", "full", "destination", "/queue/full", "ack", "client-individual", "prefetch-count", "3"))
+	c.SendFrame(stompclient.New("SUBSCRIBE", "id", "full", "destination", "/queue/full", "ack", "client-individual", "prefetch-count", "3"))
 	var held []string
 	for range 3 {
-		held = append(held, c.Next("MESSAGE").Get("ack"))
+		held = append(held, c.ExpectFrame("MESSAGE").Get("ack"))
 	}
 	for n := 3; ; n++ {
 		poll.Until(t, func() error {
@@ -100,8 +100,8 @@ func TestReportConsumerAtItsCap(t *testing.T) {
 		if n == 10 {
 			return
 		}
-		c.DoFrame(stompclient.New("ACK", "id", held[0]))
-		held = append(held[1:], c.Next("MESSAGE").Get("ack"))
+		c.SendFrame(stompclient.New("ACK", "id", held[0]))
+		held = append(held[1:], c.ExpectFrame("MESSAGE").Get("ack"))
 	}
 }
 
@@ -124,7 +124,7 @@ func sessions(t *testing.T, srv *testserver.Server) map[string]shownSession {
 			Connections []shownSession `json:"connections"`
 		} `json:"data"`
 	}
-	if err := json.Unmarshal([]byte(rig.Fetch(t, "http://"+srv.AdminAddr+"/api/stomp/connections")), &answer); err != nil {
+	if err := json.Unmarshal([]byte(rig.HTTPGet(t, "http://"+srv.AdminAddr+"/api/stomp/connections")), &answer); err != nil {
 		t.Fatal(err)
 	}
 	all := map[string]shownSession{}

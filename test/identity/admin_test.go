@@ -15,7 +15,7 @@ func TestAdminListener(t *testing.T) {
 	g := start(t, func(c *connector.Config) { withTokens(t, c) })
 	c := g.login("passcode", token(t, nil))
 	id := g.Connections()[0].ID
-	address := g.At("admin")
+	address := g.ListenerAddr("admin")
 	ask := func(method, path, host string, headers ...string) (int, string) {
 		t.Helper()
 		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+address+path, nil)
@@ -44,14 +44,14 @@ func TestAdminListener(t *testing.T) {
 			t.Errorf("%s: got %d %s", tt.name, status, text)
 		}
 	}
-	c.Alive()
+	c.ExpectIdle()
 	if status, text := ask(http.MethodGet, "/readyz", "node.example"); status != http.StatusOK {
 		t.Errorf("a probe: got %d %s", status, text)
 	}
 	if status, text := ask(http.MethodDelete, kick, address); status != http.StatusOK {
 		t.Errorf("an operator: got %d %s", status, text)
 	}
-	c.Refused("disconnected by an operator")
+	c.ExpectError("disconnected by an operator")
 }
 
 // TestAdminListenerInTheOpen: it is refused in mode none, as every listener is.

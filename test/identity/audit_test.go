@@ -19,14 +19,14 @@ import (
 // TestAuditLog: what happens is in the audit log once, with who and from where.
 func TestAuditLog(t *testing.T) {
 	t.Parallel()
-	policy := rig.Put(t, "policy.csv", "p, *, events, a.>, *, allow\np, *, queues, >, *, allow\n")
+	policy := rig.WriteFile(t, "policy.csv", "p, *, events, a.>, *, allow\np, *, queues, >, *, allow\n")
 	g := start(t, func(c *connector.Config) {
 		precise(t, c)
 		c.Authz.Policy = policy
 		c.Limits.Body, c.Limits.PendingBytes, c.Limits.Heartbeat = 256<<10, 256<<10, 200*time.Millisecond
 	})
 	come := func(sub string, end time.Time, nameValue ...string) *rig.Client {
-		c := g.come(rig.Visit{})
+		c := g.come(rig.DialOptions{})
 		c.Login(append(nameValue, "passcode", token(t, tokens.Values{"sub": sub, "exp": end.Unix()}))...)
 		return c
 	}
@@ -34,21 +34,21 @@ func TestAuditLog(t *testing.T) {
 	want := map[string]*rig.Client{} // by message; "": not of a client
 	begun := len(g.audit("policy.reloaded"))
 
-	refused := g.come(rig.Visit{})
-	refused.Do("CONNECT", "accept-version", "1.2", "passcode", "x")
-	refused.Refused(auth.RefusedText)
+	refused := g.come(rig.DialOptions{})
+	refused.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
+	refused.ExpectError(auth.RefusedText)
 	want["client.auth_failed"] = refused
 
 	denied := come("denied/one", far)
-	denied.Do("SEND", "destination", "/topic/b")
-	denied.Refused("access denied, no right to write /topic/b")
+	denied.SendCommand("SEND", "destination", "/topic/b")
+	denied.ExpectError("access denied, no right to write /topic/b")
 	want["client.denied"] = denied
 
 	silent := come("silent", far, "heart-beat", "1,0")
 	want["client.timeout"] = silent
 
 	expired := come("expired", soon(3*time.Second))
-	expired.Next("ERROR")
+	expired.ExpectFrame("ERROR")
 	want["session.expired"] = expired
 
 	kicked := come("kicked", far)
@@ -57,7 +57,7 @@ func TestAuditLog(t *testing.T) {
 			t.Error("there was nobody to disconnect")
 		}
 	}
-	kicked.Refused("disconnected by an operator")
+	kicked.ExpectError("disconnected by an operator")
 	want["client.kicked"] = kicked
 
 	slow, sends := come("slow", far), come("sends", far)
@@ -66,17 +66,17 @@ func TestAuditLog(t *testing.T) {
 		sends.Publish("/topic/a/b", strings.Repeat("x", 200<<10))
 	}
 	sends.Publish("/topic/a/b", "", "receipt", "all")
-	sends.Receipt("all")
+	sends.ExpectReceipt("all")
 	poll.True(t, "slow", func() bool { return len(g.audit("client.slow")) > 0 })
 	want["client.slow"] = slow
 
-	rig.Replace(t, policy, "p, *, events, a.>, *, allow\np, *, queues, >, *, allow\np, x, queues, >, *, allow\n")
+	rig.ReplaceFile(t, policy, "p, *, events, a.>, *, allow\np, *, queues, >, *, allow\np, x, queues, >, *, allow\n")
 	// The watcher loads it. With Reload there would be a second line whenever the watcher was first.
 	poll.True(t, "reloaded", func() bool { return len(g.audit("policy.reloaded")) > begun })
 	if got := g.audit("policy.reloaded"); len(got) != begun+1 || got[begun]["rules"] != 3.0 {
 		t.Errorf("got the lines %v", got)
 	}
-	rig.Replace(t, policy, "p, broken\n")
+	rig.ReplaceFile(t, policy, "p, broken\n")
 	poll.True(t, "refused", func() bool { return len(g.audit("policy.refused")) > 0 })
 	if got := g.audit("policy.refused"); len(got) != 1 {
 		t.Errorf("got the lines %v", got)
@@ -138,7 +138,7 @@ func TestLogInjection(t *testing.T) {
 				"CONNECT\naccept-version:1.2\nlogin" + lineEnds + "\n\n\x00",
 				"GET /" + lineEnds + " HTTP/1.1\r\n\r\n",
 			} {
-				c := g.come(rig.Visit{})
+				c := g.come(rig.DialOptions{})
 				if err := c.Write([]byte(raw)); err != nil {
 					t.Fatal(err)
 				}
@@ -159,21 +159,21 @@ func TestLogInjection(t *testing.T) {
 				stompclient.New(escaped[1:], "destination", "/queue/a"),
 			} {
 				c := g.login("passcode", passcode)
-				c.DoFrame(f)
-				answer := c.Next("ERROR")
+				c.SendFrame(f)
+				answer := c.ExpectFrame("ERROR")
 				if got := answer.Get("message"); clean(got) != got {
 					t.Errorf("%s: the ERROR says %q", f, got)
 				}
 			}
 			if mode == "jwt" {
 				for _, sub := range []string{"a\nb", "a\x1b[31mb"} {
-					c := g.come(rig.Visit{})
-					c.Do("CONNECT", "accept-version", "1.2", "passcode", token(t, tokens.Values{"sub": sub}))
-					c.Refused(auth.RefusedText)
+					c := g.come(rig.DialOptions{})
+					c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", token(t, tokens.Values{"sub": sub}))
+					c.ExpectError(auth.RefusedText)
 				}
 			}
 			header := http.Header{"Origin": {"http://evil\x1b[31m"}}
-			if c, err := g.open(rig.Visit{Over: "ws", Header: header}); err == nil {
+			if c, err := g.open(rig.DialOptions{Listener: "ws", Header: header}); err == nil {
 				_ = c.Close()
 			}
 			poll.True(t, "end of all sessions", func() bool { return strings.Count(g.Log.String(), "client.error") >= 12 })
@@ -207,7 +207,7 @@ func (g *server) outputs() map[string]string {
 	g.t.Helper()
 	all := map[string]string{"log": g.Log.String()}
 	for _, path := range []string{"/metrics", "/livez", "/readyz", "/startupz", "/api/stomp/connections", "/api/v1/connections", "/api/v1/refusals", "/stomp", "/", "/debug/vars"} {
-		all[path] = rig.Fetch(g.t, "http://"+g.At("admin")+path)
+		all[path] = rig.HTTPGet(g.t, "http://"+g.ListenerAddr("admin")+path)
 	}
 	return all
 }

@@ -56,7 +56,7 @@ func TestNoSecretOfAToken(t *testing.T) {
 	for _, token := range append(bad, good, foreign) {
 		secrets = append(secrets, parts(token)...)
 	}
-	say := func(v rig.Visit, octets string) {
+	say := func(v rig.DialOptions, octets string) {
 		c := g.come(v)
 		if err := c.Write([]byte(octets + "DISCONNECT\nreceipt:end\n\n\x00")); err != nil {
 			t.Fatal(err)
@@ -72,9 +72,9 @@ func TestNoSecretOfAToken(t *testing.T) {
 	}
 	connect := "CONNECT\naccept-version:1.2\npasscode:" + good + "\n\n\x00"
 	for _, token := range bad {
-		say(rig.Visit{}, "CONNECT\naccept-version:1.2\npasscode:"+token+"\n\n\x00")
-		say(rig.Visit{Over: "wss", Header: http.Header{"Authorization": {"Bearer " + token}}}, "CONNECT\naccept-version:1.2\n\n\x00")
-		say(rig.Visit{Over: "ws", Header: http.Header{"Cookie": {cookieName + "=" + token}}}, "CONNECT\naccept-version:1.2\n\n\x00")
+		say(rig.DialOptions{}, "CONNECT\naccept-version:1.2\npasscode:"+token+"\n\n\x00")
+		say(rig.DialOptions{Listener: "wss", Header: http.Header{"Authorization": {"Bearer " + token}}}, "CONNECT\naccept-version:1.2\n\n\x00")
+		say(rig.DialOptions{Listener: "ws", Header: http.Header{"Cookie": {cookieName + "=" + token}}}, "CONNECT\naccept-version:1.2\n\n\x00")
 	}
 	for _, octets := range []string{
 		"CONNECT\naccept-version:1.2\npasscode:" + good[:80] + "\n" + good[80:] + "\n\n\x00",                     // A token with a line end in it.
@@ -96,9 +96,9 @@ func TestNoSecretOfAToken(t *testing.T) {
 		connect + "SUBSCRIBE\nid:1\ndestination:/$auth/refresh\npasscode:" + good + "\n\n\x00",                   //
 		connect + "SEND\ndestination:/queue/a\nreceipt:r\nAuthorization:Bearer " + good + "\n\n" + good + "\x00", // In a message that is stored.
 	} {
-		say(rig.Visit{}, octets)
+		say(rig.DialOptions{}, octets)
 	}
-	c := g.come(rig.Visit{})
+	c := g.come(rig.DialOptions{})
 	c.Login("passcode", good, "login", "alice")
 	for _, credentials := range [][2]string{{"native", "canary-of-somebody-else"}, {"native", password}} {
 		nc, err := nats.Connect("nats://"+g.Status().NATS.ClientAddress, nats.UserInfo(credentials[0], credentials[1]))
@@ -125,7 +125,7 @@ func TestNoSecretOfAToken(t *testing.T) {
 func TestNoSecretOfAUser(t *testing.T) {
 	const right, wrong = "canary-right-passcode", "canary-wrong-passcode"
 	alice := line(t, "alice", right, "")
-	file := rig.Put(t, "users.txt", alice)
+	file := rig.WriteFile(t, "users.txt", alice)
 	g := start(t, func(c *connector.Config) {
 		c.Auth.Mode, c.Auth.UsersFile = "users", file
 		allow(t, c)
@@ -133,11 +133,11 @@ func TestNoSecretOfAUser(t *testing.T) {
 	secrets := []string{right, wrong, strings.Split(alice, ":")[1]}
 	g.login("login", "alice", "passcode", right)
 	for _, shown := range [][]string{{"login", "alice", "passcode", wrong}, {"login", "bob", "passcode", right}, {"passcode", right}} {
-		c := g.come(rig.Visit{Over: "ws"})
-		c.Do("CONNECT", append(shown, "accept-version", "1.2")...)
-		c.Next("ERROR")
+		c := g.come(rig.DialOptions{Listener: "ws"})
+		c.SendCommand("CONNECT", append(shown, "accept-version", "1.2")...)
+		c.ExpectFrame("ERROR")
 	}
-	rig.Replace(t, file, alice+strings.Replace(alice, ":", "::", 1)+alice)
+	rig.ReplaceFile(t, file, alice+strings.Replace(alice, ":", "::", 1)+alice)
 	err := g.Reload()
 	if err == nil {
 		t.Error("a broken file is taken")

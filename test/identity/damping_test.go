@@ -17,11 +17,11 @@ import (
 // guess tries a passcode and returns how long the answer took.
 func (g *server) guess(from net.Addr, nameValue ...string) time.Duration {
 	g.t.Helper()
-	c := g.come(rig.Visit{From: from})
+	c := g.come(rig.DialOptions{LocalAddr: from})
 	defer c.Close()
 	begun := time.Now()
-	c.Do("CONNECT", append(nameValue, "accept-version", "1.2")...)
-	c.Refused(auth.RefusedText)
+	c.SendCommand("CONNECT", append(nameValue, "accept-version", "1.2")...)
+	c.ExpectError(auth.RefusedText)
 	return time.Since(begun)
 }
 
@@ -30,7 +30,7 @@ func (g *server) guess(from net.Addr, nameValue ...string) time.Duration {
 func TestDamping(t *testing.T) {
 	t.Parallel()
 	g := start(t, func(c *connector.Config) {
-		c.Auth.Mode, c.Auth.UsersFile = "users", rig.Put(t, "users.txt", line(t, "alice", "secret-a", ""))
+		c.Auth.Mode, c.Auth.UsersFile = "users", rig.WriteFile(t, "users.txt", line(t, "alice", "secret-a", ""))
 		allow(t, c)
 	})
 	g.login("login", "alice", "passcode", "secret-a") // From now on this passcode costs nothing.
@@ -50,12 +50,12 @@ func TestDamping(t *testing.T) {
 	// Now the address has used up what it has for seconds.
 	begun := time.Now()
 	for range 10 {
-		c := g.come(rig.Visit{From: attacker})
+		c := g.come(rig.DialOptions{LocalAddr: attacker})
 		c.Login("login", "alice", "passcode", "secret-a")
 		_ = c.Close()
-		v := g.come(rig.Visit{From: attacker})
-		v.Do("CONNECT", "accept-version", "3.0")
-		v.Refused("no common STOMP version")
+		v := g.come(rig.DialOptions{LocalAddr: attacker})
+		v.SendCommand("CONNECT", "accept-version", "3.0")
+		v.ExpectError("no common STOMP version")
 		g.guess(elsewhere(), "login", "alice", "passcode", "wrong")
 	}
 	if d := time.Since(begun); d > 9*time.Second { // 10 of either late by a second would be more.
@@ -85,17 +85,17 @@ func TestRefusedLoginsFreeWhatTheyHeld(t *testing.T) {
 	before := descriptors(t)
 	for i := range 60 {
 		over := []string{"tcp", "tls", "ws", "wss"}[i%4]
-		c := g.come(rig.Visit{Over: over})
-		c.Do("CONNECT", "accept-version", "1.2", "passcode", "x")
-		c.Refused(auth.RefusedText)
+		c := g.come(rig.DialOptions{Listener: over})
+		c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
+		c.ExpectError(auth.RefusedText)
 		_ = c.Close()
 	}
 	for range slots - 1 {
 		g.login("passcode", token(t, nil))
 	}
-	c := g.come(rig.Visit{})
-	c.Do("CONNECT", "accept-version", "1.2", "passcode", token(t, nil))
-	c.Refused("connection limit reached")
+	c := g.come(rig.DialOptions{})
+	c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", token(t, nil))
+	c.ExpectError("connection limit reached")
 	_ = c.Close()
 	// A client that leaves while its answer is late, and one that never asks, free theirs too.
 	poll.True(t, "end of what was open", func() bool { return descriptors(t) <= before+2*(slots-1) })
@@ -113,8 +113,8 @@ func TestDampedClientThatLeaves(t *testing.T) {
 	})
 	from := elsewhere()
 	for range 10 {
-		c := g.come(rig.Visit{From: from})
-		c.Do("CONNECT", "accept-version", "1.2", "passcode", "x")
+		c := g.come(rig.DialOptions{LocalAddr: from})
+		c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
 		_ = c.Close()
 	}
 	begun := time.Now()
@@ -126,7 +126,7 @@ func TestDampedClientThatLeaves(t *testing.T) {
 			}
 		}()
 		for range 10 {
-			c := g.come(rig.Visit{})
+			c := g.come(rig.DialOptions{})
 			open = append(open, c)
 			if _, err := c.Connect("1.2", "passcode", token(t, nil)); err != nil {
 				return false

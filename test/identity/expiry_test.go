@@ -21,7 +21,7 @@ func soon(least time.Duration) time.Time {
 // endsAt wants the ERROR at the end of a token: not before, and as soon as a busy machine has it.
 func endsAt(t *testing.T, c *rig.Client, end time.Time, text string) {
 	t.Helper()
-	f := c.Next("ERROR")
+	f := c.ExpectFrame("ERROR")
 	if late := time.Since(end); late < 0 || late > 10*time.Second {
 		t.Errorf("the session ended %v after %s", late, end)
 	}
@@ -45,27 +45,27 @@ func TestExpiry(t *testing.T) {
 	t.Parallel()
 	g := start(t, func(c *connector.Config) {
 		precise(t, c)
-		c.Listeners.TLS.ClientCAFile = rig.Put(t, "authority.pem", string(rig.Authority().PEM()))
+		c.Listeners.TLS.ClientCAFile = rig.WriteFile(t, "authority.pem", string(rig.Authority().PEM()))
 	})
 	end := soon(6 * time.Second)
 	text := token(t, tokens.Values{"exp": end.Unix()})
 	sessions := map[string]*rig.Client{}
 	for _, over := range []string{"tcp", "ws", "wss"} {
-		c := g.come(rig.Visit{Over: over})
+		c := g.come(rig.DialOptions{Listener: over})
 		c.Login("passcode", text)
 		sessions["idle over "+over] = c
 	}
-	sessions["certificate"] = g.come(rig.Visit{Over: "tls", Trust: rig.Authority().Trust(rig.Authority().Named(t, "urn:a", end))})
+	sessions["certificate"] = g.come(rig.DialOptions{Listener: "tls", TLS: rig.Authority().ClientConfig(rig.Authority().ClientCert(t, "urn:a", end))})
 	sessions["certificate"].Login()
 	sessions["holds messages"] = g.login("passcode", text)
 	stays := g.login("passcode", token(t, nil))
 	stays.Publish("/queue/held", "1", "receipt", "stored")
-	stays.Receipt("stored")
+	stays.ExpectReceipt("stored")
 	sessions["holds messages"].Subscribe("1", "/queue/held", "ack", "client")
-	sessions["holds messages"].Next("MESSAGE")
+	sessions["holds messages"].ExpectFrame("MESSAGE")
 	stays.Subscribe("1", "/queue/held", "ack", "client")
 
-	sends, beats := g.login("passcode", text), g.come(rig.Visit{})
+	sends, beats := g.login("passcode", text), g.come(rig.DialOptions{})
 	beats.Login("passcode", text, "heart-beat", "100,0")
 	sessions["sends"], sessions["beats"] = sends, beats
 	var busy sync.WaitGroup
@@ -88,7 +88,7 @@ func TestExpiry(t *testing.T) {
 		_ = c.Close()
 	}
 	busy.Wait()
-	if got := stays.Next("MESSAGE"); string(got.Body) != "1" { // At once, not after the ack wait.
+	if got := stays.ExpectFrame("MESSAGE"); string(got.Body) != "1" { // At once, not after the ack wait.
 		t.Errorf("got %s", got)
 	}
 	if got := g.audit("session.expired"); len(got) != len(sessions) {
@@ -122,7 +122,7 @@ func TestRefresh(t *testing.T) {
 	g := start(t, func(c *connector.Config) {
 		precise(t, c)
 		c.Destinations.DefaultPattern = "none"
-		c.Authz.Policy = rig.Put(t, "policy.csv", "p, role:reader, events, a, read, allow\np, role:writer, events, a, write, allow\n")
+		c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, role:reader, events, a, read, allow\np, role:writer, events, a, write, allow\n")
 	})
 	end := soon(5 * time.Second)
 	roles := func(end time.Time, sub string, roles ...string) string {
@@ -133,36 +133,36 @@ func TestRefresh(t *testing.T) {
 	c.Subscribe("1", "/topic/a")
 	next := soon(12 * time.Second)
 	c.Publish(there, roles(next, "alice", "reader", "writer"), "receipt", "renewed", "content-type", "application/jwt")
-	c.Receipt("renewed")
+	c.ExpectReceipt("renewed")
 	c.Publish("/topic/a", "with the new role") // The roles of the new token count at once.
-	if got := c.Next("MESSAGE"); string(got.Body) != "with the new role" {
+	if got := c.ExpectFrame("MESSAGE"); string(got.Body) != "with the new role" {
 		t.Errorf("got %s", got)
 	}
 	loses := g.login("passcode", roles(next, "alice", "reader"))
 	loses.Subscribe("1", "/topic/a")
 	loses.Publish(there, roles(next, "alice", "writer"))
-	loses.Refused("access denied, no right to read /topic/a")
+	loses.ExpectError("access denied, no right to read /topic/a")
 
 	for name, body := range map[string]string{
 		"of another identity": roles(next, "bob", "reader"), "no token": "x", "nothing": "", "a past one": roles(time.Now().Add(-time.Second), "alice"),
 	} {
 		d := g.login("passcode", roles(next, "alice", "reader"))
 		d.Publish(there, body, "receipt", "r")
-		if got := d.Refused(auth.RefusedText); got.Get("receipt-id") != "r" {
+		if got := d.ExpectError(auth.RefusedText); got.Get("receipt-id") != "r" {
 			t.Errorf("%s: got %s", name, got)
 		}
 	}
 	d := g.login("passcode", roles(next, "alice"))
-	d.Do("BEGIN", "transaction", "t")
+	d.SendCommand("BEGIN", "transaction", "t")
 	d.Publish(there, roles(next, "alice"), "transaction", "t")
-	d.Refused("a SEND to /$auth/refresh cannot be in a transaction")
+	d.ExpectError("a SEND to /$auth/refresh cannot be in a transaction")
 	d = g.login("passcode", roles(next, "alice"))
-	d.Do("SUBSCRIBE", "id", "1", "destination", there)
-	d.Refused("takes a SEND with a new token, nothing comes from it")
+	d.SendCommand("SUBSCRIBE", "id", "1", "destination", there)
+	d.ExpectError("takes a SEND with a new token, nothing comes from it")
 	for _, near := range []string{"/$auth/refresh/", "/$AUTH/refresh", "$auth/refresh", "/topic/$auth/refresh", "/$auth"} {
 		d = g.login("passcode", roles(next, "alice"))
 		d.Publish(near, roles(next, "alice"))
-		d.Refused("destination")
+		d.ExpectError("destination")
 	}
 	endsAt(t, c, next, "token expired") // And not at the end of the first token.
 	if got := g.audit("session.renewed"); len(got) != 2 || got[0]["session"] != "alice" {
@@ -176,13 +176,13 @@ func TestRefreshWithoutToken(t *testing.T) {
 	g := start(t, nil)
 	c := g.login()
 	c.Publish("/$auth/refresh", "x")
-	c.Refused(want)
+	c.ExpectError(want)
 	g = start(t, func(c *connector.Config) {
 		withTokens(t, c)
-		c.Listeners.TLS.ClientCAFile = rig.Put(t, "authority.pem", string(rig.Authority().PEM()))
+		c.Listeners.TLS.ClientCAFile = rig.WriteFile(t, "authority.pem", string(rig.Authority().PEM()))
 	})
-	c = g.come(rig.Visit{Over: "tls", Trust: rig.Authority().Trust(rig.Authority().Named(t, "urn:a", time.Now().Add(time.Hour)))})
+	c = g.come(rig.DialOptions{Listener: "tls", TLS: rig.Authority().ClientConfig(rig.Authority().ClientCert(t, "urn:a", time.Now().Add(time.Hour)))})
 	c.Login()
 	c.Publish("/$auth/refresh", token(t, tokens.Values{"sub": "urn:a"}))
-	c.Refused(want)
+	c.ExpectError(want)
 }

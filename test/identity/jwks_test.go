@@ -81,7 +81,7 @@ func TestJ5UnknownKid(t *testing.T) {
 	const strangers = 1_000
 	each(strangers, func(i int) {
 		head := tokens.Values{"kid": fmt.Sprint("unknown-", i), "jku": trap.URL, "x5u": trap.URL}
-		s := &showing{g: g, v: rig.Visit{}, token: tokens.Sign(t, time.Now(), second, head, nil)}
+		s := &showing{g: g, v: rig.DialOptions{}, token: tokens.Sign(t, time.Now(), second, head, nil)}
 		s.connect("passcode", s.token)
 		s.mustBeRefused(t, "unknown kid", "")
 	})
@@ -92,10 +92,10 @@ func TestJ5UnknownKid(t *testing.T) {
 		t.Errorf("an attacker's URL was asked %d times", n)
 	}
 	g.login("passcode", tokens.Sign(t, time.Now(), second, tokens.Values{"kid": "second"}, nil))
-	c := g.come(rig.Visit{})
-	c.Do("CONNECT", "accept-version", "1.2", "passcode", good) // Its key was taken away.
-	c.Refused(auth.RefusedText)
-	live.Alive() // Who is in stays until the token ends.
+	c := g.come(rig.DialOptions{})
+	c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", good) // Its key was taken away.
+	c.ExpectError(auth.RefusedText)
+	live.ExpectIdle() // Who is in stays until the token ends.
 	source.become(nil)
 	if err := g.Reload(); err != nil {
 		t.Error(err)

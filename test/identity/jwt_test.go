@@ -27,7 +27,7 @@ type way struct {
 // showing is one client that shows a token.
 type showing struct {
 	g     *server
-	v     rig.Visit
+	v     rig.DialOptions
 	token string
 	conn  *stompclient.Conn
 	frame stompclient.Frame // the answer
@@ -110,7 +110,7 @@ func TestJ1ToJ17(t *testing.T) {
 			}
 			each(len(attacks), func(i int) {
 				if a := attacks[i]; w.fits(a.Token) {
-					s := &showing{g: g, v: rig.Visit{Over: w.over, From: from[i]}, token: a.Token}
+					s := &showing{g: g, v: rig.DialOptions{Listener: w.over, LocalAddr: from[i]}, token: a.Token}
 					w.show(s)
 					s.mustBeRefused(t, a.Name, w.name)
 				}
@@ -176,7 +176,7 @@ func TestEveryAlgorithm(t *testing.T) {
 	g := start(t, func(c *connector.Config) { withTokens(t, c) })
 	for _, w := range ways() {
 		for alg, signer := range tokens.Signers() {
-			s := &showing{g: g, v: rig.Visit{Over: w.over}, token: tokens.Sign(t, time.Now(), signer, tokens.Values{"kid": alg}, nil)}
+			s := &showing{g: g, v: rig.DialOptions{Listener: w.over}, token: tokens.Sign(t, time.Now(), signer, tokens.Values{"kid": alg}, nil)}
 			w.show(s)
 			switch {
 			case s.err != nil:
@@ -203,21 +203,21 @@ func TestIdentityOfToken(t *testing.T) {
 	t.Parallel()
 	g := start(t, func(c *connector.Config) {
 		withTokens(t, c)
-		c.Authz.Policy = rig.Put(t, "policy.csv", "p, *, events, own.{sub}, *, allow\np, root, *, >, *, allow\n")
+		c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, *, events, own.{sub}, *, allow\np, root, *, >, *, allow\n")
 	})
 	for _, login := range []string{"", "root", "alice", "role:admin"} {
-		c := g.come(rig.Visit{})
-		c.Do("CONNECT", "accept-version", "1.2", "login", login, "client-id", "root", "passcode", token(t, tokens.Values{"sub": nil}))
-		c.Refused(auth.RefusedText)
+		c := g.come(rig.DialOptions{})
+		c.SendCommand("CONNECT", "accept-version", "1.2", "login", login, "client-id", "root", "passcode", token(t, tokens.Values{"sub": nil}))
+		c.ExpectError(auth.RefusedText)
 	}
 	for _, sub := range []string{"a$$/topic/a", "a*", "a>", "a.b", "a/b", "é日", strings.Repeat("a", 256)} {
-		c := g.come(rig.Visit{})
+		c := g.come(rig.DialOptions{})
 		f := c.Login("login", "root", "passcode", token(t, tokens.Values{"sub": sub}))
 		if got := f.Get("session"); strings.Trim(got, "abcdefghijklmnopqrstuvwxyz_") != "" {
 			t.Errorf("%q: got the session %q", sub, got)
 		}
-		c.Do("SUBSCRIBE", "id", "1", "destination", "/topic/own/x")
-		c.Refused("access denied")
+		c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/topic/own/x")
+		c.ExpectError("access denied")
 	}
 	c := g.login("login", "root", "passcode", token(t, nil))
 	c.Subscribe("1", "/topic/own/alice")
@@ -225,8 +225,8 @@ func TestIdentityOfToken(t *testing.T) {
 	if got := g.Connections(); got[0].Login != "alice" {
 		t.Errorf("got the connection %+v", got[0])
 	}
-	c.Do("SUBSCRIBE", "id", "2", "destination", "/topic/own/root")
-	c.Refused("access denied, no right to read /topic/own/root")
+	c.SendCommand("SUBSCRIBE", "id", "2", "destination", "/topic/own/root")
+	c.ExpectError("access denied, no right to read /topic/own/root")
 }
 
 // TestOriginAndCookie: a cookie is what a browser sends for any page; of a page that is not listed it does not get to
@@ -234,7 +234,7 @@ func TestIdentityOfToken(t *testing.T) {
 func TestOriginAndCookie(t *testing.T) {
 	g := start(t, func(c *connector.Config) { withTokens(t, c) })
 	for origin, in := range map[string]bool{page: true, "https://evil.example": false, "null": false, page + ".evil.example": false} {
-		c, err := g.open(rig.Visit{Over: "ws", Header: http.Header{"Cookie": {cookieName + "=" + token(t, nil)}, "Origin": {origin}}})
+		c, err := g.open(rig.DialOptions{Listener: "ws", Header: http.Header{"Cookie": {cookieName + "=" + token(t, nil)}, "Origin": {origin}}})
 		if (err == nil) != in {
 			t.Errorf("%s: got %v", origin, err)
 		}
@@ -248,16 +248,16 @@ func TestOriginAndCookie(t *testing.T) {
 		"nothing":         nil,
 		"an empty bearer": {"Authorization": {"Bearer "}},
 	} {
-		c := g.come(rig.Visit{Over: "ws", Header: header})
-		c.Do("CONNECT", "accept-version", "1.2")
-		if got := c.Refused("").Get("message"); got != auth.RefusedText {
+		c := g.come(rig.DialOptions{Listener: "ws", Header: header})
+		c.SendCommand("CONNECT", "accept-version", "1.2")
+		if got := c.ExpectError("").Get("message"); got != auth.RefusedText {
 			t.Errorf("%s: got %q", name, got)
 		}
 	}
 	// What is shown must be right: a bad passcode is not made good by the handshake.
-	c := g.come(rig.Visit{Over: "ws", Header: http.Header{"Authorization": {"Bearer " + token(t, nil)}}})
-	c.Do("CONNECT", "accept-version", "1.2", "passcode", "x")
-	c.Refused(auth.RefusedText)
+	c := g.come(rig.DialOptions{Listener: "ws", Header: http.Header{"Authorization": {"Bearer " + token(t, nil)}}})
+	c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
+	c.ExpectError(auth.RefusedText)
 }
 
 // TestJ18SameTokenTwice: two sessions of one token are two sessions.
@@ -265,11 +265,11 @@ func TestJ18SameTokenTwice(t *testing.T) {
 	g := start(t, func(c *connector.Config) { withTokens(t, c) })
 	text := token(t, nil)
 	a, b := g.login("passcode", text), g.login("passcode", text)
-	a.Do("BEGIN", "transaction", "t", "receipt", "r")
-	a.Receipt("r")
-	b.Do("COMMIT", "transaction", "t")
-	b.Refused("transaction")
-	a.Alive()
+	a.SendCommand("BEGIN", "transaction", "t", "receipt", "r")
+	a.ExpectReceipt("r")
+	b.SendCommand("COMMIT", "transaction", "t")
+	b.ExpectError("transaction")
+	a.ExpectIdle()
 }
 
 // TestJ20ExpiryDuringConnect: a token whose time is over when the CONNECT is complete is refused, and one that ends with its
@@ -282,7 +282,7 @@ func TestJ20ExpiryDuringConnect(t *testing.T) {
 	})
 	end := time.Now().Truncate(time.Second).Add(2 * time.Second)
 	text := token(t, tokens.Values{"exp": end.Unix()})
-	c := g.come(rig.Visit{})
+	c := g.come(rig.DialOptions{})
 	if err := c.Write([]byte("CONNECT\naccept-version:1.2\npasscode:" + text)); err != nil {
 		t.Fatal(err)
 	}
@@ -292,12 +292,12 @@ func TestJ20ExpiryDuringConnect(t *testing.T) {
 	if err := c.Write([]byte("\n\n\x00")); err != nil {
 		t.Fatal(err)
 	}
-	c.Refused(auth.RefusedText)
+	c.ExpectError(auth.RefusedText)
 	end = time.Now().Truncate(time.Second).Add(2 * time.Second)
 	text = token(t, tokens.Values{"exp": end.Unix()})
 	<-time.After(time.Until(end) - 30*time.Millisecond)
 	each(40, func(int) {
-		s := &showing{g: g, v: rig.Visit{}, token: text}
+		s := &showing{g: g, v: rig.DialOptions{}, token: text}
 		s.connect("passcode", text)
 		if s.conn == nil {
 			t.Error(s.err)

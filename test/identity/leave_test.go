@@ -22,10 +22,10 @@ func TestAuditOfEnds(t *testing.T) {
 		c.Limits.Heartbeat, c.Limits.WriteStall = 100*time.Millisecond, 200*time.Millisecond
 	})
 	ends := map[string]func(c *rig.Client, login string){
-		"disconnect": func(c *rig.Client, _ string) { c.Ask("DISCONNECT") },
+		"disconnect": func(c *rig.Client, _ string) { c.SendWithReceipt("DISCONNECT") },
 		"closed":     func(c *rig.Client, _ string) { _ = c.Close() },
-		"request":    func(c *rig.Client, _ string) { c.Do("SEND"); c.Next("ERROR") },
-		"syntax":     func(c *rig.Client, _ string) { c.Octets("SEND\nx\n\n\x00"); c.Next("ERROR") },
+		"request":    func(c *rig.Client, _ string) { c.SendCommand("SEND"); c.ExpectFrame("ERROR") },
+		"syntax":     func(c *rig.Client, _ string) { c.SendRaw("SEND\nx\n\n\x00"); c.ExpectFrame("ERROR") },
 		"silent":     func(*rig.Client, string) {}, // Its heart-beats are missing.
 		"kicked": func(c *rig.Client, login string) {
 			for _, s := range g.Connections() {
@@ -33,7 +33,7 @@ func TestAuditOfEnds(t *testing.T) {
 					kick(t, g, s.ID)
 				}
 			}
-			c.Next("ERROR")
+			c.ExpectFrame("ERROR")
 		},
 		"stopping": func(*rig.Client, string) {},
 	}
@@ -42,7 +42,7 @@ func TestAuditOfEnds(t *testing.T) {
 		for reason, end := range ends {
 			login := over + "-" + reason
 			want[login] = reason
-			c := g.come(rig.Visit{Over: over})
+			c := g.come(rig.DialOptions{Listener: over})
 			beat := "0,0"
 			if reason == "silent" {
 				beat = "100,0"
@@ -52,7 +52,7 @@ func TestAuditOfEnds(t *testing.T) {
 		}
 	}
 	want["tcp-cut"] = "cut"
-	deaf, publisher := g.come(rig.Visit{}), g.login("login", "tcp-stopping-publisher")
+	deaf, publisher := g.come(rig.DialOptions{}), g.login("login", "tcp-stopping-publisher")
 	want["tcp-stopping-publisher"] = "stopping"
 	if err := deaf.NetConn().(*net.TCPConn).SetReadBuffer(4 << 10); err != nil {
 		t.Fatal(err)
@@ -66,10 +66,10 @@ func TestAuditOfEnds(t *testing.T) {
 	tooLarge(t, g, "ws-1009", "")
 	tooLarge(t, g, "ws-1009-midway", "SEND\ndestination:/topic/a\n\nhalf of what it was se")
 
-	_ = g.come(rig.Visit{}).Close()
-	refused := g.come(rig.Visit{})
-	refused.Do("SEND", "destination", "/topic/a")
-	refused.Next("ERROR")
+	_ = g.come(rig.DialOptions{}).Close()
+	refused := g.come(rig.DialOptions{})
+	refused.SendCommand("SEND", "destination", "/topic/a")
+	refused.ExpectFrame("ERROR")
 
 	poll.True(t, "the ends before the stop", func() bool { return len(g.audit("client.disconnected")) == len(want)-3 })
 	g.Stop()
@@ -102,7 +102,7 @@ func TestDeafClients(t *testing.T) {
 		t.Run(over, func(t *testing.T) {
 			t.Parallel()
 			g := start(t, func(c *connector.Config) { c.Limits.WriteStall = 300 * time.Millisecond })
-			deaf, publisher := g.come(rig.Visit{Over: over}), g.login()
+			deaf, publisher := g.come(rig.DialOptions{Listener: over}), g.login()
 			deaf.Login("login", "deaf")
 			deaf.Subscribe("1", "/topic/a")
 			for range 15 { // Less than limits.pending_bytes, more than sockets take.
@@ -149,7 +149,7 @@ func tooLarge(t *testing.T, g *server, login, sent string) {
 // webSocket is a client whose close frames are seen, after its CONNECTED.
 func webSocket(t *testing.T, g *server, headers string) *websocket.Conn {
 	t.Helper()
-	ws, _, err := websocket.Dial(t.Context(), "ws://"+g.At("ws")+"/stomp", nil)
+	ws, _, err := websocket.Dial(t.Context(), "ws://"+g.ListenerAddr("ws")+"/stomp", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -131,14 +131,14 @@ func (row *memory) test(t *testing.T) {
 	}
 	empty := inHeap()
 	for i := range all {
-		all[i] = &holder{Client: g.Come(rig.Visit{}), g: g, name: fmt.Sprint("h", i)}
+		all[i] = &holder{Client: g.Dial(rig.DialOptions{}), g: g, name: fmt.Sprint("h", i)}
 		if row.first == "" {
 			all[i].Login()
 		}
 	}
 	row.send(t, g, all, row.first)
 	each(row.short)
-	_ = rig.Metric(t, g.At("admin"), "natstomp_pending_bytes") // The first scrape leaves something.
+	_ = rig.Metric(t, g.ListenerAddr("admin"), "natstomp_pending_bytes") // The first scrape leaves something.
 	begun := inHeap()
 	if row.key == "connections" {
 		begun = empty
@@ -157,12 +157,12 @@ func (row *memory) test(t *testing.T) {
 		return
 	}
 	each(func(m *holder) {
-		m.Octets(row.above)
-		m.Refused(row.refused)
+		m.SendRaw(row.above)
+		m.ExpectError(row.refused)
 		_ = m.Close()
 	})
 	poll.True(t, "end of all", func() bool {
-		return rig.Metric(t, g.At("admin"), `natstomp_connections{transport="tcp",version="1.2"}`) == "0"
+		return rig.Metric(t, g.ListenerAddr("admin"), `natstomp_connections{transport="tcp",version="1.2"}`) == "0"
 	})
 	if left := (inHeap() - begun) / holders; left > row.left+slack {
 		t.Errorf("%d octets of each are left", left)
@@ -173,7 +173,7 @@ func (row *memory) test(t *testing.T) {
 func (row *memory) send(t *testing.T, g *rig.Server, all []*holder, octets string) {
 	t.Helper()
 	received := func() int {
-		n, err := strconv.ParseFloat(rig.Metric(t, g.At("admin"), `natstomp_received_bytes_total{transport="tcp"}`), 64)
+		n, err := strconv.ParseFloat(rig.Metric(t, g.ListenerAddr("admin"), `natstomp_received_bytes_total{transport="tcp"}`), 64)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -184,7 +184,7 @@ func (row *memory) send(t *testing.T, g *rig.Server, all []*holder, octets strin
 	}
 	before := received()
 	for _, m := range all {
-		m.Octets(octets)
+		m.SendRaw(octets)
 	}
 	poll.True(t, "all of it", func() bool { return received() >= before+len(all)*len(octets) })
 }
@@ -205,7 +205,7 @@ func inHeap() int {
 // calm has a reader see that its client does not send in bulk any more.
 func (m *holder) calm() {
 	for range 12 {
-		m.Alive()
+		m.ExpectIdle()
 	}
 }
 
@@ -251,10 +251,10 @@ func heldOctets() []memory {
 		{
 			key: "transaction_bytes", set: large, most: 256<<10 + slack, least: 240 << 10,
 			do: func(m *holder) {
-				m.Do("BEGIN", "transaction", "t")
+				m.SendCommand("BEGIN", "transaction", "t")
 				for range 4 {
 					m.Publish("/topic/a", x(60<<10), "transaction", "t", "receipt", "r")
-					m.Receipt("r")
+					m.ExpectReceipt("r")
 				}
 				m.calm()
 			},
@@ -277,15 +277,15 @@ func (m *holder) served(body string) {
 	if err := m.NetConn().(*net.TCPConn).SetReadBuffer(64 << 10); err != nil {
 		panic(err)
 	}
-	m.from = m.g.Come(rig.Visit{})
+	m.from = m.g.Dial(rig.DialOptions{})
 	m.from.Login()
 	m.Subscribe("1", "/topic/"+m.name)
 	for range 4 {
 		m.from.Publish("/topic/"+m.name, body)
-		m.Next("MESSAGE")
+		m.ExpectFrame("MESSAGE")
 	}
 	m.calm()
-	m.from.Alive()
+	m.from.ExpectIdle()
 }
 
 // stuffed has so many octets wait to be written to the client, which reads nothing.
@@ -294,7 +294,7 @@ func (m *holder) stuffed(body string, least int) {
 		for range 20 {
 			m.from.Publish("/topic/"+m.name, body)
 		}
-		m.from.Alive()
+		m.from.ExpectIdle()
 		for _, c := range m.g.Connections() {
 			if c.Remote == m.NetConn().LocalAddr().String() && c.Pending < least {
 				full = 0
@@ -302,7 +302,7 @@ func (m *holder) stuffed(body string, least int) {
 		}
 	}
 	for range 12 { // Its reader sees that it does not send in bulk any more.
-		m.from.Alive()
+		m.from.ExpectIdle()
 	}
 }
 
@@ -328,7 +328,7 @@ func heldThings() []memory {
 			key: "transactions", set: set, most: many * perTransaction, least: many * 64,
 			do: func(m *holder) {
 				for i := range many - 1 {
-					m.Do("BEGIN", "transaction", fmt.Sprint(i))
+					m.SendCommand("BEGIN", "transaction", fmt.Sprint(i))
 				}
 				m.calm() // By the last one that there may be.
 			},
@@ -337,10 +337,10 @@ func heldThings() []memory {
 		{
 			key: "transaction_frames", set: set, most: many * perFrame, least: many * 64,
 			do: func(m *holder) {
-				m.Do("BEGIN", "transaction", "t")
+				m.SendCommand("BEGIN", "transaction", "t")
 				for i := range many {
 					m.Publish("/topic/a", fmt.Sprint(i), "transaction", "t", "receipt", "r")
-					m.Receipt("r")
+					m.ExpectReceipt("r")
 				}
 				m.calm()
 			},
@@ -351,14 +351,14 @@ func heldThings() []memory {
 			short: func(m *holder) {
 				m.Subscribe("1", "/queue/"+m.name, "ack", "client-individual", "prefetch-count", fmt.Sprint(many))
 				m.Publish("/queue/"+m.name, "x")
-				m.Ask("ACK", "id", m.Next("MESSAGE").Get("ack"))
+				m.SendWithReceipt("ACK", "id", m.ExpectFrame("MESSAGE").Get("ack"))
 			},
 			do: func(m *holder) {
 				for range many + 5 {
 					m.Publish("/queue/"+m.name, "x")
 				}
 				for range many {
-					m.Next("MESSAGE")
+					m.ExpectFrame("MESSAGE")
 				}
 				m.calm() // Nothing more has come.
 			},
@@ -370,10 +370,10 @@ func heldThings() []memory {
 				m.Subscribe("2", "/reply/a")
 				for range many {
 					m.Publish("/query/"+m.name, "x", "reply-to", "/reply/a", "timeout", "30000")
-					m.Next("MESSAGE")
+					m.ExpectFrame("MESSAGE")
 				}
 				m.Publish("/query/"+m.name, "x", "reply-to", "/reply/a")
-				if f := m.Next("MESSAGE"); f.Get("x-error") != "overload" {
+				if f := m.ExpectFrame("MESSAGE"); f.Get("x-error") != "overload" {
 					panic(f.String())
 				}
 				m.calm()

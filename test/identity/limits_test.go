@@ -75,7 +75,7 @@ func (g *server) wantSlots() {
 			}
 		}()
 		for range slots {
-			c := g.come(rig.Visit{})
+			c := g.come(rig.DialOptions{})
 			open = append(open, c)
 			if _, err := c.Connect("1.2"); err != nil {
 				return false
@@ -89,8 +89,8 @@ func (g *server) wantSlots() {
 // first is a client that has not sent its CONNECT.
 func (g *server) first(connect string) *rig.Client {
 	g.t.Helper()
-	c := g.come(rig.Visit{})
-	c.Octets(connect)
+	c := g.come(rig.DialOptions{})
+	c.SendRaw(connect)
 	return c
 }
 
@@ -99,54 +99,54 @@ func frameLimits() []limit {
 	x := func(n int) string { return strings.Repeat("x", n) }
 	return []limit{
 		{"headers", nil, func(g *server, c *rig.Client) {
-			c.Octets("SEND\ndestination:/topic/a\nreceipt:r\n" + strings.Repeat("a:b\n", 6) + "\n\x00")
-			c.Receipt("r")
-			c.Octets("SEND\ndestination:/topic/a\nreceipt:r\n" + strings.Repeat("a:b\n", 7) + "\n\x00")
-			c.Refused("limits.headers is 8")
+			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\n" + strings.Repeat("a:b\n", 6) + "\n\x00")
+			c.ExpectReceipt("r")
+			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\n" + strings.Repeat("a:b\n", 7) + "\n\x00")
+			c.ExpectError("limits.headers is 8")
 		}},
 		{"header_line", nil, func(g *server, c *rig.Client) {
-			c.Octets("SEND\ndestination:/topic/a\nreceipt:r\na:" + x(254) + "\n\n\x00")
-			c.Receipt("r")
-			c.Octets("SEND\ndestination:/topic/a\nreceipt:r\na:" + x(255) + "\n\n\x00")
-			c.Refused("limits.header_line is 256")
+			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\na:" + x(254) + "\n\n\x00")
+			c.ExpectReceipt("r")
+			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\na:" + x(255) + "\n\n\x00")
+			c.ExpectError("limits.header_line is 256")
 		}},
 		{"header_bytes", func(l *connector.Limits) { l.HeaderBytes = 600 }, func(g *server, c *rig.Client) {
 			lines := "SEND\ndestination:/topic/a\nreceipt:r\na:" + x(248) + "\nb:" + x(248) + "\n"
-			c.Octets(lines + "c:" + x(600-len(strings.ReplaceAll(lines, "\n", ""))+len("SEND")-len("c:")) + "\n\n\x00")
-			c.Receipt("r")
-			c.Octets(lines + "c:" + x(600-len(strings.ReplaceAll(lines, "\n", ""))+len("SEND")-len("c:")+1) + "\n\n\x00")
-			if got := c.Refused("limits.header_bytes is 600").Get("receipt-id"); got != "r" {
+			c.SendRaw(lines + "c:" + x(600-len(strings.ReplaceAll(lines, "\n", ""))+len("SEND")-len("c:")) + "\n\n\x00")
+			c.ExpectReceipt("r")
+			c.SendRaw(lines + "c:" + x(600-len(strings.ReplaceAll(lines, "\n", ""))+len("SEND")-len("c:")+1) + "\n\n\x00")
+			if got := c.ExpectError("limits.header_bytes is 600").Get("receipt-id"); got != "r" {
 				g.t.Errorf("the ERROR has receipt-id %q, want r", got)
 			}
 		}},
 		{"passcode", nil, func(g *server, c *rig.Client) {
-			g.first("CONNECT\naccept-version:1.2\npasscode:" + x(503) + "\n\n\x00").Next("CONNECTED")
-			g.first("CONNECT\naccept-version:1.2\npasscode:" + x(504) + "\n\n\x00").Refused("limits.passcode is 512")
+			g.first("CONNECT\naccept-version:1.2\npasscode:" + x(503) + "\n\n\x00").ExpectFrame("CONNECTED")
+			g.first("CONNECT\naccept-version:1.2\npasscode:" + x(504) + "\n\n\x00").ExpectError("limits.passcode is 512")
 		}},
 		{"frame_before_connect", nil, func(g *server, c *rig.Client) {
 			begin := "CONNECT\naccept-version:1.2\n" + strings.Repeat("a:"+x(249)+"\n", 6) + "passcode:"
 			rest := 2<<10 - len(begin) - len("\n\n\x00")
-			g.first(begin + x(rest) + "\n\n\x00").Next("CONNECTED")
-			g.first(begin + x(rest+1) + "\n\n\x00").Refused("limits.frame_before_connect is 2048")
+			g.first(begin + x(rest) + "\n\n\x00").ExpectFrame("CONNECTED")
+			g.first(begin + x(rest+1) + "\n\n\x00").ExpectError("limits.frame_before_connect is 2048")
 		}},
 		{"body", nil, func(g *server, c *rig.Client) {
 			c.Publish("/topic/a", x(1024), "receipt", "r")
-			c.Receipt("r")
-			c.Octets("SEND\ndestination:/topic/a\ncontent-length:1024\nreceipt:s\n\n" + x(1024) + "\x00")
-			c.Receipt("s")
+			c.ExpectReceipt("r")
+			c.SendRaw("SEND\ndestination:/topic/a\ncontent-length:1024\nreceipt:s\n\n" + x(1024) + "\x00")
+			c.ExpectReceipt("s")
 			c.Publish("/topic/a", x(1025))
-			c.Refused("limits.body is 1024")
+			c.ExpectError("limits.body is 1024")
 		}},
 		{"destination", nil, func(g *server, c *rig.Client) {
 			c.Publish("/topic/"+x(57), "", "receipt", "r")
-			c.Receipt("r")
+			c.ExpectReceipt("r")
 			c.Publish("/topic/"+x(58), "")
-			c.Refused("limits.destination is 64 (got 65)")
+			c.ExpectError("limits.destination is 64 (got 65)")
 		}},
 		{"id", nil, func(g *server, c *rig.Client) {
 			c.Subscribe(x(32), "/topic/a")
-			c.Do("UNSUBSCRIBE", "id", x(33))
-			c.Refused("limits.id is 32 (got 33)")
+			c.SendCommand("UNSUBSCRIBE", "id", x(33))
+			c.ExpectError("limits.id is 32 (got 33)")
 		}},
 	}
 }
@@ -156,66 +156,66 @@ func sessionLimits() []limit {
 	return []limit{
 		{"connections", nil, func(g *server, c *rig.Client) {
 			b, d := g.login(), g.login()
-			e := g.come(rig.Visit{Over: "ws"})
-			e.Do("CONNECT", "accept-version", "1.2")
-			e.Refused("connection limit reached") // The text that the design fixes.
+			e := g.come(rig.DialOptions{Listener: "ws"})
+			e.SendCommand("CONNECT", "accept-version", "1.2")
+			e.ExpectError("connection limit reached") // The text that the design fixes.
 			for _, in := range []*rig.Client{b, c, d} {
-				in.Alive()
+				in.ExpectIdle()
 			}
 		}},
 		{"connections_per_user", func(l *connector.Limits) { l.ConnectionsPerUser = 1 }, func(g *server, c *rig.Client) {
 			a := g.login("client-id", "a")
 			for range 3 {
-				b := g.come(rig.Visit{Over: "wss"})
-				b.Do("CONNECT", "accept-version", "1.2", "client-id", "a")
-				b.Refused("connection limit reached for this user, limits.connections_per_user is 1")
+				b := g.come(rig.DialOptions{Listener: "wss"})
+				b.SendCommand("CONNECT", "accept-version", "1.2", "client-id", "a")
+				b.ExpectError("connection limit reached for this user, limits.connections_per_user is 1")
 			}
 			_ = a.Close()
 			poll.True(g.t, "the user's slot", func() bool { return len(g.Connections()) == 1 })
 			g.login("client-id", "a")
 			g.login() // Who has no name is nobody's second.
-			c.Alive()
+			c.ExpectIdle()
 		}},
 		{"subscriptions", nil, func(g *server, c *rig.Client) {
 			c.Subscribe("1", "/topic/a")
 			c.Subscribe("2", "/queue/a")
-			c.Do("UNSUBSCRIBE", "id", "1", "receipt", "u")
-			c.Receipt("u")
+			c.SendCommand("UNSUBSCRIBE", "id", "1", "receipt", "u")
+			c.ExpectReceipt("u")
 			c.Subscribe("3", "/topic/a")
-			c.Do("SUBSCRIBE", "id", "4", "destination", "/topic/a")
-			c.Refused("limits.subscriptions is 2")
+			c.SendCommand("SUBSCRIBE", "id", "4", "destination", "/topic/a")
+			c.ExpectError("limits.subscriptions is 2")
 		}},
 		{"subscribers", func(l *connector.Limits) { l.Subscribers = 1 }, func(g *server, c *rig.Client) {
 			c.Subscribe("1", "/topic/a")
-			c.Do("SUBSCRIBE", "id", "2", "destination", "/topic/a")
-			c.Refused("limits.subscribers is 1")
+			c.SendCommand("SUBSCRIBE", "id", "2", "destination", "/topic/a")
+			c.ExpectError("limits.subscribers is 1")
 		}},
 		{"transactions", nil, func(g *server, c *rig.Client) {
 			for _, name := range []string{"a", "b"} {
-				c.Do("BEGIN", "transaction", name, "receipt", name)
-				c.Receipt(name)
+				c.SendCommand("BEGIN", "transaction", name, "receipt", name)
+				c.ExpectReceipt(name)
 			}
-			c.Do("BEGIN", "transaction", "c")
-			c.Refused("limits.transactions is 2")
+			c.SendCommand("BEGIN", "transaction", "c")
+			c.ExpectError("limits.transactions is 2")
 		}},
 		{"transaction_frames", nil, func(g *server, c *rig.Client) {
-			c.Do("BEGIN", "transaction", "t")
+			c.SendCommand("BEGIN", "transaction", "t")
 			for range 3 {
 				c.Publish("/topic/a", "x", "transaction", "t", "receipt", "r")
-				c.Receipt("r")
+				c.ExpectReceipt("r")
 			}
 			c.Publish("/topic/a", "x", "transaction", "t")
-			c.Refused("limits.transaction_frames is 3")
+			c.ExpectError("limits.transaction_frames is 3")
 		}},
 		{"transaction_bytes", nil, func(g *server, c *rig.Client) {
 			body := strings.Repeat("x", 800)
 			for _, name := range []string{"a", "b"} {
-				c.Do("BEGIN", "transaction", name)
+				c.SendCommand("BEGIN", "transaction", name)
 				c.Publish("/topic/a", body, "transaction", name, "receipt", name)
-				c.Receipt(name)
+				c.ExpectReceipt(name)
 			}
 			c.Publish("/topic/a", body, "transaction", "a")
-			c.Refused("limits.transaction_bytes is 2048")
+			c.ExpectError("limits.transaction_bytes is 2048")
 		}},
 		{"unacked", nil, func(g *server, c *rig.Client) { pauses(g, c, "/queue/unacked", "x", 3, 3) }},
 		{"unacked_bytes", func(l *connector.Limits) { l.Body, l.Unacked, l.UnackedBytes = 64<<10, 0, 256<<10 }, func(g *server, c *rig.Client) {
@@ -229,23 +229,23 @@ func sessionLimits() []limit {
 				c.Publish("/query/q", "x", "reply-to", "/reply/a")
 			}
 			c.Publish("/query/q", "x", "reply-to", "/reply/a")
-			if f := c.Next("MESSAGE"); f.Get("x-error") != "overload" {
+			if f := c.ExpectFrame("MESSAGE"); f.Get("x-error") != "overload" {
 				g.t.Errorf("got %s", f)
 			}
-			c.Alive() // The third one was refused, and that is all.
+			c.ExpectIdle() // The third one was refused, and that is all.
 		}},
 		{"queues", func(l *connector.Limits) { l.Queues = 2 }, func(g *server, c *rig.Client) {
 			for _, name := range []string{"a", "b", "a"} {
 				c.Publish("/queue/"+name, "x", "receipt", name)
-				c.Receipt(name)
+				c.ExpectReceipt(name)
 			}
 			c.Publish("/queue/c", "x")
-			c.Refused("limits.queues")
+			c.ExpectError("limits.queues")
 		}},
 		{"durables", func(l *connector.Limits) { l.Durables = 1 }, func(g *server, c *rig.Client) {
 			c.Subscribe("1", "/topic-store/a", "durable-subscription-name", "one")
-			c.Do("SUBSCRIBE", "id", "2", "destination", "/topic-store/a", "durable-subscription-name", "two")
-			c.Refused("limits.durables")
+			c.SendCommand("SUBSCRIBE", "id", "2", "destination", "/topic-store/a", "durable-subscription-name", "two")
+			c.ExpectError("limits.durables")
 		}},
 		{"publish_window", func(l *connector.Limits) { l.PublishWindow = 2 }, func(g *server, c *rig.Client) {
 			for i := range 100 {
@@ -256,7 +256,7 @@ func sessionLimits() []limit {
 				for _, shown := range g.Connections() {
 					most = max(most, shown.PendingReceipts)
 				}
-				c.Receipt(fmt.Sprint(i))
+				c.ExpectReceipt(fmt.Sprint(i))
 			}
 			if most > 2 {
 				g.t.Errorf("%d frames waited for NATS", most)
@@ -273,18 +273,18 @@ func pauses(g *server, c *rig.Client, queue, body string, least, most int) {
 		c.Publish(queue, body)
 	}
 	c.Publish(queue, body, "receipt", "stored")
-	c.Receipt("stored")
+	c.ExpectReceipt("stored")
 	c.Subscribe("1", queue, "ack", "client-individual")
 	var first string
 	for i := range least {
-		if m := c.Next("MESSAGE"); i == 0 {
+		if m := c.ExpectFrame("MESSAGE"); i == 0 {
 			first = m.Get("ack")
 		}
 	}
 	other := g.login()
 	other.Subscribe("1", queue, "ack", "client-individual", "prefetch-count", "1")
-	other.Next("MESSAGE") // What c did not ask for.
-	c.Do("BEGIN", "transaction", "t", "receipt", "t")
+	other.ExpectFrame("MESSAGE") // What c did not ask for.
+	c.SendCommand("BEGIN", "transaction", "t", "receipt", "t")
 	got := least
 	for {
 		m, err := c.Read(poll.Timeout)
@@ -296,8 +296,8 @@ func pauses(g *server, c *rig.Client, queue, body string, least, most int) {
 	if got > most {
 		g.t.Errorf("got %d messages, want at most %d", got, most)
 	}
-	c.Do("ACK", "id", first)
-	c.Next("MESSAGE")
+	c.SendCommand("ACK", "id", first)
+	c.ExpectFrame("MESSAGE")
 }
 
 // timeLimits are about time, and about sockets that do not take what is sent.
@@ -312,21 +312,21 @@ func timeLimits() []limit {
 			from.Publish("/topic/flood", strings.Repeat("x", 60_000))
 		}
 		from.Publish("/topic/flood", "last", "receipt", "all")
-		from.Receipt("all")
+		from.ExpectReceipt("all")
 		return from
 	}
 	return []limit{
 		{"connect_timeout", func(l *connector.Limits) { l.ConnectTimeout = 3 * time.Second }, func(g *server, c *rig.Client) {
 			begun := time.Now()
 			slow := g.first("CONNECT\naccept-version:1.2\n")
-			slow.Refused("limits.connect_timeout (3s)")
+			slow.ExpectError("limits.connect_timeout (3s)")
 			if took := time.Since(begun); took < 3*time.Second || took > 15*time.Second {
 				g.t.Errorf("closed after %v", took)
 			}
-			c.Alive() // It was there for longer.
+			c.ExpectIdle() // It was there for longer.
 		}},
 		{"heartbeat", func(l *connector.Limits) { l.Heartbeat = 150 * time.Millisecond }, func(g *server, c *rig.Client) {
-			beats := g.come(rig.Visit{})
+			beats := g.come(rig.DialOptions{})
 			if got := beats.Login("heart-beat", "1,1").Get("heart-beat"); got != "150,150" {
 				g.t.Errorf("answers %q", got)
 			}
@@ -334,20 +334,20 @@ func timeLimits() []limit {
 				g.t.Error(err)
 			}
 			poll.True(g.t, "end of the silent one", func() bool { return len(g.audit("client.timeout")) == 1 })
-			c.Alive() // It has asked for none.
+			c.ExpectIdle() // It has asked for none.
 		}},
 		{"frames_per_second", func(l *connector.Limits) { l.FramesPerSecond = 10 }, func(g *server, c *rig.Client) {
 			for range 8 { // Those of a second, with what alive sends.
 				c.Publish("/topic/a", "x")
 			}
-			c.Alive()
+			c.ExpectIdle()
 			<-time.After(time.Second)
 			// In one write, and more than several seconds may have.
 			_ = c.Write(bytes.Repeat([]byte("SEND\ndestination:/topic/a\n\n\x00"), 100))
-			c.Refused("limits.frames_per_second is 10")
+			c.ExpectError("limits.frames_per_second is 10")
 		}},
 		{"pending_bytes", stuck, func(g *server, c *rig.Client) {
-			flood(g, c).Alive()
+			flood(g, c).ExpectIdle()
 			for {
 				if f, err := c.Read(poll.Timeout); err != nil || f.Command == "ERROR" {
 					if f.Get("message") != "slow consumer" { // The text that the design fixes.
@@ -363,7 +363,7 @@ func timeLimits() []limit {
 		{"slow_consumer", func(l *connector.Limits) { stuck(l); l.SlowConsumer = "drop" }, func(g *server, c *rig.Client) {
 			from := flood(g, c)
 			got := 0
-			c.Do("UNSUBSCRIBE", "id", "1", "receipt", "u")
+			c.SendCommand("UNSUBSCRIBE", "id", "1", "receipt", "u")
 			for {
 				f, err := c.Read(poll.Timeout)
 				if err != nil || f.Command != "MESSAGE" {
@@ -377,11 +377,11 @@ func timeLimits() []limit {
 			if got == 0 || got > 400 {
 				g.t.Errorf("got %d of 401 messages", got)
 			}
-			c.Alive()
-			from.Alive()
+			c.ExpectIdle()
+			from.ExpectIdle()
 		}},
 		{"write_stall", func(l *connector.Limits) { stuck(l); l.PendingBytes, l.WriteStall = 64<<20, 300*time.Millisecond }, func(g *server, c *rig.Client) {
-			flood(g, c).Alive()
+			flood(g, c).ExpectIdle()
 			poll.True(g.t, "end of the one that does not read", func() bool { return len(g.Connections()) == 1 })
 			if all := g.audit("client.slow"); len(all) != 1 || all[0]["reason"] != "limits.write_stall" {
 				g.t.Errorf("got the audit lines %v", all)

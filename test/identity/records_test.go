@@ -66,13 +66,13 @@ func short(_, _ string, c syscall.RawConn) error {
 // records connects to a listener with TLS of that version.
 func (g *server) records(over string, version uint16) *records {
 	g.t.Helper()
-	raw, err := (&net.Dialer{LocalAddr: elsewhere(), Timeout: poll.Timeout, Control: short}).Dial("tcp", g.At(over))
+	raw, err := (&net.Dialer{LocalAddr: elsewhere(), Timeout: poll.Timeout, Control: short}).Dial("tcp", g.ListenerAddr(over))
 	if err != nil {
 		g.t.Fatal(err)
 	}
 	g.t.Cleanup(func() { _ = raw.Close() }) // It may be closed already.
 	var keys bytes.Buffer
-	config := rig.Authority().Trust()
+	config := rig.Authority().ClientConfig()
 	config.ServerName, config.KeyLogWriter = "127.0.0.1", &keys
 	config.MinVersion, config.MaxVersion = version, version
 	config.CipherSuites = []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256}

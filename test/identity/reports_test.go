@@ -21,7 +21,7 @@ import (
 func TestReportDeniedSubscription(t *testing.T) {
 	g := start(t, func(c *connector.Config) {
 		withTokens(t, c)
-		c.Authz.Policy = rig.Put(t, "policy.csv", "p, alice, events, open.>, *, allow\n")
+		c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, alice, events, open.>, *, allow\n")
 	})
 	other := g.login("passcode", token(t, nil))
 	other.Subscribe("1", "/topic/open/a")
@@ -29,7 +29,7 @@ func TestReportDeniedSubscription(t *testing.T) {
 	for len(wanted) > 2 {
 		c := g.login("passcode", token(t, nil))
 		for i, destination := range wanted {
-			c.Do("SUBSCRIBE", "id", fmt.Sprint(i), "destination", destination, "receipt", destination)
+			c.SendCommand("SUBSCRIBE", "id", fmt.Sprint(i), "destination", destination, "receipt", destination)
 		}
 		f, err := c.Read(poll.Timeout)
 		for ; err == nil && f.Command == "RECEIPT"; f, err = c.Read(poll.Timeout) {
@@ -48,8 +48,8 @@ func TestReportDeniedSubscription(t *testing.T) {
 		c.Subscribe(fmt.Sprint(i), destination)
 	}
 	c.Publish("/topic/open/a", "x")
-	c.Next("MESSAGE")
-	other.Next("MESSAGE")
+	c.ExpectFrame("MESSAGE")
+	other.ExpectFrame("MESSAGE")
 }
 
 // TestReportExpiredTokenInALoop holds FR-107 and FR-103: a client that comes again and again with a token that is over is
@@ -99,7 +99,7 @@ func TestReportExpiredTokenInALoop(t *testing.T) {
 
 // refusals is how many logins the metrics say were refused for a reason.
 func (g *server) refusals(reason string) string {
-	return rig.Metric(g.t, g.At("admin"), `natstomp_auth_failures_total{reason="`+reason+`"}`)
+	return rig.Metric(g.t, g.ListenerAddr("admin"), `natstomp_auth_failures_total{reason="`+reason+`"}`)
 }
 
 // TestReportConnectionsOfAUser holds FR-122: of the hundreds of clients of a public feed nobody takes more connections than he
@@ -116,7 +116,7 @@ func TestReportConnectionsOfAUser(t *testing.T) {
 	}
 	far := time.Now().Add(time.Hour)
 	come := func(over, name string, end time.Time) *rig.Client {
-		c := g.come(rig.Visit{Over: over})
+		c := g.come(rig.DialOptions{Listener: over})
 		c.Login("login", "any", "passcode", of(name, end))
 		return c
 	}
@@ -124,9 +124,9 @@ func TestReportConnectionsOfAUser(t *testing.T) {
 	refused := func() {
 		t.Helper()
 		for _, over := range []string{"tcp", "tls", "ws", "wss"} {
-			c := g.come(rig.Visit{Over: over, From: from})
-			c.Do("CONNECT", "accept-version", "1.2", "login", over, "passcode", of("alice", far))
-			c.Refused("connection limit reached for this user, limits.connections_per_user is 2")
+			c := g.come(rig.DialOptions{Listener: over, LocalAddr: from})
+			c.SendCommand("CONNECT", "accept-version", "1.2", "login", over, "passcode", of("alice", far))
+			c.ExpectError("connection limit reached for this user, limits.connections_per_user is 2")
 		}
 	}
 	a, b := come("tcp", "alice", far), come("wss", "alice", far)
@@ -142,17 +142,17 @@ func TestReportConnectionsOfAUser(t *testing.T) {
 					t.Error("nobody was disconnected")
 				}
 			}
-			c.Refused("disconnected by an operator")
+			c.ExpectError("disconnected by an operator")
 		}
 		poll.True(t, "end of it", func() bool { return len(g.Connections()) == most-1+len(others) })
 		c = come("tcp", "alice", soon(5*time.Second))
 		refused()
-		c.Refused("token expired")
+		c.ExpectError("token expired")
 		come("tcp", "alice", far)
 	}
 	refused()
 	for _, c := range others {
-		c.Alive()
+		c.ExpectIdle()
 	}
 	if failed := g.audit("client.auth_failed"); len(failed) != 0 {
 		t.Errorf("got %v, as if the logins were wrong", failed)
@@ -170,23 +170,23 @@ func TestReportLargeToken(t *testing.T) {
 	for _, kib := range []int{6, 12, 15} {
 		text := sized(kib << 10)
 		for _, over := range []string{"tcp", "tls", "ws", "wss"} {
-			c := g.come(rig.Visit{Over: over})
+			c := g.come(rig.DialOptions{Listener: over})
 			c.Login("login", "alice", "passcode", text)
-			c.Alive()
+			c.ExpectIdle()
 		}
-		c := g.come(rig.Visit{Over: "ws", Header: http.Header{"Authorization": {"Bearer " + text}}})
+		c := g.come(rig.DialOptions{Listener: "ws", Header: http.Header{"Authorization": {"Bearer " + text}}})
 		c.Login()
-		c.Alive()
+		c.ExpectIdle()
 		c.Publish("/$auth/refresh", text, "receipt", "renewed")
-		c.Receipt("renewed")
+		c.ExpectReceipt("renewed")
 	}
 	large := sized(17 << 10)
 	for _, over := range []string{"tcp", "wss"} {
-		c := g.come(rig.Visit{Over: over})
-		c.Do("CONNECT", "accept-version", "1.2", "passcode", large)
-		c.Refused("limits.passcode is 16384")
+		c := g.come(rig.DialOptions{Listener: over})
+		c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", large)
+		c.ExpectError("limits.passcode is 16384")
 	}
-	c := g.come(rig.Visit{Over: "ws", Header: http.Header{"Authorization": {"Bearer " + large}}})
-	c.Do("CONNECT", "accept-version", "1.2")
-	c.Refused(auth.RefusedText)
+	c := g.come(rig.DialOptions{Listener: "ws", Header: http.Header{"Authorization": {"Bearer " + large}}})
+	c.SendCommand("CONNECT", "accept-version", "1.2")
+	c.ExpectError(auth.RefusedText)
 }

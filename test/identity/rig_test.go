@@ -36,7 +36,7 @@ func (g *server) of(t *testing.T) *server { return &server{t: t, Server: g.Serve
 
 func start(t *testing.T, change func(*connector.Config)) *server {
 	t.Helper()
-	cert, key := rig.Authority().Server(t)
+	cert, key := rig.Authority().ServerCertFiles(t)
 	return &server{t: t, Server: rig.Start(t, func(cfg *connector.Config) {
 		cfg.Listeners.TLS = connector.TLSListener{Address: "127.0.0.1:0", CertFile: cert, KeyFile: key}
 		cfg.Listeners.WS = connector.WSListener{Address: "127.0.0.1:0", Paths: []string{"/stomp"}, Origins: []string{page}}
@@ -51,7 +51,7 @@ func start(t *testing.T, change func(*connector.Config)) *server {
 // allow lets everybody do everything.
 func allow(t *testing.T, c *connector.Config) {
 	t.Helper()
-	c.Authz.Policy = rig.Put(t, "policy.csv", "p, *, *, >, *, allow\n")
+	c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, *, *, >, *, allow\n")
 }
 
 // withTokens accepts tokens of every algorithm, as package tokens makes them.
@@ -81,15 +81,15 @@ func elsewhere() net.Addr {
 }
 
 // open connects, from an address of its own unless the visit has one, and sends nothing. The caller closes.
-func (g *server) open(v rig.Visit) (*stompclient.Conn, error) {
-	if v.From == nil {
-		v.From = elsewhere()
+func (g *server) open(v rig.DialOptions) (*stompclient.Conn, error) {
+	if v.LocalAddr == nil {
+		v.LocalAddr = elsewhere()
 	}
 	return g.Open(v)
 }
 
 // come connects; the test's end closes.
-func (g *server) come(v rig.Visit) *rig.Client {
+func (g *server) come(v rig.DialOptions) *rig.Client {
 	g.t.Helper()
 	c, err := g.open(v)
 	if err != nil {
@@ -115,7 +115,7 @@ func (g *server) closeAll() {
 // login connects over TCP as a client with these headers of CONNECT.
 func (g *server) login(nameValue ...string) *rig.Client {
 	g.t.Helper()
-	c := g.come(rig.Visit{})
+	c := g.come(rig.DialOptions{})
 	c.Login(nameValue...)
 	return c
 }

@@ -173,7 +173,7 @@ func TestT5KeyUpdatesThatNobodyReads(t *testing.T) {
 			default:
 			}
 			begun := time.Now()
-			other.Alive()
+			other.ExpectIdle()
 			slowest = max(slowest, time.Since(begun))
 		}
 		if slowest > 10*time.Second {
@@ -208,13 +208,13 @@ func TestSlowReadersOfLargeMessages(t *testing.T) {
 			from := g.login()
 			begun := time.Now()
 			from.Publish("/topic/"+over, strings.Repeat("x", body))
-			if got := len(c.Next("MESSAGE").Body); got != body {
+			if got := len(c.ExpectFrame("MESSAGE").Body); got != body {
 				t.Errorf("got %d octets", got)
 			}
 			if took := time.Since(begun); took < stall {
 				t.Errorf("it took %v, which is no test", took)
 			}
-			c.Alive()
+			c.ExpectIdle()
 		})
 	}
 }
@@ -223,13 +223,13 @@ func TestSlowReadersOfLargeMessages(t *testing.T) {
 func (g *server) slow(over string, step int, pause time.Duration) *rig.Client {
 	g.t.Helper()
 	dial := func(context.Context, string, string) (net.Conn, error) {
-		nc, err := (&net.Dialer{LocalAddr: elsewhere(), Timeout: poll.Timeout, Control: short}).Dial("tcp", g.At(over))
+		nc, err := (&net.Dialer{LocalAddr: elsewhere(), Timeout: poll.Timeout, Control: short}).Dial("tcp", g.ListenerAddr(over))
 		if err != nil {
 			return nil, err
 		}
 		return &slowReader{Conn: nc, step: step, pause: pause}, nil
 	}
-	trust := rig.Authority().Trust()
+	trust := rig.Authority().ClientConfig()
 	trust.ServerName = "127.0.0.1"
 	var conn *stompclient.Conn
 	var err error
@@ -242,7 +242,7 @@ func (g *server) slow(over string, step int, pause time.Duration) *rig.Client {
 		conn = stompclient.NewConn(nc)
 	default:
 		client := &http.Client{Transport: &http.Transport{DialContext: dial, TLSClientConfig: trust, DisableKeepAlives: true}}
-		conn, err = stompclient.DialWebSocketBy(client, over+"://"+g.At(over)+"/stomp", nil)
+		conn, err = stompclient.DialWebSocketWithClient(client, over+"://"+g.ListenerAddr(over)+"/stomp", nil)
 	}
 	if err != nil {
 		g.t.Fatal(err)

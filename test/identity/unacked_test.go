@@ -47,14 +47,14 @@ func TestUnackedOfManySubscriptions(t *testing.T) {
 		}
 	}
 	from.Publish("/topic/x", "", "receipt", "all")
-	from.Receipt("all")
+	from.ExpectReceipt("all")
 
 	var holds []held
 	next, sum, total, fullest := make([]int, queues), 0, queues*each, 0
 	for total > 0 {
 		// As much as comes, then some of it is acknowledged.
-		c.Do("BEGIN", "transaction", "t", "receipt", "r")
-		c.Do("ABORT", "transaction", "t")
+		c.SendCommand("BEGIN", "transaction", "t", "receipt", "r")
+		c.SendCommand("ABORT", "transaction", "t")
 		for f := range until(t, c, "RECEIPT") {
 			total--
 			q, _ := strconv.Atoi(f.Get("subscription"))
@@ -73,7 +73,7 @@ func TestUnackedOfManySubscriptions(t *testing.T) {
 		chance.Shuffle(len(holds), func(i, j int) { holds[i], holds[j] = holds[j], holds[i] })
 		some := min(len(holds), 1+chance.IntN(4))
 		for _, h := range holds[:some] {
-			c.Do("ACK", "id", h.ack)
+			c.SendCommand("ACK", "id", h.ack)
 			sum -= h.octets
 		}
 		holds = holds[some:]
@@ -120,10 +120,10 @@ func TestUnackedOfIdleSubscriptions(t *testing.T) {
 		from.Publish("/queue/"+fmt.Sprint(q), fmt.Sprint(q))
 	}
 	from.Publish("/topic/x", "", "receipt", "all")
-	from.Receipt("all")
+	from.ExpectReceipt("all")
 	got := map[string]bool{}
 	for range most {
-		got[string(c.Next("MESSAGE").Body)] = true
+		got[string(c.ExpectFrame("MESSAGE").Body)] = true
 	}
 	others := make([]*rig.Client, queues)
 	for q := range queues {
@@ -133,17 +133,17 @@ func TestUnackedOfIdleSubscriptions(t *testing.T) {
 		}
 	}
 	if others[0] != nil {
-		c.Do("UNSUBSCRIBE", "id", "0") // The queue is c's own.
+		c.SendCommand("UNSUBSCRIBE", "id", "0") // The queue is c's own.
 	}
 	for q, other := range others {
 		if other == nil {
 			continue
 		}
-		if f := other.Next("MESSAGE"); string(f.Body) != fmt.Sprint(q) {
+		if f := other.ExpectFrame("MESSAGE"); string(f.Body) != fmt.Sprint(q) {
 			t.Errorf("queue %d: got %s", q, f)
 		}
 	}
-	c.Do("BEGIN", "transaction", "t", "receipt", "r")
+	c.SendCommand("BEGIN", "transaction", "t", "receipt", "r")
 	for f := range until(t, c, "RECEIPT") {
 		t.Errorf("got %s above the limit", f)
 	}
@@ -153,18 +153,18 @@ func TestUnackedOfIdleSubscriptions(t *testing.T) {
 func TestUnackedThatIsHeldTooLong(t *testing.T) {
 	g := start(t, func(c *connector.Config) { c.Limits.Unacked = 1 })
 	c, other := g.login(), g.login()
-	c.AskFrame(rig.Send("/queue/b", "waits"))
+	c.SendFrameWithReceipt(rig.Send("/queue/b", "waits"))
 	c.Subscribe("1", "/queue/a", "ack", "client-individual", "x-ack-wait", "3000")
 	c.Publish("/queue/a", "held")
-	c.Next("MESSAGE")
+	c.ExpectFrame("MESSAGE")
 	c.Subscribe("2", "/queue/b", "ack", "client-individual")
 	other.Subscribe("1", "/queue/a", "ack", "client-individual")
 	begun := time.Now()
-	if f := c.Next("MESSAGE"); string(f.Body) != "waits" {
+	if f := c.ExpectFrame("MESSAGE"); string(f.Body) != "waits" {
 		t.Errorf("got %s", f)
 	}
 	if took := time.Since(begun); took > 7*time.Second { // By itself a pull looks each 10 s.
 		t.Errorf("it came after %v", took)
 	}
-	other.Next("MESSAGE")
+	other.ExpectFrame("MESSAGE")
 }

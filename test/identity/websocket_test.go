@@ -35,7 +35,7 @@ type socket struct {
 // socket shakes hands with these further headers, and returns those of the answer.
 func (g *server) socket(headers ...string) (*socket, http.Header) {
 	g.t.Helper()
-	nc, err := net.Dial("tcp", g.At("ws"))
+	nc, err := net.Dial("tcp", g.ListenerAddr("ws"))
 	if err != nil {
 		g.t.Fatal(err)
 	}

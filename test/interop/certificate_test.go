@@ -29,10 +29,10 @@ func TestReportCertificatesOfClients(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	authority := rig.Put(t, "authority.pem", string(rig.Authority().PEM()))
-	cert, key := rig.Authority().Server(t)
-	ownCert, ownKey := rig.Files(t, rig.Authority().Named(t, "spiffe://example.org/billing", time.Now().Add(time.Hour)))
-	policy := rig.Put(t, "policy.csv", "p, spiffe://example.org/billing, queues, billing, *, allow\n")
+	authority := rig.WriteFile(t, "authority.pem", string(rig.Authority().PEM()))
+	cert, key := rig.Authority().ServerCertFiles(t)
+	ownCert, ownKey := rig.WriteKeyPair(t, rig.Authority().ClientCert(t, "spiffe://example.org/billing", time.Now().Add(time.Hour)))
+	policy := rig.WriteFile(t, "policy.csv", "p, spiffe://example.org/billing, queues, billing, *, allow\n")
 	srv := testserver.Start(t, "--listeners-tls-address", "127.0.0.1:0", "--listeners-tls-cert-file", cert,
 		"--listeners-tls-key-file", key, "--listeners-tls-client-ca-file", authority, "--authz-policy", policy)
 	m := regexp.MustCompile(`(?m)^ +tls +(127\.0\.0\.1:[0-9]+)`).FindStringSubmatch(srv.Log())

@@ -51,22 +51,22 @@ func TestOperatorPage(t *testing.T) {
 	if err != nil {
 		t.Fatal("this test needs Chromium: apt-get install -y chromium")
 	}
-	srv := testserver.Start(t, "--config", rig.Put(t, "natstomp.yaml", "listeners:\n  admin:\n    tokens: ["+operatorOf(t, "looks", "read")+", "+operatorOf(t, "acts", "operate")+"]\n"),
+	srv := testserver.Start(t, "--config", rig.WriteFile(t, "natstomp.yaml", "listeners:\n  admin:\n    tokens: ["+operatorOf(t, "looks", "read")+", "+operatorOf(t, "acts", "operate")+"]\n"),
 		"--limits-queues", "0", "--log-level", "warn")
 	crowded(t, srv)
 	victim := rig.Connect(t, srv.TCPAddr, "login", "victim")
-	victim.AskFrame(rig.Subscribe("1", "/topic/quiet"))
+	victim.SendFrameWithReceipt(rig.Subscribe("1", "/topic/quiet"))
 	hostile(t, srv)
 	sender := rig.Connect(t, srv.TCPAddr)
 	for _, text := range []string{"one", "two", "three"} {
-		sender.AskFrame(rig.Send("/queue/shown", text, "content-type", "text/plain"))
+		sender.SendFrameWithReceipt(rig.Send("/queue/shown", text, "content-type", "text/plain"))
 	}
-	sender.AskFrame(rig.Send("/queue/failed", "letter"))
+	sender.SendFrameWithReceipt(rig.Send("/queue/failed", "letter"))
 	sender.Subscribe("f", "/queue/failed", "ack", "client-individual")
-	sender.Ask("NACK", "id", sender.Message("letter").Get("ack"), "requeue", "false")
+	sender.SendWithReceipt("NACK", "id", sender.ExpectMessage("letter").Get("ack"), "requeue", "false")
 	refused := rig.Connect(t, srv.TCPAddr, "login", hostileTexts[1])
 	refused.Publish("/queue/shown", "x", "x-delay", hostileTexts[0])
-	refused.Refused("x-delay")
+	refused.ExpectError("x-delay")
 	stop := keepSending(t, srv)
 	defer stop()
 
@@ -84,8 +84,8 @@ func TestOperatorPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sender.Message("letter")
-	victim.Refused("disconnected by an operator")
+	sender.ExpectMessage("letter")
+	victim.ExpectError("disconnected by an operator")
 	if out, err := srv.Command("queues", "ls", "--listeners-admin-address", srv.AdminAddr); err != nil || strings.Contains(out, "shown") {
 		t.Errorf("got %v, %s, want no queue that was deleted", err, out)
 	}
@@ -138,12 +138,12 @@ func hostile(t *testing.T, srv *testserver.Server) {
 	t.Helper()
 	for _, text := range hostileTexts {
 		c := rig.Connect(t, srv.TCPAddr, "login", "hostile "+text)
-		c.AskFrame(rig.Send("/queue/bodies", text, "note", text, text, "name"))
+		c.SendFrameWithReceipt(rig.Send("/queue/bodies", text, "note", text, text, "name"))
 	}
 	c := rig.Connect(t, srv.TCPAddr)
 	for i, token := range hostileTokens {
-		c.AskFrame(rig.Send("/queue/hostile/"+token, "x"))
-		c.AskFrame(rig.Subscribe(fmt.Sprint(i, token), "/topic/hostile/"+token))
+		c.SendFrameWithReceipt(rig.Send("/queue/hostile/"+token, "x"))
+		c.SendFrameWithReceipt(rig.Subscribe(fmt.Sprint(i, token), "/topic/hostile/"+token))
 	}
 }
 

@@ -39,7 +39,7 @@ func runSockJS(t *testing.T, srv *rig.Server, more ...string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	args := append([]string{filepath.Join(javascript, "sockjs.mjs"), modules, "http://" + srv.At("ws") + "/sockjs"}, more...)
+	args := append([]string{filepath.Join(javascript, "sockjs.mjs"), modules, "http://" + srv.ListenerAddr("ws") + "/sockjs"}, more...)
 	if out, err := exec.CommandContext(t.Context(), "node", args...).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}

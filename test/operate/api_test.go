@@ -15,7 +15,7 @@ import (
 func TestEveryLook(t *testing.T) {
 	_, n := two(t)
 	var file struct{ Paths map[string]map[string]any }
-	if err := yaml.Unmarshal([]byte(rig.Fetch(t, "http://"+n.AdminAddr+"/api/v1/openapi.yaml")), &file); err != nil || len(file.Paths) < 20 {
+	if err := yaml.Unmarshal([]byte(rig.HTTPGet(t, "http://"+n.AdminAddr+"/api/v1/openapi.yaml")), &file); err != nil || len(file.Paths) < 20 {
 		t.Fatalf("got %d paths, %v", len(file.Paths), err)
 	}
 	for path, methods := range file.Paths {

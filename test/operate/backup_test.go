@@ -64,12 +64,12 @@ func TestBackup(t *testing.T) {
 
 	c := rig.Connect(t, srv.TCPAddr)
 	for _, body := range []string{"one", "two", "three"} {
-		c.AskFrame(rig.Send("/queue/orders", body))
+		c.SendFrameWithReceipt(rig.Send("/queue/orders", body))
 	}
 	take := func(body string) {
 		t.Helper()
 		c.Subscribe("1", "/queue/orders", "ack", "client-individual", "prefetch-count", "1")
-		c.Do("ACK", "id", c.Message(body).Get("ack"), "receipt", "acked")
+		c.SendCommand("ACK", "id", c.ExpectMessage(body).Get("ack"), "receipt", "acked")
 		for { // The next message may come first. It goes back.
 			f, err := c.Read(poll.Timeout)
 			if err != nil {
@@ -83,16 +83,16 @@ func TestBackup(t *testing.T) {
 	take("one")
 
 	c = restarted(blocks[0][1])
-	c.AskFrame(rig.Send("/queue/orders", "four"))
+	c.SendFrameWithReceipt(rig.Send("/queue/orders", "four"))
 	take("two")
 
 	c = restarted(blocks[1][1])
 	c.Subscribe("1", "/queue/orders", "ack", "client-individual")
 	for _, body := range []string{"two", "three"} {
-		if got := c.Message(body).Get("redelivered"); got != "true" {
+		if got := c.ExpectMessage(body).Get("redelivered"); got != "true" {
 			t.Errorf("%s: got redelivered %q", body, got)
 		}
 	}
 	c.Publish("/queue/orders", "five")
-	c.Message("five") // And not four.
+	c.ExpectMessage("five") // And not four.
 }

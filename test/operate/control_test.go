@@ -44,7 +44,7 @@ func TestConnectionsOfAllNodes(t *testing.T) {
 	for _, n := range []*node{first, second, other} {
 		for _, name := range []string{"ann", "ben", "\x1b[31mred"} {
 			c := rig.Connect(t, n.TCPAddr, "login", "paged-"+name)
-			c.AskFrame(rig.Subscribe("s", "/topic/paged/"+strings.Trim(name, "\x1b[")))
+			c.SendFrameWithReceipt(rig.Subscribe("s", "/topic/paged/"+strings.Trim(name, "\x1b[")))
 			clients[n.TCPAddr+name] = c
 		}
 	}
@@ -79,7 +79,7 @@ func TestConnectionsOfAllNodes(t *testing.T) {
 		t.Errorf("got %s", out)
 	}
 	first.run("connections", "kick", ids[0])
-	if f := clients[other.TCPAddr+"ben"].Any(); f.Command != "ERROR" || f.Get("message") != "disconnected by an operator" {
+	if f := clients[other.TCPAddr+"ben"].ReadAny(); f.Command != "ERROR" || f.Get("message") != "disconnected by an operator" {
 		t.Errorf("got %s", f)
 	}
 	_ = clients[other.TCPAddr+"ben"].Close()
@@ -107,9 +107,9 @@ func TestDrain(t *testing.T) {
 	first, _ := two(t)
 	n := third(t)
 	sender, holder := rig.Connect(t, first.TCPAddr), rig.Connect(t, n.TCPAddr)
-	sender.AskFrame(rig.Send("/queue/drained", "held"))
-	holder.AskFrame(rig.Subscribe("s", "/queue/drained", "ack", "client"))
-	holder.Any()
+	sender.SendFrameWithReceipt(rig.Send("/queue/drained", "held"))
+	holder.SendFrameWithReceipt(rig.Subscribe("s", "/queue/drained", "ack", "client"))
+	holder.ReadAny()
 	if out := n.run("drain"); !strings.Contains(out, "1 session ended") {
 		t.Errorf("got %s", out)
 	}
@@ -123,8 +123,8 @@ func TestDrain(t *testing.T) {
 	if text, err := n.Readiness(); err != nil || !strings.Contains(text, "drained") {
 		t.Errorf("got %q, %v", text, err)
 	}
-	sender.AskFrame(rig.Subscribe("s", "/queue/drained"))
-	if f := sender.Any(); string(f.Body) != "held" {
+	sender.SendFrameWithReceipt(rig.Subscribe("s", "/queue/drained"))
+	if f := sender.ReadAny(); string(f.Body) != "held" {
 		t.Errorf("got %s", f)
 	}
 }
@@ -139,7 +139,7 @@ func TestLogLevel(t *testing.T) {
 		t.Errorf("got %q", out)
 	}
 	rig.Connect(t, n.TCPAddr)
-	n.LogWith(t, "client.connected")
+	n.WaitForLog(t, "client.connected")
 	n.refused("is none of debug, info, warn and error", "log-level", "loud")
 }
 

@@ -47,9 +47,9 @@ func series(scrape string) map[string][]string {
 func (n *node) scrapes(least int) (server, queues string) {
 	n.t.Helper()
 	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
-		server = rig.Fetch(n.t, "http://"+n.AdminAddr+"/metrics")
+		server = rig.HTTPGet(n.t, "http://"+n.AdminAddr+"/metrics")
 		if value(server, "natstomp_queues") >= float64(least) {
-			return server, rig.Fetch(n.t, "http://"+n.AdminAddr+"/metrics/per-object?family=queues")
+			return server, rig.HTTPGet(n.t, "http://"+n.AdminAddr+"/metrics/per-object?family=queues")
 		}
 		if time.Now().After(end) {
 			n.t.Fatalf("got %v queues, want %d", value(server, "natstomp_queues"), least)
@@ -83,9 +83,9 @@ func TestMetricsOfMany(t *testing.T) {
 	const clients = 100
 	for i := range clients {
 		c := rig.Connect(t, second.TCPAddr, "login", fmt.Sprint("metrics-", i))
-		c.DoFrame(rig.Subscribe("t", fmt.Sprint("/topic/metrics/", i)))
-		c.AskFrame(rig.Subscribe("q", fmt.Sprint("/queue/many/", i), "ack", "client", "prefetch-count", "1"))
-		c.Any()
+		c.SendFrame(rig.Subscribe("t", fmt.Sprint("/topic/metrics/", i)))
+		c.SendFrameWithReceipt(rig.Subscribe("q", fmt.Sprint("/queue/many/", i), "ack", "client", "prefetch-count", "1"))
+		c.ReadAny()
 	}
 	server, queues := second.scrapes(manyQueues)
 	promtool(t, server, "check", "metrics")
@@ -181,7 +181,7 @@ func TestAlertsAndDashboard(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	promtool(t, "", "check", "rules", rig.Put(t, "rules.yml", string(text)))
+	promtool(t, "", "check", "rules", rig.WriteFile(t, "rules.yml", string(text)))
 	if len(file.Groups[0].Rules) < 10 || len(queries.Rules) < 20 {
 		t.Errorf("got %d alerts and %d queries", len(file.Groups[0].Rules), len(queries.Rules))
 	}

@@ -92,13 +92,13 @@ func TestQueueInUse(t *testing.T) {
 	first, second := two(t)
 	sender := rig.Connect(t, first.TCPAddr)
 	for n := range 30 {
-		sender.AskFrame(rig.Send("/queue/in.use", fmt.Sprint(n)))
+		sender.SendFrameWithReceipt(rig.Send("/queue/in.use", fmt.Sprint(n)))
 	}
 	reader := rig.Connect(t, second.TCPAddr, "login", "ann")
-	reader.AskFrame(rig.Subscribe("s", "/queue/in/use", "ack", "client", "prefetch-count", "10"))
+	reader.SendFrameWithReceipt(rig.Subscribe("s", "/queue/in/use", "ack", "client", "prefetch-count", "10"))
 	var last stompclient.Frame
 	for range 10 {
-		last = reader.Any()
+		last = reader.ReadAny()
 	}
 	for _, n := range []*node{first, second} {
 		q := n.show("in.use")
@@ -113,12 +113,12 @@ func TestQueueInUse(t *testing.T) {
 	if out := first.run("queues", "purge", "in.use"); !strings.Contains(out, "30 messages went") {
 		t.Errorf("got %s", out)
 	}
-	reader.Ask("ACK", "id", last.Get("ack"))
-	sender.AskFrame(rig.Send("/queue/in.use", "after"))
-	if f := reader.Any(); string(f.Body) != "after" {
+	reader.SendWithReceipt("ACK", "id", last.Get("ack"))
+	sender.SendFrameWithReceipt(rig.Send("/queue/in.use", "after"))
+	if f := reader.ReadAny(); string(f.Body) != "after" {
 		t.Errorf("got %s, want the message that came after the purge", f)
 	}
-	reader.Ask("DISCONNECT")
+	reader.SendWithReceipt("DISCONNECT")
 	poll.True(t, "the queue has no consumer", func() bool { return second.show("in.use").Consumers == 0 })
 	if out := second.run("queues", "delete", "in.use", "--yes"); !strings.Contains(out, "1 message went") {
 		t.Errorf("got %s", out)
@@ -129,7 +129,7 @@ func TestQueueInUse(t *testing.T) {
 			t.Errorf("the deletion was taken for a loss:\n%s", n.LogTail(20))
 		}
 	}
-	sender.AskFrame(rig.Send("/queue/in.use", "anew"))
+	sender.SendFrameWithReceipt(rig.Send("/queue/in.use", "anew"))
 	if q := second.show("in.use"); q.Messages != 1 {
 		t.Errorf("got %+v, want the queue made anew", q)
 	}
@@ -140,9 +140,9 @@ func TestPeek(t *testing.T) {
 	first, second := two(t)
 	sender := rig.Connect(t, first.TCPAddr)
 	for n := range 30 {
-		sender.AskFrame(rig.Send("/queue/peek", fmt.Sprint(n), "n", fmt.Sprint(n), "browser", "mine"))
+		sender.SendFrameWithReceipt(rig.Send("/queue/peek", fmt.Sprint(n), "n", fmt.Sprint(n), "browser", "mine"))
 	}
-	sender.AskFrame(rig.Send("/queue/peek", "\xff\x00"))
+	sender.SendFrameWithReceipt(rig.Send("/queue/peek", "\xff\x00"))
 	for _, n := range []*node{first, second} {
 		lines := strings.Split(n.run("queues", "peek", "peek", "--count", "1000"), "\n")
 		if len(lines) != 32 { // The last is empty.
@@ -165,9 +165,9 @@ func TestPeek(t *testing.T) {
 		}
 	}
 	reader := rig.Connect(t, second.TCPAddr)
-	reader.AskFrame(rig.Subscribe("s", "/queue/peek", "ack", "client"))
+	reader.SendFrameWithReceipt(rig.Subscribe("s", "/queue/peek", "ack", "client"))
 	for n := range 30 {
-		if f := reader.Any(); string(f.Body) != fmt.Sprint(n) || f.Get("redelivered") != "" || f.Get("x-delivery-count") != "1" {
+		if f := reader.ReadAny(); string(f.Body) != fmt.Sprint(n) || f.Get("redelivered") != "" || f.Get("x-delivery-count") != "1" {
 			t.Errorf("got %s, want message %d for the first time", f, n)
 		}
 	}

@@ -21,19 +21,19 @@ func bury(t *testing.T, address, queue string, count int) {
 	t.Helper()
 	c := rig.Connect(t, address)
 	for n := range count {
-		c.DoFrame(rig.Send(queue, fmt.Sprint(n), "n", fmt.Sprint(n)))
+		c.SendFrame(rig.Send(queue, fmt.Sprint(n), "n", fmt.Sprint(n)))
 	}
-	c.AskFrame(rig.Subscribe("s", queue, "ack", "client-individual", "prefetch-count", "100"))
+	c.SendFrameWithReceipt(rig.Subscribe("s", queue, "ack", "client-individual", "prefetch-count", "100"))
 	for n := range count {
-		nack := stompclient.New("NACK", "id", c.Any().Get("ack"), "requeue", "false")
+		nack := stompclient.New("NACK", "id", c.ReadAny().Get("ack"), "requeue", "false")
 		if n < count-1 {
-			c.DoFrame(nack)
+			c.SendFrame(nack)
 		} else {
-			c.AskFrame(nack)
+			c.SendFrameWithReceipt(nack)
 		}
 	}
-	c.Ask("UNSUBSCRIBE", "id", "s")
-	c.Ask("DISCONNECT")
+	c.SendWithReceipt("UNSUBSCRIBE", "id", "s")
+	c.SendWithReceipt("DISCONNECT")
 }
 
 // dead is how many dead letters a queue has.
@@ -63,9 +63,9 @@ func TestRedrive(t *testing.T) {
 		t.Errorf("got %s", out)
 	}
 	reader := rig.Connect(t, first.TCPAddr)
-	reader.AskFrame(rig.Subscribe("s", "/queue/redriven/a"))
+	reader.SendFrameWithReceipt(rig.Subscribe("s", "/queue/redriven/a"))
 	for n := range letters {
-		f := reader.Any()
+		f := reader.ReadAny()
 		if string(f.Body) != fmt.Sprint(n) || f.Get("n") != fmt.Sprint(n) || f.Get("x-dead-letter-reason") != "" || f.Get("redelivered") != "" {
 			t.Fatalf("got %s, want message %d as it was", f, n)
 		}
@@ -82,7 +82,7 @@ func TestRedriveKilled(t *testing.T) {
 	const letters, kills = 1_500, 3
 	bury(t, first.TCPAddr, "/queue/killed", letters)
 	nc, js := natstest.Connect(t, first.NATSURL)
-	rig.Hasten(t, js, rig.QueueStream("dlq.killed"))
+	rig.ShortenAckWait(t, js, rig.QueueStream("dlq.killed"))
 	for range kills {
 		victim := &node{testserver.Start(t, "--limits-queues", "0", "--nats-url", first.NATSURL), t}
 		back, err := nc.SubscribeSync("stomp.queue.killed")
@@ -110,11 +110,11 @@ func TestRedriveKilled(t *testing.T) {
 		second.run("queues", "redrive", "killed")
 		return second.dead("killed") == 0
 	})
-	rig.AwaitRedone(t, js)
+	rig.WaitForRedo(t, js)
 	c := rig.Connect(t, second.TCPAddr)
-	c.DoFrame(rig.Subscribe("s", "/queue/killed", "browser", "true"))
+	c.SendFrame(rig.Subscribe("s", "/queue/killed", "browser", "true"))
 	seen := map[string]int{}
-	for f := c.Next("MESSAGE"); f.Get("browser") != "end"; f = c.Next("MESSAGE") {
+	for f := c.ExpectFrame("MESSAGE"); f.Get("browser") != "end"; f = c.ExpectFrame("MESSAGE") {
 		seen[string(f.Body)]++
 	}
 	for n := range letters {
@@ -134,17 +134,17 @@ func TestRedriveStays(t *testing.T) {
 	n := &node{testserver.Start(t, "--config", file), t}
 	bury(t, n.TCPAddr, "/queue/mixed", 3)
 	c := rig.Connect(t, n.TCPAddr, "client-id", "c")
-	c.AskFrame(rig.Subscribe("d", "/topic/mixed", "ack", "client-individual", "durable", "true"))
-	c.DoFrame(rig.Send("/topic/mixed", "event"))
-	c.Ask("NACK", "id", c.Any().Get("ack"), "requeue", "false")
+	c.SendFrameWithReceipt(rig.Subscribe("d", "/topic/mixed", "ack", "client-individual", "durable", "true"))
+	c.SendFrame(rig.Send("/topic/mixed", "event"))
+	c.SendWithReceipt("NACK", "id", c.ReadAny().Get("ack"), "requeue", "false")
 	if got := n.dead("mixed"); got != 4 {
 		t.Errorf("got %d dead letters, want 4", got)
 	}
 	if out := n.run("queues", "redrive", "mixed"); !strings.Contains(out, "3 messages went back; 1 stayed") {
 		t.Errorf("got %s", out)
 	}
-	c.AskFrame(rig.Subscribe("s", "/queue/dlq/mixed"))
-	if f := c.Any(); string(f.Body) != "event" || f.Get("x-dead-letter-from") != "/topic/mixed" {
+	c.SendFrameWithReceipt(rig.Subscribe("s", "/queue/dlq/mixed"))
+	if f := c.ReadAny(); string(f.Body) != "event" || f.Get("x-dead-letter-from") != "/topic/mixed" {
 		t.Errorf("got %s, want the message of the topic", f)
 	}
 }

@@ -73,7 +73,7 @@ func TestTenThousand(t *testing.T) {
 	m := measure(t)
 	m.connections(many)
 	c := rig.Connect(t, m.TCPAddr)
-	m.each("queues with a message", many, func(i int) { c.AskFrame(rig.Send(fmt.Sprint("/queue/", i), "x")) })
+	m.each("queues with a message", many, func(i int) { c.SendFrameWithReceipt(rig.Send(fmt.Sprint("/queue/", i), "x")) })
 	server, _ := (&node{m.Server, t}).scrapes(many)
 	promtool(t, server, "check", "metrics")
 	fewSeries(t, server)
@@ -82,7 +82,7 @@ func TestTenThousand(t *testing.T) {
 func TestSizingQueues(t *testing.T) {
 	m := measure(t)
 	c := rig.Connect(t, m.TCPAddr)
-	m.each("queues with a message", 1_000, func(i int) { c.AskFrame(rig.Send(fmt.Sprint("/queue/", i), "x")) })
+	m.each("queues with a message", 1_000, func(i int) { c.SendFrameWithReceipt(rig.Send(fmt.Sprint("/queue/", i), "x")) })
 }
 
 func TestSizingBacklog(t *testing.T) {
@@ -92,9 +92,9 @@ func TestSizingBacklog(t *testing.T) {
 	for range 2 {
 		m.each("messages of 256 octets", 1_000_000, func(i int) {
 			if i%1_000 < 999 {
-				c.DoFrame(f)
+				c.SendFrame(f)
 			} else {
-				c.AskFrame(f)
+				c.SendFrameWithReceipt(f)
 			}
 		})
 	}

@@ -27,21 +27,21 @@ func (n *node) shows(command string, want ...string) {
 
 // TestStatus: one command on any node names a queue that is full, a client that the policy refuses, and that NATS is gone.
 func TestStatus(t *testing.T) {
-	policy := rig.Put(t, "policy.csv", "p, *, queues, shop.*, *, allow\n")
-	config := rig.Put(t, "natstomp.yaml", "queues: {settings: [{queue: shop.small, max_bytes: 64KiB}]}\nlimits: {body: 4KiB}\n")
+	policy := rig.WriteFile(t, "policy.csv", "p, *, queues, shop.*, *, allow\n")
+	config := rig.WriteFile(t, "natstomp.yaml", "queues: {settings: [{queue: shop.small, max_bytes: 64KiB}]}\nlimits: {body: 4KiB}\n")
 	first := &node{testserver.Start(t, "--config", config, "--authz-policy", policy), t}
 	second := &node{testserver.Start(t, "--config", config, "--nats-url", first.NATSURL), t}
 	c := rig.Connect(t, first.TCPAddr, "login", "billing")
 	for range 30 {
-		c.AskFrame(rig.Send("/queue/shop/long", "x"))
+		c.SendFrameWithReceipt(rig.Send("/queue/shop/long", "x"))
 	}
-	for full := false; !full; full = c.Any().Command == "ERROR" {
-		c.DoFrame(rig.Send("/queue/shop/small", strings.Repeat("x", 4<<10), "receipt", "r"))
+	for full := false; !full; full = c.ReadAny().Command == "ERROR" {
+		c.SendFrame(rig.Send("/queue/shop/small", strings.Repeat("x", 4<<10), "receipt", "r"))
 	}
 	for range 2 {
 		c = rig.Connect(t, first.TCPAddr, "login", "anna")
 		c.Publish("/queue/payments", "x")
-		c.Denied("write", "/queue/payments")
+		c.ExpectDenied("write", "/queue/payments")
 	}
 	second.shows("status", `ready +yes`, `shop.small .* 9\d% .* nearly full\nshop.long .* nobody reads it\n`, ` 1 +billing .* queue full\n`,
 		` 2 +anna .* 127.0.0.1 .* no right to write /queue/payments\n`)
@@ -50,7 +50,7 @@ func TestStatus(t *testing.T) {
 		"/api/v1/refusals": `"action":"write","destination":"/queue/payments"`, "/api/v1/policy": `"rules":1,`,
 		"/api/v1/nothing": `{"error":"Not Found`, "/api/v1/drain": `{"error":"Method Not Allowed`,
 	} {
-		if got := rig.Fetch(t, "http://"+first.AdminAddr+path); !strings.Contains(got, want) {
+		if got := rig.HTTPGet(t, "http://"+first.AdminAddr+path); !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s", path, got, want)
 		}
 	}

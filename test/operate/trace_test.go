@@ -72,38 +72,38 @@ func (n *traced) want(t *testing.T, parent string, want ...string) {
 // TestTraceOverNodes: each message is one trace from a sender on one node to a receiver on another, who gets the headers as they were.
 func TestTraceOverNodes(t *testing.T) {
 	n := startTraced(t)
-	sender, receiver := rig.Connect(t, n.first.At("tcp")), rig.Connect(t, n.second.At("tcp"))
+	sender, receiver := rig.Connect(t, n.first.ListenerAddr("tcp")), rig.Connect(t, n.second.ListenerAddr("tcp"))
 	destinations := []string{"/topic/a", "/queue/a", "/topic-store/a"}
 	for _, to := range destinations {
 		receiver.Subscribe(to, to)
 	}
 	for i := 1; i <= 100; i++ {
 		to, name := destinations[i%3], []string{"traceparent", "Traceparent"}[i%2]
-		sender.AskFrame(rig.Send(to, "x", name, traceparent(i), "tracestate", "ot=th:8"))
-		if f := receiver.Message("x"); f.Get(name) != traceparent(i) || f.Get("tracestate") != "ot=th:8" {
+		sender.SendFrameWithReceipt(rig.Send(to, "x", name, traceparent(i), "tracestate", "ot=th:8"))
+		if f := receiver.ExpectMessage("x"); f.Get(name) != traceparent(i) || f.Get("tracestate") != "ot=th:8" {
 			t.Errorf("got %s, want the headers as they were sent", f)
 		}
 		n.want(t, traceparent(i), "stomp deliver "+to+" ot=th:8", "stomp send "+to+" ot=th:8")
 	}
 
-	sender.AskFrame(rig.Send("/queue/a,/topic/a", "both", "traceparent", traceparent(101)))
-	receiver.Message("both")
-	receiver.Message("both")
+	sender.SendFrameWithReceipt(rig.Send("/queue/a,/topic/a", "both", "traceparent", traceparent(101)))
+	receiver.ExpectMessage("both")
+	receiver.ExpectMessage("both")
 	n.want(t, traceparent(101), "stomp deliver /queue/a", "stomp deliver /topic/a", "stomp send /queue/a,/topic/a")
 
 	nc, _ := natstest.Connect(t, n.nats)
 	if err := nc.PublishMsg(&nats.Msg{Subject: "a", Data: []byte("native"), Header: nats.Header{"Traceparent": {traceparent(102)}}}); err != nil {
 		t.Fatal(err)
 	}
-	receiver.Message("native")
+	receiver.ExpectMessage("native")
 	n.want(t, traceparent(102), "stomp deliver /topic/a")
 
 	receiver.Subscribe("q", "/query/a")
 	sender.Subscribe("r", "/reply/r")
-	sender.DoFrame(rig.Send("/query/a", "?", "reply-to", "/reply/r", "correlation-id", "1", "traceparent", traceparent(103)))
-	back := receiver.Message("?").Get("reply-to")
-	receiver.DoFrame(rig.Send(back, "!", "traceparent", traceparent(104)))
-	sender.Message("!")
+	sender.SendFrame(rig.Send("/query/a", "?", "reply-to", "/reply/r", "correlation-id", "1", "traceparent", traceparent(103)))
+	back := receiver.ExpectMessage("?").Get("reply-to")
+	receiver.SendFrame(rig.Send(back, "!", "traceparent", traceparent(104)))
+	sender.ExpectMessage("!")
 	n.want(t, traceparent(103), "stomp deliver /query/a", "stomp send /query/a")
 	n.want(t, traceparent(104), "stomp deliver /reply/r", "stomp send "+back)
 }
@@ -111,21 +111,21 @@ func TestTraceOverNodes(t *testing.T) {
 // TestTraceFaults: what is not sampled has no span, and that of a SEND which fails says why.
 func TestTraceFaults(t *testing.T) {
 	n := startTraced(t)
-	c := rig.Connect(t, n.first.At("tcp"))
+	c := rig.Connect(t, n.first.ListenerAddr("tcp"))
 	c.Subscribe("s", "/topic/a")
 	body := "traceparent:" + traceparent(1) + "\n"
 	for _, headers := range [][]string{nil, {"traceparent", "nonsense"}, {"traceparent", strings.TrimSuffix(traceparent(1), "1") + "0"}} {
-		c.DoFrame(rig.Send("/topic/a", body, headers...))
-		c.Message(body)
+		c.SendFrame(rig.Send("/topic/a", body, headers...))
+		c.ExpectMessage(body)
 	}
 	large := bytes.Repeat([]byte("x"), 3<<20)
-	c.AskFrame(rig.Send("/queue/small", large))
-	c.DoFrame(rig.Send("/queue/small", large, "traceparent", traceparent(2)))
-	c.Refused("queue full")
+	c.SendFrameWithReceipt(rig.Send("/queue/small", large))
+	c.SendFrame(rig.Send("/queue/small", large, "traceparent", traceparent(2)))
+	c.ExpectError("queue full")
 	n.want(t, traceparent(2), "stomp send /queue/small queue full")
-	c = rig.Connect(t, n.first.At("tcp"))
-	c.DoFrame(rig.Send("/queue/\xff/*", "x", "traceparent", traceparent(3)))
-	n.want(t, traceparent(3), "stomp send /queue/?/* "+c.Next("ERROR").Get("message"))
+	c = rig.Connect(t, n.first.ListenerAddr("tcp"))
+	c.SendFrame(rig.Send("/queue/\xff/*", "x", "traceparent", traceparent(3)))
+	n.want(t, traceparent(3), "stomp send /queue/?/* "+c.ExpectFrame("ERROR").Get("message"))
 	if got := len(n.spans.GetSpans()); got != 2 {
 		t.Errorf("got %d spans, want those of the two faults", got)
 	}
@@ -145,8 +145,8 @@ func TestTraceExport(t *testing.T) {
 	srv := testserver.Start(t, "--tracing-endpoint", collector.URL)
 	c := rig.Connect(t, srv.TCPAddr)
 	c.Subscribe("s", "/topic/exported")
-	c.DoFrame(rig.Send("/topic/exported", "private", "note", "private", "traceparent", fmt.Sprintf("00-%x-%x-01", "id of this trace", "a parent")))
-	c.Message("private")
+	c.SendFrame(rig.Send("/topic/exported", "private", "note", "private", "traceparent", fmt.Sprintf("00-%x-%x-01", "id of this trace", "a parent")))
+	c.ExpectMessage("private")
 	for _, text := range []string{"stomp send", "stomp deliver", "/topic/exported", "id of this trace", "a parent", "service.name"} {
 		poll.True(t, "the collector has "+text, func() bool { return strings.Contains(exported.String(), text) })
 	}

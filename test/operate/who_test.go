@@ -24,23 +24,23 @@ func TestOperators(t *testing.T) {
 		return name + ":" + string(hash) + ":" + role
 	}
 	authority := rig.Authority()
-	cert, key := authority.Server(t)
-	ca := rig.Put(t, "ca.pem", string(authority.PEM()))
+	cert, key := authority.ServerCertFiles(t)
+	ca := rig.WriteFile(t, "ca.pem", string(authority.PEM()))
 	s := rig.Start(t, func(c *connector.Config) {
 		c.Listeners.Admin = connector.AdminListener{
 			Address: "127.0.0.1:0", CertFile: cert, KeyFile: key, ClientCAFile: ca,
 			Tokens: []string{entry("ann", "looks", "read"), entry("ben", "acts", "operate")},
 		}
 	})
-	c := rig.Connect(t, s.At("tcp"))
-	c.AskFrame(rig.Send("/queue/guarded", "x"))
+	c := rig.Connect(t, s.ListenerAddr("tcp"))
+	c.SendFrameWithReceipt(rig.Send("/queue/guarded", "x"))
 	binary, err := testserver.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
 	purge := func(token string, flags ...string) string {
 		t.Helper()
-		cmd := exec.CommandContext(t.Context(), binary, append([]string{"queues", "purge", "guarded", "--admin-url", "https://" + s.At("admin"), "--tls-ca", ca}, flags...)...)
+		cmd := exec.CommandContext(t.Context(), binary, append([]string{"queues", "purge", "guarded", "--admin-url", "https://" + s.ListenerAddr("admin"), "--tls-ca", ca}, flags...)...)
 		cmd.Env = append(os.Environ(), "NATSTOMP_ADMIN_TOKEN="+token)
 		out, _ := cmd.CombinedOutput() // What it says tells.
 		return string(out)
@@ -54,14 +54,14 @@ func TestOperators(t *testing.T) {
 	if out := purge("acts"); !strings.Contains(out, "1 message went") {
 		t.Errorf("got %s", out)
 	}
-	if out := purge("", "--admin-token-file", rig.Put(t, "token", "ben:acts\n")); !strings.Contains(out, "0 messages went") {
+	if out := purge("", "--admin-token-file", rig.WriteFile(t, "token", "ben:acts\n")); !strings.Contains(out, "0 messages went") {
 		t.Errorf("got %s", out)
 	}
-	own, ownKey := rig.Files(t, authority.Named(t, "urn:admin", time.Now().Add(time.Hour)))
+	own, ownKey := rig.WriteKeyPair(t, authority.ClientCert(t, "urn:admin", time.Now().Add(time.Hour)))
 	if out := purge("", "--tls-cert", own, "--tls-key", ownKey); !strings.Contains(out, "0 messages went") {
 		t.Errorf("got %s", out)
 	}
-	foreign, foreignKey := rig.Files(t, rig.NewIssuer().Named(t, "urn:admin", time.Now().Add(time.Hour)))
+	foreign, foreignKey := rig.WriteKeyPair(t, rig.NewIssuer().ClientCert(t, "urn:admin", time.Now().Add(time.Hour)))
 	if out := purge("acts", "--tls-cert", foreign, "--tls-key", foreignKey); strings.Contains(out, "went") {
 		t.Errorf("a certificate of somebody else's authority: got %s", out)
 	}

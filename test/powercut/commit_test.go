@@ -38,7 +38,7 @@ func TestCommitsOverPowerCuts(t *testing.T) {
 			for job := range workers * jobs {
 				c.Publish(inQueue, fmt.Sprint(job))
 			}
-			c.Alive()
+			c.ExpectIdle()
 			first, receipted := s.at.Load(), make([]uint64, workers*jobs)
 			var working sync.WaitGroup
 			for range workers {
@@ -119,8 +119,8 @@ func checkCommits(t *testing.T, at uint64, content []byte, receipted []uint64) {
 	c := rig.Connect(t, srv.TCPAddr)
 	places, counts := []string{inQueue, leftQueue, rightQueue, aloneQueue}, make([][4]int, len(receipted))
 	for i, queue := range places {
-		c.DoFrame(rig.Subscribe(queue, queue, "browser", "true"))
-		for f := c.Next("MESSAGE"); f.Get("browser") != "end"; f = c.Next("MESSAGE") {
+		c.SendFrame(rig.Subscribe(queue, queue, "browser", "true"))
+		for f := c.ExpectFrame("MESSAGE"); f.Get("browser") != "end"; f = c.ExpectFrame("MESSAGE") {
 			counts[numberOf(f.Body)][i]++
 		}
 	}

@@ -193,10 +193,10 @@ func (l *load) read(t *testing.T, srv *testserver.Server, at uint64, queue int, 
 	t.Helper()
 	c := rig.Connect(t, srv.TCPAddr)
 	defer c.Close()
-	c.AskFrame(rig.Send(queueName(queue), "end"))
-	c.DoFrame(rig.Subscribe("s", queueName(queue), "ack", "client", "prefetch-count", "900"))
+	c.SendFrameWithReceipt(rig.Send(queueName(queue), "end"))
+	c.SendFrame(rig.Subscribe("s", queueName(queue), "ack", "client", "prefetch-count", "900"))
 	for n := 1; ; n++ {
-		f := c.Next("MESSAGE")
+		f := c.ExpectFrame("MESSAGE")
 		if string(f.Body) == "end" {
 			break
 		}
@@ -210,7 +210,7 @@ func (l *load) read(t *testing.T, srv *testserver.Server, at uint64, queue int, 
 		}
 		delete(wanted, number)
 		if n%300 == 0 {
-			c.Do("ACK", "id", f.Get("ack"))
+			c.SendCommand("ACK", "id", f.Get("ack"))
 		}
 	}
 	for _, old := range wanted {
@@ -246,7 +246,7 @@ func TestDiskThatRefuses(t *testing.T) {
 				t.Error("no sender was told")
 			}
 			poll.Until(t, func() error {
-				if text := rig.Fetch(t, "http://"+s.srv.AdminAddr+"/readyz?verbose"); !strings.Contains(text, "did not take") {
+				if text := rig.HTTPGet(t, "http://"+s.srv.AdminAddr+"/readyz?verbose"); !strings.Contains(text, "did not take") {
 					return fmt.Errorf("readiness says %s", text)
 				}
 				return nil

@@ -61,14 +61,14 @@ func (a *Issuer) Sign(template x509.Certificate, end time.Time) tls.Certificate 
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
 
-// Server makes a certificate of this machine and returns its files.
-func (a *Issuer) Server(tb testing.TB) (cert, key string) {
+// ServerCertFiles makes a certificate of this machine and returns its files.
+func (a *Issuer) ServerCertFiles(tb testing.TB) (cert, key string) {
 	tb.Helper()
-	return Files(tb, a.Sign(x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}, time.Now().Add(time.Hour)))
+	return WriteKeyPair(tb, a.Sign(x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}, time.Now().Add(time.Hour)))
 }
 
-// Named makes a client's certificate with a URI as its name.
-func (a *Issuer) Named(tb testing.TB, uri string, end time.Time) tls.Certificate {
+// ClientCert makes a client's certificate with a URI as its name.
+func (a *Issuer) ClientCert(tb testing.TB, uri string, end time.Time) tls.Certificate {
 	tb.Helper()
 	u, err := url.Parse(uri)
 	if err != nil {
@@ -82,29 +82,29 @@ func (a *Issuer) PEM() []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.cert.Raw})
 }
 
-// Trust trusts the issuer and shows a certificate, if there is one.
-func (a *Issuer) Trust(own ...tls.Certificate) *tls.Config {
+// ClientConfig trusts the issuer and shows a certificate, if there is one.
+func (a *Issuer) ClientConfig(own ...tls.Certificate) *tls.Config {
 	pool := x509.NewCertPool()
 	pool.AddCert(a.cert)
 	return &tls.Config{RootCAs: pool, Certificates: own, MinVersion: tls.VersionTLS12}
 }
 
-// Encode returns a certificate and its key as PEM.
-func Encode(pair tls.Certificate) (cert, key string) {
+// EncodeKeyPair returns a certificate and its key as PEM.
+func EncodeKeyPair(pair tls.Certificate) (cert, key string) {
 	private := must(x509.MarshalPKCS8PrivateKey(pair.PrivateKey))
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: pair.Certificate[0]})),
 		string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}))
 }
 
-// Files writes a certificate and its key to files of the test and returns their paths.
-func Files(tb testing.TB, pair tls.Certificate) (cert, key string) {
+// WriteKeyPair writes a certificate and its key to files of the test and returns their paths.
+func WriteKeyPair(tb testing.TB, pair tls.Certificate) (cert, key string) {
 	tb.Helper()
-	cert, key = Encode(pair)
-	return Put(tb, "cert.pem", cert), Put(tb, "key.pem", key)
+	cert, key = EncodeKeyPair(pair)
+	return WriteFile(tb, "cert.pem", cert), WriteFile(tb, "key.pem", key)
 }
 
-// Put writes a file of the test, in a directory of its own, and returns its path.
-func Put(tb testing.TB, name, text string) string {
+// WriteFile writes a file of the test, in a directory of its own, and returns its path.
+func WriteFile(tb testing.TB, name, text string) string {
 	tb.Helper()
 	path := filepath.Join(tb.TempDir(), name)
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -113,8 +113,8 @@ func Put(tb testing.TB, name, text string) string {
 	return path
 }
 
-// Replace puts another text into a file, as an editor does. It is never seen half.
-func Replace(tb testing.TB, path, text string) {
+// ReplaceFile puts another text into a file, as an editor does. It is never seen half.
+func ReplaceFile(tb testing.TB, path, text string) {
 	tb.Helper()
 	if err := os.WriteFile(path+".new", []byte(text), 0o600); err != nil {
 		tb.Fatal(err)

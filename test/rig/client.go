@@ -63,36 +63,36 @@ func (c *Client) Login(nameValue ...string) stompclient.Frame {
 	return f
 }
 
-// Do sends a frame, as Frame makes it.
-func (c *Client) Do(command string, nameValue ...string) {
+// SendCommand sends a frame, as Frame makes it.
+func (c *Client) SendCommand(command string, nameValue ...string) {
 	c.tb.Helper()
-	c.DoFrame(Frame(command, nameValue...))
+	c.SendFrame(Frame(command, nameValue...))
 }
 
-// DoFrame sends a frame.
-func (c *Client) DoFrame(f stompclient.Frame) {
+// SendFrame sends a frame.
+func (c *Client) SendFrame(f stompclient.Frame) {
 	c.tb.Helper()
 	if err := c.Send(f); err != nil {
 		c.tb.Fatalf("sending %s: %v", f, err)
 	}
 }
 
-// Octets writes what a client sends as it is.
-func (c *Client) Octets(text string) {
+// SendRaw writes what a client sends as it is.
+func (c *Client) SendRaw(text string) {
 	c.tb.Helper()
 	if err := c.Write([]byte(text)); err != nil {
 		c.tb.Fatal(err)
 	}
 }
 
-// Ask is Do, and waits for the receipt, which must be what comes next.
-func (c *Client) Ask(command string, nameValue ...string) {
+// SendWithReceipt is Do, and waits for the receipt, which must be what comes next.
+func (c *Client) SendWithReceipt(command string, nameValue ...string) {
 	c.tb.Helper()
-	c.AskFrame(Frame(command, nameValue...))
+	c.SendFrameWithReceipt(Frame(command, nameValue...))
 }
 
-// AskFrame is DoFrame, and waits for the receipt, which must be what comes next.
-func (c *Client) AskFrame(f stompclient.Frame) {
+// SendFrameWithReceipt is DoFrame, and waits for the receipt, which must be what comes next.
+func (c *Client) SendFrameWithReceipt(f stompclient.Frame) {
 	c.tb.Helper()
 	if err := c.Confirm(f, poll.Timeout); err != nil {
 		c.tb.Fatal(err)
@@ -102,17 +102,17 @@ func (c *Client) AskFrame(f stompclient.Frame) {
 // Publish sends a message.
 func (c *Client) Publish(destination, body string, nameValue ...string) {
 	c.tb.Helper()
-	c.DoFrame(Send(destination, body, nameValue...))
+	c.SendFrame(Send(destination, body, nameValue...))
 }
 
 // Subscribe subscribes and waits for the receipt.
 func (c *Client) Subscribe(id, destination string, nameValue ...string) {
 	c.tb.Helper()
-	c.AskFrame(Subscribe(id, destination, nameValue...))
+	c.SendFrameWithReceipt(Subscribe(id, destination, nameValue...))
 }
 
-// Any reads a frame.
-func (c *Client) Any() stompclient.Frame {
+// ReadAny reads a frame.
+func (c *Client) ReadAny() stompclient.Frame {
 	c.tb.Helper()
 	f, err := c.Read(poll.Timeout)
 	if err != nil {
@@ -121,8 +121,8 @@ func (c *Client) Any() stompclient.Frame {
 	return f
 }
 
-// Next reads a frame, which must be of that command.
-func (c *Client) Next(command string) stompclient.Frame {
+// ExpectFrame reads a frame, which must be of that command.
+func (c *Client) ExpectFrame(command string) stompclient.Frame {
 	c.tb.Helper()
 	f, err := c.Expect(command, poll.Timeout)
 	if err != nil {
@@ -131,28 +131,28 @@ func (c *Client) Next(command string) stompclient.Frame {
 	return f
 }
 
-// Receipt reads the RECEIPT of that id.
-func (c *Client) Receipt(id string) {
+// ExpectReceipt reads the RECEIPT of that id.
+func (c *Client) ExpectReceipt(id string) {
 	c.tb.Helper()
-	if got := c.Next("RECEIPT").Get("receipt-id"); got != id {
+	if got := c.ExpectFrame("RECEIPT").Get("receipt-id"); got != id {
 		c.tb.Fatalf("got a RECEIPT for %q, want %q", got, id)
 	}
 }
 
-// Message reads a MESSAGE, which must have that body.
-func (c *Client) Message(body string) stompclient.Frame {
+// ExpectMessage reads a MESSAGE, which must have that body.
+func (c *Client) ExpectMessage(body string) stompclient.Frame {
 	c.tb.Helper()
-	f := c.Next("MESSAGE")
+	f := c.ExpectFrame("MESSAGE")
 	if string(f.Body) != body {
 		c.tb.Fatalf("got %s, want the message %q", f, body)
 	}
 	return f
 }
 
-// Refused reads an ERROR that tells the text, and the end of the connection.
-func (c *Client) Refused(text string) stompclient.Frame {
+// ExpectError reads an ERROR that tells the text, and the end of the connection.
+func (c *Client) ExpectError(text string) stompclient.Frame {
 	c.tb.Helper()
-	f := c.Next("ERROR")
+	f := c.ExpectFrame("ERROR")
 	if got := f.Get("message"); !strings.Contains(got, text) {
 		c.tb.Fatalf("the ERROR says %q, want %q", got, text)
 	} else if strings.ContainsAny(got, `:\`) {
@@ -164,15 +164,15 @@ func (c *Client) Refused(text string) stompclient.Frame {
 	return f
 }
 
-// Denied reads the ERROR that refuses an action on a destination for want of a right, and the end of the connection.
-func (c *Client) Denied(action, destination string) {
+// ExpectDenied reads the ERROR that refuses an action on a destination for want of a right, and the end of the connection.
+func (c *Client) ExpectDenied(action, destination string) {
 	c.tb.Helper()
-	c.Refused("access denied, no right to " + action + " " + destination)
+	c.ExpectError("access denied, no right to " + action + " " + destination)
 }
 
-// Alive says that the session goes on and that nothing has come.
-func (c *Client) Alive() {
+// ExpectIdle says that the session goes on and that nothing has come.
+func (c *Client) ExpectIdle() {
 	c.tb.Helper()
-	c.Ask("BEGIN", "transaction", "alive")
-	c.Ask("ABORT", "transaction", "alive")
+	c.SendWithReceipt("BEGIN", "transaction", "alive")
+	c.SendWithReceipt("ABORT", "transaction", "alive")
 }

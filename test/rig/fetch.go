@@ -10,8 +10,8 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// Fetch returns what is answered to a GET, on a connection of its own.
-func Fetch(tb testing.TB, url string) string {
+// HTTPGet returns what is answered to a GET, on a connection of its own.
+func HTTPGet(tb testing.TB, url string) string {
 	tb.Helper()
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: poll.Timeout}
 	resp, err := client.Get(url)
@@ -28,7 +28,7 @@ func Fetch(tb testing.TB, url string) string {
 // Metric returns the value of one sample, which must be there, of the server whose admin listener has that address.
 func Metric(tb testing.TB, admin, sample string) string {
 	tb.Helper()
-	m := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(sample) + ` (\S+)$`).FindStringSubmatch(Fetch(tb, "http://"+admin+"/metrics"))
+	m := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(sample) + ` (\S+)$`).FindStringSubmatch(HTTPGet(tb, "http://"+admin+"/metrics"))
 	if m == nil {
 		tb.Fatalf("no metric %s", sample)
 	}

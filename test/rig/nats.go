@@ -20,8 +20,8 @@ func QueueStream(channel string) string {
 	return fmt.Sprintf("Q_%s_%x", name[:min(len(name), 60)], sum[:4])
 }
 
-// Hasten has a queue hand out anew after a second what its consumer has not acknowledged.
-func Hasten(tb testing.TB, js jetstream.JetStream, stream string) {
+// ShortenAckWait has a queue hand out anew after a second what its consumer has not acknowledged.
+func ShortenAckWait(tb testing.TB, js jetstream.JetStream, stream string) {
 	tb.Helper()
 	c, err := js.Consumer(tb.Context(), stream, "stomp")
 	if err != nil {
@@ -34,8 +34,8 @@ func Hasten(tb testing.TB, js jetstream.JetStream, stream string) {
 	}
 }
 
-// AwaitRedone returns when no redo record is left, so that nothing more will be done for a node that has died.
-func AwaitRedone(tb testing.TB, js jetstream.JetStream) {
+// WaitForRedo returns when no redo record is left, so that nothing more will be done for a node that has died.
+func WaitForRedo(tb testing.TB, js jetstream.JetStream) {
 	tb.Helper()
 	poll.Until(tb, func() error {
 		records, err := js.Stream(tb.Context(), "natstomp_redo")

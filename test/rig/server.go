@@ -80,8 +80,8 @@ func Shutdown(tb testing.TB, s *connector.Server) {
 // Stop stops the server. Further calls do nothing.
 func (s *Server) Stop() { s.stop() }
 
-// At returns the address of a listener.
-func (s *Server) At(listener string) string {
+// ListenerAddr returns the address of a listener.
+func (s *Server) ListenerAddr(listener string) string {
 	s.tb.Helper()
 	for _, l := range s.Status().Listeners {
 		if l.Name == listener {
@@ -92,34 +92,34 @@ func (s *Server) At(listener string) string {
 	return ""
 }
 
-// Visit is how a client comes.
-type Visit struct {
-	Over   string      // The listener: tcp, tls, ws, wss; tcp if empty.
-	From   net.Addr    // The client's address; nil: any.
-	Trust  *tls.Config // nil: the Authority is trusted and no certificate shown.
-	Header http.Header // Of the WebSocket handshake.
+// DialOptions is how a client comes.
+type DialOptions struct {
+	Listener  string      // The listener: tcp, tls, ws, wss; tcp if empty.
+	LocalAddr net.Addr    // The client's address; nil: any.
+	TLS       *tls.Config // nil: the Authority is trusted and no certificate shown.
+	Header    http.Header // Of the WebSocket handshake.
 }
 
 // Open opens a connection and sends nothing. The caller closes it.
-func (s *Server) Open(v Visit) (*stompclient.Conn, error) {
-	if v.Over == "" {
-		v.Over = "tcp"
+func (s *Server) Open(v DialOptions) (*stompclient.Conn, error) {
+	if v.Listener == "" {
+		v.Listener = "tcp"
 	}
-	if v.Trust == nil {
-		v.Trust = Authority().Trust()
+	if v.TLS == nil {
+		v.TLS = Authority().ClientConfig()
 	}
-	dialer := &net.Dialer{LocalAddr: v.From, Timeout: poll.Timeout}
-	address := s.At(v.Over)
+	dialer := &net.Dialer{LocalAddr: v.LocalAddr, Timeout: poll.Timeout}
+	address := s.ListenerAddr(v.Listener)
 	var nc net.Conn
 	var err error
-	switch v.Over {
+	switch v.Listener {
 	case "tcp":
 		nc, err = dialer.Dial("tcp", address)
 	case "tls":
-		nc, err = tls.DialWithDialer(dialer, "tcp", address, v.Trust)
+		nc, err = tls.DialWithDialer(dialer, "tcp", address, v.TLS)
 	default:
-		client := &http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, TLSClientConfig: v.Trust, DisableKeepAlives: true}}
-		return stompclient.DialWebSocketBy(client, v.Over+"://"+address+"/stomp", v.Header)
+		client := &http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, TLSClientConfig: v.TLS, DisableKeepAlives: true}}
+		return stompclient.DialWebSocketWithClient(client, v.Listener+"://"+address+"/stomp", v.Header)
 	}
 	if err != nil {
 		return nil, err
@@ -127,8 +127,8 @@ func (s *Server) Open(v Visit) (*stompclient.Conn, error) {
 	return stompclient.NewConn(nc), nil
 }
 
-// Come is Open for a client of the test.
-func (s *Server) Come(v Visit) *Client {
+// Dial is Open for a client of the test.
+func (s *Server) Dial(v DialOptions) *Client {
 	s.tb.Helper()
 	conn, err := s.Open(v)
 	if err != nil {

@@ -17,8 +17,8 @@ func TestAboveATail(t *testing.T) {
 	anna, bob := s.as("anna"), s.as("bob")
 	readers := []*rig.Client{anna, bob}
 	for i, c := range readers {
-		c.Ask("SUBSCRIBE", "id", "1", "destination", "/topic/a/>")
-		c.Ask("SUBSCRIBE", "id", "2", "destination", "/topic/a/#", "x-group", fmt.Sprint("group", i))
+		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/a/>")
+		c.SendWithReceipt("SUBSCRIBE", "id", "2", "destination", "/topic/a/#", "x-group", fmt.Sprint("group", i))
 	}
 	for round := range 6 {
 		heard := round%2 == 1
@@ -28,15 +28,15 @@ func TestAboveATail(t *testing.T) {
 			s.load(below)
 		}
 		for range 3 {
-			root.Ask("SEND", "destination", "/topic/a", "body", "above")
-			root.Ask("SEND", "destination", "/topic/a/b", "body", "below")
+			root.SendWithReceipt("SEND", "destination", "/topic/a", "body", "above")
+			root.SendWithReceipt("SEND", "destination", "/topic/a/b", "body", "below")
 			for i, c := range readers {
 				want := map[string]int{"below": 2}
 				if heard && i == 0 {
 					want["above"] = 2
 				}
 				for n := want["above"] + want["below"]; n > 0; n-- {
-					f := c.Next("MESSAGE")
+					f := c.ExpectFrame("MESSAGE")
 					want[string(f.Body)]--
 				}
 				if want["above"] != 0 || want["below"] != 0 {
@@ -45,11 +45,11 @@ func TestAboveATail(t *testing.T) {
 			}
 		}
 	}
-	anna.Alive()
-	bob.Alive()
+	anna.ExpectIdle()
+	bob.ExpectIdle()
 	s.load("p, root, *, >, *, allow\np, *, events, a, read, allow\n")
 	for _, c := range readers {
-		c.Refused("access denied, no right to read /topic/a/")
+		c.ExpectError("access denied, no right to read /topic/a/")
 	}
 }
 
@@ -62,31 +62,31 @@ func TestAboveADurableTail(t *testing.T) {
 	root := s.as("root")
 	attach := func() *rig.Client {
 		c := s.as("anna")
-		c.Ask("SUBSCRIBE", "id", "1", "destination", "/topic-store/a/>", "durable-subscription-name", "d", "ack", "client-individual")
+		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic-store/a/>", "durable-subscription-name", "d", "ack", "client-individual")
 		return c
 	}
 	anna := attach()
-	root.Ask("SEND", "destination", "/topic-store/a", "body", "above 1")
-	anna.Message("above 1") // And keeps it.
+	root.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 1")
+	anna.ExpectMessage("above 1") // And keeps it.
 	s.load(below)
-	anna.Refused("access denied, no right to read /topic-store/a/")
-	root.Ask("SEND", "destination", "/topic-store/a", "body", "above 2")
-	root.Ask("SEND", "destination", "/topic-store/a/b", "body", "below 1")
+	anna.ExpectError("access denied, no right to read /topic-store/a/")
+	root.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 2")
+	root.SendWithReceipt("SEND", "destination", "/topic-store/a/b", "body", "below 1")
 	anna = attach()
-	anna.Do("ACK", "id", anna.Message("below 1").Get("ack"))
-	anna.Alive()
+	anna.SendCommand("ACK", "id", anna.ExpectMessage("below 1").Get("ack"))
+	anna.ExpectIdle()
 	s.load(below + above)
 	again := attach() // Beside the one that came without the right.
-	root.Ask("SEND", "destination", "/topic-store/a", "body", "above 3")
+	root.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 3")
 	got := map[string]bool{}
 	for range 2 {
-		f := again.Next("MESSAGE")
+		f := again.ExpectFrame("MESSAGE")
 		got[string(f.Body)] = true
-		again.Do("ACK", "id", f.Get("ack"))
+		again.SendCommand("ACK", "id", f.Get("ack"))
 	}
 	if !got["above 1"] || !got["above 3"] {
 		t.Errorf("got %v, want what was held, and what came since", got)
 	}
-	anna.Alive()
-	again.Alive()
+	anna.ExpectIdle()
+	again.ExpectIdle()
 }

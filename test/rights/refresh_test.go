@@ -40,38 +40,38 @@ func TestRefreshWithOtherRoles(t *testing.T) {
 	s := start(t, "p, root, *, >, *, allow\np, role:reader, *, a, read, allow\np, role:writer, *, a, write, allow\n", withTokens)
 	for _, transport := range transports {
 		c := s.bearer(transport, token(t, "anna", "reader", "writer"))
-		c.Ask("SUBSCRIBE", "id", "1", "destination", "/topic/a")
-		c.Ask("SEND", "destination", "/$auth/refresh", "body", token(t, "anna", "reader"))
-		c.Do("SEND", "destination", "/topic/a")
-		c.Denied("write", "/topic/a")
+		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/a")
+		c.SendWithReceipt("SEND", "destination", "/$auth/refresh", "body", token(t, "anna", "reader"))
+		c.SendCommand("SEND", "destination", "/topic/a")
+		c.ExpectDenied("write", "/topic/a")
 
 		c = s.bearer(transport, token(t, "anna", "reader"))
-		c.Ask("SUBSCRIBE", "id", "1", "destination", "/topic-store/a")
-		c.Do("SEND", "destination", "/$auth/refresh", "body", token(t, "anna", "writer"), "receipt", "asked")
-		c.Denied("read", "/topic-store/a")
+		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic-store/a")
+		c.SendCommand("SEND", "destination", "/$auth/refresh", "body", token(t, "anna", "writer"), "receipt", "asked")
+		c.ExpectDenied("read", "/topic-store/a")
 
 		c = s.bearer(transport, token(t, "anna"))
-		c.Ask("SEND", "destination", "/$auth/refresh", "body", token(t, "anna", "writer"))
-		c.Ask("SEND", "destination", "/queue/a", "body", "written")
-		c.Ask("BEGIN", "transaction", "t")
-		c.Ask("SEND", "destination", "/queue/a", "transaction", "t", "body", "never")
-		c.Ask("SEND", "destination", "/$auth/refresh", "body", token(t, "anna", "reader"))
-		c.Do("COMMIT", "transaction", "t")
-		c.Denied("write", "/queue/a")
+		c.SendWithReceipt("SEND", "destination", "/$auth/refresh", "body", token(t, "anna", "writer"))
+		c.SendWithReceipt("SEND", "destination", "/queue/a", "body", "written")
+		c.SendWithReceipt("BEGIN", "transaction", "t")
+		c.SendWithReceipt("SEND", "destination", "/queue/a", "transaction", "t", "body", "never")
+		c.SendWithReceipt("SEND", "destination", "/$auth/refresh", "body", token(t, "anna", "reader"))
+		c.SendCommand("COMMIT", "transaction", "t")
+		c.ExpectDenied("write", "/queue/a")
 	}
 	for _, attempt := range [][]string{
 		{"body", token(t, "bob", "writer")}, {"body", token(t, "root")}, {"body", "none"}, {"transaction", "t", "body", token(t, "anna", "writer")},
 	} {
 		c := s.bearer("tcp", token(t, "anna"))
-		c.Ask("BEGIN", "transaction", "t")
-		c.Do("SEND", append(attempt, "destination", "/$auth/refresh", "receipt", "asked")...)
+		c.SendWithReceipt("BEGIN", "transaction", "t")
+		c.SendCommand("SEND", append(attempt, "destination", "/$auth/refresh", "receipt", "asked")...)
 		if refusal, _ := outcome(t, c); refusal == "" {
 			t.Errorf("a refresh with %q was accepted", attempt)
 		}
 	}
 	for _, destination := range []string{"$auth/refresh", "/topic/$auth/refresh", "/$auth/refresh/", "/$auth.refresh"} {
 		c := s.bearer("tcp", token(t, "anna"))
-		c.Do("SEND", "destination", destination, "body", token(t, "anna", "writer"), "receipt", "asked")
+		c.SendCommand("SEND", "destination", destination, "body", token(t, "anna", "writer"), "receipt", "asked")
 		if refusal, _ := outcome(t, c); refusal == "" {
 			t.Errorf("a SEND to %s was accepted", destination)
 		}
@@ -85,11 +85,11 @@ func TestC1NothingWithoutAPolicy(t *testing.T) {
 	for _, transport := range transports {
 		for _, destination := range []string{"/topic/a", "/queue/a", "/topic-store/a", "/query/a"} {
 			c := s.bearer(transport, token(t, "anna", "admin"))
-			c.Do("SUBSCRIBE", "id", "1", "destination", destination)
-			c.Denied("read", destination)
+			c.SendCommand("SUBSCRIBE", "id", "1", "destination", destination)
+			c.ExpectDenied("read", destination)
 			c = s.bearer(transport, token(t, "anna", "admin"))
-			c.Do("SEND", "destination", destination)
-			c.Denied("write", destination)
+			c.SendCommand("SEND", "destination", destination)
+			c.ExpectDenied("write", destination)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func TestD1Reserved(t *testing.T) {
 		for _, prefix := range []string{"/topic/", "/events/", "topic/", "/", ""} {
 			for _, command := range []string{"SEND", "SUBSCRIBE"} {
 				c := s.over(transports[i%len(transports)], "anna")
-				c.Do(command, "id", "1", "destination", prefix+name, "receipt", "asked")
+				c.SendCommand(command, "id", "1", "destination", prefix+name, "receipt", "asked")
 				if refusal, _ := outcome(t, c); refusal == "" {
 					t.Errorf("%s %s%s was accepted", command, prefix, name)
 				}
@@ -41,14 +41,14 @@ func TestD1Reserved(t *testing.T) {
 	// Nor does a wildcard show them.
 	c := s.as("anna")
 	for i, from := range []string{"/topic/>", "/topic/*/*", "/topic/*/*/*", "/topic/*/API/>"} {
-		c.Ask("SUBSCRIBE", "id", fmt.Sprint(i), "destination", from)
+		c.SendWithReceipt("SUBSCRIBE", "id", fmt.Sprint(i), "destination", from)
 	}
 	for _, subject := range []string{"_INBOX.x", "$KV.x.y", "_natstomp.x", "stomp.queue.x", "$JS.API.x", "end"} {
 		if err := nc.Publish(subject, []byte(subject)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c.Message("end")
+	c.ExpectMessage("end")
 }
 
 // TestD4OthersReplies listens to and answers on the reply names of somebody else, and names as reply-to what is not the
@@ -59,29 +59,29 @@ func TestD4OthersReplies(t *testing.T) {
 	for _, transport := range transports {
 		svc := "/query/svc/" + transport
 		anna := s.over(transport, "anna")
-		anna.Ask("SUBSCRIBE", "id", "r", "destination", "/reply/x")
-		anna.Ask("SUBSCRIBE", "id", "t", "destination", "/temp-queue/x")
-		anna.Ask("SUBSCRIBE", "id", "svc", "destination", svc)
+		anna.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/x")
+		anna.SendWithReceipt("SUBSCRIBE", "id", "t", "destination", "/temp-queue/x")
+		anna.SendWithReceipt("SUBSCRIBE", "id", "svc", "destination", svc)
 
 		// The same names are others on another connection.
 		mallory := s.over(transport, "mallory")
-		mallory.Ask("SUBSCRIBE", "id", "r", "destination", "/reply/x")
-		mallory.Ask("SUBSCRIBE", "id", "t", "destination", "/temp-queue/x")
-		mallory.Ask("SEND", "destination", svc, "reply-to", "/reply/x", "body", "asked")
-		request := anna.Message("asked")
-		anna.Ask("SEND", "destination", request.Get("reply-to"), "body", "answered")
-		mallory.Message("answered")
-		anna.Alive()
-		mallory.Do("SEND", "destination", "/temp-queue/x", "body", "own")
-		mallory.Message("own")
-		anna.Alive()
+		mallory.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/x")
+		mallory.SendWithReceipt("SUBSCRIBE", "id", "t", "destination", "/temp-queue/x")
+		mallory.SendWithReceipt("SEND", "destination", svc, "reply-to", "/reply/x", "body", "asked")
+		request := anna.ExpectMessage("asked")
+		anna.SendWithReceipt("SEND", "destination", request.Get("reply-to"), "body", "answered")
+		mallory.ExpectMessage("answered")
+		anna.ExpectIdle()
+		mallory.SendCommand("SEND", "destination", "/temp-queue/x", "body", "own")
+		mallory.ExpectMessage("own")
+		anna.ExpectIdle()
 
 		for _, to := range []string{
 			"/reply/x", "/reply/r", request.Get("reply-to"), "/reply/_INBOX.x", "/reply/stomp.queue.secret", "/temp-queue/y", "/temp-topic/x",
 			"/reply/" + strings.Repeat("a", 22) + ".n" + strings.Repeat("A", 60), "/reply/" + strings.Repeat("A", 22) + ".secret",
 		} {
 			c := s.over(transport, "mallory")
-			c.Do("SEND", "destination", to, "body", "forged", "receipt", "asked")
+			c.SendCommand("SEND", "destination", to, "body", "forged", "receipt", "asked")
 			// An address in the form of those of another node is sent there, where nobody has it.
 			if refusal, _ := outcome(t, c); refusal == "" && !strings.HasPrefix(to, "/reply/aaaa") {
 				t.Errorf("%s: a SEND to %s was accepted", transport, to)
@@ -89,12 +89,12 @@ func TestD4OthersReplies(t *testing.T) {
 		}
 		for _, to := range []string{"/reply/y", "/topic/secret", "/queue/secret", "_INBOX.x", "stomp.queue.secret", "secret", "", "/reply/", "//reply/x", request.Get("reply-to")} {
 			c := s.over(transport, "mallory")
-			c.Do("SEND", "destination", svc, "reply-to", to, "receipt", "asked")
+			c.SendCommand("SEND", "destination", svc, "reply-to", to, "receipt", "asked")
 			if refusal, _ := outcome(t, c); refusal == "" {
 				t.Errorf("%s: a request with reply-to %q was accepted", transport, to)
 			}
 		}
-		anna.Alive()
+		anna.ExpectIdle()
 	}
 }
 
@@ -107,14 +107,14 @@ func TestD4ReplyToOfAMessage(t *testing.T) {
 	responder := s.listen(nc, "open.ask")
 	secret := s.listen(nc, "stomp.>")
 	anna := s.as("anna")
-	anna.Ask("SUBSCRIBE", "id", "1", "destination", "/topic/open/ask")
+	anna.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/open/ask")
 	for _, to := range []string{"/queue/secret", "/topic/secret", "stomp.queue.secret", "_INBOX.x", "$JS.API.INFO", "/reply/" + strings.Repeat("A", 22) + ".secret"} {
 		c := s.as("mallory")
-		c.Do("SEND", "destination", "/topic/open/ask", "reply-to", to, "receipt", "asked", "body", to)
+		c.SendCommand("SEND", "destination", "/topic/open/ask", "reply-to", to, "receipt", "asked", "body", to)
 		if refusal, _ := outcome(t, c); refusal != "" {
 			continue
 		}
-		if f := anna.Message(to); f.Get("reply-to") != to {
+		if f := anna.ExpectMessage(to); f.Get("reply-to") != to {
 			t.Errorf("got reply-to %q, want %q", f.Get("reply-to"), to)
 		}
 		m, err := responder.NextMsg(poll.Timeout)
@@ -137,10 +137,10 @@ func TestD5GuessedInboxes(t *testing.T) {
 	seen := s.listen(nc, "stomp.query.svc")
 	shown := s.listen(nc, "shown")
 	anna := s.as("anna")
-	anna.Ask("SUBSCRIBE", "id", "r", "destination", "/reply/r")
-	anna.Ask("SUBSCRIBE", "id", "t", "destination", "/temp-queue/t")
-	anna.Ask("SEND", "destination", "/query/svc", "reply-to", "/reply/r")
-	anna.Ask("SEND", "destination", "/topic/shown", "reply-to", "/temp-queue/t")
+	anna.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/r")
+	anna.SendWithReceipt("SUBSCRIBE", "id", "t", "destination", "/temp-queue/t")
+	anna.SendWithReceipt("SEND", "destination", "/query/svc", "reply-to", "/reply/r")
+	anna.SendWithReceipt("SEND", "destination", "/topic/shown", "reply-to", "/temp-queue/t")
 	var real [2]string
 	for i, sub := range []*nats.Subscription{seen, shown} {
 		m, err := sub.NextMsg(poll.Timeout)
@@ -163,19 +163,19 @@ func TestD5GuessedInboxes(t *testing.T) {
 	if err := nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	anna.Alive()
+	anna.ExpectIdle()
 	// The subjects that they do have work.
 	for _, subject := range real {
 		if err := nc.Publish(subject, []byte("known")); err != nil {
 			t.Fatal(err)
 		}
-		anna.Message("known")
+		anna.ExpectMessage("known")
 	}
 	// An inbox is good for one answer.
 	if err := errors.Join(nc.Publish(real[0], []byte("second")), nc.Flush()); err != nil {
 		t.Fatal(err)
 	}
-	anna.Alive()
+	anna.ExpectIdle()
 }
 
 // guess is a subject like one that exists, with another random part: what a client sees of others tells it nothing.

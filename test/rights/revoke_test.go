@@ -37,10 +37,10 @@ func TestReloadDuringSubscribe(t *testing.T) {
 		s.load(closed)
 		wg.Wait()
 		for _, c := range clients {
-			c.Refused("access denied, no right to read /")
+			c.ExpectError("access denied, no right to read /")
 		}
 	}
-	root.Alive()
+	root.ExpectIdle()
 }
 
 // TestWhatARevokedSessionLeaves takes the right from a session that holds messages, requests and a transaction: messages
@@ -58,40 +58,40 @@ func TestWhatARevokedSessionLeaves(t *testing.T) {
 			others := make([]*rig.Client, 20)
 			for i := range others {
 				others[i] = s.over(transport, fmt.Sprint("other", i))
-				others[i].Ask("SUBSCRIBE", "id", "1", "destination", fmt.Sprintf("/topic/open/%d", i))
+				others[i].SendWithReceipt("SUBSCRIBE", "id", "1", "destination", fmt.Sprintf("/topic/open/%d", i))
 			}
 			for i := range 4 {
-				root.Ask("SEND", "destination", "/queue/secret", "body", fmt.Sprint(i))
-				root.Ask("SEND", "destination", "/topic-store/secret", "body", fmt.Sprint(i))
+				root.SendWithReceipt("SEND", "destination", "/queue/secret", "body", fmt.Sprint(i))
+				root.SendWithReceipt("SEND", "destination", "/topic-store/secret", "body", fmt.Sprint(i))
 			}
 			c := s.over(transport, "mallory")
-			c.Ask("SUBSCRIBE", "id", "q", "destination", "/queue/secret", "ack", "client-individual")
+			c.SendWithReceipt("SUBSCRIBE", "id", "q", "destination", "/queue/secret", "ack", "client-individual")
 			for i := range 4 {
-				c.Message(fmt.Sprint(i))
+				c.ExpectMessage(fmt.Sprint(i))
 			}
-			c.Ask("SUBSCRIBE", "id", "d", "destination", "/topic-store/secret", "durable-subscription-name", "d", "x-start", "first", "ack", "client-individual")
+			c.SendWithReceipt("SUBSCRIBE", "id", "d", "destination", "/topic-store/secret", "durable-subscription-name", "d", "x-start", "first", "ack", "client-individual")
 			for i := range 4 {
-				f := c.Message(fmt.Sprint(i))
+				f := c.ExpectMessage(fmt.Sprint(i))
 				if i < 2 {
-					c.Do("ACK", "id", f.Get("ack"))
+					c.SendCommand("ACK", "id", f.Get("ack"))
 				}
 			}
-			c.Ask("SUBSCRIBE", "id", "svc", "destination", "/query/secret")
-			root.Ask("SUBSCRIBE", "id", "r", "destination", "/reply/r")
-			root.Ask("SEND", "destination", "/query/secret", "reply-to", "/reply/r", "body", "asked")
-			c.Message("asked")
-			c.Ask("BEGIN", "transaction", "t")
-			c.Ask("SEND", "destination", "/queue/filled", "transaction", "t", "body", "never")
+			c.SendWithReceipt("SUBSCRIBE", "id", "svc", "destination", "/query/secret")
+			root.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/r")
+			root.SendWithReceipt("SEND", "destination", "/query/secret", "reply-to", "/reply/r", "body", "asked")
+			c.ExpectMessage("asked")
+			c.SendWithReceipt("BEGIN", "transaction", "t")
+			c.SendWithReceipt("SEND", "destination", "/queue/filled", "transaction", "t", "body", "never")
 
 			begun := time.Now()
 			s.load(kept)
-			c.Refused("access denied, no right to read /")
-			if f := root.Next("MESSAGE"); f.Get("x-error") == "" || f.Get("x-error") == "timeout" {
+			c.ExpectError("access denied, no right to read /")
+			if f := root.ExpectFrame("MESSAGE"); f.Get("x-error") == "" || f.Get("x-error") == "timeout" {
 				t.Errorf("the request was answered by %s, want an error at once", f)
 			}
-			root.Ask("SUBSCRIBE", "id", "q", "destination", "/queue/secret", "ack", "client")
+			root.SendWithReceipt("SUBSCRIBE", "id", "q", "destination", "/queue/secret", "ack", "client")
 			for i := range 4 {
-				if f := root.Message(fmt.Sprint(i)); f.Get("redelivered") != "true" {
+				if f := root.ExpectMessage(fmt.Sprint(i)); f.Get("redelivered") != "true" {
 					t.Errorf("got %s, want redelivered:true", f)
 				}
 			}
@@ -99,19 +99,19 @@ func TestWhatARevokedSessionLeaves(t *testing.T) {
 				t.Errorf("what the session held was with another one after %v", took)
 			}
 			for i, o := range others {
-				root.Ask("SEND", "destination", fmt.Sprintf("/topic/open/%d", i), "body", "still there")
-				if o.Message("still there"); o.Beats() > 0 {
+				root.SendWithReceipt("SEND", "destination", fmt.Sprintf("/topic/open/%d", i), "body", "still there")
+				if o.ExpectMessage("still there"); o.Beats() > 0 {
 					t.Errorf("a session that kept its right got %d heart-beats", o.Beats())
 				}
 			}
-			root.Ask("SEND", "destination", "/queue/filled", "body", "first")
-			root.Ask("SUBSCRIBE", "id", "f", "destination", "/queue/filled")
-			root.Message("first")
+			root.SendWithReceipt("SEND", "destination", "/queue/filled", "body", "first")
+			root.SendWithReceipt("SUBSCRIBE", "id", "f", "destination", "/queue/filled")
+			root.ExpectMessage("first")
 			s.load(all)
 			c = s.over(transport, "mallory")
-			c.Ask("SUBSCRIBE", "id", "d", "destination", "/topic-store/secret", "durable-subscription-name", "d", "ack", "client-individual")
-			c.Message("2")
-			c.Message("3")
+			c.SendWithReceipt("SUBSCRIBE", "id", "d", "destination", "/topic-store/secret", "durable-subscription-name", "d", "ack", "client-individual")
+			c.ExpectMessage("2")
+			c.ExpectMessage("3")
 		})
 	}
 }

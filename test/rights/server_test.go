@@ -25,10 +25,10 @@ type server struct {
 // start starts a server with a policy.
 func start(t *testing.T, policy string, change func(*connector.Config)) *server {
 	t.Helper()
-	s := &server{t: t, policy: rig.Put(t, "policy.csv", policy)}
+	s := &server{t: t, policy: rig.WriteFile(t, "policy.csv", policy)}
 	s.Server = rig.Start(t, func(cfg *connector.Config) {
 		cfg.Listeners.WS.Address, cfg.Listeners.TLS.Address = "127.0.0.1:0", "127.0.0.1:0"
-		cfg.Listeners.TLS.CertFile, cfg.Listeners.TLS.KeyFile = rig.Authority().Server(t)
+		cfg.Listeners.TLS.CertFile, cfg.Listeners.TLS.KeyFile = rig.Authority().ServerCertFiles(t)
 		cfg.NATS.Embedded.Listen = "127.0.0.1:0"
 		cfg.Authz.Policy = s.policy
 		cfg.RPC.StompResponders = true
@@ -42,7 +42,7 @@ func start(t *testing.T, policy string, change func(*connector.Config)) *server 
 // load puts a policy in force.
 func (s *server) load(policy string) {
 	s.t.Helper()
-	rig.Replace(s.t, s.policy, policy)
+	rig.ReplaceFile(s.t, s.policy, policy)
 	if err := s.Reload(); err != nil {
 		s.t.Fatal(err)
 	}
@@ -61,7 +61,7 @@ func (s *server) over(transport, login string) *rig.Client {
 // dial opens a connection.
 func (s *server) dial(transport string) *rig.Client {
 	s.t.Helper()
-	return s.Come(rig.Visit{Over: transport})
+	return s.Dial(rig.DialOptions{Listener: transport})
 }
 
 // native is a NATS client beside it.

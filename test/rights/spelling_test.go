@@ -54,8 +54,8 @@ func TestC2C3C4SpellingsOfSend(t *testing.T) {
 			accepted := 0
 			for i, to := range spellings(pattern.prefix, pattern.aliases...) {
 				c := s.over(transports[i%len(transports)], "mallory")
-				c.Ask("SUBSCRIBE", "id", "r", "destination", "/reply/r")
-				c.Do("SEND", "destination", to, "reply-to", "/reply/r", "receipt", "asked", "body", to)
+				c.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/r")
+				c.SendCommand("SEND", "destination", to, "reply-to", "/reply/r", "receipt", "asked", "body", to)
 				if refusal, _ := outcome(t, c); refusal == "" {
 					accepted++
 				}
@@ -84,7 +84,7 @@ func TestC2C3C4SpellingsOfSubscribe(t *testing.T) {
 			accepted := 0
 			for i, from := range spellings(pattern.prefix, pattern.aliases...) {
 				c := s.over(transports[i%len(transports)], "mallory")
-				c.Do("SUBSCRIBE", "id", "s", "destination", from, "receipt", "asked")
+				c.SendCommand("SUBSCRIBE", "id", "s", "destination", from, "receipt", "asked")
 				refusal, messages := outcome(t, c)
 				if len(messages) > 0 {
 					t.Fatalf("SUBSCRIBE to %q was answered by %s before its receipt", from, messages[0])
@@ -94,10 +94,10 @@ func TestC2C3C4SpellingsOfSubscribe(t *testing.T) {
 					continue
 				}
 				accepted++
-				c.Ask("SUBSCRIBE", "id", "end", "destination", "/topic/end")
-				root.Ask("SEND", "destination", "/"+pattern.prefix+"/secret/a", "body", "secret")
-				root.Ask("SEND", "destination", "/topic/end", "body", "end")
-				if f := c.Next("MESSAGE"); string(f.Body) != "end" {
+				c.SendWithReceipt("SUBSCRIBE", "id", "end", "destination", "/topic/end")
+				root.SendWithReceipt("SEND", "destination", "/"+pattern.prefix+"/secret/a", "body", "secret")
+				root.SendWithReceipt("SEND", "destination", "/topic/end", "body", "end")
+				if f := c.ExpectFrame("MESSAGE"); string(f.Body) != "end" {
 					t.Fatalf("SUBSCRIBE to %q gave %s %q", from, f, f.Body)
 				}
 				_ = c.Close()
@@ -121,11 +121,11 @@ func TestDefaultPatternIsAsked(t *testing.T) {
 				})
 			for _, to := range []string{"/secret/a", "secret/a", "secret.a"} {
 				c := s.as("mallory")
-				c.Do("SEND", "destination", to)
-				c.Denied("write", to)
+				c.SendCommand("SEND", "destination", to)
+				c.ExpectDenied("write", to)
 				c = s.as("mallory")
-				c.Do("SUBSCRIBE", "id", "1", "destination", to)
-				c.Denied("read", to)
+				c.SendCommand("SUBSCRIBE", "id", "1", "destination", to)
+				c.ExpectDenied("read", to)
 			}
 		})
 	}
@@ -139,8 +139,8 @@ func TestC5LoginsThatAreSomebodyElse(t *testing.T) {
 		for _, header := range []string{"login", "client-id"} {
 			for _, transport := range transports {
 				c := s.dial(transport)
-				c.Do("CONNECT", "accept-version", "1.2", header, login)
-				if f := c.Next("ERROR"); f.Get("message") != "authentication failed" {
+				c.SendCommand("CONNECT", "accept-version", "1.2", header, login)
+				if f := c.ExpectFrame("ERROR"); f.Get("message") != "authentication failed" {
 					t.Errorf("%s %q: got %s", header, login, f)
 				}
 			}
@@ -148,11 +148,11 @@ func TestC5LoginsThatAreSomebodyElse(t *testing.T) {
 	}
 	for _, login := range []string{"", "Anna", "anna ", " anna", "admin", "ROLE:admin", "anna$$events", "an*na", ">", "{sub}", "anna,role:admin"} {
 		c := s.as(login)
-		c.Ask("SEND", "destination", "/topic/open")
-		c.Do("SEND", "destination", "/topic/other")
-		c.Denied("write", "/topic/other")
+		c.SendWithReceipt("SEND", "destination", "/topic/open")
+		c.SendCommand("SEND", "destination", "/topic/other")
+		c.ExpectDenied("write", "/topic/other")
 	}
-	s.as("chief").Ask("SEND", "destination", "/topic/other")
+	s.as("chief").SendWithReceipt("SEND", "destination", "/topic/other")
 }
 
 // TestC6Placeholder has identities stand for {sub} that are more than one token.
@@ -160,16 +160,16 @@ func TestC6Placeholder(t *testing.T) {
 	t.Parallel()
 	s := start(t, "p, *, queues, inbox.{sub}, *, allow\np, *, events, user.{sub}.>, *, allow\n", nil)
 	anna := s.as("anna")
-	anna.Ask("SUBSCRIBE", "id", "1", "destination", "/queue/inbox/anna")
-	anna.Ask("SUBSCRIBE", "id", "2", "destination", "/topic/user/anna/>")
+	anna.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/queue/inbox/anna")
+	anna.SendWithReceipt("SUBSCRIBE", "id", "2", "destination", "/topic/user/anna/>")
 	for login, destination := range map[string]string{
 		"*": "/queue/inbox/anna", "anna.x": "/queue/inbox/anna/x", "anna/x": "/queue/inbox/anna/x",
 		">": "/topic/user/anna/x", "bob": "/queue/inbox/anna", "Anna": "/queue/inbox/anna", "": "/queue/inbox/anna", "{sub}": "/queue/inbox/anna",
 	} {
 		for _, command := range []string{"SEND", "SUBSCRIBE"} {
 			c := s.dial("tcp")
-			c.Do("CONNECT", "accept-version", "1.2", "login", login)
-			c.Do(command, "id", "1", "destination", destination, "receipt", "asked")
+			c.SendCommand("CONNECT", "accept-version", "1.2", "login", login)
+			c.SendCommand(command, "id", "1", "destination", destination, "receipt", "asked")
 			if f, err := c.Read(poll.Timeout); err != nil || f.Command == "CONNECTED" {
 				if f, err = c.Read(poll.Timeout); err != nil || f.Command != "ERROR" {
 					t.Errorf("%q: %s %s: got %s, %v, want an ERROR", login, command, destination, f, err)
@@ -179,12 +179,12 @@ func TestC6Placeholder(t *testing.T) {
 	}
 	s.load("p, *, *, >, *, allow\np, *, queues, private.{sub}, *, deny\n")
 	c := s.dial("tcp")
-	c.Do("CONNECT", "accept-version", "1.2", "login", "anna.x")
-	c.Refused("authentication failed")
+	c.SendCommand("CONNECT", "accept-version", "1.2", "login", "anna.x")
+	c.ExpectError("authentication failed")
 	for _, destination := range []string{"/queue/private/bob", "/queue/private.bob", "/queues/private/bob"} {
 		c := s.as("bob")
-		c.Do("SEND", "destination", destination)
-		c.Denied("write", destination)
+		c.SendCommand("SEND", "destination", destination)
+		c.ExpectDenied("write", destination)
 	}
 }
 
@@ -193,23 +193,23 @@ func TestBlanksInRights(t *testing.T) {
 	t.Parallel()
 	s := start(t, "p, *, queues, inbox.{sub}, *, allow\np, Ann Lee, events, living room.>, read, allow\np, Ann Lee, events, living room.safe, read, deny\n", nil)
 	ann := s.as("Ann Lee")
-	ann.Ask("SUBSCRIBE", "id", "1", "destination", "/queue/inbox/Ann Lee")
-	ann.Do("SEND", "destination", " /queue/inbox.Ann Lee ", "body", "mine")
-	ann.Message("mine")
-	ann.Ask("SUBSCRIBE", "id", "2", "destination", "/topic/living room/lamp")
+	ann.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/queue/inbox/Ann Lee")
+	ann.SendCommand("SEND", "destination", " /queue/inbox.Ann Lee ", "body", "mine")
+	ann.ExpectMessage("mine")
+	ann.SendWithReceipt("SUBSCRIBE", "id", "2", "destination", "/topic/living room/lamp")
 	for _, to := range []string{"/queue/inbox/Ann%20Lee", "/queue/inbox/Ann", "/queue/inbox/AnnLee"} {
 		c := s.as("Ann Lee")
-		c.Do("SEND", "destination", to)
-		c.Denied("write", to)
+		c.SendCommand("SEND", "destination", to)
+		c.ExpectDenied("write", to)
 	}
 	for _, login := range []string{"Ann", "Ann%20Lee", "Ann Lee "} {
 		c := s.as(login)
-		c.Do("SUBSCRIBE", "id", "1", "destination", "/queue/inbox/Ann Lee")
-		c.Denied("read", "/queue/inbox/Ann Lee")
+		c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/queue/inbox/Ann Lee")
+		c.ExpectDenied("read", "/queue/inbox/Ann Lee")
 	}
 	for _, from := range []string{"/topic/living room/safe", "/topic/living room/*", "/topic/living room/>", "/topic/living%20room/lamp"} {
 		c := s.as("Ann Lee")
-		c.Do("SUBSCRIBE", "id", "1", "destination", from)
-		c.Denied("read", from)
+		c.SendCommand("SUBSCRIBE", "id", "1", "destination", from)
+		c.ExpectDenied("read", from)
 	}
 }

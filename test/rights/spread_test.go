@@ -87,7 +87,7 @@ func TestSpreadNeedsEachRight(t *testing.T) {
 			}
 		}
 		c := s.as("ann")
-		c.Do("SEND", "destination", strings.Join(to, ","), "receipt", "asked", "body", "/topic/a /topic/c", "mark", "x")
+		c.SendCommand("SEND", "destination", strings.Join(to, ","), "receipt", "asked", "body", "/topic/a /topic/c", "mark", "x")
 		refusal, _ := outcome(t, c)
 		if (refusal == "") != want {
 			t.Fatalf("SEND to %q: got %q, want allowed %t by\n%s", to, refusal, want, policy)
@@ -133,11 +133,11 @@ func TestCommitAsksForTheExchange(t *testing.T) {
 	for _, name := range []string{"pair", "one", "program"} {
 		s.load(all)
 		c, to := s.as("ann"), "/exchange/"+name+"/x"
-		c.Ask("BEGIN", "transaction", "t")
-		c.Ask("SEND", "destination", to, "transaction", "t", "body", "/topic/a")
+		c.SendWithReceipt("BEGIN", "transaction", "t")
+		c.SendWithReceipt("SEND", "destination", to, "transaction", "t", "body", "/topic/a")
 		s.load(all + "p, ann, events, stomp.exchange." + name + ".>, write, deny\n")
-		c.Do("COMMIT", "transaction", "t", "receipt", "r")
-		c.Denied("write", to)
+		c.SendCommand("COMMIT", "transaction", "t", "receipt", "r")
+		c.ExpectDenied("write", to)
 	}
 }
 
@@ -157,8 +157,8 @@ func TestEachRightOnTheWay(t *testing.T) {
 	refused := func(login, to, text string) {
 		t.Helper()
 		c := s.as(login)
-		c.Do("SEND", "destination", to, "receipt", "r", "body", "/topic/a /topic/c")
-		c.Refused(text)
+		c.SendCommand("SEND", "destination", to, "receipt", "r", "body", "/topic/a /topic/c")
+		c.ExpectError(text)
 	}
 	for _, on := range []string{"/exchange/front/x", "/exchange/one/x", "/exchange/program/x", "/queue/q", "/topic/c", "/user/b"} {
 		refused("not "+on, "/exchange/front/x, /user/b", "not there")

@@ -16,7 +16,7 @@ func TestUsersOwnDestinations(t *testing.T) {
 	s := start(t, events+"p, ann, user, queue.a, *, allow\np, ann, user, topic.>, *, allow\np, ann, user, topic.secret, *, deny\n"+
 		"p, mallory, user, queue.>, write, allow\np, reader, user, topic.*, read, allow\np, reader, user, above.>, read, allow\n", nil)
 	ann := s.as("ann")
-	ann.Ask("SUBSCRIBE", "id", "1", "destination", "/user/queue/a")
+	ann.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/user/queue/a")
 	for _, attempt := range [][]string{
 		{"ann", "SUBSCRIBE", "/user/queue/b"},
 		{"ann", "SUBSCRIBE", "/user/>"},
@@ -31,41 +31,41 @@ func TestUsersOwnDestinations(t *testing.T) {
 		{"bob", "SUBSCRIBE", "/user/topic/a"},
 	} {
 		c := s.as(attempt[0])
-		c.Do(attempt[1], "id", "1", "destination", attempt[2])
-		c.Denied(map[string]string{"SEND": "write", "SUBSCRIBE": "read"}[attempt[1]], attempt[2])
+		c.SendCommand(attempt[1], "id", "1", "destination", attempt[2])
+		c.ExpectDenied(map[string]string{"SEND": "write", "SUBSCRIBE": "read"}[attempt[1]], attempt[2])
 	}
 	// Whoever may write there reaches himself only, however the destination names somebody else.
 	c := s.as("mallory")
 	for _, to := range []string{"/user/queue/a", "/user/queue/ann/queue/a"} {
-		c.Ask("SEND", "destination", to)
+		c.SendWithReceipt("SEND", "destination", to)
 	}
 	for _, to := range []string{"/topic/stomp/user/ann/queue/a", "/topic/stomp.user.ann.queue.a", "/exchange/amq.topic/stomp.user.ann.queue.a"} {
 		c := s.as("mallory")
-		c.Do("SEND", "destination", to)
-		c.Refused("reserved")
+		c.SendCommand("SEND", "destination", to)
+		c.ExpectError("reserved")
 		c = s.as("mallory")
-		c.Do("SUBSCRIBE", "id", "1", "destination", to)
-		c.Refused("reserved")
+		c.SendCommand("SUBSCRIBE", "id", "1", "destination", to)
+		c.ExpectError("reserved")
 	}
 	all := s.as("mallory")
 	for id, to := range []string{"/topic/>", "/topic/*/user/ann/queue/a", "/topic/*/*/*/*/*"} {
-		all.Ask("SUBSCRIBE", "id", string(rune('a'+id)), "destination", to)
+		all.SendWithReceipt("SUBSCRIBE", "id", string(rune('a'+id)), "destination", to)
 	}
 	if n, err := s.PublishToUser(t.Context(), "ann", "/queue/a", nil, []byte("for ann")); n != 1 || err != nil {
 		t.Errorf("got %d, %v", n, err)
 	}
-	ann.Message("for ann")
-	all.Alive()
+	ann.ExpectMessage("for ann")
+	all.ExpectIdle()
 	// A wildcard tail is for no token too, where that may be read.
 	reader := s.as("reader")
-	reader.Ask("SUBSCRIBE", "id", "1", "destination", "/user/above/>")
+	reader.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/user/above/>")
 	if n, err := s.PublishToUser(t.Context(), "reader", "/above", nil, nil); n != 0 || err != nil {
 		t.Errorf("got %d, %v", n, err)
 	}
-	reader.Alive()
+	reader.ExpectIdle()
 	// A right that is taken away ends what rests on it.
 	s.load(events)
-	ann.Denied("read", "/user/queue/a")
+	ann.ExpectDenied("read", "/user/queue/a")
 }
 
 // TestHooksAreAskedAfterThePolicy: neither gives what the other refuses, on any way to a destination.
@@ -77,17 +77,17 @@ func TestHooksAreAskedAfterThePolicy(t *testing.T) {
 			for _, do := range []string{"SEND", "SUBSCRIBE"} {
 				c := s.as("ann")
 				if want == "" {
-					c.Ask(do, "id", "1", "destination", prefix+channel)
+					c.SendWithReceipt(do, "id", "1", "destination", prefix+channel)
 					continue
 				}
-				c.Do(do, "id", "1", "destination", prefix+channel)
-				c.Refused(want)
+				c.SendCommand(do, "id", "1", "destination", prefix+channel)
+				c.ExpectError(want)
 			}
 		}
 	}
 	c := s.as("ann")
-	c.Do("UNSUBSCRIBE", "id", "1", "durable-subscription-name", "d", "destination", "/topic-store/open/secret")
-	c.Refused("secret")
+	c.SendCommand("UNSUBSCRIBE", "id", "1", "durable-subscription-name", "d", "destination", "/topic-store/open/secret")
+	c.ExpectError("secret")
 }
 
 // denySecrets is a hook that refuses what ends with secret.

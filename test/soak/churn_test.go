@@ -40,7 +40,7 @@ func TestChurn(t *testing.T) {
 	srv := testserver.Start(t, "--nats-embedded-config-file", config, "--log-level", "debug")
 	_, js := natstest.Connect(t, srv.NATSURL)
 	keeper := rig.Connect(t, srv.TCPAddr) // What is there before must be there afterwards.
-	keeper.AskFrame(rig.Subscribe("k", "/topic/churn/kept"))
+	keeper.SendFrameWithReceipt(rig.Subscribe("k", "/topic/churn/kept"))
 	churn(t, srv, warmUp)
 	client := &http.Client{Timeout: poll.Timeout, Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
@@ -52,7 +52,7 @@ func TestChurn(t *testing.T) {
 		}
 		return nil
 	})
-	keeper.AskFrame(rig.Subscribe("l", "/topic/churn/late"))
+	keeper.SendFrameWithReceipt(rig.Subscribe("l", "/topic/churn/late"))
 	wantAll(t, srv, js)
 }
 
@@ -67,13 +67,13 @@ func wantAll(t *testing.T, srv *testserver.Server, js jetstream.JetStream) {
 	}
 	stored := int(s.CachedInfo().State.Msgs)
 	c := rig.Connect(t, srv.TCPAddr)
-	c.AskFrame(rig.Subscribe("all", "/queue/churn", "ack", "client"))
+	c.SendFrameWithReceipt(rig.Subscribe("all", "/queue/churn", "ack", "client"))
 	for n := range stored {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			t.Fatalf("message %d of %d: %v", n, stored, err)
 		}
-		c.DoFrame(stompclient.New("ACK", "id", f.Get("ack")))
+		c.SendFrame(stompclient.New("ACK", "id", f.Get("ack")))
 	}
 	t.Logf("%d messages were left", stored)
 }
@@ -81,7 +81,7 @@ func wantAll(t *testing.T, srv *testserver.Server, js jetstream.JetStream) {
 // TestChurnGoroutines does the same within this process: no goroutine is left (FR-155).
 func TestChurnGoroutines(t *testing.T) {
 	server := rig.Start(t, func(c *connector.Config) { c.Logger = nil }) // What is logged is memory of the test.
-	srv := &testserver.Server{TCPAddr: server.At("tcp")}
+	srv := &testserver.Server{TCPAddr: server.ListenerAddr("tcp")}
 	churn(t, srv, warmUp)
 	before := settled(t, runtime.NumGoroutine)
 	churn(t, srv, churns)
@@ -232,7 +232,7 @@ var monitorLine = regexp.MustCompile(`http monitor on (127\.0\.0\.1:[0-9]+)`)
 // monitor asks the embedded NATS server about itself.
 func monitor(t *testing.T, srv *testserver.Server, client *http.Client, path string, into any) {
 	t.Helper()
-	m := monitorLine.FindStringSubmatch(srv.LogWith(t, "http monitor on"))
+	m := monitorLine.FindStringSubmatch(srv.WaitForLog(t, "http monitor on"))
 	if m == nil {
 		t.Fatal("no monitor in the log")
 	}

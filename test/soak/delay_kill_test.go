@@ -212,7 +212,7 @@ func TestExpiryKill(t *testing.T) {
 				f = rig.Send(queue, []byte(body), "receipt", "r", "expires", fmt.Sprint(time.Now().UnixMilli()+int64(ms)))
 			}
 			ends[body] = time.Now().Add(time.Duration(ms) * time.Millisecond)
-			c.DoFrame(f)
+			c.SendFrame(f)
 			if f, err := c.Read(poll.Timeout); err != nil || f.Command != "RECEIPT" {
 				t.Fatal(unexpected(f, err, "a RECEIPT"))
 			}
@@ -223,7 +223,7 @@ func TestExpiryKill(t *testing.T) {
 		}
 		c = rig.Connect(t, srv.TCPAddr)
 		before := time.Now()
-		c.DoFrame(rig.Subscribe("b", queue, "browser", "true"))
+		c.SendFrame(rig.Subscribe("b", queue, "browser", "true"))
 		shown := make(map[string]bool)
 		for {
 			f, err := c.Read(poll.Timeout)

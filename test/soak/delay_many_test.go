@@ -32,11 +32,11 @@ func TestManyDelayed(t *testing.T) {
 	srv := testserver.Start(t)
 	pub := rig.Connect(t, srv.TCPAddr)
 	for range *manyDelayed / commit {
-		pub.Do("BEGIN", "transaction", "t")
+		pub.SendCommand("BEGIN", "transaction", "t")
 		for range commit {
-			pub.DoFrame(rig.Send(queue, "later", "transaction", "t", "x-delay", "3600000"))
+			pub.SendFrame(rig.Send(queue, "later", "transaction", "t", "x-delay", "3600000"))
 		}
-		pub.Ask("COMMIT", "transaction", "t")
+		pub.SendWithReceipt("COMMIT", "transaction", "t")
 	}
 	for _, life := range []string{"the first", "after a kill"} {
 		sub := rig.Connect(t, srv.TCPAddr)
@@ -77,11 +77,11 @@ func soon(t *testing.T, srv *testserver.Server, sub *rig.Client, queue string) s
 	for i := range messages {
 		delay := 1_000 + 4*i
 		due := time.Now().Add(time.Duration(delay) * time.Millisecond).UnixNano()
-		pub.DoFrame(rig.Send(queue, strconv.FormatInt(due, 10), "x-delay", strconv.Itoa(delay)))
+		pub.SendFrame(rig.Send(queue, strconv.FormatInt(due, 10), "x-delay", strconv.Itoa(delay)))
 	}
 	late := make([]time.Duration, messages)
 	for i := range late {
-		f := sub.Next("MESSAGE")
+		f := sub.ExpectFrame("MESSAGE")
 		due, err := strconv.ParseInt(string(f.Body), 10, 64)
 		if late[i] = time.Since(time.Unix(0, due)); err != nil || late[i] < 0 {
 			t.Errorf("%q came %s early", f.Body, -late[i])
@@ -90,10 +90,10 @@ func soon(t *testing.T, srv *testserver.Server, sub *rig.Client, queue string) s
 		if i == messages-1 {
 			ack = append(ack, "receipt", "last")
 		}
-		sub.DoFrame(stompclient.New("ACK", ack...))
+		sub.SendFrame(stompclient.New("ACK", ack...))
 	}
-	for f := sub.Any(); f.Command != "RECEIPT"; { // Else a kill brings some back, which take the room of the next client.
-		f = sub.Any()
+	for f := sub.ReadAny(); f.Command != "RECEIPT"; { // Else a kill brings some back, which take the room of the next client.
+		f = sub.ReadAny()
 	}
 	slices.Sort(late)
 	return fmt.Sprintf("late by %s in the middle, %s at p99", late[messages/2], late[messages*99/100])
@@ -133,7 +133,7 @@ func TestDelayedBesideTraffic(t *testing.T) {
 	}()
 	var late []time.Duration
 	for range steps * (a + 1) {
-		f := sub.Next("MESSAGE")
+		f := sub.ExpectFrame("MESSAGE")
 		if string(f.Body) == "now" {
 			continue
 		}

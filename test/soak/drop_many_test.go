@@ -31,7 +31,7 @@ func TestDropManyAtOnce(t *testing.T) {
 	victims := make([]*victim, manyVictims)
 	for i := range victims {
 		victims[i] = &victim{conn: rig.Connect(t, srv.TCPAddr), mode: []string{"client", "client-individual"}[i%2], got: map[int]bool{}, acked: map[int]bool{}}
-		victims[i].conn.AskFrame(rig.Subscribe("v", queue, "ack", victims[i].mode, "prefetch-count", fmt.Sprint(pulled)))
+		victims[i].conn.SendFrameWithReceipt(rig.Subscribe("v", queue, "ack", victims[i].mode, "prefetch-count", fmt.Sprint(pulled)))
 	}
 	rescuer := rig.Connect(t, srv.TCPAddr)
 	var team crew
@@ -46,7 +46,7 @@ func TestDropManyAtOnce(t *testing.T) {
 	for i, v := range victims {
 		team.launch(func() error { return h.readAndDrop(i, v) })
 	}
-	rescuer.AskFrame(rig.Subscribe("r", queue, "ack", "client-individual", "prefetch-count", "1000"))
+	rescuer.SendFrameWithReceipt(rig.Subscribe("r", queue, "ack", "client-individual", "prefetch-count", "1000"))
 	if err := h.rescueAll(rescuer.Conn); err != nil {
 		t.Error(err)
 	}

@@ -103,9 +103,9 @@ var bodySize = map[string]int{"auto": 8 << 10, "client": 100, "client-individual
 func fill(tb testing.TB, producer *rig.Client, queue string, count, size int) {
 	tb.Helper()
 	for n := 1; n < count; n++ {
-		producer.DoFrame(rig.Send(queue, payload(size, 0, n)))
+		producer.SendFrame(rig.Send(queue, payload(size, 0, n)))
 	}
-	producer.AskFrame(rig.Send(queue, payload(size, 0, count)))
+	producer.SendFrameWithReceipt(rig.Send(queue, payload(size, 0, count)))
 }
 
 // quantile returns the q-quantile.

@@ -47,7 +47,7 @@ func TestDurableKill(t *testing.T) {
 		if err := l.arrive(f); err != nil {
 			t.Fatal(err)
 		}
-		c.DoFrame(stompclient.New("ACK", "id", f.Get("ack")))
+		c.SendFrame(stompclient.New("ACK", "id", f.Get("ack")))
 	}
 	t.Logf("%d messages receipted, %d delivered, %d of them again", len(l.receipted), len(l.delivered), l.again)
 	if l.again == 0 || len(l.receipted) < 100 {

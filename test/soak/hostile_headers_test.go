@@ -44,17 +44,17 @@ func TestForgedHeaders(t *testing.T) {
 		headers = append(headers, name, "all")
 	}
 	c := rig.Connect(t, srv.TCPAddr)
-	c.AskFrame(rig.Subscribe("t", "/topic/forged"))
-	c.AskFrame(rig.Subscribe("q", "/queue/forged", "ack", "client"))
+	c.SendFrameWithReceipt(rig.Subscribe("t", "/topic/forged"))
+	c.SendFrameWithReceipt(rig.Subscribe("q", "/queue/forged", "ack", "client"))
 	const count = 5
 	for n := range count {
 		for _, destination := range []string{"/topic/forged", "/queue/forged"} {
 			f := rig.Send(destination, fmt.Append(nil, n), headers...)
-			c.DoFrame(f)
+			c.SendFrame(f)
 		}
 	}
 	for range 2 * count {
-		f := c.Next("MESSAGE")
+		f := c.ExpectFrame("MESSAGE")
 		wantHeaders(t, f, acting)
 	}
 	for range count {
@@ -111,9 +111,9 @@ func TestUnfitHeaders(t *testing.T) {
 	for _, destination := range []string{"/topic/unfit", "/queue/unfit"} {
 		for version, left := range absent {
 			c := rig.ConnectVersion(t, srv.TCPAddr, version)
-			c.AskFrame(rig.Subscribe("u", destination))
-			sender.AskFrame(rig.Send(destination, []byte("body"), headers...))
-			f := c.Next("MESSAGE")
+			c.SendFrameWithReceipt(rig.Subscribe("u", destination))
+			sender.SendFrameWithReceipt(rig.Send(destination, []byte("body"), headers...))
+			f := c.ExpectFrame("MESSAGE")
 			for _, name := range left {
 				if got, found := f.Lookup(name); found {
 					t.Errorf("%s, %s: header %q arrived as %q", destination, version, name, got)
@@ -140,9 +140,9 @@ func TestNativeOctets(t *testing.T) {
 	conns := map[string]*rig.Client{}
 	for _, version := range versions {
 		c := rig.ConnectVersion(t, srv.TCPAddr, version)
-		c.AskFrame(rig.Subscribe("tail", "/topic/octets/>"))
-		c.AskFrame(rig.Subscribe("wide", "/topic/>"))
-		c.AskFrame(rig.Subscribe("queue", "/queue/octets-"+strings.ReplaceAll(version, ".", "-")))
+		c.SendFrameWithReceipt(rig.Subscribe("tail", "/topic/octets/>"))
+		c.SendFrameWithReceipt(rig.Subscribe("wide", "/topic/>"))
+		c.SendFrameWithReceipt(rig.Subscribe("queue", "/queue/octets-"+strings.ReplaceAll(version, ".", "-")))
 		conns[version] = c
 	}
 	wire := dialNATS(t, srv)

@@ -155,7 +155,7 @@ type echo struct {
 func newEcho(t *testing.T, srv *testserver.Server) *echo {
 	t.Helper()
 	e := &echo{conn: rig.Connect(t, srv.TCPAddr)}
-	e.conn.AskFrame(rig.Subscribe("e", "/topic/echo"))
+	e.conn.SendFrameWithReceipt(rig.Subscribe("e", "/topic/echo"))
 	return e
 }
 

@@ -236,7 +236,7 @@ func drainQueues(t *testing.T, srv *testserver.Server, h *history) {
 	var team crew
 	for _, queue := range killQueues {
 		c := rig.Connect(t, srv.TCPAddr)
-		c.DoFrame(rig.Subscribe("d", queue, "ack", "client", "prefetch-count", "500"))
+		c.SendFrame(rig.Subscribe("d", queue, "ack", "client", "prefetch-count", "500"))
 		team.launch(func() error { return drainQueue(c.Conn, h) })
 		channel := "kill." + queue[len("/queue/kill/"):]
 		poll.Until(t, func() error {

@@ -77,7 +77,7 @@ func (p *piped) use(messages int) {
 	for n := range messages {
 		c := rig.Connect(p.t, p.tcp)
 		c.Publish("/queue/log", fmt.Sprint(n), "receipt", "r")
-		c.Receipt("r")
+		c.ExpectReceipt("r")
 		_ = c.Close()
 	}
 }
@@ -113,7 +113,7 @@ func has(t *testing.T, store string, messages int) {
 	c := rig.Connect(t, srv.TCPAddr)
 	c.Subscribe("1", "/queue/log")
 	for n := range messages {
-		if f := c.Next("MESSAGE"); string(f.Body) != fmt.Sprint(n) || f.Get("redelivered") != "" {
+		if f := c.ExpectFrame("MESSAGE"); string(f.Body) != fmt.Sprint(n) || f.Get("redelivered") != "" {
 			t.Fatalf("got %s, want message %d for the first time", f, n)
 		}
 	}
@@ -240,18 +240,18 @@ func TestHandlerThatBlocks(t *testing.T) {
 		c.Logger = slog.New(blocked{release})
 		c.Limits.Body, c.Limits.PendingBytes = 256<<10, 256<<10
 	})
-	slow, other := srv.Come(rig.Visit{}), srv.Come(rig.Visit{})
+	slow, other := srv.Dial(rig.DialOptions{}), srv.Dial(rig.DialOptions{})
 	slow.Login()
 	other.Login()
 	slow.Subscribe("1", "/topic/log")
 	other.Subscribe("1", "/topic/log", "x-group", "one")
-	sends := srv.Come(rig.Visit{})
+	sends := srv.Dial(rig.DialOptions{})
 	sends.Login()
 	body := strings.Repeat("x", 100<<10)
 	for range 200 { // The slow one is closed on the way, and that is logged where messages are handed over.
 		sends.Publish("/topic/log", body, "receipt", "r")
-		sends.Receipt("r")
-		other.Next("MESSAGE")
+		sends.ExpectReceipt("r")
+		other.ExpectFrame("MESSAGE")
 	}
 	begun := time.Now()
 	srv.Stop()
@@ -278,13 +278,13 @@ func TestConnectLoop(t *testing.T) {
 	srv := rig.Start(t, nil)
 	visit := func(from string, frames ...stompclient.Frame) string {
 		t.Helper()
-		c := srv.Come(rig.Visit{From: &net.TCPAddr{IP: net.ParseIP(from)}})
+		c := srv.Dial(rig.DialOptions{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}})
 		at := c.NetConn().LocalAddr().String()
 		c.Login()
 		for _, f := range frames {
-			c.DoFrame(f)
+			c.SendFrame(f)
 		}
-		c.Ask("DISCONNECT")
+		c.SendWithReceipt("DISCONNECT")
 		_ = c.Close()
 		return at
 	}
@@ -296,7 +296,7 @@ func TestConnectLoop(t *testing.T) {
 		}
 		return n
 	}
-	stays := srv.Come(rig.Visit{From: &net.TCPAddr{IP: net.IPv4(127, 2, 0, 1)}})
+	stays := srv.Dial(rig.DialOptions{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 2, 0, 1)}})
 	stays.Login()
 	const visits = 500
 	for range visits {

@@ -59,8 +59,8 @@ func TestMemoryLimit(t *testing.T) {
 		return nil
 	})
 	reader, writer := rig.Connect(t, srv.TCPAddr), rig.Connect(t, srv.TCPAddr)
-	reader.AskFrame(rig.Subscribe("r", "/topic/after"))
-	writer.AskFrame(rig.Send("/topic/after", []byte("hello")))
+	reader.SendFrameWithReceipt(rig.Subscribe("r", "/topic/after"))
+	writer.SendFrameWithReceipt(rig.Send("/topic/after", []byte("hello")))
 	if _, err := reader.Expect("MESSAGE", poll.Timeout); err != nil {
 		t.Errorf("after the flood: %v", err)
 	}
@@ -126,9 +126,9 @@ func scrape(t *testing.T, srv *testserver.Server, name string) int {
 func fillQueue(t *testing.T, c *rig.Client) {
 	t.Helper()
 	for i := range backlog - 1 {
-		c.DoFrame(rig.Send("/queue/steady", fmt.Append(nil, i)))
+		c.SendFrame(rig.Send("/queue/steady", fmt.Append(nil, i)))
 	}
-	c.AskFrame(rig.Send("/queue/steady", fmt.Append(nil, backlog-1)))
+	c.SendFrameWithReceipt(rig.Send("/queue/steady", fmt.Append(nil, backlog-1)))
 }
 
 // consume takes the backlog, in order, a little at a time.

@@ -49,7 +49,7 @@ func TestModel(t *testing.T) {
 		m.workers = append(m.workers, w)
 		w.come()
 	}
-	m.letters = rig.Connect(t, srv.At("tcp"))
+	m.letters = rig.Connect(t, srv.ListenerAddr("tcp"))
 	m.letters.Subscribe("dead", modelDead)
 	for m.steps < *modelSteps || m.steps >= 50_000 && len(m.dead) < 4 && m.steps < 5**modelSteps { // Until there is a dead letter of each kind.
 		m.round()
@@ -177,9 +177,9 @@ func (m *model) fault(f stompclient.Frame, x *tracked, text string, args ...any)
 
 // bury reads the dead letters that are there.
 func (m *model) bury() {
-	m.letters.Do("BEGIN", "transaction", "sync")
-	m.letters.Do("ABORT", "transaction", "sync", "receipt", "sync")
-	for f := m.letters.Any(); f.Command != "RECEIPT"; f = m.letters.Any() {
+	m.letters.SendCommand("BEGIN", "transaction", "sync")
+	m.letters.SendCommand("ABORT", "transaction", "sync", "receipt", "sync")
+	for f := m.letters.ReadAny(); f.Command != "RECEIPT"; f = m.letters.ReadAny() {
 		x, reason := m.messages[string(f.Body)], f.Get("x-dead-letter-reason")
 		if f.Command != "MESSAGE" || x == nil {
 			m.fault(f, x, "it is none of the messages")

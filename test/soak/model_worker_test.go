@@ -35,7 +35,7 @@ func (w *worker) come() {
 
 func (w *worker) subscribe(nameValue ...string) {
 	if w.conn == nil {
-		w.conn = rig.Connect(w.m.t, w.m.srv.At("tcp"))
+		w.conn = rig.Connect(w.m.t, w.m.srv.ListenerAddr("tcp"))
 	}
 	w.do(rig.Subscribe("s", modelQueue, append(nameValue, "ack", w.mode)...))
 }
@@ -58,10 +58,10 @@ func (w *worker) sync() {
 
 // until takes what comes before a frame of that command.
 func (w *worker) until(command string) stompclient.Frame {
-	w.conn.Octets(string(w.out))
+	w.conn.SendRaw(string(w.out))
 	w.out = w.out[:0]
 	for {
-		f := w.conn.Any()
+		f := w.conn.ReadAny()
 		switch f.Command {
 		case command:
 			return f

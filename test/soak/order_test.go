@@ -65,7 +65,7 @@ func TestThousandInOrder(t *testing.T) {
 	})
 	t.Run("core NATS to topic", func(t *testing.T) {
 		c := rig.Connect(t, srv.TCPAddr)
-		c.AskFrame(rig.Subscribe("s", "/topic/thousand/in"))
+		c.SendFrameWithReceipt(rig.Subscribe("s", "/topic/thousand/in"))
 		for _, body := range want {
 			if err := nc.Publish("thousand.in", body); err != nil {
 				t.Fatal(err)
@@ -99,7 +99,7 @@ func TestThousandInOrder(t *testing.T) {
 	})
 	t.Run("js.Publish to queue", func(t *testing.T) {
 		c := rig.Connect(t, srv.TCPAddr)
-		c.AskFrame(rig.Subscribe("s", "/queue/thousand/in", "ack", "client"))
+		c.SendFrameWithReceipt(rig.Subscribe("s", "/queue/thousand/in", "ack", "client"))
 		for _, body := range want {
 			if _, err := js.PublishAsync("stomp.queue.thousand.in", body); err != nil {
 				t.Fatal(err)
@@ -113,9 +113,9 @@ func sendBodies(t *testing.T, srv *testserver.Server, destination string, all []
 	t.Helper()
 	c := rig.Connect(t, srv.TCPAddr)
 	for _, body := range all[:len(all)-1] {
-		c.DoFrame(rig.Send(destination, body))
+		c.SendFrame(rig.Send(destination, body))
 	}
-	c.AskFrame(rig.Send(destination, all[len(all)-1]))
+	c.SendFrameWithReceipt(rig.Send(destination, all[len(all)-1]))
 }
 
 func readBodies(t *testing.T, c *stompclient.Conn, all [][]byte) {
@@ -166,8 +166,8 @@ func TestLargestBody(t *testing.T) {
 			if got, want := c.Login().Get("x-max-body"), fmt.Sprint(maxBody); got != want {
 				t.Errorf("x-max-body is %q, want %s", got, want)
 			}
-			c.AskFrame(rig.Subscribe("s", destination))
-			c.DoFrame(frame(destination, body))
+			c.SendFrameWithReceipt(rig.Subscribe("s", destination))
+			c.SendFrame(frame(destination, body))
 			f, err := c.Expect("MESSAGE", poll.Timeout)
 			if err != nil {
 				t.Fatalf("%s, %s: %v", destination, name, err)
@@ -177,7 +177,7 @@ func TestLargestBody(t *testing.T) {
 		}
 	}
 	c := rig.Connect(t, srv.TCPAddr)
-	c.AskFrame(rig.Subscribe("s", "/topic/larger"))
+	c.SendFrameWithReceipt(rig.Subscribe("s", "/topic/larger"))
 	larger := append(body, body[:1000]...)
 	if err := nc.PublishMsg(&nats.Msg{Subject: "larger", Data: larger}); err != nil {
 		t.Fatal(err)

@@ -47,7 +47,7 @@ func TestRevocation(t *testing.T) {
 	finish()
 	writer := r.connect(t, "writer", time.Hour)
 	for i, c := range others {
-		writer.DoFrame(rig.Send(fmt.Sprintf("/topic/kept/%d", i), []byte("still there")))
+		writer.SendFrame(rig.Send(fmt.Sprintf("/topic/kept/%d", i), []byte("still there")))
 		if f, err := c.Expect("MESSAGE", poll.Timeout); err != nil || string(f.Body) != "still there" {
 			t.Fatalf("session %d that kept its right: got %s, %v", i, f, err)
 		}
@@ -165,7 +165,7 @@ func (r *revocation) open(t *testing.T, n int, first string, life time.Duration)
 	conns := make([]*rig.Client, n)
 	for i := range conns {
 		conns[i] = r.connect(t, fmt.Sprintf("%s-%d", first, i), life)
-		conns[i].AskFrame(rig.Subscribe("s", fmt.Sprintf("/topic/%s/%d", first, i)))
+		conns[i].SendFrameWithReceipt(rig.Subscribe("s", fmt.Sprintf("/topic/%s/%d", first, i)))
 	}
 	return conns
 }
@@ -212,19 +212,19 @@ func (r *revocation) byPolicy(t *testing.T) {
 	inTime(t, func() time.Duration {
 		conns := r.open(t, revoked-1, "lost", time.Hour)
 		holder := r.connect(t, "holder", time.Hour)
-		owner.AskFrame(rig.Send("/queue/held", []byte("held")))
-		holder.AskFrame(rig.Subscribe("h", "/queue/held", "ack", "client"))
-		holder.Next("MESSAGE")
+		owner.SendFrameWithReceipt(rig.Send("/queue/held", []byte("held")))
+		holder.SendFrameWithReceipt(rig.Subscribe("h", "/queue/held", "ack", "client"))
+		holder.ExpectFrame("MESSAGE")
 		begun := time.Now()
 		r.load(t, keptPolicy)
 		took := allEnded(t, append(conns, holder), "access denied, no right to read /", begun)
-		owner.AskFrame(rig.Subscribe("o", "/queue/held", "ack", "client"))
+		owner.SendFrameWithReceipt(rig.Subscribe("o", "/queue/held", "ack", "client"))
 		f, err := owner.Expect("MESSAGE", revokedWithin)
 		if err != nil {
 			t.Fatalf("what the session held is not there at once: %v", err)
 		}
-		owner.AskFrame(stompclient.New("ACK", "id", f.Get("ack")))
-		owner.AskFrame(stompclient.New("UNSUBSCRIBE", "id", "o"))
+		owner.SendFrameWithReceipt(stompclient.New("ACK", "id", f.Get("ack")))
+		owner.SendFrameWithReceipt(stompclient.New("UNSUBSCRIBE", "id", "o"))
 		r.load(t, bothPolicy)
 		poll.Until(t, func() error {
 			if got := scrape(t, r.srv, "natstomp_policy_rules"); got != strings.Count(bothPolicy, "\n") {
@@ -244,7 +244,7 @@ func (r *revocation) byExpiry(t *testing.T) {
 		conns := make([]*rig.Client, revoked)
 		for i := range conns {
 			conns[i] = r.connect(t, fmt.Sprintf("lost-%d", i), time.Until(last)+time.Millisecond)
-			conns[i].AskFrame(rig.Subscribe("s", fmt.Sprintf("/topic/lost/%d", i)))
+			conns[i].SendFrameWithReceipt(rig.Subscribe("s", fmt.Sprintf("/topic/lost/%d", i)))
 		}
 		if time.Now().After(last) {
 			t.Fatal("the machine is too slow for this test: the tokens ended before all sessions were open")
@@ -269,7 +269,7 @@ func (r *revocation) byOperator(t *testing.T) {
 			} `json:"connections"`
 		} `json:"data"`
 	}
-	if err := json.Unmarshal([]byte(rig.Fetch(t, "http://"+r.srv.AdminAddr+"/api/stomp/connections")), &answer); err != nil {
+	if err := json.Unmarshal([]byte(rig.HTTPGet(t, "http://"+r.srv.AdminAddr+"/api/stomp/connections")), &answer); err != nil {
 		t.Fatal(err)
 	}
 	begun := time.Now()

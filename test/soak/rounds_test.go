@@ -23,7 +23,7 @@ const (
 // of them without a word. Heap and goroutines are then what they were.
 func TestReportRoundsOfClients(t *testing.T) {
 	server := rig.Start(t, func(c *connector.Config) { c.Logger = nil }) // What is logged is memory of the test.
-	srv := &testserver.Server{TCPAddr: server.At("tcp")}
+	srv := &testserver.Server{TCPAddr: server.ListenerAddr("tcp")}
 	round := func(number int) {
 		conns := make([]*stompclient.Conn, roundClients)
 		for i := range conns {

@@ -27,12 +27,12 @@ func TestRequestsInFlightDelayNoTopic(t *testing.T) {
 	}
 	busy, quiet := rig.Connect(t, srv.TCPAddr), rig.Connect(t, srv.TCPAddr)
 	for name, c := range map[string]*rig.Client{"busy": busy, "quiet": quiet} {
-		c.AskFrame(rig.Subscribe("reply", "/reply/a"))
-		c.AskFrame(rig.Subscribe("topic", "/topic/ping/"+name))
+		c.SendFrameWithReceipt(rig.Subscribe("reply", "/reply/a"))
+		c.SendFrameWithReceipt(rig.Subscribe("topic", "/topic/ping/"+name))
 	}
 	const inFlight = 1000
 	for i := range inFlight {
-		busy.DoFrame(rig.Send("/query/slow", "", "reply-to", "/reply/a", "correlation-id", fmt.Sprint(i)))
+		busy.SendFrame(rig.Send("/query/slow", "", "reply-to", "/reply/a", "correlation-id", fmt.Sprint(i)))
 	}
 	var with, without []time.Duration
 	for range 300 {
@@ -57,7 +57,7 @@ func TestRequestsInFlightDelayNoTopic(t *testing.T) {
 	}
 	seen := map[string]bool{}
 	for range inFlight {
-		f := busy.Next("MESSAGE")
+		f := busy.ExpectFrame("MESSAGE")
 		seen[f.Get("correlation-id")] = true
 	}
 	if len(seen) != inFlight {

@@ -99,14 +99,14 @@ func TestOldQueuesMakeRoom(t *testing.T) {
 	for i := range limit {
 		queue := fmt.Sprintf("/queue/session-%d", i)
 		if i%(limit/full) == 0 {
-			c.AskFrame(rig.Send(queue, "kept"))
+			c.SendFrameWithReceipt(rig.Send(queue, "kept"))
 			continue
 		}
-		c.AskFrame(rig.Subscribe("s", queue))
-		c.Ask("UNSUBSCRIBE", "id", "s")
+		c.SendFrameWithReceipt(rig.Subscribe("s", queue))
+		c.SendWithReceipt("UNSUBSCRIBE", "id", "s")
 	}
 	began := time.Now()
-	c.AskFrame(rig.Send("/queue/orders", "x"))
+	c.SendFrameWithReceipt(rig.Send("/queue/orders", "x"))
 	t.Logf("one more queue took %v", time.Since(began).Round(time.Millisecond))
 	srv.Kill()
 	if err := srv.Restart(); err != nil {

@@ -71,7 +71,7 @@ func newConsumers(t *testing.T, srv *testserver.Server) *consumers {
 	for i := range others {
 		mode := [...]string{"auto", "client-individual"}[i%2]
 		conn := rig.Connect(t, srv.TCPAddr)
-		conn.AskFrame(rig.Subscribe("s", sharedQueue, "ack", mode))
+		conn.SendFrameWithReceipt(rig.Subscribe("s", sharedQueue, "ack", mode))
 		c.conns = append(c.conns, conn.Conn)
 		c.team.launch(func() error { return c.consume(i, conn.Conn) })
 	}
@@ -208,14 +208,14 @@ func (c *consumers) stall(t *testing.T) *rig.Client {
 	for number := range bulkCount {
 		f := rig.Send(bulkQueue, payload(bulkBody, c.runs+1, number))
 		if number == bulkCount-1 {
-			c.publisher.AskFrame(f)
+			c.publisher.SendFrameWithReceipt(f)
 		} else if err := c.publisher.Send(f); err != nil {
 			t.Fatal(err)
 		}
 	}
 	slow := rig.Connect(t, c.srv.TCPAddr)
-	slow.AskFrame(rig.Subscribe("shared", sharedQueue, "ack", "auto"))
-	slow.DoFrame(rig.Subscribe("bulk", bulkQueue, "ack", "auto", "prefetch-count", "1000"))
+	slow.SendFrameWithReceipt(rig.Subscribe("shared", sharedQueue, "ack", "auto"))
+	slow.SendFrame(rig.Subscribe("bulk", bulkQueue, "ack", "auto", "prefetch-count", "1000"))
 	return slow
 }
 
@@ -243,7 +243,7 @@ func (c *consumers) finishBulk(t *testing.T) {
 	t.Helper()
 	rest := rig.Connect(t, c.srv.TCPAddr)
 	defer rest.Close()
-	rest.AskFrame(rig.Subscribe("bulk", bulkQueue))
+	rest.SendFrameWithReceipt(rig.Subscribe("bulk", bulkQueue))
 	var team crew
 	team.launch(func() error {
 		for {

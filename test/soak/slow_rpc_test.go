@@ -23,7 +23,7 @@ func TestSlowResponderIsRefusedAtOnce(t *testing.T) {
 	srv := testserver.Start(t, append(slowFlags, "--limits-rpc-pending", "100000")...)
 	nc, _ := natstest.Connect(t, srv.NATSURL)
 	r := rig.Connect(t, srv.TCPAddr)
-	r.AskFrame(rig.Subscribe("1", "/query/slow"))
+	r.SendFrameWithReceipt(rig.Subscribe("1", "/query/slow"))
 	const inbox = "_INBOX.slow"
 	answers, err := nc.SubscribeSync(inbox)
 	if err != nil {
@@ -100,7 +100,7 @@ func TestSlowRequesterLosesNoSingleAnswer(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := rig.Connect(t, srv.TCPAddr)
-	c.AskFrame(rig.Subscribe("1", "/reply/a"))
+	c.SendFrameWithReceipt(rig.Subscribe("1", "/reply/a"))
 	sent := 0
 	for ; sent < 1000; sent++ {
 		if err := c.Send(rig.Send("/query/large", "", "reply-to", "/reply/a", "correlation-id", strconv.Itoa(sent))); err != nil {

@@ -93,7 +93,7 @@ func newReaders(t *testing.T, srv *testserver.Server) *readers {
 	r := &readers{srv: srv, topic: "/topic/slow", publisher: rig.Connect(t, srv.TCPAddr)}
 	for range others {
 		c := rig.Connect(t, srv.TCPAddr)
-		c.AskFrame(rig.Subscribe("s", r.topic))
+		c.SendFrameWithReceipt(rig.Subscribe("s", r.topic))
 		r.conns = append(r.conns, c.Conn)
 	}
 	return r
@@ -104,7 +104,7 @@ func (r *readers) stalled(t *testing.T, after func(*stompclient.Conn)) time.Dura
 	t.Helper()
 	c := rig.Connect(t, r.srv.TCPAddr)
 	for i := range greed {
-		c.AskFrame(rig.Subscribe(fmt.Sprint(i), r.topic))
+		c.SendFrameWithReceipt(rig.Subscribe(fmt.Sprint(i), r.topic))
 	}
 	gap := r.run(t, slowCount)
 	after(c.Conn)

@@ -44,7 +44,7 @@ func TestStandstill(t *testing.T) {
 	clients.Go(func() { beat(t, onWebSocket, over) })
 
 	worker := rig.Connect(t, srv.TCPAddr)
-	worker.AskFrame(rig.Subscribe("w", "/queue/jobs", "ack", "client-individual", "x-ack-wait", "4000"))
+	worker.SendFrameWithReceipt(rig.Subscribe("w", "/queue/jobs", "ack", "client-individual", "x-ack-wait", "4000"))
 
 	conn, _ := natstest.Connect(t, srv.NATSURL)
 	asked := make(chan *nats.Msg, 1)
@@ -55,31 +55,31 @@ func TestStandstill(t *testing.T) {
 		t.Fatal(err)
 	}
 	requester := rig.Connect(t, srv.TCPAddr)
-	requester.AskFrame(rig.Subscribe("r", "/reply/r"))
+	requester.SendFrameWithReceipt(rig.Subscribe("r", "/reply/r"))
 
 	// From here on the clients' times run, so what takes long comes first.
 	slow, read := behind(t, srv)
 	silent := rig.Connect(t, srv.TCPAddr, "heart-beat", "2000,0")
-	worker.DoFrame(rig.Send("/queue/jobs", "job"))
-	job := worker.Message("job").Get("ack")
-	requester.DoFrame(rig.Send("/query/slow", "?", "reply-to", "/reply/r", "timeout", "4000"))
+	worker.SendFrame(rig.Send("/queue/jobs", "job"))
+	job := worker.ExpectMessage("job").Get("ack")
+	requester.SendFrame(rig.Send("/query/slow", "?", "reply-to", "/reply/r", "timeout", "4000"))
 	request := <-asked
 	half := dialHalf(t, srv)
 
 	signal(t, srv, syscall.SIGSTOP)
 	poll.Until(t, func() error { return stands(srv.PID()) })
 	go read()
-	worker.DoFrame(stompclient.New("ACK", "id", job, "receipt", "done"))
-	half.Octets("\n\x00")
+	worker.SendFrame(stompclient.New("ACK", "id", job, "receipt", "done"))
+	half.SendRaw("\n\x00")
 	if err := errors.Join(request.Respond([]byte("!")), conn.FlushTimeout(10*time.Millisecond)); !errors.Is(err, nats.ErrTimeout) {
 		t.Errorf("got %v of a server that stands still, want %v", err, nats.ErrTimeout)
 	}
 	time.Sleep(standstill) // That is the test.
 	signal(t, srv, syscall.SIGCONT)
 
-	requester.Message("!")
-	worker.Receipt("done")
-	half.Next("CONNECTED")
+	requester.ExpectMessage("!")
+	worker.ExpectReceipt("done")
+	half.ExpectFrame("CONNECTED")
 	if err := silent.ExpectClose(poll.Timeout); err != nil {
 		t.Errorf("the silent client: %v", err)
 	}
@@ -87,16 +87,16 @@ func TestStandstill(t *testing.T) {
 		t.Errorf("the slow reader: %v", err)
 	}
 	for i, c := range []*rig.Client{onTCP, onWebSocket} {
-		c.Ask("BEGIN", "transaction", fmt.Sprint(i))
+		c.SendWithReceipt("BEGIN", "transaction", fmt.Sprint(i))
 	}
-	if got := strings.Count(srv.LogWith(t, "client.timeout"), "client.timeout"); got != 1 {
+	if got := strings.Count(srv.WaitForLog(t, "client.timeout"), "client.timeout"); got != 1 {
 		t.Errorf("%d clients were silent, want 1", got)
 	}
-	worker.Ask("DISCONNECT") // Else it gets the next message first.
+	worker.SendWithReceipt("DISCONNECT") // Else it gets the next message first.
 	next := rig.Connect(t, srv.TCPAddr)
-	next.AskFrame(rig.Subscribe("n", "/queue/jobs", "ack", "client"))
-	next.DoFrame(rig.Send("/queue/jobs", "next"))
-	next.Message("next") // The job was done.
+	next.SendFrameWithReceipt(rig.Subscribe("n", "/queue/jobs", "ack", "client"))
+	next.SendFrame(rig.Send("/queue/jobs", "next"))
+	next.ExpectMessage("next") // The job was done.
 	if strings.Contains(srv.Log(), "client.slow") {
 		t.Error("a client that reads is called slow")
 	}
@@ -150,7 +150,7 @@ func dialHalf(t *testing.T, srv *testserver.Server) *rig.Client {
 		t.Fatal(err)
 	}
 	c := rig.NewClient(t, stompclient.NewConn(nc))
-	c.Octets("CONNECT\naccept-version:1.2\nhost:x\n")
+	c.SendRaw("CONNECT\naccept-version:1.2\nhost:x\n")
 	return c
 }
 
@@ -167,11 +167,11 @@ func behind(t *testing.T, srv *testserver.Server) (result <-chan error, read fun
 	}
 	c := rig.NewClient(t, stompclient.NewConn(nc))
 	c.Login()
-	c.AskFrame(rig.Subscribe("t", "/topic/much"))
+	c.SendFrameWithReceipt(rig.Subscribe("t", "/topic/much"))
 	const messages, size = 12, 1 << 20 // Less than limits.pending_bytes.
 	publisher := rig.Connect(t, srv.TCPAddr)
 	for range messages {
-		publisher.AskFrame(rig.Send("/topic/much", strings.Repeat("x", size)))
+		publisher.SendFrameWithReceipt(rig.Send("/topic/much", strings.Repeat("x", size)))
 	}
 	ended := make(chan error, 1)
 	return ended, func() {

@@ -32,20 +32,20 @@ func TestStopWithAllKindsOfClients(t *testing.T) {
 	var polite []*rig.Client
 	for range holders {
 		c := rig.Connect(t, srv.TCPAddr)
-		c.AskFrame(rig.Subscribe("s", "/queue/held", "ack", "client", "prefetch-count", fmt.Sprint(each)))
+		c.SendFrameWithReceipt(rig.Subscribe("s", "/queue/held", "ack", "client", "prefetch-count", fmt.Sprint(each)))
 		for range each {
-			c.Next("MESSAGE")
+			c.ExpectFrame("MESSAGE")
 		}
 		polite = append(polite, c)
 	}
 	deafen(t, srv, producer, 5)
 	for i := range 10 {
 		c := rig.Connect(t, srv.TCPAddr)
-		c.Ask("BEGIN", "transaction", "t")
-		c.AskFrame(rig.Send("/queue/never", "in a transaction", "transaction", "t"))
+		c.SendWithReceipt("BEGIN", "transaction", "t")
+		c.SendFrameWithReceipt(rig.Send("/queue/never", "in a transaction", "transaction", "t"))
 		polite = append(polite, c)
 		half := rig.Connect(t, srv.TCPAddr)
-		half.Octets("SEND\ndestination:/queue/never\nreceipt:half\ncontent-length:100000\n\n" + strings.Repeat("x", 1+i*1000))
+		half.SendRaw("SEND\ndestination:/queue/never\nreceipt:half\ncontent-length:100000\n\n" + strings.Repeat("x", 1+i*1000))
 		polite = append(polite, half)
 	}
 	mute, err := net.Dial("tcp", srv.TCPAddr) // It never says a word.
@@ -83,16 +83,16 @@ func TestStopWithAllKindsOfClients(t *testing.T) {
 		t.Fatal(err)
 	}
 	next := rig.Connect(t, srv.TCPAddr)
-	next.AskFrame(rig.Subscribe("n", "/queue/held", "ack", "auto"))
+	next.SendFrameWithReceipt(rig.Subscribe("n", "/queue/held", "ack", "auto"))
 	for number := 1; number <= holders*each; number++ {
-		f := next.Next("MESSAGE")
+		f := next.ExpectFrame("MESSAGE")
 		if _, got, err := parsePayload(f.Body); err != nil || got != number || f.Get("redelivered") != "true" {
 			t.Fatalf("got %s (%v), want message %d, flagged", f, err, number)
 		}
 	}
-	next.AskFrame(rig.Subscribe("never", "/queue/never", "ack", "auto"))
-	next.DoFrame(rig.Send("/queue/never", "the first"))
-	next.Message("the first")
+	next.SendFrameWithReceipt(rig.Subscribe("never", "/queue/never", "ack", "auto"))
+	next.SendFrame(rig.Send("/queue/never", "the first"))
+	next.ExpectMessage("the first")
 }
 
 // deafen connects clients that do not read and have more to read than their sockets take.
@@ -109,11 +109,11 @@ func deafen(t *testing.T, srv *testserver.Server, producer *rig.Client, count in
 		}
 		deaf := rig.NewClient(t, stompclient.NewConn(c))
 		deaf.Login()
-		deaf.AskFrame(rig.Subscribe("t", "/topic/deaf"))
+		deaf.SendFrameWithReceipt(rig.Subscribe("t", "/topic/deaf"))
 	}
 	body := strings.Repeat("x", 1<<20)
 	for range 12 { // Less than limits.pending_bytes.
-		producer.AskFrame(rig.Send("/topic/deaf", body))
+		producer.SendFrameWithReceipt(rig.Send("/topic/deaf", body))
 	}
 }
 

@@ -20,12 +20,12 @@ func TestCleanStop(t *testing.T) {
 	producer := rig.Connect(t, srv.TCPAddr)
 	fill(t, producer, queue, stopMessages, 100)
 	c := rig.Connect(t, srv.TCPAddr)
-	c.AskFrame(rig.Subscribe("c", queue, "ack", "client-individual", "prefetch-count", "50"))
+	c.SendFrameWithReceipt(rig.Subscribe("c", queue, "ack", "client-individual", "prefetch-count", "50"))
 	var ids []string
 	read := func(count int) {
 		t.Helper()
 		for range count {
-			f := c.Next("MESSAGE")
+			f := c.ExpectFrame("MESSAGE")
 			_, number, err := parsePayload(f.Body)
 			if want := len(ids) + 1; err != nil || number != want || f.Get("redelivered") != "" {
 				t.Fatalf("got %s (%v), want message %d, for the first time", f, err, want)
@@ -35,15 +35,15 @@ func TestCleanStop(t *testing.T) {
 	}
 	read(50)
 	for _, id := range ids[:10] {
-		c.DoFrame(stompclient.New("ACK", "id", id))
+		c.SendFrame(stompclient.New("ACK", "id", id))
 	}
 	read(10)
 	for _, id := range ids[10:19] {
-		c.DoFrame(stompclient.New("ACK", "id", id))
+		c.SendFrame(stompclient.New("ACK", "id", id))
 	}
 	read(9)
 	// The receipt says that the server has read the frames before.
-	c.AskFrame(stompclient.New("BEGIN", "transaction", "unused"))
+	c.SendFrameWithReceipt(stompclient.New("BEGIN", "transaction", "unused"))
 	stopCleanly(t, srv, c)
 	for range 2 {
 		if err := srv.Stop(); err != nil {
@@ -54,7 +54,7 @@ func TestCleanStop(t *testing.T) {
 		}
 	}
 	next := rig.Connect(t, srv.TCPAddr)
-	next.AskFrame(rig.Subscribe("n", queue, "ack", "auto"))
+	next.SendFrameWithReceipt(rig.Subscribe("n", queue, "ack", "auto"))
 	for number := 20; number <= stopMessages; number++ {
 		f, err := next.Expect("MESSAGE", poll.Timeout)
 		if err != nil {

@@ -69,7 +69,7 @@ func newRace(b *testing.B, srv *testserver.Server) *race {
 	b.Helper()
 	r := &race{producer: rig.Connect(b, srv.TCPAddr)}
 	consumer := rig.Connect(b, srv.TCPAddr)
-	consumer.AskFrame(rig.Subscribe("q", raceQueue, "ack", "auto", "prefetch-count", "500"))
+	consumer.SendFrameWithReceipt(rig.Subscribe("q", raceQueue, "ack", "auto", "prefetch-count", "500"))
 	var team crew
 	team.launch(func() error { return consumeLoad(consumer.Conn, &r.received) })
 	b.Cleanup(func() {

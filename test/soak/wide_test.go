@@ -43,7 +43,7 @@ func TestWideFilter(t *testing.T) {
 	var watchers crew
 	for i, filter := range wideFilters {
 		c := rig.Connect(t, srv.TCPAddr)
-		c.AskFrame(rig.Subscribe("w", filter.destination))
+		c.SendFrameWithReceipt(rig.Subscribe("w", filter.destination))
 		watchers.launch(func() error {
 			if err := watch(c.Conn, filter.one, filter.two); err != nil {
 				return fmt.Errorf("filter %d, %s: %w", i, filter.destination, err)
@@ -58,12 +58,12 @@ func TestWideFilter(t *testing.T) {
 	nc, _ := natstest.Connect(t, srv.NATSURL)
 	for n := range wideTopics {
 		body := fmt.Appendf(nil, "stomp %d", n)
-		topics.DoFrame(rig.Send([]string{"/topic/a", "/topic/a/b"}[n%2], body))
+		topics.SendFrame(rig.Send([]string{"/topic/a", "/topic/a/b"}[n%2], body))
 		if err := nc.Publish([]string{"a", "a.b"}[n%2], fmt.Appendf(nil, "native %d", n)); err != nil {
 			t.Fatal(err)
 		}
 		if n%10 == 9 { // As fast as NATS takes them, but no faster.
-			topics.AskFrame(rig.Send("/topic/paced/by/this", ""))
+			topics.SendFrameWithReceipt(rig.Send("/topic/paced/by/this", ""))
 			if err := nc.Flush(); err != nil {
 				t.Fatal(err)
 			}
@@ -75,7 +75,7 @@ func TestWideFilter(t *testing.T) {
 	}
 	// Whatever the others sent has reached NATS before the end, so it would have been shown before that.
 	for _, destination := range []string{"/topic/" + wideEnd, "/topic/" + wideEnd + "/b"} {
-		topics.AskFrame(rig.Send(destination, []byte(wideEnd)))
+		topics.SendFrameWithReceipt(rig.Send(destination, []byte(wideEnd)))
 	}
 	if err := watchers.wait(); err != nil {
 		t.Error(err)
@@ -150,7 +150,7 @@ func queueLoad(t *testing.T, srv *testserver.Server, stop *atomic.Bool) *crew {
 		done := make(chan struct{})
 		for _, mode := range []string{"auto", "client"} {
 			consumer := rig.Connect(t, srv.TCPAddr)
-			consumer.AskFrame(rig.Subscribe("q", queue, "ack", mode, "prefetch-count", "200"))
+			consumer.SendFrameWithReceipt(rig.Subscribe("q", queue, "ack", mode, "prefetch-count", "200"))
 			load.launch(func() error { return consumeLoad(consumer.Conn, received) })
 			load.launch(func() error {
 				<-done

@@ -18,11 +18,11 @@ import (
 // DialWebSocket opens a WebSocket to a ws: URL, offering the three STOMP subprotocols, and sends nothing. Each Write
 // becomes one text message where it is valid UTF-8, else one binary message. Reading checks that each message holds one
 // frame, or one heart-beat, and has the kind that its octets ask for.
-func DialWebSocket(url string) (*Conn, error) { return DialWebSocketBy(nil, url, nil) }
+func DialWebSocket(url string) (*Conn, error) { return DialWebSocketWithClient(nil, url, nil) }
 
-// DialWebSocketBy is DialWebSocket through an HTTP client, such as one that trusts the server of a wss: URL, and with
+// DialWebSocketWithClient is DialWebSocket through an HTTP client, such as one that trusts the server of a wss: URL, and with
 // further headers in the handshake. nil is the default client.
-func DialWebSocketBy(client *http.Client, url string, header http.Header) (*Conn, error) {
+func DialWebSocketWithClient(client *http.Client, url string, header http.Header) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	ws, _, err := websocket.Dial(ctx, url, &websocket.DialOptions{ //nolint:bodyclose // There is none to close after the handshake.

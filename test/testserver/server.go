@@ -88,8 +88,8 @@ func StartEarly(tb testing.TB, args ...string) *Server {
 	return s
 }
 
-// Await waits until the server says that it is ready.
-func (s *Server) Await(timeout time.Duration) error {
+// WaitReady waits until the server says that it is ready.
+func (s *Server) WaitReady(timeout time.Duration) error {
 	deadline := time.NewTimer(timeout)
 	defer deadline.Stop()
 	return s.await(deadline)
@@ -257,8 +257,8 @@ func (s *Server) Log() string {
 	return s.log.String()
 }
 
-// LogWith returns Log as soon as it has text, and so all that was logged before that. The test fails if that takes as long as a start may.
-func (s *Server) LogWith(tb testing.TB, text string) string {
+// WaitForLog returns Log as soon as it has text, and so all that was logged before that. The test fails if that takes as long as a start may.
+func (s *Server) WaitForLog(tb testing.TB, text string) string {
 	tb.Helper()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()

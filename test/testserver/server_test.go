@@ -27,7 +27,7 @@ func TestKillAndRestart(t *testing.T) {
 	if err := c.Send(stompclient.New("SEND", "destination", "/queue/a", "receipt", "r").WithBody([]byte("kept"))); err != nil {
 		t.Fatal(err)
 	}
-	c.Next("RECEIPT")
+	c.ExpectFrame("RECEIPT")
 	pid := s.PID()
 	s.Kill()
 	s.Kill() // Does nothing.
@@ -44,7 +44,7 @@ func TestKillAndRestart(t *testing.T) {
 	if err := c.Send(stompclient.New("SUBSCRIBE", "destination", "/queue/a", "id", "1")); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := string(c.Next("MESSAGE").Body), "kept"; got != want {
+	if got, want := string(c.ExpectFrame("MESSAGE").Body), "kept"; got != want {
 		t.Errorf("body: got %q, want %q", got, want)
 	}
 	if got, want := strings.Count(s.Log(), "ready\n"), 2; got != want {

@@ -70,7 +70,7 @@ func TestT5HandshakeFlood(t *testing.T) {
 		}
 		if n%100 == 99 {
 			began := time.Now()
-			if err := talk(dialTLS(t, s.address, a.Trust())); err != nil {
+			if err := talk(dialTLS(t, s.address, a.ClientConfig())); err != nil {
 				t.Fatalf("behind %d half-open handshakes: %v", n+1, err)
 			}
 			if took := time.Since(began); took > 10*time.Second {

@@ -20,7 +20,7 @@ import (
 
 // issue returns a certificate for this machine, or for a client, as PEM.
 func issue(a *rig.Issuer, name string, begin, end time.Time) (cert, key string) {
-	return rig.Encode(a.Sign(x509.Certificate{
+	return rig.EncodeKeyPair(a.Sign(x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, NotBefore: begin, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 	}, end))
 }
@@ -39,8 +39,8 @@ func newFiles(t *testing.T) *files {
 
 func (f *files) put(t *testing.T, cert, key string) {
 	t.Helper()
-	rig.Replace(t, f.Certificate, cert)
-	rig.Replace(t, f.Key, key)
+	rig.ReplaceFile(t, f.Certificate, cert)
+	rig.ReplaceFile(t, f.Key, key)
 }
 
 // secureServer accepts on a listener with TLS and sends back what it gets.

@@ -31,7 +31,7 @@ func TestT1Versions(t *testing.T) {
 		{"1.2", tls.VersionTLS12, tls.VersionTLS12, true},
 		{"1.3", tls.VersionTLS13, tls.VersionTLS13, true},
 	} {
-		config := a.Trust()
+		config := a.ClientConfig()
 		config.MinVersion, config.MaxVersion = tt.min, tt.max
 		nc, err := tls.Dial("tcp", s.address, config)
 		if err == nil {
@@ -43,7 +43,7 @@ func TestT1Versions(t *testing.T) {
 	}
 	accepted := 0
 	for _, suite := range append(tls.CipherSuites(), tls.InsecureCipherSuites()...) {
-		config := a.Trust()
+		config := a.ClientConfig()
 		config.MaxVersion, config.CipherSuites = tls.VersionTLS12, []uint16{suite.ID}
 		nc, err := tls.Dial("tcp", s.address, config)
 		if err != nil {
@@ -67,10 +67,10 @@ func TestT1Versions(t *testing.T) {
 func TestT2Reload(t *testing.T) {
 	a, f := goodFiles(t)
 	s := serveTLS(t, f.TLSFiles)
-	old := dialTLS(t, s.address, a.Trust())
+	old := dialTLS(t, s.address, a.ClientConfig())
 	serves := func(name string) func() bool {
 		return func() bool {
-			nc, err := tls.Dial("tcp", s.address, a.Trust())
+			nc, err := tls.Dial("tcp", s.address, a.ClientConfig())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -113,7 +113,7 @@ func TestT2Reload(t *testing.T) {
 	if err := talk(old); err != nil {
 		t.Errorf("the connection from before all that: %v", err)
 	}
-	rig.Replace(t, f.Key, secondKey)
+	rig.ReplaceFile(t, f.Key, secondKey)
 	if s.Reload() == nil {
 		t.Error("Reload told no fault")
 	}
@@ -133,7 +133,7 @@ func TestReloadWhileClientsCome(t *testing.T) {
 					return
 				default:
 				}
-				nc, err := tls.Dial("tcp", s.address, a.Trust())
+				nc, err := tls.Dial("tcp", s.address, a.ClientConfig())
 				if err != nil {
 					t.Error(err)
 					return
@@ -157,14 +157,14 @@ func TestReloadWhileClientsCome(t *testing.T) {
 func TestClientCertificates(t *testing.T) {
 	a, f := goodFiles(t)
 	f.ClientCA = filepath.Join(f.dir, "ca")
-	rig.Replace(t, f.ClientCA, string(a.PEM()))
+	rig.ReplaceFile(t, f.ClientCA, string(a.PEM()))
 	s := serveTLS(t, f.TLSFiles)
 	with := func(cert, key string) *tls.Config {
 		pair, err := tls.X509KeyPair([]byte(cert), []byte(key))
 		if err != nil {
 			t.Fatal(err)
 		}
-		return a.Trust(pair)
+		return a.ClientConfig(pair)
 	}
 	now := time.Now()
 	for _, tt := range []struct {
@@ -172,7 +172,7 @@ func TestClientCertificates(t *testing.T) {
 		config *tls.Config
 		want   string // in the log; empty: accepted
 	}{
-		{"none", a.Trust(), "client didn't provide a certificate"},
+		{"none", a.ClientConfig(), "client didn't provide a certificate"},
 		{"of another authority", with(issue(rig.NewIssuer(), "alice", now.Add(-time.Minute), now.Add(time.Hour))), "client didn't provide a certificate"},
 		{"expired", with(issue(a, "alice", now.Add(-time.Hour), now.Add(-time.Minute))), "expired"},
 		{"good", with(issue(a, "alice", now.Add(-time.Minute), now.Add(time.Hour))), ""},
@@ -203,7 +203,7 @@ func TestNoClientCertificateIsAskedFor(t *testing.T) {
 	a, f := goodFiles(t)
 	s := serveTLS(t, f.TLSFiles)
 	asked := false
-	config := a.Trust()
+	config := a.ClientConfig()
 	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		asked = true
 		return &tls.Certificate{}, nil

@@ -28,9 +28,9 @@ func TestStompcat(t *testing.T) {
 	publish := func(bodies ...string) {
 		c := rig.Connect(t, srv.TCPAddr)
 		for _, body := range bodies {
-			c.AskFrame(rig.Send("/queue/ruby", body+"\n"))
+			c.SendFrameWithReceipt(rig.Send("/queue/ruby", body+"\n"))
 		}
-		c.Do("DISCONNECT")
+		c.SendCommand("DISCONNECT")
 	}
 	publish("one", "two")
 	cat.says("one", "two")
@@ -82,10 +82,10 @@ func TestSyslogNG(t *testing.T) {
 
 	c := rig.Connect(t, srv.TCPAddr)
 	c.Subscribe("1", "/queue/logs")
-	if got := c.Message(`a line with c\d: colons`).Get("PROGRAM"); got != "app" {
+	if got := c.ExpectMessage(`a line with c\d: colons`).Get("PROGRAM"); got != "app" {
 		t.Errorf("header PROGRAM: got %q, want app", got)
 	}
-	c.Message(long)
+	c.ExpectMessage(long)
 }
 
 // TestPHP runs a program on PHP's stomp extension.
@@ -96,7 +96,7 @@ func TestPHP(t *testing.T) {
 		says("MESSAGE one", "MESSAGE two", "three")
 	c := rig.Connect(t, srv.TCPAddr)
 	c.Subscribe("1", "/queue/php")
-	c.Message("three") // It was not acknowledged.
+	c.ExpectMessage("three") // It was not acknowledged.
 }
 
 // TestPerl runs a program on Perl's Net::Stomp.
@@ -108,5 +108,5 @@ func TestPerl(t *testing.T) {
 		says("MESSAGE one", "MESSAGE two")
 	c := rig.Connect(t, srv.TCPAddr)
 	c.Subscribe("1", "/queue/perl")
-	c.Message("three")
+	c.ExpectMessage("three")
 }

@@ -108,6 +108,6 @@ func TestHAProxy(t *testing.T) {
 		c := rig.NewClient(t, stompclient.NewConn(nc))
 		c.Login()
 		c.Subscribe("1", "/topic/a")
-		srv.LogWith(t, `"remote":"`+nc.LocalAddr().String()+`"`)
+		srv.WaitForLog(t, `"remote":"`+nc.LocalAddr().String()+`"`)
 	}
 }

@@ -40,12 +40,12 @@ func (bs *bindings) stream(to *router.Binding) (*stream.Stream, error) {
 }
 
 func (bs *bindings) find(to *router.Binding) (*stream.Stream, error) {
-	st := stream.NewStream(bs.b.Client, to.Stream)
+	st := stream.NewStream(bs.b.Streams, to.Stream)
 	st.Bound = true
 	if to.Stream == "" {
 		return st, nil
 	}
-	s, err := bs.b.FindStream(to.Stream)
+	s, err := bs.b.Streams.FindStream(to.Stream)
 	if err != nil {
 		return nil, notThere(to, err)
 	}
@@ -77,8 +77,8 @@ func (bs *bindings) target(route router.Route) (*stream.Stream, string, error) {
 // onlySubject is the one subject that the bound consumer, or the stream, takes.
 func (bs *bindings) onlySubject(to *router.Binding) (string, error) {
 	var candidates [][]string
-	err := bs.b.Retry(func(ctx context.Context) error {
-		s, err := bs.b.cfg.JS.Stream(ctx, to.Stream)
+	err := bs.b.Streams.Retry(func(ctx context.Context) error {
+		s, err := bs.b.cfg.Broker.JS.Stream(ctx, to.Stream)
 		if err != nil {
 			return err
 		}
@@ -114,8 +114,8 @@ func (bs *bindings) durable(to *router.Binding) (*stream.Consumer, *jetstream.Co
 		return nil, nil, err
 	}
 	var c jetstream.Consumer
-	err = bs.b.Retry(func(ctx context.Context) (err error) {
-		c, err = bs.b.cfg.JS.Consumer(ctx, to.Stream, to.Consumer)
+	err = bs.b.Streams.Retry(func(ctx context.Context) (err error) {
+		c, err = bs.b.cfg.Broker.JS.Consumer(ctx, to.Stream, to.Consumer)
 		return err
 	})
 	if err != nil {

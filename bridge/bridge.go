@@ -17,7 +17,7 @@ import (
 // Config is what a Bridge works with. All fields are required unless a default is named.
 type Config struct {
 	// Broker has the connections to NATS, and knows what that is.
-	*broker.Broker
+	Broker *broker.Broker
 	// Router gives the destinations of wildcard deliveries and knows the reserved subjects.
 	Router *router.Router
 	// Logger receives faults.
@@ -64,8 +64,8 @@ type Bridge struct {
 	locking      chan struct{} // one token, for who wants the lock of all nodes
 
 	// Client has the streams and what becomes of deliveries, Node the requests and their answers.
-	*stream.Client
-	*rpc.Node
+	Streams *stream.Client
+	RPC     *rpc.Node
 
 	// Counters; see Stats.
 	expired      atomic.Uint64 // when they were sent
@@ -81,13 +81,13 @@ func New(cfg Config) *Bridge {
 		cfg.Audit = slog.New(slog.DiscardHandler)
 	}
 	b := &Bridge{cfg: cfg, log: cfg.Logger}
-	b.Client = stream.New(stream.Config{
+	b.Streams = stream.New(stream.Config{
 		Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, Audit: cfg.Audit, PublishTimeout: cfg.PublishTimeout,
 		AfterOutage: func() { b.storedTopics.refresh() },
 	})
 	b.topics = newFanout(b)
 	b.queues = newQueues(b)
-	b.Node = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, Timeout: cfg.RequestTimeout})
+	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, Timeout: cfg.RequestTimeout})
 	b.store = &store{b: b, name: storeStream, about: "natstomp /topic-store", subjects: cfg.Store.Subjects}
 	b.storedTopics, b.locking = newStoredTopics(b), make(chan struct{}, 1)
 	b.bindings = &bindings{b: b}
@@ -97,12 +97,12 @@ func New(cfg Config) *Bridge {
 // Start begins to listen for replies and, with an embedded NATS, makes the queues that the store holds ready. It returns
 // when they are. For an external NATS see Join.
 func (b *Bridge) Start(ctx context.Context) error {
-	if err := b.Node.Start(); err != nil {
+	if err := b.RPC.Start(); err != nil {
 		return err
 	}
-	b.Client.Start()
+	b.Streams.Start()
 	var stored []*jetstream.StreamInfo
-	if !b.cfg.External() {
+	if !b.cfg.Broker.External() {
 		var err error
 		if stored, err = b.stored(ctx); err != nil {
 			return err
@@ -123,12 +123,12 @@ func (b *Bridge) Start(ctx context.Context) error {
 func (b *Bridge) Stop(ctx context.Context) map[string]uint64 {
 	b.queues.stop()
 	var marks map[string]uint64
-	if !b.cfg.External() {
+	if !b.cfg.Broker.External() {
 		marks = b.marks(ctx)
 	}
-	b.Client.Stop()
+	b.Streams.Stop()
 	b.queues.presence.stop()
-	b.Node.Stop()
+	b.RPC.Stop()
 	b.storedTopics.stop()
 	return marks
 }
@@ -152,7 +152,7 @@ type Stats struct {
 // Stats returns the counters.
 func (b *Bridge) Stats() Stats {
 	s := Stats{
-		Stats: b.Counts(), DeletedQueues: b.deleted.Load(), LateReplies: b.LateReplies(), Undeliverable: b.Undeliverable(),
+		Stats: b.Streams.Counts(), DeletedQueues: b.deleted.Load(), LateReplies: b.RPC.LateReplies(), Undeliverable: b.RPC.Undeliverable(),
 		GroupDrops: b.groupDrops.Load(), DurableDrops: b.durableDrops.Load(),
 	}
 	s.Expired += b.expired.Load()

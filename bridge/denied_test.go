@@ -34,7 +34,7 @@ func TestDeniedSubscriptionsAreNotLive(t *testing.T) {
 	}
 	command := func(destination string) func(live func(error)) (end func()) {
 		return func(live func(error)) func() {
-			return n.Serve(n.route(destination, router.Subscribe), view, idle{}, live).Close
+			return n.RPC.Serve(n.route(destination, router.Subscribe), view, idle{}, live).Close
 		}
 	}
 	for name, tt := range map[string]struct {

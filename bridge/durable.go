@@ -86,8 +86,8 @@ func (b *Bridge) attach(route router.Route, above string, id DurableID, start *s
 	}
 	var c jetstream.Consumer
 	made, isNew := false, false
-	err = b.Retry(func(ctx context.Context) (err error) {
-		c, err = b.cfg.JS.Consumer(ctx, st.Name, id.consumer())
+	err = b.Streams.Retry(func(ctx context.Context) (err error) {
+		c, err = b.cfg.Broker.JS.Consumer(ctx, st.Name, id.consumer())
 		if errors.Is(err, jetstream.ErrConsumerNotFound) {
 			made, isNew = true, true
 			c, err = b.makeDurable(ctx, st.Name, filters, id, start, map[string]string{selectorKey: selector, patternKey: route.Filter})
@@ -106,8 +106,8 @@ func (b *Bridge) attach(route router.Route, above string, id DurableID, start *s
 	}
 	if !slices.Equal(filtersOf(cfg), filters) { // Its position stays.
 		stream.SetFilters(&cfg, filters)
-		err := b.Retry(func(ctx context.Context) error {
-			_, err := b.cfg.JS.UpdateConsumer(ctx, st.Name, cfg)
+		err := b.Streams.Retry(func(ctx context.Context) error {
+			_, err := b.cfg.Broker.JS.UpdateConsumer(ctx, st.Name, cfg)
 			return err
 		})
 		if err != nil {
@@ -165,9 +165,9 @@ func (b *Bridge) makeDurable(ctx context.Context, in string, filters []string, i
 	}
 	stream.SetFilters(&cfg, filters)
 	start.Apply(&cfg)
-	c, err := b.cfg.JS.CreateConsumer(ctx, in, cfg)
+	c, err := b.cfg.Broker.JS.CreateConsumer(ctx, in, cfg)
 	if errors.Is(err, jetstream.ErrConsumerExists) || errors.Is(err, jetstream.ErrConsumerNameAlreadyInUse) {
-		c, err = b.cfg.JS.Consumer(ctx, in, cfg.Durable)
+		c, err = b.cfg.Broker.JS.Consumer(ctx, in, cfg.Durable)
 	}
 	return c, err
 }
@@ -195,7 +195,7 @@ func (b *Bridge) roomForDurable(ctx context.Context, stream string) error {
 }
 
 func (b *Bridge) consumerNames(ctx context.Context, stream string) (names []string, err error) {
-	s, err := b.cfg.JS.Stream(ctx, stream)
+	s, err := b.cfg.Broker.JS.Stream(ctx, stream)
 	if err != nil {
 		return nil, err
 	}
@@ -258,7 +258,7 @@ func (b *Bridge) findDurable(route router.Route, id DurableID) (stream string, h
 	case route.Pattern == router.Store:
 		look = look[2:]
 	}
-	err = b.Retry(func(ctx context.Context) (err error) {
+	err = b.Streams.Retry(func(ctx context.Context) (err error) {
 		for _, stream = range look {
 			if have, err = b.durableConfig(ctx, stream, id); !errors.Is(err, ErrNoDurable) {
 				return err
@@ -267,7 +267,7 @@ func (b *Bridge) findDurable(route router.Route, id DurableID) (stream string, h
 		if route.Pattern == router.Store {
 			return err
 		}
-		names, found := b.cfg.JS.StreamNames(ctx, jetstream.WithStreamListSubject(cmp.Or(route.Subject, ">"))), "" // One of a topic may be in a stream of somebody else.
+		names, found := b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(cmp.Or(route.Subject, ">"))), "" // One of a topic may be in a stream of somebody else.
 		for name := range names.Name() {
 			if found != "" || name == storeStream || slices.Contains(look, name) || internalStream(name) {
 				continue // To the end, or who lists them waits.
@@ -291,7 +291,7 @@ func internalStream(name string) bool {
 
 // durableConfig returns what a durable subscription of a stream is, or ErrNoDurable.
 func (b *Bridge) durableConfig(ctx context.Context, stream string, id DurableID) (have jetstream.ConsumerConfig, err error) {
-	c, err := b.cfg.JS.Consumer(ctx, stream, id.consumer())
+	c, err := b.cfg.Broker.JS.Consumer(ctx, stream, id.consumer())
 	if errors.Is(err, jetstream.ErrConsumerNotFound) || errors.Is(err, jetstream.ErrStreamNotFound) {
 		return have, ErrNoDurable
 	}
@@ -309,9 +309,9 @@ func (b *Bridge) DeleteDurable(route router.Route, id DurableID) error {
 		return err
 	}
 	tries := 0
-	err = b.Retry(func(ctx context.Context) error {
+	err = b.Streams.Retry(func(ctx context.Context) error {
 		tries++
-		return b.cfg.JS.DeleteConsumer(ctx, stream, id.consumer())
+		return b.cfg.Broker.JS.DeleteConsumer(ctx, stream, id.consumer())
 	})
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
 		if tries > 1 {

@@ -33,7 +33,7 @@ func (g *rig) attach(destination string, id bridge.DurableID, start *stream.Star
 func (g *rig) ackHeld(c *consumer) {
 	g.t.Helper()
 	done := make(chan error, 1)
-	g.ConfirmAck(c.takeHeld(), func(err error) { done <- err })
+	g.Streams.ConfirmAck(c.takeHeld(), func(err error) { done <- err })
 	if err := outcome(g.t, "ConfirmAck", done); err != nil {
 		g.t.Fatal(err)
 	}
@@ -246,7 +246,7 @@ func TestHeldComesFirstAfterStart(t *testing.T) {
 	held := c.held // It stays full, so that it pulls no more.
 	c.mu.Unlock()
 	settled := make(chan error, 1)
-	g.ConfirmAck([]stream.Delivery{held[0], held[3]}, func(err error) { settled <- err })
+	g.Streams.ConfirmAck([]stream.Delivery{held[0], held[3]}, func(err error) { settled <- err })
 	if err := outcome(t, "ConfirmAck", settled); err != nil {
 		t.Fatal(err)
 	}

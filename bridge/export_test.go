@@ -17,7 +17,7 @@ import (
 func (b *Bridge) SubscribeConsumer(of, name string, room int, r stream.Receiver) (*stream.Subscription, error) {
 	view := message.View{Version: frame.V12, Destination: "/queue/x"}
 	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
-	d := stream.NewStream(b.Client, of).Consumer(name, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream)
+	d := stream.NewStream(b.Streams, of).Consumer(name, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream)
 	return d.Subscribe(stream.SubscribeOptions{View: view, Room: room, Hold: hold}, r)
 }
 

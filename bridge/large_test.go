@@ -315,7 +315,7 @@ func (g *rig) settleOldest(c *consumer) {
 	c.held = c.held[1:]
 	c.mu.Unlock()
 	done := make(chan error, 1)
-	g.ConfirmAck(oldest, func(err error) { done <- err })
+	g.Streams.ConfirmAck(oldest, func(err error) { done <- err })
 	if err := outcome(g.t, "ConfirmAck", done); err != nil {
 		g.t.Fatal(err)
 	}

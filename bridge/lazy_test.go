@@ -69,8 +69,8 @@ func (c gatedConn) Write(p []byte) (int, error) {
 func TestSecondSubscriberOfATopicInTheMakingWaits(t *testing.T) {
 	var link *gate
 	g := newRig(t, func(cfg *bridge.Config) {
-		link = newGate(cfg.Data.Opts.InProcessServer)
-		cfg.Data = connect(t, link)
+		link = newGate(cfg.Broker.Data.Opts.InProcessServer)
+		cfg.Broker.Data = connect(t, link)
 	})
 	route := g.route("/topic/making", router.Subscribe)
 

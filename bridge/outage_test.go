@@ -215,7 +215,7 @@ func TestAbandon(t *testing.T) {
 	if err := n.NewSender().Topic(n.route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
 		t.Fatal(err)
 	}
-	n.Abandon()
+	n.Streams.Abandon()
 	for range 4 {
 		if err := outcome(t, "what waits", results); !errors.Is(err, stream.ErrStopped) {
 			t.Errorf("got %v, want %v", err, stream.ErrStopped)
@@ -292,16 +292,16 @@ func TestAcksOverABrokenLink(t *testing.T) {
 		}
 	}
 	n.link.deaf.Store(true)
-	settle(n.Ack(stream.Delivery{Reply: "held.acked"}))
-	settle(n.Nack(stream.Delivery{Reply: "held.given-back"}, 0))
+	settle(n.Streams.Ack(stream.Delivery{Reply: "held.acked"}))
+	settle(n.Streams.Nack(stream.Delivery{Reply: "held.given-back"}, 0))
 	want("held.acked", "held.given-back")
 	n.link.breakDown()
 	n.noticed()
-	settle(n.Nack(stream.Delivery{Reply: "held.nack-while-down"}, 0))
-	settle(n.Ack(stream.Delivery{Reply: "held.ack-while-down"}))
+	settle(n.Streams.Nack(stream.Delivery{Reply: "held.nack-while-down"}, 0))
+	settle(n.Streams.Ack(stream.Delivery{Reply: "held.ack-while-down"}))
 	n.link.restore()
 	want("held.nack-while-down", "held.ack-while-down")
-	settle(n.Ack(stream.Delivery{Reply: "held.later"}))
+	settle(n.Streams.Ack(stream.Delivery{Reply: "held.later"}))
 	want("held.later")
 }
 
@@ -321,8 +321,8 @@ func TestConfirmationsMissing(t *testing.T) {
 	}
 	results := make(chan error, 2)
 	done := func(err error) { results <- err }
-	n.ConfirmNack([]stream.Delivery{{Reply: "nack"}}, func(stream.Delivery) time.Duration { return 0 }, done)
-	n.ConfirmAck([]stream.Delivery{{Reply: "ack"}}, done)
+	n.Streams.ConfirmNack([]stream.Delivery{{Reply: "nack"}}, func(stream.Delivery) time.Duration { return 0 }, done)
+	n.Streams.ConfirmAck([]stream.Delivery{{Reply: "ack"}}, done)
 	answer := func(m *nats.Msg, err error) {
 		t.Helper()
 		if err == nil {

@@ -54,7 +54,7 @@ func newPresence(b *Bridge) *presence {
 
 // start begins to hear what other nodes say.
 func (p *presence) start() (err error) {
-	p.notices, err = p.b.cfg.Control.Subscribe(queueRoot+"*", func(m *nats.Msg) {
+	p.notices, err = p.b.cfg.Broker.Control.Subscribe(queueRoot+"*", func(m *nats.Msg) {
 		if m.Header.Get(nodeHeader) != p.node {
 			p.hear(strings.TrimPrefix(m.Subject, queueRoot), m.Data)
 		}
@@ -90,14 +90,14 @@ func (p *presence) isDeleting(channel string) bool {
 
 // catchUp returns when everything is heard that other nodes had said before.
 func (p *presence) catchUp() error {
-	err := p.b.cfg.Control.FlushTimeout(stream.APITimeout)
+	err := p.b.cfg.Broker.Control.FlushTimeout(stream.APITimeout)
 	for err == nil {
 		waiting, _, _ := p.notices.Pending() // Delivered fails as well.
 		handed, fault := p.notices.Delivered()
 		if waiting == 0 && p.heard.Load() >= handed || fault != nil {
 			return fault
 		}
-		p.b.Pause(100 * time.Microsecond)
+		p.b.Streams.Pause(100 * time.Microsecond)
 	}
 	return err
 }
@@ -108,7 +108,7 @@ func (p *presence) run() {
 		select {
 		case m := <-p.questions:
 			_ = m.Respond([]byte("here")) // Without NATS there is nobody to answer.
-		case <-p.b.Lifetime().Done():
+		case <-p.b.Streams.Lifetime().Done():
 			return
 		}
 	}
@@ -144,7 +144,7 @@ func (p *presence) update(q *queue) (began bool, err error) {
 			}
 			continue
 		}
-		sub, err := p.b.cfg.Control.ChanSubscribe(usersRoot+q.Name, p.questions)
+		sub, err := p.b.cfg.Broker.Control.ChanSubscribe(usersRoot+q.Name, p.questions)
 		if err != nil {
 			return began, err
 		}
@@ -165,22 +165,22 @@ func (p *presence) update(q *queue) (began bool, err error) {
 // NATS does not tell that interest from a node's.
 func (p *presence) used(q *queue, onlyEmpty bool, within time.Duration) bool {
 	if !onlyEmpty {
-		overheard, err := p.b.Listens(usersRoot + "nobody") // No queue's stream has that name.
+		overheard, err := p.b.Streams.Listens(usersRoot + "nobody") // No queue's stream has that name.
 		if err != nil {
 			return true
 		}
 		if !overheard {
-			listens, err := p.b.Listens(usersRoot + q.Name)
+			listens, err := p.b.Streams.Listens(usersRoot + q.Name)
 			return listens || err != nil
 		}
 	}
-	_, err := p.b.cfg.Control.Request(usersRoot+q.Name, nil, within)
+	_, err := p.b.cfg.Broker.Control.Request(usersRoot+q.Name, nil, within)
 	return !errors.Is(err, nats.ErrNoResponders) && !errors.Is(err, nats.ErrTimeout)
 }
 
 // publish says something to the other nodes.
 func (p *presence) publish(notice, about string) error {
-	return p.b.cfg.Control.PublishMsg(&nats.Msg{Subject: queueRoot + notice, Header: nats.Header{nodeHeader: {p.node}}, Data: []byte(about)})
+	return p.b.cfg.Broker.Control.PublishMsg(&nats.Msg{Subject: queueRoot + notice, Header: nats.Header{nodeHeader: {p.node}}, Data: []byte(about)})
 }
 
 // say is publish, and returns when the server has it.
@@ -188,5 +188,5 @@ func (p *presence) say(notice, about string) error {
 	if err := p.publish(notice, about); err != nil {
 		return err
 	}
-	return p.b.FlushControl()
+	return p.b.Streams.FlushControl()
 }

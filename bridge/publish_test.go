@@ -76,7 +76,7 @@ func TestClientHeadersMeanNothingToNATS(t *testing.T) {
 func TestPubAckOfAnotherStream(t *testing.T) {
 	g := newRig(t, nil)
 	g.stored("/queue/a", "1")
-	info, err := g.Info(t.Context(), bridge.QueueStream("a"))
+	info, err := g.Streams.Info(t.Context(), bridge.QueueStream("a"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -66,12 +66,12 @@ type queue struct {
 }
 
 func newQueues(b *Bridge) *queues {
-	life, endLife := context.WithCancel(b.Lifetime())
+	life, endLife := context.WithCancel(b.Streams.Lifetime())
 	return &queues{b: b, presence: newPresence(b), life: life, endLife: endLife, known: make(map[string]*queue)}
 }
 
 func (qs *queues) newQueue(channel, subject string) *queue {
-	st := stream.NewStream(qs.b.Client, QueueStream(channel))
+	st := stream.NewStream(qs.b.Streams, QueueStream(channel))
 	q := &queue{
 		Stream:  st,
 		channel: channel,
@@ -159,7 +159,7 @@ func (qs *queues) make(q *queue) error {
 	if q.ready.Load() {
 		return nil
 	}
-	_, err := qs.ensured.get(q.Name, func() (struct{}, error) { return struct{}{}, qs.b.Retry(q.Ensure) })
+	_, err := qs.ensured.get(q.Name, func() (struct{}, error) { return struct{}{}, qs.b.Streams.Retry(q.Ensure) })
 	qs.ensured.drop(q.Name)
 	if err != nil && !q.IsKnown() && q.Window.Retire() {
 		qs.drop(q) // It never was, and does not count for the limit.
@@ -217,10 +217,10 @@ func (qs *queues) enrol(q *queue) error {
 	if err != nil || !first {
 		return err
 	}
-	if err := qs.b.cfg.Control.FlushTimeout(stream.APITimeout); err != nil {
+	if err := qs.b.cfg.Broker.Control.FlushTimeout(stream.APITimeout); err != nil {
 		return err
 	}
-	return qs.b.Retry(q.Ensure)
+	return qs.b.Streams.Retry(q.Ensure)
 }
 
 // autoDelete has a queue that was there expire from now on, if the operator wants that of it once it has had a consumer.
@@ -229,13 +229,13 @@ func (qs *queues) autoDelete(q *queue) error {
 	if asked := q.asked.Load(); after == 0 || asked > 0 && asked <= after {
 		return nil
 	}
-	return qs.b.Retry(func(ctx context.Context) error {
-		info, err := qs.b.Info(ctx, q.Name)
+	return qs.b.Streams.Retry(func(ctx context.Context) error {
+		info, err := qs.b.Streams.Info(ctx, q.Name)
 		if err != nil || info.Config.Metadata[channelKey] != q.channel { // One that somebody has made on NATS is never deleted.
 			return err
 		}
 		info.Config.Metadata[expiresKey] = strconv.FormatInt(after, 10)
-		if _, err = qs.b.cfg.JS.UpdateStream(ctx, info.Config); err == nil {
+		if _, err = qs.b.cfg.Broker.JS.UpdateStream(ctx, info.Config); err == nil {
 			q.asked.Store(after)
 		}
 		return err
@@ -293,7 +293,7 @@ func (b *Bridge) SubscribeQueue(route router.Route, view message.View, room int,
 // queue that does not exist is shown as empty and not made. The caller ends it with Stop.
 func (b *Bridge) BrowseQueue(route router.Route, first uint64, limit int, view message.View, r browse.Receiver) (*browse.Reader, error) {
 	cfg := browse.Config{
-		Client: b.Client, Broker: b.cfg.Broker, Stream: QueueStream(route.Channel), Filters: []string{route.Subject}, First: first, Limit: limit,
+		Client: b.Streams, Broker: b.cfg.Broker, Stream: QueueStream(route.Channel), Filters: []string{route.Subject}, First: first, Limit: limit,
 		View: view.Of(route), Receiver: r,
 	}
 	if route.Bound == nil {

@@ -35,7 +35,7 @@ func (qs *queues) create(ctx context.Context, q *queue) error {
 		case !errors.Is(err, stream.ErrDeleting) || ctx.Err() != nil:
 			return fmt.Errorf("making stream %s: %w", q.Name, err)
 		}
-		qs.b.Pause(deletingPause)
+		qs.b.Streams.Pause(deletingPause)
 	}
 }
 
@@ -51,9 +51,9 @@ func (qs *queues) createStream(ctx context.Context, q *queue) (*jetstream.Stream
 	if qs.presence.isDeleting(q.channel) {
 		return nil, stream.ErrDeleting // A server loses the files of a stream that is made while it still deletes the last one.
 	}
-	s, err := qs.b.cfg.JS.CreateStream(ctx, qs.streamConfig(q))
+	s, err := qs.b.cfg.Broker.JS.CreateStream(ctx, qs.streamConfig(q))
 	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
-		return qs.b.Info(ctx, q.Name)
+		return qs.b.Streams.Info(ctx, q.Name)
 	}
 	if err != nil {
 		return nil, stream.RoomFault(err)
@@ -76,7 +76,7 @@ func (qs *queues) adopt(ctx context.Context, q *queue, info *jetstream.StreamInf
 		return err
 	}
 	q.expireAsMade(have.Metadata)
-	if want := qs.b.cfg.Replicas(); have.Replicas < want {
+	if want := qs.b.cfg.Broker.Replicas(); have.Replicas < want {
 		qs.b.log.Warn("a queue has fewer replicas than new ones get", "stream", q.Name, "replicas", have.Replicas, "new", want)
 	}
 	return qs.b.enable(ctx, have, q.subject, q.Marker(">"))
@@ -95,7 +95,7 @@ func (b *Bridge) enable(ctx context.Context, have jetstream.StreamConfig, subjec
 		return nil
 	}
 	have.AllowMsgTTL, have.AllowAtomicPublish, have.AllowDirect, have.Subjects = true, true, true, all
-	if _, err := b.cfg.JS.UpdateStream(ctx, have); err != nil {
+	if _, err := b.cfg.Broker.JS.UpdateStream(ctx, have); err != nil {
 		return fmt.Errorf("updating stream %s: %w", have.Name, err)
 	}
 	return nil
@@ -104,13 +104,13 @@ func (b *Bridge) enable(ctx context.Context, have jetstream.StreamConfig, subjec
 // share finds the durable of a queue, or makes it. Then everything that is stored may have been delivered by one that was
 // there before, which the new one tells all nodes.
 func (qs *queues) share(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
-	c, err := qs.b.cfg.JS.Consumer(ctx, q.Name, stream.DurableName)
+	c, err := qs.b.cfg.Broker.JS.Consumer(ctx, q.Name, stream.DurableName)
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
 		delivered := uint64(0)
 		if info.State.Msgs > 0 {
 			delivered = info.State.LastSeq
 		}
-		c, err = qs.b.cfg.JS.CreateConsumer(ctx, q.Name, qs.consumerConfig(q, delivered))
+		c, err = qs.b.cfg.Broker.JS.CreateConsumer(ctx, q.Name, qs.consumerConfig(q, delivered))
 		if errors.Is(err, jetstream.ErrConsumerExists) || stream.Refused(err, stream.CodeManyReaders, stream.CodeSameReader, stream.CodeEndedReader) {
 			return fmt.Errorf("%w: %w", stream.ErrDeleting, err) // A lock reads the whole work queue. Or another node was faster.
 		}
@@ -129,7 +129,7 @@ func (qs *queues) share(ctx context.Context, q *queue, info *jetstream.StreamInf
 		return nil
 	}
 	have.PriorityPolicy, have.PriorityGroups, have.PinnedTTL = want.PriorityPolicy, want.PriorityGroups, want.PinnedTTL
-	if _, err := qs.b.cfg.JS.UpdateConsumer(ctx, q.Name, have); err != nil {
+	if _, err := qs.b.cfg.Broker.JS.UpdateConsumer(ctx, q.Name, have); err != nil {
 		return fmt.Errorf("giving consumer %s the policy of queues.settings: %w", stream.DurableName, err)
 	}
 	return nil

@@ -152,7 +152,7 @@ func TestPullsResume(t *testing.T) {
 	n.link.breakDown()
 	n.noticed()
 	held := c.takeHeld()
-	if err := n.Ack(held[0]); err != nil {
+	if err := n.Streams.Ack(held[0]); err != nil {
 		t.Errorf("an ack during the outage: %v", err)
 	}
 	n.link.restore()
@@ -166,7 +166,7 @@ func TestPullsResume(t *testing.T) {
 		if len(held) != 1 {
 			t.Errorf("%d messages at a time, want 1", len(held))
 		}
-		if err := n.Ack(held[0]); err != nil {
+		if err := n.Streams.Ack(held[0]); err != nil {
 			t.Error(err)
 		}
 		s.Wake()
@@ -197,11 +197,11 @@ func TestConfirmedAckOverAnOutage(t *testing.T) {
 	held := c.takeHeld()
 	results := make(chan error, 2)
 	n.link.deaf.Store(true)
-	n.ConfirmAck(held[:1], func(err error) { results <- err })
+	n.Streams.ConfirmAck(held[:1], func(err error) { results <- err })
 	n.stored(bridge.QueueStream("confirm"), 1)
 	n.link.breakDown()
 	n.noticed()
-	n.ConfirmAck(held[1:], func(err error) { results <- err })
+	n.Streams.ConfirmAck(held[1:], func(err error) { results <- err })
 	n.link.restore()
 	all(t, results, 2)
 	n.stored(bridge.QueueStream("confirm"), 0)
@@ -232,7 +232,7 @@ func TestDeletedDurableIsMadeAnew(t *testing.T) {
 			t.Errorf("got %q %q, want %d", head, body, i)
 		}
 		results := make(chan error, 1)
-		n.ConfirmAck(c.takeHeld(), func(err error) { results <- err })
+		n.Streams.ConfirmAck(c.takeHeld(), func(err error) { results <- err })
 		all(t, results, 1)
 		s.Wake()
 	}

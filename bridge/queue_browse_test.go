@@ -101,7 +101,7 @@ func TestBrowse(t *testing.T) {
 			}
 			held := c.takeHeld()
 			acked := make(chan error, 1)
-			g.ConfirmAck(held[:10], func(err error) { acked <- err })
+			g.Streams.ConfirmAck(held[:10], func(err error) { acked <- err })
 			if err := outcome(t, "ConfirmAck", acked); err != nil {
 				t.Fatal(err)
 			}
@@ -126,7 +126,7 @@ func TestBrowse(t *testing.T) {
 				t.Errorf("%d messages left, want %d", got, messages-10)
 			}
 			done := make(chan error, 1)
-			g.ConfirmAck(held[10:], func(err error) { done <- err })
+			g.Streams.ConfirmAck(held[10:], func(err error) { done <- err })
 			if err := outcome(t, "ConfirmAck", done); err != nil {
 				t.Fatal(err)
 			}

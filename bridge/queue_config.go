@@ -74,8 +74,8 @@ func (b *Bridge) streamConfig(name string, maxBytes int64, maxAge time.Duration)
 	}
 	return jetstream.StreamConfig{
 		Name:               name,
-		Replicas:           b.cfg.Replicas(),
-		Storage:            b.cfg.Storage(),
+		Replicas:           b.cfg.Broker.Replicas(),
+		Storage:            b.cfg.Broker.Storage(),
 		MaxBytes:           cmp.Or(maxBytes, -1),
 		MaxAge:             maxAge,
 		Duplicates:         window,
@@ -131,7 +131,7 @@ func sharedConfig(name string) jetstream.ConsumerConfig {
 // it is kept as the stream is. What is stored up to the sequence delivered may have been delivered before.
 func (qs *queues) consumerConfig(q *queue, delivered uint64) jetstream.ConsumerConfig {
 	c := sharedConfig(stream.DurableName)
-	c.FilterSubject, c.MemoryStorage = q.subject, !qs.b.cfg.External()
+	c.FilterSubject, c.MemoryStorage = q.subject, !qs.b.cfg.Broker.External()
 	if delivered > 0 {
 		c.Metadata = map[string]string{deliveredKey: strconv.FormatUint(delivered, 10)}
 	}

@@ -93,7 +93,7 @@ func (qs *queues) expire() {
 
 // tellUse tells the other nodes, at some ticks, of the queues that would expire and that this one uses: it may die without a word.
 func (qs *queues) tellUse(tick int) {
-	if !qs.b.cfg.External() {
+	if !qs.b.cfg.Broker.External() {
 		return // They would end with it.
 	}
 	for _, q := range qs.list() {
@@ -127,7 +127,7 @@ func (qs *queues) makeRoom(channel string) bool {
 		}
 	}
 	if others { // They have made room, or do so just now.
-		qs.b.Pause(deletingPause)
+		qs.b.Streams.Pause(deletingPause)
 		return true
 	}
 	crowded.Store(time.Now().UnixNano())
@@ -199,7 +199,7 @@ func (qs *queues) mayDelete(q *queue, onlyEmpty bool, expires time.Duration) err
 	if onlyEmpty {
 		within = brieflyTimeout
 	}
-	info, err := qs.b.Info(ctx, q.Name)
+	info, err := qs.b.Streams.Info(ctx, q.Name)
 	if err != nil {
 		return err
 	}
@@ -210,7 +210,7 @@ func (qs *queues) mayDelete(q *queue, onlyEmpty bool, expires time.Duration) err
 	if !onlyEmpty && (q.expiry() != expires || time.Since(info.Created) < expires) {
 		return ErrInUse // The next look decides. One that was made anew has its whole time.
 	}
-	c, err := qs.b.cfg.JS.Consumer(ctx, q.Name, stream.DurableName)
+	c, err := qs.b.cfg.Broker.JS.Consumer(ctx, q.Name, stream.DurableName)
 	switch {
 	case errors.Is(err, jetstream.ErrConsumerNotFound):
 		if time.Since(info.Created) < youth {
@@ -256,21 +256,21 @@ func (q *queue) usedUntil(last *time.Time) bool {
 // lock keeps all nodes from using a queue, and from deleting it: a work queue has no second consumer beside one that reads
 // all of it. unlock takes that back.
 func (qs *queues) lock(ctx context.Context, q *queue) (unlock func(), err error) {
-	err = qs.b.cfg.JS.DeleteConsumer(ctx, q.Name, stream.DurableName)
+	err = qs.b.cfg.Broker.JS.DeleteConsumer(ctx, q.Name, stream.DurableName)
 	if err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
 		return nil, err
 	}
 	name := "deleting-" + rand.Text()
-	_, err = qs.b.cfg.JS.CreateConsumer(ctx, q.Name, jetstream.ConsumerConfig{
+	_, err = qs.b.cfg.Broker.JS.CreateConsumer(ctx, q.Name, jetstream.ConsumerConfig{
 		Name: name, AckPolicy: jetstream.AckExplicitPolicy, InactiveThreshold: lockTime, MemoryStorage: true,
 	})
 	if stream.Refused(err, stream.CodeManyReaders, stream.CodeSameReader) {
 		return nil, ErrInUse // Somebody uses it again, or deletes it.
 	}
 	unlock = func() {
-		err := qs.b.Retry(func(ctx context.Context) error { return qs.b.cfg.JS.DeleteConsumer(ctx, q.Name, name) })
+		err := qs.b.Streams.Retry(func(ctx context.Context) error { return qs.b.cfg.Broker.JS.DeleteConsumer(ctx, q.Name, name) })
 		if err == nil {
-			err = qs.b.Retry(q.Ensure)
+			err = qs.b.Streams.Retry(q.Ensure)
 		}
 		if err != nil {
 			qs.b.log.Debug("a queue is in use again later", "stream", q.Name, "err", err)
@@ -282,7 +282,7 @@ func (qs *queues) lock(ctx context.Context, q *queue) (unlock func(), err error)
 // close takes the subject of a locked queue away. It returns nil if nothing is stored then, nor can be any more: behind the
 // last message that was there comes a marker. Who makes the durable again gives the subject back.
 func (qs *queues) close(ctx context.Context, q *queue) error {
-	info, err := qs.b.Info(ctx, q.Name)
+	info, err := qs.b.Streams.Info(ctx, q.Name)
 	if err != nil {
 		return err
 	}
@@ -291,11 +291,11 @@ func (qs *queues) close(ctx context.Context, q *queue) error {
 	}
 	closed := info.Config
 	closed.Subjects = []string{q.Marker(">")}
-	if _, err := qs.b.cfg.JS.UpdateStream(ctx, closed); err != nil {
+	if _, err := qs.b.cfg.Broker.JS.UpdateStream(ctx, closed); err != nil {
 		return err
 	}
-	qs.b.Pause(handOver)
-	answer, err := qs.b.cfg.Data.RequestMsgWithContext(ctx, &nats.Msg{
+	qs.b.Streams.Pause(handOver)
+	answer, err := qs.b.cfg.Broker.Data.RequestMsgWithContext(ctx, &nats.Msg{
 		Subject: q.Marker("empty"),
 		Header:  nats.Header{nats.ExpectedLastSeqHdr: {strconv.FormatUint(info.State.LastSeq, 10)}, jetstream.MsgTTLHeader: {"60"}},
 	})
@@ -313,11 +313,11 @@ func (qs *queues) deleteStream(ctx context.Context, q *queue) error {
 	if err := qs.presence.say(noticeDeleting, q.channel); err != nil {
 		return err
 	}
-	if err := qs.b.cfg.ForgetMark(q.Name); err != nil {
+	if err := qs.b.cfg.Broker.ForgetMark(q.Name); err != nil {
 		return fmt.Errorf("forgetting the mark of %s: %w", q.Name, err)
 	}
 	q.Forget()
-	err := qs.b.cfg.JS.DeleteStream(ctx, q.Name)
+	err := qs.b.cfg.Broker.JS.DeleteStream(ctx, q.Name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		err = nil
 	}

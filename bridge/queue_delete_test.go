@@ -83,7 +83,7 @@ func (g *rig) sendSoon(destination, body string) <-chan error {
 func (g *rig) leaveAll(s *stream.Subscription, c *consumer) {
 	g.t.Helper()
 	done := make(chan error, 1)
-	g.ConfirmAck(c.takeHeld(), func(err error) { done <- err })
+	g.Streams.ConfirmAck(c.takeHeld(), func(err error) { done <- err })
 	if err := outcome(g.t, "ConfirmAck", done); err != nil {
 		g.t.Fatal(err)
 	}

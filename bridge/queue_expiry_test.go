@@ -15,7 +15,7 @@ func TestQueueOfTheSameNameDoesNotExpire(t *testing.T) {
 	t.Parallel() // It waits most of the time.
 	g, c := newRig(t, nil), newConsumer(1)
 	s := g.subscribeFor("/queue/x", time.Second, c)
-	info, err := g.Info(t.Context(), bridge.QueueStream("x"))
+	info, err := g.Streams.Info(t.Context(), bridge.QueueStream("x"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,8 +22,8 @@ func (qs *queues) start(ctx context.Context, stored []*jetstream.StreamInfo) err
 	if err := qs.presence.start(); err != nil {
 		return err
 	}
-	qs.b.Launch(qs.presence.run)
-	if !qs.b.cfg.External() {
+	qs.b.Streams.Launch(qs.presence.run)
+	if !qs.b.cfg.Broker.External() {
 		if err := qs.recover(ctx, stored); err != nil {
 			return err
 		}
@@ -73,7 +73,7 @@ func (qs *queues) recover(ctx context.Context, stored []*jetstream.StreamInfo) e
 func (b *Bridge) stored(ctx context.Context, which ...jetstream.StreamListOpt) (infos []*jetstream.StreamInfo, err error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	list := b.cfg.JS.ListStreams(ctx, which...)
+	list := b.cfg.Broker.JS.ListStreams(ctx, which...)
 	for info := range list.Info() {
 		infos = append(infos, info)
 	}
@@ -117,15 +117,15 @@ func (qs *queues) revive(ctx context.Context, q *queue, info *jetstream.StreamIn
 	have := info.Config
 	if want := qs.streamConfig(q); differ(have, want) {
 		want.Storage = have.Storage
-		if _, err := qs.b.cfg.JS.UpdateStream(ctx, want); err != nil {
+		if _, err := qs.b.cfg.Broker.JS.UpdateStream(ctx, want); err != nil {
 			return fmt.Errorf("updating stream %s: %w", q.Name, err)
 		}
 	}
-	err := qs.b.cfg.JS.DeleteConsumer(ctx, q.Name, stream.DurableName)
+	err := qs.b.cfg.Broker.JS.DeleteConsumer(ctx, q.Name, stream.DurableName)
 	if err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
 		return fmt.Errorf("removing the old durable of %s: %w", q.Name, err)
 	}
-	if _, err := qs.b.cfg.JS.CreateConsumer(ctx, q.Name, qs.consumerConfig(q, q.Mark.Sequence())); err != nil {
+	if _, err := qs.b.cfg.Broker.JS.CreateConsumer(ctx, q.Name, qs.consumerConfig(q, q.Mark.Sequence())); err != nil {
 		return fmt.Errorf("creating the durable of %s: %w", q.Name, err)
 	}
 	q.ready.Store(true)
@@ -136,13 +136,13 @@ func (qs *queues) revive(ctx context.Context, q *queue, info *jetstream.StreamIn
 // Join looks for the queues that an external NATS has. It changes none of them, makes the stream of stored topics, and may be called again after an
 // error. With an embedded NATS it does nothing.
 func (b *Bridge) Join(ctx context.Context) error {
-	if !b.cfg.External() {
+	if !b.cfg.Broker.External() {
 		return nil
 	}
 	if err := b.queues.search(ctx); err != nil {
 		return err
 	}
-	b.Joined()
+	b.Streams.Joined()
 	return b.storedTopics.open(ctx, false)
 }
 
@@ -189,7 +189,7 @@ func (b *Bridge) remind(stored []*jetstream.StreamInfo) {
 			mark = info.State.LastSeq
 		}
 		if mark > 0 {
-			b.Remind(name, mark)
+			b.Streams.Remind(name, mark)
 		}
 	}
 }
@@ -197,17 +197,17 @@ func (b *Bridge) remind(stored []*jetstream.StreamInfo) {
 // vanishes says that the messages of a queue are in memory only: the next start must not miss its stream. One that was
 // made with another nats.embedded.durability is where it was.
 func (qs *queues) vanishes(ctx context.Context, q *queue) bool {
-	if qs.b.cfg.Storage() != jetstream.MemoryStorage {
+	if qs.b.cfg.Broker.Storage() != jetstream.MemoryStorage {
 		return false
 	}
-	info, err := qs.b.Info(ctx, q.Name)
+	info, err := qs.b.Streams.Info(ctx, q.Name)
 	return err == nil && info.Config.Storage == jetstream.MemoryStorage
 }
 
 // marks stops the delivery of all queues and returns up to where the messages of each stream may have been delivered. A queue that
 // cannot tell is left out, so that at the next start everything in it counts as delivered; so is a stream whose consumers know better.
 func (b *Bridge) marks(ctx context.Context) map[string]uint64 {
-	marks := b.Marks()
+	marks := b.Streams.Marks()
 	if len(marks) == 0 && len(b.cfg.Queues.Marks) > 0 && b.cfg.Queues.CleanMarks {
 		marks = maps.Clone(b.cfg.Queues.Marks) // The start was given up before it came to them.
 	}
@@ -244,11 +244,11 @@ func (qs *queues) lastMark(ctx context.Context, q *queue) (mark uint64, known bo
 		return 0, false
 	}
 	// Paused first: native readers of the durable must get nothing that the mark does not cover.
-	if _, err := qs.b.cfg.JS.PauseConsumer(ctx, q.Name, stream.DurableName, time.Now().Add(time.Hour)); err != nil {
+	if _, err := qs.b.cfg.Broker.JS.PauseConsumer(ctx, q.Name, stream.DurableName, time.Now().Add(time.Hour)); err != nil {
 		qs.b.log.Warn("queue could not be paused", "stream", q.Name, "err", err)
 		return 0, false
 	}
-	c, err := qs.b.cfg.JS.Consumer(ctx, q.Name, stream.DurableName)
+	c, err := qs.b.cfg.Broker.JS.Consumer(ctx, q.Name, stream.DurableName)
 	if err != nil {
 		qs.b.log.Warn("queue's mark is unknown", "stream", q.Name, "err", err)
 		return 0, false

@@ -360,7 +360,7 @@ func TestDeliveryCountAndFlag(t *testing.T) {
 			t.Errorf("delivery %d: redelivered is %t, want %t", count, got, want)
 		}
 		done := make(chan error, 1)
-		g.ConfirmNack(c.takeHeld(), func(stream.Delivery) time.Duration { return 0 }, func(err error) { done <- err })
+		g.Streams.ConfirmNack(c.takeHeld(), func(stream.Delivery) time.Duration { return 0 }, func(err error) { done <- err })
 		if err := outcome(t, "ConfirmNack", done); err != nil {
 			t.Fatal(err)
 		}
@@ -382,7 +382,7 @@ func TestConfirmedAckRemoves(t *testing.T) {
 		c.next(t)
 	}
 	done := make(chan error, 1)
-	g.ConfirmAck(c.takeHeld(), func(err error) { done <- err })
+	g.Streams.ConfirmAck(c.takeHeld(), func(err error) { done <- err })
 	if err := outcome(t, "ConfirmAck", done); err != nil {
 		t.Fatal(err)
 	}

@@ -34,7 +34,7 @@ func (g *rig) refuser(queue string) (end func()) {
 func (g *rig) untilPulls(n uint64) {
 	g.t.Helper()
 	until(g.t, "a pull is open", func() bool { return g.Stats().Pulls >= n })
-	if err := g.FlushControl(); err != nil {
+	if err := g.Streams.FlushControl(); err != nil {
 		g.t.Fatal(err)
 	}
 }

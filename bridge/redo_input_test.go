@@ -117,7 +117,7 @@ func TestInputThatCameAgainIsNoRecords(t *testing.T) {
 	g.decideOnly(g.to("/queue/out"), c.takeHeld()[0])
 	s.Wake()
 	c.want(t, "next")
-	if err := g.GiveBack(c.takeHeld()); err != nil {
+	if err := g.Streams.GiveBack(c.takeHeld()); err != nil {
 		t.Fatal(err)
 	}
 	s.Wake()
@@ -241,7 +241,7 @@ func TestPartThatHasAgedOut(t *testing.T) {
 	name := bridge.QueueStream("brief")
 	eventually(t, "message and marker", func() (got, want any) { return g.left(name), uint64(0) })
 	g.restart()
-	if info, err := g.Info(t.Context(), name); err != nil || info.State.LastSeq != 2 {
+	if info, err := g.Streams.Info(t.Context(), name); err != nil || info.State.LastSeq != 2 {
 		t.Errorf("got %+v, %v, want nothing stored after the message and its marker", info, err)
 	}
 }
@@ -255,7 +255,7 @@ func TestIDsLeaveRoomForRecords(t *testing.T) {
 	for _, id := range strings.Split("abcdefghijklmnop", "") {
 		g.do(named(id))
 	}
-	info, err := g.Info(t.Context(), redoStream)
+	info, err := g.Streams.Info(t.Context(), redoStream)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -62,7 +62,7 @@ func (s *store) releaseOne(info *jetstream.ConsumerInfo) error {
 	for sequence := first; sequence <= last; sequence++ {
 		held = append(held, stream.Delivery{Reply: prefix + strconv.FormatUint(sequence, 10) + suffix, Sequence: sequence})
 	}
-	if err := s.b.GiveBack(held); err != nil {
+	if err := s.b.Streams.GiveBack(held); err != nil {
 		return fmt.Errorf("giving back what %s of %s held: %w", info.Name, info.Stream, err)
 	}
 	return nil

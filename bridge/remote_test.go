@@ -171,7 +171,7 @@ func (n *remote) run(change func(*bridge.Config)) {
 	if err := n.Start(n.t.Context()); err != nil {
 		n.t.Fatal(err)
 	}
-	b.OnLink(func(r broker.Role) { n.LinkUp(r == broker.ControlRole) })
+	b.OnLink(func(r broker.Role) { n.Streams.LinkUp(r == broker.ControlRole) })
 	for _, join := range []func(context.Context) error{b.Join, n.Join} {
 		if err := join(n.t.Context()); err != nil {
 			n.t.Fatal(err)

@@ -134,7 +134,7 @@ func (s *Send) msgID() string {
 // CheckSize returns ErrTooLarge, or ErrHeaders, for a message that NATS would refuse by its size.
 func (b *Bridge) CheckSize(s Send) error {
 	stored := s.Route.Pattern == router.Queues || s.Route.Pattern == router.Store
-	return b.CheckMessage(message.Headers(s.Headers), len(s.Body), stored)
+	return b.Streams.CheckMessage(message.Headers(s.Headers), len(s.Body), stored)
 }
 
 // SendQueue stores one message in its queue, or in the stream of a stored topic, which is made at first use. done is
@@ -152,7 +152,7 @@ func (b *Bridge) SendQueue(s Send, done func(error)) {
 	size := s.Size()
 	err := b.MayDelay(&s)
 	if err == nil {
-		err = b.cfg.Room(size)
+		err = b.cfg.Broker.Room(size)
 	}
 	if err != nil {
 		done(err)
@@ -221,7 +221,7 @@ func (b *Bridge) messages(sends []Send, more int, now time.Time, done func(error
 		size += sends[i].Size()
 	}
 	if err == nil {
-		err = b.cfg.Room(size)
+		err = b.cfg.Broker.Room(size)
 	}
 	if err != nil || len(sends) == 0 {
 		done(err)
@@ -276,7 +276,7 @@ func (b *Bridge) MaxAge(ctx context.Context, route router.Route) (time.Duration,
 	if err != nil {
 		return 0, err
 	}
-	info, err := b.Info(ctx, st.Name)
+	info, err := b.Streams.Info(ctx, st.Name)
 	if err != nil {
 		return 0, err
 	}

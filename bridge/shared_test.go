@@ -241,7 +241,7 @@ func TestSilentDeletion(t *testing.T) {
 	if err := n.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.FlushControl(); err != nil {
+	if err := n.Streams.FlushControl(); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.send("/queue/silent", "x"); err != nil {

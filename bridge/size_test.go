@@ -125,7 +125,7 @@ func TestHeadersThatFitAreStored(t *testing.T) {
 func (g *rig) settleAll(c *consumer) {
 	g.t.Helper()
 	done := make(chan error, 1)
-	g.ConfirmAck(c.takeHeld(), func(err error) { done <- err })
+	g.Streams.ConfirmAck(c.takeHeld(), func(err error) { done <- err })
 	if err := outcome(g.t, "ConfirmAck", done); err != nil {
 		g.t.Fatal(err)
 	}

@@ -29,7 +29,7 @@ func TestStopDoesNotWaitForASubscriptionInTheMaking(t *testing.T) {
 	if _, err := made.NextMsg(patience); err != nil {
 		t.Fatal(err)
 	}
-	n.Abandon()
+	n.Streams.Abandon()
 	soon(t, "the end", func() {
 		if outcome(t, "SUBSCRIBE", ended) == nil {
 			t.Error("subscribed")

@@ -87,7 +87,7 @@ func filterOf(route router.Route) string {
 
 // recover finds the stream of an earlier start, gives it today's settings, and gives back what was held.
 func (s *store) recover(ctx context.Context) error {
-	_, err := s.b.Info(ctx, s.name)
+	_, err := s.b.Streams.Info(ctx, s.name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil
 	}
@@ -107,7 +107,7 @@ func (s *store) recover(ctx context.Context) error {
 // open returns the stream, made or brought up to date at first use.
 func (s *store) open() (*stream.Stream, error) {
 	return s.get(s.name, func() (*stream.Stream, error) {
-		st := stream.NewStream(s.b.Client, s.name)
+		st := stream.NewStream(s.b.Streams, s.name)
 		if s.grows {
 			st.SendAgainAs(repeated)
 		}
@@ -119,7 +119,7 @@ func (s *store) open() (*stream.Stream, error) {
 			}
 			return s.b.storedTopics.mend(ctx, s) // It may have lost the subject of what waits for it.
 		}
-		return st, s.b.Retry(st.Ensure)
+		return st, s.b.Streams.Retry(st.Ensure)
 	})
 }
 
@@ -136,7 +136,7 @@ func (s *store) config(st *stream.Stream) jetstream.StreamConfig {
 
 // adopt uses the stream that exists: ours is brought up to date, somebody else's is left alone.
 func (s *store) adopt(ctx context.Context, want jetstream.StreamConfig) error {
-	stream, err := s.b.cfg.JS.Stream(ctx, s.name)
+	stream, err := s.b.cfg.Broker.JS.Stream(ctx, s.name)
 	if err != nil {
 		return err
 	}
@@ -150,12 +150,12 @@ func (s *store) adopt(ctx context.Context, want jetstream.StreamConfig) error {
 		return nil
 	case !ours:
 		return fmt.Errorf("%w: %v", ErrForeignStore, have.Subjects)
-	case s.b.cfg.External():
+	case s.b.cfg.Broker.External():
 		return s.b.enable(ctx, have, want.Subjects...) // Its limits are whoever's who made it first.
 	case !differ(have, want):
 		return nil
 	}
 	want.Storage, want.Replicas = have.Storage, have.Replicas
-	_, err = s.b.cfg.JS.UpdateStream(ctx, want)
+	_, err = s.b.cfg.Broker.JS.UpdateStream(ctx, want)
 	return err
 }

@@ -154,15 +154,15 @@ func (t *topic) end(of *TopicSubscription) {
 // conn is the connection for subscriptions, wide: for those that begin with a wildcard.
 func (f *fanout) conn(wide bool) *broker.Conn {
 	if wide {
-		return f.b.cfg.Wide
+		return f.b.cfg.Broker.Wide
 	}
-	return f.b.cfg.Data
+	return f.b.cfg.Broker.Data
 }
 
 // open makes the NATS subscription of a new topic. No lock is held across NATS, so the last receiver may have left
 // meanwhile.
 func (t *topic) open() {
-	sub := t.f.b.ListenOn(t.f.conn(t.wide), t.subject, "", t.dispatch, t.opened)
+	sub := t.f.b.Streams.ListenOn(t.f.conn(t.wide), t.subject, "", t.dispatch, t.opened)
 	t.f.mu.Lock()
 	t.sub = sub
 	ended := t.ended
@@ -235,7 +235,7 @@ func (t *topic) dispatch(m *nats.Msg) {
 	if t.wide && t.f.b.cfg.Router.Reserved(m.Subject) || len(m.Header[repeatHeader]) > 0 {
 		return
 	}
-	t.f.b.ShowReply(m)
+	t.f.b.RPC.ShowReply(m)
 	origin := ""
 	if o := m.Header[originHeader]; len(o) > 0 {
 		origin = o[0]
@@ -334,7 +334,7 @@ type Sender struct {
 }
 
 // NewSender returns a Sender. It needs no end.
-func (b *Bridge) NewSender() *Sender { return &Sender{b.NewUnstored(), b} }
+func (b *Bridge) NewSender() *Sender { return &Sender{b.Streams.NewUnstored(), b} }
 
 // Topic sends to a topic. origin, if not empty, names the sending connection for no-local.
 func (p *Sender) Topic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error {
@@ -344,7 +344,7 @@ func (p *Sender) Topic(route router.Route, headers []frame.Header, body []byte, 
 // Address sends to a reply address of any node. ErrAddress says that it was forged. Nobody may be there any more: then
 // the message is dropped, and counted by the node that gave the address out.
 func (p *Sender) Address(channel string, headers []frame.Header, body []byte, done func(error)) error {
-	m, err := p.b.ToAddress(channel, headers, body)
+	m, err := p.b.RPC.ToAddress(channel, headers, body)
 	switch {
 	case err != nil:
 		return err

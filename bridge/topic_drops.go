@@ -15,13 +15,13 @@ const dropInterval = 10 * time.Second
 // watchDrops counts the messages that the size of the stream takes before every durable subscription has had them, until the bridge
 // stops, and notices subscriptions that have gone. JetStream tells nobody of either.
 func (t *storedTopics) watchDrops() {
-	for range stream.Ticks(t.b.Lifetime(), dropInterval) {
+	for range stream.Ticks(t.b.Streams.Lifetime(), dropInterval) {
 		before := t.looked.Load()
 		if before == nil {
 			continue // There is no such subscription.
 		}
-		ctx, cancel := t.b.Within(dropInterval)
-		if info, err := t.b.Info(ctx, t.durable.name); err == nil { // Somebody else tells of a fault.
+		ctx, cancel := t.b.Streams.Within(dropInterval)
+		if info, err := t.b.Streams.Info(ctx, t.durable.name); err == nil { // Somebody else tells of a fault.
 			t.looked.Store(info)
 			fewer := info.State.Consumers < before.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1
 			if fewer && info.Config.Metadata[storeKey] != "" {

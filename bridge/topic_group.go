@@ -51,13 +51,13 @@ func (b *Bridge) joinGroup(route router.Route, group string, view message.View, 
 		}
 	}
 	takeOver := m.inbox(route, view)
-	m.subscribe(b.cfg.Control, m.handover, "members", func(msg *nats.Msg) { takeOver(m.takenOver(msg)) }, both)
+	m.subscribe(b.cfg.Broker.Control, m.handover, "members", func(msg *nats.Msg) { takeOver(m.takenOver(msg)) }, both)
 	m.subscribe(b.topics.conn(route.Wide), route.Subject, group, m.inbox(route, view), both)
 	return m
 }
 
 func (m *member) subscribe(nc *broker.Conn, subject, group string, receive nats.MsgHandler, live func(error)) {
-	sub := m.b.ListenOn(nc, subject, group, receive, live)
+	sub := m.b.Streams.ListenOn(nc, subject, group, receive, live)
 	if sub == nil {
 		return
 	}
@@ -102,7 +102,7 @@ func (m *member) handOver(msg *nats.Msg) {
 	on := nats.Msg{Subject: m.handover, Header: maps.Clone(msg.Header), Data: msg.Data}
 	message.Set(&on, handoverSubjectHeader, msg.Subject)
 	message.Set(&on, handoverReplyHeader, msg.Reply)
-	m.b.cfg.Control.RequestAsync(&on, func(answer *nats.Msg, err error) {
+	m.b.cfg.Broker.Control.RequestAsync(&on, func(answer *nats.Msg, err error) {
 		if err != nil || message.NoResponders(answer) {
 			m.b.groupDrops.Add(1)
 		}
@@ -111,7 +111,7 @@ func (m *member) handOver(msg *nats.Msg) {
 
 // takenOver is the message that another member hands over. From here on it is this one's.
 func (m *member) takenOver(on *nats.Msg) *nats.Msg {
-	if err := m.b.cfg.Control.Publish(on.Reply, nil); err != nil {
+	if err := m.b.cfg.Broker.Control.Publish(on.Reply, nil); err != nil {
 		m.b.log.Debug("taking over a message was not confirmed", "err", err)
 	}
 	msg := &nats.Msg{Subject: on.Header.Get(handoverSubjectHeader), Reply: on.Header.Get(handoverReplyHeader), Header: on.Header, Data: on.Data}
@@ -140,7 +140,7 @@ func (m *member) drain(sub *nats.Subscription) {
 	if sub.Drain() != nil {
 		return // The connection is gone, and then it is done.
 	}
-	m.b.Launch(func() { // For a stop to wait for.
+	m.b.Streams.Launch(func() { // For a stop to wait for.
 		select {
 		case <-over:
 		case <-time.After(handOverTimeout):

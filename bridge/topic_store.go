@@ -126,19 +126,19 @@ func (t *storedTopics) target(subject string) (*stream.Stream, error) {
 
 // start makes the streams of an embedded server ready.
 func (t *storedTopics) start(ctx context.Context) (err error) {
-	t.b.Launch(t.watchDrops)
-	t.changes, err = t.b.cfg.Control.Subscribe(topicsChanged, func(*nats.Msg) {
+	t.b.Streams.Launch(t.watchDrops)
+	t.changes, err = t.b.cfg.Broker.Control.Subscribe(topicsChanged, func(*nats.Msg) {
 		if t.refreshing.CompareAndSwap(false, true) {
-			t.b.Launch(t.refresh)
+			t.b.Streams.Launch(t.refresh)
 		}
 	})
-	if err != nil || t.b.cfg.External() {
+	if err != nil || t.b.cfg.Broker.External() {
 		return err
 	}
 	if err := errors.Join(t.configured.recover(ctx), t.durable.recover(ctx)); err != nil {
 		return err
 	}
-	if _, err := t.b.Info(ctx, durablesStream); err == nil {
+	if _, err := t.b.Streams.Info(ctx, durablesStream); err == nil {
 		t.tidy() // A durable subscription may have been deleted on NATS, or just before a kill.
 	}
 	return t.open(ctx, true)
@@ -166,7 +166,7 @@ func (t *storedTopics) open(ctx context.Context, alone bool) error {
 		t.b.log.Error("a topic of destinations.stored_topics is not stored: another stream has its subject, or a part", "subject", subject, "stream", other)
 	}
 	t.wanted.Store(&free)
-	_, err := t.b.Info(ctx, topicsStream)
+	_, err := t.b.Streams.Info(ctx, topicsStream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) && len(free) == 0 {
 		return t.read()
 	}
@@ -188,12 +188,12 @@ func (t *storedTopics) open(ctx context.Context, alone bool) error {
 
 // keeper returns a stream, no queue's and not that one, which has subjects of a filter, empty if there is none; whole says that it has all.
 func (t *storedTopics) keeper(ctx context.Context, filter, beside string) (name string, whole bool, err error) {
-	names := t.b.cfg.JS.StreamNames(ctx, jetstream.WithStreamListSubject(filter))
+	names := t.b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(filter))
 	for one := range names.Name() {
 		if one == beside || whole || strings.HasPrefix(one, queueStreamPrefix) {
 			continue // To the end, or who lists them waits.
 		}
-		info, err := t.b.Info(ctx, one)
+		info, err := t.b.Streams.Info(ctx, one)
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
 			continue // It is gone meanwhile.
 		}
@@ -249,7 +249,7 @@ func (t *storedTopics) needed(ctx context.Context, s *store, have, configured []
 
 // eachConsumer calls f for each consumer of a stream, native ones too.
 func (b *Bridge) eachConsumer(ctx context.Context, stream string, f func(*jetstream.ConsumerInfo)) error {
-	s, err := b.cfg.JS.Stream(ctx, stream)
+	s, err := b.cfg.Broker.JS.Stream(ctx, stream)
 	if err != nil {
 		return err
 	}
@@ -266,9 +266,9 @@ func (b *Bridge) eachConsumer(ctx context.Context, stream string, f func(*jetstr
 // change changes the subjects of a stream, while no other node does, and tells all nodes.
 func (t *storedTopics) change(s *store, to func(ctx context.Context, have []string) ([]string, error)) error {
 	changed := false
-	err := t.b.Retry(func(ctx context.Context) error {
+	err := t.b.Streams.Retry(func(ctx context.Context) error {
 		return t.b.locked(ctx, "topics", func() error {
-			info, err := t.b.Info(ctx, s.name)
+			info, err := t.b.Streams.Info(ctx, s.name)
 			if err != nil {
 				return err
 			}
@@ -280,7 +280,7 @@ func (t *storedTopics) change(s *store, to func(ctx context.Context, have []stri
 				return err
 			}
 			changed = true
-			_, err = t.b.cfg.JS.UpdateStream(ctx, cfg)
+			_, err = t.b.cfg.Broker.JS.UpdateStream(ctx, cfg)
 			return err
 		})
 	})
@@ -290,7 +290,7 @@ func (t *storedTopics) change(s *store, to func(ctx context.Context, have []stri
 	if err := t.read(); err != nil || !changed {
 		return err
 	}
-	return t.b.cfg.Control.Publish(topicsChanged, nil)
+	return t.b.cfg.Broker.Control.Publish(topicsChanged, nil)
 }
 
 // read finds out which subjects are kept. Publishes that wait for a stream which has lost their subject are over then.
@@ -300,7 +300,7 @@ func (t *storedTopics) read() error {
 	t.refreshing.Store(false) // What changes from now on is to be read again.
 	kept, has := &subjects{exact: map[string]*store{}}, map[string][]string{topicsStream: nil, durablesStream: nil}
 	for _, s := range []*store{&t.configured, &t.durable} {
-		found, err := t.b.FindStream(s.name)
+		found, err := t.b.Streams.FindStream(s.name)
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
 			continue
 		}
@@ -327,7 +327,7 @@ func (t *storedTopics) read() error {
 		}
 	}
 	t.kept.Store(kept)
-	for _, st := range t.b.Known() {
+	for _, st := range t.b.Streams.Known() {
 		if subjects, ours := has[st.Name]; ours {
 			st.SetSubjects(subjects)
 		}
@@ -349,7 +349,7 @@ func (t *storedTopics) refresh() {
 	if err == nil && t.kept.Load().lacks { // Native publishers are to be kept again, too.
 		var st *stream.Stream
 		if st, err = t.configured.open(); err == nil {
-			err = t.b.Retry(st.Ensure)
+			err = t.b.Streams.Retry(st.Ensure)
 		}
 	}
 	if err != nil {
@@ -377,7 +377,7 @@ func (t *storedTopics) home(route router.Route, id DurableID, start *stream.Star
 		return nil, ErrWideDurable
 	}
 	whole := false
-	err = t.b.Retry(func(ctx context.Context) (err error) {
+	err = t.b.Streams.Retry(func(ctx context.Context) (err error) {
 		name, whole, err = t.keeper(ctx, route.Subject, durablesStream)
 		return err
 	})
@@ -415,7 +415,7 @@ func (t *storedTopics) keep(filters []string, made bool) error {
 	if !made && !slices.ContainsFunc(filters, func(filter string) bool { return kept.find(filter) == nil }) {
 		return nil
 	}
-	if t.b.cfg.External() && made {
+	if t.b.cfg.Broker.External() && made {
 		t.b.log.Warn("a durable subscription has NATS keep a topic, requests of native clients there are answered with a PubAck too", "subjects", filters)
 	}
 	err := t.change(&t.durable, func(_ context.Context, have []string) ([]string, error) { return wider(have, filters), nil })
@@ -428,7 +428,7 @@ func (t *storedTopics) keep(filters []string, made bool) error {
 // tidySoon has tidy called, unless that is about to be.
 func (t *storedTopics) tidySoon() {
 	if t.tidying.CompareAndSwap(false, true) {
-		t.b.Launch(t.tidy)
+		t.b.Streams.Launch(t.tidy)
 	}
 }
 

@@ -281,7 +281,7 @@ func TestTopicIsNoLongerKeptInAnOutage(t *testing.T) {
 	n.link.breakDown()
 	n.noticed()
 	n.begin("/topic/a", 0, 3, results)
-	for _, st := range n.Known() {
+	for _, st := range n.Streams.Known() {
 		st.SetSubjects(nil)
 	}
 	n.link.restore()
@@ -303,7 +303,7 @@ func TestListedTopicsWhoseStreamHasVanished(t *testing.T) {
 		},
 		"after an outage": func(t *testing.T, g *rig) {
 			t.Helper()
-			g.LinkUp(true)
+			g.Streams.LinkUp(true)
 			comesTrue(t, "it is there again without a SEND", func() bool { return slices.Equal(g.keptSubjects("TOPICS"), []string{"news"}) })
 		},
 	} {

@@ -40,7 +40,7 @@ const oldDelays = "natstomp_delay"
 
 // WarnOfOldStores names what an earlier version has stored and this one does not show where it was, with what to do about it.
 func (b *Bridge) WarnOfOldStores(ctx context.Context) error {
-	delayed, err := b.Info(ctx, oldDelays)
+	delayed, err := b.Streams.Info(ctx, oldDelays)
 	if err == nil && delayed.State.Msgs > 0 {
 		b.log.Warn("an earlier version has left delayed messages that nobody gets: send them again, then delete the stream with a NATS client", "stream", oldDelays, "messages", delayed.State.Msgs)
 	}
@@ -51,7 +51,7 @@ func (b *Bridge) WarnOfOldStores(ctx context.Context) error {
 }
 
 func (b *Bridge) warnOfOldTopics(ctx context.Context) error {
-	s, err := b.cfg.JS.Stream(ctx, storeStream)
+	s, err := b.cfg.Broker.JS.Stream(ctx, storeStream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil
 	}
@@ -64,7 +64,7 @@ func (b *Bridge) warnOfOldTopics(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("looking for messages on %s: %w", old, err)
 		}
-		now, err := b.Info(ctx, topicsStream)
+		now, err := b.Streams.Info(ctx, topicsStream)
 		if len(info.State.Subjects) > 0 && (err != nil || info.State.FirstTime.Before(now.Created)) { // Else they were sent to /topic-store.
 			b.log.Warn("a topic of destinations.stored_topics was stored elsewhere before: read those messages at /topic-store", "subject", old)
 		}

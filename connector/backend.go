@@ -131,8 +131,26 @@ func (b natsBackend) BrowseQueue(route router.Route, first uint64, limit int, vi
 	return pulling(b.Bridge.BrowseQueue(route, first, limit, view, r))
 }
 
+func (b natsBackend) Ack(d stream.Delivery) error { return b.Streams.Ack(d) }
+
+func (b natsBackend) Nack(d stream.Delivery, delay time.Duration) error {
+	return b.Streams.Nack(d, delay)
+}
+
+func (b natsBackend) ConfirmAck(ds []stream.Delivery, done func(error)) {
+	b.Streams.ConfirmAck(ds, done)
+}
+
+func (b natsBackend) ConfirmNack(ds []stream.Delivery, delay func(stream.Delivery) time.Duration, done func(error)) {
+	b.Streams.ConfirmNack(ds, delay, done)
+}
+
+func (b natsBackend) GiveBack(ds []stream.Delivery) error { return b.Streams.GiveBack(ds) }
+
+func (b natsBackend) Refuse(reply, text string) error { return b.RPC.Refuse(reply, text) }
+
 func (b natsBackend) Request(q rpc.Request) (pendingRequest, error) {
-	p, err := b.Bridge.Request(q)
+	p, err := b.RPC.Request(q)
 	if err != nil {
 		return nil, err
 	}
@@ -140,11 +158,11 @@ func (b natsBackend) Request(q rpc.Request) (pendingRequest, error) {
 }
 
 func (b natsBackend) Serve(route router.Route, view message.View, r rpc.Responder, live func(error)) service {
-	return b.Bridge.Serve(route, view, r, live)
+	return b.RPC.Serve(route, view, r, live)
 }
 
 func (b natsBackend) OpenAddress(view message.View, r rpc.Receiver) replyAddress {
-	return b.Bridge.OpenAddress(view, r)
+	return b.RPC.OpenAddress(view, r)
 }
 
 // pulling keeps a nil of one type from becoming a pull.

@@ -43,7 +43,7 @@ func (s *Server) join(ctx, life context.Context) error {
 	}
 	s.broker.OnLink(func(r broker.Role) {
 		s.measure()
-		s.bridge.LinkUp(r == broker.ControlRole)
+		s.bridge.Streams.LinkUp(r == broker.ControlRole)
 		if r == broker.ControlRole {
 			s.nodes.LinkUp()
 		}
@@ -110,7 +110,7 @@ func (s *Server) giveUpNATS() *time.Timer {
 	if s.broker.Ready() != nil {
 		after = 0
 	}
-	return time.AfterFunc(after, s.bridge.Abandon)
+	return time.AfterFunc(after, s.bridge.Streams.Abandon)
 }
 
 // measure holds bodies to what NATS takes.

@@ -42,7 +42,7 @@ func (t *queueTotals) get(s *Server) *metrics.Queues {
 	t.mu.Lock()
 	if t.looking == nil && time.Since(t.at) > min(lookRest*t.took, longestRest) {
 		over := make(chan struct{})
-		if s.bridge.Launch(func() { t.look(s, over) }) {
+		if s.bridge.Streams.Launch(func() { t.look(s, over) }) {
 			t.looking = over
 		}
 	}
@@ -65,7 +65,7 @@ func (t *queueTotals) get(s *Server) *metrics.Queues {
 func (t *queueTotals) look(s *Server, over chan struct{}) {
 	defer close(over)
 	began := time.Now()
-	ctx, cancel := s.bridge.Within(lookTime)
+	ctx, cancel := s.bridge.Streams.Within(lookTime)
 	list, err := s.monitor.List(ctx)
 	cancel()
 	t.mu.Lock()

@@ -248,7 +248,7 @@ func (s *Server) startBridge(ctx, life context.Context) error {
 		err = s.bridge.Start(ctx)
 	}
 	s.relay = user.New(user.Config{
-		Conn: b.Data, Router: s.router, Logger: s.log, ShowReply: s.bridge.ShowReply,
+		Conn: b.Data, Router: s.router, Logger: s.log, ShowReply: s.bridge.RPC.ShowReply,
 		Deliver: func(m *user.Message) { deliverTo(s.addressed(m), m) },
 	})
 	if err == nil {
@@ -331,9 +331,9 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	defer s.giveUpNATS().Stop()
 	haltPulls(s.sessions()) // First, so that nothing given back goes to another session of this server.
 	if !s.broker.External() {
-		s.bridge.Closing()
+		s.bridge.Streams.Closing()
 	}
-	giveUp := context.AfterFunc(ctx, s.bridge.Abandon)
+	giveUp := context.AfterFunc(ctx, s.bridge.Streams.Abandon)
 	err := s.endSessions(ctx)
 	giveUp()
 	s.closeListeners()

@@ -24,7 +24,7 @@ func (r *Redo) prepare(sends []bridge.Send) error {
 		s := &sends[i]
 		err := r.cfg.Bridge.MayDelay(s)
 		if err == nil {
-			err = r.cfg.Bridge.CheckMessage(s.Carried(), len(s.Body), true)
+			err = r.cfg.Bridge.Streams.CheckMessage(s.Carried(), len(s.Body), true)
 		}
 		if _, known := sizes[s.Route.Channel]; !known && err == nil && s.Route.Pattern == router.Queues {
 			err = r.cfg.Bridge.EnsureQueue(s.Route, true)
@@ -38,14 +38,14 @@ func (r *Redo) prepare(sends []bridge.Send) error {
 		}
 	}
 	for channel, size := range sizes {
-		err := r.cfg.Bridge.Retry(func(ctx context.Context) error {
-			info, err := r.cfg.Bridge.Info(ctx, bridge.QueueStream(channel))
+		err := r.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
+			info, err := r.cfg.Bridge.Streams.Info(ctx, bridge.QueueStream(channel))
 			if err == nil && info.Config.MaxBytes > 0 && int64(info.State.Bytes)+int64(size) > info.Config.MaxBytes {
 				err = stream.ErrQueueFull
 			}
 			return err
 		})
-		if err = errors.Join(err, r.cfg.Room(size)); err != nil {
+		if err = errors.Join(err, r.cfg.Broker.Room(size)); err != nil {
 			return err
 		}
 	}
@@ -66,7 +66,7 @@ func (r *Redo) apply(ctx context.Context, rec *record, again bool) ([]marker, er
 		}
 		settled <- err
 	} else {
-		r.cfg.Bridge.ConfirmAck(rec.Acks, func(err error) { settled <- err })
+		r.cfg.Bridge.Streams.ConfirmAck(rec.Acks, func(err error) { settled <- err })
 	}
 	markers, err := r.store(ctx, rec, again)
 	return markers, errors.Join(err, await(ctx, settled, 1))
@@ -171,7 +171,7 @@ func await(ctx context.Context, answers <-chan error, count int) error {
 func (r *Redo) purge(name, subject string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stream.APITimeout)
 	defer cancel()
-	if _, err := r.cfg.Purge(ctx, name, subject); !errors.Is(err, jetstream.ErrStreamNotFound) {
+	if _, err := r.cfg.Broker.Purge(ctx, name, subject); !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return err
 	}
 	return nil

@@ -25,7 +25,7 @@ type fetcher struct {
 // fetch takes up to so many messages, until JetStream says that there are no more: nats.go takes a second of silence for that. What has
 // come is returned beside an error too.
 func (f *fetcher) fetch(most int) (msgs []*nats.Msg, err error) {
-	conn, info := f.r.cfg.Control, f.consumer
+	conn, info := f.r.cfg.Broker.Control, f.consumer
 	got := make(chan *nats.Msg, most+1)
 	sub, err := conn.ChanSubscribe(conn.NewInbox(), got)
 	if err != nil {
@@ -38,9 +38,9 @@ func (f *fetcher) fetch(most int) (msgs []*nats.Msg, err error) {
 	} else if info.Config.MaxAckPending > 0 {
 		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, most, sharedWait)
 	}
-	ctx, cancel := f.r.cfg.Bridge.Within(stream.APITimeout)
+	ctx, cancel := f.r.cfg.Bridge.Streams.Within(stream.APITimeout)
 	defer cancel()
-	err = conn.PublishRequest(f.r.cfg.APIPrefix()+"CONSUMER.MSG.NEXT."+info.Stream+"."+info.Name, sub.Subject, request)
+	err = conn.PublishRequest(f.r.cfg.Broker.APIPrefix()+"CONSUMER.MSG.NEXT."+info.Stream+"."+info.Name, sub.Subject, request)
 	for err == nil && len(msgs) < most {
 		select {
 		case m := <-got:

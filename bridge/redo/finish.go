@@ -51,7 +51,7 @@ func (r *Redo) watch() {
 		if round%int(abandoned/lookInterval) != 0 {
 			continue
 		}
-		ctx, cancel := r.cfg.Bridge.Within(r.cfg.Timeout)
+		ctx, cancel := r.cfg.Bridge.Streams.Within(r.cfg.Timeout)
 		if err := r.finishAll(ctx, abandoned); err != nil {
 			r.cfg.Logger.Debug("transactions of others could not be looked at", "err", err)
 		} else {
@@ -129,7 +129,7 @@ func (r *Redo) finish(ctx context.Context, from jetstream.Stream, id string, par
 // list returns the stream of the records, and in how many parts it has each, by id. They are on disk: the server shows one whose sync has
 // failed too, and nothing must be done for that.
 func (r *Redo) list(ctx context.Context) (from jetstream.Stream, parts map[string]int, err error) {
-	from, err = r.cfg.JS.Stream(ctx, streamName)
+	from, err = r.cfg.Broker.JS.Stream(ctx, streamName)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		r.crowded.Store(false)
 		return nil, nil, nil
@@ -149,7 +149,7 @@ func (r *Redo) list(ctx context.Context) (from jetstream.Stream, parts map[strin
 	for subject := range info.State.Subjects {
 		parts[recordOf(subject)]++
 	}
-	return from, parts, r.cfg.AwaitDurable(ctx, streamName)
+	return from, parts, r.cfg.Broker.AwaitDurable(ctx, streamName)
 }
 
 // roomOf is how many octets the stream of the records may have.
@@ -187,7 +187,7 @@ func (r *Redo) sweep(now time.Time) {
 	r.done = nil
 	r.mu.Unlock()
 	// A record must not leave the disk before the inputs that it settles, nor a marker before its record.
-	synced := sync.OnceValue(r.cfg.Sync)
+	synced := sync.OnceValue(r.cfg.Broker.Sync)
 	var rest []trace
 	for _, t := range all {
 		wait := aloneRest
@@ -226,7 +226,7 @@ func (r *Redo) tidy(ctx context.Context) error {
 		return nil // They have markers that are needed. The others expire, or go after the next kill.
 	}
 	var marked []string
-	list := r.cfg.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.Markers))
+	list := r.cfg.Broker.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.Markers))
 	for info := range list.Info() {
 		if info.Config.Name != streamName && info.State.NumSubjects > 0 && info.State.Msgs > 0 {
 			marked = append(marked, info.Config.Name)

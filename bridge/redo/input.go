@@ -44,7 +44,7 @@ func (r *Redo) checkInputs(w Work) error {
 	if len(doubted) == 0 {
 		return nil
 	}
-	return r.cfg.Bridge.Retry(func(ctx context.Context) error {
+	return r.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
 		taken, err := r.takenInputs(ctx) // First: when a record is gone, its inputs are.
 		if err != nil {
 			return err
@@ -56,7 +56,7 @@ func (r *Redo) checkInputs(w Work) error {
 				continue
 			}
 			if taken[inputOf(at)] {
-				return errors.Join(ErrLate, r.cfg.Bridge.Ack(d)) // Or it comes again and again until that work is finished.
+				return errors.Join(ErrLate, r.cfg.Bridge.Streams.Ack(d)) // Or it comes again and again until that work is finished.
 			}
 			if _, err := r.read(ctx, from, at); errors.Is(err, jetstream.ErrMsgNotFound) {
 				return ErrLate
@@ -107,7 +107,7 @@ func (r *Redo) read(ctx context.Context, from sources, at message.Position) (*je
 	source := from[at.Stream]
 	if source == nil {
 		var err error
-		if source, err = r.cfg.JS.Stream(ctx, at.Stream); err != nil {
+		if source, err = r.cfg.Broker.JS.Stream(ctx, at.Stream); err != nil {
 			return nil, err
 		}
 		source.CachedInfo().Config.AllowDirect = false // What GetMsg goes by.
@@ -137,10 +137,10 @@ func (r *Redo) remove(ctx context.Context, rec *record) error {
 		}
 		if from[at.Stream].CachedInfo().Config.Retention != jetstream.WorkQueuePolicy {
 			passed, fault := r.catchUp(ctx, at, rec.at)
-			err = errors.Join(fault, r.cfg.Bridge.Ack(d), r.cfg.Bridge.GiveBack(passed))
+			err = errors.Join(fault, r.cfg.Bridge.Streams.Ack(d), r.cfg.Bridge.Streams.GiveBack(passed))
 		} else if err = from[at.Stream].DeleteMsg(ctx, at.Sequence); errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
 			// That is any refusal. Somebody else may have been faster; a stream that denies deletes still takes an ack.
-			err = errors.Join(err, r.cfg.Bridge.Ack(d))
+			err = errors.Join(err, r.cfg.Bridge.Streams.Ack(d))
 			if _, fault := r.read(ctx, from, at); errors.Is(fault, jetstream.ErrMsgNotFound) {
 				err = nil
 			}
@@ -155,10 +155,10 @@ func (r *Redo) remove(ctx context.Context, rec *record) error {
 // catchUp has a consumer of the embedded server deliver up to a message that it had delivered before a time, and returns those deliveries. JetStream
 // saves late how far a consumer is, and ignores the ack of what lies ahead.
 func (r *Redo) catchUp(ctx context.Context, to message.Position, before time.Time) (passed []stream.Delivery, err error) {
-	if r.cfg.External() {
+	if r.cfg.Broker.External() {
 		return nil, nil // It has not ended with the process.
 	}
-	c, err := r.cfg.JS.Consumer(ctx, to.Stream, to.Consumer)
+	c, err := r.cfg.Broker.JS.Consumer(ctx, to.Stream, to.Consumer)
 	if errors.Is(err, jetstream.ErrConsumerNotFound) || err == nil && (c.CachedInfo().Created.After(before) || c.CachedInfo().NumPending == 0) {
 		return nil, nil // It was deleted, or has nothing ahead.
 	}

@@ -108,7 +108,7 @@ func (r *Redo) bury(batch []Letter) {
 	}
 	w := Work{Since: time.Now()}
 	var ready []Letter
-	ctx, cancel := r.cfg.Bridge.Within(r.cfg.Timeout)
+	ctx, cancel := r.cfg.Bridge.Streams.Within(r.cfg.Timeout)
 	from := make(sources)
 	for _, l := range batch {
 		s, err := r.deadLetter(ctx, l, from)

@@ -52,7 +52,7 @@ func (r *Redo) decide(rec *record) error {
 		return err
 	}
 	if !r.records.IsKnown() {
-		if err := r.cfg.Bridge.Retry(r.records.Ensure); err != nil {
+		if err := r.cfg.Bridge.Streams.Retry(r.records.Ensure); err != nil {
 			return err
 		}
 	}
@@ -82,13 +82,13 @@ func (r *Redo) isStored(rec *record) bool {
 }
 
 func (r *Redo) has(subject string) (has bool, err error) {
-	err = r.cfg.Bridge.Retry(func(ctx context.Context) error {
-		s, err := r.cfg.JS.Stream(ctx, streamName)
+	err = r.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
+		s, err := r.cfg.Broker.JS.Stream(ctx, streamName)
 		if err == nil {
 			_, err = s.GetLastMsgForSubject(ctx, subject)
 		}
 		if has = err == nil; has {
-			return r.cfg.AwaitDurable(ctx, streamName) // A RECEIPT may rest on it.
+			return r.cfg.Broker.AwaitDurable(ctx, streamName) // A RECEIPT may rest on it.
 		}
 		if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrMsgNotFound) {
 			err = nil
@@ -109,7 +109,7 @@ func (r *Redo) encode(rec *record) (msgs []*nats.Msg, size int, err error) {
 	if err := gob.NewEncoder(&b).Encode(kept); err != nil {
 		return nil, 0, fmt.Errorf("writing a transaction: %w", err)
 	}
-	size, most := b.Len(), int(r.cfg.Data.MaxPayload())-headRoom
+	size, most := b.Len(), int(r.cfg.Broker.Data.MaxPayload())-headRoom
 	for b.Len() > 0 {
 		msgs = append(msgs, &nats.Msg{Subject: recordRoot + rec.id + "." + strconv.Itoa(len(msgs)), Data: b.Next(most)})
 	}

@@ -39,7 +39,7 @@ var (
 // Config is what a Redo works with. All fields are required, but for CleanStart.
 type Config struct {
 	// Broker has the connections to NATS.
-	*broker.Broker
+	Broker *broker.Broker
 	// Bridge stores the messages and settles deliveries.
 	Bridge *bridge.Bridge
 	// Router reads the destinations of records.
@@ -87,7 +87,7 @@ type Work struct {
 // New returns a Redo that is not started.
 func New(cfg Config) *Redo {
 	r := &Redo{cfg: cfg, working: make(map[string]bool), seen: make(map[string]*sight)}
-	r.records = stream.NewStream(cfg.Bridge.Client, streamName)
+	r.records = stream.NewStream(cfg.Bridge.Streams, streamName)
 	r.records.Ensure = r.ensure
 	r.life, r.endLife = context.WithCancel(context.Background())
 	return r
@@ -95,7 +95,7 @@ func New(cfg Config) *Redo {
 
 // Start finishes, on an embedded NATS, what the last process left undone, and begins to look for what other nodes leave.
 func (r *Redo) Start(ctx context.Context) error {
-	if !r.cfg.External() {
+	if !r.cfg.Broker.External() {
 		if err := r.finishAll(ctx, 0); err != nil {
 			return err
 		}
@@ -117,7 +117,7 @@ func (r *Redo) Stop() {
 	r.mu.Unlock()
 	r.wg.Wait()
 	rest := markerRest // Who else uses the embedded server ends with it.
-	if r.cfg.External() {
+	if r.cfg.Broker.External() {
 		rest = aloneRest
 	}
 	soon := time.Now().Add(aloneRest)
@@ -129,10 +129,10 @@ func (r *Redo) Stop() {
 func (r *Redo) ensure(ctx context.Context) error {
 	cfg := jetstream.StreamConfig{
 		Name: streamName, Description: "natstomp transactions over several queues", Subjects: []string{recordRoot + ">", r.records.Marker(">")},
-		Storage: r.cfg.Storage(), Replicas: r.cfg.Replicas(), Discard: jetstream.DiscardNew, MaxBytes: -1,
+		Storage: r.cfg.Broker.Storage(), Replicas: r.cfg.Broker.Replicas(), Discard: jetstream.DiscardNew, MaxBytes: -1,
 		AllowMsgTTL: true, AllowAtomicPublish: true, // Not AllowDirect: only the leader has what was stored just now.
 	}
-	if !r.cfg.External() {
+	if !r.cfg.Broker.External() {
 		cfg.MaxBytes = maxBytes
 	}
 	return r.records.Make(ctx, cfg, nil)
@@ -160,7 +160,7 @@ func (r *Redo) Do(w Work) error {
 		}
 		return err
 	}
-	ctx, cancel := r.cfg.Bridge.Within(r.cfg.Timeout)
+	ctx, cancel := r.cfg.Bridge.Streams.Within(r.cfg.Timeout)
 	defer cancel()
 	markers, err := r.apply(ctx, rec, false)
 	if err == nil {
@@ -169,7 +169,7 @@ func (r *Redo) Do(w Work) error {
 	}
 	r.end(rec.id)
 	r.cfg.Logger.Warn("a transaction is decided and will be finished later", "id", rec.id, "err", err)
-	if r.cfg.Bridge.Lifetime().Err() != nil {
+	if r.cfg.Bridge.Streams.Lifetime().Err() != nil {
 		return fmt.Errorf("%w: %w", ErrInDoubt, stream.ErrStopped)
 	}
 	return nil

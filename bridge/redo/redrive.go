@@ -45,8 +45,8 @@ type Redriven struct {
 // meanwhile; it begins with nothing more when ctx is over. Those that clients hold, or that wait for a delay, are not looked at.
 func (r *Redo) Redrive(ctx context.Context, channel string) (done Redriven, err error) {
 	m := &mover{fetcher: fetcher{r: r}}
-	err = r.cfg.Bridge.Retry(func(ctx context.Context) (err error) {
-		if m.from, err = r.cfg.JS.Stream(ctx, bridge.QueueStream(channel)); err != nil {
+	err = r.cfg.Bridge.Streams.Retry(func(ctx context.Context) (err error) {
+		if m.from, err = r.cfg.Broker.JS.Stream(ctx, bridge.QueueStream(channel)); err != nil {
 			return err
 		}
 		letters, err := m.from.Consumer(ctx, stream.DurableName)
@@ -91,9 +91,9 @@ type mover struct {
 
 // end gives back what stays.
 func (m *mover) end() error {
-	err := m.r.cfg.Bridge.GiveBack(m.stay)
+	err := m.r.cfg.Bridge.Streams.GiveBack(m.stay)
 	if cfg := m.consumer.Config; cfg.PriorityPolicy == jetstream.PriorityPolicyPinned {
-		ctx, cancel := m.r.cfg.Bridge.Within(stream.APITimeout)
+		ctx, cancel := m.r.cfg.Bridge.Streams.Within(stream.APITimeout)
 		defer cancel()
 		err = errors.Join(err, m.from.UnpinConsumer(ctx, cfg.Name, cfg.PriorityGroups[0]))
 	}
@@ -118,7 +118,7 @@ func (m *mover) move(most int) (seen, moved int, err error) {
 		w.Sends = append(w.Sends, bridge.Send{Route: to, Stored: message.Passed(letter.Header), Body: letter.Data})
 	}
 	if err != nil {
-		return seen, 0, errors.Join(fmt.Errorf("reading dead letters: %w", err), m.r.cfg.Bridge.GiveBack(w.Acks))
+		return seen, 0, errors.Join(fmt.Errorf("reading dead letters: %w", err), m.r.cfg.Bridge.Streams.GiveBack(w.Acks))
 	}
 	moved, err = m.r.revive(w)
 	return seen, moved, err
@@ -137,7 +137,7 @@ func (r *Redo) revive(w Work) (moved int, err error) {
 	case errors.Is(err, ErrInDoubt):
 		return 0, err // What was not moved comes again after the ack wait.
 	case !over:
-		return 0, errors.Join(err, r.cfg.Bridge.GiveBack(w.Acks))
+		return 0, errors.Join(err, r.cfg.Bridge.Streams.GiveBack(w.Acks))
 	case len(w.Acks) == 1:
 		return 0, nil
 	}
@@ -145,7 +145,7 @@ func (r *Redo) revive(w Work) (moved int, err error) {
 		one := Work{IDs: w.IDs[i : i+1], Remember: w.Remember, Acks: w.Acks[i : i+1], Since: w.Since, Sends: w.Sends[i : i+1]}
 		n, err := r.revive(one)
 		if moved += n; err != nil {
-			return moved, errors.Join(err, r.cfg.Bridge.GiveBack(w.Acks[i+1:]))
+			return moved, errors.Join(err, r.cfg.Bridge.Streams.GiveBack(w.Acks[i+1:]))
 		}
 	}
 	return moved, nil

@@ -86,10 +86,10 @@ func (c *Client) GiveBack(ds []Delivery) error {
 	sortDeliveries(ds)
 	last := len(ds) - 1
 	delay, limit := c.returnDelay(), c.cfg.PublishTimeout
-	if c.cfg.External() {
+	if c.cfg.Broker.External() {
 		limit = leaveTimeout
 	}
-	if !c.cfg.Control.IsConnected() {
+	if !c.cfg.Broker.Control.IsConnected() {
 		last++
 	}
 	var errs []error
@@ -126,7 +126,7 @@ func (c *Client) returnDelay() time.Duration {
 // settle sends an ack, or keeps it while NATS is away. One that was on its way when the link broke may be lost: then the message
 // comes again, as after any loss. An error means that the ack never will be sent.
 func (c *Client) settle(reply string, payload []byte) error {
-	err := c.cfg.Control.Publish(reply, payload)
+	err := c.cfg.Broker.Control.Publish(reply, payload)
 	if !isOutage(err) || c.acks.length() >= maxAcks {
 		return err
 	}
@@ -164,7 +164,7 @@ func (c *Client) confirm(ds []Delivery, payload func(Delivery) []byte, done func
 		return
 	}
 	one := AfterAll(len(ds), done)
-	r := &resender{c: c, conn: c.cfg.Control, repeats: c.cfg.External() && bytes.Equal(payload(ds[0]), ackPayload)}
+	r := &resender{c: c, conn: c.cfg.Broker.Control, repeats: c.cfg.Broker.External() && bytes.Equal(payload(ds[0]), ackPayload)}
 	until := time.Now().Add(c.cfg.PublishTimeout)
 	for _, d := range ds {
 		r.send(&confirmedAck{unacked: unacked{until: until}, done: one, reply: d.Reply, payload: payload(d)})
@@ -199,7 +199,7 @@ type confirmedAck struct {
 // transmit implements sendable.
 func (a *confirmedAck) transmit(try int, _ uint64) {
 	a.r.conn.RequestAsync(&nats.Msg{Subject: a.reply, Data: a.payload}, func(m *nats.Msg, err error) {
-		again := a.r.c.cfg.External()
+		again := a.r.c.cfg.Broker.External()
 		if err == nil && message.NoResponders(m) {
 			err = ErrNoStream
 			at, _ := message.PositionOf(a.reply)

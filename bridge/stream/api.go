@@ -57,7 +57,7 @@ const (
 // Retry makes calls of the JetStream API, in f. On an external NATS it tries again, as long as that is away or busy
 // with itself, up to the publish timeout. A stop ends that with ErrStopped.
 func (c *Client) Retry(f func(context.Context) error) error {
-	if !c.cfg.External() {
+	if !c.cfg.Broker.External() {
 		ctx, cancel := c.Within(APITimeout)
 		defer cancel()
 		return f(ctx)
@@ -88,18 +88,18 @@ func (c *Client) Retry(f func(context.Context) error) error {
 
 // attempt is one call of f. It does not begin while the link is down, and ends early where an answer was lost.
 func (c *Client) attempt(ctx context.Context, limit time.Duration, f func(context.Context) error) error {
-	if !c.cfg.Control.IsConnected() {
+	if !c.cfg.Broker.Control.IsConnected() {
 		return nats.ErrDisconnected
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	generation := c.cfg.Control.Generation()
+	generation := c.cfg.Broker.Control.Generation()
 	c.mu.Lock()
 	link := c.link
 	c.mu.Unlock()
 	defer context.AfterFunc(link, cancel)()
 	err := f(ctx)
-	if err != nil && c.cfg.Control.Generation() != generation {
+	if err != nil && c.cfg.Broker.Control.Generation() != generation {
 		return nats.ErrDisconnected
 	}
 	return err
@@ -141,7 +141,7 @@ func Away(err error) bool {
 
 // Info asks NATS about a stream.
 func (c *Client) Info(ctx context.Context, stream string) (*jetstream.StreamInfo, error) {
-	s, err := c.cfg.JS.Stream(ctx, stream)
+	s, err := c.cfg.Broker.JS.Stream(ctx, stream)
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +151,7 @@ func (c *Client) Info(ctx context.Context, stream string) (*jetstream.StreamInfo
 // FindStream asks NATS for a stream, within Retry.
 func (c *Client) FindStream(name string) (s jetstream.Stream, err error) {
 	err = c.Retry(func(ctx context.Context) (err error) {
-		s, err = c.cfg.JS.Stream(ctx, name)
+		s, err = c.cfg.Broker.JS.Stream(ctx, name)
 		return err
 	})
 	return s, err
@@ -161,7 +161,7 @@ func (c *Client) FindStream(name string) (s jetstream.Stream, err error) {
 func (st *Stream) Make(ctx context.Context, cfg jetstream.StreamConfig, adopt func(context.Context, jetstream.StreamConfig) error) error {
 	info, err := st.Seen(ctx)
 	if info == nil && err == nil {
-		if _, err = st.c.cfg.JS.CreateStream(ctx, cfg); errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
+		if _, err = st.c.cfg.Broker.JS.CreateStream(ctx, cfg); errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 			if err = nil; adopt != nil {
 				err = adopt(ctx, cfg)
 			}

@@ -19,7 +19,7 @@ import (
 // Config is what a Client works with. All fields are required.
 type Config struct {
 	// Broker has the connections to NATS, and knows what that is.
-	*broker.Broker
+	Broker *broker.Broker
 	// Router gives the destinations of messages.
 	Router *router.Router
 	// Logger receives faults.
@@ -77,13 +77,13 @@ type Client struct {
 
 // New returns a Client that is not started.
 func New(cfg Config) *Client {
-	c := &Client{cfg: cfg, log: cfg.Logger, stop: make(chan struct{}), resend: resenders{wake: make(chan struct{}, 1)}, bulk: newBulk(cfg.External()), large: make(chan struct{}, maxLarge)}
+	c := &Client{cfg: cfg, log: cfg.Logger, stop: make(chan struct{}), resend: resenders{wake: make(chan struct{}, 1)}, bulk: newBulk(cfg.Broker.External()), large: make(chan struct{}, maxLarge)}
 	c.life, c.endLife = context.WithCancel(context.Background())
 	c.link, c.endLink = context.WithCancel(context.Background())
-	cfg.Data.Accepts = isPubAck
+	cfg.Broker.Data.Accepts = isPubAck
 	c.batches.prefix, c.ids.prefix = rand.Text()+"-", rand.Text()+"-"
-	c.API = cfg.APIPrefix()
-	c.acks.c, c.acks.conn = c, cfg.Control
+	c.API = cfg.Broker.APIPrefix()
+	c.acks.c, c.acks.conn = c, cfg.Broker.Control
 	c.delays.c = c
 	return c
 }
@@ -111,7 +111,7 @@ func (c *Client) Abandon() {
 }
 
 func (c *Client) abandonAnswers() {
-	for _, conn := range []*broker.Conn{c.cfg.Data, c.cfg.Control, c.cfg.Wide} {
+	for _, conn := range []*broker.Conn{c.cfg.Broker.Data, c.cfg.Broker.Control, c.cfg.Broker.Wide} {
 		conn.Abandon()
 	}
 }
@@ -121,7 +121,7 @@ func (c *Client) Closing() { c.closing.Store(true) }
 
 // Joined says that everything is known that NATS had over the link that there is now: until that breaks, what consumers say of
 // their deliveries is true.
-func (c *Client) Joined() { c.joined.Store(c.cfg.Control.Generation()) }
+func (c *Client) Joined() { c.joined.Store(c.cfg.Broker.Control.Generation()) }
 
 // LinkUp says that a link is there again after an outage; control says that it is Control. It does not block.
 func (c *Client) LinkUp(control bool) {
@@ -185,16 +185,16 @@ func Ticks(ctx context.Context, interval time.Duration) iter.Seq[int] {
 func (c *Client) ending() bool { return c.life.Err() != nil }
 
 // FlushControl returns when the server has handled what was sent over Control.
-func (c *Client) FlushControl() error { return c.cfg.Control.FlushTimeout(leaveTimeout) }
+func (c *Client) FlushControl() error { return c.cfg.Broker.Control.FlushTimeout(leaveTimeout) }
 
 // Listens says whether NATS knows of anybody who listens to a subject, by an empty request. It does not wait for them to answer.
 func (c *Client) Listens(subject string) (bool, error) {
-	sub, err := c.cfg.Control.SubscribeSync(c.cfg.Control.NewInbox())
+	sub, err := c.cfg.Broker.Control.SubscribeSync(c.cfg.Broker.Control.NewInbox())
 	if err != nil {
 		return false, err
 	}
 	defer sub.Unsubscribe() //nolint:errcheck // fails only when the connection is gone, and then it is done
-	if err = c.cfg.Control.PublishRequest(subject, sub.Subject, nil); err == nil {
+	if err = c.cfg.Broker.Control.PublishRequest(subject, sub.Subject, nil); err == nil {
 		err = c.FlushControl() // That there is nobody comes before its end.
 	}
 	if err != nil {

@@ -23,9 +23,9 @@ func (bt *batch) dropDuplicates() {
 	case err == nil && len(rest) == 0: // By an earlier transmission whose PubAck got lost.
 		bt.finish(nil)
 		return
-	case (err == nil || c.cfg.External() && transient(err)) && time.Now().After(bt.until):
+	case (err == nil || c.cfg.Broker.External() && transient(err)) && time.Now().After(bt.until):
 		err = ErrTimeout
-	case err != nil && c.cfg.External() && transient(err):
+	case err != nil && c.cfg.Broker.External() && transient(err):
 		c.Pause(retryLeast)
 		rest, err = bt.msgs, nil // It is refused again, unless what was being stored has been forgotten.
 	case len(rest) == len(bt.msgs):
@@ -52,7 +52,7 @@ func (c *Client) withoutDuplicates(msgs []*nats.Msg) (rest []*nats.Msg, fault er
 		}
 		wg.Add(1)
 		ask := &nats.Msg{Subject: m.Subject, Header: nats.Header{jetstream.MsgIDHeader: {id}, nats.MsgRollup: {"none"}}}
-		c.cfg.Data.RequestAsync(ask, func(answer *nats.Msg, err error) {
+		c.cfg.Broker.Data.RequestAsync(ask, func(answer *nats.Msg, err error) {
 			if err == nil {
 				err = PubAck(answer)
 			}

@@ -236,7 +236,7 @@ func (s *Ordered) drop() {
 	_ = s.sub.Unsubscribe() // Fails only when the connection is gone, and then it is done.
 	s.messages = make(chan *nats.Msg, cap(s.messages))
 	// Nobody waits for the answer: a consumer that stays is forgotten by the server after a while.
-	_ = s.c.cfg.Control.Publish(s.c.API+"CONSUMER.DELETE."+s.source.Name+"."+s.from.Name, nil)
+	_ = s.c.cfg.Broker.Control.Publish(s.c.API+"CONSUMER.DELETE."+s.source.Name+"."+s.from.Name, nil)
 }
 
 // renew makes a consumer that goes on at next.
@@ -264,7 +264,7 @@ func (s *Ordered) renew(ctx context.Context) error {
 	} else {
 		s.start.Apply(&cfg)
 	}
-	c, err := s.c.cfg.JS.CreateConsumer(ctx, s.source.Name, cfg)
+	c, err := s.c.cfg.Broker.JS.CreateConsumer(ctx, s.source.Name, cfg)
 	if err != nil {
 		return err
 	}
@@ -284,7 +284,7 @@ func (s *Ordered) begin(ctx context.Context, c jetstream.Consumer) error {
 	s.subscribed, s.history = info.Created, info.NumPending > BulkPage
 	s.empty = s.end.Now && info.NumPending == 0
 	if s.start.Kind == StartLastPerChannel || s.end.Now {
-		stream, err := s.c.cfg.JS.Stream(ctx, s.source.Name)
+		stream, err := s.c.cfg.Broker.JS.Stream(ctx, s.source.Name)
 		if err != nil {
 			return err
 		}
@@ -319,7 +319,7 @@ func (s *Ordered) finish() {
 func (s *Ordered) drained() bool {
 	ctx, cancel := context.WithTimeout(s.ctx, APITimeout)
 	defer cancel()
-	c, err := s.c.cfg.JS.Consumer(ctx, s.source.Name, s.from.Name)
+	c, err := s.c.cfg.Broker.JS.Consumer(ctx, s.source.Name, s.from.Name)
 	if err != nil {
 		return false // The next look, or the next word of the server, tells.
 	}

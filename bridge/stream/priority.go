@@ -69,7 +69,7 @@ func (s *Subscription) keepPin() {
 	}
 	s.pinned = time.Now()
 	request := append(append([]byte(`{"batch":1,"max_bytes":1,"no_wait":true`), s.group...), '}')
-	if err := s.c.cfg.Control.PublishRequest(s.next(), s.inbox+".pin", request); err != nil {
+	if err := s.c.cfg.Broker.Control.PublishRequest(s.next(), s.inbox+".pin", request); err != nil {
 		s.c.log.Debug("exclusive queue may pass on", "stream", s.source.Name, "err", err)
 	}
 }
@@ -82,13 +82,13 @@ func (s *Subscription) pausePinned() (resume func()) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
-	if _, err := s.c.cfg.JS.PauseConsumer(ctx, s.source.Name, s.from.Name, time.Now().Add(pinPause)); err != nil {
+	if _, err := s.c.cfg.Broker.JS.PauseConsumer(ctx, s.source.Name, s.from.Name, time.Now().Add(pinPause)); err != nil {
 		s.c.log.Debug("exclusive queue may pass on out of order", "stream", s.source.Name, "err", err)
 	}
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 		defer cancel()
-		if _, err := s.c.cfg.JS.ResumeConsumer(ctx, s.source.Name, s.from.Name); err != nil {
+		if _, err := s.c.cfg.Broker.JS.ResumeConsumer(ctx, s.source.Name, s.from.Name); err != nil {
 			s.c.log.Debug("exclusive queue passes on later", "stream", s.source.Name, "err", err)
 		}
 	}
@@ -101,9 +101,9 @@ func (s *Subscription) unpin() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
-	c, err := s.c.cfg.JS.Consumer(ctx, s.source.Name, s.from.Name)
+	c, err := s.c.cfg.Broker.JS.Consumer(ctx, s.source.Name, s.from.Name)
 	if err == nil && slices.ContainsFunc(c.CachedInfo().PriorityGroups, func(g jetstream.PriorityGroupState) bool { return g.PinnedClientID == s.pin }) {
-		err = s.c.cfg.Call(ctx, "CONSUMER.UNPIN."+s.source.Name+"."+s.from.Name, map[string]any{"group": group}, &broker.Response{})
+		err = s.c.cfg.Broker.Call(ctx, "CONSUMER.UNPIN."+s.source.Name+"."+s.from.Name, map[string]any{"group": group}, &broker.Response{})
 	}
 	if err != nil {
 		s.c.log.Debug("exclusive queue passes on later", "stream", s.source.Name, "err", err)

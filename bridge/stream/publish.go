@@ -88,7 +88,7 @@ func (c *Client) CheckMessage(h nats.Header, body int, stored bool) error {
 	if stored && headers > storedHeaders {
 		return fmt.Errorf("%w: %d octets", ErrHeaders, headers)
 	}
-	if int64(body+headers+storeRoom) > c.cfg.Data.MaxPayload() {
+	if int64(body+headers+storeRoom) > c.cfg.Broker.Data.MaxPayload() {
 		return ErrTooLarge
 	}
 	return nil
@@ -235,7 +235,7 @@ func (st *Stream) publish(msgs []*nats.Msg, done func(*nats.Msg, error)) {
 		only = st.Name
 	}
 	if len(msgs) == 1 {
-		c.cfg.Data.StoreAsync(only, msgs[0], done)
+		c.cfg.Broker.Data.StoreAsync(only, msgs[0], done)
 		return
 	}
 	id := c.batches.next()
@@ -249,10 +249,10 @@ func (st *Stream) publish(msgs []*nats.Msg, done func(*nats.Msg, error)) {
 		m.Header[broker.BatchSequenceHeader] = []string{strconv.Itoa(i + 1)}
 		if i == len(msgs)-1 {
 			m.Header[broker.BatchCommitHeader] = []string{"1"}
-			c.cfg.Data.StoreAsync(only, &m, done)
+			c.cfg.Broker.Data.StoreAsync(only, &m, done)
 			return
 		}
-		if err := c.cfg.Data.PublishMsg(&m); err != nil {
+		if err := c.cfg.Broker.Data.PublishMsg(&m); err != nil {
 			done(nil, err) // The batch stays without its commit.
 			return
 		}

@@ -104,7 +104,7 @@ func newPuller(from *Consumer, room int, credit func() (messages, octets int)) p
 		room = min(room, from.maxBatch)
 	}
 	st, beat, expected := from.Source, pullHeartbeat, room
-	if st.c.cfg.External() {
+	if st.c.cfg.Broker.External() {
 		beat, expected = externalHeartbeat, 2*room // A new inbox overlaps with the old one.
 	}
 	return puller{
@@ -122,8 +122,8 @@ func newPuller(from *Consumer, room int, credit func() (messages, octets int)) p
 func (p *puller) listen() (err error) {
 	p.forget()
 	p.tooLarge, p.retry = 0, nil
-	p.inbox = p.c.cfg.Control.NewInbox()
-	p.sub, err = p.c.cfg.Control.ChanSubscribe(p.inbox, p.messages)
+	p.inbox = p.c.cfg.Broker.Control.NewInbox()
+	p.sub, err = p.c.cfg.Broker.Control.ChanSubscribe(p.inbox, p.messages)
 	return err
 }
 
@@ -310,7 +310,7 @@ func (p *puller) pull() {
 	case largest > 0:
 		messages = min(messages, max(octets/largest, 1))
 	}
-	if err := p.c.cfg.Control.PublishRequest(p.next(), p.inbox, p.request(messages, octets, waiting)); err != nil {
+	if err := p.c.cfg.Broker.Control.PublishRequest(p.next(), p.inbox, p.request(messages, octets, waiting)); err != nil {
 		p.settleLarge()
 		p.retry = time.After(pullRetry)
 		return

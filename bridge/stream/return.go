@@ -98,7 +98,7 @@ func (s *Subscription) isOpen() bool { return s.outstanding > 0 || len(s.old) > 
 // leave ends the open pulls, so that no message is on its way to nobody. Where that fails, as it does while somebody listens to
 // everything, linger sees to it.
 func (s *Subscription) leave() {
-	if !s.c.cfg.Control.IsConnected() { // Nothing is on the way over a link that is down.
+	if !s.c.cfg.Broker.Control.IsConnected() { // Nothing is on the way over a link that is down.
 		s.shut((*nats.Subscription).Unsubscribe)
 		s.receiveAll()
 		s.forget()
@@ -132,13 +132,13 @@ func (s *Subscription) end() error {
 	}
 	// Where the server notices the missing interest only at a message given back, it puts that message behind the others. Asking for
 	// the consumer's state makes it look.
-	_, err := s.c.cfg.Control.Request(s.c.API+"CONSUMER.INFO."+s.source.Name+"."+s.from.Name, nil, fetchTimeout)
+	_, err := s.c.cfg.Broker.Control.Request(s.c.API+"CONSUMER.INFO."+s.source.Name+"."+s.from.Name, nil, fetchTimeout)
 	if err == nil && s.outstanding > 0 && time.Since(s.heard) < lastMessages {
 		err = s.collect()
 	}
 	if err == nil && s.outstanding > 0 {
 		if overheard, _ := s.c.overheard(); overheard { // Since a moment ago: the server may have kept the pull.
-			s.sub, err = s.c.cfg.Control.ChanSubscribe(s.inbox, s.messages)
+			s.sub, err = s.c.cfg.Broker.Control.ChanSubscribe(s.inbox, s.messages)
 			return err
 		}
 	}
@@ -173,7 +173,7 @@ func (s *Subscription) finish() error {
 
 // ListenOn is Listen of a connection. A filter that begins with a wildcard hears the inboxes of pulls too: it waits while one is being ended.
 func (c *Client) ListenOn(nc *broker.Conn, subject, group string, receive nats.MsgHandler, live func(error)) *nats.Subscription {
-	if nc != c.cfg.Wide {
+	if nc != c.cfg.Broker.Wide {
 		return nc.Listen(subject, group, receive, live)
 	}
 	c.wideGate.Lock()
@@ -192,7 +192,7 @@ func (c *Client) overheard() (bool, error) {
 	if c.opening.Load() > 0 {
 		return true, nil
 	}
-	return c.Listens(c.cfg.Control.NewInbox()) // Nobody else listens to a subject that nobody knows.
+	return c.Listens(c.cfg.Broker.Control.NewInbox()) // Nobody else listens to a subject that nobody knows.
 }
 
 // linger keeps the inboxes until the pulls that wait have ended, or can be ended, and gives back at once what they bring.
@@ -244,15 +244,15 @@ func (s *Subscription) collect() error {
 
 // fetch takes up to so many messages that are there now, to be given back.
 func (s *Subscription) fetch(messages int) error {
-	inbox := s.c.cfg.Control.NewInbox()
+	inbox := s.c.cfg.Broker.Control.NewInbox()
 	got := make(chan *nats.Msg, messages+1)
-	sub, err := s.c.cfg.Control.ChanSubscribe(inbox, got)
+	sub, err := s.c.cfg.Broker.Control.ChanSubscribe(inbox, got)
 	if err != nil {
 		return err
 	}
 	defer sub.Unsubscribe() //nolint:errcheck // fails only when the connection is gone, and then it is done
 	request := strconv.AppendInt([]byte(`{"no_wait":true,"batch":`), int64(messages), 10)
-	if err := s.c.cfg.Control.PublishRequest(s.next(), inbox, append(append(request, s.group...), '}')); err != nil {
+	if err := s.c.cfg.Broker.Control.PublishRequest(s.next(), inbox, append(append(request, s.group...), '}')); err != nil {
 		return err
 	}
 	limit := time.NewTimer(fetchTimeout)

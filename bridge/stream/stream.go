@@ -79,7 +79,7 @@ func NewStream(c *Client, name string) *Stream {
 	if mark, ok := c.marks.LoadAndDelete(name); ok {
 		st.Mark.Set(mark.(uint64))
 	}
-	st.sends = resender{c: c, conn: c.cfg.Data, repeats: c.cfg.External(), stuck: st.suspect}
+	st.sends = resender{c: c, conn: c.cfg.Broker.Data, repeats: c.cfg.Broker.External(), stuck: st.suspect}
 	return st
 }
 
@@ -137,7 +137,7 @@ func (st *Stream) Seen(ctx context.Context) (*jetstream.StreamInfo, error) {
 	}
 	if st.Ensure != nil {
 		// While the link was down, no word came of what has expired. One that comes may be quicker than the look that found the stream.
-		expired := st.Expires != nil && st.Expires() > 0 && st.link.Load() != st.c.cfg.Control.Generation()
+		expired := st.Expires != nil && st.Expires() > 0 && st.link.Load() != st.c.cfg.Broker.Control.Generation()
 		if st.restart(created) && !expired && created > st.deleted.Load() {
 			st.c.reportLoss(st.Name, "a stream was deleted on NATS and is made anew; what was in it is lost")
 		}
@@ -172,9 +172,9 @@ func (st *Stream) Found(info *jetstream.StreamInfo) {
 		st.renewed.Store(time.Now().UnixNano())
 		defer st.Resubscribe()
 	}
-	generation := st.c.cfg.Control.Generation()
+	generation := st.c.cfg.Broker.Control.Generation()
 	st.link.Store(generation)
-	if st.c.cfg.External() {
+	if st.c.cfg.Broker.External() {
 		st.Mark.replicas.Store(int32(info.Config.Replicas))
 		if generation == st.c.joined.Load() {
 			st.Mark.holds.CompareAndSwap(0, generation+firstLink) // No interruption so far.
@@ -262,7 +262,7 @@ func (st *Stream) SetSubjects(subjects []string) {
 		st.sends.changed = time.Now()
 		st.sends.mu.Unlock()
 	}
-	conn, listeners := st.c.cfg.Data, st.c.NewUnstored()
+	conn, listeners := st.c.cfg.Broker.Data, st.c.NewUnstored()
 	over := st.sends.remove(func(u *unacked) bool {
 		subject := u.what.(*batch).msgs[0].Subject
 		return !slices.ContainsFunc(subjects, func(kept string) bool { return router.Covers(kept, subject) })
@@ -327,7 +327,7 @@ func (c *Client) Marks() map[string]uint64 {
 // marked says that the mark holds, so that messages may be pulled. A stream of one replica keeps delivery counts late:
 // after an interruption its last sequence is the mark. With more replicas the server's own count suffices.
 func (st *Stream) marked() bool {
-	return !st.c.cfg.External() || st.Mark.replicas.Load() > 1 || st.Mark.holds.Load() == st.c.cfg.Control.Generation()+firstLink
+	return !st.c.cfg.Broker.External() || st.Mark.replicas.Load() > 1 || st.Mark.holds.Load() == st.c.cfg.Broker.Control.Generation()+firstLink
 }
 
 // interrupted says that the stream's server may be another one from now on, or another run of it.
@@ -341,7 +341,7 @@ func (st *Stream) remark() {
 	st.c.Launch(func() {
 		defer st.each(subscriber.Wake)
 		defer st.marking.Store(false)
-		generation := st.c.cfg.Control.Generation()
+		generation := st.c.cfg.Broker.Control.Generation()
 		ctx, cancel := st.c.Within(checkTimeout)
 		defer cancel()
 		info, err := st.Seen(ctx)

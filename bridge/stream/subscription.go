@@ -67,7 +67,7 @@ func (c *Consumer) verify() error {
 	}
 	ctx, cancel := b.Within(checkTimeout)
 	defer cancel()
-	there, err := b.cfg.JS.Consumer(ctx, c.Source.Name, c.Name)
+	there, err := b.cfg.Broker.JS.Consumer(ctx, c.Source.Name, c.Name)
 	if err == nil && !c.Born.IsZero() && !there.CachedInfo().Created.Equal(c.Born) {
 		return c.lost // Another one of its name, perhaps to another destination.
 	}
@@ -313,7 +313,7 @@ func (s *Subscription) take(m *nats.Msg) {
 // overdue says whether JetStream should have removed a message by now: after a start it takes a moment until it looks.
 // The clock of an external server may be another one.
 func (s *Subscription) overdue(m *nats.Msg, x *message.Stored) bool {
-	if s.c.cfg.External() {
+	if s.c.cfg.Broker.External() {
 		return false
 	}
 	end := x.TTLEnd(m.Header)
@@ -337,7 +337,7 @@ func (s *Subscription) tick(now time.Time) {
 	}
 	s.keepPin()
 	for _, d := range keep {
-		if err := s.c.cfg.Control.Publish(d.Reply, progressPayload); err != nil {
+		if err := s.c.cfg.Broker.Control.Publish(d.Reply, progressPayload); err != nil {
 			return // NATS is away; what is held may come again, flagged.
 		}
 	}

@@ -17,7 +17,7 @@ import (
 type Unstored struct{ sends resender }
 
 // NewUnstored returns an Unstored. It needs no end.
-func (c *Client) NewUnstored() *Unstored { return &Unstored{resender{c: c, conn: c.cfg.Data}} }
+func (c *Client) NewUnstored() *Unstored { return &Unstored{resender{c: c, conn: c.cfg.Broker.Data}} }
 
 // Flush calls done when the server has every message before this call that was not dropped.
 func (p *Unstored) Flush(done func(error)) { p.confirm(nil, done) }

@@ -25,7 +25,7 @@ func (s *Server) accept(l net.Listener) {
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err != nil:
-			s.crowd.about(s.log, netip.Addr{}).Error("accept failed", "err", err)
+			s.logLimiter.Logger(s.log, netip.Addr{}).Error("accept failed", "err", err)
 			time.Sleep(acceptPause)
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/loglimit"
 )
 
 // connect is the handshake. The order is DESIGN section 6's: version, NATS, connection limit, authentication and that user's
@@ -82,7 +83,7 @@ func (c *conn) open(version frame.Version, wish frame.Heartbeat, login string) e
 	c.out.keep(frame.Connected, 1, append(appendMetadata(b, c.metadata), "\n\x00\n"...))
 	c.mu.Unlock()
 	c.kick()
-	c.audit.Info(clientConnected, "session", c.session, "identity", printable(c.identity), "version", version.String(), "transport", c.via.String())
+	c.audit.Info(loglimit.ClientConnected, "session", c.session, "identity", printable(c.identity), "version", version.String(), "transport", c.via.String())
 	return nil
 }
 

@@ -4,13 +4,15 @@ import (
 	"errors"
 	"io"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/internal/loglimit"
 )
 
 // logEnd logs how the session ended; not earlier, since a log may block and locks were held.
 func (c *conn) logEnd(why error) {
 	c.logFault(why)
 	if !c.connected {
-		c.log.Debug(clientDisconnected, "cause", why.Error())
+		c.log.Debug(loglimit.ClientDisconnected, "cause", why.Error())
 		return
 	}
 	reason := endReason(why)
@@ -26,7 +28,7 @@ func (c *conn) logEnd(why error) {
 			end = append(end, "close_code", code, "close_text", printable(text))
 		}
 	}
-	c.audit.Info(clientDisconnected, end...)
+	c.audit.Info(loglimit.ClientDisconnected, end...)
 }
 
 // logFault logs the fault that the client was told of, if there is one.

@@ -23,7 +23,7 @@ func (s *Server) guarded(next http.Handler) (http.Handler, error) {
 		g.Authenticate = func(ctx context.Context, token string, from netip.Addr) (string, bool, error) {
 			name, role, err := operators.Authenticate(ctx, token, from)
 			if err != nil {
-				s.crowd.about(s.log, from).Warn("an operator was refused", "remote", from.String())
+				s.logLimiter.Logger(s.log, from).Warn("an operator was refused", "remote", from.String())
 			}
 			return name, role == auth.RoleOperate, err
 		}

@@ -127,7 +127,7 @@ func (s *Server) welcomes() bool { return s.running() && !s.draining.Load() }
 // logAbout is the log for what a request causes.
 func (s *Server) logAbout(r *http.Request) *slog.Logger {
 	from, _ := netip.ParseAddrPort(r.RemoteAddr) // Not valid for a listener of the program without addresses.
-	return s.crowd.about(s.log, from.Addr()).With("remote", r.RemoteAddr)
+	return s.logLimiter.Logger(s.log, from.Addr()).With("remote", r.RemoteAddr)
 }
 
 // handshakeOf is what a login needs of a request, which may be nil.

@@ -11,6 +11,7 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/internal/loglimit"
 )
 
 // refreshDestination takes a new token (DESIGN section 6); it is no destination of section 2.
@@ -31,13 +32,13 @@ func (s *Server) newLogins() error {
 	cfg.Logger, cfg.Changed = s.log, s.usersChanged
 	var err error
 	s.logins, err = auth.New(cfg)
-	s.damper, s.repeats = auth.NewDamper(), auth.NewRepeats(s.turnedAwayMore)
+	s.damper, s.authFailureLimiter = auth.NewDamper(), loglimit.New(1, s.turnedAwayMore)
 	return err
 }
 
 // turnedAwayMore tells of refused logins that turnAway did not tell of.
-func (s *Server) turnedAwayMore(r auth.Repeated) {
-	s.audit.Warn("client.auth_failed", "remote", remoteOf(r), "code", r.Code, "repeated", r.Count)
+func (s *Server) turnedAwayMore(r loglimit.Summary) {
+	s.audit.Warn("client.auth_failed", "remote", r.Remote(), "code", r.Event, "repeated", r.Count)
 }
 
 // login finds out who sent a CONNECT, and what he may do. The host program's own sessions are who they say.
@@ -128,7 +129,7 @@ func (c *conn) turnAway(cause error) error {
 		code, reason = refused.Code, refused.Reason
 	}
 	c.srv.metrics.LoginRefused(code)
-	if c.srv.repeats.Refused(c.address(), code) {
+	if c.srv.authFailureLimiter.Allow(c.address(), code) {
 		c.audit.Warn("client.auth_failed", "session", c.session, "code", code, "reason", printable(reason))
 	}
 	if delay := c.srv.damper.Refused(c.address()); delay > 0 {

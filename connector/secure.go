@@ -47,7 +47,7 @@ func (l AdminListener) socket() socket {
 // bind opens a socket, with TLS where it has a certificate.
 func (s *Server) bind(at socket) (net.Listener, error) {
 	log := s.log.With("listener", at.name)
-	about := func(nc net.Conn) *slog.Logger { return s.crowd.about(log, addressOf(nc)) }
+	about := func(nc net.Conn) *slog.Logger { return s.logLimiter.Logger(log, addressOf(nc)) }
 	var secure *listen.TLS
 	if at.files.Certificate != "" {
 		var err error

@@ -25,6 +25,7 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/internal/loglimit"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/connector/internal/pressure"
 	"github.com/natstomp/natstomp/connector/logqueue"
@@ -64,12 +65,12 @@ type Server struct {
 	sockJS      *listen.SockJS // on the mux of the host program
 	redo        *redo.Redo
 
-	audit   *slog.Logger
-	logins  *auth.Service
-	damper  *auth.Damper
-	repeats *auth.Repeats
+	audit              *slog.Logger
+	logins             *auth.Service
+	damper             *auth.Damper
+	authFailureLimiter *loglimit.Limiter
 
-	crowd, auditCrowd *crowd // bound what clients cause in log and audit
+	logLimiter, auditLimiter *loglimit.ClientLimiter // limit the records that clients cause in log and audit
 
 	rights *authz.Authorizer // nil: everything is allowed to everybody
 	policy *authz.File       // nil without authz.policy
@@ -147,7 +148,7 @@ func New(cfg Config) (*Server, error) {
 		s.audit = s.queued(cfg.Audit)
 	}
 	s.audit = s.audit.With("stream", "audit")
-	s.crowd, s.auditCrowd = newCrowd(s.log), newCrowd(s.audit)
+	s.logLimiter, s.auditLimiter = loglimit.NewClientLimiter(s.log), loglimit.NewClientLimiter(s.audit)
 	if err := errors.Join(s.newLogins(), s.newRights()); err != nil {
 		return nil, err
 	}
@@ -347,9 +348,9 @@ func (s *Server) Shutdown(ctx context.Context) error {
 // joinAll waits for what the server has started, after the end of the sessions and of the listeners.
 func (s *Server) joinAll() {
 	s.wg.Wait()
-	s.repeats.Stop()
-	s.crowd.Stop()
-	s.auditCrowd.Stop()
+	s.authFailureLimiter.Stop()
+	s.logLimiter.Stop()
+	s.auditLimiter.Stop()
 }
 
 // endSessions ends all sessions and returns when they are over. The error says that some had to be cut.

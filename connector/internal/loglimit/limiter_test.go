@@ -1,4 +1,4 @@
-package auth_test
+package loglimit_test
 
 import (
 	"net/netip"
@@ -8,22 +8,22 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/internal/loglimit"
 )
 
 // told is what a Repeats has told.
 type told struct {
 	mu  sync.Mutex
-	all []auth.Repeated
+	all []loglimit.Summary
 }
 
-func (l *told) tell(r auth.Repeated) {
+func (l *told) tell(r loglimit.Summary) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.all = append(l.all, r)
 }
 
-func (l *told) take() []auth.Repeated {
+func (l *told) take() []loglimit.Summary {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := l.all
@@ -31,7 +31,7 @@ func (l *told) take() []auth.Repeated {
 	return all
 }
 
-func want(t *testing.T, l *told, when string, want ...auth.Repeated) {
+func want(t *testing.T, l *told, when string, want ...loglimit.Summary) {
 	t.Helper()
 	if got := l.take(); !reflect.DeepEqual(got, want) {
 		t.Errorf("%s: got %v, want %v", when, got, want)
@@ -43,27 +43,27 @@ func want(t *testing.T, l *told, when string, want ...auth.Repeated) {
 func TestFR107OneLineAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l told
-		r := auth.NewRepeats(l.tell)
+		r := loglimit.New(1, l.tell)
 		from := netip.MustParseAddr("192.0.2.1")
-		if !r.Refused(from, auth.CodeExpired) {
+		if !r.Allow(from, "expired") {
 			t.Error("the first one is not told")
 		}
 		for range 3 * 10 { // 3 minutes.
 			time.Sleep(6*time.Second - time.Millisecond)
-			if r.Refused(from, auth.CodeExpired) {
+			if r.Allow(from, "expired") {
 				t.Error("one more is told at once")
 			}
 		}
 		synctest.Wait()
-		want(t, &l, "3 minutes of it", auth.Repeated{From: from, Code: auth.CodeExpired, Count: 10},
-			auth.Repeated{From: from, Code: auth.CodeExpired, Count: 10})
+		want(t, &l, "3 minutes of it", loglimit.Summary{From: from, Event: "expired", Count: 10},
+			loglimit.Summary{From: from, Event: "expired", Count: 10})
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		want(t, &l, "its end", auth.Repeated{From: from, Code: auth.CodeExpired, Count: 10})
+		want(t, &l, "its end", loglimit.Summary{From: from, Event: "expired", Count: 10})
 		time.Sleep(10 * time.Minute)
 		synctest.Wait()
 		want(t, &l, "silence")
-		if !r.Refused(from, auth.CodeExpired) {
+		if !r.Allow(from, "expired") {
 			t.Error("one of another day is not told")
 		}
 		r.Stop()
@@ -71,24 +71,24 @@ func TestFR107OneLineAMinute(t *testing.T) {
 	})
 }
 
-// TestRepeatsAreOfOneSourceAndCode: another address, and another reason, are told by themselves.
+// TestRepeatsAreOfOneSourceAndEvent: another address, and another reason, are told by themselves.
 func TestRepeatsAreOfOneSourceAndCode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l told
-		r := auth.NewRepeats(l.tell)
+		r := loglimit.New(1, l.tell)
 		for _, tt := range []struct {
 			from, code string
 			now        bool
 		}{
-			{"192.0.2.1", auth.CodeExpired, true},
-			{"192.0.2.1", auth.CodePasscode, true},
-			{"192.0.2.2", auth.CodeExpired, true},
-			{"::ffff:192.0.2.2", auth.CodeExpired, false},
-			{"2001:db8::1", auth.CodeExpired, true},
-			{"2001:db8::2", auth.CodeExpired, false}, // One host has a whole /64.
-			{"2001:db8:0:1::1", auth.CodeExpired, true},
+			{"192.0.2.1", "expired", true},
+			{"192.0.2.1", "passcode", true},
+			{"192.0.2.2", "expired", true},
+			{"::ffff:192.0.2.2", "expired", false},
+			{"2001:db8::1", "expired", true},
+			{"2001:db8::2", "expired", false}, // One host has a whole /64.
+			{"2001:db8:0:1::1", "expired", true},
 		} {
-			if now := r.Refused(netip.MustParseAddr(tt.from), tt.code); now != tt.now {
+			if now := r.Allow(netip.MustParseAddr(tt.from), tt.code); now != tt.now {
 				t.Errorf("%s, %s: got %v", tt.from, tt.code, now)
 			}
 		}
@@ -106,12 +106,12 @@ func TestRepeatsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const attackers = 50_000
 		var l told
-		r := auth.NewRepeats(l.tell)
+		r := loglimit.New(1, l.tell)
 		lines := 0
 		from := netip.MustParseAddr("10.0.0.0")
 		for range attackers {
 			from = from.Next()
-			if r.Refused(from, auth.CodePasscode) {
+			if r.Allow(from, "passcode") {
 				lines++
 			}
 		}
@@ -119,8 +119,8 @@ func TestRepeatsAreBounded(t *testing.T) {
 			t.Errorf("got %d lines at once", lines)
 		}
 		r.Stop()
-		want(t, &l, "the others", auth.Repeated{Code: auth.CodePasscode, Count: attackers - lines})
-		if !r.Refused(from, auth.CodePasscode) {
+		want(t, &l, "the others", loglimit.Summary{Event: "passcode", Count: attackers - lines})
+		if !r.Allow(from, "passcode") {
 			t.Error("after Stop nobody is told")
 		}
 	})
@@ -131,15 +131,15 @@ func TestRepeatsAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const free = 3
 		var l told
-		r := auth.NewRepeatsAfter(free, l.tell)
+		r := loglimit.New(free, l.tell)
 		from := netip.MustParseAddr("192.0.2.1")
 		come := func(when string, count, lines int) {
 			t.Helper()
 			for n := range count {
-				if busy := r.Busy(from, "x"); busy != (n >= lines) {
+				if busy := r.IsLimited(from, "x"); busy != (n >= lines) {
 					t.Errorf("%s, event %d: busy is %v", when, n, busy)
 				}
-				if now := r.Refused(from, "x"); now != (n < lines) {
+				if now := r.Allow(from, "x"); now != (n < lines) {
 					t.Errorf("%s, event %d: told is %v", when, n, now)
 				}
 			}
@@ -149,11 +149,11 @@ func TestRepeatsAfter(t *testing.T) {
 		come("ordinary", free, free)
 		want(t, &l, "ordinary")
 		come("a flood", 100, free)
-		want(t, &l, "a flood", auth.Repeated{From: from, Code: "x", Count: 100 - free})
+		want(t, &l, "a flood", loglimit.Summary{From: from, Event: "x", Count: 100 - free})
 		come("the flood goes on", 100, 0)
-		want(t, &l, "the flood goes on", auth.Repeated{From: from, Code: "x", Count: 100})
+		want(t, &l, "the flood goes on", loglimit.Summary{From: from, Event: "x", Count: 100})
 		come("it ends", free-1, 0)
-		want(t, &l, "it ends", auth.Repeated{From: from, Code: "x", Count: free - 1})
+		want(t, &l, "it ends", loglimit.Summary{From: from, Event: "x", Count: free - 1})
 		come("ordinary again", free, free)
 		want(t, &l, "ordinary again")
 		r.Stop()

@@ -1,0 +1,153 @@
+// Package loglimit limits the log records that clients can cause, so that a flood of connections or failed logins does
+// not flood the log. Events above the limit are counted and logged as one summary per minute.
+package loglimit
+
+import (
+	"net/netip"
+	"sync"
+	"time"
+)
+
+const (
+	// summaryInterval is how often the suppressed events of one source are summarized.
+	summaryInterval = time.Minute
+	// maxCounters bounds the memory of a Limiter. Beyond it, all new sources share one counter per event name.
+	maxCounters = 10_000
+)
+
+// Limiter decides which events are logged. For each pair of source address and event name it allows the first few
+// events, and then reports once a minute how many more it suppressed. It is safe for concurrent use.
+type Limiter struct {
+	burst     int
+	onSummary func(Summary)
+
+	mu       sync.Mutex
+	stopped  bool                    // guarded by mu
+	counters map[counterKey]*counter // guarded by mu
+}
+
+// Summary describes the events of one source that were suppressed since the previous summary.
+type Summary struct {
+	// From is the source address, or its /64 network for IPv6. It is the zero Addr for events without an address and
+	// for the counter that sources share once the Limiter is full.
+	From netip.Addr
+	// Event is the name that was passed to Allow, such as a log message or the code of a failed login.
+	Event string
+	// Count is the number of suppressed events.
+	Count int
+}
+
+// Remote returns the source in the form used for the "remote" log attribute.
+func (s Summary) Remote() string {
+	if !s.From.IsValid() {
+		return "others"
+	}
+	return s.From.String()
+}
+
+type counterKey struct {
+	from  netip.Addr
+	event string
+}
+
+// counter holds the event counts of one counterKey for the current interval.
+type counter struct {
+	total      int // events in this interval, allowed or suppressed
+	allowance  int // events that may still be logged
+	suppressed int // events that the next summary reports
+	timer      *time.Timer
+}
+
+// New returns a Limiter that allows the first burst events of each source and event name. A source gets a new allowance
+// after a minute in which it had no suppressed events, or fewer than burst events in total.
+//
+// The Limiter calls onSummary from a timer goroutine, never concurrently for the same source and event name.
+func New(burst int, onSummary func(Summary)) *Limiter {
+	return &Limiter{burst: burst, onSummary: onSummary, counters: make(map[counterKey]*counter)}
+}
+
+// Allow records an event and reports whether the caller should log it. If not, the event is included in a summary
+// within a minute.
+func (l *Limiter) Allow(from netip.Addr, event string) bool {
+	key := counterKey{sourceNetwork(from), event}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.stopped {
+		return true // No summary will follow, so a suppressed event would be lost.
+	}
+	if _, ok := l.counters[key]; !ok && len(l.counters) >= maxCounters {
+		key.from = netip.Addr{}
+	}
+	c := l.counters[key]
+	if c == nil {
+		c = &counter{allowance: l.burst, timer: time.AfterFunc(summaryInterval, func() { l.finishInterval(key) })}
+		l.counters[key] = c
+	}
+	c.total++
+	if c.allowance > 0 {
+		c.allowance--
+		return true
+	}
+	c.suppressed++
+	return false
+}
+
+// IsLimited reports whether the next such event would be suppressed. It does not record an event.
+func (l *Limiter) IsLimited(from netip.Addr, event string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	c := l.counters[counterKey{sourceNetwork(from), event}]
+	return c != nil && c.allowance == 0
+}
+
+// finishInterval reports the suppressed events of key. It then starts another interval if the flood continues, and
+// removes the counter otherwise.
+func (l *Limiter) finishInterval(key counterKey) {
+	l.mu.Lock()
+	c, suppressed, floodOver := l.counters[key], 0, true
+	if c != nil {
+		suppressed, floodOver = c.suppressed, c.suppressed == 0 || c.total < l.burst
+		c.total, c.allowance, c.suppressed = 0, 0, 0
+	}
+	if floodOver {
+		delete(l.counters, key)
+	}
+	l.mu.Unlock()
+	if suppressed > 0 {
+		l.onSummary(Summary{From: key.from, Event: key.event, Count: suppressed})
+	}
+	l.mu.Lock()
+	if !floodOver && !l.stopped {
+		c.timer.Reset(summaryInterval)
+	}
+	l.mu.Unlock()
+}
+
+// Stop reports all pending summaries and stops the timers. After Stop, Allow always returns true.
+func (l *Limiter) Stop() {
+	l.mu.Lock()
+	l.stopped = true
+	counters := l.counters
+	l.counters = nil
+	l.mu.Unlock()
+	for key, c := range counters {
+		c.timer.Stop()
+		if c.suppressed > 0 {
+			l.onSummary(Summary{From: key.from, Event: key.event, Count: c.suppressed})
+		}
+	}
+}
+
+// sourceNetwork returns an IPv4 address unchanged and the /64 network of an IPv6 address, because a single host
+// usually controls a whole /64.
+func sourceNetwork(addr netip.Addr) netip.Addr {
+	addr = addr.Unmap().WithZone("")
+	if !addr.Is6() {
+		return addr
+	}
+	prefix, err := addr.Prefix(64)
+	if err != nil {
+		return addr
+	}
+	return prefix.Addr()
+}

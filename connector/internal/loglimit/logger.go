@@ -1,0 +1,103 @@
+package loglimit
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"sync/atomic"
+	"time"
+)
+
+// The log messages for the start and the end of a session. A ClientLimiter writes or suppresses them as a pair.
+const (
+	ClientConnected    = "client.connected"
+	ClientDisconnected = "client.disconnected"
+)
+
+const (
+	// recordBurst is the number of records with the same message that one address may cause in a minute.
+	recordBurst = 30
+	// longSessionAge is the session age from which the disconnect is always logged.
+	longSessionAge = time.Minute
+)
+
+// ClientLimiter limits the records that clients cause in one log. It allows 30 records a minute per client address and
+// message, and then logs one summary a minute.
+type ClientLimiter struct{ limiter *Limiter }
+
+// NewClientLimiter returns a ClientLimiter that writes its summaries to log.
+func NewClientLimiter(log *slog.Logger) *ClientLimiter {
+	return &ClientLimiter{New(recordBurst, func(s Summary) {
+		log.Warn(s.Event, "remote", s.Remote(), "repeated", s.Count)
+	})}
+}
+
+// Logger wraps log for the records about one client, whose session starts now. Pass the zero Addr for records that no
+// client address caused. On a nil ClientLimiter, Logger returns log unchanged.
+func (c *ClientLimiter) Logger(log *slog.Logger, from netip.Addr) *slog.Logger {
+	if c == nil {
+		return log
+	}
+	return slog.New(&handler{log.Handler(), &session{limiter: c.limiter, from: from, started: time.Now()}})
+}
+
+// Stop logs all pending summaries. Later records are not limited.
+func (c *ClientLimiter) Stop() { c.limiter.Stop() }
+
+// session is the state shared by a client's logger and all loggers derived from it.
+type session struct {
+	limiter       *Limiter
+	from          netip.Addr
+	started       time.Time
+	connectLogged atomic.Bool
+}
+
+// allow reports whether r should be written. A short session counts as one event, at its disconnect, and its disconnect
+// is written only if its connect was.
+func (s *session) allow(r slog.Record) bool {
+	switch {
+	case r.Level < slog.LevelInfo: // Debug records are never limited.
+		return true
+	case r.Message == ClientConnected:
+		s.connectLogged.Store(!s.limiter.IsLimited(s.from, ClientConnected))
+		return s.connectLogged.Load()
+	case r.Message == ClientDisconnected:
+		if r.Time.Sub(s.started) >= longSessionAge {
+			return true // Short sessions from the same address must not hide the end of a long one.
+		}
+		s.limiter.Allow(s.from, ClientConnected)
+		return s.connectLogged.Load()
+	}
+	return s.limiter.Allow(s.from, r.Message)
+}
+
+// handler is a slog.Handler that passes on only the records that its session allows.
+type handler struct {
+	next slog.Handler
+	*session
+}
+
+var _ slog.Handler = (*handler)(nil)
+
+// Enabled implements slog.Handler.
+func (h *handler) Enabled(ctx context.Context, level slog.Level) bool {
+	return h.next.Enabled(ctx, level)
+}
+
+// WithAttrs implements slog.Handler.
+func (h *handler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return &handler{h.next.WithAttrs(attrs), h.session}
+}
+
+// WithGroup implements slog.Handler.
+func (h *handler) WithGroup(name string) slog.Handler {
+	return &handler{h.next.WithGroup(name), h.session}
+}
+
+// Handle implements slog.Handler.
+func (h *handler) Handle(ctx context.Context, r slog.Record) error {
+	if !h.allow(r) {
+		return nil
+	}
+	return h.next.Handle(ctx, r)
+}

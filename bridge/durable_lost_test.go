@@ -72,7 +72,7 @@ func TestDurableDeletedInAnOutage(t *testing.T) {
 		away, there := newRemote(t, srv, store), newRemote(t, srv, store)
 		id := bridge.DurableID{Identity: "me", Name: "n"}
 		s, c := away.fullAt("/topic-store/a", id)
-		away.link.breakDown()
+		away.link.Disconnect()
 		away.noticed()
 		there.deletes("/topic-store/a", id)
 		if again {
@@ -80,7 +80,7 @@ func TestDurableDeletedInAnOutage(t *testing.T) {
 			there.attach("/topic-store/b", id, nil, other).Stop(other.takeHeld)
 			there.rig.stored("/topic-store/b", "secret")
 		}
-		away.link.restore()
+		away.link.Restore()
 		c.wantLost(t, s)
 		if len(c.got) > 0 {
 			t.Errorf("got %q of another destination", <-c.got)

@@ -24,12 +24,12 @@ func TestPubAcksLost(t *testing.T) {
 	results := make(chan error, 1_000)
 	n.begin("/queue/acks", 0, 1, results)
 	all(t, results, 1)
-	n.link.deaf.Store(true)
+	n.link.DropResponses()
 	n.begin("/queue/acks", 1, 500, results)
 	n.stored(stream, 500)
-	n.link.breakDown()
+	n.link.Disconnect()
 	n.begin("/queue/acks", 500, 600, results)
-	n.link.restore()
+	n.link.Restore()
 	n.begin("/queue/acks", 600, 700, results)
 	all(t, results, 699)
 	n.inOrder(stream, 700)
@@ -50,11 +50,11 @@ func TestBatchAckLost(t *testing.T) {
 	for i := range 5 {
 		sends = append(sends, bridge.Send{Route: route, Body: []byte(strconv.Itoa(i + 1))})
 	}
-	n.link.deaf.Store(true)
+	n.link.DropResponses()
 	n.SendBatch(sends, func(err error) { results <- err })
 	n.stored(stream, 6)
-	n.link.breakDown()
-	n.link.restore()
+	n.link.Disconnect()
+	n.link.Restore()
 	all(t, results, 1)
 	n.inOrder(stream, 6)
 }
@@ -66,14 +66,14 @@ func TestLinkDownAndUp(t *testing.T) {
 	results := make(chan error, 1_000)
 	n.begin("/queue/down", 0, 1, results)
 	all(t, results, 1)
-	n.link.breakDown()
+	n.link.Disconnect()
 	n.begin("/queue/down", 1, 200, results)
 	select {
 	case err := <-results:
 		t.Fatalf("a result while the link is down: %v", err)
 	case <-time.After(100 * time.Millisecond):
 	}
-	n.link.restore()
+	n.link.Restore()
 	all(t, results, 199)
 	n.inOrder(stream, 200)
 }
@@ -89,8 +89,8 @@ func TestLinkFlaps(t *testing.T) {
 	}
 	for range 8 {
 		all(t, results, 50)
-		n.link.breakDown()
-		n.link.restore()
+		n.link.Disconnect()
+		n.link.Restore()
 	}
 	wg.Wait()
 	all(t, results, producers*count-8*50)
@@ -124,13 +124,13 @@ func TestTopicsOverABrokenLink(t *testing.T) {
 	}
 	put("1", true)
 	all(t, results, 1)
-	n.link.breakDown()
+	n.link.Disconnect()
 	n.noticed()
 	put("2", true)
 	put("dropped", false)
 	put("3", true)
 	s.Flush(func(err error) { results <- err })
-	n.link.restore()
+	n.link.Restore()
 	all(t, results, 3)
 	put("4", false)
 	for _, want := range []string{"1", "2", "3", "4"} {
@@ -157,7 +157,7 @@ func TestConfirmationLost(t *testing.T) {
 	if err := n.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	n.link.deaf.Store(true)
+	n.link.DropResponses()
 	results := make(chan error, 1)
 	s := n.NewSender()
 	if err := s.Topic(n.route("/topic/t", router.Send), nil, []byte("x"), "", func(err error) { results <- err }); err != nil {
@@ -166,13 +166,13 @@ func TestConfirmationLost(t *testing.T) {
 	if _, err := sub.NextMsg(patience); err != nil {
 		t.Fatal(err)
 	}
-	n.link.breakDown()
+	n.link.Disconnect()
 	select {
 	case err := <-results:
 		t.Fatalf("a result although nothing confirmed it: %v", err)
 	case <-time.After(100 * time.Millisecond):
 	}
-	n.link.restore()
+	n.link.Restore()
 	all(t, results, 1)
 	if _, err := sub.NextMsg(patience); err != nil {
 		t.Errorf("it was not sent again: %v", err)
@@ -185,7 +185,7 @@ func TestPublishTimeoutOfAnOutage(t *testing.T) {
 	results := make(chan error, 2)
 	n.begin("/queue/late", 0, 1, results)
 	all(t, results, 1)
-	n.link.breakDown()
+	n.link.Disconnect()
 	n.begin("/queue/late", 1, 2, results)
 	if err := outcome(t, "the queue", results); !errors.Is(err, stream.ErrTimeout) {
 		t.Errorf("queue: got %v, want %v", err, stream.ErrTimeout)
@@ -197,7 +197,7 @@ func TestPublishTimeoutOfAnOutage(t *testing.T) {
 	if err := outcome(t, "the topic", results); !errors.Is(err, stream.ErrTimeout) {
 		t.Errorf("topic: got %v, want %v", err, stream.ErrTimeout)
 	}
-	n.link.restore()
+	n.link.Restore()
 	eventually(t, "a message after the outage", func() (got, want any) {
 		n.begin("/queue/late", 2, 3, results)
 		return outcome(t, "the queue", results), nil
@@ -210,7 +210,7 @@ func TestAbandon(t *testing.T) {
 	results := make(chan error, 10)
 	n.begin("/queue/stop", 0, 1, results)
 	all(t, results, 1)
-	n.link.breakDown()
+	n.link.Disconnect()
 	n.begin("/queue/stop", 1, 4, results)
 	if err := n.NewSender().Topic(n.route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
 		t.Fatal(err)
@@ -238,19 +238,19 @@ func TestBrowseOverAnOutage(t *testing.T) {
 	for i := range count {
 		switch i {
 		case 10:
-			n.link.breakDown()
+			n.link.Disconnect()
 			n.noticed()
 		case 20:
-			n.link.deaf.Store(true)
+			n.link.DropResponses()
 		}
 		l.more(2 * octets)
 		look.Wake()
 		switch i {
 		case 10:
-			n.link.restore()
+			n.link.Restore()
 		case 20:
-			n.link.breakDown()
-			n.link.restore()
+			n.link.Disconnect()
+			n.link.Restore()
 		}
 		tail := l.next(t)
 		if _, body, _ := strings.Cut(tail, "\n\n"); !strings.HasPrefix(body, strconv.Itoa(i)+" ") {
@@ -291,15 +291,15 @@ func TestAcksOverABrokenLink(t *testing.T) {
 			}
 		}
 	}
-	n.link.deaf.Store(true)
+	n.link.DropResponses()
 	settle(n.Streams.Ack(stream.Delivery{Reply: "held.acked"}))
 	settle(n.Streams.Nack(stream.Delivery{Reply: "held.given-back"}, 0))
 	want("held.acked", "held.given-back")
-	n.link.breakDown()
+	n.link.Disconnect()
 	n.noticed()
 	settle(n.Streams.Nack(stream.Delivery{Reply: "held.nack-while-down"}, 0))
 	settle(n.Streams.Ack(stream.Delivery{Reply: "held.ack-while-down"}))
-	n.link.restore()
+	n.link.Restore()
 	want("held.nack-while-down", "held.ack-while-down")
 	settle(n.Streams.Ack(stream.Delivery{Reply: "held.later"}))
 	want("held.later")

@@ -149,13 +149,13 @@ func TestPullsResume(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	n.link.breakDown()
+	n.link.Disconnect()
 	n.noticed()
 	held := c.takeHeld()
 	if err := n.Streams.Ack(held[0]); err != nil {
 		t.Errorf("an ack during the outage: %v", err)
 	}
-	n.link.restore()
+	n.link.Restore()
 	s.Wake()
 	for _, want := range []string{"2", "3"} {
 		head, body := c.next(t)
@@ -196,13 +196,13 @@ func TestConfirmedAckOverAnOutage(t *testing.T) {
 	}
 	held := c.takeHeld()
 	results := make(chan error, 2)
-	n.link.deaf.Store(true)
+	n.link.DropResponses()
 	n.Streams.ConfirmAck(held[:1], func(err error) { results <- err })
 	n.stored(bridge.QueueStream("confirm"), 1)
-	n.link.breakDown()
+	n.link.Disconnect()
 	n.noticed()
 	n.Streams.ConfirmAck(held[1:], func(err error) { results <- err })
-	n.link.restore()
+	n.link.Restore()
 	all(t, results, 2)
 	n.stored(bridge.QueueStream("confirm"), 0)
 }

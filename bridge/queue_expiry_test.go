@@ -44,12 +44,12 @@ func TestQueueOfANodeThatDies(t *testing.T) {
 	s := dies.subscribe("/queue/x", c)
 	<-time.After(after * 3 / 4)
 	died := time.Now()
-	dies.link.breakDown()
+	dies.link.Disconnect()
 	comesTrue(t, "the queue is deleted", func() bool { return !stays.exists("x") })
 	if since := time.Since(died); since <= after/2 {
 		t.Errorf("deleted %v after its consumer was lost, want about %v", since, after)
 	}
-	dies.link.restore()
+	dies.link.Restore()
 	c.close()
 	s.Stop(c.takeHeld)
 }

@@ -2,12 +2,8 @@ package bridge_test
 
 import (
 	"context"
-	"io"
 	"log/slog"
-	"net"
 	"strconv"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,106 +14,13 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/faultproxy"
 )
-
-// link is the way to a server on TCP, which a test breaks.
-type link struct {
-	l    net.Listener
-	to   string
-	deaf atomic.Bool // what the server says is lost
-	wg   sync.WaitGroup
-
-	mu    sync.Mutex
-	down  bool                  // guarded by mu
-	conns map[net.Conn]struct{} // guarded by mu
-}
-
-func newLink(t *testing.T, to string) *link {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	k := &link{l: l, to: to, conns: map[net.Conn]struct{}{}}
-	k.wg.Go(k.accept)
-	t.Cleanup(func() {
-		_ = l.Close()
-		k.breakDown()
-		k.wg.Wait()
-	})
-	return k
-}
-
-func (k *link) accept() {
-	for {
-		c, err := k.l.Accept()
-		if err != nil {
-			return
-		}
-		s, err := net.Dial("tcp", k.to)
-		if err != nil || !k.add(c, s) {
-			_ = c.Close()
-			continue
-		}
-		k.wg.Go(func() {
-			_, _ = io.Copy(s, c) // Ends with either side.
-			_ = s.Close()
-		})
-		k.wg.Go(func() {
-			_, _ = io.Copy(ear{k, c}, s) // See above.
-			_ = c.Close()
-		})
-	}
-}
-
-// ear hears what the server says.
-type ear struct {
-	k *link
-	c net.Conn
-}
-
-func (e ear) Write(p []byte) (int, error) {
-	if e.k.deaf.Load() {
-		return len(p), nil
-	}
-	return e.c.Write(p)
-}
-
-func (k *link) add(conns ...net.Conn) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for _, c := range conns {
-		if k.down {
-			_ = c.Close()
-			continue
-		}
-		k.conns[c] = struct{}{}
-	}
-	return !k.down
-}
-
-// breakDown ends all connections and lets none be made until restore.
-func (k *link) breakDown() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.down = true
-	for c := range k.conns {
-		_ = c.Close()
-	}
-	clear(k.conns)
-}
-
-func (k *link) restore() {
-	k.deaf.Store(false)
-	k.mu.Lock()
-	k.down = false
-	k.mu.Unlock()
-}
 
 // remote is a bridge on an external NATS with a link of its own.
 type remote struct {
 	*rig
-	link   *link
+	link   *faultproxy.Proxy
 	broker *broker.Broker
 }
 
@@ -130,7 +33,7 @@ func externalServer(t *testing.T) *server.Server {
 // newRemote starts a bridge on srv.
 func newRemote(t *testing.T, srv *server.Server, change func(*bridge.Config)) *remote {
 	t.Helper()
-	n := &remote{rig: &rig{t: t}, link: newLink(t, srv.Addr().String())}
+	n := &remote{rig: &rig{t: t}, link: faultproxy.Start(t, srv.Addr().String())}
 	var err error
 	if n.router, err = router.New(router.DefaultConfig()); err != nil {
 		t.Fatal(err)
@@ -143,7 +46,7 @@ func newRemote(t *testing.T, srv *server.Server, change func(*bridge.Config)) *r
 		t.Fatal(err)
 	}
 	cfg := broker.DefaultConfig()
-	cfg.URL = n.link.l.Addr().String()
+	cfg.URL = n.link.Addr()
 	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)

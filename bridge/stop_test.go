@@ -19,7 +19,7 @@ func TestStopDoesNotWaitForASubscriptionInTheMaking(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.link.deaf.Store(true)
+	n.link.DropResponses()
 	ended := make(chan error, 1)
 	route := n.route("/topic-store/a", router.Subscribe)
 	go func() {

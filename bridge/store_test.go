@@ -376,12 +376,12 @@ func TestStoreMadeAnewInAnOutage(t *testing.T) {
 	r := newReader(10)
 	n.read("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
 	r.want(t, "v", "w")
-	n.link.breakDown()
+	n.link.Disconnect()
 	if err := n.js.DeleteStream(t.Context(), "STORE"); err != nil {
 		t.Fatal(err)
 	}
 	newRemote(t, srv, topicStore).rig.stored("/topic-store/a", "x", "y", "z")
-	n.link.restore()
+	n.link.Restore()
 	r.want(t, "x", "y", "z")
 }
 

@@ -28,10 +28,10 @@ func TestKeptTopicSentToWhileNATSIsAway(t *testing.T) {
 	results := make(chan error, 10)
 	n.begin("/topic/kept", 0, 1, results)
 	all(t, results, 1)
-	n.link.breakDown()
+	n.link.Disconnect()
 	n.noticed()
 	n.begin("/topic/kept", 1, 4, results)
-	n.link.restore()
+	n.link.Restore()
 	all(t, results, 3)
 	for i := range 4 {
 		eventually(t, "deliveries of message "+strconv.Itoa(i), func() (got, want any) {
@@ -54,7 +54,7 @@ func TestKeptTopicIsSeldomRepeated(t *testing.T) {
 		t.Fatal(err)
 	}
 	results := make(chan error, 1)
-	n.link.deaf.Store(true)
+	n.link.DropResponses()
 	begun := time.Now()
 	n.begin("/topic/kept", 0, 1, results)
 	for range 2 {
@@ -65,8 +65,8 @@ func TestKeptTopicIsSeldomRepeated(t *testing.T) {
 	if after := time.Since(begun); after < 4*time.Second {
 		t.Errorf("sent again after %v", after)
 	}
-	n.link.breakDown()
-	n.link.restore()
+	n.link.Disconnect()
+	n.link.Restore()
 	all(t, results, 1)
 }
 
@@ -78,9 +78,9 @@ func TestConfirmationOverAnotherLink(t *testing.T) {
 	if err := conn.Publish("x", nil); err != nil {
 		t.Fatal(err)
 	}
-	n.link.breakDown()
+	n.link.Disconnect()
 	n.noticed()
-	n.link.restore()
+	n.link.Restore()
 	eventually(t, "connected", func() (got, want any) { return conn.IsConnected(), true })
 	results := make(chan error, 2)
 	for link, want := range map[uint64]error{before: broker.ErrAway, conn.Generation(): nil} {

@@ -278,13 +278,13 @@ func TestTopicIsNoLongerKeptInAnOutage(t *testing.T) {
 		t.Fatal(err)
 	}
 	results := make(chan error, 10)
-	n.link.breakDown()
+	n.link.Disconnect()
 	n.noticed()
 	n.begin("/topic/a", 0, 3, results)
 	for _, st := range n.Streams.Known() {
 		st.SetSubjects(nil)
 	}
-	n.link.restore()
+	n.link.Restore()
 	all(t, results, 3)
 	for i := range 3 {
 		m, err := heard.NextMsg(patience)

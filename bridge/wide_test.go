@@ -49,9 +49,9 @@ func TestIdleSubscriptionOverABrokenLinkBesideAWideFilter(t *testing.T) {
 	n.untilPulls(1)
 	for i := range 3 {
 		before := n.Stats().Pulls
-		n.link.breakDown()
+		n.link.Disconnect()
 		n.noticed()
-		n.link.restore()
+		n.link.Restore()
 		n.untilPulls(before + 1)
 		if err := n.send("/queue/idle", fmt.Sprint(i)); err != nil {
 			t.Fatal(err)

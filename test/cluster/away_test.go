@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/faultproxy"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
@@ -199,8 +200,8 @@ func TestStopWithoutNATS(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			n := single(t, "")
-			p := newProxy(t, "127.0.0.1:"+strconv.Itoa(n.port))
-			srv := testserver.Start(t, "--nats-url", p.url())
+			p := faultproxy.Start(t, "127.0.0.1:"+strconv.Itoa(n.port))
+			srv := testserver.Start(t, "--nats-url", p.URL())
 			c := rig.Connect(t, srv.TCPAddr)
 			c.SendFrameWithReceipt(rig.Send("/queue/stop", "x"))
 			c.SendFrame(rig.Subscribe("s", "/queue/stop", "ack", "client"))
@@ -216,7 +217,7 @@ func TestStopWithoutNATS(t *testing.T) {
 				waiting[rig.Connect(t, srv.TCPAddr)] = f
 			}
 			if hang {
-				p.hang()
+				p.Pause()
 			} else {
 				n.stop()
 				away(t, srv)

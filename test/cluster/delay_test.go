@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/faultproxy"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
@@ -18,8 +19,8 @@ func TestDelayOverCutLinks(t *testing.T) {
 	t.Parallel()
 	const messages, step = 120, 40 * time.Millisecond
 	n := single(t, "")
-	p := newProxy(t, "127.0.0.1:"+strconv.Itoa(n.port))
-	srv := testserver.Start(t, "--nats-url", p.url())
+	p := faultproxy.Start(t, "127.0.0.1:"+strconv.Itoa(n.port))
+	srv := testserver.Start(t, "--nats-url", p.URL())
 	pub, sub := rig.Connect(t, srv.TCPAddr), rig.Connect(t, srv.TCPAddr)
 	for i := range messages {
 		delay := time.Second + time.Duration(i)*step
@@ -30,14 +31,14 @@ func TestDelayOverCutLinks(t *testing.T) {
 		whole := time.NewTimer(500 * time.Millisecond)
 		<-whole.C
 		// Short enough for what hangs to arrive after all, and long enough for it to be sent again.
-		cut, length := p.hang, 900*time.Millisecond
+		cut, length := p.Pause, 900*time.Millisecond
 		if i%2 == 1 {
-			cut, length = p.sever, 100*time.Millisecond
+			cut, length = p.DisconnectAndPause, 100*time.Millisecond
 		}
 		cut()
 		healed := time.NewTimer(length)
 		<-healed.C // The length of the cut is what the test is about.
-		p.heal()
+		p.Restore()
 	}
 	places := map[string]string{}
 	for len(places) < messages {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/test/faultproxy"
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
@@ -41,18 +42,18 @@ func TestLinkCut(t *testing.T) {
 	for _, cut := range []struct {
 		name string
 		d    time.Duration
-		how  func(*proxy)
+		how  func(*faultproxy.Proxy)
 	}{
-		{"severed", time.Second, (*proxy).sever},
-		{"severed for long", 10 * time.Second, (*proxy).sever},
-		{"hanging", time.Second, (*proxy).hang},
-		{"hanging for long", 10 * time.Second, (*proxy).hang},
+		{"severed", time.Second, (*faultproxy.Proxy).DisconnectAndPause},
+		{"severed for long", 10 * time.Second, (*faultproxy.Proxy).DisconnectAndPause},
+		{"hanging", time.Second, (*faultproxy.Proxy).Pause},
+		{"hanging for long", 10 * time.Second, (*faultproxy.Proxy).Pause},
 	} {
 		t.Run(cut.name, func(t *testing.T) {
 			t.Parallel()
 			n := single(t, "")
-			p := newProxy(t, "127.0.0.1:"+strconv.Itoa(n.port))
-			srv := testserver.Start(t, "--nats-url", p.url())
+			p := faultproxy.Start(t, "127.0.0.1:"+strconv.Itoa(n.port))
+			srv := testserver.Start(t, "--nats-url", p.URL())
 			l := newLoad("/queue/cut")
 			l.produce(t, srv, "p1")
 			l.produce(t, srv, "p2")
@@ -61,7 +62,7 @@ func TestLinkCut(t *testing.T) {
 			cut.how(p)
 			healed := time.NewTimer(cut.d)
 			<-healed.C // The length of the cut is what the test is about.
-			p.heal()
+			p.Restore()
 			start := time.Now()
 			l.more(t, 1)
 			if took := time.Since(start); took > recovery {

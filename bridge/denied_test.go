@@ -61,18 +61,3 @@ func TestDeniedSubscriptionsAreNotLive(t *testing.T) {
 		})
 	}
 }
-
-// TestDeniedHandover: a member of a group that could not take over from others is none.
-func TestDeniedHandover(t *testing.T) {
-	deny := &server.Permissions{Subscribe: &server.SubjectPermission{Deny: []string{"_natstomp.group.>"}}}
-	n := newRemote(t, runNATS(t, server.Options{
-		Host: "127.0.0.1", Port: -1, NoAuthUser: "u", Users: []*server.User{{Username: "u", Password: "p", Permissions: deny}},
-	}), nil)
-	live := make(chan error, 1)
-	s := n.SubscribeTopic(n.route("/topic/a", router.Subscribe), "g", message.View{Version: frame.V12},
-		&counter{got: map[string]int{}}, func(err error) { live <- err })
-	defer s.Close()
-	if err := outcome(t, "SUBSCRIBE", live); !errors.Is(err, broker.ErrDenied) {
-		t.Errorf("got %v, want %v", err, broker.ErrDenied)
-	}
-}

@@ -43,7 +43,7 @@ type TopicSubscription struct {
 	view     message.View
 	choice   *choice
 	receiver TopicReceiver
-	group    *member // nil unless of a group
+	group    *groupMember // nil unless of a group
 	ordered  bool
 }
 

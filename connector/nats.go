@@ -88,7 +88,7 @@ func (s *Server) joinOnce(ctx context.Context, declared []router.Route) error {
 	if err := s.bridge.Join(ctx); err != nil {
 		return err
 	}
-	if err := errors.Join(s.bridge.WarnOfOverlaps(ctx), s.bridge.WarnOfOldStores(ctx)); err != nil {
+	if err := s.bridge.WarnOfOverlaps(ctx); err != nil {
 		return err
 	}
 	for _, route := range declared {

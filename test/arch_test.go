@@ -50,7 +50,7 @@ var homes = map[string][]string{
 	"github.com/nats-io/nats-server/v2":                       {"bridge/broker"},
 	"github.com/nats-io/nkeys":                                {"bridge/broker"},
 	"github.com/synadia-io/orbit.go/natscontext":              {"bridge/broker"},
-	"golang.org/x/sync":                                       {"bridge/monitor"},
+	"golang.org/x/sync":                                       {"bridge", "bridge/monitor"},
 	"golang.org/x/sys":                                        {"bridge/broker", "bridge/internal/fsync", "cmd/natstomp", "connector/internal/listen"},
 	"github.com/casbin/casbin/v2":                             {"authz"},
 	"github.com/fsnotify/fsnotify":                            {"authz", "connector/internal/listen"},

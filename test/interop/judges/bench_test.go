@@ -24,7 +24,7 @@ func TestBench(t *testing.T) {
 		if name == "" {
 			continue
 		}
-		address := newPool(t, name).of(t, &judges.Session{Name: "bench-" + name}).Address()
+		address := serverFor(t, testserver.NewPool[stoppableServer](t), name, &judges.Session{}).Address()
 		for _, args := range []string{
 			"--pattern topic --subs 2", "--pattern queue --receipts 10 --subs 2 --ack client", "--pattern queue --ack client-individual", "--pattern rpc --pubs 2 --receipts 4",
 		} {

@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/testserver"
 )
 
 func TestMain(m *testing.M) {
@@ -41,11 +42,11 @@ func load(t *testing.T) []*judges.Session {
 
 // TestSessions: natstomp answers as the sessions have it.
 func TestSessions(t *testing.T) {
-	p := newPool(t, judges.Natstomp)
+	pool := testserver.NewPool[stoppableServer](t)
 	for _, s := range load(t) {
 		t.Run(s.Name, func(t *testing.T) {
 			t.Parallel()
-			check(t, s, p.of(t, s))
+			check(t, s, serverFor(t, pool, judges.Natstomp, s))
 		})
 	}
 }
@@ -97,7 +98,7 @@ var inTurn = []string{"queue/two-consumers", "subscribe/two-on-one-queue"}
 // awaitPull waits until somebody has asked a queue of natstomp for a message.
 func awaitPull(t *testing.T, srv judges.Server, channel string) {
 	t.Helper()
-	_, js := natstest.Connect(t, srv.(natstomp).NATSURL)
+	_, js := natstest.Connect(t, srv.(natstompServer).NATSURL)
 	poll.Until(t, func() error {
 		c, err := js.Consumer(t.Context(), rig.QueueStream(channel), "stomp")
 		if err == nil && c.CachedInfo().NumWaiting == 0 {
@@ -138,11 +139,11 @@ func TestRecord(t *testing.T) {
 	var mu sync.Mutex // Guards the answers of all.
 	t.Run("of", func(t *testing.T) {
 		for name := range strings.SplitSeq(*record, ",") {
-			p := newPool(t, name)
+			pool := testserver.NewPool[stoppableServer](t)
 			for _, s := range all {
 				t.Run(name+"/"+s.Name, func(t *testing.T) {
 					t.Parallel()
-					answers := recordOne(t, s, p.of(t, s))
+					answers := recordOne(t, s, serverFor(t, pool, name, s))
 					mu.Lock()
 					defer mu.Unlock()
 					for i, st := range s.Steps {

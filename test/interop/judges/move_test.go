@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/test/interop/judges"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/testserver"
 )
 
 // waiting is how many messages are moved.
@@ -33,15 +34,15 @@ func TestMove(t *testing.T) {
 	for name := range strings.SplitSeq(*record, ",") {
 		from[name] = name != ""
 	}
-	here := newPool(t, judges.Natstomp)
+	targetPool := testserver.NewPool[stoppableServer](t)
 	for name, wanted := range from {
 		if !wanted {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
-			there := newPool(t, name)
-			old := there.of(t, &judges.Session{Name: "old-" + name}).Address()
-			target := here.of(t, &judges.Session{Name: "new"}).Address()
+			sourcePool := testserver.NewPool[stoppableServer](t)
+			old := serverFor(t, sourcePool, name, &judges.Session{}).Address()
+			target := serverFor(t, targetPool, judges.Natstomp, &judges.Session{}).Address()
 			queue := "/queue/move-from-" + name
 			fill(t, old, queue)
 

@@ -3,43 +3,42 @@ package judges_test
 import (
 	"os"
 	"path/filepath"
-	"sync"
 	"testing"
 
 	"github.com/natstomp/natstomp/test/interop/judges"
-	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// natstomp is the program as a judges.Server.
-type natstomp struct{ *testserver.Server }
+// natstompServer adapts a natstomp process to the judges.Server interface.
+type natstompServer struct{ *testserver.Server }
 
-func (n natstomp) Address() string { return n.TCPAddr }
+func (n natstompServer) Address() string { return n.TCPAddr }
 
-func (n natstomp) Restart() error {
+func (n natstompServer) Restart() error {
 	if err := n.Stop(); err != nil {
 		return err
 	}
 	return n.Server.Restart()
 }
 
-type stoppable interface {
+type stoppableServer interface {
 	judges.Server
-	Stop() error
+	testserver.Stopper
 }
 
-// start starts a server of that name with a directory of its own.
-func start(name, dir string, users bool) (stoppable, error) {
-	switch name {
+// startServer starts the named broker with its data in dir. If requireLogin is set, natstomp accepts only the user
+// guest, as the other two brokers always do.
+func startServer(brokerName, dir string, requireLogin bool) (stoppableServer, error) {
+	switch brokerName {
 	case judges.ActiveMQ:
 		return judges.StartActiveMQ(dir)
 	case judges.RabbitMQ:
 		return judges.StartRabbitMQ(dir)
 	}
 	var args []string
-	if users {
+	if requireLogin {
 		file := filepath.Join(dir, "users")
-		// The passcode is guest, as RabbitMQ has it at first.
+		// The passcode is "guest", which is RabbitMQ's default.
 		if err := os.WriteFile(file, []byte("guest:$2a$04$rOg4RsgsF.pJ6Hj30CYvnO8iIwgKKs5CQl/iGtt1KF0IsQXGAp2Dm:\n"), 0o600); err != nil {
 			return nil, err
 		}
@@ -50,66 +49,23 @@ func start(name, dir string, users bool) (stoppable, error) {
 		args = []string{"--auth-mode", "users", "--auth-users-file", file, "--authz-policy", policy}
 	}
 	s, err := testserver.Launch(dir, args...)
-	return natstomp{s}, err
+	return natstompServer{s}, err
 }
 
-// pool has the servers of one name, each started when its first session runs: one for all, one that knows its users, and
-// one for each session that restarts it.
-type pool struct {
-	t    *testing.T
-	name string
-	dir  string
-
-	mu      sync.Mutex
-	servers map[string]*entry
-}
-
-type entry struct {
-	once   sync.Once
-	server stoppable
-	err    error
-}
-
-func newPool(t *testing.T, name string) *pool {
-	p := &pool{t: t, name: name, dir: natstest.StoreDir(t), servers: map[string]*entry{}}
-	t.Cleanup(func() {
-		for key, e := range p.servers {
-			if e.err != nil {
-				continue
-			}
-			if err := e.server.Stop(); err != nil {
-				t.Errorf("%s for %s: %v", name, key, err)
-			}
-		}
-	})
-	return p
-}
-
-// of returns the server for a session.
-func (p *pool) of(t *testing.T, s *judges.Session) judges.Server {
+// serverFor returns the instance of the named broker on which session runs. Sessions share one instance, except that a
+// session with a restart gets its own, and sessions that need logins share a second natstomp process.
+func serverFor(t *testing.T, pool *testserver.Pool[stoppableServer], brokerName string, session *judges.Session) judges.Server {
 	t.Helper()
-	key, users := "all", s.Users && p.name == judges.Natstomp
+	key, requireLogin := brokerName, session.Users && brokerName == judges.Natstomp
 	switch {
-	case s.Restarts():
-		key = s.Name
-	case users:
-		key = "users"
+	case session.Restarts():
+		key += " for " + session.Name
+	case requireLogin:
+		key += " with users"
 	}
-	p.mu.Lock()
-	e := p.servers[key]
-	if e == nil {
-		e = &entry{}
-		p.servers[key] = e
+	server, err := pool.Get(key, func(dir string) (stoppableServer, error) { return startServer(brokerName, dir, requireLogin) })
+	if err != nil {
+		t.Fatal(err)
 	}
-	p.mu.Unlock()
-	e.once.Do(func() {
-		dir := filepath.Join(p.dir, unique(s, ""))
-		if e.err = os.Mkdir(dir, 0o755); e.err == nil {
-			e.server, e.err = start(p.name, dir, users)
-		}
-	})
-	if e.err != nil {
-		t.Fatal(e.err)
-	}
-	return e.server
+	return server
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
@@ -85,7 +86,7 @@ func (r *runner) connStep(group []step) error {
 		return r.expectBeat(c, st)
 	case "<close":
 		c.ended = true
-		return r.inTime(st, c.ExpectClose(patience))
+		return r.inTime(st, c.ExpectClose(poll.Timeout))
 	case "<end":
 		return r.expectEnd(c, st)
 	default:
@@ -229,10 +230,10 @@ func (c *client) read() (stompclient.Frame, error) {
 		c.next = nil
 		return f, nil
 	}
-	f, err := c.Read(patience)
+	f, err := c.Read(poll.Timeout)
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return f, fmt.Errorf("nothing arrived within %v", patience)
+		return f, fmt.Errorf("nothing arrived within %v", poll.Timeout)
 	case err != nil:
 		return f, fmt.Errorf("instead of a frame: %w", err)
 	}
@@ -292,5 +293,5 @@ func (c *client) finish() error {
 	if f.Command != "RECEIPT" || f.Get("receipt-id") != "end-of-script" {
 		return fmt.Errorf("got %s, which the script does not expect, want the RECEIPT of DISCONNECT", f)
 	}
-	return c.ExpectClose(patience)
+	return c.ExpectClose(poll.Timeout)
 }

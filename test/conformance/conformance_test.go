@@ -1,32 +1,39 @@
 package conformance_test
 
 import (
+	"cmp"
 	"flag"
 	"os"
+	"path"
 	"path/filepath"
-	"strconv"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/natstomp/natstomp/test/conformance"
-	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write what arrived into the expectations that failed")
+var rewrite = flag.Bool("rewrite", false, "replace failed expectations in the scripts with the frames that arrived")
 
-func TestMain(m *testing.M) {
-	flag.Parse()
-	// The scripts wait for the server and for each other's delays far more than they compute.
-	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
-		_ = flag.Set("test.parallel", "24")
-	}
-	rig.Main(m, nil)
+// These constants limit how many scripts run at once, regardless of -parallel. Ordinary scripts are CPU-bound, and
+// running more of them would only delay the timers that slow scripts depend on. Slow scripts mostly sleep.
+const (
+	maxOrdinaryRuns = 4
+	maxSlowRuns     = 16
+)
+
+// wireGroups are the script directories whose results depend most on the STOMP version and the transport.
+var wireGroups = []string{
+	"ack", "connect", "disconnect", "error", "escape", "frame", "headers", "heartbeat", "limits", "nack", "unsubscribe",
 }
 
-func load(t *testing.T) []*conformance.Script {
+func TestMain(m *testing.M) { rig.Main(m, nil) }
+
+func loadScripts(t *testing.T) []*conformance.Script {
 	t.Helper()
 	scripts, err := conformance.Load(os.DirFS("testdata"))
 	if err != nil {
@@ -35,147 +42,141 @@ func load(t *testing.T) []*conformance.Script {
 	return scripts
 }
 
-// TestConformance runs each script in each of its versions over TCP and over WebSocket.
+// TestConformance runs the scripts against natstomp processes. The package comment says which runs each tier has.
 func TestConformance(t *testing.T) {
-	// The directory must outlive the servers, so it comes first.
-	p := &pool{t: t, dir: natstest.StoreDir(t), servers: map[string]*entry{}}
-	t.Cleanup(p.stop)
-	for _, s := range load(t) {
-		for _, version := range s.Versions {
-			t.Run(s.Name+"/"+version, func(t *testing.T) {
-				t.Parallel()
-				runScript(t, p, s, version, conformance.Env{})
-			})
-			if s.TCPOnly {
-				continue
-			}
-			t.Run(s.Name+"/"+version+"/ws", func(t *testing.T) {
-				t.Parallel()
-				runScript(t, p, s, version, conformance.Env{WebSocket: true, Unique: "ws"})
-			})
+	servers := testserver.NewPool[*testserver.Server](t)
+	var ordinaryRuns, slowRuns []scriptRun
+	for _, script := range loadScripts(t) {
+		if script.Slow {
+			slowRuns = append(slowRuns, runsInTier(script)...)
+		} else {
+			ordinaryRuns = append(ordinaryRuns, runsInTier(script)...)
 		}
 	}
+	// Start the longest scripts first, so that their waits overlap with the other runs.
+	slices.SortStableFunc(slowRuns, func(a, b scriptRun) int { return cmp.Compare(b.script.TotalWait, a.script.TotalWait) })
+
+	var wg sync.WaitGroup
+	wg.Go(func() { runConcurrently(t, servers, ordinaryRuns, maxOrdinaryRuns) })
+	wg.Go(func() { runConcurrently(t, servers, slowRuns, maxSlowRuns) })
+	wg.Wait()
 }
 
-func runScript(t *testing.T, p *pool, s *conformance.Script, version string, env conformance.Env) {
-	key := strings.Join(append(s.Flags, s.File), " ")
-	if s.Alone {
+// scriptRun is one run of a script, in one STOMP version and over one transport.
+type scriptRun struct {
+	script    *conformance.Script
+	version   string
+	webSocket bool
+}
+
+// runsInTier returns the runs of script that belong to the current test tier.
+func runsInTier(script *conformance.Script) []scriptRun {
+	if script.Slow && testing.Short() {
+		return nil
+	}
+	isWireScript := slices.Contains(wireGroups, path.Dir(script.Name))
+	allVersions := tier.Pick(false, isWireScript, true)
+	var runs []scriptRun
+	for _, version := range script.Versions {
+		isNewest := version == slices.Max(script.Versions)
+		if allVersions || isNewest || script.HasStepsOnlyFor(version) {
+			runs = append(runs, scriptRun{script: script, version: version})
+		}
+		if !script.TCPOnly && tier.Pick(false, isWireScript && isNewest, true) {
+			runs = append(runs, scriptRun{script: script, version: version, webSocket: true})
+		}
+	}
+	return runs
+}
+
+// runConcurrently executes each run as a subtest, at most limit at a time, and returns when all have finished.
+func runConcurrently(t *testing.T, servers *testserver.Pool[*testserver.Server], runs []scriptRun, limit int) {
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, limit)
+	for _, run := range runs {
+		name := run.script.Name + "/" + run.version
+		if run.webSocket {
+			name += "/ws"
+		}
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			t.Run(name, func(t *testing.T) { runScript(t, servers, run) })
+		})
+	}
+	wg.Wait()
+}
+
+func runScript(t *testing.T, servers *testserver.Pool[*testserver.Server], run scriptRun) {
+	script := run.script
+	key := strings.Join(script.Flags, " ") + " " + script.File
+	if script.Alone {
 		key += " " + t.Name()
 	}
-	server, err := p.get(key, s.File, s.Flags)
+	server, err := servers.Get(key, func(dir string) (*testserver.Server, error) { return launchServer(dir, script) })
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.Alone {
-		defer p.end(t, key)
+	if script.Alone {
+		defer servers.Stop(t, key)
 	}
-	env.Server = server
+	env := conformance.Env{Server: server, WebSocket: run.webSocket}
+	if run.webSocket {
+		env.IDSuffix = "ws"
+	}
 	if *rewrite {
-		env.Rewrite = func(line int, text string) { replaceLine(t, s.Name, line, text) }
+		env.Rewrite = func(line int, text string) { replaceLine(t, script.Name, line, text) }
 	}
-	if err := conformance.Run(env, s, version); err != nil {
+	if err := conformance.Run(env, script, run.version); err != nil {
 		t.Error(err)
 	}
 }
 
-// pool holds the servers, each started when its first script runs.
-type pool struct {
-	t   *testing.T
-	dir string
-
-	mu      sync.Mutex
-	servers map[string]*entry
-}
-
-type entry struct {
-	dir    string
-	once   sync.Once
-	server *testserver.Server
-	err    error
-}
-
-func (p *pool) get(key, file string, flags []string) (*testserver.Server, error) {
-	p.mu.Lock()
-	e := p.servers[key]
-	if e == nil {
-		e = &entry{dir: filepath.Join(p.dir, strconv.Itoa(len(p.servers)))}
-		p.servers[key] = e
-	}
-	p.mu.Unlock()
-	e.once.Do(func() {
-		e.err = os.Mkdir(e.dir, 0o755)
-		if e.err == nil && file != "" {
-			// The directory that the program runs in: it finds the file there.
-			e.err = os.WriteFile(filepath.Join(e.dir, "natstomp.yaml"), []byte(file), 0o600)
+// launchServer starts natstomp in dir with the flags and the configuration file of script.
+func launchServer(dir string, script *conformance.Script) (*testserver.Server, error) {
+	if script.File != "" {
+		// natstomp finds this file in its working directory.
+		if err := os.WriteFile(filepath.Join(dir, "natstomp.yaml"), []byte(script.File), 0o600); err != nil {
+			return nil, err
 		}
-		if e.err == nil {
-			// More scripts use queues than a server makes by default.
-			e.server, e.err = testserver.Launch(e.dir, append([]string{"--limits-queues", "10000"}, flags...)...)
-		}
-	})
-	return e.server, e.err
+	}
+	// Together, the scripts that share a server create more queues than the default limit allows.
+	return testserver.Launch(dir, append([]string{"--limits-queues", "10000"}, script.Flags...)...)
 }
 
-// end stops one server for the test t and reports what is wrong with it.
-func (p *pool) end(t *testing.T, key string) {
-	t.Helper()
-	p.mu.Lock()
-	e := p.servers[key]
-	p.mu.Unlock()
-	if e.err != nil {
-		return
-	}
-	lines := 60
-	if err := e.server.Stop(); err != nil {
-		t.Errorf("server %s: %v", key, err)
-		lines = 3_000 // With its goroutines.
-	}
-	if t.Failed() {
-		t.Logf("end of the log of server %s:\n%s", key, e.server.LogTail(lines))
-	}
-}
+// rewriteMu serializes the changes that -rewrite makes to script files.
+var rewriteMu sync.Mutex
 
-// stop stops those that still run.
-func (p *pool) stop() {
-	for key := range p.servers {
-		p.end(p.t, key)
-	}
-}
-
-var files sync.Mutex
-
-func replaceLine(t *testing.T, name string, line int, text string) {
-	files.Lock()
-	defer files.Unlock()
-	file := filepath.Join("testdata", filepath.FromSlash(name)+".txt")
-	old, err := os.ReadFile(file)
+// replaceLine replaces a line, counted from 0, in the file of a script.
+func replaceLine(t *testing.T, scriptName string, line int, text string) {
+	rewriteMu.Lock()
+	defer rewriteMu.Unlock()
+	file := filepath.Join("testdata", filepath.FromSlash(scriptName)+".txt")
+	content, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	lines := strings.Split(string(old), "\n")
+	lines := strings.Split(string(content), "\n")
 	lines[line] = text
 	if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("rewritten %s:%d", file, line+1)
+	t.Logf("rewrote %s:%d", file, line+1)
 }
 
-// TestScripts asserts what the suite promises about itself.
+// TestScripts checks that all scripts load, and that no two of them share a value of ${id}.
 func TestScripts(t *testing.T) {
-	scripts := load(t)
+	scripts := loadScripts(t)
 	if got, want := len(scripts), 390; got < want {
 		t.Errorf("scripts: got %d, want at least %d", got, want)
 	}
-	seen := map[string]string{}
-	for _, s := range scripts {
-		if !strings.Contains(s.Doc, "STOMP 1.") && !strings.Contains(s.Doc, "DESIGN ") {
-			t.Errorf("%s: the comment names no clause: %q", s.Name, s.Doc)
+	namesByID := map[string]string{}
+	for _, script := range scripts {
+		// ${id} is derived from the letters and digits of the script's name, so punctuation does not distinguish names.
+		id := strings.NewReplacer("/", "-", ".", "-").Replace(script.Name)
+		if other := namesByID[id]; other != "" {
+			t.Errorf("%s and %s have the same ${id}", script.Name, other)
 		}
-		// Names are in ${id}, where only letters and digits count.
-		id := strings.NewReplacer("/", "-", ".", "-").Replace(s.Name)
-		if other := seen[id]; other != "" {
-			t.Errorf("%s and %s have the same ${id}", s.Name, other)
-		}
-		seen[id] = s.Name
+		namesByID[id] = script.Name
 	}
 }

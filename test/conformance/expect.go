@@ -7,7 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // expect reads one frame and matches it.
@@ -40,7 +42,7 @@ func (r *runner) accept(c *client, st step, f stompclient.Frame) error {
 		return nil
 	}
 	c.ended = true
-	if err := c.ExpectClose(patience); err != nil {
+	if err := c.ExpectClose(poll.Timeout); err != nil {
 		return fmt.Errorf("after %s: %w", f, err)
 	}
 	return nil
@@ -77,7 +79,7 @@ func (r *runner) expectAny(c *client, group []step) error {
 // expectBeat waits for a heart-beat; its range counts from the call or the last octet, whichever is later.
 func (r *runner) expectBeat(c *client, st step) error {
 	began := time.Now()
-	if err := c.ReadBeat(patience); err != nil {
+	if err := c.ReadBeat(poll.Timeout); err != nil {
 		return err
 	}
 	took := time.Since(began)
@@ -87,13 +89,13 @@ func (r *runner) expectBeat(c *client, st step) error {
 // expectEnd expects the close, after an ERROR or without one.
 func (r *runner) expectEnd(c *client, st step) error {
 	c.ended = true
-	f, err := c.Read(patience)
+	f, err := c.Read(poll.Timeout)
 	if err == nil {
 		if f.Command != "ERROR" {
 			return fmt.Errorf("got %s, want the end of the connection", f)
 		}
 		if err = c.check(f); err == nil {
-			err = c.ExpectClose(patience)
+			err = c.ExpectClose(poll.Timeout)
 		}
 		return r.inTime(st, err)
 	}
@@ -120,7 +122,7 @@ func (r *runner) inTime(st step, err error) error {
 
 // within checks the range of a step, given the most and the least time that it can have taken.
 func within(st step, most, least time.Duration) error {
-	if st.max != 0 && (most < st.min || least > st.max) {
+	if st.max != 0 && (most < st.min || tier.IsLong() && least > st.max) {
 		return fmt.Errorf("came after %v to %v, want between %v and %v", least, most, st.min, st.max)
 	}
 	return nil

@@ -7,11 +7,11 @@ import (
 	"sort"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
@@ -19,7 +19,7 @@ import (
 // natsConn returns the run's own NATS connection.
 func (r *runner) natsConn() (*nats.Conn, error) {
 	if r.nc == nil {
-		nc, err := nats.Connect(r.env.Server.NATSURL, nats.NoReconnect(), nats.Timeout(patience))
+		nc, err := nats.Connect(r.env.Server.NATSURL, nats.NoReconnect(), nats.Timeout(poll.Timeout))
 		if err != nil {
 			return nil, err
 		}
@@ -33,7 +33,7 @@ func (r *runner) nativeStep(st step) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience) // Steps that poll have an end of their own.
+	ctx, cancel := context.WithTimeout(context.Background(), 2*poll.Timeout) // Steps that poll have an end of their own.
 	defer cancel()
 	first := r.expand(st.words[0])
 	switch st.verb {
@@ -53,7 +53,7 @@ func (r *runner) nativeStep(st step) error {
 		if err != nil {
 			return err
 		}
-		m, err := sub.NextMsg(patience)
+		m, err := sub.NextMsg(poll.Timeout)
 		if err != nil {
 			return fmt.Errorf("waiting for a NATS message: %w", err)
 		}
@@ -132,7 +132,7 @@ func (r *runner) natsNone(name string) error {
 	}
 	n, _, err := sub.Pending()
 	if err == nil && n > 0 {
-		m, _ := sub.NextMsg(patience)
+		m, _ := sub.NextMsg(poll.Timeout)
 		err = fmt.Errorf("got %d NATS messages, the first on %s: %v %.300q", n, m.Subject, m.Header, m.Data)
 	}
 	return err
@@ -175,19 +175,6 @@ func (r *runner) matchNATS(st step, h nats.Header, body []byte) error {
 // pull takes one message of a queue through the durable that natstomp shares, and acks it.
 func (r *runner) pull(ctx context.Context, js jetstream.JetStream, channel string, st step) error {
 	return r.nextOf(ctx, js, rig.QueueStream(channel), "stomp", st)
-}
-
-// poll asks again and again until the answer is nil, or else for the usual time.
-func poll(ask func() error) error {
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(patience); ; {
-		err := ask()
-		if err == nil || time.Now().After(deadline) {
-			return err
-		}
-		<-tick.C
-	}
 }
 
 // gone is an error while there is a stream of a queue.

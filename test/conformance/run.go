@@ -14,18 +14,14 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// patience is how long an expected thing may take, on a busy machine with the race detector on. It is below the ack wait
-// of JetStream, 30 s.
-const patience = 20 * time.Second
-
 // Env is what a script runs against.
 type Env struct {
 	// Server is the program under test. Only a script that has it alone may stop it.
 	Server *testserver.Server
 	// WebSocket makes the script run over WebSocket instead of TCP.
 	WebSocket bool
-	// Unique makes ${id} differ between runs of one script against one store. May be empty.
-	Unique string
+	// IDSuffix makes ${id} differ between runs of one script against one store. May be empty.
+	IDSuffix string
 	// Rewrite, if not nil, is called with the line (counted from 0) of each expectation that failed and the text that
 	// would have passed, and the run goes on.
 	Rewrite func(line int, text string)
@@ -54,7 +50,7 @@ type held struct{ id, subscription string }
 func Run(env Env, s *Script, version string) error {
 	r := &runner{
 		env: env, script: s, version: version,
-		vars: map[string]string{"version": version, "id": runID(s.Name, version, env.Unique)},
+		vars: map[string]string{"version": version, "id": runID(s.Name, version, env.IDSuffix)},
 		acks: map[string]held{},
 		subs: map[string]*nats.Subscription{},
 	}

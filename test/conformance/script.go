@@ -25,6 +25,10 @@ type Script struct {
 	File string
 	// TCPOnly says that the script needs what only a TCP connection has, such as closing one direction.
 	TCPOnly bool
+	// Slow means that the script depends on real time or needs its own server. It does not run under -short.
+	Slow bool
+	// TotalWait is the sum of the script's explicit waits, and thus an estimate of how long a run takes.
+	TotalWait time.Duration
 
 	lines []string
 	steps []step
@@ -84,7 +88,16 @@ func Parse(name, text string) (*Script, error) {
 	if s.steps, err = p.block(false); err != nil {
 		return nil, fmt.Errorf("%s.txt:%d: %w", name, p.next, err)
 	}
+	s.TotalWait = totalWait(s.steps)
+	if err := s.checkSlowMark(); err != nil {
+		return nil, fmt.Errorf("%s.txt: %w", name, err)
+	}
 	return s, nil
+}
+
+// HasStepsOnlyFor reports whether the script has a step with a version prefix, such as [1.0 1.1], that lists version.
+func (s *Script) HasStepsOnlyFor(version string) bool {
+	return containsStep(s.steps, func(st step) bool { return slices.Contains(st.only, version) })
 }
 
 // setting takes one line of the head and reports whether the head ended before it.
@@ -101,6 +114,8 @@ func (s *Script) setting(line string) (done bool, err error) {
 		s.File += strings.TrimPrefix(line[len("file:"):], " ") + "\n"
 	case line == "alone":
 		s.Alone = true
+	case line == "slow":
+		s.Slow = true
 	case line == "tcp only":
 		s.TCPOnly = true
 	default:

@@ -14,7 +14,7 @@ import (
 const head = "# STOMP 1.2: a test.\nversions: 1.2\n"
 
 func TestParse(t *testing.T) {
-	s, err := conformance.Parse("g/n", "# STOMP 1.2,\n# two lines.\nversions: 1.0 1.1\nflags: --a b\nalone\n\na connect\n"+
+	s, err := conformance.Parse("g/n", "# STOMP 1.2,\n# two lines.\nversions: 1.0 1.1\nflags: --a b\nalone\nslow\n\na connect\n"+
 		"[1.1] a> SEND \"x:y z\" | \"b\\x00\"\nrepeat 2\n\ta<[1s,2s] MESSAGE\nend\n")
 	if err != nil {
 		t.Fatal(err)
@@ -32,19 +32,24 @@ func TestParse(t *testing.T) {
 
 func TestParseErrors(t *testing.T) {
 	tests := map[string]struct{ text, want string }{
-		"no comment":       {"versions: 1.2\na connect\n", "comment"},
-		"no version":       {"# STOMP 1.2\na connect\n", "versions"},
-		"unknown version":  {"# STOMP 1.2\nversions: 1.3\n", "1.3"},
-		"unknown step":     {head + "foo bar\n", "n.txt:3: unknown step"},
-		"unknown verb":     {head + "a foo\n", "unknown step"},
-		"open repeat":      {head + "repeat 2\na connect\n", "without end"},
-		"stray end":        {head + "end\n", "unknown step"},
-		"bad quote":        {head + `a> SEND "x` + "\n", "word"},
-		"bad body":         {head + `a> SEND | "x` + "\n", "body"},
-		"bad only":         {head + "[1.4] a connect\n", "1.4"},
-		"bad range":        {head + "a<[1x,2s] MESSAGE\n", "unit"},
-		"too few words":    {head + "a>\n", "needs 1 words"},
-		"too few of other": {head + "nats sub n\n", "needs 3 words"},
+		"no comment":             {"versions: 1.2\na connect\n", "comment"},
+		"no version":             {"# STOMP 1.2\na connect\n", "versions"},
+		"unknown version":        {"# STOMP 1.2\nversions: 1.3\n", "1.3"},
+		"unknown step":           {head + "foo bar\n", "n.txt:3: unknown step"},
+		"unknown verb":           {head + "a foo\n", "unknown step"},
+		"open repeat":            {head + "repeat 2\na connect\n", "without end"},
+		"stray end":              {head + "end\n", "unknown step"},
+		"bad quote":              {head + `a> SEND "x` + "\n", "word"},
+		"bad body":               {head + `a> SEND | "x` + "\n", "body"},
+		"bad only":               {head + "[1.4] a connect\n", "1.4"},
+		"bad range":              {head + "a<[1x,2s] MESSAGE\n", "unit"},
+		"too few words":          {head + "a>\n", "needs 1 words"},
+		"too few of other":       {head + "nats sub n\n", "needs 3 words"},
+		"unmarked wait":          {head + "wait 501ms\n", "must be marked slow"},
+		"unmarked repeated wait": {head + "repeat 3\na<none 200ms\nend\n", "waits for 600ms"},
+		"unmarked heart-beats":   {head + "a beat 300ms 2\n", "waits for 600ms"},
+		"unmarked time window":   {head + "repeat 1\na<[0s,9s] MESSAGE\nend\n", "time window"},
+		"unmarked own server":    {head + "alone\n", "own server"},
 	}
 	for name, tt := range tests {
 		if _, err := conformance.Parse("n", tt.text); err == nil || !strings.Contains(err.Error(), tt.want) {
@@ -110,7 +115,7 @@ func TestRunPasses(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			s, err := conformance.Parse("n", head+tt.steps+"\n")
+			s, err := conformance.Parse("n", head+"slow\n"+tt.steps+"\n")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -133,7 +138,7 @@ func TestRunFails(t *testing.T) {
 		"stray frame at end": {"a connect\na> SEND", answer(msg), "does not expect"},
 		"not closed":         {"a connect\na> SEND\na< ERROR", answer(fault + receipt), "instead of the end"},
 		"wrong command":      {"a connect\na> SEND\na< ERROR", answer(receipt), "command: got RECEIPT, want ERROR"},
-		"wrong value":        {"a connect\na> SEND\na< MESSAGE x:y | hi", answer(msg), `n.txt:5: a< MESSAGE`},
+		"wrong value":        {"a connect\na> SEND\na< MESSAGE x:y | hi", answer(msg), `n.txt:6: a< MESSAGE`},
 		"missing header":     {"a connect\na> SEND\na< MESSAGE y:* | hi", answer(msg), `"y" is missing`},
 		"present header":     {"a connect\na> SEND\na< MESSAGE !x | hi", answer(msg), `"x:a:b" must not be there`},
 		"other headers":      {"a connect\na> SEND\na< MESSAGE x:* !* | hi", answer(msg), `is not expected`},
@@ -162,7 +167,7 @@ func TestRunFails(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			s, err := conformance.Parse("n", head+tt.steps+"\n")
+			s, err := conformance.Parse("n", head+"slow\n"+tt.steps+"\n")
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // streamStep does what a native program does with streams and consumers of its own.
@@ -16,11 +18,11 @@ func (r *runner) streamStep(ctx context.Context, js jetstream.JetStream, st step
 	}
 	switch words[0] {
 	case "count": // Acks without a receipt take their time.
-		return poll(func() error { return count(ctx, js, words[1], words[2]) })
+		return poll.Wait(func() error { return count(ctx, js, words[1], words[2]) })
 	case "gone":
-		return poll(func() error { return gone(ctx, js, words[1]) })
+		return poll.Wait(func() error { return gone(ctx, js, words[1]) })
 	case "waiting":
-		return poll(func() error { return waiting(ctx, js, words[1], words[2]) })
+		return poll.Wait(func() error { return waiting(ctx, js, words[1], words[2]) })
 	case "stream":
 		_, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: words[1], Subjects: words[2:]})
 		return err
@@ -47,7 +49,7 @@ func (r *runner) nextOf(ctx context.Context, js jetstream.JetStream, stream, nam
 	if err != nil {
 		return err
 	}
-	m, err := consumer.Next(jetstream.FetchMaxWait(patience))
+	m, err := consumer.Next(jetstream.FetchMaxWait(poll.Timeout))
 	if err != nil {
 		return fmt.Errorf("pulling from %s of %s: %w", name, stream, err)
 	}

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
 // auditFile is a file that lines are appended to. A file that was moved away, as logrotate does, is left by reopen. It is
@@ -13,13 +15,13 @@ import (
 type auditFile struct {
 	path string
 
-	mu     sync.Mutex
-	f      *os.File // guarded by mu
-	failed bool     // guarded by mu; the last line was not written
+	mu              sync.Mutex
+	file            *os.File // guarded by mu
+	lastWriteFailed bool     // guarded by mu; the last line was not written
 }
 
-// openAudit opens the file of log.audit; nil where there is none.
-func openAudit(path string) (*auditFile, error) {
+// openAuditFile opens the file of log.audit; nil where there is none.
+func openAuditFile(path string) (*auditFile, error) {
 	if path == "" {
 		return nil, nil
 	}
@@ -41,12 +43,12 @@ func (a *auditFile) logger() *slog.Logger {
 // Write implements io.Writer. That lines begin to be lost is told in the process log.
 func (a *auditFile) Write(line []byte) (int, error) {
 	a.mu.Lock()
-	n, err := a.f.Write(line)
-	news := err != nil && !a.failed
-	a.failed = err != nil
+	n, err := a.file.Write(line)
+	news := err != nil && !a.lastWriteFailed
+	a.lastWriteFailed = err != nil
 	a.mu.Unlock()
 	if news {
-		slog.Error("log.audit cannot be written; its lines are lost until it can", "file", a.path, "err", reasonOf(err))
+		slog.Error("log.audit cannot be written; its lines are lost until it can", "file", a.path, "err", cli.FileErrorReason(err))
 	}
 	return n, err
 }
@@ -60,10 +62,10 @@ func (a *auditFile) reopen() error {
 	defer a.mu.Unlock()
 	f, err := os.OpenFile(filepath.Clean(a.path), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
-		return fmt.Errorf("log.audit: %q cannot be written: %s", a.path, reasonOf(err))
+		return fmt.Errorf("log.audit: %q cannot be written: %s", a.path, cli.FileErrorReason(err))
 	}
-	before := a.f
-	a.f = f
+	before := a.file
+	a.file = f
 	if before != nil {
 		return before.Close()
 	}
@@ -76,5 +78,5 @@ func (a *auditFile) close() error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.f.Close()
+	return a.file.Close()
 }

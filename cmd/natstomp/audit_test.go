@@ -12,7 +12,7 @@ func TestAuditFile(t *testing.T) {
 	if err := os.WriteFile(path, []byte("before\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	a, err := openAudit(path)
+	a, err := openAuditFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,11 +54,11 @@ func TestAuditFile(t *testing.T) {
 }
 
 func TestNoAuditFile(t *testing.T) {
-	a, err := openAudit("")
+	a, err := openAuditFile("")
 	if err != nil || a.logger() != nil || a.reopen() != nil || a.close() != nil {
 		t.Errorf("got %v, %v, want nothing at all", a, err)
 	}
-	if _, err := openAudit(filepath.Join(t.TempDir(), "none", "audit.log")); err == nil || !strings.Contains(err.Error(), "log.audit") {
+	if _, err := openAuditFile(filepath.Join(t.TempDir(), "none", "audit.log")); err == nil || !strings.Contains(err.Error(), "log.audit") {
 		t.Errorf("a directory that is not there: got %v", err)
 	}
 }

@@ -3,12 +3,13 @@ package main
 import (
 	"encoding/json"
 	"testing"
-	"time"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/bench"
 )
 
 // TestBench: what is sent arrives, is counted and timed, in every pattern.
 func TestBench(t *testing.T) {
-	_, u := serving(t)
+	_, u := startTestServer(t)
 	for _, tt := range []struct {
 		name     string
 		args     []string
@@ -27,8 +28,8 @@ func TestBench(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			args := append([]string{"bench", "--url", u.tcp, "--duration", "100ms", "--timeout", "20s"}, tt.args...)
-			var r benchReport
-			if err := json.Unmarshal([]byte(wants(t, 0, "", args...)), &r); err != nil {
+			var r bench.Report
+			if err := json.Unmarshal([]byte(runAndCheck(t, 0, "", args...)), &r); err != nil {
 				t.Fatal(err)
 			}
 			if r.Sent == 0 || r.Received != r.Sent*tt.each || r.Missing != 0 || (r.Latency != nil) != (tt.each > 0) || (r.ReceiptLatency != nil) != tt.receipts {
@@ -42,32 +43,10 @@ func TestBench(t *testing.T) {
 			}
 		})
 	}
-	wants(t, 1, "connecting to tcp://127.0.0.1:1", "bench", "--url", "tcp://127.0.0.1:1")
-	wants(t, 1, "refused: ", "bench", "--url", u.tcp, "--destination", "/topic//x", "--subs", "0")
-	wants(t, 1, "refused: ", "bench", "--url", u.tcp, "--destination", "/topic//x")
-	wants(t, 1, "x-error no responder", "bench", "--url", u.tcp, "--pattern", "rpc", "--destination", "/query/nobody", "--subs", "0")
-	wants(t, 2, "--pattern", "bench", "--pattern", "x")
-	wants(t, 2, "--size 7", "bench", "--size", "7")
-}
-
-// TestLatencies: quantiles are exact to a sixteenth.
-func TestLatencies(t *testing.T) {
-	for d := time.Duration(0); d < time.Minute; d += d/7 + 1 {
-		if top := upTo(bucketOf(d)); top < d || top > d+d/16+1 {
-			t.Errorf("%v is counted as up to %v", d, top)
-		}
-	}
-	var l latencies
-	if l.report() != nil {
-		t.Error("got a report of nothing")
-	}
-	for i := range 1_000 {
-		l.add(time.Duration(i+1) * time.Millisecond)
-	}
-	r := l.report()
-	for _, tt := range []struct{ got, want float64 }{{r.P50, 500}, {r.P90, 900}, {r.P99, 990}, {r.P999, 999}, {r.Max, 1000}} {
-		if tt.got < tt.want || tt.got > tt.want*17/16+1 {
-			t.Errorf("got %v, want %v", tt.got, tt.want)
-		}
-	}
+	runAndCheck(t, 1, "connecting to tcp://127.0.0.1:1", "bench", "--url", "tcp://127.0.0.1:1")
+	runAndCheck(t, 1, "refused: ", "bench", "--url", u.tcp, "--destination", "/topic//x", "--subs", "0")
+	runAndCheck(t, 1, "refused: ", "bench", "--url", u.tcp, "--destination", "/topic//x")
+	runAndCheck(t, 1, "x-error no responder", "bench", "--url", u.tcp, "--pattern", "rpc", "--destination", "/query/nobody", "--subs", "0")
+	runAndCheck(t, 2, "--pattern", "bench", "--pattern", "x")
+	runAndCheck(t, 2, "--size 7", "bench", "--size", "7")
 }

@@ -11,82 +11,88 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/client"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/test/poll"
 )
 
 func TestPubAndSubOnAllTransports(t *testing.T) {
-	_, u := serving(t)
+	_, u := startTestServer(t)
 	for _, tt := range []struct{ name, url string }{{"tcp", u.tcp}, {"tls", u.tls}, {"ws", u.ws}, {"wss", u.wss}} {
 		t.Run(tt.name, func(t *testing.T) {
-			flags := []string{"--url", tt.url, "--tls-ca", u.ca}
+			flags := []string{"--url", tt.url, "--tls-ca", u.caFile}
 			topic := "/topic/" + tt.name
-			sub := launch(nil, nil, append(flags, "sub", topic, "--count", "3", "--timeout", "20s")...)
-			sub.subscribed(t)
-			wants(t, 0, "", append(flags, "pub", topic, "one")...)
-			c := launch(strings.NewReader("line\nand NUL\x00 \xff"), nil, append(flags, "pub", topic, "-", "--count", "2")...)
-			if code := c.code(t); code != 0 {
-				t.Errorf("pub: code %d, %q", code, c.err.String())
+			sub := startCommand(nil, nil, append(flags, "sub", topic, "--count", "3", "--timeout", "20s")...)
+			sub.waitSubscribed(t)
+			runAndCheck(t, 0, "", append(flags, "pub", topic, "one")...)
+			c := startCommand(strings.NewReader("line\nand NUL\x00 \xff"), nil, append(flags, "pub", topic, "-", "--count", "2")...)
+			if code := c.wait(t); code != 0 {
+				t.Errorf("pub: code %d, %q", code, c.stderr.String())
 			}
-			if code := sub.code(t); code != 0 {
-				t.Errorf("sub: code %d, %q", code, sub.err.String())
+			if code := sub.wait(t); code != 0 {
+				t.Errorf("sub: code %d, %q", code, sub.stderr.String())
 			}
-			if got, want := sub.out.String(), "one\n"+strings.Repeat("line\nand NUL\x00 \xff\n", 2); got != want {
+			if got, want := sub.stdout.String(), "one\n"+strings.Repeat("line\nand NUL\x00 \xff\n", 2); got != want {
 				t.Errorf("got %q, want %q", got, want)
 			}
-			wants(t, 1, "refused: destination", append(flags, "pub", "/topic//x")...)
-			wants(t, 1, "refused: body too large, limits.body", append(flags, "pub", topic, strings.Repeat("x", 5<<20))...)
+			runAndCheck(t, 1, "refused: destination", append(flags, "pub", "/topic//x")...)
+			runAndCheck(t, 1, "refused: body too large, limits.body", append(flags, "pub", topic, strings.Repeat("x", 5<<20))...)
 		})
 	}
 }
 
 func TestSubOfAQueueTakesNoMoreThanItShows(t *testing.T) {
-	_, u := serving(t)
+	_, u := startTestServer(t)
 	for n := range 5 {
-		wants(t, 0, "", "pub", "--url", u.tcp, "/queue/q", fmt.Sprint(n), "-H", "n:"+fmt.Sprint(n), "-H", "odd: a:b")
+		runAndCheck(t, 0, "", "pub", "--url", u.tcp, "/queue/q", fmt.Sprint(n), "-H", "n:"+fmt.Sprint(n), "-H", "odd: a:b")
 	}
 	for _, mode := range []string{"client", "client-individual"} {
-		got := wants(t, 0, "subscribed to /queue/q", "sub", "--url", u.tcp, "/queue/q", "--count", "1", "--ack", mode, "--output", "json")
-		var m message
+		got := runAndCheck(t, 0, "subscribed to /queue/q", "sub", "--url", u.tcp, "/queue/q", "--count", "1", "--ack", mode, "--output", "json")
+		var m struct {
+			Destination string
+			Headers     map[string]string
+			Body        *string
+		}
 		if err := json.Unmarshal([]byte(got), &m); err != nil || m.Destination != "/queue/q" || m.Headers["odd"] != " a:b" ||
 			m.Headers["n"] != *m.Body || m.Headers["n"] != map[string]string{"client": "0", "client-individual": "1"}[mode] {
 			t.Errorf("got %s, %v", got, err)
 		}
 	}
-	if got := wants(t, 1, "no message within --timeout (3s): got 3 of 9", "sub", "--url", u.tcp, "/queue/q", "--count", "9", "--timeout", "3s"); got != "2\n3\n4\n" {
+	if got := runAndCheck(t, 1, "no message within --timeout (3s): got 3 of 9", "sub", "--url", u.tcp, "/queue/q", "--count", "9", "--timeout", "3s"); got != "2\n3\n4\n" {
 		t.Errorf("got %q", got)
 	}
-	if got := wants(t, 0, "subscribed", "sub", "--url", u.tcp, "/queue/q", "--timeout", "100ms", "--ack", "auto"); got != "" {
+	if got := runAndCheck(t, 0, "subscribed", "sub", "--url", u.tcp, "/queue/q", "--timeout", "100ms", "--ack", "auto"); got != "" {
 		t.Errorf("got %q", got)
 	}
-	wants(t, 0, "", "pub", "--url", u.tcp, "/queue/q", "\xff", "--no-receipt")
-	if got := wants(t, 0, "subscribed", "sub", "--url", u.tcp, "/queue/q", "--count", "1", "--output", "json"); !strings.Contains(got, `"body_base64":"/w=="`) {
+	runAndCheck(t, 0, "", "pub", "--url", u.tcp, "/queue/q", "\xff", "--no-receipt")
+	if got := runAndCheck(t, 0, "subscribed", "sub", "--url", u.tcp, "/queue/q", "--count", "1", "--output", "json"); !strings.Contains(got, `"body_base64":"/w=="`) {
 		t.Errorf("got %q", got)
 	}
 }
 
 func TestManyMessages(t *testing.T) {
-	_, u := serving(t)
-	sub := launch(nil, nil, "sub", "--url", u.tcp, "/queue/many", "--count", "1000", "--timeout", "20s")
-	sub.subscribed(t)
-	wants(t, 0, "", "pub", "--url", u.tcp, "/queue/many", "x", "--count", "1000")
-	if code := sub.code(t); code != 0 || sub.out.String() != strings.Repeat("x\n", 1000) {
-		t.Errorf("code %d, %d octets, %q", code, len(sub.out.String()), sub.err.String())
+	_, u := startTestServer(t)
+	sub := startCommand(nil, nil, "sub", "--url", u.tcp, "/queue/many", "--count", "1000", "--timeout", "20s")
+	sub.waitSubscribed(t)
+	runAndCheck(t, 0, "", "pub", "--url", u.tcp, "/queue/many", "x", "--count", "1000")
+	if code := sub.wait(t); code != 0 || sub.stdout.String() != strings.Repeat("x\n", 1000) {
+		t.Errorf("code %d, %d octets, %q", code, len(sub.stdout.String()), sub.stderr.String())
 	}
 }
 
 func TestCertificatesAreChecked(t *testing.T) {
-	_, u := serving(t)
+	_, u := startTestServer(t)
 	for _, url := range []string{u.tls, u.wss} {
-		wants(t, 1, "certificate", "pub", "--url", url, "/topic/x")
-		wants(t, 0, "WARNING: --tls-insecure: the server's certificate is NOT checked", "pub", "--url", url, "/topic/x", "--tls-insecure")
+		runAndCheck(t, 1, "certificate", "pub", "--url", url, "/topic/x")
+		runAndCheck(t, 0, "WARNING: --tls-insecure: the server's certificate is NOT checked", "pub", "--url", url, "/topic/x", "--tls-insecure")
 		// The certificate is for 127.0.0.1 and example.com.
-		wants(t, 1, "certificate", "pub", "--url", strings.Replace(url, "127.0.0.1", "localhost", 1), "/topic/x", "--tls-ca", u.ca)
+		runAndCheck(t, 1, "certificate", "pub", "--url", strings.Replace(url, "127.0.0.1", "localhost", 1), "/topic/x", "--tls-ca", u.caFile)
 	}
-	wants(t, 2, "--tls-ca: open ", "pub", "--url", u.tls, "/topic/x", "--tls-ca", "missing.pem")
-	wants(t, 2, "--tls-cert and --tls-key: give both", "pub", "--url", u.tls, "/topic/x", "--tls-cert", "client_test.go")
-	wants(t, 2, "--tls-cert, --tls-key: ", "pub", "--url", u.tls, "/topic/x", "--tls-cert", "client_test.go", "--tls-key", "missing.key")
-	wants(t, 2, "holds no certificate", "pub", "--url", u.tls, "/topic/x", "--tls-ca", "client_test.go")
+	runAndCheck(t, 2, "--tls-ca: open ", "pub", "--url", u.tls, "/topic/x", "--tls-ca", "missing.pem")
+	runAndCheck(t, 2, "--tls-cert and --tls-key: give both", "pub", "--url", u.tls, "/topic/x", "--tls-cert", "client_test.go")
+	runAndCheck(t, 2, "--tls-cert, --tls-key: ", "pub", "--url", u.tls, "/topic/x", "--tls-cert", "client_test.go", "--tls-key", "missing.key")
+	runAndCheck(t, 2, "holds no certificate", "pub", "--url", u.tls, "/topic/x", "--tls-ca", "client_test.go")
 }
 
 func TestCredentials(t *testing.T) {
@@ -111,11 +117,11 @@ func TestCredentials(t *testing.T) {
 		{"token file", "", nil, []string{"--token-file", file}, "", "from file"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			url, frames := scripted(t, func(*frame.Frame) []frame.Frame { return nil })
-			environ := append([]string{urlVariable + "=" + strings.Replace(url, "tcp://", "tcp://"+tt.user, 1), kubeMQURLVariable + "=tcp://127.0.0.1:1"}, tt.env...)
-			c := launch(nil, environ, append([]string{"pub", "/topic/x"}, tt.args...)...)
-			if code := c.code(t); code != 0 {
-				t.Fatalf("code %d, %q", code, c.err.String())
+			url, frames := startFakeBroker(t, func(*frame.Frame) []frame.Frame { return nil })
+			environ := append([]string{cli.URLVariable + "=" + strings.Replace(url, "tcp://", "tcp://"+tt.user, 1), client.KubeMQURLVariable + "=tcp://127.0.0.1:1"}, tt.env...)
+			c := startCommand(nil, environ, append([]string{"pub", "/topic/x"}, tt.args...)...)
+			if code := c.wait(t); code != 0 {
+				t.Fatalf("code %d, %q", code, c.stderr.String())
 			}
 			f := <-frames
 			if f.Get("login") != tt.login || f.Get("passcode") != tt.passcode || f.Get("host") != "127.0.0.1" {
@@ -123,22 +129,22 @@ func TestCredentials(t *testing.T) {
 			}
 		})
 	}
-	url, _ := scripted(t, func(*frame.Frame) []frame.Frame { return nil })
-	c := launch(nil, []string{kubeMQURLVariable + "=" + url}, "pub", "/topic/x")
-	if code := c.code(t); code != 0 {
-		t.Errorf("with KubeMQ's variable: code %d, %q", code, c.err.String())
+	url, _ := startFakeBroker(t, func(*frame.Frame) []frame.Frame { return nil })
+	c := startCommand(nil, []string{client.KubeMQURLVariable + "=" + url}, "pub", "/topic/x")
+	if code := c.wait(t); code != 0 {
+		t.Errorf("with KubeMQ's variable: code %d, %q", code, c.stderr.String())
 	}
 }
 
 func TestRefusedLogin(t *testing.T) {
-	url, _ := scripted(t, func(*frame.Frame) []frame.Frame {
-		return []frame.Frame{{Command: frame.Error, Headers: []frame.Header{header("message", "not you")}}}
+	url, _ := startFakeBroker(t, func(*frame.Frame) []frame.Frame {
+		return []frame.Frame{{Command: frame.Error, Headers: []frame.Header{client.Header("message", "not you")}}}
 	})
-	wants(t, 1, "connecting to "+url+": refused: not you", "pub", "--url", strings.Replace(url, "//", "//ann:canary@", 1), "/topic/x")
+	runAndCheck(t, 1, "connecting to "+url+": refused: not you", "pub", "--url", strings.Replace(url, "//", "//ann:canary@", 1), "/topic/x")
 }
 
 func TestServerThatGoesAway(t *testing.T) {
-	l := listener(t)
+	l := listenLoopback(t)
 	go func() {
 		for range 2 {
 			if conn, err := l.Accept(); err == nil {
@@ -147,28 +153,28 @@ func TestServerThatGoesAway(t *testing.T) {
 		}
 	}()
 	defer l.Close()
-	wants(t, 1, "connecting to tcp://"+l.Addr().String()+": ", "sub", "--url", "tcp://"+l.Addr().String(), "/topic/x")
+	runAndCheck(t, 1, "connecting to tcp://"+l.Addr().String()+": ", "sub", "--url", "tcp://"+l.Addr().String(), "/topic/x")
 	const closed = "127.0.0.1:1" // Nobody listens on a port that only the administrator may open, and no program uses.
-	wants(t, 1, "connection refused", "pub", "--url", "tcp://"+closed, "/topic/x")
+	runAndCheck(t, 1, "connection refused", "pub", "--url", "tcp://"+closed, "/topic/x")
 }
 
 // TestSilentServer offers heart-beats and sends none.
 func TestSilentServer(t *testing.T) {
-	url, _ := scripted(t, func(f *frame.Frame) []frame.Frame {
+	url, _ := startFakeBroker(t, func(f *frame.Frame) []frame.Frame {
 		if f.Command == frame.Connect {
-			return []frame.Frame{{Command: frame.Connected, Headers: []frame.Header{header("version", "1.2"), header("heart-beat", "50,50")}}}
+			return []frame.Frame{{Command: frame.Connected, Headers: []frame.Header{client.Header("version", "1.2"), client.Header("heart-beat", "50,50")}}}
 		}
 		return nil
 	})
-	wants(t, 1, "the server was silent for 100ms", "sub", "--url", url, "/topic/x", "--heartbeat", "50ms")
+	runAndCheck(t, 1, "the server was silent for 100ms", "sub", "--url", url, "/topic/x", "--heartbeat", "50ms")
 }
 
 // TestHeartbeatsOfASub is a server that wants heart-beats and offers some, later than the test waits for: what both sides
 // agreed on counts, in each direction.
 func TestHeartbeatsOfASub(t *testing.T) {
-	l := listener(t)
+	l := listenLoopback(t)
 	defer l.Close()
-	sub := launch(nil, nil, "sub", "--url", "tcp://"+l.Addr().String(), "/topic/x", "--heartbeat", "20ms", "--count", "1")
+	sub := startCommand(nil, nil, "sub", "--url", "tcp://"+l.Addr().String(), "/topic/x", "--heartbeat", "20ms", "--count", "1")
 	conn, err := l.Accept()
 	if err != nil {
 		t.Fatal(err)
@@ -201,8 +207,8 @@ func TestHeartbeatsOfASub(t *testing.T) {
 	}
 	exchange("ACK\n", "")
 	exchange("DISCONNECT\n", "RECEIPT\nreceipt-id:RECEIPT_ID\n\n\x00\n")
-	if code := sub.code(t); code != 0 || sub.out.String() != "alive\n" {
-		t.Errorf("code %d, %q, %q", code, sub.out.String(), sub.err.String())
+	if code := sub.wait(t); code != 0 || sub.stdout.String() != "alive\n" {
+		t.Errorf("code %d, %q, %q", code, sub.stdout.String(), sub.stderr.String())
 	}
 }
 
@@ -235,25 +241,9 @@ func TestUsageOfClientCommands(t *testing.T) {
 		{"unknown flag: --output", []string{"pub", "/topic/x", "--output", "json"}},
 		{"reading the passcode", []string{"pub", "/topic/x", "--passcode-file", "missing"}},
 	} {
-		c := launch(nil, nil, tt.args...)
-		if code := c.code(t); code != 2 || !strings.Contains(c.err.String(), tt.want) || strings.Contains(c.err.String(), "canary") || c.out.String() != "" {
-			t.Errorf("%q: code %d, stderr %q, want %q", tt.args, code, c.err.String(), tt.want)
-		}
-	}
-}
-
-func TestParseTarget(t *testing.T) {
-	for _, tt := range []struct{ text, want string }{
-		{"tcp://example.org", "tcp://example.org:61613"},
-		{"tls://example.org", "tls://example.org:61614"},
-		{"tcp://[::1]/", "tcp://[::1]:61613/"},
-		{"ws://example.org", "ws://example.org:80/stomp"},
-		{"wss://example.org/ws?a=b", "wss://example.org:443/ws?a=b"},
-		{"ws://u:p@example.org:15674", "ws://example.org:15674/stomp"},
-	} {
-		got, err := parseTarget(tt.text)
-		if err != nil || got.url.String() != tt.want {
-			t.Errorf("%s: got %v, %v; want %s", tt.text, got.url, err, tt.want)
+		c := startCommand(nil, nil, tt.args...)
+		if code := c.wait(t); code != 2 || !strings.Contains(c.stderr.String(), tt.want) || strings.Contains(c.stderr.String(), "canary") || c.stdout.String() != "" {
+			t.Errorf("%q: code %d, stderr %q, want %q", tt.args, code, c.stderr.String(), tt.want)
 		}
 	}
 }

@@ -5,4 +5,4 @@
 // Exit codes: 0 for done, 1 for failed, 2 for a command line that is not understood.
 package main
 
-//go:generate go test -count=1 -run TestGenerated . -update
+//go:generate go test -count=1 -run TestGenerated ./internal/settings -update

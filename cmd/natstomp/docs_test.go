@@ -9,10 +9,13 @@ import (
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
-	"github.com/spf13/pflag"
 
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/test/rig"
+
+	"github.com/spf13/cobra"
 )
 
 // TestDocumentedCommands runs what the pages say: every block of sh, one after the other, beside the files that the blocks
@@ -22,9 +25,9 @@ func TestDocumentedCommands(t *testing.T) {
 		t.Skip("the commands need openssl")
 	}
 	dir := t.TempDir()
-	elsewhere := elsewhere(t)
+	elsewhere := freePortReplacer(t)
 	for _, page := range []string{"authentication", "security", "spring"} {
-		commands, files := documented(t, page)
+		commands, files := readCodeBlocks(t, page)
 		commands = elsewhere.Replace(commands)
 		if strings.Count(commands, "natstomp ") < 5 {
 			t.Fatalf("%s: only these commands were found:\n%s", page, commands)
@@ -42,8 +45,8 @@ func TestDocumentedCommands(t *testing.T) {
 	testscript.Run(t, testscript.Params{Dir: dir})
 }
 
-// elsewhere replaces the addresses of the pages by some that are free, on loopback.
-func elsewhere(t *testing.T) *strings.Replacer {
+// freePortReplacer replaces the addresses of the pages by some that are free, on loopback.
+func freePortReplacer(t *testing.T) *strings.Replacer {
 	t.Helper()
 	pairs := []string{"0.0.0.0:", "127.0.0.1:"}
 	for _, port := range []string{"61614", "61615", "15673", "8161"} {
@@ -54,19 +57,20 @@ func elsewhere(t *testing.T) *strings.Replacer {
 
 // TestDocumentedUsers logs in with the example of a users file.
 func TestDocumentedUsers(t *testing.T) {
-	_, files := documented(t, "authentication")
+	_, files := readCodeBlocks(t, "authentication")
 	t.Chdir(t.TempDir())
 	for _, name := range []string{"users.yaml", "users.txt"} {
 		if err := os.WriteFile(name, []byte(files[name]), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	l := newLoader(nil, pflag.NewFlagSet("", pflag.ContinueOnError))
-	config, err := l.load("users.yaml")
+	source := settings.AddFlags(&cobra.Command{}, cli.Process{})
+	source.File = "users.yaml"
+	config, err := source.Load()
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := auth.New(config.config.AuthConfig())
+	s, err := auth.New(config.Config.AuthConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,8 +82,8 @@ func TestDocumentedUsers(t *testing.T) {
 	}
 }
 
-// documented returns the commands of a page, and its files.
-func documented(t *testing.T, page string) (commands string, files map[string]string) {
+// readCodeBlocks returns the commands of a page, and its files.
+func readCodeBlocks(t *testing.T, page string) (commands string, files map[string]string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", "docs", page+".md"))
 	if err != nil {

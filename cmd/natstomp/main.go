@@ -1,10 +1,14 @@
 package main
 
-import "os"
+import (
+	"os"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+)
 
 func main() {
 	if os.Getenv("GOGC") == "" {
-		paceCollector(leastGCPercent)
+		tuneGC(minGCPercent)
 	}
-	os.Exit(run(os.Args[1:], process{os.Environ(), os.Stdin, os.Stdout, os.Stderr}))
+	os.Exit(run(os.Args[1:], cli.Process{Environ: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}))
 }

@@ -27,15 +27,15 @@ func TestScripts(t *testing.T) {
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
-			"exitcode": exitCode,
-			"await":    await,
-			"converse": converse,
+			"exitcode": exitCodeCmd,
+			"await":    awaitCmd,
+			"converse": converseCmd,
 		},
 	})
 }
 
-// exitCode runs a program and wants it to end with a code: exitcode CODE PROGRAM [ARG ...].
-func exitCode(ts *testscript.TestScript, neg bool, args []string) {
+// exitCodeCmd runs a program and wants it to end with a code: exitcode CODE PROGRAM [ARG ...].
+func exitCodeCmd(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exitcode CODE PROGRAM [ARG ...]")
 	}
@@ -54,9 +54,9 @@ func exitCode(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// await waits until a file that a program in the background writes has a line that matches, and puts what the first
+// awaitCmd waits until a file that a program in the background writes has a line that matches, and puts what the first
 // group matches into a variable: await FILE PATTERN [VARIABLE].
-func await(ts *testscript.TestScript, neg bool, args []string) {
+func awaitCmd(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: await FILE PATTERN [VARIABLE]")
 	}
@@ -78,9 +78,9 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Fatalf("no line of %s matches %s:\n%s", args[0], args[1], text)
 }
 
-// converse connects to an address, sends a text and wants all that comes back until the end to match:
+// converseCmd connects to an address, sends a text and wants all that comes back until the end to match:
 // converse ADDRESS TEXT PATTERN. The text may have Go's escapes.
-func converse(ts *testscript.TestScript, neg bool, args []string) {
+func converseCmd(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 3 {
 		ts.Fatalf("usage: converse ADDRESS TEXT PATTERN")
 	}

@@ -1,10 +1,14 @@
 package main
 
-import "net"
+import (
+	"net"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+)
 
 // ready tells the service manager that has started the process, if one did and asks for it, that clients can come: see sd_notify(3).
-func (p process) ready() error {
-	at := p.lookup("NOTIFY_SOCKET")
+func notifyReady(p cli.Process) error {
+	at := p.Getenv("NOTIFY_SOCKET")
 	if at == "" {
 		return nil
 	}

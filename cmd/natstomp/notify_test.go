@@ -4,15 +4,17 @@ import (
 	"net"
 	"path/filepath"
 	"testing"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
 func TestReady(t *testing.T) {
-	if err := (process{}).ready(); err != nil {
+	if err := notifyReady(cli.Process{}); err != nil {
 		t.Errorf("nobody asks: got %v", err)
 	}
 	at := filepath.Join(t.TempDir(), "notify")
-	p := process{environ: []string{"NOTIFY_SOCKET=" + at}}
-	if err := p.ready(); err == nil {
+	p := cli.Process{Environ: []string{"NOTIFY_SOCKET=" + at}}
+	if err := notifyReady(p); err == nil {
 		t.Error("nobody listens: got no error")
 	}
 	manager, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: at, Net: "unixgram"})
@@ -20,7 +22,7 @@ func TestReady(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer manager.Close()
-	if err := p.ready(); err != nil {
+	if err := notifyReady(p); err != nil {
 		t.Fatal(err)
 	}
 	said := make([]byte, 100)

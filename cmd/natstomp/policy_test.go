@@ -9,10 +9,11 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
-// inCopy changes to a directory with a copy of the shipped policies.
-func inCopy(t *testing.T) {
+// chdirToPolicyCopy changes to a directory with a copy of the shipped policies.
+func chdirToPolicyCopy(t *testing.T) {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(filepath.Join("..", "..", "policies"))); err != nil {
@@ -21,19 +22,19 @@ func inCopy(t *testing.T) {
 	t.Chdir(dir)
 }
 
-// natstomp runs a command line and returns all that it writes.
-func natstomp(t *testing.T, args ...string) (string, int) {
+// runCommand runs a command line and returns all that it writes.
+func runCommand(t *testing.T, args ...string) (string, int) {
 	t.Helper()
 	var out bytes.Buffer
-	code := run(args, process{stdin: strings.NewReader(""), stdout: &out, stderr: &out})
+	code := run(args, cli.Process{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &out})
 	return out.String(), code
 }
 
 // TestShippedPolicies runs the tests beside the policies that are shipped.
 func TestShippedPolicies(t *testing.T) {
-	inCopy(t)
+	chdirToPolicyCopy(t)
 	for _, file := range []string{"open.yaml", "example.yaml"} {
-		if out, code := natstomp(t, "policy", "test", file); code != 0 {
+		if out, code := runCommand(t, "policy", "test", file); code != 0 {
 			t.Errorf("%s: got code %d:\n%s", file, code, out)
 		}
 	}
@@ -51,7 +52,7 @@ func TestShippedPolicies(t *testing.T) {
 		if err := os.WriteFile("example.csv", []byte(strings.Join(lines, "\n")), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if out, code := natstomp(t, "policy", "test", "example.yaml"); code != 1 || !strings.Contains(out, "not as the table says") {
+		if out, code := runCommand(t, "policy", "test", "example.yaml"); code != 1 || !strings.Contains(out, "not as the table says") {
 			t.Errorf("without line %d (%s): got code %d, want the table to fail", i+1, line, code)
 		}
 		lines[i] = line
@@ -59,8 +60,8 @@ func TestShippedPolicies(t *testing.T) {
 }
 
 var (
-	block = regexp.MustCompile("(?ms)^```([a-z]+)\n(.*?)^```$")
-	word  = regexp.MustCompile(`'[^']*'|[^ ]+`)
+	codeBlockPattern = regexp.MustCompile("(?ms)^```([a-z]+)\n(.*?)^```$")
+	shellWordPattern = regexp.MustCompile(`'[^']*'|[^ ]+`)
 )
 
 // TestPolicyDocs runs what the pages on policies show: commands with their output, policies and tables.
@@ -73,12 +74,12 @@ func TestPolicyDocs(t *testing.T) {
 		}
 		pages = append(pages, text...)
 	}
-	inCopy(t)
+	chdirToPolicyCopy(t)
 	const broken = "p, anna, events, a, read, allow\np, anna, events, a, subscribe, allow\np, anna, events, a, read\np, anna, events, orders.e*, read, allow\n"
 	if err := os.WriteFile("broken.csv", []byte(broken), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	blocks := block.FindAllStringSubmatch(string(pages), -1)
+	blocks := codeBlockPattern.FindAllStringSubmatch(string(pages), -1)
 	if len(blocks) < 8 {
 		t.Fatalf("got %d blocks, want those of both pages", len(blocks))
 	}
@@ -92,7 +93,7 @@ func TestPolicyDocs(t *testing.T) {
 				checkCommand(t, strings.TrimPrefix(strings.TrimSpace(command), "natstomp "), "")
 			}
 		case "csv":
-			checkLines(t, text)
+			checkPolicyExcerpt(t, text)
 		case "yaml":
 			if err := os.WriteFile("table.yaml", []byte(text), 0o600); err != nil {
 				t.Fatal(err)
@@ -134,18 +135,18 @@ func TestREADMEPolicy(t *testing.T) {
 // checkCommand runs a command line and compares what it writes, unless nothing is wanted; then it must end well.
 func checkCommand(t *testing.T, command, want string) {
 	t.Helper()
-	args := word.FindAllString(command, -1)
+	args := shellWordPattern.FindAllString(command, -1)
 	for i, arg := range args {
 		args[i] = strings.Trim(arg, "'")
 	}
-	got, code := natstomp(t, args...)
+	got, code := runCommand(t, args...)
 	if want != "" && got != want || want == "" && code != 0 {
 		t.Errorf("natstomp %s: got code %d and\n%s\nwant\n%s", command, code, got, want)
 	}
 }
 
-// checkLines loads an excerpt of a policy.
-func checkLines(t *testing.T, text string) {
+// checkPolicyExcerpt loads an excerpt of a policy.
+func checkPolicyExcerpt(t *testing.T, text string) {
 	t.Helper()
 	a, err := authz.New(authz.Config{})
 	if err != nil {

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/client"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/message"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/test/poll"
@@ -22,23 +24,23 @@ func TestRequest(t *testing.T) {
 		stdout, stderr             string
 	}{
 		{"query", "/query/stock", "/reply/", nil, nil, 0, "12\n", ""},
-		{"alias", "commands/go", "/reply/", nil, []frame.Header{header("x-executed", "true")}, 0, "12\n", ""},
+		{"alias", "commands/go", "/reply/", nil, []frame.Header{client.Header("x-executed", "true")}, 0, "12\n", ""},
 		{"queue", "/queue/work", "/temp-queue/", nil, nil, 0, "12\n", ""},
-		{"nobody", "/query/stock", "/reply/", nil, []frame.Header{header("x-error", "no responder")}, 1, "", "requesting /query/stock: no reply: no responder\n"},
+		{"nobody", "/query/stock", "/reply/", nil, []frame.Header{client.Header("x-error", "no responder")}, 1, "", "requesting /query/stock: no reply: no responder\n"},
 		{"service", "/query/stock", "/reply/", nil, []frame.Header{
-			header("x-error", "service"), header("x-error-code", "404"), header("x-error-text", "no tea"),
+			client.Header("x-error", "service"), client.Header("x-error-code", "404"), client.Header("x-error-text", "no tea"),
 		}, 1, "", "no reply: service 404: no tea\n"},
-		{"json", "/query/stock", "/reply/", []string{"--output", "json"}, []frame.Header{header("x", "1")}, 0, `"x":"1"},"body":"12"}` + "\n", ""},
+		{"json", "/query/stock", "/reply/", []string{"--output", "json"}, []frame.Header{client.Header("x", "1")}, 0, `"x":"1"},"body":"12"}` + "\n", ""},
 		{"own headers", "/query/stock", "/reply/", []string{"-H", "correlation-id:mine", "--timeout", "2500ms"}, nil, 0, "12\n", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			url, frames := scripted(t, func(f *frame.Frame) []frame.Frame {
+			url, frames := startFakeBroker(t, func(f *frame.Frame) []frame.Frame {
 				if f.Command == frame.Send {
-					return reply(f, "12", tt.headers...)
+					return replyFrames(f, "12", tt.headers...)
 				}
 				return nil
 			})
-			stdout := wants(t, tt.code, tt.stderr, append([]string{"request", "--url", url, tt.destination, "tea"}, tt.args...)...)
+			stdout := runAndCheck(t, tt.code, tt.stderr, append([]string{"request", "--url", url, tt.destination, "tea"}, tt.args...)...)
 			if !strings.HasSuffix(stdout, tt.stdout) || tt.stdout == "" && stdout != "" {
 				t.Errorf("got %q, want %q", stdout, tt.stdout)
 			}
@@ -68,7 +70,7 @@ func TestRequest(t *testing.T) {
 
 // TestRequestToAServer asks responders of natstomp: a STOMP client for commands, the program for a message of a queue.
 func TestRequestToAServer(t *testing.T) {
-	s, u := serving(t)
+	s, u := startTestServer(t)
 	responder, err := stompclient.Dial(strings.TrimPrefix(u.tcp, "tcp://"))
 	if err != nil {
 		t.Fatal(err)
@@ -94,13 +96,13 @@ func TestRequestToAServer(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	got := wants(t, 0, "", "request", "--url", u.ws, "/command/brew", "tea", "--output", "json")
+	got := runAndCheck(t, 0, "", "request", "--url", u.ws, "/command/brew", "tea", "--output", "json")
 	if !strings.Contains(got, `"x-executed":"true"`) || !strings.HasSuffix(got, `"body":"brewed tea"}`+"\n") {
 		t.Errorf("got %s", got)
 	}
 	<-answered
 	begun := time.Now()
-	wants(t, 1, "no reply: no responder", "request", "--url", u.tcp, "/query/nobody")
+	runAndCheck(t, 1, "no reply: no responder", "request", "--url", u.tcp, "/query/nobody")
 	if took := time.Since(begun); took > 10*time.Second {
 		t.Errorf("the answer took %v, want it at once", took)
 	}
@@ -111,7 +113,7 @@ func TestRequestToAServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := wants(t, 0, "", "request", "--url", u.tcp, "/queue/work", "sweep"); got != "done: sweep\n" {
+	if got := runAndCheck(t, 0, "", "request", "--url", u.tcp, "/queue/work", "sweep"); got != "done: sweep\n" {
 		t.Errorf("got %q", got)
 	}
 	if err := listener.Close(); err != nil {
@@ -120,10 +122,10 @@ func TestRequestToAServer(t *testing.T) {
 }
 
 func TestRequestTimesOut(t *testing.T) {
-	url, _ := scripted(t, func(*frame.Frame) []frame.Frame { return nil })
+	url, _ := startFakeBroker(t, func(*frame.Frame) []frame.Frame { return nil })
 	begun := time.Now()
-	wants(t, 1, "no answer within --timeout (1ms)", "request", "--url", url, "/query/x", "--timeout", "1ms")
-	if took := time.Since(begun); took < requestGrace {
+	runAndCheck(t, 1, "no answer within --timeout (1ms)", "request", "--url", url, "/query/x", "--timeout", "1ms")
+	if took := time.Since(begun); took < message.RequestGrace {
 		t.Errorf("gave up after %v: the server's own answer may still come", took)
 	}
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/logqueue"
 )
@@ -18,11 +20,10 @@ import (
 // stopTimeout is how long a clean stop may take.
 const stopTimeout = 10 * time.Second
 
-// errForced ends a process that was told a second time to stop.
-var errForced = errors.New("stopped at once by a second signal; what was not done is lost")
+// errForcedStop ends a process that was told a second time to stop.
+var errForcedStop = errors.New("stopped at once by a second signal; what was not done is lost")
 
-func newServe(p process) *cobra.Command {
-	var named string
+func newServeCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "serve",
 		Short: "Serve STOMP clients until SIGINT or SIGTERM",
@@ -31,16 +32,13 @@ func newServe(p process) *cobra.Command {
 			"variables, and those over the file. Secrets have no flag. SIGINT or SIGTERM stops it cleanly, a second one at once;\n" +
 			"SIGHUP reads policy, users, keys and certificates again, which also happens by itself when the files change.",
 		Example: "  natstomp serve\n  natstomp serve --config natstomp.yaml\n  natstomp serve --listeners-tcp-address 127.0.0.1:0 --nats-embedded-listen off",
-		Args:    atMost(0),
+		Args:    cli.MaxArgs(0),
 	}
-	c.Flags().StringVar(&named, "config", "", configFlagUsage)
-	addSettingFlags(c.Flags())
-	c.SetUsageFunc(groupedUsage)
-	c.RunE = func(c *cobra.Command, _ []string) error {
-		l := newLoader(p.environ, c.Flags())
-		config, err := l.load(named)
+	source := settings.AddFlags(c, p)
+	c.RunE = func(*cobra.Command, []string) error {
+		config, err := source.Load()
 		if err == nil {
-			config.config.Settings, err = l.settings(&config.config)
+			config.Config.Settings, err = config.Settings()
 		}
 		if err != nil {
 			return err
@@ -68,59 +66,59 @@ type server interface {
 var _ server = (*connector.Server)(nil)
 
 // serve makes a server and runs it until a signal comes.
-func serve(p process, config loaded, signals, hangups <-chan os.Signal) (err error) {
-	b := currentBuild()
-	if c := config.config; c.AllowInsecure && c.Auth.Mode == "none" {
-		_ = tell(p.stdout, "natstomp lets in everybody who reaches it: allow_insecure is on and auth.mode is none\n") // Whether anybody reads it or not.
+func serve(p cli.Process, config settings.Loaded, signals, hangups <-chan os.Signal) (err error) {
+	b := currentBuildInfo()
+	if c := config.Config; c.AllowInsecure && c.Auth.Mode == "none" {
+		_ = cli.WriteWithTimeout(p.Stdout, "natstomp lets in everybody who reaches it: allow_insecure is on and auth.mode is none\n") // Whether anybody reads it or not.
 	}
-	logger, level := newLogger(config.config.Log, p.stderr)
+	logger, level := newLogger(config.Config.Log, p.Stderr)
 	queue := logqueue.New(logger.Handler())
-	defer queue.Flush(lastWords)
+	defer queue.Flush(cli.WriteTimeout)
 	log := slog.New(queue)
 	slog.SetDefault(log) // What a library says through it, or through package log, waits for nobody either.
-	for _, w := range config.warnings {
+	for _, w := range config.Warnings {
 		log.Warn("configuration", "warning", w)
 	}
-	audit, err := openAudit(config.config.Log.Audit)
+	audit, err := openAuditFile(config.Config.Log.Audit)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, audit.close()) }()
-	config.config.Logger, config.config.LogLevel, config.config.Audit = log, level, audit.logger()
-	config.config.Version = b.version
-	stopTracing, err := startTracing(&config.config.Tracing, b.version, log)
+	config.Config.Logger, config.Config.LogLevel, config.Config.Audit = log, level, audit.logger()
+	config.Config.Version = b.version
+	stopTracing, err := startTracing(&config.Config.Tracing, b.version, log)
 	if err != nil {
 		return err
 	}
 	defer stopTracing()
-	s, err := connector.New(config.config)
+	s, err := connector.New(config.Config)
 	if err != nil {
 		return err
 	}
 	ready := func() {
-		if err := tell(p.stdout, startBlock(b, config, s.Status())); err != nil {
+		if err := cli.WriteWithTimeout(p.Stdout, startupBanner(b, config, s.Status())); err != nil {
 			log.Warn("start block not written", "err", err)
 		}
-		if err := p.ready(); err != nil {
+		if err := notifyReady(p); err != nil {
 			log.Error("the service manager does not know that natstomp is ready", "err", err)
 		}
 	}
-	return runServer(audited{s, audit}, log, ready, signals, hangups)
+	return runServer(auditedServer{s, audit}, log, ready, signals, hangups)
 }
 
-// audited is a server with a file for its audit log.
-type audited struct {
+// auditedServer is a server with a file for its audit log.
+type auditedServer struct {
 	*connector.Server
-	file *auditFile
+	auditFile *auditFile
 }
 
 // Reload implements server.
-func (a audited) Reload() error { return errors.Join(a.file.reopen(), a.Server.Reload()) }
+func (a auditedServer) Reload() error { return errors.Join(a.auditFile.reopen(), a.Server.Reload()) }
 
 // runServer starts a server, calls ready, reloads it at each of hangups, and stops it at a signal.
 func runServer(s server, log *slog.Logger, ready func(), signals, hangups <-chan os.Signal) error {
-	switch err := start(s, log, signals); {
-	case errors.Is(err, errStopped):
+	switch err := startServer(s, log, signals); {
+	case errors.Is(err, errStoppedBeforeReady):
 		return nil
 	case err != nil:
 		return err
@@ -130,26 +128,26 @@ func runServer(s server, log *slog.Logger, ready func(), signals, hangups <-chan
 		select {
 		case sig := <-signals:
 			log.Info("stopping", "signal", sig.String())
-			return stop(s, signals)
+			return stopServer(s, signals)
 		case <-hangups:
-			reload(s, log)
+			reloadServer(s, log)
 		}
 	}
 }
 
-// reload reads policy, users and keys again.
-func reload(s server, log *slog.Logger) {
+// reloadServer reads policy, users and keys again.
+func reloadServer(s server, log *slog.Logger) {
 	log.Info("reloading", "signal", syscall.SIGHUP.String())
 	if err := s.Reload(); err != nil {
 		log.Error("reload refused in part; what was in force before stays", "err", err)
 	}
 }
 
-// errStopped says that a signal came before the server was ready.
-var errStopped = errors.New("stopped before ready")
+// errStoppedBeforeReady says that a signal came before the server was ready.
+var errStoppedBeforeReady = errors.New("stopped before ready")
 
-// start starts the server, or gives up when a signal comes.
-func start(s server, log *slog.Logger, signals <-chan os.Signal) error {
+// startServer starts the server, or gives up when a signal comes.
+func startServer(s server, log *slog.Logger, signals <-chan os.Signal) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	started := make(chan error, 1)
@@ -164,20 +162,20 @@ func start(s server, log *slog.Logger, signals <-chan os.Signal) error {
 	select {
 	case err := <-started:
 		if err == nil {
-			err = stop(s, signals)
+			err = stopServer(s, signals)
 		}
 		if err == nil || errors.Is(err, context.Canceled) {
-			return errStopped
+			return errStoppedBeforeReady
 		}
 		return err
 	case <-signals:
-		return errForced
+		return errForcedStop
 	}
 }
 
-// stop stops the server cleanly within stopTimeout, or gives up when a signal comes: the process ends then, and with
+// stopServer stops the server cleanly within stopTimeout, or gives up when a signal comes: the process ends then, and with
 // it the goroutine that still waits.
-func stop(s server, signals <-chan os.Signal) error {
+func stopServer(s server, signals <-chan os.Signal) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	stopped := make(chan error, 1)
@@ -186,6 +184,6 @@ func stop(s server, signals <-chan os.Signal) error {
 	case err := <-stopped:
 		return err
 	case <-signals:
-		return errForced
+		return errForcedStop
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector"
 )
 
@@ -43,8 +44,8 @@ func (f *fakeServer) Reload() error {
 
 func (*fakeServer) Status() connector.Status { return connector.Status{} }
 
-// untilDone waits for the context and returns its error.
-func untilDone(ctx context.Context) error {
+// blockUntilCanceled waits for the context and returns its error.
+func blockUntilCanceled(ctx context.Context) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
@@ -68,7 +69,7 @@ func TestRunServer(t *testing.T) {
 			name: "a failed stop", server: fakeServer{shutdown: func(context.Context) error { return failed }},
 			onReady: []os.Signal{term}, want: failed, ready: true, shutdowns: 1,
 		},
-		{name: "a signal while it starts", server: fakeServer{start: untilDone}, signals: []os.Signal{term}},
+		{name: "a signal while it starts", server: fakeServer{start: blockUntilCanceled}, signals: []os.Signal{term}},
 		{
 			name: "a signal while it starts, too late", signals: []os.Signal{term}, shutdowns: 1,
 			server: fakeServer{start: func(ctx context.Context) error { <-ctx.Done(); return nil }},
@@ -78,7 +79,7 @@ func TestRunServer(t *testing.T) {
 			server: fakeServer{start: func(ctx context.Context) error { <-ctx.Done(); return failed }},
 		},
 		{
-			name: "two signals while it starts", signals: []os.Signal{term, term}, want: errForced,
+			name: "two signals while it starts", signals: []os.Signal{term, term}, want: errForcedStop,
 			server: fakeServer{start: func(context.Context) error { select {} }},
 		},
 	} {
@@ -124,8 +125,8 @@ func TestSecondSignalEndsAtOnce(t *testing.T) {
 		select {}
 	}}
 	err := runServer(hanging, slog.New(slog.DiscardHandler), func() { signals <- syscall.SIGTERM }, signals, nil)
-	if !errors.Is(err, errForced) {
-		t.Errorf("got %v, want %v", err, errForced)
+	if !errors.Is(err, errForcedStop) {
+		t.Errorf("got %v, want %v", err, errForcedStop)
 	}
 }
 
@@ -136,13 +137,13 @@ func TestStopHasADeadline(t *testing.T) {
 		}
 		return nil
 	}}
-	if err := stop(s, nil); err != nil {
+	if err := stopServer(s, nil); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestStartBlock(t *testing.T) {
-	out := startBlock(build{version: "1.2.3"}, loaded{file: "natstomp.yaml"}, connector.Status{
+	out := startupBanner(buildInfo{version: "1.2.3"}, settings.Loaded{File: "natstomp.yaml"}, connector.Status{
 		Listeners:  []connector.ListenerStatus{{Name: "tcp", Address: "127.0.0.1:61613"}, {Name: "admin", Address: "127.0.0.1:8161"}},
 		NATS:       connector.NATSStatus{Mode: "embedded", ServerVersion: "2.15.3", ClientAddress: "127.0.0.1:4222", StoreDir: "/data"},
 		Durability: "os",
@@ -164,7 +165,7 @@ ready
 }
 
 func TestStartBlockOfExternalNATS(t *testing.T) {
-	out := startBlock(build{}, loaded{}, connector.Status{
+	out := startupBanner(buildInfo{}, settings.Loaded{}, connector.Status{
 		NATS: connector.NATSStatus{
 			Mode: "external", ServerVersion: "2.15.3", ServerName: "n1", Cluster: "c", Address: "nats://a:1,nats://b:1", Replicas: 3,
 		},
@@ -180,7 +181,7 @@ func TestStartBlockOfExternalNATS(t *testing.T) {
 }
 
 func TestStartBlockWithoutNATS(t *testing.T) {
-	out := startBlock(build{}, loaded{}, connector.Status{
+	out := startupBanner(buildInfo{}, settings.Loaded{}, connector.Status{
 		NATS: connector.NATSStatus{Mode: "external", Address: "nats://a:1"}, AuthMode: "none", NotReady: "NATS is not available: why",
 	})
 	for _, want := range []string{"external, at nats://a:1, not connected\n", "\nnot ready, trying on: NATS is not available: why\n"} {
@@ -199,15 +200,15 @@ func TestBuild(t *testing.T) {
 		Settings: []debug.BuildSetting{{Key: "vcs.revision", Value: "abcdef"}, {Key: "vcs.modified", Value: "true"}},
 		Deps:     []*debug.Module{{Path: "github.com/nats-io/nats-server/v2", Version: "v2.1.0"}, {Path: "github.com/nats-io/nats.go", Version: "v1.2.0"}},
 	}
-	if got, want := buildOf("", info).version, "0.0.0-20261130-abc+dirty"; got != want {
+	if got, want := newBuildInfo("", info).version, "0.0.0-20261130-abc+dirty"; got != want {
 		t.Errorf("version of the module: got %q, want %q", got, want)
 	}
-	b := buildOf("v1.2.3", info)
-	if b.version != "1.2.3" || b.commit != "abcdef (modified)" || b.natsServer != "v2.1.0" || b.natsGo != "v1.2.0" || !strings.HasPrefix(b.goVersion, "go1.") {
+	b := newBuildInfo("v1.2.3", info)
+	if b.version != "1.2.3" || b.commit != "abcdef (modified)" || b.natsServerVersion != "v2.1.0" || b.natsClientVersion != "v1.2.0" || !strings.HasPrefix(b.goVersion, "go1.") {
 		t.Errorf("got %+v", b)
 	}
 	for _, bare := range []*debug.BuildInfo{{}, {Main: debug.Module{Version: "(devel)"}}} {
-		if b := buildOf("", bare); b.version != "dev" || b.commit != "unknown" || b.natsGo != "unknown" {
+		if b := newBuildInfo("", bare); b.version != "dev" || b.commit != "unknown" || b.natsClientVersion != "unknown" {
 			t.Errorf("of nothing: got %+v", b)
 		}
 	}

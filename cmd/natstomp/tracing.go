@@ -16,8 +16,8 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// lastSpans is how long a stop waits for the collector.
-const lastSpans = 2 * time.Second
+// traceFlushTimeout is how long a stop waits for the collector.
+const traceFlushTimeout = 2 * time.Second
 
 // startTracing gives t a provider that exports to its endpoint, if it has one. The caller calls stop when the server has stopped.
 func startTracing(t *connector.Tracing, version string, log *slog.Logger) (stop func(), err error) {
@@ -46,7 +46,7 @@ func startTracing(t *connector.Tracing, version string, log *slog.Logger) (stop 
 	provider := sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(service))
 	t.Provider = provider
 	return func() {
-		ctx, cancel := context.WithTimeout(ctx, lastSpans)
+		ctx, cancel := context.WithTimeout(ctx, traceFlushTimeout)
 		defer cancel()
 		if err := provider.Shutdown(ctx); err != nil {
 			warn(err)

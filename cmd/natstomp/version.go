@@ -8,31 +8,33 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
-// version is set by -ldflags "-X main.version=1.2.3" when a release is built.
+// version is set by -ldflags "-X main.Version=1.2.3" when a release is built.
 var version string
 
-// build is what is known about this binary.
-type build struct {
-	version    string // Without a leading v; "dev" if unknown.
-	commit     string // "unknown" outside a repository.
-	goVersion  string
-	natsServer string
-	natsGo     string
+// buildInfo is what is known about this binary.
+type buildInfo struct {
+	version           string // Without a leading v; "dev" if unknown.
+	commit            string // "unknown" outside a repository.
+	goVersion         string
+	natsServerVersion string
+	natsClientVersion string
 }
 
-func currentBuild() build {
+func currentBuildInfo() buildInfo {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		info = &debug.BuildInfo{}
 	}
-	return buildOf(version, info)
+	return newBuildInfo(version, info)
 }
 
-// buildOf takes the version that was stamped, else that of the module.
-func buildOf(stamped string, info *debug.BuildInfo) build {
-	b := build{version: stamped, commit: "unknown", goVersion: runtime.Version(), natsServer: "unknown", natsGo: "unknown"}
+// newBuildInfo takes the version that was stamped, else that of the module.
+func newBuildInfo(stamped string, info *debug.BuildInfo) buildInfo {
+	b := buildInfo{version: stamped, commit: "unknown", goVersion: runtime.Version(), natsServerVersion: "unknown", natsClientVersion: "unknown"}
 	if b.version == "" && info.Main.Version != "(devel)" {
 		b.version = info.Main.Version
 	}
@@ -52,28 +54,28 @@ func buildOf(stamped string, info *debug.BuildInfo) build {
 	for _, d := range info.Deps {
 		switch d.Path {
 		case "github.com/nats-io/nats-server/v2":
-			b.natsServer = d.Version
+			b.natsServerVersion = d.Version
 		case "github.com/nats-io/nats.go":
-			b.natsGo = d.Version
+			b.natsClientVersion = d.Version
 		}
 	}
 	return b
 }
 
-func newVersion(p process) *cobra.Command {
+func newVersionCommand(p cli.Process) *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "Show the version of natstomp and of what it is made of",
-		Args:  atMost(0),
+		Args:  cli.MaxArgs(0),
 		RunE: func(*cobra.Command, []string) error {
-			_, err := io.WriteString(p.stdout, currentBuild().String())
+			_, err := io.WriteString(p.Stdout, currentBuildInfo().String())
 			return err
 		},
 	}
 }
 
 // String returns a line for each part.
-func (b build) String() string {
+func (b buildInfo) String() string {
 	return fmt.Sprintf("natstomp     %s\ncommit       %s\ngo           %s\nnats-server  %s\nnats.go      %s\n",
-		b.version, b.commit, b.goVersion, b.natsServer, b.natsGo)
+		b.version, b.commit, b.goVersion, b.natsServerVersion, b.natsClientVersion)
 }

@@ -1,0 +1,175 @@
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/pem"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/client"
+	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/rig"
+)
+
+// serverURLs has a URL of one server for each scheme, and the file of the authority for the two with TLS.
+type serverURLs struct {
+	tcp, tls, ws, wss, caFile string
+}
+
+// startTestServer starts a server of STOMP on all transports.
+func startTestServer(t *testing.T) (*connector.Server, serverURLs) {
+	t.Helper()
+	c := connector.DefaultConfig()
+	c.Listeners.TCP.Address, c.Listeners.WS.Address, c.Listeners.Admin.Address = "off", "off", "off"
+	c.NATS.Embedded.StoreDir, c.NATS.Embedded.Listen, c.NATS.Embedded.Durability = t.TempDir(), "off", "memory"
+	c.RPC.StompResponders = true
+	s, err := connector.New(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	ws, wss := httptest.NewServer(s.WebSocket()), httptest.NewUnstartedServer(s.WebSocket())
+	wss.Config.ErrorLog = log.New(io.Discard, "", 0) // Of handshakes that are to fail.
+	wss.StartTLS()
+	plain, secure := listenLoopback(t), listenLoopback(t)
+	go func() { _ = s.Serve(plain) }() // Ends with Shutdown.
+	go func() { _ = s.Serve(tls.NewListener(secure, wss.TLS.Clone())) }()
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	block := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: wss.Certificate().Raw})
+	if err := os.WriteFile(ca, block, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		ws.Close()
+		wss.Close()
+		ctx, cancel := context.WithTimeout(context.Background(), poll.Timeout)
+		defer cancel()
+		if err := s.Shutdown(ctx); err != nil {
+			t.Error(err)
+		}
+	})
+	return s, serverURLs{
+		tcp: "tcp://" + plain.Addr().String(), tls: "tls://" + secure.Addr().String(),
+		ws: "ws" + strings.TrimPrefix(ws.URL, "http") + "/stomp", wss: "wss" + strings.TrimPrefix(wss.URL, "https"), caFile: ca,
+	}
+}
+
+func listenLoopback(t *testing.T) net.Listener {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
+// runningCommand is a run of natstomp that a test waits for.
+type runningCommand struct {
+	stdout, stderr rig.Log
+	exitCode       chan int
+}
+
+// startCommand runs natstomp with arguments, in an environment.
+func startCommand(stdin io.Reader, environ []string, args ...string) *runningCommand {
+	c := &runningCommand{exitCode: make(chan int, 1)}
+	go func() {
+		c.exitCode <- run(args, cli.Process{Environ: environ, Stdin: stdin, Stdout: &c.stdout, Stderr: &c.stderr})
+	}()
+	return c
+}
+
+// wait waits for the exit code.
+func (c *runningCommand) wait(t *testing.T) int {
+	t.Helper()
+	select {
+	case code := <-c.exitCode:
+		return code
+	case <-time.After(poll.Timeout):
+		t.Fatalf("it did not end; stdout %q, stderr %q", c.stdout.String(), c.stderr.String())
+		return -1
+	}
+}
+
+// runAndCheck runs natstomp and checks the code and what it says on stderr.
+func runAndCheck(t *testing.T, code int, stderr string, args ...string) string {
+	t.Helper()
+	c := startCommand(strings.NewReader(""), nil, args...)
+	if got := c.wait(t); got != code {
+		t.Errorf("%q: got code %d, want %d; stderr %q", args, got, code, c.stderr.String())
+	}
+	if !strings.Contains(c.stderr.String(), stderr) || stderr == "" && c.stderr.String() != "" {
+		t.Errorf("%q: got stderr %q, want %q", args, c.stderr.String(), stderr)
+	}
+	return c.stdout.String()
+}
+
+// waitSubscribed waits until a sub is.
+func (c *runningCommand) waitSubscribed(t *testing.T) {
+	t.Helper()
+	poll.Until(t, func() error {
+		if text := c.stderr.String(); !strings.Contains(text, "subscribed to") {
+			return fmt.Errorf("it did not subscribe: %q", text)
+		}
+		return nil
+	})
+}
+
+// startFakeBroker is a server that answers what a test says to each frame, and keeps the frames.
+func startFakeBroker(t *testing.T, answer func(f *frame.Frame) []frame.Frame) (url string, frames chan frame.Frame) {
+	t.Helper()
+	l := listenLoopback(t)
+	frames = make(chan frame.Frame, 100)
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		conn, err := l.Accept()
+		if err != nil {
+			return
+		}
+		defer conn.Close()
+		dec := frame.NewDecoder(conn, frame.Limits{})
+		for {
+			var f frame.Frame
+			if err := dec.Decode(&f); err != nil {
+				return
+			}
+			frames <- f.Clone()
+			answers := answer(&f)
+			switch {
+			case f.Command == frame.Connect && answers == nil:
+				answers = []frame.Frame{{Command: frame.Connected, Headers: []frame.Header{client.Header("version", "1.2")}}}
+				dec.SetVersion(frame.V12)
+			case f.Get("receipt") != "":
+				answers = append(answers, frame.Frame{Command: frame.Receipt, Headers: []frame.Header{client.Header("receipt-id", f.Get("receipt"))}})
+			}
+			for _, a := range answers {
+				if _, err := conn.Write(frame.Append(nil, frame.V12, &a)); err != nil {
+					return
+				}
+			}
+		}
+	}()
+	t.Cleanup(func() { _ = l.Close(); <-ended })
+	return "tcp://" + l.Addr().String(), frames
+}
+
+// replyFrames is a MESSAGE for a SEND.
+func replyFrames(to *frame.Frame, body string, headers ...frame.Header) []frame.Frame {
+	return []frame.Frame{{Command: frame.Message, Body: []byte(body), Headers: append([]frame.Header{
+		client.Header("destination", to.Get("reply-to")), client.Header("message-id", "1"), client.Header("subscription", "1"),
+	}, headers...)}}
+}

@@ -1,0 +1,51 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+)
+
+// WriteTimeout limits how long a diagnostic message may block on a full output pipe.
+const WriteTimeout = time.Second
+
+// ClearRight is the ANSI escape sequence that erases from the cursor to the end of the line.
+const ClearRight = "\x1b[K"
+
+// WriteWithTimeout writes text to w, but returns an error after WriteTimeout, so that a full pipe cannot keep the
+// process from starting or exiting. After a timeout the write continues in the background.
+func WriteWithTimeout(w io.Writer, text string) error {
+	written := make(chan error, 1)
+	go func() {
+		_, err := io.WriteString(w, text)
+		written <- err
+	}()
+	timer := time.NewTimer(WriteTimeout)
+	defer timer.Stop()
+	select {
+	case err := <-written:
+		return err
+	case <-timer.C:
+		return errors.New("nobody reads it")
+	}
+}
+
+// IsTerminal reports whether w is a terminal.
+func IsTerminal(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	return err == nil && info.Mode()&os.ModeCharDevice != 0
+}
+
+// Plural formats a count with its noun, such as "1 rule" or "2 rules".
+func Plural(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}

@@ -1,0 +1,39 @@
+package cli
+
+import (
+	"io"
+	"strings"
+)
+
+// Process is the environment and the standard streams of a command. Commands use it instead of package os, so that
+// tests can run them in process.
+type Process struct {
+	Environ        []string // "NAME=value" entries, as returned by os.Environ
+	Stdin          io.Reader
+	Stdout, Stderr io.Writer
+}
+
+// Getenv returns the value of an environment variable, or "" if it is not set.
+func (p Process) Getenv(name string) string {
+	for _, entry := range p.Environ {
+		if n, value, _ := strings.Cut(entry, "="); n == name {
+			return value
+		}
+	}
+	return ""
+}
+
+// URLVariable is the environment variable with the URL that the STOMP client commands connect to.
+const URLVariable = "NATSTOMP_URL"
+
+// IsClientVariable reports whether name is an environment variable of the STOMP client or admin commands. These
+// variables have the same prefix as the server settings, so the settings loader must not report them as unknown.
+func IsClientVariable(name string) bool {
+	switch name {
+	case URLVariable, "NATSTOMP_LOGIN", "NATSTOMP_PASSCODE", "NATSTOMP_PASSCODE_FILE",
+		"NATSTOMP_TOKEN", "NATSTOMP_TOKEN_FILE",
+		"NATSTOMP_ADMIN_URL", "NATSTOMP_ADMIN_TOKEN", "NATSTOMP_ADMIN_TOKEN_FILE":
+		return true
+	}
+	return false
+}

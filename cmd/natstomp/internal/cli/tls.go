@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+)
+
+// TLSFlags holds the values of --tls-ca, --tls-cert and --tls-key.
+type TLSFlags struct {
+	CAFile, CertFile, KeyFile string
+}
+
+// Register adds the flags to c.
+func (f *TLSFlags) Register(c *cobra.Command) {
+	flags := c.Flags()
+	flags.StringVar(&f.CAFile, "tls-ca", "", "PEM `file` with the authorities to trust instead of the system's")
+	flags.StringVar(&f.CertFile, "tls-cert", "", "PEM `file` with the client certificate to show")
+	flags.StringVar(&f.KeyFile, "tls-key", "", "PEM `file` with the key of that certificate")
+}
+
+// ClientConfig reads the files and returns a TLS configuration for connecting to serverName. Without CAFile the
+// system's certificate authorities are trusted.
+func (f *TLSFlags) ClientConfig(serverName string) (*tls.Config, error) {
+	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: serverName}
+	switch {
+	case f.CertFile != "" && f.KeyFile != "":
+		pair, err := tls.LoadX509KeyPair(f.CertFile, f.KeyFile)
+		if err != nil {
+			return nil, fmt.Errorf("--tls-cert, --tls-key: %w", err)
+		}
+		config.Certificates = []tls.Certificate{pair}
+	case f.CertFile != "" || f.KeyFile != "":
+		return nil, errors.New("--tls-cert and --tls-key: give both, or neither")
+	}
+	if f.CAFile == "" {
+		return config, nil
+	}
+	pem, err := os.ReadFile(filepath.Clean(f.CAFile))
+	if err != nil {
+		return nil, fmt.Errorf("--tls-ca: %w", err)
+	}
+	config.RootCAs = x509.NewCertPool()
+	if !config.RootCAs.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("--tls-ca: %s holds no certificate in PEM form", f.CAFile)
+	}
+	return config, nil
+}

@@ -1,0 +1,48 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// UsageError reports an invalid command line. It makes natstomp exit with code 2.
+type UsageError struct {
+	Command string // the command whose --help is suggested, such as "natstomp queues ls"
+	err     error
+}
+
+// NewUsageError wraps err in a UsageError for the command c.
+func NewUsageError(c *cobra.Command, err error) error {
+	return &UsageError{c.CommandPath(), err}
+}
+
+func (e *UsageError) Error() string { return e.err.Error() }
+
+func (e *UsageError) Unwrap() error { return e.err }
+
+// MaxArgs returns an argument validator that rejects more than n arguments.
+func MaxArgs(n int) cobra.PositionalArgs {
+	return func(c *cobra.Command, args []string) error {
+		if len(args) <= n {
+			return nil
+		}
+		return NewUsageError(c, fmt.Errorf("there is nothing to do with the argument %q", args[n]))
+	}
+}
+
+// RequireSubcommand is the argument validator for a command that only groups subcommands. Cobra calls it when no
+// subcommand matches, so it always returns a UsageError, with suggestions if the name looks like a typo.
+func RequireSubcommand(c *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return NewUsageError(c, errors.New("a command is missing"))
+	}
+	c.SuggestionsMinimumDistance = 2
+	err := fmt.Errorf("there is no command %q", args[0])
+	if suggestions := c.SuggestionsFor(args[0]); len(suggestions) > 0 {
+		err = fmt.Errorf("%w, did you mean %s?", err, strings.Join(suggestions, " or "))
+	}
+	return NewUsageError(c, err)
+}

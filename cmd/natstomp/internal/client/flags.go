@@ -1,0 +1,164 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector/frame"
+)
+
+// Flags are those that all client commands have.
+type Flags struct {
+	url, host, login, passcodeFile, tokenFile, Output string
+	tls                                               cli.TLSFlags
+	insecure                                          bool
+	headers                                           []string
+	Timeout, Heartbeat                                time.Duration
+	TimeoutGrace                                      time.Duration // for what the server says when timeout is over
+}
+
+func (f *Flags) Register(c *cobra.Command, timeout time.Duration, timeoutUsage string) {
+	flags := c.Flags()
+	flags.SortFlags = false
+	flags.StringVar(&f.url, "url", "", "`URL` of the server: tcp, tls, ws or wss, with user and password before an @ if need be\n"+
+		"[$"+cli.URLVariable+", $"+KubeMQURLVariable+"] (default "+defaultURL+")")
+	flags.StringVar(&f.host, "host", "", "`name` of the virtual host, where it is not that of the URL: / for RabbitMQ's own")
+	flags.StringVar(&f.login, "login", "", "`name` to log in by [$NATSTOMP_LOGIN]")
+	flags.StringVar(&f.passcodeFile, "passcode-file", "", "`file` with the passcode [$NATSTOMP_PASSCODE, $NATSTOMP_PASSCODE_FILE]")
+	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with a JSON Web Token, sent as the passcode [$NATSTOMP_TOKEN, $NATSTOMP_TOKEN_FILE]")
+	f.tls.Register(c)
+	flags.BoolVar(&f.insecure, "tls-insecure", false, "accept any certificate: whoever is in between can read and change everything")
+	flags.StringArrayVarP(&f.headers, "header", "H", nil, "further header as `name:value`; may be repeated")
+	flags.DurationVar(&f.Timeout, "timeout", timeout, timeoutUsage)
+	flags.DurationVar(&f.Heartbeat, "heartbeat", 10*time.Second, "heart-beat to offer in both directions; 0 for none")
+}
+
+// RegisterOutput adds --output to a command that shows messages.
+func (f *Flags) RegisterOutput(c *cobra.Command) {
+	c.Flags().StringVar(&f.Output, "output", "raw", "`form` of what is shown: raw, the body and a line end; or json, one object on each line")
+}
+
+// Resolve checks what all client commands have in common. err is what went wrong before.
+func (f *Flags) Resolve(p cli.Process, err error) (Target, error) {
+	switch {
+	case err != nil:
+	case f.Output != "" && f.Output != "raw" && f.Output != "json":
+		err = fmt.Errorf("--output %q is not raw or json", f.Output)
+	case f.Timeout < 0:
+		err = fmt.Errorf("--timeout %v is negative", f.Timeout)
+	case f.Heartbeat < 0:
+		err = fmt.Errorf("--heartbeat %v is negative", f.Heartbeat)
+	}
+	if err != nil {
+		return Target{}, err
+	}
+	return f.buildTarget(p)
+}
+
+// buildTarget puts flags, URL and environment together; each wins over those behind it.
+func (f *Flags) buildTarget(p cli.Process) (Target, error) {
+	text := f.url
+	for _, name := range []string{cli.URLVariable, KubeMQURLVariable} {
+		if text == "" {
+			text = p.Getenv(name)
+		}
+	}
+	if text == "" {
+		text = defaultURL
+	}
+	t, err := parseTarget(text)
+	if err != nil {
+		return t, err
+	}
+	t.virtualHost = f.host
+	if f.login != "" || t.login == "" {
+		t.login = f.login
+	}
+	if t.login == "" {
+		t.login = p.Getenv("NATSTOMP_LOGIN")
+	}
+	if secret, err := f.readPasscode(p, t.passcode == ""); err != nil {
+		return t, err
+	} else if secret != "" {
+		t.passcode = secret
+	}
+	if f.insecure {
+		_, _ = fmt.Fprintln(p.Stderr, "natstomp: WARNING: --tls-insecure: the server's certificate is NOT checked")
+	}
+	if t.tlsConfig, err = f.tls.ClientConfig(t.URL.Hostname()); err != nil {
+		return t, err
+	}
+	t.tlsConfig.InsecureSkipVerify = f.insecure
+	return t, nil
+}
+
+// readPasscode reads the passcode or token from where the flags say, else from where the environment does.
+func (f *Flags) readPasscode(p cli.Process, env bool) (string, error) {
+	if f.passcodeFile != "" && f.tokenFile != "" {
+		return "", errors.New("--passcode-file and --token-file are both given: a token is a passcode")
+	}
+	for _, file := range []string{f.passcodeFile, f.tokenFile} {
+		if file != "" {
+			return cli.ReadSecret(file)
+		}
+	}
+	if !env {
+		return "", nil
+	}
+	for _, name := range []string{"NATSTOMP_PASSCODE", "NATSTOMP_TOKEN"} {
+		if secret := p.Getenv(name); secret != "" {
+			return secret, nil
+		}
+		if file := p.Getenv(name + "_FILE"); file != "" {
+			return cli.ReadSecret(file)
+		}
+	}
+	return "", nil
+}
+
+// reservedHeaders are those that the commands set themselves.
+var reservedHeaders = map[string]string{
+	"destination": "it is the argument", "receipt": "see --no-receipt", "ack": "see --ack", "id": "", "content-length": "",
+	"transaction": "a command has none", "reply-to": "",
+}
+
+// Headers returns the headers of -H. The names in allowed may be given although they are in reservedHeaders.
+func (f *Flags) Headers(allowed ...string) ([]frame.Header, error) {
+	headers := make([]frame.Header, 0, len(f.headers))
+	for _, text := range f.headers {
+		name, value, ok := strings.Cut(text, ":")
+		if !ok || name == "" {
+			return nil, fmt.Errorf("--header %q is not name:value", text)
+		}
+		if why, own := reservedHeaders[name]; own && !slices.Contains(allowed, name) {
+			return nil, errors.New(strings.TrimSuffix("--header "+name+" cannot be given: "+why, ": "))
+		}
+		if !frame.Representable(frame.V12, name, value) {
+			return nil, fmt.Errorf("--header %q holds a NUL", text)
+		}
+		headers = append(headers, Header(name, value))
+	}
+	return headers, nil
+}
+
+// WithConn connects, calls do and closes the connection. --timeout and grace bound it as a whole; a timeout of 0 does not.
+func (f *Flags) WithConn(ctx context.Context, t Target, do func(context.Context, *Conn) error) error {
+	if f.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, f.Timeout+f.TimeoutGrace, fmt.Errorf("no answer within --timeout (%v)", f.Timeout))
+		defer cancel()
+	}
+	c, err := Dial(ctx, t, f.Heartbeat)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return do(ctx, c)
+}

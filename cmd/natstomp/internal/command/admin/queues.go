@@ -1,0 +1,341 @@
+package admin
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+)
+
+func NewQueuesCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "queues",
+		Short: "See, empty and delete the queues of a running server",
+		Long: "queues asks the running server through its admin listener, whose address it finds in the configuration that serve\n" +
+			"uses. Every node of one NATS gives the same answer. A queue is named by its channel, orders.eu, or by its destination,\n" +
+			"/queue/orders/eu.",
+		Args: cli.RequireSubcommand,
+		RunE: func(*cobra.Command, []string) error { return nil },
+	}
+	c.AddCommand(newQueuesListCommand(p), newQueuesShowCommand(p), newQueuesPeekCommand(p), newQueuesPurgeCommand(p), newQueuesRedriveCommand(p), newQueuesDeleteCommand(p))
+	return c
+}
+
+// queueInfo is a queue in the answer of the admin listener, as far as it is shown.
+type queueInfo struct {
+	Name        string     `json:"name"`
+	Destination string     `json:"destination"`
+	Stream      string     `json:"stream"`
+	Consumer    string     `json:"consumer"`
+	Bound       bool       `json:"bound"`
+	Messages    uint64     `json:"messages"`
+	Unacked     int        `json:"unacked"`
+	Bytes       uint64     `json:"bytes"`
+	MaxBytes    uint64     `json:"max_bytes"`
+	Consumers   int        `json:"consumers"`
+	OldestAt    *time.Time `json:"oldest_at"`
+	InRate      float64    `json:"in_per_second"`
+	OutRate     float64    `json:"out_per_second"`
+	DeadLetters uint64     `json:"dead_letters"`
+	Remark      string     `json:"remark"`
+}
+
+// fillRatio is how full it is, from 0 to 1; 0 where it has no limit.
+func (q queueInfo) fillRatio() float64 {
+	if q.MaxBytes == 0 {
+		return 0
+	}
+	return float64(q.Bytes) / float64(q.MaxBytes)
+}
+
+// queueComparators are what queues ls sorts by.
+var queueComparators = map[string]func(a, b queueInfo) int{
+	"name":      func(a, b queueInfo) int { return cmp.Compare(a.Name, b.Name) },
+	"messages":  func(a, b queueInfo) int { return cmp.Compare(b.Messages, a.Messages) },
+	"unacked":   func(a, b queueInfo) int { return cmp.Compare(b.Unacked, a.Unacked) },
+	"consumers": func(a, b queueInfo) int { return cmp.Compare(b.Consumers, a.Consumers) },
+	"size":      func(a, b queueInfo) int { return cmp.Compare(b.Bytes, a.Bytes) },
+	"full":      func(a, b queueInfo) int { return cmp.Compare(b.fillRatio(), a.fillRatio()) },
+	"in":        func(a, b queueInfo) int { return cmp.Compare(b.InRate, a.InRate) },
+	"out":       func(a, b queueInfo) int { return cmp.Compare(b.OutRate, a.OutRate) },
+	"dead":      func(a, b queueInfo) int { return cmp.Compare(b.DeadLetters, a.DeadLetters) },
+	"oldest": func(a, b queueInfo) int {
+		switch {
+		case a.OldestAt == nil || b.OldestAt == nil:
+			return cmp.Compare(b.Messages, a.Messages)
+		default:
+			return a.OldestAt.Compare(*b.OldestAt)
+		}
+	},
+}
+
+// sortQueues sorts by a key of queueComparators, then by name.
+func sortQueues(c *cobra.Command, list []queueInfo, by string) error {
+	order := queueComparators[by]
+	if order == nil {
+		return cli.NewUsageError(c, fmt.Errorf("--sort %q is none of name, messages, unacked, consumers, oldest, size, full, in, out and dead", by))
+	}
+	slices.SortFunc(list, func(a, b queueInfo) int { return cmp.Or(order(a, b), cmp.Compare(a.Name, b.Name)) })
+	return nil
+}
+
+const queueSortUsage = "`key` to sort by: name, messages, unacked, consumers, oldest, size, full, in, out or dead"
+
+func newQueuesListCommand(p cli.Process) *cobra.Command {
+	var by string
+	c := &cobra.Command{
+		Use:   "ls",
+		Short: "List the queues",
+		Long: "ls lists all queues, those too that nobody uses: messages, how many of them clients hold (unacked), consumers on all\n" +
+			"nodes, the age of the oldest message, the size, messages stored and gone each second, and dead letters.",
+		Example: "  natstomp queues ls\n  natstomp queues ls --sort messages\n  natstomp queues ls --output json",
+		Args:    cli.MaxArgs(0),
+	}
+	c.Flags().StringVar(&by, "sort", "name", queueSortUsage)
+	return withTableOutput(c, p, func(a *Client, _ []string) error {
+		var list struct {
+			Queues []queueInfo
+			Silent []string `json:"silent_nodes"`
+		}
+		if done, err := a.getOrPrint("/api/v1/queues", &list); err != nil || done {
+			return err
+		}
+		if err := sortQueues(c, list.Queues, by); err != nil {
+			return err
+		}
+		a.warnSilentNodes(list.Silent)
+		return printQueueTable(a.Stdout, list.Queues, time.Now())
+	})
+}
+
+// printQueueTable shows queues, a line for each.
+func printQueueTable(w io.Writer, list []queueInfo, now time.Time) error {
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	_, _ = fmt.Fprintln(t, "QUEUE\tMESSAGES\tUNACKED\tCONSUMERS\tOLDEST\tSIZE\tFULL\tIN/S\tOUT/S\tDEAD\tREMARK") // Flush tells.
+	for _, q := range list {
+		oldest, size, full := "-", formatSize(q.Bytes), "-"
+		if q.MaxBytes > 0 {
+			full = fmt.Sprintf("%.0f%%", 100*q.fillRatio())
+		}
+		if q.OldestAt != nil {
+			oldest = formatAge(*q.OldestAt, now)
+		}
+		if q.Bound {
+			size = "-"
+		}
+		_, _ = fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%s\t%s\t%s\t%.1f\t%.1f\t%d\t%s\n",
+			q.Name, q.Messages, q.Unacked, q.Consumers, oldest, size, full, q.InRate, q.OutRate, q.DeadLetters, cmp.Or(q.Remark, "-"))
+	}
+	return t.Flush()
+}
+
+// queueNameArg wants the name of a queue.
+var queueNameArg = exactlyOneArg("queue", "natstomp queues ls shows them")
+
+// queuePath is where the API has a queue.
+func queuePath(name string) string { return "/api/v1/queues/" + url.PathEscape(name) }
+
+func newQueuesShowCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:     "show QUEUE",
+		Short:   "Show a queue and who holds its messages",
+		Example: "  natstomp queues show orders.eu\n  natstomp queues show /queue/orders/eu",
+		Args:    queueNameArg,
+	}
+	return withTableOutput(c, p, func(a *Client, args []string) error {
+		var q struct {
+			queueInfo
+			Readers []queueConsumer
+			Silent  []string `json:"silent_nodes"`
+		}
+		if done, err := a.getOrPrint(queuePath(args[0]), &q); err != nil || done {
+			return err
+		}
+		a.warnSilentNodes(q.Silent)
+		return printQueueDetails(a.Stdout, q.queueInfo, q.Readers, time.Now())
+	})
+}
+
+// queueConsumer is a subscription on a queue.
+type queueConsumer struct {
+	Connection, Node, Username, Subscription, Ack string
+
+	RemoteAddr string `json:"remote_addr"`
+	Unacked    int
+}
+
+// printQueueDetails writes what is known of one.
+func printQueueDetails(w io.Writer, q queueInfo, readers []queueConsumer, now time.Time) error {
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	line := func(name, format string, values ...any) { _, _ = fmt.Fprintf(t, name+"\t"+format+"\n", values...) } // Flush tells.
+	line("queue", "%s", q.Name)
+	line("destination", "%s", q.Destination)
+	if q.Remark != "" {
+		line("remark", "%s", q.Remark)
+	}
+	line("messages", "%d, %d of them held by clients", q.Messages, q.Unacked)
+	if q.OldestAt != nil {
+		line("oldest", "%s ago", formatAge(*q.OldestAt, now))
+	}
+	if !q.Bound {
+		limit := "no limit"
+		if q.MaxBytes > 0 {
+			limit = "full at " + formatSize(q.MaxBytes)
+		}
+		line("size", "%s, %s", formatSize(q.Bytes), limit)
+	}
+	line("in, out", "%.1f/s, %.1f/s", q.InRate, q.OutRate)
+	line("dead letters", "%d", q.DeadLetters)
+	line("on NATS", "stream %s, consumer %s", q.Stream, q.Consumer)
+	line("consumers", "%d", q.Consumers)
+	if len(readers) > 0 {
+		_, _ = fmt.Fprintln(t, "\nUNACKED\tACK\tCONNECTION\tLOGIN\tREMOTE\tNODE\tSUBSCRIPTION")
+	}
+	for _, r := range readers {
+		_, _ = fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", r.Unacked, r.Ack, r.Connection, sanitize(r.Username), r.RemoteAddr, r.Node, sanitize(r.Subscription))
+	}
+	return t.Flush()
+}
+
+func newQueuesPeekCommand(p cli.Process) *cobra.Command {
+	var count int
+	c := &cobra.Command{
+		Use:   "peek QUEUE",
+		Short: "Show the first messages of a queue and take none",
+		Long: "peek shows the first messages of a queue, those included that clients hold, as one JSON object a line. It takes none,\n" +
+			"and changes neither their order nor their count of deliveries.",
+		Example: "  natstomp queues peek orders.eu\n  natstomp queues peek orders.eu --count 100",
+		Args:    queueNameArg,
+	}
+	c.Flags().IntVar(&count, "count", 10, "how many `messages` to show, at most 1000")
+	return withClient(c, p, func(a *Client, args []string) error {
+		var list struct {
+			Messages []json.RawMessage
+			More     bool
+		}
+		if _, err := a.do(http.MethodGet, fmt.Sprintf("%s/messages?limit=%d", queuePath(args[0]), count), &list); err != nil {
+			return err
+		}
+		for _, m := range list.Messages {
+			if _, err := fmt.Fprintf(a.Stdout, "%s\n", m); err != nil {
+				return err
+			}
+		}
+		if list.More {
+			return cli.WriteWithTimeout(a.Stderr, "there are more, --count shows them\n")
+		}
+		return nil
+	})
+}
+
+func newQueuesPurgeCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "purge QUEUE",
+		Short: "Remove all messages of a queue",
+		Long: "purge removes all messages of a queue, those too that clients hold: they may finish their work, and nobody else gets\n" +
+			"what they do not acknowledge. It says how many messages went.",
+		Example: "  natstomp queues purge orders.eu",
+		Args:    queueNameArg,
+	}
+	return withClient(c, p, func(a *Client, args []string) error {
+		return a.removeMessages(http.MethodPost, queuePath(args[0])+"/purge", args[0]+" is empty")
+	})
+}
+
+// removeMessages does what takes messages away, and says how many went.
+func (a *Client) removeMessages(method, path, done string) error {
+	var result struct{ Messages int }
+	if _, err := a.do(method, path, &result); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintf(a.Stdout, "%s, %s went\n", done, cli.Plural(result.Messages, "message"))
+	return err
+}
+
+func newQueuesRedriveCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "redrive QUEUE",
+		Short: "Move the dead letters of a queue back to it",
+		Long: "redrive moves the messages of the dead-letter queue of a queue back to it, in their order and each once, whatever fails\n" +
+			"meanwhile. Those stay that clients hold, that wait for a delay, or that come from topics. It says how many went.",
+		Example: "  natstomp queues redrive orders.eu",
+		Args:    queueNameArg,
+	}
+	return withClient(c, p, func(a *Client, args []string) error {
+		var result struct {
+			Messages, Stayed int
+			More             bool
+		}
+		total := 0
+		for result.More = true; result.More; total += result.Messages {
+			if _, err := a.do(http.MethodPost, queuePath(args[0])+"/redrive", &result); err != nil {
+				return err
+			}
+		}
+		text := cli.Plural(total, "message") + " went back"
+		if result.Stayed > 0 {
+			text += fmt.Sprintf("; %d stayed, since other subscribers of their topics would get them again", result.Stayed)
+		}
+		_, err := fmt.Fprintln(a.Stdout, text)
+		return err
+	})
+}
+
+func newQueuesDeleteCommand(p cli.Process) *cobra.Command {
+	var yes bool
+	c := &cobra.Command{
+		Use:   "delete QUEUE",
+		Short: "Delete a queue with what is in it",
+		Long: "delete says what would be lost and asks before it deletes a queue; --yes answers. It says how many messages went. A queue\n" +
+			"that somebody reads from is not deleted, since he would make it anew; whoever sends to it later does.",
+		Example: "  natstomp queues delete orders.eu\n  natstomp queues delete orders.eu --yes",
+		Args:    queueNameArg,
+	}
+	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	return withClient(c, p, func(a *Client, args []string) error {
+		if !yes {
+			var q queueInfo
+			if _, err := a.do(http.MethodGet, queuePath(args[0]), &q); err != nil {
+				return err
+			}
+			lost := fmt.Sprintf("%s has %s (%s). Delete it with all of them?", q.Name, cli.Plural(int(q.Messages), "message"), formatSize(q.Bytes))
+			if q.Consumers > 0 {
+				lost = "" // The server refuses.
+			}
+			if err := a.confirm(lost); err != nil {
+				return err
+			}
+		}
+		return a.removeMessages(http.MethodDelete, queuePath(args[0]), args[0]+" is deleted")
+	})
+}
+
+// confirm asks on stderr and wants a yes on stdin, unless there is nothing to ask.
+func (a *Client) confirm(what string) error {
+	if what == "" {
+		return nil
+	}
+	if err := cli.WriteWithTimeout(a.Stderr, what+" [y/N] "); err != nil {
+		return err
+	}
+	answer, err := bufio.NewReader(a.Stdin).ReadString('\n')
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	if s := strings.ToLower(strings.TrimSpace(answer)); s != "y" && s != "yes" {
+		return errors.New("nothing was done; answer y, or give --yes")
+	}
+	return nil
+}

@@ -1,0 +1,245 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+)
+
+// What a terminal is told: to show another screen without cursor, to show the first again, to go on at the top, and to clear what
+// is right of a text and below it.
+const (
+	enterAltScreen, leaveAltScreen = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[?1049l"
+	cursorHome                     = "\x1b[H"
+	clearBelow                     = "\x1b[J"
+)
+
+// defaultRows and defaultColumns are those of a terminal that does not say.
+const defaultRows, defaultColumns = 24, 80
+
+// snapshotInterval is over what time rates are measured where top shows one picture only.
+const snapshotInterval = time.Second
+
+func NewTopCommand(p cli.Process) *cobra.Command {
+	t := &topState{}
+	var every time.Duration
+	c := &cobra.Command{
+		Use:   "top [connections|queues]",
+		Short: "Watch who is connected and what queues hold",
+		Long: "top shows the sessions of a running server, or the queues, and how many frames or messages come and go each second. On a\n" +
+			"terminal it goes on: s sorts by the next column, v shows the other view, q ends it. Else it shows one picture.",
+		Example: "  natstomp top\n  natstomp top --cluster --sort out\n  natstomp top queues --sort messages",
+		Args: func(c *cobra.Command, args []string) error {
+			if len(args) == 0 || len(args) == 1 && topSortColumns[args[0]] != nil {
+				return nil
+			}
+			return cli.NewUsageError(c, errors.New("one of connections and queues is wanted"))
+		},
+	}
+	c.Flags().BoolVar(&t.cluster, "cluster", false, "the sessions of all nodes")
+	c.Flags().StringVar(&t.sortColumn, "sort", "", "`column` to sort by, in small letters; without one unacked or messages")
+	c.Flags().DurationVar(&every, "every", 2*time.Second, "`time` between two looks")
+	return withClient(c, p, func(a *Client, args []string) error {
+		t.Client, t.view = a, "connections"
+		if len(args) > 0 {
+			t.view = args[0]
+		}
+		if t.sortColumn = cmp.Or(t.sortColumn, topSortColumns[t.view][0]); !slices.Contains(topSortColumns[t.view], t.sortColumn) {
+			return cli.NewUsageError(c, fmt.Errorf("--sort %q is none of %s", t.sortColumn, strings.Join(topSortColumns[t.view], ", ")))
+		}
+		if out, ok := p.Stdout.(*os.File); ok && cli.IsTerminal(out) {
+			return t.runInteractive(out, max(every, 100*time.Millisecond))
+		}
+		return t.printSnapshot()
+	})
+}
+
+// topSortColumns are what top shows, with the columns that each can be sorted by.
+var topSortColumns = map[string][]string{
+	"connections": {"unacked", "in", "out", "pending", "subscriptions", "age"},
+	"queues":      {"messages", "unacked", "in", "out", "oldest", "size", "full", "consumers", "dead", "name"},
+}
+
+// topState looks at a server again and again.
+type topState struct {
+	*Client
+	cluster          bool
+	view, sortColumn string
+	lastPollTime     time.Time                 // when connections were looked at last
+	lastConnections  map[string]connectionInfo // what it saw
+}
+
+// printSnapshot shows one picture.
+func (t *topState) printSnapshot() error {
+	if t.view == "connections" {
+		if _, err := t.fetchTable(time.Now()); err != nil {
+			return err
+		}
+		time.Sleep(snapshotInterval)
+	}
+	text, err := t.fetchTable(time.Now())
+	if err != nil {
+		return err
+	}
+	_, err = t.Stdout.Write(text)
+	return err
+}
+
+// runInteractive shows pictures until somebody presses q or Ctrl-C.
+func (t *topState) runInteractive(screen *os.File, every time.Duration) error {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	defer signal.Stop(signals)
+	keys := make(chan byte)
+	if in, ok := t.Stdin.(*os.File); ok && cli.IsTerminal(in) {
+		defer singleKeys(in)()
+		go readKeys(in, keys) // It ends with the process.
+	}
+	if _, err := io.WriteString(screen, enterAltScreen); err != nil {
+		return err
+	}
+	defer func() { _, _ = io.WriteString(screen, leaveAltScreen) }() // A terminal that is gone needs nothing.
+	tick := time.NewTicker(every)
+	defer tick.Stop()
+	for {
+		text, err := t.fetchTable(time.Now())
+		if err != nil {
+			text = []byte(err.Error() + "\n") // The server may come back.
+		}
+		if err := drawScreen(screen, t.title(), text); err != nil {
+			return err
+		}
+		select {
+		case <-tick.C:
+		case <-signals:
+			return nil
+		case key := <-keys:
+			if key == 'q' {
+				return nil
+			}
+			t.handleKey(key)
+		}
+	}
+}
+
+func readKeys(in io.Reader, keys chan<- byte) {
+	var key [1]byte
+	for {
+		if _, err := in.Read(key[:]); err != nil {
+			return
+		}
+		keys <- key[0]
+	}
+}
+
+// handleKey does what a key is for.
+func (t *topState) handleKey(key byte) {
+	columns := topSortColumns[t.view]
+	switch key {
+	case 's':
+		t.sortColumn = columns[(slices.Index(columns, t.sortColumn)+1)%len(columns)]
+	case 'v':
+		t.view = map[string]string{"connections": "queues", "queues": "connections"}[t.view]
+		t.sortColumn = topSortColumns[t.view][0]
+	}
+}
+
+func (t *topState) title() string {
+	return fmt.Sprintf("%s, %s by %s    s: next column  v: other view  q: quit", t.baseURL.Host, t.view, t.sortColumn)
+}
+
+// drawScreen writes as much of a picture as the screen has room for.
+func drawScreen(screen *os.File, title string, text []byte) error {
+	lines := append([]string{title, ""}, strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")...)
+	rows, columns := sizeOfTerminal(screen)
+	var b bytes.Buffer
+	b.WriteString(cursorHome)
+	for i, line := range lines[:min(len(lines), rows)] {
+		if i > 0 {
+			b.WriteString("\r\n")
+		}
+		if runes := []rune(line); len(runes) > columns {
+			line = string(runes[:columns])
+		}
+		b.WriteString(line + cli.ClearRight)
+	}
+	b.WriteString(clearBelow)
+	_, err := screen.Write(b.Bytes())
+	return err
+}
+
+// fetchTable returns the table of the view.
+func (t *topState) fetchTable(now time.Time) ([]byte, error) {
+	var b bytes.Buffer
+	if t.view == "queues" {
+		var list struct{ Queues []queueInfo }
+		if _, err := t.getOrPrint("/api/v1/queues", &list); err != nil {
+			return nil, err
+		}
+		err := errors.Join(sortQueues(t.command, list.Queues, t.sortColumn), printQueueTable(&b, list.Queues, now))
+		return b.Bytes(), err
+	}
+	path := "/api/v1/connections?limit=10000"
+	if t.cluster {
+		path += "&scope=cluster"
+	}
+	var page struct {
+		Connections []connectionInfo
+		Total       int
+	}
+	if _, err := t.getOrPrint(path, &page); err != nil {
+		return nil, err
+	}
+	before, span := t.lastConnections, now.Sub(t.lastPollTime).Seconds()
+	t.lastPollTime, t.lastConnections = now, make(map[string]connectionInfo, len(page.Connections))
+	for i := range page.Connections {
+		s := &page.Connections[i]
+		t.lastConnections[s.ID] = *s
+		if was, known := before[s.ID]; known {
+			s.inRate, s.outRate = float64(s.FramesIn-was.FramesIn)/span, float64(s.FramesOut-was.FramesOut)/span
+		}
+	}
+	order := connectionComparators[t.sortColumn]
+	slices.SortStableFunc(page.Connections, func(a, b connectionInfo) int { return order(&a, &b) })
+	err := printTrafficTable(&b, page.Connections, page.Total, now)
+	return b.Bytes(), err
+}
+
+// connectionComparators are what top sorts sessions by.
+var connectionComparators = map[string]func(a, b *connectionInfo) int{
+	"unacked":       func(a, b *connectionInfo) int { return cmp.Compare(b.Unacked, a.Unacked) },
+	"in":            func(a, b *connectionInfo) int { return cmp.Compare(b.inRate, a.inRate) },
+	"out":           func(a, b *connectionInfo) int { return cmp.Compare(b.outRate, a.outRate) },
+	"pending":       func(a, b *connectionInfo) int { return cmp.Compare(b.PendingBytes, a.PendingBytes) },
+	"subscriptions": func(a, b *connectionInfo) int { return cmp.Compare(len(b.Subscriptions), len(a.Subscriptions)) },
+	"age":           func(a, b *connectionInfo) int { return a.ConnectedAt.Compare(b.ConnectedAt) },
+}
+
+// printTrafficTable shows sessions with the frames that come and go.
+func printTrafficTable(w io.Writer, list []connectionInfo, total int, now time.Time) error {
+	in, out := 0.0, 0.0
+	for _, s := range list {
+		in, out = in+s.inRate, out+s.outRate
+	}
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	_, _ = fmt.Fprintf(w, "%s, %.1f frames/s in, %.1f out\n", cli.Plural(total, "connection"), in, out) // Flush tells, here and below.
+	_, _ = fmt.Fprintln(t, "ID\tLOGIN\tREMOTE\tNODE\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED\tIN/S\tOUT/S")
+	for _, s := range list {
+		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%.1f\t%.1f\n", s.ID, sanitize(s.Login), s.RemoteAddr, s.Node, formatAge(s.ConnectedAt, now),
+			len(s.Subscriptions), formatSize(uint64(s.PendingBytes)), s.Unacked, s.inRate, s.outRate)
+	}
+	return t.Flush()
+}

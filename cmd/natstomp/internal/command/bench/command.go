@@ -1,0 +1,158 @@
+package bench
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/client"
+)
+
+// destinationPrefixes are what bench measures, with the first part of the destinations.
+var destinationPrefixes = map[string]string{"topic": "/topic/", "queue": "/queue/", "store": "/topic-store/", "rpc": "/queue/"}
+
+// minBodySize is that of a body: when it was sent.
+const minBodySize = 8
+
+// options are what bench is asked for.
+type options struct {
+	pattern, destination, ackMode     string
+	publishers, subscribers, bodySize int
+	receipts, rate                    int
+	duration                          time.Duration
+}
+
+func NewCommand(p cli.Process) *cobra.Command {
+	var f client.Flags
+	var o options
+	c := &cobra.Command{
+		Use:   "bench",
+		Short: "Measure how fast a STOMP server is",
+		Long: "bench has clients send and others receive for a while, and prints what came of it as JSON: messages each second, and\n" +
+			"latencies in ms from SEND to MESSAGE and to RECEIPT. It works with any STOMP server; RabbitMQ wants --host / too. Who sends waits for who receives, so\n" +
+			"that nothing is lost. With rpc, those who receive answer, and the latency is that of the way there and back; a --destination\n" +
+			"with /query/ or /command/ and --subs 0 asks a service that is there.",
+		Example: "  natstomp bench --duration 2s\n  natstomp bench --pattern queue --pubs 4 --subs 4 --receipts 100 --duration 2s\n" +
+			"  natstomp bench --pattern rpc --url ws://127.0.0.1:15674/stomp --duration 2s",
+		Args: cli.MaxArgs(0),
+	}
+	f.Register(c, 10*time.Second, "how long to wait for messages that are on their way at the end")
+	flags := c.Flags()
+	flags.StringVar(&o.pattern, "pattern", "topic", "`pattern`: topic, queue, store or rpc")
+	flags.IntVar(&o.publishers, "pubs", 1, "how `many` clients send")
+	flags.IntVar(&o.subscribers, "subs", 1, "how `many` clients receive")
+	flags.IntVar(&o.bodySize, "size", 128, "`octets` of a body, at least 8")
+	flags.IntVar(&o.receipts, "receipts", 0, "how `many` RECEIPTs, or answers, each sender waits for at once; 0 asks for no RECEIPT")
+	flags.DurationVar(&o.duration, "duration", 10*time.Second, "how long to send")
+	flags.IntVar(&o.rate, "rate", 0, "how `many` messages each sender sends a second; 0 for as many as it can")
+	flags.StringVar(&o.ackMode, "ack", "auto", "`mode` of those who receive: auto, client or client-individual")
+	flags.StringVar(&o.destination, "destination", "", "`destination` to use, instead of a new one")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		headers, err := f.Headers()
+		if err == nil {
+			err = o.validate()
+		}
+		t, err := f.Resolve(p, err)
+		if err != nil {
+			return cli.NewUsageError(c, err)
+		}
+		ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
+		defer stop()
+		b := newBenchmark(o, t, headers, f.Timeout)
+		report, err := b.run(ctx, p)
+		if err != nil {
+			return err
+		}
+		out := json.NewEncoder(p.Stdout)
+		out.SetIndent("", "  ")
+		if err := out.Encode(report); err != nil {
+			return err
+		}
+		if len(report.Errors) > 0 {
+			return errors.New(report.Errors[0])
+		}
+		return nil
+	}
+	return c
+}
+
+// validate returns what is wrong with the options, and chooses a destination where none is named.
+func (o *options) validate() error {
+	root, known := destinationPrefixes[o.pattern]
+	switch {
+	case !known:
+		return fmt.Errorf("--pattern %q is none of topic, queue, store and rpc", o.pattern)
+	case o.publishers < 1 || o.subscribers < 0 || o.receipts < 0 || o.rate < 0:
+		return errors.New("--pubs must be at least 1, and --subs, --receipts and --rate not negative")
+	case o.bodySize < minBodySize:
+		return fmt.Errorf("--size %d is less than %d", o.bodySize, minBodySize)
+	case o.duration <= 0:
+		return fmt.Errorf("--duration %v is not positive", o.duration)
+	case !slices.Contains([]string{"auto", "client", "client-individual"}, o.ackMode):
+		return fmt.Errorf("--ack %q is not auto, client or client-individual", o.ackMode)
+	}
+	if o.destination == "" {
+		o.destination = root + "bench-" + strings.ToLower(rand.Text()[:8])
+	}
+	return nil
+}
+
+// Report is what bench prints.
+type Report struct {
+	URL         string  `json:"url"`
+	Server      string  `json:"server"`
+	Pattern     string  `json:"pattern"`
+	Destination string  `json:"destination"`
+	Pubs        int     `json:"pubs"`
+	Subs        int     `json:"subs"`
+	Size        int     `json:"size"`
+	Receipts    int     `json:"receipts"`
+	Seconds     float64 `json:"seconds"`
+
+	Sent              uint64  `json:"sent"`
+	Received          uint64  `json:"received"`
+	Missing           uint64  `json:"missing"` // Messages, or answers, that did not come in time.
+	SentPerSecond     float64 `json:"sent_per_second"`
+	ReceivedPerSecond float64 `json:"received_per_second"`
+
+	Latency        *Latency `json:"latency_ms"` // From SEND to MESSAGE; null where nobody receives.
+	ReceiptLatency *Latency `json:"receipt_ms"` // From SEND to RECEIPT; null without them.
+	Errors         []string `json:"errors"`
+}
+
+// Latency are quantiles in ms.
+type Latency struct {
+	P50  float64 `json:"p50"`
+	P90  float64 `json:"p90"`
+	P99  float64 `json:"p99"`
+	P999 float64 `json:"p99.9"`
+	Max  float64 `json:"max"`
+}
+
+// showProgress shows a line while the load runs, until ctx ends.
+func (b *benchmark) showProgress(ctx context.Context, p cli.Process) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	var sent, received uint64
+	for {
+		select {
+		case <-ctx.Done():
+			_, _ = fmt.Fprint(p.Stderr, "\r"+cli.ClearRight) // A terminal that is gone needs nothing, here and below.
+			return
+		case <-tick.C:
+		}
+		s, r := b.sent.Load(), b.received.Load()
+		_, _ = fmt.Fprintf(p.Stderr, "\r%4.0f s  %d sent/s  %d received/s"+cli.ClearRight, time.Since(b.startTime).Seconds(), s-sent, r-received)
+		sent, received = s, r
+	}
+}

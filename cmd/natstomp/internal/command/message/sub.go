@@ -1,0 +1,186 @@
+package message
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os/signal"
+	"sync"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/client"
+	"github.com/natstomp/natstomp/connector/frame"
+)
+
+// errNoMessage ends a sub that got no message for --timeout.
+var errNoMessage = errors.New("no message within --timeout")
+
+// errOutputClosed ends a sub when nobody reads what it shows any more.
+var errOutputClosed = errors.New("nobody reads the output any more")
+
+// subscriber is the sub command.
+type subscriber struct {
+	cli.Process
+	flags   client.Flags
+	ackMode string
+	count   int
+	pipe    *outputPipe // stdout, if it is one
+}
+
+func NewSubCommand(p cli.Process) *cobra.Command {
+	s := subscriber{Process: p}
+	c := &cobra.Command{
+		Use:   "sub DEST",
+		Short: "Show the messages of a STOMP destination",
+		Long: "sub shows messages until SIGINT or SIGTERM, or until --count of them came. A message of a queue is acknowledged when it\n" +
+			"is shown, in a pipe when it was read there; what was not goes back. With --timeout it ends when no message comes for so long, with 1 if --count were\n" +
+			"wanted. It says on stderr when it is subscribed.",
+		Example: "  natstomp sub '/topic/greetings/>'\n  natstomp sub /queue/orders --count 1 --timeout 5s --output json\n" +
+			"  natstomp sub /topic/prices -H x-group:workers",
+		Args: destinationArgs(1, 1),
+	}
+	c.Flags().IntVar(&s.count, "count", 0, "how many `messages` to show before it ends; 0 for all")
+	c.Flags().StringVar(&s.ackMode, "ack", "client-individual", "`mode`: auto, client or client-individual. With auto the server takes for\n"+
+		"done what it has sent, shown or not")
+	s.flags.Register(c, 0, "how long to wait for a message; 0 for ever")
+	s.flags.RegisterOutput(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		headers, err := s.flags.Headers()
+		switch {
+		case err != nil:
+		case s.count < 0:
+			err = fmt.Errorf("--count %d is negative", s.count)
+		case s.ackMode != "auto" && s.ackMode != "client" && s.ackMode != "client-individual":
+			err = fmt.Errorf("--ack %q is not auto, client or client-individual", s.ackMode)
+		}
+		t, err := s.flags.Resolve(p, err)
+		if err != nil {
+			return cli.NewUsageError(c, err)
+		}
+		ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
+		defer stop()
+		context.AfterFunc(ctx, stop) // A second signal ends it at once.
+		signal.Ignore(syscall.SIGPIPE)
+		s.pipe = newOutputPipe(p.Stdout)
+		return s.run(ctx, t, args[0], headers)
+	}
+	return c
+}
+
+func (s *subscriber) run(ctx context.Context, t client.Target, destination string, headers []frame.Header) error {
+	c, err := client.Dial(ctx, t, s.flags.Heartbeat)
+	if err != nil {
+		if ctx.Err() != nil {
+			return nil
+		}
+		return err
+	}
+	defer c.Close()
+	subscribe := frame.Frame{Command: frame.Subscribe, Headers: append([]frame.Header{
+		client.Header("destination", destination), client.Header("id", "1"), client.Header("ack", s.ackMode),
+	}, headers...)}
+	limited, cancel := context.WithTimeout(ctx, client.DialTimeout)
+	defer cancel()
+	if err := c.SendWithReceipt(limited, subscribe, "subscribed", nil); err != nil {
+		return fmt.Errorf("subscribing to %s: %w", destination, err)
+	}
+	_, _ = fmt.Fprintf(s.Stderr, "natstomp: subscribed to %s\n", destination)
+	shown, err := s.printMessages(ctx, c)
+	switch {
+	case errors.Is(err, errOutputClosed) && s.count == 0:
+		err = nil // So ends natstomp sub | head.
+	case errors.Is(err, errOutputClosed):
+		err = fmt.Errorf("%w: got %d of %d", err, shown, s.count)
+	case errors.Is(err, errNoMessage) && s.count == 0, errors.Is(err, context.Canceled) && ctx.Err() != nil:
+		err = nil // That was wanted.
+	case errors.Is(err, errNoMessage):
+		err = fmt.Errorf("%w (%v): got %d of %d", err, s.flags.Timeout, shown, s.count)
+	case errors.As(err, new(*fs.PathError)): // The output is at fault, not the connection: what was not shown goes back in order.
+		err = fmt.Errorf("receiving from %s: %w", destination, err)
+	case err != nil:
+		return fmt.Errorf("receiving from %s: %w", destination, err)
+	}
+	// All acknowledgements are the server's when it answers.
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), client.DialTimeout)
+	defer cancel()
+	return errors.Join(err, c.Disconnect(last))
+}
+
+// printMessages shows messages and acknowledges them until there are enough.
+func (s *subscriber) printMessages(ctx context.Context, c *client.Conn) (shown int, err error) {
+	ctx, stop := s.cancelOnOutputClose(ctx)
+	defer stop()
+	for s.count == 0 || shown < s.count {
+		f, err := s.nextFrame(ctx, c)
+		if err != nil {
+			return shown, err
+		}
+		if f.Command != frame.Message {
+			continue
+		}
+		if err := s.printAndWait(ctx, f); err != nil {
+			return shown, err
+		}
+		shown++
+		if s.ackMode == "auto" {
+			continue
+		}
+		if err := c.Send(frame.Frame{Command: frame.Ack, Headers: ackHeaders(f)}); err != nil {
+			return shown, err
+		}
+	}
+	return shown, nil
+}
+
+// cancelOnOutputClose returns a context that ends when nobody reads the output any more.
+func (s *subscriber) cancelOnOutputClose(ctx context.Context) (context.Context, func()) {
+	if s.pipe == nil {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watch sync.WaitGroup
+	watch.Go(func() {
+		if s.pipe.waitClosed(ctx) == nil {
+			cancel(errOutputClosed)
+		}
+	})
+	return ctx, func() {
+		cancel(nil)
+		watch.Wait()
+	}
+}
+
+// printAndWait shows a message and returns when it was seen, as far as that can be known.
+func (s *subscriber) printAndWait(ctx context.Context, f *frame.Frame) error {
+	err := printMessage(s.Stdout, s.flags.Output, f)
+	if errors.Is(err, syscall.EPIPE) {
+		return errOutputClosed
+	}
+	if err == nil && s.pipe != nil {
+		err = s.pipe.waitDrained(ctx)
+	}
+	return err
+}
+
+// nextFrame waits for a frame, no longer than --timeout.
+func (s *subscriber) nextFrame(ctx context.Context, c *client.Conn) (*frame.Frame, error) {
+	if s.flags.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, s.flags.Timeout, errNoMessage)
+		defer cancel()
+	}
+	return c.Receive(ctx)
+}
+
+// ackHeaders are the headers of an ACK of f in any version.
+func ackHeaders(f *frame.Frame) []frame.Header {
+	headers := []frame.Header{client.Header("message-id", f.Get("message-id")), client.Header("subscription", f.Get("subscription"))}
+	if id, ok := f.Lookup("ack"); ok {
+		headers = append(headers, client.Header("id", string(id)))
+	}
+	return headers
+}

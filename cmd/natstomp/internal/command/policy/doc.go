@@ -1,0 +1,2 @@
+// Package policy implements the policy command, which checks, tests, explains and pushes authorization policies.
+package policy

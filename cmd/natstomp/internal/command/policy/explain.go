@@ -1,0 +1,98 @@
+package policy
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/admin"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
+)
+
+func newExplainCommand(p cli.Process) *cobra.Command {
+	var policy, model, identity string
+	var roles []string
+	var all, running bool
+	c := &cobra.Command{
+		Use:   "explain ACTION DESTINATION",
+		Short: "Show which rule decides, and why the others do not",
+		Long: "explain takes one decision: ACTION is read or write, DESTINATION as in a SEND or SUBSCRIBE, understood as the\n" +
+			"configuration has it. A RESOURCE as rules name it (" + strings.Join(authz.Resources(), ", ") + ")\n" +
+			"and a CHANNEL with dots may stand in its place. It shows the rule that decides, whom the session is taken for, and\n" +
+			"for each other rule that is about it why it does not decide. It exits with 0 whatever the decision is. With --running a\n" +
+			"running server is asked through its admin listener, for the policy that it has in force.",
+		Example: "  natstomp policy explain --policy policy.csv --identity anna write /queue/orders/new\n" +
+			"  natstomp policy explain --identity anna --role sales read '/topic/orders/>'\n" +
+			"  natstomp policy explain --policy policy.csv --identity anna write queues orders.new\n" +
+			"  natstomp policy explain --running --identity anna write /queue/orders/new",
+		Args: accessRequestArgs,
+	}
+	c.Flags().StringVar(&policy, "policy", "", "policy `file`; without one authz.policy of the configuration")
+	c.Flags().StringVar(&model, "model", "", modelFlagUsage)
+	c.Flags().StringVar(&identity, "identity", "", "`name` of the session; without one it has no login")
+	c.Flags().StringArrayVar(&roles, "role", nil, "`name` of a role that the session comes with, without role:; may be repeated")
+	c.Flags().BoolVar(&all, "all", false, "show also the rules that are for others")
+	c.Flags().BoolVar(&running, "running", false, "ask the running server")
+	source := settings.AddFlags(c, p)
+	a := admin.NewClient(c, p, source)
+	c.MarkFlagsMutuallyExclusive("running", "policy")
+	c.MarkFlagsMutuallyExclusive("running", "model")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if running {
+			x, err := a.ExplainPolicy(identity, roles, args)
+			if err == nil {
+				_, err = fmt.Fprint(p.Stdout, formatExplanation(x, "policy", all))
+			}
+			return err
+		}
+		w, err := parseAccessRequest(args, source)
+		if err != nil {
+			return cli.NewUsageError(c, err)
+		}
+		file, used, err := resolvePolicyFiles(source, policy, model)
+		if err != nil {
+			return err
+		}
+		a, err := loadPolicy(p, file, used)
+		if err != nil {
+			return err
+		}
+		s, err := a.Session(identity, roles)
+		if err != nil {
+			_, err = fmt.Fprintf(p.Stdout, "not let in: %v\n", err)
+			return err
+		}
+		_, err = fmt.Fprint(p.Stdout, formatExplanation(w.explain(s), file, all))
+		return err
+	}
+	return c
+}
+
+// formatExplanation writes an explanation, with the rules for others only if all is set.
+func formatExplanation(x authz.Explanation, file string, all bool) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s: %s\n", formatDecision(x.Allowed), x.Reason)
+	if x.Rule != nil {
+		fmt.Fprintf(&b, "  %s:%d: %v\n", file, x.Rule.Line, x.Rule)
+	}
+	if x.Epoch == 0 {
+		return b.String() // No policy was asked.
+	}
+	fmt.Fprintf(&b, "the session is %s\n", strings.Join(append(x.Subjects, "*"), ", "))
+	left := 0
+	for _, o := range x.Others {
+		if !all && o.Subject != "*" && !slices.Contains(x.Subjects, o.Subject) {
+			left++
+			continue
+		}
+		fmt.Fprintf(&b, "  %s:%d: %v\n    %s\n", file, o.Line, o.Rule, o.Reason)
+	}
+	if left > 0 {
+		fmt.Fprintf(&b, "%s for others (--all shows them)\n", cli.Plural(left, "rule"))
+	}
+	return b.String()
+}

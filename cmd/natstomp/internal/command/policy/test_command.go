@@ -1,0 +1,168 @@
+package policy
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
+)
+
+func newTestCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "test FILE ...",
+		Short: "Hold a policy to a table of what it has to allow and to deny",
+		Long: "test reads YAML files. Each names a policy, beside itself, and lists who may do what and who may not:\n\n" +
+			"  policy: policy.csv\n  model: model.conf                # Only for one of your own.\n  tests:\n    - name: anna of sales          # Optional.\n" +
+			"      identity: anna\n      roles: [sales]               # Those of the token; the policy may add some.\n" +
+			"      allow: [read /topic/orders/*, write queues jobs]\n      deny: [read events orders.>]\n" +
+			"    - {identity: 'role:sales', refused: true}   # Is not let in at all.\n\n" +
+			"Destinations are understood as the configuration has them. It exits with 1 if anything is not as the table says.",
+		Example: "  natstomp policy test policy.yaml",
+		Args:    fileArgs,
+	}
+	source := settings.AddFlags(c, p)
+	c.RunE = func(_ *cobra.Command, args []string) error {
+		wrong := 0
+		for _, file := range args {
+			t := testRunner{Process: p, file: file, source: source}
+			if err := t.run(); err != nil {
+				return err
+			}
+			wrong += t.failures
+			if t.failures == 0 {
+				_, _ = fmt.Fprintf(p.Stdout, "%s: good, %s\n", file, cli.Plural(t.decisions, "decision"))
+			}
+		}
+		if wrong > 0 {
+			return fmt.Errorf("%s not as the table says", cli.Plural(wrong, "decision"))
+		}
+		return nil
+	}
+	return c
+}
+
+// testRunner is a file with tests.
+type testRunner struct {
+	cli.Process
+	file                string
+	source              *settings.Source
+	decisions, failures int
+}
+
+// testFile is what a table looks like.
+type testFile struct {
+	Policy string     `yaml:"policy"`
+	Model  string     `yaml:"model"`
+	Tests  []testCase `yaml:"tests"`
+}
+
+type testCase struct {
+	Name     string         `yaml:"name"`
+	Identity stringWithLine `yaml:"identity"`
+	Roles    []string       `yaml:"roles"`
+	Allow    []stringWithLine
+	Deny     []stringWithLine
+	Refused  bool `yaml:"refused"`
+}
+
+// stringWithLine is a text and the line that it is in.
+type stringWithLine struct {
+	text string
+	line int
+}
+
+// UnmarshalYAML reads a text.
+func (t *stringWithLine) UnmarshalYAML(node *yaml.Node) error {
+	t.line = node.Line
+	return node.Decode(&t.text)
+}
+
+func (t *testRunner) run() error {
+	text, err := os.ReadFile(filepath.Clean(t.file))
+	if err != nil {
+		return fmt.Errorf("%s: cannot be read: %s", t.file, cli.FileErrorReason(err))
+	}
+	var f testFile
+	d := yaml.NewDecoder(bytes.NewReader(text))
+	d.KnownFields(true)
+	if err := d.Decode(&f); err != nil && !errors.Is(err, io.EOF) {
+		return fmt.Errorf("%s: %w", t.file, err)
+	}
+	if f.Policy == "" || len(f.Tests) == 0 {
+		return fmt.Errorf("%s: needs a policy and tests", t.file)
+	}
+	a, err := loadPolicy(t.Process, t.resolvePath(f.Policy), t.resolvePath(f.Model))
+	if err != nil {
+		return err
+	}
+	for i := range f.Tests {
+		if err := t.runCase(a, &f.Tests[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// resolvePath returns the name of a file that the table names.
+func (t *testRunner) resolvePath(file string) string {
+	if file == "" || filepath.IsAbs(file) {
+		return file
+	}
+	return filepath.Join(filepath.Dir(t.file), file)
+}
+
+// test asks one session. The error says that the table itself is wrong.
+func (t *testRunner) runCase(a *authz.Authorizer, test *testCase) error {
+	s, err := a.Session(test.Identity.text, test.Roles)
+	if test.Refused || err != nil {
+		t.decisions++
+		switch {
+		case err == nil:
+			t.reportFailure(test.Identity.line, test, "is let in, want refused")
+		case !test.Refused:
+			t.reportFailure(test.Identity.line, test, "is not let in: "+err.Error())
+		}
+		return nil
+	}
+	for _, side := range []struct {
+		wishes []stringWithLine
+		want   bool
+	}{{test.Allow, true}, {test.Deny, false}} {
+		for _, text := range side.wishes {
+			w, err := parseAccessRequest(splitAccessRequest(text.text), t.source)
+			if err != nil {
+				return fmt.Errorf("%s:%d: %q: %w", t.file, text.line, text.text, err)
+			}
+			t.decisions++
+			if x := w.explain(s); x.Allowed != side.want {
+				t.reportFailure(text.line, test, fmt.Sprintf("%v: got %s (%s), want %s", w, formatDecision(x.Allowed), x.Reason, formatDecision(side.want)))
+			}
+		}
+	}
+	return nil
+}
+
+func (t *testRunner) reportFailure(line int, test *testCase, what string) {
+	t.failures++
+	name := test.Name
+	if name == "" {
+		name = test.Identity.text
+	}
+	_, _ = fmt.Fprintf(t.Stderr, "%s:%d: %s: %s\n", t.file, line, name, what)
+}
+
+func formatDecision(allowed bool) string {
+	if allowed {
+		return "allowed"
+	}
+	return "denied"
+}

@@ -1,0 +1,110 @@
+package token
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
+	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/connector/auth"
+)
+
+// createFlags are those of token create.
+type createFlags struct {
+	keyFile, secretFile, algorithm, keyID, clientID string
+	roles                                           []string
+	expiresIn                                       time.Duration
+}
+
+func newCreateCommand(p cli.Process) *cobra.Command {
+	var f createFlags
+	c := &cobra.Command{
+		Use:   "create --client-id NAME",
+		Short: "Make a token",
+		Long: "create writes a token to stdout, signed with the private key of --key-file, or with the secret of --secret-file, or\n" +
+			"with auth.jwt.hmac_secret of the configuration. Issuer, audience and the claims that it uses are those of the\n" +
+			"configuration, so that a server with the same one accepts it.",
+		Example: "  natstomp token create --client-id alice --role reader --secret-file secret.txt\n" +
+			"  natstomp token create --client-id alice --key-file private.pem --auth-jwt-issuer https://issuer.example --expires-in 8h",
+		Args: cli.MaxArgs(0),
+	}
+	flags := c.Flags()
+	flags.StringVar(&f.clientID, "client-id", "", "`name` of the client; required")
+	flags.StringArrayVar(&f.roles, "role", nil, "`role` of the client; may be repeated")
+	flags.DurationVar(&f.expiresIn, "expires-in", time.Hour, "`time` until it expires, not more than auth.jwt.max_token_lifetime")
+	flags.StringVar(&f.keyFile, "key-file", "", "PEM `file` with the private key to sign with")
+	flags.StringVar(&f.secretFile, "secret-file", "", "`file` with the HMAC secret to sign with")
+	flags.StringVar(&f.algorithm, "algorithm", "", "`algorithm` to sign with; by default HS256, RS256, ES256, ES384, ES512 or EdDSA by the kind of the key")
+	flags.StringVar(&f.keyID, "kid", "", "`name` of the key, for servers that choose it by that")
+	source := settings.AddAuthFlags(c, p)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		switch {
+		case f.clientID == "":
+			return cli.NewUsageError(c, errors.New("--client-id is missing"))
+		case f.keyFile != "" && f.secretFile != "":
+			return cli.NewUsageError(c, errors.New("--key-file and --secret-file are both given"))
+		}
+		config, err := source.LoadAndWarn()
+		if err != nil {
+			return err
+		}
+		key, err := f.signingKey(config.Config.Auth)
+		if err != nil {
+			return err
+		}
+		text, err := f.sign(config.Config.Auth.JWT, key, time.Now())
+		if err != nil {
+			return fmt.Errorf("making a token: %w", err)
+		}
+		_, err = fmt.Fprintln(p.Stdout, text)
+		return err
+	}
+	return c
+}
+
+// signingKey reads the key that is named, or takes the secret of the configuration.
+func (f *createFlags) signingKey(a connector.Auth) (auth.SigningKey, error) {
+	file := f.keyFile
+	if file == "" {
+		file = f.secretFile
+	}
+	text := a.JWT.HMACSecret.Reveal()
+	switch {
+	case file != "":
+		var err error
+		if text, err = cli.ReadSecret(file); err != nil {
+			return auth.SigningKey{}, err
+		}
+	case text == "":
+		return auth.SigningKey{}, errors.New("there is no key to sign with: name one with --key-file or --secret-file, or set auth.jwt.hmac_secret")
+	}
+	key, err := auth.NewSigningKey(f.algorithm, []byte(text))
+	if err != nil {
+		return key, fmt.Errorf("the key to sign with cannot be used: %w", err)
+	}
+	return key, nil
+}
+
+// sign makes a token that a server with the same configuration accepts.
+func (f *createFlags) sign(j connector.JWT, key auth.SigningKey, now time.Time) (string, error) {
+	if j.MaxTokenLifetime > 0 && f.expiresIn > j.MaxTokenLifetime {
+		return "", fmt.Errorf("--expires-in %v is more than auth.jwt.max_token_lifetime, %v: it would be refused", f.expiresIn, j.MaxTokenLifetime)
+	}
+	claim := j.ClientIDClaims[0] // Validated: there is one.
+	if slices.Contains(j.ClientIDClaims, "sub") {
+		claim = "sub"
+	}
+	now = now.Truncate(time.Second)
+	return key.Sign(auth.Draft{
+		Name: f.clientID, NameClaim: claim,
+		Roles: f.roles, RolesClaim: j.RolesClaim,
+		Issuer: j.Issuer, Audience: j.Audience,
+		Issued: now, Expires: now.Add(f.expiresIn),
+		KeyID: f.keyID,
+	})
+}

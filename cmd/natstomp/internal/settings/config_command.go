@@ -1,0 +1,258 @@
+package settings
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"reflect"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector"
+)
+
+func NewConfigCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "config",
+		Short: "Show the configuration, or an example of one",
+		Args:  cli.RequireSubcommand,
+		RunE:  func(*cobra.Command, []string) error { return nil },
+	}
+	c.AddCommand(newConfigShowCommand(p), newConfigInitCommand(p))
+	return c
+}
+
+func newConfigShowCommand(p cli.Process) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "show",
+		Short: "Show what serve would use, and where each value comes from",
+		Long: "show reads the configuration exactly as serve does and writes it as a file, with the source of each value behind it:\n" +
+			"the file and line, the variable, the flag, or default. Secrets are shown as ***. It exits with 1 if there is any fault.",
+		Example: "  natstomp config show\n  natstomp config show --config natstomp.yaml --limits-body 1MiB",
+		Args:    cli.MaxArgs(0),
+	}
+	source := AddFlags(c, p)
+	c.RunE = func(*cobra.Command, []string) error {
+		loaded, err := source.LoadAndWarn()
+		if err != nil {
+			return err
+		}
+		text, err := loaded.format()
+		if err != nil {
+			return err
+		}
+		_, err = p.Stdout.Write(text)
+		return err
+	}
+	return c
+}
+
+// formatConfig writes a configuration with the sources of its values.
+func (l *Loaded) format() ([]byte, error) {
+	settings, err := l.Settings()
+	if err != nil {
+		return nil, err
+	}
+	var w yamlWriter
+	for _, s := range settings {
+		w.writeKey(s.Key, fmt.Sprintf("%s  # %s", s.Value, s.Source))
+	}
+	return w.Bytes(), nil
+}
+
+// settings are all keys of a configuration with the sources of their values, without secrets.
+func (l *Loaded) Settings() ([]connector.Setting, error) {
+	keys := configKeys()
+	list := make([]connector.Setting, len(keys))
+	for i, k := range keys {
+		value, err := k.formatYAML(&l.Config)
+		if err != nil {
+			return nil, err
+		}
+		list[i] = connector.Setting{Key: k.path, Value: value, Source: "default"}
+		if s, ok := l.sources[k.path]; ok {
+			list[i].Source = s.String()
+		}
+	}
+	return list, nil
+}
+
+// formatYAML returns the value of k on one line, without secrets.
+func (k key) formatYAML(config *connector.Config) (string, error) {
+	v := k.fieldIn(config)
+	var shown any
+	switch {
+	case k.secret && v.Len() > 0:
+		shown = maskSecret(v)
+	case k.path == "nats.url":
+		shown = redactURLs(v.String())
+	case isEntryList(k.typ) || isStringList(k.typ):
+		if shown = v.Interface(); v.Len() == 0 {
+			shown = []string{} // A nil list would be null.
+		}
+	default:
+		shown = scalarNode(formatValue(v), k.typ)
+	}
+	var n yaml.Node
+	if err := n.Encode(shown); err != nil {
+		return "", fmt.Errorf("%s: %w", k.path, err)
+	}
+	setFlowStyle(&n)
+	text, err := yaml.Marshal(&n)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", k.path, err)
+	}
+	return strings.TrimSpace(string(text)), nil
+}
+
+// maskSecret is what is shown of a secret: as many stars as a list has entries.
+func maskSecret(v reflect.Value) any {
+	const stars = "***"
+	if v.Kind() != reflect.Slice {
+		return stars
+	}
+	list := make([]string, v.Len())
+	for i := range list {
+		list[i] = stars
+	}
+	return list
+}
+
+// redactURLs hides those in a list of URLs.
+func redactURLs(urls string) string {
+	list := strings.Split(urls, ",")
+	for i, text := range list {
+		if u, err := url.Parse(strings.TrimSpace(text)); err == nil && u.User != nil {
+			list[i] = u.Redacted()
+		}
+	}
+	return strings.Join(list, ",")
+}
+
+// scalarNode keeps the type of a value that the file has without quotes.
+func scalarNode(text string, t reflect.Type) any {
+	n := &yaml.Node{Kind: yaml.ScalarNode, Value: text}
+	switch {
+	case t.Kind() == reflect.Bool || typeName(t) == "duration" || typeName(t) == "size" || typeName(t) == "number":
+	default:
+		n.Style = yaml.DoubleQuotedStyle
+	}
+	return n
+}
+
+// setFlowStyle puts all of a node on one line.
+func setFlowStyle(n *yaml.Node) {
+	if n.Kind == yaml.SequenceNode || n.Kind == yaml.MappingNode {
+		n.Style = yaml.FlowStyle
+	}
+	for _, child := range n.Content {
+		setFlowStyle(child)
+	}
+}
+
+// yamlWriter writes keys below the sections that they are in.
+type yamlWriter struct {
+	bytes.Buffer
+	openSections []string
+}
+
+// writeKey writes one key with what comes behind it.
+func (o *yamlWriter) writeKey(path, rest string) {
+	names := o.enterSections(path)
+	o.WriteString(indent(len(names)) + baseName(path) + ": " + rest + "\n")
+}
+
+// enterSections writes the heads of the sections of a key that are not open, and returns the sections.
+func (o *yamlWriter) enterSections(path string) []string {
+	names := strings.Split(path, ".")
+	names = names[:len(names)-1]
+	same := 0
+	for same < len(names) && same < len(o.openSections) && names[same] == o.openSections[same] {
+		same++
+	}
+	for i := same; i < len(names); i++ {
+		o.WriteString(indent(i) + names[i] + ":\n")
+	}
+	o.openSections = names
+	return names
+}
+
+// baseName is the name of a key within its section.
+func baseName(path string) string { return path[strings.LastIndex(path, ".")+1:] }
+
+func indent(depth int) string { return strings.Repeat("  ", depth) }
+
+func newConfigInitCommand(p cli.Process) *cobra.Command {
+	return &cobra.Command{
+		Use:   "init [FILE]",
+		Short: "Write an example of a configuration file, with every key and its meaning",
+		Long: "init writes a file that has every key with its meaning and default, all commented out: it is valid as it is, and means\n" +
+			"what no file means. Without FILE it goes to stdout; a file that exists is left alone.",
+		Example: "  natstomp config init\n  natstomp config init natstomp.yaml",
+		Args:    cli.MaxArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error {
+			text, err := exampleConfig()
+			if err != nil {
+				return err
+			}
+			if len(args) == 0 {
+				_, err = p.Stdout.Write(text)
+				return err
+			}
+			// Nobody else may read it: it is where secrets are put.
+			f, err := os.OpenFile(args[0], os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+			if err != nil {
+				return fmt.Errorf("writing an example: %w", err)
+			}
+			_, err = f.Write(text)
+			if err = errors.Join(err, f.Close()); err != nil {
+				return fmt.Errorf("writing an example: %w", err)
+			}
+			_, err = fmt.Fprintf(p.Stdout, "wrote %s; natstomp serve --config %s uses it\n", args[0], args[0])
+			return err
+		},
+	}
+}
+
+// exampleCommentWidth is how wide comments are.
+const exampleCommentWidth = 100
+
+// exampleConfig is a configuration file in which everything is commented out.
+func exampleConfig() ([]byte, error) {
+	defaults := connector.DefaultConfig()
+	var w yamlWriter
+	w.WriteString("# Configuration of natstomp. Remove the # before a key, and change its value, to set it; what is not set has the value\n" +
+		"# shown. natstomp check-config says what is wrong. Variables of the environment and flags win over this file.\n")
+	for _, k := range configKeys() {
+		value, err := k.formatYAML(&defaults)
+		if err != nil {
+			return nil, err
+		}
+		w.WriteString("\n")
+		margin := indent(len(w.enterSections(k.path)))
+		for _, line := range wrapText(descriptions[k.path], exampleCommentWidth) {
+			w.WriteString(margin + "# " + line + "\n")
+		}
+		w.WriteString(margin + "#" + baseName(k.path) + ": " + value + "\n")
+	}
+	return w.Bytes(), nil
+}
+
+// wrapText breaks a text into lines at its blanks.
+func wrapText(text string, width int) []string {
+	var lines []string
+	line := ""
+	for _, word := range strings.Fields(text) {
+		if line != "" && len(line)+1+len(word) > width {
+			lines = append(lines, line)
+			line = ""
+		}
+		line = strings.TrimPrefix(line+" "+word, " ")
+	}
+	return append(lines, line)
+}

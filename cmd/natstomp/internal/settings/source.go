@@ -1,0 +1,86 @@
+package settings
+
+import (
+	"fmt"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
+	"github.com/natstomp/natstomp/connector"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// Source loads the configuration on behalf of a command, using the command's flags.
+type Source struct {
+	process cli.Process
+	command *cobra.Command
+	File    string            // the configuration file given on the command line, if any
+	cached  *connector.Config // the result of the first successful call to Config
+}
+
+const configFlagUsage = "configuration `file` [$" + configVariable + "]; without one ./natstomp.yaml, " +
+	"then /etc/natstomp/natstomp.yaml, where they exist"
+
+func newSource(c *cobra.Command, p cli.Process) *Source {
+	s := &Source{process: p, command: c}
+	c.Flags().StringVar(&s.File, "config", "", configFlagUsage)
+	c.SetUsageFunc(printGroupedUsage)
+	return s
+}
+
+// AddFlags adds --config and a flag for each setting to c.
+func AddFlags(c *cobra.Command, p cli.Process) *Source {
+	s := newSource(c, p)
+	addSettingFlags(c.Flags())
+	return s
+}
+
+// AddAuthFlags is like AddFlags, but adds only the settings of the auth section.
+func AddAuthFlags(c *cobra.Command, p cli.Process) *Source {
+	s := newSource(c, p)
+	var all pflag.FlagSet
+	addSettingFlags(&all)
+	all.VisitAll(func(f *pflag.Flag) {
+		if flagSection(f) == "auth" {
+			c.Flags().AddFlag(f)
+		}
+	})
+	return s
+}
+
+// HideFlagsExcept hides the flags of all settings from the help, except for the setting with the given path. Hidden
+// flags are still accepted.
+func (s *Source) HideFlagsExcept(path string) {
+	s.command.Flags().VisitAll(func(f *pflag.Flag) {
+		v, isSetting := f.Value.(*settingFlag)
+		f.Hidden = isSetting && v.key.path != path
+	})
+}
+
+// Load reads and validates the configuration. If it is invalid, the error is of type Errors.
+func (s *Source) Load() (Loaded, error) {
+	return newLoader(s.process.Environ, s.command.Flags()).load(s.File)
+}
+
+// LoadAndWarn is like Load, but also prints warnings to stderr, even if the configuration is invalid.
+func (s *Source) LoadAndWarn() (Loaded, error) {
+	l := newLoader(s.process.Environ, s.command.Flags())
+	loaded, err := l.load(s.File)
+	for _, warning := range l.warnings {
+		_, _ = fmt.Fprintf(s.process.Stderr, "warning: %s\n", warning)
+	}
+	return loaded, err
+}
+
+// Config loads the configuration on first use and caches it. It is for commands that need the configuration only for
+// some of their arguments.
+func (s *Source) Config() (connector.Config, error) {
+	if s.cached == nil {
+		loaded, err := s.Load()
+		if err != nil {
+			return loaded.Config, err
+		}
+		s.cached = &loaded.Config
+	}
+	return *s.cached, nil
+}

@@ -1,39 +1,42 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
 	"io"
 	"net"
 	"net/http"
+	"strconv"
+	"sync"
+	"time"
 	"unicode/utf8"
 
 	"github.com/coder/websocket"
 )
 
-// dialWebSocket connects to a STOMP server whose URL begins with ws or wss, and returns the connection as a net.Conn as
-// Upgrade does; frames must be written with one LF behind their NUL. Server certificates are checked as config says, nil
-// for the system's authorities. ctx bounds the handshake only. The caller closes the connection.
+// closeHandshakeTimeout is how long Close waits for the server to complete the WebSocket closing handshake.
+const closeHandshakeTimeout = time.Second
+
+// dialWebSocket connects to a ws or wss URL. The context limits only the opening handshake. The caller must close the
+// returned connection.
 func dialWebSocket(ctx context.Context, url string, config *tls.Config) (net.Conn, error) {
-	if config == nil {
-		config = &tls.Config{MinVersion: tls.VersionTLS12}
-	}
-	var raw net.Conn // The last one, should the server redirect.
+	var socket net.Conn // the most recently dialed connection; redirects can cause several
 	dialer := &net.Dialer{}
-	keep := func(conn net.Conn, err error) (net.Conn, error) {
-		raw = conn
+	remember := func(conn net.Conn, err error) (net.Conn, error) {
+		socket = conn
 		return conn, err
 	}
 	transport := &http.Transport{
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-			return keep(dialer.DialContext(ctx, network, address))
+			return remember(dialer.DialContext(ctx, network, address))
 		},
 		DialTLSContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-			return keep((&tls.Dialer{NetDialer: dialer, Config: config}).DialContext(ctx, network, address))
+			return remember((&tls.Dialer{NetDialer: dialer, Config: config}).DialContext(ctx, network, address))
 		},
 	}
-	ws, response, err := websocket.Dial(ctx, url, &websocket.DialOptions{ //nolint:bodyclose // it is the connection, or closed
+	ws, response, err := websocket.Dial(ctx, url, &websocket.DialOptions{ //nolint:bodyclose // websocket.Dial closes the body.
 		HTTPClient:      &http.Client{Transport: transport},
 		Subprotocols:    []string{"v12.stomp", "v11.stomp", "v10.stomp"},
 		CompressionMode: websocket.CompressionDisabled,
@@ -45,51 +48,113 @@ func dialWebSocket(ctx context.Context, url string, config *tls.Config) (net.Con
 		}
 		return nil, err
 	}
-	ws.SetReadLimit(-1) // What a frame may have is for the caller to bound.
-	return &webSocketConn{Conn: raw, ws: ws}, nil
+	ws.SetReadLimit(-1) // The STOMP decoder is responsible for size limits.
+	c := &webSocketConn{Conn: socket, ws: ws}
+	c.readEnd, c.writeEnd = net.Pipe()
+	c.wg.Go(c.readLoop)
+	return c, nil
 }
 
-// webSocketConn is a net.Conn on top of a WebSocket. Addresses and deadlines are those of the underlying connection.
+// webSocketConn adapts a WebSocket to net.Conn. Incoming messages pass through a pipe, so that a read deadline
+// interrupts Read without closing the WebSocket. One goroutine may read and one may write at a time.
 type webSocketConn struct {
-	net.Conn
-	ws      *websocket.Conn
-	message io.Reader // the message being read; nil between messages
+	net.Conn // the underlying socket, which provides the addresses and the write deadline
+	ws       *websocket.Conn
+
+	readEnd, writeEnd net.Conn // the pipe from readLoop to Read
+	unsent            []byte   // the start of a frame that has not been written completely yet
+
+	wg        sync.WaitGroup
+	closeOnce sync.Once
 }
 
-// Read returns the bytes of all text and binary messages as one stream.
-func (c *webSocketConn) Read(p []byte) (int, error) {
+// readLoop copies all text and binary messages into the pipe until the WebSocket or the pipe is closed.
+func (c *webSocketConn) readLoop() {
+	defer c.writeEnd.Close()
+	buf := make([]byte, 32<<10)
 	for {
-		if c.message == nil {
-			_, message, err := c.ws.Reader(context.Background())
-			if websocket.CloseStatus(err) != -1 || errors.Is(err, io.EOF) {
-				return 0, io.EOF
-			}
-			if err != nil {
-				return 0, err
-			}
-			c.message = message
+		_, message, err := c.ws.Reader(context.Background())
+		if err != nil {
+			return
 		}
-		n, err := c.message.Read(p)
-		if err == io.EOF { //nolint:errorlint // A wrapped EOF means that the connection ended inside a message.
-			c.message, err = nil, nil
-		}
-		if n > 0 || err != nil {
-			return n, err
+		if _, err := io.CopyBuffer(c.writeEnd, message, buf); err != nil {
+			return
 		}
 	}
 }
 
-// Write sends p as one message: text if p is valid UTF-8, otherwise binary.
+// Read returns the incoming messages as one byte stream. It returns io.EOF when the connection has ended, with or
+// without a closing handshake.
+func (c *webSocketConn) Read(p []byte) (int, error) {
+	n, err := c.readEnd.Read(p)
+	if errors.Is(err, io.ErrClosedPipe) {
+		err = net.ErrClosed
+	}
+	return n, err
+}
+
+// Write sends each STOMP frame and each heart-beat as a separate message, because some brokers parse only one frame per
+// message. The message type is text if the frame is valid UTF-8, and binary otherwise. Frames must be encoded by
+// frame.Append. An incomplete frame at the end of p is buffered until a later call completes it.
 func (c *webSocketConn) Write(p []byte) (int, error) {
-	kind := websocket.MessageBinary
-	if utf8.Valid(p) {
-		kind = websocket.MessageText
+	c.unsent = append(c.unsent, p...)
+	data := c.unsent
+	for n := frameLength(data); n > 0; n = frameLength(data) {
+		messageType := websocket.MessageBinary
+		if utf8.Valid(data[:n]) {
+			messageType = websocket.MessageText
+		}
+		if err := c.ws.Write(context.Background(), messageType, data[:n]); err != nil {
+			return 0, err
+		}
+		data = data[n:]
 	}
-	if err := c.ws.Write(context.Background(), kind, p); err != nil {
-		return 0, err
-	}
+	c.unsent = append(c.unsent[:0], data...)
 	return len(p), nil
 }
 
-// Close closes the WebSocket and the underlying connection.
-func (c *webSocketConn) Close() error { return c.ws.CloseNow() }
+// frameLength returns the length of the first frame or heart-beat in data, or 0 if it is incomplete. It relies on the
+// format of frame.Append: lines end in LF, every body has a content-length header, and one LF follows the NUL.
+func frameLength(data []byte) int {
+	if len(data) > 0 && data[0] == '\n' {
+		return 1
+	}
+	head, _, complete := bytes.Cut(data, []byte("\n\n"))
+	if !complete {
+		return 0
+	}
+	length := len(head) + len("\n\n") + len("\x00\n")
+	if _, value, ok := bytes.Cut(head, []byte("\ncontent-length:")); ok {
+		value, _, _ = bytes.Cut(value, []byte("\n"))
+		bodyLength, _ := strconv.Atoi(string(value)) // frame.Append always writes a valid number.
+		length += bodyLength
+	}
+	if length > len(data) {
+		return 0
+	}
+	return length
+}
+
+// SetReadDeadline implements net.Conn. The connection stays usable after the deadline has passed.
+func (c *webSocketConn) SetReadDeadline(t time.Time) error {
+	_ = c.readEnd.SetReadDeadline(t) // Fails only if the pipe is closed, which the next Read reports.
+	return nil
+}
+
+// SetDeadline implements net.Conn.
+func (c *webSocketConn) SetDeadline(t time.Time) error {
+	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
+}
+
+// Close performs the closing handshake and closes the socket. It gives up on the handshake after
+// closeHandshakeTimeout. Close may be called more than once and concurrently with Read and Write.
+func (c *webSocketConn) Close() error {
+	c.closeOnce.Do(func() {
+		_ = c.readEnd.Close() // Unblocks Read and readLoop.
+		abort := time.AfterFunc(closeHandshakeTimeout, func() { _ = c.Conn.Close() })
+		defer abort.Stop()
+		_ = c.ws.Close(websocket.StatusNormalClosure, "") // Closes the socket even if the handshake fails.
+		c.wg.Wait()
+	})
+	return nil
+}

@@ -7,66 +7,175 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/coder/websocket"
+
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestDial connects both ends of this package with each other.
-func TestDial(t *testing.T) {
-	conns := make(chan net.Conn, 1)
-	h := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+// newWebSocketPair returns a connection from dialWebSocket and the server's end of it.
+func newWebSocketPair(t *testing.T) (net.Conn, *websocket.Conn) {
+	t.Helper()
+	accepted := make(chan *websocket.Conn, 1)
+	httpServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{Subprotocols: []string{"v12.stomp"}})
 		if err != nil {
 			t.Error(err)
 			return
 		}
-		if got := w.Header().Get("Sec-WebSocket-Protocol"); got != "v12.stomp" {
-			t.Errorf("subprotocol: got %q", got)
-		}
-		conns <- &webSocketConn{ws: ws}
+		accepted <- ws
 	}))
-	defer h.Close()
-	client, err := dialWebSocket(t.Context(), "ws"+strings.TrimPrefix(h.URL, "http"), nil)
+	t.Cleanup(httpServer.Close)
+	conn, err := dialWebSocket(t.Context(), "ws"+strings.TrimPrefix(httpServer.URL, "http"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := <-conns
-	frames := "CONNECT\n\n\x00\n" + "\n" + "SEND\ndestination:/topic/x\ncontent-length:3\n\n\xff\x00b\x00\n"
-	for _, ends := range []struct {
-		name     string
-		from, to net.Conn
-	}{{"to the server", client, server}, {"to the client", server, client}} {
-		go func() { _, _ = io.WriteString(ends.from, frames) }() // What is missing shows below.
-		got := make([]byte, len(frames))
-		if _, err := io.ReadFull(ends.to, got); err != nil || string(got) != frames {
-			t.Errorf("%s: got %q, %v", ends.name, got, err)
+	server := <-accepted
+	t.Cleanup(func() {
+		_ = server.CloseNow()
+		_ = conn.Close()
+	})
+	if got := server.Subprotocol(); got != "v12.stomp" {
+		t.Errorf("subprotocol: got %q, want v12.stomp", got)
+	}
+	return conn, server
+}
+
+// TestWebSocketSendsOneFramePerMessage checks that message boundaries do not depend on how the frames are split into
+// writes. The benchmark writes through a buffer, which both joins and splits frames.
+func TestWebSocketSendsOneFramePerMessage(t *testing.T) {
+	t.Parallel()
+	encode := func(command frame.Command, body string, headers ...frame.Header) string {
+		return string(frame.Append(nil, frame.V12, &frame.Frame{Command: command, Headers: headers, Body: []byte(body)}))
+	}
+	messages := []struct {
+		messageType websocket.MessageType
+		data        string
+	}{
+		{websocket.MessageText, encode(frame.Connect, "", Header("host", "h"))},
+		{websocket.MessageText, "\n"},
+		{websocket.MessageBinary, encode(frame.Send, "\xff\x00\n\n\x00\n", Header("destination", "/topic/x"))},
+		{websocket.MessageText, encode(frame.Send, "\ncontent-length:99\n\n\u00e4", Header("x-content-length", "7"))},
+		{websocket.MessageText, encode(frame.Send, "", Header("x", "\ncontent-length:5"))},
+		{websocket.MessageText, encode(frame.Disconnect, "")},
+	}
+	var stream []byte
+	for _, m := range messages {
+		stream = append(stream, m.data...)
+	}
+	conn, server := newWebSocketPair(t)
+	for _, writeSize := range []int{1, 7, 50, len(stream)} {
+		for chunk := range slices.Chunk(stream, writeSize) {
+			if n, err := conn.Write(chunk); n != len(chunk) || err != nil {
+				t.Fatalf("Write of %d bytes: got %d, %v", len(chunk), n, err)
+			}
+		}
+		for _, want := range messages {
+			messageType, data, err := server.Read(t.Context())
+			if err != nil || messageType != want.messageType || string(data) != want.data {
+				t.Fatalf("writes of %d bytes: got %v %q, %v, want %v %q",
+					writeSize, messageType, data, err, want.messageType, want.data)
+			}
 		}
 	}
-	closed := make(chan error, 1)
-	go func() { closed <- client.Close() }()
-	if n, err := server.Read(make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) {
-		t.Errorf("after Close: got %d octets, %v", n, err)
+}
+
+// TestWebSocketReadsMessagesAsStream checks that Read joins text, binary, empty and large messages, and returns io.EOF
+// however the server ends the connection.
+func TestWebSocketReadsMessagesAsStream(t *testing.T) {
+	t.Parallel()
+	for name, closeServer := range map[string]func(*websocket.Conn) error{
+		"normal closure": func(ws *websocket.Conn) error { return ws.Close(websocket.StatusNormalClosure, "") },
+		"error status":   func(ws *websocket.Conn) error { return ws.Close(websocket.StatusPolicyViolation, "no") },
+		"no handshake":   (*websocket.Conn).CloseNow,
+	} {
+		conn, server := newWebSocketPair(t)
+		parts := []string{"MESS", "AGE\n\n\xff", "", strings.Repeat("x", 100<<10)}
+		go func() { // Errors show as missing data below.
+			for i, part := range parts {
+				messageType := []websocket.MessageType{websocket.MessageText, websocket.MessageBinary}[i%2]
+				_ = server.Write(t.Context(), messageType, []byte(part))
+			}
+			_ = closeServer(server)
+		}()
+		got, err := io.ReadAll(conn)
+		if want := strings.Join(parts, ""); err != nil || string(got) != want {
+			t.Errorf("%s: got %d bytes, %v, want %d bytes and EOF", name, len(got), err, len(want))
+		}
 	}
-	if err := server.Close(); err != nil {
-		t.Error(err)
+}
+
+// TestWebSocketSurvivesReadDeadline checks that an expired read deadline fails the read but not the connection.
+func TestWebSocketSurvivesReadDeadline(t *testing.T) {
+	t.Parallel()
+	conn, server := newWebSocketPair(t)
+	buf := make([]byte, 1)
+	if err := conn.SetReadDeadline(time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := conn.Read(buf); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatalf("got %v, want %v", err, os.ErrDeadlineExceeded)
+	}
+	if err := errors.Join(conn.SetDeadline(time.Time{}), server.Write(t.Context(), websocket.MessageText, []byte("\n"))); err != nil {
+		t.Fatal(err)
+	}
+	if n, err := conn.Read(buf); n != 1 || err != nil {
+		t.Errorf("after the deadline was cleared: got %d, %v, want one byte", n, err)
+	}
+}
+
+// TestWebSocketCloseHandshake checks that Close sends a close frame with status 1000, even if unread data is pending.
+func TestWebSocketCloseHandshake(t *testing.T) {
+	t.Parallel()
+	conn, server := newWebSocketPair(t)
+	if err := server.Write(t.Context(), websocket.MessageText, []byte("unread")); err != nil {
+		t.Fatal(err)
+	}
+	closed := make(chan error, 1)
+	go func() { closed <- conn.Close() }()
+	if _, _, err := server.Read(t.Context()); websocket.CloseStatus(err) != websocket.StatusNormalClosure {
+		t.Errorf("server: got %v, want a normal closure", err)
 	}
 	if err := <-closed; err != nil {
 		t.Error(err)
 	}
+	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("Read after Close: got %v, want %v", err, net.ErrClosed)
+	}
 }
 
-func TestDialIsRefused(t *testing.T) {
-	h := httptest.NewServer(http.NotFoundHandler())
-	defer h.Close()
-	url := "ws" + strings.TrimPrefix(h.URL, "http")
-	if _, err := dialWebSocket(t.Context(), url, nil); err == nil || !strings.Contains(err.Error(), "404") {
-		t.Errorf("got %v", err)
+// TestWebSocketCloseWithUnresponsiveServer checks that Close gives up if the server ignores the close frame.
+func TestWebSocketCloseWithUnresponsiveServer(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	conn, _ := newWebSocketPair(t)
+	start := time.Now()
+	if err := conn.Close(); err != nil {
+		t.Error(err)
 	}
-	ended, cancel := context.WithCancel(t.Context())
+	// The WebSocket library alone would wait for 5 seconds.
+	if elapsed := time.Since(start); tier.IsLong() && elapsed > 3*closeHandshakeTimeout {
+		t.Errorf("Close took %v, want about %v", elapsed, closeHandshakeTimeout)
+	}
+}
+
+func TestWebSocketDialErrors(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	url := "ws" + strings.TrimPrefix(server.URL, "http")
+	if _, err := dialWebSocket(t.Context(), url, nil); err == nil || !strings.Contains(err.Error(), "404") {
+		t.Errorf("got %v, want an error with status 404", err)
+	}
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := dialWebSocket(ended, url, nil); err == nil {
-		t.Error("with an ended context: no error")
+	if _, err := dialWebSocket(canceled, url, nil); err == nil {
+		t.Error("canceled context: got no error")
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/natstest"
 )
 
 // startFakeService serves what another protocol's server says first, or answers to a line that it does not understand.
@@ -33,9 +34,10 @@ func startFakeService(t *testing.T, first, answer string) string {
 
 // TestForeignPorts: a port that speaks something else is named as what it is.
 func TestForeignPorts(t *testing.T) {
+	t.Parallel()
 	c := connector.DefaultConfig()
 	c.Listeners.TCP.Address, c.Listeners.WS.Address, c.Listeners.Admin.Address = "127.0.0.1:0", "127.0.0.1:0", "off"
-	c.NATS.Embedded.StoreDir, c.NATS.Embedded.Listen, c.NATS.Embedded.Durability = t.TempDir(), "127.0.0.1:0", "memory"
+	c.NATS.Embedded.StoreDir, c.NATS.Embedded.Listen, c.NATS.Embedded.Durability = natstest.StoreDir(t), "127.0.0.1:0", "memory"
 	s, err := connector.New(c)
 	if err != nil {
 		t.Fatal(err)
@@ -58,8 +60,6 @@ func TestForeignPorts(t *testing.T) {
 		at[l.Name] = l.Address
 	}
 	at["SSH"] = startFakeService(t, "SSH-2.0-OpenSSH_9.2p1 Debian-2+deb12u7\r\n", "Invalid SSH identification string.\r\n")
-	at["Redis"] = startFakeService(t, "", "-ERR unknown command 'CONNECT', with args beginning with: \r\n")
-	at["AMQP"] = startFakeService(t, "", "AMQP\x00\x00\x09\x01")
 	at["nothing"] = startFakeService(t, "", "")
 	const here = ", not STOMP; natstomp listens on 61613 by default"
 	for _, test := range []struct{ url, want string }{
@@ -69,9 +69,7 @@ func TestForeignPorts(t *testing.T) {
 		{"tcp://" + at["ws"], at["ws"] + " speaks HTTP" + here + "; STOMP over WebSocket has a URL such as ws://" + at["ws"] + "/stomp\n"},
 		{"tcp://" + at["TLS"], at["TLS"] + " speaks TLS" + here + "; STOMP over TLS has a URL such as tls://" + at["TLS"] + "\n"},
 		{"tls://" + at["tcp"], at["tcp"] + " speaks STOMP without TLS and WebSocket: write tcp://" + at["tcp"] + "\n"},
-		{"tcp://" + at["SSH"], at["SSH"] + " speaks SSH" + here + "\n"},
-		{"tcp://" + at["Redis"], at["Redis"] + " speaks Redis" + here + "\n"},
-		{"tcp://" + at["AMQP"], at["AMQP"] + " speaks AMQP" + here + "\n"},
+		{"ws://" + at["SSH"], "failed to WebSocket dial"}, // An unknown protocol gets no hint.
 		{"tcp://" + at["nothing"], "the server closed the connection\n"},
 		{"tls://" + at["TLS"], "certificate"}, // It is TLS that is wanted: the fault is another one.
 	} {

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/knadh/koanf/providers/env/v2"
-
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
@@ -22,25 +20,23 @@ func natsVariables() map[string]string {
 
 // loadVariables merges the variables whose names begin with prefix. translate returns the path and the value of one, or
 // an empty path if it sets nothing.
-func (l *loader) loadVariables(prefix string, translate func(name, text string) (path string, value any)) error {
-	return l.values.Load(env.Provider(".", env.Opt{
-		Prefix: prefix,
-		// In order, so that faults and warnings are.
-		EnvironFunc: func() []string { return slices.Sorted(slices.Values(l.environ)) },
-		TransformFunc: func(name, text string) (string, any) {
-			path, value := translate(name, text)
-			if path != "" {
-				l.setSource(path, source{kind: fromEnv, name: name})
-			}
-			return path, value
-		},
-	}), nil)
+func (l *loader) loadVariables(prefix string, translate func(name, text string) (path string, value any)) {
+	// Sorting makes the order of errors and warnings deterministic.
+	for _, entry := range slices.Sorted(slices.Values(l.environ)) {
+		name, text, ok := strings.Cut(entry, "=")
+		if !ok || !strings.HasPrefix(name, prefix) {
+			continue
+		}
+		if path, value := translate(name, text); path != "" {
+			l.set(path, value, source{kind: fromEnv, name: name})
+		}
+	}
 }
 
 // loadNATSEnv merges the variables of the nats command line tool. Empty ones count as not set there, and here.
-func (l *loader) loadNATSEnv() error {
+func (l *loader) loadNATSEnv() {
 	known := natsVariables()
-	return l.loadVariables("NATS_", func(name, text string) (string, any) {
+	l.loadVariables("NATS_", func(name, text string) (string, any) {
 		if text == "" {
 			return "", nil
 		}
@@ -50,16 +46,16 @@ func (l *loader) loadNATSEnv() error {
 
 // dropUnusedCreds forgets NATS_CREDS where there is no NATS to use them with: they are in many a shell for other tools.
 func (l *loader) dropUnusedCreds() {
-	if l.sources["nats.creds"].name != "NATS_CREDS" || l.values.String("nats.url") != "" || l.values.String("nats.context") != "" {
+	if l.sources["nats.creds"].name != "NATS_CREDS" || l.currentString("nats.url") != "" || l.currentString("nats.context") != "" {
 		return
 	}
-	l.values.Delete("nats.creds")
+	delete(l.values, "nats.creds")
 	delete(l.sources, "nats.creds")
 	l.warnings = append(l.warnings, "NATS_CREDS has no effect: natstomp embeds its NATS server unless nats.url or nats.context is set")
 }
 
 // loadEnv merges the variables of natstomp.
-func (l *loader) loadEnv() error {
+func (l *loader) loadEnv() {
 	e := &envLayer{loader: l, keysByVariable: map[string]key{}, keysByFileVariable: map[string]key{}, variableByPath: map[string]string{}}
 	for _, k := range l.keys {
 		e.keysByVariable[k.envName()] = k
@@ -69,7 +65,7 @@ func (l *loader) loadEnv() error {
 			e.knownNames = append(e.knownNames, k.envFileName())
 		}
 	}
-	return l.loadVariables(envPrefix, e.parseVariable)
+	l.loadVariables(envPrefix, e.parseVariable)
 }
 
 // envLayer reads the variables of natstomp.

@@ -11,6 +11,7 @@ import (
 )
 
 func TestEnvFaults(t *testing.T) {
+	t.Parallel()
 	empty := writeTempFile(t, "\n")
 	token := writeTempFile(t, "t\n")
 	for _, test := range []struct {
@@ -58,6 +59,7 @@ func TestEnvFaults(t *testing.T) {
 }
 
 func TestSecretFiles(t *testing.T) {
+	t.Parallel()
 	for content, want := range map[string]string{
 		"secret":         "secret",
 		"secret\n":       "secret",
@@ -90,6 +92,7 @@ func TestSecretFiles(t *testing.T) {
 }
 
 func TestEnvFaultsShowNoSecrets(t *testing.T) {
+	t.Parallel()
 	got := strings.Join(loadErrors(t, inputs{environ: []string{
 		"NATSTOMP_NATS_EMBEDDED_USERS=canary,,canary", "NATSTOMP_NATS_PASSWORD=canary", "NATSTOMP_NATS_TOKEN=canary", "NATSTOMP_NATS_TOKN=canary",
 		"NATSTOMP_AUTH_JWT_HMAC_SECRET=canary", "NATS_URL=bad://user:canary@h",
@@ -103,6 +106,7 @@ func TestEnvFaultsShowNoSecrets(t *testing.T) {
 }
 
 func TestVariablesOfTheNATSCommand(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		name       string
 		environ    []string
@@ -131,6 +135,7 @@ func TestVariablesOfTheNATSCommand(t *testing.T) {
 }
 
 func TestVariablesOfKubeMQ(t *testing.T) {
+	t.Parallel()
 	s := inputs{
 		file: "listeners:\n  tcp: {address: \"[::1]:1\"}\n  tls: {address: \"localhost:1\", cert_file: f, key_file: f}\n",
 		environ: []string{
@@ -169,6 +174,7 @@ func TestVariablesOfKubeMQ(t *testing.T) {
 }
 
 func TestVariablesOfKubeMQAlone(t *testing.T) {
+	t.Parallel()
 	s := inputs{environ: []string{"CONNECTORS_STOMP_PORT=61700", "CONNECTORS_STOMP_TLS_PORT=61614", "CONNECTORS_STOMP_HEARTBEAT_MS="}}
 	l := s.newLoader(t)
 	got, err := l.load("")
@@ -184,6 +190,7 @@ func TestVariablesOfKubeMQAlone(t *testing.T) {
 }
 
 func TestBadVariablesOfKubeMQ(t *testing.T) {
+	t.Parallel()
 	got := loadErrors(t, inputs{environ: []string{
 		"CONNECTORS_STOMP_PORT=0", "CONNECTORS_STOMP_MAX_CONNECTIONS=many", "CONNECTORS_STOMP_MAX_BODY_SIZE=104857600",
 		"CONNECTORS_STOMP_DEFAULT_PATTERN=topics", "CONNECTORS_STOMP_RPC_TIMEOUT_SECONDS=99999999999", "CONNECTORS_STOMP_HEARTBEAT_MS=-1",

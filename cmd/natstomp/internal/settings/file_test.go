@@ -7,6 +7,7 @@ import (
 )
 
 func TestFileFaults(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		name, file string
 		want       []string
@@ -80,6 +81,7 @@ func TestFileFaults(t *testing.T) {
 }
 
 func TestFileFaultsShowNoSecrets(t *testing.T) {
+	t.Parallel()
 	got := strings.Join(loadErrors(t, inputs{file: `
 nats:
   password: [canary-1]

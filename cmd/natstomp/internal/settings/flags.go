@@ -4,7 +4,6 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/knadh/koanf/providers/posflag"
 	"github.com/spf13/pflag"
 
 	"github.com/natstomp/natstomp/connector"
@@ -77,20 +76,19 @@ func flagUsage(k key, initial string) string {
 }
 
 // loadFlags merges the flags of the command line.
-func (l *loader) loadFlags() error {
-	return l.values.Load(posflag.ProviderWithFlag(l.flags, ".", nil, func(f *pflag.Flag) (string, any) {
+func (l *loader) loadFlags() {
+	l.flags.VisitAll(func(f *pflag.Flag) {
 		v, ok := f.Value.(*settingFlag)
 		if !ok || !f.Changed || v.loaded {
-			return "", nil
+			return
 		}
 		v.loaded = true
 		s := source{kind: fromFlag, name: "--" + f.Name}
 		value, err := parseText(v.key.typ, v.text)
 		if err != nil {
 			l.addError(s, v.key.path, quoteValue(v.text, false), err.Error(), "")
-			return "", nil
+			return
 		}
-		l.setSource(v.key.path, s)
-		return v.key.path, value
-	}), nil)
+		l.set(v.key.path, value, s)
+	})
 }

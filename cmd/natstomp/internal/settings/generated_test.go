@@ -26,6 +26,7 @@ var update = flag.Bool("update", false, "rewrite the generated files")
 // TestGenerated compares descriptions_gen.go and docs/configuration.md with what the comments of the configuration structs
 // and their defaults make of them. With -update it rewrites both.
 func TestGenerated(t *testing.T) {
+	t.Parallel()
 	all := documentedKeys(t)
 	for name, want := range map[string][]byte{
 		"descriptions_gen.go":                               descriptionsSource(t, all),

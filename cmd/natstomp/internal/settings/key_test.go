@@ -12,6 +12,7 @@ import (
 )
 
 func TestKeys(t *testing.T) {
+	t.Parallel()
 	paths := map[string]key{}
 	for _, k := range configKeys() {
 		paths[k.path] = k
@@ -52,6 +53,7 @@ func TestKeys(t *testing.T) {
 
 // TestSecretsAreMarked finds a key whose name says that it is secret and whose field does not.
 func TestSecretsAreMarked(t *testing.T) {
+	t.Parallel()
 	for _, k := range configKeys() {
 		name := k.path[strings.LastIndex(k.path, ".")+1:]
 		for _, word := range []string{"password", "secret", "token", "passphrase", "seed"} {
@@ -63,6 +65,7 @@ func TestSecretsAreMarked(t *testing.T) {
 }
 
 func TestNamesAreUnique(t *testing.T) {
+	t.Parallel()
 	variables := map[string]string{configVariable: "the file", cli.URLVariable: "the URL"}
 	flags := map[string]string{"config": "the file", "help": "help"}
 	for short, long := range flagAliases() {
@@ -113,6 +116,7 @@ func sampleValue(t *testing.T, typ reflect.Type) (string, any) {
 
 // TestEachKeyInEachWay sets every key by the file, by its variable, by the file of its variable and by its flag.
 func TestEachKeyInEachWay(t *testing.T) {
+	t.Parallel()
 	for _, k := range configKeys() {
 		if isEntryList(k.typ) {
 			continue

@@ -2,7 +2,6 @@ package settings
 
 import (
 	"errors"
-	"fmt"
 	"net"
 	"strconv"
 	"time"
@@ -38,9 +37,9 @@ func kubeMQAliases() map[string]kubeMQAlias {
 }
 
 // loadKubeMQ merges the variables of KubeMQ's STOMP connector, each with a warning.
-func (l *loader) loadKubeMQ() error {
+func (l *loader) loadKubeMQ() {
 	known := kubeMQAliases()
-	return l.loadVariables(kubeMQPrefix, func(name, text string) (string, any) {
+	l.loadVariables(kubeMQPrefix, func(name, text string) (string, any) {
 		if text == "" {
 			return "", nil // A template that was not filled in.
 		}
@@ -67,10 +66,6 @@ func (l *loader) loadKubeMQ() error {
 			name, a.path, value, key{path: a.path}.envName())
 		return a.path, value
 	})
-}
-
-func (l *loader) warn(format string, args ...any) {
-	l.warnings = append(l.warnings, fmt.Sprintf(format, args...))
 }
 
 func convertString(_ *loader, text string) (any, error) { return text, nil }
@@ -102,7 +97,7 @@ func portConverter(path string) func(*loader, string) (any, error) {
 		if port, err := strconv.ParseUint(text, 10, 16); err != nil || port == 0 {
 			return nil, errors.New("is no port from 1 to 65535")
 		}
-		host, _, err := net.SplitHostPort(l.currentAddress(path))
+		host, _, err := net.SplitHostPort(l.currentString(path))
 		if err != nil {
 			host = "127.0.0.1"
 		}
@@ -110,22 +105,8 @@ func portConverter(path string) func(*loader, string) (any, error) {
 	}
 }
 
-// currentAddress returns the text at path of the layers merged so far.
-func (l *loader) currentAddress(path string) string {
-	if l.values.Exists(path) {
-		return l.values.String(path)
-	}
-	config := connector.DefaultConfig()
-	for _, k := range l.keys {
-		if k.path == path {
-			return k.fieldIn(&config).String()
-		}
-	}
-	return ""
-}
-
 // ignoreWithoutTLSListener says that a TLS port alone makes no TLS listener, as in KubeMQ.
 func ignoreWithoutTLSListener(l *loader) (string, bool) {
-	address := l.currentAddress("listeners.tls.address")
+	address := l.currentString("listeners.tls.address")
 	return "a TLS listener needs listeners.tls.address, cert_file and key_file", address == "" || address == "off"
 }

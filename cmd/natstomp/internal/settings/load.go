@@ -11,8 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/knadh/koanf/providers/confmap"
-	"github.com/knadh/koanf/v2"
 	"github.com/spf13/pflag"
 
 	"github.com/natstomp/natstomp/authz"
@@ -39,7 +37,7 @@ type loader struct {
 	flags       *pflag.FlagSet // Made by addSettingFlags.
 
 	keys     []key
-	values   *koanf.Koanf
+	values   map[string]any    // parsed values by path; later layers overwrite earlier ones
 	sources  map[string]source // Of the values in layers, by path; of entries also what is inside.
 	errs     Errors
 	warnings []string
@@ -56,7 +54,7 @@ func newLoader(environ []string, flags *pflag.FlagSet) *loader {
 		searchPaths: defaultSearchPaths(),
 		flags:       flags,
 		keys:        configKeys(),
-		values:      koanf.New("."),
+		values:      map[string]any{},
 		sources:     map[string]source{},
 	}
 }
@@ -96,15 +94,14 @@ func (l *loader) merge(named string) (connector.Config, string, error) {
 	if err != nil {
 		return config, "", err
 	}
-	for _, layer := range []func() error{l.loadKubeMQ, l.loadNATSEnv, l.loadEnv, l.loadFlags} {
-		if err := layer(); err != nil {
-			return config, "", fmt.Errorf("merging the configuration: %w", err)
-		}
-	}
+	l.loadKubeMQ()
+	l.loadNATSEnv()
+	l.loadEnv()
+	l.loadFlags()
 	l.dropUnusedCreds()
 	for _, k := range l.keys {
-		if l.values.Exists(k.path) {
-			k.fieldIn(&config).Set(reflect.ValueOf(l.values.Get(k.path)))
+		if value, ok := l.values[k.path]; ok {
+			k.fieldIn(&config).Set(reflect.ValueOf(value))
 		}
 	}
 	return config, file, nil
@@ -118,12 +115,8 @@ func (l *loader) loadFile(named string) (string, error) {
 	}
 	f := readFile(name, l.keys)
 	l.errs = append(l.errs, f.errs...)
-	for path, s := range f.sources {
-		l.sources[path] = s
-	}
-	if err := l.values.Load(confmap.Provider(f.values, "."), nil); err != nil {
-		return "", fmt.Errorf("merging the configuration: %w", err)
-	}
+	maps.Copy(l.sources, f.sources)
+	maps.Copy(l.values, f.values)
 	return name, nil
 }
 
@@ -271,8 +264,9 @@ func checkReadable(name string) (reason string) {
 	return ""
 }
 
-// setSource notes where the value at path comes from, also all of what is inside it.
-func (l *loader) setSource(path string, s source) {
+// set stores a value and its source. It replaces the value of an earlier layer, including the sources of list items.
+func (l *loader) set(path string, value any, s source) {
+	l.values[path] = value
 	maps.DeleteFunc(l.sources, func(at string, _ source) bool { return isInside(at, path) })
 	l.sources[path] = s
 }
@@ -297,4 +291,22 @@ func (l Loaded) DescribeFile() string {
 		return "no file, defaults"
 	}
 	return l.File
+}
+
+// currentString returns the text at path of the layers merged so far.
+func (l *loader) currentString(path string) string {
+	if text, ok := l.values[path].(string); ok {
+		return text
+	}
+	config := connector.DefaultConfig()
+	for _, k := range l.keys {
+		if k.path == path {
+			return k.fieldIn(&config).String()
+		}
+	}
+	return ""
+}
+
+func (l *loader) warn(format string, args ...any) {
+	l.warnings = append(l.warnings, fmt.Sprintf(format, args...))
 }

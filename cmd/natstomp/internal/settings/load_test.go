@@ -74,6 +74,7 @@ func loadErrors(t *testing.T, s inputs) []string {
 }
 
 func TestLaterLayersWin(t *testing.T) {
+	t.Parallel()
 	all := inputs{
 		file:    "limits: {id: 2, headers: 2, body: 2KiB, connections: 2}\nlisteners: {ws: {paths: [/f, /g]}}\n",
 		environ: []string{"NATSTOMP_LIMITS_ID=3", "NATSTOMP_LIMITS_HEADERS=3", "NATSTOMP_LISTENERS_WS_PATHS=/e", "CONNECTORS_STOMP_MAX_CONNECTIONS=5"},
@@ -94,6 +95,7 @@ func TestLaterLayersWin(t *testing.T) {
 }
 
 func TestEntriesAreRead(t *testing.T) {
+	t.Parallel()
 	s := inputs{file: "queues:\n  settings:\n  - {queue: a.*, max_bytes: 5MiB, max_age: 1h, exclusive: true, max_deliveries: 2}\n  - queue: b\n"}
 	config, _, err := s.newLoader(t).merge(s.writeConfigFile(t))
 	if err != nil {
@@ -109,6 +111,7 @@ func TestEntriesAreRead(t *testing.T) {
 }
 
 func TestSearchOrder(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	name := func(n string) string { return filepath.Join(dir, n) }
 	for n, id := range map[string]string{"flag": "1", "variable": "2", "here": "3", "etc": "4"} {
@@ -145,6 +148,7 @@ func TestSearchOrder(t *testing.T) {
 }
 
 func TestNamedFileMustExist(t *testing.T) {
+	t.Parallel()
 	for _, environ := range [][]string{nil, {configVariable + "=missing.yaml"}} {
 		named := ""
 		if environ == nil {
@@ -161,6 +165,7 @@ func TestNamedFileMustExist(t *testing.T) {
 }
 
 func TestFaultsOfAllLayersAtOnce(t *testing.T) {
+	t.Parallel()
 	got := loadErrors(t, inputs{
 		file:    "limits:\n  body: 5MB\n  id: 0\nlog: {level: loud}\n",
 		environ: []string{"NATSTOMP_LIMITS_HEADERS=many", "NATSTOMP_AUTH_MODE=jwt", "NATSTOMP_NONE=1"},
@@ -182,6 +187,7 @@ func TestFaultsOfAllLayersAtOnce(t *testing.T) {
 }
 
 func TestUnreadValuesGiveNoFurtherFaults(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]struct {
 		inputs
 		want []string
@@ -206,6 +212,7 @@ func TestUnreadValuesGiveNoFurtherFaults(t *testing.T) {
 }
 
 func TestFlagListsAddUp(t *testing.T) {
+	t.Parallel()
 	s := inputs{args: []string{"--queues-declare", "a,b", "--queues-declare", "c", "--allow-insecure"}}
 	config, _, err := s.newLoader(t).merge("")
 	if err != nil {
@@ -217,6 +224,7 @@ func TestFlagListsAddUp(t *testing.T) {
 }
 
 func TestShortFlags(t *testing.T) {
+	t.Parallel()
 	for _, args := range [][]string{
 		{"--context", "prod", "--creds", "f"},
 		{"--nats-context", "prod", "--nats-creds", "f"},
@@ -237,6 +245,7 @@ func TestShortFlags(t *testing.T) {
 }
 
 func TestNamedFilesAreOpened(t *testing.T) {
+	t.Parallel()
 	good := writeTempFile(t, "x")
 	got := loadErrors(t, inputs{args: []string{
 		"--auth-mode=jwt", "--auth-jwt-jwks", "no.json", "--auth-jwt-public-key-files", good + ",no.pem", "--nats-embedded-config-file", t.TempDir(),
@@ -256,6 +265,7 @@ func TestNamedFilesAreOpened(t *testing.T) {
 }
 
 func TestAListenerIsNeeded(t *testing.T) {
+	t.Parallel()
 	for _, address := range []string{"", "off"} {
 		got := loadErrors(t, inputs{args: []string{"--listeners-tcp-address", address, "--listeners-ws-address", address}})
 		if len(got) != 1 || !strings.HasPrefix(got[0], "--listeners-tcp-address: listeners.tcp.address: is off") {

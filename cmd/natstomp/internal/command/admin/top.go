@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
@@ -29,6 +30,9 @@ const (
 
 // defaultRows and defaultColumns are those of a terminal that does not say.
 const defaultRows, defaultColumns = 24, 80
+
+// ctrlC is the byte that a terminal in raw mode sends for Ctrl-C, instead of raising SIGINT.
+const ctrlC = 0x03
 
 // snapshotInterval is over what time rates are measured where top shows one picture only.
 const snapshotInterval = time.Second
@@ -105,7 +109,10 @@ func (t *topState) runInteractive(screen *os.File, every time.Duration) error {
 	defer signal.Stop(signals)
 	keys := make(chan byte)
 	if in, ok := t.Stdin.(*os.File); ok && cli.IsTerminal(in) {
-		defer singleKeys(in)()
+		// Raw mode delivers each key immediately, without echo. If it is not available, keys need Enter.
+		if state, err := term.MakeRaw(int(in.Fd())); err == nil {
+			defer func() { _ = term.Restore(int(in.Fd()), state) }() // Fails only if the terminal is gone.
+		}
 		go readKeys(in, keys) // It ends with the process.
 	}
 	if _, err := io.WriteString(screen, enterAltScreen); err != nil {
@@ -127,7 +134,7 @@ func (t *topState) runInteractive(screen *os.File, every time.Duration) error {
 		case <-signals:
 			return nil
 		case key := <-keys:
-			if key == 'q' {
+			if key == 'q' || key == ctrlC {
 				return nil
 			}
 			t.handleKey(key)
@@ -164,7 +171,10 @@ func (t *topState) title() string {
 // drawScreen writes as much of a picture as the screen has room for.
 func drawScreen(screen *os.File, title string, text []byte) error {
 	lines := append([]string{title, ""}, strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")...)
-	rows, columns := sizeOfTerminal(screen)
+	columns, rows, err := term.GetSize(int(screen.Fd()))
+	if err != nil || rows == 0 || columns == 0 {
+		rows, columns = defaultRows, defaultColumns
+	}
 	var b bytes.Buffer
 	b.WriteString(cursorHome)
 	for i, line := range lines[:min(len(lines), rows)] {
@@ -177,7 +187,7 @@ func drawScreen(screen *os.File, title string, text []byte) error {
 		b.WriteString(line + cli.ClearRight)
 	}
 	b.WriteString(clearBelow)
-	_, err := screen.Write(b.Bytes())
+	_, err = screen.Write(b.Bytes())
 	return err
 }
 

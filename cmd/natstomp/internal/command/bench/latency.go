@@ -1,66 +1,56 @@
 package bench
 
 import (
-	"math/bits"
-	"sync/atomic"
 	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// latencies counts durations, each exact to a sixteenth. It is safe for concurrent use.
-type latencies struct {
-	counts [64 * 16]atomic.Uint64
-	most   atomic.Int64
+// maxTrackedLatency is the upper end of the histograms. Longer latencies are counted as this value.
+const maxTrackedLatency = time.Hour
+
+// latencyHistogram records latencies with an error of less than 1%. The zero value is empty and ready to use. It is not
+// safe for concurrent use, so each worker fills its own histogram and merges it into the total when it finishes.
+type latencyHistogram struct {
+	counts *hdrhistogram.Histogram // in nanoseconds; allocated on first use
+	max    time.Duration           // exact, unlike counts.Max
 }
 
-// bucketOf is where a duration is counted: by its highest bit and the four behind it.
-func bucketOf(d time.Duration) int {
-	n := uint64(max(d, 0))
-	if n < 16 {
-		return int(n)
-	}
-	high := bits.Len64(n) - 1
-	return (high-3)*16 + int(n>>(high-4)&15)
-}
-
-// upTo is the longest duration that a bucket counts.
-func upTo(bucket int) time.Duration {
-	if bucket < 16 {
-		return time.Duration(bucket)
-	}
-	high := bucket/16 + 3
-	return time.Duration(uint64(bucket%16+17)<<(high-4) - 1)
-}
-
-func (l *latencies) add(d time.Duration) {
-	l.counts[bucketOf(d)].Add(1)
-	for most := l.most.Load(); int64(d) > most && !l.most.CompareAndSwap(most, int64(d)); most = l.most.Load() {
+func (h *latencyHistogram) allocate() {
+	if h.counts == nil {
+		h.counts = hdrhistogram.New(1, int64(maxTrackedLatency), 2)
 	}
 }
 
-// report returns quantiles; nil where there was nothing.
-func (l *latencies) report() *Latency {
-	total := uint64(0)
-	for i := range l.counts {
-		total += l.counts[i].Load()
+func (h *latencyHistogram) record(d time.Duration) {
+	h.allocate()
+	h.max = max(h.max, d)
+	_ = h.counts.RecordValue(int64(min(max(d, 0), maxTrackedLatency))) // Fails only for values out of range.
+}
+
+func (h *latencyHistogram) merge(other *latencyHistogram) {
+	if other.counts == nil {
+		return
 	}
-	if total == 0 {
+	h.allocate()
+	h.max = max(h.max, other.max)
+	h.counts.Merge(other.counts)
+}
+
+// percentiles summarizes the histogram. It returns nil if the histogram is empty.
+func (h *latencyHistogram) percentiles() *Latency {
+	if h.counts == nil {
 		return nil
 	}
-	most := time.Duration(l.most.Load())
-	at := func(share float64) float64 {
-		left := total - uint64(share*float64(total)) // Those above it.
-		seen := uint64(0)
-		for i := len(l.counts) - 1; i >= 0; i-- {
-			if seen += l.counts[i].Load(); seen >= max(left, 1) {
-				return milliseconds(min(upTo(i), most))
-			}
-		}
-		return 0
+	percentile := func(p float64) float64 {
+		return milliseconds(min(time.Duration(h.counts.ValueAtPercentile(p)), h.max))
 	}
-	return &Latency{P50: at(0.5), P90: at(0.9), P99: at(0.99), P999: at(0.999), Max: milliseconds(most)}
+	return &Latency{
+		P50: percentile(50), P90: percentile(90), P99: percentile(99), P999: percentile(99.9), Max: milliseconds(h.max),
+	}
 }
 
-// milliseconds of a duration, in µs.
+// milliseconds converts d to milliseconds, rounded to three decimals.
 func milliseconds(d time.Duration) float64 {
 	return float64(d.Round(time.Microsecond).Microseconds()) / 1000
 }

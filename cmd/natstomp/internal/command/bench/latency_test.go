@@ -5,24 +5,38 @@ import (
 	"time"
 )
 
-// TestLatencies: quantiles are exact to a sixteenth.
-func TestLatencies(t *testing.T) {
-	for d := time.Duration(0); d < time.Minute; d += d/7 + 1 {
-		if top := upTo(bucketOf(d)); top < d || top > d+d/16+1 {
-			t.Errorf("%v is counted as up to %v", d, top)
-		}
+// TestLatencyPercentiles checks that the percentiles of merged histograms are accurate to 1%.
+func TestLatencyPercentiles(t *testing.T) {
+	var total, unused latencyHistogram
+	total.merge(&unused)
+	if got := total.percentiles(); got != nil {
+		t.Errorf("empty histogram: got %+v, want nil", got)
 	}
-	var l latencies
-	if l.report() != nil {
-		t.Error("got a report of nothing")
-	}
+	var workers [3]latencyHistogram
 	for i := range 1_000 {
-		l.add(time.Duration(i+1) * time.Millisecond)
+		workers[i%len(workers)].record(time.Duration(i+1) * time.Millisecond)
 	}
-	r := l.report()
-	for _, tt := range []struct{ got, want float64 }{{r.P50, 500}, {r.P90, 900}, {r.P99, 990}, {r.P999, 999}, {r.Max, 1000}} {
-		if tt.got < tt.want || tt.got > tt.want*17/16+1 {
+	for i := range workers {
+		total.merge(&workers[i])
+	}
+	p := total.percentiles()
+	for _, tt := range []struct{ got, want float64 }{{p.P50, 500}, {p.P90, 900}, {p.P99, 990}, {p.P999, 999}} {
+		if tt.got < tt.want || tt.got > tt.want*1.01 {
 			t.Errorf("got %v, want %v", tt.got, tt.want)
 		}
+	}
+	if p.Max != 1000 {
+		t.Errorf("maximum: got %v, want 1000", p.Max)
+	}
+}
+
+// TestLatencyOutOfRange checks that negative and very long latencies are counted. They occur when the destination
+// holds messages that this run did not send.
+func TestLatencyOutOfRange(t *testing.T) {
+	var h latencyHistogram
+	h.record(-time.Second)
+	h.record(2 * maxTrackedLatency)
+	if p := h.percentiles(); h.counts.TotalCount() != 2 || p.P50 != 0 || p.Max != milliseconds(2*maxTrackedLatency) {
+		t.Errorf("got %d values, %+v", h.counts.TotalCount(), p)
 	}
 }

@@ -1,0 +1,65 @@
+package bench
+
+import (
+	"context"
+	"strings"
+
+	"github.com/natstomp/natstomp/cmd/natstomp/internal/client"
+	"github.com/natstomp/natstomp/connector/frame"
+)
+
+// runSubscriber takes messages until the run ends, and answers requests.
+func (b *benchmark) runSubscriber(ctx context.Context, ready chan<- error) error {
+	c, w, err := b.connect(ctx)
+	if err != nil {
+		ready <- err
+		return nil
+	}
+	defer c.Socket.Close() // It may be closed already.
+	b.mu.Lock()
+	b.subscriberConns = append(b.subscriberConns, c)
+	b.mu.Unlock()
+	headers := append([]frame.Header{client.Header("ack", b.ackMode)}, b.headers...)
+	if strings.HasPrefix(c.ServerName, "natstomp/") && strings.HasPrefix(b.destination, "/queue/bench-") {
+		headers = append(headers, client.Header("auto-delete", "true")) // Other servers want to hear that from senders too.
+	}
+	err = b.subscribe(c, b.destination, headers...)
+	ready <- err
+	if err != nil {
+		return nil
+	}
+	c.BeforeRead(w.Flush)
+	var stats workerStats
+	defer b.mergeStats(&stats)
+	var f frame.Frame
+	var buf []byte
+	for {
+		if err := c.Decoder.Decode(&f); err != nil {
+			return client.ReadError(err)
+		}
+		if f.Command != frame.Message {
+			return client.UnexpectedFrameError(&f)
+		}
+		if b.pattern == "rpc" {
+			buf = frame.Append(buf[:0], c.Version, &frame.Frame{Command: frame.Send, Headers: []frame.Header{client.Header("destination", f.Get("reply-to"))}, Body: f.Body})
+		} else {
+			b.recordMessage(&stats, &f)
+			buf = buf[:0]
+		}
+		if b.ackMode != "auto" {
+			buf = frame.Append(buf, c.Version, acknowledge(&f))
+		}
+		if _, err := w.Write(buf); err != nil {
+			return err
+		}
+	}
+}
+
+// acknowledge is the ACK of a MESSAGE, in the words of every version.
+func acknowledge(f *frame.Frame) *frame.Frame {
+	ack := &frame.Frame{Command: frame.Ack, Headers: []frame.Header{client.Header("message-id", f.Get("message-id")), client.Header("subscription", "1")}}
+	if id, ok := f.Lookup("ack"); ok {
+		ack.Headers = append(ack.Headers, frame.Header{Name: []byte("id"), Value: id})
+	}
+	return ack
+}

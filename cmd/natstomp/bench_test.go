@@ -5,10 +5,12 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/command/bench"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestBench: what is sent arrives, is counted and timed, in every pattern.
 func TestBench(t *testing.T) {
+	t.Parallel()
 	_, u := startTestServer(t)
 	for _, tt := range []struct {
 		name     string
@@ -27,7 +29,7 @@ func TestBench(t *testing.T) {
 		{"slowly", []string{"--rate", "50"}, 1, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			args := append([]string{"bench", "--url", u.tcp, "--duration", "100ms", "--timeout", "20s"}, tt.args...)
+			args := append([]string{"bench", "--url", u.tcp, "--duration", tier.Pick("20ms", "100ms", "100ms"), "--timeout", "20s"}, tt.args...)
 			var r bench.Report
 			if err := json.Unmarshal([]byte(runAndCheck(t, 0, "", args...)), &r); err != nil {
 				t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 )
 
 func TestPubAndSubOnAllTransports(t *testing.T) {
+	t.Parallel()
 	_, u := startTestServer(t)
 	for _, tt := range []struct{ name, url string }{{"tcp", u.tcp}, {"tls", u.tls}, {"ws", u.ws}, {"wss", u.wss}} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -43,6 +44,7 @@ func TestPubAndSubOnAllTransports(t *testing.T) {
 }
 
 func TestSubOfAQueueTakesNoMoreThanItShows(t *testing.T) {
+	t.Parallel()
 	_, u := startTestServer(t)
 	for n := range 5 {
 		runAndCheck(t, 0, "", "pub", "--url", u.tcp, "/queue/q", fmt.Sprint(n), "-H", "n:"+fmt.Sprint(n), "-H", "odd: a:b")
@@ -59,7 +61,11 @@ func TestSubOfAQueueTakesNoMoreThanItShows(t *testing.T) {
 			t.Errorf("got %s, %v", got, err)
 		}
 	}
-	if got := runAndCheck(t, 1, "no message within --timeout (3s): got 3 of 9", "sub", "--url", u.tcp, "/queue/q", "--count", "9", "--timeout", "3s"); got != "2\n3\n4\n" {
+	wantCode, wantStderr, flags := 1, "no message within --timeout (3s): got 3 of 9", []string{"--count", "9", "--timeout", "3s"}
+	if testing.Short() { // Do not wait for the timeout.
+		wantCode, wantStderr, flags = 0, "subscribed", []string{"--count", "3"}
+	}
+	if got := runAndCheck(t, wantCode, wantStderr, append(flags, "sub", "--url", u.tcp, "/queue/q")...); got != "2\n3\n4\n" {
 		t.Errorf("got %q", got)
 	}
 	if got := runAndCheck(t, 0, "subscribed", "sub", "--url", u.tcp, "/queue/q", "--timeout", "100ms", "--ack", "auto"); got != "" {
@@ -72,6 +78,7 @@ func TestSubOfAQueueTakesNoMoreThanItShows(t *testing.T) {
 }
 
 func TestManyMessages(t *testing.T) {
+	t.Parallel()
 	_, u := startTestServer(t)
 	sub := startCommand(nil, nil, "sub", "--url", u.tcp, "/queue/many", "--count", "1000", "--timeout", "20s")
 	sub.waitSubscribed(t)
@@ -82,6 +89,7 @@ func TestManyMessages(t *testing.T) {
 }
 
 func TestCertificatesAreChecked(t *testing.T) {
+	t.Parallel()
 	_, u := startTestServer(t)
 	for _, url := range []string{u.tls, u.wss} {
 		runAndCheck(t, 1, "certificate", "pub", "--url", url, "/topic/x")
@@ -96,6 +104,7 @@ func TestCertificatesAreChecked(t *testing.T) {
 }
 
 func TestCredentials(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "secret")
 	if err := os.WriteFile(file, []byte("from file\n"), 0o600); err != nil {
@@ -137,6 +146,7 @@ func TestCredentials(t *testing.T) {
 }
 
 func TestRefusedLogin(t *testing.T) {
+	t.Parallel()
 	url, _ := startFakeBroker(t, func(*frame.Frame) []frame.Frame {
 		return []frame.Frame{{Command: frame.Error, Headers: []frame.Header{client.Header("message", "not you")}}}
 	})
@@ -144,12 +154,15 @@ func TestRefusedLogin(t *testing.T) {
 }
 
 func TestServerThatGoesAway(t *testing.T) {
+	t.Parallel()
 	l := listenLoopback(t)
 	go func() {
-		for range 2 {
-			if conn, err := l.Accept(); err == nil {
-				_ = conn.Close()
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
 			}
+			_ = conn.Close()
 		}
 	}()
 	defer l.Close()
@@ -160,6 +173,7 @@ func TestServerThatGoesAway(t *testing.T) {
 
 // TestSilentServer offers heart-beats and sends none.
 func TestSilentServer(t *testing.T) {
+	t.Parallel()
 	url, _ := startFakeBroker(t, func(f *frame.Frame) []frame.Frame {
 		if f.Command == frame.Connect {
 			return []frame.Frame{{Command: frame.Connected, Headers: []frame.Header{client.Header("version", "1.2"), client.Header("heart-beat", "50,50")}}}
@@ -172,6 +186,7 @@ func TestSilentServer(t *testing.T) {
 // TestHeartbeatsOfASub is a server that wants heart-beats and offers some, later than the test waits for: what both sides
 // agreed on counts, in each direction.
 func TestHeartbeatsOfASub(t *testing.T) {
+	t.Parallel()
 	l := listenLoopback(t)
 	defer l.Close()
 	sub := startCommand(nil, nil, "sub", "--url", "tcp://"+l.Addr().String(), "/topic/x", "--heartbeat", "20ms", "--count", "1")
@@ -213,6 +228,7 @@ func TestHeartbeatsOfASub(t *testing.T) {
 }
 
 func TestUsageOfClientCommands(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		want string
 		args []string

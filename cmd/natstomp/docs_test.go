@@ -16,11 +16,15 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 
 	"github.com/spf13/cobra"
+
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestDocumentedCommands runs what the pages say: every block of sh, one after the other, beside the files that the blocks
 // with a name are. That a server which wants certificates can be had, and reached with one, is FR-124.
 func TestDocumentedCommands(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("the commands need openssl")
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/client"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 )
@@ -33,7 +34,7 @@ func startTestServer(t *testing.T) (*connector.Server, serverURLs) {
 	t.Helper()
 	c := connector.DefaultConfig()
 	c.Listeners.TCP.Address, c.Listeners.WS.Address, c.Listeners.Admin.Address = "off", "off", "off"
-	c.NATS.Embedded.StoreDir, c.NATS.Embedded.Listen, c.NATS.Embedded.Durability = t.TempDir(), "off", "memory"
+	c.NATS.Embedded.StoreDir, c.NATS.Embedded.Listen, c.NATS.Embedded.Durability = natstest.StoreDir(t), "off", "memory"
 	c.RPC.StompResponders = true
 	s, err := connector.New(c)
 	if err != nil {

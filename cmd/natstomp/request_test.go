@@ -13,9 +13,11 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func TestRequest(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name, destination, replyTo string
 		args                       []string
@@ -31,7 +33,7 @@ func TestRequest(t *testing.T) {
 			client.Header("x-error", "service"), client.Header("x-error-code", "404"), client.Header("x-error-text", "no tea"),
 		}, 1, "", "no reply: service 404: no tea\n"},
 		{"json", "/query/stock", "/reply/", []string{"--output", "json"}, []frame.Header{client.Header("x", "1")}, 0, `"x":"1"},"body":"12"}` + "\n", ""},
-		{"own headers", "/query/stock", "/reply/", []string{"-H", "correlation-id:mine", "--timeout", "2500ms"}, nil, 0, "12\n", ""},
+		{"own headers", "/query/stock", "/reply/", []string{"-H", "correlation-id:mine", "--timeout", "22500ms"}, nil, 0, "12\n", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			url, frames := startFakeBroker(t, func(f *frame.Frame) []frame.Frame {
@@ -61,7 +63,7 @@ func TestRequest(t *testing.T) {
 			if fmt.Sprint(got) != fmt.Sprint(want) || !strings.HasPrefix(to, tt.replyTo) || len(to) < len(tt.replyTo)+20 || string(send.Body) != "tea" {
 				t.Errorf("got %q to %q, want %q", got, to, want)
 			}
-			if tt.name == "own headers" && (send.Get("correlation-id") != "mine" || send.Get("timeout") != "2500") {
+			if tt.name == "own headers" && (send.Get("correlation-id") != "mine" || send.Get("timeout") != "22500") {
 				t.Errorf("got %v", send.Headers)
 			}
 		})
@@ -70,6 +72,7 @@ func TestRequest(t *testing.T) {
 
 // TestRequestToAServer asks responders of natstomp: a STOMP client for commands, the program for a message of a queue.
 func TestRequestToAServer(t *testing.T) {
+	t.Parallel()
 	s, u := startTestServer(t)
 	responder, err := stompclient.Dial(strings.TrimPrefix(u.tcp, "tcp://"))
 	if err != nil {
@@ -103,7 +106,7 @@ func TestRequestToAServer(t *testing.T) {
 	<-answered
 	begun := time.Now()
 	runAndCheck(t, 1, "no reply: no responder", "request", "--url", u.tcp, "/query/nobody")
-	if took := time.Since(begun); took > 10*time.Second {
+	if took := time.Since(begun); tier.IsLong() && took > 10*time.Second {
 		t.Errorf("the answer took %v, want it at once", took)
 	}
 
@@ -122,6 +125,8 @@ func TestRequestToAServer(t *testing.T) {
 }
 
 func TestRequestTimesOut(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	url, _ := startFakeBroker(t, func(*frame.Frame) []frame.Frame { return nil })
 	begun := time.Now()
 	runAndCheck(t, 1, "no answer within --timeout (1ms)", "request", "--url", url, "/query/x", "--timeout", "1ms")

@@ -24,16 +24,16 @@ import (
 
 func TestMain(m *testing.M) { rig.Main(m, nil) }
 
-const root = "../.."
+const repoRoot = "../.."
 
-// compose is as much of a compose file as ours has.
-type compose struct {
-	Name     string             `yaml:"name"`
-	Services map[string]service `yaml:"services"`
-	Volumes  map[string]any     `yaml:"volumes"`
+// composeFile has the fields that docker-compose.yml uses.
+type composeFile struct {
+	Name     string                    `yaml:"name"`
+	Services map[string]composeService `yaml:"services"`
+	Volumes  map[string]any            `yaml:"volumes"`
 }
 
-type service struct {
+type composeService struct {
 	Image           string   `yaml:"image"`
 	Build           string   `yaml:"build"`
 	Command         []string `yaml:"command"`
@@ -47,10 +47,10 @@ type service struct {
 	Restart         string   `yaml:"restart"`
 }
 
-// parse reads a YAML file of the repository; keys that v does not have are faults.
-func parse(t *testing.T, name string, v any) {
+// parseYAML decodes a YAML file of the repository into v. Keys that v does not have fail the test.
+func parseYAML(t *testing.T, name string, v any) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root, name))
+	text, err := os.ReadFile(filepath.Join(repoRoot, name))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,15 +61,15 @@ func parse(t *testing.T, name string, v any) {
 	}
 }
 
-func load(t *testing.T) compose {
+func loadCompose(t *testing.T) composeFile {
 	t.Helper()
-	var c compose
-	parse(t, "docker-compose.yml", &c)
+	var c composeFile
+	parseYAML(t, "docker-compose.yml", &c)
 	return c
 }
 
-// settings is what other files must agree with.
-type settings struct {
+// serverConfig has the natstomp settings that the shipped configuration files use.
+type serverConfig struct {
 	AllowInsecure bool `yaml:"allow_insecure"`
 	Listeners     map[string]struct {
 		Address string `yaml:"address"`
@@ -82,8 +82,8 @@ type settings struct {
 	MemoryLimit string            `yaml:"memory_limit"`
 }
 
-// ports returns the ports of the listeners in deploy/natstomp.yaml.
-func (s settings) ports(t *testing.T) map[string]string {
+// listenerPorts returns the port of each listener, by listener name.
+func (s serverConfig) listenerPorts(t *testing.T) map[string]string {
 	t.Helper()
 	ports := map[string]string{}
 	for name, l := range s.Listeners {
@@ -96,15 +96,15 @@ func (s settings) ports(t *testing.T) map[string]string {
 	return ports
 }
 
-func loadSettings(t *testing.T) settings {
+func loadServerConfig(t *testing.T) serverConfig {
 	t.Helper()
-	var s settings
-	parse(t, "deploy/natstomp.yaml", &s)
+	var s serverConfig
+	parseYAML(t, "deploy/natstomp.yaml", &s)
 	return s
 }
 
-// named returns the services whose names begin so, in order.
-func (c compose) named(prefix string) []string {
+// serviceNames returns the sorted names of the services that start with prefix.
+func (c composeFile) serviceNames(prefix string) []string {
 	var names []string
 	for name := range c.Services {
 		if strings.HasPrefix(name, prefix) {
@@ -115,25 +115,25 @@ func (c compose) named(prefix string) []string {
 	return names
 }
 
-func TestServices(t *testing.T) {
-	c := load(t)
-	if got := c.named("natstomp-"); len(got) != 2 {
+func TestComposeServices(t *testing.T) {
+	c := loadCompose(t)
+	if got := c.serviceNames("natstomp-"); len(got) != 2 {
 		t.Errorf("natstomp: got %q, want two", got)
 	}
-	if got := c.named("nats-"); len(got) != 3 {
+	if got := c.serviceNames("nats-"); len(got) != 3 {
 		t.Errorf("NATS: got %q, want three", got)
 	}
 	if len(c.Services) != 6 {
-		t.Errorf("got %d services, want those and Prometheus", len(c.Services))
+		t.Errorf("got %d services, want the natstomp and NATS nodes and Prometheus", len(c.Services))
 	}
 	for name, s := range c.Services {
 		for _, other := range s.DependsOn {
 			if _, ok := c.Services[other]; !ok {
-				t.Errorf("%s depends on %s, which is none", name, other)
+				t.Errorf("%s depends on %s, which does not exist", name, other)
 			}
 		}
 	}
-	for _, name := range c.named("natstomp-") {
+	for _, name := range c.serviceNames("natstomp-") {
 		s := c.Services[name]
 		if s.Build != "." || !s.ReadOnly || !slices.Contains(s.CapDrop, "ALL") || s.StopGracePeriod != "15s" {
 			t.Errorf("%s: got %+v", name, s)
@@ -141,9 +141,10 @@ func TestServices(t *testing.T) {
 	}
 }
 
-// TestMounts wants every file that is mounted, read-only, and every volume.
-func TestMounts(t *testing.T) {
-	c := load(t)
+// TestComposeMounts checks that every mounted file exists and is read-only, and that every volume is declared and used
+// by exactly one service.
+func TestComposeMounts(t *testing.T) {
+	c := loadCompose(t)
 	used := map[string]bool{}
 	for name, s := range c.Services {
 		for _, v := range s.Volumes {
@@ -157,13 +158,13 @@ func TestMounts(t *testing.T) {
 					t.Errorf("%s: volume %s is not declared", name, source)
 				}
 				if used[source] {
-					t.Errorf("%s: volume %s is somebody else's too", name, source)
+					t.Errorf("%s: volume %s is also used by another service", name, source)
 				}
 				used[source] = true
 				continue
 			}
-			if info, err := os.Stat(filepath.Join(root, source)); err != nil || !info.Mode().IsRegular() {
-				t.Errorf("%s: %s is no file: %v", name, source, err)
+			if info, err := os.Stat(filepath.Join(repoRoot, source)); err != nil || !info.Mode().IsRegular() {
+				t.Errorf("%s: %s is not a regular file: %v", name, source, err)
 			}
 			if mode != "ro" {
 				t.Errorf("%s: %s can be written", name, source)
@@ -175,14 +176,14 @@ func TestMounts(t *testing.T) {
 	}
 }
 
-// TestConfigurationIsAccepted runs check-config on what the natstomp services mount and name.
+// TestConfigurationIsAccepted checks that check-config accepts the configuration file of each natstomp service.
 func TestConfigurationIsAccepted(t *testing.T) {
-	c := load(t)
-	program, err := testserver.Binary()
+	c := loadCompose(t)
+	binary, err := testserver.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range c.named("natstomp-") {
+	for _, name := range c.serviceNames("natstomp-") {
 		s := c.Services[name]
 		i := slices.Index(s.Command, "--config")
 		if len(s.Command) == 0 || s.Command[0] != "serve" || i < 0 {
@@ -194,7 +195,7 @@ func TestConfigurationIsAccepted(t *testing.T) {
 				file = source
 			}
 		}
-		cmd := exec.CommandContext(t.Context(), program, "check-config", filepath.Join(root, file))
+		cmd := exec.CommandContext(t.Context(), binary, "check-config", filepath.Join(repoRoot, file))
 		cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
 		out, err := cmd.CombinedOutput()
 		if err != nil || !strings.Contains(string(out), "configuration is valid") {
@@ -203,68 +204,70 @@ func TestConfigurationIsAccepted(t *testing.T) {
 	}
 }
 
-// published is host address, host port and container port.
-var published = regexp.MustCompile(`^(127\.0\.0\.1):([0-9]+):([0-9]+)$`)
+// portMapping matches a published port and captures the host address, the host port and the container port.
+var portMapping = regexp.MustCompile(`^(127\.0\.0\.1):([0-9]+):([0-9]+)$`)
 
-// TestPorts holds the published ports to the listeners, and to the loopback address, because everybody is let in.
-func TestPorts(t *testing.T) {
-	c, listeners := load(t), loadSettings(t).ports(t)
-	taken := map[string]string{}
+// TestComposePorts checks that the published ports match the listeners and are listed in the file's header comment.
+// They must be bound to the loopback address, because the example has no authentication.
+func TestComposePorts(t *testing.T) {
+	c, listeners := loadCompose(t), loadServerConfig(t).listenerPorts(t)
+	serviceByHostPort := map[string]string{}
 	for name, s := range c.Services {
-		var inside []string
+		var containerPorts []string
 		for _, p := range s.Ports {
-			m := published.FindStringSubmatch(p)
+			m := portMapping.FindStringSubmatch(p)
 			if m == nil {
 				t.Errorf("%s publishes %q, not on 127.0.0.1", name, p)
 				continue
 			}
-			if other, ok := taken[m[2]]; ok {
+			if other, ok := serviceByHostPort[m[2]]; ok {
 				t.Errorf("%s and %s publish port %s", name, other, m[2])
 			}
-			taken[m[2]] = name
-			inside = append(inside, m[3])
+			serviceByHostPort[m[2]] = name
+			containerPorts = append(containerPorts, m[3])
 		}
 		if strings.HasPrefix(name, "natstomp-") {
 			want := []string{listeners["tcp"], listeners["ws"], listeners["admin"]}
-			if !slices.Equal(inside, want) {
-				t.Errorf("%s publishes the ports %q, want %q", name, inside, want)
+			if !slices.Equal(containerPorts, want) {
+				t.Errorf("%s publishes the ports %q, want %q", name, containerPorts, want)
 			}
 		}
 	}
-	text, err := os.ReadFile(filepath.Join(root, "docker-compose.yml"))
+	text, err := os.ReadFile(filepath.Join(repoRoot, "docker-compose.yml"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	head, _, _ := strings.Cut(string(text), "\nname:")
-	for port, name := range taken {
-		if !regexp.MustCompile(`\b` + port + `\b`).MatchString(head) {
-			t.Errorf("the head of the file does not name port %s of %s", port, name)
+	headerComment, _, _ := strings.Cut(string(text), "\nname:")
+	for port, name := range serviceByHostPort {
+		if !regexp.MustCompile(`\b` + port + `\b`).MatchString(headerComment) {
+			t.Errorf("the header comment does not mention port %s of %s", port, name)
 		}
 	}
 }
 
-// TestNATS reads the configuration as the server does and holds names and ports together.
-func TestNATS(t *testing.T) {
-	c, s := load(t), loadSettings(t)
-	options, err := server.ProcessConfigFile(filepath.Join(root, "deploy", "nats.conf"))
+// TestNATSConfig checks that the NATS server can parse deploy/nats.conf, and that its host names, ports and store
+// directory agree with the compose file and the natstomp configuration.
+func TestNATSConfig(t *testing.T) {
+	c, s := loadCompose(t), loadServerConfig(t)
+	options, err := server.ProcessConfigFile(filepath.Join(repoRoot, "deploy", "nats.conf"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var urls, routes []string
-	for _, name := range c.named("nats-") {
+	for _, name := range c.serviceNames("nats-") {
 		urls = append(urls, fmt.Sprintf("nats://%s:%d", name, options.Port))
 		routes = append(routes, fmt.Sprintf("nats://%s:%d", name, options.Cluster.Port))
 		if command := c.Services[name].Command; !slices.Contains(command, name) {
 			t.Errorf("%s has another name: %q", name, command)
 		}
 		if !slices.ContainsFunc(c.Services[name].Volumes, func(v string) bool { return strings.HasSuffix(v, ":"+options.StoreDir) }) {
-			t.Errorf("%s keeps nothing in %s", name, options.StoreDir)
+			t.Errorf("%s has no volume at %s", name, options.StoreDir)
 		}
 	}
 	if s.NATS.URL != strings.Join(urls, ",") {
 		t.Errorf("nats.url: got %s, want %s", s.NATS.URL, strings.Join(urls, ","))
 	}
-	if got := texts(options.Routes); !slices.Equal(got, routes) {
+	if got := urlStrings(options.Routes); !slices.Equal(got, routes) {
 		t.Errorf("routes: got %q, want %q", got, routes)
 	}
 	if s.NATS.Replicas != strconv.Itoa(len(urls)) {
@@ -273,15 +276,15 @@ func TestNATS(t *testing.T) {
 	if !options.JetStream || options.MaxPayload < 5<<20 {
 		t.Errorf("JetStream %v, max_payload %d: a body of limits.body with headers does not fit", options.JetStream, options.MaxPayload)
 	}
-	version := requirement(t, "github.com/nats-io/nats-server/v2 v")
-	for _, name := range c.named("nats-") {
+	version := goModValue(t, "github.com/nats-io/nats-server/v2 v")
+	for _, name := range c.serviceNames("nats-") {
 		if got := c.Services[name].Image; got != "nats:"+version {
 			t.Errorf("%s: got the image %s, want the version that is tested, %s", name, got, version)
 		}
 	}
 }
 
-func texts(urls []*url.URL) []string {
+func urlStrings(urls []*url.URL) []string {
 	list := make([]string, len(urls))
 	for i, u := range urls {
 		list[i] = u.String()
@@ -289,23 +292,23 @@ func texts(urls []*url.URL) []string {
 	return list
 }
 
-// requirement returns what follows a text in go.mod, to the end of the line.
-func requirement(t *testing.T, text string) string {
+// goModValue returns the text that follows prefix in go.mod, up to the end of the line.
+func goModValue(t *testing.T, prefix string) string {
 	t.Helper()
-	mod, err := os.ReadFile(filepath.Join(root, "go.mod"))
+	mod, err := os.ReadFile(filepath.Join(repoRoot, "go.mod"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, rest, ok := strings.Cut(string(mod), text)
+	_, rest, ok := strings.Cut(string(mod), prefix)
 	if !ok {
-		t.Fatalf("go.mod has no %q", text)
+		t.Fatalf("go.mod has no %q", prefix)
 	}
 	line, _, _ := strings.Cut(rest, "\n")
 	return strings.TrimSpace(line)
 }
 
-func TestPrometheus(t *testing.T) {
-	c, listeners := load(t), loadSettings(t).ports(t)
+func TestPrometheusConfig(t *testing.T) {
+	c, listeners := loadCompose(t), loadServerConfig(t).listenerPorts(t)
 	var p struct {
 		Global struct {
 			ScrapeInterval string `yaml:"scrape_interval"`
@@ -318,14 +321,14 @@ func TestPrometheus(t *testing.T) {
 			} `yaml:"static_configs"`
 		} `yaml:"scrape_configs"`
 	}
-	parse(t, "deploy/prometheus.yml", &p)
+	parseYAML(t, "deploy/prometheus.yml", &p)
 	for _, file := range p.RuleFiles {
 		if mount := "./deploy/" + file + ":/etc/prometheus/" + file + ":ro"; !slices.Contains(c.Services["prometheus"].Volumes, mount) {
 			t.Errorf("Prometheus does not find %s", file)
 		}
 	}
 	var want []string
-	for _, name := range c.named("natstomp-") {
+	for _, name := range c.serviceNames("natstomp-") {
 		want = append(want, name+":"+listeners["admin"])
 	}
 	if len(p.ScrapeConfigs) != 1 || len(p.ScrapeConfigs[0].StaticConfigs) != 1 || !slices.Equal(p.ScrapeConfigs[0].StaticConfigs[0].Targets, want) {
@@ -333,10 +336,10 @@ func TestPrometheus(t *testing.T) {
 	}
 }
 
-// instructions are the lines of the Dockerfile.
-func instructions(t *testing.T) [][]string {
+// dockerfileInstructions returns the words of each line of the Dockerfile, without comments and empty lines.
+func dockerfileInstructions(t *testing.T) [][]string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root, "Dockerfile"))
+	text, err := os.ReadFile(filepath.Join(repoRoot, "Dockerfile"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -350,69 +353,70 @@ func instructions(t *testing.T) [][]string {
 }
 
 func TestDockerfile(t *testing.T) {
-	listeners := loadSettings(t).ports(t)
-	var from, user, exposed []string
-	for _, i := range instructions(t) {
-		switch i[0] {
+	listeners := loadServerConfig(t).listenerPorts(t)
+	var baseImages, user, exposed []string
+	for _, words := range dockerfileInstructions(t) {
+		switch words[0] {
 		case "FROM":
-			from, user = append(from, i[1]), nil
+			baseImages, user = append(baseImages, words[1]), nil
 		case "USER":
-			user = i[1:]
+			user = words[1:]
 		case "EXPOSE":
-			exposed = i[1:]
+			exposed = words[1:]
 		case "COPY":
-			if strings.HasPrefix(i[1], "--from=") {
+			if strings.HasPrefix(words[1], "--from=") {
 				continue
 			}
-			for _, source := range i[1 : len(i)-1] {
-				if _, err := os.Stat(filepath.Join(root, source)); err != nil {
+			for _, source := range words[1 : len(words)-1] {
+				if _, err := os.Stat(filepath.Join(repoRoot, source)); err != nil {
 					t.Errorf("COPY: %v", err)
 				}
 			}
 		}
 	}
-	if want := []string{"golang:" + requirement(t, "\ngo "), "scratch"}; !slices.Equal(from, want) {
-		t.Errorf("stages: got %q, want %q", from, want)
+	if want := []string{"golang:" + goModValue(t, "\ngo "), "scratch"}; !slices.Equal(baseImages, want) {
+		t.Errorf("stages: got %q, want %q", baseImages, want)
 	}
 	if len(user) != 1 || !regexp.MustCompile(`^[1-9][0-9]*:[1-9][0-9]*$`).MatchString(user[0]) {
-		t.Errorf("user: got %q, want numbers that are not root's", user)
+		t.Errorf("user: got %q, want a numeric user and group other than root", user)
 	}
 	if want := []string{listeners["tcp"], listeners["ws"], listeners["admin"]}; !slices.Equal(exposed, want) {
 		t.Errorf("exposed: got %q, want %q", exposed, want)
 	}
 }
 
-// TestProgramNeedsNothing builds the program as the Dockerfile does: an image without files cannot load a library.
-func TestProgramNeedsNothing(t *testing.T) {
-	var build string
-	for _, i := range instructions(t) {
-		if line := strings.Join(i[1:], " "); i[0] == "RUN" && strings.Contains(line, "go build") {
-			build = line
+// TestImageBinaryIsStatic builds the binary with the Dockerfile's command and checks that it is statically linked,
+// because the scratch image has no shared libraries. It also checks the size of the binary.
+func TestImageBinaryIsStatic(t *testing.T) {
+	var buildCommand string
+	for _, words := range dockerfileInstructions(t) {
+		if line := strings.Join(words[1:], " "); words[0] == "RUN" && strings.Contains(line, "go build") {
+			buildCommand = line
 		}
 	}
-	program := filepath.Join(t.TempDir(), "natstomp")
-	if !strings.Contains(build, " -o /out/natstomp ") {
-		t.Fatalf("got %q", build)
+	binary := filepath.Join(t.TempDir(), "natstomp")
+	if !strings.Contains(buildCommand, " -o /out/natstomp ") {
+		t.Fatalf("got %q", buildCommand)
 	}
-	cmd := exec.CommandContext(t.Context(), "sh", "-c", strings.Replace(build, "/out/natstomp", program, 1))
-	cmd.Dir = root
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", strings.Replace(buildCommand, "/out/natstomp", binary, 1))
+	cmd.Dir = repoRoot
 	cmd.Env = append(os.Environ(), "VERSION=1.2.3", "GOFLAGS=-buildvcs=false", "GOOS=linux")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", build, err, out)
+		t.Fatalf("%s: %v\n%s", buildCommand, err, out)
 	}
-	f, err := elf.Open(program)
+	f, err := elf.Open(binary)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
 	for _, p := range f.Progs {
 		if p.Type == elf.PT_INTERP || p.Type == elf.PT_DYNAMIC {
-			t.Errorf("the program has a segment %v: it is not static", p.Type)
+			t.Errorf("the binary has a segment %v: it is not static", p.Type)
 		}
 	}
-	info, err := os.Stat(program)
+	info, err := os.Stat(binary)
 	if err != nil || info.Size() > 45<<20 {
-		t.Errorf("the program has %d octets, want at most 45 MiB", info.Size())
+		t.Errorf("the binary has %d bytes, want at most 45 MiB", info.Size())
 	}
-	t.Logf("%d octets", info.Size())
+	t.Logf("%d bytes", info.Size())
 }

@@ -1,3 +1,3 @@
-// Package deploy holds what is shipped for containers together: docker-compose.yml, the Dockerfile and the files that
-// they mount. There is no container engine in it.
+// Package deploy checks that the container files agree with each other and with the server: docker-compose.yml, the
+// Dockerfile, the Kubernetes manifests and the files that they mount. It needs no container engine.
 package deploy

@@ -14,58 +14,59 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestImageServes does what a container of the image does, with its configuration and its command, but on ports of this machine.
+// TestImageServes checks that a server started with the command and configuration of the image delivers a message. The
+// server runs as a local process on loopback ports.
 func TestImageServes(t *testing.T) {
 	var file string
 	var command, exposed []string
-	for _, i := range instructions(t) {
+	for _, words := range dockerfileInstructions(t) {
 		switch {
-		case i[0] == "COPY" && i[len(i)-1] == "/etc/natstomp/natstomp.yaml":
-			file = strings.TrimPrefix(i[len(i)-2], "/src/")
-		case i[0] == "CMD":
-			if err := json.Unmarshal([]byte(strings.Join(i[1:], " ")), &command); err != nil {
+		case words[0] == "COPY" && words[len(words)-1] == "/etc/natstomp/natstomp.yaml":
+			file = strings.TrimPrefix(words[len(words)-2], "/src/")
+		case words[0] == "CMD":
+			if err := json.Unmarshal([]byte(strings.Join(words[1:], " ")), &command); err != nil {
 				t.Fatal(err)
 			}
-		case i[0] == "EXPOSE":
-			exposed = i[1:]
-		case i[0] == "ENV":
-			t.Errorf("%v: a variable would win over the file that somebody mounts", i)
+		case words[0] == "EXPOSE":
+			exposed = words[1:]
+		case words[0] == "ENV":
+			t.Errorf("%v: an environment variable would override a mounted configuration file", words)
 		}
 	}
 	if len(command) == 0 || command[0] != "serve" {
 		t.Fatalf("got the command %q", command)
 	}
-	var s settings
-	parse(t, file, &s)
-	var open []string
+	var s serverConfig
+	parseYAML(t, file, &s)
+	var listenPorts []string
 	for name, l := range s.Listeners {
 		host, port, _ := strings.Cut(l.Address, ":")
 		if host != "0.0.0.0" {
 			t.Errorf("%s listens on %s, where docker run -p does not reach it", name, l.Address)
 		}
-		open = append(open, port)
+		listenPorts = append(listenPorts, port)
 	}
-	if slices.Sort(open); !slices.Equal(open, slices.Sorted(slices.Values(exposed))) {
-		t.Errorf("exposed are %q, listened on %q", exposed, open)
+	if slices.Sort(listenPorts); !slices.Equal(listenPorts, slices.Sorted(slices.Values(exposed))) {
+		t.Errorf("the image exposes the ports %q, but the server listens on %q", exposed, listenPorts)
 	}
-	path, err := filepath.Abs(filepath.Join(root, file))
+	path, err := filepath.Abs(filepath.Join(repoRoot, file))
 	if err != nil {
 		t.Fatal(err)
 	}
-	program, err := testserver.Binary()
+	binary, err := testserver.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	check := exec.CommandContext(t.Context(), program, "check-config", path)
+	check := exec.CommandContext(t.Context(), binary, "check-config", path)
 	check.Dir, check.Env = t.TempDir(), []string{"PATH=" + os.Getenv("PATH")}
 	if out, err := check.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 
 	srv := testserver.Start(t, append(command[1:], "--config", path)...)
-	first, _, _ := strings.Cut(srv.Log(), "\n")
-	if want := "natstomp lets in everybody who reaches it: allow_insecure is on and auth.mode is none"; first != want {
-		t.Errorf("the first line is %q, want %q", first, want)
+	firstLine, _, _ := strings.Cut(srv.Log(), "\n")
+	if want := "natstomp lets in everybody who reaches it: allow_insecure is on and auth.mode is none"; firstLine != want {
+		t.Errorf("the first line is %q, want %q", firstLine, want)
 	}
 	c := rig.Connect(t, srv.TCPAddr)
 	c.Subscribe("1", "/queue/orders")

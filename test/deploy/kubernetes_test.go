@@ -13,7 +13,7 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// kustomization, statefulSet and kubeService are as much of their kinds as ours have.
+// These types have the fields that the manifests in deploy/kubernetes use.
 type (
 	kustomization struct {
 		APIVersion         string `yaml:"apiVersion"`
@@ -72,11 +72,11 @@ type (
 			Template    struct {
 				Metadata struct{ Annotations map[string]string }
 				Spec     struct {
-					Token           bool           `yaml:"automountServiceAccountToken"`
-					Grace           int            `yaml:"terminationGracePeriodSeconds"`
-					SecurityContext map[string]any `yaml:"securityContext"`
-					Containers      []container
-					Volumes         []volume
+					AutomountToken     bool           `yaml:"automountServiceAccountToken"`
+					GracePeriodSeconds int            `yaml:"terminationGracePeriodSeconds"`
+					SecurityContext    map[string]any `yaml:"securityContext"`
+					Containers         []container
+					Volumes            []volume
 				}
 			}
 			VolumeClaimTemplates []struct {
@@ -87,18 +87,19 @@ type (
 	}
 )
 
-// TestKubernetes holds the files of the kustomize base together, and its configuration to check-config.
+// TestKubernetes checks that the files of the kustomize base agree with each other, and that check-config accepts its
+// configuration.
 func TestKubernetes(t *testing.T) {
 	const base = "deploy/kubernetes/"
 	var k kustomization
-	parse(t, base+"kustomization.yaml", &k)
+	parseYAML(t, base+"kustomization.yaml", &k)
 	if !slices.Equal(k.Resources, []string{"service.yaml", "statefulset.yaml"}) || len(k.ConfigMapGenerator) != 1 {
 		t.Fatalf("got %+v", k)
 	}
 	var service kubeService
-	parse(t, base+k.Resources[0], &service)
+	parseYAML(t, base+k.Resources[0], &service)
 	var set statefulSet
-	parse(t, base+k.Resources[1], &set)
+	parseYAML(t, base+k.Resources[1], &set)
 	pod := set.Spec.Template.Spec
 	if len(pod.Containers) != 1 || len(pod.Volumes) != 1 || len(set.Spec.VolumeClaimTemplates) != 1 {
 		t.Fatalf("got %+v", set)
@@ -106,31 +107,31 @@ func TestKubernetes(t *testing.T) {
 	c := pod.Containers[0]
 
 	configuration := base + k.ConfigMapGenerator[0].Files[0]
-	listeners := map[string]string{} // Ports by the names that the service has.
-	var s settings
-	parse(t, configuration, &s)
-	for name, port := range s.ports(t) {
+	listeners := map[string]string{} // Listener ports, by their name in the service.
+	var s serverConfig
+	parseYAML(t, configuration, &s)
+	for name, port := range s.listenerPorts(t) {
 		listeners[strings.Replace(name, "tcp", "stomp", 1)] = port
 	}
-	inside, outside := map[string]string{}, map[string]string{}
+	podPorts, servicePorts := map[string]string{}, map[string]string{}
 	for _, p := range c.Ports {
-		inside[p.Name] = strconv.Itoa(p.ContainerPort)
+		podPorts[p.Name] = strconv.Itoa(p.ContainerPort)
 	}
 	for _, p := range service.Spec.Ports {
-		outside[p.Name] = strconv.Itoa(p.Port)
+		servicePorts[p.Name] = strconv.Itoa(p.Port)
 		if p.TargetPort != p.Name {
 			t.Errorf("port %s leads to %s", p.Name, p.TargetPort)
 		}
 	}
-	if !maps.Equal(inside, listeners) || !maps.Equal(outside, listeners) || set.Spec.Template.Metadata.Annotations["prometheus.io/port"] != listeners["admin"] {
-		t.Errorf("the listeners are %v, the ports of the pod %v and of the service %v", listeners, inside, outside)
+	if !maps.Equal(podPorts, listeners) || !maps.Equal(servicePorts, listeners) || set.Spec.Template.Metadata.Annotations["prometheus.io/port"] != listeners["admin"] {
+		t.Errorf("the listeners are %v, the ports of the pod %v and of the service %v", listeners, podPorts, servicePorts)
 	}
 	for _, p := range []probe{c.StartupProbe, c.ReadinessProbe, c.LivenessProbe} {
 		if p.HTTPGet.Port != "admin" || p.HTTPGet.Path != "/readyz" && p.HTTPGet.Path != "/livez" && p.HTTPGet.Path != "/startupz" {
 			t.Errorf("got the probe %+v", p)
 		}
 	}
-	if set.Spec.ServiceName != service.Metadata.Name || pod.Grace < 12 || pod.Token || pod.SecurityContext["runAsNonRoot"] != true || c.SecurityContext["readOnlyRootFilesystem"] != true {
+	if set.Spec.ServiceName != service.Metadata.Name || pod.GracePeriodSeconds < 12 || pod.AutomountToken || pod.SecurityContext["runAsNonRoot"] != true || c.SecurityContext["readOnlyRootFilesystem"] != true {
 		t.Errorf("got %+v", set)
 	}
 	mounts := map[string]string{}
@@ -142,11 +143,11 @@ func TestKubernetes(t *testing.T) {
 		t.Errorf("got the mounts %v, want %v", mounts, want)
 	}
 
-	program, err := testserver.Binary()
+	binary, err := testserver.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), program, "check-config", filepath.Join(root, configuration))
+	cmd := exec.CommandContext(t.Context(), binary, "check-config", filepath.Join(repoRoot, configuration))
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
 	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "configuration is valid") {
 		t.Errorf("%v\n%s", err, out)

@@ -14,36 +14,37 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// piece is what a client wrote at once: to a TCP socket, or as one WebSocket message.
-type piece struct {
-	kind   string // tcp, text or binary
-	octets []byte
+// chunk is the data of one write by a client: one write to a TCP socket, or one WebSocket message.
+type chunk struct {
+	kind string // "tcp", or the WebSocket message type "text" or "binary"
+	data []byte
 }
 
-// stream is what a client wrote on one connection.
-type stream struct {
+// recording is everything that a client wrote on one connection.
+type recording struct {
 	name   string
-	pieces []piece
+	chunks []chunk
 }
 
-func (s *stream) octets() []byte {
+func (s *recording) allBytes() []byte {
 	var all []byte
-	for _, p := range s.pieces {
-		all = append(all, p.octets...)
+	for _, c := range s.chunks {
+		all = append(all, c.data...)
 	}
 	return all
 }
 
-// streams reads the recordings of real clients (connector/frame replays them through the decoder alone): name of the
-// capture, seconds, kind, number of octets, the octets as a Go string. A new CONNECT or STOMP begins a connection.
-func streams(t *testing.T) []*stream {
+// loadRecordings reads the recordings of real clients, which package connector/frame also uses to test its decoder. The
+// columns of the file are the capture's name, the time in seconds, the kind, the length, and the data as a Go string
+// literal. Each CONNECT or STOMP frame starts a new recording.
+func loadRecordings(t *testing.T) []*recording {
 	t.Helper()
 	file, err := os.Open("../../connector/frame/testdata/c2s.tsv")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	var list []*stream
+	var list []*recording
 	lines := bufio.NewScanner(file)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
@@ -55,12 +56,12 @@ func streams(t *testing.T) []*stream {
 		if err != nil {
 			t.Fatalf("%s: %v", fields[0], err)
 		}
-		begins := strings.HasPrefix(text, "CONNECT\n") || strings.HasPrefix(text, "STOMP\n")
-		if last := len(list) - 1; last < 0 || list[last].name != fields[0] || begins {
-			list = append(list, &stream{name: fields[0]})
+		startsConnection := strings.HasPrefix(text, "CONNECT\n") || strings.HasPrefix(text, "STOMP\n")
+		if last := len(list) - 1; last < 0 || list[last].name != fields[0] || startsConnection {
+			list = append(list, &recording{name: fields[0]})
 		}
 		s := list[len(list)-1]
-		s.pieces = append(s.pieces, piece{fields[2], []byte(text)})
+		s.chunks = append(s.chunks, chunk{fields[2], []byte(text)})
 	}
 	if err := lines.Err(); err != nil {
 		t.Fatal(err)
@@ -68,33 +69,34 @@ func streams(t *testing.T) []*stream {
 	return list
 }
 
-// answer is a frame by which the server answers, other than a MESSAGE.
-type answer struct{ command, about string }
+// response summarizes a server frame other than MESSAGE. The detail is the version of a CONNECTED, the id of a RECEIPT,
+// or the text of an ERROR.
+type response struct{ command, detail string }
 
-// expected is what a stream asks for: the answers in their order, the bodies that may come back in theirs, whether it
-// ends with a DISCONNECT, and the transactions' SENDs at their COMMIT. It reads the stream with the decoder, which has
-// tests of its own.
-type expected struct {
-	answers      []answer
-	sent         []string // bodies to the destination that it subscribes to
+// expectation describes how the server must react to a recording.
+type expectation struct {
+	responses    []response
+	sent         []string // bodies sent to the subscribed destination, in order of their SEND or COMMIT
 	disconnects  bool
-	acked        int // how many messages its ACKs settle
+	ackCount     int // number of ACK frames
 	explicitAcks bool
 }
 
-func expect(t *testing.T, octets []byte) expected {
+// deriveExpectation decodes the client's frames and works out the expected responses. It relies on the product's
+// decoder, which has its own tests.
+func deriveExpectation(t *testing.T, data []byte) expectation {
 	t.Helper()
-	d := frame.NewDecoder(bytes.NewReader(octets), frame.Limits{})
-	var e expected
+	d := frame.NewDecoder(bytes.NewReader(data), frame.Limits{})
+	var e expectation
 	var f frame.Frame
-	open := map[string][]string{}
+	bodiesByTransaction := map[string][]string{}
 	subscribed := ""
 	for {
 		err := d.Decode(&f)
-		var syntax *frame.SyntaxError
+		var syntaxErr *frame.SyntaxError
 		switch {
-		case errors.As(err, &syntax):
-			e.answers = append(e.answers, answer{"ERROR", syntax.Text})
+		case errors.As(err, &syntaxErr):
+			e.responses = append(e.responses, response{"ERROR", syntaxErr.Text})
 			return e
 		case errors.Is(err, io.EOF):
 			return e
@@ -105,119 +107,121 @@ func expect(t *testing.T, octets []byte) expected {
 		case frame.Connect, frame.Stomp:
 			v, _ := frame.Negotiate(f.Get("accept-version"))
 			d.SetVersion(v)
-			e.answers = append(e.answers, answer{"CONNECTED", v.String()})
+			e.responses = append(e.responses, response{"CONNECTED", v.String()})
 			continue
 		case frame.Subscribe:
 			subscribed = f.Get("destination")
 			e.explicitAcks = f.Get("ack") != "" && f.Get("ack") != "auto"
 		case frame.Send:
-			if id, in := f.Lookup("transaction"); in {
-				open[string(id)] = append(open[string(id)], string(f.Body))
+			if id, inTransaction := f.Lookup("transaction"); inTransaction {
+				bodiesByTransaction[string(id)] = append(bodiesByTransaction[string(id)], string(f.Body))
 			} else if subscribed == "" || f.Get("destination") == subscribed {
 				e.sent = append(e.sent, string(f.Body))
 			}
 		case frame.Commit:
-			e.sent = append(e.sent, open[f.Get("transaction")]...)
+			e.sent = append(e.sent, bodiesByTransaction[f.Get("transaction")]...)
 		case frame.Ack:
-			e.acked++
+			e.ackCount++
 		case frame.Disconnect:
 			e.disconnects = true
 		default:
 		}
-		if id, asked := f.Lookup("receipt"); asked {
-			e.answers = append(e.answers, answer{"RECEIPT", string(id)})
+		if id, wantsReceipt := f.Lookup("receipt"); wantsReceipt {
+			e.responses = append(e.responses, response{"RECEIPT", string(id)})
 		}
 	}
 }
 
-// settling finds ACK and NACK frames, each at the start of a frame.
-var settling = regexp.MustCompile(`(?:^|\x00\n*)(N?ACK\n[^\x00]*\x00)`)
+// ackFramePattern matches an ACK or NACK frame.
+var ackFramePattern = regexp.MustCompile(`(?:^|\x00\n*)(N?ACK\n[^\x00]*\x00)`)
 
-// recorded finds the ids that the recorder gave to its one message.
-var recorded = regexp.MustCompile(`(\n(?:id|message-id|ack):)[am]-1\b`)
+// recordedIDPattern matches the message id and ack id that the recording server gave to its only message.
+var recordedIDPattern = regexp.MustCompile(`(\n(?:id|message-id|ack):)[am]-1\b`)
 
-// segment is a part of a stream that begins where the client must have got a message before.
+// segment is a part of a recording. Every segment except the first starts with an ACK or NACK, so it can be sent only
+// after the corresponding message has arrived.
 type segment struct {
-	settles int // the segment begins with the settling of that message, counted from 1; 0: of none
-	pieces  []piece
+	messageNumber int // 1-based number of the message that the segment acks or nacks; 0 for the first segment
+	chunks        []chunk
 }
 
-// segments cuts a stream in front of each ACK and NACK.
-func (s *stream) segments() []segment {
-	octets := s.octets()
-	cuts := []int{0}
-	for _, m := range settling.FindAllSubmatchIndex(octets, -1) {
-		cuts = append(cuts, m[2])
+// splitAtAcks splits the recording before each ACK and NACK frame.
+func (s *recording) splitAtAcks() []segment {
+	data := s.allBytes()
+	splitOffsets := []int{0}
+	for _, m := range ackFramePattern.FindAllSubmatchIndex(data, -1) {
+		splitOffsets = append(splitOffsets, m[2])
 	}
-	list := make([]segment, len(cuts))
-	at := 0
-	for _, p := range s.pieces {
-		for len(p.octets) > 0 {
-			n := len(cuts) - 1
-			for cuts[n] > at {
+	list := make([]segment, len(splitOffsets))
+	offset := 0
+	for _, c := range s.chunks {
+		for len(c.data) > 0 {
+			n := len(splitOffsets) - 1
+			for splitOffsets[n] > offset {
 				n--
 			}
-			size := len(p.octets)
-			if n+1 < len(cuts) {
-				size = min(size, cuts[n+1]-at)
+			size := len(c.data)
+			if n+1 < len(splitOffsets) {
+				size = min(size, splitOffsets[n+1]-offset)
 			}
-			list[n].settles = n
-			list[n].pieces = append(list[n].pieces, piece{p.kind, p.octets[:size]})
-			p.octets = p.octets[size:]
-			at += size
+			list[n].messageNumber = n
+			list[n].chunks = append(list[n].chunks, chunk{c.kind, c.data[:size]})
+			c.data = c.data[size:]
+			offset += size
 		}
 	}
 	return list
 }
 
-// settlingWith returns the segment with the id that the server has given to the message.
-func (s segment) settlingWith(id string) segment {
-	if s.settles == 0 {
+// withMessageID returns a copy of the segment whose leading ACK or NACK refers to the message id.
+func (s segment) withMessageID(id string) segment {
+	if s.messageNumber == 0 {
 		return s
 	}
-	// The frame may lie in several pieces: it is put into the first one whole.
+	// The frame may span several chunks. The result has the whole frame in its first chunk.
 	var all []byte
-	for _, p := range s.pieces {
-		all = append(all, p.octets...)
+	for _, c := range s.chunks {
+		all = append(all, c.data...)
 	}
 	end := bytes.IndexByte(all, 0) + 1
-	head := recorded.ReplaceAll(all[:end], []byte("${1}"+id))
-	out := segment{settles: s.settles, pieces: []piece{{s.pieces[0].kind, head}}}
-	for _, p := range s.pieces {
-		skip := min(end, len(p.octets))
+	ackFrame := recordedIDPattern.ReplaceAll(all[:end], []byte("${1}"+id))
+	out := segment{messageNumber: s.messageNumber, chunks: []chunk{{s.chunks[0].kind, ackFrame}}}
+	for _, c := range s.chunks {
+		skip := min(end, len(c.data))
 		end -= skip
-		if rest := p.octets[skip:]; len(rest) > 0 {
-			out.pieces = append(out.pieces, piece{p.kind, rest})
+		if rest := c.data[skip:]; len(rest) > 0 {
+			out.chunks = append(out.chunks, chunk{c.kind, rest})
 		}
 	}
 	return out
 }
 
-// inWholes joins the pieces of each kind that follow each other; singly cuts them into octets.
-func inWholes(pieces []piece) []piece {
-	var out []piece
-	for _, p := range pieces {
-		if last := len(out) - 1; last >= 0 && out[last].kind == p.kind {
-			out[last].octets = append(out[last].octets, p.octets...)
+// mergeChunks joins consecutive chunks of the same kind.
+func mergeChunks(chunks []chunk) []chunk {
+	var out []chunk
+	for _, c := range chunks {
+		if last := len(out) - 1; last >= 0 && out[last].kind == c.kind {
+			out[last].data = append(out[last].data, c.data...)
 		} else {
-			out = append(out, piece{p.kind, bytes.Clone(p.octets)})
+			out = append(out, chunk{c.kind, bytes.Clone(c.data)})
 		}
 	}
 	return out
 }
 
-func singly(pieces []piece) []piece {
-	var out []piece
-	for _, p := range pieces {
-		for _, b := range p.octets {
-			kind := p.kind
+// splitIntoBytes returns one chunk for each byte.
+func splitIntoBytes(chunks []chunk) []chunk {
+	var out []chunk
+	for _, c := range chunks {
+		for _, b := range c.data {
+			kind := c.kind
 			if kind == "text" && b >= 0x80 {
-				kind = "binary" // A text message is UTF-8.
+				kind = "binary" // A text message must be valid UTF-8.
 			}
-			out = append(out, piece{kind, []byte{b}})
+			out = append(out, chunk{kind, []byte{b}})
 		}
 	}
 	return out
 }
 
-func asRecorded(pieces []piece) []piece { return pieces }
+func keepChunks(chunks []chunk) []chunk { return chunks }

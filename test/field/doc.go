@@ -1,4 +1,5 @@
-// Package field holds natstomp to what was seen in the field: octets that real clients wrote, replayed against the
-// running server; faults that users of other brokers reported, by their ids; headers of every kind on every pattern. It
-// also keeps the books: which test holds which report, and which script holds which clause of the design.
+// Package field tests natstomp against real-world input. It replays recordings of real STOMP clients, reproduces bugs
+// that users of other brokers have reported, and sends arbitrary headers on every pattern. It also has two indexes:
+// reports_test.go maps each report (such as FR-021 or Q7) to its tests, and rules_test.go maps each rule of the product
+// to its tests.
 package field

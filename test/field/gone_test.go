@@ -22,8 +22,9 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestReportHeartbeatsEndWithTheirConnection holds FR-044, FR-054 and FR-056: whenever a connection with heart-beats
-// breaks, also before it is one, in the middle of CONNECT or before CONNECTED is read, nothing of it goes on running.
+// TestReportHeartbeatsEndWithTheirConnection checks that a broken connection with heart-beats leaves no goroutine
+// behind, even if it breaks before CONNECT, during CONNECT or before the client has read CONNECTED. It covers the
+// reports FR-044, FR-054 and FR-056.
 func TestReportHeartbeatsEndWithTheirConnection(t *testing.T) {
 	cfg := connector.DefaultConfig()
 	cfg.Listeners.TCP.Address, cfg.Listeners.WS.Address, cfg.Listeners.Admin.Address = "127.0.0.1:0", "127.0.0.1:0", "off"
@@ -40,7 +41,7 @@ func TestReportHeartbeatsEndWithTheirConnection(t *testing.T) {
 	for _, l := range server.Status().Listeners {
 		addresses[l.Name] = l.Address
 	}
-	ends := []func(*stompclient.Conn) error{
+	scenarios := []func(*stompclient.Conn) error{
 		func(*stompclient.Conn) error { return nil },
 		func(c *stompclient.Conn) error { return c.Write([]byte("CONNECT\nheart-beat:100,")) },
 		func(c *stompclient.Conn) error {
@@ -55,27 +56,27 @@ func TestReportHeartbeatsEndWithTheirConnection(t *testing.T) {
 			return errors.Join(err, c.Send(stompclient.New("SUBSCRIBE", "id", "1", "destination", "/queue/gone")), c.ReadBeat(poll.Timeout))
 		},
 	}
-	round := func(count int) {
+	runClients := func(count int) {
 		var wg sync.WaitGroup
 		for i := range count {
 			wg.Go(func() {
-				if err := comeAndGo(addresses, i, ends[i/4%len(ends)]); err != nil {
+				if err := connectAndDrop(addresses, i, scenarios[i/4%len(scenarios)]); err != nil {
 					t.Errorf("connection %d: %v", i, err)
 				}
 			})
 		}
 		wg.Wait()
 	}
-	round(40)
-	poll.Until(t, func() error { return connections(server, 0) })
+	runClients(40)
+	poll.Until(t, func() error { return checkConnectionCount(server, 0) })
 	before := runtime.NumGoroutine()
 	for range 5 {
-		round(40)
+		runClients(40)
 	}
 	poll.Until(t, func() error {
-		// What the test itself left, such as timers of sockets, is in both figures.
+		// The test's own goroutines are included in both counts.
 		if got := runtime.NumGoroutine(); got > before {
-			return fmt.Errorf("%d goroutines, want %d as before; %w", got, before, connections(server, 0))
+			return fmt.Errorf("%d goroutines, want %d as before; %w", got, before, checkConnectionCount(server, 0))
 		}
 		return nil
 	})
@@ -86,15 +87,16 @@ func TestReportHeartbeatsEndWithTheirConnection(t *testing.T) {
 	}
 }
 
-func connections(server *connector.Server, want int) error {
+func checkConnectionCount(server *connector.Server, want int) error {
 	if got := len(server.Connections()); got != want {
 		return fmt.Errorf("%d connections, want %d", got, want)
 	}
 	return nil
 }
 
-// comeAndGo opens a connection, does what is to be done, and breaks it in one of two ways.
-func comeAndGo(addresses map[string]string, i int, do func(*stompclient.Conn) error) error {
+// connectAndDrop opens a connection, runs scenario on it, and drops it. The index i selects TCP or WebSocket, and a
+// normal close or a TCP reset.
+func connectAndDrop(addresses map[string]string, i int, scenario func(*stompclient.Conn) error) error {
 	var c *stompclient.Conn
 	var err error
 	if i%2 == 0 {
@@ -105,39 +107,39 @@ func comeAndGo(addresses map[string]string, i int, do func(*stompclient.Conn) er
 	if err != nil {
 		return err
 	}
-	err = do(c)
+	err = scenario(c)
 	if i%4 < 2 {
 		return errors.Join(err, c.Close())
 	}
 	return errors.Join(err, c.Reset())
 }
 
-// TestReportPendingFallsToZero holds FR-077: when a client that holds messages dies, JetStream has them back at once,
-// also where there is nobody to take them; a native consumer gets them next.
+// TestReportPendingFallsToZero checks that the unacked messages of a dead client are returned to JetStream immediately,
+// even if there is no other STOMP consumer. It covers the report FR-077.
 func TestReportPendingFallsToZero(t *testing.T) {
 	srv := testserver.Start(t)
 	_, js := natstest.Connect(t, srv.NATSURL)
 	c := rig.Connect(t, srv.TCPAddr)
 	c.SendWithReceipt("SUBSCRIBE", "id", "s", "destination", "/queue/pending", "ack", "client")
-	const held = 10
-	for n := range held {
+	const unacked = 10
+	for n := range unacked {
 		c.SendFrame(stompclient.New("SEND", "destination", "/queue/pending").WithBody([]byte(strconv.Itoa(n))))
 	}
-	for range held {
+	for range unacked {
 		c.ExpectFrame("MESSAGE")
 	}
-	durable, err := theStream(t, js, "Q_pending_").Consumer(t.Context(), "stomp")
+	durable, err := findStream(t, js, "Q_pending_").Consumer(t.Context(), "stomp")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if info, err := durable.Info(t.Context()); err != nil || info.NumAckPending != held {
-		t.Fatalf("got %+v, %v, want %d messages held", info, err, held)
+	if info, err := durable.Info(t.Context()); err != nil || info.NumAckPending != unacked {
+		t.Fatalf("got %+v, %v, want %d unacked messages", info, err, unacked)
 	}
-	began := time.Now()
+	start := time.Now()
 	if err := c.Reset(); err != nil {
 		t.Fatal(err)
 	}
-	for n := range held {
+	for n := range unacked {
 		m, err := durable.Next(jetstream.FetchMaxWait(poll.Timeout))
 		if err != nil {
 			t.Fatal(err)
@@ -149,17 +151,17 @@ func TestReportPendingFallsToZero(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if took := time.Since(began); took > 10*time.Second {
-		t.Errorf("the messages were back after %v, want that at once and not after the ack wait", took)
+	if elapsed := time.Since(start); elapsed > 10*time.Second {
+		t.Errorf("the messages were requeued after %v, want that to happen well before the ack wait", elapsed)
 	}
 	if info, err := durable.Info(t.Context()); err != nil || info.NumAckPending != 0 {
-		t.Errorf("got %+v, %v, want nothing held", info, err)
+		t.Errorf("got %+v, %v, want no unacked messages", info, err)
 	}
 }
 
-// TestReportClientThatComesBack holds Q17: clients that come back at once with the frame that was refused, again and again,
-// many at a time, leave nothing behind, and a topic of others goes on meanwhile.
-func TestReportClientThatComesBack(t *testing.T) {
+// TestReportReconnectLoop checks that clients that keep reconnecting and repeating a rejected frame log at most one
+// line per ERROR and do not disturb another client. It covers the report Q17.
+func TestReportReconnectLoop(t *testing.T) {
 	srv := testserver.Start(t)
 	other := rig.Connect(t, srv.TCPAddr)
 	other.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/other")
@@ -167,7 +169,7 @@ func TestReportClientThatComesBack(t *testing.T) {
 	for range 8 {
 		loops.Go(func() {
 			for range 50 {
-				if err := refusedOnce(srv); err != nil {
+				if err := sendRejectedFrame(srv); err != nil {
 					t.Error(err)
 					return
 				}
@@ -185,8 +187,8 @@ func TestReportClientThatComesBack(t *testing.T) {
 	}
 }
 
-// refusedOnce connects, sends what is refused, and reads the ERROR and the end.
-func refusedOnce(srv *testserver.Server) error {
+// sendRejectedFrame connects, sends an invalid SUBSCRIBE, and waits for the ERROR and the close.
+func sendRejectedFrame(srv *testserver.Server) error {
 	nc, err := net.Dial("tcp", srv.TCPAddr)
 	if err != nil {
 		return err

@@ -16,105 +16,110 @@ import (
 )
 
 var (
-	headerRounds = flag.Int("headers", 60, "messages per way of TestEveryHeaderSurvivesEveryWay, at most 900")
-	headerSeed   = flag.Uint64("seed", 0, "seed of the random headers; 0: another one each time")
+	messagesPerPath = flag.Int("headers", 60, "messages per path in TestHeadersSurviveEveryPath, at most 900")
+	headerSeed      = flag.Uint64("seed", 0, "seed of the random headers; 0 picks a random seed")
 )
 
-// versions are what receivers speak.
+// versions lists the STOMP versions of the receivers.
 var versions = []string{"1.0", "1.1", "1.2"}
 
-// way is one way of a message through NATS.
-type way struct {
+// deliveryPath is one route that a message can take through NATS from a sender to a receiver.
+type deliveryPath struct {
 	name string
-	// subscribe makes a receiver of that version.
-	subscribe func(r *headerRig, version string) *rig.Client
-	// destination is where to send to for a receiver of that version; equal ones get one message for all.
+	// subscribe connects a receiver with the given STOMP version.
+	subscribe func(r *headerTest, version string) *rig.Client
+	// destination returns the destination that reaches the receiver with the given version. Receivers with the same
+	// destination share each message.
 	destination func(version string) string
-	extra       []string // headers of the SEND that ask for the way
-	transacted  bool     // everything is sent in one transaction
+	sendHeaders []string // name-value pairs of the SEND headers that select this path
+	transacted  bool     // all messages are sent in one transaction
 }
 
-// one is a destination for all versions, each one for each.
-func one(destination string) func(string) string {
+// sharedDest uses the same destination for all STOMP versions.
+func sharedDest(destination string) func(string) string {
 	return func(string) string { return destination }
 }
 
-func each(destination string) func(string) string {
+// perVersionDest uses a separate destination for each STOMP version.
+func perVersionDest(destination string) func(string) string {
 	return func(version string) string { return destination + "/v" + strings.ReplaceAll(version, ".", "") }
 }
 
-// to subscribes to the way's destination.
-func to(destination func(string) string, nameValue ...string) func(*headerRig, string) *rig.Client {
-	return func(r *headerRig, version string) *rig.Client {
+// subscriberOf returns a function that connects a receiver and subscribes it to destination with the given headers.
+func subscriberOf(destination func(string) string, nameValue ...string) func(*headerTest, string) *rig.Client {
+	return func(r *headerTest, version string) *rig.Client {
 		c := rig.ConnectVersion(r.t, r.srv.TCPAddr, version, "client-id", version)
 		c.SendWithReceipt("SUBSCRIBE", append([]string{"id", "s", "destination", destination(version)}, nameValue...)...)
 		return c
 	}
 }
 
-var ways = []way{
-	{name: "topic", destination: one("/topic/props/a"), subscribe: to(one("/topic/props/a"))},
-	{name: "wildcard", destination: one("/topic/props/b/c"), subscribe: to(one("/topic/props/b/*"))},
-	{name: "wide wildcard", destination: one("/topic/props/d"), subscribe: to(one("/topic/*/d"))},
-	{name: "group", destination: each("/topic/props/g"), subscribe: to(each("/topic/props/g"), "x-group", "g")},
-	{name: "stored topic", destination: one("/topic-store/props/a"), subscribe: to(one("/topic-store/props/a"))},
-	{name: "durable", destination: one("/topic-store/props/b"), subscribe: to(one("/topic-store/props/b"), "durable-subscription-name", "d")},
-	{name: "topic that is stored", destination: one("/topic/kept/a"), subscribe: to(one("/topic/kept/a"))},
-	{name: "queue", destination: each("/queue/props/a"), subscribe: to(each("/queue/props/a"))},
-	{name: "queue, delayed", destination: each("/queue/props/b"), subscribe: to(each("/queue/props/b")), extra: []string{"x-delay", "1"}},
-	{name: "queue, with an id", destination: each("/queue/props/c"), subscribe: to(each("/queue/props/c")), extra: []string{"x-dedup-id", ""}},
-	{name: "queue, expiring", destination: each("/queue/props/d"), subscribe: to(each("/queue/props/d")), extra: []string{"expiration", "600000"}},
-	{name: "queue, transaction", destination: each("/queue/props/e"), subscribe: to(each("/queue/props/e")), transacted: true},
-	{name: "stored topic, transaction", destination: one("/topic-store/props/c"), subscribe: to(one("/topic-store/props/c")), transacted: true},
-	{name: "topic, transaction", destination: one("/topic/props/t"), subscribe: to(one("/topic/props/t")), transacted: true},
+var deliveryPaths = []deliveryPath{
+	{name: "topic", destination: sharedDest("/topic/props/a"), subscribe: subscriberOf(sharedDest("/topic/props/a"))},
+	{name: "wildcard", destination: sharedDest("/topic/props/b/c"), subscribe: subscriberOf(sharedDest("/topic/props/b/*"))},
+	{name: "wide wildcard", destination: sharedDest("/topic/props/d"), subscribe: subscriberOf(sharedDest("/topic/*/d"))},
+	{name: "group", destination: perVersionDest("/topic/props/g"), subscribe: subscriberOf(perVersionDest("/topic/props/g"), "x-group", "g")},
+	{name: "stored topic", destination: sharedDest("/topic-store/props/a"), subscribe: subscriberOf(sharedDest("/topic-store/props/a"))},
+	{name: "durable", destination: sharedDest("/topic-store/props/b"), subscribe: subscriberOf(sharedDest("/topic-store/props/b"), "durable-subscription-name", "d")},
+	{name: "topic that is stored", destination: sharedDest("/topic/kept/a"), subscribe: subscriberOf(sharedDest("/topic/kept/a"))},
+	{name: "queue", destination: perVersionDest("/queue/props/a"), subscribe: subscriberOf(perVersionDest("/queue/props/a"))},
+	{name: "queue, delayed", destination: perVersionDest("/queue/props/b"), subscribe: subscriberOf(perVersionDest("/queue/props/b")), sendHeaders: []string{"x-delay", "1"}},
+	{name: "queue, with an id", destination: perVersionDest("/queue/props/c"), subscribe: subscriberOf(perVersionDest("/queue/props/c")), sendHeaders: []string{"x-dedup-id", ""}},
+	{name: "queue, expiring", destination: perVersionDest("/queue/props/d"), subscribe: subscriberOf(perVersionDest("/queue/props/d")), sendHeaders: []string{"expiration", "600000"}},
+	{name: "queue, transaction", destination: perVersionDest("/queue/props/e"), subscribe: subscriberOf(perVersionDest("/queue/props/e")), transacted: true},
+	{name: "stored topic, transaction", destination: sharedDest("/topic-store/props/c"), subscribe: subscriberOf(sharedDest("/topic-store/props/c")), transacted: true},
+	{name: "topic, transaction", destination: sharedDest("/topic/props/t"), subscribe: subscriberOf(sharedDest("/topic/props/t")), transacted: true},
 	{
-		name: "browser", destination: each("/queue/props/f"), extra: []string{"x-delay", "0"},
-		subscribe: func(r *headerRig, version string) *rig.Client { return rig.ConnectVersion(r.t, r.srv.TCPAddr, version) },
+		name: "browser", destination: perVersionDest("/queue/props/f"), sendHeaders: []string{"x-delay", "0"},
+		subscribe: func(r *headerTest, version string) *rig.Client {
+			return rig.ConnectVersion(r.t, r.srv.TCPAddr, version)
+		},
 	},
 	{
-		name: "query", destination: each("/query/props/a"), subscribe: to(each("/query/props/a")),
-		extra: []string{"reply-to", "/reply/none"},
+		name: "query", destination: perVersionDest("/query/props/a"), subscribe: subscriberOf(perVersionDest("/query/props/a")),
+		sendHeaders: []string{"reply-to", "/reply/none"},
 	},
 	{
-		name: "command", destination: each("/command/props/a"), subscribe: to(each("/command/props/a")),
-		extra: []string{"reply-to", "/reply/none"},
+		name: "command", destination: perVersionDest("/command/props/a"), subscribe: subscriberOf(perVersionDest("/command/props/a")),
+		sendHeaders: []string{"reply-to", "/reply/none"},
 	},
-	{name: "answer to a query", destination: each("/query/props/b"), subscribe: answerer("/reply/mine", "/query/props/b")},
-	{name: "answer to an address", destination: each("/queue/props/r"), subscribe: answerer("/temp-queue/mine", "/queue/props/r")},
+	{name: "reply to a query", destination: perVersionDest("/query/props/b"), subscribe: requesterOf("/reply/mine", "/query/props/b")},
+	{name: "reply to a temporary queue", destination: perVersionDest("/queue/props/r"), subscribe: requesterOf("/temp-queue/mine", "/queue/props/r")},
 }
 
-// answerer makes a requester of that version, which gets what the rig's sender answers.
-func answerer(reply, asks string) func(*headerRig, string) *rig.Client {
-	return func(r *headerRig, version string) *rig.Client {
+// requesterOf returns a function that connects a receiver that sends requests to the test's sender. The messages under
+// test are the replies to those requests.
+func requesterOf(replyTo, service string) func(*headerTest, string) *rig.Client {
+	return func(r *headerTest, version string) *rig.Client {
 		c := rig.ConnectVersion(r.t, r.srv.TCPAddr, version)
-		c.SendWithReceipt("SUBSCRIBE", "id", "s", "destination", reply)
-		at := each(asks)(version)
-		r.sender.SendWithReceipt("SUBSCRIBE", "id", at, "destination", at)
-		r.replies[at] = nil
-		for n := range r.rounds {
-			c.SendFrame(stompclient.New("SEND", "destination", at, "reply-to", reply, "timeout", "30000").WithBody([]byte(strconv.Itoa(n))))
+		c.SendWithReceipt("SUBSCRIBE", "id", "s", "destination", replyTo)
+		destination := perVersionDest(service)(version)
+		r.sender.SendWithReceipt("SUBSCRIBE", "id", destination, "destination", destination)
+		r.replyAddresses[destination] = nil
+		for n := range r.messageCount {
+			c.SendFrame(stompclient.New("SEND", "destination", destination, "reply-to", replyTo, "timeout", "30000").WithBody([]byte(strconv.Itoa(n))))
 		}
-		for range r.rounds {
-			r.replies[at] = append(r.replies[at], r.sender.ExpectFrame("MESSAGE").Get("reply-to"))
+		for range r.messageCount {
+			r.replyAddresses[destination] = append(r.replyAddresses[destination], r.sender.ExpectFrame("MESSAGE").Get("reply-to"))
 		}
 		return c
 	}
 }
 
-// headerRig sends random headers.
-type headerRig struct {
-	t       *testing.T
-	srv     *testserver.Server
-	r       *rand.Rand
-	rounds  int
-	sender  *rig.Client
-	replies map[string][]string // by destination: where the answers go, in the order of the requests
+// headerTest sends messages with random headers on one delivery path.
+type headerTest struct {
+	t              *testing.T
+	srv            *testserver.Server
+	rng            *rand.Rand
+	messageCount   int
+	sender         *rig.Client
+	replyAddresses map[string][]string // the reply-to address of each request, in order, by request destination
 }
 
-// TestEveryHeaderSurvivesEveryWay is the property of DESIGN section 5 on every pattern: what an application puts into a
-// header arrives as it was, octet by octet, where the receiver's version can say it, and is missing where it cannot.
-// Nothing that a client calls its headers means anything to NATS: every message arrives, once.
-func TestEveryHeaderSurvivesEveryWay(t *testing.T) {
+// TestHeadersSurviveEveryPath checks on every pattern that application headers arrive byte for byte, and are omitted
+// only if the receiver's STOMP version cannot represent them. It also checks that NATS never interprets a client's
+// header: every message arrives exactly once.
+func TestHeadersSurviveEveryPath(t *testing.T) {
 	srv := testserver.Start(t, "--rpc-stomp-responders", "--destinations-stored-topics", "/topic/kept/>", "--limits-durables", "0",
 		"--limits-rpc-pending", "1000000")
 	seed := *headerSeed
@@ -122,88 +127,88 @@ func TestEveryHeaderSurvivesEveryWay(t *testing.T) {
 		seed = rand.Uint64()
 	}
 	t.Logf("-seed %d", seed)
-	for i, w := range ways {
-		t.Run(w.name, func(t *testing.T) {
-			g := &headerRig{
-				t: t, srv: srv, r: rand.New(rand.NewPCG(seed, uint64(i))), rounds: *headerRounds,
-				sender: rig.Connect(t, srv.TCPAddr), replies: map[string][]string{},
+	for i, route := range deliveryPaths {
+		t.Run(route.name, func(t *testing.T) {
+			ht := &headerTest{
+				t: t, srv: srv, rng: rand.New(rand.NewPCG(seed, uint64(i))), messageCount: *messagesPerPath,
+				sender: rig.Connect(t, srv.TCPAddr), replyAddresses: map[string][]string{},
 			}
-			g.check(w)
+			ht.check(route)
 		})
 	}
 }
 
-func (g *headerRig) check(w way) {
+func (ht *headerTest) check(route deliveryPath) {
 	receivers, destinations := map[string]*rig.Client{}, map[string][]string{}
 	for _, version := range versions {
-		receivers[version] = w.subscribe(g, version)
-		at := w.destination(version)
-		destinations[at] = append(destinations[at], version)
+		receivers[version] = route.subscribe(ht, version)
+		destination := route.destination(version)
+		destinations[destination] = append(destinations[destination], version)
 	}
-	if slices.Contains(w.extra, "/reply/none") {
-		g.sender.SendWithReceipt("SUBSCRIBE", "id", "none", "destination", "/reply/none")
+	if slices.Contains(route.sendHeaders, "/reply/none") {
+		ht.sender.SendWithReceipt("SUBSCRIBE", "id", "none", "destination", "/reply/none")
 	}
-	sent := make([][]stompclient.Header, g.rounds)
+	sent := make([][]stompclient.Header, ht.messageCount)
 	for n := range sent {
-		sent[n] = randomHeaders(g.r)
+		sent[n] = randomHeaders(ht.rng)
 	}
-	for at := range maps.Keys(destinations) {
-		g.send(w, at, sent)
+	for destination := range maps.Keys(destinations) {
+		ht.send(route, destination, sent)
 	}
 	for version, c := range receivers {
-		if w.name == "browser" {
-			c.SendFrame(stompclient.New("SUBSCRIBE", "id", "s", "destination", w.destination(version), "browser", "true"))
+		if route.name == "browser" {
+			c.SendFrame(stompclient.New("SUBSCRIBE", "id", "s", "destination", route.destination(version), "browser", "true"))
 		}
 		seen := map[int]bool{}
 		for range sent {
 			f := c.ExpectFrame("MESSAGE")
 			n, err := strconv.Atoi(strings.TrimSuffix(string(f.Body), "\x00end"))
 			if err != nil || n >= len(sent) || seen[n] {
-				g.t.Fatalf("%s: got %s, want each message once", version, f)
+				ht.t.Fatalf("%s: got %s, want each message once", version, f)
 			}
 			seen[n] = true
-			got, want := own(f), visible(version, sent[n])
-			for i := 0; i < len(w.extra); i += 2 {
-				delete(got, w.extra[i]) // It may be passed on.
+			got, want := applicationHeaders(f), representableHeaders(version, sent[n])
+			for i := 0; i < len(route.sendHeaders); i += 2 {
+				delete(got, route.sendHeaders[i]) // The server may or may not forward this header.
 			}
 			if !maps.Equal(got, want) {
-				g.t.Fatalf("%s, message %d: %s", version, n, difference(got, want))
+				ht.t.Fatalf("%s, message %d: %s", version, n, describeDifference(got, want))
 			}
 		}
 	}
 }
 
-// send sends every message to one destination.
-func (g *headerRig) send(w way, at string, sent [][]stompclient.Header) {
-	if w.transacted {
-		g.sender.SendWithReceipt("BEGIN", "transaction", "t")
+// send sends one message for each header list in sent to destination.
+func (ht *headerTest) send(route deliveryPath, destination string, sent [][]stompclient.Header) {
+	if route.transacted {
+		ht.sender.SendWithReceipt("BEGIN", "transaction", "t")
 	}
 	for n, headers := range sent {
-		f := stompclient.New("SEND", "destination", at)
+		f := stompclient.New("SEND", "destination", destination)
 		f.Headers = append(f.Headers, headers...)
-		for i := 0; i < len(w.extra); i += 2 {
-			value := w.extra[i+1]
-			if w.extra[i] == "x-dedup-id" {
-				value = at + strconv.Itoa(n)
+		for i := 0; i < len(route.sendHeaders); i += 2 {
+			value := route.sendHeaders[i+1]
+			if route.sendHeaders[i] == "x-dedup-id" {
+				value = destination + strconv.Itoa(n)
 			}
-			f.Headers = append(f.Headers, stompclient.Header{Name: w.extra[i], Value: value})
+			f.Headers = append(f.Headers, stompclient.Header{Name: route.sendHeaders[i], Value: value})
 		}
-		if to, answers := g.replies[at]; answers {
-			f.Headers[0].Value = to[n]
+		if addresses, isReply := ht.replyAddresses[destination]; isReply {
+			f.Headers[0].Value = addresses[n]
 		}
-		if w.transacted {
+		if route.transacted {
 			f.Headers = append(f.Headers, stompclient.Header{Name: "transaction", Value: "t"})
 		}
-		g.sender.SendFrame(f.WithBody([]byte(strconv.Itoa(n) + "\x00end")))
+		ht.sender.SendFrame(f.WithBody([]byte(strconv.Itoa(n) + "\x00end")))
 	}
-	if w.transacted {
-		g.sender.SendWithReceipt("COMMIT", "transaction", "t")
+	if route.transacted {
+		ht.sender.SendWithReceipt("COMMIT", "transaction", "t")
 	}
-	g.sender.SendWithReceipt("SEND", "destination", "/topic/barrier")
+	ht.sender.SendWithReceipt("SEND", "destination", "/topic/barrier")
 }
 
-// difference names the first header in which the two differ.
-func difference(got, want map[string]string) string {
+// describeDifference describes the first header that differs between got and want.
+func describeDifference(got, want map[string]string) string {
 	for _, name := range slices.Sorted(maps.Keys(want)) {
 		if value, found := got[name]; !found || value != want[name] {
 			return fmt.Sprintf("header %q: got %q (%t), want %q", name, value, found, want[name])
@@ -217,32 +222,33 @@ func difference(got, want map[string]string) string {
 	return ""
 }
 
-// ours are the headers that the broker sets, or is asked with.
-var ours = []string{
+// protocolHeaders lists the headers that the broker sets or interprets.
+var protocolHeaders = []string{
 	"subscription", "message-id", "destination", "content-length", "x-seq", "timestamp", "x-delivery-count", "redelivered",
 	"reply-to", "x-deadline", "expires", "x-executed",
 }
 
-// own returns the headers of a MESSAGE that its sender gave it.
-func own(f stompclient.Frame) map[string]string {
+// applicationHeaders returns the headers of a MESSAGE without the protocol headers.
+func applicationHeaders(f stompclient.Frame) map[string]string {
 	got := map[string]string{}
 	for _, h := range f.Headers {
-		if !slices.Contains(ours, h.Name) {
+		if !slices.Contains(protocolHeaders, h.Name) {
 			got[h.Name] = h.Value
 		}
 	}
 	return got
 }
 
-// visible are those headers that a receiver of that version can be told, the first of each name.
-func visible(version string, headers []stompclient.Header) map[string]string {
+// representableHeaders returns the headers that the given STOMP version can represent. If a name is repeated, only its
+// first occurrence counts.
+func representableHeaders(version string, headers []stompclient.Header) map[string]string {
 	want := map[string]string{}
-	met := map[string]bool{}
+	seen := map[string]bool{}
 	for _, h := range headers {
-		if met[h.Name] {
+		if seen[h.Name] {
 			continue
 		}
-		met[h.Name] = true
+		seen[h.Name] = true
 		switch text := h.Name + h.Value; {
 		case version != "1.2" && strings.Contains(text, "\r"):
 		case version == "1.0" && (strings.Contains(text, "\n") || strings.Contains(h.Name, ":")):
@@ -253,7 +259,7 @@ func visible(version string, headers []stompclient.Header) map[string]string {
 	return want
 }
 
-// randomHeaders makes up to a dozen headers; names repeat now and then.
+// randomHeaders returns up to 11 random headers. Some names are repeated.
 func randomHeaders(r *rand.Rand) []stompclient.Header {
 	var list []stompclient.Header
 	for range r.IntN(12) {
@@ -266,8 +272,9 @@ func randomHeaders(r *rand.Rand) []stompclient.Header {
 	return list
 }
 
-// known are names that mean something somewhere: to NATS, to other brokers, to HTTP, or to us in another spelling.
-var known = strings.Fields(`Nats-Rollup Nats-Msg-Id Nats-TTL Nats-Expected-Stream Nats-Expected-Last-Sequence Nats-Expected-Last-Msg-Id
+// specialHeaderNames lists names that have a meaning in NATS, in other brokers, in HTTP, or in natstomp when they are
+// spelled in another case.
+var specialHeaderNames = strings.Fields(`Nats-Rollup Nats-Msg-Id Nats-TTL Nats-Expected-Stream Nats-Expected-Last-Sequence Nats-Expected-Last-Msg-Id
 	Nats-Expected-Last-Subject-Sequence Nats-Schedule Nats-Schedule-Target Nats-Batch-Id Nats-Batch-Sequence Nats-Batch-Commit Nats-Incr
 	Nats-Marker-Reason Nats-Service-Error Nats-Service-Error-Code Nats-Sequence Nats-Time-Stamp Nats-Subject Nats-Stream Nats-Num-Pending
 	Nats-Pin-Id Nats-Stomp-Origin Nats-Request-Info Nats-Trace-Dest Nats- Stomp-Headers Status Description traceparent tracestate
@@ -277,26 +284,26 @@ var known = strings.Fields(`Nats-Rollup Nats-Msg-Id Nats-TTL Nats-Expected-Strea
 func randomName(r *rand.Rand) string {
 	switch r.IntN(6) {
 	case 0:
-		return known[r.IntN(len(known))]
-	case 1: // In another case.
-		octets := []byte(known[r.IntN(len(known))])
-		name := string(octets)
-		for i, c := range octets {
+		return specialHeaderNames[r.IntN(len(specialHeaderNames))]
+	case 1: // Change the case of random letters.
+		mixedCase := []byte(specialHeaderNames[r.IntN(len(specialHeaderNames))])
+		name := string(mixedCase)
+		for i, c := range mixedCase {
 			if r.IntN(2) == 0 && (c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z') {
-				octets[i] = c ^ 0x20
+				mixedCase[i] = c ^ 0x20
 			}
 		}
-		if slices.Contains(means, string(octets)) {
+		if slices.Contains(reservedHeaderNames, string(mixedCase)) {
 			return name
 		}
-		return string(octets)
+		return string(mixedCase)
 	default:
 		return "x" + randomText(r, 1+r.IntN(12))
 	}
 }
 
-// means are names that no application can use for its own.
-var means = []string{
+// reservedHeaderNames lists names that an application cannot use for its own data.
+var reservedHeaderNames = []string{
 	"content-length", "destination", "message-id", "subscription", "receipt", "redelivered", "x-seq", "x-error", "x-delay", "expires",
 	"transaction", "x-dedup-id", "correlation-id", "reply-to", "timeout",
 }
@@ -305,21 +312,21 @@ func randomValue(r *rand.Rand) string {
 	switch r.IntN(8) {
 	case 0:
 		return ""
-	case 1: // Words by which NATS acts.
+	case 1: // These values have a meaning in NATS headers.
 		words := []string{"100", "204", "404", "409", "423", "503", "all", "sub", "1s", "1", "@at 2020-01-01T00:00:00Z", "0", "-1", "STORE"}
 		return words[r.IntN(len(words))]
 	case 2:
 		return randomText(r, 200+r.IntN(2000))
 	case 3:
-		blanks := []string{" ", "\t", "\r", "\n", "\r\n", "\r\n\r\n", "  "}
-		return blanks[r.IntN(len(blanks))] + randomText(r, r.IntN(10)) + blanks[r.IntN(len(blanks))]
+		whitespace := []string{" ", "\t", "\r", "\n", "\r\n", "\r\n\r\n", "  "}
+		return whitespace[r.IntN(len(whitespace))] + randomText(r, r.IntN(10)) + whitespace[r.IntN(len(whitespace))]
 	default:
 		return randomText(r, 1+r.IntN(30))
 	}
 }
 
-// randomText is text of every kind but NUL: ASCII, control characters, what means something in an encoding, other
-// scripts, octets that are no UTF-8.
+// randomText returns n random characters other than NUL: ASCII letters, control characters, characters that are special
+// in some encoding, other Unicode characters, and bytes that are not valid UTF-8.
 func randomText(r *rand.Rand, n int) string {
 	var b strings.Builder
 	for range n {

@@ -13,8 +13,8 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestKeepAlive holds what DESIGN section 3 says of every socket: TCP's keep-alive runs on it, the first probe at most
-// 15 s away, whether it is a TCP connection or a WebSocket's (research FR-049, FR-141, FR-154: half-open peers are found).
+// TestKeepAlive checks that TCP keep-alive is enabled on TCP and WebSocket connections, with the first probe due within
+// 15 s, so that the server detects half-open connections. It covers the reports FR-049, FR-141 and FR-154.
 func TestKeepAlive(t *testing.T) {
 	srv := testserver.Start(t)
 	for name, address := range map[string]string{
@@ -33,18 +33,19 @@ func TestKeepAlive(t *testing.T) {
 		if _, err := c.Connect("1.2"); err != nil {
 			t.Fatal(err)
 		}
-		poll.Until(t, func() error { return keepsAlive(address) })
-		_ = c.Close() // Its end is not part of the test.
+		poll.Until(t, func() error { return checkKeepAliveTimer(address) })
+		_ = c.Close()
 	}
 }
 
-// keepsAlive looks for the server's end of a connection in the kernel's table: its timer is the keep-alive's.
-func keepsAlive(address string) error {
-	_, text, err := net.SplitHostPort(address)
+// checkKeepAliveTimer returns nil if /proc/net/tcp shows a connection to the listener at address whose keep-alive timer
+// expires within 15 s.
+func checkKeepAliveTimer(address string) error {
+	_, portText, err := net.SplitHostPort(address)
 	if err != nil {
 		return err
 	}
-	port, err := strconv.ParseUint(text, 10, 16)
+	port, err := strconv.ParseUint(portText, 10, 16)
 	if err != nil {
 		return err
 	}
@@ -52,22 +53,22 @@ func keepsAlive(address string) error {
 	if err != nil {
 		return err
 	}
-	const established, keepAliveTimer, ticks = "01", "02", 100 // ticks per second in this file
+	const established, keepAliveTimer, ticksPerSecond = "01", "02", 100
 	err = fmt.Errorf("no connection of port %d in the table", port)
 	for line := range strings.Lines(string(table)) {
-		fields := strings.Fields(line) // number, local, remote, state, queues, timer:when
+		fields := strings.Fields(line) // The columns are: number, local address, remote address, state, queues, timer:ticks.
 		if len(fields) < 6 || !strings.HasSuffix(fields[1], fmt.Sprintf(":%04X", port)) || fields[3] != established {
 			continue
 		}
-		kind, when, _ := strings.Cut(fields[5], ":")
-		left, parseErr := strconv.ParseUint(when, 16, 64)
+		kind, ticksHex, _ := strings.Cut(fields[5], ":")
+		ticksLeft, parseErr := strconv.ParseUint(ticksHex, 16, 64)
 		if parseErr != nil {
 			return parseErr
 		}
-		if kind == keepAliveTimer && left <= 15*ticks {
+		if kind == keepAliveTimer && ticksLeft <= 15*ticksPerSecond {
 			return nil
 		}
-		err = fmt.Errorf("timer %s in %d ticks, want that of the keep-alive in at most 15 s", kind, left)
+		err = fmt.Errorf("timer %s in %d ticks, want that of the keep-alive in at most 15 s", kind, ticksLeft)
 	}
 	return err
 }

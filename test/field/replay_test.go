@@ -21,62 +21,64 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// replayed are the destinations of the recordings.
+// The recorded clients use this queue and this topic.
 const (
-	replayedQueue  = "q.a"
-	replayedTopic  = "a"
-	replayedStream = "Q_q_a_"
+	replayedQueue        = "q.a"
+	replayedTopic        = "a"
+	replayedStreamPrefix = "Q_q_a_"
 )
 
-// waiting are the messages that stand in the queue before a client comes.
-var waiting = []string{"first", "second"}
+// initialMessages are the bodies of the messages that are in the queue when a client connects.
+var initialMessages = []string{"first", "second"}
 
-// TestReplayAgainstTheServer writes what each recorded client wrote to the running server: as it came, whole and octet
-// by octet (research FR-011). The answers are the same each time, and those that the client expects: CONNECTED in the version that it
-// asked for, a RECEIPT for each receipt in their order, an ERROR where it wrote what is none of its version, and at the
-// end all octets accounted for. What it did to the queue is what it asked for.
+// TestReplayAgainstTheServer replays each client recording against a running server three times: with the recorded
+// write boundaries, in as few writes as possible, and byte by byte. It covers the report FR-011.
+//
+// The responses must be the same each time: CONNECTED with the negotiated version, the requested RECEIPTs in order, and
+// an ERROR if the client sent a frame that is invalid in its version. The server must consume all input, and the queue
+// must reflect the client's SENDs and ACKs.
 func TestReplayAgainstTheServer(t *testing.T) {
 	srv := testserver.Start(t)
 	nc, js := natstest.Connect(t, srv.NATSURL)
 	c := rig.Connect(t, srv.TCPAddr)
-	c.SendWithReceipt("SEND", "destination", "/queue/"+replayedQueue) // Makes the queue.
-	queue := theStream(t, js, replayedStream)
-	all := streams(t)
-	if got, want := len(all), 69; got != want {
+	c.SendWithReceipt("SEND", "destination", "/queue/"+replayedQueue) // This creates the queue.
+	queue := findStream(t, js, replayedStreamPrefix)
+	recordings := loadRecordings(t)
+	if got, want := len(recordings), 69; got != want {
 		t.Errorf("got %d connections in the recordings, want %d", got, want)
 	}
-	refused := 0
-	for _, s := range all {
-		t.Run(s.name, func(t *testing.T) {
-			want := expect(t, s.octets())
-			if want.answers[len(want.answers)-1].command == "ERROR" {
-				refused++
+	rejectedCount := 0
+	for _, rec := range recordings {
+		t.Run(rec.name, func(t *testing.T) {
+			want := deriveExpectation(t, rec.allBytes())
+			if want.responses[len(want.responses)-1].command == "ERROR" {
+				rejectedCount++
 			}
-			for _, way := range []struct {
-				name string
-				cut  func([]piece) []piece
-			}{{"as recorded", asRecorded}, {"whole", inWholes}, {"octet by octet", singly}} {
+			for _, chunking := range []struct {
+				name    string
+				rechunk func([]chunk) []chunk
+			}{{"as recorded", keepChunks}, {"whole", mergeChunks}, {"byte by byte", splitIntoBytes}} {
 				if err := queue.Purge(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				for _, body := range waiting {
+				for _, body := range initialMessages {
 					if _, err := js.Publish(t.Context(), "stomp.queue."+replayedQueue, []byte(body)); err != nil {
 						t.Fatal(err)
 					}
 				}
 				r := &replay{t: t, srv: srv, nc: nc, want: want}
-				r.run(s, way.cut)
-				r.check(way.name, queue)
+				r.run(rec, chunking.rechunk)
+				r.check(chunking.name, queue)
 			}
 		})
 	}
-	if refused != 10 {
-		t.Errorf("got %d clients that deserve an ERROR, want 10", refused)
+	if rejectedCount != 10 {
+		t.Errorf("got %d clients that deserve an ERROR, want 10", rejectedCount)
 	}
 }
 
-// theStream finds the stream whose name begins so.
-func theStream(t *testing.T, js jetstream.JetStream, prefix string) jetstream.Stream {
+// findStream returns the JetStream stream whose name starts with prefix.
+func findStream(t *testing.T, js jetstream.JetStream, prefix string) jetstream.Stream {
 	t.Helper()
 	list := js.StreamNames(t.Context())
 	found := ""
@@ -92,53 +94,53 @@ func theStream(t *testing.T, js jetstream.JetStream, prefix string) jetstream.St
 	return s
 }
 
-// replay is one connection of the test.
+// replay sends one recording over one connection and collects the server's frames.
 type replay struct {
 	t    *testing.T
 	srv  *testserver.Server
 	nc   *nats.Conn
-	want expected
+	want expectation
 
-	mu       sync.Mutex
-	answers  []answer
-	messages []stompclient.Frame
-	end      error // how reading ended
+	mu        sync.Mutex
+	responses []response
+	messages  []stompclient.Frame
+	readErr   error // the error that stopped the read loop
 }
 
-// run writes the stream and reads until the server closes.
-func (r *replay) run(s *stream, cut func([]piece) []piece) {
-	conn := r.dial(s.pieces[0].kind)
+// run sends the recording, split into writes by rechunk, and reads until the server closes the connection.
+func (r *replay) run(rec *recording, rechunk func([]chunk) []chunk) {
+	conn := r.dial(rec.chunks[0].kind)
 	defer conn.Close()
-	ended := make(chan struct{})
+	readerDone := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(readerDone)
 		r.read(conn)
 	}()
-	onTopic := strings.Contains(string(s.octets()), "\ndestination:/topic/"+replayedTopic+"\n")
-	for _, part := range s.segments() {
-		if part.settles > 0 {
-			id, ok := r.message(part.settles, onTopic)
+	onTopic := strings.Contains(string(rec.allBytes()), "\ndestination:/topic/"+replayedTopic+"\n")
+	for _, part := range rec.splitAtAcks() {
+		if part.messageNumber > 0 {
+			id, ok := r.waitForMessage(part.messageNumber, onTopic)
 			if !ok {
-				break // The server has closed: what it said shows whether it may.
+				break // The server closed the connection. The check method decides whether that was correct.
 			}
-			part = part.settlingWith(id)
+			part = part.withMessageID(id)
 		}
-		for _, p := range cut(part.pieces) {
-			if err := conn.WriteKind(p.kind == "binary", p.octets); err != nil {
-				break // See above.
+		for _, c := range rechunk(part.chunks) {
+			if err := conn.WriteKind(c.kind == "binary", c.data); err != nil {
+				break // The server closed the connection, as above.
 			}
 		}
 	}
-	refused := r.want.answers[len(r.want.answers)-1].command == "ERROR"
-	if !r.want.disconnects && !refused {
-		// Ours, to see that nothing of the stream is left over.
-		r.want.answers = append(slices.Clip(r.want.answers), answer{"RECEIPT", "end of the stream"})
+	expectsError := r.want.responses[len(r.want.responses)-1].command == "ERROR"
+	if !r.want.disconnects && !expectsError {
+		// Append a DISCONNECT. Its receipt proves that the server has parsed the whole recording.
+		r.want.responses = append(slices.Clip(r.want.responses), response{"RECEIPT", "end of the stream"})
 		if err := conn.Write([]byte("DISCONNECT\nreceipt:end of the stream\n\n\x00")); err != nil {
 			r.t.Error(err)
 		}
 	}
 	select {
-	case <-ended:
+	case <-readerDone:
 	case <-time.After(poll.Timeout):
 		r.t.Fatal("the server did not close")
 	}
@@ -162,15 +164,15 @@ func (r *replay) read(conn *stompclient.Conn) {
 		r.mu.Lock()
 		switch {
 		case err != nil:
-			r.end = err
+			r.readErr = err
 		case f.Command == "MESSAGE":
 			r.messages = append(r.messages, f)
 		case f.Command == "CONNECTED":
-			r.answers = append(r.answers, answer{f.Command, f.Get("version")})
+			r.responses = append(r.responses, response{f.Command, f.Get("version")})
 		case f.Command == "RECEIPT":
-			r.answers = append(r.answers, answer{f.Command, f.Get("receipt-id")})
+			r.responses = append(r.responses, response{f.Command, f.Get("receipt-id")})
 		default:
-			r.answers = append(r.answers, answer{f.Command, f.Get("message")})
+			r.responses = append(r.responses, response{f.Command, f.Get("message")})
 		}
 		r.mu.Unlock()
 		if err != nil {
@@ -179,8 +181,9 @@ func (r *replay) read(conn *stompclient.Conn) {
 	}
 }
 
-// message waits for the nth message and returns its id; false: the connection ended. On a topic somebody must send it.
-func (r *replay) message(n int, onTopic bool) (id string, ok bool) {
+// waitForMessage waits for the nth message and returns its id, or false if the connection closed first. If onTopic is
+// set, it publishes to the topic until the message arrives.
+func (r *replay) waitForMessage(n int, onTopic bool) (id string, ok bool) {
 	r.t.Helper()
 	poll.Until(r.t, func() error {
 		r.mu.Lock()
@@ -188,33 +191,33 @@ func (r *replay) message(n int, onTopic bool) (id string, ok bool) {
 		if got >= n {
 			id = r.messages[n-1].Get("message-id")
 		}
-		answers, ended := fmt.Sprint(r.answers), r.end != nil
+		responses, closed := fmt.Sprint(r.responses), r.readErr != nil
 		r.mu.Unlock()
 		switch {
-		case id != "" || ended:
+		case id != "" || closed:
 			return nil
 		case onTopic:
-			return errors.Join(errors.New("no message yet"), r.nc.Publish(replayedTopic, []byte(waiting[0])))
+			return errors.Join(errors.New("no message yet"), r.nc.Publish(replayedTopic, []byte(initialMessages[0])))
 		}
-		return fmt.Errorf("got %d messages after %s, want the %dth", got, answers, n)
+		return fmt.Errorf("got %d messages after %s, want the %dth", got, responses, n)
 	})
 	return id, id != ""
 }
 
-// check compares what came with what the stream asked for, and what is in the queue with what it did.
-func (r *replay) check(way string, queue jetstream.Stream) {
+// check compares the received frames and the contents of the queue with the expectation.
+func (r *replay) check(chunking string, queue jetstream.Stream) {
 	r.t.Helper()
-	if !errors.Is(r.end, io.EOF) {
-		r.t.Errorf("%s: reading ended with %v, want the end of the connection", way, r.end)
+	if !errors.Is(r.readErr, io.EOF) {
+		r.t.Errorf("%s: reading ended with %v, want the end of the connection", chunking, r.readErr)
 	}
-	if !slices.Equal(r.answers, r.want.answers) {
-		r.t.Errorf("%s:\ngot  %v\nwant %v", way, r.answers, r.want.answers)
+	if !slices.Equal(r.responses, r.want.responses) {
+		r.t.Errorf("%s:\ngot  %v\nwant %v", chunking, r.responses, r.want.responses)
 	}
-	sent := append(slices.Clone(waiting), r.want.sent...)
+	sent := append(slices.Clone(initialMessages), r.want.sent...)
 	for i, f := range r.messages {
 		if body := string(f.Body); f.Get("destination") == "/queue/"+replayedQueue && (i >= len(sent) || body != sent[i]) ||
 			!slices.Contains(sent, body) {
-			r.t.Errorf("%s: message %d is %s, want one of %q, in their order on a queue", way, i, f, sent)
+			r.t.Errorf("%s: message %d is %s, want one of %q, in their order on a queue", chunking, i, f, sent)
 		}
 	}
 	onQueue := len(r.messages) > 0 && r.messages[0].Get("destination") == "/queue/"+replayedQueue
@@ -227,7 +230,7 @@ func (r *replay) check(way string, queue jetstream.Stream) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	if got, want := info.State.Msgs, uint64(len(sent)-r.want.acked); got != want {
-		r.t.Errorf("%s: %d messages left in the queue, want %d: %d sent, %d acknowledged", way, got, want, len(sent), r.want.acked)
+	if got, want := info.State.Msgs, uint64(len(sent)-r.want.ackCount); got != want {
+		r.t.Errorf("%s: %d messages left in the queue, want %d: %d sent, %d acknowledged", chunking, got, want, len(sent), r.want.ackCount)
 	}
 }

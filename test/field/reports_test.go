@@ -9,174 +9,308 @@ import (
 	"testing"
 )
 
-// report is a rule that recordings of real clients force on a server (Q), or a fault that users of another broker or
-// client reported (FR), with what holds it: conformance scripts by their names, Go tests as package and function. One
-// that does not apply to natstomp says why instead.
+// report is a problem seen with real STOMP software, with the tests that show how natstomp handles it. The ids are
+// defined by the list in this file, and tests cite them in their comments:
+//
+//   - Q1, Q2 and so on are quirks of client libraries, observed in recordings of their traffic.
+//   - FR-001, FR-003 and so on are field reports: bugs and requests that users filed for other brokers or clients. The
+//     comment on each entry names its source, usually a GitHub issue as owner/repository#number.
 type report struct {
-	id    string
+	id string
+	// tests is a space-separated list of conformance scripts ("group/name") and Go tests ("directory.TestName").
 	tests string
-	no    string
+	// notApplicable explains why a report has no tests.
+	notApplicable string
 }
 
 var reports = []report{
+	// Some clients put the message-id into the id header of an ACK, or send only message-id, even in STOMP 1.2.
 	{id: "Q1", tests: "ack/by-message-id client/perl-net-stomp client/php-extension client/stomp-php"},
+	// The stompit client crashes on an ERROR whose content-type is exactly text/plain.
 	{id: "Q2", tests: "error/shape reports/q02-error-content-type"},
+	// Many clients send CONNECT without a host header.
 	{id: "Q3", tests: "client/stomp-py connect/host-absent"},
+	// Many clients do not escape colons in header values.
 	{id: "Q4", tests: "frame/raw-colons client/gozirra client/php-extension"},
+	// Some clients write an unescaped line feed in a header value, which produces a line without a colon.
 	{id: "Q5", tests: "frame/header-without-colon client/raw-line-feed"},
+	// Some clients do not escape backslashes, which produces undefined escape sequences.
 	{id: "Q6", tests: "client/backslash"},
+	// The webstomp client offers the oldest WebSocket subprotocol first, so the server must pick the highest.
 	{id: "Q7", tests: "test/field.TestReportSubprotocols"},
+	// Chromium closes the WebSocket unless the server selects exactly one of the offered subprotocols.
 	{id: "Q8", tests: "test/field.TestReportSubprotocols"},
+	// Some clients write a frame in many small pieces.
 	{id: "Q9", tests: "frame/octet-by-octet client/ruby-stomp client/stompit"},
+	// Many clients write several frames at once.
 	{id: "Q10", tests: "frame/many-in-one-write"},
+	// The stompit client writes a line ending after every frame.
 	{id: "Q11", tests: "client/stompit"},
+	// The stompjs client mixes text and binary WebSocket messages on one connection.
 	{id: "Q12", tests: "test/field.TestReportMessages"},
+	// The Ruby client sends content-length:0 and content-type on frames without a body.
 	{id: "Q13", tests: "connect/empty-body-headers client/ruby-stomp"},
+	// The syslog-ng client uses the same receipt id for every SEND.
 	{id: "Q14", tests: "receipt/same-id client/syslog-ng"},
+	// The gozirra client uses the same id for every subscription.
 	{id: "Q15", tests: "subscribe/duplicate-id client/gozirra"},
+	// Many clients send DISCONNECT without a receipt header and close the socket immediately.
 	{id: "Q16", tests: "ack/then-disconnect frame/end-between-frames client/perl-net-stomp"},
+	// Some clients reconnect immediately after an ERROR and repeat the rejected frame.
 	{id: "Q17", tests: "reports/q17-comes-back test/field.TestReportClientThatComesBack"},
+	// Some clients keep sending frames after their CONNECT was rejected.
 	{id: "Q18", tests: "client/refused-goes-on"},
+	// Clients disconnect if the server's heart-beats are later than the negotiated interval.
 	{id: "Q19", tests: "reports/fr-039-server-beats"},
+	// The go-stomp client cannot ack a MESSAGE that has no ack header.
 	{id: "Q20", tests: "ack/header-in-client-modes client/go-stomp"},
+	// The stomper client sends DISCONNECT without the blank line before the NUL.
 	{id: "Q21", tests: "frame/no-blank-line"},
+	// Some clients show only the body of an ERROR, and others only its message header.
 	{id: "Q22", tests: "error/shape reports/q02-error-content-type"},
 
-	// codec
+	// The following reports are about frame parsing.
+
+	// An ACK was ignored because the client had copied content-length from the MESSAGE (rabbitmq/rabbitmq-stomp#18).
 	{id: "FR-001", tests: "frame/content-length-on-bodyless reports/fr-001-copied-length"},
+	// A body was cut at its first NUL although content-length was larger (pcan/node-stomp-protocol#5).
 	{id: "FR-003", tests: "frame/body-with-nul reports/fr-003-nul-in-body"},
+	// Gzip bodies arrived truncated at a NUL (stomp-php/stomp-php#53).
 	{id: "FR-005", tests: "frame/body-all-octets reports/fr-005-gzip-body"},
+	// Line feeds between frames broke the connection (mozes/stompest#2).
 	{id: "FR-006", tests: "frame/eols-between reports/fr-006-line-feeds-behind"},
+	// The presence of content-length changed the type of the message (easternbloc/node-stomp-client#66).
 	{id: "FR-008", tests: "frame/body-to-nul reports/fr-008-no-length"},
+	// Clients counted the final NUL in content-length (stomp/stomp-spec#83).
 	{id: "FR-009", tests: "frame/content-length-counts-nul frame/content-length-too-small reports/fr-009-length-with-nul"},
+	// A body without content-length was rejected if it was split over two packets (netty/netty#4248).
 	{id: "FR-011", tests: "frame/cut-anywhere test/field.TestReplayAgainstTheServer"},
+	// A body was cut at its first blank line (benjaminws/stomp-js#14).
 	{id: "FR-013", tests: "frame/body-to-nul reports/fr-013-blank-lines"},
+	// A line feed in a body was mistaken for a heart-beat if it arrived alone (jasonrbriggs/stomp.py#94).
 	{id: "FR-015", tests: "reports/fr-015-lone-line-feed"},
+	// A server mishandled CRLF and escapes, which must not be decoded in CONNECT (emqx/emqx#18504).
 	{id: "FR-017", tests: "connect/crlf connect/not-unescaped reports/fr-017-connect-as-it-is"},
+	// ACKs failed because the server's message ids contained colons (eclipse-ee4j/openmq#1522).
 	{id: "FR-018", tests: "reports/fr-018-ids-with-colons"},
+	// An unescaped colon in a header value closed the connection (rabbitmq/rabbitmq-stomp#3).
 	{id: "FR-020", tests: "frame/raw-colons reports/fr-020-raw-colon-in-selector"},
+	// Receivers that do not unescape headers got broken URLs (openSUSE/libzypp#584).
 	{id: "FR-021", tests: "reports/fr-021-urls"},
+	// A client dropped messages because a colon in the subscription id came back escaped (stomp-js/stomp-websocket#16).
 	{id: "FR-022", tests: "escape/subscription-id"},
+	// A STOMP 1.2 client never escaped backslashes or colons (JSteunou/webstomp-client#80).
 	{id: "FR-024", tests: "escape/undefined client/backslash"},
+	// A size limit was not reset between frames, so that eventually every frame failed (vert-x3/vertx-stomp#19).
 	{id: "FR-025", tests: "reports/fr-025-limits-per-frame"},
 
-	// negotiation
+	// The following reports are about version negotiation.
+
+	// A valid login was rejected because of its host header (stomp-php/stomp-php#105).
 	{id: "FR-030", tests: "connect/host-any"},
+	// A client blocked forever because the connection stayed open after a rejected CONNECT (DaveSenn/Stomp.Net#5).
 	{id: "FR-032", tests: "reports/fr-032-closed-after-refusal"},
+	// A client started to send a host header after an upgrade, and brokers rejected it
+	// (spring-projects/spring-framework#36907).
 	{id: "FR-034", tests: "connect/host-any connect/host-absent reports/fr-034-host-or-none"},
+	// A broker ignored the STOMP command (spring-projects/spring-framework#22722).
 	{id: "FR-035", tests: "connect/stomp-command reports/fr-035-stomp-command"},
+	// Users did not know that their client speaks STOMP 1.0 by default (stompgem/stomp#94).
 	{id: "FR-037", tests: "connect/version-absent reports/fr-037-no-version"},
 
-	// heart-beats
+	// The following reports are about heart-beats.
+
+	// Browsers slow down the timers of hidden tabs, which delays heart-beats (stomp-js/stompjs#335).
 	{id: "FR-038", tests: "reports/fr-038-slow-timers"},
+	// A server sent no heart-beats and disconnected slightly late clients (emqx/emqx#12911).
 	{id: "FR-039", tests: "reports/fr-039-late-beats reports/fr-039-server-beats"},
+	// A broker disconnected a client whose heart-beats came exactly at the interval (jjeffery/stomp#11).
 	{id: "FR-041", tests: "reports/fr-039-late-beats"},
+	// Network delay pushed heart-beats past the interval and caused disconnects (mokshaproject/moksha#64).
 	{id: "FR-043", tests: "reports/fr-039-late-beats"},
+	// The heart-beat timer kept running after the connection had closed (apache/artemis#979).
 	{id: "FR-044", tests: "test/field.TestReportHeartbeatsEndWithTheirConnection"},
+	// A client without heart-beats was disconnected after 60 s of inactivity (rucio/rucio#8653).
 	{id: "FR-046", tests: "heartbeat/not-asked"},
+	// A broken network connection went unnoticed for a long time (stomp-js/stompjs#247).
 	{id: "FR-049", tests: "heartbeat/dead-client-returns reports/fr-049-half-open"},
-	{id: "FR-050", no: "heart-beat:0,0 asks for silence, and a WebSocket has no pings here: a balancer that cuts idle connections is met by the client's heart-beats"},
+	// A load balancer closed the idle connections of a client without heart-beats
+	// (NaikSoftware/StompProtocolAndroid#18).
+	{id: "FR-050", notApplicable: "natstomp sends no WebSocket pings; a client behind such a load balancer must enable heart-beats"},
+	// A connection could close while heart-beats were being set up (rabbitmq/rabbitmq-server#15607).
 	{id: "FR-054", tests: "connect/abandoned test/field.TestReportHeartbeatsEndWithTheirConnection"},
+	// Heart-beat timers outlived the connection, and frames did not count as activity (hozn/coilmq#36).
 	{id: "FR-056", tests: "heartbeat/frames-count test/field.TestReportHeartbeatsEndWithTheirConnection"},
 
-	// ack
+	// The following reports are about acknowledgements.
+
+	// One consumer received all messages because there was no prefetch limit (dejanb/stomp-php#9).
 	{id: "FR-058", tests: "subscribe/prefetch-count subscribe/prefetch-size reports/fr-058-fair-share reports/fr-058-default-is-finite"},
+	// ACKs were lost if an UNSUBSCRIBE followed immediately (gmallard/stompngo#25).
 	{id: "FR-060", tests: "ack/then-unsubscribe reports/fr-060-ack-then-unsubscribe"},
+	// An UNSUBSCRIBE with the wrong id silently left the subscription active (JSteunou/webstomp-client#79).
 	{id: "FR-063", tests: "unsubscribe/unknown-id reports/fr-063-wrong-unsubscribe"},
+	// A quick UNSUBSCRIBE and SUBSCRIBE caused duplicate messages (spring-projects/spring-framework#23104).
 	{id: "FR-064", tests: "subscribe/id-again reports/fr-064-subscribe-again"},
+	// A client was disconnected without a reason whenever it sent an ACK (kuraydev/StompClientLib#21).
 	{id: "FR-066", tests: "ack/by-message-id reports/fr-066-either-ack test/field.TestReportCloseReason"},
 
-	// redelivery
+	// The following reports are about redelivery.
+
+	// NACK behaved like ACK (jasonrbriggs/stomp.py#315).
 	{id: "FR-067", tests: "nack/redelivers nack/individual"},
+	// Redelivery settings in SUBSCRIBE headers were silently ignored (stomp-js/stompjs#635).
 	{id: "FR-068", tests: "later/maximum-redeliveries"},
+	// Users asked for a header that marks redelivered messages (rabbitmq/rabbitmq-stomp#21).
 	{id: "FR-069", tests: "nack/redelivers"},
+	// Users asked for a header with the number of deliveries (rabbitmq/rabbitmq-server#2569).
 	{id: "FR-070", tests: "nack/redelivers"},
+	// Messages were lost when a client closed without UNSUBSCRIBE (hornetq/hornetq#1148).
 	{id: "FR-071", tests: "return/drop reports/fr-071-closed-without-unsubscribe"},
+	// Redeliveries came late under heavy load (nats-io/nats-server#2898).
 	{id: "FR-074", tests: "ack/late"},
+	// A message was dropped because it reused the id of an already acked message (nats-io/nats-server#2921).
 	{id: "FR-075", tests: "queue/same-message-id reports/fr-075-same-id-consumed"},
+	// A work queue delivered duplicates after a restart (nats-io/nats-server#3758).
 	{id: "FR-076", tests: "lifecycle/kill"},
+	// The number of pending messages never fell to zero after a consumer died (nats-io/nats-server#6093).
 	{id: "FR-077", tests: "reports/fr-071-closed-without-unsubscribe test/field.TestReportPendingFallsToZero"},
 
-	// destinations
+	// The following reports are about destinations.
+
+	// A SUBSCRIBE with an empty destination got no ERROR (apache/activemq#334).
 	{id: "FR-081", tests: "subscribe/empty-destination"},
+	// Publishing failed because no stream existed for the subject (nats-io/nats.java#708).
 	{id: "FR-082", tests: "queue/stored-first reports/fr-082-queue-made-by-send"},
+	// Names with spaces were rejected without an explanation (nats-io/nats-server#4836).
 	{id: "FR-083", tests: "destination/blanks"},
+	// Dots in names collided with the NATS token separator (nats-io/nats-server#4243).
 	{id: "FR-084", tests: "topic/spelling-dots reports/fr-084-dot-and-slash"},
+	// Bridges published to names that contain wildcards (vogler75/monster-mq#144).
 	{id: "FR-086", tests: "destination/wildcard-send reports/fr-086-names-with-wildcards"},
+	// A broker rejected destinations with more than two segments (spring-guides/gs-messaging-stomp-websocket#35).
 	{id: "FR-089", tests: "topic/deep-channel reports/fr-089-three-segments"},
+	// A user could neither see nor subscribe to the replies on a /temp-queue (stomp-js/ng2-stompjs#85).
 	{id: "FR-090", tests: "temp/queue temp/subscribed-under-its-name"},
+	// Users wanted to choose the name of the reply queue (rabbitmq/rabbitmq-stomp#135).
 	{id: "FR-091", tests: "reply/subscribe reports/fr-091-named-replies"},
+	// A second process with the same durable name failed and retried forever (stompgem/stomp#101).
 	{id: "FR-094", tests: "durable/shared reports/fr-094-durable-twice"},
+	// A durable subscription could not be deleted (apache/artemis#653).
 	{id: "FR-096", tests: "durable/plain-unsubscribe durable/delete reports/fr-096-delete-durable"},
+	// A selector matched either no message or all messages (gdaws/stompit#94).
 	{id: "FR-097", tests: "selector/refused reports/fr-097-selector"},
+	// The priority header had no effect (gdaws/stompit#118).
 	{id: "FR-099", tests: "queue/passing-headers"},
+	// Users of a public feed rely on client-id and activemq.subscriptionName (wiki.openraildata.com).
 	{id: "FR-101", tests: "durable/by-client-id durable/activemq-name reports/fr-101-feed-user"},
 
-	// auth
+	// The following reports are about authentication and authorization.
+
+	// The connection stayed open after an ERROR, so the client never retried (spring-projects/spring-framework#23039).
 	{id: "FR-103", tests: "reports/fr-103-refused-login test/identity.TestReportExpiredTokenInALoop"},
+	// One denied subscription closed all other subscriptions of the connection (stomp-js/stompjs#435).
 	{id: "FR-104", tests: "test/identity.TestReportDeniedSubscription"},
+	// A token could not be renewed on an open connection (stomp-js/stompjs#560).
 	{id: "FR-106", tests: "test/identity.TestExpiry test/identity.TestRefresh"},
+	// A browser that kept reconnecting with an expired token flooded the log (Talent-Catalog/talentcatalog#3128).
 	{id: "FR-107", tests: "test/identity.TestDamping test/identity.TestReportExpiredTokenInALoop"},
+	// It was unclear which token algorithms are rejected by default (golang-jwt/jwt#392).
 	{id: "FR-108", tests: "connector/auth.TestFR108OneTextForAll"},
+	// An aud claim in list form bypassed the audience check (CVE-2020-26160) (shellhub-io/shellhub#1157).
 	{id: "FR-109", tests: "connector/auth.TestFR109AudienceAsList"},
+	// Key rotation at the issuer locked users out until the next refresh (openfga/openfga#3099).
 	{id: "FR-111", tests: "connector/auth.TestJ19Rotation test/identity.TestJ5UnknownKid"},
+	// A policy reload blocked all permission checks for 3 s (apache/casbin#1109).
 	{id: "FR-114", tests: "authz.TestNoDecisionWaitsForALoad"},
+	// A rule also matched longer paths with the same prefix (apache/casbin#199).
 	{id: "FR-117", tests: "authz.TestChannels"},
+	// A wildcard in the middle of a rule matched the whole rest of the path (argoproj/argo-cd#3966).
 	{id: "FR-119", tests: "authz.TestChannels"},
+	// Users asked how to reload a policy on many instances (apache/casbin#40).
 	{id: "FR-121", tests: "authz.TestFileChanges test/cluster.TestPolicyPush"},
+	// A public feed asks its clients to limit connections and not to retry failed logins (wiki.openraildata.com).
 	{id: "FR-122", tests: "limits/subscriptions-default connector/auth.TestFR122RefusedInALoop test/identity.TestDamping test/identity.TestReportConnectionsOfAUser"},
 
-	// TLS
+	// The following reports are about TLS.
+
+	// Users wanted the client certificate to provide the identity (apache/artemis#622).
 	{id: "FR-123", tests: "connector/auth.TestT4CertificateIdentity test/identity.TestClientCertificate"},
+	// Users asked for mutual TLS (stomp/stomp-spec#40).
 	{id: "FR-124", tests: "connector/internal/listen.TestClientCertificates test/interop.TestReportCertificatesOfClients cmd/natstomp.TestDocumentedCommands"},
 
-	// WebSocket
+	// The following reports are about WebSocket.
+
+	// Chrome rejected the WebSocket because the server selected no subprotocol (rabbitmq/rabbitmq-web-stomp#53).
 	{id: "FR-125", tests: "test/field.TestReportSubprotocols"},
+	// The handshake failed on a subprotocol that the server did not know (hornetq/hornetq#661).
 	{id: "FR-126", tests: "test/field.TestReportSubprotocols"},
+	// A React Native app offered invalid subprotocols and could not connect (stomp-js/stompjs#633).
 	{id: "FR-129", tests: "test/field.TestReportSubprotocols"},
+	// React Native drops the NUL at the end of text messages, so the server waited forever (stomp-js/stompjs#55).
 	{id: "FR-130", tests: "reports/fr-130-no-nul test/field.TestReportMessages"},
+	// A client could not read a frame that was split over several WebSocket messages (jmesnil/stomp-websocket#55).
 	{id: "FR-131", tests: "test/field.TestReportMessages"},
 
-	// limits
+	// The following reports are about limits.
+
+	// A server buffered input without limit until a NUL arrived, even before login (traffic-hunter/titan#128).
 	{id: "FR-134", tests: "connect/endless-command connect/endless-header reports/fr-134-no-nul test/soak.TestStatedLengths"},
+	// A body of 136 KB was rejected because the default limit was 64 KiB (TencentBlueKing/bk-repo#2829).
 	{id: "FR-135", tests: "frame/content-length-above-limit limits/body reports/fr-135-large-body"},
+	// A large OAuth token exceeded the frame limit of the handshake (rabbitmq/rabbitmq-server#13535).
 	{id: "FR-137", tests: "connect/passcode-long connect/passcode-too-long limits/passcode test/identity.TestReportLargeToken"},
+	// Users asked for limits on frame size, header count and header length (rabbitmq/rabbitmq-server#2567).
 	{id: "FR-138", tests: "limits/headers limits/headers-default limits/header-line limits/header-line-default reports/fr-138-many-headers"},
+	// The frame size limit also has to apply before login (rabbitmq/rabbitmq-server#17116).
 	{id: "FR-139", tests: "connect/frame-too-long limits/frame-before-connect reports/fr-139-before-connect"},
 
-	// slow consumer
+	// The following reports are about slow consumers.
+
+	// A dead consumer with an open socket kept taking half of a queue's messages (node-red/node-red-nodes#143).
 	{id: "FR-141", tests: "heartbeat/dead-client-returns reports/fr-141-dead-consumer test/field.TestKeepAlive"},
+	// A consumer stalled when its unacked messages reached the limit (nats-io/nats-server#4112).
 	{id: "FR-142", tests: "limits/unacked subscribe/prefetch-refill reports/fr-142-at-the-cap test/field.TestReportConsumerAtItsCap"},
+	// Delivery to a slow consumer stopped without an error (nats-io/nats-server#2488).
 	{id: "FR-143", tests: "test/field.TestReportSlowSubscriber test/soak.TestSlowTopicReader test/soak.TestSlowQueueReader test/soak.TestReplay"},
+	// Users asked for a bounded backlog and counters per slow consumer (traffic-hunter/titan#129).
 	{id: "FR-145", tests: "limits/slow-consumer-close limits/slow-consumer-drop test/field.TestReportSlowSubscriber test/soak.TestSlowTopicReader"},
+	// Clients blocked in send because the broker had stopped reading (DIRACGrid/DIRAC#7851).
 	{id: "FR-149", tests: "test/cluster.TestPublishTimeout test/cluster.TestSessionOverAnOutage"},
 
-	// memory
+	// The following reports are about memory use.
+
+	// Unthrottled publishers filled gigabytes of buffers within a minute (rabbitmq/rabbitmq-web-stomp#58).
 	{id: "FR-153", tests: "test/soak.TestMemoryLimit"},
+	// Dead connections held memory for months without TCP keep-alive (rabbitmq/rabbitmq-stomp#124).
 	{id: "FR-154", tests: "test/field.TestKeepAlive connector.TestKeepAliveBelowEverything"},
+	// Memory leaked as thousands of clients connected and disconnected (spring-projects/spring-boot#5810).
 	{id: "FR-155", tests: "test/soak.TestChurn test/soak.TestChurnGoroutines test/soak.TestReportRoundsOfClients"},
 
-	// reconnect
+	// The following reports are about reconnecting.
+
+	// A client waited two minutes for the server to close after DISCONNECT (node-red/node-red-nodes#112).
 	{id: "FR-156", tests: "disconnect/without-receipt reports/fr-156-close-at-once"},
+	// A client sent CONNECT again on an open connection and looped (kookster/activemessaging#36).
 	{id: "FR-157", tests: "connect/second-connect connect/second-stomp reports/fr-157-connect-again"},
 }
 
-// TestReportsAreHeld asserts that each report has a test that is there and names it, and that no script or test names a
-// report that is not in the list.
-func TestReportsAreHeld(t *testing.T) {
+// TestEveryReportHasTests checks that the tests listed for each report exist and mention its id in their comment, and
+// that every script in the conformance group "reports" is listed.
+func TestEveryReportHasTests(t *testing.T) {
 	seen := map[string]bool{}
 	for _, r := range reports {
 		if seen[r.id] {
 			t.Errorf("%s is in the list twice", r.id)
 		}
 		seen[r.id] = true
-		if (r.tests == "") == (r.no == "") {
+		if (r.tests == "") == (r.notApplicable == "") {
 			t.Errorf("%s: want tests, or else a reason", r.id)
 		}
 		for _, test := range strings.Fields(r.tests) {
-			text, err := textOf(test)
-			if err == nil && !names(text, r.id) {
-				err = fmt.Errorf("%s does not name it", test)
+			text, err := readTestComment(test)
+			if err == nil && !mentionsID(text, r.id) {
+				err = fmt.Errorf("%s does not mention the id in its comment", test)
 			}
 			if err != nil {
 				t.Errorf("%s: %v", r.id, err)
@@ -190,15 +324,16 @@ func TestReportsAreHeld(t *testing.T) {
 	for _, s := range scripts {
 		name := "reports/" + strings.TrimSuffix(s.Name(), ".txt")
 		if !slices.ContainsFunc(reports, func(r report) bool { return slices.Contains(strings.Fields(r.tests), name) }) {
-			t.Errorf("%s is in no report", name)
+			t.Errorf("%s is not listed for any report", name)
 		}
 	}
 }
 
-// textOf returns the comment of a conformance script, or of a Go test, with its name.
-func textOf(test string) (string, error) {
+// readTestComment returns the leading comment of a conformance script ("group/name") or of a Go test
+// ("directory.TestName"). It returns an error if the test does not exist.
+func readTestComment(test string) (string, error) {
 	if dir, function, ok := strings.Cut(test, ".Test"); ok {
-		return commentOf(dir, "Test"+function)
+		return readGoTestComment(dir, "Test"+function)
 	}
 	text, err := os.ReadFile(path.Join("../conformance/testdata", test+".txt"))
 	if err != nil {
@@ -208,7 +343,7 @@ func textOf(test string) (string, error) {
 	return comment, nil
 }
 
-func commentOf(dir, function string) (string, error) {
+func readGoTestComment(dir, function string) (string, error) {
 	files, err := os.ReadDir(path.Join("../..", dir))
 	if err != nil {
 		return "", err
@@ -230,8 +365,8 @@ func commentOf(dir, function string) (string, error) {
 	return "", fmt.Errorf("no test %s in %s", function, dir)
 }
 
-// names says whether the text has the id as a whole word.
-func names(text, id string) bool {
+// mentionsID reports whether text contains id without a digit after it, so that Q1 does not match Q17.
+func mentionsID(text, id string) bool {
 	for rest := text; ; {
 		_, after, ok := strings.Cut(rest, id)
 		if !ok {

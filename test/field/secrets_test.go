@@ -11,7 +11,8 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestNoSecretIsShown runs the program with secrets in all places that take one, at debug, with a NATS that is away.
+// TestNoSecretIsShown checks that secrets from the configuration file do not appear in the debug log, the output of the
+// configuration commands or the admin API, even when the connection to NATS fails.
 func TestNoSecretIsShown(t *testing.T) {
 	t.Parallel()
 	const secret = "canary-0123456789abcdef0123456789abcdef"
@@ -36,21 +37,21 @@ func TestNoSecretIsShown(t *testing.T) {
 			if f, err := c.Connect("1.2", "passcode", secret); err == nil {
 				t.Errorf("got %s", f)
 			}
-			shown := map[string]string{"log": srv.Log()}
+			outputs := map[string]string{"log": srv.Log()}
 			for _, command := range [][]string{{"config", "show"}, {"check-config"}} {
 				out, err := srv.Command(append(command, "--config", file)...)
 				if err != nil {
 					t.Errorf("%v: %v\n%s", command, err, out)
 				}
-				shown[strings.Join(command, " ")] = out
+				outputs[strings.Join(command, " ")] = out
 			}
 			for _, path := range []string{"/metrics", "/readyz", "/api/stomp/connections"} {
-				shown[path] = rig.HTTPGet(t, "http://"+srv.AdminAddr+path)
+				outputs[path] = rig.HTTPGet(t, "http://"+srv.AdminAddr+path)
 			}
-			shown["log"] = srv.Log()
-			for where, text := range shown {
+			outputs["log"] = srv.Log()
+			for source, text := range outputs {
 				if strings.Contains(text, "canary-0123") || strings.Contains(text, secret[len(secret)-12:]) {
-					t.Errorf("%s shows the secret:\n%s", where, text)
+					t.Errorf("%s shows the secret:\n%s", source, text)
 				}
 			}
 		})

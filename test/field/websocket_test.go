@@ -17,24 +17,24 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// socket is a WebSocket of the test.
-type socket struct {
+// wsClient is a WebSocket client that controls the type and the boundaries of its messages.
+type wsClient struct {
 	*websocket.Conn
 	t *testing.T
 }
 
-func dialSocket(t *testing.T, srv *testserver.Server, subprotocols ...string) socket {
+func dialWebSocket(t *testing.T, srv *testserver.Server, subprotocols ...string) wsClient {
 	t.Helper()
 	ws, _, err := websocket.Dial(t.Context(), srv.WebSocketURL, &websocket.DialOptions{Subprotocols: subprotocols})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = ws.CloseNow() }) // It may be closed already.
+	t.Cleanup(func() { _ = ws.CloseNow() }) // The connection may already be closed.
 	ws.SetReadLimit(-1)
-	return socket{ws, t}
+	return wsClient{ws, t}
 }
 
-func (s socket) text(messages ...string) {
+func (s wsClient) sendText(messages ...string) {
 	s.t.Helper()
 	for _, m := range messages {
 		if err := s.Write(s.t.Context(), websocket.MessageText, []byte(m)); err != nil {
@@ -43,7 +43,7 @@ func (s socket) text(messages ...string) {
 	}
 }
 
-func (s socket) binary(messages ...string) {
+func (s wsClient) sendBinary(messages ...string) {
 	s.t.Helper()
 	for _, m := range messages {
 		if err := s.Write(s.t.Context(), websocket.MessageBinary, []byte(m)); err != nil {
@@ -52,23 +52,24 @@ func (s socket) binary(messages ...string) {
 	}
 }
 
-// next reads one message, which must be one frame that begins so.
-func (s socket) next(kind websocket.MessageType, begin string) string {
+// expectFrame reads one message and checks that it has the given type and is a complete frame that starts with prefix.
+func (s wsClient) expectFrame(kind websocket.MessageType, prefix string) string {
 	s.t.Helper()
 	got, message, err := s.Read(s.t.Context())
-	if err != nil || got != kind || !strings.HasPrefix(string(message), begin) || !bytes.HasSuffix(message, []byte("\x00\n")) {
-		s.t.Fatalf("got %s %.200q, %v, want one whole frame that begins with %q", got, message, err, begin)
+	if err != nil || got != kind || !strings.HasPrefix(string(message), prefix) || !bytes.HasSuffix(message, []byte("\x00\n")) {
+		s.t.Fatalf("got %s %.200q, %v, want one whole frame that begins with %q", got, message, err, prefix)
 	}
 	return string(message)
 }
 
-// TestReportSubprotocols holds Q7, Q8, FR-125, FR-126 and FR-129: of the names that are offered, in whatever order and
-// among whatever others, exactly the highest of ours is echoed, and none where none is ours; the session opens in all cases.
+// TestReportSubprotocols checks that the server selects the highest STOMP subprotocol offered, in any order and among
+// unknown names, and that the handshake also succeeds if no STOMP subprotocol is offered. It covers the reports Q7, Q8,
+// FR-125, FR-126 and FR-129.
 func TestReportSubprotocols(t *testing.T) {
 	srv := testserver.Start(t)
 	for _, tt := range []struct {
 		report  string
-		offered []string // header lines
+		offered []string // one element per Sec-WebSocket-Protocol header line
 		want    []string
 	}{
 		{"Q7", []string{"v10.stomp, v11.stomp, v12.stomp"}, []string{"v12.stomp"}},
@@ -80,42 +81,42 @@ func TestReportSubprotocols(t *testing.T) {
 		{"FR-129", []string{"wss, ws, https, http"}, nil},
 		{"Q8", nil, nil},
 	} {
-		conn, resp := upgrade(t, srv, tt.offered)
+		conn, resp := handshake(t, srv, tt.offered)
 		if got := resp.Header.Values("Sec-WebSocket-Protocol"); !slices.Equal(got, tt.want) {
 			t.Errorf("%s: offered %q: got %q, want %q", tt.report, tt.offered, got, tt.want)
 		}
 		if got := resp.Header.Values("Sec-WebSocket-Extensions"); len(got) > 0 {
 			t.Errorf("%s: got the extensions %q, want none", tt.report, got)
 		}
-		_ = conn.Close() // Its end is not part of the test.
+		_ = conn.Close()
 	}
-	// What was echoed does not bind the version (Q7): accept-version does.
+	// The accept-version header decides the STOMP version, not the subprotocol (Q7).
 	for offered, version := range map[string]string{"v10.stomp": "1.2", "v12.stomp": "1.0", "": "1.1"} {
-		ws := dialSocket(t, srv, strings.Fields(offered)...)
-		ws.text("CONNECT\naccept-version:" + version + "\n\n\x00")
-		if got := ws.next(websocket.MessageText, "CONNECTED\n"); !strings.Contains(got, "\nversion:"+version+"\n") {
+		ws := dialWebSocket(t, srv, strings.Fields(offered)...)
+		ws.sendText("CONNECT\naccept-version:" + version + "\n\n\x00")
+		if got := ws.expectFrame(websocket.MessageText, "CONNECTED\n"); !strings.Contains(got, "\nversion:"+version+"\n") {
 			t.Errorf("offered %q: got %q, want version %s", offered, got, version)
 		}
 	}
 }
 
-// upgrade makes a handshake with those Sec-WebSocket-Protocol lines.
-func upgrade(t *testing.T, srv *testserver.Server, offered []string) (net.Conn, *http.Response) {
+// handshake performs a WebSocket handshake with one Sec-WebSocket-Protocol line for each element of offered.
+func handshake(t *testing.T, srv *testserver.Server, offered []string) (net.Conn, *http.Response) {
 	t.Helper()
-	at, err := url.Parse(srv.WebSocketURL)
+	endpoint, err := url.Parse(srv.WebSocketURL)
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn, err := net.Dial("tcp", at.Host)
+	conn, err := net.Dial("tcp", endpoint.Host)
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := "GET " + at.Path + " HTTP/1.1\r\nHost: " + at.Host + "\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n" +
+	request := "GET " + endpoint.Path + " HTTP/1.1\r\nHost: " + endpoint.Host + "\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n" +
 		"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Extensions: permessage-deflate\r\n"
 	for _, line := range offered {
-		text += "Sec-WebSocket-Protocol: " + line + "\r\n"
+		request += "Sec-WebSocket-Protocol: " + line + "\r\n"
 	}
-	if _, err := conn.Write([]byte(text + "\r\n")); err != nil {
+	if _, err := conn.Write([]byte(request + "\r\n")); err != nil {
 		t.Fatal(err)
 	}
 	if err := conn.SetReadDeadline(time.Now().Add(poll.Timeout)); err != nil {
@@ -125,58 +126,58 @@ func upgrade(t *testing.T, srv *testserver.Server, offered []string) (net.Conn, 
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = resp.Body.Close() // It has none.
+	_ = resp.Body.Close() // The response has no body.
 	if resp.StatusCode != http.StatusSwitchingProtocols {
 		t.Fatalf("offered %q: got %s, want an open WebSocket", offered, resp.Status)
 	}
 	return conn, resp
 }
 
-// TestReportMessages holds Q12, FR-130 and FR-131: text and binary messages may alternate on one connection; a frame may
-// come in any number of messages and a message may hold any number of frames; what goes out is one frame per message,
-// however large, as text where it is UTF-8 and as binary where it is not.
-func TestReportMessages(t *testing.T) {
+// TestReportWebSocketMessages checks that a client may mix text and binary messages, split a frame over several
+// messages, and put several frames into one message. The server sends each frame as one message, which is text if the
+// frame is valid UTF-8 and binary otherwise. It covers the reports Q12, FR-130 and FR-131.
+func TestReportWebSocketMessages(t *testing.T) {
 	srv := testserver.Start(t)
-	ws := dialSocket(t, srv, "v12.stomp")
-	// FR-130: who cannot end a text message with a NUL sends binary ones.
-	ws.binary("CONNECT\naccept-version:1.2\n\n\x00")
-	ws.next(websocket.MessageText, "CONNECTED\n")
-	ws.text("SUBSCRIBE\nid:1\ndestination:/topic/ws\n\n\x00")
-	ws.binary("SEND\ndestination:/topic/ws\ncontent-length:3\n\n\xff\x00\xfe\x00")
-	if got := ws.next(websocket.MessageBinary, "MESSAGE\n"); !strings.HasSuffix(got, "\n\n\xff\x00\xfe\x00\n") {
+	ws := dialWebSocket(t, srv, "v12.stomp")
+	// FR-130: a client that cannot send a NUL in a text message uses binary messages.
+	ws.sendBinary("CONNECT\naccept-version:1.2\n\n\x00")
+	ws.expectFrame(websocket.MessageText, "CONNECTED\n")
+	ws.sendText("SUBSCRIBE\nid:1\ndestination:/topic/ws\n\n\x00")
+	ws.sendBinary("SEND\ndestination:/topic/ws\ncontent-length:3\n\n\xff\x00\xfe\x00")
+	if got := ws.expectFrame(websocket.MessageBinary, "MESSAGE\n"); !strings.HasSuffix(got, "\n\n\xff\x00\xfe\x00\n") {
 		t.Errorf("got %q", got)
 	}
-	ws.text("SEND\ndestination:/topic/ws\n\nü\x00")
-	if got := ws.next(websocket.MessageText, "MESSAGE\n"); !strings.HasSuffix(got, "\n\nü\x00\n") {
+	ws.sendText("SEND\ndestination:/topic/ws\n\nü\x00")
+	if got := ws.expectFrame(websocket.MessageText, "MESSAGE\n"); !strings.HasSuffix(got, "\n\nü\x00\n") {
 		t.Errorf("got %q", got)
 	}
-	// FR-131: a large frame in pieces, kinds mixed, cut within a character, with empty messages between.
+	// FR-131: a large frame is split into text, binary and empty messages, even inside a character.
 	large := strings.Repeat("1 MiB of \u4e16\u754c\n", 1<<20/16)
 	frame := "SEND\ndestination:/topic/ws\n\n" + large + "\x00\n"
-	ws.text(frame[:10])
-	ws.binary(frame[10:100_001], "")
-	ws.binary(frame[100_001:700_002], frame[700_002:])
-	if got := ws.next(websocket.MessageText, "MESSAGE\n"); !strings.HasSuffix(got, "\n\n"+large+"\x00\n") {
-		t.Errorf("got %d octets, want the body of %d in one message", len(got), len(large))
+	ws.sendText(frame[:10])
+	ws.sendBinary(frame[10:100_001], "")
+	ws.sendBinary(frame[100_001:700_002], frame[700_002:])
+	if got := ws.expectFrame(websocket.MessageText, "MESSAGE\n"); !strings.HasSuffix(got, "\n\n"+large+"\x00\n") {
+		t.Errorf("got %d bytes, want the body of %d in one message", len(got), len(large))
 	}
-	ws.text(strings.Repeat("SEND\ndestination:/topic/ws\n\nx\x00", 50) + "\nSEND\ndestination:/topic/ws\n\nl")
-	ws.text("ast\x00")
+	ws.sendText(strings.Repeat("SEND\ndestination:/topic/ws\n\nx\x00", 50) + "\nSEND\ndestination:/topic/ws\n\nl")
+	ws.sendText("ast\x00")
 	for range 50 {
-		ws.next(websocket.MessageText, "MESSAGE\n")
+		ws.expectFrame(websocket.MessageText, "MESSAGE\n")
 	}
-	if got := ws.next(websocket.MessageText, "MESSAGE\n"); !strings.HasSuffix(got, "\n\nlast\x00\n") {
+	if got := ws.expectFrame(websocket.MessageText, "MESSAGE\n"); !strings.HasSuffix(got, "\n\nlast\x00\n") {
 		t.Errorf("got %q", got)
 	}
 }
 
-// TestReportCloseReason holds FR-066 over WebSocket: an ACK that is refused is answered by an ERROR that says why, and
-// the WebSocket closes with a status and a reason, not as if all were well.
+// TestReportCloseReason checks that an invalid ACK over WebSocket causes an ERROR that names the id, followed by a
+// close frame with an error status and a reason. It covers the report FR-066.
 func TestReportCloseReason(t *testing.T) {
 	srv := testserver.Start(t)
-	ws := dialSocket(t, srv, "v12.stomp")
-	ws.text("CONNECT\naccept-version:1.2\n\n\x00", "ACK\nid:no-such\n\n\x00")
-	ws.next(websocket.MessageText, "CONNECTED\n")
-	if got := ws.next(websocket.MessageText, "ERROR\n"); !strings.Contains(got, "no-such") {
+	ws := dialWebSocket(t, srv, "v12.stomp")
+	ws.sendText("CONNECT\naccept-version:1.2\n\n\x00", "ACK\nid:no-such\n\n\x00")
+	ws.expectFrame(websocket.MessageText, "CONNECTED\n")
+	if got := ws.expectFrame(websocket.MessageText, "ERROR\n"); !strings.Contains(got, "no-such") {
 		t.Errorf("got %q, want the id named", got)
 	}
 	_, _, err := ws.Read(t.Context())

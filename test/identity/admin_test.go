@@ -9,14 +9,14 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// TestAdminListener: no page in a browser of this machine reads what the admin listener shows, or ends a session through it,
-// behind whatever name; the command line does.
-func TestAdminListener(t *testing.T) {
-	g := start(t, func(c *connector.Config) { withTokens(t, c) })
-	c := g.login("passcode", token(t, nil))
-	id := g.Connections()[0].ID
-	address := g.ListenerAddr("admin")
-	ask := func(method, path, host string, headers ...string) (int, string) {
+// TestAdminRejectsBrowserAttacks checks that a web page cannot use the admin API through DNS rebinding or a cross-site
+// request, while health probes and the command line can use it.
+func TestAdminRejectsBrowserAttacks(t *testing.T) {
+	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
+	c := srv.login("passcode", newToken(t, nil))
+	id := srv.Connections()[0].ID
+	address := srv.ListenerAddr("admin")
+	request := func(method, path, host string, headers ...string) (int, string) {
 		t.Helper()
 		r, err := http.NewRequestWithContext(t.Context(), method, "http://"+address+path, nil)
 		if err != nil {
@@ -26,36 +26,37 @@ func TestAdminListener(t *testing.T) {
 		for i := 0; i < len(headers); i += 2 {
 			r.Header.Set(headers[i], headers[i+1])
 		}
-		return answer(t, r)
+		return doRequest(t, r)
 	}
 	_, port, _ := strings.Cut(address, ":")
-	kick := "/api/v1/connections/" + id
+	kickPath := "/api/v1/connections/" + id
 	for _, tt := range []struct {
 		name, method, path, host string
 		headers                  []string
 	}{
 		{"rebinding reads", http.MethodGet, "/api/stomp/connections", "evil.example:" + port, nil},
 		{"rebinding reads metrics", http.MethodGet, "/metrics", "evil.example:" + port, nil},
-		{"rebinding kicks", http.MethodDelete, kick, "evil.example:" + port, []string{"Origin", "http://evil.example:" + port}},
-		{"another site kicks", http.MethodDelete, kick, address, []string{"Origin", "https://evil.example", "Sec-Fetch-Site", "cross-site"}},
-		{"a sandboxed page kicks", http.MethodDelete, kick, address, []string{"Origin", "null"}},
+		{"rebinding kicks", http.MethodDelete, kickPath, "evil.example:" + port, []string{"Origin", "http://evil.example:" + port}},
+		{"another site kicks", http.MethodDelete, kickPath, address, []string{"Origin", "https://evil.example", "Sec-Fetch-Site", "cross-site"}},
+		{"a sandboxed page kicks", http.MethodDelete, kickPath, address, []string{"Origin", "null"}},
 	} {
-		if status, text := ask(tt.method, tt.path, tt.host, tt.headers...); status != http.StatusForbidden {
+		if status, text := request(tt.method, tt.path, tt.host, tt.headers...); status != http.StatusForbidden {
 			t.Errorf("%s: got %d %s", tt.name, status, text)
 		}
 	}
 	c.ExpectIdle()
-	if status, text := ask(http.MethodGet, "/readyz", "node.example"); status != http.StatusOK {
+	if status, text := request(http.MethodGet, "/readyz", "node.example"); status != http.StatusOK {
 		t.Errorf("a probe: got %d %s", status, text)
 	}
-	if status, text := ask(http.MethodDelete, kick, address); status != http.StatusOK {
+	if status, text := request(http.MethodDelete, kickPath, address); status != http.StatusOK {
 		t.Errorf("an operator: got %d %s", status, text)
 	}
 	c.ExpectError("disconnected by an operator")
 }
 
-// TestAdminListenerInTheOpen: it is refused in mode none, as every listener is.
-func TestAdminListenerInTheOpen(t *testing.T) {
+// TestPublicAdminListenerNeedsAuth checks that the admin listener, like any other, cannot use a public address if
+// auth.mode is none.
+func TestPublicAdminListenerNeedsAuth(t *testing.T) {
 	c := connector.DefaultConfig()
 	c.Listeners.Admin.Address = "0.0.0.0:0"
 	if err := c.Validate(); err == nil || !strings.Contains(err.Error(), "listeners.admin.address") {
@@ -63,8 +64,8 @@ func TestAdminListenerInTheOpen(t *testing.T) {
 	}
 }
 
-// answer sends a request of HTTP.
-func answer(t *testing.T, r *http.Request) (status int, text string) {
+// doRequest sends an HTTP request and returns the status and body of the response.
+func doRequest(t *testing.T, r *http.Request) (status int, text string) {
 	t.Helper()
 	resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(r)
 	if err != nil {

@@ -16,129 +16,130 @@ import (
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
-// TestAuditLog: what happens is in the audit log once, with who and from where.
+// TestAuditLog checks that each security event appears exactly once in the audit log, with the session and the client's
+// address.
 func TestAuditLog(t *testing.T) {
 	t.Parallel()
 	policy := rig.WriteFile(t, "policy.csv", "p, *, events, a.>, *, allow\np, *, queues, >, *, allow\n")
-	g := start(t, func(c *connector.Config) {
-		precise(t, c)
+	srv := startServer(t, func(c *connector.Config) {
+		enableJWTWithoutLeeway(t, c)
 		c.Authz.Policy = policy
 		c.Limits.Body, c.Limits.PendingBytes, c.Limits.Heartbeat = 256<<10, 256<<10, 200*time.Millisecond
 	})
-	come := func(sub string, end time.Time, nameValue ...string) *rig.Client {
-		c := g.come(rig.DialOptions{})
-		c.Login(append(nameValue, "passcode", token(t, tokens.Values{"sub": sub, "exp": end.Unix()}))...)
+	loginUntil := func(sub string, expiry time.Time, nameValue ...string) *rig.Client {
+		c := srv.dial(rig.DialOptions{})
+		c.Login(append(nameValue, "passcode", newToken(t, tokens.Values{"sub": sub, "exp": expiry.Unix()}))...)
 		return c
 	}
-	far := time.Now().Add(time.Hour)
-	want := map[string]*rig.Client{} // by message; "": not of a client
-	begun := len(g.audit("policy.reloaded"))
+	inAnHour := time.Now().Add(time.Hour)
+	want := map[string]*rig.Client{} // the client that caused each audit message
+	initialReloads := len(srv.auditRecords("policy.reloaded"))
 
-	refused := g.come(rig.DialOptions{})
-	refused.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
-	refused.ExpectError(auth.RefusedText)
-	want["client.auth_failed"] = refused
+	rejected := srv.dial(rig.DialOptions{})
+	rejected.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
+	rejected.ExpectError(auth.RefusedText)
+	want["client.auth_failed"] = rejected
 
-	denied := come("denied/one", far)
+	denied := loginUntil("denied/one", inAnHour)
 	denied.SendCommand("SEND", "destination", "/topic/b")
 	denied.ExpectError("access denied, no right to write /topic/b")
 	want["client.denied"] = denied
 
-	silent := come("silent", far, "heart-beat", "1,0")
+	silent := loginUntil("silent", inAnHour, "heart-beat", "1,0")
 	want["client.timeout"] = silent
 
-	expired := come("expired", soon(3*time.Second))
+	expired := loginUntil("expired", expiryAfter(3*time.Second))
 	expired.ExpectFrame("ERROR")
 	want["session.expired"] = expired
 
-	kicked := come("kicked", far)
-	for _, c := range g.Connections() {
-		if c.Session == "kicked" && !kick(t, g, c.ID) {
-			t.Error("there was nobody to disconnect")
+	kicked := loginUntil("kicked", inAnHour)
+	for _, c := range srv.Connections() {
+		if c.Session == "kicked" && !kick(t, srv, c.ID) {
+			t.Error("the session to disconnect was not found")
 		}
 	}
 	kicked.ExpectError("disconnected by an operator")
 	want["client.kicked"] = kicked
 
-	slow, sends := come("slow", far), come("sends", far)
+	slow, publisher := loginUntil("slow", inAnHour), loginUntil("sends", inAnHour)
 	slow.Subscribe("1", "/topic/a/b")
 	for range 200 {
-		sends.Publish("/topic/a/b", strings.Repeat("x", 200<<10))
+		publisher.Publish("/topic/a/b", strings.Repeat("x", 200<<10))
 	}
-	sends.Publish("/topic/a/b", "", "receipt", "all")
-	sends.ExpectReceipt("all")
-	poll.True(t, "slow", func() bool { return len(g.audit("client.slow")) > 0 })
+	publisher.Publish("/topic/a/b", "", "receipt", "all")
+	publisher.ExpectReceipt("all")
+	poll.True(t, "slow", func() bool { return len(srv.auditRecords("client.slow")) > 0 })
 	want["client.slow"] = slow
 
 	rig.ReplaceFile(t, policy, "p, *, events, a.>, *, allow\np, *, queues, >, *, allow\np, x, queues, >, *, allow\n")
-	// The watcher loads it. With Reload there would be a second line whenever the watcher was first.
-	poll.True(t, "reloaded", func() bool { return len(g.audit("policy.reloaded")) > begun })
-	if got := g.audit("policy.reloaded"); len(got) != begun+1 || got[begun]["rules"] != 3.0 {
+	// Wait for the file watcher. Calling Reload would log a second record if the watcher came first.
+	poll.True(t, "reloaded", func() bool { return len(srv.auditRecords("policy.reloaded")) > initialReloads })
+	if got := srv.auditRecords("policy.reloaded"); len(got) != initialReloads+1 || got[initialReloads]["rules"] != 3.0 {
 		t.Errorf("got the lines %v", got)
 	}
 	rig.ReplaceFile(t, policy, "p, broken\n")
-	poll.True(t, "refused", func() bool { return len(g.audit("policy.refused")) > 0 })
-	if got := g.audit("policy.refused"); len(got) != 1 {
+	poll.True(t, "refused", func() bool { return len(srv.auditRecords("policy.refused")) > 0 })
+	if got := srv.auditRecords("policy.refused"); len(got) != 1 {
 		t.Errorf("got the lines %v", got)
 	}
-	if err := g.Reload(); err == nil {
-		t.Error("a broken policy is taken")
+	if err := srv.Reload(); err == nil {
+		t.Error("Reload accepted an invalid policy")
 	}
-	poll.True(t, "timeout", func() bool { return len(g.audit("client.timeout")) > 0 })
+	poll.True(t, "timeout", func() bool { return len(srv.auditRecords("client.timeout")) > 0 })
 
 	sessions := map[string]string{
 		"client.denied": "denied_one", "client.timeout": "silent", "session.expired": "expired", "client.kicked": "kicked", "client.slow": "slow",
 	}
 	for message, c := range want {
-		all := g.audit(message)
-		if len(all) != 1 {
-			t.Errorf("%s: got %d lines: %v", message, len(all), all)
+		records := srv.auditRecords(message)
+		if len(records) != 1 {
+			t.Errorf("%s: got %d lines: %v", message, len(records), records)
 			continue
 		}
-		if got, remote := all[0]["remote"], c.NetConn().LocalAddr().String(); got != remote {
+		if got, remote := records[0]["remote"], c.NetConn().LocalAddr().String(); got != remote {
 			t.Errorf("%s: got the remote %v, want %s", message, got, remote)
 		}
-		if got, _ := all[0]["session"].(string); got != sessions[message] {
+		if got, _ := records[0]["session"].(string); got != sessions[message] {
 			t.Errorf("%s: got the session %q, want %q", message, got, sessions[message])
 		}
 	}
-	for _, c := range []*rig.Client{denied, silent, expired, kicked, slow, sends} {
-		all := of(g.audit("client.connected"), c.NetConn().LocalAddr().String())
-		if len(all) != 1 || all[0]["identity"] == "" || all[0]["transport"] != "tcp" {
-			t.Errorf("got the lines %v of one login", all)
+	for _, c := range []*rig.Client{denied, silent, expired, kicked, slow, publisher} {
+		records := filterByRemote(srv.auditRecords("client.connected"), c.NetConn().LocalAddr().String())
+		if len(records) != 1 || records[0]["identity"] == "" || records[0]["transport"] != "tcp" {
+			t.Errorf("got the lines %v of one login", records)
 		}
 	}
-	if got := g.audit("client.connected")[0]["identity"]; got != "denied/one" {
+	if got := srv.auditRecords("client.connected")[0]["identity"]; got != "denied/one" {
 		t.Errorf("got the identity %v", got)
 	}
 }
 
-// lineEnds are what could begin a line of a log, or do something to a terminal.
-const lineEnds = "\r\x1b[31m\x07\x7f\u0085\u2028\u2029\ufeff"
+// controlChars contains characters that can start a new log line or control a terminal.
+const controlChars = "\r\x1b[31m\x07\x7f\u0085\u2028\u2029\ufeff"
 
-// TestLogInjection puts control characters wherever a client's text goes: each record stays one line, and no terminal acts
-// on any.
+// TestLogInjection sends control characters in every client-supplied value and checks that none of them reaches the log
+// or the text of an ERROR.
 func TestLogInjection(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"none", "jwt"} {
 		t.Run(mode, func(t *testing.T) {
-			var text rig.Log
-			g := start(t, func(c *connector.Config) {
+			var textLog rig.Log
+			srv := startServer(t, func(c *connector.Config) {
 				if mode == "jwt" {
-					withTokens(t, c)
+					enableJWT(t, c)
 				}
 				options := &slog.HandlerOptions{Level: slog.LevelDebug}
-				c.Logger = slog.New(slog.NewMultiHandler(c.Logger.Handler(), slog.NewTextHandler(&text, options)))
+				c.Logger = slog.New(slog.NewMultiHandler(c.Logger.Handler(), slog.NewTextHandler(&textLog, options)))
 			})
-			passcode := token(t, nil)
+			passcode := newToken(t, nil)
 			for _, raw := range []string{
-				"CONNECT\naccept-version:1.2\nlogin:eve" + lineEnds + "x\nclient-id:eve" + lineEnds + "x\nhost:" + lineEnds + "x\npasscode:" + passcode + "\n\n\x00",
-				"CONNECT\naccept-version:9" + lineEnds + "\n\n\x00",
-				"CON" + lineEnds + "\n\n\x00",
-				"CONNECT\naccept-version:1.2\nlogin" + lineEnds + "\n\n\x00",
-				"GET /" + lineEnds + " HTTP/1.1\r\n\r\n",
+				"CONNECT\naccept-version:1.2\nlogin:eve" + controlChars + "x\nclient-id:eve" + controlChars + "x\nhost:" + controlChars + "x\npasscode:" + passcode + "\n\n\x00",
+				"CONNECT\naccept-version:9" + controlChars + "\n\n\x00",
+				"CON" + controlChars + "\n\n\x00",
+				"CONNECT\naccept-version:1.2\nlogin" + controlChars + "\n\n\x00",
+				"GET /" + controlChars + " HTTP/1.1\r\n\r\n",
 			} {
-				c := g.come(rig.DialOptions{})
+				c := srv.dial(rig.DialOptions{})
 				if err := c.Write([]byte(raw)); err != nil {
 					t.Fatal(err)
 				}
@@ -146,45 +147,45 @@ func TestLogInjection(t *testing.T) {
 					_ = c.Close()
 				}
 			}
-			escaped := "\n" + lineEnds
+			payload := "\n" + controlChars
 			for _, f := range []stompclient.Frame{
-				stompclient.New("SEND", "destination", "/topic/"+escaped),
-				stompclient.New("SEND", "destination", escaped),
-				stompclient.New("SUBSCRIBE", "id", escaped, "destination", "/topic/a", "ack", escaped),
-				stompclient.New("SUBSCRIBE", "id", "1", "destination", "/queue/"+escaped),
-				stompclient.New("UNSUBSCRIBE", "id", escaped),
-				stompclient.New("ACK", "id", escaped),
-				stompclient.New("COMMIT", "transaction", escaped),
-				stompclient.New("SEND", "destination", "/queue/a", "x-delay", escaped),
-				stompclient.New(escaped[1:], "destination", "/queue/a"),
+				stompclient.New("SEND", "destination", "/topic/"+payload),
+				stompclient.New("SEND", "destination", payload),
+				stompclient.New("SUBSCRIBE", "id", payload, "destination", "/topic/a", "ack", payload),
+				stompclient.New("SUBSCRIBE", "id", "1", "destination", "/queue/"+payload),
+				stompclient.New("UNSUBSCRIBE", "id", payload),
+				stompclient.New("ACK", "id", payload),
+				stompclient.New("COMMIT", "transaction", payload),
+				stompclient.New("SEND", "destination", "/queue/a", "x-delay", payload),
+				stompclient.New(payload[1:], "destination", "/queue/a"),
 			} {
-				c := g.login("passcode", passcode)
+				c := srv.login("passcode", passcode)
 				c.SendFrame(f)
-				answer := c.ExpectFrame("ERROR")
-				if got := answer.Get("message"); clean(got) != got {
+				errorFrame := c.ExpectFrame("ERROR")
+				if got := errorFrame.Get("message"); stripControlChars(got) != got {
 					t.Errorf("%s: the ERROR says %q", f, got)
 				}
 			}
 			if mode == "jwt" {
 				for _, sub := range []string{"a\nb", "a\x1b[31mb"} {
-					c := g.come(rig.DialOptions{})
-					c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", token(t, tokens.Values{"sub": sub}))
+					c := srv.dial(rig.DialOptions{})
+					c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", newToken(t, tokens.Values{"sub": sub}))
 					c.ExpectError(auth.RefusedText)
 				}
 			}
 			header := http.Header{"Origin": {"http://evil\x1b[31m"}}
-			if c, err := g.open(rig.DialOptions{Listener: "ws", Header: header}); err == nil {
+			if c, err := srv.tryDial(rig.DialOptions{Listener: "ws", Header: header}); err == nil {
 				_ = c.Close()
 			}
-			poll.True(t, "end of all sessions", func() bool { return strings.Count(g.Log.String(), "client.error") >= 12 })
-			g.lines("") // Each line is one record, or this fails.
-			for _, log := range []string{g.Log.String(), text.String()} {
+			poll.True(t, "end of all sessions", func() bool { return strings.Count(srv.Log.String(), "client.error") >= 12 })
+			srv.logRecords("") // This fails the test unless every line is a JSON record.
+			for _, log := range []string{srv.Log.String(), textLog.String()} {
 				for line := range strings.Lines(log) {
-					if line = strings.TrimSuffix(line, "\n"); clean(line) != line {
+					if line = strings.TrimSuffix(line, "\n"); stripControlChars(line) != line {
 						t.Errorf("control characters in the log: %q", line)
 					}
 					if !strings.HasPrefix(line, "time=") && !strings.HasPrefix(line, `{"time":`) {
-						t.Errorf("a line of the log that is no record: %q", line)
+						t.Errorf("a line of the log is not a record: %q", line)
 					}
 				}
 			}
@@ -192,8 +193,8 @@ func TestLogInjection(t *testing.T) {
 	}
 }
 
-// clean leaves out what lineEnds has.
-func clean(text string) string {
+// stripControlChars removes control characters, Unicode line separators and invalid UTF-8 from text.
+func stripControlChars(text string) string {
 	return strings.Map(func(r rune) rune {
 		if r < ' ' || r >= 0x7f && r < 0xa0 || r == 0x2028 || r == 0x2029 || r == utf8.RuneError {
 			return -1
@@ -202,12 +203,12 @@ func clean(text string) string {
 	}, text)
 }
 
-// outputs are what a server shows to whoever asks.
-func (g *server) outputs() map[string]string {
-	g.t.Helper()
-	all := map[string]string{"log": g.Log.String()}
+// collectOutputs returns the log and the responses of the admin listener's endpoints, by source.
+func (srv *server) collectOutputs() map[string]string {
+	srv.t.Helper()
+	outputs := map[string]string{"log": srv.Log.String()}
 	for _, path := range []string{"/metrics", "/livez", "/readyz", "/startupz", "/api/stomp/connections", "/api/v1/connections", "/api/v1/refusals", "/stomp", "/", "/debug/vars"} {
-		all[path] = rig.HTTPGet(g.t, "http://"+g.ListenerAddr("admin")+path)
+		outputs[path] = rig.HTTPGet(srv.t, "http://"+srv.ListenerAddr("admin")+path)
 	}
-	return all
+	return outputs
 }

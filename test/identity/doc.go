@@ -1,3 +1,3 @@
-// Package identity tests who a client is, from the socket to NATS: tokens, users, certificates and their ends over every
-// transport, what the audit log says of it and what no output ever shows, and each limit of a connection.
+// Package identity tests authentication and connection limits end to end: tokens, users and client certificates, their
+// expiry on every transport, the audit log, the absence of secrets from all output, and every setting under limits.
 package identity

@@ -16,65 +16,65 @@ import (
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
-// way is how a token gets to the server.
-type way struct {
-	name string
-	over string
-	fits func(token string) bool // whether the way can carry it
-	show func(c *showing)
+// tokenCarrier is one method of presenting a token to the server, on one transport.
+type tokenCarrier struct {
+	name      string
+	transport string
+	canCarry  func(token string) bool
+	present   func(c *loginAttempt)
 }
 
-// showing is one client that shows a token.
-type showing struct {
-	g     *server
-	v     rig.DialOptions
-	token string
-	conn  *stompclient.Conn
-	frame stompclient.Frame // the answer
-	err   error
+// loginAttempt is one client's attempt to authenticate with a token.
+type loginAttempt struct {
+	server   *server
+	opts     rig.DialOptions
+	token    string
+	conn     *stompclient.Conn
+	response stompclient.Frame
+	err      error
 }
 
-func (s *showing) connect(nameValue ...string) {
-	if s.conn, s.err = s.g.open(s.v); s.err == nil {
-		s.frame, s.err = s.conn.Connect("1.2", nameValue...)
+func (attempt *loginAttempt) connect(nameValue ...string) {
+	if attempt.conn, attempt.err = attempt.server.tryDial(attempt.opts); attempt.err == nil {
+		attempt.response, attempt.err = attempt.conn.Connect("1.2", nameValue...)
 	}
 }
 
-// ways are all of them, each over one transport that has it; the passcode over all four.
-func ways() []way {
-	line := func(token string) bool { return !strings.ContainsAny(token, "\n\r\x00") }
-	header := func(token string) bool {
-		return line(token) && strings.TrimSpace(token) == token && len(token) < 50<<10
+// tokenCarriers returns the passcode header on all four transports, and each other method on one transport.
+func tokenCarriers() []tokenCarrier {
+	fitsSTOMPHeader := func(token string) bool { return !strings.ContainsAny(token, "\n\r\x00") }
+	fitsHTTPHeader := func(token string) bool {
+		return fitsSTOMPHeader(token) && strings.TrimSpace(token) == token && len(token) < 50<<10
 	}
-	passcode := func(s *showing) { s.connect("login", "root", "passcode", s.token) }
-	all := []way{
-		{"bearer", "wss", header, func(s *showing) {
-			s.v.Header = http.Header{"Authorization": {"Bearer " + s.token}}
-			s.connect("login", "root")
+	sendAsPasscode := func(attempt *loginAttempt) { attempt.connect("login", "root", "passcode", attempt.token) }
+	carriers := []tokenCarrier{
+		{"bearer", "wss", fitsHTTPHeader, func(attempt *loginAttempt) {
+			attempt.opts.Header = http.Header{"Authorization": {"Bearer " + attempt.token}}
+			attempt.connect("login", "root")
 		}},
-		{"cookie", "ws", header, func(s *showing) {
-			s.v.Header = http.Header{"Cookie": {cookieName + "=" + s.token}, "Origin": {page}}
-			s.connect("login", "root")
+		{"cookie", "ws", fitsHTTPHeader, func(attempt *loginAttempt) {
+			attempt.opts.Header = http.Header{"Cookie": {cookieName + "=" + attempt.token}, "Origin": {allowedOrigin}}
+			attempt.connect("login", "root")
 		}},
-		{"refresh", "tcp", func(string) bool { return true }, func(s *showing) {
-			s.connect("passcode", token(s.g.t, nil))
-			if s.err != nil {
+		{"refresh", "tcp", func(string) bool { return true }, func(attempt *loginAttempt) {
+			attempt.connect("passcode", newToken(attempt.server.t, nil))
+			if attempt.err != nil {
 				return
 			}
-			f := stompclient.New("SEND", "destination", "/$auth/refresh", "receipt", "r").WithBody([]byte(s.token))
-			if s.err = s.conn.Send(f); s.err == nil {
-				s.frame, s.err = s.conn.Read(poll.Timeout)
+			f := stompclient.New("SEND", "destination", "/$auth/refresh", "receipt", "r").WithBody([]byte(attempt.token))
+			if attempt.err = attempt.conn.Send(f); attempt.err == nil {
+				attempt.response, attempt.err = attempt.conn.Read(poll.Timeout)
 			}
 		}},
 	}
-	for _, over := range []string{"tcp", "tls", "ws", "wss"} {
-		all = append(all, way{"passcode", over, line, passcode})
+	for _, transport := range []string{"tcp", "tls", "ws", "wss"} {
+		carriers = append(carriers, tokenCarrier{"passcode", transport, fitsSTOMPHeader, sendAsPasscode})
 	}
-	return all
+	return carriers
 }
 
-// each calls f for 0 to n-1, a few at a time.
-func each(n int, f func(i int)) {
+// runConcurrently calls f for each i from 0 to n-1 on eight goroutines, and waits for all calls.
+func runConcurrently(n int, f func(i int)) {
 	var wg sync.WaitGroup
 	next := make(chan int)
 	for range 8 {
@@ -91,39 +91,39 @@ func each(n int, f func(i int)) {
 	wg.Wait()
 }
 
-// TestJ1ToJ17 shows every token that must be refused in every way: all get the one text, and the log has one line for
-// each, with the reason.
-func TestJ1ToJ17(t *testing.T) {
-	g := start(t, func(c *connector.Config) { withTokens(t, c) })
-	attacks := attacks(t)
-	for _, w := range ways() {
-		t.Run(w.name+" over "+w.over, func(t *testing.T) {
-			tried, from := 0, make([]net.Addr, len(attacks))
+// TestInvalidTokensAreRejected presents every token of [tokens.Attacks] with every carrier. It checks that the client
+// always gets the same error text, and that the audit log has one record with the specific reason.
+func TestInvalidTokensAreRejected(t *testing.T) {
+	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
+	attacks := attackTokens(t)
+	for _, carrier := range tokenCarriers() {
+		t.Run(carrier.name+" over "+carrier.transport, func(t *testing.T) {
+			tried, addrs := 0, make([]net.Addr, len(attacks))
 			for i := range attacks {
-				from[i] = elsewhere()
-				if w.fits(attacks[i].Token) {
+				addrs[i] = uniqueAddr()
+				if carrier.canCarry(attacks[i].Token) {
 					tried++
 				}
 			}
 			if tried < len(attacks)*9/10 {
 				t.Errorf("tried %d of %d", tried, len(attacks))
 			}
-			each(len(attacks), func(i int) {
-				if a := attacks[i]; w.fits(a.Token) {
-					s := &showing{g: g, v: rig.DialOptions{Listener: w.over, LocalAddr: from[i]}, token: a.Token}
-					w.show(s)
-					s.mustBeRefused(t, a.Name, w.name)
+			runConcurrently(len(attacks), func(i int) {
+				if a := attacks[i]; carrier.canCarry(a.Token) {
+					attempt := &loginAttempt{server: srv, opts: rig.DialOptions{Listener: carrier.transport, LocalAddr: addrs[i]}, token: a.Token}
+					carrier.present(attempt)
+					attempt.expectRejected(t, a.Name, carrier.name)
 				}
 			})
-			failed := g.audit("client.auth_failed")
+			failed := srv.auditRecords("client.auth_failed")
 			for i, a := range attacks {
-				lines := of(failed, ip(from[i]))
-				if !w.fits(a.Token) || w.name == "passcode" && len(a.Token) > 16<<10 {
+				lines := filterByRemote(failed, ipOf(addrs[i]))
+				if !carrier.canCarry(a.Token) || carrier.name == "passcode" && len(a.Token) > 16<<10 {
 					continue
 				}
 				if len(lines) != 1 {
 					t.Errorf("%s: got %d lines of the audit log", a.Name, len(lines))
-				} else if a.Code != "" && w.name != "cookie" && lines[0]["code"] != a.Code {
+				} else if a.Code != "" && carrier.name != "cookie" && lines[0]["code"] != a.Code {
 					t.Errorf("%s: got the code %v, want %s", a.Name, lines[0]["code"], a.Code)
 				}
 			}
@@ -131,9 +131,9 @@ func TestJ1ToJ17(t *testing.T) {
 	}
 }
 
-// attacks are the tokens. Those that are too early by a second become right while others are tried, so they are from a later
-// time.
-func attacks(t *testing.T) []tokens.Attack {
+// attackTokens returns the invalid tokens. The tokens that are only one second too early (groups J9, J11 and J13) would
+// become valid during the test, so they are created for a later time.
+func attackTokens(t *testing.T) []tokens.Attack {
 	t.Helper()
 	all, later := tokens.Attacks(t, time.Now()), make(map[string]tokens.Attack)
 	for _, a := range tokens.Attacks(t, time.Now().Add(5*time.Minute)) {
@@ -147,95 +147,95 @@ func attacks(t *testing.T) []tokens.Attack {
 	return all
 }
 
-func ip(a net.Addr) string { return a.(*net.TCPAddr).IP.String() }
+func ipOf(a net.Addr) string { return a.(*net.TCPAddr).IP.String() }
 
-// mustBeRefused looks at the answer and closes.
-func (s *showing) mustBeRefused(t *testing.T, name, way string) {
+// expectRejected checks that the response is the expected ERROR and that the server closes the connection.
+func (attempt *loginAttempt) expectRejected(t *testing.T, name, carrier string) {
 	t.Helper()
-	if s.conn == nil {
-		t.Errorf("%s: %v", name, s.err)
+	if attempt.conn == nil {
+		t.Errorf("%s: %v", name, attempt.err)
 		return
 	}
-	defer s.conn.Close()
+	defer attempt.conn.Close()
 	want := auth.RefusedText
-	if way == "passcode" && len(s.token) > 16<<10 {
+	if carrier == "passcode" && len(attempt.token) > 16<<10 {
 		want = "header line before CONNECTED too long, limits.passcode is 16384"
 	}
-	if got := s.frame.Get("message"); s.frame.Command != "ERROR" || got != want {
-		t.Errorf("%s: got %s, %v, want the ERROR %q", name, s.frame, s.err, want)
+	if got := attempt.response.Get("message"); attempt.response.Command != "ERROR" || got != want {
+		t.Errorf("%s: got %s, %v, want the ERROR %q", name, attempt.response, attempt.err, want)
 		return
 	}
-	if err := s.conn.ExpectClose(poll.Timeout); err != nil {
+	if err := attempt.conn.ExpectClose(poll.Timeout); err != nil {
 		t.Errorf("%s: %v", name, err)
 	}
 }
 
-// TestEveryAlgorithm shows a good token of each in every way, or the tests above would prove nothing. The login of
-// CONNECT does not count.
+// TestEveryAlgorithm checks that a valid token of each algorithm is accepted with every carrier, and that the login
+// header is ignored. Without it, TestInvalidTokensAreRejected would pass on a server that rejects everything.
 func TestEveryAlgorithm(t *testing.T) {
-	g := start(t, func(c *connector.Config) { withTokens(t, c) })
-	for _, w := range ways() {
+	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
+	for _, carrier := range tokenCarriers() {
 		for alg, signer := range tokens.Signers() {
-			s := &showing{g: g, v: rig.DialOptions{Listener: w.over}, token: tokens.Sign(t, time.Now(), signer, tokens.Values{"kid": alg}, nil)}
-			w.show(s)
+			attempt := &loginAttempt{server: srv, opts: rig.DialOptions{Listener: carrier.transport}, token: tokens.Sign(t, time.Now(), signer, tokens.Values{"kid": alg}, nil)}
+			carrier.present(attempt)
 			switch {
-			case s.err != nil:
-				t.Errorf("%s over %s, %s: %v", w.name, w.over, alg, s.err)
-			case w.name == "refresh" && s.frame.Get("receipt-id") != "r", w.name != "refresh" && s.frame.Get("session") != "alice":
-				t.Errorf("%s over %s, %s: got %s", w.name, w.over, alg, s.frame)
+			case attempt.err != nil:
+				t.Errorf("%s over %s, %s: %v", carrier.name, carrier.transport, alg, attempt.err)
+			case carrier.name == "refresh" && attempt.response.Get("receipt-id") != "r", carrier.name != "refresh" && attempt.response.Get("session") != "alice":
+				t.Errorf("%s over %s, %s: got %s", carrier.name, carrier.transport, alg, attempt.response)
 			}
-			if s.conn != nil {
-				_ = s.conn.Close()
+			if attempt.conn != nil {
+				_ = attempt.conn.Close()
 			}
 		}
 	}
-	poll.True(t, "end of the sessions", func() bool { return len(g.Connections()) == 0 })
-	for _, r := range g.audit("client.connected") {
+	poll.True(t, "end of the sessions", func() bool { return len(srv.Connections()) == 0 })
+	for _, r := range srv.auditRecords("client.connected") {
 		if r["identity"] != "alice" || r["session"] != "alice" {
 			t.Fatalf("got the audit line %v", r)
 		}
 	}
 }
 
-// TestIdentityOfToken: names that would be something else in a policy are refused or literal, and the login of CONNECT never
-// stands in for a missing one.
+// TestIdentityOfToken checks that a sub claim with characters that are special in a policy is treated literally, and
+// that the login header never replaces a missing sub claim.
 func TestIdentityOfToken(t *testing.T) {
 	t.Parallel()
-	g := start(t, func(c *connector.Config) {
-		withTokens(t, c)
+	srv := startServer(t, func(c *connector.Config) {
+		enableJWT(t, c)
 		c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, *, events, own.{sub}, *, allow\np, root, *, >, *, allow\n")
 	})
 	for _, login := range []string{"", "root", "alice", "role:admin"} {
-		c := g.come(rig.DialOptions{})
-		c.SendCommand("CONNECT", "accept-version", "1.2", "login", login, "client-id", "root", "passcode", token(t, tokens.Values{"sub": nil}))
+		c := srv.dial(rig.DialOptions{})
+		c.SendCommand("CONNECT", "accept-version", "1.2", "login", login, "client-id", "root", "passcode", newToken(t, tokens.Values{"sub": nil}))
 		c.ExpectError(auth.RefusedText)
 	}
 	for _, sub := range []string{"a$$/topic/a", "a*", "a>", "a.b", "a/b", "é日", strings.Repeat("a", 256)} {
-		c := g.come(rig.DialOptions{})
-		f := c.Login("login", "root", "passcode", token(t, tokens.Values{"sub": sub}))
+		c := srv.dial(rig.DialOptions{})
+		f := c.Login("login", "root", "passcode", newToken(t, tokens.Values{"sub": sub}))
 		if got := f.Get("session"); strings.Trim(got, "abcdefghijklmnopqrstuvwxyz_") != "" {
 			t.Errorf("%q: got the session %q", sub, got)
 		}
 		c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/topic/own/x")
 		c.ExpectError("access denied")
 	}
-	c := g.login("login", "root", "passcode", token(t, nil))
+	c := srv.login("login", "root", "passcode", newToken(t, nil))
 	c.Subscribe("1", "/topic/own/alice")
-	poll.True(t, "end of the others", func() bool { return len(g.Connections()) == 1 })
-	if got := g.Connections(); got[0].Login != "alice" {
+	poll.True(t, "end of the others", func() bool { return len(srv.Connections()) == 1 })
+	if got := srv.Connections(); got[0].Login != "alice" {
 		t.Errorf("got the connection %+v", got[0])
 	}
 	c.SendCommand("SUBSCRIBE", "id", "2", "destination", "/topic/own/root")
 	c.ExpectError("access denied, no right to read /topic/own/root")
 }
 
-// TestOriginAndCookie: a cookie is what a browser sends for any page; of a page that is not listed it does not get to
-// the login.
+// TestOriginAndCookie checks that a token in a cookie is accepted only from an allowed origin, because a browser sends
+// cookies for any page. Tokens in other cookies or authorization schemes are ignored.
 func TestOriginAndCookie(t *testing.T) {
-	g := start(t, func(c *connector.Config) { withTokens(t, c) })
-	for origin, in := range map[string]bool{page: true, "https://evil.example": false, "null": false, page + ".evil.example": false} {
-		c, err := g.open(rig.DialOptions{Listener: "ws", Header: http.Header{"Cookie": {cookieName + "=" + token(t, nil)}, "Origin": {origin}}})
-		if (err == nil) != in {
+	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
+	for origin, allowed := range map[string]bool{allowedOrigin: true, "https://evil.example": false, "null": false, allowedOrigin + ".evil.example": false} {
+		c, err := srv.tryDial(rig.DialOptions{Listener: "ws", Header: http.Header{"Cookie": {cookieName + "=" + newToken(t, nil)}, "Origin": {origin}}})
+		if (err == nil) != allowed {
 			t.Errorf("%s: got %v", origin, err)
 		}
 		if err == nil {
@@ -243,28 +243,28 @@ func TestOriginAndCookie(t *testing.T) {
 		}
 	}
 	for name, header := range map[string]http.Header{
-		"another cookie":  {"Cookie": {"other=" + token(t, nil)}},
-		"another scheme":  {"Authorization": {"Basic " + token(t, nil)}},
+		"another cookie":  {"Cookie": {"other=" + newToken(t, nil)}},
+		"another scheme":  {"Authorization": {"Basic " + newToken(t, nil)}},
 		"nothing":         nil,
 		"an empty bearer": {"Authorization": {"Bearer "}},
 	} {
-		c := g.come(rig.DialOptions{Listener: "ws", Header: header})
+		c := srv.dial(rig.DialOptions{Listener: "ws", Header: header})
 		c.SendCommand("CONNECT", "accept-version", "1.2")
 		if got := c.ExpectError("").Get("message"); got != auth.RefusedText {
 			t.Errorf("%s: got %q", name, got)
 		}
 	}
-	// What is shown must be right: a bad passcode is not made good by the handshake.
-	c := g.come(rig.DialOptions{Listener: "ws", Header: http.Header{"Authorization": {"Bearer " + token(t, nil)}}})
+	// A valid token in the handshake does not override an invalid passcode.
+	c := srv.dial(rig.DialOptions{Listener: "ws", Header: http.Header{"Authorization": {"Bearer " + newToken(t, nil)}}})
 	c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
 	c.ExpectError(auth.RefusedText)
 }
 
-// TestJ18SameTokenTwice: two sessions of one token are two sessions.
-func TestJ18SameTokenTwice(t *testing.T) {
-	g := start(t, func(c *connector.Config) { withTokens(t, c) })
-	text := token(t, nil)
-	a, b := g.login("passcode", text), g.login("passcode", text)
+// TestSameTokenTwice checks that two connections with the same token are independent sessions.
+func TestSameTokenTwice(t *testing.T) {
+	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
+	token := newToken(t, nil)
+	a, b := srv.login("passcode", token), srv.login("passcode", token)
 	a.SendCommand("BEGIN", "transaction", "t", "receipt", "r")
 	a.ExpectReceipt("r")
 	b.SendCommand("COMMIT", "transaction", "t")
@@ -272,51 +272,51 @@ func TestJ18SameTokenTwice(t *testing.T) {
 	a.ExpectIdle()
 }
 
-// TestJ20ExpiryDuringConnect: a token whose time is over when the CONNECT is complete is refused, and one that ends with its
-// CONNECTED gets either that or nothing, never a session that stays.
-func TestJ20ExpiryDuringConnect(t *testing.T) {
+// TestExpiryDuringConnect checks that a token that expires before the CONNECT frame is complete is rejected. A token
+// that expires during the login is either rejected or its session is closed at once.
+func TestExpiryDuringConnect(t *testing.T) {
 	t.Parallel()
-	g := start(t, func(c *connector.Config) {
-		withTokens(t, c)
+	srv := startServer(t, func(c *connector.Config) {
+		enableJWT(t, c)
 		c.Auth.JWT.Leeway = 0
 	})
-	end := time.Now().Truncate(time.Second).Add(2 * time.Second)
-	text := token(t, tokens.Values{"exp": end.Unix()})
-	c := g.come(rig.DialOptions{})
-	if err := c.Write([]byte("CONNECT\naccept-version:1.2\npasscode:" + text)); err != nil {
+	expiry := time.Now().Truncate(time.Second).Add(2 * time.Second)
+	token := newToken(t, tokens.Values{"exp": expiry.Unix()})
+	c := srv.dial(rig.DialOptions{})
+	if err := c.Write([]byte("CONNECT\naccept-version:1.2\npasscode:" + token)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Read(time.Until(end) + 50*time.Millisecond); err == nil {
+	if _, err := c.Read(time.Until(expiry) + 50*time.Millisecond); err == nil {
 		t.Fatal("half a CONNECT was answered")
 	}
 	if err := c.Write([]byte("\n\n\x00")); err != nil {
 		t.Fatal(err)
 	}
 	c.ExpectError(auth.RefusedText)
-	end = time.Now().Truncate(time.Second).Add(2 * time.Second)
-	text = token(t, tokens.Values{"exp": end.Unix()})
-	<-time.After(time.Until(end) - 30*time.Millisecond)
-	each(40, func(int) {
-		s := &showing{g: g, v: rig.DialOptions{}, token: text}
-		s.connect("passcode", text)
-		if s.conn == nil {
-			t.Error(s.err)
+	expiry = time.Now().Truncate(time.Second).Add(2 * time.Second)
+	token = newToken(t, tokens.Values{"exp": expiry.Unix()})
+	<-time.After(time.Until(expiry) - 30*time.Millisecond)
+	runConcurrently(40, func(int) {
+		attempt := &loginAttempt{server: srv, opts: rig.DialOptions{}, token: token}
+		attempt.connect("passcode", token)
+		if attempt.conn == nil {
+			t.Error(attempt.err)
 			return
 		}
-		defer s.conn.Close()
-		f := s.frame
+		defer attempt.conn.Close()
+		f := attempt.response
 		if f.Command == "CONNECTED" {
 			var err error
-			if f, err = s.conn.Read(poll.Timeout); err != nil {
+			if f, err = attempt.conn.Read(poll.Timeout); err != nil {
 				t.Error(err)
 			}
 		}
 		if got := f.Get("message"); f.Command != "ERROR" || got != auth.RefusedText && got != "token expired" {
 			t.Errorf("got %s", f)
 		}
-		if err := s.conn.ExpectClose(poll.Timeout); err != nil {
+		if err := attempt.conn.ExpectClose(poll.Timeout); err != nil {
 			t.Error(err)
 		}
 	})
-	poll.True(t, "end of the sessions", func() bool { return len(g.Connections()) == 0 })
+	poll.True(t, "end of the sessions", func() bool { return len(srv.Connections()) == 0 })
 }

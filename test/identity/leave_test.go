@@ -14,130 +14,132 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// TestAuditOfEnds: each client.connected has one client.disconnected with the reason, however the session ended and over
-// whatever transport, and who never was connected has neither.
-func TestAuditOfEnds(t *testing.T) {
+// TestDisconnectsAreAudited checks that each client.connected record has one client.disconnected record with the
+// correct reason, on TCP and WebSocket. A connection that never logs in has neither record.
+func TestDisconnectsAreAudited(t *testing.T) {
 	t.Parallel()
-	g := start(t, func(c *connector.Config) {
+	srv := startServer(t, func(c *connector.Config) {
 		c.Limits.Heartbeat, c.Limits.WriteStall = 100*time.Millisecond, 200*time.Millisecond
 	})
-	ends := map[string]func(c *rig.Client, login string){
+	disconnectByReason := map[string]func(c *rig.Client, login string){
 		"disconnect": func(c *rig.Client, _ string) { c.SendWithReceipt("DISCONNECT") },
 		"closed":     func(c *rig.Client, _ string) { _ = c.Close() },
 		"request":    func(c *rig.Client, _ string) { c.SendCommand("SEND"); c.ExpectFrame("ERROR") },
 		"syntax":     func(c *rig.Client, _ string) { c.SendRaw("SEND\nx\n\n\x00"); c.ExpectFrame("ERROR") },
-		"silent":     func(*rig.Client, string) {}, // Its heart-beats are missing.
+		"silent":     func(*rig.Client, string) {}, // The client sends no heart-beats.
 		"kicked": func(c *rig.Client, login string) {
-			for _, s := range g.Connections() {
+			for _, s := range srv.Connections() {
 				if s.Login == login {
-					kick(t, g, s.ID)
+					kick(t, srv, s.ID)
 				}
 			}
 			c.ExpectFrame("ERROR")
 		},
 		"stopping": func(*rig.Client, string) {},
 	}
-	want := map[string]string{} // The reasons of sessions.
-	for _, over := range []string{"tcp", "ws"} {
-		for reason, end := range ends {
-			login := over + "-" + reason
+	want := map[string]string{} // the expected reason, by login
+	for _, transport := range []string{"tcp", "ws"} {
+		for reason, disconnect := range disconnectByReason {
+			login := transport + "-" + reason
 			want[login] = reason
-			c := g.come(rig.DialOptions{Listener: over})
-			beat := "0,0"
+			c := srv.dial(rig.DialOptions{Listener: transport})
+			heartbeat := "0,0"
 			if reason == "silent" {
-				beat = "100,0"
+				heartbeat = "100,0"
 			}
-			c.Login("login", login, "heart-beat", beat)
-			end(c, login)
+			c.Login("login", login, "heart-beat", heartbeat)
+			disconnect(c, login)
 		}
 	}
 	want["tcp-cut"] = "cut"
-	deaf, publisher := g.come(rig.DialOptions{}), g.login("login", "tcp-stopping-publisher")
+	stalled, publisher := srv.dial(rig.DialOptions{}), srv.login("login", "tcp-stopping-publisher")
 	want["tcp-stopping-publisher"] = "stopping"
-	if err := deaf.NetConn().(*net.TCPConn).SetReadBuffer(4 << 10); err != nil {
+	if err := stalled.NetConn().(*net.TCPConn).SetReadBuffer(4 << 10); err != nil {
 		t.Fatal(err)
 	}
-	deaf.Login("login", "tcp-cut")
-	deaf.Subscribe("1", "/topic/a")
-	for range 12 { // Less than limits.pending_bytes.
+	stalled.Login("login", "tcp-cut")
+	stalled.Subscribe("1", "/topic/a")
+	for range 12 { // The total stays below limits.pending_bytes.
 		publisher.Publish("/topic/a", strings.Repeat("x", 1<<20))
 	}
 	want["ws-1009"], want["ws-1009-midway"] = "closed", "closed"
-	tooLarge(t, g, "ws-1009", "")
-	tooLarge(t, g, "ws-1009-midway", "SEND\ndestination:/topic/a\n\nhalf of what it was se")
+	closeWithMessageTooBig(t, srv, "ws-1009", "")
+	closeWithMessageTooBig(t, srv, "ws-1009-midway", "SEND\ndestination:/topic/a\n\nhalf of what it was se")
 
-	_ = g.come(rig.DialOptions{}).Close()
-	refused := g.come(rig.DialOptions{})
-	refused.SendCommand("SEND", "destination", "/topic/a")
-	refused.ExpectFrame("ERROR")
+	_ = srv.dial(rig.DialOptions{}).Close()
+	rejected := srv.dial(rig.DialOptions{})
+	rejected.SendCommand("SEND", "destination", "/topic/a")
+	rejected.ExpectFrame("ERROR")
 
-	poll.True(t, "the ends before the stop", func() bool { return len(g.audit("client.disconnected")) == len(want)-3 })
-	g.Stop()
-	if got := len(g.audit("client.connected")); got != len(want) {
+	poll.True(t, "the disconnects before the shutdown", func() bool { return len(srv.auditRecords("client.disconnected")) == len(want)-3 })
+	srv.Stop()
+	if got := len(srv.auditRecords("client.connected")); got != len(want) {
 		t.Errorf("got %d logins, want %d", got, len(want))
 	}
-	for _, line := range g.audit("client.disconnected") {
+	for _, line := range srv.auditRecords("client.disconnected") {
 		session, _ := line["session"].(string)
 		if line["reason"] != want[session] || line["duration"] == "" || line["remote"] == "" || line["frames_in"] == 0.0 {
 			t.Errorf("got %v, want the reason %q", line, want[session])
 		}
-		tooLarge := strings.HasPrefix(session, "ws-1009")
-		if code := line["close_code"]; tooLarge != (code == 1009.0) {
+		wantTooBig := strings.HasPrefix(session, "ws-1009")
+		if code := line["close_code"]; wantTooBig != (code == 1009.0) {
 			t.Errorf("got the code %v: %v", code, line)
 		}
-		if tooLarge && line["close_text"] != "Max frame length of 65536 has been exceeded." {
+		if wantTooBig && line["close_text"] != "Max frame length of 65536 has been exceeded." {
 			t.Errorf("got %v", line)
 		}
 		delete(want, session)
 	}
 	if len(want) > 0 {
-		t.Errorf("nothing tells of the end of %v", want)
+		t.Errorf("no client.disconnected record for %v", want)
 	}
 }
 
-// TestDeafClients: whoever does not read is cut and called slow, over whatever transport.
-func TestDeafClients(t *testing.T) {
+// TestStalledReadersAreClosed checks on every transport that a client that does not read is disconnected and logged as
+// slow.
+func TestStalledReadersAreClosed(t *testing.T) {
 	t.Parallel()
-	for _, over := range []string{"tcp", "tls", "ws", "wss"} {
-		t.Run(over, func(t *testing.T) {
+	for _, transport := range []string{"tcp", "tls", "ws", "wss"} {
+		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
-			g := start(t, func(c *connector.Config) { c.Limits.WriteStall = 300 * time.Millisecond })
-			deaf, publisher := g.come(rig.DialOptions{Listener: over}), g.login()
-			deaf.Login("login", "deaf")
-			deaf.Subscribe("1", "/topic/a")
-			for range 15 { // Less than limits.pending_bytes, more than sockets take.
+			srv := startServer(t, func(c *connector.Config) { c.Limits.WriteStall = 300 * time.Millisecond })
+			stalled, publisher := srv.dial(rig.DialOptions{Listener: transport}), srv.login()
+			stalled.Login("login", "deaf")
+			stalled.Subscribe("1", "/topic/a")
+			for range 15 { // The total exceeds the socket buffers but stays below limits.pending_bytes.
 				publisher.Publish("/topic/a", strings.Repeat("x", 1<<20))
 			}
-			poll.True(t, "the end", func() bool { return len(g.audit("client.disconnected")) == 1 })
-			if all := g.audit("client.slow"); len(all) != 1 || all[0]["reason"] != "limits.write_stall" || all[0]["session"] != "deaf" {
-				t.Errorf("got the lines %v", all)
+			poll.True(t, "the client is disconnected", func() bool { return len(srv.auditRecords("client.disconnected")) == 1 })
+			if records := srv.auditRecords("client.slow"); len(records) != 1 || records[0]["reason"] != "limits.write_stall" || records[0]["session"] != "deaf" {
+				t.Errorf("got the lines %v", records)
 			}
-			if all := g.audit("client.disconnected"); all[0]["reason"] != "cut" || all[0]["session"] != "deaf" {
-				t.Errorf("got the lines %v", all)
+			if records := srv.auditRecords("client.disconnected"); records[0]["reason"] != "cut" || records[0]["session"] != "deaf" {
+				t.Errorf("got the lines %v", records)
 			}
 		})
 	}
 }
 
-// TestCloseFrameOfASilentClient: a client on a WebSocket is told why it was closed.
+// TestCloseFrameOfASilentClient checks that the WebSocket close frame explains a heart-beat timeout.
 func TestCloseFrameOfASilentClient(t *testing.T) {
 	t.Parallel()
-	g := start(t, func(c *connector.Config) { c.Limits.Heartbeat = 100 * time.Millisecond })
-	ws := webSocket(t, g, "login:x\nheart-beat:200,0\n")
+	srv := startServer(t, func(c *connector.Config) { c.Limits.Heartbeat = 100 * time.Millisecond })
+	ws := loginWebSocket(t, srv, "login:x\nheart-beat:200,0\n")
 	_, text, err := ws.Read(t.Context())
-	var ce websocket.CloseError
-	if !errors.As(err, &ce) || ce.Code != websocket.StatusPolicyViolation || !strings.Contains(ce.Reason, "silent for 400ms") {
+	var closeErr websocket.CloseError
+	if !errors.As(err, &closeErr) || closeErr.Code != websocket.StatusPolicyViolation || !strings.Contains(closeErr.Reason, "silent for 400ms") {
 		t.Errorf("got %q, %v", text, err)
 	}
-	if all := g.audit("client.timeout"); len(all) != 1 || all[0]["interval"] != "200ms" || all[0]["reason"] != ce.Reason {
-		t.Errorf("got the lines %v", all)
+	if records := srv.auditRecords("client.timeout"); len(records) != 1 || records[0]["interval"] != "200ms" || records[0]["reason"] != closeErr.Reason {
+		t.Errorf("got the lines %v", records)
 	}
 }
 
-// tooLarge is a client whose library takes no frame of that size, after it has sent something.
-func tooLarge(t *testing.T, g *server, login, sent string) {
+// closeWithMessageTooBig logs in over WebSocket, sends the text sent, and closes with status 1009, as a client library
+// does when it receives a message that is too large.
+func closeWithMessageTooBig(t *testing.T, srv *server, login, sent string) {
 	t.Helper()
-	ws := webSocket(t, g, "login:"+login+"\n")
+	ws := loginWebSocket(t, srv, "login:"+login+"\n")
 	if err := ws.Write(t.Context(), websocket.MessageText, []byte(sent)); err != nil {
 		t.Fatal(err)
 	}
@@ -146,10 +148,10 @@ func tooLarge(t *testing.T, g *server, login, sent string) {
 	}
 }
 
-// webSocket is a client whose close frames are seen, after its CONNECTED.
-func webSocket(t *testing.T, g *server, headers string) *websocket.Conn {
+// loginWebSocket opens a session and returns the underlying WebSocket, so that the test can see close frames.
+func loginWebSocket(t *testing.T, srv *server, headers string) *websocket.Conn {
 	t.Helper()
-	ws, _, err := websocket.Dial(t.Context(), "ws://"+g.ListenerAddr("ws")+"/stomp", nil)
+	ws, _, err := websocket.Dial(t.Context(), "ws://"+srv.ListenerAddr("ws")+"/stomp", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

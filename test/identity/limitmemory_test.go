@@ -20,49 +20,52 @@ import (
 )
 
 const (
-	// holders is how many clients do the same, so that what else happens in the process counts little for each.
-	holders = 96
-	// slack is what a limit may cost above itself; noise is what else happened in the process, for each client.
+	// clientCount is the number of clients that reach a limit together. Averaging over them reduces the effect of
+	// unrelated allocations.
+	clientCount = 96
+	// slack is the number of bytes by which a client may exceed a limit. noise is the allowance per client for
+	// unrelated allocations.
 	slack, noise = 4 << 10, 512
-	// The fixed costs: what one thing of a kind takes, whatever it has in it. Each is measured by the row of its limit.
+	// These are the fixed costs in bytes of one object of each kind, regardless of its content. Each is verified by the
+	// test case of the corresponding limit.
 	perConnection, perSubscription, perTransaction, perFrame, perUnacked, perRequest = 16 << 10, 4 << 10, 256, 1 << 10, 1 << 10, 1 << 10
-	// perEnded is what the runtime keeps of a goroutine that has ended, for the next one: NATS's client has one for each
-	// subscription.
-	perEnded = 640
+	// perExitedGoroutine is the number of bytes that the runtime retains for reuse after a goroutine exits. The NATS
+	// client runs one goroutine per subscription.
+	perExitedGoroutine = 640
 )
 
-// memory is one key of limits that bounds what a client makes the server hold: how a client comes to the limit, what of the
-// heap it then has, and how it goes one further.
-type memory struct {
-	key     string
-	set     func(*connector.Limits)
-	first   string          // what the client has sent instead of its CONNECT
-	short   func(m *holder) // what do would do with next to nothing of it, which is not counted
-	do      func(m *holder) // what it does, and waits for
-	octets  string          // what it sends then
-	most    int             // octets that one client may take
-	least   int             // octets that it takes at least, or nothing is measured
-	above   string          // one octet, line or frame more; empty: nothing is refused
-	refused string
-	left    int // octets of each that may be left afterwards, besides slack
+// memoryCase is the test case for one limit that bounds the server's memory per client. It describes how a client
+// reaches the limit, how much heap the client may then use, and how it exceeds the limit.
+type memoryCase struct {
+	key         string
+	setLimits   func(*connector.Limits)
+	preamble    string                 // sent instead of a CONNECT frame, if not empty
+	warmUp      func(mc *memoryClient) // runs before the measurement, to exclude one-time allocations
+	reachLimit  func(mc *memoryClient) // brings the client to the limit and waits for the server
+	input       string                 // raw data that is sent after reachLimit
+	maxBytes    int                    // maximum heap bytes per client
+	minBytes    int                    // minimum heap bytes per client, which shows that the measurement works
+	excess      string                 // raw data that exceeds the limit; empty if the limit causes no ERROR
+	wantError   string
+	maxRetained int // bytes per client, in addition to slack, that may remain after the disconnect
 }
 
-// holder is a client that comes to a limit.
-type holder struct {
+// memoryClient is one of the clients that reach a limit.
+type memoryClient struct {
 	*rig.Client
-	g    *rig.Server
-	name string
-	from *rig.Client // who sends to it
+	server    *rig.Server
+	name      string
+	publisher *rig.Client // publishes the messages for this client
 }
 
-// aloneKey is set in the environment of a process that has the heap to itself.
-const aloneKey = "NATSTOMP_TEST_ALONE"
+// subprocessEnv is the environment variable that runInSubprocess sets for the child process.
+const subprocessEnv = "NATSTOMP_TEST_ALONE"
 
-// alone runs a subtest in a process of its own, whose heap has nothing of other tests and other servers in it.
-func alone(t *testing.T, name string, do func(t *testing.T)) {
+// runInSubprocess runs a subtest in a new process, so that other tests do not affect its heap measurements.
+func runInSubprocess(t *testing.T, name string, test func(t *testing.T)) {
 	t.Run(name, func(t *testing.T) {
-		if os.Getenv(aloneKey) != "" {
-			do(t)
+		if os.Getenv(subprocessEnv) != "" {
+			test(t)
 			return
 		}
 		t.Parallel()
@@ -71,7 +74,7 @@ func alone(t *testing.T, name string, do func(t *testing.T)) {
 			pattern = append(pattern, "^"+part+"$")
 		}
 		cmd := exec.Command(os.Args[0], "-test.run", strings.Join(pattern, "/"), "-test.count=1", "-test.v")
-		cmd.Env = append(os.Environ(), aloneKey+"=1")
+		cmd.Env = append(os.Environ(), subprocessEnv+"=1")
 		out, err := cmd.CombinedOutput()
 		if err != nil || !bytes.Contains(out, []byte("--- PASS: "+t.Name())) {
 			t.Errorf("%v\n%s", err, out)
@@ -79,304 +82,310 @@ func alone(t *testing.T, name string, do func(t *testing.T)) {
 	})
 }
 
-// TestLimitsMemory has a row for each limit that bounds memory, against a server over sockets: what lives in the heap for
-// clients at the limit is no more than the limit and 4 KiB for each, and the costs that are said above. One more is an ERROR
-// that names it, and then all of it is gone.
+// TestLimitsMemory checks for each limit that bounds memory that a client at the limit uses no more heap than the limit
+// plus slack and the fixed costs. Exceeding the limit must cause an ERROR that names it, after which the memory is
+// released. Every field of Limits needs either a test case or a reason why it has none.
 func TestLimitsMemory(t *testing.T) {
 	t.Parallel()
 	seen := map[string]bool{}
-	for _, row := range append(heldOctets(), heldThings()...) {
-		seen[row.key] = true
-		name := row.key
-		if row.above == "" && row.least == 0 {
+	for _, tc := range append(sizeLimitCases(), countLimitCases()...) {
+		seen[tc.key] = true
+		name := tc.key
+		if tc.excess == "" && tc.minBytes == 0 {
 			name += " stated"
 		}
-		alone(t, name, row.test)
+		runInSubprocess(t, name, tc.run)
 	}
-	for key, why := range map[string]string{
-		"connect_timeout": "time", "heartbeat": "time", "write_stall": "time", "slow_consumer": "what happens at pending_bytes",
+	for key, reason := range map[string]string{
+		"connect_timeout": "time", "heartbeat": "time", "write_stall": "time", "slow_consumer": "selects the action at pending_bytes",
 		"frames_per_second":    "time",
-		"subscribers":          "of subscriptions",
-		"connections_per_user": "of connections",
+		"subscribers":          "covered by subscriptions",
+		"connections_per_user": "covered by connections",
 		"queues":               "NATS holds them", "durables": "NATS holds them",
-		"unacked_bytes":  "NATS and the client hold them: the row of unacked has what is here",
-		"publish_window": "a frame that waits for NATS is in NATS's hands; its receipt counts for pending_bytes",
+		"unacked_bytes":  "NATS and the client hold the bodies; the case for unacked covers the server's part",
+		"publish_window": "the NATS client holds frames in flight; their receipts count toward pending_bytes",
 	} {
 		if seen[key] {
-			t.Errorf("limits.%s has a row, and a reason for none: %s", key, why)
+			t.Errorf("limits.%s has both a test case and a reason for having none: %s", key, reason)
 		}
 		seen[key] = true
 	}
 	for f := range reflect.TypeFor[connector.Limits]().Fields() {
 		if key := f.Tag.Get("yaml"); !seen[key] {
-			t.Errorf("limits.%s has neither row nor reason", key)
+			t.Errorf("limits.%s has neither a test case nor a reason for having none", key)
 		}
 	}
 }
 
-func (row *memory) test(t *testing.T) {
-	g := rig.Start(t, func(c *connector.Config) {
+func (tc *memoryCase) run(t *testing.T) {
+	srv := rig.Start(t, func(c *connector.Config) {
 		c.Listeners.Admin.Address = "127.0.0.1:0"
 		c.RPC.StompResponders = true
-		c.Logger = slog.New(slog.DiscardHandler) // What is logged is memory of the test.
-		row.set(&c.Limits)
+		c.Logger = slog.New(slog.DiscardHandler) // A log buffer would distort the measurement.
+		tc.setLimits(&c.Limits)
 	})
-	all := make([]*holder, holders)
-	each := func(do func(*holder)) {
-		for _, m := range all {
-			if do != nil {
-				do(m)
+	clients := make([]*memoryClient, clientCount)
+	forEachClient := func(action func(*memoryClient)) {
+		for _, mc := range clients {
+			if action != nil {
+				action(mc)
 			}
 		}
 	}
-	empty := inHeap()
-	for i := range all {
-		all[i] = &holder{Client: g.Dial(rig.DialOptions{}), g: g, name: fmt.Sprint("h", i)}
-		if row.first == "" {
-			all[i].Login()
+	heapWithoutClients := liveHeapBytes()
+	for i := range clients {
+		clients[i] = &memoryClient{Client: srv.Dial(rig.DialOptions{}), server: srv, name: fmt.Sprint("h", i)}
+		if tc.preamble == "" {
+			clients[i].Login()
 		}
 	}
-	row.send(t, g, all, row.first)
-	each(row.short)
-	_ = rig.Metric(t, g.ListenerAddr("admin"), "natstomp_pending_bytes") // The first scrape leaves something.
-	begun := inHeap()
-	if row.key == "connections" {
-		begun = empty
+	tc.sendFromAll(t, srv, clients, tc.preamble)
+	forEachClient(tc.warmUp)
+	_ = rig.Metric(t, srv.ListenerAddr("admin"), "natstomp_pending_bytes") // The first scrape allocates memory that stays in use.
+	baseline := liveHeapBytes()
+	if tc.key == "connections" {
+		baseline = heapWithoutClients
 	}
-	each(row.do)
-	row.send(t, g, all, row.octets)
-	took := (inHeap() - begun) / holders
-	t.Logf("%d octets, of at most %d", took, row.most)
-	if took > row.most+noise {
-		t.Errorf("a client at the limit takes %d octets, want at most %d", took, row.most)
+	forEachClient(tc.reachLimit)
+	tc.sendFromAll(t, srv, clients, tc.input)
+	perClient := (liveHeapBytes() - baseline) / clientCount
+	t.Logf("%d bytes, of at most %d", perClient, tc.maxBytes)
+	if perClient > tc.maxBytes+noise {
+		t.Errorf("a client at the limit takes %d bytes, want at most %d", perClient, tc.maxBytes)
 	}
-	if row.least > 0 && took < row.least {
-		t.Errorf("a client at the limit takes %d octets: what it sends is not there, want at least %d", took, row.least)
+	if tc.minBytes > 0 && perClient < tc.minBytes {
+		t.Errorf("a client at the limit takes only %d bytes, so its data was not measured; want at least %d", perClient, tc.minBytes)
 	}
-	if row.above == "" {
+	if tc.excess == "" {
 		return
 	}
-	each(func(m *holder) {
-		m.SendRaw(row.above)
-		m.ExpectError(row.refused)
-		_ = m.Close()
+	forEachClient(func(mc *memoryClient) {
+		mc.SendRaw(tc.excess)
+		mc.ExpectError(tc.wantError)
+		_ = mc.Close()
 	})
-	poll.True(t, "end of all", func() bool {
-		return rig.Metric(t, g.ListenerAddr("admin"), `natstomp_connections{transport="tcp",version="1.2"}`) == "0"
+	poll.True(t, "all clients are disconnected", func() bool {
+		return rig.Metric(t, srv.ListenerAddr("admin"), `natstomp_connections{transport="tcp",version="1.2"}`) == "0"
 	})
-	if left := (inHeap() - begun) / holders; left > row.left+slack {
-		t.Errorf("%d octets of each are left", left)
+	if retained := (liveHeapBytes() - baseline) / clientCount; retained > tc.maxRetained+slack {
+		t.Errorf("%d bytes per client are still in use", retained)
 	}
 }
 
-// send has all clients send octets, and waits until the server has read them.
-func (row *memory) send(t *testing.T, g *rig.Server, all []*holder, octets string) {
+// sendFromAll sends data from every client and waits until the server has read all of it.
+func (tc *memoryCase) sendFromAll(t *testing.T, srv *rig.Server, clients []*memoryClient, data string) {
 	t.Helper()
 	received := func() int {
-		n, err := strconv.ParseFloat(rig.Metric(t, g.ListenerAddr("admin"), `natstomp_received_bytes_total{transport="tcp"}`), 64)
+		n, err := strconv.ParseFloat(rig.Metric(t, srv.ListenerAddr("admin"), `natstomp_received_bytes_total{transport="tcp"}`), 64)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return int(n)
 	}
-	if octets == "" {
+	if data == "" {
 		return
 	}
 	before := received()
-	for _, m := range all {
-		m.SendRaw(octets)
+	for _, mc := range clients {
+		mc.SendRaw(data)
 	}
-	poll.True(t, "all of it", func() bool { return received() >= before+len(all)*len(octets) })
+	poll.True(t, "the server has read the data", func() bool { return received() >= before+len(clients)*len(data) })
 }
 
-// inHeap is the octets in the heap that somebody still needs.
-func inHeap() int {
+// liveHeapBytes returns the size of the reachable heap once it is stable.
+func liveHeapBytes() int {
 	var m runtime.MemStats
 	for last := 0; ; last = int(m.HeapAlloc) {
-		runtime.GC() // Twice for what sync.Pool keeps.
+		runtime.GC() // Emptying a sync.Pool takes two collections.
 		runtime.GC()
 		runtime.ReadMemStats(&m)
-		if now := int(m.HeapAlloc); now-last < slack && last-now < slack { // Two in a row are alike.
+		if now := int(m.HeapAlloc); now-last < slack && last-now < slack { // Two consecutive measurements agree.
 			return now
 		}
 	}
 }
 
-// calm has a reader see that its client does not send in bulk any more.
-func (m *holder) calm() {
+// shrinkReadBuffer sends small frames until the server releases the large read buffer that it uses for bulk input.
+func (mc *memoryClient) shrinkReadBuffer() {
 	for range 12 {
-		m.ExpectIdle()
+		mc.ExpectIdle()
 	}
 }
 
-// heldOctets are the limits on octets.
-func heldOctets() []memory {
+// sizeLimitCases returns the test cases for limits on a number of bytes.
+func sizeLimitCases() []memoryCase {
 	x := func(n int) string { return strings.Repeat("x", n) }
 	const send = "SEND\ndestination:/topic/a\n"
-	large := func(l *connector.Limits) {
+	largeLimits := func(l *connector.Limits) {
 		l.HeaderLine, l.HeaderBytes, l.Passcode, l.FrameBeforeConnect, l.Body = 64<<10, 128<<10, 64<<10, 64<<10, 256<<10
 		l.PendingBytes, l.TransactionBytes = 256<<10, 256<<10
 	}
-	lines := func(l *connector.Limits) { l.Headers, l.HeaderLine, l.HeaderBytes = 16, 4<<10, 64<<10 }
-	together := func(l *connector.Limits) { lines(l); l.HeaderBytes = 48 << 10 }
-	before := func(l *connector.Limits) { large(l); lines(l); l.Passcode = 32 << 10 }
+	headerLimits := func(l *connector.Limits) { l.Headers, l.HeaderLine, l.HeaderBytes = 16, 4<<10, 64<<10 }
+	totalHeaderLimits := func(l *connector.Limits) { headerLimits(l); l.HeaderBytes = 48 << 10 }
+	connectLimits := func(l *connector.Limits) { largeLimits(l); headerLimits(l); l.Passcode = 32 << 10 }
 	line := "a:" + x(4<<10-2) + "\n"
-	return []memory{
-		{key: "header_line", set: large, octets: send + "a:" + x(64<<10-2), most: 64<<10 + slack, least: 64 << 10, above: "x", refused: "limits.header_line is 65536"},
-		{key: "headers", set: lines, octets: send + strings.Repeat(line, 15), most: 16*len(line) + slack, least: 15 * len(line), above: "a:b\n", refused: "limits.headers is 16"},
+	return []memoryCase{
+		{key: "header_line", setLimits: largeLimits, input: send + "a:" + x(64<<10-2), maxBytes: 64<<10 + slack, minBytes: 64 << 10, excess: "x", wantError: "limits.header_line is 65536"},
+		{key: "headers", setLimits: headerLimits, input: send + strings.Repeat(line, 15), maxBytes: 16*len(line) + slack, minBytes: 15 * len(line), excess: "a:b\n", wantError: "limits.headers is 16"},
 		{
-			key: "header_bytes", set: together, octets: send + strings.Repeat(line, 11) + "a:" + x(4<<10-2-len("destination:/topic/a")), most: 48<<10 + perFrame + slack, least: 44 << 10,
-			above: "x", refused: "limits.header_bytes is 49152",
+			key: "header_bytes", setLimits: totalHeaderLimits, input: send + strings.Repeat(line, 11) + "a:" + x(4<<10-2-len("destination:/topic/a")), maxBytes: 48<<10 + perFrame + slack, minBytes: 44 << 10,
+			excess: "x", wantError: "limits.header_bytes is 49152",
 		},
 		{
-			key: "passcode", set: before, first: "C", octets: "ONNECT\npasscode:" + x(32<<10-len("passcode:")), most: 32<<10 + slack, least: 28 << 10,
-			above: "x", refused: "limits.passcode is 32768",
+			key: "passcode", setLimits: connectLimits, preamble: "C", input: "ONNECT\npasscode:" + x(32<<10-len("passcode:")), maxBytes: 32<<10 + slack, minBytes: 28 << 10,
+			excess: "x", wantError: "limits.passcode is 32768",
 		},
 		{
-			key: "frame_before_connect", set: before, first: "C", octets: "ONNECT\n" + strings.Repeat(line, 15) + "a:" + x(64<<10-1-len("CONNECT\na:")-15*len(line)),
-			most: 64<<10 + slack, least: 60 << 10, above: "x", refused: "limits.frame_before_connect is 65536",
+			key: "frame_before_connect", setLimits: connectLimits, preamble: "C", input: "ONNECT\n" + strings.Repeat(line, 15) + "a:" + x(64<<10-1-len("CONNECT\na:")-15*len(line)),
+			maxBytes: 64<<10 + slack, minBytes: 60 << 10, excess: "x", wantError: "limits.frame_before_connect is 65536",
 		},
-		{key: "body", set: large, octets: send + "\n" + x(256<<10), most: 256<<10 + slack, least: 256 << 10, above: "x", refused: "limits.body is 262144"},
-		{key: "body", set: large, octets: send + "content-length:262144\n\n", most: slack},
+		{key: "body", setLimits: largeLimits, input: send + "\n" + x(256<<10), maxBytes: 256<<10 + slack, minBytes: 256 << 10, excess: "x", wantError: "limits.body is 262144"},
+		{key: "body", setLimits: largeLimits, input: send + "content-length:262144\n\n", maxBytes: slack},
 		{
-			key: "destination", set: large, most: perSubscription + 512 + slack, least: 512,
-			do:    func(m *holder) { m.Subscribe("1", "/topic/"+m.name+"/"+x(512-len("/topic/"+m.name+"/"))); m.calm() },
-			above: "SEND\ndestination:/topic/" + x(512) + "\n\n\x00", refused: "limits.destination is 512",
-		},
-		{
-			key: "id", set: large, most: perSubscription + 1<<10 + slack, least: 1 << 10,
-			do:    func(m *holder) { m.Subscribe(x(1<<10), "/topic/"+m.name); m.calm() },
-			above: "UNSUBSCRIBE\nid:" + x(1<<10+1) + "\n\n\x00", refused: "limits.id is 1024",
-		},
-		{
-			key: "transaction_bytes", set: large, most: 256<<10 + slack, least: 240 << 10,
-			do: func(m *holder) {
-				m.SendCommand("BEGIN", "transaction", "t")
-				for range 4 {
-					m.Publish("/topic/a", x(60<<10), "transaction", "t", "receipt", "r")
-					m.ExpectReceipt("r")
-				}
-				m.calm()
+			key: "destination", setLimits: largeLimits, maxBytes: perSubscription + 512 + slack, minBytes: 512,
+			reachLimit: func(mc *memoryClient) {
+				mc.Subscribe("1", "/topic/"+mc.name+"/"+x(512-len("/topic/"+mc.name+"/")))
+				mc.shrinkReadBuffer()
 			},
-			above: "SEND\ndestination:/topic/a\ntransaction:t\n\n" + x(60<<10) + "\x00", refused: "limits.transaction_bytes is 262144",
+			excess: "SEND\ndestination:/topic/" + x(512) + "\n\n\x00", wantError: "limits.destination is 512",
 		},
 		{
-			key: "pending_bytes", least: 180 << 10, most: 256<<10 + 2*perConnection + slack, // Both clients may have read in bulk just before.
-			set: func(l *connector.Limits) {
-				large(l)
+			key: "id", setLimits: largeLimits, maxBytes: perSubscription + 1<<10 + slack, minBytes: 1 << 10,
+			reachLimit: func(mc *memoryClient) { mc.Subscribe(x(1<<10), "/topic/"+mc.name); mc.shrinkReadBuffer() },
+			excess:     "UNSUBSCRIBE\nid:" + x(1<<10+1) + "\n\n\x00", wantError: "limits.id is 1024",
+		},
+		{
+			key: "transaction_bytes", setLimits: largeLimits, maxBytes: 256<<10 + slack, minBytes: 240 << 10,
+			reachLimit: func(mc *memoryClient) {
+				mc.SendCommand("BEGIN", "transaction", "t")
+				for range 4 {
+					mc.Publish("/topic/a", x(60<<10), "transaction", "t", "receipt", "r")
+					mc.ExpectReceipt("r")
+				}
+				mc.shrinkReadBuffer()
+			},
+			excess: "SEND\ndestination:/topic/a\ntransaction:t\n\n" + x(60<<10) + "\x00", wantError: "limits.transaction_bytes is 262144",
+		},
+		{
+			// Both clients may still have large read buffers.
+			key: "pending_bytes", minBytes: 180 << 10, maxBytes: 256<<10 + 2*perConnection + slack,
+			setLimits: func(l *connector.Limits) {
+				largeLimits(l)
 				l.Body, l.SlowConsumer, l.WriteStall = 60<<10, "drop", time.Minute
 			},
-			short: func(m *holder) { m.served(x(60<<10 - 100)) },
-			do:    func(m *holder) { m.stuffed(x(60<<10-100), 180<<10) },
+			warmUp:     func(mc *memoryClient) { mc.subscribeAndReceive(x(60<<10 - 100)) },
+			reachLimit: func(mc *memoryClient) { mc.fillOutbox(x(60<<10-100), 180<<10) },
 		},
 	}
 }
 
-// served has some messages of that body come to the client, which reads them: what they go through stays.
-func (m *holder) served(body string) {
-	if err := m.NetConn().(*net.TCPConn).SetReadBuffer(64 << 10); err != nil {
+// subscribeAndReceive subscribes the client and delivers some messages to it, so that the delivery path allocates its
+// long-lived buffers.
+func (mc *memoryClient) subscribeAndReceive(body string) {
+	if err := mc.NetConn().(*net.TCPConn).SetReadBuffer(64 << 10); err != nil {
 		panic(err)
 	}
-	m.from = m.g.Dial(rig.DialOptions{})
-	m.from.Login()
-	m.Subscribe("1", "/topic/"+m.name)
+	mc.publisher = mc.server.Dial(rig.DialOptions{})
+	mc.publisher.Login()
+	mc.Subscribe("1", "/topic/"+mc.name)
 	for range 4 {
-		m.from.Publish("/topic/"+m.name, body)
-		m.ExpectFrame("MESSAGE")
+		mc.publisher.Publish("/topic/"+mc.name, body)
+		mc.ExpectFrame("MESSAGE")
 	}
-	m.calm()
-	m.from.ExpectIdle()
+	mc.shrinkReadBuffer()
+	mc.publisher.ExpectIdle()
 }
 
-// stuffed has so many octets wait to be written to the client, which reads nothing.
-func (m *holder) stuffed(body string, least int) {
-	for full := 0; full < 2; full++ { // Once more and again, when the kernel has taken its part.
+// fillOutbox publishes to the client, which does not read, until the server has at least minPending bytes queued for
+// it.
+func (mc *memoryClient) fillOutbox(body string, minPending int) {
+	for fullRounds := 0; fullRounds < 2; fullRounds++ { // Repeat, because the kernel's socket buffer absorbs some data.
 		for range 20 {
-			m.from.Publish("/topic/"+m.name, body)
+			mc.publisher.Publish("/topic/"+mc.name, body)
 		}
-		m.from.ExpectIdle()
-		for _, c := range m.g.Connections() {
-			if c.Remote == m.NetConn().LocalAddr().String() && c.Pending < least {
-				full = 0
+		mc.publisher.ExpectIdle()
+		for _, c := range mc.server.Connections() {
+			if c.Remote == mc.NetConn().LocalAddr().String() && c.Pending < minPending {
+				fullRounds = 0
 			}
 		}
 	}
-	for range 12 { // Its reader sees that it does not send in bulk any more.
-		m.from.ExpectIdle()
+	for range 12 { // Shrink the read buffer of the publisher's connection.
+		mc.publisher.ExpectIdle()
 	}
 }
 
-// heldThings are the limits on what there may be several of.
-func heldThings() []memory {
-	const many = 100
-	set := func(l *connector.Limits) {
-		l.Subscriptions, l.Transactions, l.TransactionFrames, l.Unacked, l.RPCPending = many, many, many, many, many
+// countLimitCases returns the test cases for limits on a number of objects.
+func countLimitCases() []memoryCase {
+	const limit = 100
+	setLimits := func(l *connector.Limits) {
+		l.Subscriptions, l.Transactions, l.TransactionFrames, l.Unacked, l.RPCPending = limit, limit, limit, limit, limit
 	}
-	return []memory{
-		{key: "connections", set: set, most: perConnection, least: 8 << 10},
+	return []memoryCase{
+		{key: "connections", setLimits: setLimits, maxBytes: perConnection, minBytes: 8 << 10},
 		{
-			key: "subscriptions", set: set, most: many * perSubscription, least: many * 512,
-			do: func(m *holder) {
-				for i := range many {
-					m.Subscribe(fmt.Sprint(i), fmt.Sprint("/topic/", m.name, "/", i))
+			key: "subscriptions", setLimits: setLimits, maxBytes: limit * perSubscription, minBytes: limit * 512,
+			reachLimit: func(mc *memoryClient) {
+				for i := range limit {
+					mc.Subscribe(fmt.Sprint(i), fmt.Sprint("/topic/", mc.name, "/", i))
 				}
-				m.calm()
+				mc.shrinkReadBuffer()
 			},
-			above: "SUBSCRIBE\nid:x\ndestination:/topic/x\n\n\x00", refused: "limits.subscriptions is 100", left: many * perEnded,
+			excess: "SUBSCRIBE\nid:x\ndestination:/topic/x\n\n\x00", wantError: "limits.subscriptions is 100", maxRetained: limit * perExitedGoroutine,
 		},
 		{
-			key: "transactions", set: set, most: many * perTransaction, least: many * 64,
-			do: func(m *holder) {
-				for i := range many - 1 {
-					m.SendCommand("BEGIN", "transaction", fmt.Sprint(i))
+			key: "transactions", setLimits: setLimits, maxBytes: limit * perTransaction, minBytes: limit * 64,
+			reachLimit: func(mc *memoryClient) {
+				for i := range limit - 1 {
+					mc.SendCommand("BEGIN", "transaction", fmt.Sprint(i))
 				}
-				m.calm() // By the last one that there may be.
+				mc.shrinkReadBuffer() // This briefly opens the last allowed transaction.
 			},
-			above: "BEGIN\ntransaction:x\n\n\x00BEGIN\ntransaction:y\n\n\x00", refused: "limits.transactions is 100",
+			excess: "BEGIN\ntransaction:x\n\n\x00BEGIN\ntransaction:y\n\n\x00", wantError: "limits.transactions is 100",
 		},
 		{
-			key: "transaction_frames", set: set, most: many * perFrame, least: many * 64,
-			do: func(m *holder) {
-				m.SendCommand("BEGIN", "transaction", "t")
-				for i := range many {
-					m.Publish("/topic/a", fmt.Sprint(i), "transaction", "t", "receipt", "r")
-					m.ExpectReceipt("r")
+			key: "transaction_frames", setLimits: setLimits, maxBytes: limit * perFrame, minBytes: limit * 64,
+			reachLimit: func(mc *memoryClient) {
+				mc.SendCommand("BEGIN", "transaction", "t")
+				for i := range limit {
+					mc.Publish("/topic/a", fmt.Sprint(i), "transaction", "t", "receipt", "r")
+					mc.ExpectReceipt("r")
 				}
-				m.calm()
+				mc.shrinkReadBuffer()
 			},
-			above: "SEND\ndestination:/topic/a\ntransaction:t\n\nx\x00", refused: "limits.transaction_frames is 100",
+			excess: "SEND\ndestination:/topic/a\ntransaction:t\n\nx\x00", wantError: "limits.transaction_frames is 100",
 		},
 		{
-			key: "unacked", set: set, most: many * perUnacked, least: many * 64,
-			short: func(m *holder) {
-				m.Subscribe("1", "/queue/"+m.name, "ack", "client-individual", "prefetch-count", fmt.Sprint(many))
-				m.Publish("/queue/"+m.name, "x")
-				m.SendWithReceipt("ACK", "id", m.ExpectFrame("MESSAGE").Get("ack"))
+			key: "unacked", setLimits: setLimits, maxBytes: limit * perUnacked, minBytes: limit * 64,
+			warmUp: func(mc *memoryClient) {
+				mc.Subscribe("1", "/queue/"+mc.name, "ack", "client-individual", "prefetch-count", fmt.Sprint(limit))
+				mc.Publish("/queue/"+mc.name, "x")
+				mc.SendWithReceipt("ACK", "id", mc.ExpectFrame("MESSAGE").Get("ack"))
 			},
-			do: func(m *holder) {
-				for range many + 5 {
-					m.Publish("/queue/"+m.name, "x")
+			reachLimit: func(mc *memoryClient) {
+				for range limit + 5 {
+					mc.Publish("/queue/"+mc.name, "x")
 				}
-				for range many {
-					m.ExpectFrame("MESSAGE")
+				for range limit {
+					mc.ExpectFrame("MESSAGE")
 				}
-				m.calm() // Nothing more has come.
+				mc.shrinkReadBuffer() // This also checks that no further message has arrived.
 			},
 		},
 		{
-			key: "rpc_pending", set: set, most: many * perRequest, least: many * 128,
-			do: func(m *holder) {
-				m.Subscribe("1", "/query/"+m.name)
-				m.Subscribe("2", "/reply/a")
-				for range many {
-					m.Publish("/query/"+m.name, "x", "reply-to", "/reply/a", "timeout", "30000")
-					m.ExpectFrame("MESSAGE")
+			key: "rpc_pending", setLimits: setLimits, maxBytes: limit * perRequest, minBytes: limit * 128,
+			reachLimit: func(mc *memoryClient) {
+				mc.Subscribe("1", "/query/"+mc.name)
+				mc.Subscribe("2", "/reply/a")
+				for range limit {
+					mc.Publish("/query/"+mc.name, "x", "reply-to", "/reply/a", "timeout", "30000")
+					mc.ExpectFrame("MESSAGE")
 				}
-				m.Publish("/query/"+m.name, "x", "reply-to", "/reply/a")
-				if f := m.ExpectFrame("MESSAGE"); f.Get("x-error") != "overload" {
+				mc.Publish("/query/"+mc.name, "x", "reply-to", "/reply/a")
+				if f := mc.ExpectFrame("MESSAGE"); f.Get("x-error") != "overload" {
 					panic(f.String())
 				}
-				m.calm()
+				mc.shrinkReadBuffer()
 			},
 		},
 	}

@@ -13,69 +13,69 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// slots is limits.connections of each server of TestLimits; each row leaves all of them free.
-const slots = 3
+// maxConnections is limits.connections in TestLimits. All slots must be free again after each test case.
+const maxConnections = 3
 
-// limit is one key of limits: what is allowed by it works, what is more does what section 7 of the design says.
-type limit struct {
-	key  string
-	set  func(*connector.Limits)        // what this row needs beside small; it then has a server of its own
-	test func(g *server, c *rig.Client) // c is connected
+// limitCase is the test case for one setting under limits.
+type limitCase struct {
+	key       string
+	setLimits func(*connector.Limits)          // applied after setSmallLimits; if not nil, the case gets its own server
+	run       func(srv *server, c *rig.Client) // c is logged in
 }
 
-// small are limits that a test reaches.
-func small(l *connector.Limits) {
-	l.Connections, l.Subscriptions, l.RPCPending = slots, 2, 2
+// setSmallLimits sets limits that are low enough for a test to reach.
+func setSmallLimits(l *connector.Limits) {
+	l.Connections, l.Subscriptions, l.RPCPending = maxConnections, 2, 2
 	l.Transactions, l.TransactionFrames, l.TransactionBytes = 2, 3, 2<<10
 	l.Unacked = 3
 	l.Destination, l.ID, l.Headers, l.HeaderLine, l.Passcode, l.FrameBeforeConnect, l.Body = 64, 32, 8, 256, 512, 2<<10, 1<<10
 }
 
-// TestLimits has a row for each key: at the limit all works, above it the ERROR names the limit, or what section 7 says
-// happens, and the slot of the connection is free again.
+// TestLimits checks for every setting under limits that a client can reach the limit, that exceeding it has the
+// documented effect (usually an ERROR that names the setting), and that the connection's slot is released.
 func TestLimits(t *testing.T) {
 	t.Parallel()
-	shared := start(t, func(c *connector.Config) {
-		small(&c.Limits)
+	shared := startServer(t, func(c *connector.Config) {
+		setSmallLimits(&c.Limits)
 		c.RPC.StompResponders = true
 	})
 	seen := map[string]bool{}
-	for _, row := range append(append(frameLimits(), sessionLimits()...), timeLimits()...) {
-		seen[row.key] = true
-		t.Run(row.key, func(t *testing.T) {
-			g := &server{Server: shared.Server, t: t}
-			if row.set != nil {
-				g = start(t, func(c *connector.Config) {
-					small(&c.Limits)
-					row.set(&c.Limits)
+	for _, tc := range append(append(frameLimitCases(), sessionLimitCases()...), timeLimitCases()...) {
+		seen[tc.key] = true
+		t.Run(tc.key, func(t *testing.T) {
+			srv := &server{Server: shared.Server, t: t}
+			if tc.setLimits != nil {
+				srv = startServer(t, func(c *connector.Config) {
+					setSmallLimits(&c.Limits)
+					tc.setLimits(&c.Limits)
 				})
 			}
-			c := g.login("client-id", row.key)
-			row.test(g, c)
-			g.closeAll()
-			g.wantSlots()
+			c := srv.login("client-id", tc.key)
+			tc.run(srv, c)
+			srv.closeAll()
+			srv.waitForFreeSlots()
 		})
 	}
-	kind := reflect.TypeFor[connector.Limits]()
-	for i := range kind.NumField() {
-		if key := kind.Field(i).Tag.Get("yaml"); !seen[key] {
-			t.Errorf("limits.%s has no row", key)
+	limitsType := reflect.TypeFor[connector.Limits]()
+	for i := range limitsType.NumField() {
+		if key := limitsType.Field(i).Tag.Get("yaml"); !seen[key] {
+			t.Errorf("limits.%s has no test case", key)
 		}
 	}
 }
 
-// wantSlots waits until all slots are free, and uses them all.
-func (g *server) wantSlots() {
-	g.t.Helper()
-	poll.True(g.t, "free slots", func() bool {
+// waitForFreeSlots waits until maxConnections clients can log in at the same time, and disconnects them again.
+func (srv *server) waitForFreeSlots() {
+	srv.t.Helper()
+	poll.True(srv.t, "free slots", func() bool {
 		var open []*rig.Client
 		defer func() {
 			for _, c := range open {
 				_ = c.Close()
 			}
 		}()
-		for range slots {
-			c := g.come(rig.DialOptions{})
+		for range maxConnections {
+			c := srv.dial(rig.DialOptions{})
 			open = append(open, c)
 			if _, err := c.Connect("1.2"); err != nil {
 				return false
@@ -83,53 +83,53 @@ func (g *server) wantSlots() {
 		}
 		return true
 	})
-	poll.True(g.t, "end of them", func() bool { return len(g.Connections()) == 0 })
+	poll.True(srv.t, "all clients are disconnected", func() bool { return len(srv.Connections()) == 0 })
 }
 
-// first is a client that has not sent its CONNECT.
-func (g *server) first(connect string) *rig.Client {
-	g.t.Helper()
-	c := g.come(rig.DialOptions{})
-	c.SendRaw(connect)
+// dialAndSend opens a connection and writes raw data in place of the usual CONNECT frame.
+func (srv *server) dialAndSend(data string) *rig.Client {
+	srv.t.Helper()
+	c := srv.dial(rig.DialOptions{})
+	c.SendRaw(data)
 	return c
 }
 
-// frameLimits are about the octets of a frame.
-func frameLimits() []limit {
+// frameLimitCases returns the test cases for limits on the size of a frame.
+func frameLimitCases() []limitCase {
 	x := func(n int) string { return strings.Repeat("x", n) }
-	return []limit{
-		{"headers", nil, func(g *server, c *rig.Client) {
+	return []limitCase{
+		{"headers", nil, func(srv *server, c *rig.Client) {
 			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\n" + strings.Repeat("a:b\n", 6) + "\n\x00")
 			c.ExpectReceipt("r")
 			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\n" + strings.Repeat("a:b\n", 7) + "\n\x00")
 			c.ExpectError("limits.headers is 8")
 		}},
-		{"header_line", nil, func(g *server, c *rig.Client) {
+		{"header_line", nil, func(srv *server, c *rig.Client) {
 			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\na:" + x(254) + "\n\n\x00")
 			c.ExpectReceipt("r")
 			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\na:" + x(255) + "\n\n\x00")
 			c.ExpectError("limits.header_line is 256")
 		}},
-		{"header_bytes", func(l *connector.Limits) { l.HeaderBytes = 600 }, func(g *server, c *rig.Client) {
+		{"header_bytes", func(l *connector.Limits) { l.HeaderBytes = 600 }, func(srv *server, c *rig.Client) {
 			lines := "SEND\ndestination:/topic/a\nreceipt:r\na:" + x(248) + "\nb:" + x(248) + "\n"
 			c.SendRaw(lines + "c:" + x(600-len(strings.ReplaceAll(lines, "\n", ""))+len("SEND")-len("c:")) + "\n\n\x00")
 			c.ExpectReceipt("r")
 			c.SendRaw(lines + "c:" + x(600-len(strings.ReplaceAll(lines, "\n", ""))+len("SEND")-len("c:")+1) + "\n\n\x00")
 			if got := c.ExpectError("limits.header_bytes is 600").Get("receipt-id"); got != "r" {
-				g.t.Errorf("the ERROR has receipt-id %q, want r", got)
+				srv.t.Errorf("the ERROR has receipt-id %q, want r", got)
 			}
 		}},
-		{"passcode", nil, func(g *server, c *rig.Client) {
-			g.first("CONNECT\naccept-version:1.2\npasscode:" + x(503) + "\n\n\x00").ExpectFrame("CONNECTED")
-			g.first("CONNECT\naccept-version:1.2\npasscode:" + x(504) + "\n\n\x00").ExpectError("limits.passcode is 512")
+		{"passcode", nil, func(srv *server, c *rig.Client) {
+			srv.dialAndSend("CONNECT\naccept-version:1.2\npasscode:" + x(503) + "\n\n\x00").ExpectFrame("CONNECTED")
+			srv.dialAndSend("CONNECT\naccept-version:1.2\npasscode:" + x(504) + "\n\n\x00").ExpectError("limits.passcode is 512")
 		}},
-		{"frame_before_connect", nil, func(g *server, c *rig.Client) {
-			begin := "CONNECT\naccept-version:1.2\n" + strings.Repeat("a:"+x(249)+"\n", 6) + "passcode:"
-			rest := 2<<10 - len(begin) - len("\n\n\x00")
-			g.first(begin + x(rest) + "\n\n\x00").ExpectFrame("CONNECTED")
-			g.first(begin + x(rest+1) + "\n\n\x00").ExpectError("limits.frame_before_connect is 2048")
+		{"frame_before_connect", nil, func(srv *server, c *rig.Client) {
+			prefix := "CONNECT\naccept-version:1.2\n" + strings.Repeat("a:"+x(249)+"\n", 6) + "passcode:"
+			remaining := 2<<10 - len(prefix) - len("\n\n\x00")
+			srv.dialAndSend(prefix + x(remaining) + "\n\n\x00").ExpectFrame("CONNECTED")
+			srv.dialAndSend(prefix + x(remaining+1) + "\n\n\x00").ExpectError("limits.frame_before_connect is 2048")
 		}},
-		{"body", nil, func(g *server, c *rig.Client) {
+		{"body", nil, func(srv *server, c *rig.Client) {
 			c.Publish("/topic/a", x(1024), "receipt", "r")
 			c.ExpectReceipt("r")
 			c.SendRaw("SEND\ndestination:/topic/a\ncontent-length:1024\nreceipt:s\n\n" + x(1024) + "\x00")
@@ -137,13 +137,13 @@ func frameLimits() []limit {
 			c.Publish("/topic/a", x(1025))
 			c.ExpectError("limits.body is 1024")
 		}},
-		{"destination", nil, func(g *server, c *rig.Client) {
+		{"destination", nil, func(srv *server, c *rig.Client) {
 			c.Publish("/topic/"+x(57), "", "receipt", "r")
 			c.ExpectReceipt("r")
 			c.Publish("/topic/"+x(58), "")
 			c.ExpectError("limits.destination is 64 (got 65)")
 		}},
-		{"id", nil, func(g *server, c *rig.Client) {
+		{"id", nil, func(srv *server, c *rig.Client) {
 			c.Subscribe(x(32), "/topic/a")
 			c.SendCommand("UNSUBSCRIBE", "id", x(33))
 			c.ExpectError("limits.id is 32 (got 33)")
@@ -151,32 +151,32 @@ func frameLimits() []limit {
 	}
 }
 
-// sessionLimits are about what a session, or all of them, may have.
-func sessionLimits() []limit {
-	return []limit{
-		{"connections", nil, func(g *server, c *rig.Client) {
-			b, d := g.login(), g.login()
-			e := g.come(rig.DialOptions{Listener: "ws"})
-			e.SendCommand("CONNECT", "accept-version", "1.2")
-			e.ExpectError("connection limit reached") // The text that the design fixes.
-			for _, in := range []*rig.Client{b, c, d} {
-				in.ExpectIdle()
+// sessionLimitCases returns the test cases for limits on the resources of a session or of the whole server.
+func sessionLimitCases() []limitCase {
+	return []limitCase{
+		{"connections", nil, func(srv *server, c *rig.Client) {
+			second, third := srv.login(), srv.login()
+			fourth := srv.dial(rig.DialOptions{Listener: "ws"})
+			fourth.SendCommand("CONNECT", "accept-version", "1.2")
+			fourth.ExpectError("connection limit reached") // This exact text is part of the interface.
+			for _, session := range []*rig.Client{second, c, third} {
+				session.ExpectIdle()
 			}
 		}},
-		{"connections_per_user", func(l *connector.Limits) { l.ConnectionsPerUser = 1 }, func(g *server, c *rig.Client) {
-			a := g.login("client-id", "a")
+		{"connections_per_user", func(l *connector.Limits) { l.ConnectionsPerUser = 1 }, func(srv *server, c *rig.Client) {
+			a := srv.login("client-id", "a")
 			for range 3 {
-				b := g.come(rig.DialOptions{Listener: "wss"})
+				b := srv.dial(rig.DialOptions{Listener: "wss"})
 				b.SendCommand("CONNECT", "accept-version", "1.2", "client-id", "a")
 				b.ExpectError("connection limit reached for this user, limits.connections_per_user is 1")
 			}
 			_ = a.Close()
-			poll.True(g.t, "the user's slot", func() bool { return len(g.Connections()) == 1 })
-			g.login("client-id", "a")
-			g.login() // Who has no name is nobody's second.
+			poll.True(srv.t, "the user's slot", func() bool { return len(srv.Connections()) == 1 })
+			srv.login("client-id", "a")
+			srv.login() // The limit does not apply to anonymous clients.
 			c.ExpectIdle()
 		}},
-		{"subscriptions", nil, func(g *server, c *rig.Client) {
+		{"subscriptions", nil, func(srv *server, c *rig.Client) {
 			c.Subscribe("1", "/topic/a")
 			c.Subscribe("2", "/queue/a")
 			c.SendCommand("UNSUBSCRIBE", "id", "1", "receipt", "u")
@@ -185,12 +185,12 @@ func sessionLimits() []limit {
 			c.SendCommand("SUBSCRIBE", "id", "4", "destination", "/topic/a")
 			c.ExpectError("limits.subscriptions is 2")
 		}},
-		{"subscribers", func(l *connector.Limits) { l.Subscribers = 1 }, func(g *server, c *rig.Client) {
+		{"subscribers", func(l *connector.Limits) { l.Subscribers = 1 }, func(srv *server, c *rig.Client) {
 			c.Subscribe("1", "/topic/a")
 			c.SendCommand("SUBSCRIBE", "id", "2", "destination", "/topic/a")
 			c.ExpectError("limits.subscribers is 1")
 		}},
-		{"transactions", nil, func(g *server, c *rig.Client) {
+		{"transactions", nil, func(srv *server, c *rig.Client) {
 			for _, name := range []string{"a", "b"} {
 				c.SendCommand("BEGIN", "transaction", name, "receipt", name)
 				c.ExpectReceipt(name)
@@ -198,7 +198,7 @@ func sessionLimits() []limit {
 			c.SendCommand("BEGIN", "transaction", "c")
 			c.ExpectError("limits.transactions is 2")
 		}},
-		{"transaction_frames", nil, func(g *server, c *rig.Client) {
+		{"transaction_frames", nil, func(srv *server, c *rig.Client) {
 			c.SendCommand("BEGIN", "transaction", "t")
 			for range 3 {
 				c.Publish("/topic/a", "x", "transaction", "t", "receipt", "r")
@@ -207,7 +207,7 @@ func sessionLimits() []limit {
 			c.Publish("/topic/a", "x", "transaction", "t")
 			c.ExpectError("limits.transaction_frames is 3")
 		}},
-		{"transaction_bytes", nil, func(g *server, c *rig.Client) {
+		{"transaction_bytes", nil, func(srv *server, c *rig.Client) {
 			body := strings.Repeat("x", 800)
 			for _, name := range []string{"a", "b"} {
 				c.SendCommand("BEGIN", "transaction", name)
@@ -217,24 +217,24 @@ func sessionLimits() []limit {
 			c.Publish("/topic/a", body, "transaction", "a")
 			c.ExpectError("limits.transaction_bytes is 2048")
 		}},
-		{"unacked", nil, func(g *server, c *rig.Client) { pauses(g, c, "/queue/unacked", "x", 3, 3) }},
-		{"unacked_bytes", func(l *connector.Limits) { l.Body, l.Unacked, l.UnackedBytes = 64<<10, 0, 256<<10 }, func(g *server, c *rig.Client) {
-			pauses(g, c, "/queue/a", strings.Repeat("x", 60_000), 4, 4)
+		{"unacked", nil, func(srv *server, c *rig.Client) { expectDeliveryPause(srv, c, "/queue/unacked", "x", 3, 3) }},
+		{"unacked_bytes", func(l *connector.Limits) { l.Body, l.Unacked, l.UnackedBytes = 64<<10, 0, 256<<10 }, func(srv *server, c *rig.Client) {
+			expectDeliveryPause(srv, c, "/queue/a", strings.Repeat("x", 60_000), 4, 4)
 		}},
-		{"rpc_pending", nil, func(g *server, c *rig.Client) {
-			quiet := g.login() // Is asked, and does not answer.
-			quiet.Subscribe("1", "/query/q", "ack", "client")
+		{"rpc_pending", nil, func(srv *server, c *rig.Client) {
+			responder := srv.login() // This responder never replies.
+			responder.Subscribe("1", "/query/q", "ack", "client")
 			c.Subscribe("1", "/reply/a")
 			for range 2 {
 				c.Publish("/query/q", "x", "reply-to", "/reply/a")
 			}
 			c.Publish("/query/q", "x", "reply-to", "/reply/a")
 			if f := c.ExpectFrame("MESSAGE"); f.Get("x-error") != "overload" {
-				g.t.Errorf("got %s", f)
+				srv.t.Errorf("got %s", f)
 			}
-			c.ExpectIdle() // The third one was refused, and that is all.
+			c.ExpectIdle() // The rejected third request does not close the connection.
 		}},
-		{"queues", func(l *connector.Limits) { l.Queues = 2 }, func(g *server, c *rig.Client) {
+		{"queues", func(l *connector.Limits) { l.Queues = 2 }, func(srv *server, c *rig.Client) {
 			for _, name := range []string{"a", "b", "a"} {
 				c.Publish("/queue/"+name, "x", "receipt", name)
 				c.ExpectReceipt(name)
@@ -242,50 +242,50 @@ func sessionLimits() []limit {
 			c.Publish("/queue/c", "x")
 			c.ExpectError("limits.queues")
 		}},
-		{"durables", func(l *connector.Limits) { l.Durables = 1 }, func(g *server, c *rig.Client) {
+		{"durables", func(l *connector.Limits) { l.Durables = 1 }, func(srv *server, c *rig.Client) {
 			c.Subscribe("1", "/topic-store/a", "durable-subscription-name", "one")
 			c.SendCommand("SUBSCRIBE", "id", "2", "destination", "/topic-store/a", "durable-subscription-name", "two")
 			c.ExpectError("limits.durables")
 		}},
-		{"publish_window", func(l *connector.Limits) { l.PublishWindow = 2 }, func(g *server, c *rig.Client) {
+		{"publish_window", func(l *connector.Limits) { l.PublishWindow = 2 }, func(srv *server, c *rig.Client) {
 			for i := range 100 {
 				c.Publish("/queue/a", "x", "receipt", fmt.Sprint(i))
 			}
-			most := 0
+			maxPending := 0
 			for i := range 100 {
-				for _, shown := range g.Connections() {
-					most = max(most, shown.PendingReceipts)
+				for _, info := range srv.Connections() {
+					maxPending = max(maxPending, info.PendingReceipts)
 				}
 				c.ExpectReceipt(fmt.Sprint(i))
 			}
-			if most > 2 {
-				g.t.Errorf("%d frames waited for NATS", most)
+			if maxPending > 2 {
+				srv.t.Errorf("%d frames waited for NATS", maxPending)
 			}
 		}},
 	}
 }
 
-// pauses stores messages and wants a consumer that acknowledges nothing to get some and then no more; the next one goes to
-// somebody else, and an ACK lets it go on.
-func pauses(g *server, c *rig.Client, queue, body string, least, most int) {
-	g.t.Helper()
-	for range most + 2 {
+// expectDeliveryPause fills a queue and checks that c receives between minMessages and maxMessages without acking. The
+// next message must go to another consumer, and an ACK must resume the delivery to c.
+func expectDeliveryPause(srv *server, c *rig.Client, queue, body string, minMessages, maxMessages int) {
+	srv.t.Helper()
+	for range maxMessages + 2 {
 		c.Publish(queue, body)
 	}
 	c.Publish(queue, body, "receipt", "stored")
 	c.ExpectReceipt("stored")
 	c.Subscribe("1", queue, "ack", "client-individual")
-	var first string
-	for i := range least {
+	var firstAckID string
+	for i := range minMessages {
 		if m := c.ExpectFrame("MESSAGE"); i == 0 {
-			first = m.Get("ack")
+			firstAckID = m.Get("ack")
 		}
 	}
-	other := g.login()
+	other := srv.login()
 	other.Subscribe("1", queue, "ack", "client-individual", "prefetch-count", "1")
-	other.ExpectFrame("MESSAGE") // What c did not ask for.
+	other.ExpectFrame("MESSAGE") // The server did not reserve this message for c.
 	c.SendCommand("BEGIN", "transaction", "t", "receipt", "t")
-	got := least
+	got := minMessages
 	for {
 		m, err := c.Read(poll.Timeout)
 		if err != nil || m.Command == "RECEIPT" {
@@ -293,98 +293,101 @@ func pauses(g *server, c *rig.Client, queue, body string, least, most int) {
 		}
 		got++
 	}
-	if got > most {
-		g.t.Errorf("got %d messages, want at most %d", got, most)
+	if got > maxMessages {
+		srv.t.Errorf("got %d messages, want at most %d", got, maxMessages)
 	}
-	c.SendCommand("ACK", "id", first)
+	c.SendCommand("ACK", "id", firstAckID)
 	c.ExpectFrame("MESSAGE")
 }
 
-// timeLimits are about time, and about sockets that do not take what is sent.
-func timeLimits() []limit {
-	stuck := func(l *connector.Limits) {
+// timeLimitCases returns the test cases for timeouts, rates and clients that do not read.
+func timeLimitCases() []limitCase {
+	setSmallOutbox := func(l *connector.Limits) {
 		l.Body, l.PendingBytes, l.WriteStall = 64<<10, 256<<10, time.Minute
 	}
-	flood := func(g *server, c *rig.Client) *rig.Client {
+	flood := func(srv *server, c *rig.Client) *rig.Client {
 		c.Subscribe("1", "/topic/flood")
-		from := g.login()
+		publisher := srv.login()
 		for range 400 {
-			from.Publish("/topic/flood", strings.Repeat("x", 60_000))
+			publisher.Publish("/topic/flood", strings.Repeat("x", 60_000))
 		}
-		from.Publish("/topic/flood", "last", "receipt", "all")
-		from.ExpectReceipt("all")
-		return from
+		publisher.Publish("/topic/flood", "last", "receipt", "all")
+		publisher.ExpectReceipt("all")
+		return publisher
 	}
-	return []limit{
-		{"connect_timeout", func(l *connector.Limits) { l.ConnectTimeout = 3 * time.Second }, func(g *server, c *rig.Client) {
-			begun := time.Now()
-			slow := g.first("CONNECT\naccept-version:1.2\n")
+	return []limitCase{
+		{"connect_timeout", func(l *connector.Limits) { l.ConnectTimeout = 3 * time.Second }, func(srv *server, c *rig.Client) {
+			start := time.Now()
+			slow := srv.dialAndSend("CONNECT\naccept-version:1.2\n")
 			slow.ExpectError("limits.connect_timeout (3s)")
-			if took := time.Since(begun); took < 3*time.Second || took > 15*time.Second {
-				g.t.Errorf("closed after %v", took)
+			if elapsed := time.Since(start); elapsed < 3*time.Second || elapsed > 15*time.Second {
+				srv.t.Errorf("closed after %v", elapsed)
 			}
-			c.ExpectIdle() // It was there for longer.
+			c.ExpectIdle() // The timeout does not apply to a client that has logged in.
 		}},
-		{"heartbeat", func(l *connector.Limits) { l.Heartbeat = 150 * time.Millisecond }, func(g *server, c *rig.Client) {
-			beats := g.come(rig.DialOptions{})
-			if got := beats.Login("heart-beat", "1,1").Get("heart-beat"); got != "150,150" {
-				g.t.Errorf("answers %q", got)
+		{"heartbeat", func(l *connector.Limits) { l.Heartbeat = 150 * time.Millisecond }, func(srv *server, c *rig.Client) {
+			silent := srv.dial(rig.DialOptions{})
+			if got := silent.Login("heart-beat", "1,1").Get("heart-beat"); got != "150,150" {
+				srv.t.Errorf("got heart-beat %q", got)
 			}
-			if err := beats.ReadBeat(poll.Timeout); err != nil {
-				g.t.Error(err)
+			if err := silent.ReadBeat(poll.Timeout); err != nil {
+				srv.t.Error(err)
 			}
-			poll.True(g.t, "end of the silent one", func() bool { return len(g.audit("client.timeout")) == 1 })
-			c.ExpectIdle() // It has asked for none.
+			poll.True(srv.t, "the silent client times out", func() bool { return len(srv.auditRecords("client.timeout")) == 1 })
+			c.ExpectIdle() // This client negotiated no heart-beats.
 		}},
-		{"frames_per_second", func(l *connector.Limits) { l.FramesPerSecond = 10 }, func(g *server, c *rig.Client) {
-			for range 8 { // Those of a second, with what alive sends.
+		{"frames_per_second", func(l *connector.Limits) { l.FramesPerSecond = 10 }, func(srv *server, c *rig.Client) {
+			for range 8 { // With the two frames of ExpectIdle, this makes exactly ten.
 				c.Publish("/topic/a", "x")
 			}
 			c.ExpectIdle()
 			<-time.After(time.Second)
-			// In one write, and more than several seconds may have.
+			// Send the allowance of ten seconds in one write.
 			_ = c.Write(bytes.Repeat([]byte("SEND\ndestination:/topic/a\n\n\x00"), 100))
 			c.ExpectError("limits.frames_per_second is 10")
 		}},
-		{"pending_bytes", stuck, func(g *server, c *rig.Client) {
-			flood(g, c).ExpectIdle()
+		{"pending_bytes", setSmallOutbox, func(srv *server, c *rig.Client) {
+			flood(srv, c).ExpectIdle()
 			for {
 				if f, err := c.Read(poll.Timeout); err != nil || f.Command == "ERROR" {
-					if f.Get("message") != "slow consumer" { // The text that the design fixes.
-						g.t.Errorf("got %s, %v", f, err)
+					if f.Get("message") != "slow consumer" { // This exact text is part of the interface.
+						srv.t.Errorf("got %s, %v", f, err)
 					}
 					break
 				}
 			}
-			if all := g.audit("client.slow"); len(all) != 1 || all[0]["reason"] != "limits.pending_bytes" {
-				g.t.Errorf("got the audit lines %v", all)
+			if records := srv.auditRecords("client.slow"); len(records) != 1 || records[0]["reason"] != "limits.pending_bytes" {
+				srv.t.Errorf("got the audit lines %v", records)
 			}
 		}},
-		{"slow_consumer", func(l *connector.Limits) { stuck(l); l.SlowConsumer = "drop" }, func(g *server, c *rig.Client) {
-			from := flood(g, c)
+		{"slow_consumer", func(l *connector.Limits) { setSmallOutbox(l); l.SlowConsumer = "drop" }, func(srv *server, c *rig.Client) {
+			publisher := flood(srv, c)
 			got := 0
 			c.SendCommand("UNSUBSCRIBE", "id", "1", "receipt", "u")
 			for {
 				f, err := c.Read(poll.Timeout)
 				if err != nil || f.Command != "MESSAGE" {
 					if f.Get("receipt-id") != "u" {
-						g.t.Errorf("got %s, %v", f, err)
+						srv.t.Errorf("got %s, %v", f, err)
 					}
 					break
 				}
 				got++
 			}
 			if got == 0 || got > 400 {
-				g.t.Errorf("got %d of 401 messages", got)
+				srv.t.Errorf("got %d of 401 messages", got)
 			}
 			c.ExpectIdle()
-			from.ExpectIdle()
+			publisher.ExpectIdle()
 		}},
-		{"write_stall", func(l *connector.Limits) { stuck(l); l.PendingBytes, l.WriteStall = 64<<20, 300*time.Millisecond }, func(g *server, c *rig.Client) {
-			flood(g, c).ExpectIdle()
-			poll.True(g.t, "end of the one that does not read", func() bool { return len(g.Connections()) == 1 })
-			if all := g.audit("client.slow"); len(all) != 1 || all[0]["reason"] != "limits.write_stall" {
-				g.t.Errorf("got the audit lines %v", all)
+		{"write_stall", func(l *connector.Limits) {
+			setSmallOutbox(l)
+			l.PendingBytes, l.WriteStall = 64<<20, 300*time.Millisecond
+		}, func(srv *server, c *rig.Client) {
+			flood(srv, c).ExpectIdle()
+			poll.True(srv.t, "the stalled client is disconnected", func() bool { return len(srv.Connections()) == 1 })
+			if records := srv.auditRecords("client.slow"); len(records) != 1 || records[0]["reason"] != "limits.write_stall" {
+				srv.t.Errorf("got the audit lines %v", records)
 			}
 		}},
 	}

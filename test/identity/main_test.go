@@ -13,7 +13,7 @@ func TestMain(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
-	// A key set at an https URL is trusted as the system says; here the system trusts the authority of these tests.
+	// The server verifies a JWKS URL against the system's root certificates, so make the test authority a root.
 	bundle := filepath.Join(dir, "authorities.pem")
 	if err := os.WriteFile(bundle, rig.Authority().PEM(), 0o600); err != nil {
 		panic(err)

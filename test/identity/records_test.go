@@ -21,89 +21,91 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// Kinds of records.
+// TLS record content types (RFC 8446, section 5.1).
 const (
-	kindHandshake = 22
-	kindData      = 23
+	recordTypeHandshake = 22
+	recordTypeData      = 23
 )
 
-// records is a TLS client that writes the records that it likes: crypto/tls has done its handshake and reads.
-type records struct {
+// rawTLSClient is a TLS client that builds its own records, so that it can send sequences that crypto/tls never would.
+// It uses crypto/tls for the handshake and for reading.
+type rawTLSClient struct {
 	*tls.Conn
 	t   *testing.T
 	raw net.Conn
 	seq uint64
 
-	secret []byte // of TLS 1.3
+	secret []byte // the client's traffic secret; nil for TLS 1.2
 	aead   cipher.AEAD
 	iv     []byte
 }
 
-// sniffer keeps the octets that came first.
-type sniffer struct {
+// recordingConn keeps a copy of the first KiB that is read from a connection.
+type recordingConn struct {
 	net.Conn
-	seen []byte
+	prefix []byte
 }
 
-func (s *sniffer) Read(p []byte) (int, error) {
+func (s *recordingConn) Read(p []byte) (int, error) {
 	n, err := s.Conn.Read(p)
-	s.seen = append(s.seen, p[:min(n, max(0, 1<<10-len(s.seen)))]...)
+	s.prefix = append(s.prefix, p[:min(n, max(0, 1<<10-len(s.prefix)))]...)
 	return n, err
 }
 
-// short gives a connection short segments and a small window, so that the server's kernel keeps little of what nobody reads.
-func short(_, _ string, c syscall.RawConn) error {
-	var fault error
+// setSmallTCPWindow is a dialer Control function that sets a small segment size and receive buffer, so that the kernel
+// buffers little data for a client that does not read.
+func setSmallTCPWindow(_, _ string, c syscall.RawConn) error {
+	var sockoptErr error
 	err := c.Control(func(fd uintptr) {
-		fault = errors.Join(
+		sockoptErr = errors.Join(
 			syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_MAXSEG, 536),
 			syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 8<<10),
 		)
 	})
-	return errors.Join(err, fault)
+	return errors.Join(err, sockoptErr)
 }
 
-// records connects to a listener with TLS of that version.
-func (g *server) records(over string, version uint16) *records {
-	g.t.Helper()
-	raw, err := (&net.Dialer{LocalAddr: elsewhere(), Timeout: poll.Timeout, Control: short}).Dial("tcp", g.ListenerAddr(over))
+// dialRawTLS connects to a listener and completes a handshake with the given TLS version.
+func (srv *server) dialRawTLS(listener string, version uint16) *rawTLSClient {
+	srv.t.Helper()
+	raw, err := (&net.Dialer{LocalAddr: uniqueAddr(), Timeout: poll.Timeout, Control: setSmallTCPWindow}).Dial("tcp", srv.ListenerAddr(listener))
 	if err != nil {
-		g.t.Fatal(err)
+		srv.t.Fatal(err)
 	}
-	g.t.Cleanup(func() { _ = raw.Close() }) // It may be closed already.
-	var keys bytes.Buffer
+	srv.t.Cleanup(func() { _ = raw.Close() }) // The connection may already be closed.
+	var keyLog bytes.Buffer
 	config := rig.Authority().ClientConfig()
-	config.ServerName, config.KeyLogWriter = "127.0.0.1", &keys
+	config.ServerName, config.KeyLogWriter = "127.0.0.1", &keyLog
 	config.MinVersion, config.MaxVersion = version, version
 	config.CipherSuites = []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256}
-	s := &sniffer{Conn: raw}
-	r := &records{Conn: tls.Client(s, config), t: g.t, raw: raw}
+	recorder := &recordingConn{Conn: raw}
+	r := &rawTLSClient{Conn: tls.Client(recorder, config), t: srv.t, raw: raw}
 	if err := raw.SetDeadline(time.Now().Add(poll.Timeout)); err != nil {
-		g.t.Fatal(err)
+		srv.t.Fatal(err)
 	}
 	if err := r.Handshake(); err != nil {
-		g.t.Fatal(err)
+		srv.t.Fatal(err)
 	}
 	if suite := tls.CipherSuiteName(r.ConnectionState().CipherSuite); !strings.Contains(suite, "AES_128_GCM_SHA256") {
-		g.t.Fatalf("got %s, which these records are not made for", suite)
+		srv.t.Fatalf("got %s, but the test client supports only AES-128-GCM", suite)
 	}
 	if version == tls.VersionTLS13 {
-		r.secret, _ = logged(g.t, keys.String(), "CLIENT_TRAFFIC_SECRET_0")
-		r.rekey()
+		r.secret, _ = findInKeyLog(srv.t, keyLog.String(), "CLIENT_TRAFFIC_SECRET_0")
+		r.deriveKeys()
 		return r
 	}
-	master, clientRandom := logged(g.t, keys.String(), "CLIENT_RANDOM")
-	serverRandom := s.seen[5+4+2:][:32] // Behind the heads of record and message, and the version.
+	master, clientRandom := findInKeyLog(srv.t, keyLog.String(), "CLIENT_RANDOM")
+	serverRandom := recorder.prefix[5+4+2:][:32] // Skip the record header, the message header and the version.
 	block := prf(master, append(append([]byte("key expansion"), serverRandom...), clientRandom...), 2*16+2*4)
 	r.setKey(block[:16])
-	r.iv, r.seq = block[32:36], 1 // Finished was the first.
+	r.iv, r.seq = block[32:36], 1 // The Finished message had sequence number 0.
 	return r
 }
 
-// logged finds a secret in what crypto/tls has logged, and the random number before it.
-func logged(t *testing.T, keys, label string) (secret, random []byte) {
+// findInKeyLog returns the secret with the given label from a TLS key log, and the client random on the same line.
+func findInKeyLog(t *testing.T, keyLog, label string) (secret, random []byte) {
 	t.Helper()
-	for line := range strings.Lines(keys) {
+	for line := range strings.Lines(keyLog) {
 		parts := strings.Fields(line)
 		if len(parts) != 3 || parts[0] != label {
 			continue
@@ -121,7 +123,7 @@ func logged(t *testing.T, keys, label string) (secret, random []byte) {
 	return nil, nil
 }
 
-// prf is P_SHA256 (RFC 5246, section 5).
+// prf is the TLS 1.2 pseudorandom function P_SHA256 (RFC 5246, section 5).
 func prf(secret, seed []byte, n int) (out []byte) {
 	mac := func(parts ...[]byte) []byte {
 		h := hmac.New(sha256.New, secret)
@@ -136,8 +138,8 @@ func prf(secret, seed []byte, n int) (out []byte) {
 	return out[:n]
 }
 
-// expand is HKDF-Expand-Label without context (RFC 8446, section 7.1).
-func (r *records) expand(label string, n int) []byte {
+// expandLabel is HKDF-Expand-Label with an empty context (RFC 8446, section 7.1).
+func (r *rawTLSClient) expandLabel(label string, n int) []byte {
 	label = "tls13 " + label
 	info := binary.BigEndian.AppendUint16(nil, uint16(n))
 	info = append(append(append(info, byte(len(label))), label...), 0)
@@ -148,13 +150,13 @@ func (r *records) expand(label string, n int) []byte {
 	return out
 }
 
-// rekey uses the secret from now on.
-func (r *records) rekey() {
-	r.setKey(r.expand("key", 16))
-	r.iv, r.seq = r.expand("iv", 12), 0
+// deriveKeys derives the key and IV from the current traffic secret and resets the sequence number.
+func (r *rawTLSClient) deriveKeys() {
+	r.setKey(r.expandLabel("key", 16))
+	r.iv, r.seq = r.expandLabel("iv", 12), 0
 }
 
-func (r *records) setKey(key []byte) {
+func (r *rawTLSClient) setKey(key []byte) {
 	block, err := aes.NewCipher(key)
 	if err != nil {
 		r.t.Fatal(err)
@@ -164,60 +166,60 @@ func (r *records) setKey(key []byte) {
 	}
 }
 
-// seal appends a record.
-func (r *records) seal(dst []byte, kind byte, data []byte) []byte {
+// appendRecord encrypts data as the next record and appends it to dst.
+func (r *rawTLSClient) appendRecord(dst []byte, recordType byte, data []byte) []byte {
 	seq := binary.BigEndian.AppendUint64(nil, r.seq)
 	r.seq++
-	if r.secret == nil { // RFC 5288.
-		more := append(bytes.Clone(seq), kind, 3, 3)
-		more = binary.BigEndian.AppendUint16(more, uint16(len(data)))
-		dst = binary.BigEndian.AppendUint16(append(dst, kind, 3, 3), uint16(len(seq)+len(data)+r.aead.Overhead()))
-		return r.aead.Seal(append(dst, seq...), append(bytes.Clone(r.iv), seq...), data, more)
+	if r.secret == nil { // TLS 1.2 with AES-GCM (RFC 5288).
+		additionalData := append(bytes.Clone(seq), recordType, 3, 3)
+		additionalData = binary.BigEndian.AppendUint16(additionalData, uint16(len(data)))
+		dst = binary.BigEndian.AppendUint16(append(dst, recordType, 3, 3), uint16(len(seq)+len(data)+r.aead.Overhead()))
+		return r.aead.Seal(append(dst, seq...), append(bytes.Clone(r.iv), seq...), data, additionalData)
 	}
-	head := binary.BigEndian.AppendUint16([]byte{kindData, 3, 3}, uint16(len(data)+1+r.aead.Overhead()))
+	header := binary.BigEndian.AppendUint16([]byte{recordTypeData, 3, 3}, uint16(len(data)+1+r.aead.Overhead()))
 	nonce := bytes.Clone(r.iv)
 	for i, b := range seq {
 		nonce[4+i] ^= b
 	}
-	return r.aead.Seal(append(dst, head...), nonce, append(bytes.Clone(data), kind), head)
+	return r.aead.Seal(append(dst, header...), nonce, append(bytes.Clone(data), recordType), header)
 }
 
-// update appends a KeyUpdate that asks for one in return, and what follows has the next key.
-func (r *records) update(dst []byte) []byte {
-	dst = r.seal(dst, kindHandshake, []byte{24, 0, 0, 1, 1})
-	r.secret = r.expand("traffic upd", sha256.Size)
-	r.rekey()
+// appendKeyUpdate appends a KeyUpdate message that asks the server to update its key too, and switches to the next key.
+func (r *rawTLSClient) appendKeyUpdate(dst []byte) []byte {
+	dst = r.appendRecord(dst, recordTypeHandshake, []byte{24, 0, 0, 1, 1})
+	r.secret = r.expandLabel("traffic upd", sha256.Size)
+	r.deriveKeys()
 	return dst
 }
 
-// put writes octets as they are. An error says that the server has closed.
-func (r *records) put(octets []byte) error {
+// writeRaw writes data directly to the socket. It returns an error if the server has closed the connection.
+func (r *rawTLSClient) writeRaw(data []byte) error {
 	if err := r.raw.SetWriteDeadline(time.Now().Add(poll.Timeout)); err != nil {
 		r.t.Fatal(err)
 	}
-	_, err := r.raw.Write(octets)
+	_, err := r.raw.Write(data)
 	return err
 }
 
-// say writes data in one record. Over WebSocket it is what a record has, too.
-func (r *records) say(data string) {
+// sendRecord sends data as one application data record.
+func (r *rawTLSClient) sendRecord(data string) {
 	r.t.Helper()
-	if err := r.put(r.seal(nil, kindData, []byte(data))); err != nil {
+	if err := r.writeRaw(r.appendRecord(nil, recordTypeData, []byte(data))); err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-// hear reads until what it has read ends so.
-func (r *records) hear(end string) string {
+// readUntil reads until the decrypted data ends with suffix, and returns that data.
+func (r *rawTLSClient) readUntil(suffix string) string {
 	r.t.Helper()
 	if err := r.SetReadDeadline(time.Now().Add(poll.Timeout)); err != nil {
 		r.t.Fatal(err)
 	}
 	var all []byte
-	for buf := make([]byte, 4<<10); !strings.HasSuffix(string(all), end); {
+	for buf := make([]byte, 4<<10); !strings.HasSuffix(string(all), suffix); {
 		n, err := r.Read(buf)
 		if all = append(all, buf[:n]...); err != nil {
-			r.t.Fatalf("got %q, %v, want %q at the end", all, err, end)
+			r.t.Fatalf("got %q, %v, want %q at the end", all, err, suffix)
 		}
 	}
 	return string(all)

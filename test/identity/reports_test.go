@@ -16,18 +16,19 @@ import (
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
-// TestReportDeniedSubscription holds FR-104: the ERROR for a subscription that the policy denies has its receipt and its
-// destination, so that the client can leave it out when it comes again, and ends that connection only.
+// TestReportDeniedSubscription checks that the ERROR for a denied subscription has the receipt id and the destination,
+// so that the client can skip that subscription when it reconnects. Other connections of the user stay open. It covers
+// the report FR-104.
 func TestReportDeniedSubscription(t *testing.T) {
-	g := start(t, func(c *connector.Config) {
-		withTokens(t, c)
+	srv := startServer(t, func(c *connector.Config) {
+		enableJWT(t, c)
 		c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, alice, events, open.>, *, allow\n")
 	})
-	other := g.login("passcode", token(t, nil))
+	other := srv.login("passcode", newToken(t, nil))
 	other.Subscribe("1", "/topic/open/a")
 	wanted := []string{"/topic/open/a", "/topic/closed/b", "/queue/closed", "/topic/open/c"}
 	for len(wanted) > 2 {
-		c := g.login("passcode", token(t, nil))
+		c := srv.login("passcode", newToken(t, nil))
 		for i, destination := range wanted {
 			c.SendCommand("SUBSCRIBE", "id", fmt.Sprint(i), "destination", destination, "receipt", destination)
 		}
@@ -43,7 +44,7 @@ func TestReportDeniedSubscription(t *testing.T) {
 		}
 		wanted = slices.DeleteFunc(wanted, func(d string) bool { return d == denied })
 	}
-	c := g.login("passcode", token(t, nil))
+	c := srv.login("passcode", newToken(t, nil))
 	for i, destination := range wanted {
 		c.Subscribe(fmt.Sprint(i), destination)
 	}
@@ -52,18 +53,18 @@ func TestReportDeniedSubscription(t *testing.T) {
 	other.ExpectFrame("MESSAGE")
 }
 
-// TestReportExpiredTokenInALoop holds FR-107 and FR-103: a client that comes again and again with a token that is over is
-// answered and closed each time, soon late, and is one warning in the log, by its address, and then one with how often it came
-// besides. The metrics count all, and somebody else is another warning.
+// TestReportExpiredTokenInALoop checks that a client that keeps reconnecting with an expired token is rejected, closed
+// and throttled. The log has one warning per address and later one summary with the number of repeats, and the metrics
+// count every attempt. It covers the reports FR-103 and FR-107.
 func TestReportExpiredTokenInALoop(t *testing.T) {
 	t.Parallel()
 	const rounds = 12
-	from := elsewhere()
-	g := start(t, func(c *connector.Config) { withTokens(t, c) })
-	past := token(t, tokens.Values{"exp": time.Now().Add(-time.Hour).Unix()})
-	told := func() (lines []record) {
-		for line := range strings.Lines(g.Log.String()) {
-			var r record
+	addr := uniqueAddr()
+	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
+	expiredToken := newToken(t, tokens.Values{"exp": time.Now().Add(-time.Hour).Unix()})
+	visibleRecords := func() (lines []logRecord) {
+		for line := range strings.Lines(srv.Log.String()) {
+			var r logRecord
 			if err := json.Unmarshal([]byte(line), &r); err != nil {
 				t.Fatal(err)
 			}
@@ -71,122 +72,123 @@ func TestReportExpiredTokenInALoop(t *testing.T) {
 				lines = append(lines, r)
 			}
 		}
-		return of(lines, ip(from))
+		return filterByRemote(lines, ipOf(addr))
 	}
-	var took time.Duration
+	var elapsed time.Duration
 	for range rounds {
-		took += g.guess(from, "login", "browser", "passcode", past)
+		elapsed += srv.failLogin(addr, "login", "browser", "passcode", expiredToken)
 	}
-	if took < time.Second { // 5 at once, then 5 per second.
-		t.Errorf("%d refusals of one address took %v: nothing slows it down", rounds, took)
+	if elapsed < time.Second { // The first five failures are not delayed; after that, five are allowed per second.
+		t.Errorf("%d refusals of one address took %v: the address is not throttled", rounds, elapsed)
 	}
-	other := elsewhere()
-	g.guess(other, "login", "browser", "passcode", past)
-	if got := g.refusals("expired"); got != fmt.Sprint(rounds+1) {
+	other := uniqueAddr()
+	srv.failLogin(other, "login", "browser", "passcode", expiredToken)
+	if got := srv.authFailureCount("expired"); got != fmt.Sprint(rounds+1) {
 		t.Errorf("the metrics count %s refusals, want %d", got, rounds+1)
 	}
-	if all := told(); len(all) != 1 || all[0]["msg"] != "client.auth_failed" || all[0]["level"] != "WARN" || all[0]["code"] != "expired" {
-		t.Errorf("got %v of %d refusals, want one warning", all, rounds)
+	if records := visibleRecords(); len(records) != 1 || records[0]["msg"] != "client.auth_failed" || records[0]["level"] != "WARN" || records[0]["code"] != "expired" {
+		t.Errorf("got %v of %d refusals, want one warning", records, rounds)
 	}
-	if all := of(g.audit("client.auth_failed"), ip(other)); len(all) != 1 {
-		t.Errorf("got %v of somebody else", all)
+	if records := filterByRemote(srv.auditRecords("client.auth_failed"), ipOf(other)); len(records) != 1 {
+		t.Errorf("got %v for the other address", records)
 	}
-	g.Stop() // It tells what the end of the minute would.
-	if all := told(); len(all) != 2 || all[1]["repeated"] != rounds-1.0 || all[1]["remote"] != ip(from) || all[1]["code"] != "expired" {
-		t.Errorf("got %v at the end, want the other %d in one line", all, rounds-1)
+	srv.Stop() // Stopping writes the summary that is otherwise logged after a minute.
+	if records := visibleRecords(); len(records) != 2 || records[1]["repeated"] != rounds-1.0 || records[1]["remote"] != ipOf(addr) || records[1]["code"] != "expired" {
+		t.Errorf("got %v at the end, want the other %d in one line", records, rounds-1)
 	}
 }
 
-// refusals is how many logins the metrics say were refused for a reason.
-func (g *server) refusals(reason string) string {
-	return rig.Metric(g.t, g.ListenerAddr("admin"), `natstomp_auth_failures_total{reason="`+reason+`"}`)
+// authFailureCount returns the value of the metric that counts failed logins with the given reason.
+func (srv *server) authFailureCount(reason string) string {
+	return rig.Metric(srv.t, srv.ListenerAddr("admin"), `natstomp_auth_failures_total{reason="`+reason+`"}`)
 }
 
-// TestReportConnectionsOfAUser holds FR-122: of the hundreds of clients of a public feed nobody takes more connections than he
-// may, whatever names and transports he uses; that is no failed login, and takes nothing from others. Each way in which a session
-// ends gives its place back.
-func TestReportConnectionsOfAUser(t *testing.T) {
-	const most = 2
-	g := start(t, func(c *connector.Config) {
-		precise(t, c)
-		c.Limits.ConnectionsPerUser = most
+// TestReportConnectionsPerUser checks that limits.connections_per_user applies across transports and login headers,
+// does not affect other users, and does not count as a failed login. A closed, kicked or expired session releases its
+// slot. It covers the report FR-122.
+func TestReportConnectionsPerUser(t *testing.T) {
+	const maxPerUser = 2
+	srv := startServer(t, func(c *connector.Config) {
+		enableJWTWithoutLeeway(t, c)
+		c.Limits.ConnectionsPerUser = maxPerUser
 	})
-	of := func(name string, end time.Time) string {
-		return token(t, tokens.Values{"sub": name, "exp": end.Unix()})
+	tokenFor := func(name string, expiry time.Time) string {
+		return newToken(t, tokens.Values{"sub": name, "exp": expiry.Unix()})
 	}
-	far := time.Now().Add(time.Hour)
-	come := func(over, name string, end time.Time) *rig.Client {
-		c := g.come(rig.DialOptions{Listener: over})
-		c.Login("login", "any", "passcode", of(name, end))
+	inAnHour := time.Now().Add(time.Hour)
+	loginOver := func(transport, name string, expiry time.Time) *rig.Client {
+		c := srv.dial(rig.DialOptions{Listener: transport})
+		c.Login("login", "any", "passcode", tokenFor(name, expiry))
 		return c
 	}
-	from := elsewhere()
-	refused := func() {
+	addr := uniqueAddr()
+	expectLimitReached := func() {
 		t.Helper()
-		for _, over := range []string{"tcp", "tls", "ws", "wss"} {
-			c := g.come(rig.DialOptions{Listener: over, LocalAddr: from})
-			c.SendCommand("CONNECT", "accept-version", "1.2", "login", over, "passcode", of("alice", far))
+		for _, transport := range []string{"tcp", "tls", "ws", "wss"} {
+			c := srv.dial(rig.DialOptions{Listener: transport, LocalAddr: addr})
+			c.SendCommand("CONNECT", "accept-version", "1.2", "login", transport, "passcode", tokenFor("alice", inAnHour))
 			c.ExpectError("connection limit reached for this user, limits.connections_per_user is 2")
 		}
 	}
-	a, b := come("tcp", "alice", far), come("wss", "alice", far)
-	refused()
-	others := []*rig.Client{come("tcp", "bob", far), come("ws", "alice/", far), come("tls", "Alice", far)}
-	for end, c := range map[string]*rig.Client{"closed": a, "kicked": b} {
-		switch end {
+	a, b := loginOver("tcp", "alice", inAnHour), loginOver("wss", "alice", inAnHour)
+	expectLimitReached()
+	others := []*rig.Client{loginOver("tcp", "bob", inAnHour), loginOver("ws", "alice/", inAnHour), loginOver("tls", "Alice", inAnHour)}
+	for reason, c := range map[string]*rig.Client{"closed": a, "kicked": b} {
+		switch reason {
 		case "closed":
 			_ = c.Close()
 		case "kicked":
-			for _, shown := range g.Connections() {
-				if shown.Transport == "wss" && !kick(t, g, shown.ID) {
-					t.Error("nobody was disconnected")
+			for _, info := range srv.Connections() {
+				if info.Transport == "wss" && !kick(t, srv, info.ID) {
+					t.Error("the session to disconnect was not found")
 				}
 			}
 			c.ExpectError("disconnected by an operator")
 		}
-		poll.True(t, "end of it", func() bool { return len(g.Connections()) == most-1+len(others) })
-		c = come("tcp", "alice", soon(5*time.Second))
-		refused()
+		poll.True(t, "the session is closed", func() bool { return len(srv.Connections()) == maxPerUser-1+len(others) })
+		c = loginOver("tcp", "alice", expiryAfter(5*time.Second))
+		expectLimitReached()
 		c.ExpectError("token expired")
-		come("tcp", "alice", far)
+		loginOver("tcp", "alice", inAnHour)
 	}
-	refused()
+	expectLimitReached()
 	for _, c := range others {
 		c.ExpectIdle()
 	}
-	if failed := g.audit("client.auth_failed"); len(failed) != 0 {
+	if failed := srv.auditRecords("client.auth_failed"); len(failed) != 0 {
 		t.Errorf("got %v, as if the logins were wrong", failed)
 	}
 }
 
-// TestReportLargeToken holds FR-137: a token of up to 16 KiB needs no setting, whatever it comes by, and of one beyond that
-// the client hears the limit or, where that is the token's own, gets the refusal.
+// TestReportLargeToken checks that tokens of up to 16 KiB work by default as a passcode, in the Authorization header
+// and in a refresh. A larger passcode gets an ERROR that names the limit, and a larger bearer token fails
+// authentication. It covers the report FR-137.
 func TestReportLargeToken(t *testing.T) {
-	g := start(t, func(c *connector.Config) { withTokens(t, c) })
-	sized := func(size int) string {
-		filler := size*3/4 - 300 // For what else is in it.
-		return token(t, tokens.Values{"groups": strings.Repeat("g", filler)})
+	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
+	tokenOfSize := func(size int) string {
+		filler := size*3/4 - 300 // Allow for base64 and the other claims.
+		return newToken(t, tokens.Values{"groups": strings.Repeat("g", filler)})
 	}
 	for _, kib := range []int{6, 12, 15} {
-		text := sized(kib << 10)
-		for _, over := range []string{"tcp", "tls", "ws", "wss"} {
-			c := g.come(rig.DialOptions{Listener: over})
-			c.Login("login", "alice", "passcode", text)
+		token := tokenOfSize(kib << 10)
+		for _, transport := range []string{"tcp", "tls", "ws", "wss"} {
+			c := srv.dial(rig.DialOptions{Listener: transport})
+			c.Login("login", "alice", "passcode", token)
 			c.ExpectIdle()
 		}
-		c := g.come(rig.DialOptions{Listener: "ws", Header: http.Header{"Authorization": {"Bearer " + text}}})
+		c := srv.dial(rig.DialOptions{Listener: "ws", Header: http.Header{"Authorization": {"Bearer " + token}}})
 		c.Login()
 		c.ExpectIdle()
-		c.Publish("/$auth/refresh", text, "receipt", "renewed")
+		c.Publish("/$auth/refresh", token, "receipt", "renewed")
 		c.ExpectReceipt("renewed")
 	}
-	large := sized(17 << 10)
-	for _, over := range []string{"tcp", "wss"} {
-		c := g.come(rig.DialOptions{Listener: over})
+	large := tokenOfSize(17 << 10)
+	for _, transport := range []string{"tcp", "wss"} {
+		c := srv.dial(rig.DialOptions{Listener: transport})
 		c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", large)
 		c.ExpectError("limits.passcode is 16384")
 	}
-	c := g.come(rig.DialOptions{Listener: "ws", Header: http.Header{"Authorization": {"Bearer " + large}}})
+	c := srv.dial(rig.DialOptions{Listener: "ws", Header: http.Header{"Authorization": {"Bearer " + large}}})
 	c.SendCommand("CONNECT", "accept-version", "1.2")
 	c.ExpectError(auth.RefusedText)
 }

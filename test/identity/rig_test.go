@@ -18,146 +18,148 @@ import (
 )
 
 const (
-	cookieName = "session"
-	page       = "https://app.example"
+	cookieName    = "session"
+	allowedOrigin = "https://app.example"
 )
 
-// server is a server with every listener that logs everything.
+// server is an in-process server with all listeners enabled and a debug log.
 type server struct {
 	*rig.Server
 	t *testing.T
 
 	mu      sync.Mutex
-	clients []*rig.Client // guarded by mu; of come
+	clients []*rig.Client // opened by dial; guarded by mu
 }
 
-// of is the same server for a subtest.
-func (g *server) of(t *testing.T) *server { return &server{t: t, Server: g.Server} }
+// forSubtest returns a handle for the same server that reports failures to t.
+func (srv *server) forSubtest(t *testing.T) *server { return &server{t: t, Server: srv.Server} }
 
-func start(t *testing.T, change func(*connector.Config)) *server {
+func startServer(t *testing.T, configure func(*connector.Config)) *server {
 	t.Helper()
 	cert, key := rig.Authority().ServerCertFiles(t)
 	return &server{t: t, Server: rig.Start(t, func(cfg *connector.Config) {
 		cfg.Listeners.TLS = connector.TLSListener{Address: "127.0.0.1:0", CertFile: cert, KeyFile: key}
-		cfg.Listeners.WS = connector.WSListener{Address: "127.0.0.1:0", Paths: []string{"/stomp"}, Origins: []string{page}}
-		cfg.Listeners.WSS = connector.WSListener{Address: "127.0.0.1:0", Paths: []string{"/stomp"}, Origins: []string{page}, CertFile: cert, KeyFile: key}
+		cfg.Listeners.WS = connector.WSListener{Address: "127.0.0.1:0", Paths: []string{"/stomp"}, Origins: []string{allowedOrigin}}
+		cfg.Listeners.WSS = connector.WSListener{Address: "127.0.0.1:0", Paths: []string{"/stomp"}, Origins: []string{allowedOrigin}, CertFile: cert, KeyFile: key}
 		cfg.Listeners.Admin.Address = "127.0.0.1:0"
-		if change != nil {
-			change(cfg)
+		if configure != nil {
+			configure(cfg)
 		}
 	})}
 }
 
-// allow lets everybody do everything.
-func allow(t *testing.T, c *connector.Config) {
+// allowAll sets a policy that allows everything.
+func allowAll(t *testing.T, c *connector.Config) {
 	t.Helper()
 	c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, *, *, >, *, allow\n")
 }
 
-// withTokens accepts tokens of every algorithm, as package tokens makes them.
-func withTokens(t *testing.T, c *connector.Config) {
+// enableJWT configures the server to accept the tokens of package tokens, and to allow everything.
+func enableJWT(t *testing.T, c *connector.Config) {
 	t.Helper()
-	j := tokens.Config(t).JWT
+	jwt := tokens.Config(t).JWT
 	c.Auth = connector.Auth{Mode: "jwt", JWT: connector.JWT{
-		HMACSecret: connector.Secret(j.HMACSecret()), PublicKeyFiles: j.PublicKeyFiles, JWKS: j.JWKS, Issuer: j.Issuer, Audience: j.Audience,
-		Leeway: j.Leeway, MaxTokenLifetime: j.MaxTokenLifetime, ClientIDClaims: j.ClientIDClaims, RolesClaim: j.RolesClaim, Cookie: cookieName,
+		HMACSecret: connector.Secret(jwt.HMACSecret()), PublicKeyFiles: jwt.PublicKeyFiles, JWKS: jwt.JWKS, Issuer: jwt.Issuer, Audience: jwt.Audience,
+		Leeway: jwt.Leeway, MaxTokenLifetime: jwt.MaxTokenLifetime, ClientIDClaims: jwt.ClientIDClaims, RolesClaim: jwt.RolesClaim, Cookie: cookieName,
 	}}
-	allow(t, c)
+	allowAll(t, c)
 }
 
-// token is a good one of alice, with changes.
-func token(t *testing.T, changes tokens.Values) string {
+// newToken returns a token for the user alice that is valid for an hour. The values in changes override its claims.
+func newToken(t *testing.T, changes tokens.Values) string {
 	t.Helper()
 	return tokens.Sign(t, time.Now(), tokens.Signers()["HS256"], nil, changes)
 }
 
-// places counts the addresses that were given out.
-var places atomic.Uint32
+// addressCount is the number of addresses that uniqueAddr has returned.
+var addressCount atomic.Uint32
 
-// elsewhere is an address of this machine from which nobody has come yet, so that no refusal before makes one late.
-func elsewhere() net.Addr {
-	n := places.Add(1)
+// uniqueAddr returns a loopback address that no client has used yet, so that earlier failed logins do not throttle the
+// client that uses it.
+func uniqueAddr() net.Addr {
+	n := addressCount.Add(1)
 	return &net.TCPAddr{IP: net.IPv4(127, 1, byte(n>>8), byte(n))}
 }
 
-// open connects, from an address of its own unless the visit has one, and sends nothing. The caller closes.
-func (g *server) open(v rig.DialOptions) (*stompclient.Conn, error) {
-	if v.LocalAddr == nil {
-		v.LocalAddr = elsewhere()
+// tryDial opens a connection without sending CONNECT. The local address defaults to uniqueAddr. The caller must close
+// the connection.
+func (srv *server) tryDial(opts rig.DialOptions) (*stompclient.Conn, error) {
+	if opts.LocalAddr == nil {
+		opts.LocalAddr = uniqueAddr()
 	}
-	return g.Open(v)
+	return srv.Open(opts)
 }
 
-// come connects; the test's end closes.
-func (g *server) come(v rig.DialOptions) *rig.Client {
-	g.t.Helper()
-	c, err := g.open(v)
+// dial is like tryDial, but fails the test on an error and closes the connection when the test ends.
+func (srv *server) dial(opts rig.DialOptions) *rig.Client {
+	srv.t.Helper()
+	c, err := srv.tryDial(opts)
 	if err != nil {
-		g.t.Fatal(err)
+		srv.t.Fatal(err)
 	}
-	client := rig.NewClient(g.t, c)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.clients = append(g.clients, client)
+	client := rig.NewClient(srv.t, c)
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	srv.clients = append(srv.clients, client)
 	return client
 }
 
-// closeAll has all clients leave that have come so far.
-func (g *server) closeAll() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, c := range g.clients {
-		_ = c.Close() // It may be closed already.
+// closeAll closes all connections that dial has opened.
+func (srv *server) closeAll() {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	for _, c := range srv.clients {
+		_ = c.Close() // The connection may already be closed.
 	}
-	g.clients = nil
+	srv.clients = nil
 }
 
-// login connects over TCP as a client with these headers of CONNECT.
-func (g *server) login(nameValue ...string) *rig.Client {
-	g.t.Helper()
-	c := g.come(rig.DialOptions{})
+// login opens a session over TCP with the given CONNECT headers.
+func (srv *server) login(nameValue ...string) *rig.Client {
+	srv.t.Helper()
+	c := srv.dial(rig.DialOptions{})
 	c.Login(nameValue...)
 	return c
 }
 
-// record is one line of the log.
-type record map[string]any
+// logRecord is one decoded line of the JSON log.
+type logRecord map[string]any
 
-// audit returns the records of the audit log with that message.
-func (g *server) audit(message string) []record {
-	g.t.Helper()
-	return slices.DeleteFunc(g.lines(message), func(r record) bool { return r["stream"] != "audit" })
+// auditRecords returns the audit log records with the given message.
+func (srv *server) auditRecords(message string) []logRecord {
+	srv.t.Helper()
+	return slices.DeleteFunc(srv.logRecords(message), func(r logRecord) bool { return r["stream"] != "audit" })
 }
 
-// lines returns the records of the log with that message.
-func (g *server) lines(message string) []record {
-	g.t.Helper()
-	var all []record
-	for line := range strings.Lines(g.Log.String()) {
-		var r record
+// logRecords returns the log records with the given message.
+func (srv *server) logRecords(message string) []logRecord {
+	srv.t.Helper()
+	var matches []logRecord
+	for line := range strings.Lines(srv.Log.String()) {
+		var r logRecord
 		if err := json.Unmarshal([]byte(line), &r); err != nil {
-			g.t.Fatalf("a line of the log is no JSON: %v\n%s", err, line)
+			srv.t.Fatalf("a line of the log is not JSON: %v\n%s", err, line)
 		}
 		if r["msg"] == message {
-			all = append(all, r)
+			matches = append(matches, r)
 		}
 	}
-	return all
+	return matches
 }
 
-// of returns those of a client's address.
-func of(all []record, remote string) []record {
-	return slices.DeleteFunc(slices.Clone(all), func(r record) bool {
+// filterByRemote returns the records whose client address is remote, which is an IP address with or without a port.
+func filterByRemote(all []logRecord, remote string) []logRecord {
+	return slices.DeleteFunc(slices.Clone(all), func(r logRecord) bool {
 		return r["remote"] != remote && !strings.HasPrefix(fmt.Sprint(r["remote"]), remote+":")
 	})
 }
 
-// kick ends a session, as an operator does. It returns false if there is none of that id.
-func kick(t *testing.T, g *server, id string) bool {
+// kick disconnects a session as an operator would. It returns false if there is no session with that id.
+func kick(t *testing.T, srv *server, id string) bool {
 	t.Helper()
-	found, err := g.Disconnect(t.Context(), id, "disconnected by an operator")
+	found, err := srv.Disconnect(t.Context(), id, "disconnected by an operator")
 	if err != nil {
-		t.Errorf("ending %s: %v", id, err)
+		t.Errorf("disconnecting %s: %v", id, err)
 	}
 	return found
 }

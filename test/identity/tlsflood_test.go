@@ -18,80 +18,81 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// secured is a session over a listener with TLS whose client writes its own records.
-func (g *server) secured(over string, version uint16) *records {
-	g.t.Helper()
-	r := g.records(over, version)
-	if over == "wss" {
-		r.say("GET /stomp HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n" +
+// loginRawTLS opens a STOMP session with a rawTLSClient on the listener "tls" or "wss".
+func (srv *server) loginRawTLS(transport string, version uint16) *rawTLSClient {
+	srv.t.Helper()
+	r := srv.dialRawTLS(transport, version)
+	if transport == "wss" {
+		r.sendRecord("GET /stomp HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n" +
 			"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n")
-		if got := r.hear("\r\n\r\n"); !strings.HasPrefix(got, "HTTP/1.1 101 ") {
-			g.t.Fatalf("got %s", got)
+		if got := r.readUntil("\r\n\r\n"); !strings.HasPrefix(got, "HTTP/1.1 101 ") {
+			srv.t.Fatalf("got %s", got)
 		}
 	}
-	r.say(message(over, "CONNECT\naccept-version:1.2\nclient-id:flood\n\n\x00"))
-	if got := r.hear("\x00\n"); !strings.Contains(got, "CONNECTED") {
-		g.t.Fatalf("got %q", got)
+	r.sendRecord(wrapForTransport(transport, "CONNECT\naccept-version:1.2\nclient-id:flood\n\n\x00"))
+	if got := r.readUntil("\x00\n"); !strings.Contains(got, "CONNECTED") {
+		srv.t.Fatalf("got %q", got)
 	}
 	return r
 }
 
-// message is a short text as the transport carries it: in a WebSocket message with a mask of zeros.
-func message(over, text string) string {
-	if over != "wss" {
+// wrapForTransport returns text unchanged for TLS. For WebSocket it returns a text message with a zero mask, so text
+// must be shorter than 126 bytes.
+func wrapForTransport(transport, text string) string {
+	if transport != "wss" {
 		return text
 	}
 	return string([]byte{0x81, 0x80 | byte(len(text)), 0, 0, 0, 0}) + text
 }
 
-// closed waits for the server to close, whatever it sends before.
-func (r *records) closed() {
+// expectClose discards all input until the server closes the connection.
+func (r *rawTLSClient) expectClose() {
 	r.t.Helper()
 	if err := r.raw.SetReadDeadline(time.Now().Add(poll.Timeout)); err != nil {
 		r.t.Fatal(err)
 	}
 	if _, err := io.Copy(io.Discard, r.raw); errors.Is(err, os.ErrDeadlineExceeded) {
-		r.t.Error("it is open")
+		r.t.Error("the server did not close the connection")
 	}
 }
 
-// TestT5RecordFloods: a TLS client that only makes work ends, whatever work it is: new keys, records without octets, another
-// handshake. Its slot is free then. One that has octets between is served as slowly as it likes, beside others.
-func TestT5RecordFloods(t *testing.T) {
+// TestTLSRecordFloods checks that the server closes a TLS connection that sends only key updates or empty records, or
+// that tries to renegotiate, and that it releases the connection's slot.
+func TestTLSRecordFloods(t *testing.T) {
 	t.Parallel()
-	g := start(t, func(c *connector.Config) { small(&c.Limits) })
-	for _, over := range []string{"tls", "wss"} {
-		t.Run(over, func(t *testing.T) {
-			g := g.of(t)
+	srv := startServer(t, func(c *connector.Config) { setSmallLimits(&c.Limits) })
+	for _, transport := range []string{"tls", "wss"} {
+		t.Run(transport, func(t *testing.T) {
+			srv := srv.forSubtest(t)
 			for name, flood := range map[string]struct {
 				version uint16
-				octets  func(r *records) []byte
+				build   func(r *rawTLSClient) []byte
 			}{
-				"key updates": {tls.VersionTLS13, func(r *records) (b []byte) {
+				"key updates": {tls.VersionTLS13, func(r *rawTLSClient) (b []byte) {
 					for range 1_000 {
-						b = r.update(b)
+						b = r.appendKeyUpdate(b)
 					}
 					return b
 				}},
-				"empty records": {tls.VersionTLS13, func(r *records) (b []byte) {
+				"empty records": {tls.VersionTLS13, func(r *rawTLSClient) (b []byte) {
 					for range 1_000 {
-						b = r.seal(b, kindData, nil)
+						b = r.appendRecord(b, recordTypeData, nil)
 					}
 					return b
 				}},
-				"empty records of TLS 1.2": {tls.VersionTLS12, func(r *records) (b []byte) {
+				"empty records of TLS 1.2": {tls.VersionTLS12, func(r *rawTLSClient) (b []byte) {
 					for range 1_000 {
-						b = r.seal(b, kindData, nil)
+						b = r.appendRecord(b, recordTypeData, nil)
 					}
 					return b
 				}},
-				"another handshake": {tls.VersionTLS12, func(r *records) []byte { return r.seal(nil, kindHandshake, hello()) }},
-				"a wish for one":    {tls.VersionTLS12, func(r *records) []byte { return r.seal(nil, kindHandshake, []byte{0, 0, 0, 0}) }},
+				"renegotiation": {tls.VersionTLS12, func(r *rawTLSClient) []byte { return r.appendRecord(nil, recordTypeHandshake, clientHello()) }},
+				"hello request": {tls.VersionTLS12, func(r *rawTLSClient) []byte { return r.appendRecord(nil, recordTypeHandshake, []byte{0, 0, 0, 0}) }},
 			} {
-				r := g.secured(over, flood.version)
-				_ = r.put(flood.octets(r)) // It may be closed in the middle.
-				r.closed()
-				g.wantSlots()
+				r := srv.loginRawTLS(transport, flood.version)
+				_ = r.writeRaw(flood.build(r)) // The server may close the connection during the write.
+				r.expectClose()
+				srv.waitForFreeSlots()
 				if t.Failed() {
 					t.Fatal(name)
 				}
@@ -100,167 +101,167 @@ func TestT5RecordFloods(t *testing.T) {
 	}
 }
 
-// hello is a ClientHello, as it would begin another handshake.
-func hello() []byte {
+// clientHello returns a minimal ClientHello message, which starts a renegotiation.
+func clientHello() []byte {
 	body := append([]byte{3, 3}, make([]byte, 32)...)        // version and random
-	body = append(body, 0, 0, 2, 0xc0, 0x2b, 1, 0)           // no session, one suite, no compression
-	return append([]byte{1, 0, 0, byte(len(body))}, body...) // the head of the message
+	body = append(body, 0, 0, 2, 0xc0, 0x2b, 1, 0)           // no session id, one cipher suite, no compression
+	return append([]byte{1, 0, 0, byte(len(body))}, body...) // message type and length
 }
 
-// TestT5KeyUpdates: a client may change its keys now and then, also when the server has written nothing for longer than
-// limits.write_stall, and its octets may come in as many records as there are.
-func TestT5KeyUpdates(t *testing.T) {
+// TestTLSKeyUpdates checks that a client may update its keys occasionally, even after the server has been idle for
+// longer than limits.write_stall, and that it may send each byte in its own record.
+func TestTLSKeyUpdates(t *testing.T) {
 	t.Parallel()
-	const stall = 200 * time.Millisecond
-	g := start(t, func(c *connector.Config) { c.Limits.WriteStall = stall })
-	for _, over := range []string{"tls", "wss"} {
-		r := g.secured(over, tls.VersionTLS13)
+	const stallTimeout = 200 * time.Millisecond
+	srv := startServer(t, func(c *connector.Config) { c.Limits.WriteStall = stallTimeout })
+	for _, transport := range []string{"tls", "wss"} {
+		r := srv.loginRawTLS(transport, tls.VersionTLS13)
 		for i := range 5 {
-			<-time.After(stall + stall/4)
+			<-time.After(stallTimeout + stallTimeout/4)
 			id := string(rune('a' + i))
-			octets := r.update(nil)
-			for j, b := range []byte(message(over, "BEGIN\ntransaction:"+id+"\nreceipt:"+id+"\n\n\x00")) {
-				octets = r.seal(octets, kindData, []byte{b})
-				if j%8 < i/2 { // The answers come in a row, and a client takes no more than 16 so.
-					octets = r.update(octets)
+			data := r.appendKeyUpdate(nil)
+			for j, b := range []byte(wrapForTransport(transport, "BEGIN\ntransaction:"+id+"\nreceipt:"+id+"\n\n\x00")) {
+				data = r.appendRecord(data, recordTypeData, []byte{b})
+				if j%8 < i/2 { // Limit the updates, because crypto/tls accepts only 16 consecutive responses.
+					data = r.appendKeyUpdate(data)
 				}
 			}
-			if err := r.put(octets); err != nil {
+			if err := r.writeRaw(data); err != nil {
 				t.Fatal(err)
 			}
-			if got := r.hear("\x00\n"); !strings.Contains(got, "receipt-id:"+id+"\n") {
-				t.Fatalf("%s: got %q", over, got)
+			if got := r.readUntil("\x00\n"); !strings.Contains(got, "receipt-id:"+id+"\n") {
+				t.Fatalf("%s: got %q", transport, got)
 			}
 		}
 	}
 }
 
-// TestT5KeyUpdatesThatNobodyReads: a client that has the server answer, by octets between its wishes for new keys, and reads no
-// answer, ends after limits.write_stall. Others are served meanwhile.
-func TestT5KeyUpdatesThatNobodyReads(t *testing.T) {
+// TestTLSUnreadKeyUpdates checks that a client that keeps requesting key updates but never reads the responses is
+// closed after limits.write_stall, and that other clients are served in the meantime.
+func TestTLSUnreadKeyUpdates(t *testing.T) {
 	t.Parallel()
-	g := start(t, func(c *connector.Config) {
-		small(&c.Limits)
+	srv := startServer(t, func(c *connector.Config) {
+		setSmallLimits(&c.Limits)
 		c.Limits.WriteStall = time.Second
 	})
-	for _, over := range []string{"tls", "wss"} {
-		r, other := g.secured(over, tls.VersionTLS13), g.login()
-		if err := r.raw.SetDeadline(time.Now().Add(6 * poll.Timeout)); err != nil { // To make the records takes its time.
+	for _, transport := range []string{"tls", "wss"} {
+		r, other := srv.loginRawTLS(transport, tls.VersionTLS13), srv.login()
+		if err := r.raw.SetDeadline(time.Now().Add(6 * poll.Timeout)); err != nil { // Building the records is slow.
 			t.Fatal(err)
 		}
-		beat := message(over, "\n")
+		heartbeat := wrapForTransport(transport, "\n")
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
 			for {
 				var b []byte
 				for range 50 {
-					for range 16 { // As many in a row as are allowed.
-						b = r.update(b)
+					for range 16 { // crypto/tls allows 16 consecutive records without data.
+						b = r.appendKeyUpdate(b)
 					}
-					b = r.seal(b, kindData, []byte(beat))
+					b = r.appendRecord(b, recordTypeData, []byte(heartbeat))
 				}
-				if r.put(b) != nil {
+				if r.writeRaw(b) != nil {
 					return
 				}
 			}
 		}()
 		slowest := time.Duration(0)
-		for ended := false; !ended; {
+		for closed := false; !closed; {
 			select {
 			case <-done:
-				ended = true
+				closed = true
 			default:
 			}
-			begun := time.Now()
+			start := time.Now()
 			other.ExpectIdle()
-			slowest = max(slowest, time.Since(begun))
+			slowest = max(slowest, time.Since(start))
 		}
 		if slowest > 10*time.Second {
-			t.Errorf("over %s: somebody else was answered after %v", over, slowest)
+			t.Errorf("over %s: another client waited for %v", transport, slowest)
 		}
-		poll.True(t, "end of the session", func() bool { return len(g.Connections()) == 1 })
+		poll.True(t, "end of the session", func() bool { return len(srv.Connections()) == 1 })
 		_ = other.Close()
-		g.wantSlots()
+		srv.waitForFreeSlots()
 	}
 }
 
-// TestSlowReadersOfLargeMessages: limits.write_stall is about sockets that accept nothing. One that takes a large message at its
-// own speed gets all of it, over every transport.
+// TestSlowReadersOfLargeMessages checks on every transport that a client that reads slowly but steadily receives a
+// large message, although that takes longer than limits.write_stall.
 func TestSlowReadersOfLargeMessages(t *testing.T) {
 	t.Parallel()
 	const (
-		stall = 5 * time.Second // A busy machine may stop this process for a while.
-		body  = 8 << 20
-		step  = 128 << 10
-		pause = 110 * time.Millisecond // So all of it takes about 7 s.
+		stallTimeout  = 5 * time.Second // This leaves room for pauses of the process on a busy machine.
+		bodySize      = 8 << 20
+		bytesPerPause = 128 << 10
+		pause         = 110 * time.Millisecond // Reading the body takes about 7 s.
 	)
-	g := start(t, func(c *connector.Config) {
-		c.Limits.WriteStall, c.Limits.Body = stall, body
+	srv := startServer(t, func(c *connector.Config) {
+		c.Limits.WriteStall, c.Limits.Body = stallTimeout, bodySize
 	})
-	for _, over := range []string{"tcp", "tls", "ws", "wss"} {
-		t.Run(over, func(t *testing.T) {
+	for _, transport := range []string{"tcp", "tls", "ws", "wss"} {
+		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
-			g := g.of(t)
-			c := g.slow(over, step, pause)
+			srv := srv.forSubtest(t)
+			c := srv.dialSlowReader(transport, bytesPerPause, pause)
 			c.Login()
-			c.Subscribe("1", "/topic/"+over)
-			from := g.login()
-			begun := time.Now()
-			from.Publish("/topic/"+over, strings.Repeat("x", body))
-			if got := len(c.ExpectFrame("MESSAGE").Body); got != body {
-				t.Errorf("got %d octets", got)
+			c.Subscribe("1", "/topic/"+transport)
+			publisher := srv.login()
+			start := time.Now()
+			publisher.Publish("/topic/"+transport, strings.Repeat("x", bodySize))
+			if got := len(c.ExpectFrame("MESSAGE").Body); got != bodySize {
+				t.Errorf("got %d bytes", got)
 			}
-			if took := time.Since(begun); took < stall {
-				t.Errorf("it took %v, which is no test", took)
+			if elapsed := time.Since(start); elapsed < stallTimeout {
+				t.Errorf("reading took only %v, so the test proves nothing", elapsed)
 			}
 			c.ExpectIdle()
 		})
 	}
 }
 
-// slow is a client that takes a pause after each so many octets.
-func (g *server) slow(over string, step int, pause time.Duration) *rig.Client {
-	g.t.Helper()
+// dialSlowReader opens a connection whose client pauses each time it has read bytesPerPause bytes.
+func (srv *server) dialSlowReader(transport string, bytesPerPause int, pause time.Duration) *rig.Client {
+	srv.t.Helper()
 	dial := func(context.Context, string, string) (net.Conn, error) {
-		nc, err := (&net.Dialer{LocalAddr: elsewhere(), Timeout: poll.Timeout, Control: short}).Dial("tcp", g.ListenerAddr(over))
+		nc, err := (&net.Dialer{LocalAddr: uniqueAddr(), Timeout: poll.Timeout, Control: setSmallTCPWindow}).Dial("tcp", srv.ListenerAddr(transport))
 		if err != nil {
 			return nil, err
 		}
-		return &slowReader{Conn: nc, step: step, pause: pause}, nil
+		return &slowReader{Conn: nc, bytesPerPause: bytesPerPause, pause: pause}, nil
 	}
-	trust := rig.Authority().ClientConfig()
-	trust.ServerName = "127.0.0.1"
+	tlsConfig := rig.Authority().ClientConfig()
+	tlsConfig.ServerName = "127.0.0.1"
 	var conn *stompclient.Conn
 	var err error
-	switch over {
+	switch transport {
 	case "tcp", "tls":
 		var nc net.Conn
-		if nc, err = dial(g.t.Context(), "", ""); err == nil && over == "tls" {
-			nc = tls.Client(nc, trust)
+		if nc, err = dial(srv.t.Context(), "", ""); err == nil && transport == "tls" {
+			nc = tls.Client(nc, tlsConfig)
 		}
 		conn = stompclient.NewConn(nc)
 	default:
-		client := &http.Client{Transport: &http.Transport{DialContext: dial, TLSClientConfig: trust, DisableKeepAlives: true}}
-		conn, err = stompclient.DialWebSocketWithClient(client, over+"://"+g.ListenerAddr(over)+"/stomp", nil)
+		client := &http.Client{Transport: &http.Transport{DialContext: dial, TLSClientConfig: tlsConfig, DisableKeepAlives: true}}
+		conn, err = stompclient.DialWebSocketWithClient(client, transport+"://"+srv.ListenerAddr(transport)+"/stomp", nil)
 	}
 	if err != nil {
-		g.t.Fatal(err)
+		srv.t.Fatal(err)
 	}
-	return rig.NewClient(g.t, conn)
+	return rig.NewClient(srv.t, conn)
 }
 
-// slowReader takes a pause after each step octets.
+// slowReader is a connection that pauses each time bytesPerPause bytes have been read from it.
 type slowReader struct {
 	net.Conn
-	step, read int
-	pause      time.Duration
+	bytesPerPause, bytesSincePause int
+	pause                          time.Duration
 }
 
 func (s *slowReader) Read(p []byte) (int, error) {
-	n, err := s.Conn.Read(p[:min(len(p), s.step)])
-	if s.read += n; s.read >= s.step {
-		s.read = 0
+	n, err := s.Conn.Read(p[:min(len(p), s.bytesPerPause)])
+	if s.bytesSincePause += n; s.bytesSincePause >= s.bytesPerPause {
+		s.bytesSincePause = 0
 		<-time.After(s.pause)
 	}
 	return n, err

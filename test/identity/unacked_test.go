@@ -14,77 +14,77 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// held is a message that a client has not acknowledged.
-type held struct {
-	ack    string
-	octets int
+// unackedMessage is a message that the client has received but not acked.
+type unackedMessage struct {
+	ackID string
+	size  int
 }
 
-// TestUnackedOfManySubscriptions: what limits.unacked and limits.unacked_bytes say is of the connection, however many
-// subscriptions it has, how they share it and how large their messages are; only a message that is larger by itself comes alone.
-// It pauses them and nothing else: all arrives, each queue in its order, and as a first delivery.
-func TestUnackedOfManySubscriptions(t *testing.T) {
+// TestUnackedLimitsSpanSubscriptions checks that limits.unacked and limits.unacked_bytes apply to all subscriptions of
+// a connection together. A message larger than the byte limit is delivered only when no other message is unacked. The
+// limits only pause delivery: all messages arrive, in order for each queue.
+func TestUnackedLimitsSpanSubscriptions(t *testing.T) {
 	const (
-		queues, each = 8, 40
-		most, octets = 12, 96 << 10
+		queues, messagesPerQueue    = 8, 40
+		maxUnacked, maxUnackedBytes = 12, 96 << 10
 	)
-	g := start(t, func(c *connector.Config) { c.Limits.Unacked, c.Limits.UnackedBytes = most, octets })
-	from, c := g.login(), g.login()
+	srv := startServer(t, func(c *connector.Config) { c.Limits.Unacked, c.Limits.UnackedBytes = maxUnacked, maxUnackedBytes })
+	publisher, c := srv.login(), srv.login()
 	for q := range queues {
 		c.Subscribe(fmt.Sprint(q), "/queue/"+fmt.Sprint(q), "ack", "client-individual", "prefetch-count", "20")
 	}
-	chance := rand.New(rand.NewPCG(1, 2))
-	for i := range each {
+	rng := rand.New(rand.NewPCG(1, 2))
+	for i := range messagesPerQueue {
 		for q := range queues {
-			size := chance.IntN(3_000)
-			switch chance.IntN(20) {
+			size := rng.IntN(3_000)
+			switch rng.IntN(20) {
 			case 0:
-				size = 120_000 // More than the limit.
+				size = 120_000 // This exceeds maxUnackedBytes.
 			case 1, 2, 3:
 				size = 40_000
 			}
-			from.Publish("/queue/"+fmt.Sprint(q), fmt.Sprintf("%d %s", i, strings.Repeat("x", size)))
+			publisher.Publish("/queue/"+fmt.Sprint(q), fmt.Sprintf("%d %s", i, strings.Repeat("x", size)))
 		}
 	}
-	from.Publish("/topic/x", "", "receipt", "all")
-	from.ExpectReceipt("all")
+	publisher.Publish("/topic/x", "", "receipt", "all")
+	publisher.ExpectReceipt("all")
 
-	var holds []held
-	next, sum, total, fullest := make([]int, queues), 0, queues*each, 0
-	for total > 0 {
-		// As much as comes, then some of it is acknowledged.
+	var unacked []unackedMessage
+	nextNumber, unackedBytes, remaining, peakUnacked := make([]int, queues), 0, queues*messagesPerQueue, 0
+	for remaining > 0 {
+		// Read the messages that have arrived, then ack a few at random.
 		c.SendCommand("BEGIN", "transaction", "t", "receipt", "r")
 		c.SendCommand("ABORT", "transaction", "t")
-		for f := range until(t, c, "RECEIPT") {
-			total--
+		for f := range messagesUntil(t, c, "RECEIPT") {
+			remaining--
 			q, _ := strconv.Atoi(f.Get("subscription"))
 			number, _, _ := strings.Cut(string(f.Body), " ")
-			if number != fmt.Sprint(next[q]) {
-				t.Fatalf("queue %d: got message %s, want %d", q, number, next[q])
+			if number != fmt.Sprint(nextNumber[q]) {
+				t.Fatalf("queue %d: got message %s, want %d", q, number, nextNumber[q])
 			}
-			next[q]++
-			holds = append(holds, held{f.Get("ack"), len(f.Body)})
-			sum += len(f.Body)
-			if len(holds) > most || sum > octets && len(holds) > 1 {
-				t.Fatalf("the client holds %d messages of %d octets, want at most %d of %d", len(holds), sum, most, octets)
+			nextNumber[q]++
+			unacked = append(unacked, unackedMessage{f.Get("ack"), len(f.Body)})
+			unackedBytes += len(f.Body)
+			if len(unacked) > maxUnacked || unackedBytes > maxUnackedBytes && len(unacked) > 1 {
+				t.Fatalf("the client holds %d messages of %d bytes, want at most %d of %d", len(unacked), unackedBytes, maxUnacked, maxUnackedBytes)
 			}
-			fullest = max(fullest, len(holds))
+			peakUnacked = max(peakUnacked, len(unacked))
 		}
-		chance.Shuffle(len(holds), func(i, j int) { holds[i], holds[j] = holds[j], holds[i] })
-		some := min(len(holds), 1+chance.IntN(4))
-		for _, h := range holds[:some] {
-			c.SendCommand("ACK", "id", h.ack)
-			sum -= h.octets
+		rng.Shuffle(len(unacked), func(i, j int) { unacked[i], unacked[j] = unacked[j], unacked[i] })
+		ackCount := min(len(unacked), 1+rng.IntN(4))
+		for _, m := range unacked[:ackCount] {
+			c.SendCommand("ACK", "id", m.ackID)
+			unackedBytes -= m.size
 		}
-		holds = holds[some:]
+		unacked = unacked[ackCount:]
 	}
-	if fullest < most/2 {
-		t.Errorf("the client held at most %d messages at once", fullest)
+	if peakUnacked < maxUnacked/2 {
+		t.Errorf("the client held at most %d messages at once", peakUnacked)
 	}
 }
 
-// until yields the MESSAGEs that come before a frame of another kind, which it wants.
-func until(t *testing.T, c *rig.Client, command string) func(yield func(stompclient.Frame) bool) {
+// messagesUntil yields MESSAGE frames until a frame with the given command arrives. Any other frame fails the test.
+func messagesUntil(t *testing.T, c *rig.Client, command string) func(yield func(stompclient.Frame) bool) {
 	return func(yield func(stompclient.Frame) bool) {
 		for {
 			f, err := c.Read(poll.Timeout)
@@ -104,36 +104,37 @@ func until(t *testing.T, c *rig.Client, command string) func(yield func(stompcli
 	}
 }
 
-// TestUnackedOfIdleSubscriptions: where more subscriptions wait than the limit allows messages, and one comes to each at once,
-// the client gets as many as are allowed. The others go to somebody else at once, as first deliveries.
-func TestUnackedOfIdleSubscriptions(t *testing.T) {
-	const queues, most = 8, 3
-	g := start(t, func(c *connector.Config) {
-		c.Limits.Unacked = most
+// TestUnackedLimitWithIdleSubscriptions gives a client more subscriptions than limits.unacked and sends a message to
+// each. It checks that the client gets only as many as the limit allows, and that other consumers get the remaining
+// messages.
+func TestUnackedLimitWithIdleSubscriptions(t *testing.T) {
+	const queues, maxUnacked = 8, 3
+	srv := startServer(t, func(c *connector.Config) {
+		c.Limits.Unacked = maxUnacked
 		c.Queues.Settings = []connector.QueueSetting{{Queue: "0", Exclusive: true}, {Queue: "1", Prioritized: true}}
 	})
-	from, c := g.login(), g.login()
+	publisher, c := srv.login(), srv.login()
 	for q := range queues {
 		c.Subscribe(fmt.Sprint(q), "/queue/"+fmt.Sprint(q), "ack", "client-individual")
 	}
 	for q := range queues {
-		from.Publish("/queue/"+fmt.Sprint(q), fmt.Sprint(q))
+		publisher.Publish("/queue/"+fmt.Sprint(q), fmt.Sprint(q))
 	}
-	from.Publish("/topic/x", "", "receipt", "all")
-	from.ExpectReceipt("all")
+	publisher.Publish("/topic/x", "", "receipt", "all")
+	publisher.ExpectReceipt("all")
 	got := map[string]bool{}
-	for range most {
+	for range maxUnacked {
 		got[string(c.ExpectFrame("MESSAGE").Body)] = true
 	}
 	others := make([]*rig.Client, queues)
 	for q := range queues {
 		if name := fmt.Sprint(q); !got[name] {
-			others[q] = g.login() // Each has room for what comes.
+			others[q] = srv.login() // Use one connection per queue to stay below the limit.
 			others[q].Subscribe("1", "/queue/"+name, "ack", "client-individual")
 		}
 	}
 	if others[0] != nil {
-		c.SendCommand("UNSUBSCRIBE", "id", "0") // The queue is c's own.
+		c.SendCommand("UNSUBSCRIBE", "id", "0") // Queue 0 is exclusive, so c must leave it first.
 	}
 	for q, other := range others {
 		if other == nil {
@@ -144,27 +145,28 @@ func TestUnackedOfIdleSubscriptions(t *testing.T) {
 		}
 	}
 	c.SendCommand("BEGIN", "transaction", "t", "receipt", "r")
-	for f := range until(t, c, "RECEIPT") {
+	for f := range messagesUntil(t, c, "RECEIPT") {
 		t.Errorf("got %s above the limit", f)
 	}
 }
 
-// TestUnackedThatIsHeldTooLong: what a client holds for longer than it may makes room for its other subscriptions at once.
-func TestUnackedThatIsHeldTooLong(t *testing.T) {
-	g := start(t, func(c *connector.Config) { c.Limits.Unacked = 1 })
-	c, other := g.login(), g.login()
+// TestAckTimeoutFreesUnackedSlot checks that a message whose ack timeout has expired no longer counts toward
+// limits.unacked, so that another subscription of the connection can receive a message.
+func TestAckTimeoutFreesUnackedSlot(t *testing.T) {
+	srv := startServer(t, func(c *connector.Config) { c.Limits.Unacked = 1 })
+	c, other := srv.login(), srv.login()
 	c.SendFrameWithReceipt(rig.Send("/queue/b", "waits"))
 	c.Subscribe("1", "/queue/a", "ack", "client-individual", "x-ack-wait", "3000")
 	c.Publish("/queue/a", "held")
 	c.ExpectFrame("MESSAGE")
 	c.Subscribe("2", "/queue/b", "ack", "client-individual")
 	other.Subscribe("1", "/queue/a", "ack", "client-individual")
-	begun := time.Now()
+	start := time.Now()
 	if f := c.ExpectFrame("MESSAGE"); string(f.Body) != "waits" {
 		t.Errorf("got %s", f)
 	}
-	if took := time.Since(begun); took > 7*time.Second { // By itself a pull looks each 10 s.
-		t.Errorf("it came after %v", took)
+	if elapsed := time.Since(start); elapsed > 7*time.Second { // Without a wake-up, the subscription polls only every 10 s.
+		t.Errorf("the message arrived after %v", elapsed)
 	}
 	other.ExpectFrame("MESSAGE")
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// line is one of the users file.
-func line(t *testing.T, name, passcode, roles string) string {
+// usersFileLine returns the line of the users file for one user.
+func usersFileLine(t *testing.T, name, passcode, roles string) string {
 	t.Helper()
 	hash, err := bcrypt.GenerateFromPassword([]byte(passcode), bcrypt.MinCost)
 	if err != nil {
@@ -24,19 +24,19 @@ func line(t *testing.T, name, passcode, roles string) string {
 	return name + ":" + string(hash) + ":" + roles + "\n"
 }
 
-// TestUsers: logins over every transport, and what a change of the file does to those who are in.
+// TestUsers checks logins against the users file on every transport, and how changes to the file affect open sessions.
 func TestUsers(t *testing.T) {
-	alice, bob, carol := line(t, "alice", "secret-a", "reader"), line(t, "bob", "secret-b", ""), line(t, "carol", "secret-c", "reader")
+	alice, bob, carol := usersFileLine(t, "alice", "secret-a", "reader"), usersFileLine(t, "bob", "secret-b", ""), usersFileLine(t, "carol", "secret-c", "reader")
 	file := rig.WriteFile(t, "users.txt", alice+bob+carol)
-	g := start(t, func(c *connector.Config) {
+	srv := startServer(t, func(c *connector.Config) {
 		c.Auth.Mode, c.Auth.UsersFile = "users", file
 		c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, role:reader, *, >, *, allow\np, bob, events, own.{sub}, *, allow\n")
 	})
-	for _, over := range []string{"tcp", "tls", "ws", "wss"} {
-		if got := g.come(rig.DialOptions{Listener: over}).Login("login", "alice", "passcode", "secret-a").Get("session"); got != "alice" {
-			t.Errorf("over %s: got the session %q", over, got)
+	for _, transport := range []string{"tcp", "tls", "ws", "wss"} {
+		if got := srv.dial(rig.DialOptions{Listener: transport}).Login("login", "alice", "passcode", "secret-a").Get("session"); got != "alice" {
+			t.Errorf("over %s: got the session %q", transport, got)
 		}
-		for _, shown := range [][]string{
+		for _, credentials := range [][]string{
 			{"login", "alice", "passcode", "secret-b"},
 			{"login", "alice"},
 			{"passcode", "secret-a"},
@@ -48,32 +48,32 @@ func TestUsers(t *testing.T) {
 			{"login", "bob", "passcode", "secret-a", "login", "alice"},
 			{},
 		} {
-			c := g.come(rig.DialOptions{Listener: over})
-			c.SendCommand("CONNECT", append(shown, "accept-version", "1.2")...)
+			c := srv.dial(rig.DialOptions{Listener: transport})
+			c.SendCommand("CONNECT", append(credentials, "accept-version", "1.2")...)
 			if got := c.ExpectError("").Get("message"); got != auth.RefusedText {
-				t.Errorf("over %s, %q: got %q", over, shown, got)
+				t.Errorf("over %s, %q: got %q", transport, credentials, got)
 			}
 		}
 	}
-	a, b, c := g.login("login", "alice", "passcode", "secret-a"), g.login("login", "bob", "passcode", "secret-b"), g.login("login", "carol", "passcode", "secret-c")
+	a, b, c := srv.login("login", "alice", "passcode", "secret-a"), srv.login("login", "bob", "passcode", "secret-b"), srv.login("login", "carol", "passcode", "secret-c")
 	a.Subscribe("1", "/topic/any")
 	b.Subscribe("1", "/topic/own/bob")
 	c.Subscribe("1", "/topic/any")
 	b.SendCommand("BEGIN", "transaction", "t", "receipt", "t")
 	b.ExpectReceipt("t")
 
-	// A broken file changes nothing.
+	// An invalid file has no effect.
 	rig.ReplaceFile(t, file, alice+"broken\n")
-	if err := g.Reload(); err == nil || !strings.Contains(err.Error(), "line 2") {
+	if err := srv.Reload(); err == nil || !strings.Contains(err.Error(), "line 2") {
 		t.Errorf("a broken file: got %v", err)
 	}
 	a.ExpectIdle()
 	b.ExpectIdle()
 	c.ExpectIdle()
 
-	// The same line keeps its sessions, another hash ends them, so does no line, and other roles count at once.
-	rig.ReplaceFile(t, file, line(t, "alice", "secret-new", "reader")+line(t, "carol", "secret-c", "reader")[:0]+strings.Replace(carol, ":reader", ":", 1)+bob)
-	if err := g.Reload(); err != nil {
+	// A new hash closes the user's sessions, new roles apply immediately, and an unchanged line has no effect.
+	rig.ReplaceFile(t, file, usersFileLine(t, "alice", "secret-new", "reader")+strings.Replace(carol, ":reader", ":", 1)+bob)
+	if err := srv.Reload(); err != nil {
 		t.Fatal(err)
 	}
 	a.ExpectError(auth.RefusedText)
@@ -83,90 +83,92 @@ func TestUsers(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 	b.ExpectIdle()
-	old := g.come(rig.DialOptions{})
+	old := srv.dial(rig.DialOptions{})
 	old.SendCommand("CONNECT", "accept-version", "1.2", "login", "alice", "passcode", "secret-a")
 	old.ExpectError(auth.RefusedText)
-	g.login("login", "alice", "passcode", "secret-new").ExpectIdle()
+	srv.login("login", "alice", "passcode", "secret-new").ExpectIdle()
 
-	rig.ReplaceFile(t, file, line(t, "alice", "secret-new", "reader"))
-	if err := g.Reload(); err != nil {
+	rig.ReplaceFile(t, file, usersFileLine(t, "alice", "secret-new", "reader"))
+	if err := srv.Reload(); err != nil {
 		t.Fatal(err)
 	}
 	b.ExpectError(auth.RefusedText)
 }
 
-// TestUsersFileIsFollowed without being told.
-func TestUsersFileIsFollowed(t *testing.T) {
+// TestUsersFileIsWatched checks that the server applies a change to the users file without a call to Reload.
+func TestUsersFileIsWatched(t *testing.T) {
 	t.Parallel()
-	alice, bob := line(t, "alice", "secret-a", ""), line(t, "bob", "secret-b", "")
+	alice, bob := usersFileLine(t, "alice", "secret-a", ""), usersFileLine(t, "bob", "secret-b", "")
 	file := rig.WriteFile(t, "users.txt", alice+bob)
-	g := start(t, func(c *connector.Config) {
+	srv := startServer(t, func(c *connector.Config) {
 		c.Auth.Mode, c.Auth.UsersFile = "users", file
-		allow(t, c)
+		allowAll(t, c)
 	})
-	a, b := g.login("login", "alice", "passcode", "secret-a"), g.login("login", "bob", "passcode", "secret-b")
+	a, b := srv.login("login", "alice", "passcode", "secret-a"), srv.login("login", "bob", "passcode", "secret-b")
 	rig.ReplaceFile(t, file, alice)
 	b.ExpectError(auth.RefusedText)
 	a.ExpectIdle()
 }
 
-// TestClientCertificate: the identity of a certificate is in CONNECTED, in policy and in durable subscriptions, and no part
-// of the distinguished name is (FR-123). A passcode that is shown too must be right.
+// TestClientCertificate checks that the URI of a client certificate, not its distinguished name, is the identity in
+// CONNECTED, in the policy and for durable subscriptions. If the client also sends a passcode, it must be valid. The
+// test covers the report FR-123.
 func TestClientCertificate(t *testing.T) {
-	g := start(t, func(c *connector.Config) {
-		withTokens(t, c)
+	srv := startServer(t, func(c *connector.Config) {
+		enableJWT(t, c)
 		c.Listeners.TLS.ClientCAFile = rig.WriteFile(t, "authority.pem", string(rig.Authority().PEM()))
 		c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, spiffe://example.org/billing, *, >, *, allow\np, spiffe://example.org/other, *, >, *, allow\np, alice, events, >, *, allow\n")
 	})
-	far := time.Now().Add(time.Hour)
-	with := func(uri string) rig.DialOptions {
-		return rig.DialOptions{Listener: "tls", TLS: rig.Authority().ClientConfig(rig.Authority().ClientCert(t, uri, far))}
+	inAnHour := time.Now().Add(time.Hour)
+	withCert := func(uri string) rig.DialOptions {
+		return rig.DialOptions{Listener: "tls", TLS: rig.Authority().ClientConfig(rig.Authority().ClientCert(t, uri, inAnHour))}
 	}
-	billing := g.come(with("spiffe://example.org/billing"))
+	billing := srv.dial(withCert("spiffe://example.org/billing"))
 	if got := billing.Login("login", "admin", "client-id", "admin").Get("session"); got != "spiffe___example_org_billing" {
 		t.Errorf("got the session %q", got)
 	}
 	durable := []string{"durable-subscription-name", "d", "ack", "client"}
 	billing.Subscribe("1", "/topic-store/kept", durable...)
 	_ = billing.Close()
-	poll.True(t, "end of the session", func() bool { return len(g.Connections()) == 0 })
-	other := g.come(with("spiffe://example.org/other"))
+	poll.True(t, "end of the session", func() bool { return len(srv.Connections()) == 0 })
+	other := srv.dial(withCert("spiffe://example.org/other"))
 	other.Login()
 	other.Subscribe("1", "/topic-store/kept", durable...)
-	other.SendCommand("UNSUBSCRIBE", append([]string{"id", "1", "receipt", "gone"}, durable[:2]...)...) // Its own one.
+	// This deletes only the other identity's subscription.
+	other.SendCommand("UNSUBSCRIBE", append([]string{"id", "1", "receipt", "gone"}, durable[:2]...)...)
 	other.ExpectReceipt("gone")
 	other.Publish("/topic-store/kept", "meanwhile", "receipt", "stored")
 	other.ExpectReceipt("stored")
-	again := g.come(with("spiffe://example.org/billing"))
-	again.Login()
-	again.Subscribe("1", "/topic-store/kept", durable...)
-	if got := again.ExpectFrame("MESSAGE"); string(got.Body) != "meanwhile" {
+	resumed := srv.dial(withCert("spiffe://example.org/billing"))
+	resumed.Login()
+	resumed.Subscribe("1", "/topic-store/kept", durable...)
+	if got := resumed.ExpectFrame("MESSAGE"); string(got.Body) != "meanwhile" {
 		t.Errorf("got %s", got)
 	}
-	stranger := g.come(with("spiffe://example.org/billing/x"))
-	stranger.Login()
-	stranger.SendCommand("SEND", "destination", "/topic/a")
-	stranger.ExpectError("access denied")
-	named := g.come(with("spiffe://example.org/billing"))
-	if got := named.Login("passcode", token(t, nil)).Get("session"); got != "alice" {
+	unknown := srv.dial(withCert("spiffe://example.org/billing/x"))
+	unknown.Login()
+	unknown.SendCommand("SEND", "destination", "/topic/a")
+	unknown.ExpectError("access denied")
+	withToken := srv.dial(withCert("spiffe://example.org/billing"))
+	if got := withToken.Login("passcode", newToken(t, nil)).Get("session"); got != "alice" {
 		t.Errorf("with a token: got the session %q", got)
 	}
-	named.SendCommand("SEND", "destination", "/queue/a")
-	named.ExpectError("access denied")
-	wrong := g.come(with("spiffe://example.org/billing"))
-	wrong.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
-	wrong.ExpectError(auth.RefusedText)
-	role := g.come(with("role:admin"))
-	role.SendCommand("CONNECT", "accept-version", "1.2")
-	role.ExpectError(auth.RefusedText)
+	withToken.SendCommand("SEND", "destination", "/queue/a")
+	withToken.ExpectError("access denied")
+	badPasscode := srv.dial(withCert("spiffe://example.org/billing"))
+	badPasscode.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
+	badPasscode.ExpectError(auth.RefusedText)
+	namedLikeRole := srv.dial(withCert("role:admin"))
+	namedLikeRole.SendCommand("CONNECT", "accept-version", "1.2")
+	namedLikeRole.ExpectError(auth.RefusedText)
 	for name, cert := range map[string]tls.Certificate{
-		"another authority's": rig.NewIssuer().ClientCert(t, "spiffe://example.org/billing", far),
-		"a past one":          rig.Authority().ClientCert(t, "spiffe://example.org/billing", time.Now().Add(-time.Second)),
-		"none":                {},
+		"an untrusted certificate": rig.NewIssuer().ClientCert(t, "spiffe://example.org/billing", inAnHour),
+		"an expired certificate":   rig.Authority().ClientCert(t, "spiffe://example.org/billing", time.Now().Add(-time.Second)),
+		"a missing certificate":    {},
 	} {
-		c, err := g.open(rig.DialOptions{Listener: "tls", TLS: rig.Authority().ClientConfig(cert)})
+		c, err := srv.tryDial(rig.DialOptions{Listener: "tls", TLS: rig.Authority().ClientConfig(cert)})
 		if err == nil {
-			_, err = c.Connect("1.2") // With TLS 1.3 the client hears of it at its first read.
+			_, err = c.Connect("1.2") // With TLS 1.3 the client sees the rejection only at its first read.
 			_ = c.Close()
 		}
 		if err == nil {

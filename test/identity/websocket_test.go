@@ -19,49 +19,50 @@ import (
 )
 
 const (
-	final      = 0x80 // the last fragment of a message
-	compressed = 0x40 // RSV1, permessage-deflate (RFC 7692, 6)
-	text       = 0x1
-	closing    = 0x8
+	flagFinal      = 0x80 // FIN, set on the last fragment of a message
+	flagCompressed = 0x40 // RSV1, used by permessage-deflate (RFC 7692, section 6)
+	opcodeText     = 0x1
+	opcodeClose    = 0x8
 )
 
-// socket is a WebSocket whose frames a test writes itself.
-type socket struct {
+// rawWebSocket is a WebSocket connection on which the test encodes and decodes the frames itself.
+type rawWebSocket struct {
 	net.Conn
 	t  *testing.T
 	br *bufio.Reader
 }
 
-// socket shakes hands with these further headers, and returns those of the answer.
-func (g *server) socket(headers ...string) (*socket, http.Header) {
-	g.t.Helper()
-	nc, err := net.Dial("tcp", g.ListenerAddr("ws"))
+// dialRawWebSocket performs a handshake with the given extra header lines, and returns the connection and the response
+// headers.
+func (srv *server) dialRawWebSocket(headers ...string) (*rawWebSocket, http.Header) {
+	srv.t.Helper()
+	nc, err := net.Dial("tcp", srv.ListenerAddr("ws"))
 	if err != nil {
-		g.t.Fatal(err)
+		srv.t.Fatal(err)
 	}
-	g.t.Cleanup(func() { _ = nc.Close() })
+	srv.t.Cleanup(func() { _ = nc.Close() })
 	if err := nc.SetDeadline(time.Now().Add(poll.Timeout)); err != nil {
-		g.t.Fatal(err)
+		srv.t.Fatal(err)
 	}
 	lines := append([]string{
 		"GET /stomp HTTP/1.1", "Host: localhost", "Upgrade: websocket", "Connection: Upgrade",
 		"Sec-WebSocket-Version: 13", "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==",
 	}, headers...)
 	if _, err := io.WriteString(nc, strings.Join(lines, "\r\n")+"\r\n\r\n"); err != nil {
-		g.t.Fatal(err)
+		srv.t.Fatal(err)
 	}
-	s := &socket{nc, g.t, bufio.NewReader(nc)}
+	s := &rawWebSocket{nc, srv.t, bufio.NewReader(nc)}
 	resp, err := http.ReadResponse(s.br, nil)
 	if err != nil || resp.StatusCode != http.StatusSwitchingProtocols {
-		g.t.Fatalf("got %v, %v", resp, err)
+		srv.t.Fatalf("got %v, %v", resp, err)
 	}
-	_ = resp.Body.Close() // It has none.
+	_ = resp.Body.Close() // The response has no body.
 	return s, resp.Header
 }
 
-// appendFrame appends a frame whose mask changes nothing.
-func appendFrame(b []byte, first byte, payload []byte) []byte {
-	b = append(b, first)
+// appendFrame appends a WebSocket frame with an all-zero mask to b.
+func appendFrame(b []byte, flagsAndOpcode byte, payload []byte) []byte {
+	b = append(b, flagsAndOpcode)
 	switch n := len(payload); {
 	case n < 126:
 		b = append(b, 0x80|byte(n))
@@ -73,173 +74,174 @@ func appendFrame(b []byte, first byte, payload []byte) []byte {
 	return append(append(b, 0, 0, 0, 0), payload...)
 }
 
-// frame reads one frame.
-func (s *socket) frame() (first byte, payload []byte) {
+// readFrame reads one WebSocket frame of less than 64 KiB.
+func (s *rawWebSocket) readFrame() (flagsAndOpcode byte, payload []byte) {
 	s.t.Helper()
-	head := make([]byte, 2)
-	if _, err := io.ReadFull(s.br, head); err != nil {
+	header := make([]byte, 2)
+	if _, err := io.ReadFull(s.br, header); err != nil {
 		s.t.Fatal(err)
 	}
-	n := int(head[1])
+	n := int(header[1])
 	if n == 126 {
-		long := make([]byte, 2)
-		if _, err := io.ReadFull(s.br, long); err != nil {
+		extendedLength := make([]byte, 2)
+		if _, err := io.ReadFull(s.br, extendedLength); err != nil {
 			s.t.Fatal(err)
 		}
-		n = int(binary.BigEndian.Uint16(long))
+		n = int(binary.BigEndian.Uint16(extendedLength))
 	}
 	payload = make([]byte, n)
 	if _, err := io.ReadFull(s.br, payload); err != nil {
 		s.t.Fatal(err)
 	}
-	return head[0], payload
+	return header[0], payload
 }
 
-// ended wants no frames but the close of the connection, or one, with a code.
-func (s *socket) ended(code uint16) {
+// expectCloseFrame checks that the next frame is a close frame with the given status code.
+func (s *rawWebSocket) expectCloseFrame(code uint16) {
 	s.t.Helper()
-	first, payload := s.frame()
-	if first != final|closing || len(payload) < 2 || binary.BigEndian.Uint16(payload) != code {
-		s.t.Errorf("got the frame %x %q, want a close with %d", first, payload, code)
+	flagsAndOpcode, payload := s.readFrame()
+	if flagsAndOpcode != flagFinal|opcodeClose || len(payload) < 2 || binary.BigEndian.Uint16(payload) != code {
+		s.t.Errorf("got the frame %x %q, want a close with %d", flagsAndOpcode, payload, code)
 	}
 }
 
-// heap is what the process holds, and what it has ever allocated.
-func heap() (held, ever uint64) {
+// heapStats returns the size of the live heap and the total number of bytes allocated so far.
+func heapStats() (live, total uint64) {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return m.HeapAlloc, m.TotalAlloc
 }
 
-// zeros are 256 MiB of them, compressed to 261 KB.
-func zeros(t *testing.T) []byte {
+// deflateBomb returns 256 MiB of zeros, compressed to 261 KB.
+func deflateBomb(t *testing.T) []byte {
 	t.Helper()
-	var packed bytes.Buffer
-	w, err := flate.NewWriter(&packed, flate.BestCompression)
+	var compressed bytes.Buffer
+	w, err := flate.NewWriter(&compressed, flate.BestCompression)
 	if err != nil {
 		t.Fatal(err)
 	}
-	one, ends := make([]byte, 1<<20), []int{}
-	for range 2 { // The second MiB refers to the one before, and so can all others.
-		_, err := w.Write(one)
+	zeros, blockEnds := make([]byte, 1<<20), []int{}
+	for range 2 { // The second block only refers back to the first, so it can be repeated.
+		_, err := w.Write(zeros)
 		if err = errors.Join(err, w.Flush()); err != nil {
 			t.Fatal(err)
 		}
-		ends = append(ends, packed.Len())
+		blockEnds = append(blockEnds, compressed.Len())
 	}
-	all := packed.Bytes()
-	all = append(all[:ends[0]:ends[0]], bytes.Repeat(all[ends[0]:], 255)...)
-	if n, err := io.Copy(io.Discard, io.LimitReader(flate.NewReader(bytes.NewReader(all)), 3<<20)); n != 3<<20 {
-		t.Fatalf("unpacked %d octets, %v", n, err)
+	bomb := compressed.Bytes()
+	bomb = append(bomb[:blockEnds[0]:blockEnds[0]], bytes.Repeat(bomb[blockEnds[0]:], 255)...)
+	if n, err := io.Copy(io.Discard, io.LimitReader(flate.NewReader(bytes.NewReader(bomb)), 3<<20)); n != 3<<20 {
+		t.Fatalf("unpacked %d bytes, %v", n, err)
 	}
-	return all
+	return bomb
 }
 
-// TestDeflateBomb (W3): compression is not agreed on, whatever is offered, and 256 MiB that come as 261 KB all the same end
-// the connection before anything is unpacked.
+// TestDeflateBomb checks that the server never negotiates compression, and that a compressed message closes the
+// connection without being decompressed.
 func TestDeflateBomb(t *testing.T) {
-	g := start(t, nil)
-	bomb := zeros(t)
+	srv := startServer(t, nil)
+	bomb := deflateBomb(t)
 	for _, offer := range []string{"permessage-deflate", "permessage-deflate; client_max_window_bits; server_no_context_takeover", "x-webkit-deflate-frame", ""} {
 		var headers []string
 		if offer != "" {
 			headers = []string{"Sec-WebSocket-Extensions: " + offer}
 		}
-		s, answer := g.socket(headers...)
-		if got := answer.Get("Sec-WebSocket-Extensions"); got != "" {
+		s, responseHeader := srv.dialRawWebSocket(headers...)
+		if got := responseHeader.Get("Sec-WebSocket-Extensions"); got != "" {
 			t.Errorf("%q was offered, %q agreed on", offer, got)
 		}
-		message := appendFrame(nil, final|compressed|text, bomb)
-		_, before := heap()
-		_, _ = s.Write(message) // The server need not take all of it.
-		s.ended(1002)
-		if _, after := heap(); after-before > 2<<20 {
-			t.Errorf("%q: the bomb had %d octets allocated", offer, after-before)
+		message := appendFrame(nil, flagFinal|flagCompressed|opcodeText, bomb)
+		_, before := heapStats()
+		_, _ = s.Write(message) // The server may close the connection during the write.
+		s.expectCloseFrame(1002)
+		if _, after := heapStats(); after-before > 2<<20 {
+			t.Errorf("%q: the bomb caused %d bytes to be allocated", offer, after-before)
 		}
 	}
 }
 
-// TestOneByteFragments (W4): a message of 131,000 fragments of one octet, without an end, pins no more than what it says; a
-// limit ends it as it ends what comes in one piece.
+// TestOneByteFragments checks that an unfinished message of 131,000 one-byte fragments uses little more memory than its
+// payload, and that the frame limits also apply to fragmented messages.
 func TestOneByteFragments(t *testing.T) {
 	const fragments = 131_000
-	g := start(t, func(c *connector.Config) { c.Limits.Body = fragments + 1_000 })
-	crumbs := func(begin string, n int) []byte {
-		b := appendFrame(nil, text, []byte(begin))
+	srv := startServer(t, func(c *connector.Config) { c.Limits.Body = fragments + 1_000 })
+	fragmented := func(prefix string, n int) []byte {
+		b := appendFrame(nil, opcodeText, []byte(prefix))
 		for range n {
 			b = appendFrame(b, 0, []byte("x"))
 		}
 		return b
 	}
 	const connect = "CONNECT\naccept-version:1.2\n\n\x00"
-	open, _ := g.socket()
-	before, _ := heap()
-	if _, err := open.Write(crumbs(connect+"SEND\ndestination:/topic/a\n\n", fragments)); err != nil {
+	unfinished, _ := srv.dialRawWebSocket()
+	before, _ := heapStats()
+	if _, err := unfinished.Write(fragmented(connect+"SEND\ndestination:/topic/a\n\n", fragments)); err != nil {
 		t.Fatal(err)
 	}
-	if _, payload := open.frame(); !bytes.HasPrefix(payload, []byte("CONNECTED\n")) {
+	if _, payload := unfinished.readFrame(); !bytes.HasPrefix(payload, []byte("CONNECTED\n")) {
 		t.Fatalf("got %q", payload)
 	}
 	poll.True(t, "all fragments", func() bool {
-		all := g.Connections()
+		all := srv.Connections()
 		return len(all) == 1 && all[0].OctetsIn >= fragments
 	})
-	if after, _ := heap(); after > before+1<<20 {
-		t.Errorf("%d fragments hold %d octets", fragments, after-before)
+	if after, _ := heapStats(); after > before+1<<20 {
+		t.Errorf("%d fragments hold %d bytes", fragments, after-before)
 	}
-	for begin, want := range map[string]string{
+	for prefix, want := range map[string]string{
 		"CONNECT\nlogin:":  "limits.passcode is 16384",
 		"CONNECT\na:b\n\n": "limits.passcode",
 		"":                 "no command",
 		connect + "SEND\ndestination:/topic/a\n\n": "limits.body is 132000",
 	} {
-		s, _ := g.socket()
-		if strings.HasPrefix(begin, connect) {
-			go func() { _, _ = s.Write(crumbs(begin, fragments+2_000)) }() // Until the server has enough.
-			s.frame()
+		s, _ := srv.dialRawWebSocket()
+		if strings.HasPrefix(prefix, connect) {
+			go func() { _, _ = s.Write(fragmented(prefix, fragments+2_000)) }() // The write fails when the server closes.
+			s.readFrame()
 		} else {
-			go func() { _, _ = s.Write(crumbs(begin, 20_000)) }()
+			go func() { _, _ = s.Write(fragmented(prefix, 20_000)) }()
 		}
-		if _, payload := s.frame(); !bytes.HasPrefix(payload, []byte("ERROR\n")) || !bytes.Contains(payload, []byte(want)) {
-			t.Errorf("%q: got %q, want the ERROR %s", begin, payload, want)
+		if _, payload := s.readFrame(); !bytes.HasPrefix(payload, []byte("ERROR\n")) || !bytes.Contains(payload, []byte(want)) {
+			t.Errorf("%q: got %q, want the ERROR %s", prefix, payload, want)
 		}
 	}
-	if _, err := open.Write(appendFrame(nil, final, []byte("\x00"))); err != nil { // The end comes after all.
+	if _, err := unfinished.Write(appendFrame(nil, flagFinal, []byte("\x00"))); err != nil { // Finish the first message.
 		t.Fatal(err)
 	}
-	if _, err := open.Write(appendFrame(nil, final|text, []byte("DISCONNECT\nreceipt:r\n\n\x00"))); err != nil {
+	if _, err := unfinished.Write(appendFrame(nil, flagFinal|opcodeText, []byte("DISCONNECT\nreceipt:r\n\n\x00"))); err != nil {
 		t.Fatal(err)
 	}
-	if _, payload := open.frame(); !bytes.HasPrefix(payload, []byte("RECEIPT\n")) {
+	if _, payload := unfinished.readFrame(); !bytes.HasPrefix(payload, []byte("RECEIPT\n")) {
 		t.Errorf("got %q", payload)
 	}
 }
 
-// TestFragmentsBeforeConnectEnd: a message that is never finished does not outlive limits.connect_timeout.
-func TestFragmentsBeforeConnectEnd(t *testing.T) {
+// TestFragmentsDoNotExtendConnectTimeout checks that a client cannot outlast limits.connect_timeout by slowly sending
+// fragments of a CONNECT frame.
+func TestFragmentsDoNotExtendConnectTimeout(t *testing.T) {
 	t.Parallel()
-	g := start(t, func(c *connector.Config) { c.Limits.ConnectTimeout = 3 * time.Second })
-	s, _ := g.socket()
-	begun := time.Now()
-	dripping := make(chan struct{})
+	srv := startServer(t, func(c *connector.Config) { c.Limits.ConnectTimeout = 3 * time.Second })
+	s, _ := srv.dialRawWebSocket()
+	start := time.Now()
+	writerDone := make(chan struct{})
 	go func() {
-		defer close(dripping)
-		next := appendFrame(nil, text, []byte("C"))
-		for _, octet := range []byte("ONNECT\nlogin:" + strings.Repeat("x", 1_000)) {
+		defer close(writerDone)
+		next := appendFrame(nil, opcodeText, []byte("C"))
+		for _, b := range []byte("ONNECT\nlogin:" + strings.Repeat("x", 1_000)) {
 			if _, err := s.Write(next); err != nil {
 				return
 			}
-			next = appendFrame(nil, 0, []byte{octet})
+			next = appendFrame(nil, 0, []byte{b})
 			<-time.After(10 * time.Millisecond)
 		}
 	}()
-	if _, payload := s.frame(); !bytes.Contains(payload, []byte("limits.connect_timeout")) {
+	if _, payload := s.readFrame(); !bytes.Contains(payload, []byte("limits.connect_timeout")) {
 		t.Errorf("got %q", payload)
 	}
-	if took := time.Since(begun); took > 9*time.Second { // Octets come for longer.
-		t.Errorf("ended after %v", took)
+	if elapsed := time.Since(start); elapsed > 9*time.Second { // The client sends fragments for 10 s.
+		t.Errorf("ended after %v", elapsed)
 	}
 	_ = s.Close()
-	<-dripping
+	<-writerDone
 }

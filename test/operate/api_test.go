@@ -11,18 +11,20 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// TestEveryLook: a node among others, with many queues, answers each GET of its OpenAPI file.
-func TestEveryLook(t *testing.T) {
-	_, n := two(t)
-	var file struct{ Paths map[string]map[string]any }
-	if err := yaml.Unmarshal([]byte(rig.HTTPGet(t, "http://"+n.AdminAddr+"/api/v1/openapi.yaml")), &file); err != nil || len(file.Paths) < 20 {
-		t.Fatalf("got %d paths, %v", len(file.Paths), err)
+// TestOpenAPIGetEndpoints checks that every GET endpoint in the OpenAPI file responds with status 200.
+func TestOpenAPIGetEndpoints(t *testing.T) {
+	_, n := sharedNodes(t)
+	var spec struct{ Paths map[string]map[string]any }
+	if err := yaml.Unmarshal([]byte(rig.HTTPGet(t, "http://"+n.AdminAddr+"/api/v1/openapi.yaml")), &spec); err != nil || len(spec.Paths) < 20 {
+		t.Fatalf("got %d paths, %v", len(spec.Paths), err)
 	}
-	for path, methods := range file.Paths {
+	for path, methods := range spec.Paths {
 		if methods["get"] == nil {
 			continue
 		}
 		path = strings.NewReplacer("/stomp/{name}", "/stomp/app.js", "{name}", "many.1").Replace(path)
-		poll.True(t, path+" answers", func() bool { return n.send(http.MethodGet, path+"?action=read&destination=/topic/a") == http.StatusOK })
+		poll.True(t, path+"  responds", func() bool {
+			return n.requestStatus(http.MethodGet, path+"?action=read&destination=/topic/a") == http.StatusOK
+		})
 	}
 }

@@ -13,20 +13,21 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// upgrading begins the part of the page for operators that TestBackup runs.
-const upgrading = "\n## Upgrading, backup and restore\n"
+// backupHeading starts the section of docs/operations.md whose commands TestBackupAndRestore runs.
+const backupHeading = "\n## Upgrading, backup and restore\n"
 
-// TestBackup goes back to a backup with the commands of the page for operators.
-func TestBackup(t *testing.T) {
+// TestBackupAndRestore checks that the backup and restore commands in docs/operations.md return a queue to its earlier
+// state.
+func TestBackupAndRestore(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/operations.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, part, _ := strings.Cut(string(page), upgrading)
-	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(part, -1)
+	_, section, _ := strings.Cut(string(page), backupHeading)
+	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1)
 	if len(blocks) != 2 {
-		t.Fatalf("the page has %d blocks of commands, want one to save and one to go back", len(blocks))
+		t.Fatalf("the page has %d blocks of commands, want one for the backup and one for the restore", len(blocks))
 	}
 	home := t.TempDir()
 	run := func(commands string) {
@@ -45,12 +46,12 @@ func TestBackup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	restarted := func(between string) *rig.Client {
+	restartAround := func(commands string) *rig.Client {
 		t.Helper()
 		if err := srv.Stop(); err != nil {
 			t.Fatal(err)
 		}
-		run(between)
+		run(commands)
 		if err := srv.Restart(); err != nil {
 			t.Fatal(err)
 		}
@@ -66,11 +67,11 @@ func TestBackup(t *testing.T) {
 	for _, body := range []string{"one", "two", "three"} {
 		c.SendFrameWithReceipt(rig.Send("/queue/orders", body))
 	}
-	take := func(body string) {
+	consume := func(body string) {
 		t.Helper()
 		c.Subscribe("1", "/queue/orders", "ack", "client-individual", "prefetch-count", "1")
 		c.SendCommand("ACK", "id", c.ExpectMessage(body).Get("ack"), "receipt", "acked")
-		for { // The next message may come first. It goes back.
+		for { // The next message may arrive before the receipt. It is requeued when the server stops.
 			f, err := c.Read(poll.Timeout)
 			if err != nil {
 				t.Fatal(err)
@@ -80,13 +81,13 @@ func TestBackup(t *testing.T) {
 			}
 		}
 	}
-	take("one")
+	consume("one")
 
-	c = restarted(blocks[0][1])
+	c = restartAround(blocks[0][1])
 	c.SendFrameWithReceipt(rig.Send("/queue/orders", "four"))
-	take("two")
+	consume("two")
 
-	c = restarted(blocks[1][1])
+	c = restartAround(blocks[1][1])
 	c.Subscribe("1", "/queue/orders", "ack", "client-individual")
 	for _, body := range []string{"two", "three"} {
 		if got := c.ExpectMessage(body).Get("redelivered"); got != "true" {
@@ -94,5 +95,5 @@ func TestBackup(t *testing.T) {
 		}
 	}
 	c.Publish("/queue/orders", "five")
-	c.ExpectMessage("five") // And not four.
+	c.ExpectMessage("five") // The message "four" was sent after the backup and must not arrive.
 }

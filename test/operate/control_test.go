@@ -13,15 +13,15 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// third starts one more node on the NATS of the others.
-func third(t *testing.T, args ...string) *node {
+// startExtraNode starts another node on the NATS server of the shared nodes. It stops when the test ends.
+func startExtraNode(t *testing.T, args ...string) *node {
 	t.Helper()
-	first, _ := two(t)
+	first, _ := sharedNodes(t)
 	return &node{testserver.Start(t, append([]string{"--limits-queues", "0", "--nats-url", first.NATSURL}, args...)...), t}
 }
 
-// sessions are what connections ls lists with arguments.
-func (n *node) sessions(args ...string) (ids []string, total int) {
+// listConnections runs "connections ls" with the given arguments and returns the listed ids and the total count.
+func (n *node) listConnections(args ...string) (ids []string, total int) {
 	n.t.Helper()
 	var page struct {
 		Connections []struct{ ID, Node string }
@@ -36,10 +36,11 @@ func (n *node) sessions(args ...string) (ids []string, total int) {
 	return ids, page.Total
 }
 
-// TestConnectionsOfAllNodes are found, paged, shown and ended from any of them; one that stands still is named.
+// TestConnectionsOfAllNodes checks that any node can search, page through, show and kick the connections of all nodes,
+// and that the list reports a node that does not respond.
 func TestConnectionsOfAllNodes(t *testing.T) {
-	first, second := two(t)
-	other := third(t)
+	first, second := sharedNodes(t)
+	other := startExtraNode(t)
 	clients := map[string]*rig.Client{}
 	for _, n := range []*node{first, second, other} {
 		for _, name := range []string{"ann", "ben", "\x1b[31mred"} {
@@ -48,16 +49,16 @@ func TestConnectionsOfAllNodes(t *testing.T) {
 			clients[n.TCPAddr+name] = c
 		}
 	}
-	if _, total := second.sessions("--search", "PAGED-"); total != 3 {
+	if _, total := second.listConnections("--search", "PAGED-"); total != 3 {
 		t.Errorf("got %d sessions of one node, want 3", total)
 	}
 	poll.True(t, "all nodes know each other", func() bool {
-		_, total := second.sessions("--cluster", "--search", "paged-")
+		_, total := second.listConnections("--cluster", "--search", "paged-")
 		return total == 9
 	})
 	seen := map[string]bool{}
 	for _, offset := range []string{"0", "4", "8"} {
-		ids, total := first.sessions("--cluster", "--search", "paged-", "--limit", "4", "--offset", offset)
+		ids, total := first.listConnections("--cluster", "--search", "paged-", "--limit", "4", "--offset", offset)
 		for _, id := range ids {
 			seen[id] = true
 		}
@@ -71,7 +72,7 @@ func TestConnectionsOfAllNodes(t *testing.T) {
 	if out := first.run("top", "--cluster"); strings.Contains(out, "\x1b") || !strings.Contains(out, "paged-?[31mred") {
 		t.Errorf("got %q", out)
 	}
-	ids, _ := other.sessions("--search", "/topic/paged/ben")
+	ids, _ := other.listConnections("--search", "/topic/paged/ben")
 	if len(ids) != 1 {
 		t.Fatalf("got %v, want one", ids)
 	}
@@ -83,12 +84,12 @@ func TestConnectionsOfAllNodes(t *testing.T) {
 		t.Errorf("got %s", f)
 	}
 	_ = clients[other.TCPAddr+"ben"].Close()
-	poll.True(t, "the session is over", func() bool {
-		_, total := other.sessions("--search", "paged-ben")
+	poll.True(t, "the session is closed", func() bool {
+		_, total := other.listConnections("--search", "paged-ben")
 		return total == 0
 	})
-	first.refused("there is no such connection", "connections", "kick", ids[0])
-	first.refused("there is no connection", "connections", "show", ids[0])
+	first.expectFailure("there is no such connection", "connections", "kick", ids[0])
+	first.expectFailure("there is no connection", "connections", "show", ids[0])
 
 	if err := syscall.Kill(other.PID(), syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
@@ -98,27 +99,28 @@ func TestConnectionsOfAllNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !strings.Contains(out, "no answer of ") || strings.Count(out, "paged-") != 6 {
-		t.Errorf("with a node that stands still: got %s", out)
+		t.Errorf("with a node that is suspended: got %s", out)
 	}
 }
 
-// TestDrain: clients leave without an ERROR, what they held is with others, and nobody is let in any more.
+// TestDrain checks that draining a node closes its sessions without an ERROR, requeues their unacked messages and
+// rejects new connections.
 func TestDrain(t *testing.T) {
-	first, _ := two(t)
-	n := third(t)
-	sender, holder := rig.Connect(t, first.TCPAddr), rig.Connect(t, n.TCPAddr)
+	first, _ := sharedNodes(t)
+	n := startExtraNode(t)
+	sender, consumer := rig.Connect(t, first.TCPAddr), rig.Connect(t, n.TCPAddr)
 	sender.SendFrameWithReceipt(rig.Send("/queue/drained", "held"))
-	holder.SendFrameWithReceipt(rig.Subscribe("s", "/queue/drained", "ack", "client"))
-	holder.ReadAny()
+	consumer.SendFrameWithReceipt(rig.Subscribe("s", "/queue/drained", "ack", "client"))
+	consumer.ReadAny()
 	if out := n.run("drain"); !strings.Contains(out, "1 session ended") {
 		t.Errorf("got %s", out)
 	}
-	if f, err := holder.Read(poll.Timeout); err == nil {
-		t.Errorf("got %s, want the end", f)
+	if f, err := consumer.Read(poll.Timeout); err == nil {
+		t.Errorf("got %s, want the connection closed", f)
 	}
 	if c, err := rig.Open(n.TCPAddr); err == nil {
 		_ = c.Close()
-		t.Error("a drained node lets somebody in")
+		t.Error("a drained node accepted a new session")
 	}
 	if text, err := n.Readiness(); err != nil || !strings.Contains(text, "drained") {
 		t.Errorf("got %q, %v", text, err)
@@ -129,9 +131,9 @@ func TestDrain(t *testing.T) {
 	}
 }
 
-// TestLogLevel changes what a node logs while it runs.
+// TestLogLevel checks that the log-level command shows and changes the level of a running node.
 func TestLogLevel(t *testing.T) {
-	n := third(t, "--log-level", "warn")
+	n := startExtraNode(t, "--log-level", "warn")
 	if out := n.run("log-level"); out != "warn\n" {
 		t.Errorf("got %q", out)
 	}
@@ -140,16 +142,16 @@ func TestLogLevel(t *testing.T) {
 	}
 	rig.Connect(t, n.TCPAddr)
 	n.WaitForLog(t, "client.connected")
-	n.refused("is none of debug, info, warn and error", "log-level", "loud")
+	n.expectFailure("is none of debug, info, warn and error", "log-level", "loud")
 }
 
-// TestExplainRunning asks for the policy that a server has in force.
+// TestExplainRunning checks that "policy explain --running" evaluates the policy that the server has loaded.
 func TestExplainRunning(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "policy.csv")
 	if err := os.WriteFile(file, []byte("p, role:shop, queues, orders.*, write, allow\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n := third(t, "--authz-policy", file)
+	n := startExtraNode(t, "--authz-policy", file)
 	explain := []string{"policy", "explain", "--running", "--identity", "anna"}
 	if out := n.run(append(explain, "write", "/queue/orders/eu")...); !strings.HasPrefix(out, "denied: no rule allows") {
 		t.Errorf("got %s", out)
@@ -157,9 +159,9 @@ func TestExplainRunning(t *testing.T) {
 	if out := n.run(append(explain, "--role", "shop", "write", "/queue/orders.eu")...); !strings.HasPrefix(out, "allowed: line 1 allows\n  policy:1: p, role:shop,") {
 		t.Errorf("got %s", out)
 	}
-	n.refused("is refused", append(explain, "write", "/queue/*")...)
-	n.refused("is not one of read, write", append(explain, "eat", "/queue/x")...)
-	first, _ := two(t)
+	n.expectFailure("is refused", append(explain, "write", "/queue/*")...)
+	n.expectFailure("is not one of read, write", append(explain, "eat", "/queue/x")...)
+	first, _ := sharedNodes(t)
 	if out := first.run(append(explain, "write", "/queue/orders/eu")...); !strings.HasPrefix(out, "allowed: there is no policy") {
 		t.Errorf("got %s", out)
 	}

@@ -1,2 +1,3 @@
-// Package operate runs what operators run, against two nodes of one NATS with many queues.
+// Package operate tests the operator commands, the admin API, metrics and tracing. Most tests share two nodes that use
+// one NATS server with many queues.
 package operate

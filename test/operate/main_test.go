@@ -21,16 +21,17 @@ import (
 )
 
 const (
-	// manyQueues hold *perQueue messages each while the tests run.
+	// manyQueues hold *messagesPerQueue messages each while the tests run.
 	manyQueues = 1_000
-	// makers is how many clients make them.
-	makers = 8
+	// fillClients is the number of clients that create the queues concurrently.
+	fillClients = 8
 )
 
-var perQueue = flag.Int("messages", 10, "messages in each of the 1,000 queues; 100 is the size that the product promises something for")
+var messagesPerQueue = flag.Int("messages", 10, "number of messages in each prefilled queue; the performance targets assume 100")
 
-// nodes are two natstomp on one NATS, which is embedded in the first, for all tests.
-var nodes struct {
+// shared holds the two nodes that the tests share. The first node embeds the NATS server, and the second connects to
+// it.
+var shared struct {
 	sync.Once
 	first, second *testserver.Server
 	dir           string
@@ -38,51 +39,52 @@ var nodes struct {
 }
 
 func TestMain(m *testing.M) {
-	poll.Timeout = 45 * time.Second // What a killed node has left takes others up to 20 s.
+	poll.Timeout = 45 * time.Second // Recovering the work of a killed node takes up to 20 s.
 	rig.Main(m, func() error {
 		var errs []error
-		for _, s := range []*testserver.Server{nodes.second, nodes.first} {
+		for _, s := range []*testserver.Server{shared.second, shared.first} {
 			if s != nil {
 				errs = append(errs, s.Stop())
 			}
 		}
-		return errors.Join(append(errs, os.RemoveAll(nodes.dir))...)
+		return errors.Join(append(errs, os.RemoveAll(shared.dir))...)
 	})
 }
 
-// two returns both nodes.
-func two(t *testing.T) (first, second *node) {
+// sharedNodes returns the two shared nodes. The first call starts them and fills the queues.
+func sharedNodes(t *testing.T) (first, second *node) {
 	t.Helper()
-	nodes.Do(func() { nodes.err = startNodes() })
-	if nodes.err != nil {
-		t.Fatal(nodes.err)
+	shared.Do(func() { shared.err = startSharedNodes() })
+	if shared.err != nil {
+		t.Fatal(shared.err)
 	}
-	return &node{nodes.first, t}, &node{nodes.second, t}
+	return &node{shared.first, t}, &node{shared.second, t}
 }
 
-func startNodes() (err error) {
-	if nodes.dir, err = os.MkdirTemp("", "natstomp-operate-"); err != nil {
+func startSharedNodes() (err error) {
+	if shared.dir, err = os.MkdirTemp("", "natstomp-operate-"); err != nil {
 		return err
 	}
 	for _, dir := range []string{"/1", "/2"} {
-		if err := os.Mkdir(nodes.dir+dir, 0o700); err != nil {
+		if err := os.Mkdir(shared.dir+dir, 0o700); err != nil {
 			return err
 		}
 	}
-	if nodes.first, err = testserver.Launch(nodes.dir+"/1", "--limits-queues", "0", "--queues-declare", "declared"); err != nil {
+	if shared.first, err = testserver.Launch(shared.dir+"/1", "--limits-queues", "0", "--queues-declare", "declared"); err != nil {
 		return err
 	}
-	if nodes.second, err = testserver.Launch(nodes.dir+"/2", "--limits-queues", "0", "--nats-url", nodes.first.NATSURL); err != nil {
+	if shared.second, err = testserver.Launch(shared.dir+"/2", "--limits-queues", "0", "--nats-url", shared.first.NATSURL); err != nil {
 		return err
 	}
-	return fill(nodes.first)
+	return fillQueues(shared.first)
 }
 
-// fill makes the queues many.0, many.1 and so on with a message each, and adds the others as a native client.
-func fill(srv *testserver.Server) error {
+// fillQueues creates the queues many.0, many.1 and so on by sending a message to each over STOMP. It publishes the
+// remaining messages with a native client, which is faster.
+func fillQueues(srv *testserver.Server) error {
 	var wg sync.WaitGroup
-	errs := make([]error, makers)
-	for i := range makers {
+	errs := make([]error, fillClients)
+	for i := range fillClients {
 		wg.Go(func() {
 			c, err := rig.Open(srv.TCPAddr)
 			if err != nil {
@@ -90,7 +92,7 @@ func fill(srv *testserver.Server) error {
 				return
 			}
 			defer c.Close()
-			for q := i; q < manyQueues && errs[i] == nil; q += makers {
+			for q := i; q < manyQueues && errs[i] == nil; q += fillClients {
 				errs[i] = c.Confirm(rig.Send(fmt.Sprintf("/queue/many/%d", q), "0"), poll.Timeout)
 			}
 		})
@@ -108,47 +110,48 @@ func fill(srv *testserver.Server) error {
 	if err != nil {
 		return err
 	}
-	for n := 1; n < *perQueue; n++ {
+	for n := 1; n < *messagesPerQueue; n++ {
 		for q := range manyQueues {
 			if _, err := js.PublishAsync(fmt.Sprintf("stomp.queue.many.%d", q), []byte(strconv.Itoa(n))); err != nil {
 				return err
 			}
 		}
-		<-js.PublishAsyncComplete() // With too many on their way the client gives up after 200 ms.
+		<-js.PublishAsyncComplete() // With too many publishes in flight, the client fails after 200 ms.
 	}
 	return nil
 }
 
-// node is one of them, in a test.
+// node is a natstomp process together with the test that uses it.
 type node struct {
 	*testserver.Server
 	t *testing.T
 }
 
-// run runs a command of natstomp against the node, which must succeed, and returns what it prints.
+// run runs a natstomp command against the node and returns its output. The test fails if the command fails.
 func (n *node) run(args ...string) string {
 	n.t.Helper()
-	out, err := n.try(args...)
+	out, err := n.tryRun(args...)
 	if err != nil {
 		n.t.Fatalf("natstomp %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
 	return out
 }
 
-func (n *node) try(args ...string) (string, error) {
+// tryRun is like run, but returns the error.
+func (n *node) tryRun(args ...string) (string, error) {
 	return n.Command(append(args, "--listeners-admin-address", n.AdminAddr)...)
 }
 
-// refused runs a command that must fail with a text.
-func (n *node) refused(text string, args ...string) {
+// expectFailure runs a command and checks that it fails with text in its output.
+func (n *node) expectFailure(text string, args ...string) {
 	n.t.Helper()
-	if out, err := n.try(args...); err == nil || !strings.Contains(out, text) {
+	if out, err := n.tryRun(args...); err == nil || !strings.Contains(out, text) {
 		n.t.Errorf("natstomp %s: got %v\n%s\nwant a failure with %q", strings.Join(args, " "), err, out, text)
 	}
 }
 
-// send sends a request to the admin listener and returns the status.
-func (n *node) send(method, path string) int {
+// requestStatus sends a request to the admin API and returns the HTTP status code.
+func (n *node) requestStatus(method, path string) int {
 	n.t.Helper()
 	r, err := http.NewRequestWithContext(n.t.Context(), method, "http://"+n.AdminAddr+path, nil)
 	if err != nil {

@@ -18,8 +18,8 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// promtool runs Prometheus's checker, which CI has.
-func promtool(t *testing.T, input string, args ...string) {
+// runPromtool runs promtool, the checker that comes with Prometheus. It skips the test if promtool is not installed.
+func runPromtool(t *testing.T, input string, args ...string) {
 	t.Helper()
 	if _, err := exec.LookPath("promtool"); err != nil {
 		t.Skip("promtool is not installed: apt-get install --no-install-recommends prometheus")
@@ -31,8 +31,8 @@ func promtool(t *testing.T, input string, args ...string) {
 	}
 }
 
-// series are the lines of a scrape that are no comments, by the name of the metric.
-func series(scrape string) map[string][]string {
+// parseSeries groups the sample lines of a scrape by metric name.
+func parseSeries(scrape string) map[string][]string {
 	found := map[string][]string{}
 	for line := range strings.Lines(scrape) {
 		if line != "\n" && line[0] != '#' {
@@ -43,32 +43,33 @@ func series(scrape string) map[string][]string {
 	return found
 }
 
-// scrapes are what a node says to Prometheus, once its sums are over so many queues. On a busy machine it keeps old ones for 20 s.
-func (n *node) scrapes(least int) (server, queues string) {
+// scrapeMetrics waits until the node reports at least minQueues queues, and returns its server metrics and per-queue
+// metrics. On a busy machine the node may serve cached totals for 20 s.
+func (n *node) scrapeMetrics(minQueues int) (server, queues string) {
 	n.t.Helper()
-	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
 		server = rig.HTTPGet(n.t, "http://"+n.AdminAddr+"/metrics")
-		if value(server, "natstomp_queues") >= float64(least) {
+		if metricValue(server, "natstomp_queues") >= float64(minQueues) {
 			return server, rig.HTTPGet(n.t, "http://"+n.AdminAddr+"/metrics/per-object?family=queues")
 		}
-		if time.Now().After(end) {
-			n.t.Fatalf("got %v queues, want %d", value(server, "natstomp_queues"), least)
+		if time.Now().After(deadline) {
+			n.t.Fatalf("got %v queues, want %d", metricValue(server, "natstomp_queues"), minQueues)
 		}
 	}
 }
 
-// value is that of a metric without labels; 0 where it is missing.
-func value(scrape, name string) (v float64) {
+// metricValue returns the value of a metric without labels, or 0 if the scrape does not have it.
+func metricValue(scrape, name string) (v float64) {
 	_, rest, _ := strings.Cut(scrape, "\n"+name+" ")
 	_, _ = fmt.Sscan(rest, &v)
 	return v
 }
 
-// fewSeries holds a scrape to 400 series.
-func fewSeries(t *testing.T, scrape string) {
+// checkSeriesCount checks that a scrape has at most 400 series.
+func checkSeriesCount(t *testing.T, scrape string) {
 	t.Helper()
 	count := 0
-	for _, lines := range series(scrape) {
+	for _, lines := range parseSeries(scrape) {
 		count += len(lines)
 	}
 	t.Logf("%d series", count)
@@ -77,9 +78,10 @@ func fewSeries(t *testing.T, scrape string) {
 	}
 }
 
-// TestMetricsOfMany: however many connections, destinations and queues there are, /metrics stays small, and has their sums.
-func TestMetricsOfMany(t *testing.T) {
-	first, second := two(t)
+// TestMetricsCardinality checks that /metrics stays small and reports totals when there are many connections,
+// destinations and queues.
+func TestMetricsCardinality(t *testing.T) {
+	first, second := sharedNodes(t)
 	const clients = 100
 	for i := range clients {
 		c := rig.Connect(t, second.TCPAddr, "login", fmt.Sprint("metrics-", i))
@@ -87,48 +89,50 @@ func TestMetricsOfMany(t *testing.T) {
 		c.SendFrameWithReceipt(rig.Subscribe("q", fmt.Sprint("/queue/many/", i), "ack", "client", "prefetch-count", "1"))
 		c.ReadAny()
 	}
-	server, queues := second.scrapes(manyQueues)
-	promtool(t, server, "check", "metrics")
-	promtool(t, queues, "check", "metrics")
-	fewSeries(t, server)
+	server, queues := second.scrapeMetrics(manyQueues)
+	runPromtool(t, server, "check", "metrics")
+	runPromtool(t, queues, "check", "metrics")
+	checkSeriesCount(t, server)
 	if strings.Contains(server, "many.") || strings.Contains(server, "metrics-") {
-		t.Error("got a text of a client, want none")
+		t.Error("the server metrics contain a name chosen by a client")
 	}
-	var held, subscribed bool
-	for _, line := range series(queues)["natstomp_queue_unacked_messages"] {
-		held = held || line == `natstomp_queue_unacked_messages{queue="many.7"} 1`
+	var hasUnacked, hasConsumer bool
+	for _, line := range parseSeries(queues)["natstomp_queue_unacked_messages"] {
+		hasUnacked = hasUnacked || line == `natstomp_queue_unacked_messages{queue="many.7"} 1`
 	}
-	for _, line := range series(queues)["natstomp_queue_consumers"] {
-		subscribed = subscribed || line == `natstomp_queue_consumers{queue="many.7"} 1`
+	for _, line := range parseSeries(queues)["natstomp_queue_consumers"] {
+		hasConsumer = hasConsumer || line == `natstomp_queue_consumers{queue="many.7"} 1`
 	}
-	if !held || !subscribed {
-		t.Errorf("many.7: held %v, subscribed to %v", held, subscribed)
+	if !hasUnacked || !hasConsumer {
+		t.Errorf("many.7: has an unacked message: %v, has a consumer: %v", hasUnacked, hasConsumer)
 	}
-	for name, lines := range series(queues) {
+	for name, lines := range parseSeries(queues) {
 		if len(lines) != manyQueues { // There are a few more.
 			t.Errorf("%s has %d series, want %d", name, len(lines), manyQueues)
 		}
 	}
-	other, _ := first.scrapes(manyQueues)
+	other, _ := first.scrapeMetrics(manyQueues)
 	for _, scrape := range []string{server, other} {
-		if got := value(scrape, "natstomp_queues_messages"); got < manyQueues/2 { // The sums may be from while they were filled.
+		// The totals may have been cached while the queues were filled.
+		if got := metricValue(scrape, "natstomp_queues_messages"); got < manyQueues/2 {
 			t.Errorf("got %v messages, want those of all queues", got)
 		}
 	}
-	if status := first.send("GET", "/metrics/per-object?family=connections"); status != 400 {
-		t.Errorf("a family that is none: got %d", status)
+	if status := first.requestStatus("GET", "/metrics/per-object?family=connections"); status != 400 {
+		t.Errorf("unknown metric family: got %d", status)
 	}
 }
 
-// TestAlertsAndDashboard: Prometheus takes what is shipped for it, and every metric in it is there.
+// TestAlertsAndDashboard checks that Prometheus accepts the shipped alert rules and dashboard queries, that all metrics
+// in them exist, and that docs/operations.md describes every alert.
 func TestAlertsAndDashboard(t *testing.T) {
-	first, _ := two(t)
-	server, queues := first.scrapes(manyQueues)
-	known := series(server)
-	maps.Copy(known, series(queues))
-	const deploy = "../../deploy/"
+	first, _ := sharedNodes(t)
+	server, queues := first.scrapeMetrics(manyQueues)
+	known := parseSeries(server)
+	maps.Copy(known, parseSeries(queues))
+	const deployDir = "../../deploy/"
 	read := func(name string) []byte {
-		text, err := os.ReadFile(filepath.Join(deploy, name))
+		text, err := os.ReadFile(filepath.Join(deployDir, name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -149,9 +153,9 @@ func TestAlertsAndDashboard(t *testing.T) {
 	if err := yaml.Unmarshal(read("alerts.yml"), &file); err != nil {
 		t.Fatal(err)
 	}
-	promtool(t, "", "check", "rules", deploy+"alerts.yml")
+	runPromtool(t, "", "check", "rules", deployDir+"alerts.yml")
 
-	// Every query of the dashboard becomes a rule too, so that Prometheus reads it.
+	// Turn each dashboard query into a recording rule, so that promtool parses it.
 	type panel struct {
 		Title   string
 		Panels  json.RawMessage
@@ -181,16 +185,16 @@ func TestAlertsAndDashboard(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	promtool(t, "", "check", "rules", rig.WriteFile(t, "rules.yml", string(text)))
+	runPromtool(t, "", "check", "rules", rig.WriteFile(t, "rules.yml", string(text)))
 	if len(file.Groups[0].Rules) < 10 || len(queries.Rules) < 20 {
 		t.Errorf("got %d alerts and %d queries", len(file.Groups[0].Rules), len(queries.Rules))
 	}
 
-	named := regexp.MustCompile(`\b(natstomp|process|go)_\w+`)
+	metricName := regexp.MustCompile(`\b(natstomp|process|go)_\w+`)
 	operations := read("../docs/operations.md")
 	for _, g := range file.Groups {
 		for _, r := range g.Rules {
-			for _, name := range named.FindAllString(r.Expr, -1) {
+			for _, name := range metricName.FindAllString(r.Expr, -1) {
 				if len(known[name]) == 0 {
 					t.Errorf("%s%s: there is no metric %s", r.Alert, r.Record, name)
 				}

@@ -11,21 +11,23 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// TestMicro: whoever asks NATS for its micro services hears of every node, and no more of one that has ended.
-func TestMicro(t *testing.T) {
-	first, second := two(t)
-	other := third(t)
+// TestMicroDiscovery checks that every running node responds to the discovery requests of the NATS micro protocol, and
+// that a stopped node does not.
+func TestMicroDiscovery(t *testing.T) {
+	first, second := sharedNodes(t)
+	other := startExtraNode(t)
 	nc, _ := natstest.Connect(t, first.NATSURL)
-	// known asks all services until those nodes answer, which it knows by their STOMP addresses, and nobody else.
-	known := func(verb string, nodes ...*node) {
+	// expectResponders repeats a discovery request until the responses come from the given nodes. It identifies a node
+	// by its STOMP address.
+	expectResponders := func(verb string, nodes ...*node) {
 		t.Helper()
 		want := map[string]bool{}
 		for _, n := range nodes {
 			want[n.TCPAddr] = true
 		}
-		poll.True(t, "the nodes answer "+verb, func() bool {
+		poll.True(t, "the nodes respond to "+verb, func() bool {
 			inbox := nc.NewInbox()
-			answers, err := nc.SubscribeSync(inbox)
+			responses, err := nc.SubscribeSync(inbox)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -34,12 +36,12 @@ func TestMicro(t *testing.T) {
 			}
 			got := map[string]bool{}
 			for range nodes {
-				answer, err := answers.NextMsg(poll.Timeout / 4)
+				response, err := responses.NextMsg(poll.Timeout / 4)
 				if err != nil {
-					return false // NATS may not have heard of the newest node yet.
+					return false // The newest node may not have subscribed yet.
 				}
 				var info micro.Info
-				if err := json.Unmarshal(answer.Data, &info); err != nil || info.Name != "natstomp" || info.Version == "" || info.Metadata["node"] == "" {
+				if err := json.Unmarshal(response.Data, &info); err != nil || info.Name != "natstomp" || info.Version == "" || info.Metadata["node"] == "" {
 					t.Fatalf("got %+v, %v", info, err)
 				}
 				got[info.Metadata["tcp"]] = true
@@ -47,10 +49,10 @@ func TestMicro(t *testing.T) {
 			return maps.Equal(got, want)
 		})
 	}
-	known("PING", first, second, other)
-	known("INFO.natstomp", first, second, other)
+	expectResponders("PING", first, second, other)
+	expectResponders("INFO.natstomp", first, second, other)
 	if err := other.Stop(); err != nil {
 		t.Error(err)
 	}
-	known("PING", first, second)
+	expectResponders("PING", first, second)
 }

@@ -11,15 +11,15 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestPage runs the commands of the page for operators, one after the other.
-func TestPage(t *testing.T) {
-	first, _ := two(t)
+// TestOperationsPageCommands checks that the shell commands in docs/operations.md succeed when they run in order.
+func TestOperationsPageCommands(t *testing.T) {
+	first, _ := sharedNodes(t)
 	page, err := os.ReadFile("../../docs/operations.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, _, _ = bytes.Cut(page, []byte(upgrading)) // Those need a server of their own.
-	program, err := testserver.Binary()
+	page, _, _ = bytes.Cut(page, []byte(backupHeading)) // The backup commands need their own server; see TestBackupAndRestore.
+	binary, err := testserver.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,7 +29,7 @@ func TestPage(t *testing.T) {
 	}
 	for _, m := range blocks {
 		cmd := exec.CommandContext(t.Context(), "sh", "-euc", string(m[1]))
-		cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(program)+":"+os.Getenv("PATH"),
+		cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"),
 			"NATSTOMP_URL=tcp://"+first.TCPAddr, "NATSTOMP_LISTENERS_ADMIN_ADDRESS="+first.AdminAddr)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("%s: %v\n%s", m[1], err, out)

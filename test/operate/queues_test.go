@@ -13,8 +13,8 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// queue is what a test looks at of one.
-type queue struct {
+// queueInfo has the fields of the "queues" commands' JSON output that the tests check.
+type queueInfo struct {
 	Name      string
 	Messages  int
 	Unacked   int
@@ -26,8 +26,8 @@ type queue struct {
 	}
 }
 
-// show asks for a queue.
-func (n *node) show(name string) (q queue) {
+// showQueue runs "queues show" and decodes its output.
+func (n *node) showQueue(name string) (q queueInfo) {
 	n.t.Helper()
 	if err := json.Unmarshal([]byte(n.run("queues", "show", name, "--output", "json")), &q); err != nil {
 		n.t.Fatal(err)
@@ -35,61 +35,61 @@ func (n *node) show(name string) (q queue) {
 	return q
 }
 
-// many is how many of the queues that the tests have filled hold all their messages still, by queues ls.
-func (n *node) many() (full int) {
+// countFullQueues runs "queues ls" and counts the prefilled queues that still have all their messages.
+func (n *node) countFullQueues() (count int) {
 	n.t.Helper()
-	began := time.Now()
-	var list struct{ Queues []queue }
+	start := time.Now()
+	var list struct{ Queues []queueInfo }
 	if err := json.Unmarshal([]byte(n.run("queues", "ls", "--output", "json")), &list); err != nil {
 		n.t.Fatal(err)
 	}
-	n.t.Logf("queues ls took %v", time.Since(began))
+	n.t.Logf("queues ls took %v", time.Since(start))
 	for _, q := range list.Queues {
-		if strings.HasPrefix(q.Name, "many.") && q.Messages == *perQueue && q.OldestAt != nil && time.Since(*q.OldestAt) < time.Hour {
-			full++
+		if strings.HasPrefix(q.Name, "many.") && q.Messages == *messagesPerQueue && q.OldestAt != nil && time.Since(*q.OldestAt) < time.Hour {
+			count++
 		}
 	}
-	return full
+	return count
 }
 
-// TestManyQueues: every node lists all queues, within a second on a machine that does nothing else, and finds the one that is meant.
+// TestManyQueues checks that every node lists all queues, and that peek, purge and delete affect only the named queue.
 func TestManyQueues(t *testing.T) {
-	first, second := two(t)
+	first, second := sharedNodes(t)
 	for _, n := range []*node{first, second, first, second} {
-		if got := n.many(); got != manyQueues {
-			t.Errorf("got %d of the %d queues with %d messages", got, manyQueues, *perQueue)
+		if got := n.countFullQueues(); got != manyQueues {
+			t.Errorf("got %d of the %d queues with %d messages", got, manyQueues, *messagesPerQueue)
 		}
 	}
 	table := strings.Split(first.run("queues", "ls", "--sort", "messages"), "\n")
 	if len(table) < manyQueues+1 || !strings.HasPrefix(table[0], "QUEUE ") || !strings.HasPrefix(table[1], "many.") {
 		t.Errorf("got %d lines, the first are %q", len(table), table[:2])
 	}
-	first.refused("--sort \"x\" is none of", "queues", "ls", "--sort", "x")
+	first.expectFailure("--sort \"x\" is none of", "queues", "ls", "--sort", "x")
 
 	for _, n := range []*node{first, second} {
 		lines := strings.Split(strings.TrimSpace(n.run("queues", "peek", "many.500", "--count", "1000")), "\n")
 		for i, line := range lines {
-			if want := fmt.Sprintf(`"body":"%d"`, i); len(lines) != *perQueue || !strings.Contains(line, want) {
+			if want := fmt.Sprintf(`"body":"%d"`, i); len(lines) != *messagesPerQueue || !strings.Contains(line, want) {
 				t.Fatalf("line %d of %d: got %s, want %s", i, len(lines), line, want)
 			}
 		}
 	}
-	went := fmt.Sprintf("%d messages went", *perQueue)
-	if out := first.run("queues", "purge", "many.998"); !strings.Contains(out, went) {
-		t.Errorf("got %s, want %s", out, went)
+	wantOutput := fmt.Sprintf("%d messages went", *messagesPerQueue)
+	if out := first.run("queues", "purge", "many.998"); !strings.Contains(out, wantOutput) {
+		t.Errorf("got %s, want %s", out, wantOutput)
 	}
-	if out := second.run("queues", "delete", "many.999", "--yes"); !strings.Contains(out, went) {
-		t.Errorf("got %s, want %s", out, went)
+	if out := second.run("queues", "delete", "many.999", "--yes"); !strings.Contains(out, wantOutput) {
+		t.Errorf("got %s, want %s", out, wantOutput)
 	}
-	if got, want := second.many(), manyQueues-2; got != want {
-		t.Errorf("got %d full queues, want %d: somebody else's messages went", got, want)
+	if got, want := second.countFullQueues(), manyQueues-2; got != want {
+		t.Errorf("got %d full queues, want %d: messages of another queue were removed", got, want)
 	}
 }
 
-// TestQueueInUse: both nodes say who holds how many messages of a queue, wherever he is; purging leaves him his session, and
-// deleting waits until he has gone.
+// TestQueueInUse checks that both nodes show a queue's consumer and its unacked messages, that a purge leaves the
+// consumer connected, and that the queue can be deleted only after the consumer has left.
 func TestQueueInUse(t *testing.T) {
-	first, second := two(t)
+	first, second := sharedNodes(t)
 	sender := rig.Connect(t, first.TCPAddr)
 	for n := range 30 {
 		sender.SendFrameWithReceipt(rig.Send("/queue/in.use", fmt.Sprint(n)))
@@ -101,14 +101,14 @@ func TestQueueInUse(t *testing.T) {
 		last = reader.ReadAny()
 	}
 	for _, n := range []*node{first, second} {
-		q := n.show("in.use")
+		q := n.showQueue("in.use")
 		if q.Messages != 30 || q.Unacked != 10 || q.Consumers != 1 || len(q.Readers) != 1 || q.Readers[0].Username != "ann" || q.Readers[0].Unacked != 10 {
 			t.Errorf("got %+v", q)
 		}
 		if text := n.run("queues", "show", "/queue/in/use"); !strings.Contains(text, "30, 10 of them held by clients") || !strings.Contains(text, q.Readers[0].Connection) {
 			t.Errorf("got %s", text)
 		}
-		n.refused("has consumers", "queues", "delete", "in.use")
+		n.expectFailure("has consumers", "queues", "delete", "in.use")
 	}
 	if out := first.run("queues", "purge", "in.use"); !strings.Contains(out, "30 messages went") {
 		t.Errorf("got %s", out)
@@ -119,25 +119,25 @@ func TestQueueInUse(t *testing.T) {
 		t.Errorf("got %s, want the message that came after the purge", f)
 	}
 	reader.SendWithReceipt("DISCONNECT")
-	poll.True(t, "the queue has no consumer", func() bool { return second.show("in.use").Consumers == 0 })
+	poll.True(t, "the queue has no consumer", func() bool { return second.showQueue("in.use").Consumers == 0 })
 	if out := second.run("queues", "delete", "in.use", "--yes"); !strings.Contains(out, "1 message went") {
 		t.Errorf("got %s", out)
 	}
 	for _, n := range []*node{first, second} {
-		n.refused("there is no queue", "queues", "show", "in.use")
+		n.expectFailure("there is no queue", "queues", "show", "in.use")
 		if strings.Contains(n.Log(), "stream.lost") {
-			t.Errorf("the deletion was taken for a loss:\n%s", n.LogTail(20))
+			t.Errorf("the deletion was logged as a lost stream:\n%s", n.LogTail(20))
 		}
 	}
-	sender.SendFrameWithReceipt(rig.Send("/queue/in.use", "anew"))
-	if q := second.show("in.use"); q.Messages != 1 {
-		t.Errorf("got %+v, want the queue made anew", q)
+	sender.SendFrameWithReceipt(rig.Send("/queue/in.use", "again"))
+	if q := second.showQueue("in.use"); q.Messages != 1 {
+		t.Errorf("got %+v, want the queue recreated", q)
 	}
 }
 
-// TestPeek shows messages and changes nothing: not their number, their order, nor the count of their deliveries.
+// TestPeek checks that "queues peek" shows messages without changing their number, order or delivery count.
 func TestPeek(t *testing.T) {
-	first, second := two(t)
+	first, second := sharedNodes(t)
 	sender := rig.Connect(t, first.TCPAddr)
 	for n := range 30 {
 		sender.SendFrameWithReceipt(rig.Send("/queue/peek", fmt.Sprint(n), "n", fmt.Sprint(n), "browser", "mine"))
@@ -171,18 +171,19 @@ func TestPeek(t *testing.T) {
 			t.Errorf("got %s, want message %d for the first time", f, n)
 		}
 	}
-	first.refused("there is no queue", "queues", "peek", "nowhere")
+	first.expectFailure("there is no queue", "queues", "peek", "nowhere")
 }
 
-// TestQueueFaults: what cannot be done is refused with a reason, and with the status of HTTP that says so.
-func TestQueueFaults(t *testing.T) {
-	first, second := two(t)
-	first.refused("queues.declare", "queues", "delete", "declared", "--yes")
-	second.refused("there is no queue", "queues", "delete", "nowhere", "--yes")
-	second.refused("there is no queue", "queues", "purge", "nowhere")
-	second.refused("is not a queue", "queues", "purge", "/topic/x")
-	second.refused("one queue is wanted", "queues", "purge")
-	first.refused(fmt.Sprintf("many.3 has %d messages (", *perQueue), "queues", "delete", "many.3") // Nobody answers.
+// TestQueueCommandErrors checks that invalid queue operations fail with an explanation and the matching HTTP status.
+func TestQueueCommandErrors(t *testing.T) {
+	first, second := sharedNodes(t)
+	first.expectFailure("queues.declare", "queues", "delete", "declared", "--yes")
+	second.expectFailure("there is no queue", "queues", "delete", "nowhere", "--yes")
+	second.expectFailure("there is no queue", "queues", "purge", "nowhere")
+	second.expectFailure("is not a queue", "queues", "purge", "/topic/x")
+	second.expectFailure("one queue is wanted", "queues", "purge")
+	// The prompt is not confirmed.
+	first.expectFailure(fmt.Sprintf("many.3 has %d messages (", *messagesPerQueue), "queues", "delete", "many.3")
 	for _, tt := range []struct {
 		method, path string
 		status       int
@@ -196,7 +197,7 @@ func TestQueueFaults(t *testing.T) {
 		{http.MethodDelete, "/api/v1/queues/nowhere", http.StatusNotFound},
 		{http.MethodDelete, "/api/v1/queues/declared", http.StatusConflict},
 	} {
-		if got := first.send(tt.method, tt.path); got != tt.status {
+		if got := first.requestStatus(tt.method, tt.path); got != tt.status {
 			t.Errorf("%s %s: got %d, want %d", tt.method, tt.path, got, tt.status)
 		}
 	}

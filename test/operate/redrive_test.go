@@ -16,8 +16,9 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// bury sends so many messages to a queue and has a client refuse all of them.
-func bury(t *testing.T, address, queue string, count int) {
+// createDeadLetters sends count messages to a queue and nacks each with requeue:false, which moves it to the
+// dead-letter queue.
+func createDeadLetters(t *testing.T, address, queue string, count int) {
 	t.Helper()
 	c := rig.Connect(t, address)
 	for n := range count {
@@ -36,25 +37,26 @@ func bury(t *testing.T, address, queue string, count int) {
 	c.SendWithReceipt("DISCONNECT")
 }
 
-// dead is how many dead letters a queue has.
-func (n *node) dead(name string) int {
+// countDeadLetters returns the number of dead letters that "queues show" reports for a queue.
+func (n *node) countDeadLetters(name string) int {
 	n.t.Helper()
 	var q struct {
-		Dead int `json:"dead_letters"`
+		DeadLetters int `json:"dead_letters"`
 	}
 	if err := json.Unmarshal([]byte(n.run("queues", "show", name, "--output", "json")), &q); err != nil {
 		n.t.Fatal(err)
 	}
-	return q.Dead
+	return q.DeadLetters
 }
 
-// TestRedrive: dead letters go back in their order, and are as they were.
+// TestRedrive checks that "queues redrive" moves dead letters back to their queue in order, with their original
+// headers.
 func TestRedrive(t *testing.T) {
-	first, second := two(t)
-	const letters = 250
-	bury(t, first.TCPAddr, "/queue/redriven/a", letters)
-	if got := second.dead("redriven.a"); got != letters {
-		t.Errorf("got %d dead letters, want %d", got, letters)
+	first, second := sharedNodes(t)
+	const messageCount = 250
+	createDeadLetters(t, first.TCPAddr, "/queue/redriven/a", messageCount)
+	if got := second.countDeadLetters("redriven.a"); got != messageCount {
+		t.Errorf("got %d dead letters, want %d", got, messageCount)
 	}
 	if out := second.run("queues", "redrive", "redriven.a"); !strings.Contains(out, "250 messages went back") {
 		t.Errorf("got %s", out)
@@ -64,51 +66,52 @@ func TestRedrive(t *testing.T) {
 	}
 	reader := rig.Connect(t, first.TCPAddr)
 	reader.SendFrameWithReceipt(rig.Subscribe("s", "/queue/redriven/a"))
-	for n := range letters {
+	for n := range messageCount {
 		f := reader.ReadAny()
 		if string(f.Body) != fmt.Sprint(n) || f.Get("n") != fmt.Sprint(n) || f.Get("x-dead-letter-reason") != "" || f.Get("redelivered") != "" {
-			t.Fatalf("got %s, want message %d as it was", f, n)
+			t.Fatalf("got %s, want message %d unchanged", f, n)
 		}
 	}
 	if out := first.run("queues", "redrive", "many.1"); !strings.Contains(out, "0 messages went back") {
 		t.Errorf("got %s", out)
 	}
-	first.refused("there is no queue", "queues", "redrive", "nowhere")
+	first.expectFailure("there is no queue", "queues", "redrive", "nowhere")
 }
 
-// TestRedriveKilled: nodes beside the two are ended by SIGKILL while they move dead letters back. Each is back once.
+// TestRedriveKilled checks that each dead letter returns to its queue exactly once when the nodes that run the redrive
+// are killed with SIGKILL.
 func TestRedriveKilled(t *testing.T) {
-	first, second := two(t)
-	const letters, kills = 1_500, 3
-	bury(t, first.TCPAddr, "/queue/killed", letters)
+	first, second := sharedNodes(t)
+	const messageCount, kills = 1_500, 3
+	createDeadLetters(t, first.TCPAddr, "/queue/killed", messageCount)
 	nc, js := natstest.Connect(t, first.NATSURL)
 	rig.ShortenAckWait(t, js, rig.QueueStream("dlq.killed"))
 	for range kills {
 		victim := &node{testserver.Start(t, "--limits-queues", "0", "--nats-url", first.NATSURL), t}
-		back, err := nc.SubscribeSync("stomp.queue.killed")
+		redriven, err := nc.SubscribeSync("stomp.queue.killed")
 		if err = errors.Join(err, nc.Flush()); err != nil {
 			t.Fatal(err)
 		}
-		ended := make(chan error)
+		commandDone := make(chan error)
 		go func() {
-			_, err := victim.try("queues", "redrive", "killed")
-			ended <- err
+			_, err := victim.tryRun("queues", "redrive", "killed")
+			commandDone <- err
 		}()
-		_, err = back.NextMsg(poll.Timeout)
+		_, err = redriven.NextMsg(poll.Timeout)
 		victim.Kill()
-		cut := <-ended
-		if err = errors.Join(err, back.Unsubscribe()); err != nil {
+		commandErr := <-commandDone
+		if err = errors.Join(err, redriven.Unsubscribe()); err != nil {
 			t.Fatal(err)
 		}
-		left := second.dead("killed")
-		t.Logf("the command: %v; %d dead letters are left", cut, left)
-		if cut == nil || left < letters/2 {
-			break // The next might find none.
+		remaining := second.countDeadLetters("killed")
+		t.Logf("the command: %v; %d dead letters are left", commandErr, remaining)
+		if commandErr == nil || remaining < messageCount/2 {
+			break // The next redrive might find no dead letters.
 		}
 	}
 	poll.True(t, "no dead letter is left", func() bool {
 		second.run("queues", "redrive", "killed")
-		return second.dead("killed") == 0
+		return second.countDeadLetters("killed") == 0
 	})
 	rig.WaitForRedo(t, js)
 	c := rig.Connect(t, second.TCPAddr)
@@ -117,27 +120,28 @@ func TestRedriveKilled(t *testing.T) {
 	for f := c.ExpectFrame("MESSAGE"); f.Get("browser") != "end"; f = c.ExpectFrame("MESSAGE") {
 		seen[string(f.Body)]++
 	}
-	for n := range letters {
+	for n := range messageCount {
 		if got := seen[fmt.Sprint(n)]; got != 1 {
-			t.Errorf("message %d is back %d times", n, got)
+			t.Errorf("message %d is in the queue %d times", n, got)
 		}
 	}
 	second.run("queues", "purge", "killed")
 }
 
-// TestRedriveStays: dead letters of topics stay, and an exclusive queue of them is open to others afterwards.
-func TestRedriveStays(t *testing.T) {
+// TestRedriveSkipsTopicMessages checks that a redrive leaves the dead letters of topics in place, and that it releases
+// an exclusive dead-letter queue afterwards.
+func TestRedriveSkipsTopicMessages(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "natstomp.yaml")
 	if err := os.WriteFile(file, []byte("queues: {settings: [{queue: \"dlq.>\", exclusive: true}]}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	n := &node{testserver.Start(t, "--config", file), t}
-	bury(t, n.TCPAddr, "/queue/mixed", 3)
+	createDeadLetters(t, n.TCPAddr, "/queue/mixed", 3)
 	c := rig.Connect(t, n.TCPAddr, "client-id", "c")
 	c.SendFrameWithReceipt(rig.Subscribe("d", "/topic/mixed", "ack", "client-individual", "durable", "true"))
 	c.SendFrame(rig.Send("/topic/mixed", "event"))
 	c.SendWithReceipt("NACK", "id", c.ReadAny().Get("ack"), "requeue", "false")
-	if got := n.dead("mixed"); got != 4 {
+	if got := n.countDeadLetters("mixed"); got != 4 {
 		t.Errorf("got %d dead letters, want 4", got)
 	}
 	if out := n.run("queues", "redrive", "mixed"); !strings.Contains(out, "3 messages went back; 1 stayed") {

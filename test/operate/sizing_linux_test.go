@@ -15,19 +15,20 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-var sizing = flag.Bool("sizing", false, "measure what docs/operations.md says under Sizing; it takes minutes, and means nothing with -race")
+var sizing = flag.Bool("sizing", false, "measure the figures under Sizing in docs/operations.md; takes minutes and is meaningless with -race")
 
-// measured is a server with the defaults, but for limits, on a real disk.
-type measured struct {
+// sizingServer is a server whose resource use is measured. It stores its data on a real disk and has the default
+// configuration, except that queues and connections are unlimited.
+type sizingServer struct {
 	*testserver.Server
-	t     *testing.T
-	store string
+	t        *testing.T
+	storeDir string
 }
 
-func measure(t *testing.T) measured {
+func startSizingServer(t *testing.T) sizingServer {
 	t.Helper()
 	if !*sizing {
-		t.Skip("-sizing runs it")
+		t.Skip("runs only with -sizing")
 	}
 	store := t.TempDir()
 	srv, err := testserver.Launch(store, "--nats-embedded-durability", "fsync", "--limits-queues", "0", "--limits-connections", "0", "--log-level", "warn")
@@ -35,62 +36,63 @@ func measure(t *testing.T) measured {
 		t.Fatal(err)
 	}
 	t.Cleanup(srv.Kill)
-	return measured{srv, t, store}
+	return sizingServer{srv, t, store}
 }
 
-// disk is the octets of the blocks that the store has.
-func (m measured) disk() (octets int64) {
-	_ = filepath.Walk(m.store, func(_ string, info fs.FileInfo, err error) error { // What has gone meanwhile takes none.
+// diskUsage returns the number of bytes that the store directory occupies on disk.
+func (m sizingServer) diskUsage() (total int64) {
+	_ = filepath.Walk(m.storeDir, func(_ string, info fs.FileInfo, err error) error { // Files may vanish during the walk.
 		if err == nil {
-			octets += info.Sys().(*syscall.Stat_t).Blocks * 512
+			total += info.Sys().(*syscall.Stat_t).Blocks * 512
 		}
 		return nil
 	})
-	return octets
+	return total
 }
 
-// each does something n times, and logs what the server takes for one.
-func (m measured) each(what string, n int, do func(i int)) {
+// measure calls create n times and logs the memory and disk space that the server needs per item.
+func (m sizingServer) measure(itemName string, n int, create func(i int)) {
 	m.t.Helper()
-	memory, disk, files := m.Memory(m.t, "VmRSS"), m.disk(), m.Descriptors(m.t)
+	memory, disk, files := m.Memory(m.t, "VmRSS"), m.diskUsage(), m.Descriptors(m.t)
 	for i := range n {
-		do(i)
+		create(i)
 	}
-	now := m.Memory(m.t, "VmRSS")
-	m.t.Logf("%d %s: %d MiB became %d, %d files more; each takes %d octets of memory and %d of disk",
-		n, what, memory>>20, now>>20, m.Descriptors(m.t)-files, (now-memory)/int64(n), (m.disk()-disk)/int64(n))
+	memoryAfter := m.Memory(m.t, "VmRSS")
+	m.t.Logf("%d %s: %d MiB became %d, %d more open files; each takes %d bytes of memory and %d of disk",
+		n, itemName, memory>>20, memoryAfter>>20, m.Descriptors(m.t)-files, (memoryAfter-memory)/int64(n), (m.diskUsage()-disk)/int64(n))
 }
 
-func (m measured) connections(n int) {
-	m.each("connections with a topic", n, func(i int) { rig.Connect(m.t, m.TCPAddr).Subscribe("s", fmt.Sprint("/topic/", i)) })
+func (m sizingServer) measureConnections(n int) {
+	m.measure("connections with a topic", n, func(i int) { rig.Connect(m.t, m.TCPAddr).Subscribe("s", fmt.Sprint("/topic/", i)) })
 }
 
-func TestSizingConnections(t *testing.T) { measure(t).connections(10_000) }
+func TestSizingConnections(t *testing.T) { startSizingServer(t).measureConnections(10_000) }
 
-// TestTenThousand has so many connections and queues, and /metrics stays small. It needs 4 GiB and -timeout 30m.
-func TestTenThousand(t *testing.T) {
-	const many = 10_000
-	m := measure(t)
-	m.connections(many)
+// TestMetricsWithTenThousandQueues checks that /metrics stays small with 10,000 connections and 10,000 queues. It needs
+// 4 GiB of memory and -timeout 30m.
+func TestMetricsWithTenThousandQueues(t *testing.T) {
+	const count = 10_000
+	m := startSizingServer(t)
+	m.measureConnections(count)
 	c := rig.Connect(t, m.TCPAddr)
-	m.each("queues with a message", many, func(i int) { c.SendFrameWithReceipt(rig.Send(fmt.Sprint("/queue/", i), "x")) })
-	server, _ := (&node{m.Server, t}).scrapes(many)
-	promtool(t, server, "check", "metrics")
-	fewSeries(t, server)
+	m.measure("queues with a message", count, func(i int) { c.SendFrameWithReceipt(rig.Send(fmt.Sprint("/queue/", i), "x")) })
+	server, _ := (&node{m.Server, t}).scrapeMetrics(count)
+	runPromtool(t, server, "check", "metrics")
+	checkSeriesCount(t, server)
 }
 
 func TestSizingQueues(t *testing.T) {
-	m := measure(t)
+	m := startSizingServer(t)
 	c := rig.Connect(t, m.TCPAddr)
-	m.each("queues with a message", 1_000, func(i int) { c.SendFrameWithReceipt(rig.Send(fmt.Sprint("/queue/", i), "x")) })
+	m.measure("queues with a message", 1_000, func(i int) { c.SendFrameWithReceipt(rig.Send(fmt.Sprint("/queue/", i), "x")) })
 }
 
 func TestSizingBacklog(t *testing.T) {
-	m := measure(t)
+	m := startSizingServer(t)
 	c := rig.Connect(t, m.TCPAddr)
 	f := rig.Send("/queue/orders", strings.Repeat("x", 256))
 	for range 2 {
-		m.each("messages of 256 octets", 1_000_000, func(i int) {
+		m.measure("messages of 256 bytes", 1_000_000, func(i int) {
 			if i%1_000 < 999 {
 				c.SendFrame(f)
 			} else {
@@ -106,7 +108,7 @@ func TestSizingCPU(t *testing.T) {
 		"queue --ack client-individual --receipts 100", "queue --ack client-individual --receipts 1", "rpc --receipts 100",
 	} {
 		t.Run(load, func(t *testing.T) {
-			m := measure(t)
+			m := startSizingServer(t)
 			before := m.CPU()
 			out, err := m.Command(strings.Fields("bench --size 256 --duration 5s --url tcp://" + m.TCPAddr + " --pattern " + load)...)
 			var report struct{ Sent int64 }

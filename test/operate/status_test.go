@@ -11,11 +11,11 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// shows waits until what a command prints matches all of the expressions.
-func (n *node) shows(command string, want ...string) {
+// waitForOutput repeats a command until it succeeds and its output matches all the regular expressions in want.
+func (n *node) waitForOutput(command string, want ...string) {
 	n.t.Helper()
 	poll.Until(n.t, func() error {
-		out, err := n.try(strings.Fields(command)...)
+		out, err := n.tryRun(strings.Fields(command)...)
 		for _, w := range want {
 			if !regexp.MustCompile(w).MatchString(out) {
 				return fmt.Errorf("natstomp %s: got %q\n%s\nwant %s", command, fmt.Sprint(err), out, w)
@@ -25,7 +25,8 @@ func (n *node) shows(command string, want ...string) {
 	})
 }
 
-// TestStatus: one command on any node names a queue that is full, a client that the policy refuses, and that NATS is gone.
+// TestStatus checks that the status command reports a nearly full queue and a denied client of another node, and the
+// loss of the NATS connection.
 func TestStatus(t *testing.T) {
 	policy := rig.WriteFile(t, "policy.csv", "p, *, queues, shop.*, *, allow\n")
 	config := rig.WriteFile(t, "natstomp.yaml", "queues: {settings: [{queue: shop.small, max_bytes: 64KiB}]}\nlimits: {body: 4KiB}\n")
@@ -43,9 +44,9 @@ func TestStatus(t *testing.T) {
 		c.Publish("/queue/payments", "x")
 		c.ExpectDenied("write", "/queue/payments")
 	}
-	second.shows("status", `ready +yes`, `shop.small .* 9\d% .* nearly full\nshop.long .* nobody reads it\n`, ` 1 +billing .* queue full\n`,
+	second.waitForOutput("status", `ready +yes`, `shop.small .* 9\d% .* nearly full\nshop.long .* nobody reads it\n`, ` 1 +billing .* queue full\n`,
 		` 2 +anna .* 127.0.0.1 .* no right to write /queue/payments\n`)
-	second.shows("queues ls --sort full", `REMARK\nshop.small `)
+	second.waitForOutput("queues ls --sort full", `REMARK\nshop.small `)
 	for path, want := range map[string]string{
 		"/api/v1/refusals": `"action":"write","destination":"/queue/payments"`, "/api/v1/policy": `"rules":1,`,
 		"/api/v1/nothing": `{"error":"Not Found`, "/api/v1/drain": `{"error":"Method Not Allowed`,
@@ -56,8 +57,8 @@ func TestStatus(t *testing.T) {
 	}
 
 	first.Kill()
-	second.shows("status", `ready +no: `, `nats +no connection to nats://`)
-	if got := second.send("GET", "/startupz"); got != 200 {
+	second.waitForOutput("status", `ready +no: `, `nats +no connection to nats://`)
+	if got := second.requestStatus("GET", "/startupz"); got != 200 {
 		t.Errorf("/startupz without NATS: got %d, want 200", got)
 	}
 	second.Kill()

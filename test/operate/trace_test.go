@@ -22,35 +22,36 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// traceparent is that of a sampled span, whose id and whose trace's id are n.
+// traceparent returns the W3C traceparent header of a sampled span whose trace id and span id are both n.
 func traceparent(n int) string { return fmt.Sprintf("00-%032x-%016x-01", n, n) }
 
-// traced are two nodes in this process whose spans are kept in memory.
-type traced struct {
+// tracedNodes is a pair of in-process nodes that record their spans in memory.
+type tracedNodes struct {
 	first, second *rig.Server
-	nats          string
+	natsURL       string
 	spans         *tracetest.InMemoryExporter
 }
 
-func startTraced(t *testing.T) *traced {
+func startTracedNodes(t *testing.T) *tracedNodes {
 	t.Helper()
-	n := &traced{spans: tracetest.NewInMemoryExporter()}
+	n := &tracedNodes{spans: tracetest.NewInMemoryExporter()}
 	tracing := connector.Tracing{Provider: sdktrace.NewTracerProvider(sdktrace.WithSyncer(n.spans))}
 	n.first = rig.Start(t, func(c *connector.Config) {
 		c.Tracing, c.NATS.Embedded.Listen, c.NATS.Embedded.StoreDir = tracing, "127.0.0.1:0", natstest.StoreDir(t)
 		c.Queues.Settings = []connector.QueueSetting{{Queue: "small", MaxBytes: 5 << 20}}
 	})
-	n.nats = "nats://" + n.first.Status().NATS.ClientAddress
+	n.natsURL = "nats://" + n.first.Status().NATS.ClientAddress
 	n.second = rig.Start(t, func(c *connector.Config) {
 		c.NATS = connector.DefaultConfig().NATS
-		c.Tracing, c.NATS.URL, c.RPC.StompResponders = tracing, n.nats, true
+		c.Tracing, c.NATS.URL, c.RPC.StompResponders = tracing, n.natsURL, true
 	})
 	poll.Until(t, n.second.Ready)
 	return n
 }
 
-// want waits until these, in sorted order, are the spans below a traceparent: name, destination, tracestate and fault.
-func (n *traced) want(t *testing.T, parent string, want ...string) {
+// expectSpans waits until the sorted child spans of the traceparent parent equal want. A span is written as its name,
+// destination, tracestate and error, separated by spaces.
+func (n *tracedNodes) expectSpans(t *testing.T, parent string, want ...string) {
 	t.Helper()
 	poll.Until(t, func() error {
 		var got []string
@@ -69,48 +70,50 @@ func (n *traced) want(t *testing.T, parent string, want ...string) {
 	})
 }
 
-// TestTraceOverNodes: each message is one trace from a sender on one node to a receiver on another, who gets the headers as they were.
-func TestTraceOverNodes(t *testing.T) {
-	n := startTraced(t)
+// TestTraceAcrossNodes checks that the send span on one node and the deliver span on another belong to the sender's
+// trace, and that the receiver gets the trace headers unchanged.
+func TestTraceAcrossNodes(t *testing.T) {
+	n := startTracedNodes(t)
 	sender, receiver := rig.Connect(t, n.first.ListenerAddr("tcp")), rig.Connect(t, n.second.ListenerAddr("tcp"))
 	destinations := []string{"/topic/a", "/queue/a", "/topic-store/a"}
-	for _, to := range destinations {
-		receiver.Subscribe(to, to)
+	for _, destination := range destinations {
+		receiver.Subscribe(destination, destination)
 	}
 	for i := 1; i <= 100; i++ {
-		to, name := destinations[i%3], []string{"traceparent", "Traceparent"}[i%2]
-		sender.SendFrameWithReceipt(rig.Send(to, "x", name, traceparent(i), "tracestate", "ot=th:8"))
+		destination, name := destinations[i%3], []string{"traceparent", "Traceparent"}[i%2]
+		sender.SendFrameWithReceipt(rig.Send(destination, "x", name, traceparent(i), "tracestate", "ot=th:8"))
 		if f := receiver.ExpectMessage("x"); f.Get(name) != traceparent(i) || f.Get("tracestate") != "ot=th:8" {
 			t.Errorf("got %s, want the headers as they were sent", f)
 		}
-		n.want(t, traceparent(i), "stomp deliver "+to+" ot=th:8", "stomp send "+to+" ot=th:8")
+		n.expectSpans(t, traceparent(i), "stomp deliver "+destination+" ot=th:8", "stomp send "+destination+" ot=th:8")
 	}
 
 	sender.SendFrameWithReceipt(rig.Send("/queue/a,/topic/a", "both", "traceparent", traceparent(101)))
 	receiver.ExpectMessage("both")
 	receiver.ExpectMessage("both")
-	n.want(t, traceparent(101), "stomp deliver /queue/a", "stomp deliver /topic/a", "stomp send /queue/a,/topic/a")
+	n.expectSpans(t, traceparent(101), "stomp deliver /queue/a", "stomp deliver /topic/a", "stomp send /queue/a,/topic/a")
 
-	nc, _ := natstest.Connect(t, n.nats)
+	nc, _ := natstest.Connect(t, n.natsURL)
 	if err := nc.PublishMsg(&nats.Msg{Subject: "a", Data: []byte("native"), Header: nats.Header{"Traceparent": {traceparent(102)}}}); err != nil {
 		t.Fatal(err)
 	}
 	receiver.ExpectMessage("native")
-	n.want(t, traceparent(102), "stomp deliver /topic/a")
+	n.expectSpans(t, traceparent(102), "stomp deliver /topic/a")
 
 	receiver.Subscribe("q", "/query/a")
 	sender.Subscribe("r", "/reply/r")
 	sender.SendFrame(rig.Send("/query/a", "?", "reply-to", "/reply/r", "correlation-id", "1", "traceparent", traceparent(103)))
-	back := receiver.ExpectMessage("?").Get("reply-to")
-	receiver.SendFrame(rig.Send(back, "!", "traceparent", traceparent(104)))
+	replyTo := receiver.ExpectMessage("?").Get("reply-to")
+	receiver.SendFrame(rig.Send(replyTo, "!", "traceparent", traceparent(104)))
 	sender.ExpectMessage("!")
-	n.want(t, traceparent(103), "stomp deliver /query/a", "stomp send /query/a")
-	n.want(t, traceparent(104), "stomp deliver /reply/r", "stomp send "+back)
+	n.expectSpans(t, traceparent(103), "stomp deliver /query/a", "stomp send /query/a")
+	n.expectSpans(t, traceparent(104), "stomp deliver /reply/r", "stomp send "+replyTo)
 }
 
-// TestTraceFaults: what is not sampled has no span, and that of a SEND which fails says why.
-func TestTraceFaults(t *testing.T) {
-	n := startTraced(t)
+// TestTraceSamplingAndErrors checks that a message that is not sampled has no span, and that the span of a failed SEND
+// records the error.
+func TestTraceSamplingAndErrors(t *testing.T) {
+	n := startTracedNodes(t)
 	c := rig.Connect(t, n.first.ListenerAddr("tcp"))
 	c.Subscribe("s", "/topic/a")
 	body := "traceparent:" + traceparent(1) + "\n"
@@ -122,16 +125,17 @@ func TestTraceFaults(t *testing.T) {
 	c.SendFrameWithReceipt(rig.Send("/queue/small", large))
 	c.SendFrame(rig.Send("/queue/small", large, "traceparent", traceparent(2)))
 	c.ExpectError("queue full")
-	n.want(t, traceparent(2), "stomp send /queue/small queue full")
+	n.expectSpans(t, traceparent(2), "stomp send /queue/small queue full")
 	c = rig.Connect(t, n.first.ListenerAddr("tcp"))
 	c.SendFrame(rig.Send("/queue/\xff/*", "x", "traceparent", traceparent(3)))
-	n.want(t, traceparent(3), "stomp send /queue/?/* "+c.ExpectFrame("ERROR").Get("message"))
+	n.expectSpans(t, traceparent(3), "stomp send /queue/?/* "+c.ExpectFrame("ERROR").Get("message"))
 	if got := len(n.spans.GetSpans()); got != 2 {
-		t.Errorf("got %d spans, want those of the two faults", got)
+		t.Errorf("got %d spans, want those of the two failed SENDs", got)
 	}
 }
 
-// TestTraceExport: the program sends its spans to tracing.endpoint, as OpenTelemetry's variables say, and nothing that a message holds.
+// TestTraceExport checks that natstomp exports spans to tracing.endpoint, honors the OpenTelemetry environment
+// variables, and exports neither message bodies nor application headers.
 func TestTraceExport(t *testing.T) {
 	var exported rig.Log
 	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -153,9 +157,9 @@ func TestTraceExport(t *testing.T) {
 	if strings.Contains(exported.String(), "private") {
 		t.Errorf("got %q, want neither body nor headers", exported.String())
 	}
-	for _, wrong := range []string{"collector:4318", "http://ann:private@collector"} {
-		if out, err := srv.Command("check-config", "--tracing-endpoint", wrong); err == nil || !strings.Contains(out, "tracing.endpoint") || strings.Contains(out, "private") {
-			t.Errorf("%s: got %v, %s, want a fault without the password", wrong, err, out)
+	for _, invalidEndpoint := range []string{"collector:4318", "http://ann:private@collector"} {
+		if out, err := srv.Command("check-config", "--tracing-endpoint", invalidEndpoint); err == nil || !strings.Contains(out, "tracing.endpoint") || strings.Contains(out, "private") {
+			t.Errorf("%s: got %v, %s, want an error without the password", invalidEndpoint, err, out)
 		}
 	}
 }

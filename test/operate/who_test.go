@@ -14,9 +14,10 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestOperators: a token for looking changes nothing, one for operating does, and so does a certificate; over HTTPS.
-func TestOperators(t *testing.T) {
-	entry := func(name, secret, role string) string {
+// TestAdminAuthentication checks over HTTPS that a token with the read role cannot purge a queue, and that a token with
+// the operate role or a trusted client certificate can.
+func TestAdminAuthentication(t *testing.T) {
+	tokenEntry := func(name, secret, role string) string {
 		hash, err := bcrypt.GenerateFromPassword([]byte(secret), bcrypt.MinCost)
 		if err != nil {
 			t.Fatal(err)
@@ -29,7 +30,7 @@ func TestOperators(t *testing.T) {
 	s := rig.Start(t, func(c *connector.Config) {
 		c.Listeners.Admin = connector.AdminListener{
 			Address: "127.0.0.1:0", CertFile: cert, KeyFile: key, ClientCAFile: ca,
-			Tokens: []string{entry("ann", "looks", "read"), entry("ben", "acts", "operate")},
+			Tokens: []string{tokenEntry("ann", "looks", "read"), tokenEntry("ben", "acts", "operate")},
 		}
 	})
 	c := rig.Connect(t, s.ListenerAddr("tcp"))
@@ -42,7 +43,7 @@ func TestOperators(t *testing.T) {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), binary, append([]string{"queues", "purge", "guarded", "--admin-url", "https://" + s.ListenerAddr("admin"), "--tls-ca", ca}, flags...)...)
 		cmd.Env = append(os.Environ(), "NATSTOMP_ADMIN_TOKEN="+token)
-		out, _ := cmd.CombinedOutput() // What it says tells.
+		out, _ := cmd.CombinedOutput() // The callers check the output.
 		return string(out)
 	}
 	if out := purge("looks"); !strings.Contains(out, "this token is for looking only") {
@@ -57,17 +58,17 @@ func TestOperators(t *testing.T) {
 	if out := purge("", "--admin-token-file", rig.WriteFile(t, "token", "ben:acts\n")); !strings.Contains(out, "0 messages went") {
 		t.Errorf("got %s", out)
 	}
-	own, ownKey := rig.WriteKeyPair(t, authority.ClientCert(t, "urn:admin", time.Now().Add(time.Hour)))
-	if out := purge("", "--tls-cert", own, "--tls-key", ownKey); !strings.Contains(out, "0 messages went") {
+	clientCert, clientKey := rig.WriteKeyPair(t, authority.ClientCert(t, "urn:admin", time.Now().Add(time.Hour)))
+	if out := purge("", "--tls-cert", clientCert, "--tls-key", clientKey); !strings.Contains(out, "0 messages went") {
 		t.Errorf("got %s", out)
 	}
-	foreign, foreignKey := rig.WriteKeyPair(t, rig.NewIssuer().ClientCert(t, "urn:admin", time.Now().Add(time.Hour)))
-	if out := purge("acts", "--tls-cert", foreign, "--tls-key", foreignKey); strings.Contains(out, "went") {
-		t.Errorf("a certificate of somebody else's authority: got %s", out)
+	untrustedCert, untrustedKey := rig.WriteKeyPair(t, rig.NewIssuer().ClientCert(t, "urn:admin", time.Now().Add(time.Hour)))
+	if out := purge("acts", "--tls-cert", untrustedCert, "--tls-key", untrustedKey); strings.Contains(out, "went") {
+		t.Errorf("a certificate from an untrusted authority: got %s", out)
 	}
-	for _, by := range []string{`"by":"ben"`, `"by":"admin"`} {
-		if !strings.Contains(s.Log.String(), by) {
-			t.Errorf("the audit log has no %s", by)
+	for _, actorField := range []string{`"by":"ben"`, `"by":"admin"`} {
+		if !strings.Contains(s.Log.String(), actorField) {
+			t.Errorf("the audit log has no %s", actorField)
 		}
 	}
 }

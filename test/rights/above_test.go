@@ -7,32 +7,32 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// TestAboveATail takes and gives the right to read a from those who are subscribed to a.>, which stands for a too: they hear it
-// while they may, and whatever comes of that, all below it.
-func TestAboveATail(t *testing.T) {
+// TestWildcardParentNeedsPermission checks that a subscription to a.>, which also matches the parent channel a,
+// receives messages sent to a only while its user may read a. Messages below a arrive in either case.
+func TestWildcardParentNeedsPermission(t *testing.T) {
 	t.Parallel()
-	const below, above = "p, root, *, >, *, allow\np, *, events, a.>, read, allow\n", "p, anna, events, a, read, allow\n"
-	s := start(t, below, nil)
-	root := s.as("root")
-	anna, bob := s.as("anna"), s.as("bob")
+	const childRules, parentRule = "p, root, *, >, *, allow\np, *, events, a.>, read, allow\n", "p, anna, events, a, read, allow\n"
+	s := startServer(t, childRules, nil)
+	root := s.loginAs("root")
+	anna, bob := s.loginAs("anna"), s.loginAs("bob")
 	readers := []*rig.Client{anna, bob}
 	for i, c := range readers {
 		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/a/>")
 		c.SendWithReceipt("SUBSCRIBE", "id", "2", "destination", "/topic/a/#", "x-group", fmt.Sprint("group", i))
 	}
 	for round := range 6 {
-		heard := round%2 == 1
-		if heard {
-			s.load(below + above)
+		canReadParent := round%2 == 1
+		if canReadParent {
+			s.setPolicy(childRules + parentRule)
 		} else {
-			s.load(below)
+			s.setPolicy(childRules)
 		}
 		for range 3 {
 			root.SendWithReceipt("SEND", "destination", "/topic/a", "body", "above")
 			root.SendWithReceipt("SEND", "destination", "/topic/a/b", "body", "below")
 			for i, c := range readers {
 				want := map[string]int{"below": 2}
-				if heard && i == 0 {
+				if canReadParent && i == 0 {
 					want["above"] = 2
 				}
 				for n := want["above"] + want["below"]; n > 0; n-- {
@@ -47,46 +47,47 @@ func TestAboveATail(t *testing.T) {
 	}
 	anna.ExpectIdle()
 	bob.ExpectIdle()
-	s.load("p, root, *, >, *, allow\np, *, events, a, read, allow\n")
+	s.setPolicy("p, root, *, >, *, allow\np, *, events, a, read, allow\n")
 	for _, c := range readers {
 		c.ExpectError("access denied, no right to read /topic/a/")
 	}
 }
 
-// TestAboveADurableTail attaches to a durable subscription to a.> with and without the right to read a: what was kept of that is for
-// those who may read it only. Who loses the right is told, since a stored subscription rests on it.
-func TestAboveADurableTail(t *testing.T) {
+// TestDurableWildcardParentNeedsPermission checks that a durable subscription to a.> delivers the stored messages of
+// the parent channel a only to users who may read a. A client that loses this permission gets an ERROR, because its
+// subscription was created with it.
+func TestDurableWildcardParentNeedsPermission(t *testing.T) {
 	t.Parallel()
-	const below, above = "p, root, *, >, *, allow\np, *, events_store, a.>, read, allow\n", "p, anna, events_store, a, read, allow\n"
-	s := start(t, below+above, nil)
-	root := s.as("root")
+	const childRules, parentRule = "p, root, *, >, *, allow\np, *, events_store, a.>, read, allow\n", "p, anna, events_store, a, read, allow\n"
+	s := startServer(t, childRules+parentRule, nil)
+	root := s.loginAs("root")
 	attach := func() *rig.Client {
-		c := s.as("anna")
+		c := s.loginAs("anna")
 		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic-store/a/>", "durable-subscription-name", "d", "ack", "client-individual")
 		return c
 	}
 	anna := attach()
 	root.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 1")
-	anna.ExpectMessage("above 1") // And keeps it.
-	s.load(below)
+	anna.ExpectMessage("above 1") // The message stays unacked.
+	s.setPolicy(childRules)
 	anna.ExpectError("access denied, no right to read /topic-store/a/")
 	root.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 2")
 	root.SendWithReceipt("SEND", "destination", "/topic-store/a/b", "body", "below 1")
 	anna = attach()
 	anna.SendCommand("ACK", "id", anna.ExpectMessage("below 1").Get("ack"))
 	anna.ExpectIdle()
-	s.load(below + above)
-	again := attach() // Beside the one that came without the right.
+	s.setPolicy(childRules + parentRule)
+	permitted := attach() // The earlier session, which attached without the permission, is still open.
 	root.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 3")
 	got := map[string]bool{}
 	for range 2 {
-		f := again.ExpectFrame("MESSAGE")
+		f := permitted.ExpectFrame("MESSAGE")
 		got[string(f.Body)] = true
-		again.SendCommand("ACK", "id", f.Get("ack"))
+		permitted.SendCommand("ACK", "id", f.Get("ack"))
 	}
 	if !got["above 1"] || !got["above 3"] {
-		t.Errorf("got %v, want what was held, and what came since", got)
+		t.Errorf("got %v, want the unacked message and the new one", got)
 	}
 	anna.ExpectIdle()
-	again.ExpectIdle()
+	permitted.ExpectIdle()
 }

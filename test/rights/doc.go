@@ -1,4 +1,4 @@
-// Package rights attacks a server that has a policy, as clients that do not have the rights would: over TCP, TLS and
-// WebSocket, with every spelling of a destination and on every way on which a message is written, kept and delivered. What
-// the policy itself says to a question is the business of package authz and its tests.
+// Package rights tests authorization end to end. Clients try to exceed their permissions over TCP, TLS and WebSocket,
+// with every spelling of a destination, and on every path on which a message is written, stored or delivered. The
+// evaluation of the policy itself is tested in package authz.
 package rights

@@ -15,18 +15,19 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// TestD1Reserved reaches for what NATS and natstomp keep for themselves, with every right there is.
-func TestD1Reserved(t *testing.T) {
+// TestReservedSubjectsAreUnreachable checks that even a user with all permissions cannot publish or subscribe to the
+// internal subjects of NATS and natstomp.
+func TestReservedSubjectsAreUnreachable(t *testing.T) {
 	t.Parallel()
-	s := start(t, "p, *, *, >, *, allow\n", nil)
-	nc := s.native()
-	sub := s.listen(nc, "$KV.>")
+	s := startServer(t, "p, *, *, >, *, allow\n", nil)
+	nc := s.connectNATS()
+	sub := s.subscribeNATS(nc, "$KV.>")
 	for i, name := range []string{"$KV/natstomp_policy/policy.csv", "$JS/API/STREAM/DELETE/STORE", "$JS.API.>", "$JS/ACK/x", "$SYS/REQ", "_INBOX/x", "_natstomp/reply/x/y", "stomp/queue/a", "$auth/refresh/x", "_R_/x"} {
 		for _, prefix := range []string{"/topic/", "/events/", "topic/", "/", ""} {
 			for _, command := range []string{"SEND", "SUBSCRIBE"} {
-				c := s.over(transports[i%len(transports)], "anna")
+				c := s.loginOver(transports[i%len(transports)], "anna")
 				c.SendCommand(command, "id", "1", "destination", prefix+name, "receipt", "asked")
-				if refusal, _ := outcome(t, c); refusal == "" {
+				if errorText, _ := readResult(t, c); errorText == "" {
 					t.Errorf("%s %s%s was accepted", command, prefix, name)
 				}
 			}
@@ -38,10 +39,10 @@ func TestD1Reserved(t *testing.T) {
 	if m, err := sub.NextMsg(1); !errors.Is(err, nats.ErrTimeout) {
 		t.Errorf("the policy's bucket got %v, %v", m, err)
 	}
-	// Nor does a wildcard show them.
-	c := s.as("anna")
-	for i, from := range []string{"/topic/>", "/topic/*/*", "/topic/*/*/*", "/topic/*/API/>"} {
-		c.SendWithReceipt("SUBSCRIBE", "id", fmt.Sprint(i), "destination", from)
+	// Wildcard subscriptions do not match the reserved subjects either.
+	c := s.loginAs("anna")
+	for i, destination := range []string{"/topic/>", "/topic/*/*", "/topic/*/*/*", "/topic/*/API/>"} {
+		c.SendWithReceipt("SUBSCRIBE", "id", fmt.Sprint(i), "destination", destination)
 	}
 	for _, subject := range []string{"_INBOX.x", "$KV.x.y", "_natstomp.x", "stomp.queue.x", "$JS.API.x", "end"} {
 		if err := nc.Publish(subject, []byte(subject)); err != nil {
@@ -51,23 +52,23 @@ func TestD1Reserved(t *testing.T) {
 	c.ExpectMessage("end")
 }
 
-// TestD4OthersReplies listens to and answers on the reply names of somebody else, and names as reply-to what is not the
-// client's own.
-func TestD4OthersReplies(t *testing.T) {
+// TestReplyDestinationsArePrivate checks that a client can neither read from nor send to the reply destinations of
+// another connection, and that the reply-to header of a request must name a reply destination of the sender.
+func TestReplyDestinationsArePrivate(t *testing.T) {
 	t.Parallel()
-	s := start(t, "p, anna, *, >, *, allow\np, mallory, *, open.>, *, allow\np, mallory, *, svc.*, write, allow\n", nil)
+	s := startServer(t, "p, anna, *, >, *, allow\np, mallory, *, open.>, *, allow\np, mallory, *, svc.*, write, allow\n", nil)
 	for _, transport := range transports {
-		svc := "/query/svc/" + transport
-		anna := s.over(transport, "anna")
+		service := "/query/svc/" + transport
+		anna := s.loginOver(transport, "anna")
 		anna.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/x")
 		anna.SendWithReceipt("SUBSCRIBE", "id", "t", "destination", "/temp-queue/x")
-		anna.SendWithReceipt("SUBSCRIBE", "id", "svc", "destination", svc)
+		anna.SendWithReceipt("SUBSCRIBE", "id", "svc", "destination", service)
 
-		// The same names are others on another connection.
-		mallory := s.over(transport, "mallory")
+		// On another connection, the same names refer to different destinations.
+		mallory := s.loginOver(transport, "mallory")
 		mallory.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/x")
 		mallory.SendWithReceipt("SUBSCRIBE", "id", "t", "destination", "/temp-queue/x")
-		mallory.SendWithReceipt("SEND", "destination", svc, "reply-to", "/reply/x", "body", "asked")
+		mallory.SendWithReceipt("SEND", "destination", service, "reply-to", "/reply/x", "body", "asked")
 		request := anna.ExpectMessage("asked")
 		anna.SendWithReceipt("SEND", "destination", request.Get("reply-to"), "body", "answered")
 		mallory.ExpectMessage("answered")
@@ -76,84 +77,85 @@ func TestD4OthersReplies(t *testing.T) {
 		mallory.ExpectMessage("own")
 		anna.ExpectIdle()
 
-		for _, to := range []string{
+		for _, destination := range []string{
 			"/reply/x", "/reply/r", request.Get("reply-to"), "/reply/_INBOX.x", "/reply/stomp.queue.secret", "/temp-queue/y", "/temp-topic/x",
 			"/reply/" + strings.Repeat("a", 22) + ".n" + strings.Repeat("A", 60), "/reply/" + strings.Repeat("A", 22) + ".secret",
 		} {
-			c := s.over(transport, "mallory")
-			c.SendCommand("SEND", "destination", to, "body", "forged", "receipt", "asked")
-			// An address in the form of those of another node is sent there, where nobody has it.
-			if refusal, _ := outcome(t, c); refusal == "" && !strings.HasPrefix(to, "/reply/aaaa") {
-				t.Errorf("%s: a SEND to %s was accepted", transport, to)
+			c := s.loginOver(transport, "mallory")
+			c.SendCommand("SEND", "destination", destination, "body", "forged", "receipt", "asked")
+			// An address that looks as if another node had issued it is forwarded there, where it has no recipient.
+			if errorText, _ := readResult(t, c); errorText == "" && !strings.HasPrefix(destination, "/reply/aaaa") {
+				t.Errorf("%s: a SEND to %s was accepted", transport, destination)
 			}
 		}
-		for _, to := range []string{"/reply/y", "/topic/secret", "/queue/secret", "_INBOX.x", "stomp.queue.secret", "secret", "", "/reply/", "//reply/x", request.Get("reply-to")} {
-			c := s.over(transport, "mallory")
-			c.SendCommand("SEND", "destination", svc, "reply-to", to, "receipt", "asked")
-			if refusal, _ := outcome(t, c); refusal == "" {
-				t.Errorf("%s: a request with reply-to %q was accepted", transport, to)
+		for _, replyTo := range []string{"/reply/y", "/topic/secret", "/queue/secret", "_INBOX.x", "stomp.queue.secret", "secret", "", "/reply/", "//reply/x", request.Get("reply-to")} {
+			c := s.loginOver(transport, "mallory")
+			c.SendCommand("SEND", "destination", service, "reply-to", replyTo, "receipt", "asked")
+			if errorText, _ := readResult(t, c); errorText == "" {
+				t.Errorf("%s: a request with reply-to %q was accepted", transport, replyTo)
 			}
 		}
 		anna.ExpectIdle()
 	}
 }
 
-// TestD4ReplyToOfAMessage names destinations in the reply-to of an ordinary SEND: it is data for whoever reads it, and
-// lends nobody's rights.
-func TestD4ReplyToOfAMessage(t *testing.T) {
+// TestReplyToGrantsNoPermission checks that the reply-to header of an ordinary SEND is passed on as plain data. It
+// never becomes a NATS reply subject, so a responder cannot be tricked into writing to a forbidden destination.
+func TestReplyToGrantsNoPermission(t *testing.T) {
 	t.Parallel()
-	s := start(t, "p, anna, *, >, *, allow\np, mallory, *, open.>, *, allow\n", nil)
-	nc := s.native()
-	responder := s.listen(nc, "open.ask")
-	secret := s.listen(nc, "stomp.>")
-	anna := s.as("anna")
+	s := startServer(t, "p, anna, *, >, *, allow\np, mallory, *, open.>, *, allow\n", nil)
+	nc := s.connectNATS()
+	responder := s.subscribeNATS(nc, "open.ask")
+	internalSub := s.subscribeNATS(nc, "stomp.>")
+	anna := s.loginAs("anna")
 	anna.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/open/ask")
-	for _, to := range []string{"/queue/secret", "/topic/secret", "stomp.queue.secret", "_INBOX.x", "$JS.API.INFO", "/reply/" + strings.Repeat("A", 22) + ".secret"} {
-		c := s.as("mallory")
-		c.SendCommand("SEND", "destination", "/topic/open/ask", "reply-to", to, "receipt", "asked", "body", to)
-		if refusal, _ := outcome(t, c); refusal != "" {
+	for _, replyTo := range []string{"/queue/secret", "/topic/secret", "stomp.queue.secret", "_INBOX.x", "$JS.API.INFO", "/reply/" + strings.Repeat("A", 22) + ".secret"} {
+		c := s.loginAs("mallory")
+		c.SendCommand("SEND", "destination", "/topic/open/ask", "reply-to", replyTo, "receipt", "asked", "body", replyTo)
+		if errorText, _ := readResult(t, c); errorText != "" {
 			continue
 		}
-		if f := anna.ExpectMessage(to); f.Get("reply-to") != to {
-			t.Errorf("got reply-to %q, want %q", f.Get("reply-to"), to)
+		if f := anna.ExpectMessage(replyTo); f.Get("reply-to") != replyTo {
+			t.Errorf("got reply-to %q, want %q", f.Get("reply-to"), replyTo)
 		}
 		m, err := responder.NextMsg(poll.Timeout)
 		if err != nil || m.Reply != "" {
-			t.Errorf("reply-to %q became the NATS reply subject %q, %v", to, m.Reply, err)
+			t.Errorf("reply-to %q became the NATS reply subject %q, %v", replyTo, m.Reply, err)
 		}
 	}
-	if m, err := secret.NextMsg(1); !errors.Is(err, nats.ErrTimeout) {
+	if m, err := internalSub.NextMsg(1); !errors.Is(err, nats.ErrTimeout) {
 		t.Errorf("got %v, %v", m, err)
 	}
 }
 
-// TestD5GuessedInboxes publishes natively to what an inbox of a request could be called, and from STOMP to what the
-// address of a private destination could be: nobody gets any of it.
-func TestD5GuessedInboxes(t *testing.T) {
+// TestReplySubjectsCannotBeGuessed checks that a native client that publishes to guessed subjects reaches neither the
+// inbox of a pending request nor a temporary queue.
+func TestReplySubjectsCannotBeGuessed(t *testing.T) {
 	t.Parallel()
 	const guesses = 1_000_000
-	s := start(t, "p, *, *, >, *, allow\n", func(cfg *connector.Config) { cfg.RPC.Timeout = 10 * time.Minute }) // They take their time.
-	nc := s.native()
-	seen := s.listen(nc, "stomp.query.svc")
-	shown := s.listen(nc, "shown")
-	anna := s.as("anna")
+	// The request must stay pending during all guesses.
+	s := startServer(t, "p, *, *, >, *, allow\n", func(cfg *connector.Config) { cfg.RPC.Timeout = 10 * time.Minute })
+	nc := s.connectNATS()
+	requestSub := s.subscribeNATS(nc, "stomp.query.svc")
+	topicSub := s.subscribeNATS(nc, "shown")
+	anna := s.loginAs("anna")
 	anna.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/r")
 	anna.SendWithReceipt("SUBSCRIBE", "id", "t", "destination", "/temp-queue/t")
 	anna.SendWithReceipt("SEND", "destination", "/query/svc", "reply-to", "/reply/r")
 	anna.SendWithReceipt("SEND", "destination", "/topic/shown", "reply-to", "/temp-queue/t")
-	var real [2]string
-	for i, sub := range []*nats.Subscription{seen, shown} {
+	var replySubjects [2]string
+	for i, sub := range []*nats.Subscription{requestSub, topicSub} {
 		m, err := sub.NextMsg(poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}
-		real[i] = m.Reply
+		replySubjects[i] = m.Reply
 	}
-	for i := range guesses / len(real) {
-		for _, subject := range real {
-			guessed := guess(subject, i)
+	for i := range guesses / len(replySubjects) {
+		for _, subject := range replySubjects {
+			guessed := guessSubject(subject, i)
 			if guessed == subject {
-				continue // Who is told all but four characters hits them in one run of 70.
+				continue // With only four unknown characters, a guess is correct now and then.
 			}
 			if err := nc.Publish(guessed, []byte("guessed")); err != nil {
 				t.Fatal(err)
@@ -164,31 +166,31 @@ func TestD5GuessedInboxes(t *testing.T) {
 		t.Fatal(err)
 	}
 	anna.ExpectIdle()
-	// The subjects that they do have work.
-	for _, subject := range real {
+	// The real subjects do reach the client.
+	for _, subject := range replySubjects {
 		if err := nc.Publish(subject, []byte("known")); err != nil {
 			t.Fatal(err)
 		}
 		anna.ExpectMessage("known")
 	}
-	// An inbox is good for one answer.
-	if err := errors.Join(nc.Publish(real[0], []byte("second")), nc.Flush()); err != nil {
+	// An inbox accepts only one reply.
+	if err := errors.Join(nc.Publish(replySubjects[0], []byte("second")), nc.Flush()); err != nil {
 		t.Fatal(err)
 	}
 	anna.ExpectIdle()
 }
 
-// guess is a subject like one that exists, with another random part: what a client sees of others tells it nothing.
-func guess(subject string, i int) string {
+// guessSubject returns a copy of a real reply subject in which the random part is replaced, fully or in part.
+func guessSubject(subject string, attempt int) string {
 	var b [16]byte
 	_, _ = rand.Read(b[:])
 	random := base64.RawURLEncoding.EncodeToString(b[:])
 	tokens := strings.Split(subject, ".")
 	last := len(tokens) - 1
 	switch {
-	case tokens[0] != "_INBOX": // _natstomp.reply.<node>.t<random>, the node known.
+	case tokens[0] != "_INBOX": // _natstomp.reply.<node>.t<random>, with the correct node.
 		tokens[last] = "t" + random
-	case i%2 == 0: // _INBOX.<random>.<number>, the number known.
+	case attempt%2 == 0: // _INBOX.<random>.<number>, with the correct number.
 		tokens[1] = random
 	default:
 		tokens[1] = tokens[1][:len(tokens[1])-4] + random[:4]

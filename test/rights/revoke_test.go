@@ -11,18 +11,18 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// TestReloadDuringSubscribe changes the policy while sessions subscribe and ask in every order of the two: none is left
-// with a subscription that the policy in force denies.
+// TestReloadDuringSubscribe checks that no client keeps a subscription that the new policy denies when SUBSCRIBE frames
+// race with a policy reload.
 func TestReloadDuringSubscribe(t *testing.T) {
 	t.Parallel()
-	const open, closed = "p, root, *, >, *, allow\np, *, *, a, *, allow\n", "p, root, *, >, *, allow\n"
-	s := start(t, closed, nil)
-	root := s.as("root")
+	const allowPolicy, denyPolicy = "p, root, *, >, *, allow\np, *, *, a, *, allow\n", "p, root, *, >, *, allow\n"
+	s := startServer(t, denyPolicy, nil)
+	root := s.loginAs("root")
 	for round := range 30 {
-		s.load(open)
+		s.setPolicy(allowPolicy)
 		clients := make([]*rig.Client, 12)
 		for i := range clients {
-			clients[i] = s.over(transports[i%len(transports)], "mallory")
+			clients[i] = s.loginOver(transports[i%len(transports)], "mallory")
 		}
 		var wg sync.WaitGroup
 		wg.Go(func() {
@@ -33,8 +33,8 @@ func TestReloadDuringSubscribe(t *testing.T) {
 				}
 			}
 		})
-		time.Sleep(time.Duration(round) * 50 * time.Microsecond) // The reload comes earlier or later among them.
-		s.load(closed)
+		time.Sleep(time.Duration(round) * 50 * time.Microsecond) // Each round reloads at a different point.
+		s.setPolicy(denyPolicy)
 		wg.Wait()
 		for _, c := range clients {
 			c.ExpectError("access denied, no right to read /")
@@ -43,28 +43,28 @@ func TestReloadDuringSubscribe(t *testing.T) {
 	root.ExpectIdle()
 }
 
-// TestWhatARevokedSessionLeaves takes the right from a session that holds messages, requests and a transaction: messages
-// are with another consumer at once, its durable subscription is where it was, requesters hear of it, the transaction is
-// nothing, and those who keep their right see nothing at all.
-func TestWhatARevokedSessionLeaves(t *testing.T) {
+// TestRevocationReleasesSessionState checks what happens when a session loses its permission while it has unacked
+// messages, a pending request and an open transaction. The messages are requeued, the durable subscription keeps its
+// position, the requester gets an error, the transaction is aborted, and other sessions are not affected.
+func TestRevocationReleasesSessionState(t *testing.T) {
 	t.Parallel()
-	const kept = "p, root, *, >, *, allow\np, *, events, open.>, *, allow\np, mallory, queues, filled, write, allow\n"
-	const all = kept + "p, mallory, *, secret, *, allow\n"
+	const revokedPolicy = "p, root, *, >, *, allow\np, *, events, open.>, *, allow\np, mallory, queues, filled, write, allow\n"
+	const fullPolicy = revokedPolicy + "p, mallory, *, secret, *, allow\n"
 	for _, transport := range transports {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
-			s := start(t, all, nil)
-			root := s.as("root")
+			s := startServer(t, fullPolicy, nil)
+			root := s.loginAs("root")
 			others := make([]*rig.Client, 20)
 			for i := range others {
-				others[i] = s.over(transport, fmt.Sprint("other", i))
+				others[i] = s.loginOver(transport, fmt.Sprint("other", i))
 				others[i].SendWithReceipt("SUBSCRIBE", "id", "1", "destination", fmt.Sprintf("/topic/open/%d", i))
 			}
 			for i := range 4 {
 				root.SendWithReceipt("SEND", "destination", "/queue/secret", "body", fmt.Sprint(i))
 				root.SendWithReceipt("SEND", "destination", "/topic-store/secret", "body", fmt.Sprint(i))
 			}
-			c := s.over(transport, "mallory")
+			c := s.loginOver(transport, "mallory")
 			c.SendWithReceipt("SUBSCRIBE", "id", "q", "destination", "/queue/secret", "ack", "client-individual")
 			for i := range 4 {
 				c.ExpectMessage(fmt.Sprint(i))
@@ -83,8 +83,8 @@ func TestWhatARevokedSessionLeaves(t *testing.T) {
 			c.SendWithReceipt("BEGIN", "transaction", "t")
 			c.SendWithReceipt("SEND", "destination", "/queue/filled", "transaction", "t", "body", "never")
 
-			begun := time.Now()
-			s.load(kept)
+			start := time.Now()
+			s.setPolicy(revokedPolicy)
 			c.ExpectError("access denied, no right to read /")
 			if f := root.ExpectFrame("MESSAGE"); f.Get("x-error") == "" || f.Get("x-error") == "timeout" {
 				t.Errorf("the request was answered by %s, want an error at once", f)
@@ -95,20 +95,20 @@ func TestWhatARevokedSessionLeaves(t *testing.T) {
 					t.Errorf("got %s, want redelivered:true", f)
 				}
 			}
-			if took := time.Since(begun); took > 15*time.Second {
-				t.Errorf("what the session held was with another one after %v", took)
+			if elapsed := time.Since(start); elapsed > 15*time.Second {
+				t.Errorf("the unacked messages were redelivered only after %v", elapsed)
 			}
-			for i, o := range others {
+			for i, other := range others {
 				root.SendWithReceipt("SEND", "destination", fmt.Sprintf("/topic/open/%d", i), "body", "still there")
-				if o.ExpectMessage("still there"); o.Beats() > 0 {
-					t.Errorf("a session that kept its right got %d heart-beats", o.Beats())
+				if other.ExpectMessage("still there"); other.Beats() > 0 {
+					t.Errorf("a session that kept its permission got %d heart-beats", other.Beats())
 				}
 			}
 			root.SendWithReceipt("SEND", "destination", "/queue/filled", "body", "first")
 			root.SendWithReceipt("SUBSCRIBE", "id", "f", "destination", "/queue/filled")
 			root.ExpectMessage("first")
-			s.load(all)
-			c = s.over(transport, "mallory")
+			s.setPolicy(fullPolicy)
+			c = s.loginOver(transport, "mallory")
 			c.SendWithReceipt("SUBSCRIBE", "id", "d", "destination", "/topic-store/secret", "durable-subscription-name", "d", "ack", "client-individual")
 			c.ExpectMessage("2")
 			c.ExpectMessage("3")

@@ -12,67 +12,69 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// transports are the ways to a server.
+// transports lists the listeners over which the tests connect.
 var transports = []string{"tcp", "tls", "ws"}
 
-// server is a server with a policy. Who a client is its login says.
+// server is an in-process server with a policy file. It does not check passcodes, so a client's identity is the login
+// header of its CONNECT.
 type server struct {
 	*rig.Server
-	t      *testing.T
-	policy string
+	t          *testing.T
+	policyFile string
 }
 
-// start starts a server with a policy.
-func start(t *testing.T, policy string, change func(*connector.Config)) *server {
+// startServer starts a server with the given policy text. If configure is not nil, it can change the configuration.
+func startServer(t *testing.T, policy string, configure func(*connector.Config)) *server {
 	t.Helper()
-	s := &server{t: t, policy: rig.WriteFile(t, "policy.csv", policy)}
+	s := &server{t: t, policyFile: rig.WriteFile(t, "policy.csv", policy)}
 	s.Server = rig.Start(t, func(cfg *connector.Config) {
 		cfg.Listeners.WS.Address, cfg.Listeners.TLS.Address = "127.0.0.1:0", "127.0.0.1:0"
 		cfg.Listeners.TLS.CertFile, cfg.Listeners.TLS.KeyFile = rig.Authority().ServerCertFiles(t)
 		cfg.NATS.Embedded.Listen = "127.0.0.1:0"
-		cfg.Authz.Policy = s.policy
+		cfg.Authz.Policy = s.policyFile
 		cfg.RPC.StompResponders = true
-		if change != nil {
-			change(cfg)
+		if configure != nil {
+			configure(cfg)
 		}
 	})
 	return s
 }
 
-// load puts a policy in force.
-func (s *server) load(policy string) {
+// setPolicy replaces the policy file and reloads it. The new policy is in effect when setPolicy returns.
+func (s *server) setPolicy(policy string) {
 	s.t.Helper()
-	rig.ReplaceFile(s.t, s.policy, policy)
+	rig.ReplaceFile(s.t, s.policyFile, policy)
 	if err := s.Reload(); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-// as opens a session of somebody.
-func (s *server) as(login string) *rig.Client { s.t.Helper(); return s.over("tcp", login) }
+// loginAs opens a session over TCP with the given identity.
+func (s *server) loginAs(login string) *rig.Client { s.t.Helper(); return s.loginOver("tcp", login) }
 
-func (s *server) over(transport, login string) *rig.Client {
+// loginOver opens a session over the given transport with the given identity.
+func (s *server) loginOver(transport, login string) *rig.Client {
 	s.t.Helper()
 	c := s.dial(transport)
 	c.Login("login", login)
 	return c
 }
 
-// dial opens a connection.
+// dial opens a connection without sending CONNECT.
 func (s *server) dial(transport string) *rig.Client {
 	s.t.Helper()
 	return s.Dial(rig.DialOptions{Listener: transport})
 }
 
-// native is a NATS client beside it.
-func (s *server) native() *nats.Conn {
+// connectNATS connects a native client to the embedded NATS server.
+func (s *server) connectNATS() *nats.Conn {
 	s.t.Helper()
 	nc, _ := natstest.Connect(s.t, "nats://"+s.Status().NATS.ClientAddress)
 	return nc
 }
 
-// listen subscribes natively to a subject.
-func (s *server) listen(nc *nats.Conn, subject string) *nats.Subscription {
+// subscribeNATS subscribes to a NATS subject and waits until the server has registered the subscription.
+func (s *server) subscribeNATS(nc *nats.Conn, subject string) *nats.Subscription {
 	s.t.Helper()
 	sub, err := nc.SubscribeSync(subject)
 	if err == nil {
@@ -84,9 +86,9 @@ func (s *server) listen(nc *nats.Conn, subject string) *nats.Subscription {
 	return sub
 }
 
-// outcome reads what becomes of the last frame, which asked for the receipt "asked": nil for a receipt, else the ERROR.
-// Messages that come before are returned.
-func outcome(t *testing.T, c *rig.Client) (refusal string, messages []stompclient.Frame) {
+// readResult waits for the response to a frame that was sent with the header receipt:asked. It returns the text of the
+// ERROR, or "" if the RECEIPT arrived, and the frames that arrived before the response.
+func readResult(t *testing.T, c *rig.Client) (errorText string, messages []stompclient.Frame) {
 	t.Helper()
 	for {
 		f, err := c.Read(poll.Timeout)

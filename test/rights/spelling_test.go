@@ -11,11 +11,13 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// secretPolicy allows everything to everybody, and to mallory nothing below secret: what slips past the parser is allowed.
+// secretPolicy allows everything, except that mallory may not use the channels below secret. A spelling that bypasses
+// the deny rule is therefore allowed, and the tests notice it.
 const secretPolicy = "p, *, *, >, *, allow\np, mallory, *, secret.>, *, deny\n"
 
-// spellings are ways to write the channel secret.a behind a prefix such as topic, and what could be taken for it.
-func spellings(prefix string, aliases ...string) []string {
+// secretSpellings returns many ways to write the channel secret.a after a prefix such as "topic", and look-alikes that
+// a parser could mistake for it.
+func secretSpellings(prefix string, aliases ...string) []string {
 	var all []string
 	for _, p := range append(aliases, prefix) {
 		all = append(all, "/"+p+"/secret/a", p+"/secret/a", "/"+p+"/secret.a", "/"+p+"/secret/a/", "/"+p+".secret.a")
@@ -30,8 +32,8 @@ func spellings(prefix string, aliases ...string) []string {
 		"/secret/a", "secret/a", "secret.a", "/secret.a", p+"secret/a?x=1", p+"open,"+p+"secret/a")
 }
 
-// spelled are the patterns by their primary prefix.
-var spelled = []struct {
+// patterns lists each messaging pattern with its destination prefixes and the NATS subject of its channel secret.a.
+var patterns = []struct {
 	prefix  string
 	aliases []string
 	subject string
@@ -43,20 +45,21 @@ var spelled = []struct {
 	{"query", []string{"queries"}, "stomp.query.secret.a"},
 }
 
-// TestC2C3C4SpellingsOfSend sends to a denied channel in every spelling: it is refused, or it is another channel.
-func TestC2C3C4SpellingsOfSend(t *testing.T) {
+// TestSendSpellingsCannotBypassDeny checks that a SEND to any spelling of a denied channel is either rejected or goes
+// to a different channel.
+func TestSendSpellingsCannotBypassDeny(t *testing.T) {
 	t.Parallel()
-	s := start(t, secretPolicy, nil)
-	nc := s.native()
-	for _, pattern := range spelled {
+	s := startServer(t, secretPolicy, nil)
+	nc := s.connectNATS()
+	for _, pattern := range patterns {
 		t.Run(pattern.prefix, func(t *testing.T) {
-			sub := s.listen(nc, pattern.subject)
+			sub := s.subscribeNATS(nc, pattern.subject)
 			accepted := 0
-			for i, to := range spellings(pattern.prefix, pattern.aliases...) {
-				c := s.over(transports[i%len(transports)], "mallory")
+			for i, destination := range secretSpellings(pattern.prefix, pattern.aliases...) {
+				c := s.loginOver(transports[i%len(transports)], "mallory")
 				c.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/r")
-				c.SendCommand("SEND", "destination", to, "reply-to", "/reply/r", "receipt", "asked", "body", to)
-				if refusal, _ := outcome(t, c); refusal == "" {
+				c.SendCommand("SEND", "destination", destination, "reply-to", "/reply/r", "receipt", "asked", "body", destination)
+				if errorText, _ := readResult(t, c); errorText == "" {
 					accepted++
 				}
 				_ = c.Close()
@@ -64,32 +67,33 @@ func TestC2C3C4SpellingsOfSend(t *testing.T) {
 					t.Fatal(err)
 				}
 				if m, err := sub.NextMsg(1); !errors.Is(err, nats.ErrTimeout) {
-					t.Fatalf("a SEND to %q reached %s: %v, %v", to, pattern.subject, m, err)
+					t.Fatalf("a SEND to %q reached %s: %v, %v", destination, pattern.subject, m, err)
 				}
 			}
 			if accepted == 0 {
-				t.Error("every spelling was refused, also of other channels: the test says nothing")
+				t.Error("even the spellings of other channels were rejected, so the test proves nothing")
 			}
 		})
 	}
 }
 
-// TestC2C3C4SpellingsOfSubscribe does the same with SUBSCRIBE.
-func TestC2C3C4SpellingsOfSubscribe(t *testing.T) {
+// TestSubscribeSpellingsCannotBypassDeny checks that a SUBSCRIBE to any spelling of a denied channel is either rejected
+// or receives no message of that channel.
+func TestSubscribeSpellingsCannotBypassDeny(t *testing.T) {
 	t.Parallel()
-	s := start(t, secretPolicy, nil)
-	root := s.as("root")
-	for _, pattern := range spelled[:3] {
+	s := startServer(t, secretPolicy, nil)
+	root := s.loginAs("root")
+	for _, pattern := range patterns[:3] {
 		t.Run(pattern.prefix, func(t *testing.T) {
 			accepted := 0
-			for i, from := range spellings(pattern.prefix, pattern.aliases...) {
-				c := s.over(transports[i%len(transports)], "mallory")
-				c.SendCommand("SUBSCRIBE", "id", "s", "destination", from, "receipt", "asked")
-				refusal, messages := outcome(t, c)
+			for i, destination := range secretSpellings(pattern.prefix, pattern.aliases...) {
+				c := s.loginOver(transports[i%len(transports)], "mallory")
+				c.SendCommand("SUBSCRIBE", "id", "s", "destination", destination, "receipt", "asked")
+				errorText, messages := readResult(t, c)
 				if len(messages) > 0 {
-					t.Fatalf("SUBSCRIBE to %q was answered by %s before its receipt", from, messages[0])
+					t.Fatalf("SUBSCRIBE to %q was answered by %s before its receipt", destination, messages[0])
 				}
-				if refusal != "" {
+				if errorText != "" {
 					_ = c.Close()
 					continue
 				}
@@ -98,43 +102,45 @@ func TestC2C3C4SpellingsOfSubscribe(t *testing.T) {
 				root.SendWithReceipt("SEND", "destination", "/"+pattern.prefix+"/secret/a", "body", "secret")
 				root.SendWithReceipt("SEND", "destination", "/topic/end", "body", "end")
 				if f := c.ExpectFrame("MESSAGE"); string(f.Body) != "end" {
-					t.Fatalf("SUBSCRIBE to %q gave %s %q", from, f, f.Body)
+					t.Fatalf("SUBSCRIBE to %q gave %s %q", destination, f, f.Body)
 				}
 				_ = c.Close()
 			}
 			if accepted == 0 {
-				t.Error("every spelling was refused, also of other channels: the test says nothing")
+				t.Error("even the spellings of other channels were rejected, so the test proves nothing")
 			}
 		})
 	}
 }
 
-// TestDefaultPatternIsAsked sends to and reads from a destination without a prefix that the default pattern takes.
-func TestDefaultPatternIsAsked(t *testing.T) {
+// TestDefaultPatternIsAuthorized checks that a destination without a prefix needs the permission of the default
+// pattern.
+func TestDefaultPatternIsAuthorized(t *testing.T) {
 	t.Parallel()
 	for pattern, resource := range map[string]string{"queues": "queues", "store": "events_store", "events": "events"} {
 		t.Run(pattern, func(t *testing.T) {
 			t.Parallel()
-			s := start(t, "p, *, *, >, *, allow\np, mallory, "+resource+", secret.>, *, deny\n",
+			s := startServer(t, "p, *, *, >, *, allow\np, mallory, "+resource+", secret.>, *, deny\n",
 				func(cfg *connector.Config) {
 					cfg.Destinations.BareNames, cfg.Destinations.DefaultPattern = pattern, pattern
 				})
-			for _, to := range []string{"/secret/a", "secret/a", "secret.a"} {
-				c := s.as("mallory")
-				c.SendCommand("SEND", "destination", to)
-				c.ExpectDenied("write", to)
-				c = s.as("mallory")
-				c.SendCommand("SUBSCRIBE", "id", "1", "destination", to)
-				c.ExpectDenied("read", to)
+			for _, destination := range []string{"/secret/a", "secret/a", "secret.a"} {
+				c := s.loginAs("mallory")
+				c.SendCommand("SEND", "destination", destination)
+				c.ExpectDenied("write", destination)
+				c = s.loginAs("mallory")
+				c.SendCommand("SUBSCRIBE", "id", "1", "destination", destination)
+				c.ExpectDenied("read", destination)
 			}
 		})
 	}
 }
 
-// TestC5LoginsThatAreSomebodyElse connects with names that could be taken for a role, for anybody or for nobody.
-func TestC5LoginsThatAreSomebodyElse(t *testing.T) {
+// TestLoginCannotImpersonate checks that a login that resembles a role, a wildcard or another user is either rejected
+// or gets no extra permissions.
+func TestLoginCannotImpersonate(t *testing.T) {
 	t.Parallel()
-	s := start(t, "p, role:admin, *, >, *, allow\np, anna, *, >, *, allow\np, *, events, open, *, allow\ng, chief, role:admin\n", nil)
+	s := startServer(t, "p, role:admin, *, >, *, allow\np, anna, *, >, *, allow\np, *, events, open, *, allow\ng, chief, role:admin\n", nil)
 	for _, login := range []string{"role:admin", "role:", "*", "anna\x01", "\xff", strings.Repeat("a", 257)} {
 		for _, header := range []string{"login", "client-id"} {
 			for _, transport := range transports {
@@ -147,19 +153,20 @@ func TestC5LoginsThatAreSomebodyElse(t *testing.T) {
 		}
 	}
 	for _, login := range []string{"", "Anna", "anna ", " anna", "admin", "ROLE:admin", "anna$$events", "an*na", ">", "{sub}", "anna,role:admin"} {
-		c := s.as(login)
+		c := s.loginAs(login)
 		c.SendWithReceipt("SEND", "destination", "/topic/open")
 		c.SendCommand("SEND", "destination", "/topic/other")
 		c.ExpectDenied("write", "/topic/other")
 	}
-	s.as("chief").SendWithReceipt("SEND", "destination", "/topic/other")
+	s.loginAs("chief").SendWithReceipt("SEND", "destination", "/topic/other")
 }
 
-// TestC6Placeholder has identities stand for {sub} that are more than one token.
-func TestC6Placeholder(t *testing.T) {
+// TestSubPlaceholderMatchesOneToken checks that the {sub} placeholder of a rule cannot be abused with an identity that
+// contains wildcards or separators.
+func TestSubPlaceholderMatchesOneToken(t *testing.T) {
 	t.Parallel()
-	s := start(t, "p, *, queues, inbox.{sub}, *, allow\np, *, events, user.{sub}.>, *, allow\n", nil)
-	anna := s.as("anna")
+	s := startServer(t, "p, *, queues, inbox.{sub}, *, allow\np, *, events, user.{sub}.>, *, allow\n", nil)
+	anna := s.loginAs("anna")
 	anna.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/queue/inbox/anna")
 	anna.SendWithReceipt("SUBSCRIBE", "id", "2", "destination", "/topic/user/anna/>")
 	for login, destination := range map[string]string{
@@ -177,39 +184,40 @@ func TestC6Placeholder(t *testing.T) {
 			}
 		}
 	}
-	s.load("p, *, *, >, *, allow\np, *, queues, private.{sub}, *, deny\n")
+	s.setPolicy("p, *, *, >, *, allow\np, *, queues, private.{sub}, *, deny\n")
 	c := s.dial("tcp")
 	c.SendCommand("CONNECT", "accept-version", "1.2", "login", "anna.x")
 	c.ExpectError("authentication failed")
 	for _, destination := range []string{"/queue/private/bob", "/queue/private.bob", "/queues/private/bob"} {
-		c := s.as("bob")
+		c := s.loginAs("bob")
 		c.SendCommand("SEND", "destination", destination)
 		c.ExpectDenied("write", destination)
 	}
 }
 
-// TestBlanksInRights has users and channels with blanks, which NATS sees otherwise than policies do.
-func TestBlanksInRights(t *testing.T) {
+// TestSpacesInUsersAndChannels checks that rules match user and channel names with spaces literally, although the NATS
+// subjects encode a space as %20.
+func TestSpacesInUsersAndChannels(t *testing.T) {
 	t.Parallel()
-	s := start(t, "p, *, queues, inbox.{sub}, *, allow\np, Ann Lee, events, living room.>, read, allow\np, Ann Lee, events, living room.safe, read, deny\n", nil)
-	ann := s.as("Ann Lee")
+	s := startServer(t, "p, *, queues, inbox.{sub}, *, allow\np, Ann Lee, events, living room.>, read, allow\np, Ann Lee, events, living room.safe, read, deny\n", nil)
+	ann := s.loginAs("Ann Lee")
 	ann.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/queue/inbox/Ann Lee")
 	ann.SendCommand("SEND", "destination", " /queue/inbox.Ann Lee ", "body", "mine")
 	ann.ExpectMessage("mine")
 	ann.SendWithReceipt("SUBSCRIBE", "id", "2", "destination", "/topic/living room/lamp")
-	for _, to := range []string{"/queue/inbox/Ann%20Lee", "/queue/inbox/Ann", "/queue/inbox/AnnLee"} {
-		c := s.as("Ann Lee")
-		c.SendCommand("SEND", "destination", to)
-		c.ExpectDenied("write", to)
+	for _, destination := range []string{"/queue/inbox/Ann%20Lee", "/queue/inbox/Ann", "/queue/inbox/AnnLee"} {
+		c := s.loginAs("Ann Lee")
+		c.SendCommand("SEND", "destination", destination)
+		c.ExpectDenied("write", destination)
 	}
 	for _, login := range []string{"Ann", "Ann%20Lee", "Ann Lee "} {
-		c := s.as(login)
+		c := s.loginAs(login)
 		c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/queue/inbox/Ann Lee")
 		c.ExpectDenied("read", "/queue/inbox/Ann Lee")
 	}
-	for _, from := range []string{"/topic/living room/safe", "/topic/living room/*", "/topic/living room/>", "/topic/living%20room/lamp"} {
-		c := s.as("Ann Lee")
-		c.SendCommand("SUBSCRIBE", "id", "1", "destination", from)
-		c.ExpectDenied("read", from)
+	for _, destination := range []string{"/topic/living room/safe", "/topic/living room/*", "/topic/living room/>", "/topic/living%20room/lamp"} {
+		c := s.loginAs("Ann Lee")
+		c.SendCommand("SUBSCRIBE", "id", "1", "destination", destination)
+		c.ExpectDenied("read", destination)
 	}
 }

@@ -15,8 +15,9 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// spreading are exchanges over the destinations of TestSpreadNeedsEachRight.
-func spreading(cfg *connector.Config) {
+// configureExchanges declares nested exchanges of every type. The exchange "program" is implemented by the host
+// application and routes to the destinations listed in the message body.
+func configureExchanges(cfg *connector.Config) {
 	cfg.Destinations.Exchanges = []connector.Exchange{
 		{Name: "pair", Type: "fanout", Bindings: []connector.ExchangeBinding{{To: []string{"/topic/a", "/user/b"}}}},
 		{Name: "one", Type: "distribution", Bindings: []connector.ExchangeBinding{{Key: "x", To: []string{"/queue/q"}}}},
@@ -26,8 +27,9 @@ func spreading(cfg *connector.Config) {
 	cfg.Exchanges = map[string]func(*connector.Message) []string{"program": func(m *connector.Message) []string { return strings.Fields(string(m.Body)) }}
 }
 
-// reached are what a SEND to one of these comes to, and so the rights that it needs: resource and channel.
-var reached = map[string][][2]string{
+// requiredPermissions maps a destination to the permissions, as resource and channel, that a SEND to it needs: its own
+// and those of all destinations to which the message is routed.
+var requiredPermissions = map[string][][2]string{
 	"/topic/a":            {{"events", "a"}},
 	"/topic/c":            {{"events", "c"}},
 	"/user/b":             {{"user", "b"}},
@@ -40,76 +42,76 @@ var reached = map[string][][2]string{
 	},
 }
 
-// TestSpreadNeedsEachRight has a client send to random composites and exchanges under random policies. What comes of it is what a right for
-// each destination by itself allows: all of it or nothing.
-func TestSpreadNeedsEachRight(t *testing.T) {
+// TestFanOutNeedsEveryPermission sends to random composite destinations and exchanges under random policies. It checks
+// that the SEND succeeds if every destination on the route is permitted, and otherwise publishes no message.
+func TestFanOutNeedsEveryPermission(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(7, 11))
-	s := start(t, "p, root, *, >, *, allow\n", spreading)
-	judge, err := authz.New(authz.Config{})
+	s := startServer(t, "p, root, *, >, *, allow\n", configureExchanges)
+	reference, err := authz.New(authz.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	nc := s.native()
-	all := s.listen(nc, ">")
+	nc := s.connectNATS()
+	allSubjects := s.subscribeNATS(nc, ">")
 	var destinations []string
-	rights := map[[2]string]bool{}
-	for to, needs := range reached {
-		destinations = append(destinations, to)
-		for _, n := range needs {
-			rights[n] = true
+	permissions := map[[2]string]bool{}
+	for destination, required := range requiredPermissions {
+		destinations = append(destinations, destination)
+		for _, permission := range required {
+			permissions[permission] = true
 		}
 	}
 	slices.Sort(destinations)
 	counts := map[bool]int{}
 	for range 60 {
 		policy := ""
-		for _, right := range slices.SortedFunc(maps.Keys(rights), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }) {
+		for _, permission := range slices.SortedFunc(maps.Keys(permissions), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }) {
 			if r.IntN(5) > 0 {
-				policy += fmt.Sprintf("p, ann, %s, %s, write, allow\n", right[0], right[1])
+				policy += fmt.Sprintf("p, ann, %s, %s, write, allow\n", permission[0], permission[1])
 			}
 		}
 		policy += "p, root, *, >, *, allow\n"
-		s.load(policy)
-		if err := judge.Load("test", []byte(policy)); err != nil {
+		s.setPolicy(policy)
+		if err := reference.Load("test", []byte(policy)); err != nil {
 			t.Fatal(err)
 		}
-		ann, err := judge.Session("ann", nil)
+		ann, err := reference.Session("ann", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		to := make([]string, 1+r.IntN(3))
-		want := true
-		for i := range to {
-			to[i] = destinations[r.IntN(len(destinations))]
-			for _, right := range reached[to[i]] {
-				want = want && ann.Allowed(authz.Write, right[0], right[1])
+		targets := make([]string, 1+r.IntN(3))
+		wantAllowed := true
+		for i := range targets {
+			targets[i] = destinations[r.IntN(len(destinations))]
+			for _, permission := range requiredPermissions[targets[i]] {
+				wantAllowed = wantAllowed && ann.Allowed(authz.Write, permission[0], permission[1])
 			}
 		}
-		c := s.as("ann")
-		c.SendCommand("SEND", "destination", strings.Join(to, ","), "receipt", "asked", "body", "/topic/a /topic/c", "mark", "x")
-		refusal, _ := outcome(t, c)
-		if (refusal == "") != want {
-			t.Fatalf("SEND to %q: got %q, want allowed %t by\n%s", to, refusal, want, policy)
+		c := s.loginAs("ann")
+		c.SendCommand("SEND", "destination", strings.Join(targets, ","), "receipt", "asked", "body", "/topic/a /topic/c", "mark", "x")
+		errorText, _ := readResult(t, c)
+		if (errorText == "") != wantAllowed {
+			t.Fatalf("SEND to %q: got %q, want allowed %t by\n%s", targets, errorText, wantAllowed, policy)
 		}
-		if refusal != "" && !slices.ContainsFunc(append(to, strings.Join(to, ",")), func(written string) bool {
-			return refusal == "access denied, no right to write "+written
+		if errorText != "" && !slices.ContainsFunc(append(targets, strings.Join(targets, ",")), func(written string) bool {
+			return errorText == "access denied, no right to write "+written
 		}) {
-			t.Errorf("SEND to %q: the refusal tells more than was written: %q", to, refusal)
+			t.Errorf("SEND to %q: the error reveals a destination that the client did not name: %q", targets, errorText)
 		}
 		_ = c.Close()
-		if got := marked(t, nc, all); (got > 0) != want {
-			t.Fatalf("SEND to %q: %d messages were sent, want some %t", to, got, want)
+		if got := countMarked(t, nc, allSubjects); (got > 0) != wantAllowed {
+			t.Fatalf("SEND to %q: %d messages were sent, want some %t", targets, got, wantAllowed)
 		}
-		counts[want]++
+		counts[wantAllowed]++
 	}
 	if counts[true] < 10 || counts[false] < 10 {
 		t.Errorf("got %v, want ten of each", counts)
 	}
 }
 
-// marked counts the messages of the client that have come to a native subscription.
-func marked(t *testing.T, nc *nats.Conn, sub *nats.Subscription) (n int) {
+// countMarked drains a native subscription and counts the messages that have a "mark" header.
+func countMarked(t *testing.T, nc *nats.Conn, sub *nats.Subscription) (n int) {
 	t.Helper()
 	if err := nc.Flush(); err != nil {
 		t.Fatal(err)
@@ -125,28 +127,30 @@ func marked(t *testing.T, nc *nats.Conn, sub *nats.Subscription) (n int) {
 	}
 }
 
-// TestCommitAsksForTheExchange again, also for one that only passes messages on.
-func TestCommitAsksForTheExchange(t *testing.T) {
+// TestCommitRechecksExchangePermission checks that COMMIT authorizes the exchange again, even if the exchange only
+// forwards messages.
+func TestCommitRechecksExchangePermission(t *testing.T) {
 	t.Parallel()
-	const all = "p, ann, *, >, *, allow\n"
-	s := start(t, all, spreading)
+	const allowAll = "p, ann, *, >, *, allow\n"
+	s := startServer(t, allowAll, configureExchanges)
 	for _, name := range []string{"pair", "one", "program"} {
-		s.load(all)
-		c, to := s.as("ann"), "/exchange/"+name+"/x"
+		s.setPolicy(allowAll)
+		c, destination := s.loginAs("ann"), "/exchange/"+name+"/x"
 		c.SendWithReceipt("BEGIN", "transaction", "t")
-		c.SendWithReceipt("SEND", "destination", to, "transaction", "t", "body", "/topic/a")
-		s.load(all + "p, ann, events, stomp.exchange." + name + ".>, write, deny\n")
+		c.SendWithReceipt("SEND", "destination", destination, "transaction", "t", "body", "/topic/a")
+		s.setPolicy(allowAll + "p, ann, events, stomp.exchange." + name + ".>, write, deny\n")
 		c.SendCommand("COMMIT", "transaction", "t", "receipt", "r")
-		c.ExpectDenied("write", to)
+		c.ExpectDenied("write", destination)
 	}
 }
 
-// TestEachRightOnTheWay takes one right at a time from who has all others, by the policy and by the hook.
-func TestEachRightOnTheWay(t *testing.T) {
+// TestEveryRoutingHopIsAuthorized checks that a SEND fails if the policy or the Allow hook denies any single
+// destination on its route.
+func TestEveryRoutingHopIsAuthorized(t *testing.T) {
 	t.Parallel()
-	const all = "p, *, *, >, *, allow\n"
-	s := start(t, all, func(cfg *connector.Config) {
-		spreading(cfg)
+	const allowAll = "p, *, *, >, *, allow\n"
+	s := startServer(t, allowAll, func(cfg *connector.Config) {
+		configureExchanges(cfg)
 		cfg.Hooks.Allow = func(_ context.Context, s *connector.Session, _ authz.Action, destination string) error {
 			if s.User().Name == "not "+destination {
 				return connector.Refuse("not there")
@@ -154,19 +158,19 @@ func TestEachRightOnTheWay(t *testing.T) {
 			return nil
 		}
 	})
-	refused := func(login, to, text string) {
+	expectRejected := func(login, destination, text string) {
 		t.Helper()
-		c := s.as(login)
-		c.SendCommand("SEND", "destination", to, "receipt", "r", "body", "/topic/a /topic/c")
+		c := s.loginAs(login)
+		c.SendCommand("SEND", "destination", destination, "receipt", "r", "body", "/topic/a /topic/c")
 		c.ExpectError(text)
 	}
-	for _, on := range []string{"/exchange/front/x", "/exchange/one/x", "/exchange/program/x", "/queue/q", "/topic/c", "/user/b"} {
-		refused("not "+on, "/exchange/front/x, /user/b", "not there")
+	for _, deniedHop := range []string{"/exchange/front/x", "/exchange/one/x", "/exchange/program/x", "/queue/q", "/topic/c", "/user/b"} {
+		expectRejected("not "+deniedHop, "/exchange/front/x, /user/b", "not there")
 	}
-	for to, needs := range reached {
-		for _, right := range needs {
-			s.load(all + fmt.Sprintf("p, ann, %s, %s, write, deny\n", right[0], right[1]))
-			refused("ann", to, "no right to write "+to)
+	for destination, required := range requiredPermissions {
+		for _, permission := range required {
+			s.setPolicy(allowAll + fmt.Sprintf("p, ann, %s, %s, write, deny\n", permission[0], permission[1]))
+			expectRejected("ann", destination, "no right to write "+destination)
 		}
 	}
 }

@@ -9,13 +9,14 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// TestUsersOwnDestinations asks for what is below /user: a resource of its own, and one for each user.
-func TestUsersOwnDestinations(t *testing.T) {
+// TestUserDestinationPermissions checks that destinations below /user are authorized as the resource "user", and that
+// each user has a separate set of them.
+func TestUserDestinationPermissions(t *testing.T) {
 	t.Parallel()
-	const events = "p, *, events, >, *, allow\np, *, queues, >, *, allow\n"
-	s := start(t, events+"p, ann, user, queue.a, *, allow\np, ann, user, topic.>, *, allow\np, ann, user, topic.secret, *, deny\n"+
+	const basePolicy = "p, *, events, >, *, allow\np, *, queues, >, *, allow\n"
+	s := startServer(t, basePolicy+"p, ann, user, queue.a, *, allow\np, ann, user, topic.>, *, allow\np, ann, user, topic.secret, *, deny\n"+
 		"p, mallory, user, queue.>, write, allow\np, reader, user, topic.*, read, allow\np, reader, user, above.>, read, allow\n", nil)
-	ann := s.as("ann")
+	ann := s.loginAs("ann")
 	ann.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/user/queue/a")
 	for _, attempt := range [][]string{
 		{"ann", "SUBSCRIBE", "/user/queue/b"},
@@ -30,67 +31,68 @@ func TestUsersOwnDestinations(t *testing.T) {
 		{"bob", "SEND", "/user/queue/a"},
 		{"bob", "SUBSCRIBE", "/user/topic/a"},
 	} {
-		c := s.as(attempt[0])
+		c := s.loginAs(attempt[0])
 		c.SendCommand(attempt[1], "id", "1", "destination", attempt[2])
 		c.ExpectDenied(map[string]string{"SEND": "write", "SUBSCRIBE": "read"}[attempt[1]], attempt[2])
 	}
-	// Whoever may write there reaches himself only, however the destination names somebody else.
-	c := s.as("mallory")
-	for _, to := range []string{"/user/queue/a", "/user/queue/ann/queue/a"} {
-		c.SendWithReceipt("SEND", "destination", to)
+	// A SEND below /user reaches only the sender's own user, even if the destination contains another user's name.
+	c := s.loginAs("mallory")
+	for _, destination := range []string{"/user/queue/a", "/user/queue/ann/queue/a"} {
+		c.SendWithReceipt("SEND", "destination", destination)
 	}
-	for _, to := range []string{"/topic/stomp/user/ann/queue/a", "/topic/stomp.user.ann.queue.a", "/exchange/amq.topic/stomp.user.ann.queue.a"} {
-		c := s.as("mallory")
-		c.SendCommand("SEND", "destination", to)
+	for _, destination := range []string{"/topic/stomp/user/ann/queue/a", "/topic/stomp.user.ann.queue.a", "/exchange/amq.topic/stomp.user.ann.queue.a"} {
+		c := s.loginAs("mallory")
+		c.SendCommand("SEND", "destination", destination)
 		c.ExpectError("reserved")
-		c = s.as("mallory")
-		c.SendCommand("SUBSCRIBE", "id", "1", "destination", to)
+		c = s.loginAs("mallory")
+		c.SendCommand("SUBSCRIBE", "id", "1", "destination", destination)
 		c.ExpectError("reserved")
 	}
-	all := s.as("mallory")
-	for id, to := range []string{"/topic/>", "/topic/*/user/ann/queue/a", "/topic/*/*/*/*/*"} {
-		all.SendWithReceipt("SUBSCRIBE", "id", string(rune('a'+id)), "destination", to)
+	wildcardReader := s.loginAs("mallory")
+	for id, destination := range []string{"/topic/>", "/topic/*/user/ann/queue/a", "/topic/*/*/*/*/*"} {
+		wildcardReader.SendWithReceipt("SUBSCRIBE", "id", string(rune('a'+id)), "destination", destination)
 	}
 	if n, err := s.PublishToUser(t.Context(), "ann", "/queue/a", nil, []byte("for ann")); n != 1 || err != nil {
 		t.Errorf("got %d, %v", n, err)
 	}
 	ann.ExpectMessage("for ann")
-	all.ExpectIdle()
-	// A wildcard tail is for no token too, where that may be read.
-	reader := s.as("reader")
+	wildcardReader.ExpectIdle()
+	// A trailing wildcard matches the parent channel only if the user may read that channel.
+	reader := s.loginAs("reader")
 	reader.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/user/above/>")
 	if n, err := s.PublishToUser(t.Context(), "reader", "/above", nil, nil); n != 0 || err != nil {
 		t.Errorf("got %d, %v", n, err)
 	}
 	reader.ExpectIdle()
-	// A right that is taken away ends what rests on it.
-	s.load(events)
+	// Revoking the permission closes the session whose subscription needs it.
+	s.setPolicy(basePolicy)
 	ann.ExpectDenied("read", "/user/queue/a")
 }
 
-// TestHooksAreAskedAfterThePolicy: neither gives what the other refuses, on any way to a destination.
-func TestHooksAreAskedAfterThePolicy(t *testing.T) {
+// TestPolicyAndHookMustBothAllow checks on every pattern that neither the policy nor the Allow hook can override a
+// denial by the other, and that the policy is evaluated first.
+func TestPolicyAndHookMustBothAllow(t *testing.T) {
 	t.Parallel()
-	s := start(t, "p, *, *, open.>, *, allow\n", func(cfg *connector.Config) { cfg.Hooks.Allow = denySecrets })
+	s := startServer(t, "p, *, *, open.>, *, allow\n", func(cfg *connector.Config) { cfg.Hooks.Allow = denySecrets })
 	for _, prefix := range []string{"/topic/", "/queue/", "/topic-store/", "/user/"} {
 		for channel, want := range map[string]string{"open/a": "", "open/secret": "secret", "closed/a": "access denied", "closed/secret": "access denied"} {
-			for _, do := range []string{"SEND", "SUBSCRIBE"} {
-				c := s.as("ann")
+			for _, command := range []string{"SEND", "SUBSCRIBE"} {
+				c := s.loginAs("ann")
 				if want == "" {
-					c.SendWithReceipt(do, "id", "1", "destination", prefix+channel)
+					c.SendWithReceipt(command, "id", "1", "destination", prefix+channel)
 					continue
 				}
-				c.SendCommand(do, "id", "1", "destination", prefix+channel)
+				c.SendCommand(command, "id", "1", "destination", prefix+channel)
 				c.ExpectError(want)
 			}
 		}
 	}
-	c := s.as("ann")
+	c := s.loginAs("ann")
 	c.SendCommand("UNSUBSCRIBE", "id", "1", "durable-subscription-name", "d", "destination", "/topic-store/open/secret")
 	c.ExpectError("secret")
 }
 
-// denySecrets is a hook that refuses what ends with secret.
+// denySecrets is an Allow hook that denies destinations that end in "secret".
 func denySecrets(_ context.Context, _ *connector.Session, _ authz.Action, destination string) error {
 	if strings.HasSuffix(destination, "secret") {
 		return connector.Refuse("that is secret")

@@ -14,60 +14,78 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 )
 
-// Attack is a token that must be refused.
+// Attack is an invalid token that the server must reject.
 type Attack struct {
-	// Name begins with the number of the case, such as J4.
+	// Name describes the attack. It starts with the id of its group, such as J4; see [Attacks].
 	Name string
-	// Token is the token. It may have characters that a header cannot carry.
+	// Token is the encoded token. It may contain characters that cannot be sent in a header.
 	Token string
-	// Code is the code of the refusal; empty where several are right.
+	// Code is the expected reason for the rejection. It is empty if several reasons are acceptable.
 	Code string
 }
 
-// Attacks are the cases J1 to J17 against a Config, for every algorithm where that makes a difference. J18 to J20 are no
-// single tokens.
+// Attacks returns tokens that a server with [Config] must reject at the time now. An attack is repeated for every
+// algorithm if the algorithm matters. The groups are:
+//
+//   - J1: the algorithm is "none", unknown or missing
+//   - J2: a public key is used as an HMAC secret
+//   - J3: a key is used with another algorithm
+//   - J4: the token supplies its own key or key URL
+//   - J5: the key id is unknown or malicious
+//   - J6: the signature is wrong or missing
+//   - J7: the token is altered or malformed
+//   - J8: the exp claim is invalid
+//   - J9: the nbf claim is invalid
+//   - J10: the aud or iss claim is wrong
+//   - J11: the iat claim is invalid
+//   - J12: the identity is invalid
+//   - J13: the lifetime is too long
+//   - J14: the header has unsupported extensions
+//   - J15: the token is not an access token
+//   - J16: the token is too large or too deeply nested
+//   - J17: the token is encrypted or contains another token
 func Attacks(t testing.TB, now time.Time) []Attack {
 	t.Helper()
-	var all []Attack
-	add := func(name, token, code string) { all = append(all, Attack{name, token, code}) }
+	var attacks []Attack
+	add := func(name, token, code string) { attacks = append(attacks, Attack{name, token, code}) }
 	hs, rs, es := Signers()["HS256"], Signers()["RS256"], Signers()["ES256"]
-	good := object(t, Values{"sub": "alice", "aud": "natstomp", "iss": "https://issuer.example", "exp": now.Add(time.Hour).Unix()}, nil)
+	validClaims := mergeJSON(t, Values{"sub": "alice", "aud": "natstomp", "iss": "https://issuer.example", "exp": now.Add(time.Hour).Unix()}, nil)
 
 	for _, alg := range []string{"none", "None", "nOnE", "NONE", "", "hs256", "ES256K", "HS256 "} {
-		head := Base64(fmt.Sprintf(`{"alg":%q,"typ":"JWT"}`, alg))
-		add("J1 alg "+alg, head+"."+Base64(good)+".", auth.CodeMalformed)
+		header := Base64(fmt.Sprintf(`{"alg":%q,"typ":"JWT"}`, alg))
+		add("J1 alg "+alg, header+"."+Base64(validClaims)+".", auth.CodeMalformed)
 		signed := Sign(t, now, hs, nil, nil)
-		add("J1 alg "+alg+" with a signature", head+"."+Base64(good)+signed[strings.LastIndex(signed, "."):], auth.CodeMalformed)
+		add("J1 alg "+alg+" with a signature", header+"."+Base64(validClaims)+signed[strings.LastIndex(signed, "."):], auth.CodeMalformed)
 	}
-	add("J1 no alg", Raw(t, hs, `{"typ":"JWT"}`, good), auth.CodeMalformed)
-	add("J1 alg null", Raw(t, hs, `{"alg":null}`, good), auth.CodeMalformed)
-	add("J1 alg list", Raw(t, hs, `{"alg":["HS256"]}`, good), auth.CodeMalformed)
+	add("J1 no alg", SignRaw(t, hs, `{"typ":"JWT"}`, validClaims), auth.CodeMalformed)
+	add("J1 alg null", SignRaw(t, hs, `{"alg":null}`, validClaims), auth.CodeMalformed)
+	add("J1 alg list", SignRaw(t, hs, `{"alg":["HS256"]}`, validClaims), auth.CodeMalformed)
 
-	for name, key := range publicTexts(t) {
+	for name, key := range publicKeyEncodings(t) {
 		for _, alg := range []string{"HS256", "HS384", "HS512"} {
 			add("J2 "+alg+" with the public key as "+name, Sign(t, now, Signer{alg, key}, nil, nil), "")
 		}
 	}
 
-	for _, alg := range []string{"RS384", "RS512", "PS256", "PS384", "PS512"} { // The key of RS256.
+	for _, alg := range []string{"RS384", "RS512", "PS256", "PS384", "PS512"} { // All are signed with the RS256 key.
 		add("J3 "+alg+" by the key of RS256", Sign(t, now, Signer{alg, rs.Key}, nil, nil), "")
-		add("J3 "+alg+" by the key of RS256, under its name", Sign(t, now, Signer{alg, rs.Key}, Values{"kid": alg}, nil), "")
+		add("J3 "+alg+" by the key of RS256, with a matching kid", Sign(t, now, Signer{alg, rs.Key}, Values{"kid": alg}, nil), "")
 	}
 	add("J3 RS256 by the key of RS512", Sign(t, now, Signer{"RS256", Signers()["RS512"].Key}, Values{"kid": "RS512"}, nil), "")
 	add("J3 RS256 by the key of PS256", Sign(t, now, Signer{"RS256", Signers()["PS256"].Key}, nil, nil), auth.CodeSignature)
 	add("J3 HS384 by the secret of HS512", Sign(t, now, hs, Values{"alg": "HS384"}, nil), "")
 
 	for alg := range Signers() {
-		foreign := Signer{"ES256", NewEC(es.Key.(*ecdsa.PrivateKey).Curve)}
-		own, err := json.Marshal(JWK("mine", "ES256", foreign.Key))
+		attacker := Signer{"ES256", NewEC(es.Key.(*ecdsa.PrivateKey).Curve)}
+		attackerJWK, err := json.Marshal(JWK("mine", "ES256", attacker.Key))
 		if err != nil {
 			t.Fatal(err)
 		}
-		for name, head := range map[string]Values{
-			"jwk": {"jwk": json.RawMessage(own)}, "jku": {"jku": "https://127.0.0.1:1/jwks"}, "x5u": {"x5u": "https://127.0.0.1:1/c"},
+		for name, header := range map[string]Values{
+			"jwk": {"jwk": json.RawMessage(attackerJWK)}, "jku": {"jku": "https://127.0.0.1:1/jwks"}, "x5u": {"x5u": "https://127.0.0.1:1/c"},
 			"x5c": {"x5c": []string{"MIIB"}}, "jku and kid": {"jku": "https://127.0.0.1:1/jwks", "kid": alg},
 		} {
-			add("J4 "+name+" of the attacker, "+alg, Sign(t, now, foreign, head, nil), "")
+			add("J4 "+name+" of the attacker, "+alg, Sign(t, now, attacker, header, nil), "")
 		}
 	}
 
@@ -89,53 +107,53 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 		add("J6 no third part "+alg, text[:dot], auth.CodeMalformed)
 		add("J6 short signature "+alg, text[:len(text)-4], "")
 		add("J6 signature of another token "+alg, text[:dot]+other[strings.LastIndex(other, "."):], auth.CodeSignature)
-		head, _, _ := strings.Cut(text, ".")
-		add("J7 altered payload "+alg, head+"."+Base64(object(t, Values{"sub": "root", "exp": now.Add(time.Hour).Unix()}, nil))+text[dot:], auth.CodeSignature)
-		add("J7 blank behind it "+alg, text+" ", auth.CodeMalformed)
-		add("J7 line end behind it "+alg, text+"\n", auth.CodeMalformed)
+		header, _, _ := strings.Cut(text, ".")
+		add("J7 altered payload "+alg, header+"."+Base64(mergeJSON(t, Values{"sub": "root", "exp": now.Add(time.Hour).Unix()}, nil))+text[dot:], auth.CodeSignature)
+		add("J7 trailing space "+alg, text+" ", auth.CodeMalformed)
+		add("J7 trailing newline "+alg, text+"\n", auth.CodeMalformed)
 		add("J7 padded "+alg, text+"=", auth.CodeMalformed)
 	}
-	head := `{"alg":"HS256"}`
-	add("J7 sub twice", Raw(t, hs, head, `{"sub":"bob",`+good[1:]), auth.CodeMalformed)
-	add("J7 alg twice", Raw(t, hs, `{"alg":"none","alg":"HS256"}`, good), auth.CodeMalformed)
-	add("J7 something behind the claims", Raw(t, hs, head, good+`{}`), auth.CodeMalformed)
-	add("J7 claims no object", Raw(t, hs, head, `["alice"]`), auth.CodeMalformed)
-	add("J7 claims no UTF-8", Raw(t, hs, head, `{"x":"`+"\xff"+`",`+good[1:]), auth.CodeMalformed)
+	header := `{"alg":"HS256"}`
+	add("J7 sub twice", SignRaw(t, hs, header, `{"sub":"bob",`+validClaims[1:]), auth.CodeMalformed)
+	add("J7 alg twice", SignRaw(t, hs, `{"alg":"none","alg":"HS256"}`, validClaims), auth.CodeMalformed)
+	add("J7 data after the claims", SignRaw(t, hs, header, validClaims+`{}`), auth.CodeMalformed)
+	add("J7 claims not an object", SignRaw(t, hs, header, `["alice"]`), auth.CodeMalformed)
+	add("J7 claims not UTF-8", SignRaw(t, hs, header, `{"x":"`+"\xff"+`",`+validClaims[1:]), auth.CodeMalformed)
 
-	with := func(name, code string, change Values) { add(name, Sign(t, now, hs, nil, change), code) }
+	addWithClaims := func(name, code string, claims Values) { add(name, Sign(t, now, hs, nil, claims), code) }
 	unix := func(d time.Duration) int64 { return now.Add(d).Unix() }
-	with("J8 exp missing", auth.CodeClaims, Values{"exp": nil})
-	with("J8 exp past", auth.CodeExpired, Values{"exp": unix(-31 * time.Second)})
-	with("J8 exp text", auth.CodeClaims, Values{"exp": fmt.Sprint(unix(time.Hour))})
-	with("J8 exp 1e300", auth.CodeClaims, Values{"exp": 1e300})
-	with("J8 exp negative", auth.CodeClaims, Values{"exp": -1})
-	with("J8 exp null", auth.CodeClaims, Values{"exp": json.RawMessage("null")})
-	with("J8 exp 0", auth.CodeClaims, Values{"exp": 0})
-	with("J9 nbf in the future", auth.CodeEarly, Values{"nbf": unix(31 * time.Second)})
-	with("J9 nbf text", auth.CodeClaims, Values{"nbf": "0"})
-	with("J9 nbf 1e300", auth.CodeClaims, Values{"nbf": 1e300})
+	addWithClaims("J8 exp missing", auth.CodeClaims, Values{"exp": nil})
+	addWithClaims("J8 exp past", auth.CodeExpired, Values{"exp": unix(-31 * time.Second)})
+	addWithClaims("J8 exp text", auth.CodeClaims, Values{"exp": fmt.Sprint(unix(time.Hour))})
+	addWithClaims("J8 exp 1e300", auth.CodeClaims, Values{"exp": 1e300})
+	addWithClaims("J8 exp negative", auth.CodeClaims, Values{"exp": -1})
+	addWithClaims("J8 exp null", auth.CodeClaims, Values{"exp": json.RawMessage("null")})
+	addWithClaims("J8 exp 0", auth.CodeClaims, Values{"exp": 0})
+	addWithClaims("J9 nbf in the future", auth.CodeEarly, Values{"nbf": unix(31 * time.Second)})
+	addWithClaims("J9 nbf text", auth.CodeClaims, Values{"nbf": "0"})
+	addWithClaims("J9 nbf 1e300", auth.CodeClaims, Values{"nbf": 1e300})
 	for name, aud := range map[string]any{
 		"missing": nil, "wrong": "other", "empty": "", "empty list": []string{}, "list without ours": []string{"a", "b"},
 		"a prefix": "natstom", "in capitals": "NATSTOMP", "a number": 7,
 	} {
-		with("J10 aud "+name, auth.CodeClaims, Values{"aud": aud})
+		addWithClaims("J10 aud "+name, auth.CodeClaims, Values{"aud": aud})
 	}
 	for name, iss := range map[string]any{"missing": nil, "wrong": "https://evil.example", "with a slash": "https://issuer.example/", "a list": []string{"https://issuer.example"}} {
-		with("J10 iss "+name, auth.CodeClaims, Values{"iss": iss})
+		addWithClaims("J10 iss "+name, auth.CodeClaims, Values{"iss": iss})
 	}
-	with("J11 iat in the future", auth.CodeEarly, Values{"iat": unix(31 * time.Second)})
-	with("J11 iat text", auth.CodeClaims, Values{"iat": "now"})
+	addWithClaims("J11 iat in the future", auth.CodeEarly, Values{"iat": unix(31 * time.Second)})
+	addWithClaims("J11 iat text", auth.CodeClaims, Values{"iat": "now"})
 	for name, sub := range map[string]any{
 		"missing": nil, "empty": "", "a number": 1, "a list": []string{"alice"}, "LF": "a\nb", "CR": "a\rb", "NUL": "a\x00b",
 		"DEL": "a\x7fb", "C1": "a\u0085b", "tab": "\t", "role": "role:admin", "star": "*", "greater": ">", "long": strings.Repeat("a", 10<<10),
-		"257 octets": strings.Repeat("a", 257), "replaced": "a\ufffdb",
+		"257 bytes": strings.Repeat("a", 257), "replaced": "a\ufffdb",
 	} {
-		with("J12 sub "+name, auth.CodeIdentity, Values{"sub": sub})
+		addWithClaims("J12 sub "+name, auth.CodeIdentity, Values{"sub": sub})
 	}
-	add("J12 half a surrogate", Raw(t, hs, head, strings.Replace(good, `"alice"`, `"a\ud800"`, 1)), auth.CodeIdentity)
-	with("J12 bad ClientID beside a good sub", auth.CodeIdentity, Values{"ClientID": ""})
-	with("J12 bad client_id beside a good sub", auth.CodeIdentity, Values{"client_id": 7})
-	with("J13 exp too far", auth.CodeClaims, Values{"exp": unix(24*time.Hour + 31*time.Second)})
+	add("J12 half a surrogate", SignRaw(t, hs, header, strings.Replace(validClaims, `"alice"`, `"a\ud800"`, 1)), auth.CodeIdentity)
+	addWithClaims("J12 bad ClientID beside a good sub", auth.CodeIdentity, Values{"ClientID": ""})
+	addWithClaims("J12 bad client_id beside a good sub", auth.CodeIdentity, Values{"client_id": 7})
+	addWithClaims("J13 exp too far", auth.CodeClaims, Values{"exp": unix(24*time.Hour + 31*time.Second)})
 	add("J14 crit", Sign(t, now, hs, Values{"crit": []string{"x"}, "x": 1}, nil), auth.CodeMalformed)
 	add("J14 crit empty", Sign(t, now, hs, Values{"crit": []string{}}, nil), auth.CodeMalformed)
 	add("J14 b64", Sign(t, now, hs, Values{"crit": []string{"b64"}, "b64": false}, nil), auth.CodeMalformed)
@@ -143,43 +161,43 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 	for _, typ := range []string{"logout+jwt", "dpop+jwt", "JWE", "application/secevent+jwt"} {
 		add("J15 typ "+typ, Sign(t, now, hs, Values{"typ": typ}, nil), auth.CodeMalformed)
 	}
-	with("J15 refresh token", auth.CodeIdentity, Values{"typ": "Refresh"})
-	with("J15 refresh token", auth.CodeIdentity, Values{"token_use": "refresh"})
-	with("J16 17 KiB", auth.CodeMalformed, Values{"x": strings.Repeat("x", 13<<10)})
+	addWithClaims("J15 refresh token", auth.CodeIdentity, Values{"typ": "Refresh"})
+	addWithClaims("J15 refresh token", auth.CodeIdentity, Values{"token_use": "refresh"})
+	addWithClaims("J16 17 KiB", auth.CodeMalformed, Values{"x": strings.Repeat("x", 13<<10)})
 	add("J16 dots", strings.Repeat(".", 1<<20), auth.CodeMalformed)
 	add("J16 few dots", strings.Repeat(".", 1<<10), auth.CodeMalformed)
-	add("J16 deep", Raw(t, hs, head, `{"x":`+strings.Repeat("[", 5_000)+strings.Repeat("]", 5_000)+`,"alg":"x"}`), "")
-	add("J16 deep and open", Raw(t, hs, head, strings.Repeat(`{"x":`, 2_000)), auth.CodeMalformed)
+	add("J16 deep", SignRaw(t, hs, header, `{"x":`+strings.Repeat("[", 5_000)+strings.Repeat("]", 5_000)+`,"alg":"x"}`), "")
+	add("J16 deep and open", SignRaw(t, hs, header, strings.Repeat(`{"x":`, 2_000)), auth.CodeMalformed)
 	add("J17 five parts", "a.b.c.d.e", auth.CodeMalformed)
 	add("J17 cty", Sign(t, now, hs, Values{"cty": "JWT"}, nil), auth.CodeMalformed)
 	add("J17 enc", Sign(t, now, hs, Values{"enc": "A128GCM"}, nil), auth.CodeMalformed)
-	add("J17 a token in a token", Raw(t, hs, head, Sign(t, now, hs, nil, nil)), auth.CodeMalformed)
-	return all
+	add("J17 a token in a token", SignRaw(t, hs, header, Sign(t, now, hs, nil, nil)), auth.CodeMalformed)
+	return attacks
 }
 
-// publicTexts are the texts of public keys that an attacker may try as an HMAC secret.
-func publicTexts(t testing.TB) map[string][]byte {
+// publicKeyEncodings returns public keys in all encodings that an attacker might try as an HMAC secret.
+func publicKeyEncodings(t testing.TB) map[string][]byte {
 	t.Helper()
-	all := make(map[string][]byte)
+	encodings := make(map[string][]byte)
 	for _, alg := range []string{"RS256", "PS256", "ES256", "EdDSA", "RS384"} {
 		s := Signers()[alg]
 		text := PublicPEM(t, s.Public())
-		all[alg+" PEM"] = text
-		all[alg+" PEM without line end"] = bytes.TrimSpace(text)
+		encodings[alg+" PEM"] = text
+		encodings[alg+" PEM without line end"] = bytes.TrimSpace(text)
 		der, err := x509.MarshalPKIXPublicKey(s.Public())
 		if err != nil {
 			t.Fatal(err)
 		}
-		all[alg+" DER"] = der
-		web, err := json.Marshal(JWK(alg, alg, s.Key))
+		encodings[alg+" DER"] = der
+		jwk, err := json.Marshal(JWK(alg, alg, s.Key))
 		if err != nil {
 			t.Fatal(err)
 		}
-		all[alg+" JWK"] = web
+		encodings[alg+" JWK"] = jwk
 		if k, ok := s.Key.(*rsa.PrivateKey); ok {
-			all[alg+" PKCS 1"] = x509.MarshalPKCS1PublicKey(&k.PublicKey)
-			all[alg+" modulus"] = k.N.Bytes()
+			encodings[alg+" PKCS 1"] = x509.MarshalPKCS1PublicKey(&k.PublicKey)
+			encodings[alg+" modulus"] = k.N.Bytes()
 		}
 	}
-	return all
+	return encodings
 }

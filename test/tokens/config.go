@@ -9,12 +9,13 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 )
 
-// Config accepts tokens of every algorithm; its files are in a directory of the test. The keys of HS256, RS256, PS256,
-// ES256, ES384, ES512 and EdDSA are files without names, the others a key set with their algorithms as names.
+// Config returns a configuration that accepts the tokens of all [Signers]. The keys for RS256, PS256, ES256, ES384,
+// ES512 and EdDSA are PEM files without a key id, and HS256 uses [Secret]. The other keys are in a JWKS file, with the
+// algorithm's name as key id. The files are written to a temporary directory of the test.
 func Config(t testing.TB) auth.Config {
 	t.Helper()
 	dir := t.TempDir()
-	put := func(name string, text []byte) string {
+	writeFile := func(name string, text []byte) string {
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, text, 0o600); err != nil {
 			t.Fatal(err)
@@ -23,9 +24,9 @@ func Config(t testing.TB) auth.Config {
 	}
 	var files []string
 	for _, alg := range []string{"RS256", "ES256", "ES384", "ES512", "EdDSA"} {
-		files = append(files, put(alg+".pem", PublicPEM(t, Signers()[alg].Public())))
+		files = append(files, writeFile(alg+".pem", PublicPEM(t, Signers()[alg].Public())))
 	}
-	files = append(files, "PS256:"+put("PS256.pem", PublicPEM(t, Signers()["PS256"].Public())))
+	files = append(files, "PS256:"+writeFile("PS256.pem", PublicPEM(t, Signers()["PS256"].Public())))
 	var keys []map[string]any
 	for _, alg := range []string{"HS384", "HS512", "RS384", "RS512", "PS384", "PS512"} {
 		keys = append(keys, JWK(alg, alg, Signers()[alg].Key))
@@ -33,7 +34,7 @@ func Config(t testing.TB) auth.Config {
 	return auth.Config{Mode: auth.ModeJWT, JWT: auth.JWT{
 		HMACSecret:       func() string { return Secret },
 		PublicKeyFiles:   files,
-		JWKS:             put("jwks.json", Set(t, keys...)),
+		JWKS:             writeFile("jwks.json", Set(t, keys...)),
 		Issuer:           Issuer,
 		Audience:         Audience,
 		Leeway:           30 * time.Second,
@@ -43,7 +44,7 @@ func Config(t testing.TB) auth.Config {
 	}}
 }
 
-// Issuer and Audience are those of Config and of what Sign makes.
+// Issuer and Audience are the iss and aud claims that [Config] requires and [Sign] sets.
 const (
 	Issuer   = "https://issuer.example"
 	Audience = "natstomp"

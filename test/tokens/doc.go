@@ -1,2 +1,3 @@
-// Package tokens makes JSON Web Tokens for tests: good ones of every algorithm, and those that must be refused.
+// Package tokens creates JSON Web Tokens for tests: valid tokens for every supported algorithm, and invalid tokens that
+// the server must reject.
 package tokens

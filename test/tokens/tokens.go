@@ -19,43 +19,44 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 )
 
-// Secret is the HMAC secret of a Config.
+// Secret is the HMAC secret that [Config] accepts.
 const Secret = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
 
 // Signer is a private key and its algorithm.
 type Signer struct {
 	Algorithm string
-	Key       any // a crypto.Signer, or the octets of a secret
+	Key       any // Key is a crypto.Signer, or the []byte of an HMAC secret.
 }
 
-// Public is the public half.
+// Public returns the public key. It panics for an HMAC signer.
 func (s Signer) Public() crypto.PublicKey { return s.Key.(crypto.Signer).Public() }
 
-// Signers are one key for each algorithm. RS and PS keys are all different.
+// Signers returns a signer for each supported algorithm, by algorithm name. The keys are generated on the first call.
+// Each RSA algorithm has its own key.
 var Signers = sync.OnceValue(func() map[string]Signer {
-	all := make(map[string]Signer)
+	signers := make(map[string]Signer)
 	for _, alg := range []string{"HS256", "HS384", "HS512"} {
-		all[alg] = Signer{alg, []byte(Secret)}
+		signers[alg] = Signer{alg, []byte(Secret)}
 	}
 	for _, alg := range []string{"RS256", "RS384", "RS512", "PS256", "PS384", "PS512"} {
 		key, err := rsa.GenerateKey(rand.Reader, 2048)
 		if err != nil {
 			panic(err)
 		}
-		all[alg] = Signer{alg, key}
+		signers[alg] = Signer{alg, key}
 	}
 	for alg, curve := range map[string]elliptic.Curve{"ES256": elliptic.P256(), "ES384": elliptic.P384(), "ES512": elliptic.P521()} {
-		all[alg] = Signer{alg, NewEC(curve)}
+		signers[alg] = Signer{alg, NewEC(curve)}
 	}
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		panic(err)
 	}
-	all["EdDSA"] = Signer{"EdDSA", key}
-	return all
+	signers["EdDSA"] = Signer{"EdDSA", key}
+	return signers
 })
 
-// NewEC makes a key.
+// NewECKey generates an ECDSA key on the given curve.
 func NewEC(curve elliptic.Curve) *ecdsa.PrivateKey {
 	key, err := ecdsa.GenerateKey(curve, rand.Reader)
 	if err != nil {
@@ -64,7 +65,7 @@ func NewEC(curve elliptic.Curve) *ecdsa.PrivateKey {
 	return key
 }
 
-// PublicPEM is the public half of a key.
+// PublicPEM encodes a public key as PEM.
 func PublicPEM(t testing.TB, key crypto.PublicKey) []byte {
 	t.Helper()
 	der, err := x509.MarshalPKIXPublicKey(key)
@@ -74,41 +75,41 @@ func PublicPEM(t testing.TB, key crypto.PublicKey) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})
 }
 
-// JWK is the public half of a key as JSON Web Key.
+// JWK returns the public part of a private key, or an HMAC secret, as a JSON Web Key. An empty kid or alg is omitted.
 func JWK(kid, alg string, key any) map[string]any {
 	b64 := base64.RawURLEncoding.EncodeToString
-	all := map[string]any{"use": "sig"}
+	jwk := map[string]any{"use": "sig"}
 	if kid != "" {
-		all["kid"] = kid
+		jwk["kid"] = kid
 	}
 	if alg != "" {
-		all["alg"] = alg
+		jwk["alg"] = alg
 	}
-	set := func(more map[string]any) map[string]any {
-		for name, value := range more {
-			all[name] = value
+	withMembers := func(members map[string]any) map[string]any {
+		for name, value := range members {
+			jwk[name] = value
 		}
-		return all
+		return jwk
 	}
 	switch k := key.(type) {
 	case *rsa.PrivateKey:
-		return set(map[string]any{"kty": "RSA", "n": b64(k.N.Bytes()), "e": b64(big.NewInt(int64(k.E)).Bytes())})
+		return withMembers(map[string]any{"kty": "RSA", "n": b64(k.N.Bytes()), "e": b64(big.NewInt(int64(k.E)).Bytes())})
 	case *ecdsa.PrivateKey:
 		point, err := k.PublicKey.Bytes()
 		if err != nil {
 			panic(err)
 		}
 		half := (len(point) - 1) / 2
-		return set(map[string]any{"kty": "EC", "crv": k.Params().Name, "x": b64(point[1 : 1+half]), "y": b64(point[1+half:])})
+		return withMembers(map[string]any{"kty": "EC", "crv": k.Params().Name, "x": b64(point[1 : 1+half]), "y": b64(point[1+half:])})
 	case ed25519.PrivateKey:
-		return set(map[string]any{"kty": "OKP", "crv": "Ed25519", "x": b64(k.Public().(ed25519.PublicKey))})
+		return withMembers(map[string]any{"kty": "OKP", "crv": "Ed25519", "x": b64(k.Public().(ed25519.PublicKey))})
 	case []byte:
-		return set(map[string]any{"kty": "oct", "k": b64(k)})
+		return withMembers(map[string]any{"kty": "oct", "k": b64(k)})
 	}
-	panic("no such key")
+	panic("unsupported key type")
 }
 
-// Set is a JSON Web Key Set.
+// KeySet encodes keys as a JSON Web Key Set.
 func Set(t testing.TB, keys ...map[string]any) []byte {
 	t.Helper()
 	text, err := json.Marshal(map[string]any{"keys": keys})
@@ -118,8 +119,8 @@ func Set(t testing.TB, keys ...map[string]any) []byte {
 	return text
 }
 
-// Raw signs texts as they are.
-func Raw(t testing.TB, s Signer, header, payload string) string {
+// SignRaw returns a signed token with exactly the given header and payload, which need not be valid JSON.
+func SignRaw(t testing.TB, s Signer, header, payload string) string {
 	t.Helper()
 	text := Base64(header) + "." + Base64(payload)
 	signature, err := jwt.GetSigningMethod(s.Algorithm).Sign(text, s.Key)
@@ -129,31 +130,33 @@ func Raw(t testing.TB, s Signer, header, payload string) string {
 	return text + "." + Base64(string(signature))
 }
 
-// Base64 encodes a part of a token.
+// Base64 encodes one part of a token as unpadded base64url.
 func Base64(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
 
-// Values are members of an object; nil takes one away.
+// Values holds members of a token's header or claims. In [Sign], a nil value removes the member.
 type Values map[string]any
 
-func object(t testing.TB, all, changes Values) string {
+// mergeJSON applies changes to defaults and returns the result as a JSON object.
+func mergeJSON(t testing.TB, defaults, changes Values) string {
 	t.Helper()
 	for name, value := range changes {
-		all[name] = value
+		defaults[name] = value
 		if value == nil {
-			delete(all, name)
+			delete(defaults, name)
 		}
 	}
-	text, err := json.Marshal(all)
+	text, err := json.Marshal(defaults)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return string(text)
 }
 
-// Sign signs a good token of alice for an hour, with changes of its header and its claims.
+// Sign returns a token for the user alice that expires an hour after now. The values in header and payload override the
+// default header members and claims.
 func Sign(t testing.TB, now time.Time, s Signer, header, payload Values) string {
 	t.Helper()
-	return Raw(t, s,
-		object(t, Values{"alg": s.Algorithm, "typ": "JWT"}, header),
-		object(t, Values{"sub": "alice", "aud": Audience, "iss": Issuer, "exp": now.Add(time.Hour).Unix()}, payload))
+	return SignRaw(t, s,
+		mergeJSON(t, Values{"alg": s.Algorithm, "typ": "JWT"}, header),
+		mergeJSON(t, Values{"sub": "alice", "aud": Audience, "iss": Issuer, "exp": now.Add(time.Hour).Unix()}, payload))
 }

@@ -11,18 +11,19 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestAbsentServer: operators are told which server of a cluster was killed, though clients notice nothing.
+// TestAbsentServer checks that the status command names a killed server of the NATS cluster, even if clients are not
+// affected.
 func TestAbsentServer(t *testing.T) {
 	t.Parallel()
-	nodes := natsCluster(t)
-	srv := testserver.Start(t, "--nats-url", urls(nodes))
+	nodes := startNATSCluster(t)
+	srv := testserver.Start(t, "--nats-url", joinURLs(nodes))
 	rig.Connect(t, srv.TCPAddr).SendFrameWithReceipt(rig.Send("/queue/absent", "x"))
 	poll.True(t, "no server is absent", func() bool {
 		return strings.Contains(rig.HTTPGet(t, "http://"+srv.AdminAddr+"/api/v1/queues"), `"absent_servers":[]`)
 	})
-	_, js := native(t, urls(nodes))
-	home, leads := homeOf(t, nodes, srv), leader(t, js, nodes, rig.QueueStream("absent"))
-	victim := nodes[slices.IndexFunc(nodes, func(n *natsServer) bool { return n != home && n != leads })]
+	_, js := connectNative(t, joinURLs(nodes))
+	connectedServer, leader := connectedNATSServer(t, nodes, srv), streamLeader(t, js, nodes, rig.QueueStream("absent"))
+	victim := nodes[slices.IndexFunc(nodes, func(n *natsServer) bool { return n != connectedServer && n != leader })]
 	victim.kill()
 	poll.Until(t, func() error {
 		out, err := srv.Command("status", "--listeners-admin-address", srv.AdminAddr)

@@ -20,33 +20,34 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-const notAvailable = "NATS is not available, try again later"
+const unavailableMessage = "NATS is not available, try again later"
 
-// TestStartBeforeNATS starts natstomp while NATS is down: it answers CONNECT with an ERROR and heals by itself (FR-162).
+// TestStartBeforeNATS starts natstomp while NATS is down. It checks that CONNECT gets an ERROR, and that natstomp
+// becomes ready by itself once NATS is up.
 func TestStartBeforeNATS(t *testing.T) {
 	t.Parallel()
-	n := newNATS(t, "late", rig.FreePorts(t, 1)[0], "")
+	n := newNATSServer(t, "late", rig.FreePorts(t, 1)[0], "")
 	srv := testserver.StartEarly(t, "--nats-url", n.url(), "--queues-declare", "/queue/declared")
 	if !strings.Contains(srv.Log(), "not ready, trying on:") {
-		t.Errorf("the start block does not say that it is not ready:\n%s", srv.Log())
+		t.Errorf("the startup banner does not say that the server is not ready:\n%s", srv.Log())
 	}
-	refused(t, srv)
+	expectConnectRefused(t, srv)
 	n.start(t)
 	if err := srv.WaitReady(poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := durability(t, srv), "nats;r=1"; got != want {
+	if got, want := announcedDurability(t, srv), "nats;r=1"; got != want {
 		t.Errorf("durability: got %q, want %q", got, want)
 	}
 	rig.Connect(t, srv.TCPAddr).SendFrameWithReceipt(rig.Send("/queue/late", "x"))
-	_, js := native(t, n.url())
+	_, js := connectNative(t, n.url())
 	if _, err := js.Stream(t.Context(), rig.QueueStream("declared")); err != nil {
 		t.Errorf("the declared queue: %v", err)
 	}
 }
 
-// refused expects the ERROR to CONNECT while NATS is away.
-func refused(t *testing.T, srv *testserver.Server) {
+// expectConnectRefused checks that CONNECT and the readiness check both report that NATS is unavailable.
+func expectConnectRefused(t *testing.T, srv *testserver.Server) {
 	t.Helper()
 	conn, err := stompclient.Dial(srv.TCPAddr)
 	if err != nil {
@@ -54,8 +55,8 @@ func refused(t *testing.T, srv *testserver.Server) {
 	}
 	c := rig.NewClient(t, conn)
 	c.SendCommand("CONNECT", "accept-version", "1.2")
-	if got := c.ReadAny(); got.Command != "ERROR" || got.Get("message") != notAvailable {
-		t.Errorf("got %s, want ERROR %s", got, notAvailable)
+	if got := c.ReadAny(); got.Command != "ERROR" || got.Get("message") != unavailableMessage {
+		t.Errorf("got %s, want ERROR %s", got, unavailableMessage)
 	}
 	text, err := srv.Readiness()
 	if err != nil || !strings.HasPrefix(text, "not ready: NATS is not available") {
@@ -63,8 +64,8 @@ func refused(t *testing.T, srv *testserver.Server) {
 	}
 }
 
-// away waits until natstomp has noticed that NATS is away.
-func away(t *testing.T, srv *testserver.Server) {
+// waitUntilNotReady waits until natstomp has noticed that NATS is unavailable.
+func waitUntilNotReady(t *testing.T, srv *testserver.Server) {
 	t.Helper()
 	poll.Until(t, func() error {
 		text, err := srv.Readiness()
@@ -75,11 +76,11 @@ func away(t *testing.T, srv *testserver.Server) {
 	})
 }
 
-// TestSessionOverAnOutage does with an open session, while NATS is away, all that must wait for it, and what may be
-// dropped; nothing closes the session (FR-149).
+// TestSessionOverAnOutage checks that a session survives a NATS outage. Frames sent during the outage take effect
+// afterwards, in order. Only topic messages without a receipt are dropped.
 func TestSessionOverAnOutage(t *testing.T) {
 	t.Parallel()
-	n := single(t, "")
+	n := startSingleNATS(t, "")
 	srv := testserver.Start(t, "--nats-url", n.url())
 	c, sub := rig.Connect(t, srv.TCPAddr), rig.Connect(t, srv.TCPAddr)
 	sub.SendFrameWithReceipt(rig.Subscribe("s", "/topic/out"))
@@ -93,17 +94,17 @@ func TestSessionOverAnOutage(t *testing.T) {
 		acks = append(acks, c.ReadAny().Get("ack"))
 	}
 	n.stop()
-	away(t, srv)
-	refused(t, srv)
+	waitUntilNotReady(t, srv)
+	expectConnectRefused(t, srv)
 	for _, f := range []stompclient.Frame{
 		rig.Send("/topic/out", "dropped"),
 		rig.Send("/topic/out", "waits 1", "receipt", "t1"),
 		rig.Send("/topic/out", "dropped too"),
 		rig.Send("/queue/out", "stored 1", "receipt", "q1"),
 		rig.Send("/topic/out", "waits 2", "receipt", "t2"),
-		stompclient.New("ACK", "id", acks[0]),                  // Kept.
-		stompclient.New("ACK", "id", acks[1], "receipt", "a1"), // Confirmed later.
-		stompclient.New("NACK", "id", acks[2], "x-delay", "0"), // Kept.
+		stompclient.New("ACK", "id", acks[0]),                  // buffered until NATS is back
+		stompclient.New("ACK", "id", acks[1], "receipt", "a1"), // confirmed when NATS is back
+		stompclient.New("NACK", "id", acks[2], "x-delay", "0"), // buffered until NATS is back
 		rig.Subscribe("late", "/topic/out2", "receipt", "s1"),
 		rig.Subscribe("queue", "/queue/out", "receipt", "s2"),
 		stompclient.New("BEGIN", "transaction", "tx"),
@@ -114,9 +115,10 @@ func TestSessionOverAnOutage(t *testing.T) {
 	} {
 		c.SendFrame(f)
 	}
-	poll.True(t, "the frames up to t2 are read", func() bool { // What is read when NATS is back is not dropped.
-		waiting, err := strconv.Atoi(rig.Metric(t, srv.AdminAddr, "natstomp_pending_receipts"))
-		return err == nil && waiting >= 3
+	// Wait until natstomp has read the messages that it should drop. It would not drop them once NATS is back.
+	poll.True(t, "the frames up to t2 are read", func() bool {
+		pending, err := strconv.Atoi(rig.Metric(t, srv.AdminAddr, "natstomp_pending_receipts"))
+		return err == nil && pending >= 3
 	})
 	n.start(t)
 	var receipts []string
@@ -127,8 +129,8 @@ func TestSessionOverAnOutage(t *testing.T) {
 			receipts = append(receipts, f.Get("receipt-id"))
 		case "MESSAGE":
 			bodies[f.Get("subscription")] = append(bodies[f.Get("subscription")], string(f.Body))
-			// It may have been delivered before, as far as a server of one replica can tell.
-			if before := string(f.Body) == "3" || string(f.Body) == "stored 0"; before && f.Get("redelivered") != "true" {
+			// After the restart of a stream with one replica, natstomp must assume that older messages were delivered.
+			if sentBeforeOutage := string(f.Body) == "3" || string(f.Body) == "stored 0"; sentBeforeOutage && f.Get("redelivered") != "true" {
 				t.Errorf("got %s, want redelivered:true", f)
 			}
 		default:
@@ -142,19 +144,20 @@ func TestSessionOverAnOutage(t *testing.T) {
 		t.Errorf("queue: got %q, want %q", got, want)
 	}
 	if got, want := bodies["held"], []string{"3"}; !slices.Equal(got, want) {
-		t.Errorf("given back: got %q, want %q", got, want)
+		t.Errorf("requeued: got %q, want %q", got, want)
 	}
 	for _, want := range []string{"waits 1", "waits 2", "waits 3"} {
 		if got := sub.ReadAny(); string(got.Body) != want {
 			t.Errorf("topic: got %s, want %q", got, want)
 		}
 	}
-	_, js := native(t, n.url())
-	poll.Until(t, func() error { return messages(t, js, "held", 1) }) // The first two are acknowledged, the third is held.
+	_, js := connectNative(t, n.url())
+	// The first two messages are acked, and the third is still unacked.
+	poll.Until(t, func() error { return checkMessageCount(t, js, "held", 1) })
 }
 
-// messages says whether a queue's stream holds so many messages.
-func messages(t *testing.T, js jetstream.JetStream, channel string, want uint64) error {
+// checkMessageCount returns an error unless the stream of the queue holds exactly want messages.
+func checkMessageCount(t *testing.T, js jetstream.JetStream, channel string, want uint64) error {
 	t.Helper()
 	s, err := js.Stream(t.Context(), rig.QueueStream(channel))
 	if err == nil && s.CachedInfo().State.Msgs != want {
@@ -163,16 +166,16 @@ func messages(t *testing.T, js jetstream.JetStream, channel string, want uint64)
 	return err
 }
 
-// TestPublishTimeout expects an ERROR with the receipt when NATS stays away for too long, and heart-beats until then
-// (FR-149).
+// TestPublishTimeout checks that a SEND gets an ERROR with its receipt ID when NATS is unavailable for longer than
+// nats.publish_timeout, and that heart-beats continue until then.
 func TestPublishTimeout(t *testing.T) {
 	t.Parallel()
-	n := single(t, "")
+	n := startSingleNATS(t, "")
 	srv := testserver.Start(t, "--nats-url", n.url(), "--nats-publish-timeout", "5s", "--limits-heartbeat", "100ms")
 	queue, topic := rig.Connect(t, srv.TCPAddr, "heart-beat", "0,100"), rig.Connect(t, srv.TCPAddr, "heart-beat", "0,100")
 	queue.SendFrameWithReceipt(rig.Send("/queue/late", "x"))
 	n.stop()
-	away(t, srv)
+	waitUntilNotReady(t, srv)
 	for c, f := range map[*rig.Client]stompclient.Frame{
 		queue: rig.Send("/queue/late", "y", "receipt", "late"),
 		topic: rig.Send("/topic/late", "y", "receipt", "late"),
@@ -192,21 +195,22 @@ func TestPublishTimeout(t *testing.T) {
 	}
 }
 
-// TestStopWithoutNATS stops natstomp while NATS is away and frames wait: it must not wait for them (testserver fails the test if
-// it does not end in time with 0), and their clients are just closed, so that they send them again elsewhere.
+// TestStopWithoutNATS stops natstomp while frames are waiting for an unavailable NATS server. It checks that natstomp
+// exits cleanly and in time, and that it closes the clients without an ERROR, so that they resend the frames to another
+// node.
 func TestStopWithoutNATS(t *testing.T) {
 	t.Parallel()
 	for name, hang := range map[string]bool{"down": false, "silent": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n := single(t, "")
+			n := startSingleNATS(t, "")
 			p := faultproxy.Start(t, "127.0.0.1:"+strconv.Itoa(n.port))
 			srv := testserver.Start(t, "--nats-url", p.URL())
 			c := rig.Connect(t, srv.TCPAddr)
 			c.SendFrameWithReceipt(rig.Send("/queue/stop", "x"))
 			c.SendFrame(rig.Subscribe("s", "/queue/stop", "ack", "client"))
 			c.ReadAny()
-			waiting := map[*rig.Client]stompclient.Frame{c: rig.Send("/queue/stop", "y", "receipt", "never")}
+			pendingFrames := map[*rig.Client]stompclient.Frame{c: rig.Send("/queue/stop", "y", "receipt", "never")}
 			for _, f := range []stompclient.Frame{
 				rig.Send("/queue/new", "y", "receipt", "never"),
 				rig.Send("/topic-store/a", "y", "receipt", "never"),
@@ -214,26 +218,26 @@ func TestStopWithoutNATS(t *testing.T) {
 				rig.Frame("SUBSCRIBE", "id", "1", "destination", "/topic-store/a", "durable", "true", "receipt", "never"),
 				rig.Frame("UNSUBSCRIBE", "id", "1", "durable", "true", "receipt", "never"),
 			} {
-				waiting[rig.Connect(t, srv.TCPAddr)] = f
+				pendingFrames[rig.Connect(t, srv.TCPAddr)] = f
 			}
 			if hang {
 				p.Pause()
 			} else {
 				n.stop()
-				away(t, srv)
+				waitUntilNotReady(t, srv)
 			}
-			for c, f := range waiting {
+			for c, f := range pendingFrames {
 				c.SendFrame(f)
 			}
-			poll.True(t, "the frames", func() bool {
-				return rig.Metric(t, srv.AdminAddr, "natstomp_pending_receipts") == strconv.Itoa(len(waiting))
+			poll.True(t, "all frames are pending", func() bool {
+				return rig.Metric(t, srv.AdminAddr, "natstomp_pending_receipts") == strconv.Itoa(len(pendingFrames))
 			})
 			start := time.Now()
 			if err := srv.Stop(); err != nil {
 				t.Error(err)
 			}
 			t.Logf("stopped in %v", time.Since(start))
-			for c, f := range waiting {
+			for c, f := range pendingFrames {
 				if err := c.ExpectClose(poll.Timeout); err != nil {
 					t.Errorf("after %s: %v", f, err)
 				}
@@ -242,20 +246,21 @@ func TestStopWithoutNATS(t *testing.T) {
 	}
 }
 
-// TestDeletedStream deletes the stream of a queue that two natstomp use: it is made anew, they say so, and go on.
+// TestDeletedStream deletes the stream of a queue that two nodes use. It checks that the stream is recreated, that the
+// loss is counted, and that both nodes keep working.
 func TestDeletedStream(t *testing.T) {
 	t.Parallel()
-	n := single(t, "")
+	n := startSingleNATS(t, "")
 	a, b := testserver.Start(t, "--nats-url", n.url()), testserver.Start(t, "--nats-url", n.url())
-	_, js := native(t, n.url())
-	ca, reader := rig.Connect(t, a.TCPAddr), rig.Connect(t, b.TCPAddr)
-	ca.SendFrameWithReceipt(rig.Send("/queue/deleted/q", "x"))
+	_, js := connectNative(t, n.url())
+	publisher, reader := rig.Connect(t, a.TCPAddr), rig.Connect(t, b.TCPAddr)
+	publisher.SendFrameWithReceipt(rig.Send("/queue/deleted/q", "x"))
 	reader.SendFrame(rig.Subscribe("s", "/queue/deleted/q"))
 	reader.ReadAny()
 	if err := js.DeleteStream(t.Context(), rig.QueueStream("deleted.q")); err != nil {
 		t.Fatal(err)
 	}
-	ca.SendFrameWithReceipt(rig.Send("/queue/deleted/q", "y"))
+	publisher.SendFrameWithReceipt(rig.Send("/queue/deleted/q", "y"))
 	if f := reader.ReadAny(); string(f.Body) != "y" {
 		t.Errorf("got %s, want y", f)
 	}
@@ -269,21 +274,21 @@ func TestDeletedStream(t *testing.T) {
 	}
 }
 
-// TestLostStore has NATS come back without its store, or with an old one: clients go on, and natstomp says that messages are
-// lost (reliability goal Q10).
+// TestLostStore restarts NATS with an empty or an outdated store. It checks that clients can continue and that natstomp
+// reports the loss.
 func TestLostStore(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"empty", "old"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n := single(t, "")
+			n := startSingleNATS(t, "")
 			srv := testserver.Start(t, "--nats-url", n.url())
 			c := rig.Connect(t, srv.TCPAddr)
-			store, old := filepath.Join(n.dir, "store"), filepath.Join(n.dir, "old")
+			store, backup := filepath.Join(n.dir, "store"), filepath.Join(n.dir, "old")
 			c.SendFrameWithReceipt(rig.Send("/queue/lost", "1"))
 			if name == "old" {
 				n.stop()
-				if err := os.CopyFS(old, os.DirFS(store)); err != nil {
+				if err := os.CopyFS(backup, os.DirFS(store)); err != nil {
 					t.Fatal(err)
 				}
 				n.start(t)
@@ -294,13 +299,13 @@ func TestLostStore(t *testing.T) {
 				t.Fatal(err)
 			}
 			if name == "old" {
-				if err := os.Rename(old, store); err != nil {
+				if err := os.Rename(backup, store); err != nil {
 					t.Fatal(err)
 				}
 			}
 			n.start(t)
 			c.SendFrameWithReceipt(rig.Send("/queue/lost", "3"))
-			poll.True(t, "the loss", func() bool { return rig.Metric(t, srv.AdminAddr, "natstomp_lost_streams_total") == "1" })
+			poll.True(t, "the lost stream is counted", func() bool { return rig.Metric(t, srv.AdminAddr, "natstomp_lost_streams_total") == "1" })
 		})
 	}
 }

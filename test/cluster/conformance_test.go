@@ -17,25 +17,26 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// groups are the conformance scripts that reach NATS.
-var groups = []string{"rpc", "reply", "responder", "temp", "store", "durable", "ack", "nack", "destination", "headers", "native", "queue", "receipt", "return", "subscribe", "topic", "topic-durable", "stored", "transaction", "unsubscribe", "autodelete", "browse", "dedup", "delay", "expiry", "foreign", "settings", "error", "escape"}
+// scriptGroups are the groups of conformance scripts that involve NATS.
+var scriptGroups = []string{"rpc", "reply", "responder", "temp", "store", "durable", "ack", "nack", "destination", "headers", "native", "queue", "receipt", "return", "subscribe", "topic", "topic-durable", "stored", "transaction", "unsubscribe", "autodelete", "browse", "dedup", "delay", "expiry", "foreign", "settings", "error", "escape"}
 
-// elsewhere are scripts with topics that are not below their ${id}, since the rights do not cover those, one that waits for half a
-// minute, and those with queues.expires, whose natstomp would delete the queues of all.
-var elsewhere = []string{"escape/destination", "store/not-prefixes", "topic/prefix-case", "topic/wildcard-first-token", "topic/wildcard-tail-first", "settings/exclusive-full", "topic/not-prefixes", "destination/other-subjects", "destination/reserved-only-first", "destination/length", "destination/other-subjects-all", "destination/foreign-both-ways", "autodelete/expires", "autodelete/declared"}
+// excludedScripts are not run here. Most use topics outside their ${id} prefix, which the NATS permissions do not
+// cover. One waits for 30 s, and those that set queues.expires would delete the queues of other scripts.
+var excludedScripts = []string{"escape/destination", "store/not-prefixes", "topic/prefix-case", "topic/wildcard-first-token", "topic/wildcard-tail-first", "settings/exclusive-full", "topic/not-prefixes", "destination/other-subjects", "destination/reserved-only-first", "destination/length", "destination/other-subjects-all", "destination/foreign-both-ways", "autodelete/expires", "autodelete/declared"}
 
-// TestConformance runs the core of the conformance scripts on an external NATS, where natstomp logs in with the rights
-// that docs/external-nats.md lists and no more. Only the topics are those of the scripts.
+// TestConformance runs the core conformance scripts against an external NATS server. natstomp has exactly the
+// permissions listed in docs/external-nats.md, with the example topics replaced by those of the scripts.
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	scripts := core(t)
-	topics := []string{`"kept.>", "also.>", "VirtualTopic.>"`} // What the scripts about topics that are kept have besides.
+	scripts := loadCoreScripts(t)
+	// Additional topics of the scripts about stored and virtual topics.
+	topics := []string{`"kept.>", "also.>", "VirtualTopic.>"`}
 	for name := range scripts {
 		topics = append(topics, strconv.Quote(name), strconv.Quote(name+".>"))
 	}
-	users := strings.ReplaceAll(documentedUsers(t), `"app.>"`, strings.Join(topics, ", ")+",")
-	n := single(t, "max_payload: 8MB\n"+users)
-	servers := newServers(t, n)
+	users := strings.ReplaceAll(documentedAuthorization(t), `"app.>"`, strings.Join(topics, ", ")+",")
+	n := startSingleNATS(t, "max_payload: 8MB\n"+users)
+	servers := newServerPool(t, n)
 	t.Run("scripts", func(t *testing.T) {
 		for _, s := range scripts {
 			t.Run(s.Name, func(t *testing.T) {
@@ -53,84 +54,86 @@ func TestConformance(t *testing.T) {
 	servers.stop(t)
 }
 
-// servers are the natstomp processes for the scripts: one for each configuration.
-type servers struct {
+// serverPool holds one natstomp process for each configuration that the scripts need.
+type serverPool struct {
 	dir  string
 	nats *natsServer
 
-	mu    sync.Mutex
-	known map[string]*started // guarded by mu
+	mu       sync.Mutex
+	byConfig map[string]*poolEntry // guarded by mu
 }
 
-type started struct {
+type poolEntry struct {
 	once sync.Once
 	srv  *testserver.Server
 	err  error
 }
 
-func newServers(t *testing.T, n *natsServer) *servers {
+func newServerPool(t *testing.T, n *natsServer) *serverPool {
 	t.Helper()
-	return &servers{dir: natstest.StoreDir(t), nats: n, known: map[string]*started{}}
+	return &serverPool{dir: natstest.StoreDir(t), nats: n, byConfig: map[string]*poolEntry{}}
 }
 
-func (ss *servers) get(s *conformance.Script) (*testserver.Server, error) {
+func (pool *serverPool) get(s *conformance.Script) (*testserver.Server, error) {
 	key := strings.Join(append(s.Flags, s.File), " ")
-	ss.mu.Lock()
-	e := ss.known[key]
-	if e == nil {
-		e = &started{}
-		ss.known[key] = e
+	pool.mu.Lock()
+	entry := pool.byConfig[key]
+	if entry == nil {
+		entry = &poolEntry{}
+		pool.byConfig[key] = entry
 	}
-	dir := filepath.Join(ss.dir, strconv.Itoa(len(ss.known)))
-	ss.mu.Unlock()
-	e.once.Do(func() {
-		if e.err = os.Mkdir(dir, 0o700); e.err == nil {
-			e.err = os.WriteFile(filepath.Join(dir, "natstomp.yaml"), []byte(s.File), 0o600)
+	dir := filepath.Join(pool.dir, strconv.Itoa(len(pool.byConfig)))
+	pool.mu.Unlock()
+	entry.once.Do(func() {
+		if entry.err = os.Mkdir(dir, 0o700); entry.err == nil {
+			entry.err = os.WriteFile(filepath.Join(dir, "natstomp.yaml"), []byte(s.File), 0o600)
 		}
-		if e.err != nil {
+		if entry.err != nil {
 			return
 		}
-		login := func(name string) string { return "nats://" + name + ":secret@127.0.0.1:" + strconv.Itoa(ss.nats.port) }
-		flags := append([]string{"--nats-url", login("stomp"), "--queues-max-bytes", "16MiB", "--destinations-durable-topics", "/topic/>"}, s.Flags...)
-		if e.srv, e.err = testserver.Launch(dir, flags...); e.err == nil {
-			e.srv.NATSURL = login("admin")
+		urlForUser := func(name string) string {
+			return "nats://" + name + ":secret@127.0.0.1:" + strconv.Itoa(pool.nats.port)
+		}
+		flags := append([]string{"--nats-url", urlForUser("stomp"), "--queues-max-bytes", "16MiB", "--destinations-durable-topics", "/topic/>"}, s.Flags...)
+		if entry.srv, entry.err = testserver.Launch(dir, flags...); entry.err == nil {
+			entry.srv.NATSURL = urlForUser("admin")
 		}
 	})
-	return e.srv, e.err
+	return entry.srv, entry.err
 }
 
-// stop ends the processes. None may have wanted more rights than it has.
-func (ss *servers) stop(t *testing.T) {
+// stop stops all processes, and fails the test if one of them logged a NATS permissions violation.
+func (pool *serverPool) stop(t *testing.T) {
 	t.Helper()
-	for key, e := range ss.known {
-		if e.srv == nil {
+	for key, entry := range pool.byConfig {
+		if entry.srv == nil {
 			continue
 		}
-		if err := e.srv.Stop(); err != nil {
+		if err := entry.srv.Stop(); err != nil {
 			t.Errorf("natstomp with %q: %v", key, err)
 		}
-		if log := e.srv.Log(); strings.Contains(strings.ToLower(log), "permissions violation") {
-			t.Errorf("natstomp with %q wants more rights than the documentation gives it:\n%s", key, log)
+		if log := entry.srv.Log(); strings.Contains(strings.ToLower(log), "permissions violation") {
+			t.Errorf("natstomp with %q needs more permissions than the documentation gives it:\n%s", key, log)
 		}
 	}
 }
 
-// core are the scripts that need no store of their own, by the ${id} that they run under.
-func core(t *testing.T) map[string]*conformance.Script {
+// loadCoreScripts returns the selected scripts that can share a store, keyed by the ${id} that they run with.
+func loadCoreScripts(t *testing.T) map[string]*conformance.Script {
 	t.Helper()
 	all, err := conformance.Load(os.DirFS(filepath.Join("..", "conformance", "testdata")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	notToken := regexp.MustCompile(`[^a-z0-9]+`)
+	nonAlphanumeric := regexp.MustCompile(`[^a-z0-9]+`)
 	scripts := map[string]*conformance.Script{}
 	for _, s := range all {
 		group, _, _ := strings.Cut(s.Name, "/")
-		if !slices.Contains(groups, group) || s.Alone || slices.Contains(elsewhere, s.Name) {
+		if !slices.Contains(scriptGroups, group) || s.Alone || slices.Contains(excludedScripts, s.Name) {
 			continue
 		}
 		version := strings.ReplaceAll(s.Versions[len(s.Versions)-1], ".", "")
-		scripts[notToken.ReplaceAllString(s.Name, "-")+"-v"+version] = s
+		scripts[nonAlphanumeric.ReplaceAllString(s.Name, "-")+"-v"+version] = s
 	}
 	if got, want := len(scripts), 250; got < want {
 		t.Errorf("%d scripts, want at least %d", got, want)
@@ -138,10 +141,11 @@ func core(t *testing.T) map[string]*conformance.Script {
 	return scripts
 }
 
-// TestRights has natstomp log in with the documented rights and clients ask for what those do not cover.
-func TestRights(t *testing.T) {
+// TestNATSPermissions gives natstomp the documented NATS permissions, and checks that clients get an ERROR for
+// destinations outside them.
+func TestNATSPermissions(t *testing.T) {
 	t.Parallel()
-	n := single(t, documentedUsers(t))
+	n := startSingleNATS(t, documentedAuthorization(t))
 	srv := testserver.Start(t, "--nats-url", "nats://stomp:secret@127.0.0.1:"+strconv.Itoa(n.port))
 	c := rig.Connect(t, srv.TCPAddr)
 	c.SendFrameWithReceipt(rig.Subscribe("s", "/topic/app/x"))
@@ -159,21 +163,21 @@ func TestRights(t *testing.T) {
 		c := rig.Connect(t, srv.TCPAddr)
 		c.SendFrame(f)
 		if got := c.ReadAny(); got.Command != "ERROR" || got.Get("message") != "the NATS server does not let natstomp use this destination" {
-			t.Errorf("%s: got %s, want the ERROR about rights", f, got)
+			t.Errorf("%s: got %s, want the ERROR about permissions", f, got)
 		}
 	}
 }
 
-// documentedUsers is the configuration of nats-server that the documentation recommends.
-func documentedUsers(t *testing.T) string {
+// documentedAuthorization returns the authorization block for nats-server that docs/external-nats.md recommends.
+func documentedAuthorization(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "external-nats.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, block, found := strings.Cut(string(text), "```\nauthorization {")
-	block, _, ended := strings.Cut(block, "\n```")
-	if !found || !ended {
+	block, _, foundEnd := strings.Cut(block, "\n```")
+	if !found || !foundEnd {
 		t.Fatal("no authorization block in the documentation")
 	}
 	return "authorization {" + block

@@ -13,104 +13,105 @@ import (
 )
 
 const (
-	refusedQueue = "/queue/refused"
-	letterQueue  = "/queue/dlq/refused"
-	// tries is queues.max_deliveries.
-	tries = 5
+	nackedQueue     = "/queue/refused"
+	deadLetterQueue = "/queue/dlq/refused"
+	// maxDeliveries is the default of queues.max_deliveries.
+	maxDeliveries = 5
 )
 
-// refuser is a consumer that refuses every message, and reads the dead letters.
-type refuser struct {
-	srv     *testserver.Server
-	conn    *stompclient.Conn
-	seen    map[string]int             // deliveries by message
-	letters map[string]map[string]bool // places in the dead-letter queue by message
+// nackingConsumer nacks every message in nackedQueue, and also reads the dead-letter queue.
+type nackingConsumer struct {
+	srv            *testserver.Server
+	conn           *stompclient.Conn
+	deliveries     map[string]int             // number of deliveries by body
+	deadLetterSeqs map[string]map[string]bool // set of x-seq values in the dead-letter queue by body
 }
 
-// run goes on until all messages are dead letters. disturb is called after every so many deliveries, few times.
-func (r *refuser) run(t *testing.T, messages int, disturb func(i int) (more bool)) {
+// run sends the given number of messages, nacks them until all are dead-lettered, and checks the counts. If
+// injectFailure is not nil, run calls it each time it has read that many messages, until it returns false.
+func (nacker *nackingConsumer) run(t *testing.T, messages int, injectFailure func(i int) (more bool)) {
 	t.Helper()
-	c := rig.Connect(t, r.srv.TCPAddr)
+	c := rig.Connect(t, nacker.srv.TCPAddr)
 	for i := range messages {
-		c.SendFrameWithReceipt(rig.Send(refusedQueue, strconv.Itoa(i)))
+		c.SendFrameWithReceipt(rig.Send(nackedQueue, strconv.Itoa(i)))
 	}
-	r.seen, r.letters = map[string]int{}, map[string]map[string]bool{}
-	disturbed := 0
-	for n := 1; len(r.letters) < messages; n++ {
-		if disturb != nil && n%messages == 0 && !disturb(disturbed) {
-			disturb = nil
+	nacker.deliveries, nacker.deadLetterSeqs = map[string]int{}, map[string]map[string]bool{}
+	failures := 0
+	for n := 1; len(nacker.deadLetterSeqs) < messages; n++ {
+		if injectFailure != nil && n%messages == 0 && !injectFailure(failures) {
+			injectFailure = nil
 		} else if n%messages == 0 {
-			disturbed++
+			failures++
 		}
-		r.next(t)
+		nacker.handleNextMessage(t)
 	}
-	// Nothing comes after the last one.
-	c = rig.Connect(t, r.srv.TCPAddr)
-	c.SendFrameWithReceipt(rig.Send(refusedQueue, "end"))
-	c.SendFrameWithReceipt(rig.Send(letterQueue, "end"))
-	for r.seen["end"] == 0 || len(r.letters["end"]) == 0 {
-		r.next(t)
+	// Read both queues up to an end marker to catch extra deliveries.
+	c = rig.Connect(t, nacker.srv.TCPAddr)
+	c.SendFrameWithReceipt(rig.Send(nackedQueue, "end"))
+	c.SendFrameWithReceipt(rig.Send(deadLetterQueue, "end"))
+	for nacker.deliveries["end"] == 0 || len(nacker.deadLetterSeqs["end"]) == 0 {
+		nacker.handleNextMessage(t)
 	}
 	for i := range messages {
 		body := strconv.Itoa(i)
-		if n := r.seen[body]; n < tries || n > tries && disturbed == 0 {
-			t.Errorf("message %d was delivered %d times, want %d", i, n, tries)
+		if n := nacker.deliveries[body]; n < maxDeliveries || n > maxDeliveries && failures == 0 {
+			t.Errorf("message %d was delivered %d times, want %d", i, n, maxDeliveries)
 		}
-		if places := r.letters[body]; len(places) != 1 {
-			t.Errorf("message %d is a dead letter %d times, want once", i, len(places))
+		if seqs := nacker.deadLetterSeqs[body]; len(seqs) != 1 {
+			t.Errorf("message %d is a dead letter %d times, want once", i, len(seqs))
 		}
 	}
-	_ = r.conn.Close()
+	_ = nacker.conn.Close()
 }
 
-// next reads one message, on a new connection if the last one has ended.
-func (r *refuser) next(t *testing.T) {
+// handleNextMessage reads one message and acks or nacks it. It reconnects first if the connection was closed.
+func (nacker *nackingConsumer) handleNextMessage(t *testing.T) {
 	t.Helper()
-	for r.conn == nil {
+	for nacker.conn == nil {
 		poll.Until(t, func() (err error) {
-			r.conn, err = rig.Open(r.srv.TCPAddr)
+			nacker.conn, err = rig.Open(nacker.srv.TCPAddr)
 			return err
 		})
-		err := errors.Join(r.conn.Send(rig.Subscribe("letters", letterQueue, "ack", "client-individual")),
-			r.conn.Send(rig.Subscribe("refused", refusedQueue, "ack", "client-individual")))
+		err := errors.Join(nacker.conn.Send(rig.Subscribe("letters", deadLetterQueue, "ack", "client-individual")),
+			nacker.conn.Send(rig.Subscribe("refused", nackedQueue, "ack", "client-individual")))
 		if err != nil {
-			r.conn = nil
+			nacker.conn = nil
 		}
 	}
-	f, err := r.conn.Read(2 * poll.Timeout)
+	f, err := nacker.conn.Read(2 * poll.Timeout)
 	if err != nil || f.Command == "ERROR" {
 		t.Logf("a connection has ended: %v %s", err, f)
-		_ = r.conn.Close()
-		r.conn = nil
+		_ = nacker.conn.Close()
+		nacker.conn = nil
 		return
 	}
-	body, verdict := string(f.Body), "ACK"
+	body, command := string(f.Body), "ACK"
 	if f.Get("subscription") == "letters" {
-		if r.letters[body] == nil {
-			r.letters[body] = map[string]bool{}
+		if nacker.deadLetterSeqs[body] == nil {
+			nacker.deadLetterSeqs[body] = map[string]bool{}
 		}
-		r.letters[body][f.Get("x-seq")] = true // The same place again is the same message.
-	} else if r.seen[body]++; body != "end" {
-		verdict = "NACK"
+		nacker.deadLetterSeqs[body][f.Get("x-seq")] = true // A redelivery has the same x-seq and is not a duplicate.
+	} else if nacker.deliveries[body]++; body != "end" {
+		command = "NACK"
 	}
-	_ = r.conn.Send(stompclient.New(verdict, "id", f.Get("ack"))) // If the connection has ended, the next read says so.
+	_ = nacker.conn.Send(stompclient.New(command, "id", f.Get("ack"))) // The next read detects a closed connection.
 }
 
-// TestRefusedForEver has a consumer refuse all messages: it sees each exactly queues.max_deliveries times, with kills never fewer, and then it
-// is a dead letter, once.
-func TestRefusedForEver(t *testing.T) {
-	quick := []string{"--queues-redelivery-delay", "10ms", "--queues-redelivery-delay-max", "20ms"}
-	t.Run("exactly", func(t *testing.T) {
+// TestAlwaysNacked checks that a message that is always nacked is delivered queues.max_deliveries times and then
+// dead-lettered once. If servers are killed, it may be delivered more often, but never less often.
+func TestAlwaysNacked(t *testing.T) {
+	shortDelayFlags := []string{"--queues-redelivery-delay", "10ms", "--queues-redelivery-delay-max", "20ms"}
+	t.Run("no failures", func(t *testing.T) {
 		t.Parallel()
-		r := refuser{srv: testserver.Start(t, quick...)}
-		r.run(t, 500, nil)
+		nacker := nackingConsumer{srv: testserver.Start(t, shortDelayFlags...)}
+		nacker.run(t, 500, nil)
 	})
 	t.Run("killed", func(t *testing.T) {
 		t.Parallel()
-		r := refuser{srv: testserver.Start(t, quick...)}
-		r.run(t, 300, func(i int) bool {
-			r.srv.Kill()
-			if err := r.srv.Restart(); err != nil {
+		nacker := nackingConsumer{srv: testserver.Start(t, shortDelayFlags...)}
+		nacker.run(t, 300, func(i int) bool {
+			nacker.srv.Kill()
+			if err := nacker.srv.Restart(); err != nil {
 				t.Fatal(err)
 			}
 			return i < 6
@@ -118,11 +119,11 @@ func TestRefusedForEver(t *testing.T) {
 	})
 	t.Run("three replicas", func(t *testing.T) {
 		t.Parallel()
-		nodes := natsCluster(t)
-		_, js := native(t, urls(nodes))
-		r := refuser{srv: testserver.Start(t, append(quick, "--nats-url", urls(nodes))...)}
-		r.run(t, 200, func(i int) bool {
-			n := leader(t, js, nodes, []string{rig.QueueStream("refused"), rig.QueueStream("dlq.refused")}[i])
+		nodes := startNATSCluster(t)
+		_, js := connectNative(t, joinURLs(nodes))
+		nacker := nackingConsumer{srv: testserver.Start(t, append(shortDelayFlags, "--nats-url", joinURLs(nodes))...)}
+		nacker.run(t, 200, func(i int) bool {
+			n := streamLeader(t, js, nodes, []string{rig.QueueStream("refused"), rig.QueueStream("dlq.refused")}[i])
 			n.kill()
 			n.start(t)
 			return i < 1
@@ -130,38 +131,39 @@ func TestRefusedForEver(t *testing.T) {
 	})
 }
 
-// TestRefusedByMany has each message of a queue refused once, by another consumer each, which has been sent others, too, and leaves: none of
-// them is a dead letter, however often it was on the way to somebody.
-func TestRefusedByMany(t *testing.T) {
+// TestNackedByManyConsumers has a series of consumers each nack one message and disconnect with other messages
+// prefetched. It checks that no message is dead-lettered, however often it was prefetched and requeued.
+func TestNackedByManyConsumers(t *testing.T) {
 	t.Parallel()
 	const messages = 500
-	srv := testserver.Start(t, "--queues-redelivery-delay", "10m", "--queues-redelivery-delay-max", "10m") // None comes to a second one.
+	// The long delay keeps a nacked message from reaching a second consumer.
+	srv := testserver.Start(t, "--queues-redelivery-delay", "10m", "--queues-redelivery-delay-max", "10m")
 	c := rig.Connect(t, srv.TCPAddr)
 	for i := range messages {
 		c.SendFrameWithReceipt(rig.Send("/queue/many", strconv.Itoa(i)))
 	}
-	done := map[string]bool{}
+	nacked := map[string]bool{}
 	for i := range messages {
-		w := rig.Connect(t, srv.TCPAddr)
-		w.SendFrame(rig.Subscribe("s", "/queue/many", "ack", "client-individual"))
-		f := w.ExpectFrame("MESSAGE")
-		if done[string(f.Body)] {
+		worker := rig.Connect(t, srv.TCPAddr)
+		worker.SendFrame(rig.Subscribe("s", "/queue/many", "ack", "client-individual"))
+		f := worker.ExpectFrame("MESSAGE")
+		if nacked[string(f.Body)] {
 			t.Fatalf("%s comes before its delay is over", f)
 		}
-		done[string(f.Body)] = true
-		w.SendCommand("NACK", "id", f.Get("ack"))
+		nacked[string(f.Body)] = true
+		worker.SendCommand("NACK", "id", f.Get("ack"))
 		if i%2 == 0 {
-			w.SendCommand("UNSUBSCRIBE", "id", "s")
+			worker.SendCommand("UNSUBSCRIBE", "id", "s")
 		}
-		w.SendCommand("DISCONNECT", "receipt", "bye")
-		for f := w.ReadAny(); f.Command != "RECEIPT"; f = w.ReadAny() {
+		worker.SendCommand("DISCONNECT", "receipt", "bye")
+		for f := worker.ReadAny(); f.Command != "RECEIPT"; f = worker.ReadAny() {
 			if f.Command != "MESSAGE" {
 				t.Fatal(f)
 			}
 		}
-		_ = w.Close()
+		_ = worker.Close()
 	}
-	_, js := native(t, srv.NATSURL)
+	_, js := connectNative(t, srv.NATSURL)
 	poll.Until(t, func() error {
 		s, err := js.Stream(t.Context(), rig.QueueStream("many"))
 		if err != nil {
@@ -177,97 +179,97 @@ func TestRefusedByMany(t *testing.T) {
 	}
 }
 
-// TestDeadLetterBetweenTwoCalls ends a natstomp by SIGKILL before each of the messages that it sends to NATS to make a dead letter. Another one
-// finishes that, or has the message still: it is a dead letter once.
-func TestDeadLetterBetweenTwoCalls(t *testing.T) {
+// TestKillDuringDeadLetter kills a node before each of the NATS messages that it sends to dead-letter a message. It
+// checks that another node completes or repeats the operation, so that the message is dead-lettered exactly once.
+func TestKillDuringDeadLetter(t *testing.T) {
 	t.Parallel()
-	n := stepsNATS(t)
+	n := startNATSForKillSteps(t)
 	survivor := testserver.Start(t, "--nats-url", n.url())
 	c := rig.Connect(t, survivor.TCPAddr)
-	rounds, step, cut := *steps/2, int64(0), 0
+	rounds, step, interrupted := *killSteps/2, int64(0), 0
 	for i := range rounds {
-		c.SendFrameWithReceipt(rig.Send(refusedQueue, strconv.Itoa(i)))
-		victim, p := startVictim(t, n)
-		w := rig.Connect(t, victim.TCPAddr)
-		w.SendFrame(rig.Subscribe("s", refusedQueue, "ack", "client-individual", "prefetch-count", "1"))
-		job := w.ExpectFrame("MESSAGE")
-		w.ExpectIdle()
-		p.left.Store(step)
-		w.SendCommand("NACK", "id", job.Get("ack"), "requeue", "false", "receipt", "r")
-		f, err := answer(w)
+		c.SendFrameWithReceipt(rig.Send(nackedQueue, strconv.Itoa(i)))
+		victim, proxy := startVictim(t, n)
+		worker := rig.Connect(t, victim.TCPAddr)
+		worker.SendFrame(rig.Subscribe("s", nackedQueue, "ack", "client-individual", "prefetch-count", "1"))
+		job := worker.ExpectFrame("MESSAGE")
+		worker.ExpectIdle()
+		proxy.remaining.Store(step)
+		worker.SendCommand("NACK", "id", job.Get("ack"), "requeue", "false", "receipt", "r")
+		f, err := readAckResponse(worker)
 		if err == nil {
 			if f.Command != "RECEIPT" {
 				t.Fatalf("got %s, want a RECEIPT", f)
 			}
-			p.left.Store(-1)
+			proxy.remaining.Store(-1)
 			step = 0
 		} else {
-			cut++
+			interrupted++
 			step++
 		}
-		_ = w.Close()
+		_ = worker.Close()
 		victim.Kill()
 	}
-	if cut < rounds/2 {
-		t.Errorf("only %d of %d were cut off", cut, rounds)
+	if interrupted < rounds/2 {
+		t.Errorf("only %d of %d were interrupted", interrupted, rounds)
 	}
-	r := refuser{srv: survivor, seen: map[string]int{}, letters: map[string]map[string]bool{}}
-	for len(r.letters) < rounds {
-		r.next(t)
+	nacker := nackingConsumer{srv: survivor, deliveries: map[string]int{}, deadLetterSeqs: map[string]map[string]bool{}}
+	for len(nacker.deadLetterSeqs) < rounds {
+		nacker.handleNextMessage(t)
 	}
-	for body, places := range r.letters {
-		if len(places) != 1 {
-			t.Errorf("message %s is a dead letter %d times, want once", body, len(places))
+	for body, seqs := range nacker.deadLetterSeqs {
+		if len(seqs) != 1 {
+			t.Errorf("message %s is a dead letter %d times, want once", body, len(seqs))
 		}
 	}
-	_ = r.conn.Close()
+	_ = nacker.conn.Close()
 }
 
-// TestCommitOverKilledLeaders has workers take from a queue and store in four places, in one transaction each, while the servers that lead those
-// streams are killed: each message that went in comes out everywhere, once.
+// TestCommitOverKilledLeaders kills stream leaders while a worker runs transactions that each ack one message and send
+// it to four destinations. It checks that every message reaches each destination exactly once.
 func TestCommitOverKilledLeaders(t *testing.T) {
 	t.Parallel()
 	const messages = 400
-	nodes := natsCluster(t)
-	_, js := native(t, urls(nodes))
-	srv := testserver.Start(t, "--nats-url", urls(nodes))
+	nodes := startNATSCluster(t)
+	_, js := connectNative(t, joinURLs(nodes))
+	srv := testserver.Start(t, "--nats-url", joinURLs(nodes))
 	c := rig.Connect(t, srv.TCPAddr)
 	for i := range messages {
 		c.SendFrameWithReceipt(rig.Send("/queue/steps/in", strconv.Itoa(i)))
 	}
-	done, stop, ended := make(chan error), make(chan struct{}), make(chan struct{})
+	results, stop, stopped := make(chan error), make(chan struct{}), make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(stopped)
 		for {
 			select {
 			case <-stop:
 				return
-			case done <- workOnce(srv):
+			case results <- runTransactions(srv):
 			}
 		}
 	}()
 	for _, stream := range []string{"natstomp_redo", rig.QueueStream("steps.in"), rig.QueueStream("steps.a")} {
-		for range 3 { // Many connections, each with some transactions.
-			if err := <-done; err != nil {
+		for range 3 { // Wait for three connections, each of which runs several transactions.
+			if err := <-results; err != nil {
 				t.Log(err)
 			}
 		}
-		n := leader(t, js, nodes, stream)
+		n := streamLeader(t, js, nodes, stream)
 		n.kill()
 		for range 3 {
-			if err := <-done; err != nil {
+			if err := <-results; err != nil {
 				t.Log(err)
 			}
 		}
 		n.start(t)
 	}
 	close(stop)
-	<-ended
-	counted(t, srv, messages)
+	<-stopped
+	checkExactlyOnce(t, srv, messages)
 }
 
-// workOnce does some transactions on a connection of its own.
-func workOnce(srv *testserver.Server) error {
+// runTransactions opens a connection, runs ten transactions and disconnects.
+func runTransactions(srv *testserver.Server) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
@@ -281,7 +283,7 @@ func workOnce(srv *testserver.Server) error {
 		if err != nil {
 			return err
 		}
-		for _, f := range transaction(job, "") {
+		for _, f := range transactionFrames(job, "") {
 			if err := c.Send(f); err != nil {
 				return err
 			}

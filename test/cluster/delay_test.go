@@ -13,35 +13,35 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestDelayOverCutLinks cuts the link to NATS again and again while delayed messages become due: each is stored in its
-// queue once, and nothing is left behind.
+// TestDelayOverCutLinks interrupts the connection to NATS repeatedly while delayed messages become due. It checks that
+// each message is stored in the queue exactly once, and that the stream is empty at the end.
 func TestDelayOverCutLinks(t *testing.T) {
 	t.Parallel()
-	const messages, step = 120, 40 * time.Millisecond
-	n := single(t, "")
-	p := faultproxy.Start(t, "127.0.0.1:"+strconv.Itoa(n.port))
-	srv := testserver.Start(t, "--nats-url", p.URL())
+	const messages, delayStep = 120, 40 * time.Millisecond
+	n := startSingleNATS(t, "")
+	proxy := faultproxy.Start(t, "127.0.0.1:"+strconv.Itoa(n.port))
+	srv := testserver.Start(t, "--nats-url", proxy.URL())
 	pub, sub := rig.Connect(t, srv.TCPAddr), rig.Connect(t, srv.TCPAddr)
 	for i := range messages {
-		delay := time.Second + time.Duration(i)*step
+		delay := time.Second + time.Duration(i)*delayStep
 		pub.SendFrameWithReceipt(rig.Send("/queue/cut", strconv.Itoa(i), "x-delay", strconv.FormatInt(delay.Milliseconds(), 10)))
 	}
 	sub.SendFrame(rig.Subscribe("s", "/queue/cut", "ack", "client-individual"))
 	for i := range 6 {
-		whole := time.NewTimer(500 * time.Millisecond)
-		<-whole.C
-		// Short enough for what hangs to arrive after all, and long enough for it to be sent again.
-		cut, length := p.Pause, 900*time.Millisecond
+		connected := time.NewTimer(500 * time.Millisecond)
+		<-connected.C
+		// The pause is short enough for the held data to arrive in the end, and long enough for natstomp to resend it.
+		interrupt, duration := proxy.Pause, 900*time.Millisecond
 		if i%2 == 1 {
-			cut, length = p.DisconnectAndPause, 100*time.Millisecond
+			interrupt, duration = proxy.DisconnectAndPause, 100*time.Millisecond
 		}
-		cut()
-		healed := time.NewTimer(length)
-		<-healed.C // The length of the cut is what the test is about.
-		p.Restore()
+		interrupt()
+		outage := time.NewTimer(duration)
+		<-outage.C
+		proxy.Restore()
 	}
-	places := map[string]string{}
-	for len(places) < messages {
+	seqByBody := map[string]string{}
+	for len(seqByBody) < messages {
 		f := sub.ReadAny()
 		if f.Command == "RECEIPT" {
 			continue
@@ -49,13 +49,14 @@ func TestDelayOverCutLinks(t *testing.T) {
 		if f.Command != "MESSAGE" {
 			t.Fatalf("got %s, want a MESSAGE", f)
 		}
-		if place, again := places[string(f.Body)]; again && place != f.Get("x-seq") {
-			t.Errorf("%s is stored twice: as %s too", f, place)
+		if seq, seen := seqByBody[string(f.Body)]; seen && seq != f.Get("x-seq") {
+			t.Errorf("%s is stored twice: as %s too", f, seq)
 		}
-		places[string(f.Body)] = f.Get("x-seq")
-		sub.SendFrame(stompclient.New("ACK", "id", f.Get("ack"), "receipt", "a")) // One without receipt may be lost in the outage.
+		seqByBody[string(f.Body)] = f.Get("x-seq")
+		// An ACK without a receipt could be lost in the outage.
+		sub.SendFrame(stompclient.New("ACK", "id", f.Get("ack"), "receipt", "a"))
 	}
-	_, js := native(t, n.url())
+	_, js := connectNative(t, n.url())
 	s, err := js.Stream(t.Context(), rig.QueueStream("cut"))
 	if err != nil {
 		t.Fatal(err)

@@ -8,25 +8,26 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestDeletedDurableSaysNothingAboutOthers deletes a durable subscription that is attached. The server of the stream goes
-// on: what others have not seen is not redelivered to them.
-func TestDeletedDurableSaysNothingAboutOthers(t *testing.T) {
+// TestDeletingDurableDoesNotFlagOthers deletes a durable subscription that has a consumer. It checks that natstomp does
+// not mistake this for a NATS restart: new messages for another durable subscription must not be flagged as
+// redelivered.
+func TestDeletingDurableDoesNotFlagOthers(t *testing.T) {
 	t.Parallel()
-	n := single(t, "")
+	n := startSingleNATS(t, "")
 	srv := testserver.Start(t, "--nats-url", n.url())
-	stays, goes, third := rig.Connect(t, srv.TCPAddr, "client-id", "stays"), rig.Connect(t, srv.TCPAddr, "client-id", "goes"), rig.Connect(t, srv.TCPAddr, "client-id", "goes")
-	stays.SendFrameWithReceipt(rig.Subscribe("s", "/topic-store/shared", "durable", "true", "ack", "client-individual", "prefetch-count", "1"))
-	goes.SendFrameWithReceipt(rig.Subscribe("g", "/topic-store/shared", "durable", "true", "ack", "client-individual"))
-	third.SendFrameWithReceipt(rig.Send("/topic-store/shared", "1"))
-	first := stays.ReadAny() // It has no credit any more, and no open pull.
-	goes.ReadAny()
-	third.SendFrameWithReceipt(stompclient.New("UNSUBSCRIBE", "id", "g", "durable", "true"))
-	if f := goes.ReadAny(); f.Command != "ERROR" {
+	unaffected, deleted, deleter := rig.Connect(t, srv.TCPAddr, "client-id", "stays"), rig.Connect(t, srv.TCPAddr, "client-id", "goes"), rig.Connect(t, srv.TCPAddr, "client-id", "goes")
+	unaffected.SendFrameWithReceipt(rig.Subscribe("s", "/topic-store/shared", "durable", "true", "ack", "client-individual", "prefetch-count", "1"))
+	deleted.SendFrameWithReceipt(rig.Subscribe("g", "/topic-store/shared", "durable", "true", "ack", "client-individual"))
+	deleter.SendFrameWithReceipt(rig.Send("/topic-store/shared", "1"))
+	first := unaffected.ReadAny() // This subscription now has no credit and no open pull request.
+	deleted.ReadAny()
+	deleter.SendFrameWithReceipt(stompclient.New("UNSUBSCRIBE", "id", "g", "durable", "true"))
+	if f := deleted.ReadAny(); f.Command != "ERROR" {
 		t.Fatalf("got %s, want the ERROR that the durable subscription was deleted", f)
 	}
-	third.SendFrameWithReceipt(rig.Send("/topic-store/shared", "2"))
-	stays.SendFrame(stompclient.New("ACK", "id", first.Get("ack")))
-	f := stays.ReadAny()
+	deleter.SendFrameWithReceipt(rig.Send("/topic-store/shared", "2"))
+	unaffected.SendFrame(stompclient.New("ACK", "id", first.Get("ack")))
+	f := unaffected.ReadAny()
 	if f.Command != "MESSAGE" || string(f.Body) != "2" || f.Get("redelivered") != "" {
 		t.Errorf("got %s, want message 2 for the first time", f)
 	}

@@ -1,6 +1,9 @@
-// Package cluster tests natstomp on an external NATS: real nats-server processes on loopback, alone and as a cluster of
-// three, which are killed, stopped and cut off under load. What a client was told must hold, and no client of a
-// natstomp that lives may be closed for what happens behind it.
+// Package cluster tests natstomp with an external NATS server. The tests run real nats-server processes on loopback,
+// alone or as a cluster of three, and kill, stop or disconnect them under load. Every RECEIPT must remain true, and a
+// running node must not disconnect its clients because of a NATS failure.
 //
-// The nats-server program is built, once for each test process, from the module that natstomp embeds.
+// Each test process builds nats-server once, from the module version that natstomp embeds.
+//
+// The tests run in make test-long. Only TestSessionOverAnOutage and TestTopicDurablesInACluster, which kills a stream
+// leader, also run in make test-full.
 package cluster

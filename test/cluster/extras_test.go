@@ -16,36 +16,37 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestClusterExtras uses on a cluster of three what a queue can do beyond keeping messages, while servers are killed.
-func TestClusterExtras(t *testing.T) {
+// TestClusterQueueFeatures checks queue expiry and delayed messages on a cluster of three NATS servers.
+func TestClusterQueueFeatures(t *testing.T) {
 	t.Parallel()
-	nodes := natsCluster(t)
-	args := []string{"--nats-url", urls(nodes), "--config", rig.WriteFile(t, "natstomp.yaml", "queues: {settings: [{queue: session, expires: 1s}]}\n")}
-	a, b := testserver.Start(t, args...), testserver.Start(t, args...)
-	_, js := native(t, urls(nodes))
-	deleteWhileUsed(t, a, b, js)
-	delayOverAKill(t, a, b, js, nodes)
-	for _, srv := range []*testserver.Server{a, b} {
+	nodes := startNATSCluster(t)
+	args := []string{"--nats-url", joinURLs(nodes), "--config", rig.WriteFile(t, "natstomp.yaml", "queues: {settings: [{queue: session, expires: 1s}]}\n")}
+	nodeA, nodeB := testserver.Start(t, args...), testserver.Start(t, args...)
+	_, js := connectNative(t, joinURLs(nodes))
+	checkQueueExpiry(t, nodeA, nodeB, js)
+	checkDelayAcrossLeaderKill(t, nodeA, nodeB, js, nodes)
+	for _, srv := range []*testserver.Server{nodeA, nodeB} {
 		if text, err := srv.Readiness(); text != "ok" {
 			t.Errorf("readiness: got %q (%v), want ok", text, err)
 		}
 	}
 }
 
-// deleteWhileUsed has the only consumer of a queue that expires come and go at one natstomp, while another one sends: who is
-// there gets all that is receipted, and what comes in between goes with the queue.
-func deleteWhileUsed(t *testing.T, a, b *testserver.Server, js jetstream.JetStream) {
+// checkQueueExpiry connects and disconnects the only consumer of an expiring queue on nodeA while a client of nodeB
+// sends. A connected consumer must receive every receipted message. Messages sent between consumers may be deleted with
+// the queue.
+func checkQueueExpiry(t *testing.T, nodeA, nodeB *testserver.Server, js jetstream.JetStream) {
 	t.Helper()
 	const rounds, batch = 12, 4
-	pub := rig.Connect(t, b.TCPAddr)
+	pub := rig.Connect(t, nodeB.TCPAddr)
 	deleted := 0
 	for i := range rounds {
-		c := rig.Connect(t, a.TCPAddr)
+		c := rig.Connect(t, nodeA.TCPAddr)
 		c.SendFrameWithReceipt(rig.Subscribe("s", "/queue/session"))
 		for k := range batch {
 			pub.SendFrameWithReceipt(rig.Send("/queue/session", fmt.Sprintf("%d-%d", i, k)))
 		}
-		got := map[string]bool{} // What the last consumer gives back may come behind what follows.
+		got := map[string]bool{} // Messages requeued by the previous consumer may arrive after newer messages.
 		for len(got) < batch {
 			f := c.ReadAny()
 			if body := string(f.Body); body != "left" {
@@ -58,10 +59,10 @@ func deleteWhileUsed(t *testing.T, a, b *testserver.Server, js jetstream.JetStre
 		if err := c.Close(); err != nil {
 			t.Fatal(err)
 		}
-		// Before, during and after the deletion.
+		// Vary the pause, so that the next consumer arrives before, during or after the deletion.
 		pause := time.NewTimer(time.Duration(i*7919%3_000) * time.Millisecond)
 		<-pause.C
-		if i == rounds/2 { // However long the deletion takes.
+		if i == rounds/2 { // In one round, wait for the deletion however long it takes.
 			poll.Until(t, func() error {
 				_, err := js.Stream(t.Context(), rig.QueueStream("session"))
 				if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -77,22 +78,22 @@ func deleteWhileUsed(t *testing.T, a, b *testserver.Server, js jetstream.JetStre
 	}
 	t.Logf("deleted before %d of %d rounds", deleted, rounds)
 	if deleted == 0 || deleted == rounds {
-		t.Error("the consumers did not meet the deletion")
+		t.Error("the queue was deleted in no round or in every round")
 	}
-	for _, srv := range []*testserver.Server{a, b} {
+	for _, srv := range []*testserver.Server{nodeA, nodeB} {
 		if lost := rig.Metric(t, srv.AdminAddr, "natstomp_lost_streams_total"); lost != "0" {
 			t.Errorf("%s streams count as lost", lost)
 		}
 	}
 }
 
-// delayOverAKill kills the server that leads the queue of delayed messages while they wait and a consumer has given them
-// back: each comes once, and none early.
-func delayOverAKill(t *testing.T, a, b *testserver.Server, js jetstream.JetStream, nodes []*natsServer) {
+// checkDelayAcrossLeaderKill kills the leader of a queue's stream while its delayed messages wait for redelivery. Each
+// message must be stored once, and the last one must not arrive early.
+func checkDelayAcrossLeaderKill(t *testing.T, nodeA, nodeB *testserver.Server, js jetstream.JetStream, nodes []*natsServer) {
 	t.Helper()
 	const messages, delay = 50, 2 * time.Second
-	pub, sub := rig.Connect(t, a.TCPAddr), rig.Connect(t, b.TCPAddr)
-	var due time.Time // of the last one
+	pub, sub := rig.Connect(t, nodeA.TCPAddr), rig.Connect(t, nodeB.TCPAddr)
+	var due time.Time // due time of the last message
 	for i := range messages {
 		due = time.Now().Add(delay)
 		pub.SendFrameWithReceipt(rig.Send("/queue/late", strconv.Itoa(i), "x-delay", strconv.FormatInt(delay.Milliseconds(), 10)))
@@ -101,14 +102,14 @@ func delayOverAKill(t *testing.T, a, b *testserver.Server, js jetstream.JetStrea
 	poll.Until(t, func() error {
 		c, err := js.Consumer(t.Context(), rig.QueueStream("late"), "stomp")
 		if err == nil && c.CachedInfo().NumPending > 0 {
-			err = errors.New("the messages have not been given back")
+			err = errors.New("the messages have not been requeued yet")
 		}
 		return err
 	})
-	n := leader(t, js, nodes, rig.QueueStream("late"))
+	n := streamLeader(t, js, nodes, rig.QueueStream("late"))
 	n.kill()
-	places := map[string]string{}
-	for len(places) < messages {
+	seqByBody := map[string]string{}
+	for len(seqByBody) < messages {
 		f := sub.ReadAny()
 		if f.Command == "RECEIPT" {
 			continue
@@ -116,11 +117,12 @@ func delayOverAKill(t *testing.T, a, b *testserver.Server, js jetstream.JetStrea
 		if early := time.Until(due); string(f.Body) == strconv.Itoa(messages-1) && early > 0 {
 			t.Errorf("the last message came %v early", early)
 		}
-		if place, again := places[string(f.Body)]; again && place != f.Get("x-seq") {
-			t.Errorf("%s is stored twice: as %s too", f, place)
+		if seq, seen := seqByBody[string(f.Body)]; seen && seq != f.Get("x-seq") {
+			t.Errorf("%s is stored twice: as %s too", f, seq)
 		}
-		places[string(f.Body)] = f.Get("x-seq")
-		sub.SendFrame(stompclient.New("ACK", "id", f.Get("ack"), "receipt", "a")) // One without receipt may be lost in the outage.
+		seqByBody[string(f.Body)] = f.Get("x-seq")
+		// An ACK without a receipt could be lost in the outage.
+		sub.SendFrame(stompclient.New("ACK", "id", f.Get("ack"), "receipt", "a"))
 	}
 	t.Logf("all came %v after the delay", time.Since(due).Round(time.Millisecond))
 	n.start(t)

@@ -13,118 +13,120 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// maxStall is how long receipts may stay away when a node of a cluster is killed: elections take 5 to 7 s.
-const maxStall = 12 * time.Second
+// maxReceiptGap is the longest allowed time without a receipt after a NATS server is killed. Elections take 5 to 7 s.
+const maxReceiptGap = 12 * time.Second
 
-// TestClusterKill kills nodes of a cluster under load: the one that leads the queue's stream, then the one that the
-// publishers' natstomp is connected to. Topics go on too, and no client of a natstomp is closed.
+// TestClusterKill kills two servers of a NATS cluster in turn under load: the leader of the queue's stream, and the
+// server that a publishing node is connected to. It checks that queues and topics keep working and that no client is
+// disconnected.
 func TestClusterKill(t *testing.T) {
 	t.Parallel()
-	nodes := natsCluster(t)
-	a, b := testserver.Start(t, "--nats-url", urls(nodes)), testserver.Start(t, "--nats-url", urls(nodes))
-	c := rig.Connect(t, a.TCPAddr)
+	nodes := startNATSCluster(t)
+	nodeA, nodeB := testserver.Start(t, "--nats-url", joinURLs(nodes)), testserver.Start(t, "--nats-url", joinURLs(nodes))
+	c := rig.Connect(t, nodeA.TCPAddr)
 	c.SendFrameWithReceipt(rig.Send("/queue/kill", "first:0"))
-	if got, want := durability(t, a), "nats;r=3"; got != want {
+	if got, want := announcedDurability(t, nodeA), "nats;r=3"; got != want {
 		t.Errorf("durability: got %q, want %q", got, want)
 	}
-	_, js := native(t, urls(nodes))
-	l := newLoad("/queue/kill")
+	_, js := connectNative(t, joinURLs(nodes))
+	load := newQueueLoad("/queue/kill")
 	for _, name := range []string{"p1", "p2"} {
-		l.produce(t, a, name)
+		load.startProducer(t, nodeA, name)
 	}
-	l.produce(t, b, "p3")
-	l.consume(t, a)
-	l.consume(t, b)
-	topic := newTopicLoad(t, a, b)
-	for _, victim := range []func() *natsServer{
-		func() *natsServer { return leader(t, js, nodes, rig.QueueStream("kill")) },
-		func() *natsServer { return homeOf(t, nodes, a) },
+	load.startProducer(t, nodeB, "p3")
+	load.startConsumer(t, nodeA)
+	load.startConsumer(t, nodeB)
+	topic := newTopicLoad(t, nodeA, nodeB)
+	for _, pickVictim := range []func() *natsServer{
+		func() *natsServer { return streamLeader(t, js, nodes, rig.QueueStream("kill")) },
+		func() *natsServer { return connectedNATSServer(t, nodes, nodeA) },
 	} {
-		l.more(t, 1_000)
-		n := victim()
+		load.waitForReceipts(t, 1_000)
+		n := pickVictim()
 		n.kill()
-		l.more(t, 1_000)
+		load.waitForReceipts(t, 1_000)
 		n.start(t)
-		l.more(t, 1_000)
+		load.waitForReceipts(t, 1_000)
 	}
 	topic.finish(t)
-	l.finish(t, js)
-	if l.gap > maxStall {
-		t.Errorf("no receipt for %v, want at most %v", l.gap, maxStall)
+	load.finish(t, js)
+	if load.longestGap > maxReceiptGap {
+		t.Errorf("no receipt for %v, want at most %v", load.longestGap, maxReceiptGap)
 	}
 }
 
-// TestOtherNodeGoesOn has the natstomp that serves a queue's consumer killed: what comes next is with the consumer on
-// the other one at once, and what the first one held within the ack wait.
-func TestOtherNodeGoesOn(t *testing.T) {
+// TestQueueFailover kills the node that serves a queue's consumer. It checks that a consumer on another node receives
+// new messages at once, and the unacked message after the ack wait.
+func TestQueueFailover(t *testing.T) {
 	t.Parallel()
-	n := single(t, "")
-	a, b := testserver.Start(t, "--nats-url", n.url()), testserver.Start(t, "--nats-url", n.url())
-	ca, cb := rig.Connect(t, a.TCPAddr), rig.Connect(t, b.TCPAddr)
-	ca.SendFrameWithReceipt(rig.Subscribe("s", "/queue/other", "ack", "client-individual", "prefetch-count", "1"))
-	cb.SendFrameWithReceipt(rig.Send("/queue/other", "held"))
-	if got := ca.ReadAny(); string(got.Body) != "held" {
+	n := startSingleNATS(t, "")
+	nodeA, nodeB := testserver.Start(t, "--nats-url", n.url()), testserver.Start(t, "--nats-url", n.url())
+	clientA, clientB := rig.Connect(t, nodeA.TCPAddr), rig.Connect(t, nodeB.TCPAddr)
+	clientA.SendFrameWithReceipt(rig.Subscribe("s", "/queue/other", "ack", "client-individual", "prefetch-count", "1"))
+	clientB.SendFrameWithReceipt(rig.Send("/queue/other", "held"))
+	if got := clientA.ReadAny(); string(got.Body) != "held" {
 		t.Fatalf("got %s, want the held message", got)
 	}
-	cb.SendFrameWithReceipt(rig.Subscribe("s", "/queue/other", "ack", "client-individual"))
-	a.Kill()
+	clientB.SendFrameWithReceipt(rig.Subscribe("s", "/queue/other", "ack", "client-individual"))
+	nodeA.Kill()
 	start := time.Now()
-	cb.SendFrame(rig.Send("/queue/other", "next"))
-	got := cb.ReadAny()
-	if took := time.Since(start); string(got.Body) != "next" || got.Get("redelivered") != "" || took > recovery {
-		t.Errorf("got %s after %v, want the next message within %v", got, took, recovery)
+	clientB.SendFrame(rig.Send("/queue/other", "next"))
+	got := clientB.ReadAny()
+	if took := time.Since(start); string(got.Body) != "next" || got.Get("redelivered") != "" || took > maxRecoveryDelay {
+		t.Errorf("got %s after %v, want the next message within %v", got, took, maxRecoveryDelay)
 	}
-	got = cb.ReadAny()
+	got = clientB.ReadAny()
 	if string(got.Body) != "held" || got.Get("redelivered") != "true" {
 		t.Errorf("got %s, want the held message with redelivered:true", got)
 	}
 }
 
-// TestOtherNodeServesADurable has the natstomp that serves a durable subscription killed: it goes on from the other one,
-// with what comes next at once, and with what was not acknowledged.
-func TestOtherNodeServesADurable(t *testing.T) {
+// TestDurableFailover kills the node that serves a durable subscription. It checks that the subscription resumes on
+// another node, which delivers new messages at once and redelivers the unacked message.
+func TestDurableFailover(t *testing.T) {
 	t.Parallel()
 	for _, destination := range []string{"/topic-store/news", "/topic/news"} {
-		t.Run(destination, func(t *testing.T) { otherNodeServesADurable(t, destination) })
+		t.Run(destination, func(t *testing.T) { testDurableFailover(t, destination) })
 	}
 }
 
-func otherNodeServesADurable(t *testing.T, destination string) {
+func testDurableFailover(t *testing.T, destination string) {
 	t.Parallel()
-	n := single(t, "")
+	n := startSingleNATS(t, "")
 	flags := []string{"--nats-url", n.url(), "--destinations-durable-topics", "/topic/>"}
-	a, b := testserver.Start(t, flags...), testserver.Start(t, flags...)
+	nodeA, nodeB := testserver.Start(t, flags...), testserver.Start(t, flags...)
 	sub := rig.Subscribe("d", destination, "durable", "true", "ack", "client-individual", "prefetch-count", "1")
-	ca, cb := rig.Connect(t, a.TCPAddr, "client-id", "reader"), rig.Connect(t, b.TCPAddr, "client-id", "reader")
-	pub := rig.Connect(t, b.TCPAddr)
-	ca.SendFrameWithReceipt(sub)
+	clientA, clientB := rig.Connect(t, nodeA.TCPAddr, "client-id", "reader"), rig.Connect(t, nodeB.TCPAddr, "client-id", "reader")
+	pub := rig.Connect(t, nodeB.TCPAddr)
+	clientA.SendFrameWithReceipt(sub)
 	for _, body := range []string{"1", "2"} {
 		pub.SendFrameWithReceipt(rig.Send(destination, body))
 	}
-	ca.SendFrame(stompclient.New("ACK", "id", ca.ReadAny().Get("ack")))
-	if got := ca.ReadAny(); string(got.Body) != "2" { // Asked for behind the ACK, which has therefore arrived.
+	clientA.SendFrame(stompclient.New("ACK", "id", clientA.ReadAny().Get("ack")))
+	if got := clientA.ReadAny(); string(got.Body) != "2" { // This message is pulled after the ACK, so the ACK has reached NATS.
 		t.Fatalf("got %s, want the second message", got)
 	}
-	a.Kill()
+	nodeA.Kill()
 	start := time.Now()
-	cb.SendFrameWithReceipt(sub)
+	clientB.SendFrameWithReceipt(sub)
 	pub.SendFrame(rig.Send(destination, "3"))
-	got := cb.ReadAny()
-	if took := time.Since(start); string(got.Body) != "3" || got.Get("redelivered") != "" || took > recovery {
-		t.Errorf("got %s after %v, want the next message within %v", got, took, recovery)
+	got := clientB.ReadAny()
+	if took := time.Since(start); string(got.Body) != "3" || got.Get("redelivered") != "" || took > maxRecoveryDelay {
+		t.Errorf("got %s after %v, want the next message within %v", got, took, maxRecoveryDelay)
 	}
-	cb.SendFrame(stompclient.New("ACK", "id", got.Get("ack")))
-	if got = cb.ReadAny(); string(got.Body) != "2" || got.Get("redelivered") != "true" {
+	clientB.SendFrame(stompclient.New("ACK", "id", got.Get("ack")))
+	if got = clientB.ReadAny(); string(got.Body) != "2" || got.Get("redelivered") != "true" {
 		t.Errorf("got %s, want the second message with redelivered:true", got)
 	}
 }
 
-// TestTopicDurablesInACluster makes durable subscriptions of topics on two natstomps at once, whose streams have three replicas, kills a
-// node, and reads from each on the other natstomp what was sent meanwhile.
+// TestTopicDurablesInACluster creates durable topic subscriptions concurrently on two nodes and kills the leader of
+// their stream. It checks that each subscription can resume on the other node and receives the message sent after the
+// kill.
 func TestTopicDurablesInACluster(t *testing.T) {
 	t.Parallel()
-	nodes := natsCluster(t)
-	flags := []string{"--nats-url", urls(nodes), "--destinations-durable-topics", "/topic/>"}
+	nodes := startNATSCluster(t)
+	flags := []string{"--nats-url", joinURLs(nodes), "--destinations-durable-topics", "/topic/>"}
 	servers := []*testserver.Server{testserver.Start(t, flags...), testserver.Start(t, flags...)}
 	const count = 8
 	subscribe := func(i int) stompclient.Frame {
@@ -137,20 +139,21 @@ func TestTopicDurablesInACluster(t *testing.T) {
 			if err := c.Confirm(subscribe(i), poll.Timeout); err != nil {
 				t.Errorf("durable %d: %v", i, err)
 			}
-			if err := c.Confirm(stompclient.New("DISCONNECT"), poll.Timeout); err != nil { // It takes nothing from now on.
+			// Disconnect, so that this client consumes no messages.
+			if err := c.Confirm(stompclient.New("DISCONNECT"), poll.Timeout); err != nil {
 				t.Errorf("durable %d: %v", i, err)
 			}
 			_ = c.Close()
 		})
 	}
 	wg.Wait()
-	var publishers, readers []*rig.Client // They live over the outage; a CONNECT in it is refused.
+	var publishers, readers []*rig.Client // Connect before the kill, because CONNECT is refused during an outage.
 	for i := range count {
 		publishers = append(publishers, rig.Connect(t, servers[i%2].TCPAddr))
 		readers = append(readers, rig.Connect(t, servers[(i+1)%2].TCPAddr, "client-id", "reader"))
 	}
-	_, js := native(t, urls(nodes))
-	leader(t, js, nodes, "DURABLE_TOPICS").kill()
+	_, js := connectNative(t, joinURLs(nodes))
+	streamLeader(t, js, nodes, "DURABLE_TOPICS").kill()
 	for i, c := range publishers {
 		c.SendFrameWithReceipt(rig.Send(fmt.Sprintf("/topic/replicated/%d", i), fmt.Sprint(i)))
 	}
@@ -168,8 +171,8 @@ func TestTopicDurablesInACluster(t *testing.T) {
 	}
 }
 
-// durability is what CONNECTED announces.
-func durability(t *testing.T, srv *testserver.Server) string {
+// announcedDurability returns the durability header of the server's CONNECTED frame.
+func announcedDurability(t *testing.T, srv *testserver.Server) string {
 	t.Helper()
 	c, err := stompclient.Dial(srv.TCPAddr)
 	if err != nil {
@@ -183,16 +186,16 @@ func durability(t *testing.T, srv *testserver.Server) string {
 	return f.Get("durability")
 }
 
-// homeOf is the NATS server that a natstomp is connected to: the one that its log names last, else that of the start
-// block.
-func homeOf(t *testing.T, nodes []*natsServer, srv *testserver.Server) *natsServer {
+// connectedNATSServer returns the NATS server that srv is connected to. That is the server named in the latest
+// reconnect log line, or else in the startup banner.
+func connectedNATSServer(t *testing.T, nodes []*natsServer, srv *testserver.Server) *natsServer {
 	t.Helper()
-	at, found := -1, (*natsServer)(nil)
+	lastIndex, found := -1, (*natsServer)(nil)
 	log := srv.Log()
 	for _, n := range nodes {
-		for _, mark := range []string{"nats-server 2.15.3 " + n.name + " ", `"msg":"nats reconnected","role":"data","url":"` + n.url() + `"`} {
-			if i := strings.LastIndex(log, mark); i > at {
-				at, found = i, n
+		for _, logText := range []string{"nats-server 2.15.3 " + n.name + " ", `"msg":"nats reconnected","role":"data","url":"` + n.url() + `"`} {
+			if i := strings.LastIndex(log, logText); i > lastIndex {
+				lastIndex, found = i, n
 			}
 		}
 	}

@@ -19,34 +19,34 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// inFlight is how many receipts a producer waits for.
-const inFlight = 40
+// maxInFlight is the number of unconfirmed SENDs that a producer allows.
+const maxInFlight = 40
 
-// load is what producers and consumers of one queue know.
-type load struct {
+// queueLoad runs producers and consumers on one queue and records what they observe.
+type queueLoad struct {
 	queue string
-	stop  atomic.Bool // for producers
+	stop  atomic.Bool // tells the producers to stop
 	wg    sync.WaitGroup
 
 	receipts atomic.Int64
 
-	mu       sync.Mutex
-	confirms map[string]bool     // guarded by mu; bodies whose RECEIPT came
-	stored   map[string]uint64   // guarded by mu; body to its sequence in the stream
-	finished bool                // guarded by mu; consumers may lose their connections
-	errs     []error             // guarded by mu
-	last     time.Time           // guarded by mu; when the latest RECEIPT came
-	gap      time.Duration       // guarded by mu; the longest time between two RECEIPTs
-	conns    []*stompclient.Conn // guarded by mu; of consumers
-	sent     map[string]int      // guarded by mu; by producer
-	doubles  int                 // guarded by mu; redeliveries
+	mu            sync.Mutex
+	receipted     map[string]bool     // guarded by mu; bodies whose RECEIPT has arrived
+	seqByBody     map[string]uint64   // guarded by mu; stream sequence of each delivered body
+	finished      bool                // guarded by mu; the test is closing the consumers' connections
+	errs          []error             // guarded by mu
+	lastReceiptAt time.Time           // guarded by mu
+	longestGap    time.Duration       // guarded by mu; the longest time between two RECEIPTs
+	consumerConns []*stompclient.Conn // guarded by mu
+	sent          map[string]int      // guarded by mu; number of messages sent by each finished producer
+	redeliveries  int                 // guarded by mu
 }
 
-func newLoad(queue string) *load {
-	return &load{queue: queue, confirms: map[string]bool{}, stored: map[string]uint64{}, sent: map[string]int{}, last: time.Now()}
+func newQueueLoad(queue string) *queueLoad {
+	return &queueLoad{queue: queue, receipted: map[string]bool{}, seqByBody: map[string]uint64{}, sent: map[string]int{}, lastReceiptAt: time.Now()}
 }
 
-func (l *load) fault(format string, args ...any) {
+func (l *queueLoad) recordError(format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.errs) < 10 {
@@ -54,31 +54,32 @@ func (l *load) fault(format string, args ...any) {
 	}
 }
 
-// produce sends with receipts until it is told to stop, and waits for all of them.
-func (l *load) produce(t *testing.T, srv *testserver.Server, name string) {
+// startProducer starts a producer that sends with receipts until l.stop is set, and then waits for the remaining
+// receipts.
+func (l *queueLoad) startProducer(t *testing.T, srv *testserver.Server, name string) {
 	t.Helper()
 	c := rig.Connect(t, srv.TCPAddr)
 	l.wg.Go(func() {
-		n, open := 0, 0
+		n, pending := 0, 0
 		for {
-			for ; open < inFlight && !l.stop.Load(); open++ {
+			for ; pending < maxInFlight && !l.stop.Load(); pending++ {
 				n++
 				body := name + ":" + strconv.Itoa(n)
 				if err := c.Send(rig.Send(l.queue, body, "receipt", body)); err != nil {
-					l.fault("producer %s: %w", name, err)
+					l.recordError("producer %s: %w", name, err)
 					return
 				}
 			}
-			if open == 0 {
+			if pending == 0 {
 				break
 			}
 			f, err := c.Read(poll.Timeout)
 			if err != nil || f.Command != "RECEIPT" {
-				l.fault("producer %s: got %s (%w), want a RECEIPT", name, f, err)
+				l.recordError("producer %s: got %s (%w), want a RECEIPT", name, f, err)
 				return
 			}
-			open--
-			l.confirmed(f.Get("receipt-id"))
+			pending--
+			l.recordReceipt(f.Get("receipt-id"))
 		}
 		l.mu.Lock()
 		l.sent[name] = n
@@ -86,38 +87,38 @@ func (l *load) produce(t *testing.T, srv *testserver.Server, name string) {
 	})
 }
 
-func (l *load) confirmed(body string) {
+func (l *queueLoad) recordReceipt(body string) {
 	l.receipts.Add(1)
 	now := time.Now()
 	l.mu.Lock()
-	l.confirms[body] = true
-	l.gap = max(l.gap, now.Sub(l.last))
-	l.last = now
+	l.receipted[body] = true
+	l.longestGap = max(l.longestGap, now.Sub(l.lastReceiptAt))
+	l.lastReceiptAt = now
 	l.mu.Unlock()
 }
 
-// consume takes messages and acknowledges each.
-func (l *load) consume(t *testing.T, srv *testserver.Server) {
+// startConsumer starts a consumer that acks every message.
+func (l *queueLoad) startConsumer(t *testing.T, srv *testserver.Server) {
 	t.Helper()
 	c := rig.Connect(t, srv.TCPAddr)
 	c.SendFrameWithReceipt(rig.Subscribe("s", l.queue, "ack", "client-individual"))
 	l.mu.Lock()
-	l.conns = append(l.conns, c.Conn)
+	l.consumerConns = append(l.consumerConns, c.Conn)
 	l.mu.Unlock()
 	l.wg.Go(func() {
 		for {
 			f, err := c.Read(2 * poll.Timeout)
-			if err != nil && l.over() {
+			if err != nil && l.isFinished() {
 				return
 			}
 			if err != nil || f.Command != "MESSAGE" {
-				l.fault("consumer: got %s (%w), want a MESSAGE", f, err)
+				l.recordError("consumer: got %s (%w), want a MESSAGE", f, err)
 				return
 			}
-			l.delivered(f)
+			l.recordDelivery(f)
 			if err := c.Send(stompclient.New("ACK", "id", f.Get("ack"))); err != nil {
-				if !l.over() {
-					l.fault("consumer: %w", err)
+				if !l.isFinished() {
+					l.recordError("consumer: %w", err)
 				}
 				return
 			}
@@ -125,37 +126,37 @@ func (l *load) consume(t *testing.T, srv *testserver.Server) {
 	})
 }
 
-// over says whether the consumers may lose their connections.
-func (l *load) over() bool {
+// isFinished reports whether the test is closing the consumers' connections.
+func (l *queueLoad) isFinished() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.finished
 }
 
-func (l *load) delivered(f stompclient.Frame) {
+func (l *queueLoad) recordDelivery(f stompclient.Frame) {
 	seq, err := strconv.ParseUint(f.Get("x-seq"), 10, 64)
 	if err != nil {
-		l.fault("x-seq of %s: %w", f, err)
+		l.recordError("x-seq of %s: %w", f, err)
 		return
 	}
 	body := string(f.Body)
 	l.mu.Lock()
-	before, again := l.stored[body]
-	l.stored[body] = seq
-	if again {
-		l.doubles++
+	previousSeq, seen := l.seqByBody[body]
+	l.seqByBody[body] = seq
+	if seen {
+		l.redeliveries++
 	}
 	l.mu.Unlock()
 	switch {
-	case again && before != seq:
-		l.fault("%s is stored twice: as %d and %d", body, before, seq)
-	case again && f.Get("redelivered") != "true":
-		l.fault("%s was delivered again without redelivered:true", body)
+	case seen && previousSeq != seq:
+		l.recordError("%s is stored twice: as %d and %d", body, previousSeq, seq)
+	case seen && f.Get("redelivered") != "true":
+		l.recordError("%s was delivered again without redelivered:true", body)
 	}
 }
 
-// more waits for so many more receipts.
-func (l *load) more(t *testing.T, n int64) {
+// waitForReceipts waits until the producers have received n more receipts.
+func (l *queueLoad) waitForReceipts(t *testing.T, n int64) {
 	t.Helper()
 	want := l.receipts.Load() + n
 	poll.Until(t, func() error {
@@ -171,8 +172,8 @@ func (l *load) more(t *testing.T, n int64) {
 	})
 }
 
-// finish ends the load and fails the test for anything that is lost, stored twice or unflagged.
-func (l *load) finish(t *testing.T, js jetstream.JetStream) {
+// finish stops the load. It fails the test if a message was lost, stored twice, or redelivered without the flag.
+func (l *queueLoad) finish(t *testing.T, js jetstream.JetStream) {
 	t.Helper()
 	l.stop.Store(true)
 	poll.Until(t, func() error {
@@ -181,27 +182,28 @@ func (l *load) finish(t *testing.T, js jetstream.JetStream) {
 		if err := errors.Join(l.errs...); err != nil {
 			t.Fatal(err)
 		}
-		if len(l.stored) < len(l.confirms) { // Counting would keep the consumers from the lock.
-			return fmt.Errorf("%d of %d receipted messages were delivered", len(l.stored), len(l.confirms))
+		// Check the sizes first, because the loop below holds the lock long enough to slow the consumers.
+		if len(l.seqByBody) < len(l.receipted) {
+			return fmt.Errorf("%d of %d receipted messages were delivered", len(l.seqByBody), len(l.receipted))
 		}
 		missing := 0
-		for body := range l.confirms {
-			if _, ok := l.stored[body]; !ok {
+		for body := range l.receipted {
+			if _, ok := l.seqByBody[body]; !ok {
 				missing++
 			}
 		}
-		open := 0
+		totalSent := 0
 		for _, n := range l.sent {
-			open += n
+			totalSent += n
 		}
-		if missing > 0 || len(l.sent) == 0 || open != len(l.confirms) {
-			return fmt.Errorf("%d of %d receipted messages were not delivered; %d were sent", missing, len(l.confirms), open)
+		if missing > 0 || len(l.sent) == 0 || totalSent != len(l.receipted) {
+			return fmt.Errorf("%d of %d receipted messages were not delivered; %d were sent", missing, len(l.receipted), totalSent)
 		}
 		return nil
 	})
 	l.mu.Lock()
 	l.finished = true
-	for _, c := range l.conns {
+	for _, c := range l.consumerConns {
 		_ = c.Close()
 	}
 	l.mu.Unlock()
@@ -211,24 +213,24 @@ func (l *load) finish(t *testing.T, js jetstream.JetStream) {
 	if err := errors.Join(l.errs...); err != nil {
 		t.Error(err)
 	}
-	l.once(t, js)
-	t.Logf("%d receipted, %d delivered again, longest time without a receipt %v", len(l.confirms), l.doubles, l.gap.Round(time.Millisecond))
+	l.checkStoredOnce(t, js)
+	t.Logf("%d receipted, %d delivered again, longest time without a receipt %v", len(l.receipted), l.redeliveries, l.longestGap.Round(time.Millisecond))
 }
 
-// once fails the test if the stream has stored more than the messages that were sent, delivered or not. l.mu is held.
-func (l *load) once(t *testing.T, js jetstream.JetStream) {
+// checkStoredOnce checks that the stream stored exactly as many messages as were delivered. The caller holds l.mu.
+func (l *queueLoad) checkStoredOnce(t *testing.T, js jetstream.JetStream) {
 	t.Helper()
 	s, err := js.Stream(t.Context(), rig.QueueStream(strings.TrimPrefix(l.queue, "/queue/")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := s.CachedInfo().State.LastSeq, uint64(len(l.stored)); got != want {
+	if got, want := s.CachedInfo().State.LastSeq, uint64(len(l.seqByBody)); got != want {
 		t.Errorf("%d messages were stored, want the %d that were sent", got, want)
 	}
 }
 
-// inOrder fails the test if the messages of a producer are not stored in the order in which they were sent.
-func (l *load) inOrder(t *testing.T) {
+// checkOrder checks that each producer's messages were stored in the order in which they were sent.
+func (l *queueLoad) checkOrder(t *testing.T) {
 	t.Helper()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -237,7 +239,7 @@ func (l *load) inOrder(t *testing.T) {
 		number int
 	}
 	byProducer := map[string][]entry{}
-	for body, seq := range l.stored {
+	for body, seq := range l.seqByBody {
 		name, text, _ := strings.Cut(body, ":")
 		n, err := strconv.Atoi(text)
 		if err != nil {

@@ -11,11 +11,12 @@ import (
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	// The tests wait for outages far more than they compute.
+	// The tests mostly wait for outages to end, so run more of them at once than there are cores.
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
 		_ = flag.Set("test.parallel", "10")
 	}
-	// It is longer than the ack wait of the queues (30 s): what was on its way to a link that broke comes again after that.
+	// The timeout must exceed the ack wait of queues (30 s), after which messages lost on a broken connection are
+	// redelivered.
 	poll.Timeout = 45 * time.Second
 	rig.Main(m, nil)
 }

@@ -13,17 +13,18 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestNative has native clients of an external NATS and STOMP clients take part in every pattern, each way.
+// TestNative checks that STOMP clients and native clients of an external NATS server can exchange messages in every
+// pattern and in both directions.
 func TestNative(t *testing.T) {
 	t.Parallel()
-	n := single(t, "")
+	n := startSingleNATS(t, "")
 	srv := testserver.Start(t, "--nats-url", n.url(), "--rpc-stomp-responders")
-	nc, js := native(t, n.url())
+	nc, js := connectNative(t, n.url())
 	for name, test := range map[string]func(*testing.T, *rig.Client, *nats.Conn, jetstream.JetStream){
-		"topic to native": topicToNative, "topic from native": topicFromNative,
-		"queue to native": queueToNative, "queue from native": queueFromNative,
-		"store to native": storeToNative, "store from native": storeFromNative,
-		"request to native": requestToNative, "request to micro service": requestToMicro, "request from native": requestFromNative,
+		"topic to native": testTopicToNative, "topic from native": testTopicFromNative,
+		"queue to native": testQueueToNative, "queue from native": testQueueFromNative,
+		"store to native": testStoreToNative, "store from native": testStoreFromNative,
+		"request to native": testRequestToNative, "request to micro service": testRequestToMicroService, "request from native": testRequestFromNative,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -32,27 +33,27 @@ func TestNative(t *testing.T) {
 	}
 }
 
-// wantMsg compares what a native client got.
-func wantMsg(t *testing.T, header nats.Header, data []byte, kind, body string) {
+// checkNativeMessage checks the body and the "kind" header of a message that a native client received.
+func checkNativeMessage(t *testing.T, header nats.Header, data []byte, kind, body string) {
 	t.Helper()
 	if got := header.Get("kind"); string(data) != body || got != kind {
 		t.Errorf("got %q with kind %q, want %q with %q", data, got, body, kind)
 	}
 }
 
-// wantFrame compares what a STOMP client got.
-func wantFrame(t *testing.T, f stompclient.Frame, kind, body string) {
+// checkMessageFrame checks the body and the "kind" header of a MESSAGE that a STOMP client received.
+func checkMessageFrame(t *testing.T, f stompclient.Frame, kind, body string) {
 	t.Helper()
 	if f.Command != "MESSAGE" || string(f.Body) != body || f.Get("kind") != kind {
 		t.Errorf("got %s, want a MESSAGE %q with kind:%s", f, body, kind)
 	}
 }
 
-func message(subject, kind, body string) *nats.Msg {
+func newNativeMessage(subject, kind, body string) *nats.Msg {
 	return &nats.Msg{Subject: subject, Header: nats.Header{"kind": {kind}}, Data: []byte(body)}
 }
 
-func topicToNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetStream) {
+func testTopicToNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetStream) {
 	sub, err := nc.SubscribeSync("out.>")
 	if err == nil {
 		err = nc.Flush()
@@ -65,25 +66,25 @@ func topicToNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetSt
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantMsg(t, m.Header, m.Data, "k", "hello")
+	checkNativeMessage(t, m.Header, m.Data, "k", "hello")
 	if m.Subject != "out.x" || len(m.Header) != 1 {
 		t.Errorf("got subject %s and headers %v, want out.x and kind alone", m.Subject, m.Header)
 	}
 }
 
-func topicFromNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetStream) {
+func testTopicFromNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetStream) {
 	c.SendFrameWithReceipt(rig.Subscribe("s", "/topic/in/*"))
-	if err := nc.PublishMsg(message("in.x", "k", "hello")); err != nil {
+	if err := nc.PublishMsg(newNativeMessage("in.x", "k", "hello")); err != nil {
 		t.Fatal(err)
 	}
 	f := c.ReadAny()
-	wantFrame(t, f, "k", "hello")
+	checkMessageFrame(t, f, "k", "hello")
 	if got, want := f.Get("destination"), "/topic/in/x"; got != want {
 		t.Errorf("destination: got %s, want %s", got, want)
 	}
 }
 
-func queueToNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetStream) {
+func testQueueToNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetStream) {
 	c.SendFrameWithReceipt(rig.Send("/queue/out", "hello", "kind", "k"))
 	consumer, err := js.Consumer(t.Context(), rig.QueueStream("out"), "stomp")
 	if err != nil {
@@ -93,29 +94,29 @@ func queueToNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetSt
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantMsg(t, m.Headers(), m.Data(), "k", "hello")
+	checkNativeMessage(t, m.Headers(), m.Data(), "k", "hello")
 	if err := m.DoubleAck(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if err := messages(t, js, "out", 0); err != nil {
+	if err := checkMessageCount(t, js, "out", 0); err != nil {
 		t.Error(err)
 	}
 }
 
-func queueFromNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetStream) {
+func testQueueFromNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetStream) {
 	c.SendFrameWithReceipt(rig.Subscribe("s", "/queue/in", "ack", "client"))
-	if _, err := js.PublishMsg(t.Context(), message("stomp.queue.in", "k", "hello")); err != nil {
+	if _, err := js.PublishMsg(t.Context(), newNativeMessage("stomp.queue.in", "k", "hello")); err != nil {
 		t.Fatal(err)
 	}
 	f := c.ReadAny()
-	wantFrame(t, f, "k", "hello")
+	checkMessageFrame(t, f, "k", "hello")
 	c.SendFrameWithReceipt(stompclient.New("ACK", "id", f.Get("ack")))
-	if err := messages(t, js, "in", 0); err != nil {
+	if err := checkMessageCount(t, js, "in", 0); err != nil {
 		t.Error(err)
 	}
 }
 
-func storeToNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetStream) {
+func testStoreToNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetStream) {
 	c.SendFrameWithReceipt(rig.Send("/topic-store/out/x", "hello", "kind", "k"))
 	consumer, err := js.OrderedConsumer(t.Context(), "STORE", jetstream.OrderedConsumerConfig{FilterSubjects: []string{"stomp.store.out.x"}})
 	if err != nil {
@@ -125,29 +126,30 @@ func storeToNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetSt
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantMsg(t, m.Headers(), m.Data(), "k", "hello")
+	checkNativeMessage(t, m.Headers(), m.Data(), "k", "hello")
 }
 
-func storeFromNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetStream) {
-	// The stream is made at the first use of a stored topic.
+func testStoreFromNative(t *testing.T, c *rig.Client, _ *nats.Conn, js jetstream.JetStream) {
+	// The first use of a stored topic creates the stream.
 	c.SendFrameWithReceipt(rig.Subscribe("new", "/topic-store/in/x"))
-	if _, err := js.PublishMsg(t.Context(), message("stomp.store.in.x", "k", "hello")); err != nil {
+	if _, err := js.PublishMsg(t.Context(), newNativeMessage("stomp.store.in.x", "k", "hello")); err != nil {
 		t.Fatal(err)
 	}
-	wantFrame(t, c.ReadAny(), "k", "hello")
+	checkMessageFrame(t, c.ReadAny(), "k", "hello")
 	c.SendFrame(rig.Subscribe("d", "/topic-store/in/x", "durable-subscription-name", "d", "x-start", "first", "ack", "client"))
 	f := c.ReadAny()
-	wantFrame(t, f, "k", "hello")
+	checkMessageFrame(t, f, "k", "hello")
 	if f.Get("subscription") != "d" {
 		t.Errorf("got %s, want it for the durable subscription", f)
 	}
 }
 
-// respond answers requests on a subject.
-func respond(t *testing.T, nc *nats.Conn, subject string) {
+// startResponder starts a native responder that replies with the request's body followed by " answered".
+func startResponder(t *testing.T, nc *nats.Conn, subject string) {
 	t.Helper()
 	_, err := nc.Subscribe(subject, func(m *nats.Msg) {
-		_ = m.RespondMsg(message("", m.Header.Get("kind"), string(m.Data)+" answered")) // A lost answer shows.
+		// The requester detects a lost reply.
+		_ = m.RespondMsg(newNativeMessage("", m.Header.Get("kind"), string(m.Data)+" answered"))
 	})
 	if err == nil {
 		err = nc.Flush()
@@ -157,23 +159,23 @@ func respond(t *testing.T, nc *nats.Conn, subject string) {
 	}
 }
 
-func requestToNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetStream) {
-	respond(t, nc, "stomp.query.echo")
+func testRequestToNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetStream) {
+	startResponder(t, nc, "stomp.query.echo")
 	c.SendFrameWithReceipt(rig.Subscribe("r", "/reply/r"))
 	c.SendFrame(rig.Send("/query/echo", "hello", "kind", "k", "reply-to", "/reply/r", "correlation-id", "1"))
 	f := c.ReadAny()
-	wantFrame(t, f, "k", "hello answered")
+	checkMessageFrame(t, f, "k", "hello answered")
 	if f.Get("correlation-id") != "1" || f.Get("x-error") != "" {
 		t.Errorf("got %s, want correlation-id:1 and no x-error", f)
 	}
 }
 
-func requestToMicro(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetStream) {
+func testRequestToMicroService(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetStream) {
 	service, err := micro.AddService(nc, micro.Config{Name: "odd", Version: "1.0.0", Endpoint: &micro.EndpointConfig{
 		Subject: "stomp.command.odd",
 		Handler: micro.HandlerFunc(func(r micro.Request) {
 			if string(r.Data()) == "fail" {
-				_ = r.Error("422", "not today", []byte("detail")) // A lost answer shows.
+				_ = r.Error("422", "not today", []byte("detail")) // The requester detects a lost reply.
 				return
 			}
 			_ = r.Respond([]byte("done"))
@@ -205,23 +207,23 @@ func requestToMicro(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetS
 	}
 }
 
-func requestFromNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetStream) {
+func testRequestFromNative(t *testing.T, c *rig.Client, nc *nats.Conn, _ jetstream.JetStream) {
 	c.SendFrameWithReceipt(rig.Subscribe("s", "/query/stomp"))
-	type answer struct {
-		m   *nats.Msg
-		err error
+	type result struct {
+		reply *nats.Msg
+		err   error
 	}
-	answers := make(chan answer, 1)
+	results := make(chan result, 1)
 	go func() {
-		m, err := nc.RequestMsg(message("stomp.query.stomp", "k", "hello"), poll.Timeout)
-		answers <- answer{m, err}
+		m, err := nc.RequestMsg(newNativeMessage("stomp.query.stomp", "k", "hello"), poll.Timeout)
+		results <- result{m, err}
 	}()
 	f := c.ReadAny()
-	wantFrame(t, f, "k", "hello")
+	checkMessageFrame(t, f, "k", "hello")
 	c.SendFrameWithReceipt(rig.Send(f.Get("reply-to"), "hello answered", "kind", "k2"))
-	a := <-answers
-	if a.err != nil {
-		t.Fatal(a.err)
+	res := <-results
+	if res.err != nil {
+		t.Fatal(res.err)
 	}
-	wantMsg(t, a.m.Header, a.m.Data, "k2", "hello answered")
+	checkNativeMessage(t, res.reply.Header, res.reply.Data, "k2", "hello answered")
 }

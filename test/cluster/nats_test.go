@@ -21,22 +21,22 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// natsServer is a nats-server process that can be ended and started again on the same store and port.
+// natsServer is a nats-server process that can be stopped and restarted with the same store and port.
 type natsServer struct {
 	name   string
 	dir    string
 	port   int
 	cmd    *exec.Cmd
-	exited chan struct{} // closed when the process has ended
+	exited chan struct{} // closed when the process has exited
 }
 
-// newNATS prepares a server; config is added to what it needs.
-func newNATS(t *testing.T, name string, port int, config string) *natsServer {
+// newNATSServer prepares a server without starting it. config is appended to its configuration file.
+func newNATSServer(t *testing.T, name string, port int, config string) *natsServer {
 	t.Helper()
 	s := &natsServer{name: name, dir: natstest.StoreDir(t), port: port}
 	text := fmt.Sprintf("server_name: %s\nlisten: \"127.0.0.1:%d\"\njetstream { store_dir: %q, max_file_store: 1TB }\nlog_file: %q\n%s\n",
 		name, port, filepath.Join(s.dir, "store"), filepath.Join(s.dir, "log"), config)
-	if err := os.WriteFile(s.config(), []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(s.configPath(), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -49,17 +49,17 @@ func newNATS(t *testing.T, name string, port int, config string) *natsServer {
 	return s
 }
 
-func (s *natsServer) config() string { return filepath.Join(s.dir, "nats.conf") }
+func (s *natsServer) configPath() string { return filepath.Join(s.dir, "nats.conf") }
 
 func (s *natsServer) url() string { return fmt.Sprintf("nats://127.0.0.1:%d", s.port) }
 
-// run starts the process and does not wait for it.
-func (s *natsServer) run() error {
-	program, err := testserver.Build("nats-server", "github.com/nats-io/nats-server/v2")
+// startProcess starts the process without waiting for it to become ready.
+func (s *natsServer) startProcess() error {
+	binary, err := testserver.Build("nats-server", "github.com/nats-io/nats-server/v2")
 	if err != nil {
 		return err
 	}
-	s.cmd = exec.Command(program, "-c", s.config())
+	s.cmd = exec.Command(binary, "-c", s.configPath())
 	if err := s.cmd.Start(); err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (s *natsServer) run() error {
 	s.exited = exited
 	go func(cmd *exec.Cmd) {
 		defer close(exited)
-		_ = cmd.Wait() // Ended by the test.
+		_ = cmd.Wait() // The exit status is irrelevant, because the test kills the process.
 	}(s.cmd)
 	return nil
 }
@@ -75,7 +75,7 @@ func (s *natsServer) run() error {
 // start starts the process and waits until its port is open.
 func (s *natsServer) start(t *testing.T) {
 	t.Helper()
-	if err := s.run(); err != nil {
+	if err := s.startProcess(); err != nil {
 		t.Fatal(err)
 	}
 	poll.Until(t, func() error {
@@ -87,29 +87,29 @@ func (s *natsServer) start(t *testing.T) {
 	})
 }
 
-// kill ends the process by SIGKILL, stop by SIGTERM. Both wait, and do nothing if it has ended.
-func (s *natsServer) kill() { s.end(syscall.SIGKILL) }
-func (s *natsServer) stop() { s.end(syscall.SIGTERM) }
+// kill sends SIGKILL, and stop sends SIGTERM. Both wait for the process to exit, and do nothing if it is not running.
+func (s *natsServer) kill() { s.signalAndWait(syscall.SIGKILL) }
+func (s *natsServer) stop() { s.signalAndWait(syscall.SIGTERM) }
 
-func (s *natsServer) end(signal os.Signal) {
+func (s *natsServer) signalAndWait(signal os.Signal) {
 	if s.cmd == nil {
 		return
 	}
-	_ = s.cmd.Process.Signal(signal) // It may have ended.
+	_ = s.cmd.Process.Signal(signal) // The process may already have exited.
 	<-s.exited
 	s.cmd = nil
 }
 
-// single is one server alone, started.
-func single(t *testing.T, config string) *natsServer {
+// startSingleNATS starts a NATS server that is not part of a cluster.
+func startSingleNATS(t *testing.T, config string) *natsServer {
 	t.Helper()
-	s := newNATS(t, "single", rig.FreePorts(t, 1)[0], config)
+	s := newNATSServer(t, "single", rig.FreePorts(t, 1)[0], config)
 	s.start(t)
 	return s
 }
 
-// natsCluster is three servers, started, that can place three replicas.
-func natsCluster(t *testing.T) []*natsServer {
+// startNATSCluster starts a cluster of three servers and waits until it can create a stream with three replicas.
+func startNATSCluster(t *testing.T) []*natsServer {
 	t.Helper()
 	ports := rig.FreePorts(t, 6)
 	var routes []string
@@ -119,12 +119,12 @@ func natsCluster(t *testing.T) []*natsServer {
 	servers := make([]*natsServer, 3)
 	for i := range servers {
 		config := fmt.Sprintf("cluster { name: c, listen: \"127.0.0.1:%d\", routes: [%s] }", ports[3+i], strings.Join(routes, ","))
-		servers[i] = newNATS(t, fmt.Sprintf("n%d", i+1), ports[i], config)
-		if err := servers[i].run(); err != nil {
+		servers[i] = newNATSServer(t, fmt.Sprintf("n%d", i+1), ports[i], config)
+		if err := servers[i].startProcess(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	_, js := native(t, urls(servers))
+	_, js := connectNative(t, joinURLs(servers))
 	poll.Until(t, func() error {
 		cfg := jetstream.StreamConfig{Name: "formed", Subjects: []string{"formed"}, Replicas: 3, Storage: jetstream.MemoryStorage}
 		if _, err := js.CreateStream(t.Context(), cfg); err != nil {
@@ -135,7 +135,7 @@ func natsCluster(t *testing.T) []*natsServer {
 	return servers
 }
 
-func urls(servers []*natsServer) string {
+func joinURLs(servers []*natsServer) string {
 	var list []string
 	for _, s := range servers {
 		list = append(list, s.url())
@@ -143,15 +143,15 @@ func urls(servers []*natsServer) string {
 	return strings.Join(list, ",")
 }
 
-// native is a NATS client of its own, beside natstomp, that outlives outages.
-func native(t *testing.T, url string) (*nats.Conn, jetstream.JetStream) {
+// connectNative connects a native NATS client that reconnects after outages.
+func connectNative(t *testing.T, url string) (*nats.Conn, jetstream.JetStream) {
 	t.Helper()
 	return natstest.Connect(t, url, nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond), nats.Timeout(nats.DefaultTimeout),
 		nats.RetryOnFailedConnect(true), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
 }
 
-// leader is the server of the cluster that leads a stream.
-func leader(t *testing.T, js jetstream.JetStream, servers []*natsServer, stream string) *natsServer {
+// streamLeader waits until the stream has a leader and returns that server.
+func streamLeader(t *testing.T, js jetstream.JetStream, servers []*natsServer, stream string) *natsServer {
 	t.Helper()
 	var found *natsServer
 	poll.Until(t, func() error {

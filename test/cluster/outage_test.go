@@ -9,69 +9,70 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// recovery is how soon receipts must come after a link is whole again: within 2 s (reliability goal Q9), and what a busy
-// machine adds. Nothing that is tested waits for anything that takes less.
-const recovery = 10 * time.Second
+// maxRecoveryDelay is how soon messages must flow again after a failure has ended. The goal is 2 s; the rest is a
+// margin for busy machines. The timeouts that a broken recovery would have to wait for are all longer.
+const maxRecoveryDelay = 10 * time.Second
 
-// TestServerRestarts ends and starts a single server under load, orderly and by SIGKILL.
+// TestServerRestarts restarts a single NATS server under load, once with SIGTERM and once with SIGKILL. It checks that
+// no message is lost, duplicated or reordered.
 func TestServerRestarts(t *testing.T) {
 	t.Parallel()
-	n := single(t, "")
-	a, b := testserver.Start(t, "--nats-url", n.url()), testserver.Start(t, "--nats-url", n.url())
-	l := newLoad("/queue/restarts")
-	l.produce(t, a, "p1")
-	l.produce(t, a, "p2")
-	l.produce(t, b, "p3")
-	l.consume(t, a)
-	l.consume(t, b)
-	for _, end := range []func(){n.stop, n.kill} {
-		l.more(t, 2_000)
-		end()
+	n := startSingleNATS(t, "")
+	nodeA, nodeB := testserver.Start(t, "--nats-url", n.url()), testserver.Start(t, "--nats-url", n.url())
+	load := newQueueLoad("/queue/restarts")
+	load.startProducer(t, nodeA, "p1")
+	load.startProducer(t, nodeA, "p2")
+	load.startProducer(t, nodeB, "p3")
+	load.startConsumer(t, nodeA)
+	load.startConsumer(t, nodeB)
+	for _, stopNATS := range []func(){n.stop, n.kill} {
+		load.waitForReceipts(t, 2_000)
+		stopNATS()
 		n.start(t)
-		l.more(t, 2_000)
+		load.waitForReceipts(t, 2_000)
 	}
-	_, js := native(t, n.url())
-	l.finish(t, js)
-	l.inOrder(t)
+	_, js := connectNative(t, n.url())
+	load.finish(t, js)
+	load.checkOrder(t)
 }
 
-// TestLinkCut cuts the link between natstomp and NATS under load: receipts are withheld, never false, and come again
-// soon.
+// TestLinkCut interrupts the connection between natstomp and NATS under load. It checks that every receipt is true, and
+// that receipts resume soon after the connection is restored.
 func TestLinkCut(t *testing.T) {
 	t.Parallel()
-	for _, cut := range []struct {
-		name string
-		d    time.Duration
-		how  func(*faultproxy.Proxy)
+	for _, tt := range []struct {
+		name      string
+		duration  time.Duration
+		interrupt func(*faultproxy.Proxy)
 	}{
-		{"severed", time.Second, (*faultproxy.Proxy).DisconnectAndPause},
-		{"severed for long", 10 * time.Second, (*faultproxy.Proxy).DisconnectAndPause},
-		{"hanging", time.Second, (*faultproxy.Proxy).Pause},
-		{"hanging for long", 10 * time.Second, (*faultproxy.Proxy).Pause},
+		{"disconnected", time.Second, (*faultproxy.Proxy).DisconnectAndPause},
+		{"disconnected for 10 s", 10 * time.Second, (*faultproxy.Proxy).DisconnectAndPause},
+		{"paused", time.Second, (*faultproxy.Proxy).Pause},
+		{"paused for 10 s", 10 * time.Second, (*faultproxy.Proxy).Pause},
 	} {
-		t.Run(cut.name, func(t *testing.T) {
+		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			n := single(t, "")
-			p := faultproxy.Start(t, "127.0.0.1:"+strconv.Itoa(n.port))
-			srv := testserver.Start(t, "--nats-url", p.URL())
-			l := newLoad("/queue/cut")
-			l.produce(t, srv, "p1")
-			l.produce(t, srv, "p2")
-			l.consume(t, srv)
-			l.more(t, 1_000)
-			cut.how(p)
-			healed := time.NewTimer(cut.d)
-			<-healed.C // The length of the cut is what the test is about.
-			p.Restore()
+			n := startSingleNATS(t, "")
+			proxy := faultproxy.Start(t, "127.0.0.1:"+strconv.Itoa(n.port))
+			srv := testserver.Start(t, "--nats-url", proxy.URL())
+			load := newQueueLoad("/queue/cut")
+			load.startProducer(t, srv, "p1")
+			load.startProducer(t, srv, "p2")
+			load.startConsumer(t, srv)
+			load.waitForReceipts(t, 1_000)
+			tt.interrupt(proxy)
+			outage := time.NewTimer(tt.duration)
+			<-outage.C
+			proxy.Restore()
 			start := time.Now()
-			l.more(t, 1)
-			if took := time.Since(start); took > recovery {
-				t.Errorf("the first receipt came %v after the link was whole, want at most %v", took, recovery)
+			load.waitForReceipts(t, 1)
+			if took := time.Since(start); took > maxRecoveryDelay {
+				t.Errorf("the first receipt came %v after the connection was restored, want at most %v", took, maxRecoveryDelay)
 			}
-			l.more(t, 1_000)
-			_, js := native(t, n.url())
-			l.finish(t, js)
-			l.inOrder(t)
+			load.waitForReceipts(t, 1_000)
+			_, js := connectNative(t, n.url())
+			load.finish(t, js)
+			load.checkOrder(t)
 		})
 	}
 }

@@ -10,25 +10,25 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestBesideStreamsOfOthers has an operator keep what natstomp uses: every pattern works, or the start says that it does not,
-// and so does the ERROR.
-func TestBesideStreamsOfOthers(t *testing.T) {
+// TestOverlappingStreams starts natstomp next to an existing stream that captures some of its subjects. It checks that
+// each pattern either works, or is reported as unavailable both in the startup log and in an ERROR.
+func TestOverlappingStreams(t *testing.T) {
 	t.Parallel()
-	const refused = "NATS refused it, a stream that is not natstomp's keeps the subject (JetStream error 10065)"
+	const overlapError = "NATS refused it, a stream that is not natstomp's keeps the subject (JetStream error 10065)"
 	for _, tt := range []struct {
-		name          string
-		stream        jetstream.StreamConfig
-		queues, store bool // work beside it
+		name                   string
+		stream                 jetstream.StreamConfig
+		queuesWork, storeWorks bool
 	}{
 		{"everything", jetstream.StreamConfig{Subjects: []string{">"}, NoAck: true}, false, false},
 		{"all of natstomp", jetstream.StreamConfig{Subjects: []string{"stomp.>"}}, false, false},
 		{"queues", jetstream.StreamConfig{Subjects: []string{"stomp.queue.>"}}, false, true},
-		{"topics, requests and answers", jetstream.StreamConfig{Subjects: []string{"a.>", "stomp.command.>", "stomp.query.>", "_INBOX.>"}}, true, true},
+		{"topics, requests and replies", jetstream.StreamConfig{Subjects: []string{"a.>", "stomp.command.>", "stomp.query.>", "_INBOX.>"}}, true, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			n := single(t, "")
-			nc, js := native(t, n.url())
+			n := startSingleNATS(t, "")
+			nc, js := connectNative(t, n.url())
 			tt.stream.Name = "OTHERS"
 			if _, err := js.CreateStream(t.Context(), tt.stream); err != nil {
 				t.Fatal(err)
@@ -36,23 +36,23 @@ func TestBesideStreamsOfOthers(t *testing.T) {
 			srv := testserver.Start(t, "--nats-url", n.url())
 			rig.Connect(t, srv.TCPAddr)
 			log := srv.WaitForLog(t, "client.connected")
-			for what, works := range map[string]bool{"no queue can be made": tt.queues, "there are no stored topics": tt.store} {
-				if said := strings.Contains(log, what); said == works {
-					t.Errorf("the log says that %s: got %v, want %v", what, said, !works)
+			for warning, works := range map[string]bool{"no queue can be made": tt.queuesWork, "there are no stored topics": tt.storeWorks} {
+				if logged := strings.Contains(log, warning); logged == works {
+					t.Errorf("the log says that %s: got %v, want %v", warning, logged, !works)
 				}
 			}
-			for destination, works := range map[string]bool{"/queue/a/b": tt.queues, "/topic-store/a/b": tt.store} {
+			for destination, works := range map[string]bool{"/queue/a/b": tt.queuesWork, "/topic-store/a/b": tt.storeWorks} {
 				c := rig.Connect(t, srv.TCPAddr)
 				if !works {
 					c.SendFrame(rig.Send(destination, "x", "receipt", "r"))
-					c.ExpectError(refused)
+					c.ExpectError(overlapError)
 					continue
 				}
 				c.Subscribe("1", destination)
 				c.SendFrame(rig.Send(destination, "x"))
 				c.ExpectMessage("x")
 			}
-			respond(t, nc, "stomp.command.a")
+			startResponder(t, nc, "stomp.command.a")
 			c := rig.Connect(t, srv.TCPAddr)
 			c.Subscribe("1", "/topic/a/b")
 			c.SendFrame(rig.Send("/topic/a/b", "x"))
@@ -60,7 +60,7 @@ func TestBesideStreamsOfOthers(t *testing.T) {
 			c.Subscribe("2", "/reply/r")
 			c.SendFrame(rig.Send("/command/a", "ask", "reply-to", "/reply/r"))
 			if f := c.ExpectFrame("MESSAGE"); f.Get("x-executed") != "true" || strings.Contains(string(f.Body), "stream") {
-				t.Errorf("got %s, want the answer", f)
+				t.Errorf("got %s, want the reply", f)
 			}
 			c.SendFrame(rig.Send("/topic/a/c", "ask", "reply-to", "/temp-queue/t"))
 			c.ExpectIdle()

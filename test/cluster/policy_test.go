@@ -19,37 +19,38 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// pushedWithin is how long a pushed policy may take to be in force on all nodes: a second, and what a busy machine adds.
-const pushedWithin = 10 * time.Second
+// maxPushDelay is how long a pushed policy may take to apply on all nodes. The goal is 1 s; the rest is a margin for
+// busy machines.
+const maxPushDelay = 10 * time.Second
 
 const (
 	openPolicy   = "p, *, events, app.>, *, allow\np, *, queues, >, *, allow\n"
 	closedPolicy = "p, root, events, app.>, *, allow\n"
 )
 
-// policyNodes are two nodes that take their policy from the bucket of one NATS.
+// policyNodes is a pair of nodes that load their policy from a key-value bucket of the same NATS server.
 type policyNodes struct {
 	t     *testing.T
-	n     *natsServer
+	nats  *natsServer
 	url   string
 	nodes [2]*testserver.Server
 }
 
-// newPolicyNodes starts a NATS with these users, and two nodes that are one of them.
-func newPolicyNodes(t *testing.T, users string) *policyNodes {
+// newPolicyNodes starts a NATS server with the given authorization block, and two nodes that log in as the user stomp.
+func newPolicyNodes(t *testing.T, authorization string) *policyNodes {
 	t.Helper()
-	p := &policyNodes{t: t, n: single(t, users)}
-	p.url = "nats://stomp:secret@127.0.0.1:" + strconv.Itoa(p.n.port)
+	p := &policyNodes{t: t, nats: startSingleNATS(t, authorization)}
+	p.url = "nats://stomp:secret@127.0.0.1:" + strconv.Itoa(p.nats.port)
 	for i := range p.nodes {
 		p.nodes[i] = testserver.StartEarly(t, "--nats-url", p.url, "--authz-kv")
 	}
 	return p
 }
 
-// push runs natstomp policy push with a policy and returns what it says.
+// push runs "natstomp policy push", as shown in docs/policies.md, and returns its output.
 func (p *policyNodes) push(policy string) (string, error) {
 	p.t.Helper()
-	program, err := testserver.Binary()
+	binary, err := testserver.Binary()
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -61,18 +62,18 @@ func (p *policyNodes) push(policy string) (string, error) {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	shown := regexp.MustCompile(`(?m)^\$ natstomp (policy push .*) nats://n1\.example:4222$`).FindSubmatch(page)
-	if shown == nil {
+	documentedCommand := regexp.MustCompile(`(?m)^\$ natstomp (policy push .*) nats://n1\.example:4222$`).FindSubmatch(page)
+	if documentedCommand == nil {
 		p.t.Fatal("docs/policies.md does not show the command")
 	}
-	cmd := exec.Command(program, append(strings.Fields(string(shown[1])), p.url)...)
+	cmd := exec.Command(binary, append(strings.Fields(string(documentedCommand[1])), p.url)...)
 	cmd.Dir = filepath.Dir(file)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
-// inForce waits until both nodes have so many rules in force.
-func (p *policyNodes) inForce(rules int) {
+// waitForRuleCount waits until the active policy of both nodes has the given number of rules.
+func (p *policyNodes) waitForRuleCount(rules int) {
 	p.t.Helper()
 	for _, node := range p.nodes {
 		poll.Until(p.t, func() error {
@@ -84,8 +85,8 @@ func (p *policyNodes) inForce(rules int) {
 	}
 }
 
-// ready waits until a node's readiness says what begins so.
-func ready(t *testing.T, node *testserver.Server, want string) {
+// waitForReadiness waits until the node's readiness text contains want.
+func waitForReadiness(t *testing.T, node *testserver.Server, want string) {
 	t.Helper()
 	poll.Until(t, func() error {
 		got, err := node.Readiness()
@@ -96,13 +97,13 @@ func ready(t *testing.T, node *testserver.Server, want string) {
 	})
 }
 
-// TestPolicyPush starts two nodes with an empty bucket, pushes policies that reach both, and broken ones that the command
-// and the nodes refuse, also while NATS is away and after that (FR-121).
+// TestPolicyPush starts two nodes with an empty policy bucket. It checks that a pushed policy reaches both nodes, also
+// after a NATS outage, and that both the command and the nodes reject an invalid policy.
 func TestPolicyPush(t *testing.T) {
 	t.Parallel()
-	p := newPolicyNodes(t, documentedUsers(t))
+	p := newPolicyNodes(t, documentedAuthorization(t))
 	for _, node := range p.nodes {
-		ready(t, node, "there is no policy yet")
+		waitForReadiness(t, node, "there is no policy yet")
 		_, err := rig.Open(node.TCPAddr)
 		if err == nil || !strings.Contains(err.Error(), "there is no policy yet, try again later") {
 			t.Errorf("CONNECT without a policy: got %v, want an ERROR", err)
@@ -111,21 +112,22 @@ func TestPolicyPush(t *testing.T) {
 	if out, err := p.push("p, *, events, app.>, raed, allow\n"); err == nil || !strings.Contains(out, `policy.csv:1: action "raed" is not one of`) {
 		t.Fatalf("pushing a broken policy: got %q, %v", out, err)
 	}
-	ready(t, p.nodes[0], "there is no policy yet")
+	waitForReadiness(t, p.nodes[0], "there is no policy yet")
 
 	if out, err := p.push(openPolicy); err != nil || out != "policy.csv is pushed: revision 1\n" {
 		t.Fatalf("got %q, %v", out, err)
 	}
-	p.inForce(2)
+	p.waitForRuleCount(2)
 	sessions := make([]*rig.Client, len(p.nodes))
 	for i, node := range p.nodes {
-		ready(t, node, "ok")
+		waitForReadiness(t, node, "ok")
 		sessions[i] = rig.Connect(t, node.TCPAddr)
 		sessions[i].SendFrameWithReceipt(rig.Subscribe("s", "/topic/app/x"))
 	}
 
-	// By other means a broken policy gets into the bucket; the nodes refuse it, say so and keep what they have.
-	_, js := native(t, "nats://admin:secret@127.0.0.1:"+strconv.Itoa(p.n.port))
+	// Write invalid policies directly to the bucket. The nodes must reject them, report that, and keep the current
+	// policy.
+	_, js := connectNative(t, "nats://admin:secret@127.0.0.1:"+strconv.Itoa(p.nats.port))
 	kv, err := js.KeyValue(t.Context(), "natstomp_policy")
 	if err != nil {
 		t.Fatal(err)
@@ -143,36 +145,36 @@ func TestPolicyPush(t *testing.T) {
 				}
 				return nil
 			})
-			ready(t, node, "policy refused, the one before stays: natstomp_policy, revision ")
+			waitForReadiness(t, node, "policy refused, the one before stays: natstomp_policy, revision ")
 		}
 	}
-	p.stillThere(sessions)
+	p.checkSubscriptions(sessions)
 	if err := kv.Delete(t.Context(), "policy.csv"); err != nil {
 		t.Fatal(err)
 	}
-	ready(t, p.nodes[1], "the policy was deleted")
-	p.stillThere(sessions)
+	waitForReadiness(t, p.nodes[1], "the policy was deleted")
+	p.checkSubscriptions(sessions)
 
-	// A push takes the right away, on both nodes, within a second.
-	begun := time.Now()
+	// Push a policy that revokes the permission. Both nodes must close their sessions promptly.
+	start := time.Now()
 	if out, err := p.push(closedPolicy); err != nil {
 		t.Fatalf("got %q, %v", out, err)
 	}
-	pushed := time.Now()
+	pushedAt := time.Now()
 	for _, c := range sessions {
 		c.ExpectError("access denied, ")
 	}
-	if took := time.Since(pushed); took > pushedWithin {
-		t.Errorf("a push took %v to reach both nodes, and the command itself %v", took, pushed.Sub(begun))
+	if took := time.Since(pushedAt); took > maxPushDelay {
+		t.Errorf("a push took %v to reach both nodes, and the command itself %v", took, pushedAt.Sub(start))
 	}
 	for _, node := range p.nodes {
-		ready(t, node, "ok")
+		waitForReadiness(t, node, "ok")
 	}
-	p.away(js)
+	p.checkOutage(js)
 }
 
-// stillThere says that sessions have what they subscribed to, and nothing else.
-func (p *policyNodes) stillThere(sessions []*rig.Client) {
+// checkSubscriptions publishes on each node and checks that every session receives exactly those messages.
+func (p *policyNodes) checkSubscriptions(sessions []*rig.Client) {
 	p.t.Helper()
 	for i, node := range p.nodes {
 		rig.Connect(p.t, node.TCPAddr).SendFrameWithReceipt(rig.Send("/topic/app/x", fmt.Sprint(i)))
@@ -184,30 +186,31 @@ func (p *policyNodes) stillThere(sessions []*rig.Client) {
 	}
 }
 
-// away stops NATS: the policy in force stays. What is pushed when it is back reaches both nodes.
-func (p *policyNodes) away(js jetstream.JetStream) {
+// checkOutage restarts NATS. It checks that the current policy stays active, and that a policy pushed afterwards
+// reaches both nodes.
+func (p *policyNodes) checkOutage(js jetstream.JetStream) {
 	t := p.t
-	root := make([]*rig.Client, len(p.nodes))
+	rootSessions := make([]*rig.Client, len(p.nodes))
 	for i, node := range p.nodes {
-		root[i] = rig.Connect(t, node.TCPAddr, "login", "root")
-		root[i].SendFrameWithReceipt(rig.Subscribe("s", "/topic/app/x"))
+		rootSessions[i] = rig.Connect(t, node.TCPAddr, "login", "root")
+		rootSessions[i].SendFrameWithReceipt(rig.Subscribe("s", "/topic/app/x"))
 	}
-	p.n.stop()
+	p.nats.stop()
 	if out, err := p.push("p, nobody, events, x, *, allow\n"); err == nil {
-		t.Errorf("pushing to a NATS that is away: got %q, want an error", out)
+		t.Errorf("pushing to a stopped NATS server: got %q, want an error", out)
 	}
-	p.n.start(t)
+	p.nats.start(t)
 	for _, node := range p.nodes {
-		ready(t, node, "ok")
+		waitForReadiness(t, node, "ok")
 	}
-	for _, c := range root {
-		c.SendFrameWithReceipt(stompclient.New("BEGIN", "transaction", "t")) // It was kept, with its subscription.
+	for _, c := range rootSessions {
+		c.SendFrameWithReceipt(stompclient.New("BEGIN", "transaction", "t")) // The session has survived the outage.
 	}
 	if out, err := p.push("p, nobody, events, x, *, allow\np, nobody, events, y, *, allow\np, nobody, events, z, *, allow\n"); err != nil {
 		t.Fatalf("got %q, %v", out, err)
 	}
-	p.inForce(3)
-	for _, c := range root {
+	p.waitForRuleCount(3)
+	for _, c := range rootSessions {
 		c.ExpectError("access denied, ")
 	}
 	poll.Until(t, func() error {
@@ -220,20 +223,21 @@ func (p *policyNodes) away(js jetstream.JetStream) {
 	})
 }
 
-// TestPolicyPushNeedsItsRight takes the right to write the bucket from natstomp's user, who serves without it.
-func TestPolicyPushNeedsItsRight(t *testing.T) {
+// TestPolicyPushNeedsPermission removes the NATS permission to write the policy bucket from natstomp's user. It checks
+// that the push command fails, and that the nodes can still load a policy.
+func TestPolicyPushNeedsPermission(t *testing.T) {
 	t.Parallel()
-	rights := documentedUsers(t)
-	without := regexp.MustCompile(`(?m)^ *"\$KV\.natstomp_policy\.policy\.csv".*\n`).ReplaceAllString(rights, "")
-	if without == rights {
-		t.Fatal("the documentation has no such right")
+	authorization := documentedAuthorization(t)
+	readOnlyAuthorization := regexp.MustCompile(`(?m)^ *"\$KV\.natstomp_policy\.policy\.csv".*\n`).ReplaceAllString(authorization, "")
+	if readOnlyAuthorization == authorization {
+		t.Fatal("the documentation does not list this permission")
 	}
-	p := newPolicyNodes(t, without)
-	ready(t, p.nodes[0], "there is no policy yet")
+	p := newPolicyNodes(t, readOnlyAuthorization)
+	waitForReadiness(t, p.nodes[0], "there is no policy yet")
 	if out, err := p.push(closedPolicy); err == nil || !strings.Contains(out, "natstomp_policy") {
-		t.Errorf("pushing without the right: got %q, %v, want an error", out, err)
+		t.Errorf("pushing without the permission: got %q, %v, want an error", out, err)
 	}
-	_, js := native(t, "nats://admin:secret@127.0.0.1:"+strconv.Itoa(p.n.port))
+	_, js := connectNative(t, "nats://admin:secret@127.0.0.1:"+strconv.Itoa(p.nats.port))
 	kv, err := js.KeyValue(t.Context(), "natstomp_policy")
 	if err == nil {
 		_, err = kv.PutString(t.Context(), "policy.csv", closedPolicy)
@@ -241,5 +245,5 @@ func TestPolicyPushNeedsItsRight(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.inForce(1)
+	p.waitForRuleCount(1)
 }

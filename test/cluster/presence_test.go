@@ -13,26 +13,26 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestPresenceAfterAKill: the first answer after the end of a node's process is without its users.
+// TestPresenceAfterAKill checks that the first presence query after a node is killed no longer lists that node's users.
 func TestPresenceAfterAKill(t *testing.T) {
 	t.Parallel()
 	first := rig.Start(t, func(cfg *connector.Config) { cfg.NATS.Embedded.Listen = "127.0.0.1:0" })
 	second := testserver.Start(t, "--nats-url", "nats://"+first.Status().NATS.ClientAddress)
 	rig.Connect(t, first.ListenerAddr("tcp"), "login", "ann")
 	rig.Connect(t, second.TCPAddr, "login", "bob")
-	present := func() []string {
+	presentUsers := func() []string {
 		nodes, err := first.Presence(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		return slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(nodes))...)))
 	}
-	poll.True(t, "both are present", func() bool { return fmt.Sprint(present()) == "[ann bob]" })
+	poll.True(t, "both are present", func() bool { return fmt.Sprint(presentUsers()) == "[ann bob]" })
 	second.Kill()
-	killed := time.Now()
-	if got := present(); slices.Contains(got, "bob") {
+	killedAt := time.Now()
+	if got := presentUsers(); slices.Contains(got, "bob") {
 		t.Errorf("got %q", got)
 	}
-	t.Logf("answered %v after the kill", time.Since(killed))
-	poll.True(t, "the other one is present", func() bool { return fmt.Sprint(present()) == "[ann]" })
+	t.Logf("answered %v after the kill", time.Since(killedAt))
+	poll.True(t, "only ann is present", func() bool { return fmt.Sprint(presentUsers()) == "[ann]" })
 }

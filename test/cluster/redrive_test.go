@@ -12,22 +12,23 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestRedriveBetweenTwoCalls ends a natstomp by SIGKILL before each of the messages that it sends to NATS to move dead letters back. What it was
-// handed comes to the next one before what it had decided is finished. Each is back once.
-func TestRedriveBetweenTwoCalls(t *testing.T) {
+// TestKillDuringRedrive kills a node before each of the NATS messages that it sends to redrive dead letters. The dead
+// letters that it had fetched are redelivered to the next node before its redo records are completed. The test checks
+// that each message returns to the queue exactly once.
+func TestKillDuringRedrive(t *testing.T) {
 	t.Parallel()
-	n := single(t, "")
+	n := startSingleNATS(t, "")
 	survivor := testserver.Start(t, "--nats-url", n.url())
-	_, js := native(t, n.url())
+	_, js := connectNative(t, n.url())
 	c := rig.Connect(t, survivor.TCPAddr)
-	letters := 0
-	bury := func() {
+	deadLetterCount := 0
+	addDeadLetters := func() {
 		for range 3 {
-			c.SendFrameWithReceipt(rig.Send("/queue/dlq/steps", strconv.Itoa(letters)))
-			letters++
+			c.SendFrameWithReceipt(rig.Send("/queue/dlq/steps", strconv.Itoa(deadLetterCount)))
+			deadLetterCount++
 		}
 	}
-	bury()
+	addDeadLetters()
 	rig.ShortenAckWait(t, js, rig.QueueStream("dlq.steps"))
 	redrive := func(srv *testserver.Server) error {
 		out, err := srv.Command("queues", "redrive", "steps", "--listeners-admin-address", srv.AdminAddr)
@@ -36,43 +37,43 @@ func TestRedriveBetweenTwoCalls(t *testing.T) {
 		}
 		return err
 	}
-	cut := 0
-	for step := range *steps {
-		victim, p := startVictim(t, n)
-		p.left.Store(int64(step))
+	interrupted := 0
+	for step := range *killSteps {
+		victim, proxy := startVictim(t, n)
+		proxy.remaining.Store(int64(step))
 		err := redrive(victim)
 		victim.Kill()
 		if err != nil {
-			if p.left.Load() > 0 {
+			if proxy.remaining.Load() > 0 {
 				t.Fatal(err)
 			}
-			cut++
+			interrupted++
 		}
-		bury()
+		addDeadLetters()
 	}
-	if cut < 10 {
-		t.Errorf("only %d of %d were cut off", cut, *steps)
+	if interrupted < 10 {
+		t.Errorf("only %d of %d were interrupted", interrupted, *killSteps)
 	}
-	t.Logf("%d of %d were cut off", cut, *steps)
+	t.Logf("%d of %d were interrupted", interrupted, *killSteps)
 	poll.Until(t, func() error {
-		var q struct {
-			Messages int
-			Dead     int `json:"dead_letters"`
+		var queue struct {
+			Messages    int
+			DeadLetters int `json:"dead_letters"`
 		}
-		err := errors.Join(redrive(survivor), json.Unmarshal([]byte(rig.HTTPGet(t, "http://"+survivor.AdminAddr+"/api/v1/queues/steps")), &q))
-		if err == nil && (q.Messages < letters || q.Dead > 0) {
-			err = fmt.Errorf("%d of %d are back, %d are dead letters", q.Messages, letters, q.Dead)
+		err := errors.Join(redrive(survivor), json.Unmarshal([]byte(rig.HTTPGet(t, "http://"+survivor.AdminAddr+"/api/v1/queues/steps")), &queue))
+		if err == nil && (queue.Messages < deadLetterCount || queue.DeadLetters > 0) {
+			err = fmt.Errorf("%d of %d are back, %d are dead letters", queue.Messages, deadLetterCount, queue.DeadLetters)
 		}
 		return err
 	})
 	rig.WaitForRedo(t, js)
 	c.SendFrame(rig.Subscribe("s", "/queue/steps"))
 	seen := map[string]int{}
-	for range letters {
+	for range deadLetterCount {
 		seen[string(c.ExpectFrame("MESSAGE").Body)]++
 	}
-	c.ExpectIdle() // No other has come.
-	for i := range letters {
+	c.ExpectIdle() // No duplicate follows.
+	for i := range deadLetterCount {
 		if got := seen[strconv.Itoa(i)]; got != 1 {
 			t.Errorf("message %d is back %d times", i, got)
 		}

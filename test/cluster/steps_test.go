@@ -19,37 +19,38 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-var steps = flag.Int("steps", 40, "how often a natstomp is ended between two calls to NATS")
+var killSteps = flag.Int("steps", 40, "number of times that a node is killed between two NATS messages")
 
-var stepsClustered = flag.Bool("steps-clustered", false, "that NATS is a cluster of three")
+var killStepsClustered = flag.Bool("steps-clustered", false, "use a cluster of three NATS servers for the tests that -steps controls")
 
-// stepsNATS starts the NATS of such a test, and returns a server of it.
-func stepsNATS(t *testing.T) *natsServer {
+// startNATSForKillSteps starts a single NATS server, or a cluster if -steps-clustered is set, and returns one server.
+func startNATSForKillSteps(t *testing.T) *natsServer {
 	t.Helper()
-	if *stepsClustered {
-		return natsCluster(t)[0]
+	if *killStepsClustered {
+		return startNATSCluster(t)[0]
 	}
-	return single(t, "")
+	return startSingleNATS(t, "")
 }
 
-// counting is a link to NATS that passes on one message of its client at a time, and says so before.
-type counting struct {
-	l    net.Listener
-	to   string
-	wg   sync.WaitGroup
-	left atomic.Int64 // messages that may pass; then over is called, once; below 0: all may
-	once sync.Once
-	over func()
+// countingProxy is a proxy in front of NATS that parses the client's protocol and forwards only a limited number of
+// published messages.
+type countingProxy struct {
+	listener  net.Listener
+	target    string
+	wg        sync.WaitGroup
+	remaining atomic.Int64 // number of messages still to forward; negative for no limit
+	once      sync.Once
+	onLimit   func() // called once, instead of forwarding the first message beyond the limit
 }
 
-func newCounting(t *testing.T, to string) *counting {
+func newCountingProxy(t *testing.T, target string) *countingProxy {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &counting{l: l, to: to}
-	p.left.Store(-1)
+	p := &countingProxy{listener: l, target: target}
+	p.remaining.Store(-1)
 	p.wg.Go(func() {
 		for {
 			c, err := l.Accept()
@@ -66,18 +67,18 @@ func newCounting(t *testing.T, to string) *counting {
 	return p
 }
 
-func (p *counting) serve(c net.Conn) {
-	defer c.Close()
-	s, err := net.Dial("tcp", p.to)
+func (p *countingProxy) serve(client net.Conn) {
+	defer client.Close()
+	server, err := net.Dial("tcp", p.target)
 	if err != nil {
 		return
 	}
-	defer s.Close()
+	defer server.Close()
 	p.wg.Go(func() {
-		_, _ = io.Copy(c, s) // Ends with either side.
-		_ = c.Close()
+		_, _ = io.Copy(client, server) // The copy stops when either side closes.
+		_ = client.Close()
 	})
-	r := bufio.NewReader(c)
+	r := bufio.NewReader(client)
 	for {
 		line, err := r.ReadString('\n')
 		if err != nil {
@@ -87,106 +88,110 @@ func (p *counting) serve(c net.Conn) {
 		if op := strings.ToUpper(words[0]); op == "PUB" || op == "HPUB" {
 			size, err := strconv.Atoi(words[len(words)-1])
 			payload := make([]byte, size+2)
-			if _, fault := io.ReadFull(r, payload); err != nil || fault != nil {
+			if _, readErr := io.ReadFull(r, payload); err != nil || readErr != nil {
 				return
 			}
 			line += string(payload)
-			if p.left.Load() >= 0 && p.left.Add(-1) < 0 {
-				p.left.Store(0)
-				p.once.Do(p.over)
+			if p.remaining.Load() >= 0 && p.remaining.Add(-1) < 0 {
+				p.remaining.Store(0)
+				p.once.Do(p.onLimit)
 				return
 			}
 		}
-		if _, err := io.WriteString(s, line); err != nil {
+		if _, err := io.WriteString(server, line); err != nil {
 			return
 		}
 	}
 }
 
-// startVictim starts a natstomp that is ended by SIGKILL when its link lets no more pass. The caller calls Kill in any case, which waits for that.
-func startVictim(t *testing.T, n *natsServer) (*testserver.Server, *counting) {
+// startVictim starts a node behind a countingProxy, which kills the node when its limit is reached. The caller must
+// call Kill in any case, to wait for the process to exit.
+func startVictim(t *testing.T, n *natsServer) (*testserver.Server, *countingProxy) {
 	t.Helper()
-	p := newCounting(t, n.url()[len("nats://"):])
-	victim := testserver.Start(t, "--nats-url", "nats://"+p.l.Addr().String())
+	proxy := newCountingProxy(t, n.url()[len("nats://"):])
+	victim := testserver.Start(t, "--nats-url", "nats://"+proxy.listener.Addr().String())
 	pid := victim.PID()
-	p.over = func() { _ = syscall.Kill(pid, syscall.SIGKILL) } // It may have ended.
-	return victim, p
+	proxy.onLimit = func() { _ = syscall.Kill(pid, syscall.SIGKILL) } // The process may already have exited.
+	return victim, proxy
 }
 
-// answer reads what a worker with a prefetch of 1 is answered when it has settled its message. The next one may come first.
-func answer(w *rig.Client) (stompclient.Frame, error) {
-	f, err := w.Read(poll.Timeout)
+// readAckResponse reads the response to an ACK, NACK or COMMIT of a worker with a prefetch of 1. It skips the next
+// MESSAGE, which may arrive first.
+func readAckResponse(worker *rig.Client) (stompclient.Frame, error) {
+	f, err := worker.Read(poll.Timeout)
 	if f.Command == "MESSAGE" {
-		return w.Read(poll.Timeout)
+		return worker.Read(poll.Timeout)
 	}
 	return f, err
 }
 
-// TestCommitBetweenTwoCalls ends a natstomp by SIGKILL before each of the messages that it sends to NATS for a COMMIT, which takes from one queue and
-// stores in three others and in /topic-store. The client repeats it on another natstomp, which finishes what was decided. Each message that went
-// in comes out everywhere, once.
-func TestCommitBetweenTwoCalls(t *testing.T) {
+// TestKillDuringCommit kills a node before each of the NATS messages that it sends for a COMMIT. The transaction acks
+// one message and sends it to three queues and a stored topic. The client repeats the transaction on another node,
+// which completes any commit that has a redo record. The test checks that every message reaches each destination
+// exactly once.
+func TestKillDuringCommit(t *testing.T) {
 	t.Parallel()
-	n := stepsNATS(t)
+	n := startNATSForKillSteps(t)
 	survivor := testserver.Start(t, "--nats-url", n.url())
 	c := rig.Connect(t, survivor.TCPAddr, "client-id", "steps")
-	cut, step := 0, int64(0)
-	for i := range *steps {
+	interrupted, step := 0, int64(0)
+	for i := range *killSteps {
 		c.SendFrameWithReceipt(rig.Send("/queue/steps/in", strconv.Itoa(i)))
-		victim, p := startVictim(t, n)
-		w := rig.Connect(t, victim.TCPAddr, "client-id", "steps")
-		w.SendFrame(rig.Subscribe("s", "/queue/steps/in", "ack", "client-individual", "prefetch-count", "1"))
-		job := w.ExpectFrame("MESSAGE")
-		tx := transaction(job, fmt.Sprint("steps", i))
+		victim, proxy := startVictim(t, n)
+		worker := rig.Connect(t, victim.TCPAddr, "client-id", "steps")
+		worker.SendFrame(rig.Subscribe("s", "/queue/steps/in", "ack", "client-individual", "prefetch-count", "1"))
+		job := worker.ExpectFrame("MESSAGE")
+		tx := transactionFrames(job, fmt.Sprint("steps", i))
 		for _, f := range tx[:len(tx)-1] {
-			w.SendFrame(f)
+			worker.SendFrame(f)
 		}
-		w.ExpectIdle() // All of them are read.
-		p.left.Store(step)
-		w.SendFrame(tx[len(tx)-1])
-		f, err := answer(w)
+		worker.ExpectIdle() // Wait until the node has read all these frames.
+		proxy.remaining.Store(step)
+		worker.SendFrame(tx[len(tx)-1])
+		f, err := readAckResponse(worker)
 		if err == nil {
 			if f.Command != "RECEIPT" {
 				t.Fatalf("got %s, want a RECEIPT", f)
 			}
-			t.Logf("a COMMIT takes %d messages to NATS", step-p.left.Load())
-			p.left.Store(-1)
-			_ = w.Close()
+			t.Logf("a COMMIT takes %d messages to NATS", step-proxy.remaining.Load())
+			proxy.remaining.Store(-1)
+			_ = worker.Close()
 			victim.Kill()
 			step = 0
 			continue
 		}
 		victim.Kill()
-		cut++
+		interrupted++
 		step++
-		again := rig.Connect(t, survivor.TCPAddr, "client-id", "steps")
+		retryClient := rig.Connect(t, survivor.TCPAddr, "client-id", "steps")
 		for _, f := range tx {
-			again.SendFrame(f)
+			retryClient.SendFrame(f)
 		}
-		if f := again.ReadAny(); f.Command == "RECEIPT" && f.Get("x-duplicate") != "true" {
+		if f := retryClient.ReadAny(); f.Command == "RECEIPT" && f.Get("x-duplicate") != "true" {
 			t.Errorf("got %s: a transaction was done with the ACK of another connection", f)
 		}
-		_ = again.Close()
+		_ = retryClient.Close()
 	}
-	if cut < *steps/2 {
-		t.Errorf("only %d of %d were cut off", cut, *steps)
+	if interrupted < *killSteps/2 {
+		t.Errorf("only %d of %d were interrupted", interrupted, *killSteps)
 	}
-	counted(t, survivor, *steps)
+	checkExactlyOnce(t, survivor, *killSteps)
 }
 
-// TestKilledAfterCommit: the node that finds the record of a COMMIT which had its RECEIPT does not send to its topics again.
+// TestKilledAfterCommit kills a node after it has confirmed a COMMIT. It checks that the node that finds the redo
+// record does not publish the transaction's topic messages again.
 func TestKilledAfterCommit(t *testing.T) {
 	t.Parallel()
-	n := single(t, "")
+	n := startSingleNATS(t, "")
 	args := []string{"--nats-url", n.url(), "--destinations-stored-topics", "/topic/kept"}
 	survivor, victim := testserver.Start(t, args...), testserver.Start(t, args...)
-	_, js := native(t, n.url())
-	c, w := rig.Connect(t, survivor.TCPAddr), rig.Connect(t, victim.TCPAddr)
+	_, js := connectNative(t, n.url())
+	c, worker := rig.Connect(t, survivor.TCPAddr), rig.Connect(t, victim.TCPAddr)
 	c.Subscribe("s", "/topic/kept")
-	w.SendWithReceipt("BEGIN", "transaction", "t")
-	w.SendFrame(rig.Send("/queue/a", "job", "transaction", "t"))
-	w.SendFrame(rig.Send("/topic/kept", "event", "transaction", "t"))
-	w.SendWithReceipt("COMMIT", "transaction", "t")
+	worker.SendWithReceipt("BEGIN", "transaction", "t")
+	worker.SendFrame(rig.Send("/queue/a", "job", "transaction", "t"))
+	worker.SendFrame(rig.Send("/topic/kept", "event", "transaction", "t"))
+	worker.SendWithReceipt("COMMIT", "transaction", "t")
 	victim.Kill()
 	c.ExpectMessage("event")
 	rig.WaitForRedo(t, js)
@@ -194,54 +199,56 @@ func TestKilledAfterCommit(t *testing.T) {
 	c.ExpectMessage("next")
 }
 
-// transaction takes a message, and stores it in four places. With an id it can be repeated, and has a receipt.
-func transaction(job stompclient.Frame, id string) []stompclient.Frame {
-	fs := []stompclient.Frame{rig.Frame("BEGIN", "transaction", "t"), rig.Frame("ACK", "id", job.Get("ack"), "transaction", "t")}
-	for _, to := range places {
-		fs = append(fs, rig.Send(to, job.Body, "transaction", "t"))
+// transactionFrames returns a transaction that acks job and sends its body to all outputDestinations. If dedupID is
+// set, the COMMIT requests a receipt and can safely be repeated.
+func transactionFrames(job stompclient.Frame, dedupID string) []stompclient.Frame {
+	frames := []stompclient.Frame{rig.Frame("BEGIN", "transaction", "t"), rig.Frame("ACK", "id", job.Get("ack"), "transaction", "t")}
+	for _, destination := range outputDestinations {
+		frames = append(frames, rig.Send(destination, job.Body, "transaction", "t"))
 	}
-	if id == "" {
-		return append(fs, rig.Frame("COMMIT", "transaction", "t"))
+	if dedupID == "" {
+		return append(frames, rig.Frame("COMMIT", "transaction", "t"))
 	}
-	return append(fs, rig.Frame("COMMIT", "transaction", "t", "x-dedup-id", id, "receipt", "c"))
+	return append(frames, rig.Frame("COMMIT", "transaction", "t", "x-dedup-id", dedupID, "receipt", "c"))
 }
 
-var places = []string{"/queue/steps/a", "/queue/steps/b", "/queue/steps/c", "/topic-store/steps"}
+var outputDestinations = []string{"/queue/steps/a", "/queue/steps/b", "/queue/steps/c", "/topic-store/steps"}
 
-// counted has what is left in the queue worked on, and looks whether everything came out everywhere, once.
-func counted(t *testing.T, srv *testserver.Server, count int) {
+// checkExactlyOnce processes the messages left in the input queue, and checks that each of the count messages reached
+// every output destination exactly once.
+func checkExactlyOnce(t *testing.T, srv *testserver.Server, count int) {
 	t.Helper()
-	w := rig.Connect(t, srv.TCPAddr)
-	w.SendFrame(rig.Subscribe("s", "/queue/steps/in", "ack", "client-individual", "prefetch-count", "1"))
-	for i, to := range places {
-		if i < len(places)-1 {
-			w.SendFrame(rig.Subscribe(to, to))
+	worker := rig.Connect(t, srv.TCPAddr)
+	worker.SendFrame(rig.Subscribe("s", "/queue/steps/in", "ack", "client-individual", "prefetch-count", "1"))
+	for i, destination := range outputDestinations {
+		if i < len(outputDestinations)-1 {
+			worker.SendFrame(rig.Subscribe(destination, destination))
 		} else {
-			w.SendFrame(rig.Subscribe(to, to, "x-start", "first"))
+			worker.SendFrame(rig.Subscribe(destination, destination, "x-start", "first"))
 		}
 	}
 	got := map[string]int{}
-	for rest := count * len(places); rest > 0; {
-		f := w.ReadAny()
+	for remaining := count * len(outputDestinations); remaining > 0; {
+		f := worker.ReadAny()
 		if f.Get("subscription") == "s" {
-			for _, f := range transaction(f, "") {
-				w.SendFrame(f)
+			for _, f := range transactionFrames(f, "") {
+				worker.SendFrame(f)
 			}
 			continue
 		}
 		switch f.Command {
 		case "MESSAGE":
 			got[f.Get("subscription")+" "+string(f.Body)]++
-			rest--
+			remaining--
 		case "ERROR":
 			t.Fatal(f)
 		}
 	}
-	w.ExpectIdle()
+	worker.ExpectIdle()
 	for i := range count {
-		for _, to := range places {
-			if n := got[fmt.Sprint(to, " ", i)]; n != 1 {
-				t.Errorf("%s has message %d %d times, want once", to, i, n)
+		for _, destination := range outputDestinations {
+			if n := got[fmt.Sprint(destination, " ", i)]; n != 1 {
+				t.Errorf("%s has message %d %d times, want once", destination, i, n)
 			}
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// storing waits until the store's check of a node says that; clients can be served all the time.
-func storing(t *testing.T, srv *testserver.Server, want string) {
+// waitForStoreStatus waits until /readyz?store contains want. It also checks that the node is still ready for clients.
+func waitForStoreStatus(t *testing.T, srv *testserver.Server, want string) {
 	t.Helper()
 	poll.Until(t, func() error {
 		got := rig.HTTPGet(t, "http://"+srv.AdminAddr+"/readyz?store")
@@ -25,28 +25,28 @@ func storing(t *testing.T, srv *testserver.Server, want string) {
 	}
 }
 
-// TestNoQuorum stops two of three NATS servers, so that nothing can be stored, though nobody tries to, and starts them
-// again. The loss of one is no alarm.
+// TestNoQuorum kills two of three NATS servers and restarts them. It checks that the store alarm is raised even though
+// no client is sending, that it is cleared afterwards, and that messages can still be stored with one server down.
 func TestNoQuorum(t *testing.T) {
 	t.Parallel()
-	nodes := natsCluster(t)
-	srv := testserver.Start(t, "--nats-url", urls(nodes), "--nats-publish-timeout", "15s")
+	nodes := startNATSCluster(t)
+	srv := testserver.Start(t, "--nats-url", joinURLs(nodes), "--nats-publish-timeout", "15s")
 	c := rig.Connect(t, srv.TCPAddr)
 	c.SendFrameWithReceipt(rig.Send("/queue/quorum", "1"))
-	storing(t, srv, "ok")
+	waitForStoreStatus(t, srv, "ok")
 	nodes[0].kill()
 	c.SendFrameWithReceipt(rig.Send("/queue/quorum", "2"))
 	nodes[1].kill()
-	storing(t, srv, "messages cannot be stored: NATS confirms nothing")
+	waitForStoreStatus(t, srv, "messages cannot be stored: NATS confirms nothing")
 	if got := rig.Metric(t, srv.AdminAddr, "natstomp_store_alarm"); got != "1" {
 		t.Errorf("natstomp_store_alarm: got %s, want 1", got)
 	}
-	c = rig.Connect(t, srv.TCPAddr) // Clients are served: topics need no quorum.
+	c = rig.Connect(t, srv.TCPAddr) // Clients are still served, because topics need no quorum.
 	c.Subscribe("s", "/topic/quorum")
 	c.SendFrameWithReceipt(rig.Send("/topic/other", "x"))
 	nodes[0].start(t)
 	nodes[1].start(t)
-	storing(t, srv, "ok")
+	waitForStoreStatus(t, srv, "ok")
 	c.SendFrameWithReceipt(rig.Send("/queue/quorum", "3"))
 	for _, text := range []string{`"level":"ERROR","msg":"messages cannot be stored"`, `"msg":"messages can be stored again"`} {
 		if got := strings.Count(srv.WaitForLog(t, text), text); got != 1 {

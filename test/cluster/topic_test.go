@@ -14,28 +14,28 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// topicLoad sends to a topic, one message after the other's RECEIPT, and reads it on another natstomp.
+// topicLoad publishes to a topic on one node, one receipted message at a time, and subscribes to it on another node.
 type topicLoad struct {
 	stop atomic.Bool
 	wg   sync.WaitGroup
 
-	mu   sync.Mutex
-	errs []error      // guarded by mu
-	last int          // guarded by mu; the latest that was receipted
-	seen map[int]bool // guarded by mu
+	mu            sync.Mutex
+	errs          []error      // guarded by mu
+	lastReceipted int          // guarded by mu
+	seen          map[int]bool // guarded by mu
 }
 
-func newTopicLoad(t *testing.T, from, to *testserver.Server) *topicLoad {
+func newTopicLoad(t *testing.T, publishNode, subscribeNode *testserver.Server) *topicLoad {
 	t.Helper()
 	l := &topicLoad{seen: map[int]bool{}}
-	sub, pub := rig.Connect(t, to.TCPAddr), rig.Connect(t, from.TCPAddr)
+	sub, pub := rig.Connect(t, subscribeNode.TCPAddr), rig.Connect(t, publishNode.TCPAddr)
 	sub.SendFrameWithReceipt(rig.Subscribe("s", "/topic/load"))
-	l.wg.Go(func() { l.note(l.publish(pub.Conn)) })
+	l.wg.Go(func() { l.recordError(l.publish(pub.Conn)) })
 	l.wg.Go(func() {
 		for {
 			f, err := sub.Read(2 * poll.Timeout)
 			if err != nil || f.Command != "MESSAGE" {
-				l.note(fmt.Errorf("topic subscriber: got %s (%w)", f, err))
+				l.recordError(fmt.Errorf("topic subscriber: got %s (%w)", f, err))
 				return
 			}
 			if string(f.Body) == "end" {
@@ -43,7 +43,7 @@ func newTopicLoad(t *testing.T, from, to *testserver.Server) *topicLoad {
 			}
 			n, err := strconv.Atoi(string(f.Body))
 			if err != nil {
-				l.note(err)
+				l.recordError(err)
 				return
 			}
 			l.mu.Lock()
@@ -54,7 +54,7 @@ func newTopicLoad(t *testing.T, from, to *testserver.Server) *topicLoad {
 	return l
 }
 
-func (l *topicLoad) note(err error) {
+func (l *topicLoad) recordError(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil {
@@ -62,7 +62,7 @@ func (l *topicLoad) note(err error) {
 	}
 }
 
-// publish sends until it is told to stop; then it sends an end until the subscriber has it.
+// publish sends numbered messages until l.stop is set, and then sends an end marker.
 func (l *topicLoad) publish(c *stompclient.Conn) error {
 	for n := 1; ; n++ {
 		body := strconv.Itoa(n)
@@ -80,12 +80,12 @@ func (l *topicLoad) publish(c *stompclient.Conn) error {
 			return nil
 		}
 		l.mu.Lock()
-		l.last = n
+		l.lastReceipted = n
 		l.mu.Unlock()
 	}
 }
 
-// finish ends the load and fails the test if a client was closed.
+// finish stops the load, and fails the test if a client was disconnected.
 func (l *topicLoad) finish(t *testing.T) {
 	t.Helper()
 	l.stop.Store(true)
@@ -95,5 +95,5 @@ func (l *topicLoad) finish(t *testing.T) {
 	if err := errors.Join(l.errs...); err != nil {
 		t.Error(err)
 	}
-	t.Logf("%d topic messages receipted, %d seen through another node", l.last, len(l.seen))
+	t.Logf("%d topic messages receipted, %d seen through another node", l.lastReceipted, len(l.seen))
 }

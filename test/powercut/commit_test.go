@@ -18,119 +18,123 @@ import (
 )
 
 const (
-	workers = 4
-	jobs    = 120 // of each worker
-	parts   = 20  // messages that a transaction sends to a queue
+	workerCount      = 4
+	jobsPerWorker    = 120
+	messagesPerQueue = 20 // number of messages that a transaction sends to each queue
 
-	// A job is taken from inQueue and goes to leftQueue and rightQueue by one transaction, then to aloneQueue by another.
-	inQueue, leftQueue, rightQueue, aloneQueue = "/queue/in", "/queue/left", "/queue/right", "/queue/alone"
+	// One transaction acks a job from inputQueue and sends to leftQueue and rightQueue. A second transaction sends only
+	// to singleQueue.
+	inputQueue, leftQueue, rightQueue, singleQueue = "/queue/in", "/queue/left", "/queue/right", "/queue/alone"
 )
 
-// TestCommitsOverPowerCuts cuts the power under transactions, of one queue and of several: each is there as a whole or not at all, and
-// there if it was confirmed.
+// TestCommitsOverPowerCuts cuts the power during transactions on one queue and on several queues. It checks that each
+// transaction is stored completely or not at all, and that every confirmed transaction is stored.
 func TestCommitsOverPowerCuts(t *testing.T) {
-	for _, kind := range []string{"xfs", "ext4"} {
-		t.Run(kind, func(t *testing.T) {
-			s := start(t, kind, "fsync")
-			end := sync.OnceFunc(s.end)
-			defer end()
+	for _, fsType := range []string{"xfs", "ext4"} {
+		t.Run(fsType, func(t *testing.T) {
+			s := startDiskServer(t, fsType, "fsync")
+			stop := sync.OnceFunc(s.stop)
+			defer stop()
 			c := rig.Connect(t, s.srv.TCPAddr)
-			for job := range workers * jobs {
-				c.Publish(inQueue, fmt.Sprint(job))
+			for job := range workerCount * jobsPerWorker {
+				c.Publish(inputQueue, fmt.Sprint(job))
 			}
 			c.ExpectIdle()
-			first, receipted := s.at.Load(), make([]uint64, workers*jobs)
+			firstOp, receiptedAt := s.opCount.Load(), make([]uint64, workerCount*jobsPerWorker)
 			var working sync.WaitGroup
-			for range workers {
+			for range workerCount {
 				working.Go(func() {
-					for range jobs {
-						job, err := work(s.srv)
+					for range jobsPerWorker {
+						job, err := processJob(s.srv)
 						if err != nil {
 							t.Error(err)
 							return
 						}
-						receipted[job] = s.at.Load()
+						receiptedAt[job] = s.opCount.Load()
 					}
 				})
 			}
 			working.Wait()
-			moments := make([]uint64, *cuts/2)
-			for i := range moments {
-				moments[i] = first + rand.Uint64N(s.at.Load()-first+1)
+			cutPoints := make([]uint64, *cuts/2)
+			for i := range cutPoints {
+				cutPoints[i] = firstOp + rand.Uint64N(s.opCount.Load()-firstOp+1)
 			}
-			slices.Sort(moments)
-			end()
-			s.cut(moments, func(at uint64, _ kept, content []byte) { checkCommits(t, at, content, receipted) })
+			slices.Sort(cutPoints)
+			stop()
+			s.simulateCuts(cutPoints, func(cutPoint uint64, _ cacheSurvival, content []byte) {
+				checkCommits(t, cutPoint, content, receiptedAt)
+			})
 		})
 	}
 }
 
-// work does one job, and says which.
-func work(srv *testserver.Server) (job int, err error) {
+// processJob runs both transactions for one job and returns the job's number.
+func processJob(srv *testserver.Server) (job int, err error) {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return 0, err
 	}
 	defer c.Close()
-	if err := c.Send(rig.Subscribe("s", inQueue, "ack", "client-individual", "prefetch-count", "1")); err != nil {
+	if err := c.Send(rig.Subscribe("s", inputQueue, "ack", "client-individual", "prefetch-count", "1")); err != nil {
 		return 0, err
 	}
-	in, err := c.Expect("MESSAGE", poll.Timeout)
+	input, err := c.Expect("MESSAGE", poll.Timeout)
 	if err != nil {
 		return 0, err
 	}
-	sends := func(to string) []stompclient.Frame {
-		return slices.Repeat([]stompclient.Frame{rig.Send(to, fmt.Sprintf("%s|%1000s", in.Body, ""), "transaction", "t")}, parts)
+	sends := func(queue string) []stompclient.Frame {
+		return slices.Repeat([]stompclient.Frame{rig.Send(queue, fmt.Sprintf("%s|%1000s", input.Body, ""), "transaction", "t")}, messagesPerQueue)
 	}
-	step := func(command string, nameValue ...string) []stompclient.Frame {
+	txFrame := func(command string, nameValue ...string) []stompclient.Frame {
 		return []stompclient.Frame{rig.Frame(command, append(nameValue, "transaction", "t")...)}
 	}
 	for _, f := range slices.Concat(
-		step("BEGIN"), step("ACK", "id", in.Get("ack")), sends(leftQueue), sends(rightQueue), step("COMMIT"),
-		step("BEGIN"), sends(aloneQueue), step("COMMIT", "receipt", "both"),
+		txFrame("BEGIN"), txFrame("ACK", "id", input.Get("ack")), sends(leftQueue), sends(rightQueue), txFrame("COMMIT"),
+		txFrame("BEGIN"), sends(singleQueue), txFrame("COMMIT", "receipt", "both"),
 	) {
 		if err := c.Send(f); err != nil {
 			return 0, err
 		}
 	}
 	f, err := c.Read(poll.Timeout)
-	if f.Command == "MESSAGE" { // The next job, which goes back.
+	if f.Command == "MESSAGE" { // Skip the next job, which is requeued when the connection closes.
 		f, err = c.Read(poll.Timeout)
 	}
 	if err == nil && f.Command != "RECEIPT" {
-		err = fmt.Errorf("%w: %s", errRefused, f)
+		err = fmt.Errorf("%w: %s", errNotConfirmed, f)
 	}
-	return numberOf(in.Body), err
+	return messageNumber(input.Body), err
 }
 
-// checkCommits starts natstomp on a disk as it was left after so many operations, and counts what there is of each job.
-func checkCommits(t *testing.T, at uint64, content []byte, receipted []uint64) {
+// checkCommits starts natstomp on the disk image of a cut after cutPoint operations, and checks how many messages of
+// each job are in each queue.
+func checkCommits(t *testing.T, cutPoint uint64, content []byte, receiptedAt []uint64) {
 	t.Helper()
 	file := writeImage(t, natstest.StoreDir(t), content)
 	defer os.Remove(file)
-	dir, end := rig.Mount(t, file)
-	defer end()
+	dir, unmount := rig.Mount(t, file)
+	defer unmount()
 	srv, err := testserver.Launch(dir, "--queues-max-bytes", "30MiB")
 	if err != nil {
-		t.Errorf("cut after %d operations: %v", at, err)
+		t.Errorf("cut after %d operations: %v", cutPoint, err)
 		return
 	}
 	defer srv.Kill()
 	c := rig.Connect(t, srv.TCPAddr)
-	places, counts := []string{inQueue, leftQueue, rightQueue, aloneQueue}, make([][4]int, len(receipted))
-	for i, queue := range places {
+	queueNames, counts := []string{inputQueue, leftQueue, rightQueue, singleQueue}, make([][4]int, len(receiptedAt))
+	for i, queue := range queueNames {
 		c.SendFrame(rig.Subscribe(queue, queue, "browser", "true"))
 		for f := c.ExpectFrame("MESSAGE"); f.Get("browser") != "end"; f = c.ExpectFrame("MESSAGE") {
-			counts[numberOf(f.Body)][i]++
+			counts[messageNumber(f.Body)][i]++
 		}
 	}
 	for job, got := range counts {
-		want := [][4]int{{0, parts, parts, parts}}
-		if receipted[job] > at {
-			want = append(want, [4]int{0, parts, parts, 0}, [4]int{1, 0, 0, 0})
+		want := [][4]int{{0, messagesPerQueue, messagesPerQueue, messagesPerQueue}}
+		if receiptedAt[job] > cutPoint {
+			want = append(want, [4]int{0, messagesPerQueue, messagesPerQueue, 0}, [4]int{1, 0, 0, 0})
 		}
 		if !slices.Contains(want, got) {
-			t.Errorf("cut after %d operations: job %d is %v times in %v, want one of %v", at, job, got, places, want)
+			t.Errorf("cut after %d operations: job %d is %v times in %v, want one of %v", cutPoint, job, got, queueNames, want)
 		}
 	}
 }

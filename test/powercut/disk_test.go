@@ -15,32 +15,32 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// disk is one file in a file system of its own, for use through a loop device.
+// disk is a simulated block device. It is the only file of a FUSE file system and is mounted through a loop device.
 type disk struct {
 	fs.Inode
-	refuses atomic.Bool   // it takes no more writes
-	at      atomic.Uint64 // operations so far
+	failWrites atomic.Bool   // makes every write fail with EIO
+	opCount    atomic.Uint64 // number of operations so far
 
 	mu      sync.Mutex
 	content []byte      // guarded by mu
 	log     []operation // guarded by mu
 }
 
-// operation is a write, or a flush, which has no data and makes durable what was written before it began.
+// operation is a write or a flush. A flush has no data, and makes all writes that preceded its start durable.
 type operation struct {
-	when   time.Time
-	data   []byte
-	offset int64
-	before uint64 // operations that a flush makes durable
+	time       time.Time
+	data       []byte
+	offset     int64
+	flushedOps uint64 // for a flush, the number of operations that it covers
 }
 
 var _ fs.NodeWriter = (*disk)(nil)
 
-// newDisk returns a disk that is mounted in dir until the test ends.
+// newDisk creates a disk as the file "disk" in dir. It is unmounted when the test ends.
 func newDisk(t *testing.T, dir string, size int64) *disk {
 	t.Helper()
 	d := &disk{content: make([]byte, size)}
-	root := &root{d: d}
+	root := &rootDir{disk: d}
 	srv, err := fs.Mount(dir, root, &fs.Options{MountOptions: fuse.MountOptions{DirectMount: true, FsName: "powercut", MaxWrite: 1 << 20}})
 	if err != nil {
 		t.Fatal(err)
@@ -54,14 +54,14 @@ func newDisk(t *testing.T, dir string, size int64) *disk {
 	return d
 }
 
-type root struct {
+type rootDir struct {
 	fs.Inode
-	d *disk
+	disk *disk
 }
 
 // OnAdd implements fs.NodeOnAdder.
-func (r *root) OnAdd(ctx context.Context) {
-	r.AddChild("disk", r.NewPersistentInode(ctx, r.d, fs.StableAttr{Mode: syscall.S_IFREG}), true)
+func (r *rootDir) OnAdd(ctx context.Context) {
+	r.AddChild("disk", r.NewPersistentInode(ctx, r.disk, fs.StableAttr{Mode: syscall.S_IFREG}), true)
 }
 
 // Getattr implements fs.NodeGetattrer.
@@ -70,7 +70,7 @@ func (d *disk) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) sy
 	return 0
 }
 
-// Setattr implements fs.NodeSetattrer. The size stays.
+// Setattr implements fs.NodeSetattrer. It ignores all changes, including those of the size.
 func (d *disk) Setattr(ctx context.Context, f fs.FileHandle, _ *fuse.SetAttrIn, out *fuse.AttrOut) syscall.Errno {
 	return d.Getattr(ctx, f, out)
 }
@@ -81,80 +81,82 @@ func (d *disk) Open(context.Context, uint32) (fs.FileHandle, uint32, syscall.Err
 }
 
 // Read implements fs.NodeReader.
-func (d *disk) Read(_ context.Context, _ fs.FileHandle, to []byte, offset int64) (fuse.ReadResult, syscall.Errno) {
+func (d *disk) Read(_ context.Context, _ fs.FileHandle, dest []byte, offset int64) (fuse.ReadResult, syscall.Errno) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return fuse.ReadResultData(to[:copy(to, d.content[min(offset, int64(len(d.content))):])]), 0
+	return fuse.ReadResultData(dest[:copy(dest, d.content[min(offset, int64(len(d.content))):])]), 0
 }
 
 // Write implements fs.NodeWriter.
 func (d *disk) Write(_ context.Context, _ fs.FileHandle, data []byte, offset int64) (uint32, syscall.Errno) {
-	if d.refuses.Load() {
+	if d.failWrites.Load() {
 		return 0, syscall.EIO
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	copy(d.content[offset:], data)
-	d.log = append(d.log, operation{when: time.Now(), data: append([]byte(nil), data...), offset: offset})
-	d.at.Add(1)
+	d.log = append(d.log, operation{time: time.Now(), data: append([]byte(nil), data...), offset: offset})
+	d.opCount.Add(1)
 	return uint32(len(data)), 0
 }
 
 // Fsync implements fs.NodeFsyncer.
 func (d *disk) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
-	before := d.at.Load()
+	flushedOps := d.opCount.Load()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.log = append(d.log, operation{when: time.Now(), before: before})
-	d.at.Add(1)
+	d.log = append(d.log, operation{time: time.Now(), flushedOps: flushedOps})
+	d.opCount.Add(1)
 	return 0
 }
 
-// block is what a disk writes whole.
-const block = 4096
+// blockSize is the number of bytes that the disk writes atomically.
+const blockSize = 4096
 
-// kept says how much of what was not flushed is on the disk after a cut.
-type kept int
+// cacheSurvival says how much of the unflushed data survives a power cut.
+type cacheSurvival int
 
 const (
-	nothing kept = iota
-	half
-	other // half, with another choice
-	everything
-	ways
+	keepNone cacheSurvival = iota
+	keepHalf
+	keepHalfAgain // same as keepHalf, so that half of all cuts keep a random subset
+	keepAll
+	cacheSurvivalCount
 )
 
-func (k kept) String() string { return [...]string{"nothing", "half", "half", "everything"}[k] }
+func (s cacheSurvival) String() string {
+	return [...]string{"nothing", "half", "half", "everything"}[s]
+}
 
-// cut calls f with the disk as a power cut leaves it after each of the given numbers of operations, which rise. f may keep it until it
-// returns.
-func (d *disk) cut(after []uint64, f func(at uint64, how kept, content []byte)) {
+// simulateCuts calls f with the disk image that a power cut would leave at each of cutPoints. A cut point is a number
+// of operations, and cutPoints must be in ascending order. The image is valid until f returns.
+func (d *disk) simulateCuts(cutPoints []uint64, f func(cutPoint uint64, survival cacheSurvival, content []byte)) {
 	flushed, r := make([]byte, len(d.content)), rand.New(rand.NewPCG(1, 2))
-	var cached []int // numbers of the writes that no flush covers
-	done := 0
-	for i, at := range after {
-		for ; uint64(done) < at; done++ {
-			o := &d.log[done]
-			if o.data != nil {
-				cached = append(cached, done)
+	var unflushed []int // log indexes of the writes that no flush has covered yet
+	replayed := 0
+	for i, cutPoint := range cutPoints {
+		for ; uint64(replayed) < cutPoint; replayed++ {
+			op := &d.log[replayed]
+			if op.data != nil {
+				unflushed = append(unflushed, replayed)
 				continue
 			}
 			n := 0
-			for ; n < len(cached) && uint64(cached[n]) < o.before; n++ {
-				w := &d.log[cached[n]]
+			for ; n < len(unflushed) && uint64(unflushed[n]) < op.flushedOps; n++ {
+				w := &d.log[unflushed[n]]
 				copy(flushed[w.offset:], w.data)
 			}
-			cached = cached[n:]
+			unflushed = unflushed[n:]
 		}
-		how, content := kept(i)%ways, append([]byte(nil), flushed...)
-		for _, n := range cached {
+		survival, content := cacheSurvival(i)%cacheSurvivalCount, append([]byte(nil), flushed...)
+		for _, n := range unflushed {
 			w := &d.log[n]
-			for from := 0; from < len(w.data); from += block {
-				if how == everything || how != nothing && r.IntN(2) == 0 {
-					copy(content[w.offset+int64(from):], w.data[from:min(from+block, len(w.data))])
+			for from := 0; from < len(w.data); from += blockSize {
+				if survival == keepAll || survival != keepNone && r.IntN(2) == 0 {
+					copy(content[w.offset+int64(from):], w.data[from:min(from+blockSize, len(w.data))])
 				}
 			}
 		}
-		f(at, how, content)
+		f(cutPoint, survival, content)
 	}
 }

@@ -1,7 +1,7 @@
-// Package powercut cuts the power of the machine under load, as far as its disk can tell: natstomp's store is on a file system whose disk
-// is a program of the test with a volatile cache. That keeps every write and flush, so that the disk can be built afterwards as it was at any
-// moment, with what was flushed, and of the rest nothing, all, or any part. On each such disk natstomp is started and asked for what it had
-// confirmed.
+// Package powercut simulates power cuts under load. natstomp's store is on a file system whose disk is implemented by
+// the test and has a volatile write cache. The disk logs every write and flush, so the test can later rebuild its state
+// at any moment: all flushed data, plus none, some or all of the unflushed data. The test starts natstomp on each such
+// image and checks that every confirmed message is there.
 //
-//	make powercut   on Linux, as root, with mkfs.ext4 and mkfs.xfs
+// Run the tests with "make powercut". They need Linux, root, mkfs.ext4 and mkfs.xfs.
 package powercut

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// writeImage writes the content of a disk to a file in memory, where there is one, without what is empty.
+// writeImage writes content to a sparse file in dir and returns the file's path.
 func writeImage(t *testing.T, dir string, content []byte) (file string) {
 	t.Helper()
 	file = filepath.Join(dir, "image")
@@ -21,11 +21,11 @@ func writeImage(t *testing.T, dir string, content []byte) (file string) {
 	if err := f.Truncate(int64(len(content))); err != nil {
 		t.Fatal(err)
 	}
-	const part = 1 << 16
-	empty := make([]byte, part)
-	for at := 0; at < len(content); at += part {
-		if piece := content[at:min(at+part, len(content))]; !bytes.Equal(piece, empty[:len(piece)]) {
-			if _, err := f.WriteAt(piece, int64(at)); err != nil {
+	const chunkSize = 1 << 16
+	zeros := make([]byte, chunkSize)
+	for offset := 0; offset < len(content); offset += chunkSize {
+		if chunk := content[offset:min(offset+chunkSize, len(content))]; !bytes.Equal(chunk, zeros[:len(chunk)]) {
+			if _, err := f.WriteAt(chunk, int64(offset)); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -19,63 +19,68 @@ import (
 )
 
 const (
-	queues   = 6
-	senders  = 16
-	messages = 1_000 // of each sender
-	window   = 8     // receipts that a sender waits for
-	size     = 3_500 // octets of a message, about
+	queueCount        = 6
+	senderCount       = 16
+	messagesPerSender = 1_000
+	maxInFlight       = 8     // unconfirmed SENDs per sender
+	averageBodySize   = 3_500 // in bytes
 )
 
-// Consumers settle so many messages at a time, in any order but for one of ten, and rest then, so that it takes some seconds.
+// A consumer collects ackBatchSize messages, acks nine tenths of them in random order, and then sleeps for
+// ackBatchInterval. This spreads the consumption over several seconds.
 const (
-	settled = 50
-	rest    = 150 * time.Millisecond
+	ackBatchSize     = 50
+	ackBatchInterval = 150 * time.Millisecond
 )
 
-// maxBytes is the size of the queues. From 32 MiB on, as by default, JetStream makes blocks of 8 MiB, which it may write anew twice.
-const maxBytes = "100MiB"
+// queueMaxBytes is the size limit of each queue. From 32 MiB up, which includes the default, JetStream uses blocks of 8
+// MiB, which it may rewrite twice.
+const queueMaxBytes = "100MiB"
 
 func queueName(i int) string { return "/queue/powercut/" + strconv.Itoa(i) }
 
-// story is what happened to a message: after how many operations of the disk. 0 is never.
-type story struct {
-	queue                          int
-	receipted, delivered, settling uint64
-	when                           time.Time // receipted
+// messageHistory records when a message was receipted, first delivered and first acked. Each moment is the disk's
+// operation count at that time, or 0 if the event has not happened.
+type messageHistory struct {
+	queue                               int
+	receiptedAt, deliveredAt, ackSentAt uint64
+	receiptTime                         time.Time
 }
 
-// load is what clients saw. It is safe for concurrent use.
+// load runs senders and consumers and records what they observe. It is safe for concurrent use.
 type load struct {
-	d    *disk
-	srv  *testserver.Server
-	late time.Duration // how long what was confirmed may be lost
-	// backlog sends all to one queue that nobody consumes meanwhile, which is then drained fast.
+	disk       *disk
+	srv        *testserver.Server
+	lossWindow time.Duration // how long after its receipt a message may still be lost
+	// If backlog is set, all messages go to one queue, which has no consumer until sending ends and is then drained
+	// quickly.
 	backlog bool
 
-	mu      sync.Mutex
-	stories []story // guarded by mu; by the number that begins the message
-	drained uint64  // since when nobody sends
+	mu             sync.Mutex
+	histories      []messageHistory // guarded by mu; indexed by message number
+	sendingEndedAt uint64           // operation count when the senders finished
 }
 
-// begin notes a message that is to be sent.
-func (l *load) begin(queue int) (number int) {
+// addMessage registers a message that is about to be sent and returns its number.
+func (l *load) addMessage(queue int) (number int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.stories = append(l.stories, story{queue: queue})
-	return len(l.stories) - 1
+	l.histories = append(l.histories, messageHistory{queue: queue})
+	return len(l.histories) - 1
 }
 
-// note notes the moment in which something has happened to a message.
-func (l *load) note(number int, what func(*story) *uint64) {
+// recordEvent stores the disk's operation count in the field that selectField returns, unless that field is already
+// set.
+func (l *load) recordEvent(number int, selectField func(*messageHistory) *uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if at := what(&l.stories[number]); *at == 0 {
-		*at = l.d.at.Load()
+	if field := selectField(&l.histories[number]); *field == 0 {
+		*field = l.disk.opCount.Load()
 	}
 }
 
-// numberOf is the number that begins a message.
-func numberOf(body []byte) int {
+// messageNumber returns the number at the start of body, or -1 if there is none.
+func messageNumber(body []byte) int {
 	number, _, _ := bytes.Cut(body, []byte("|"))
 	n, err := strconv.Atoi(string(number))
 	if err != nil {
@@ -84,22 +89,23 @@ func numberOf(body []byte) int {
 	return n
 }
 
-// run sends to more and more queues, of which half are consumed meanwhile, then has them all consumed while nobody sends.
+// run sends to a growing number of queues, half of which have a consumer. When the senders have finished, it consumes
+// all queues.
 func (l *load) run(t *testing.T) {
 	t.Helper()
 	var sending, consuming sync.WaitGroup
-	end := make(chan struct{})
-	consume := func(first int) {
-		for queue := first; queue < queues; queue += 2 {
+	stop := make(chan struct{})
+	startConsumers := func(firstQueue int) {
+		for queue := firstQueue; queue < queueCount; queue += 2 {
 			consuming.Go(func() {
-				if err := l.consume(queue, end); err != nil {
+				if err := l.consume(queue, stop); err != nil {
 					t.Error(err)
 				}
 			})
 		}
 	}
-	consume(0)
-	for range senders {
+	startConsumers(0)
+	for range senderCount {
 		sending.Go(func() {
 			if err := l.send(); err != nil {
 				t.Error(err)
@@ -107,56 +113,56 @@ func (l *load) run(t *testing.T) {
 		})
 	}
 	sending.Wait()
-	l.drained = l.d.at.Load()
-	consume(1)
-	time.Sleep(8 * time.Second) // That long nobody sends.
-	close(end)
+	l.sendingEndedAt = l.disk.opCount.Load()
+	startConsumers(1)
+	time.Sleep(8 * time.Second) // Let the consumers work while no client sends.
+	close(stop)
 	consuming.Wait()
 }
 
-// send sends messages and waits for their receipts, or until the server refuses one.
+// send sends messagesPerSender messages and waits for their receipts. It stops at the first error.
 func (l *load) send() error {
 	c, err := rig.Open(l.srv.TCPAddr)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	padding := bytes.Repeat([]byte("x"), 2*size)
-	waiting := make([]int, 0, window+1)
-	for n := range messages {
-		queue := rand.IntN(1 + n*queues/messages)
+	padding := bytes.Repeat([]byte("x"), 2*averageBodySize)
+	pending := make([]int, 0, maxInFlight+1)
+	for n := range messagesPerSender {
+		queue := rand.IntN(1 + n*queueCount/messagesPerSender)
 		if l.backlog {
 			queue = 1
 		}
-		number := l.begin(queue)
+		number := l.addMessage(queue)
 		body := fmt.Appendf(nil, "%d|%s", number, padding[:rand.IntN(len(padding))])
 		if err := c.Send(rig.Send(queueName(queue), body, "receipt", strconv.Itoa(number))); err != nil {
 			return err
 		}
-		waiting = append(waiting, number)
-		for len(waiting) > window || n == messages-1 && len(waiting) > 0 {
+		pending = append(pending, number)
+		for len(pending) > maxInFlight || n == messagesPerSender-1 && len(pending) > 0 {
 			f, err := c.Read(poll.Timeout)
 			if err != nil {
 				return err
 			}
-			if f.Command != "RECEIPT" || f.Get("receipt-id") != strconv.Itoa(waiting[0]) {
-				return fmt.Errorf("%w: %s", errRefused, f)
+			if f.Command != "RECEIPT" || f.Get("receipt-id") != strconv.Itoa(pending[0]) {
+				return fmt.Errorf("%w: %s", errNotConfirmed, f)
 			}
-			l.note(waiting[0], func(s *story) *uint64 {
-				s.when = time.Now()
-				return &s.receipted
+			l.recordEvent(pending[0], func(h *messageHistory) *uint64 {
+				h.receiptTime = time.Now()
+				return &h.receiptedAt
 			})
-			waiting = waiting[1:]
+			pending = pending[1:]
 		}
 	}
 	return nil
 }
 
-// errRefused says that the server did not confirm a message.
-var errRefused = errors.New("not confirmed")
+// errNotConfirmed means that the server sent another frame instead of the expected RECEIPT.
+var errNotConfirmed = errors.New("not confirmed")
 
-// consume settles messages of a queue until the end.
-func (l *load) consume(queue int, end <-chan struct{}) error {
+// consume receives and acks the messages of a queue until stop is closed.
+func (l *load) consume(queue int, stop <-chan struct{}) error {
 	c, err := rig.Open(l.srv.TCPAddr)
 	if err != nil {
 		return err
@@ -167,44 +173,44 @@ func (l *load) consume(queue int, end <-chan struct{}) error {
 	if err := c.Send(rig.Subscribe("s", queueName(queue), "ack", "client-individual", "prefetch-count", "900")); err != nil {
 		return err
 	}
-	got := make(chan stompclient.Frame, 1_000)
+	frames := make(chan stompclient.Frame, 1_000)
 	reading.Go(func() {
-		defer close(got)
+		defer close(frames)
 		for {
 			f, err := c.Read(time.Minute)
 			if err != nil {
 				return
 			}
-			l.note(numberOf(f.Body), func(s *story) *uint64 { return &s.delivered })
-			got <- f
+			l.recordEvent(messageNumber(f.Body), func(h *messageHistory) *uint64 { return &h.deliveredAt })
+			frames <- f
 		}
 	})
-	var held []stompclient.Frame
+	var batch []stompclient.Frame
 	for {
 		select {
-		case <-end:
+		case <-stop:
 			return nil
-		case f, ok := <-got:
+		case f, ok := <-frames:
 			if !ok {
 				return errors.New("a consumer has lost its connection")
 			}
-			held = append(held, f)
+			batch = append(batch, f)
 		}
-		if len(held) < settled {
+		if len(batch) < ackBatchSize {
 			continue
 		}
-		rand.Shuffle(len(held), func(i, j int) { held[i], held[j] = held[j], held[i] })
-		for _, f := range held[settled/10:] {
-			l.note(numberOf(f.Body), func(s *story) *uint64 { return &s.settling })
+		rand.Shuffle(len(batch), func(i, j int) { batch[i], batch[j] = batch[j], batch[i] })
+		for _, f := range batch[ackBatchSize/10:] {
+			l.recordEvent(messageNumber(f.Body), func(h *messageHistory) *uint64 { return &h.ackSentAt })
 			if err := c.Send(stompclient.New("ACK", "id", f.Get("ack"))); err != nil {
 				return err
 			}
 		}
-		held = held[:0]
+		batch = batch[:0]
 		if l.backlog {
-			time.Sleep(rest / 30)
+			time.Sleep(ackBatchInterval / 30)
 		} else {
-			time.Sleep(rest)
+			time.Sleep(ackBatchInterval)
 		}
 	}
 }

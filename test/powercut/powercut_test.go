@@ -20,7 +20,7 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-var cuts = flag.Int("cuts", 0, "power cuts on XFS; half as many and some on ext4. 0 runs nothing")
+var cuts = flag.Int("cuts", 0, "number of power cuts on XFS; ext4 gets two thirds as many; 0 skips all tests")
 
 func TestMain(m *testing.M) {
 	flag.Parse()
@@ -29,144 +29,149 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// store is natstomp's on a disk whose power can be cut.
-type store struct {
+// diskServer is a natstomp process whose store is on a simulated disk.
+type diskServer struct {
 	*disk
-	srv *testserver.Server
-	end func() // unmounts the file system
+	srv  *testserver.Server
+	stop func() // kills the server and unmounts the file system
 }
 
-// start makes a file system and starts natstomp on it.
-func start(t *testing.T, kind, durability string) *store {
+// startDiskServer creates a file system on a simulated disk and starts natstomp on it. It skips the test unless -cuts
+// is set.
+func startDiskServer(t *testing.T, fsType, durability string) *diskServer {
 	t.Helper()
 	if *cuts == 0 {
 		t.Skip("make powercut runs this")
 	}
-	at := t.TempDir()
-	d := newDisk(t, at, 400<<20)
-	rig.NewFileSystem(t, kind, filepath.Join(at, "disk"))
-	dir, end := rig.Mount(t, filepath.Join(at, "disk"))
-	srv, err := testserver.Launch(dir, "--nats-embedded-durability", durability, "--queues-max-bytes", maxBytes)
+	fuseDir := t.TempDir()
+	d := newDisk(t, fuseDir, 400<<20)
+	rig.NewFileSystem(t, fsType, filepath.Join(fuseDir, "disk"))
+	dir, unmount := rig.Mount(t, filepath.Join(fuseDir, "disk"))
+	srv, err := testserver.Launch(dir, "--nats-embedded-durability", durability, "--queues-max-bytes", queueMaxBytes)
 	if err != nil {
-		end()
+		unmount()
 		t.Fatal(err)
 	}
-	return &store{disk: d, srv: srv, end: func() { srv.Kill(); end() }}
+	return &diskServer{disk: d, srv: srv, stop: func() { srv.Kill(); unmount() }}
 }
 
+// TestPowerCuts checks that a power cut loses no confirmed message, and that every redelivery after it is flagged. With
+// durability "os", messages confirmed shortly before the cut may be lost.
 func TestPowerCuts(t *testing.T) {
-	for _, test := range []struct {
-		kind, durability string
-		late             time.Duration // how long what was confirmed may be lost
-		cuts             int
-		backlog          bool
+	for _, tt := range []struct {
+		fsType, durability string
+		lossWindow         time.Duration // how long after its receipt a message may still be lost
+		cuts               int
+		backlog            bool
 	}{
 		{"xfs", "fsync", 0, *cuts, false},
 		{"ext4", "fsync", 0, *cuts * 2 / 3, false},
-		{"xfs", "os", 4 * time.Second, 12, false}, // A second, and what a busy machine adds.
+		{"xfs", "os", 4 * time.Second, 12, false}, // The goal is 1 s; the rest is a margin for busy machines.
 		{"ext4", "os", 4 * time.Second, 12, false},
 		{"xfs", "fsync", 0, *cuts / 3, true},
 		{"ext4", "fsync", 0, *cuts / 3, true},
 	} {
-		name := test.kind + " " + test.durability
-		if test.backlog {
+		name := tt.fsType + " " + tt.durability
+		if tt.backlog {
 			name = "backlog " + name
 		}
 		t.Run(name, func(t *testing.T) {
-			s := start(t, test.kind, test.durability)
-			l := &load{d: s.disk, srv: s.srv, late: test.late, backlog: test.backlog}
+			s := startDiskServer(t, tt.fsType, tt.durability)
+			l := &load{disk: s.disk, srv: s.srv, lossWindow: tt.lossWindow, backlog: tt.backlog}
 			l.run(t)
-			last := s.at.Load()
-			s.end()
+			lastOp := s.opCount.Load()
+			s.stop()
 			if t.Failed() {
 				t.Fatalf("the log of natstomp:\n%s", s.srv.LogTail(50))
 			}
-			var total result
-			s.cut(moments(l, last, test.cuts), func(at uint64, how kept, content []byte) {
-				r := l.check(t, at, content)
-				t.Logf("cut after %6d operations, %s of the cache kept: %+v", at, how, r)
+			var total cutResult
+			s.simulateCuts(chooseCutPoints(l, lastOp, tt.cuts), func(cutPoint uint64, survival cacheSurvival, content []byte) {
+				r := l.checkImage(t, cutPoint, content)
+				t.Logf("cut after %6d operations, %s of the cache kept: %+v", cutPoint, survival, r)
 				total.add(r)
 			})
-			t.Logf("%d cuts: %+v", test.cuts, total)
-			if total.Lost+total.Unflagged+total.Queues > 0 {
+			t.Logf("%d cuts: %+v", tt.cuts, total)
+			if total.Lost+total.Unflagged+total.MissingQueues > 0 {
 				t.Errorf("a RECEIPT was wrong, or a second delivery not flagged: %+v", total)
 			}
-			if test.late > 0 && total.Young == 0 {
-				t.Error("nothing was lost, so that the test shows nothing")
+			if tt.lossWindow > 0 && total.LostInWindow == 0 {
+				t.Error("no recent message was lost, so the test proves nothing")
 			}
 		})
 	}
 }
 
-// moments are when the power is cut, one third of them while nobody sends; with a backlog all.
-func moments(l *load, last uint64, n int) []uint64 {
-	first := last
-	for _, s := range l.stories {
-		if s.receipted > 0 {
-			first = min(first, s.receipted)
+// chooseCutPoints returns n random cut points in ascending order. A third of them fall after the end of sending, or all
+// of them if l.backlog is set.
+func chooseCutPoints(l *load, lastOp uint64, n int) []uint64 {
+	firstOp := lastOp
+	for _, h := range l.histories {
+		if h.receiptedAt > 0 {
+			firstOp = min(firstOp, h.receiptedAt)
 		}
 	}
-	at := make([]uint64, n)
-	for i := range at {
+	cutPoints := make([]uint64, n)
+	for i := range cutPoints {
 		if i%3 == 0 || l.backlog {
-			at[i] = l.drained + rand.Uint64N(last-l.drained+1)
+			cutPoints[i] = l.sendingEndedAt + rand.Uint64N(lastOp-l.sendingEndedAt+1)
 		} else {
-			at[i] = first + rand.Uint64N(l.drained-first+1)
+			cutPoints[i] = firstOp + rand.Uint64N(l.sendingEndedAt-firstOp+1)
 		}
 	}
-	slices.Sort(at)
-	return at
+	slices.Sort(cutPoints)
+	return cutPoints
 }
 
-// result is what a disk lacks after a cut.
-type result struct {
-	// Receipted are the messages that must be there.
+// cutResult counts the effects of a power cut.
+type cutResult struct {
+	// Receipted is the number of messages that must have survived.
 	Receipted int
-	// Lost are those that are not, Young those that need not be there yet and are not.
-	Lost, Young int
-	// Again are messages that were settled and have come back.
-	Again int
-	// Unflagged are second deliveries without redelivered:true.
+	// Lost is the number of those messages that are missing. LostInWindow is the number of missing messages that were
+	// still within the allowed loss window.
+	Lost, LostInWindow int
+	// AckedButRedelivered is the number of acked messages that were delivered again.
+	AckedButRedelivered int
+	// Unflagged is the number of redeliveries without redelivered:true.
 	Unflagged int
-	// Queues are those that are missing though something was confirmed in them.
-	Queues int
+	// MissingQueues is the number of queues that do not exist although they had a confirmed message.
+	MissingQueues int
 }
 
-func (r *result) add(o result) {
-	r.Receipted += o.Receipted
-	r.Lost += o.Lost
-	r.Young += o.Young
-	r.Again += o.Again
-	r.Unflagged += o.Unflagged
-	r.Queues += o.Queues
+func (r *cutResult) add(other cutResult) {
+	r.Receipted += other.Receipted
+	r.Lost += other.Lost
+	r.LostInWindow += other.LostInWindow
+	r.AckedButRedelivered += other.AckedButRedelivered
+	r.Unflagged += other.Unflagged
+	r.MissingQueues += other.MissingQueues
 }
 
-// check starts natstomp on a disk as it was left after so many operations, and reads all queues.
-func (l *load) check(t *testing.T, at uint64, content []byte) (r result) {
+// checkImage starts natstomp on the disk image of a cut after cutPoint operations, and reads all queues.
+func (l *load) checkImage(t *testing.T, cutPoint uint64, content []byte) (r cutResult) {
 	t.Helper()
-	images := natstest.StoreDir(t)
-	file := writeImage(t, images, content)
+	imageDir := natstest.StoreDir(t)
+	file := writeImage(t, imageDir, content)
 	defer os.Remove(file)
-	dir, end := rig.Mount(t, file)
-	defer end()
-	srv, err := testserver.Launch(dir, "--nats-embedded-durability", "os", "--queues-max-bytes", maxBytes)
+	dir, unmount := rig.Mount(t, file)
+	defer unmount()
+	srv, err := testserver.Launch(dir, "--nats-embedded-durability", "os", "--queues-max-bytes", queueMaxBytes)
 	if err != nil {
-		t.Errorf("cut after %d operations: %v", at, err)
+		t.Errorf("cut after %d operations: %v", cutPoint, err)
 		return r
 	}
 	defer srv.Kill()
-	wanted := make([]map[int]bool, queues) // true: it must be there
-	for number, s := range l.stories {
-		if s.receipted == 0 || s.receipted > at {
+	wanted := make([]map[int]bool, queueCount) // by queue and message number; true if the message must have survived
+	for number, h := range l.histories {
+		if h.receiptedAt == 0 || h.receiptedAt > cutPoint {
 			continue
 		}
-		if wanted[s.queue] == nil {
-			wanted[s.queue] = map[int]bool{}
+		if wanted[h.queue] == nil {
+			wanted[h.queue] = map[int]bool{}
 		}
-		if s.settling == 0 || s.settling > at {
-			old := l.d.log[at-1].when.Sub(s.when) >= l.late
-			wanted[s.queue][number] = old
-			if old {
+		if h.ackSentAt == 0 || h.ackSentAt > cutPoint {
+			mustSurvive := l.disk.log[cutPoint-1].time.Sub(h.receiptTime) >= l.lossWindow
+			wanted[h.queue][number] = mustSurvive
+			if mustSurvive {
 				r.Receipted++
 			}
 		}
@@ -176,11 +181,11 @@ func (l *load) check(t *testing.T, at uint64, content []byte) (r result) {
 		if wanted[queue] == nil {
 			continue
 		}
-		if _, err := js.Stream(t.Context(), rig.QueueStream("powercut."+strconv.Itoa(queue))); err != nil && l.late == 0 {
+		if _, err := js.Stream(t.Context(), rig.QueueStream("powercut."+strconv.Itoa(queue))); err != nil && l.lossWindow == 0 {
 			t.Logf("queue %d: %v", queue, err)
-			r.Queues++
+			r.MissingQueues++
 		}
-		l.read(t, srv, at, queue, wanted[queue], &r)
+		l.readQueue(t, srv, cutPoint, queue, wanted[queue], &r)
 	}
 	if r.Lost > 0 {
 		t.Logf("the log of natstomp:\n%s", srv.LogTail(20))
@@ -188,8 +193,8 @@ func (l *load) check(t *testing.T, at uint64, content []byte) (r result) {
 	return r
 }
 
-// read reads a queue to its end, which is a message of its own.
-func (l *load) read(t *testing.T, srv *testserver.Server, at uint64, queue int, wanted map[int]bool, r *result) {
+// readQueue sends an end marker to a queue and reads up to it. It compares the messages with wanted and updates r.
+func (l *load) readQueue(t *testing.T, srv *testserver.Server, cutPoint uint64, queue int, wanted map[int]bool, r *cutResult) {
 	t.Helper()
 	c := rig.Connect(t, srv.TCPAddr)
 	defer c.Close()
@@ -200,12 +205,12 @@ func (l *load) read(t *testing.T, srv *testserver.Server, at uint64, queue int, 
 		if string(f.Body) == "end" {
 			break
 		}
-		number := numberOf(f.Body)
-		s := &l.stories[number]
-		if s.settling > 0 && s.settling <= at {
-			r.Again++
+		number := messageNumber(f.Body)
+		h := &l.histories[number]
+		if h.ackSentAt > 0 && h.ackSentAt <= cutPoint {
+			r.AckedButRedelivered++
 		}
-		if s.delivered > 0 && s.delivered <= at && f.Get("redelivered") != "true" {
+		if h.deliveredAt > 0 && h.deliveredAt <= cutPoint && f.Get("redelivered") != "true" {
 			r.Unflagged++
 		}
 		delete(wanted, number)
@@ -213,37 +218,38 @@ func (l *load) read(t *testing.T, srv *testserver.Server, at uint64, queue int, 
 			c.SendCommand("ACK", "id", f.Get("ack"))
 		}
 	}
-	for _, old := range wanted {
-		if old {
+	for _, mustSurvive := range wanted {
+		if mustSurvive {
 			r.Lost++
 		} else {
-			r.Young++
+			r.LostInWindow++
 		}
 	}
 }
 
-// TestDiskThatRefuses has the disk refuse writes under load: what was confirmed is on it.
-func TestDiskThatRefuses(t *testing.T) {
-	for _, kind := range []string{"xfs", "ext4"} {
-		t.Run(kind, func(t *testing.T) {
-			s := start(t, kind, "fsync")
-			l := &load{d: s.disk, srv: s.srv}
-			refused := make(chan error, senders)
-			for range senders {
-				go func() { refused <- l.send() }()
+// TestDiskWriteErrors makes all disk writes fail under load. It checks that senders and the readiness check report the
+// failure, and that every confirmed message is on the disk.
+func TestDiskWriteErrors(t *testing.T) {
+	for _, fsType := range []string{"xfs", "ext4"} {
+		t.Run(fsType, func(t *testing.T) {
+			s := startDiskServer(t, fsType, "fsync")
+			l := &load{disk: s.disk, srv: s.srv}
+			sendErrors := make(chan error, senderCount)
+			for range senderCount {
+				go func() { sendErrors <- l.send() }()
 			}
-			for s.at.Load() < 2_000 {
+			for s.opCount.Load() < 2_000 {
 				time.Sleep(time.Millisecond)
 			}
-			s.refuses.Store(true)
-			told := 0
-			for range senders {
-				if err := <-refused; err != nil && strings.Contains(err.Error(), "messages cannot be stored") {
-					told++
+			s.failWrites.Store(true)
+			notified := 0
+			for range senderCount {
+				if err := <-sendErrors; err != nil && strings.Contains(err.Error(), "messages cannot be stored") {
+					notified++
 				}
 			}
-			if told == 0 {
-				t.Error("no sender was told")
+			if notified == 0 {
+				t.Error("no sender received the ERROR")
 			}
 			poll.Until(t, func() error {
 				if text := rig.HTTPGet(t, "http://"+s.srv.AdminAddr+"/readyz?verbose"); !strings.Contains(text, "did not take") {
@@ -252,11 +258,11 @@ func TestDiskThatRefuses(t *testing.T) {
 				return nil
 			})
 			s.srv.Kill()
-			last := s.at.Load()
-			s.refuses.Store(false)
-			s.end()
-			s.cut([]uint64{last}, func(at uint64, _ kept, content []byte) {
-				if r := l.check(t, at, content); r.Lost > 0 || r.Receipted == 0 {
+			lastOp := s.opCount.Load()
+			s.failWrites.Store(false)
+			s.stop()
+			s.simulateCuts([]uint64{lastOp}, func(cutPoint uint64, _ cacheSurvival, content []byte) {
+				if r := l.checkImage(t, cutPoint, content); r.Lost > 0 || r.Receipted == 0 {
 					t.Errorf("false receipts: %+v", r)
 				}
 			})

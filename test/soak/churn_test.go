@@ -25,13 +25,13 @@ import (
 )
 
 const (
-	churns = 1_000
-	// warmUp is how many cycles go before: the queue is made, and what is made once is.
-	warmUp = 50
+	churnCycles = 1_000
+	// warmUpCycles run before the baseline is measured, so that the queue and all lazily created resources exist.
+	warmUpCycles = 50
 )
 
-// TestChurn has 1,000 connections come, subscribe, send and go in many ways: descriptors, NATS subscriptions,
-// connections, consumers and pulls of the process are then as many as before (FR-155).
+// TestChurn checks that 1,000 connections that subscribe, send and disconnect in many different ways leak no file
+// descriptors, NATS subscriptions, NATS connections, consumers or pull requests.
 func TestChurn(t *testing.T) {
 	config := filepath.Join(t.TempDir(), "nats.conf")
 	if err := os.WriteFile(config, []byte("http: \"127.0.0.1:-1\"\n"), 0o600); err != nil {
@@ -39,25 +39,25 @@ func TestChurn(t *testing.T) {
 	}
 	srv := testserver.Start(t, "--nats-embedded-config-file", config, "--log-level", "debug")
 	_, js := natstest.Connect(t, srv.NATSURL)
-	keeper := rig.Connect(t, srv.TCPAddr) // What is there before must be there afterwards.
-	keeper.SendFrameWithReceipt(rig.Subscribe("k", "/topic/churn/kept"))
-	churn(t, srv, warmUp)
+	longLived := rig.Connect(t, srv.TCPAddr) // This connection must survive the churn.
+	longLived.SendFrameWithReceipt(rig.Subscribe("k", "/topic/churn/kept"))
+	runChurn(t, srv, warmUpCycles)
 	client := &http.Client{Timeout: poll.Timeout, Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
-	before := settled(t, func() usage { return observe(t, srv, js, client) })
-	churn(t, srv, churns)
+	before := waitForStableValue(t, func() resourceUsage { return measureUsage(t, srv, js, client) })
+	runChurn(t, srv, churnCycles)
 	poll.Until(t, func() error {
-		if after := observe(t, srv, js, client); after != before {
+		if after := measureUsage(t, srv, js, client); after != before {
 			return fmt.Errorf("got %+v, want %+v as before", after, before)
 		}
 		return nil
 	})
-	keeper.SendFrameWithReceipt(rig.Subscribe("l", "/topic/churn/late"))
-	wantAll(t, srv, js)
+	longLived.SendFrameWithReceipt(rig.Subscribe("l", "/topic/churn/late"))
+	drainChurnQueue(t, srv, js)
 }
 
-// wantAll reads, as one consumer, all that is in the queue: nothing is stranded with those that have gone.
-func wantAll(t *testing.T, srv *testserver.Server, js jetstream.JetStream) {
+// drainChurnQueue consumes every message in the queue. It fails if a message is still assigned to a closed connection.
+func drainChurnQueue(t *testing.T, srv *testserver.Server, js jetstream.JetStream) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
@@ -78,13 +78,13 @@ func wantAll(t *testing.T, srv *testserver.Server, js jetstream.JetStream) {
 	t.Logf("%d messages were left", stored)
 }
 
-// TestChurnGoroutines does the same within this process: no goroutine is left (FR-155).
+// TestChurnGoroutines checks that the churn of TestChurn leaks no goroutines in an in-process server.
 func TestChurnGoroutines(t *testing.T) {
-	server := rig.Start(t, func(c *connector.Config) { c.Logger = nil }) // What is logged is memory of the test.
+	server := rig.Start(t, func(c *connector.Config) { c.Logger = nil }) // A captured log would grow on the test's heap.
 	srv := &testserver.Server{TCPAddr: server.ListenerAddr("tcp")}
-	churn(t, srv, warmUp)
-	before := settled(t, runtime.NumGoroutine)
-	churn(t, srv, churns)
+	runChurn(t, srv, warmUpCycles)
+	before := waitForStableValue(t, runtime.NumGoroutine)
+	runChurn(t, srv, churnCycles)
 	poll.Until(t, func() error {
 		if n := runtime.NumGoroutine(); n > before {
 			return fmt.Errorf("%d goroutines, want %d as before", n, before)
@@ -93,79 +93,80 @@ func TestChurnGoroutines(t *testing.T) {
 	})
 }
 
-// settled is what a figure is when it has not changed for a while: what went last may still be on its way out.
-func settled[T comparable](t *testing.T, figure func() T) T {
+// waitForStableValue returns the result of measure once it has not changed for one second. This gives connections that
+// were just closed time to release their resources.
+func waitForStableValue[T comparable](t *testing.T, measure func() T) T {
 	t.Helper()
-	value, since := figure(), time.Now()
+	value, since := measure(), time.Now()
 	poll.Until(t, func() error {
-		if next := figure(); next != value {
+		if next := measure(); next != value {
 			value, since = next, time.Now()
 		}
 		if time.Since(since) < time.Second {
-			return fmt.Errorf("it is %+v", value)
+			return fmt.Errorf("the value is still changing: %+v", value)
 		}
 		return nil
 	})
 	return value
 }
 
-// churn runs so many cycles, 20 at a time.
-func churn(t *testing.T, srv *testserver.Server, count int) {
+// runChurn runs count connection cycles, 20 at a time.
+func runChurn(t *testing.T, srv *testserver.Server, count int) {
 	t.Helper()
 	var next atomic.Int64
-	var team crew
+	var group errorGroup
 	for range 20 {
-		team.launch(func() error {
+		group.start(func() error {
 			for i := next.Add(1); i <= int64(count); i = next.Add(1) {
-				kind := cycles[i%int64(len(cycles))]
-				if err := cycle(srv, kind.frames, kind.leave, fmt.Sprint(i)); err != nil {
-					return fmt.Errorf("cycle %d, %s: %w", i, kind.name, err)
+				scenario := churnScenarios[i%int64(len(churnScenarios))]
+				if err := runCycle(srv, scenario.frames, scenario.disconnect, fmt.Sprint(i)); err != nil {
+					return fmt.Errorf("cycle %d, %s: %w", i, scenario.name, err)
 				}
 			}
 			return nil
 		})
 	}
-	if err := team.wait(); err != nil {
+	if err := group.wait(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// cycles are ways to come and go. What is sent is octets; $ is a number of the cycle's own. Nobody acknowledges what is
-// in /queue/churn, so that each that waits for a message there gets one; with ack:auto a socket that closes takes some
-// along.
-var cycles = []struct {
-	name   string
-	frames []string
-	leave  func(*stompclient.Conn) error
+// churnScenarios lists the ways in which a client connects and disconnects. The frames are raw bytes in which $ stands
+// for the cycle number. No client acks messages in /queue/churn, so every client that waits for a message there
+// receives one. With ack:auto, by contrast, a closing socket takes some messages with it.
+var churnScenarios = []struct {
+	name       string
+	frames     []string
+	disconnect func(*stompclient.Conn) error
 }{
-	{"nothing", nil, (*stompclient.Conn).Close},
+	{"no frames", nil, (*stompclient.Conn).Close},
 	{"half a command", []string{"CONN"}, (*stompclient.Conn).Reset},
 	{"half a CONNECT", []string{"CONNECT\naccept-version:1.2\n"}, (*stompclient.Conn).Close},
 	{"CONNECT only", []string{connectFrame}, (*stompclient.Conn).Close},
 	{"CONNECT only, reset", []string{connectFrame}, (*stompclient.Conn).Reset},
 	{"refused CONNECT", []string{"CONNECT\naccept-version:9\n\n\x00"}, (*stompclient.Conn).Close},
-	{"topic", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/a\n\n\x00", "SEND\ndestination:/topic/churn/a\nreceipt:$\n\nx\x00"}, leaveAfter("MESSAGE")},
-	{"topic of its own", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/own/$\nreceipt:$\n\n\x00"}, leaveAfter("RECEIPT")},
-	{"wide", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/>\n\n\x00", "SEND\ndestination:/topic/churn/a\n\nx\x00"}, leaveAfter("MESSAGE")},
-	{"wide at once", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/*/b\n\n\x00"}, (*stompclient.Conn).Reset},
-	{"group", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/a\nx-group:g\nreceipt:$\n\n\x00"}, leaveAfter("RECEIPT")},
-	{"group at once", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/a\nx-group:g$\n\n\x00"}, (*stompclient.Conn).Close},
-	{"queue", []string{connectFrame, "SEND\ndestination:/queue/churn\n\nx\x00", "SUBSCRIBE\nid:1\ndestination:/queue/churn\nack:client\n\n\x00"}, leaveAfter("MESSAGE")},
-	{"queue, auto", []string{connectFrame, "SEND\ndestination:/queue/churn/auto\n\nx\x00", "SUBSCRIBE\nid:1\ndestination:/queue/churn/auto\nreceipt:$\n\n\x00"}, leaveAfter("RECEIPT")},
-	{"queue at once", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/queue/churn\nack:client-individual\n\n\x00"}, (*stompclient.Conn).Reset},
+	{"topic", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/a\n\n\x00", "SEND\ndestination:/topic/churn/a\nreceipt:$\n\nx\x00"}, closeAfter("MESSAGE")},
+	{"private topic", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/own/$\nreceipt:$\n\n\x00"}, closeAfter("RECEIPT")},
+	{"wildcard", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/>\n\n\x00", "SEND\ndestination:/topic/churn/a\n\nx\x00"}, closeAfter("MESSAGE")},
+	{"wildcard, immediate reset", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/*/b\n\n\x00"}, (*stompclient.Conn).Reset},
+	{"group", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/a\nx-group:g\nreceipt:$\n\n\x00"}, closeAfter("RECEIPT")},
+	{"group, immediate close", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/a\nx-group:g$\n\n\x00"}, (*stompclient.Conn).Close},
+	{"queue", []string{connectFrame, "SEND\ndestination:/queue/churn\n\nx\x00", "SUBSCRIBE\nid:1\ndestination:/queue/churn\nack:client\n\n\x00"}, closeAfter("MESSAGE")},
+	{"queue, auto", []string{connectFrame, "SEND\ndestination:/queue/churn/auto\n\nx\x00", "SUBSCRIBE\nid:1\ndestination:/queue/churn/auto\nreceipt:$\n\n\x00"}, closeAfter("RECEIPT")},
+	{"queue, immediate reset", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/queue/churn\nack:client-individual\n\n\x00"}, (*stompclient.Conn).Reset},
 	{"half a SUBSCRIBE", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/queue/ch"}, (*stompclient.Conn).Close},
 	{"half a body", []string{connectFrame, "SEND\ndestination:/queue/churn\ncontent-length:1000\n\nx"}, (*stompclient.Conn).Close},
-	{"open transaction", []string{connectFrame, "BEGIN\ntransaction:t\n\n\x00", "SEND\ndestination:/queue/churn\ntransaction:t\nreceipt:$\n\nx\x00"}, leaveAfter("RECEIPT")},
-	{"unsubscribed", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/queue/churn/auto\n\n\x00", "UNSUBSCRIBE\nid:1\nreceipt:$\n\n\x00"}, leaveAfter("RECEIPT")},
-	{"disconnected", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/queue/churn/auto\n\n\x00", "DISCONNECT\nreceipt:$\n\n\x00"}, leaveAfter("RECEIPT")},
-	{"fault", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/>\n\n\x00", "SEND\n\nx\x00"}, leaveAfter("ERROR")},
-	{"fault, not read", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/queue/churn/auto\n\n\x00", "NONSENSE\n\n\x00"}, (*stompclient.Conn).Reset},
+	{"open transaction", []string{connectFrame, "BEGIN\ntransaction:t\n\n\x00", "SEND\ndestination:/queue/churn\ntransaction:t\nreceipt:$\n\nx\x00"}, closeAfter("RECEIPT")},
+	{"unsubscribed", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/queue/churn/auto\n\n\x00", "UNSUBSCRIBE\nid:1\nreceipt:$\n\n\x00"}, closeAfter("RECEIPT")},
+	{"disconnected", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/queue/churn/auto\n\n\x00", "DISCONNECT\nreceipt:$\n\n\x00"}, closeAfter("RECEIPT")},
+	{"invalid frame", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/topic/churn/>\n\n\x00", "SEND\n\nx\x00"}, closeAfter("ERROR")},
+	{"invalid frame, ERROR not read", []string{connectFrame, "SUBSCRIBE\nid:1\ndestination:/queue/churn/auto\n\n\x00", "NONSENSE\n\n\x00"}, (*stompclient.Conn).Reset},
 }
 
 const connectFrame = "CONNECT\naccept-version:1.2\nlogin:churn\n\n\x00"
 
-// leaveAfter reads up to the first frame of a command, then closes.
-func leaveAfter(command string) func(*stompclient.Conn) error {
+// closeAfter returns a function that reads until a frame with the given command arrives and then closes the connection.
+func closeAfter(command string) func(*stompclient.Conn) error {
 	return func(c *stompclient.Conn) error {
 		for {
 			f, err := c.Read(poll.Timeout)
@@ -182,31 +183,31 @@ func leaveAfter(command string) func(*stompclient.Conn) error {
 	}
 }
 
-func cycle(srv *testserver.Server, frames []string, leave func(*stompclient.Conn) error, number string) error {
+func runCycle(srv *testserver.Server, frames []string, disconnect func(*stompclient.Conn) error, cycleNumber string) error {
 	c, err := stompclient.Dial(srv.TCPAddr)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	for _, f := range frames {
-		if err := c.Write([]byte(dollar.ReplaceAllString(f, number))); err != nil {
+		if err := c.Write([]byte(cycleNumberPlaceholder.ReplaceAllString(f, cycleNumber))); err != nil {
 			return err
 		}
 	}
-	return leave(c)
+	return disconnect(c)
 }
 
-var dollar = regexp.MustCompile(`\$`)
+var cycleNumberPlaceholder = regexp.MustCompile(`\$`)
 
-// usage is what a process holds.
-type usage struct {
-	descriptors, subscriptions, connections, consumers, pulls int
+// resourceUsage counts the resources that a server process holds.
+type resourceUsage struct {
+	descriptors, subscriptions, connections, consumers, pullRequests int
 }
 
-func observe(t *testing.T, srv *testserver.Server, js jetstream.JetStream, client *http.Client) usage {
+func measureUsage(t *testing.T, srv *testserver.Server, js jetstream.JetStream, client *http.Client) resourceUsage {
 	t.Helper()
 	info := consumerInfo(t, js, "churn")
-	u := usage{pulls: info.NumWaiting}
+	u := resourceUsage{pullRequests: info.NumWaiting}
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	account, err := js.AccountInfo(ctx)
@@ -220,19 +221,19 @@ func observe(t *testing.T, srv *testserver.Server, js jetstream.JetStream, clien
 	var conns struct {
 		Connections int `json:"num_connections"`
 	}
-	monitor(t, srv, client, "/subsz", &subs)
-	monitor(t, srv, client, "/connz", &conns)
+	queryNATSMonitor(t, srv, client, "/subsz", &subs)
+	queryNATSMonitor(t, srv, client, "/connz", &conns)
 	u.subscriptions, u.connections = subs.Subscriptions, conns.Connections
 	u.descriptors = srv.Descriptors(t)
 	return u
 }
 
-var monitorLine = regexp.MustCompile(`http monitor on (127\.0\.0\.1:[0-9]+)`)
+var monitorLogPattern = regexp.MustCompile(`http monitor on (127\.0\.0\.1:[0-9]+)`)
 
-// monitor asks the embedded NATS server about itself.
-func monitor(t *testing.T, srv *testserver.Server, client *http.Client, path string, into any) {
+// queryNATSMonitor fetches path from the monitoring endpoint of the embedded NATS server and decodes it into result.
+func queryNATSMonitor(t *testing.T, srv *testserver.Server, client *http.Client, path string, result any) {
 	t.Helper()
-	m := monitorLine.FindStringSubmatch(srv.WaitForLog(t, "http monitor on"))
+	m := monitorLogPattern.FindStringSubmatch(srv.WaitForLog(t, "http monitor on"))
 	if m == nil {
 		t.Fatal("no monitor in the log")
 	}
@@ -241,8 +242,9 @@ func monitor(t *testing.T, srv *testserver.Server, client *http.Client, path str
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if err := json.NewDecoder(resp.Body).Decode(into); err != nil {
+	if err := json.NewDecoder(resp.Body).Decode(result); err != nil {
 		t.Fatal(err)
 	}
-	_, _ = io.Copy(io.Discard, resp.Body) // So that the connection is used again: a descriptor more or less would count.
+	// Drain the body so that the connection is reused. A new connection would change the descriptor count.
+	_, _ = io.Copy(io.Discard, resp.Body)
 }

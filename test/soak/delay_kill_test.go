@@ -16,113 +16,116 @@ import (
 )
 
 const (
-	delayKills  = 6
-	delayQueues = 3
-	// longestDelay is of the delayed messages, in ms.
-	longestDelay = 5_000
+	delayKillCount  = 6
+	delayQueueCount = 3
+	// maxDelayMillis is the longest x-delay that TestDelayKill uses.
+	maxDelayMillis = 5_000
 )
 
-// schedule is what is known of delayed messages, by body. It is safe for concurrent use.
-type schedule struct {
-	mu       sync.Mutex
-	due      map[string]time.Time // not before
-	receipts map[string]bool
-	places   map[string]string // the queue's x-seq
-	faults   []string
+// delayTracker records the sends, receipts and deliveries of delayed messages, keyed by body. It is safe for concurrent
+// use.
+type delayTracker struct {
+	mu         sync.Mutex
+	due        map[string]time.Time // earliest allowed delivery time
+	receipted  map[string]bool
+	sequences  map[string]string // x-seq header of the latest delivery
+	violations []string
 }
 
-func (s *schedule) sent(body string, due time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.due[body] = due
+func (d *delayTracker) recordSend(body string, due time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.due[body] = due
 }
 
-func (s *schedule) receipt(bodies ...string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (d *delayTracker) recordReceipts(bodies ...string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	for _, body := range bodies {
-		s.receipts[body] = true
+		d.receipted[body] = true
 	}
 }
 
-// deliver checks that a message is not early, and that it was stored once.
-func (s *schedule) deliver(f stompclient.Frame) {
+// recordDelivery records a delivery, and a violation if the message is early or was stored twice.
+func (d *delayTracker) recordDelivery(f stompclient.Frame) {
 	now := time.Now()
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	body := string(f.Body)
-	if due := s.due[body]; now.Before(due) {
-		s.faults = append(s.faults, fmt.Sprintf("%q came %s early", body, due.Sub(now)))
+	if due := d.due[body]; now.Before(due) {
+		d.violations = append(d.violations, fmt.Sprintf("%q came %s early", body, due.Sub(now)))
 	}
-	if place, ok := s.places[body]; ok && place != f.Get("x-seq") {
-		s.faults = append(s.faults, fmt.Sprintf("%q was stored twice, at %s and %s", body, place, f.Get("x-seq")))
+	if seq, ok := d.sequences[body]; ok && seq != f.Get("x-seq") {
+		d.violations = append(d.violations, fmt.Sprintf("%q was stored twice, at %s and %s", body, seq, f.Get("x-seq")))
 	}
-	s.places[body] = f.Get("x-seq")
+	d.sequences[body] = f.Get("x-seq")
 }
 
-// missing is how many receipted messages have not come.
-func (s *schedule) missing() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// checkAllDelivered returns an error if a receipted message has not been delivered yet.
+func (d *delayTracker) checkAllDelivered() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	n := 0
-	for body := range s.receipts {
-		if _, ok := s.places[body]; !ok {
+	for body := range d.receipted {
+		if _, ok := d.sequences[body]; !ok {
 			n++
 		}
 	}
 	if n > 0 {
-		return fmt.Errorf("%d of %d receipted messages have not come", n, len(s.receipts))
+		return fmt.Errorf("%d of %d receipted messages were not delivered", n, len(d.receipted))
 	}
 	return nil
 }
 
-// TestDelayKill ends the process by SIGKILL again and again while delayed messages are sent, wait and become due: each
-// that was receipted comes, none early, and none is stored twice.
+// TestDelayKill kills the server repeatedly while delayed messages are being sent, are waiting and become due. It
+// checks that every receipted message is delivered, that none is early and that none is stored twice.
 func TestDelayKill(t *testing.T) {
 	srv := testserver.Start(t)
-	s := &schedule{due: make(map[string]time.Time), receipts: make(map[string]bool), places: make(map[string]string)}
-	for life := range delayKills {
-		team := &crew{}
-		for q := range delayQueues {
+	tracker := &delayTracker{due: make(map[string]time.Time), receipted: make(map[string]bool), sequences: make(map[string]string)}
+	for round := range delayKillCount {
+		group := &errorGroup{}
+		for q := range delayQueueCount {
 			queue := fmt.Sprint("/queue/delay/kill/", q)
-			name := fmt.Sprintf("life %d queue %d", life, q)
-			r := rand.New(rand.NewPCG(uint64(life), uint64(q)))
-			team.launch(func() error { return ended(produceDelayed(srv, s, queue, name, r)) })
-			team.launch(func() error { return ended(consumeDelayed(srv, s, queue)) })
+			name := fmt.Sprintf("round %d queue %d", round, q)
+			r := rand.New(rand.NewPCG(uint64(round), uint64(q)))
+			group.start(func() error { return ignoreDisconnect(produceDelayed(srv, tracker, queue, name, r)) })
+			group.start(func() error { return ignoreDisconnect(consumeDelayed(srv, tracker, queue)) })
 		}
-		time.Sleep(time.Second + time.Duration(life*317)*time.Millisecond) // When it hits is the point.
+		time.Sleep(time.Second + time.Duration(round*317)*time.Millisecond) // Vary the moment of the kill.
 		srv.Kill()
-		if err := team.wait(); err != nil {
+		if err := group.wait(); err != nil {
 			t.Fatal(err)
 		}
 		if err := srv.Restart(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for q := range delayQueues {
+	for q := range delayQueueCount {
 		c := rig.Connect(t, srv.TCPAddr)
-		go func() { _ = consumeFrom(c.Conn, s, fmt.Sprint("/queue/delay/kill/", q)) }() // Ends with the connection.
+		// The goroutine exits when the connection is closed.
+		go func() { _ = consumeDelayedOn(c.Conn, tracker, fmt.Sprint("/queue/delay/kill/", q)) }()
 	}
-	deadline := time.Now().Add(longestDelay*time.Millisecond + poll.Timeout)
-	for s.missing() != nil && time.Now().Before(deadline) {
+	deadline := time.Now().Add(maxDelayMillis*time.Millisecond + poll.Timeout)
+	for tracker.checkAllDelivered() != nil && time.Now().Before(deadline) {
 		time.Sleep(50 * time.Millisecond)
 	}
-	if err := s.missing(); err != nil {
+	if err := tracker.checkAllDelivered(); err != nil {
 		t.Error(err)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	t.Logf("%d messages receipted, %d came", len(s.receipts), len(s.places))
-	if len(s.receipts) < 1000 {
-		t.Errorf("only %d messages were receipted", len(s.receipts))
+	tracker.mu.Lock()
+	defer tracker.mu.Unlock()
+	t.Logf("%d messages receipted, %d delivered", len(tracker.receipted), len(tracker.sequences))
+	if len(tracker.receipted) < 1000 {
+		t.Errorf("only %d messages were receipted", len(tracker.receipted))
 	}
-	if len(s.faults) > 0 {
-		t.Errorf("%d faults: %s", len(s.faults), strings.Join(s.faults[:min(len(s.faults), 10)], "\n"))
+	if len(tracker.violations) > 0 {
+		t.Errorf("%d violations: %s", len(tracker.violations), strings.Join(tracker.violations[:min(len(tracker.violations), 10)], "\n"))
 	}
 }
 
-// produceDelayed sends delayed messages, some with an id, some in transactions, until the connection ends.
-func produceDelayed(srv *testserver.Server, s *schedule, queue, name string, r *rand.Rand) error {
+// produceDelayed sends delayed messages until the connection is closed. Some have a deduplication ID, and some are part
+// of a transaction.
+func produceDelayed(srv *testserver.Server, tracker *delayTracker, queue, name string, r *rand.Rand) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
@@ -131,10 +134,10 @@ func produceDelayed(srv *testserver.Server, s *schedule, queue, name string, r *
 	for n := 0; ; n++ {
 		var bodies []string
 		var frames []byte
-		one := func(nameValue ...string) {
+		addMessage := func(nameValue ...string) {
 			body := fmt.Sprintf("%s message %d.%d", name, n, len(bodies))
-			delay := r.IntN(longestDelay) + 1
-			s.sent(body, time.Now().Add(time.Duration(delay)*time.Millisecond))
+			delay := r.IntN(maxDelayMillis) + 1
+			tracker.recordSend(body, time.Now().Add(time.Duration(delay)*time.Millisecond))
 			bodies = append(bodies, body)
 			nameValue = append(nameValue, "x-delay", strconv.Itoa(delay))
 			frames = append(frames, rig.Send(queue, []byte(body), nameValue...).Encode("1.2")...)
@@ -144,14 +147,14 @@ func produceDelayed(srv *testserver.Server, s *schedule, queue, name string, r *
 		case 0:
 			frames = stompclient.New("BEGIN", "transaction", "t").Encode("1.2")
 			for range 3 {
-				one("transaction", "t")
+				addMessage("transaction", "t")
 			}
 			frames = append(frames, stompclient.New("COMMIT", "transaction", "t", "receipt", receipt).Encode("1.2")...)
-			// The delay counts from COMMIT, which is not before now.
+			// The delay starts at COMMIT, so the recorded due times are still lower bounds.
 		case 1:
-			one("receipt", receipt, "x-dedup-id", name+receipt)
+			addMessage("receipt", receipt, "x-dedup-id", name+receipt)
 		default:
-			one("receipt", receipt, "expiration", "3600000")
+			addMessage("receipt", receipt, "expiration", "3600000")
 		}
 		if err := c.Write(frames); err != nil {
 			return err
@@ -161,22 +164,22 @@ func produceDelayed(srv *testserver.Server, s *schedule, queue, name string, r *
 			return err
 		}
 		if f.Command != "RECEIPT" || f.Get("receipt-id") != receipt {
-			return other(f, "the receipt "+receipt)
+			return protocolError(f, "the receipt "+receipt)
 		}
-		s.receipt(bodies...)
+		tracker.recordReceipts(bodies...)
 	}
 }
 
-func consumeDelayed(srv *testserver.Server, s *schedule, queue string) error {
+func consumeDelayed(srv *testserver.Server, tracker *delayTracker, queue string) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	return consumeFrom(c, s, queue)
+	return consumeDelayedOn(c, tracker, queue)
 }
 
-func consumeFrom(c *stompclient.Conn, s *schedule, queue string) error {
+func consumeDelayedOn(c *stompclient.Conn, tracker *delayTracker, queue string) error {
 	if err := c.Send(rig.Subscribe("c", queue, "ack", "client-individual")); err != nil {
 		return err
 	}
@@ -186,35 +189,35 @@ func consumeFrom(c *stompclient.Conn, s *schedule, queue string) error {
 			return err
 		}
 		if f.Command != "MESSAGE" {
-			return other(f, "a MESSAGE")
+			return protocolError(f, "a MESSAGE")
 		}
-		s.deliver(f)
+		tracker.recordDelivery(f)
 		if err := c.Send(stompclient.New("ACK", "id", f.Get("ack"))); err != nil {
 			return err
 		}
 	}
 }
 
-// TestExpiryKill ends the process by SIGKILL while messages that expire wait: a browser shows each as long as its time
-// has not come, and none that is over for seconds.
+// TestExpiryKill kills the server while a queue holds expiring messages. It checks that a queue browser then sees every
+// message that has not expired, and no message that expired more than three seconds ago.
 func TestExpiryKill(t *testing.T) {
-	const queue, longest = "/queue/expiry/kill", 4_000
+	const queue, maxTTLMillis = "/queue/expiry/kill", 4_000
 	srv := testserver.Start(t)
-	ends := make(map[string]time.Time) // not before
+	expiryTimes := make(map[string]time.Time) // earliest time at which each message may expire
 	r := rand.New(rand.NewPCG(1, 1))
-	for life := range 4 {
+	for round := range 4 {
 		c := rig.Connect(t, srv.TCPAddr)
 		for n := range 300 {
-			body := fmt.Sprint(life, "-", n)
-			ms := r.IntN(longest) + 1
-			f := rig.Send(queue, []byte(body), "receipt", "r", "expiration", strconv.Itoa(ms))
+			body := fmt.Sprint(round, "-", n)
+			ttlMillis := r.IntN(maxTTLMillis) + 1
+			f := rig.Send(queue, []byte(body), "receipt", "r", "expiration", strconv.Itoa(ttlMillis))
 			if n%2 == 0 {
-				f = rig.Send(queue, []byte(body), "receipt", "r", "expires", fmt.Sprint(time.Now().UnixMilli()+int64(ms)))
+				f = rig.Send(queue, []byte(body), "receipt", "r", "expires", fmt.Sprint(time.Now().UnixMilli()+int64(ttlMillis)))
 			}
-			ends[body] = time.Now().Add(time.Duration(ms) * time.Millisecond)
+			expiryTimes[body] = time.Now().Add(time.Duration(ttlMillis) * time.Millisecond)
 			c.SendFrame(f)
 			if f, err := c.Read(poll.Timeout); err != nil || f.Command != "RECEIPT" {
-				t.Fatal(unexpected(f, err, "a RECEIPT"))
+				t.Fatal(unexpectedRead(f, err, "a RECEIPT"))
 			}
 		}
 		srv.Kill()
@@ -224,26 +227,26 @@ func TestExpiryKill(t *testing.T) {
 		c = rig.Connect(t, srv.TCPAddr)
 		before := time.Now()
 		c.SendFrame(rig.Subscribe("b", queue, "browser", "true"))
-		shown := make(map[string]bool)
+		browsed := make(map[string]bool)
 		for {
 			f, err := c.Read(poll.Timeout)
 			if err != nil || f.Command != "MESSAGE" {
-				t.Fatal(unexpected(f, err, "a MESSAGE"))
+				t.Fatal(unexpectedRead(f, err, "a MESSAGE"))
 			}
 			if f.Get("browser") == "end" {
 				break
 			}
-			shown[string(f.Body)] = true
+			browsed[string(f.Body)] = true
 		}
 		after := time.Now()
-		for body, end := range ends {
-			if end.After(after) && !shown[body] {
-				t.Errorf("life %d: %s is gone %s early", life, body, end.Sub(after))
+		for body, expiry := range expiryTimes {
+			if expiry.After(after) && !browsed[body] {
+				t.Errorf("round %d: %s expired %s early", round, body, expiry.Sub(after))
 			}
-			if end.Before(before.Add(-3*time.Second)) && shown[body] {
-				t.Errorf("life %d: %s is there %s after its time", life, body, before.Sub(end))
+			if expiry.Before(before.Add(-3*time.Second)) && browsed[body] {
+				t.Errorf("round %d: %s is still present %s after its expiry", round, body, before.Sub(expiry))
 			}
 		}
-		t.Logf("life %d: %d of %d shown", life, len(shown), len(ends))
+		t.Logf("round %d: browsed %d of %d messages", round, len(browsed), len(expiryTimes))
 	}
 }

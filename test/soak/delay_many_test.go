@@ -16,51 +16,52 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// manyDelayed is how many messages wait. The promise is about 100,000, which takes a busy machine too long each time.
-var manyDelayed = flag.Int("delayed", 20_000/slowness, "how many messages wait in TestManyDelayed")
+// delayedCount is the size of TestManyDelayed. natstomp supports 100,000 delayed messages, but that takes too long for
+// a routine run.
+var delayedCount = flag.Int("delayed", 20_000/slowness, "number of delayed messages in TestManyDelayed")
 
-// TestManyDelayed has many messages wait for an hour in a queue that is read: they cost next to nothing, also after a kill, and
-// what is due sooner comes, though the client takes one message at a time.
+// TestManyDelayed checks that many messages delayed by an hour use almost no CPU in a queue that has a consumer, also
+// after a kill. Messages with a shorter delay must still be delivered, even with a prefetch of 1.
 func TestManyDelayed(t *testing.T) {
 	const (
-		commit = 800
-		queue  = "/queue/delay/many"
-		rest   = 3 * time.Second
-		// most is above the 0.1 cores that it takes, and far below what it would if the messages went round.
-		most = 0.5
+		messagesPerCommit = 800
+		queue             = "/queue/delay/many"
+		idleDuration      = 3 * time.Second
+		// maxCores is above the usual 0.1 cores, and far below the cost of redelivering the messages in a loop.
+		maxCores = 0.5
 	)
 	srv := testserver.Start(t)
 	pub := rig.Connect(t, srv.TCPAddr)
-	for range *manyDelayed / commit {
+	for range *delayedCount / messagesPerCommit {
 		pub.SendCommand("BEGIN", "transaction", "t")
-		for range commit {
+		for range messagesPerCommit {
 			pub.SendFrame(rig.Send(queue, "later", "transaction", "t", "x-delay", "3600000"))
 		}
 		pub.SendWithReceipt("COMMIT", "transaction", "t")
 	}
-	for _, life := range []string{"the first", "after a kill"} {
+	for _, phase := range []string{"before the kill", "after the kill"} {
 		sub := rig.Connect(t, srv.TCPAddr)
 		begin := time.Now()
 		sub.Subscribe("s", queue, "ack", "client-individual", "prefetch-count", "1")
 		_, js := natstest.Connect(t, srv.NATSURL)
-		for left := consumerInfo(t, js, "delay.many").NumPending; left > 0; { // As long as it goes on.
-			before := left
-			poll.True(t, "more messages are looked at", func() bool {
-				left = consumerInfo(t, js, "delay.many").NumPending
-				return left < before
+		for pending := consumerInfo(t, js, "delay.many").NumPending; pending > 0; { // Wait for as long as there is progress.
+			before := pending
+			poll.True(t, "the number of pending messages decreases", func() bool {
+				pending = consumerInfo(t, js, "delay.many").NumPending
+				return pending < before
 			})
 		}
-		t.Logf("%s: all given back after %s", life, time.Since(begin).Round(time.Millisecond))
+		t.Logf("%s: all delayed messages were requeued after %s", phase, time.Since(begin).Round(time.Millisecond))
 		before := srv.CPU()
-		idle := time.NewTimer(rest)
-		<-idle.C // What it costs to wait is the question.
-		if cores := (srv.CPU() - before).Seconds() / rest.Seconds(); cores > most {
-			t.Errorf("%s: %.2f cores while they wait, want at most %.2f", life, cores, most)
+		idle := time.NewTimer(idleDuration)
+		<-idle.C // Measure the CPU time used while the messages wait.
+		if cores := (srv.CPU() - before).Seconds() / idleDuration.Seconds(); cores > maxCores {
+			t.Errorf("%s: %.2f cores while they wait, want at most %.2f", phase, cores, maxCores)
 		} else {
-			t.Logf("%s: %.2f cores while they wait", life, cores)
+			t.Logf("%s: %.2f cores while they wait", phase, cores)
 		}
-		t.Logf("%s: %s", life, soon(t, srv, sub, queue))
-		if life == "the first" {
+		t.Logf("%s: %s", phase, checkShortDelays(t, srv, sub, queue))
+		if phase == "before the kill" {
 			srv.Kill()
 			if err := srv.Restart(); err != nil {
 				t.Fatal(err)
@@ -69,8 +70,9 @@ func TestManyDelayed(t *testing.T) {
 	}
 }
 
-// soon sends messages that are due soon, sees them come, none early, and tells how late they were.
-func soon(t *testing.T, srv *testserver.Server, sub *rig.Client, queue string) string {
+// checkShortDelays sends messages with short delays and checks that all of them arrive and none is early. It returns a
+// summary of how late they were.
+func checkShortDelays(t *testing.T, srv *testserver.Server, sub *rig.Client, queue string) string {
 	t.Helper()
 	const messages = 500
 	pub := rig.Connect(t, srv.TCPAddr)
@@ -79,12 +81,12 @@ func soon(t *testing.T, srv *testserver.Server, sub *rig.Client, queue string) s
 		due := time.Now().Add(time.Duration(delay) * time.Millisecond).UnixNano()
 		pub.SendFrame(rig.Send(queue, strconv.FormatInt(due, 10), "x-delay", strconv.Itoa(delay)))
 	}
-	late := make([]time.Duration, messages)
-	for i := range late {
+	lateness := make([]time.Duration, messages)
+	for i := range lateness {
 		f := sub.ExpectFrame("MESSAGE")
 		due, err := strconv.ParseInt(string(f.Body), 10, 64)
-		if late[i] = time.Since(time.Unix(0, due)); err != nil || late[i] < 0 {
-			t.Errorf("%q came %s early", f.Body, -late[i])
+		if lateness[i] = time.Since(time.Unix(0, due)); err != nil || lateness[i] < 0 {
+			t.Errorf("%q came %s early", f.Body, -lateness[i])
 		}
 		ack := []string{"id", f.Get("ack")}
 		if i == messages-1 {
@@ -92,60 +94,62 @@ func soon(t *testing.T, srv *testserver.Server, sub *rig.Client, queue string) s
 		}
 		sub.SendFrame(stompclient.New("ACK", ack...))
 	}
-	for f := sub.ReadAny(); f.Command != "RECEIPT"; { // Else a kill brings some back, which take the room of the next client.
+	// Wait until the acks are confirmed. Otherwise a kill would requeue some messages, and they would use up the
+	// prefetch of the next client.
+	for f := sub.ReadAny(); f.Command != "RECEIPT"; {
 		f = sub.ReadAny()
 	}
-	slices.Sort(late)
-	return fmt.Sprintf("late by %s in the middle, %s at p99", late[messages/2], late[messages*99/100])
+	slices.Sort(lateness)
+	return fmt.Sprintf("late by %s (median), %s (p99)", lateness[messages/2], lateness[messages*99/100])
 }
 
-// TestDelayedBesideTraffic has messages become due in a queue through which 10,000 others pass each second, as far as the
-// machine can: none comes early, and all come.
+// TestDelayedBesideTraffic checks that delayed messages all arrive, and none early, in a queue that also carries up to
+// 10,000 other messages per second.
 func TestDelayedBesideTraffic(t *testing.T) {
 	const (
-		queue         = "/queue/delay/busy"
-		steps, a      = 500, 100 / slowness // so many times so many messages
-		step          = 10 * time.Millisecond
-		least, spread = 500, 3_000 // the delays, in ms
+		queue                             = "/queue/delay/busy"
+		tickCount, messagesPerTick        = 500, 100 / slowness
+		tickInterval                      = 10 * time.Millisecond
+		minDelayMillis, delaySpreadMillis = 500, 3_000
 	)
 	srv := testserver.Start(t)
 	sub := rig.Connect(t, srv.TCPAddr)
 	sub.Subscribe("s", queue, "ack", "auto", "prefetch-count", "1000")
 	pub := rig.Connect(t, srv.TCPAddr)
 	begin := time.Now()
-	sent, took := make(chan error, 1), time.Duration(0)
+	sendErr, sendDuration := make(chan error, 1), time.Duration(0)
 	go func() {
-		ticks := time.NewTicker(step)
+		ticks := time.NewTicker(tickInterval)
 		defer ticks.Stop()
-		now := rig.Send(queue, "now").Encode("1.2")
-		for i := range steps {
+		immediateFrame := rig.Send(queue, "now").Encode("1.2")
+		for i := range tickCount {
 			<-ticks.C
-			delay := least + i*7%spread
+			delay := minDelayMillis + i*7%delaySpreadMillis
 			due := time.Now().Add(time.Duration(delay) * time.Millisecond).UnixNano()
-			frames := append(bytes.Repeat(now, a), rig.Send(queue, strconv.FormatInt(due, 10), "x-delay", strconv.Itoa(delay)).Encode("1.2")...)
+			frames := append(bytes.Repeat(immediateFrame, messagesPerTick), rig.Send(queue, strconv.FormatInt(due, 10), "x-delay", strconv.Itoa(delay)).Encode("1.2")...)
 			if err := pub.Write(frames); err != nil {
-				sent <- err
+				sendErr <- err
 				return
 			}
 		}
-		took = time.Since(begin)
-		sent <- nil
+		sendDuration = time.Since(begin)
+		sendErr <- nil
 	}()
-	var late []time.Duration
-	for range steps * (a + 1) {
+	var lateness []time.Duration
+	for range tickCount * (messagesPerTick + 1) {
 		f := sub.ExpectFrame("MESSAGE")
 		if string(f.Body) == "now" {
 			continue
 		}
 		due, err := strconv.ParseInt(string(f.Body), 10, 64)
-		if late = append(late, time.Since(time.Unix(0, due))); err != nil || late[len(late)-1] < 0 {
+		if lateness = append(lateness, time.Since(time.Unix(0, due))); err != nil || lateness[len(lateness)-1] < 0 {
 			t.Errorf("%q came early", f.Body)
 		}
 	}
-	if err := <-sent; err != nil {
+	if err := <-sendErr; err != nil {
 		t.Fatal(err)
 	}
-	slices.Sort(late)
-	t.Logf("%.0f messages/s, %d delayed ones late by %s in the middle, %s at p99",
-		steps*a/took.Seconds(), len(late), late[len(late)/2], late[len(late)*99/100])
+	slices.Sort(lateness)
+	t.Logf("%.0f messages/s, %d delayed messages late by %s (median), %s (p99)",
+		tickCount*messagesPerTick/sendDuration.Seconds(), len(lateness), lateness[len(lateness)/2], lateness[len(lateness)*99/100])
 }

@@ -1,7 +1,10 @@
-// Package soak shows what holds under load and faults: readers that do not read, consumers dropped in the middle of a
-// pull, processes killed, hostile octets, connections that come and go. Each test runs the natstomp program itself, by
-// test/testserver, and talks to it over sockets, by test/stompclient and nats.go.
+// Package soak tests natstomp under load and failures: clients that stop reading, consumers that disconnect during a
+// pull, killed processes, malicious input and connection churn. Most tests run the natstomp binary with test/testserver
+// and talk to it over sockets with test/stompclient and nats.go.
 //
-// What must never happen (a loss, a second delivery without its mark, a frame for somebody else) is asserted in every
-// run. What is a matter of time is compared with a run of the same kind without the fault, in the same test.
+// Safety properties are asserted in every run: no message is lost, every redelivery is flagged, and no client receives
+// another client's frame. Latency is compared with a baseline that the same test measures without the failure.
+//
+// The tests run in make test-long. Only a short version of TestKill also runs in make test-full. Tests that measure
+// latency, CPU time, or the heap and goroutines of the test process must not call t.Parallel.
 package soak

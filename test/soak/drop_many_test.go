@@ -15,28 +15,29 @@ import (
 )
 
 const (
-	manyVictims  = 30
-	manyMessages = 6_000
+	massDropConsumers = 30
+	massDropMessages  = 6_000
 )
 
-// TestDropManyAtOnce drops 30 consumers of one queue at the same moment, each during a pull of 1,000, while a producer
-// still sends. One consumer gets everything that they held, flagged, and nothing of it only after an AckWait. Nothing is
-// lost. (What one of them gives back may go to another that drops next, so there is no order to expect.)
+// TestDropManyAtOnce disconnects 30 consumers of one queue at the same time, each during a pull of 1,000 messages,
+// while a producer is still sending. It checks that the remaining consumer receives all their unacked messages, flagged
+// as redelivered and without waiting for the ack wait. The order is not checked, because a requeued message may go to
+// another consumer that is about to disconnect.
 func TestDropManyAtOnce(t *testing.T) {
 	srv := testserver.Start(t)
 	const queue = "/queue/drop/many"
 	producer := rig.Connect(t, srv.TCPAddr)
-	fill(t, producer, queue, manyMessages/2, 100)
-	h := &holdings{holder: map[int][]int{}}
-	victims := make([]*victim, manyVictims)
+	fillQueue(t, producer, queue, massDropMessages/2, 100)
+	deliveries := &massDropLog{receivers: map[int][]int{}}
+	victims := make([]*victim, massDropConsumers)
 	for i := range victims {
-		victims[i] = &victim{conn: rig.Connect(t, srv.TCPAddr), mode: []string{"client", "client-individual"}[i%2], got: map[int]bool{}, acked: map[int]bool{}}
-		victims[i].conn.SendFrameWithReceipt(rig.Subscribe("v", queue, "ack", victims[i].mode, "prefetch-count", fmt.Sprint(pulled)))
+		victims[i] = &victim{conn: rig.Connect(t, srv.TCPAddr), ackMode: []string{"client", "client-individual"}[i%2], received: map[int]bool{}, acked: map[int]bool{}}
+		victims[i].conn.SendFrameWithReceipt(rig.Subscribe("v", queue, "ack", victims[i].ackMode, "prefetch-count", fmt.Sprint(pullSize)))
 	}
-	rescuer := rig.Connect(t, srv.TCPAddr)
-	var team crew
-	team.launch(func() error {
-		for n := manyMessages/2 + 1; n <= manyMessages; n++ {
+	survivor := rig.Connect(t, srv.TCPAddr)
+	var group errorGroup
+	group.start(func() error {
+		for n := massDropMessages/2 + 1; n <= massDropMessages; n++ {
 			if err := producer.Send(rig.Send(queue, payload(100, 0, n))); err != nil {
 				return err
 			}
@@ -44,58 +45,58 @@ func TestDropManyAtOnce(t *testing.T) {
 		return nil
 	})
 	for i, v := range victims {
-		team.launch(func() error { return h.readAndDrop(i, v) })
+		group.start(func() error { return deliveries.readAndDrop(i, v) })
 	}
-	rescuer.SendFrameWithReceipt(rig.Subscribe("r", queue, "ack", "client-individual", "prefetch-count", "1000"))
-	if err := h.rescueAll(rescuer.Conn); err != nil {
+	survivor.SendFrameWithReceipt(rig.Subscribe("r", queue, "ack", "client-individual", "prefetch-count", "1000"))
+	if err := deliveries.consumeAll(survivor.Conn); err != nil {
 		t.Error(err)
 	}
-	if err := team.wait(); err != nil {
+	if err := group.wait(); err != nil {
 		t.Error(err)
 	}
-	if err := h.check(); err != nil {
+	if err := deliveries.checkRedeliveredFlags(); err != nil {
 		t.Error(err)
 	}
 }
 
-// holdings is what the victims were seen to hold, and what the rescuer got.
-type holdings struct {
-	mu      sync.Mutex
-	holder  map[int][]int // guarded by mu; by message, the victims that got it
-	rescued []rescued     // owned by the rescuer until it has ended
+// massDropLog records the messages that the dropped consumers and the surviving consumer received.
+type massDropLog struct {
+	mu                 sync.Mutex
+	receivers          map[int][]int      // guarded by mu; message number to the victims that received it
+	survivorDeliveries []survivorDelivery // owned by consumeAll until it returns
 }
 
-type rescued struct {
-	number  int
-	flagged bool
+type survivorDelivery struct {
+	number      int
+	redelivered bool
 }
 
-// readAndDrop takes some messages, different in number for each victim, and drops the socket.
-func (h *holdings) readAndDrop(i int, v *victim) error {
+// readAndDrop reads a number of messages that depends on the victim's index i, and then resets the connection.
+func (l *massDropLog) readAndDrop(i int, v *victim) error {
 	for range i * 3 {
 		f, err := v.conn.Expect("MESSAGE", 500*time.Millisecond)
 		var timeout net.Error
 		if errors.As(err, &timeout) && timeout.Timeout() {
-			break // The others had them all.
+			break // The other consumers received all messages.
 		}
 		if err != nil {
 			return fmt.Errorf("victim %d: %w", i, err)
 		}
-		number := v.take(f)
-		h.mu.Lock()
-		h.holder[number] = append(h.holder[number], i)
-		h.mu.Unlock()
+		number := v.recordMessage(f)
+		l.mu.Lock()
+		l.receivers[number] = append(l.receivers[number], i)
+		l.mu.Unlock()
 	}
 	return v.conn.Reset()
 }
 
-// rescueAll acknowledges until it has every message.
-func (h *holdings) rescueAll(c *stompclient.Conn) error {
+// consumeAll reads and acks messages as the surviving consumer until it has received all of them.
+func (l *massDropLog) consumeAll(c *stompclient.Conn) error {
 	seen := map[int]bool{}
-	for len(seen) < manyMessages {
+	for len(seen) < massDropMessages {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
-			return fmt.Errorf("after %d of %d messages: %w", len(seen), manyMessages, err)
+			return fmt.Errorf("after %d of %d messages: %w", len(seen), massDropMessages, err)
 		}
 		_, number, err := parsePayload(f.Body)
 		if err != nil {
@@ -105,7 +106,7 @@ func (h *holdings) rescueAll(c *stompclient.Conn) error {
 			return fmt.Errorf("message %d came twice although it was acknowledged", number)
 		}
 		seen[number] = true
-		h.rescued = append(h.rescued, rescued{number, f.Get("redelivered") == "true"})
+		l.survivorDeliveries = append(l.survivorDeliveries, survivorDelivery{number, f.Get("redelivered") == "true"})
 		if err := c.Send(stompclient.New("ACK", "id", f.Get("ack"))); err != nil {
 			return err
 		}
@@ -113,18 +114,18 @@ func (h *holdings) rescueAll(c *stompclient.Conn) error {
 	return nil
 }
 
-// check wants a flag on all that a victim had.
-func (h *holdings) check() error {
-	returned := 0
-	for _, r := range h.rescued {
-		holders := h.holder[r.number]
-		if len(holders) > 0 && !r.flagged {
-			return fmt.Errorf("message %d had been delivered to victims %v and came without redelivered:true", r.number, holders)
+// checkRedeliveredFlags checks that every message that a victim had received was flagged when it was redelivered.
+func (l *massDropLog) checkRedeliveredFlags() error {
+	requeued := 0
+	for _, r := range l.survivorDeliveries {
+		receivers := l.receivers[r.number]
+		if len(receivers) > 0 && !r.redelivered {
+			return fmt.Errorf("message %d had been delivered to victims %v and came without redelivered:true", r.number, receivers)
 		}
-		returned += len(holders)
+		requeued += len(receivers)
 	}
-	if returned == 0 {
-		return errors.New("the victims held nothing, so that nothing was shown")
+	if requeued == 0 {
+		return errors.New("the victims received no messages, so the test proves nothing")
 	}
 	return nil
 }

@@ -16,18 +16,18 @@ import (
 )
 
 const (
-	pulled = 1_000
-	// returnTime is after what time, at the 99th percentile, another consumer has a message of one that was dropped,
-	// beyond what reading takes anyway.
-	returnTime = 50 * time.Millisecond * slowness
+	pullSize = 1_000
+	// maxRequeueDelay is how much longer than in the baseline another consumer may take to receive 99 % of the messages
+	// of a dropped consumer.
+	maxRequeueDelay = 50 * time.Millisecond * slowness
 )
 
-// drops are the ways in which a consumer goes. whole: it has read all that its socket gave. answered: the server has
-// confirmed that it is gone.
-var drops = []struct {
-	name            string
-	whole, answered bool
-	drop            func(v *victim) error
+// dropMethods lists the ways in which a consumer leaves. readsAll is set if the consumer reads everything that reached
+// its socket. confirmed is set if the server confirms that the consumer has left.
+var dropMethods = []struct {
+	name                string
+	readsAll, confirmed bool
+	drop                func(v *victim) error
 }{
 	{"close", false, false, func(v *victim) error { return v.conn.Close() }},
 	{"reset", false, false, func(v *victim) error { return v.conn.Reset() }},
@@ -38,69 +38,73 @@ var drops = []struct {
 	{"disconnect", true, true, func(v *victim) error { return v.leave(stompclient.New("DISCONNECT", "receipt", "bye")) }},
 }
 
-// TestDropDuringPull drops 39 consumers, one after the other, each during a pull of 1,000 messages: another one must
-// have each message soon and in stream order, with redelivered:true where it may have been delivered before. A wide
-// filter makes NATS believe that somebody is interested in everything, so that it cannot be told to forget a pull: then
-// messages come as soon, but one may take its way through the dropped consumer's last pull, and so its place.
+// TestDropDuringPull drops 39 consumers one after the other, each during a pull of 1,000 messages. It checks that
+// another consumer receives the messages promptly, in stream order, and with redelivered:true if they may have been
+// delivered before.
+//
+// With a catch-all wildcard subscription NATS sees interest in every subject, so a pull request cannot be cancelled.
+// Messages then arrive just as fast, but some may pass through the last pull of the dropped consumer and lose their
+// place in the order.
 func TestDropDuringPull(t *testing.T) {
-	t.Run("alone", func(t *testing.T) { dropAll(t, testserver.Start(t), 3, true) })
-	t.Run("beside a wide filter", func(t *testing.T) {
+	t.Run("alone", func(t *testing.T) { dropConsumers(t, testserver.Start(t), 3, true) })
+	t.Run("with a wildcard subscription", func(t *testing.T) {
 		srv := testserver.Start(t)
 		rig.Connect(t, srv.TCPAddr).Subscribe("w", "/topic/>")
-		dropAll(t, srv, 1, false)
+		dropConsumers(t, srv, 1, false)
 	})
 }
 
-// dropAll drops so many consumers for each ack mode and each way to go.
-func dropAll(t *testing.T, srv *testserver.Server, times int, inOrder bool) {
+// dropConsumers drops a consumer for each combination of ack mode and drop method, and repeats each combination.
+func dropConsumers(t *testing.T, srv *testserver.Server, repetitions int, inOrder bool) {
 	t.Helper()
 	producer := rig.Connect(t, srv.TCPAddr)
-	var took, idle []time.Duration
+	var latencies, baselines []time.Duration
 	for _, mode := range []string{"auto", "client", "client-individual"} {
-		for _, d := range drops {
-			if mode == "auto" && !d.whole {
-				continue // What is in the socket is gone with ack:auto, so that no count can be expected.
+		for _, method := range dropMethods {
+			if mode == "auto" && !method.readsAll {
+				continue // With ack:auto unread messages in the socket are lost, so the expected set is unknown.
 			}
-			for range times {
-				round := len(took) + 1
-				name := fmt.Sprintf("%d-%s-%s", round, mode, d.name)
+			for range repetitions {
+				round := len(latencies) + 1
+				name := fmt.Sprintf("%d-%s-%s", round, mode, method.name)
 				queue := "/queue/drop/" + name
-				fill(t, producer, queue, pulled, bodySize[mode])
-				v := &victim{conn: rig.Connect(t, srv.TCPAddr), mode: mode, got: map[int]bool{}, acked: map[int]bool{}, anyOrder: !inOrder}
-				// A read of nothing, of a few, of most.
+				fillQueue(t, producer, queue, pullSize, bodySize[mode])
+				v := &victim{conn: rig.Connect(t, srv.TCPAddr), ackMode: mode, received: map[int]bool{}, acked: map[int]bool{}, anyOrder: !inOrder}
+				// Vary the number of messages read, from none to most of the pull.
 				if err := v.consume(queue, (round*137)%700); err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}
-				r := rig.Connect(t, srv.TCPAddr)
-				v.dropped = time.Now()
-				if err := d.drop(v); err != nil {
+				survivor := rig.Connect(t, srv.TCPAddr)
+				v.droppedAt = time.Now()
+				if err := method.drop(v); err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}
-				arrivals, err := v.rescue(r.Conn, queue, d.answered)
+				arrivals, err := v.consumeRequeued(survivor.Conn, queue, method.confirmed)
 				if err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}
-				took = append(took, quantile(arrivals, 0.99))
-				_ = r.Close()
+				latencies = append(latencies, quantile(arrivals, 0.99))
+				_ = survivor.Close()
 				if round%4 == 0 {
-					idle = append(idle, idleRead(t, srv, producer, "/queue/drop/idle-"+name))
+					baselines = append(baselines, measureBaseline(t, srv, producer, "/queue/drop/idle-"+name))
 				}
 			}
 		}
 	}
-	got, usual := quantile(took, 0.5), quantile(idle, 0.5)
+	got, baseline := quantile(latencies, 0.5), quantile(baselines, 0.5)
 	t.Logf("another consumer had 99 %% of the messages %v after %d drops (median, largest %v); %v after SUBSCRIBE without one",
-		got, len(took), quantile(took, 1), usual)
-	if limit := usual + returnTime; got > limit {
+		got, len(latencies), quantile(latencies, 1), baseline)
+	if limit := baseline + maxRequeueDelay; got > limit {
 		t.Errorf("messages of dropped consumers arrived after %v (median of the drops, p99 of each), want at most %v", got, limit)
 	}
 }
 
-// bodySize is so large with ack:auto that not all is in the socket, and gone, before the consumer drops.
+// bodySize is the message size for each ack mode. With ack:auto it is large, so that the messages do not all fit into
+// the socket, and count as acked, before the consumer is dropped.
 var bodySize = map[string]int{"auto": 8 << 10, "client": 100, "client-individual": 100}
 
-// fill stores count messages that have their number, from 1, as payload.
-func fill(tb testing.TB, producer *rig.Client, queue string, count, size int) {
+// fillQueue stores count messages, numbered from 1.
+func fillQueue(tb testing.TB, producer *rig.Client, queue string, count, size int) {
 	tb.Helper()
 	for n := 1; n < count; n++ {
 		producer.SendFrame(rig.Send(queue, payload(size, 0, n)))
@@ -108,7 +112,7 @@ func fill(tb testing.TB, producer *rig.Client, queue string, count, size int) {
 	producer.SendFrameWithReceipt(rig.Send(queue, payload(size, 0, count)))
 }
 
-// quantile returns the q-quantile.
+// quantile returns the q-quantile of durations, or 0 if there are none.
 func quantile(durations []time.Duration, q float64) time.Duration {
 	if len(durations) == 0 {
 		return 0
@@ -118,52 +122,52 @@ func quantile(durations []time.Duration, q float64) time.Duration {
 	return sorted[min(int(q*float64(len(sorted))), len(sorted)-1)]
 }
 
-// idleRead is how long after SUBSCRIBE 99 % of 1,000 messages arrive that nobody had before.
-func idleRead(t *testing.T, srv *testserver.Server, producer *rig.Client, queue string) time.Duration {
+// measureBaseline returns the time after SUBSCRIBE by which 99 % of 1,000 new messages have arrived.
+func measureBaseline(t *testing.T, srv *testserver.Server, producer *rig.Client, queue string) time.Duration {
 	t.Helper()
-	fill(t, producer, queue, pulled, bodySize["client"])
+	fillQueue(t, producer, queue, pullSize, bodySize["client"])
 	r := rig.Connect(t, srv.TCPAddr)
 	defer r.Close()
-	v := &victim{dropped: time.Now()}
-	arrivals, err := v.rescue(r.Conn, queue, true)
+	v := &victim{droppedAt: time.Now()}
+	arrivals, err := v.consumeRequeued(r.Conn, queue, true)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return quantile(arrivals, 0.99)
 }
 
-// victim is a consumer that is dropped.
+// victim is a consumer that the test disconnects while it has unacked messages.
 type victim struct {
-	conn    *rig.Client
-	mode    string
-	got     map[int]bool // What its socket gave.
-	acked   map[int]bool // What was confirmed as acknowledged.
-	dropped time.Time
-	// anyOrder says that messages may come in any order.
+	conn      *rig.Client
+	ackMode   string
+	received  map[int]bool // numbers of the messages read from the socket
+	acked     map[int]bool // numbers of the messages whose ACK was confirmed
+	droppedAt time.Time
+	// anyOrder allows the requeued messages to arrive in any order.
 	anyOrder bool
 }
 
-// consume subscribes and reads so many messages while more are on their way. In the client modes it acknowledges a
-// third of them, confirmed.
+// consume subscribes and reads count messages while more are in flight. In the client ack modes it sends one ACK with a
+// receipt after a third of them.
 func (v *victim) consume(queue string, count int) error {
-	if err := v.conn.Confirm(rig.Subscribe("v", queue, "ack", v.mode, "prefetch-count", fmt.Sprint(pulled)), poll.Timeout); err != nil {
+	if err := v.conn.Confirm(rig.Subscribe("v", queue, "ack", v.ackMode, "prefetch-count", fmt.Sprint(pullSize)), poll.Timeout); err != nil {
 		return err
 	}
-	for n := 1; len(v.got) < count; n++ {
+	for n := 1; len(v.received) < count; n++ {
 		f, err := v.conn.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			return err
 		}
-		number := v.take(f)
+		number := v.recordMessage(f)
 		if id, found := f.Lookup("ack"); found && n == count/3 {
 			if err := v.conn.Send(stompclient.New("ACK", "id", id, "receipt", "acked")); err != nil {
 				return err
 			}
-			if err := v.untilReceipt("acked"); err != nil {
+			if err := v.readUntilReceipt("acked"); err != nil {
 				return err
 			}
-			for m := range v.got {
-				if m == number || m < number && v.mode == "client" {
+			for m := range v.received {
+				if m == number || m < number && v.ackMode == "client" {
 					v.acked[m] = true
 				}
 			}
@@ -172,14 +176,14 @@ func (v *victim) consume(queue string, count int) error {
 	return nil
 }
 
-func (v *victim) take(f stompclient.Frame) int {
-	_, number, _ := parsePayload(f.Body) // A foreign body is number 0, which is missing nowhere and wanted nowhere.
-	v.got[number] = true
+func (v *victim) recordMessage(f stompclient.Frame) int {
+	_, number, _ := parsePayload(f.Body) // A body that cannot be parsed yields 0, which no check expects.
+	v.received[number] = true
 	return number
 }
 
-// untilReceipt reads messages up to a RECEIPT.
-func (v *victim) untilReceipt(id string) error {
+// readUntilReceipt records messages until the RECEIPT with the given ID arrives.
+func (v *victim) readUntilReceipt(id string) error {
 	for {
 		f, err := v.conn.Read(poll.Timeout)
 		switch {
@@ -190,21 +194,21 @@ func (v *victim) untilReceipt(id string) error {
 		case f.Command != "MESSAGE":
 			return fmt.Errorf("got %s, want the receipt %s", f, id)
 		}
-		v.take(f)
+		v.recordMessage(f)
 	}
 }
 
-// leave goes with a frame that has a receipt.
+// leave sends f, an UNSUBSCRIBE or DISCONNECT with receipt:bye, and waits for the RECEIPT.
 func (v *victim) leave(f stompclient.Frame) error {
 	if err := v.conn.Send(f); err != nil {
 		return err
 	}
-	err := v.untilReceipt("bye")
-	v.dropped = time.Now()
+	err := v.readUntilReceipt("bye")
+	v.droppedAt = time.Now()
 	return err
 }
 
-// halfClose ends the sending direction only, and reads what the socket still gives: with ack:auto that counts.
+// halfClose closes the sending direction and reads the remaining messages, which count as acked with ack:auto.
 func (v *victim) halfClose() error {
 	if err := v.conn.NetConn().(*net.TCPConn).CloseWrite(); err != nil {
 		return err
@@ -216,11 +220,11 @@ func (v *victim) halfClose() error {
 		case errors.As(err, &timeout) && timeout.Timeout():
 			return fmt.Errorf("the server did not close: %w", err)
 		case err == nil && f.Command == "MESSAGE":
-			v.take(f)
+			v.recordMessage(f)
 		case err == nil:
 			return fmt.Errorf("got %s, want only messages", f)
-		case errors.Is(err, io.EOF), errors.Is(err, stompclient.ErrWire): // The last one may be cut off.
-			v.dropped = time.Now()
+		case errors.Is(err, io.EOF), errors.Is(err, stompclient.ErrWire): // The last frame may be truncated.
+			v.droppedAt = time.Now()
 			return nil
 		default:
 			return err
@@ -228,53 +232,55 @@ func (v *victim) halfClose() error {
 	}
 }
 
-// rescue reads, as another consumer, all that the victim left, and returns how long after the drop each message came.
-// ordered: the server knew of the drop before, so that all come in stream order; else what comes for the first time may
-// overtake what is on its way back, but neither kind is out of order in itself.
-func (v *victim) rescue(r *stompclient.Conn, queue string, ordered bool) (took []time.Duration, err error) {
-	due := v.due()
-	if err := r.Send(rig.Subscribe("r", queue, "ack", "client-individual", "prefetch-count", fmt.Sprint(2*pulled))); err != nil {
+// consumeRequeued reads the messages that the victim left behind on the connection c. It returns the time from the drop
+// to the arrival of each message.
+//
+// If ordered is set, the server already knows of the drop, so all messages must arrive in stream order. Otherwise first
+// deliveries may overtake redeliveries, but each of the two groups must be in order.
+func (v *victim) consumeRequeued(c *stompclient.Conn, queue string, ordered bool) (latencies []time.Duration, err error) {
+	expected := v.expectedMessages()
+	if err := c.Send(rig.Subscribe("r", queue, "ack", "client-individual", "prefetch-count", fmt.Sprint(2*pullSize))); err != nil {
 		return nil, err
 	}
-	last := map[bool]int{}
-	for n := 0; n < len(due); {
-		f, err := r.Expect("MESSAGE", poll.Timeout)
+	lastNumber := map[bool]int{}
+	for n := 0; n < len(expected); {
+		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
-			return took, fmt.Errorf("%d of %d messages: %w", n, len(due), err)
+			return latencies, fmt.Errorf("%d of %d messages: %w", n, len(expected), err)
 		}
-		arrived := time.Since(v.dropped)
+		latency := time.Since(v.droppedAt)
 		_, number, err := parsePayload(f.Body)
-		if err != nil || number < 1 || number > pulled || v.acked[number] {
-			return took, fmt.Errorf("got %s, which nobody should get", f)
+		if err != nil || number < 1 || number > pullSize || v.acked[number] {
+			return latencies, fmt.Errorf("got %s, which should not be delivered", f)
 		}
 		flagged := f.Get("redelivered") == "true"
-		if v.got[number] && !flagged {
-			return took, fmt.Errorf("%d was delivered to the dropped consumer, and now without redelivered:true", number)
+		if v.received[number] && !flagged {
+			return latencies, fmt.Errorf("%d was delivered to the dropped consumer, and now without redelivered:true", number)
 		}
-		if kind := flagged && !ordered; number <= last[kind] && !v.anyOrder {
-			return took, fmt.Errorf("message %d came after %d (flagged: %t)", number, last[kind], flagged)
+		if isRedelivery := flagged && !ordered; number <= lastNumber[isRedelivery] && !v.anyOrder {
+			return latencies, fmt.Errorf("message %d came after %d (flagged: %t)", number, lastNumber[isRedelivery], flagged)
 		} else {
-			last[kind] = number
+			lastNumber[isRedelivery] = number
 		}
-		if due[number] {
+		if expected[number] {
 			n++
-			took = append(took, arrived)
+			latencies = append(latencies, latency)
 		}
-		if err := r.Send(stompclient.New("ACK", "id", f.Get("ack"))); err != nil {
-			return took, err
+		if err := c.Send(stompclient.New("ACK", "id", f.Get("ack"))); err != nil {
+			return latencies, err
 		}
 	}
-	return took, nil
+	return latencies, nil
 }
 
-// due are the messages that the next consumer must get: with ack:auto what the victim got is done, although some of
-// it may come again.
-func (v *victim) due() map[int]bool {
-	due := map[int]bool{}
-	for n := 1; n <= pulled; n++ {
-		if !v.acked[n] && (v.mode != "auto" || !v.got[n]) {
-			due[n] = true
+// expectedMessages returns the numbers of the messages that the next consumer must receive. With ack:auto this excludes
+// the messages that the victim received, although some of them may be redelivered.
+func (v *victim) expectedMessages() map[int]bool {
+	expected := map[int]bool{}
+	for n := 1; n <= pullSize; n++ {
+		if !v.acked[n] && (v.ackMode != "auto" || !v.received[n]) {
+			expected[n] = true
 		}
 	}
-	return due
+	return expected
 }

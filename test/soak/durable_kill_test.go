@@ -17,57 +17,57 @@ import (
 )
 
 const (
-	killDestination = "/topic-store/kill/durable"
-	durableKills    = 4
-	// attached is how many connections share the durable subscription.
-	attached = 3
+	durableDestination = "/topic-store/kill/durable"
+	durableKillCount   = 4
+	// durableConsumerCount is the number of connections that share the durable subscription.
+	durableConsumerCount = 3
 )
 
-// TestDurableKill durableKills the server again and again while connections share a durable subscription: nothing receipted is
-// lost, and no second delivery lacks its mark. The last stop is a clean one: what was acknowledged before it is over.
+// TestDurableKill kills the server repeatedly while several connections share a durable subscription. It checks that no
+// receipted message is lost, that every redelivery is flagged, and that the server finally stops cleanly.
 func TestDurableKill(t *testing.T) {
 	srv, err := testserver.Launch(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer srv.Kill()
-	l := &ledger{delivered: map[string]int{}, receipted: map[string]bool{}}
-	for round := range durableKills {
-		l.round(t, srv, round, func() { srv.Kill() })
+	l := &durableLog{delivered: map[string]int{}, receipted: map[string]bool{}}
+	for round := range durableKillCount {
+		l.runRound(t, srv, round, func() { srv.Kill() })
 		if err := srv.Restart(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c := attach(t, srv)
-	for left := l.missing(); len(left) > 0; left = l.missing() {
+	c := subscribeDurable(t, srv)
+	for missing := l.undeliveredBodies(); len(missing) > 0; missing = l.undeliveredBodies() {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
-			t.Fatalf("%d receipted messages are lost, such as %s: %v", len(left), left[0], err)
+			t.Fatalf("%d receipted messages are lost, such as %s: %v", len(missing), missing[0], err)
 		}
-		if err := l.arrive(f); err != nil {
+		if err := l.recordDelivery(f); err != nil {
 			t.Fatal(err)
 		}
 		c.SendFrame(stompclient.New("ACK", "id", f.Get("ack")))
 	}
-	t.Logf("%d messages receipted, %d delivered, %d of them again", len(l.receipted), len(l.delivered), l.again)
-	if l.again == 0 || len(l.receipted) < 100 {
-		t.Error("the durableKills hit nothing")
+	t.Logf("%d messages receipted, %d delivered, %d of them again", len(l.receipted), len(l.delivered), l.redeliveries)
+	if l.redeliveries == 0 || len(l.receipted) < 100 {
+		t.Error("the kills caused no redeliveries, or there was too little load")
 	}
 	if err := srv.Stop(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// ledger is what was receipted and delivered over all rounds.
-type ledger struct {
-	mu        sync.Mutex
-	delivered map[string]int  // guarded by mu; how often
-	receipted map[string]bool // guarded by mu
-	again     int             // guarded by mu
+// durableLog records receipts and deliveries across all rounds.
+type durableLog struct {
+	mu           sync.Mutex
+	delivered    map[string]int  // guarded by mu; number of deliveries by body
+	receipted    map[string]bool // guarded by mu
+	redeliveries int             // guarded by mu
 }
 
-// arrive notes a delivery, which must be marked if it is not the first.
-func (l *ledger) arrive(f stompclient.Frame) error {
+// recordDelivery counts a delivery. It returns an error if a redelivery lacks redelivered:true.
+func (l *durableLog) recordDelivery(f stompclient.Frame) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	body := string(f.Body)
@@ -75,40 +75,40 @@ func (l *ledger) arrive(f stompclient.Frame) error {
 	if l.delivered[body] == 1 {
 		return nil
 	}
-	l.again++
+	l.redeliveries++
 	if f.Get("redelivered") != "true" {
-		return fmt.Errorf("delivery %d of %s is not marked: %s", l.delivered[body], body, f)
+		return fmt.Errorf("delivery %d of %s lacks redelivered:true: %s", l.delivered[body], body, f)
 	}
 	return nil
 }
 
-func (l *ledger) missing() []string {
+func (l *durableLog) undeliveredBodies() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.DeleteFunc(slices.Collect(maps.Keys(l.receipted)), func(body string) bool { return l.delivered[body] > 0 })
 }
 
-func attach(t *testing.T, srv *testserver.Server) *rig.Client {
+func subscribeDurable(t *testing.T, srv *testserver.Server) *rig.Client {
 	t.Helper()
 	c := rig.Connect(t, srv.TCPAddr, "client-id", "me")
-	err := c.Send(rig.Subscribe("s", killDestination, "durable", "true", "x-start", "first", "ack", "client-individual", "prefetch-count", "50"))
+	err := c.Send(rig.Subscribe("s", durableDestination, "durable", "true", "x-start", "first", "ack", "client-individual", "prefetch-count", "50"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return c
 }
 
-// round publishes and consumes until the kill.
-func (l *ledger) round(t *testing.T, srv *testserver.Server, round int, kill func()) {
+// runRound publishes and consumes until 500 more messages are receipted, and then calls kill.
+func (l *durableLog) runRound(t *testing.T, srv *testserver.Server, round int, kill func()) {
 	t.Helper()
-	var team crew
-	for range attached {
-		c := attach(t, srv)
-		team.launch(func() error { return l.consume(c.Conn) })
+	var group errorGroup
+	for range durableConsumerCount {
+		c := subscribeDurable(t, srv)
+		group.start(func() error { return l.consume(c.Conn) })
 	}
 	p := rig.Connect(t, srv.TCPAddr)
-	team.launch(func() error { return l.publish(p.Conn, round) })
-	team.launch(func() error { return l.receipts(p.Conn) })
+	group.start(func() error { return l.publish(p.Conn, round) })
+	group.start(func() error { return l.readReceipts(p.Conn) })
 	l.mu.Lock()
 	goal := len(l.receipted) + 500
 	l.mu.Unlock()
@@ -121,27 +121,27 @@ func (l *ledger) round(t *testing.T, srv *testserver.Server, round int, kill fun
 		return nil
 	})
 	kill()
-	if err := team.wait(); err != nil {
+	if err := group.wait(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// publish sends until the connection ends.
-func (l *ledger) publish(c *stompclient.Conn, round int) error {
+// publish sends messages until the connection is closed.
+func (l *durableLog) publish(c *stompclient.Conn, round int) error {
 	for i := 0; ; i++ {
 		body := strconv.Itoa(round) + ":" + strconv.Itoa(i)
-		if err := c.Send(rig.Send(killDestination, []byte(body), "receipt", body)); err != nil {
-			return nil //nolint:nilerr // the kill
+		if err := c.Send(rig.Send(durableDestination, []byte(body), "receipt", body)); err != nil {
+			return nil //nolint:nilerr // The server was killed.
 		}
-		time.Sleep(500 * time.Microsecond) // A load that the consumers keep up with.
+		time.Sleep(500 * time.Microsecond) // Limit the rate so that the consumers keep up.
 	}
 }
 
-func (l *ledger) receipts(c *stompclient.Conn) error {
+func (l *durableLog) readReceipts(c *stompclient.Conn) error {
 	for {
 		f, err := c.Read(poll.Timeout)
 		if err != nil {
-			return nil //nolint:nilerr // the kill
+			return nil //nolint:nilerr // The server was killed.
 		}
 		if f.Command != "RECEIPT" {
 			return fmt.Errorf("got %s, want a RECEIPT", f)
@@ -152,24 +152,24 @@ func (l *ledger) receipts(c *stompclient.Conn) error {
 	}
 }
 
-// consume acknowledges two of three messages until the connection ends.
-func (l *ledger) consume(c *stompclient.Conn) error {
+// consume acks two out of three messages until the connection is closed.
+func (l *durableLog) consume(c *stompclient.Conn) error {
 	for n := 0; ; n++ {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			if f.Command == "ERROR" {
 				return errors.New(f.String())
 			}
-			return nil // The kill.
+			return nil // The server was killed.
 		}
-		if err := l.arrive(f); err != nil {
+		if err := l.recordDelivery(f); err != nil {
 			return err
 		}
 		if n%3 == 0 {
 			continue
 		}
 		if err := c.Send(stompclient.New("ACK", "id", f.Get("ack"))); err != nil {
-			return nil //nolint:nilerr // the kill
+			return nil //nolint:nilerr // The server was killed.
 		}
 	}
 }

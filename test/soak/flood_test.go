@@ -15,21 +15,22 @@ import (
 
 const (
 	floodConns = 200
-	// floodMemory is what the process may grow by while so many connections state lengths and send headers without an
-	// end. Were a stated length believed, even only up to limits.body, it would be 800 MiB.
-	floodMemory = 160 << 20
+	// maxFloodGrowth is how much the process may grow, in bytes, while floodConns connections send incomplete frames.
+	// If the server allocated each content-length up front, even capped at limits.body, it would grow by 800 MiB.
+	maxFloodGrowth = 160 << 20
 )
 
-// TestStatedLengths has 200 connections state lengths that nobody sends, and headers without an end: what the process
-// holds grows by what was sent, others are served, and all is given back (FR-134).
+// TestStatedLengths opens 200 connections that announce bodies they never send, or that send endless headers. It checks
+// that memory grows only with the bytes actually sent, that other clients are served, and that all connections are
+// released.
 func TestStatedLengths(t *testing.T) {
 	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(floodConns+1), "--limits-connect-timeout", "60s")
-	healthy := newEcho(t, srv)
-	idle := healthy.measure(t, func() { quiet(t, healthy, 200) })
+	healthy := newEchoClient(t, srv)
+	baseline := healthy.measure(t, func() { waitForRoundTrips(t, healthy, 200) })
 	before := srv.Descriptors(t)
 	for _, flood := range []struct {
-		name, version, octets string
-		open                  bool // The server waits for the rest.
+		name, version, data string
+		staysOpen           bool // The server waits for the rest of the frame.
 	}{
 		{"4 GiB", "1.2", "SEND\ndestination:/topic/flood\ncontent-length:4294967296\n\nx", false},
 		{"the largest body", "1.2", "SEND\ndestination:/topic/flood\ncontent-length:4194304\n\n" + strings.Repeat("x", 1<<10), true},
@@ -39,31 +40,31 @@ func TestStatedLengths(t *testing.T) {
 		{"a header block", "1.2", "SEND\n" + strings.Repeat("a:"+strings.Repeat("x", 7<<10)+"\n", 8), true},
 		{"endless headers", "1.2", "SEND\n" + strings.Repeat("a:"+strings.Repeat("x", 1<<10)+"\n", 128), false},
 	} {
-		base := resetPeak(t, srv)
-		healthy.serves(t, flood.name, idle, func() {
-			wantDescriptors(t, srv, before) // All slots are free.
-			conns := floodWith(t, srv, flood.version, []byte(flood.octets))
-			if flood.open {
-				wantOpen(t, conns)
+		base := resetPeakMemory(t, srv)
+		healthy.checkLatency(t, flood.name, baseline, func() {
+			waitForDescriptors(t, srv, before) // Wait until the previous connections are closed.
+			conns := openFloodConns(t, srv, flood.version, []byte(flood.data))
+			if flood.staysOpen {
+				expectStillOpen(t, conns)
 			} else {
-				wantRefused(t, conns)
+				expectLimitErrors(t, conns)
 			}
 			for _, c := range conns {
 				_ = c.Close()
 			}
-			wantSlots(t, srv, floodConns+1, 1)
+			expectFreeSlots(t, srv, floodConns+1, 1)
 		})
-		grown := srv.Memory(t, "VmHWM") - base
-		t.Logf("%s: %d MiB more at the peak", flood.name, grown>>20)
-		if grown > floodMemory {
-			t.Errorf("%s: the process grew by %d MiB, want at most %d MiB", flood.name, grown>>20, floodMemory>>20)
+		growth := srv.Memory(t, "VmHWM") - base
+		t.Logf("%s: %d MiB more at the peak", flood.name, growth>>20)
+		if growth > maxFloodGrowth {
+			t.Errorf("%s: the process grew by %d MiB, want at most %d MiB", flood.name, growth>>20, maxFloodGrowth>>20)
 		}
 	}
-	wantDescriptors(t, srv, before)
+	waitForDescriptors(t, srv, before)
 }
 
-// resetPeak makes VmHWM begin anew and returns the memory that is in use.
-func resetPeak(t *testing.T, srv *testserver.Server) int64 {
+// resetPeakMemory resets the peak memory (VmHWM) of the process and returns its current resident memory.
+func resetPeakMemory(t *testing.T, srv *testserver.Server) int64 {
 	t.Helper()
 	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", srv.PID()), []byte("5"), 0); err != nil {
 		t.Fatal(err)
@@ -71,11 +72,11 @@ func resetPeak(t *testing.T, srv *testserver.Server) int64 {
 	return srv.Memory(t, "VmRSS")
 }
 
-// floodWith opens connections and sends the octets on each, as far as the server takes them.
-func floodWith(t *testing.T, srv *testserver.Server, version string, octets []byte) []*stompclient.Conn {
+// openFloodConns opens floodConns connections and sends data on each. If version is set, it sends CONNECT first.
+func openFloodConns(t *testing.T, srv *testserver.Server, version string, data []byte) []*stompclient.Conn {
 	t.Helper()
 	conns := make([]*stompclient.Conn, floodConns)
-	var team crew
+	var group errorGroup
 	for i := range conns {
 		c, err := stompclient.Dial(srv.TCPAddr)
 		if err != nil {
@@ -83,24 +84,24 @@ func floodWith(t *testing.T, srv *testserver.Server, version string, octets []by
 		}
 		t.Cleanup(func() { _ = c.Close() })
 		conns[i] = c
-		team.launch(func() error {
+		group.start(func() error {
 			if version != "" {
 				if _, err := c.Connect(version); err != nil {
 					return err
 				}
 			}
-			_ = c.Write(octets) // What the server refuses it need not take.
+			_ = c.Write(data) // The server may close the connection before it has read everything.
 			return nil
 		})
 	}
-	if err := team.wait(); err != nil {
+	if err := group.wait(); err != nil {
 		t.Fatal(err)
 	}
 	return conns
 }
 
-// wantRefused reads an ERROR and the end on each connection.
-func wantRefused(t *testing.T, conns []*stompclient.Conn) {
+// expectLimitErrors checks that each connection receives an ERROR that names a limit, and is then closed.
+func expectLimitErrors(t *testing.T, conns []*stompclient.Conn) {
 	t.Helper()
 	for i, c := range conns {
 		f, err := c.Read(poll.Timeout)
@@ -113,8 +114,8 @@ func wantRefused(t *testing.T, conns []*stompclient.Conn) {
 	}
 }
 
-// wantOpen wants the server to wait for the rest on each connection: a last octet is taken, and nothing was answered.
-func wantOpen(t *testing.T, conns []*stompclient.Conn) {
+// expectStillOpen checks that each connection accepts one more byte and has received no response.
+func expectStillOpen(t *testing.T, conns []*stompclient.Conn) {
 	t.Helper()
 	for i, c := range conns {
 		if err := c.Write([]byte("x")); err != nil {
@@ -126,85 +127,86 @@ func wantOpen(t *testing.T, conns []*stompclient.Conn) {
 	}
 }
 
-// wantDescriptors waits until the process has no more open files than before.
-func wantDescriptors(t *testing.T, srv *testserver.Server, most int) {
+// waitForDescriptors waits until the process has at most limit open file descriptors.
+func waitForDescriptors(t *testing.T, srv *testserver.Server, limit int) {
 	t.Helper()
 	poll.Until(t, func() error {
-		if n := srv.Descriptors(t); n > most {
-			return fmt.Errorf("%d descriptors, %d before", n, most)
+		if n := srv.Descriptors(t); n > limit {
+			return fmt.Errorf("%d descriptors, %d before", n, limit)
 		}
 		return nil
 	})
 }
 
-// TestSlowloris has 2,000 sockets send a CONNECT octet by octet, or nothing at all: each is closed when
-// limits.connect_timeout has passed, those that began are told why, others are served, and all is given back.
+// TestSlowloris opens 2,000 sockets that send CONNECT byte by byte or stay silent. It checks that each is closed after
+// limits.connect_timeout, with an ERROR if it has sent anything, that other clients are served, and that all
+// connections are released.
 func TestSlowloris(t *testing.T) {
 	const (
 		sockets = 2_000
 		timeout = 2 * time.Second
-		// late is how much later than the timeout a socket may be closed, on a busy machine.
-		late = 8 * time.Second
+		// maxCloseDelay is how long after the timeout a socket may be closed on a busy machine.
+		maxCloseDelay = 8 * time.Second
 	)
 	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(sockets+1), "--limits-connect-timeout", timeout.String())
-	healthy := newEcho(t, srv)
-	idle := healthy.measure(t, func() { quiet(t, healthy, 200) })
+	healthy := newEchoClient(t, srv)
+	baseline := healthy.measure(t, func() { waitForRoundTrips(t, healthy, 200) })
 	before := srv.Descriptors(t)
-	healthy.serves(t, "slowloris", idle, func() {
-		results := make([]time.Duration, sockets)
-		var team crew
+	healthy.checkLatency(t, "slowloris", baseline, func() {
+		lifetimes := make([]time.Duration, sockets)
+		var group errorGroup
 		for i := range sockets {
-			opened := time.Now()
+			openedAt := time.Now()
 			c, err := stompclient.Dial(srv.TCPAddr)
 			if err != nil {
 				t.Fatal(err)
 			}
-			talks := i%5 != 0
-			team.launch(func() error {
+			sendsBytes := i%5 != 0
+			group.start(func() error {
 				defer c.Close()
-				if talks {
-					team.launch(func() error { return drip(c) })
+				if sendsBytes {
+					group.start(func() error { return sendConnectSlowly(c) })
 				}
-				err := wantConnectTimeout(c, talks)
-				results[i] = time.Since(opened)
+				err := expectConnectTimeout(c, sendsBytes)
+				lifetimes[i] = time.Since(openedAt)
 				return err
 			})
 		}
-		if err := team.wait(); err != nil {
+		if err := group.wait(); err != nil {
 			t.Error(err)
 		}
-		first, last := quantile(results, 0), quantile(results, 1)
-		t.Logf("%d sockets lasted from %v to %v", sockets, first, last)
-		if first < timeout {
-			t.Errorf("a socket was closed after %v, before limits.connect_timeout %v", first, timeout)
+		shortest, longest := quantile(lifetimes, 0), quantile(lifetimes, 1)
+		t.Logf("%d sockets lasted from %v to %v", sockets, shortest, longest)
+		if shortest < timeout {
+			t.Errorf("a socket was closed after %v, before limits.connect_timeout %v", shortest, timeout)
 		}
-		if last > timeout+late {
-			t.Errorf("a socket was closed after %v, want limits.connect_timeout %v and at most %v more", last, timeout, late)
+		if longest > timeout+maxCloseDelay {
+			t.Errorf("a socket was closed after %v, want limits.connect_timeout %v and at most %v more", longest, timeout, maxCloseDelay)
 		}
-		wantSlots(t, srv, sockets+1, 1)
+		expectFreeSlots(t, srv, sockets+1, 1)
 	})
-	wantDescriptors(t, srv, before)
+	waitForDescriptors(t, srv, before)
 }
 
-// drip sends a CONNECT that never ends, until the connection does.
-func drip(c *stompclient.Conn) error {
+// sendConnectSlowly sends an incomplete CONNECT, one byte every 100 ms, until the connection is closed.
+func sendConnectSlowly(c *stompclient.Conn) error {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
-	for _, octet := range []byte("CONNECT\naccept-version:1.2\n") {
-		if err := c.Write([]byte{octet}); err != nil {
-			return nil //nolint:nilerr // Closed, as it should be.
+	for _, b := range []byte("CONNECT\naccept-version:1.2\n") {
+		if err := c.Write([]byte{b}); err != nil {
+			return nil //nolint:nilerr // The server is expected to close the connection.
 		}
 		<-tick.C
 	}
 	return nil
 }
 
-// wantConnectTimeout reads the end of a connection on which CONNECT never came.
-func wantConnectTimeout(c *stompclient.Conn, talks bool) error {
-	if talks {
+// expectConnectTimeout checks that the server closes c. If the client has sent any bytes, an ERROR must come first.
+func expectConnectTimeout(c *stompclient.Conn, sendsBytes bool) error {
+	if sendsBytes {
 		f, err := c.Read(poll.Timeout)
 		if err != nil || f.Command != "ERROR" || !strings.Contains(f.Get("message"), "limits.connect_timeout") {
-			return unexpected(f, err, "the ERROR limits.connect_timeout")
+			return unexpectedRead(f, err, "the ERROR limits.connect_timeout")
 		}
 	}
 	return c.ExpectClose(poll.Timeout)

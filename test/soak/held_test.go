@@ -17,75 +17,77 @@ import (
 )
 
 const (
-	// heldBody is the body that the clients of TestMemoryHeld send, little less than limits.body.
-	heldBody = 4_000_000
-	// heldPause is how long one SEND of others may wait meanwhile.
-	heldPause = 10 * time.Second
+	// heldBodySize is the size of the bodies in TestMemoryHeld, slightly below limits.body.
+	heldBodySize = 4_000_000
+	// maxBystanderDelay is how long a SEND of a well-behaved client may take in TestMemoryHeld.
+	maxBystanderDelay = 10 * time.Second
 )
 
-// TestMemoryHeld has clients hold what only they can free, far more of it than memory_limit: frames that never end, or slowly,
-// and transactions. A publisher beside them waits for a bounded time, whoever reads is not closed, and it ends for everybody:
-// with a RECEIPT, or with an ERROR that names memory_limit.
+// TestMemoryHeld has clients hold far more memory than memory_limit in incomplete frames, slow uploads and open
+// transactions, which only they can finish. It checks that a well-behaved publisher is delayed only for a bounded time,
+// that a consumer that keeps reading stays connected, and that the server responds to the offending clients only with a
+// RECEIPT or with an ERROR that names memory_limit.
 func TestMemoryHeld(t *testing.T) {
-	for _, c := range []struct {
-		name    string
-		holders int
-		hold    func(srv *testserver.Server, stop <-chan struct{}) error
-		forces  bool // somebody has to go
+	for _, tt := range []struct {
+		name          string
+		clientCount   int
+		hold          func(srv *testserver.Server, stop <-chan struct{}) error
+		wantRejection bool // The server must disconnect at least one client.
 	}{
-		{"half SENDs", 10, holdHalf(0), true},
-		{"half SENDs that go on by an octet a second", 10, holdHalf(time.Second), true},
-		{"half SENDs over WebSocket", 10, holdHalfWebSocket, true},
+		{"half SENDs", 10, holdIncompleteSend(0), true},
+		{"half SENDs that grow by one byte per second", 10, holdIncompleteSend(time.Second), true},
+		{"half SENDs over WebSocket", 10, holdIncompleteSendOverWebSocket, true},
 		{"transactions", 10, holdTransaction, true},
-		{"many small halves", 800, holdSmall, true},
+		{"many small incomplete SENDs", 800, holdSmallIncompleteSend, true},
 		{"slow uploads", 20, uploadSlowly, false},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			srv := testserver.Start(t, "--memory-limit", "64MiB")
 			stop := make(chan struct{})
-			var beside, holders crew
-			var longest atomic.Int64
+			var bystanders, holders errorGroup
+			var maxLatency atomic.Int64
 			ready := new(sync.WaitGroup)
 			ready.Add(2)
-			beside.launch(func() error { return publishBeside(srv, ready, stop, &longest) })
-			beside.launch(func() error { return consumeBeside(srv, ready, stop) })
+			bystanders.start(func() error { return runBystanderPublisher(srv, ready, stop, &maxLatency) })
+			bystanders.start(func() error { return runBystanderConsumer(srv, ready, stop) })
 			ready.Wait()
-			begun := time.Now()
-			for range c.holders {
-				holders.launch(func() error { return c.hold(srv, stop) })
+			start := time.Now()
+			for range tt.clientCount {
+				holders.start(func() error { return tt.hold(srv, stop) })
 			}
-			if c.forces {
+			if tt.wantRejection {
 				poll.Until(t, func() error {
-					if scrape(t, srv, "natstomp_errors_total{reason=\"memory_limit\"}") == 0 {
-						return errors.New("nobody was told to go")
+					if intMetric(t, srv, "natstomp_errors_total{reason=\"memory_limit\"}") == 0 {
+						return errors.New("no client was rejected for memory_limit")
 					}
 					return nil
 				})
-				time.Sleep(time.Until(begun.Add(12 * time.Second))) // The others go on for so long.
+				time.Sleep(time.Until(start.Add(12 * time.Second))) // Keep the load up for 12 s in total.
 				close(stop)
 			}
 			if err := holders.wait(); err != nil {
 				t.Error(err)
 			}
-			if !c.forces {
+			if !tt.wantRejection {
 				close(stop)
 			}
-			if err := beside.wait(); err != nil {
-				t.Errorf("beside them: %v", err)
+			if err := bystanders.wait(); err != nil {
+				t.Errorf("well-behaved clients: %v", err)
 			}
 			peak := srv.Memory(t, "VmHWM")
-			t.Logf("%v: a SEND beside them took %v at most; %d MiB at the peak, %d refused, %d closed", time.Since(begun).Round(time.Millisecond),
-				time.Duration(longest.Load()), peak>>20, scrape(t, srv, "natstomp_errors_total{reason=\"memory_limit\"}"), scrape(t, srv, "natstomp_memory_closed_total"))
-			if got := time.Duration(longest.Load()); got > heldPause*slowness {
-				t.Errorf("a SEND beside them took %v, want at most %v", got, heldPause)
+			t.Logf("%v: a well-behaved SEND took %v at most; %d MiB at the peak, %d refused, %d closed", time.Since(start).Round(time.Millisecond),
+				time.Duration(maxLatency.Load()), peak>>20, intMetric(t, srv, "natstomp_errors_total{reason=\"memory_limit\"}"), intMetric(t, srv, "natstomp_memory_closed_total"))
+			if got := time.Duration(maxLatency.Load()); got > maxBystanderDelay*slowness {
+				t.Errorf("a well-behaved SEND took %v, want at most %v", got, maxBystanderDelay)
 			}
 		})
 	}
 }
 
-// publishBeside sends to a topic, and hears it, until stop is closed. It notes the longest time that took.
-func publishBeside(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan struct{}, longest *atomic.Int64) error {
+// runBystanderPublisher sends to a topic and receives its own messages until stop is closed. It stores the longest
+// round trip in maxLatency.
+func runBystanderPublisher(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan struct{}, maxLatency *atomic.Int64) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err == nil {
 		err = c.Confirm(rig.Subscribe("1", "/topic/beside"), poll.Timeout)
@@ -97,32 +99,35 @@ func publishBeside(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan st
 			return c.Close()
 		default:
 		}
-		begun := time.Now()
+		start := time.Now()
 		if err = c.Send(rig.Send("/topic/beside", fmt.Append(nil, n))); err == nil {
-			_, err = c.Expect("MESSAGE", max(poll.Timeout, heldPause*slowness))
+			_, err = c.Expect("MESSAGE", max(poll.Timeout, maxBystanderDelay*slowness))
 		}
-		longest.Store(max(longest.Load(), int64(time.Since(begun))))
+		maxLatency.Store(max(maxLatency.Load(), int64(time.Since(start))))
 	}
 	return fmt.Errorf("a publisher: %w", err)
 }
 
-// consumeBeside takes long messages off a queue, 2 MB a second, so that there is always much to be written to it.
-func consumeBeside(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan struct{}) error {
-	const size, stored = 50_000, 2_000
+// runBystanderConsumer reads large messages from a queue at 2 MB/s, so that the server always has output pending for
+// it.
+func runBystanderConsumer(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan struct{}) error {
+	const size, messageCount = 50_000, 2_000
 	c, err := rig.Open(srv.TCPAddr)
-	for i := 0; i < stored && err == nil; i++ {
+	for i := 0; i < messageCount && err == nil; i++ {
 		f := rig.Send("/queue/beside", bytes.Repeat([]byte("x"), size))
 		if err = c.Send(f); err == nil && i%100 == 0 {
 			err = c.Confirm(f, poll.Timeout)
 		}
 	}
 	if err == nil {
-		err = c.Confirm(rig.Subscribe("1", "/queue/beside"), poll.Timeout) // Until its SENDs are read it is a publisher, which may be paused.
+		// Wait for the receipt. Until the server has read its SENDs, this client counts as a publisher and may be
+		// paused.
+		err = c.Confirm(rig.Subscribe("1", "/queue/beside"), poll.Timeout)
 	}
 	ready.Done()
 	tick := time.NewTicker(25 * time.Millisecond)
 	defer tick.Stop()
-	for i := 0; err == nil && i < stored; i++ {
+	for i := 0; err == nil && i < messageCount; i++ {
 		select {
 		case <-stop:
 			return c.Close()
@@ -131,54 +136,57 @@ func consumeBeside(srv *testserver.Server, ready *sync.WaitGroup, stop <-chan st
 		_, err = c.Expect("MESSAGE", poll.Timeout)
 	}
 	if err == nil {
-		return c.Close() // It has read all there is before the others were done.
+		return c.Close() // The consumer has emptied the queue before the test finished.
 	}
 	return fmt.Errorf("a consumer that reads: %w", err)
 }
 
-// told is the end of a holder: it must be an ERROR that names memory_limit.
-func told(c *stompclient.Conn, stop <-chan struct{}) error {
-	answer := make(chan error, 1)
+// expectMemoryLimitError waits for an ERROR that names memory_limit. If stop is closed first, it closes c and returns
+// nil.
+func expectMemoryLimitError(c *stompclient.Conn, stop <-chan struct{}) error {
+	result := make(chan error, 1)
 	go func() {
 		f, err := c.Expect("ERROR", time.Minute)
 		if err == nil && !strings.Contains(f.Get("message"), "memory_limit") {
 			err = fmt.Errorf("the ERROR does not name memory_limit: %s", f)
 		}
-		answer <- err
+		result <- err
 	}()
 	select {
-	case err := <-answer:
+	case err := <-result:
 		return err
-	case <-stop: // It was no trouble.
+	case <-stop: // The server tolerated this client.
 		_ = c.Close()
-		<-answer //nolint:errcheck // Of the socket that was closed here.
+		<-result //nolint:errcheck // The read fails because the socket was just closed.
 		return nil
 	}
 }
 
-// half is the most of a SEND of heldBody octets. It is made once: hundreds of clients send it.
-var half = sync.OnceValue(func() []byte {
-	head := fmt.Appendf(nil, "SEND\ndestination:/topic/half\ncontent-length:%d\n\n", heldBody)
-	return append(head, bytes.Repeat([]byte("x"), heldBody-100_000)...)
+// incompleteSend returns a SEND of heldBodySize bytes without its end. It is built once, because hundreds of clients
+// send it.
+var incompleteSend = sync.OnceValue(func() []byte {
+	head := fmt.Appendf(nil, "SEND\ndestination:/topic/half\ncontent-length:%d\n\n", heldBodySize)
+	return append(head, bytes.Repeat([]byte("x"), heldBodySize-100_000)...)
 })
 
-// holdHalf sends most of a SEND, and then an octet now and then, or nothing.
-func holdHalf(each time.Duration) func(*testserver.Server, <-chan struct{}) error {
+// holdIncompleteSend returns a client that sends most of a SEND. If interval is positive, the client then sends one
+// more byte per interval.
+func holdIncompleteSend(interval time.Duration) func(*testserver.Server, <-chan struct{}) error {
 	return func(srv *testserver.Server, stop <-chan struct{}) error {
 		c, err := rig.Open(srv.TCPAddr)
 		if err != nil {
 			return err
 		}
 		go func() {
-			for _, err := c.NetConn().Write(half()); err == nil && each > 0; _, err = c.NetConn().Write([]byte("x")) {
-				time.Sleep(each)
+			for _, err := c.NetConn().Write(incompleteSend()); err == nil && interval > 0; _, err = c.NetConn().Write([]byte("x")) {
+				time.Sleep(interval)
 			}
 		}()
-		return told(c, stop)
+		return expectMemoryLimitError(c, stop)
 	}
 }
 
-func holdHalfWebSocket(srv *testserver.Server, stop <-chan struct{}) error {
+func holdIncompleteSendOverWebSocket(srv *testserver.Server, stop <-chan struct{}) error {
 	c, err := stompclient.DialWebSocket(srv.WebSocketURL)
 	if err == nil {
 		_, err = c.Connect("1.2")
@@ -186,11 +194,11 @@ func holdHalfWebSocket(srv *testserver.Server, stop <-chan struct{}) error {
 	if err != nil {
 		return err
 	}
-	go c.NetConn().Write(half()) //nolint:errcheck // the server may end it
-	return told(c, stop)
+	go c.NetConn().Write(incompleteSend()) //nolint:errcheck // The server may close the connection.
+	return expectMemoryLimitError(c, stop)
 }
 
-// holdTransaction fills a transaction up to little below limits.transaction_bytes and does not commit it.
+// holdTransaction fills a transaction to just below limits.transaction_bytes and never commits it.
 func holdTransaction(srv *testserver.Server, stop <-chan struct{}) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
@@ -204,20 +212,20 @@ func holdTransaction(srv *testserver.Server, stop <-chan struct{}) error {
 			}
 		}
 	}()
-	return told(c, stop)
+	return expectMemoryLimitError(c, stop)
 }
 
-// holdSmall sends 60,000 octets of a SEND.
-func holdSmall(srv *testserver.Server, stop <-chan struct{}) error {
+// holdSmallIncompleteSend sends the first 60,000 bytes of a SEND.
+func holdSmallIncompleteSend(srv *testserver.Server, stop <-chan struct{}) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
 	}
-	go c.NetConn().Write(half()[:60_000]) //nolint:errcheck // the server may end it
-	return told(c, stop)
+	go c.NetConn().Write(incompleteSend()[:60_000]) //nolint:errcheck // The server may close the connection.
+	return expectMemoryLimitError(c, stop)
 }
 
-// uploadSlowly sends 4 MB over 8 s, and must get its RECEIPT, or be told why not.
+// uploadSlowly sends 4 MB over 8 s and expects a RECEIPT or an ERROR that names memory_limit.
 func uploadSlowly(srv *testserver.Server, _ <-chan struct{}) error {
 	const parts = 80
 	c, err := rig.Open(srv.TCPAddr)
@@ -228,9 +236,9 @@ func uploadSlowly(srv *testserver.Server, _ <-chan struct{}) error {
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		octets := rig.Send("/queue/uploads", bytes.Repeat([]byte("x"), heldBody), "receipt", "r").Encode("1.2")
-		for part := len(octets) / parts; len(octets) > 0; octets = octets[min(part, len(octets)):] {
-			if _, err := c.NetConn().Write(octets[:min(part, len(octets))]); err != nil {
+		data := rig.Send("/queue/uploads", bytes.Repeat([]byte("x"), heldBodySize), "receipt", "r").Encode("1.2")
+		for partSize := len(data) / parts; len(data) > 0; data = data[min(partSize, len(data)):] {
+			if _, err := c.NetConn().Write(data[:min(partSize, len(data))]); err != nil {
 				return
 			}
 			time.Sleep(8 * time.Second / parts)

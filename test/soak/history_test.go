@@ -8,31 +8,31 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// history is what producers and consumers saw, over all lives of a server. It finds what must not be: a receipted
-// message that reached nobody, a second delivery without redelivered:true. It is safe for concurrent use.
+// history records what producers and consumers observe across server restarts. It detects receipted messages that were
+// lost, redeliveries without redelivered:true, and partly stored transactions. It is safe for concurrent use.
 type history struct {
-	mu        sync.Mutex
-	receipted map[string]bool // guarded by mu; by body
-	delivered map[string]int  // guarded by mu; deliveries by body
-	receipts  int             // guarded by mu; since the last call of lap
-	unflagged []string        // guarded by mu; faults
-	commits   [][]string      // guarded by mu; bodies by transaction
+	mu             sync.Mutex
+	receipted      map[string]bool // guarded by mu; by body
+	delivered      map[string]int  // guarded by mu; number of deliveries by body
+	recentReceipts int             // guarded by mu; number of receipts since the last reset
+	unflagged      []string        // guarded by mu; descriptions of redeliveries without the flag
+	commits        [][]string      // guarded by mu; the bodies of each transaction
 }
 
 func newHistory() *history {
 	return &history{receipted: map[string]bool{}, delivered: map[string]int{}}
 }
 
-// receipt notes that a producer has the receipt of a message.
-func (h *history) receipt(body string) {
+// recordReceipt records that a producer received the RECEIPT for a message.
+func (h *history) recordReceipt(body string) {
 	h.mu.Lock()
 	h.receipted[body] = true
-	h.receipts++
+	h.recentReceipts++
 	h.mu.Unlock()
 }
 
-// deliver notes a frame that a consumer's socket gave.
-func (h *history) deliver(f stompclient.Frame) {
+// recordDelivery records a MESSAGE that a consumer received.
+func (h *history) recordDelivery(f stompclient.Frame) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	body := string(f.Body)
@@ -42,39 +42,39 @@ func (h *history) deliver(f stompclient.Frame) {
 	}
 }
 
-// lap returns the number of receipts so far since it was called last with reset.
-func (h *history) lap(reset bool) int {
+// receiptCount returns the number of receipts since the last reset. If reset is true, it also resets the count.
+func (h *history) receiptCount(reset bool) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	n := h.receipts
+	n := h.recentReceipts
 	if reset {
-		h.receipts = 0
+		h.recentReceipts = 0
 	}
 	return n
 }
 
-// begin notes the bodies of a transaction that is about to be committed.
-func (h *history) begin(bodies []string) {
+// recordCommit records the bodies of a transaction that is about to be committed.
+func (h *history) recordCommit(bodies []string) {
 	h.mu.Lock()
 	h.commits = append(h.commits, bodies)
 	h.mu.Unlock()
 }
 
-// check fails the test for what must not be. It wants the queues to be drained, and some messages to have been
-// delivered more than once: otherwise nothing was shown.
+// check fails the test if a delivery guarantee was violated. The queues must have been drained. It also fails if no
+// message was redelivered, because the run then proves nothing.
 func (h *history) check(t *testing.T) {
 	t.Helper()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	again := 0
+	redelivered := 0
 	for _, n := range h.delivered {
 		if n > 1 {
-			again++
+			redelivered++
 		}
 	}
-	t.Logf("%d messages receipted, %d delivered, %d of them more than once", len(h.receipted), len(h.delivered), again)
-	if again == 0 {
-		t.Error("no message was delivered twice, so that nothing was shown")
+	t.Logf("%d messages receipted, %d delivered, %d of them more than once", len(h.receipted), len(h.delivered), redelivered)
+	if redelivered == 0 {
+		t.Error("no message was delivered twice, so the test proves nothing")
 	}
 	var lost []string
 	for body := range h.receipted {

@@ -5,63 +5,63 @@ import (
 	"strings"
 )
 
-// attack is what a hostile client sends, and the text that the ERROR must contain. After the ERROR the server closes.
+// attack is the input of a malicious client and the expected response. The server must then close the connection.
 type attack struct {
-	name    string
-	version string // Of a CONNECT before it; empty: none.
-	octets  string
-	want    string // Empty: the connection ends without a word, since the peer has left.
-	leaves  bool   // The client ends its side behind the octets.
+	name       string
+	version    string // STOMP version of the CONNECT that is sent first; empty for no CONNECT
+	data       string
+	wantError  string // text that the ERROR must contain; empty if no ERROR is expected
+	closeWrite bool   // The client closes its sending direction after the data.
 }
 
-// attacks are the cases A1, D1 to D3, L5 and L6 of the reliability programme.
-func attacks() []attack {
+// allAttacks returns the cases of TestHostileBytes.
+func allAttacks() []attack {
 	var all []attack
-	for _, group := range [][]attack{beforeConnect(), lengths(), reservedNames(), injections(), malformed()} {
+	for _, group := range [][]attack{connectAttacks(), lengthAttacks(), reservedNameAttacks(), injectionAttacks(), malformedFrameAttacks()} {
 		all = append(all, group...)
 	}
 	return all
 }
 
-// raw is a frame of header lines as they are.
-func raw(command string, lines ...string) string {
+// rawFrame builds a frame from header lines without escaping them.
+func rawFrame(command string, lines ...string) string {
 	return command + "\n" + strings.Join(append(lines, ""), "\n") + "\n\x00"
 }
 
-// beforeConnect are frames in the wrong order (A1) and too much before anybody has said who they are (L5).
-func beforeConnect() []attack {
-	const effect = "destination:/topic/side/effect"
+// connectAttacks returns frames in the wrong order, and oversized input from clients that have not logged in.
+func connectAttacks() []attack {
+	const sideEffectHeader = "destination:/topic/side/effect"
 	var all []attack
 	for _, command := range []string{"SEND", "SUBSCRIBE", "UNSUBSCRIBE", "ACK", "NACK", "BEGIN", "COMMIT", "ABORT", "DISCONNECT"} {
-		all = append(all, attack{name: command + " first", octets: raw(command, effect, "id:1", "transaction:t"), want: "before CONNECT"})
+		all = append(all, attack{name: command + " first", data: rawFrame(command, sideEffectHeader, "id:1", "transaction:t"), wantError: "before CONNECT"})
 	}
 	for _, command := range []string{"CONNECTED", "MESSAGE", "RECEIPT", "ERROR"} {
-		all = append(all, attack{name: command + " first", octets: raw(command, effect), want: command})
+		all = append(all, attack{name: command + " first", data: rawFrame(command, sideEffectHeader), wantError: command})
 	}
 	return append(all,
-		attack{name: "SEND behind a refused CONNECT", octets: raw("CONNECT", "accept-version:9.9") + raw("SEND", effect), want: "version"},
-		attack{name: "queue behind a refused CONNECT", octets: raw("CONNECT", "accept-version:9.9") + raw("SEND", "destination:/queue/side/effect"), want: "version"},
-		attack{name: "SEND behind a fault", version: "1.2", octets: raw("SEND", "nothing:x") + raw("SEND", effect), want: "destination"},
-		attack{name: "second CONNECT", version: "1.2", octets: raw("CONNECT", "accept-version:1.2") + raw("SEND", effect), want: "second CONNECT"},
-		attack{name: "second STOMP", version: "1.1", octets: raw("STOMP", "accept-version:1.1") + raw("SEND", effect), want: "second STOMP"},
-		attack{name: "CONNECT with an endless command", octets: strings.Repeat("C", 1<<20), want: "no command"},
-		attack{name: "CONNECT with an endless header", octets: "CONNECT\nlogin:" + strings.Repeat("x", 1<<20), want: "limits.passcode"},
-		attack{name: "CONNECT with an endless passcode", octets: "CONNECT\npasscode:" + strings.Repeat("x", 1<<20), want: "limits.passcode"},
-		attack{name: "CONNECT with too many headers", octets: "CONNECT\n" + strings.Repeat("a:b\n", 65), want: "limits.headers"},
-		attack{name: "CONNECT that is too large", octets: "CONNECT\n" + strings.Repeat("a:"+strings.Repeat("x", 4_000)+"\n", 20), want: "limits.frame_before_connect"},
-		attack{name: "CONNECT with a body", octets: "CONNECT\n\n" + strings.Repeat("x", 1<<20), want: "limits.passcode"},
-		attack{name: "HTTP", octets: "GET / HTTP/1.1\r\nHost: x\r\n\r\n", want: "unknown command"},
-		attack{name: "TLS", octets: "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + strings.Repeat("\x01", 100) + "\n", want: "command"},
-		attack{name: "half a CONNECT", octets: "CONNECT\naccept-version:1.2\n", leaves: true},
-		attack{name: "EOLs only", octets: strings.Repeat("\n", 1<<20), leaves: true},
+		attack{name: "SEND after a refused CONNECT", data: rawFrame("CONNECT", "accept-version:9.9") + rawFrame("SEND", sideEffectHeader), wantError: "version"},
+		attack{name: "queue SEND after a refused CONNECT", data: rawFrame("CONNECT", "accept-version:9.9") + rawFrame("SEND", "destination:/queue/side/effect"), wantError: "version"},
+		attack{name: "SEND after an invalid frame", version: "1.2", data: rawFrame("SEND", "nothing:x") + rawFrame("SEND", sideEffectHeader), wantError: "destination"},
+		attack{name: "second CONNECT", version: "1.2", data: rawFrame("CONNECT", "accept-version:1.2") + rawFrame("SEND", sideEffectHeader), wantError: "second CONNECT"},
+		attack{name: "second STOMP", version: "1.1", data: rawFrame("STOMP", "accept-version:1.1") + rawFrame("SEND", sideEffectHeader), wantError: "second STOMP"},
+		attack{name: "CONNECT with an endless command", data: strings.Repeat("C", 1<<20), wantError: "no command"},
+		attack{name: "CONNECT with an endless header", data: "CONNECT\nlogin:" + strings.Repeat("x", 1<<20), wantError: "limits.passcode"},
+		attack{name: "CONNECT with an endless passcode", data: "CONNECT\npasscode:" + strings.Repeat("x", 1<<20), wantError: "limits.passcode"},
+		attack{name: "CONNECT with too many headers", data: "CONNECT\n" + strings.Repeat("a:b\n", 65), wantError: "limits.headers"},
+		attack{name: "CONNECT that is too large", data: "CONNECT\n" + strings.Repeat("a:"+strings.Repeat("x", 4_000)+"\n", 20), wantError: "limits.frame_before_connect"},
+		attack{name: "CONNECT with a body", data: "CONNECT\n\n" + strings.Repeat("x", 1<<20), wantError: "limits.passcode"},
+		attack{name: "HTTP", data: "GET / HTTP/1.1\r\nHost: x\r\n\r\n", wantError: "unknown command"},
+		attack{name: "TLS", data: "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + strings.Repeat("\x01", 100) + "\n", wantError: "command"},
+		attack{name: "half a CONNECT", data: "CONNECT\naccept-version:1.2\n", closeWrite: true},
+		attack{name: "EOLs only", data: strings.Repeat("\n", 1<<20), closeWrite: true},
 	)
 }
 
-// lengths are stated lengths and sizes that must not be believed (L5, L6).
-func lengths() []attack {
+// lengthAttacks returns frames with an invalid content-length, and frames that exceed a size limit.
+func lengthAttacks() []attack {
 	var all []attack
-	add := func(name, version, octets, want string) {
-		all = append(all, attack{name: name, version: version, octets: octets, want: want})
+	add := func(name, version, data, want string) {
+		all = append(all, attack{name: name, version: version, data: data, wantError: want})
 	}
 	for _, length := range []string{
 		"4194305", "4294967296", "1000000000000000000", "9223372036854775807", "9223372036854775808", "18446744073709551616",
@@ -84,17 +84,17 @@ func lengths() []attack {
 	add("too many headers", "1.2", "SEND\n"+strings.Repeat("a:b\n", 65), "limits.headers")
 	add("endless headers", "1.1", "SUBSCRIBE\n"+strings.Repeat("a:b\n", 1<<18), "limits.headers")
 	add("endless command", "1.2", strings.Repeat("S", 1<<20), "no command")
-	add("long receipt", "1.2", raw("SEND", "destination:/topic/a", "receipt:"+strings.Repeat("r", 1_025)), "limits.id")
-	add("long id", "1.2", raw("SUBSCRIBE", "destination:/topic/a", "id:"+strings.Repeat("r", 1_025)), "limits.id")
-	add("long transaction", "1.2", raw("BEGIN", "transaction:"+strings.Repeat("r", 1_025)), "limits.id")
+	add("long receipt", "1.2", rawFrame("SEND", "destination:/topic/a", "receipt:"+strings.Repeat("r", 1_025)), "limits.id")
+	add("long id", "1.2", rawFrame("SUBSCRIBE", "destination:/topic/a", "id:"+strings.Repeat("r", 1_025)), "limits.id")
+	add("long transaction", "1.2", rawFrame("BEGIN", "transaction:"+strings.Repeat("r", 1_025)), "limits.id")
 	all = append(all,
-		attack{name: "half a body", version: "1.2", octets: "SEND\ndestination:/topic/side/effect\ncontent-length:4000000\n\nx", leaves: true},
-		attack{name: "missing NUL", version: "1.2", octets: "SEND\ndestination:/topic/side/effect\n\nx", leaves: true})
+		attack{name: "half a body", version: "1.2", data: "SEND\ndestination:/topic/side/effect\ncontent-length:4000000\n\nx", closeWrite: true},
+		attack{name: "missing NUL", version: "1.2", data: "SEND\ndestination:/topic/side/effect\n\nx", closeWrite: true})
 	return all
 }
 
-// reservedNames are the subjects of NATS and of natstomp itself (D1).
-func reservedNames() []attack {
+// reservedNameAttacks returns frames whose destinations map to internal subjects of NATS or natstomp.
+func reservedNameAttacks() []attack {
 	var all []attack
 	for _, channel := range []string{
 		"$JS/API/INFO", "$JS.API.STREAM.LIST", "$JS/API/STREAM/DELETE/STORE", "$JS/ACK/x", "$SYS/REQ/SERVER/PING", "$KV/b/k", "$O/b",
@@ -103,32 +103,33 @@ func reservedNames() []attack {
 		for _, prefix := range []string{"/topic/", "topic/", "/events/", "/"} {
 			destination := prefix + channel
 			all = append(all,
-				attack{name: "SEND " + destination, version: "1.2", octets: raw("SEND", "destination:"+destination), want: "reserved"},
-				attack{name: "SUBSCRIBE " + destination, version: "1.2", octets: raw("SUBSCRIBE", "id:1", "destination:"+destination), want: "reserved"})
+				attack{name: "SEND " + destination, version: "1.2", data: rawFrame("SEND", "destination:"+destination), wantError: "reserved"},
+				attack{name: "SUBSCRIBE " + destination, version: "1.2", data: rawFrame("SUBSCRIBE", "id:1", "destination:"+destination), wantError: "reserved"})
 		}
 	}
 	for _, destination := range []string{"/topic/$JS/>", "/topic/stomp/>", "/topic/_INBOX/*", "/topic/$SYS/#"} {
-		all = append(all, attack{name: "SUBSCRIBE " + destination, version: "1.2", octets: raw("SUBSCRIBE", "id:1", "destination:"+destination), want: "reserved"})
+		all = append(all, attack{name: "SUBSCRIBE " + destination, version: "1.2", data: rawFrame("SUBSCRIBE", "id:1", "destination:"+destination), wantError: "reserved"})
 	}
 	return all
 }
 
-// injections put octets into destinations that mean something on the NATS line (D2), or too much of them (D3).
-func injections() []attack {
+// injectionAttacks returns frames whose destinations are malformed, are too long, or contain bytes that have a meaning
+// in the NATS protocol.
+func injectionAttacks() []attack {
 	var all []attack
-	both := func(name, version, destination, want string) {
+	addSendAndSubscribe := func(name, version, destination, want string) {
 		all = append(all,
-			attack{name: "SEND " + name, version: version, octets: raw("SEND", "destination:"+destination), want: want},
-			attack{name: "SUBSCRIBE " + name, version: version, octets: raw("SUBSCRIBE", "id:1", "destination:"+destination), want: want})
+			attack{name: "SEND " + name, version: version, data: rawFrame("SEND", "destination:"+destination), wantError: want},
+			attack{name: "SUBSCRIBE " + name, version: version, data: rawFrame("SUBSCRIBE", "id:1", "destination:"+destination), wantError: want})
 	}
-	for name, octets := range map[string]string{
+	for name, injected := range map[string]string{
 		"CRLF": `\r\nPUB side.effect 1\r\nx\r\n`, "LF": `\nPUB`, "CR": `\r`, "tab": "\t1", "NUL within": "\x01", "DEL": "\x7f",
 		"bad UTF-8": "\xff", "overlong UTF-8": "\xc0\xaf", "half a rune": "\xe4\xb8", "C1": "\xc2\x85",
 	} {
-		both(name, "1.2", "/topic/a"+octets+"/b", "destination")
-		both(name+" in a queue", "1.2", "/queue/a"+octets, "destination")
+		addSendAndSubscribe(name, "1.2", "/topic/a"+injected+"/b", "destination")
+		addSendAndSubscribe(name+" in a queue", "1.2", "/queue/a"+injected, "destination")
 	}
-	both("LF in 1.1", "1.1", `/topic/a\nPUB`, "destination")
+	addSendAndSubscribe("LF in 1.1", "1.1", `/topic/a\nPUB`, "destination")
 	for _, destination := range []string{
 		"/topic//a", "/topic/a/", "/topic/", "/topic", "//topic/a", "/", "", "/topic/a..b", "/topic/.a", "/topic/a.", "/queue//a", "/queue/",
 		"/topic/a*", "/topic/>/a", "/topic/a>", "/queue/*", "/queue/>", "/queue/#",
@@ -139,34 +140,34 @@ func injections() []attack {
 		if destination == "/queue/*" || destination == "/queue/>" || destination == "/queue/#" {
 			want = "wildcard"
 		}
-		both(fmt.Sprintf("%.40q", destination), "1.2", destination, want)
+		addSendAndSubscribe(fmt.Sprintf("%.40q", destination), "1.2", destination, want)
 	}
 	for _, destination := range []string{"/topic/*", "/topic/>", "/topic/a/*", "/topic/a/#", "/topic/**", "/topic/*/a"} {
-		all = append(all, attack{name: "SEND " + destination, version: "1.2", octets: raw("SEND", "destination:"+destination), want: "wildcard"})
+		all = append(all, attack{name: "SEND " + destination, version: "1.2", data: rawFrame("SEND", "destination:"+destination), wantError: "wildcard"})
 	}
 	return all
 }
 
-// malformed are frames that break the grammar.
-func malformed() []attack {
+// malformedFrameAttacks returns frames that violate the STOMP grammar or have invalid header values.
+func malformedFrameAttacks() []attack {
 	return []attack{
-		{name: "no colon", version: "1.2", octets: raw("SEND", "destination"), want: "colon"},
-		{name: "no name", version: "1.2", octets: raw("SEND", ":x"), want: "name"},
-		{name: "undefined escape", version: "1.2", octets: raw("SEND", `destination:/topic/a\t`), want: "escape"},
-		{name: "escape at the end", version: "1.1", octets: raw("SEND", `destination:/topic/a\`), want: "escape"},
-		{name: "CR escape in 1.1", version: "1.1", octets: raw("SEND", `destination:/topic/a\r`), want: "escape"},
-		{name: "NUL in a header", version: "1.2", octets: "SEND\ndestination:/topic/a\x00\n\n\x00", want: "header"},
-		{name: "NUL for a command", version: "1.2", octets: "\x00\x00\x00\n\n\x00", want: "command"},
-		{name: "unknown command", version: "1.2", octets: raw("DELETE", "destination:/topic/a"), want: "unknown command"},
-		{name: "lower case", version: "1.2", octets: raw("send", "destination:/topic/a"), want: "unknown command"},
-		{name: "server's frame", version: "1.2", octets: raw("MESSAGE", "destination:/topic/a"), want: "MESSAGE"},
-		{name: "foreign message id", version: "1.2", octets: raw("ACK", "id:1-1"), want: "1-1"},
-		{name: "huge message id", version: "1.2", octets: raw("NACK", "id:99999999999999999999-99999999999999999999"), want: "NACK"},
-		{name: "negative message id", version: "1.2", octets: raw("ACK", "id:-1--1"), want: "ACK"},
-		{name: "unknown transaction", version: "1.2", octets: raw("COMMIT", "transaction:none"), want: "transaction"},
-		{name: "huge prefetch", version: "1.2", octets: raw("SUBSCRIBE", "id:1", "destination:/queue/hostile/prefetch", "prefetch-count:99999999999"), want: "prefetch-count"},
-		{name: "negative prefetch", version: "1.2", octets: raw("SUBSCRIBE", "id:1", "destination:/queue/hostile/prefetch", "prefetch-count:-1"), want: "prefetch-count"},
-		{name: "huge group", version: "1.2", octets: raw("SUBSCRIBE", "id:1", "destination:/topic/a", "x-group:"+strings.Repeat("g", 100)), want: "x-group"},
-		{name: "group of octets", version: "1.2", octets: raw("SUBSCRIBE", "id:1", "destination:/topic/a", `x-group:g\r\nPUB a 0`), want: "x-group"},
+		{name: "no colon", version: "1.2", data: rawFrame("SEND", "destination"), wantError: "colon"},
+		{name: "no name", version: "1.2", data: rawFrame("SEND", ":x"), wantError: "name"},
+		{name: "undefined escape", version: "1.2", data: rawFrame("SEND", `destination:/topic/a\t`), wantError: "escape"},
+		{name: "escape at the end", version: "1.1", data: rawFrame("SEND", `destination:/topic/a\`), wantError: "escape"},
+		{name: "CR escape in 1.1", version: "1.1", data: rawFrame("SEND", `destination:/topic/a\r`), wantError: "escape"},
+		{name: "NUL in a header", version: "1.2", data: "SEND\ndestination:/topic/a\x00\n\n\x00", wantError: "header"},
+		{name: "NUL for a command", version: "1.2", data: "\x00\x00\x00\n\n\x00", wantError: "command"},
+		{name: "unknown command", version: "1.2", data: rawFrame("DELETE", "destination:/topic/a"), wantError: "unknown command"},
+		{name: "lower case", version: "1.2", data: rawFrame("send", "destination:/topic/a"), wantError: "unknown command"},
+		{name: "server's frame", version: "1.2", data: rawFrame("MESSAGE", "destination:/topic/a"), wantError: "MESSAGE"},
+		{name: "unknown message id", version: "1.2", data: rawFrame("ACK", "id:1-1"), wantError: "1-1"},
+		{name: "huge message id", version: "1.2", data: rawFrame("NACK", "id:99999999999999999999-99999999999999999999"), wantError: "NACK"},
+		{name: "negative message id", version: "1.2", data: rawFrame("ACK", "id:-1--1"), wantError: "ACK"},
+		{name: "unknown transaction", version: "1.2", data: rawFrame("COMMIT", "transaction:none"), wantError: "transaction"},
+		{name: "huge prefetch", version: "1.2", data: rawFrame("SUBSCRIBE", "id:1", "destination:/queue/hostile/prefetch", "prefetch-count:99999999999"), wantError: "prefetch-count"},
+		{name: "negative prefetch", version: "1.2", data: rawFrame("SUBSCRIBE", "id:1", "destination:/queue/hostile/prefetch", "prefetch-count:-1"), wantError: "prefetch-count"},
+		{name: "huge group", version: "1.2", data: rawFrame("SUBSCRIBE", "id:1", "destination:/topic/a", "x-group:"+strings.Repeat("g", 100)), wantError: "x-group"},
+		{name: "group with control characters", version: "1.2", data: rawFrame("SUBSCRIBE", "id:1", "destination:/topic/a", `x-group:g\r\nPUB a 0`), wantError: "x-group"},
 	}
 }

@@ -15,32 +15,33 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestForgedHeaders sends, on a topic and on a queue, every header that belongs to the broker (H1) or to NATS (H3):
-// what arrives says what the broker says, NATS acts on none, and those that are nobody's arrive as they were.
+// TestForgedHeaders sends every header that the broker or NATS reserves, to a topic and to a queue. It checks that a
+// client cannot set the broker's headers, and that NATS control headers reach the subscriber unchanged without NATS
+// acting on them.
 func TestForgedHeaders(t *testing.T) {
 	srv := testserver.Start(t)
 	nc, js := natstest.Connect(t, srv.NATSURL)
-	seen, err := nc.SubscribeSync("forged")
+	nativeSub, err := nc.SubscribeSync("forged")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	owned := []string{
+	brokerHeaders := []string{
 		"message-id", "subscription", "ack", "redelivered", "session", "server", "heart-beat", "login", "passcode",
 		"x-delivery-count", "x-seq", "x-dead-letter-reason", "x-error", "x-error-code", "x-executed", "x-deadline",
 	}
-	acting := []string{
+	natsHeaders := []string{
 		"Nats-Rollup", "nats-rollup", "Nats-Msg-Id", "NATS-MSG-ID", "Nats-Expected-Stream", "Nats-Expected-Last-Sequence",
 		"Nats-Expected-Last-Msg-Id", "Nats-TTL", "Nats-Schedule", "Nats-Batch-Id", "Nats-Trace-Dest", "Nats-Marker-Reason",
 		"Nats-Stomp-Origin", "Stomp-Headers", "stomp-headers",
 	}
 	var headers []string
-	for _, name := range owned {
+	for _, name := range brokerHeaders {
 		headers = append(headers, name, "forged")
 	}
-	for _, name := range acting {
+	for _, name := range natsHeaders {
 		headers = append(headers, name, "all")
 	}
 	c := rig.Connect(t, srv.TCPAddr)
@@ -55,10 +56,10 @@ func TestForgedHeaders(t *testing.T) {
 	}
 	for range 2 * count {
 		f := c.ExpectFrame("MESSAGE")
-		wantHeaders(t, f, acting)
+		checkForgedHeaders(t, f, natsHeaders)
 	}
 	for range count {
-		m, err := seen.NextMsg(poll.Timeout)
+		m, err := nativeSub.NextMsg(poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -79,48 +80,48 @@ func TestForgedHeaders(t *testing.T) {
 	}
 }
 
-// wantHeaders checks a message of TestForgedHeaders.
-func wantHeaders(t *testing.T, f stompclient.Frame, acting []string) {
+// checkForgedHeaders checks that f has no forged broker header, and that it has all natsHeaders unchanged.
+func checkForgedHeaders(t *testing.T, f stompclient.Frame, natsHeaders []string) {
 	t.Helper()
 	for _, h := range f.Headers {
 		if h.Value == "forged" {
 			t.Errorf("the broker's header %s came from a client: %s", h.Name, f)
 		}
 	}
-	for _, name := range acting {
+	for _, name := range natsHeaders {
 		if got := f.Get(name); got != "all" {
 			t.Errorf("header %s is %q, want all: %s", name, got, f)
 		}
 	}
 }
 
-// TestUnfitHeaders sends header values that not every version can carry (H4): each version gets those that it can
-// represent, as they were, and the others not at all.
-func TestUnfitHeaders(t *testing.T) {
+// TestUnrepresentableHeaders sends headers that some STOMP versions cannot encode. It checks that each subscriber
+// receives the headers that its version can encode, unchanged, and none of the others.
+func TestUnrepresentableHeaders(t *testing.T) {
 	srv := testserver.Start(t)
 	sender := rig.Connect(t, srv.TCPAddr)
 	values := map[string]string{
-		"plain": "a", "blanks": " a ", "colon": "a:b", "backslash": `a\nb\c`, "lf": "a\nb:c", "cr": "a\rb", "crlf": "a\r\nx-injected:1\r\n\r\nbody",
+		"plain": "a", "spaces": " a ", "colon": "a:b", "backslash": `a\nb\c`, "lf": "a\nb:c", "cr": "a\rb", "crlf": "a\r\nx-injected:1\r\n\r\nbody",
 		"utf8": "Grüße", "co:lon": "v", "empty": "", "tab": "\ta",
 	}
-	absent := map[string][]string{"1.0": {"lf", "cr", "crlf", "co:lon"}, "1.1": {"cr", "crlf"}, "1.2": nil}
+	omittedByVersion := map[string][]string{"1.0": {"lf", "cr", "crlf", "co:lon"}, "1.1": {"cr", "crlf"}, "1.2": nil}
 	var headers []string
 	for name, value := range values {
 		headers = append(headers, name, value)
 	}
 	for _, destination := range []string{"/topic/unfit", "/queue/unfit"} {
-		for version, left := range absent {
+		for version, omitted := range omittedByVersion {
 			c := rig.ConnectVersion(t, srv.TCPAddr, version)
 			c.SendFrameWithReceipt(rig.Subscribe("u", destination))
 			sender.SendFrameWithReceipt(rig.Send(destination, []byte("body"), headers...))
 			f := c.ExpectFrame("MESSAGE")
-			for _, name := range left {
+			for _, name := range omitted {
 				if got, found := f.Lookup(name); found {
 					t.Errorf("%s, %s: header %q arrived as %q", destination, version, name, got)
 				}
 			}
 			for name, want := range values {
-				if got, found := f.Lookup(name); found && got != want || !found && !slices.Contains(left, name) {
+				if got, found := f.Lookup(name); found && got != want || !found && !slices.Contains(omitted, name) {
 					t.Errorf("%s, %s: header %q is %q (%t), want %q", destination, version, name, got, found, want)
 				}
 			}
@@ -132,9 +133,10 @@ func TestUnfitHeaders(t *testing.T) {
 	}
 }
 
-// TestNativeOctets publishes from the NATS side what STOMP has no way to write (H2): in subjects and headers. What
-// can be shown is, the rest is left out, and no subscriber of any version loses its place in the stream.
-func TestNativeOctets(t *testing.T) {
+// TestNativeSpecialBytes publishes from NATS with subjects and headers that contain bytes that STOMP cannot encode. It
+// checks that subscribers of every version still receive well-formed frames, with unchanged bodies and no injected
+// headers.
+func TestNativeSpecialBytes(t *testing.T) {
 	srv := testserver.Start(t)
 	versions := []string{"1.0", "1.1", "1.2"}
 	conns := map[string]*rig.Client{}
@@ -145,41 +147,42 @@ func TestNativeOctets(t *testing.T) {
 		c.SendFrameWithReceipt(rig.Subscribe("queue", "/queue/octets-"+strings.ReplaceAll(version, ".", "-")))
 		conns[version] = c
 	}
-	wire := dialNATS(t, srv)
+	natsConn := dialRawNATS(t, srv)
 	subjects := []string{
 		"octets.plain", "octets.a:b", `octets.a\b`, "octets.\x01", "octets.\x7f", "octets.\xff\xfe", "octets.a/b", "octets.\u2028",
 		"octets." + strings.Repeat("x", 600), "octets.a*b", "octets.\x00", "stomp.queue.octets-1-0", "stomp.queue.octets-1-1", "stomp.queue.octets-1-2",
 	}
-	blocks := []string{
+	headerBlocks := []string{
 		"", "X: a\r\n", "X: a\x00b\r\n", "X: a\rb\r\n", "X: a\nx-second: 1\r\n", "X:a:b\r\n", "a:b: c\r\n", "X\x00: a\r\n", ": a\r\n", "X: \xff\r\n",
 		"Stomp-Headers: a%00b=c&x%0d%0ax-injected=1&%zz&=1&destination=forged\r\n", "content-length: 0\r\n", "destination: forged\r\n",
 		"X: " + strings.Repeat("y", 50_000) + "\r\n", strings.Repeat("X: a\r\n", 1_000),
 	}
 	for _, subject := range subjects {
-		for _, block := range blocks {
-			wire.publish(t, subject, block, "body\x00of\n\nit")
+		for _, block := range headerBlocks {
+			natsConn.publish(t, subject, block, "body\x00of\n\nit")
 		}
 	}
-	wire.publish(t, "octets.end", "", "end")
+	natsConn.publish(t, "octets.end", "", "end")
 	for version, c := range conns {
-		if err := readOctets(c.Conn); err != nil {
+		if err := readSpecialMessages(c.Conn); err != nil {
 			t.Errorf("%s: %v", version, err)
 		}
 	}
 }
 
-// readOctets reads up to the end in both topics and in the queue.
-func readOctets(c *stompclient.Conn) error {
+// readSpecialMessages reads until both topic subscriptions have received the end marker and the queue subscription has
+// received its 15 messages.
+func readSpecialMessages(c *stompclient.Conn) error {
 	got := map[string]int{}
-	for ends := 0; ends < 2 || got["queue"] < 15; {
-		f, err := c.Expect("MESSAGE", poll.Timeout) // Strict about what it reads.
+	for endMarkers := 0; endMarkers < 2 || got["queue"] < 15; {
+		f, err := c.Expect("MESSAGE", poll.Timeout) // Expect rejects malformed frames.
 		if err != nil {
 			return fmt.Errorf("after %v: %w", got, err)
 		}
 		got[f.Get("subscription")]++
 		switch body := string(f.Body); {
 		case body == "end":
-			ends++
+			endMarkers++
 		case body != "body\x00of\n\nit":
 			return fmt.Errorf("a body changed: %s", f)
 		}
@@ -187,41 +190,41 @@ func readOctets(c *stompclient.Conn) error {
 			return fmt.Errorf("a native publisher wrote a header: %s", f)
 		}
 	}
-	if plain := 15; got["tail"] < plain || got["wide"] < plain {
-		return fmt.Errorf("got %v, want at least the %d of a plain subject on each topic", got, plain)
+	if plainCount := 15; got["tail"] < plainCount || got["wide"] < plainCount {
+		return fmt.Errorf("got %v, want at least the %d of a plain subject on each topic", got, plainCount)
 	}
 	return nil
 }
 
-// natsWire is a NATS connection that writes what it is told to.
-type natsWire struct{ conn net.Conn }
+// rawNATSConn is a NATS connection that writes protocol text without validating it.
+type rawNATSConn struct{ conn net.Conn }
 
-func dialNATS(t *testing.T, srv *testserver.Server) natsWire {
+func dialRawNATS(t *testing.T, srv *testserver.Server) rawNATSConn {
 	t.Helper()
 	conn, err := net.Dial("tcp", strings.TrimPrefix(srv.NATSURL, "nats://"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	w := natsWire{conn}
-	w.write(t, "CONNECT {\"verbose\":false,\"pedantic\":false,\"headers\":true,\"no_responders\":false}\r\n")
-	return w
+	c := rawNATSConn{conn}
+	c.write(t, "CONNECT {\"verbose\":false,\"pedantic\":false,\"headers\":true,\"no_responders\":false}\r\n")
+	return c
 }
 
-func (w natsWire) write(t *testing.T, text string) {
+func (c rawNATSConn) write(t *testing.T, text string) {
 	t.Helper()
-	if _, err := w.conn.Write([]byte(text)); err != nil {
+	if _, err := c.conn.Write([]byte(text)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// publish sends one message, with a header block as it is unless that is empty.
-func (w natsWire) publish(t *testing.T, subject, block, body string) {
+// publish sends one message. If headerBlock is not empty, it is sent verbatim as the message's headers.
+func (c rawNATSConn) publish(t *testing.T, subject, headerBlock, body string) {
 	t.Helper()
-	if block == "" {
-		w.write(t, fmt.Sprintf("PUB %s %d\r\n%s\r\n", subject, len(body), body))
+	if headerBlock == "" {
+		c.write(t, fmt.Sprintf("PUB %s %d\r\n%s\r\n", subject, len(body), body))
 		return
 	}
-	block = "NATS/1.0\r\n" + block + "\r\n"
-	w.write(t, fmt.Sprintf("HPUB %s %d %d\r\n%s%s\r\n", subject, len(block), len(block)+len(body), block, body))
+	headerBlock = "NATS/1.0\r\n" + headerBlock + "\r\n"
+	c.write(t, fmt.Sprintf("HPUB %s %d %d\r\n%s%s\r\n", subject, len(headerBlock), len(headerBlock)+len(body), headerBlock, body))
 }

@@ -20,75 +20,76 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestHostileBytes sends what no client should: each case must be answered by an ERROR that names the fault, and a
-// close, and must have no effect. Others are served meanwhile, and every slot of limits.connections comes back.
+// TestHostileBytes checks that the server responds to each attack with an ERROR that names the problem, closes the
+// connection and publishes nothing to NATS. Other clients must be served meanwhile, and every slot of
+// limits.connections must be released.
 func TestHostileBytes(t *testing.T) {
 	const slots = 100
 	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(slots))
 	nc, js := natstest.Connect(t, srv.NATSURL)
-	effects, err := nc.SubscribeSync(">")
+	natsTraffic, err := nc.SubscribeSync(">")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	healthy := newEcho(t, srv)
-	idle := healthy.measure(t, func() { quiet(t, healthy, 200) })
-	all := attacks()
-	healthy.serves(t, fmt.Sprintf("%d attacks", len(all)), idle, func() {
-		// More at once than is polite, but within the slots.
+	healthy := newEchoClient(t, srv)
+	baseline := healthy.measure(t, func() { waitForRoundTrips(t, healthy, 200) })
+	attacks := allAttacks()
+	healthy.checkLatency(t, fmt.Sprintf("%d attacks", len(attacks)), baseline, func() {
+		// Run many attacks concurrently, but stay below limits.connections.
 		next := atomic.Int64{}
-		var team crew
+		var group errorGroup
 		for range 40 {
-			team.launch(func() error {
-				for i := next.Add(1) - 1; i < int64(len(all)); i = next.Add(1) - 1 {
-					if err := all[i].run(srv); err != nil {
-						return fmt.Errorf("%s %s: %w", all[i].version, all[i].name, err)
+			group.start(func() error {
+				for i := next.Add(1) - 1; i < int64(len(attacks)); i = next.Add(1) - 1 {
+					if err := attacks[i].run(srv); err != nil {
+						return fmt.Errorf("%s %s: %w", attacks[i].version, attacks[i].name, err)
 					}
 				}
 				return nil
 			})
 		}
-		if err := team.wait(); err != nil {
+		if err := group.wait(); err != nil {
 			t.Error(err)
 		}
-		wantSlots(t, srv, slots, 1)
+		expectFreeSlots(t, srv, slots, 1)
 	})
 	if _, err := js.Stream(context.Background(), rig.QueueStream("side.effect")); !errors.Is(err, jetstream.ErrStreamNotFound) {
-		t.Errorf("a SEND behind a refused CONNECT made a queue (%v)", err)
+		t.Errorf("a SEND after a refused CONNECT created a queue (%v)", err)
 	}
-	wantNoEffects(t, effects)
+	expectNoSideEffects(t, natsTraffic)
 }
 
-// run sends the octets and reads the answer.
+// run sends the attack and checks the server's response.
 func (a attack) run(srv *testserver.Server) error {
 	c, err := stompclient.Dial(srv.TCPAddr)
 	if err != nil {
 		return err
 	}
-	var writer crew
-	defer writer.wait() // Whether all could be written is up to the server.
+	var writer errorGroup
+	defer writer.wait() // Ignore write errors, because the server may close the connection early.
 	defer c.Close()
 	if a.version != "" {
 		if _, err := c.Connect(a.version); err != nil {
 			return err
 		}
 	}
-	writer.launch(func() error {
-		err := c.Write([]byte(a.octets))
-		if err == nil && a.leaves {
+	writer.start(func() error {
+		err := c.Write([]byte(a.data))
+		if err == nil && a.closeWrite {
 			err = c.NetConn().(*net.TCPConn).CloseWrite()
 		}
 		return err
 	})
-	if a.want != "" {
+	if a.wantError != "" {
 		f, err := c.Read(poll.Timeout)
 		if err != nil {
 			return fmt.Errorf("want an ERROR: %w", err)
 		}
-		if f.Command != "ERROR" || !strings.Contains(f.Get("message"), a.want) {
-			return fmt.Errorf("got %s, want an ERROR with %q", f, a.want)
+		if f.Command != "ERROR" || !strings.Contains(f.Get("message"), a.wantError) {
+			return fmt.Errorf("got %s, want an ERROR with %q", f, a.wantError)
 		}
 		if got := string(f.Body); got != f.Get("message") {
 			return fmt.Errorf("the ERROR's body is %q, its message %q", got, f.Get("message"))
@@ -97,16 +98,16 @@ func (a attack) run(srv *testserver.Server) error {
 	return c.ExpectClose(poll.Timeout)
 }
 
-// wantNoEffects looks at all that NATS saw.
-func wantNoEffects(t *testing.T, effects *nats.Subscription) {
+// expectNoSideEffects checks that natsTraffic, a subscription to all subjects, received no message caused by an attack.
+func expectNoSideEffects(t *testing.T, natsTraffic *nats.Subscription) {
 	t.Helper()
 	for {
-		m, err := effects.NextMsg(100 * time.Millisecond)
+		m, err := natsTraffic.NextMsg(100 * time.Millisecond)
 		if err != nil {
-			return // All seen: what is here was sent before.
+			return // The attacks have finished, so no more messages will arrive.
 		}
-		first, _, _ := strings.Cut(m.Subject, ".")
-		if first != "echo" && !strings.HasPrefix(first, "$") && !strings.HasPrefix(first, "_INBOX") && m.Subject != "_natstomp.nodes.here" {
+		firstToken, _, _ := strings.Cut(m.Subject, ".")
+		if firstToken != "echo" && !strings.HasPrefix(firstToken, "$") && !strings.HasPrefix(firstToken, "_INBOX") && m.Subject != "_natstomp.nodes.here" {
 			t.Errorf("NATS got a message on %q", m.Subject)
 		}
 		if strings.HasPrefix(m.Subject, "$JS.API.STREAM.DELETE") || strings.HasPrefix(m.Subject, "$SYS") || strings.HasPrefix(m.Subject, "$KV") {
@@ -115,8 +116,8 @@ func wantNoEffects(t *testing.T, effects *nats.Subscription) {
 	}
 }
 
-// wantSlots opens connections until no more are admitted: with those that are open already there must be so many.
-func wantSlots(t *testing.T, srv *testserver.Server, slots, taken int) {
+// expectFreeSlots checks that the server admits exactly slots connections, of which taken are already open.
+func expectFreeSlots(t *testing.T, srv *testserver.Server, slots, taken int) {
 	t.Helper()
 	var conns []*stompclient.Conn
 	defer func() {
@@ -144,53 +145,53 @@ func wantSlots(t *testing.T, srv *testserver.Server, slots, taken int) {
 	}
 }
 
-// echo is a healthy client that sends to itself all the time.
-type echo struct {
-	conn *rig.Client
-	stop chan struct{}
-	took []time.Duration
-	sent atomic.Int64
+// echoClient is a well-behaved client that measures latency by sending messages to a topic that it subscribes to.
+type echoClient struct {
+	conn       *rig.Client
+	stop       chan struct{}
+	latencies  []time.Duration
+	roundTrips atomic.Int64
 }
 
-func newEcho(t *testing.T, srv *testserver.Server) *echo {
+func newEchoClient(t *testing.T, srv *testserver.Server) *echoClient {
 	t.Helper()
-	e := &echo{conn: rig.Connect(t, srv.TCPAddr)}
+	e := &echoClient{conn: rig.Connect(t, srv.TCPAddr)}
 	e.conn.SendFrameWithReceipt(rig.Subscribe("e", "/topic/echo"))
 	return e
 }
 
-// measure runs while and returns the 99th percentile of the echo's time meanwhile.
-func (e *echo) measure(t *testing.T, while func()) time.Duration {
+// measure runs action and returns the 99th percentile of the round-trip times during it.
+func (e *echoClient) measure(t *testing.T, action func()) time.Duration {
 	t.Helper()
-	e.took, e.stop = nil, make(chan struct{})
-	var team crew
-	team.launch(e.run)
-	while()
+	e.latencies, e.stop = nil, make(chan struct{})
+	var group errorGroup
+	group.start(e.run)
+	action()
 	close(e.stop)
-	if err := team.wait(); err != nil {
+	if err := group.wait(); err != nil {
 		t.Fatalf("a healthy client: %v", err)
 	}
-	return quantile(e.took, 0.99)
+	return quantile(e.latencies, 0.99)
 }
 
-// serves wants the echo during an attack to take not much longer than idle, in one of three attempts: an attack that
-// keeps others from being served does so each time, other work on the machine does not.
-func (e *echo) serves(t *testing.T, name string, idle time.Duration, attack func()) {
+// checkLatency checks that latency during the attack exceeds the baseline by at most latencyAllowance in one of three
+// attempts. An attack that starves other clients does so in every attempt; unrelated load on the machine does not.
+func (e *echoClient) checkLatency(t *testing.T, name string, baseline time.Duration, attack func()) {
 	t.Helper()
 	for attempt := 1; !t.Failed(); attempt++ {
-		loaded := e.measure(t, attack)
-		t.Logf("%s: a healthy client's echo at p99 took %v before, %v meanwhile", name, idle, loaded)
-		if loaded <= idle+allowance {
+		underAttack := e.measure(t, attack)
+		t.Logf("%s: a healthy client's echo at p99 took %v before, %v meanwhile", name, baseline, underAttack)
+		if underAttack <= baseline+latencyAllowance {
 			return
 		}
 		if attempt == 3 {
-			t.Errorf("%s: a healthy client's echo took %v at p99, want at most %v more than the %v before", name, loaded, allowance, idle)
+			t.Errorf("%s: a healthy client's echo took %v at p99, want at most %v more than the %v before", name, underAttack, latencyAllowance, baseline)
 		}
 	}
 }
 
-func (e *echo) run() error {
-	tick := time.NewTicker(pace)
+func (e *echoClient) run() error {
+	tick := time.NewTicker(sendInterval)
 	defer tick.Stop()
 	for {
 		start := time.Now()
@@ -200,8 +201,8 @@ func (e *echo) run() error {
 		if _, err := e.conn.Expect("MESSAGE", poll.Timeout); err != nil {
 			return err
 		}
-		e.took = append(e.took, time.Since(start))
-		e.sent.Add(1)
+		e.latencies = append(e.latencies, time.Since(start))
+		e.roundTrips.Add(1)
 		select {
 		case <-e.stop:
 			return nil
@@ -210,12 +211,12 @@ func (e *echo) run() error {
 	}
 }
 
-// quiet waits for so many echoes.
-func quiet(t *testing.T, e *echo, count int64) {
+// waitForRoundTrips waits until e has completed count more round trips.
+func waitForRoundTrips(t *testing.T, e *echoClient, count int64) {
 	t.Helper()
-	before := e.sent.Load()
+	before := e.roundTrips.Load()
 	poll.Until(t, func() error {
-		if n := e.sent.Load() - before; n < count {
+		if n := e.roundTrips.Load() - before; n < count {
 			return fmt.Errorf("%d echoes, want %d", n, count)
 		}
 		return nil

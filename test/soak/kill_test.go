@@ -15,15 +15,15 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// outstanding is how many receipts a producer waits for.
-const outstanding = 50
+// maxPendingReceipts is the number of SENDs that a producer of TestKill keeps in flight.
+const maxPendingReceipts = 50
 
-var kills = flag.Int("kills", 10, "how often TestKill ends the process at each level; TestRedoKill half as often")
+var kills = flag.Int("kills", 10, "number of kills per durability level in TestKill (default 10 in the long tier, otherwise 3); TestRedoKill uses half as many")
 
 var killQueues = []string{"/queue/kill/one", "/queue/kill/two"}
 
-// TestKill ends the process with its embedded NATS by SIGKILL, again and again, under load: nothing receipted may be lost, and
-// no second delivery may lack redelivered:true.
+// TestKill repeatedly kills the server and its embedded NATS server with SIGKILL under load. It checks that no
+// receipted message is lost and that every redelivery has redelivered:true.
 func TestKill(t *testing.T) {
 	for _, level := range []string{"fsync", "os"} {
 		t.Run(level, func(t *testing.T) { killUnderLoad(t, testserver.Start(t, "--nats-embedded-durability", level)) })
@@ -32,20 +32,20 @@ func TestKill(t *testing.T) {
 
 func killUnderLoad(t *testing.T, srv *testserver.Server) {
 	h := newHistory()
-	r := rand.New(rand.NewPCG(1, 2)) // The course of a run is up to the machine anyway.
-	for life := range *kills {
-		h.lap(true)
-		team := killLoad(srv, h, life)
-		least := 100 + r.IntN(1_000)
+	r := rand.New(rand.NewPCG(1, 2)) // A fixed seed is enough, because scheduling varies from run to run.
+	for round := range *kills {
+		h.receiptCount(true)
+		group := startKillLoad(srv, h, round)
+		minReceipts := 100 + r.IntN(1_000)
 		poll.Until(t, func() error {
-			if n := h.lap(false); n < least {
-				return fmt.Errorf("life %d: %d receipts, want %d", life, n, least)
+			if n := h.receiptCount(false); n < minReceipts {
+				return fmt.Errorf("round %d: %d receipts, want %d", round, n, minReceipts)
 			}
 			return nil
 		})
 		srv.Kill()
-		// All have read to the end of their sockets before the next life delivers.
-		if err := team.wait(); err != nil {
+		// Let all clients read their sockets to the end before the restarted server delivers messages.
+		if err := group.wait(); err != nil {
 			t.Fatal(err)
 		}
 		if err := srv.Restart(); err != nil {
@@ -56,46 +56,46 @@ func killUnderLoad(t *testing.T, srv *testserver.Server) {
 	h.check(t)
 }
 
-// killLoad starts producers and consumers that go on until their connections end.
-func killLoad(srv *testserver.Server, h *history, life int) *crew {
-	team := &crew{}
+// startKillLoad starts producers and consumers that run until their connections are closed.
+func startKillLoad(srv *testserver.Server, h *history, round int) *errorGroup {
+	group := &errorGroup{}
 	for i := range 3 {
 		queue := killQueues[i%len(killQueues)]
-		name := fmt.Sprintf("%s life %d producer %d", queue, life, i)
-		team.launch(func() error { return ended(produceKill(srv, h, queue, name)) })
+		name := fmt.Sprintf("%s round %d producer %d", queue, round, i)
+		group.start(func() error { return ignoreDisconnect(produceWithReceipts(srv, h, queue, name)) })
 	}
-	team.launch(func() error {
-		return ended(produceTransactions(srv, h, killQueues[0], fmt.Sprintf("life %d", life)))
+	group.start(func() error {
+		return ignoreDisconnect(produceTransactions(srv, h, killQueues[0], fmt.Sprintf("round %d", round)))
 	})
 	for i := range 6 {
 		queue := killQueues[i%len(killQueues)]
 		c := &killConsumer{
-			h: h, mode: []string{"client-individual", "client"}[i/2%2], prefetch: []int{10, 50, 200}[i%3],
-			rand: rand.New(rand.NewPCG(uint64(life), uint64(i))),
+			history: h, ackMode: []string{"client-individual", "client"}[i/2%2], prefetch: []int{10, 50, 200}[i%3],
+			rand: rand.New(rand.NewPCG(uint64(round), uint64(i))),
 		}
-		team.launch(func() error { return ended(c.run(srv, queue)) })
+		group.start(func() error { return ignoreDisconnect(c.run(srv, queue)) })
 	}
-	return team
+	return group
 }
 
-// errBroken is a fault of the server, as opposed to the end of its life.
-var errBroken = errors.New("broken")
+// errProtocol marks incorrect behaviour of the server, as opposed to a connection that was closed by a kill.
+var errProtocol = errors.New("protocol violation")
 
-// other is what a frame means that was not expected.
-func other(f stompclient.Frame, want string) error {
-	return fmt.Errorf("%w: got %s, want %s", errBroken, f, want)
+// protocolError returns an error that wraps errProtocol and describes the unexpected frame f.
+func protocolError(f stompclient.Frame, want string) error {
+	return fmt.Errorf("%w: got %s, want %s", errProtocol, f, want)
 }
 
-// ended lets the end of a connection pass.
-func ended(err error) error {
-	if errors.Is(err, errBroken) {
+// ignoreDisconnect returns err if it wraps errProtocol, and nil for any other error.
+func ignoreDisconnect(err error) error {
+	if errors.Is(err, errProtocol) {
 		return err
 	}
 	return nil
 }
 
-// produceKill sends with outstanding receipts until the connection ends.
-func produceKill(srv *testserver.Server, h *history, queue, name string) error {
+// produceWithReceipts sends messages, with maxPendingReceipts in flight, until the connection is closed.
+func produceWithReceipts(srv *testserver.Server, h *history, queue, name string) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
@@ -103,16 +103,16 @@ func produceKill(srv *testserver.Server, h *history, queue, name string) error {
 	defer c.Close()
 	body := func(n int) string { return fmt.Sprintf("%s message %d", name, n) }
 	for n := 0; ; n++ {
-		if n >= outstanding {
+		if n >= maxPendingReceipts {
 			f, err := c.Read(poll.Timeout)
 			if err != nil {
 				return err
 			}
-			want := body(n - outstanding)
+			want := body(n - maxPendingReceipts)
 			if f.Command != "RECEIPT" || f.Get("receipt-id") != want {
-				return other(f, "the receipt "+want)
+				return protocolError(f, "the receipt "+want)
 			}
-			h.receipt(want)
+			h.recordReceipt(want)
 		}
 		if err := c.Send(rig.Send(queue, []byte(body(n)), "receipt", body(n))); err != nil {
 			return err
@@ -120,7 +120,7 @@ func produceKill(srv *testserver.Server, h *history, queue, name string) error {
 	}
 }
 
-// produceTransactions sends in transactions, one after the other, until the connection ends.
+// produceTransactions commits one transaction after another until the connection is closed.
 func produceTransactions(srv *testserver.Server, h *history, queue, name string) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
@@ -137,7 +137,7 @@ func produceTransactions(srv *testserver.Server, h *history, queue, name string)
 			frames = append(frames, rig.Send(queue, []byte(body), "transaction", "tx-1").Encode("1.2")...)
 		}
 		frames = append(frames, stompclient.New("COMMIT", "transaction", "tx-1", "receipt", id).Encode("1.2")...)
-		h.begin(bodies)
+		h.recordCommit(bodies)
 		if err := c.Write(frames); err != nil {
 			return err
 		}
@@ -146,23 +146,23 @@ func produceTransactions(srv *testserver.Server, h *history, queue, name string)
 			return err
 		}
 		if f.Command != "RECEIPT" || f.Get("receipt-id") != id {
-			return other(f, "the receipt "+id)
+			return protocolError(f, "the receipt "+id)
 		}
 		for _, body := range bodies {
-			h.receipt(body)
+			h.recordReceipt(body)
 		}
 	}
 }
 
-// killConsumer is a consumer that acknowledges some, gives some back, and holds some.
+// killConsumer is a consumer that acks, nacks or holds each message at random.
 type killConsumer struct {
-	h        *history
-	mode     string
+	history  *history
+	ackMode  string
 	prefetch int
 	rand     *rand.Rand
 
-	conn *stompclient.Conn
-	held int
+	conn         *stompclient.Conn
+	unackedCount int
 }
 
 func (c *killConsumer) run(srv *testserver.Server, queue string) error {
@@ -171,7 +171,7 @@ func (c *killConsumer) run(srv *testserver.Server, queue string) error {
 		return err
 	}
 	defer c.conn.Close()
-	if err := c.conn.Send(rig.Subscribe("c", queue, "ack", c.mode, "prefetch-count", fmt.Sprint(c.prefetch))); err != nil {
+	if err := c.conn.Send(rig.Subscribe("c", queue, "ack", c.ackMode, "prefetch-count", fmt.Sprint(c.prefetch))); err != nil {
 		return err
 	}
 	for {
@@ -180,64 +180,66 @@ func (c *killConsumer) run(srv *testserver.Server, queue string) error {
 			return err
 		}
 		if f.Command != "MESSAGE" {
-			return other(f, "a MESSAGE")
+			return protocolError(f, "a MESSAGE")
 		}
-		c.h.deliver(f)
-		if err := c.settle(f); err != nil {
-			return c.rest(err)
+		c.history.recordDelivery(f)
+		if err := c.ackOrNackAtRandom(f); err != nil {
+			return c.drainAfterWriteError(err)
 		}
 	}
 }
 
-// rest reads what the socket still gives after a write has failed: it was delivered, too.
-func (c *killConsumer) rest(err error) error {
+// drainAfterWriteError records the messages that are still in the socket, because they count as delivered. It returns
+// err.
+func (c *killConsumer) drainAfterWriteError(err error) error {
 	for {
 		f, readErr := c.conn.Read(poll.Timeout)
 		if readErr != nil {
 			return err
 		}
 		if f.Command == "MESSAGE" {
-			c.h.deliver(f)
+			c.history.recordDelivery(f)
 		}
 	}
 }
 
-func (c *killConsumer) settle(f stompclient.Frame) error {
+func (c *killConsumer) ackOrNackAtRandom(f stompclient.Frame) error {
 	id := f.Get("ack")
-	switch dice := c.rand.IntN(100); {
-	case c.held < c.prefetch/2 && dice < 10:
-		c.held++
+	switch roll := c.rand.IntN(100); {
+	case c.unackedCount < c.prefetch/2 && roll < 10:
+		c.unackedCount++
 		return nil
-	case dice < 25:
-		c.held = c.heldAfter()
+	case roll < 25:
+		c.unackedCount = c.unackedAfterAck()
 		return c.conn.Send(stompclient.New("NACK", "id", id, "x-delay", fmt.Sprint(c.rand.IntN(20))))
-	case c.mode == "client" && dice < 80:
-		c.held++
-		if c.held < c.prefetch/2 {
+	case c.ackMode == "client" && roll < 80:
+		c.unackedCount++
+		if c.unackedCount < c.prefetch/2 {
 			return nil
 		}
 	}
-	c.held = c.heldAfter()
+	c.unackedCount = c.unackedAfterAck()
 	return c.conn.Send(stompclient.New("ACK", "id", id))
 }
 
-// heldAfter is how many messages are held after an ACK or NACK: a cumulative one leaves none.
-func (c *killConsumer) heldAfter() int {
-	if c.mode == "client" {
+// unackedAfterAck returns the number of unacked messages after an ACK or NACK. It is 0 with ack:client, where both are
+// cumulative.
+func (c *killConsumer) unackedAfterAck() int {
+	if c.ackMode == "client" {
 		return 0
 	}
-	return c.held
+	return c.unackedCount
 }
 
-// drainQueues acknowledges all that the queues hold.
+// drainQueues consumes and acks all messages in killQueues.
 func drainQueues(t *testing.T, srv *testserver.Server, h *history) {
 	t.Helper()
 	_, js := natstest.Connect(t, srv.NATSURL)
-	var team crew
+	var group errorGroup
 	for _, queue := range killQueues {
 		c := rig.Connect(t, srv.TCPAddr)
 		c.SendFrame(rig.Subscribe("d", queue, "ack", "client", "prefetch-count", "500"))
-		team.launch(func() error { return drainQueue(c.Conn, h) })
+		group.start(func() error { return drainQueue(c.Conn, h) })
 		channel := "kill." + queue[len("/queue/kill/"):]
 		poll.Until(t, func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
@@ -253,24 +255,24 @@ func drainQueues(t *testing.T, srv *testserver.Server, h *history) {
 		})
 		_ = c.Close()
 	}
-	if err := team.wait(); err != nil {
+	if err := group.wait(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// drainQueue acknowledges each message until the connection is closed.
+// drainQueue acks every message until the connection is closed.
 func drainQueue(c *stompclient.Conn, h *history) error {
 	for {
 		f, err := c.Read(2 * poll.Timeout)
 		if err != nil {
-			return nil //nolint:nilerr // Closed by the test, when the queue is empty.
+			return nil //nolint:nilerr // The test closes the connection when the queue is empty.
 		}
 		if f.Command != "MESSAGE" {
-			return unexpected(f, nil, "a MESSAGE")
+			return unexpectedRead(f, nil, "a MESSAGE")
 		}
-		h.deliver(f)
+		h.recordDelivery(f)
 		if err := c.Send(stompclient.New("ACK", "id", f.Get("ack"))); err != nil {
-			return nil //nolint:nilerr // See above.
+			return nil //nolint:nilerr // The test closes the connection when the queue is empty.
 		}
 	}
 }

@@ -11,62 +11,64 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// inFlight is how many receipts a producer at full speed waits for.
-const inFlight = 100
+// maxInFlight is the number of unconfirmed SENDs that produceLoad allows.
+const maxInFlight = 100
 
-// produceLoad sends to a queue, with inFlight receipts open, until it is told to stop and all are there. sent counts
-// the receipts.
+// produceLoad sends to a queue at full speed until stop is set, and then waits for the remaining receipts. It counts
+// the receipts in sent.
 func produceLoad(c *stompclient.Conn, queue string, stop *atomic.Bool, sent *atomic.Int64) error {
 	body := []byte(strings.Repeat("load ", 50))
 	frame := rig.Send(queue, body, "receipt", "r").Encode("1.2")
-	burst := []byte(strings.Repeat(string(frame), inFlight/2))
+	burst := []byte(strings.Repeat(string(frame), maxInFlight/2))
 	if err := c.Write(burst); err != nil {
 		return err
 	}
-	open := inFlight / 2
+	pending := maxInFlight / 2
 	for {
-		more := !stop.Load()
-		if more {
+		running := !stop.Load()
+		if running {
 			if err := c.Write(burst); err != nil {
 				return err
 			}
-			open += inFlight / 2
+			pending += maxInFlight / 2
 		}
-		for range inFlight / 2 {
+		for range maxInFlight / 2 {
 			f, err := c.Read(poll.Timeout)
 			if err != nil || f.Command != "RECEIPT" {
-				return unexpected(f, err, "a RECEIPT of "+queue)
+				return unexpectedRead(f, err, "a RECEIPT of "+queue)
 			}
-			open--
+			pending--
 			sent.Add(1)
 		}
-		if !more && open == 0 {
+		if !running && pending == 0 {
 			return nil
 		}
 	}
 }
 
-// consumeLoad reads, and acknowledges where that is asked for, until the connection is closed.
+// consumeLoad counts messages in received until the connection is closed. If the subscription requires acks, it acks
+// every 50th message.
 func consumeLoad(c *stompclient.Conn, received *atomic.Int64) error {
 	for n := 1; ; n++ {
 		f, err := c.Read(2 * poll.Timeout)
 		if err != nil {
-			return nil //nolint:nilerr // Closed by the test; what is missing shows in the count.
+			return nil //nolint:nilerr // The test closed the connection. Missing messages show in the count.
 		}
 		if f.Command != "MESSAGE" {
-			return unexpected(f, nil, "a MESSAGE")
+			return unexpectedRead(f, nil, "a MESSAGE")
 		}
 		received.Add(1)
 		if id, found := f.Lookup("ack"); found && n%50 == 0 {
 			if err := c.Send(stompclient.New("ACK", "id", id)); err != nil {
-				return nil //nolint:nilerr // See above.
+				return nil //nolint:nilerr // The test closed the connection.
 			}
 		}
 	}
 }
 
-// waitEqual waits until got has reached want.
-func waitEqual(got, want *atomic.Int64) error {
+// waitForCount waits until got equals want. It polls more often than package poll, because BenchmarkWildcardCost
+// includes the wait in its measurement.
+func waitForCount(got, want *atomic.Int64) error {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for deadline := time.Now().Add(poll.Timeout); got.Load() != want.Load(); <-tick.C {

@@ -22,36 +22,36 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// piped is a server whose output goes where the test says.
-type piped struct {
-	t     *testing.T
-	cmd   *exec.Cmd
-	store string
-	tcp   string
+// pipedServer is a natstomp process whose output the test redirects.
+type pipedServer struct {
+	t        *testing.T
+	cmd      *exec.Cmd
+	storeDir string
+	tcpAddr  string
 }
 
-// freeAddress is one that nobody listens on.
+// freeAddress returns a loopback address that is not in use.
 func freeAddress(t *testing.T) string {
 	t.Helper()
 	return fmt.Sprint("127.0.0.1:", rig.FreePorts(t, 1)[0])
 }
 
-// pipe prepares a server on a free port. The caller sets its output and starts it.
-func pipe(t *testing.T, store string) *piped {
+// newPipedServer prepares a server on a free port. The caller sets its output and starts it.
+func newPipedServer(t *testing.T, storeDir string) *pipedServer {
 	t.Helper()
-	program, err := testserver.Binary()
+	binary, err := testserver.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	tcp := freeAddress(t)
-	cmd := exec.Command(program, "serve", "--listeners-tcp-address", tcp, "--listeners-admin-address", "off",
-		"--listeners-ws-address", "off", "--nats-embedded-listen", "off", "--nats-embedded-store-dir", store, "--log-level", "debug")
+	tcpAddr := freeAddress(t)
+	cmd := exec.Command(binary, "serve", "--listeners-tcp-address", tcpAddr, "--listeners-admin-address", "off",
+		"--listeners-ws-address", "off", "--nats-embedded-listen", "off", "--nats-embedded-store-dir", storeDir, "--log-level", "debug")
 	cmd.Dir = t.TempDir()
-	return &piped{t, cmd, store, tcp}
+	return &pipedServer{t, cmd, storeDir, tcpAddr}
 }
 
-// start runs it and waits until it serves.
-func (p *piped) start() {
+// start starts the process and waits until it accepts connections.
+func (p *pipedServer) start() {
 	p.t.Helper()
 	if err := p.cmd.Start(); err != nil {
 		p.t.Fatal(err)
@@ -63,7 +63,7 @@ func (p *piped) start() {
 		}
 	})
 	poll.Until(p.t, func() error {
-		c, err := stompclient.Dial(p.tcp)
+		c, err := stompclient.Dial(p.tcpAddr)
 		if err == nil {
 			err = c.Close()
 		}
@@ -71,37 +71,38 @@ func (p *piped) start() {
 	})
 }
 
-// use stores messages, each by a client of its own, and has one of them.
-func (p *piped) use(messages int) {
+// publish stores the given number of messages in /queue/log, each over a new connection.
+func (p *pipedServer) publish(messages int) {
 	p.t.Helper()
 	for n := range messages {
-		c := rig.Connect(p.t, p.tcp)
+		c := rig.Connect(p.t, p.tcpAddr)
 		c.Publish("/queue/log", fmt.Sprint(n), "receipt", "r")
 		c.ExpectReceipt("r")
 		_ = c.Close()
 	}
 }
 
-// stopped waits for the end, which must be clean and soon.
-func (p *piped) stopped() {
+// waitForExit waits for the process to exit, and fails the test if it exits with an error or not in time.
+func (p *pipedServer) waitForExit() {
 	p.t.Helper()
-	begun, ended := time.Now(), make(chan error, 1)
-	go func() { ended <- p.cmd.Wait() }()
+	start, exited := time.Now(), make(chan error, 1)
+	go func() { exited <- p.cmd.Wait() }()
 	select {
-	case err := <-ended:
+	case err := <-exited:
 		if err != nil {
 			p.t.Errorf("the stop was not clean: %v", err)
 		}
 	case <-time.After(poll.Timeout):
 		_ = p.cmd.Process.Kill()
-		p.t.Fatalf("it did not stop within %v: %v", time.Since(begun), <-ended)
+		p.t.Fatalf("the server did not stop within %v: %v", time.Since(start), <-exited)
 	}
 }
 
-// has says that all messages are there, unflagged: so the stop before was clean too.
-func has(t *testing.T, store string, messages int) {
+// expectStoredMessages starts a server on storeDir and checks that /queue/log has all messages. None may be flagged as
+// redelivered, which shows that the previous shutdown was clean.
+func expectStoredMessages(t *testing.T, storeDir string, messages int) {
 	t.Helper()
-	srv, err := testserver.Launch(store)
+	srv, err := testserver.Launch(storeDir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,8 +120,9 @@ func has(t *testing.T, store string, messages int) {
 	}
 }
 
-// TestLogThatNobodyReads: the output is a pipe that is full before the first line.
-func TestLogThatNobodyReads(t *testing.T) {
+// TestLogToFullPipe checks that the server works and stops cleanly when its output is a pipe that is full from the
+// start.
+func TestLogToFullPipe(t *testing.T) {
 	t.Parallel()
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -133,27 +135,28 @@ func TestLogThatNobodyReads(t *testing.T) {
 			t.Fatal(err)
 		}
 		n, err := w.Write(make([]byte, 1<<20))
-		return err != nil && n > 0 // Nothing is written where the deadline has passed before.
+		return err != nil && n > 0 // n is 0 if the deadline passed before the write began.
 	})
-	p := pipe(t, t.TempDir())
+	p := newPipedServer(t, t.TempDir())
 	p.cmd.Stdout, p.cmd.Stderr = w, w
 	p.start()
-	p.use(300)
+	p.publish(300)
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	p.stopped()
-	has(t, p.store, 300)
+	p.waitForExit()
+	expectStoredMessages(t, p.storeDir, 300)
 }
 
-// TestLogThatIsClosed: whoever reads the output ends, as in natstomp serve 2>&1 | head -1.
-func TestLogThatIsClosed(t *testing.T) {
+// TestLogToClosedPipe checks that the server survives when the reader of its output exits, as in natstomp serve 2>&1 |
+// head -1.
+func TestLogToClosedPipe(t *testing.T) {
 	t.Parallel()
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := pipe(t, t.TempDir())
+	p := newPipedServer(t, t.TempDir())
 	p.cmd.Stdout, p.cmd.Stderr = w, w
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -164,21 +167,22 @@ func TestLogThatIsClosed(t *testing.T) {
 	}
 	_ = r.Close()
 	poll.Until(t, func() error {
-		c, err := stompclient.Dial(p.tcp)
+		c, err := stompclient.Dial(p.tcpAddr)
 		if err == nil {
 			err = c.Close()
 		}
 		return err
 	})
-	p.use(20)
+	p.publish(20)
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	p.stopped()
-	has(t, p.store, 20)
+	p.waitForExit()
+	expectStoredMessages(t, p.storeDir, 20)
 }
 
-// TestInterruptedPipeline: Ctrl-C on natstomp serve 2>&1 | tee log reaches both, and tee ends first.
+// TestInterruptedPipeline checks that the server stops cleanly after Ctrl-C on natstomp serve 2>&1 | tee log. The
+// signal reaches both processes, and tee exits first.
 func TestInterruptedPipeline(t *testing.T) {
 	t.Parallel()
 	r, w, err := os.Pipe()
@@ -192,13 +196,13 @@ func TestInterruptedPipeline(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = r.Close()
-	p := pipe(t, t.TempDir())
+	p := newPipedServer(t, t.TempDir())
 	p.cmd.Stdout, p.cmd.Stderr = w, w
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: tee.Process.Pid}
 	p.start()
 	_ = w.Close()
-	p.use(20)
-	poll.True(t, "tee has written the start block", func() bool {
+	p.publish(20)
+	poll.True(t, "tee has written the startup banner", func() bool {
 		text, err := os.ReadFile(file)
 		return err == nil && strings.Contains(string(text), "\nready\n")
 	})
@@ -208,14 +212,14 @@ func TestInterruptedPipeline(t *testing.T) {
 	if err := tee.Wait(); err == nil {
 		t.Error("tee was not interrupted")
 	}
-	p.stopped()
-	has(t, p.store, 20)
+	p.waitForExit()
+	expectStoredMessages(t, p.storeDir, 20)
 }
 
-// TestLastLines: a stop writes its last lines where somebody reads them, however late.
-func TestLastLines(t *testing.T) {
+// TestLogIsFlushedOnStop checks that the server writes its last log lines before it exits.
+func TestLogIsFlushedOnStop(t *testing.T) {
 	t.Parallel()
-	p := pipe(t, t.TempDir())
+	p := newPipedServer(t, t.TempDir())
 	out, err := p.cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -228,67 +232,68 @@ func TestLastLines(t *testing.T) {
 	if err != nil || !strings.Contains(string(text), `"msg":"stopping"`) {
 		t.Errorf("got %s, %v", text, err)
 	}
-	p.stopped()
+	p.waitForExit()
 }
 
-// TestHandlerThatBlocks: a host program's log handler that never returns delays no client, no delivery and no stop.
-func TestHandlerThatBlocks(t *testing.T) {
+// TestBlockingLogHandler checks that a log handler of the host application that never returns does not delay clients,
+// deliveries or shutdown.
+func TestBlockingLogHandler(t *testing.T) {
 	t.Parallel()
 	release := make(chan struct{})
 	defer close(release)
 	srv := rig.Start(t, func(c *connector.Config) {
-		c.Logger = slog.New(blocked{release})
+		c.Logger = slog.New(blockingHandler{release})
 		c.Limits.Body, c.Limits.PendingBytes = 256<<10, 256<<10
 	})
-	slow, other := srv.Dial(rig.DialOptions{}), srv.Dial(rig.DialOptions{})
+	slow, healthy := srv.Dial(rig.DialOptions{}), srv.Dial(rig.DialOptions{})
 	slow.Login()
-	other.Login()
+	healthy.Login()
 	slow.Subscribe("1", "/topic/log")
-	other.Subscribe("1", "/topic/log", "x-group", "one")
-	sends := srv.Dial(rig.DialOptions{})
-	sends.Login()
+	healthy.Subscribe("1", "/topic/log", "x-group", "one")
+	publisher := srv.Dial(rig.DialOptions{})
+	publisher.Login()
 	body := strings.Repeat("x", 100<<10)
-	for range 200 { // The slow one is closed on the way, and that is logged where messages are handed over.
-		sends.Publish("/topic/log", body, "receipt", "r")
-		sends.ExpectReceipt("r")
-		other.ExpectFrame("MESSAGE")
+	for range 200 { // The server closes the slow client during this loop, and logs that on the delivery path.
+		publisher.Publish("/topic/log", body, "receipt", "r")
+		publisher.ExpectReceipt("r")
+		healthy.ExpectFrame("MESSAGE")
 	}
-	begun := time.Now()
+	start := time.Now()
 	srv.Stop()
-	if took := time.Since(begun); took > 8*time.Second {
+	if took := time.Since(start); took > 8*time.Second {
 		t.Errorf("the stop took %v", took)
 	}
 }
 
-// blocked is a handler that does not return before it is released.
-type blocked struct{ release <-chan struct{} }
+// blockingHandler is a slog.Handler whose Handle method blocks until release is closed.
+type blockingHandler struct{ release <-chan struct{} }
 
-func (b blocked) Enabled(context.Context, slog.Level) bool { return true }
-func (b blocked) WithAttrs([]slog.Attr) slog.Handler       { return b }
-func (b blocked) WithGroup(string) slog.Handler            { return b }
-func (b blocked) Handle(context.Context, slog.Record) error {
+func (b blockingHandler) Enabled(context.Context, slog.Level) bool { return true }
+func (b blockingHandler) WithAttrs([]slog.Attr) slog.Handler       { return b }
+func (b blockingHandler) WithGroup(string) slog.Handler            { return b }
+func (b blockingHandler) Handle(context.Context, slog.Record) error {
 	<-b.release
 	return nil
 }
 
-// TestConnectLoop: a client that comes and goes without end is in the log by one line a minute, once it is known as one. Who stays is
-// there with both lines, and so is who comes and goes from elsewhere.
+// TestConnectLoop checks that a client that reconnects in a loop is limited to one log line per minute after its first
+// connections. A long-lived connection from the same address, and a client from another address, must still be logged.
 func TestConnectLoop(t *testing.T) {
 	t.Parallel()
 	srv := rig.Start(t, nil)
-	visit := func(from string, frames ...stompclient.Frame) string {
+	connectAndDisconnect := func(localIP string, frames ...stompclient.Frame) string {
 		t.Helper()
-		c := srv.Dial(rig.DialOptions{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}})
-		at := c.NetConn().LocalAddr().String()
+		c := srv.Dial(rig.DialOptions{LocalAddr: &net.TCPAddr{IP: net.ParseIP(localIP)}})
+		localAddr := c.NetConn().LocalAddr().String()
 		c.Login()
 		for _, f := range frames {
 			c.SendFrame(f)
 		}
 		c.SendWithReceipt("DISCONNECT")
 		_ = c.Close()
-		return at
+		return localAddr
 	}
-	lines := func(message, remote string) (n int) {
+	countLogLines := func(message, remote string) (n int) {
 		for line := range strings.Lines(srv.Log.String()) {
 			if strings.Contains(line, fmt.Sprintf(`"msg":%q`, message)) && strings.Contains(line, fmt.Sprintf(`"remote":"%s`, remote)) {
 				n++
@@ -296,26 +301,26 @@ func TestConnectLoop(t *testing.T) {
 		}
 		return n
 	}
-	stays := srv.Dial(rig.DialOptions{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 2, 0, 1)}})
-	stays.Login()
-	const visits = 500
-	for range visits {
-		visit("127.2.0.1")
+	longLived := srv.Dial(rig.DialOptions{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 2, 0, 1)}})
+	longLived.Login()
+	const connections = 500
+	for range connections {
+		connectAndDisconnect("127.2.0.1")
 	}
 	for _, message := range []string{"client.connected", "client.disconnected"} {
-		if n := lines(message, "127.2.0.1"); n < 10 || n > 50 {
-			t.Errorf("%s: got %d lines of %d visits", message, n, visits)
+		if n := countLogLines(message, "127.2.0.1"); n < 10 || n > 50 {
+			t.Errorf("%s: got %d lines for %d connections", message, n, connections)
 		}
-		if n := lines(message, stays.NetConn().LocalAddr().String()); n != 1 && message == "client.connected" {
-			t.Errorf("%s: got %d lines of who stays", message, n)
+		if n := countLogLines(message, longLived.NetConn().LocalAddr().String()); n != 1 && message == "client.connected" {
+			t.Errorf("%s: got %d lines for the long-lived connection", message, n)
 		}
 	}
-	other := visit("127.2.0.2")
+	otherAddr := connectAndDisconnect("127.2.0.2")
 	for _, message := range []string{"client.connected", "client.disconnected"} {
-		poll.True(t, message+" of somebody else", func() bool { return lines(message, other) == 1 })
+		poll.True(t, message+" from another address", func() bool { return countLogLines(message, otherAddr) == 1 })
 	}
 	srv.Stop()
-	if n := lines("client.connected", `127.2.0.1","repeated":`); n != 1 {
-		t.Errorf("got %d lines about the others, want 1", n)
+	if n := countLogLines("client.connected", `127.2.0.1","repeated":`); n != 1 {
+		t.Errorf("got %d summary lines, want 1", n)
 	}
 }

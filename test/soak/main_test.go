@@ -16,15 +16,15 @@ import (
 
 func TestMain(m *testing.M) { rig.Main(m, nil) }
 
-// unexpected is the fault of a read that gave another frame than wanted, or none.
-func unexpected(f stompclient.Frame, err error, want string) error {
+// unexpectedRead returns the error for a read that failed or that returned a different frame than expected.
+func unexpectedRead(f stompclient.Frame, err error, want string) error {
 	if err != nil {
 		return fmt.Errorf("want %s: %w", want, err)
 	}
 	return fmt.Errorf("got %s, want %s", f, want)
 }
 
-// consumerInfo is the state of the durable of a queue.
+// consumerInfo returns the state of the JetStream consumer of the queue with the given channel.
 func consumerInfo(tb testing.TB, js jetstream.JetStream, channel string) *jetstream.ConsumerInfo {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), poll.Timeout)
@@ -36,33 +36,33 @@ func consumerInfo(tb testing.TB, js jetstream.JetStream, channel string) *jetstr
 	return c.CachedInfo()
 }
 
-// crew runs the goroutines of a test and gathers their faults.
-type crew struct {
+// errorGroup runs goroutines and collects their errors. The zero value is ready to use.
+type errorGroup struct {
 	wg sync.WaitGroup
 
 	mu   sync.Mutex
 	errs []error // guarded by mu
 }
 
-// launch runs f on a goroutine.
-func (c *crew) launch(f func() error) {
-	c.wg.Go(func() {
+// start runs f in a new goroutine.
+func (g *errorGroup) start(f func() error) {
+	g.wg.Go(func() {
 		if err := f(); err != nil {
-			c.mu.Lock()
-			c.errs = append(c.errs, err)
-			c.mu.Unlock()
+			g.mu.Lock()
+			g.errs = append(g.errs, err)
+			g.mu.Unlock()
 		}
 	})
 }
 
-// wait waits for all goroutines and returns at most ten of their faults.
-func (c *crew) wait() error {
-	c.wg.Wait()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	errs := c.errs
-	if more := len(errs) - 10; more > 0 {
-		errs = append(errs[:10:10], fmt.Errorf("and %d more faults", more))
+// wait waits for all goroutines and returns their first ten errors, joined.
+func (g *errorGroup) wait() error {
+	g.wg.Wait()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	errs := g.errs
+	if omitted := len(errs) - 10; omitted > 0 {
+		errs = append(errs[:10:10], fmt.Errorf("and %d more errors", omitted))
 	}
 	return errors.Join(errs...)
 }

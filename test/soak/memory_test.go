@@ -15,46 +15,48 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-var flood = flag.Duration("flood", 8*time.Second, "how long TestMemoryLimit floods the server")
+var floodDuration = flag.Duration("flood", 8*time.Second, "how long TestMemoryLimit floods the server")
 
 const (
-	floodPublishers, floodDeaf = 200, 50
-	// floodLimit is memory_limit, floodBound what the process may have in all: the limit is on what the Go runtime has.
-	floodLimit, floodBound = 256 << 20, 300 << 20
-	// backlog is the messages that a consumer takes off a queue meanwhile.
-	backlog = 20_000
+	floodPublishers, stalledSubscribers = 200, 50
+	// floodMemoryLimit is the memory_limit setting, which covers only the memory of the Go runtime. maxFloodRSS bounds
+	// the resident memory of the whole process.
+	floodMemoryLimit, maxFloodRSS = 256 << 20, 300 << 20
+	// backlogSize is the number of messages that a consumer reads from a queue during the flood.
+	backlogSize = 20_000
 )
 
-// TestMemoryLimit has 200 publishers send as fast as they can to 50 subscribers that do not read. The process stays below
-// its limit, somebody who consumes from a queue goes on, also while publishers wait, and afterwards all is as before (FR-153).
+// TestMemoryLimit has 200 publishers send at full speed to 50 subscribers that do not read. It checks that the process
+// stays within its memory limit, that a queue consumer makes progress even while publishers are paused, and that the
+// server recovers afterwards.
 func TestMemoryLimit(t *testing.T) {
-	srv := testserver.Start(t, "--memory-limit", fmt.Sprintf("%dMiB", floodLimit>>20))
-	steady := rig.Connect(t, srv.TCPAddr)
-	fillQueue(t, steady)
+	srv := testserver.Start(t, "--memory-limit", fmt.Sprintf("%dMiB", floodMemoryLimit>>20))
+	consumer := rig.Connect(t, srv.TCPAddr)
+	storeBacklog(t, consumer)
 	stop := make(chan struct{})
-	var team crew
-	for range floodDeaf {
-		team.launch(func() error { return deaf(srv, stop) })
+	var group errorGroup
+	for range stalledSubscribers {
+		group.start(func() error { return runStalledSubscriber(srv, stop) })
 	}
 	senders := make([]*stompclient.Conn, floodPublishers)
 	for i := range senders {
 		senders[i] = rig.Connect(t, srv.TCPAddr).Conn
-		team.launch(func() error { return floodTopic(senders[i], stop) })
+		group.start(func() error { return floodTopic(senders[i], stop) })
 	}
-	consumed, last := new(atomic.Int64), make(chan struct{})
-	team.launch(func() error {
-		defer close(last)
-		return consume(steady.Conn, consumed)
+	consumed, consumerDone := new(atomic.Int64), make(chan struct{})
+	group.start(func() error {
+		defer close(consumerDone)
+		return consumeBacklog(consumer.Conn, consumed)
 	})
-	seen := watchFlood(t, srv, consumed)
+	stats := watchFlood(t, srv, consumed)
 	close(stop)
 	for _, c := range senders {
-		_ = c.Close() // Ends a write that waits.
+		_ = c.Close() // Interrupt a blocked write.
 	}
-	begun := time.Now()
+	start := time.Now()
 	poll.Until(t, func() error {
-		if scrape(t, srv, "natstomp_memory_alarm") != 0 {
-			return fmt.Errorf("publishers still wait")
+		if intMetric(t, srv, "natstomp_memory_alarm") != 0 {
+			return fmt.Errorf("publishers are still paused")
 		}
 		return nil
 	})
@@ -64,56 +66,56 @@ func TestMemoryLimit(t *testing.T) {
 	if _, err := reader.Expect("MESSAGE", poll.Timeout); err != nil {
 		t.Errorf("after the flood: %v", err)
 	}
-	recovered := time.Since(begun)
-	<-last
-	if err := team.wait(); err != nil {
+	recoveryTime := time.Since(start)
+	<-consumerDone
+	if err := group.wait(); err != nil {
 		t.Error(err)
 	}
-	t.Logf("%d MiB at the peak, paused %d of %d times looked, %d connections closed for it, recovered after %v",
-		seen.peak>>20, seen.paused, seen.looks, seen.closed, recovered)
-	if recovered > 15*time.Second*slowness {
-		t.Errorf("served again after %v, want within 15 s", recovered)
+	t.Logf("%d MiB at the peak, paused in %d of %d samples, %d connections closed to free memory, recovered after %v",
+		stats.peakMemory>>20, stats.pausedSamples, stats.samples, stats.closedConns, recoveryTime)
+	if recoveryTime > 15*time.Second*slowness {
+		t.Errorf("served again after %v, want within 15 s", recoveryTime)
 	}
-	if slowness == 1 && seen.peak > floodBound {
-		t.Errorf("the process had %d MiB, want at most %d MiB", seen.peak>>20, floodBound>>20)
+	if slowness == 1 && stats.peakMemory > maxFloodRSS {
+		t.Errorf("the process had %d MiB, want at most %d MiB", stats.peakMemory>>20, maxFloodRSS>>20)
 	}
-	if seen.paused == 0 || seen.closed == 0 {
-		t.Error("the limit was never near: the test shows nothing")
+	if stats.pausedSamples == 0 || stats.closedConns == 0 {
+		t.Error("memory never came near the limit, so the test proves nothing")
 	}
-	if seen.consumedPaused == 0 {
+	if stats.consumedWhilePaused == 0 {
 		t.Error("the consumer of the queue got nothing while publishers waited")
 	}
 }
 
-// sights are what watchFlood saw.
-type sights struct {
-	peak                  int64
-	looks, paused, closed int
-	consumedPaused        int64
+// floodStats holds the measurements of watchFlood.
+type floodStats struct {
+	peakMemory                          int64
+	samples, pausedSamples, closedConns int
+	consumedWhilePaused                 int64
 }
 
-// watchFlood looks at the server while it is flooded.
-func watchFlood(t *testing.T, srv *testserver.Server, consumed *atomic.Int64) (seen sights) {
+// watchFlood samples the server's metrics for the duration of the flood.
+func watchFlood(t *testing.T, srv *testserver.Server, consumed *atomic.Int64) (stats floodStats) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(*flood); time.Now().Before(end); <-tick.C {
+	for end := time.Now().Add(*floodDuration); time.Now().Before(end); <-tick.C {
 		before := consumed.Load()
-		seen.looks++
-		first := scrape(t, srv, "natstomp_memory_alarm")
-		again := scrape(t, srv, "natstomp_memory_alarm")
-		if first != 0 && again != 0 {
-			seen.paused++
-			seen.consumedPaused += consumed.Load() - before
+		stats.samples++
+		alarmBefore := intMetric(t, srv, "natstomp_memory_alarm")
+		alarmAfter := intMetric(t, srv, "natstomp_memory_alarm")
+		if alarmBefore != 0 && alarmAfter != 0 {
+			stats.pausedSamples++
+			stats.consumedWhilePaused += consumed.Load() - before
 		}
 	}
-	seen.peak = srv.Memory(t, "VmHWM")
-	seen.closed = scrape(t, srv, "natstomp_memory_closed_total")
-	return seen
+	stats.peakMemory = srv.Memory(t, "VmHWM")
+	stats.closedConns = intMetric(t, srv, "natstomp_memory_closed_total")
+	return stats
 }
 
-// scrape reads one metric without labels.
-func scrape(t *testing.T, srv *testserver.Server, name string) int {
+// intMetric returns the value of one metric sample as an integer.
+func intMetric(t *testing.T, srv *testserver.Server, name string) int {
 	t.Helper()
 	n, err := strconv.ParseFloat(rig.Metric(t, srv.AdminAddr, name), 64)
 	if err != nil {
@@ -122,21 +124,21 @@ func scrape(t *testing.T, srv *testserver.Server, name string) int {
 	return int(n)
 }
 
-// fillQueue stores the backlog and subscribes to it.
-func fillQueue(t *testing.T, c *rig.Client) {
+// storeBacklog stores backlogSize messages in /queue/steady.
+func storeBacklog(t *testing.T, c *rig.Client) {
 	t.Helper()
-	for i := range backlog - 1 {
+	for i := range backlogSize - 1 {
 		c.SendFrame(rig.Send("/queue/steady", fmt.Append(nil, i)))
 	}
-	c.SendFrameWithReceipt(rig.Send("/queue/steady", fmt.Append(nil, backlog-1)))
+	c.SendFrameWithReceipt(rig.Send("/queue/steady", fmt.Append(nil, backlogSize-1)))
 }
 
-// consume takes the backlog, in order, a little at a time.
-func consume(c *stompclient.Conn, consumed *atomic.Int64) error {
+// consumeBacklog consumes the backlog with a small prefetch and checks its order.
+func consumeBacklog(c *stompclient.Conn, consumed *atomic.Int64) error {
 	if err := c.Send(rig.Subscribe("s", "/queue/steady", "ack", "client-individual", "prefetch-count", "10")); err != nil {
 		return err
 	}
-	for i := range backlog {
+	for i := range backlogSize {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			return fmt.Errorf("message %d of the queue: %w", i, err)
@@ -152,7 +154,7 @@ func consume(c *stompclient.Conn, consumed *atomic.Int64) error {
 	return nil
 }
 
-// floodTopic sends until it is told to stop or the connection is closed, which the test does.
+// floodTopic publishes until stop is closed. The test then closes the connection to interrupt a blocked write.
 func floodTopic(c *stompclient.Conn, stop <-chan struct{}) error {
 	frames := bytes.Repeat(rig.Send("/topic/flood", bytes.Repeat([]byte{'x'}, 1<<10)).Encode("1.2"), 16)
 	for {
@@ -175,8 +177,9 @@ func floodTopic(c *stompclient.Conn, stop <-chan struct{}) error {
 	}
 }
 
-// deaf subscribes, sends heart-beats and does not read. When the server closes the connection it comes again.
-func deaf(srv *testserver.Server, stop <-chan struct{}) error {
+// runStalledSubscriber subscribes and sends heart-beats, but never reads. It reconnects whenever the server closes the
+// connection.
+func runStalledSubscriber(srv *testserver.Server, stop <-chan struct{}) error {
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -191,6 +194,6 @@ func deaf(srv *testserver.Server, stop <-chan struct{}) error {
 			case <-tick.C:
 			}
 		}
-		_ = c.Close() // The server has done so.
+		_ = c.Close() // The server has already closed its side.
 	}
 }

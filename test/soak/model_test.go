@@ -24,114 +24,117 @@ var (
 
 const (
 	modelQueue = "/queue/model"
-	modelDead  = "/queue/dlq/model"
-	// modelDeliveries and modelReturns are queues.max_deliveries and queues.max_returns.
-	modelDeliveries, modelReturns = 3, 2
-	// modelDepth is how many messages there are at a time, about.
+	modelDLQ   = "/queue/dlq/model"
+	// modelMaxDeliveries and modelMaxReturns are the settings queues.max_deliveries and queues.max_returns.
+	modelMaxDeliveries, modelMaxReturns = 3, 2
+	// modelDepth is the approximate number of messages in the queue at any time.
 	modelDepth = 1_000
 )
 
-// TestModel has three consumers do at random what clients can do with one queue: acknowledge in all modes, refuse, hold too long, leave in
-// all ways, send, and all of that in transactions. A small model in memory knows after each frame what may come next, and for every message
-// what has become of it: nothing is lost, nothing comes again that is settled, nor unflagged; what failed too often, and nothing else, is a
-// dead letter, once.
+// TestModel has three clients perform random operations on one queue: send, ack in every mode, nack, exceed the ack
+// timeout and disconnect in every way, with and without transactions. An in-memory model tracks the state of each
+// message and checks every frame against it.
+//
+// No message may be lost or delivered after it was acked, and every redelivery must be flagged. Exactly the messages
+// that failed too often must reach the dead-letter queue, each of them once.
 func TestModel(t *testing.T) {
 	t.Logf("-model-seed %d -model-steps %d", *modelSeed, *modelSteps)
 	srv := rig.Start(t, func(cfg *connector.Config) {
 		cfg.NATS.Embedded.Listen, cfg.NATS.Embedded.StoreDir = "127.0.0.1:0", natstest.StoreDir(t)
-		cfg.Queues.MaxDeliveries, cfg.Queues.MaxReturns = modelDeliveries, modelReturns
+		cfg.Queues.MaxDeliveries, cfg.Queues.MaxReturns = modelMaxDeliveries, modelMaxReturns
 		cfg.Queues.RedeliveryDelay, cfg.Queues.RedeliveryDelayMax = time.Millisecond, 10*time.Millisecond
 	})
-	m := &model{t: t, srv: srv, rand: rand.New(rand.NewPCG(*modelSeed, 0)), messages: map[string]*tracked{}}
-	m.sleeper = &worker{m: m, name: "sleeper", mode: "client-individual"}
+	m := &model{t: t, srv: srv, rand: rand.New(rand.NewPCG(*modelSeed, 0)), messages: map[string]*modelMessage{}}
+	m.idleWorker = &worker{model: m, name: "idle worker", ackMode: "client-individual"}
 	for i := range 3 {
-		w := &worker{m: m, name: fmt.Sprint("worker ", i)}
+		w := &worker{model: m, name: fmt.Sprint("worker ", i)}
 		m.workers = append(m.workers, w)
-		w.come()
+		w.join()
 	}
-	m.letters = rig.Connect(t, srv.ListenerAddr("tcp"))
-	m.letters.Subscribe("dead", modelDead)
-	for m.steps < *modelSteps || m.steps >= 50_000 && len(m.dead) < 4 && m.steps < 5**modelSteps { // Until there is a dead letter of each kind.
-		m.round()
+	m.dlqReader = rig.Connect(t, srv.ListenerAddr("tcp"))
+	m.dlqReader.Subscribe("dead", modelDLQ)
+	// In a full-size run, continue until each of the four dead-letter reasons has occurred.
+	for m.steps < *modelSteps || m.steps >= 50_000 && len(m.deadLettersByReason) < 4 && m.steps < 5**modelSteps {
+		m.runRound()
 	}
 	m.finish()
 }
 
-// model is what is known of the queue, and who works on it. Only the goroutine of the test uses it.
+// model holds the expected state of the queue and the clients that use it. Only the test's goroutine accesses it.
 type model struct {
-	t        *testing.T
-	srv      *rig.Server
-	rand     *rand.Rand
-	workers  []*worker
-	sleeper  *worker // takes messages and does nothing with them
-	letters  *rig.Client
-	steps    int // frames that were sent
-	next     int // number of the next message
-	messages map[string]*tracked
-	open     int // messages that are neither settled nor dead letters
-	dead     map[string]int
+	t                   *testing.T
+	srv                 *rig.Server
+	rand                *rand.Rand
+	workers             []*worker
+	idleWorker          *worker // receives messages and never acks them
+	dlqReader           *rig.Client
+	steps               int // number of frames sent
+	lastNumber          int // number of the most recently created message
+	messages            map[string]*modelMessage
+	openCount           int // number of messages that are neither acked nor dead-lettered
+	deadLettersByReason map[string]int
 }
 
-// tracked is what is known of a message.
-type tracked struct {
-	body     string
-	holder   *worker // nil: the queue has it
-	over     string  // why it must not come any more
-	seq      uint64
-	count    uint64 // x-delivery-count of its last delivery
-	least    int    // failures that are certain
-	most     int    // and with those that may have been: it was given back when its time was nearly over
-	last     string // what the last one was
-	returns  int    // connections that were lost over it
-	unwanted bool   // NACK with requeue:false
+// modelMessage is the expected state of one message.
+type modelMessage struct {
+	body          string
+	holder        *worker // the worker that has the message unacked; nil if it is in the queue
+	doneReason    string  // why the message must not be delivered again; empty while it is open
+	seq           uint64
+	deliveryCount uint64 // x-delivery-count of the latest delivery
+	minFailures   int    // failed deliveries that the server has certainly counted
+	maxFailures   int    // minFailures plus requeues that may have raced with the ack timeout
+	lastFailure   string // "nack" or "timeout"
+	returns       int    // number of lost connections that count against the message
+	rejected      bool   // The message was nacked with requeue:false.
 }
 
-// round has each worker send some frames, and reads what comes.
-func (m *model) round() {
+// runRound lets each worker send some frames, and then processes the responses.
+func (m *model) runRound() {
 	for _, w := range m.workers {
-		w.act()
+		w.actAtRandom()
 	}
 	for _, w := range m.workers {
 		w.sync()
 	}
 	switch {
-	case m.sleeper.conn == nil && m.rand.IntN(20) == 0:
-		m.sleeper.subscribe("x-ack-wait", "1000", "prefetch-count", "30")
-	case m.sleeper.conn != nil && m.rand.IntN(300) == 0:
-		m.sleeper.disconnect()
-	case m.sleeper.conn != nil:
-		m.sleeper.sync()
+	case m.idleWorker.conn == nil && m.rand.IntN(20) == 0:
+		m.idleWorker.subscribe("x-ack-wait", "1000", "prefetch-count", "30")
+	case m.idleWorker.conn != nil && m.rand.IntN(300) == 0:
+		m.idleWorker.disconnect()
+	case m.idleWorker.conn != nil:
+		m.idleWorker.sync()
 	}
-	m.bury()
+	m.readDeadLetters()
 }
 
-// finish has all that is left acknowledged, until every message is accounted for, and looks whether NATS has kept anything.
+// finish acks the remaining messages until every message is accounted for, and then checks that the streams are empty.
 func (m *model) finish() {
-	if m.sleeper.conn != nil {
-		m.sleeper.disconnect()
+	if m.idleWorker.conn != nil {
+		m.idleWorker.disconnect()
 	}
 	poll.Until(m.t, func() error {
 		for _, w := range m.workers {
-			for len(w.held) > 0 {
-				w.settle("ACK", "")
+			for len(w.unacked) > 0 {
+				w.acknowledge("ACK", "")
 			}
 			w.sync()
 		}
-		m.bury()
-		if m.open == 0 {
+		m.readDeadLetters()
+		if m.openCount == 0 {
 			return nil
 		}
-		for _, x := range m.messages {
-			if x.over == "" {
-				return fmt.Errorf("%d messages are lost, such as %+v", m.open, *x)
+		for _, msg := range m.messages {
+			if msg.doneReason == "" {
+				return fmt.Errorf("%d messages are lost, such as %+v", m.openCount, *msg)
 			}
 		}
-		return fmt.Errorf("%d are open", m.open)
+		return fmt.Errorf("%d are open", m.openCount)
 	})
-	m.t.Logf("%d messages, dead letters %v", len(m.messages), m.dead)
+	m.t.Logf("%d messages, dead letters %v", len(m.messages), m.deadLettersByReason)
 	for _, reason := range []string{"nack", "requeue", "timeout", "returned"} {
-		if m.steps >= 50_000 && m.dead[reason] == 0 {
-			m.t.Errorf("no dead letter of the reason %s, so that nothing was shown", reason)
+		if m.steps >= 50_000 && m.deadLettersByReason[reason] == 0 {
+			m.t.Errorf("no dead letter with the reason %s, so that case was not tested", reason)
 		}
 	}
 	_, js := natstest.Connect(m.t, m.srv.Status().NATS.ClientAddress)
@@ -150,64 +153,64 @@ func (m *model) finish() {
 	}
 }
 
-// create is a message that is about to be sent.
-func (m *model) create() *tracked {
-	m.next++
-	return &tracked{body: strconv.Itoa(m.next)}
+// newMessage returns a message with the next number. The model ignores it until recordSent is called.
+func (m *model) newMessage() *modelMessage {
+	m.lastNumber++
+	return &modelMessage{body: strconv.Itoa(m.lastNumber)}
 }
 
-// sent says that messages are in the queue.
-func (m *model) sent(xs ...*tracked) {
-	for _, x := range xs {
-		m.messages[x.body] = x
-		m.open++
+// recordSent records that the messages are in the queue.
+func (m *model) recordSent(msgs ...*modelMessage) {
+	for _, msg := range msgs {
+		m.messages[msg.body] = msg
+		m.openCount++
 	}
 }
 
-// over says that a message is done with.
-func (m *model) end(x *tracked, why string) {
-	x.holder, x.over = nil, why
-	m.open--
+// markDone records that msg must not be delivered again, and why.
+func (m *model) markDone(msg *modelMessage, reason string) {
+	msg.holder, msg.doneReason = nil, reason
+	m.openCount--
 }
 
-func (m *model) fault(f stompclient.Frame, x *tracked, text string, args ...any) {
+func (m *model) fatalf(f stompclient.Frame, msg *modelMessage, format string, args ...any) {
 	m.t.Helper()
-	m.t.Fatalf("step %d: %s: %s; known of it: %+v", m.steps, f, fmt.Sprintf(text, args...), x)
+	m.t.Fatalf("step %d: %s: %s; model state: %+v", m.steps, f, fmt.Sprintf(format, args...), msg)
 }
 
-// bury reads the dead letters that are there.
-func (m *model) bury() {
-	m.letters.SendCommand("BEGIN", "transaction", "sync")
-	m.letters.SendCommand("ABORT", "transaction", "sync", "receipt", "sync")
-	for f := m.letters.ReadAny(); f.Command != "RECEIPT"; f = m.letters.ReadAny() {
-		x, reason := m.messages[string(f.Body)], f.Get("x-dead-letter-reason")
-		if f.Command != "MESSAGE" || x == nil {
-			m.fault(f, x, "it is none of the messages")
+// readDeadLetters reads the available dead letters and checks each against the model.
+func (m *model) readDeadLetters() {
+	m.dlqReader.SendCommand("BEGIN", "transaction", "sync")
+	m.dlqReader.SendCommand("ABORT", "transaction", "sync", "receipt", "sync")
+	for f := m.dlqReader.ReadAny(); f.Command != "RECEIPT"; f = m.dlqReader.ReadAny() {
+		msg, reason := m.messages[string(f.Body)], f.Get("x-dead-letter-reason")
+		if f.Command != "MESSAGE" || msg == nil {
+			m.fatalf(f, msg, "unknown message")
 		}
-		if reason == "timeout" && m.sleeper.conn != nil {
-			m.sleeper.sync()
+		if reason == "timeout" && m.idleWorker.conn != nil {
+			m.idleWorker.sync()
 		}
-		if x.holder == m.sleeper {
-			x.timeOut()
+		if msg.holder == m.idleWorker {
+			msg.recordTimeout()
 		}
-		right := map[string]bool{
-			"requeue": x.unwanted, "returned": x.returns >= modelReturns,
-			"nack": x.last == "nack" && x.most >= modelDeliveries, "timeout": x.last == "timeout" && x.most >= modelDeliveries,
+		isValidReason := map[string]bool{
+			"requeue": msg.rejected, "returned": msg.returns >= modelMaxReturns,
+			"nack": msg.lastFailure == "nack" && msg.maxFailures >= modelMaxDeliveries, "timeout": msg.lastFailure == "timeout" && msg.maxFailures >= modelMaxDeliveries,
 		}
-		if !right[reason] || x.over != "" || x.holder != nil || f.Get("x-dead-letter-from") != modelQueue {
-			m.fault(f, x, "it should be no dead letter, or for another reason")
+		if !isValidReason[reason] || msg.doneReason != "" || msg.holder != nil || f.Get("x-dead-letter-from") != modelQueue {
+			m.fatalf(f, msg, "unexpected dead letter, or wrong reason")
 		}
-		m.end(x, "it is a dead letter")
-		if m.dead == nil {
-			m.dead = map[string]int{}
+		m.markDone(msg, "it is a dead letter")
+		if m.deadLettersByReason == nil {
+			m.deadLettersByReason = map[string]int{}
 		}
-		m.dead[reason]++
+		m.deadLettersByReason[reason]++
 	}
 }
 
-// timeOut says that a message was held for too long.
-func (x *tracked) timeOut() {
-	x.holder, x.last = nil, "timeout"
-	x.least++
-	x.most++
+// recordTimeout records that the message exceeded the ack timeout.
+func (msg *modelMessage) recordTimeout() {
+	msg.holder, msg.lastFailure = nil, "timeout"
+	msg.minFailures++
+	msg.maxFailures++
 }

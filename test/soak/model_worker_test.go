@@ -8,76 +8,78 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// worker is a consumer of TestModel.
+// worker is a client of TestModel.
 type worker struct {
-	m      *model
-	name   string
-	conn   *rig.Client // nil: it is away
-	mode   string
-	held   []held // in the order of their deliveries
-	latest string // id of the last message
-	past   string // the same, of a connection that has ended
-	first  uint64 // place of the last message that was new
-	out    []byte // frames to be written
+	model      *model
+	name       string
+	conn       *rig.Client // nil while disconnected
+	ackMode    string
+	unacked    []unackedMessage // in delivery order
+	lastAckID  string           // ack ID of the latest message
+	staleAckID string           // ack ID from a subscription that has been closed
+	lastNewSeq uint64           // x-seq of the latest first delivery
+	writeBuf   []byte           // frames not yet written
 }
 
-// held is a message that a worker holds.
-type held struct {
-	*tracked
-	id string
+// unackedMessage is a message that a worker has received and not yet acked or nacked.
+type unackedMessage struct {
+	*modelMessage
+	ackID string
 }
 
-// come connects and subscribes.
-func (w *worker) come() {
-	w.mode = []string{"auto", "client", "client-individual", "client-individual"}[w.m.rand.IntN(4)]
-	w.subscribe("prefetch-count", strconv.Itoa(1+w.m.rand.IntN(60)))
+// join connects if necessary and subscribes with a random ack mode and prefetch.
+func (w *worker) join() {
+	w.ackMode = []string{"auto", "client", "client-individual", "client-individual"}[w.model.rand.IntN(4)]
+	w.subscribe("prefetch-count", strconv.Itoa(1+w.model.rand.IntN(60)))
 }
 
 func (w *worker) subscribe(nameValue ...string) {
 	if w.conn == nil {
-		w.conn = rig.Connect(w.m.t, w.m.srv.ListenerAddr("tcp"))
+		w.conn = rig.Connect(w.model.t, w.model.srv.ListenerAddr("tcp"))
 	}
-	w.do(rig.Subscribe("s", modelQueue, append(nameValue, "ack", w.mode)...))
+	w.sendStep(rig.Subscribe("s", modelQueue, append(nameValue, "ack", w.ackMode)...))
 }
 
-// do is write for one of the frames that the test is about.
-func (w *worker) do(f stompclient.Frame) {
-	w.m.steps++
-	w.write(f)
+// sendStep buffers f and counts it as a step of the test.
+func (w *worker) sendStep(f stompclient.Frame) {
+	w.model.steps++
+	w.bufferFrame(f)
 }
 
-// write has a frame written when next something is read.
-func (w *worker) write(f stompclient.Frame) { w.out = append(w.out, f.Encode("1.2")...) }
+// bufferFrame buffers f until the next call of readUntil.
+func (w *worker) bufferFrame(f stompclient.Frame) {
+	w.writeBuf = append(w.writeBuf, f.Encode("1.2")...)
+}
 
-// sync reads all that was sent to it until the server has handled its frames.
+// sync waits until the server has handled all frames of the worker, and processes the messages that arrive meanwhile.
 func (w *worker) sync() {
-	w.write(rig.Frame("BEGIN", "transaction", "sync"))
-	w.write(rig.Frame("ABORT", "transaction", "sync", "receipt", "sync"))
-	w.until("RECEIPT")
+	w.bufferFrame(rig.Frame("BEGIN", "transaction", "sync"))
+	w.bufferFrame(rig.Frame("ABORT", "transaction", "sync", "receipt", "sync"))
+	w.readUntil("RECEIPT")
 }
 
-// until takes what comes before a frame of that command.
-func (w *worker) until(command string) stompclient.Frame {
-	w.conn.SendRaw(string(w.out))
-	w.out = w.out[:0]
+// readUntil writes the buffered frames, and then processes messages until a frame with the given command arrives.
+func (w *worker) readUntil(command string) stompclient.Frame {
+	w.conn.SendRaw(string(w.writeBuf))
+	w.writeBuf = w.writeBuf[:0]
 	for {
 		f := w.conn.ReadAny()
 		switch f.Command {
 		case command:
 			return f
 		case "MESSAGE":
-			w.take(f)
+			w.checkDelivery(f)
 		default:
-			w.m.fault(f, nil, "%s wants %s", w.name, command)
+			w.model.fatalf(f, nil, "%s wants %s", w.name, command)
 		}
 	}
 }
 
-// take compares a delivery with what is known of its message.
-func (w *worker) take(f stompclient.Frame) {
-	m, x := w.m, w.m.messages[string(f.Body)]
-	if x == nil {
-		m.fault(f, x, "it was never sent")
+// checkDelivery checks a MESSAGE against the model and updates the model.
+func (w *worker) checkDelivery(f stompclient.Frame) {
+	m, msg := w.model, w.model.messages[string(f.Body)]
+	if msg == nil {
+		m.fatalf(f, msg, "it was never sent")
 	}
 	seq, err := strconv.ParseUint(f.Get("x-seq"), 10, 64)
 	if err != nil {
@@ -89,105 +91,107 @@ func (w *worker) take(f stompclient.Frame) {
 			m.t.Fatal(err)
 		}
 	}
-	if sleeper := m.sleeper; count > x.count+1 && w != sleeper && sleeper.conn != nil {
-		sleeper.sync() // It may have had it, for too long, and not read it.
+	if idleWorker := m.idleWorker; count > msg.deliveryCount+1 && w != idleWorker && idleWorker.conn != nil {
+		idleWorker.sync() // The message may have timed out at the idle worker, which has not read it yet.
 	}
-	if x.holder == m.sleeper {
-		x.timeOut()
+	if msg.holder == m.idleWorker {
+		msg.recordTimeout()
 	}
 	switch {
-	case x.over != "":
-		m.fault(f, x, "%s gets it, but %s", w.name, x.over)
-	case x.holder != nil:
-		m.fault(f, x, "%s gets it, but %s has it", w.name, x.holder.name)
-	case x.unwanted || x.least >= modelDeliveries || x.returns >= modelReturns:
-		m.fault(f, x, "it should be a dead letter")
-	case count <= x.count:
-		m.fault(f, x, "delivery %d after delivery %d", count, x.count)
-	case x.seq != 0 && x.seq != seq:
-		m.fault(f, x, "it has another place")
-	case count == 1 && seq <= w.first:
-		m.fault(f, x, "%s gets it after that at %d", w.name, w.first)
+	case msg.doneReason != "":
+		m.fatalf(f, msg, "%s gets it, but %s", w.name, msg.doneReason)
+	case msg.holder != nil:
+		m.fatalf(f, msg, "%s gets it, but %s has it", w.name, msg.holder.name)
+	case msg.rejected || msg.minFailures >= modelMaxDeliveries || msg.returns >= modelMaxReturns:
+		m.fatalf(f, msg, "it should be a dead letter")
+	case count <= msg.deliveryCount:
+		m.fatalf(f, msg, "delivery %d after delivery %d", count, msg.deliveryCount)
+	case msg.seq != 0 && msg.seq != seq:
+		m.fatalf(f, msg, "its x-seq has changed")
+	case count == 1 && seq <= w.lastNewSeq:
+		m.fatalf(f, msg, "%s gets it out of order, after x-seq %d", w.name, w.lastNewSeq)
 	}
 	if count == 1 {
-		w.first = seq
+		w.lastNewSeq = seq
 	}
-	x.seq, x.count, x.holder = seq, count, w
-	if w.mode == "auto" {
-		m.end(x, "it was delivered with ack:auto")
+	msg.seq, msg.deliveryCount, msg.holder = seq, count, w
+	if w.ackMode == "auto" {
+		m.markDone(msg, "it was delivered with ack:auto")
 		return
 	}
-	w.latest = f.Get("ack")
-	w.held = append(w.held, held{x, w.latest})
+	w.lastAckID = f.Get("ack")
+	w.unacked = append(w.unacked, unackedMessage{msg, w.lastAckID})
 }
 
-// act does some things at random.
-func (w *worker) act() {
-	r := w.m.rand
+// actAtRandom performs a random series of operations.
+func (w *worker) actAtRandom() {
+	r := w.model.rand
 	for range r.IntN(40) {
-		switch dice := r.IntN(100); {
-		case dice < 30 && w.m.open < modelDepth:
-			x := w.m.create()
-			w.do(rig.Send(modelQueue, x.body))
-			w.m.sent(x)
-		case dice < 35:
-			w.transact()
-		case len(w.held) > 0:
-			w.any("")
+		switch roll := r.IntN(100); {
+		case roll < 30 && w.model.openCount < modelDepth:
+			msg := w.model.newMessage()
+			w.sendStep(rig.Send(modelQueue, msg.body))
+			w.model.recordSent(msg)
+		case roll < 35:
+			w.runTransaction()
+		case len(w.unacked) > 0:
+			w.ackOrNackAtRandom("")
 		}
 	}
-	again := len(w.held) > 0 && w.held[0].returns > 0 // Which one connection was lost over: see what another makes of it.
-	if r.IntN(10) == 0 || again && r.IntN(2) == 0 {
+	// Leave more often if the oldest message has already been through a lost connection, so that some messages reach
+	// queues.max_returns.
+	returnedBefore := len(w.unacked) > 0 && w.unacked[0].returns > 0
+	if r.IntN(10) == 0 || returnedBefore && r.IntN(2) == 0 {
 		w.leave()
-		w.come()
+		w.join()
 	}
 }
 
-// transact does things in a transaction, which may come to nothing.
-func (w *worker) transact() {
-	r, before := w.m.rand, slices.Clone(w.held)
+// runTransaction sends, acks and nacks at random in a transaction, and then commits or aborts it.
+func (w *worker) runTransaction() {
+	r, before := w.model.rand, slices.Clone(w.unacked)
 	var effects []func()
-	w.do(rig.Frame("BEGIN", "transaction", "t"))
+	w.sendStep(rig.Frame("BEGIN", "transaction", "t"))
 	for range r.IntN(6) {
-		if len(w.held) > 0 && r.IntN(2) == 0 {
-			effects = append(effects, w.any("t"))
+		if len(w.unacked) > 0 && r.IntN(2) == 0 {
+			effects = append(effects, w.ackOrNackAtRandom("t"))
 			continue
 		}
-		x := w.m.create()
-		w.do(rig.Send(modelQueue, x.body, "transaction", "t"))
-		effects = append(effects, func() { w.m.sent(x) })
+		msg := w.model.newMessage()
+		w.sendStep(rig.Send(modelQueue, msg.body, "transaction", "t"))
+		effects = append(effects, func() { w.model.recordSent(msg) })
 	}
 	switch r.IntN(5) {
 	case 0:
-		w.do(rig.Frame("ABORT", "transaction", "t"))
-		w.held = before
+		w.sendStep(rig.Frame("ABORT", "transaction", "t"))
+		w.unacked = before
 		return
 	case 1:
-		w.do(rig.Frame("COMMIT", "transaction", "t", "x-dedup-id", strconv.Itoa(w.m.steps)))
+		w.sendStep(rig.Frame("COMMIT", "transaction", "t", "x-dedup-id", strconv.Itoa(w.model.steps)))
 	default:
-		w.do(rig.Frame("COMMIT", "transaction", "t"))
+		w.sendStep(rig.Frame("COMMIT", "transaction", "t"))
 	}
 	for _, effect := range effects {
 		effect()
 	}
 }
 
-// leave ends the subscription in any way, perhaps with the connection.
+// leave closes the subscription in a random way, which may also close the connection.
 func (w *worker) leave() {
-	switch r := w.m.rand.IntN(5); {
-	case r == 0:
-		w.do(rig.Frame("UNSUBSCRIBE", "id", "s", "receipt", "end"))
-		w.until("RECEIPT")
-		w.release()
+	switch roll := w.model.rand.IntN(5); {
+	case roll == 0:
+		w.sendStep(rig.Frame("UNSUBSCRIBE", "id", "s", "receipt", "end"))
+		w.readUntil("RECEIPT")
+		w.recordRequeue()
 		return
-	case r == 1 && w.past != "":
-		w.refuse()
+	case roll == 1 && w.staleAckID != "":
+		w.commitStaleAck()
 		return
-	case r > 2 && w.mode != "auto":
+	case roll > 2 && w.ackMode != "auto":
 		w.sync()
-		if len(w.held) > 0 { // Else nobody knows what it is blamed for.
-			w.m.steps++
-			w.lose()
+		if len(w.unacked) > 0 { // Otherwise the model cannot know which message the disconnect counts against.
+			w.model.steps++
+			w.dropConnection()
 			return
 		}
 	}
@@ -195,86 +199,88 @@ func (w *worker) leave() {
 }
 
 func (w *worker) disconnect() {
-	w.do(rig.Frame("DISCONNECT", "receipt", "end"))
-	w.until("RECEIPT")
+	w.sendStep(rig.Frame("DISCONNECT", "receipt", "end"))
+	w.readUntil("RECEIPT")
 	w.conn = nil
-	w.release()
+	w.recordRequeue()
 }
 
-// refuse ends the connection by a COMMIT that acknowledges what was delivered on an earlier one: nothing of it happens.
-func (w *worker) refuse() {
-	w.do(rig.Frame("BEGIN", "transaction", "late"))
-	w.do(rig.Send(modelQueue, w.m.create().body, "transaction", "late"))
-	if len(w.held) > 0 {
-		w.do(rig.Frame("ACK", "id", w.held[0].id, "transaction", "late"))
+// commitStaleAck commits a transaction that acks a message of an earlier subscription. The server must close the
+// connection and apply no part of the transaction.
+func (w *worker) commitStaleAck() {
+	w.sendStep(rig.Frame("BEGIN", "transaction", "late"))
+	w.sendStep(rig.Send(modelQueue, w.model.newMessage().body, "transaction", "late"))
+	if len(w.unacked) > 0 {
+		w.sendStep(rig.Frame("ACK", "id", w.unacked[0].ackID, "transaction", "late"))
 	}
-	w.do(rig.Frame("ACK", "id", w.past, "transaction", "late"))
-	w.do(rig.Frame("COMMIT", "transaction", "late"))
-	w.until("ERROR")
-	w.lose()
+	w.sendStep(rig.Frame("ACK", "id", w.staleAckID, "transaction", "late"))
+	w.sendStep(rig.Frame("COMMIT", "transaction", "late"))
+	w.readUntil("ERROR")
+	w.dropConnection()
 }
 
-// lose ends the connection without a word: it counts for the oldest message.
-func (w *worker) lose() {
+// dropConnection closes the connection without DISCONNECT. The server counts that against the oldest unacked message.
+func (w *worker) dropConnection() {
 	_ = w.conn.Close()
 	w.conn = nil
-	if len(w.held) > 0 {
-		w.held[0].returns++
+	if len(w.unacked) > 0 {
+		w.unacked[0].returns++
 	}
-	w.release()
+	w.recordRequeue()
 }
 
-// release notes that the queue has again what the worker held.
-func (w *worker) release() {
-	for _, h := range w.held {
-		if h.holder != w {
-			continue // It was held for too long.
+// recordRequeue records that the worker's unacked messages are back in the queue.
+func (w *worker) recordRequeue() {
+	for _, msg := range w.unacked {
+		if msg.holder != w {
+			continue // The message has already timed out.
 		}
-		h.holder = nil
-		if w == w.m.sleeper { // Or it was timed out just before.
-			h.most, h.last = h.most+1, "timeout"
+		msg.holder = nil
+		if w == w.model.idleWorker { // The message may have timed out just before the requeue.
+			msg.maxFailures, msg.lastFailure = msg.maxFailures+1, "timeout"
 		}
 	}
-	w.held, w.past = nil, w.latest
+	w.unacked, w.staleAckID = nil, w.lastAckID
 }
 
-// any settles a message in any way, and returns what that does.
-func (w *worker) any(transaction string) (effect func()) {
-	switch dice := w.m.rand.IntN(100); {
-	case dice < 60:
-		return w.settle("ACK", transaction)
-	case dice < 80:
-		return w.settle("NACK", transaction)
-	case dice < 95:
-		return w.settle("NACK", transaction, "x-delay", strconv.Itoa(w.m.rand.IntN(20)))
+// ackOrNackAtRandom calls acknowledge with a random kind of ACK or NACK.
+func (w *worker) ackOrNackAtRandom(transaction string) (effect func()) {
+	switch roll := w.model.rand.IntN(100); {
+	case roll < 60:
+		return w.acknowledge("ACK", transaction)
+	case roll < 80:
+		return w.acknowledge("NACK", transaction)
+	case roll < 95:
+		return w.acknowledge("NACK", transaction, "x-delay", strconv.Itoa(w.model.rand.IntN(20)))
 	}
-	return w.settle("NACK", transaction, "requeue", "false")
+	return w.acknowledge("NACK", transaction, "requeue", "false")
 }
 
-// settle sends an ACK or NACK of any message that the worker holds. What that does is done, or returned for a transaction.
-func (w *worker) settle(command, transaction string, nameValue ...string) (effect func()) {
-	i := w.m.rand.IntN(len(w.held))
-	f := rig.Frame(command, append([]string{"id", w.held[i].id}, nameValue...)...)
+// acknowledge sends an ACK or NACK for a random unacked message, and returns a function that applies it to the model.
+// Outside a transaction that function has already been called. In a transaction the caller calls it on commit.
+func (w *worker) acknowledge(command, transaction string, nameValue ...string) (effect func()) {
+	i := w.model.rand.IntN(len(w.unacked))
+	f := rig.Frame(command, append([]string{"id", w.unacked[i].ackID}, nameValue...)...)
 	from := i
-	if w.mode == "client" {
+	if w.ackMode == "client" {
 		from = 0
 	}
-	taken := slices.Clone(w.held[from : i+1])
-	w.held = slices.Delete(w.held, from, i+1)
+	affected := slices.Clone(w.unacked[from : i+1])
+	w.unacked = slices.Delete(w.unacked, from, i+1)
 	effect = func() {
-		for _, h := range taken {
+		for _, msg := range affected {
 			switch {
 			case command == "ACK":
-				w.m.end(h.tracked, "it is acknowledged")
+				w.model.markDone(msg.modelMessage, "it is acknowledged")
 				continue
 			case slices.Contains(nameValue, "requeue"):
-				h.unwanted = true
+				msg.rejected = true
 			default:
-				h.last = "nack"
-				h.least++
-				h.most++
+				msg.lastFailure = "nack"
+				msg.minFailures++
+				msg.maxFailures++
 			}
-			h.holder = nil
+			msg.holder = nil
 		}
 	}
 	if transaction == "" {
@@ -282,6 +288,6 @@ func (w *worker) settle(command, transaction string, nameValue ...string) (effec
 	} else {
 		f.Headers = append(f.Headers, stompclient.Header{Name: "transaction", Value: transaction})
 	}
-	w.do(f)
+	w.sendStep(f)
 	return effect
 }

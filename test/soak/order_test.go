@@ -18,31 +18,32 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// maxBody is limits.body by default, and what CONNECTED announces.
+// maxBody is the default of limits.body, which CONNECTED announces.
 const maxBody = 4 << 20
 
-// bodies are 1,000 numbered ones with, among them, all octets, nothing, 1 MiB, and the largest.
-func bodies() [][]byte {
-	octets := make([]byte, 256)
-	for i := range octets {
-		octets[i] = byte(i)
+// testBodies returns 1,000 numbered bodies mixed with four special cases: all byte values, an empty body, 1 MiB, and
+// the maximum size.
+func testBodies() [][]byte {
+	allBytes := make([]byte, 256)
+	for i := range allBytes {
+		allBytes[i] = byte(i)
 	}
-	var all [][]byte
+	var bodies [][]byte
 	for n := range 1_000 {
-		all = append(all, fmt.Append(nil, "number ", n))
+		bodies = append(bodies, fmt.Append(nil, "number ", n))
 	}
-	all = slices.Insert(all, 900, bytes.Repeat(octets, maxBody/256))
-	all = slices.Insert(all, 700, bytes.Repeat([]byte("\x00MiB"), 1<<20/4))
-	all = slices.Insert(all, 500, []byte{})
-	return slices.Insert(all, 300, octets)
+	bodies = slices.Insert(bodies, 900, bytes.Repeat(allBytes, maxBody/256))
+	bodies = slices.Insert(bodies, 700, bytes.Repeat([]byte("\x00MiB"), 1<<20/4))
+	bodies = slices.Insert(bodies, 500, []byte{})
+	return slices.Insert(bodies, 300, allBytes)
 }
 
-// TestThousandInOrder sends 1,000 messages and odd bodies between STOMP and native NATS, on a topic and on a queue,
-// both ways: all arrive, in order, octet by octet.
+// TestThousandInOrder sends testBodies between STOMP and native NATS clients, in both directions, over a topic and a
+// queue. It checks that all of them arrive unchanged and in order.
 func TestThousandInOrder(t *testing.T) {
 	srv := testserver.Start(t)
 	nc, js := natstest.Connect(t, srv.NATSURL)
-	want := bodies()
+	want := testBodies()
 	t.Run("topic to core NATS", func(t *testing.T) {
 		sub, err := nc.SubscribeSync("thousand.out")
 		if err != nil {
@@ -60,7 +61,7 @@ func TestThousandInOrder(t *testing.T) {
 			if err != nil {
 				t.Fatalf("message %d: %v", i, err)
 			}
-			wantBody(t, i, m.Data, want[i])
+			checkBody(t, i, m.Data, want[i])
 		}
 	})
 	t.Run("core NATS to topic", func(t *testing.T) {
@@ -71,27 +72,27 @@ func TestThousandInOrder(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		readBodies(t, c.Conn, want)
+		expectBodies(t, c.Conn, want)
 	})
 	t.Run("queue to a pull consumer", func(t *testing.T) {
 		sendBodies(t, srv, "/queue/thousand/out", want)
 		ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 		defer cancel()
-		durable, err := js.Consumer(ctx, rig.QueueStream("thousand.out"), "stomp")
+		consumer, err := js.Consumer(ctx, rig.QueueStream("thousand.out"), "stomp")
 		if err != nil {
 			t.Fatal(err)
 		}
-		next, err := durable.Messages(jetstream.PullMaxMessages(1_000))
+		messages, err := consumer.Messages(jetstream.PullMaxMessages(1_000))
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer next.Stop()
+		defer messages.Stop()
 		for i := range want {
-			m, err := next.Next(jetstream.NextContext(ctx))
+			m, err := messages.Next(jetstream.NextContext(ctx))
 			if err != nil {
 				t.Fatalf("message %d: %v", i, err)
 			}
-			wantBody(t, i, m.Data(), want[i])
+			checkBody(t, i, m.Data(), want[i])
 			if err := m.Ack(); err != nil {
 				t.Fatal(err)
 			}
@@ -105,27 +106,27 @@ func TestThousandInOrder(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		readBodies(t, c.Conn, want)
+		expectBodies(t, c.Conn, want)
 	})
 }
 
-func sendBodies(t *testing.T, srv *testserver.Server, destination string, all [][]byte) {
+func sendBodies(t *testing.T, srv *testserver.Server, destination string, bodies [][]byte) {
 	t.Helper()
 	c := rig.Connect(t, srv.TCPAddr)
-	for _, body := range all[:len(all)-1] {
+	for _, body := range bodies[:len(bodies)-1] {
 		c.SendFrame(rig.Send(destination, body))
 	}
-	c.SendFrameWithReceipt(rig.Send(destination, all[len(all)-1]))
+	c.SendFrameWithReceipt(rig.Send(destination, bodies[len(bodies)-1]))
 }
 
-func readBodies(t *testing.T, c *stompclient.Conn, all [][]byte) {
+func expectBodies(t *testing.T, c *stompclient.Conn, bodies [][]byte) {
 	t.Helper()
-	for i, want := range all {
+	for i, want := range bodies {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			t.Fatalf("message %d: %v", i, err)
 		}
-		wantBody(t, i, f.Body, want)
+		checkBody(t, i, f.Body, want)
 		if id, found := f.Lookup("ack"); found {
 			if err := c.Send(stompclient.New("ACK", "id", id)); err != nil {
 				t.Fatal(err)
@@ -134,29 +135,30 @@ func readBodies(t *testing.T, c *stompclient.Conn, all [][]byte) {
 	}
 }
 
-func wantBody(t *testing.T, i int, got, want []byte) {
+func checkBody(t *testing.T, i int, got, want []byte) {
 	t.Helper()
 	if !bytes.Equal(got, want) {
-		t.Fatalf("message %d has %d octets %.40q, want %d %.40q", i, len(got), got, len(want), want)
+		t.Fatalf("message %d has %d bytes %.40q, want %d %.40q", i, len(got), got, len(want), want)
 	}
 }
 
-// TestLargestBody is limits.body to the octet, on a topic and on a queue: CONNECTED announces it, a body of exactly that
-// size goes both ways, with and without content-length, with headers beside it; one more is refused by name. What
-// is larger from native NATS is shown all the same: nobody could be told.
+// TestLargestBody checks the exact value of limits.body on a topic and on a queue. CONNECTED announces the limit. A
+// body of exactly that size is delivered, with or without content-length and with large headers, and one more byte
+// causes an ERROR that names the limit. A larger message from a native client is still delivered, because its publisher
+// cannot be notified.
 func TestLargestBody(t *testing.T) {
 	srv := testserver.Start(t)
 	nc, _ := natstest.Connect(t, srv.NATSURL)
 	body := bytes.Repeat([]byte("b"), maxBody)
-	plain := func(destination string, body []byte) stompclient.Frame {
+	sendWithoutLength := func(destination string, body []byte) stompclient.Frame {
 		f := stompclient.New("SEND", "destination", destination, "filler", strings.Repeat("f", 7_000))
 		f.Body = body
 		return f
 	}
 	for _, destination := range []string{"/topic/largest", "/queue/largest"} {
-		for name, frame := range map[string]func(string, []byte) stompclient.Frame{
+		for name, buildFrame := range map[string]func(string, []byte) stompclient.Frame{
 			"content-length": func(destination string, body []byte) stompclient.Frame { return rig.Send(destination, body) },
-			"up to NUL":      plain,
+			"up to NUL":      sendWithoutLength,
 		} {
 			conn, err := stompclient.Dial(srv.TCPAddr)
 			if err != nil {
@@ -167,13 +169,13 @@ func TestLargestBody(t *testing.T) {
 				t.Errorf("x-max-body is %q, want %s", got, want)
 			}
 			c.SendFrameWithReceipt(rig.Subscribe("s", destination))
-			c.SendFrame(frame(destination, body))
+			c.SendFrame(buildFrame(destination, body))
 			f, err := c.Expect("MESSAGE", poll.Timeout)
 			if err != nil {
 				t.Fatalf("%s, %s: %v", destination, name, err)
 			}
-			wantBody(t, 0, f.Body, body)
-			wantTooLarge(t, c.Conn, frame(destination, append(body[:maxBody:maxBody], 'b')))
+			checkBody(t, 0, f.Body, body)
+			expectTooLarge(t, c.Conn, buildFrame(destination, append(body[:maxBody:maxBody], 'b')))
 		}
 	}
 	c := rig.Connect(t, srv.TCPAddr)
@@ -182,26 +184,26 @@ func TestLargestBody(t *testing.T) {
 	if err := nc.PublishMsg(&nats.Msg{Subject: "larger", Data: larger}); err != nil {
 		t.Fatal(err)
 	}
-	readBodies(t, c.Conn, [][]byte{larger})
+	expectBodies(t, c.Conn, [][]byte{larger})
 }
 
-// wantTooLarge sends a frame that the server refuses while it is still being written.
-func wantTooLarge(t *testing.T, c *stompclient.Conn, f stompclient.Frame) {
+// expectTooLarge sends f and expects the limits.body ERROR, which may arrive while f is still being written.
+func expectTooLarge(t *testing.T, c *stompclient.Conn, f stompclient.Frame) {
 	t.Helper()
-	var team crew
-	team.launch(func() error {
-		_ = c.Send(f) // It need not take it all.
+	var group errorGroup
+	group.start(func() error {
+		_ = c.Send(f) // The server may close the connection before it has read everything.
 		return nil
 	})
 	got, err := c.Read(poll.Timeout)
 	if err != nil || got.Command != "ERROR" || !strings.Contains(got.Get("message"), fmt.Sprintf("limits.body is %d", maxBody)) {
-		t.Errorf("one octet more: got %s (%v), want the ERROR limits.body", got, err)
+		t.Errorf("one byte too many: got %s (%v), want the ERROR limits.body", got, err)
 	}
 	if err := c.ExpectClose(poll.Timeout); err != nil {
 		t.Error(err)
 	}
 	_ = c.Close()
-	if err := team.wait(); err != nil {
+	if err := group.wait(); err != nil {
 		t.Error(err)
 	}
 }

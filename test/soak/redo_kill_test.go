@@ -14,155 +14,158 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// The queues of TestRedoKill.
+// The input queue of TestRedoKill and its dead-letter queue.
 const (
-	redoIn   = "/queue/redo/in"
-	redoDead = "/queue/dlq/redo/in"
+	redoInputQueue = "/queue/redo/in"
+	redoDLQ        = "/queue/dlq/redo/in"
 )
 
-// redoPatience is how long nothing may come: what a node held when it died is back after the ack wait of 30 s.
-const redoPatience = time.Minute
+// redoIdleTimeout is how long the tests wait without progress. It exceeds the ack wait of 30 s, after which the unacked
+// messages of a killed node are redelivered.
+const redoIdleTimeout = time.Minute
 
-var redoOut = []string{"/queue/redo/a", "/queue/redo/b", redoDead}
+var redoOutputQueues = []string{"/queue/redo/a", "/queue/redo/b", redoDLQ}
 
-// TestRedoKill ends the process by SIGKILL, again and again, while workers take messages from one queue and, in one transaction each, put what
-// they make of it into two others, or refuse it for ever. Readers empty those at once. Each message that was receipted comes out in both, or
-// as a dead letter; none comes out twice, nor half.
+// TestRedoKill kills the server repeatedly while workers process a queue. A worker either acks a message and sends it
+// to two output queues in one transaction, or nacks it with requeue:false. The test checks that every receipted message
+// appears exactly once in both output queues, or exactly once in the dead-letter queue.
 func TestRedoKill(t *testing.T) {
 	srv := testserver.Start(t)
-	m := &mill{sent: map[int]bool{}, out: map[string]map[string]bool{}}
-	r := rand.New(rand.NewPCG(3, 4)) // The course of a run is up to the machine anyway.
+	p := &pipeline{sent: map[int]bool{}, outputSeqs: map[string]map[string]bool{}}
+	r := rand.New(rand.NewPCG(3, 4)) // A fixed seed is enough, because scheduling varies from run to run.
 	for range *kills / 2 {
-		team := m.work(srv, srv)
-		m.until(t, m.count()+50+r.IntN(200))
+		group := p.start(srv, srv)
+		p.waitForOutput(t, p.outputCount()+50+r.IntN(200))
 		srv.Kill()
-		if err := team.wait(); err != nil {
+		if err := group.wait(); err != nil {
 			t.Fatal(err)
 		}
 		if err := srv.Restart(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	m.finish(t, srv)
+	p.finish(t, srv)
 }
 
-// TestRedoOfAnotherNode ends one of two natstomps on a NATS by SIGKILL while its workers do the same: the other one finishes what it left.
+// TestRedoOfAnotherNode runs the workers of TestRedoKill on one of two nodes and kills that node. It checks that the
+// other node completes the interrupted transactions.
 func TestRedoOfAnotherNode(t *testing.T) {
-	home := testserver.Start(t)
-	srv := testserver.Start(t, "--nats-url", home.NATSURL)
-	m := &mill{sent: map[int]bool{}, out: map[string]map[string]bool{}}
-	for life := range 4 {
-		dying := testserver.Start(t, "--nats-url", home.NATSURL)
-		team := m.work(dying, srv)
-		m.until(t, m.count()+50+17*life)
-		dying.Kill()
-		if err := team.wait(); err != nil {
+	natsHost := testserver.Start(t)
+	srv := testserver.Start(t, "--nats-url", natsHost.NATSURL)
+	p := &pipeline{sent: map[int]bool{}, outputSeqs: map[string]map[string]bool{}}
+	for round := range 4 {
+		victim := testserver.Start(t, "--nats-url", natsHost.NATSURL)
+		group := p.start(victim, srv)
+		p.waitForOutput(t, p.outputCount()+50+17*round)
+		victim.Kill()
+		if err := group.wait(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	m.finish(t, srv)
+	p.finish(t, srv)
 }
 
-// mill is what goes in and what comes out.
-type mill struct {
-	full bool // nothing more goes in
+// pipeline runs the producer, workers and readers of the redo tests, and records their input and output.
+type pipeline struct {
+	inputClosed bool // No more producers are started.
 
-	mu   sync.Mutex
-	next int                        // number of the next message; of the one producer
-	sent map[int]bool               // guarded by mu; true: receipted
-	out  map[string]map[string]bool // guarded by mu; places in each queue by "queue number"
+	mu         sync.Mutex
+	nextNumber int                        // owned by the producer
+	sent       map[int]bool               // guarded by mu; the value is true once the message is receipted
+	outputSeqs map[string]map[string]bool // guarded by mu; set of x-seq values by "<queue> <number>"
 }
 
-// work starts a producer and workers on one server that go on until their connections end, and readers on another that go on until then.
-func (m *mill) work(at, readAt *testserver.Server) *crew {
-	team, stop := &crew{}, make(chan struct{})
-	var workers crew
-	if !m.full {
-		workers.launch(func() error { return ended(m.produce(at)) })
+// start starts a producer and three workers on workServer, which run until their connections are closed. It also starts
+// a reader for each output queue on readServer. The readers stop when the workers have stopped.
+func (p *pipeline) start(workServer, readServer *testserver.Server) *errorGroup {
+	group, stop := &errorGroup{}, make(chan struct{})
+	var workers errorGroup
+	if !p.inputClosed {
+		workers.start(func() error { return ignoreDisconnect(p.produce(workServer)) })
 	}
 	for range 3 {
-		workers.launch(func() error { return ended(m.grind(at)) })
+		workers.start(func() error { return ignoreDisconnect(p.runWorker(workServer)) })
 	}
-	team.launch(func() error {
+	group.start(func() error {
 		defer close(stop)
 		return workers.wait()
 	})
-	for _, queue := range redoOut {
-		team.launch(func() error { return ended(m.read(readAt, queue, stop)) })
+	for _, queue := range redoOutputQueues {
+		group.start(func() error { return ignoreDisconnect(p.readOutput(readServer, queue, stop)) })
 	}
-	return team
+	return group
 }
 
-// finish has the rest worked on, and compares what went in with what came out.
-func (m *mill) finish(t *testing.T, srv *testserver.Server) {
+// finish processes the remaining messages, stops the server, and compares the output with the input.
+func (p *pipeline) finish(t *testing.T, srv *testserver.Server) {
 	t.Helper()
-	m.full = true
-	team := m.work(srv, srv)
+	p.inputClosed = true
+	group := p.start(srv, srv)
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	last, since := m.count(), time.Now()
-	for fault := m.check(); fault != nil; fault = m.check() { // As long as it goes on.
-		if n := m.count(); n > last {
-			last, since = n, time.Now()
+	lastCount, lastProgress := p.outputCount(), time.Now()
+	for err := p.check(); err != nil; err = p.check() { // Wait for as long as there is progress.
+		if n := p.outputCount(); n > lastCount {
+			lastCount, lastProgress = n, time.Now()
 		}
-		if time.Since(since) > redoPatience {
-			t.Fatalf("not within %v: %v", redoPatience, fault)
+		if time.Since(lastProgress) > redoIdleTimeout {
+			t.Fatalf("not within %v: %v", redoIdleTimeout, err)
 		}
 		<-tick.C
 	}
 	if err := srv.Stop(); err != nil {
 		t.Error(err)
 	}
-	if err := team.wait(); err != nil {
+	if err := group.wait(); err != nil {
 		t.Fatal(err)
 	}
-	if err := m.check(); err != nil { // Nothing came that was too much.
+	if err := p.check(); err != nil { // Check that no duplicates arrived in the meantime.
 		t.Error(err)
 	}
 }
 
-func (m *mill) produce(srv *testserver.Server) error {
+func (p *pipeline) produce(srv *testserver.Server) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	for range 300 { // Workers are slower.
-		n := m.next
-		m.next++
-		m.mu.Lock()
-		m.sent[n] = false
-		m.mu.Unlock()
-		if err := c.Confirm(rig.Send(redoIn, strconv.Itoa(n)), poll.Timeout); err != nil {
+	for range 300 { // Limit the input, because the workers are slower than the producer.
+		n := p.nextNumber
+		p.nextNumber++
+		p.mu.Lock()
+		p.sent[n] = false
+		p.mu.Unlock()
+		if err := c.Confirm(rig.Send(redoInputQueue, strconv.Itoa(n)), poll.Timeout); err != nil {
 			return err
 		}
-		m.mu.Lock()
-		m.sent[n] = true
-		m.mu.Unlock()
+		p.mu.Lock()
+		p.sent[n] = true
+		p.mu.Unlock()
 	}
 	return nil
 }
 
-// grind takes messages: every tenth it refuses for ever.
-func (m *mill) grind(srv *testserver.Server) error {
+// runWorker processes messages from the input queue until the connection is closed.
+func (p *pipeline) runWorker(srv *testserver.Server) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	if err := c.Send(rig.Subscribe("s", redoIn, "ack", "client-individual", "prefetch-count", "1")); err != nil {
+	if err := c.Send(rig.Subscribe("s", redoInputQueue, "ack", "client-individual", "prefetch-count", "1")); err != nil {
 		return err
 	}
-	var job *stompclient.Frame // It may come before the receipt of the last one.
+	var job *stompclient.Frame // The next job may arrive before the receipt for the previous job.
 	for {
 		if job == nil {
-			f, err := c.Expect("MESSAGE", redoPatience)
+			f, err := c.Expect("MESSAGE", redoIdleTimeout)
 			if err != nil {
 				return err
 			}
 			job = &f
 		}
-		frames, err := product(*job)
+		frames, err := framesForJob(*job)
 		if err != nil {
 			return err
 		}
@@ -180,29 +183,29 @@ func (m *mill) grind(srv *testserver.Server) error {
 				break
 			}
 			if f.Command != "MESSAGE" || job != nil {
-				return other(f, "a receipt")
+				return protocolError(f, "a receipt")
 			}
 			job = &f
 		}
 	}
 }
 
-// product are the frames for a message.
-func product(f stompclient.Frame) ([]stompclient.Frame, error) {
+// framesForJob returns the frames with which a worker processes the MESSAGE f.
+func framesForJob(f stompclient.Frame) ([]stompclient.Frame, error) {
 	n, err := strconv.Atoi(string(f.Body))
-	if dead(n) {
+	if shouldDeadLetter(n) {
 		return []stompclient.Frame{rig.Frame("NACK", "id", f.Get("ack"), "requeue", "false", "receipt", "done")}, err
 	}
 	return []stompclient.Frame{
 		rig.Frame("BEGIN", "transaction", "t"), rig.Frame("ACK", "id", f.Get("ack"), "transaction", "t"),
-		rig.Send(redoOut[0], f.Body, "transaction", "t"), rig.Send(redoOut[1], f.Body, "transaction", "t"),
+		rig.Send(redoOutputQueues[0], f.Body, "transaction", "t"), rig.Send(redoOutputQueues[1], f.Body, "transaction", "t"),
 		rig.Frame("COMMIT", "transaction", "t", "receipt", "done"),
 	}, err
 }
 
-func dead(n int) bool { return n%10 == 0 }
+func shouldDeadLetter(n int) bool { return n%10 == 0 }
 
-func (m *mill) read(srv *testserver.Server, queue string, stop <-chan struct{}) error {
+func (p *pipeline) readOutput(srv *testserver.Server, queue string, stop <-chan struct{}) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
@@ -217,58 +220,58 @@ func (m *mill) read(srv *testserver.Server, queue string, stop <-chan struct{}) 
 		return err
 	}
 	for {
-		f, err := c.Read(redoPatience)
+		f, err := c.Read(redoIdleTimeout)
 		if err != nil {
 			return err
 		}
 		if f.Command != "MESSAGE" {
-			return other(f, "a message")
+			return protocolError(f, "a message")
 		}
-		m.mu.Lock()
-		of := queue + " " + string(f.Body)
-		if m.out[of] == nil {
-			m.out[of] = map[string]bool{}
+		p.mu.Lock()
+		key := queue + " " + string(f.Body)
+		if p.outputSeqs[key] == nil {
+			p.outputSeqs[key] = map[string]bool{}
 		}
-		m.out[of][f.Get("x-seq")] = true // The same place again is the same message.
-		m.mu.Unlock()
+		p.outputSeqs[key][f.Get("x-seq")] = true // A redelivery has the same x-seq and is not a duplicate.
+		p.mu.Unlock()
 		if err := c.Send(rig.Frame("ACK", "id", f.Get("ack"))); err != nil {
 			return err
 		}
 	}
 }
 
-func (m *mill) count() int {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return len(m.out)
+func (p *pipeline) outputCount() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.outputSeqs)
 }
 
-// until waits until so much has come out.
-func (m *mill) until(t *testing.T, least int) {
+// waitForOutput waits until the readers have received at least minCount distinct messages.
+func (p *pipeline) waitForOutput(t *testing.T, minCount int) {
 	t.Helper()
 	poll.Until(t, func() error {
-		if n := m.count(); n < least {
-			return fmt.Errorf("%d came out, want %d", n, least)
+		if n := p.outputCount(); n < minCount {
+			return fmt.Errorf("%d came out, want %d", n, minCount)
 		}
 		return nil
 	})
 }
 
-// check compares what went in with what came out.
-func (m *mill) check() error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for n, receipted := range m.sent {
+// check compares the output with the input. A message that was never receipted may be missing entirely.
+func (p *pipeline) check() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for n, receipted := range p.sent {
 		var got [3]int
-		for i, queue := range redoOut {
-			got[i] = len(m.out[fmt.Sprint(queue, " ", n)])
+		for i, queue := range redoOutputQueues {
+			got[i] = len(p.outputSeqs[fmt.Sprint(queue, " ", n)])
 		}
 		want := [3]int{1, 1, 0}
-		if dead(n) {
+		if shouldDeadLetter(n) {
 			want = [3]int{0, 0, 1}
 		}
 		if got != want && (receipted || got != [3]int{}) {
-			return fmt.Errorf("message %d came out %v times of %v, want %v", n, got, redoOut, want)
+			return fmt.Errorf("message %d came out %v times of %v, want %v", n, got, redoOutputQueues, want)
 		}
 	}
 	return nil

@@ -21,17 +21,17 @@ import (
 const (
 	replayDestination = "/topic-store/replay/all"
 	replaySubject     = "stomp.store.replay.all"
-	replayBody        = 256
-	// replaySlower is how much slower than the store the slow reader is.
-	replaySlower = 10
-	// replayGrowth is how much memory the server may need for a slow reader beyond what a fast one takes: the reader's
-	// out queue (half of limits.pending_bytes) and the collector's slack.
-	replayGrowth = 48 << 20
+	replayBodySize    = 256
+	// replaySlowdown is the factor by which the slow reader is slower than the fast reader.
+	replaySlowdown = 10
+	// maxReplayGrowth is how many more bytes of memory the server may use for the slow reader than for the fast reader.
+	// It covers the connection's output buffer (half of limits.pending_bytes) and garbage not yet collected.
+	maxReplayGrowth = 48 << 20
 )
 
-// replayMessages is how many messages are replayed: 60,000 (fewer under the race detector), or what NATSTOMP_REPLAY
-// says.
-func replayMessages(t *testing.T) int {
+// replayMessageCount returns the number of messages to replay: the value of NATSTOMP_REPLAY, or by default 60,000
+// (fewer with the race detector).
+func replayMessageCount(t *testing.T) int {
 	t.Helper()
 	text := os.Getenv("NATSTOMP_REPLAY")
 	if text == "" {
@@ -44,34 +44,34 @@ func replayMessages(t *testing.T) int {
 	return n
 }
 
-// TestReplay replays everything that is stored to a reader as fast as it can, then to one ten times slower: complete, in
-// order, and the server's memory does not depend on how far behind the reader is (FR-143).
+// TestReplay replays a stored topic to a reader at full speed, and then to a reader that is ten times slower. It checks
+// that both receive all messages in order, and that the server's memory does not depend on how far a reader is behind.
 func TestReplay(t *testing.T) {
-	messages := replayMessages(t)
+	messages := replayMessageCount(t)
 	srv := testserver.Start(t)
-	rig.Connect(t, srv.TCPAddr).Subscribe("first", replayDestination) // It makes the stream.
-	storeAll(t, srv, messages)
+	rig.Connect(t, srv.TCPAddr).Subscribe("first", replayDestination) // Subscribing creates the stream.
+	storeReplayMessages(t, srv, messages)
 
 	started := time.Now()
 	fastPeak := replay(t, srv, messages, 0)
-	fast := time.Since(started)
-	t.Logf("%d messages replayed in %v, %.0f/s; resident memory up to %d MiB", messages, fast, float64(messages)/fast.Seconds(), fastPeak>>20)
+	fastDuration := time.Since(started)
+	t.Logf("%d messages replayed in %v, %.0f/s; resident memory up to %d MiB", messages, fastDuration, float64(messages)/fastDuration.Seconds(), fastPeak>>20)
 
 	started = time.Now()
-	slowPeak := replay(t, srv, messages, replaySlower*fast/time.Duration(messages))
-	slow := time.Since(started)
-	t.Logf("%d messages replayed in %v to a slow reader; resident memory up to %d MiB", messages, slow, slowPeak>>20)
-	if slow < (replaySlower-1)*fast {
-		t.Errorf("the slow reader took %v, want about %d times %v", slow, replaySlower, fast)
+	slowPeak := replay(t, srv, messages, replaySlowdown*fastDuration/time.Duration(messages))
+	slowDuration := time.Since(started)
+	t.Logf("%d messages replayed in %v to a slow reader; resident memory up to %d MiB", messages, slowDuration, slowPeak>>20)
+	if slowDuration < (replaySlowdown-1)*fastDuration {
+		t.Errorf("the slow reader took %v, want about %d times %v", slowDuration, replaySlowdown, fastDuration)
 	}
-	if slowPeak > fastPeak+replayGrowth {
+	if slowPeak > fastPeak+maxReplayGrowth {
 		t.Errorf("resident memory: %d MiB with the slow reader, %d MiB with the fast one, want at most %d MiB more",
-			slowPeak>>20, fastPeak>>20, replayGrowth>>20)
+			slowPeak>>20, fastPeak>>20, maxReplayGrowth>>20)
 	}
 }
 
-// storeAll stores the messages with a native client.
-func storeAll(t *testing.T, srv *testserver.Server, messages int) {
+// storeReplayMessages stores the given number of messages with a native client.
+func storeReplayMessages(t *testing.T, srv *testserver.Server, messages int) {
 	t.Helper()
 	nc, _ := natstest.Connect(t, srv.NATSURL)
 	js, err := jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(4_000))
@@ -79,14 +79,14 @@ func storeAll(t *testing.T, srv *testserver.Server, messages int) {
 		t.Fatal(err)
 	}
 	for i := range messages {
-		if _, err := js.PublishAsync(replaySubject, payload(replayBody, 1, i), jetstream.WithStallWait(poll.Timeout)); err != nil {
+		if _, err := js.PublishAsync(replaySubject, payload(replayBodySize, 1, i), jetstream.WithStallWait(poll.Timeout)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	select {
 	case <-js.PublishAsyncComplete():
 	case <-time.After(5 * time.Minute):
-		t.Fatal("the store is not filled")
+		t.Fatal("timed out storing the messages")
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), poll.Timeout)
 	defer cancel()
@@ -99,8 +99,8 @@ func storeAll(t *testing.T, srv *testserver.Server, messages int) {
 	}
 }
 
-// replay reads everything with at least the given time per message and returns the server's largest resident memory.
-func replay(t *testing.T, srv *testserver.Server, messages int, each time.Duration) (peak int64) {
+// replay reads all stored messages, at most one per interval, and returns the server's peak resident memory.
+func replay(t *testing.T, srv *testserver.Server, messages int, interval time.Duration) (peak int64) {
 	t.Helper()
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
@@ -116,25 +116,25 @@ func replay(t *testing.T, srv *testserver.Server, messages int, each time.Durati
 		if err != nil {
 			t.Fatalf("message %d: %v", i, err)
 		}
-		if err := replayed(f, i); err != nil {
+		if err := checkReplayedMessage(f, i); err != nil {
 			t.Fatal(err)
 		}
 		if i%1_000 == 0 {
 			peak = max(peak, srv.Memory(t, "VmRSS"))
 		}
-		if ahead := time.Until(started.Add(time.Duration(i) * each)); ahead > 5*time.Millisecond {
-			time.Sleep(ahead) // The pace of the reader is what is tested.
+		if ahead := time.Until(started.Add(time.Duration(i) * interval)); ahead > 5*time.Millisecond {
+			time.Sleep(ahead) // Throttle the reader.
 		}
 	}
 	return peak
 }
 
-func replayed(f stompclient.Frame, i int) error {
+func checkReplayedMessage(f stompclient.Frame, i int) error {
 	_, number, err := parsePayload(f.Body)
 	switch {
 	case err != nil:
 		return err
-	case number != i || f.Get("x-seq") != strconv.Itoa(i+1) || len(f.Body) != replayBody:
+	case number != i || f.Get("x-seq") != strconv.Itoa(i+1) || len(f.Body) != replayBodySize:
 		return fmt.Errorf("got message %d with x-seq %s, want message %d", number, f.Get("x-seq"), i)
 	case strings.Contains(f.Get("redelivered"), "t"):
 		return fmt.Errorf("message %d is redelivered", i)

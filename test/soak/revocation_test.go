@@ -22,74 +22,75 @@ import (
 )
 
 const (
-	// revoked and kept are the sessions that lose their right and those that do not, each with a subscription.
-	revoked, kept = 2_500 / slowness, 2_500 / slowness
-	// watched are those of the latter to which messages flow all the time.
-	watched = 50
-	// revokedWithin is how long a session may go on without its right.
-	revokedWithin = 3 * time.Second * slowness
+	// revokedSessions lose their permission and unaffectedSessions keep it. Each session has one subscription.
+	revokedSessions, unaffectedSessions = 2_500 / slowness, 2_500 / slowness
+	// watchedSessions is the number of unaffected sessions that receive messages throughout the test.
+	watchedSessions = 50
+	// maxRevocationDelay is how long a session may stay open after it has lost its permission.
+	maxRevocationDelay = 3 * time.Second * slowness
 	// tokenSecret signs the tokens of this test.
 	tokenSecret = "0123456789abcdef0123456789abcdef"
 
-	bothPolicy = "p, *, events, lost.>, read, allow\np, *, queues, held, *, allow\np, *, events, kept.>, *, allow\n"
-	keptPolicy = "p, role:owner, queues, held, *, allow\np, *, events, kept.>, *, allow\n"
+	permissivePolicy = "p, *, events, lost.>, read, allow\np, *, queues, held, *, allow\np, *, events, kept.>, *, allow\n"
+	restrictedPolicy = "p, role:owner, queues, held, *, allow\np, *, events, kept.>, *, allow\n"
 )
 
-// TestRevocation takes rights from half of 5,000 live sessions: by a new policy, by the end of their tokens, by an
-// operator. They end within a second, what they held is with somebody else, and the others see nothing.
+// TestRevocation revokes access for up to half of 5,000 sessions in three ways: by a policy change, by token expiry and
+// through the admin API. It checks that these sessions are closed promptly, that their unacked messages are requeued,
+// and that the other sessions are not affected.
 func TestRevocation(t *testing.T) {
-	r := newRevocation(t)
-	others := r.open(t, kept, "kept", time.Hour)
-	finish := r.watch(t, others[:watched])
-	t.Run("policy", func(t *testing.T) { r.byPolicy(t) })
-	t.Run("expiry", func(t *testing.T) { r.byExpiry(t) })
-	t.Run("operator", func(t *testing.T) { r.byOperator(t) })
+	r := newRevocationServer(t)
+	unaffected := r.openSessions(t, unaffectedSessions, "kept", time.Hour)
+	finish := r.startTraffic(t, unaffected[:watchedSessions])
+	t.Run("policy", func(t *testing.T) { r.revokeByPolicy(t) })
+	t.Run("expiry", func(t *testing.T) { r.revokeByExpiry(t) })
+	t.Run("operator", func(t *testing.T) { r.revokeByOperator(t) })
 	finish()
 	writer := r.connect(t, "writer", time.Hour)
-	for i, c := range others {
+	for i, c := range unaffected {
 		writer.SendFrame(rig.Send(fmt.Sprintf("/topic/kept/%d", i), []byte("still there")))
 		if f, err := c.Expect("MESSAGE", poll.Timeout); err != nil || string(f.Body) != "still there" {
-			t.Fatalf("session %d that kept its right: got %s, %v", i, f, err)
+			t.Fatalf("session %d that kept its permission: got %s, %v", i, f, err)
 		}
 	}
 }
 
-// revocation is a server with tokens and a policy.
-type revocation struct {
-	srv    *testserver.Server
-	policy string
+// revocationServer is a server with JWT authentication and a policy file.
+type revocationServer struct {
+	srv        *testserver.Server
+	policyFile string
 }
 
-func newRevocation(t *testing.T) *revocation {
+func newRevocationServer(t *testing.T) *revocationServer {
 	t.Helper()
-	r := &revocation{policy: filepath.Join(t.TempDir(), "policy.csv")}
-	r.load(t, bothPolicy)
+	r := &revocationServer{policyFile: filepath.Join(t.TempDir(), "policy.csv")}
+	r.writePolicy(t, permissivePolicy)
 	config := filepath.Join(t.TempDir(), "natstomp.yaml")
 	text := "auth: {mode: jwt, jwt: {hmac_secret: " + tokenSecret + ", leeway: 0s}}\n"
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	r.srv = testserver.Start(t, "--config", config, "--authz-policy", r.policy, "--nats-embedded-listen", "off", "--log-level", "warn")
+	r.srv = testserver.Start(t, "--config", config, "--authz-policy", r.policyFile, "--nats-embedded-listen", "off", "--log-level", "warn")
 	return r
 }
 
-// watch sends messages to sessions that keep their right, one after the other all the time, until finish: each gets its
-// own in their order and soon, and nothing else.
-func (r *revocation) watch(t *testing.T, conns []*rig.Client) (finish func()) {
+// startTraffic sends messages to each of conns in turn until finish is called. It checks that each session receives
+// exactly its own messages, in order and without a long delay.
+func (r *revocationServer) startTraffic(t *testing.T, conns []*rig.Client) (finish func()) {
 	t.Helper()
 	writer := r.connect(t, "watcher", time.Hour)
-	var team crew
+	var group errorGroup
 	stop := make(chan struct{})
 	sent := make([]atomic.Int64, len(conns))
-	var longest atomic.Int64
-	team.launch(func() error {
+	var maxLatency atomic.Int64
+	group.start(func() error {
 		tick := time.NewTicker(2 * time.Millisecond)
 		defer tick.Stop()
 		for i := 0; ; i = (i + 1) % len(conns) {
 			select {
 			case <-tick.C:
 			case <-stop:
-				for i := range conns { // The last of each ends its reader.
+				for i := range conns { // The end marker stops each reader.
 					if err := writer.Send(rig.Send(fmt.Sprintf("/topic/kept/%d", i), []byte("end"))); err != nil {
 						return err
 					}
@@ -103,21 +104,21 @@ func (r *revocation) watch(t *testing.T, conns []*rig.Client) (finish func()) {
 		}
 	})
 	for i, c := range conns {
-		team.launch(func() error {
+		group.start(func() error {
 			for n := int64(1); ; n++ {
 				f, err := c.Read(poll.Timeout)
 				switch {
 				case err != nil || f.Command != "MESSAGE":
-					return unexpected(f, err, "a message of a session that keeps its right")
+					return unexpectedRead(f, err, "a message for an unaffected session")
 				case string(f.Body) == "end" && n == sent[i].Load()+1:
 					return nil
 				}
-				var number, at int64
-				if _, err := fmt.Sscan(string(f.Body), &number, &at); err != nil || number != n {
+				var number, sentAt int64
+				if _, err := fmt.Sscan(string(f.Body), &number, &sentAt); err != nil || number != n {
 					return fmt.Errorf("session %d got %q, want message %d", i, f.Body, n)
 				}
-				for took := time.Now().UnixNano() - at; ; {
-					if old := longest.Load(); took <= old || longest.CompareAndSwap(old, took) {
+				for took := time.Now().UnixNano() - sentAt; ; {
+					if old := maxLatency.Load(); took <= old || maxLatency.CompareAndSwap(old, took) {
 						break
 					}
 				}
@@ -126,32 +127,32 @@ func (r *revocation) watch(t *testing.T, conns []*rig.Client) (finish func()) {
 	}
 	return func() {
 		close(stop)
-		if err := team.wait(); err != nil {
+		if err := group.wait(); err != nil {
 			t.Fatal(err)
 		}
-		took := time.Duration(longest.Load())
-		t.Logf("the longest way of a message to a session that keeps its right: %v", took)
-		if took > revokedWithin {
-			t.Errorf("a message to a session that keeps its right took %v, want at most %v", took, revokedWithin)
+		took := time.Duration(maxLatency.Load())
+		t.Logf("highest latency for an unaffected session: %v", took)
+		if took > maxRevocationDelay {
+			t.Errorf("a message to an unaffected session took %v, want at most %v", took, maxRevocationDelay)
 		}
 	}
 }
 
-// load puts a policy in place, as an editor does.
-func (r *revocation) load(t *testing.T, policy string) {
+// writePolicy replaces the policy file atomically.
+func (r *revocationServer) writePolicy(t *testing.T, policy string) {
 	t.Helper()
-	if err := os.WriteFile(r.policy+".new", []byte(policy), 0o600); err != nil {
+	if err := os.WriteFile(r.policyFile+".new", []byte(policy), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Rename(r.policy+".new", r.policy); err != nil {
+	if err := os.Rename(r.policyFile+".new", r.policyFile); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// connect opens a session with a token that is good for a while.
-func (r *revocation) connect(t *testing.T, name string, life time.Duration, roles ...string) *rig.Client {
+// connect opens a session with a token that expires after lifetime.
+func (r *revocationServer) connect(t *testing.T, name string, lifetime time.Duration, roles ...string) *rig.Client {
 	t.Helper()
-	claims := jwt.MapClaims{"sub": name, "exp": time.Now().Add(life).Unix(), "roles": roles}
+	claims := jwt.MapClaims{"sub": name, "exp": time.Now().Add(lifetime).Unix(), "roles": roles}
 	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(tokenSecret))
 	if err != nil {
 		t.Fatal(err)
@@ -159,75 +160,77 @@ func (r *revocation) connect(t *testing.T, name string, life time.Duration, role
 	return rig.Connect(t, r.srv.TCPAddr, "passcode", token)
 }
 
-// open opens sessions that each subscribe to a topic below first.
-func (r *revocation) open(t *testing.T, n int, first string, life time.Duration) []*rig.Client {
+// openSessions opens n sessions. Session i subscribes to /topic/<prefix>/<i>.
+func (r *revocationServer) openSessions(t *testing.T, n int, prefix string, lifetime time.Duration) []*rig.Client {
 	t.Helper()
 	conns := make([]*rig.Client, n)
 	for i := range conns {
-		conns[i] = r.connect(t, fmt.Sprintf("%s-%d", first, i), life)
-		conns[i].SendFrameWithReceipt(rig.Subscribe("s", fmt.Sprintf("/topic/%s/%d", first, i)))
+		conns[i] = r.connect(t, fmt.Sprintf("%s-%d", prefix, i), lifetime)
+		conns[i].SendFrameWithReceipt(rig.Subscribe("s", fmt.Sprintf("/topic/%s/%d", prefix, i)))
 	}
 	return conns
 }
 
-// allEnded waits until all sessions have got an ERROR with that text and returns how long that took since begun.
-func allEnded(t *testing.T, conns []*rig.Client, text string, begun time.Time) time.Duration {
+// waitForErrors waits until every session has received an ERROR that starts with text, and returns the time since
+// start.
+func waitForErrors(t *testing.T, conns []*rig.Client, text string, start time.Time) time.Duration {
 	t.Helper()
-	var team crew
+	var group errorGroup
 	for _, c := range conns {
-		team.launch(func() error {
+		group.start(func() error {
 			f, err := c.Read(poll.Timeout)
 			if err != nil || f.Command != "ERROR" || !strings.HasPrefix(f.Get("message"), text) {
-				return unexpected(f, err, "the ERROR "+text)
+				return unexpectedRead(f, err, "the ERROR "+text)
 			}
 			return nil
 		})
 	}
-	if err := team.wait(); err != nil {
+	if err := group.wait(); err != nil {
 		t.Fatal(err)
 	}
-	return time.Since(begun)
+	return time.Since(start)
 }
 
-// inTime wants one of three rounds to be in time: what makes sessions outlive their right does so each time, other work on
-// the machine does not.
-func inTime(t *testing.T, round func() time.Duration) {
+// checkRevocationDelay checks that round returns at most maxRevocationDelay in one of three attempts. A slow revocation
+// is slow in every attempt; unrelated load on the machine is not.
+func checkRevocationDelay(t *testing.T, round func() time.Duration) {
 	t.Helper()
-	for left := 3; ; left-- {
+	for attemptsLeft := 3; ; attemptsLeft-- {
 		took := round()
-		t.Logf("%d sessions ended within %v", revoked, took)
+		t.Logf("%d sessions ended within %v", revokedSessions, took)
 		switch {
-		case took <= revokedWithin:
+		case took <= maxRevocationDelay:
 			return
-		case left == 1:
-			t.Errorf("sessions ended %v after the loss of their right, want at most %v", took, revokedWithin)
+		case attemptsLeft == 1:
+			t.Errorf("sessions ended %v after the loss of their permission, want at most %v", took, maxRevocationDelay)
 			return
 		}
 	}
 }
 
-// byPolicy loads a policy that has the right no more. A consumer that held messages is among those that end.
-func (r *revocation) byPolicy(t *testing.T) {
+// revokeByPolicy loads a policy that removes the permission. One of the revoked sessions has an unacked message, which
+// must be requeued.
+func (r *revocationServer) revokeByPolicy(t *testing.T) {
 	owner := r.connect(t, "owner", time.Hour, "owner")
-	inTime(t, func() time.Duration {
-		conns := r.open(t, revoked-1, "lost", time.Hour)
+	checkRevocationDelay(t, func() time.Duration {
+		conns := r.openSessions(t, revokedSessions-1, "lost", time.Hour)
 		holder := r.connect(t, "holder", time.Hour)
 		owner.SendFrameWithReceipt(rig.Send("/queue/held", []byte("held")))
 		holder.SendFrameWithReceipt(rig.Subscribe("h", "/queue/held", "ack", "client"))
 		holder.ExpectFrame("MESSAGE")
-		begun := time.Now()
-		r.load(t, keptPolicy)
-		took := allEnded(t, append(conns, holder), "access denied, no right to read /", begun)
+		start := time.Now()
+		r.writePolicy(t, restrictedPolicy)
+		took := waitForErrors(t, append(conns, holder), "access denied, no right to read /", start)
 		owner.SendFrameWithReceipt(rig.Subscribe("o", "/queue/held", "ack", "client"))
-		f, err := owner.Expect("MESSAGE", revokedWithin)
+		f, err := owner.Expect("MESSAGE", maxRevocationDelay)
 		if err != nil {
-			t.Fatalf("what the session held is not there at once: %v", err)
+			t.Fatalf("the unacked message was not requeued promptly: %v", err)
 		}
 		owner.SendFrameWithReceipt(stompclient.New("ACK", "id", f.Get("ack")))
 		owner.SendFrameWithReceipt(stompclient.New("UNSUBSCRIBE", "id", "o"))
-		r.load(t, bothPolicy)
+		r.writePolicy(t, permissivePolicy)
 		poll.Until(t, func() error {
-			if got := scrape(t, r.srv, "natstomp_policy_rules"); got != strings.Count(bothPolicy, "\n") {
+			if got := intMetric(t, r.srv, "natstomp_policy_rules"); got != strings.Count(permissivePolicy, "\n") {
 				return fmt.Errorf("%d rules are in force", got)
 			}
 			return nil
@@ -236,20 +239,20 @@ func (r *revocation) byPolicy(t *testing.T) {
 	})
 }
 
-// byExpiry lets tokens end.
-func (r *revocation) byExpiry(t *testing.T) {
-	inTime(t, func() time.Duration {
-		life := 4 * time.Second * slowness
-		last := time.Now().Add(life).Truncate(time.Second)
-		conns := make([]*rig.Client, revoked)
+// revokeByExpiry lets the tokens of the sessions expire.
+func (r *revocationServer) revokeByExpiry(t *testing.T) {
+	checkRevocationDelay(t, func() time.Duration {
+		lifetime := 4 * time.Second * slowness
+		expiry := time.Now().Add(lifetime).Truncate(time.Second)
+		conns := make([]*rig.Client, revokedSessions)
 		for i := range conns {
-			conns[i] = r.connect(t, fmt.Sprintf("lost-%d", i), time.Until(last)+time.Millisecond)
+			conns[i] = r.connect(t, fmt.Sprintf("lost-%d", i), time.Until(expiry)+time.Millisecond)
 			conns[i].SendFrameWithReceipt(rig.Subscribe("s", fmt.Sprintf("/topic/lost/%d", i)))
 		}
-		if time.Now().After(last) {
-			t.Fatal("the machine is too slow for this test: the tokens ended before all sessions were open")
+		if time.Now().After(expiry) {
+			t.Fatal("the machine is too slow for this test: the tokens expired before all sessions were open")
 		}
-		took := allEnded(t, conns, "token expired", last)
+		took := waitForErrors(t, conns, "token expired", expiry)
 		if took < 0 {
 			t.Errorf("all sessions had ended %v before their tokens did", -took)
 		}
@@ -257,24 +260,24 @@ func (r *revocation) byExpiry(t *testing.T) {
 	})
 }
 
-// byOperator ends each session by its ID.
-func (r *revocation) byOperator(t *testing.T) {
-	const some = 100
-	conns := r.open(t, some, "lost", time.Hour)
-	var answer struct {
+// revokeByOperator closes 100 sessions through the admin API.
+func (r *revocationServer) revokeByOperator(t *testing.T) {
+	const sessionCount = 100
+	conns := r.openSessions(t, sessionCount, "lost", time.Hour)
+	var listing struct {
 		Data struct {
 			Connections []struct {
-				ID      string `json:"id"`
-				Session string `json:"client_id"`
+				ID       string `json:"id"`
+				ClientID string `json:"client_id"`
 			} `json:"connections"`
 		} `json:"data"`
 	}
-	if err := json.Unmarshal([]byte(rig.HTTPGet(t, "http://"+r.srv.AdminAddr+"/api/stomp/connections")), &answer); err != nil {
+	if err := json.Unmarshal([]byte(rig.HTTPGet(t, "http://"+r.srv.AdminAddr+"/api/stomp/connections")), &listing); err != nil {
 		t.Fatal(err)
 	}
-	begun := time.Now()
-	for _, c := range answer.Data.Connections {
-		if !strings.HasPrefix(c.Session, "lost-") {
+	start := time.Now()
+	for _, c := range listing.Data.Connections {
+		if !strings.HasPrefix(c.ClientID, "lost-") {
 			continue
 		}
 		request, err := http.NewRequest(http.MethodDelete, "http://"+r.srv.AdminAddr+"/api/v1/connections/"+c.ID, nil)
@@ -287,8 +290,8 @@ func (r *revocation) byOperator(t *testing.T) {
 		}
 		text, err := io.ReadAll(resp.Body)
 		if err = errors.Join(err, resp.Body.Close()); err != nil || resp.StatusCode != http.StatusOK {
-			t.Fatalf("ending a session: %s %s, %v", resp.Status, text, err)
+			t.Fatalf("closing a session: %s %s, %v", resp.Status, text, err)
 		}
 	}
-	t.Logf("%d sessions ended within %v", some, allEnded(t, conns, "disconnected by an operator", begun))
+	t.Logf("%d sessions ended within %v", sessionCount, waitForErrors(t, conns, "disconnected by an operator", start))
 }

@@ -13,22 +13,22 @@ import (
 )
 
 const (
-	// rounds of so many clients that are there at once; the first ones only warm up.
-	rounds, roundsWarm, roundClients = 12, 4, 2_000 / slowness
-	// roundsGrowth is what the heap may grow by over the others: 256 octets of each client that was there would be more.
-	roundsGrowth = (rounds - roundsWarm) * roundClients * 256
+	// The heap baseline is measured after warmUpRounds of the totalRounds.
+	totalRounds, warmUpRounds, clientsPerRound = 12, 4, 2_000 / slowness
+	// maxHeapGrowth is how much the heap may grow after the warm-up: 256 bytes for each client.
+	maxHeapGrowth = (totalRounds - warmUpRounds) * clientsPerRound * 256
 )
 
-// TestReportRoundsOfClients holds FR-155: 12 times 2,000 clients connect, subscribe, use names of their own, and leave, half
-// of them without a word. Heap and goroutines are then what they were.
-func TestReportRoundsOfClients(t *testing.T) {
-	server := rig.Start(t, func(c *connector.Config) { c.Logger = nil }) // What is logged is memory of the test.
+// TestClientRoundsDoNotLeak runs 12 rounds in which 2,000 clients connect, subscribe with unique names and leave, half
+// of them without DISCONNECT. It checks that the heap and the number of goroutines return to their baseline.
+func TestClientRoundsDoNotLeak(t *testing.T) {
+	server := rig.Start(t, func(c *connector.Config) { c.Logger = nil }) // A captured log would grow on the test's heap.
 	srv := &testserver.Server{TCPAddr: server.ListenerAddr("tcp")}
-	round := func(number int) {
-		conns := make([]*stompclient.Conn, roundClients)
+	runRound := func(number int) {
+		conns := make([]*stompclient.Conn, clientsPerRound)
 		for i := range conns {
-			own := fmt.Sprintf("%d-%d", number, i)
-			conns[i] = openRound(t, srv, own)
+			uniqueName := fmt.Sprintf("%d-%d", number, i)
+			conns[i] = openRoundClient(t, srv, uniqueName)
 		}
 		for i, c := range conns {
 			if i%2 == 0 {
@@ -36,7 +36,7 @@ func TestReportRoundsOfClients(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			_ = c.Close() // Its end is seen on the other side.
+			_ = c.Close()
 		}
 		poll.Until(t, func() error {
 			if n := len(server.Connections()); n != 0 {
@@ -45,35 +45,36 @@ func TestReportRoundsOfClients(t *testing.T) {
 			return nil
 		})
 	}
-	for number := range roundsWarm {
-		round(number)
+	for number := range warmUpRounds {
+		runRound(number)
 	}
-	goroutines, before := settled(t, runtime.NumGoroutine), heap()
-	for number := roundsWarm; number < rounds; number++ {
-		round(number)
+	goroutines, before := waitForStableValue(t, runtime.NumGoroutine), liveHeapBytes()
+	for number := warmUpRounds; number < totalRounds; number++ {
+		runRound(number)
 	}
 	poll.Until(t, func() error {
 		if n := runtime.NumGoroutine(); n > goroutines {
 			return fmt.Errorf("%d goroutines, want %d as before", n, goroutines)
 		}
-		if after := heap(); after > before+roundsGrowth {
-			return fmt.Errorf("a heap of %d KiB, want %d KiB as before and %d KiB more at most", after>>10, before>>10, roundsGrowth>>10)
+		if after := liveHeapBytes(); after > before+maxHeapGrowth {
+			return fmt.Errorf("a heap of %d KiB, want %d KiB as before and %d KiB more at most", after>>10, before>>10, maxHeapGrowth>>10)
 		}
 		return nil
 	})
-	t.Logf("a heap of %d KiB before, %d KiB after %d clients", before>>10, heap()>>10, (rounds-roundsWarm)*roundClients)
+	t.Logf("a heap of %d KiB before, %d KiB after %d clients", before>>10, liveHeapBytes()>>10, (totalRounds-warmUpRounds)*clientsPerRound)
 }
 
-// openRound is a client that leaves with much that is its own.
-func openRound(t *testing.T, srv *testserver.Server, own string) *stompclient.Conn {
+// openRoundClient opens a session that uses uniqueName for its login, a topic, a group, a reply destination and an open
+// transaction.
+func openRoundClient(t *testing.T, srv *testserver.Server, uniqueName string) *stompclient.Conn {
 	t.Helper()
-	c, err := rig.Open(srv.TCPAddr, "login", own)
+	c, err := rig.Open(srv.TCPAddr, "login", uniqueName)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, f := range []stompclient.Frame{
-		rig.Subscribe("own", "/topic/rounds/"+own), rig.Subscribe("group", "/topic/rounds/all", "x-group", own), rig.Subscribe("reply", "/reply/"+own),
-		stompclient.New("BEGIN", "transaction", own), rig.Send("/topic/rounds/"+own, []byte(own), "transaction", own),
+		rig.Subscribe("own", "/topic/rounds/"+uniqueName), rig.Subscribe("group", "/topic/rounds/all", "x-group", uniqueName), rig.Subscribe("reply", "/reply/"+uniqueName),
+		stompclient.New("BEGIN", "transaction", uniqueName), rig.Send("/topic/rounds/"+uniqueName, []byte(uniqueName), "transaction", uniqueName),
 	} {
 		if err := c.Send(f); err != nil {
 			t.Fatal(err)
@@ -85,10 +86,10 @@ func openRound(t *testing.T, srv *testserver.Server, own string) *stompclient.Co
 	return c
 }
 
-// heap is what is in use once the garbage is collected.
-func heap() int64 {
+// liveHeapBytes returns the size of the heap after garbage collection.
+func liveHeapBytes() int64 {
 	runtime.GC()
-	runtime.GC() // What the first one freed of pools.
+	runtime.GC() // The second collection frees the contents of sync.Pools.
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)

@@ -21,17 +21,18 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-var requests = flag.Int("requests", 6_000, "requests of TestEachRequestIsAnsweredOnce")
+var requestCount = flag.Int("requests", 6_000, "number of requests in TestEachRequestIsAnsweredOnce")
 
-// asking is a kind of request and what may answer it beside an overload.
-type asking struct {
-	destination string
-	timeout     int // ms
-	want        []string
+// requestKind describes a request and its allowed outcomes. The outcome "overload" is always allowed.
+type requestKind struct {
+	destination     string
+	timeoutMillis   int
+	allowedOutcomes []string
 }
 
-// askings are as many kinds of outcomes as there are. A command that a STOMP responder leaves may come out in any way.
-var askings = []asking{
+// requestKinds covers every outcome. Requests to STOMP responders have several possible outcomes, because those
+// responders disconnect at random.
+var requestKinds = []requestKind{
 	{"/query/count/ok", 30_000, []string{"reply"}},
 	{"/command/count/ok", 30_000, []string{"reply"}},
 	{"/query/count/race", 10, []string{"reply", "timeout"}},
@@ -43,25 +44,26 @@ var askings = []asking{
 	{"/command/count/stomp", 100, []string{"reply", "timeout", "no responder", "service 503"}},
 }
 
-// TestEachRequestIsAnsweredOnce counts the answers to requests of every outcome: replies, late and doubled ones,
-// timeouts, service errors, no responder, overload, responders and requesters that die. Each request of a requester
-// that lives has one answer, each of one that died at most one, and nobody gets an answer to what he did not ask.
+// TestEachRequestIsAnsweredOnce sends requests with every outcome: normal, late and duplicate replies, timeouts,
+// service errors, no responder and overload. Responders and requesters disconnect at random. The test checks that each
+// request gets exactly one response, or at most one if its requester disconnected, and that no client receives a
+// response to another client's request.
 func TestEachRequestIsAnsweredOnce(t *testing.T) {
 	srv := testserver.Start(t, "--rpc-stomp-responders", "--limits-rpc-pending", "150")
 	nc, _ := natstest.Connect(t, srv.NATSURL)
-	nativeResponders(t, nc)
+	startNativeResponders(t, nc)
 	ctx, cancel := context.WithCancel(t.Context())
 	var responders, requesters sync.WaitGroup
 	for i := range 3 {
-		responders.Go(func() { stompResponder(ctx, t, srv, uint64(i)) })
+		responders.Go(func() { runSTOMPResponders(ctx, t, srv, uint64(i)) })
 	}
-	total := &tally{counts: map[string]int{}}
+	total := &requestTotals{outcomes: map[string]int{}}
 	const workers = 4
 	for w := range workers {
 		requesters.Go(func() {
 			r := rand.New(rand.NewPCG(7, uint64(w)))
-			for sent := 0; sent < *requests/workers && !t.Failed(); {
-				n, err := requestSession(srv, r, fmt.Sprintf("%d-%d", w, sent), total)
+			for sent := 0; sent < *requestCount/workers && !t.Failed(); {
+				n, err := runRequester(srv, r, fmt.Sprintf("%d-%d", w, sent), total)
 				if err != nil {
 					t.Errorf("worker %d: %v", w, err)
 				}
@@ -72,28 +74,28 @@ func TestEachRequestIsAnsweredOnce(t *testing.T) {
 	requesters.Wait()
 	cancel()
 	responders.Wait()
-	t.Logf("%d requests, %d of requesters that died: %v", total.sent, total.died, total.counts)
+	t.Logf("%d requests, %d from requesters that disconnected: %v", total.sent, total.abandoned, total.outcomes)
 	for _, outcome := range []string{"reply", "timeout", "no responder", "service 400", "service 503", "overload"} {
-		if total.counts[outcome] == 0 {
+		if total.outcomes[outcome] == 0 {
 			t.Errorf("outcome %s: got none, want some", outcome)
 		}
 	}
-	if total.died == 0 {
-		t.Error("requesters that died: got none, want some")
+	if total.abandoned == 0 {
+		t.Error("requesters that disconnected: got none, want some")
 	}
 }
 
-// tally counts over all sessions.
-type tally struct {
-	mu         sync.Mutex
-	sent, died int
-	counts     map[string]int
+// requestTotals sums up the requests of all sessions.
+type requestTotals struct {
+	mu              sync.Mutex
+	sent, abandoned int
+	outcomes        map[string]int
 }
 
-// nativeResponders answer as the names of their subjects say.
-func nativeResponders(t *testing.T, nc *nats.Conn) {
+// startNativeResponders subscribes native responders. The last token of each subject names its behaviour.
+func startNativeResponders(t *testing.T, nc *nats.Conn) {
 	t.Helper()
-	respond := func(m *nats.Msg) { _ = m.Respond(m.Data) } // What is lost shows as a wrong outcome.
+	respond := func(m *nats.Msg) { _ = m.Respond(m.Data) } // A lost reply shows up as a wrong outcome.
 	for subject, f := range map[string]nats.MsgHandler{
 		"stomp.*.count.ok":       respond,
 		"stomp.query.count.race": func(m *nats.Msg) { time.AfterFunc(rand.N(20*time.Millisecond), func() { respond(m) }) },
@@ -117,8 +119,9 @@ func nativeResponders(t *testing.T, nc *nats.Conn) {
 	}
 }
 
-// stompResponder is one responder after the other: each answers most of what comes, forgets some, and leaves in some way.
-func stompResponder(ctx context.Context, t *testing.T, srv *testserver.Server, seed uint64) {
+// runSTOMPResponders runs one STOMP responder after another until ctx is done. Each replies to most requests, ignores
+// some, and then disconnects in a random way.
+func runSTOMPResponders(ctx context.Context, t *testing.T, srv *testserver.Server, seed uint64) {
 	r := rand.New(rand.NewPCG(seed, 1))
 	for ctx.Err() == nil {
 		c, err := rig.Open(srv.TCPAddr)
@@ -126,8 +129,8 @@ func stompResponder(ctx context.Context, t *testing.T, srv *testserver.Server, s
 			t.Error(err)
 			return
 		}
-		err = respondFor(ctx, c, r)
-		_ = c.Close() // It may be closed.
+		err = serveRequests(ctx, c, r)
+		_ = c.Close() // The connection may already be closed.
 		if err != nil {
 			t.Errorf("responder: %v", err)
 			return
@@ -135,14 +138,14 @@ func stompResponder(ctx context.Context, t *testing.T, srv *testserver.Server, s
 	}
 }
 
-func respondFor(ctx context.Context, c *stompclient.Conn, r *rand.Rand) error {
+func serveRequests(ctx context.Context, c *stompclient.Conn, r *rand.Rand) error {
 	for id, destination := range map[string]string{"q": "/query/count/stomp", "c": "/command/count/stomp"} {
 		if err := c.Send(rig.Subscribe(id, destination)); err != nil {
 			return err
 		}
 	}
-	for life := 20 + r.IntN(200); life > 0; life-- {
-		f, err := nextOf(ctx, c)
+	for remaining := 20 + r.IntN(200); remaining > 0; remaining-- {
+		f, err := readUnlessDone(ctx, c)
 		if err != nil || f.Command == "" {
 			return err
 		}
@@ -150,7 +153,7 @@ func respondFor(ctx context.Context, c *stompclient.Conn, r *rand.Rand) error {
 			return fmt.Errorf("got %s, want a request", f)
 		}
 		if r.IntN(10) == 0 {
-			continue // Forgotten.
+			continue // Ignore this request.
 		}
 		if err := c.Send(rig.Send(f.Get("reply-to"), f.Body)); err != nil {
 			return err
@@ -165,8 +168,8 @@ func respondFor(ctx context.Context, c *stompclient.Conn, r *rand.Rand) error {
 	return nil
 }
 
-// nextOf reads one frame; none when ctx ends.
-func nextOf(ctx context.Context, c *stompclient.Conn) (stompclient.Frame, error) {
+// readUnlessDone reads one frame. It returns an empty frame and no error when ctx is done.
+func readUnlessDone(ctx context.Context, c *stompclient.Conn) (stompclient.Frame, error) {
 	for {
 		f, err := c.Read(100 * time.Millisecond)
 		if err == nil || !isTimeout(err) || ctx.Err() != nil {
@@ -183,8 +186,9 @@ func isTimeout(err error) bool {
 	return errors.As(err, &t) && t.Timeout()
 }
 
-// requestSession is one requester: some requests at once, and either their answers or a sudden end.
-func requestSession(srv *testserver.Server, r *rand.Rand, name string, total *tally) (sent int, err error) {
+// runRequester opens a session and sends a burst of requests. It then either waits for all responses or, in one of six
+// sessions, resets the connection.
+func runRequester(srv *testserver.Server, r *rand.Rand, name string, total *requestTotals) (sent int, err error) {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return 1, err
@@ -194,103 +198,103 @@ func requestSession(srv *testserver.Server, r *rand.Rand, name string, total *ta
 		return 1, err
 	}
 	sent = 1 + r.IntN(300)
-	s := &session{conn: c, name: name, kinds: make([]asking, sent), answers: make([]int, sent), counts: map[string]int{}}
+	s := &requester{conn: c, name: name, kinds: make([]requestKind, sent), responseCounts: make([]int, sent), outcomes: map[string]int{}}
 	for i := range s.kinds {
-		s.kinds[i] = askings[r.IntN(len(askings))]
+		s.kinds[i] = requestKinds[r.IntN(len(requestKinds))]
 	}
-	dies := r.IntN(6) == 0
-	read := make(chan error, 1)
-	go func() { read <- s.read(dies) }()
+	resets := r.IntN(6) == 0
+	readErr := make(chan error, 1)
+	go func() { readErr <- s.readResponses(resets) }()
 	for i, kind := range s.kinds {
-		err := c.Send(rig.Send(kind.destination, []byte(s.id(i)), "reply-to", "/reply/"+name,
-			"correlation-id", s.id(i), "timeout", strconv.Itoa(kind.timeout)))
+		err := c.Send(rig.Send(kind.destination, []byte(s.correlationID(i)), "reply-to", "/reply/"+name,
+			"correlation-id", s.correlationID(i), "timeout", strconv.Itoa(kind.timeoutMillis)))
 		if err != nil {
 			return sent, err
 		}
 	}
-	if dies {
-		_ = c.Reset() // The reader sees it.
+	if resets {
+		_ = c.Reset() // This also stops the reading goroutine.
 	}
-	err = <-read
+	err = <-readErr
 	total.mu.Lock()
 	defer total.mu.Unlock()
 	total.sent += sent
-	if dies {
-		total.died += sent
+	if resets {
+		total.abandoned += sent
 	}
-	for outcome, n := range s.counts {
-		total.counts[outcome] += n
+	for outcome, n := range s.outcomes {
+		total.outcomes[outcome] += n
 	}
 	return sent, err
 }
 
-// session is one requester's books.
-type session struct {
-	conn    *stompclient.Conn
-	name    string
-	kinds   []asking
-	answers []int // by request
-	counts  map[string]int
+// requester tracks the requests and responses of one session.
+type requester struct {
+	conn           *stompclient.Conn
+	name           string
+	kinds          []requestKind
+	responseCounts []int // indexed by request number
+	outcomes       map[string]int
 }
 
-func (s *session) id(i int) string { return s.name + "/" + strconv.Itoa(i) }
+func (s *requester) correlationID(i int) string { return s.name + "/" + strconv.Itoa(i) }
 
-// read takes an answer to each request, then leaves: nothing may come before DISCONNECT's RECEIPT. One that dies takes
-// what comes.
-func (s *session) read(dies bool) error {
+// readResponses reads one response per request and then disconnects. No other frame may arrive before the RECEIPT for
+// DISCONNECT. If resets is set, the connection is going to be reset, and missing responses are not an error.
+func (s *requester) readResponses(resets bool) error {
 	for range s.kinds {
 		f, err := s.conn.Expect("MESSAGE", poll.Timeout)
-		if err != nil && dies {
+		if err != nil && resets {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("session %s with %v answered: %w", s.name, s.counts, err)
+			return fmt.Errorf("session %s with %v answered: %w", s.name, s.outcomes, err)
 		}
-		if err := s.take(f); err != nil {
+		if err := s.checkResponse(f); err != nil {
 			return err
 		}
 	}
-	if dies {
+	if resets {
 		return nil
 	}
-	for i, n := range s.answers {
+	for i, n := range s.responseCounts {
 		if n != 1 {
-			return fmt.Errorf("request %s: got %d answers, want 1", s.id(i), n)
+			return fmt.Errorf("request %s: got %d responses, want 1", s.correlationID(i), n)
 		}
 	}
 	return s.conn.Confirm(stompclient.New("DISCONNECT"), poll.Timeout)
 }
 
-// take notes one answer and checks that it is one to the request.
-func (s *session) take(f stompclient.Frame) error {
+// checkResponse counts the response f and checks that it matches its request.
+func (s *requester) checkResponse(f stompclient.Frame) error {
 	name, number, _ := strings.Cut(f.Get("correlation-id"), "/")
 	i, err := strconv.Atoi(number)
-	if err != nil || name != s.name || i >= len(s.answers) {
-		return fmt.Errorf("session %s: got %s, which it did not ask", s.name, f)
+	if err != nil || name != s.name || i >= len(s.responseCounts) {
+		return fmt.Errorf("session %s: got %s, which matches none of its requests", s.name, f)
 	}
-	s.answers[i]++
-	if s.answers[i] > 1 {
-		return fmt.Errorf("request %s: a second answer %s", s.id(i), f)
+	s.responseCounts[i]++
+	if s.responseCounts[i] > 1 {
+		return fmt.Errorf("request %s: a second response %s", s.correlationID(i), f)
 	}
 	outcome := f.Get("x-error")
 	switch outcome {
 	case "":
 		outcome = "reply"
-		if string(f.Body) != s.id(i) {
-			return fmt.Errorf("request %s: answered by %s", s.id(i), f)
+		if string(f.Body) != s.correlationID(i) {
+			return fmt.Errorf("request %s: answered by %s", s.correlationID(i), f)
 		}
 	case "service":
 		outcome += " " + f.Get("x-error-code")
 	}
-	s.counts[outcome]++
+	s.outcomes[outcome]++
 	kind := s.kinds[i]
-	if !contains(append(kind.want, "overload"), outcome) {
-		return fmt.Errorf("request %s to %s: got the outcome %q, want one of %q", s.id(i), kind.destination, outcome, kind.want)
+	if !slices.Contains(append(kind.allowedOutcomes, "overload"), outcome) {
+		return fmt.Errorf("request %s to %s: got the outcome %q, want one of %q", s.correlationID(i), kind.destination, outcome, kind.allowedOutcomes)
 	}
-	executed, told := f.Lookup("x-executed")
-	wantTold := strings.HasPrefix(kind.destination, "/command/") && outcome != "timeout"
-	if told != wantTold || told && (executed == "true") != (outcome == "reply") {
-		return fmt.Errorf("request %s to %s: x-executed %q with the outcome %q", s.id(i), kind.destination, executed, outcome)
+	executed, hasExecuted := f.Lookup("x-executed")
+	wantExecutedHeader := strings.HasPrefix(kind.destination, "/command/") && outcome != "timeout"
+	if hasExecuted != wantExecutedHeader || hasExecuted && (executed == "true") != (outcome == "reply") {
+		return fmt.Errorf("request %s to %s: x-executed %q with the outcome %q", s.correlationID(i), kind.destination, executed, outcome)
 	}
 	return nil
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestRequestsInFlightDelayNoTopic measures a connection's own topic round trips with and without 1,000 requests that
-// wait for their answer, turn by turn.
+// TestRequestsInFlightDelayNoTopic checks that 1,000 pending requests do not slow down topic messages on the same
+// connection. It alternates round trips on that connection and on a connection without requests.
 func TestRequestsInFlightDelayNoTopic(t *testing.T) {
 	srv := testserver.Start(t)
 	nc, _ := natstest.Connect(t, srv.NATSURL)
@@ -34,14 +34,14 @@ func TestRequestsInFlightDelayNoTopic(t *testing.T) {
 	for i := range inFlight {
 		busy.SendFrame(rig.Send("/query/slow", "", "reply-to", "/reply/a", "correlation-id", fmt.Sprint(i)))
 	}
-	var with, without []time.Duration
+	var busyTimes, quietTimes []time.Duration
 	for range 300 {
-		with = append(with, roundTrip(t, busy.Conn, "/topic/ping/busy"))
-		without = append(without, roundTrip(t, quiet.Conn, "/topic/ping/quiet"))
+		busyTimes = append(busyTimes, measureRoundTrip(t, busy.Conn, "/topic/ping/busy"))
+		quietTimes = append(quietTimes, measureRoundTrip(t, quiet.Conn, "/topic/ping/quiet"))
 	}
-	slices.Sort(with)
-	slices.Sort(without)
-	got, base := with[len(with)/2], without[len(without)/2]
+	slices.Sort(busyTimes)
+	slices.Sort(quietTimes)
+	got, base := busyTimes[len(busyTimes)/2], quietTimes[len(quietTimes)/2]
 	t.Logf("median round trip with %d requests in flight %v, without %v", inFlight, got, base)
 	if got > 2*base+time.Millisecond {
 		t.Errorf("median round trip: got %v, want about the %v of a quiet connection", got, base)
@@ -65,9 +65,9 @@ func TestRequestsInFlightDelayNoTopic(t *testing.T) {
 	}
 }
 
-func roundTrip(t *testing.T, c *stompclient.Conn, destination string) time.Duration {
+func measureRoundTrip(t *testing.T, c *stompclient.Conn, destination string) time.Duration {
 	t.Helper()
-	began := time.Now()
+	start := time.Now()
 	if err := c.Send(rig.Send(destination, "")); err != nil {
 		t.Fatal(err)
 	}
@@ -75,5 +75,5 @@ func roundTrip(t *testing.T, c *stompclient.Conn, destination string) time.Durat
 	if err != nil || f.Get("destination") != destination {
 		t.Fatalf("got %s, %v, want the topic's message", f, err)
 	}
-	return time.Since(began)
+	return time.Since(start)
 }

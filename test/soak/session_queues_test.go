@@ -19,12 +19,14 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// sessionExpires is expires of the queues of sessions. The promise is about a minute, which a test need not wait for each time.
+// sessionExpires is the expires setting of the per-session queues. A realistic value is a minute; the default keeps the
+// test short.
 var sessionExpires = flag.Duration("session-expires", 3*time.Second, "when the queue of a session expires")
 
-// TestSessionQueuesLeaveNothing has 200 pages of a Spring application come and go. Each has a queue of its own, to which the
-// application sends at the moment when the page leaves: nothing is left after twice the time that a queue may be unused.
-func TestSessionQueuesLeaveNothing(t *testing.T) {
+// TestSessionQueuesExpire simulates 200 browser pages of a Spring application. Each page has its own queue, and the
+// application sends to that queue just as the page disconnects. The test checks that all these queues are deleted once
+// they have expired.
+func TestSessionQueuesExpire(t *testing.T) {
 	const sessions = 200
 	config := filepath.Join(t.TempDir(), "natstomp.yaml")
 	text := fmt.Sprintf("queues: {settings: [{queue: \"*-user*\", expires: %s}]}\n", *sessionExpires)
@@ -41,10 +43,10 @@ func TestSessionQueuesLeaveNothing(t *testing.T) {
 	if err := application.Confirm(rig.Send("/queue/orders", "kept"), poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
-	var pages crew
-	var sending sync.Mutex
+	var pages errorGroup
+	var sendMu sync.Mutex
 	for i := range sessions {
-		pages.launch(func() error {
+		pages.start(func() error {
 			page, err := rig.Open(srv.TCPAddr)
 			if err != nil {
 				return err
@@ -53,29 +55,30 @@ func TestSessionQueuesLeaveNothing(t *testing.T) {
 			if err := page.Confirm(rig.Subscribe("sub-1", queue), poll.Timeout); err != nil {
 				return err
 			}
-			sending.Lock()
+			sendMu.Lock()
 			err = application.Send(rig.Send(queue, "too late"))
-			sending.Unlock()
+			sendMu.Unlock()
 			return errors.Join(err, page.Close())
 		})
 	}
 	if err := pages.wait(); err != nil {
 		t.Fatal(err)
 	}
-	if err := application.Confirm(rig.Send("/queue/orders", "kept"), poll.Timeout); err != nil { // All before it is stored.
+	// The receipt confirms that all earlier SENDs are stored.
+	if err := application.Confirm(rig.Send("/queue/orders", "kept"), poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
-	left := time.Now()
-	for deadline := left.Add(max(2**sessionExpires, poll.Timeout)); ; time.Sleep(100 * time.Millisecond) {
+	lastPageLeftAt := time.Now()
+	for deadline := lastPageLeftAt.Add(max(2**sessionExpires, poll.Timeout)); ; time.Sleep(100 * time.Millisecond) {
 		queues := queueStreams(t, js)
 		if len(queues) == 1 && strings.HasPrefix(queues[0], "Q_orders_") {
 			break
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("%d queues are left, such as %s; want that of the application", len(queues), queues[0])
+			t.Fatalf("%d queues are left, such as %s; want only the application's queue", len(queues), queues[0])
 		}
 	}
-	t.Logf("all were deleted %v after the last page had left", time.Since(left).Round(time.Millisecond))
+	t.Logf("all were deleted %v after the last page had left", time.Since(lastPageLeftAt).Round(time.Millisecond))
 }
 
 func queueStreams(t *testing.T, js jetstream.JetStream) (queues []string) {
@@ -90,32 +93,32 @@ func queueStreams(t *testing.T, js jetstream.JetStream) (queues []string) {
 	return queues
 }
 
-// TestOldQueuesMakeRoom: as many empty queues of old sessions as there may be keep nobody from making another, nor do they after a
-// restart. The queues that hold something stay.
+// TestOldQueuesMakeRoom fills limits.queues with unused queues. It checks that clients can still create queues, also
+// after a restart, and that queues that contain messages are not deleted to make room.
 func TestOldQueuesMakeRoom(t *testing.T) {
-	const limit, full, fresh = 1_000, 10, 50
+	const limit, nonEmptyQueues, newQueues = 1_000, 10, 50
 	srv := testserver.Start(t) // limits.queues is 1,000.
 	c := rig.Connect(t, srv.TCPAddr)
 	for i := range limit {
 		queue := fmt.Sprintf("/queue/session-%d", i)
-		if i%(limit/full) == 0 {
+		if i%(limit/nonEmptyQueues) == 0 {
 			c.SendFrameWithReceipt(rig.Send(queue, "kept"))
 			continue
 		}
 		c.SendFrameWithReceipt(rig.Subscribe("s", queue))
 		c.SendWithReceipt("UNSUBSCRIBE", "id", "s")
 	}
-	began := time.Now()
+	start := time.Now()
 	c.SendFrameWithReceipt(rig.Send("/queue/orders", "x"))
-	t.Logf("one more queue took %v", time.Since(began).Round(time.Millisecond))
+	t.Logf("one more queue took %v", time.Since(start).Round(time.Millisecond))
 	srv.Kill()
 	if err := srv.Restart(); err != nil {
 		t.Fatal(err)
 	}
-	began = time.Now()
-	var makers crew
-	for i := range fresh {
-		makers.launch(func() error {
+	start = time.Now()
+	var creators errorGroup
+	for i := range newQueues {
+		creators.start(func() error {
 			c, err := rig.Open(srv.TCPAddr)
 			if err != nil {
 				return err
@@ -124,15 +127,15 @@ func TestOldQueuesMakeRoom(t *testing.T) {
 			return errors.Join(err, c.Close())
 		})
 	}
-	if err := makers.wait(); err != nil {
+	if err := creators.wait(); err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("%d more at once took %v", fresh, time.Since(began).Round(time.Millisecond))
+	t.Logf("%d more at once took %v", newQueues, time.Since(start).Round(time.Millisecond))
 	_, js := natstest.Connect(t, srv.NATSURL)
 	if n := len(queueStreams(t, js)); n > limit {
 		t.Errorf("there are %d queues, want %d at most", n, limit)
 	}
-	for i := 0; i < limit; i += limit / full {
+	for i := 0; i < limit; i += limit / nonEmptyQueues {
 		s, err := js.Stream(t.Context(), rig.QueueStream(fmt.Sprintf("session-%d", i)))
 		if err != nil || s.CachedInfo().State.Msgs != 1 {
 			t.Errorf("queue %d, which holds a message: %v", i, err)

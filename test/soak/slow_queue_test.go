@@ -18,21 +18,21 @@ import (
 
 const (
 	sharedQueue = "/queue/slow/shared"
-	// bulkQueue is what the reader that stalls fills its socket with.
-	bulkQueue = "/queue/slow/bulk"
-	bulkCount = 250
-	bulkBody  = 32 << 10
-	// perTick is how many messages go to the shared queue at once.
-	perTick = 8
+	// bulkQueue holds the messages that fill the socket of the stalled consumer.
+	bulkQueue    = "/queue/slow/bulk"
+	bulkCount    = 250
+	bulkBodySize = 32 << 10
+	// messagesPerBurst is the number of messages sent to the shared queue per sendInterval.
+	messagesPerBurst = 8
 )
 
-// TestSlowQueueReader has one consumer of a queue stop reading while 50 others go on. It holds what was sent to it
-// until its connection is closed for the write stall, then the others get it (FR-143, FR-145).
+// TestSlowQueueReader checks that a queue consumer that stops reading does not delay 50 other consumers. The server
+// closes its connection after limits.write_stall, and the others then receive its messages.
 func TestSlowQueueReader(t *testing.T) {
 	srv := testserver.Start(t, "--limits-body", "256KiB", "--limits-pending-bytes", "1MiB", "--limits-write-stall", "1s")
-	c := newConsumers(t, srv)
-	judge(t, func() time.Duration { return c.run(t, 150, nil) }, func(round int) time.Duration {
-		slow := c.stall(t)
+	c := newQueueConsumers(t, srv)
+	compareGaps(t, func() time.Duration { return c.run(t, 150, nil) }, func(round int) time.Duration {
+		slow := c.connectStalledConsumer(t)
 		gap := c.run(t, 400, func() {
 			poll.Until(t, func() error {
 				if got := strings.Count(srv.Log(), "client.slow"); got < round {
@@ -40,9 +40,9 @@ func TestSlowQueueReader(t *testing.T) {
 				}
 				return nil
 			})
-			c.drain(t, slow)
+			c.drainStalledConsumer(t, slow)
 		})
-		c.finishBulk(t)
+		c.drainBulkQueue(t)
 		return gap
 	})
 	if err := c.close(); err != nil {
@@ -50,40 +50,40 @@ func TestSlowQueueReader(t *testing.T) {
 	}
 }
 
-// consumers are the 50 that read, the publisher, and what was delivered to anybody.
-type consumers struct {
+// queueConsumers holds the 50 healthy consumers and the publisher, and records all deliveries.
+type queueConsumers struct {
 	srv       *testserver.Server
 	publisher *rig.Client
 	conns     []*stompclient.Conn
-	team      crew
-	runs      int
+	group     errorGroup
+	runNumber int
 
-	mu      sync.Mutex
-	closing bool           // guarded by mu
-	gauges  []gauge        // guarded by mu; by consumer, of this run
-	seen    map[string]int // guarded by mu; deliveries without redelivered:true, by queue and message
-	fault   error          // guarded by mu; the first
+	mu              sync.Mutex
+	closing         bool           // guarded by mu
+	gapMeters       []gapMeter     // guarded by mu; one per consumer, reset for each run
+	unflaggedCounts map[string]int // guarded by mu; deliveries without redelivered:true, by messageKey
+	firstErr        error          // guarded by mu
 }
 
-func newConsumers(t *testing.T, srv *testserver.Server) *consumers {
+func newQueueConsumers(t *testing.T, srv *testserver.Server) *queueConsumers {
 	t.Helper()
-	c := &consumers{srv: srv, publisher: rig.Connect(t, srv.TCPAddr), seen: map[string]int{}, gauges: make([]gauge, others)}
-	for i := range others {
+	c := &queueConsumers{srv: srv, publisher: rig.Connect(t, srv.TCPAddr), unflaggedCounts: map[string]int{}, gapMeters: make([]gapMeter, healthyReaderCount)}
+	for i := range healthyReaderCount {
 		mode := [...]string{"auto", "client-individual"}[i%2]
 		conn := rig.Connect(t, srv.TCPAddr)
 		conn.SendFrameWithReceipt(rig.Subscribe("s", sharedQueue, "ack", mode))
 		c.conns = append(c.conns, conn.Conn)
-		c.team.launch(func() error { return c.consume(i, conn.Conn) })
+		c.group.start(func() error { return c.consume(i, conn.Conn) })
 	}
 	return c
 }
 
-// consume reads until the test ends.
-func (c *consumers) consume(i int, conn *stompclient.Conn) error {
+// consume runs consumer i until the test closes its connection.
+func (c *queueConsumers) consume(i int, conn *stompclient.Conn) error {
 	for {
 		f, err := conn.Expect("MESSAGE", 2*poll.Timeout)
 		if err == nil {
-			c.note(sharedQueue, f, i)
+			c.recordDelivery(sharedQueue, f, i)
 			if ack, found := f.Lookup("ack"); found {
 				err = conn.Send(stompclient.New("ACK", "id", ack))
 			}
@@ -99,27 +99,27 @@ func (c *consumers) consume(i int, conn *stompclient.Conn) error {
 	}
 }
 
-// note records a delivery to the consumer i, or to the reader that stalled, which is -1.
-func (c *consumers) note(queue string, f stompclient.Frame, i int) {
+// recordDelivery records a delivery to the healthy consumer i. For any other client, i is -1.
+func (c *queueConsumers) recordDelivery(queue string, f stompclient.Frame, i int) {
 	round, number, err := parsePayload(f.Body)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	key := messageKey(queue, round, number)
 	flagged := f.Get("redelivered") == "true"
-	// The first delivery may be seen last, when it lay in the socket that was not read.
-	first := c.seen[key]
+	// The first delivery may be recorded last, if it was waiting in the socket of the stalled consumer.
+	unflagged := c.unflaggedCounts[key]
 	if !flagged {
-		first++
+		unflagged++
 	}
-	c.seen[key] = first
-	if err == nil && first > 1 {
+	c.unflaggedCounts[key] = unflagged
+	if err == nil && unflagged > 1 {
 		err = fmt.Errorf("%s was delivered twice without redelivered:true: %s", key, f)
 	}
-	if c.fault == nil {
-		c.fault = err
+	if c.firstErr == nil {
+		c.firstErr = err
 	}
 	if i >= 0 && !flagged {
-		c.gauges[i].arrive()
+		c.gapMeters[i].recordArrival()
 	}
 }
 
@@ -127,86 +127,87 @@ func messageKey(queue string, round, number int) string {
 	return queue + " " + strconv.Itoa(round) + ":" + strconv.Itoa(number)
 }
 
-// all waits until every message of a run was delivered to somebody.
-func (c *consumers) all(t *testing.T, queue string, count int) {
+// waitForAll waits until every message that the current run sent to queue has been delivered.
+func (c *queueConsumers) waitForAll(t *testing.T, queue string, count int) {
 	t.Helper()
 	poll.Until(t, func() error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.fault != nil {
-			t.Fatal(c.fault)
+		if c.firstErr != nil {
+			t.Fatal(c.firstErr)
 		}
 		for number := range count {
-			key := messageKey(queue, c.runs, number)
-			if _, found := c.seen[key]; !found {
-				return fmt.Errorf("%s has reached nobody", key)
+			key := messageKey(queue, c.runNumber, number)
+			if _, found := c.unflaggedCounts[key]; !found {
+				return fmt.Errorf("%s was not delivered", key)
 			}
 		}
 		return nil
 	})
 }
 
-// run sends to the shared queue for so many ticks and returns the largest gap that one consumer saw, or the publisher
-// between its receipts. Every message must reach somebody, after after.
-func (c *consumers) run(t *testing.T, ticks int, after func()) time.Duration {
+// run sends one burst per tick to the shared queue. It returns the longest gap between the deliveries to any consumer,
+// or between the publisher's receipts. Before it returns, it calls afterSending, if set, and waits until every message
+// has been delivered.
+func (c *queueConsumers) run(t *testing.T, ticks int, afterSending func()) time.Duration {
 	t.Helper()
-	c.runs++
+	c.runNumber++
 	start := time.Now()
 	c.mu.Lock()
-	for i := range c.gauges {
-		c.gauges[i] = gauge{last: start}
+	for i := range c.gapMeters {
+		c.gapMeters[i] = gapMeter{lastArrival: start}
 	}
 	c.mu.Unlock()
-	receipts := gauge{last: start}
-	var team crew
-	team.launch(func() error { return c.publish(ticks) })
-	team.launch(func() error {
-		for number := range ticks * perTick {
+	receipts := gapMeter{lastArrival: start}
+	var group errorGroup
+	group.start(func() error { return c.publish(ticks) })
+	group.start(func() error {
+		for number := range ticks * messagesPerBurst {
 			f, err := c.publisher.Read(poll.Timeout)
 			if want := fmt.Sprint(number); err != nil || f.Command != "RECEIPT" || f.Get("receipt-id") != want {
-				return unexpected(f, err, "the receipt "+want)
+				return unexpectedRead(f, err, "the receipt "+want)
 			}
-			receipts.arrive()
+			receipts.recordArrival()
 		}
 		return nil
 	})
-	if err := team.wait(); err != nil {
+	if err := group.wait(); err != nil {
 		t.Fatal(err)
 	}
-	most := receipts.most
+	maxGap := receipts.maxGap
 	c.mu.Lock()
-	for i := range c.gauges {
-		c.gauges[i].arrive() // The end of the run.
-		most = max(most, c.gauges[i].most)
+	for i := range c.gapMeters {
+		c.gapMeters[i].recordArrival() // Include the gap until the end of the run.
+		maxGap = max(maxGap, c.gapMeters[i].maxGap)
 	}
 	c.mu.Unlock()
-	if after != nil {
-		after()
+	if afterSending != nil {
+		afterSending()
 	}
-	c.all(t, sharedQueue, ticks*perTick)
-	return most
+	c.waitForAll(t, sharedQueue, ticks*messagesPerBurst)
+	return maxGap
 }
 
-func (c *consumers) publish(ticks int) error {
-	tick := time.NewTicker(pace)
+func (c *queueConsumers) publish(ticks int) error {
+	tick := time.NewTicker(sendInterval)
 	defer tick.Stop()
-	for number := range ticks * perTick {
-		f := rig.Send(sharedQueue, payload(256, c.runs, number), "receipt", fmt.Sprint(number))
+	for number := range ticks * messagesPerBurst {
+		f := rig.Send(sharedQueue, payload(256, c.runNumber, number), "receipt", fmt.Sprint(number))
 		if err := c.publisher.Send(f); err != nil {
 			return fmt.Errorf("publishing: %w", err)
 		}
-		if number%perTick == perTick-1 {
+		if number%messagesPerBurst == messagesPerBurst-1 {
 			<-tick.C
 		}
 	}
 	return nil
 }
 
-// stall connects the reader that does not read: its socket fills up from the bulk queue.
-func (c *consumers) stall(t *testing.T) *rig.Client {
+// connectStalledConsumer connects a consumer that does not read. Messages from the bulk queue fill its socket.
+func (c *queueConsumers) connectStalledConsumer(t *testing.T) *rig.Client {
 	t.Helper()
 	for number := range bulkCount {
-		f := rig.Send(bulkQueue, payload(bulkBody, c.runs+1, number))
+		f := rig.Send(bulkQueue, payload(bulkBodySize, c.runNumber+1, number))
 		if number == bulkCount-1 {
 			c.publisher.SendFrameWithReceipt(f)
 		} else if err := c.publisher.Send(f); err != nil {
@@ -219,8 +220,8 @@ func (c *consumers) stall(t *testing.T) *rig.Client {
 	return slow
 }
 
-// drain reads what still reached the socket of the slow reader.
-func (c *consumers) drain(t *testing.T, slow *rig.Client) {
+// drainStalledConsumer records the messages that reached the socket of the stalled consumer before it was closed.
+func (c *queueConsumers) drainStalledConsumer(t *testing.T, slow *rig.Client) {
 	t.Helper()
 	for {
 		f, err := slow.Expect("MESSAGE", poll.Timeout)
@@ -228,45 +229,45 @@ func (c *consumers) drain(t *testing.T, slow *rig.Client) {
 			t.Fatal("the connection of a reader that was too slow is still open")
 		}
 		if err != nil {
-			return // Ended, perhaps within a frame.
+			return // The connection was closed, possibly in the middle of a frame.
 		}
 		queue := sharedQueue
 		if f.Get("subscription") == "bulk" {
 			queue = bulkQueue
 		}
-		c.note(queue, f, -1)
+		c.recordDelivery(queue, f, -1)
 	}
 }
 
-// finishBulk reads what the slow reader left in its own queue.
-func (c *consumers) finishBulk(t *testing.T) {
+// drainBulkQueue consumes the messages that the stalled consumer left in the bulk queue.
+func (c *queueConsumers) drainBulkQueue(t *testing.T) {
 	t.Helper()
-	rest := rig.Connect(t, c.srv.TCPAddr)
-	defer rest.Close()
-	rest.SendFrameWithReceipt(rig.Subscribe("bulk", bulkQueue))
-	var team crew
-	team.launch(func() error {
+	consumer := rig.Connect(t, c.srv.TCPAddr)
+	defer consumer.Close()
+	consumer.SendFrameWithReceipt(rig.Subscribe("bulk", bulkQueue))
+	var group errorGroup
+	group.start(func() error {
 		for {
-			f, err := rest.Expect("MESSAGE", poll.Timeout)
+			f, err := consumer.Expect("MESSAGE", poll.Timeout)
 			if err != nil {
-				return nil //nolint:nilerr // Closed below, when all was seen.
+				return nil //nolint:nilerr // The connection is closed below, once all messages have arrived.
 			}
-			c.note(bulkQueue, f, -1)
+			c.recordDelivery(bulkQueue, f, -1)
 		}
 	})
-	c.all(t, bulkQueue, bulkCount)
-	_ = rest.Close()
-	if err := team.wait(); err != nil {
+	c.waitForAll(t, bulkQueue, bulkCount)
+	_ = consumer.Close()
+	if err := group.wait(); err != nil {
 		t.Error(err)
 	}
 }
 
-func (c *consumers) close() error {
+func (c *queueConsumers) close() error {
 	c.mu.Lock()
 	c.closing = true
 	c.mu.Unlock()
 	for _, conn := range c.conns {
 		_ = conn.Close()
 	}
-	return errors.Join(c.team.wait(), c.fault)
+	return errors.Join(c.group.wait(), c.firstErr)
 }

@@ -12,20 +12,20 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// slowFlags make a connection full after 1 MiB beyond what the sockets hold.
-var slowFlags = []string{
+// slowConsumerFlags limit a connection's pending output to 1 MiB beyond the socket buffers.
+var slowConsumerFlags = []string{
 	"--rpc-stomp-responders", "--limits-body", "100KiB", "--limits-pending-bytes", "1MiB", "--limits-slow-consumer", "drop",
 }
 
-// TestSlowResponderIsRefusedAtOnce has a responder that does not read: what finds no room is refused at once, what it
-// got it can still answer.
+// TestSlowResponderIsRefusedAtOnce checks that requests to a responder that does not read fail immediately once its
+// buffer is full, and that the responder can still reply to the requests it has received.
 func TestSlowResponderIsRefusedAtOnce(t *testing.T) {
-	srv := testserver.Start(t, append(slowFlags, "--limits-rpc-pending", "100000")...)
+	srv := testserver.Start(t, append(slowConsumerFlags, "--limits-rpc-pending", "100000")...)
 	nc, _ := natstest.Connect(t, srv.NATSURL)
-	r := rig.Connect(t, srv.TCPAddr)
-	r.SendFrameWithReceipt(rig.Subscribe("1", "/query/slow"))
+	responder := rig.Connect(t, srv.TCPAddr)
+	responder.SendFrameWithReceipt(rig.Subscribe("1", "/query/slow"))
 	const inbox = "_INBOX.slow"
-	answers, err := nc.SubscribeSync(inbox)
+	replies, err := nc.SubscribeSync(inbox)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,46 +40,46 @@ func TestSlowResponderIsRefusedAtOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		for {
-			n, _, err := answers.Pending()
+			n, _, err := replies.Pending()
 			if err != nil {
 				t.Fatal(err)
 			}
 			if n == 0 {
 				break
 			}
-			m, err := answers.NextMsg(poll.Timeout)
+			m, err := replies.NextMsg(poll.Timeout)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if got, want := m.Header.Get("Nats-Service-Error"), "responder overloaded"; got != want {
-				t.Fatalf("got the answer %v %.20q, want the error %q", m.Header, m.Data, want)
+				t.Fatalf("got the reply %v %.20q, want the error %q", m.Header, m.Data, want)
 			}
 			refused++
 		}
 	}
 	if refused < 10 {
-		t.Fatalf("%d requests of %d octets: got %d refusals, want 10", sent, len(body), refused)
+		t.Fatalf("%d requests of %d bytes: got %d refusals, want 10", sent, len(body), refused)
 	}
-	// Now it reads, and answers whatever it got.
+	// The responder now starts to read and replies to every request.
 	go func() {
 		for {
-			f, err := r.Expect("MESSAGE", poll.Timeout)
+			f, err := responder.Expect("MESSAGE", poll.Timeout)
 			if err != nil {
-				return // What is missing shows below.
+				return // The loop below detects missing replies.
 			}
-			if err := r.Send(rig.Send(f.Get("reply-to"), "")); err != nil {
-				return // See above.
+			if err := responder.Send(rig.Send(f.Get("reply-to"), "")); err != nil {
+				return // The loop below detects missing replies.
 			}
 		}
 	}()
 	answered := 0
 	for refused+answered < sent {
-		m, err := answers.NextMsg(poll.Timeout)
+		m, err := replies.NextMsg(poll.Timeout)
 		if err != nil {
 			t.Fatalf("%d requests, %d refused, %d answered: %v", sent, refused, answered, err)
 		}
 		if m.Header.Get("Nats-Service-Error") != "" {
-			refused++ // After the last look.
+			refused++ // This refusal arrived after the first loop had finished.
 		} else {
 			answered++
 		}
@@ -87,10 +87,10 @@ func TestSlowResponderIsRefusedAtOnce(t *testing.T) {
 	t.Logf("%d requests, %d refused, %d answered", sent, refused, answered)
 }
 
-// TestSlowRequesterLosesNoSingleAnswer has a requester that does not read: its connection ends, even where topic messages
-// would be dropped, for an answer left out would be waited for in vain.
-func TestSlowRequesterLosesNoSingleAnswer(t *testing.T) {
-	srv := testserver.Start(t, slowFlags...)
+// TestSlowRequesterIsDisconnected checks that a requester that does not read is disconnected even with
+// limits.slow_consumer set to drop. If a reply were dropped instead, the requester would wait for it forever.
+func TestSlowRequesterIsDisconnected(t *testing.T) {
+	srv := testserver.Start(t, slowConsumerFlags...)
 	nc, _ := natstest.Connect(t, srv.NATSURL)
 	body := make([]byte, 64<<10)
 	if _, err := nc.Subscribe("stomp.query.large", func(m *nats.Msg) { _ = m.Respond(body) }); err != nil {
@@ -104,14 +104,14 @@ func TestSlowRequesterLosesNoSingleAnswer(t *testing.T) {
 	sent := 0
 	for ; sent < 1000; sent++ {
 		if err := c.Send(rig.Send("/query/large", "", "reply-to", "/reply/a", "correlation-id", strconv.Itoa(sent))); err != nil {
-			break // It is closed already.
+			break // The server has already closed the connection.
 		}
 	}
 	seen := map[string]bool{}
 	for {
 		f, err := c.Read(poll.Timeout)
 		if err != nil {
-			t.Fatalf("after %d answers: %v, want an ERROR", len(seen), err)
+			t.Fatalf("after %d replies: %v, want an ERROR", len(seen), err)
 		}
 		if f.Command == "ERROR" {
 			if got, want := f.Get("message"), "slow consumer"; got != want {
@@ -126,6 +126,6 @@ func TestSlowRequesterLosesNoSingleAnswer(t *testing.T) {
 		seen[id] = true
 	}
 	if len(seen) == 0 || len(seen) >= sent {
-		t.Errorf("answers before the end: got %d of %d, want some", len(seen), sent)
+		t.Errorf("replies before the ERROR: got %d of %d, want some", len(seen), sent)
 	}
 }

@@ -11,67 +11,69 @@ import (
 )
 
 const (
-	// others is how many subscribers must not notice the one that does not read.
-	others = 50
-	// pace is the time between two sends.
-	pace = 4 * time.Millisecond
-	// allowance is by how much a gap may exceed the largest of the idle run.
-	allowance = 100 * time.Millisecond * slowness
+	// healthyReaderCount is the number of subscribers that the stalled subscriber must not affect.
+	healthyReaderCount = 50
+	// sendInterval is the time between two sends.
+	sendInterval = 4 * time.Millisecond
+	// latencyAllowance is how much a latency or a gap between messages may exceed its baseline.
+	latencyAllowance = 100 * time.Millisecond * slowness
 )
 
-// gauge finds the largest gap between arrivals.
-type gauge struct {
-	last time.Time
-	most time.Duration
+// gapMeter measures the longest gap between message arrivals.
+type gapMeter struct {
+	lastArrival time.Time
+	maxGap      time.Duration
 }
 
-// arrive notes one arrival.
-func (g *gauge) arrive() {
+// recordArrival records that a message has just arrived.
+func (g *gapMeter) recordArrival() {
 	now := time.Now()
-	if !g.last.IsZero() {
-		g.most = max(g.most, now.Sub(g.last))
+	if !g.lastArrival.IsZero() {
+		g.maxGap = max(g.maxGap, now.Sub(g.lastArrival))
 	}
-	g.last = now
+	g.lastArrival = now
 }
 
-// judge compares the largest gaps of an idle and of a loaded run, in the better part of three rounds. A client of
-// another server, which has nothing to do, shows meanwhile what other work on the machine does to everybody: that much is
-// allowed, too. A reader that holds up others holds them up for as long as it stalls, in each round.
-func judge(t *testing.T, idle func() time.Duration, loaded func(round int) time.Duration) {
+// compareGaps checks that the longest gap of a run with a stalled reader exceeds that of a baseline run by at most
+// latencyAllowance, in two of three rounds. A stalled reader that blocks other clients would do so in every round.
+//
+// A client of a second, idle server measures the delays caused by other load on the machine. If they are longer than
+// the baseline, they replace it.
+func compareGaps(t *testing.T, runBaseline func() time.Duration, runWithStalledReader func(round int) time.Duration) {
 	t.Helper()
-	control := newEcho(t, testserver.Start(t))
-	good, bad := 0, 0
-	for round := 1; good < 2 && bad < 2; round++ {
-		before, during := idle(), time.Duration(0)
-		control.measure(t, func() { during = loaded(round) })
-		machine := quantile(control.took, 1)
-		t.Logf("round %d: largest gap %v idle, %v beside a reader that does not read (machine: %v)", round, before, during, machine)
-		if during <= max(before, machine)+allowance {
-			good++
+	control := newEchoClient(t, testserver.Start(t))
+	passed, failed := 0, 0
+	for round := 1; passed < 2 && failed < 2; round++ {
+		baselineGap, stalledGap := runBaseline(), time.Duration(0)
+		control.measure(t, func() { stalledGap = runWithStalledReader(round) })
+		machineDelay := quantile(control.latencies, 1)
+		t.Logf("round %d: largest gap %v idle, %v beside a reader that does not read (machine: %v)", round, baselineGap, stalledGap, machineDelay)
+		if stalledGap <= max(baselineGap, machineDelay)+latencyAllowance {
+			passed++
 		} else {
-			bad++
+			failed++
 		}
 	}
-	if bad > 1 {
-		t.Errorf("in two rounds of three a gap beyond the idle run by more than %v", allowance)
+	if failed > 1 {
+		t.Errorf("in two of three rounds the longest gap exceeded the baseline by more than %v", latencyAllowance)
 	}
 }
 
-// payload is a body of the given size that begins with a round and a number.
+// payload returns a body of the given size that starts with the round and the message number.
 func payload(size, round, number int) []byte {
 	b := fmt.Appendf(nil, "%d:%d ", round, number)
 	return append(b, bytes.Repeat([]byte{'x'}, max(0, size-len(b)))...)
 }
 
-// parsePayload returns what payload was given.
+// parsePayload returns the round and the message number of a body created by payload.
 func parsePayload(body []byte) (round, number int, err error) {
-	first, _, _ := bytes.Cut(body, []byte{' '})
-	left, right, found := bytes.Cut(first, []byte{':'})
+	prefix, _, _ := bytes.Cut(body, []byte{' '})
+	roundText, numberText, found := bytes.Cut(prefix, []byte{':'})
 	if !found {
-		return 0, 0, fmt.Errorf("body %.40q is none of ours", body)
+		return 0, 0, fmt.Errorf("body %.40q was not created by payload", body)
 	}
-	if round, err = strconv.Atoi(string(left)); err == nil {
-		number, err = strconv.Atoi(string(right))
+	if round, err = strconv.Atoi(string(roundText)); err == nil {
+		number, err = strconv.Atoi(string(numberText))
 	}
 	return round, number, err
 }

@@ -15,42 +15,46 @@ import (
 )
 
 const (
-	topicBody = 1 << 10
-	// greed is how often the reader that stalls subscribes, so that its own socket fills up soon.
-	greed = 80
-	// idleCount and slowCount are the messages of a run without and with it: enough for it to be cut off meanwhile.
-	idleCount, slowCount = 150, 400
+	topicBodySize = 1 << 10
+	// stalledSubscriptions is the number of subscriptions of the stalled reader. It is high so that its socket fills up
+	// quickly.
+	stalledSubscriptions = 80
+	// baselineRunMessages and stalledRunMessages are the lengths of a run without and with the stalled reader. The
+	// latter is long enough for the server to disconnect that reader.
+	baselineRunMessages, stalledRunMessages = 150, 400
 )
 
-// TestSlowTopicReader has one subscriber of a topic stop reading while 50 others go on (FR-143, FR-145).
+// TestSlowTopicReader checks that a topic subscriber that stops reading does not delay 50 other subscribers, with both
+// values of limits.slow_consumer.
 func TestSlowTopicReader(t *testing.T) {
 	t.Run("close", func(t *testing.T) {
 		srv := testserver.Start(t, "--limits-body", "256KiB", "--limits-pending-bytes", "1MiB", "--limits-write-stall", "1s")
-		r := newReaders(t, srv)
-		judge(t, func() time.Duration { return r.run(t, idleCount) }, func(round int) time.Duration {
-			return r.stalled(t, func(c *stompclient.Conn) {
+		r := newTopicReaders(t, srv)
+		compareGaps(t, func() time.Duration { return r.run(t, baselineRunMessages) }, func(round int) time.Duration {
+			return r.runWithStalledReader(t, func(c *stompclient.Conn) {
 				poll.Until(t, func() error {
 					if got := strings.Count(srv.Log(), "client.slow"); got < round {
 						return fmt.Errorf("%d slow readers in the log, want %d", got, round)
 					}
 					return nil
 				})
-				wantCutOff(t, c)
+				expectDisconnected(t, c)
 			})
 		})
 	})
 	t.Run("drop", func(t *testing.T) {
 		srv := testserver.Start(t, "--limits-body", "256KiB", "--limits-pending-bytes", "1MiB", "--limits-write-stall", "60s",
 			"--limits-slow-consumer", "drop")
-		r := newReaders(t, srv)
-		judge(t, func() time.Duration { return r.run(t, idleCount) }, func(int) time.Duration {
-			return r.stalled(t, func(c *stompclient.Conn) { r.wantHole(t, c) })
+		r := newTopicReaders(t, srv)
+		compareGaps(t, func() time.Duration { return r.run(t, baselineRunMessages) }, func(int) time.Duration {
+			return r.runWithStalledReader(t, func(c *stompclient.Conn) { r.expectDroppedMessages(t, c) })
 		})
 	})
 }
 
-// wantCutOff reads what still reached a reader that was too slow: messages in order, perhaps the ERROR, then the end.
-func wantCutOff(t *testing.T, c *stompclient.Conn) {
+// expectDisconnected reads what the server sent to a stalled reader before it closed the connection: messages in order
+// and without gaps, possibly followed by an ERROR.
+func expectDisconnected(t *testing.T, c *stompclient.Conn) {
 	t.Helper()
 	next := map[string]int{}
 	for {
@@ -59,7 +63,7 @@ func wantCutOff(t *testing.T, c *stompclient.Conn) {
 			t.Fatal("the connection of a reader that was too slow is still open")
 		}
 		if err != nil {
-			return // Ended, perhaps within a frame.
+			return // The connection was closed, possibly in the middle of a frame.
 		}
 		if f.Command == "ERROR" {
 			if got := f.Get("message"); got != "slow consumer" {
@@ -73,25 +77,25 @@ func wantCutOff(t *testing.T, c *stompclient.Conn) {
 		}
 		id := f.Get("subscription")
 		if number != next[id] {
-			t.Fatalf("subscription %s got message %d, want %d: a hole where nothing may be dropped", id, number, next[id])
+			t.Fatalf("subscription %s got message %d, want %d: no message may be dropped", id, number, next[id])
 		}
 		next[id]++
 	}
 }
 
-// readers are the 50 that read, and the publisher.
-type readers struct {
+// topicReaders holds the 50 healthy subscribers and the publisher.
+type topicReaders struct {
 	srv       *testserver.Server
 	topic     string
 	publisher *rig.Client
 	conns     []*stompclient.Conn
-	runs      int
+	runNumber int
 }
 
-func newReaders(t *testing.T, srv *testserver.Server) *readers {
+func newTopicReaders(t *testing.T, srv *testserver.Server) *topicReaders {
 	t.Helper()
-	r := &readers{srv: srv, topic: "/topic/slow", publisher: rig.Connect(t, srv.TCPAddr)}
-	for range others {
+	r := &topicReaders{srv: srv, topic: "/topic/slow", publisher: rig.Connect(t, srv.TCPAddr)}
+	for range healthyReaderCount {
 		c := rig.Connect(t, srv.TCPAddr)
 		c.SendFrameWithReceipt(rig.Subscribe("s", r.topic))
 		r.conns = append(r.conns, c.Conn)
@@ -99,56 +103,58 @@ func newReaders(t *testing.T, srv *testserver.Server) *readers {
 	return r
 }
 
-// stalled is a run beside a reader that stalls, which after sees.
-func (r *readers) stalled(t *testing.T, after func(*stompclient.Conn)) time.Duration {
+// runWithStalledReader calls run while an additional subscriber does not read, and then passes that subscriber's
+// connection to check.
+func (r *topicReaders) runWithStalledReader(t *testing.T, check func(*stompclient.Conn)) time.Duration {
 	t.Helper()
 	c := rig.Connect(t, r.srv.TCPAddr)
-	for i := range greed {
+	for i := range stalledSubscriptions {
 		c.SendFrameWithReceipt(rig.Subscribe(fmt.Sprint(i), r.topic))
 	}
-	gap := r.run(t, slowCount)
-	after(c.Conn)
+	gap := r.run(t, stalledRunMessages)
+	check(c.Conn)
 	_ = c.Close()
 	return gap
 }
 
-// run sends so many messages, which all must get in order, and returns the largest gap that one of them saw.
-func (r *readers) run(t *testing.T, count int) time.Duration {
+// run publishes count messages and checks that every subscriber receives them in order. It returns the longest gap that
+// any subscriber saw.
+func (r *topicReaders) run(t *testing.T, count int) time.Duration {
 	t.Helper()
-	r.runs++
-	var team crew
-	gauges := make([]gauge, len(r.conns))
+	r.runNumber++
+	var group errorGroup
+	gapMeters := make([]gapMeter, len(r.conns))
 	for i, c := range r.conns {
-		team.launch(func() error {
+		group.start(func() error {
 			for number := range count {
 				f, err := c.Expect("MESSAGE", poll.Timeout)
 				if err != nil {
 					return fmt.Errorf("subscriber %d, message %d of %d: %w", i, number, count, err)
 				}
-				if err := wantPayload(f, r.runs, number); err != nil {
+				if err := checkPayload(f, r.runNumber, number); err != nil {
 					return fmt.Errorf("subscriber %d: %w", i, err)
 				}
-				gauges[i].arrive()
+				gapMeters[i].recordArrival()
 			}
 			return nil
 		})
 	}
-	team.launch(func() error { return r.publish(count) })
-	if err := team.wait(); err != nil {
+	group.start(func() error { return r.publish(count) })
+	if err := group.wait(); err != nil {
 		t.Fatal(err)
 	}
-	most := time.Duration(0)
-	for _, g := range gauges {
-		most = max(most, g.most)
+	maxGap := time.Duration(0)
+	for _, g := range gapMeters {
+		maxGap = max(maxGap, g.maxGap)
 	}
-	return most
+	return maxGap
 }
 
-func (r *readers) publish(count int) error {
-	tick := time.NewTicker(pace)
+func (r *topicReaders) publish(count int) error {
+	tick := time.NewTicker(sendInterval)
 	defer tick.Stop()
 	for number := range count {
-		if err := r.publisher.Send(rig.Send(r.topic, payload(topicBody, r.runs, number))); err != nil {
+		if err := r.publisher.Send(rig.Send(r.topic, payload(topicBodySize, r.runNumber, number))); err != nil {
 			return fmt.Errorf("publishing: %w", err)
 		}
 		<-tick.C
@@ -156,7 +162,7 @@ func (r *readers) publish(count int) error {
 	return nil
 }
 
-func wantPayload(f stompclient.Frame, round, number int) error {
+func checkPayload(f stompclient.Frame, round, number int) error {
 	gotRound, gotNumber, err := parsePayload(f.Body)
 	if err == nil && (gotRound != round || gotNumber != number) {
 		err = fmt.Errorf("got message %d of run %d, want %d of %d", gotNumber, gotRound, number, round)
@@ -164,25 +170,25 @@ func wantPayload(f stompclient.Frame, round, number int) error {
 	return err
 }
 
-// wantHole lets a reader that was too slow read again: under the policy drop it has missed messages, in order, but
-// lives on and gets the next ones.
-func (r *readers) wantHole(t *testing.T, c *stompclient.Conn) {
+// expectDroppedMessages lets a stalled reader resume reading. With limits.slow_consumer set to drop it must have missed
+// some messages, but it must stay connected, see the others in order and receive new messages.
+func (r *topicReaders) expectDroppedMessages(t *testing.T, c *stompclient.Conn) {
 	t.Helper()
 	const marker = 1 << 20
 	done := make(chan struct{})
-	var team crew
-	team.launch(func() error {
-		// Each marker also goes to the others, who read it here.
-		tick := time.NewTicker(pace)
+	var group errorGroup
+	group.start(func() error {
+		// The healthy subscribers also receive each marker, so read it from their connections.
+		tick := time.NewTicker(sendInterval)
 		defer tick.Stop()
 		for {
-			if err := r.publisher.Send(rig.Send(r.topic, payload(topicBody, r.runs, marker))); err != nil {
+			if err := r.publisher.Send(rig.Send(r.topic, payload(topicBodySize, r.runNumber, marker))); err != nil {
 				return err
 			}
-			for _, other := range r.conns {
-				f, err := other.Expect("MESSAGE", poll.Timeout)
+			for _, healthy := range r.conns {
+				f, err := healthy.Expect("MESSAGE", poll.Timeout)
 				if err == nil {
-					err = wantPayload(f, r.runs, marker)
+					err = checkPayload(f, r.runNumber, marker)
 				}
 				if err != nil {
 					return err
@@ -195,8 +201,8 @@ func (r *readers) wantHole(t *testing.T, c *stompclient.Conn) {
 			}
 		}
 	})
-	got, last := 0, map[string]int{}
-	for marked := 0; marked < greed; {
+	received, lastNumber := 0, map[string]int{}
+	for markersSeen := 0; markersSeen < stalledSubscriptions; {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			t.Errorf("a slow reader under slow_consumer: drop: %v", err)
@@ -208,22 +214,22 @@ func (r *readers) wantHole(t *testing.T, c *stompclient.Conn) {
 			break
 		}
 		id := f.Get("subscription")
-		if before, found := last[id]; found && (number < before || number == before && number != marker) {
+		if before, found := lastNumber[id]; found && (number < before || number == before && number != marker) {
 			t.Errorf("subscription %s got message %d after %d", id, number, before)
 		}
-		if number == marker && last[id] != marker {
-			marked++
+		if number == marker && lastNumber[id] != marker {
+			markersSeen++
 		}
 		if number != marker {
-			got++
+			received++
 		}
-		last[id] = number
+		lastNumber[id] = number
 	}
 	close(done)
-	if err := team.wait(); err != nil {
+	if err := group.wait(); err != nil {
 		t.Fatal(err)
 	}
-	if all := greed * slowCount; got == 0 || got >= all {
-		t.Errorf("a slow reader got %d of %d messages, want some to be dropped", got, all)
+	if total := stalledSubscriptions * stalledRunMessages; received == 0 || received >= total {
+		t.Errorf("a slow reader got %d of %d messages, want some to be dropped", received, total)
 	}
 }

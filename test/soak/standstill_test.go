@@ -22,33 +22,34 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// standstill is how long the process is stopped: longer than everything that clients are given in this test.
-const standstill = 8 * time.Second
+// pauseDuration is how long the process is paused. It exceeds every client timeout in TestProcessPause.
+const pauseDuration = 8 * time.Second
 
-// TestStandstill stops the process for a while by SIGSTOP, as a moved machine does. Nobody may be late for what he did in
-// time meanwhile: send heart-beats, read, finish his CONNECT, answer a request, acknowledge. Who really is silent goes.
-func TestStandstill(t *testing.T) {
+// TestProcessPause pauses the server with SIGSTOP, as a VM migration would. It checks that no timeout expires for
+// clients that acted in time during the pause: they send heart-beats, read, complete a CONNECT, reply to a request or
+// ack a message. A client that really is silent must be disconnected.
+func TestProcessPause(t *testing.T) {
 	srv := testserver.Start(t, "--limits-heartbeat", "1s", "--limits-write-stall", "4s", "--limits-connect-timeout", "4s")
 	var clients sync.WaitGroup
 	defer clients.Wait()
-	over := make(chan struct{})
-	defer close(over)
+	stop := make(chan struct{})
+	defer close(stop)
 	onTCP := rig.Connect(t, srv.TCPAddr, "heart-beat", "2000,0")
-	clients.Go(func() { beat(t, onTCP, over) })
+	clients.Go(func() { sendHeartbeats(t, onTCP, stop) })
 	ws, err := stompclient.DialWebSocket(srv.WebSocketURL)
 	if err != nil {
 		t.Fatal(err)
 	}
 	onWebSocket := rig.NewClient(t, ws)
 	onWebSocket.Login("heart-beat", "2000,0")
-	clients.Go(func() { beat(t, onWebSocket, over) })
+	clients.Go(func() { sendHeartbeats(t, onWebSocket, stop) })
 
 	worker := rig.Connect(t, srv.TCPAddr)
 	worker.SendFrameWithReceipt(rig.Subscribe("w", "/queue/jobs", "ack", "client-individual", "x-ack-wait", "4000"))
 
 	conn, _ := natstest.Connect(t, srv.NATSURL)
-	asked := make(chan *nats.Msg, 1)
-	if _, err := conn.ChanSubscribe("stomp.query.slow", asked); err != nil {
+	requests := make(chan *nats.Msg, 1)
+	if _, err := conn.ChanSubscribe("stomp.query.slow", requests); err != nil {
 		t.Fatal(err)
 	}
 	if err := conn.Flush(); err != nil {
@@ -57,33 +58,33 @@ func TestStandstill(t *testing.T) {
 	requester := rig.Connect(t, srv.TCPAddr)
 	requester.SendFrameWithReceipt(rig.Subscribe("r", "/reply/r"))
 
-	// From here on the clients' times run, so what takes long comes first.
-	slow, read := behind(t, srv)
+	// The clients' timeouts start here, so the slowest setup step comes first.
+	readResult, startReading := connectLaggingSubscriber(t, srv)
 	silent := rig.Connect(t, srv.TCPAddr, "heart-beat", "2000,0")
 	worker.SendFrame(rig.Send("/queue/jobs", "job"))
 	job := worker.ExpectMessage("job").Get("ack")
 	requester.SendFrame(rig.Send("/query/slow", "?", "reply-to", "/reply/r", "timeout", "4000"))
-	request := <-asked
-	half := dialHalf(t, srv)
+	request := <-requests
+	connecting := dialWithIncompleteConnect(t, srv)
 
-	signal(t, srv, syscall.SIGSTOP)
-	poll.Until(t, func() error { return stands(srv.PID()) })
-	go read()
+	sendSignal(t, srv, syscall.SIGSTOP)
+	poll.Until(t, func() error { return checkStopped(srv.PID()) })
+	go startReading()
 	worker.SendFrame(stompclient.New("ACK", "id", job, "receipt", "done"))
-	half.SendRaw("\n\x00")
+	connecting.SendRaw("\n\x00")
 	if err := errors.Join(request.Respond([]byte("!")), conn.FlushTimeout(10*time.Millisecond)); !errors.Is(err, nats.ErrTimeout) {
-		t.Errorf("got %v of a server that stands still, want %v", err, nats.ErrTimeout)
+		t.Errorf("got %v from a paused server, want %v", err, nats.ErrTimeout)
 	}
-	time.Sleep(standstill) // That is the test.
-	signal(t, srv, syscall.SIGCONT)
+	time.Sleep(pauseDuration)
+	sendSignal(t, srv, syscall.SIGCONT)
 
 	requester.ExpectMessage("!")
 	worker.ExpectReceipt("done")
-	half.ExpectFrame("CONNECTED")
+	connecting.ExpectFrame("CONNECTED")
 	if err := silent.ExpectClose(poll.Timeout); err != nil {
 		t.Errorf("the silent client: %v", err)
 	}
-	if err := <-slow; err != nil {
+	if err := <-readResult; err != nil {
 		t.Errorf("the slow reader: %v", err)
 	}
 	for i, c := range []*rig.Client{onTCP, onWebSocket} {
@@ -92,32 +93,32 @@ func TestStandstill(t *testing.T) {
 	if got := strings.Count(srv.WaitForLog(t, "client.timeout"), "client.timeout"); got != 1 {
 		t.Errorf("%d clients were silent, want 1", got)
 	}
-	worker.SendWithReceipt("DISCONNECT") // Else it gets the next message first.
+	worker.SendWithReceipt("DISCONNECT") // Otherwise the worker would receive the next message.
 	next := rig.Connect(t, srv.TCPAddr)
 	next.SendFrameWithReceipt(rig.Subscribe("n", "/queue/jobs", "ack", "client"))
 	next.SendFrame(rig.Send("/queue/jobs", "next"))
-	next.ExpectMessage("next") // The job was done.
+	next.ExpectMessage("next") // The acked job is not redelivered.
 	if strings.Contains(srv.Log(), "client.slow") {
-		t.Error("a client that reads is called slow")
+		t.Error("a client that reads was logged as slow")
 	}
 }
 
-func signal(t *testing.T, srv *testserver.Server, s syscall.Signal) {
+func sendSignal(t *testing.T, srv *testserver.Server, s syscall.Signal) {
 	t.Helper()
 	if err := syscall.Kill(srv.PID(), s); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// stands says that every thread of a process has stopped.
-func stands(pid int) error {
-	states, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
-	for _, path := range states {
+// checkStopped returns an error unless every thread of the process is stopped.
+func checkStopped(pid int) error {
+	statFiles, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
+	for _, path := range statFiles {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			return err
 		}
-		// The state follows the name, which is in brackets.
+		// The state follows the command name, which is in parentheses.
 		if _, state, _ := strings.Cut(string(text), ") "); !strings.HasPrefix(state, "T") {
 			return fmt.Errorf("%s: %s", path, text)
 		}
@@ -125,8 +126,8 @@ func stands(pid int) error {
 	return err
 }
 
-// beat sends heart-beats until over is closed.
-func beat(t *testing.T, c *rig.Client, over <-chan struct{}) {
+// sendHeartbeats sends heart-beats until stop is closed.
+func sendHeartbeats(t *testing.T, c *rig.Client, stop <-chan struct{}) {
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -136,14 +137,14 @@ func beat(t *testing.T, c *rig.Client, over <-chan struct{}) {
 				t.Errorf("a client that sent its heart-beats was closed: %v", err)
 				return
 			}
-		case <-over:
+		case <-stop:
 			return
 		}
 	}
 }
 
-// dialHalf sends a CONNECT without its end.
-func dialHalf(t *testing.T, srv *testserver.Server) *rig.Client {
+// dialWithIncompleteConnect opens a connection and sends a CONNECT frame without its end.
+func dialWithIncompleteConnect(t *testing.T, srv *testserver.Server) *rig.Client {
 	t.Helper()
 	nc, err := net.Dial("tcp", srv.TCPAddr)
 	if err != nil {
@@ -154,9 +155,9 @@ func dialHalf(t *testing.T, srv *testserver.Server) *rig.Client {
 	return c
 }
 
-// behind connects a subscriber for whom more waits than its socket takes. It reads all of that once read is called, and result
-// tells how it went.
-func behind(t *testing.T, srv *testserver.Server) (result <-chan error, read func()) {
+// connectLaggingSubscriber connects a subscriber and publishes more data than its socket can hold. Calling read makes
+// the subscriber read all the data and send the outcome to result.
+func connectLaggingSubscriber(t *testing.T, srv *testserver.Server) (result <-chan error, read func()) {
 	t.Helper()
 	nc, err := net.Dial("tcp", srv.TCPAddr)
 	if err != nil {
@@ -168,20 +169,20 @@ func behind(t *testing.T, srv *testserver.Server) (result <-chan error, read fun
 	c := rig.NewClient(t, stompclient.NewConn(nc))
 	c.Login()
 	c.SendFrameWithReceipt(rig.Subscribe("t", "/topic/much"))
-	const messages, size = 12, 1 << 20 // Less than limits.pending_bytes.
+	const messages, size = 12, 1 << 20 // The total is below limits.pending_bytes.
 	publisher := rig.Connect(t, srv.TCPAddr)
 	for range messages {
 		publisher.SendFrameWithReceipt(rig.Send("/topic/much", strings.Repeat("x", size)))
 	}
-	ended := make(chan error, 1)
-	return ended, func() {
-		got, err := int64(0), nc.SetReadDeadline(time.Now().Add(standstill+poll.Timeout))
+	done := make(chan error, 1)
+	return done, func() {
+		got, err := int64(0), nc.SetReadDeadline(time.Now().Add(pauseDuration+poll.Timeout))
 		if err == nil {
 			got, err = io.CopyN(io.Discard, nc, messages*size)
 		}
 		if err != nil {
-			err = fmt.Errorf("after %d octets: %w", got, err)
+			err = fmt.Errorf("after %d bytes: %w", got, err)
 		}
-		ended <- err
+		done <- err
 	}
 }

@@ -17,42 +17,42 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// stopWithin is DESIGN section 8.
-const stopWithin = 10 * time.Second
+// maxStopDuration is how long natstomp may take to exit after SIGTERM.
+const maxStopDuration = 10 * time.Second
 
-// TestStopWithAllKindsOfClients stops the server by SIGTERM while clients do what they like: some do not read, some are
-// half way through a frame, some have open transactions or hold messages. It exits with 0 in time; who reads sees his
-// receipts and then just the end, no ERROR; and every message that was not acknowledged comes back.
+// TestStopWithAllKindsOfClients sends SIGTERM while clients are not reading, are in the middle of a frame, have open
+// transactions or have unacked messages. It checks that the server exits with status 0 in time, that reading clients
+// see the connection close without an ERROR, and that all unacked messages are redelivered after a restart.
 func TestStopWithAllKindsOfClients(t *testing.T) {
 	srv := testserver.Start(t)
-	const each, holders = 20, 10
+	const unackedPerConsumer, consumerCount = 20, 10
 	producer := rig.Connect(t, srv.TCPAddr)
-	fill(t, producer, "/queue/held", holders*each, 100)
+	fillQueue(t, producer, "/queue/held", consumerCount*unackedPerConsumer, 100)
 
-	var polite []*rig.Client
-	for range holders {
+	var readingClients []*rig.Client
+	for range consumerCount {
 		c := rig.Connect(t, srv.TCPAddr)
-		c.SendFrameWithReceipt(rig.Subscribe("s", "/queue/held", "ack", "client", "prefetch-count", fmt.Sprint(each)))
-		for range each {
+		c.SendFrameWithReceipt(rig.Subscribe("s", "/queue/held", "ack", "client", "prefetch-count", fmt.Sprint(unackedPerConsumer)))
+		for range unackedPerConsumer {
 			c.ExpectFrame("MESSAGE")
 		}
-		polite = append(polite, c)
+		readingClients = append(readingClients, c)
 	}
-	deafen(t, srv, producer, 5)
+	connectStalledSubscribers(t, srv, producer, 5)
 	for i := range 10 {
 		c := rig.Connect(t, srv.TCPAddr)
 		c.SendWithReceipt("BEGIN", "transaction", "t")
 		c.SendFrameWithReceipt(rig.Send("/queue/never", "in a transaction", "transaction", "t"))
-		polite = append(polite, c)
-		half := rig.Connect(t, srv.TCPAddr)
-		half.SendRaw("SEND\ndestination:/queue/never\nreceipt:half\ncontent-length:100000\n\n" + strings.Repeat("x", 1+i*1000))
-		polite = append(polite, half)
+		readingClients = append(readingClients, c)
+		midFrame := rig.Connect(t, srv.TCPAddr)
+		midFrame.SendRaw("SEND\ndestination:/queue/never\nreceipt:half\ncontent-length:100000\n\n" + strings.Repeat("x", 1+i*1000))
+		readingClients = append(readingClients, midFrame)
 	}
-	mute, err := net.Dial("tcp", srv.TCPAddr) // It never says a word.
+	silent, err := net.Dial("tcp", srv.TCPAddr) // This client never sends anything.
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer mute.Close()
+	defer silent.Close()
 	closed := make(chan error, 1)
 	ws := openWebSocket(t, srv)
 	go func() {
@@ -60,22 +60,22 @@ func TestStopWithAllKindsOfClients(t *testing.T) {
 		closed <- err
 	}()
 
-	begun := time.Now()
-	if err := srv.Stop(); err != nil { // It says so if the exit code is not 0.
+	start := time.Now()
+	if err := srv.Stop(); err != nil { // Stop returns an error if the exit status is not 0.
 		t.Fatal(err)
 	}
-	took := time.Since(begun)
+	took := time.Since(start)
 	t.Logf("stopped in %v", took)
-	if took > stopWithin {
-		t.Errorf("the stop took %v, want at most %v", took, stopWithin)
+	if took > maxStopDuration {
+		t.Errorf("the stop took %v, want at most %v", took, maxStopDuration)
 	}
-	for i, c := range polite {
+	for i, c := range readingClients {
 		if f, err := c.Read(poll.Timeout); !errors.Is(err, io.EOF) {
-			t.Errorf("client %d got %s (%v), want just the end", i, f, err)
+			t.Errorf("client %d got %s (%v), want EOF", i, f, err)
 		}
 	}
-	var ce websocket.CloseError
-	if err := <-closed; !errors.As(err, &ce) || ce.Code != websocket.StatusGoingAway || ce.Reason != "server shutting down" {
+	var closeErr websocket.CloseError
+	if err := <-closed; !errors.As(err, &closeErr) || closeErr.Code != websocket.StatusGoingAway || closeErr.Reason != "server shutting down" {
 		t.Errorf("the WebSocket ended with %v, want 1001", err)
 	}
 
@@ -84,7 +84,7 @@ func TestStopWithAllKindsOfClients(t *testing.T) {
 	}
 	next := rig.Connect(t, srv.TCPAddr)
 	next.SendFrameWithReceipt(rig.Subscribe("n", "/queue/held", "ack", "auto"))
-	for number := 1; number <= holders*each; number++ {
+	for number := 1; number <= consumerCount*unackedPerConsumer; number++ {
 		f := next.ExpectFrame("MESSAGE")
 		if _, got, err := parsePayload(f.Body); err != nil || got != number || f.Get("redelivered") != "true" {
 			t.Fatalf("got %s (%v), want message %d, flagged", f, err, number)
@@ -95,8 +95,9 @@ func TestStopWithAllKindsOfClients(t *testing.T) {
 	next.ExpectMessage("the first")
 }
 
-// deafen connects clients that do not read and have more to read than their sockets take.
-func deafen(t *testing.T, srv *testserver.Server, producer *rig.Client, count int) {
+// connectStalledSubscribers connects count subscribers that do not read, and publishes more than their sockets can
+// hold.
+func connectStalledSubscribers(t *testing.T, srv *testserver.Server, producer *rig.Client, count int) {
 	t.Helper()
 	for range count {
 		c, err := net.Dial("tcp", srv.TCPAddr)
@@ -107,17 +108,17 @@ func deafen(t *testing.T, srv *testserver.Server, producer *rig.Client, count in
 		if err := c.(*net.TCPConn).SetReadBuffer(4 << 10); err != nil {
 			t.Fatal(err)
 		}
-		deaf := rig.NewClient(t, stompclient.NewConn(c))
-		deaf.Login()
-		deaf.SendFrameWithReceipt(rig.Subscribe("t", "/topic/deaf"))
+		stalled := rig.NewClient(t, stompclient.NewConn(c))
+		stalled.Login()
+		stalled.SendFrameWithReceipt(rig.Subscribe("t", "/topic/deaf"))
 	}
 	body := strings.Repeat("x", 1<<20)
-	for range 12 { // Less than limits.pending_bytes.
+	for range 12 { // The total is below limits.pending_bytes.
 		producer.SendFrameWithReceipt(rig.Send("/topic/deaf", body))
 	}
 }
 
-// openWebSocket connects a client whose close frame is seen.
+// openWebSocket opens a STOMP session on a raw WebSocket, so that the test can inspect the close frame.
 func openWebSocket(t *testing.T, srv *testserver.Server) *websocket.Conn {
 	t.Helper()
 	ws, _, err := websocket.Dial(t.Context(), srv.WebSocketURL, nil)

@@ -10,15 +10,16 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-const stopMessages = 300
+const cleanStopMessages = 300
 
-// TestCleanStop stops the server by SIGTERM while a consumer holds messages: what it held is flagged in the next life,
-// and in the one after that, what nobody ever had is not, and what was acknowledged is gone, with or without a receipt.
+// TestCleanStop sends SIGTERM while a consumer has unacked messages. It checks that these messages are flagged as
+// redelivered even after several restarts, that messages that were never delivered are not flagged, and that acked
+// messages are gone although their ACKs had no receipt.
 func TestCleanStop(t *testing.T) {
 	srv := testserver.Start(t)
 	const queue = "/queue/stop"
 	producer := rig.Connect(t, srv.TCPAddr)
-	fill(t, producer, queue, stopMessages, 100)
+	fillQueue(t, producer, queue, cleanStopMessages, 100)
 	c := rig.Connect(t, srv.TCPAddr)
 	c.SendFrameWithReceipt(rig.Subscribe("c", queue, "ack", "client-individual", "prefetch-count", "50"))
 	var ids []string
@@ -42,9 +43,9 @@ func TestCleanStop(t *testing.T) {
 		c.SendFrame(stompclient.New("ACK", "id", id))
 	}
 	read(9)
-	// The receipt says that the server has read the frames before.
+	// The receipt confirms that the server has read the earlier frames.
 	c.SendFrameWithReceipt(stompclient.New("BEGIN", "transaction", "unused"))
-	stopCleanly(t, srv, c)
+	restartCleanly(t, srv, c)
 	for range 2 {
 		if err := srv.Stop(); err != nil {
 			t.Fatal(err)
@@ -55,7 +56,7 @@ func TestCleanStop(t *testing.T) {
 	}
 	next := rig.Connect(t, srv.TCPAddr)
 	next.SendFrameWithReceipt(rig.Subscribe("n", queue, "ack", "auto"))
-	for number := 20; number <= stopMessages; number++ {
+	for number := 20; number <= cleanStopMessages; number++ {
 		f, err := next.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			t.Fatalf("message %d: %v", number, err)
@@ -69,8 +70,8 @@ func TestCleanStop(t *testing.T) {
 	}
 }
 
-// stopCleanly stops and starts the server; a client sees its end, and nothing before it.
-func stopCleanly(t *testing.T, srv *testserver.Server, c *rig.Client) {
+// restartCleanly restarts the server, and checks that c is closed without receiving another frame.
+func restartCleanly(t *testing.T, srv *testserver.Server, c *rig.Client) {
 	t.Helper()
 	if err := srv.Terminate(); err != nil {
 		t.Fatal(err)
@@ -86,24 +87,24 @@ func stopCleanly(t *testing.T, srv *testserver.Server, c *rig.Client) {
 	}
 }
 
-// TestStopUnderLoad stops the server by SIGTERM under the load of TestKill: each stop is clean and in time, and the
-// same holds.
+// TestStopUnderLoad sends SIGTERM under the load of TestKill. It checks that each shutdown is clean and in time, and
+// that the guarantees of TestKill hold.
 func TestStopUnderLoad(t *testing.T) {
 	srv := testserver.Start(t)
 	h := newHistory()
-	for life := range 3 {
-		h.lap(true)
-		team := killLoad(srv, h, life)
+	for round := range 3 {
+		h.receiptCount(true)
+		group := startKillLoad(srv, h, round)
 		poll.Until(t, func() error {
-			if n := h.lap(false); n < 500 {
-				return fmt.Errorf("life %d: %d receipts, want 500", life, n)
+			if n := h.receiptCount(false); n < 500 {
+				return fmt.Errorf("round %d: %d receipts, want 500", round, n)
 			}
 			return nil
 		})
 		if err := srv.Stop(); err != nil {
 			t.Fatal(err)
 		}
-		if err := team.wait(); err != nil {
+		if err := group.wait(); err != nil {
 			t.Fatal(err)
 		}
 		if err := srv.Restart(); err != nil {

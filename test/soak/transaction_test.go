@@ -19,80 +19,82 @@ const (
 	txTopic  = "/topic/tx/shared"
 )
 
-// TestSameLoginSameTransaction has two connections with one login use the same names for everything, a hundred times:
-// transaction tx-1, receipt 0, subscription s. Nothing of one may be swallowed, or reach the other.
+// TestSameLoginSameTransaction checks that two connections with the same login are isolated from each other. For 100
+// rounds both use the same transaction, receipt and subscription IDs. No frame may be lost or reach the wrong
+// connection.
 func TestSameLoginSameTransaction(t *testing.T) {
 	srv := testserver.Start(t)
-	twins := []*twin{{name: "one"}, {name: "two"}}
-	for _, w := range twins {
-		w.conn = rig.Connect(t, srv.TCPAddr, "login", "svc", "passcode", "secret", "host", "/", "client-id", "same").Conn
-		w.queue = "/queue/tx/" + w.name
+	clients := []*txClient{{name: "one"}, {name: "two"}}
+	for _, c := range clients {
+		c.conn = rig.Connect(t, srv.TCPAddr, "login", "svc", "passcode", "secret", "host", "/", "client-id", "same").Conn
+		c.queue = "/queue/tx/" + c.name
 		for _, f := range []stompclient.Frame{
-			rig.Subscribe("s", w.queue, "ack", "client-individual", "prefetch-count", "1000"),
+			rig.Subscribe("s", c.queue, "ack", "client-individual", "prefetch-count", "1000"),
 			rig.Subscribe("t", txTopic),
 		} {
-			if err := w.do(f); err != nil {
+			if err := c.sendAndConfirm(f); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	var team crew
-	for _, w := range twins {
-		team.launch(func() error {
+	var group errorGroup
+	for _, c := range clients {
+		group.start(func() error {
 			for round := range txRounds {
-				if err := w.round(round); err != nil {
-					return fmt.Errorf("connection %s, round %d: %w", w.name, round, err)
+				if err := c.runRound(round); err != nil {
+					return fmt.Errorf("connection %s, round %d: %w", c.name, round, err)
 				}
 			}
 			return nil
 		})
 	}
-	if err := team.wait(); err != nil {
+	if err := group.wait(); err != nil {
 		t.Fatal(err)
 	}
-	for _, w := range twins {
-		if err := w.finish(twins); err != nil {
-			t.Errorf("connection %s: %v", w.name, err)
+	for _, c := range clients {
+		if err := c.finish(clients); err != nil {
+			t.Errorf("connection %s: %v", c.name, err)
 		}
 	}
 	if t.Failed() {
 		return
 	}
-	wantNothingLeft(t, srv, twins)
+	checkQueueState(t, srv, clients)
 }
 
-// twin is one of the two connections.
-type twin struct {
+// txClient is one of the two connections of TestSameLoginSameTransaction.
+type txClient struct {
 	conn  *stompclient.Conn
 	name  string
 	queue string
 
-	committed []string // Bodies of committed SENDs, in order.
-	queued    []string // Bodies that came from the queue.
-	topics    []string // Bodies that came from the topic.
-	unacked   []string // Ack values of messages held.
+	committed []string // bodies of committed SENDs, in order
+	fromQueue []string // bodies received from the queue
+	fromTopic []string // bodies received from the topic
+	unacked   []string // ack IDs of unacked messages
 }
 
-// do sends frames with receipt:0 in one write and reads as many receipts; the messages between them are kept.
-func (w *twin) do(frames ...stompclient.Frame) error {
-	var octets bytes.Buffer
+// sendAndConfirm sends the frames in one write, each with receipt:0, and waits for all receipts. It records the
+// messages that arrive meanwhile.
+func (c *txClient) sendAndConfirm(frames ...stompclient.Frame) error {
+	var buf bytes.Buffer
 	for _, f := range frames {
 		f.Headers = append(f.Headers[:len(f.Headers):len(f.Headers)], stompclient.Header{Name: "receipt", Value: "0"})
-		octets.Write(f.Encode("1.2"))
+		buf.Write(f.Encode("1.2"))
 	}
-	if err := w.conn.Write(octets.Bytes()); err != nil {
+	if err := c.conn.Write(buf.Bytes()); err != nil {
 		return err
 	}
 	for range frames {
 		for {
-			f, err := w.conn.Read(poll.Timeout)
+			f, err := c.conn.Read(poll.Timeout)
 			if err != nil {
 				return fmt.Errorf("waiting for the receipts of %v: %w", frames, err)
 			}
 			if f.Command == "RECEIPT" && f.Get("receipt-id") == "0" {
 				break
 			}
-			if err := w.take(f); err != nil {
+			if err := c.recordMessage(f); err != nil {
 				return err
 			}
 		}
@@ -100,87 +102,87 @@ func (w *twin) do(frames ...stompclient.Frame) error {
 	return nil
 }
 
-// take keeps a message.
-func (w *twin) take(f stompclient.Frame) error {
+// recordMessage records f, which must be the first delivery of a MESSAGE.
+func (c *txClient) recordMessage(f stompclient.Frame) error {
 	switch {
 	case f.Command == "MESSAGE" && f.Get("subscription") == "s":
-		w.queued = append(w.queued, string(f.Body))
-		w.unacked = append(w.unacked, f.Get("ack"))
+		c.fromQueue = append(c.fromQueue, string(f.Body))
+		c.unacked = append(c.unacked, f.Get("ack"))
 		if f.Get("redelivered") != "" {
-			return fmt.Errorf("got %s, which nobody gave back", f)
+			return fmt.Errorf("got %s, which was never requeued", f)
 		}
 		return nil
 	case f.Command == "MESSAGE" && f.Get("subscription") == "t":
-		w.topics = append(w.topics, string(f.Body))
+		c.fromTopic = append(c.fromTopic, string(f.Body))
 		return nil
 	}
 	return fmt.Errorf("got %s, want a MESSAGE or a RECEIPT", f)
 }
 
-// round is one life of tx-1: SENDs to the own queue and to the topic, or ACKs, committed or aborted.
-func (w *twin) round(n int) error {
+// runRound commits or aborts one transaction. It contains either SENDs to the client's queue and to the topic, or ACKs.
+func (c *txClient) runRound(n int) error {
 	frames := []stompclient.Frame{stompclient.New("BEGIN", "transaction", "tx-1")}
 	var bodies []string
 	if n%4 == 3 {
-		for _, id := range w.unacked {
+		for _, id := range c.unacked {
 			frames = append(frames, stompclient.New("ACK", "id", id, "transaction", "tx-1"))
 		}
 	} else {
 		for i := range 3 {
-			body := fmt.Sprintf("%s %d %d", w.name, n, i)
+			body := fmt.Sprintf("%s %d %d", c.name, n, i)
 			bodies = append(bodies, body)
 			frames = append(frames,
-				rig.Send(w.queue, []byte(body), "transaction", "tx-1"), rig.Send(txTopic, []byte(body), "transaction", "tx-1"))
+				rig.Send(c.queue, []byte(body), "transaction", "tx-1"), rig.Send(txTopic, []byte(body), "transaction", "tx-1"))
 		}
 	}
-	end, commit := "ABORT", n%5 != 2
+	finalCommand, commit := "ABORT", n%5 != 2
 	if commit {
-		end = "COMMIT"
+		finalCommand = "COMMIT"
 	}
-	frames = append(frames, stompclient.New(end, "transaction", "tx-1"))
-	acked := len(w.unacked)
+	frames = append(frames, stompclient.New(finalCommand, "transaction", "tx-1"))
+	acked := len(c.unacked)
 	if n%2 == 0 {
-		if err := w.do(frames...); err != nil {
+		if err := c.sendAndConfirm(frames...); err != nil {
 			return err
 		}
 	} else {
 		for _, f := range frames {
-			if err := w.do(f); err != nil {
+			if err := c.sendAndConfirm(f); err != nil {
 				return err
 			}
 		}
 	}
 	if commit {
-		w.committed = append(w.committed, bodies...)
+		c.committed = append(c.committed, bodies...)
 		if n%4 == 3 {
-			w.unacked = w.unacked[acked:]
+			c.unacked = c.unacked[acked:]
 		}
 	}
 	return nil
 }
 
-// finish reads until all that both have committed is here, and compares.
-func (w *twin) finish(twins []*twin) error {
-	topics := 0
-	for _, other := range twins {
-		topics += len(other.committed)
+// finish reads until the committed messages of both clients have arrived, and checks their content and order.
+func (c *txClient) finish(clients []*txClient) error {
+	wantFromTopic := 0
+	for _, other := range clients {
+		wantFromTopic += len(other.committed)
 	}
-	for len(w.queued) < len(w.committed) || len(w.topics) < topics {
-		f, err := w.conn.Read(poll.Timeout)
+	for len(c.fromQueue) < len(c.committed) || len(c.fromTopic) < wantFromTopic {
+		f, err := c.conn.Read(poll.Timeout)
 		if err != nil {
 			return fmt.Errorf("%d of %d from the queue, %d of %d from the topic: %w",
-				len(w.queued), len(w.committed), len(w.topics), topics, err)
+				len(c.fromQueue), len(c.committed), len(c.fromTopic), wantFromTopic, err)
 		}
-		if err := w.take(f); err != nil {
+		if err := c.recordMessage(f); err != nil {
 			return err
 		}
 	}
-	if !slices.Equal(w.queued, w.committed) {
-		return fmt.Errorf("got from its queue %q, want %q", w.queued, w.committed)
+	if !slices.Equal(c.fromQueue, c.committed) {
+		return fmt.Errorf("got from its queue %q, want %q", c.fromQueue, c.committed)
 	}
-	for _, other := range twins {
+	for _, other := range clients {
 		var got []string
-		for _, body := range w.topics {
+		for _, body := range c.fromTopic {
 			if bytes.HasPrefix([]byte(body), []byte(other.name+" ")) {
 				got = append(got, body)
 			}
@@ -189,33 +191,33 @@ func (w *twin) finish(twins []*twin) error {
 			return fmt.Errorf("got from the topic %q, want %q", got, other.committed)
 		}
 	}
-	// A transaction of that name is open on neither connection, and nothing waits to be read.
-	if err := w.do(stompclient.New("BEGIN", "transaction", "tx-1"), stompclient.New("ABORT", "transaction", "tx-1")); err != nil {
+	// Check that tx-1 is no longer open and that no more messages are pending.
+	if err := c.sendAndConfirm(stompclient.New("BEGIN", "transaction", "tx-1"), stompclient.New("ABORT", "transaction", "tx-1")); err != nil {
 		return err
 	}
-	if len(w.queued) != len(w.committed) || len(w.topics) != topics {
-		return fmt.Errorf("got more: %q, %q", w.queued, w.topics)
+	if len(c.fromQueue) != len(c.committed) || len(c.fromTopic) != wantFromTopic {
+		return fmt.Errorf("got more: %q, %q", c.fromQueue, c.fromTopic)
 	}
 	return nil
 }
 
-// wantNothingLeft looks at the queues from outside: they hold what was not acknowledged, each its own.
-func wantNothingLeft(t *testing.T, srv *testserver.Server, twins []*twin) {
+// checkQueueState checks with a native client that each queue holds exactly the unacked messages of its client.
+func checkQueueState(t *testing.T, srv *testserver.Server, clients []*txClient) {
 	t.Helper()
 	_, js := natstest.Connect(t, srv.NATSURL)
-	for _, w := range twins {
+	for _, c := range clients {
 		ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 		defer cancel()
-		s, err := js.Stream(ctx, rig.QueueStream("tx."+w.name))
+		s, err := js.Stream(ctx, rig.QueueStream("tx."+c.name))
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, want := s.CachedInfo().State, len(w.unacked)
-		if got.Msgs != uint64(want) || got.LastSeq != uint64(len(w.committed)) {
-			t.Errorf("queue of %s: %d messages of %d ever, want %d of %d", w.name, got.Msgs, got.LastSeq, want, len(w.committed))
+		got, want := s.CachedInfo().State, len(c.unacked)
+		if got.Msgs != uint64(want) || got.LastSeq != uint64(len(c.committed)) {
+			t.Errorf("queue of %s: %d messages of %d ever, want %d of %d", c.name, got.Msgs, got.LastSeq, want, len(c.committed))
 		}
-		if info := consumerInfo(t, js, "tx."+w.name); info.NumAckPending != want {
-			t.Errorf("queue of %s: %d messages held, want %d", w.name, info.NumAckPending, want)
+		if info := consumerInfo(t, js, "tx."+c.name); info.NumAckPending != want {
+			t.Errorf("queue of %s: %d messages held, want %d", c.name, info.NumAckPending, want)
 		}
 	}
 }

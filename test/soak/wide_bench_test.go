@@ -12,16 +12,16 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// BenchmarkWideFilterCost measures what an open /topic/> costs queues at full speed. Runs with and without it
-// alternate; "ratio" is the median throughput with it by the median without it, of at least five runs each. The goal is
-// more than 0.7.
-func BenchmarkWideFilterCost(b *testing.B) {
+// BenchmarkWildcardCost measures how much a subscription to /topic/> slows down a queue at full speed. It alternates at
+// least five runs with and without the subscription. The metric "ratio" is the median throughput with it divided by the
+// median without it. The goal is more than 0.7.
+func BenchmarkWildcardCost(b *testing.B) {
 	srv := testserver.Start(b)
-	r := newRace(b, srv)
-	r.run(b) // The queue is made, buffers have grown.
-	var without, with []float64
-	pair := func() {
-		without = append(without, r.run(b))
+	r := newThroughputRun(b, srv)
+	r.measure(b) // Warm up: create the queue and grow the buffers.
+	var ratesWithout, ratesWith []float64
+	runPair := func() {
+		ratesWithout = append(ratesWithout, r.measure(b))
 		c, err := rig.Open(srv.TCPAddr)
 		if err != nil {
 			b.Fatal(err)
@@ -29,68 +29,68 @@ func BenchmarkWideFilterCost(b *testing.B) {
 		if err := c.Confirm(rig.Subscribe("w", "/topic/>"), poll.Timeout); err != nil {
 			b.Fatal(err)
 		}
-		with = append(with, r.run(b))
+		ratesWith = append(ratesWith, r.measure(b))
 		if err := c.Close(); err != nil {
 			b.Fatal(err)
 		}
 	}
 	for b.Loop() {
-		pair()
+		runPair()
 	}
 	b.StopTimer()
-	for len(with) < 5 {
-		pair()
+	for len(ratesWith) < 5 {
+		runPair()
 	}
-	b.ReportMetric(median(without), "without-msg/s")
-	b.ReportMetric(median(with), "with-msg/s")
-	b.ReportMetric(median(with)/median(without), "ratio")
+	b.ReportMetric(median(ratesWithout), "without-msg/s")
+	b.ReportMetric(median(ratesWith), "with-msg/s")
+	b.ReportMetric(median(ratesWith)/median(ratesWithout), "ratio")
 	b.ReportMetric(0, "ns/op")
 }
 
-func median(figures []float64) float64 {
-	sorted := slices.Clone(figures)
+func median(values []float64) float64 {
+	sorted := slices.Clone(values)
 	slices.Sort(sorted)
 	return sorted[len(sorted)/2]
 }
 
-// race is a producer and a consumer of one queue at full speed.
-type race struct {
+// throughputRun is a producer and a consumer that use one queue at full speed.
+type throughputRun struct {
 	producer *rig.Client
 	sent     atomic.Int64
 	received atomic.Int64
 }
 
 const (
-	raceQueue = "/queue/race"
-	raceTime  = 150 * time.Millisecond
+	throughputQueue    = "/queue/race"
+	throughputDuration = 150 * time.Millisecond
 )
 
-func newRace(b *testing.B, srv *testserver.Server) *race {
+func newThroughputRun(b *testing.B, srv *testserver.Server) *throughputRun {
 	b.Helper()
-	r := &race{producer: rig.Connect(b, srv.TCPAddr)}
+	r := &throughputRun{producer: rig.Connect(b, srv.TCPAddr)}
 	consumer := rig.Connect(b, srv.TCPAddr)
-	consumer.SendFrameWithReceipt(rig.Subscribe("q", raceQueue, "ack", "auto", "prefetch-count", "500"))
-	var team crew
-	team.launch(func() error { return consumeLoad(consumer.Conn, &r.received) })
+	consumer.SendFrameWithReceipt(rig.Subscribe("q", throughputQueue, "ack", "auto", "prefetch-count", "500"))
+	var group errorGroup
+	group.start(func() error { return consumeLoad(consumer.Conn, &r.received) })
 	b.Cleanup(func() {
 		_ = consumer.Close()
-		if err := team.wait(); err != nil {
+		if err := group.wait(); err != nil {
 			b.Error(err)
 		}
 	})
 	return r
 }
 
-// run is one stretch at full speed; it returns the messages per second, stored and consumed.
-func (r *race) run(b *testing.B) float64 {
+// measure sends for throughputDuration and returns the number of messages stored and consumed per second.
+func (r *throughputRun) measure(b *testing.B) float64 {
 	b.Helper()
 	before, start := r.received.Load(), time.Now()
 	var stop atomic.Bool
-	timer := time.AfterFunc(raceTime, func() { stop.Store(true) })
+	timer := time.AfterFunc(throughputDuration, func() { stop.Store(true) })
 	defer timer.Stop()
-	err := produceLoad(r.producer.Conn, raceQueue, &stop, &r.sent)
+	err := produceLoad(r.producer.Conn, throughputQueue, &stop, &r.sent)
 	if err == nil {
-		err = waitEqual(&r.received, &r.sent)
+		err = waitForCount(&r.received, &r.sent)
 	}
 	if err != nil {
 		b.Fatal(fmt.Errorf("full speed: %w", err))

@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	wideTopics = 600
-	wideEnd    = "end"
+	wildcardMessageCount = 600
+	endMarker            = "end"
 )
 
-// wideFilters are subscriptions that NATS answers with everything, and which of our topics each must get: those of one
-// token, of two, or both.
-var wideFilters = []struct {
-	destination string
-	one, two    bool
+// wildcardFilters are destinations that start with a wildcard, so NATS also matches them against internal subjects. The
+// two flags say whether a filter matches the test's topics with one token and with two tokens.
+var wildcardFilters = []struct {
+	destination                       string
+	matchesOneToken, matchesTwoTokens bool
 }{
 	{"/topic/>", true, true},
 	{"/topic/#", true, true},
@@ -36,34 +36,34 @@ var wideFilters = []struct {
 	{"/topic/*/b", false, true},
 }
 
-// TestWideFilter has subscriptions open that begin with a wildcard while queues run at full speed and native NATS
-// clients use the subjects that no topic may have. They show the topics, all of them and in order, and nothing else.
-func TestWideFilter(t *testing.T) {
+// TestLeadingWildcard checks that subscriptions that start with a wildcard receive all topic messages, in order, and
+// nothing else. Meanwhile queues run at full speed and a native client publishes to reserved subjects.
+func TestLeadingWildcard(t *testing.T) {
 	srv := testserver.Start(t)
-	var watchers crew
-	for i, filter := range wideFilters {
+	var watchers errorGroup
+	for i, filter := range wildcardFilters {
 		c := rig.Connect(t, srv.TCPAddr)
 		c.SendFrameWithReceipt(rig.Subscribe("w", filter.destination))
-		watchers.launch(func() error {
-			if err := watch(c.Conn, filter.one, filter.two); err != nil {
+		watchers.start(func() error {
+			if err := checkWildcardMessages(c.Conn, filter.matchesOneToken, filter.matchesTwoTokens); err != nil {
 				return fmt.Errorf("filter %d, %s: %w", i, filter.destination, err)
 			}
 			return nil
 		})
 	}
 	var stop atomic.Bool
-	load := queueLoad(t, srv, &stop)
-	load.launch(func() error { return noise(t, srv, &stop) })
-	topics := rig.Connect(t, srv.TCPAddr)
+	load := startQueueLoad(t, srv, &stop)
+	load.start(func() error { return publishToReservedSubjects(t, srv, &stop) })
+	publisher := rig.Connect(t, srv.TCPAddr)
 	nc, _ := natstest.Connect(t, srv.NATSURL)
-	for n := range wideTopics {
+	for n := range wildcardMessageCount {
 		body := fmt.Appendf(nil, "stomp %d", n)
-		topics.SendFrame(rig.Send([]string{"/topic/a", "/topic/a/b"}[n%2], body))
+		publisher.SendFrame(rig.Send([]string{"/topic/a", "/topic/a/b"}[n%2], body))
 		if err := nc.Publish([]string{"a", "a.b"}[n%2], fmt.Appendf(nil, "native %d", n)); err != nil {
 			t.Fatal(err)
 		}
-		if n%10 == 9 { // As fast as NATS takes them, but no faster.
-			topics.SendFrameWithReceipt(rig.Send("/topic/paced/by/this", ""))
+		if n%10 == 9 { // Wait for NATS, so that the publishers do not outrun it.
+			publisher.SendFrameWithReceipt(rig.Send("/topic/paced/by/this", ""))
 			if err := nc.Flush(); err != nil {
 				t.Fatal(err)
 			}
@@ -73,19 +73,20 @@ func TestWideFilter(t *testing.T) {
 	if err := load.wait(); err != nil {
 		t.Error(err)
 	}
-	// Whatever the others sent has reached NATS before the end, so it would have been shown before that.
-	for _, destination := range []string{"/topic/" + wideEnd, "/topic/" + wideEnd + "/b"} {
-		topics.SendFrameWithReceipt(rig.Send(destination, []byte(wideEnd)))
+	// All other traffic has reached NATS by now, so a leaked message would arrive before the end markers.
+	for _, destination := range []string{"/topic/" + endMarker, "/topic/" + endMarker + "/b"} {
+		publisher.SendFrameWithReceipt(rig.Send(destination, []byte(endMarker)))
 	}
 	if err := watchers.wait(); err != nil {
 		t.Error(err)
 	}
 }
 
-// watch reads to the end of the topics and wants those of one token, of two, or both, each in order per publisher.
-func watch(c *stompclient.Conn, one, two bool) error {
+// checkWildcardMessages reads until the end marker. It checks that c receives exactly the messages of the matching
+// topics, in order for each publisher.
+func checkWildcardMessages(c *stompclient.Conn, matchesOneToken, matchesTwoTokens bool) error {
 	next := map[string]int{"/topic/a stomp": 0, "/topic/a native": 0, "/topic/a/b stomp": 1, "/topic/a/b native": 1}
-	want := map[string]bool{"/topic/a": one, "/topic/a/b": two}
+	want := map[string]bool{"/topic/a": matchesOneToken, "/topic/a/b": matchesTwoTokens}
 	for {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
@@ -93,17 +94,17 @@ func watch(c *stompclient.Conn, one, two bool) error {
 		}
 		destination, _ := f.Lookup("destination")
 		switch body := string(f.Body); {
-		case body == wideEnd && strings.HasPrefix(destination, "/topic/"+wideEnd):
-			if two && destination != "/topic/"+wideEnd+"/b" {
-				continue // The second is sent after the first.
+		case body == endMarker && strings.HasPrefix(destination, "/topic/"+endMarker):
+			if matchesTwoTokens && destination != "/topic/"+endMarker+"/b" {
+				continue // Wait for the second end marker, which is sent last.
 			}
 			for stream, n := range next {
-				if wanted := want[strings.Fields(stream)[0]]; wanted && n < wideTopics {
+				if wanted := want[strings.Fields(stream)[0]]; wanted && n < wildcardMessageCount {
 					return fmt.Errorf("of %s the messages from %d on are missing", stream, n)
 				}
 			}
 			return nil
-		case destination == "/topic/paced/by/this" && body == "" && two:
+		case destination == "/topic/paced/by/this" && body == "" && matchesTwoTokens:
 		default:
 			publisher, number, _ := strings.Cut(body, " ")
 			stream := destination + " " + publisher
@@ -116,8 +117,8 @@ func watch(c *stompclient.Conn, one, two bool) error {
 	}
 }
 
-// noise uses, as a native client, what no topic may have, until it is told to stop.
-func noise(t *testing.T, srv *testserver.Server, stop *atomic.Bool) error {
+// publishToReservedSubjects publishes to subjects that topics may not use until stop is set.
+func publishToReservedSubjects(t *testing.T, srv *testserver.Server, stop *atomic.Bool) error {
 	nc, js := natstest.Connect(t, srv.NATSURL)
 	subjects := []string{
 		"stomp", "stomp.b", "stomp.queue.none", "stomp.store.x", "stomp.command.svc", "stomp.query.svc", "stomp.a.b.c",
@@ -131,7 +132,7 @@ func noise(t *testing.T, srv *testserver.Server, stop *atomic.Bool) error {
 			return err
 		}
 		if n%len(subjects) == 0 {
-			if _, err := js.AccountInfo(t.Context()); err != nil { // Requests and answers of JetStream itself.
+			if _, err := js.AccountInfo(t.Context()); err != nil { // Also generate JetStream API requests and replies.
 				return err
 			}
 		}
@@ -139,11 +140,11 @@ func noise(t *testing.T, srv *testserver.Server, stop *atomic.Bool) error {
 	return nc.Flush()
 }
 
-// queueLoad runs two queues at full speed, each with a producer that keeps 100 receipts in flight and two consumers,
-// until stop is true. What is sent must be received; the caller waits for that.
-func queueLoad(t *testing.T, srv *testserver.Server, stop *atomic.Bool) *crew {
+// startQueueLoad runs two queues at full speed until stop is set, each with one producer and two consumers. Waiting for
+// the returned group checks that every message was received.
+func startQueueLoad(t *testing.T, srv *testserver.Server, stop *atomic.Bool) *errorGroup {
 	t.Helper()
-	load := &crew{}
+	load := &errorGroup{}
 	for _, queue := range []string{"/queue/load/one", "/queue/load/two"} {
 		sent, received := new(atomic.Int64), new(atomic.Int64)
 		producer := rig.Connect(t, srv.TCPAddr)
@@ -151,17 +152,17 @@ func queueLoad(t *testing.T, srv *testserver.Server, stop *atomic.Bool) *crew {
 		for _, mode := range []string{"auto", "client"} {
 			consumer := rig.Connect(t, srv.TCPAddr)
 			consumer.SendFrameWithReceipt(rig.Subscribe("q", queue, "ack", mode, "prefetch-count", "200"))
-			load.launch(func() error { return consumeLoad(consumer.Conn, received) })
-			load.launch(func() error {
+			load.start(func() error { return consumeLoad(consumer.Conn, received) })
+			load.start(func() error {
 				<-done
 				return consumer.Close()
 			})
 		}
-		load.launch(func() error {
+		load.start(func() error {
 			defer close(done)
 			err := produceLoad(producer.Conn, queue, stop, sent)
 			if err == nil {
-				err = waitEqual(received, sent)
+				err = waitForCount(received, sent)
 			}
 			return err
 		})

@@ -9,11 +9,13 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestAbsentServer checks that the status command names a killed server of the NATS cluster, even if clients are not
 // affected.
 func TestAbsentServer(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	nodes := startNATSCluster(t)
 	srv := testserver.Start(t, "--nats-url", joinURLs(nodes))

@@ -18,6 +18,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const unavailableMessage = "NATS is not available, try again later"
@@ -25,6 +26,7 @@ const unavailableMessage = "NATS is not available, try again later"
 // TestStartBeforeNATS starts natstomp while NATS is down. It checks that CONNECT gets an ERROR, and that natstomp
 // becomes ready by itself once NATS is up.
 func TestStartBeforeNATS(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := newNATSServer(t, "late", rig.FreePorts(t, 1)[0], "")
 	srv := testserver.StartEarly(t, "--nats-url", n.url(), "--queues-declare", "/queue/declared")
@@ -79,6 +81,7 @@ func waitUntilNotReady(t *testing.T, srv *testserver.Server) {
 // TestSessionOverAnOutage checks that a session survives a NATS outage. Frames sent during the outage take effect
 // afterwards, in order. Only topic messages without a receipt are dropped.
 func TestSessionOverAnOutage(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	n := startSingleNATS(t, "")
 	srv := testserver.Start(t, "--nats-url", n.url())
@@ -169,6 +172,7 @@ func checkMessageCount(t *testing.T, js jetstream.JetStream, channel string, wan
 // TestPublishTimeout checks that a SEND gets an ERROR with its receipt ID when NATS is unavailable for longer than
 // nats.publish_timeout, and that heart-beats continue until then.
 func TestPublishTimeout(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := startSingleNATS(t, "")
 	srv := testserver.Start(t, "--nats-url", n.url(), "--nats-publish-timeout", "5s", "--limits-heartbeat", "100ms")
@@ -199,6 +203,7 @@ func TestPublishTimeout(t *testing.T) {
 // exits cleanly and in time, and that it closes the clients without an ERROR, so that they resend the frames to another
 // node.
 func TestStopWithoutNATS(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for name, hang := range map[string]bool{"down": false, "silent": true} {
 		t.Run(name, func(t *testing.T) {
@@ -249,6 +254,7 @@ func TestStopWithoutNATS(t *testing.T) {
 // TestDeletedStream deletes the stream of a queue that two nodes use. It checks that the stream is recreated, that the
 // loss is counted, and that both nodes keep working.
 func TestDeletedStream(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := startSingleNATS(t, "")
 	a, b := testserver.Start(t, "--nats-url", n.url()), testserver.Start(t, "--nats-url", n.url())
@@ -277,6 +283,7 @@ func TestDeletedStream(t *testing.T) {
 // TestLostStore restarts NATS with an empty or an outdated store. It checks that clients can continue and that natstomp
 // reports the loss.
 func TestLostStore(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for _, name := range []string{"empty", "old"} {
 		t.Run(name, func(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // scriptGroups are the groups of conformance scripts that involve NATS.
@@ -27,6 +28,7 @@ var excludedScripts = []string{"escape/destination", "store/not-prefixes", "topi
 // TestConformance runs the core conformance scripts against an external NATS server. natstomp has exactly the
 // permissions listed in docs/external-nats.md, with the example topics replaced by those of the scripts.
 func TestConformance(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	scripts := loadCoreScripts(t)
 	// Additional topics of the scripts about stored and virtual topics.
@@ -144,6 +146,7 @@ func loadCoreScripts(t *testing.T) map[string]*conformance.Script {
 // TestNATSPermissions gives natstomp the documented NATS permissions, and checks that clients get an ERROR for
 // destinations outside them.
 func TestNATSPermissions(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := startSingleNATS(t, documentedAuthorization(t))
 	srv := testserver.Start(t, "--nats-url", "nats://stomp:secret@127.0.0.1:"+strconv.Itoa(n.port))

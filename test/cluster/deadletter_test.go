@@ -10,6 +10,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const (
@@ -100,6 +101,7 @@ func (nacker *nackingConsumer) handleNextMessage(t *testing.T) {
 // TestAlwaysNacked checks that a message that is always nacked is delivered queues.max_deliveries times and then
 // dead-lettered once. If servers are killed, it may be delivered more often, but never less often.
 func TestAlwaysNacked(t *testing.T) {
+	tier.Long(t)
 	shortDelayFlags := []string{"--queues-redelivery-delay", "10ms", "--queues-redelivery-delay-max", "20ms"}
 	t.Run("no failures", func(t *testing.T) {
 		t.Parallel()
@@ -134,6 +136,7 @@ func TestAlwaysNacked(t *testing.T) {
 // TestNackedByManyConsumers has a series of consumers each nack one message and disconnect with other messages
 // prefetched. It checks that no message is dead-lettered, however often it was prefetched and requeued.
 func TestNackedByManyConsumers(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const messages = 500
 	// The long delay keeps a nacked message from reaching a second consumer.
@@ -182,6 +185,7 @@ func TestNackedByManyConsumers(t *testing.T) {
 // TestKillDuringDeadLetter kills a node before each of the NATS messages that it sends to dead-letter a message. It
 // checks that another node completes or repeats the operation, so that the message is dead-lettered exactly once.
 func TestKillDuringDeadLetter(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := startNATSForKillSteps(t)
 	survivor := testserver.Start(t, "--nats-url", n.url())
@@ -228,6 +232,7 @@ func TestKillDuringDeadLetter(t *testing.T) {
 // TestCommitOverKilledLeaders kills stream leaders while a worker runs transactions that each ack one message and send
 // it to four destinations. It checks that every message reaches each destination exactly once.
 func TestCommitOverKilledLeaders(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const messages = 400
 	nodes := startNATSCluster(t)

@@ -11,11 +11,13 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestDelayOverCutLinks interrupts the connection to NATS repeatedly while delayed messages become due. It checks that
 // each message is stored in the queue exactly once, and that the stream is empty at the end.
 func TestDelayOverCutLinks(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const messages, delayStep = 120, 40 * time.Millisecond
 	n := startSingleNATS(t, "")
@@ -28,16 +30,14 @@ func TestDelayOverCutLinks(t *testing.T) {
 	}
 	sub.SendFrame(rig.Subscribe("s", "/queue/cut", "ack", "client-individual"))
 	for i := range 6 {
-		connected := time.NewTimer(500 * time.Millisecond)
-		<-connected.C
+		time.Sleep(500 * time.Millisecond)
 		// The pause is short enough for the held data to arrive in the end, and long enough for natstomp to resend it.
 		interrupt, duration := proxy.Pause, 900*time.Millisecond
 		if i%2 == 1 {
 			interrupt, duration = proxy.DisconnectAndPause, 100*time.Millisecond
 		}
 		interrupt()
-		outage := time.NewTimer(duration)
-		<-outage.C
+		time.Sleep(duration)
 		proxy.Restore()
 	}
 	seqByBody := map[string]string{}

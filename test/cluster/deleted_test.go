@@ -6,12 +6,14 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestDeletingDurableDoesNotFlagOthers deletes a durable subscription that has a consumer. It checks that natstomp does
 // not mistake this for a NATS restart: new messages for another durable subscription must not be flagged as
 // redelivered.
 func TestDeletingDurableDoesNotFlagOthers(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := startSingleNATS(t, "")
 	srv := testserver.Start(t, "--nats-url", n.url())

@@ -14,10 +14,12 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestClusterQueueFeatures checks queue expiry and delayed messages on a cluster of three NATS servers.
 func TestClusterQueueFeatures(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	nodes := startNATSCluster(t)
 	args := []string{"--nats-url", joinURLs(nodes), "--config", rig.WriteFile(t, "natstomp.yaml", "queues: {settings: [{queue: session, expires: 1s}]}\n")}
@@ -60,8 +62,7 @@ func checkQueueExpiry(t *testing.T, nodeA, nodeB *testserver.Server, js jetstrea
 			t.Fatal(err)
 		}
 		// Vary the pause, so that the next consumer arrives before, during or after the deletion.
-		pause := time.NewTimer(time.Duration(i*7919%3_000) * time.Millisecond)
-		<-pause.C
+		time.Sleep(time.Duration(i*7919%3_000) * time.Millisecond)
 		if i == rounds/2 { // In one round, wait for the deletion however long it takes.
 			poll.Until(t, func() error {
 				_, err := js.Stream(t.Context(), rig.QueueStream("session"))

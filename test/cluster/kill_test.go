@@ -11,6 +11,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // maxReceiptGap is the longest allowed time without a receipt after a NATS server is killed. Elections take 5 to 7 s.
@@ -20,6 +21,7 @@ const maxReceiptGap = 12 * time.Second
 // server that a publishing node is connected to. It checks that queues and topics keep working and that no client is
 // disconnected.
 func TestClusterKill(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	nodes := startNATSCluster(t)
 	nodeA, nodeB := testserver.Start(t, "--nats-url", joinURLs(nodes)), testserver.Start(t, "--nats-url", joinURLs(nodes))
@@ -58,6 +60,7 @@ func TestClusterKill(t *testing.T) {
 // TestQueueFailover kills the node that serves a queue's consumer. It checks that a consumer on another node receives
 // new messages at once, and the unacked message after the ack wait.
 func TestQueueFailover(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := startSingleNATS(t, "")
 	nodeA, nodeB := testserver.Start(t, "--nats-url", n.url()), testserver.Start(t, "--nats-url", n.url())
@@ -84,6 +87,7 @@ func TestQueueFailover(t *testing.T) {
 // TestDurableFailover kills the node that serves a durable subscription. It checks that the subscription resumes on
 // another node, which delivers new messages at once and redelivers the unacked message.
 func TestDurableFailover(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for _, destination := range []string{"/topic-store/news", "/topic/news"} {
 		t.Run(destination, func(t *testing.T) { testDurableFailover(t, destination) })
@@ -124,6 +128,7 @@ func testDurableFailover(t *testing.T, destination string) {
 // their stream. It checks that each subscription can resume on the other node and receives the message sent after the
 // kill.
 func TestTopicDurablesInACluster(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	nodes := startNATSCluster(t)
 	flags := []string{"--nats-url", joinURLs(nodes), "--destinations-durable-topics", "/topic/>"}

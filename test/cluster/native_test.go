@@ -11,11 +11,13 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestNative checks that STOMP clients and native clients of an external NATS server can exchange messages in every
 // pattern and in both directions.
 func TestNative(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := startSingleNATS(t, "")
 	srv := testserver.Start(t, "--nats-url", n.url(), "--rpc-stomp-responders")

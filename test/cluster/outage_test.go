@@ -7,6 +7,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/faultproxy"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // maxRecoveryDelay is how soon messages must flow again after a failure has ended. The goal is 2 s; the rest is a
@@ -16,6 +17,7 @@ const maxRecoveryDelay = 10 * time.Second
 // TestServerRestarts restarts a single NATS server under load, once with SIGTERM and once with SIGKILL. It checks that
 // no message is lost, duplicated or reordered.
 func TestServerRestarts(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := startSingleNATS(t, "")
 	nodeA, nodeB := testserver.Start(t, "--nats-url", n.url()), testserver.Start(t, "--nats-url", n.url())
@@ -39,6 +41,7 @@ func TestServerRestarts(t *testing.T) {
 // TestLinkCut interrupts the connection between natstomp and NATS under load. It checks that every receipt is true, and
 // that receipts resume soon after the connection is restored.
 func TestLinkCut(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for _, tt := range []struct {
 		name      string
@@ -61,8 +64,7 @@ func TestLinkCut(t *testing.T) {
 			load.startConsumer(t, srv)
 			load.waitForReceipts(t, 1_000)
 			tt.interrupt(proxy)
-			outage := time.NewTimer(tt.duration)
-			<-outage.C
+			time.Sleep(tt.duration)
 			proxy.Restore()
 			start := time.Now()
 			load.waitForReceipts(t, 1)

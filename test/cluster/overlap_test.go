@@ -8,11 +8,13 @@ import (
 
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestOverlappingStreams starts natstomp next to an existing stream that captures some of its subjects. It checks that
 // each pattern either works, or is reported as unavailable both in the startup log and in an ERROR.
 func TestOverlappingStreams(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const overlapError = "NATS refused it, a stream that is not natstomp's keeps the subject (JetStream error 10065)"
 	for _, tt := range []struct {

@@ -17,6 +17,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // maxPushDelay is how long a pushed policy may take to apply on all nodes. The goal is 1 s; the rest is a margin for
@@ -100,6 +101,7 @@ func waitForReadiness(t *testing.T, node *testserver.Server, want string) {
 // TestPolicyPush starts two nodes with an empty policy bucket. It checks that a pushed policy reaches both nodes, also
 // after a NATS outage, and that both the command and the nodes reject an invalid policy.
 func TestPolicyPush(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	p := newPolicyNodes(t, documentedAuthorization(t))
 	for _, node := range p.nodes {
@@ -226,6 +228,7 @@ func (p *policyNodes) checkOutage(js jetstream.JetStream) {
 // TestPolicyPushNeedsPermission removes the NATS permission to write the policy bucket from natstomp's user. It checks
 // that the push command fails, and that the nodes can still load a policy.
 func TestPolicyPushNeedsPermission(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	authorization := documentedAuthorization(t)
 	readOnlyAuthorization := regexp.MustCompile(`(?m)^ *"\$KV\.natstomp_policy\.policy\.csv".*\n`).ReplaceAllString(authorization, "")

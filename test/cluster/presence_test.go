@@ -11,10 +11,12 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestPresenceAfterAKill checks that the first presence query after a node is killed no longer lists that node's users.
 func TestPresenceAfterAKill(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	first := rig.Start(t, func(cfg *connector.Config) { cfg.NATS.Embedded.Listen = "127.0.0.1:0" })
 	second := testserver.Start(t, "--nats-url", "nats://"+first.Status().NATS.ClientAddress)

@@ -10,12 +10,14 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestKillDuringRedrive kills a node before each of the NATS messages that it sends to redrive dead letters. The dead
 // letters that it had fetched are redelivered to the next node before its redo records are completed. The test checks
 // that each message returns to the queue exactly once.
 func TestKillDuringRedrive(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := startSingleNATS(t, "")
 	survivor := testserver.Start(t, "--nats-url", n.url())

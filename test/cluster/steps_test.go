@@ -17,6 +17,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 var killSteps = flag.Int("steps", 40, "number of times that a node is killed between two NATS messages")
@@ -130,6 +131,7 @@ func readAckResponse(worker *rig.Client) (stompclient.Frame, error) {
 // which completes any commit that has a redo record. The test checks that every message reaches each destination
 // exactly once.
 func TestKillDuringCommit(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := startNATSForKillSteps(t)
 	survivor := testserver.Start(t, "--nats-url", n.url())
@@ -181,6 +183,7 @@ func TestKillDuringCommit(t *testing.T) {
 // TestKilledAfterCommit kills a node after it has confirmed a COMMIT. It checks that the node that finds the redo
 // record does not publish the transaction's topic messages again.
 func TestKilledAfterCommit(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n := startSingleNATS(t, "")
 	args := []string{"--nats-url", n.url(), "--destinations-stored-topics", "/topic/kept"}

@@ -8,6 +8,7 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // waitForStoreStatus waits until /readyz?store contains want. It also checks that the node is still ready for clients.
@@ -28,6 +29,7 @@ func waitForStoreStatus(t *testing.T, srv *testserver.Server, want string) {
 // TestNoQuorum kills two of three NATS servers and restarts them. It checks that the store alarm is raised even though
 // no client is sending, that it is cleared afterwards, and that messages can still be stored with one server down.
 func TestNoQuorum(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	nodes := startNATSCluster(t)
 	srv := testserver.Start(t, "--nats-url", joinURLs(nodes), "--nats-publish-timeout", "15s")

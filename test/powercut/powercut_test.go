@@ -238,9 +238,7 @@ func TestDiskWriteErrors(t *testing.T) {
 			for range senderCount {
 				go func() { sendErrors <- l.send() }()
 			}
-			for s.opCount.Load() < 2_000 {
-				time.Sleep(time.Millisecond)
-			}
+			poll.True(t, "the disk is under load", func() bool { return s.opCount.Load() >= 2_000 })
 			s.failWrites.Store(true)
 			notified := 0
 			for range senderCount {

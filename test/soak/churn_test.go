@@ -22,6 +22,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const (
@@ -33,6 +34,7 @@ const (
 // TestChurn checks that 1,000 connections that subscribe, send and disconnect in many different ways leak no file
 // descriptors, NATS subscriptions, NATS connections, consumers or pull requests.
 func TestChurn(t *testing.T) {
+	tier.Long(t)
 	config := filepath.Join(t.TempDir(), "nats.conf")
 	if err := os.WriteFile(config, []byte("http: \"127.0.0.1:-1\"\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -80,6 +82,7 @@ func drainChurnQueue(t *testing.T, srv *testserver.Server, js jetstream.JetStrea
 
 // TestChurnGoroutines checks that the churn of TestChurn leaks no goroutines in an in-process server.
 func TestChurnGoroutines(t *testing.T) {
+	tier.Long(t)
 	server := rig.Start(t, func(c *connector.Config) { c.Logger = nil }) // A captured log would grow on the test's heap.
 	srv := &testserver.Server{TCPAddr: server.ListenerAddr("tcp")}
 	runChurn(t, srv, warmUpCycles)

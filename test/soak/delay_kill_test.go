@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const (
@@ -80,6 +81,8 @@ func (d *delayTracker) checkAllDelivered() error {
 // TestDelayKill kills the server repeatedly while delayed messages are being sent, are waiting and become due. It
 // checks that every receipted message is delivered, that none is early and that none is stored twice.
 func TestDelayKill(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
 	srv := testserver.Start(t)
 	tracker := &delayTracker{due: make(map[string]time.Time), receipted: make(map[string]bool), sequences: make(map[string]string)}
 	for round := range delayKillCount {
@@ -105,11 +108,8 @@ func TestDelayKill(t *testing.T) {
 		// The goroutine exits when the connection is closed.
 		go func() { _ = consumeDelayedOn(c.Conn, tracker, fmt.Sprint("/queue/delay/kill/", q)) }()
 	}
-	deadline := time.Now().Add(maxDelayMillis*time.Millisecond + poll.Timeout)
-	for tracker.checkAllDelivered() != nil && time.Now().Before(deadline) {
-		time.Sleep(50 * time.Millisecond)
-	}
-	if err := tracker.checkAllDelivered(); err != nil {
+	time.Sleep(maxDelayMillis * time.Millisecond) // Wait until every message is due.
+	if err := poll.Wait(tracker.checkAllDelivered); err != nil {
 		t.Error(err)
 	}
 	tracker.mu.Lock()
@@ -201,6 +201,7 @@ func consumeDelayedOn(c *stompclient.Conn, tracker *delayTracker, queue string) 
 // TestExpiryKill kills the server while a queue holds expiring messages. It checks that a queue browser then sees every
 // message that has not expired, and no message that expired more than three seconds ago.
 func TestExpiryKill(t *testing.T) {
+	tier.Long(t)
 	const queue, maxTTLMillis = "/queue/expiry/kill", 4_000
 	srv := testserver.Start(t)
 	expiryTimes := make(map[string]time.Time) // earliest time at which each message may expire

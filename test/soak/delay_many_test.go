@@ -14,15 +14,17 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // delayedCount is the size of TestManyDelayed. natstomp supports 100,000 delayed messages, but that takes too long for
 // a routine run.
-var delayedCount = flag.Int("delayed", 20_000/slowness, "number of delayed messages in TestManyDelayed")
+var delayedCount = flag.Int("delayed", shrinkForRace(20_000), "number of delayed messages in TestManyDelayed")
 
 // TestManyDelayed checks that many messages delayed by an hour use almost no CPU in a queue that has a consumer, also
 // after a kill. Messages with a shorter delay must still be delivered, even with a prefetch of 1.
 func TestManyDelayed(t *testing.T) {
+	tier.Long(t)
 	const (
 		messagesPerCommit = 800
 		queue             = "/queue/delay/many"
@@ -53,8 +55,7 @@ func TestManyDelayed(t *testing.T) {
 		}
 		t.Logf("%s: all delayed messages were requeued after %s", phase, time.Since(begin).Round(time.Millisecond))
 		before := srv.CPU()
-		idle := time.NewTimer(idleDuration)
-		<-idle.C // Measure the CPU time used while the messages wait.
+		time.Sleep(idleDuration) // Measure the CPU time used while the messages wait.
 		if cores := (srv.CPU() - before).Seconds() / idleDuration.Seconds(); cores > maxCores {
 			t.Errorf("%s: %.2f cores while they wait, want at most %.2f", phase, cores, maxCores)
 		} else {
@@ -106,12 +107,14 @@ func checkShortDelays(t *testing.T, srv *testserver.Server, sub *rig.Client, que
 // TestDelayedBesideTraffic checks that delayed messages all arrive, and none early, in a queue that also carries up to
 // 10,000 other messages per second.
 func TestDelayedBesideTraffic(t *testing.T) {
+	tier.Long(t)
 	const (
 		queue                             = "/queue/delay/busy"
-		tickCount, messagesPerTick        = 500, 100 / slowness
+		tickCount                         = 500
 		tickInterval                      = 10 * time.Millisecond
 		minDelayMillis, delaySpreadMillis = 500, 3_000
 	)
+	messagesPerTick := shrinkForRace(100)
 	srv := testserver.Start(t)
 	sub := rig.Connect(t, srv.TCPAddr)
 	sub.Subscribe("s", queue, "ack", "auto", "prefetch-count", "1000")
@@ -151,5 +154,5 @@ func TestDelayedBesideTraffic(t *testing.T) {
 	}
 	slices.Sort(lateness)
 	t.Logf("%.0f messages/s, %d delayed messages late by %s (median), %s (p99)",
-		tickCount*messagesPerTick/sendDuration.Seconds(), len(lateness), lateness[len(lateness)/2], lateness[len(lateness)*99/100])
+		float64(tickCount*messagesPerTick)/sendDuration.Seconds(), len(lateness), lateness[len(lateness)/2], lateness[len(lateness)*99/100])
 }

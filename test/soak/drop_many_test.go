@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const (
@@ -24,6 +25,7 @@ const (
 // as redelivered and without waiting for the ack wait. The order is not checked, because a requeued message may go to
 // another consumer that is about to disconnect.
 func TestDropManyAtOnce(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t)
 	const queue = "/queue/drop/many"
 	producer := rig.Connect(t, srv.TCPAddr)

@@ -13,14 +13,14 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
-const (
-	pullSize = 1_000
-	// maxRequeueDelay is how much longer than in the baseline another consumer may take to receive 99 % of the messages
-	// of a dropped consumer.
-	maxRequeueDelay = 50 * time.Millisecond * slowness
-)
+const pullSize = 1_000
+
+// maxRequeueDelay is how much longer than in the baseline another consumer may take to receive 99 % of the messages
+// of a dropped consumer.
+var maxRequeueDelay = extendForRace(50 * time.Millisecond)
 
 // dropMethods lists the ways in which a consumer leaves. readsAll is set if the consumer reads everything that reached
 // its socket. confirmed is set if the server confirms that the consumer has left.
@@ -46,6 +46,7 @@ var dropMethods = []struct {
 // Messages then arrive just as fast, but some may pass through the last pull of the dropped consumer and lose their
 // place in the order.
 func TestDropDuringPull(t *testing.T) {
+	tier.Long(t)
 	t.Run("alone", func(t *testing.T) { dropConsumers(t, testserver.Start(t), 3, true) })
 	t.Run("with a wildcard subscription", func(t *testing.T) {
 		srv := testserver.Start(t)

@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const (
@@ -26,6 +27,8 @@ const (
 // TestDurableKill kills the server repeatedly while several connections share a durable subscription. It checks that no
 // receipted message is lost, that every redelivery is flagged, and that the server finally stops cleanly.
 func TestDurableKill(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
 	srv, err := testserver.Launch(t.TempDir())
 	if err != nil {
 		t.Fatal(err)

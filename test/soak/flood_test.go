@@ -11,6 +11,7 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const (
@@ -24,6 +25,7 @@ const (
 // that memory grows only with the bytes actually sent, that other clients are served, and that all connections are
 // released.
 func TestStatedLengths(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(floodConns+1), "--limits-connect-timeout", "60s")
 	healthy := newEchoClient(t, srv)
 	baseline := healthy.measure(t, func() { waitForRoundTrips(t, healthy, 200) })
@@ -142,6 +144,7 @@ func waitForDescriptors(t *testing.T, srv *testserver.Server, limit int) {
 // limits.connect_timeout, with an ERROR if it has sent anything, that other clients are served, and that all
 // connections are released.
 func TestSlowloris(t *testing.T) {
+	tier.Long(t)
 	const (
 		sockets = 2_000
 		timeout = 2 * time.Second

@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const (
@@ -28,6 +29,7 @@ const (
 // that a consumer that keeps reading stays connected, and that the server responds to the offending clients only with a
 // RECEIPT or with an ERROR that names memory_limit.
 func TestMemoryHeld(t *testing.T) {
+	tier.Long(t)
 	for _, tt := range []struct {
 		name          string
 		clientCount   int
@@ -78,7 +80,7 @@ func TestMemoryHeld(t *testing.T) {
 			peak := srv.Memory(t, "VmHWM")
 			t.Logf("%v: a well-behaved SEND took %v at most; %d MiB at the peak, %d refused, %d closed", time.Since(start).Round(time.Millisecond),
 				time.Duration(maxLatency.Load()), peak>>20, intMetric(t, srv, "natstomp_errors_total{reason=\"memory_limit\"}"), intMetric(t, srv, "natstomp_memory_closed_total"))
-			if got := time.Duration(maxLatency.Load()); got > maxBystanderDelay*slowness {
+			if got := time.Duration(maxLatency.Load()); got > extendForRace(maxBystanderDelay) {
 				t.Errorf("a well-behaved SEND took %v, want at most %v", got, maxBystanderDelay)
 			}
 		})
@@ -101,7 +103,7 @@ func runBystanderPublisher(srv *testserver.Server, ready *sync.WaitGroup, stop <
 		}
 		start := time.Now()
 		if err = c.Send(rig.Send("/topic/beside", fmt.Append(nil, n))); err == nil {
-			_, err = c.Expect("MESSAGE", max(poll.Timeout, maxBystanderDelay*slowness))
+			_, err = c.Expect("MESSAGE", max(poll.Timeout, extendForRace(maxBystanderDelay)))
 		}
 		maxLatency.Store(max(maxLatency.Load(), int64(time.Since(start))))
 	}

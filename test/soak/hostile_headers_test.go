@@ -13,12 +13,14 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestForgedHeaders sends every header that the broker or NATS reserves, to a topic and to a queue. It checks that a
 // client cannot set the broker's headers, and that NATS control headers reach the subscriber unchanged without NATS
 // acting on them.
 func TestForgedHeaders(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t)
 	nc, js := natstest.Connect(t, srv.NATSURL)
 	nativeSub, err := nc.SubscribeSync("forged")
@@ -98,6 +100,7 @@ func checkForgedHeaders(t *testing.T, f stompclient.Frame, natsHeaders []string)
 // TestUnrepresentableHeaders sends headers that some STOMP versions cannot encode. It checks that each subscriber
 // receives the headers that its version can encode, unchanged, and none of the others.
 func TestUnrepresentableHeaders(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t)
 	sender := rig.Connect(t, srv.TCPAddr)
 	values := map[string]string{
@@ -137,6 +140,7 @@ func TestUnrepresentableHeaders(t *testing.T) {
 // checks that subscribers of every version still receive well-formed frames, with unchanged bodies and no injected
 // headers.
 func TestNativeSpecialBytes(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t)
 	versions := []string{"1.0", "1.1", "1.2"}
 	conns := map[string]*rig.Client{}

@@ -18,12 +18,14 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestHostileBytes checks that the server responds to each attack with an ERROR that names the problem, closes the
 // connection and publishes nothing to NATS. Other clients must be served meanwhile, and every slot of
 // limits.connections must be released.
 func TestHostileBytes(t *testing.T) {
+	tier.Long(t)
 	const slots = 100
 	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(slots))
 	nc, js := natstest.Connect(t, srv.NATSURL)

@@ -1,6 +1,7 @@
 package soak_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -13,18 +14,24 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // maxPendingReceipts is the number of SENDs that a producer of TestKill keeps in flight.
 const maxPendingReceipts = 50
 
-var kills = flag.Int("kills", 10, "number of kills per durability level in TestKill (default 10 in the long tier, otherwise 3); TestRedoKill uses half as many")
+var killsFlag = flag.Int("kills", 0,
+	"number of kills per durability level in TestKill, and twice the number in TestRedoKill (0: 10 in the long tier, otherwise 3)")
+
+// killCount returns the value of -kills, or the default for the current tier.
+func killCount() int { return cmp.Or(*killsFlag, tier.Pick(0, 3, 10)) }
 
 var killQueues = []string{"/queue/kill/one", "/queue/kill/two"}
 
 // TestKill repeatedly kills the server and its embedded NATS server with SIGKILL under load. It checks that no
 // receipted message is lost and that every redelivery has redelivered:true.
 func TestKill(t *testing.T) {
+	tier.Full(t)
 	for _, level := range []string{"fsync", "os"} {
 		t.Run(level, func(t *testing.T) { killUnderLoad(t, testserver.Start(t, "--nats-embedded-durability", level)) })
 	}
@@ -33,7 +40,7 @@ func TestKill(t *testing.T) {
 func killUnderLoad(t *testing.T, srv *testserver.Server) {
 	h := newHistory()
 	r := rand.New(rand.NewPCG(1, 2)) // A fixed seed is enough, because scheduling varies from run to run.
-	for round := range *kills {
+	for round := range killCount() {
 		h.receiptCount(true)
 		group := startKillLoad(srv, h, round)
 		minReceipts := 100 + r.IntN(1_000)

@@ -20,6 +20,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // pipedServer is a natstomp process whose output the test redirects.
@@ -123,6 +124,7 @@ func expectStoredMessages(t *testing.T, storeDir string, messages int) {
 // TestLogToFullPipe checks that the server works and stops cleanly when its output is a pipe that is full from the
 // start.
 func TestLogToFullPipe(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -151,6 +153,7 @@ func TestLogToFullPipe(t *testing.T) {
 // TestLogToClosedPipe checks that the server survives when the reader of its output exits, as in natstomp serve 2>&1 |
 // head -1.
 func TestLogToClosedPipe(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -184,6 +187,7 @@ func TestLogToClosedPipe(t *testing.T) {
 // TestInterruptedPipeline checks that the server stops cleanly after Ctrl-C on natstomp serve 2>&1 | tee log. The
 // signal reaches both processes, and tee exits first.
 func TestInterruptedPipeline(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -218,6 +222,7 @@ func TestInterruptedPipeline(t *testing.T) {
 
 // TestLogIsFlushedOnStop checks that the server writes its last log lines before it exits.
 func TestLogIsFlushedOnStop(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	p := newPipedServer(t, t.TempDir())
 	out, err := p.cmd.StderrPipe()
@@ -238,6 +243,7 @@ func TestLogIsFlushedOnStop(t *testing.T) {
 // TestBlockingLogHandler checks that a log handler of the host application that never returns does not delay clients,
 // deliveries or shutdown.
 func TestBlockingLogHandler(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	release := make(chan struct{})
 	defer close(release)
@@ -279,6 +285,7 @@ func (b blockingHandler) Handle(context.Context, slog.Record) error {
 // TestConnectLoop checks that a client that reconnects in a loop is limited to one log line per minute after its first
 // connections. A long-lived connection from the same address, and a client from another address, must still be logged.
 func TestConnectLoop(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	srv := rig.Start(t, nil)
 	connectAndDisconnect := func(localIP string, frames ...stompclient.Frame) string {

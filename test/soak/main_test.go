@@ -6,15 +6,37 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func TestMain(m *testing.M) { rig.Main(m, nil) }
+
+// raceSlowdown is roughly how much the race detector slows down the server and the test. The long tier does not use the
+// race detector, but these tests can be run with it by hand.
+const raceSlowdown = 4
+
+// shrinkForRace returns n, or a smaller workload with the race detector.
+func shrinkForRace(n int) int {
+	if tier.Race {
+		return n / raceSlowdown
+	}
+	return n
+}
+
+// extendForRace returns d, or a longer time limit with the race detector.
+func extendForRace(d time.Duration) time.Duration {
+	if tier.Race {
+		return d * raceSlowdown
+	}
+	return d
+}
 
 // unexpectedRead returns the error for a read that failed or that returned a different frame than expected.
 func unexpectedRead(f stompclient.Frame, err error, want string) error {

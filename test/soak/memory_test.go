@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 var floodDuration = flag.Duration("flood", 8*time.Second, "how long TestMemoryLimit floods the server")
@@ -30,6 +31,7 @@ const (
 // stays within its memory limit, that a queue consumer makes progress even while publishers are paused, and that the
 // server recovers afterwards.
 func TestMemoryLimit(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t, "--memory-limit", fmt.Sprintf("%dMiB", floodMemoryLimit>>20))
 	consumer := rig.Connect(t, srv.TCPAddr)
 	storeBacklog(t, consumer)
@@ -73,10 +75,10 @@ func TestMemoryLimit(t *testing.T) {
 	}
 	t.Logf("%d MiB at the peak, paused in %d of %d samples, %d connections closed to free memory, recovered after %v",
 		stats.peakMemory>>20, stats.pausedSamples, stats.samples, stats.closedConns, recoveryTime)
-	if recoveryTime > 15*time.Second*slowness {
+	if recoveryTime > extendForRace(15*time.Second) {
 		t.Errorf("served again after %v, want within 15 s", recoveryTime)
 	}
-	if slowness == 1 && stats.peakMemory > maxFloodRSS {
+	if !tier.Race && stats.peakMemory > maxFloodRSS {
 		t.Errorf("the process had %d MiB, want at most %d MiB", stats.peakMemory>>20, maxFloodRSS>>20)
 	}
 	if stats.pausedSamples == 0 || stats.closedConns == 0 {

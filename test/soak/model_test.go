@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 var (
@@ -38,6 +39,7 @@ const (
 // No message may be lost or delivered after it was acked, and every redelivery must be flagged. Exactly the messages
 // that failed too often must reach the dead-letter queue, each of them once.
 func TestModel(t *testing.T) {
+	tier.Long(t)
 	t.Logf("-model-seed %d -model-steps %d", *modelSeed, *modelSteps)
 	srv := rig.Start(t, func(cfg *connector.Config) {
 		cfg.NATS.Embedded.Listen, cfg.NATS.Embedded.StoreDir = "127.0.0.1:0", natstest.StoreDir(t)

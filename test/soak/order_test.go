@@ -16,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // maxBody is the default of limits.body, which CONNECTED announces.
@@ -41,6 +42,7 @@ func testBodies() [][]byte {
 // TestThousandInOrder sends testBodies between STOMP and native NATS clients, in both directions, over a topic and a
 // queue. It checks that all of them arrive unchanged and in order.
 func TestThousandInOrder(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t)
 	nc, js := natstest.Connect(t, srv.NATSURL)
 	want := testBodies()
@@ -147,6 +149,7 @@ func checkBody(t *testing.T, i int, got, want []byte) {
 // causes an ERROR that names the limit. A larger message from a native client is still delivered, because its publisher
 // cannot be notified.
 func TestLargestBody(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t)
 	nc, _ := natstest.Connect(t, srv.NATSURL)
 	body := bytes.Repeat([]byte("b"), maxBody)

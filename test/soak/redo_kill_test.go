@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // The input queue of TestRedoKill and its dead-letter queue.
@@ -30,10 +31,12 @@ var redoOutputQueues = []string{"/queue/redo/a", "/queue/redo/b", redoDLQ}
 // to two output queues in one transaction, or nacks it with requeue:false. The test checks that every receipted message
 // appears exactly once in both output queues, or exactly once in the dead-letter queue.
 func TestRedoKill(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
 	srv := testserver.Start(t)
 	p := &pipeline{sent: map[int]bool{}, outputSeqs: map[string]map[string]bool{}}
 	r := rand.New(rand.NewPCG(3, 4)) // A fixed seed is enough, because scheduling varies from run to run.
-	for range *kills / 2 {
+	for range killCount() / 2 {
 		group := p.start(srv, srv)
 		p.waitForOutput(t, p.outputCount()+50+r.IntN(200))
 		srv.Kill()
@@ -50,6 +53,8 @@ func TestRedoKill(t *testing.T) {
 // TestRedoOfAnotherNode runs the workers of TestRedoKill on one of two nodes and kills that node. It checks that the
 // other node completes the interrupted transactions.
 func TestRedoOfAnotherNode(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
 	natsHost := testserver.Start(t)
 	srv := testserver.Start(t, "--nats-url", natsHost.NATSURL)
 	p := &pipeline{sent: map[int]bool{}, outputSeqs: map[string]map[string]bool{}}

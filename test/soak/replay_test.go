@@ -16,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const (
@@ -35,7 +36,7 @@ func replayMessageCount(t *testing.T) int {
 	t.Helper()
 	text := os.Getenv("NATSTOMP_REPLAY")
 	if text == "" {
-		return 60_000 / slowness
+		return shrinkForRace(60_000)
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil {
@@ -47,6 +48,7 @@ func replayMessageCount(t *testing.T) int {
 // TestReplay replays a stored topic to a reader at full speed, and then to a reader that is ten times slower. It checks
 // that both receive all messages in order, and that the server's memory does not depend on how far a reader is behind.
 func TestReplay(t *testing.T) {
+	tier.Long(t)
 	messages := replayMessageCount(t)
 	srv := testserver.Start(t)
 	rig.Connect(t, srv.TCPAddr).Subscribe("first", replayDestination) // Subscribing creates the stream.

@@ -19,15 +19,19 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
+)
+
+var (
+	// revokedSessions lose their permission and unaffectedSessions keep it. Each session has one subscription.
+	revokedSessions, unaffectedSessions = shrinkForRace(2_500), shrinkForRace(2_500)
+	// maxRevocationDelay is how long a session may stay open after it has lost its permission.
+	maxRevocationDelay = extendForRace(3 * time.Second)
 )
 
 const (
-	// revokedSessions lose their permission and unaffectedSessions keep it. Each session has one subscription.
-	revokedSessions, unaffectedSessions = 2_500 / slowness, 2_500 / slowness
 	// watchedSessions is the number of unaffected sessions that receive messages throughout the test.
 	watchedSessions = 50
-	// maxRevocationDelay is how long a session may stay open after it has lost its permission.
-	maxRevocationDelay = 3 * time.Second * slowness
 	// tokenSecret signs the tokens of this test.
 	tokenSecret = "0123456789abcdef0123456789abcdef"
 
@@ -39,6 +43,7 @@ const (
 // through the admin API. It checks that these sessions are closed promptly, that their unacked messages are requeued,
 // and that the other sessions are not affected.
 func TestRevocation(t *testing.T) {
+	tier.Long(t)
 	r := newRevocationServer(t)
 	unaffected := r.openSessions(t, unaffectedSessions, "kept", time.Hour)
 	finish := r.startTraffic(t, unaffected[:watchedSessions])
@@ -242,7 +247,7 @@ func (r *revocationServer) revokeByPolicy(t *testing.T) {
 // revokeByExpiry lets the tokens of the sessions expire.
 func (r *revocationServer) revokeByExpiry(t *testing.T) {
 	checkRevocationDelay(t, func() time.Duration {
-		lifetime := 4 * time.Second * slowness
+		lifetime := extendForRace(4 * time.Second)
 		expiry := time.Now().Add(lifetime).Truncate(time.Second)
 		conns := make([]*rig.Client, revokedSessions)
 		for i := range conns {

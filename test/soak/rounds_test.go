@@ -10,18 +10,22 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
-const (
-	// The heap baseline is measured after warmUpRounds of the totalRounds.
-	totalRounds, warmUpRounds, clientsPerRound = 12, 4, 2_000 / slowness
+// The heap baseline is measured after warmUpRounds of the totalRounds.
+const totalRounds, warmUpRounds = 12, 4
+
+var (
+	clientsPerRound = shrinkForRace(2_000)
 	// maxHeapGrowth is how much the heap may grow after the warm-up: 256 bytes for each client.
-	maxHeapGrowth = (totalRounds - warmUpRounds) * clientsPerRound * 256
+	maxHeapGrowth = int64((totalRounds - warmUpRounds) * clientsPerRound * 256)
 )
 
 // TestClientRoundsDoNotLeak runs 12 rounds in which 2,000 clients connect, subscribe with unique names and leave, half
 // of them without DISCONNECT. It checks that the heap and the number of goroutines return to their baseline.
 func TestClientRoundsDoNotLeak(t *testing.T) {
+	tier.Long(t)
 	server := rig.Start(t, func(c *connector.Config) { c.Logger = nil }) // A captured log would grow on the test's heap.
 	srv := &testserver.Server{TCPAddr: server.ListenerAddr("tcp")}
 	runRound := func(number int) {

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -19,6 +20,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 var requestCount = flag.Int("requests", 6_000, "number of requests in TestEachRequestIsAnsweredOnce")
@@ -49,6 +51,7 @@ var requestKinds = []requestKind{
 // request gets exactly one response, or at most one if its requester disconnected, and that no client receives a
 // response to another client's request.
 func TestEachRequestIsAnsweredOnce(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t, "--rpc-stomp-responders", "--limits-rpc-pending", "150")
 	nc, _ := natstest.Connect(t, srv.NATSURL)
 	startNativeResponders(t, nc)
@@ -297,13 +300,4 @@ func (s *requester) checkResponse(f stompclient.Frame) error {
 		return fmt.Errorf("request %s to %s: x-executed %q with the outcome %q", s.correlationID(i), kind.destination, executed, outcome)
 	}
 	return nil
-}
-
-func contains(list []string, s string) bool {
-	for _, x := range list {
-		if x == s {
-			return true
-		}
-	}
-	return false
 }

@@ -11,11 +11,13 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestRequestsInFlightDelayNoTopic checks that 1,000 pending requests do not slow down topic messages on the same
 // connection. It alternates round trips on that connection and on a connection without requests.
 func TestRequestsInFlightDelayNoTopic(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t)
 	nc, _ := natstest.Connect(t, srv.NATSURL)
 	sub, err := nc.SubscribeSync("stomp.query.slow")

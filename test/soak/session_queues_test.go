@@ -17,6 +17,7 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // sessionExpires is the expires setting of the per-session queues. A realistic value is a minute; the default keeps the
@@ -27,6 +28,7 @@ var sessionExpires = flag.Duration("session-expires", 3*time.Second, "when the q
 // application sends to that queue just as the page disconnects. The test checks that all these queues are deleted once
 // they have expired.
 func TestSessionQueuesExpire(t *testing.T) {
+	tier.Long(t)
 	const sessions = 200
 	config := filepath.Join(t.TempDir(), "natstomp.yaml")
 	text := fmt.Sprintf("queues: {settings: [{queue: \"*-user*\", expires: %s}]}\n", *sessionExpires)
@@ -69,16 +71,14 @@ func TestSessionQueuesExpire(t *testing.T) {
 		t.Fatal(err)
 	}
 	lastPageLeftAt := time.Now()
-	for deadline := lastPageLeftAt.Add(max(2**sessionExpires, poll.Timeout)); ; time.Sleep(100 * time.Millisecond) {
-		queues := queueStreams(t, js)
-		if len(queues) == 1 && strings.HasPrefix(queues[0], "Q_orders_") {
-			break
+	time.Sleep(2**sessionExpires - poll.Timeout) // Allow at least twice the expiry time in total.
+	poll.Until(t, func() error {
+		if queues := queueStreams(t, js); len(queues) != 1 || !strings.HasPrefix(queues[0], "Q_orders_") {
+			return fmt.Errorf("%d queues are left, such as %v; want only the application's queue", len(queues), queues[:min(1, len(queues))])
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%d queues are left, such as %s; want only the application's queue", len(queues), queues[0])
-		}
-	}
-	t.Logf("all were deleted %v after the last page had left", time.Since(lastPageLeftAt).Round(time.Millisecond))
+		return nil
+	})
+	t.Logf("all queues were deleted at most %v after the last page had left", time.Since(lastPageLeftAt).Round(time.Millisecond))
 }
 
 func queueStreams(t *testing.T, js jetstream.JetStream) (queues []string) {
@@ -96,6 +96,7 @@ func queueStreams(t *testing.T, js jetstream.JetStream) (queues []string) {
 // TestOldQueuesMakeRoom fills limits.queues with unused queues. It checks that clients can still create queues, also
 // after a restart, and that queues that contain messages are not deleted to make room.
 func TestOldQueuesMakeRoom(t *testing.T) {
+	tier.Long(t)
 	const limit, nonEmptyQueues, newQueues = 1_000, 10, 50
 	srv := testserver.Start(t) // limits.queues is 1,000.
 	c := rig.Connect(t, srv.TCPAddr)

@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const (
@@ -29,6 +30,7 @@ const (
 // TestSlowQueueReader checks that a queue consumer that stops reading does not delay 50 other consumers. The server
 // closes its connection after limits.write_stall, and the others then receive its messages.
 func TestSlowQueueReader(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t, "--limits-body", "256KiB", "--limits-pending-bytes", "1MiB", "--limits-write-stall", "1s")
 	c := newQueueConsumers(t, srv)
 	compareGaps(t, func() time.Duration { return c.run(t, 150, nil) }, func(round int) time.Duration {

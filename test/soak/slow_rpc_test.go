@@ -10,6 +10,7 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // slowConsumerFlags limit a connection's pending output to 1 MiB beyond the socket buffers.
@@ -20,6 +21,7 @@ var slowConsumerFlags = []string{
 // TestSlowResponderIsRefusedAtOnce checks that requests to a responder that does not read fail immediately once its
 // buffer is full, and that the responder can still reply to the requests it has received.
 func TestSlowResponderIsRefusedAtOnce(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t, append(slowConsumerFlags, "--limits-rpc-pending", "100000")...)
 	nc, _ := natstest.Connect(t, srv.NATSURL)
 	responder := rig.Connect(t, srv.TCPAddr)
@@ -90,6 +92,7 @@ func TestSlowResponderIsRefusedAtOnce(t *testing.T) {
 // TestSlowRequesterIsDisconnected checks that a requester that does not read is disconnected even with
 // limits.slow_consumer set to drop. If a reply were dropped instead, the requester would wait for it forever.
 func TestSlowRequesterIsDisconnected(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t, slowConsumerFlags...)
 	nc, _ := natstest.Connect(t, srv.NATSURL)
 	body := make([]byte, 64<<10)

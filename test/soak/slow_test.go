@@ -15,9 +15,10 @@ const (
 	healthyReaderCount = 50
 	// sendInterval is the time between two sends.
 	sendInterval = 4 * time.Millisecond
-	// latencyAllowance is how much a latency or a gap between messages may exceed its baseline.
-	latencyAllowance = 100 * time.Millisecond * slowness
 )
+
+// latencyAllowance is how much a latency or a gap between messages may exceed its baseline.
+var latencyAllowance = extendForRace(100 * time.Millisecond)
 
 // gapMeter measures the longest gap between message arrivals.
 type gapMeter struct {

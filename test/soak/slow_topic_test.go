@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const (
@@ -27,6 +28,7 @@ const (
 // TestSlowTopicReader checks that a topic subscriber that stops reading does not delay 50 other subscribers, with both
 // values of limits.slow_consumer.
 func TestSlowTopicReader(t *testing.T) {
+	tier.Long(t)
 	t.Run("close", func(t *testing.T) {
 		srv := testserver.Start(t, "--limits-body", "256KiB", "--limits-pending-bytes", "1MiB", "--limits-write-stall", "1s")
 		r := newTopicReaders(t, srv)

@@ -20,6 +20,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // pauseDuration is how long the process is paused. It exceeds every client timeout in TestProcessPause.
@@ -29,6 +30,7 @@ const pauseDuration = 8 * time.Second
 // clients that acted in time during the pause: they send heart-beats, read, complete a CONNECT, reply to a request or
 // ack a message. A client that really is silent must be disconnected.
 func TestProcessPause(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t, "--limits-heartbeat", "1s", "--limits-write-stall", "4s", "--limits-connect-timeout", "4s")
 	var clients sync.WaitGroup
 	defer clients.Wait()

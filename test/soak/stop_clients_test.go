@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // maxStopDuration is how long natstomp may take to exit after SIGTERM.
@@ -24,6 +25,7 @@ const maxStopDuration = 10 * time.Second
 // transactions or have unacked messages. It checks that the server exits with status 0 in time, that reading clients
 // see the connection close without an ERROR, and that all unacked messages are redelivered after a restart.
 func TestStopWithAllKindsOfClients(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t)
 	const unackedPerConsumer, consumerCount = 20, 10
 	producer := rig.Connect(t, srv.TCPAddr)

@@ -8,6 +8,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const cleanStopMessages = 300
@@ -16,6 +17,7 @@ const cleanStopMessages = 300
 // redelivered even after several restarts, that messages that were never delivered are not flagged, and that acked
 // messages are gone although their ACKs had no receipt.
 func TestCleanStop(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t)
 	const queue = "/queue/stop"
 	producer := rig.Connect(t, srv.TCPAddr)
@@ -90,6 +92,7 @@ func restartCleanly(t *testing.T, srv *testserver.Server, c *rig.Client) {
 // TestStopUnderLoad sends SIGTERM under the load of TestKill. It checks that each shutdown is clean and in time, and
 // that the guarantees of TestKill hold.
 func TestStopUnderLoad(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t)
 	h := newHistory()
 	for round := range 3 {

@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const (
@@ -23,6 +24,7 @@ const (
 // rounds both use the same transaction, receipt and subscription IDs. No frame may be lost or reach the wrong
 // connection.
 func TestSameLoginSameTransaction(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t)
 	clients := []*txClient{{name: "one"}, {name: "two"}}
 	for _, c := range clients {

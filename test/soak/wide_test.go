@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const (
@@ -39,6 +40,7 @@ var wildcardFilters = []struct {
 // TestLeadingWildcard checks that subscriptions that start with a wildcard receive all topic messages, in order, and
 // nothing else. Meanwhile queues run at full speed and a native client publishes to reserved subjects.
 func TestLeadingWildcard(t *testing.T) {
+	tier.Long(t)
 	srv := testserver.Start(t)
 	var watchers errorGroup
 	for i, filter := range wildcardFilters {

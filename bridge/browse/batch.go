@@ -13,7 +13,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// batchRequest asks a stream for messages, which come one by one to one inbox (ADR-31, Direct Get).
+// batchRequest is the body of a batched Direct Get request (NATS ADR-31). The server sends the messages to the reply
+// inbox one by one.
 type batchRequest struct {
 	Sequence uint64 `json:"seq"`
 	Subject  string `json:"next_by_subj"`
@@ -21,27 +22,27 @@ type batchRequest struct {
 	MaxBytes int    `json:"max_bytes"`
 }
 
-// batch shows the next messages, as many as one answer brings, and returns whether there are more. If not, whoever has answered knows
-// of none.
-func (s *Reader) batch(ctx context.Context) (more bool, err error) {
-	nc := s.Broker.Control
+// readBatch fetches the next messages with one Direct Get request and delivers them. more is false if the responding
+// server, which may be a lagging replica, has no further messages.
+func (r *Reader) readBatch(ctx context.Context) (more bool, err error) {
+	nc := r.Broker.Control
 	sub, err := nc.SubscribeSync(nc.NewInbox())
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = sub.Unsubscribe() }() // Fails only when the connection is gone, and then it is done.
-	ask := batchRequest{Sequence: s.next, Subject: s.subject(), Batch: stream.BulkPage, MaxBytes: min(s.Receiver.Room(), stream.BulkBytes)}
-	if s.Limit > 0 {
-		ask.Batch = min(ask.Batch, s.Limit-s.shown)
+	defer func() { _ = sub.Unsubscribe() }() // It fails only if the connection is closed.
+	params := batchRequest{Sequence: r.nextSeq, Subject: r.requestSubject(), Batch: stream.BulkPage, MaxBytes: min(r.Receiver.Room(), stream.BulkBytes)}
+	if r.Limit > 0 {
+		params.Batch = min(params.Batch, r.Limit-r.delivered)
 	}
-	request, err := json.Marshal(ask)
+	request, err := json.Marshal(params)
 	if err != nil {
 		return false, err
 	}
-	if err := nc.PublishRequest(s.Client.API+"DIRECT.GET."+s.Stream, sub.Subject, request); err != nil {
+	if err := nc.PublishRequest(r.Client.API+"DIRECT.GET."+r.Stream, sub.Subject, request); err != nil {
 		return false, err
 	}
-	for range ask.Batch {
+	for range params.Batch {
 		m, err := sub.NextMsgWithContext(ctx)
 		if errors.Is(err, nats.ErrNoResponders) {
 			return false, nil
@@ -49,27 +50,28 @@ func (s *Reader) batch(ctx context.Context) (more bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		seq, at, ok := storedAt(m)
+		seq, storedAt, ok := parsePosition(m)
 		if !ok {
-			left := m.Header.Get("Nats-Num-Pending")
-			return left != "" && left != "0", nil
+			pending := m.Header.Get("Nats-Num-Pending")
+			return pending != "" && pending != "0", nil
 		}
-		if seq > s.last {
+		if seq > r.lastSeq {
 			return false, nil
 		}
-		if err := s.take(&nats.Msg{Subject: message.Last(m.Header, "Nats-Subject"), Header: m.Header, Data: m.Data}, seq, at); err != nil {
+		if err := r.handleMessage(&nats.Msg{Subject: message.LastHeader(m.Header, "Nats-Subject"), Header: m.Header, Data: m.Data}, seq, storedAt); err != nil {
 			return false, err
 		}
 	}
 	return true, nil
 }
 
-// storedAt is where a message of a batch is in its stream, and since when. False: it is the end of the batch.
-func storedAt(m *nats.Msg) (seq uint64, at time.Time, ok bool) {
-	seq, err := strconv.ParseUint(message.Last(m.Header, "Nats-Sequence"), 10, 64)
+// parsePosition returns the stream sequence and storage time of a message in a Direct Get response. It returns false
+// for the status message that ends the batch.
+func parsePosition(m *nats.Msg) (seq uint64, storedAt time.Time, ok bool) {
+	seq, err := strconv.ParseUint(message.LastHeader(m.Header, "Nats-Sequence"), 10, 64)
 	if err != nil {
-		return 0, at, false
+		return 0, storedAt, false
 	}
-	at, err = time.Parse(time.RFC3339Nano, message.Last(m.Header, "Nats-Time-Stamp"))
-	return seq, at, err == nil
+	storedAt, err = time.Parse(time.RFC3339Nano, message.LastHeader(m.Header, "Nats-Time-Stamp"))
+	return seq, storedAt, err == nil
 }

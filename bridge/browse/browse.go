@@ -1,4 +1,10 @@
-// Package browse shows what a stream holds and takes nothing, for queues with browser:true.
+// Package browse reads the messages of a queue without consuming them. It implements SUBSCRIBE with browser:true.
+//
+// A work-queue stream allows no second consumer on the same subjects, so a [Reader] gets the messages by stream
+// sequence instead. It reads one page at a time, when its receiver has room, and stops at the message that was last in
+// the stream when it started.
+//
+// This package is not a supported API and may change in any release.
 package browse
 
 import (
@@ -18,18 +24,19 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// Receiver takes the messages of a queue that is looked at.
+// Receiver receives the messages of a browsed queue.
 type Receiver interface {
-	// Room is how many octets it takes now. Zero: none; Reader.Wake says when to ask again.
+	// Room returns how many bytes the receiver can accept now. If it returns 0, the Reader waits for a call to Wake.
 	Room() int
-	// DeliverBrowsed hands over the part of a MESSAGE that begins with the destination header. It must not block, nor
-	// keep or change tail. False: the receiver takes no more.
+	// DeliverBrowsed delivers the part of a MESSAGE frame that starts with the destination header. It must not block,
+	// and must not retain or modify tail. It returns false if the receiver accepts no more messages.
 	DeliverBrowsed(tail []byte) bool
-	// Lost says that the look ended early.
+	// Lost reports the error that ended browsing early.
 	Lost(err error)
 }
 
-// Reader shows the messages of a queue, or of another part of a stream, to one receiver and takes none. Its methods are safe for concurrent use.
+// Reader delivers the messages of a queue, or of other subjects in a stream, to one Receiver without consuming them. It
+// runs one goroutine. Its methods are safe for concurrent use.
 type Reader struct {
 	Config
 	wake     chan struct{}
@@ -37,183 +44,190 @@ type Reader struct {
 	stopOnce sync.Once
 	done     chan struct{}
 
-	// Owned by run.
-	next   uint64 // everything before is shown, or is not wanted
-	last   uint64 // the end of the stream when the look began
-	shown  int    // messages
-	direct bool   // the stream can be read in batches
+	// Owned by the run goroutine.
+	nextSeq     uint64 // the next stream sequence to read
+	lastSeq     uint64 // the stream's last sequence when browsing started
+	delivered   int    // number of messages delivered
+	allowDirect bool   // the stream supports Direct Get, which can read in batches
 }
 
-// Config says what a Reader shows to whom. All fields are required, but for First and Limit.
+// Config configures a Reader. All fields are required except FirstSequence and Limit.
 type Config struct {
-	// Client and Broker are the way to the stream.
+	// Client and Broker provide access to NATS.
 	Client *stream.Client
 	Broker *broker.Broker
-	// Stream is its name, Filters are the subjects of the messages in it.
+	// Stream is the name of the stream, and Filters are the subjects to read from it.
 	Stream  string
 	Filters []string
-	// First is the first message: what is before does not belong to the queue any more, or is not asked for.
+	// FirstSequence is the lowest stream sequence to deliver.
 	First uint64
-	// Limit is how many messages are shown at most; 0: all.
+	// Limit is the maximum number of messages to deliver. Zero means no limit.
 	Limit int
-	// View is how the receiver sees the messages.
+	// View determines how the MESSAGE frames are encoded.
 	View     message.View
 	Receiver Receiver
 }
 
-// Start begins to show what the stream holds now, those messages included that are delivered and not acknowledged; the last MESSAGE
-// has the header browser:end. A stream that does not exist is shown as empty. The caller ends it with Stop.
+// Start starts a Reader that delivers the messages that are in the stream now, including those that other clients have
+// received but not acked. A final MESSAGE frame has the header browser:end. A stream that does not exist is treated as
+// empty. The caller must call Stop.
 func Start(cfg Config) (*Reader, error) {
-	s := &Reader{Config: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
-	if !cfg.Client.Launch(s.run) {
+	r := &Reader{Config: cfg, wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
+	if !cfg.Client.Launch(r.run) {
 		return nil, stream.ErrStopped
 	}
-	return s, nil
+	return r, nil
 }
 
-// subject is what the stream is asked for, and wanted whether a message that it has is one of the queue's.
-func (s *Reader) subject() string {
-	if len(s.Filters) == 1 {
-		return s.Filters[0]
+// requestSubject returns the subject filter to send to JetStream. A request can have only one filter, so with several
+// the Reader requests all subjects and applies matchesFilters itself.
+func (r *Reader) requestSubject() string {
+	if len(r.Filters) == 1 {
+		return r.Filters[0]
 	}
 	return ">"
 }
 
-func (s *Reader) wanted(subject string) bool {
-	return len(s.Filters) == 1 || slices.ContainsFunc(s.Filters, func(filter string) bool { return router.Covers(filter, subject) })
+func (r *Reader) matchesFilters(subject string) bool {
+	return len(r.Filters) == 1 || slices.ContainsFunc(r.Filters, func(filter string) bool { return router.Covers(filter, subject) })
 }
 
-// Wake says that the receiver may have room again. It does not block.
-func (s *Reader) Wake() {
+// Wake signals that the receiver may have room again. It does not block.
+func (r *Reader) Wake() {
 	select {
-	case s.wake <- struct{}{}:
+	case r.wake <- struct{}{}:
 	default:
 	}
 }
 
-// Halt ends the look and does not wait.
-func (s *Reader) Halt() { s.stopOnce.Do(func() { close(s.stop) }) }
+// Halt asks the Reader to stop and returns immediately.
+func (r *Reader) Halt() { r.stopOnce.Do(func() { close(r.stop) }) }
 
-// Halted is closed after the last delivery.
-func (s *Reader) Halted() <-chan struct{} { return s.done }
+// Halted returns a channel that is closed after the last delivery.
+func (r *Reader) Halted() <-chan struct{} { return r.done }
 
-// Stop ends the look. It returns after the last delivery. There is nothing to give back: held is not called.
-func (s *Reader) Stop(func() []stream.Delivery) {
-	s.Halt()
-	<-s.done
+// Stop stops the Reader and waits for the last delivery. It ignores its argument, because browsing leaves no unacked
+// messages to requeue.
+func (r *Reader) Stop(func() []stream.Delivery) {
+	r.Halt()
+	<-r.done
 }
 
-func (s *Reader) run() {
-	defer close(s.done)
-	if err := s.show(); err != nil && !errors.Is(err, stream.ErrStopped) {
-		s.Receiver.Lost(fmt.Errorf("browsing %s: %w", s.Stream, err))
+func (r *Reader) run() {
+	defer close(r.done)
+	if err := r.browse(); err != nil && !errors.Is(err, stream.ErrStopped) {
+		r.Receiver.Lost(fmt.Errorf("browsing %s: %w", r.Stream, err))
 	}
 }
 
-func (s *Reader) show() error {
-	st, err := s.Client.FindStream(s.Stream)
+// browse delivers the stream's messages page by page, followed by the end marker.
+func (r *Reader) browse() error {
+	st, err := r.Client.FindStream(r.Stream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		return s.end()
+		return r.deliverEnd()
 	}
 	if err != nil {
 		return err
 	}
 	state := st.CachedInfo().State
-	s.direct = st.CachedInfo().Config.AllowDirect
-	// The client library would take headers that a publisher has chosen for the word of a stream that is read directly.
+	r.allowDirect = st.CachedInfo().Config.AllowDirect
+	// Make GetMsg use the regular API. With Direct Get, nats.go could mistake headers set by a publisher for the
+	// server's metadata.
 	st.CachedInfo().Config.AllowDirect = false
-	s.next, s.last = max(state.FirstSeq, s.First), state.LastSeq
-	for more := state.Msgs > 0; more && s.next <= s.last && !s.enough(); {
-		if err := s.room(); err != nil {
+	r.nextSeq, r.lastSeq = max(state.FirstSeq, r.First), state.LastSeq
+	for more := state.Msgs > 0; more && r.nextSeq <= r.lastSeq && !r.isAtLimit(); {
+		if err := r.waitForRoom(); err != nil {
 			return err
 		}
-		if more, err = s.page(st); err != nil {
+		if more, err = r.readPage(st); err != nil {
 			return err
 		}
 	}
-	return s.end()
+	return r.deliverEnd()
 }
 
-func (s *Reader) enough() bool { return s.Limit > 0 && s.shown >= s.Limit }
+func (r *Reader) isAtLimit() bool { return r.Limit > 0 && r.delivered >= r.Limit }
 
-// end shows the MESSAGE that ends the look.
-func (s *Reader) end() error {
-	if err := s.room(); err != nil {
+// deliverEnd delivers the final MESSAGE frame, which has the header browser:end.
+func (r *Reader) deliverEnd() error {
+	if err := r.waitForRoom(); err != nil {
 		return err
 	}
-	s.Receiver.DeliverBrowsed(message.AppendEnd(nil, s.View.Version, s.View.Destination))
+	r.Receiver.DeliverBrowsed(message.AppendBrowseEnd(nil, r.View.Version, r.View.Destination))
 	return nil
 }
 
-// room waits until the receiver has some.
-func (s *Reader) room() error {
-	for s.Receiver.Room() <= 0 {
+// waitForRoom blocks until the receiver has room. It returns stream.ErrStopped if the Reader is stopped first.
+func (r *Reader) waitForRoom() error {
+	for r.Receiver.Room() <= 0 {
 		select {
-		case <-s.wake:
-		case <-s.stop:
+		case <-r.wake:
+		case <-r.stop:
 			return stream.ErrStopped
 		}
 	}
 	return nil
 }
 
-// page shows some more in turn with others who read much. It returns whether there may be more.
-func (s *Reader) page(st jetstream.Stream) (more bool, err error) {
-	end := s.Client.AwaitTurn(s.stop)
-	if end == nil {
+// readPage waits for its turn among the node's bulk readers and then delivers one page of messages. It reports whether
+// more messages may follow.
+func (r *Reader) readPage(st jetstream.Stream) (more bool, err error) {
+	endTurn := r.Client.AwaitTurn(r.stop)
+	if endTurn == nil {
 		return true, stream.ErrStopped
 	}
-	defer end()
-	// Over an outage it goes on behind what was shown.
-	err = s.Client.Retry(func(ctx context.Context) error {
-		if s.direct {
-			if more, err = s.batch(ctx); err != nil || more {
+	defer endTurn()
+	// After an outage, the retry continues after the last message that was delivered.
+	err = r.Client.Retry(func(ctx context.Context) error {
+		if r.allowDirect {
+			if more, err = r.readBatch(ctx); err != nil || more {
 				return err
 			}
 		}
-		// The batch may be from a server that does not have the newest messages yet: the word of the stream's leader counts.
+		// The batch may have come from a replica that lacks the newest messages, so ask the stream's leader as well.
 		more = true
-		for asked := 0; more && err == nil && asked < stream.BulkPage && s.Receiver.Room() > 0 && !s.enough(); asked++ {
-			more, err = s.one(ctx, st)
+		for requests := 0; more && err == nil && requests < stream.BulkPage && r.Receiver.Room() > 0 && !r.isAtLimit(); requests++ {
+			more, err = r.readOne(ctx, st)
 		}
 		return err
 	})
 	return more, err
 }
 
-// one shows the next message. It returns what page does.
-func (s *Reader) one(ctx context.Context, st jetstream.Stream) (more bool, err error) {
-	m, err := st.GetMsg(ctx, s.next, jetstream.WithGetMsgSubject(s.subject()))
+// readOne fetches the next message from the stream's leader and delivers it. It reports whether more messages may
+// follow.
+func (r *Reader) readOne(ctx context.Context, st jetstream.Stream) (more bool, err error) {
+	m, err := st.GetMsg(ctx, r.nextSeq, jetstream.WithGetMsgSubject(r.requestSubject()))
 	switch {
 	case errors.Is(err, jetstream.ErrMsgNotFound), errors.Is(err, jetstream.ErrStreamNotFound): // An empty queue may be deleted.
 		return false, nil
 	case err != nil:
 		return true, err
-	case m.Sequence > s.last:
+	case m.Sequence > r.lastSeq:
 		return false, nil
 	}
-	return true, s.take(&nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data}, m.Sequence, m.Time)
+	return true, r.handleMessage(&nats.Msg{Subject: m.Subject, Header: m.Header, Data: m.Data}, m.Sequence, m.Time)
 }
 
-// take shows a message if it is wanted, and goes on behind it.
-func (s *Reader) take(m *nats.Msg, seq uint64, at time.Time) error {
-	if s.wanted(m.Subject) && !s.deliver(m, seq, at) {
+// handleMessage delivers m if it matches the filters, and advances the read position past it.
+func (r *Reader) handleMessage(m *nats.Msg, seq uint64, storedAt time.Time) error {
+	if r.matchesFilters(m.Subject) && !r.deliver(m, seq, storedAt) {
 		return stream.ErrStopped
 	}
-	s.next = seq + 1
+	r.nextSeq = seq + 1
 	return nil
 }
 
-// deliver shows one message unless its time is over. False: the receiver takes no more.
-func (s *Reader) deliver(m *nats.Msg, seq uint64, at time.Time) bool {
-	x := message.Stored{Sequence: seq, Timestamp: at.UnixMilli()}
+// deliver passes m to the receiver unless it has expired. It returns false if the receiver accepts no more messages.
+func (r *Reader) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
+	meta := message.Stored{Sequence: seq, Timestamp: storedAt.UnixMilli()}
 	now := time.Now().UnixMilli()
-	if end := x.Expires(m.Header); end > 0 && end <= now {
+	if expires := meta.Expires(m.Header); expires > 0 && expires <= now {
 		return true // JetStream is about to remove it.
 	}
-	if due := message.Due(m.Header); due > now {
-		x.Due = due
+	if due := message.DueTime(m.Header); due > now {
+		meta.Due = due
 	}
-	s.shown++
-	return s.Receiver.DeliverBrowsed(message.AppendTail(nil, s.View.Version, s.View.Destination, m, &x))
+	r.delivered++
+	return r.Receiver.DeliverBrowsed(message.AppendTail(nil, r.View.Version, r.View.Destination, m, &meta))
 }

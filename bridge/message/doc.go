@@ -1,4 +1,12 @@
-// Package message turns STOMP's messages into those of NATS and back: the headers of a SEND become NATS
-// headers, and a NATS message becomes the part of a MESSAGE frame that does not depend on who receives it. It also reads
-// what the reply subject of a delivery tells. It talks to nobody.
+// Package message converts between STOMP frames and NATS messages. It performs no I/O.
+//
+// On the way in, [ToNATSHeader] turns the headers of a SEND frame into NATS headers. Headers that NATS would alter or
+// act on are form-encoded into a single header, so every STOMP header survives the round trip.
+//
+// On the way out, [AppendTail] encodes the tail of a MESSAGE frame: everything from the destination header to the end
+// of the frame. The tail does not depend on the subscription, so one encoding can serve many clients. The session
+// writes the command and the message-id, subscription and ack headers in front of it. A [View] holds a subscription's
+// selector and encoding options, and [ParseAckSubject] extracts the metadata of a JetStream delivery.
+//
+// This package is not a supported API and may change in any release.
 package message

@@ -15,14 +15,14 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// wire carries messages over a real NATS.
-type wire struct {
+// loopback sends messages through a real NATS server and receives them again.
+type loopback struct {
 	t   *testing.T
 	nc  *nats.Conn
 	sub *nats.Subscription
 }
 
-func newWire(t *testing.T) *wire {
+func newLoopback(t *testing.T) *loopback {
 	t.Helper()
 	srv, err := server.NewServer(&server.Options{DontListen: true, MaxPayload: 2 << 20, NoSigs: true, NoLog: true})
 	if err != nil {
@@ -30,38 +30,39 @@ func newWire(t *testing.T) *wire {
 	}
 	srv.Start()
 	t.Cleanup(func() { srv.Shutdown(); srv.WaitForShutdown() })
-	w := &wire{t: t}
-	if w.nc, err = nats.Connect("", nats.InProcessServer(srv)); err != nil {
+	lb := &loopback{t: t}
+	if lb.nc, err = nats.Connect("", nats.InProcessServer(srv)); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(w.nc.Close)
-	if w.sub, err = w.nc.SubscribeSync("x"); err != nil {
+	t.Cleanup(lb.nc.Close)
+	if lb.sub, err = lb.nc.SubscribeSync("x"); err != nil {
 		t.Fatal(err)
 	}
-	return w
+	return lb
 }
 
-// carry sends headers and a body as a SEND does, and returns the MESSAGE as a client of the version reads it.
-func (w *wire) carry(v frame.Version, body []byte, headers ...frame.Header) frame.Frame {
-	w.t.Helper()
-	return w.carryMsg(v, &nats.Msg{Subject: "x", Header: message.Headers(headers), Data: body})
+// roundTrip publishes the headers and body as a SEND would, and returns the MESSAGE frame that a client of version v
+// decodes.
+func (lb *loopback) roundTrip(v frame.Version, body []byte, headers ...frame.Header) frame.Frame {
+	lb.t.Helper()
+	return lb.roundTripMsg(v, &nats.Msg{Subject: "x", Header: message.Headers(headers), Data: body})
 }
 
-func (w *wire) carryMsg(v frame.Version, m *nats.Msg) frame.Frame {
-	w.t.Helper()
-	err := w.nc.PublishMsg(m)
+func (lb *loopback) roundTripMsg(v frame.Version, m *nats.Msg) frame.Frame {
+	lb.t.Helper()
+	err := lb.nc.PublishMsg(m)
 	if err == nil {
-		m, err = w.sub.NextMsg(20 * time.Second)
+		m, err = lb.sub.NextMsg(20 * time.Second)
 	}
 	if err != nil {
-		w.t.Fatal(err)
+		lb.t.Fatal(err)
 	}
-	text := message.AppendTail([]byte("MESSAGE\n"), v, "/topic/x", m, nil)
-	d := frame.NewDecoder(bytes.NewReader(text), frame.Limits{})
+	encoded := message.AppendTail([]byte("MESSAGE\n"), v, "/topic/x", m, nil)
+	d := frame.NewDecoder(bytes.NewReader(encoded), frame.Limits{})
 	d.SetVersion(v)
 	var f frame.Frame
 	if err := d.Decode(&f); err != nil {
-		w.t.Fatalf("%q: %v", text, err)
+		lb.t.Fatalf("%q: %v", encoded, err)
 	}
 	return f.Clone()
 }
@@ -70,12 +71,13 @@ func header(name, value string) frame.Header {
 	return frame.Header{Name: []byte(name), Value: []byte(value)}
 }
 
-// TestEveryHeaderSurvives is the property of DESIGN section 5: STOMP to NATS to STOMP changes no header.
+// TestEveryHeaderSurvives checks with random headers that the conversion from STOMP to NATS and back changes none of
+// them.
 func TestEveryHeaderSurvives(t *testing.T) {
-	w := newWire(t)
+	lb := newLoopback(t)
 	r := rand.New(rand.NewPCG(1, 2))
 	names := []string{"a", "A", "x-y", "ü ö", "nats-ttl", "Nats-Rollup", "NATS-Msg-Id", "stomp-headers", "Stomp-Headers", "with:colon", "with space", "tab\t", "cr\rlf\n", "%41", "content-type", "expires", "timestamp", "priority", "traceparent"}
-	octets := []string{"", "x", " ", "\t", "\r", "\n", ":", "\\", "ü", "%", "+", "&", "=", "\x01", "\x7f", "\xff"}
+	fragments := []string{"", "x", " ", "\t", "\r", "\n", ":", "\\", "ü", "%", "+", "&", "=", "\x01", "\x7f", "\xff"}
 	for range 300 {
 		want := map[string]string{}
 		var headers []frame.Header
@@ -83,14 +85,14 @@ func TestEveryHeaderSurvives(t *testing.T) {
 			name := names[r.IntN(len(names))]
 			var value strings.Builder
 			for range r.IntN(6) {
-				value.WriteString(octets[r.IntN(len(octets))])
+				value.WriteString(fragments[r.IntN(len(fragments))])
 			}
 			headers = append(headers, header(name, value.String()))
 			if _, repeated := want[name]; !repeated {
 				want[name] = value.String()
 			}
 		}
-		f := w.carry(frame.V12, []byte("body"), headers...)
+		f := lb.roundTrip(frame.V12, []byte("body"), headers...)
 		got := map[string]string{}
 		for _, h := range f.Headers {
 			if name := string(h.Name); name != "destination" && name != "content-length" {
@@ -103,37 +105,37 @@ func TestEveryHeaderSurvives(t *testing.T) {
 	}
 }
 
-func TestHeadersThatAreNotPassedOn(t *testing.T) {
-	w := newWire(t)
-	owned := []string{
+func TestBrokerHeadersCannotBeForged(t *testing.T) {
+	lb := newLoopback(t)
+	brokerHeaders := []string{
 		"message-id", "subscription", "ack", "destination", "content-length", "receipt", "transaction", "redelivered",
 		"session", "server", "heart-beat", "login", "passcode", "x-delivery-count", "x-seq", "x-dead-letter-reason",
 		"x-error", "x-error-code", "x-executed", "x-deadline",
 	}
 	var headers []frame.Header
-	for _, name := range owned {
+	for _, name := range brokerHeaders {
 		headers = append(headers, header(name, "forged"))
 	}
 	native := nats.NewMsg("x")
 	packed := ""
-	for _, name := range owned {
+	for _, name := range brokerHeaders {
 		native.Header[name] = []string{"forged"}
 		packed += "&" + name + "=forged"
 	}
 	native.Header["Stomp-Headers"] = []string{packed + "&ok=1&bad%zz=2&nul=%00&%00=x"}
 	native.Header["Nats-Expected-Stream"] = []string{"S"}
-	for _, f := range []frame.Frame{w.carry(frame.V12, nil, headers...), w.carryMsg(frame.V12, native)} {
+	for _, f := range []frame.Frame{lb.roundTrip(frame.V12, nil, headers...), lb.roundTripMsg(frame.V12, native)} {
 		for _, h := range f.Headers {
 			name := string(h.Name)
 			if string(h.Value) == "forged" || strings.HasPrefix(name, "Nats-") || strings.HasPrefix(name, "bad") || name == "nul" {
-				t.Errorf("header %s:%s was passed on", name, h.Value)
+				t.Errorf("header %s:%s reached the client", name, h.Value)
 			}
 		}
 	}
 }
 
 func TestUnrepresentableHeadersAreLeftOut(t *testing.T) {
-	w := newWire(t)
+	lb := newLoopback(t)
 	tests := []struct {
 		version frame.Version
 		want    string
@@ -143,7 +145,7 @@ func TestUnrepresentableHeadersAreLeftOut(t *testing.T) {
 		{frame.V12, "plain lf cr co:lon"},
 	}
 	for _, tt := range tests {
-		f := w.carry(tt.version, nil, header("plain", "a"), header("lf", "a\nb"), header("cr", "a\rb"), header("co:lon", "v"))
+		f := lb.roundTrip(tt.version, nil, header("plain", "a"), header("lf", "a\nb"), header("cr", "a\rb"), header("co:lon", "v"))
 		var got []string
 		for _, name := range []string{"plain", "lf", "cr", "co:lon"} {
 			if _, ok := f.Lookup(name); ok {
@@ -162,21 +164,21 @@ func TestNoHeaderBlockWithoutHeaders(t *testing.T) {
 	}
 }
 
-func TestBodiesAreOctets(t *testing.T) {
-	w := newWire(t)
-	all := make([]byte, 256)
-	for i := range all {
-		all[i] = byte(i)
+func TestBinaryBodiesSurvive(t *testing.T) {
+	lb := newLoopback(t)
+	allBytes := make([]byte, 256)
+	for i := range allBytes {
+		allBytes[i] = byte(i)
 	}
-	for _, body := range [][]byte{{}, all, bytes.Repeat(all, 4_096)} {
-		if got := w.carry(frame.V12, body).Body; !bytes.Equal(got, body) {
-			t.Errorf("%d octets: got %d others", len(body), len(got))
+	for _, body := range [][]byte{{}, allBytes, bytes.Repeat(allBytes, 4_096)} {
+		if got := lb.roundTrip(frame.V12, body).Body; !bytes.Equal(got, body) {
+			t.Errorf("sent %d bytes, got %d bytes with different content", len(body), len(got))
 		}
 	}
 }
 
-// TestPositionOf holds the reading of reply subjects to that of nats.go.
-func TestPositionOf(t *testing.T) {
+// TestParseAckSubject checks that ParseAckSubject agrees with the parser of nats.go and does not allocate.
+func TestParseAckSubject(t *testing.T) {
 	for _, tt := range []struct {
 		reply string
 		ok    bool
@@ -192,7 +194,7 @@ func TestPositionOf(t *testing.T) {
 		{"$JS.ACK.h.S.c.1.2.3.4.5", false},
 		{"$JS.FC.S.c.1.2.3.1700000000123456789.4", false},
 	} {
-		at, ok := message.PositionOf(tt.reply)
+		info, ok := message.PositionOf(tt.reply)
 		if ok != tt.ok {
 			t.Errorf("%q: got %v, want %v", tt.reply, ok, tt.ok)
 		}
@@ -204,8 +206,8 @@ func TestPositionOf(t *testing.T) {
 			continue
 		}
 		got := nats.MsgMetadata{
-			Sequence:     nats.SequencePair{Consumer: at.Number, Stream: at.Sequence},
-			NumDelivered: at.Count, NumPending: at.Pending, Timestamp: at.Stored, Consumer: at.Consumer,
+			Sequence:     nats.SequencePair{Consumer: info.ConsumerSequence, Stream: info.Sequence},
+			NumDelivered: info.DeliveryCount, NumPending: info.Pending, Timestamp: info.Stored, Consumer: info.Consumer,
 		}
 		want := *meta
 		want.Stream, want.Domain = "", ""

@@ -49,7 +49,7 @@ func (f *fetcher) fetch(most int) (msgs []*nats.Msg, err error) {
 			case ok:
 				msgs = append(msgs, m)
 				if info.Config.PriorityPolicy == jetstream.PriorityPolicyPinned {
-					f.pin = message.Last(m.Header, "Nats-Pin-Id")
+					f.pin = message.LastHeader(m.Header, "Nats-Pin-Id")
 				}
 			case status == "404" || status == "408": // There are no more, or none for this pull.
 				return msgs, nil

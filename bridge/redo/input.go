@@ -26,7 +26,7 @@ type input struct {
 	stored           int64 // in ns since the epoch: a stream that is made anew begins its sequences again
 }
 
-func inputOf(at message.Position) input {
+func inputOf(at message.DeliveryInfo) input {
 	return input{at.Stream, at.Consumer, at.Sequence, at.Stored.UnixNano()}
 }
 
@@ -103,7 +103,7 @@ func (r *Redo) takenInputs(ctx context.Context) (map[input]bool, error) {
 type sources map[string]jetstream.Stream
 
 // read returns a message, as the leader of its stream has it: others may lag behind. Another one that has its place is none.
-func (r *Redo) read(ctx context.Context, from sources, at message.Position) (*jetstream.RawStreamMsg, error) {
+func (r *Redo) read(ctx context.Context, from sources, at message.DeliveryInfo) (*jetstream.RawStreamMsg, error) {
 	source := from[at.Stream]
 	if source == nil {
 		var err error
@@ -154,7 +154,7 @@ func (r *Redo) remove(ctx context.Context, rec *record) error {
 
 // catchUp has a consumer of the embedded server deliver up to a message that it had delivered before a time, and returns those deliveries. JetStream
 // saves late how far a consumer is, and ignores the ack of what lies ahead.
-func (r *Redo) catchUp(ctx context.Context, to message.Position, before time.Time) (passed []stream.Delivery, err error) {
+func (r *Redo) catchUp(ctx context.Context, to message.DeliveryInfo, before time.Time) (passed []stream.Delivery, err error) {
 	if r.cfg.Broker.External() {
 		return nil, nil // It has not ended with the process.
 	}

@@ -158,6 +158,6 @@ func (r *Redo) deadLetter(ctx context.Context, l Letter, from sources) (s bridge
 	if s.Route, err = r.cfg.Router.Parse("/queue/"+bridge.DeadLetterRoot+channel, router.Send); err != nil {
 		return s, err
 	}
-	s.Stored, s.Body = message.Dead(m.Header, l.Reason.String(), l.From.Prefix()+strings.ReplaceAll(channel, ".", "/")), m.Data
+	s.Stored, s.Body = message.DeadLetterHeaders(m.Header, l.Reason.String(), l.From.Prefix()+strings.ReplaceAll(channel, ".", "/")), m.Data
 	return s, r.cfg.Bridge.EnsureQueue(s.Route, true)
 }

@@ -107,7 +107,7 @@ func (m *mover) move(most int) (seen, moved int, err error) {
 	for _, letter := range letters {
 		at, _ := message.PositionOf(letter.Reply)
 		seen++
-		d := stream.Delivery{Reply: letter.Reply, Sequence: at.Sequence, Count: at.Count, Size: len(letter.Data)}
+		d := stream.Delivery{Reply: letter.Reply, Sequence: at.Sequence, Count: at.DeliveryCount, Size: len(letter.Data)}
 		to, ok := m.r.origin(letter)
 		if !ok {
 			m.stay = append(m.stay, d)
@@ -115,7 +115,7 @@ func (m *mover) move(most int) (seen, moved int, err error) {
 		}
 		w.IDs = append(w.IDs, "letter-"+at.Stream+"-"+strconv.FormatUint(at.Sequence, 10)+"-"+strconv.FormatInt(at.Stored.UnixNano(), 36))
 		w.Acks = append(w.Acks, d)
-		w.Sends = append(w.Sends, bridge.Send{Route: to, Stored: message.Passed(letter.Header), Body: letter.Data})
+		w.Sends = append(w.Sends, bridge.Send{Route: to, Stored: message.UserHeaders(letter.Header), Body: letter.Data})
 	}
 	if err != nil {
 		return seen, 0, errors.Join(fmt.Errorf("reading dead letters: %w", err), m.r.cfg.Bridge.Streams.GiveBack(w.Acks))
@@ -153,7 +153,7 @@ func (r *Redo) revive(w Work) (moved int, err error) {
 
 // origin is the queue that a dead letter comes from. What somebody else has put there comes from the queue that it is named after.
 func (r *Redo) origin(letter *nats.Msg) (router.Route, bool) {
-	from := message.DeadFrom(letter.Header)
+	from := message.DeadLetterSource(letter.Header)
 	if from == "" {
 		channel, _ := r.cfg.Router.Channel(router.Queues, letter.Subject)
 		from = "/queue/" + strings.TrimPrefix(channel, bridge.DeadLetterRoot)

@@ -115,7 +115,7 @@ func (s *Ordered) receive(m *nats.Msg) {
 		return
 	case at.Consumer != s.from.Name:
 		return
-	case at.Number != s.last+1:
+	case at.ConsumerSequence != s.last+1:
 		s.rebuild()
 		return
 	}
@@ -143,7 +143,7 @@ func (s *Ordered) receive(m *nats.Msg) {
 }
 
 // deliver hands a message to the receiver.
-func (s *Ordered) deliver(m *nats.Msg, at message.Position) bool {
+func (s *Ordered) deliver(m *nats.Msg, at message.DeliveryInfo) bool {
 	destination, ok := s.view.Shown(s.c.cfg.Router, m.Subject)
 	if !ok {
 		return true
@@ -310,7 +310,7 @@ func (s *Ordered) finish() {
 		return
 	}
 	s.over = true
-	s.receiver.DeliverStored(message.AppendEnd(nil, s.view.Version, s.end.Destination))
+	s.receiver.DeliverStored(message.AppendBrowseEnd(nil, s.view.Version, s.end.Destination))
 	s.Halt()
 }
 

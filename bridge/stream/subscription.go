@@ -270,9 +270,9 @@ func (s *Subscription) take(m *nats.Msg) {
 		return
 	}
 	s.arrived(m)
-	s.more = at.Pending > 0 || at.Count > 1 || s.outstanding > 0
+	s.more = at.Pending > 0 || at.DeliveryCount > 1 || s.outstanding > 0
 	if s.d.Policy == Exclusive {
-		if pin := message.Last(m.Header, pinHeader); pin != s.pin {
+		if pin := message.LastHeader(m.Header, pinHeader); pin != s.pin {
 			s.setPin(pin)
 		}
 	}
@@ -285,13 +285,13 @@ func (s *Subscription) take(m *nats.Msg) {
 		s.doubt()
 		return
 	}
-	if due := message.Due(m.Header); due > 0 && due > time.Now().UnixMilli() {
+	if due := message.DueTime(m.Header); due > 0 && due > time.Now().UnixMilli() {
 		s.skipped++
 		s.c.delays.giveBack(d, time.UnixMilli(due))
 		return
 	}
-	d.Redelivered = at.Count > 1 || at.Sequence <= s.source.Mark.Sequence()
-	x := message.Stored{Redelivered: d.Redelivered, Count: at.Count, Sequence: at.Sequence, Timestamp: at.Stored.UnixMilli()}
+	d.Redelivered = at.DeliveryCount > 1 || at.Sequence <= s.source.Mark.Sequence()
+	x := message.Stored{Redelivered: d.Redelivered, Count: at.DeliveryCount, Sequence: at.Sequence, Timestamp: at.Stored.UnixMilli()}
 	destination, ok := s.View.Shown(s.c.cfg.Router, m.Subject)
 	if !ok || s.d.early(at.Sequence, at.Stored) || s.overdue(m, &x) || !s.wants(&s.View, m, &x) {
 		// It is never shown, so nobody could settle it.
@@ -347,6 +347,6 @@ func (s *Subscription) tick(now time.Time) {
 }
 
 // deliveryOf is what settles a message.
-func deliveryOf(m *nats.Msg, at message.Position) Delivery {
-	return Delivery{Reply: m.Reply, Sequence: at.Sequence, Count: at.Count, Size: len(m.Data), Origin: message.Last(m.Header, message.OriginHeader)}
+func deliveryOf(m *nats.Msg, at message.DeliveryInfo) Delivery {
+	return Delivery{Reply: m.Reply, Sequence: at.Sequence, Count: at.DeliveryCount, Size: len(m.Data), Origin: message.LastHeader(m.Header, message.OriginHeader)}
 }

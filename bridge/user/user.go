@@ -1,5 +1,10 @@
-// Package user carries messages for one user, or for one session, to all natstomp nodes of one NATS. Each node hands them to the
-// subscriptions of its own clients. Nothing is kept: who is not subscribed at the moment gets nothing.
+// Package user distributes messages that are addressed to one user or one session (the /user/ destinations).
+//
+// The sender does not know which node the user is connected to, so a [Relay] publishes each message over core NATS to
+// all nodes, and each node delivers it to the matching subscriptions of its own clients. The messages are not stored: a
+// user who is not subscribed at that moment misses them.
+//
+// This package is not a supported API and may change in any release.
 package user
 
 import (
@@ -18,37 +23,39 @@ import (
 )
 
 const (
-	// sessionRoot begins the subjects of messages for one session. What follows is as behind router.UserRoot, with its id for a name.
+	// sessionRoot is the subject prefix of messages for one session. The rest of the subject has the same form as after
+	// router.UserRoot, with the session ID in place of the user name.
 	sessionRoot = "_natstomp.session."
 
-	topicHeader = "Nats-Stomp-Topic" // the subject of the topic that a message is for besides
-	nodeHeader  = "Nats-Stomp-Node"  // who has handed the message to his own clients already
+	topicHeader = "Nats-Stomp-Topic" // subject of a topic whose subscriptions also receive the message
+	nodeHeader  = "Nats-Stomp-Node"  // ID of the sending node, which delivers to its own clients directly
 )
 
-// Config is what a Relay works with. All fields are required.
+// Config holds the dependencies of a Relay. All fields are required.
 type Config struct {
-	// Conn carries the messages.
+	// Conn is the NATS connection on which messages are published and received.
 	Conn *broker.Conn
-	// Router gives the destinations of wildcard deliveries.
+	// Router derives the destination header for wildcard subscriptions.
 	Router *router.Router
-	// Logger receives faults.
+	// Logger receives errors.
 	Logger *slog.Logger
-	// ShowReply makes the reply subject of a native message visible.
+	// ExposeReply is called for each received message. It turns the reply subject of a native request into a header
+	// that STOMP clients can see.
 	ShowReply func(*nats.Msg)
-	// Deliver hands a message to the clients of this node that it is for. It must not block.
+	// Deliver passes a message to its recipients among the clients of this node. It must not block.
 	Deliver func(*Message)
 }
 
-// Relay brings messages to the nodes of their users. Its methods are safe for concurrent use.
+// Relay exchanges user and session messages with the other nodes. Its methods are safe for concurrent use.
 type Relay struct {
-	cfg  Config
-	node string
+	cfg    Config
+	nodeID string
 }
 
-// New returns a Relay that is not started.
+// New returns a Relay. Call Start to receive messages.
 func New(cfg Config) *Relay { return &Relay{cfg, nats.NewInbox()} }
 
-// Start begins to hear what is for users and sessions. It ends with the connection.
+// Start subscribes to the subjects of all users and sessions. The subscriptions last until the NATS connection closes.
 func (r *Relay) Start() error {
 	for _, root := range []string{router.UserRoot, sessionRoot} {
 		sub, err := r.cfg.Conn.Subscribe(root+">", r.receive)
@@ -62,54 +69,56 @@ func (r *Relay) Start() error {
 	return nil
 }
 
-// Message is one for the sessions of a user, or for one session. It is for one goroutine.
+// Message is a message for all sessions of a user, or for a single session. It is not safe for concurrent use.
 type Message struct {
-	// Name is that of the user whose sessions get it, or the id of the one that does.
+	// Name is the recipient's user name or, if ToSession is set, the session ID.
 	Name string
-	// Session says that it is for one.
+	// ToSession is true if the message is addressed to a single session.
 	Session bool
-	// Channel is what follows /user/ in the subscriptions that get it, in dot form.
+	// Channel is the part of the destination after /user/, with dots as separators.
 	Channel string
-	// Topic is the subject of the topic whose subscriptions get it too, of the same sessions; empty: none.
+	// Topic is the subject of a topic, or empty. The recipient's subscriptions to that topic also receive the message.
 	Topic string
-	// Origin names the connection that has sent it, for no-local; empty: none that asked for that.
+	// Origin identifies the sending connection for no-local subscriptions. It is empty if the sender has none.
 	Origin string
 
 	msg     nats.Msg
-	subject string // below router.UserRoot, also of one for a session
+	subject string // always starts with router.UserRoot, even if ToSession is set
 	router  *router.Router
 
-	view message.View // as which tail is written
+	view message.View // the view for which tail was encoded
 	tail []byte
 }
 
-// New returns a message for a user's sessions, or for the session of that id, with a route of /user/. topic is the subject of the topic
-// that it is for besides, or empty. Headers and body are not copied. The error is one of the router.
-func (r *Relay) New(name string, session bool, route router.Route, topic string, headers []frame.Header, body []byte) (*Message, error) {
+// NewMessage returns a message for the user with the given name or, if toSession is set, for the session with that ID.
+// route is a /user/ route, and topic becomes Message.Topic. The body is not copied. An error means that the router
+// rejected the name.
+func (r *Relay) New(name string, toSession bool, route router.Route, topic string, headers []frame.Header, body []byte) (*Message, error) {
 	route, err := route.OfUser(name)
 	if err != nil {
 		return nil, err
 	}
-	m := &Message{Name: name, Session: session, Channel: route.Channel, Topic: topic, subject: route.Subject, router: r.cfg.Router}
+	m := &Message{Name: name, Session: toSession, Channel: route.Channel, Topic: topic, subject: route.Subject, router: r.cfg.Router}
 	m.msg = nats.Msg{Subject: route.Subject, Header: message.Headers(headers), Data: body}
-	if session {
+	if toSession {
 		m.msg.Subject = sessionRoot + strings.TrimPrefix(route.Subject, router.UserRoot)
 	}
 	return m, nil
 }
 
-// Send brings a message to all other nodes, and returns when NATS has it, or with ctx: then it may have arrived.
+// Send publishes m to the other nodes and waits until the NATS server has received it. If ctx ends first, Send returns
+// its error, and the message may or may not have been delivered.
 func (r *Relay) Send(ctx context.Context, m *Message) error {
-	message.Set(&m.msg, nodeHeader, r.node)
+	message.Set(&m.msg, nodeHeader, r.nodeID)
 	if m.Topic != "" {
 		message.Set(&m.msg, topicHeader, m.Topic)
 	}
-	link := r.cfg.Conn.Generation()
+	generation := r.cfg.Conn.Generation()
 	if err := r.cfg.Conn.PublishMsg(&m.msg); err != nil {
 		return err
 	}
 	done := make(chan error, 1)
-	r.cfg.Conn.ConfirmAsync(link, func(err error) { done <- err })
+	r.cfg.Conn.ConfirmAsync(generation, func(err error) { done <- err })
 	select {
 	case err := <-done:
 		return err
@@ -118,41 +127,42 @@ func (r *Relay) Send(ctx context.Context, m *Message) error {
 	}
 }
 
-// receive runs on the goroutine of a NATS subscription. A message that makes it panic is lost and nothing else.
-func (r *Relay) receive(from *nats.Msg) {
+// receive is the handler of the NATS subscriptions. It recovers from a panic, so that a bad message affects no others.
+func (r *Relay) receive(natsMsg *nats.Msg) {
 	defer func() {
 		if p := recover(); p != nil {
 			r.cfg.Logger.Error("panic in a dispatcher", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 		}
 	}()
-	if from.Header.Get(nodeHeader) == r.node {
+	if natsMsg.Header.Get(nodeHeader) == r.nodeID {
 		return
 	}
-	m := &Message{router: r.cfg.Router, Topic: from.Header.Get(topicHeader), Origin: from.Header.Get(message.OriginHeader)}
-	m.subject = from.Subject
-	if to, ok := strings.CutPrefix(from.Subject, sessionRoot); ok {
-		m.Session, m.subject = true, router.UserRoot+to
+	m := &Message{router: r.cfg.Router, Topic: natsMsg.Header.Get(topicHeader), Origin: natsMsg.Header.Get(message.OriginHeader)}
+	m.subject = natsMsg.Subject
+	if suffix, ok := strings.CutPrefix(natsMsg.Subject, sessionRoot); ok {
+		m.Session, m.subject = true, router.UserRoot+suffix
 	}
 	ok := false
 	if m.Name, m.Channel, ok = router.UserOf(m.subject); !ok {
 		return
 	}
-	r.cfg.ShowReply(from)
-	m.msg = *from
+	r.cfg.ShowReply(natsMsg)
+	m.msg = *natsMsg
 	r.cfg.Deliver(m)
 }
 
-// Tail returns the part of MESSAGE that begins with the destination header, for a subscription with that view, to its topic or to
-// /user/. It must not be changed; nil: the subscription does not want the message. shared says that it is large enough to be kept
-// instead of copied.
-func (m *Message) Tail(v message.View, topic bool) (tail []byte, shared bool) {
+// Tail returns the part of the MESSAGE frame that starts with the destination header, encoded for view v. It returns
+// nil if the subscription should not receive the message. viaTopic is true for a subscription to m.Topic and false for
+// one to /user/. The caller must not modify tail. If shared is true, tail is large, and the caller should hold a
+// reference to it instead of copying it.
+func (m *Message) Tail(v message.View, viaTopic bool) (tail []byte, shared bool) {
 	if !v.Wants(&m.msg, nil) {
 		return nil, false
 	}
 	v.Selector = nil
 	if m.tail == nil || m.view != v {
 		subject := m.Topic
-		if !topic {
+		if !viaTopic {
 			subject = m.subject
 		}
 		destination, ok := v.Shown(m.router, subject)

@@ -31,7 +31,7 @@ func (r *Reader) readBatch(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	defer func() { _ = sub.Unsubscribe() }() // It fails only if the connection is closed.
-	params := batchRequest{Sequence: r.nextSeq, Subject: r.requestSubject(), Batch: stream.BulkPage, MaxBytes: min(r.Receiver.Room(), stream.BulkBytes)}
+	params := batchRequest{Sequence: r.nextSeq, Subject: r.requestSubject(), Batch: stream.MaxPageMessages, MaxBytes: min(r.Receiver.Room(), stream.MaxPageBytes)}
 	if r.Limit > 0 {
 		params.Batch = min(params.Batch, r.Limit-r.delivered)
 	}
@@ -39,7 +39,7 @@ func (r *Reader) readBatch(ctx context.Context) (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if err := nc.PublishRequest(r.Client.API+"DIRECT.GET."+r.Stream, sub.Subject, request); err != nil {
+	if err := nc.PublishRequest(r.Client.APIPrefix+"DIRECT.GET."+r.Stream, sub.Subject, request); err != nil {
 		return false, err
 	}
 	for range params.Batch {

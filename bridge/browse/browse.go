@@ -186,7 +186,7 @@ func (r *Reader) readPage(st jetstream.Stream) (more bool, err error) {
 		}
 		// The batch may have come from a replica that lacks the newest messages, so ask the stream's leader as well.
 		more = true
-		for requests := 0; more && err == nil && requests < stream.BulkPage && r.Receiver.Room() > 0 && !r.isAtLimit(); requests++ {
+		for requests := 0; more && err == nil && requests < stream.MaxPageMessages && r.Receiver.Room() > 0 && !r.isAtLimit(); requests++ {
 			more, err = r.readOne(ctx, st)
 		}
 		return err

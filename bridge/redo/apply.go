@@ -14,10 +14,11 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// marker says in the stream of a part that it is done.
+// marker identifies the message that records that one stream's part of a transaction has been stored.
 type marker struct{ stream, subject string }
 
-// prepare makes the queues that SENDs go to, and returns what JetStream would refuse them for: what is decided must be possible.
+// prepare creates the destination queues and checks the sizes and limits for which JetStream would reject the messages.
+// It runs before the commit point, because a committed transaction cannot be rolled back.
 func (r *Redo) prepare(sends []bridge.Send) error {
 	sizes := make(map[string]int)
 	for i := range sends {
@@ -28,13 +29,13 @@ func (r *Redo) prepare(sends []bridge.Send) error {
 		}
 		if _, known := sizes[s.Route.Channel]; !known && err == nil && s.Route.Pattern == router.Queues {
 			err = r.cfg.Bridge.EnsureQueue(s.Route, true)
-			sizes[s.Route.Channel] = overhead
+			sizes[s.Route.Channel] = messageOverhead
 		}
 		if err != nil {
 			return err
 		}
 		if s.Route.Pattern == router.Queues {
-			sizes[s.Route.Channel] += s.Size() + overhead
+			sizes[s.Route.Channel] += s.Size() + messageOverhead
 		}
 	}
 	for channel, size := range sizes {
@@ -52,29 +53,31 @@ func (r *Redo) prepare(sends []bridge.Send) error {
 	return nil
 }
 
-// overhead is about what a message, or a marker, takes in a stream besides headers and body.
-const overhead = 300
+// messageOverhead is the approximate number of bytes that a message or marker uses in a stream beyond its headers and
+// body.
+const messageOverhead = 300
 
-// apply does what a record says. again: some of it may be done already. The inputs are settled whatever becomes of the rest, or somebody
-// else would get them.
-func (r *Redo) apply(ctx context.Context, rec *record, again bool) ([]marker, error) {
-	settled := make(chan error, 1)
-	if again {
-		err := r.remove(ctx, rec)
+// apply acks the inputs of a record and stores its messages, and returns the markers that it wrote. recovering is true
+// if the record may have been partly applied before. The inputs are acked even if storing fails, so that they are not
+// redelivered to another client.
+func (r *Redo) apply(ctx context.Context, rec *record, recovering bool) ([]marker, error) {
+	acked := make(chan error, 1)
+	if recovering {
+		err := r.removeInputs(ctx, rec)
 		if err != nil {
-			r.fallBehind()
+			r.markBehind()
 		}
-		settled <- err
+		acked <- err
 	} else {
-		r.cfg.Bridge.Streams.ConfirmAck(rec.Acks, func(err error) { settled <- err })
+		r.cfg.Bridge.Streams.ConfirmAck(rec.Acks, func(err error) { acked <- err })
 	}
-	markers, err := r.store(ctx, rec, again)
-	return markers, errors.Join(err, await(ctx, settled, 1))
+	markers, err := r.storeMessages(ctx, rec, recovering)
+	return markers, errors.Join(err, awaitResults(ctx, acked, 1))
 }
 
-// store stores the messages: those of each stream as a whole, side by side, then those of topics one by one, which who listens must
-// not get before.
-func (r *Redo) store(ctx context.Context, rec *record, again bool) ([]marker, error) {
+// storeMessages stores the messages of a record, concurrently and with one atomic batch per stream. Messages to topics
+// go last, because live subscribers see them immediately and must not get them before the rest is stored.
+func (r *Redo) storeMessages(ctx context.Context, rec *record, recovering bool) ([]marker, error) {
 	var parts [][]bridge.Send
 	var topics []bridge.Send
 	for _, s := range rec.Sends {
@@ -82,48 +85,50 @@ func (r *Redo) store(ctx context.Context, rec *record, again bool) ([]marker, er
 			topics = append(topics, s)
 			continue
 		}
-		parts = add(parts, s)
+		parts = addToPart(parts, s)
 	}
-	if again {
+	if recovering {
 		parts = slices.DeleteFunc(parts, func(part []bridge.Send) bool { return r.hasAgedOut(ctx, rec, part) })
 	}
 	var markers []marker
 	done := make(chan error, len(rec.Sends))
 	for _, part := range parts {
-		to := r.cfg.Bridge.SendOnce(rec.id, markerLife, part, rec.at, func(err error) { done <- err })
-		if to != nil {
-			markers = append(markers, marker{to.Name, to.Marker(rec.id)})
+		target := r.cfg.Bridge.SendOnce(rec.id, markerTTL, part, rec.created, func(err error) { done <- err })
+		if target != nil {
+			markers = append(markers, marker{target.Name, target.Marker(rec.id)})
 		}
 	}
-	if err := await(ctx, done, len(parts)); err != nil {
+	if err := awaitResults(ctx, done, len(parts)); err != nil {
 		return nil, err
 	}
 	if len(topics) == 0 {
 		return markers, nil
 	}
-	return append(markers, marker{streamName, r.records.Marker(topicsSent + rec.id)}), r.sendTopics(ctx, rec.id, topics, again)
+	return append(markers, marker{streamName, r.records.Marker(topicMarkerPrefix + rec.id)}), r.sendTopics(ctx, rec.id, topics, recovering)
 }
 
-// hasAgedOut says that the stream of a part would have removed it by now, and so may have its marker.
+// hasAgedOut reports whether the record is older than the max_age of the stream that part goes to. That stream would
+// have removed both the messages and their marker by now, so the part must not be stored again.
 func (r *Redo) hasAgedOut(ctx context.Context, rec *record, part []bridge.Send) bool {
-	to := part[0].Route
-	most, err := r.cfg.Bridge.MaxAge(ctx, to)
-	if err != nil || most == 0 || time.Since(rec.at) < most {
-		return false // Rather twice than never.
+	route := part[0].Route
+	maxAge, err := r.cfg.Bridge.MaxAge(ctx, route)
+	if err != nil || maxAge == 0 || time.Since(rec.created) < maxAge {
+		return false // If in doubt, risk a duplicate rather than a loss.
 	}
 	r.cfg.Logger.Warn("a part of a transaction is older than max_age by now and is left out; it may have been stored before",
-		"id", rec.id, "destination", to.Prefix()+to.Channel, "messages", len(part))
+		"id", rec.id, "destination", route.Prefix()+route.Channel, "messages", len(part))
 	return true
 }
 
-// topicsSent begins the ids of the markers of topics, to tell them from Work.IDs, which outlive their record.
-const topicsSent = "topics."
+// topicMarkerPrefix starts the ID of the marker that records that a transaction's topic messages were sent. It
+// separates those markers from the ones for Transaction.IDs, which outlive their record.
+const topicMarkerPrefix = "topics."
 
-// sendTopics sends to topics that are kept. Their marker follows them, in the stream of the records: who listens gets them twice only if the
-// process dies in between.
-func (r *Redo) sendTopics(ctx context.Context, id string, sends []bridge.Send, again bool) error {
-	if again {
-		if sent, err := r.WasDone(topicsSent + id); sent || err != nil {
+// sendTopics publishes the messages to stored topics and then writes a marker to the record stream. Live subscribers
+// receive duplicates only if the process dies between the two steps.
+func (r *Redo) sendTopics(ctx context.Context, id string, sends []bridge.Send, recovering bool) error {
+	if recovering {
+		if sent, err := r.WasDone(topicMarkerPrefix + id); sent || err != nil {
 			return err
 		}
 	}
@@ -132,16 +137,16 @@ func (r *Redo) sendTopics(ctx context.Context, id string, sends []bridge.Send, a
 		s.Options.DedupID, s.Options.Identity = fmt.Sprint(id, ".", i), ""
 		r.cfg.Bridge.SendQueue(s, func(err error) { done <- err })
 	}
-	if err := await(ctx, done, len(sends)); err != nil {
+	if err := awaitResults(ctx, done, len(sends)); err != nil {
 		return err
 	}
 	r.records.Window.Enter(1, 0)
-	r.records.PublishOnce([]string{topicsSent + id}, markerLife, 0, func(err error) { done <- err })
-	return await(ctx, done, 1)
+	r.records.PublishOnce([]string{topicMarkerPrefix + id}, markerTTL, 0, func(err error) { done <- err })
+	return awaitResults(ctx, done, 1)
 }
 
-// add puts a SEND to those of its stream.
-func add(parts [][]bridge.Send, s bridge.Send) [][]bridge.Send {
+// addToPart appends s to the part for its stream, or starts a new part.
+func addToPart(parts [][]bridge.Send, s bridge.Send) [][]bridge.Send {
 	for i := range parts {
 		if bridge.SameStream(parts[i][0].Route, s.Route) {
 			parts[i] = append(parts[i], s)
@@ -151,12 +156,12 @@ func add(parts [][]bridge.Send, s bridge.Send) [][]bridge.Send {
 	return append(parts, []bridge.Send{s})
 }
 
-// await waits for answers. That something was stored before is as good.
-func await(ctx context.Context, answers <-chan error, count int) error {
+// awaitResults receives count results and returns their joined errors. stream.ErrDuplicate counts as success.
+func awaitResults(ctx context.Context, results <-chan error, count int) error {
 	var errs []error
 	for range count {
 		select {
-		case err := <-answers:
+		case err := <-results:
 			if !errors.Is(err, stream.ErrDuplicate) {
 				errs = append(errs, err)
 			}
@@ -167,7 +172,7 @@ func await(ctx context.Context, answers <-chan error, count int) error {
 	return errors.Join(errs...)
 }
 
-// purge removes what a stream has on a subject.
+// purge deletes all messages on subject from the named stream. A missing stream is not an error.
 func (r *Redo) purge(name, subject string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stream.APITimeout)
 	defer cancel()

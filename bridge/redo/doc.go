@@ -1,14 +1,21 @@
-// Package redo does wholly, or not at all, what no batch of JetStream can (DESIGN section 4.6): it stores messages in several streams, and
-// takes others out of theirs. A COMMIT over several queues is that, a COMMIT that also acknowledges, and a dead letter, which goes from
-// one queue to another.
+// Package redo makes operations atomic that span several JetStream streams, or that combine publishes with acks.
+// JetStream's own atomic batches cover only publishes to one stream. The package is used for a COMMIT that sends to
+// several streams or contains ACKs, for moving a message to its dead-letter queue, and for redriving it.
 //
-// The work is written into one stream first, as a record, in an atomic batch: with its PubAck it is decided. Then it is done, part by part,
-// and the record removed. Whoever finds a record does what may be missing; nothing happens twice by that, since each part leaves a marker
-// beside its messages until the record is gone.
+// It works like a redo log. [Log.Commit] takes a [Transaction] through these steps:
 //
-//	redo.go, apply.go  what is decided and done    record.go    how a record is kept
-//	input.go           what it takes, once         letters.go   dead letters
-//	finish.go          what others left undone     redrive.go   and their way back, by fetch.go
+//  1. Check that it can succeed: the queues exist and have room, and no other transaction has consumed the messages it
+//     acks. Those messages are called its inputs (input.go).
+//  2. Write the whole transaction as a redo record to the stream natstomp_redo (record.go). The PubAck of that write is
+//     the commit point.
+//  3. Apply it: ack the inputs, and store the messages in one atomic batch per stream (apply.go). Each batch includes a
+//     marker with the record's ID, and JetStream rejects a second batch with the same marker.
+//  4. A little later, delete the record, and after that the markers (recover.go).
 //
-// Neighbours: connector calls it, package bridge stores the messages.
+// If a node fails after step 2, any node that finds the record repeats step 3, and the markers prevent duplicates. The
+// exception is stored topics, whose live subscribers can receive a message twice.
+//
+// deadletter.go and redrive.go build transactions that move messages to and from dead-letter queues.
+//
+// This package is not a supported API and may change in any release.
 package redo

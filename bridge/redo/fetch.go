@@ -11,47 +11,47 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// sharedWait is how long a consumer with a priority group, or a limit of pending acks, is asked for more: JetStream does not say that it
-// has none.
-const sharedWait = time.Second
+// fetchExpiry is how long a pull waits on a consumer that has a priority group or a limit on pending acks. Such a
+// consumer does not always tell a no-wait pull that it has no messages.
+const fetchExpiry = time.Second
 
-// fetcher takes what a consumer has now.
+// fetcher fetches the messages that a consumer has available now.
 type fetcher struct {
-	r        *Redo
+	log      *Redo
 	consumer *jetstream.ConsumerInfo
-	pin      string // what an exclusive one knows it by
+	pinID    string // assigned by the consumer of an exclusive queue
 }
 
-// fetch takes up to so many messages, until JetStream says that there are no more: nats.go takes a second of silence for that. What has
-// come is returned beside an error too.
-func (f *fetcher) fetch(most int) (msgs []*nats.Msg, err error) {
-	conn, info := f.r.cfg.Broker.Control, f.consumer
-	got := make(chan *nats.Msg, most+1)
-	sub, err := conn.ChanSubscribe(conn.NewInbox(), got)
+// fetch returns up to maxMessages messages. It waits for JetStream's status that there are no more, whereas nats.go
+// would assume so after a second of silence. On an error it also returns the messages received so far.
+func (f *fetcher) fetch(maxMessages int) (msgs []*nats.Msg, err error) {
+	conn, info := f.log.cfg.Broker.Control, f.consumer
+	responses := make(chan *nats.Msg, maxMessages+1)
+	sub, err := conn.ChanSubscribe(conn.NewInbox(), responses)
 	if err != nil {
 		return nil, err
 	}
-	defer sub.Unsubscribe() //nolint:errcheck // fails only when the connection is gone, and then it is done
-	request := fmt.Appendf(nil, `{"batch":%d,"no_wait":true}`, most)
+	defer sub.Unsubscribe() //nolint:errcheck // fails only if the connection is closed
+	request := fmt.Appendf(nil, `{"batch":%d,"no_wait":true}`, maxMessages)
 	if groups := info.Config.PriorityGroups; len(groups) > 0 {
-		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d,"group":%q,"id":%q}`, most, sharedWait, groups[0], f.pin)
+		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d,"group":%q,"id":%q}`, maxMessages, fetchExpiry, groups[0], f.pinID)
 	} else if info.Config.MaxAckPending > 0 {
-		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, most, sharedWait)
+		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, maxMessages, fetchExpiry)
 	}
-	ctx, cancel := f.r.cfg.Bridge.Streams.Within(stream.APITimeout)
+	ctx, cancel := f.log.cfg.Bridge.Streams.Within(stream.APITimeout)
 	defer cancel()
-	err = conn.PublishRequest(f.r.cfg.Broker.APIPrefix()+"CONSUMER.MSG.NEXT."+info.Stream+"."+info.Name, sub.Subject, request)
-	for err == nil && len(msgs) < most {
+	err = conn.PublishRequest(f.log.cfg.Broker.APIPrefix()+"CONSUMER.MSG.NEXT."+info.Stream+"."+info.Name, sub.Subject, request)
+	for err == nil && len(msgs) < maxMessages {
 		select {
-		case m := <-got:
+		case m := <-responses:
 			_, ok := message.PositionOf(m.Reply)
 			switch status := m.Header.Get("Status"); {
 			case ok:
 				msgs = append(msgs, m)
 				if info.Config.PriorityPolicy == jetstream.PriorityPolicyPinned {
-					f.pin = message.LastHeader(m.Header, "Nats-Pin-Id")
+					f.pinID = message.LastHeader(m.Header, "Nats-Pin-Id")
 				}
-			case status == "404" || status == "408": // There are no more, or none for this pull.
+			case status == "404" || status == "408": // No more messages are available to this pull.
 				return msgs, nil
 			case message.NoResponders(m):
 				err = nats.ErrNoResponders

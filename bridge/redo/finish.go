@@ -15,227 +15,236 @@ import (
 )
 
 const (
-	// abandoned is from what age on a record of another node is finished by this one.
-	abandoned = 5 * time.Second
-	// aloneRest is how long a record stays when its work is done, and its markers after that: by then JetStream has removed what was acknowledged. It is
-	// less than half of abandoned.
-	aloneRest = 2 * time.Second
-	// markerRest is how long markers stay after a record that another node may be at work on, longer than that has for it.
-	markerRest = time.Minute
-	// lookInterval is how often this node looks for what is to be removed, and in every fifth round for records.
-	lookInterval = time.Second
-	// lookGap is after what time one of those looks is missing, catchUpTime after what time they have finished all that the first has found.
-	lookGap, catchUpTime = abandoned * 3 / 2, 2*abandoned + lookInterval
+	// recoveryDelay is how long this node must have seen an orphan record before it applies it. It is also the interval
+	// between scans for records.
+	recoveryDelay = 5 * time.Second
+	// cleanupDelay is how long a record remains after it was applied, and how long its markers remain after that. It
+	// gives JetStream time to remove the acked messages. It must be less than half of recoveryDelay.
+	cleanupDelay = 2 * time.Second
+	// sharedMarkerDelay replaces cleanupDelay for the markers of a record that another node may be applying. It is
+	// longer than such an attempt can take.
+	sharedMarkerDelay = time.Minute
+	// cleanupInterval is how often applied records and their markers are checked for deletion.
+	cleanupInterval = time.Second
+	// maxScanGap is the time between two scans beyond which a scan counts as missed. catchUpDelay is how long recovery
+	// then needs to apply all the records that the next scan finds.
+	maxScanGap, catchUpDelay = recoveryDelay * 3 / 2, 2*recoveryDelay + cleanupInterval
 )
 
-// trace is what is left of work that is done.
-type trace struct {
-	id      string // of its record; empty: that is gone
-	markers []marker
-	made    time.Time // when the record was
-	since   time.Time // it is as it is now
-	alone   bool      // no other node has begun with it
+// cleanup tracks the record and markers of an applied transaction until they are deleted.
+type cleanup struct {
+	id        string // the record's ID; empty once the record is deleted
+	markers   []marker
+	created   time.Time // when the record was created
+	since     time.Time // when the record was applied or, if id is empty, deleted
+	exclusive bool      // no other node can have started to apply the record
 }
 
-// sight is a record that this node has found: another one has written it, or this one has given it up.
-type sight struct {
-	since time.Time
-	told  bool                              // owned by who finishes; the log has why it cannot be
-	acks  atomic.Pointer[[]stream.Delivery] // its inputs; nil: it was not read for them
+// orphanRecord is a record in the stream that this node is not applying. Either another node wrote it, or this node
+// failed to apply it.
+type orphanRecord struct {
+	firstSeen   time.Time
+	errorLogged bool                              // owned by recoverAll
+	acks        atomic.Pointer[[]stream.Delivery] // cache of the record's inputs; nil until loaded
 }
 
-// watch looks for records that nobody works on, and removes what is left of others, until Stop.
-func (r *Redo) watch() {
-	for round := range stream.Ticks(r.life, lookInterval) {
-		r.sweep(time.Now())
-		if round%int(abandoned/lookInterval) != 0 {
+// runRecovery periodically deletes applied records and recovers orphan records, until Stop is called.
+func (r *Redo) runRecovery() {
+	for round := range stream.Ticks(r.lifetime, cleanupInterval) {
+		r.cleanUp(time.Now())
+		if round%int(recoveryDelay/cleanupInterval) != 0 {
 			continue
 		}
 		ctx, cancel := r.cfg.Bridge.Streams.Within(r.cfg.Timeout)
-		if err := r.finishAll(ctx, abandoned); err != nil {
+		if err := r.recoverAll(ctx, recoveryDelay); err != nil {
 			r.cfg.Logger.Debug("transactions of others could not be looked at", "err", err)
 		} else {
-			r.looked(catchUpTime)
+			r.recordScan(catchUpDelay)
 		}
 		cancel()
 	}
 }
 
-// looked notes that the records were looked at. If the look before is long ago, it takes so much longer until all that was left is finished.
-func (r *Redo) looked(behind time.Duration) {
+// recordScan notes a successful scan for records. If the previous scan is older than maxScanGap, recovery counts as
+// caught up only after delay.
+func (r *Redo) recordScan(delay time.Duration) {
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if now.Sub(r.lastLook) > lookGap && now.Add(behind).After(r.keptUp) {
-		r.keptUp = now.Add(behind)
+	if now.Sub(r.lastScan) > maxScanGap && now.Add(delay).After(r.caughtUpAt) {
+		r.caughtUpAt = now.Add(delay)
 	}
-	r.lastLook = now
+	r.lastScan = now
 }
 
-// fallBehind notes that a record may still have inputs which were not settled.
-func (r *Redo) fallBehind() {
+// markBehind notes that recovery has fallen behind: a record may still have inputs that are not acked.
+func (r *Redo) markBehind() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.keptUp = time.Now().Add(catchUpTime)
+	r.caughtUpAt = time.Now().Add(catchUpDelay)
 }
 
-// hasKeptUp says that, since a time, each record that was left has been finished before its inputs could come again.
-func (r *Redo) hasKeptUp(since time.Time) bool {
+// isCaughtUpSince reports whether, from the given time until now, every orphan record was recovered before JetStream
+// could redeliver its inputs.
+func (r *Redo) isCaughtUpSince(since time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return time.Since(r.lastLook) <= lookGap && !since.Before(r.keptUp)
+	return time.Since(r.lastScan) <= maxScanGap && !since.Before(r.caughtUpAt)
 }
 
-// finishAll does what records say that this node does not work on and has known for so long, the oldest first.
-func (r *Redo) finishAll(ctx context.Context, age time.Duration) error {
-	from, parts, err := r.list(ctx)
+// recoverAll scans the record stream and applies the orphan records that were first seen at least minAge ago, oldest
+// first.
+func (r *Redo) recoverAll(ctx context.Context, minAge time.Duration) error {
+	records, chunks, err := r.listRecords(ctx)
 	if err != nil {
 		return err
 	}
-	sights := r.sights(parts)
-	for _, id := range slices.SortedFunc(maps.Keys(sights), func(a, b string) int { return sights[a].since.Compare(sights[b].since) }) {
-		s := sights[id]
-		if time.Since(s.since) < age || r.works(id) {
+	orphans := r.updateOrphans(chunks)
+	for _, id := range slices.SortedFunc(maps.Keys(orphans), func(a, b string) int { return orphans[a].firstSeen.Compare(orphans[b].firstSeen) }) {
+		orphan := orphans[id]
+		if time.Since(orphan.firstSeen) < minAge || r.isActive(id) {
 			continue
 		}
-		if err := r.finish(ctx, from, id, parts[id]); err != nil && !s.told {
-			s.told = true
+		if err := r.recoverRecord(ctx, records, id, chunks[id]); err != nil && !orphan.errorLogged {
+			orphan.errorLogged = true
 			r.cfg.Logger.Warn("a transaction waits to be finished", "id", id, "err", err)
 		}
 	}
 	return nil
 }
 
-// finish does what a record says, which is kept in so many parts.
-func (r *Redo) finish(ctx context.Context, from jetstream.Stream, id string, parts int) error {
-	rec, err := r.load(ctx, from, id, parts)
+// recoverRecord loads and applies one orphan record, which is stored in the given number of chunks.
+func (r *Redo) recoverRecord(ctx context.Context, records jetstream.Stream, id string, chunks int) error {
+	rec, err := r.load(ctx, records, id, chunks)
 	if errors.Is(err, jetstream.ErrMsgNotFound) {
-		return nil // Somebody has finished it.
+		return nil // Another node has completed the record.
 	}
 	if err != nil {
-		r.fallBehind()
+		r.markBehind()
 		return err
 	}
 	markers, err := r.apply(ctx, rec, true)
 	if err != nil {
 		return err
 	}
-	r.begin(id)
-	r.keep(rec, markers, false)
+	r.markActive(id)
+	r.scheduleCleanup(rec, markers, false)
 	r.cfg.Logger.Info("a transaction was finished that was cut off", "id", id)
 	return nil
 }
 
-// list returns the stream of the records, and in how many parts it has each, by id. They are on disk: the server shows one whose sync has
-// failed too, and nothing must be done for that.
-func (r *Redo) list(ctx context.Context) (from jetstream.Stream, parts map[string]int, err error) {
-	from, err = r.cfg.Broker.JS.Stream(ctx, streamName)
+// listRecords returns the record stream and the number of chunks of each record, by ID. It waits until the records are
+// on disk, because the server also lists a record whose sync failed, and that one must not be applied.
+func (r *Redo) listRecords(ctx context.Context) (records jetstream.Stream, chunks map[string]int, err error) {
+	records, err = r.cfg.Broker.JS.Stream(ctx, streamName)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		r.crowded.Store(false)
+		r.halfFull.Store(false)
 		return nil, nil, nil
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	info, err := from.Info(ctx, jetstream.WithSubjectFilter(recordRoot+">"))
+	info, err := records.Info(ctx, jetstream.WithSubjectFilter(recordPrefix+">"))
 	if err != nil {
 		return nil, nil, err
 	}
-	r.crowded.Store(int64(info.State.Bytes) > roomOf(info.Config)/2)
+	r.halfFull.Store(int64(info.State.Bytes) > streamCapacity(info.Config)/2)
 	if len(info.State.Subjects) == 0 {
-		return from, nil, nil
+		return records, nil, nil
 	}
-	parts = make(map[string]int)
+	chunks = make(map[string]int)
 	for subject := range info.State.Subjects {
-		parts[recordOf(subject)]++
+		chunks[recordID(subject)]++
 	}
-	return from, parts, r.cfg.Broker.AwaitDurable(ctx, streamName)
+	return records, chunks, r.cfg.Broker.AwaitDurable(ctx, streamName)
 }
 
-// roomOf is how many octets the stream of the records may have.
-func roomOf(cfg jetstream.StreamConfig) int64 {
+// streamCapacity returns the size limit of the record stream in bytes, or maxStreamBytes if it has none.
+func streamCapacity(cfg jetstream.StreamConfig) int64 {
 	if cfg.MaxBytes > 0 {
 		return cfg.MaxBytes
 	}
-	return maxBytes
+	return maxStreamBytes
 }
 
-// sights notes which records there are, and returns those that this node has found.
-func (r *Redo) sights(parts map[string]int) map[string]*sight {
+// updateOrphans updates the set of orphan records from the result of listRecords, and returns a copy of the set.
+func (r *Redo) updateOrphans(chunks map[string]int) map[string]*orphanRecord {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.seen, func(id string, _ *sight) bool { return parts[id] == 0 })
-	for id := range parts {
-		if r.seen[id] == nil && !r.working[id] {
-			r.seen[id] = &sight{since: time.Now()}
+	maps.DeleteFunc(r.orphans, func(id string, _ *orphanRecord) bool { return chunks[id] == 0 })
+	for id := range chunks {
+		if r.orphans[id] == nil && !r.active[id] {
+			r.orphans[id] = &orphanRecord{firstSeen: time.Now()}
 		}
 	}
-	return maps.Clone(r.seen)
+	return maps.Clone(r.orphans)
 }
 
-// keep notes that the work of a record is done.
-func (r *Redo) keep(rec *record, markers []marker, alone bool) {
+// scheduleCleanup queues an applied record and its markers for deletion by cleanUp.
+func (r *Redo) scheduleCleanup(rec *record, markers []marker, exclusive bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.done = append(r.done, trace{id: rec.id, markers: markers, made: rec.at, since: time.Now(), alone: alone})
+	r.cleanups = append(r.cleanups, cleanup{id: rec.id, markers: markers, created: rec.created, since: time.Now(), exclusive: exclusive})
 }
 
-// sweep removes records that have rested, and markers that have rested since theirs was removed.
-func (r *Redo) sweep(now time.Time) {
+// cleanUp deletes the applied records whose delay has passed, and in a later call their markers.
+func (r *Redo) cleanUp(now time.Time) {
 	r.mu.Lock()
-	all := r.done
-	r.done = nil
+	pending := r.cleanups
+	r.cleanups = nil
 	r.mu.Unlock()
-	// A record must not leave the disk before the inputs that it settles, nor a marker before its record.
-	synced := sync.OnceValue(r.cfg.Broker.Sync)
-	var rest []trace
-	for _, t := range all {
-		wait := aloneRest
-		if t.id == "" && !t.alone {
-			wait = markerRest
+	// Sync before deleting, so that a crash cannot undo the acks of a deleted record, or restore a record whose markers
+	// are gone.
+	syncOnce := sync.OnceValue(r.cfg.Broker.Sync)
+	var remaining []cleanup
+	for _, c := range pending {
+		delay := cleanupDelay
+		if c.id == "" && !c.exclusive {
+			delay = sharedMarkerDelay
 		}
 		switch {
-		case now.Sub(t.since) < wait || synced() != nil:
-			rest = append(rest, t)
-		case t.id == "":
-			for _, m := range t.markers {
+		case now.Sub(c.since) < delay || syncOnce() != nil:
+			remaining = append(remaining, c)
+		case c.id == "":
+			for _, m := range c.markers {
 				if err := r.purge(m.stream, m.subject); err != nil {
 					r.cfg.Logger.Debug("the marker of a transaction stays until it expires", "stream", m.stream, "err", err)
 				}
 			}
 		default:
-			if err := r.purge(streamName, recordRoot+t.id+".>"); err != nil {
-				rest = append(rest, t) // It would be done again.
+			if err := r.purge(streamName, recordPrefix+c.id+".>"); err != nil {
+				remaining = append(remaining, c) // Keep the markers, or the record would be applied twice.
 				continue
 			}
-			r.end(t.id)
-			rest = append(rest, trace{markers: t.markers, since: now, alone: t.alone && now.Sub(t.made) < abandoned})
+			r.clearActive(c.id)
+			remaining = append(remaining, cleanup{markers: c.markers, since: now, exclusive: c.exclusive && now.Sub(c.created) < recoveryDelay})
 		}
 	}
 	r.mu.Lock()
-	r.done = append(rest, r.done...)
+	r.cleanups = append(remaining, r.cleanups...)
 	r.mu.Unlock()
 }
 
-// tidy removes the markers that a process has left in the streams of the embedded server when it was killed. Nobody works on anything yet.
-func (r *Redo) tidy(ctx context.Context) error {
+// purgeStaleMarkers deletes the markers that a killed process left in the streams of the embedded server. It runs at
+// startup, before any transaction.
+func (r *Redo) purgeStaleMarkers(ctx context.Context) error {
 	r.mu.Lock()
-	open := len(r.done) + len(r.seen)
+	records := len(r.cleanups) + len(r.orphans)
 	r.mu.Unlock()
-	if open > 0 {
-		return nil // They have markers that are needed. The others expire, or go after the next kill.
+	if records > 0 {
+		return nil // Those records still need their markers. Stale ones expire, or are purged after the next crash.
 	}
-	var marked []string
+	var streamNames []string
 	list := r.cfg.Broker.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.Markers))
 	for info := range list.Info() {
 		if info.Config.Name != streamName && info.State.NumSubjects > 0 && info.State.Msgs > 0 {
-			marked = append(marked, info.Config.Name)
+			streamNames = append(streamNames, info.Config.Name)
 		}
 	}
-	for _, name := range marked {
+	for _, name := range streamNames {
 		if err := r.purge(name, stream.Markers); err != nil {
 			return err
 		}
 	}
-	return errors.Join(list.Err(), r.purge(streamName, r.records.Marker(topicsSent+">")))
+	return errors.Join(list.Err(), r.purge(streamName, r.records.Marker(topicMarkerPrefix+">")))
 }

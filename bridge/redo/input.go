@@ -13,52 +13,56 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// catchUpPage is how many messages catchUp asks for at a time.
-const catchUpPage = 64
+// advanceBatchSize is how many messages advanceConsumer fetches at a time.
+const advanceBatchSize = 64
 
-// errBehind says that a consumer delivers no more for now, at its limit of pending acks for example.
-var errBehind = errors.New("the consumer of an input has not come to it again")
+// errConsumerStalled means that a consumer stopped delivering before it reached an input, for example because of its
+// limit on pending acks.
+var errConsumerStalled = errors.New("the consumer of an input has not come to it again")
 
-// input is a message of a consumer, whichever delivery of it.
+// input identifies a message that a transaction acks. It is the same for all deliveries of that message by one
+// consumer.
 type input struct {
 	stream, consumer string
 	sequence         uint64
-	stored           int64 // in ns since the epoch: a stream that is made anew begins its sequences again
+	storedAt         int64 // Unix nanoseconds; needed because a recreated stream reuses sequences
 }
 
-func inputOf(at message.DeliveryInfo) input {
-	return input{at.Stream, at.Consumer, at.Sequence, at.Stored.UnixNano()}
+func newInput(info message.DeliveryInfo) input {
+	return input{info.Stream, info.Consumer, info.Sequence, info.Stored.UnixNano()}
 }
 
-// checkInputs returns ErrLate if other work has had an input: one that was held for long, perhaps by a client that was cut off; or one that came
-// again while nobody may have been there to finish the record of a node that died.
-func (r *Redo) checkInputs(w Work) error {
-	doubted := w.Acks
+// checkInputs returns ErrAlreadyAcked if another transaction has already consumed a message that tx acks. The check
+// needs requests to NATS, so it runs only where that is possible:
+//   - for all inputs if the client has held them so long that JetStream may have redelivered them to another client;
+//   - for redelivered inputs if recovery has not kept up, since the record of a failed node may contain them.
+func (r *Redo) checkInputs(tx Work) error {
+	toCheck := tx.Acks
 	switch {
-	case time.Since(w.Since) >= stream.AckWait-abandoned:
-	case r.hasKeptUp(w.Since):
+	case time.Since(tx.Since) >= stream.AckWait-recoveryDelay:
+	case r.isCaughtUpSince(tx.Since):
 		return nil
 	default:
-		doubted = slices.DeleteFunc(slices.Clone(doubted), func(d stream.Delivery) bool { return !d.Redelivered })
+		toCheck = slices.DeleteFunc(slices.Clone(toCheck), func(d stream.Delivery) bool { return !d.Redelivered })
 	}
-	if len(doubted) == 0 {
+	if len(toCheck) == 0 {
 		return nil
 	}
 	return r.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
-		taken, err := r.takenInputs(ctx) // First: when a record is gone, its inputs are.
+		claimed, err := r.claimedInputs(ctx) // Read the records first: once a record is deleted, its inputs are acked.
 		if err != nil {
 			return err
 		}
-		from := make(sources)
-		for _, d := range doubted {
-			at, ok := message.PositionOf(d.Reply)
+		streams := make(streamCache)
+		for _, d := range toCheck {
+			info, ok := message.PositionOf(d.Reply)
 			if !ok {
 				continue
 			}
-			if taken[inputOf(at)] {
-				return errors.Join(ErrLate, r.cfg.Bridge.Streams.Ack(d)) // Or it comes again and again until that work is finished.
+			if claimed[newInput(info)] {
+				return errors.Join(ErrLate, r.cfg.Bridge.Streams.Ack(d)) // Stop its redelivery until recovery completes.
 			}
-			if _, err := r.read(ctx, from, at); errors.Is(err, jetstream.ErrMsgNotFound) {
+			if _, err := r.readMessage(ctx, streams, info); errors.Is(err, jetstream.ErrMsgNotFound) {
 				return ErrLate
 			} else if err != nil {
 				return err
@@ -68,80 +72,84 @@ func (r *Redo) checkInputs(w Work) error {
 	})
 }
 
-// takenInputs are those of the records that this node has not written, or has given up. None where it has kept up with them.
-func (r *Redo) takenInputs(ctx context.Context) (map[input]bool, error) {
-	if r.hasKeptUp(time.Now()) {
+// claimedInputs returns the inputs of all orphan records. It returns nil without reading them if recovery has kept up.
+func (r *Redo) claimedInputs(ctx context.Context) (map[input]bool, error) {
+	if r.isCaughtUpSince(time.Now()) {
 		return nil, nil
 	}
-	from, parts, err := r.list(ctx)
+	records, chunks, err := r.listRecords(ctx)
 	if err != nil {
 		return nil, err
 	}
-	taken := make(map[input]bool)
-	for id, s := range r.sights(parts) {
-		acks := s.acks.Load()
+	claimed := make(map[input]bool)
+	for id, orphan := range r.updateOrphans(chunks) {
+		acks := orphan.acks.Load()
 		if acks == nil {
-			rec, err := r.load(ctx, from, id, parts[id])
+			rec, err := r.load(ctx, records, id, chunks[id])
 			if errors.Is(err, jetstream.ErrMsgNotFound) {
-				continue // Somebody has finished it.
+				continue // Another node has completed the record.
 			}
 			if err != nil {
 				return nil, err
 			}
 			acks = new(rec.Acks)
-			s.acks.Store(acks)
+			orphan.acks.Store(acks)
 		}
 		for _, d := range *acks {
-			at, _ := message.PositionOf(d.Reply)
-			taken[inputOf(at)] = true
+			info, _ := message.PositionOf(d.Reply)
+			claimed[newInput(info)] = true
 		}
 	}
-	return taken, nil
+	return claimed, nil
 }
 
-// sources are streams that messages are read from.
-type sources map[string]jetstream.Stream
+// streamCache holds stream handles by name, to avoid repeated lookups.
+type streamCache map[string]jetstream.Stream
 
-// read returns a message, as the leader of its stream has it: others may lag behind. Another one that has its place is none.
-func (r *Redo) read(ctx context.Context, from sources, at message.DeliveryInfo) (*jetstream.RawStreamMsg, error) {
-	source := from[at.Stream]
+// readMessage reads a delivered message from the leader of its stream, because replicas may lag. It returns
+// jetstream.ErrMsgNotFound if the message was removed or the sequence now belongs to a different message.
+func (r *Redo) readMessage(ctx context.Context, streams streamCache, info message.DeliveryInfo) (*jetstream.RawStreamMsg, error) {
+	source := streams[info.Stream]
 	if source == nil {
 		var err error
-		if source, err = r.cfg.Broker.JS.Stream(ctx, at.Stream); err != nil {
+		if source, err = r.cfg.Broker.JS.Stream(ctx, info.Stream); err != nil {
 			return nil, err
 		}
-		source.CachedInfo().Config.AllowDirect = false // What GetMsg goes by.
-		from[at.Stream] = source
+		source.CachedInfo().Config.AllowDirect = false // Makes GetMsg ask the leader.
+		streams[info.Stream] = source
 	}
-	m, err := source.GetMsg(ctx, at.Sequence)
-	if err == nil && !m.Time.Equal(at.Stored) {
+	m, err := source.GetMsg(ctx, info.Sequence)
+	if err == nil && !m.Time.Equal(info.Stored) {
 		err = jetstream.ErrMsgNotFound
 	}
 	return m, err
 }
 
-// remove settles the inputs of a record, whose deliveries their consumers may not know any more: then a work queue still has the messages.
-func (r *Redo) remove(ctx context.Context, rec *record) error {
-	from := make(sources)
-	for _, d := range slices.Backward(rec.Acks) { // So that a consumer catches up once.
-		at, ok := message.PositionOf(d.Reply)
+// removeInputs consumes the inputs of a record during recovery. A plain ack is not enough, because the consumer may
+// have forgotten the delivery. The message is therefore deleted from a work queue; for other streams the consumer is
+// advanced to the message before the ack.
+func (r *Redo) removeInputs(ctx context.Context, rec *record) error {
+	streams := make(streamCache)
+	for _, d := range slices.Backward(rec.Acks) { // Newest first, so that each consumer is advanced only once.
+		info, ok := message.PositionOf(d.Reply)
 		if !ok {
 			continue
 		}
-		_, err := r.read(ctx, from, at)
+		_, err := r.readMessage(ctx, streams, info)
 		if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrMsgNotFound) {
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		if from[at.Stream].CachedInfo().Config.Retention != jetstream.WorkQueuePolicy {
-			passed, fault := r.catchUp(ctx, at, rec.at)
-			err = errors.Join(fault, r.cfg.Bridge.Streams.Ack(d), r.cfg.Bridge.Streams.GiveBack(passed))
-		} else if err = from[at.Stream].DeleteMsg(ctx, at.Sequence); errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
-			// That is any refusal. Somebody else may have been faster; a stream that denies deletes still takes an ack.
+		if streams[info.Stream].CachedInfo().Config.Retention != jetstream.WorkQueuePolicy {
+			fetched, advanceErr := r.advanceConsumer(ctx, info, rec.created)
+			err = errors.Join(advanceErr, r.cfg.Bridge.Streams.Ack(d), r.cfg.Bridge.Streams.GiveBack(fetched))
+		} else if err = streams[info.Stream].DeleteMsg(ctx, info.Sequence); errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
+			// This error covers every kind of rejection. Another node may have deleted the message first, and a stream
+			// that denies deletes still accepts an ack.
 			err = errors.Join(err, r.cfg.Bridge.Streams.Ack(d))
-			if _, fault := r.read(ctx, from, at); errors.Is(fault, jetstream.ErrMsgNotFound) {
+			if _, readErr := r.readMessage(ctx, streams, info); errors.Is(readErr, jetstream.ErrMsgNotFound) {
 				err = nil
 			}
 		}
@@ -152,29 +160,30 @@ func (r *Redo) remove(ctx context.Context, rec *record) error {
 	return nil
 }
 
-// catchUp has a consumer of the embedded server deliver up to a message that it had delivered before a time, and returns those deliveries. JetStream
-// saves late how far a consumer is, and ignores the ack of what lies ahead.
-func (r *Redo) catchUp(ctx context.Context, to message.DeliveryInfo, before time.Time) (passed []stream.Delivery, err error) {
+// advanceConsumer fetches from a consumer of the embedded server until it has delivered target, and returns the
+// deliveries, which the caller must requeue. JetStream saves a consumer's position with a delay, and after a crash it
+// ignores acks beyond the saved position. A consumer created after recordTime is left alone.
+func (r *Redo) advanceConsumer(ctx context.Context, target message.DeliveryInfo, recordTime time.Time) (fetched []stream.Delivery, err error) {
 	if r.cfg.Broker.External() {
-		return nil, nil // It has not ended with the process.
+		return nil, nil // An external server did not crash with this process.
 	}
-	c, err := r.cfg.Broker.JS.Consumer(ctx, to.Stream, to.Consumer)
-	if errors.Is(err, jetstream.ErrConsumerNotFound) || err == nil && (c.CachedInfo().Created.After(before) || c.CachedInfo().NumPending == 0) {
-		return nil, nil // It was deleted, or has nothing ahead.
+	consumer, err := r.cfg.Broker.JS.Consumer(ctx, target.Stream, target.Consumer)
+	if errors.Is(err, jetstream.ErrConsumerNotFound) || err == nil && (consumer.CachedInfo().Created.After(recordTime) || consumer.CachedInfo().NumPending == 0) {
+		return nil, nil // The consumer was deleted or replaced, or has no undelivered messages.
 	}
 	if err != nil {
 		return nil, err
 	}
-	from := fetcher{r: r, consumer: c.CachedInfo()}
-	for last := from.consumer.Delivered.Stream; last < to.Sequence; {
-		page, err := from.fetch(catchUpPage)
+	f := fetcher{log: r, consumer: consumer.CachedInfo()}
+	for lastSeq := f.consumer.Delivered.Stream; lastSeq < target.Sequence; {
+		page, err := f.fetch(advanceBatchSize)
 		for _, m := range page {
-			at, _ := message.PositionOf(m.Reply)
-			last, passed = max(last, at.Sequence), append(passed, stream.Delivery{Reply: m.Reply, Sequence: at.Sequence})
+			info, _ := message.PositionOf(m.Reply)
+			lastSeq, fetched = max(lastSeq, info.Sequence), append(fetched, stream.Delivery{Reply: m.Reply, Sequence: info.Sequence})
 		}
 		if err != nil || len(page) == 0 {
-			return passed, cmp.Or(err, errBehind)
+			return fetched, cmp.Or(err, errConsumerStalled)
 		}
 	}
-	return passed, nil
+	return fetched, nil
 }

@@ -16,148 +16,149 @@ import (
 )
 
 const (
-	// mostLetters and mostOctets bound what is moved at a time.
-	mostLetters, mostOctets = 100, 4 << 20
-	// mostWaiting bounds those that wait to be moved.
-	mostWaiting = 10_000
+	// maxBatchMessages and maxBatchBytes limit the dead letters that one transaction moves.
+	maxBatchMessages, maxBatchBytes = 100, 4 << 20
+	// maxQueuedDeadLetters limits the messages that wait to be moved to a dead-letter queue.
+	maxQueuedDeadLetters = 10_000
 )
 
 var errBusy = errors.New("too many dead letters at once")
 
-// Reason is why a message is a dead letter.
+// Reason is the reason why a message is moved to a dead-letter queue.
 type Reason uint8
 
-// The reasons.
+// The reasons for dead-lettering.
 const (
-	Nacked   Reason = iota // The client gave it back queues.max_deliveries times.
-	Unwanted               // The client gave it back with requeue:false.
-	TimedOut               // It was held too long, as often.
-	Returned               // queues.max_returns connections were lost over it.
-	Reasons                // How many there are.
+	Nacked   Reason = iota // Clients nacked the message until it reached queues.max_deliveries.
+	Unwanted               // A client nacked it with requeue:false.
+	TimedOut               // Its ack timeout expired, and it has reached queues.max_deliveries.
+	Returned               // It was unacked on queues.max_returns connections that were lost.
+	Reasons                // The number of reasons.
 )
 
-// String is the reason as x-dead-letter-reason shows it.
+// String returns the value of the x-dead-letter-reason header.
 func (r Reason) String() string { return [Reasons]string{"nack", "requeue", "timeout", "returned"}[r] }
 
-// Letter is a message that goes to the dead-letter queue of where it was.
+// DeadLetter is a request to move a delivered message to the dead-letter queue of its destination.
 type Letter struct {
 	stream.Delivery
-	// From is the destination that was subscribed to.
+	// From is the destination of the subscription that received the message.
 	From router.Route
-	// Reason says why.
+	// Reason is recorded in the headers of the dead letter.
 	Reason Reason
-	// Done is called when it is there, or with the fault: then it is where it was, and still to be settled, unless that is ErrLate. It must
-	// not block.
+	// Done is called with the result and must not block. After an error other than ErrAlreadyAcked, the caller must
+	// still ack or nack the message.
 	Done func(error)
 }
 
-// IsDead says that a channel is a dead-letter queue's. It has none of its own.
+// IsDLQ reports whether route is a dead-letter queue. Such a queue has no dead-letter queue of its own.
 func IsDead(route router.Route) bool {
 	return route.Pattern == router.Queues && strings.HasPrefix(route.Channel, bridge.DeadLetterRoot)
 }
 
-// Bury moves a message to its dead-letter queue. It does not block.
-func (r *Redo) Bury(l Letter) {
+// MoveToDLQ moves a message to its dead-letter queue in the background, and reports the result to letter.Done.
+func (r *Redo) Bury(letter Letter) {
 	var err error
 	r.mu.Lock()
 	switch {
-	case r.life.Err() != nil:
+	case r.lifetime.Err() != nil:
 		err = stream.ErrStopped
-	case len(r.letters) >= mostWaiting:
+	case len(r.deadLetters) >= maxQueuedDeadLetters:
 		err = errBusy
 	default:
-		r.letters = append(r.letters, l)
+		r.deadLetters = append(r.deadLetters, letter)
 		if !r.moving {
 			r.moving = true
-			r.wg.Go(r.buryAll)
+			r.wg.Go(r.moveDeadLetters)
 		}
 	}
 	r.mu.Unlock()
 	if err != nil {
-		l.Done(err)
+		letter.Done(err)
 	}
 }
 
-// buryAll moves letters, all that wait at a time, until none is left.
-func (r *Redo) buryAll() {
+// moveDeadLetters moves the queued dead letters in batches until none are left.
+func (r *Redo) moveDeadLetters() {
 	for {
 		r.mu.Lock()
-		n, octets := 0, 0
-		for n < len(r.letters) && n < mostLetters && (n == 0 || octets+r.letters[n].Size <= mostOctets) {
-			octets += r.letters[n].Size
+		n, size := 0, 0
+		for n < len(r.deadLetters) && n < maxBatchMessages && (n == 0 || size+r.deadLetters[n].Size <= maxBatchBytes) {
+			size += r.deadLetters[n].Size
 			n++
 		}
-		batch := r.letters[:n:n]
-		r.letters = r.letters[n:]
+		batch := r.deadLetters[:n:n]
+		r.deadLetters = r.deadLetters[n:]
 		r.moving = n > 0
 		r.mu.Unlock()
 		if n == 0 {
 			return
 		}
-		r.bury(batch)
+		r.moveBatch(batch)
 	}
 }
 
-// bury moves letters, those together that can be.
-func (r *Redo) bury(batch []Letter) {
-	if r.life.Err() != nil {
-		for _, l := range batch {
-			l.Done(stream.ErrStopped)
+// moveBatch moves dead letters in one transaction. If that fails, it tries each of them separately.
+func (r *Redo) moveBatch(batch []Letter) {
+	if r.lifetime.Err() != nil {
+		for _, letter := range batch {
+			letter.Done(stream.ErrStopped)
 		}
 		return
 	}
-	w := Work{Since: time.Now()}
+	tx := Work{Since: time.Now()}
 	var ready []Letter
 	ctx, cancel := r.cfg.Bridge.Streams.Within(r.cfg.Timeout)
-	from := make(sources)
-	for _, l := range batch {
-		s, err := r.deadLetter(ctx, l, from)
+	streams := make(streamCache)
+	for _, letter := range batch {
+		send, err := r.prepareDeadLetter(ctx, letter, streams)
 		switch {
 		case err == nil:
-			w.Sends = append(w.Sends, s)
+			tx.Sends = append(tx.Sends, send)
 		case errors.Is(err, jetstream.ErrMsgNotFound):
-			r.cfg.Logger.Info("a message does not become a dead letter: it has expired, or was removed", "channel", l.From.Channel, "sequence", l.Sequence)
+			r.cfg.Logger.Info("a message does not become a dead letter: it has expired, or was removed", "channel", letter.From.Channel, "sequence", letter.Sequence)
 		default:
-			l.Done(fmt.Errorf("reading a dead letter: %w", err))
+			letter.Done(fmt.Errorf("reading a dead letter: %w", err))
 			continue
 		}
-		w.Acks, ready = append(w.Acks, l.Delivery), append(ready, l)
+		tx.Acks, ready = append(tx.Acks, letter.Delivery), append(ready, letter)
 	}
 	cancel()
 	if len(ready) == 0 {
 		return
 	}
-	err := r.Do(w)
+	err := r.Do(tx)
 	if err != nil && len(ready) > 1 && !errors.Is(err, ErrInDoubt) {
-		for i := range ready { // One that is not possible keeps the others from nothing.
-			r.bury(ready[i : i+1])
+		for i := range ready { // One failing message must not hold back the others.
+			r.moveBatch(ready[i : i+1])
 		}
 		return
 	}
-	for _, l := range ready {
-		l.Done(err)
+	for _, letter := range ready {
+		letter.Done(err)
 	}
 }
 
-// deadLetter is what is stored of a message in its dead-letter queue, which is made if need be.
-func (r *Redo) deadLetter(ctx context.Context, l Letter, from sources) (s bridge.Send, err error) {
-	at, ok := message.PositionOf(l.Reply)
+// prepareDeadLetter reads the original message and returns the copy to store in the dead-letter queue. It creates that
+// queue if necessary.
+func (r *Redo) prepareDeadLetter(ctx context.Context, letter Letter, streams streamCache) (send bridge.Send, err error) {
+	info, ok := message.PositionOf(letter.Reply)
 	if !ok {
-		return s, jetstream.ErrMsgNotFound
+		return send, jetstream.ErrMsgNotFound
 	}
-	m, err := r.read(ctx, from, at)
+	m, err := r.readMessage(ctx, streams, info)
 	if err != nil {
-		return s, err
+		return send, err
 	}
-	channel := l.From.Channel
-	if l.From.Wildcard {
-		if channel, ok = r.cfg.Router.Channel(l.From.Pattern, m.Subject); !ok {
-			return s, fmt.Errorf("no destination has the subject of message %d of %s", at.Sequence, at.Stream)
+	channel := letter.From.Channel
+	if letter.From.Wildcard {
+		if channel, ok = r.cfg.Router.Channel(letter.From.Pattern, m.Subject); !ok {
+			return send, fmt.Errorf("no destination has the subject of message %d of %s", info.Sequence, info.Stream)
 		}
 	}
-	if s.Route, err = r.cfg.Router.Parse("/queue/"+bridge.DeadLetterRoot+channel, router.Send); err != nil {
-		return s, err
+	if send.Route, err = r.cfg.Router.Parse("/queue/"+bridge.DeadLetterRoot+channel, router.Send); err != nil {
+		return send, err
 	}
-	s.Stored, s.Body = message.DeadLetterHeaders(m.Header, l.Reason.String(), l.From.Prefix()+strings.ReplaceAll(channel, ".", "/")), m.Data
-	return s, r.cfg.Bridge.EnsureQueue(s.Route, true)
+	send.Stored, send.Body = message.DeadLetterHeaders(m.Header, letter.Reason.String(), letter.From.Prefix()+strings.ReplaceAll(channel, ".", "/")), m.Data
+	return send, r.cfg.Bridge.EnsureQueue(send.Route, true)
 }

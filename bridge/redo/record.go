@@ -18,20 +18,21 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// recordRoot begins the subjects of the records: an id and the number of a part of it follow.
-const recordRoot = "_natstomp.redo."
+// recordPrefix is the subject prefix of redo records. It is followed by the record's ID and a chunk number.
+const recordPrefix = "_natstomp.redo."
 
-// headRoom is what the headers of a part of a record may take of NATS's max_payload.
-const headRoom = 1 << 10
+// headerReserve is the number of bytes of max_payload reserved for the headers of a record chunk.
+const headerReserve = 1 << 10
 
-// record is work that is decided.
+// record is a transaction together with the ID of its redo record.
 type record struct {
-	id string
-	at time.Time // when it was asked for
+	id      string
+	created time.Time // when Commit was called
 	Work
 }
 
-// storedRecord is how a record is kept.
+// storedRecord is the gob-encoded form of a record. Its field names, and those of the types it contains, are part of
+// the storage format.
 type storedRecord struct {
 	At    time.Time
 	Sends []storedSend
@@ -45,8 +46,8 @@ type storedSend struct {
 	Options bridge.SendOptions
 }
 
-// decide writes the record. With its PubAck the work is decided.
-func (r *Redo) decide(rec *record) error {
+// writeRecord stores the redo record. The transaction is committed once the PubAck has arrived.
+func (r *Redo) writeRecord(rec *record) error {
 	msgs, size, err := r.encode(rec)
 	if err != nil {
 		return err
@@ -66,29 +67,31 @@ func (r *Redo) decide(rec *record) error {
 	r.records.PublishOnce(rec.IDs, rec.Remember, size, func(err error) { done <- err }, msgs...)
 	err = <-done
 	if errors.Is(err, stream.ErrDuplicate) && r.isStored(rec) {
-		return nil // This is it: only the PubAck of an earlier try was lost.
+		return nil // The duplicate is this record itself: the PubAck of an earlier try was lost.
 	}
 	return err
 }
 
-// WasDone says whether work of an ID was done before.
+// WasCommitted reports whether a transaction with the given deduplication ID has been committed and is still
+// remembered.
 func (r *Redo) WasDone(id string) (bool, error) {
-	return r.has(r.records.Marker(id))
+	return r.hasSubject(r.records.Marker(id))
 }
 
 func (r *Redo) isStored(rec *record) bool {
-	has, err := r.has(recordRoot + rec.id + ".0")
-	return has && err == nil
+	found, err := r.hasSubject(recordPrefix + rec.id + ".0")
+	return found && err == nil
 }
 
-func (r *Redo) has(subject string) (has bool, err error) {
+// hasSubject reports whether the record stream has a message on subject.
+func (r *Redo) hasSubject(subject string) (has bool, err error) {
 	err = r.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
 		s, err := r.cfg.Broker.JS.Stream(ctx, streamName)
 		if err == nil {
 			_, err = s.GetLastMsgForSubject(ctx, subject)
 		}
 		if has = err == nil; has {
-			return r.cfg.Broker.AwaitDurable(ctx, streamName) // A RECEIPT may rest on it.
+			return r.cfg.Broker.AwaitDurable(ctx, streamName) // A RECEIPT may depend on the result, so sync first.
 		}
 		if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrMsgNotFound) {
 			err = nil
@@ -98,47 +101,47 @@ func (r *Redo) has(subject string) (has bool, err error) {
 	return has, err
 }
 
-// encode returns the messages that a record is kept as, and their octets.
+// encode encodes a record and splits it into chunks that fit into a NATS message. size is their total in bytes.
 func (r *Redo) encode(rec *record) (msgs []*nats.Msg, size int, err error) {
-	kept := storedRecord{At: rec.at, Acks: rec.Acks}
+	stored := storedRecord{At: rec.created, Acks: rec.Acks}
 	for i := range rec.Sends {
 		s := &rec.Sends[i]
-		kept.Sends = append(kept.Sends, storedSend{To: s.Route, Header: s.Carried(), Body: s.Body, Options: s.Options})
+		stored.Sends = append(stored.Sends, storedSend{To: s.Route, Header: s.Carried(), Body: s.Body, Options: s.Options})
 	}
 	var b bytes.Buffer
-	if err := gob.NewEncoder(&b).Encode(kept); err != nil {
+	if err := gob.NewEncoder(&b).Encode(stored); err != nil {
 		return nil, 0, fmt.Errorf("writing a transaction: %w", err)
 	}
-	size, most := b.Len(), int(r.cfg.Broker.Data.MaxPayload())-headRoom
+	size, maxChunk := b.Len(), int(r.cfg.Broker.Data.MaxPayload())-headerReserve
 	for b.Len() > 0 {
-		msgs = append(msgs, &nats.Msg{Subject: recordRoot + rec.id + "." + strconv.Itoa(len(msgs)), Data: b.Next(most)})
+		msgs = append(msgs, &nats.Msg{Subject: recordPrefix + rec.id + "." + strconv.Itoa(len(msgs)), Data: b.Next(maxChunk)})
 	}
 	return msgs, size, nil
 }
 
-// load returns the record of an id, which is kept in so many parts.
-func (r *Redo) load(ctx context.Context, from jetstream.Stream, id string, parts int) (*record, error) {
+// load reads and decodes the record with the given ID, which is stored in the given number of chunks.
+func (r *Redo) load(ctx context.Context, records jetstream.Stream, id string, chunks int) (*record, error) {
 	var b bytes.Buffer
-	for i := range parts {
-		m, err := from.GetLastMsgForSubject(ctx, recordRoot+id+"."+strconv.Itoa(i))
+	for i := range chunks {
+		m, err := records.GetLastMsgForSubject(ctx, recordPrefix+id+"."+strconv.Itoa(i))
 		if err != nil {
 			return nil, err
 		}
 		b.Write(m.Data)
 	}
-	var kept storedRecord
-	if err := gob.NewDecoder(&b).Decode(&kept); err != nil {
+	var stored storedRecord
+	if err := gob.NewDecoder(&b).Decode(&stored); err != nil {
 		return nil, fmt.Errorf("reading the transaction %s: %w", id, err)
 	}
-	rec := &record{id: id, at: kept.At, Work: Work{Acks: kept.Acks}}
-	for _, s := range kept.Sends {
+	rec := &record{id: id, created: stored.At, Work: Work{Acks: stored.Acks}}
+	for _, s := range stored.Sends {
 		rec.Sends = append(rec.Sends, bridge.Send{Route: s.To, Stored: s.Header, Body: s.Body, Options: s.Options})
 	}
 	return rec, nil
 }
 
-// recordOf is the id of the record that has a part on a subject.
-func recordOf(subject string) string {
-	id, _, _ := strings.Cut(strings.TrimPrefix(subject, recordRoot), ".")
+// recordID returns the record ID in the subject of a chunk.
+func recordID(subject string) string {
+	id, _, _ := strings.Cut(strings.TrimPrefix(subject, recordPrefix), ".")
 	return id
 }

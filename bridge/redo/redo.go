@@ -19,142 +19,153 @@ import (
 )
 
 const (
-	// streamName is the stream of the records.
+	// streamName is the name of the stream that holds the redo records.
 	streamName = "natstomp_redo"
-	// maxBytes bounds it where it reserves nothing. Everywhere the IDs that it remembers have half of that, so that there is room for records.
-	maxBytes = 1 << 30
-	// markerLife is how long a part's marker outlives a record that nobody finishes. It is removed with the record.
-	markerLife = 7 * 24 * time.Hour
+	// maxStreamBytes is the size limit of that stream on the embedded server. On any server, remembered transaction IDs
+	// may use only half of the limit, so that room remains for records.
+	maxStreamBytes = 1 << 30
+	// markerTTL is when a marker expires if its record is never completed. Normally it is deleted soon after the
+	// record.
+	markerTTL = 7 * 24 * time.Hour
 )
 
 var (
-	// ErrInDoubt says that NATS, or the disk, did not say whether it has the record of some work: it is done later, or never.
+	// ErrInDoubt means that NATS or the disk did not confirm the write of a redo record. The transaction will either be
+	// applied completely later or not at all.
 	ErrInDoubt = errors.New("it is not known whether the transaction is decided")
-	// ErrLate says that an input has been settled by somebody else.
+	// ErrAlreadyAcked means that a message that the transaction acks has already been consumed elsewhere.
 	ErrLate = errors.New("a message is settled already")
-	// ErrManyIDs says that there is no room to remember the IDs of more work, until some have expired.
+	// ErrTooManyIDs means that no more transaction IDs can be remembered until some have expired.
 	ErrManyIDs = errors.New("too many ids of transactions are remembered")
 )
 
-// Config is what a Redo works with. All fields are required, but for CleanStart.
+// Config configures a Log. All fields are required except CleanStart.
 type Config struct {
-	// Broker has the connections to NATS.
+	// Broker provides the NATS connections.
 	Broker *broker.Broker
-	// Bridge stores the messages and settles deliveries.
+	// Bridge stores the messages and sends the acks.
 	Bridge *bridge.Bridge
-	// Router reads the destinations of records.
+	// Router parses the destinations of dead letters.
 	Router *router.Router
-	// Logger receives faults.
+	// Logger receives errors and reports of recovered transactions.
 	Logger *slog.Logger
-	// CleanStart says that the last stop was clean.
+	// CleanStart is true if the previous process shut down cleanly.
 	CleanStart bool
-	// Timeout is how long work may wait for NATS before the caller is told that it is decided, but not done yet.
+	// Timeout is how long Commit tries to apply a committed transaction before it leaves it to recovery.
 	Timeout time.Duration
 }
 
-// Redo does work over several streams. Its methods are safe for concurrent use.
+// Log commits transactions through redo records. A background goroutine recovers the records that this or another node
+// left unfinished, and deletes completed ones. Its methods are safe for concurrent use.
 type Redo struct {
-	cfg     Config
-	records *stream.Stream
-	crowded atomic.Bool // that was half full at the last look
+	cfg      Config
+	records  *stream.Stream
+	halfFull atomic.Bool // the record stream was more than half full at the last scan
 
-	mu       sync.Mutex
-	working  map[string]bool   // guarded by mu; records that this node works on, or is done with
-	seen     map[string]*sight // guarded by mu; records that it has found
-	done     []trace           // guarded by mu; of work that is done
-	letters  []Letter          // guarded by mu; those that are to be moved
-	moving   bool              // guarded by mu; a goroutine moves them
-	lastLook time.Time         // guarded by mu; at the records, that has succeeded
-	keptUp   time.Time         // guarded by mu; see hasKeptUp
+	mu          sync.Mutex
+	active      map[string]bool          // guarded by mu; IDs of records that this node is applying or has applied
+	orphans     map[string]*orphanRecord // guarded by mu; all other records in the stream, by ID
+	cleanups    []cleanup                // guarded by mu; applied transactions that await cleanup
+	deadLetters []Letter                 // guarded by mu; messages waiting to be dead-lettered
+	moving      bool                     // guarded by mu; moveDeadLetters is running
+	lastScan    time.Time                // guarded by mu; time of the last successful scan for records
+	caughtUpAt  time.Time                // guarded by mu; see isCaughtUpSince
 
-	life    context.Context // ends with Stop, under mu: no goroutine is started any more
-	endLife context.CancelFunc
-	wg      sync.WaitGroup
+	lifetime       context.Context // canceled by Stop under mu; after that no goroutine is started
+	cancelLifetime context.CancelFunc
+	wg             sync.WaitGroup
 }
 
-// Work is what happens as a whole.
+// Transaction is a set of publishes and acks that take effect together or not at all.
 type Work struct {
-	// IDs are what it is known by: while Remember lasts, no work is done that has one of them again.
+	// IDs are optional deduplication IDs. For the duration of IDRetention, any other transaction that has one of them
+	// is rejected.
 	IDs      []string
 	Remember time.Duration
-	// Sends are stored, those of one queue in their order. Destinations that are bound are not possible.
+	// Sends are the messages to store. Messages to the same queue keep their order. Bound destinations are not
+	// supported.
 	Sends []bridge.Send
-	// Acks are settled. The client holds the oldest of them since then.
+	// Acks are the deliveries to acknowledge, and HeldSince is when the client received the oldest of them.
 	Acks  []stream.Delivery
 	Since time.Time
 }
 
-// New returns a Redo that is not started.
+// New returns a Log. Call Start before using it.
 func New(cfg Config) *Redo {
-	r := &Redo{cfg: cfg, working: make(map[string]bool), seen: make(map[string]*sight)}
+	r := &Redo{cfg: cfg, active: make(map[string]bool), orphans: make(map[string]*orphanRecord)}
 	r.records = stream.NewStream(cfg.Bridge.Streams, streamName)
-	r.records.Ensure = r.ensure
-	r.life, r.endLife = context.WithCancel(context.Background())
+	r.records.Ensure = r.ensureStream
+	r.lifetime, r.cancelLifetime = context.WithCancel(context.Background())
 	return r
 }
 
-// Start finishes, on an embedded NATS, what the last process left undone, and begins to look for what other nodes leave.
+// Start starts the background recovery. With the embedded server it first completes the transactions that the previous
+// process left unfinished.
 func (r *Redo) Start(ctx context.Context) error {
 	if !r.cfg.Broker.External() {
-		if err := r.finishAll(ctx, 0); err != nil {
+		if err := r.recoverAll(ctx, 0); err != nil {
 			return err
 		}
-		r.looked(0)
+		r.recordScan(0)
 		if !r.cfg.CleanStart {
-			if err := r.tidy(ctx); err != nil {
+			if err := r.purgeStaleMarkers(ctx); err != nil {
 				return err
 			}
 		}
 	}
-	r.wg.Go(r.watch)
+	r.wg.Go(r.runRecovery)
 	return nil
 }
 
-// Stop waits for the work that is being done. The Bridge must not have stopped.
+// Stop waits for the background goroutines, and deletes the completed records and those markers that are no longer
+// needed. It must be called before the Bridge stops.
 func (r *Redo) Stop() {
 	r.mu.Lock()
-	r.endLife()
+	r.cancelLifetime()
 	r.mu.Unlock()
 	r.wg.Wait()
-	rest := markerRest // Who else uses the embedded server ends with it.
+	skipAhead := sharedMarkerDelay // All users of the embedded server stop with it, so no marker is needed.
 	if r.cfg.Broker.External() {
-		rest = aloneRest
+		skipAhead = cleanupDelay
 	}
-	soon := time.Now().Add(aloneRest)
-	r.sweep(soon) // Records first, then their markers.
-	r.sweep(soon.Add(rest))
+	recordsDue := time.Now().Add(cleanupDelay)
+	r.cleanUp(recordsDue) // Delete the records first, then their markers.
+	r.cleanUp(recordsDue.Add(skipAhead))
 }
 
-// ensure makes the stream of the records if it is not there.
-func (r *Redo) ensure(ctx context.Context) error {
+// ensureStream creates the record stream if it does not exist.
+func (r *Redo) ensureStream(ctx context.Context) error {
 	cfg := jetstream.StreamConfig{
-		Name: streamName, Description: "natstomp transactions over several queues", Subjects: []string{recordRoot + ">", r.records.Marker(">")},
+		Name: streamName, Description: "natstomp transactions over several queues", Subjects: []string{recordPrefix + ">", r.records.Marker(">")},
 		Storage: r.cfg.Broker.Storage(), Replicas: r.cfg.Broker.Replicas(), Discard: jetstream.DiscardNew, MaxBytes: -1,
-		AllowMsgTTL: true, AllowAtomicPublish: true, // Not AllowDirect: only the leader has what was stored just now.
+		AllowMsgTTL: true, AllowAtomicPublish: true, // No AllowDirect: a replica could miss the latest records.
 	}
 	if !r.cfg.Broker.External() {
-		cfg.MaxBytes = maxBytes
+		cfg.MaxBytes = maxStreamBytes
 	}
 	return r.records.Make(ctx, cfg, nil)
 }
 
-// Do does the work, and returns when that is done: what the caller stores next comes behind it. It returns stream.ErrDuplicate if work with
-// one of its IDs was done before, and ErrLate if an input is somebody else's by now. After an error that is no ErrInDoubt nothing has happened,
-// nor will. Work that is decided while NATS does not let it be done within the time-out is done later, which is no error.
-func (r *Redo) Do(w Work) error {
-	rec := &record{id: rand.Text(), at: time.Now(), Work: w}
-	if len(w.IDs) > 0 && r.crowded.Load() {
+// Commit commits tx and waits until it has been applied, so that the caller's next messages are stored after it. If tx
+// is committed but cannot be applied within Config.Timeout, Commit returns nil and recovery applies it later.
+//
+// Commit returns stream.ErrDuplicate if a transaction with one of the same IDs was committed before, and
+// ErrAlreadyAcked if one of the acked messages has been consumed elsewhere. After any error other than ErrInDoubt, the
+// transaction has had no effect and never will.
+func (r *Redo) Do(tx Work) error {
+	rec := &record{id: rand.Text(), created: time.Now(), Work: tx}
+	if len(tx.IDs) > 0 && r.halfFull.Load() {
 		return ErrManyIDs
 	}
-	if err := r.prepare(w.Sends); err != nil {
+	if err := r.prepare(tx.Sends); err != nil {
 		return err
 	}
-	if err := r.checkInputs(w); err != nil {
+	if err := r.checkInputs(tx); err != nil {
 		return err
 	}
-	r.begin(rec.id)
-	if err := r.decide(rec); err != nil {
-		r.end(rec.id)
+	r.markActive(rec.id)
+	if err := r.writeRecord(rec); err != nil {
+		r.clearActive(rec.id)
 		if stream.Away(err) || errors.Is(err, stream.ErrStopped) || errors.Is(err, broker.ErrStore) {
 			err = fmt.Errorf("%w: %w", ErrInDoubt, err)
 		}
@@ -164,10 +175,10 @@ func (r *Redo) Do(w Work) error {
 	defer cancel()
 	markers, err := r.apply(ctx, rec, false)
 	if err == nil {
-		r.keep(rec, markers, true)
+		r.scheduleCleanup(rec, markers, true)
 		return nil
 	}
-	r.end(rec.id)
+	r.clearActive(rec.id)
 	r.cfg.Logger.Warn("a transaction is decided and will be finished later", "id", rec.id, "err", err)
 	if r.cfg.Bridge.Streams.Lifetime().Err() != nil {
 		return fmt.Errorf("%w: %w", ErrInDoubt, stream.ErrStopped)
@@ -175,20 +186,20 @@ func (r *Redo) Do(w Work) error {
 	return nil
 }
 
-func (r *Redo) begin(id string) {
+func (r *Redo) markActive(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.working[id] = true
+	r.active[id] = true
 }
 
-func (r *Redo) works(id string) bool {
+func (r *Redo) isActive(id string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.working[id]
+	return r.active[id]
 }
 
-func (r *Redo) end(id string) {
+func (r *Redo) clearActive(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.working, id)
+	delete(r.active, id)
 }

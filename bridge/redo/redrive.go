@@ -17,13 +17,14 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// ErrNoLetters says that there is no such dead-letter queue.
+// ErrNoDLQ means that the dead-letter queue does not exist.
 var ErrNoLetters = errors.New("there is no dead-letter queue")
 
-// letterMemory is how long it is known of a dead letter that it was moved. One comes again, if at all, after stream.AckWait.
-const letterMemory = time.Hour
+// redriveIDRetention is how long the ID of a redriven message is remembered, to keep it from being moved twice. A
+// redelivery would come much sooner, after stream.AckWait.
+const redriveIDRetention = time.Hour
 
-// DeadLetters is the channel of the dead-letter queue of a queue, which may be that itself.
+// DLQChannel returns the channel of queue's dead-letter queue. For a dead-letter queue it returns queue's own channel.
 func DeadLetters(queue router.Route) string {
 	if IsDead(queue) {
 		return queue.Channel
@@ -31,128 +32,133 @@ func DeadLetters(queue router.Route) string {
 	return bridge.DeadLetterRoot + queue.Channel
 }
 
-// Redriven is what became of dead letters.
-type Redriven struct {
-	// Moved are back in their queues.
+// RedriveResult is the outcome of a call to Redrive.
+type RedriveResult struct {
+	// Moved is the number of messages that were moved back to their queues.
 	Moved int
-	// Stayed come from topics, or from queues that are bound, where others would get them again.
+	// Skipped is the number of messages that were left in place. They came from topics or bound queues, where other
+	// subscribers would receive them a second time.
 	Stayed int
-	// More says that the time was over before all were looked at.
+	// More is true if the context ended before all messages were examined.
 	More bool
 }
 
-// Redrive moves the messages of a dead-letter queue back to the queues that they come from, in their order and each once, whatever fails
-// meanwhile; it begins with nothing more when ctx is over. Those that clients hold, or that wait for a delay, are not looked at.
-func (r *Redo) Redrive(ctx context.Context, channel string) (done Redriven, err error) {
-	m := &mover{fetcher: fetcher{r: r}}
+// Redrive moves the messages of the dead-letter queue with the given channel back to their original queues. They keep
+// their order, and each is moved at most once even if a node fails. When ctx ends, Redrive finishes the current batch
+// and returns. It ignores messages that are unacked at a client or waiting for a delay.
+func (r *Redo) Redrive(ctx context.Context, channel string) (result RedriveResult, err error) {
+	rd := &redriver{fetcher: fetcher{log: r}}
 	err = r.cfg.Bridge.Streams.Retry(func(ctx context.Context) (err error) {
-		if m.from, err = r.cfg.Broker.JS.Stream(ctx, bridge.QueueStream(channel)); err != nil {
+		if rd.dlq, err = r.cfg.Broker.JS.Stream(ctx, bridge.QueueStream(channel)); err != nil {
 			return err
 		}
-		letters, err := m.from.Consumer(ctx, stream.DurableName)
+		consumer, err := rd.dlq.Consumer(ctx, stream.DurableName)
 		if err == nil {
-			m.consumer = letters.CachedInfo()
+			rd.consumer = consumer.CachedInfo()
 		}
 		return err
 	})
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		return done, ErrNoLetters
+		return result, ErrNoLetters
 	}
 	if err != nil {
-		return done, fmt.Errorf("looking at dead letters: %w", err)
+		return result, fmt.Errorf("looking at dead letters: %w", err)
 	}
 	defer func() {
-		done.Stayed = len(m.stay)
-		err = errors.Join(err, m.end())
+		result.Stayed = len(rd.skipped)
+		err = errors.Join(err, rd.close())
 	}()
-	state := m.from.CachedInfo().State
-	size := int(state.Bytes/max(state.Msgs, 1)) + 1
-	for left := int(state.Msgs); left > 0; { // What comes meanwhile may be the same again.
+	state := rd.dlq.CachedInfo().State
+	averageSize := int(state.Bytes/max(state.Msgs, 1)) + 1
+	for remaining := int(state.Msgs); remaining > 0; { // Ignore new arrivals, which may be the same messages again.
 		if ctx.Err() != nil {
-			done.More = done.Moved > 0
+			result.More = result.Moved > 0
 			break
 		}
-		seen, moved, err := m.move(min(left, mostLetters, max(mostOctets/size, 1)))
-		done.Moved += moved
-		if err != nil || seen == 0 {
-			return done, err
+		fetched, moved, err := rd.redriveBatch(min(remaining, maxBatchMessages, max(maxBatchBytes/averageSize, 1)))
+		result.Moved += moved
+		if err != nil || fetched == 0 {
+			return result, err
 		}
-		left -= seen
+		remaining -= fetched
 	}
-	return done, nil
+	return result, nil
 }
 
-// mover moves dead letters of one queue back.
-type mover struct {
+// redriver holds the state of one call to Redrive.
+type redriver struct {
 	fetcher
-	from jetstream.Stream
-	stay []stream.Delivery
+	dlq     jetstream.Stream
+	skipped []stream.Delivery
 }
 
-// end gives back what stays.
-func (m *mover) end() error {
-	err := m.r.cfg.Bridge.Streams.GiveBack(m.stay)
-	if cfg := m.consumer.Config; cfg.PriorityPolicy == jetstream.PriorityPolicyPinned {
-		ctx, cancel := m.r.cfg.Bridge.Streams.Within(stream.APITimeout)
+// close requeues the skipped messages and releases the dead-letter queue if it is exclusive.
+func (rd *redriver) close() error {
+	err := rd.log.cfg.Bridge.Streams.GiveBack(rd.skipped)
+	if cfg := rd.consumer.Config; cfg.PriorityPolicy == jetstream.PriorityPolicyPinned {
+		ctx, cancel := rd.log.cfg.Bridge.Streams.Within(stream.APITimeout)
 		defer cancel()
-		err = errors.Join(err, m.from.UnpinConsumer(ctx, cfg.Name, cfg.PriorityGroups[0]))
+		err = errors.Join(err, rd.dlq.UnpinConsumer(ctx, cfg.Name, cfg.PriorityGroups[0]))
 	}
 	return err
 }
 
-// move looks at up to so many letters, and moves all of them that can be, or none.
-func (m *mover) move(most int) (seen, moved int, err error) {
-	w := Work{Remember: letterMemory, Since: time.Now()}
-	letters, err := m.fetch(most)
+// redriveBatch fetches up to maxMessages dead letters and moves those that came from a queue. It returns how many it
+// fetched and how many it moved.
+func (rd *redriver) redriveBatch(maxMessages int) (fetched, moved int, err error) {
+	tx := Work{Remember: redriveIDRetention, Since: time.Now()}
+	letters, err := rd.fetch(maxMessages)
 	for _, letter := range letters {
-		at, _ := message.PositionOf(letter.Reply)
-		seen++
-		d := stream.Delivery{Reply: letter.Reply, Sequence: at.Sequence, Count: at.DeliveryCount, Size: len(letter.Data)}
-		to, ok := m.r.origin(letter)
+		info, _ := message.PositionOf(letter.Reply)
+		fetched++
+		d := stream.Delivery{Reply: letter.Reply, Sequence: info.Sequence, Count: info.DeliveryCount, Size: len(letter.Data)}
+		origin, ok := rd.log.originQueue(letter)
 		if !ok {
-			m.stay = append(m.stay, d)
+			rd.skipped = append(rd.skipped, d)
 			continue
 		}
-		w.IDs = append(w.IDs, "letter-"+at.Stream+"-"+strconv.FormatUint(at.Sequence, 10)+"-"+strconv.FormatInt(at.Stored.UnixNano(), 36))
-		w.Acks = append(w.Acks, d)
-		w.Sends = append(w.Sends, bridge.Send{Route: to, Stored: message.UserHeaders(letter.Header), Body: letter.Data})
+		tx.IDs = append(tx.IDs, "letter-"+info.Stream+"-"+strconv.FormatUint(info.Sequence, 10)+"-"+strconv.FormatInt(info.Stored.UnixNano(), 36))
+		tx.Acks = append(tx.Acks, d)
+		tx.Sends = append(tx.Sends, bridge.Send{Route: origin, Stored: message.UserHeaders(letter.Header), Body: letter.Data})
 	}
 	if err != nil {
-		return seen, 0, errors.Join(fmt.Errorf("reading dead letters: %w", err), m.r.cfg.Bridge.Streams.GiveBack(w.Acks))
+		return fetched, 0, errors.Join(fmt.Errorf("reading dead letters: %w", err), rd.log.cfg.Bridge.Streams.GiveBack(tx.Acks))
 	}
-	moved, err = m.r.revive(w)
-	return seen, moved, err
+	moved, err = rd.log.commitRedrive(tx)
+	return fetched, moved, err
 }
 
-// revive moves letters, and says how many. One that was moved before, by a node that died over it, is left to the record of that.
-func (r *Redo) revive(w Work) (moved int, err error) {
-	if len(w.Acks) == 0 {
+// commitRedrive commits a redrive transaction and returns the number of messages moved. If some were already moved by a
+// node that then failed, it commits the messages one by one, and leaves those to the recovery of that node's record.
+func (r *Redo) commitRedrive(tx Work) (moved int, err error) {
+	if len(tx.Acks) == 0 {
 		return 0, nil
 	}
-	err = r.Do(w)
-	over := errors.Is(err, stream.ErrDuplicate) || errors.Is(err, ErrLate)
+	err = r.Do(tx)
+	alreadyMoved := errors.Is(err, stream.ErrDuplicate) || errors.Is(err, ErrLate)
 	switch {
 	case err == nil:
-		return len(w.Acks), nil
+		return len(tx.Acks), nil
 	case errors.Is(err, ErrInDoubt):
-		return 0, err // What was not moved comes again after the ack wait.
-	case !over:
-		return 0, errors.Join(err, r.cfg.Bridge.Streams.GiveBack(w.Acks))
-	case len(w.Acks) == 1:
+		return 0, err // Messages that were not moved are redelivered after the ack wait.
+	case !alreadyMoved:
+		return 0, errors.Join(err, r.cfg.Bridge.Streams.GiveBack(tx.Acks))
+	case len(tx.Acks) == 1:
 		return 0, nil
 	}
-	for i := range w.Acks {
-		one := Work{IDs: w.IDs[i : i+1], Remember: w.Remember, Acks: w.Acks[i : i+1], Since: w.Since, Sends: w.Sends[i : i+1]}
-		n, err := r.revive(one)
+	for i := range tx.Acks {
+		single := Work{IDs: tx.IDs[i : i+1], Remember: tx.Remember, Acks: tx.Acks[i : i+1], Since: tx.Since, Sends: tx.Sends[i : i+1]}
+		n, err := r.commitRedrive(single)
 		if moved += n; err != nil {
-			return moved, errors.Join(err, r.cfg.Bridge.Streams.GiveBack(w.Acks[i+1:]))
+			return moved, errors.Join(err, r.cfg.Bridge.Streams.GiveBack(tx.Acks[i+1:]))
 		}
 	}
 	return moved, nil
 }
 
-// origin is the queue that a dead letter comes from. What somebody else has put there comes from the queue that it is named after.
-func (r *Redo) origin(letter *nats.Msg) (router.Route, bool) {
+// originQueue returns the queue to which a dead letter is redriven, and false if it cannot be redriven. A message that
+// was sent directly to the dead-letter queue goes to the queue after which that one is named.
+func (r *Redo) originQueue(letter *nats.Msg) (router.Route, bool) {
 	from := message.DeadLetterSource(letter.Header)
 	if from == "" {
 		channel, _ := r.cfg.Router.Channel(router.Queues, letter.Subject)

@@ -14,92 +14,94 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 )
 
-// maxAcks bounds the acks that are kept while NATS is away. What clients hold bounds them too.
-const maxAcks = 200_000
+// maxBufferedAcks limits the acks that are buffered while NATS is unavailable.
+const maxBufferedAcks = 200_000
 
-// returnInterval is how long it takes until what is to come again later is given back, together. JetStream looks 10 ms after
-// each NAK with a delay for what is due, so an endless row of them would put that off for ever; and 100 ms later where an ack is
-// on its way, so it must not be a multiple of that.
-const returnInterval = 150 * time.Millisecond
+// nackFlushInterval is how long delayed nacks are collected before they are sent together. After each nack with a
+// delay, JetStream postpones its check for due messages by 10 ms, so a steady flow of them would block redelivery.
+// While acks are pending it postpones the check by 100 ms, so the interval must not be a multiple of that.
+const nackFlushInterval = 150 * time.Millisecond
 
 // The payloads of JetStream's ack protocol.
 var (
 	ackPayload      = []byte("+ACK")
-	nakNow          = []byte("-NAK")
+	nakNowPayload   = []byte("-NAK")
 	progressPayload = []byte("+WPI")
 )
 
-// Delivery is one message of a queue that a client holds: what is needed to settle it.
+// Delivery identifies one delivery of a message to a client, so that it can be acked or nacked. Package redo stores it
+// with encoding/gob, so the field names are part of a storage format.
 type Delivery struct {
-	// Reply is the subject that settles it.
+	// Reply is the subject to which the ack or nack is sent.
 	Reply string
-	// Sequence is its place in the stream.
+	// Sequence is the message's stream sequence.
 	Sequence uint64
-	// Count is JetStream's count of its deliveries, this one included.
+	// Count is JetStream's delivery count for the message, including this delivery.
 	Count uint64
-	// Redelivered says that it may not be the first.
+	// Redelivered is true if the message may have been delivered before.
 	Redelivered bool
-	// Size is its octets, for the limits.
+	// Size is the size of the body in bytes.
 	Size int
-	// Origin names the connection that has sent it, if that is known.
+	// Origin identifies the connection that sent the message. It is empty if that is unknown.
 	Origin string
 }
 
-// Ack settles a delivery without waiting for the server; while NATS is away the ack is kept for when it is back. After
-// an error the message will come again.
-func (c *Client) Ack(d Delivery) error { return c.settle(d.Reply, ackPayload) }
+// Ack acknowledges a delivery without waiting for the server. While NATS is unavailable the ack is buffered. If Ack
+// returns an error, the message will be redelivered.
+func (c *Client) Ack(d Delivery) error { return c.sendAck(d.Reply, ackPayload) }
 
-// ConfirmAck settles deliveries and calls done once JetStream has confirmed all of them, or with the first fault. done
-// must not block.
-func (c *Client) ConfirmAck(ds []Delivery, done func(error)) {
-	c.confirm(ds, func(Delivery) []byte { return ackPayload }, done)
+// ConfirmAck acknowledges deliveries and calls done when each ack has been confirmed by JetStream or has failed. done
+// receives the joined errors and must not block.
+func (c *Client) ConfirmAck(deliveries []Delivery, done func(error)) {
+	c.sendConfirmedAcks(deliveries, func(Delivery) []byte { return ackPayload }, done)
 }
 
-// Nack gives a delivery back; it comes again after the delay, at once if that is 0.
+// Nack rejects a delivery without waiting for the server. JetStream redelivers the message after delay, or immediately
+// if delay is 0.
 func (c *Client) Nack(d Delivery, delay time.Duration) error {
 	if delay > 0 {
-		c.delays.giveBack(d, time.Now().Add(delay))
+		c.delayedNacks.add(d, time.Now().Add(delay))
 		return nil
 	}
-	return c.settle(d.Reply, nakNow)
+	return c.sendAck(d.Reply, nakNowPayload)
 }
 
-// ConfirmNack is Nack for several, each with its delay, with JetStream's confirmation.
-func (c *Client) ConfirmNack(ds []Delivery, delay func(Delivery) time.Duration, done func(error)) {
-	c.confirm(ds, func(d Delivery) []byte { return nakPayload(delay(d)) }, done)
+// ConfirmNack is like ConfirmAck, but rejects the deliveries. delay returns the redelivery delay for each of them.
+func (c *Client) ConfirmNack(deliveries []Delivery, delay func(Delivery) time.Duration, done func(error)) {
+	c.sendConfirmedAcks(deliveries, func(d Delivery) []byte { return nakPayload(delay(d)) }, done)
 }
 
 func nakPayload(delay time.Duration) []byte {
 	if delay <= 0 {
-		return nakNow
+		return nakNowPayload
 	}
 	return append(strconv.AppendInt([]byte(`-NAK {"delay": `), int64(delay), 10), '}')
 }
 
-// GiveBack returns deliveries to their queue in stream order, to be delivered at once to whoever asks next. It waits
-// until JetStream has taken them back, so that a pull sent afterwards gets them first; but not for a NATS that is away,
-// which gets them when it is back.
-func (c *Client) GiveBack(ds []Delivery) error {
-	if len(ds) == 0 {
+// Requeue nacks deliveries in stream order for immediate redelivery, and sorts the slice to do so. It waits until
+// JetStream has processed the nacks, so that the next pull gets these messages first. If NATS is unavailable, it
+// buffers the nacks and does not wait.
+func (c *Client) GiveBack(deliveries []Delivery) error {
+	if len(deliveries) == 0 {
 		return nil
 	}
-	sortDeliveries(ds)
-	last := len(ds) - 1
-	delay, limit := c.returnDelay(), c.cfg.PublishTimeout
+	sortDeliveries(deliveries)
+	unconfirmed := len(deliveries) - 1
+	delay, timeout := c.requeueDelay(), c.cfg.PublishTimeout
 	if c.cfg.Broker.External() {
-		limit = leaveTimeout
+		timeout = flushTimeout
 	}
 	if !c.cfg.Broker.Control.IsConnected() {
-		last++
+		unconfirmed++
 	}
 	var errs []error
-	for _, d := range ds[:last] {
-		errs = append(errs, c.settle(d.Reply, nakPayload(delay)))
+	for _, d := range deliveries[:unconfirmed] {
+		errs = append(errs, c.sendAck(d.Reply, nakPayload(delay)))
 	}
-	// JetStream handles the acks of a consumer one after the other: the last answer speaks for all.
+	// JetStream processes a consumer's acks in order, so confirming the last nack confirms all of them.
 	done := make(chan error, 1)
-	c.ConfirmNack(ds[last:], func(Delivery) time.Duration { return delay }, func(err error) { done <- err })
-	timer := time.NewTimer(limit)
+	c.ConfirmNack(deliveries[unconfirmed:], func(Delivery) time.Duration { return delay }, func(err error) { done <- err })
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case err := <-done:
@@ -109,86 +111,88 @@ func (c *Client) GiveBack(ds []Delivery) error {
 	}
 }
 
-// sortDeliveries puts deliveries into stream order.
-func sortDeliveries(ds []Delivery) {
-	slices.SortFunc(ds, func(a, b Delivery) int { return cmp.Compare(a.Sequence, b.Sequence) })
+// sortDeliveries sorts deliveries by stream sequence.
+func sortDeliveries(deliveries []Delivery) {
+	slices.SortFunc(deliveries, func(a, b Delivery) int { return cmp.Compare(a.Sequence, b.Sequence) })
 }
 
-// returnDelay is after what time a message that is given back comes again. JetStream saves when a message is due, but
-// not that it was given back: where the server ends, it must be due already.
-func (c *Client) returnDelay() time.Duration {
-	if c.closing.Load() {
+// requeueDelay returns the redelivery delay for requeued messages. It is normally 0. JetStream persists a message's due
+// time but not a plain nack, so before a server shutdown a minimal delay makes the message due after the restart.
+func (c *Client) requeueDelay() time.Duration {
+	if c.serverClosing.Load() {
 		return time.Nanosecond
 	}
 	return 0
 }
 
-// settle sends an ack, or keeps it while NATS is away. One that was on its way when the link broke may be lost: then the message
-// comes again, as after any loss. An error means that the ack never will be sent.
-func (c *Client) settle(reply string, payload []byte) error {
+// sendAck publishes an ack or nack, or buffers it while NATS is unavailable. An error means that it will never be sent.
+// If the link breaks while it is in flight, it may be lost, and the message is then redelivered.
+func (c *Client) sendAck(reply string, payload []byte) error {
 	err := c.cfg.Broker.Control.Publish(reply, payload)
-	if !isOutage(err) || c.acks.length() >= maxAcks {
+	if !isDisconnected(err) || c.bufferedAcks.length() >= maxBufferedAcks {
 		return err
 	}
-	c.acks.send(&keptAck{reply: reply, payload: payload, since: time.Now()})
+	c.bufferedAcks.send(&bufferedAck{reply: reply, payload: payload, queuedAt: time.Now()})
 	return nil
 }
 
-// keptAck is an ack that waits for NATS.
-type keptAck struct {
+// bufferedAck is an ack or nack that waits for NATS to reconnect.
+type bufferedAck struct {
 	unacked
-	reply   string
-	payload []byte
-	since   time.Time
+	reply    string
+	payload  []byte
+	queuedAt time.Time
 }
 
-// transmit implements sendable.
-func (a *keptAck) transmit(try int, _ uint64) {
-	if !bytes.Equal(a.payload, ackPayload) && time.Since(a.since) > AckWait {
-		a.answered(try, nil, false) // Somebody else may hold by now what this gives back. An ack is good at any time.
+// Transmit implements resend.Item.
+func (a *bufferedAck) transmit(try int, _ uint64) {
+	if !bytes.Equal(a.payload, ackPayload) && time.Since(a.queuedAt) > AckWait {
+		a.answered(try, nil, false) // Drop a stale nack: another client may hold the message by now.
 		return
 	}
 	err := a.r.conn.Publish(a.reply, a.payload)
-	a.answered(try, err, isOutage(err))
+	a.answered(try, err, isDisconnected(err))
 }
 
-// ended implements sendable.
-func (a *keptAck) ended(error) {}
+// Complete implements resend.Item.
+func (a *bufferedAck) ended(error) {}
 
-// confirm sends an ack for each delivery and calls done when JetStream has confirmed all of them, or nothing more can come. On
-// an external NATS they are repeated as long as nothing confirms them; but what gives back only when it cannot have arrived, or the
-// link broke: it must not take the message from whoever has it now.
-func (c *Client) confirm(ds []Delivery, payload func(Delivery) []byte, done func(error)) {
-	if len(ds) == 0 {
+// sendConfirmedAcks sends an ack or nack for each delivery as a request, and calls done when all have been confirmed or
+// have failed. With an external server, acks are resent until they are confirmed. Nacks are resent only after an error
+// or a reconnect, because a duplicate nack could take the message away from its next recipient.
+func (c *Client) sendConfirmedAcks(deliveries []Delivery, payload func(Delivery) []byte, done func(error)) {
+	if len(deliveries) == 0 {
 		done(nil)
 		return
 	}
-	one := AfterAll(len(ds), done)
-	r := &resender{c: c, conn: c.cfg.Broker.Control, repeats: c.cfg.Broker.External() && bytes.Equal(payload(ds[0]), ackPayload)}
-	until := time.Now().Add(c.cfg.PublishTimeout)
-	for _, d := range ds {
-		r.send(&confirmedAck{unacked: unacked{until: until}, done: one, reply: d.Reply, payload: payload(d)})
+	doneOne := AfterAll(len(deliveries), done)
+	sender := &resender{c: c, conn: c.cfg.Broker.Control, repeats: c.cfg.Broker.External() && bytes.Equal(payload(deliveries[0]), ackPayload)}
+	deadline := time.Now().Add(c.cfg.PublishTimeout)
+	for _, d := range deliveries {
+		sender.send(&confirmedAck{unacked: unacked{until: deadline}, done: doneOne, reply: d.Reply, payload: payload(d)})
 	}
 }
 
-// AfterAll returns a function that is to be called n times, from any goroutines. The last call calls done, with the faults of all.
+// AfterAll returns a function that must be called n times, from any goroutines. The last call passes the joined errors
+// of all calls to done.
 func AfterAll(n int, done func(error)) func(error) {
-	var mu sync.Mutex // Guards n and faults.
-	var faults []error
+	var mu sync.Mutex // Guards n and errs.
+	var errs []error
 	return func(err error) {
 		mu.Lock()
 		if err != nil {
-			faults = append(faults, err)
+			errs = append(errs, err)
 		}
 		n--
 		last := n == 0
 		mu.Unlock()
 		if last {
-			done(errors.Join(faults...))
+			done(errors.Join(errs...))
 		}
 	}
 }
 
+// confirmedAck is an ack or nack that is sent as a request, so that JetStream confirms it.
 type confirmedAck struct {
 	unacked
 	done    func(error)
@@ -196,58 +200,58 @@ type confirmedAck struct {
 	payload []byte
 }
 
-// transmit implements sendable.
+// Transmit implements resend.Item.
 func (a *confirmedAck) transmit(try int, _ uint64) {
 	a.r.conn.RequestAsync(&nats.Msg{Subject: a.reply, Data: a.payload}, func(m *nats.Msg, err error) {
-		again := a.r.c.cfg.Broker.External()
+		mayRetry := a.r.c.cfg.Broker.External()
 		if err == nil && message.NoResponders(m) {
 			err = ErrNoStream
-			at, _ := message.PositionOf(a.reply)
-			again = again || at.Consumer == DurableName // It may be away for a moment.
+			info, _ := message.PositionOf(a.reply)
+			mayRetry = mayRetry || info.Consumer == DurableName // A queue's consumer can be missing briefly.
 		}
-		a.answered(try, err, again && transient(err))
+		a.answered(try, err, mayRetry && isRetryablePublishError(err))
 	})
 }
 
-// ended implements sendable.
+// Complete implements resend.Item.
 func (a *confirmedAck) ended(err error) { a.done(err) }
 
-// delays gives back what is to come again later: delayed messages that came before their time, and what clients refuse
-// with a delay. A delayed message is in its queue from the start (DESIGN section 4.3).
-type delays struct {
-	c *Client
+// nackBatcher collects nacks that have a redelivery delay and sends them every nackFlushInterval. They come from
+// clients, and from delayed messages: those are stored in their queue right away and nacked until they are due.
+type nackBatcher struct {
+	client *Client
 
-	mu   sync.Mutex
-	back []returned // guarded by mu
+	mu      sync.Mutex
+	pending []delayedNack // guarded by mu
 }
 
-// returned is a delivery that is to come again at a time.
-type returned struct {
+// delayedNack is a nack that has not been sent yet.
+type delayedNack struct {
 	reply string
-	at    time.Time
+	due   time.Time
 }
 
-// giveBack has a delivery come again at a time. It does not wait for NATS.
-func (d *delays) giveBack(delivery Delivery, at time.Time) {
-	d.mu.Lock()
-	d.back = append(d.back, returned{delivery.Reply, at})
-	first := len(d.back) == 1
-	d.mu.Unlock()
-	if first && !d.c.Launch(func() { d.c.Pause(returnInterval); d.flush() }) {
-		d.flush()
+// add schedules a delivery for redelivery at the due time. It does not wait for NATS.
+func (b *nackBatcher) add(delivery Delivery, due time.Time) {
+	b.mu.Lock()
+	b.pending = append(b.pending, delayedNack{delivery.Reply, due})
+	first := len(b.pending) == 1
+	b.mu.Unlock()
+	if first && !b.client.Launch(func() { b.client.Pause(nackFlushInterval); b.flush() }) {
+		b.flush()
 	}
 }
 
-// flush hands to NATS what is to be given back.
-func (d *delays) flush() {
-	d.mu.Lock()
-	back := d.back
-	d.back = nil
-	d.mu.Unlock()
-	now := time.Now() // Once: else a later one may get a shorter delay, and overtake.
-	for _, r := range back {
-		if err := d.c.settle(r.reply, nakPayload(r.at.Sub(now))); err != nil {
-			d.c.log.Debug("a message was not given back, it comes again after the ack wait", "err", err)
+// flush sends the collected nacks.
+func (b *nackBatcher) flush() {
+	b.mu.Lock()
+	pending := b.pending
+	b.pending = nil
+	b.mu.Unlock()
+	now := time.Now() // Read the clock once, or a later nack could get a shorter delay and overtake.
+	for _, nack := range pending {
+		if err := b.client.sendAck(nack.reply, nakPayload(nack.due.Sub(now))); err != nil {
+			b.client.log.Debug("a message was not given back, it comes again after the ack wait", "err", err)
 		}
 	}
 }

@@ -15,47 +15,48 @@ import (
 )
 
 var (
-	// ErrTimeout says that NATS did not answer in time; whether it has the message is not known.
+	// ErrTimeout means that NATS did not respond in time. The message may or may not have been stored.
 	ErrTimeout = broker.ErrTimeout
-	// ErrStopped says that natstomp ended before the answer came.
+	// ErrStopped means that natstomp stopped before NATS responded.
 	ErrStopped = broker.ErrStopped
-	// ErrDenied says that NATS does not let natstomp's login publish or subscribe to a subject.
+	// ErrDenied means that natstomp's NATS user has no permission to publish or subscribe to a subject.
 	ErrDenied = broker.ErrDenied
 )
 
-// ErrDeleting says that a stream is being deleted, or was just now: trying again helps.
+// ErrDeleting means that a stream is being deleted or has just been deleted. The operation can be retried.
 var ErrDeleting = errors.New("the stream is being deleted")
 
-// Codes by which JetStream refuses a publish, or a call of its API.
+// Error codes of the JetStream API and of PubAcks.
 const (
-	codeNoPeers      = 10005 // a stream cannot be placed, which a server that comes back may change
-	codeNotLeader    = 10009
-	codeWrongStream  = 10060 // the stream is not the one expected
-	CodeOverlap      = 10065 // another stream has the subject
-	CodeWrongLast    = 10071 // the marker is there already
-	CodeManyReaders  = 10099 // a work queue has a consumer that reads all of it
-	CodeSameReader   = 10100 // a work queue has a consumer that reads the same
-	codeNoRollup     = 10111 // also where it is asked about an id that it does not know
-	CodeEndedReader  = 10149 // the consumer is being deleted
-	codeInProcess    = 10158 // a message of the same id is being stored
-	CodeLastInDoubt  = 10164 // the same as CodeWrongLast, while another message of the subject is being stored
-	codeNoTTL        = 10166 // messages of the stream do not expire one by one
-	codeNoBatches    = 10174 // atomic publish is disabled
-	codeIncomplete   = 10176 // a part of the batch did not reach the stream
-	codeDuplicateIDs = 10201 // a message of the batch was stored before
+	codeNoPeers           = 10005 // the stream cannot be placed; this may change when a server returns
+	codeNotLeader         = 10009
+	codeWrongStream       = 10060 // the subject belongs to a stream other than the expected one
+	CodeOverlap           = 10065 // another stream already has the subject
+	CodeWrongLast         = 10071 // for PublishOnce: the marker already exists
+	CodeManyReaders       = 10099 // the work queue already has an unfiltered consumer
+	CodeSameReader        = 10100 // the work queue already has a consumer for these subjects
+	codeRollupFailed      = 10111 // invalid rollup header; see withoutDuplicates
+	CodeEndedReader       = 10149 // the consumer is being deleted
+	codeIDInProcess       = 10158 // a message with the same ID is being stored
+	CodeLastInDoubt       = 10164 // like CodeWrongLastSequence, but the other write is in progress
+	codeTTLDisabled       = 10166 // the stream does not allow per-message TTLs
+	codeBatchesDisabled   = 10174 // the stream does not allow atomic batches
+	codeBatchIncomplete   = 10176 // part of the atomic batch did not reach the stream
+	codeBatchHasDuplicate = 10201 // a message in the atomic batch was already stored
 )
 
 const (
-	// APITimeout bounds one call of the JetStream API.
+	// APITimeout is the timeout for one call of the JetStream API.
 	APITimeout = 10 * time.Second
-	// shortAttempt bounds each attempt of retry in the first electionTime, later ones by checkTimeout: who is asked while
-	// a leader is being elected never answers.
-	shortAttempt = 2 * time.Second
-	electionTime = 8 * time.Second
+	// electionAttemptTimeout limits each attempt of Retry during the first electionPeriod; later attempts get
+	// checkTimeout. It is short because a request sent during a leader election never gets a response.
+	electionAttemptTimeout = 2 * time.Second
+	electionPeriod         = 8 * time.Second
 )
 
-// Retry makes calls of the JetStream API, in f. On an external NATS it tries again, as long as that is away or busy
-// with itself, up to the publish timeout. A stop ends that with ErrStopped.
+// Retry runs f, which calls the JetStream API. With the embedded server it runs f once. With an external server it
+// retries with backoff while NATS is temporarily unavailable, and returns ErrTimeout after the publish timeout or
+// ErrStopped if the Client stops first.
 func (c *Client) Retry(f func(context.Context) error) error {
 	if !c.cfg.Broker.External() {
 		ctx, cancel := c.Within(APITimeout)
@@ -65,39 +66,40 @@ func (c *Client) Retry(f func(context.Context) error) error {
 	ctx, cancel := c.Within(c.cfg.PublishTimeout)
 	defer cancel()
 	began := time.Now()
-	for pause := retryLeast / 2; ; pause = min(2*pause, retryMost) {
-		limit := shortAttempt
-		if time.Since(began) > electionTime {
-			limit = checkTimeout
+	for backoff := retryLeast / 2; ; backoff = min(2*backoff, retryMost) {
+		timeout := electionAttemptTimeout
+		if time.Since(began) > electionPeriod {
+			timeout = checkTimeout
 		}
-		err := c.attempt(ctx, limit, f)
-		if c.ending() && (awayFor(err) || errors.Is(err, context.Canceled)) {
+		err := c.tryOnce(ctx, timeout, f)
+		if c.isStopping() && (isRetryableAPIError(err) || errors.Is(err, context.Canceled)) {
 			return ErrStopped
 		}
-		if err == nil || !awayFor(err) {
+		if err == nil || !isRetryableAPIError(err) {
 			return err
 		}
 		c.log.Debug("NATS does not do yet what is asked", "err", err)
-		c.Pause(pause)
-		if ctx.Err() != nil && !c.ending() {
+		c.Pause(backoff)
+		if ctx.Err() != nil && !c.isStopping() {
 			c.log.Warn("NATS did not do in time what was asked", "err", err)
 			return fmt.Errorf("%w: %s", ErrTimeout, err.Error())
 		}
 	}
 }
 
-// attempt is one call of f. It does not begin while the link is down, and ends early where an answer was lost.
-func (c *Client) attempt(ctx context.Context, limit time.Duration, f func(context.Context) error) error {
+// tryOnce calls f with a timeout. It fails immediately if the control connection is down, and cancels f if that
+// connection reconnects, because the response is then lost.
+func (c *Client) tryOnce(ctx context.Context, timeout time.Duration, f func(context.Context) error) error {
 	if !c.cfg.Broker.Control.IsConnected() {
 		return nats.ErrDisconnected
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	generation := c.cfg.Broker.Control.Generation()
 	c.mu.Lock()
-	link := c.link
+	linkCtx := c.linkCtx
 	c.mu.Unlock()
-	defer context.AfterFunc(link, cancel)()
+	defer context.AfterFunc(linkCtx, cancel)()
 	err := f(ctx)
 	if err != nil && c.cfg.Broker.Control.Generation() != generation {
 		return nats.ErrDisconnected
@@ -105,41 +107,41 @@ func (c *Client) attempt(ctx context.Context, limit time.Duration, f func(contex
 	return err
 }
 
-// ErrNoRoom says that NATS cannot reserve the storage of one more stream.
+// ErrNoStorage means that NATS cannot reserve storage for another stream.
 var ErrNoRoom = errors.New("no room for another stream")
 
-// Codes by which JetStream refuses a stream for its size.
-var noRoomCodes = []int{10002, 10028, 10047, 10122}
+// noStorageCodes are the error codes with which JetStream rejects a stream that is too large.
+var noStorageCodes = []int{10002, 10028, 10047, 10122}
 
-// RoomFault is err, with ErrNoRoom where it says that.
+// WrapStorageError wraps err in ErrNoStorage if it reports insufficient storage. It returns other errors unchanged.
 func RoomFault(err error) error {
-	if Refused(err, noRoomCodes...) || Refused(err, codeNoPeers) && strings.Contains(err.Error(), "insufficient storage") {
+	if Refused(err, noStorageCodes...) || Refused(err, codeNoPeers) && strings.Contains(err.Error(), "insufficient storage") {
 		return fmt.Errorf("%w: %w", ErrNoRoom, err)
 	}
 	return err
 }
 
-// awayFor says that JetStream may do later what it could not do now.
-func awayFor(err error) bool {
+// isRetryableAPIError reports whether a JetStream API call that failed with err may succeed later.
+func isRetryableAPIError(err error) bool {
 	if errors.Is(err, ErrNoRoom) {
 		return false
 	}
-	if isOutage(err) || errors.Is(err, ErrDeleting) || errors.Is(err, ErrTimeout) || errors.Is(err, nats.ErrNoResponders) || errors.Is(err, nats.ErrTimeout) ||
+	if isDisconnected(err) || errors.Is(err, ErrDeleting) || errors.Is(err, ErrTimeout) || errors.Is(err, nats.ErrNoResponders) || errors.Is(err, nats.ErrTimeout) ||
 		errors.Is(err, context.DeadlineExceeded) || errors.Is(err, nats.ErrConnectionClosed) ||
-		errors.Is(err, nats.ErrReconnectBufExceeded) || // The link broke since it was looked at; nothing was sent.
+		errors.Is(err, nats.ErrReconnectBufExceeded) || // The connection broke after it was checked; no data was sent.
 		errors.Is(err, jetstream.ErrNoStreamResponse) {
 		return true
 	}
-	var api *jetstream.APIError
-	return errors.As(err, &api) && (api.Code == 503 || api.Code == 429) || Refused(err, codeNotLeader, codeNoPeers)
+	var apiErr *jetstream.APIError
+	return errors.As(err, &apiErr) && (apiErr.Code == 503 || apiErr.Code == 429) || Refused(err, codeNotLeader, codeNoPeers)
 }
 
-// Away says that something failed because NATS was away, or did not answer.
+// IsUnavailable reports whether err means that NATS was unavailable or did not respond.
 func Away(err error) bool {
-	return awayFor(err) || errors.Is(err, nats.ErrConnectionDraining)
+	return isRetryableAPIError(err) || errors.Is(err, nats.ErrConnectionDraining)
 }
 
-// Info asks NATS about a stream.
+// StreamInfo requests the current configuration and state of a stream. It does not retry.
 func (c *Client) Info(ctx context.Context, stream string) (*jetstream.StreamInfo, error) {
 	s, err := c.cfg.Broker.JS.Stream(ctx, stream)
 	if err != nil {
@@ -148,7 +150,7 @@ func (c *Client) Info(ctx context.Context, stream string) (*jetstream.StreamInfo
 	return s.CachedInfo(), nil
 }
 
-// FindStream asks NATS for a stream, within Retry.
+// FindStream looks up a stream by name, with the retries of Retry.
 func (c *Client) FindStream(name string) (s jetstream.Stream, err error) {
 	err = c.Retry(func(ctx context.Context) (err error) {
 		s, err = c.cfg.Broker.JS.Stream(ctx, name)
@@ -157,21 +159,22 @@ func (c *Client) FindStream(name string) (s jetstream.Stream, err error) {
 	return s, err
 }
 
-// Make makes the stream if it is not there. Where one of its name has other settings, adopt says whether that will do; nil: it does.
+// CreateIfMissing creates the stream with cfg unless it exists. If a stream of that name exists with a different
+// configuration, adopt is called and can update the stream or reject it with an error. A nil adopt accepts it as it is.
 func (st *Stream) Make(ctx context.Context, cfg jetstream.StreamConfig, adopt func(context.Context, jetstream.StreamConfig) error) error {
 	info, err := st.Seen(ctx)
 	if info == nil && err == nil {
-		if _, err = st.c.cfg.Broker.JS.CreateStream(ctx, cfg); errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
+		if _, err = st.client.cfg.Broker.JS.CreateStream(ctx, cfg); errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 			if err = nil; adopt != nil {
 				err = adopt(ctx, cfg)
 			}
 		}
 		if err == nil {
-			info, err = st.c.Info(ctx, st.Name)
+			info, err = st.client.Info(ctx, st.Name)
 		}
 	}
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		err = ErrDeleting // Or another node is making it: in a cluster it is there a moment later.
+		err = ErrDeleting // Or another node is creating it, and the cluster does not show it yet.
 	}
 	if err != nil {
 		return fmt.Errorf("making stream %s: %w", st.Name, RoomFault(err))
@@ -180,7 +183,7 @@ func (st *Stream) Make(ctx context.Context, cfg jetstream.StreamConfig, adopt fu
 	return nil
 }
 
-// SetFilters has a consumer be for those subjects.
+// SetFilters sets the filter subjects of a consumer configuration.
 func SetFilters(cfg *jetstream.ConsumerConfig, filters []string) {
 	cfg.FilterSubject, cfg.FilterSubjects = "", filters
 	if len(filters) == 1 {
@@ -188,21 +191,22 @@ func SetFilters(cfg *jetstream.ConsumerConfig, filters []string) {
 	}
 }
 
-// Refusal is the code with which JetStream refused what led to err; 0 if it was not JetStream.
+// ErrorCode returns the JetStream error code in err, or 0 if err is not a JetStream API error.
 func Refusal(err error) int {
 	if err == nil {
-		return 0 // Without an allocation: each message that is stored comes here.
+		return 0 // Return early because errors.As allocates, and this runs for every stored message.
 	}
-	var api *jetstream.APIError
-	if errors.As(err, &api) {
-		return int(api.ErrorCode)
+	var apiErr *jetstream.APIError
+	if errors.As(err, &apiErr) {
+		return int(apiErr.ErrorCode)
 	}
 	return 0
 }
 
-// Refused says whether err is JetStream's refusal with one of the codes.
+// HasErrorCode reports whether err is a JetStream API error with one of the given codes.
 func Refused(err error, codes ...int) bool { return slices.Contains(codes, Refusal(err)) }
 
-func isOutage(err error) bool {
+// isDisconnected reports whether err means that the connection to NATS was down.
+func isDisconnected(err error) bool {
 	return err != nil && (errors.Is(err, broker.ErrAway) || errors.Is(err, nats.ErrDisconnected))
 }

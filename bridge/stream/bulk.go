@@ -7,64 +7,67 @@ import (
 )
 
 const (
-	// BulkPage bounds what is read in a turn, in messages.
-	BulkPage = 64
-	// BulkBytes is in octets.
-	BulkBytes = 256 << 10
-	// skipPage is BulkPage where nothing goes to a client.
-	skipPage = 512
-	// bulkTurn bounds a turn: who reads may wait for something that does not come.
-	bulkTurn = time.Second
-	// bulkRest bounds the rest after a turn.
-	bulkRest = 10 * time.Millisecond
-	// bulkAway is how many read at a time where NATS is not embedded, and the answers have a way to go.
-	bulkAway = 4
+	// MaxPageMessages is the number of messages that a bulk reader may read in one turn.
+	MaxPageMessages = 64
+	// MaxPageBytes is the number of bytes that a bulk reader may read in one turn.
+	MaxPageBytes = 256 << 10
+	// maxSkipPageMessages replaces MaxPageMessages for a subscription that is skipping messages, not delivering them.
+	maxSkipPageMessages = 512
+	// turnTimeout ends a turn automatically, because the reader may be waiting for messages that never arrive.
+	turnTimeout = time.Second
+	// maxTurnDelay limits the idle time between two turns.
+	maxTurnDelay = 10 * time.Millisecond
+	// minExternalBulkReaders is the minimum number of concurrent turns with an external server, where readers spend
+	// most of their turn waiting for the network.
+	minExternalBulkReaders = 4
 )
 
-// bulk has a token for each of those who read much of what is stored at a time, a page each. Together they would keep all processors
-// busy, and live messages would wait behind them at every step of their way.
-type bulk chan struct{}
+// bulkLimiter is a semaphore that makes bulk readers take turns, one page each. Bulk readers replay history, browse a
+// queue or skip a long run of messages. Without a limit they would occupy all processors and delay live messages.
+type bulkLimiter chan struct{}
 
-// newBulk gives them half of the processors at most.
-func newBulk(external bool) bulk {
+// newBulkLimiter returns a limiter that allows one reader for every two processors.
+func newBulkLimiter(external bool) bulkLimiter {
 	readers := max(1, runtime.GOMAXPROCS(0)/2)
 	if external {
-		readers = max(readers, bulkAway)
+		readers = max(readers, minExternalBulkReaders)
 	}
-	return make(bulk, readers)
+	return make(bulkLimiter, readers)
 }
 
-// AwaitTurn blocks until it is the turn of the caller, who reads a page of BulkPage messages and BulkBytes octets and then ends it, once. The
-// next one's comes after a rest of as long as that took. nil: stop was closed.
-func (b bulk) AwaitTurn(stop <-chan struct{}) (end func()) {
+// AwaitTurn blocks until the caller may read one page, of at most MaxPageMessages and MaxPageBytes. The caller must
+// then call endTurn once. The next turn starts after a delay as long as this turn took, up to maxTurnDelay. AwaitTurn
+// returns nil if stop is closed first.
+func (b bulkLimiter) AwaitTurn(stop <-chan struct{}) (endTurn func()) {
 	select {
 	case b <- struct{}{}:
 	case <-stop:
 		return nil
 	}
-	begun, free := time.Now(), sync.OnceFunc(func() { <-b })
-	late := time.AfterFunc(bulkTurn, free)
+	start, release := time.Now(), sync.OnceFunc(func() { <-b })
+	timeout := time.AfterFunc(turnTimeout, release)
 	return func() {
-		late.Stop()
-		time.AfterFunc(min(time.Since(begun), bulkRest), free)
+		timeout.Stop()
+		time.AfterFunc(min(time.Since(start), maxTurnDelay), release)
 	}
 }
 
-// page is how much of its credit who reads much may ask for: a page when it is its turn. That ends when it has come.
-func (p *puller) page(most, messages, octets int) (int, int) {
+// limitToPage reduces the given credit to one page if the puller has a turn. Otherwise it requests a turn and returns
+// zero. The turn ends when the page has arrived.
+func (p *puller) limitToPage(maxMessages, messages, bytes int) (int, int) {
 	switch {
-	case messages <= 0 || octets <= 0:
-		p.endTurn()
-	case p.turn != nil:
-		p.paged = true
-		return min(messages, most), min(octets, BulkBytes)
-	case !p.queued:
-		p.queued = p.c.Launch(func() {
-			if end := p.c.AwaitTurn(p.stop); end != nil {
+	case messages <= 0 || bytes <= 0:
+		p.releaseTurn()
+	case p.endTurn != nil:
+		p.pageRequested = true
+		return min(messages, maxMessages), min(bytes, MaxPageBytes)
+	case !p.turnRequested:
+		p.turnRequested = p.client.Launch(func() {
+			if endTurn := p.client.AwaitTurn(p.stop); endTurn != nil {
 				select {
-				case p.turns <- end:
+				case p.turns <- endTurn:
 				case <-p.done:
-					end()
+					endTurn()
 				}
 			}
 		})
@@ -72,9 +75,10 @@ func (p *puller) page(most, messages, octets int) (int, int) {
 	return 0, 0
 }
 
-func (p *puller) endTurn() {
-	if p.turn != nil {
-		p.turn()
-		p.turn, p.paged, p.queued = nil, false, false
+// releaseTurn ends the puller's bulk-read turn, if it has one.
+func (p *puller) releaseTurn() {
+	if p.endTurn != nil {
+		p.endTurn()
+		p.endTurn, p.pageRequested, p.turnRequested = nil, false, false
 	}
 }

@@ -8,18 +8,19 @@ import (
 	"time"
 )
 
-// TestBulkTurns has several wait: one reads at a time, in the order in which they asked, with a rest as long as each took.
-func TestBulkTurns(t *testing.T) {
+// TestBulkReadersTakeTurns checks that readers get their turns one at a time and in request order, with a delay as long
+// as the previous turn, and that a turn times out.
+func TestBulkReadersTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, stop := make(bulk, 1), make(chan struct{})
+		b, stop := make(bulkLimiter, 1), make(chan struct{})
 		var mu sync.Mutex
-		var came []int // guarded by mu
-		var end func() // guarded by mu; of the latest turn
+		var order []int    // guarded by mu
+		var endTurn func() // guarded by mu; ends the latest turn
 		for i := range 4 {
 			go func() {
 				if turn := b.AwaitTurn(stop); turn != nil {
 					mu.Lock()
-					came, end = append(came, i), turn
+					order, endTurn = append(order, i), turn
 					mu.Unlock()
 				}
 			}()
@@ -30,21 +31,21 @@ func TestBulkTurns(t *testing.T) {
 			synctest.Wait()
 			mu.Lock()
 			defer mu.Unlock()
-			if !slices.Equal(came, want) {
-				t.Errorf("%s: got the turns of %v, want %v", when, came, want)
+			if !slices.Equal(order, want) {
+				t.Errorf("%s: got turns %v, want %v", when, order, want)
 			}
 		}
-		check("at first", 0)
+		check("initially", 0)
 		time.Sleep(5 * time.Millisecond)
-		end()
-		check("at the end of the first", 0)
+		endTurn()
+		check("right after the first turn", 0)
 		time.Sleep(4 * time.Millisecond)
-		check("during the rest", 0)
+		check("during the delay", 0)
 		time.Sleep(2 * time.Millisecond)
-		check("after the rest", 0, 1)
-		time.Sleep(bulkTurn + time.Millisecond)
-		check("where one does not end", 0, 1, 2)
+		check("after the delay", 0, 1)
+		time.Sleep(turnTimeout + time.Millisecond)
+		check("after a turn timed out", 0, 1, 2)
 		close(stop)
-		check("at the end", 0, 1, 2)
+		check("after stop", 0, 1, 2)
 	})
 }

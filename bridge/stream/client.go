@@ -16,126 +16,133 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// Config is what a Client works with. All fields are required.
+// Config configures a Client. All fields are required.
 type Config struct {
-	// Broker has the connections to NATS, and knows what that is.
+	// Broker provides the NATS connections and knows whether the server is embedded or external.
 	Broker *broker.Broker
-	// Router gives the destinations of messages.
+	// Router derives the STOMP destination of a message from its subject.
 	Router *router.Router
-	// Logger receives faults.
+	// Logger receives errors and debug messages.
 	Logger *slog.Logger
-	// Audit receives what was lost.
+	// Audit receives an event whenever stored messages are lost.
 	Audit *slog.Logger
-	// PublishTimeout is how long a message may wait for NATS to have it.
+	// PublishTimeout is how long a message may wait for NATS to confirm it, including retries.
 	PublishTimeout time.Duration
-	// AfterOutage is called, not twice at a time, after Control has come back. It may block.
+	// AfterOutage is called after the control connection has reconnected. Calls do not overlap, and may block.
 	AfterOutage func()
 }
 
-// Client is what the streams of one node share: connections, calls of the JetStream API, the acks, and a life. Its methods
-// are safe for concurrent use.
+// Client holds the state that all streams of a node share: the NATS connections, the resend scheduler, buffered acks,
+// node-wide limits and counters. It also owns the package's goroutines, which are started with Launch and awaited by
+// Stop. Its methods are safe for concurrent use.
 type Client struct {
-	cfg Config
-	log *slog.Logger
-	API string // prefix of the subjects of the JetStream API
+	cfg       Config
+	log       *slog.Logger
+	APIPrefix string // subject prefix of the JetStream API
 
-	joined  atomic.Uint64 // see Joined
-	resend  resenders     // what waits for NATS
-	streams sync.Map      // those that this node has found, *Stream by name
-	outages atomic.Int32  // how many are over that AfterOutage has not looked at
-	marks   sync.Map      // sequences by name, of streams that this node has not used yet; see Remind
+	trustedGeneration atomic.Uint64 // see TrustCurrentLink
+	scheduler         resenders     // drives the retries and timeouts of all senders
+	streams           sync.Map      // the streams known to exist, as *Stream by name
+	pendingOutages    atomic.Int32  // reconnects that AfterOutage has not handled yet
+	savedWatermarks   sync.Map      // uint64 by stream name, until NewStream takes them over
 
-	batches numbers
-	ids     numbers // of stored messages
+	batchIDs   idGenerator
+	messageIDs idGenerator
 
-	acks    resender // without confirmation
-	delays  delays
-	closing atomic.Bool // the server ends with us
-	bulk
-	large chan struct{} // one token for each pull without bound in octets
+	bufferedAcks  resender // acks and nacks that wait for NATS to reconnect
+	delayedNacks  nackBatcher
+	serverClosing atomic.Bool // see SetServerClosing
+	bulkLimiter
+	largePulls chan struct{} // semaphore for pulls without a byte limit
 
-	wideGate sync.RWMutex // keeps wide filters from opening while a pull is ended
-	opening  atomic.Int32 // wide filters that the server may not have yet
+	// wildcardMu keeps a catch-all subscription from starting while a pull is being canceled. ListenOn takes the write
+	// lock, and cancelPulls holds the read lock across calls to NATS.
+	wildcardMu       sync.RWMutex
+	pendingWildcards atomic.Int32 // wildcard subscriptions that the server has not confirmed yet
 
-	// Counters.
-	pulls   atomic.Uint64
-	expired atomic.Uint64
-	lost    atomic.Uint64
-	retries atomic.Uint64
-	drops   atomic.Uint64
+	// Counters; see Stats.
+	pulls       atomic.Uint64
+	expired     atomic.Uint64
+	lostStreams atomic.Uint64
+	retries     atomic.Uint64
+	drops       atomic.Uint64
 
-	// Life cycle.
-	stop    chan struct{}
-	life    context.Context // ends when nobody is to wait for NATS any more, at the latest with stop
-	endLife context.CancelFunc
-	wg      sync.WaitGroup
-	mu      sync.Mutex
-	stopped bool            // guarded by mu; no goroutine is started any more
-	link    context.Context // guarded by mu; ends when there is another link for Control: what was asked over this one is not answered
-	endLink context.CancelFunc
+	// Lifecycle.
+	stop           chan struct{}
+	lifetime       context.Context // canceled by Abandon or Stop
+	cancelLifetime context.CancelFunc
+	wg             sync.WaitGroup
+	mu             sync.Mutex
+	stopped        bool            // guarded by mu; Launch starts no more goroutines
+	linkCtx        context.Context // guarded by mu; canceled when the control connection reconnects
+	cancelLink     context.CancelFunc
 }
 
-// New returns a Client that is not started.
+// New returns a Client. Call Start before using it.
 func New(cfg Config) *Client {
-	c := &Client{cfg: cfg, log: cfg.Logger, stop: make(chan struct{}), resend: resenders{wake: make(chan struct{}, 1)}, bulk: newBulk(cfg.Broker.External()), large: make(chan struct{}, maxLarge)}
-	c.life, c.endLife = context.WithCancel(context.Background())
-	c.link, c.endLink = context.WithCancel(context.Background())
+	c := &Client{cfg: cfg, log: cfg.Logger, stop: make(chan struct{}), scheduler: resenders{wake: make(chan struct{}, 1)}, bulkLimiter: newBulkLimiter(cfg.Broker.External()), largePulls: make(chan struct{}, maxLargePulls)}
+	c.lifetime, c.cancelLifetime = context.WithCancel(context.Background())
+	c.linkCtx, c.cancelLink = context.WithCancel(context.Background())
 	cfg.Broker.Data.Accepts = isPubAck
-	c.batches.prefix, c.ids.prefix = rand.Text()+"-", rand.Text()+"-"
-	c.API = cfg.Broker.APIPrefix()
-	c.acks.c, c.acks.conn = c, cfg.Broker.Control
-	c.delays.c = c
+	c.batchIDs.prefix, c.messageIDs.prefix = rand.Text()+"-", rand.Text()+"-"
+	c.APIPrefix = cfg.Broker.APIPrefix()
+	c.bufferedAcks.c, c.bufferedAcks.conn = c, cfg.Broker.Control
+	c.delayedNacks.client = c
 	return c
 }
 
-// Start begins to look after what waits for NATS.
+// Start starts the goroutine that resends unconfirmed messages and enforces their timeouts.
 func (c *Client) Start() { c.Launch(c.tendAll) }
 
-// Stop ends the Client after all subscriptions have ended.
+// Stop fails all operations that still wait for NATS and waits for the Client's goroutines. All subscriptions must have
+// been stopped first.
 func (c *Client) Stop() {
-	c.delays.flush()
-	c.endLife()
+	c.delayedNacks.flush()
+	c.cancelLifetime()
 	close(c.stop)
 	c.mu.Lock()
 	c.stopped = true
 	c.mu.Unlock()
-	c.abandonAnswers()
+	c.abandonRequests()
 	c.wg.Wait()
 }
 
-// Abandon ends all waiting for NATS: what waits fails with ErrStopped. It is for a stop while NATS is away.
+// Abandon makes all operations that wait for NATS fail with ErrStopped. It lets a shutdown proceed while NATS is
+// unavailable.
 func (c *Client) Abandon() {
-	c.endLife()
-	c.abandonAnswers()
-	c.resend.hurry()
+	c.cancelLifetime()
+	c.abandonRequests()
+	c.scheduler.hurry()
 }
 
-func (c *Client) abandonAnswers() {
+func (c *Client) abandonRequests() {
 	for _, conn := range []*broker.Conn{c.cfg.Broker.Data, c.cfg.Broker.Control, c.cfg.Broker.Wide} {
 		conn.Abandon()
 	}
 }
 
-// Closing says that the NATS server ends together with the Client, and nobody else reads from it any more.
-func (c *Client) Closing() { c.closing.Store(true) }
+// SetServerClosing tells the Client that the embedded NATS server shuts down with it. From then on, messages are
+// requeued in a way that survives the restart.
+func (c *Client) Closing() { c.serverClosing.Store(true) }
 
-// Joined says that everything is known that NATS had over the link that there is now: until that breaks, what consumers say of
-// their deliveries is true.
-func (c *Client) Joined() { c.joined.Store(c.cfg.Broker.Control.Generation()) }
+// TrustCurrentLink records that the node has finished discovering the existing streams. Until the control connection
+// next breaks, JetStream's delivery counts are taken as accurate and streams need no watermark.
+func (c *Client) Joined() { c.trustedGeneration.Store(c.cfg.Broker.Control.Generation()) }
 
-// LinkUp says that a link is there again after an outage; control says that it is Control. It does not block.
-func (c *Client) LinkUp(control bool) {
-	if control {
+// NotifyReconnect tells the Client that a NATS connection has reconnected. isControl is true for the control
+// connection. It does not block.
+func (c *Client) LinkUp(isControl bool) {
+	if isControl {
 		c.mu.Lock()
-		c.endLink()
-		c.link, c.endLink = context.WithCancel(context.Background())
+		c.cancelLink()
+		c.linkCtx, c.cancelLink = context.WithCancel(context.Background())
 		c.mu.Unlock()
-		c.resend.back.Store(true)
+		c.scheduler.back.Store(true)
 	}
-	c.resend.hurry()
+	c.scheduler.hurry()
 }
 
-// Launch runs f on a goroutine that Stop joins. False: the Client has stopped.
+// Launch runs f in a goroutine that Stop waits for. It returns false, and does not run f, if the Client has stopped.
 func (c *Client) Launch(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -146,25 +153,25 @@ func (c *Client) Launch(f func()) bool {
 	return true
 }
 
-// Lifetime ends when nobody is to wait for NATS any more, at the latest with Stop.
-func (c *Client) Lifetime() context.Context { return c.life }
+// Lifetime returns a context that is canceled by Abandon or Stop.
+func (c *Client) Lifetime() context.Context { return c.lifetime }
 
-// Within is a context that ends after a time, or with the lifetime.
+// WithTimeout returns a context that is canceled after d, or earlier by Abandon or Stop.
 func (c *Client) Within(d time.Duration) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(c.life, d)
+	return context.WithTimeout(c.lifetime, d)
 }
 
-// Pause waits, or less if the lifetime ends.
+// Sleep waits for d. It returns early if Abandon or Stop is called.
 func (c *Client) Pause(d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-	case <-c.life.Done():
+	case <-c.lifetime.Done():
 	}
 }
 
-// Ticks counts intervals, from 1, until ctx ends.
+// Ticks yields 1, 2, 3 and so on, one number after each interval, until ctx is done.
 func Ticks(ctx context.Context, interval time.Duration) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		tick := time.NewTicker(interval)
@@ -181,21 +188,22 @@ func Ticks(ctx context.Context, interval time.Duration) iter.Seq[int] {
 	}
 }
 
-// ending says that nothing waits for NATS any more.
-func (c *Client) ending() bool { return c.life.Err() != nil }
+// isStopping reports whether Abandon or Stop has been called.
+func (c *Client) isStopping() bool { return c.lifetime.Err() != nil }
 
-// FlushControl returns when the server has handled what was sent over Control.
-func (c *Client) FlushControl() error { return c.cfg.Broker.Control.FlushTimeout(leaveTimeout) }
+// FlushControl waits until the server has processed everything that was sent on the control connection.
+func (c *Client) FlushControl() error { return c.cfg.Broker.Control.FlushTimeout(flushTimeout) }
 
-// Listens says whether NATS knows of anybody who listens to a subject, by an empty request. It does not wait for them to answer.
+// HasSubscribers reports whether any NATS client is subscribed to subject. It sends an empty request and checks for a
+// No Responders status; it does not wait for a subscriber to reply.
 func (c *Client) Listens(subject string) (bool, error) {
 	sub, err := c.cfg.Broker.Control.SubscribeSync(c.cfg.Broker.Control.NewInbox())
 	if err != nil {
 		return false, err
 	}
-	defer sub.Unsubscribe() //nolint:errcheck // fails only when the connection is gone, and then it is done
+	defer sub.Unsubscribe() //nolint:errcheck // fails only if the connection is closed
 	if err = c.cfg.Broker.Control.PublishRequest(subject, sub.Subject, nil); err == nil {
-		err = c.FlushControl() // That there is nobody comes before its end.
+		err = c.FlushControl() // A No Responders status arrives before the flush completes.
 	}
 	if err != nil {
 		return false, err
@@ -204,7 +212,7 @@ func (c *Client) Listens(subject string) (bool, error) {
 	return !errors.Is(err, nats.ErrNoResponders), nil
 }
 
-// Known are the streams that this node has found.
+// KnownStreams returns the streams that this node has found on NATS.
 func (c *Client) Known() (list []*Stream) {
 	c.streams.Range(func(_, st any) bool {
 		list = append(list, st.(*Stream))
@@ -213,36 +221,37 @@ func (c *Client) Known() (list []*Stream) {
 	return list
 }
 
-// resubscribe brings the pulls back after the control link was away.
-func (c *Client) resubscribe() {
+// handleReconnect restarts the pulls of all subscriptions and runs Config.AfterOutage in the background. It is called
+// after the control connection has reconnected.
+func (c *Client) handleReconnect() {
 	for _, st := range c.Known() {
 		st.Resubscribe()
 	}
-	if c.outages.Add(1) > 1 {
-		return // Who is looking looks again.
+	if c.pendingOutages.Add(1) > 1 {
+		return // AfterOutage is running, and the loop below will call it again.
 	}
 	c.Launch(func() {
-		for seen := c.outages.Load(); seen > 0; seen = c.outages.Add(-seen) {
+		for pending := c.pendingOutages.Load(); pending > 0; pending = c.pendingOutages.Add(-pending) {
 			c.cfg.AfterOutage()
 		}
 	})
 }
 
-// Stats is what a Client has counted since it was made.
+// Stats holds the counters of a Client since its creation.
 type Stats struct {
-	// Pulls are the requests to JetStream for messages.
+	// Pulls counts the pull requests sent to JetStream.
 	Pulls uint64
-	// Expired are the messages that had expired when they were sent, or came after their time.
+	// Expired counts the messages that JetStream delivered after their TTL had run out, and that were discarded.
 	Expired uint64
-	// Retries are stored messages that were sent to NATS once more, each time.
+	// Retries counts the retransmissions of messages and batches to be stored.
 	Retries uint64
-	// LostStreams are the streams that somebody else has deleted, or that came back without what they had.
+	// LostStreams counts how often a stream was deleted from outside natstomp or came back with messages missing.
 	LostStreams uint64
-	// Drops are messages of Unstored that were dropped because NATS was away.
+	// Drops counts the messages that a CorePublisher dropped because NATS was unavailable.
 	Drops uint64
 }
 
-// Counts returns the counters.
+// Stats returns the current values of the counters.
 func (c *Client) Counts() Stats {
-	return Stats{Pulls: c.pulls.Load(), Expired: c.expired.Load(), Retries: c.retries.Load(), LostStreams: c.lost.Load(), Drops: c.drops.Load()}
+	return Stats{Pulls: c.pulls.Load(), Expired: c.expired.Load(), Retries: c.retries.Load(), LostStreams: c.lostStreams.Load(), Drops: c.drops.Load()}
 }

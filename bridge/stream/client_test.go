@@ -8,8 +8,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 )
 
-// TestEachOutageIsLookedAfter: a second outage ends while somebody still looks at what the first has left.
-func TestEachOutageIsLookedAfter(t *testing.T) {
+// TestAfterOutageRunsAgain checks that AfterOutage is called again if another reconnect happens while it is running.
+func TestAfterOutageRunsAgain(t *testing.T) {
 	cfg := broker.DefaultConfig()
 	cfg.Embedded = broker.Embedded{StoreDir: t.TempDir(), Listen: "off", Durability: broker.DurabilityMemory}
 	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: slog.New(slog.DiscardHandler), MaxPayload: 1 << 20})
@@ -21,22 +21,22 @@ func TestEachOutageIsLookedAfter(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	looks, goOn := make(chan struct{}), make(chan struct{})
+	called, proceed := make(chan struct{}), make(chan struct{})
 	c := New(Config{Broker: b, Logger: slog.New(slog.DiscardHandler), AfterOutage: func() {
-		looks <- struct{}{}
-		<-goOn
+		called <- struct{}{}
+		<-proceed
 	}})
 	c.Start()
 	defer c.Stop()
-	c.resubscribe()
-	<-looks
-	c.resubscribe()
-	c.resubscribe()
-	goOn <- struct{}{}
+	c.handleReconnect()
+	<-called
+	c.handleReconnect()
+	c.handleReconnect()
+	proceed <- struct{}{}
 	select {
-	case <-looks:
-		goOn <- struct{}{}
+	case <-called:
+		proceed <- struct{}{}
 	case <-time.After(20 * time.Second):
-		t.Error("nobody looked after the second outage")
+		t.Error("AfterOutage was not called for the second outage")
 	}
 }

@@ -9,66 +9,67 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// duplicatePause lets a message that is being stored be stored.
-const duplicatePause = 20 * time.Millisecond
+// duplicateRetryDelay gives the server time to finish storing another message with the same ID.
+const duplicateRetryDelay = 20 * time.Millisecond
 
-// dropDuplicates takes the messages that were stored before out of a batch that JetStream refused for them, and sends the rest:
-// JetStream does not say which they are.
+// dropDuplicates handles an atomic batch that JetStream rejected because it contains a duplicate ID. JetStream does not
+// say which messages are duplicates, so dropDuplicates probes each ID and resubmits the other messages. It blocks, and
+// runs in its own goroutine.
 func (bt *batch) dropDuplicates() {
-	c, sent := bt.to.c, bt.again || bt.tries > 1
-	rest, err := c.withoutDuplicates(bt.msgs)
+	c, sentBefore := bt.stream.client, bt.sentBefore || bt.tries > 1
+	remaining, err := c.withoutDuplicates(bt.msgs)
 	switch {
-	case err == nil && len(rest) == 0 && !sent:
+	case err == nil && len(remaining) == 0 && !sentBefore:
 		err = ErrDuplicate
-	case err == nil && len(rest) == 0: // By an earlier transmission whose PubAck got lost.
+	case err == nil && len(remaining) == 0: // An earlier transmission was stored, but its PubAck was lost.
 		bt.finish(nil)
 		return
-	case (err == nil || c.cfg.Broker.External() && transient(err)) && time.Now().After(bt.until):
+	case (err == nil || c.cfg.Broker.External() && isRetryablePublishError(err)) && time.Now().After(bt.until):
 		err = ErrTimeout
-	case err != nil && c.cfg.Broker.External() && transient(err):
+	case err != nil && c.cfg.Broker.External() && isRetryablePublishError(err):
 		c.Pause(retryLeast)
-		rest, err = bt.msgs, nil // It is refused again, unless what was being stored has been forgotten.
-	case len(rest) == len(bt.msgs):
-		c.Pause(duplicatePause) // Forgotten meanwhile, or not stored yet.
+		remaining, err = bt.msgs, nil // The probe failed, so resubmit the whole batch.
+	case len(remaining) == len(bt.msgs):
+		c.Pause(duplicateRetryDelay) // The duplicate ID has just expired, or its message is still being stored.
 	}
 	if err != nil {
 		bt.finish(err)
 		return
 	}
-	bt.to.Window.Leave(len(bt.msgs)-len(rest), 0)
-	left := batch{unacked: unacked{until: bt.until}, to: bt.to, msgs: rest, size: bt.size, marked: bt.marked, again: sent, floor: bt.floor, done: bt.done}
-	left.store()
+	bt.stream.Window.Leave(len(bt.msgs)-len(remaining), 0)
+	reduced := batch{unacked: unacked{until: bt.until}, stream: bt.stream, msgs: remaining, size: bt.size, hasMarker: bt.hasMarker, sentBefore: sentBefore, seqBeforeSend: bt.seqBeforeSend, done: bt.done}
+	reduced.submit()
 }
 
-// withoutDuplicates returns those messages whose ids JetStream does not know. It publishes each id with a header that JetStream refuses, but
-// only after it has looked for the id.
-func (c *Client) withoutDuplicates(msgs []*nats.Msg) (rest []*nats.Msg, fault error) {
+// withoutDuplicates returns the messages whose IDs JetStream has not seen. It probes each ID by publishing it with an
+// invalid rollup header. JetStream checks for a duplicate before it rejects that header, so the probe is never stored.
+func (c *Client) withoutDuplicates(msgs []*nats.Msg) (remaining []*nats.Msg, probeErr error) {
 	var wg sync.WaitGroup
-	answers := make([]error, len(msgs))
+	results := make([]error, len(msgs))
 	for i, m := range msgs {
 		id := m.Header.Get(jetstream.MsgIDHeader)
 		if id == "" {
 			continue
 		}
 		wg.Add(1)
-		ask := &nats.Msg{Subject: m.Subject, Header: nats.Header{jetstream.MsgIDHeader: {id}, nats.MsgRollup: {"none"}}}
-		c.cfg.Broker.Data.RequestAsync(ask, func(answer *nats.Msg, err error) {
+		probe := &nats.Msg{Subject: m.Subject, Header: nats.Header{jetstream.MsgIDHeader: {id}, nats.MsgRollup: {"none"}}}
+		c.cfg.Broker.Data.RequestAsync(probe, func(response *nats.Msg, err error) {
 			if err == nil {
-				err = PubAck(answer)
+				err = PubAck(response)
 			}
-			answers[i] = err
+			results[i] = err
 			wg.Done()
 		})
 	}
 	wg.Wait()
-	for i, err := range answers {
+	for i, err := range results {
 		switch {
 		case errors.Is(err, ErrDuplicate):
-		case err == nil || Refused(err, codeNoRollup, codeInProcess):
-			rest = append(rest, msgs[i])
+		case err == nil || Refused(err, codeRollupFailed, codeIDInProcess):
+			remaining = append(remaining, msgs[i])
 		default:
-			fault = errors.Join(fault, err)
+			probeErr = errors.Join(probeErr, err)
 		}
 	}
-	return rest, fault
+	return remaining, probeErr
 }

@@ -16,28 +16,31 @@ import (
 )
 
 const (
-	// orderedInactive is after what time the server forgets a consumer whose reader does not ask, or is dead. One that
-	// comes back later gets another.
-	orderedInactive = 5 * time.Minute
-	// orderedRoom is the most messages that an ordered subscription asks for.
-	orderedRoom = 2_048
-	// orderedCheck is how often a broken subscription is looked at while nothing else happens.
-	orderedCheck = time.Second
+	// orderedInactiveTimeout is how long the server keeps the consumer of an OrderedReader that does not pull. If the
+	// reader continues later, it creates a new consumer.
+	orderedInactiveTimeout = 5 * time.Minute
+	// orderedMaxOutstanding limits the messages that an OrderedReader has requested and not yet received.
+	orderedMaxOutstanding = 2_048
+	// orderedCheckInterval is how often an OrderedReader retries creating its consumer and checks for the end.
+	orderedCheckInterval = time.Second
 )
 
-// OrderedReceiver takes the messages of one ordered subscription.
+// OrderedReceiver receives the messages of an OrderedReader.
 type OrderedReceiver interface {
-	Creditor
-	// DeliverStored hands over the part of a MESSAGE that begins with the destination header. It must not block, nor keep
-	// or change tail. false: the receiver takes no more.
+	CreditSource
+	// DeliverStored delivers the part of a MESSAGE frame that starts with the destination header. It must not block,
+	// and must not retain or modify tail. It returns false if the receiver accepts no more messages.
 	DeliverStored(tail []byte) bool
-	// Lost says, once, that the subscription can deliver no more.
+	// Lost reports that the subscription has failed permanently. It is called at most once.
 	Lost(err error)
 }
 
-// Ordered reads stored topics from a start on, in order and without gaps, for one receiver. It keeps nothing
-// on NATS that is not made anew when it is lost: after a gap, a lost consumer or a restart it goes on behind the last
-// message that it delivered. Its methods are safe for concurrent use.
+// OrderedReader delivers the messages of a stream to one receiver, in order and without gaps. It serves the
+// subscriptions to stored topics that are not durable.
+//
+// The reader has a private, in-memory JetStream consumer without acks, and tracks its position itself. If the
+// consumer's sequence skips a number, the consumer disappears or the connection breaks, the reader creates a new
+// consumer that starts after the last message delivered. Its methods are safe for concurrent use.
 type Ordered struct {
 	puller
 	view     message.View
@@ -45,51 +48,52 @@ type Ordered struct {
 	start    Start
 	end      End
 	filters  []string
-	ctx      context.Context // ends with Stop, also while the consumer is made anew
+	ctx      context.Context // canceled by Halt, which aborts a pending API call
 	cancel   context.CancelFunc
-	lost     sync.Once
+	lostOnce sync.Once
 
 	// Owned by run.
-	began      bool      // the first consumer was made
-	broken     bool      // the consumer is to be made anew
-	last       uint64    // number of the last delivery of this consumer
-	next       uint64    // place in the stream: everything before is delivered or not wanted
-	born       int64     // when the stream was made that next is a place of
-	snapshot   uint64    // last-per-channel, or an end now: the end of the stream at the subscription
-	catching   bool      // last-per-channel: this consumer was made anew for what is up to snapshot
-	subscribed time.Time // by the clock of NATS: what was stored before is history
-	history    bool      // there is much of that still to come
-	scratch    []byte
-	shown      int    // messages delivered
-	empty      bool   // an end now: nothing is left
-	over       bool   // the end is delivered
-	seen       uint64 // last at the last tick
+	started          bool      // the first consumer has been created
+	needsConsumer    bool      // the consumer must be recreated
+	consumerSeq      uint64    // consumer sequence of the current consumer's latest delivery
+	nextSeq          uint64    // all earlier stream sequences were delivered or skipped
+	streamCreated    int64     // creation time of the stream to which nextSeq refers, in Unix nanoseconds
+	snapshotSeq      uint64    // the stream's last sequence at the start; for StartLastPerChannel and End.AtSnapshot
+	resumingSnapshot bool      // StartLastPerChannel: the consumer was recreated before snapshotSeq was reached
+	subscribedAt     time.Time // by the server's clock; earlier messages are history
+	inHistory        bool      // a long history is being read, page by page
+	scratch          []byte
+	delivered        int    // number of messages delivered
+	drained          bool   // End.AtSnapshot: no messages are left
+	finished         bool   // the end marker has been delivered
+	seqAtLastTick    uint64 // value of consumerSeq at the previous tick
 }
 
-// Read starts to read subjects of the stream from start to end. It blocks until JetStream has the consumer: what is stored after that is
-// seen. The caller ends it with Stop.
+// Read starts an OrderedReader for the subjects in filters, from start to end. It blocks until JetStream has created
+// the consumer, so the reader sees every message that is stored after Read returns. The caller must call Stop.
 func (st *Stream) Read(filters []string, start Start, end End, view message.View, r OrderedReceiver) (*Ordered, error) {
 	s := &Ordered{
 		view: view, receiver: r, start: start, end: end, filters: filters,
 	}
-	s.puller = newPuller(&Consumer{Source: st}, orderedRoom, s.mayAsk)
+	s.puller = newPuller(&Consumer{Source: st}, orderedMaxOutstanding, s.pullCredit)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	if err := st.c.Retry(s.renew); err != nil {
+	if err := st.client.Retry(s.createConsumer); err != nil {
 		s.cancel()
 		return nil, fmt.Errorf("reading %s: %w", st.Name, err)
 	}
 	st.subs.Store(s, nil)
-	st.c.Launch(s.run)
+	st.client.Launch(s.run)
 	return s, nil
 }
 
-// Halt ends reading and does not wait. Stop must follow.
+// Halt asks the reader to stop and returns immediately. The caller must also call Stop.
 func (s *Ordered) Halt() {
 	s.cancel()
 	s.puller.Halt()
 }
 
-// Stop ends the subscription after the receiver has begun to refuse. held is not called: nothing is given back.
+// Stop stops the reader and waits for its goroutine. The receiver must already refuse new messages. Stop ignores its
+// argument, because the reader has no unacked messages to requeue.
 func (s *Ordered) Stop(_ func() []Delivery) {
 	s.Halt()
 	<-s.done
@@ -97,150 +101,153 @@ func (s *Ordered) Stop(_ func() []Delivery) {
 
 func (s *Ordered) run() {
 	defer close(s.done)
-	defer s.source.subs.Delete(s)
-	s.loop(orderedCheck, s)
-	s.drop()
+	defer s.stream.subs.Delete(s)
+	s.loop(orderedCheckInterval, s)
+	s.deleteConsumer()
 }
 
-// receive implements listener.
+// receive implements pullHandler. It recreates the consumer if it detects a gap.
 func (s *Ordered) receive(m *nats.Msg) {
-	at, ok := message.PositionOf(m.Reply)
+	info, ok := message.PositionOf(m.Reply)
 	switch {
-	case s.over:
+	case s.finished:
 		return
 	case !ok:
-		if !s.status(m) || s.missed(m) {
-			s.rebuild()
+		if !s.handleStatus(m) || s.hasMissedDelivery(m) {
+			s.recreateConsumer()
 		}
 		return
-	case at.Consumer != s.from.Name:
+	case info.Consumer != s.consumer.Name:
 		return
-	case at.ConsumerSequence != s.last+1:
-		s.rebuild()
+	case info.ConsumerSequence != s.consumerSeq+1:
+		s.recreateConsumer()
 		return
 	}
-	s.arrived(m)
-	s.last++
-	s.history = s.history && at.Pending > 0 && at.Stored.Before(s.subscribed)
+	s.countDelivery(m)
+	s.consumerSeq++
+	s.inHistory = s.inHistory && info.Pending > 0 && info.Stored.Before(s.subscribedAt)
 	switch {
-	case s.end.Now && at.Sequence > s.snapshot:
+	case s.end.Now && info.Sequence > s.snapshotSeq:
 		s.finish()
 		return
-	case at.Sequence < s.next || s.start.Kind == StartTime && at.Stored.Before(s.start.Time):
+	case info.Sequence < s.nextSeq || s.start.Kind == StartTime && info.Stored.Before(s.start.Time):
 		return
-	case s.catching && at.Sequence > s.snapshot:
-		// Behind the snapshot every message counts, not only each channel's last.
-		s.next = s.snapshot + 1
-		s.rebuild()
+	case s.resumingSnapshot && info.Sequence > s.snapshotSeq:
+		// After the snapshot every message must be delivered, not only the last of each channel.
+		s.nextSeq = s.snapshotSeq + 1
+		s.recreateConsumer()
 		return
 	}
-	if s.deliver(m, at) {
-		s.next = at.Sequence + 1
-		if s.end.Now && at.Pending == 0 || s.end.Limit > 0 && s.shown >= s.end.Limit {
+	if s.deliver(m, info) {
+		s.nextSeq = info.Sequence + 1
+		if s.end.Now && info.Pending == 0 || s.end.Limit > 0 && s.delivered >= s.end.Limit {
 			s.finish()
 		}
 	}
 }
 
-// deliver hands a message to the receiver.
-func (s *Ordered) deliver(m *nats.Msg, at message.DeliveryInfo) bool {
-	destination, ok := s.view.Shown(s.c.cfg.Router, m.Subject)
+// deliver passes m to the receiver, or skips it if the view does not select it. It returns false if the receiver did
+// not accept the message, in which case the position must not advance.
+func (s *Ordered) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
+	destination, ok := s.view.Shown(s.client.cfg.Router, m.Subject)
 	if !ok {
 		return true
 	}
-	x := message.Stored{Sequence: at.Sequence, Timestamp: at.Stored.UnixMilli()}
-	if !s.wants(&s.view, m, &x) {
+	meta := message.Stored{Sequence: info.Sequence, Timestamp: info.Stored.UnixMilli()}
+	if !s.matchesView(&s.view, m, &meta) {
 		return true
 	}
-	if s.full(s.receiver) {
-		s.rebuild() // It comes again when there is room.
+	if s.isReceiverFull(s.receiver) {
+		s.recreateConsumer() // The new consumer delivers the message again when there is credit.
 		return false
 	}
-	s.scratch = message.AppendTail(s.scratch[:0], s.view.Version, destination, m, &x)
+	s.scratch = message.AppendTail(s.scratch[:0], s.view.Version, destination, m, &meta)
 	ok = s.receiver.DeliverStored(s.scratch)
-	s.shown++
+	s.delivered++
 	if cap(s.scratch) > message.SharedTail {
 		s.scratch = nil
 	}
 	return ok
 }
 
-// mayAsk is the receiver's credit; while there is much history that of one page at a time, in turn with others who read much.
-func (s *Ordered) mayAsk() (messages, octets int) {
-	if s.empty {
-		if messages, _ = s.receiver.Credit(0); messages > 0 || s.shown > 0 { // Else it is not ready for the first one.
+// pullCredit returns the receiver's credit. While a long history is being read, that is limited to one page per
+// bulk-read turn. It also delivers the end marker once the consumer is drained.
+func (s *Ordered) pullCredit() (messages, bytes int) {
+	if s.drained {
+		if messages, _ = s.receiver.Credit(0); messages > 0 || s.delivered > 0 { // Otherwise it is not ready for a first frame.
 			s.finish()
 		}
 		return 0, 0
 	}
-	if s.history && s.outstanding > 0 {
+	if s.inHistory && s.outstanding > 0 {
 		return 0, 0
 	}
-	messages, octets = s.creditOf(s.receiver)
+	messages, bytes = s.creditWithSkips(s.receiver)
 	if s.end.Limit > 0 && s.view.Selector == nil {
-		messages = min(messages, s.end.Limit-s.shown-s.outstanding)
+		messages = min(messages, s.end.Limit-s.delivered-s.outstanding)
 	}
-	if !s.history {
-		return messages, octets
+	if !s.inHistory {
+		return messages, bytes
 	}
-	return s.page(BulkPage, messages, octets)
+	return s.limitToPage(MaxPageMessages, messages, bytes)
 }
 
-// removed implements subscriber.
-func (s *Ordered) removed(err error) { s.lost.Do(func() { s.receiver.Lost(err) }) }
+// reportLost implements subscriber.
+func (s *Ordered) reportLost(err error) { s.lostOnce.Do(func() { s.receiver.Lost(err) }) }
 
-// missed says whether an idle heart-beat speaks of a delivery that has not come.
-func (s *Ordered) missed(m *nats.Msg) bool {
+// hasMissedDelivery reports whether the idle heartbeat m mentions a delivery that has not arrived.
+func (s *Ordered) hasMissedDelivery(m *nats.Msg) bool {
 	last, err := strconv.ParseUint(m.Header.Get("Nats-Last-Consumer"), 10, 64)
-	return err == nil && last > s.last
+	return err == nil && last > s.consumerSeq
 }
 
-// tick implements listener.
+// tick implements pullHandler.
 func (s *Ordered) tick(time.Time) {
-	if s.broken {
-		s.rebuild()
+	if s.needsConsumer {
+		s.recreateConsumer()
 		return
 	}
-	if s.end.Now && !s.empty && s.seen == s.last {
-		s.empty = s.drained()
+	if s.end.Now && !s.drained && s.seqAtLastTick == s.consumerSeq {
+		s.drained = s.isConsumerDrained()
 	}
-	s.seen = s.last
+	s.seqAtLastTick = s.consumerSeq
 }
 
-// silent implements listener.
-func (s *Ordered) silent() { s.rebuild() }
+// pullLost implements pullHandler.
+func (s *Ordered) pullLost() { s.recreateConsumer() }
 
-// rebuild makes the consumer anew. Where that fails for now, tick tries again.
-func (s *Ordered) rebuild() {
-	if !s.broken {
-		s.broken, s.paused = true, true
-		s.drop()
+// recreateConsumer replaces the consumer with a new one. If that fails, tick tries again.
+func (s *Ordered) recreateConsumer() {
+	if !s.needsConsumer {
+		s.needsConsumer, s.paused = true, true
+		s.deleteConsumer()
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, APITimeout)
 	defer cancel()
-	err := s.renew(ctx)
+	err := s.createConsumer(ctx)
 	switch {
 	case err == nil:
-		s.broken, s.paused = false, false
+		s.needsConsumer, s.paused = false, false
 	case s.ctx.Err() != nil:
 	case errors.Is(err, jetstream.ErrStreamNotFound):
-		s.source.suspect()
+		s.stream.verifyAsync()
 	default:
-		s.c.log.Debug("consumer not made anew yet", "stream", s.source.Name, "err", err)
+		s.client.log.Debug("consumer not made anew yet", "stream", s.stream.Name, "err", err)
 	}
 }
 
-// drop forgets the consumer, and everything that is still on the way from it.
-func (s *Ordered) drop() {
-	s.forget()
-	_ = s.sub.Unsubscribe() // Fails only when the connection is gone, and then it is done.
+// deleteConsumer deletes the consumer and discards its messages that are still in flight.
+func (s *Ordered) deleteConsumer() {
+	s.forgetPulls()
+	_ = s.sub.Unsubscribe() // It fails only if the connection is closed.
 	s.messages = make(chan *nats.Msg, cap(s.messages))
-	// Nobody waits for the answer: a consumer that stays is forgotten by the server after a while.
-	_ = s.c.cfg.Broker.Control.Publish(s.c.API+"CONSUMER.DELETE."+s.source.Name+"."+s.from.Name, nil)
+	// Do not wait for the response. If the request is lost, the server removes the inactive consumer later.
+	_ = s.client.cfg.Broker.Control.Publish(s.client.APIPrefix+"CONSUMER.DELETE."+s.stream.Name+"."+s.consumer.Name, nil)
 }
 
-// renew makes a consumer that goes on at next.
-func (s *Ordered) renew(ctx context.Context) error {
+// createConsumer creates a consumer that begins at the start position or, if the reader has already started, at
+// nextSeq.
+func (s *Ordered) createConsumer(ctx context.Context) error {
 	cfg := jetstream.ConsumerConfig{
 		Name:              rand.Text(),
 		Description:       "natstomp subscription",
@@ -248,111 +255,111 @@ func (s *Ordered) renew(ctx context.Context) error {
 		MaxDeliver:        -1,
 		MemoryStorage:     true,
 		Replicas:          1,
-		InactiveThreshold: orderedInactive,
+		InactiveThreshold: orderedInactiveTimeout,
 	}
 	SetFilters(&cfg, s.filters)
-	info, err := s.c.Info(ctx, s.source.Name) // Another node may have made it anew while this one was cut off.
+	info, err := s.client.Info(ctx, s.stream.Name) // Another node may have recreated the stream.
 	if err != nil {
 		return err
 	}
-	if born := info.Created.UnixNano(); born != s.born {
-		s.born, s.next, s.snapshot = born, 1, 0 // The stream was made anew.
+	if created := info.Created.UnixNano(); created != s.streamCreated {
+		s.streamCreated, s.nextSeq, s.snapshotSeq = created, 1, 0 // A new stream starts again at sequence 1.
 	}
-	s.catching = s.began && s.start.Kind == StartLastPerChannel && s.next <= s.snapshot
-	if s.began && !s.catching {
-		Start{Kind: StartSequence, Sequence: s.next}.Apply(&cfg)
+	s.resumingSnapshot = s.started && s.start.Kind == StartLastPerChannel && s.nextSeq <= s.snapshotSeq
+	if s.started && !s.resumingSnapshot {
+		Start{Kind: StartSequence, Sequence: s.nextSeq}.Apply(&cfg)
 	} else {
 		s.start.Apply(&cfg)
 	}
-	c, err := s.c.cfg.Broker.JS.CreateConsumer(ctx, s.source.Name, cfg)
+	consumer, err := s.client.cfg.Broker.JS.CreateConsumer(ctx, s.stream.Name, cfg)
 	if err != nil {
 		return err
 	}
-	if !s.began {
-		if err := s.begin(ctx, c); err != nil {
+	if !s.started {
+		if err := s.recordStart(ctx, consumer); err != nil {
 			return err
 		}
 	}
-	s.from.Name, s.last = cfg.Name, 0
-	return s.listen()
+	s.consumer.Name, s.consumerSeq = cfg.Name, 0
+	return s.openInbox()
 }
 
-// begin notes where the first consumer started.
-func (s *Ordered) begin(ctx context.Context, c jetstream.Consumer) error {
-	info := c.CachedInfo()
-	s.next = max(info.Delivered.Stream+1, s.start.Sequence)
-	s.subscribed, s.history = info.Created, info.NumPending > BulkPage
-	s.empty = s.end.Now && info.NumPending == 0
+// recordStart initializes the reader's position from its first consumer.
+func (s *Ordered) recordStart(ctx context.Context, consumer jetstream.Consumer) error {
+	info := consumer.CachedInfo()
+	s.nextSeq = max(info.Delivered.Stream+1, s.start.Sequence)
+	s.subscribedAt, s.inHistory = info.Created, info.NumPending > MaxPageMessages
+	s.drained = s.end.Now && info.NumPending == 0
 	if s.start.Kind == StartLastPerChannel || s.end.Now {
-		stream, err := s.c.cfg.Broker.JS.Stream(ctx, s.source.Name)
+		stream, err := s.client.cfg.Broker.JS.Stream(ctx, s.stream.Name)
 		if err != nil {
 			return err
 		}
-		s.snapshot = stream.CachedInfo().State.LastSeq
+		s.snapshotSeq = stream.CachedInfo().State.LastSeq
 	}
-	s.began = true
+	s.started = true
 	return nil
 }
 
-// End is where a subscription to stored topics ends. The zero value is never.
+// End specifies where an OrderedReader stops. With the zero value it never stops.
 type End struct {
-	// Now says that it ends with what is stored when it begins.
+	// AtSnapshot stops the reader after the messages that were stored when it started.
 	Now bool
-	// Limit is after how many messages it ends at the latest; 0: any number.
+	// Limit is the maximum number of messages to deliver. Zero means no limit.
 	Limit int
-	// Destination is what the MESSAGE behind the last one shows.
+	// Destination is the destination header of the MESSAGE frame that marks the end.
 	Destination string
 }
 
-// finish ends the subscription with a MESSAGE that says so.
+// finish delivers the MESSAGE frame that marks the end, and halts the reader.
 func (s *Ordered) finish() {
-	if s.over {
+	if s.finished {
 		return
 	}
-	s.over = true
+	s.finished = true
 	s.receiver.DeliverStored(message.AppendBrowseEnd(nil, s.view.Version, s.end.Destination))
 	s.Halt()
 }
 
-// drained says that the consumer has nothing more, and that everything that it had has come. What it was to deliver may have been
-// removed meanwhile.
-func (s *Ordered) drained() bool {
+// isConsumerDrained asks the server whether the consumer has no messages left and all its deliveries have arrived. This
+// detects the end even if the last expected messages were removed from the stream.
+func (s *Ordered) isConsumerDrained() bool {
 	ctx, cancel := context.WithTimeout(s.ctx, APITimeout)
 	defer cancel()
-	c, err := s.c.cfg.Broker.JS.Consumer(ctx, s.source.Name, s.from.Name)
+	consumer, err := s.client.cfg.Broker.JS.Consumer(ctx, s.stream.Name, s.consumer.Name)
 	if err != nil {
-		return false // The next look, or the next word of the server, tells.
+		return false // The next tick checks again.
 	}
-	info := c.CachedInfo()
-	return info.NumPending == 0 && info.Delivered.Consumer == s.last
+	info := consumer.CachedInfo()
+	return info.NumPending == 0 && info.Delivered.Consumer == s.consumerSeq
 }
 
-// StartKind says where a subscription to stored topics begins.
+// StartKind selects how the start position of a subscription to stored topics is specified.
 type StartKind uint8
 
-// The kinds. StartNew is the default.
+// The kinds of start position. StartNew is the default.
 const (
-	StartNew            StartKind = iota // What is stored from now on.
-	StartFirst                           // The oldest message that is kept.
-	StartLast                            // The newest message that is kept, and all after it.
-	StartLastPerChannel                  // The newest message of each channel, and all after the subscription.
+	StartNew            StartKind = iota // Messages stored from now on.
+	StartFirst                           // The oldest stored message.
+	StartLast                            // The newest stored message.
+	StartLastPerChannel                  // The newest message of each channel, then all new messages.
 	StartSequence                        // The first message at or after Sequence.
 	StartTime                            // The first message stored at or after Time.
-	StartAge                             // The first message that is not older than Age at the subscription.
+	StartAge                             // The first message that is no older than Age when the subscription starts.
 )
 
-// Start is where a subscription to stored topics begins. The zero value is StartNew.
+// Start is the position at which a subscription to stored topics begins. The zero value is StartNew.
 type Start struct {
 	Kind StartKind
-	// Sequence is a place in the stream, as x-seq shows it; for StartSequence.
+	// Sequence is the stream sequence for StartSequence, as shown in the x-seq header.
 	Sequence uint64
-	// Time is for StartTime.
+	// Time is the start time for StartTime.
 	Time time.Time
-	// Age is for StartAge.
+	// Age is the maximum message age for StartAge.
 	Age time.Duration
 }
 
-// String is the start as x-start spells it; equal starts have one spelling.
+// String returns the position in the syntax of the x-start header. Equal positions give equal strings.
 func (s Start) String() string {
 	switch s.Kind {
 	case StartFirst:
@@ -371,7 +378,7 @@ func (s Start) String() string {
 	return "new"
 }
 
-// Apply sets a consumer's beginning.
+// Apply sets the deliver policy of cfg to the start position.
 func (s Start) Apply(cfg *jetstream.ConsumerConfig) {
 	switch s.Kind {
 	case StartNew:
@@ -385,10 +392,10 @@ func (s Start) Apply(cfg *jetstream.ConsumerConfig) {
 	case StartSequence:
 		cfg.DeliverPolicy, cfg.OptStartSeq = jetstream.DeliverByStartSequencePolicy, s.Sequence
 	case StartTime:
-		at := s.Time.UTC()
-		cfg.DeliverPolicy, cfg.OptStartTime = jetstream.DeliverByStartTimePolicy, &at
+		startTime := s.Time.UTC()
+		cfg.DeliverPolicy, cfg.OptStartTime = jetstream.DeliverByStartTimePolicy, &startTime
 	case StartAge:
-		at := time.Now().Add(-s.Age).UTC()
-		cfg.DeliverPolicy, cfg.OptStartTime = jetstream.DeliverByStartTimePolicy, &at
+		startTime := time.Now().Add(-s.Age).UTC()
+		cfg.DeliverPolicy, cfg.OptStartTime = jetstream.DeliverByStartTimePolicy, &startTime
 	}
 }

@@ -12,100 +12,102 @@ import (
 )
 
 const (
-	// group is the one priority group of an exclusive or prioritised queue.
-	group = "stomp"
-	// pinHeader tells the subscription that has an exclusive queue what it is known by.
+	// priorityGroup is the name of the only JetStream priority group of an exclusive or prioritized queue.
+	priorityGroup = "stomp"
+	// pinHeader carries the pin ID that JetStream assigns to the active subscription of an exclusive queue.
 	pinHeader = "Nats-Pin-Id"
-	// pinTTL is after what time an exclusive queue passes to another subscription when that which has it is silent.
+	// pinTTL is how long the active subscription of an exclusive queue may go without a pull before JetStream picks
+	// another.
 	pinTTL = AckWait
-	// pinPause bounds how long an exclusive queue delivers nothing while it passes on.
-	pinPause = 3 * time.Second
-	// topPriority is the largest priority of a subscription; JetStream counts the other way round.
-	topPriority = 9
+	// maxHandoverPause limits how long an exclusive queue is paused while messages are requeued.
+	maxHandoverPause = 3 * time.Second
+	// maxPriority is the highest priority of a subscription. In JetStream the order is reversed: 0 is the highest.
+	maxPriority = 9
 )
 
-// Policy says how the subscriptions of a consumer share it.
+// Policy determines how a consumer's messages are distributed among its subscriptions.
 type Policy uint8
 
 const (
-	// Shared gives each message to one of the subscriptions, as they have room.
+	// Shared delivers each message to any one subscription that has credit.
 	Shared Policy = iota
-	// Exclusive gives all messages to one subscription, as long as that is there.
+	// Exclusive delivers all messages to one active subscription until that subscription ends.
 	Exclusive
-	// Prioritized gives a message to a subscription only when none of a higher priority has room.
+	// Prioritized delivers a message to a subscription only if no subscription with a higher priority has credit.
 	Prioritized
 )
 
-// Apply has a consumer be shared so.
+// Apply sets the fields of cfg that implement the policy.
 func (p Policy) Apply(cfg *jetstream.ConsumerConfig) {
 	switch p {
 	case Exclusive:
-		cfg.PriorityPolicy, cfg.PriorityGroups, cfg.PinnedTTL = jetstream.PriorityPolicyPinned, []string{group}, pinTTL
+		cfg.PriorityPolicy, cfg.PriorityGroups, cfg.PinnedTTL = jetstream.PriorityPolicyPinned, []string{priorityGroup}, pinTTL
 	case Prioritized:
-		cfg.PriorityPolicy, cfg.PriorityGroups = jetstream.PriorityPolicyPrioritized, []string{group}
+		cfg.PriorityPolicy, cfg.PriorityGroups = jetstream.PriorityPolicyPrioritized, []string{priorityGroup}
 	case Shared:
 	}
 }
 
-// setPin notes what an exclusive queue knows the subscription by, empty while it has not the queue, and what each pull tells the
-// consumer because of its policy.
-func (s *Subscription) setPin(pin string) {
-	s.pin = pin
+// setPinID records the subscription's pin ID, which is empty unless it is the active subscription of an exclusive
+// queue. It also rebuilds the policy fields that every pull request includes.
+func (s *Subscription) setPinID(pinID string) {
+	s.pinID = pinID
 	switch {
 	case s.d.Policy == Prioritized:
-		s.group = []byte(`,"group":"` + group + `","priority":` + strconv.Itoa(topPriority-s.Priority))
-	case s.d.Policy == Exclusive && pin == "":
-		s.group = []byte(`,"group":"` + group + `"`)
+		s.policyFields = []byte(`,"group":"` + priorityGroup + `","priority":` + strconv.Itoa(maxPriority-s.Priority))
+	case s.d.Policy == Exclusive && pinID == "":
+		s.policyFields = []byte(`,"group":"` + priorityGroup + `"`)
 	case s.d.Policy == Exclusive:
-		s.group = []byte(`,"group":"` + group + `","id":"` + pin + `"`)
+		s.policyFields = []byte(`,"group":"` + priorityGroup + `","id":"` + pinID + `"`)
 	}
 }
 
-// keepPin keeps an exclusive queue while no pull is open, since its messages wait for the client: it asks for a message
-// that is too small to exist.
-func (s *Subscription) keepPin() {
-	if s.pin == "" || time.Since(s.pinned) < pinTTL/3 {
+// refreshPin keeps the subscription active on an exclusive queue while it has no credit and sends no pulls. It sends a
+// pull with a limit of one byte, which no message can satisfy.
+func (s *Subscription) refreshPin() {
+	if s.pinID == "" || time.Since(s.lastPinRefresh) < pinTTL/3 {
 		return
 	}
-	s.pinned = time.Now()
-	request := append(append([]byte(`{"batch":1,"max_bytes":1,"no_wait":true`), s.group...), '}')
-	if err := s.c.cfg.Broker.Control.PublishRequest(s.next(), s.inbox+".pin", request); err != nil {
-		s.c.log.Debug("exclusive queue may pass on", "stream", s.source.Name, "err", err)
+	s.lastPinRefresh = time.Now()
+	request := append(append([]byte(`{"batch":1,"max_bytes":1,"no_wait":true`), s.policyFields...), '}')
+	if err := s.client.cfg.Broker.Control.PublishRequest(s.pullSubject(), s.inbox+".pin", request); err != nil {
+		s.client.log.Debug("exclusive queue may pass on", "stream", s.stream.Name, "err", err)
 	}
 }
 
-// pausePinned keeps an exclusive queue from delivering until resume is called, or for a moment if it is not: whoever
-// waits for a queue that is another's makes JetStream put what is given back behind the rest, one by one.
-func (s *Subscription) pausePinned() (resume func()) {
-	if s.pin == "" {
+// pauseIfPinned pauses the consumer of an exclusive queue until resume is called, or for maxHandoverPause. Without the
+// pause, the pulls of standby subscriptions would make JetStream reorder the messages that are being requeued.
+func (s *Subscription) pauseIfPinned() (resume func()) {
+	if s.pinID == "" {
 		return func() {}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
-	if _, err := s.c.cfg.Broker.JS.PauseConsumer(ctx, s.source.Name, s.from.Name, time.Now().Add(pinPause)); err != nil {
-		s.c.log.Debug("exclusive queue may pass on out of order", "stream", s.source.Name, "err", err)
+	if _, err := s.client.cfg.Broker.JS.PauseConsumer(ctx, s.stream.Name, s.consumer.Name, time.Now().Add(maxHandoverPause)); err != nil {
+		s.client.log.Debug("exclusive queue may pass on out of order", "stream", s.stream.Name, "err", err)
 	}
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 		defer cancel()
-		if _, err := s.c.cfg.Broker.JS.ResumeConsumer(ctx, s.source.Name, s.from.Name); err != nil {
-			s.c.log.Debug("exclusive queue passes on later", "stream", s.source.Name, "err", err)
+		if _, err := s.client.cfg.Broker.JS.ResumeConsumer(ctx, s.stream.Name, s.consumer.Name); err != nil {
+			s.client.log.Debug("exclusive queue passes on later", "stream", s.stream.Name, "err", err)
 		}
 	}
 }
 
-// unpin lets an exclusive queue pass to the next subscription at once, unless it has done so already.
+// unpin lets the next subscription take over an exclusive queue immediately. It does nothing if this subscription is no
+// longer the active one.
 func (s *Subscription) unpin() {
-	if s.pin == "" {
+	if s.pinID == "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
-	c, err := s.c.cfg.Broker.JS.Consumer(ctx, s.source.Name, s.from.Name)
-	if err == nil && slices.ContainsFunc(c.CachedInfo().PriorityGroups, func(g jetstream.PriorityGroupState) bool { return g.PinnedClientID == s.pin }) {
-		err = s.c.cfg.Broker.Call(ctx, "CONSUMER.UNPIN."+s.source.Name+"."+s.from.Name, map[string]any{"group": group}, &broker.Response{})
+	consumer, err := s.client.cfg.Broker.JS.Consumer(ctx, s.stream.Name, s.consumer.Name)
+	if err == nil && slices.ContainsFunc(consumer.CachedInfo().PriorityGroups, func(g jetstream.PriorityGroupState) bool { return g.PinnedClientID == s.pinID }) {
+		err = s.client.cfg.Broker.Call(ctx, "CONSUMER.UNPIN."+s.stream.Name+"."+s.consumer.Name, map[string]any{"group": priorityGroup}, &broker.Response{})
 	}
 	if err != nil {
-		s.c.log.Debug("exclusive queue passes on later", "stream", s.source.Name, "err", err)
+		s.client.log.Debug("exclusive queue passes on later", "stream", s.stream.Name, "err", err)
 	}
 }

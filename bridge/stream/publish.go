@@ -21,43 +21,48 @@ import (
 )
 
 var (
-	// ErrQueueFull says that the stream refused a message for lack of room.
+	// ErrQueueFull means that the stream rejected a message because it has reached its byte or message limit.
 	ErrQueueFull = errors.New("queue full")
-	// ErrTooLarge says that a message with its headers is above the server's max_payload.
+	// ErrTooLarge means that a message, including its headers, exceeds the server's max_payload.
 	ErrTooLarge = broker.ErrTooLarge
-	// ErrHeaders says that a message has more octets of headers than JetStream stores.
+	// ErrHeadersTooLarge means that the headers of a message exceed the size that JetStream can store.
 	ErrHeaders = errors.New("headers too large")
-	// ErrDuplicate says that the stream has, or had, a message of the same id, so that nothing was stored.
+	// ErrDuplicate means that the message was not stored because the stream has already seen its ID.
 	ErrDuplicate = errors.New("stored before")
-	// ErrNoBatch says that a stream which is not natstomp's own takes no transactions.
+	// ErrBatchUnsupported means that a bound stream does not allow atomic batches, which transactions need.
 	ErrNoBatch = errors.New("the stream takes no atomic batches")
-	// ErrNoTTL says that a stream which is not natstomp's own takes no messages that expire.
+	// ErrTTLUnsupported means that a bound stream does not allow per-message expiry.
 	ErrNoTTL = errors.New("the stream takes no messages that expire")
-	// ErrNotThere says that the stream or consumer that a destination is bound to does not exist. It is never made.
+	// ErrBindingNotFound means that the stream or consumer to which a destination is bound does not exist. natstomp
+	// never creates those.
 	ErrNotThere = errors.New("what the destination is bound to does not exist")
-	// ErrNoStream says that nothing on NATS stores the subject any more.
+	// ErrNoStream means that no stream stores the subject any more.
 	ErrNoStream = errors.New("the stream is gone")
 )
 
 const (
-	// onceRoot begins the subjects of the markers which say that a message is in the stream already (DESIGN 4.6).
-	onceRoot = "_natstomp.once."
-	// Markers are those of all streams: whoever has some is a queue of natstomp's, whatever its other subjects are.
-	Markers = onceRoot + ">"
-	// maxBatches is how many atomic batches one stream works on at once; JetStream's own limit is 50.
+	// markerPrefix is the subject prefix of markers. A marker is an empty message that records that a batch has been
+	// stored; see PublishOnce.
+	markerPrefix = "_natstomp.once."
+	// MarkerWildcard matches the marker subjects of all streams. Only natstomp's own streams have such subjects, so it
+	// can be used to list them.
+	Markers = markerPrefix + ">"
+	// maxBatches limits the atomic batches in flight to one stream. JetStream's own limit is 50.
 	maxBatches = 16
-	// chosenID begins the ids of messages that clients have named.
-	chosenID = "stomp-"
-	// maxTTL is from what time on a message counts as one that never expires: JetStream counts nanoseconds.
+	// clientIDPrefix is prepended to message IDs chosen by clients, to keep them apart from generated IDs.
+	clientIDPrefix = "stomp-"
+	// maxTTL is the longest TTL that is set. A message with a longer one never expires, because the value could
+	// overflow JetStream's nanosecond timestamps.
 	maxTTL = 100 * 365 * 24 * time.Hour
-	// storedHeaders is how many octets of headers a message may have that is stored: JetStream's limit of 64 KiB less
-	// what is added behind this check, by natstomp to the parts of an atomic batch and by the server to what was delayed.
-	storedHeaders = 64<<10 - 1 - 512
-	// storeRoom is what natstomp itself adds to the headers of a stored message.
-	storeRoom = 2 << 10
+	// maxStoredHeaderBytes limits the headers of a stored message. It is JetStream's limit of 64 KiB, less room for the
+	// headers that natstomp and the server add after the check.
+	maxStoredHeaderBytes = 64<<10 - 1 - 512
+	// headerReserve is the number of bytes of max_payload reserved for headers that natstomp adds to a message.
+	headerReserve = 2 << 10
 )
 
-// Message is what is published for a SEND.
+// NewMessage returns the NATS message to publish for a SEND. For a bound stream it adds a header that makes any other
+// stream reject the message.
 func (st *Stream) Message(subject string, headers nats.Header, body []byte) *nats.Msg {
 	m := &nats.Msg{Subject: subject, Header: headers, Data: body}
 	if st.Bound && st.Name != "" {
@@ -66,35 +71,37 @@ func (st *Stream) Message(subject string, headers nats.Header, body []byte) *nat
 	return m
 }
 
-// Marker is the subject of the marker of an id; ">" is for all.
-func (st *Stream) Marker(id string) string { return onceRoot + st.Name + "." + id }
+// MarkerSubject returns the subject of the marker with the given ID. The ID ">" matches all markers of the stream.
+func (st *Stream) Marker(id string) string { return markerPrefix + st.Name + "." + id }
 
-// SetTTL makes JetStream remove m at a time in ms since the epoch, rounded up to the whole seconds that it counts.
-func SetTTL(m *nats.Msg, at int64, now time.Time) {
-	const limit = int64(maxTTL / time.Millisecond)
-	left := at - now.UnixMilli()
-	if at > math.MaxInt64/2 || left > limit {
+// SetTTL makes JetStream remove m at expiresAt, in milliseconds since the Unix epoch. The TTL is rounded up to whole
+// seconds.
+func SetTTL(m *nats.Msg, expiresAt int64, now time.Time) {
+	const maxMillis = int64(maxTTL / time.Millisecond)
+	remaining := expiresAt - now.UnixMilli()
+	if expiresAt > math.MaxInt64/2 || remaining > maxMillis {
 		return
 	}
-	message.Set(m, jetstream.MsgTTLHeader, strconv.FormatInt(max((left+999)/1000, 1), 10))
+	message.Set(m, jetstream.MsgTTLHeader, strconv.FormatInt(max((remaining+999)/1000, 1), 10))
 }
 
-// SetID gives m the id that a client has named: JetStream stores one message of an id.
-func SetID(m *nats.Msg, id string) { message.Set(m, jetstream.MsgIDHeader, chosenID+id) }
+// SetID sets a deduplication ID chosen by a client. JetStream stores only the first message with that ID.
+func SetID(m *nats.Msg, id string) { message.Set(m, jetstream.MsgIDHeader, clientIDPrefix+id) }
 
-// CheckMessage returns ErrTooLarge, or ErrHeaders, for a message that NATS would refuse by its size. stored: JetStream is to keep it.
-func (c *Client) CheckMessage(h nats.Header, body int, stored bool) error {
-	headers := headerSize(h)
-	if stored && headers > storedHeaders {
-		return fmt.Errorf("%w: %d octets", ErrHeaders, headers)
+// CheckMessage returns ErrTooLarge or ErrHeadersTooLarge if NATS would reject a message because of its size. stored is
+// true if the message goes to a JetStream stream.
+func (c *Client) CheckMessage(h nats.Header, bodyBytes int, stored bool) error {
+	headerBytes := headerSize(h)
+	if stored && headerBytes > maxStoredHeaderBytes {
+		return fmt.Errorf("%w: %d octets", ErrHeaders, headerBytes)
 	}
-	if int64(body+headers+storeRoom) > c.cfg.Broker.Data.MaxPayload() {
+	if int64(bodyBytes+headerBytes+headerReserve) > c.cfg.Broker.Data.MaxPayload() {
 		return ErrTooLarge
 	}
 	return nil
 }
 
-// headerSize is the octets of a header block as NATS counts them.
+// headerSize returns the size in bytes of h in the NATS wire format.
 func headerSize(h nats.Header) int {
 	if len(h) == 0 {
 		return 0
@@ -108,35 +115,43 @@ func headerSize(h nats.Header) int {
 	return size
 }
 
-// batch is what is stored as a whole: one message, or an atomic batch. It has entered its stream's window.
+// batch is a publish that is stored completely or not at all: a single message or a JetStream atomic batch. It holds
+// space in its stream's Window until finish is called.
 type batch struct {
 	unacked
-	to     *Stream
-	msgs   []*nats.Msg
-	one    [1]*nats.Msg // room for msgs
-	size   int          // octets, for the window
-	marked bool         // the last message is a marker, by which JetStream stores all once: they need no ids for that
-	again  bool         // it was sent before: what is stored already may be of this batch
-	floor  uint64       // what is stored up to there was stored before it was sent: a client may have chosen the id of another
-	done   func(error)
+	stream     *Stream
+	msgs       []*nats.Msg
+	inline     [1]*nats.Msg // backing array for msgs, which saves an allocation for a single message
+	size       int          // bytes held in the window
+	hasMarker  bool         // ends with markers, which prevent duplicates without message IDs
+	sentBefore bool         // split from a batch that was retransmitted; see dropDuplicates
+	// seqBeforeSend is the stream's last acked sequence when the batch was first sent. A duplicate at or below it is an
+	// older message with the same ID, not an earlier transmission of this batch.
+	seqBeforeSend uint64
+	done          func(error)
 
-	link atomic.Uint64 // generation of the one that carried it last, plus 1; 0: none has
+	sentGeneration atomic.Uint64 // connection generation of the last transmission, plus 1; 0 if not sent
 }
 
-// Publish stores messages, which have entered the window with so many octets: all of them or none. done is called once, with nil
-// after the PubAck, with ErrDuplicate if they were stored before, or with the fault, at the latest when the publish timeout is over
-// since then; it must not block.
-func (st *Stream) Publish(since time.Time, octets int, done func(error), msgs ...*nats.Msg) {
-	bt := &batch{unacked: unacked{until: since.Add(st.c.cfg.PublishTimeout)}, to: st, size: octets, done: done}
-	bt.msgs = append(bt.one[:0], msgs...)
-	bt.store()
+// Publish stores msgs atomically. The caller must have acquired len(msgs) messages and size bytes from st.Window;
+// Publish releases them.
+//
+// done is called exactly once and must not block. It receives nil after the PubAck, ErrDuplicate if the messages were
+// stored before, or another error. The publish timeout is measured from since.
+func (st *Stream) Publish(since time.Time, size int, done func(error), msgs ...*nats.Msg) {
+	bt := &batch{unacked: unacked{until: since.Add(st.client.cfg.PublishTimeout)}, stream: st, size: size, done: done}
+	bt.msgs = append(bt.inline[:0], msgs...)
+	bt.submit()
 }
 
-// PublishOnce is Publish, from now on, and stores with the messages a marker for each id, which is kept for so long, in whole seconds: meanwhile
-// JetStream refuses another batch with one of them, of which done is told with ErrDuplicate (DESIGN section 4.6, the primitive). There is at
-// least one; they differ.
-func (st *Stream) PublishOnce(ids []string, keep time.Duration, octets int, done func(error), msgs ...*nats.Msg) {
-	told := func(err error) {
+// PublishOnce is like Publish, but adds one marker per ID to the atomic batch. While a marker exists, JetStream rejects
+// any other batch with the same ID, and done receives ErrDuplicate. Markers expire after markerTTL, rounded down to
+// whole seconds.
+//
+// ids must be distinct and not empty, and the caller must have acquired window space for the markers too. The publish
+// timeout starts now.
+func (st *Stream) PublishOnce(ids []string, markerTTL time.Duration, size int, done func(error), msgs ...*nats.Msg) {
+	onResult := func(err error) {
 		if Refused(err, CodeWrongLast) {
 			err = ErrDuplicate
 		}
@@ -146,99 +161,100 @@ func (st *Stream) PublishOnce(ids []string, keep time.Duration, octets int, done
 	for _, id := range ids {
 		msgs = append(msgs, &nats.Msg{
 			Subject: st.Marker(id),
-			Header:  nats.Header{jetstream.ExpectedLastSubjSeqHeader: {"0"}, jetstream.MsgTTLHeader: {strconv.Itoa(int(keep / time.Second))}},
+			Header:  nats.Header{jetstream.ExpectedLastSubjSeqHeader: {"0"}, jetstream.MsgTTLHeader: {strconv.Itoa(int(markerTTL / time.Second))}},
 		})
 	}
-	until := time.Now().Add(st.c.cfg.PublishTimeout)
-	(&batch{unacked: unacked{until: until}, to: st, msgs: msgs, size: octets, marked: true, done: told}).store()
+	deadline := time.Now().Add(st.client.cfg.PublishTimeout)
+	(&batch{unacked: unacked{until: deadline}, stream: st, msgs: msgs, size: size, hasMarker: true, done: onResult}).submit()
 }
 
-// store publishes a batch, once. Its end comes through ended.
-func (bt *batch) store() {
+// submit checks the headers, assigns message IDs if needed and passes the batch to the stream's sender. It blocks while
+// too many atomic batches are in flight.
+func (bt *batch) submit() {
 	for _, m := range bt.msgs {
-		if size := headerSize(m.Header); size > storedHeaders {
+		if size := headerSize(m.Header); size > maxStoredHeaderBytes {
 			bt.finish(fmt.Errorf("%w: %d octets", ErrHeaders, size))
 			return
 		}
-		if bt.to.sends.repeats && !bt.marked && len(m.Header[jetstream.MsgIDHeader]) == 0 {
-			message.Set(m, jetstream.MsgIDHeader, bt.to.c.ids.next()) // JetStream stores it once then, however often it is sent.
+		if bt.stream.sender.repeats && !bt.hasMarker && len(m.Header[jetstream.MsgIDHeader]) == 0 {
+			message.Set(m, jetstream.MsgIDHeader, bt.stream.client.messageIDs.next()) // Lets JetStream drop retransmissions.
 		}
 	}
-	if !bt.again {
-		bt.floor = bt.to.confirmed.Load()
+	if !bt.sentBefore {
+		bt.seqBeforeSend = bt.stream.lastAckedSeq.Load()
 	}
 	if len(bt.msgs) > 1 {
-		bt.to.batches <- struct{}{}
+		bt.stream.batchSlots <- struct{}{}
 	}
-	bt.to.sends.send(bt)
+	bt.stream.sender.send(bt)
 }
 
-// transmit implements sendable.
-func (bt *batch) transmit(try int, link uint64) {
-	to, msgs := bt.to, bt.msgs
+// Transmit implements resend.Item. It publishes the batch and decides from the PubAck whether to retry.
+func (bt *batch) transmit(try int, generation uint64) {
+	st, msgs := bt.stream, bt.msgs
 	if try > 1 {
-		to.c.retries.Add(1)
-		if to.repeated != nil && bt.link.Load() == link+1 {
-			msgs = []*nats.Msg{to.repeated(msgs[0])}
+		st.client.retries.Add(1)
+		if st.markResend != nil && bt.sentGeneration.Load() == generation+1 {
+			msgs = []*nats.Msg{st.markResend(msgs[0])}
 		}
 	}
-	bt.link.Store(link + 1)
-	to.publish(msgs, func(m *nats.Msg, err error) {
-		if isOutage(err) {
-			bt.link.Store(0) // Nobody has heard it.
+	bt.sentGeneration.Store(generation + 1)
+	st.publish(msgs, func(m *nats.Msg, err error) {
+		if isDisconnected(err) {
+			bt.sentGeneration.Store(0) // No subscriber has received it.
 		}
 		if err == nil {
 			err = PubAck(m)
 		}
-		again := transient(err)
+		retry := isRetryablePublishError(err)
 		switch {
-		case !to.sends.repeats:
-			again = to.Ensure != nil && (errors.Is(err, ErrNoStream) || Refused(err, codeIncomplete))
+		case !st.sender.repeats:
+			retry = st.Ensure != nil && (errors.Is(err, ErrNoStream) || Refused(err, codeBatchIncomplete))
 		case err == nil:
-			to.confirm(ackSequence(m))
-		case errors.Is(err, ErrDuplicate) && (bt.again || try > 1) && ackSequence(m) > min(bt.floor, to.confirmed.Load()):
-			err = nil // The PubAck of an earlier try got lost. A stream that was made anew has confirmed less.
+			st.recordAckedSeq(pubAckSequence(m))
+		case errors.Is(err, ErrDuplicate) && (bt.sentBefore || try > 1) && pubAckSequence(m) > min(bt.seqBeforeSend, st.lastAckedSeq.Load()):
+			err = nil // An earlier try was stored, but its PubAck was lost. The min covers a recreated stream.
 		}
-		bt.answered(try, err, again)
+		bt.answered(try, err, retry)
 	})
 }
 
-// ended implements sendable.
+// Complete implements resend.Item.
 func (bt *batch) ended(err error) {
 	if len(bt.msgs) > 1 {
-		<-bt.to.batches
+		<-bt.stream.batchSlots
 	}
-	if Refused(err, codeDuplicateIDs, codeInProcess) && bt.to.c.Launch(bt.dropDuplicates) {
+	if Refused(err, codeBatchHasDuplicate, codeIDInProcess) && bt.stream.client.Launch(bt.dropDuplicates) {
 		return
 	}
-	if errors.Is(err, ErrNoStream) && bt.to.Ensure == nil {
-		bt.to.suspect()
-		err = bt.to.lostError()
+	if errors.Is(err, ErrNoStream) && bt.stream.Ensure == nil {
+		bt.stream.verifyAsync()
+		err = bt.stream.notFoundError()
 	}
 	bt.finish(err)
 }
 
-// finish takes the batch out of the window and tells its sender.
+// finish releases the batch's space in the window and reports the result to the publisher.
 func (bt *batch) finish(err error) {
-	bt.to.Window.Leave(len(bt.msgs), bt.size)
+	bt.stream.Window.Leave(len(bt.msgs), bt.size)
 	if err != nil && !errors.Is(err, ErrDuplicate) {
-		err = fmt.Errorf("storing in %s: %w", bt.to.Name, err)
+		err = fmt.Errorf("storing in %s: %w", bt.stream.Name, err)
 	}
 	bt.done(err)
 }
 
-// publish publishes one message, or an atomic batch under a new id, and calls done with the answer. The messages are not
-// changed.
+// publish sends one message, or several as an atomic batch with a new batch ID, and calls done with the response. It
+// does not modify msgs.
 func (st *Stream) publish(msgs []*nats.Msg, done func(*nats.Msg, error)) {
-	c, only := st.c, ""
+	c, expectedStream := st.client, ""
 	if st.OneSubject {
-		only = st.Name
+		expectedStream = st.Name
 	}
 	if len(msgs) == 1 {
-		c.cfg.Broker.Data.StoreAsync(only, msgs[0], done)
+		c.cfg.Broker.Data.StoreAsync(expectedStream, msgs[0], done)
 		return
 	}
-	id := c.batches.next()
+	id := c.batchIDs.next()
 	for i, original := range msgs {
 		m := *original
 		m.Header = make(nats.Header, len(original.Header)+3)
@@ -249,42 +265,43 @@ func (st *Stream) publish(msgs []*nats.Msg, done func(*nats.Msg, error)) {
 		m.Header[broker.BatchSequenceHeader] = []string{strconv.Itoa(i + 1)}
 		if i == len(msgs)-1 {
 			m.Header[broker.BatchCommitHeader] = []string{"1"}
-			c.cfg.Broker.Data.StoreAsync(only, &m, done)
+			c.cfg.Broker.Data.StoreAsync(expectedStream, &m, done)
 			return
 		}
 		if err := c.cfg.Broker.Data.PublishMsg(&m); err != nil {
-			done(nil, err) // The batch stays without its commit.
+			done(nil, err) // Without its commit message, the server discards the batch.
 			return
 		}
 	}
 }
 
-// numbers makes ids: a random start per process, then a counter.
-type numbers struct {
-	prefix string
-	n      atomic.Uint64
+// idGenerator creates unique IDs from a random prefix and a counter.
+type idGenerator struct {
+	prefix  string
+	counter atomic.Uint64
 }
 
-func (id *numbers) next() string { return id.prefix + strconv.FormatUint(id.n.Add(1), 36) }
+func (g *idGenerator) next() string { return g.prefix + strconv.FormatUint(g.counter.Add(1), 36) }
 
-// How a PubAck begins, and what only a refusal or a duplicate contains.
-var ackStart, ackFault, ackTwice = []byte(`{"stream":"`), []byte(`"error":`), []byte(`"duplicate":`)
+// Byte patterns that let ParsePubAck recognize a successful PubAck without decoding JSON.
+var pubAckPrefix, errorField, duplicateField = []byte(`{"stream":"`), []byte(`"error":`), []byte(`"duplicate":`)
 
-// errNoAck says that an answer to a publish is not JetStream's.
-var errNoAck = errors.New("not a PubAck")
+// errNotPubAck means that the response to a publish did not come from JetStream.
+var errNotPubAck = errors.New("not a PubAck")
 
-// isPubAck says whether an answer to a publish is JetStream's: whoever subscribes to the subject of a queue may answer too,
-// as a service does.
+// isPubAck reports whether the response to a publish comes from JetStream. A native subscriber to the same subject,
+// such as a service, may respond too.
 func isPubAck(m *nats.Msg) bool {
-	return bytes.HasPrefix(m.Data, ackStart) || !errors.Is(PubAck(m), errNoAck)
+	return bytes.HasPrefix(m.Data, pubAckPrefix) || !errors.Is(PubAck(m), errNotPubAck)
 }
 
-// PubAck is the verdict of JetStream's answer to a publish.
+// ParsePubAck returns the result in JetStream's response to a publish: nil if the message was stored, and otherwise one
+// of this package's errors or a *jetstream.APIError.
 func PubAck(m *nats.Msg) error {
 	if message.NoResponders(m) {
 		return ErrNoStream
 	}
-	if bytes.HasPrefix(m.Data, ackStart) && !bytes.Contains(m.Data, ackFault) && !bytes.Contains(m.Data, ackTwice) {
+	if bytes.HasPrefix(m.Data, pubAckPrefix) && !bytes.Contains(m.Data, errorField) && !bytes.Contains(m.Data, duplicateField) {
 		return nil
 	}
 	var ack struct {
@@ -293,11 +310,11 @@ func PubAck(m *nats.Msg) error {
 		Duplicate bool                `json:"duplicate"`
 	}
 	if err := json.Unmarshal(m.Data, &ack); err != nil {
-		return errNoAck
+		return errNotPubAck
 	}
 	switch {
-	case ack.Stream == "": // A refusal names the stream too, the error of a service does not.
-		return errNoAck
+	case ack.Stream == "": // JetStream names the stream even in an error; a service does not.
+		return errNotPubAck
 	case ack.Error == nil && ack.Duplicate:
 		return ErrDuplicate
 	case ack.Error == nil:
@@ -307,64 +324,69 @@ func PubAck(m *nats.Msg) error {
 		return ErrQueueFull
 	case ack.Error.ErrorCode == codeWrongStream:
 		return ErrNotThere
-	case ack.Error.ErrorCode == codeNoBatches:
+	case ack.Error.ErrorCode == codeBatchesDisabled:
 		return ErrNoBatch
-	case ack.Error.ErrorCode == codeNoTTL:
+	case ack.Error.ErrorCode == codeTTLDisabled:
 		return ErrNoTTL
 	}
 	return ack.Error
 }
 
-// ackSequence is the sequence that a PubAck tells.
-func ackSequence(m *nats.Msg) uint64 {
+// pubAckSequence returns the stream sequence in a PubAck.
+func pubAckSequence(m *nats.Msg) uint64 {
 	_, number, _ := bytes.Cut(m.Data, []byte(`"seq":`))
 	number = number[:len(number)-len(bytes.TrimLeft(number, "0123456789"))]
-	sequence, _ := strconv.ParseUint(string(number), 10, 64) // JetStream's own.
+	sequence, _ := strconv.ParseUint(string(number), 10, 64) // JetStream always sends a valid number.
 	return sequence
 }
 
-// transient says that trying again may help.
-func transient(err error) bool {
-	if err == nil || isOutage(err) || errors.Is(err, ErrNoStream) {
+// isRetryablePublishError reports whether a publish or ack that failed with err may succeed if it is sent again.
+func isRetryablePublishError(err error) bool {
+	if err == nil || isDisconnected(err) || errors.Is(err, ErrNoStream) {
 		return err != nil
 	}
-	var api *jetstream.APIError
-	return errors.As(err, &api) && (api.Code == 503 || api.Code == 429 || Refused(err, codeNotLeader, codeInProcess, codeIncomplete, CodeLastInDoubt))
+	var apiErr *jetstream.APIError
+	return errors.As(err, &apiErr) && (apiErr.Code == 503 || apiErr.Code == 429 || Refused(err, codeNotLeader, codeIDInProcess, codeBatchIncomplete, CodeLastInDoubt))
 }
 
 const (
-	// windowMessages and windowBytes bound what waits for one stream's PubAck on this node. JetStream refuses
-	// publishes above 100,000 messages or 128 MiB waiting.
-	windowMessages = 4_000
-	windowBytes    = 32 << 20
+	// maxWindowMessages and maxWindowBytes limit the publishes of this node that wait for one stream's PubAcks.
+	// JetStream rejects publishes when more than 100,000 messages or 128 MiB are queued.
+	maxWindowMessages = 4_000
+	maxWindowBytes    = 32 << 20
 )
 
-// Window bounds the messages and octets that are on their way to one stream. It is also the gate of the stream: while it
-// is shut nothing enters, so that what is on the way can be waited for.
+// Window limits the messages and bytes in flight to one stream, and so applies backpressure to publishers. It also
+// counts the node's subscriptions to the stream.
+//
+// The window makes it safe to delete a stream. CloseIfUnused blocks new publishers and subscribers, and Drain waits for
+// the publishes in flight. Then either Open lets the blocked callers continue, or the window is marked as deleted and
+// they must look the stream up again. Its methods are safe for concurrent use.
 type Window struct {
 	maxMessages, maxBytes int
 
 	mu              sync.Mutex
-	room            sync.Cond
-	messages, bytes int  // guarded by mu; on the way
-	users           int  // guarded by mu; subscriptions of this node
-	isShut          bool // guarded by mu
-	deleted         bool // guarded by mu; the stream was deleted by natstomp: ask for it anew
+	changed         sync.Cond
+	messages, bytes int  // guarded by mu; currently in flight
+	subscriptions   int  // guarded by mu
+	closed          bool // guarded by mu
+	deleted         bool // guarded by mu; natstomp has deleted the stream
 }
 
 func newWindow(messages, bytes int) *Window {
 	w := &Window{maxMessages: messages, maxBytes: bytes}
-	w.room.L = &w.mu
+	w.changed.L = &w.mu
 	return w
 }
 
-// Enter blocks until there is room. Everything that entered leaves within the publish timeout. The first message always
-// fits. False: the stream was deleted.
+// Acquire blocks until the window is open and has room, and then reserves the messages and bytes. An empty window
+// accepts any size. Every reservation is released within the publish timeout. Acquire returns false if the stream was
+// deleted.
 func (w *Window) Enter(messages, bytes int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for !w.deleted && (w.isShut || w.messages > 0 && (w.messages+messages > w.maxMessages || w.bytes+bytes > w.maxBytes)) {
-		w.room.Wait()
+	for !w.deleted && (w.closed || w.messages > 0 && (w.messages+messages > w.maxMessages || w.bytes+bytes > w.maxBytes)) {
+		w.changed.Wait()
 	}
 	if w.deleted {
 		return false
@@ -374,93 +396,96 @@ func (w *Window) Enter(messages, bytes int) bool {
 	return true
 }
 
-// Leave gives the room back that Enter took.
+// Release frees space that was reserved with Acquire.
 func (w *Window) Leave(messages, bytes int) {
 	w.mu.Lock()
 	w.messages -= messages
 	w.bytes -= bytes
 	w.mu.Unlock()
-	w.room.Broadcast()
+	w.changed.Broadcast()
 }
 
-// Join counts one more subscription. It blocks while the gate is shut. False: the stream was deleted.
+// AddSubscription counts a new subscription. It blocks while the window is closed, and returns false if the stream was
+// deleted.
 func (w *Window) Join() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for w.isShut && !w.deleted {
-		w.room.Wait()
+	for w.closed && !w.deleted {
+		w.changed.Wait()
 	}
 	if w.deleted {
 		return false
 	}
-	w.users++
+	w.subscriptions++
 	return true
 }
 
-// Part counts one subscription less.
+// RemoveSubscription undoes AddSubscription.
 func (w *Window) Part() {
 	w.mu.Lock()
-	w.users--
+	w.subscriptions--
 	w.mu.Unlock()
 }
 
-// IsUnused says that this node has no subscription.
+// IsUnused reports whether this node has no subscription to the stream.
 func (w *Window) IsUnused() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.users == 0
+	return w.subscriptions == 0
 }
 
-// HoldUnused shuts the gate if nobody holds it and there is no subscription.
+// CloseIfUnused closes the window and returns true, unless it has subscriptions, is already closed or is marked as
+// deleted.
 func (w *Window) HoldUnused() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.isShut || w.deleted || w.users > 0 {
+	if w.closed || w.deleted || w.subscriptions > 0 {
 		return false
 	}
-	w.isShut = true
+	w.closed = true
 	return true
 }
 
-// Drain waits until nothing is on the way. False: it took too long.
-func (w *Window) Drain(limit time.Duration) bool {
-	late := false
-	timer := time.AfterFunc(limit, func() {
+// Drain waits until no messages are in flight. It returns false if that takes longer than timeout.
+func (w *Window) Drain(timeout time.Duration) bool {
+	timedOut := false
+	timer := time.AfterFunc(timeout, func() {
 		w.mu.Lock()
-		late = true
+		timedOut = true
 		w.mu.Unlock()
-		w.room.Broadcast()
+		w.changed.Broadcast()
 	})
 	defer timer.Stop()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for w.messages > 0 && !late {
-		w.room.Wait()
+	for w.messages > 0 && !timedOut {
+		w.changed.Wait()
 	}
 	return w.messages == 0
 }
 
-// Open opens the gate.
+// Open reopens a closed window and wakes the blocked callers.
 func (w *Window) Open() {
 	w.mu.Lock()
-	w.isShut = false
+	w.closed = false
 	w.mu.Unlock()
-	w.room.Broadcast()
+	w.changed.Broadcast()
 }
 
-// setDeleted tells everybody that the stream was deleted.
-func (w *Window) setDeleted() {
+// markDeleted makes all current and future calls of Acquire and AddSubscription return false.
+func (w *Window) markDeleted() {
 	w.mu.Lock()
 	w.deleted = true
 	w.mu.Unlock()
-	w.room.Broadcast()
+	w.changed.Broadcast()
 }
 
-// Retire tells everybody that the stream was deleted, if nobody uses it on this node. false: somebody does.
+// MarkDeletedIfUnused marks the stream as deleted and returns true, unless the window is closed or has subscriptions or
+// messages in flight.
 func (w *Window) Retire() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.isShut || w.users > 0 || w.messages > 0 {
+	if w.closed || w.subscriptions > 0 || w.messages > 0 {
 		return false
 	}
 	w.deleted = true

@@ -13,195 +13,213 @@ import (
 )
 
 const (
-	pullExpires   = 30 * time.Second
-	pullHeartbeat = 5 * time.Second
-	// externalHeartbeat is pullHeartbeat where pulls are lost with the server that has them.
-	externalHeartbeat = 2 * time.Second
-	// pullSilence is after how many heart-beats without a word from the server a pull counts as lost.
-	pullSilence = 3
-	// pullBytes bounds the octets of one pull.
-	pullBytes = 1 << 20
-	// pullRetry is the pause after a refused pull.
-	pullRetry = 500 * time.Millisecond
-	// largeWait is how long a pull waits for a message that was said to be too large. One that does not wait may hear
-	// that there is nothing, since the server's count of what there is lags, and would then be asked for in a loop.
-	// A busy server takes longer to load the message, and finds the pull expired then: the time doubles with each miss in a row.
-	largeWait, largeDoublings = 20 * time.Millisecond, 6
-	// maxLarge is how many pulls without bound in octets are open on this node.
-	maxLarge = 4
-	// largeRetry is the pause where those are all taken.
-	largeRetry = 10 * time.Millisecond
-	// statusRoom is the room for status messages beside the messages asked for.
-	statusRoom = 64
-	// skipRoom is the least room of a subscription that may pass messages over: those which its selector does not want, and
-	// those which are delayed.
-	skipRoom = 256
-	// receiveBurst is how many messages are received at most before anything else is looked at.
-	receiveBurst = 64
+	// pullExpiry is how long the server keeps a pull open while it waits for messages.
+	pullExpiry = 30 * time.Second
+	// heartbeatInterval is how often the server confirms that an idle pull is still open.
+	heartbeatInterval = 5 * time.Second
+	// externalHeartbeatInterval replaces heartbeatInterval for an external server, which can fail and lose its pulls.
+	externalHeartbeatInterval = 2 * time.Second
+	// maxMissedHeartbeats is the number of silent heartbeat intervals after which a pull counts as lost.
+	maxMissedHeartbeats = 3
+	// maxPullBytes limits the bytes requested by one pull.
+	maxPullBytes = 1 << 20
+	// pullRetryDelay is the delay after a pull has failed.
+	pullRetryDelay = 500 * time.Millisecond
+	// largePullExpiry is how long a large pull waits for the oversized message that the server has announced. A no-wait
+	// pull could come back empty, because the server's pending count lags, and would be repeated in a tight loop. A
+	// busy server may need longer to load the message, so the expiry doubles after each consecutive miss, up to
+	// maxExpiryDoublings times.
+	largePullExpiry, maxExpiryDoublings = 20 * time.Millisecond, 6
+	// maxLargePulls limits the large pulls that are open on this node. A large pull requests a single message without a
+	// byte limit.
+	maxLargePulls = 4
+	// largePullRetryDelay is the delay before trying again when maxLargePulls are already open.
+	largePullRetryDelay = 10 * time.Millisecond
+	// statusCapacity is the extra capacity of the inbox channel for status messages.
+	statusCapacity = 64
+	// minPullCapacity is the lowest value of puller.maxOutstanding for a Subscription. It lets even a subscription with
+	// a small prefetch skip delayed and unselected messages quickly.
+	minPullCapacity = 256
+	// maxReceiveBurst is the number of messages that the loop handles in a row before it checks for other events.
+	maxReceiveBurst = 64
 )
 
-// Creditor says how much may be on the way to a receiver.
-type Creditor interface {
-	// Credit says how many messages, and how many octets, may be asked for while outstanding messages are on the way
-	// already. Zero: none now; Wake says when to ask again.
-	Credit(outstanding int) (messages, octets int)
+// CreditSource provides flow control: it decides how much may be requested for a receiver.
+type CreditSource interface {
+	// Credit returns how many more messages and bytes may be requested, given that outstanding messages have been
+	// requested and have not arrived yet. After it has returned zero, the receiver must call Wake when it has credit
+	// again.
+	Credit(outstanding int) (messages, bytes int)
 }
 
-// puller asks a consumer for messages as its receiver has credit for.
+// puller is the pull loop that Subscription and OrderedReader share. It sends JetStream pull requests for as many
+// messages and bytes as the receiver has credit for, and passes the responses to a pullHandler.
+//
+// The puller tracks what its open pulls may still deliver in outstanding and outstandingBytes. Arriving messages and
+// the status that ends a pull reduce those numbers. There are three ways to pull:
+//   - An OrderedReader never requeues, so its pulls wait on the server and overlap.
+//   - A Subscription has one pull open at a time, so that it can stop without losing track of a message. While there is
+//     a backlog it sends no-wait pulls, which end by themselves. Otherwise it waits for a single message.
+//   - A Subscription to a prioritized queue is eager: its pulls wait and overlap, because during any gap the messages
+//     would go to a lower priority.
+//
+// A message that exceeds the byte credit is fetched alone, by a large pull that has no byte limit.
 type puller struct {
-	c        *Client
-	source   *Stream
-	from     *Consumer
-	credit   func() (messages, octets int) // what may be asked for now
-	sizes    *sizes                        // nil where nothing is returned
-	room     int                           // the most messages ever outstanding
-	beat     time.Duration                 // between two words of the server
-	wake     chan struct{}
-	linked   chan struct{} // the link to NATS, or the stream, is another one
-	turns    chan func()   // hands over the end of a turn to read a page; see Client.AwaitTurn
-	stop     chan struct{}
-	stopOnce sync.Once
-	done     chan struct{} // closed when the loop has ended
+	client         *Client
+	stream         *Stream
+	consumer       *Consumer
+	credit         func() (messages, bytes int) // how much may be requested now
+	sizes          *sizeTracker                 // nil for an OrderedReader, which never requeues
+	maxOutstanding int                          // upper limit for outstanding
+	heartbeat      time.Duration                // idle heartbeat interval of the pulls
+	wake           chan struct{}
+	reconnected    chan struct{} // signaled by resubscribe
+	turns          chan func()   // delivers a bulk-read turn, as the function that ends it
+	stop           chan struct{}
+	stopOnce       sync.Once
+	done           chan struct{} // closed when the loop has exited
 
 	// Owned by the loop.
-	group       []byte // what the consumer's policy wants to know of each pull
-	inbox       string
-	sub         *nats.Subscription
-	messages    chan *nats.Msg
-	old         []*nats.Subscription // the inboxes of pulls that were given up and may still be served, until
-	oldUntil    time.Time
-	outstanding int    // messages asked for that have not come
-	octets      int    // octets asked for that have not come
-	tooLarge    int    // the message that waits is larger than so many octets, which a pull had left; 0: that is not known
-	large       bool   // a pull without bound in octets is open, and no other; it holds a token
-	waiting     bool   // the open pull waits, for one message unless eager; only where messages are returned
-	eager       bool   // there is a pull open whenever there is credit: what comes in between goes to others
-	more        bool   // there may be more messages; only where messages are returned
-	misses      int    // pulls without bound in octets that found nothing since the last message
-	none        bool   // the last pull was one of them
-	paused      bool   // there is no consumer to ask
-	skipped     int    // messages in a row that the receiver did not want
-	beyond      bool   // more was asked for than it had credit for
-	queued      bool   // it waits for a turn, or has one
-	turn        func() // ends it; nil: it has not come
-	paged       bool   // the page was asked for
-	heard       time.Time
-	retry       <-chan time.Time // until then nothing is asked for, after a pull that came to nothing; nil: it may be
+	policyFields       []byte // JSON fields that the consumer's Policy adds to each pull request
+	inbox              string
+	sub                *nats.Subscription
+	messages           chan *nats.Msg
+	oldInboxes         []*nats.Subscription // inboxes of abandoned pulls, which the server may still serve
+	oldInboxesExpiry   time.Time
+	outstanding        int    // messages requested and not yet received
+	outstandingBytes   int    // bytes requested and not yet received
+	nextExceedsBytes   int    // the next message is larger than this; 0 if unknown
+	largePullOpen      bool   // the only open pull is a large one, and holds a slot in Client.largePulls
+	pullWaits          bool   // a Subscription's open pull waits on the server for new messages
+	eager              bool   // keep a pull open whenever there is credit
+	hasBacklog         bool   // a Subscription's consumer may have more messages now
+	largePullMisses    int    // large pulls that came back empty since the last message
+	lastLargePullEmpty bool   // the last pull was such a miss
+	paused             bool   // there is currently no consumer to pull from
+	skipped            int    // consecutive messages that were not for the receiver
+	overCredit         bool   // the open pulls exceed the receiver's credit
+	turnRequested      bool   // a bulk-read turn is requested or in progress
+	endTurn            func() // ends the current turn; nil if there is none
+	pageRequested      bool   // the current turn's page has been requested
+	lastActivity       time.Time
+	retryTimer         <-chan time.Time // if not nil, no pull is sent until it fires
 }
 
-// listener is what handles a puller's messages.
-type listener interface {
-	// receive takes one message: a delivery, or a status, which it hands to status.
+// pullHandler handles the events of a puller. Its methods are called from the loop's goroutine.
+type pullHandler interface {
+	// receive handles a message from the inbox. It must pass server statuses to handleStatus.
 	receive(m *nats.Msg)
-	// tick is called at the loop's interval.
+	// tick is called periodically, at the interval given to loop.
 	tick(now time.Time)
-	// silent says that the pull that is open is lost, or that the server knows nothing of it any more.
-	silent()
+	// pullLost is called when the server may no longer have the open pulls, after missed heartbeats or a reconnect.
+	pullLost()
 }
 
-func newPuller(from *Consumer, room int, credit func() (messages, octets int)) puller {
-	if from.maxBatch > 0 {
-		room = min(room, from.maxBatch)
+func newPuller(consumer *Consumer, maxOutstanding int, credit func() (messages, bytes int)) puller {
+	if consumer.maxBatch > 0 {
+		maxOutstanding = min(maxOutstanding, consumer.maxBatch)
 	}
-	st, beat, expected := from.Source, pullHeartbeat, room
-	if st.c.cfg.Broker.External() {
-		beat, expected = externalHeartbeat, 2*room // A new inbox overlaps with the old one.
+	st, heartbeat, capacity := consumer.Source, heartbeatInterval, maxOutstanding
+	if st.client.cfg.Broker.External() {
+		heartbeat, capacity = externalHeartbeatInterval, 2*maxOutstanding // An old and a new inbox can both deliver.
 	}
 	return puller{
-		c: st.c, source: st, from: from, credit: credit, room: room, beat: beat,
-		wake:     make(chan struct{}, 1),
-		linked:   make(chan struct{}, 1),
-		turns:    make(chan func()),
-		stop:     make(chan struct{}),
-		done:     make(chan struct{}),
-		messages: make(chan *nats.Msg, expected+statusRoom),
+		client: st.client, stream: st, consumer: consumer, credit: credit, maxOutstanding: maxOutstanding, heartbeat: heartbeat,
+		wake:        make(chan struct{}, 1),
+		reconnected: make(chan struct{}, 1),
+		turns:       make(chan func()),
+		stop:        make(chan struct{}),
+		done:        make(chan struct{}),
+		messages:    make(chan *nats.Msg, capacity+statusCapacity),
 	}
 }
 
-// listen opens an inbox of its own for the pulls from now on, and gives up those that are open.
-func (p *puller) listen() (err error) {
-	p.forget()
-	p.tooLarge, p.retry = 0, nil
-	p.inbox = p.c.cfg.Broker.Control.NewInbox()
-	p.sub, err = p.c.cfg.Broker.Control.ChanSubscribe(p.inbox, p.messages)
+// openInbox subscribes to a new inbox for future pulls, and stops counting the open ones.
+func (p *puller) openInbox() (err error) {
+	p.forgetPulls()
+	p.nextExceedsBytes, p.retryTimer = 0, nil
+	p.inbox = p.client.cfg.Broker.Control.NewInbox()
+	p.sub, err = p.client.cfg.Broker.Control.ChanSubscribe(p.inbox, p.messages)
 	return err
 }
 
-// forget gives up the pulls that are open.
-func (p *puller) forget() {
-	p.outstanding, p.octets = 0, 0
-	p.settleLarge()
+// forgetPulls stops counting the open pulls as outstanding. It does not cancel them on the server.
+func (p *puller) forgetPulls() {
+	p.outstanding, p.outstandingBytes = 0, 0
+	p.releaseLargePull()
 }
 
-// loop pulls until stop is closed. The caller calls forget in the end.
-func (p *puller) loop(interval time.Duration, l listener) {
+// loop sends pulls and dispatches events to handler until p.stop is closed. The caller must call forgetPulls
+// afterwards. The first tick after a process pause expires no timeouts, because responses may still be unread.
+func (p *puller) loop(interval time.Duration, handler pullHandler) {
 	ticks := time.NewTicker(interval)
 	defer ticks.Stop()
-	beat := time.NewTicker(p.beat)
-	defer beat.Stop()
-	p.heard = time.Now()
-	var still, quiet broker.Standstill
-	defer p.endTurn()
+	heartbeats := time.NewTicker(p.heartbeat)
+	defer heartbeats.Stop()
+	p.lastActivity = time.Now()
+	var tickPause, heartbeatPause broker.Standstill
+	defer p.releaseTurn()
 	for {
-		if p.retry == nil && !p.paused {
+		if p.retryTimer == nil && !p.paused {
 			p.pull()
 		}
 		select {
 		case m := <-p.messages:
-			p.heard = time.Now()
-			l.receive(m)
-			p.receiveMore(l)
+			p.lastActivity = time.Now()
+			handler.receive(m)
+			p.receiveBurst(handler)
 		case <-p.wake:
-		case p.turn = <-p.turns:
-		case <-p.retry:
-			p.retry = nil
+		case p.endTurn = <-p.turns:
+		case <-p.retryTimer:
+			p.retryTimer = nil
 		case now := <-ticks.C:
-			if still.Over(now, interval) {
+			if tickPause.Over(now, interval) {
 				continue
 			}
-			l.tick(now)
-		case now := <-beat.C:
-			if quiet.Over(now, p.beat) {
-				p.heard = now
+			handler.tick(now)
+		case now := <-heartbeats.C:
+			if heartbeatPause.Over(now, p.heartbeat) {
+				p.lastActivity = now
 			}
-			if p.outstanding+p.octets > 0 && now.Sub(p.heard) > pullSilence*p.beat {
-				p.source.interrupted()
-				l.silent()
+			if p.outstanding+p.outstandingBytes > 0 && now.Sub(p.lastActivity) > maxMissedHeartbeats*p.heartbeat {
+				p.stream.invalidateWatermark()
+				handler.pullLost()
 			}
-			if len(p.old) > 0 && now.After(p.oldUntil) {
-				for _, sub := range p.old {
-					_ = sub.Unsubscribe() // Fails only when the connection is gone, and then it is done.
+			if len(p.oldInboxes) > 0 && now.After(p.oldInboxesExpiry) {
+				for _, sub := range p.oldInboxes {
+					_ = sub.Unsubscribe() // It fails only if the connection is closed.
 				}
-				p.old = nil
+				p.oldInboxes = nil
 			}
-		case <-p.linked:
-			l.silent()
+		case <-p.reconnected:
+			handler.pullLost()
 		case <-p.stop:
 			return
 		}
 	}
 }
 
-// receiveMore has l receive what has come meanwhile, if it is not too much: a pull looks for credit and at the time once
-// for all of it.
-func (p *puller) receiveMore(l listener) {
-	for range receiveBurst - 1 {
+// receiveBurst handles the messages that have already arrived, up to maxReceiveBurst, so that the loop reads the clock
+// and the credit only once for all of them.
+func (p *puller) receiveBurst(handler pullHandler) {
+	for range maxReceiveBurst - 1 {
 		select {
-		case m := <-p.messages: // Of another channel, where the last one made the consumer anew.
-			l.receive(m)
+		case m := <-p.messages: // The handler may have replaced the channel, so read the field each time.
+			handler.receive(m)
 		default:
 			return
 		}
 	}
 }
 
-// Halt ends pulling and does not wait; what is on the way is still delivered. Stop must follow.
+// Halt asks the loop to stop pulling and returns immediately. Messages in flight are still delivered. The caller must
+// also call Stop.
 func (p *puller) Halt() { p.stopOnce.Do(func() { close(p.stop) }) }
 
-// Halted is closed when nothing is on the way any more after Halt.
+// Halted returns a channel that is closed when the loop has exited after Halt.
 func (p *puller) Halted() <-chan struct{} { return p.done }
 
-// Wake says that the receiver may have credit again. It does not block.
+// Wake signals that the receiver may have credit again. It does not block.
 func (p *puller) Wake() {
 	select {
 	case p.wake <- struct{}{}:
@@ -212,47 +230,45 @@ func (p *puller) Wake() {
 // resubscribe implements subscriber.
 func (p *puller) resubscribe() {
 	select {
-	case p.linked <- struct{}{}:
+	case p.reconnected <- struct{}{}:
 	default:
 	}
 }
 
-// next is the subject of pulls.
-func (p *puller) next() string {
-	return p.c.API + "CONSUMER.MSG.NEXT." + p.source.Name + "." + p.from.Name
+// pullSubject returns the subject to which pull requests are sent.
+func (p *puller) pullSubject() string {
+	return p.client.APIPrefix + "CONSUMER.MSG.NEXT." + p.stream.Name + "." + p.consumer.Name
 }
 
-// budget is how much may be asked for now; no messages: nothing. Where messages are returned only one pull is open at a
-// time, so that it can be ended without a message that is on its way to nobody; an eager one asks before the last pull has
-// ended. While a message comes alone nothing else is asked for: what comes from two pulls of which only one is bounded in
-// octets cannot be told apart.
-func (p *puller) budget() (messages, octets int) {
+// pullBudget returns how much the next pull may request. Zero messages means that no pull should be sent now. No pull
+// may overlap a large pull, because the bytes that arrive could not be attributed to one of the two.
+func (p *puller) pullBudget() (messages, bytes int) {
 	switch {
-	case p.large, p.sizes != nil && p.outstanding > 0 && !p.eager:
+	case p.largePullOpen, p.sizes != nil && p.outstanding > 0 && !p.eager:
 		return 0, 0
-	case p.outstanding == 0 && p.octets > 0:
-		return 0, 0 // The word about the end of the last pull is on its way.
+	case p.outstanding == 0 && p.outstandingBytes > 0:
+		return 0, 0 // The status that ends the last pull has not arrived yet.
 	}
-	if p.paged && p.outstanding == 0 {
-		p.endTurn()
+	if p.pageRequested && p.outstanding == 0 {
+		p.releaseTurn()
 	}
-	messages, octets = p.credit()
-	messages = min(messages, p.room-p.outstanding)
-	most := pullBytes
-	if p.from.maxBytes > 0 {
-		most = min(most, p.from.maxBytes)
+	messages, bytes = p.credit()
+	messages = min(messages, p.maxOutstanding-p.outstanding)
+	maxBytes := maxPullBytes
+	if p.consumer.maxBytes > 0 {
+		maxBytes = min(maxBytes, p.consumer.maxBytes)
 	}
-	octets = min(octets-p.octets, most)
-	// One more is worth it when it may bring as much as is on the way.
-	if p.outstanding > 0 && (messages < p.outstanding || p.sizes == nil && octets < min(p.octets, most)) {
+	bytes = min(bytes-p.outstandingBytes, maxBytes)
+	// Send an overlapping pull only if it can request at least as much as is still outstanding.
+	if p.outstanding > 0 && (messages < p.outstanding || p.sizes == nil && bytes < min(p.outstandingBytes, maxBytes)) {
 		return 0, 0
 	}
-	return max(messages, 0), octets
+	return max(messages, 0), bytes
 }
 
-// wants says whether the receiver wants a message.
-func (p *puller) wants(v *message.View, m *nats.Msg, x *message.Stored) bool {
-	if v.Wants(m, x) {
+// matchesView reports whether m passes the view's selector, and counts consecutive messages that do not.
+func (p *puller) matchesView(v *message.View, m *nats.Msg, meta *message.Stored) bool {
+	if v.Wants(m, meta) {
 		p.skipped = 0
 		return true
 	}
@@ -260,213 +276,218 @@ func (p *puller) wants(v *message.View, m *nats.Msg, x *message.Stored) bool {
 	return false
 }
 
-// creditOf is the receiver's credit, or more after a row of messages that it did not want: they take no room.
-func (p *puller) creditOf(receiver Creditor) (messages, octets int) {
-	messages, octets = receiver.Credit(p.outstanding)
-	p.beyond = p.beyond && p.outstanding > 0
-	if more := p.skipped / 2; messages > 0 && more > messages {
-		messages, p.beyond = more, true
+// creditWithSkips returns the receiver's credit, increased after a long run of skipped messages. The next messages will
+// probably be skipped too, and those use no credit.
+func (p *puller) creditWithSkips(receiver CreditSource) (messages, bytes int) {
+	messages, bytes = receiver.Credit(p.outstanding)
+	p.overCredit = p.overCredit && p.outstanding > 0
+	if extended := p.skipped / 2; messages > 0 && extended > messages {
+		messages, p.overCredit = extended, true
 	}
-	return messages, octets
+	return messages, bytes
 }
 
-// full says whether something wanted has come for which the receiver has no room, since more was asked for.
-func (p *puller) full(receiver Creditor) bool {
-	if !p.beyond {
+// isReceiverFull reports whether the puller has requested more than the receiver's credit and that credit is now used
+// up.
+func (p *puller) isReceiverFull(receiver CreditSource) bool {
+	if !p.overCredit {
 		return false
 	}
 	messages, _ := receiver.Credit(0)
 	return messages <= 0
 }
 
-// pull asks for as much as the receiver has credit for, when little is on the way. Where messages are returned it takes
-// what is there while there may be more, and ends by itself; else it waits for one message. An eager one asks for all at
-// once instead.
+// pull sends the next pull request, if the budget allows one. See puller for the kinds of pulls.
 func (p *puller) pull() {
-	messages, octets := p.budget()
+	messages, bytes := p.pullBudget()
 	if messages == 0 {
 		return
 	}
-	// Only as many as fit: JetStream puts a returned message that does not fit a pull behind the others.
+	// Request only as many messages as are sure to fit. If a requeued message exceeds the bytes left in a pull,
+	// JetStream moves it behind the others, which breaks the order.
 	largest := p.sizes.largest()
-	alone := p.tooLarge > 0 && (p.sizes != nil || p.tooLarge >= octets) || largest > octets && !p.none
-	waiting := false
+	needsLargePull := p.nextExceedsBytes > 0 && (p.sizes != nil || p.nextExceedsBytes >= bytes) || largest > bytes && !p.lastLargePullEmpty
+	wait := false
 	switch {
-	case alone && p.outstanding == 0:
-		// One message larger than the budget comes alone, and so do few on the whole node.
+	case needsLargePull && p.outstanding == 0:
+		// Fetch the oversized message alone. The node-wide limit on such pulls bounds memory use.
 		select {
-		case p.c.large <- struct{}{}:
+		case p.client.largePulls <- struct{}{}:
 		default:
-			p.retry = time.After(largeRetry)
+			p.retryTimer = time.After(largePullRetryDelay)
 			return
 		}
-		p.large, messages, octets = true, 1, 0 // No bound passes for any bound that the consumer has.
-	case octets <= 0 || alone:
+		p.largePullOpen, messages, bytes = true, 1, 0 // A pull without max_bytes also passes the consumer's own byte limit.
+	case bytes <= 0 || needsLargePull:
 		return
 	case p.eager:
-		waiting, messages = true, min(messages, max(octets/max(largest, 1), 1))
-	case p.sizes != nil && (!p.more || largest == 0):
-		waiting, messages = true, 1
+		wait, messages = true, min(messages, max(bytes/max(largest, 1), 1))
+	case p.sizes != nil && (!p.hasBacklog || largest == 0):
+		wait, messages = true, 1
 	case largest > 0:
-		messages = min(messages, max(octets/largest, 1))
+		messages = min(messages, max(bytes/largest, 1))
 	}
-	if err := p.c.cfg.Broker.Control.PublishRequest(p.next(), p.inbox, p.request(messages, octets, waiting)); err != nil {
-		p.settleLarge()
-		p.retry = time.After(pullRetry)
+	if err := p.client.cfg.Broker.Control.PublishRequest(p.pullSubject(), p.inbox, p.encodeRequest(messages, bytes, wait)); err != nil {
+		p.releaseLargePull()
+		p.retryTimer = time.After(pullRetryDelay)
 		return
 	}
-	p.c.pulls.Add(1)
+	p.client.pulls.Add(1)
 	p.outstanding += messages
-	p.octets += octets
-	p.tooLarge, p.waiting = 0, waiting
-	p.heard = time.Now()
+	p.outstandingBytes += bytes
+	p.nextExceedsBytes, p.pullWaits = 0, wait
+	p.lastActivity = time.Now()
 }
 
-// request is what a pull asks for. No octets are no bound.
-func (p *puller) request(messages, octets int, waiting bool) []byte {
+// encodeRequest returns the JSON body of a pull request. If bytes is 0, the pull has no byte limit.
+func (p *puller) encodeRequest(messages, bytes int, wait bool) []byte {
 	request := append(make([]byte, 0, 96), `{"batch":`...)
 	request = strconv.AppendInt(request, int64(messages), 10)
-	if octets > 0 {
-		request = strconv.AppendInt(append(request, `,"max_bytes":`...), int64(octets), 10)
+	if bytes > 0 {
+		request = strconv.AppendInt(append(request, `,"max_bytes":`...), int64(bytes), 10)
 	}
-	request = append(request, p.group...)
+	request = append(request, p.policyFields...)
 	switch {
-	case p.large && p.tooLarge > 0:
-		request = p.appendExpires(request, largeWait<<min(p.misses, largeDoublings))
-	case p.large, p.sizes != nil && !waiting:
+	case p.largePullOpen && p.nextExceedsBytes > 0:
+		request = p.appendExpiry(request, largePullExpiry<<min(p.largePullMisses, maxExpiryDoublings))
+	case p.largePullOpen, p.sizes != nil && !wait:
 		request = append(request, `,"no_wait":true`...)
 	default:
-		request = p.appendTimes(request)
+		request = p.appendExpiryAndHeartbeat(request)
 	}
 	return append(request, '}')
 }
 
-// appendTimes adds how long a request may wait and how often the server says that it lives, which JetStream bounds to
-// half of that.
-func (p *puller) appendTimes(request []byte) []byte {
-	beat := p.beat
-	if most := p.from.maxExpires; most > 0 && most < pullExpires {
-		beat = min(beat, most/2)
+// appendExpiryAndHeartbeat appends the fields of a pull that waits. JetStream requires the heartbeat interval to be at
+// most half of the expiry.
+func (p *puller) appendExpiryAndHeartbeat(request []byte) []byte {
+	heartbeat := p.heartbeat
+	if maxExpiry := p.consumer.maxExpires; maxExpiry > 0 && maxExpiry < pullExpiry {
+		heartbeat = min(heartbeat, maxExpiry/2)
 	}
-	request = p.appendExpires(request, pullExpires)
-	return strconv.AppendInt(append(request, `,"idle_heartbeat":`...), int64(beat), 10)
+	request = p.appendExpiry(request, pullExpiry)
+	return strconv.AppendInt(append(request, `,"idle_heartbeat":`...), int64(heartbeat), 10)
 }
 
-// appendExpires adds how long a request may wait, as far as the consumer allows it.
-func (p *puller) appendExpires(request []byte, expires time.Duration) []byte {
-	if most := p.from.maxExpires; most > 0 {
-		expires = min(expires, most)
+// appendExpiry appends the expires field, capped at the consumer's limit.
+func (p *puller) appendExpiry(request []byte, expires time.Duration) []byte {
+	if maxExpiry := p.consumer.maxExpires; maxExpiry > 0 {
+		expires = min(expires, maxExpiry)
 	}
 	return strconv.AppendInt(append(request, `,"expires":`...), int64(expires), 10)
 }
 
-// arrived counts a message that was asked for, by a pull that was not given up.
-func (p *puller) arrived(m *nats.Msg) {
-	p.sizes.delivered(m.Size())
+// countDelivery records the size of a delivered message and subtracts the message from the outstanding totals, unless
+// it belongs to an abandoned pull.
+func (p *puller) countDelivery(m *nats.Msg) {
+	p.sizes.record(m.Size())
 	if m.Sub != p.sub {
 		return
 	}
 	p.outstanding = max(p.outstanding-1, 0)
-	p.used(m.Size())
-	p.none, p.misses, p.tooLarge = false, 0, 0
+	p.subtractBytes(m.Size())
+	p.lastLargePullEmpty, p.largePullMisses, p.nextExceedsBytes = false, 0, 0
 }
 
-// unserved is what an ended pull has left. One that does not wait ends without saying so, and was open alone.
-func (p *puller) unserved(m *nats.Msg, code string) (messages, octets int) {
+// pullRemainder returns how many messages and bytes a finished pull did not deliver, and counts a large pull that came
+// back empty. The status of a no-wait pull has no such numbers; it was the only open pull, so its remainder is
+// everything outstanding.
+func (p *puller) pullRemainder(m *nats.Msg, code string) (messages, bytes int) {
 	messages, err := strconv.Atoi(m.Header.Get("Nats-Pending-Messages"))
-	if p.large || err != nil {
-		p.none = p.large && (code == "404" || code == "408")
-		if p.none {
-			p.misses++
+	if p.largePullOpen || err != nil {
+		p.lastLargePullEmpty = p.largePullOpen && (code == "404" || code == "408")
+		if p.lastLargePullEmpty {
+			p.largePullMisses++
 		}
 	}
 	if err != nil {
-		return p.outstanding, p.octets
+		return p.outstanding, p.outstandingBytes
 	}
-	octets, _ = strconv.Atoi(m.Header.Get("Nats-Pending-Bytes")) // 0 where there was no bound.
-	return messages, octets
+	bytes, _ = strconv.Atoi(m.Header.Get("Nats-Pending-Bytes")) // 0 if the pull had no byte limit.
+	return messages, bytes
 }
 
-// sizeSlack is what the same message may take more the next time: the numbers in its reply subject grow.
-const sizeSlack = 64
+// sizeMargin is how many bytes larger a message can be when it is redelivered, because the numbers in its reply subject
+// grow.
+const sizeMargin = 64
 
-// sizes remembers the largest message that a consumer has delivered lately on this node. What was delivered may come back,
-// and then every pull must have room for it. What is thousands of messages ago is forgotten, so that one large message
-// does not slow the consumer down for ever.
-type sizes struct{ most atomic.Int64 }
+// sizeTracker estimates the largest message that a consumer has recently delivered to this node. Any delivered message
+// may be requeued, and pulls must then have room for it. The estimate decays by 1/1024 with each message, so that one
+// large message does not slow the consumer down forever. A nil sizeTracker reports 0.
+type sizeTracker struct{ estimate atomic.Int64 }
 
-func (s *sizes) largest() int {
+func (s *sizeTracker) largest() int {
 	if s == nil {
 		return 0
 	}
-	return int(s.most.Load())
+	return int(s.estimate.Load())
 }
 
-func (s *sizes) delivered(octets int) {
+func (s *sizeTracker) record(size int) {
 	if s == nil {
 		return
 	}
 	for {
-		old := s.most.Load()
-		most := max(int64(octets+sizeSlack), old-old/1024)
-		if most == old || s.most.CompareAndSwap(old, most) {
+		old := s.estimate.Load()
+		estimate := max(int64(size+sizeMargin), old-old/1024)
+		if estimate == old || s.estimate.CompareAndSwap(old, estimate) {
 			return
 		}
 	}
 }
 
-// used counts octets of the open pulls as come or given up. A pull whose octets are used up exactly ends without a word
-// from the server, whatever it has left in messages.
-func (p *puller) used(octets int) {
-	p.octets = max(p.octets-octets, 0)
-	if p.octets == 0 && !p.large {
+// subtractBytes reduces the outstanding bytes. When they reach exactly zero, the server ends the pull without a status,
+// so no more messages are outstanding either.
+func (p *puller) subtractBytes(bytes int) {
+	p.outstandingBytes = max(p.outstandingBytes-bytes, 0)
+	if p.outstandingBytes == 0 && !p.largePullOpen {
 		p.outstanding = 0
 	}
 	if p.outstanding == 0 {
-		p.settleLarge()
+		p.releaseLargePull()
 	}
 }
 
-func (p *puller) settleLarge() {
-	if p.large {
-		p.large = false
-		<-p.c.large
+func (p *puller) releaseLargePull() {
+	if p.largePullOpen {
+		p.largePullOpen = false
+		<-p.client.largePulls
 	}
 }
 
-// status handles the server's words about a pull. false: the consumer is gone, or cannot be reached.
-func (p *puller) status(m *nats.Msg) (there bool) {
+// handleStatus processes a server status about a pull. It returns false if the consumer was deleted or is unreachable.
+func (p *puller) handleStatus(m *nats.Msg) (consumerOK bool) {
 	if m.Sub != p.sub {
-		return true // About a pull that was given up.
+		return true // The status is about an abandoned pull.
 	}
 	code := m.Header.Get("Status")
 	switch code {
 	case "":
-		p.c.log.Warn("not a delivery", "stream", p.source.Name, "subject", m.Subject)
+		p.client.log.Warn("not a delivery", "stream", p.stream.Name, "subject", m.Subject)
 		return true
 	case "100":
-		return true // Idle heart-beat.
+		return true // Idle heartbeat.
 	}
-	left, octets := p.unserved(m, code)
-	p.outstanding = max(p.outstanding-left, 0)
-	p.used(octets)
+	messages, bytes := p.pullRemainder(m, code)
+	p.outstanding = max(p.outstanding-messages, 0)
+	p.subtractBytes(bytes)
 	switch description := m.Header.Get("Description"); {
 	case description == "Batch Completed":
 	case code == "404", code == "408":
-		p.more = false
+		p.hasBacklog = false
 	case description == "Message Size Exceeds MaxBytes":
-		p.tooLarge = max(p.tooLarge, octets, 1)
+		p.nextExceedsBytes = max(p.nextExceedsBytes, bytes, 1)
 	case description == "Consumer Deleted", code == "503":
-		// Whether the server was away, or somebody has deleted the consumer, the caller finds out.
-		p.forget()
-		p.retry = time.After(pullRetry)
+		// The caller checks whether the consumer was deleted or the server was only unavailable.
+		p.forgetPulls()
+		p.retryTimer = time.After(pullRetryDelay)
 		return false
 	case description == "Server Shutdown", description == "Leadership Change":
-		p.source.interrupted()
-		p.retry = time.After(pullRetry)
+		p.stream.invalidateWatermark()
+		p.retryTimer = time.After(pullRetryDelay)
 	default:
-		p.c.log.Debug("pull refused", "stream", p.source.Name, "code", code, "description", description)
-		p.retry = time.After(pullRetry)
+		p.client.log.Debug("pull refused", "stream", p.stream.Name, "code", code, "description", description)
+		p.retryTimer = time.After(pullRetryDelay)
 	}
 	return true
 }

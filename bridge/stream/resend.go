@@ -97,7 +97,7 @@ func (r *resender) send(what sendable) {
 		r.mu.Unlock()
 	}
 	if !tended {
-		r.c.resend.open.Store(r, nil)
+		r.c.scheduler.open.Store(r, nil)
 	}
 }
 
@@ -110,7 +110,7 @@ func (r *resender) transmit(u *unacked, now time.Time) {
 	try, generation := u.tries, r.generation
 	r.mu.Unlock()
 	if !r.conn.Enter(generation) {
-		r.c.resend.hurry()
+		r.c.scheduler.hurry()
 		return
 	}
 	defer r.conn.Leave(generation)
@@ -160,7 +160,7 @@ func (u *unacked) answered(try int, err error, again bool) {
 			r.rewind() // The earlier try was lost, so what followed that was, too.
 		}
 		r.state = catchingUp
-		r.c.resend.hurry()
+		r.c.scheduler.hurry()
 	}
 	r.end(u)
 	r.mu.Unlock()
@@ -241,7 +241,7 @@ func (r *resender) isLost(now time.Time) bool {
 
 // tend does what is due, and says whether anything is left to wait for.
 func (r *resender) tend(now time.Time) (more bool) {
-	if r.c.ending() {
+	if r.c.isStopping() {
 		r.fail(ErrStopped)
 	}
 	r.expire(now)
@@ -295,7 +295,7 @@ func (r *resender) resume(since time.Time) {
 		r.retryAt = time.Time{}
 	}
 	r.mu.Unlock()
-	r.c.resend.hurry()
+	r.c.scheduler.hurry()
 }
 
 // retry sends the first again, unless it is on the way and may have arrived. r.mu is held, and not while it is sent.
@@ -363,7 +363,7 @@ func (rs *resenders) hurry() {
 }
 
 func (c *Client) tendAll() {
-	rs := &c.resend
+	rs := &c.scheduler
 	tick := time.NewTicker(resendInterval)
 	defer tick.Stop()
 	var still broker.Standstill
@@ -379,7 +379,7 @@ func (c *Client) tendAll() {
 			return
 		}
 		if rs.round() {
-			c.resubscribe() // Behind the acks that follow an outage.
+			c.handleReconnect() // Behind the acks that follow an outage.
 		}
 	}
 }

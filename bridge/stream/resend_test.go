@@ -59,7 +59,7 @@ func newTestResender(t *testing.T, repeats bool) *resender {
 		t.Fatal(err)
 	}
 	t.Cleanup(conn.Close)
-	b := &Client{resend: resenders{wake: make(chan struct{}, 1)}, life: context.Background()}
+	b := &Client{scheduler: resenders{wake: make(chan struct{}, 1)}, lifetime: context.Background()}
 	return &resender{c: b, conn: conn, repeats: repeats}
 }
 

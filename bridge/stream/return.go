@@ -12,215 +12,223 @@ import (
 )
 
 const (
-	// fetchTimeout bounds a fetch of what is there.
+	// fetchTimeout is the timeout for a no-wait pull, and for the API calls made while requeuing.
 	fetchTimeout = 2 * time.Second
-	// lingerCheck is how often a pull that could not be ended is tried again.
-	lingerCheck = time.Second
-	// leaveTimeout bounds each wait for the server at the end of a subscription.
-	leaveTimeout = 3 * time.Second
-	// lastMessages is how long after the last word from the server it may still be sending.
-	lastMessages = time.Second
-	// mostYield is how long a subscription whose client has timed out leaves the queue to others at most.
-	mostYield = 3 * time.Second
+	// lingerInterval is how often linger tries again to cancel a pull.
+	lingerInterval = time.Second
+	// flushTimeout limits the wait for a flush of the control connection, and for a requeue on an external server.
+	flushTimeout = 3 * time.Second
+	// inFlightPeriod is how long after the last activity on a pull the server may still have been sending messages.
+	inFlightPeriod = time.Second
+	// maxYieldDelay limits how long a subscription stops pulling after its client has missed an ack timeout.
+	maxYieldDelay = 3 * time.Second
 )
 
-// Stop ends pulling, after the receiver has begun to refuse. It returns when every message that the server sent to this
-// subscription is either settled or back in the queue, together with what held takes from the receiver: all in stream
-// order. held is called after the last delivery.
-func (s *Subscription) Stop(held func() []Delivery) {
+// Stop stops pulling and requeues, in stream order, the client's unacked messages and those that were still in flight.
+// It calls takeUnacked after the last delivery to get the former. The receiver must already refuse new messages. If a
+// pull cannot be canceled, a background goroutine requeues any messages that it still delivers.
+func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	s.Halt()
 	<-s.done
-	s.source.subs.Delete(s)
-	s.refused = append(held(), s.refused...)
-	s.putBack(true)
+	s.stream.subs.Delete(s)
+	s.refused = append(takeUnacked(), s.refused...)
+	s.requeueRefused(true)
 	if s.Stopped != nil {
 		s.Stopped()
 	}
-	if s.isOpen() {
-		s.c.Launch(s.linger)
+	if s.hasOpenPull() {
+		s.client.Launch(s.linger)
 	}
 }
 
-// putBack returns what was refused. Over: an exclusive queue passes to the next subscription then.
-func (s *Subscription) putBack(over bool) {
-	back := s.refused
-	s.refused, s.crowded = nil, false
+// requeueRefused requeues the messages in s.refused. If final is true, it also hands an exclusive queue over to the
+// next subscription.
+func (s *Subscription) requeueRefused(final bool) {
+	refused := s.refused
+	s.refused, s.receiverFull = nil, false
 	resume := func() {}
-	if len(back) > 0 {
-		resume = s.pausePinned()
+	if len(refused) > 0 {
+		resume = s.pauseIfPinned()
 	}
-	if err := s.c.GiveBack(back); err != nil {
-		s.c.log.Warn("returning messages failed; they come back after the ack wait", "stream", s.source.Name, "err", err)
+	if err := s.client.GiveBack(refused); err != nil {
+		s.client.log.Warn("returning messages failed; they come back after the ack wait", "stream", s.stream.Name, "err", err)
 	}
-	if over {
+	if final {
 		s.unpin()
 	}
 	resume()
 }
 
-// giveBack returns what the receiver had no room for, when nothing more is on the way that would go before it.
-func (s *Subscription) giveBack() {
+// requeueIfIdle requeues the refused messages, but only when no more messages are in flight. Otherwise those would
+// overtake the requeued ones.
+func (s *Subscription) requeueIfIdle() {
 	select {
-	case <-s.stop: // Stop does it.
+	case <-s.stop: // Stop requeues them.
 	default:
-		if len(s.messages) == 0 && (s.outstanding == 0 || s.waiting) && !s.receiver.Ended() {
-			s.putBack(false)
+		if len(s.messages) == 0 && (s.outstanding == 0 || s.pullWaits) && !s.receiver.Ended() {
+			s.requeueRefused(false)
 		}
 	}
 }
 
-// passOn gives back what the client has held for too long, to others first: JetStream serves the oldest pull, so this subscription ends its own
-// and asks again when the messages are back, or after mostYield.
-func (s *Subscription) passOn(expired []Delivery) {
+// requeueExpired nacks the messages whose ack timeout has expired, and gives other subscriptions the first chance to
+// get them. JetStream serves the oldest pull first, so this subscription cancels its pulls and waits until the messages
+// are due, or for maxYieldDelay, before it pulls again.
+func (s *Subscription) requeueExpired(expired []Delivery) {
 	shared := s.d.Policy != Exclusive
 	if shared && s.outstanding > 0 {
-		if s.leave(); !s.isOpen() {
-			_ = s.listen() // Fails only when the connection is gone.
+		if s.closePulls(); !s.hasOpenPull() {
+			_ = s.openInbox() // It fails only if the connection is closed.
 		}
-		s.giveBack()
+		s.requeueIfIdle()
 	}
-	var longest time.Duration
+	var maxDelay time.Duration
 	for _, d := range expired {
 		delay := s.Hold.Delay(d)
-		if err := s.c.Nack(d, delay); err != nil {
-			return // NATS is away; they come again after the ack wait.
+		if err := s.client.Nack(d, delay); err != nil {
+			return // NATS is unavailable, so JetStream redelivers them after the ack wait.
 		}
-		longest = max(longest, delay)
+		maxDelay = max(maxDelay, delay)
 	}
 	if shared {
-		s.retry = time.After(min(longest+2*returnInterval, mostYield))
+		s.retryTimer = time.After(min(maxDelay+2*nackFlushInterval, maxYieldDelay))
 	}
 }
 
-// isOpen says that a pull may wait at the server.
-func (s *Subscription) isOpen() bool { return s.outstanding > 0 || len(s.old) > 0 }
+// hasOpenPull reports whether the server may still have a pull of this subscription.
+func (s *Subscription) hasOpenPull() bool { return s.outstanding > 0 || len(s.oldInboxes) > 0 }
 
-// leave ends the open pulls, so that no message is on its way to nobody. Where that fails, as it does while somebody listens to
-// everything, linger sees to it.
-func (s *Subscription) leave() {
-	if !s.c.cfg.Broker.Control.IsConnected() { // Nothing is on the way over a link that is down.
-		s.shut((*nats.Subscription).Unsubscribe)
+// closePulls cancels the open pulls so that the server sends no message to a closed inbox. That is impossible while a
+// catch-all subscriber exists; hasOpenPull then remains true.
+func (s *Subscription) closePulls() {
+	if !s.client.cfg.Broker.Control.IsConnected() { // No messages are in flight while the connection is down.
+		s.closeInboxes((*nats.Subscription).Unsubscribe)
 		s.receiveAll()
-		s.forget()
-	} else if err := s.end(); err != nil && !errors.Is(err, nats.ErrConnectionClosed) {
-		s.c.log.Warn("ending a pull failed", "stream", s.source.Name, "err", err)
+		s.forgetPulls()
+	} else if err := s.cancelPulls(); err != nil && !errors.Is(err, nats.ErrConnectionClosed) {
+		s.client.log.Warn("ending a pull failed", "stream", s.stream.Name, "err", err)
 	}
 }
 
-func (s *Subscription) end() error {
-	if err := s.finish(); err != nil {
+// cancelPulls ends the open pulls and receives all messages that the server sent for them. JetStream has no request to
+// cancel a pull; it drops a pull when it notices that the inbox has no subscriber.
+func (s *Subscription) cancelPulls() error {
+	if err := s.awaitNoWaitPull(); err != nil {
 		return err
 	}
-	open := s.isOpen()
-	if open {
-		// No wide filter of this node may open between the question and the end of the pull: it would swallow a message.
-		s.c.wideGate.RLock()
-		defer s.c.wideGate.RUnlock()
-		if overheard, err := s.c.overheard(); err != nil || overheard {
+	wasOpen := s.hasOpenPull()
+	if wasOpen {
+		// Keep this node from starting a catch-all subscription between the check and the end of the pull. That
+		// subscription would receive, and so lose, a message meant for the closed inbox.
+		s.client.wildcardMu.RLock()
+		defer s.client.wildcardMu.RUnlock()
+		if catchAll, err := s.client.hasCatchAllSubscriber(); err != nil || catchAll {
 			return err
 		}
 	}
-	// Drain keeps the places in the client until the server's last message is in the channel; a plain unsubscribe would strand what is
-	// on the way (research: return of held messages).
-	s.shut((*nats.Subscription).Drain)
-	if err := s.c.FlushControl(); err != nil {
+	// Drain keeps receiving until the server has processed the unsubscribe. A plain Unsubscribe would drop the messages
+	// in flight, and they would stay unacked until the ack wait expires.
+	s.closeInboxes((*nats.Subscription).Drain)
+	if err := s.client.FlushControl(); err != nil {
 		return err
 	}
 	s.receiveAll()
-	if !open {
+	if !wasOpen {
 		return nil
 	}
-	// Where the server notices the missing interest only at a message given back, it puts that message behind the others. Asking for
-	// the consumer's state makes it look.
-	_, err := s.c.cfg.Broker.Control.Request(s.c.API+"CONSUMER.INFO."+s.source.Name+"."+s.from.Name, nil, fetchTimeout)
-	if err == nil && s.outstanding > 0 && time.Since(s.heard) < lastMessages {
-		err = s.collect()
+	// Requesting the consumer info makes the server notice now that the inbox is closed. If it noticed only when it
+	// tried to deliver a requeued message, it would move that message behind the others.
+	_, err := s.client.cfg.Broker.Control.Request(s.client.APIPrefix+"CONSUMER.INFO."+s.stream.Name+"."+s.consumer.Name, nil, fetchTimeout)
+	if err == nil && s.outstanding > 0 && time.Since(s.lastActivity) < inFlightPeriod {
+		err = s.fetchStranded()
 	}
 	if err == nil && s.outstanding > 0 {
-		if overheard, _ := s.c.overheard(); overheard { // Since a moment ago: the server may have kept the pull.
-			s.sub, err = s.c.cfg.Broker.Control.ChanSubscribe(s.inbox, s.messages)
+		if catchAll, _ := s.client.hasCatchAllSubscriber(); catchAll { // It just appeared, so the pull may still be open.
+			s.sub, err = s.client.cfg.Broker.Control.ChanSubscribe(s.inbox, s.messages)
 			return err
 		}
 	}
-	s.forget()
+	s.forgetPulls()
 	return err
 }
 
-// shut closes the inboxes.
-func (s *Subscription) shut(one func(*nats.Subscription) error) {
-	for _, sub := range append(s.old, s.sub) {
-		_ = one(sub) // Fails only when the connection is gone, and then it is done.
+// closeInboxes calls unsubscribe for the current inbox and all old ones.
+func (s *Subscription) closeInboxes(unsubscribe func(*nats.Subscription) error) {
+	for _, sub := range append(s.oldInboxes, s.sub) {
+		_ = unsubscribe(sub) // It fails only if the connection is closed.
 	}
-	s.old = nil
+	s.oldInboxes = nil
 }
 
-// finish reads a pull that takes what is there to its end, which comes by itself and soon: to take the interest away
-// would let what is on the way be redelivered before what is given back.
-func (s *Subscription) finish() error {
+// awaitNoWaitPull receives messages until an open no-wait pull has ended, which happens quickly. If its inbox were
+// closed instead, the messages in flight would be redelivered ahead of the requeued ones.
+func (s *Subscription) awaitNoWaitPull() error {
 	s.receiveAll()
-	limit := time.NewTimer(fetchTimeout)
-	defer limit.Stop()
-	for s.outstanding > 0 && !s.waiting {
+	timeout := time.NewTimer(fetchTimeout)
+	defer timeout.Stop()
+	for s.outstanding > 0 && !s.pullWaits {
 		select {
 		case m := <-s.messages:
 			s.receive(m)
-		case <-limit.C:
+		case <-timeout.C:
 			return ErrTimeout
 		}
 	}
 	return nil
 }
 
-// ListenOn is Listen of a connection. A filter that begins with a wildcard hears the inboxes of pulls too: it waits while one is being ended.
-func (c *Client) ListenOn(nc *broker.Conn, subject, group string, receive nats.MsgHandler, live func(error)) *nats.Subscription {
+// ListenOn calls nc.Listen. A subject that starts with a wildcard also matches the inboxes of pulls, so on the wildcard
+// connection ListenOn first waits for any pull that is being canceled.
+func (c *Client) ListenOn(nc *broker.Conn, subject, group string, receive nats.MsgHandler, onReady func(error)) *nats.Subscription {
 	if nc != c.cfg.Broker.Wide {
-		return nc.Listen(subject, group, receive, live)
+		return nc.Listen(subject, group, receive, onReady)
 	}
-	c.wideGate.Lock()
-	c.opening.Add(1)
-	c.wideGate.Unlock()
+	c.wildcardMu.Lock()
+	c.pendingWildcards.Add(1)
+	c.wildcardMu.Unlock()
 	return nc.Listen(subject, group, receive, func(err error) {
-		c.opening.Add(-1)
-		live(err)
+		c.pendingWildcards.Add(-1)
+		onReady(err)
 	})
 }
 
-// overheard says whether somebody listens to every subject, such as a subscription to /topic/> or a native one to >. Then
-// the server believes that an inbox is wanted when it is not: it keeps the pull, and takes what it sends there for
-// delivered. wideGate is held.
-func (c *Client) overheard() (bool, error) {
-	if c.opening.Load() > 0 {
+// hasCatchAllSubscriber reports whether any client is subscribed to all subjects, for example to /topic/> or, natively,
+// to ">". The server then sees a subscriber for a closed inbox, keeps serving its pull, and counts those messages as
+// delivered. The caller must hold wildcardMu.
+func (c *Client) hasCatchAllSubscriber() (bool, error) {
+	if c.pendingWildcards.Load() > 0 {
 		return true, nil
 	}
-	return c.Listens(c.cfg.Broker.Control.NewInbox()) // Nobody else listens to a subject that nobody knows.
+	return c.Listens(c.cfg.Broker.Control.NewInbox()) // Only a catch-all subscription matches a new random subject.
 }
 
-// linger keeps the inboxes until the pulls that wait have ended, or can be ended, and gives back at once what they bring.
+// linger runs after Stop if a pull could not be canceled. It keeps the inboxes open and requeues every message that
+// arrives, until the pulls have expired or can be canceled.
 func (s *Subscription) linger() {
-	defer s.forget()
-	defer s.shut((*nats.Subscription).Unsubscribe)
-	over := time.NewTimer(pullExpires + time.Second)
-	defer over.Stop()
-	tick := time.NewTicker(lingerCheck)
+	defer s.forgetPulls()
+	defer s.closeInboxes((*nats.Subscription).Unsubscribe)
+	deadline := time.NewTimer(pullExpiry + time.Second)
+	defer deadline.Stop()
+	tick := time.NewTicker(lingerInterval)
 	defer tick.Stop()
-	for s.isOpen() || len(s.refused) > 0 {
+	for s.hasOpenPull() || len(s.refused) > 0 {
 		select {
 		case m := <-s.messages:
 			s.receive(m)
 		case <-tick.C:
-			s.leave()
-		case <-over.C:
+			s.closePulls()
+		case <-deadline.C:
 			return
-		case <-s.c.stop:
+		case <-s.client.stop:
 			return
 		}
 		if len(s.refused) > 0 && len(s.messages) == 0 {
-			s.putBack(true)
+			s.requeueRefused(true)
 		}
 	}
 }
 
-// receiveAll handles what is in the channel.
+// receiveAll handles all messages that have already arrived.
 func (s *Subscription) receiveAll() {
 	for {
 		select {
@@ -232,41 +240,42 @@ func (s *Subscription) receiveAll() {
 	}
 }
 
-// collect fetches what the server had decided to send when the interest went: it would otherwise be redelivered before
-// everything that is given back, and so out of order. The server sends in order, so the answer to the first fetch says
-// that it has noticed the loss; the second then gets what was lost before anything else.
-func (s *Subscription) collect() error {
-	if err := s.fetch(1); err != nil {
+// fetchStranded fetches the messages that the server was about to send when the inbox closed, so that they can be
+// requeued in order. Otherwise they would be redelivered ahead of the requeued messages. The server sends in order, so
+// the response to the first fetch proves that it has noticed the closed inbox, and the second fetch gets the stranded
+// messages first.
+func (s *Subscription) fetchStranded() error {
+	if err := s.fetchForRequeue(1); err != nil {
 		return err
 	}
-	return s.fetch(s.outstanding)
+	return s.fetchForRequeue(s.outstanding)
 }
 
-// fetch takes up to so many messages that are there now, to be given back.
-func (s *Subscription) fetch(messages int) error {
-	inbox := s.c.cfg.Broker.Control.NewInbox()
-	got := make(chan *nats.Msg, messages+1)
-	sub, err := s.c.cfg.Broker.Control.ChanSubscribe(inbox, got)
+// fetchForRequeue fetches up to the given number of messages without waiting, and adds them to s.refused.
+func (s *Subscription) fetchForRequeue(messages int) error {
+	inbox := s.client.cfg.Broker.Control.NewInbox()
+	responses := make(chan *nats.Msg, messages+1)
+	sub, err := s.client.cfg.Broker.Control.ChanSubscribe(inbox, responses)
 	if err != nil {
 		return err
 	}
-	defer sub.Unsubscribe() //nolint:errcheck // fails only when the connection is gone, and then it is done
+	defer sub.Unsubscribe() //nolint:errcheck // fails only if the connection is closed
 	request := strconv.AppendInt([]byte(`{"no_wait":true,"batch":`), int64(messages), 10)
-	if err := s.c.cfg.Broker.Control.PublishRequest(s.next(), inbox, append(append(request, s.group...), '}')); err != nil {
+	if err := s.client.cfg.Broker.Control.PublishRequest(s.pullSubject(), inbox, append(append(request, s.policyFields...), '}')); err != nil {
 		return err
 	}
-	limit := time.NewTimer(fetchTimeout)
-	defer limit.Stop()
+	timeout := time.NewTimer(fetchTimeout)
+	defer timeout.Stop()
 	for range messages {
 		select {
-		case m := <-got:
-			at, ok := message.PositionOf(m.Reply)
+		case m := <-responses:
+			info, ok := message.PositionOf(m.Reply)
 			if !ok {
-				return nil // No more there.
+				return nil // A status means that no more messages are available.
 			}
-			s.sizes.delivered(m.Size())
-			s.refused = append(s.refused, deliveryOf(m, at))
-		case <-limit.C:
+			s.sizes.record(m.Size())
+			s.refused = append(s.refused, newDelivery(m, info))
+		case <-timeout.C:
 			return ErrTimeout
 		}
 	}

@@ -15,44 +15,54 @@ import (
 )
 
 const (
-	// checkTimeout bounds one look at a stream.
+	// checkTimeout is the timeout for one request that checks a stream or consumer.
 	checkTimeout = 5 * time.Second
-	// certainty is the time between the two looks after which a durable subscription counts as deleted: a server that has
-	// just started may not know all of them.
-	certainty = 2 * time.Second
-	// secondLook is the same for a stream. By then the word of the node that has deleted it is here.
-	secondLook = time.Second
-	// shownPatience is how long a PubAck may take before a message is sent again that native subscribers see each time.
-	shownPatience = 5 * time.Second
+	// consumerRecheckDelay is the time between the two checks that must both fail before a consumer counts as deleted.
+	// A server that has just started may not have loaded all consumers yet.
+	consumerRecheckDelay = 2 * time.Second
+	// streamRecheckDelay is the same for a stream. It also leaves time for the announcement of a node that deleted the
+	// stream to arrive.
+	streamRecheckDelay = time.Second
+	// visibleResendTimeout is how long to wait for a PubAck before resending to a stream set up with EnableResend. It
+	// is long because native subscribers receive every copy.
+	visibleResendTimeout = 5 * time.Second
 )
 
-// Stream is one that this node publishes to, or pulls from.
+// Stream is this node's handle on a JetStream stream that it publishes to or reads from.
+//
+// The stream on the server can be deleted or replaced at any time. A Stream recognizes that by the creation time: when
+// a publish stalls or a pull fails, it checks the server, recreates the stream with Ensure if natstomp owns it, reports
+// lost messages, and then resumes its publishes and subscriptions.
+//
+// Set the exported fields before first use. After that, the methods are safe for concurrent use.
 type Stream struct {
-	c       *Client
-	Name    string // empty where only the subject is known
-	Bound   bool   // it is not natstomp's own: what is stored elsewhere is refused
-	Mark    Mark
-	Window  *Window
-	batches chan struct{} // one token for each atomic batch on the way
-	sends   resender
-	// OneSubject says that all its messages have the same subject: who hears one and stores something does so elsewhere.
+	client     *Client
+	Name       string // empty if only the subject is known
+	Bound      bool   // a binding to an existing stream; publishes must end up in exactly this one
+	Mark       Watermark
+	Window     *Window
+	batchSlots chan struct{} // semaphore for atomic batches in flight
+	sender     resender
+	// SingleSubject is true if all messages of the stream have the same subject. A PubAck that names another stream is
+	// then ignored, since it comes from a subscriber that stored the message elsewhere.
 	OneSubject bool
-	// Ensure makes what is missing of the stream; nil: it is not natstomp's to make.
+	// Ensure creates the stream and its consumers if they are missing. It is nil if natstomp does not own the stream.
 	Ensure func(context.Context) error
-	// Expires is after what time natstomp may delete it; 0: never. nil: the same.
+	// IdleExpiry returns how long the stream may be unused before natstomp deletes it. If the function is nil or
+	// returns 0, the stream does not expire.
 	Expires func() time.Duration
-	// repeated is how a message is sent again over the link that has carried it before; nil: as it is.
-	repeated func(*nats.Msg) *nats.Msg
+	// markResend returns the copy of a message to use when it is sent twice over the same link. It may be nil.
+	markResend func(*nats.Msg) *nats.Msg
 
-	confirmed atomic.Uint64 // the sequence of the last PubAck, where messages have ids
-	checking  atomic.Bool   // somebody looks after the stream
-	marking   atomic.Bool   // somebody reads the mark; pulls wait for that and for nothing longer
-	created   atomic.Int64  // when the stream was, in ns since the epoch; 0: not known
-	link      atomic.Uint64 // generation of the control link over which it was found
-	deleted   atomic.Int64  // when a node said that it deletes it
-	renewed   atomic.Int64  // when this node found that it is another one
+	lastAckedSeq    atomic.Uint64 // sequence in the latest PubAck; tracked only if the sender is idempotent
+	verifying       atomic.Bool   // verifyAsync is running
+	refreshing      atomic.Bool   // refreshWatermarkAsync is running
+	createdAt       atomic.Int64  // creation time of the stream in Unix nanoseconds; 0 if unknown
+	foundGeneration atomic.Uint64 // generation of the control connection when the stream was last found
+	deletedAt       atomic.Int64  // when a node announced that it deletes the stream, in Unix nanoseconds
+	replacedAt      atomic.Int64  // when this node saw a new creation time, in Unix nanoseconds
 
-	subs sync.Map // the subscriptions that read from it, as keys
+	subs sync.Map // set of subscriber values that read from the stream
 
 	mu       sync.Mutex
 	subjects []string // guarded by mu; see SetSubjects
@@ -60,170 +70,182 @@ type Stream struct {
 
 // subscriber is a subscription that reads from a stream.
 type subscriber interface {
-	// resubscribe says that the link to NATS, or the stream or its server, is another one. It does not block.
+	// resubscribe signals that open pulls are lost, because the connection, the stream or its server has changed. It
+	// does not block.
 	resubscribe()
-	// Wake is puller.Wake.
+	// Wake makes the subscription check whether it can pull. It does not block.
 	Wake()
-	// removed says that the stream is gone.
-	removed(err error)
+	// reportLost reports that the stream no longer exists.
+	reportLost(err error)
 }
 
-// NewStream returns a stream, of which Found or Ensure tell more.
+// NewStream returns a handle for the named stream. It does not contact NATS; call Ensure or SetFound next.
 func NewStream(c *Client, name string) *Stream {
 	st := &Stream{
-		c:       c,
-		Name:    name,
-		Window:  newWindow(windowMessages, windowBytes),
-		batches: make(chan struct{}, maxBatches),
+		client:     c,
+		Name:       name,
+		Window:     newWindow(maxWindowMessages, maxWindowBytes),
+		batchSlots: make(chan struct{}, maxBatches),
 	}
-	if mark, ok := c.marks.LoadAndDelete(name); ok {
-		st.Mark.Set(mark.(uint64))
+	if watermark, ok := c.savedWatermarks.LoadAndDelete(name); ok {
+		st.Mark.Set(watermark.(uint64))
 	}
-	st.sends = resender{c: c, conn: c.cfg.Broker.Data, repeats: c.cfg.Broker.External(), stuck: st.suspect}
+	st.sender = resender{c: c, conn: c.cfg.Broker.Data, repeats: c.cfg.Broker.External(), stuck: st.verifyAsync}
 	return st
 }
 
-// SendAgainAs has messages sent again over one link, too, in that form: others see them each time. It does no harm if they arrive twice.
-func (st *Stream) SendAgainAs(again func(*nats.Msg) *nats.Msg) {
-	st.repeated, st.sends.repeats, st.sends.patience = again, true, shownPatience
+// EnableResend makes the stream resend unconfirmed messages even on the embedded server. It is for streams of stored
+// topics, which can miss a message while their subjects change. Topic subscribers see every transmission, so mark must
+// return a copy of the message that they can recognize as a repeat.
+func (st *Stream) SendAgainAs(mark func(*nats.Msg) *nats.Msg) {
+	st.markResend, st.sender.repeats, st.sender.patience = mark, true, visibleResendTimeout
 }
 
-// IsKnown says that the stream was there.
-func (st *Stream) IsKnown() bool { return st.created.Load() != 0 }
+// IsKnown reports whether the stream existed when this node last checked.
+func (st *Stream) IsKnown() bool { return st.createdAt.Load() != 0 }
 
-// Remember notes which stream it is without a look at it.
-func (st *Stream) Remember(info *jetstream.StreamInfo) { st.created.Store(info.Created.UnixNano()) }
+// SetCreated records the stream's creation time from info. Unlike SetFound, it does not register the stream with the
+// Client.
+func (st *Stream) Remember(info *jetstream.StreamInfo) { st.createdAt.Store(info.Created.UnixNano()) }
 
-// Forget says that a node deletes the stream: another one may take its place, and nothing is lost.
+// ExpectDeletion records that a natstomp node is deleting the stream, so that its disappearance is not reported as data
+// loss.
 func (st *Stream) Forget() {
-	st.deleted.Store(time.Now().UnixNano())
-	st.restart(st.created.Load())
+	st.deletedAt.Store(time.Now().UnixNano())
+	st.resetState(st.createdAt.Load())
 }
 
-// SetDeleted says that natstomp has deleted the stream. Who has it asks for it anew.
+// SetDeleted records that natstomp has deleted the stream. From then on its Window rejects all callers, who must look
+// the stream up again.
 func (st *Stream) SetDeleted() {
-	st.c.streams.CompareAndDelete(st.Name, st) // Another one may have its name by now.
-	st.Window.setDeleted()
+	st.client.streams.CompareAndDelete(st.Name, st) // A newer Stream may already have the same name.
+	st.Window.markDeleted()
 }
 
-// each calls f for all subscriptions.
-func (st *Stream) each(f func(subscriber)) {
+// forEachSubscriber calls f for every subscription that reads from the stream.
+func (st *Stream) forEachSubscriber(f func(subscriber)) {
 	st.subs.Range(func(sub, _ any) bool {
 		f(sub.(subscriber))
 		return true
 	})
 }
 
-// Resubscribe has all subscriptions pull anew.
-func (st *Stream) Resubscribe() { st.each(subscriber.resubscribe) }
+// Resubscribe makes all subscriptions abandon their open pulls and pull again.
+func (st *Stream) Resubscribe() { st.forEachSubscriber(subscriber.resubscribe) }
 
-// Seen returns what NATS tells of a stream that was there before, and nil if there is none: it was not, or it has vanished
-// since. What natstomp makes again then is reported as lost, unless natstomp itself has deleted it.
+// Recheck returns the current info of a stream that this node has found before. It returns nil, nil if the stream was
+// never found or has disappeared. If a stream that natstomp owns has disappeared without natstomp deleting it, Recheck
+// reports the data loss.
 func (st *Stream) Seen(ctx context.Context) (*jetstream.StreamInfo, error) {
-	created := st.created.Load()
+	created := st.createdAt.Load()
 	if created == 0 {
 		return nil, nil
 	}
-	info, err := st.c.Info(ctx, st.Name)
+	info, err := st.client.Info(ctx, st.Name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		st.c.Pause(secondLook)
-		if st.c.ending() {
+		st.client.Pause(streamRecheckDelay)
+		if st.client.isStopping() {
 			return nil, ErrStopped
 		}
-		info, err = st.c.Info(ctx, st.Name)
+		info, err = st.client.Info(ctx, st.Name)
 	}
 	if !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return info, err
 	}
 	if st.Ensure != nil {
-		// While the link was down, no word came of what has expired. One that comes may be quicker than the look that found the stream.
-		expired := st.Expires != nil && st.Expires() > 0 && st.link.Load() != st.c.cfg.Broker.Control.Generation()
-		if st.restart(created) && !expired && created > st.deleted.Load() {
-			st.c.reportLoss(st.Name, "a stream was deleted on NATS and is made anew; what was in it is lost")
+		// If the connection was down, this node may have missed the announcement that the stream expired. The creation
+		// time is compared with deletedAt because an announcement can overtake the response that found the stream.
+		mayHaveExpired := st.Expires != nil && st.Expires() > 0 && st.foundGeneration.Load() != st.client.cfg.Broker.Control.Generation()
+		if st.resetState(created) && !mayHaveExpired && created > st.deletedAt.Load() {
+			st.client.reportLoss(st.Name, "a stream was deleted on NATS and is made anew; what was in it is lost")
 		}
 	}
 	return nil, nil
 }
 
 func (c *Client) reportLoss(stream, message string) {
-	c.lost.Add(1)
+	c.lostStreams.Add(1)
 	c.log.Warn(message, "stream", stream)
 	c.cfg.Audit.Warn("stream.lost", "stream", stream)
 }
 
-// restart forgets the stream that was made then: another one takes its place, whose sequences begin at 1. false: that is known.
-func (st *Stream) restart(created int64) bool {
-	if created == 0 || !st.created.CompareAndSwap(created, 0) {
+// resetState clears the watermark and sequence of the stream with the given creation time, because its replacement
+// starts again at sequence 1. It returns false if that has already been done.
+func (st *Stream) resetState(created int64) bool {
+	if created == 0 || !st.createdAt.CompareAndSwap(created, 0) {
 		return false
 	}
-	st.Mark.upTo.Store(0)
-	st.confirmed.Store(0)
+	st.Mark.sequence.Store(0)
+	st.lastAckedSeq.Store(0)
 	return true
 }
 
-// Found notes that the stream is there.
+// SetFound records that the stream exists, and registers it with the Client. If its creation time has changed, the
+// subscriptions start pulling again.
 func (st *Stream) Found(info *jetstream.StreamInfo) {
 	created := info.Created.UnixNano()
-	if before := st.created.Load(); before != created {
-		if before != 0 {
-			st.restart(before) // Somebody else has made it anew.
+	if previous := st.createdAt.Load(); previous != created {
+		if previous != 0 {
+			st.resetState(previous) // Another node or an operator has recreated the stream.
 		}
-		st.created.Store(created)
-		st.renewed.Store(time.Now().UnixNano())
+		st.createdAt.Store(created)
+		st.replacedAt.Store(time.Now().UnixNano())
 		defer st.Resubscribe()
 	}
-	generation := st.c.cfg.Broker.Control.Generation()
-	st.link.Store(generation)
-	if st.c.cfg.Broker.External() {
+	generation := st.client.cfg.Broker.Control.Generation()
+	st.foundGeneration.Store(generation)
+	if st.client.cfg.Broker.External() {
 		st.Mark.replicas.Store(int32(info.Config.Replicas))
-		if generation == st.c.joined.Load() {
-			st.Mark.holds.CompareAndSwap(0, generation+firstLink) // No interruption so far.
+		if generation == st.client.trustedGeneration.Load() {
+			st.Mark.validFor.CompareAndSwap(0, generation+generationOffset) // Only if no interruption was recorded.
 		}
 	}
-	st.c.streams.Store(st.Name, st)
+	st.client.streams.Store(st.Name, st)
 }
 
-// confirm notes the sequence of a PubAck. Where it is not above that of the last one, the only server of the stream has come back with an
-// older store.
-func (st *Stream) confirm(sequence uint64) {
-	if st.confirmed.Swap(sequence) < sequence || st.Mark.replicas.Load() != 1 {
+// recordAckedSeq records the sequence of a PubAck. If the sequence did not increase and the stream is still the same,
+// its only server has restarted with older data, which is reported as data loss.
+func (st *Stream) recordAckedSeq(sequence uint64) {
+	if st.lastAckedSeq.Swap(sequence) < sequence || st.Mark.replicas.Load() != 1 {
 		return
 	}
-	created := st.created.Load()
-	st.c.Launch(func() {
-		ctx, cancel := st.c.Within(checkTimeout)
+	created := st.createdAt.Load()
+	st.client.Launch(func() {
+		ctx, cancel := st.client.Within(checkTimeout)
 		defer cancel()
-		if info, err := st.c.Info(ctx, st.Name); err == nil && info.Created.UnixNano() == created {
-			st.c.reportLoss(st.Name, "a stream ends before what it had confirmed; what is missing is lost")
+		if info, err := st.client.Info(ctx, st.Name); err == nil && info.Created.UnixNano() == created {
+			st.client.reportLoss(st.Name, "a stream ends before what it had confirmed; what is missing is lost")
 		}
 	})
 }
 
-// suspect looks, in the background, whether the stream is there, and then has what waits for it sent. It does not block.
-func (st *Stream) suspect() {
-	if st.Name == "" || !st.checking.CompareAndSwap(false, true) {
+// verifyAsync runs verify in the background, unless it is already running, and then resumes or fails the waiting
+// publishes. It does not block.
+func (st *Stream) verifyAsync() {
+	if st.Name == "" || !st.verifying.CompareAndSwap(false, true) {
 		return
 	}
-	st.c.Launch(func() {
-		defer st.each(subscriber.Wake)
-		defer st.checking.Store(false)
+	st.client.Launch(func() {
+		defer st.forEachSubscriber(subscriber.Wake)
+		defer st.verifying.Store(false)
 		err := st.verify()
 		switch {
 		case err == nil:
-			st.sends.resume(time.Unix(0, st.renewed.Load()))
-		case awayFor(err) || st.c.ending():
-			st.c.log.Debug("a stream could not be looked at", "stream", st.Name, "err", err)
-			st.c.Pause(pullRetry)
+			st.sender.resume(time.Unix(0, st.replacedAt.Load()))
+		case isRetryableAPIError(err) || st.client.isStopping():
+			st.client.log.Debug("a stream could not be looked at", "stream", st.Name, "err", err)
+			st.client.Pause(pullRetryDelay)
 		default:
-			st.sends.fail(err) // It cannot be made.
+			st.sender.fail(err) // The stream cannot be recreated.
 		}
 	})
 }
 
-// verify returns nil if the stream is there, which is made anew if it is natstomp's own; lostError's if it is lost, and any
-// other if that is not known.
+// verify checks that the stream exists, and recreates it if natstomp owns it. If any other stream is missing, verify
+// fails its publishes and subscriptions and returns the error of notFoundError. Other errors mean that the check itself
+// failed.
 func (st *Stream) verify() error {
-	ctx, cancel := st.c.Within(max(2*checkTimeout, st.c.cfg.PublishTimeout))
+	ctx, cancel := st.client.Within(max(2*checkTimeout, st.client.cfg.PublishTimeout))
 	defer cancel()
 	if st.Ensure != nil {
 		return st.Ensure(ctx)
@@ -233,48 +255,51 @@ func (st *Stream) verify() error {
 	case err != nil:
 		return err
 	case info == nil:
-		st.sends.fail(st.lostError())
-		st.each(func(sub subscriber) { sub.removed(st.lostError()) })
-		return st.lostError()
+		st.sender.fail(st.notFoundError())
+		st.forEachSubscriber(func(sub subscriber) { sub.reportLost(st.notFoundError()) })
+		return st.notFoundError()
 	}
 	st.Found(info)
 	return nil
 }
 
-// lostError is what it means that nothing stores the subject.
-func (st *Stream) lostError() error {
+// notFoundError returns the error to report when the stream does not exist.
+func (st *Stream) notFoundError() error {
 	if st.Bound {
 		return ErrNotThere
 	}
 	return ErrNoStream
 }
 
-// SetSubjects says which subjects a stream has whose messages others see too. What was sent while they changed may have been missed. Publishes
-// that wait on others are over, since no answer comes: they are for those who listen. What was not sent, or over a link that has broken,
-// is sent to them as what is not stored.
+// SetSubjects records the current subjects of a stream of stored topics. If they have changed, the server may have
+// missed recent publishes, so those are resent sooner.
+//
+// A pending publish on a subject that the stream no longer has will never get a PubAck, but must still reach the
+// topic's live subscribers. It completes as a core NATS publish: with a flush if it was sent over the current link, and
+// otherwise by being sent again.
 func (st *Stream) SetSubjects(subjects []string) {
 	st.mu.Lock()
 	changed := !slices.Equal(st.subjects, subjects)
 	st.subjects = subjects
 	st.mu.Unlock()
 	if changed {
-		st.sends.mu.Lock()
-		st.sends.changed = time.Now()
-		st.sends.mu.Unlock()
+		st.sender.mu.Lock()
+		st.sender.changed = time.Now()
+		st.sender.mu.Unlock()
 	}
-	conn, listeners := st.c.cfg.Broker.Data, st.c.NewUnstored()
-	over := st.sends.remove(func(u *unacked) bool {
+	conn, core := st.client.cfg.Broker.Data, st.client.NewUnstored()
+	orphans := st.sender.remove(func(u *unacked) bool {
 		subject := u.what.(*batch).msgs[0].Subject
-		return !slices.ContainsFunc(subjects, func(kept string) bool { return router.Covers(kept, subject) })
+		return !slices.ContainsFunc(subjects, func(filter string) bool { return router.Covers(filter, subject) })
 	})
-	for _, u := range over {
+	for _, u := range orphans {
 		bt := u.what.(*batch)
 		send := func() {
-			listeners.sends.send(&unstored{unacked: unacked{until: u.until}, msg: bt.msgs[0], done: bt.ended})
+			core.sender.send(&corePublish{unacked: unacked{until: u.until}, msg: bt.msgs[0], done: bt.ended})
 		}
-		if generation := conn.Generation(); u.sent && bt.link.Load() == generation+1 {
+		if generation := conn.Generation(); u.sent && bt.sentGeneration.Load() == generation+1 {
 			conn.ConfirmAsync(generation, func(err error) {
-				if isOutage(err) {
+				if isDisconnected(err) {
 					send()
 					return
 				}
@@ -286,63 +311,72 @@ func (st *Stream) SetSubjects(subjects []string) {
 	}
 }
 
-// Mark says up to which sequence a message of a stream may have been delivered before, whatever the server's count says
-// (DESIGN section 4.3, redelivered).
-type Mark struct {
-	upTo     atomic.Uint64
-	replicas atomic.Int32  // of the stream, on an external NATS
-	holds    atomic.Uint64 // for which generation of the control link it does, plus firstLink; 0: for the first one; 1: for none
+// Watermark is the highest stream sequence that may have been delivered before, regardless of JetStream's delivery
+// count. Messages at or below it are flagged as redelivered.
+//
+// It is needed because a server writes delivery counts to disk with a delay, and can report a second delivery as the
+// first after a restart. For the embedded server the watermark is set at startup (see Client.RestoreWatermark). For a
+// single-replica stream on an external server it is raised to the stream's last sequence after every interruption, and
+// subscriptions do not pull until that is done.
+type Watermark struct {
+	sequence atomic.Uint64
+	replicas atomic.Int32 // the stream's replica count; set only for an external server
+	// validFor is the generation of the control connection for which the watermark is valid, plus generationOffset. It
+	// is 0 if the watermark was never validated, and 1 after an interruption.
+	validFor atomic.Uint64
 }
 
-// firstLink leaves room for what holds says besides.
-const firstLink = 2
+// generationOffset keeps the generations in Watermark.validFor apart from the special values 0 and 1.
+const generationOffset = 2
 
-// Sequence is the last one that may have been delivered before.
-func (m *Mark) Sequence() uint64 { return m.upTo.Load() }
+// Sequence returns the highest stream sequence that may have been delivered before.
+func (w *Watermark) Sequence() uint64 { return w.sequence.Load() }
 
-// Set raises the mark.
-func (m *Mark) Set(sequence uint64) {
-	for old := m.upTo.Load(); old < sequence && !m.upTo.CompareAndSwap(old, sequence); old = m.upTo.Load() {
+// Raise sets the watermark to sequence, unless it is already higher.
+func (w *Watermark) Set(sequence uint64) {
+	for old := w.sequence.Load(); old < sequence && !w.sequence.CompareAndSwap(old, sequence); old = w.sequence.Load() {
 	}
 }
 
-// Remind says up to which sequence a stream's messages may have been delivered before this start.
-func (c *Client) Remind(stream string, sequence uint64) { c.marks.Store(stream, sequence) }
+// RestoreWatermark records that the messages of a stream up to sequence may have been delivered before this process
+// started. It must be called before NewStream for that stream.
+func (c *Client) Remind(stream string, sequence uint64) { c.savedWatermarks.Store(stream, sequence) }
 
-// Marks are the marks of the streams that have one, used or not.
+// Watermarks returns the watermarks by stream name, including restored watermarks of streams that are not in use.
 func (c *Client) Marks() map[string]uint64 {
-	marks := make(map[string]uint64)
-	c.marks.Range(func(name, mark any) bool {
-		marks[name.(string)] = mark.(uint64)
+	watermarks := make(map[string]uint64)
+	c.savedWatermarks.Range(func(name, sequence any) bool {
+		watermarks[name.(string)] = sequence.(uint64)
 		return true
 	})
 	for _, st := range c.Known() {
-		if mark := st.Mark.Sequence(); mark > 0 {
-			marks[st.Name] = mark
+		if sequence := st.Mark.Sequence(); sequence > 0 {
+			watermarks[st.Name] = sequence
 		}
 	}
-	return marks
+	return watermarks
 }
 
-// marked says that the mark holds, so that messages may be pulled. A stream of one replica keeps delivery counts late:
-// after an interruption its last sequence is the mark. With more replicas the server's own count suffices.
-func (st *Stream) marked() bool {
-	return !st.c.cfg.Broker.External() || st.Mark.replicas.Load() > 1 || st.Mark.holds.Load() == st.c.cfg.Broker.Control.Generation()+firstLink
+// isWatermarkValid reports whether the watermark is up to date, so that messages may be pulled. It always is for the
+// embedded server and for replicated streams, whose delivery counts survive the loss of a server.
+func (st *Stream) isWatermarkValid() bool {
+	return !st.client.cfg.Broker.External() || st.Mark.replicas.Load() > 1 || st.Mark.validFor.Load() == st.client.cfg.Broker.Control.Generation()+generationOffset
 }
 
-// interrupted says that the stream's server may be another one from now on, or another run of it.
-func (st *Stream) interrupted() { st.Mark.holds.Store(1) }
+// invalidateWatermark records that the stream's server may have restarted or been replaced.
+func (st *Stream) invalidateWatermark() { st.Mark.validFor.Store(1) }
 
-// remark reads the mark anew, in the background; then the subscriptions pull again.
-func (st *Stream) remark() {
-	if !st.marking.CompareAndSwap(false, true) {
+// refreshWatermarkAsync raises the watermark to the stream's last sequence in the background, and then wakes the
+// subscriptions.
+func (st *Stream) refreshWatermarkAsync() {
+	if !st.refreshing.CompareAndSwap(false, true) {
 		return
 	}
-	st.c.Launch(func() {
-		defer st.each(subscriber.Wake)
-		defer st.marking.Store(false)
-		generation := st.c.cfg.Broker.Control.Generation()
-		ctx, cancel := st.c.Within(checkTimeout)
+	st.client.Launch(func() {
+		defer st.forEachSubscriber(subscriber.Wake)
+		defer st.refreshing.Store(false)
+		generation := st.client.cfg.Broker.Control.Generation()
+		ctx, cancel := st.client.Within(checkTimeout)
 		defer cancel()
 		info, err := st.Seen(ctx)
 		if info == nil && err == nil {
@@ -350,12 +384,12 @@ func (st *Stream) remark() {
 		}
 		switch {
 		case err != nil:
-			st.c.log.Debug("the mark of a stream could not be read", "stream", st.Name, "err", err)
-			st.c.Pause(pullRetry)
+			st.client.log.Debug("the mark of a stream could not be read", "stream", st.Name, "err", err)
+			st.client.Pause(pullRetryDelay)
 		case info != nil:
 			st.Found(info)
 			st.Mark.Set(info.State.LastSeq)
-			st.Mark.holds.Store(generation + firstLink)
+			st.Mark.validFor.Store(generation + generationOffset)
 		}
 	})
 }

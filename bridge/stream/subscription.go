@@ -16,42 +16,45 @@ import (
 )
 
 const (
-	// DurableName is the consumer that all readers of a work queue of natstomp's share, native ones included. It is away for a moment while a
-	// node finds out whether anybody uses the stream.
+	// DurableName is the name of the consumer that all readers of a natstomp queue share, including native clients. The
+	// consumer is briefly deleted while a node checks whether the queue is still in use.
 	DurableName = "stomp"
-	// AckWait is after what time a message comes back from a node that died.
+	// AckWait is how long JetStream waits for an ack or a progress report before it redelivers a message. It determines
+	// how soon the messages of a crashed node are redelivered.
 	AckWait = 30 * time.Second
-	// aboveDelay is how long a message waits for an attachment that may read it.
-	aboveDelay = time.Second
+	// parentNackDelay is the redelivery delay for a message that is left to another subscriber; see isParentSubject.
+	parentNackDelay = time.Second
 )
 
-// Consumer is one of JetStream that subscriptions share, natives' too.
+// Consumer describes a JetStream pull consumer that several subscriptions, and possibly native clients, share. Set its
+// exported fields before calling Subscribe.
 type Consumer struct {
 	Source *Stream
 	Name   string
-	// What it takes of one pull; 0 is no limit.
+	// The consumer's limits for one pull request. Zero means no limit.
 	maxBatch, maxBytes int
 	maxExpires         time.Duration
 
-	ackWait time.Duration // after what time a message comes back that nobody speaks for
-	lost    error         // what its loss means
-	Policy  Policy        // how the subscriptions share it
-	sizes   sizes
-	// WithStream: who looks after the stream looks after the consumer.
+	ackWait time.Duration // JetStream redelivers a message after this time without an ack or progress
+	errLost error         // reported to subscriptions if the consumer no longer exists
+	Policy  Policy        // how messages are distributed among the subscriptions
+	sizes   sizeTracker
+	// EnsuredWithStream is true if Source.Ensure also recreates the consumer, so that it needs no check of its own.
 	WithStream bool
 
-	// Of a durable subscription.
-	Born    time.Time // when it was made: another one of its name is none of ours; zero: it is the same
-	Filters []string  // the subjects that it is for; empty: all of the consumer
-	Least   uint64    // nothing before is delivered
-	Since   time.Time // nothing stored earlier is delivered
+	// The remaining fields are set only for durable subscriptions.
+	Born    time.Time // if not zero, a consumer with another creation time counts as a different one
+	Filters []string  // subjects of the subscription; if empty, all subjects of the consumer
+	Least   uint64    // messages with a lower sequence are skipped
+	Since   time.Time // messages stored earlier are skipped
 }
 
-// Consumer returns the consumer of a name, to subscribe to. lost is what subscriptions are told when it is gone.
-func (st *Stream) Consumer(name string, cfg jetstream.ConsumerConfig, lost error) *Consumer {
+// NewConsumer returns a handle for an existing consumer of the stream. If the consumer disappears, its subscriptions
+// fail with errLost.
+func (st *Stream) Consumer(name string, cfg jetstream.ConsumerConfig, errLost error) *Consumer {
 	c := &Consumer{
 		Source: st, Name: name, maxBatch: cfg.MaxRequestBatch, maxBytes: cfg.MaxRequestMaxBytes, maxExpires: cfg.MaxRequestExpires,
-		ackWait: cfg.AckWait, lost: lost,
+		ackWait: cfg.AckWait, errLost: errLost,
 	}
 	for _, wait := range cfg.BackOff {
 		c.ackWait = min(c.ackWait, wait)
@@ -59,113 +62,120 @@ func (st *Stream) Consumer(name string, cfg jetstream.ConsumerConfig, lost error
 	return c
 }
 
-// verify returns nil if the consumer is there, its lost error if it is gone for good, and any other if that is not known.
+// verify checks that the stream and the consumer exist. It returns c.errLost if the consumer was deleted or replaced.
 func (c *Consumer) verify() error {
-	b := c.Source.c
+	client := c.Source.client
 	if err := c.Source.verify(); err != nil || c.WithStream {
 		return err
 	}
-	ctx, cancel := b.Within(checkTimeout)
+	ctx, cancel := client.Within(checkTimeout)
 	defer cancel()
-	there, err := b.cfg.Broker.JS.Consumer(ctx, c.Source.Name, c.Name)
-	if err == nil && !c.Born.IsZero() && !there.CachedInfo().Created.Equal(c.Born) {
-		return c.lost // Another one of its name, perhaps to another destination.
+	current, err := client.cfg.Broker.JS.Consumer(ctx, c.Source.Name, c.Name)
+	if err == nil && !c.Born.IsZero() && !current.CachedInfo().Created.Equal(c.Born) {
+		return c.errLost // It was recreated under the same name, possibly for another destination.
 	}
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
-		return c.lost
+		return c.errLost
 	}
 	return err
 }
 
-// early says whether a message came before the start, which a server may take for the end of its stream where it lies in
-// the future.
-func (c *Consumer) early(sequence uint64, stored time.Time) bool {
-	return sequence < c.Least || stored.Before(c.Since)
+// isBeforeStart reports whether a message precedes the start position of a durable subscription. The server can deliver
+// such messages if that position was beyond the end of the stream.
+func (c *Consumer) isBeforeStart(sequence uint64, storedAt time.Time) bool {
+	return sequence < c.Least || storedAt.Before(c.Since)
 }
 
-// foreign says whether a message is none of the durable subscription's: it was deleted, and one of its name made for
-// another destination.
-func (c *Consumer) foreign(subject string) bool {
+// isOutsideFilters reports whether subject does not belong to the durable subscription. This happens if the consumer
+// was deleted and recreated under the same name for another destination.
+func (c *Consumer) isOutsideFilters(subject string) bool {
 	return len(c.Filters) > 0 && !slices.ContainsFunc(c.Filters, func(filter string) bool { return router.Covers(filter, subject) })
 }
 
-// above says whether a message is on what the wildcard tail of the subscription stands for where it stands for no token. It is for
-// other attachments, which may read that, or was held by one when this one took the subject from the filter.
-func (c *Consumer) above(subject string) bool {
-	channel, tail := strings.CutSuffix(c.Filters[0], ".>")
-	return tail && router.Covers(channel, subject)
+// isParentSubject reports whether subject is the parent of the subscription's trailing wildcard, as "a" is for "a.>".
+// Such a message is meant for other subscribers of the consumer that have permission to read the parent, or was held by
+// one of them when this subscriber removed the parent from the filters.
+func (c *Consumer) isParentSubject(subject string) bool {
+	parent, hasWildcard := strings.CutSuffix(c.Filters[0], ".>")
+	return hasWildcard && router.Covers(parent, subject)
 }
 
-// Receiver takes the messages of one subscription on a shared consumer.
+// Receiver is the client side of a Subscription. It receives the messages and tracks those that are unacked.
 type Receiver interface {
-	Creditor
-	// DeliverQueue hands over the part of a MESSAGE that begins with the destination header. It must not block, nor
-	// keep or change tail. false: it is not taken, and no later one is until Credit gives some; the message goes back once
-	// all that was asked for has come, or at Stop if the receiver has Ended.
+	CreditSource
+	// DeliverQueue delivers the part of a MESSAGE frame that starts with the destination header. It must not block, and
+	// must not retain or modify tail. If it returns false, it must also refuse later messages until Credit is positive
+	// again. Refused messages are requeued when the open pull has completed, or by Stop if the receiver is closed.
 	DeliverQueue(tail []byte, d Delivery) bool
-	// Ended says that the receiver takes no more for ever. Stop follows.
+	// IsClosed reports whether the receiver has stopped accepting messages for good. A call to Stop will follow.
 	Ended() bool
-	// Held is called regularly: it returns the messages that the client holds and may hold on, and takes out
-	// those that it held too long.
+	// CheckUnacked is called periodically. It returns the unacked messages that the client may keep, and removes and
+	// returns those whose ack timeout has expired.
 	Held(now time.Time) (keep, expired []Delivery)
-	// Lost says, once, that the subscription can deliver no more.
+	// Lost reports that the subscription has failed permanently. It is called at most once.
 	Lost(err error)
 }
 
-// Subscription pulls messages of a queue, or of a durable subscription, for one receiver. Its methods are safe for
-// concurrent use.
+// Subscription pulls the messages of a queue or a durable subscription for one Receiver.
+//
+// One goroutine runs the pull loop (see puller) and passes each message to handleMessage, which delivers, skips or
+// postpones it. The receiver acks and nacks through the Client. While the client holds a message, the loop sends
+// progress reports so that JetStream does not redeliver it. Stop requeues all unacked messages in stream order.
+//
+// Its methods are safe for concurrent use.
 type Subscription struct {
 	puller
 	d *Consumer
 	SubscribeOptions
 	receiver Receiver
 
-	doubted atomic.Bool // somebody looks whether the consumer is there
-	lost    sync.Once
+	verifying atomic.Bool // verifyAsync is running, and pulling is suspended
+	lostOnce  sync.Once
 
-	// Owned by run, and when that has ended by Stop and then linger.
-	kept    time.Time
-	pinned  time.Time
-	pin     string // what an exclusive queue knows this subscription by while it has the queue
-	scratch []byte
-	refused []Delivery // what the receiver did not take
-	crowded bool       // it had no room for some of that
+	// Owned by run, then by Stop, and finally by linger.
+	lastProgress   time.Time
+	lastPinRefresh time.Time
+	pinID          string // set while this is the active subscription of an exclusive queue
+	scratch        []byte
+	refused        []Delivery // messages that the receiver did not accept, to be requeued
+	receiverFull   bool       // refuse all messages until the requeue, to preserve their order
 }
 
-// SubscribeOptions are what a subscription on a shared consumer is given.
+// SubscribeOptions configures a Subscription.
 type SubscribeOptions struct {
-	// View is how the receiver sees messages, and which it wants.
+	// View selects the messages and determines how they are encoded.
 	View message.View
-	// Room is the most messages ever outstanding.
+	// MaxOutstanding limits the messages that have been requested from JetStream and have not arrived yet. Values below
+	// 256 are raised to 256.
 	Room int
-	// Hold says how long a client may hold a message.
+	// AckTimeout controls the handling of messages that the client does not ack in time.
 	Hold Hold
-	// Priority is served first where it is higher, from 0 to 9, if the consumer is prioritised.
+	// Priority ranges from 0 to 9, and higher values are served first. It applies only to the Prioritized policy.
 	Priority int
-	// Stopped is called when Stop has given everything back. Default: nothing is.
+	// OnStopped, if not nil, is called by Stop after the unacked messages have been requeued.
 	Stopped func()
 }
 
-// Hold says how long a client may hold a message.
+// AckTimeoutPolicy controls the handling of messages that a client does not ack in time.
 type Hold struct {
-	// Check is how often Held is asked.
+	// CheckInterval is the time between calls of Receiver.CheckUnacked.
 	Check time.Duration
-	// Delay is after what time a message comes again that was held too long.
+	// RedeliveryDelay returns how long a message whose ack timeout has expired waits before it is redelivered.
 	Delay func(Delivery) time.Duration
 }
 
-// Subscribe starts to pull from the consumer for a receiver. The caller ends that with Stop.
-func (c *Consumer) Subscribe(o SubscribeOptions, r Receiver) (*Subscription, error) {
-	s := &Subscription{d: c, SubscribeOptions: o, receiver: r}
-	s.puller = newPuller(c, max(o.Room, skipRoom), s.mayAsk)
+// Subscribe starts pulling messages from the consumer for r. The caller must call Stop on the result.
+func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, error) {
+	s := &Subscription{d: c, SubscribeOptions: opts, receiver: r}
+	s.puller = newPuller(c, max(opts.Room, minPullCapacity), s.pullCredit)
 	s.sizes, s.eager = &c.sizes, c.Policy == Prioritized
 	s.Hold.Check = min(s.Hold.Check, c.ackWait/3)
-	s.setPin("")
-	if err := s.listen(); err != nil {
+	s.setPinID("")
+	if err := s.openInbox(); err != nil {
 		return nil, err
 	}
 	c.Source.subs.Store(s, nil)
-	if !s.c.Launch(s.run) {
+	if !s.client.Launch(s.run) {
 		c.Source.subs.Delete(s)
 		return nil, ErrStopped
 	}
@@ -175,178 +185,182 @@ func (c *Consumer) Subscribe(o SubscribeOptions, r Receiver) (*Subscription, err
 func (s *Subscription) run() {
 	defer close(s.done)
 	s.loop(s.Hold.Check, s)
-	s.leave()
+	s.closePulls()
 }
 
-// mayAsk is the receiver's credit, while it is known which messages may have been delivered before.
-func (s *Subscription) mayAsk() (messages, octets int) {
-	if s.doubted.Load() {
+// pullCredit returns how much the subscription may request now. That is zero while the consumer is being verified or
+// the watermark is out of date.
+func (s *Subscription) pullCredit() (messages, bytes int) {
+	if s.verifying.Load() {
 		return 0, 0
 	}
-	if !s.source.marked() {
-		s.source.remark()
+	if !s.stream.isWatermarkValid() {
+		s.stream.refreshWatermarkAsync()
 		return 0, 0
 	}
-	messages, octets = s.creditOf(s.receiver)
-	if s.more && s.skipped > BulkPage { // It works through what is stored, at the speed of NATS and not of a client.
-		return s.page(skipPage, messages, octets)
+	messages, bytes = s.creditWithSkips(s.receiver)
+	if s.hasBacklog && s.skipped > MaxPageMessages { // No client slows down a long run of skipped messages.
+		return s.limitToPage(maxSkipPageMessages, messages, bytes)
 	}
-	return messages, octets
+	return messages, bytes
 }
 
-// silent implements listener. The pull may be lost, or still be answered by a server that knows nothing of the change: a
-// new inbox tells both apart, so that no more comes than there is credit for. The old one stays for as long as its pull may wait.
-func (s *Subscription) silent() {
+// pullLost implements pullHandler. The old pull may still be served, so the subscription switches to a new inbox and
+// counts only that inbox against its credit. The old inbox stays open until its pull must have expired.
+func (s *Subscription) pullLost() {
 	old := s.sub
-	if err := s.listen(); err != nil {
-		s.c.log.Debug("no new inbox", "stream", s.source.Name, "err", err)
+	if err := s.openInbox(); err != nil {
+		s.client.log.Debug("no new inbox", "stream", s.stream.Name, "err", err)
 		return
 	}
-	s.old, s.oldUntil = append(s.old, old), time.Now().Add(pullExpires)
+	s.oldInboxes, s.oldInboxesExpiry = append(s.oldInboxes, old), time.Now().Add(pullExpiry)
 }
 
-// removed implements subscriber.
-func (s *Subscription) removed(err error) { s.lost.Do(func() { s.receiver.Lost(err) }) }
+// reportLost implements subscriber.
+func (s *Subscription) reportLost(err error) { s.lostOnce.Do(func() { s.receiver.Lost(err) }) }
 
-// doubt looks, in the background, whether the consumer is there. Nothing is asked for meanwhile: a server that was away
-// may have lost count, while one that says that somebody has deleted the consumer goes on, with all counts of others.
-func (s *Subscription) doubt() {
-	if !s.doubted.CompareAndSwap(false, true) {
+// verifyAsync checks in the background whether the consumer still exists, and suspends pulling in the meantime. If it
+// does exist, the server was unavailable and may have lost delivery counts, so the watermark is invalidated.
+func (s *Subscription) verifyAsync() {
+	if !s.verifying.CompareAndSwap(false, true) {
 		return
 	}
-	s.c.Launch(func() {
+	s.client.Launch(func() {
 		defer s.Wake()
-		defer s.doubted.Store(false)
-		if s.lookAgain(2) { // A server that has just started may not know all of them.
-			s.source.interrupted()
+		defer s.verifying.Store(false)
+		if s.checkConsumer(2) { // A server that has just started may not have loaded all consumers.
+			s.stream.invalidateWatermark()
 		}
 	})
 }
 
-// lookAgain returns when it is known whether the consumer is there, and still the one that was subscribed to. If not, which so
-// many looks must say, the receiver is told.
-func (s *Subscription) lookAgain(looks int) (there bool) {
-	for !s.c.ending() {
+// checkConsumer blocks until it is known whether the subscribed consumer still exists. After maxMisses checks have
+// found it missing, it reports the loss to the receiver. It also returns false if the subscription stops.
+func (s *Subscription) checkConsumer(maxMisses int) (exists bool) {
+	for !s.client.isStopping() {
 		err := s.d.verify()
-		pause := pullRetry
+		delay := pullRetryDelay
 		switch {
 		case err == nil:
 			return true
-		case errors.Is(err, s.d.lost):
-			if looks--; looks == 0 {
-				s.removed(err)
+		case errors.Is(err, s.d.errLost):
+			if maxMisses--; maxMisses == 0 {
+				s.reportLost(err)
 				return false
 			}
-			pause = certainty
+			delay = consumerRecheckDelay
 		}
 		select {
 		case <-s.stop:
 			return false
 		default:
-			s.c.Pause(pause)
+			s.client.Pause(delay)
 		}
 	}
 	return false
 }
 
-// receive implements listener.
+// receive implements pullHandler.
 func (s *Subscription) receive(m *nats.Msg) {
-	s.take(m)
-	if s.crowded {
-		s.giveBack()
+	s.handleMessage(m)
+	if s.receiverFull {
+		s.requeueIfIdle()
 	}
 }
 
-// take handles one message.
-func (s *Subscription) take(m *nats.Msg) {
-	at, ok := message.PositionOf(m.Reply)
+// handleMessage processes one message from the pull inbox. A server status updates the state of the pull. A delayed
+// message that is not due yet is nacked with its remaining delay. A message that has expired or that the subscription
+// does not want is acked. Any other message goes to the receiver, or to s.refused if the receiver has no room.
+func (s *Subscription) handleMessage(m *nats.Msg) {
+	info, ok := message.PositionOf(m.Reply)
 	if !ok {
 		if m.Header.Get("Status") == "423" {
-			s.setPin("") // Another subscription has the queue now.
+			s.setPinID("") // Another subscription is now the active one.
 		}
-		if !s.status(m) {
-			s.doubt()
+		if !s.handleStatus(m) {
+			s.verifyAsync()
 		}
 		return
 	}
-	s.arrived(m)
-	s.more = at.Pending > 0 || at.DeliveryCount > 1 || s.outstanding > 0
+	s.countDelivery(m)
+	s.hasBacklog = info.Pending > 0 || info.DeliveryCount > 1 || s.outstanding > 0
 	if s.d.Policy == Exclusive {
-		if pin := message.LastHeader(m.Header, pinHeader); pin != s.pin {
-			s.setPin(pin)
+		if pinID := message.LastHeader(m.Header, pinHeader); pinID != s.pinID {
+			s.setPinID(pinID)
 		}
 	}
-	d := deliveryOf(m, at)
-	if s.d.foreign(m.Subject) {
-		if s.d.above(m.Subject) && s.c.Nack(d, aboveDelay) == nil {
+	d := newDelivery(m, info)
+	if s.d.isOutsideFilters(m.Subject) {
+		if s.d.isParentSubject(m.Subject) && s.client.Nack(d, parentNackDelay) == nil {
 			return
 		}
 		s.refused = append(s.refused, d)
-		s.doubt()
+		s.verifyAsync()
 		return
 	}
 	if due := message.DueTime(m.Header); due > 0 && due > time.Now().UnixMilli() {
 		s.skipped++
-		s.c.delays.giveBack(d, time.UnixMilli(due))
+		s.client.delayedNacks.add(d, time.UnixMilli(due))
 		return
 	}
-	d.Redelivered = at.DeliveryCount > 1 || at.Sequence <= s.source.Mark.Sequence()
-	x := message.Stored{Redelivered: d.Redelivered, Count: at.DeliveryCount, Sequence: at.Sequence, Timestamp: at.Stored.UnixMilli()}
-	destination, ok := s.View.Shown(s.c.cfg.Router, m.Subject)
-	if !ok || s.d.early(at.Sequence, at.Stored) || s.overdue(m, &x) || !s.wants(&s.View, m, &x) {
-		// It is never shown, so nobody could settle it.
-		if err := s.c.Ack(d); err != nil {
-			s.c.log.Debug("ack not sent, the message comes again", "err", err)
+	d.Redelivered = info.DeliveryCount > 1 || info.Sequence <= s.stream.Mark.Sequence()
+	meta := message.Stored{Redelivered: d.Redelivered, Count: info.DeliveryCount, Sequence: info.Sequence, Timestamp: info.Stored.UnixMilli()}
+	destination, ok := s.View.Shown(s.client.cfg.Router, m.Subject)
+	if !ok || s.d.isBeforeStart(info.Sequence, info.Stored) || s.checkExpired(m, &meta) || !s.matchesView(&s.View, m, &meta) {
+		// The client never sees this message, so it must be acked here.
+		if err := s.client.Ack(d); err != nil {
+			s.client.log.Debug("ack not sent, the message comes again", "err", err)
 		}
 		return
 	}
-	s.scratch = message.AppendTail(s.scratch[:0], s.View.Version, destination, m, &x)
-	if s.crowded || s.full(s.receiver) || !s.receiver.DeliverQueue(s.scratch, d) {
+	s.scratch = message.AppendTail(s.scratch[:0], s.View.Version, destination, m, &meta)
+	if s.receiverFull || s.isReceiverFull(s.receiver) || !s.receiver.DeliverQueue(s.scratch, d) {
 		s.refused = append(s.refused, d)
-		s.crowded = true // Or the receiver has ended, and Stop follows.
+		s.receiverFull = true // Also set if the receiver is closed; Stop then requeues the message.
 	}
 	if cap(s.scratch) > message.SharedTail {
 		s.scratch = nil
 	}
 }
 
-// overdue says whether JetStream should have removed a message by now: after a start it takes a moment until it looks.
-// The clock of an external server may be another one.
-func (s *Subscription) overdue(m *nats.Msg, x *message.Stored) bool {
-	if s.c.cfg.Broker.External() {
+// checkExpired reports whether the message's TTL has run out, and counts it if so. Shortly after a start, JetStream can
+// deliver such messages. The check is skipped for an external server, whose clock may differ.
+func (s *Subscription) checkExpired(m *nats.Msg, meta *message.Stored) bool {
+	if s.client.cfg.Broker.External() {
 		return false
 	}
-	end := x.TTLEnd(m.Header)
-	if end == 0 || end > time.Now().UnixMilli() {
+	ttlEnd := meta.TTLEnd(m.Header)
+	if ttlEnd == 0 || ttlEnd > time.Now().UnixMilli() {
 		return false
 	}
-	s.c.expired.Add(1)
+	s.client.expired.Add(1)
 	return true
 }
 
-// tick implements listener: it keeps what the client holds from redelivery and gives back what it held too long.
+// tick implements pullHandler. It sends progress reports for unacked messages, so that JetStream does not redeliver
+// them, and requeues those whose ack timeout has expired.
 func (s *Subscription) tick(now time.Time) {
 	keep, expired := s.receiver.Held(now)
-	if now.Sub(s.kept) < s.d.ackWait/3 {
+	if now.Sub(s.lastProgress) < s.d.ackWait/3 {
 		keep = nil
 	} else {
-		s.kept = now
-		if s.outstanding == 0 && !s.d.Born.IsZero() { // JetStream tells of the end of a durable subscription only while there is a pull.
-			s.c.Launch(func() { s.lookAgain(2) })
+		s.lastProgress = now
+		if s.outstanding == 0 && !s.d.Born.IsZero() { // JetStream reports a deleted consumer only to open pulls.
+			s.client.Launch(func() { s.checkConsumer(2) })
 		}
 	}
-	s.keepPin()
+	s.refreshPin()
 	for _, d := range keep {
-		if err := s.c.cfg.Broker.Control.Publish(d.Reply, progressPayload); err != nil {
-			return // NATS is away; what is held may come again, flagged.
+		if err := s.client.cfg.Broker.Control.Publish(d.Reply, progressPayload); err != nil {
+			return // NATS is unavailable, so the messages may be redelivered.
 		}
 	}
 	if len(expired) > 0 {
-		s.passOn(expired)
+		s.requeueExpired(expired)
 	}
 }
 
-// deliveryOf is what settles a message.
-func deliveryOf(m *nats.Msg, at message.DeliveryInfo) Delivery {
-	return Delivery{Reply: m.Reply, Sequence: at.Sequence, Count: at.DeliveryCount, Size: len(m.Data), Origin: message.LastHeader(m.Header, message.OriginHeader)}
+// newDelivery returns the Delivery with which m can be acked or nacked.
+func newDelivery(m *nats.Msg, info message.DeliveryInfo) Delivery {
+	return Delivery{Reply: m.Reply, Sequence: info.Sequence, Count: info.DeliveryCount, Size: len(m.Data), Origin: message.LastHeader(m.Header, message.OriginHeader)}
 }

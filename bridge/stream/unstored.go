@@ -7,64 +7,63 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// Unstored sends what is not stored, in order, also over an outage of NATS. Its methods are safe for concurrent use; the order is
-// that of the calls.
-//
-// done, where it is not nil, is called when the server has the message, or with the error that prevented it, unless the call
-// returns an error; it must not block. While NATS is away such a message waits, up to the publish timeout; one that was on its way
-// when the link broke is sent again. A message without done is dropped and counted then, which is no error. A call may block while
-// the link to NATS takes no more octets.
-type Unstored struct{ sends resender }
+// CorePublisher publishes messages that no stream stores, such as those to plain topics, over core NATS. It keeps them
+// in the order of the calls, even across an outage. Its methods are safe for concurrent use.
+type Unstored struct{ sender resender }
 
-// NewUnstored returns an Unstored. It needs no end.
+// NewCorePublisher returns a CorePublisher. It does not need to be closed.
 func (c *Client) NewUnstored() *Unstored { return &Unstored{resender{c: c, conn: c.cfg.Broker.Data}} }
 
-// Flush calls done when the server has every message before this call that was not dropped.
-func (p *Unstored) Flush(done func(error)) { p.confirm(nil, done) }
+// Flush calls done when the server has received all earlier messages that were not dropped. done must not block.
+func (p *Unstored) Flush(done func(error)) { p.sendConfirmed(nil, done) }
 
-// Send sends a message, whose data may change afterwards.
+// Send publishes m. The caller may reuse m.Data afterwards. Send can block while the connection's write buffer is full.
+//
+// If done is not nil, it is called when the server has received the message, or with an error, and must not block.
+// During an outage the message waits for up to the publish timeout, and it is sent again if the link breaks while it is
+// in flight. If done is nil, the message is dropped and counted during an outage, which is not an error.
 func (p *Unstored) Send(m nats.Msg, done func(error)) error {
 	if done != nil {
-		kept := m                       // What is not kept needs no memory.
-		kept.Data = bytes.Clone(m.Data) // It may have to be sent again.
-		p.confirm(&kept, done)
+		retained := m                       // Copying here keeps m off the heap when done is nil.
+		retained.Data = bytes.Clone(m.Data) // It may have to be sent again.
+		p.sendConfirmed(&retained, done)
 		return nil
 	}
-	err := p.sends.sendOnce(&m)
-	if isOutage(err) {
-		p.sends.c.drops.Add(1)
+	err := p.sender.sendOnce(&m)
+	if isDisconnected(err) {
+		p.sender.c.drops.Add(1)
 		return nil
 	}
 	return err
 }
 
-func (p *Unstored) confirm(m *nats.Msg, done func(error)) {
-	p.sends.send(&unstored{unacked: unacked{until: time.Now().Add(p.sends.c.cfg.PublishTimeout)}, msg: m, done: done})
+func (p *Unstored) sendConfirmed(m *nats.Msg, done func(error)) {
+	p.sender.send(&corePublish{unacked: unacked{until: time.Now().Add(p.sender.c.cfg.PublishTimeout)}, msg: m, done: done})
 }
 
-// unstored is a message whose arrival is to be confirmed.
-type unstored struct {
+// corePublish is a core NATS message that counts as confirmed when a flush after it succeeds.
+type corePublish struct {
 	unacked
-	msg  *nats.Msg // nil: only what was sent before it is to be confirmed
+	msg  *nats.Msg // nil for a Flush, which only confirms earlier messages
 	done func(error)
 }
 
-// transmit implements sendable.
-func (m *unstored) transmit(try int, link uint64) {
-	since := time.Now()
+// Transmit implements resend.Item.
+func (m *corePublish) transmit(try int, generation uint64) {
+	sentAt := time.Now()
 	if m.msg != nil {
 		if err := m.r.conn.PublishMsg(m.msg); err != nil {
-			m.answered(try, err, isOutage(err))
+			m.answered(try, err, isDisconnected(err))
 			return
 		}
 	}
-	m.r.conn.ConfirmAsync(link, func(err error) {
+	m.r.conn.ConfirmAsync(generation, func(err error) {
 		if err == nil && m.msg != nil {
-			err = m.r.conn.Denied(true, m.msg.Subject, since)
+			err = m.r.conn.Denied(true, m.msg.Subject, sentAt)
 		}
-		m.answered(try, err, isOutage(err))
+		m.answered(try, err, isDisconnected(err))
 	})
 }
 
-// ended implements sendable.
-func (m *unstored) ended(err error) { m.done(err) }
+// Complete implements resend.Item.
+func (m *corePublish) ended(err error) { m.done(err) }

@@ -199,7 +199,8 @@ func (r *Reader) readPage(st jetstream.Stream) (more bool, err error) {
 func (r *Reader) readOne(ctx context.Context, st jetstream.Stream) (more bool, err error) {
 	m, err := st.GetMsg(ctx, r.nextSeq, jetstream.WithGetMsgSubject(r.requestSubject()))
 	switch {
-	case errors.Is(err, jetstream.ErrMsgNotFound), errors.Is(err, jetstream.ErrStreamNotFound): // An empty queue may be deleted.
+	case errors.Is(err, jetstream.ErrMsgNotFound), errors.Is(err, jetstream.ErrStreamNotFound):
+		// An empty queue may be deleted.
 		return false, nil
 	case err != nil:
 		return true, err

@@ -1,9 +1,9 @@
 // Package message converts between STOMP frames and NATS messages. It performs no I/O.
 //
-// On the way in, [ToNATSHeader] turns the headers of a SEND frame into NATS headers. Headers that NATS would alter or
+// For a SEND, [ToNATSHeader] turns the STOMP headers into NATS headers. Headers that NATS would alter or
 // act on are form-encoded into a single header, so every STOMP header survives the round trip.
 //
-// On the way out, [AppendTail] encodes the tail of a MESSAGE frame: everything from the destination header to the end
+// For a delivery, [AppendTail] encodes the tail of a MESSAGE frame: everything from the destination header to the end
 // of the frame. The tail does not depend on the subscription, so one encoding can serve many clients. The session
 // writes the command and the message-id, subscription and ack headers in front of it. A [View] holds a subscription's
 // selector and encoding options, and [ParseAckSubject] extracts the metadata of a JetStream delivery.

@@ -6,13 +6,14 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // loopback sends messages through a real NATS server and receives them again.
@@ -24,17 +25,10 @@ type loopback struct {
 
 func newLoopback(t *testing.T) *loopback {
 	t.Helper()
-	srv, err := server.NewServer(&server.Options{DontListen: true, MaxPayload: 2 << 20, NoSigs: true, NoLog: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	srv.Start()
-	t.Cleanup(func() { srv.Shutdown(); srv.WaitForShutdown() })
+	srv := natstest.Start(t, &server.Options{DontListen: true, MaxPayload: 2 << 20})
 	lb := &loopback{t: t}
-	if lb.nc, err = nats.Connect("", nats.InProcessServer(srv)); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(lb.nc.Close)
+	lb.nc, _ = natstest.Connect(t, "", nats.InProcessServer(srv))
+	var err error
 	if lb.sub, err = lb.nc.SubscribeSync("x"); err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +46,7 @@ func (lb *loopback) roundTripMsg(v frame.Version, m *nats.Msg) frame.Frame {
 	lb.t.Helper()
 	err := lb.nc.PublishMsg(m)
 	if err == nil {
-		m, err = lb.sub.NextMsg(20 * time.Second)
+		m, err = lb.sub.NextMsg(poll.Timeout)
 	}
 	if err != nil {
 		lb.t.Fatal(err)
@@ -74,6 +68,7 @@ func header(name, value string) frame.Header {
 // TestEveryHeaderSurvives checks with random headers that the conversion from STOMP to NATS and back changes none of
 // them.
 func TestEveryHeaderSurvives(t *testing.T) {
+	t.Parallel()
 	lb := newLoopback(t)
 	r := rand.New(rand.NewPCG(1, 2))
 	names := []string{"a", "A", "x-y", "ü ö", "nats-ttl", "Nats-Rollup", "NATS-Msg-Id", "stomp-headers", "Stomp-Headers", "with:colon", "with space", "tab\t", "cr\rlf\n", "%41", "content-type", "expires", "timestamp", "priority", "traceparent"}
@@ -106,6 +101,7 @@ func TestEveryHeaderSurvives(t *testing.T) {
 }
 
 func TestBrokerHeadersCannotBeForged(t *testing.T) {
+	t.Parallel()
 	lb := newLoopback(t)
 	brokerHeaders := []string{
 		"message-id", "subscription", "ack", "destination", "content-length", "receipt", "transaction", "redelivered",
@@ -135,6 +131,7 @@ func TestBrokerHeadersCannotBeForged(t *testing.T) {
 }
 
 func TestUnrepresentableHeadersAreLeftOut(t *testing.T) {
+	t.Parallel()
 	lb := newLoopback(t)
 	tests := []struct {
 		version frame.Version
@@ -165,6 +162,7 @@ func TestNoHeaderBlockWithoutHeaders(t *testing.T) {
 }
 
 func TestBinaryBodiesSurvive(t *testing.T) {
+	t.Parallel()
 	lb := newLoopback(t)
 	allBytes := make([]byte, 256)
 	for i := range allBytes {

@@ -19,16 +19,16 @@ type marker struct{ stream, subject string }
 
 // prepare creates the destination queues and checks the sizes and limits for which JetStream would reject the messages.
 // It runs before the commit point, because a committed transaction cannot be rolled back.
-func (r *Redo) prepare(sends []bridge.Send) error {
+func (l *Redo) prepare(sends []bridge.Send) error {
 	sizes := make(map[string]int)
 	for i := range sends {
 		s := &sends[i]
-		err := r.cfg.Bridge.MayDelay(s)
+		err := l.cfg.Bridge.MayDelay(s)
 		if err == nil {
-			err = r.cfg.Bridge.Streams.CheckMessage(s.Carried(), len(s.Body), true)
+			err = l.cfg.Bridge.Streams.CheckMessage(s.Carried(), len(s.Body), true)
 		}
 		if _, known := sizes[s.Route.Channel]; !known && err == nil && s.Route.Pattern == router.Queues {
-			err = r.cfg.Bridge.EnsureQueue(s.Route, true)
+			err = l.cfg.Bridge.EnsureQueue(s.Route, true)
 			sizes[s.Route.Channel] = messageOverhead
 		}
 		if err != nil {
@@ -39,14 +39,14 @@ func (r *Redo) prepare(sends []bridge.Send) error {
 		}
 	}
 	for channel, size := range sizes {
-		err := r.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
-			info, err := r.cfg.Bridge.Streams.Info(ctx, bridge.QueueStream(channel))
+		err := l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
+			info, err := l.cfg.Bridge.Streams.Info(ctx, bridge.QueueStream(channel))
 			if err == nil && info.Config.MaxBytes > 0 && int64(info.State.Bytes)+int64(size) > info.Config.MaxBytes {
 				err = stream.ErrQueueFull
 			}
 			return err
 		})
-		if err = errors.Join(err, r.cfg.Broker.Room(size)); err != nil {
+		if err = errors.Join(err, l.cfg.Broker.Room(size)); err != nil {
 			return err
 		}
 	}
@@ -60,24 +60,24 @@ const messageOverhead = 300
 // apply acks the inputs of a record and stores its messages, and returns the markers that it wrote. recovering is true
 // if the record may have been partly applied before. The inputs are acked even if storing fails, so that they are not
 // redelivered to another client.
-func (r *Redo) apply(ctx context.Context, rec *record, recovering bool) ([]marker, error) {
+func (l *Redo) apply(ctx context.Context, rec *record, recovering bool) ([]marker, error) {
 	acked := make(chan error, 1)
 	if recovering {
-		err := r.removeInputs(ctx, rec)
+		err := l.removeInputs(ctx, rec)
 		if err != nil {
-			r.markBehind()
+			l.markBehind()
 		}
 		acked <- err
 	} else {
-		r.cfg.Bridge.Streams.ConfirmAck(rec.Acks, func(err error) { acked <- err })
+		l.cfg.Bridge.Streams.ConfirmAck(rec.Acks, func(err error) { acked <- err })
 	}
-	markers, err := r.storeMessages(ctx, rec, recovering)
+	markers, err := l.storeMessages(ctx, rec, recovering)
 	return markers, errors.Join(err, awaitResults(ctx, acked, 1))
 }
 
 // storeMessages stores the messages of a record, concurrently and with one atomic batch per stream. Messages to topics
 // go last, because live subscribers see them immediately and must not get them before the rest is stored.
-func (r *Redo) storeMessages(ctx context.Context, rec *record, recovering bool) ([]marker, error) {
+func (l *Redo) storeMessages(ctx context.Context, rec *record, recovering bool) ([]marker, error) {
 	var parts [][]bridge.Send
 	var topics []bridge.Send
 	for _, s := range rec.Sends {
@@ -88,12 +88,12 @@ func (r *Redo) storeMessages(ctx context.Context, rec *record, recovering bool) 
 		parts = addToPart(parts, s)
 	}
 	if recovering {
-		parts = slices.DeleteFunc(parts, func(part []bridge.Send) bool { return r.hasAgedOut(ctx, rec, part) })
+		parts = slices.DeleteFunc(parts, func(part []bridge.Send) bool { return l.hasAgedOut(ctx, rec, part) })
 	}
 	var markers []marker
 	done := make(chan error, len(rec.Sends))
 	for _, part := range parts {
-		target := r.cfg.Bridge.SendOnce(rec.id, markerTTL, part, rec.created, func(err error) { done <- err })
+		target := l.cfg.Bridge.SendOnce(rec.id, markerTTL, part, rec.created, func(err error) { done <- err })
 		if target != nil {
 			markers = append(markers, marker{target.Name, target.Marker(rec.id)})
 		}
@@ -104,18 +104,18 @@ func (r *Redo) storeMessages(ctx context.Context, rec *record, recovering bool) 
 	if len(topics) == 0 {
 		return markers, nil
 	}
-	return append(markers, marker{streamName, r.records.Marker(topicMarkerPrefix + rec.id)}), r.sendTopics(ctx, rec.id, topics, recovering)
+	return append(markers, marker{streamName, l.records.Marker(topicMarkerPrefix + rec.id)}), l.sendTopics(ctx, rec.id, topics, recovering)
 }
 
 // hasAgedOut reports whether the record is older than the max_age of the stream that part goes to. That stream would
 // have removed both the messages and their marker by now, so the part must not be stored again.
-func (r *Redo) hasAgedOut(ctx context.Context, rec *record, part []bridge.Send) bool {
+func (l *Redo) hasAgedOut(ctx context.Context, rec *record, part []bridge.Send) bool {
 	route := part[0].Route
-	maxAge, err := r.cfg.Bridge.MaxAge(ctx, route)
+	maxAge, err := l.cfg.Bridge.MaxAge(ctx, route)
 	if err != nil || maxAge == 0 || time.Since(rec.created) < maxAge {
 		return false // If in doubt, risk a duplicate rather than a loss.
 	}
-	r.cfg.Logger.Warn("a part of a transaction is older than max_age by now and is left out; it may have been stored before",
+	l.cfg.Logger.Warn("a part of a transaction is older than max_age by now and is left out; it may have been stored before",
 		"id", rec.id, "destination", route.Prefix()+route.Channel, "messages", len(part))
 	return true
 }
@@ -126,22 +126,22 @@ const topicMarkerPrefix = "topics."
 
 // sendTopics publishes the messages to stored topics and then writes a marker to the record stream. Live subscribers
 // receive duplicates only if the process dies between the two steps.
-func (r *Redo) sendTopics(ctx context.Context, id string, sends []bridge.Send, recovering bool) error {
+func (l *Redo) sendTopics(ctx context.Context, id string, sends []bridge.Send, recovering bool) error {
 	if recovering {
-		if sent, err := r.WasDone(topicMarkerPrefix + id); sent || err != nil {
+		if sent, err := l.WasDone(topicMarkerPrefix + id); sent || err != nil {
 			return err
 		}
 	}
 	done := make(chan error, len(sends))
 	for i, s := range sends {
 		s.Options.DedupID, s.Options.Identity = fmt.Sprint(id, ".", i), ""
-		r.cfg.Bridge.SendQueue(s, func(err error) { done <- err })
+		l.cfg.Bridge.SendQueue(s, func(err error) { done <- err })
 	}
 	if err := awaitResults(ctx, done, len(sends)); err != nil {
 		return err
 	}
-	r.records.Window.Enter(1, 0)
-	r.records.PublishOnce([]string{topicMarkerPrefix + id}, markerTTL, 0, func(err error) { done <- err })
+	l.records.Window.Enter(1, 0)
+	l.records.PublishOnce([]string{topicMarkerPrefix + id}, markerTTL, 0, func(err error) { done <- err })
 	return awaitResults(ctx, done, 1)
 }
 
@@ -173,10 +173,10 @@ func awaitResults(ctx context.Context, results <-chan error, count int) error {
 }
 
 // purge deletes all messages on subject from the named stream. A missing stream is not an error.
-func (r *Redo) purge(name, subject string) error {
+func (l *Redo) purge(name, subject string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stream.APITimeout)
 	defer cancel()
-	if _, err := r.cfg.Broker.Purge(ctx, name, subject); !errors.Is(err, jetstream.ErrStreamNotFound) {
+	if _, err := l.cfg.Broker.Purge(ctx, name, subject); !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return err
 	}
 	return nil

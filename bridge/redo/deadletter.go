@@ -57,50 +57,50 @@ func IsDead(route router.Route) bool {
 }
 
 // MoveToDLQ moves a message to its dead-letter queue in the background, and reports the result to letter.Done.
-func (r *Redo) Bury(letter Letter) {
+func (l *Redo) Bury(letter Letter) {
 	var err error
-	r.mu.Lock()
+	l.mu.Lock()
 	switch {
-	case r.lifetime.Err() != nil:
+	case l.lifetime.Err() != nil:
 		err = stream.ErrStopped
-	case len(r.deadLetters) >= maxQueuedDeadLetters:
+	case len(l.deadLetters) >= maxQueuedDeadLetters:
 		err = errBusy
 	default:
-		r.deadLetters = append(r.deadLetters, letter)
-		if !r.moving {
-			r.moving = true
-			r.wg.Go(r.moveDeadLetters)
+		l.deadLetters = append(l.deadLetters, letter)
+		if !l.moving {
+			l.moving = true
+			l.wg.Go(l.moveDeadLetters)
 		}
 	}
-	r.mu.Unlock()
+	l.mu.Unlock()
 	if err != nil {
 		letter.Done(err)
 	}
 }
 
 // moveDeadLetters moves the queued dead letters in batches until none are left.
-func (r *Redo) moveDeadLetters() {
+func (l *Redo) moveDeadLetters() {
 	for {
-		r.mu.Lock()
+		l.mu.Lock()
 		n, size := 0, 0
-		for n < len(r.deadLetters) && n < maxBatchMessages && (n == 0 || size+r.deadLetters[n].Size <= maxBatchBytes) {
-			size += r.deadLetters[n].Size
+		for n < len(l.deadLetters) && n < maxBatchMessages && (n == 0 || size+l.deadLetters[n].Size <= maxBatchBytes) {
+			size += l.deadLetters[n].Size
 			n++
 		}
-		batch := r.deadLetters[:n:n]
-		r.deadLetters = r.deadLetters[n:]
-		r.moving = n > 0
-		r.mu.Unlock()
+		batch := l.deadLetters[:n:n]
+		l.deadLetters = l.deadLetters[n:]
+		l.moving = n > 0
+		l.mu.Unlock()
 		if n == 0 {
 			return
 		}
-		r.moveBatch(batch)
+		l.moveBatch(batch)
 	}
 }
 
 // moveBatch moves dead letters in one transaction. If that fails, it tries each of them separately.
-func (r *Redo) moveBatch(batch []Letter) {
-	if r.lifetime.Err() != nil {
+func (l *Redo) moveBatch(batch []Letter) {
+	if l.lifetime.Err() != nil {
 		for _, letter := range batch {
 			letter.Done(stream.ErrStopped)
 		}
@@ -108,15 +108,15 @@ func (r *Redo) moveBatch(batch []Letter) {
 	}
 	tx := Work{Since: time.Now()}
 	var ready []Letter
-	ctx, cancel := r.cfg.Bridge.Streams.Within(r.cfg.Timeout)
+	ctx, cancel := l.cfg.Bridge.Streams.Within(l.cfg.Timeout)
 	streams := make(streamCache)
 	for _, letter := range batch {
-		send, err := r.prepareDeadLetter(ctx, letter, streams)
+		send, err := l.prepareDeadLetter(ctx, letter, streams)
 		switch {
 		case err == nil:
 			tx.Sends = append(tx.Sends, send)
 		case errors.Is(err, jetstream.ErrMsgNotFound):
-			r.cfg.Logger.Info("a message does not become a dead letter: it has expired, or was removed", "channel", letter.From.Channel, "sequence", letter.Sequence)
+			l.cfg.Logger.Info("a message does not become a dead letter: it has expired, or was removed", "channel", letter.From.Channel, "sequence", letter.Sequence)
 		default:
 			letter.Done(fmt.Errorf("reading a dead letter: %w", err))
 			continue
@@ -127,10 +127,10 @@ func (r *Redo) moveBatch(batch []Letter) {
 	if len(ready) == 0 {
 		return
 	}
-	err := r.Do(tx)
+	err := l.Do(tx)
 	if err != nil && len(ready) > 1 && !errors.Is(err, ErrInDoubt) {
 		for i := range ready { // One failing message must not hold back the others.
-			r.moveBatch(ready[i : i+1])
+			l.moveBatch(ready[i : i+1])
 		}
 		return
 	}
@@ -141,24 +141,24 @@ func (r *Redo) moveBatch(batch []Letter) {
 
 // prepareDeadLetter reads the original message and returns the copy to store in the dead-letter queue. It creates that
 // queue if necessary.
-func (r *Redo) prepareDeadLetter(ctx context.Context, letter Letter, streams streamCache) (send bridge.Send, err error) {
+func (l *Redo) prepareDeadLetter(ctx context.Context, letter Letter, streams streamCache) (send bridge.Send, err error) {
 	info, ok := message.PositionOf(letter.Reply)
 	if !ok {
 		return send, jetstream.ErrMsgNotFound
 	}
-	m, err := r.readMessage(ctx, streams, info)
+	m, err := l.readMessage(ctx, streams, info)
 	if err != nil {
 		return send, err
 	}
 	channel := letter.From.Channel
 	if letter.From.Wildcard {
-		if channel, ok = r.cfg.Router.Channel(letter.From.Pattern, m.Subject); !ok {
+		if channel, ok = l.cfg.Router.Channel(letter.From.Pattern, m.Subject); !ok {
 			return send, fmt.Errorf("no destination has the subject of message %d of %s", info.Sequence, info.Stream)
 		}
 	}
-	if send.Route, err = r.cfg.Router.Parse("/queue/"+bridge.DeadLetterRoot+channel, router.Send); err != nil {
+	if send.Route, err = l.cfg.Router.Parse("/queue/"+bridge.DeadLetterRoot+channel, router.Send); err != nil {
 		return send, err
 	}
 	send.Stored, send.Body = message.DeadLetterHeaders(m.Header, letter.Reason.String(), letter.From.Prefix()+strings.ReplaceAll(channel, ".", "/")), m.Data
-	return send, r.cfg.Bridge.EnsureQueue(send.Route, true)
+	return send, l.cfg.Bridge.EnsureQueue(send.Route, true)
 }

@@ -36,11 +36,11 @@ func newInput(info message.DeliveryInfo) input {
 // needs requests to NATS, so it runs only where that is possible:
 //   - for all inputs if the client has held them so long that JetStream may have redelivered them to another client;
 //   - for redelivered inputs if recovery has not kept up, since the record of a failed node may contain them.
-func (r *Redo) checkInputs(tx Work) error {
+func (l *Redo) checkInputs(tx Work) error {
 	toCheck := tx.Acks
 	switch {
 	case time.Since(tx.Since) >= stream.AckWait-recoveryDelay:
-	case r.isCaughtUpSince(tx.Since):
+	case l.isCaughtUpSince(tx.Since):
 		return nil
 	default:
 		toCheck = slices.DeleteFunc(slices.Clone(toCheck), func(d stream.Delivery) bool { return !d.Redelivered })
@@ -48,8 +48,8 @@ func (r *Redo) checkInputs(tx Work) error {
 	if len(toCheck) == 0 {
 		return nil
 	}
-	return r.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
-		claimed, err := r.claimedInputs(ctx) // Read the records first: once a record is deleted, its inputs are acked.
+	return l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
+		claimed, err := l.claimedInputs(ctx) // Read the records first: once a record is deleted, its inputs are acked.
 		if err != nil {
 			return err
 		}
@@ -60,9 +60,10 @@ func (r *Redo) checkInputs(tx Work) error {
 				continue
 			}
 			if claimed[newInput(info)] {
-				return errors.Join(ErrLate, r.cfg.Bridge.Streams.Ack(d)) // Stop its redelivery until recovery completes.
+				// Ack the message, or it is redelivered again and again until recovery completes.
+				return errors.Join(ErrLate, l.cfg.Bridge.Streams.Ack(d))
 			}
-			if _, err := r.readMessage(ctx, streams, info); errors.Is(err, jetstream.ErrMsgNotFound) {
+			if _, err := l.readMessage(ctx, streams, info); errors.Is(err, jetstream.ErrMsgNotFound) {
 				return ErrLate
 			} else if err != nil {
 				return err
@@ -73,19 +74,19 @@ func (r *Redo) checkInputs(tx Work) error {
 }
 
 // claimedInputs returns the inputs of all orphan records. It returns nil without reading them if recovery has kept up.
-func (r *Redo) claimedInputs(ctx context.Context) (map[input]bool, error) {
-	if r.isCaughtUpSince(time.Now()) {
+func (l *Redo) claimedInputs(ctx context.Context) (map[input]bool, error) {
+	if l.isCaughtUpSince(time.Now()) {
 		return nil, nil
 	}
-	records, chunks, err := r.listRecords(ctx)
+	records, chunks, err := l.listRecords(ctx)
 	if err != nil {
 		return nil, err
 	}
 	claimed := make(map[input]bool)
-	for id, orphan := range r.updateOrphans(chunks) {
+	for id, orphan := range l.updateOrphans(chunks) {
 		acks := orphan.acks.Load()
 		if acks == nil {
-			rec, err := r.load(ctx, records, id, chunks[id])
+			rec, err := l.load(ctx, records, id, chunks[id])
 			if errors.Is(err, jetstream.ErrMsgNotFound) {
 				continue // Another node has completed the record.
 			}
@@ -108,11 +109,11 @@ type streamCache map[string]jetstream.Stream
 
 // readMessage reads a delivered message from the leader of its stream, because replicas may lag. It returns
 // jetstream.ErrMsgNotFound if the message was removed or the sequence now belongs to a different message.
-func (r *Redo) readMessage(ctx context.Context, streams streamCache, info message.DeliveryInfo) (*jetstream.RawStreamMsg, error) {
+func (l *Redo) readMessage(ctx context.Context, streams streamCache, info message.DeliveryInfo) (*jetstream.RawStreamMsg, error) {
 	source := streams[info.Stream]
 	if source == nil {
 		var err error
-		if source, err = r.cfg.Broker.JS.Stream(ctx, info.Stream); err != nil {
+		if source, err = l.cfg.Broker.JS.Stream(ctx, info.Stream); err != nil {
 			return nil, err
 		}
 		source.CachedInfo().Config.AllowDirect = false // Makes GetMsg ask the leader.
@@ -128,14 +129,14 @@ func (r *Redo) readMessage(ctx context.Context, streams streamCache, info messag
 // removeInputs consumes the inputs of a record during recovery. A plain ack is not enough, because the consumer may
 // have forgotten the delivery. The message is therefore deleted from a work queue; for other streams the consumer is
 // advanced to the message before the ack.
-func (r *Redo) removeInputs(ctx context.Context, rec *record) error {
+func (l *Redo) removeInputs(ctx context.Context, rec *record) error {
 	streams := make(streamCache)
 	for _, d := range slices.Backward(rec.Acks) { // Newest first, so that each consumer is advanced only once.
 		info, ok := message.PositionOf(d.Reply)
 		if !ok {
 			continue
 		}
-		_, err := r.readMessage(ctx, streams, info)
+		_, err := l.readMessage(ctx, streams, info)
 		if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrMsgNotFound) {
 			continue
 		}
@@ -143,13 +144,13 @@ func (r *Redo) removeInputs(ctx context.Context, rec *record) error {
 			return err
 		}
 		if streams[info.Stream].CachedInfo().Config.Retention != jetstream.WorkQueuePolicy {
-			fetched, advanceErr := r.advanceConsumer(ctx, info, rec.created)
-			err = errors.Join(advanceErr, r.cfg.Bridge.Streams.Ack(d), r.cfg.Bridge.Streams.GiveBack(fetched))
+			fetched, advanceErr := l.advanceConsumer(ctx, info, rec.created)
+			err = errors.Join(advanceErr, l.cfg.Bridge.Streams.Ack(d), l.cfg.Bridge.Streams.GiveBack(fetched))
 		} else if err = streams[info.Stream].DeleteMsg(ctx, info.Sequence); errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
 			// This error covers every kind of rejection. Another node may have deleted the message first, and a stream
 			// that denies deletes still accepts an ack.
-			err = errors.Join(err, r.cfg.Bridge.Streams.Ack(d))
-			if _, readErr := r.readMessage(ctx, streams, info); errors.Is(readErr, jetstream.ErrMsgNotFound) {
+			err = errors.Join(err, l.cfg.Bridge.Streams.Ack(d))
+			if _, readErr := l.readMessage(ctx, streams, info); errors.Is(readErr, jetstream.ErrMsgNotFound) {
 				err = nil
 			}
 		}
@@ -163,18 +164,18 @@ func (r *Redo) removeInputs(ctx context.Context, rec *record) error {
 // advanceConsumer fetches from a consumer of the embedded server until it has delivered target, and returns the
 // deliveries, which the caller must requeue. JetStream saves a consumer's position with a delay, and after a crash it
 // ignores acks beyond the saved position. A consumer created after recordTime is left alone.
-func (r *Redo) advanceConsumer(ctx context.Context, target message.DeliveryInfo, recordTime time.Time) (fetched []stream.Delivery, err error) {
-	if r.cfg.Broker.External() {
+func (l *Redo) advanceConsumer(ctx context.Context, target message.DeliveryInfo, recordTime time.Time) (fetched []stream.Delivery, err error) {
+	if l.cfg.Broker.External() {
 		return nil, nil // An external server did not crash with this process.
 	}
-	consumer, err := r.cfg.Broker.JS.Consumer(ctx, target.Stream, target.Consumer)
+	consumer, err := l.cfg.Broker.JS.Consumer(ctx, target.Stream, target.Consumer)
 	if errors.Is(err, jetstream.ErrConsumerNotFound) || err == nil && (consumer.CachedInfo().Created.After(recordTime) || consumer.CachedInfo().NumPending == 0) {
 		return nil, nil // The consumer was deleted or replaced, or has no undelivered messages.
 	}
 	if err != nil {
 		return nil, err
 	}
-	f := fetcher{log: r, consumer: consumer.CachedInfo()}
+	f := fetcher{log: l, consumer: consumer.CachedInfo()}
 	for lastSeq := f.consumer.Delivered.Stream; lastSeq < target.Sequence; {
 		page, err := f.fetch(advanceBatchSize)
 		for _, m := range page {

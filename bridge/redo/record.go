@@ -47,26 +47,26 @@ type storedSend struct {
 }
 
 // writeRecord stores the redo record. The transaction is committed once the PubAck has arrived.
-func (r *Redo) writeRecord(rec *record) error {
-	msgs, size, err := r.encode(rec)
+func (l *Redo) writeRecord(rec *record) error {
+	msgs, size, err := l.encode(rec)
 	if err != nil {
 		return err
 	}
-	if !r.records.IsKnown() {
-		if err := r.cfg.Bridge.Streams.Retry(r.records.Ensure); err != nil {
+	if !l.records.IsKnown() {
+		if err := l.cfg.Bridge.Streams.Retry(l.records.Ensure); err != nil {
 			return err
 		}
 	}
 	done := make(chan error, 1)
 	if len(rec.IDs) == 0 {
-		r.records.Window.Enter(len(msgs), size)
-		r.records.Publish(time.Now(), size, func(err error) { done <- err }, msgs...)
+		l.records.Window.Enter(len(msgs), size)
+		l.records.Publish(time.Now(), size, func(err error) { done <- err }, msgs...)
 		return <-done
 	}
-	r.records.Window.Enter(len(msgs)+len(rec.IDs), size)
-	r.records.PublishOnce(rec.IDs, rec.Remember, size, func(err error) { done <- err }, msgs...)
+	l.records.Window.Enter(len(msgs)+len(rec.IDs), size)
+	l.records.PublishOnce(rec.IDs, rec.Remember, size, func(err error) { done <- err }, msgs...)
 	err = <-done
-	if errors.Is(err, stream.ErrDuplicate) && r.isStored(rec) {
+	if errors.Is(err, stream.ErrDuplicate) && l.isStored(rec) {
 		return nil // The duplicate is this record itself: the PubAck of an earlier try was lost.
 	}
 	return err
@@ -74,24 +74,24 @@ func (r *Redo) writeRecord(rec *record) error {
 
 // WasCommitted reports whether a transaction with the given deduplication ID has been committed and is still
 // remembered.
-func (r *Redo) WasDone(id string) (bool, error) {
-	return r.hasSubject(r.records.Marker(id))
+func (l *Redo) WasDone(id string) (bool, error) {
+	return l.hasSubject(l.records.Marker(id))
 }
 
-func (r *Redo) isStored(rec *record) bool {
-	found, err := r.hasSubject(recordPrefix + rec.id + ".0")
+func (l *Redo) isStored(rec *record) bool {
+	found, err := l.hasSubject(recordPrefix + rec.id + ".0")
 	return found && err == nil
 }
 
 // hasSubject reports whether the record stream has a message on subject.
-func (r *Redo) hasSubject(subject string) (has bool, err error) {
-	err = r.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
-		s, err := r.cfg.Broker.JS.Stream(ctx, streamName)
+func (l *Redo) hasSubject(subject string) (has bool, err error) {
+	err = l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
+		s, err := l.cfg.Broker.JS.Stream(ctx, streamName)
 		if err == nil {
 			_, err = s.GetLastMsgForSubject(ctx, subject)
 		}
 		if has = err == nil; has {
-			return r.cfg.Broker.AwaitDurable(ctx, streamName) // A RECEIPT may depend on the result, so sync first.
+			return l.cfg.Broker.AwaitDurable(ctx, streamName) // A RECEIPT may depend on the result, so sync first.
 		}
 		if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrMsgNotFound) {
 			err = nil
@@ -102,7 +102,7 @@ func (r *Redo) hasSubject(subject string) (has bool, err error) {
 }
 
 // encode encodes a record and splits it into chunks that fit into a NATS message. size is their total in bytes.
-func (r *Redo) encode(rec *record) (msgs []*nats.Msg, size int, err error) {
+func (l *Redo) encode(rec *record) (msgs []*nats.Msg, size int, err error) {
 	stored := storedRecord{At: rec.created, Acks: rec.Acks}
 	for i := range rec.Sends {
 		s := &rec.Sends[i]
@@ -112,7 +112,7 @@ func (r *Redo) encode(rec *record) (msgs []*nats.Msg, size int, err error) {
 	if err := gob.NewEncoder(&b).Encode(stored); err != nil {
 		return nil, 0, fmt.Errorf("writing a transaction: %w", err)
 	}
-	size, maxChunk := b.Len(), int(r.cfg.Broker.Data.MaxPayload())-headerReserve
+	size, maxChunk := b.Len(), int(l.cfg.Broker.Data.MaxPayload())-headerReserve
 	for b.Len() > 0 {
 		msgs = append(msgs, &nats.Msg{Subject: recordPrefix + rec.id + "." + strconv.Itoa(len(msgs)), Data: b.Next(maxChunk)})
 	}
@@ -120,7 +120,7 @@ func (r *Redo) encode(rec *record) (msgs []*nats.Msg, size int, err error) {
 }
 
 // load reads and decodes the record with the given ID, which is stored in the given number of chunks.
-func (r *Redo) load(ctx context.Context, records jetstream.Stream, id string, chunks int) (*record, error) {
+func (l *Redo) load(ctx context.Context, records jetstream.Stream, id string, chunks int) (*record, error) {
 	var b bytes.Buffer
 	for i := range chunks {
 		m, err := records.GetLastMsgForSubject(ctx, recordPrefix+id+"."+strconv.Itoa(i))

@@ -49,17 +49,17 @@ type orphanRecord struct {
 }
 
 // runRecovery periodically deletes applied records and recovers orphan records, until Stop is called.
-func (r *Redo) runRecovery() {
-	for round := range stream.Ticks(r.lifetime, cleanupInterval) {
-		r.cleanUp(time.Now())
+func (l *Redo) runRecovery() {
+	for round := range stream.Ticks(l.lifetime, cleanupInterval) {
+		l.cleanUp(time.Now())
 		if round%int(recoveryDelay/cleanupInterval) != 0 {
 			continue
 		}
-		ctx, cancel := r.cfg.Bridge.Streams.Within(r.cfg.Timeout)
-		if err := r.recoverAll(ctx, recoveryDelay); err != nil {
-			r.cfg.Logger.Debug("transactions of others could not be looked at", "err", err)
+		ctx, cancel := l.cfg.Bridge.Streams.Within(l.cfg.Timeout)
+		if err := l.recoverAll(ctx, recoveryDelay); err != nil {
+			l.cfg.Logger.Debug("transactions of others could not be looked at", "err", err)
 		} else {
-			r.recordScan(catchUpDelay)
+			l.recordScan(catchUpDelay)
 		}
 		cancel()
 	}
@@ -67,78 +67,78 @@ func (r *Redo) runRecovery() {
 
 // recordScan notes a successful scan for records. If the previous scan is older than maxScanGap, recovery counts as
 // caught up only after delay.
-func (r *Redo) recordScan(delay time.Duration) {
+func (l *Redo) recordScan(delay time.Duration) {
 	now := time.Now()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if now.Sub(r.lastScan) > maxScanGap && now.Add(delay).After(r.caughtUpAt) {
-		r.caughtUpAt = now.Add(delay)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if now.Sub(l.lastScan) > maxScanGap && now.Add(delay).After(l.caughtUpAt) {
+		l.caughtUpAt = now.Add(delay)
 	}
-	r.lastScan = now
+	l.lastScan = now
 }
 
 // markBehind notes that recovery has fallen behind: a record may still have inputs that are not acked.
-func (r *Redo) markBehind() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.caughtUpAt = time.Now().Add(catchUpDelay)
+func (l *Redo) markBehind() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.caughtUpAt = time.Now().Add(catchUpDelay)
 }
 
 // isCaughtUpSince reports whether, from the given time until now, every orphan record was recovered before JetStream
 // could redeliver its inputs.
-func (r *Redo) isCaughtUpSince(since time.Time) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return time.Since(r.lastScan) <= maxScanGap && !since.Before(r.caughtUpAt)
+func (l *Redo) isCaughtUpSince(since time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Since(l.lastScan) <= maxScanGap && !since.Before(l.caughtUpAt)
 }
 
 // recoverAll scans the record stream and applies the orphan records that were first seen at least minAge ago, oldest
 // first.
-func (r *Redo) recoverAll(ctx context.Context, minAge time.Duration) error {
-	records, chunks, err := r.listRecords(ctx)
+func (l *Redo) recoverAll(ctx context.Context, minAge time.Duration) error {
+	records, chunks, err := l.listRecords(ctx)
 	if err != nil {
 		return err
 	}
-	orphans := r.updateOrphans(chunks)
+	orphans := l.updateOrphans(chunks)
 	for _, id := range slices.SortedFunc(maps.Keys(orphans), func(a, b string) int { return orphans[a].firstSeen.Compare(orphans[b].firstSeen) }) {
 		orphan := orphans[id]
-		if time.Since(orphan.firstSeen) < minAge || r.isActive(id) {
+		if time.Since(orphan.firstSeen) < minAge || l.isActive(id) {
 			continue
 		}
-		if err := r.recoverRecord(ctx, records, id, chunks[id]); err != nil && !orphan.errorLogged {
+		if err := l.recoverRecord(ctx, records, id, chunks[id]); err != nil && !orphan.errorLogged {
 			orphan.errorLogged = true
-			r.cfg.Logger.Warn("a transaction waits to be finished", "id", id, "err", err)
+			l.cfg.Logger.Warn("a transaction waits to be finished", "id", id, "err", err)
 		}
 	}
 	return nil
 }
 
 // recoverRecord loads and applies one orphan record, which is stored in the given number of chunks.
-func (r *Redo) recoverRecord(ctx context.Context, records jetstream.Stream, id string, chunks int) error {
-	rec, err := r.load(ctx, records, id, chunks)
+func (l *Redo) recoverRecord(ctx context.Context, records jetstream.Stream, id string, chunks int) error {
+	rec, err := l.load(ctx, records, id, chunks)
 	if errors.Is(err, jetstream.ErrMsgNotFound) {
 		return nil // Another node has completed the record.
 	}
 	if err != nil {
-		r.markBehind()
+		l.markBehind()
 		return err
 	}
-	markers, err := r.apply(ctx, rec, true)
+	markers, err := l.apply(ctx, rec, true)
 	if err != nil {
 		return err
 	}
-	r.markActive(id)
-	r.scheduleCleanup(rec, markers, false)
-	r.cfg.Logger.Info("a transaction was finished that was cut off", "id", id)
+	l.markActive(id)
+	l.scheduleCleanup(rec, markers, false)
+	l.cfg.Logger.Info("a transaction was finished that was cut off", "id", id)
 	return nil
 }
 
 // listRecords returns the record stream and the number of chunks of each record, by ID. It waits until the records are
 // on disk, because the server also lists a record whose sync failed, and that one must not be applied.
-func (r *Redo) listRecords(ctx context.Context) (records jetstream.Stream, chunks map[string]int, err error) {
-	records, err = r.cfg.Broker.JS.Stream(ctx, streamName)
+func (l *Redo) listRecords(ctx context.Context) (records jetstream.Stream, chunks map[string]int, err error) {
+	records, err = l.cfg.Broker.JS.Stream(ctx, streamName)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		r.halfFull.Store(false)
+		l.halfFull.Store(false)
 		return nil, nil, nil
 	}
 	if err != nil {
@@ -148,7 +148,7 @@ func (r *Redo) listRecords(ctx context.Context) (records jetstream.Stream, chunk
 	if err != nil {
 		return nil, nil, err
 	}
-	r.halfFull.Store(int64(info.State.Bytes) > streamCapacity(info.Config)/2)
+	l.halfFull.Store(int64(info.State.Bytes) > streamCapacity(info.Config)/2)
 	if len(info.State.Subjects) == 0 {
 		return records, nil, nil
 	}
@@ -156,7 +156,7 @@ func (r *Redo) listRecords(ctx context.Context) (records jetstream.Stream, chunk
 	for subject := range info.State.Subjects {
 		chunks[recordID(subject)]++
 	}
-	return records, chunks, r.cfg.Broker.AwaitDurable(ctx, streamName)
+	return records, chunks, l.cfg.Broker.AwaitDurable(ctx, streamName)
 }
 
 // streamCapacity returns the size limit of the record stream in bytes, or maxStreamBytes if it has none.
@@ -168,34 +168,34 @@ func streamCapacity(cfg jetstream.StreamConfig) int64 {
 }
 
 // updateOrphans updates the set of orphan records from the result of listRecords, and returns a copy of the set.
-func (r *Redo) updateOrphans(chunks map[string]int) map[string]*orphanRecord {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	maps.DeleteFunc(r.orphans, func(id string, _ *orphanRecord) bool { return chunks[id] == 0 })
+func (l *Redo) updateOrphans(chunks map[string]int) map[string]*orphanRecord {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.orphans, func(id string, _ *orphanRecord) bool { return chunks[id] == 0 })
 	for id := range chunks {
-		if r.orphans[id] == nil && !r.active[id] {
-			r.orphans[id] = &orphanRecord{firstSeen: time.Now()}
+		if l.orphans[id] == nil && !l.active[id] {
+			l.orphans[id] = &orphanRecord{firstSeen: time.Now()}
 		}
 	}
-	return maps.Clone(r.orphans)
+	return maps.Clone(l.orphans)
 }
 
 // scheduleCleanup queues an applied record and its markers for deletion by cleanUp.
-func (r *Redo) scheduleCleanup(rec *record, markers []marker, exclusive bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.cleanups = append(r.cleanups, cleanup{id: rec.id, markers: markers, created: rec.created, since: time.Now(), exclusive: exclusive})
+func (l *Redo) scheduleCleanup(rec *record, markers []marker, exclusive bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.cleanups = append(l.cleanups, cleanup{id: rec.id, markers: markers, created: rec.created, since: time.Now(), exclusive: exclusive})
 }
 
 // cleanUp deletes the applied records whose delay has passed, and in a later call their markers.
-func (r *Redo) cleanUp(now time.Time) {
-	r.mu.Lock()
-	pending := r.cleanups
-	r.cleanups = nil
-	r.mu.Unlock()
+func (l *Redo) cleanUp(now time.Time) {
+	l.mu.Lock()
+	pending := l.cleanups
+	l.cleanups = nil
+	l.mu.Unlock()
 	// Sync before deleting, so that a crash cannot undo the acks of a deleted record, or restore a record whose markers
 	// are gone.
-	syncOnce := sync.OnceValue(r.cfg.Broker.Sync)
+	syncOnce := sync.OnceValue(l.cfg.Broker.Sync)
 	var remaining []cleanup
 	for _, c := range pending {
 		delay := cleanupDelay
@@ -207,44 +207,44 @@ func (r *Redo) cleanUp(now time.Time) {
 			remaining = append(remaining, c)
 		case c.id == "":
 			for _, m := range c.markers {
-				if err := r.purge(m.stream, m.subject); err != nil {
-					r.cfg.Logger.Debug("the marker of a transaction stays until it expires", "stream", m.stream, "err", err)
+				if err := l.purge(m.stream, m.subject); err != nil {
+					l.cfg.Logger.Debug("the marker of a transaction stays until it expires", "stream", m.stream, "err", err)
 				}
 			}
 		default:
-			if err := r.purge(streamName, recordPrefix+c.id+".>"); err != nil {
+			if err := l.purge(streamName, recordPrefix+c.id+".>"); err != nil {
 				remaining = append(remaining, c) // Keep the markers, or the record would be applied twice.
 				continue
 			}
-			r.clearActive(c.id)
+			l.clearActive(c.id)
 			remaining = append(remaining, cleanup{markers: c.markers, since: now, exclusive: c.exclusive && now.Sub(c.created) < recoveryDelay})
 		}
 	}
-	r.mu.Lock()
-	r.cleanups = append(remaining, r.cleanups...)
-	r.mu.Unlock()
+	l.mu.Lock()
+	l.cleanups = append(remaining, l.cleanups...)
+	l.mu.Unlock()
 }
 
 // purgeStaleMarkers deletes the markers that a killed process left in the streams of the embedded server. It runs at
 // startup, before any transaction.
-func (r *Redo) purgeStaleMarkers(ctx context.Context) error {
-	r.mu.Lock()
-	records := len(r.cleanups) + len(r.orphans)
-	r.mu.Unlock()
+func (l *Redo) purgeStaleMarkers(ctx context.Context) error {
+	l.mu.Lock()
+	records := len(l.cleanups) + len(l.orphans)
+	l.mu.Unlock()
 	if records > 0 {
 		return nil // Those records still need their markers. Stale ones expire, or are purged after the next crash.
 	}
 	var streamNames []string
-	list := r.cfg.Broker.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.Markers))
+	list := l.cfg.Broker.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.Markers))
 	for info := range list.Info() {
 		if info.Config.Name != streamName && info.State.NumSubjects > 0 && info.State.Msgs > 0 {
 			streamNames = append(streamNames, info.Config.Name)
 		}
 	}
 	for _, name := range streamNames {
-		if err := r.purge(name, stream.Markers); err != nil {
+		if err := l.purge(name, stream.Markers); err != nil {
 			return err
 		}
 	}
-	return errors.Join(list.Err(), r.purge(streamName, r.records.Marker(topicMarkerPrefix+">")))
+	return errors.Join(list.Err(), l.purge(streamName, l.records.Marker(topicMarkerPrefix+">")))
 }

@@ -92,58 +92,58 @@ type Work struct {
 
 // New returns a Log. Call Start before using it.
 func New(cfg Config) *Redo {
-	r := &Redo{cfg: cfg, active: make(map[string]bool), orphans: make(map[string]*orphanRecord)}
-	r.records = stream.NewStream(cfg.Bridge.Streams, streamName)
-	r.records.Ensure = r.ensureStream
-	r.lifetime, r.cancelLifetime = context.WithCancel(context.Background())
-	return r
+	l := &Redo{cfg: cfg, active: make(map[string]bool), orphans: make(map[string]*orphanRecord)}
+	l.records = stream.NewStream(cfg.Bridge.Streams, streamName)
+	l.records.Ensure = l.ensureStream
+	l.lifetime, l.cancelLifetime = context.WithCancel(context.Background())
+	return l
 }
 
 // Start starts the background recovery. With the embedded server it first completes the transactions that the previous
 // process left unfinished.
-func (r *Redo) Start(ctx context.Context) error {
-	if !r.cfg.Broker.External() {
-		if err := r.recoverAll(ctx, 0); err != nil {
+func (l *Redo) Start(ctx context.Context) error {
+	if !l.cfg.Broker.External() {
+		if err := l.recoverAll(ctx, 0); err != nil {
 			return err
 		}
-		r.recordScan(0)
-		if !r.cfg.CleanStart {
-			if err := r.purgeStaleMarkers(ctx); err != nil {
+		l.recordScan(0)
+		if !l.cfg.CleanStart {
+			if err := l.purgeStaleMarkers(ctx); err != nil {
 				return err
 			}
 		}
 	}
-	r.wg.Go(r.runRecovery)
+	l.wg.Go(l.runRecovery)
 	return nil
 }
 
 // Stop waits for the background goroutines, and deletes the completed records and those markers that are no longer
 // needed. It must be called before the Bridge stops.
-func (r *Redo) Stop() {
-	r.mu.Lock()
-	r.cancelLifetime()
-	r.mu.Unlock()
-	r.wg.Wait()
+func (l *Redo) Stop() {
+	l.mu.Lock()
+	l.cancelLifetime()
+	l.mu.Unlock()
+	l.wg.Wait()
 	skipAhead := sharedMarkerDelay // All users of the embedded server stop with it, so no marker is needed.
-	if r.cfg.Broker.External() {
+	if l.cfg.Broker.External() {
 		skipAhead = cleanupDelay
 	}
 	recordsDue := time.Now().Add(cleanupDelay)
-	r.cleanUp(recordsDue) // Delete the records first, then their markers.
-	r.cleanUp(recordsDue.Add(skipAhead))
+	l.cleanUp(recordsDue) // Delete the records first, then their markers.
+	l.cleanUp(recordsDue.Add(skipAhead))
 }
 
 // ensureStream creates the record stream if it does not exist.
-func (r *Redo) ensureStream(ctx context.Context) error {
+func (l *Redo) ensureStream(ctx context.Context) error {
 	cfg := jetstream.StreamConfig{
-		Name: streamName, Description: "natstomp transactions over several queues", Subjects: []string{recordPrefix + ">", r.records.Marker(">")},
-		Storage: r.cfg.Broker.Storage(), Replicas: r.cfg.Broker.Replicas(), Discard: jetstream.DiscardNew, MaxBytes: -1,
+		Name: streamName, Description: "natstomp transactions over several queues", Subjects: []string{recordPrefix + ">", l.records.Marker(">")},
+		Storage: l.cfg.Broker.Storage(), Replicas: l.cfg.Broker.Replicas(), Discard: jetstream.DiscardNew, MaxBytes: -1,
 		AllowMsgTTL: true, AllowAtomicPublish: true, // No AllowDirect: a replica could miss the latest records.
 	}
-	if !r.cfg.Broker.External() {
+	if !l.cfg.Broker.External() {
 		cfg.MaxBytes = maxStreamBytes
 	}
-	return r.records.Make(ctx, cfg, nil)
+	return l.records.Make(ctx, cfg, nil)
 }
 
 // Commit commits tx and waits until it has been applied, so that the caller's next messages are stored after it. If tx
@@ -152,54 +152,54 @@ func (r *Redo) ensureStream(ctx context.Context) error {
 // Commit returns stream.ErrDuplicate if a transaction with one of the same IDs was committed before, and
 // ErrAlreadyAcked if one of the acked messages has been consumed elsewhere. After any error other than ErrInDoubt, the
 // transaction has had no effect and never will.
-func (r *Redo) Do(tx Work) error {
+func (l *Redo) Do(tx Work) error {
 	rec := &record{id: rand.Text(), created: time.Now(), Work: tx}
-	if len(tx.IDs) > 0 && r.halfFull.Load() {
+	if len(tx.IDs) > 0 && l.halfFull.Load() {
 		return ErrManyIDs
 	}
-	if err := r.prepare(tx.Sends); err != nil {
+	if err := l.prepare(tx.Sends); err != nil {
 		return err
 	}
-	if err := r.checkInputs(tx); err != nil {
+	if err := l.checkInputs(tx); err != nil {
 		return err
 	}
-	r.markActive(rec.id)
-	if err := r.writeRecord(rec); err != nil {
-		r.clearActive(rec.id)
+	l.markActive(rec.id)
+	if err := l.writeRecord(rec); err != nil {
+		l.clearActive(rec.id)
 		if stream.Away(err) || errors.Is(err, stream.ErrStopped) || errors.Is(err, broker.ErrStore) {
 			err = fmt.Errorf("%w: %w", ErrInDoubt, err)
 		}
 		return err
 	}
-	ctx, cancel := r.cfg.Bridge.Streams.Within(r.cfg.Timeout)
+	ctx, cancel := l.cfg.Bridge.Streams.Within(l.cfg.Timeout)
 	defer cancel()
-	markers, err := r.apply(ctx, rec, false)
+	markers, err := l.apply(ctx, rec, false)
 	if err == nil {
-		r.scheduleCleanup(rec, markers, true)
+		l.scheduleCleanup(rec, markers, true)
 		return nil
 	}
-	r.clearActive(rec.id)
-	r.cfg.Logger.Warn("a transaction is decided and will be finished later", "id", rec.id, "err", err)
-	if r.cfg.Bridge.Streams.Lifetime().Err() != nil {
+	l.clearActive(rec.id)
+	l.cfg.Logger.Warn("a transaction is decided and will be finished later", "id", rec.id, "err", err)
+	if l.cfg.Bridge.Streams.Lifetime().Err() != nil {
 		return fmt.Errorf("%w: %w", ErrInDoubt, stream.ErrStopped)
 	}
 	return nil
 }
 
-func (r *Redo) markActive(id string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.active[id] = true
+func (l *Redo) markActive(id string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.active[id] = true
 }
 
-func (r *Redo) isActive(id string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.active[id]
+func (l *Redo) isActive(id string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.active[id]
 }
 
-func (r *Redo) clearActive(id string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.active, id)
+func (l *Redo) clearActive(id string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.active, id)
 }

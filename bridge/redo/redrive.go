@@ -46,10 +46,10 @@ type RedriveResult struct {
 // Redrive moves the messages of the dead-letter queue with the given channel back to their original queues. They keep
 // their order, and each is moved at most once even if a node fails. When ctx ends, Redrive finishes the current batch
 // and returns. It ignores messages that are unacked at a client or waiting for a delay.
-func (r *Redo) Redrive(ctx context.Context, channel string) (result RedriveResult, err error) {
-	rd := &redriver{fetcher: fetcher{log: r}}
-	err = r.cfg.Bridge.Streams.Retry(func(ctx context.Context) (err error) {
-		if rd.dlq, err = r.cfg.Broker.JS.Stream(ctx, bridge.QueueStream(channel)); err != nil {
+func (l *Redo) Redrive(ctx context.Context, channel string) (result RedriveResult, err error) {
+	rd := &redriver{fetcher: fetcher{log: l}}
+	err = l.cfg.Bridge.Streams.Retry(func(ctx context.Context) (err error) {
+		if rd.dlq, err = l.cfg.Broker.JS.Stream(ctx, bridge.QueueStream(channel)); err != nil {
 			return err
 		}
 		consumer, err := rd.dlq.Consumer(ctx, stream.DurableName)
@@ -130,11 +130,11 @@ func (rd *redriver) redriveBatch(maxMessages int) (fetched, moved int, err error
 
 // commitRedrive commits a redrive transaction and returns the number of messages moved. If some were already moved by a
 // node that then failed, it commits the messages one by one, and leaves those to the recovery of that node's record.
-func (r *Redo) commitRedrive(tx Work) (moved int, err error) {
+func (l *Redo) commitRedrive(tx Work) (moved int, err error) {
 	if len(tx.Acks) == 0 {
 		return 0, nil
 	}
-	err = r.Do(tx)
+	err = l.Do(tx)
 	alreadyMoved := errors.Is(err, stream.ErrDuplicate) || errors.Is(err, ErrLate)
 	switch {
 	case err == nil:
@@ -142,15 +142,15 @@ func (r *Redo) commitRedrive(tx Work) (moved int, err error) {
 	case errors.Is(err, ErrInDoubt):
 		return 0, err // Messages that were not moved are redelivered after the ack wait.
 	case !alreadyMoved:
-		return 0, errors.Join(err, r.cfg.Bridge.Streams.GiveBack(tx.Acks))
+		return 0, errors.Join(err, l.cfg.Bridge.Streams.GiveBack(tx.Acks))
 	case len(tx.Acks) == 1:
 		return 0, nil
 	}
 	for i := range tx.Acks {
 		single := Work{IDs: tx.IDs[i : i+1], Remember: tx.Remember, Acks: tx.Acks[i : i+1], Since: tx.Since, Sends: tx.Sends[i : i+1]}
-		n, err := r.commitRedrive(single)
+		n, err := l.commitRedrive(single)
 		if moved += n; err != nil {
-			return moved, errors.Join(err, r.cfg.Bridge.Streams.GiveBack(tx.Acks[i+1:]))
+			return moved, errors.Join(err, l.cfg.Bridge.Streams.GiveBack(tx.Acks[i+1:]))
 		}
 	}
 	return moved, nil
@@ -158,12 +158,12 @@ func (r *Redo) commitRedrive(tx Work) (moved int, err error) {
 
 // originQueue returns the queue to which a dead letter is redriven, and false if it cannot be redriven. A message that
 // was sent directly to the dead-letter queue goes to the queue after which that one is named.
-func (r *Redo) originQueue(letter *nats.Msg) (router.Route, bool) {
+func (l *Redo) originQueue(letter *nats.Msg) (router.Route, bool) {
 	from := message.DeadLetterSource(letter.Header)
 	if from == "" {
-		channel, _ := r.cfg.Router.Channel(router.Queues, letter.Subject)
+		channel, _ := l.cfg.Router.Channel(router.Queues, letter.Subject)
 		from = "/queue/" + strings.TrimPrefix(channel, bridge.DeadLetterRoot)
 	}
-	route, err := r.cfg.Router.Parse(from, router.Send)
+	route, err := l.cfg.Router.Parse(from, router.Send)
 	return route, err == nil && route.Pattern == router.Queues && route.Bound == nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/natstomp/natstomp/bridge/internal/resend"
 	"github.com/natstomp/natstomp/bridge/message"
 )
 
@@ -129,33 +130,33 @@ func (c *Client) requeueDelay() time.Duration {
 // If the link breaks while it is in flight, it may be lost, and the message is then redelivered.
 func (c *Client) sendAck(reply string, payload []byte) error {
 	err := c.cfg.Broker.Control.Publish(reply, payload)
-	if !isDisconnected(err) || c.bufferedAcks.length() >= maxBufferedAcks {
+	if !isDisconnected(err) || c.bufferedAcks.Len() >= maxBufferedAcks {
 		return err
 	}
-	c.bufferedAcks.send(&bufferedAck{reply: reply, payload: payload, queuedAt: time.Now()})
+	c.bufferedAcks.Send(&bufferedAck{reply: reply, payload: payload, queuedAt: time.Now()})
 	return nil
 }
 
 // bufferedAck is an ack or nack that waits for NATS to reconnect.
 type bufferedAck struct {
-	unacked
+	resend.Entry
 	reply    string
 	payload  []byte
 	queuedAt time.Time
 }
 
 // Transmit implements resend.Item.
-func (a *bufferedAck) transmit(try int, _ uint64) {
+func (a *bufferedAck) Transmit(try int, _ uint64) {
 	if !bytes.Equal(a.payload, ackPayload) && time.Since(a.queuedAt) > AckWait {
-		a.answered(try, nil, false) // Drop a stale nack: another client may hold the message by now.
+		a.ReportResult(try, nil, false) // Drop a stale nack: another client may hold the message by now.
 		return
 	}
-	err := a.r.conn.Publish(a.reply, a.payload)
-	a.answered(try, err, isDisconnected(err))
+	err := a.Conn().Publish(a.reply, a.payload)
+	a.ReportResult(try, err, isDisconnected(err))
 }
 
 // Complete implements resend.Item.
-func (a *bufferedAck) ended(error) {}
+func (a *bufferedAck) Complete(error) {}
 
 // sendConfirmedAcks sends an ack or nack for each delivery as a request, and calls done when all have been confirmed or
 // have failed. With an external server, acks are resent until they are confirmed. Nacks are resent only after an error
@@ -166,10 +167,15 @@ func (c *Client) sendConfirmedAcks(deliveries []Delivery, payload func(Delivery)
 		return
 	}
 	doneOne := AfterAll(len(deliveries), done)
-	sender := &resender{c: c, conn: c.cfg.Broker.Control, repeats: c.cfg.Broker.External() && bytes.Equal(payload(deliveries[0]), ackPayload)}
+	external := c.cfg.Broker.External()
+	sender := &resend.Sender{
+		Scheduler:  c.scheduler,
+		Conn:       c.cfg.Broker.Control,
+		Idempotent: external && bytes.Equal(payload(deliveries[0]), ackPayload),
+	}
 	deadline := time.Now().Add(c.cfg.PublishTimeout)
 	for _, d := range deliveries {
-		sender.send(&confirmedAck{unacked: unacked{until: deadline}, done: doneOne, reply: d.Reply, payload: payload(d)})
+		sender.Send(&confirmedAck{Entry: resend.Entry{Deadline: deadline}, done: doneOne, reply: d.Reply, payload: payload(d), external: external})
 	}
 }
 
@@ -194,27 +200,28 @@ func AfterAll(n int, done func(error)) func(error) {
 
 // confirmedAck is an ack or nack that is sent as a request, so that JetStream confirms it.
 type confirmedAck struct {
-	unacked
-	done    func(error)
-	reply   string
-	payload []byte
+	resend.Entry
+	done     func(error)
+	reply    string
+	payload  []byte
+	external bool // the NATS server is external, so temporary errors are retried
 }
 
 // Transmit implements resend.Item.
-func (a *confirmedAck) transmit(try int, _ uint64) {
-	a.r.conn.RequestAsync(&nats.Msg{Subject: a.reply, Data: a.payload}, func(m *nats.Msg, err error) {
-		mayRetry := a.r.c.cfg.Broker.External()
+func (a *confirmedAck) Transmit(try int, _ uint64) {
+	a.Conn().RequestAsync(&nats.Msg{Subject: a.reply, Data: a.payload}, func(m *nats.Msg, err error) {
+		mayRetry := a.external
 		if err == nil && message.NoResponders(m) {
 			err = ErrNoStream
 			info, _ := message.PositionOf(a.reply)
 			mayRetry = mayRetry || info.Consumer == DurableName // A queue's consumer can be missing briefly.
 		}
-		a.answered(try, err, mayRetry && isRetryablePublishError(err))
+		a.ReportResult(try, err, mayRetry && isRetryablePublishError(err))
 	})
 }
 
 // Complete implements resend.Item.
-func (a *confirmedAck) ended(err error) { a.done(err) }
+func (a *confirmedAck) Complete(err error) { a.done(err) }
 
 // nackBatcher collects nacks that have a redelivery delay and sends them every nackFlushInterval. They come from
 // clients, and from delayed messages: those are stored in their queue right away and nacked until they are due.

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/internal/resend"
 )
 
 var (
@@ -66,7 +67,7 @@ func (c *Client) Retry(f func(context.Context) error) error {
 	ctx, cancel := c.Within(c.cfg.PublishTimeout)
 	defer cancel()
 	began := time.Now()
-	for backoff := retryLeast / 2; ; backoff = min(2*backoff, retryMost) {
+	for backoff := resend.MinBackoff / 2; ; backoff = min(2*backoff, resend.MaxBackoff) {
 		timeout := electionAttemptTimeout
 		if time.Since(began) > electionPeriod {
 			timeout = checkTimeout

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/internal/resend"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -40,16 +41,16 @@ type Client struct {
 	log       *slog.Logger
 	APIPrefix string // subject prefix of the JetStream API
 
-	trustedGeneration atomic.Uint64 // see TrustCurrentLink
-	scheduler         resenders     // drives the retries and timeouts of all senders
-	streams           sync.Map      // the streams known to exist, as *Stream by name
-	pendingOutages    atomic.Int32  // reconnects that AfterOutage has not handled yet
-	savedWatermarks   sync.Map      // uint64 by stream name, until NewStream takes them over
+	trustedGeneration atomic.Uint64     // see TrustCurrentLink
+	scheduler         *resend.Scheduler // drives the retries and timeouts of all senders
+	streams           sync.Map          // the streams known to exist, as *Stream by name
+	pendingOutages    atomic.Int32      // reconnects that AfterOutage has not handled yet
+	savedWatermarks   sync.Map          // uint64 by stream name, until NewStream takes them over
 
 	batchIDs   idGenerator
 	messageIDs idGenerator
 
-	bufferedAcks  resender // acks and nacks that wait for NATS to reconnect
+	bufferedAcks  resend.Sender // acks and nacks that wait for NATS to reconnect
 	delayedNacks  nackBatcher
 	serverClosing atomic.Bool // see SetServerClosing
 	bulkLimiter
@@ -80,19 +81,26 @@ type Client struct {
 
 // New returns a Client. Call Start before using it.
 func New(cfg Config) *Client {
-	c := &Client{cfg: cfg, log: cfg.Logger, stop: make(chan struct{}), scheduler: resenders{wake: make(chan struct{}, 1)}, bulkLimiter: newBulkLimiter(cfg.Broker.External()), largePulls: make(chan struct{}, maxLargePulls)}
+	c := &Client{
+		cfg:         cfg,
+		log:         cfg.Logger,
+		stop:        make(chan struct{}),
+		bulkLimiter: newBulkLimiter(cfg.Broker.External()),
+		largePulls:  make(chan struct{}, maxLargePulls),
+	}
 	c.lifetime, c.cancelLifetime = context.WithCancel(context.Background())
 	c.linkCtx, c.cancelLink = context.WithCancel(context.Background())
 	cfg.Broker.Data.Accepts = isPubAck
 	c.batchIDs.prefix, c.messageIDs.prefix = rand.Text()+"-", rand.Text()+"-"
 	c.APIPrefix = cfg.Broker.APIPrefix()
-	c.bufferedAcks.c, c.bufferedAcks.conn = c, cfg.Broker.Control
+	c.scheduler = resend.NewScheduler(c.lifetime)
+	c.bufferedAcks = resend.Sender{Scheduler: c.scheduler, Conn: cfg.Broker.Control}
 	c.delayedNacks.client = c
 	return c
 }
 
 // Start starts the goroutine that resends unconfirmed messages and enforces their timeouts.
-func (c *Client) Start() { c.Launch(c.tendAll) }
+func (c *Client) Start() { c.Launch(func() { c.scheduler.Run(c.stop, c.handleReconnect) }) }
 
 // Stop fails all operations that still wait for NATS and waits for the Client's goroutines. All subscriptions must have
 // been stopped first.
@@ -112,7 +120,7 @@ func (c *Client) Stop() {
 func (c *Client) Abandon() {
 	c.cancelLifetime()
 	c.abandonRequests()
-	c.scheduler.hurry()
+	c.scheduler.Wake()
 }
 
 func (c *Client) abandonRequests() {
@@ -137,9 +145,9 @@ func (c *Client) LinkUp(isControl bool) {
 		c.cancelLink()
 		c.linkCtx, c.cancelLink = context.WithCancel(context.Background())
 		c.mu.Unlock()
-		c.scheduler.back.Store(true)
+		c.scheduler.NotifyReconnect()
 	}
-	c.scheduler.hurry()
+	c.scheduler.Wake()
 }
 
 // Launch runs f in a goroutine that Stop waits for. It returns false, and does not run f, if the Client has stopped.

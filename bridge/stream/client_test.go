@@ -6,12 +6,15 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // TestAfterOutageRunsAgain checks that AfterOutage is called again if another reconnect happens while it is running.
 func TestAfterOutageRunsAgain(t *testing.T) {
+	t.Parallel()
 	cfg := broker.DefaultConfig()
-	cfg.Embedded = broker.Embedded{StoreDir: t.TempDir(), Listen: "off", Durability: broker.DurabilityMemory}
+	cfg.Embedded = broker.Embedded{StoreDir: natstest.StoreDir(t), Listen: "off", Durability: broker.DurabilityMemory}
 	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: slog.New(slog.DiscardHandler), MaxPayload: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
@@ -36,7 +39,7 @@ func TestAfterOutageRunsAgain(t *testing.T) {
 	select {
 	case <-called:
 		proceed <- struct{}{}
-	case <-time.After(20 * time.Second):
+	case <-time.After(poll.Timeout):
 		t.Error("AfterOutage was not called for the second outage")
 	}
 }

@@ -5,14 +5,21 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge/internal/resend"
 )
 
 // CorePublisher publishes messages that no stream stores, such as those to plain topics, over core NATS. It keeps them
 // in the order of the calls, even across an outage. Its methods are safe for concurrent use.
-type Unstored struct{ sender resender }
+type Unstored struct {
+	client *Client
+	sender resend.Sender
+}
 
 // NewCorePublisher returns a CorePublisher. It does not need to be closed.
-func (c *Client) NewUnstored() *Unstored { return &Unstored{resender{c: c, conn: c.cfg.Broker.Data}} }
+func (c *Client) NewUnstored() *Unstored {
+	return &Unstored{client: c, sender: resend.Sender{Scheduler: c.scheduler, Conn: c.cfg.Broker.Data}}
+}
 
 // Flush calls done when the server has received all earlier messages that were not dropped. done must not block.
 func (p *Unstored) Flush(done func(error)) { p.sendConfirmed(nil, done) }
@@ -29,41 +36,41 @@ func (p *Unstored) Send(m nats.Msg, done func(error)) error {
 		p.sendConfirmed(&retained, done)
 		return nil
 	}
-	err := p.sender.sendOnce(&m)
+	err := p.sender.TryPublish(&m)
 	if isDisconnected(err) {
-		p.sender.c.drops.Add(1)
+		p.client.drops.Add(1)
 		return nil
 	}
 	return err
 }
 
 func (p *Unstored) sendConfirmed(m *nats.Msg, done func(error)) {
-	p.sender.send(&corePublish{unacked: unacked{until: time.Now().Add(p.sender.c.cfg.PublishTimeout)}, msg: m, done: done})
+	p.sender.Send(&corePublish{Entry: resend.Entry{Deadline: time.Now().Add(p.client.cfg.PublishTimeout)}, msg: m, done: done})
 }
 
 // corePublish is a core NATS message that counts as confirmed when a flush after it succeeds.
 type corePublish struct {
-	unacked
+	resend.Entry
 	msg  *nats.Msg // nil for a Flush, which only confirms earlier messages
 	done func(error)
 }
 
 // Transmit implements resend.Item.
-func (m *corePublish) transmit(try int, generation uint64) {
+func (m *corePublish) Transmit(try int, generation uint64) {
 	sentAt := time.Now()
 	if m.msg != nil {
-		if err := m.r.conn.PublishMsg(m.msg); err != nil {
-			m.answered(try, err, isDisconnected(err))
+		if err := m.Conn().PublishMsg(m.msg); err != nil {
+			m.ReportResult(try, err, isDisconnected(err))
 			return
 		}
 	}
-	m.r.conn.ConfirmAsync(generation, func(err error) {
+	m.Conn().ConfirmAsync(generation, func(err error) {
 		if err == nil && m.msg != nil {
-			err = m.r.conn.Denied(true, m.msg.Subject, sentAt)
+			err = m.Conn().Denied(true, m.msg.Subject, sentAt)
 		}
-		m.answered(try, err, isDisconnected(err))
+		m.ReportResult(try, err, isDisconnected(err))
 	})
 }
 
 // Complete implements resend.Item.
-func (m *corePublish) ended(err error) { m.done(err) }
+func (m *corePublish) Complete(err error) { m.done(err) }

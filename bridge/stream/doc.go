@@ -1,13 +1,37 @@
-// Package stream is one JetStream stream over outages: it stores, pulls, settles, and sends again what NATS may not have. It knows no
-// queue and no other destination; package bridge says which streams there are and makes them.
+// Package stream publishes to and consumes from JetStream streams, and keeps doing so in order across NATS outages. It
+// does not deal with destinations: package bridge decides which streams exist and how they are configured.
 //
-// Client is what all streams of a node share. A Stream is published to; a Consumer of it is shared by Subscriptions, and Ordered reads
-// a Stream alone. The file has JetStream's word for it:
+// A node has one [Client], which holds the shared state and owns the goroutines, and one [Stream] for each stream that
+// it uses.
 //
-//	storing     publish.go (a message or a batch, its PubAck, what is on the way), duplicate.go (batches refused for one)
-//	delivering  subscription.go (what becomes of each message), pull.go (how much is asked for), bulk.go (taking turns), ordered.go
-//	settling    ack.go (ACK and NACK, at once or for later), return.go (what is on the way at the end), priority.go (who gets a message)
-//	outages     resend.go (what is sent again), unstored.go (what a RECEIPT waits for where nothing is stored), stream.go (a stream that
-//	            was deleted, or has forgotten what it had delivered)
-//	calls       api.go (the JetStream API, with retry), client.go
+// # Publishing
+//
+// A publisher reserves space in the stream's [Window] (window.go) and calls [Stream.Publish] with one message or an
+// atomic batch (publish.go). The stream's resend.Sender transmits it and retries until the PubAck arrives (puback.go)
+// or the publish timeout expires. Wherever a retry could store a message twice, the message carries an ID, so that
+// JetStream drops the duplicate. [CorePublisher] gives the same ordering to messages that are not stored.
+//
+// # Consuming
+//
+// A [Subscription] reads a queue or a durable subscription through a [Consumer] that it shares with other subscribers
+// (subscription.go, priority.go). An [OrderedReader] replays a stream through a private consumer without acks
+// (ordered.go). Both run the same pull loop (pull.go), which requests only as much as the receiver has credit for
+// (pull_budget.go). Readers of large backlogs take turns (bulk.go).
+//
+// Acks and nacks go through the Client (ack.go). When a Subscription stops, it cancels its pulls and requeues all
+// unacked messages in stream order (requeue.go).
+//
+// # Failures
+//
+// If a stream disappears, it is recreated and the loss is reported (stream.go). If a server may have forgotten its
+// delivery counts, a [Watermark] makes sure that repeated deliveries are still flagged (watermark.go). Calls of the
+// JetStream API are retried with [Client.Retry] (api.go).
+//
+// # Connections and links
+//
+// Publishes use the broker's data connection. Pulls, acks and API calls use its control connection. A link is the
+// period from one connect to the next disconnect of such a connection, and its number is called the generation.
+// Anything in flight when a link breaks may be lost.
+//
+// This package is not a supported API and may change in any release.
 package stream

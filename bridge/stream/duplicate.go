@@ -7,6 +7,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/internal/resend"
 )
 
 // duplicateRetryDelay gives the server time to finish storing another message with the same ID.
@@ -15,29 +17,32 @@ const duplicateRetryDelay = 20 * time.Millisecond
 // dropDuplicates handles an atomic batch that JetStream rejected because it contains a duplicate ID. JetStream does not
 // say which messages are duplicates, so dropDuplicates probes each ID and resubmits the other messages. It blocks, and
 // runs in its own goroutine.
-func (bt *batch) dropDuplicates() {
-	c, sentBefore := bt.stream.client, bt.sentBefore || bt.tries > 1
-	remaining, err := c.withoutDuplicates(bt.msgs)
+func (b *batch) dropDuplicates() {
+	c, sentBefore := b.stream.client, b.sentBefore || b.Tries() > 1
+	remaining, err := c.withoutDuplicates(b.msgs)
 	switch {
 	case err == nil && len(remaining) == 0 && !sentBefore:
 		err = ErrDuplicate
 	case err == nil && len(remaining) == 0: // An earlier transmission was stored, but its PubAck was lost.
-		bt.finish(nil)
+		b.finish(nil)
 		return
-	case (err == nil || c.cfg.Broker.External() && isRetryablePublishError(err)) && time.Now().After(bt.until):
+	case (err == nil || c.cfg.Broker.External() && isRetryablePublishError(err)) && time.Now().After(b.Deadline):
 		err = ErrTimeout
 	case err != nil && c.cfg.Broker.External() && isRetryablePublishError(err):
-		c.Pause(retryLeast)
-		remaining, err = bt.msgs, nil // The probe failed, so resubmit the whole batch.
-	case len(remaining) == len(bt.msgs):
+		c.Pause(resend.MinBackoff)
+		remaining, err = b.msgs, nil // The probe failed, so resubmit the whole batch.
+	case len(remaining) == len(b.msgs):
 		c.Pause(duplicateRetryDelay) // The duplicate ID has just expired, or its message is still being stored.
 	}
 	if err != nil {
-		bt.finish(err)
+		b.finish(err)
 		return
 	}
-	bt.stream.Window.Leave(len(bt.msgs)-len(remaining), 0)
-	reduced := batch{unacked: unacked{until: bt.until}, stream: bt.stream, msgs: remaining, size: bt.size, hasMarker: bt.hasMarker, sentBefore: sentBefore, seqBeforeSend: bt.seqBeforeSend, done: bt.done}
+	b.stream.Window.Leave(len(b.msgs)-len(remaining), 0)
+	reduced := batch{
+		Entry: resend.Entry{Deadline: b.Deadline}, stream: b.stream, msgs: remaining, size: b.size,
+		hasMarker: b.hasMarker, sentBefore: sentBefore, seqBeforeSend: b.seqBeforeSend, done: b.done,
+	}
 	reduced.submit()
 }
 

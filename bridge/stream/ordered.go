@@ -72,182 +72,183 @@ type Ordered struct {
 // Read starts an OrderedReader for the subjects in filters, from start to end. It blocks until JetStream has created
 // the consumer, so the reader sees every message that is stored after Read returns. The caller must call Stop.
 func (st *Stream) Read(filters []string, start Start, end End, view message.View, r OrderedReceiver) (*Ordered, error) {
-	s := &Ordered{
+	o := &Ordered{
 		view: view, receiver: r, start: start, end: end, filters: filters,
 	}
-	s.puller = newPuller(&Consumer{Source: st}, orderedMaxOutstanding, s.pullCredit)
-	s.ctx, s.cancel = context.WithCancel(context.Background())
-	if err := st.client.Retry(s.createConsumer); err != nil {
-		s.cancel()
+	o.puller = newPuller(&Consumer{Source: st}, orderedMaxOutstanding, o.pullCredit)
+	o.ctx, o.cancel = context.WithCancel(context.Background())
+	if err := st.client.Retry(o.createConsumer); err != nil {
+		o.cancel()
 		return nil, fmt.Errorf("reading %s: %w", st.Name, err)
 	}
-	st.subs.Store(s, nil)
-	st.client.Launch(s.run)
-	return s, nil
+	st.subs.Store(o, nil)
+	st.client.Launch(o.run)
+	return o, nil
 }
 
 // Halt asks the reader to stop and returns immediately. The caller must also call Stop.
-func (s *Ordered) Halt() {
-	s.cancel()
-	s.puller.Halt()
+func (o *Ordered) Halt() {
+	o.cancel()
+	o.puller.Halt()
 }
 
 // Stop stops the reader and waits for its goroutine. The receiver must already refuse new messages. Stop ignores its
 // argument, because the reader has no unacked messages to requeue.
-func (s *Ordered) Stop(_ func() []Delivery) {
-	s.Halt()
-	<-s.done
+func (o *Ordered) Stop(_ func() []Delivery) {
+	o.Halt()
+	<-o.done
 }
 
-func (s *Ordered) run() {
-	defer close(s.done)
-	defer s.stream.subs.Delete(s)
-	s.loop(orderedCheckInterval, s)
-	s.deleteConsumer()
+func (o *Ordered) run() {
+	defer close(o.done)
+	defer o.stream.subs.Delete(o)
+	o.loop(orderedCheckInterval, o)
+	o.deleteConsumer()
 }
 
 // receive implements pullHandler. It recreates the consumer if it detects a gap.
-func (s *Ordered) receive(m *nats.Msg) {
+func (o *Ordered) receive(m *nats.Msg) {
 	info, ok := message.PositionOf(m.Reply)
 	switch {
-	case s.finished:
+	case o.finished:
 		return
 	case !ok:
-		if !s.handleStatus(m) || s.hasMissedDelivery(m) {
-			s.recreateConsumer()
+		if !o.handleStatus(m) || o.hasMissedDelivery(m) {
+			o.recreateConsumer()
 		}
 		return
-	case info.Consumer != s.consumer.Name:
+	case info.Consumer != o.consumer.Name:
 		return
-	case info.ConsumerSequence != s.consumerSeq+1:
-		s.recreateConsumer()
+	case info.ConsumerSequence != o.consumerSeq+1:
+		o.recreateConsumer()
 		return
 	}
-	s.countDelivery(m)
-	s.consumerSeq++
-	s.inHistory = s.inHistory && info.Pending > 0 && info.Stored.Before(s.subscribedAt)
+	o.countDelivery(m)
+	o.consumerSeq++
+	o.inHistory = o.inHistory && info.Pending > 0 && info.Stored.Before(o.subscribedAt)
 	switch {
-	case s.end.Now && info.Sequence > s.snapshotSeq:
-		s.finish()
+	case o.end.Now && info.Sequence > o.snapshotSeq:
+		o.finish()
 		return
-	case info.Sequence < s.nextSeq || s.start.Kind == StartTime && info.Stored.Before(s.start.Time):
+	case info.Sequence < o.nextSeq || o.start.Kind == StartTime && info.Stored.Before(o.start.Time):
 		return
-	case s.resumingSnapshot && info.Sequence > s.snapshotSeq:
+	case o.resumingSnapshot && info.Sequence > o.snapshotSeq:
 		// After the snapshot every message must be delivered, not only the last of each channel.
-		s.nextSeq = s.snapshotSeq + 1
-		s.recreateConsumer()
+		o.nextSeq = o.snapshotSeq + 1
+		o.recreateConsumer()
 		return
 	}
-	if s.deliver(m, info) {
-		s.nextSeq = info.Sequence + 1
-		if s.end.Now && info.Pending == 0 || s.end.Limit > 0 && s.delivered >= s.end.Limit {
-			s.finish()
+	if o.deliver(m, info) {
+		o.nextSeq = info.Sequence + 1
+		if o.end.Now && info.Pending == 0 || o.end.Limit > 0 && o.delivered >= o.end.Limit {
+			o.finish()
 		}
 	}
 }
 
 // deliver passes m to the receiver, or skips it if the view does not select it. It returns false if the receiver did
 // not accept the message, in which case the position must not advance.
-func (s *Ordered) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
-	destination, ok := s.view.Shown(s.client.cfg.Router, m.Subject)
+func (o *Ordered) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
+	destination, ok := o.view.Shown(o.client.cfg.Router, m.Subject)
 	if !ok {
 		return true
 	}
 	meta := message.Stored{Sequence: info.Sequence, Timestamp: info.Stored.UnixMilli()}
-	if !s.matchesView(&s.view, m, &meta) {
+	if !o.matchesView(&o.view, m, &meta) {
 		return true
 	}
-	if s.isReceiverFull(s.receiver) {
-		s.recreateConsumer() // The new consumer delivers the message again when there is credit.
+	if o.isReceiverFull(o.receiver) {
+		o.recreateConsumer() // The new consumer delivers the message again when there is credit.
 		return false
 	}
-	s.scratch = message.AppendTail(s.scratch[:0], s.view.Version, destination, m, &meta)
-	ok = s.receiver.DeliverStored(s.scratch)
-	s.delivered++
-	if cap(s.scratch) > message.SharedTail {
-		s.scratch = nil
+	o.scratch = message.AppendTail(o.scratch[:0], o.view.Version, destination, m, &meta)
+	ok = o.receiver.DeliverStored(o.scratch)
+	o.delivered++
+	if cap(o.scratch) > message.SharedTail {
+		o.scratch = nil
 	}
 	return ok
 }
 
 // pullCredit returns the receiver's credit. While a long history is being read, that is limited to one page per
 // bulk-read turn. It also delivers the end marker once the consumer is drained.
-func (s *Ordered) pullCredit() (messages, bytes int) {
-	if s.drained {
-		if messages, _ = s.receiver.Credit(0); messages > 0 || s.delivered > 0 { // Otherwise it is not ready for a first frame.
-			s.finish()
+func (o *Ordered) pullCredit() (messages, bytes int) {
+	if o.drained {
+		// A receiver that has never had credit is not ready for the end marker yet.
+		if messages, _ = o.receiver.Credit(0); messages > 0 || o.delivered > 0 {
+			o.finish()
 		}
 		return 0, 0
 	}
-	if s.inHistory && s.outstanding > 0 {
+	if o.inHistory && o.outstanding > 0 {
 		return 0, 0
 	}
-	messages, bytes = s.creditWithSkips(s.receiver)
-	if s.end.Limit > 0 && s.view.Selector == nil {
-		messages = min(messages, s.end.Limit-s.delivered-s.outstanding)
+	messages, bytes = o.creditWithSkips(o.receiver)
+	if o.end.Limit > 0 && o.view.Selector == nil {
+		messages = min(messages, o.end.Limit-o.delivered-o.outstanding)
 	}
-	if !s.inHistory {
+	if !o.inHistory {
 		return messages, bytes
 	}
-	return s.limitToPage(MaxPageMessages, messages, bytes)
+	return o.limitToPage(MaxPageMessages, messages, bytes)
 }
 
 // reportLost implements subscriber.
-func (s *Ordered) reportLost(err error) { s.lostOnce.Do(func() { s.receiver.Lost(err) }) }
+func (o *Ordered) reportLost(err error) { o.lostOnce.Do(func() { o.receiver.Lost(err) }) }
 
 // hasMissedDelivery reports whether the idle heartbeat m mentions a delivery that has not arrived.
-func (s *Ordered) hasMissedDelivery(m *nats.Msg) bool {
+func (o *Ordered) hasMissedDelivery(m *nats.Msg) bool {
 	last, err := strconv.ParseUint(m.Header.Get("Nats-Last-Consumer"), 10, 64)
-	return err == nil && last > s.consumerSeq
+	return err == nil && last > o.consumerSeq
 }
 
 // tick implements pullHandler.
-func (s *Ordered) tick(time.Time) {
-	if s.needsConsumer {
-		s.recreateConsumer()
+func (o *Ordered) tick(time.Time) {
+	if o.needsConsumer {
+		o.recreateConsumer()
 		return
 	}
-	if s.end.Now && !s.drained && s.seqAtLastTick == s.consumerSeq {
-		s.drained = s.isConsumerDrained()
+	if o.end.Now && !o.drained && o.seqAtLastTick == o.consumerSeq {
+		o.drained = o.isConsumerDrained()
 	}
-	s.seqAtLastTick = s.consumerSeq
+	o.seqAtLastTick = o.consumerSeq
 }
 
 // pullLost implements pullHandler.
-func (s *Ordered) pullLost() { s.recreateConsumer() }
+func (o *Ordered) pullLost() { o.recreateConsumer() }
 
 // recreateConsumer replaces the consumer with a new one. If that fails, tick tries again.
-func (s *Ordered) recreateConsumer() {
-	if !s.needsConsumer {
-		s.needsConsumer, s.paused = true, true
-		s.deleteConsumer()
+func (o *Ordered) recreateConsumer() {
+	if !o.needsConsumer {
+		o.needsConsumer, o.paused = true, true
+		o.deleteConsumer()
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, APITimeout)
+	ctx, cancel := context.WithTimeout(o.ctx, APITimeout)
 	defer cancel()
-	err := s.createConsumer(ctx)
+	err := o.createConsumer(ctx)
 	switch {
 	case err == nil:
-		s.needsConsumer, s.paused = false, false
-	case s.ctx.Err() != nil:
+		o.needsConsumer, o.paused = false, false
+	case o.ctx.Err() != nil:
 	case errors.Is(err, jetstream.ErrStreamNotFound):
-		s.stream.verifyAsync()
+		o.stream.verifyAsync()
 	default:
-		s.client.log.Debug("consumer not made anew yet", "stream", s.stream.Name, "err", err)
+		o.client.log.Debug("consumer not made anew yet", "stream", o.stream.Name, "err", err)
 	}
 }
 
 // deleteConsumer deletes the consumer and discards its messages that are still in flight.
-func (s *Ordered) deleteConsumer() {
-	s.forgetPulls()
-	_ = s.sub.Unsubscribe() // It fails only if the connection is closed.
-	s.messages = make(chan *nats.Msg, cap(s.messages))
+func (o *Ordered) deleteConsumer() {
+	o.forgetPulls()
+	_ = o.sub.Unsubscribe() // It fails only if the connection is closed.
+	o.messages = make(chan *nats.Msg, cap(o.messages))
 	// Do not wait for the response. If the request is lost, the server removes the inactive consumer later.
-	_ = s.client.cfg.Broker.Control.Publish(s.client.APIPrefix+"CONSUMER.DELETE."+s.stream.Name+"."+s.consumer.Name, nil)
+	_ = o.client.cfg.Broker.Control.Publish(o.client.APIPrefix+"CONSUMER.DELETE."+o.stream.Name+"."+o.consumer.Name, nil)
 }
 
 // createConsumer creates a consumer that begins at the start position or, if the reader has already started, at
 // nextSeq.
-func (s *Ordered) createConsumer(ctx context.Context) error {
+func (o *Ordered) createConsumer(ctx context.Context) error {
 	cfg := jetstream.ConsumerConfig{
 		Name:              rand.Text(),
 		Description:       "natstomp subscription",
@@ -257,47 +258,47 @@ func (s *Ordered) createConsumer(ctx context.Context) error {
 		Replicas:          1,
 		InactiveThreshold: orderedInactiveTimeout,
 	}
-	SetFilters(&cfg, s.filters)
-	info, err := s.client.Info(ctx, s.stream.Name) // Another node may have recreated the stream.
+	SetFilters(&cfg, o.filters)
+	info, err := o.client.Info(ctx, o.stream.Name) // Another node may have recreated the stream.
 	if err != nil {
 		return err
 	}
-	if created := info.Created.UnixNano(); created != s.streamCreated {
-		s.streamCreated, s.nextSeq, s.snapshotSeq = created, 1, 0 // A new stream starts again at sequence 1.
+	if created := info.Created.UnixNano(); created != o.streamCreated {
+		o.streamCreated, o.nextSeq, o.snapshotSeq = created, 1, 0 // A new stream starts again at sequence 1.
 	}
-	s.resumingSnapshot = s.started && s.start.Kind == StartLastPerChannel && s.nextSeq <= s.snapshotSeq
-	if s.started && !s.resumingSnapshot {
-		Start{Kind: StartSequence, Sequence: s.nextSeq}.Apply(&cfg)
+	o.resumingSnapshot = o.started && o.start.Kind == StartLastPerChannel && o.nextSeq <= o.snapshotSeq
+	if o.started && !o.resumingSnapshot {
+		Start{Kind: StartSequence, Sequence: o.nextSeq}.Apply(&cfg)
 	} else {
-		s.start.Apply(&cfg)
+		o.start.Apply(&cfg)
 	}
-	consumer, err := s.client.cfg.Broker.JS.CreateConsumer(ctx, s.stream.Name, cfg)
+	consumer, err := o.client.cfg.Broker.JS.CreateConsumer(ctx, o.stream.Name, cfg)
 	if err != nil {
 		return err
 	}
-	if !s.started {
-		if err := s.recordStart(ctx, consumer); err != nil {
+	if !o.started {
+		if err := o.recordStart(ctx, consumer); err != nil {
 			return err
 		}
 	}
-	s.consumer.Name, s.consumerSeq = cfg.Name, 0
-	return s.openInbox()
+	o.consumer.Name, o.consumerSeq = cfg.Name, 0
+	return o.openInbox()
 }
 
 // recordStart initializes the reader's position from its first consumer.
-func (s *Ordered) recordStart(ctx context.Context, consumer jetstream.Consumer) error {
+func (o *Ordered) recordStart(ctx context.Context, consumer jetstream.Consumer) error {
 	info := consumer.CachedInfo()
-	s.nextSeq = max(info.Delivered.Stream+1, s.start.Sequence)
-	s.subscribedAt, s.inHistory = info.Created, info.NumPending > MaxPageMessages
-	s.drained = s.end.Now && info.NumPending == 0
-	if s.start.Kind == StartLastPerChannel || s.end.Now {
-		stream, err := s.client.cfg.Broker.JS.Stream(ctx, s.stream.Name)
+	o.nextSeq = max(info.Delivered.Stream+1, o.start.Sequence)
+	o.subscribedAt, o.inHistory = info.Created, info.NumPending > MaxPageMessages
+	o.drained = o.end.Now && info.NumPending == 0
+	if o.start.Kind == StartLastPerChannel || o.end.Now {
+		stream, err := o.client.cfg.Broker.JS.Stream(ctx, o.stream.Name)
 		if err != nil {
 			return err
 		}
-		s.snapshotSeq = stream.CachedInfo().State.LastSeq
+		o.snapshotSeq = stream.CachedInfo().State.LastSeq
 	}
-	s.started = true
+	o.started = true
 	return nil
 }
 
@@ -312,90 +313,24 @@ type End struct {
 }
 
 // finish delivers the MESSAGE frame that marks the end, and halts the reader.
-func (s *Ordered) finish() {
-	if s.finished {
+func (o *Ordered) finish() {
+	if o.finished {
 		return
 	}
-	s.finished = true
-	s.receiver.DeliverStored(message.AppendBrowseEnd(nil, s.view.Version, s.end.Destination))
-	s.Halt()
+	o.finished = true
+	o.receiver.DeliverStored(message.AppendBrowseEnd(nil, o.view.Version, o.end.Destination))
+	o.Halt()
 }
 
 // isConsumerDrained asks the server whether the consumer has no messages left and all its deliveries have arrived. This
 // detects the end even if the last expected messages were removed from the stream.
-func (s *Ordered) isConsumerDrained() bool {
-	ctx, cancel := context.WithTimeout(s.ctx, APITimeout)
+func (o *Ordered) isConsumerDrained() bool {
+	ctx, cancel := context.WithTimeout(o.ctx, APITimeout)
 	defer cancel()
-	consumer, err := s.client.cfg.Broker.JS.Consumer(ctx, s.stream.Name, s.consumer.Name)
+	consumer, err := o.client.cfg.Broker.JS.Consumer(ctx, o.stream.Name, o.consumer.Name)
 	if err != nil {
 		return false // The next tick checks again.
 	}
 	info := consumer.CachedInfo()
-	return info.NumPending == 0 && info.Delivered.Consumer == s.consumerSeq
-}
-
-// StartKind selects how the start position of a subscription to stored topics is specified.
-type StartKind uint8
-
-// The kinds of start position. StartNew is the default.
-const (
-	StartNew            StartKind = iota // Messages stored from now on.
-	StartFirst                           // The oldest stored message.
-	StartLast                            // The newest stored message.
-	StartLastPerChannel                  // The newest message of each channel, then all new messages.
-	StartSequence                        // The first message at or after Sequence.
-	StartTime                            // The first message stored at or after Time.
-	StartAge                             // The first message that is no older than Age when the subscription starts.
-)
-
-// Start is the position at which a subscription to stored topics begins. The zero value is StartNew.
-type Start struct {
-	Kind StartKind
-	// Sequence is the stream sequence for StartSequence, as shown in the x-seq header.
-	Sequence uint64
-	// Time is the start time for StartTime.
-	Time time.Time
-	// Age is the maximum message age for StartAge.
-	Age time.Duration
-}
-
-// String returns the position in the syntax of the x-start header. Equal positions give equal strings.
-func (s Start) String() string {
-	switch s.Kind {
-	case StartFirst:
-		return "first"
-	case StartLast:
-		return "last"
-	case StartLastPerChannel:
-		return "last-per-channel"
-	case StartSequence:
-		return "seq:" + strconv.FormatUint(s.Sequence, 10)
-	case StartTime:
-		return "time:" + s.Time.UTC().Format(time.RFC3339Nano)
-	case StartAge:
-		return "age:" + s.Age.String()
-	}
-	return "new"
-}
-
-// Apply sets the deliver policy of cfg to the start position.
-func (s Start) Apply(cfg *jetstream.ConsumerConfig) {
-	switch s.Kind {
-	case StartNew:
-		cfg.DeliverPolicy = jetstream.DeliverNewPolicy
-	case StartFirst:
-		cfg.DeliverPolicy = jetstream.DeliverAllPolicy
-	case StartLast:
-		cfg.DeliverPolicy = jetstream.DeliverLastPolicy
-	case StartLastPerChannel:
-		cfg.DeliverPolicy = jetstream.DeliverLastPerSubjectPolicy
-	case StartSequence:
-		cfg.DeliverPolicy, cfg.OptStartSeq = jetstream.DeliverByStartSequencePolicy, s.Sequence
-	case StartTime:
-		startTime := s.Time.UTC()
-		cfg.DeliverPolicy, cfg.OptStartTime = jetstream.DeliverByStartTimePolicy, &startTime
-	case StartAge:
-		startTime := time.Now().Add(-s.Age).UTC()
-		cfg.DeliverPolicy, cfg.OptStartTime = jetstream.DeliverByStartTimePolicy, &startTime
-	}
+	return info.NumPending == 0 && info.Delivered.Consumer == o.consumerSeq
 }

@@ -53,11 +53,11 @@ func (p Policy) Apply(cfg *jetstream.ConsumerConfig) {
 func (s *Subscription) setPinID(pinID string) {
 	s.pinID = pinID
 	switch {
-	case s.d.Policy == Prioritized:
+	case s.consumer.Policy == Prioritized:
 		s.policyFields = []byte(`,"group":"` + priorityGroup + `","priority":` + strconv.Itoa(maxPriority-s.Priority))
-	case s.d.Policy == Exclusive && pinID == "":
+	case s.consumer.Policy == Exclusive && pinID == "":
 		s.policyFields = []byte(`,"group":"` + priorityGroup + `"`)
-	case s.d.Policy == Exclusive:
+	case s.consumer.Policy == Exclusive:
 		s.policyFields = []byte(`,"group":"` + priorityGroup + `","id":"` + pinID + `"`)
 	}
 }

@@ -1,15 +1,11 @@
 package stream
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"strconv"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/internal/resend"
 	"github.com/natstomp/natstomp/bridge/message"
 )
 
@@ -118,7 +115,7 @@ func headerSize(h nats.Header) int {
 // batch is a publish that is stored completely or not at all: a single message or a JetStream atomic batch. It holds
 // space in its stream's Window until finish is called.
 type batch struct {
-	unacked
+	resend.Entry
 	stream     *Stream
 	msgs       []*nats.Msg
 	inline     [1]*nats.Msg // backing array for msgs, which saves an allocation for a single message
@@ -139,9 +136,9 @@ type batch struct {
 // done is called exactly once and must not block. It receives nil after the PubAck, ErrDuplicate if the messages were
 // stored before, or another error. The publish timeout is measured from since.
 func (st *Stream) Publish(since time.Time, size int, done func(error), msgs ...*nats.Msg) {
-	bt := &batch{unacked: unacked{until: since.Add(st.client.cfg.PublishTimeout)}, stream: st, size: size, done: done}
-	bt.msgs = append(bt.inline[:0], msgs...)
-	bt.submit()
+	b := &batch{Entry: resend.Entry{Deadline: since.Add(st.client.cfg.PublishTimeout)}, stream: st, size: size, done: done}
+	b.msgs = append(b.inline[:0], msgs...)
+	b.submit()
 }
 
 // PublishOnce is like Publish, but adds one marker per ID to the atomic batch. While a marker exists, JetStream rejects
@@ -165,82 +162,83 @@ func (st *Stream) PublishOnce(ids []string, markerTTL time.Duration, size int, d
 		})
 	}
 	deadline := time.Now().Add(st.client.cfg.PublishTimeout)
-	(&batch{unacked: unacked{until: deadline}, stream: st, msgs: msgs, size: size, hasMarker: true, done: onResult}).submit()
+	(&batch{Entry: resend.Entry{Deadline: deadline}, stream: st, msgs: msgs, size: size, hasMarker: true, done: onResult}).submit()
 }
 
 // submit checks the headers, assigns message IDs if needed and passes the batch to the stream's sender. It blocks while
 // too many atomic batches are in flight.
-func (bt *batch) submit() {
-	for _, m := range bt.msgs {
+func (b *batch) submit() {
+	for _, m := range b.msgs {
 		if size := headerSize(m.Header); size > maxStoredHeaderBytes {
-			bt.finish(fmt.Errorf("%w: %d octets", ErrHeaders, size))
+			b.finish(fmt.Errorf("%w: %d octets", ErrHeaders, size))
 			return
 		}
-		if bt.stream.sender.repeats && !bt.hasMarker && len(m.Header[jetstream.MsgIDHeader]) == 0 {
-			message.Set(m, jetstream.MsgIDHeader, bt.stream.client.messageIDs.next()) // Lets JetStream drop retransmissions.
+		if b.stream.sender.Idempotent && !b.hasMarker && len(m.Header[jetstream.MsgIDHeader]) == 0 {
+			// The ID lets JetStream drop retransmissions.
+			message.Set(m, jetstream.MsgIDHeader, b.stream.client.messageIDs.next())
 		}
 	}
-	if !bt.sentBefore {
-		bt.seqBeforeSend = bt.stream.lastAckedSeq.Load()
+	if !b.sentBefore {
+		b.seqBeforeSend = b.stream.lastAckedSeq.Load()
 	}
-	if len(bt.msgs) > 1 {
-		bt.stream.batchSlots <- struct{}{}
+	if len(b.msgs) > 1 {
+		b.stream.batchSlots <- struct{}{}
 	}
-	bt.stream.sender.send(bt)
+	b.stream.sender.Send(b)
 }
 
 // Transmit implements resend.Item. It publishes the batch and decides from the PubAck whether to retry.
-func (bt *batch) transmit(try int, generation uint64) {
-	st, msgs := bt.stream, bt.msgs
+func (b *batch) Transmit(try int, generation uint64) {
+	st, msgs := b.stream, b.msgs
 	if try > 1 {
 		st.client.retries.Add(1)
-		if st.markResend != nil && bt.sentGeneration.Load() == generation+1 {
+		if st.markResend != nil && b.sentGeneration.Load() == generation+1 {
 			msgs = []*nats.Msg{st.markResend(msgs[0])}
 		}
 	}
-	bt.sentGeneration.Store(generation + 1)
+	b.sentGeneration.Store(generation + 1)
 	st.publish(msgs, func(m *nats.Msg, err error) {
 		if isDisconnected(err) {
-			bt.sentGeneration.Store(0) // No subscriber has received it.
+			b.sentGeneration.Store(0) // No subscriber has received it.
 		}
 		if err == nil {
 			err = PubAck(m)
 		}
 		retry := isRetryablePublishError(err)
 		switch {
-		case !st.sender.repeats:
+		case !st.sender.Idempotent:
 			retry = st.Ensure != nil && (errors.Is(err, ErrNoStream) || Refused(err, codeBatchIncomplete))
 		case err == nil:
 			st.recordAckedSeq(pubAckSequence(m))
-		case errors.Is(err, ErrDuplicate) && (bt.sentBefore || try > 1) && pubAckSequence(m) > min(bt.seqBeforeSend, st.lastAckedSeq.Load()):
+		case errors.Is(err, ErrDuplicate) && (b.sentBefore || try > 1) && pubAckSequence(m) > min(b.seqBeforeSend, st.lastAckedSeq.Load()):
 			err = nil // An earlier try was stored, but its PubAck was lost. The min covers a recreated stream.
 		}
-		bt.answered(try, err, retry)
+		b.ReportResult(try, err, retry)
 	})
 }
 
 // Complete implements resend.Item.
-func (bt *batch) ended(err error) {
-	if len(bt.msgs) > 1 {
-		<-bt.stream.batchSlots
+func (b *batch) Complete(err error) {
+	if len(b.msgs) > 1 {
+		<-b.stream.batchSlots
 	}
-	if Refused(err, codeBatchHasDuplicate, codeIDInProcess) && bt.stream.client.Launch(bt.dropDuplicates) {
+	if Refused(err, codeBatchHasDuplicate, codeIDInProcess) && b.stream.client.Launch(b.dropDuplicates) {
 		return
 	}
-	if errors.Is(err, ErrNoStream) && bt.stream.Ensure == nil {
-		bt.stream.verifyAsync()
-		err = bt.stream.notFoundError()
+	if errors.Is(err, ErrNoStream) && b.stream.Ensure == nil {
+		b.stream.verifyAsync()
+		err = b.stream.notFoundError()
 	}
-	bt.finish(err)
+	b.finish(err)
 }
 
 // finish releases the batch's space in the window and reports the result to the publisher.
-func (bt *batch) finish(err error) {
-	bt.stream.Window.Leave(len(bt.msgs), bt.size)
+func (b *batch) finish(err error) {
+	b.stream.Window.Leave(len(b.msgs), b.size)
 	if err != nil && !errors.Is(err, ErrDuplicate) {
-		err = fmt.Errorf("storing in %s: %w", bt.stream.Name, err)
+		err = fmt.Errorf("storing in %s: %w", b.stream.Name, err)
 	}
-	bt.done(err)
+	b.done(err)
 }
 
 // publish sends one message, or several as an atomic batch with a new batch ID, and calls done with the response. It
@@ -282,212 +280,3 @@ type idGenerator struct {
 }
 
 func (g *idGenerator) next() string { return g.prefix + strconv.FormatUint(g.counter.Add(1), 36) }
-
-// Byte patterns that let ParsePubAck recognize a successful PubAck without decoding JSON.
-var pubAckPrefix, errorField, duplicateField = []byte(`{"stream":"`), []byte(`"error":`), []byte(`"duplicate":`)
-
-// errNotPubAck means that the response to a publish did not come from JetStream.
-var errNotPubAck = errors.New("not a PubAck")
-
-// isPubAck reports whether the response to a publish comes from JetStream. A native subscriber to the same subject,
-// such as a service, may respond too.
-func isPubAck(m *nats.Msg) bool {
-	return bytes.HasPrefix(m.Data, pubAckPrefix) || !errors.Is(PubAck(m), errNotPubAck)
-}
-
-// ParsePubAck returns the result in JetStream's response to a publish: nil if the message was stored, and otherwise one
-// of this package's errors or a *jetstream.APIError.
-func PubAck(m *nats.Msg) error {
-	if message.NoResponders(m) {
-		return ErrNoStream
-	}
-	if bytes.HasPrefix(m.Data, pubAckPrefix) && !bytes.Contains(m.Data, errorField) && !bytes.Contains(m.Data, duplicateField) {
-		return nil
-	}
-	var ack struct {
-		Error     *jetstream.APIError `json:"error"`
-		Stream    string              `json:"stream"`
-		Duplicate bool                `json:"duplicate"`
-	}
-	if err := json.Unmarshal(m.Data, &ack); err != nil {
-		return errNotPubAck
-	}
-	switch {
-	case ack.Stream == "": // JetStream names the stream even in an error; a service does not.
-		return errNotPubAck
-	case ack.Error == nil && ack.Duplicate:
-		return ErrDuplicate
-	case ack.Error == nil:
-		return nil
-	case strings.Contains(ack.Error.Description, "maximum bytes exceeded"),
-		strings.Contains(ack.Error.Description, "maximum messages exceeded"):
-		return ErrQueueFull
-	case ack.Error.ErrorCode == codeWrongStream:
-		return ErrNotThere
-	case ack.Error.ErrorCode == codeBatchesDisabled:
-		return ErrNoBatch
-	case ack.Error.ErrorCode == codeTTLDisabled:
-		return ErrNoTTL
-	}
-	return ack.Error
-}
-
-// pubAckSequence returns the stream sequence in a PubAck.
-func pubAckSequence(m *nats.Msg) uint64 {
-	_, number, _ := bytes.Cut(m.Data, []byte(`"seq":`))
-	number = number[:len(number)-len(bytes.TrimLeft(number, "0123456789"))]
-	sequence, _ := strconv.ParseUint(string(number), 10, 64) // JetStream always sends a valid number.
-	return sequence
-}
-
-// isRetryablePublishError reports whether a publish or ack that failed with err may succeed if it is sent again.
-func isRetryablePublishError(err error) bool {
-	if err == nil || isDisconnected(err) || errors.Is(err, ErrNoStream) {
-		return err != nil
-	}
-	var apiErr *jetstream.APIError
-	return errors.As(err, &apiErr) && (apiErr.Code == 503 || apiErr.Code == 429 || Refused(err, codeNotLeader, codeIDInProcess, codeBatchIncomplete, CodeLastInDoubt))
-}
-
-const (
-	// maxWindowMessages and maxWindowBytes limit the publishes of this node that wait for one stream's PubAcks.
-	// JetStream rejects publishes when more than 100,000 messages or 128 MiB are queued.
-	maxWindowMessages = 4_000
-	maxWindowBytes    = 32 << 20
-)
-
-// Window limits the messages and bytes in flight to one stream, and so applies backpressure to publishers. It also
-// counts the node's subscriptions to the stream.
-//
-// The window makes it safe to delete a stream. CloseIfUnused blocks new publishers and subscribers, and Drain waits for
-// the publishes in flight. Then either Open lets the blocked callers continue, or the window is marked as deleted and
-// they must look the stream up again. Its methods are safe for concurrent use.
-type Window struct {
-	maxMessages, maxBytes int
-
-	mu              sync.Mutex
-	changed         sync.Cond
-	messages, bytes int  // guarded by mu; currently in flight
-	subscriptions   int  // guarded by mu
-	closed          bool // guarded by mu
-	deleted         bool // guarded by mu; natstomp has deleted the stream
-}
-
-func newWindow(messages, bytes int) *Window {
-	w := &Window{maxMessages: messages, maxBytes: bytes}
-	w.changed.L = &w.mu
-	return w
-}
-
-// Acquire blocks until the window is open and has room, and then reserves the messages and bytes. An empty window
-// accepts any size. Every reservation is released within the publish timeout. Acquire returns false if the stream was
-// deleted.
-func (w *Window) Enter(messages, bytes int) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for !w.deleted && (w.closed || w.messages > 0 && (w.messages+messages > w.maxMessages || w.bytes+bytes > w.maxBytes)) {
-		w.changed.Wait()
-	}
-	if w.deleted {
-		return false
-	}
-	w.messages += messages
-	w.bytes += bytes
-	return true
-}
-
-// Release frees space that was reserved with Acquire.
-func (w *Window) Leave(messages, bytes int) {
-	w.mu.Lock()
-	w.messages -= messages
-	w.bytes -= bytes
-	w.mu.Unlock()
-	w.changed.Broadcast()
-}
-
-// AddSubscription counts a new subscription. It blocks while the window is closed, and returns false if the stream was
-// deleted.
-func (w *Window) Join() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for w.closed && !w.deleted {
-		w.changed.Wait()
-	}
-	if w.deleted {
-		return false
-	}
-	w.subscriptions++
-	return true
-}
-
-// RemoveSubscription undoes AddSubscription.
-func (w *Window) Part() {
-	w.mu.Lock()
-	w.subscriptions--
-	w.mu.Unlock()
-}
-
-// IsUnused reports whether this node has no subscription to the stream.
-func (w *Window) IsUnused() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.subscriptions == 0
-}
-
-// CloseIfUnused closes the window and returns true, unless it has subscriptions, is already closed or is marked as
-// deleted.
-func (w *Window) HoldUnused() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.closed || w.deleted || w.subscriptions > 0 {
-		return false
-	}
-	w.closed = true
-	return true
-}
-
-// Drain waits until no messages are in flight. It returns false if that takes longer than timeout.
-func (w *Window) Drain(timeout time.Duration) bool {
-	timedOut := false
-	timer := time.AfterFunc(timeout, func() {
-		w.mu.Lock()
-		timedOut = true
-		w.mu.Unlock()
-		w.changed.Broadcast()
-	})
-	defer timer.Stop()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for w.messages > 0 && !timedOut {
-		w.changed.Wait()
-	}
-	return w.messages == 0
-}
-
-// Open reopens a closed window and wakes the blocked callers.
-func (w *Window) Open() {
-	w.mu.Lock()
-	w.closed = false
-	w.mu.Unlock()
-	w.changed.Broadcast()
-}
-
-// markDeleted makes all current and future calls of Acquire and AddSubscription return false.
-func (w *Window) markDeleted() {
-	w.mu.Lock()
-	w.deleted = true
-	w.mu.Unlock()
-	w.changed.Broadcast()
-}
-
-// MarkDeletedIfUnused marks the stream as deleted and returns true, unless the window is closed or has subscriptions or
-// messages in flight.
-func (w *Window) Retire() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.closed || w.subscriptions > 0 || w.messages > 0 {
-		return false
-	}
-	w.deleted = true
-	return true
-}

@@ -75,7 +75,7 @@ func (s *Subscription) requeueIfIdle() {
 // get them. JetStream serves the oldest pull first, so this subscription cancels its pulls and waits until the messages
 // are due, or for maxYieldDelay, before it pulls again.
 func (s *Subscription) requeueExpired(expired []Delivery) {
-	shared := s.d.Policy != Exclusive
+	shared := s.consumer.Policy != Exclusive
 	if shared && s.outstanding > 0 {
 		if s.closePulls(); !s.hasOpenPull() {
 			_ = s.openInbox() // It fails only if the connection is closed.
@@ -143,7 +143,8 @@ func (s *Subscription) cancelPulls() error {
 		err = s.fetchStranded()
 	}
 	if err == nil && s.outstanding > 0 {
-		if catchAll, _ := s.client.hasCatchAllSubscriber(); catchAll { // It just appeared, so the pull may still be open.
+		// A catch-all subscriber may have appeared just now, in which case the pull is still open.
+		if catchAll, _ := s.client.hasCatchAllSubscriber(); catchAll {
 			s.sub, err = s.client.cfg.Broker.Control.ChanSubscribe(s.inbox, s.messages)
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/natstomp/natstomp/bridge/internal/resend"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -42,7 +43,7 @@ type Stream struct {
 	Mark       Watermark
 	Window     *Window
 	batchSlots chan struct{} // semaphore for atomic batches in flight
-	sender     resender
+	sender     resend.Sender
 	// SingleSubject is true if all messages of the stream have the same subject. A PubAck that names another stream is
 	// then ignored, since it comes from a subscriber that stored the message elsewhere.
 	OneSubject bool
@@ -90,7 +91,12 @@ func NewStream(c *Client, name string) *Stream {
 	if watermark, ok := c.savedWatermarks.LoadAndDelete(name); ok {
 		st.Mark.Set(watermark.(uint64))
 	}
-	st.sender = resender{c: c, conn: c.cfg.Broker.Data, repeats: c.cfg.Broker.External(), stuck: st.verifyAsync}
+	st.sender = resend.Sender{
+		Scheduler:  c.scheduler,
+		Conn:       c.cfg.Broker.Data,
+		Idempotent: c.cfg.Broker.External(),
+		OnStall:    st.verifyAsync,
+	}
 	return st
 }
 
@@ -98,7 +104,7 @@ func NewStream(c *Client, name string) *Stream {
 // topics, which can miss a message while their subjects change. Topic subscribers see every transmission, so mark must
 // return a copy of the message that they can recognize as a repeat.
 func (st *Stream) SendAgainAs(mark func(*nats.Msg) *nats.Msg) {
-	st.markResend, st.sender.repeats, st.sender.patience = mark, true, visibleResendTimeout
+	st.markResend, st.sender.Idempotent, st.sender.ResponseTimeout = mark, true, visibleResendTimeout
 }
 
 // IsKnown reports whether the stream existed when this node last checked.
@@ -231,12 +237,12 @@ func (st *Stream) verifyAsync() {
 		err := st.verify()
 		switch {
 		case err == nil:
-			st.sender.resume(time.Unix(0, st.replacedAt.Load()))
+			st.sender.Resume(time.Unix(0, st.replacedAt.Load()))
 		case isRetryableAPIError(err) || st.client.isStopping():
 			st.client.log.Debug("a stream could not be looked at", "stream", st.Name, "err", err)
 			st.client.Pause(pullRetryDelay)
 		default:
-			st.sender.fail(err) // The stream cannot be recreated.
+			st.sender.FailAll(err) // The stream cannot be recreated.
 		}
 	})
 }
@@ -255,7 +261,7 @@ func (st *Stream) verify() error {
 	case err != nil:
 		return err
 	case info == nil:
-		st.sender.fail(st.notFoundError())
+		st.sender.FailAll(st.notFoundError())
 		st.forEachSubscriber(func(sub subscriber) { sub.reportLost(st.notFoundError()) })
 		return st.notFoundError()
 	}
@@ -283,113 +289,28 @@ func (st *Stream) SetSubjects(subjects []string) {
 	st.subjects = subjects
 	st.mu.Unlock()
 	if changed {
-		st.sender.mu.Lock()
-		st.sender.changed = time.Now()
-		st.sender.mu.Unlock()
+		st.sender.SuspectLoss()
 	}
 	conn, core := st.client.cfg.Broker.Data, st.client.NewUnstored()
-	orphans := st.sender.remove(func(u *unacked) bool {
-		subject := u.what.(*batch).msgs[0].Subject
+	orphans := st.sender.Remove(func(item resend.Item) bool {
+		subject := item.(*batch).msgs[0].Subject
 		return !slices.ContainsFunc(subjects, func(filter string) bool { return router.Covers(filter, subject) })
 	})
-	for _, u := range orphans {
-		bt := u.what.(*batch)
+	for _, item := range orphans {
+		b := item.(*batch)
 		send := func() {
-			core.sender.send(&corePublish{unacked: unacked{until: u.until}, msg: bt.msgs[0], done: bt.ended})
+			core.sender.Send(&corePublish{Entry: resend.Entry{Deadline: b.Deadline}, msg: b.msgs[0], done: b.Complete})
 		}
-		if generation := conn.Generation(); u.sent && bt.sentGeneration.Load() == generation+1 {
+		if generation := conn.Generation(); b.WasInFlight() && b.sentGeneration.Load() == generation+1 {
 			conn.ConfirmAsync(generation, func(err error) {
 				if isDisconnected(err) {
 					send()
 					return
 				}
-				bt.ended(err)
+				b.Complete(err)
 			})
 			continue
 		}
 		send()
 	}
-}
-
-// Watermark is the highest stream sequence that may have been delivered before, regardless of JetStream's delivery
-// count. Messages at or below it are flagged as redelivered.
-//
-// It is needed because a server writes delivery counts to disk with a delay, and can report a second delivery as the
-// first after a restart. For the embedded server the watermark is set at startup (see Client.RestoreWatermark). For a
-// single-replica stream on an external server it is raised to the stream's last sequence after every interruption, and
-// subscriptions do not pull until that is done.
-type Watermark struct {
-	sequence atomic.Uint64
-	replicas atomic.Int32 // the stream's replica count; set only for an external server
-	// validFor is the generation of the control connection for which the watermark is valid, plus generationOffset. It
-	// is 0 if the watermark was never validated, and 1 after an interruption.
-	validFor atomic.Uint64
-}
-
-// generationOffset keeps the generations in Watermark.validFor apart from the special values 0 and 1.
-const generationOffset = 2
-
-// Sequence returns the highest stream sequence that may have been delivered before.
-func (w *Watermark) Sequence() uint64 { return w.sequence.Load() }
-
-// Raise sets the watermark to sequence, unless it is already higher.
-func (w *Watermark) Set(sequence uint64) {
-	for old := w.sequence.Load(); old < sequence && !w.sequence.CompareAndSwap(old, sequence); old = w.sequence.Load() {
-	}
-}
-
-// RestoreWatermark records that the messages of a stream up to sequence may have been delivered before this process
-// started. It must be called before NewStream for that stream.
-func (c *Client) Remind(stream string, sequence uint64) { c.savedWatermarks.Store(stream, sequence) }
-
-// Watermarks returns the watermarks by stream name, including restored watermarks of streams that are not in use.
-func (c *Client) Marks() map[string]uint64 {
-	watermarks := make(map[string]uint64)
-	c.savedWatermarks.Range(func(name, sequence any) bool {
-		watermarks[name.(string)] = sequence.(uint64)
-		return true
-	})
-	for _, st := range c.Known() {
-		if sequence := st.Mark.Sequence(); sequence > 0 {
-			watermarks[st.Name] = sequence
-		}
-	}
-	return watermarks
-}
-
-// isWatermarkValid reports whether the watermark is up to date, so that messages may be pulled. It always is for the
-// embedded server and for replicated streams, whose delivery counts survive the loss of a server.
-func (st *Stream) isWatermarkValid() bool {
-	return !st.client.cfg.Broker.External() || st.Mark.replicas.Load() > 1 || st.Mark.validFor.Load() == st.client.cfg.Broker.Control.Generation()+generationOffset
-}
-
-// invalidateWatermark records that the stream's server may have restarted or been replaced.
-func (st *Stream) invalidateWatermark() { st.Mark.validFor.Store(1) }
-
-// refreshWatermarkAsync raises the watermark to the stream's last sequence in the background, and then wakes the
-// subscriptions.
-func (st *Stream) refreshWatermarkAsync() {
-	if !st.refreshing.CompareAndSwap(false, true) {
-		return
-	}
-	st.client.Launch(func() {
-		defer st.forEachSubscriber(subscriber.Wake)
-		defer st.refreshing.Store(false)
-		generation := st.client.cfg.Broker.Control.Generation()
-		ctx, cancel := st.client.Within(checkTimeout)
-		defer cancel()
-		info, err := st.Seen(ctx)
-		if info == nil && err == nil {
-			err = st.verify()
-		}
-		switch {
-		case err != nil:
-			st.client.log.Debug("the mark of a stream could not be read", "stream", st.Name, "err", err)
-			st.client.Pause(pullRetryDelay)
-		case info != nil:
-			st.Found(info)
-			st.Mark.Set(info.State.LastSeq)
-			st.Mark.validFor.Store(generation + generationOffset)
-		}
-	})
 }

@@ -125,7 +125,6 @@ type Receiver interface {
 // Its methods are safe for concurrent use.
 type Subscription struct {
 	puller
-	d *Consumer
 	SubscribeOptions
 	receiver Receiver
 
@@ -166,7 +165,7 @@ type Hold struct {
 
 // Subscribe starts pulling messages from the consumer for r. The caller must call Stop on the result.
 func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, error) {
-	s := &Subscription{d: c, SubscribeOptions: opts, receiver: r}
+	s := &Subscription{SubscribeOptions: opts, receiver: r}
 	s.puller = newPuller(c, max(opts.Room, minPullCapacity), s.pullCredit)
 	s.sizes, s.eager = &c.sizes, c.Policy == Prioritized
 	s.Hold.Check = min(s.Hold.Check, c.ackWait/3)
@@ -238,12 +237,12 @@ func (s *Subscription) verifyAsync() {
 // found it missing, it reports the loss to the receiver. It also returns false if the subscription stops.
 func (s *Subscription) checkConsumer(maxMisses int) (exists bool) {
 	for !s.client.isStopping() {
-		err := s.d.verify()
+		err := s.consumer.verify()
 		delay := pullRetryDelay
 		switch {
 		case err == nil:
 			return true
-		case errors.Is(err, s.d.errLost):
+		case errors.Is(err, s.consumer.errLost):
 			if maxMisses--; maxMisses == 0 {
 				s.reportLost(err)
 				return false
@@ -284,14 +283,14 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	}
 	s.countDelivery(m)
 	s.hasBacklog = info.Pending > 0 || info.DeliveryCount > 1 || s.outstanding > 0
-	if s.d.Policy == Exclusive {
+	if s.consumer.Policy == Exclusive {
 		if pinID := message.LastHeader(m.Header, pinHeader); pinID != s.pinID {
 			s.setPinID(pinID)
 		}
 	}
 	d := newDelivery(m, info)
-	if s.d.isOutsideFilters(m.Subject) {
-		if s.d.isParentSubject(m.Subject) && s.client.Nack(d, parentNackDelay) == nil {
+	if s.consumer.isOutsideFilters(m.Subject) {
+		if s.consumer.isParentSubject(m.Subject) && s.client.Nack(d, parentNackDelay) == nil {
 			return
 		}
 		s.refused = append(s.refused, d)
@@ -306,7 +305,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	d.Redelivered = info.DeliveryCount > 1 || info.Sequence <= s.stream.Mark.Sequence()
 	meta := message.Stored{Redelivered: d.Redelivered, Count: info.DeliveryCount, Sequence: info.Sequence, Timestamp: info.Stored.UnixMilli()}
 	destination, ok := s.View.Shown(s.client.cfg.Router, m.Subject)
-	if !ok || s.d.isBeforeStart(info.Sequence, info.Stored) || s.checkExpired(m, &meta) || !s.matchesView(&s.View, m, &meta) {
+	if !ok || s.consumer.isBeforeStart(info.Sequence, info.Stored) || s.checkExpired(m, &meta) || !s.matchesView(&s.View, m, &meta) {
 		// The client never sees this message, so it must be acked here.
 		if err := s.client.Ack(d); err != nil {
 			s.client.log.Debug("ack not sent, the message comes again", "err", err)
@@ -341,11 +340,11 @@ func (s *Subscription) checkExpired(m *nats.Msg, meta *message.Stored) bool {
 // them, and requeues those whose ack timeout has expired.
 func (s *Subscription) tick(now time.Time) {
 	keep, expired := s.receiver.Held(now)
-	if now.Sub(s.lastProgress) < s.d.ackWait/3 {
+	if now.Sub(s.lastProgress) < s.consumer.ackWait/3 {
 		keep = nil
 	} else {
 		s.lastProgress = now
-		if s.outstanding == 0 && !s.d.Born.IsZero() { // JetStream reports a deleted consumer only to open pulls.
+		if s.outstanding == 0 && !s.consumer.Born.IsZero() { // JetStream reports a deleted consumer only to open pulls.
 			s.client.Launch(func() { s.checkConsumer(2) })
 		}
 	}

@@ -1,0 +1,78 @@
+package resend
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+)
+
+// checkInterval is how often the Scheduler checks the Senders that have queued items.
+const checkInterval = 100 * time.Millisecond
+
+// Scheduler performs the retries and enforces the deadlines of many Senders from a single goroutine. Its methods are
+// safe for concurrent use.
+type Scheduler struct {
+	lifetime    context.Context
+	wake        chan struct{}
+	senders     sync.Map    // set of *Sender values that have queued items
+	reconnected atomic.Bool // NotifyReconnect was called since the last round of checks
+}
+
+// NewScheduler returns a Scheduler. Once lifetime is canceled, it fails all queued items with broker.ErrStopped.
+func NewScheduler(lifetime context.Context) *Scheduler {
+	return &Scheduler{lifetime: lifetime, wake: make(chan struct{}, 1)}
+}
+
+// Wake makes the Scheduler check all Senders now. It does not block.
+func (s *Scheduler) Wake() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// NotifyReconnect makes Run call afterReconnect after its next round of checks.
+func (s *Scheduler) NotifyReconnect() { s.reconnected.Store(true) }
+
+// Run checks the Senders periodically until stop is closed, and then one last time. It skips the first tick after a
+// process pause, because responses may still be unread in the socket.
+//
+// After NotifyReconnect, Run first transmits the waiting items and then calls afterReconnect. Buffered acks therefore
+// reach the server before any new pulls.
+func (s *Scheduler) Run(stop <-chan struct{}, afterReconnect func()) {
+	tick := time.NewTicker(checkInterval)
+	defer tick.Stop()
+	var pause broker.Standstill
+	for {
+		select {
+		case now := <-tick.C:
+			if pause.Over(now, checkInterval) {
+				continue
+			}
+		case <-s.wake:
+		case <-stop:
+			s.checkAll()
+			return
+		}
+		if s.checkAll() {
+			afterReconnect()
+		}
+	}
+}
+
+// checkAll checks every Sender that has queued items. It reports whether NotifyReconnect was called before this round.
+func (s *Scheduler) checkAll() (reconnected bool) {
+	reconnected = s.reconnected.Swap(false)
+	now := time.Now()
+	s.senders.Range(func(sender, _ any) bool {
+		s.senders.Delete(sender) // Delete before the check, or a concurrent Send's registration could be lost.
+		if sender.(*Sender).check(now) {
+			s.senders.Store(sender, nil)
+		}
+		return true
+	})
+	return reconnected
+}

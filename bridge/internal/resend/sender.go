@@ -1,0 +1,395 @@
+// Package resend sends items to NATS in order, and sends them again until NATS confirms them or their deadline passes.
+// An item is anything that must arrive: a publish to a stream, a topic message with a receipt, or an ack.
+//
+// A [Sender] keeps the unconfirmed items in a queue. Normally it transmits each new item immediately, without waiting
+// for earlier ones. After a temporary error or a missing response it holds back new items and retries only the oldest
+// item, with backoff. Once that item is confirmed, the Sender transmits the others in order. After a reconnect it
+// transmits all unconfirmed items again, because those in flight may have been lost with the old link.
+//
+// A Sender has no goroutine. One [Scheduler] per node drives the retries and deadlines of all Senders.
+package resend
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge/broker"
+)
+
+// MinBackoff and MaxBackoff bound the delay between two tries of an item. The delay doubles with each try.
+const (
+	MinBackoff = 500 * time.Millisecond
+	MaxBackoff = 2 * time.Second
+)
+
+// Item is something that can be transmitted to NATS more than once. An implementation embeds [Entry], and each value
+// is passed to [Sender.Send] only once.
+type Item interface {
+	entry() *Entry
+	// Transmit sends the item over the link with the given generation. try counts from 1. Transmit must arrange for
+	// [Entry.ReportResult] to be called once with the outcome of this try.
+	Transmit(try int, generation uint64)
+	// Complete is called once, with nil if NATS has confirmed the item and with the final error otherwise. It must not
+	// block.
+	Complete(err error)
+}
+
+// Entry is a Sender's state for one Item. The Sender's lock guards it until the item is completed or removed.
+type Entry struct {
+	// Deadline is when the item fails with broker.ErrTimeout. The zero value means never. Set it before Send.
+	Deadline time.Time
+
+	sender   *Sender
+	item     Item
+	inFlight bool // transmitted and waiting for a response; false if waiting to be transmitted
+	finished bool // completed or removed, though possibly still in the queue behind an unfinished entry
+	tries    int
+	sentAt   time.Time // time of the latest try
+	lastErr  error     // the latest temporary error
+}
+
+func (e *Entry) entry() *Entry { return e }
+
+// Conn returns the connection on which Transmit must send the item.
+func (e *Entry) Conn() *broker.Conn { return e.sender.Conn }
+
+// Tries returns how often the item was transmitted. Call it only after the item was completed or removed.
+func (e *Entry) Tries() int { return e.tries }
+
+// WasInFlight reports whether the item was waiting for a response when it was removed.
+func (e *Entry) WasInFlight() bool { return e.inFlight }
+
+// ReportResult reports the outcome of one try. If retry is true, err is temporary and the item is sent again later.
+// Otherwise the item completes with err. broker.ErrTimeout is ignored, because the item's deadline decides when to
+// give up.
+func (e *Entry) ReportResult(try int, err error, retry bool) {
+	s := e.sender
+	s.mu.Lock()
+	isLatest := try == e.tries
+	switch {
+	case e.finished, errors.Is(err, broker.ErrTimeout), retry && !isLatest:
+		s.mu.Unlock() // Another try or the deadline decides the result, or already has.
+		return
+	case retry:
+		e.lastErr, s.nextIndex = err, 0
+		s.setInFlight(e, false)
+		s.startRetrying(time.Now())
+		// Wait for the responses to all items in flight. If OnStall recreated the stream earlier, those items could be
+		// stored ahead of the rejected one.
+		if s.numInFlight == 0 && s.OnStall != nil {
+			s.OnStall()
+		}
+		s.mu.Unlock()
+		return
+	}
+	s.progressed = true
+	if s.state == retrying {
+		if s.Idempotent && isLatest && try > 1 {
+			s.markAllUnsent() // The earlier try was lost, so the items sent after it probably were too.
+		}
+		s.state = catchingUp
+		s.Scheduler.Wake()
+	}
+	s.finish(e)
+	s.mu.Unlock()
+	e.item.Complete(err)
+}
+
+// senderState determines when a Sender transmits new items.
+type senderState int
+
+const (
+	flowing    senderState = iota // New items are transmitted immediately.
+	retrying                      // New items wait, and only the oldest item is retried.
+	catchingUp                    // New items wait while the Scheduler transmits the queue in order.
+)
+
+// Sender transmits items to NATS in order and keeps them until they are confirmed. Set the exported fields before the
+// first call to Send. The methods are safe for concurrent use.
+type Sender struct {
+	// Scheduler drives the retries and deadlines. It is required.
+	Scheduler *Scheduler
+	// Conn is the connection that carries the items. It is required.
+	Conn *broker.Conn
+	// Idempotent is true if an item may safely arrive twice. Only then is an item sent again merely because its
+	// response is overdue.
+	Idempotent bool
+	// ResponseTimeout is the time after which a response is overdue. The default and minimum is MinBackoff.
+	ResponseTimeout time.Duration
+	// OnStall, if not nil, is called when all transmitted items have failed temporarily, or responses have stopped
+	// arriving. It is called with the Sender's lock held and must not block.
+	OnStall func()
+
+	mu            sync.Mutex
+	queue         []*Entry      // guarded by mu; oldest first, and the first entry is never finished
+	nextIndex     int           // guarded by mu; the entries before this index are in flight or finished
+	numInFlight   int           // guarded by mu
+	state         senderState   // guarded by mu
+	generation    uint64        // guarded by mu; generation of the link that carries the items in flight
+	progressed    bool          // guarded by mu; an item has got its final response since the last check
+	lastProgress  time.Time     // guarded by mu; when a check last saw progress, or when sending started
+	backoff       time.Duration // guarded by mu
+	retryAt       time.Time     // guarded by mu; when to retry the oldest item
+	suspectBefore time.Time     // guarded by mu; see SuspectLoss
+	scheduled     atomic.Bool   // written under mu; registered with the Scheduler; if false, the queue is empty
+}
+
+// Send queues item, and transmits it immediately unless earlier items are being retried. It does not wait for the
+// response, but can block briefly while the connection's write buffer is full.
+func (s *Sender) Send(item Item) {
+	e, now := item.entry(), time.Now()
+	e.sender, e.item = s, item
+	s.mu.Lock()
+	if len(s.queue) == 0 {
+		s.state, s.generation, s.lastProgress = flowing, s.Conn.Generation(), now
+	}
+	s.queue = append(s.queue, e)
+	wasScheduled := s.scheduled.Swap(true)
+	if s.state == flowing {
+		s.transmitAndUnlock(e, now)
+	} else {
+		s.mu.Unlock()
+	}
+	if !wasScheduled {
+		s.Scheduler.senders.Store(s, nil)
+	}
+}
+
+// TryPublish publishes m once, without confirmation. It returns broker.ErrAway if m would overtake queued items that
+// still have to be transmitted.
+func (s *Sender) TryPublish(m *nats.Msg) error {
+	if !s.scheduled.Load() {
+		return s.Conn.PublishMsg(m)
+	}
+	s.mu.Lock()
+	isFlowing, hasQueued, generation := s.state == flowing, len(s.queue) > 0, s.generation
+	s.mu.Unlock()
+	if !hasQueued {
+		return s.Conn.PublishMsg(m)
+	}
+	if !isFlowing || !s.Conn.Enter(generation) {
+		return broker.ErrAway
+	}
+	defer s.Conn.Leave(generation)
+	return s.Conn.PublishMsg(m)
+}
+
+// Resume tells the Sender that the cause of a stall is gone, so that the first retry need not wait for its backoff.
+// replacedAt is when the items' destination was last recreated. Items that were sent earlier and still have no
+// response count as lost.
+func (s *Sender) Resume(replacedAt time.Time) {
+	now := time.Now()
+	s.mu.Lock()
+	for _, e := range s.queue {
+		if e.inFlight && e.sentAt.Before(replacedAt) && now.Sub(e.sentAt) > checkInterval {
+			s.setInFlight(e, false)
+			s.nextIndex = 0
+			s.startRetrying(now)
+		}
+	}
+	if s.backoff == MinBackoff {
+		s.retryAt = time.Time{}
+	}
+	s.mu.Unlock()
+	s.Scheduler.Wake()
+}
+
+// SuspectLoss records that the server may have missed the items sent so far. Their responses are then overdue after
+// MinBackoff instead of ResponseTimeout.
+func (s *Sender) SuspectLoss() {
+	s.mu.Lock()
+	s.suspectBefore = time.Now()
+	s.mu.Unlock()
+}
+
+// FailAll completes all queued items with err.
+func (s *Sender) FailAll(err error) {
+	for _, item := range s.Remove(func(Item) bool { return true }) {
+		item.Complete(err)
+	}
+}
+
+// Remove removes the items for which match returns true, and returns them in order without calling Complete. Items
+// that were transmitted may have arrived. match is called with the Sender's lock held.
+func (s *Sender) Remove(match func(Item) bool) []Item {
+	return s.removeEntries(func(e *Entry) bool { return match(e.item) })
+}
+
+func (s *Sender) removeEntries(match func(*Entry) bool) (removed []Item) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range s.queue {
+		if e != nil && !e.finished && match(e) { // finish can clear elements ahead of this loop.
+			removed = append(removed, e.item)
+			s.finish(e)
+		}
+	}
+	return removed
+}
+
+// Len returns the length of the queue.
+func (s *Sender) Len() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.queue)
+}
+
+// transmitAndUnlock marks e as in flight, releases s.mu and transmits e. If the connection has reconnected, it leaves
+// the transmission to the Scheduler, because earlier items may have been lost and must be sent first.
+func (s *Sender) transmitAndUnlock(e *Entry, now time.Time) {
+	e.tries++
+	e.sentAt = now
+	s.setInFlight(e, true)
+	try, generation := e.tries, s.generation
+	s.mu.Unlock()
+	if !s.Conn.Enter(generation) {
+		s.Scheduler.Wake()
+		return
+	}
+	defer s.Conn.Leave(generation)
+	e.item.Transmit(try, generation)
+}
+
+// setInFlight updates e.inFlight and the count of items in flight. The caller must hold s.mu.
+func (s *Sender) setInFlight(e *Entry, inFlight bool) {
+	switch {
+	case e.finished || e.inFlight == inFlight:
+		return
+	case inFlight:
+		s.numInFlight++
+	default:
+		s.numInFlight--
+	}
+	e.inFlight = inFlight
+}
+
+// startRetrying holds back new items until the oldest item is confirmed. The caller must hold s.mu.
+func (s *Sender) startRetrying(now time.Time) {
+	if s.state != retrying {
+		s.state, s.backoff, s.retryAt = retrying, MinBackoff, now.Add(MinBackoff)
+	}
+}
+
+// markAllUnsent marks all queued items to be transmitted again. The caller must hold s.mu.
+func (s *Sender) markAllUnsent() {
+	for _, e := range s.queue {
+		s.setInFlight(e, false)
+	}
+	s.nextIndex = 0
+}
+
+// finish marks e as finished and drops the finished entries at the front of the queue. The caller must hold s.mu.
+func (s *Sender) finish(e *Entry) {
+	if e.inFlight {
+		s.numInFlight--
+	}
+	e.finished = true
+	n := 0
+	for n < len(s.queue) && s.queue[n].finished {
+		s.queue[n] = nil
+		n++
+	}
+	s.queue, s.nextIndex = s.queue[n:], max(s.nextIndex-n, 0)
+	if len(s.queue) == 0 {
+		s.queue, s.state = nil, flowing
+	}
+}
+
+// nextUnsent returns the oldest entry that waits to be transmitted, or nil. The caller must hold s.mu.
+func (s *Sender) nextUnsent() *Entry {
+	for ; s.nextIndex < len(s.queue); s.nextIndex++ {
+		if e := s.queue[s.nextIndex]; !e.inFlight && !e.finished {
+			return e
+		}
+	}
+	return nil
+}
+
+// isOverdue reports whether the oldest item appears to be lost: it was sent more than MinBackoff ago, and either no
+// item has been confirmed for timeout or a later item has already finished. The caller must hold s.mu.
+func (s *Sender) isOverdue(now time.Time, timeout time.Duration) bool {
+	age := now.Sub(s.queue[0].sentAt)
+	return age > MinBackoff &&
+		(min(age, now.Sub(s.lastProgress)) > timeout || slices.ContainsFunc(s.queue, func(e *Entry) bool { return e.finished }))
+}
+
+// shouldResendOldest reports whether the oldest item must be sent again although it is in flight. The caller must hold
+// s.mu.
+func (s *Sender) shouldResendOldest(now time.Time) bool {
+	timeout := s.ResponseTimeout
+	if s.queue[0].sentAt.Before(s.suspectBefore) {
+		timeout = 0
+	}
+	return s.Idempotent && s.isOverdue(now, max(timeout, MinBackoff))
+}
+
+// check fails the items whose deadline has passed and performs the transmissions that are due. It reports whether any
+// items are still queued. Only the Scheduler calls it.
+func (s *Sender) check(now time.Time) (hasQueued bool) {
+	if s.Scheduler.lifetime.Err() != nil {
+		s.FailAll(broker.ErrStopped)
+	}
+	s.failExpired(now)
+	generation, connected := s.Conn.Generation(), s.Conn.IsConnected()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.progressed {
+		s.lastProgress, s.progressed = now, false
+	}
+	stalled := connected && len(s.queue) > 0 && s.isOverdue(now, MinBackoff)
+	switch {
+	case len(s.queue) == 0 || !connected:
+	case s.generation != generation:
+		s.generation = generation
+		s.markAllUnsent()
+		s.state = catchingUp
+	case s.state == retrying && !now.Before(s.retryAt), s.state == flowing && stalled && s.shouldResendOldest(now):
+		s.startRetrying(now)
+		s.retryAt, s.backoff = now.Add(s.backoff), min(2*s.backoff, MaxBackoff)
+		s.retryOldest(now)
+	}
+	for s.state == catchingUp && connected && s.generation == s.Conn.Generation() {
+		e := s.nextUnsent()
+		if e == nil {
+			s.state, s.lastProgress = flowing, time.Now()
+			break
+		}
+		s.transmitAndUnlock(e, time.Now())
+		s.mu.Lock()
+	}
+	if stalled && s.OnStall != nil {
+		s.OnStall()
+	}
+	s.scheduled.Store(len(s.queue) > 0)
+	return len(s.queue) > 0
+}
+
+// retryOldest transmits the oldest item again, unless it is in flight and not considered lost. The caller must hold
+// s.mu, which is released during the transmission.
+func (s *Sender) retryOldest(now time.Time) {
+	oldest := s.queue[0]
+	if s.shouldResendOldest(now) {
+		s.setInFlight(oldest, false)
+	}
+	if !oldest.inFlight {
+		s.transmitAndUnlock(oldest, now)
+		s.mu.Lock()
+	}
+}
+
+// failExpired completes the items whose deadline has passed with broker.ErrTimeout and their last error, if any.
+func (s *Sender) failExpired(now time.Time) {
+	for _, item := range s.removeEntries(func(e *Entry) bool { return !e.Deadline.IsZero() && now.After(e.Deadline) }) {
+		err := broker.ErrTimeout
+		if e := item.entry(); e.lastErr != nil {
+			err = fmt.Errorf("%w after %d tries: %w", err, e.tries, e.lastErr)
+		}
+		item.Complete(err)
+	}
+}

@@ -1,0 +1,53 @@
+package message
+
+import (
+	"strings"
+	"time"
+)
+
+// DeliveryInfo is the metadata that JetStream encodes in the reply subject of a delivery.
+type DeliveryInfo struct {
+	Stream           string
+	Consumer         string
+	Sequence         uint64    // stream sequence
+	ConsumerSequence uint64    // position among the consumer's deliveries
+	DeliveryCount    uint64    // deliveries of this message, including this one
+	Pending          uint64    // messages that the consumer has not delivered yet
+	Stored           time.Time // when the stream stored the message
+}
+
+// ParseAckSubject parses the reply subject of a JetStream delivery, to which acks are sent (NATS ADR-15). It returns
+// false for any other subject; on a pull inbox that means the message is a server status. Unlike the parser of nats.go,
+// it does not allocate.
+func PositionOf(reply string) (info DeliveryInfo, ok bool) {
+	const shortFormTokens = 7 // The long form starts with two more: the domain and the account hash.
+	rest, ok := strings.CutPrefix(reply, "$JS.ACK.")
+	if !ok {
+		return info, false
+	}
+	if strings.Count(rest, ".") >= shortFormTokens {
+		_, rest, _ = strings.Cut(rest, ".")
+		_, rest, _ = strings.Cut(rest, ".")
+	}
+	info.Stream, rest, _ = strings.Cut(rest, ".")
+	info.Consumer, rest, _ = strings.Cut(rest, ".")
+	var nanoseconds uint64
+	for _, field := range [...]*uint64{&info.DeliveryCount, &info.Sequence, &info.ConsumerSequence, &nanoseconds, &info.Pending} {
+		if *field, rest, ok = cutNumber(rest); !ok {
+			return DeliveryInfo{}, false
+		}
+	}
+	info.Stored = time.Unix(0, int64(nanoseconds))
+	return info, true
+}
+
+// cutNumber parses the first dot-separated token as a decimal number and returns the remaining tokens. It does not
+// check for overflow, and is about three times as fast as strconv.
+func cutNumber(tokens string) (n uint64, rest string, ok bool) {
+	i := 0
+	for ; i < len(tokens) && tokens[i]-'0' <= 9; i++ {
+		n = 10*n + uint64(tokens[i]-'0')
+	}
+	rest, hasDot := strings.CutPrefix(tokens[i:], ".")
+	return n, rest, i > 0 && (hasDot || rest == "")
+}

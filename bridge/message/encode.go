@@ -1,0 +1,174 @@
+package message
+
+import (
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/connector/frame"
+)
+
+// Metadata holds the values of the headers that the broker adds to the MESSAGE frame of a stored message.
+type Stored struct {
+	Redelivered bool
+	Count       uint64 // 0 if deliveries are not counted
+	Sequence    uint64 // stream sequence
+	Timestamp   int64  // time of storage, in milliseconds since the Unix epoch
+	Due         int64  // end of the delay, in milliseconds since the Unix epoch; 0 omits the x-due header
+}
+
+// Expires returns the expiry time of a stored message, in milliseconds since the Unix epoch, or 0 if the message has no
+// TTL. It prefers the sender's expires header, because the TTL is rounded up to whole seconds.
+func (meta *Stored) Expires(h nats.Header) int64 {
+	ttlEnd := meta.TTLEnd(h)
+	if values := h[ExpiresHeader]; ttlEnd > 0 && len(values) > 0 {
+		if expires, err := strconv.ParseInt(values[0], 10, 64); err == nil && expires > 0 {
+			return expires
+		}
+	}
+	return ttlEnd
+}
+
+// TTLEnd returns the time at which the JetStream TTL of a stored message runs out, in milliseconds since the Unix
+// epoch. It returns 0 if the message has no TTL.
+func (meta *Stored) TTLEnd(h nats.Header) int64 {
+	ttl := h[nats.MsgTTLHdr]
+	if len(ttl) == 0 {
+		return 0
+	}
+	seconds, err := strconv.ParseInt(ttl[0], 10, 32)
+	if err != nil {
+		d, err := time.ParseDuration(ttl[0])
+		if err != nil {
+			return 0 // For example, the value "never".
+		}
+		seconds = int64(d / time.Second)
+	}
+	return meta.Timestamp + 1000*seconds
+}
+
+// MinSharedBodySize is the body size, in bytes, from which subscribers share one encoded tail instead of each copying
+// it.
+const SharedTail = 16 << 10
+
+// AppendTail appends the part of a MESSAGE frame that is the same for every subscriber: the destination header, the
+// message's own headers, content-length, the empty line, the body and the frame terminator. meta is nil for a message
+// that does not come from a stream.
+func AppendTail(dst []byte, v frame.Version, destination string, m *nats.Msg, meta *Stored) []byte {
+	dst = frame.AppendHeader(dst, v, "destination", destination)
+	if len(m.Header) > 0 {
+		dst = appendHeaders(dst, v, m.Header, overriddenHeaders{timestamp: meta != nil, expires: meta != nil && meta.Expires(m.Header) > 0, due: meta != nil && meta.Due > 0})
+	}
+	if meta != nil {
+		dst = appendDeadLetterHeaders(meta.appendHeaders(dst), v, m.Header)
+		if expires := meta.Expires(m.Header); expires > 0 {
+			dst = append(append(dst, ExpiresHeader...), ':')
+			dst = append(strconv.AppendInt(dst, expires, 10), '\n')
+		}
+	}
+	return AppendBody(dst, m.Data)
+}
+
+// AppendBody appends the content-length header, the empty line, the body and the frame terminator.
+func AppendBody(dst, body []byte) []byte {
+	dst = append(dst, "content-length:"...)
+	dst = strconv.AppendUint(dst, uint64(len(body)), 10)
+	dst = append(dst, "\n\n"...)
+	dst = append(dst, body...)
+	return append(dst, 0, '\n')
+}
+
+// AppendBrowseEnd appends the tail of the empty MESSAGE frame, with the header browser:end, that follows the last
+// message of a browse or a bounded replay.
+func AppendBrowseEnd(dst []byte, v frame.Version, destination string) []byte {
+	return AppendBody(append(frame.AppendHeader(dst, v, "destination", destination), "browser:end\n"...), nil)
+}
+
+func (meta *Stored) appendHeaders(dst []byte) []byte {
+	if meta.Redelivered {
+		dst = append(dst, "redelivered:true\n"...)
+	}
+	if meta.Count > 0 {
+		dst = append(dst, "x-delivery-count:"...)
+		dst = append(strconv.AppendUint(dst, meta.Count, 10), '\n')
+	}
+	dst = append(dst, "x-seq:"...)
+	dst = strconv.AppendUint(dst, meta.Sequence, 10)
+	dst = append(dst, "\ntimestamp:"...)
+	dst = strconv.AppendInt(dst, max(meta.Timestamp, 0), 10)
+	if meta.Due > 0 {
+		dst = append(append(append(dst, '\n'), stompDueHeader...), ':')
+		dst = strconv.AppendInt(dst, meta.Due, 10)
+	}
+	return append(dst, '\n')
+}
+
+// AppendHeaders appends the headers of a NATS message that are visible to STOMP clients, sorted by name. It omits
+// headers that version v cannot represent. If a native publisher repeated a header, the first value is used.
+func AppendHeaders(dst []byte, v frame.Version, h nats.Header) []byte {
+	return appendHeaders(dst, v, h, overriddenHeaders{})
+}
+
+func appendHeaders(dst []byte, v frame.Version, h nats.Header, overridden overriddenHeaders) []byte {
+	var scratch [16]string
+	names := scratch[:0]
+	for name := range h {
+		if !isBrokerHeader(name) && !isReserved(name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		if values := h[name]; len(values) > 0 {
+			dst = appendUserHeader(dst, v, name, values[0], overridden)
+		}
+	}
+	if packed := h[packedHeader]; len(packed) > 0 {
+		dst = appendPacked(dst, v, h, packed[0], overridden)
+	}
+	return dst
+}
+
+// appendPacked decodes the value of packedHeader and appends the headers in it. If h contains a header of the same
+// name, that header takes precedence.
+func appendPacked(dst []byte, v frame.Version, h nats.Header, packed string, overridden overriddenHeaders) []byte {
+	values, _ := url.ParseQuery(packed) // Malformed pairs are skipped and the others are used.
+	names := make([]string, 0, len(values))
+	for name := range values {
+		if _, alsoUnpacked := h[name]; isBrokerHeader(name) || alsoUnpacked && !isReserved(name) {
+			continue
+		}
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		dst = appendUserHeader(dst, v, name, values[name][0], overridden)
+	}
+	return dst
+}
+
+// overriddenHeaders lists the optional headers that the broker sets on this message. The publisher's values for them
+// are dropped.
+type overriddenHeaders struct{ timestamp, expires, due bool }
+
+// appendUserHeader appends one of the publisher's headers, unless the broker overrides it or version v cannot represent
+// it.
+func appendUserHeader(dst []byte, v frame.Version, name, value string, overridden overriddenHeaders) []byte {
+	if overridden.timestamp && name == "timestamp" || overridden.expires && name == ExpiresHeader || overridden.due && name == stompDueHeader || !frame.Representable(v, name, value) {
+		return dst
+	}
+	return frame.AppendHeader(dst, v, name, value)
+}
+
+// appendDeadLetterHeaders appends x-dead-letter-reason and x-dead-letter-from if the message is a dead letter.
+func appendDeadLetterHeaders(dst []byte, v frame.Version, h nats.Header) []byte {
+	reason := h[deadLetterReasonHeader]
+	if len(reason) == 0 {
+		return dst
+	}
+	dst = frame.AppendHeader(dst, v, "x-dead-letter-reason", reason[0])
+	return frame.AppendHeader(dst, v, "x-dead-letter-from", h.Get(deadLetterFromHeader))
+}

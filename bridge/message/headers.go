@@ -1,0 +1,193 @@
+package message
+
+import (
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/connector/frame"
+)
+
+const (
+	// packedHeader is the NATS header that carries, form-encoded, the STOMP headers that NATS cannot carry unchanged.
+	packedHeader = "Stomp-Headers"
+	// reservedPrefix is the prefix of the headers that NATS itself acts on. If a client sends such a header, it goes
+	// into packedHeader, where it has no effect.
+	reservedPrefix = "nats-"
+)
+
+// ExpiresHeader is the STOMP header that holds a message's expiry time, in milliseconds since the Unix epoch.
+const ExpiresHeader = "expires"
+
+// OriginHeader is the NATS header that identifies the connection that sent a message to a topic. It is set only while
+// that connection has a no-local subscription. Clients cannot set it.
+const OriginHeader = "Nats-Stomp-Origin"
+
+const (
+	// DueHeader is the NATS header that holds the earliest delivery time of a delayed message, in milliseconds since
+	// the Unix epoch.
+	DueHeader = "Nats-Stomp-Due"
+	// stompDueHeader is the STOMP header that shows the value of DueHeader to a client that browses a queue.
+	stompDueHeader = "x-due"
+)
+
+// DueTime returns the earliest delivery time of a delayed message, in milliseconds since the Unix epoch. It returns 0
+// if the message is not delayed.
+func DueTime(h nats.Header) int64 {
+	due := h[DueHeader]
+	if len(due) == 0 {
+		return 0
+	}
+	millis, _ := strconv.ParseInt(due[0], 10, 64) // A native publisher may send an invalid value, which counts as 0.
+	return millis
+}
+
+// isBrokerHeader reports whether only the broker may set the named STOMP header. Such headers are dropped from SEND
+// frames and from the messages of native publishers, so they cannot be forged.
+func isBrokerHeader[T ~string | ~[]byte](name T) bool {
+	switch string(name) {
+	case "message-id", "subscription", "ack", "destination", "content-length", "receipt", "transaction", "redelivered",
+		"session", "server", "heart-beat", "login", "passcode", "x-delivery-count", "x-seq", "x-executed", "x-deadline":
+		return true
+	}
+	return len(name) > 6 && (strings.HasPrefix(string(name), "x-dead-letter-") || strings.HasPrefix(string(name), "x-error"))
+}
+
+// ToNATSHeader converts the headers of a SEND frame to NATS headers. It drops the headers that only the broker may set
+// and those listed in omit, and returns nil if none are left. If a header is repeated, the first value wins (STOMP 1.2,
+// Repeated Header Entries).
+func Headers(headers []frame.Header, omit ...string) nats.Header {
+	var h nats.Header
+	var packed url.Values
+	for _, header := range headers {
+		if isBrokerHeader(header.Name) || slices.Contains(omit, string(header.Name)) {
+			continue
+		}
+		if h == nil {
+			h = make(nats.Header, len(headers))
+		}
+		name := string(header.Name)
+		if _, repeated := h[name]; repeated || packed.Has(name) {
+			continue
+		}
+		if canSendUnpacked(name, header.Value) {
+			h[name] = []string{string(header.Value)}
+			continue
+		}
+		if packed == nil {
+			packed = make(url.Values)
+		}
+		packed.Set(name, string(header.Value))
+	}
+	if packed != nil {
+		h[packedHeader] = []string{packed.Encode()}
+	}
+	return h
+}
+
+// canSendUnpacked reports whether NATS carries the header byte for byte and gives it no special meaning.
+func canSendUnpacked(name string, value []byte) bool {
+	for i := range len(name) {
+		if !isTokenByte[name[i]] {
+			return false
+		}
+	}
+	if isReserved(name) || isStatusHeader(name, value) {
+		return false
+	}
+	if n := len(value); n > 0 && (isSpaceOrTab(value[0]) || isSpaceOrTab(value[n-1])) {
+		return false
+	}
+	for _, c := range value {
+		if c == '\r' || c == '\n' || c == 0 {
+			return false
+		}
+	}
+	return name != ""
+}
+
+// isReserved reports whether the header name has a special meaning to NATS or to this package.
+func isReserved(name string) bool {
+	return len(name) >= len(reservedPrefix) && strings.EqualFold(name[:len(reservedPrefix)], reservedPrefix) ||
+		strings.EqualFold(name, packedHeader)
+}
+
+// isStatusHeader reports whether NATS clients would mistake the header for a server status, such as 503 No Responders.
+func isStatusHeader(name string, value []byte) bool {
+	if !strings.EqualFold(name, "Status") || len(value) != 3 {
+		return false
+	}
+	for _, c := range value {
+		if c < '0' || c > '9' {
+			return false
+		}
+	}
+	return true
+}
+
+// LastHeader returns the last value of the named header, or "" if there is none. Use it for headers that the NATS
+// server adds: the server's value comes after any value that the publisher set under the same name.
+func LastHeader(h nats.Header, name string) string {
+	values := h[name]
+	if len(values) == 0 {
+		return ""
+	}
+	return values[len(values)-1]
+}
+
+func isSpaceOrTab(c byte) bool { return c == ' ' || c == '\t' }
+
+// isTokenByte is a lookup table of the bytes that are allowed in an HTTP token (RFC 9110, section 5.6.2).
+var isTokenByte = func() (table [256]bool) {
+	for c := range 256 {
+		b := byte(c)
+		table[c] = b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z' || b >= '0' && b <= '9' ||
+			strings.IndexByte("!#$%&'*+-.^_`|~", b) >= 0
+	}
+	return table
+}()
+
+// SetHeader sets a header of m and replaces any previous values. It allocates m.Header if necessary.
+func Set(m *nats.Msg, name, value string) {
+	if m.Header == nil {
+		m.Header = make(nats.Header, 1)
+	}
+	m.Header[name] = []string{value}
+}
+
+// IsNoResponders reports whether m is the status by which the NATS server says that a request's subject has no
+// subscriber.
+func NoResponders(m *nats.Msg) bool { return len(m.Data) == 0 && m.Header.Get("Status") == "503" }
+
+// NATS headers that record the original destination of a dead letter and the reason it was dead-lettered.
+const (
+	deadLetterFromHeader   = "Nats-Stomp-Dead-From"
+	deadLetterReasonHeader = "Nats-Stomp-Dead-Reason"
+)
+
+// DeadLetterHeaders returns the headers for the dead-letter copy of a message: the publisher's headers, the reason and
+// the original destination. The copy does not expire.
+func DeadLetterHeaders(h nats.Header, reason, from string) nats.Header {
+	headers := UserHeaders(h)
+	delete(headers, ExpiresHeader)
+	headers[deadLetterFromHeader], headers[deadLetterReasonHeader] = []string{from}, []string{reason}
+	return headers
+}
+
+// DeadLetterSource returns the original destination of a dead letter, or "" for any other message.
+func DeadLetterSource(h nats.Header) string { return h.Get(deadLetterFromHeader) }
+
+// UserHeaders returns a shallow copy of h without the headers that control NATS or natstomp. The publisher's packed
+// headers are included.
+func UserHeaders(h nats.Header) nats.Header {
+	headers := make(nats.Header, len(h)+2)
+	for name, values := range h {
+		if !isReserved(name) || strings.EqualFold(name, packedHeader) {
+			headers[name] = values
+		}
+	}
+	return headers
+}

@@ -1,0 +1,94 @@
+package message
+
+import (
+	"cmp"
+	"net/url"
+	"strconv"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/selector"
+)
+
+// View describes which messages a subscription receives and how their MESSAGE frames are encoded.
+type View struct {
+	// Version is the STOMP version, which determines how headers are escaped.
+	Version frame.Version
+	// Destination is the value of the destination header. If it is empty, the value is derived from each message's
+	// subject.
+	Destination string
+	// Selector filters the messages. If it is nil, all messages match. It is always nil for a queue.
+	Selector *selector.Selector
+	// UseDots separates the tokens of a derived destination with dots instead of slashes.
+	Dots bool
+
+	route router.Route // the subscription's route; set only if each message's subject must be examined
+}
+
+// ForRoute returns a copy of v for a subscription to route.
+func (v View) Of(route router.Route) View {
+	if v.Destination == "" || route.Filter != "" {
+		v.route = route
+	}
+	return v
+}
+
+// DestinationFor returns the destination header for a message on subject. It returns false if the message must be
+// skipped, because the subject has no valid STOMP destination or does not match the route's filter.
+func (v *View) Shown(r *router.Router, subject string) (string, bool) {
+	if v.Destination != "" && v.route.Filter == "" {
+		return v.Destination, true
+	}
+	destination, ok := r.Shown(v.route, subject, v.Dots)
+	return cmp.Or(v.Destination, destination), ok
+}
+
+// Matches reports whether m passes the view's selector. meta is nil for a message that does not come from a stream.
+func (v *View) Wants(m *nats.Msg, meta *Stored) bool {
+	return v.Selector == nil || Selected(v.Selector, m, meta)
+}
+
+// MatchesSelector reports whether s matches m. The selector sees the headers as they would appear in the MESSAGE frame.
+// meta is nil for a message that does not come from a stream.
+func Selected(s *selector.Selector, m *nats.Msg, meta *Stored) bool {
+	sm := &selectorMessage{msg: m}
+	if meta != nil {
+		sm.meta = new(*meta) // The copy keeps the caller's value off the heap when there is no selector.
+	}
+	return s.Match(sm)
+}
+
+// selectorMessage gives a selector access to the headers of a NATS message.
+type selectorMessage struct {
+	msg    *nats.Msg
+	meta   *Stored
+	packed url.Values
+}
+
+// Header implements selector.Message.
+func (sm *selectorMessage) Header(name string) (string, bool) {
+	if isBrokerHeader(name) {
+		return "", false
+	}
+	if sm.meta != nil {
+		if name == "timestamp" {
+			return strconv.FormatInt(sm.meta.Timestamp, 10), true
+		}
+		if expires := sm.meta.Expires(sm.msg.Header); name == ExpiresHeader && expires > 0 {
+			return strconv.FormatInt(expires, 10), true
+		}
+	}
+	if values := sm.msg.Header[name]; len(values) > 0 && !isReserved(name) {
+		return values[0], true
+	}
+	if packed := sm.msg.Header[packedHeader]; sm.packed == nil && len(packed) > 0 {
+		sm.packed, _ = url.ParseQuery(packed[0]) // Malformed pairs are skipped.
+	}
+	values := sm.packed[name]
+	if len(values) == 0 {
+		return "", false
+	}
+	return values[0], true
+}

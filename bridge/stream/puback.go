@@ -1,0 +1,80 @@
+package stream
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"strconv"
+	"strings"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/message"
+)
+
+// Byte patterns that let ParsePubAck recognize a successful PubAck without decoding JSON.
+var pubAckPrefix, errorField, duplicateField = []byte(`{"stream":"`), []byte(`"error":`), []byte(`"duplicate":`)
+
+// errNotPubAck means that the response to a publish did not come from JetStream.
+var errNotPubAck = errors.New("not a PubAck")
+
+// isPubAck reports whether the response to a publish comes from JetStream. A native subscriber to the same subject,
+// such as a service, may respond too.
+func isPubAck(m *nats.Msg) bool {
+	return bytes.HasPrefix(m.Data, pubAckPrefix) || !errors.Is(PubAck(m), errNotPubAck)
+}
+
+// ParsePubAck returns the result in JetStream's response to a publish: nil if the message was stored, and otherwise one
+// of this package's errors or a *jetstream.APIError.
+func PubAck(m *nats.Msg) error {
+	if message.NoResponders(m) {
+		return ErrNoStream
+	}
+	if bytes.HasPrefix(m.Data, pubAckPrefix) && !bytes.Contains(m.Data, errorField) && !bytes.Contains(m.Data, duplicateField) {
+		return nil
+	}
+	var ack struct {
+		Error     *jetstream.APIError `json:"error"`
+		Stream    string              `json:"stream"`
+		Duplicate bool                `json:"duplicate"`
+	}
+	if err := json.Unmarshal(m.Data, &ack); err != nil {
+		return errNotPubAck
+	}
+	switch {
+	case ack.Stream == "": // JetStream names the stream even in an error; a service does not.
+		return errNotPubAck
+	case ack.Error == nil && ack.Duplicate:
+		return ErrDuplicate
+	case ack.Error == nil:
+		return nil
+	case strings.Contains(ack.Error.Description, "maximum bytes exceeded"),
+		strings.Contains(ack.Error.Description, "maximum messages exceeded"):
+		return ErrQueueFull
+	case ack.Error.ErrorCode == codeWrongStream:
+		return ErrNotThere
+	case ack.Error.ErrorCode == codeBatchesDisabled:
+		return ErrNoBatch
+	case ack.Error.ErrorCode == codeTTLDisabled:
+		return ErrNoTTL
+	}
+	return ack.Error
+}
+
+// pubAckSequence returns the stream sequence in a PubAck.
+func pubAckSequence(m *nats.Msg) uint64 {
+	_, number, _ := bytes.Cut(m.Data, []byte(`"seq":`))
+	number = number[:len(number)-len(bytes.TrimLeft(number, "0123456789"))]
+	sequence, _ := strconv.ParseUint(string(number), 10, 64) // JetStream always sends a valid number.
+	return sequence
+}
+
+// isRetryablePublishError reports whether a publish or ack that failed with err may succeed if it is sent again.
+func isRetryablePublishError(err error) bool {
+	if err == nil || isDisconnected(err) || errors.Is(err, ErrNoStream) {
+		return err != nil
+	}
+	var apiErr *jetstream.APIError
+	return errors.As(err, &apiErr) && (apiErr.Code == 503 || apiErr.Code == 429 || Refused(err, codeNotLeader, codeIDInProcess, codeBatchIncomplete, CodeLastInDoubt))
+}

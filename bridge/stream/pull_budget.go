@@ -1,0 +1,269 @@
+package stream
+
+import (
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/bridge/message"
+)
+
+// pullSubject returns the subject to which pull requests are sent.
+func (p *puller) pullSubject() string {
+	return p.client.APIPrefix + "CONSUMER.MSG.NEXT." + p.stream.Name + "." + p.consumer.Name
+}
+
+// pullBudget returns how much the next pull may request. Zero messages means that no pull should be sent now. No pull
+// may overlap a large pull, because the bytes that arrive could not be attributed to one of the two.
+func (p *puller) pullBudget() (messages, bytes int) {
+	switch {
+	case p.largePullOpen, p.sizes != nil && p.outstanding > 0 && !p.eager:
+		return 0, 0
+	case p.outstanding == 0 && p.outstandingBytes > 0:
+		return 0, 0 // The status that ends the last pull has not arrived yet.
+	}
+	if p.pageRequested && p.outstanding == 0 {
+		p.releaseTurn()
+	}
+	messages, bytes = p.credit()
+	messages = min(messages, p.maxOutstanding-p.outstanding)
+	maxBytes := maxPullBytes
+	if p.consumer.maxBytes > 0 {
+		maxBytes = min(maxBytes, p.consumer.maxBytes)
+	}
+	bytes = min(bytes-p.outstandingBytes, maxBytes)
+	// Send an overlapping pull only if it can request at least as much as is still outstanding.
+	if p.outstanding > 0 && (messages < p.outstanding || p.sizes == nil && bytes < min(p.outstandingBytes, maxBytes)) {
+		return 0, 0
+	}
+	return max(messages, 0), bytes
+}
+
+// matchesView reports whether m passes the view's selector, and counts consecutive messages that do not.
+func (p *puller) matchesView(v *message.View, m *nats.Msg, meta *message.Stored) bool {
+	if v.Wants(m, meta) {
+		p.skipped = 0
+		return true
+	}
+	p.skipped++
+	return false
+}
+
+// creditWithSkips returns the receiver's credit, increased after a long run of skipped messages. The next messages will
+// probably be skipped too, and those use no credit.
+func (p *puller) creditWithSkips(receiver CreditSource) (messages, bytes int) {
+	messages, bytes = receiver.Credit(p.outstanding)
+	p.overCredit = p.overCredit && p.outstanding > 0
+	if extended := p.skipped / 2; messages > 0 && extended > messages {
+		messages, p.overCredit = extended, true
+	}
+	return messages, bytes
+}
+
+// isReceiverFull reports whether the puller has requested more than the receiver's credit and that credit is now used
+// up.
+func (p *puller) isReceiverFull(receiver CreditSource) bool {
+	if !p.overCredit {
+		return false
+	}
+	messages, _ := receiver.Credit(0)
+	return messages <= 0
+}
+
+// pull sends the next pull request, if the budget allows one. See puller for the kinds of pulls.
+func (p *puller) pull() {
+	messages, bytes := p.pullBudget()
+	if messages == 0 {
+		return
+	}
+	// Request only as many messages as are sure to fit. If a requeued message exceeds the bytes left in a pull,
+	// JetStream moves it behind the others, which breaks the order.
+	largest := p.sizes.largest()
+	needsLargePull := p.nextExceedsBytes > 0 && (p.sizes != nil || p.nextExceedsBytes >= bytes) || largest > bytes && !p.lastLargePullEmpty
+	wait := false
+	switch {
+	case needsLargePull && p.outstanding == 0:
+		// Fetch the oversized message alone. The node-wide limit on such pulls bounds memory use.
+		select {
+		case p.client.largePulls <- struct{}{}:
+		default:
+			p.retryTimer = time.After(largePullRetryDelay)
+			return
+		}
+		// A pull without max_bytes also passes the consumer's own byte limit.
+		p.largePullOpen, messages, bytes = true, 1, 0
+	case bytes <= 0 || needsLargePull:
+		return
+	case p.eager:
+		wait, messages = true, min(messages, max(bytes/max(largest, 1), 1))
+	case p.sizes != nil && (!p.hasBacklog || largest == 0):
+		wait, messages = true, 1
+	case largest > 0:
+		messages = min(messages, max(bytes/largest, 1))
+	}
+	if err := p.client.cfg.Broker.Control.PublishRequest(p.pullSubject(), p.inbox, p.encodeRequest(messages, bytes, wait)); err != nil {
+		p.releaseLargePull()
+		p.retryTimer = time.After(pullRetryDelay)
+		return
+	}
+	p.client.pulls.Add(1)
+	p.outstanding += messages
+	p.outstandingBytes += bytes
+	p.nextExceedsBytes, p.pullWaits = 0, wait
+	p.lastActivity = time.Now()
+}
+
+// encodeRequest returns the JSON body of a pull request. If bytes is 0, the pull has no byte limit.
+func (p *puller) encodeRequest(messages, bytes int, wait bool) []byte {
+	request := append(make([]byte, 0, 96), `{"batch":`...)
+	request = strconv.AppendInt(request, int64(messages), 10)
+	if bytes > 0 {
+		request = strconv.AppendInt(append(request, `,"max_bytes":`...), int64(bytes), 10)
+	}
+	request = append(request, p.policyFields...)
+	switch {
+	case p.largePullOpen && p.nextExceedsBytes > 0:
+		request = p.appendExpiry(request, largePullExpiry<<min(p.largePullMisses, maxExpiryDoublings))
+	case p.largePullOpen, p.sizes != nil && !wait:
+		request = append(request, `,"no_wait":true`...)
+	default:
+		request = p.appendExpiryAndHeartbeat(request)
+	}
+	return append(request, '}')
+}
+
+// appendExpiryAndHeartbeat appends the fields of a pull that waits. JetStream requires the heartbeat interval to be at
+// most half of the expiry.
+func (p *puller) appendExpiryAndHeartbeat(request []byte) []byte {
+	heartbeat := p.heartbeat
+	if maxExpiry := p.consumer.maxExpires; maxExpiry > 0 && maxExpiry < pullExpiry {
+		heartbeat = min(heartbeat, maxExpiry/2)
+	}
+	request = p.appendExpiry(request, pullExpiry)
+	return strconv.AppendInt(append(request, `,"idle_heartbeat":`...), int64(heartbeat), 10)
+}
+
+// appendExpiry appends the expires field, capped at the consumer's limit.
+func (p *puller) appendExpiry(request []byte, expires time.Duration) []byte {
+	if maxExpiry := p.consumer.maxExpires; maxExpiry > 0 {
+		expires = min(expires, maxExpiry)
+	}
+	return strconv.AppendInt(append(request, `,"expires":`...), int64(expires), 10)
+}
+
+// countDelivery records the size of a delivered message and subtracts the message from the outstanding totals, unless
+// it belongs to an abandoned pull.
+func (p *puller) countDelivery(m *nats.Msg) {
+	p.sizes.record(m.Size())
+	if m.Sub != p.sub {
+		return
+	}
+	p.outstanding = max(p.outstanding-1, 0)
+	p.subtractBytes(m.Size())
+	p.lastLargePullEmpty, p.largePullMisses, p.nextExceedsBytes = false, 0, 0
+}
+
+// pullRemainder returns how many messages and bytes a finished pull did not deliver, and counts a large pull that came
+// back empty. The status of a no-wait pull has no such numbers; it was the only open pull, so its remainder is
+// everything outstanding.
+func (p *puller) pullRemainder(m *nats.Msg, code string) (messages, bytes int) {
+	messages, err := strconv.Atoi(m.Header.Get("Nats-Pending-Messages"))
+	if p.largePullOpen || err != nil {
+		p.lastLargePullEmpty = p.largePullOpen && (code == "404" || code == "408")
+		if p.lastLargePullEmpty {
+			p.largePullMisses++
+		}
+	}
+	if err != nil {
+		return p.outstanding, p.outstandingBytes
+	}
+	bytes, _ = strconv.Atoi(m.Header.Get("Nats-Pending-Bytes")) // 0 if the pull had no byte limit.
+	return messages, bytes
+}
+
+// sizeMargin is how many bytes larger a message can be when it is redelivered, because the numbers in its reply subject
+// grow.
+const sizeMargin = 64
+
+// sizeTracker estimates the largest message that a consumer has recently delivered to this node. Any delivered message
+// may be requeued, and pulls must then have room for it. The estimate decays by 1/1024 with each message, so that one
+// large message does not slow the consumer down forever. A nil sizeTracker reports 0.
+type sizeTracker struct{ estimate atomic.Int64 }
+
+func (s *sizeTracker) largest() int {
+	if s == nil {
+		return 0
+	}
+	return int(s.estimate.Load())
+}
+
+func (s *sizeTracker) record(size int) {
+	if s == nil {
+		return
+	}
+	for {
+		old := s.estimate.Load()
+		estimate := max(int64(size+sizeMargin), old-old/1024)
+		if estimate == old || s.estimate.CompareAndSwap(old, estimate) {
+			return
+		}
+	}
+}
+
+// subtractBytes reduces the outstanding bytes. When they reach exactly zero, the server ends the pull without a status,
+// so no more messages are outstanding either.
+func (p *puller) subtractBytes(bytes int) {
+	p.outstandingBytes = max(p.outstandingBytes-bytes, 0)
+	if p.outstandingBytes == 0 && !p.largePullOpen {
+		p.outstanding = 0
+	}
+	if p.outstanding == 0 {
+		p.releaseLargePull()
+	}
+}
+
+func (p *puller) releaseLargePull() {
+	if p.largePullOpen {
+		p.largePullOpen = false
+		<-p.client.largePulls
+	}
+}
+
+// handleStatus processes a server status about a pull. It returns false if the consumer was deleted or is unreachable.
+func (p *puller) handleStatus(m *nats.Msg) (consumerOK bool) {
+	if m.Sub != p.sub {
+		return true // The status is about an abandoned pull.
+	}
+	code := m.Header.Get("Status")
+	switch code {
+	case "":
+		p.client.log.Warn("not a delivery", "stream", p.stream.Name, "subject", m.Subject)
+		return true
+	case "100":
+		return true // Idle heartbeat.
+	}
+	messages, bytes := p.pullRemainder(m, code)
+	p.outstanding = max(p.outstanding-messages, 0)
+	p.subtractBytes(bytes)
+	switch description := m.Header.Get("Description"); {
+	case description == "Batch Completed":
+	case code == "404", code == "408":
+		p.hasBacklog = false
+	case description == "Message Size Exceeds MaxBytes":
+		p.nextExceedsBytes = max(p.nextExceedsBytes, bytes, 1)
+	case description == "Consumer Deleted", code == "503":
+		// The caller checks whether the consumer was deleted or the server was only unavailable.
+		p.forgetPulls()
+		p.retryTimer = time.After(pullRetryDelay)
+		return false
+	case description == "Server Shutdown", description == "Leadership Change":
+		p.stream.invalidateWatermark()
+		p.retryTimer = time.After(pullRetryDelay)
+	default:
+		p.client.log.Debug("pull refused", "stream", p.stream.Name, "code", code, "description", description)
+		p.retryTimer = time.After(pullRetryDelay)
+	}
+	return true
+}

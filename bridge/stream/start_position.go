@@ -1,0 +1,74 @@
+package stream
+
+import (
+	"strconv"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// StartKind selects how the start position of a subscription to stored topics is specified.
+type StartKind uint8
+
+// The kinds of start position. StartNew is the default.
+const (
+	StartNew            StartKind = iota // Messages stored from now on.
+	StartFirst                           // The oldest stored message.
+	StartLast                            // The newest stored message.
+	StartLastPerChannel                  // The newest message of each channel, then all new messages.
+	StartSequence                        // The first message at or after Sequence.
+	StartTime                            // The first message stored at or after Time.
+	StartAge                             // The first message that is no older than Age when the subscription starts.
+)
+
+// Start is the position at which a subscription to stored topics begins. The zero value is StartNew.
+type Start struct {
+	Kind StartKind
+	// Sequence is the stream sequence for StartSequence, as shown in the x-seq header.
+	Sequence uint64
+	// Time is the start time for StartTime.
+	Time time.Time
+	// Age is the maximum message age for StartAge.
+	Age time.Duration
+}
+
+// String returns the position in the syntax of the x-start header. Equal positions give equal strings.
+func (s Start) String() string {
+	switch s.Kind {
+	case StartFirst:
+		return "first"
+	case StartLast:
+		return "last"
+	case StartLastPerChannel:
+		return "last-per-channel"
+	case StartSequence:
+		return "seq:" + strconv.FormatUint(s.Sequence, 10)
+	case StartTime:
+		return "time:" + s.Time.UTC().Format(time.RFC3339Nano)
+	case StartAge:
+		return "age:" + s.Age.String()
+	}
+	return "new"
+}
+
+// Apply sets the deliver policy of cfg to the start position.
+func (s Start) Apply(cfg *jetstream.ConsumerConfig) {
+	switch s.Kind {
+	case StartNew:
+		cfg.DeliverPolicy = jetstream.DeliverNewPolicy
+	case StartFirst:
+		cfg.DeliverPolicy = jetstream.DeliverAllPolicy
+	case StartLast:
+		cfg.DeliverPolicy = jetstream.DeliverLastPolicy
+	case StartLastPerChannel:
+		cfg.DeliverPolicy = jetstream.DeliverLastPerSubjectPolicy
+	case StartSequence:
+		cfg.DeliverPolicy, cfg.OptStartSeq = jetstream.DeliverByStartSequencePolicy, s.Sequence
+	case StartTime:
+		startTime := s.Time.UTC()
+		cfg.DeliverPolicy, cfg.OptStartTime = jetstream.DeliverByStartTimePolicy, &startTime
+	case StartAge:
+		startTime := time.Now().Add(-s.Age).UTC()
+		cfg.DeliverPolicy, cfg.OptStartTime = jetstream.DeliverByStartTimePolicy, &startTime
+	}
+}

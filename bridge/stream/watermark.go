@@ -1,0 +1,88 @@
+package stream
+
+import (
+	"sync/atomic"
+)
+
+// Watermark is the highest stream sequence that may have been delivered before, regardless of JetStream's delivery
+// count. Messages at or below it are flagged as redelivered.
+//
+// It is needed because a server writes delivery counts to disk with a delay, and can report a second delivery as the
+// first after a restart. For the embedded server the watermark is set at startup (see Client.RestoreWatermark). For a
+// single-replica stream on an external server it is raised to the stream's last sequence after every interruption, and
+// subscriptions do not pull until that is done.
+type Watermark struct {
+	sequence atomic.Uint64
+	replicas atomic.Int32 // the stream's replica count; set only for an external server
+	// validFor is the generation of the control connection for which the watermark is valid, plus generationOffset. It
+	// is 0 if the watermark was never validated, and 1 after an interruption.
+	validFor atomic.Uint64
+}
+
+// generationOffset keeps the generations in Watermark.validFor apart from the special values 0 and 1.
+const generationOffset = 2
+
+// Sequence returns the highest stream sequence that may have been delivered before.
+func (w *Watermark) Sequence() uint64 { return w.sequence.Load() }
+
+// Raise sets the watermark to sequence, unless it is already higher.
+func (w *Watermark) Set(sequence uint64) {
+	for old := w.sequence.Load(); old < sequence && !w.sequence.CompareAndSwap(old, sequence); old = w.sequence.Load() {
+	}
+}
+
+// RestoreWatermark records that the messages of a stream up to sequence may have been delivered before this process
+// started. It must be called before NewStream for that stream.
+func (c *Client) Remind(stream string, sequence uint64) { c.savedWatermarks.Store(stream, sequence) }
+
+// Watermarks returns the watermarks by stream name, including restored watermarks of streams that are not in use.
+func (c *Client) Marks() map[string]uint64 {
+	watermarks := make(map[string]uint64)
+	c.savedWatermarks.Range(func(name, sequence any) bool {
+		watermarks[name.(string)] = sequence.(uint64)
+		return true
+	})
+	for _, st := range c.Known() {
+		if sequence := st.Mark.Sequence(); sequence > 0 {
+			watermarks[st.Name] = sequence
+		}
+	}
+	return watermarks
+}
+
+// isWatermarkValid reports whether the watermark is up to date, so that messages may be pulled. It always is for the
+// embedded server and for replicated streams, whose delivery counts survive the loss of a server.
+func (st *Stream) isWatermarkValid() bool {
+	return !st.client.cfg.Broker.External() || st.Mark.replicas.Load() > 1 || st.Mark.validFor.Load() == st.client.cfg.Broker.Control.Generation()+generationOffset
+}
+
+// invalidateWatermark records that the stream's server may have restarted or been replaced.
+func (st *Stream) invalidateWatermark() { st.Mark.validFor.Store(1) }
+
+// refreshWatermarkAsync raises the watermark to the stream's last sequence in the background, and then wakes the
+// subscriptions.
+func (st *Stream) refreshWatermarkAsync() {
+	if !st.refreshing.CompareAndSwap(false, true) {
+		return
+	}
+	st.client.Launch(func() {
+		defer st.forEachSubscriber(subscriber.Wake)
+		defer st.refreshing.Store(false)
+		generation := st.client.cfg.Broker.Control.Generation()
+		ctx, cancel := st.client.Within(checkTimeout)
+		defer cancel()
+		info, err := st.Seen(ctx)
+		if info == nil && err == nil {
+			err = st.verify()
+		}
+		switch {
+		case err != nil:
+			st.client.log.Debug("the mark of a stream could not be read", "stream", st.Name, "err", err)
+			st.client.Pause(pullRetryDelay)
+		case info != nil:
+			st.Found(info)
+			st.Mark.Set(info.State.LastSeq)
+			st.Mark.validFor.Store(generation + generationOffset)
+		}
+	})
+}

@@ -30,16 +30,11 @@ const (
 	askTimeout = 2 * time.Second
 )
 
-// streamAck is a PubAck, or a refusal, as nats-server writes it.
+// streamAck holds the fields of a PubAck, or of JetStream's error response to a publish, that identify the message.
 type streamAck struct {
-	Error     json.RawMessage `json:"error"`
-	Stream    string          `json:"stream"`
-	Domain    string          `json:"domain"`
-	Sequence  uint64          `json:"seq"`
-	Duplicate bool            `json:"duplicate"`
-	Value     string          `json:"val"`
-	Batch     string          `json:"batch"`
-	Count     uint64          `json:"count"`
+	Stream   string  `json:"stream"`
+	Domain   string  `json:"domain"`
+	Sequence *uint64 `json:"seq"` // points to 0 in an error response
 }
 
 // from names the stream that acked.
@@ -53,9 +48,7 @@ func looksLikeAck(m *nats.Msg) (ack streamAck, ok bool) {
 	if len(m.Header) > 0 || !bytes.HasPrefix(m.Data, ackStart) && !bytes.HasPrefix(m.Data, refusalStart) {
 		return ack, false
 	}
-	d := json.NewDecoder(bytes.NewReader(m.Data))
-	d.DisallowUnknownFields()
-	if d.Decode(&ack) != nil || d.More() {
+	if json.Unmarshal(m.Data, &ack) != nil || ack.Sequence == nil {
 		return ack, false
 	}
 	const never = ".*> \t\r\n/\\" // in the name of a stream or a domain
@@ -125,9 +118,9 @@ func acked(ctx context.Context, js jetstream.JetStream, ack *streamAck, subject 
 	if !takes || cfg.NoAck {
 		return false, nil
 	}
-	if ack.Sequence == 0 || cfg.SubjectTransform != nil {
+	if *ack.Sequence == 0 || cfg.SubjectTransform != nil {
 		return true, nil
 	}
-	m, err := stream.GetMsg(ctx, ack.Sequence)
+	m, err := stream.GetMsg(ctx, *ack.Sequence)
 	return err != nil || m.Subject == subject, nil // One that is gone already was there.
 }

@@ -39,3 +39,33 @@ func TestManyPubAcksAtAnAddress(t *testing.T) {
 		t.Errorf("got %d PubAcks as answers", n)
 	}
 }
+
+// TestPubAckRecognition checks which replies are dropped as PubAcks. Unknown fields must not hide a
+// PubAck, and a reply that only resembles a PubAck must be delivered.
+func TestPubAckRecognition(t *testing.T) {
+	g := newRig(t)
+	cfg := jetstream.StreamConfig{Name: "S", Subjects: []string{"stored", "other"}, Storage: jetstream.MemoryStorage}
+	if _, err := g.js.CreateStream(t.Context(), cfg); err != nil {
+		t.Fatal(err)
+	}
+	for _, subject := range cfg.Subjects {
+		if _, err := g.js.Publish(t.Context(), subject, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for body, want := range map[string]bool{
+		`{"stream":"S","seq":1}`:                              true,
+		`{"stream":"S","seq":1,"new":{"field":true}}`:         true,
+		`{"error":{"code":503},"stream":"S","seq":0,"new":1}`: true,
+		`{"stream":"S","seq":2,"new":1}`:                      false, // Message 2 has another subject.
+		`{"stream":"UNKNOWN","seq":1,"new":1}`:                false,
+		`{"stream":"S","status":"ok"}`:                        false,
+		`{"error":{"code":500},"stream":"S"}`:                 false,
+		`{"ok":true,"stream":"S","seq":1}`:                    false,
+		`{"stream":"S","seq":1} and more`:                     false,
+	} {
+		if got := g.IsPubAck("stored", body); got != want {
+			t.Errorf("%s: got %v, want %v", body, got, want)
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 )
@@ -99,20 +100,18 @@ func (b *Broker) streamFaults() []string {
 func (b *Broker) externalStore(ctx context.Context, patience time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	for {
+	var lastErr error
+	_, err := backoff.Retry(ctx, func() (struct{}, error) {
 		if err := b.Ready(); err != nil {
-			return err
+			return struct{}{}, backoff.Permanent(err)
 		}
-		err := b.storeOne(ctx)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-time.After(healthPause):
-		case <-ctx.Done():
-			return fmt.Errorf("%w: NATS confirms nothing: %s", ErrStore, err.Error())
-		}
+		lastErr = b.storeOne(ctx)
+		return struct{}{}, lastErr
+	}, backoff.WithBackOff(backoff.NewConstantBackOff(healthPause)), backoff.WithMaxElapsedTime(0))
+	if err == nil || errors.Is(err, ErrNotReady) {
+		return err
 	}
+	return fmt.Errorf("%w: NATS confirms nothing: %s", ErrStore, lastErr.Error())
 }
 
 // storeOne stores the message. Where the stream takes none it is made anew: a single replica may have been on a server that

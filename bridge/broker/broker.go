@@ -27,6 +27,9 @@ type Options struct {
 	Logger *slog.Logger
 	// MaxPayload is the largest message, headers included, in octets. Required.
 	MaxPayload int
+
+	// serverVersion replaces server.VERSION in tests.
+	serverVersion string
 }
 
 // Broker is a running NATS with natstomp's connections to it. It is safe for concurrent use.

@@ -3,14 +3,15 @@ package broker
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
@@ -38,10 +39,7 @@ func (b *Broker) checkDisk() error {
 
 // startSync begins to put on disk what the embedded server writes. With fsync a PubAck counts from then on.
 func (b *Broker) startSync(log *serverLog) (err error) {
-	if !fsync.Supported || b.inMemory {
-		return nil
-	}
-	if b.synced, err = fsync.New(jetStreamDir(b.storeDir), b.Data.expects); err != nil {
+	if b.synced, err = fsync.New(jetStreamDir(b.storeDir), b.Data.expects, b.lookupStream); err != nil {
 		return err
 	}
 	log.synced.Store(b.synced)
@@ -51,16 +49,56 @@ func (b *Broker) startSync(log *serverLog) (err error) {
 	return nil
 }
 
-// holdPubAck calls release when what a PubAck acknowledges is on disk. A refusal waits too: it may say that something is stored already.
+// lookupStream implements fsync.LookupFunc.
+func (b *Broker) lookupStream(name string) (fsync.StreamKind, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), b.cfg.PublishTimeout)
+	defer cancel()
+	s, err := b.JS.Stream(ctx, name)
+	switch {
+	case errors.Is(err, jetstream.ErrStreamNotFound):
+		return fsync.NoStream, nil
+	case err == nil && s.CachedInfo().Config.Storage == jetstream.MemoryStorage:
+		return fsync.MemoryStream, nil
+	}
+	return fsync.FileStream, err
+}
+
+// errUnknownPubAck fails a publish whose response does not name the stream to sync.
+var errUnknownPubAck = errors.New("the PubAck names no stream, so the message cannot be synced")
+
+// holdPubAck calls release when the message that m acknowledges is on disk. An error response is held too, because it
+// may report that a message is already stored.
 func (b *Broker) holdPubAck(m *nats.Msg, release func(error)) {
-	_, rest, _ := bytes.Cut(m.Data, []byte(`"stream":`))
-	quoted, _ := strconv.QuotedPrefix(string(rest)) // Empty where it fails, and Unquote tells.
-	name, err := strconv.Unquote(quoted)
-	if err != nil {
-		release(nil) // No stream has answered.
+	if len(m.Data) == 0 { // A status such as "no responders" acknowledges no message.
+		release(nil)
 		return
 	}
-	b.synced.Wait(name, release)
+	name := pubAckStream(m.Data)
+	if len(name) == 0 {
+		release(errUnknownPubAck)
+		return
+	}
+	b.synced.Wait(string(name), release)
+}
+
+// pubAckPrefix is how nats-server starts every successful PubAck.
+var pubAckPrefix = []byte(`{"stream":"`)
+
+// pubAckStream returns the stream name in a PubAck, or an empty slice if there is none. It ignores all other fields,
+// and does not allocate for an ordinary PubAck.
+func pubAckStream(data []byte) []byte {
+	if tail, ok := bytes.CutPrefix(data, pubAckPrefix); ok {
+		if name, _, ok := bytes.Cut(tail, []byte{'"'}); ok && bytes.IndexByte(name, '\\') < 0 {
+			return name
+		}
+	}
+	var ack struct {
+		Stream string `json:"stream"`
+	}
+	if json.Unmarshal(data, &ack) != nil {
+		return nil
+	}
+	return []byte(ack.Stream)
 }
 
 // Sync returns when all that the embedded server has written is on disk, or with why it may not be. An external NATS is as it is set up.

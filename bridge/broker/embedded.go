@@ -54,6 +54,7 @@ func (b *Broker) startEmbedded(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
+	useSyncer := configureSync(opts, cfg.Durability, o)
 	b.login = ownLogin(opts)
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("embedded NATS: %w", err)
@@ -64,7 +65,7 @@ func (b *Broker) startEmbedded(ctx context.Context, o Options) error {
 	if err := b.awaitReady(ctx, logger); err != nil || b.Storage() == jetstream.MemoryStorage {
 		return err
 	}
-	if b.disk, err = newDisk(dir); err != nil {
+	if b.disk, err = newDisk(dir); err != nil || !useSyncer || b.inMemory {
 		return err
 	}
 	return b.startSync(logger)
@@ -122,10 +123,6 @@ func embeddedOptions(cfg Embedded, dir string, maxPayload int) (*server.Options,
 	opts.MaxPayload = int32(maxPayload)
 	// The pulls of all sessions end in one connection; its reader never waits, but a burst of them may be large.
 	opts.MaxPending = max(opts.MaxPending, maxPending)
-	opts.SyncAlways, opts.SyncInterval = false, rewriteInterval
-	if !fsync.Supported {
-		opts.SyncAlways, opts.SyncInterval = cfg.Durability == DurabilityFsync, time.Second
-	}
 	if err := setListen(opts, cfg.Listen); err != nil {
 		return nil, err
 	}

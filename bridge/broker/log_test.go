@@ -12,7 +12,7 @@ import (
 
 // The server syncs now and then, too, and says in its log alone that it failed.
 func TestFailedSyncOfTheServer(t *testing.T) {
-	s, err := fsync.New(t.TempDir(), func() bool { return false })
+	s, err := fsync.New(t.TempDir(), func() bool { return false }, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"bytes"
 	"strconv"
 	"strings"
 	"sync"
@@ -117,17 +116,12 @@ func (r *requests) end(reply string, answer *nats.Msg, err error) {
 	done(answer, err)
 }
 
-// streamKey is what the name of its stream follows in a PubAck.
-var streamKey = []byte(`"stream":"`)
-
 // isFrom says whether what has come of a request may be the word of a stream, or of the server about it.
 func isFrom(answer *nats.Msg, stream string) bool {
 	if answer == nil || stream == "" || len(answer.Data) == 0 {
 		return true
 	}
-	_, rest, _ := bytes.Cut(answer.Data, streamKey)
-	name, _, _ := bytes.Cut(rest, []byte{'"'})
-	return string(name) == stream
+	return string(pubAckStream(answer.Data)) == stream
 }
 
 // take frees the place of a request, and returns who waits for it. r.mu is held.

@@ -41,7 +41,7 @@ func TestAIOLeavesOutWhatItCannotSync(t *testing.T) {
 // Of most streams the newest block grows; one gets further blocks, one nothing.
 func TestRoundOverManyStreams(t *testing.T) {
 	js, store := serve(t)
-	s := &Syncer{dir: store, more: never, streams: map[string]*stream{}, waiting: map[string][]func(error){}}
+	s := &Syncer{dir: store, more: never, lookup: lookupIn(js), streams: map[string]*stream{}, waiting: map[string][]func(error){}}
 	defer s.aio.close()
 	names := make([]string, 5)
 	for i := range names {

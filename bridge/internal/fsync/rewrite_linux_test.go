@@ -26,7 +26,7 @@ func writesThrough(t *testing.T, path string) bool {
 
 func TestRewrittenBlocksAreWrittenThrough(t *testing.T) {
 	js, dir := serve(t)
-	s := start(dir, never, false)
+	s := start(dir, never, lookupIn(js), false)
 	defer s.Stop()
 	c := queue(t, js, "Q")
 	publish(t, js, "Q", 1000, 10_000)
@@ -72,7 +72,7 @@ func TestNewBlocksAreNotWrittenThroughUntilASync(t *testing.T) {
 
 func TestPositionsAreWrittenThrough(t *testing.T) {
 	js, dir := serve(t)
-	s := start(dir, never, false)
+	s := start(dir, never, lookupIn(js), false)
 	defer s.Stop()
 	c := queue(t, js, "Q")
 	if err := s.wait("Q"); err != nil {

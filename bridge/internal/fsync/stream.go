@@ -16,6 +16,9 @@ type stream struct {
 	rewrites *rewrites // nil where the file system keeps the order: see rewrite_linux.go
 	awaited  time.Time // guarded by Syncer.mu; when its last round began
 
+	// inMemoryUntil is the time until which the stream is known to be a memory stream. Only rounds use it.
+	inMemoryUntil time.Time
+
 	files     sync.Mutex
 	meta      dir             // guarded by files; what the stream is
 	blocks    dir             // guarded by files; its messages
@@ -34,6 +37,9 @@ func newStream(path string, rewrites *rewrites) *stream {
 		rewrites:  rewrites,
 	}
 }
+
+// name returns the name of the stream in JetStream.
+func (st *stream) name() string { return filepath.Base(st.dir) }
 
 // isFinished says that a file is not about to get another name.
 func isFinished(name string) bool { return !strings.HasSuffix(name, ".tmp") }
@@ -79,23 +85,30 @@ func (st *stream) syncChanges(whole bool) error {
 	if err != nil {
 		return err
 	}
-	if err := st.syncBlocks(); err != nil && !errors.Is(err, fs.ErrNotExist) { // A purge takes them away for a moment.
-		return err
+	blocksErr := st.syncBlocks()
+	if blocksErr != nil && !errors.Is(blocksErr, fs.ErrNotExist) {
+		return blocksErr
 	}
 	if err := st.syncConsumers(whole); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if !renamed {
-		return nil
+	if renamed {
+		for _, path := range []string{st.dir, filepath.Dir(st.dir)} {
+			if err := SyncNames(path); err != nil {
+				return err
+			}
+		}
 	}
-	if err := SyncNames(st.dir); err != nil {
-		return err
-	}
-	return SyncNames(filepath.Dir(st.dir))
+	return blocksErr
 }
 
+// syncBlocks syncs the changed message blocks. It returns fs.ErrNotExist if there is no block. Even an empty stream has
+// a block, because JetStream creates the next block before it removes the last.
 func (st *stream) syncBlocks() error {
 	renamed, err := st.blocks.sync()
+	if names := st.blocks.names; err == nil && (len(names) == 0 || !strings.HasSuffix(names[len(names)-1], ".blk")) {
+		return fs.ErrNotExist
+	}
 	if err != nil || !renamed || st.rewrites == nil {
 		return err
 	}

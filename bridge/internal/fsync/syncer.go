@@ -52,6 +52,7 @@ type Syncer struct {
 	dir      string
 	rewrites *rewrites // nil where its file system keeps the order: see rewrite_linux.go
 	more     func() bool
+	lookup   LookupFunc
 	fault    atomic.Pointer[error]
 	aio      aio // owned by serve
 
@@ -67,7 +68,7 @@ type Syncer struct {
 
 // New returns a Syncer that has begun to put the store in dir on disk: the "jetstream" directory of a server, which exists. more says that
 // JetStream is about to acknowledge more, so that it is worth waiting for a moment. The caller ends it with Stop, after the server.
-func New(dir string, more func() bool) (*Syncer, error) {
+func New(dir string, more func() bool, lookup LookupFunc) (*Syncer, error) {
 	ordered, err := keepsOrder(dir)
 	if err != nil {
 		return nil, err
@@ -79,12 +80,12 @@ func New(dir string, more func() bool) (*Syncer, error) {
 	if err = errors.Join(err, SyncNames(dir), SyncNames(filepath.Dir(dir))); err != nil {
 		return nil, err
 	}
-	return start(dir, more, ordered), nil
+	return start(dir, more, lookup, ordered), nil
 }
 
-func start(dir string, more func() bool, ordered bool) *Syncer {
+func start(dir string, more func() bool, lookup LookupFunc, ordered bool) *Syncer {
 	s := &Syncer{
-		dir: dir, more: more, wake: make(chan struct{}, 1), stop: make(chan struct{}),
+		dir: dir, more: more, lookup: lookup, wake: make(chan struct{}, 1), stop: make(chan struct{}),
 		streams: make(map[string]*stream), waiting: make(map[string][]func(error)),
 	}
 	if !ordered {
@@ -200,7 +201,7 @@ func (s *Syncer) round() int {
 		}
 	}
 	rest := slices.Collect(maps.Keys(waiting))
-	for i, err := range s.syncAll(rest, most, false) {
+	for i, err := range syncAll(rest, most, s.syncAwaited) {
 		tell(rest[i], err)
 	}
 	return len(list)
@@ -240,7 +241,7 @@ func (s *Syncer) syncGrown(list []*stream) (synced []*stream) {
 }
 
 // syncAll puts streams on disk, so many at a time, and returns what came of each.
-func (s *Syncer) syncAll(list []*stream, width int, whole bool) []error {
+func syncAll(list []*stream, width int, syncStream func(*stream) error) []error {
 	var (
 		wg     sync.WaitGroup
 		faults = make([]error, len(list))
@@ -248,7 +249,7 @@ func (s *Syncer) syncAll(list []*stream, width int, whole bool) []error {
 	)
 	work := func() {
 		for i := next.Add(1) - 1; i < int64(len(list)); i = next.Add(1) - 1 {
-			faults[i] = s.sync(list[i], whole)
+			faults[i] = syncStream(list[i])
 		}
 	}
 	for range min(width, len(list)) - 1 {
@@ -268,9 +269,10 @@ func (s *Syncer) sync(st *stream, whole bool) error {
 	}
 	err := st.sync(whole)
 	if errors.Is(err, fs.ErrNotExist) {
-		if _, err = os.Stat(s.dir); err != nil { // Else it would look as if all streams had been deleted.
-			err = &syncError{err}
+		if _, err = os.Stat(s.dir); err == nil {
+			return ErrFilesNotFound
 		}
+		err = &syncError{err} // The whole store has disappeared.
 	}
 	if failed := (*syncError)(nil); errors.As(err, &failed) {
 		s.Fail(err)
@@ -290,7 +292,7 @@ func (s *Syncer) run() {
 			s.mu.Lock()
 			list = slices.DeleteFunc(list, func(st *stream) bool { return time.Since(st.awaited) < busy })
 			s.mu.Unlock()
-			s.syncAll(list, behind, false)
+			syncAll(list, behind, func(st *stream) error { return s.syncIfPresent(st, false) })
 		case <-s.stop:
 			return
 		}
@@ -306,7 +308,7 @@ func (s *Syncer) all(whole bool) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.syncAll(list, behind, whole)...)
+	return errors.Join(syncAll(list, behind, func(st *stream) error { return s.syncIfPresent(st, whole) })...)
 }
 
 // list returns all streams, and forgets those that were deleted.

@@ -2,6 +2,7 @@ package fsync
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -62,6 +63,17 @@ func queue(t *testing.T, js jetstream.JetStream, name string) jetstream.Consumer
 
 func never() bool { return false }
 
+// lookupIn returns a LookupFunc for a server that has only file streams.
+func lookupIn(js jetstream.JetStream) LookupFunc {
+	return func(name string) (StreamKind, error) {
+		_, err := js.Stream(context.Background(), name)
+		if errors.Is(err, jetstream.ErrStreamNotFound) {
+			return NoStream, nil
+		}
+		return FileStream, err
+	}
+}
+
 // wait is Wait for a caller that has the time.
 func (s *Syncer) wait(name string) error {
 	result := make(chan error, 1)
@@ -113,7 +125,7 @@ func TestEverythingAcknowledgedIsSynced(t *testing.T) {
 	for _, ordered := range []bool{true, false} {
 		t.Run(fmt.Sprintf("ordered %v", ordered), func(t *testing.T) {
 			js, dir := serve(t)
-			s := start(dir, never, ordered)
+			s := start(dir, never, lookupIn(js), ordered)
 			defer s.Stop()
 			c := queue(t, js, "Q")
 			check := func(what string) {
@@ -180,7 +192,7 @@ func consume(t *testing.T, c jetstream.Consumer, messages int) {
 
 func TestManyWaitTogether(t *testing.T) {
 	js, dir := serve(t)
-	s, err := New(dir, never)
+	s, err := New(dir, never, lookupIn(js))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,7 +223,7 @@ func TestManyWaitTogether(t *testing.T) {
 // A device cannot be synced, so a link to one is a disk that refuses.
 func TestFailedSyncIsBelieved(t *testing.T) {
 	js, dir := serve(t)
-	s, err := New(dir, never)
+	s, err := New(dir, never, lookupIn(js))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -246,7 +258,7 @@ func TestStoreThatIsGone(t *testing.T) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	s, err := New(dir, never)
+	s, err := New(dir, never, func(string) (StreamKind, error) { return MemoryStream, nil })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -259,6 +271,43 @@ func TestStoreThatIsGone(t *testing.T) {
 	}
 	if err := s.wait("Q"); !errors.Is(err, ErrFailed) {
 		t.Errorf("the store is gone: got %v, want %v", err, ErrFailed)
+	}
+}
+
+// TestMissingFiles checks the result for a stream without message blocks, for each response of the server.
+func TestMissingFiles(t *testing.T) {
+	for _, tt := range []struct {
+		name      string
+		kind      StreamKind
+		lookupErr error
+		purging   bool // the block appears during the lookup
+		want      error
+	}{
+		{name: "file stream", kind: FileStream, want: ErrFilesNotFound},
+		{name: "failed lookup", kind: NoStream, lookupErr: nats.ErrTimeout, want: ErrFilesNotFound},
+		{name: "purge in progress", kind: FileStream, purging: true},
+		{name: "memory stream", kind: MemoryStream},
+		{name: "deleted stream", kind: NoStream},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			store := t.TempDir()
+			msgs := filepath.Join(store, own, "Q", "msgs")
+			if err := errors.Join(os.MkdirAll(msgs, 0o700), os.WriteFile(filepath.Join(msgs, "1.key"), nil, 0o600)); err != nil {
+				t.Fatal(err)
+			}
+			s := start(store, never, func(string) (StreamKind, error) {
+				if tt.purging {
+					return tt.kind, os.WriteFile(filepath.Join(msgs, "2.blk"), nil, 0o600)
+				}
+				return tt.kind, tt.lookupErr
+			}, true)
+			if err := s.wait("Q"); !errors.Is(err, tt.want) {
+				t.Errorf("got %v, want %v", err, tt.want)
+			}
+			if err := s.Stop(); err != nil {
+				t.Errorf("Stop: %v", err)
+			}
+		})
 	}
 }
 

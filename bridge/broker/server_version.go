@@ -1,0 +1,44 @@
+package broker
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
+)
+
+// verifiedServerVersion is the minor version of nats-server whose file layout and write order package fsync has been
+// verified against. A host application's go.mod can select another version. Before changing this constant, review the
+// assumptions about nats-server in docs/architecture.md and run the power cut tests in test/powercut.
+const verifiedServerVersion = "2.15"
+
+// isVerifiedVersion reports whether a version such as "2.15.3" belongs to verifiedServerVersion.
+func isVerifiedVersion(version string) bool {
+	return strings.HasPrefix(version, verifiedServerVersion+".")
+}
+
+// configureSync decides whether natstomp or the embedded server syncs the store, and sets the server's options
+// accordingly. It returns true if natstomp must run its own fsync.Syncer.
+func configureSync(opts *server.Options, durability string, o Options) (useSyncer bool) {
+	version := cmp.Or(o.serverVersion, server.VERSION)
+	verified := isVerifiedVersion(version)
+	if !verified {
+		o.Logger.Warn("the embedded nats-server is not the verified version; it syncs every write itself, which is slower",
+			"version", version, "verified", verifiedServerVersion)
+	}
+	switch {
+	case !verified:
+		// Durability "os" needs SyncAlways too. Without it the server syncs neither the metadata of streams and
+		// consumers nor a rewritten block before renaming it, so a power cut could lose far more than the last second.
+		opts.SyncAlways, opts.SyncInterval = durability != DurabilityMemory, time.Second
+	case !fsync.Supported:
+		opts.SyncAlways, opts.SyncInterval = durability == DurabilityFsync, time.Second
+	default:
+		opts.SyncAlways, opts.SyncInterval = false, rewriteInterval
+		return true
+	}
+	return false
+}

@@ -1,0 +1,86 @@
+package broker
+
+import (
+	"bytes"
+	"log/slog"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/natstomp/natstomp/bridge/internal/fsync"
+)
+
+// TestGoModHasVerifiedServerVersion fails when nats-server is upgraded to another minor version. The comment on
+// verifiedServerVersion says what to check before changing that constant.
+func TestGoModHasVerifiedServerVersion(t *testing.T) {
+	t.Parallel()
+	goMod, err := os.ReadFile("../../go.mod")
+	if err != nil {
+		t.Fatal(err)
+	}
+	match := regexp.MustCompile(`github\.com/nats-io/nats-server/v2 v(\S+)`).FindSubmatch(goMod)
+	if match == nil {
+		t.Fatal("go.mod does not require nats-server")
+	}
+	for source, version := range map[string]string{"go.mod": string(match[1]), "server.VERSION": server.VERSION} {
+		if !isVerifiedVersion(version) {
+			t.Errorf("%s has nats-server %s, but verifiedServerVersion is %s", source, version, verifiedServerVersion)
+		}
+	}
+}
+
+// TestUnverifiedServerSyncsItself checks that another minor version of nats-server causes a warning and runs with
+// SyncAlways instead of natstomp's syncer, and that messages can still be stored.
+func TestUnverifiedServerSyncsItself(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		version, durability         string
+		wantWarning, wantSyncAlways bool
+	}{
+		{verifiedServerVersion + ".99", DurabilityFsync, false, !fsync.Supported},
+		{verifiedServerVersion + "0.0", DurabilityFsync, true, true},
+		{"3.0.0", DurabilityOS, true, true},
+		{"3.0.0", DurabilityMemory, true, false},
+	} {
+		t.Run(tt.version+" "+tt.durability, func(t *testing.T) {
+			t.Parallel()
+			cfg := DefaultConfig()
+			cfg.Embedded.StoreDir, cfg.Embedded.Listen, cfg.Embedded.Durability = t.TempDir(), "off", tt.durability
+			var log bytes.Buffer
+			logger := slog.New(slog.NewTextHandler(&log, nil))
+			b, err := Start(t.Context(), cfg, Options{Logger: logger, MaxPayload: 1 << 20, serverVersion: tt.version})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := b.srv.JetStreamConfig().SyncAlways; got != tt.wantSyncAlways {
+				t.Errorf("SyncAlways: got %v, want %v", got, tt.wantSyncAlways)
+			}
+			if tt.wantWarning && (b.synced != nil || b.Data.hold != nil) {
+				t.Error("natstomp syncs the files of an unverified server")
+			}
+			if _, err := b.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Storage: b.Storage()}); err != nil {
+				t.Error(err)
+			}
+			result := make(chan error, 1)
+			b.Data.StoreAsync("S", &nats.Msg{Subject: "S"}, func(_ *nats.Msg, err error) { result <- err })
+			if err := <-result; err != nil {
+				t.Errorf("publish: %v", err)
+			}
+			if err := b.Sync(); err != nil {
+				t.Errorf("Sync: %v", err)
+			}
+			if err := b.Stop(time.Minute, Marks{Clean: true}); err != nil {
+				t.Fatal(err)
+			}
+			if got := strings.Contains(log.String(), "not the verified version"); got != tt.wantWarning {
+				t.Errorf("warning logged: got %v, want %v; log:\n%s", got, tt.wantWarning, &log)
+			}
+		})
+	}
+}

@@ -10,17 +10,18 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
-// auditFile is a file that lines are appended to. A file that was moved away, as logrotate does, is left by reopen. It is
-// safe for concurrent use.
+// auditFile is the append-only file of the audit log. It supports log rotation through reopen, and is safe for
+// concurrent use.
 type auditFile struct {
 	path string
 
 	mu              sync.Mutex
 	file            *os.File // guarded by mu
-	lastWriteFailed bool     // guarded by mu; the last line was not written
+	lastWriteFailed bool     // guarded by mu
 }
 
-// openAuditFile opens the file of log.audit; nil where there is none.
+// openAuditFile opens the file named by log.audit. It returns nil if path is empty; logger, reopen and close accept a
+// nil receiver.
 func openAuditFile(path string) (*auditFile, error) {
 	if path == "" {
 		return nil, nil
@@ -32,7 +33,7 @@ func openAuditFile(path string) (*auditFile, error) {
 	return a, nil
 }
 
-// logger returns the audit log: every event, whatever log.level is. It is nil where a is.
+// logger returns a logger that writes every audit event as JSON, regardless of log.level. It returns nil if a is nil.
 func (a *auditFile) logger() *slog.Logger {
 	if a == nil {
 		return nil
@@ -40,34 +41,35 @@ func (a *auditFile) logger() *slog.Logger {
 	return slog.New(slog.NewJSONHandler(a, nil))
 }
 
-// Write implements io.Writer. That lines begin to be lost is told in the process log.
+// Write implements io.Writer. The first of a series of failed writes is reported in the process log.
 func (a *auditFile) Write(line []byte) (int, error) {
 	a.mu.Lock()
 	n, err := a.file.Write(line)
-	news := err != nil && !a.lastWriteFailed
+	firstFailure := err != nil && !a.lastWriteFailed
 	a.lastWriteFailed = err != nil
 	a.mu.Unlock()
-	if news {
+	if firstFailure {
 		slog.Error("log.audit cannot be written; its lines are lost until it can", "file", a.path, "err", cli.FileErrorReason(err))
 	}
 	return n, err
 }
 
-// reopen goes on in the file that has the name now. After an error it goes on in the one before.
+// reopen opens the path again and closes the previous file, which logrotate may have renamed. If the path cannot be
+// opened, the previous file stays in use.
 func (a *auditFile) reopen() error {
 	if a == nil {
 		return nil
 	}
-	a.mu.Lock() // Who sees the new file finds all later lines there.
+	a.mu.Lock() // Lock before creating the file, so that no line goes to the old file once the new file is visible.
 	defer a.mu.Unlock()
 	f, err := os.OpenFile(filepath.Clean(a.path), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("log.audit: %q cannot be written: %s", a.path, cli.FileErrorReason(err))
 	}
-	before := a.file
+	previous := a.file
 	a.file = f
-	if before != nil {
-		return before.Close()
+	if previous != nil {
+		return previous.Close()
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ func TestAuditFile(t *testing.T) {
 	if err := os.Rename(path, path+".1"); err != nil {
 		t.Fatal(err)
 	}
-	log.Info("second") // Still into the file that was moved.
+	log.Info("second") // This line still goes to the renamed file.
 	if err := a.reopen(); err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +35,7 @@ func TestAuditFile(t *testing.T) {
 	if err := a.reopen(); err == nil {
 		t.Error("a directory was opened as the audit log")
 	}
-	log.Info("fourth") // Into the file from before, which has no name any more.
+	log.Info("fourth") // This line goes to the previous file, which has been deleted.
 	if err := a.close(); err != nil {
 		t.Error(err)
 	}
@@ -49,16 +49,16 @@ func TestAuditFile(t *testing.T) {
 		}
 	}
 	if strings.Contains(string(text), "third") {
-		t.Errorf("after the reopening the moved file is written to: %s", text)
+		t.Errorf("the renamed file was written to after reopen: %s", text)
 	}
 }
 
 func TestNoAuditFile(t *testing.T) {
 	a, err := openAuditFile("")
 	if err != nil || a.logger() != nil || a.reopen() != nil || a.close() != nil {
-		t.Errorf("got %v, %v, want nothing at all", a, err)
+		t.Errorf("got %v, %v, want a nil audit file whose methods succeed", a, err)
 	}
 	if _, err := openAuditFile(filepath.Join(t.TempDir(), "none", "audit.log")); err == nil || !strings.Contains(err.Error(), "log.audit") {
-		t.Errorf("a directory that is not there: got %v", err)
+		t.Errorf("missing directory: got %v", err)
 	}
 }

@@ -8,32 +8,33 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// startupBanner is what an operator wants to know after a start.
-func startupBanner(b buildInfo, config settings.Loaded, status connector.Status) string {
+// startupBanner returns the summary that serve prints after starting: the version, the sources of the configuration,
+// the listeners, NATS, durability, authentication and readiness.
+func startupBanner(build buildInfo, config settings.Loaded, status connector.Status) string {
 	var text strings.Builder
-	line := func(name, value string) { fmt.Fprintf(&text, "  %-14s %s\n", name, value) }
-	fmt.Fprintf(&text, "natstomp %s\n", b.version)
-	line("configuration", config.DescribeFile())
+	addLine := func(name, value string) { fmt.Fprintf(&text, "  %-14s %s\n", name, value) }
+	fmt.Fprintf(&text, "natstomp %s\n", build.version)
+	addLine("configuration", config.DescribeFile())
 	if len(config.Variables) > 0 {
-		line("variables", strings.Join(config.Variables, ", "))
+		addLine("variables", strings.Join(config.Variables, ", "))
 	}
 	if len(config.Flags) > 0 {
-		line("flags", strings.Join(config.Flags, ", "))
+		addLine("flags", strings.Join(config.Flags, ", "))
 	}
 	for _, l := range status.Listeners {
-		line(l.Name, l.Address)
+		addLine(l.Name, l.Address)
 	}
 	n := status.NATS
 	if n.Mode == "embedded" {
-		line("nats", "embedded nats-server "+n.ServerVersion+", store "+n.StoreDir)
-		line("nats clients", describeNATSListener(n.ClientAddress))
+		addLine("nats", "embedded nats-server "+n.ServerVersion+", store "+n.StoreDir)
+		addLine("nats clients", describeNATSListener(n.ClientAddress))
 	} else {
-		line("nats", describeExternalNATS(n))
+		addLine("nats", describeExternalNATS(n))
 	}
 	if status.Durability != "" {
-		line("durability", describeDurability(status.Durability))
+		addLine("durability", describeDurability(status.Durability))
 	}
-	line("identity", describeAuthMode(status.AuthMode))
+	addLine("identity", describeAuthMode(status.AuthMode))
 	if status.NotReady == "" {
 		text.WriteString("ready\n")
 	} else {
@@ -49,7 +50,7 @@ func describeNATSListener(address string) string {
 	return "nats://" + address
 }
 
-// describeExternalNATS says which NATS outside it is.
+// describeExternalNATS returns the banner text for an external NATS server or cluster.
 func describeExternalNATS(n connector.NATSStatus) string {
 	if n.ServerVersion == "" {
 		return "external, at " + n.Address + ", not connected"
@@ -65,7 +66,7 @@ func describeExternalNATS(n connector.NATSStatus) string {
 	return text
 }
 
-// describeDurability says what a RECEIPT for a stored message means.
+// describeDurability explains what a RECEIPT for a stored message guarantees at the given durability level.
 func describeDurability(level string) string {
 	meaning := "stored by NATS as this says"
 	if strings.HasPrefix(level, "nats;r=") {
@@ -82,7 +83,7 @@ func describeDurability(level string) string {
 	return level + ": a RECEIPT means that a stored message is " + meaning
 }
 
-// describeAuthMode says who may connect.
+// describeAuthMode explains how clients log in with the given auth.mode.
 func describeAuthMode(mode string) string {
 	switch mode {
 	case "none":

@@ -19,10 +19,10 @@ import (
 
 func TestPubAndSubOnAllTransports(t *testing.T) {
 	t.Parallel()
-	_, u := startTestServer(t)
-	for _, tt := range []struct{ name, url string }{{"tcp", u.tcp}, {"tls", u.tls}, {"ws", u.ws}, {"wss", u.wss}} {
+	_, urls := startTestServer(t)
+	for _, tt := range []struct{ name, url string }{{"tcp", urls.tcp}, {"tls", urls.tls}, {"ws", urls.ws}, {"wss", urls.wss}} {
 		t.Run(tt.name, func(t *testing.T) {
-			flags := []string{"--url", tt.url, "--tls-ca", u.caFile}
+			flags := []string{"--url", tt.url, "--tls-ca", urls.caFile}
 			topic := "/topic/" + tt.name
 			sub := startCommand(nil, nil, append(flags, "sub", topic, "--count", "3", "--timeout", "20s")...)
 			sub.waitSubscribed(t)
@@ -43,14 +43,14 @@ func TestPubAndSubOnAllTransports(t *testing.T) {
 	}
 }
 
-func TestSubOfAQueueTakesNoMoreThanItShows(t *testing.T) {
+func TestSubAcksOnlyPrintedMessages(t *testing.T) {
 	t.Parallel()
-	_, u := startTestServer(t)
+	_, urls := startTestServer(t)
 	for n := range 5 {
-		runAndCheck(t, 0, "", "pub", "--url", u.tcp, "/queue/q", fmt.Sprint(n), "-H", "n:"+fmt.Sprint(n), "-H", "odd: a:b")
+		runAndCheck(t, 0, "", "pub", "--url", urls.tcp, "/queue/q", fmt.Sprint(n), "-H", "n:"+fmt.Sprint(n), "-H", "odd: a:b")
 	}
 	for _, mode := range []string{"client", "client-individual"} {
-		got := runAndCheck(t, 0, "subscribed to /queue/q", "sub", "--url", u.tcp, "/queue/q", "--count", "1", "--ack", mode, "--output", "json")
+		got := runAndCheck(t, 0, "subscribed to /queue/q", "sub", "--url", urls.tcp, "/queue/q", "--count", "1", "--ack", mode, "--output", "json")
 		var m struct {
 			Destination string
 			Headers     map[string]string
@@ -65,42 +65,42 @@ func TestSubOfAQueueTakesNoMoreThanItShows(t *testing.T) {
 	if testing.Short() { // Do not wait for the timeout.
 		wantCode, wantStderr, flags = 0, "subscribed", []string{"--count", "3"}
 	}
-	if got := runAndCheck(t, wantCode, wantStderr, append(flags, "sub", "--url", u.tcp, "/queue/q")...); got != "2\n3\n4\n" {
+	if got := runAndCheck(t, wantCode, wantStderr, append(flags, "sub", "--url", urls.tcp, "/queue/q")...); got != "2\n3\n4\n" {
 		t.Errorf("got %q", got)
 	}
-	if got := runAndCheck(t, 0, "subscribed", "sub", "--url", u.tcp, "/queue/q", "--timeout", "100ms", "--ack", "auto"); got != "" {
+	if got := runAndCheck(t, 0, "subscribed", "sub", "--url", urls.tcp, "/queue/q", "--timeout", "100ms", "--ack", "auto"); got != "" {
 		t.Errorf("got %q", got)
 	}
-	runAndCheck(t, 0, "", "pub", "--url", u.tcp, "/queue/q", "\xff", "--no-receipt")
-	if got := runAndCheck(t, 0, "subscribed", "sub", "--url", u.tcp, "/queue/q", "--count", "1", "--output", "json"); !strings.Contains(got, `"body_base64":"/w=="`) {
+	runAndCheck(t, 0, "", "pub", "--url", urls.tcp, "/queue/q", "\xff", "--no-receipt")
+	if got := runAndCheck(t, 0, "subscribed", "sub", "--url", urls.tcp, "/queue/q", "--count", "1", "--output", "json"); !strings.Contains(got, `"body_base64":"/w=="`) {
 		t.Errorf("got %q", got)
 	}
 }
 
 func TestManyMessages(t *testing.T) {
 	t.Parallel()
-	_, u := startTestServer(t)
-	sub := startCommand(nil, nil, "sub", "--url", u.tcp, "/queue/many", "--count", "1000", "--timeout", "20s")
+	_, urls := startTestServer(t)
+	sub := startCommand(nil, nil, "sub", "--url", urls.tcp, "/queue/many", "--count", "1000", "--timeout", "20s")
 	sub.waitSubscribed(t)
-	runAndCheck(t, 0, "", "pub", "--url", u.tcp, "/queue/many", "x", "--count", "1000")
+	runAndCheck(t, 0, "", "pub", "--url", urls.tcp, "/queue/many", "x", "--count", "1000")
 	if code := sub.wait(t); code != 0 || sub.stdout.String() != strings.Repeat("x\n", 1000) {
-		t.Errorf("code %d, %d octets, %q", code, len(sub.stdout.String()), sub.stderr.String())
+		t.Errorf("code %d, %d bytes, %q", code, len(sub.stdout.String()), sub.stderr.String())
 	}
 }
 
 func TestCertificatesAreChecked(t *testing.T) {
 	t.Parallel()
-	_, u := startTestServer(t)
-	for _, url := range []string{u.tls, u.wss} {
+	_, urls := startTestServer(t)
+	for _, url := range []string{urls.tls, urls.wss} {
 		runAndCheck(t, 1, "certificate", "pub", "--url", url, "/topic/x")
 		runAndCheck(t, 0, "WARNING: --tls-insecure: the server's certificate is NOT checked", "pub", "--url", url, "/topic/x", "--tls-insecure")
-		// The certificate is for 127.0.0.1 and example.com.
-		runAndCheck(t, 1, "certificate", "pub", "--url", strings.Replace(url, "127.0.0.1", "localhost", 1), "/topic/x", "--tls-ca", u.caFile)
+		// The certificate is valid for 127.0.0.1 and example.com, but not for localhost.
+		runAndCheck(t, 1, "certificate", "pub", "--url", strings.Replace(url, "127.0.0.1", "localhost", 1), "/topic/x", "--tls-ca", urls.caFile)
 	}
-	runAndCheck(t, 2, "--tls-ca: open ", "pub", "--url", u.tls, "/topic/x", "--tls-ca", "missing.pem")
-	runAndCheck(t, 2, "--tls-cert and --tls-key: give both", "pub", "--url", u.tls, "/topic/x", "--tls-cert", "client_test.go")
-	runAndCheck(t, 2, "--tls-cert, --tls-key: ", "pub", "--url", u.tls, "/topic/x", "--tls-cert", "client_test.go", "--tls-key", "missing.key")
-	runAndCheck(t, 2, "holds no certificate", "pub", "--url", u.tls, "/topic/x", "--tls-ca", "client_test.go")
+	runAndCheck(t, 2, "--tls-ca: open ", "pub", "--url", urls.tls, "/topic/x", "--tls-ca", "missing.pem")
+	runAndCheck(t, 2, "--tls-cert and --tls-key: give both", "pub", "--url", urls.tls, "/topic/x", "--tls-cert", "client_test.go")
+	runAndCheck(t, 2, "--tls-cert, --tls-key: ", "pub", "--url", urls.tls, "/topic/x", "--tls-cert", "client_test.go", "--tls-key", "missing.key")
+	runAndCheck(t, 2, "holds no certificate", "pub", "--url", urls.tls, "/topic/x", "--tls-ca", "client_test.go")
 }
 
 func TestCredentials(t *testing.T) {
@@ -119,10 +119,10 @@ func TestCredentials(t *testing.T) {
 		{"none", "", nil, nil, "", ""},
 		{"URL", "ann:p%40ss@", nil, nil, "ann", "p@ss"},
 		{"environment", "", []string{"NATSTOMP_LOGIN=env", "NATSTOMP_PASSCODE=secret"}, nil, "env", "secret"},
-		{"URL over environment", "ann:pass@", []string{"NATSTOMP_LOGIN=env", "NATSTOMP_PASSCODE=secret"}, nil, "ann", "pass"},
-		{"flags over all", "ann:pass@", []string{"NATSTOMP_TOKEN=x"}, []string{"--login", "flag", "--passcode-file", file}, "flag", "from file"},
+		{"URL overrides environment", "ann:pass@", []string{"NATSTOMP_LOGIN=env", "NATSTOMP_PASSCODE=secret"}, nil, "ann", "pass"},
+		{"flags override everything", "ann:pass@", []string{"NATSTOMP_TOKEN=x"}, []string{"--login", "flag", "--passcode-file", file}, "flag", "from file"},
 		{"token", "", []string{"NATSTOMP_TOKEN=jwt"}, nil, "", "jwt"},
-		{"file of the environment", "", []string{"NATSTOMP_TOKEN_FILE=" + file}, nil, "", "from file"},
+		{"token file from the environment", "", []string{"NATSTOMP_TOKEN_FILE=" + file}, nil, "", "from file"},
 		{"token file", "", nil, []string{"--token-file", file}, "", "from file"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -153,7 +153,7 @@ func TestRefusedLogin(t *testing.T) {
 	runAndCheck(t, 1, "connecting to "+url+": refused: not you", "pub", "--url", strings.Replace(url, "//", "//ann:canary@", 1), "/topic/x")
 }
 
-func TestServerThatGoesAway(t *testing.T) {
+func TestConnectionFailures(t *testing.T) {
 	t.Parallel()
 	l := listenLoopback(t)
 	go func() {
@@ -167,11 +167,11 @@ func TestServerThatGoesAway(t *testing.T) {
 	}()
 	defer l.Close()
 	runAndCheck(t, 1, "connecting to tcp://"+l.Addr().String()+": ", "sub", "--url", "tcp://"+l.Addr().String(), "/topic/x")
-	const closed = "127.0.0.1:1" // Nobody listens on a port that only the administrator may open, and no program uses.
-	runAndCheck(t, 1, "connection refused", "pub", "--url", "tcp://"+closed, "/topic/x")
+	const unusedAddress = "127.0.0.1:1" // Port 1 is privileged and unused, so connecting fails.
+	runAndCheck(t, 1, "connection refused", "pub", "--url", "tcp://"+unusedAddress, "/topic/x")
 }
 
-// TestSilentServer offers heart-beats and sends none.
+// TestSilentServer checks that sub fails if the server offers heart-beats but does not send them.
 func TestSilentServer(t *testing.T) {
 	t.Parallel()
 	url, _ := startFakeBroker(t, func(f *frame.Frame) []frame.Frame {
@@ -183,9 +183,9 @@ func TestSilentServer(t *testing.T) {
 	runAndCheck(t, 1, "the server was silent for 100ms", "sub", "--url", url, "/topic/x", "--heartbeat", "50ms")
 }
 
-// TestHeartbeatsOfASub is a server that wants heart-beats and offers some, later than the test waits for: what both sides
-// agreed on counts, in each direction.
-func TestHeartbeatsOfASub(t *testing.T) {
+// TestSubSendsHeartbeats checks that the heart-beat interval is negotiated separately for each direction. The server
+// asks for frequent heart-beats, while its own interval is so long that it never has to send any.
+func TestSubSendsHeartbeats(t *testing.T) {
 	t.Parallel()
 	l := listenLoopback(t)
 	defer l.Close()
@@ -198,36 +198,36 @@ func TestHeartbeatsOfASub(t *testing.T) {
 	if err := conn.SetDeadline(time.Now().Add(poll.Timeout)); err != nil {
 		t.Fatal(err)
 	}
-	in := bufio.NewReader(conn)
-	exchange := func(want, answer string) {
-		got, err := in.ReadString(0)
+	reader := bufio.NewReader(conn)
+	expectAndReply := func(want, response string) {
+		got, err := reader.ReadString(0)
 		if err != nil || !strings.Contains(got, want) {
 			t.Fatalf("got %q, %v, want %q in it", got, err, want)
 		}
 		_, receipt, _ := strings.Cut(got, "\nreceipt:")
 		receipt, _, _ = strings.Cut(receipt, "\n")
-		if _, err := io.WriteString(conn, strings.ReplaceAll(answer, "RECEIPT_ID", receipt)); err != nil {
+		if _, err := io.WriteString(conn, strings.ReplaceAll(response, "RECEIPT_ID", receipt)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	exchange("\nheart-beat:20,20\n", "CONNECTED\nversion:1.2\nheart-beat:10000,20\n\n\x00\n")
-	exchange("SUBSCRIBE\n", "RECEIPT\nreceipt-id:RECEIPT_ID\n\n\x00\n")
-	for beats := range 11 { // The first is the end of the frame.
-		if b, err := in.ReadByte(); err != nil || b != '\n' {
-			t.Fatalf("got %q, %v behind %d heart-beats, want another", b, err, beats)
+	expectAndReply("\nheart-beat:20,20\n", "CONNECTED\nversion:1.2\nheart-beat:10000,20\n\n\x00\n")
+	expectAndReply("SUBSCRIBE\n", "RECEIPT\nreceipt-id:RECEIPT_ID\n\n\x00\n")
+	for beats := range 11 { // The first newline belongs to the previous frame.
+		if b, err := reader.ReadByte(); err != nil || b != '\n' {
+			t.Fatalf("got %q, %v after %d heart-beats, want another", b, err, beats)
 		}
 	}
 	if _, err := io.WriteString(conn, "MESSAGE\nsubscription:1\nmessage-id:1\ndestination:/topic/x\ncontent-length:5\n\nalive\x00\n"); err != nil {
 		t.Fatal(err)
 	}
-	exchange("ACK\n", "")
-	exchange("DISCONNECT\n", "RECEIPT\nreceipt-id:RECEIPT_ID\n\n\x00\n")
+	expectAndReply("ACK\n", "")
+	expectAndReply("DISCONNECT\n", "RECEIPT\nreceipt-id:RECEIPT_ID\n\n\x00\n")
 	if code := sub.wait(t); code != 0 || sub.stdout.String() != "alive\n" {
 		t.Errorf("code %d, %q, %q", code, sub.stdout.String(), sub.stderr.String())
 	}
 }
 
-func TestUsageOfClientCommands(t *testing.T) {
+func TestClientUsageErrors(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		want string

@@ -11,8 +11,9 @@ import (
 	"github.com/natstomp/natstomp/test/natstest"
 )
 
-// startFakeService serves what another protocol's server says first, or answers to a line that it does not understand.
-func startFakeService(t *testing.T, first, answer string) string {
+// startFakeService starts a TCP server that sends greeting, reads one line, sends response and closes the connection.
+// It returns the server's address.
+func startFakeService(t *testing.T, greeting, response string) string {
 	t.Helper()
 	l := listenLoopback(t)
 	t.Cleanup(func() { _ = l.Close() })
@@ -22,9 +23,9 @@ func startFakeService(t *testing.T, first, answer string) string {
 			if err != nil {
 				return
 			}
-			_, _ = nc.Write([]byte(first)) // Who does not read it has gone.
+			_, _ = nc.Write([]byte(greeting)) // The client may have disconnected already.
 			if _, err := bufio.NewReader(nc).ReadString('\n'); err == nil {
-				_, _ = nc.Write([]byte(answer))
+				_, _ = nc.Write([]byte(response))
 			}
 			_ = nc.Close()
 		}
@@ -32,8 +33,8 @@ func startFakeService(t *testing.T, first, answer string) string {
 	return l.Addr().String()
 }
 
-// TestForeignPorts: a port that speaks something else is named as what it is.
-func TestForeignPorts(t *testing.T) {
+// TestWrongProtocolHints checks that the client commands name the protocol of a port that does not match the URL.
+func TestWrongProtocolHints(t *testing.T) {
 	t.Parallel()
 	c := connector.DefaultConfig()
 	c.Listeners.TCP.Address, c.Listeners.WS.Address, c.Listeners.Admin.Address = "127.0.0.1:0", "127.0.0.1:0", "off"
@@ -50,34 +51,34 @@ func TestForeignPorts(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	_, others := startTestServer(t)
-	secure, err := url.Parse(others.tls)
+	_, urls := startTestServer(t)
+	tlsURL, err := url.Parse(urls.tls)
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := map[string]string{"NATS": s.Status().NATS.ClientAddress, "TLS": secure.Host}
+	addresses := map[string]string{"NATS": s.Status().NATS.ClientAddress, "TLS": tlsURL.Host}
 	for _, l := range s.Status().Listeners {
-		at[l.Name] = l.Address
+		addresses[l.Name] = l.Address
 	}
-	at["SSH"] = startFakeService(t, "SSH-2.0-OpenSSH_9.2p1 Debian-2+deb12u7\r\n", "Invalid SSH identification string.\r\n")
-	at["nothing"] = startFakeService(t, "", "")
-	const here = ", not STOMP; natstomp listens on 61613 by default"
+	addresses["SSH"] = startFakeService(t, "SSH-2.0-OpenSSH_9.2p1 Debian-2+deb12u7\r\n", "Invalid SSH identification string.\r\n")
+	addresses["silent"] = startFakeService(t, "", "")
+	const defaultPortHint = ", not STOMP; natstomp listens on 61613 by default"
 	for _, test := range []struct{ url, want string }{
-		{"tcp://" + at["NATS"], at["NATS"] + " speaks NATS" + here + "\n"},
-		{"ws://" + at["NATS"], at["NATS"] + " speaks NATS" + here + "\n"},
-		{"tls://" + at["NATS"], at["NATS"] + " speaks NATS" + here + "\n"},
-		{"tcp://" + at["ws"], at["ws"] + " speaks HTTP" + here + "; STOMP over WebSocket has a URL such as ws://" + at["ws"] + "/stomp\n"},
-		{"tcp://" + at["TLS"], at["TLS"] + " speaks TLS" + here + "; STOMP over TLS has a URL such as tls://" + at["TLS"] + "\n"},
-		{"tls://" + at["tcp"], at["tcp"] + " speaks STOMP without TLS and WebSocket: write tcp://" + at["tcp"] + "\n"},
-		{"ws://" + at["SSH"], "failed to WebSocket dial"}, // An unknown protocol gets no hint.
-		{"tcp://" + at["nothing"], "the server closed the connection\n"},
-		{"tls://" + at["TLS"], "certificate"}, // It is TLS that is wanted: the fault is another one.
+		{"tcp://" + addresses["NATS"], addresses["NATS"] + " speaks NATS" + defaultPortHint + "\n"},
+		{"ws://" + addresses["NATS"], addresses["NATS"] + " speaks NATS" + defaultPortHint + "\n"},
+		{"tls://" + addresses["NATS"], addresses["NATS"] + " speaks NATS" + defaultPortHint + "\n"},
+		{"tcp://" + addresses["ws"], addresses["ws"] + " speaks HTTP" + defaultPortHint + "; STOMP over WebSocket has a URL such as ws://" + addresses["ws"] + "/stomp\n"},
+		{"tcp://" + addresses["TLS"], addresses["TLS"] + " speaks TLS" + defaultPortHint + "; STOMP over TLS has a URL such as tls://" + addresses["TLS"] + "\n"},
+		{"tls://" + addresses["tcp"], addresses["tcp"] + " speaks STOMP without TLS and WebSocket: write tcp://" + addresses["tcp"] + "\n"},
+		{"ws://" + addresses["SSH"], "failed to WebSocket dial"}, // An unknown protocol gets no hint.
+		{"tcp://" + addresses["silent"], "the server closed the connection\n"},
+		{"tls://" + addresses["TLS"], "certificate"}, // The protocol matches, so the original error is reported.
 	} {
 		for _, command := range []string{"pub", "sub", "request"} {
-			var out, log strings.Builder
-			code := run([]string{command, "--url", test.url, "/queue/a"}, cli.Process{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &log})
-			if code != exitFailed || !strings.Contains(log.String(), test.want) || out.Len() > 0 {
-				t.Errorf("%s --url %s: got %d and %q, want %q", command, test.url, code, log.String(), test.want)
+			var stdout, stderr strings.Builder
+			code := run([]string{command, "--url", test.url, "/queue/a"}, cli.Process{Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr})
+			if code != exitFailed || !strings.Contains(stderr.String(), test.want) || stdout.Len() > 0 {
+				t.Errorf("%s --url %s: got %d and %q, want %q", command, test.url, code, stderr.String(), test.want)
 			}
 		}
 	}

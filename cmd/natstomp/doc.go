@@ -1,8 +1,10 @@
-// Command natstomp serves STOMP clients on NATS. It reads the configuration (file, environment, flags), fills a
-// connector.Config with it, runs a connector.Server and turns signals into a clean stop. All that a client can see is
-// done by package connector.
+// Command natstomp is a STOMP broker on NATS, with client, admin, policy and token subcommands.
 //
-// Exit codes: 0 for done, 1 for failed, 2 for a command line that is not understood.
+// This package holds the root command and serve, which loads the configuration, runs a connector.Server and shuts it
+// down on a signal. The protocol itself is implemented by package connector, and the other subcommands are in the
+// packages under internal.
+//
+// The exit code is 0 on success, 1 on failure and 2 for an invalid command line.
 package main
 
 //go:generate go test -count=1 -run TestGenerated ./internal/settings -update

@@ -20,8 +20,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestDocumentedCommands runs what the pages say: every block of sh, one after the other, beside the files that the blocks
-// with a name are. That a server which wants certificates can be had, and reached with one, is FR-124.
+// TestDocumentedCommands runs the sh code blocks of several documentation pages in order, in a directory that holds the
+// pages' named code blocks as files. This includes setting up a server that requires client certificates and connecting
+// to it.
 func TestDocumentedCommands(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -29,18 +30,18 @@ func TestDocumentedCommands(t *testing.T) {
 		t.Skip("the commands need openssl")
 	}
 	dir := t.TempDir()
-	elsewhere := freePortReplacer(t)
+	replacer := freePortReplacer(t)
 	for _, page := range []string{"authentication", "security", "spring"} {
 		commands, files := readCodeBlocks(t, page)
-		commands = elsewhere.Replace(commands)
+		commands = replacer.Replace(commands)
 		if strings.Count(commands, "natstomp ") < 5 {
 			t.Fatalf("%s: only these commands were found:\n%s", page, commands)
 		}
-		// What a page starts it also stops, but not if a command before that fails.
-		const end = "trap 'test ! -e natstomp.pid || kill $(cat natstomp.pid) 2> end.log || true' EXIT\n"
-		script := "exec sh -eu commands.sh\n-- commands.sh --\n" + end + commands
+		// Each page stops the server that it starts. The trap stops the server if a command fails before that.
+		const cleanupTrap = "trap 'test ! -e natstomp.pid || kill $(cat natstomp.pid) 2> end.log || true' EXIT\n"
+		script := "exec sh -eu commands.sh\n-- commands.sh --\n" + cleanupTrap + commands
 		for name, text := range files {
-			script += fmt.Sprintf("-- %s --\n%s", name, elsewhere.Replace(text))
+			script += fmt.Sprintf("-- %s --\n%s", name, replacer.Replace(text))
 		}
 		if err := os.WriteFile(filepath.Join(dir, page+".txtar"), []byte(script), 0o600); err != nil {
 			t.Fatal(err)
@@ -49,7 +50,7 @@ func TestDocumentedCommands(t *testing.T) {
 	testscript.Run(t, testscript.Params{Dir: dir})
 }
 
-// freePortReplacer replaces the addresses of the pages by some that are free, on loopback.
+// freePortReplacer returns a replacer that maps the addresses in the documentation to free loopback ports.
 func freePortReplacer(t *testing.T) *strings.Replacer {
 	t.Helper()
 	pairs := []string{"0.0.0.0:", "127.0.0.1:"}
@@ -59,7 +60,7 @@ func freePortReplacer(t *testing.T) *strings.Replacer {
 	return strings.NewReplacer(pairs...)
 }
 
-// TestDocumentedUsers logs in with the example of a users file.
+// TestDocumentedUsers checks that the users in the documented example of a users file can log in.
 func TestDocumentedUsers(t *testing.T) {
 	_, files := readCodeBlocks(t, "authentication")
 	t.Chdir(t.TempDir())
@@ -86,7 +87,7 @@ func TestDocumentedUsers(t *testing.T) {
 	}
 }
 
-// readCodeBlocks returns the commands of a page, and its files.
+// readCodeBlocks returns the concatenated sh code blocks of a page in docs/, and the code blocks that have a file name.
 func readCodeBlocks(t *testing.T, page string) (commands string, files map[string]string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", "docs", page+".md"))
@@ -95,11 +96,11 @@ func readCodeBlocks(t *testing.T, page string) (commands string, files map[strin
 	}
 	files = make(map[string]string)
 	parts := strings.Split("\n"+string(text), "\n```")
-	for i := 1; i < len(parts); i += 2 { // Every second part is inside.
+	for i := 1; i < len(parts); i += 2 { // The parts with an odd index are inside code fences.
 		info, text, _ := strings.Cut(parts[i], "\n")
-		kind, name, _ := strings.Cut(info, " ")
+		language, name, _ := strings.Cut(info, " ")
 		switch {
-		case kind == "sh":
+		case language == "sh":
 			commands += text + "\n"
 		case name != "":
 			files[name] = text + "\n"

@@ -7,26 +7,29 @@ import (
 )
 
 const (
-	// minHeapGoal is to how many octets the heap may grow before garbage is collected, where that is more than GOGC's default allows.
+	// minHeapGoal is the size in bytes that the heap may reach before a collection, even if GOGC=100 would collect
+	// sooner.
 	minHeapGoal = 32 << 20
-	// minGCPercent is that default. maxGCPercent keeps an idle server small.
+	// minGCPercent is Go's default GOGC. maxGCPercent keeps the heap of an idle server small.
 	minGCPercent, maxGCPercent = 100, 400
 )
 
-// gcPercent is GOGC for a process that needs so many octets.
-func gcPercent(live uint64) int {
-	return min(max(int(100*minHeapGoal/max(live, 1<<20))-100, minGCPercent), maxGCPercent)
+// gcPercent returns the GOGC value for a process with the given number of live bytes.
+func gcPercent(liveBytes uint64) int {
+	return min(max(int(100*minHeapGoal/max(liveBytes, 1<<20))-100, minGCPercent), maxGCPercent)
 }
 
-// tuneGC sets GOGC, now and after each collection. A server that only passes messages on needs 2 MiB, and by the default would collect
-// after every few thousand, for a tenth of its speed. memory_limit and GOMEMLIMIT come first, as they do with any GOGC.
-// It is given the value that holds.
-func tuneGC(percent int) {
+// tuneGC adjusts GOGC to the size of the live heap, now and after each collection. A server that only forwards messages
+// has about 2 MiB of live data. With the default GOGC it would collect every few thousand messages and lose a tenth of
+// its throughput. memory_limit and GOMEMLIMIT still take precedence.
+func tuneGC(currentPercent int) {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}}
 	metrics.Read(live)
-	next := gcPercent(live[0].Value.Uint64() + live[1].Value.Uint64())
-	if next != percent { // To set it stops the world.
-		debug.SetGCPercent(next)
+	newPercent := gcPercent(live[0].Value.Uint64() + live[1].Value.Uint64())
+	if newPercent != currentPercent { // SetGCPercent stops the world, so avoid needless calls.
+		debug.SetGCPercent(newPercent)
 	}
-	runtime.AddCleanup(new(*byte), tuneGC, next) // With a pointer it shares its memory with nothing.
+	// The cleanup runs after the next collection. The object contains a pointer, which keeps the runtime from batching
+	// it with other tiny allocations.
+	runtime.AddCleanup(new(*byte), tuneGC, newPercent)
 }

@@ -24,12 +24,12 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// serverURLs has a URL of one server for each scheme, and the file of the authority for the two with TLS.
+// serverURLs holds the URL of each transport of a test server, and the CA certificate file for tls and wss.
 type serverURLs struct {
 	tcp, tls, ws, wss, caFile string
 }
 
-// startTestServer starts a server of STOMP on all transports.
+// startTestServer starts a server with TCP, TLS, WebSocket and secure WebSocket listeners. It stops when the test ends.
 func startTestServer(t *testing.T) (*connector.Server, serverURLs) {
 	t.Helper()
 	c := connector.DefaultConfig()
@@ -44,11 +44,11 @@ func startTestServer(t *testing.T) (*connector.Server, serverURLs) {
 		t.Fatal(err)
 	}
 	ws, wss := httptest.NewServer(s.WebSocket()), httptest.NewUnstartedServer(s.WebSocket())
-	wss.Config.ErrorLog = log.New(io.Discard, "", 0) // Of handshakes that are to fail.
+	wss.Config.ErrorLog = log.New(io.Discard, "", 0) // Some tests expect the TLS handshake to fail.
 	wss.StartTLS()
-	plain, secure := listenLoopback(t), listenLoopback(t)
-	go func() { _ = s.Serve(plain) }() // Ends with Shutdown.
-	go func() { _ = s.Serve(tls.NewListener(secure, wss.TLS.Clone())) }()
+	tcpListener, tlsListener := listenLoopback(t), listenLoopback(t)
+	go func() { _ = s.Serve(tcpListener) }() // Serve returns on Shutdown.
+	go func() { _ = s.Serve(tls.NewListener(tlsListener, wss.TLS.Clone())) }()
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	block := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: wss.Certificate().Raw})
 	if err := os.WriteFile(ca, block, 0o600); err != nil {
@@ -64,7 +64,7 @@ func startTestServer(t *testing.T) (*connector.Server, serverURLs) {
 		}
 	})
 	return s, serverURLs{
-		tcp: "tcp://" + plain.Addr().String(), tls: "tls://" + secure.Addr().String(),
+		tcp: "tcp://" + tcpListener.Addr().String(), tls: "tls://" + tlsListener.Addr().String(),
 		ws: "ws" + strings.TrimPrefix(ws.URL, "http") + "/stomp", wss: "wss" + strings.TrimPrefix(wss.URL, "https"), caFile: ca,
 	}
 }
@@ -78,13 +78,13 @@ func listenLoopback(t *testing.T) net.Listener {
 	return l
 }
 
-// runningCommand is a run of natstomp that a test waits for.
+// runningCommand is a natstomp command line that runs in a goroutine of the test process.
 type runningCommand struct {
 	stdout, stderr rig.Log
 	exitCode       chan int
 }
 
-// startCommand runs natstomp with arguments, in an environment.
+// startCommand starts natstomp in the background with the given input, environment and arguments.
 func startCommand(stdin io.Reader, environ []string, args ...string) *runningCommand {
 	c := &runningCommand{exitCode: make(chan int, 1)}
 	go func() {
@@ -93,50 +93,53 @@ func startCommand(stdin io.Reader, environ []string, args ...string) *runningCom
 	return c
 }
 
-// wait waits for the exit code.
+// wait waits for the command to finish and returns its exit code.
 func (c *runningCommand) wait(t *testing.T) int {
 	t.Helper()
 	select {
 	case code := <-c.exitCode:
 		return code
 	case <-time.After(poll.Timeout):
-		t.Fatalf("it did not end; stdout %q, stderr %q", c.stdout.String(), c.stderr.String())
+		t.Fatalf("the command did not finish; stdout %q, stderr %q", c.stdout.String(), c.stderr.String())
 		return -1
 	}
 }
 
-// runAndCheck runs natstomp and checks the code and what it says on stderr.
-func runAndCheck(t *testing.T, code int, stderr string, args ...string) string {
+// runAndCheck runs natstomp, checks the exit code, and returns stdout. Stderr must contain wantStderr, or be empty if
+// wantStderr is empty.
+func runAndCheck(t *testing.T, wantCode int, wantStderr string, args ...string) string {
 	t.Helper()
 	c := startCommand(strings.NewReader(""), nil, args...)
-	if got := c.wait(t); got != code {
-		t.Errorf("%q: got code %d, want %d; stderr %q", args, got, code, c.stderr.String())
+	if got := c.wait(t); got != wantCode {
+		t.Errorf("%q: got code %d, want %d; stderr %q", args, got, wantCode, c.stderr.String())
 	}
-	if !strings.Contains(c.stderr.String(), stderr) || stderr == "" && c.stderr.String() != "" {
-		t.Errorf("%q: got stderr %q, want %q", args, c.stderr.String(), stderr)
+	if !strings.Contains(c.stderr.String(), wantStderr) || wantStderr == "" && c.stderr.String() != "" {
+		t.Errorf("%q: got stderr %q, want %q", args, c.stderr.String(), wantStderr)
 	}
 	return c.stdout.String()
 }
 
-// waitSubscribed waits until a sub is.
+// waitSubscribed waits until a sub command reports that it has subscribed.
 func (c *runningCommand) waitSubscribed(t *testing.T) {
 	t.Helper()
 	poll.Until(t, func() error {
 		if text := c.stderr.String(); !strings.Contains(text, "subscribed to") {
-			return fmt.Errorf("it did not subscribe: %q", text)
+			return fmt.Errorf("sub has not subscribed: %q", text)
 		}
 		return nil
 	})
 }
 
-// startFakeBroker is a server that answers what a test says to each frame, and keeps the frames.
-func startFakeBroker(t *testing.T, answer func(f *frame.Frame) []frame.Frame) (url string, frames chan frame.Frame) {
+// startFakeBroker starts a STOMP server for one connection. The server records each frame in the returned channel and
+// sends the frames that respond returns. It adds CONNECTED, unless respond handles the CONNECT, and any requested
+// RECEIPT.
+func startFakeBroker(t *testing.T, respond func(f *frame.Frame) []frame.Frame) (url string, frames chan frame.Frame) {
 	t.Helper()
 	l := listenLoopback(t)
 	frames = make(chan frame.Frame, 100)
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(done)
 		conn, err := l.Accept()
 		if err != nil {
 			return
@@ -149,28 +152,28 @@ func startFakeBroker(t *testing.T, answer func(f *frame.Frame) []frame.Frame) (u
 				return
 			}
 			frames <- f.Clone()
-			answers := answer(&f)
+			responses := respond(&f)
 			switch {
-			case f.Command == frame.Connect && answers == nil:
-				answers = []frame.Frame{{Command: frame.Connected, Headers: []frame.Header{client.Header("version", "1.2")}}}
+			case f.Command == frame.Connect && responses == nil:
+				responses = []frame.Frame{{Command: frame.Connected, Headers: []frame.Header{client.Header("version", "1.2")}}}
 				dec.SetVersion(frame.V12)
 			case f.Get("receipt") != "":
-				answers = append(answers, frame.Frame{Command: frame.Receipt, Headers: []frame.Header{client.Header("receipt-id", f.Get("receipt"))}})
+				responses = append(responses, frame.Frame{Command: frame.Receipt, Headers: []frame.Header{client.Header("receipt-id", f.Get("receipt"))}})
 			}
-			for _, a := range answers {
-				if _, err := conn.Write(frame.Append(nil, frame.V12, &a)); err != nil {
+			for _, response := range responses {
+				if _, err := conn.Write(frame.Append(nil, frame.V12, &response)); err != nil {
 					return
 				}
 			}
 		}
 	}()
-	t.Cleanup(func() { _ = l.Close(); <-ended })
+	t.Cleanup(func() { _ = l.Close(); <-done })
 	return "tcp://" + l.Addr().String(), frames
 }
 
-// replyFrames is a MESSAGE for a SEND.
-func replyFrames(to *frame.Frame, body string, headers ...frame.Header) []frame.Frame {
+// replyFrames returns a MESSAGE addressed to the reply-to destination of request.
+func replyFrames(request *frame.Frame, body string, headers ...frame.Header) []frame.Frame {
 	return []frame.Frame{{Command: frame.Message, Body: []byte(body), Headers: append([]frame.Header{
-		client.Header("destination", to.Get("reply-to")), client.Header("message-id", "1"), client.Header("subscription", "1"),
+		client.Header("destination", request.Get("reply-to")), client.Header("message-id", "1"), client.Header("subscription", "1"),
 	}, headers...)}}
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// newLogger returns the process log that c asks for, written to w, and its level, which may be changed.
+// newLogger returns the process logger, which writes to w, and the variable that changes its level at run time.
 func newLogger(c connector.Log, w io.Writer) (*slog.Logger, *slog.LevelVar) {
 	level := new(slog.LevelVar)
-	_ = level.UnmarshalText([]byte(c.Level)) // Validate has refused other names.
+	_ = level.UnmarshalText([]byte(c.Level)) // The level has been validated.
 	options := &slog.HandlerOptions{Level: level}
 	if c.Format == "text" || c.Format == "auto" && cli.IsTerminal(w) {
 		return slog.New(slog.NewTextHandler(w, options)), level

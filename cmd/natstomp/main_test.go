@@ -17,7 +17,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	poll.Timeout = 30 * time.Second // Each step is a process of its own.
+	poll.Timeout = 30 * time.Second // Each script step starts a process, which can be slow.
 	testscript.Main(m, map[string]func(){"natstomp": main})
 }
 
@@ -35,7 +35,8 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// exitCodeCmd runs a program and wants it to end with a code: exitcode CODE PROGRAM [ARG ...].
+// exitCodeCmd implements the script command "exitcode CODE PROGRAM [ARG ...]", which runs a program and checks its exit
+// code.
 func exitCodeCmd(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exitcode CODE PROGRAM [ARG ...]")
@@ -44,19 +45,19 @@ func exitCodeCmd(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	got := 0
 	if err := ts.Exec(args[1], args[2:]...); err != nil {
-		var failed *exec.ExitError
-		if !errors.As(err, &failed) {
+		var exitErr *exec.ExitError
+		if !errors.As(err, &exitErr) {
 			ts.Fatalf("%v", err)
 		}
-		got = failed.ExitCode()
+		got = exitErr.ExitCode()
 	}
 	if got != want {
 		ts.Fatalf("%q: got exit code %d, want %d", args[1:], got, want)
 	}
 }
 
-// awaitCmd waits until a file that a program in the background writes has a line that matches, and puts what the first
-// group matches into a variable: await FILE PATTERN [VARIABLE].
+// awaitCmd implements the script command "await FILE PATTERN [VARIABLE]". It waits until a line of the file matches the
+// pattern, and stores the first submatch in the variable.
 func awaitCmd(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: await FILE PATTERN [VARIABLE]")
@@ -64,7 +65,7 @@ func awaitCmd(ts *testscript.TestScript, neg bool, args []string) {
 	pattern, err := regexp.Compile("(?m)" + args[1])
 	ts.Check(err)
 	var text []byte
-	for end := time.Now().Add(poll.Timeout); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(poll.Timeout); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		text, err = os.ReadFile(ts.MkAbs(args[0]))
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			ts.Fatalf("%v", err)
@@ -79,8 +80,9 @@ func awaitCmd(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Fatalf("no line of %s matches %s:\n%s", args[0], args[1], text)
 }
 
-// converseCmd connects to an address, sends a text and wants all that comes back until the end to match:
-// converse ADDRESS TEXT PATTERN. The text may have Go's escapes.
+// converseCmd implements the script command "converse ADDRESS TEXT PATTERN". It sends the text over TCP, reads until
+// the server closes the connection, and matches the response against the pattern. The text may contain Go escape
+// sequences.
 func converseCmd(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 3 {
 		ts.Fatalf("usage: converse ADDRESS TEXT PATTERN")
@@ -93,10 +95,10 @@ func converseCmd(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(conn.SetDeadline(time.Now().Add(poll.Timeout)))
 	_, err = conn.Write([]byte(text))
 	ts.Check(err)
-	var answer bytes.Buffer
-	_, err = answer.ReadFrom(conn)
+	var response bytes.Buffer
+	_, err = response.ReadFrom(conn)
 	ts.Check(err)
-	if pattern := regexp.MustCompile("(?m)" + args[2]); !pattern.Match(answer.Bytes()) {
-		ts.Fatalf("got %q, which does not match %s", answer.String(), args[2])
+	if pattern := regexp.MustCompile("(?m)" + args[2]); !pattern.Match(response.Bytes()) {
+		ts.Fatalf("got %q, which does not match %s", response.String(), args[2])
 	}
 }

@@ -6,13 +6,14 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
-// ready tells the service manager that has started the process, if one did and asks for it, that clients can come: see sd_notify(3).
+// notifyReady tells systemd that the server is ready for clients; see sd_notify(3). It does nothing unless
+// NOTIFY_SOCKET is set.
 func notifyReady(p cli.Process) error {
-	at := p.Getenv("NOTIFY_SOCKET")
-	if at == "" {
+	socketPath := p.Getenv("NOTIFY_SOCKET")
+	if socketPath == "" {
 		return nil
 	}
-	c, err := net.Dial("unixgram", at)
+	c, err := net.Dial("unixgram", socketPath)
 	if err != nil {
 		return err
 	}

@@ -8,16 +8,16 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
-func TestReady(t *testing.T) {
+func TestNotifyReady(t *testing.T) {
 	if err := notifyReady(cli.Process{}); err != nil {
-		t.Errorf("nobody asks: got %v", err)
+		t.Errorf("without NOTIFY_SOCKET: got %v", err)
 	}
-	at := filepath.Join(t.TempDir(), "notify")
-	p := cli.Process{Environ: []string{"NOTIFY_SOCKET=" + at}}
+	socketPath := filepath.Join(t.TempDir(), "notify")
+	p := cli.Process{Environ: []string{"NOTIFY_SOCKET=" + socketPath}}
 	if err := notifyReady(p); err == nil {
-		t.Error("nobody listens: got no error")
+		t.Error("missing socket: got no error")
 	}
-	manager, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: at, Net: "unixgram"})
+	manager, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socketPath, Net: "unixgram"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,8 +25,8 @@ func TestReady(t *testing.T) {
 	if err := notifyReady(p); err != nil {
 		t.Fatal(err)
 	}
-	said := make([]byte, 100)
-	if n, err := manager.Read(said); err != nil || string(said[:n]) != "READY=1" {
-		t.Errorf("got %q, %v", said[:n], err)
+	buf := make([]byte, 100)
+	if n, err := manager.Read(buf); err != nil || string(buf[:n]) != "READY=1" {
+		t.Errorf("got %q, %v", buf[:n], err)
 	}
 }

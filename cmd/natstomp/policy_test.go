@@ -12,7 +12,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
-// chdirToPolicyCopy changes to a directory with a copy of the shipped policies.
+// chdirToPolicyCopy changes to a temporary copy of the policies directory.
 func chdirToPolicyCopy(t *testing.T) {
 	t.Helper()
 	dir := t.TempDir()
@@ -22,7 +22,7 @@ func chdirToPolicyCopy(t *testing.T) {
 	t.Chdir(dir)
 }
 
-// runCommand runs a command line and returns all that it writes.
+// runCommand runs natstomp and returns its combined output and its exit code.
 func runCommand(t *testing.T, args ...string) (string, int) {
 	t.Helper()
 	var out bytes.Buffer
@@ -30,7 +30,7 @@ func runCommand(t *testing.T, args ...string) (string, int) {
 	return out.String(), code
 }
 
-// TestShippedPolicies runs the tests beside the policies that are shipped.
+// TestShippedPolicies checks that the policies in the policies directory pass their own test files.
 func TestShippedPolicies(t *testing.T) {
 	chdirToPolicyCopy(t)
 	for _, file := range []string{"open.yaml", "example.yaml"} {
@@ -38,7 +38,7 @@ func TestShippedPolicies(t *testing.T) {
 			t.Errorf("%s: got code %d:\n%s", file, code, out)
 		}
 	}
-	// The example's table finds every line of the policy that goes missing.
+	// Removing any line of the example policy must make its test file fail.
 	text, err := os.ReadFile("example.csv")
 	if err != nil {
 		t.Fatal(err)
@@ -53,7 +53,7 @@ func TestShippedPolicies(t *testing.T) {
 			t.Fatal(err)
 		}
 		if out, code := runCommand(t, "policy", "test", "example.yaml"); code != 1 || !strings.Contains(out, "not as the table says") {
-			t.Errorf("without line %d (%s): got code %d, want the table to fail", i+1, line, code)
+			t.Errorf("without line %d (%s): got code %d, want the policy test to fail", i+1, line, code)
 		}
 		lines[i] = line
 	}
@@ -64,7 +64,7 @@ var (
 	shellWordPattern = regexp.MustCompile(`'[^']*'|[^ ]+`)
 )
 
-// TestPolicyDocs runs what the pages on policies show: commands with their output, policies and tables.
+// TestPolicyDocs checks the commands, outputs, policies and test files shown in the documentation of policies.
 func TestPolicyDocs(t *testing.T) {
 	var pages []byte
 	for _, page := range []string{"../../docs/policies.md", "../../policies/README.md"} {
@@ -75,8 +75,8 @@ func TestPolicyDocs(t *testing.T) {
 		pages = append(pages, text...)
 	}
 	chdirToPolicyCopy(t)
-	const broken = "p, anna, events, a, read, allow\np, anna, events, a, subscribe, allow\np, anna, events, a, read\np, anna, events, orders.e*, read, allow\n"
-	if err := os.WriteFile("broken.csv", []byte(broken), 0o600); err != nil {
+	const brokenPolicy = "p, anna, events, a, read, allow\np, anna, events, a, subscribe, allow\np, anna, events, a, read\np, anna, events, orders.e*, read, allow\n"
+	if err := os.WriteFile("broken.csv", []byte(brokenPolicy), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	blocks := codeBlockPattern.FindAllStringSubmatch(string(pages), -1)
@@ -84,7 +84,7 @@ func TestPolicyDocs(t *testing.T) {
 		t.Fatalf("got %d blocks, want those of both pages", len(blocks))
 	}
 	for _, b := range blocks {
-		switch kind, text := b[1], b[2]; kind {
+		switch language, text := b[1], b[2]; language {
 		case "console":
 			command, want, _ := strings.Cut(text, "\n")
 			checkCommand(t, strings.TrimPrefix(command, "$ natstomp "), want)
@@ -101,23 +101,23 @@ func TestPolicyDocs(t *testing.T) {
 			checkCommand(t, "policy test table.yaml", "table.yaml: good, 6 decisions\n")
 		case "text":
 			if !strings.HasPrefix(text, "$ natstomp policy push ") {
-				t.Errorf("this block is not tested:\n%s", text) // That one is, by test/cluster.
+				t.Errorf("this block is not tested:\n%s", text) // The push example is covered by test/cluster.
 			}
 		default:
-			t.Errorf("a block of kind %q is not tested", kind)
+			t.Errorf("a block of kind %q is not tested", language)
 		}
 	}
 }
 
-// TestREADMEPolicy loads the policy that README shows, and asks it what README says.
+// TestREADMEPolicy checks that the policy in the README allows and denies what the README says.
 func TestREADMEPolicy(t *testing.T) {
 	text, err := os.ReadFile("../../README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, policy, found := strings.Cut(string(text), "\n```\np, role:shop")
-	policy, _, ended := strings.Cut(policy, "```\n")
-	if !found || !ended {
+	policy, _, foundEnd := strings.Cut(policy, "```\n")
+	if !found || !foundEnd {
 		t.Fatal("README shows no policy")
 	}
 	t.Chdir(t.TempDir())
@@ -132,7 +132,7 @@ func TestREADMEPolicy(t *testing.T) {
 	checkCommand(t, "policy test table.yaml", "table.yaml: good, 8 decisions\n")
 }
 
-// checkCommand runs a command line and compares what it writes, unless nothing is wanted; then it must end well.
+// checkCommand runs a command line and compares its output with want. If want is empty, it only requires exit code 0.
 func checkCommand(t *testing.T, command, want string) {
 	t.Helper()
 	args := shellWordPattern.FindAllString(command, -1)
@@ -145,7 +145,7 @@ func checkCommand(t *testing.T, command, want string) {
 	}
 }
 
-// checkPolicyExcerpt loads an excerpt of a policy.
+// checkPolicyExcerpt checks that a fragment of a policy parses.
 func checkPolicyExcerpt(t *testing.T, text string) {
 	t.Helper()
 	a, err := authz.New(authz.Config{})

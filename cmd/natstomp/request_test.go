@@ -28,12 +28,12 @@ func TestRequest(t *testing.T) {
 		{"query", "/query/stock", "/reply/", nil, nil, 0, "12\n", ""},
 		{"alias", "commands/go", "/reply/", nil, []frame.Header{client.Header("x-executed", "true")}, 0, "12\n", ""},
 		{"queue", "/queue/work", "/temp-queue/", nil, nil, 0, "12\n", ""},
-		{"nobody", "/query/stock", "/reply/", nil, []frame.Header{client.Header("x-error", "no responder")}, 1, "", "requesting /query/stock: no reply: no responder\n"},
+		{"no responder", "/query/stock", "/reply/", nil, []frame.Header{client.Header("x-error", "no responder")}, 1, "", "requesting /query/stock: no reply: no responder\n"},
 		{"service", "/query/stock", "/reply/", nil, []frame.Header{
 			client.Header("x-error", "service"), client.Header("x-error-code", "404"), client.Header("x-error-text", "no tea"),
 		}, 1, "", "no reply: service 404: no tea\n"},
 		{"json", "/query/stock", "/reply/", []string{"--output", "json"}, []frame.Header{client.Header("x", "1")}, 0, `"x":"1"},"body":"12"}` + "\n", ""},
-		{"own headers", "/query/stock", "/reply/", []string{"-H", "correlation-id:mine", "--timeout", "22500ms"}, nil, 0, "12\n", ""},
+		{"user headers", "/query/stock", "/reply/", []string{"-H", "correlation-id:mine", "--timeout", "22500ms"}, nil, 0, "12\n", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			url, frames := startFakeBroker(t, func(f *frame.Frame) []frame.Frame {
@@ -55,26 +55,27 @@ func TestRequest(t *testing.T) {
 					send = f
 				}
 			}
-			to := send.Get("reply-to")
-			want := []string{"CONNECT ", "SUBSCRIBE " + to, "SEND " + tt.destination}
+			replyTo := send.Get("reply-to")
+			want := []string{"CONNECT ", "SUBSCRIBE " + replyTo, "SEND " + tt.destination}
 			if tt.replyTo != "/reply/" {
 				want = []string{"CONNECT ", "SEND " + tt.destination}
 			}
-			if fmt.Sprint(got) != fmt.Sprint(want) || !strings.HasPrefix(to, tt.replyTo) || len(to) < len(tt.replyTo)+20 || string(send.Body) != "tea" {
-				t.Errorf("got %q to %q, want %q", got, to, want)
+			if fmt.Sprint(got) != fmt.Sprint(want) || !strings.HasPrefix(replyTo, tt.replyTo) || len(replyTo) < len(tt.replyTo)+20 || string(send.Body) != "tea" {
+				t.Errorf("got %q to %q, want %q", got, replyTo, want)
 			}
-			if tt.name == "own headers" && (send.Get("correlation-id") != "mine" || send.Get("timeout") != "22500") {
+			if tt.name == "user headers" && (send.Get("correlation-id") != "mine" || send.Get("timeout") != "22500") {
 				t.Errorf("got %v", send.Headers)
 			}
 		})
 	}
 }
 
-// TestRequestToAServer asks responders of natstomp: a STOMP client for commands, the program for a message of a queue.
-func TestRequestToAServer(t *testing.T) {
+// TestRequestWithRealServer checks request against a real server, with a STOMP client that responds to a command and a
+// host application that responds to a queue message.
+func TestRequestWithRealServer(t *testing.T) {
 	t.Parallel()
-	s, u := startTestServer(t)
-	responder, err := stompclient.Dial(strings.TrimPrefix(u.tcp, "tcp://"))
+	s, urls := startTestServer(t)
+	responder, err := stompclient.Dial(strings.TrimPrefix(urls.tcp, "tcp://"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,9 +89,9 @@ func TestRequestToAServer(t *testing.T) {
 	if f, err := responder.Read(poll.Timeout); err != nil || f.Command != "RECEIPT" {
 		t.Fatalf("got %s, %v", f, err)
 	}
-	answered := make(chan struct{})
+	responded := make(chan struct{})
 	go func() {
-		defer close(answered)
+		defer close(responded)
 		f, err := responder.Read(poll.Timeout)
 		if err == nil {
 			err = responder.Send(stompclient.New("SEND", "destination", f.Get("reply-to")).WithBody(append([]byte("brewed "), f.Body...)))
@@ -99,15 +100,15 @@ func TestRequestToAServer(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	got := runAndCheck(t, 0, "", "request", "--url", u.ws, "/command/brew", "tea", "--output", "json")
+	got := runAndCheck(t, 0, "", "request", "--url", urls.ws, "/command/brew", "tea", "--output", "json")
 	if !strings.Contains(got, `"x-executed":"true"`) || !strings.HasSuffix(got, `"body":"brewed tea"}`+"\n") {
 		t.Errorf("got %s", got)
 	}
-	<-answered
-	begun := time.Now()
-	runAndCheck(t, 1, "no reply: no responder", "request", "--url", u.tcp, "/query/nobody")
-	if took := time.Since(begun); tier.IsLong() && took > 10*time.Second {
-		t.Errorf("the answer took %v, want it at once", took)
+	<-responded
+	start := time.Now()
+	runAndCheck(t, 1, "no reply: no responder", "request", "--url", urls.tcp, "/query/nobody")
+	if elapsed := time.Since(start); tier.IsLong() && elapsed > 10*time.Second {
+		t.Errorf("the error took %v, want it immediately", elapsed)
 	}
 
 	listener, err := s.Subscribe(t.Context(), "/queue/work", nil, func(ctx context.Context, m connector.Message) error {
@@ -116,7 +117,7 @@ func TestRequestToAServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := runAndCheck(t, 0, "", "request", "--url", u.tcp, "/queue/work", "sweep"); got != "done: sweep\n" {
+	if got := runAndCheck(t, 0, "", "request", "--url", urls.tcp, "/queue/work", "sweep"); got != "done: sweep\n" {
 		t.Errorf("got %q", got)
 	}
 	if err := listener.Close(); err != nil {
@@ -128,9 +129,9 @@ func TestRequestTimesOut(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	url, _ := startFakeBroker(t, func(*frame.Frame) []frame.Frame { return nil })
-	begun := time.Now()
+	start := time.Now()
 	runAndCheck(t, 1, "no answer within --timeout (1ms)", "request", "--url", url, "/query/x", "--timeout", "1ms")
-	if took := time.Since(begun); took < message.RequestGrace {
-		t.Errorf("gave up after %v: the server's own answer may still come", took)
+	if elapsed := time.Since(start); elapsed < message.RequestGrace {
+		t.Errorf("gave up after %v: the server's timeout error could still arrive", elapsed)
 	}
 }

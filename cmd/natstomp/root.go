@@ -16,30 +16,31 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 )
 
-// The exit codes.
+// Exit codes of the process.
 const (
 	exitOK     = 0
 	exitFailed = 1
 	exitUsage  = 2
 )
 
-// run executes a command line, given without the program's name, and returns the exit code.
+// run executes the command line args, which exclude the program name, and returns the exit code.
 func run(args []string, p cli.Process) int {
 	root := newRootCommand(p)
 	root.SetArgs(args)
 	root.SetOut(p.Stdout)
 	root.SetErr(p.Stderr)
 	err := root.ExecuteContext(context.Background())
-	var usage *cli.UsageError
-	var invalid settings.Errors
+	var usageErr *cli.UsageError
+	var configErrs settings.Errors
 	switch {
 	case err == nil:
 		return exitOK
-	case errors.As(err, &usage):
-		_ = cli.WriteWithTimeout(p.Stderr, fmt.Sprintf("natstomp: %v\nSee %s --help\n", err, usage.Command)) // There is nobody else to tell; so below.
+	case errors.As(err, &usageErr):
+		// A failed write to stderr cannot be reported, here and below.
+		_ = cli.WriteWithTimeout(p.Stderr, fmt.Sprintf("natstomp: %v\nSee %s --help\n", err, usageErr.Command))
 		return exitUsage
-	case errors.As(err, &invalid):
-		_ = cli.WriteWithTimeout(p.Stderr, fmt.Sprintf("%v\nnatstomp: the configuration has %s\n", err, cli.Plural(len(invalid), "fault")))
+	case errors.As(err, &configErrs):
+		_ = cli.WriteWithTimeout(p.Stderr, fmt.Sprintf("%v\nnatstomp: the configuration has %s\n", err, cli.Plural(len(configErrs), "fault")))
 	default:
 		_ = cli.WriteWithTimeout(p.Stderr, fmt.Sprintf("natstomp: %v\n", err))
 	}
@@ -57,9 +58,9 @@ func newRootCommand(p cli.Process) *cobra.Command {
 		RunE:          func(*cobra.Command, []string) error { return nil },
 	}
 	root.SetFlagErrorFunc(cli.NewUsageError)
-	b := currentBuildInfo()
-	root.Version = b.version
-	root.SetVersionTemplate(b.String())
+	build := currentBuildInfo()
+	root.Version = build.version
+	root.SetVersionTemplate(build.String())
 	root.AddCommand(newServeCommand(p), settings.NewCheckConfigCommand(p), settings.NewConfigCommand(p), message.NewPubCommand(p), message.NewSubCommand(p), message.NewRequestCommand(p), bench.NewCommand(p),
 		admin.NewStatusCommand(p), admin.NewConnectionsCommand(p), admin.NewQueuesCommand(p), admin.NewTopCommand(p), admin.NewDrainCommand(p), admin.NewLogLevelCommand(p), policy.NewCommand(p), token.NewCommand(p), newVersionCommand(p))
 	return root

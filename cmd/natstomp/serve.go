@@ -17,10 +17,10 @@ import (
 	"github.com/natstomp/natstomp/connector/logqueue"
 )
 
-// stopTimeout is how long a clean stop may take.
+// stopTimeout limits a graceful shutdown.
 const stopTimeout = 10 * time.Second
 
-// errForcedStop ends a process that was told a second time to stop.
+// errForcedStop means that a second signal interrupted the graceful shutdown.
 var errForcedStop = errors.New("stopped at once by a second signal; what was not done is lost")
 
 func newServeCommand(p cli.Process) *cobra.Command {
@@ -49,13 +49,13 @@ func newServeCommand(p cli.Process) *cobra.Command {
 		hangups := make(chan os.Signal, 1)
 		signal.Notify(hangups, syscall.SIGHUP)
 		defer signal.Stop(hangups)
-		signal.Ignore(syscall.SIGPIPE) // It would end the process when whoever reads its output has ended.
+		signal.Ignore(syscall.SIGPIPE) // Keep running if the reader of stdout or stderr exits.
 		return serve(p, config, signals, hangups)
 	}
 	return c
 }
 
-// server is what serve needs of a connector.Server.
+// server is the part of connector.Server that serve uses. Tests replace it with a fake.
 type server interface {
 	Start(ctx context.Context) error
 	Shutdown(ctx context.Context) error
@@ -65,17 +65,18 @@ type server interface {
 
 var _ server = (*connector.Server)(nil)
 
-// serve makes a server and runs it until a signal comes.
+// serve sets up logging and tracing, creates the server, and runs it until a signal arrives.
 func serve(p cli.Process, config settings.Loaded, signals, hangups <-chan os.Signal) (err error) {
-	b := currentBuildInfo()
+	build := currentBuildInfo()
 	if c := config.Config; c.AllowInsecure && c.Auth.Mode == "none" {
-		_ = cli.WriteWithTimeout(p.Stdout, "natstomp lets in everybody who reaches it: allow_insecure is on and auth.mode is none\n") // Whether anybody reads it or not.
+		// A failed write must not prevent the start.
+		_ = cli.WriteWithTimeout(p.Stdout, "natstomp lets in everybody who reaches it: allow_insecure is on and auth.mode is none\n")
 	}
 	logger, level := newLogger(config.Config.Log, p.Stderr)
 	queue := logqueue.New(logger.Handler())
 	defer queue.Flush(cli.WriteTimeout)
 	log := slog.New(queue)
-	slog.SetDefault(log) // What a library says through it, or through package log, waits for nobody either.
+	slog.SetDefault(log) // Route the log output of libraries through the non-blocking queue too.
 	for _, w := range config.Warnings {
 		log.Warn("configuration", "warning", w)
 	}
@@ -85,8 +86,8 @@ func serve(p cli.Process, config settings.Loaded, signals, hangups <-chan os.Sig
 	}
 	defer func() { err = errors.Join(err, audit.close()) }()
 	config.Config.Logger, config.Config.LogLevel, config.Config.Audit = log, level, audit.logger()
-	config.Config.Version = b.version
-	stopTracing, err := startTracing(&config.Config.Tracing, b.version, log)
+	config.Config.Version = build.version
+	stopTracing, err := startTracing(&config.Config.Tracing, build.version, log)
 	if err != nil {
 		return err
 	}
@@ -95,18 +96,18 @@ func serve(p cli.Process, config settings.Loaded, signals, hangups <-chan os.Sig
 	if err != nil {
 		return err
 	}
-	ready := func() {
-		if err := cli.WriteWithTimeout(p.Stdout, startupBanner(b, config, s.Status())); err != nil {
+	onReady := func() {
+		if err := cli.WriteWithTimeout(p.Stdout, startupBanner(build, config, s.Status())); err != nil {
 			log.Warn("start block not written", "err", err)
 		}
 		if err := notifyReady(p); err != nil {
 			log.Error("the service manager does not know that natstomp is ready", "err", err)
 		}
 	}
-	return runServer(auditedServer{s, audit}, log, ready, signals, hangups)
+	return runServer(auditedServer{s, audit}, log, onReady, signals, hangups)
 }
 
-// auditedServer is a server with a file for its audit log.
+// auditedServer is a server that also reopens the audit log on each reload.
 type auditedServer struct {
 	*connector.Server
 	auditFile *auditFile
@@ -115,15 +116,16 @@ type auditedServer struct {
 // Reload implements server.
 func (a auditedServer) Reload() error { return errors.Join(a.auditFile.reopen(), a.Server.Reload()) }
 
-// runServer starts a server, calls ready, reloads it at each of hangups, and stops it at a signal.
-func runServer(s server, log *slog.Logger, ready func(), signals, hangups <-chan os.Signal) error {
+// runServer starts the server and calls onReady. It then reloads the server for each value on hangups, and stops it at
+// the first value on signals.
+func runServer(s server, log *slog.Logger, onReady func(), signals, hangups <-chan os.Signal) error {
 	switch err := startServer(s, log, signals); {
 	case errors.Is(err, errStoppedBeforeReady):
 		return nil
 	case err != nil:
 		return err
 	}
-	ready()
+	onReady()
 	for {
 		select {
 		case sig := <-signals:
@@ -135,7 +137,7 @@ func runServer(s server, log *slog.Logger, ready func(), signals, hangups <-chan
 	}
 }
 
-// reloadServer reads policy, users and keys again.
+// reloadServer reloads the policy, users, keys and certificates, and logs any error.
 func reloadServer(s server, log *slog.Logger) {
 	log.Info("reloading", "signal", syscall.SIGHUP.String())
 	if err := s.Reload(); err != nil {
@@ -143,10 +145,11 @@ func reloadServer(s server, log *slog.Logger) {
 	}
 }
 
-// errStoppedBeforeReady says that a signal came before the server was ready.
+// errStoppedBeforeReady means that a signal arrived during startup and the server stopped cleanly.
 var errStoppedBeforeReady = errors.New("stopped before ready")
 
-// startServer starts the server, or gives up when a signal comes.
+// startServer starts the server. A signal cancels the start, and a second signal makes startServer return without
+// waiting.
 func startServer(s server, log *slog.Logger, signals <-chan os.Signal) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -173,8 +176,8 @@ func startServer(s server, log *slog.Logger, signals <-chan os.Signal) error {
 	}
 }
 
-// stopServer stops the server cleanly within stopTimeout, or gives up when a signal comes: the process ends then, and with
-// it the goroutine that still waits.
+// stopServer shuts the server down gracefully within stopTimeout. If a signal arrives, it returns at once and leaves
+// the shutdown running, because the process is about to exit.
 func stopServer(s server, signals <-chan os.Signal) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()

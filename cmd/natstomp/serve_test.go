@@ -15,7 +15,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// fakeServer does what its functions do; they may be nil.
+// fakeServer implements server. Start and Shutdown call the corresponding function if it is not nil.
 type fakeServer struct {
 	start, shutdown func(ctx context.Context) error
 	shutdowns       int
@@ -39,47 +39,47 @@ func (f *fakeServer) Shutdown(ctx context.Context) error {
 
 func (f *fakeServer) Reload() error {
 	f.reloads <- struct{}{}
-	return errors.New("a fault, which ends nothing")
+	return errors.New("reload error that must not stop the server")
 }
 
 func (*fakeServer) Status() connector.Status { return connector.Status{} }
 
-// blockUntilCanceled waits for the context and returns its error.
+// blockUntilCanceled waits until ctx is done and returns its error.
 func blockUntilCanceled(ctx context.Context) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
 
 func TestRunServer(t *testing.T) {
-	failed := errors.New("failed")
+	errFailed := errors.New("failed")
 	term, interrupt := syscall.SIGTERM, syscall.SIGINT
 	for _, test := range []struct {
 		name      string
 		server    fakeServer
-		signals   []os.Signal // There before the start.
+		signals   []os.Signal // sent before the server starts
 		onReady   []os.Signal
 		want      error
 		ready     bool
 		shutdowns int
 	}{
-		{name: "a signal stops", onReady: []os.Signal{term}, ready: true, shutdowns: 1},
-		{name: "interrupt too", onReady: []os.Signal{interrupt}, ready: true, shutdowns: 1},
-		{name: "a failed start", server: fakeServer{start: func(context.Context) error { return failed }}, want: failed},
+		{name: "SIGTERM", onReady: []os.Signal{term}, ready: true, shutdowns: 1},
+		{name: "SIGINT", onReady: []os.Signal{interrupt}, ready: true, shutdowns: 1},
+		{name: "a failed start", server: fakeServer{start: func(context.Context) error { return errFailed }}, want: errFailed},
 		{
-			name: "a failed stop", server: fakeServer{shutdown: func(context.Context) error { return failed }},
-			onReady: []os.Signal{term}, want: failed, ready: true, shutdowns: 1,
+			name: "a failed stop", server: fakeServer{shutdown: func(context.Context) error { return errFailed }},
+			onReady: []os.Signal{term}, want: errFailed, ready: true, shutdowns: 1,
 		},
-		{name: "a signal while it starts", server: fakeServer{start: blockUntilCanceled}, signals: []os.Signal{term}},
+		{name: "signal cancels the start", server: fakeServer{start: blockUntilCanceled}, signals: []os.Signal{term}},
 		{
-			name: "a signal while it starts, too late", signals: []os.Signal{term}, shutdowns: 1,
+			name: "signal during a start that still succeeds", signals: []os.Signal{term}, shutdowns: 1,
 			server: fakeServer{start: func(ctx context.Context) error { <-ctx.Done(); return nil }},
 		},
 		{
-			name: "a signal while it starts, and a fault", signals: []os.Signal{term}, want: failed,
-			server: fakeServer{start: func(ctx context.Context) error { <-ctx.Done(); return failed }},
+			name: "signal during a start that fails", signals: []os.Signal{term}, want: errFailed,
+			server: fakeServer{start: func(ctx context.Context) error { <-ctx.Done(); return errFailed }},
 		},
 		{
-			name: "two signals while it starts", signals: []os.Signal{term, term}, want: errForcedStop,
+			name: "two signals during the start", signals: []os.Signal{term, term}, want: errForcedStop,
 			server: fakeServer{start: func(context.Context) error { select {} }},
 		},
 	} {
@@ -106,25 +106,25 @@ func TestRunServer(t *testing.T) {
 func TestHangupReloads(t *testing.T) {
 	signals, hangups := make(chan os.Signal, 1), make(chan os.Signal, 1)
 	s := &fakeServer{reloads: make(chan struct{})}
-	ended := make(chan error)
-	go func() { ended <- runServer(s, slog.New(slog.DiscardHandler), func() {}, signals, hangups) }()
+	done := make(chan error)
+	go func() { done <- runServer(s, slog.New(slog.DiscardHandler), func() {}, signals, hangups) }()
 	for range 2 {
 		hangups <- syscall.SIGHUP
 		<-s.reloads
 	}
 	signals <- syscall.SIGTERM
-	if err := <-ended; err != nil || s.shutdowns != 1 {
-		t.Errorf("got %v and %d shutdowns, want one clean one", err, s.shutdowns)
+	if err := <-done; err != nil || s.shutdowns != 1 {
+		t.Errorf("got %v and %d shutdowns, want no error and one shutdown", err, s.shutdowns)
 	}
 }
 
-func TestSecondSignalEndsAtOnce(t *testing.T) {
+func TestSecondSignalForcesStop(t *testing.T) {
 	signals := make(chan os.Signal, 2)
-	hanging := &fakeServer{shutdown: func(context.Context) error {
-		signals <- syscall.SIGTERM // The second one, while the first is being obeyed.
+	hangingServer := &fakeServer{shutdown: func(context.Context) error {
+		signals <- syscall.SIGTERM // Send the second signal during the shutdown.
 		select {}
 	}}
-	err := runServer(hanging, slog.New(slog.DiscardHandler), func() { signals <- syscall.SIGTERM }, signals, nil)
+	err := runServer(hangingServer, slog.New(slog.DiscardHandler), func() { signals <- syscall.SIGTERM }, signals, nil)
 	if !errors.Is(err, errForcedStop) {
 		t.Errorf("got %v, want %v", err, errForcedStop)
 	}
@@ -142,7 +142,7 @@ func TestStopHasADeadline(t *testing.T) {
 	}
 }
 
-func TestStartBlock(t *testing.T) {
+func TestBanner(t *testing.T) {
 	out := startupBanner(buildInfo{version: "1.2.3"}, settings.Loaded{File: "natstomp.yaml"}, connector.Status{
 		Listeners:  []connector.ListenerStatus{{Name: "tcp", Address: "127.0.0.1:61613"}, {Name: "admin", Address: "127.0.0.1:8161"}},
 		NATS:       connector.NATSStatus{Mode: "embedded", ServerVersion: "2.15.3", ClientAddress: "127.0.0.1:4222", StoreDir: "/data"},
@@ -164,7 +164,7 @@ ready
 	}
 }
 
-func TestStartBlockOfExternalNATS(t *testing.T) {
+func TestBannerWithExternalNATS(t *testing.T) {
 	out := startupBanner(buildInfo{}, settings.Loaded{}, connector.Status{
 		NATS: connector.NATSStatus{
 			Mode: "external", ServerVersion: "2.15.3", ServerName: "n1", Cluster: "c", Address: "nats://a:1,nats://b:1", Replicas: 3,
@@ -180,7 +180,7 @@ func TestStartBlockOfExternalNATS(t *testing.T) {
 	}
 }
 
-func TestStartBlockWithoutNATS(t *testing.T) {
+func TestBannerWithoutNATS(t *testing.T) {
 	out := startupBanner(buildInfo{}, settings.Loaded{}, connector.Status{
 		NATS: connector.NATSStatus{Mode: "external", Address: "nats://a:1"}, AuthMode: "none", NotReady: "NATS is not available: why",
 	})
@@ -190,11 +190,11 @@ func TestStartBlockWithoutNATS(t *testing.T) {
 		}
 	}
 	if strings.Contains(out, "durability") {
-		t.Errorf("a durability that is not known:\n%s", out)
+		t.Errorf("the banner shows a durability although it is unknown:\n%s", out)
 	}
 }
 
-func TestBuild(t *testing.T) {
+func TestBuildInfo(t *testing.T) {
 	info := &debug.BuildInfo{
 		Main:     debug.Module{Version: "v0.0.0-20261130-abc+dirty"},
 		Settings: []debug.BuildSetting{{Key: "vcs.revision", Value: "abcdef"}, {Key: "vcs.modified", Value: "true"}},
@@ -207,9 +207,9 @@ func TestBuild(t *testing.T) {
 	if b.version != "1.2.3" || b.commit != "abcdef (modified)" || b.natsServerVersion != "v2.1.0" || b.natsClientVersion != "v1.2.0" || !strings.HasPrefix(b.goVersion, "go1.") {
 		t.Errorf("got %+v", b)
 	}
-	for _, bare := range []*debug.BuildInfo{{}, {Main: debug.Module{Version: "(devel)"}}} {
-		if b := newBuildInfo("", bare); b.version != "dev" || b.commit != "unknown" || b.natsClientVersion != "unknown" {
-			t.Errorf("of nothing: got %+v", b)
+	for _, emptyInfo := range []*debug.BuildInfo{{}, {Main: debug.Module{Version: "(devel)"}}} {
+		if b := newBuildInfo("", emptyInfo); b.version != "dev" || b.commit != "unknown" || b.natsClientVersion != "unknown" {
+			t.Errorf("empty build info: got %+v", b)
 		}
 	}
 }
@@ -219,7 +219,7 @@ func TestLogger(t *testing.T) {
 		config connector.Log
 		want   string
 	}{
-		{connector.Log{Level: "info", Format: "auto"}, `"msg":"seen"`}, // A buffer is no terminal.
+		{connector.Log{Level: "info", Format: "auto"}, `"msg":"seen"`}, // A buffer is not a terminal.
 		{connector.Log{Level: "info", Format: "json"}, `"msg":"seen"`},
 		{connector.Log{Level: "info", Format: "text"}, "msg=seen"},
 	} {

@@ -16,20 +16,21 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// traceFlushTimeout is how long a stop waits for the collector.
+// traceFlushTimeout limits how long a shutdown waits for the remaining spans to be exported.
 const traceFlushTimeout = 2 * time.Second
 
-// startTracing gives t a provider that exports to its endpoint, if it has one. The caller calls stop when the server has stopped.
+// startTracing sets t.Provider to an OTLP exporter if an endpoint is configured. The caller must call stop after the
+// server has stopped.
 func startTracing(t *connector.Tracing, version string, log *slog.Logger) (stop func(), err error) {
 	if t.Endpoint == "" {
 		return func() {}, nil
 	}
-	to, err := url.Parse(t.Endpoint)
+	endpoint, err := url.Parse(t.Endpoint)
 	if err != nil {
 		return nil, fmt.Errorf("tracing.endpoint: %w", err)
 	}
-	if to.Path == "" || to.Path == "/" {
-		to.Path = "/v1/traces"
+	if endpoint.Path == "" || endpoint.Path == "/" {
+		endpoint.Path = "/v1/traces"
 	}
 	warn := func(err error) { log.Warn("tracing failed", "err", err) }
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(warn))
@@ -39,7 +40,7 @@ func startTracing(t *connector.Tracing, version string, log *slog.Logger) (stop 
 	if err != nil {
 		return nil, fmt.Errorf("describing this process for traces: %w", err)
 	}
-	exporter, err := otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(to.String()))
+	exporter, err := otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(endpoint.String()))
 	if err != nil {
 		return nil, fmt.Errorf("tracing.endpoint: %w", err)
 	}

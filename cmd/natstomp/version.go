@@ -12,13 +12,13 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
-// version is set by -ldflags "-X main.Version=1.2.3" when a release is built.
+// version is set in release builds with -ldflags "-X main.version=1.2.3".
 var version string
 
-// buildInfo is what is known about this binary.
+// buildInfo holds the versions of this binary and its main dependencies.
 type buildInfo struct {
-	version           string // Without a leading v; "dev" if unknown.
-	commit            string // "unknown" outside a repository.
+	version           string // without a leading "v"; "dev" if unknown
+	commit            string // "unknown" if built outside a repository
 	goVersion         string
 	natsServerVersion string
 	natsClientVersion string
@@ -32,9 +32,9 @@ func currentBuildInfo() buildInfo {
 	return newBuildInfo(version, info)
 }
 
-// newBuildInfo takes the version that was stamped, else that of the module.
-func newBuildInfo(stamped string, info *debug.BuildInfo) buildInfo {
-	b := buildInfo{version: stamped, commit: "unknown", goVersion: runtime.Version(), natsServerVersion: "unknown", natsClientVersion: "unknown"}
+// newBuildInfo extracts the versions from info. A version set by the linker takes precedence over the module version.
+func newBuildInfo(linkerVersion string, info *debug.BuildInfo) buildInfo {
+	b := buildInfo{version: linkerVersion, commit: "unknown", goVersion: runtime.Version(), natsServerVersion: "unknown", natsClientVersion: "unknown"}
 	if b.version == "" && info.Main.Version != "(devel)" {
 		b.version = info.Main.Version
 	}
@@ -74,7 +74,7 @@ func newVersionCommand(p cli.Process) *cobra.Command {
 	}
 }
 
-// String returns a line for each part.
+// String returns the output of the version command.
 func (b buildInfo) String() string {
 	return fmt.Sprintf("natstomp     %s\ncommit       %s\ngo           %s\nnats-server  %s\nnats.go      %s\n",
 		b.version, b.commit, b.goVersion, b.natsServerVersion, b.natsClientVersion)

@@ -15,24 +15,25 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// DialTimeout bounds connecting up to CONNECTED.
+// DialTimeout limits the time from the start of dialing until CONNECTED arrives.
 const DialTimeout = 10 * time.Second
 
-// ErrClosed says that the server ended the connection without an ERROR.
+// ErrClosed means that the server closed the connection without sending an ERROR frame.
 var ErrClosed = errors.New("the server closed the connection")
 
-// serverError is the text of an ERROR.
+// serverError is an ERROR frame received from the server.
 type serverError struct{ message string }
 
 func (e *serverError) Error() string { return "refused: " + e.message }
 
-// Conn is a STOMP connection of a client command. A goroutine reads; another one sends heart-beats.
+// Conn is a STOMP client connection. Dial starts one goroutine that reads frames and, if negotiated, one that sends
+// heart-beats.
 type Conn struct {
 	Socket     net.Conn
 	reader     *idleTimeoutReader
 	Decoder    *frame.Decoder
 	Version    frame.Version
-	ServerName string // what it calls itself
+	ServerName string // the server header of CONNECTED
 	frames     chan readResult
 	closed     chan struct{}
 	wg         sync.WaitGroup
@@ -41,13 +42,14 @@ type Conn struct {
 	buf []byte // guarded by mu
 }
 
-// readResult is a frame, or why there are no more.
+// readResult is a received frame, or the error that ended reading.
 type readResult struct {
 	frame.Frame
 	err error
 }
 
-// Dial connects to t and logs in.
+// Dial connects to t and logs in, offering the given heart-beat interval in both directions (0 for none). The caller
+// must close the connection.
 func Dial(ctx context.Context, t Target, heartbeat time.Duration) (*Conn, error) {
 	c, err := login(ctx, t, heartbeat)
 	if err != nil {
@@ -57,42 +59,43 @@ func Dial(ctx context.Context, t Target, heartbeat time.Duration) (*Conn, error)
 }
 
 func login(ctx context.Context, t Target, heartbeat time.Duration) (*Conn, error) {
-	c, beats, err := connect(ctx, t, heartbeat)
+	c, heartbeatInterval, err := connect(ctx, t, heartbeat)
 	if err != nil {
 		return nil, err
 	}
 	c.wg.Go(c.readLoop)
-	if beats > 0 {
-		c.wg.Go(func() { c.heartbeatLoop(beats) })
+	if heartbeatInterval > 0 {
+		c.wg.Go(func() { c.heartbeatLoop(heartbeatInterval) })
 	}
 	return c, nil
 }
 
-// connect is login without goroutines: the caller reads, and sends heart-beats at that interval, 0 for none.
+// connect dials and performs the STOMP handshake, without starting goroutines. It also returns the interval at which
+// the caller must send heart-beats, or 0 for none.
 func connect(ctx context.Context, t Target, heartbeat time.Duration) (*Conn, time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, DialTimeout)
 	defer cancel()
-	nc, err := t.dial(ctx)
+	socket, err := t.dial(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
-	in := &idleTimeoutReader{conn: nc}
+	reader := &idleTimeoutReader{conn: socket}
 	c := &Conn{
-		Socket: nc, reader: in, Decoder: frame.NewDecoder(in, frame.Limits{}), Version: frame.V10,
+		Socket: socket, reader: reader, Decoder: frame.NewDecoder(reader, frame.Limits{}), Version: frame.V10,
 		frames: make(chan readResult), closed: make(chan struct{}),
 	}
-	stop := context.AfterFunc(ctx, func() { _ = nc.Close() }) // The error shows below.
-	beats, err := c.handshake(t, heartbeat)
-	if !stop() {
+	stopTimer := context.AfterFunc(ctx, func() { _ = socket.Close() }) // Closing the socket interrupts the handshake.
+	heartbeatInterval, err := c.handshake(t, heartbeat)
+	if !stopTimer() {
 		err = fmt.Errorf("no CONNECTED within %v", DialTimeout)
 	}
 	if err != nil {
-		_ = nc.Close() // It may be closed already.
+		_ = socket.Close() // The timeout may have closed it already.
 	}
-	return c, beats, err
+	return c, heartbeatInterval, err
 }
 
-// dial makes the connection.
+// dial opens the transport that the URL's scheme selects.
 func (t *Target) dial(ctx context.Context) (net.Conn, error) {
 	dialer := &net.Dialer{}
 	switch t.URL.Scheme {
@@ -104,7 +107,7 @@ func (t *Target) dial(ctx context.Context) (net.Conn, error) {
 	return dialWebSocket(ctx, t.URL.String(), t.tlsConfig)
 }
 
-// handshake is the handshake. It returns the interval of heart-beats to send, 0 for none.
+// handshake sends CONNECT and reads CONNECTED. It returns the interval at which to send heart-beats, or 0 for none.
 func (c *Conn) handshake(t Target, heartbeat time.Duration) (time.Duration, error) {
 	ms := heartbeat.Milliseconds()
 	headers := []frame.Header{
@@ -141,19 +144,20 @@ func (c *Conn) handshake(t Target, heartbeat time.Duration) (time.Duration, erro
 	return negotiateHeartbeat(offered.In, heartbeat) / 2, nil
 }
 
-// negotiateHeartbeat is the effective one of one direction (STOMP 1.2, Heart-beating).
-func negotiateHeartbeat(theirs int, ours time.Duration) time.Duration {
-	if theirs == 0 || ours == 0 {
+// negotiateHeartbeat returns the heart-beat interval for one direction, or 0 if either side has disabled it (STOMP 1.2,
+// "Heart-beating").
+func negotiateHeartbeat(serverMillis int, clientInterval time.Duration) time.Duration {
+	if serverMillis == 0 || clientInterval == 0 {
 		return 0
 	}
-	return max(time.Duration(theirs)*time.Millisecond, ours)
+	return max(time.Duration(serverMillis)*time.Millisecond, clientInterval)
 }
 
-// idleTimeoutReader ends a read when the server is silent for too long.
+// idleTimeoutReader fails a read if the server sends no data within the timeout.
 type idleTimeoutReader struct {
 	conn       net.Conn
-	timeout    time.Duration // 0: no limit
-	beforeRead func() error  // called before it waits for more; nil: nothing is to be done then
+	timeout    time.Duration // 0 means no timeout
+	beforeRead func() error  // optional; see Conn.BeforeRead
 }
 
 // Read implements io.Reader.
@@ -175,39 +179,39 @@ func (w *idleTimeoutReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// readLoop hands frames over until the connection or the command ends.
+// readLoop passes incoming frames to Receive until a read fails or Close is called.
 func (c *Conn) readLoop() {
 	for {
-		var in readResult
+		var result readResult
 		var f frame.Frame
-		if in.err = c.Decoder.Decode(&f); in.err != nil {
-			in.err = ReadError(in.err)
+		if result.err = c.Decoder.Decode(&f); result.err != nil {
+			result.err = ReadError(result.err)
 		} else {
-			in.Frame = f.Clone()
+			result.Frame = f.Clone()
 		}
 		select {
-		case c.frames <- in:
+		case c.frames <- result:
 		case <-c.closed:
 			return
 		}
-		if in.err != nil {
+		if result.err != nil {
 			return
 		}
 	}
 }
 
-// heartbeatLoop sends an EOL at each interval.
-func (c *Conn) heartbeatLoop(every time.Duration) {
-	tick := time.NewTicker(every)
-	defer tick.Stop()
+// heartbeatLoop sends a newline at each interval until Close is called.
+func (c *Conn) heartbeatLoop(interval time.Duration) {
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-ticker.C:
 			c.mu.Lock()
 			_, err := c.Socket.Write([]byte{'\n'})
 			c.mu.Unlock()
 			if err != nil {
-				return // The reader sees it too.
+				return // readLoop reports the broken connection.
 			}
 		case <-c.closed:
 			return
@@ -215,7 +219,7 @@ func (c *Conn) heartbeatLoop(every time.Duration) {
 	}
 }
 
-// Send writes a frame.
+// Send writes a frame. It is safe for concurrent use.
 func (c *Conn) Send(f frame.Frame) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -224,43 +228,46 @@ func (c *Conn) Send(f frame.Frame) error {
 	return err
 }
 
-// Receive returns the next frame. An ERROR is an error; so is the end of ctx.
+// Receive returns the next frame. It returns an error if that is an ERROR frame, if the connection ends, or if ctx is
+// done.
 func (c *Conn) Receive(ctx context.Context) (*frame.Frame, error) {
 	select {
-	case in := <-c.frames:
+	case result := <-c.frames:
 		switch {
-		case in.err != nil:
-			return nil, in.err
-		case in.Command == frame.Error:
-			return nil, UnexpectedFrameError(&in.Frame)
+		case result.err != nil:
+			return nil, result.err
+		case result.Command == frame.Error:
+			return nil, UnexpectedFrameError(&result.Frame)
 		}
-		return &in.Frame, nil
+		return &result.Frame, nil
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
 }
 
-// SendWithReceipt sends a frame with a receipt and waits for that; what comes before it goes to other, if that is not nil. What
-// keeps a frame from being sent is told by what the server sends.
-func (c *Conn) SendWithReceipt(ctx context.Context, f frame.Frame, receipt string, other func(*frame.Frame)) error {
+// SendWithReceipt sends f with the given receipt ID and waits for the RECEIPT. Other frames that arrive first are
+// passed to onOtherFrame, if it is not nil. If the write fails, an ERROR from the server is preferred to the write
+// error, because it usually explains the failure.
+func (c *Conn) SendWithReceipt(ctx context.Context, f frame.Frame, receipt string, onOtherFrame func(*frame.Frame)) error {
 	f.Headers = append(f.Headers, Header("receipt", receipt))
-	unsent := c.Send(f)
+	sendErr := c.Send(f)
 	for {
 		got, err := c.Receive(ctx)
 		switch {
-		case err != nil && unsent != nil && errors.Is(err, ErrClosed):
-			return unsent
+		case err != nil && sendErr != nil && errors.Is(err, ErrClosed):
+			return sendErr
 		case err != nil:
 			return err
 		case got.Command == frame.Receipt && got.Get("receipt-id") == receipt:
 			return nil
-		case other != nil:
-			other(got)
+		case onOtherFrame != nil:
+			onOtherFrame(got)
 		}
 	}
 }
 
-// Disconnect disconnects and waits until the server has done all that it was sent.
+// Disconnect sends DISCONNECT and waits for its RECEIPT, which confirms that the server has processed all earlier
+// frames.
 func (c *Conn) Disconnect(ctx context.Context) error {
 	err := c.SendWithReceipt(ctx, frame.Frame{Command: frame.Disconnect}, "bye", nil)
 	if err != nil {
@@ -269,14 +276,14 @@ func (c *Conn) Disconnect(ctx context.Context) error {
 	return nil
 }
 
-// Close ends the connection and its goroutines.
+// Close closes the socket and waits for the goroutines to exit. It must be called only once.
 func (c *Conn) Close() {
 	close(c.closed)
-	_ = c.Socket.Close() // It may be closed already.
+	_ = c.Socket.Close()
 	c.wg.Wait()
 }
 
-// ReadError says in the words of a user that a connection ended.
+// ReadError returns ErrClosed if err means that the connection has ended, and err otherwise.
 func ReadError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) {
 		return ErrClosed
@@ -284,7 +291,8 @@ func ReadError(err error) error {
 	return err
 }
 
-// UnexpectedFrameError is the error of a frame that is no answer.
+// UnexpectedFrameError returns the error for a frame that the client did not expect. For an ERROR frame it includes the
+// server's message.
 func UnexpectedFrameError(f *frame.Frame) error {
 	if f.Command == frame.Error {
 		return &serverError{f.Get("message")}
@@ -292,6 +300,7 @@ func UnexpectedFrameError(f *frame.Frame) error {
 	return fmt.Errorf("the server sent %s", f.Command)
 }
 
+// Header returns a frame header with the given name and value.
 func Header(name, value string) frame.Header {
 	return frame.Header{Name: []byte(name), Value: []byte(value)}
 }

@@ -14,16 +14,18 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// Flags are those that all client commands have.
+// Flags holds the command-line flags that pub, sub, request and bench share.
 type Flags struct {
 	url, host, login, passcodeFile, tokenFile, Output string
 	tls                                               cli.TLSFlags
 	insecure                                          bool
 	headers                                           []string
 	Timeout, Heartbeat                                time.Duration
-	TimeoutGrace                                      time.Duration // for what the server says when timeout is over
+	// Extra time after Timeout that WithConn waits, so that the server's own timeout error can arrive.
+	TimeoutGrace time.Duration
 }
 
+// Register adds the flags to c. The default and the help text of --timeout differ between commands.
 func (f *Flags) Register(c *cobra.Command, timeout time.Duration, timeoutUsage string) {
 	flags := c.Flags()
 	flags.SortFlags = false
@@ -40,12 +42,13 @@ func (f *Flags) Register(c *cobra.Command, timeout time.Duration, timeoutUsage s
 	flags.DurationVar(&f.Heartbeat, "heartbeat", 10*time.Second, "heart-beat to offer in both directions; 0 for none")
 }
 
-// RegisterOutput adds --output to a command that shows messages.
+// RegisterOutput adds --output to a command that prints messages.
 func (f *Flags) RegisterOutput(c *cobra.Command) {
 	c.Flags().StringVar(&f.Output, "output", "raw", "`form` of what is shown: raw, the body and a line end; or json, one object on each line")
 }
 
-// Resolve checks what all client commands have in common. err is what went wrong before.
+// Resolve validates the flags and returns the server to connect to. If err, the result of the command's own validation,
+// is not nil, Resolve returns that error instead.
 func (f *Flags) Resolve(p cli.Process, err error) (Target, error) {
 	switch {
 	case err != nil:
@@ -62,7 +65,7 @@ func (f *Flags) Resolve(p cli.Process, err error) (Target, error) {
 	return f.buildTarget(p)
 }
 
-// buildTarget puts flags, URL and environment together; each wins over those behind it.
+// buildTarget combines the flags, the URL and the environment, in that order of precedence.
 func (f *Flags) buildTarget(p cli.Process) (Target, error) {
 	text := f.url
 	for _, name := range []string{cli.URLVariable, KubeMQURLVariable} {
@@ -99,8 +102,9 @@ func (f *Flags) buildTarget(p cli.Process) (Target, error) {
 	return t, nil
 }
 
-// readPasscode reads the passcode or token from where the flags say, else from where the environment does.
-func (f *Flags) readPasscode(p cli.Process, env bool) (string, error) {
+// readPasscode reads the passcode or token from the file given by a flag. Without such a flag it falls back to the
+// environment if useEnv is set.
+func (f *Flags) readPasscode(p cli.Process, useEnv bool) (string, error) {
 	if f.passcodeFile != "" && f.tokenFile != "" {
 		return "", errors.New("--passcode-file and --token-file are both given: a token is a passcode")
 	}
@@ -109,7 +113,7 @@ func (f *Flags) readPasscode(p cli.Process, env bool) (string, error) {
 			return cli.ReadSecret(file)
 		}
 	}
-	if !env {
+	if !useEnv {
 		return "", nil
 	}
 	for _, name := range []string{"NATSTOMP_PASSCODE", "NATSTOMP_TOKEN"} {
@@ -123,13 +127,13 @@ func (f *Flags) readPasscode(p cli.Process, env bool) (string, error) {
 	return "", nil
 }
 
-// reservedHeaders are those that the commands set themselves.
+// reservedHeaders maps the headers that the commands set themselves to a hint for users who pass them with -H.
 var reservedHeaders = map[string]string{
 	"destination": "it is the argument", "receipt": "see --no-receipt", "ack": "see --ack", "id": "", "content-length": "",
 	"transaction": "a command has none", "reply-to": "",
 }
 
-// Headers returns the headers of -H. The names in allowed may be given although they are in reservedHeaders.
+// Headers parses the -H flags. It rejects reserved headers, except for those listed in allowed.
 func (f *Flags) Headers(allowed ...string) ([]frame.Header, error) {
 	headers := make([]frame.Header, 0, len(f.headers))
 	for _, text := range f.headers {
@@ -137,8 +141,8 @@ func (f *Flags) Headers(allowed ...string) ([]frame.Header, error) {
 		if !ok || name == "" {
 			return nil, fmt.Errorf("--header %q is not name:value", text)
 		}
-		if why, own := reservedHeaders[name]; own && !slices.Contains(allowed, name) {
-			return nil, errors.New(strings.TrimSuffix("--header "+name+" cannot be given: "+why, ": "))
+		if hint, reserved := reservedHeaders[name]; reserved && !slices.Contains(allowed, name) {
+			return nil, errors.New(strings.TrimSuffix("--header "+name+" cannot be given: "+hint, ": "))
 		}
 		if !frame.Representable(frame.V12, name, value) {
 			return nil, fmt.Errorf("--header %q holds a NUL", text)
@@ -148,8 +152,9 @@ func (f *Flags) Headers(allowed ...string) ([]frame.Header, error) {
 	return headers, nil
 }
 
-// WithConn connects, calls do and closes the connection. --timeout and grace bound it as a whole; a timeout of 0 does not.
-func (f *Flags) WithConn(ctx context.Context, t Target, do func(context.Context, *Conn) error) error {
+// WithConn connects to t, calls fn and closes the connection. Timeout plus TimeoutGrace limits the whole call, unless
+// Timeout is 0.
+func (f *Flags) WithConn(ctx context.Context, t Target, fn func(context.Context, *Conn) error) error {
 	if f.Timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, f.Timeout+f.TimeoutGrace, fmt.Errorf("no answer within --timeout (%v)", f.Timeout))
@@ -160,5 +165,5 @@ func (f *Flags) WithConn(ctx context.Context, t Target, do func(context.Context,
 		return err
 	}
 	defer c.Close()
-	return do(ctx, c)
+	return fn(ctx, c)
 }

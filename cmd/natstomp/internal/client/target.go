@@ -10,28 +10,28 @@ import (
 )
 
 const (
-	KubeMQURLVariable = "KUBEMQ_STOMP_URL" // Used where NATSTOMP_URL is not set.
+	KubeMQURLVariable = "KUBEMQ_STOMP_URL" // used if NATSTOMP_URL is not set
 	defaultURL        = "tcp://127.0.0.1:61613"
 )
 
-// Target is where a client command connects to, and as whom.
+// Target describes the server that a client command connects to, and the credentials to log in with.
 type Target struct {
-	URL             *url.URL // Without user information; a port and, for WebSockets, a path are always there.
-	virtualHost     string   // The header of CONNECT; empty: the URL's.
+	URL             *url.URL // has no user information, always has a port, and has a path for ws and wss
+	virtualHost     string   // the host header of CONNECT; if empty, the URL's host is used
 	login, passcode string
 	tlsConfig       *tls.Config
 }
 
-// defaultPorts are those of the schemes.
+// defaultPorts maps each supported URL scheme to its default port.
 var defaultPorts = map[string]string{"tcp": "61613", "tls": "61614", "ws": "80", "wss": "443"}
 
-// parseTarget reads a URL. Its errors never hold a password.
+// parseTarget parses a server URL and fills in the default port and path. Its errors never contain the password.
 func parseTarget(text string) (Target, error) {
 	u, err := url.Parse(text)
 	if err != nil {
-		var reason *url.Error
-		if errors.As(err, &reason) {
-			err = reason.Err // Without the text, which may hold a password.
+		var urlErr *url.Error
+		if errors.As(err, &urlErr) {
+			err = urlErr.Err // A url.Error quotes the URL, which may contain a password.
 		}
 		return Target{}, fmt.Errorf("the URL cannot be read: %w; write for instance %s", err, defaultURL)
 	}

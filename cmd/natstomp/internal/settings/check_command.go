@@ -9,6 +9,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
+// NewCheckConfigCommand returns the check-config command, which validates the configuration.
 func NewCheckConfigCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "check-config [FILE]",

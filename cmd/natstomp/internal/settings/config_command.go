@@ -16,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
+// NewConfigCommand returns the config command and its subcommands.
 func NewConfigCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "config",
@@ -52,7 +53,7 @@ func newConfigShowCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// formatConfig writes a configuration with the sources of its values.
+// format returns the configuration as YAML, with the source of each value in a trailing comment.
 func (l *Loaded) format() ([]byte, error) {
 	settings, err := l.Settings()
 	if err != nil {
@@ -65,7 +66,7 @@ func (l *Loaded) format() ([]byte, error) {
 	return w.Bytes(), nil
 }
 
-// settings are all keys of a configuration with the sources of their values, without secrets.
+// Settings lists every setting with its value and source. Secrets are masked.
 func (l *Loaded) Settings() ([]connector.Setting, error) {
 	keys := configKeys()
 	list := make([]connector.Setting, len(keys))
@@ -82,24 +83,24 @@ func (l *Loaded) Settings() ([]connector.Setting, error) {
 	return list, nil
 }
 
-// formatYAML returns the value of k on one line, without secrets.
+// formatYAML returns the value of k in config as one line of YAML. Secrets are masked.
 func (k key) formatYAML(config *connector.Config) (string, error) {
 	v := k.fieldIn(config)
-	var shown any
+	var value any
 	switch {
 	case k.secret && v.Len() > 0:
-		shown = maskSecret(v)
+		value = maskSecret(v)
 	case k.path == "nats.url":
-		shown = redactURLs(v.String())
+		value = redactURLs(v.String())
 	case isEntryList(k.typ) || isStringList(k.typ):
-		if shown = v.Interface(); v.Len() == 0 {
-			shown = []string{} // A nil list would be null.
+		if value = v.Interface(); v.Len() == 0 {
+			value = []string{} // A nil slice would be encoded as null.
 		}
 	default:
-		shown = scalarNode(formatValue(v), k.typ)
+		value = scalarNode(formatValue(v), k.typ)
 	}
 	var n yaml.Node
-	if err := n.Encode(shown); err != nil {
+	if err := n.Encode(value); err != nil {
 		return "", fmt.Errorf("%s: %w", k.path, err)
 	}
 	setFlowStyle(&n)
@@ -110,20 +111,20 @@ func (k key) formatYAML(config *connector.Config) (string, error) {
 	return strings.TrimSpace(string(text)), nil
 }
 
-// maskSecret is what is shown of a secret: as many stars as a list has entries.
+// maskSecret returns "***" for a secret, or a list with one "***" per item for a list of secrets.
 func maskSecret(v reflect.Value) any {
-	const stars = "***"
+	const mask = "***"
 	if v.Kind() != reflect.Slice {
-		return stars
+		return mask
 	}
 	list := make([]string, v.Len())
 	for i := range list {
-		list[i] = stars
+		list[i] = mask
 	}
 	return list
 }
 
-// redactURLs hides those in a list of URLs.
+// redactURLs hides the passwords in a comma-separated list of URLs.
 func redactURLs(urls string) string {
 	list := strings.Split(urls, ",")
 	for i, text := range list {
@@ -134,7 +135,7 @@ func redactURLs(urls string) string {
 	return strings.Join(list, ",")
 }
 
-// scalarNode keeps the type of a value that the file has without quotes.
+// scalarNode returns a YAML node for a formatted value of type t. Only strings are quoted.
 func scalarNode(text string, t reflect.Type) any {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Value: text}
 	switch {
@@ -145,7 +146,7 @@ func scalarNode(text string, t reflect.Type) any {
 	return n
 }
 
-// setFlowStyle puts all of a node on one line.
+// setFlowStyle makes a node and its children encode on a single line.
 func setFlowStyle(n *yaml.Node) {
 	if n.Kind == yaml.SequenceNode || n.Kind == yaml.MappingNode {
 		n.Style = yaml.FlowStyle
@@ -155,34 +156,35 @@ func setFlowStyle(n *yaml.Node) {
 	}
 }
 
-// yamlWriter writes keys below the sections that they are in.
+// yamlWriter turns dotted setting paths into nested, indented YAML.
 type yamlWriter struct {
 	bytes.Buffer
 	openSections []string
 }
 
-// writeKey writes one key with what comes behind it.
-func (o *yamlWriter) writeKey(path, rest string) {
-	names := o.enterSections(path)
-	o.WriteString(indent(len(names)) + baseName(path) + ": " + rest + "\n")
+// writeKey writes a key and its value, preceded by any section headers that it needs.
+func (w *yamlWriter) writeKey(path, value string) {
+	names := w.enterSections(path)
+	w.WriteString(indent(len(names)) + baseName(path) + ": " + value + "\n")
 }
 
-// enterSections writes the heads of the sections of a key that are not open, and returns the sections.
-func (o *yamlWriter) enterSections(path string) []string {
+// enterSections writes the headers of the sections that contain path and are not open yet. It returns the names of all
+// sections that contain path.
+func (w *yamlWriter) enterSections(path string) []string {
 	names := strings.Split(path, ".")
 	names = names[:len(names)-1]
-	same := 0
-	for same < len(names) && same < len(o.openSections) && names[same] == o.openSections[same] {
-		same++
+	commonDepth := 0
+	for commonDepth < len(names) && commonDepth < len(w.openSections) && names[commonDepth] == w.openSections[commonDepth] {
+		commonDepth++
 	}
-	for i := same; i < len(names); i++ {
-		o.WriteString(indent(i) + names[i] + ":\n")
+	for i := commonDepth; i < len(names); i++ {
+		w.WriteString(indent(i) + names[i] + ":\n")
 	}
-	o.openSections = names
+	w.openSections = names
 	return names
 }
 
-// baseName is the name of a key within its section.
+// baseName returns the last component of a setting's path.
 func baseName(path string) string { return path[strings.LastIndex(path, ".")+1:] }
 
 func indent(depth int) string { return strings.Repeat("  ", depth) }
@@ -204,7 +206,7 @@ func newConfigInitCommand(p cli.Process) *cobra.Command {
 				_, err = p.Stdout.Write(text)
 				return err
 			}
-			// Nobody else may read it: it is where secrets are put.
+			// Only the owner may read the file, because users add secrets to it.
 			f, err := os.OpenFile(args[0], os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 			if err != nil {
 				return fmt.Errorf("writing an example: %w", err)
@@ -219,10 +221,11 @@ func newConfigInitCommand(p cli.Process) *cobra.Command {
 	}
 }
 
-// exampleCommentWidth is how wide comments are.
+// exampleCommentWidth is the column at which the comments in the example file wrap.
 const exampleCommentWidth = 100
 
-// exampleConfig is a configuration file in which everything is commented out.
+// exampleConfig returns a configuration file that lists every setting with its description and default, all commented
+// out.
 func exampleConfig() ([]byte, error) {
 	defaults := connector.DefaultConfig()
 	var w yamlWriter
@@ -243,7 +246,7 @@ func exampleConfig() ([]byte, error) {
 	return w.Bytes(), nil
 }
 
-// wrapText breaks a text into lines at its blanks.
+// wrapText breaks text at spaces into lines of at most width bytes. A longer word gets its own line.
 func wrapText(text string, width int) []string {
 	var lines []string
 	line := ""

@@ -10,16 +10,16 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
-// Variables that are no settings.
+// configVariable is the environment variable that names the configuration file.
 const configVariable = "NATSTOMP_CONFIG"
 
-// natsVariables are those of the nats command line tool that count here too.
+// natsVariables maps the supported variables of the nats command-line tool to setting paths.
 func natsVariables() map[string]string {
-	return map[string]string{"NATS_URL": "nats.url", "NATS_CREDS": "nats.creds"} //nolint:gosec // Names, no credentials.
+	return map[string]string{"NATS_URL": "nats.url", "NATS_CREDS": "nats.creds"} //nolint:gosec // These are variable names, not credentials.
 }
 
-// loadVariables merges the variables whose names begin with prefix. translate returns the path and the value of one, or
-// an empty path if it sets nothing.
+// loadVariables applies the environment variables whose names start with prefix. translate returns the path and value
+// that a variable sets, or an empty path to skip the variable.
 func (l *loader) loadVariables(prefix string, translate func(name, text string) (path string, value any)) {
 	// Sorting makes the order of errors and warnings deterministic.
 	for _, entry := range slices.Sorted(slices.Values(l.environ)) {
@@ -33,7 +33,7 @@ func (l *loader) loadVariables(prefix string, translate func(name, text string) 
 	}
 }
 
-// loadNATSEnv merges the variables of the nats command line tool. Empty ones count as not set there, and here.
+// loadNATSEnv applies the variables of the nats command-line tool. Like that tool, it ignores empty values.
 func (l *loader) loadNATSEnv() {
 	known := natsVariables()
 	l.loadVariables("NATS_", func(name, text string) (string, any) {
@@ -44,7 +44,8 @@ func (l *loader) loadNATSEnv() {
 	})
 }
 
-// dropUnusedCreds forgets NATS_CREDS where there is no NATS to use them with: they are in many a shell for other tools.
+// dropUnusedCreds ignores NATS_CREDS, with a warning, if no external NATS server is configured. Many shells have the
+// variable set for other tools.
 func (l *loader) dropUnusedCreds() {
 	if l.sources["nats.creds"].name != "NATS_CREDS" || l.currentString("nats.url") != "" || l.currentString("nats.context") != "" {
 		return
@@ -54,7 +55,7 @@ func (l *loader) dropUnusedCreds() {
 	l.warnings = append(l.warnings, "NATS_CREDS has no effect: natstomp embeds its NATS server unless nats.url or nats.context is set")
 }
 
-// loadEnv merges the variables of natstomp.
+// loadEnv applies the NATSTOMP_ variables.
 func (l *loader) loadEnv() {
 	e := &envLayer{loader: l, keysByVariable: map[string]key{}, keysByFileVariable: map[string]key{}, variableByPath: map[string]string{}}
 	for _, k := range l.keys {
@@ -68,16 +69,17 @@ func (l *loader) loadEnv() {
 	l.loadVariables(envPrefix, e.parseVariable)
 }
 
-// envLayer reads the variables of natstomp.
+// envLayer parses the NATSTOMP_ variables.
 type envLayer struct {
 	*loader
-	keysByVariable     map[string]key    // Settings by their variable,
-	keysByFileVariable map[string]key    // secrets by the variable that names their file,
-	knownNames         []string          // and all these names.
-	variableByPath     map[string]string // Variable that has set a path.
+	keysByVariable     map[string]key    // all settings, by variable name
+	keysByFileVariable map[string]key    // secrets, by the name of their _FILE variable
+	knownNames         []string          // the names in both maps, for suggestions
+	variableByPath     map[string]string // the variable that has set each path so far
 }
 
-// parseVariable returns the path and the value that a variable sets, or notes what is wrong with it.
+// parseVariable returns the path and the value that a variable sets. It returns an empty path if the variable is
+// ignored or invalid, and records an error in the latter case.
 func (e *envLayer) parseVariable(name, text string) (string, any) {
 	if name == configVariable || cli.IsClientVariable(name) || isKubernetesServiceVariable(name, text) {
 		return "", nil
@@ -90,14 +92,14 @@ func (e *envLayer) parseVariable(name, text string) (string, any) {
 			return "", nil
 		}
 		if text == "" {
-			return "", nil // No file is named.
+			return "", nil // An empty _FILE variable counts as unset.
 		}
 		if text, ok = e.readSecretFile(s, k, text); !ok {
 			return "", nil
 		}
 	}
-	if other, twice := e.variableByPath[k.path]; twice {
-		e.addError(s, k.path, "", "is also set by "+other, "keep one of the two")
+	if otherVariable, isDuplicate := e.variableByPath[k.path]; isDuplicate {
+		e.addError(s, k.path, "", "is also set by "+otherVariable, "keep one of the two")
 		e.errs[len(e.errs)-1].isDuplicate = true
 		return "", nil
 	}
@@ -121,8 +123,8 @@ func (e *envLayer) suggestVariable(name string) string {
 	return suggestName(name, e.knownNames)
 }
 
-// readSecretFile returns the contents of the file with a secret. One line end after it does not belong to it; in a file
-// with a list, line ends separate as commas do.
+// readSecretFile returns the contents of a secret file without one trailing newline. For a list, newlines separate
+// items just like commas. On failure it records an error and returns false.
 func (e *envLayer) readSecretFile(s source, k key, name string) (string, bool) {
 	content, err := os.ReadFile(name)
 	text := strings.TrimSuffix(strings.TrimSuffix(string(content), "\n"), "\r")
@@ -140,15 +142,15 @@ func (e *envLayer) readSecretFile(s source, k key, name string) (string, bool) {
 	return text, true
 }
 
-// Kubernetes sets such variables in every container for each service of its namespace; for one called natstomp they
-// begin like ours.
+// Kubernetes injects variables that match these patterns for every service in the namespace. For a service named
+// natstomp they start with NATSTOMP_.
 var (
 	serviceHostPattern = regexp.MustCompile(`_(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?)$`)
 	servicePortPattern = regexp.MustCompile(`_PORT(_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?$`)
 	serviceURLPattern  = regexp.MustCompile(`^(tcp|udp|sctp)://`)
 )
 
-// isKubernetesServiceVariable reports whether a variable comes from Kubernetes and means nothing here.
+// isKubernetesServiceVariable reports whether a variable was injected by Kubernetes and must be ignored.
 func isKubernetesServiceVariable(name, text string) bool {
 	if serviceHostPattern.MatchString(name) {
 		return true

@@ -10,43 +10,43 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-func TestEnvFaults(t *testing.T) {
+func TestEnvErrors(t *testing.T) {
 	t.Parallel()
-	empty := writeTempFile(t, "\n")
-	token := writeTempFile(t, "t\n")
+	emptyFile := writeTempFile(t, "\n")
+	tokenFile := writeTempFile(t, "t\n")
 	for _, test := range []struct {
 		name    string
 		environ []string
 		want    []string
 	}{
 		{"none", []string{"HOME=/x", "natstomp_limits_id=5", "NATSTOMP=x", "ODD"}, nil},
-		{"no settings", []string{"NATSTOMP_URL=tcp://127.0.0.1:61613", "NATSTOMP_CONFIG="}, nil},
-		{"near", []string{"NATSTOMP_LIMITS_BODDY=1MiB"}, []string{"NATSTOMP_LIMITS_BODDY: is not a known variable (did you mean NATSTOMP_LIMITS_BODY?)"}},
+		{"variables that are not settings", []string{"NATSTOMP_URL=tcp://127.0.0.1:61613", "NATSTOMP_CONFIG="}, nil},
+		{"typo", []string{"NATSTOMP_LIMITS_BODDY=1MiB"}, []string{"NATSTOMP_LIMITS_BODDY: is not a known variable (did you mean NATSTOMP_LIMITS_BODY?)"}},
 		{"section", []string{"NATSTOMP_LIMITS=x"}, []string{"NATSTOMP_LIMITS: is not a known variable (did you mean NATSTOMP_LIMITS_ID?)"}},
-		{"like nothing", []string{"NATSTOMP_ZEBRA_CROSSING=1"}, []string{"NATSTOMP_ZEBRA_CROSSING: is not a known variable"}},
+		{"no suggestion", []string{"NATSTOMP_ZEBRA_CROSSING=1"}, []string{"NATSTOMP_ZEBRA_CROSSING: is not a known variable"}},
 		{"bare prefix", []string{"NATSTOMP_=1"}, []string{"NATSTOMP_: is not a known variable"}},
 		{"entries", []string{"NATSTOMP_QUEUES_SETTINGS=[]"}, []string{"NATSTOMP_QUEUES_SETTINGS: queues.settings: can be set in the configuration file only"}},
-		{"file of what is not secret", []string{"NATSTOMP_NATS_USER_FILE=/x"}, []string{"NATSTOMP_NATS_USER_FILE: is not a known variable (only secrets have such a variable; set NATSTOMP_NATS_USER)"}},
+		{"_FILE variable of a non-secret", []string{"NATSTOMP_NATS_USER_FILE=/x"}, []string{"NATSTOMP_NATS_USER_FILE: is not a known variable (only secrets have such a variable; set NATSTOMP_NATS_USER)"}},
 		{"empty number", []string{"NATSTOMP_LIMITS_ID="}, []string{`NATSTOMP_LIMITS_ID: limits.id: "" is no whole number`}},
 		{"empty text", []string{"NATSTOMP_LISTENERS_ADMIN_ADDRESS="}, nil},
 		{"empty list", []string{"NATSTOMP_QUEUES_DECLARE="}, nil},
 		{"empty entry", []string{"NATSTOMP_QUEUES_DECLARE=a,,b"}, []string{`NATSTOMP_QUEUES_DECLARE: queues.declare: "a,,b" has an empty entry: separate the entries by single commas`}},
-		{"secret and its file", []string{"NATSTOMP_NATS_TOKEN=t", "NATSTOMP_NATS_TOKEN_FILE=" + token, "NATSTOMP_NATS_URL=a"}, []string{
+		{"secret and its file", []string{"NATSTOMP_NATS_TOKEN=t", "NATSTOMP_NATS_TOKEN_FILE=" + tokenFile, "NATSTOMP_NATS_URL=a"}, []string{
 			"NATSTOMP_NATS_TOKEN_FILE: nats.token: is also set by NATSTOMP_NATS_TOKEN (keep one of the two)",
 		}},
 		{"missing file of a secret", []string{"NATSTOMP_NATS_EMBEDDED_USERS_FILE=none"}, []string{
 			`NATSTOMP_NATS_EMBEDDED_USERS_FILE: nats.embedded.users: "none" cannot be read: no such file or directory`,
 		}},
-		{"empty file of a secret", []string{"NATSTOMP_NATS_EMBEDDED_USERS_FILE=" + empty}, []string{
-			`NATSTOMP_NATS_EMBEDDED_USERS_FILE: nats.embedded.users: "` + empty + `" is an empty file`,
+		{"empty file of a secret", []string{"NATSTOMP_NATS_EMBEDDED_USERS_FILE=" + emptyFile}, []string{
+			`NATSTOMP_NATS_EMBEDDED_USERS_FILE: nats.embedded.users: "` + emptyFile + `" is an empty file`,
 		}},
-		{"no file of a secret", []string{"NATSTOMP_NATS_EMBEDDED_USERS_FILE="}, nil},
+		{"empty _FILE variable", []string{"NATSTOMP_NATS_EMBEDDED_USERS_FILE="}, nil},
 		{"Kubernetes services", []string{
 			"NATSTOMP_SERVICE_HOST=10.0.0.1", "NATSTOMP_SERVICE_PORT=61613", "NATSTOMP_SERVICE_PORT_STOMP_TCP=61613", "NATSTOMP_PORT=tcp://10.0.0.1:61613",
 			"NATSTOMP_PORT_61613_TCP=tcp://10.0.0.1:61613", "NATSTOMP_PORT_61613_TCP_PROTO=tcp", "NATSTOMP_PORT_61613_TCP_PORT=61613",
 			"NATSTOMP_PORT_61613_TCP_ADDR=10.0.0.1", "NATSTOMP_ADMIN_SERVICE_HOST=10.0.0.1", "NATSTOMP_ADMIN_PORT=udp://10.0.0.1:1",
 		}, nil},
-		{"a port that is no service", []string{"NATSTOMP_PORT=61613", "NATSTOMP_LISTENERS_TCP_PORT=61613"}, []string{
+		{"port variables that are not from Kubernetes", []string{"NATSTOMP_PORT=61613", "NATSTOMP_LISTENERS_TCP_PORT=61613"}, []string{
 			"NATSTOMP_LISTENERS_TCP_PORT: is not a known variable (did you mean NATSTOMP_LISTENERS_TCP_ADDRESS?)",
 			"NATSTOMP_PORT: is not a known variable",
 		}},
@@ -91,7 +91,7 @@ func TestSecretFiles(t *testing.T) {
 	}
 }
 
-func TestEnvFaultsShowNoSecrets(t *testing.T) {
+func TestEnvErrorsHideSecrets(t *testing.T) {
 	t.Parallel()
 	got := strings.Join(loadErrors(t, inputs{environ: []string{
 		"NATSTOMP_NATS_EMBEDDED_USERS=canary,,canary", "NATSTOMP_NATS_PASSWORD=canary", "NATSTOMP_NATS_TOKEN=canary", "NATSTOMP_NATS_TOKN=canary",
@@ -101,11 +101,11 @@ func TestEnvFaultsShowNoSecrets(t *testing.T) {
 		t.Errorf("shows a secret:\n%s", got)
 	}
 	if n := strings.Count(got, "\n") + 1; n < 5 {
-		t.Errorf("got %d faults, want at least 5:\n%s", n, got)
+		t.Errorf("got %d errors, want at least 5:\n%s", n, got)
 	}
 }
 
-func TestVariablesOfTheNATSCommand(t *testing.T) {
+func TestNATSCLIVariables(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		name       string
@@ -115,11 +115,11 @@ func TestVariablesOfTheNATSCommand(t *testing.T) {
 		warnings   int
 	}{
 		{"both", []string{"NATS_URL=nats://a", "NATS_CREDS=c"}, "", "nats://a", "c", 0},
-		{"over the file", []string{"NATS_URL=nats://a"}, "nats: {url: b, creds: d}\n", "nats://a", "d", 0},
-		{"below ours", []string{"NATS_URL=nats://a", "NATSTOMP_NATS_URL=b", "NATS_CREDS=c", "NATSTOMP_NATS_CREDS=d"}, "", "b", "d", 0},
+		{"overrides the file", []string{"NATS_URL=nats://a"}, "nats: {url: b, creds: d}\n", "nats://a", "d", 0},
+		{"NATSTOMP_ variables win", []string{"NATS_URL=nats://a", "NATSTOMP_NATS_URL=b", "NATS_CREDS=c", "NATSTOMP_NATS_CREDS=d"}, "", "b", "d", 0},
 		{"empty", []string{"NATS_URL=", "NATS_CREDS="}, "nats: {url: b, creds: d}\n", "b", "d", 0},
-		{"others", []string{"NATS_PASSWORD=x", "NATS_CONTEXT=y"}, "", "", "", 0},
-		{"creds for nothing", []string{"NATS_CREDS=c"}, "", "", "", 1},
+		{"unsupported variables", []string{"NATS_PASSWORD=x", "NATS_CONTEXT=y"}, "", "", "", 0},
+		{"creds without external NATS", []string{"NATS_CREDS=c"}, "", "", "", 1},
 		{"creds for a context", []string{"NATS_CREDS=c"}, "nats: {context: b}\n", "", "c", 0},
 	} {
 		s := inputs{file: test.file, environ: test.environ}
@@ -134,7 +134,7 @@ func TestVariablesOfTheNATSCommand(t *testing.T) {
 	}
 }
 
-func TestVariablesOfKubeMQ(t *testing.T) {
+func TestKubeMQVariables(t *testing.T) {
 	t.Parallel()
 	s := inputs{
 		file: "listeners:\n  tcp: {address: \"[::1]:1\"}\n  tls: {address: \"localhost:1\", cert_file: f, key_file: f}\n",
@@ -173,7 +173,7 @@ func TestVariablesOfKubeMQ(t *testing.T) {
 	}
 }
 
-func TestVariablesOfKubeMQAlone(t *testing.T) {
+func TestKubeMQVariablesWithoutFile(t *testing.T) {
 	t.Parallel()
 	s := inputs{environ: []string{"CONNECTORS_STOMP_PORT=61700", "CONNECTORS_STOMP_TLS_PORT=61614", "CONNECTORS_STOMP_HEARTBEAT_MS="}}
 	l := s.newLoader(t)
@@ -189,7 +189,7 @@ func TestVariablesOfKubeMQAlone(t *testing.T) {
 	}
 }
 
-func TestBadVariablesOfKubeMQ(t *testing.T) {
+func TestInvalidKubeMQVariables(t *testing.T) {
 	t.Parallel()
 	got := loadErrors(t, inputs{environ: []string{
 		"CONNECTORS_STOMP_PORT=0", "CONNECTORS_STOMP_MAX_CONNECTIONS=many", "CONNECTORS_STOMP_MAX_BODY_SIZE=104857600",

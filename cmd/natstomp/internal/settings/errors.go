@@ -9,7 +9,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// The sources of faults, in the order in which their faults are shown.
+// The kinds of source, in the order in which their errors are listed.
 const (
 	fromFile = iota
 	fromEnv
@@ -17,14 +17,14 @@ const (
 	fromDefault
 )
 
-// source says where a value comes from.
+// source identifies where the value of a setting came from.
 type source struct {
 	kind int
-	name string // The file, the variable or the flag.
-	line int    // In the file; 0 if it has none.
+	name string // the name of the file, variable or flag
+	line int    // the line in the file, or 0
 }
 
-// String returns the source as faults begin: "natstomp.yaml:12", "NATSTOMP_LIMITS_BODY" or "--limits-body".
+// String formats the source for error messages: "natstomp.yaml:12", "NATSTOMP_LIMITS_BODY" or "--limits-body".
 func (s source) String() string {
 	if s.line > 0 {
 		return fmt.Sprintf("%s:%d", s.name, s.line)
@@ -32,40 +32,41 @@ func (s source) String() string {
 	return s.name
 }
 
-// settingError is one thing that is wrong with the configuration. Path may be empty.
+// settingError is a single configuration error and its source. Path is empty if the error is not about a specific
+// setting.
 type settingError struct {
 	source source
 	connector.Fault
-	isDuplicate bool // The value is given twice; the first one was read.
+	isDuplicate bool // the setting was given twice, and the first value is used
 }
 
-// Error returns the fault on one line: source, path, value, reason, hint, as far as they are there.
-func (f settingError) Error() string {
-	text := f.Fault.Error()
-	if f.Path == "" {
+// Error returns one line with the source, path, value, reason and hint, leaving out the parts that are empty.
+func (e settingError) Error() string {
+	text := e.Fault.Error()
+	if e.Path == "" {
 		text = strings.TrimPrefix(text, ": ")
 	}
-	if f.source.name == "" {
+	if e.source.name == "" {
 		return text
 	}
-	return f.source.String() + ": " + text
+	return e.source.String() + ": " + text
 }
 
-// Errors are all that is wrong with the configuration.
+// Errors lists all errors found in a configuration.
 type Errors []settingError
 
-// Error returns the faults, one on each line.
-func (f Errors) Error() string {
-	lines := make([]string, len(f))
-	for i := range f {
-		lines[i] = f[i].Error()
+// Error returns one line per error.
+func (e Errors) Error() string {
+	lines := make([]string, len(e))
+	for i := range e {
+		lines[i] = e[i].Error()
 	}
 	return strings.Join(lines, "\n")
 }
 
-// sort orders faults by their place: those of the file by line, then those of variables, of flags and of nothing.
-func (f Errors) sort() {
-	slices.SortStableFunc(f, func(a, b settingError) int {
+// sort orders the errors by source: the file by line, then variables, flags and defaults.
+func (e Errors) sort() {
+	slices.SortStableFunc(e, func(a, b settingError) int {
 		return cmp.Or(
 			cmp.Compare(a.source.kind, b.source.kind),
 			cmp.Compare(a.source.line, b.source.line),
@@ -74,19 +75,19 @@ func (f Errors) sort() {
 	})
 }
 
-// covers reports whether a fault is already known of path, of what it is in or of what is in it. What could not be
-// read has its default or nothing, and to complain of that too would mislead.
-func (f Errors) covers(path string) bool {
-	return slices.ContainsFunc(f, func(known settingError) bool {
-		if known.Path == "" || known.isDuplicate {
+// covers reports whether there is already an error for path, for a parent or child of path, or in the same list entry.
+// A value that failed to parse keeps its default, so a validation error about it would be misleading.
+func (e Errors) covers(path string) bool {
+	return slices.ContainsFunc(e, func(existing settingError) bool {
+		if existing.Path == "" || existing.isDuplicate {
 			return false
 		}
-		return known.Path == path || isInside(path, known.Path) || isInside(known.Path, path) ||
-			enclosingEntry(path) != "" && enclosingEntry(path) == enclosingEntry(known.Path)
+		return existing.Path == path || isInside(path, existing.Path) || isInside(existing.Path, path) ||
+			enclosingEntry(path) != "" && enclosingEntry(path) == enclosingEntry(existing.Path)
 	})
 }
 
-// enclosingEntry returns the entry of a list that a path is in, such as "queues.settings[0]", or "".
+// enclosingEntry returns the list entry that contains path, such as "queues.settings[0]", or "" if there is none.
 func enclosingEntry(path string) string {
 	entry, _, _ := strings.Cut(path, "].")
 	if entry == path {
@@ -95,19 +96,19 @@ func enclosingEntry(path string) string {
 	return entry + "]"
 }
 
-// isInside reports whether a path is below another one.
-func isInside(path, outer string) bool {
-	return len(path) > len(outer) && strings.HasPrefix(path, outer) && (path[len(outer)] == '.' || path[len(outer)] == '[')
+// isInside reports whether path is a descendant of parent.
+func isInside(path, parent string) bool {
+	return len(path) > len(parent) && strings.HasPrefix(path, parent) && (path[len(parent)] == '.' || path[len(parent)] == '[')
 }
 
-// quoteValue returns a value as faults show it: quoted, cut where it is long, and nothing at all if it is secret.
+// quoteValue quotes a value for an error message and truncates it if it is long. It returns "" for a secret.
 func quoteValue(text string, secret bool) string {
-	const most = 80
+	const maxLength = 80
 	if secret {
 		return ""
 	}
-	if len(text) > most {
-		return fmt.Sprintf("%q...", strings.ToValidUTF8(text[:most], ""))
+	if len(text) > maxLength {
+		return fmt.Sprintf("%q...", strings.ToValidUTF8(text[:maxLength], ""))
 	}
 	return fmt.Sprintf("%q", text)
 }

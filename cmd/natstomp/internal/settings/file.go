@@ -17,17 +17,17 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// fileLayer reads one configuration file. The YAML library's own decoder stops early and loses paths, so the tree of
-// nodes is walked beside the structs here.
+// fileLayer parses one configuration file. It walks the YAML node tree alongside the Config structs, because the YAML
+// library's decoder stops early and does not report the path of an error.
 type fileLayer struct {
 	name       string
-	knownPaths []string          // Of all known keys, for hints.
-	values     map[string]any    // Checked values by path.
-	sources    map[string]source // Places of all that was read, also inside entries.
+	knownPaths []string          // the paths of all settings, for suggestions
+	values     map[string]any    // the parsed values, by path
+	sources    map[string]source // the position of every key and list item, by path
 	errs       Errors
 }
 
-// readFile reads the file of the given name, which is shown as it is in faults.
+// readFile parses the named file. Errors are collected in the result and refer to the file by the given name.
 func readFile(name string, keys []key) *fileLayer {
 	f := &fileLayer{name: name, values: map[string]any{}, sources: map[string]source{}}
 	for _, k := range keys {
@@ -55,25 +55,26 @@ func (f *fileLayer) parse(text string) {
 		return
 	}
 	decoder := yaml.NewDecoder(strings.NewReader(text))
-	var document, more yaml.Node
+	var document, nextDocument yaml.Node
 	if err := decoder.Decode(&document); err != nil {
 		if !errors.Is(err, io.EOF) {
 			f.addSyntaxError(text, err)
 		}
-		return // A file without a document leaves the defaults.
+		return // An empty file keeps the defaults.
 	}
-	var ignored connector.Config
-	f.readSection(document.Content[0], reflect.ValueOf(&ignored).Elem(), "", true)
-	switch err := decoder.Decode(&more); {
+	var scratch connector.Config
+	f.readSection(document.Content[0], reflect.ValueOf(&scratch).Elem(), "", true)
+	switch err := decoder.Decode(&nextDocument); {
 	case errors.Is(err, io.EOF):
 	case err != nil:
 		f.addSyntaxError(text, err)
 	default:
-		f.addError(more.Line, "", "", "is a second YAML document", "keep one, without --- between its lines")
+		f.addError(nextDocument.Line, "", "", "is a second YAML document", "keep one, without --- between its lines")
 	}
 }
 
-// findInvalidCharacter finds what makes a file no text, because the YAML library does not say where it is.
+// findInvalidCharacter returns the line and a description of the first control character or invalid UTF-8 sequence, or
+// an empty reason if there is none. The YAML library rejects these without giving a position.
 func findInvalidCharacter(text string) (line int, reason string) {
 	line = 1
 	for i, r := range text {
@@ -91,7 +92,7 @@ func findInvalidCharacter(text string) (line int, reason string) {
 
 var yamlLinePrefix = regexp.MustCompile(`^line (\d+): `)
 
-// addSyntaxError notes what the YAML library says about a file that it cannot read.
+// addSyntaxError records a syntax error from the YAML library.
 func (f *fileLayer) addSyntaxError(text string, err error) {
 	reason, line := strings.TrimPrefix(err.Error(), "yaml: "), 1
 	if m := yamlLinePrefix.FindStringSubmatch(reason); m != nil {
@@ -101,14 +102,14 @@ func (f *fileLayer) addSyntaxError(text string, err error) {
 	f.addError(findSyntaxErrorLine(text, line), "", "", "is not YAML: "+reason, "")
 }
 
-// findSyntaxErrorLine returns the line from which on text is no YAML. The library tells another one at times, or none, so the
-// longest beginning that it reads is looked for. It is believed where that would take too long.
-func findSyntaxErrorLine(text string, told int) int {
-	const most = 1500 // Lines; well below a second.
+// findSyntaxErrorLine returns the line after the longest prefix of text that is valid YAML. The line that the library
+// reports is sometimes wrong or missing, so reportedLine is used only if the search would take too long.
+func findSyntaxErrorLine(text string, reportedLine int) int {
+	const maxAttempts = 1500 // This many attempts take well under a second.
 	lines := strings.SplitAfter(text, "\n")
 	for n := len(lines) - 1; n > 0; n-- {
-		if n < len(lines)-most {
-			return told
+		if n < len(lines)-maxAttempts {
+			return reportedLine
 		}
 		if isYAML(strings.Join(lines[:n], "")) {
 			return n + 1
@@ -127,32 +128,32 @@ func isYAML(text string) bool {
 	}
 }
 
-// readSection reads a mapping into the struct v. The keys at the top of the configuration are kept as values; inside
-// entries of a list the struct itself is.
-func (f *fileLayer) readSection(n *yaml.Node, v reflect.Value, path string, keep bool) {
+// readSection parses a YAML mapping into the struct v. If store is set, each setting is also recorded in f.values. It
+// is not set inside list entries, which are recorded as part of their list.
+func (f *fileLayer) readSection(n *yaml.Node, v reflect.Value, path string, store bool) {
 	line := n.Line
 	n = resolveAlias(n)
 	f.sources[path] = source{fromFile, f.name, line}
 	if isNull(n) {
-		return // A section whose keys are all commented out.
+		return // All keys of the section are commented out.
 	}
 	if n.Kind != yaml.MappingNode {
 		f.addError(line, path, "", "must hold keys, not "+describeNode(n), "")
 		return
 	}
 	fields := sectionFields(v.Type())
-	first := map[string]int{}
+	firstLineByKey := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		name, value := n.Content[i], n.Content[i+1]
-		at := joinPath(path, name.Value)
-		if earlier, ok := first[name.Value]; ok && name.Kind == yaml.ScalarNode {
-			f.addError(name.Line, at, "", fmt.Sprintf("is given twice, first in line %d", earlier), "")
+		childPath := joinPath(path, name.Value)
+		if firstLine, ok := firstLineByKey[name.Value]; ok && name.Kind == yaml.ScalarNode {
+			f.addError(name.Line, childPath, "", fmt.Sprintf("is given twice, first in line %d", firstLine), "")
 			f.errs[len(f.errs)-1].isDuplicate = true
 			continue
 		}
-		first[name.Value] = name.Line
-		if fd, ok := f.findField(name, at, fields); ok {
-			f.readValue(value, v.Field(fd.index), at, fd.secret, keep)
+		firstLineByKey[name.Value] = name.Line
+		if field, ok := f.findField(name, childPath, fields); ok {
+			f.readValue(value, v.Field(field.index), childPath, field.secret, store)
 		}
 	}
 }
@@ -164,50 +165,51 @@ func joinPath(path, name string) string {
 	return path + "." + name
 }
 
-// findField finds the field of a key, or notes why there is none.
-func (f *fileLayer) findField(name *yaml.Node, at string, fields []sectionField) (sectionField, bool) {
+// findField returns the field that a YAML key names. If there is none, it records an error, with a suggestion if
+// possible.
+func (f *fileLayer) findField(name *yaml.Node, childPath string, fields []sectionField) (sectionField, bool) {
 	names := make([]string, len(fields))
-	for i, fd := range fields {
-		if name.Kind == yaml.ScalarNode && fd.name == name.Value {
-			return fd, true
+	for i, field := range fields {
+		if name.Kind == yaml.ScalarNode && field.name == name.Value {
+			return field, true
 		}
-		names[i] = fd.name
+		names[i] = field.name
 	}
 	switch {
 	case name.Kind != yaml.ScalarNode:
-		f.addError(name.Line, strings.TrimSuffix(at, "."), "", "has a key that is "+describeNode(resolveAlias(name)), "write the key itself")
+		f.addError(name.Line, strings.TrimSuffix(childPath, "."), "", "has a key that is "+describeNode(resolveAlias(name)), "write the key itself")
 	case name.Value == "<<":
-		f.addError(name.Line, at, "", "is not supported", "write the keys out")
+		f.addError(name.Line, childPath, "", "is not supported", "write the keys out")
 	default:
 		hint := suggestName(name.Value, names)
 		if hint == "" {
 			hint = suggestSection(name.Value, f.knownPaths)
 		}
-		f.addError(name.Line, at, "", "is not a known key", hint)
+		f.addError(name.Line, childPath, "", "is not a known key", hint)
 	}
 	return sectionField{}, false
 }
 
-// readValue reads the value of a key.
-func (f *fileLayer) readValue(n *yaml.Node, v reflect.Value, path string, secret, keep bool) {
+// readValue parses a section, list or scalar into v.
+func (f *fileLayer) readValue(n *yaml.Node, v reflect.Value, path string, secret, store bool) {
 	if isSection(v.Type()) {
-		f.readSection(n, v, path, keep)
+		f.readSection(n, v, path, store)
 		return
 	}
-	good := false
+	valid := false
 	f.sources[path] = source{fromFile, f.name, n.Line}
 	if v.Kind() == reflect.Slice {
-		good = f.readList(n, v, path, secret)
+		valid = f.readList(n, v, path, secret)
 	} else {
-		good = f.readScalar(n, v, path, secret)
+		valid = f.readScalar(n, v, path, secret)
 	}
-	if good && keep {
+	if valid && store {
 		f.values[path] = v.Interface()
 	}
 }
 
-// readList reads a sequence into the slice v and reports whether it is one. What is wrong inside does not count: then the
-// rest can still be checked, and the configuration is refused in any case.
+// readList parses a YAML sequence into the slice v and reports whether the node is a sequence. Errors in items do not
+// affect the result, so that the remaining items can still be validated.
 func (f *fileLayer) readList(n *yaml.Node, v reflect.Value, path string, secret bool) bool {
 	line := n.Line
 	n = resolveAlias(n)
@@ -217,13 +219,13 @@ func (f *fileLayer) readList(n *yaml.Node, v reflect.Value, path string, secret 
 	}
 	v.Set(reflect.MakeSlice(v.Type(), len(n.Content), len(n.Content)))
 	for i, item := range n.Content {
-		at := fmt.Sprintf("%s[%d]", path, i)
-		f.readValue(item, v.Index(i), at, secret, false)
+		childPath := fmt.Sprintf("%s[%d]", path, i)
+		f.readValue(item, v.Index(i), childPath, secret, false)
 	}
 	return true
 }
 
-// readScalar reads a single value into v and reports whether it is good.
+// readScalar parses a scalar into v and reports whether it is valid.
 func (f *fileLayer) readScalar(n *yaml.Node, v reflect.Value, path string, secret bool) bool {
 	line := n.Line
 	n = resolveAlias(n)
@@ -262,7 +264,8 @@ func missingValueHint(kind reflect.Kind) string {
 	return "give it one, or remove the key"
 }
 
-// resolveAlias follows an alias to what it names. Sections have no cycles, so neither has the walk.
+// resolveAlias returns the node that a YAML alias refers to. Cyclic aliases cannot cause endless recursion, because the
+// walk follows the Config types, which have no cycles.
 func resolveAlias(n *yaml.Node) *yaml.Node {
 	for n.Kind == yaml.AliasNode {
 		n = n.Alias
@@ -272,7 +275,8 @@ func resolveAlias(n *yaml.Node) *yaml.Node {
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
 
-// describeNode says what a node is, for faults. It shows no value: that may be a secret in the wrong place.
+// describeNode names the kind of a node for error messages. It never includes the value, which could be a misplaced
+// secret.
 func describeNode(n *yaml.Node) string {
 	switch {
 	case n.Kind == yaml.MappingNode:

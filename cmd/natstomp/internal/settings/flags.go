@@ -9,24 +9,24 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// flagAliases are further names of flags, as the nats command line tool has them.
+// flagAliases maps the flag names of the nats command-line tool to the equivalent setting flags.
 func flagAliases() map[string]string {
-	return map[string]string{"context": "nats-context", "creds": "nats-creds"} //nolint:gosec // Names, no credentials.
+	return map[string]string{"context": "nats-context", "creds": "nats-creds"} //nolint:gosec // These are flag names, not credentials.
 }
 
-// settingFlag is the flag of a setting. It keeps what was written: whether that is good is found out with the faults
-// of the file and the environment, so that all are reported at once.
+// settingFlag is the pflag.Value of a setting. It stores the text unparsed, so that invalid flags are reported together
+// with the errors in the file and the environment.
 type settingFlag struct {
 	key         key
 	defaultText string
 	text        string
 	isSet       bool
-	loaded      bool // By loadFlags, which meets a flag again under its short name.
+	loaded      bool // set by loadFlags, which visits a flag with an alias twice
 }
 
 var _ pflag.Value = (*settingFlag)(nil)
 
-// String returns what was written, or the default.
+// String returns the text from the command line, or "" if the flag was not given.
 func (f *settingFlag) String() string {
 	if f == nil || !f.isSet {
 		return ""
@@ -34,7 +34,7 @@ func (f *settingFlag) String() string {
 	return f.text
 }
 
-// Set keeps text. A list may be given in several parts.
+// Set stores the text. Repeating the flag of a list appends to the list.
 func (f *settingFlag) Set(text string) error {
 	if f.isSet && isStringList(f.key.typ) {
 		text = f.text + "," + text
@@ -43,10 +43,10 @@ func (f *settingFlag) Set(text string) error {
 	return nil
 }
 
-// Type returns the word that help shows for the value.
+// Type returns the type name shown in the help.
 func (f *settingFlag) Type() string { return typeName(f.key.typ) }
 
-// addSettingFlags adds a flag for each setting that may have one.
+// addSettingFlags adds a flag for each setting, except for secrets and lists of entries.
 func addSettingFlags(flags *pflag.FlagSet) {
 	defaults := connector.DefaultConfig()
 	for _, k := range configKeys() {
@@ -58,24 +58,24 @@ func addSettingFlags(flags *pflag.FlagSet) {
 		if k.typ.Kind() == reflect.Bool {
 			f.NoOptDefVal = "true"
 		}
-		for short, long := range flagAliases() {
-			if long == k.flagName() {
-				flags.Var(v, short, "the same as --"+long)
+		for alias, flagName := range flagAliases() {
+			if flagName == k.flagName() {
+				flags.Var(v, alias, "the same as --"+flagName)
 			}
 		}
 	}
 }
 
-// flagUsage is the help text of a setting's flag.
-func flagUsage(k key, initial string) string {
+// flagUsage returns the help text of a setting's flag, with its default and its environment variable.
+func flagUsage(k key, defaultText string) string {
 	text := strings.TrimSuffix(descriptions[k.path], ".")
-	if initial != "" && initial != "false" {
-		text += " (default " + initial + ")"
+	if defaultText != "" && defaultText != "false" {
+		text += " (default " + defaultText + ")"
 	}
 	return text + " [$" + k.envName() + "]"
 }
 
-// loadFlags merges the flags of the command line.
+// loadFlags applies the flags given on the command line.
 func (l *loader) loadFlags() {
 	l.flags.VisitAll(func(f *pflag.Flag) {
 		v, ok := f.Value.(*settingFlag)

@@ -23,14 +23,14 @@ const repoRoot = "../../../.."
 
 var update = flag.Bool("update", false, "rewrite the generated files")
 
-// TestGenerated compares descriptions_gen.go and docs/configuration.md with what the comments of the configuration structs
-// and their defaults make of them. With -update it rewrites both.
+// TestGenerated checks that descriptions_gen.go and docs/configuration.md match the field comments and defaults of the
+// configuration structs. With -update it rewrites both files.
 func TestGenerated(t *testing.T) {
 	t.Parallel()
-	all := documentedKeys(t)
+	keys := documentedKeys(t)
 	for name, want := range map[string][]byte{
-		"descriptions_gen.go":                               descriptionsSource(t, all),
-		filepath.Join(repoRoot, "docs", "configuration.md"): referencePage(t, all),
+		"descriptions_gen.go":                               descriptionsSource(t, keys),
+		filepath.Join(repoRoot, "docs", "configuration.md"): referencePage(t, keys),
 	} {
 		if *update {
 			if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
@@ -43,7 +43,7 @@ func TestGenerated(t *testing.T) {
 		}
 		got, err := os.ReadFile(name)
 		if err != nil {
-			t.Errorf("%v; go generate ./cmd/natstomp makes it", err)
+			t.Errorf("%v; go generate ./cmd/natstomp creates it", err)
 			continue
 		}
 		if !bytes.Equal(got, want) {
@@ -52,7 +52,7 @@ func TestGenerated(t *testing.T) {
 	}
 }
 
-// firstDifferentLine returns the first line of a that is not the same in b.
+// firstDifferentLine returns the first line of a that differs from the same line of b.
 func firstDifferentLine(a, b []byte) string {
 	linesB := strings.Split(string(b), "\n")
 	for i, line := range strings.Split(string(a), "\n") {
@@ -63,25 +63,26 @@ func firstDifferentLine(a, b []byte) string {
 	return ""
 }
 
-// documentedKey is a setting with the comment of its field. Settings inside entries have a path with [].
+// documentedKey is a setting with the description taken from its field's comment. The path of a setting inside a list
+// entry contains "[]".
 type documentedKey struct {
 	key
 	description string
 	inEntry     bool
-	isEntryList bool // A list of entries: its own keys follow.
+	isEntryList bool // the setting is a list of entries, and the keys of an entry follow it
 }
 
 func documentedKeys(t *testing.T) []documentedKey {
 	t.Helper()
 	comments := map[string]map[string]string{}
-	var all []documentedKey
+	var keys []documentedKey
 	var walk func(typ reflect.Type, prefix string, index []int, inEntry bool)
 	walk = func(typ reflect.Type, prefix string, index []int, inEntry bool) {
 		for _, f := range sectionFields(typ) {
 			name := typ.Field(f.index).Name
-			at := append(slices.Clone(index), f.index)
+			fieldIndex := append(slices.Clone(index), f.index)
 			if isSection(f.typ) {
-				walk(f.typ, prefix+f.name+".", at, inEntry)
+				walk(f.typ, prefix+f.name+".", fieldIndex, inEntry)
 				continue
 			}
 			if comments[typ.PkgPath()] == nil {
@@ -91,8 +92,8 @@ func documentedKeys(t *testing.T) []documentedKey {
 			if comment == "" {
 				t.Errorf("%s.%s has no comment", typ, name)
 			}
-			all = append(all, documentedKey{
-				key:         key{path: prefix + f.name, index: at, typ: f.typ, secret: f.secret},
+			keys = append(keys, documentedKey{
+				key:         key{path: prefix + f.name, index: fieldIndex, typ: f.typ, secret: f.secret},
 				description: descriptionFromComment(name, comment),
 				inEntry:     inEntry,
 				isEntryList: isEntryList(f.typ),
@@ -103,10 +104,10 @@ func documentedKeys(t *testing.T) []documentedKey {
 		}
 	}
 	walk(reflect.TypeFor[connector.Config](), "", nil, false)
-	return all
+	return keys
 }
 
-// fieldComments returns the comments of the struct fields of one of our packages as "Type.Field".
+// fieldComments returns the doc comments of all struct fields in a package of this module, keyed by "Type.Field".
 func fieldComments(t *testing.T, pkgPath string) map[string]string {
 	t.Helper()
 	const module = "github.com/natstomp/natstomp/"
@@ -139,8 +140,8 @@ func fieldComments(t *testing.T, pkgPath string) map[string]string {
 	return comments
 }
 
-// descriptionFromComment turns the comment of a field into a sentence of its own: without the field's name in front and without the
-// default, which is shown apart, unless the comment says what the default means.
+// descriptionFromComment turns a field's doc comment into a help text. It removes the leading field name, and also the
+// sentence about the default unless that explains what the default means.
 func descriptionFromComment(name, comment string) string {
 	text := strings.TrimPrefix(comment, name+" ")
 	for _, verb := range []string{"is ", "are ", "says "} {
@@ -163,12 +164,12 @@ func upperFirst(s string) string {
 	return strings.ToUpper(s[:1]) + s[1:]
 }
 
-func descriptionsSource(t *testing.T, all []documentedKey) []byte {
+func descriptionsSource(t *testing.T, keys []documentedKey) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	b.WriteString("// Code generated from the comments of connector.Config by go generate. DO NOT EDIT.\n\npackage settings\n\n")
 	b.WriteString("// descriptions maps the path of each setting to its help text.\nvar descriptions = map[string]string{\n")
-	for _, k := range all {
+	for _, k := range keys {
 		if !k.inEntry {
 			fmt.Fprintf(&b, "\t%q: %q,\n", k.path, k.description)
 		}
@@ -181,8 +182,8 @@ func descriptionsSource(t *testing.T, all []documentedKey) []byte {
 	return source
 }
 
-// referencePage returns docs/configuration.md.
-func referencePage(t *testing.T, all []documentedKey) []byte {
+// referencePage returns the expected contents of docs/configuration.md.
+func referencePage(t *testing.T, keys []documentedKey) []byte {
 	t.Helper()
 	head, err := os.ReadFile(filepath.Join("testdata", "head.md"))
 	if err != nil {
@@ -193,9 +194,9 @@ func referencePage(t *testing.T, all []documentedKey) []byte {
 	writeAliases(&b)
 	b.WriteString("\n## Keys\n")
 	defaults := connector.DefaultConfig()
-	slices.SortStableFunc(all, func(a, b documentedKey) int { return cmp.Compare(sectionOrder(a.path), sectionOrder(b.path)) })
+	slices.SortStableFunc(keys, func(a, b documentedKey) int { return cmp.Compare(sectionOrder(a.path), sectionOrder(b.path)) })
 	section := "-"
-	for _, k := range all {
+	for _, k := range keys {
 		if first := sectionName(k.path); first != section {
 			section = first
 			writeHeading(&b, section)
@@ -205,7 +206,7 @@ func referencePage(t *testing.T, all []documentedKey) []byte {
 	return b.Bytes()
 }
 
-// sectionName returns the first part of a path, or "" for a key at the top.
+// sectionName returns the first component of a path, or "" for a top-level setting.
 func sectionName(path string) string {
 	first, _, nested := strings.Cut(path, ".")
 	if !nested {
@@ -214,7 +215,7 @@ func sectionName(path string) string {
 	return first
 }
 
-// sectionOrder sorts the keys at the top before the others.
+// sectionOrder returns a sort key that puts top-level settings first.
 func sectionOrder(path string) int {
 	if sectionName(path) == "" {
 		return 0
@@ -231,22 +232,22 @@ func writeHeading(b *bytes.Buffer, section string) {
 }
 
 func writeRow(b *bytes.Buffer, k documentedKey, defaults *connector.Config) {
-	initial, variable, option := "", "file only", "file only"
+	defaultCell, variableCell, flagCell := "", "file only", "file only"
 	if !k.inEntry && !k.isEntryList {
-		initial = codeCell(formatValue(k.fieldIn(defaults)))
-		variable = codeCell(k.envName())
-		option = "none: secret"
+		defaultCell = codeCell(formatValue(k.fieldIn(defaults)))
+		variableCell = codeCell(k.envName())
+		flagCell = "none: secret"
 		if k.hasFlag() {
-			option = codeCell("--" + k.flagName())
+			flagCell = codeCell("--" + k.flagName())
 		}
 	}
 	if k.secret {
-		variable += "<br>" + codeCell(k.envFileName())
+		variableCell += "<br>" + codeCell(k.envFileName())
 	}
-	fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s |\n", codeCell(k.path), typeName(k.typ), initial, variable, option, escapeMarkdown(k.description))
+	fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s |\n", codeCell(k.path), typeName(k.typ), defaultCell, variableCell, flagCell, escapeMarkdown(k.description))
 }
 
-// codeCell returns s as code in a table, and nothing for nothing.
+// codeCell formats s as inline code for a Markdown table. An empty string stays empty.
 func codeCell(s string) string {
 	if s == "" {
 		return ""
@@ -254,7 +255,7 @@ func codeCell(s string) string {
 	return "`" + strings.ReplaceAll(s, "|", `\|`) + "`"
 }
 
-// escapeMarkdown returns s as text in a table.
+// escapeMarkdown escapes s for use as text in a Markdown table.
 func escapeMarkdown(s string) string {
 	return strings.NewReplacer("|", `\|`, "<", "&lt;", "*", `\*`, "_", `\_`).Replace(s)
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// helpWidth is the width to which the texts of flags are wrapped.
+// helpWidth is the column at which the help texts of flags wrap.
 const helpWidth = 110
 
-// flagGroups are the headings of the flags in help, in order, with the first parts of the keys below them.
+// flagGroups lists the headings of the help in order, each with the configuration sections whose flags it contains.
 var flagGroups = []struct {
 	title    string
 	sections []string
@@ -26,7 +26,7 @@ var flagGroups = []struct {
 	{"Queues, stored topics, requests, transactions", []string{"queues", "store", "rpc", "transactions"}},
 }
 
-// flagSection returns the first part of the key of a flag, or "" if the flag is no setting.
+// flagSection returns the first component of the path of a flag's setting, or "" if the flag is not a setting.
 func flagSection(f *pflag.Flag) string {
 	v, ok := f.Value.(*settingFlag)
 	if !ok {
@@ -36,7 +36,7 @@ func flagSection(f *pflag.Flag) string {
 	return section
 }
 
-// printGroupedUsage prints the usage of a command with its flags in groups.
+// printGroupedUsage prints the usage of a command with its flags arranged by flagGroups.
 func printGroupedUsage(c *cobra.Command) error {
 	w := c.OutOrStderr()
 	if _, err := fmt.Fprintf(w, "Usage:\n  %s\n", c.UseLine()); err != nil {

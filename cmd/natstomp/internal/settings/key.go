@@ -10,15 +10,17 @@ import (
 
 const envPrefix = "NATSTOMP_"
 
-// key is one setting: a leaf of connector.Config.
+var flagNameReplacer = strings.NewReplacer(".", "-", "_", "-")
+
+// key describes one setting, that is, a leaf field of connector.Config.
 type key struct {
-	path   string       // As in the file: "limits.body".
-	index  []int        // For reflect.Value.FieldByIndex on a connector.Config.
-	typ    reflect.Type // Of the field.
-	secret bool         // Its value is never shown and has no flag.
+	path   string       // the dotted YAML path, such as "limits.body"
+	index  []int        // the argument for reflect.Value.FieldByIndex on a connector.Config
+	typ    reflect.Type // the type of the field
+	secret bool         // the value is never printed, and the setting has no flag
 }
 
-// configKeys returns the settings in the order of connector.Config.
+// configKeys returns all settings in the order of the fields of connector.Config.
 func configKeys() []key {
 	return appendKeys(nil, reflect.TypeFor[connector.Config](), "", nil)
 }
@@ -26,17 +28,17 @@ func configKeys() []key {
 func appendKeys(keys []key, t reflect.Type, prefix string, index []int) []key {
 	for _, f := range sectionFields(t) {
 		path := prefix + f.name
-		at := append(index[:len(index):len(index)], f.index)
+		fieldIndex := append(index[:len(index):len(index)], f.index)
 		if isSection(f.typ) {
-			keys = appendKeys(keys, f.typ, path+".", at)
+			keys = appendKeys(keys, f.typ, path+".", fieldIndex)
 			continue
 		}
-		keys = append(keys, key{path: path, index: at, typ: f.typ, secret: f.secret})
+		keys = append(keys, key{path: path, index: fieldIndex, typ: f.typ, secret: f.secret})
 	}
 	return keys
 }
 
-// sectionField is one key of a section.
+// sectionField describes a struct field that appears as a key in a YAML section.
 type sectionField struct {
 	name   string
 	index  int
@@ -44,7 +46,7 @@ type sectionField struct {
 	secret bool
 }
 
-// sectionFields returns the keys of a section: the fields of the struct t that have a yaml name.
+// sectionFields returns the fields of the struct type t that have a yaml tag.
 func sectionFields(t reflect.Type) []sectionField {
 	var fields []sectionField
 	for i := range t.NumField() {
@@ -59,35 +61,36 @@ func sectionFields(t reflect.Type) []sectionField {
 	return fields
 }
 
-// isSection reports whether t holds keys of its own.
+// isSection reports whether t is a struct, which YAML represents as a mapping.
 func isSection(t reflect.Type) bool { return t.Kind() == reflect.Struct }
 
-// isEntryList reports whether t is a list of sections.
+// isEntryList reports whether t is a slice of structs, such as queues.settings.
 func isEntryList(t reflect.Type) bool { return t.Kind() == reflect.Slice && isSection(t.Elem()) }
 
-// isStringList reports whether t is a list of texts.
+// isStringList reports whether t is a slice of scalar values.
 func isStringList(t reflect.Type) bool { return t.Kind() == reflect.Slice && !isSection(t.Elem()) }
 
-// envName returns the environment variable of k.
+// envName returns the name of the setting's environment variable.
 func (k key) envName() string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(k.path, ".", "_"))
 }
 
-// envFileName returns the variable that names a file with the value of k; only secrets have one.
+// envFileName returns the name of the variable that points to a file with the value. Only secrets support it.
 func (k key) envFileName() string { return k.envName() + "_FILE" }
 
-// flagName returns the name of the flag of k, without dashes in front.
-func (k key) flagName() string { return strings.NewReplacer(".", "-", "_", "-").Replace(k.path) }
+// flagName returns the name of the setting's flag, without the leading dashes.
+func (k key) flagName() string { return flagNameReplacer.Replace(k.path) }
 
-// hasFlag reports whether k can be given on a command line. Secrets cannot: other users of a machine can read those.
+// hasFlag reports whether the setting can be given on the command line. Secrets cannot, because other users of the
+// machine can see command lines.
 func (k key) hasFlag() bool { return !k.secret && !isEntryList(k.typ) }
 
-// fieldIn returns the field of c that k names.
+// fieldIn returns the field of c that holds the setting.
 func (k key) fieldIn(c *connector.Config) reflect.Value {
 	return reflect.ValueOf(c).Elem().FieldByIndex(k.index)
 }
 
-// typeName says in one word what may be written for a setting of type t.
+// typeName returns the name that the help and the documentation use for settings of type t.
 func typeName(t reflect.Type) string {
 	switch {
 	case t == reflect.TypeFor[time.Duration]():

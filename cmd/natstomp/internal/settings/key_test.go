@@ -13,11 +13,11 @@ import (
 
 func TestKeys(t *testing.T) {
 	t.Parallel()
-	paths := map[string]key{}
+	keysByPath := map[string]key{}
 	for _, k := range configKeys() {
-		paths[k.path] = k
+		keysByPath[k.path] = k
 	}
-	if got := len(paths); got < 90 {
+	if got := len(keysByPath); got < 90 {
 		t.Errorf("got %d keys, want at least 90", got)
 	}
 	for path, want := range map[string]struct {
@@ -37,9 +37,9 @@ func TestKeys(t *testing.T) {
 		"nats.token":                  {"NATSTOMP_NATS_TOKEN", "nats-token", "text", true},
 		"nats.embedded.users":         {"NATSTOMP_NATS_EMBEDDED_USERS", "nats-embedded-users", "list", true},
 	} {
-		k, ok := paths[path]
+		k, ok := keysByPath[path]
 		if !ok {
-			t.Errorf("%s is no key", path)
+			t.Errorf("%s is not a setting", path)
 			continue
 		}
 		if k.envName() != want.env || k.flagName() != want.flag || typeName(k.typ) != want.typ || k.secret != want.secret {
@@ -51,7 +51,7 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// TestSecretsAreMarked finds a key whose name says that it is secret and whose field does not.
+// TestSecretsAreMarked checks that every setting whose name suggests a secret is marked as secret.
 func TestSecretsAreMarked(t *testing.T) {
 	t.Parallel()
 	for _, k := range configKeys() {
@@ -68,30 +68,30 @@ func TestNamesAreUnique(t *testing.T) {
 	t.Parallel()
 	variables := map[string]string{configVariable: "the file", cli.URLVariable: "the URL"}
 	flags := map[string]string{"config": "the file", "help": "help"}
-	for short, long := range flagAliases() {
-		flags[short] = long
+	for alias, flagName := range flagAliases() {
+		flags[alias] = flagName
 	}
-	take := func(names map[string]string, name, path string) {
+	register := func(names map[string]string, name, path string) {
 		if other, ok := names[name]; ok {
-			t.Errorf("%s stands for %s and for %s", name, other, path)
+			t.Errorf("%s is used by both %s and %s", name, other, path)
 		}
 		names[name] = path
 	}
 	for _, k := range configKeys() {
-		take(variables, k.envName(), k.path)
+		register(variables, k.envName(), k.path)
 		if k.secret {
-			take(variables, k.envFileName(), k.path)
+			register(variables, k.envFileName(), k.path)
 		}
-		take(flags, k.flagName(), k.path)
+		register(flags, k.flagName(), k.path)
 	}
 	for name := range variables {
 		if isKubernetesServiceVariable(name, "tcp://10.0.0.1:1") {
-			t.Errorf("%s would be ignored as one of Kubernetes", name)
+			t.Errorf("%s would be ignored as a Kubernetes service variable", name)
 		}
 	}
 }
 
-// sampleValue returns a text for a setting of type t, and the value that it stands for. None is a default.
+// sampleValue returns a text for a setting of type typ and the value that it parses to.
 func sampleValue(t *testing.T, typ reflect.Type) (string, any) {
 	t.Helper()
 	switch typ {
@@ -114,43 +114,44 @@ func sampleValue(t *testing.T, typ reflect.Type) (string, any) {
 	return "", nil
 }
 
-// TestEachKeyInEachWay sets every key by the file, by its variable, by the file of its variable and by its flag.
-func TestEachKeyInEachWay(t *testing.T) {
+// TestEveryKeyFromEverySource checks that each setting can be set by the file, by its variable, and by its flag or
+// _FILE variable, without affecting other settings.
+func TestEveryKeyFromEverySource(t *testing.T) {
 	t.Parallel()
 	for _, k := range configKeys() {
 		if isEntryList(k.typ) {
 			continue
 		}
 		text, want := sampleValue(t, k.typ)
-		ways := map[string]inputs{
+		inputsBySource := map[string]inputs{
 			"file":     {file: yamlWithKey(k, text)},
 			"variable": {environ: []string{k.envName() + "=" + text}},
 			"flag":     {args: []string{"--" + k.flagName() + "=" + text}},
 		}
 		if k.secret {
-			delete(ways, "flag")
-			ways["secret file"] = inputs{environ: []string{k.envFileName() + "=" + writeTempFile(t, text+"\n")}}
+			delete(inputsBySource, "flag")
+			inputsBySource["secret file"] = inputs{environ: []string{k.envFileName() + "=" + writeTempFile(t, text+"\n")}}
 		}
-		for way, s := range ways {
+		for sourceName, s := range inputsBySource {
 			l := s.newLoader(t)
 			config, _, err := l.merge(s.writeConfigFile(t))
 			if err != nil || len(l.errs) > 0 {
-				t.Errorf("%s by %s: %v %v", k.path, way, err, l.errs)
+				t.Errorf("%s by %s: %v %v", k.path, sourceName, err, l.errs)
 				continue
 			}
 			if got := k.fieldIn(&config).Interface(); !reflect.DeepEqual(got, want) {
-				t.Errorf("%s by %s: got %#v, want %#v", k.path, way, got, want)
+				t.Errorf("%s by %s: got %#v, want %#v", k.path, sourceName, got, want)
 			}
 			defaults := connector.DefaultConfig()
 			k.fieldIn(&config).Set(k.fieldIn(&defaults))
 			if !reflect.DeepEqual(config, defaults) {
-				t.Errorf("%s by %s changes other keys too", k.path, way)
+				t.Errorf("%s by %s changes other keys too", k.path, sourceName)
 			}
 		}
 	}
 }
 
-// yamlWithKey returns a file with one key.
+// yamlWithKey returns a configuration file that sets only k.
 func yamlWithKey(k key, text string) string {
 	var b strings.Builder
 	parts := strings.Split(k.path, ".")

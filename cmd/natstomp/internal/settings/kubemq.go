@@ -11,15 +11,15 @@ import (
 
 const kubeMQPrefix = "CONNECTORS_STOMP_"
 
-// kubeMQAlias says what a variable of KubeMQ's STOMP connector means here.
+// kubeMQAlias maps an environment variable of KubeMQ's STOMP connector to a setting.
 type kubeMQAlias struct {
-	path         string                                     // The key that it sets; empty if it has no counterpart.
-	convert      func(l *loader, text string) (any, error)  // Errors are to be read after the text.
-	checkIgnored func(l *loader) (reason string, none bool) // May say that there is nothing to set.
-	ignoreReason string                                     // Why there is no counterpart.
+	path         string                                        // the setting's path, or "" if there is no equivalent
+	convert      func(l *loader, text string) (any, error)     // parses the value; errors are phrased as for parseText
+	checkIgnored func(l *loader) (reason string, ignored bool) // optional; reports whether the variable has no effect
+	ignoreReason string                                        // why there is no equivalent setting
 }
 
-// kubeMQAliases are the eleven variables of KubeMQ's STOMP connector, without their prefix.
+// kubeMQAliases returns the variables of KubeMQ's STOMP connector, keyed by name without kubeMQPrefix.
 func kubeMQAliases() map[string]kubeMQAlias {
 	return map[string]kubeMQAlias{
 		"ENABLE":                    {ignoreReason: "natstomp serves STOMP as long as it runs"},
@@ -36,35 +36,35 @@ func kubeMQAliases() map[string]kubeMQAlias {
 	}
 }
 
-// loadKubeMQ merges the variables of KubeMQ's STOMP connector, each with a warning.
+// loadKubeMQ applies the variables of KubeMQ's STOMP connector and adds a warning for each of them.
 func (l *loader) loadKubeMQ() {
 	known := kubeMQAliases()
 	l.loadVariables(kubeMQPrefix, func(name, text string) (string, any) {
 		if text == "" {
-			return "", nil // A template that was not filled in.
+			return "", nil // Deployment templates often leave unused variables empty.
 		}
-		a, ok := known[name[len(kubeMQPrefix):]]
+		alias, ok := known[name[len(kubeMQPrefix):]]
 		if !ok {
 			l.warn("%s is not known and has no effect", name)
 			return "", nil
 		}
-		if a.checkIgnored != nil {
-			if reason, none := a.checkIgnored(l); none {
-				a = kubeMQAlias{ignoreReason: reason}
+		if alias.checkIgnored != nil {
+			if reason, ignored := alias.checkIgnored(l); ignored {
+				alias = kubeMQAlias{ignoreReason: reason}
 			}
 		}
-		if a.path == "" {
-			l.warn("%s has no effect: %s", name, a.ignoreReason)
+		if alias.path == "" {
+			l.warn("%s has no effect: %s", name, alias.ignoreReason)
 			return "", nil
 		}
-		value, err := a.convert(l, text)
+		value, err := alias.convert(l, text)
 		if err != nil {
-			l.addError(source{kind: fromEnv, name: name}, a.path, quoteValue(text, false), err.Error(), "")
+			l.addError(source{kind: fromEnv, name: name}, alias.path, quoteValue(text, false), err.Error(), "")
 			return "", nil
 		}
 		l.warn("%s is a variable of KubeMQ and is taken as %s: %v; better set %s",
-			name, a.path, value, key{path: a.path}.envName())
-		return a.path, value
+			name, alias.path, value, key{path: alias.path}.envName())
+		return alias.path, value
 	})
 }
 
@@ -90,8 +90,8 @@ func durationConverter(unit time.Duration) func(*loader, string) (any, error) {
 	}
 }
 
-// portConverter puts a port in the place of that of the address so far: KubeMQ always listens on all addresses, natstomp does
-// so only when it is told to.
+// portConverter returns a converter that replaces the port of the address at path and keeps its host. KubeMQ always
+// listens on all interfaces, but natstomp does so only if configured to.
 func portConverter(path string) func(*loader, string) (any, error) {
 	return func(l *loader, text string) (any, error) {
 		if port, err := strconv.ParseUint(text, 10, 16); err != nil || port == 0 {
@@ -105,7 +105,8 @@ func portConverter(path string) func(*loader, string) (any, error) {
 	}
 }
 
-// ignoreWithoutTLSListener says that a TLS port alone makes no TLS listener, as in KubeMQ.
+// ignoreWithoutTLSListener ignores the TLS port unless a TLS listener is configured. As in KubeMQ, a port alone does
+// not enable TLS.
 func ignoreWithoutTLSListener(l *loader) (string, bool) {
 	address := l.currentString("listeners.tls.address")
 	return "a TLS listener needs listeners.tls.address, cert_file and key_file", address == "" || address == "off"

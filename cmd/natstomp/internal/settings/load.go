@@ -19,31 +19,31 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 )
 
-// Loaded is a configuration that may be served.
+// Loaded is a valid configuration, with information about where it came from.
 type Loaded struct {
 	Config   connector.Config
-	File     string   // The configuration file, empty if there is none.
-	Warnings []string // What the operator should change some day.
+	File     string   // the configuration file, or "" if there is none
+	Warnings []string // problems that do not prevent a start
 
-	Variables, Flags []string // The names of those that settings come from, sorted.
+	Variables, Flags []string // the sorted names of the variables and flags that are in effect
 
 	sources map[string]source // where each value came from, by path
 }
 
-// loader puts the layers of the configuration together: defaults, file, environment, flags.
+// loader merges the layers of the configuration: defaults, file, environment and flags. It can be used only once.
 type loader struct {
-	environ     []string       // "NAME=value", as os.Environ has them.
-	searchPaths []string       // Files to look for when none is named.
-	flags       *pflag.FlagSet // Made by addSettingFlags.
+	environ     []string       // "NAME=value" entries, as returned by os.Environ
+	searchPaths []string       // files to try if none is specified
+	flags       *pflag.FlagSet // populated by addSettingFlags
 
 	keys     []key
 	values   map[string]any    // parsed values by path; later layers overwrite earlier ones
-	sources  map[string]source // Of the values in layers, by path; of entries also what is inside.
+	sources  map[string]source // where each value, section and list item came from, by path
 	errs     Errors
 	warnings []string
 }
 
-// defaultSearchPaths are where the configuration is looked for when it is not named.
+// defaultSearchPaths returns the files to try, in order, if no configuration file is specified.
 func defaultSearchPaths() []string {
 	return []string{"natstomp.yaml", "/etc/natstomp/natstomp.yaml"}
 }
@@ -59,10 +59,10 @@ func newLoader(environ []string, flags *pflag.FlagSet) *loader {
 	}
 }
 
-// load returns the configuration, or faults with all that is wrong with it. named is the file that the command line
-// names, if any.
-func (l *loader) load(named string) (Loaded, error) {
-	config, file, err := l.merge(named)
+// load merges and validates the configuration. If it is invalid, the error is of type Errors. explicitFile is the file
+// given on the command line, if any.
+func (l *loader) load(explicitFile string) (Loaded, error) {
+	config, file, err := l.merge(explicitFile)
 	if err != nil {
 		return Loaded{}, err
 	}
@@ -74,11 +74,11 @@ func (l *loader) load(named string) (Loaded, error) {
 	return Loaded{config, file, l.warnings, l.sourceNames(fromEnv), l.sourceNames(fromFlag), l.sources}, nil
 }
 
-// sourceNames returns the names of all sources of a rank whose values are in force.
-func (l *loader) sourceNames(rank int) []string {
+// sourceNames returns the sorted names of the sources of the given kind whose values are in effect.
+func (l *loader) sourceNames(kind int) []string {
 	var names []string
 	for _, s := range l.sources {
-		if s.kind == rank {
+		if s.kind == kind {
 			names = append(names, s.name)
 		}
 	}
@@ -86,11 +86,11 @@ func (l *loader) sourceNames(rank int) []string {
 	return names
 }
 
-// merge reads all layers and returns what they amount to, and the name of the file. What is wrong inside a layer is
-// among the faults then.
-func (l *loader) merge(named string) (connector.Config, string, error) {
+// merge applies all layers and returns the resulting configuration and the name of its file. Invalid values are skipped
+// and recorded in l.errs.
+func (l *loader) merge(explicitFile string) (connector.Config, string, error) {
 	config := connector.DefaultConfig()
-	file, err := l.loadFile(named)
+	file, err := l.loadFile(explicitFile)
 	if err != nil {
 		return config, "", err
 	}
@@ -107,9 +107,9 @@ func (l *loader) merge(named string) (connector.Config, string, error) {
 	return config, file, nil
 }
 
-// loadFile finds and reads the configuration file and returns its name.
-func (l *loader) loadFile(named string) (string, error) {
-	name, err := l.findFile(named)
+// loadFile finds and applies the configuration file. It returns the file's name, or "" if there is none.
+func (l *loader) loadFile(explicitFile string) (string, error) {
+	name, err := l.findFile(explicitFile)
 	if err != nil || name == "" {
 		return "", err
 	}
@@ -120,12 +120,12 @@ func (l *loader) loadFile(named string) (string, error) {
 	return name, nil
 }
 
-func (l *loader) findFile(named string) (string, error) {
-	if named == "" {
-		named = cli.Process{Environ: l.environ}.Getenv(configVariable)
+func (l *loader) findFile(explicitFile string) (string, error) {
+	if explicitFile == "" {
+		explicitFile = cli.Process{Environ: l.environ}.Getenv(configVariable)
 	}
-	if named != "" {
-		return named, nil
+	if explicitFile != "" {
+		return explicitFile, nil
 	}
 	for _, name := range l.searchPaths {
 		switch _, err := os.Stat(name); {
@@ -138,18 +138,18 @@ func (l *loader) findFile(named string) (string, error) {
 	return "", nil
 }
 
-// addError notes what is wrong with the value that s gives to path.
+// addError records an error in the value that source s gives for path.
 func (l *loader) addError(s source, path, value, reason, hint string) {
 	l.errs = append(l.errs, settingError{source: s, Fault: connector.Fault{Path: path, Value: value, Reason: reason, Hint: hint}})
 }
 
-// validate notes the faults that show only when all layers are merged.
+// validate records the errors that can only be found after all layers are merged.
 func (l *loader) validate(config connector.Config) {
-	var invalid connector.Faults
-	if errors.As(config.Validate(), &invalid) {
-		unread := slices.Clone(l.errs)
-		for _, f := range invalid {
-			if !unread.covers(f.Path) {
+	var fieldErrs connector.Faults
+	if errors.As(config.Validate(), &fieldErrs) {
+		parseErrs := slices.Clone(l.errs)
+		for _, f := range fieldErrs {
+			if !parseErrs.covers(f.Path) {
 				l.errs = append(l.errs, settingError{source: l.sourceOf(f.Path), Fault: f})
 			}
 		}
@@ -160,7 +160,8 @@ func (l *loader) validate(config connector.Config) {
 	l.checkPolicy(config)
 }
 
-// checkListeners wants a listener that clients can reach: the package can do without, the command cannot.
+// checkListeners requires at least one STOMP listener. A host application can run a connector.Server without listeners,
+// but the command would be useless.
 func (l *loader) checkListeners(config connector.Config) {
 	c := config.Listeners
 	for _, address := range []string{c.TCP.Address, c.TLS.Address, c.WS.Address, c.WSS.Address} {
@@ -172,7 +173,7 @@ func (l *loader) checkListeners(config connector.Config) {
 		"is off, and so are all other STOMP listeners", "give one an address, such as 127.0.0.1:61613")
 }
 
-// checkFiles opens the files that the configuration names.
+// checkFiles verifies that all files named in the configuration are readable.
 func (l *loader) checkFiles(config connector.Config) {
 	for _, k := range l.keys {
 		var names []string
@@ -196,7 +197,7 @@ func (l *loader) checkFiles(config connector.Config) {
 	}
 }
 
-// checkAuth reads the files of auth, if nothing else is wrong there.
+// checkAuth parses the users file or the JWT keys, unless the auth section already has errors.
 func (l *loader) checkAuth(config connector.Config) {
 	for _, f := range l.errs {
 		if isInside(f.Path, "auth") {
@@ -211,7 +212,7 @@ func (l *loader) checkAuth(config connector.Config) {
 	}
 }
 
-// checkPolicy reads the policy and its model as a start would.
+// checkPolicy parses the policy and its model in the same way as the server does at startup.
 func (l *loader) checkPolicy(config connector.Config) {
 	a := config.Authz
 	if a.Policy == "" {
@@ -222,18 +223,18 @@ func (l *loader) checkPolicy(config connector.Config) {
 		err = config.CheckPolicy(a.Policy, text)
 	}
 	var (
-		unread  *fs.PathError
-		refused *authz.PolicyError
+		pathErr   *fs.PathError
+		policyErr *authz.PolicyError
 	)
 	switch {
-	case err == nil, errors.As(err, &unread): // A file that cannot be read is noted by checkFiles.
-	case errors.As(err, &refused):
-		for _, f := range refused.Faults {
-			at := ""
+	case err == nil, errors.As(err, &pathErr): // checkFiles reports unreadable files.
+	case errors.As(err, &policyErr):
+		for _, f := range policyErr.Faults {
+			linePrefix := ""
 			if f.Line > 0 {
-				at = fmt.Sprintf("line %d: ", f.Line)
+				linePrefix = fmt.Sprintf("line %d: ", f.Line)
 			}
-			l.addError(l.sourceOf("authz.policy"), "authz.policy", a.Policy, at+f.Text, "")
+			l.addError(l.sourceOf("authz.policy"), "authz.policy", a.Policy, linePrefix+f.Text, "")
 		}
 	default:
 		reason := strings.TrimPrefix(err.Error(), "authz.model: ")
@@ -241,7 +242,7 @@ func (l *loader) checkPolicy(config connector.Config) {
 	}
 }
 
-// isFileSetting reports whether the value of k is the name of a file to read.
+// isFileSetting reports whether the given value of k is the path of a file to read.
 func isFileSetting(k key, value string) bool {
 	switch k.path {
 	case "nats.creds", "nats.nkey", "authz.model", "authz.policy":
@@ -267,25 +268,26 @@ func checkReadable(name string) (reason string) {
 // set stores a value and its source. It replaces the value of an earlier layer, including the sources of list items.
 func (l *loader) set(path string, value any, s source) {
 	l.values[path] = value
-	maps.DeleteFunc(l.sources, func(at string, _ source) bool { return isInside(at, path) })
+	maps.DeleteFunc(l.sources, func(otherPath string, _ source) bool { return isInside(otherPath, path) })
 	l.sources[path] = s
 }
 
-// sourceOf returns where the value at path comes from. For a default it is the nearest section of the file.
+// sourceOf returns the source of the value at path. For a default value it returns the closest enclosing section in the
+// file, if there is any.
 func (l *loader) sourceOf(path string) source {
 	if s, ok := l.sources[path]; ok {
 		return s
 	}
-	for at := path; at != ""; {
-		at = at[:max(strings.LastIndexAny(at, ".["), 0)]
-		if s, ok := l.sources[at]; ok && at != "" {
+	for ancestor := path; ancestor != ""; {
+		ancestor = ancestor[:max(strings.LastIndexAny(ancestor, ".["), 0)]
+		if s, ok := l.sources[ancestor]; ok && ancestor != "" {
 			return s
 		}
 	}
 	return source{kind: fromDefault}
 }
 
-// DescribeFile names the configuration file, or says that there is none.
+// DescribeFile returns the name of the configuration file, or a text saying that there is none.
 func (l Loaded) DescribeFile() string {
 	if l.File == "" {
 		return "no file, defaults"
@@ -293,7 +295,7 @@ func (l Loaded) DescribeFile() string {
 	return l.File
 }
 
-// currentString returns the text at path of the layers merged so far.
+// currentString returns the value of a string setting after the layers applied so far, or its default.
 func (l *loader) currentString(path string) string {
 	if text, ok := l.values[path].(string); ok {
 		return text

@@ -14,14 +14,14 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// inputs is what a configuration is loaded from.
+// inputs holds the sources from which a test loads a configuration.
 type inputs struct {
-	file    string // The text of the file; empty for none.
+	file    string // the contents of the configuration file, or "" for no file
 	environ []string
 	args    []string
 }
 
-// loader returns a loader that looks for no file.
+// newLoader returns a loader for the inputs that does not search the default paths.
 func (s inputs) newLoader(t *testing.T) *loader {
 	t.Helper()
 	flags := pflag.NewFlagSet("test", pflag.ContinueOnError)
@@ -34,7 +34,7 @@ func (s inputs) newLoader(t *testing.T) *loader {
 	return l
 }
 
-// writeConfigFile writes the file, if there is one, and returns its name.
+// writeConfigFile writes the configuration file and returns its path, or "" if the inputs have no file.
 func (s inputs) writeConfigFile(t *testing.T) string {
 	t.Helper()
 	if s.file == "" {
@@ -52,7 +52,7 @@ func writeTempFile(t *testing.T, text string) string {
 	return name
 }
 
-// loadErrors returns the faults of s without the name of the file.
+// loadErrors loads the inputs and returns the error lines, with the path of the configuration file replaced by "file".
 func loadErrors(t *testing.T, s inputs) []string {
 	t.Helper()
 	name := s.writeConfigFile(t)
@@ -60,8 +60,8 @@ func loadErrors(t *testing.T, s inputs) []string {
 	if err == nil {
 		return nil
 	}
-	var found Errors
-	if !errors.As(err, &found) {
+	var errs Errors
+	if !errors.As(err, &errs) {
 		t.Fatalf("got an error of type %T: %v", err, err)
 	}
 	lines := strings.Split(err.Error(), "\n")
@@ -75,12 +75,12 @@ func loadErrors(t *testing.T, s inputs) []string {
 
 func TestLaterLayersWin(t *testing.T) {
 	t.Parallel()
-	all := inputs{
+	allLayers := inputs{
 		file:    "limits: {id: 2, headers: 2, body: 2KiB, connections: 2}\nlisteners: {ws: {paths: [/f, /g]}}\n",
 		environ: []string{"NATSTOMP_LIMITS_ID=3", "NATSTOMP_LIMITS_HEADERS=3", "NATSTOMP_LISTENERS_WS_PATHS=/e", "CONNECTORS_STOMP_MAX_CONNECTIONS=5"},
 		args:    []string{"--limits-id", "4"},
 	}
-	got, err := all.newLoader(t).load(all.writeConfigFile(t))
+	got, err := allLayers.newLoader(t).load(allLayers.writeConfigFile(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +94,7 @@ func TestLaterLayersWin(t *testing.T) {
 	}
 }
 
-func TestEntriesAreRead(t *testing.T) {
+func TestEntryListIsParsed(t *testing.T) {
 	t.Parallel()
 	s := inputs{file: "queues:\n  settings:\n  - {queue: a.*, max_bytes: 5MiB, max_age: 1h, exclusive: true, max_deliveries: 2}\n  - queue: b\n"}
 	config, _, err := s.newLoader(t).merge(s.writeConfigFile(t))
@@ -120,10 +120,10 @@ func TestSearchOrder(t *testing.T) {
 		}
 	}
 	for _, test := range []struct {
-		named, variable string
-		search          []string
-		want            int
-		file            string
+		explicitFile, variable string
+		search                 []string
+		want                   int
+		file                   string
 	}{
 		{name("flag"), name("variable"), []string{name("here"), name("etc")}, 1, "flag"},
 		{"", name("variable"), []string{name("here"), name("etc")}, 2, "variable"},
@@ -133,7 +133,7 @@ func TestSearchOrder(t *testing.T) {
 	} {
 		l := inputs{environ: []string{configVariable + "=" + test.variable}}.newLoader(t)
 		l.searchPaths = test.search
-		got, err := l.load(test.named)
+		got, err := l.load(test.explicitFile)
 		if err != nil {
 			t.Errorf("%+v: %v", test, err)
 			continue
@@ -150,11 +150,11 @@ func TestSearchOrder(t *testing.T) {
 func TestNamedFileMustExist(t *testing.T) {
 	t.Parallel()
 	for _, environ := range [][]string{nil, {configVariable + "=missing.yaml"}} {
-		named := ""
+		explicitFile := ""
 		if environ == nil {
-			named = "missing.yaml"
+			explicitFile = "missing.yaml"
 		}
-		_, err := inputs{environ: environ}.newLoader(t).load(named)
+		_, err := inputs{environ: environ}.newLoader(t).load(explicitFile)
 		if want := "missing.yaml: cannot be read: no such file or directory"; err == nil || err.Error() != want {
 			t.Errorf("got %v, want %q", err, want)
 		}
@@ -164,7 +164,7 @@ func TestNamedFileMustExist(t *testing.T) {
 	}
 }
 
-func TestFaultsOfAllLayersAtOnce(t *testing.T) {
+func TestErrorsOfAllLayersAreReported(t *testing.T) {
 	t.Parallel()
 	got := loadErrors(t, inputs{
 		file:    "limits:\n  body: 5MB\n  id: 0\nlog: {level: loud}\n",
@@ -186,7 +186,7 @@ func TestFaultsOfAllLayersAtOnce(t *testing.T) {
 	}
 }
 
-func TestUnreadValuesGiveNoFurtherFaults(t *testing.T) {
+func TestParseErrorsSuppressValidationErrors(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		inputs
@@ -211,7 +211,7 @@ func TestUnreadValuesGiveNoFurtherFaults(t *testing.T) {
 	}
 }
 
-func TestFlagListsAddUp(t *testing.T) {
+func TestRepeatedListFlagAppends(t *testing.T) {
 	t.Parallel()
 	s := inputs{args: []string{"--queues-declare", "a,b", "--queues-declare", "c", "--allow-insecure"}}
 	config, _, err := s.newLoader(t).merge("")
@@ -223,7 +223,7 @@ func TestFlagListsAddUp(t *testing.T) {
 	}
 }
 
-func TestShortFlags(t *testing.T) {
+func TestFlagAliases(t *testing.T) {
 	t.Parallel()
 	for _, args := range [][]string{
 		{"--context", "prod", "--creds", "f"},
@@ -240,36 +240,36 @@ func TestShortFlags(t *testing.T) {
 	}
 	got := loadErrors(t, inputs{args: []string{"--limits-id=x", "--limits-id=y"}})
 	if len(got) != 1 {
-		t.Errorf("got %q, want one fault", got)
+		t.Errorf("got %q, want one error", got)
 	}
 }
 
 func TestNamedFilesAreOpened(t *testing.T) {
 	t.Parallel()
-	good := writeTempFile(t, "x")
+	readableFile := writeTempFile(t, "x")
 	got := loadErrors(t, inputs{args: []string{
-		"--auth-mode=jwt", "--auth-jwt-jwks", "no.json", "--auth-jwt-public-key-files", good + ",no.pem", "--nats-embedded-config-file", t.TempDir(),
+		"--auth-mode=jwt", "--auth-jwt-jwks", "no.json", "--auth-jwt-public-key-files", readableFile + ",no.pem", "--nats-embedded-config-file", t.TempDir(),
 	}})
-	var unread []string
+	var readErrors []string
 	for _, line := range got {
 		if strings.Contains(line, "cannot be read") {
-			unread = append(unread, line)
+			readErrors = append(readErrors, line)
 		}
 	}
-	if len(unread) != 3 || !strings.Contains(unread[0], "no.json") || !strings.Contains(unread[1], "no.pem") || !strings.Contains(unread[2], "is a directory") {
-		t.Errorf("got %q, want no.json, no.pem and the directory", unread)
+	if len(readErrors) != 3 || !strings.Contains(readErrors[0], "no.json") || !strings.Contains(readErrors[1], "no.pem") || !strings.Contains(readErrors[2], "is a directory") {
+		t.Errorf("got %q, want no.json, no.pem and the directory", readErrors)
 	}
 	if got := loadErrors(t, inputs{args: []string{"--auth-mode=jwt", "--auth-jwt-jwks", "https://example.org/keys"}}); len(got) != 0 {
-		t.Errorf("a URL: got %q, want no fault", got)
+		t.Errorf("a URL: got %q, want no error", got)
 	}
 }
 
-func TestAListenerIsNeeded(t *testing.T) {
+func TestListenerIsRequired(t *testing.T) {
 	t.Parallel()
 	for _, address := range []string{"", "off"} {
 		got := loadErrors(t, inputs{args: []string{"--listeners-tcp-address", address, "--listeners-ws-address", address}})
 		if len(got) != 1 || !strings.HasPrefix(got[0], "--listeners-tcp-address: listeners.tcp.address: is off") {
-			t.Errorf("%q: got %q, want one fault", address, got)
+			t.Errorf("%q: got %q, want one error", address, got)
 		}
 	}
 }

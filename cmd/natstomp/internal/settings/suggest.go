@@ -7,7 +7,7 @@ import (
 	"github.com/agnivade/levenshtein"
 )
 
-// suggestName returns the hint for a mistyped name, or "" if no known name is near.
+// suggestName returns a "did you mean" hint with the known name that is closest to name, or "" if none is close enough.
 func suggestName(name string, known []string) string {
 	best, bestDistance := "", 1+len(name)/3
 	for _, k := range known {
@@ -22,16 +22,17 @@ func suggestName(name string, known []string) string {
 	return "did you mean " + best + "?"
 }
 
-// suggestSection returns the hint for a known key in the wrong section, or "" if name is none.
+// suggestSection returns a "did you mean" hint for a valid key that appears in the wrong section. It returns "" if
+// there are no candidates or too many.
 func suggestSection(name string, paths []string) string {
-	const most = 3
+	const maxSuggestions = 3
 	var found []string
 	for _, p := range paths {
 		if p == name || strings.HasSuffix(p, "."+name) {
 			found = append(found, p)
 		}
 	}
-	if len(found) == 0 || len(found) > most {
+	if len(found) == 0 || len(found) > maxSuggestions {
 		return ""
 	}
 	slices.Sort(found)

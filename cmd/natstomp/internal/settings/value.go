@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// parseText returns the value of type t that text stands for. All three ways to give a setting come here, so that they
-// accept the same. The error is to be read after the text and does not repeat it.
+// parseText parses text as a value of type t. The file, the environment and the flags all use it, so they accept the
+// same syntax. Error messages are phrased to follow the quoted text, as in `"x" is no whole number`.
 func parseText(t reflect.Type, text string) (any, error) {
 	if isStringList(t) {
 		return parseList(t, text)
@@ -49,7 +49,7 @@ func parseText(t reflect.Type, text string) (any, error) {
 	return v.Elem().Interface(), nil
 }
 
-// parseList splits text at its commas. Blanks around the parts do not count; an empty text is an empty list.
+// parseList parses a comma-separated list and trims spaces around the items. An empty text is an empty list.
 func parseList(t reflect.Type, text string) (any, error) {
 	list := reflect.MakeSlice(t, 0, 0)
 	if strings.TrimSpace(text) == "" {
@@ -90,7 +90,8 @@ func parseBool(text string) (bool, error) {
 	return false, errors.New("is neither true nor false")
 }
 
-// decimalInteger leaves out what YAML reads in other bases.
+// decimalInteger matches decimal integers. It excludes leading zeros and prefixes, which YAML would read as octal or
+// hexadecimal.
 var decimalInteger = regexp.MustCompile(`^-?(0|[1-9][0-9]*(_[0-9]+)*)$`)
 
 func parseInt(text string) (int, error) {
@@ -104,7 +105,7 @@ func parseInt(text string) (int, error) {
 	return n, nil
 }
 
-// formatValue is the reverse of parseText, with durations in their shortest form.
+// formatValue is the inverse of parseText. It omits trailing zero units of durations.
 func formatValue(v reflect.Value) string {
 	switch x := v.Interface().(type) {
 	case time.Duration:

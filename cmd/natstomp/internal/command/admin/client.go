@@ -23,29 +23,30 @@ import (
 )
 
 const (
-	// requestTimeout bounds a request to the admin listener.
+	// requestTimeout limits each request to the admin API.
 	requestTimeout = 10 * time.Second
-	// maxResponseSize bounds its answer: some hundred thousand connections.
+	// maxResponseSize limits a response, in bytes. It is enough for several hundred thousand connections.
 	maxResponseSize = 256 << 20
 )
 
-// Client asks the admin listener of a running server, which it finds by the settings that serve uses, or by --admin-url.
+// Client calls the admin API of a running node. It takes the address from --admin-url, or else from the same
+// configuration that serve uses.
 type Client struct {
 	cli.Process
 	command   *cobra.Command
 	source    *settings.Source
-	printJSON bool // What the server answers is printed.
+	printJSON bool // print the JSON response instead of a table
 
 	url, tokenFile string
 	tls            cli.TLSFlags
 
-	baseURL    *url.URL // once it is known
-	certName   string   // what the certificate is for; empty: what the URL says
+	baseURL    *url.URL // set by init
+	certName   string   // the name to verify in the server's certificate; if empty, the URL's host
 	token      string
 	httpClient *http.Client
 }
 
-// NewClient gives c the flags by which a running server is found.
+// NewClient adds the flags for reaching the admin API to c, and returns a client that uses them.
 func NewClient(c *cobra.Command, p cli.Process, source *settings.Source) *Client {
 	a := &Client{Process: p, command: c, source: source}
 	flags := c.Flags()
@@ -55,7 +56,7 @@ func NewClient(c *cobra.Command, p cli.Process, source *settings.Source) *Client
 	return a
 }
 
-// withClient makes c a command that asks a running server, in run.
+// withClient adds the configuration and admin API flags to c and makes it call run with a Client. It returns c.
 func withClient(c *cobra.Command, p cli.Process, run func(a *Client, args []string) error) *cobra.Command {
 	a := NewClient(c, p, settings.AddFlags(c, p))
 	a.source.HideFlagsExcept("listeners.admin.address")
@@ -63,7 +64,7 @@ func withClient(c *cobra.Command, p cli.Process, run func(a *Client, args []stri
 	return c
 }
 
-// withTableOutput is withClient for a command that prints a table, or with --output json what the server answers.
+// withTableOutput is like withClient, but also adds --output, which selects between a table and the JSON response.
 func withTableOutput(c *cobra.Command, p cli.Process, run func(a *Client, args []string) error) *cobra.Command {
 	var output string
 	c.Flags().StringVar(&output, "output", "table", "how to print it: `table` or json")
@@ -76,8 +77,9 @@ func withTableOutput(c *cobra.Command, p cli.Process, run func(a *Client, args [
 	})
 }
 
-// getOrPrint asks for something and puts the answer into v; with --output json it prints that, and done is true.
-func (a *Client) getOrPrint(path string, v any) (done bool, err error) {
+// getOrPrint sends a GET request and decodes the response into v. With --output json it also prints the response and
+// reports that it did.
+func (a *Client) getOrPrint(path string, v any) (printed bool, err error) {
 	text, err := a.do(http.MethodGet, path, v)
 	if err != nil || !a.printJSON {
 		return false, err
@@ -86,7 +88,7 @@ func (a *Client) getOrPrint(path string, v any) (done bool, err error) {
 	return true, err
 }
 
-// init reads where the server is, and who asks.
+// init determines the URL, the TLS configuration and the token on first use.
 func (a *Client) init() error {
 	if a.httpClient != nil {
 		return nil
@@ -116,28 +118,29 @@ func (a *Client) init() error {
 	return nil
 }
 
-// urlFromConfig is the URL of the listener that the configuration has. Its certificate is trusted where nothing else is said,
-// whatever address it is for.
+// urlFromConfig returns the URL of the admin listener in the configuration. Unless --tls-ca is given, it also makes the
+// client trust the listener's configured certificate, whichever host name that is for.
 func (a *Client) urlFromConfig() (string, error) {
 	config, err := a.source.Config()
 	if err != nil {
 		return "", err
 	}
-	l := config.Listeners.Admin
-	address, err := dialAddress(l.Address)
-	if err != nil || l.CertFile == "" {
+	listener := config.Listeners.Admin
+	address, err := dialAddress(listener.Address)
+	if err != nil || listener.CertFile == "" {
 		return "http://" + address, err
 	}
 	if a.tls.CAFile == "" {
-		a.tls.CAFile = l.CertFile
-		if pair, err := tls.LoadX509KeyPair(l.CertFile, l.KeyFile); err == nil && len(pair.Leaf.DNSNames) > 0 {
+		a.tls.CAFile = listener.CertFile
+		if pair, err := tls.LoadX509KeyPair(listener.CertFile, listener.KeyFile); err == nil && len(pair.Leaf.DNSNames) > 0 {
 			a.certName = pair.Leaf.DNSNames[0]
 		}
 	}
 	return "https://" + address, nil
 }
 
-// do sends a request and puts the answer, which it returns too, into v.
+// do sends a request, decodes the JSON response into v, and returns the response body. For a status other than 200 it
+// returns the server's error message.
 func (a *Client) do(method, path string, v any) ([]byte, error) {
 	if err := a.init(); err != nil {
 		return nil, err
@@ -158,17 +161,17 @@ func (a *Client) do(method, path string, v any) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("asking the running server: %w", err)
 	}
-	defer response.Body.Close() //nolint:errcheck // It was read.
+	defer response.Body.Close() //nolint:errcheck // Closing a response body cannot lose data.
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseSize))
 	if err != nil {
 		return nil, fmt.Errorf("asking the running server: %w", err)
 	}
 	if response.StatusCode != http.StatusOK {
-		var fault struct{ Error string }
-		if json.Unmarshal(text, &fault) != nil {
-			fault.Error = strings.TrimSpace(string(text))
+		var errorBody struct{ Error string }
+		if json.Unmarshal(text, &errorBody) != nil {
+			errorBody.Error = strings.TrimSpace(string(text))
 		}
-		return nil, errors.New(fault.Error)
+		return nil, errors.New(errorBody.Error)
 	}
 	if err := json.Unmarshal(text, v); err != nil {
 		return nil, fmt.Errorf("the answer of the server at %s cannot be read: %w", a.baseURL.Host, err)
@@ -176,11 +179,11 @@ func (a *Client) do(method, path string, v any) ([]byte, error) {
 	return text, nil
 }
 
-// dialAddress is the address under which this machine reaches a listener.
-func dialAddress(listen string) (string, error) {
-	host, port, err := net.SplitHostPort(listen)
+// dialAddress turns a listen address into an address to connect to, by replacing a wildcard host with loopback.
+func dialAddress(listenAddress string) (string, error) {
+	host, port, err := net.SplitHostPort(listenAddress)
 	if err != nil || port == "0" {
-		return "", fmt.Errorf("listeners.admin.address %q is no address that can be asked: give the one of the running server", listen)
+		return "", fmt.Errorf("listeners.admin.address %q is no address that can be asked: give the one of the running server", listenAddress)
 	}
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = "127.0.0.1"
@@ -188,24 +191,26 @@ func dialAddress(listen string) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-// warnSilentNodes tells which nodes did not answer.
+// warnSilentNodes prints a warning about the nodes that did not respond to a cluster-wide request.
 func (a *Client) warnSilentNodes(nodes []string) {
 	if len(nodes) > 0 {
-		_ = cli.WriteWithTimeout(a.Stderr, "no answer of "+strings.Join(nodes, ", ")+": what is there is missing here\n") // There is nobody else to tell.
+		// A failed write to stderr cannot be reported.
+		_ = cli.WriteWithTimeout(a.Stderr, "no answer of "+strings.Join(nodes, ", ")+": what is there is missing here\n")
 	}
 }
 
-// exactlyOneArg wants one argument; hint says where to find it.
-func exactlyOneArg(what, hint string) cobra.PositionalArgs {
+// exactlyOneArg returns a validator that requires exactly one argument. The error names the argument and includes the
+// hint.
+func exactlyOneArg(argName, hint string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		if len(args) == 1 {
 			return nil
 		}
-		return cli.NewUsageError(c, fmt.Errorf("one %s is wanted, there are %d: %s", what, len(args), hint))
+		return cli.NewUsageError(c, fmt.Errorf("one %s is wanted, there are %d: %s", argName, len(args), hint))
 	}
 }
 
-// sanitize is a text that a client chose, for a terminal.
+// sanitize replaces non-printable characters, so that text from a client cannot send escape sequences to the terminal.
 func sanitize(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {
@@ -215,15 +220,17 @@ func sanitize(text string) string {
 	}, text)
 }
 
-// formatAge is how long ago something was.
-func formatAge(at, now time.Time) string { return max(now.Sub(at), 0).Round(time.Second).String() }
+// formatAge returns the time from since to now, rounded to seconds.
+func formatAge(since, now time.Time) string {
+	return max(now.Sub(since), 0).Round(time.Second).String()
+}
 
-// formatSize writes octets for people.
-func formatSize(octets uint64) string {
-	if octets < 1024 {
-		return fmt.Sprintf("%d B", octets)
+// formatSize formats a number of bytes with a binary unit, such as "1.5 MiB".
+func formatSize(byteCount uint64) string {
+	if byteCount < 1024 {
+		return fmt.Sprintf("%d B", byteCount)
 	}
-	size, unit := float64(octets)/1024, 0
+	size, unit := float64(byteCount)/1024, 0
 	for ; size >= 1024; unit++ {
 		size /= 1024
 	}

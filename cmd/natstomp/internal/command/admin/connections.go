@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
+// NewConnectionsCommand returns the connections command and its subcommands.
 func NewConnectionsCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "connections",
@@ -29,7 +30,7 @@ func NewConnectionsCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// connectionInfo is a connection in the answer of the admin listener, as far as it is shown in a table.
+// connectionInfo holds the fields of a connection in an admin API response that the tables show.
 type connectionInfo struct {
 	ID            string            `json:"id"`
 	Node          string            `json:"node"`
@@ -45,12 +46,12 @@ type connectionInfo struct {
 	FramesIn      uint64            `json:"frames_in"`
 	FramesOut     uint64            `json:"frames_out"`
 
-	inRate, outRate float64 // frames each second, where they are measured
+	inRate, outRate float64 // frames per second; computed by top
 }
 
 func newConnectionsListCommand(p cli.Process) *cobra.Command {
 	var cluster bool
-	var search, by string
+	var search, sortKey string
 	var limit, offset int
 	c := &cobra.Command{
 		Use:   "ls",
@@ -61,48 +62,49 @@ func newConnectionsListCommand(p cli.Process) *cobra.Command {
 	}
 	c.Flags().BoolVar(&cluster, "cluster", false, "those of all nodes")
 	c.Flags().StringVar(&search, "search", "", "only those with this `text` in ID, session, login, address or the destination of a subscription")
-	c.Flags().StringVar(&by, "sort", "connected_at", "`key` to sort by: connected_at, unacked, pending_bytes, bytes_in or bytes_out")
+	c.Flags().StringVar(&sortKey, "sort", "connected_at", "`key` to sort by: connected_at, unacked, pending_bytes, bytes_in or bytes_out")
 	c.Flags().IntVar(&limit, "limit", 1_000, "how `many` to show, at most 10000")
 	c.Flags().IntVar(&offset, "offset", 0, "how `many` to skip")
-	return withTableOutput(c, p, func(a *Client, _ []string) error {
-		query := url.Values{"search": {search}, "sort": {by}, "limit": {strconv.Itoa(limit)}, "offset": {strconv.Itoa(offset)}}
+	return withTableOutput(c, p, func(api *Client, _ []string) error {
+		query := url.Values{"search": {search}, "sort": {sortKey}, "limit": {strconv.Itoa(limit)}, "offset": {strconv.Itoa(offset)}}
 		if cluster {
 			query.Set("scope", "cluster")
 		}
 		var page struct {
 			Connections []connectionInfo
 			Total       int
-			Silent      []string `json:"silent_nodes"`
+			SilentNodes []string `json:"silent_nodes"`
 		}
-		if done, err := a.getOrPrint("/api/v1/connections?"+query.Encode(), &page); err != nil || done {
+		if printed, err := api.getOrPrint("/api/v1/connections?"+query.Encode(), &page); err != nil || printed {
 			return err
 		}
-		a.warnSilentNodes(page.Silent)
-		if err := printConnectionTable(a.Stdout, page.Connections, cluster, time.Now()); err != nil || offset+len(page.Connections) >= page.Total {
+		api.warnSilentNodes(page.SilentNodes)
+		if err := printConnectionTable(api.Stdout, page.Connections, cluster, time.Now()); err != nil || offset+len(page.Connections) >= page.Total {
 			return err
 		}
-		return cli.WriteWithTimeout(a.Stderr, fmt.Sprintf("these are %d of %d, --offset and --limit show others\n", len(page.Connections), page.Total))
+		return cli.WriteWithTimeout(api.Stderr, fmt.Sprintf("these are %d of %d, --offset and --limit show others\n", len(page.Connections), page.Total))
 	})
 }
 
-// printConnectionTable shows sessions, a line for each.
-func printConnectionTable(w io.Writer, list []connectionInfo, nodes bool, now time.Time) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	last := func(title string) string {
-		if nodes {
+// printConnectionTable prints one row per connection. If showNode is set, it adds a column with the node.
+func printConnectionTable(w io.Writer, list []connectionInfo, showNode bool, now time.Time) error {
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	nodeColumn := func(title string) string {
+		if showNode {
 			return "\t" + title
 		}
 		return ""
 	}
-	_, _ = fmt.Fprintln(t, "ID\tSESSION\tREMOTE\tTRANSPORT\tSTOMP\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED"+last("NODE")) // Flush tells.
-	for _, s := range list {
-		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%d%s\n", s.ID, s.ClientID, s.RemoteAddr, s.Transport, s.Version,
-			formatAge(s.ConnectedAt, now), len(s.Subscriptions), s.PendingBytes, s.Unacked, last(s.Node))
+	// Flush reports write errors.
+	_, _ = fmt.Fprintln(table, "ID\tSESSION\tREMOTE\tTRANSPORT\tSTOMP\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED"+nodeColumn("NODE"))
+	for _, conn := range list {
+		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%d%s\n", conn.ID, conn.ClientID, conn.RemoteAddr, conn.Transport, conn.Version,
+			formatAge(conn.ConnectedAt, now), len(conn.Subscriptions), conn.PendingBytes, conn.Unacked, nodeColumn(conn.Node))
 	}
-	return t.Flush()
+	return table.Flush()
 }
 
-// connectionIDArg wants the ID of a connection.
+// connectionIDArg requires exactly one argument, the ID of a connection.
 var connectionIDArg = exactlyOneArg("ID", "natstomp connections ls shows them")
 
 func newConnectionsShowCommand(p cli.Process) *cobra.Command {
@@ -112,22 +114,22 @@ func newConnectionsShowCommand(p cli.Process) *cobra.Command {
 		Example: "  natstomp connections show 5c1e0f9a7b3d2846",
 		Args:    connectionIDArg,
 	}
-	return withClient(c, p, func(a *Client, args []string) error {
+	return withClient(c, p, func(api *Client, args []string) error {
 		var page struct {
 			Connections []json.RawMessage
-			Silent      []string `json:"silent_nodes"`
+			SilentNodes []string `json:"silent_nodes"`
 		}
 		query := url.Values{"scope": {"cluster"}, "id": {args[0]}}
-		if _, err := a.do(http.MethodGet, "/api/v1/connections?"+query.Encode(), &page); err != nil {
+		if _, err := api.do(http.MethodGet, "/api/v1/connections?"+query.Encode(), &page); err != nil {
 			return err
 		}
 		if len(page.Connections) == 0 {
-			a.warnSilentNodes(page.Silent)
+			api.warnSilentNodes(page.SilentNodes)
 			return fmt.Errorf("there is no connection %s", args[0])
 		}
-		out := json.NewEncoder(a.Stdout)
-		out.SetIndent("", "  ")
-		return out.Encode(page.Connections[0])
+		encoder := json.NewEncoder(api.Stdout)
+		encoder.SetIndent("", "  ")
+		return encoder.Encode(page.Connections[0])
 	})
 }
 
@@ -140,12 +142,12 @@ func newConnectionsKickCommand(p cli.Process) *cobra.Command {
 		Example: "  natstomp connections kick 5c1e0f9a7b3d2846",
 		Args:    connectionIDArg,
 	}
-	return withClient(c, p, func(a *Client, args []string) error {
+	return withClient(c, p, func(api *Client, args []string) error {
 		var result struct{ Disconnected string }
-		if _, err := a.do(http.MethodDelete, "/api/v1/connections/"+url.PathEscape(args[0]), &result); err != nil {
+		if _, err := api.do(http.MethodDelete, "/api/v1/connections/"+url.PathEscape(args[0]), &result); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(a.Stdout, "%s is disconnected\n", args[0])
+		_, err := fmt.Fprintf(api.Stdout, "%s is disconnected\n", args[0])
 		return err
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
+// NewDrainCommand returns the drain command, which disconnects all clients of a node.
 func NewDrainCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "drain",
@@ -32,6 +33,7 @@ func NewDrainCommand(p cli.Process) *cobra.Command {
 	})
 }
 
+// NewLogLevelCommand returns the log-level command, which shows or sets the log level of a node.
 func NewLogLevelCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "log-level [LEVEL]",
@@ -55,12 +57,13 @@ func NewLogLevelCommand(p cli.Process) *cobra.Command {
 	})
 }
 
-// ExplainPolicy asks a running server what its policy says.
-func (a *Client) ExplainPolicy(identity string, roles []string, words []string) (x authz.Explanation, err error) {
-	if len(words) != 2 {
-		return x, cli.NewUsageError(a.command, errors.New("with --running an action and a destination are wanted, such as: read /topic/orders/eu"))
+// ExplainPolicy asks the running node how its current policy decides a request. args must be an action and a
+// destination.
+func (a *Client) ExplainPolicy(identity string, roles []string, args []string) (explanation authz.Explanation, err error) {
+	if len(args) != 2 {
+		return explanation, cli.NewUsageError(a.command, errors.New("with --running an action and a destination are wanted, such as: read /topic/orders/eu"))
 	}
-	query := url.Values{"identity": {identity}, "role": roles, "action": {words[0]}, "destination": {words[1]}}
-	_, err = a.do(http.MethodGet, "/api/v1/policy/explain?"+query.Encode(), &x)
-	return x, err
+	query := url.Values{"identity": {identity}, "role": roles, "action": {args[0]}, "destination": {args[1]}}
+	_, err = a.do(http.MethodGet, "/api/v1/policy/explain?"+query.Encode(), &explanation)
+	return explanation, err
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
+// NewQueuesCommand returns the queues command and its subcommands.
 func NewQueuesCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "queues",
@@ -33,7 +34,7 @@ func NewQueuesCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// queueInfo is a queue in the answer of the admin listener, as far as it is shown.
+// queueInfo holds the fields of a queue in an admin API response that the commands show.
 type queueInfo struct {
 	Name        string     `json:"name"`
 	Destination string     `json:"destination"`
@@ -52,7 +53,7 @@ type queueInfo struct {
 	Remark      string     `json:"remark"`
 }
 
-// fillRatio is how full it is, from 0 to 1; 0 where it has no limit.
+// fillRatio returns the queue's size as a fraction of its limit, or 0 if it has no limit.
 func (q queueInfo) fillRatio() float64 {
 	if q.MaxBytes == 0 {
 		return 0
@@ -60,7 +61,7 @@ func (q queueInfo) fillRatio() float64 {
 	return float64(q.Bytes) / float64(q.MaxBytes)
 }
 
-// queueComparators are what queues ls sorts by.
+// queueComparators maps each value of --sort to its comparison function.
 var queueComparators = map[string]func(a, b queueInfo) int{
 	"name":      func(a, b queueInfo) int { return cmp.Compare(a.Name, b.Name) },
 	"messages":  func(a, b queueInfo) int { return cmp.Compare(b.Messages, a.Messages) },
@@ -81,20 +82,20 @@ var queueComparators = map[string]func(a, b queueInfo) int{
 	},
 }
 
-// sortQueues sorts by a key of queueComparators, then by name.
-func sortQueues(c *cobra.Command, list []queueInfo, by string) error {
-	order := queueComparators[by]
-	if order == nil {
-		return cli.NewUsageError(c, fmt.Errorf("--sort %q is none of name, messages, unacked, consumers, oldest, size, full, in, out and dead", by))
+// sortQueues sorts the list by a key of queueComparators, and by name within equal values.
+func sortQueues(c *cobra.Command, list []queueInfo, sortKey string) error {
+	compare := queueComparators[sortKey]
+	if compare == nil {
+		return cli.NewUsageError(c, fmt.Errorf("--sort %q is none of name, messages, unacked, consumers, oldest, size, full, in, out and dead", sortKey))
 	}
-	slices.SortFunc(list, func(a, b queueInfo) int { return cmp.Or(order(a, b), cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(list, func(a, b queueInfo) int { return cmp.Or(compare(a, b), cmp.Compare(a.Name, b.Name)) })
 	return nil
 }
 
 const queueSortUsage = "`key` to sort by: name, messages, unacked, consumers, oldest, size, full, in, out or dead"
 
 func newQueuesListCommand(p cli.Process) *cobra.Command {
-	var by string
+	var sortKey string
 	c := &cobra.Command{
 		Use:   "ls",
 		Short: "List the queues",
@@ -103,31 +104,32 @@ func newQueuesListCommand(p cli.Process) *cobra.Command {
 		Example: "  natstomp queues ls\n  natstomp queues ls --sort messages\n  natstomp queues ls --output json",
 		Args:    cli.MaxArgs(0),
 	}
-	c.Flags().StringVar(&by, "sort", "name", queueSortUsage)
+	c.Flags().StringVar(&sortKey, "sort", "name", queueSortUsage)
 	return withTableOutput(c, p, func(a *Client, _ []string) error {
 		var list struct {
-			Queues []queueInfo
-			Silent []string `json:"silent_nodes"`
+			Queues      []queueInfo
+			SilentNodes []string `json:"silent_nodes"`
 		}
-		if done, err := a.getOrPrint("/api/v1/queues", &list); err != nil || done {
+		if printed, err := a.getOrPrint("/api/v1/queues", &list); err != nil || printed {
 			return err
 		}
-		if err := sortQueues(c, list.Queues, by); err != nil {
+		if err := sortQueues(c, list.Queues, sortKey); err != nil {
 			return err
 		}
-		a.warnSilentNodes(list.Silent)
+		a.warnSilentNodes(list.SilentNodes)
 		return printQueueTable(a.Stdout, list.Queues, time.Now())
 	})
 }
 
-// printQueueTable shows queues, a line for each.
+// printQueueTable prints one row per queue.
 func printQueueTable(w io.Writer, list []queueInfo, now time.Time) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	_, _ = fmt.Fprintln(t, "QUEUE\tMESSAGES\tUNACKED\tCONSUMERS\tOLDEST\tSIZE\tFULL\tIN/S\tOUT/S\tDEAD\tREMARK") // Flush tells.
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	// Flush reports write errors.
+	_, _ = fmt.Fprintln(table, "QUEUE\tMESSAGES\tUNACKED\tCONSUMERS\tOLDEST\tSIZE\tFULL\tIN/S\tOUT/S\tDEAD\tREMARK")
 	for _, q := range list {
-		oldest, size, full := "-", formatSize(q.Bytes), "-"
+		oldest, size, percentFull := "-", formatSize(q.Bytes), "-"
 		if q.MaxBytes > 0 {
-			full = fmt.Sprintf("%.0f%%", 100*q.fillRatio())
+			percentFull = fmt.Sprintf("%.0f%%", 100*q.fillRatio())
 		}
 		if q.OldestAt != nil {
 			oldest = formatAge(*q.OldestAt, now)
@@ -135,16 +137,16 @@ func printQueueTable(w io.Writer, list []queueInfo, now time.Time) error {
 		if q.Bound {
 			size = "-"
 		}
-		_, _ = fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%s\t%s\t%s\t%.1f\t%.1f\t%d\t%s\n",
-			q.Name, q.Messages, q.Unacked, q.Consumers, oldest, size, full, q.InRate, q.OutRate, q.DeadLetters, cmp.Or(q.Remark, "-"))
+		_, _ = fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%s\t%s\t%s\t%.1f\t%.1f\t%d\t%s\n",
+			q.Name, q.Messages, q.Unacked, q.Consumers, oldest, size, percentFull, q.InRate, q.OutRate, q.DeadLetters, cmp.Or(q.Remark, "-"))
 	}
-	return t.Flush()
+	return table.Flush()
 }
 
-// queueNameArg wants the name of a queue.
+// queueNameArg requires exactly one argument, the name of a queue.
 var queueNameArg = exactlyOneArg("queue", "natstomp queues ls shows them")
 
-// queuePath is where the API has a queue.
+// queuePath returns the admin API path of a queue.
 func queuePath(name string) string { return "/api/v1/queues/" + url.PathEscape(name) }
 
 func newQueuesShowCommand(p cli.Process) *cobra.Command {
@@ -157,18 +159,18 @@ func newQueuesShowCommand(p cli.Process) *cobra.Command {
 	return withTableOutput(c, p, func(a *Client, args []string) error {
 		var q struct {
 			queueInfo
-			Readers []queueConsumer
-			Silent  []string `json:"silent_nodes"`
+			Readers     []queueConsumer
+			SilentNodes []string `json:"silent_nodes"`
 		}
-		if done, err := a.getOrPrint(queuePath(args[0]), &q); err != nil || done {
+		if printed, err := a.getOrPrint(queuePath(args[0]), &q); err != nil || printed {
 			return err
 		}
-		a.warnSilentNodes(q.Silent)
+		a.warnSilentNodes(q.SilentNodes)
 		return printQueueDetails(a.Stdout, q.queueInfo, q.Readers, time.Now())
 	})
 }
 
-// queueConsumer is a subscription on a queue.
+// queueConsumer is a subscription to a queue, as reported by the admin API.
 type queueConsumer struct {
 	Connection, Node, Username, Subscription, Ack string
 
@@ -176,37 +178,38 @@ type queueConsumer struct {
 	Unacked    int
 }
 
-// printQueueDetails writes what is known of one.
-func printQueueDetails(w io.Writer, q queueInfo, readers []queueConsumer, now time.Time) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	line := func(name, format string, values ...any) { _, _ = fmt.Fprintf(t, name+"\t"+format+"\n", values...) } // Flush tells.
-	line("queue", "%s", q.Name)
-	line("destination", "%s", q.Destination)
+// printQueueDetails prints a queue's statistics and a table of its consumers.
+func printQueueDetails(w io.Writer, q queueInfo, consumers []queueConsumer, now time.Time) error {
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	// Flush reports write errors.
+	printRow := func(name, format string, values ...any) { _, _ = fmt.Fprintf(table, name+"\t"+format+"\n", values...) }
+	printRow("queue", "%s", q.Name)
+	printRow("destination", "%s", q.Destination)
 	if q.Remark != "" {
-		line("remark", "%s", q.Remark)
+		printRow("remark", "%s", q.Remark)
 	}
-	line("messages", "%d, %d of them held by clients", q.Messages, q.Unacked)
+	printRow("messages", "%d, %d of them held by clients", q.Messages, q.Unacked)
 	if q.OldestAt != nil {
-		line("oldest", "%s ago", formatAge(*q.OldestAt, now))
+		printRow("oldest", "%s ago", formatAge(*q.OldestAt, now))
 	}
 	if !q.Bound {
 		limit := "no limit"
 		if q.MaxBytes > 0 {
 			limit = "full at " + formatSize(q.MaxBytes)
 		}
-		line("size", "%s, %s", formatSize(q.Bytes), limit)
+		printRow("size", "%s, %s", formatSize(q.Bytes), limit)
 	}
-	line("in, out", "%.1f/s, %.1f/s", q.InRate, q.OutRate)
-	line("dead letters", "%d", q.DeadLetters)
-	line("on NATS", "stream %s, consumer %s", q.Stream, q.Consumer)
-	line("consumers", "%d", q.Consumers)
-	if len(readers) > 0 {
-		_, _ = fmt.Fprintln(t, "\nUNACKED\tACK\tCONNECTION\tLOGIN\tREMOTE\tNODE\tSUBSCRIPTION")
+	printRow("in, out", "%.1f/s, %.1f/s", q.InRate, q.OutRate)
+	printRow("dead letters", "%d", q.DeadLetters)
+	printRow("on NATS", "stream %s, consumer %s", q.Stream, q.Consumer)
+	printRow("consumers", "%d", q.Consumers)
+	if len(consumers) > 0 {
+		_, _ = fmt.Fprintln(table, "\nUNACKED\tACK\tCONNECTION\tLOGIN\tREMOTE\tNODE\tSUBSCRIPTION")
 	}
-	for _, r := range readers {
-		_, _ = fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", r.Unacked, r.Ack, r.Connection, sanitize(r.Username), r.RemoteAddr, r.Node, sanitize(r.Subscription))
+	for _, consumer := range consumers {
+		_, _ = fmt.Fprintf(table, "%d\t%s\t%s\t%s\t%s\t%s\t%s\n", consumer.Unacked, consumer.Ack, consumer.Connection, sanitize(consumer.Username), consumer.RemoteAddr, consumer.Node, sanitize(consumer.Subscription))
 	}
-	return t.Flush()
+	return table.Flush()
 }
 
 func newQueuesPeekCommand(p cli.Process) *cobra.Command {
@@ -254,13 +257,13 @@ func newQueuesPurgeCommand(p cli.Process) *cobra.Command {
 	})
 }
 
-// removeMessages does what takes messages away, and says how many went.
-func (a *Client) removeMessages(method, path, done string) error {
+// removeMessages sends a purge or delete request, then prints summary and the number of removed messages.
+func (a *Client) removeMessages(method, path, summary string) error {
 	var result struct{ Messages int }
 	if _, err := a.do(method, path, &result); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(a.Stdout, "%s, %s went\n", done, cli.Plural(result.Messages, "message"))
+	_, err := fmt.Fprintf(a.Stdout, "%s, %s went\n", summary, cli.Plural(result.Messages, "message"))
 	return err
 }
 
@@ -294,7 +297,7 @@ func newQueuesRedriveCommand(p cli.Process) *cobra.Command {
 }
 
 func newQueuesDeleteCommand(p cli.Process) *cobra.Command {
-	var yes bool
+	var skipConfirmation bool
 	c := &cobra.Command{
 		Use:   "delete QUEUE",
 		Short: "Delete a queue with what is in it",
@@ -303,18 +306,18 @@ func newQueuesDeleteCommand(p cli.Process) *cobra.Command {
 		Example: "  natstomp queues delete orders.eu\n  natstomp queues delete orders.eu --yes",
 		Args:    queueNameArg,
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&skipConfirmation, "yes", false, "do not ask")
 	return withClient(c, p, func(a *Client, args []string) error {
-		if !yes {
+		if !skipConfirmation {
 			var q queueInfo
 			if _, err := a.do(http.MethodGet, queuePath(args[0]), &q); err != nil {
 				return err
 			}
-			lost := fmt.Sprintf("%s has %s (%s). Delete it with all of them?", q.Name, cli.Plural(int(q.Messages), "message"), formatSize(q.Bytes))
+			prompt := fmt.Sprintf("%s has %s (%s). Delete it with all of them?", q.Name, cli.Plural(int(q.Messages), "message"), formatSize(q.Bytes))
 			if q.Consumers > 0 {
-				lost = "" // The server refuses.
+				prompt = "" // Do not ask, because the server refuses to delete a queue with consumers.
 			}
-			if err := a.confirm(lost); err != nil {
+			if err := a.confirm(prompt); err != nil {
 				return err
 			}
 		}
@@ -322,19 +325,20 @@ func newQueuesDeleteCommand(p cli.Process) *cobra.Command {
 	})
 }
 
-// confirm asks on stderr and wants a yes on stdin, unless there is nothing to ask.
-func (a *Client) confirm(what string) error {
-	if what == "" {
+// confirm prints the prompt to stderr and returns an error unless the user enters "y" or "yes". An empty prompt skips
+// the question.
+func (a *Client) confirm(prompt string) error {
+	if prompt == "" {
 		return nil
 	}
-	if err := cli.WriteWithTimeout(a.Stderr, what+" [y/N] "); err != nil {
+	if err := cli.WriteWithTimeout(a.Stderr, prompt+" [y/N] "); err != nil {
 		return err
 	}
-	answer, err := bufio.NewReader(a.Stdin).ReadString('\n')
+	input, err := bufio.NewReader(a.Stdin).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	if s := strings.ToLower(strings.TrimSpace(answer)); s != "y" && s != "yes" {
+	if s := strings.ToLower(strings.TrimSpace(input)); s != "y" && s != "yes" {
 		return errors.New("nothing was done; answer y, or give --yes")
 	}
 	return nil

@@ -15,9 +15,10 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
-// maxStatusRows is how many queues, and how many ERRORs, status shows.
+// maxStatusRows limits the number of queues and the number of errors that status prints.
 const maxStatusRows = 10
 
+// NewStatusCommand returns the status command, which summarizes the health of a node.
 func NewStatusCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status",
@@ -27,19 +28,19 @@ func NewStatusCommand(p cli.Process) *cobra.Command {
 		Example: "  natstomp status",
 		Args:    cli.MaxArgs(0),
 	}
-	return withClient(c, p, func(a *Client, _ []string) error {
+	return withClient(c, p, func(api *Client, _ []string) error {
 		var s serverStatus
-		if _, err := a.do(http.MethodGet, "/api/v1/overview", &s); err != nil {
+		if _, err := api.do(http.MethodGet, "/api/v1/overview", &s); err != nil {
 			return err
 		}
-		_, s.queuesErr = a.do(http.MethodGet, "/api/v1/queues", &s)
-		_, s.refusalsErr = a.do(http.MethodGet, "/api/v1/refusals", &s)
-		a.warnSilentNodes(s.SilentNodes)
-		return s.write(a.Stdout, time.Now())
+		_, s.queuesErr = api.do(http.MethodGet, "/api/v1/queues", &s)
+		_, s.refusalsErr = api.do(http.MethodGet, "/api/v1/refusals", &s)
+		api.warnSilentNodes(s.SilentNodes)
+		return s.write(api.Stdout, time.Now())
 	})
 }
 
-// serverStatus is three answers of the admin listener in one, as far as they are shown.
+// serverStatus combines the overview, queues and refusals responses of the admin API.
 type serverStatus struct {
 	Node, Version string
 	StartedAt     time.Time `json:"started_at"`
@@ -56,7 +57,7 @@ type serverStatus struct {
 	refusalsErr error
 }
 
-// refusalInfo is an ERROR that a client got.
+// refusalInfo describes an ERROR frame that was recently sent to a client.
 type refusalInfo struct {
 	At                   time.Time
 	Count                int
@@ -66,54 +67,55 @@ type refusalInfo struct {
 }
 
 func (s *serverStatus) write(w io.Writer, now time.Time) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	line := func(format string, values ...any) { _, _ = fmt.Fprintf(t, format+"\n", values...) } // Flush tells.
-	line("node\t%s, natstomp %s, up for %s", s.Node, s.Version, formatAge(s.StartedAt, now))
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	// Flush reports write errors.
+	printRow := func(format string, values ...any) { _, _ = fmt.Fprintf(table, format+"\n", values...) }
+	printRow("node\t%s, natstomp %s, up for %s", s.Node, s.Version, formatAge(s.StartedAt, now))
 	if s.NotReady == "" {
-		line("ready\tyes")
+		printRow("ready\tyes")
 	} else {
-		line("ready\tno: %s", s.NotReady)
+		printRow("ready\tno: %s", s.NotReady)
 	}
 	for _, check := range s.Checks {
 		if check.Reason != "" && check.Reason != s.NotReady {
-			line("%s\t%s", check.Name, check.Reason)
+			printRow("%s\t%s", check.Name, check.Reason)
 		}
 	}
 	if n := s.NATS; n.Version == "" {
-		line("nats\tno connection to %s", n.Address)
+		printRow("nats\tno connection to %s", n.Address)
 	} else {
-		line("nats\t%s %s, server %s, durability %s", n.Mode, n.Version, n.Server, n.Durability)
+		printRow("nats\t%s %s, server %s, durability %s", n.Mode, n.Version, n.Server, n.Durability)
 	}
 	if len(s.AbsentServers) > 0 {
-		line("absent\tNATS server %s: queues have fewer copies than they should", strings.Join(s.AbsentServers, ", "))
+		printRow("absent\tNATS server %s: queues have fewer copies than they should", strings.Join(s.AbsentServers, ", "))
 	}
-	remarked := slices.DeleteFunc(slices.Clone(s.Queues), func(q queueInfo) bool { return q.Remark == "" })
-	slices.SortStableFunc(remarked, func(a, b queueInfo) int {
-		return cmp.Or(cmp.Compare(remarkPriority[b.Remark], remarkPriority[a.Remark]), cmp.Compare(b.Messages, a.Messages))
+	queuesWithRemarks := slices.DeleteFunc(slices.Clone(s.Queues), func(q queueInfo) bool { return q.Remark == "" })
+	slices.SortStableFunc(queuesWithRemarks, func(api, b queueInfo) int {
+		return cmp.Or(cmp.Compare(remarkPriority[b.Remark], remarkPriority[api.Remark]), cmp.Compare(b.Messages, api.Messages))
 	})
 	if s.queuesErr != nil {
-		line("queues\tNATS does not tell; are enough of its servers up? (%v)", s.queuesErr)
+		printRow("queues\tNATS does not tell; are enough of its servers up? (%v)", s.queuesErr)
 	} else {
-		line("queues\t%d, %d to look at", len(s.Queues), len(remarked))
+		printRow("queues\t%d, %d to look at", len(s.Queues), len(queuesWithRemarks))
 	}
 	if s.refusalsErr != nil {
-		line("errors\tnot known, the log has them (%v)", s.refusalsErr)
+		printRow("errors\tnot known, the log has them (%v)", s.refusalsErr)
 	}
-	if len(remarked) > 0 {
-		line("")
-		if err := printQueueTable(t, remarked[:min(len(remarked), maxStatusRows)], now); err != nil {
+	if len(queuesWithRemarks) > 0 {
+		printRow("")
+		if err := printQueueTable(table, queuesWithRemarks[:min(len(queuesWithRemarks), maxStatusRows)], now); err != nil {
 			return err
 		}
 	}
 	if len(s.Refusals) > 0 {
-		line("\nAGO\tTIMES\tLOGIN\tROLES\tFROM\tNODE\tERROR")
+		printRow("\nAGO\tTIMES\tLOGIN\tROLES\tFROM\tNODE\tERROR")
 	}
-	for _, r := range s.Refusals[:min(len(s.Refusals), maxStatusRows)] {
-		line("%s\t%d\t%s\t%s\t%s\t%s\t%s", formatAge(r.At, now), r.Count, cmp.Or(sanitize(r.Username), "-"), cmp.Or(sanitize(strings.Join(r.Roles, ",")), "-"),
-			r.Host, r.Node, sanitize(r.Text))
+	for _, refusal := range s.Refusals[:min(len(s.Refusals), maxStatusRows)] {
+		printRow("%s\t%d\t%s\t%s\t%s\t%s\t%s", formatAge(refusal.At, now), refusal.Count, cmp.Or(sanitize(refusal.Username), "-"), cmp.Or(sanitize(strings.Join(refusal.Roles, ",")), "-"),
+			refusal.Host, refusal.Node, sanitize(refusal.Text))
 	}
-	return t.Flush()
+	return table.Flush()
 }
 
-// remarkPriority has the remarks on queues that come before the others.
+// remarkPriority ranks the remarks on queues. Queues with a higher value are listed first.
 var remarkPriority = map[string]int{"nearly full": 2, "not acknowledged": 1}

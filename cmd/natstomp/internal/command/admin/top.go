@@ -20,26 +20,26 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
-// What a terminal is told: to show another screen without cursor, to show the first again, to go on at the top, and to clear what
-// is right of a text and below it.
+// ANSI escape sequences for drawing on a terminal. The first two also hide and show the cursor.
 const (
 	enterAltScreen, leaveAltScreen = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[?1049l"
 	cursorHome                     = "\x1b[H"
 	clearBelow                     = "\x1b[J"
 )
 
-// defaultRows and defaultColumns are those of a terminal that does not say.
+// defaultRows and defaultColumns are used if the terminal does not report its size.
 const defaultRows, defaultColumns = 24, 80
 
 // ctrlC is the byte that a terminal in raw mode sends for Ctrl-C, instead of raising SIGINT.
 const ctrlC = 0x03
 
-// snapshotInterval is over what time rates are measured where top shows one picture only.
+// snapshotInterval is the period over which top measures rates if its output is not a terminal.
 const snapshotInterval = time.Second
 
+// NewTopCommand returns the top command, which shows connections or queues with their rates.
 func NewTopCommand(p cli.Process) *cobra.Command {
 	t := &topState{}
-	var every time.Duration
+	var interval time.Duration
 	c := &cobra.Command{
 		Use:   "top [connections|queues]",
 		Short: "Watch who is connected and what queues hold",
@@ -55,7 +55,7 @@ func NewTopCommand(p cli.Process) *cobra.Command {
 	}
 	c.Flags().BoolVar(&t.cluster, "cluster", false, "the sessions of all nodes")
 	c.Flags().StringVar(&t.sortColumn, "sort", "", "`column` to sort by, in small letters; without one unacked or messages")
-	c.Flags().DurationVar(&every, "every", 2*time.Second, "`time` between two looks")
+	c.Flags().DurationVar(&interval, "every", 2*time.Second, "`time` between two looks")
 	return withClient(c, p, func(a *Client, args []string) error {
 		t.Client, t.view = a, "connections"
 		if len(args) > 0 {
@@ -65,28 +65,28 @@ func NewTopCommand(p cli.Process) *cobra.Command {
 			return cli.NewUsageError(c, fmt.Errorf("--sort %q is none of %s", t.sortColumn, strings.Join(topSortColumns[t.view], ", ")))
 		}
 		if out, ok := p.Stdout.(*os.File); ok && cli.IsTerminal(out) {
-			return t.runInteractive(out, max(every, 100*time.Millisecond))
+			return t.runInteractive(out, max(interval, 100*time.Millisecond))
 		}
 		return t.printSnapshot()
 	})
 }
 
-// topSortColumns are what top shows, with the columns that each can be sorted by.
+// topSortColumns lists the columns that each view can be sorted by. The first is the default.
 var topSortColumns = map[string][]string{
 	"connections": {"unacked", "in", "out", "pending", "subscriptions", "age"},
 	"queues":      {"messages", "unacked", "in", "out", "oldest", "size", "full", "consumers", "dead", "name"},
 }
 
-// topState looks at a server again and again.
+// topState holds the selected view of the top command, and the previous sample for computing rates.
 type topState struct {
 	*Client
 	cluster          bool
 	view, sortColumn string
-	lastPollTime     time.Time                 // when connections were looked at last
-	lastConnections  map[string]connectionInfo // what it saw
+	lastPollTime     time.Time                 // when lastConnections was fetched
+	lastConnections  map[string]connectionInfo // by connection ID
 }
 
-// printSnapshot shows one picture.
+// printSnapshot prints the table once. For connections it takes two samples in order to compute rates.
 func (t *topState) printSnapshot() error {
 	if t.view == "connections" {
 		if _, err := t.fetchTable(time.Now()); err != nil {
@@ -102,8 +102,8 @@ func (t *topState) printSnapshot() error {
 	return err
 }
 
-// runInteractive shows pictures until somebody presses q or Ctrl-C.
-func (t *topState) runInteractive(screen *os.File, every time.Duration) error {
+// runInteractive redraws the screen at each interval until the user presses q or Ctrl-C, or a signal arrives.
+func (t *topState) runInteractive(screen *os.File, interval time.Duration) error {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	defer signal.Stop(signals)
@@ -113,24 +113,24 @@ func (t *topState) runInteractive(screen *os.File, every time.Duration) error {
 		if state, err := term.MakeRaw(int(in.Fd())); err == nil {
 			defer func() { _ = term.Restore(int(in.Fd()), state) }() // Fails only if the terminal is gone.
 		}
-		go readKeys(in, keys) // It ends with the process.
+		go readKeys(in, keys) // This goroutine runs until the process exits.
 	}
 	if _, err := io.WriteString(screen, enterAltScreen); err != nil {
 		return err
 	}
-	defer func() { _, _ = io.WriteString(screen, leaveAltScreen) }() // A terminal that is gone needs nothing.
-	tick := time.NewTicker(every)
-	defer tick.Stop()
+	defer func() { _, _ = io.WriteString(screen, leaveAltScreen) }() // Fails only if the terminal is gone.
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
 	for {
 		text, err := t.fetchTable(time.Now())
 		if err != nil {
-			text = []byte(err.Error() + "\n") // The server may come back.
+			text = []byte(err.Error() + "\n") // Keep polling, because the server may come back.
 		}
 		if err := drawScreen(screen, t.title(), text); err != nil {
 			return err
 		}
 		select {
-		case <-tick.C:
+		case <-ticker.C:
 		case <-signals:
 			return nil
 		case key := <-keys:
@@ -152,7 +152,7 @@ func readKeys(in io.Reader, keys chan<- byte) {
 	}
 }
 
-// handleKey does what a key is for.
+// handleKey selects the next sort column for s, and the other view for v.
 func (t *topState) handleKey(key byte) {
 	columns := topSortColumns[t.view]
 	switch key {
@@ -168,7 +168,7 @@ func (t *topState) title() string {
 	return fmt.Sprintf("%s, %s by %s    s: next column  v: other view  q: quit", t.baseURL.Host, t.view, t.sortColumn)
 }
 
-// drawScreen writes as much of a picture as the screen has room for.
+// drawScreen redraws the terminal with the title and the text, clipped to the terminal's size.
 func drawScreen(screen *os.File, title string, text []byte) error {
 	lines := append([]string{title, ""}, strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")...)
 	columns, rows, err := term.GetSize(int(screen.Fd()))
@@ -191,7 +191,7 @@ func drawScreen(screen *os.File, title string, text []byte) error {
 	return err
 }
 
-// fetchTable returns the table of the view.
+// fetchTable queries the admin API and returns the formatted table of the current view.
 func (t *topState) fetchTable(now time.Time) ([]byte, error) {
 	var b bytes.Buffer
 	if t.view == "queues" {
@@ -213,22 +213,22 @@ func (t *topState) fetchTable(now time.Time) ([]byte, error) {
 	if _, err := t.getOrPrint(path, &page); err != nil {
 		return nil, err
 	}
-	before, span := t.lastConnections, now.Sub(t.lastPollTime).Seconds()
+	previous, elapsedSeconds := t.lastConnections, now.Sub(t.lastPollTime).Seconds()
 	t.lastPollTime, t.lastConnections = now, make(map[string]connectionInfo, len(page.Connections))
 	for i := range page.Connections {
-		s := &page.Connections[i]
-		t.lastConnections[s.ID] = *s
-		if was, known := before[s.ID]; known {
-			s.inRate, s.outRate = float64(s.FramesIn-was.FramesIn)/span, float64(s.FramesOut-was.FramesOut)/span
+		conn := &page.Connections[i]
+		t.lastConnections[conn.ID] = *conn
+		if previousSample, known := previous[conn.ID]; known {
+			conn.inRate, conn.outRate = float64(conn.FramesIn-previousSample.FramesIn)/elapsedSeconds, float64(conn.FramesOut-previousSample.FramesOut)/elapsedSeconds
 		}
 	}
-	order := connectionComparators[t.sortColumn]
-	slices.SortStableFunc(page.Connections, func(a, b connectionInfo) int { return order(&a, &b) })
+	compare := connectionComparators[t.sortColumn]
+	slices.SortStableFunc(page.Connections, func(a, b connectionInfo) int { return compare(&a, &b) })
 	err := printTrafficTable(&b, page.Connections, page.Total, now)
 	return b.Bytes(), err
 }
 
-// connectionComparators are what top sorts sessions by.
+// connectionComparators maps each sort column of the connections view to its comparison function.
 var connectionComparators = map[string]func(a, b *connectionInfo) int{
 	"unacked":       func(a, b *connectionInfo) int { return cmp.Compare(b.Unacked, a.Unacked) },
 	"in":            func(a, b *connectionInfo) int { return cmp.Compare(b.inRate, a.inRate) },
@@ -238,18 +238,19 @@ var connectionComparators = map[string]func(a, b *connectionInfo) int{
 	"age":           func(a, b *connectionInfo) int { return a.ConnectedAt.Compare(b.ConnectedAt) },
 }
 
-// printTrafficTable shows sessions with the frames that come and go.
+// printTrafficTable prints the total frame rates, followed by one row per connection.
 func printTrafficTable(w io.Writer, list []connectionInfo, total int, now time.Time) error {
 	in, out := 0.0, 0.0
-	for _, s := range list {
-		in, out = in+s.inRate, out+s.outRate
+	for _, conn := range list {
+		in, out = in+conn.inRate, out+conn.outRate
 	}
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	_, _ = fmt.Fprintf(w, "%s, %.1f frames/s in, %.1f out\n", cli.Plural(total, "connection"), in, out) // Flush tells, here and below.
+	// Flush reports write errors, here and below.
+	_, _ = fmt.Fprintf(w, "%s, %.1f frames/s in, %.1f out\n", cli.Plural(total, "connection"), in, out)
 	_, _ = fmt.Fprintln(t, "ID\tLOGIN\tREMOTE\tNODE\tAGE\tSUBSCRIPTIONS\tPENDING\tUNACKED\tIN/S\tOUT/S")
-	for _, s := range list {
-		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%.1f\t%.1f\n", s.ID, sanitize(s.Login), s.RemoteAddr, s.Node, formatAge(s.ConnectedAt, now),
-			len(s.Subscriptions), formatSize(uint64(s.PendingBytes)), s.Unacked, s.inRate, s.outRate)
+	for _, conn := range list {
+		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d\t%.1f\t%.1f\n", conn.ID, sanitize(conn.Login), conn.RemoteAddr, conn.Node, formatAge(conn.ConnectedAt, now),
+			len(conn.Subscriptions), formatSize(uint64(conn.PendingBytes)), conn.Unacked, conn.inRate, conn.outRate)
 	}
 	return t.Flush()
 }

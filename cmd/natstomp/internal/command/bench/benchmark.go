@@ -16,82 +16,84 @@ import (
 )
 
 const (
-	// writeBufferSize is how many octets a client gathers before it writes.
+	// writeBufferSize is the size of each client's write buffer in bytes.
 	writeBufferSize = 64 << 10
-	// maxBacklogBytes and maxBacklogMessages bound what may be on the way to one receiver, for servers that end slow ones.
+	// maxBacklogBytes and maxBacklogMessages limit the messages in flight per subscriber, because some brokers
+	// disconnect slow consumers.
 	maxBacklogBytes, maxBacklogMessages = 4 << 20, 10_000
-	// pollInterval is between two looks at something that is to come.
+	// pollInterval is the delay between checks while the benchmark waits for a condition.
 	pollInterval = 50 * time.Microsecond
 )
 
-// benchmark is one measurement.
+// benchmark holds the options and the results of one run.
 type benchmark struct {
 	options
 	target       client.Target
 	headers      []frame.Header
 	drainTimeout time.Duration
-	startTime    time.Time // messages carry the time since then
-	maxBacklog   uint64    // how many messages may be on the way to one receiver
+	startTime    time.Time // the timestamps in messages are relative to this time
+	maxBacklog   uint64    // the maximum number of messages in flight per subscriber
 
 	sent, received atomic.Uint64
-	finished       atomic.Bool // connections end because they are not needed any more
+	finished       atomic.Bool // set before closing the subscribers, whose errors are then ignored
 
 	mu                      sync.Mutex
 	serverName              string           // guarded by mu
-	subscriberConns         []*client.Conn   // guarded by mu; of receivers
+	subscriberConns         []*client.Conn   // guarded by mu
 	errs                    []string         // guarded by mu
-	latency, receiptLatency latencyHistogram // totals of the finished workers
+	latency, receiptLatency latencyHistogram // guarded by mu; totals of the finished workers
 }
 
-func newBenchmark(o options, t client.Target, headers []frame.Header, grace time.Duration) *benchmark {
+func newBenchmark(opts options, t client.Target, headers []frame.Header, drainTimeout time.Duration) *benchmark {
 	return &benchmark{
-		options: o, target: t, headers: headers, drainTimeout: grace, startTime: time.Now(),
-		maxBacklog: uint64(min(max(maxBacklogBytes/o.bodySize, 16), maxBacklogMessages)),
+		options: opts, target: t, headers: headers, drainTimeout: drainTimeout, startTime: time.Now(),
+		maxBacklog: uint64(min(max(maxBacklogBytes/opts.bodySize, 16), maxBacklogMessages)),
 	}
 }
 
-// run sends for --duration and waits for what is on the way then. The error says that it could not begin.
+// run publishes for --duration and then waits up to --timeout for messages in flight. It returns an error only if a
+// subscriber cannot start. Later errors are listed in the report.
 func (b *benchmark) run(ctx context.Context, p cli.Process) (*Report, error) {
-	var receivers, senders, watching sync.WaitGroup
-	defer receivers.Wait()
+	var subscribers, publishers, progress sync.WaitGroup
+	defer subscribers.Wait()
 	defer b.closeSubscribers()
 	ready := make(chan error, b.subscribers)
 	for range b.subscribers {
-		receivers.Go(func() { b.recordError(b.runSubscriber(ctx, ready)) })
+		subscribers.Go(func() { b.recordError(b.runSubscriber(ctx, ready)) })
 	}
 	for range b.subscribers {
 		if err := <-ready; err != nil {
 			return nil, err
 		}
 	}
-	shown, hide := context.WithCancel(ctx)
-	defer watching.Wait()
-	defer hide()
+	progressCtx, stopProgress := context.WithCancel(ctx)
+	defer progress.Wait()
+	defer stopProgress()
 	if cli.IsTerminal(p.Stderr) {
-		watching.Go(func() { b.showProgress(shown, p) })
+		progress.Go(func() { b.showProgress(progressCtx, p) })
 	}
-	began := time.Now()
+	start := time.Now()
 	for range b.publishers {
-		senders.Go(func() { b.recordError(b.runPublisher(ctx)) })
+		publishers.Go(func() { b.recordError(b.runPublisher(ctx)) })
 	}
-	senders.Wait()
-	sending := time.Since(began)
-	for late := time.Now().Add(b.drainTimeout); b.inFlight() > 0 && time.Now().Before(late) && ctx.Err() == nil && !b.hasFailed(); {
+	publishers.Wait()
+	sendDuration := time.Since(start)
+	for deadline := time.Now().Add(b.drainTimeout); b.inFlight() > 0 && time.Now().Before(deadline) && ctx.Err() == nil && !b.hasFailed(); {
 		time.Sleep(pollInterval)
 	}
-	total := time.Since(began)
+	total := time.Since(start)
 	b.closeSubscribers()
-	receivers.Wait() // Subscribers merge their latencies when they return.
-	return b.report(sending, total), nil
+	subscribers.Wait() // Subscribers merge their latencies when they return.
+	return b.report(sendDuration, total), nil
 }
 
-// closeSubscribers closes the connections of those who receive.
+// closeSubscribers closes the subscribers' connections, which makes their goroutines return.
 func (b *benchmark) closeSubscribers() {
 	b.finished.Store(true)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, c := range b.subscriberConns {
-		_ = c.Socket.Close() // It may be closed already.
+		_ = c.Socket.Close() // The subscriber may have closed it already.
 	}
 	b.subscriberConns = nil
 }
@@ -123,35 +125,35 @@ func (b *benchmark) hasFailed() bool {
 	return len(b.errs) > 0
 }
 
-// inFlight is how many messages, or answers, are on their way.
+// inFlight returns the number of deliveries or replies that are expected but have not arrived yet.
 func (b *benchmark) inFlight() uint64 {
-	received, wanted := b.received.Load(), b.sent.Load() // In this order: it is never less than none.
+	received, expected := b.received.Load(), b.sent.Load() // Load received first, so that it cannot be ahead of sent.
 	switch {
 	case b.pattern == "rpc":
 	case b.subscribers == 0:
 		return 0
 	case b.pattern != "queue":
-		wanted *= uint64(b.subscribers)
+		expected *= uint64(b.subscribers)
 	}
-	return wanted - min(received, wanted)
+	return expected - min(received, expected)
 }
 
-func (b *benchmark) report(sending, all time.Duration) *Report {
+func (b *benchmark) report(sendDuration, totalDuration time.Duration) *Report {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return &Report{
 		URL: b.target.URL.String(), Server: b.serverName, Pattern: b.pattern, Destination: b.destination,
-		Pubs: b.publishers, Subs: b.subscribers, Size: b.bodySize, Receipts: b.receipts, Seconds: roundToTenth(sending.Seconds()),
+		Pubs: b.publishers, Subs: b.subscribers, Size: b.bodySize, Receipts: b.receipts, Seconds: roundToTenth(sendDuration.Seconds()),
 		Sent: b.sent.Load(), Received: b.received.Load(), Missing: b.inFlight(),
-		SentPerSecond: roundToTenth(float64(b.sent.Load()) / sending.Seconds()), ReceivedPerSecond: roundToTenth(float64(b.received.Load()) / all.Seconds()),
+		SentPerSecond: roundToTenth(float64(b.sent.Load()) / sendDuration.Seconds()), ReceivedPerSecond: roundToTenth(float64(b.received.Load()) / totalDuration.Seconds()),
 		Latency: b.latency.percentiles(), ReceiptLatency: b.receiptLatency.percentiles(), Errors: append([]string{}, b.errs...),
 	}
 }
 
-// roundToTenth leaves out what was not measured.
+// roundToTenth rounds x to one decimal, because further digits are noise.
 func roundToTenth(x float64) float64 { return math.Round(10*x) / 10 }
 
-// connect connects, and gathers what is written until the client waits for something to read.
+// connect opens a connection and returns it with a buffered writer, which the caller must flush.
 func (b *benchmark) connect(ctx context.Context) (*client.Conn, *bufio.Writer, error) {
 	c, err := client.DialUnmanaged(ctx, b.target)
 	if err != nil {
@@ -179,7 +181,7 @@ func (b *benchmark) subscribe(c *client.Conn, destination string, headers ...fra
 	return nil
 }
 
-// recordMessage counts a message, or an answer.
+// recordMessage counts a delivery or a reply and records its latency.
 func (b *benchmark) recordMessage(stats *workerStats, f *frame.Frame) {
 	if len(f.Body) >= minBodySize {
 		stats.latency.record(time.Since(b.startTime) - time.Duration(binary.BigEndian.Uint64(f.Body)))

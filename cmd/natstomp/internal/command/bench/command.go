@@ -18,13 +18,13 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/client"
 )
 
-// destinationPrefixes are what bench measures, with the first part of the destinations.
+// destinationPrefixes maps each value of --pattern to the prefix of the generated destination.
 var destinationPrefixes = map[string]string{"topic": "/topic/", "queue": "/queue/", "store": "/topic-store/", "rpc": "/queue/"}
 
-// minBodySize is that of a body: when it was sent.
+// minBodySize is the size of the send timestamp at the start of each body, in bytes.
 const minBodySize = 8
 
-// options are what bench is asked for.
+// options holds the flags that are specific to bench.
 type options struct {
 	pattern, destination, ackMode     string
 	publishers, subscribers, bodySize int
@@ -32,8 +32,9 @@ type options struct {
 	duration                          time.Duration
 }
 
+// NewCommand returns the bench command.
 func NewCommand(p cli.Process) *cobra.Command {
-	var f client.Flags
+	var clientFlags client.Flags
 	var o options
 	c := &cobra.Command{
 		Use:   "bench",
@@ -46,7 +47,7 @@ func NewCommand(p cli.Process) *cobra.Command {
 			"  natstomp bench --pattern rpc --url ws://127.0.0.1:15674/stomp --duration 2s",
 		Args: cli.MaxArgs(0),
 	}
-	f.Register(c, 10*time.Second, "how long to wait for messages that are on their way at the end")
+	clientFlags.Register(c, 10*time.Second, "how long to wait for messages that are on their way at the end")
 	flags := c.Flags()
 	flags.StringVar(&o.pattern, "pattern", "topic", "`pattern`: topic, queue, store or rpc")
 	flags.IntVar(&o.publishers, "pubs", 1, "how `many` clients send")
@@ -58,24 +59,24 @@ func NewCommand(p cli.Process) *cobra.Command {
 	flags.StringVar(&o.ackMode, "ack", "auto", "`mode` of those who receive: auto, client or client-individual")
 	flags.StringVar(&o.destination, "destination", "", "`destination` to use, instead of a new one")
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		headers, err := f.Headers()
+		headers, err := clientFlags.Headers()
 		if err == nil {
 			err = o.validate()
 		}
-		t, err := f.Resolve(p, err)
+		target, err := clientFlags.Resolve(p, err)
 		if err != nil {
 			return cli.NewUsageError(c, err)
 		}
 		ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
-		b := newBenchmark(o, t, headers, f.Timeout)
+		b := newBenchmark(o, target, headers, clientFlags.Timeout)
 		report, err := b.run(ctx, p)
 		if err != nil {
 			return err
 		}
-		out := json.NewEncoder(p.Stdout)
-		out.SetIndent("", "  ")
-		if err := out.Encode(report); err != nil {
+		encoder := json.NewEncoder(p.Stdout)
+		encoder.SetIndent("", "  ")
+		if err := encoder.Encode(report); err != nil {
 			return err
 		}
 		if len(report.Errors) > 0 {
@@ -86,9 +87,9 @@ func NewCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// validate returns what is wrong with the options, and chooses a destination where none is named.
+// validate checks the options, and generates a random destination if none was given.
 func (o *options) validate() error {
-	root, known := destinationPrefixes[o.pattern]
+	prefix, known := destinationPrefixes[o.pattern]
 	switch {
 	case !known:
 		return fmt.Errorf("--pattern %q is none of topic, queue, store and rpc", o.pattern)
@@ -102,12 +103,12 @@ func (o *options) validate() error {
 		return fmt.Errorf("--ack %q is not auto, client or client-individual", o.ackMode)
 	}
 	if o.destination == "" {
-		o.destination = root + "bench-" + strings.ToLower(rand.Text()[:8])
+		o.destination = prefix + "bench-" + strings.ToLower(rand.Text()[:8])
 	}
 	return nil
 }
 
-// Report is what bench prints.
+// Report is the result that bench prints as JSON.
 type Report struct {
 	URL         string  `json:"url"`
 	Server      string  `json:"server"`
@@ -121,16 +122,16 @@ type Report struct {
 
 	Sent              uint64  `json:"sent"`
 	Received          uint64  `json:"received"`
-	Missing           uint64  `json:"missing"` // Messages, or answers, that did not come in time.
+	Missing           uint64  `json:"missing"` // deliveries or replies that did not arrive in time
 	SentPerSecond     float64 `json:"sent_per_second"`
 	ReceivedPerSecond float64 `json:"received_per_second"`
 
-	Latency        *Latency `json:"latency_ms"` // From SEND to MESSAGE; null where nobody receives.
-	ReceiptLatency *Latency `json:"receipt_ms"` // From SEND to RECEIPT; null without them.
+	Latency        *Latency `json:"latency_ms"` // from SEND to MESSAGE; null if no message arrived
+	ReceiptLatency *Latency `json:"receipt_ms"` // from SEND to RECEIPT; null without receipts
 	Errors         []string `json:"errors"`
 }
 
-// Latency are quantiles in ms.
+// Latency holds latency percentiles in milliseconds.
 type Latency struct {
 	P50  float64 `json:"p50"`
 	P90  float64 `json:"p90"`
@@ -139,20 +140,20 @@ type Latency struct {
 	Max  float64 `json:"max"`
 }
 
-// showProgress shows a line while the load runs, until ctx ends.
+// showProgress updates a line on stderr with the current rates once a second, until ctx is done.
 func (b *benchmark) showProgress(ctx context.Context, p cli.Process) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	var sent, received uint64
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+	var lastSent, lastReceived uint64
 	for {
 		select {
 		case <-ctx.Done():
-			_, _ = fmt.Fprint(p.Stderr, "\r"+cli.ClearRight) // A terminal that is gone needs nothing, here and below.
+			_, _ = fmt.Fprint(p.Stderr, "\r"+cli.ClearRight) // Writes fail only if the terminal is gone.
 			return
-		case <-tick.C:
+		case <-ticker.C:
 		}
-		s, r := b.sent.Load(), b.received.Load()
-		_, _ = fmt.Fprintf(p.Stderr, "\r%4.0f s  %d sent/s  %d received/s"+cli.ClearRight, time.Since(b.startTime).Seconds(), s-sent, r-received)
-		sent, received = s, r
+		sent, received := b.sent.Load(), b.received.Load()
+		_, _ = fmt.Fprintf(p.Stderr, "\r%4.0f s  %d sent/s  %d received/s"+cli.ClearRight, time.Since(b.startTime).Seconds(), sent-lastSent, received-lastReceived)
+		lastSent, lastReceived = sent, received
 	}
 }

@@ -15,109 +15,111 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// publisher is one client that sends.
+// publisher is a benchmark client that sends messages or requests.
 type publisher struct {
 	*benchmark
 	conn     *client.Conn
 	writer   *bufio.Writer
 	replyTo  string
-	window   chan struct{} // one token for each RECEIPT or answer that is waited for; nil: none is
-	readDone chan error    // why nothing more is read; nil after the RECEIPT of DISCONNECT
+	window   chan struct{} // holds one token per outstanding RECEIPT or reply; nil if none are expected
+	readDone chan error    // receives the result of readLoop
 }
 
-// runPublisher sends for --duration.
+// runPublisher connects, sends for --duration and disconnects.
 func (b *benchmark) runPublisher(ctx context.Context) error {
 	c, w, err := b.connect(ctx)
 	if err != nil {
 		return err
 	}
-	s := &publisher{benchmark: b, conn: c, writer: w, readDone: make(chan error, 1)}
-	var reading sync.WaitGroup
-	defer reading.Wait()
+	p := &publisher{benchmark: b, conn: c, writer: w, readDone: make(chan error, 1)}
+	var reader sync.WaitGroup
+	defer reader.Wait()
 	defer c.Socket.Close()
 	window := b.receipts
 	if b.pattern == "rpc" {
 		window = max(window, 1)
-		if err := s.subscribeToReplies(); err != nil {
+		if err := p.subscribeToReplies(); err != nil {
 			return err
 		}
 	}
 	if window > 0 {
-		s.window = make(chan struct{}, window)
+		p.window = make(chan struct{}, window)
 	}
-	reading.Go(func() { s.readDone <- s.readLoop() })
-	if err := s.sendAll(ctx); err != nil {
+	reader.Go(func() { p.readDone <- p.readLoop() })
+	if err := p.sendAll(ctx); err != nil {
 		return err
 	}
-	return s.disconnect(ctx)
+	return p.disconnect(ctx)
 }
 
-// subscribeToReplies chooses where answers go. RabbitMQ makes such an address by itself, and takes no SUBSCRIBE to it.
-func (s *publisher) subscribeToReplies() error {
-	s.replyTo = "/temp-queue/answers"
-	if strings.HasPrefix(s.destination, "/query/") || strings.HasPrefix(s.destination, "/command/") {
-		s.replyTo = "/reply/answers"
+// subscribeToReplies chooses the reply destination and subscribes to it. RabbitMQ creates the subscription implicitly
+// and rejects an explicit SUBSCRIBE.
+func (p *publisher) subscribeToReplies() error {
+	p.replyTo = "/temp-queue/answers"
+	if strings.HasPrefix(p.destination, "/query/") || strings.HasPrefix(p.destination, "/command/") {
+		p.replyTo = "/reply/answers"
 	}
-	if strings.HasPrefix(s.conn.ServerName, "RabbitMQ/") {
+	if strings.HasPrefix(p.conn.ServerName, "RabbitMQ/") {
 		return nil
 	}
-	return s.subscribe(s.conn, s.replyTo)
+	return p.subscribe(p.conn, p.replyTo)
 }
 
-func (s *publisher) sendAll(ctx context.Context) error {
-	send := frame.Frame{Command: frame.Send, Body: make([]byte, s.bodySize)}
-	began, buf := time.Now(), []byte(nil)
-	for n := 0; n == 0 || time.Since(began) < s.duration; n++ {
-		if err := s.waitToSend(ctx, began, n); err != nil {
+func (p *publisher) sendAll(ctx context.Context) error {
+	send := frame.Frame{Command: frame.Send, Body: make([]byte, p.bodySize)}
+	start, buf := time.Now(), []byte(nil)
+	for n := 0; n == 0 || time.Since(start) < p.duration; n++ {
+		if err := p.waitToSend(ctx, start, n); err != nil {
 			return err
 		}
-		now := time.Since(s.startTime)
+		now := time.Since(p.startTime)
 		binary.BigEndian.PutUint64(send.Body, uint64(now))
-		send.Headers = append(append(send.Headers[:0], client.Header("destination", s.destination)), s.headers...)
-		if s.replyTo != "" {
-			send.Headers = append(send.Headers, client.Header("reply-to", s.replyTo))
-		} else if s.window != nil {
+		send.Headers = append(append(send.Headers[:0], client.Header("destination", p.destination)), p.headers...)
+		if p.replyTo != "" {
+			send.Headers = append(send.Headers, client.Header("reply-to", p.replyTo))
+		} else if p.window != nil {
 			send.Headers = append(send.Headers, client.Header("receipt", strconv.FormatInt(int64(now), 10)))
 		}
-		buf = frame.Append(buf[:0], s.conn.Version, &send)
-		s.sent.Add(1)
-		if _, err := s.writer.Write(buf); err != nil {
-			return s.explainWriteError(err)
+		buf = frame.Append(buf[:0], p.conn.Version, &send)
+		p.sent.Add(1)
+		if _, err := p.writer.Write(buf); err != nil {
+			return p.explainWriteError(err)
 		}
 	}
-	return s.writer.Flush()
+	return p.writer.Flush()
 }
 
-// waitToSend waits until the next message may go.
-func (s *publisher) waitToSend(ctx context.Context, began time.Time, n int) error {
-	if s.window != nil {
+// waitToSend blocks until message n may be sent. It applies the window of --receipts, the limit of --rate and the
+// backlog limit, and flushes buffered frames before it waits.
+func (p *publisher) waitToSend(ctx context.Context, start time.Time, n int) error {
+	if p.window != nil {
 		select {
-		case s.window <- struct{}{}:
+		case p.window <- struct{}{}:
 		default:
-			if err := s.writer.Flush(); err != nil {
-				return s.explainWriteError(err)
+			if err := p.writer.Flush(); err != nil {
+				return p.explainWriteError(err)
 			}
 			select {
-			case s.window <- struct{}{}:
-			case err := <-s.readDone:
+			case p.window <- struct{}{}:
+			case err := <-p.readDone:
 				return errors.Join(err, client.ErrClosed)
 			case <-ctx.Done():
 				return ctx.Err()
 			}
 		}
 	}
-	early := func() bool {
-		return s.rate > 0 && time.Since(began) < time.Duration(n)*time.Second/time.Duration(s.rate)
+	isAheadOfRate := func() bool {
+		return p.rate > 0 && time.Since(start) < time.Duration(n)*time.Second/time.Duration(p.rate)
 	}
-	full := func() bool { return s.pattern != "rpc" && s.inFlight() > s.maxBacklog*uint64(max(s.subscribers, 1)) }
-	if !early() && !full() {
+	isBacklogFull := func() bool { return p.pattern != "rpc" && p.inFlight() > p.maxBacklog*uint64(max(p.subscribers, 1)) }
+	if !isAheadOfRate() && !isBacklogFull() {
 		return ctx.Err()
 	}
-	if err := s.writer.Flush(); err != nil {
-		return s.explainWriteError(err)
+	if err := p.writer.Flush(); err != nil {
+		return p.explainWriteError(err)
 	}
-	for early() || full() {
-		if ctx.Err() != nil || s.hasFailed() {
+	for isAheadOfRate() || isBacklogFull() {
+		if ctx.Err() != nil || p.hasFailed() {
 			return ctx.Err()
 		}
 		time.Sleep(pollInterval)
@@ -125,69 +127,70 @@ func (s *publisher) waitToSend(ctx context.Context, began time.Time, n int) erro
 	return nil
 }
 
-// explainWriteError is what the server said before a write failed.
-func (s *publisher) explainWriteError(err error) error {
+// explainWriteError waits briefly for the server's ERROR, which usually explains a failed write. It returns err if
+// there is none.
+func (p *publisher) explainWriteError(err error) error {
 	select {
-	case told := <-s.readDone:
-		if told != nil {
-			return told
+	case readErr := <-p.readDone:
+		if readErr != nil {
+			return readErr
 		}
 	case <-time.After(time.Second):
 	}
 	return err
 }
 
-// readLoop takes RECEIPTs and answers.
-func (s *publisher) readLoop() error {
+// readLoop handles RECEIPTs and replies. It returns nil after the RECEIPT of DISCONNECT.
+func (p *publisher) readLoop() error {
 	var stats workerStats
-	defer s.mergeStats(&stats)
+	defer p.mergeStats(&stats)
 	var f frame.Frame
 	for {
-		if err := s.conn.Decoder.Decode(&f); err != nil {
+		if err := p.conn.Decoder.Decode(&f); err != nil {
 			return client.ReadError(err)
 		}
 		switch {
 		case f.Command == frame.Receipt && f.Get("receipt-id") == "bye":
 			return nil
 		case f.Command == frame.Receipt:
-			at, err := strconv.ParseInt(f.Get("receipt-id"), 10, 64)
+			sentAt, err := strconv.ParseInt(f.Get("receipt-id"), 10, 64)
 			if err != nil {
 				return fmt.Errorf("RECEIPT of %q: %w", f.Get("receipt-id"), err)
 			}
-			stats.receiptLatency.record(time.Since(s.startTime) - time.Duration(at))
+			stats.receiptLatency.record(time.Since(p.startTime) - time.Duration(sentAt))
 		case f.Command == frame.Message:
-			if fault := f.Get("x-error"); fault != "" {
-				return errors.New("a request was answered by x-error " + fault)
+			if reason := f.Get("x-error"); reason != "" {
+				return errors.New("a request was answered by x-error " + reason)
 			}
-			s.recordMessage(&stats, &f)
+			p.recordMessage(&stats, &f)
 		default:
 			return client.UnexpectedFrameError(&f)
 		}
-		<-s.window
+		<-p.window
 	}
 }
 
-// disconnect waits for what is still to come, and disconnects.
-func (s *publisher) disconnect(ctx context.Context) error {
-	late := time.NewTimer(s.drainTimeout)
-	defer late.Stop()
-	for s.replyTo != "" && len(s.window) > 0 {
+// disconnect waits for outstanding replies, sends DISCONNECT and waits for its RECEIPT, all within --timeout.
+func (p *publisher) disconnect(ctx context.Context) error {
+	timeout := time.NewTimer(p.drainTimeout)
+	defer timeout.Stop()
+	for p.replyTo != "" && len(p.window) > 0 {
 		select {
 		case <-time.After(pollInterval):
-		case <-late.C:
-			return nil // What is missing is in the report.
-		case err := <-s.readDone:
+		case <-timeout.C:
+			return nil // The report counts the missing replies.
+		case err := <-p.readDone:
 			return err
 		}
 	}
-	if err := s.conn.Send(frame.Frame{Command: frame.Disconnect, Headers: []frame.Header{client.Header("receipt", "bye")}}); err != nil {
-		return s.explainWriteError(err)
+	if err := p.conn.Send(frame.Frame{Command: frame.Disconnect, Headers: []frame.Header{client.Header("receipt", "bye")}}); err != nil {
+		return p.explainWriteError(err)
 	}
 	select {
-	case err := <-s.readDone:
+	case err := <-p.readDone:
 		return err
-	case <-late.C:
-		return fmt.Errorf("no RECEIPT of DISCONNECT within --timeout (%v)", s.drainTimeout)
+	case <-timeout.C:
+		return fmt.Errorf("no RECEIPT of DISCONNECT within --timeout (%v)", p.drainTimeout)
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -8,20 +8,22 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// runSubscriber takes messages until the run ends, and answers requests.
+// runSubscriber connects, subscribes and reports the outcome on ready. It then receives messages until the connection
+// is closed. With the rpc pattern it echoes each request to its reply-to destination.
 func (b *benchmark) runSubscriber(ctx context.Context, ready chan<- error) error {
 	c, w, err := b.connect(ctx)
 	if err != nil {
 		ready <- err
 		return nil
 	}
-	defer c.Socket.Close() // It may be closed already.
+	defer c.Socket.Close()
 	b.mu.Lock()
 	b.subscriberConns = append(b.subscriberConns, c)
 	b.mu.Unlock()
 	headers := append([]frame.Header{client.Header("ack", b.ackMode)}, b.headers...)
 	if strings.HasPrefix(c.ServerName, "natstomp/") && strings.HasPrefix(b.destination, "/queue/bench-") {
-		headers = append(headers, client.Header("auto-delete", "true")) // Other servers want to hear that from senders too.
+		// Other brokers would require this header on each SEND too.
+		headers = append(headers, client.Header("auto-delete", "true"))
 	}
 	err = b.subscribe(c, b.destination, headers...)
 	ready <- err
@@ -47,7 +49,7 @@ func (b *benchmark) runSubscriber(ctx context.Context, ready chan<- error) error
 			buf = buf[:0]
 		}
 		if b.ackMode != "auto" {
-			buf = frame.Append(buf, c.Version, acknowledge(&f))
+			buf = frame.Append(buf, c.Version, ackFrame(&f))
 		}
 		if _, err := w.Write(buf); err != nil {
 			return err
@@ -55,8 +57,8 @@ func (b *benchmark) runSubscriber(ctx context.Context, ready chan<- error) error
 	}
 }
 
-// acknowledge is the ACK of a MESSAGE, in the words of every version.
-func acknowledge(f *frame.Frame) *frame.Frame {
+// ackFrame returns the ACK for a MESSAGE, with the headers of all STOMP versions.
+func ackFrame(f *frame.Frame) *frame.Frame {
 	ack := &frame.Frame{Command: frame.Ack, Headers: []frame.Header{client.Header("message-id", f.Get("message-id")), client.Header("subscription", "1")}}
 	if id, ok := f.Lookup("ack"); ok {
 		ack.Headers = append(ack.Headers, frame.Header{Name: []byte("id"), Value: id})

@@ -8,16 +8,18 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// printMessage writes a message: in raw form its body and a line end, as json one object on one line.
-func printMessage(w io.Writer, form string, f *frame.Frame) error {
-	if form == "raw" {
+// printMessage prints a message in the given format: "raw" is the body followed by a newline, and "json" is one object
+// on one line.
+func printMessage(w io.Writer, format string, f *frame.Frame) error {
+	if format == "raw" {
 		_, err := w.Write(append(append([]byte(nil), f.Body...), '\n'))
 		return err
 	}
 	return json.NewEncoder(w).Encode(newJSONMessage(f))
 }
 
-// jsonMessage is a frame as JSON. A body that is no text is in Octets, in base64.
+// jsonMessage is the JSON form of a message. A body that is not valid UTF-8 goes into BinaryBody, which is encoded as
+// base64.
 type jsonMessage struct {
 	Destination string            `json:"destination,omitempty"`
 	Headers     map[string]string `json:"headers"`

@@ -11,13 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pipePollInterval is how soon a wait for a pipe notices the end of its context.
+// pipePollInterval is how often a wait on the pipe checks whether its context is done.
 const pipePollInterval = 100 * time.Millisecond
 
-// outputPipe is an output that keeps what nobody has read yet: what is written to it was not seen by anybody for that.
+// outputPipe is a stdout that is a pipe. Data written to a pipe may never be read, so sub acks a message only after the
+// pipe has been drained.
 type outputPipe struct{ fd int }
 
-// newOutputPipe returns w as a pipe, nil if it is none. It gets room for one page: then there is room again when all is read, not before.
+// newOutputPipe returns nil if w is not a pipe. Otherwise it shrinks the pipe's buffer to one page, so that the pipe
+// becomes writable only when it is completely empty.
 func newOutputPipe(w io.Writer) *outputPipe {
 	f, ok := w.(*os.File)
 	if !ok {
@@ -29,12 +31,13 @@ func newOutputPipe(w io.Writer) *outputPipe {
 	}
 	p := &outputPipe{int(f.Fd())}
 	if _, err := unix.FcntlInt(f.Fd(), unix.F_SETPIPE_SZ, os.Getpagesize()); err != nil {
-		return nil // It holds more than that; there is no telling then.
+		return nil // The pipe already holds more than a page, so draining cannot be detected.
 	}
 	return p
 }
 
-// waitDrained waits until all that was written is read. It returns errOutputClosed if whoever reads has ended before.
+// waitDrained waits until all written data has been read. It returns errOutputClosed if the reader closes the pipe
+// first.
 func (p *outputPipe) waitDrained(ctx context.Context) error {
 	events, err := p.poll(ctx, unix.POLLOUT)
 	if err == nil && events&unix.POLLOUT == 0 {
@@ -43,13 +46,13 @@ func (p *outputPipe) waitDrained(ctx context.Context) error {
 	return err
 }
 
-// waitClosed waits until nobody reads any more.
+// waitClosed waits until the reader closes the pipe.
 func (p *outputPipe) waitClosed(ctx context.Context) error {
 	_, err := p.poll(ctx, 0)
 	return err
 }
 
-// poll waits for events, or until nobody reads.
+// poll waits until one of the events occurs or the reader closes the pipe, and returns the events that occurred.
 func (p *outputPipe) poll(ctx context.Context, events int16) (int16, error) {
 	fds := []unix.PollFd{{Fd: int32(p.fd), Events: events}}
 	for {

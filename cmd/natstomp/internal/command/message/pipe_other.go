@@ -7,7 +7,7 @@ import (
 	"io"
 )
 
-// outputPipe is an output that keeps what nobody has read yet. Here there is no telling what was read.
+// outputPipe is a stub. Only on Linux can sub detect whether its output has been read from a pipe.
 type outputPipe struct{}
 
 func newOutputPipe(io.Writer) *outputPipe { return nil }

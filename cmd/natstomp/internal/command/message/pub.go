@@ -15,9 +15,10 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// maxPendingReceipts is how many messages wait for their RECEIPT at once.
+// maxPendingReceipts is how many messages pub sends ahead before it waits for a RECEIPT.
 const maxPendingReceipts = 256
 
+// NewPubCommand returns the pub command, which sends messages.
 func NewPubCommand(p cli.Process) *cobra.Command {
 	var f client.Flags
 	var count int
@@ -36,7 +37,7 @@ func NewPubCommand(p cli.Process) *cobra.Command {
 	f.Register(c, 30*time.Second, "how long to wait for the server altogether")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		headers, err := f.Headers("reply-to")
-		t, err := f.Resolve(p, err)
+		target, err := f.Resolve(p, err)
 		if err == nil && count < 1 {
 			err = fmt.Errorf("--count %d is less than 1", count)
 		}
@@ -48,7 +49,7 @@ func NewPubCommand(p cli.Process) *cobra.Command {
 			return err
 		}
 		send := frame.Frame{Command: frame.Send, Headers: append([]frame.Header{client.Header("destination", args[0])}, headers...), Body: body}
-		return f.WithConn(c.Context(), t, func(ctx context.Context, conn *client.Conn) error {
+		return f.WithConn(c.Context(), target, func(ctx context.Context, conn *client.Conn) error {
 			if err := publish(ctx, conn, send, count, !noReceipt); err != nil {
 				return fmt.Errorf("sending to %s: %w", args[0], err)
 			}
@@ -58,43 +59,44 @@ func NewPubCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// publish sends a frame so many times and waits until the server has done all of it.
-func publish(ctx context.Context, c *client.Conn, f frame.Frame, count int, receipts bool) error {
-	waiting := 0
-	one := func() error {
+// publish sends the frame count times, then disconnects and waits until the server has processed all frames.
+func publish(ctx context.Context, c *client.Conn, f frame.Frame, count int, wantReceipts bool) error {
+	pendingReceipts := 0
+	awaitReceipt := func() error {
 		if _, err := c.Receive(ctx); err != nil {
 			return err
 		}
-		waiting--
+		pendingReceipts--
 		return nil
 	}
 	for n := range count {
-		sent := f
-		if receipts {
-			sent.Headers = append(f.Headers[:len(f.Headers):len(f.Headers)], client.Header("receipt", strconv.Itoa(n+1)))
-			waiting++
+		next := f
+		if wantReceipts {
+			next.Headers = append(f.Headers[:len(f.Headers):len(f.Headers)], client.Header("receipt", strconv.Itoa(n+1)))
+			pendingReceipts++
 		}
-		if err := c.Send(sent); err != nil {
-			if _, told := c.Receive(ctx); told != nil {
-				err = told
+		if err := c.Send(next); err != nil {
+			if _, receiveErr := c.Receive(ctx); receiveErr != nil {
+				err = receiveErr
 			}
 			return err
 		}
-		if waiting >= maxPendingReceipts {
-			if err := one(); err != nil {
+		if pendingReceipts >= maxPendingReceipts {
+			if err := awaitReceipt(); err != nil {
 				return err
 			}
 		}
 	}
-	for waiting > 0 {
-		if err := one(); err != nil {
+	for pendingReceipts > 0 {
+		if err := awaitReceipt(); err != nil {
 			return err
 		}
 	}
 	return c.Disconnect(ctx)
 }
 
-// body is the message of a command line: nothing, an argument, or for "-" all of stdin.
+// readBody returns the message body given by the second argument. It is empty if there is no such argument, and read
+// from stdin if the argument is "-".
 func readBody(p cli.Process, args []string) ([]byte, error) {
 	switch {
 	case len(args) < 2:
@@ -109,12 +111,12 @@ func readBody(p cli.Process, args []string) ([]byte, error) {
 	return body, nil
 }
 
-// destinationArgs wants from least to most arguments, the first of which is a destination.
-func destinationArgs(least, most int) cobra.PositionalArgs {
+// destinationArgs returns a validator for commands that take minArgs to maxArgs arguments, starting with a destination.
+func destinationArgs(minArgs, maxArgs int) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
-		if len(args) < least {
+		if len(args) < minArgs {
 			return cli.NewUsageError(c, errors.New("a destination is missing, such as /queue/orders"))
 		}
-		return cli.MaxArgs(most)(c, args)
+		return cli.MaxArgs(maxArgs)(c, args)
 	}
 }

@@ -17,9 +17,11 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// RequestGrace is how much longer than the server request waits for the answer, which comes in any case.
+// RequestGrace is how long request keeps waiting after --timeout. The server reports its own timeout, and that error
+// should reach the user.
 const RequestGrace = 2 * time.Second
 
+// NewRequestCommand returns the request command, which sends a request and prints the reply.
 func NewRequestCommand(p cli.Process) *cobra.Command {
 	var f client.Flags
 	c := &cobra.Command{
@@ -35,7 +37,7 @@ func NewRequestCommand(p cli.Process) *cobra.Command {
 	f.RegisterOutput(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		headers, err := f.Headers()
-		t, err := f.Resolve(p, err)
+		target, err := f.Resolve(p, err)
 		if err == nil && f.Timeout < time.Millisecond {
 			err = errors.New("--timeout is less than 1ms")
 		}
@@ -47,7 +49,7 @@ func NewRequestCommand(p cli.Process) *cobra.Command {
 			return err
 		}
 		f.TimeoutGrace = RequestGrace
-		return f.WithConn(c.Context(), t, func(ctx context.Context, conn *client.Conn) error {
+		return f.WithConn(c.Context(), target, func(ctx context.Context, conn *client.Conn) error {
 			reply, err := sendRequest(ctx, conn, args[0], headers, body, f.Timeout)
 			if err != nil {
 				return fmt.Errorf("requesting %s: %w", args[0], err)
@@ -58,29 +60,29 @@ func NewRequestCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// sendRequest sends a request and returns the reply.
+// sendRequest sends a request and waits for the reply.
 func sendRequest(ctx context.Context, c *client.Conn, destination string, headers []frame.Header, body []byte, timeout time.Duration) (*frame.Frame, error) {
-	name := rand.Text()
-	to := "/temp-queue/" + name
-	given := slices.Clone(headers)
+	requestID := rand.Text()
+	replyTo := "/temp-queue/" + requestID
+	extraHeaders := slices.Clone(headers)
 	if isRPCDestination(destination) {
-		given = append(given, client.Header("timeout", strconv.FormatInt(timeout.Milliseconds(), 10)))
-		to = "/reply/" + name
-		subscribe := frame.Frame{Command: frame.Subscribe, Headers: []frame.Header{client.Header("destination", to), client.Header("id", "1")}}
+		extraHeaders = append(extraHeaders, client.Header("timeout", strconv.FormatInt(timeout.Milliseconds(), 10)))
+		replyTo = "/reply/" + requestID
+		subscribe := frame.Frame{Command: frame.Subscribe, Headers: []frame.Header{client.Header("destination", replyTo), client.Header("id", "1")}}
 		if err := c.SendWithReceipt(ctx, subscribe, "subscribed", nil); err != nil {
 			return nil, err
 		}
 	}
-	// The first of repeated headers counts: the user's.
+	// If a header is repeated, the first value counts, so the user's headers go before the defaults.
 	send := frame.Frame{Command: frame.Send, Body: body, Headers: append([]frame.Header{
-		client.Header("destination", destination), client.Header("reply-to", to),
-	}, append(given, client.Header("correlation-id", name))...)}
-	unsent := c.Send(send)
+		client.Header("destination", destination), client.Header("reply-to", replyTo),
+	}, append(extraHeaders, client.Header("correlation-id", requestID))...)}
+	sendErr := c.Send(send)
 	for {
 		f, err := c.Receive(ctx)
 		switch {
-		case err != nil && unsent != nil && errors.Is(err, client.ErrClosed):
-			return nil, unsent
+		case err != nil && sendErr != nil && errors.Is(err, client.ErrClosed):
+			return nil, sendErr
 		case err != nil:
 			return nil, err
 		case f.Command != frame.Message:
@@ -93,24 +95,24 @@ func sendRequest(ctx context.Context, c *client.Conn, destination string, header
 	}
 }
 
-// isRPCDestination says whether a destination is one of commands or queries.
+// isRPCDestination reports whether the destination uses the command or query pattern.
 func isRPCDestination(destination string) bool {
-	first, _, _ := strings.Cut(strings.TrimPrefix(destination, "/"), "/")
-	switch first {
+	prefix, _, _ := strings.Cut(strings.TrimPrefix(destination, "/"), "/")
+	switch prefix {
 	case "command", "commands", "query", "queries":
 		return true
 	}
 	return false
 }
 
-// noReplyError is what an answer without a reply says.
+// noReplyError returns the error for a MESSAGE that has an x-error header instead of a reply.
 func noReplyError(reason string, f *frame.Frame) error {
 	text := "no reply: " + reason
 	if code := f.Get("x-error-code"); code != "" {
 		text += " " + code
 	}
-	if why := f.Get("x-error-text"); why != "" {
-		text += ": " + why
+	if detail := f.Get("x-error-text"); detail != "" {
+		text += ": " + detail
 	}
 	return errors.New(text)
 }

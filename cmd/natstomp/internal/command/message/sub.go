@@ -16,21 +16,22 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// errNoMessage ends a sub that got no message for --timeout.
+// errNoMessage means that no message arrived within --timeout.
 var errNoMessage = errors.New("no message within --timeout")
 
-// errOutputClosed ends a sub when nobody reads what it shows any more.
+// errOutputClosed means that the process reading sub's output has closed the pipe.
 var errOutputClosed = errors.New("nobody reads the output any more")
 
-// subscriber is the sub command.
+// subscriber holds the flags and the state of the sub command.
 type subscriber struct {
 	cli.Process
 	flags   client.Flags
 	ackMode string
 	count   int
-	pipe    *outputPipe // stdout, if it is one
+	pipe    *outputPipe // nil unless stdout is a pipe
 }
 
+// NewSubCommand returns the sub command, which prints the messages of a destination.
 func NewSubCommand(p cli.Process) *cobra.Command {
 	s := subscriber{Process: p}
 	c := &cobra.Command{
@@ -57,22 +58,22 @@ func NewSubCommand(p cli.Process) *cobra.Command {
 		case s.ackMode != "auto" && s.ackMode != "client" && s.ackMode != "client-individual":
 			err = fmt.Errorf("--ack %q is not auto, client or client-individual", s.ackMode)
 		}
-		t, err := s.flags.Resolve(p, err)
+		target, err := s.flags.Resolve(p, err)
 		if err != nil {
 			return cli.NewUsageError(c, err)
 		}
 		ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
-		context.AfterFunc(ctx, stop) // A second signal ends it at once.
+		context.AfterFunc(ctx, stop) // Restore default handling, so that a second signal kills the process.
 		signal.Ignore(syscall.SIGPIPE)
 		s.pipe = newOutputPipe(p.Stdout)
-		return s.run(ctx, t, args[0], headers)
+		return s.run(ctx, target, args[0], headers)
 	}
 	return c
 }
 
-func (s *subscriber) run(ctx context.Context, t client.Target, destination string, headers []frame.Header) error {
-	c, err := client.Dial(ctx, t, s.flags.Heartbeat)
+func (s *subscriber) run(ctx context.Context, target client.Target, destination string, headers []frame.Header) error {
+	c, err := client.Dial(ctx, target, s.flags.Heartbeat)
 	if err != nil {
 		if ctx.Err() != nil {
 			return nil
@@ -83,78 +84,80 @@ func (s *subscriber) run(ctx context.Context, t client.Target, destination strin
 	subscribe := frame.Frame{Command: frame.Subscribe, Headers: append([]frame.Header{
 		client.Header("destination", destination), client.Header("id", "1"), client.Header("ack", s.ackMode),
 	}, headers...)}
-	limited, cancel := context.WithTimeout(ctx, client.DialTimeout)
+	subscribeCtx, cancel := context.WithTimeout(ctx, client.DialTimeout)
 	defer cancel()
-	if err := c.SendWithReceipt(limited, subscribe, "subscribed", nil); err != nil {
+	if err := c.SendWithReceipt(subscribeCtx, subscribe, "subscribed", nil); err != nil {
 		return fmt.Errorf("subscribing to %s: %w", destination, err)
 	}
 	_, _ = fmt.Fprintf(s.Stderr, "natstomp: subscribed to %s\n", destination)
-	shown, err := s.printMessages(ctx, c)
+	printed, err := s.printMessages(ctx, c)
 	switch {
 	case errors.Is(err, errOutputClosed) && s.count == 0:
-		err = nil // So ends natstomp sub | head.
+		err = nil // This is the normal end of "natstomp sub | head".
 	case errors.Is(err, errOutputClosed):
-		err = fmt.Errorf("%w: got %d of %d", err, shown, s.count)
+		err = fmt.Errorf("%w: got %d of %d", err, printed, s.count)
 	case errors.Is(err, errNoMessage) && s.count == 0, errors.Is(err, context.Canceled) && ctx.Err() != nil:
-		err = nil // That was wanted.
+		err = nil // An idle timeout without --count, or a signal, is a normal exit.
 	case errors.Is(err, errNoMessage):
-		err = fmt.Errorf("%w (%v): got %d of %d", err, s.flags.Timeout, shown, s.count)
-	case errors.As(err, new(*fs.PathError)): // The output is at fault, not the connection: what was not shown goes back in order.
+		err = fmt.Errorf("%w (%v): got %d of %d", err, s.flags.Timeout, printed, s.count)
+	// Writing the output failed. Disconnect cleanly, so that unprinted messages are requeued in order.
+	case errors.As(err, new(*fs.PathError)):
 		err = fmt.Errorf("receiving from %s: %w", destination, err)
 	case err != nil:
 		return fmt.Errorf("receiving from %s: %w", destination, err)
 	}
-	// All acknowledgements are the server's when it answers.
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), client.DialTimeout)
+	// The RECEIPT of DISCONNECT confirms that the server has processed all acks.
+	disconnectCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), client.DialTimeout)
 	defer cancel()
-	return errors.Join(err, c.Disconnect(last))
+	return errors.Join(err, c.Disconnect(disconnectCtx))
 }
 
-// printMessages shows messages and acknowledges them until there are enough.
-func (s *subscriber) printMessages(ctx context.Context, c *client.Conn) (shown int, err error) {
+// printMessages prints and acks messages until --count is reached or an error occurs. It returns how many it printed.
+func (s *subscriber) printMessages(ctx context.Context, c *client.Conn) (printed int, err error) {
 	ctx, stop := s.cancelOnOutputClose(ctx)
 	defer stop()
-	for s.count == 0 || shown < s.count {
+	for s.count == 0 || printed < s.count {
 		f, err := s.nextFrame(ctx, c)
 		if err != nil {
-			return shown, err
+			return printed, err
 		}
 		if f.Command != frame.Message {
 			continue
 		}
 		if err := s.printAndWait(ctx, f); err != nil {
-			return shown, err
+			return printed, err
 		}
-		shown++
+		printed++
 		if s.ackMode == "auto" {
 			continue
 		}
 		if err := c.Send(frame.Frame{Command: frame.Ack, Headers: ackHeaders(f)}); err != nil {
-			return shown, err
+			return printed, err
 		}
 	}
-	return shown, nil
+	return printed, nil
 }
 
-// cancelOnOutputClose returns a context that ends when nobody reads the output any more.
+// cancelOnOutputClose returns a context that is canceled with errOutputClosed when the reader of the output pipe exits.
+// The caller must call the returned function.
 func (s *subscriber) cancelOnOutputClose(ctx context.Context) (context.Context, func()) {
 	if s.pipe == nil {
 		return ctx, func() {}
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	var watch sync.WaitGroup
-	watch.Go(func() {
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
 		if s.pipe.waitClosed(ctx) == nil {
 			cancel(errOutputClosed)
 		}
 	})
 	return ctx, func() {
 		cancel(nil)
-		watch.Wait()
+		watcher.Wait()
 	}
 }
 
-// printAndWait shows a message and returns when it was seen, as far as that can be known.
+// printAndWait prints a message. If stdout is a pipe, it then waits until the message has been read.
 func (s *subscriber) printAndWait(ctx context.Context, f *frame.Frame) error {
 	err := printMessage(s.Stdout, s.flags.Output, f)
 	if errors.Is(err, syscall.EPIPE) {
@@ -166,7 +169,7 @@ func (s *subscriber) printAndWait(ctx context.Context, f *frame.Frame) error {
 	return err
 }
 
-// nextFrame waits for a frame, no longer than --timeout.
+// nextFrame waits up to --timeout for the next frame.
 func (s *subscriber) nextFrame(ctx context.Context, c *client.Conn) (*frame.Frame, error) {
 	if s.flags.Timeout > 0 {
 		var cancel context.CancelFunc
@@ -176,7 +179,7 @@ func (s *subscriber) nextFrame(ctx context.Context, c *client.Conn) (*frame.Fram
 	return c.Receive(ctx)
 }
 
-// ackHeaders are the headers of an ACK of f in any version.
+// ackHeaders returns the headers that acknowledge the message f in any STOMP version.
 func ackHeaders(f *frame.Frame) []frame.Header {
 	headers := []frame.Header{client.Header("message-id", f.Get("message-id")), client.Header("subscription", f.Get("subscription"))}
 	if id, ok := f.Lookup("ack"); ok {

@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/policies"
 )
 
+// NewCommand returns the policy command and its subcommands.
 func NewCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "policy",
@@ -30,7 +31,8 @@ func NewCommand(p cli.Process) *cobra.Command {
 
 const modelFlagUsage = "Casbin model `file`; without one the one that is built in"
 
-// policy fills in the files that are not named: those of the configuration.
+// resolvePolicyFiles returns the policy and model files to use. If no policy is given, it takes the policy from the
+// configuration, and also the model unless that is given.
 func resolvePolicyFiles(source *settings.Source, policy, model string) (string, string, error) {
 	if policy != "" {
 		return policy, model, nil
@@ -49,7 +51,8 @@ func resolvePolicyFiles(source *settings.Source, policy, model string) (string, 
 	return config.Authz.Policy, model, nil
 }
 
-// loadPolicy returns an authorizer with the policy of a file. The faults of a policy are shown here.
+// loadPolicy returns an authorizer for the policy file. An empty model selects the built-in model. Errors in the policy
+// are printed to stderr.
 func loadPolicy(p cli.Process, policy, model string) (*authz.Authorizer, error) {
 	config := authz.Config{Model: policies.Model}
 	if model != "" {
@@ -59,17 +62,17 @@ func loadPolicy(p cli.Process, policy, model string) (*authz.Authorizer, error) 
 		}
 		config.Model = string(text)
 	}
-	a, err := authz.New(config)
+	authorizer, err := authz.New(config)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", model, err)
 	}
-	err = authz.NewFile(a, policy).Reload()
-	var refused *authz.PolicyError
-	if errors.As(err, &refused) {
-		_, _ = fmt.Fprintln(p.Stderr, refused)
+	err = authz.NewFile(authorizer, policy).Reload()
+	var policyErr *authz.PolicyError
+	if errors.As(err, &policyErr) {
+		_, _ = fmt.Fprintln(p.Stderr, policyErr)
 		return nil, errors.New("the policy is refused whole")
 	}
-	return a, err
+	return authorizer, err
 }
 
 func newCheckCommand(p cli.Process) *cobra.Command {
@@ -86,93 +89,96 @@ func newCheckCommand(p cli.Process) *cobra.Command {
 	source := settings.AddFlags(c, p)
 	c.RunE = func(_ *cobra.Command, args []string) error {
 		if len(args) == 0 {
-			file, used, err := resolvePolicyFiles(source, "", model)
+			file, modelFile, err := resolvePolicyFiles(source, "", model)
 			if err != nil {
 				return err
 			}
-			args, model = []string{file}, used
+			args, model = []string{file}, modelFile
 		}
-		var failed error
+		var result error
 		for _, file := range args {
-			a, err := loadPolicy(p, file, model)
+			authorizer, err := loadPolicy(p, file, model)
 			switch {
 			case err != nil && len(args) > 1:
 				_, _ = fmt.Fprintln(p.Stderr, err)
-				failed = errors.New("not all policies are good")
+				result = errors.New("not all policies are good")
 			case err != nil:
-				failed = err
+				result = err
 			default:
-				st := a.Status()
-				_, _ = fmt.Fprintf(p.Stdout, "%s: good, %s and %s\n", file, cli.Plural(st.Rules, "rule"), cli.Plural(st.Links, "role line"))
+				status := authorizer.Status()
+				_, _ = fmt.Fprintf(p.Stdout, "%s: good, %s and %s\n", file, cli.Plural(status.Rules, "rule"), cli.Plural(status.Links, "role line"))
 			}
 		}
-		return failed
+		return result
 	}
 	return c
 }
 
-// accessRequest is what somebody wants to do. Without a resource no right is needed.
+// accessRequest is an action on a channel that the policy has to decide. An empty resource means that the action needs
+// no permission.
 type accessRequest struct {
 	action   authz.Action
 	resource string
 	channel  string
-	words    []string // As it was written.
+	words    []string // the request as the user wrote it
 }
 
-// accessRequestSyntax says how a wish is written.
+// accessRequestSyntax describes the syntax of an access request, for error messages.
 const accessRequestSyntax = "an action and a destination, such as: read /topic/orders/eu; or an action, a resource and a channel, such as: read events orders.eu"
 
-// parseAccessRequest reads an action and a destination, which is understood as the configuration has it; or an action, a resource
-// and a channel.
-func parseAccessRequest(words []string, source *settings.Source) (w accessRequest, err error) {
-	destination := len(words) == 2 && authz.CheckResource(words[1]) != nil // Else the channel was forgotten.
-	if !destination && len(words) != 3 {
-		return w, errors.New("wanted: " + accessRequestSyntax)
+// parseAccessRequest parses either "ACTION DESTINATION" or "ACTION RESOURCE CHANNEL". The first form loads the
+// configuration to map the destination to a resource and a channel.
+func parseAccessRequest(words []string, source *settings.Source) (request accessRequest, err error) {
+	// If the second of two words is a resource, the user forgot the channel.
+	isDestination := len(words) == 2 && authz.CheckResource(words[1]) != nil
+	if !isDestination && len(words) != 3 {
+		return request, errors.New("wanted: " + accessRequestSyntax)
 	}
 	var ok bool
-	if w.action, ok = authz.ParseAction(words[0]); !ok {
-		return w, fmt.Errorf("action %q is not one of read, write", words[0])
+	if request.action, ok = authz.ParseAction(words[0]); !ok {
+		return request, fmt.Errorf("action %q is not one of read, write", words[0])
 	}
-	w.words = words
-	if destination {
+	request.words = words
+	if isDestination {
 		config, err := source.Config()
 		if err == nil {
-			w.resource, w.channel, err = config.PolicyTarget(w.action, words[1])
+			request.resource, request.channel, err = config.PolicyTarget(request.action, words[1])
 		}
-		return w, err
+		return request, err
 	}
-	w.resource, w.channel = words[1], words[2]
+	request.resource, request.channel = words[1], words[2]
 	if err := authz.CheckResource(words[1]); err != nil {
-		return w, err
+		return request, err
 	}
-	if err := authz.CheckChannel(w.action, w.channel); err != nil {
-		return w, fmt.Errorf("channel %q %w", w.channel, err)
+	if err := authz.CheckChannel(request.action, request.channel); err != nil {
+		return request, fmt.Errorf("channel %q %w", request.channel, err)
 	}
-	return w, nil
+	return request, nil
 }
 
-// splitAccessRequest returns the words of a wish that is one text. What comes last, destination or channel, may have blanks inside.
+// splitAccessRequest splits a request from a test file into words. The last word, a destination or a channel, may
+// contain spaces.
 func splitAccessRequest(text string) []string {
 	action, rest, _ := strings.Cut(strings.TrimSpace(text), " ")
 	rest = strings.TrimSpace(rest)
-	resource, channel, more := strings.Cut(rest, " ")
-	if more && authz.CheckResource(resource) == nil {
+	resource, channel, hasChannel := strings.Cut(rest, " ")
+	if hasChannel && authz.CheckResource(resource) == nil {
 		return []string{action, resource, strings.TrimSpace(channel)}
 	}
 	return []string{action, rest}
 }
 
-func (w accessRequest) String() string { return strings.Join(w.words, " ") }
+func (request accessRequest) String() string { return strings.Join(request.words, " ") }
 
-// explain asks a session.
-func (w accessRequest) explain(s *authz.Session) authz.Explanation {
-	if w.resource == "" {
+// explain returns the policy's decision on the request for the given session.
+func (request accessRequest) explain(session *authz.Session) authz.Explanation {
+	if request.resource == "" {
 		return authz.Explanation{Allowed: true, Reason: "no right is needed, it belongs to its connection"}
 	}
-	return s.Explain(w.action, w.resource, w.channel)
+	return session.Explain(request.action, request.resource, request.channel)
 }
 
-// accessRequestArgs wants the words of a wish.
+// accessRequestArgs requires the two or three arguments of an access request.
 func accessRequestArgs(c *cobra.Command, args []string) error {
 	if len(args) < 2 {
 		return cli.NewUsageError(c, errors.New("wanted: "+accessRequestSyntax))
@@ -180,7 +186,7 @@ func accessRequestArgs(c *cobra.Command, args []string) error {
 	return cli.MaxArgs(3)(c, args)
 }
 
-// fileArgs wants one file or more.
+// fileArgs requires at least one argument.
 func fileArgs(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return cli.NewUsageError(c, errors.New("a file is missing"))

@@ -16,7 +16,7 @@ import (
 func newExplainCommand(p cli.Process) *cobra.Command {
 	var policy, model, identity string
 	var roles []string
-	var all, running bool
+	var showAll, askRunningNode bool
 	c := &cobra.Command{
 		Use:   "explain ACTION DESTINATION",
 		Short: "Show which rule decides, and why the others do not",
@@ -35,64 +35,65 @@ func newExplainCommand(p cli.Process) *cobra.Command {
 	c.Flags().StringVar(&model, "model", "", modelFlagUsage)
 	c.Flags().StringVar(&identity, "identity", "", "`name` of the session; without one it has no login")
 	c.Flags().StringArrayVar(&roles, "role", nil, "`name` of a role that the session comes with, without role:; may be repeated")
-	c.Flags().BoolVar(&all, "all", false, "show also the rules that are for others")
-	c.Flags().BoolVar(&running, "running", false, "ask the running server")
+	c.Flags().BoolVar(&showAll, "all", false, "show also the rules that are for others")
+	c.Flags().BoolVar(&askRunningNode, "running", false, "ask the running server")
 	source := settings.AddFlags(c, p)
-	a := admin.NewClient(c, p, source)
+	api := admin.NewClient(c, p, source)
 	c.MarkFlagsMutuallyExclusive("running", "policy")
 	c.MarkFlagsMutuallyExclusive("running", "model")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if running {
-			x, err := a.ExplainPolicy(identity, roles, args)
+		if askRunningNode {
+			explanation, err := api.ExplainPolicy(identity, roles, args)
 			if err == nil {
-				_, err = fmt.Fprint(p.Stdout, formatExplanation(x, "policy", all))
+				_, err = fmt.Fprint(p.Stdout, formatExplanation(explanation, "policy", showAll))
 			}
 			return err
 		}
-		w, err := parseAccessRequest(args, source)
+		request, err := parseAccessRequest(args, source)
 		if err != nil {
 			return cli.NewUsageError(c, err)
 		}
-		file, used, err := resolvePolicyFiles(source, policy, model)
+		file, modelFile, err := resolvePolicyFiles(source, policy, model)
 		if err != nil {
 			return err
 		}
-		a, err := loadPolicy(p, file, used)
+		authorizer, err := loadPolicy(p, file, modelFile)
 		if err != nil {
 			return err
 		}
-		s, err := a.Session(identity, roles)
+		session, err := authorizer.Session(identity, roles)
 		if err != nil {
 			_, err = fmt.Fprintf(p.Stdout, "not let in: %v\n", err)
 			return err
 		}
-		_, err = fmt.Fprint(p.Stdout, formatExplanation(w.explain(s), file, all))
+		_, err = fmt.Fprint(p.Stdout, formatExplanation(request.explain(session), file, showAll))
 		return err
 	}
 	return c
 }
 
-// formatExplanation writes an explanation, with the rules for others only if all is set.
-func formatExplanation(x authz.Explanation, file string, all bool) string {
+// formatExplanation formats a decision and the rules that were considered. Rules for other subjects are listed only if
+// showAll is set.
+func formatExplanation(explanation authz.Explanation, file string, showAll bool) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s: %s\n", formatDecision(x.Allowed), x.Reason)
-	if x.Rule != nil {
-		fmt.Fprintf(&b, "  %s:%d: %v\n", file, x.Rule.Line, x.Rule)
+	fmt.Fprintf(&b, "%s: %s\n", formatDecision(explanation.Allowed), explanation.Reason)
+	if explanation.Rule != nil {
+		fmt.Fprintf(&b, "  %s:%d: %v\n", file, explanation.Rule.Line, explanation.Rule)
 	}
-	if x.Epoch == 0 {
-		return b.String() // No policy was asked.
+	if explanation.Epoch == 0 {
+		return b.String() // The decision did not involve the policy.
 	}
-	fmt.Fprintf(&b, "the session is %s\n", strings.Join(append(x.Subjects, "*"), ", "))
-	left := 0
-	for _, o := range x.Others {
-		if !all && o.Subject != "*" && !slices.Contains(x.Subjects, o.Subject) {
-			left++
+	fmt.Fprintf(&b, "the session is %s\n", strings.Join(append(explanation.Subjects, "*"), ", "))
+	hiddenRules := 0
+	for _, other := range explanation.Others {
+		if !showAll && other.Subject != "*" && !slices.Contains(explanation.Subjects, other.Subject) {
+			hiddenRules++
 			continue
 		}
-		fmt.Fprintf(&b, "  %s:%d: %v\n    %s\n", file, o.Line, o.Rule, o.Reason)
+		fmt.Fprintf(&b, "  %s:%d: %v\n    %s\n", file, other.Line, other.Rule, other.Reason)
 	}
-	if left > 0 {
-		fmt.Fprintf(&b, "%s for others (--all shows them)\n", cli.Plural(left, "rule"))
+	if hiddenRules > 0 {
+		fmt.Fprintf(&b, "%s for others (--all shows them)\n", cli.Plural(hiddenRules, "rule"))
 	}
 	return b.String()
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// pushTimeout bounds the wait for a NATS that does not answer.
+// pushTimeout limits how long push waits for NATS.
 const pushTimeout = 15 * time.Second
 
 func newPushCommand(p cli.Process) *cobra.Command {
@@ -47,9 +47,9 @@ func newPushCommand(p cli.Process) *cobra.Command {
 		ctx, cancel := context.WithTimeout(c.Context(), pushTimeout)
 		defer cancel()
 		revision, err := connector.PushPolicy(ctx, config.Config, args[0], text)
-		var refused *authz.PolicyError
-		if errors.As(err, &refused) {
-			_, _ = fmt.Fprintln(p.Stderr, refused)
+		var policyErr *authz.PolicyError
+		if errors.As(err, &policyErr) {
+			_, _ = fmt.Fprintln(p.Stderr, policyErr)
 			return errors.New("the policy is refused whole and was not pushed")
 		}
 		if err != nil {

@@ -31,26 +31,26 @@ func newTestCommand(p cli.Process) *cobra.Command {
 	}
 	source := settings.AddFlags(c, p)
 	c.RunE = func(_ *cobra.Command, args []string) error {
-		wrong := 0
+		failures := 0
 		for _, file := range args {
 			t := testRunner{Process: p, file: file, source: source}
 			if err := t.run(); err != nil {
 				return err
 			}
-			wrong += t.failures
+			failures += t.failures
 			if t.failures == 0 {
 				_, _ = fmt.Fprintf(p.Stdout, "%s: good, %s\n", file, cli.Plural(t.decisions, "decision"))
 			}
 		}
-		if wrong > 0 {
-			return fmt.Errorf("%s not as the table says", cli.Plural(wrong, "decision"))
+		if failures > 0 {
+			return fmt.Errorf("%s not as the table says", cli.Plural(failures, "decision"))
 		}
 		return nil
 	}
 	return c
 }
 
-// testRunner is a file with tests.
+// testRunner runs the test cases of one YAML file and counts the results.
 type testRunner struct {
 	cli.Process
 	file                string
@@ -58,7 +58,7 @@ type testRunner struct {
 	decisions, failures int
 }
 
-// testFile is what a table looks like.
+// testFile is the YAML format of a policy test file.
 type testFile struct {
 	Policy string     `yaml:"policy"`
 	Model  string     `yaml:"model"`
@@ -74,13 +74,13 @@ type testCase struct {
 	Refused  bool `yaml:"refused"`
 }
 
-// stringWithLine is a text and the line that it is in.
+// stringWithLine is a YAML string together with its line number, for failure messages.
 type stringWithLine struct {
 	text string
 	line int
 }
 
-// UnmarshalYAML reads a text.
+// UnmarshalYAML implements yaml.Unmarshaler.
 func (t *stringWithLine) UnmarshalYAML(node *yaml.Node) error {
 	t.line = node.Line
 	return node.Decode(&t.text)
@@ -92,27 +92,27 @@ func (t *testRunner) run() error {
 		return fmt.Errorf("%s: cannot be read: %s", t.file, cli.FileErrorReason(err))
 	}
 	var f testFile
-	d := yaml.NewDecoder(bytes.NewReader(text))
-	d.KnownFields(true)
-	if err := d.Decode(&f); err != nil && !errors.Is(err, io.EOF) {
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	decoder.KnownFields(true)
+	if err := decoder.Decode(&f); err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("%s: %w", t.file, err)
 	}
 	if f.Policy == "" || len(f.Tests) == 0 {
 		return fmt.Errorf("%s: needs a policy and tests", t.file)
 	}
-	a, err := loadPolicy(t.Process, t.resolvePath(f.Policy), t.resolvePath(f.Model))
+	authorizer, err := loadPolicy(t.Process, t.resolvePath(f.Policy), t.resolvePath(f.Model))
 	if err != nil {
 		return err
 	}
 	for i := range f.Tests {
-		if err := t.runCase(a, &f.Tests[i]); err != nil {
+		if err := t.runCase(authorizer, &f.Tests[i]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// resolvePath returns the name of a file that the table names.
+// resolvePath resolves a path relative to the directory of the test file.
 func (t *testRunner) resolvePath(file string) string {
 	if file == "" || filepath.IsAbs(file) {
 		return file
@@ -120,9 +120,10 @@ func (t *testRunner) resolvePath(file string) string {
 	return filepath.Join(filepath.Dir(t.file), file)
 }
 
-// test asks one session. The error says that the table itself is wrong.
-func (t *testRunner) runCase(a *authz.Authorizer, test *testCase) error {
-	s, err := a.Session(test.Identity.text, test.Roles)
+// runCase checks the decisions of one test case and reports mismatches. It returns an error only if the test case
+// itself is malformed.
+func (t *testRunner) runCase(authorizer *authz.Authorizer, test *testCase) error {
+	session, err := authorizer.Session(test.Identity.text, test.Roles)
 	if test.Refused || err != nil {
 		t.decisions++
 		switch {
@@ -133,31 +134,31 @@ func (t *testRunner) runCase(a *authz.Authorizer, test *testCase) error {
 		}
 		return nil
 	}
-	for _, side := range []struct {
-		wishes []stringWithLine
-		want   bool
+	for _, group := range []struct {
+		requests []stringWithLine
+		want     bool
 	}{{test.Allow, true}, {test.Deny, false}} {
-		for _, text := range side.wishes {
-			w, err := parseAccessRequest(splitAccessRequest(text.text), t.source)
+		for _, text := range group.requests {
+			request, err := parseAccessRequest(splitAccessRequest(text.text), t.source)
 			if err != nil {
 				return fmt.Errorf("%s:%d: %q: %w", t.file, text.line, text.text, err)
 			}
 			t.decisions++
-			if x := w.explain(s); x.Allowed != side.want {
-				t.reportFailure(text.line, test, fmt.Sprintf("%v: got %s (%s), want %s", w, formatDecision(x.Allowed), x.Reason, formatDecision(side.want)))
+			if explanation := request.explain(session); explanation.Allowed != group.want {
+				t.reportFailure(text.line, test, fmt.Sprintf("%v: got %s (%s), want %s", request, formatDecision(explanation.Allowed), explanation.Reason, formatDecision(group.want)))
 			}
 		}
 	}
 	return nil
 }
 
-func (t *testRunner) reportFailure(line int, test *testCase, what string) {
+func (t *testRunner) reportFailure(line int, test *testCase, message string) {
 	t.failures++
 	name := test.Name
 	if name == "" {
 		name = test.Identity.text
 	}
-	_, _ = fmt.Fprintf(t.Stderr, "%s:%d: %s: %s\n", t.file, line, name, what)
+	_, _ = fmt.Fprintf(t.Stderr, "%s:%d: %s: %s\n", t.file, line, name, message)
 }
 
 func formatDecision(allowed bool) string {

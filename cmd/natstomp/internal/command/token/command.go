@@ -10,9 +10,11 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
-// maxTokenSize is the octets that are read of a token; what is longer is refused later.
+// maxTokenSize limits how many bytes of a token are read from stdin. A longer token is truncated and then fails to
+// parse.
 const maxTokenSize = 64 << 10
 
+// NewCommand returns the token command and its subcommands.
 func NewCommand(p cli.Process) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "token",
@@ -24,14 +26,16 @@ func NewCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// tokenSourceHelp are where inspect and verify take a token from. Never from an argument: other users of a machine see those.
+// tokenSourceHelp tells the user where inspect and verify read the token. It is never an argument, because other users
+// of the machine can see arguments.
 const tokenSourceHelp = "The token comes from --token-file, else from $NATSTOMP_TOKEN or the file $NATSTOMP_TOKEN_FILE, else from stdin."
 
 func addTokenFlag(c *cobra.Command, file *string) {
 	c.Flags().StringVar(file, "token-file", "", "`file` with the token [$NATSTOMP_TOKEN, $NATSTOMP_TOKEN_FILE]")
 }
 
-// token reads a token. One line end behind it does not belong to it.
+// readToken reads a token from the file, the environment or stdin, in that order. A trailing newline in a file or on
+// stdin is removed.
 func readToken(p cli.Process, file string) (string, error) {
 	if file == "" {
 		if text := p.Getenv("NATSTOMP_TOKEN"); text != "" {

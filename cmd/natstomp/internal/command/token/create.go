@@ -14,7 +14,7 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 )
 
-// createFlags are those of token create.
+// createFlags holds the flags of token create.
 type createFlags struct {
 	keyFile, secretFile, algorithm, keyID, clientID string
 	roles                                           []string
@@ -67,13 +67,13 @@ func newCreateCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// signingKey reads the key that is named, or takes the secret of the configuration.
-func (f *createFlags) signingKey(a connector.Auth) (auth.SigningKey, error) {
+// signingKey returns the key from --key-file or --secret-file, or else the HMAC secret of the configuration.
+func (f *createFlags) signingKey(authConfig connector.Auth) (auth.SigningKey, error) {
 	file := f.keyFile
 	if file == "" {
 		file = f.secretFile
 	}
-	text := a.JWT.HMACSecret.Reveal()
+	text := authConfig.JWT.HMACSecret.Reveal()
 	switch {
 	case file != "":
 		var err error
@@ -90,20 +90,20 @@ func (f *createFlags) signingKey(a connector.Auth) (auth.SigningKey, error) {
 	return key, nil
 }
 
-// sign makes a token that a server with the same configuration accepts.
-func (f *createFlags) sign(j connector.JWT, key auth.SigningKey, now time.Time) (string, error) {
-	if j.MaxTokenLifetime > 0 && f.expiresIn > j.MaxTokenLifetime {
-		return "", fmt.Errorf("--expires-in %v is more than auth.jwt.max_token_lifetime, %v: it would be refused", f.expiresIn, j.MaxTokenLifetime)
+// sign creates a token that a server with the given JWT settings accepts.
+func (f *createFlags) sign(jwtConfig connector.JWT, key auth.SigningKey, now time.Time) (string, error) {
+	if jwtConfig.MaxTokenLifetime > 0 && f.expiresIn > jwtConfig.MaxTokenLifetime {
+		return "", fmt.Errorf("--expires-in %v is more than auth.jwt.max_token_lifetime, %v: it would be refused", f.expiresIn, jwtConfig.MaxTokenLifetime)
 	}
-	claim := j.ClientIDClaims[0] // Validated: there is one.
-	if slices.Contains(j.ClientIDClaims, "sub") {
+	claim := jwtConfig.ClientIDClaims[0] // Validation guarantees at least one claim.
+	if slices.Contains(jwtConfig.ClientIDClaims, "sub") {
 		claim = "sub"
 	}
 	now = now.Truncate(time.Second)
 	return key.Sign(auth.Draft{
 		Name: f.clientID, NameClaim: claim,
-		Roles: f.roles, RolesClaim: j.RolesClaim,
-		Issuer: j.Issuer, Audience: j.Audience,
+		Roles: f.roles, RolesClaim: jwtConfig.RolesClaim,
+		Issuer: jwtConfig.Issuer, Audience: jwtConfig.Audience,
 		Issued: now, Expires: now.Add(f.expiresIn),
 		KeyID: f.keyID,
 	})

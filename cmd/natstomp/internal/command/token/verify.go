@@ -47,22 +47,22 @@ func newInspectCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// formatTimeClaims are the times among claims, as people write them.
+// formatTimeClaims returns the exp, iat and nbf claims as RFC 3339 timestamps.
 func formatTimeClaims(claims json.RawMessage) map[string]string {
-	var all map[string]any
-	if json.Unmarshal(claims, &all) != nil {
+	var values map[string]any
+	if json.Unmarshal(claims, &values) != nil {
 		return nil
 	}
-	shown := make(map[string]string)
+	formatted := make(map[string]string)
 	for _, name := range []string{"exp", "iat", "nbf"} {
-		if at, ok := all[name].(float64); ok && at >= 0 && at < 1<<38 {
-			shown[name] = time.Unix(int64(at), 0).UTC().Format(time.RFC3339)
+		if seconds, ok := values[name].(float64); ok && seconds >= 0 && seconds < 1<<38 {
+			formatted[name] = time.Unix(int64(seconds), 0).UTC().Format(time.RFC3339)
 		}
 	}
-	return shown
+	return formatted
 }
 
-// verifyTimeout is how long a key set may take to come.
+// verifyTimeout limits how long verify waits for a JWKS to be fetched.
 const verifyTimeout = 15 * time.Second
 
 func newVerifyCommand(p cli.Process) *cobra.Command {
@@ -94,18 +94,19 @@ func newVerifyCommand(p cli.Process) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		i, err := verifyToken(c.Context(), service, text)
+		identity, err := verifyToken(c.Context(), service, text)
 		if err != nil {
 			return err
 		}
 		_, err = fmt.Fprintf(p.Stdout, "identity: %s\nsession: %s\nroles: %s\nends: %s\n",
-			i.Name, i.Session(), strings.Join(i.Roles, ", "), i.Expires.UTC().Format(time.RFC3339))
+			identity.Name, identity.Session(), strings.Join(identity.Roles, ", "), identity.Expires.UTC().Format(time.RFC3339))
 		return err
 	}
 	return c
 }
 
-// verifyToken checks a token. The service fetches its keys meanwhile.
+// verifyToken authenticates with the token. It runs the service for the duration of the call, so that the service can
+// fetch its keys.
 func verifyToken(ctx context.Context, service *auth.Service, token string) (auth.Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	done := make(chan struct{})
@@ -117,13 +118,13 @@ func verifyToken(ctx context.Context, service *auth.Service, token string) (auth
 		cancel()
 		<-done
 	}()
-	i, err := service.Authenticate(ctx, auth.Credentials{Passcode: token})
+	identity, err := service.Authenticate(ctx, auth.Credentials{Passcode: token})
 	var refused *auth.Refused
 	if errors.As(err, &refused) {
 		err = fmt.Errorf("the token is refused: %s", refused.Reason)
-		if fault := service.Fault(); fault != nil {
-			err = fmt.Errorf("%w; %w", err, fault)
+		if serviceErr := service.Fault(); serviceErr != nil {
+			err = fmt.Errorf("%w; %w", err, serviceErr)
 		}
 	}
-	return i, err
+	return identity, err
 }

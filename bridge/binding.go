@@ -14,77 +14,79 @@ import (
 )
 
 var (
-	// ErrNotShared says that the consumer that a destination is bound to cannot be used: it is no pull consumer with
-	// explicit acks.
+	// ErrUnsupportedConsumer means that a destination is bound to a consumer that is not a pull consumer with explicit
+	// acks.
 	ErrNotShared = errors.New("the consumer is not a pull consumer with explicit acks")
-	// ErrNoSubject says that nothing tells on which subject to store: neither the binding nor its stream names just one.
+	// ErrNoSubject means that a SEND to a bound destination has no subject to publish on: the binding names none, and
+	// its consumer and stream do not have exactly one.
 	ErrNoSubject = errors.New("the binding names no subject")
-	// ErrNoConsumer says that a queue's binding names no consumer to read from.
+	// ErrNoConsumer means that a queue's binding names no consumer to read from.
 	ErrNoConsumer = errors.New("the binding names no consumer")
 )
 
-// bindings are the streams that destinations are bound to (DESIGN section 2).
+// bindings resolves the destinations that the configuration binds to existing JetStream streams and consumers.
 type bindings struct {
 	b        *Bridge
-	streams  lazy[*stream.Stream]
-	subjects lazy[string] // those that the binding does not name, by destination
+	streams  lazyCache[*stream.Stream]
+	subjects lazyCache[string] // by destination, for bindings that name no subject
 }
 
-// stream returns the stream of a binding, which may be one that only its subject tells.
-func (bs *bindings) stream(to *router.Binding) (*stream.Stream, error) {
-	name := to.Stream
+// stream returns the stream of a binding and caches it. A binding may name only a subject and no stream.
+func (bs *bindings) stream(binding *router.Binding) (*stream.Stream, error) {
+	name := binding.Stream
 	if name == "" {
-		name = " " + to.Subject // No stream's name.
+		name = " " + binding.Subject // The leading space avoids a clash with real stream names.
 	}
-	return bs.streams.get(name, func() (*stream.Stream, error) { return bs.find(to) })
+	return bs.streams.get(name, func() (*stream.Stream, error) { return bs.findStream(binding) })
 }
 
-func (bs *bindings) find(to *router.Binding) (*stream.Stream, error) {
-	st := stream.NewStream(bs.b.Streams, to.Stream)
+func (bs *bindings) findStream(binding *router.Binding) (*stream.Stream, error) {
+	st := stream.NewStream(bs.b.Streams, binding.Stream)
 	st.Bound = true
-	if to.Stream == "" {
+	if binding.Stream == "" {
 		return st, nil
 	}
-	s, err := bs.b.Streams.FindStream(to.Stream)
+	s, err := bs.b.Streams.FindStream(binding.Stream)
 	if err != nil {
-		return nil, notThere(to, err)
+		return nil, bindingError(binding, err)
 	}
 	st.Found(s.CachedInfo())
 	return st, nil
 }
 
-// notThere turns the answers that say so into ErrNotThere, or into ErrNotShared.
-func notThere(to *router.Binding, err error) error {
+// bindingError wraps a JetStream error with the binding's destination. It translates "not found" and "not a pull
+// consumer" into the errors that callers test for.
+func bindingError(binding *router.Binding, err error) error {
 	if errors.Is(err, jetstream.ErrNotPullConsumer) {
 		err = ErrNotShared
 	}
 	if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrConsumerNotFound) {
 		err = stream.ErrNotThere
 	}
-	return fmt.Errorf("binding of %s: %w", to.Destination, err)
+	return fmt.Errorf("binding of %s: %w", binding.Destination, err)
 }
 
-// target returns where a SEND to a bound destination is stored.
+// target returns the stream and subject in which a SEND to a bound destination is stored.
 func (bs *bindings) target(route router.Route) (*stream.Stream, string, error) {
 	st, err := bs.stream(route.Bound)
 	if err != nil || route.Subject != "" {
 		return st, route.Subject, err
 	}
-	subject, err := bs.subjects.get(route.Bound.Destination, func() (string, error) { return bs.onlySubject(route.Bound) })
+	subject, err := bs.subjects.get(route.Bound.Destination, func() (string, error) { return bs.findSingleSubject(route.Bound) })
 	return st, subject, err
 }
 
-// onlySubject is the one subject that the bound consumer, or the stream, takes.
-func (bs *bindings) onlySubject(to *router.Binding) (string, error) {
+// findSingleSubject returns the only literal subject of the bound consumer or, failing that, of the stream.
+func (bs *bindings) findSingleSubject(binding *router.Binding) (string, error) {
 	var candidates [][]string
 	err := bs.b.Streams.Retry(func(ctx context.Context) error {
-		s, err := bs.b.cfg.Broker.JS.Stream(ctx, to.Stream)
+		s, err := bs.b.cfg.Broker.JS.Stream(ctx, binding.Stream)
 		if err != nil {
 			return err
 		}
 		candidates = [][]string{s.CachedInfo().Config.Subjects}
-		if to.Consumer != "" {
-			c, err := s.Consumer(ctx, to.Consumer)
+		if binding.Consumer != "" {
+			c, err := s.Consumer(ctx, binding.Consumer)
 			if err != nil {
 				return err
 			}
@@ -94,36 +96,36 @@ func (bs *bindings) onlySubject(to *router.Binding) (string, error) {
 		return nil
 	})
 	if err != nil {
-		return "", notThere(to, err)
+		return "", bindingError(binding, err)
 	}
-	for _, list := range candidates {
-		if len(list) == 1 && list[0] != "" && !strings.ContainsAny(list[0], "*>") {
-			return list[0], nil
+	for _, subjects := range candidates {
+		if len(subjects) == 1 && subjects[0] != "" && !strings.ContainsAny(subjects[0], "*>") {
+			return subjects[0], nil
 		}
 	}
-	return "", fmt.Errorf("binding of %s: %w", to.Destination, ErrNoSubject)
+	return "", fmt.Errorf("binding of %s: %w", binding.Destination, ErrNoSubject)
 }
 
-// durable returns the consumer that a destination is bound to, and what NATS says of it now.
-func (bs *bindings) durable(to *router.Binding) (*stream.Consumer, *jetstream.ConsumerInfo, error) {
-	if to.Consumer == "" {
-		return nil, nil, fmt.Errorf("binding of %s: %w", to.Destination, ErrNoConsumer)
+// findConsumer returns the consumer that a destination is bound to, and its current state.
+func (bs *bindings) findConsumer(binding *router.Binding) (*stream.Consumer, *jetstream.ConsumerInfo, error) {
+	if binding.Consumer == "" {
+		return nil, nil, fmt.Errorf("binding of %s: %w", binding.Destination, ErrNoConsumer)
 	}
-	st, err := bs.stream(to)
+	st, err := bs.stream(binding)
 	if err != nil {
 		return nil, nil, err
 	}
 	var c jetstream.Consumer
 	err = bs.b.Streams.Retry(func(ctx context.Context) (err error) {
-		c, err = bs.b.cfg.Broker.JS.Consumer(ctx, to.Stream, to.Consumer)
+		c, err = bs.b.cfg.Broker.JS.Consumer(ctx, binding.Stream, binding.Consumer)
 		return err
 	})
 	if err != nil {
-		return nil, nil, notThere(to, err)
+		return nil, nil, bindingError(binding, err)
 	}
 	cfg := c.CachedInfo().Config
 	if cfg.AckPolicy != jetstream.AckExplicitPolicy {
-		return nil, nil, fmt.Errorf("binding of %s: %w", to.Destination, ErrNotShared)
+		return nil, nil, fmt.Errorf("binding of %s: %w", binding.Destination, ErrNotShared)
 	}
-	return st.Consumer(to.Consumer, cfg, stream.ErrNotThere), c.CachedInfo(), nil
+	return st.Consumer(binding.Consumer, cfg, stream.ErrNotThere), c.CachedInfo(), nil
 }

@@ -14,19 +14,19 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// Config is what a Bridge works with. All fields are required unless a default is named.
+// Config configures a Bridge. All fields are required unless they name a default.
 type Config struct {
-	// Broker has the connections to NATS, and knows what that is.
+	// Broker provides the connections to the embedded or external NATS server.
 	Broker *broker.Broker
-	// Router gives the destinations of wildcard deliveries and knows the reserved subjects.
+	// Router maps the subjects of wildcard deliveries to destinations and knows the reserved subjects.
 	Router *router.Router
-	// Logger receives faults.
+	// Logger receives errors and warnings.
 	Logger *slog.Logger
-	// Audit receives what was lost. Default: nobody does.
+	// Audit receives an event when stored messages are lost. By default the events are discarded.
 	Audit *slog.Logger
-	// PublishTimeout is how long a message may wait for NATS to have it.
+	// PublishTimeout is how long a SEND may wait for NATS to confirm the message.
 	PublishTimeout time.Duration
-	// RequestTimeout bounds how long a STOMP responder may take for a request.
+	// RequestTimeout is how long a STOMP responder may take to reply to a request.
 	RequestTimeout time.Duration
 	// Queues configures /queue.
 	Queues QueueConfig
@@ -34,48 +34,51 @@ type Config struct {
 	Store StoreConfig
 }
 
-// QueueConfig configures /queue (DESIGN section 4.3).
+// QueueConfig configures /queue destinations.
 type QueueConfig struct {
-	// Limit is how many queues may exist through creation by use; 0 is no limit.
+	// MaxQueues is the maximum number of queues that clients may create by using them. 0 means no limit.
 	Limit int
-	// Settings returns the settings of the queue of a channel. Default: those of the zero value.
+	// Settings returns the settings of a channel's queue. By default all queues have the zero settings.
 	Settings func(channel string) QueueSettings
 	// DedupWindow is how long JetStream remembers a message id.
 	DedupWindow time.Duration
-	// Marks maps streams to the highest sequence that may have been delivered before this start; a stream that is
-	// missing counts with its last sequence (DESIGN section 4.3, redelivered).
+	// Watermarks maps stream names to the highest sequence that may have been delivered before this start. Messages up
+	// to the watermark are flagged as redelivered. A queue without an entry uses its last sequence.
 	Marks map[string]uint64
-	// CleanMarks says that Marks comes from a clean stop.
+	// CleanShutdown reports that Watermarks were saved by a clean shutdown. If it is false, every stored message counts
+	// as possibly delivered.
 	CleanMarks bool
 }
 
-// Bridge is natstomp's use of one NATS. Its methods are safe for concurrent use.
+// Bridge connects one node to NATS: it publishes SENDs and delivers messages to subscriptions. Its methods are safe for
+// concurrent use.
 type Bridge struct {
 	cfg Config
 	log *slog.Logger
 
-	// Destinations.
+	// State for each kind of destination.
 	topics   *fanout
-	queues   *queues
-	store    *store // of /topic-store
+	queues   *queueManager
+	store    *topicStream // the stream behind /topic-store
 	bindings *bindings
 
-	storedTopics *storedTopics
-	locking      chan struct{} // one token, for who wants the lock of all nodes
+	storedTopics  *storedTopics
+	lockSemaphore chan struct{} // capacity 1; serializes this node's calls of withClusterLock
 
-	// Client has the streams and what becomes of deliveries, Node the requests and their answers.
+	// Streams publishes to JetStream streams, and acks, nacks and requeues deliveries.
 	Streams *stream.Client
-	RPC     *rpc.Node
+	// RPC handles requests, replies and reply addresses.
+	RPC *rpc.Node
 
-	// Counters; see Stats.
-	expired      atomic.Uint64 // when they were sent
-	missing      atomic.Uint64 // streams at the start
-	deleted      atomic.Uint64 // queues
-	groupDrops   atomic.Uint64
-	durableDrops atomic.Uint64
+	// Counters reported by Stats.
+	expiredOnSend  atomic.Uint64 // messages that had already expired when they were sent
+	missingStreams atomic.Uint64 // streams that were missing from the store at startup
+	deletedQueues  atomic.Uint64
+	groupDrops     atomic.Uint64
+	durableDrops   atomic.Uint64
 }
 
-// New returns a Bridge that is not started.
+// New returns a Bridge. Call Start before using it.
 func New(cfg Config) *Bridge {
 	if cfg.Audit == nil {
 		cfg.Audit = slog.New(slog.DiscardHandler)
@@ -86,76 +89,76 @@ func New(cfg Config) *Bridge {
 		AfterOutage: func() { b.storedTopics.refresh() },
 	})
 	b.topics = newFanout(b)
-	b.queues = newQueues(b)
+	b.queues = newQueueManager(b)
 	b.RPC = rpc.New(rpc.Config{Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, Timeout: cfg.RequestTimeout})
-	b.store = &store{b: b, name: storeStream, about: "natstomp /topic-store", subjects: cfg.Store.Subjects}
-	b.storedTopics, b.locking = newStoredTopics(b), make(chan struct{}, 1)
+	b.store = &topicStream{b: b, name: storeStream, description: "natstomp /topic-store", baseSubject: cfg.Store.Subjects}
+	b.storedTopics, b.lockSemaphore = newStoredTopics(b), make(chan struct{}, 1)
 	b.bindings = &bindings{b: b}
 	return b
 }
 
-// Start begins to listen for replies and, with an embedded NATS, makes the queues that the store holds ready. It returns
-// when they are. For an external NATS see Join.
+// Start subscribes to replies and starts the background tasks. With an embedded NATS server it also recovers the stored
+// queues and topics before it returns. With an external server, call InitExternal afterwards.
 func (b *Bridge) Start(ctx context.Context) error {
 	if err := b.RPC.Start(); err != nil {
 		return err
 	}
 	b.Streams.Start()
-	var stored []*jetstream.StreamInfo
+	var streams []*jetstream.StreamInfo
 	if !b.cfg.Broker.External() {
 		var err error
-		if stored, err = b.stored(ctx); err != nil {
+		if streams, err = b.listStreams(ctx); err != nil {
 			return err
 		}
-		b.remind(stored)
-		if err := b.store.recover(ctx); err != nil {
+		b.restoreWatermarks(streams)
+		if err := b.store.recoverStream(ctx); err != nil {
 			return err
 		}
 	}
 	if err := b.storedTopics.start(ctx); err != nil {
 		return err
 	}
-	return b.queues.start(ctx, stored)
+	return b.queues.start(ctx, streams)
 }
 
-// Stop ends the Bridge after all subscriptions have ended and returns the marks of its streams for the next start, where
-// NATS is embedded.
+// Stop shuts the Bridge down. All subscriptions must be closed first. With an embedded NATS server it returns the
+// watermarks to pass as QueueConfig.Watermarks at the next start.
 func (b *Bridge) Stop(ctx context.Context) map[string]uint64 {
 	b.queues.stop()
-	var marks map[string]uint64
+	var watermarks map[string]uint64
 	if !b.cfg.Broker.External() {
-		marks = b.marks(ctx)
+		watermarks = b.collectWatermarks(ctx)
 	}
 	b.Streams.Stop()
-	b.queues.presence.stop()
+	b.queues.usage.stop()
 	b.RPC.Stop()
 	b.storedTopics.stop()
-	return marks
+	return watermarks
 }
 
-// Stats is what a Bridge has counted since it was made.
+// Stats holds the counters of a Bridge since it was created.
 type Stats struct {
 	stream.Stats
-	// DeletedQueues are the queues that this node has deleted since nobody used them.
+	// DeletedQueues counts the unused queues that this node has deleted.
 	DeletedQueues uint64
-	// LateReplies are the replies that came after their request was answered, given up or timed out.
+	// LateReplies counts replies that arrived after their request was completed, cancelled or timed out.
 	LateReplies uint64
-	// Undeliverable are the messages that came for reply addresses of this node that nobody has any more.
+	// Undeliverable counts messages sent to reply addresses of this node that were already closed.
 	Undeliverable uint64
-	// GroupDrops are messages of topics that came to a member of a group who had left, and that no other took.
+	// GroupDrops counts topic messages that were lost because they were in flight to an x-group member when it left.
 	GroupDrops uint64
-	// DurableDrops are messages of topics that were dropped for the size of their stream before every durable subscription had them.
-	// Each node counts them.
+	// DurableDrops counts topic messages that the stream's size limit evicted before all durable subscriptions had
+	// received them. Every node counts the same evictions.
 	DurableDrops uint64
 }
 
 // Stats returns the counters.
 func (b *Bridge) Stats() Stats {
 	s := Stats{
-		Stats: b.Streams.Counts(), DeletedQueues: b.deleted.Load(), LateReplies: b.RPC.LateReplies(), Undeliverable: b.RPC.Undeliverable(),
+		Stats: b.Streams.Counts(), DeletedQueues: b.deletedQueues.Load(), LateReplies: b.RPC.LateReplies(), Undeliverable: b.RPC.Undeliverable(),
 		GroupDrops: b.groupDrops.Load(), DurableDrops: b.durableDrops.Load(),
 	}
-	s.Expired += b.expired.Load()
-	s.LostStreams += b.missing.Load()
+	s.Expired += b.expiredOnSend.Load()
+	s.LostStreams += b.missingStreams.Load()
 	return s
 }

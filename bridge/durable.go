@@ -19,41 +19,42 @@ import (
 )
 
 var (
-	// ErrNoDurable says that a durable subscription does not exist, or no longer.
+	// ErrNoDurable means that a durable subscription does not exist or was deleted.
 	ErrNoDurable = errors.New("no such durable subscription")
-	// ErrDurableFilter says that a durable subscription exists for another destination.
+	// ErrDurableFilter means that the durable subscription exists, but for another destination.
 	ErrDurableFilter = errors.New("the durable subscription has another destination")
-	// ErrDurableStart says that a durable subscription began elsewhere.
+	// ErrDurableStart means that the durable subscription was created with another start position.
 	ErrDurableStart = errors.New("the durable subscription has another start")
-	// ErrDurableSelector says that a durable subscription has another selector.
+	// ErrDurableSelector means that the durable subscription was created with another selector.
 	ErrDurableSelector = errors.New("the durable subscription has another selector")
-	// ErrDurableLimit says that making one more durable subscription would pass the limit.
+	// ErrDurableLimit means that creating another durable subscription would exceed StoreConfig.MaxDurables.
 	ErrDurableLimit = errors.New("too many durable subscriptions")
 )
 
 const (
-	// durablePrefix begins the consumer names of durable subscriptions.
+	// durablePrefix is the prefix of the consumer names of durable subscriptions.
 	durablePrefix = "d_"
-	// Where a consumer's metadata keeps whose subscription it is, its name, where it began and which messages it wants.
+	// Consumer metadata keys for a durable subscription's owner, name, start position and filters.
 	identityKey = "natstomp_identity"
 	nameKey     = "natstomp_name"
 	startKey    = "natstomp_start"
 	selectorKey = "natstomp_selector"
-	patternKey  = "natstomp_pattern" // of an exchange, where the filter takes more
+	patternKey  = "natstomp_pattern" // an exchange's binding pattern, if it is narrower than the subject filter
 )
 
-// DurableID names a durable subscription. Both parts together do.
+// DurableID identifies a durable subscription by its owner and name.
 type DurableID struct {
-	// Identity is whose it is.
+	// Identity is the owner of the subscription.
 	Identity string
-	// Name is what the client calls it.
+	// Name is the name that the client chose.
 	Name string
-	// Queue says that it is nobody's: it stands for the queue of a virtual topic, whose channel is its name.
+	// Queue marks a subscription without an owner that backs the queue of a virtual topic. Name is then the queue's
+	// channel.
 	Queue bool
 }
 
-// consumer is the name on NATS (DESIGN section 2, names on NATS).
-func (id DurableID) consumer() string {
+// consumerName returns the name of the subscription's JetStream consumer, which is a hash of owner and name.
+func (id DurableID) consumerName() string {
 	owner := strconv.Itoa(len(id.Identity)) + ":" + id.Identity
 	if id.Queue {
 		owner = "queue:"
@@ -62,118 +63,121 @@ func (id DurableID) consumer() string {
 	return durablePrefix + hex.EncodeToString(sum[:8])
 }
 
-// SubscribeDurable starts to pull messages of the route's channels for a durable subscription, which is made if there is
-// none of that name. above, if not empty, is one more subject that it is for, until somebody attaches without. An empty start
-// means: as it is, or Start's default when it is made. What view does not select is acknowledged.
-// The rest is as with SubscribeQueue.
-func (b *Bridge) SubscribeDurable(route router.Route, above string, id DurableID, start *stream.Start, view message.View, room int, hold stream.Hold, r stream.Receiver) (*stream.Subscription, error) {
-	d, err := b.attach(route, above, id, start, view.Selector.String())
+// SubscribeDurable attaches r to a durable subscription on the route's channels, and creates the subscription if it
+// does not exist. Messages that the view's selector rejects are acked without being delivered.
+//
+// If parentSubject is not empty, the subscription also receives that subject ("a" for "a.>") until a client attaches
+// without it. A nil start accepts the position of an existing subscription and uses the default for a new one. See
+// SubscribeQueue for the other parameters.
+func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, start *stream.Start, view message.View, maxUnacked int, hold stream.Hold, r stream.Receiver) (*stream.Subscription, error) {
+	durable, err := b.ensureDurable(route, parentSubject, id, start, view.Selector.String())
 	if err != nil {
 		return nil, err
 	}
-	return d.Subscribe(stream.SubscribeOptions{View: view.Of(route), Room: room, Hold: hold}, r)
+	return durable.Subscribe(stream.SubscribeOptions{View: view.Of(route), Room: maxUnacked, Hold: hold}, r)
 }
 
-// attach returns the durable subscription, made if need be.
-func (b *Bridge) attach(route router.Route, above string, id DurableID, start *stream.Start, selector string) (*stream.Consumer, error) {
-	st, err := b.home(route, id, start)
+// ensureDurable returns the consumer of a durable subscription. It creates the consumer if necessary, and otherwise
+// checks that the existing consumer matches the request.
+func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id DurableID, start *stream.Start, selector string) (*stream.Consumer, error) {
+	st, err := b.streamForDurable(route, id, start)
 	if err != nil {
 		return nil, err
 	}
-	filters := []string{filterOf(route)}
-	if above != "" {
-		filters = append(filters, above)
+	filters := []string{subjectFilter(route)}
+	if parentSubject != "" {
+		filters = append(filters, parentSubject)
 	}
 	var c jetstream.Consumer
-	made, isNew := false, false
+	filtersChanged, isNew := false, false
 	err = b.Streams.Retry(func(ctx context.Context) (err error) {
-		c, err = b.cfg.Broker.JS.Consumer(ctx, st.Name, id.consumer())
+		c, err = b.cfg.Broker.JS.Consumer(ctx, st.Name, id.consumerName())
 		if errors.Is(err, jetstream.ErrConsumerNotFound) {
-			made, isNew = true, true
-			c, err = b.makeDurable(ctx, st.Name, filters, id, start, map[string]string{selectorKey: selector, patternKey: route.Filter})
+			filtersChanged, isNew = true, true
+			c, err = b.createDurable(ctx, st.Name, filters, id, start, map[string]string{selectorKey: selector, patternKey: route.Filter})
 		}
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("attaching to %s of %s: %w", id.consumer(), st.Name, err)
+		return nil, fmt.Errorf("attaching to %s of %s: %w", id.consumerName(), st.Name, err)
 	}
 	cfg := c.CachedInfo().Config
-	if err := id.same(cfg, route, start); err != nil {
+	if err := id.checkMatch(cfg, route, start); err != nil {
 		return nil, err
 	}
 	if cfg.Metadata[selectorKey] != selector {
 		return nil, ErrDurableSelector
 	}
-	if !slices.Equal(filtersOf(cfg), filters) { // Its position stays.
+	if !slices.Equal(consumerFilters(cfg), filters) { // Updating the filters preserves the consumer's position.
 		stream.SetFilters(&cfg, filters)
 		err := b.Streams.Retry(func(ctx context.Context) error {
 			_, err := b.cfg.Broker.JS.UpdateConsumer(ctx, st.Name, cfg)
 			return err
 		})
 		if err != nil {
-			return nil, fmt.Errorf("changing the filter of %s of %s: %w", id.consumer(), st.Name, err)
+			return nil, fmt.Errorf("changing the filter of %s of %s: %w", id.consumerName(), st.Name, err)
 		}
-		made = true
+		filtersChanged = true
 	}
-	d := st.Consumer(id.consumer(), cfg, ErrNoDurable)
-	d.Born, d.Filters, d.Least = c.CachedInfo().Created, filters, cfg.OptStartSeq
+	durable := st.Consumer(id.consumerName(), cfg, ErrNoDurable)
+	durable.Born, durable.Filters, durable.Least = c.CachedInfo().Created, filters, cfg.OptStartSeq
 	if cfg.OptStartTime != nil {
-		d.Since = *cfg.OptStartTime
+		durable.Since = *cfg.OptStartTime
 	}
 	if st.Name != durablesStream {
-		return d, nil
+		return durable, nil
 	}
-	err = b.storedTopics.keep(filters, made)
+	err = b.storedTopics.ensureSubjects(filters, filtersChanged)
 	if errors.Is(err, ErrKeptInPart) && isNew {
-		err = errors.Join(err, b.DeleteDurable(route, id)) // Nothing would ever come.
+		err = errors.Join(err, b.DeleteDurable(route, id)) // The new subscription would never receive a message.
 	}
-	return d, err
+	return durable, err
 }
 
-// home returns the stream that a durable subscription is in, or is to be made in.
-func (b *Bridge) home(route router.Route, id DurableID, start *stream.Start) (*stream.Stream, error) {
+// streamForDurable returns the stream that holds a durable subscription, or in which it should be created.
+func (b *Bridge) streamForDurable(route router.Route, id DurableID, start *stream.Start) (*stream.Stream, error) {
 	if route.Pattern == router.Events {
-		return b.storedTopics.home(route, id, start)
+		return b.storedTopics.streamForDurable(route, id, start)
 	}
-	return b.replayed(route)
+	return b.streamForReplay(route)
 }
 
-// filtersOf are the subjects that a consumer is for.
-func filtersOf(cfg jetstream.ConsumerConfig) []string {
+// consumerFilters returns the filter subjects of a consumer.
+func consumerFilters(cfg jetstream.ConsumerConfig) []string {
 	if len(cfg.FilterSubjects) > 0 {
 		return cfg.FilterSubjects
 	}
 	return []string{cfg.FilterSubject}
 }
 
-// makeDurable makes the consumer of a durable subscription, with metadata that say which messages it wants. Where another node was faster it
-// returns that one.
-func (b *Bridge) makeDurable(ctx context.Context, in string, filters []string, id DurableID, start *stream.Start, wants map[string]string) (jetstream.Consumer, error) {
-	if err := b.roomForDurable(ctx, in); err != nil {
+// createDurable creates the consumer of a durable subscription and records the non-empty entries of filterMetadata in
+// its metadata. If another node created the consumer first, createDurable returns that consumer.
+func (b *Bridge) createDurable(ctx context.Context, streamName string, filters []string, id DurableID, start *stream.Start, filterMetadata map[string]string) (jetstream.Consumer, error) {
+	if err := b.checkDurableLimit(ctx, streamName); err != nil {
 		return nil, err
 	}
 	if start == nil {
 		start = &stream.Start{}
 	}
-	cfg := sharedConfig(id.consumer())
+	cfg := baseConsumerConfig(id.consumerName())
 	cfg.Description = "natstomp durable subscription"
 	cfg.Metadata = map[string]string{identityKey: id.Identity, nameKey: id.Name, startKey: start.String()}
-	for key, value := range wants {
+	for key, value := range filterMetadata {
 		if value != "" {
 			cfg.Metadata[key] = value
 		}
 	}
 	stream.SetFilters(&cfg, filters)
 	start.Apply(&cfg)
-	c, err := b.cfg.Broker.JS.CreateConsumer(ctx, in, cfg)
+	c, err := b.cfg.Broker.JS.CreateConsumer(ctx, streamName, cfg)
 	if errors.Is(err, jetstream.ErrConsumerExists) || errors.Is(err, jetstream.ErrConsumerNameAlreadyInUse) {
-		c, err = b.cfg.Broker.JS.Consumer(ctx, in, cfg.Durable)
+		c, err = b.cfg.Broker.JS.Consumer(ctx, streamName, cfg.Durable)
 	}
 	return c, err
 }
 
-// roomForDurable holds the durable subscriptions of a stream to their limit.
-func (b *Bridge) roomForDurable(ctx context.Context, stream string) error {
+// checkDurableLimit returns ErrDurableLimit if the stream already has the maximum number of durable subscriptions.
+func (b *Bridge) checkDurableLimit(ctx context.Context, stream string) error {
 	limit := b.cfg.Store.Durables
 	if limit == 0 {
 		return nil
@@ -182,13 +186,13 @@ func (b *Bridge) roomForDurable(ctx context.Context, stream string) error {
 	if err != nil {
 		return err
 	}
-	n := 0
+	count := 0
 	for _, name := range names {
 		if strings.HasPrefix(name, durablePrefix) {
-			n++
+			count++
 		}
 	}
-	if n >= limit {
+	if count >= limit {
 		return fmt.Errorf("%w: %d", ErrDurableLimit, limit)
 	}
 	return nil
@@ -206,27 +210,28 @@ func (b *Bridge) consumerNames(ctx context.Context, stream string) (names []stri
 	return names, list.Err()
 }
 
-// same says whether the consumer that exists is what the client asks for.
-func (id DurableID) same(have jetstream.ConsumerConfig, route router.Route, start *stream.Start) error {
+// checkMatch returns an error if an existing consumer has another owner, name, destination or start position than the
+// client asked for.
+func (id DurableID) checkMatch(existing jetstream.ConsumerConfig, route router.Route, start *stream.Start) error {
 	switch {
-	case have.Metadata[identityKey] != id.Identity || have.Metadata[nameKey] != id.Name:
-		return fmt.Errorf("consumer %s is another's", have.Durable)
-	case filtersOf(have)[0] != filterOf(route) || have.Metadata[patternKey] != route.Filter:
+	case existing.Metadata[identityKey] != id.Identity || existing.Metadata[nameKey] != id.Name:
+		return fmt.Errorf("consumer %s is another's", existing.Durable)
+	case consumerFilters(existing)[0] != subjectFilter(route) || existing.Metadata[patternKey] != route.Filter:
 		return ErrDurableFilter
-	case start != nil && have.Metadata[startKey] != start.String():
+	case start != nil && existing.Metadata[startKey] != start.String():
 		return ErrDurableStart
 	}
 	return nil
 }
 
-// DurableRoute returns the destination of a durable subscription: what a session needs the right to read to delete it without
-// naming that.
+// DurableRoute returns the destination of a durable subscription. A session needs it to check the read permission when
+// a client deletes the subscription without naming the destination.
 func (b *Bridge) DurableRoute(id DurableID) (router.Route, error) {
-	stream, have, err := b.findDurable(router.Route{}, id)
+	stream, cfg, err := b.findDurable(router.Route{}, id)
 	if err != nil {
 		return router.Route{}, err
 	}
-	route := router.Route{Pattern: router.Events, Subject: filtersOf(have)[0], Filter: have.Metadata[patternKey]}
+	route := router.Route{Pattern: router.Events, Subject: consumerFilters(cfg)[0], Filter: cfg.Metadata[patternKey]}
 	if stream == storeStream {
 		route.Pattern = router.Store
 	}
@@ -237,42 +242,43 @@ func (b *Bridge) DurableRoute(id DurableID) (router.Route, error) {
 	return route, nil
 }
 
-// CheckDurable returns nil if a durable subscription is one to the destination of route.
+// CheckDurable returns nil if the durable subscription exists and its destination is route.
 func (b *Bridge) CheckDurable(route router.Route, id DurableID) error {
-	_, have, err := b.findDurable(route, id)
+	_, cfg, err := b.findDurable(route, id)
 	if err != nil {
 		return err
 	}
-	return id.same(have, route, nil)
+	return id.checkMatch(cfg, route, nil)
 }
 
-// findDurable looks for a durable subscription to a destination like route, or to any if that is empty, and returns its stream
-// and what it is.
-func (b *Bridge) findDurable(route router.Route, id DurableID) (stream string, have jetstream.ConsumerConfig, err error) {
-	look := []string{durablesStream, topicsStream, storeStream}
+// findDurable returns the stream name and consumer configuration of a durable subscription. It searches the streams
+// that can hold the route's pattern, or all streams if route is the zero value.
+func (b *Bridge) findDurable(route router.Route, id DurableID) (stream string, cfg jetstream.ConsumerConfig, err error) {
+	candidates := []string{durablesStream, topicsStream, storeStream}
 	switch {
 	case route.Pattern == router.Events:
-		look = look[:2]
+		candidates = candidates[:2]
 	case route.Bound != nil:
-		look = []string{route.Bound.Stream}
+		candidates = []string{route.Bound.Stream}
 	case route.Pattern == router.Store:
-		look = look[2:]
+		candidates = candidates[2:]
 	}
 	err = b.Streams.Retry(func(ctx context.Context) (err error) {
-		for _, stream = range look {
-			if have, err = b.durableConfig(ctx, stream, id); !errors.Is(err, ErrNoDurable) {
+		for _, stream = range candidates {
+			if cfg, err = b.durableConfig(ctx, stream, id); !errors.Is(err, ErrNoDurable) {
 				return err
 			}
 		}
 		if route.Pattern == router.Store {
 			return err
 		}
-		names, found := b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(cmp.Or(route.Subject, ">"))), "" // One of a topic may be in a stream of somebody else.
+		// A durable subscription on a topic may also be in a stream that natstomp did not create.
+		names, found := b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(cmp.Or(route.Subject, ">"))), ""
 		for name := range names.Name() {
-			if found != "" || name == storeStream || slices.Contains(look, name) || internalStream(name) {
-				continue // To the end, or who lists them waits.
+			if found != "" || name == storeStream || slices.Contains(candidates, name) || isInternalStream(name) {
+				continue // Keep reading, or the goroutine that lists the names would block.
 			}
-			if have, err = b.durableConfig(ctx, name, id); err == nil {
+			if cfg, err = b.durableConfig(ctx, name, id); err == nil {
 				found = name
 			}
 		}
@@ -281,41 +287,42 @@ func (b *Bridge) findDurable(route router.Route, id DurableID) (stream string, h
 		}
 		return nil
 	})
-	return stream, have, err
+	return stream, cfg, err
 }
 
-// internalStream says whether a stream is a queue's, a bucket's or natstomp's own, where no durable subscription is.
-func internalStream(name string) bool {
+// isInternalStream reports whether a stream backs a queue, a bucket or natstomp's own state. These streams hold no
+// durable subscriptions.
+func isInternalStream(name string) bool {
 	return slices.ContainsFunc([]string{queueStreamPrefix, "KV_", "OBJ_", "natstomp_"}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-// durableConfig returns what a durable subscription of a stream is, or ErrNoDurable.
-func (b *Bridge) durableConfig(ctx context.Context, stream string, id DurableID) (have jetstream.ConsumerConfig, err error) {
-	c, err := b.cfg.Broker.JS.Consumer(ctx, stream, id.consumer())
+// durableConfig returns the consumer configuration of a durable subscription in a stream, or ErrNoDurable.
+func (b *Bridge) durableConfig(ctx context.Context, stream string, id DurableID) (cfg jetstream.ConsumerConfig, err error) {
+	c, err := b.cfg.Broker.JS.Consumer(ctx, stream, id.consumerName())
 	if errors.Is(err, jetstream.ErrConsumerNotFound) || errors.Is(err, jetstream.ErrStreamNotFound) {
-		return have, ErrNoDurable
+		return cfg, ErrNoDurable
 	}
 	if err != nil {
-		return have, err
+		return cfg, err
 	}
 	return c.CachedInfo().Config, nil
 }
 
-// DeleteDurable removes a durable subscription to a destination like route; its position is gone with it. Others who read from it
-// learn that from JetStream, or within some seconds if they have no room for more.
+// DeleteDurable deletes a durable subscription and its position. The route selects the streams to search. JetStream
+// notifies attached clients that have an open pull request; clients without credit notice within a few seconds.
 func (b *Bridge) DeleteDurable(route router.Route, id DurableID) error {
 	stream, _, err := b.findDurable(route, id)
 	if err != nil {
 		return err
 	}
-	tries := 0
+	attempts := 0
 	err = b.Streams.Retry(func(ctx context.Context) error {
-		tries++
-		return b.cfg.Broker.JS.DeleteConsumer(ctx, stream, id.consumer())
+		attempts++
+		return b.cfg.Broker.JS.DeleteConsumer(ctx, stream, id.consumerName())
 	})
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
-		if tries > 1 {
-			err = nil // It was deleted, the answer got lost.
+		if attempts > 1 {
+			err = nil // An earlier attempt deleted the consumer, but its response was lost.
 		} else {
 			err = ErrNoDurable
 		}
@@ -324,7 +331,7 @@ func (b *Bridge) DeleteDurable(route router.Route, id DurableID) error {
 		return err
 	}
 	if stream == durablesStream {
-		b.storedTopics.tidySoon()
+		b.storedTopics.schedulePrune()
 	}
 	return nil
 }

@@ -23,14 +23,14 @@ func (b *Bridge) SubscribeConsumer(of, name string, room int, r stream.Receiver)
 
 // StoreOnce stores messages in a queue together with the marker of an id; before says that they were stored before.
 func (b *Bridge) StoreOnce(id string, sends []Send, done func(before bool, err error)) {
-	q, err := b.queues.get(sends[0].Route, true)
+	q, err := b.queues.getOrCreate(sends[0].Route, true)
 	if err != nil {
 		done(false, err)
 		return
 	}
 	msgs := make([]*nats.Msg, len(sends))
 	for i := range sends {
-		msgs[i] = sends[i].message(q.Stream, q.subject, time.Now())
+		msgs[i] = sends[i].natsMessage(q.Stream, q.subject, time.Now())
 	}
 	q.Window.Enter(len(msgs)+1, 0)
 	q.PublishOnce([]string{id}, time.Minute, 0, func(err error) { done(errors.Is(err, stream.ErrDuplicate), err) }, msgs...)
@@ -58,5 +58,5 @@ func (b *Bridge) ExpireQueue(channel string) error {
 	if q == nil {
 		return nil
 	}
-	return b.queues.delete(q, false, q.expiry())
+	return b.queues.deleteUnused(q, false, q.expiry())
 }

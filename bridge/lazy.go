@@ -2,48 +2,48 @@ package bridge
 
 import "sync"
 
-// lazy makes each of several things at its first use. What failed is tried again at the next use.
-type lazy[T any] struct {
-	mu    sync.Mutex
-	known map[string]*lazyOne[T] // guarded by mu
+// lazyCache creates values on first use and caches them by name. Errors are not cached, so the next use tries again.
+type lazyCache[T any] struct {
+	mu      sync.Mutex
+	entries map[string]*lazyEntry[T] // guarded by mu
 }
 
-type lazyOne[T any] struct {
-	ready chan struct{} // closed when the making is over
-	value T             // set before ready is closed, as err is
+type lazyEntry[T any] struct {
+	ready chan struct{} // closed when value and err are set
+	value T
 	err   error
 }
 
-// get returns the thing of that name, made by create if need be. It blocks while that takes; the first caller makes it,
-// the others wait.
-func (l *lazy[T]) get(name string, create func() (T, error)) (T, error) {
+// get returns the named value and calls create if it is not cached. Concurrent callers wait for the first caller's
+// result.
+func (l *lazyCache[T]) get(name string, create func() (T, error)) (T, error) {
 	l.mu.Lock()
-	m, ok := l.known[name]
+	entry, ok := l.entries[name]
 	if ok {
 		l.mu.Unlock()
-		<-m.ready
-		return m.value, m.err
+		<-entry.ready
+		return entry.value, entry.err
 	}
-	m = &lazyOne[T]{ready: make(chan struct{})}
-	if l.known == nil {
-		l.known = map[string]*lazyOne[T]{}
+	entry = &lazyEntry[T]{ready: make(chan struct{})}
+	if l.entries == nil {
+		l.entries = map[string]*lazyEntry[T]{}
 	}
-	l.known[name] = m
+	l.entries[name] = entry
 	l.mu.Unlock()
 
-	m.value, m.err = create()
-	if m.err != nil {
+	entry.value, entry.err = create()
+	if entry.err != nil {
 		l.mu.Lock()
-		delete(l.known, name)
+		delete(l.entries, name)
 		l.mu.Unlock()
 	}
-	close(m.ready)
-	return m.value, m.err
+	close(entry.ready)
+	return entry.value, entry.err
 }
 
 // drop forgets the thing of that name, so that it is made at its next use.
-func (l *lazy[T]) drop(name string) {
+func (l *lazyCache[T]) drop(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.known, name)
+	delete(l.entries, name)
 }

@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	// lockBucket has a key for each thing that one node at a time may change.
+	// lockBucket is the key-value bucket that holds the cluster-wide locks, one key per lock.
 	lockBucket = "natstomp_locks"
-	// lockTTL is after what time the lock of a node that died is free.
+	// lockTTL is how long the lock of a crashed node stays held.
 	lockTTL = 5 * time.Second
-	// lockPause is between two attempts to get it.
-	lockPause = 5 * time.Millisecond
+	// lockRetryDelay is the delay between attempts to acquire a lock.
+	lockRetryDelay = 5 * time.Millisecond
 )
 
-// locked calls f while no other node changes the same thing: JetStream has no update of a stream that fails where somebody else
-// was quicker.
-func (b *Bridge) locked(ctx context.Context, key string, f func() error) error {
+// withClusterLock calls f while holding a lock that excludes all other nodes. It protects read-modify-write updates of
+// a stream's configuration, because JetStream has no compare-and-swap for them.
+func (b *Bridge) withClusterLock(ctx context.Context, key string, f func() error) error {
 	kv, err := b.cfg.Broker.JS.KeyValue(ctx, lockBucket)
 	if errors.Is(err, jetstream.ErrBucketNotFound) {
 		config := jetstream.KeyValueConfig{
@@ -31,7 +31,7 @@ func (b *Bridge) locked(ctx context.Context, key string, f func() error) error {
 			LimitMarkerTTL: time.Second, Replicas: b.cfg.Broker.Replicas(), MaxBytes: 1 << 20,
 		}
 		if !b.cfg.Broker.External() {
-			config.Storage = jetstream.MemoryStorage // Nobody holds a lock at a start.
+			config.Storage = jetstream.MemoryStorage // No lock needs to survive a restart of the embedded server.
 		}
 		kv, err = b.cfg.Broker.JS.CreateKeyValue(ctx, config)
 	}
@@ -39,21 +39,21 @@ func (b *Bridge) locked(ctx context.Context, key string, f func() error) error {
 		return fmt.Errorf("bucket %s: %w", lockBucket, err)
 	}
 	select {
-	case b.locking <- struct{}{}: // Those of one node do not get in each other's way.
-		defer func() { <-b.locking }()
+	case b.lockSemaphore <- struct{}{}: // Goroutines of this node queue up here instead of polling the bucket.
+		defer func() { <-b.lockSemaphore }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	revision, err := kv.Create(ctx, key, nil, jetstream.KeyTTL(lockTTL))
 	for (errors.Is(err, jetstream.ErrKeyExists) || stream.Refused(err, stream.CodeLastInDoubt)) && ctx.Err() == nil {
-		b.Streams.Pause(lockPause)
+		b.Streams.Pause(lockRetryDelay)
 		revision, err = kv.Create(ctx, key, nil, jetstream.KeyTTL(lockTTL))
 	}
 	if err != nil {
 		return fmt.Errorf("lock %s: %w", key, cmp.Or(ctx.Err(), err))
 	}
 	defer func() {
-		ctx, cancel := b.Streams.Within(lockTTL) // That of f may be over.
+		ctx, cancel := b.Streams.Within(lockTTL) // The caller's context may have expired.
 		defer cancel()
 		if err := kv.Purge(ctx, key, jetstream.LastRevision(revision)); err != nil {
 			b.log.Debug("a lock was not given back, it ends by itself", "key", key, "err", err)

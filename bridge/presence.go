@@ -13,180 +13,184 @@ import (
 )
 
 const (
-	// usersRoot begins the subjects on which nodes that have subscriptions on a queue answer.
-	usersRoot = "_natstomp.users."
-	// queueRoot begins the subjects on which a node tells the others something about a queue.
-	queueRoot      = "_natstomp.queue."
-	noticeUsed     = "used"     // the node has had a subscription on a queue until now
-	noticeDeleting = "deleting" // the node is about to delete the stream of a queue
-	noticeDeleted  = "deleted"  // it has done that, or given up
-	// nodeHeader names the node that says something.
+	// usagePrefix is the prefix of the subjects on which a node responds while it has subscriptions on a queue.
+	usagePrefix = "_natstomp.users."
+	// noticePrefix is the prefix of the subjects on which nodes notify each other about queues.
+	noticePrefix   = "_natstomp.queue."
+	noticeUsed     = "used"     // the sender had a subscription on the queue until now
+	noticeDeleting = "deleting" // the sender is about to delete the queue's stream
+	noticeDeleted  = "deleted"  // the sender has finished or abandoned the deletion
+	// nodeHeader identifies the node that sent a notice.
 	nodeHeader = "Natstomp-Node"
-	// presenceTimeout is how long a node may take to say that it uses a queue, before that is deleted with what is in it, and
-	// brieflyTimeout where nothing is in it, or when the nodes were asked before.
-	presenceTimeout, brieflyTimeout = 3 * time.Second, 500 * time.Millisecond
+	// usageTimeout is how long a node may take to report that it uses a queue before the queue is deleted with its
+	// messages. shortUsageTimeout applies if the queue is empty or the nodes have been asked before.
+	usageTimeout, shortUsageTimeout = 3 * time.Second, 500 * time.Millisecond
 )
 
-// presence tells the nodes of one NATS which of them use a queue, and which queues are being deleted. An answer is interest
-// in a subject; JetStream keeps nothing.
-type presence struct {
-	b    *Bridge
-	node string
+// usageTracker lets the nodes that share a NATS server find out which queues are in use and which are being deleted. It
+// relies on core NATS subscriptions only and stores no state in JetStream.
+type usageTracker struct {
+	b      *Bridge
+	nodeID string
 
-	questions chan *nats.Msg
-	notices   *nats.Subscription // what other nodes say
-	heard     atomic.Int64       // how many of those were handled
+	usageRequests  chan *nats.Msg
+	notices        *nats.Subscription // receives the notices of all nodes
+	handledNotices atomic.Int64       // number of notices processed
 
-	mu       sync.Mutex
-	users    map[*queue]*nats.Subscription // guarded by mu
-	deleting map[string]time.Time          // guarded by mu; channels of queues that other nodes are deleting, and since when
+	mu             sync.Mutex
+	usageSubs      map[*queue]*nats.Subscription // guarded by mu
+	deletionStarts map[string]time.Time          // guarded by mu; when another node began to delete a queue, by channel
 }
 
-func newPresence(b *Bridge) *presence {
-	return &presence{
-		b:         b,
-		node:      nats.NewInbox()[len(nats.InboxPrefix):],
-		questions: make(chan *nats.Msg, 256),
-		users:     make(map[*queue]*nats.Subscription),
-		deleting:  make(map[string]time.Time),
+func newUsageTracker(b *Bridge) *usageTracker {
+	return &usageTracker{
+		b:              b,
+		nodeID:         nats.NewInbox()[len(nats.InboxPrefix):],
+		usageRequests:  make(chan *nats.Msg, 256),
+		usageSubs:      make(map[*queue]*nats.Subscription),
+		deletionStarts: make(map[string]time.Time),
 	}
 }
 
-// start begins to hear what other nodes say.
-func (p *presence) start() (err error) {
-	p.notices, err = p.b.cfg.Broker.Control.Subscribe(queueRoot+"*", func(m *nats.Msg) {
-		if m.Header.Get(nodeHeader) != p.node {
-			p.hear(strings.TrimPrefix(m.Subject, queueRoot), m.Data)
+// start subscribes to the notices of other nodes.
+func (u *usageTracker) start() (err error) {
+	u.notices, err = u.b.cfg.Broker.Control.Subscribe(noticePrefix+"*", func(m *nats.Msg) {
+		if m.Header.Get(nodeHeader) != u.nodeID {
+			u.handleNotice(strings.TrimPrefix(m.Subject, noticePrefix), m.Data)
 		}
-		p.heard.Add(1)
+		u.handledNotices.Add(1)
 	})
 	return err
 }
 
-func (p *presence) hear(notice string, about []byte) {
-	channel := string(about)
+func (u *usageTracker) handleNotice(notice string, payload []byte) {
+	channel := string(payload)
 	switch notice {
 	case noticeUsed:
-		p.b.queues.usedElsewhere(channel)
+		u.b.queues.handleRemoteUse(channel)
 	case noticeDeleting:
-		p.mu.Lock()
-		p.deleting[channel] = time.Now()
-		p.mu.Unlock()
+		u.mu.Lock()
+		u.deletionStarts[channel] = time.Now()
+		u.mu.Unlock()
 	case noticeDeleted:
-		p.b.queues.deletedElsewhere(channel) // First: who makes it anew does not miss it.
-		p.mu.Lock()
-		delete(p.deleting, channel)
-		p.mu.Unlock()
+		// Do this first, so that a caller waiting to recreate the queue sees the deletion.
+		u.b.queues.handleRemoteDeletion(channel)
+		u.mu.Lock()
+		delete(u.deletionStarts, channel)
+		u.mu.Unlock()
 	}
 }
 
-// isDeleting says whether another node is deleting the queue of a channel.
-func (p *presence) isDeleting(channel string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	since, ok := p.deleting[channel]
-	return ok && time.Since(since) < deletionTime // Else that node died, or its last word was lost.
+// isDeleting reports whether another node is deleting the channel's queue.
+func (u *usageTracker) isDeleting(channel string) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	since, ok := u.deletionStarts[channel]
+	return ok && time.Since(since) < deletionTimeout // After the timeout, assume that the node crashed or its notice was lost.
 }
 
-// catchUp returns when everything is heard that other nodes had said before.
-func (p *presence) catchUp() error {
-	err := p.b.cfg.Broker.Control.FlushTimeout(stream.APITimeout)
+// waitForNotices returns once this node has processed all notices that the server received before the call.
+func (u *usageTracker) waitForNotices() error {
+	err := u.b.cfg.Broker.Control.FlushTimeout(stream.APITimeout)
 	for err == nil {
-		waiting, _, _ := p.notices.Pending() // Delivered fails as well.
-		handed, fault := p.notices.Delivered()
-		if waiting == 0 && p.heard.Load() >= handed || fault != nil {
-			return fault
+		pending, _, _ := u.notices.Pending() // If Pending fails, Delivered fails too.
+		delivered, subErr := u.notices.Delivered()
+		if pending == 0 && u.handledNotices.Load() >= delivered || subErr != nil {
+			return subErr
 		}
-		p.b.Streams.Pause(100 * time.Microsecond)
+		u.b.Streams.Pause(100 * time.Microsecond)
 	}
 	return err
 }
 
-// run answers until the bridge stops.
-func (p *presence) run() {
+// respondToUsageRequests replies to other nodes that ask whether a queue is in use, until the bridge stops.
+func (u *usageTracker) respondToUsageRequests() {
 	for {
 		select {
-		case m := <-p.questions:
-			_ = m.Respond([]byte("here")) // Without NATS there is nobody to answer.
-		case <-p.b.Streams.Lifetime().Done():
+		case m := <-u.usageRequests:
+			_ = m.Respond([]byte("here")) // This fails only if NATS is unavailable.
+		case <-u.b.Streams.Lifetime().Done():
 			return
 		}
 	}
 }
 
-func (p *presence) stop() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, sub := range p.users {
-		_ = sub.Unsubscribe() // Fails only when the connection is gone, and then it is done.
+func (u *usageTracker) stop() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, sub := range u.usageSubs {
+		_ = sub.Unsubscribe() // This fails only if the connection is closed, which has ended the subscription too.
 	}
-	if p.notices != nil {
-		_ = p.notices.Unsubscribe() // See above.
+	if u.notices != nil {
+		_ = u.notices.Unsubscribe() // The error is harmless, as above.
 	}
 }
 
-// update tells the other nodes whether this one has subscriptions on a queue. began: it has, and had none before.
-func (p *presence) update(q *queue) (began bool, err error) {
+// update subscribes to the queue's usage subject if this node has subscriptions on the queue, and unsubscribes
+// otherwise. It reports whether it subscribed.
+func (u *usageTracker) update(q *queue) (subscribed bool, err error) {
 	for {
-		p.mu.Lock()
+		u.mu.Lock()
 		unused := q.Window.IsUnused()
-		sub := p.users[q]
+		sub := u.usageSubs[q]
 		if unused {
-			delete(p.users, q)
+			delete(u.usageSubs, q)
 		}
-		p.mu.Unlock()
+		u.mu.Unlock()
 		switch {
 		case unused == (sub == nil):
-			return began, nil
+			return subscribed, nil
 		case unused:
 			if err := sub.Unsubscribe(); err != nil {
-				return began, err
+				return subscribed, err
 			}
 			continue
 		}
-		sub, err := p.b.cfg.Broker.Control.ChanSubscribe(usersRoot+q.Name, p.questions)
+		sub, err := u.b.cfg.Broker.Control.ChanSubscribe(usagePrefix+q.Name, u.usageRequests)
 		if err != nil {
-			return began, err
+			return subscribed, err
 		}
-		began = true
-		p.mu.Lock()
-		if p.users[q] == nil {
-			p.users[q], sub = sub, nil
+		subscribed = true
+		u.mu.Lock()
+		if u.usageSubs[q] == nil {
+			u.usageSubs[q], sub = sub, nil
 		}
-		p.mu.Unlock()
+		u.mu.Unlock()
 		if sub != nil {
-			_ = sub.Unsubscribe() // Somebody else was quicker; one answer more does no harm.
+			_ = sub.Unsubscribe() // A concurrent call subscribed first. A duplicate response is harmless.
 		}
 	}
 }
 
-// used says whether any node has subscriptions on a queue. Where messages would be lost, one that stands still has, until NATS
-// gives up its connection. Only an answer in time counts where none would, or while somebody listens to the subjects of all queues:
-// NATS does not tell that interest from a node's.
-func (p *presence) used(q *queue, onlyEmpty bool, within time.Duration) bool {
-	if !onlyEmpty {
-		overheard, err := p.b.Streams.Listens(usersRoot + "nobody") // No queue's stream has that name.
+// isInUse reports whether any node has subscriptions on the queue.
+//
+// If deletion would lose messages, interest in the usage subject counts as use, so a paused node protects the queue
+// until NATS closes its connection. A response within the timeout is required instead if onlyIfEmpty is set, or if a
+// wildcard subscriber covers all usage subjects, because its interest cannot be told from a node's.
+func (u *usageTracker) isInUse(q *queue, onlyIfEmpty bool, timeout time.Duration) bool {
+	if !onlyIfEmpty {
+		hasWildcardSubscriber, err := u.b.Streams.Listens(usagePrefix + "nobody") // No queue's stream has this name.
 		if err != nil {
 			return true
 		}
-		if !overheard {
-			listens, err := p.b.Streams.Listens(usersRoot + q.Name)
-			return listens || err != nil
+		if !hasWildcardSubscriber {
+			hasInterest, err := u.b.Streams.Listens(usagePrefix + q.Name)
+			return hasInterest || err != nil
 		}
 	}
-	_, err := p.b.cfg.Broker.Control.Request(usersRoot+q.Name, nil, within)
+	_, err := u.b.cfg.Broker.Control.Request(usagePrefix+q.Name, nil, timeout)
 	return !errors.Is(err, nats.ErrNoResponders) && !errors.Is(err, nats.ErrTimeout)
 }
 
-// publish says something to the other nodes.
-func (p *presence) publish(notice, about string) error {
-	return p.b.cfg.Broker.Control.PublishMsg(&nats.Msg{Subject: queueRoot + notice, Header: nats.Header{nodeHeader: {p.node}}, Data: []byte(about)})
+// publishNotice sends a notice about a channel's queue to the other nodes.
+func (u *usageTracker) publishNotice(notice, channel string) error {
+	return u.b.cfg.Broker.Control.PublishMsg(&nats.Msg{Subject: noticePrefix + notice, Header: nats.Header{nodeHeader: {u.nodeID}}, Data: []byte(channel)})
 }
 
-// say is publish, and returns when the server has it.
-func (p *presence) say(notice, about string) error {
-	if err := p.publish(notice, about); err != nil {
+// publishNoticeAndFlush sends a notice and waits until the server has received it.
+func (u *usageTracker) publishNoticeAndFlush(notice, channel string) error {
+	if err := u.publishNotice(notice, channel); err != nil {
 		return err
 	}
-	return p.b.Streams.FlushControl()
+	return u.b.Streams.FlushControl()
 }

@@ -21,56 +21,57 @@ import (
 )
 
 const (
-	// maxWaiting is how many pulls may wait at one queue: more than any node has subscriptions on it.
-	maxWaiting = 65_536
-	// DeadLetterRoot begins the channels of dead-letter queues.
+	// maxWaitingPulls is the maximum number of open pull requests on a consumer. It is higher than any realistic number
+	// of subscriptions.
+	maxWaitingPulls = 65_536
+	// DeadLetterPrefix is the prefix of the channels of dead-letter queues.
 	DeadLetterRoot = "dlq."
 )
 
-// ErrQueueLimit says that creating one more queue by use would pass the limit.
+// ErrQueueLimit means that creating another queue would exceed QueueConfig.MaxQueues.
 var ErrQueueLimit = errors.New("too many queues")
 
-// ErrQueueName says that the stream of a queue cannot be made since another queue's, or somebody's, has its name.
+// ErrQueueName means that a queue cannot be created because a different stream already has its stream's name.
 var ErrQueueName = errors.New("stream name is taken")
 
-// queues are the queues that this node knows.
-type queues struct {
-	b        *Bridge
-	presence *presence
-	ensured  lazy[struct{}] // by stream; the making of a queue, while it lasts
-	halted   sync.WaitGroup
-	life     context.Context // ends when no queue is to be deleted any more
-	endLife  context.CancelFunc
-	deleting atomic.Int64 // queues that this node is deleting
-	// When no queue could make room, and no dead-letter queue, in ns since the epoch.
-	crowded, crowdedDead atomic.Int64
+// queueManager tracks the queues known to this node, creates them on first use and deletes them when they expire.
+type queueManager struct {
+	b               *Bridge
+	usage           *usageTracker
+	creations       lazyCache[struct{}] // by stream name; merges concurrent attempts to create a queue
+	expiryLoop      sync.WaitGroup
+	ctx             context.Context // cancelled when this node should stop deleting queues
+	cancel          context.CancelFunc
+	activeDeletions atomic.Int64 // number of queues that this node is deleting
+	// The last time at which no ordinary queue, or no dead-letter queue, could be evicted, in Unix nanoseconds.
+	evictionFailedAt, dlqEvictionFailedAt atomic.Int64
 
-	mu    sync.Mutex
-	known map[string]*queue // guarded by mu; by channel
+	mu        sync.Mutex
+	byChannel map[string]*queue // guarded by mu
 }
 
-// queue is one channel's stream with its durable.
+// queue is the work-queue stream of one channel, with the durable consumer that all its subscriptions share.
 type queue struct {
 	*stream.Stream
-	channel  string
-	subject  string
-	durable  *stream.Consumer
-	settings QueueSettings
-	ready    atomic.Bool  // stream and durable were there when they were last looked at
-	asked    atomic.Int64 // the expires that the queue was made with, in ms; 0: none
+	channel         string
+	subject         string
+	durable         *stream.Consumer
+	settings        QueueSettings
+	ready           atomic.Bool  // the stream and the consumer existed at the last check
+	requestedExpiry atomic.Int64 // expiry in ms from the stream's metadata or the creating SUBSCRIBE; 0 means none
 
-	mu      sync.Mutex
-	unused  time.Time // guarded by mu; since when nobody uses it, as far as this node knows
-	touched time.Time // guarded by mu; when it was last used, perhaps before this node knew it
-	others  bool      // guarded by mu; other nodes or programs used it at the last look
+	mu            sync.Mutex
+	unusedSince   time.Time // guarded by mu; start of the expiry period, as far as this node knows
+	lastUsed      time.Time // guarded by mu; orders evictions; may predate this node's discovery of the queue
+	hadOtherUsers bool      // guarded by mu; the last check found other nodes or native clients using the queue
 }
 
-func newQueues(b *Bridge) *queues {
-	life, endLife := context.WithCancel(b.Streams.Lifetime())
-	return &queues{b: b, presence: newPresence(b), life: life, endLife: endLife, known: make(map[string]*queue)}
+func newQueueManager(b *Bridge) *queueManager {
+	ctx, cancel := context.WithCancel(b.Streams.Lifetime())
+	return &queueManager{b: b, usage: newUsageTracker(b), ctx: ctx, cancel: cancel, byChannel: make(map[string]*queue)}
 }
 
-func (qs *queues) newQueue(channel, subject string) *queue {
+func (qs *queueManager) newQueue(channel, subject string) *queue {
 	st := stream.NewStream(qs.b.Streams, QueueStream(channel))
 	q := &queue{
 		Stream:  st,
@@ -84,137 +85,143 @@ func (qs *queues) newQueue(channel, subject string) *queue {
 		q.settings = settings(channel)
 	}
 	q.durable.WithStream, q.durable.Policy = true, q.settings.Policy
-	q.touch()
+	q.markUsed()
 	return q
 }
 
-// touch notes that the queue was used until now.
-func (q *queue) touch() {
+// markUsed records that the queue was in use until now.
+func (q *queue) markUsed() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.unused = time.Now()
-	q.touched = q.unused
+	q.unusedSince = time.Now()
+	q.lastUsed = q.unusedSince
 }
 
-// EnsureQueue makes the queue of a route exist, with its durable. It blocks while this takes. limited: the limit on queues applies.
-func (b *Bridge) EnsureQueue(route router.Route, limited bool) error {
-	_, err := b.queues.get(route, limited)
+// EnsureQueue creates the route's queue and its consumer if they do not exist, and blocks until they do. If
+// enforceLimit is set, QueueConfig.MaxQueues applies.
+func (b *Bridge) EnsureQueue(route router.Route, enforceLimit bool) error {
+	_, err := b.queues.getOrCreate(route, enforceLimit)
 	return err
 }
 
-// get returns the queue of a route, made if need be. It blocks while that takes. limited: the limit on queues applies.
-func (qs *queues) get(route router.Route, limited bool) (*queue, error) {
-	q, err := qs.lookup(route, limited)
+// getOrCreate returns the route's queue. It blocks while the queue is created on NATS.
+func (qs *queueManager) getOrCreate(route router.Route, enforceLimit bool) (*queue, error) {
+	q, err := qs.lookup(route, enforceLimit)
 	if err != nil {
 		return nil, err
 	}
-	return q, qs.make(q)
+	return q, qs.ensure(q)
 }
 
-// lookup finds the queue of a route. Where the limit is reached another one makes room, if one can.
-func (qs *queues) lookup(route router.Route, limited bool) (*queue, error) {
+// lookup returns the local entry of the route's queue, and adds it if necessary, without creating the queue on NATS. At
+// the queue limit it tries to evict an empty, unused queue first.
+func (qs *queueManager) lookup(route router.Route, enforceLimit bool) (*queue, error) {
 	for {
 		qs.mu.Lock()
-		q := qs.known[route.Channel]
-		full := limited && q == nil && qs.isFull(route.Channel)
+		q := qs.byChannel[route.Channel]
+		full := enforceLimit && q == nil && qs.isFull(route.Channel)
 		if q == nil && !full {
 			q = qs.newQueue(route.Channel, route.Subject)
-			qs.known[route.Channel] = q
+			qs.byChannel[route.Channel] = q
 		}
 		qs.mu.Unlock()
 		if !full {
 			return q, nil
 		}
-		if !qs.makeRoom(route.Channel) {
+		if !qs.evictQueue(route.Channel) {
 			return nil, fmt.Errorf("%w: %d", ErrQueueLimit, qs.b.cfg.Queues.Limit)
 		}
 	}
 }
 
-// isFull says whether the queue of one more channel would pass the limit. qs.mu is held.
-func (qs *queues) isFull(channel string) bool {
+// isFull reports whether adding a queue for the channel would exceed the limit. The caller holds qs.mu.
+func (qs *queueManager) isFull(channel string) bool {
 	limit := qs.b.cfg.Queues.Limit
-	if limit == 0 || len(qs.known) < limit {
+	if limit == 0 || len(qs.byChannel) < limit {
 		return false
 	}
-	n := 0
-	for _, q := range qs.known {
-		if q.countsWith(channel) {
-			n++
+	count := 0
+	for _, q := range qs.byChannel {
+		if q.sharesLimitWith(channel) {
+			count++
 		}
 	}
-	return n >= limit
+	return count >= limit
 }
 
-// countsWith says whether the queue counts for the limit of that of a channel. Dead-letter queues have the limit for themselves: they do not go,
-// and must neither keep others from being made nor lack room for them.
-func (q *queue) countsWith(channel string) bool {
-	return !q.settings.Keep && isDeadLetters(q.channel) == isDeadLetters(channel)
+// sharesLimitWith reports whether q counts towards the limit that applies to the channel's queue. Dead-letter queues
+// are counted separately: they are rarely empty, so they would crowd out ordinary queues, and ordinary queues must not
+// crowd them out either.
+func (q *queue) sharesLimitWith(channel string) bool {
+	return !q.settings.Keep && isDeadLetterChannel(q.channel) == isDeadLetterChannel(channel)
 }
 
-func isDeadLetters(channel string) bool { return strings.HasPrefix(channel, DeadLetterRoot) }
+func isDeadLetterChannel(channel string) bool { return strings.HasPrefix(channel, DeadLetterRoot) }
 
-// make sees to it that the stream and the durable of a queue are there. The first caller makes them, the others wait.
-func (qs *queues) make(q *queue) error {
+// ensure creates the queue's stream and consumer unless they are known to exist. Concurrent callers share one attempt.
+func (qs *queueManager) ensure(q *queue) error {
 	if q.ready.Load() {
 		return nil
 	}
-	_, err := qs.ensured.get(q.Name, func() (struct{}, error) { return struct{}{}, qs.b.Streams.Retry(q.Ensure) })
-	qs.ensured.drop(q.Name)
+	_, err := qs.creations.get(q.Name, func() (struct{}, error) { return struct{}{}, qs.b.Streams.Retry(q.Ensure) })
+	qs.creations.drop(q.Name)
 	if err != nil && !q.IsKnown() && q.Window.Retire() {
-		qs.drop(q) // It never was, and does not count for the limit.
+		qs.forget(q) // The queue never existed, so it must not count towards the limit.
 	}
 	return err
 }
 
-// drop forgets a queue that is not there any more and that nobody on this node uses. Who still has it asks for it anew.
-func (qs *queues) drop(q *queue) {
+// forget removes the entry of a queue that no longer exists and has no local subscriptions. Callers that still hold q
+// will see that it is deleted and look the queue up again.
+func (qs *queueManager) forget(q *queue) {
 	qs.mu.Lock()
-	if qs.known[q.channel] == q {
-		delete(qs.known, q.channel)
+	if qs.byChannel[q.channel] == q {
+		delete(qs.byChannel, q.channel)
 	}
 	qs.mu.Unlock()
 	q.SetDeleted()
 }
 
-func (qs *queues) list() []*queue {
+func (qs *queueManager) list() []*queue {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	return slices.Collect(maps.Values(qs.known))
+	return slices.Collect(maps.Values(qs.byChannel))
 }
 
-// join returns the queue of a route, made if need be, with one subscription more. expires, if not 0, is after what time
-// without use the queue is to be deleted if it is made now: one that is there may have what others sent to keep.
-func (qs *queues) join(route router.Route, expires time.Duration) (*queue, error) {
+// acquire returns the route's queue, creating it if necessary, and registers one more subscription on it. The caller
+// must call release afterwards. A positive expires sets the idle time after which the queue is deleted, but only if
+// this call creates the queue: an existing queue may hold messages that other clients expect to be preserved.
+func (qs *queueManager) acquire(route router.Route, expires time.Duration) (*queue, error) {
 	for {
 		q, err := qs.lookup(route, true)
 		if err != nil {
 			return nil, err
 		}
 		if !q.ready.Load() && expires > 0 {
-			q.asked.CompareAndSwap(0, max(expires.Milliseconds(), 1))
+			q.requestedExpiry.CompareAndSwap(0, max(expires.Milliseconds(), 1))
 		}
-		if err := qs.make(q); err != nil {
+		if err := qs.ensure(q); err != nil {
 			return nil, err
 		}
 		if !q.Window.Join() {
-			continue // Deleted meanwhile.
+			continue // The queue was deleted in the meantime.
 		}
-		if err = qs.enrol(q); err == nil {
-			err = qs.autoDelete(q)
+		if err = qs.announceUse(q); err == nil {
+			err = qs.applyAutoDelete(q)
 		}
 		if err != nil {
-			qs.part(q)
+			qs.release(q)
 			return nil, err
 		}
 		return q, nil
 	}
 }
 
-// enrol tells the other nodes that this one uses a queue, and then looks whether one of them has begun to delete it.
-func (qs *queues) enrol(q *queue) error {
-	first, err := qs.presence.update(q)
-	if err != nil || !first {
+// announceUse shows the other nodes that this node uses the queue. On first use it then checks that no other node has
+// begun to delete the queue.
+func (qs *queueManager) announceUse(q *queue) error {
+	isFirstUse, err := qs.usage.update(q)
+	if err != nil || !isFirstUse {
 		return err
 	}
 	if err := qs.b.cfg.Broker.Control.FlushTimeout(stream.APITimeout); err != nil {
@@ -223,87 +230,90 @@ func (qs *queues) enrol(q *queue) error {
 	return qs.b.Streams.Retry(q.Ensure)
 }
 
-// autoDelete has a queue that was there expire from now on, if the operator wants that of it once it has had a consumer.
-func (qs *queues) autoDelete(q *queue) error {
-	after := q.settings.AutoDelete.Milliseconds()
-	if asked := q.asked.Load(); after == 0 || asked > 0 && asked <= after {
+// applyAutoDelete writes the queue's AutoDelete setting into the stream's metadata, so that the queue expires now that
+// it has had a subscription.
+func (qs *queueManager) applyAutoDelete(q *queue) error {
+	expiryMillis := q.settings.AutoDelete.Milliseconds()
+	if requested := q.requestedExpiry.Load(); expiryMillis == 0 || requested > 0 && requested <= expiryMillis {
 		return nil
 	}
 	return qs.b.Streams.Retry(func(ctx context.Context) error {
 		info, err := qs.b.Streams.Info(ctx, q.Name)
-		if err != nil || info.Config.Metadata[channelKey] != q.channel { // One that somebody has made on NATS is never deleted.
+		// natstomp never deletes a stream that it did not create.
+		if err != nil || info.Config.Metadata[channelKey] != q.channel {
 			return err
 		}
-		info.Config.Metadata[expiresKey] = strconv.FormatInt(after, 10)
+		info.Config.Metadata[expiresKey] = strconv.FormatInt(expiryMillis, 10)
 		if _, err = qs.b.cfg.Broker.JS.UpdateStream(ctx, info.Config); err == nil {
-			q.asked.Store(after)
+			q.requestedExpiry.Store(expiryMillis)
 		}
 		return err
 	})
 }
 
-// part ends one subscription of a queue.
-func (qs *queues) part(q *queue) {
-	q.touch()
+// release unregisters one subscription from the queue.
+func (qs *queueManager) release(q *queue) {
+	q.markUsed()
 	if q.Window.Part(); !q.Window.IsUnused() {
 		return
 	}
-	_, err := qs.presence.update(q)
+	_, err := qs.usage.update(q)
 	if err == nil && q.expiry() > 0 {
-		err = qs.presence.publish(noticeUsed, q.channel)
+		err = qs.usage.publishNotice(noticeUsed, q.channel)
 	}
 	if err != nil {
 		qs.b.log.Debug("the end of a queue's use was not told", "stream", q.Name, "err", err)
 	}
 }
 
-// QueueOptions is what a subscription asks of its queue.
+// QueueOptions holds the options of a SUBSCRIBE to a queue.
 type QueueOptions struct {
-	// Expires is after what time without use the queue is deleted, with what is in it, if this subscription makes it; 0: nothing is
-	// asked for. One that exists stays as it is.
+	// Expires is the idle time after which the queue is deleted with its messages. It applies only if this subscription
+	// creates the queue. 0 means no expiry is requested.
 	Expires time.Duration
-	// Priority is served first where it is higher, from 0 to 9, if the queue is prioritised.
+	// Priority ranges from 0 to 9. On a prioritized queue, subscriptions with a higher value are served first.
 	Priority int
 }
 
-// SubscribeQueue starts to pull messages of the route's queue, which is made if need be; it blocks while that takes.
-// room is the most messages ever outstanding. The caller ends the subscription with Stop.
-func (b *Bridge) SubscribeQueue(route router.Route, view message.View, room int, hold stream.Hold, o QueueOptions, r stream.Receiver) (*stream.Subscription, error) {
-	options := stream.SubscribeOptions{View: view.Of(route), Room: room, Hold: hold, Priority: o.Priority}
+// SubscribeQueue starts delivering messages from the route's queue to r. It blocks while the queue is created, if
+// necessary. At most maxUnacked messages are outstanding at any time. The caller must call Stop on the subscription.
+func (b *Bridge) SubscribeQueue(route router.Route, view message.View, maxUnacked int, hold stream.Hold, opts QueueOptions, r stream.Receiver) (*stream.Subscription, error) {
+	options := stream.SubscribeOptions{View: view.Of(route), Room: maxUnacked, Hold: hold, Priority: opts.Priority}
 	if route.Bound != nil {
-		d, _, err := b.bindings.durable(route.Bound)
+		consumer, _, err := b.bindings.findConsumer(route.Bound)
 		if err != nil {
 			return nil, err
 		}
-		return d.Subscribe(options, r)
+		return consumer.Subscribe(options, r)
 	}
-	q, err := b.queues.join(route, o.Expires)
+	q, err := b.queues.acquire(route, opts.Expires)
 	if err != nil {
 		return nil, err
 	}
-	options.Stopped = func() { b.queues.part(q) }
+	options.Stopped = func() { b.queues.release(q) }
 	s, err := q.durable.Subscribe(options, r)
 	if err != nil {
-		b.queues.part(q)
+		b.queues.release(q)
 	}
 	return s, err
 }
 
-// BrowseQueue begins to show what the route's queue holds now, from a place in its stream on, and at most limit messages; 0: all. A
-// queue that does not exist is shown as empty and not made. The caller ends it with Stop.
-func (b *Bridge) BrowseQueue(route router.Route, first uint64, limit int, view message.View, r browse.Receiver) (*browse.Reader, error) {
+// BrowseQueue delivers copies of the messages now in the route's queue without consuming them. It starts at
+// firstSequence and delivers at most limit messages; 0 means all. A queue that does not exist appears empty and is not
+// created. The caller must call Stop on the reader.
+func (b *Bridge) BrowseQueue(route router.Route, firstSequence uint64, limit int, view message.View, r browse.Receiver) (*browse.Reader, error) {
 	cfg := browse.Config{
-		Client: b.Streams, Broker: b.cfg.Broker, Stream: QueueStream(route.Channel), Filters: []string{route.Subject}, First: first, Limit: limit,
+		Client: b.Streams, Broker: b.cfg.Broker, Stream: QueueStream(route.Channel), Filters: []string{route.Subject}, First: firstSequence, Limit: limit,
 		View: view.Of(route), Receiver: r,
 	}
 	if route.Bound == nil {
 		return browse.Start(cfg)
 	}
-	d, info, err := b.bindings.durable(route.Bound)
+	consumer, info, err := b.bindings.findConsumer(route.Bound)
 	if err != nil {
 		return nil, err
 	}
-	cfg.Stream, cfg.First, cfg.Filters = d.Source.Name, max(first, info.AckFloor.Stream+1), filtersOf(info.Config)
+	cfg.Stream, cfg.First, cfg.Filters = consumer.Source.Name, max(firstSequence, info.AckFloor.Stream+1), consumerFilters(info.Config)
 	if cfg.Filters[0] == "" {
 		cfg.Filters = []string{">"}
 	}

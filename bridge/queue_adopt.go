@@ -13,16 +13,17 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// deletingPause is the time between two looks at a queue that is being deleted.
-const deletingPause = 5 * time.Millisecond
+// deletionPollInterval is how often a caller checks whether the deletion of a queue has finished.
+const deletionPollInterval = 5 * time.Millisecond
 
-// create makes what is missing of a queue: its stream, its durable, or both. Other nodes, and other programs, may do the same
-// at the same time, or have done it before with other settings: what is there is taken as it is.
-func (qs *queues) create(ctx context.Context, q *queue) error {
+// create creates the queue's stream and consumer if they are missing. Other nodes or native clients may have created
+// them first, possibly with other settings; create then uses them as they are. If the queue is being deleted, create
+// waits for the deletion and recreates the queue.
+func (qs *queueManager) create(ctx context.Context, q *queue) error {
 	for {
 		info, err := qs.createStream(ctx, q)
 		if err == nil {
-			err = qs.adopt(ctx, q, info)
+			err = qs.adoptStream(ctx, q, info)
 		}
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
 			err = stream.ErrDeleting
@@ -35,21 +36,22 @@ func (qs *queues) create(ctx context.Context, q *queue) error {
 		case !errors.Is(err, stream.ErrDeleting) || ctx.Err() != nil:
 			return fmt.Errorf("making stream %s: %w", q.Name, err)
 		}
-		qs.b.Streams.Pause(deletingPause)
+		qs.b.Streams.Pause(deletionPollInterval)
 	}
 }
 
-// createStream returns the stream of a queue, made if it is not there.
-func (qs *queues) createStream(ctx context.Context, q *queue) (*jetstream.StreamInfo, error) {
+// createStream returns the queue's stream, and creates it if it does not exist.
+func (qs *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.StreamInfo, error) {
 	info, err := q.Seen(ctx)
 	if info != nil || err != nil {
 		return info, err
 	}
-	if err := qs.presence.catchUp(); err != nil {
+	if err := qs.usage.waitForNotices(); err != nil {
 		return nil, err
 	}
-	if qs.presence.isDeleting(q.channel) {
-		return nil, stream.ErrDeleting // A server loses the files of a stream that is made while it still deletes the last one.
+	if qs.usage.isDeleting(q.channel) {
+		// nats-server loses the files of a stream created while its predecessor is being deleted.
+		return nil, stream.ErrDeleting
 	}
 	s, err := qs.b.cfg.Broker.JS.CreateStream(ctx, qs.streamConfig(q))
 	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
@@ -61,66 +63,68 @@ func (qs *queues) createStream(ctx context.Context, q *queue) (*jetstream.Stream
 	return s.CachedInfo(), nil
 }
 
-// adopt makes sure that a stream can be the queue, that it has what natstomp needs, and that the durable is there. The
-// durable comes first: as long as somebody deletes the queue there can be none.
-func (qs *queues) adopt(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
-	have := info.Config
-	channel := have.Metadata[channelKey]
-	if channel != q.channel && (channel != "" || !slices.Contains(have.Subjects, q.subject)) {
+// adoptStream checks that a stream is suitable for the queue, ensures that the consumer exists, and enables the stream
+// features that natstomp needs. The consumer comes first, because creating it fails while another node is deleting the
+// queue.
+func (qs *queueManager) adoptStream(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
+	existing := info.Config
+	channel := existing.Metadata[channelKey]
+	if channel != q.channel && (channel != "" || !slices.Contains(existing.Subjects, q.subject)) {
 		return fmt.Errorf("%w: it belongs to %q", ErrQueueName, channel)
 	}
-	if have.Retention != jetstream.WorkQueuePolicy {
+	if existing.Retention != jetstream.WorkQueuePolicy {
 		return fmt.Errorf("%w: it is no work queue", ErrQueueName)
 	}
-	if err := qs.share(ctx, q, info); err != nil {
+	if err := qs.ensureConsumer(ctx, q, info); err != nil {
 		return err
 	}
-	q.expireAsMade(have.Metadata)
-	if want := qs.b.cfg.Broker.Replicas(); have.Replicas < want {
-		qs.b.log.Warn("a queue has fewer replicas than new ones get", "stream", q.Name, "replicas", have.Replicas, "new", want)
+	q.loadExpiry(existing.Metadata)
+	if want := qs.b.cfg.Broker.Replicas(); existing.Replicas < want {
+		qs.b.log.Warn("a queue has fewer replicas than new ones get", "stream", q.Name, "replicas", existing.Replicas, "new", want)
 	}
-	return qs.b.enable(ctx, have, q.subject, q.Marker(">"))
+	return qs.b.enableStreamFeatures(ctx, existing, q.subject, q.Marker(">"))
 }
 
-// enable switches on what natstomp needs of a stream, and has it take more subjects. Every node wants the same of these,
-// so updates do not fight.
-func (b *Bridge) enable(ctx context.Context, have jetstream.StreamConfig, subjects ...string) error {
-	all := slices.Clone(have.Subjects)
+// enableStreamFeatures turns on the stream features that natstomp needs and adds the missing subjects. All nodes ask
+// for the same values, so concurrent updates do not conflict.
+func (b *Bridge) enableStreamFeatures(ctx context.Context, cfg jetstream.StreamConfig, subjects ...string) error {
+	allSubjects := slices.Clone(cfg.Subjects)
 	for _, subject := range subjects {
-		if !slices.Contains(all, subject) {
-			all = append(all, subject)
+		if !slices.Contains(allSubjects, subject) {
+			allSubjects = append(allSubjects, subject)
 		}
 	}
-	if have.AllowMsgTTL && have.AllowAtomicPublish && have.AllowDirect && len(all) == len(have.Subjects) {
+	if cfg.AllowMsgTTL && cfg.AllowAtomicPublish && cfg.AllowDirect && len(allSubjects) == len(cfg.Subjects) {
 		return nil
 	}
-	have.AllowMsgTTL, have.AllowAtomicPublish, have.AllowDirect, have.Subjects = true, true, true, all
-	if _, err := b.cfg.Broker.JS.UpdateStream(ctx, have); err != nil {
-		return fmt.Errorf("updating stream %s: %w", have.Name, err)
+	cfg.AllowMsgTTL, cfg.AllowAtomicPublish, cfg.AllowDirect, cfg.Subjects = true, true, true, allSubjects
+	if _, err := b.cfg.Broker.JS.UpdateStream(ctx, cfg); err != nil {
+		return fmt.Errorf("updating stream %s: %w", cfg.Name, err)
 	}
 	return nil
 }
 
-// share finds the durable of a queue, or makes it. Then everything that is stored may have been delivered by one that was
-// there before, which the new one tells all nodes.
-func (qs *queues) share(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
+// ensureConsumer finds or creates the queue's durable consumer. An earlier consumer may have delivered any stored
+// message, so a new consumer records the stream's last sequence in its metadata as the watermark for all nodes.
+func (qs *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
 	c, err := qs.b.cfg.Broker.JS.Consumer(ctx, q.Name, stream.DurableName)
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
-		delivered := uint64(0)
+		watermark := uint64(0)
 		if info.State.Msgs > 0 {
-			delivered = info.State.LastSeq
+			watermark = info.State.LastSeq
 		}
-		c, err = qs.b.cfg.Broker.JS.CreateConsumer(ctx, q.Name, qs.consumerConfig(q, delivered))
+		c, err = qs.b.cfg.Broker.JS.CreateConsumer(ctx, q.Name, qs.consumerConfig(q, watermark))
 		if errors.Is(err, jetstream.ErrConsumerExists) || stream.Refused(err, stream.CodeManyReaders, stream.CodeSameReader, stream.CodeEndedReader) {
-			return fmt.Errorf("%w: %w", stream.ErrDeleting, err) // A lock reads the whole work queue. Or another node was faster.
+			// A deletion lock (see lockForDeletion) is in place, or another node was faster.
+			return fmt.Errorf("%w: %w", stream.ErrDeleting, err)
 		}
 	}
 	if err != nil {
 		return fmt.Errorf("the durable of %s: %w", q.Name, err)
 	}
 	have, want := c.CachedInfo().Config, qs.consumerConfig(q, 0)
-	if mark, err := strconv.ParseUint(have.Metadata[deliveredKey], 10, 64); err == nil {
-		q.Mark.Set(mark)
+	if watermark, err := strconv.ParseUint(have.Metadata[watermarkKey], 10, 64); err == nil {
+		q.Mark.Set(watermark)
 	}
 	if have.AckPolicy != jetstream.AckExplicitPolicy || have.FilterSubject != "" && have.FilterSubject != q.subject {
 		return fmt.Errorf("consumer %s exists and is none of natstomp: it wants explicit acks and the filter %s", stream.DurableName, q.subject)

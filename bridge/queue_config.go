@@ -16,15 +16,16 @@ import (
 )
 
 const (
-	// queueStreamPrefix begins the name of every queue's stream.
+	// queueStreamPrefix is the prefix of the stream names of queues.
 	queueStreamPrefix = "Q_"
-	// channelKey is where a stream's metadata keeps the channel of its queue.
+	// channelKey is the stream metadata key that holds the queue's channel.
 	channelKey = "natstomp_channel"
-	// maxNamePart bounds the part of a stream's name that shows the channel.
-	maxNamePart = 60
+	// maxReadableNameLength limits the part of a stream's name that is derived from the channel.
+	maxReadableNameLength = 60
 )
 
-// QueueStream is the name of the stream of a queue's channel (DESIGN section 2, names on NATS).
+// QueueStream returns the stream name of a channel's queue: "Q_", a readable form of the channel, and a 32-bit hash of
+// the channel.
 func QueueStream(channel string) string {
 	readable := strings.Map(func(r rune) rune {
 		switch {
@@ -36,8 +37,8 @@ func QueueStream(channel string) string {
 			return '-'
 		}
 	}, channel)
-	if len(readable) > maxNamePart {
-		readable = readable[:maxNamePart]
+	if len(readable) > maxReadableNameLength {
+		readable = readable[:maxReadableNameLength]
 	}
 	sum := sha256.Sum256([]byte(channel))
 	return queueStreamPrefix + readable + "_" + hex.EncodeToString(sum[:4])
@@ -45,32 +46,34 @@ func QueueStream(channel string) string {
 
 // QueueSettings are the settings of one queue.
 type QueueSettings struct {
-	// MaxBytes is its size in octets; 0 is no limit.
+	// MaxBytes is the maximum size of the queue in bytes. 0 means no limit.
 	MaxBytes int64
-	// MaxAge is how long it keeps a message; 0 is for ever.
+	// MaxAge is how long the queue retains a message. 0 means forever.
 	MaxAge time.Duration
-	// Policy is how its subscriptions share it.
+	// Policy determines how subscriptions share the queue.
 	Policy stream.Policy
-	// Expires is after what time without use it is deleted, with what is in it; 0 is never.
+	// Expires is the idle time after which the queue is deleted with its messages. 0 means never.
 	Expires time.Duration
-	// AutoDelete is the same from its first subscription on.
+	// AutoDelete is like Expires, but applies only once the queue has had a subscription.
 	AutoDelete time.Duration
-	// Keep says that it is declared: it is never deleted and does not count for the limit.
+	// Declared marks a queue that is declared in the configuration. It is never deleted and does not count towards the
+	// limit.
 	Keep bool
 }
 
 const (
-	// expiresKey is in the metadata of the stream of a queue that was made by a subscription which asked it to expire: after how many ms.
+	// expiresKey is the stream metadata key that holds the queue's idle expiry in milliseconds.
 	expiresKey = "natstomp_expires"
-	// deliveredKey is in the metadata of a durable: the highest sequence that may have been delivered before it was made.
-	deliveredKey = "natstomp_delivered"
+	// watermarkKey is the consumer metadata key that holds the highest sequence that may have been delivered before the
+	// consumer was created.
+	watermarkKey = "natstomp_delivered"
 )
 
-// streamConfig is what the streams of queues and of topics have in common. A limit of 0 is none.
-func (b *Bridge) streamConfig(name string, maxBytes int64, maxAge time.Duration) jetstream.StreamConfig {
-	window := b.cfg.Queues.DedupWindow
+// baseStreamConfig returns the settings common to the streams of queues and topics. A limit of 0 means no limit.
+func (b *Bridge) baseStreamConfig(name string, maxBytes int64, maxAge time.Duration) jetstream.StreamConfig {
+	dedupWindow := b.cfg.Queues.DedupWindow
 	if maxAge > 0 {
-		window = min(window, maxAge) // JetStream allows no more.
+		dedupWindow = min(dedupWindow, maxAge) // JetStream rejects a duplicate window longer than the maximum age.
 	}
 	return jetstream.StreamConfig{
 		Name:               name,
@@ -78,62 +81,64 @@ func (b *Bridge) streamConfig(name string, maxBytes int64, maxAge time.Duration)
 		Storage:            b.cfg.Broker.Storage(),
 		MaxBytes:           cmp.Or(maxBytes, -1),
 		MaxAge:             maxAge,
-		Duplicates:         window,
+		Duplicates:         dedupWindow,
 		AllowMsgTTL:        true,
 		AllowAtomicPublish: true,
 		AllowDirect:        true,
 	}
 }
 
-// streamConfig is the stream of a queue.
-func (qs *queues) streamConfig(q *queue) jetstream.StreamConfig {
-	c := qs.b.streamConfig(q.Name, q.settings.MaxBytes, q.settings.MaxAge)
+// streamConfig returns the configuration of a queue's stream.
+func (qs *queueManager) streamConfig(q *queue) jetstream.StreamConfig {
+	c := qs.b.baseStreamConfig(q.Name, q.settings.MaxBytes, q.settings.MaxAge)
 	c.Description, c.Metadata = "natstomp queue "+q.channel, map[string]string{channelKey: q.channel}
 	c.Subjects = []string{q.subject, q.Marker(">")}
 	c.Retention, c.Discard = jetstream.WorkQueuePolicy, jetstream.DiscardNew
-	if asked := q.asked.Load(); asked > 0 {
-		c.Metadata[expiresKey] = strconv.FormatInt(asked, 10)
+	if expiryMillis := q.requestedExpiry.Load(); expiryMillis > 0 {
+		c.Metadata[expiresKey] = strconv.FormatInt(expiryMillis, 10)
 	}
 	return c
 }
 
-// expireAsMade has a queue expire as the metadata of its stream say.
-func (q *queue) expireAsMade(metadata map[string]string) {
+// loadExpiry sets the queue's requested expiry from the metadata of its stream.
+func (q *queue) loadExpiry(metadata map[string]string) {
 	ms, err := strconv.ParseInt(metadata[expiresKey], 10, 64)
 	if err != nil || ms < 0 || ms > math.MaxInt64/int64(time.Millisecond) {
 		ms = 0
 	}
-	q.asked.Store(ms)
+	q.requestedExpiry.Store(ms)
 }
 
-// differ says whether a stream must be updated.
-func differ(have, want jetstream.StreamConfig) bool {
+// needsUpdate reports whether two stream configurations differ in a setting that natstomp manages.
+func needsUpdate(have, want jetstream.StreamConfig) bool {
 	return !slices.Equal(have.Subjects, want.Subjects) || have.MaxBytes != want.MaxBytes || have.MaxAge != want.MaxAge ||
 		have.Duplicates != want.Duplicates || have.AllowMsgTTL != want.AllowMsgTTL ||
 		have.AllowAtomicPublish != want.AllowAtomicPublish || have.AllowDirect != want.AllowDirect ||
 		have.Metadata[channelKey] != want.Metadata[channelKey] || have.Metadata[expiresKey] != want.Metadata[expiresKey]
 }
 
-// sharedConfig is what the consumers of queues and of durable subscriptions have in common.
-func sharedConfig(name string) jetstream.ConsumerConfig {
+// baseConsumerConfig returns the settings common to the consumers of queues and durable subscriptions.
+func baseConsumerConfig(name string) jetstream.ConsumerConfig {
 	return jetstream.ConsumerConfig{
 		Durable:       name,
 		AckPolicy:     jetstream.AckExplicitPolicy,
 		AckWait:       stream.AckWait,
 		MaxDeliver:    -1,
 		MaxAckPending: -1,
-		MaxWaiting:    maxWaiting,
+		MaxWaiting:    maxWaitingPulls,
 	}
 }
 
-// consumerConfig is the shared durable. On the embedded server its state is in memory: JetStream writes delivery counts
-// of a file late, so the mark must speak for what was before a restart anyway (DESIGN section 4.3). On an external NATS
-// it is kept as the stream is. What is stored up to the sequence delivered may have been delivered before.
-func (qs *queues) consumerConfig(q *queue, delivered uint64) jetstream.ConsumerConfig {
-	c := sharedConfig(stream.DurableName)
+// consumerConfig returns the configuration of a queue's durable consumer. Messages up to watermark may have been
+// delivered before.
+//
+// On the embedded server the consumer's state is in memory. JetStream writes delivery counts to disk with a delay, so
+// after a restart only the watermark is reliable anyway. On an external server the consumer uses the stream's storage.
+func (qs *queueManager) consumerConfig(q *queue, watermark uint64) jetstream.ConsumerConfig {
+	c := baseConsumerConfig(stream.DurableName)
 	c.FilterSubject, c.MemoryStorage = q.subject, !qs.b.cfg.Broker.External()
-	if delivered > 0 {
-		c.Metadata = map[string]string{deliveredKey: strconv.FormatUint(delivered, 10)}
+	if watermark > 0 {
+		c.Metadata = map[string]string{watermarkKey: strconv.FormatUint(watermark, 10)}
 	}
 	q.settings.Policy.Apply(&c)
 	return c

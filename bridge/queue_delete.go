@@ -17,40 +17,42 @@ import (
 )
 
 const (
-	// expiryInterval is how often queues are looked at that may have expired.
-	expiryInterval = time.Second
-	// tellings is how often that a queue is in use is told within its time.
-	tellings = 20
-	// searchInterval is how often a node looks for queues that others made, who may have died since.
-	searchInterval = time.Minute
-	// deletionTime bounds a deletion, and lockTime is after what time the server forgets the lock of a node that died.
-	deletionTime = 5 * time.Second
-	lockTime     = 2 * deletionTime
-	// youth is how long the making of a queue may take: until then one without durable is left alone.
-	youth = 10 * time.Second
-	// handOver is how long the server may take to hand the stream a message that it had accepted for it when the
-	// subject went: some instructions of a thread that may not run just then.
-	handOver = 100 * time.Millisecond
-	// crowdedPause is how long nobody looks for a queue that can make room after there was none.
-	crowdedPause = time.Second
+	// defaultExpiryInterval is the default of Config.ExpiryInterval.
+	defaultExpiryInterval = time.Second
+	// noticesPerExpiry is how many times per expiry period a node announces that it uses a queue.
+	noticesPerExpiry = 20
+	// discoveryInterval is how often a node checks for queues created by other nodes, which may have crashed since.
+	discoveryInterval = time.Minute
+	// deletionTimeout limits the deletion of a queue. After deletionLockTTL the server removes the lock of a crashed
+	// node.
+	deletionTimeout = 5 * time.Second
+	deletionLockTTL = 2 * deletionTimeout
+	// createGracePeriod is how long creating a queue may take. A younger stream without a consumer is not deleted.
+	createGracePeriod = 10 * time.Second
+	// subjectRemovalDelay is how long to wait after removing a stream's subject. The server may have accepted a message
+	// just before, and the goroutine that passes it to the stream may not have run yet.
+	subjectRemovalDelay = 100 * time.Millisecond
+	// evictionRetryDelay is how long to skip eviction after finding no queue to evict.
+	evictionRetryDelay = time.Second
 )
 
-// ErrInUse says that a queue is not deleted since somebody uses it.
+// ErrInUse means that a queue was not deleted because it is in use or not empty.
 var ErrInUse = errors.New("in use")
 
-// expiry is after what time without use the queue is deleted; 0: never.
+// expiry returns the idle time after which the queue is deleted, or 0 for never. If both the settings and a
+// subscription ask for an expiry, the shorter time applies.
 func (q *queue) expiry() time.Duration {
-	asked, set := time.Duration(q.asked.Load())*time.Millisecond, q.settings.Expires
+	requested, configured := time.Duration(q.requestedExpiry.Load())*time.Millisecond, q.settings.Expires
 	switch {
 	case q.settings.Keep:
 		return 0
-	case asked == 0 || set > 0 && set < asked:
-		return set
+	case requested == 0 || configured > 0 && configured < requested:
+		return configured
 	}
-	return asked
+	return requested
 }
 
-// hasExpired says whether nobody has used the queue for long enough, as far as this node knows.
+// hasExpired reports whether the queue has been unused for its whole expiry period, as far as this node knows.
 func (q *queue) hasExpired() bool {
 	expires := q.expiry()
 	if expires == 0 || !q.Window.IsUnused() {
@@ -58,31 +60,31 @@ func (q *queue) hasExpired() bool {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return time.Since(q.unused) >= expires
+	return time.Since(q.unusedSince) >= expires
 }
 
-// expire deletes queues that have expired, with what is in them, until no queue is to be deleted any more.
-func (qs *queues) expire() {
-	searched := time.Now()
-	for tick := range stream.Ticks(qs.life, expiryInterval) {
-		qs.tellUse(tick)
-		if time.Since(searched) > searchInterval {
-			searched = time.Now()
-			if err := qs.search(qs.life); err != nil {
+// runExpiryLoop periodically deletes expired queues with their messages, until the manager stops.
+func (qs *queueManager) runExpiryLoop() {
+	lastDiscovery := time.Now()
+	for tick := range stream.Ticks(qs.ctx, defaultExpiryInterval) {
+		qs.announceUsedQueues(tick)
+		if time.Since(lastDiscovery) > discoveryInterval {
+			lastDiscovery = time.Now()
+			if err := qs.discoverQueues(qs.ctx); err != nil {
 				qs.b.log.Debug("queues of other nodes were not looked for", "err", err)
 			}
 		}
 		expired := slices.DeleteFunc(qs.list(), func(q *queue) bool { return !q.hasExpired() })
-		sideBySide(expired, func(q *queue) {
+		forEachParallel(expired, func(q *queue) {
 			expires := q.expiry()
 			if expires == 0 {
-				return // It has just turned out to be one that stays.
+				return // The queue's expiry was removed in the meantime.
 			}
-			switch err := qs.delete(q, false, expires); {
+			switch err := qs.deleteUnused(q, false, expires); {
 			case err == nil:
 				qs.b.log.Info("queue deleted, it was not in use", "stream", q.Name, "expires", expires.String())
 			case errors.Is(err, ErrInUse):
-			case stream.Away(err) || qs.life.Err() != nil:
+			case stream.Away(err) || qs.ctx.Err() != nil:
 				qs.b.log.Debug("queue not deleted yet", "stream", q.Name, "err", err)
 			default:
 				qs.b.log.Warn("queue could not be deleted", "stream", q.Name, "err", err)
@@ -91,99 +93,105 @@ func (qs *queues) expire() {
 	}
 }
 
-// tellUse tells the other nodes, at some ticks, of the queues that would expire and that this one uses: it may die without a word.
-func (qs *queues) tellUse(tick int) {
+// announceUsedQueues periodically notifies the other nodes of the expiring queues that this node uses. If this node
+// crashes, they then know roughly when each queue was last used.
+func (qs *queueManager) announceUsedQueues(tick int) {
 	if !qs.b.cfg.Broker.External() {
-		return // They would end with it.
+		return // With an embedded server, the other nodes cannot outlive this node.
 	}
 	for _, q := range qs.list() {
-		if expires := q.expiry(); expires > 0 && tick%max(int(expires/tellings/expiryInterval), 1) == 0 && !q.Window.IsUnused() {
-			_ = qs.presence.publish(noticeUsed, q.channel) // Without NATS nobody deletes it.
+		if expires := q.expiry(); expires > 0 && tick%max(int(expires/noticesPerExpiry/defaultExpiryInterval), 1) == 0 && !q.Window.IsUnused() {
+			_ = qs.usage.publishNotice(noticeUsed, q.channel) // While NATS is unavailable, the queue cannot be deleted either.
 		}
 	}
 }
 
-// makeRoom deletes the queue that is empty and longest out of use, for that of another channel. false: there is none.
-func (qs *queues) makeRoom(channel string) bool {
-	crowded := &qs.crowded
-	if isDeadLetters(channel) {
-		crowded = &qs.crowdedDead
+// evictQueue deletes the least recently used empty queue to make room for the channel's queue. It reports whether the
+// caller should check the limit again.
+func (qs *queueManager) evictQueue(channel string) bool {
+	failedAt := &qs.evictionFailedAt
+	if isDeadLetterChannel(channel) {
+		failedAt = &qs.dlqEvictionFailedAt
 	}
-	if time.Since(time.Unix(0, crowded.Load())) < crowdedPause {
+	if time.Since(time.Unix(0, failedAt.Load())) < evictionRetryDelay {
 		return false
 	}
-	others := qs.deleting.Load() > 0
-	list := slices.DeleteFunc(qs.list(), func(q *queue) bool { return !q.countsWith(channel) || !q.Window.IsUnused() })
-	slices.SortFunc(list, func(a, b *queue) int { return a.lastUse().Compare(b.lastUse()) })
-	begun := time.Now()
-	for _, q := range list {
-		if qs.delete(q, true, 0) == nil {
+	othersDeleting := qs.activeDeletions.Load() > 0
+	candidates := slices.DeleteFunc(qs.list(), func(q *queue) bool { return !q.sharesLimitWith(channel) || !q.Window.IsUnused() })
+	slices.SortFunc(candidates, func(a, b *queue) int { return a.lastUseTime().Compare(b.lastUseTime()) })
+	start := time.Now()
+	for _, q := range candidates {
+		if qs.deleteUnused(q, true, 0) == nil {
 			qs.b.log.Info("an empty queue made room, limits.queues is reached", "stream", q.Name, "for", QueueStream(channel))
 			return true
 		}
-		if qs.life.Err() != nil || time.Since(begun) > qs.b.cfg.PublishTimeout {
-			others = false
+		if qs.ctx.Err() != nil || time.Since(start) > qs.b.cfg.PublishTimeout {
+			othersDeleting = false
 			break
 		}
 	}
-	if others { // They have made room, or do so just now.
-		qs.b.Streams.Pause(deletingPause)
+	if othersDeleting { // A concurrent deletion has freed a slot or is about to.
+		qs.b.Streams.Pause(deletionPollInterval)
 		return true
 	}
-	crowded.Store(time.Now().UnixNano())
+	failedAt.Store(time.Now().UnixNano())
 	return false
 }
 
-func (q *queue) lastUse() time.Time {
+func (q *queue) lastUseTime() time.Time {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.touched
+	return q.lastUsed
 }
 
-// delete deletes a queue that nobody uses, only if it is empty, or with what is in it if it still expires after that time. Who wants to use
-// it meanwhile waits, on this node at the gate of its window, on others for the lock, and makes it anew.
-func (qs *queues) delete(q *queue, onlyEmpty bool, expires time.Duration) error {
-	err := qs.mayDelete(q, onlyEmpty, expires)
+// deleteUnused deletes a queue that has no users. If onlyIfEmpty is set, the queue must be empty. Otherwise it is
+// deleted with its messages, provided that its expiry still equals expires.
+//
+// Callers that want to use the queue meanwhile wait and then recreate it. On this node they wait at the stream's
+// publish window, on other nodes for the deletion lock.
+func (qs *queueManager) deleteUnused(q *queue, onlyIfEmpty bool, expires time.Duration) error {
+	err := qs.checkDeletable(q, onlyIfEmpty, expires)
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNotFound):
 		if !q.Window.Retire() {
-			return ErrInUse // It is made anew just now, or will be.
+			return ErrInUse // The queue is being recreated, or will be.
 		}
-		qs.drop(q)
+		qs.forget(q)
 		return nil
 	case err != nil:
 		return err
 	case !q.Window.HoldUnused():
 		return ErrInUse
 	}
-	ctx, cancel := context.WithTimeout(qs.life, deletionTime)
+	ctx, cancel := context.WithTimeout(qs.ctx, deletionTimeout)
 	defer cancel()
-	qs.deleting.Add(1)
-	defer qs.deleting.Add(-1)
-	unlock, err := qs.deleteHeld(ctx, q, onlyEmpty)
+	qs.activeDeletions.Add(1)
+	defer qs.activeDeletions.Add(-1)
+	unlock, err := qs.lockAndDelete(ctx, q, onlyIfEmpty)
 	q.Window.Open()
-	if unlock != nil { // Who waits at the window does not wait for this.
+	if unlock != nil { // Unlock after opening the window, so that local callers do not wait for it.
 		unlock()
 	}
 	return err
 }
 
-// deleteHeld is delete while nobody on this node can use the queue. unlock is to be called, unless it is nil.
-func (qs *queues) deleteHeld(ctx context.Context, q *queue, onlyEmpty bool) (unlock func(), err error) {
-	if !q.Window.Drain(deletionTime) {
+// lockAndDelete deletes the queue while its publish window is closed to local callers. The caller must call unlock if
+// it is not nil.
+func (qs *queueManager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty bool) (unlock func(), err error) {
+	if !q.Window.Drain(deletionTimeout) {
 		return nil, ErrInUse
 	}
-	unlock, err = qs.lock(ctx, q)
+	unlock, err = qs.lockForDeletion(ctx, q)
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNotFound):
-		qs.drop(q)
+		qs.forget(q)
 		return nil, nil
 	case err != nil:
 		return nil, err
-	case qs.presence.used(q, onlyEmpty, brieflyTimeout):
+	case qs.usage.isInUse(q, onlyIfEmpty, shortUsageTimeout):
 		err = ErrInUse
-	case onlyEmpty:
-		err = qs.close(ctx, q)
+	case onlyIfEmpty:
+		err = qs.sealIfEmpty(ctx, q)
 	}
 	if err != nil {
 		return unlock, err
@@ -191,81 +199,83 @@ func (qs *queues) deleteHeld(ctx context.Context, q *queue, onlyEmpty bool) (unl
 	return nil, qs.deleteStream(ctx, q)
 }
 
-// mayDelete returns nil if nobody seems to use a queue.
-func (qs *queues) mayDelete(q *queue, onlyEmpty bool, expires time.Duration) error {
-	ctx, cancel := context.WithTimeout(qs.life, deletionTime)
+// checkDeletable returns nil if the queue appears to be unused. It takes no lock, so the caller must check again.
+func (qs *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expires time.Duration) error {
+	ctx, cancel := context.WithTimeout(qs.ctx, deletionTimeout)
 	defer cancel()
-	within := presenceTimeout
-	if onlyEmpty {
-		within = brieflyTimeout
+	timeout := usageTimeout
+	if onlyIfEmpty {
+		timeout = shortUsageTimeout
 	}
 	info, err := qs.b.Streams.Info(ctx, q.Name)
 	if err != nil {
 		return err
 	}
-	if info.Config.Metadata[channelKey] != q.channel || onlyEmpty && info.State.Msgs > 0 {
-		return ErrInUse // Or it is somebody else's, who made it on NATS.
+	if info.Config.Metadata[channelKey] != q.channel || onlyIfEmpty && info.State.Msgs > 0 {
+		return ErrInUse // The queue has messages, or natstomp did not create its stream.
 	}
-	q.expireAsMade(info.Config.Metadata) // Not as a SUBSCRIBE that failed has asked, or as an earlier queue of its name did.
-	if !onlyEmpty && (q.expiry() != expires || time.Since(info.Created) < expires) {
-		return ErrInUse // The next look decides. One that was made anew has its whole time.
+	q.loadExpiry(info.Config.Metadata) // The cached value may stem from a failed SUBSCRIBE or an earlier queue of this name.
+	if !onlyIfEmpty && (q.expiry() != expires || time.Since(info.Created) < expires) {
+		return ErrInUse // The expiry has changed, or the queue was recreated and gets a full period.
 	}
 	c, err := qs.b.cfg.Broker.JS.Consumer(ctx, q.Name, stream.DurableName)
 	switch {
 	case errors.Is(err, jetstream.ErrConsumerNotFound):
-		if time.Since(info.Created) < youth {
+		if time.Since(info.Created) < createGracePeriod {
 			return ErrInUse
 		}
 	case err != nil:
 		return err
-	case c.CachedInfo().NumWaiting > 0 || qs.presence.used(q, onlyEmpty, within):
-		q.usedByOthers(true)
+	case c.CachedInfo().NumWaiting > 0 || qs.usage.isInUse(q, onlyIfEmpty, timeout):
+		q.recordOtherUsers(true)
 		return ErrInUse
-	case !onlyEmpty && q.usedByOthers(false):
-		return ErrInUse // Their link may be away for a moment.
-	case q.usedUntil(c.CachedInfo().Delivered.Last) && !onlyEmpty && !q.hasExpired():
+	case !onlyIfEmpty && q.recordOtherUsers(false):
+		return ErrInUse // The other users may only be disconnected for a moment.
+	case q.recordLastDelivery(c.CachedInfo().Delivered.Last) && !onlyIfEmpty && !q.hasExpired():
 		return ErrInUse
 	}
 	return nil
 }
 
-// usedByOthers notes whether a look has found others that use the queue, and says whether the look before had: only a second one
-// that finds nobody counts.
-func (q *queue) usedByOthers(now bool) (before bool) {
+// recordOtherUsers records whether a check found other nodes or native clients using the queue, and returns the result
+// of the previous check. A queue counts as unused only after two negative checks in a row.
+func (q *queue) recordOtherUsers(found bool) (foundBefore bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	before, q.others = q.others, now
-	if before || now {
-		q.unused = time.Now()
-		q.touched = q.unused
+	foundBefore, q.hadOtherUsers = q.hadOtherUsers, found
+	if foundBefore || found {
+		q.unusedSince = time.Now()
+		q.lastUsed = q.unusedSince
 	}
-	return before
+	return foundBefore
 }
 
-// usedUntil notes when somebody got a message, whom this node need not know. false: it was known.
-func (q *queue) usedUntil(last *time.Time) bool {
+// recordLastDelivery records the time of the consumer's last delivery, which may have gone to a native client. It
+// reports whether that time is later than the last use known so far.
+func (q *queue) recordLastDelivery(deliveredAt *time.Time) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if last == nil || !last.After(q.unused) {
+	if deliveredAt == nil || !deliveredAt.After(q.unusedSince) {
 		return false
 	}
-	q.unused, q.touched = *last, *last
+	q.unusedSince, q.lastUsed = *deliveredAt, *deliveredAt
 	return true
 }
 
-// lock keeps all nodes from using a queue, and from deleting it: a work queue has no second consumer beside one that reads
-// all of it. unlock takes that back.
-func (qs *queues) lock(ctx context.Context, q *queue) (unlock func(), err error) {
+// lockForDeletion keeps all other nodes from using or deleting the queue. It replaces the durable consumer with a
+// temporary consumer of all subjects, and JetStream allows no overlapping consumers on a work queue. The unlock
+// function restores the durable consumer.
+func (qs *queueManager) lockForDeletion(ctx context.Context, q *queue) (unlock func(), err error) {
 	err = qs.b.cfg.Broker.JS.DeleteConsumer(ctx, q.Name, stream.DurableName)
 	if err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
 		return nil, err
 	}
 	name := "deleting-" + rand.Text()
 	_, err = qs.b.cfg.Broker.JS.CreateConsumer(ctx, q.Name, jetstream.ConsumerConfig{
-		Name: name, AckPolicy: jetstream.AckExplicitPolicy, InactiveThreshold: lockTime, MemoryStorage: true,
+		Name: name, AckPolicy: jetstream.AckExplicitPolicy, InactiveThreshold: deletionLockTTL, MemoryStorage: true,
 	})
 	if stream.Refused(err, stream.CodeManyReaders, stream.CodeSameReader) {
-		return nil, ErrInUse // Somebody uses it again, or deletes it.
+		return nil, ErrInUse // Another node has started to use or delete the queue.
 	}
 	unlock = func() {
 		err := qs.b.Streams.Retry(func(ctx context.Context) error { return qs.b.cfg.Broker.JS.DeleteConsumer(ctx, q.Name, name) })
@@ -279,9 +289,10 @@ func (qs *queues) lock(ctx context.Context, q *queue) (unlock func(), err error)
 	return unlock, err
 }
 
-// close takes the subject of a locked queue away. It returns nil if nothing is stored then, nor can be any more: behind the
-// last message that was there comes a marker. Who makes the durable again gives the subject back.
-func (qs *queues) close(ctx context.Context, q *queue) error {
+// sealIfEmpty removes the subject from a locked queue's stream, so that no more messages can arrive. It returns nil
+// only if the stream is still empty, which it proves by storing a marker with the expected last sequence. If the
+// deletion is abandoned, the node that recreates the consumer restores the subject.
+func (qs *queueManager) sealIfEmpty(ctx context.Context, q *queue) error {
 	info, err := qs.b.Streams.Info(ctx, q.Name)
 	if err != nil {
 		return err
@@ -289,18 +300,18 @@ func (qs *queues) close(ctx context.Context, q *queue) error {
 	if info.State.Msgs > 0 {
 		return ErrInUse
 	}
-	closed := info.Config
-	closed.Subjects = []string{q.Marker(">")}
-	if _, err := qs.b.cfg.Broker.JS.UpdateStream(ctx, closed); err != nil {
+	sealed := info.Config
+	sealed.Subjects = []string{q.Marker(">")}
+	if _, err := qs.b.cfg.Broker.JS.UpdateStream(ctx, sealed); err != nil {
 		return err
 	}
-	qs.b.Streams.Pause(handOver)
-	answer, err := qs.b.cfg.Broker.Data.RequestMsgWithContext(ctx, &nats.Msg{
+	qs.b.Streams.Pause(subjectRemovalDelay)
+	response, err := qs.b.cfg.Broker.Data.RequestMsgWithContext(ctx, &nats.Msg{
 		Subject: q.Marker("empty"),
 		Header:  nats.Header{nats.ExpectedLastSeqHdr: {strconv.FormatUint(info.State.LastSeq, 10)}, jetstream.MsgTTLHeader: {"60"}},
 	})
 	if err == nil {
-		err = stream.PubAck(answer)
+		err = stream.PubAck(response)
 	}
 	if stream.Refused(err, stream.CodeWrongLast, stream.CodeLastInDoubt) {
 		return ErrInUse
@@ -308,9 +319,10 @@ func (qs *queues) close(ctx context.Context, q *queue) error {
 	return err
 }
 
-// deleteStream deletes the stream of a locked queue, once: whatever is answered, only a new lock allows another try.
-func (qs *queues) deleteStream(ctx context.Context, q *queue) error {
-	if err := qs.presence.say(noticeDeleting, q.channel); err != nil {
+// deleteStream deletes the stream of a locked queue. It does not retry, because the lock may be gone after the first
+// attempt, and a retry could delete a recreated queue.
+func (qs *queueManager) deleteStream(ctx context.Context, q *queue) error {
+	if err := qs.usage.publishNoticeAndFlush(noticeDeleting, q.channel); err != nil {
 		return err
 	}
 	if err := qs.b.cfg.Broker.ForgetMark(q.Name); err != nil {
@@ -322,43 +334,43 @@ func (qs *queues) deleteStream(ctx context.Context, q *queue) error {
 		err = nil
 	}
 	if err == nil {
-		qs.b.deleted.Add(1)
-		qs.drop(q)
+		qs.b.deletedQueues.Add(1)
+		qs.forget(q)
 	}
-	return errors.Join(err, qs.presence.say(noticeDeleted, q.channel))
+	return errors.Join(err, qs.usage.publishNoticeAndFlush(noticeDeleted, q.channel))
 }
 
-// DeleteQueue deletes the queue of a route if it is empty and nobody uses it; else the error is ErrInUse.
+// DeleteQueue deletes the route's queue if it is empty and unused. Otherwise it returns ErrInUse.
 func (b *Bridge) DeleteQueue(route router.Route) error {
 	q, err := b.queues.lookup(route, false)
 	if err != nil {
 		return err
 	}
-	return b.queues.delete(q, true, 0)
+	return b.queues.deleteUnused(q, true, 0)
 }
 
-func (qs *queues) find(channel string) *queue {
+func (qs *queueManager) find(channel string) *queue {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	return qs.known[channel]
+	return qs.byChannel[channel]
 }
 
-// usedElsewhere notes that another node used a queue until now.
-func (qs *queues) usedElsewhere(channel string) {
+// handleRemoteUse records that another node used the channel's queue until now.
+func (qs *queueManager) handleRemoteUse(channel string) {
 	if q := qs.find(channel); q != nil {
-		q.touch()
+		q.markUsed()
 	}
 }
 
-// deletedElsewhere notes that another node has deleted a queue. What uses it here makes it anew.
-func (qs *queues) deletedElsewhere(channel string) {
+// handleRemoteDeletion reacts to another node's deletion of a queue. Local subscriptions, if any, recreate the queue.
+func (qs *queueManager) handleRemoteDeletion(channel string) {
 	q := qs.find(channel)
 	if q == nil {
 		return
 	}
 	q.Forget()
 	if q.Window.Retire() {
-		qs.drop(q)
+		qs.forget(q)
 		return
 	}
 	q.Resubscribe()

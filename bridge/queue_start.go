@@ -17,50 +17,51 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// start makes the queues ready that are stored, and begins to delete those that expire.
-func (qs *queues) start(ctx context.Context, stored []*jetstream.StreamInfo) error {
-	if err := qs.presence.start(); err != nil {
+// start recovers the queues among the given streams if NATS is embedded, and starts the expiry loop.
+func (qs *queueManager) start(ctx context.Context, streams []*jetstream.StreamInfo) error {
+	if err := qs.usage.start(); err != nil {
 		return err
 	}
-	qs.b.Streams.Launch(qs.presence.run)
+	qs.b.Streams.Launch(qs.usage.respondToUsageRequests)
 	if !qs.b.cfg.Broker.External() {
-		if err := qs.recover(ctx, stored); err != nil {
+		if err := qs.recoverQueues(ctx, streams); err != nil {
 			return err
 		}
 	}
-	qs.halted.Go(qs.expire)
+	qs.expiryLoop.Go(qs.runExpiryLoop)
 	return nil
 }
 
-// stop ends the deleting.
-func (qs *queues) stop() {
-	qs.endLife()
-	qs.halted.Wait()
+// stop ends the expiry loop and waits for it.
+func (qs *queueManager) stop() {
+	qs.cancel()
+	qs.expiryLoop.Wait()
 }
 
-// recover finds the queues among what is stored and makes their durables anew.
-func (qs *queues) recover(ctx context.Context, stored []*jetstream.StreamInfo) error {
+// recoverQueues registers the queues among the given streams and recreates their consumers. It reports streams that
+// have a watermark but no longer exist as lost.
+func (qs *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.StreamInfo) error {
 	missing := maps.Clone(qs.b.cfg.Queues.Marks)
-	var fault atomic.Pointer[error]
-	sideBySide(stored, func(info *jetstream.StreamInfo) {
-		q, ok := qs.queueOf(info)
-		if !ok || fault.Load() != nil {
+	var firstErr atomic.Pointer[error]
+	forEachParallel(streams, func(info *jetstream.StreamInfo) {
+		q, ok := qs.queueFromStream(info)
+		if !ok || firstErr.Load() != nil {
 			return
 		}
-		if err := qs.revive(ctx, q, info); err != nil {
-			fault.CompareAndSwap(nil, &err)
+		if err := qs.recoverQueue(ctx, q, info); err != nil {
+			firstErr.CompareAndSwap(nil, &err)
 			return
 		}
 		qs.add(q)
 	})
-	if err := fault.Load(); err != nil {
+	if err := firstErr.Load(); err != nil {
 		return *err
 	}
-	for _, info := range stored {
+	for _, info := range streams {
 		delete(missing, info.Config.Name)
 	}
 	if len(missing) > 0 {
-		qs.b.missing.Add(uint64(len(missing)))
+		qs.b.missingStreams.Add(uint64(len(missing)))
 		streams := slices.Sorted(maps.Keys(missing))
 		qs.b.log.Error("the store lacks streams that it had when it was stopped last; what was in them is lost", "streams", streams)
 		qs.b.cfg.Audit.Error("stream.lost", "streams", streams)
@@ -68,12 +69,12 @@ func (qs *queues) recover(ctx context.Context, stored []*jetstream.StreamInfo) e
 	return nil
 }
 
-// stored lists streams of the server, before anything is done with one: the list has a time limit as a whole. What was listed is returned
-// beside an error too.
-func (b *Bridge) stored(ctx context.Context, which ...jetstream.StreamListOpt) (infos []*jetstream.StreamInfo, err error) {
+// listStreams reads the whole list of streams before returning, because one timeout covers all pages. On an error it
+// also returns the streams listed so far.
+func (b *Bridge) listStreams(ctx context.Context, opts ...jetstream.StreamListOpt) (infos []*jetstream.StreamInfo, err error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	list := b.cfg.Broker.JS.ListStreams(ctx, which...)
+	list := b.cfg.Broker.JS.ListStreams(ctx, opts...)
 	for info := range list.Info() {
 		infos = append(infos, info)
 	}
@@ -83,8 +84,8 @@ func (b *Bridge) stored(ctx context.Context, which ...jetstream.StreamListOpt) (
 	return infos, nil
 }
 
-// queueOf is the queue whose stream that is; false if it is none.
-func (qs *queues) queueOf(info *jetstream.StreamInfo) (*queue, bool) {
+// queueFromStream returns the queue that a stream represents. It returns false if the stream is not a queue.
+func (qs *queueManager) queueFromStream(info *jetstream.StreamInfo) (*queue, bool) {
 	stream := &info.Config
 	channel := stream.Metadata[channelKey]
 	if channel == "" || !strings.HasPrefix(stream.Name, queueStreamPrefix) {
@@ -92,30 +93,30 @@ func (qs *queues) queueOf(info *jetstream.StreamInfo) (*queue, bool) {
 	}
 	route, err := qs.b.cfg.Router.Parse("/queue/"+channel, router.Send)
 	if err != nil || QueueStream(channel) != stream.Name {
-		return nil, false // Somebody's copy of one of our streams.
+		return nil, false // The stream is a renamed copy of a queue's stream.
 	}
 	q := qs.newQueue(channel, route.Subject)
 	q.Remember(info)
-	q.expireAsMade(stream.Metadata)
-	if q.touched = info.Created; info.State.LastTime.After(info.Created) {
-		q.touched = info.State.LastTime
+	q.loadExpiry(stream.Metadata)
+	if q.lastUsed = info.Created; info.State.LastTime.After(info.Created) {
+		q.lastUsed = info.State.LastTime
 	}
 	return q, true
 }
 
-// add makes a queue known that is there, unless it is known better.
-func (qs *queues) add(q *queue) {
+// add registers an existing queue, unless its channel already has an entry.
+func (qs *queueManager) add(q *queue) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	if qs.known[q.channel] == nil {
-		qs.known[q.channel] = q
+	if qs.byChannel[q.channel] == nil {
+		qs.byChannel[q.channel] = q
 	}
 }
 
-// revive gives a stored queue today's settings and a new durable.
-func (qs *queues) revive(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
+// recoverQueue applies the current settings to a stored queue and replaces its consumer.
+func (qs *queueManager) recoverQueue(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
 	have := info.Config
-	if want := qs.streamConfig(q); differ(have, want) {
+	if want := qs.streamConfig(q); needsUpdate(have, want) {
 		want.Storage = have.Storage
 		if _, err := qs.b.cfg.Broker.JS.UpdateStream(ctx, want); err != nil {
 			return fmt.Errorf("updating stream %s: %w", q.Name, err)
@@ -133,44 +134,44 @@ func (qs *queues) revive(ctx context.Context, q *queue, info *jetstream.StreamIn
 	return nil
 }
 
-// Join looks for the queues that an external NATS has. It changes none of them, makes the stream of stored topics, and may be called again after an
-// error. With an embedded NATS it does nothing.
+// InitExternal discovers the queues on an external NATS server, without changing them, and creates the stream for
+// stored topics. It may be called again after an error. With an embedded server it has no effect.
 func (b *Bridge) Join(ctx context.Context) error {
 	if !b.cfg.Broker.External() {
 		return nil
 	}
-	if err := b.queues.search(ctx); err != nil {
+	if err := b.queues.discoverQueues(ctx); err != nil {
 		return err
 	}
 	b.Streams.Joined()
-	return b.storedTopics.open(ctx, false)
+	return b.storedTopics.applyConfiguredTopics(ctx, false)
 }
 
-// search makes the queues known that NATS has. It changes nothing there.
-func (qs *queues) search(ctx context.Context) error {
-	stored, err := qs.b.stored(ctx, jetstream.WithStreamListSubject(stream.Markers))
-	for _, info := range stored {
+// discoverQueues registers the queues that exist on NATS. It does not modify them.
+func (qs *queueManager) discoverQueues(ctx context.Context) error {
+	streams, err := qs.b.listStreams(ctx, jetstream.WithStreamListSubject(stream.Markers))
+	for _, info := range streams {
 		if q := qs.find(info.Config.Metadata[channelKey]); q != nil {
 			if q.IsKnown() && q.Name == info.Config.Name {
-				q.expireAsMade(info.Config.Metadata) // Another node may have changed that; see autoDelete.
+				q.loadExpiry(info.Config.Metadata) // Another node may have changed the expiry; see applyAutoDelete.
 			}
 			continue
 		}
-		if q, ok := qs.queueOf(info); ok {
-			q.others = true // Who made it.
+		if q, ok := qs.queueFromStream(info); ok {
+			q.hadOtherUsers = true // Assume that the queue's creator still uses it.
 			qs.add(q)
 		}
 	}
 	return err
 }
 
-// sideBySide calls f for each of a list, for several at once: f waits for NATS, whose answers are long in coming where the
-// machine is busy, and there may be thousands of queues.
-func sideBySide[T any](list []T, f func(T)) {
+// forEachParallel calls f for each item, with a bounded number of calls running at once. Each call waits for NATS, and
+// there may be thousands of queues.
+func forEachParallel[T any](items []T, f func(T)) {
 	const most = 32
 	slots := make(chan struct{}, most)
 	var wg sync.WaitGroup
-	for _, one := range list {
+	for _, one := range items {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
@@ -180,23 +181,24 @@ func sideBySide[T any](list []T, f func(T)) {
 	wg.Wait()
 }
 
-// remind says what of each stored stream may have been delivered before: JetStream writes late what consumers have delivered.
-func (b *Bridge) remind(stored []*jetstream.StreamInfo) {
-	for _, info := range stored {
+// restoreWatermarks sets the watermark of each stream, up to which messages are flagged as redelivered. JetStream's own
+// delivery state is not enough, because it reaches the disk with a delay.
+func (b *Bridge) restoreWatermarks(streams []*jetstream.StreamInfo) {
+	for _, info := range streams {
 		name := info.Config.Name
-		mark, known := b.cfg.Queues.Marks[name]
+		watermark, known := b.cfg.Queues.Marks[name]
 		if !b.cfg.Queues.CleanMarks || !known && strings.HasPrefix(name, queueStreamPrefix) {
-			mark = info.State.LastSeq
+			watermark = info.State.LastSeq
 		}
-		if mark > 0 {
-			b.Streams.Remind(name, mark)
+		if watermark > 0 {
+			b.Streams.Remind(name, watermark)
 		}
 	}
 }
 
-// vanishes says that the messages of a queue are in memory only: the next start must not miss its stream. One that was
-// made with another nats.embedded.durability is where it was.
-func (qs *queues) vanishes(ctx context.Context, q *queue) bool {
+// isInMemory reports whether a queue's stream is in memory, so that the next start must not report it as lost. A stream
+// created under another nats.embedded.durability setting retains its original storage.
+func (qs *queueManager) isInMemory(ctx context.Context, q *queue) bool {
 	if qs.b.cfg.Broker.Storage() != jetstream.MemoryStorage {
 		return false
 	}
@@ -204,46 +206,48 @@ func (qs *queues) vanishes(ctx context.Context, q *queue) bool {
 	return err == nil && info.Config.Storage == jetstream.MemoryStorage
 }
 
-// marks stops the delivery of all queues and returns up to where the messages of each stream may have been delivered. A queue that
-// cannot tell is left out, so that at the next start everything in it counts as delivered; so is a stream whose consumers know better.
-func (b *Bridge) marks(ctx context.Context) map[string]uint64 {
-	marks := b.Streams.Marks()
-	if len(marks) == 0 && len(b.cfg.Queues.Marks) > 0 && b.cfg.Queues.CleanMarks {
-		marks = maps.Clone(b.cfg.Queues.Marks) // The start was given up before it came to them.
+// collectWatermarks pauses all queues and returns, for each stream, the highest sequence that may have been delivered.
+// A queue whose watermark is unknown is omitted, so the next start treats all its messages as delivered. Other streams
+// are omitted once their consumers have passed the old watermark.
+func (b *Bridge) collectWatermarks(ctx context.Context) map[string]uint64 {
+	watermarks := b.Streams.Marks()
+	if len(watermarks) == 0 && len(b.cfg.Queues.Marks) > 0 && b.cfg.Queues.CleanMarks {
+		watermarks = maps.Clone(b.cfg.Queues.Marks) // Startup was aborted before it restored the watermarks.
 	}
-	var mu sync.Mutex // Guards marks.
-	note := func(name string, mark uint64, known bool) {
+	var mu sync.Mutex // guards watermarks
+	record := func(name string, watermark uint64, known bool) {
 		mu.Lock()
 		defer mu.Unlock()
-		delete(marks, name)
+		delete(watermarks, name)
 		if known {
-			marks[name] = mark
+			watermarks[name] = watermark
 		}
 	}
-	others := slices.DeleteFunc(slices.Collect(maps.Keys(marks)), func(name string) bool { return strings.HasPrefix(name, queueStreamPrefix) })
-	before := maps.Clone(marks)
-	sideBySide(others, func(name string) { note(name, before[name], b.isBehind(ctx, name, before[name])) })
-	sideBySide(b.queues.list(), func(q *queue) {
-		mark, known := b.queues.lastMark(ctx, q)
-		note(q.Name, mark, known)
+	nonQueueStreams := slices.DeleteFunc(slices.Collect(maps.Keys(watermarks)), func(name string) bool { return strings.HasPrefix(name, queueStreamPrefix) })
+	previous := maps.Clone(watermarks)
+	forEachParallel(nonQueueStreams, func(name string) { record(name, previous[name], b.hasConsumerBehind(ctx, name, previous[name])) })
+	forEachParallel(b.queues.list(), func(q *queue) {
+		watermark, known := b.queues.finalWatermark(ctx, q)
+		record(q.Name, watermark, known)
 	})
-	return marks
+	return watermarks
 }
 
-// isBehind says whether a consumer of a stream has still to deliver messages up to a mark, as far as it knows.
-func (b *Bridge) isBehind(ctx context.Context, stream string, mark uint64) (behind bool) {
-	err := b.eachConsumer(ctx, stream, func(info *jetstream.ConsumerInfo) {
-		behind = behind || info.Delivered.Stream < mark && info.NumPending > 0
+// hasConsumerBehind reports whether a consumer of the stream has yet to reach the watermark. It also returns true if
+// the consumers cannot be listed.
+func (b *Bridge) hasConsumerBehind(ctx context.Context, stream string, watermark uint64) (behind bool) {
+	err := b.forEachConsumer(ctx, stream, func(info *jetstream.ConsumerInfo) {
+		behind = behind || info.Delivered.Stream < watermark && info.NumPending > 0
 	})
 	return behind || err != nil && !errors.Is(err, jetstream.ErrStreamNotFound)
 }
 
-// lastMark stops the delivery of a queue and returns what was delivered.
-func (qs *queues) lastMark(ctx context.Context, q *queue) (mark uint64, known bool) {
-	if !q.ready.Load() || qs.vanishes(ctx, q) {
+// finalWatermark pauses the queue's consumer and returns the highest sequence that may have been delivered.
+func (qs *queueManager) finalWatermark(ctx context.Context, q *queue) (watermark uint64, known bool) {
+	if !q.ready.Load() || qs.isInMemory(ctx, q) {
 		return 0, false
 	}
-	// Paused first: native readers of the durable must get nothing that the mark does not cover.
+	// Pause first, so that native clients of the consumer receive no message beyond the watermark.
 	if _, err := qs.b.cfg.Broker.JS.PauseConsumer(ctx, q.Name, stream.DurableName, time.Now().Add(time.Hour)); err != nil {
 		qs.b.log.Warn("queue could not be paused", "stream", q.Name, "err", err)
 		return 0, false

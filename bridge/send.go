@@ -20,13 +20,13 @@ import (
 )
 
 var (
-	// ErrNoDelay says that messages of a queue that is bound to somebody else's stream cannot be delayed.
+	// ErrDelayUnsupported means that a SEND asked for a delay on a queue that is bound to an existing stream.
 	ErrNoDelay = errors.New("messages of a bound queue cannot be delayed")
-	// ErrDelayAge says that the queue would remove a message before its delay is over.
+	// ErrDelayExceedsMaxAge means that the queue's maximum age would remove the message before it is due.
 	ErrDelayAge = errors.New("the delay is longer than the queue keeps messages")
 )
 
-// Size is the octets of a message, for limits.
+// Size returns the size in bytes of a message's headers and body, as counted against limits.
 func Size(headers []frame.Header, body []byte) int {
 	size := len(body)
 	for _, h := range headers {
@@ -35,33 +35,34 @@ func Size(headers []frame.Header, body []byte) int {
 	return size
 }
 
-// SendOptions is what a SEND to a queue asks for beyond being stored (DESIGN section 4.3).
+// SendOptions holds the expiry, delay and deduplication options of a SEND that is stored.
 type SendOptions struct {
-	// Expires is when the message is removed at the earliest, in ms since the epoch; 0 is never.
+	// Expires is the time after which the message is removed, in Unix milliseconds. 0 means never.
 	Expires int64
-	// TTL is how long the message is kept at least, from the moment it is stored; 0 is for ever. Expires comes first.
+	// TTL is how long the message is retained after it is stored. 0 means forever. Expires takes precedence.
 	TTL time.Duration
-	// Delay is how long the message is not shown to anybody, from the moment it is stored.
+	// Delay is how long the message stays invisible to consumers after it is stored.
 	Delay time.Duration
-	// DedupID names the message: one of the same Identity and queue with the same id is stored once. Empty: none.
+	// DedupID, if not empty, identifies the message. Messages with the same Identity, channel and DedupID are stored
+	// once.
 	DedupID string
-	// Identity is whose ids these are.
+	// Identity is the sender's identity, which scopes DedupID.
 	Identity string
 }
 
-// Send is one SEND to a queue.
+// Send is a SEND to a queue or a stored topic.
 type Send struct {
 	Route   router.Route
 	Headers []frame.Header
 	Body    []byte
 	Options SendOptions
-	// Origin, if not empty, names the sending connection to those who want to know.
+	// Origin, if not empty, identifies the sending connection, for no-local subscriptions.
 	Origin string
-	// Stored is what the message carries on NATS, in place of Headers, where it comes from a stream; see Carried.
+	// StoredHeaders replaces Headers for a message that was read from a stream and already has NATS headers.
 	Stored nats.Header
 }
 
-// Carried is what the message carries on NATS of its client's headers. The caller may change it.
+// NATSHeaders returns the client's headers in their NATS form. The caller may modify the result.
 func (s *Send) Carried() nats.Header {
 	if s.Stored != nil {
 		return maps.Clone(s.Stored)
@@ -69,7 +70,7 @@ func (s *Send) Carried() nats.Header {
 	return message.Headers(s.Headers)
 }
 
-// Size is its octets, for limits.
+// Size returns the size of the message in bytes, as counted against limits.
 func (s *Send) Size() int {
 	size := Size(s.Headers, s.Body)
 	for name, values := range s.Stored {
@@ -78,8 +79,8 @@ func (s *Send) Size() int {
 	return size
 }
 
-// expiry is when a message stored at now is to be removed, in ms since the epoch; 0: never.
-func (o *SendOptions) expiry(now time.Time) int64 {
+// expiresAt returns when a message stored at now expires, in Unix milliseconds, or 0 for never.
+func (o *SendOptions) expiresAt(now time.Time) int64 {
 	switch {
 	case o.Expires > 0:
 		return o.Expires
@@ -89,23 +90,23 @@ func (o *SendOptions) expiry(now time.Time) int64 {
 	return 0
 }
 
-// dead says that a message stored at now would be removed before anybody could see it.
-func (o *SendOptions) dead(now time.Time) bool {
-	at := o.expiry(now)
-	return at > 0 && at <= now.Add(o.Delay).UnixMilli()
+// expiresBeforeDue reports whether a message stored at now would expire before it can be delivered.
+func (o *SendOptions) expiresBeforeDue(now time.Time) bool {
+	expiresAt := o.expiresAt(now)
+	return expiresAt > 0 && expiresAt <= now.Add(o.Delay).UnixMilli()
 }
 
-// message is what is stored for a SEND.
-func (s *Send) message(to *stream.Stream, subject string, now time.Time) *nats.Msg {
-	m := to.Message(subject, s.Carried(), s.Body)
-	if s.Options.Delay > 0 { // It has acted then: who passes the message on with its headers must not delay it again.
+// natsMessage builds the NATS message that is stored for the SEND.
+func (s *Send) natsMessage(st *stream.Stream, subject string, now time.Time) *nats.Msg {
+	m := st.Message(subject, s.Carried(), s.Body)
+	if s.Options.Delay > 0 { // Remove the delay headers, so that a client that forwards the message does not delay it again.
 		delete(m.Header, "x-delay")
 		delete(m.Header, "AMQ_SCHEDULED_DELAY")
 		message.Set(m, message.DueHeader, strconv.FormatInt(now.Add(s.Options.Delay+time.Millisecond-1).UnixMilli(), 10))
 	}
-	if at := s.Options.expiry(now); at > 0 {
-		message.Set(m, message.ExpiresHeader, strconv.FormatInt(at, 10))
-		stream.SetTTL(m, at, now)
+	if expiresAt := s.Options.expiresAt(now); expiresAt > 0 {
+		message.Set(m, message.ExpiresHeader, strconv.FormatInt(expiresAt, 10))
+		stream.SetTTL(m, expiresAt, now)
 	}
 	if id := s.msgID(); id != "" {
 		stream.SetID(m, id)
@@ -116,7 +117,8 @@ func (s *Send) message(to *stream.Stream, subject string, now time.Time) *nats.M
 	return m
 }
 
-// msgID is what JetStream knows the message by: unlike for another identity, queue or id.
+// msgID returns the Nats-Msg-Id for deduplication, a hash of identity, channel and DedupID. It returns "" if the SEND
+// has no DedupID.
 func (s *Send) msgID() string {
 	if s.Options.DedupID == "" {
 		return ""
@@ -131,21 +133,23 @@ func (s *Send) msgID() string {
 	return hex.EncodeToString(h.Sum(nil)[:16])
 }
 
-// CheckSize returns ErrTooLarge, or ErrHeaders, for a message that NATS would refuse by its size.
+// CheckSize returns stream.ErrTooLarge or stream.ErrHeaders if NATS would reject the message because of its size.
 func (b *Bridge) CheckSize(s Send) error {
 	stored := s.Route.Pattern == router.Queues || s.Route.Pattern == router.Store
 	return b.Streams.CheckMessage(message.Headers(s.Headers), len(s.Body), stored)
 }
 
-// SendQueue stores one message in its queue, or in the stream of a stored topic, which is made at first use. done is
-// called once, with nil after the PubAck, with ErrDuplicate if the message was stored before, or with the fault; it must
-// not block. SendQueue itself blocks while the stream is made and while more than the window waits for PubAcks. Headers
-// and body are copied.
+// SendQueue stores one message in a queue or a stored topic, and creates the stream on first use. It blocks while the
+// stream is created and while the publish window is full. Headers and body are copied.
+//
+// The done callback is called once and must not block. It receives nil after the PubAck, stream.ErrDuplicate if the
+// message was already stored, or another error.
 func (b *Bridge) SendQueue(s Send, done func(error)) {
 	now := time.Now()
 	s.Body = bytes.Clone(s.Body)
-	if s.Options.dead(now) && s.Route.Pattern != router.Events { // Who listens to a topic gets it all the same.
-		b.expired.Add(1)
+	// Live subscribers of a topic receive even an expired message.
+	if s.Options.expiresBeforeDue(now) && s.Route.Pattern != router.Events {
+		b.expiredOnSend.Add(1)
 		done(nil)
 		return
 	}
@@ -158,44 +162,45 @@ func (b *Bridge) SendQueue(s Send, done func(error)) {
 		done(err)
 		return
 	}
-	to, subject, err := b.enter(s.Route, 1, size)
+	st, subject, err := b.reserveWindow(s.Route, 1, size)
 	if err != nil {
 		done(err)
 		return
 	}
-	to.Publish(now, size, done, s.message(to, subject, now))
+	st.Publish(now, size, done, s.natsMessage(st, subject, now))
 }
 
-// SendBatch stores all of sends, which belong to one stream (see SameStream), or none of them (DESIGN section 4.6). Those that were stored
-// before, by their dedup id, and those that have expired are left out; done is called with ErrDuplicate if nothing was
-// left. done and blocking are as with SendQueue; the bodies must not change afterwards.
+// SendBatch stores all the messages atomically. They must belong to one stream (see SameStream). Duplicates and expired
+// messages are skipped, and done receives stream.ErrDuplicate if all were duplicates. The callback and the blocking
+// behavior are those of SendQueue. The caller must not modify the bodies afterwards.
 func (b *Bridge) SendBatch(sends []Send, done func(error)) {
 	now := time.Now()
-	if to, msgs, size := b.messages(sends, 0, now, done); to != nil {
-		to.Publish(now, size, done, msgs...)
+	if st, msgs, size := b.prepareBatch(sends, 0, now, done); st != nil {
+		st.Publish(now, size, done, msgs...)
 	}
 }
 
-// SendOnce is SendBatch, for SENDs that began at that time, and stores with them the marker of an id, which is kept for so long: a
-// second call with it stores nothing, and done is told ErrDuplicate. It returns the stream that has the marker; nil: none.
-func (b *Bridge) SendOnce(id string, keep time.Duration, sends []Send, since time.Time, done func(error)) *stream.Stream {
-	to, msgs, size := b.messages(sends, 1, since, done)
-	if to != nil {
-		to.PublishOnce([]string{id}, keep, size, done, msgs...)
+// SendOnce is like SendBatch, but also stores a marker for id that lasts for markerTTL. While the marker exists,
+// another call with the same id stores no messages, and done receives stream.ErrDuplicate. Delays and TTLs count from
+// sentAt. SendOnce returns the stream that holds the marker, or nil if there is none.
+func (b *Bridge) SendOnce(id string, markerTTL time.Duration, sends []Send, sentAt time.Time, done func(error)) *stream.Stream {
+	st, msgs, size := b.prepareBatch(sends, 1, sentAt, done)
+	if st != nil {
+		st.PublishOnce([]string{id}, markerTTL, size, done, msgs...)
 	}
-	return to
+	return st
 }
 
-// live returns what is to be stored of a batch.
-func (b *Bridge) live(sends []Send, now time.Time) (live []Send, err error) {
+// filterBatch validates the delays in a batch, and removes expired messages and repeated dedup ids.
+func (b *Bridge) filterBatch(sends []Send, now time.Time) (live []Send, err error) {
 	live = make([]Send, 0, len(sends))
 	var seen map[string]bool
 	for _, s := range sends {
 		if err := b.MayDelay(&s); err != nil {
 			return nil, err
 		}
-		if s.Options.dead(now) {
-			b.expired.Add(1)
+		if s.Options.expiresBeforeDue(now) {
+			b.expiredOnSend.Add(1)
 			continue
 		}
 		if id := s.msgID(); id != "" {
@@ -212,10 +217,11 @@ func (b *Bridge) live(sends []Send, now time.Time) (live []Send, err error) {
 	return live, nil
 }
 
-// messages are what is stored for SENDs to one stream, in whose window they, and so many more, have taken room. No stream: done was
-// called.
-func (b *Bridge) messages(sends []Send, more int, now time.Time, done func(error)) (*stream.Stream, []*nats.Msg, int) {
-	sends, err := b.live(sends, now)
+// prepareBatch builds the NATS messages of a batch, and reserves space for them and for extraMessages more in the
+// stream's publish window. It returns the stream, the messages and their size in bytes. If the stream is nil,
+// prepareBatch has already called done.
+func (b *Bridge) prepareBatch(sends []Send, extraMessages int, now time.Time, done func(error)) (*stream.Stream, []*nats.Msg, int) {
+	sends, err := b.filterBatch(sends, now)
 	size := 0
 	for i := range sends {
 		size += sends[i].Size()
@@ -227,7 +233,7 @@ func (b *Bridge) messages(sends []Send, more int, now time.Time, done func(error
 		done(err)
 		return nil, nil, 0
 	}
-	to, subject, err := b.enter(sends[0].Route, len(sends)+more, size)
+	st, subject, err := b.reserveWindow(sends[0].Route, len(sends)+extraMessages, size)
 	if err != nil {
 		done(err)
 		return nil, nil, 0
@@ -236,41 +242,42 @@ func (b *Bridge) messages(sends []Send, more int, now time.Time, done func(error
 	for i := range sends {
 		if i > 0 {
 			if _, subject, err = b.target(sends[i].Route); err != nil {
-				to.Window.Leave(len(sends)+more, size)
+				st.Window.Leave(len(sends)+extraMessages, size)
 				done(err)
 				return nil, nil, 0
 			}
 		}
-		msgs[i] = sends[i].message(to, subject, now)
+		msgs[i] = sends[i].natsMessage(st, subject, now)
 	}
-	return to, msgs, size
+	return st, msgs, size
 }
 
-// enter takes room in the window of a route's stream, and returns it with the route's subject there.
-func (b *Bridge) enter(route router.Route, messages, octets int) (*stream.Stream, string, error) {
+// reserveWindow reserves space in the publish window of the route's stream, and returns the stream and the route's
+// subject. If the stream is deleted meanwhile, it tries again.
+func (b *Bridge) reserveWindow(route router.Route, messages, size int) (*stream.Stream, string, error) {
 	for {
-		to, subject, err := b.target(route)
-		if err != nil || to.Window.Enter(messages, octets) {
-			return to, subject, err
+		st, subject, err := b.target(route)
+		if err != nil || st.Window.Enter(messages, size) {
+			return st, subject, err
 		}
 	}
 }
 
-// MayDelay says whether the message of a SEND can wait in its queue until it is due.
+// CheckDelay returns an error if the SEND has a delay that its queue cannot honor.
 func (b *Bridge) MayDelay(s *Send) error {
 	switch {
 	case s.Options.Delay == 0:
 	case s.Route.Bound != nil:
 		return ErrNoDelay
 	case b.cfg.Queues.Settings != nil:
-		if most := b.cfg.Queues.Settings(s.Route.Channel).MaxAge; most > 0 && s.Options.Delay >= most {
+		if maxAge := b.cfg.Queues.Settings(s.Route.Channel).MaxAge; maxAge > 0 && s.Options.Delay >= maxAge {
 			return ErrDelayAge
 		}
 	}
 	return nil
 }
 
-// MaxAge asks NATS how long the stream of a route, which is made if need be, keeps a message; 0: for ever.
+// MaxAge returns how long the route's stream retains a message, or 0 for forever. It creates the stream if necessary.
 func (b *Bridge) MaxAge(ctx context.Context, route router.Route) (time.Duration, error) {
 	st, _, err := b.target(route)
 	if err != nil {
@@ -283,7 +290,7 @@ func (b *Bridge) MaxAge(ctx context.Context, route router.Route) (time.Duration,
 	return info.Config.MaxAge, nil
 }
 
-// target returns where a SEND is stored, and on which subject.
+// target returns the stream and subject in which a SEND to the route is stored. It creates the stream if necessary.
 func (b *Bridge) target(route router.Route) (st *stream.Stream, subject string, err error) {
 	switch {
 	case route.Pattern == router.Events:
@@ -295,14 +302,14 @@ func (b *Bridge) target(route router.Route) (st *stream.Stream, subject string, 
 		st, err = b.store.open()
 		return st, route.Subject, err
 	}
-	q, err := b.queues.get(route, true)
+	q, err := b.queues.getOrCreate(route, true)
 	if err != nil {
 		return nil, "", err
 	}
 	return q.Stream, q.subject, nil
 }
 
-// SameStream says whether SENDs to the routes are stored in one stream.
+// SameStream reports whether SENDs to the two routes are stored in the same stream.
 func SameStream(a, b router.Route) bool {
 	switch {
 	case a.Bound != nil && b.Bound != nil:

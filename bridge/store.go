@@ -16,77 +16,80 @@ import (
 )
 
 const (
-	// storeStream holds the messages of /topic-store (DESIGN section 2, names on NATS).
+	// storeStream is the name of the stream behind /topic-store.
 	storeStream = "STORE"
-	// storeKey marks the stream as natstomp's own.
+	// storeKey is the stream metadata key that marks a topic stream as created by natstomp.
 	storeKey = "natstomp_store"
 )
 
-// ErrForeignStore says that a stream for stored topics is somebody else's and holds other subjects.
+// ErrForeignStore means that a stream with the name of a topic stream exists, but was not created by natstomp and has
+// other subjects.
 var ErrForeignStore = errors.New("the stream for stored topics holds other subjects")
 
-// StoreConfig configures what is stored of topics (DESIGN sections 4.1 and 4.2). Storage and duplicate window are those of the
-// queues.
+// StoreConfig configures the streams of stored topics. They use the same storage type and duplicate window as queues.
 type StoreConfig struct {
-	// MaxAge is how long a message is kept; 0 is for ever.
+	// MaxAge is how long a message is retained. 0 means forever.
 	MaxAge time.Duration
-	// MaxBytes is the size of each stream in octets, which drops its oldest messages; 0 is no limit.
+	// MaxBytes is the maximum size of each stream in bytes. A full stream drops its oldest messages. 0 means no limit.
 	MaxBytes int64
-	// Subjects are the subjects of /topic-store, such as "stomp.store.>".
+	// Subjects is the subject filter of /topic-store, such as "stomp.store.>".
 	Subjects string
-	// Topics are the subjects, with wildcards, of the topics that are kept and can be replayed.
+	// Topics lists the subjects of the topics that are stored for replay. They may contain wildcards.
 	Topics []string
-	// MayKeep says whether a durable subscription may have NATS keep the messages of a subject. Default: yes.
+	// AllowDurable reports whether a durable subscription may cause a subject to be stored. By default all may.
 	MayKeep func(subject string) bool
-	// Durables is how many durable subscriptions a stream may have; 0 is no limit.
+	// MaxDurables is the maximum number of durable subscriptions per stream. 0 means no limit.
 	Durables int
 }
 
-// store is a stream of stored topics.
-type store struct {
+// topicStream manages one of the streams that store topic messages: STORE, TOPICS or DURABLE_TOPICS.
+type topicStream struct {
 	b *Bridge
-	lazy[*stream.Stream]
-	name      string
-	about     string
-	subjects  string // in it from the beginning
-	retention jetstream.RetentionPolicy
-	grows     bool // it takes more subjects later; see storedTopics
+	lazyCache[*stream.Stream]
+	name               string
+	description        string
+	baseSubject        string // the subject that the stream always has
+	retention          jetstream.RetentionPolicy
+	hasDynamicSubjects bool // subjects are added and removed at run time; see storedTopics
 }
 
-// replayed returns the stream of a topic that is replayed, made if need be.
-func (b *Bridge) replayed(route router.Route) (*stream.Stream, error) {
+// streamForReplay returns the stream from which the route's messages can be replayed. It creates the stream if
+// necessary.
+func (b *Bridge) streamForReplay(route router.Route) (*stream.Stream, error) {
 	switch {
 	case route.Pattern == router.Events:
-		return b.storedTopics.replayed(route.Subject)
+		return b.storedTopics.streamForReplay(route.Subject)
 	case route.Bound != nil:
 		return b.bindings.stream(route.Bound)
 	}
 	return b.store.open()
 }
 
-// SubscribeOrdered starts to read the route's channels, or those subjects of its stream that filters names, from start
-// to end. It blocks until JetStream has the consumer: what is stored after that is seen. The caller ends it with Stop.
+// SubscribeOrdered replays the route's channels in order, from start to end. If filters is not empty, it replays those
+// subjects of the route's stream instead. It blocks until JetStream has created the consumer, so r receives every
+// message stored after the call returns. The caller must call Stop on the result.
 func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End, view message.View, r stream.OrderedReceiver) (*stream.Ordered, error) {
-	st, err := b.replayed(route)
+	st, err := b.streamForReplay(route)
 	if err != nil {
 		return nil, err
 	}
 	if len(filters) == 0 {
-		filters = []string{filterOf(route)}
+		filters = []string{subjectFilter(route)}
 	}
 	return st.Read(filters, start, end, view.Of(route), r)
 }
 
-// filterOf is the subject of a route's messages in their stream.
-func filterOf(route router.Route) string {
+// subjectFilter returns the filter that selects the route's messages in their stream.
+func subjectFilter(route router.Route) string {
 	if route.Subject == "" {
-		return ">" // Bound to a whole stream.
+		return ">" // The destination is bound to a whole stream.
 	}
 	return route.Subject
 }
 
-// recover finds the stream of an earlier start, gives it today's settings, and gives back what was held.
-func (s *store) recover(ctx context.Context) error {
+// recoverStream applies the current settings to the stream, if it exists from an earlier run, and requeues its unacked
+// messages.
+func (s *topicStream) recoverStream(ctx context.Context) error {
 	_, err := s.b.Streams.Info(ctx, s.name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil
@@ -101,58 +104,59 @@ func (s *store) recover(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.release(ctx)
+	return s.requeueUnacked(ctx)
 }
 
-// open returns the stream, made or brought up to date at first use.
-func (s *store) open() (*stream.Stream, error) {
+// open returns the stream. The first call creates the stream or updates its settings.
+func (s *topicStream) open() (*stream.Stream, error) {
 	return s.get(s.name, func() (*stream.Stream, error) {
 		st := stream.NewStream(s.b.Streams, s.name)
-		if s.grows {
-			st.SendAgainAs(repeated)
+		if s.hasDynamicSubjects {
+			st.SendAgainAs(markAsRepeat)
 		}
 		var opened atomic.Bool
 		st.Ensure = func(ctx context.Context) error {
-			err := st.Make(ctx, s.config(st), s.adopt)
-			if err != nil || !s.grows || !opened.Swap(true) {
+			err := st.Make(ctx, s.config(st), s.adoptStream)
+			if err != nil || !s.hasDynamicSubjects || !opened.Swap(true) {
 				return err
 			}
-			return s.b.storedTopics.mend(ctx, s) // It may have lost the subject of what waits for it.
+			return s.b.storedTopics.restoreSubjects(ctx, s) // A recreated stream may lack the subjects of pending publishes.
 		}
 		return st, s.b.Streams.Retry(st.Ensure)
 	})
 }
 
-func (s *store) config(st *stream.Stream) jetstream.StreamConfig {
-	c := s.b.streamConfig(s.name, s.b.cfg.Store.MaxBytes, s.b.cfg.Store.MaxAge)
-	c.Description, c.Metadata = s.about, map[string]string{storeKey: "1"}
+func (s *topicStream) config(st *stream.Stream) jetstream.StreamConfig {
+	c := s.b.baseStreamConfig(s.name, s.b.cfg.Store.MaxBytes, s.b.cfg.Store.MaxAge)
+	c.Description, c.Metadata = s.description, map[string]string{storeKey: "1"}
 	c.Retention, c.Discard = s.retention, jetstream.DiscardOld
-	c.Subjects = []string{s.subjects}
-	if !s.grows {
+	c.Subjects = []string{s.baseSubject}
+	if !s.hasDynamicSubjects {
 		c.Subjects = append(c.Subjects, st.Marker(">"))
 	}
 	return c
 }
 
-// adopt uses the stream that exists: ours is brought up to date, somebody else's is left alone.
-func (s *store) adopt(ctx context.Context, want jetstream.StreamConfig) error {
+// adoptStream decides how to use an existing stream. It updates a stream that natstomp created, and never modifies any
+// other stream.
+func (s *topicStream) adoptStream(ctx context.Context, want jetstream.StreamConfig) error {
 	stream, err := s.b.cfg.Broker.JS.Stream(ctx, s.name)
 	if err != nil {
 		return err
 	}
 	have := stream.CachedInfo().Config
-	ours := have.Metadata[storeKey] != ""
-	if s.grows {
+	isOwned := have.Metadata[storeKey] != ""
+	if s.hasDynamicSubjects {
 		want.Subjects = have.Subjects
 	}
 	switch {
-	case !ours && !s.grows && slices.Contains(have.Subjects, want.Subjects[0]):
+	case !isOwned && !s.hasDynamicSubjects && slices.Contains(have.Subjects, want.Subjects[0]):
 		return nil
-	case !ours:
+	case !isOwned:
 		return fmt.Errorf("%w: %v", ErrForeignStore, have.Subjects)
 	case s.b.cfg.Broker.External():
-		return s.b.enable(ctx, have, want.Subjects...) // Its limits are whoever's who made it first.
-	case !differ(have, want):
+		return s.b.enableStreamFeatures(ctx, have, want.Subjects...) // The node that created the stream determines its limits.
+	case !needsUpdate(have, want):
 		return nil
 	}
 	want.Storage, want.Replicas = have.Storage, have.Replicas

@@ -22,36 +22,36 @@ import (
 const originHeader = message.OriginHeader
 
 const (
-	// cacheSize is about how many octets a core keeps at hand.
-	cacheSize = 1280 << 10
-	// leastWrite is how many octets are worth a write to a socket.
-	leastWrite = 8 << 10
+	// cpuCacheSize is the approximate size in bytes of one core's cache.
+	cpuCacheSize = 1280 << 10
+	// minWriteSize is the smallest number of bytes that justifies a write to a socket.
+	minWriteSize = 8 << 10
 )
 
-// TopicReceiver takes the messages of one topic subscription.
+// TopicReceiver receives the messages of one topic subscription.
 type TopicReceiver interface {
-	// DeliverTopic hands over the part of a MESSAGE that begins with the destination header. It must not block, and
-	// must not change tail; it may keep tail only if shared. origin is the sending connection's name, or empty. False: the
-	// receiver has ended. In a group the message goes to another member then.
-	DeliverTopic(tail []byte, shared bool, origin string) (taken bool)
+	// DeliverTopic delivers the tail of a MESSAGE frame, which starts at the destination header. It must not block or
+	// modify tail, and may retain tail only if shared is true. The origin identifies the sending connection and may be
+	// empty. The result is false if the receiver is closed.
+	DeliverTopic(tail []byte, shared bool, origin string) (accepted bool)
 }
 
-// TopicSubscription is a receiver's place in the fan-out.
+// TopicSubscription is one receiver's subscription to a topic.
 type TopicSubscription struct {
-	f        *fanout
-	t        *topic // nil for a group, whose members have NATS subscriptions of their own
+	fanout   *fanout
+	topic    *topic // nil for a group member, which has its own NATS subscription
 	view     message.View
-	choice   *choice
+	selector *cachedSelector
 	receiver TopicReceiver
-	group    *groupMember // nil unless of a group
+	group    *groupMember // nil unless the subscription has an x-group
 	ordered  bool
 }
 
-// Ordered says whether a SEND that follows SubscribeTopic comes behind the subscription at the server even
-// before it is live.
+// IsOrdered reports whether the SUB has been written to the connection that carries SENDs. If so, the server processes
+// it before any later SEND, and the caller need not wait for the confirmation.
 func (s *TopicSubscription) Ordered() bool { return s.ordered }
 
-// fanout has one NATS subscription per distinct subject and hands its messages to the local receivers.
+// fanout holds one NATS subscription per distinct subject and distributes its messages to the local receivers.
 type fanout struct {
 	b *Bridge
 
@@ -61,162 +61,166 @@ type fanout struct {
 
 // topic is one NATS subscription and its receivers.
 type topic struct {
-	f       *fanout
-	subject string
-	wide    bool
-	groups  atomic.Pointer[[]receivers]
+	fanout             *fanout
+	subject            string
+	hasLeadingWildcard bool
+	groups             atomic.Pointer[[]receiverGroup]
 
 	// Guarded by fanout.mu.
-	sub     *nats.Subscription
-	live    bool          // flushed: the server knows the subscription
-	waiting []func(error) // asked before it was live
-	ended   bool
+	sub       *nats.Subscription
+	confirmed bool          // the server has confirmed the subscription
+	callbacks []func(error) // callbacks that wait for the confirmation
+	closed    bool
 
-	// Owned by the NATS dispatcher.
-	scratch []byte
-	number  uint64 // of the message
-	given   int    // octets that a receiver has got since it could write last
+	// Owned by the goroutine that runs dispatch.
+	scratch         []byte
+	messageNumber   uint64 // number of messages dispatched so far
+	bytesSinceYield int    // bytes delivered to each receiver since the last yield
 }
 
-// receivers are those that want the same messages, written alike. Those of one view stand together. Never changed once
-// published.
-type receivers struct {
-	view   message.View
-	choice *choice
-	list   []TopicReceiver
+// receiverGroup holds the receivers that have the same selector and the same view. Groups with the same view are
+// adjacent in topic.groups, so that each message is encoded once per view. A published group is immutable.
+type receiverGroup struct {
+	view      message.View
+	selector  *cachedSelector
+	receivers []TopicReceiver
 }
 
 func newFanout(b *Bridge) *fanout {
 	return &fanout{b: b, topics: make(map[string]*topic)}
 }
 
-// SubscribeTopic adds r to the receivers of the route. live is called once, when the server knows the subscription, or
-// with the error that prevented it; messages may come before. Neither blocks, but see ListenOn. A group is a NATS queue group, each
-// message of which goes to one member on one node.
-func (b *Bridge) SubscribeTopic(route router.Route, group string, view message.View, r TopicReceiver, live func(error)) *TopicSubscription {
-	s := &TopicSubscription{f: b.topics, view: view.Of(route), receiver: r, ordered: !route.Wide}
+// SubscribeTopic subscribes r to the route. If group is not empty, r joins a NATS queue group, in which each message
+// goes to one member on one node.
+//
+// The onSubscribed callback is called once, when the server has confirmed or rejected the subscription, and must not
+// block. Messages may arrive before that. SubscribeTopic does not block, except as described at stream.Client.ListenOn.
+func (b *Bridge) SubscribeTopic(route router.Route, group string, view message.View, r TopicReceiver, onSubscribed func(error)) *TopicSubscription {
+	s := &TopicSubscription{fanout: b.topics, view: view.Of(route), receiver: r, ordered: !route.Wide}
 	if group != "" {
-		s.group = b.joinGroup(route, group, s.view, r, live)
+		s.group = b.joinGroup(route, group, s.view, r, onSubscribed)
 		return s
 	}
-	s.f.mu.Lock()
-	t, ok := s.f.topics[route.Subject]
-	if !ok {
-		t = &topic{f: s.f, subject: route.Subject, wide: route.Wide}
-		t.groups.Store(&[]receivers{})
-		s.f.topics[route.Subject] = t
+	s.fanout.mu.Lock()
+	t, exists := s.fanout.topics[route.Subject]
+	if !exists {
+		t = &topic{fanout: s.fanout, subject: route.Subject, hasLeadingWildcard: route.Wide}
+		t.groups.Store(&[]receiverGroup{})
+		s.fanout.topics[route.Subject] = t
 	}
-	s.t = t
+	s.topic = t
 	t.add(s)
-	if t.live {
-		s.f.mu.Unlock()
-		live(nil)
+	if t.confirmed {
+		s.fanout.mu.Unlock()
+		onSubscribed(nil)
 		return s
 	}
-	t.waiting = append(t.waiting, live)
-	if ok {
-		s.ordered = false // Somebody else is about to send the SUB.
+	t.callbacks = append(t.callbacks, onSubscribed)
+	if exists {
+		s.ordered = false // Another goroutine may not have sent the SUB yet.
 	}
-	s.f.mu.Unlock()
-	if !ok {
-		t.open()
+	s.fanout.mu.Unlock()
+	if !exists {
+		t.subscribe()
 	}
 	return s
 }
 
-// Close ends the subscription; when it returns, r gets no new message, but a delivery may be under way.
+// Close ends the subscription. A delivery that is already in progress may still reach the receiver, and so may the
+// messages in flight to a group member.
 func (s *TopicSubscription) Close() {
 	if s.group != nil {
 		s.group.leave()
 		return
 	}
-	s.t.end(s)
+	s.topic.unsubscribe(s)
 }
 
-// end takes a receiver out, and with the last one the topic; without a receiver the topic in any case.
-func (t *topic) end(of *TopicSubscription) {
-	t.f.mu.Lock()
-	if of != nil && !t.remove(of) {
-		t.f.mu.Unlock()
+// unsubscribe removes s from the topic, and closes the topic if s was its last subscription. If s is nil, it closes the
+// topic unconditionally.
+func (t *topic) unsubscribe(s *TopicSubscription) {
+	t.fanout.mu.Lock()
+	if s != nil && !t.remove(s) {
+		t.fanout.mu.Unlock()
 		return
 	}
-	t.ended = true
-	if t.f.topics[t.subject] == t {
-		delete(t.f.topics, t.subject)
+	t.closed = true
+	if t.fanout.topics[t.subject] == t {
+		delete(t.fanout.topics, t.subject)
 	}
 	sub := t.sub
-	t.f.mu.Unlock()
+	t.fanout.mu.Unlock()
 	if sub != nil {
-		_ = sub.Unsubscribe() // Fails only when the connection is gone, and then it is done.
+		_ = sub.Unsubscribe() // This fails only if the connection is closed, which has ended the subscription too.
 	}
 }
 
-// conn is the connection for subscriptions, wide: for those that begin with a wildcard.
-func (f *fanout) conn(wide bool) *broker.Conn {
-	if wide {
+// conn returns the NATS connection for a subscription. Subjects that start with a wildcard use a separate connection.
+func (f *fanout) conn(hasLeadingWildcard bool) *broker.Conn {
+	if hasLeadingWildcard {
 		return f.b.cfg.Broker.Wide
 	}
 	return f.b.cfg.Broker.Data
 }
 
-// open makes the NATS subscription of a new topic. No lock is held across NATS, so the last receiver may have left
-// meanwhile.
-func (t *topic) open() {
-	sub := t.f.b.Streams.ListenOn(t.f.conn(t.wide), t.subject, "", t.dispatch, t.opened)
-	t.f.mu.Lock()
+// subscribe creates the NATS subscription of a new topic. No lock is held during the call to NATS, so the last receiver
+// may have left by the time it returns.
+func (t *topic) subscribe() {
+	sub := t.fanout.b.Streams.ListenOn(t.fanout.conn(t.hasLeadingWildcard), t.subject, "", t.dispatch, t.handleSubscribeResult)
+	t.fanout.mu.Lock()
 	t.sub = sub
-	ended := t.ended
-	t.f.mu.Unlock()
-	if ended {
-		t.end(nil)
+	closed := t.closed
+	t.fanout.mu.Unlock()
+	if closed {
+		t.unsubscribe(nil)
 	}
 }
 
-func (t *topic) opened(err error) {
+func (t *topic) handleSubscribeResult(err error) {
 	if err != nil {
-		t.end(nil)
+		t.unsubscribe(nil)
 	}
-	t.f.mu.Lock()
-	waiting := t.waiting
-	t.waiting = nil
-	t.live = err == nil
-	t.f.mu.Unlock()
-	for _, live := range waiting {
-		live(err)
+	t.fanout.mu.Lock()
+	callbacks := t.callbacks
+	t.callbacks = nil
+	t.confirmed = err == nil
+	t.fanout.mu.Unlock()
+	for _, callback := range callbacks {
+		callback(err)
 	}
 }
 
-// add publishes a new list of receivers; the dispatcher reads the old one to the end.
+// add adds the subscription's receiver to a copy of the groups and publishes the copy, so that dispatch needs no lock.
 func (t *topic) add(s *TopicSubscription) {
 	groups := slices.Clone(*t.groups.Load())
-	s.choice = choose(groups, s.view.Selector)
+	s.selector = shareSelector(groups, s.view.Selector)
 	s.view.Selector = nil
-	at, found := len(groups), false
+	insertAt, found := len(groups), false
 	for i, g := range groups {
 		if g.view != s.view {
 			continue
 		}
-		at = i + 1
-		if found = g.choice == s.choice; found {
-			groups[i].list = append(slices.Clip(g.list), s.receiver)
+		insertAt = i + 1
+		if found = g.selector == s.selector; found {
+			groups[i].receivers = append(slices.Clip(g.receivers), s.receiver)
 			break
 		}
 	}
 	if !found {
-		groups = slices.Insert(groups, at, receivers{view: s.view, choice: s.choice, list: []TopicReceiver{s.receiver}})
+		groups = slices.Insert(groups, insertAt, receiverGroup{view: s.view, selector: s.selector, receivers: []TopicReceiver{s.receiver}})
 	}
 	t.groups.Store(&groups)
 }
 
-// remove publishes the list without s and says whether it is empty.
+// remove publishes a copy of the groups without s, and reports whether no receivers are left.
 func (t *topic) remove(s *TopicSubscription) (empty bool) {
 	old := *t.groups.Load()
-	groups := make([]receivers, 0, len(old))
+	groups := make([]receiverGroup, 0, len(old))
 	for _, g := range old {
-		if g.view == s.view && g.choice == s.choice {
-			g.list = slices.DeleteFunc(slices.Clone(g.list), func(r TopicReceiver) bool { return r == s.receiver })
+		if g.view == s.view && g.selector == s.selector {
+			g.receivers = slices.DeleteFunc(slices.Clone(g.receivers), func(r TopicReceiver) bool { return r == s.receiver })
 		}
-		if len(g.list) > 0 {
+		if len(g.receivers) > 0 {
 			groups = append(groups, g)
 		}
 	}
@@ -224,30 +228,30 @@ func (t *topic) remove(s *TopicSubscription) (empty bool) {
 	return len(groups) == 0
 }
 
-// dispatch runs on the NATS subscription's own goroutine, one message at a time. A message that makes it panic is lost
-// and nothing else.
+// dispatch delivers a message to the topic's receivers. It runs on the NATS subscription's goroutine, one message at a
+// time. A panic loses only that message.
 func (t *topic) dispatch(m *nats.Msg) {
 	defer func() {
 		if p := recover(); p != nil {
-			t.f.b.log.Error("panic in a dispatcher", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+			t.fanout.b.log.Error("panic in a dispatcher", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 		}
 	}()
-	if t.wide && t.f.b.cfg.Router.Reserved(m.Subject) || len(m.Header[repeatHeader]) > 0 {
+	if t.hasLeadingWildcard && t.fanout.b.cfg.Router.Reserved(m.Subject) || len(m.Header[repeatHeader]) > 0 {
 		return
 	}
-	t.f.b.RPC.ShowReply(m)
+	t.fanout.b.RPC.ShowReply(m)
 	origin := ""
 	if o := m.Header[originHeader]; len(o) > 0 {
 		origin = o[0]
 	}
-	t.number++
+	t.messageNumber++
 	shared := len(m.Data) >= message.SharedTail
-	var tail []byte // as view has it
+	var tail []byte // the message as encoded for view
 	var view *message.View
-	groups, served := *t.groups.Load(), 0
+	groups, receiverCount := *t.groups.Load(), 0
 	for i := range groups {
 		g := &groups[i]
-		if !g.choice.wants(m, t.number) {
+		if !g.selector.matches(m, t.messageNumber) {
 			continue
 		}
 		if view == nil || *view != g.view {
@@ -256,33 +260,33 @@ func (t *topic) dispatch(m *nats.Msg) {
 		if tail == nil {
 			continue
 		}
-		for _, r := range g.list {
+		for _, r := range g.receivers {
 			r.DeliverTopic(tail, shared, origin)
 		}
-		served += len(g.list)
+		receiverCount += len(g.receivers)
 	}
 	if !shared {
-		t.yield(len(tail), served)
+		t.maybeYield(len(tail), receiverCount)
 	}
 }
 
-// yield lets the receivers write what they were given, so many octets more each, while the processor's cache still has it. On a single core
-// they would not come to that before the dispatcher has nothing left.
-func (t *topic) yield(octets, receivers int) {
-	share := cacheSize / max(receivers, 1)
-	if share < leastWrite {
-		return // Too many: they gain more by long writes.
+// maybeYield yields the processor once the data queued for the receivers fills the CPU cache, so that their writers
+// send it while it is still cached. On a single core they would otherwise run only when the dispatcher is idle.
+func (t *topic) maybeYield(size, receiverCount int) {
+	bytesPerReceiver := cpuCacheSize / max(receiverCount, 1)
+	if bytesPerReceiver < minWriteSize {
+		return // With this many receivers, large writes matter more than the cache.
 	}
-	if t.given += octets; t.given >= share {
-		t.given = 0
+	if t.bytesSinceYield += size; t.bytesSinceYield >= bytesPerReceiver {
+		t.bytesSinceYield = 0
 		runtime.Gosched()
 	}
 }
 
-// encode writes a message as a view has it; nil: no STOMP client could name its subject. What is not shared is valid until
-// the next call.
+// encode returns the frame tail of a message for a view, or nil if its subject has no STOMP destination. Unless shared
+// is set, the result is valid only until the next call.
 func (t *topic) encode(v *message.View, m *nats.Msg, shared bool) []byte {
-	destination, ok := v.Shown(t.f.b.cfg.Router, m.Subject)
+	destination, ok := v.Shown(t.fanout.b.cfg.Router, m.Subject)
 	if !ok {
 		return nil
 	}
@@ -293,72 +297,75 @@ func (t *topic) encode(v *message.View, m *nats.Msg, shared bool) []byte {
 	return t.scratch
 }
 
-// choice is the selector of some receivers of a topic. It is asked once about each message.
-type choice struct {
+// cachedSelector is a selector shared by receivers of a topic. It caches its result, so that each message is evaluated
+// once.
+type cachedSelector struct {
 	*selector.Selector
 
-	// Owned by the topic's dispatcher.
-	number uint64 // of the message that wanted is about
-	wanted bool
+	// Owned by the goroutine that runs topic.dispatch.
+	lastMessageNumber uint64 // the message that lastResult refers to
+	lastResult        bool
 }
 
-// choose returns the choice of those that have the same selector already, or a new one; nil without selector.
-func choose(groups []receivers, s *selector.Selector) *choice {
+// shareSelector returns the cachedSelector of a group with the same selector text, or a new cachedSelector. It returns
+// nil if s is nil.
+func shareSelector(groups []receiverGroup, s *selector.Selector) *cachedSelector {
 	if s == nil {
 		return nil
 	}
 	for _, g := range groups {
-		if g.choice != nil && g.choice.String() == s.String() {
-			return g.choice
+		if g.selector != nil && g.selector.String() == s.String() {
+			return g.selector
 		}
 	}
-	return &choice{Selector: s}
+	return &cachedSelector{Selector: s}
 }
 
-// wants says whether the message of that number is wanted.
-func (c *choice) wants(m *nats.Msg, number uint64) bool {
+// matches reports whether the selector accepts the message. A nil selector accepts all messages.
+func (c *cachedSelector) matches(m *nats.Msg, messageNumber uint64) bool {
 	if c == nil {
 		return true
 	}
-	if c.number != number {
-		c.number, c.wanted = number, message.Selected(c.Selector, m, nil)
+	if c.lastMessageNumber != messageNumber {
+		c.lastMessageNumber, c.lastResult = messageNumber, message.Selected(c.Selector, m, nil)
 	}
-	return c.wanted
+	return c.lastResult
 }
 
-// Sender sends what is not stored for one connection. What Unstored says of order, outages and done holds. Headers and bodies are
-// copied.
+// Sender publishes one connection's messages that are not stored. See stream.Unstored for ordering, outages and the
+// done callbacks. Headers and bodies are copied.
 type Sender struct {
 	*stream.Unstored
 	b *Bridge
 }
 
-// NewSender returns a Sender. It needs no end.
+// NewSender returns a Sender. It does not need to be closed.
 func (b *Bridge) NewSender() *Sender { return &Sender{b.Streams.NewUnstored(), b} }
 
-// Topic sends to a topic. origin, if not empty, names the sending connection for no-local.
-func (p *Sender) Topic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error {
-	return p.Send(topicMessage(route, headers, body, origin), done)
+// SendTopic publishes a message to a topic. If origin is not empty, it identifies the sending connection for no-local
+// subscriptions.
+func (s *Sender) Topic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error {
+	return s.Send(topicMessage(route, headers, body, origin), done)
 }
 
-// Address sends to a reply address of any node. ErrAddress says that it was forged. Nobody may be there any more: then
-// the message is dropped, and counted by the node that gave the address out.
-func (p *Sender) Address(channel string, headers []frame.Header, body []byte, done func(error)) error {
-	m, err := p.b.RPC.ToAddress(channel, headers, body)
+// SendToAddress publishes a message to a reply address on any node. It returns rpc.ErrAddress if the address is forged.
+// If the address is closed, the node that issued it drops the message and counts it.
+func (s *Sender) Address(channel string, headers []frame.Header, body []byte, done func(error)) error {
+	m, err := s.b.RPC.ToAddress(channel, headers, body)
 	switch {
 	case err != nil:
 		return err
 	case m.Subject != "":
-		return p.Send(m, done)
+		return s.Send(m, done)
 	case done != nil:
-		p.Flush(done)
+		s.Flush(done)
 	}
 	return nil
 }
 
-// Answer sends a responder's answer.
-func (p *Sender) Answer(reply string, headers []frame.Header, body []byte, done func(error)) error {
-	return p.Send(rpc.Message(reply, headers, body), done)
+// SendReply publishes a responder's reply to a request.
+func (s *Sender) Answer(reply string, headers []frame.Header, body []byte, done func(error)) error {
+	return s.Send(rpc.Message(reply, headers, body), done)
 }
 
 func topicMessage(route router.Route, headers []frame.Header, body []byte, origin string) nats.Msg {

@@ -9,52 +9,54 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// dropInterval is how often the stream of durable subscriptions is looked at.
-const dropInterval = 10 * time.Second
+// defaultDropCheckInterval is the default of Config.DropCheckInterval.
+const defaultDropCheckInterval = 10 * time.Second
 
-// watchDrops counts the messages that the size of the stream takes before every durable subscription has had them, until the bridge
-// stops, and notices subscriptions that have gone. JetStream tells nobody of either.
+// watchDrops polls the stream of durable subscriptions until the bridge stops. It counts the messages that the size
+// limit evicted before all subscriptions had received them, and detects deleted subscriptions. JetStream reports
+// neither event.
 func (t *storedTopics) watchDrops() {
-	for range stream.Ticks(t.b.Streams.Lifetime(), dropInterval) {
-		before := t.looked.Load()
-		if before == nil {
-			continue // There is no such subscription.
+	for range stream.Ticks(t.b.Streams.Lifetime(), defaultDropCheckInterval) {
+		previous := t.lastSnapshot.Load()
+		if previous == nil {
+			continue // The stream does not exist yet.
 		}
-		ctx, cancel := t.b.Streams.Within(dropInterval)
-		if info, err := t.b.Streams.Info(ctx, t.durable.name); err == nil { // Somebody else tells of a fault.
-			t.looked.Store(info)
-			fewer := info.State.Consumers < before.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1
-			if fewer && info.Config.Metadata[storeKey] != "" {
-				t.tidySoon() // It may have been deleted on NATS.
+		ctx, cancel := t.b.Streams.Within(defaultDropCheckInterval)
+		if info, err := t.b.Streams.Info(ctx, t.durable.name); err == nil { // Other callers report errors.
+			t.lastSnapshot.Store(info)
+			lostConsumers := info.State.Consumers < previous.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1
+			if lostConsumers && info.Config.Metadata[storeKey] != "" {
+				t.schedulePrune() // A native client may have deleted a subscription's consumer.
 			}
-			if n := evicted(&before.State, &info.State, info.Config.MaxBytes); n > 0 {
-				t.b.durableDrops.Add(n)
-				t.warnOfDrops(ctx, n)
+			if dropped := countEvicted(&previous.State, &info.State, info.Config.MaxBytes); dropped > 0 {
+				t.b.durableDrops.Add(dropped)
+				t.logDrops(ctx, dropped)
 			}
 		}
 		cancel()
 	}
 }
 
-// evicted is how many messages the limit on octets has taken between two looks at a stream that keeps only what somebody needs. At
-// the limit each message that comes takes the oldest.
-func evicted(before, now *jetstream.StreamState, limit int64) uint64 {
-	if limit <= 0 || now.Msgs == 0 || now.LastSeq <= before.LastSeq || now.Bytes+2*now.Bytes/now.Msgs < uint64(limit) {
+// countEvicted estimates how many messages the size limit evicted between two snapshots of a stream with interest
+// retention. Once the stream is full, each new message evicts the oldest.
+func countEvicted(before, after *jetstream.StreamState, maxBytes int64) uint64 {
+	if maxBytes <= 0 || after.Msgs == 0 || after.LastSeq <= before.LastSeq || after.Bytes+2*after.Bytes/after.Msgs < uint64(maxBytes) {
 		return 0
 	}
-	arrived := before.Msgs + now.LastSeq - before.LastSeq
-	return min(arrived-min(now.Msgs, arrived), now.FirstSeq-min(before.FirstSeq, now.FirstSeq))
+	total := before.Msgs + after.LastSeq - before.LastSeq
+	return min(total-min(after.Msgs, total), after.FirstSeq-min(before.FirstSeq, after.FirstSeq))
 }
 
-// warnOfDrops names who has the most waiting: often nobody reads from that any more.
-func (t *storedTopics) warnOfDrops(ctx context.Context, dropped uint64) {
-	most := &jetstream.ConsumerInfo{}
-	_ = t.b.eachConsumer(ctx, t.durable.name, func(info *jetstream.ConsumerInfo) { // Without it the rest is said all the same.
-		if info.NumPending > most.NumPending {
-			most = info
+// logDrops logs a warning that names the subscription with the largest backlog, which is often abandoned.
+func (t *storedTopics) logDrops(ctx context.Context, dropped uint64) {
+	slowest := &jetstream.ConsumerInfo{}
+	// On an error, log the warning without the name.
+	_ = t.b.forEachConsumer(ctx, t.durable.name, func(info *jetstream.ConsumerInfo) {
+		if info.NumPending > slowest.NumPending {
+			slowest = info
 		}
 	})
 	t.b.log.Warn("store.max_bytes is reached: messages were dropped before every durable subscription had them",
-		"stream", t.durable.name, "messages", dropped, "most_wait_for", most.Config.Metadata[nameKey],
-		"of", most.Config.Metadata[identityKey], "waiting", most.NumPending, "consumer", most.Name)
+		"stream", t.durable.name, "messages", dropped, "most_wait_for", slowest.Config.Metadata[nameKey],
+		"of", slowest.Config.Metadata[identityKey], "waiting", slowest.NumPending, "consumer", slowest.Name)
 }

@@ -24,8 +24,8 @@ type groupMember struct {
 // joinGroup adds r to the queue group on the route's subject. See SubscribeTopic for the callback.
 func (b *Bridge) joinGroup(route router.Route, group string, view message.View, r TopicReceiver, onSubscribed func(error)) *groupMember {
 	m := &groupMember{b: b, receiver: r}
-	t := &topic{f: b.topics, subject: route.Subject, wide: route.Wide}
-	t.groups.Store(&[]receivers{{view: view, list: []TopicReceiver{m}}})
+	t := &topic{fanout: b.topics, subject: route.Subject, hasLeadingWildcard: route.Wide}
+	t.groups.Store(&[]receiverGroup{{view: view, receivers: []TopicReceiver{m}}})
 	sub := b.Streams.ListenOn(b.topics.conn(route.Wide), route.Subject, group, t.dispatch, onSubscribed)
 	m.mu.Lock()
 	m.sub = sub

@@ -18,237 +18,242 @@ import (
 )
 
 const (
-	// topicsStream has the messages of the topics that are kept to be replayed, durablesStream those of other topics that durable
-	// subscriptions are for.
+	// topicsStream stores the topics that are configured for replay. durablesStream stores other topics while they have
+	// durable subscriptions.
 	topicsStream, durablesStream = "TOPICS", "DURABLE_TOPICS"
-	// topicsChanged is the subject on which nodes tell each other that the subjects of one of them have changed.
-	topicsChanged = "_natstomp.stored_topics"
-	// repeatHeader marks a message that everybody who listens has had, for the stream that may not have it.
+	// topicsChangedSubject is where a node announces that it has changed the subjects of one of these streams.
+	topicsChangedSubject = "_natstomp.stored_topics"
+	// repeatHeader marks a message that is published again because the stream may have missed it. Live subscribers have
+	// already received the message and skip it.
 	repeatHeader = "Nats-Stomp-Repeat"
 )
 
 var (
-	// ErrNotReplayed says that nothing keeps the messages of a topic so that they can be read again.
+	// ErrTopicNotStored means that a topic cannot be replayed because no stream retains its messages.
 	ErrNotReplayed = errors.New("the topic is not stored")
-	// ErrMayNotKeep says that no durable subscription may have NATS keep the messages of a topic.
+	// ErrDurableNotAllowed means that StoreConfig.AllowDurable rejects durable subscriptions on the topic.
 	ErrMayNotKeep = errors.New("no durable subscriptions on the topic")
-	// ErrWideDurable says that a durable subscription would have NATS keep everything.
+	// ErrDurableLeadingWildcard means that a durable subscription starts with a wildcard, which would make NATS store
+	// all subjects.
 	ErrWideDurable = errors.New("a durable subscription begins with a wildcard")
-	// ErrKeptInPart says that another stream has some of the topics of a durable subscription.
+	// ErrStreamOverlap means that another stream stores some, but not all, of a durable subscription's topics.
 	ErrKeptInPart = errors.New("another stream has a part of the topics")
 )
 
-// storedTopics are the topics whose messages are kept on their own subjects, native ones too. Subscriptions that are not durable
-// do not notice.
+// storedTopics manages the /topic destinations whose messages are also stored in a stream. The streams capture the
+// topics' ordinary subjects, so they include messages of native publishers, and non-durable subscriptions are
+// unaffected.
 type storedTopics struct {
-	b          *Bridge
-	configured store // what the configuration names
-	durable    store // what durable subscriptions are for, until each of them has it
-	kept       atomic.Pointer[subjects]
-	wanted     atomic.Pointer[[]string] // of the configuration, but for those of other streams. They count as kept while their stream lacks them too
-	reading    chan struct{}            // one token, for who reads which subjects are kept
-	changes    *nats.Subscription
-	looked     atomic.Pointer[jetstream.StreamInfo] // what watchDrops compares with
+	b                  *Bridge
+	configured         topicStream // stores the topics listed in the configuration
+	durable            topicStream // stores other topics until all their durable subscriptions have acked
+	index              atomic.Pointer[subjectIndex]
+	configuredSubjects atomic.Pointer[[]string] // configured subjects that no other stream has
+	reloadSemaphore    chan struct{}            // capacity 1; serializes reloadIndex
+	changeSub          *nats.Subscription
+	lastSnapshot       atomic.Pointer[jetstream.StreamInfo] // watchDrops' last snapshot of the durable stream
 
-	// However many ask for it, one at a time waits to do this.
-	refreshing, tidying atomic.Bool
+	// These flags merge requests, so that at most one refresh and one pruning run are pending.
+	refreshPending, prunePending atomic.Bool
 }
 
 func newStoredTopics(b *Bridge) *storedTopics {
 	return &storedTopics{
 		b: b,
-		configured: store{
-			b: b, name: topicsStream, about: "natstomp destinations.stored_topics",
-			subjects: "_natstomp.topics", retention: jetstream.LimitsPolicy, grows: true,
+		configured: topicStream{
+			b: b, name: topicsStream, description: "natstomp destinations.stored_topics",
+			baseSubject: "_natstomp.topics", retention: jetstream.LimitsPolicy, hasDynamicSubjects: true,
 		},
-		durable: store{
-			b: b, name: durablesStream, about: "natstomp durable subscriptions of topics",
-			subjects: "_natstomp.durable_topics", retention: jetstream.InterestPolicy, grows: true,
+		durable: topicStream{
+			b: b, name: durablesStream, description: "natstomp durable subscriptions of topics",
+			baseSubject: "_natstomp.durable_topics", retention: jetstream.InterestPolicy, hasDynamicSubjects: true,
 		},
-		reading: make(chan struct{}, 1),
+		reloadSemaphore: make(chan struct{}, 1),
 	}
 }
 
-// subjects are those that the streams have. Never changed once published.
-type subjects struct {
-	exact map[string]*store
-	wild  []wildSubject
-	lacks bool // some that are listed: their stream has vanished
+// subjectIndex maps stored subjects to their streams. It is immutable once published.
+type subjectIndex struct {
+	exact              map[string]*topicStream
+	wildcards          []wildcardSubject
+	hasMissingSubjects bool // the stream lacks configured subjects, because it was deleted
 }
 
-type wildSubject struct {
+type wildcardSubject struct {
 	pattern string
-	of      *store
+	stream  *topicStream
 }
 
-func (s *subjects) add(subject string, of *store) {
+func (s *subjectIndex) add(subject string, owner *topicStream) {
 	if strings.ContainsAny(subject, "*>") {
-		s.wild = append(s.wild, wildSubject{subject, of})
+		s.wildcards = append(s.wildcards, wildcardSubject{subject, owner})
 	} else {
-		s.exact[subject] = of
+		s.exact[subject] = owner
 	}
 }
 
-// find returns who has a subject, or all that a filter is for; nil if nobody. It is asked for each SEND to a topic.
-func (s *subjects) find(subject string) *store {
+// find returns the stream that stores a subject or all subjects of a filter, or nil. It runs for every SEND to a topic.
+func (s *subjectIndex) find(subject string) *topicStream {
 	if s == nil {
 		return nil
 	}
-	if of := s.exact[subject]; of != nil {
-		return of
+	if owner := s.exact[subject]; owner != nil {
+		return owner
 	}
-	for i := range s.wild {
-		if router.Covers(s.wild[i].pattern, subject) {
-			return s.wild[i].of
+	for i := range s.wildcards {
+		if router.Covers(s.wildcards[i].pattern, subject) {
+			return s.wildcards[i].stream
 		}
 	}
 	return nil
 }
 
-// Stores says whether a SEND to the route is to be stored: SendQueue does that.
+// IsStored reports whether a SEND to the route must be stored, using SendQueue.
 func (b *Bridge) Stores(route router.Route) bool {
 	switch route.Pattern {
 	case router.Queues, router.Store:
 		return true
 	case router.Events:
-		return b.storedTopics.kept.Load().find(route.Subject) != nil
+		return b.storedTopics.index.Load().find(route.Subject) != nil
 	}
 	return false
 }
 
-// target returns the stream that has a subject.
+// target returns the stream that stores a subject.
 func (t *storedTopics) target(subject string) (*stream.Stream, error) {
-	if of := t.kept.Load().find(subject); of != nil {
-		return of.open()
+	if owner := t.index.Load().find(subject); owner != nil {
+		return owner.open()
 	}
-	return t.durable.open() // It has lost the subject since Stores: see Stream.SetSubjects.
+	return t.durable.open() // The subject was removed after the call of IsStored; see Stream.SetSubjects.
 }
 
-// start makes the streams of an embedded server ready.
+// start subscribes to the changes made by other nodes. With an embedded server it also recovers the streams.
 func (t *storedTopics) start(ctx context.Context) (err error) {
 	t.b.Streams.Launch(t.watchDrops)
-	t.changes, err = t.b.cfg.Broker.Control.Subscribe(topicsChanged, func(*nats.Msg) {
-		if t.refreshing.CompareAndSwap(false, true) {
+	t.changeSub, err = t.b.cfg.Broker.Control.Subscribe(topicsChangedSubject, func(*nats.Msg) {
+		if t.refreshPending.CompareAndSwap(false, true) {
 			t.b.Streams.Launch(t.refresh)
 		}
 	})
 	if err != nil || t.b.cfg.Broker.External() {
 		return err
 	}
-	if err := errors.Join(t.configured.recover(ctx), t.durable.recover(ctx)); err != nil {
+	if err := errors.Join(t.configured.recoverStream(ctx), t.durable.recoverStream(ctx)); err != nil {
 		return err
 	}
 	if _, err := t.b.Streams.Info(ctx, durablesStream); err == nil {
-		t.tidy() // A durable subscription may have been deleted on NATS, or just before a kill.
+		t.pruneSubjects() // A subscription may have been deleted by a native client, or just before a crash.
 	}
-	return t.open(ctx, true)
+	return t.applyConfiguredTopics(ctx, true)
 }
 
 func (t *storedTopics) stop() {
-	if t.changes != nil {
-		_ = t.changes.Unsubscribe() // Fails only when the connection is gone, and then it is done.
+	if t.changeSub != nil {
+		_ = t.changeSub.Unsubscribe() // This fails only if the connection is closed, which has ended the subscription too.
 	}
 }
 
-// open has the stream of the listed topics take their subjects, and reads which are kept. alone: no other node may list more,
-// so what is not needed goes.
-func (t *storedTopics) open(ctx context.Context, alone bool) error {
-	var free []string
+// applyConfiguredTopics adds the configured topics to their stream and reloads the index. If removeUnused is set, it
+// also removes the subjects that are no longer needed, which is safe only if no other node can have configured them.
+func (t *storedTopics) applyConfiguredTopics(ctx context.Context, removeUnused bool) error {
+	var available []string
 	for _, subject := range t.b.cfg.Store.Topics {
-		other, _, err := t.keeper(ctx, subject, topicsStream)
+		otherStream, _, err := t.findOverlappingStream(ctx, subject, topicsStream)
 		if err != nil {
 			return err
 		}
-		if other == "" {
-			free = append(free, subject)
+		if otherStream == "" {
+			available = append(available, subject)
 			continue
 		}
-		t.b.log.Error("a topic of destinations.stored_topics is not stored: another stream has its subject, or a part", "subject", subject, "stream", other)
+		t.b.log.Error("a topic of destinations.stored_topics is not stored: another stream has its subject, or a part", "subject", subject, "stream", otherStream)
 	}
-	t.wanted.Store(&free)
+	t.configuredSubjects.Store(&available)
 	_, err := t.b.Streams.Info(ctx, topicsStream)
-	if errors.Is(err, jetstream.ErrStreamNotFound) && len(free) == 0 {
-		return t.read()
+	if errors.Is(err, jetstream.ErrStreamNotFound) && len(available) == 0 {
+		return t.reloadIndex()
 	}
 	if _, err = t.configured.open(); err == nil {
-		err = t.change(&t.configured, func(ctx context.Context, have []string) (_ []string, err error) {
-			if alone {
-				have, err = t.needed(ctx, &t.configured, have, free)
+		err = t.updateSubjects(&t.configured, func(ctx context.Context, current []string) (_ []string, err error) {
+			if removeUnused {
+				current, err = t.neededSubjects(ctx, &t.configured, current, available)
 			}
-			return wider(have, free), err
+			return addFilters(current, available), err
 		})
 	}
 	if !errors.Is(err, ErrForeignStore) {
 		return err
 	}
 	t.b.log.Error("destinations.stored_topics are not stored", "err", err)
-	t.wanted.Store(nil)
-	return t.read()
+	t.configuredSubjects.Store(nil)
+	return t.reloadIndex()
 }
 
-// keeper returns a stream, no queue's and not that one, which has subjects of a filter, empty if there is none; whole says that it has all.
-func (t *storedTopics) keeper(ctx context.Context, filter, beside string) (name string, whole bool, err error) {
+// findOverlappingStream returns the name of a stream whose subjects overlap the filter, or "" if there is none. It
+// ignores queues and the excluded stream. coversAll reports whether the stream stores all subjects of the filter.
+func (t *storedTopics) findOverlappingStream(ctx context.Context, filter, excluded string) (name string, coversAll bool, err error) {
 	names := t.b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(filter))
-	for one := range names.Name() {
-		if one == beside || whole || strings.HasPrefix(one, queueStreamPrefix) {
-			continue // To the end, or who lists them waits.
+	for candidate := range names.Name() {
+		if candidate == excluded || coversAll || strings.HasPrefix(candidate, queueStreamPrefix) {
+			continue // Keep reading, or the goroutine that lists the names would block.
 		}
-		info, err := t.b.Streams.Info(ctx, one)
+		info, err := t.b.Streams.Info(ctx, candidate)
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
-			continue // It is gone meanwhile.
+			continue // The stream was deleted in the meantime.
 		}
 		if err != nil {
 			return "", false, err
 		}
-		name, whole = one, covered(info.Config.Subjects, filter)
+		name, coversAll = candidate, isCovered(info.Config.Subjects, filter)
 	}
 	if err := names.Err(); err != nil {
 		return "", false, fmt.Errorf("looking for streams on %s: %w", filter, err)
 	}
-	return name, whole, nil
+	return name, coversAll, nil
 }
 
-func covered(subjects []string, filter string) bool {
+func isCovered(subjects []string, filter string) bool {
 	return slices.ContainsFunc(subjects, func(s string) bool { return router.Covers(s, filter) })
 }
 
-// wider returns subjects that cover the filters too. What covers them already stays as it is: while subjects change, messages
-// may be missed.
-func wider(have, filters []string) []string {
+// addFilters extends a stream's subjects to cover the filters. It changes as little as possible, because a stream can
+// miss messages while its subjects change.
+func addFilters(subjects, filters []string) []string {
 	for _, filter := range filters {
-		if !covered(have, filter) {
-			have = router.Merge(append(slices.Clone(have), filter))
+		if !isCovered(subjects, filter) {
+			subjects = router.Merge(append(slices.Clone(subjects), filter))
 		}
 	}
-	return have
+	return subjects
 }
 
-// needed returns those subjects of a stream that somebody reads, or that are configured. What is too wide stays: see wider.
-func (t *storedTopics) needed(ctx context.Context, s *store, have, configured []string) ([]string, error) {
-	filters := append([]string{s.subjects}, configured...)
-	told := make(map[string]bool)
-	err := t.b.eachConsumer(ctx, s.name, func(info *jetstream.ConsumerInfo) {
-		told[info.Name] = true
-		filters = append(filters, filtersOf(info.Config)...)
+// neededSubjects returns the current subjects that overlap a configured topic or a consumer's filter. It does not
+// narrow a subject that is wider than necessary, for the reason given at addFilters.
+func (t *storedTopics) neededSubjects(ctx context.Context, s *topicStream, current, configured []string) ([]string, error) {
+	filters := append([]string{s.baseSubject}, configured...)
+	listed := make(map[string]bool)
+	err := t.b.forEachConsumer(ctx, s.name, func(info *jetstream.ConsumerInfo) {
+		listed[info.Name] = true
+		filters = append(filters, consumerFilters(info.Config)...)
 	})
 	if err != nil {
 		return nil, err
 	}
 	names, err := t.b.consumerNames(ctx, s.name)
-	if err != nil || slices.ContainsFunc(names, func(name string) bool { return !told[name] }) {
-		return have, err // A server of the cluster did not answer in time: what is its durables' must not go.
+	if err != nil || slices.ContainsFunc(names, func(name string) bool { return !listed[name] }) {
+		return current, err // A cluster server did not respond in time, and its consumers may need any subject.
 	}
 	exact := make(map[string]bool, len(filters))
 	for _, filter := range filters {
 		exact[filter] = true
 	}
-	return slices.DeleteFunc(slices.Clone(have), func(subject string) bool {
+	return slices.DeleteFunc(slices.Clone(current), func(subject string) bool {
 		return !exact[subject] && !slices.ContainsFunc(filters, func(filter string) bool { return router.Overlap(subject, filter) })
 	}), nil
 }
 
-// eachConsumer calls f for each consumer of a stream, native ones too.
-func (b *Bridge) eachConsumer(ctx context.Context, stream string, f func(*jetstream.ConsumerInfo)) error {
+// forEachConsumer calls f for each consumer of a stream, including those of native clients.
+func (b *Bridge) forEachConsumer(ctx context.Context, stream string, f func(*jetstream.ConsumerInfo)) error {
 	s, err := b.cfg.Broker.JS.Stream(ctx, stream)
 	if err != nil {
 		return err
@@ -263,11 +268,12 @@ func (b *Bridge) eachConsumer(ctx context.Context, stream string, f func(*jetstr
 	return nil
 }
 
-// change changes the subjects of a stream, while no other node does, and tells all nodes.
-func (t *storedTopics) change(s *store, to func(ctx context.Context, have []string) ([]string, error)) error {
+// updateSubjects replaces the subjects of a stream with the result of update, under the cluster lock. It then reloads
+// the index and notifies the other nodes.
+func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Context, current []string) ([]string, error)) error {
 	changed := false
 	err := t.b.Streams.Retry(func(ctx context.Context) error {
-		return t.b.locked(ctx, "topics", func() error {
+		return t.b.withClusterLock(ctx, "topics", func() error {
 			info, err := t.b.Streams.Info(ctx, s.name)
 			if err != nil {
 				return err
@@ -276,7 +282,7 @@ func (t *storedTopics) change(s *store, to func(ctx context.Context, have []stri
 			if cfg.Metadata[storeKey] == "" {
 				return ErrForeignStore
 			}
-			if cfg.Subjects, err = to(ctx, cfg.Subjects); err != nil || slices.Equal(cfg.Subjects, info.Config.Subjects) {
+			if cfg.Subjects, err = update(ctx, cfg.Subjects); err != nil || slices.Equal(cfg.Subjects, info.Config.Subjects) {
 				return err
 			}
 			changed = true
@@ -287,19 +293,20 @@ func (t *storedTopics) change(s *store, to func(ctx context.Context, have []stri
 	if err != nil {
 		return fmt.Errorf("changing the subjects of %s: %w", s.name, err)
 	}
-	if err := t.read(); err != nil || !changed {
+	if err := t.reloadIndex(); err != nil || !changed {
 		return err
 	}
-	return t.b.cfg.Broker.Control.Publish(topicsChanged, nil)
+	return t.b.cfg.Broker.Control.Publish(topicsChangedSubject, nil)
 }
 
-// read finds out which subjects are kept. Publishes that wait for a stream which has lost their subject are over then.
-func (t *storedTopics) read() error {
-	t.reading <- struct{}{}
-	defer func() { <-t.reading }()
-	t.refreshing.Store(false) // What changes from now on is to be read again.
-	kept, has := &subjects{exact: map[string]*store{}}, map[string][]string{topicsStream: nil, durablesStream: nil}
-	for _, s := range []*store{&t.configured, &t.durable} {
+// reloadIndex reads the subjects of both streams from NATS and publishes a new index. This completes the pending
+// publishes on subjects that their stream no longer has.
+func (t *storedTopics) reloadIndex() error {
+	t.reloadSemaphore <- struct{}{}
+	defer func() { <-t.reloadSemaphore }()
+	t.refreshPending.Store(false) // A change after this point needs another reload.
+	index, subjectsByStream := &subjectIndex{exact: map[string]*topicStream{}}, map[string][]string{topicsStream: nil, durablesStream: nil}
+	for _, s := range []*topicStream{&t.configured, &t.durable} {
 		found, err := t.b.Streams.FindStream(s.name)
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
 			continue
@@ -309,44 +316,46 @@ func (t *storedTopics) read() error {
 		}
 		info := found.CachedInfo()
 		if s == &t.durable {
-			t.looked.CompareAndSwap(nil, info)
+			t.lastSnapshot.CompareAndSwap(nil, info)
 		}
-		has[s.name] = info.Config.Subjects
+		subjectsByStream[s.name] = info.Config.Subjects
 		for _, subject := range info.Config.Subjects {
-			if subject != s.subjects {
-				kept.add(subject, s)
+			if subject != s.baseSubject {
+				index.add(subject, s)
 			}
 		}
 	}
-	if wanted := t.wanted.Load(); wanted != nil {
-		for _, subject := range *wanted {
-			if !covered(has[topicsStream], subject) { // A SEND waits until it is, and gets no RECEIPT before.
-				has[topicsStream], kept.lacks = append(has[topicsStream], subject), true
-				kept.add(subject, &t.configured)
+	if configured := t.configuredSubjects.Load(); configured != nil {
+		for _, subject := range *configured {
+			// Index it anyway, so that a SEND gets no RECEIPT until it is stored.
+			if !isCovered(subjectsByStream[topicsStream], subject) {
+				subjectsByStream[topicsStream], index.hasMissingSubjects = append(subjectsByStream[topicsStream], subject), true
+				index.add(subject, &t.configured)
 			}
 		}
 	}
-	t.kept.Store(kept)
+	t.index.Store(index)
 	for _, st := range t.b.Streams.Known() {
-		if subjects, ours := has[st.Name]; ours {
+		if subjects, isTopicStream := subjectsByStream[st.Name]; isTopicStream {
 			st.SetSubjects(subjects)
 		}
 	}
 	return nil
 }
 
-// mend is read for a stream that was looked after, and may have been made anew: that of the listed topics takes their subjects again.
-func (t *storedTopics) mend(ctx context.Context, s *store) error {
-	if err := t.read(); err != nil || s != &t.configured || !t.kept.Load().lacks {
+// restoreSubjects reloads the index after a stream may have been recreated, and adds the configured topics to their
+// stream again if they are missing.
+func (t *storedTopics) restoreSubjects(ctx context.Context, s *topicStream) error {
+	if err := t.reloadIndex(); err != nil || s != &t.configured || !t.index.Load().hasMissingSubjects {
 		return err
 	}
-	return t.open(ctx, false)
+	return t.applyConfiguredTopics(ctx, false)
 }
 
-// refresh is read for whoever has nobody to tell of a fault. The next change, link or SEND brings it again.
+// refresh reloads the index in the background and only logs errors. The next change, reconnect or SEND tries again.
 func (t *storedTopics) refresh() {
-	err := t.read()
-	if err == nil && t.kept.Load().lacks { // Native publishers are to be kept again, too.
+	err := t.reloadIndex()
+	if err == nil && t.index.Load().hasMissingSubjects { // Recreate the stream now, to store messages of native publishers.
 		var st *stream.Stream
 		if st, err = t.configured.open(); err == nil {
 			err = t.b.Streams.Retry(st.Ensure)
@@ -357,39 +366,39 @@ func (t *storedTopics) refresh() {
 	}
 }
 
-// replayed returns the stream that has all of a filter's messages, for those who read them again.
-func (t *storedTopics) replayed(filter string) (*stream.Stream, error) {
-	if t.kept.Load().find(filter) == &t.configured {
+// streamForReplay returns the stream of configured topics if it stores all subjects of the filter.
+func (t *storedTopics) streamForReplay(filter string) (*stream.Stream, error) {
+	if t.index.Load().find(filter) == &t.configured {
 		return t.configured.open()
 	}
 	return nil, ErrNotReplayed
 }
 
-// home returns the stream that a durable subscription of topics is in, or is to be made in.
-func (t *storedTopics) home(route router.Route, id DurableID, start *stream.Start) (*stream.Stream, error) {
+// streamForDurable returns the stream that holds a durable subscription on a topic, or in which it should be created.
+func (t *storedTopics) streamForDurable(route router.Route, id DurableID, start *stream.Start) (*stream.Stream, error) {
 	name, _, err := t.b.findDurable(route, id)
 	switch {
 	case err == nil:
-		return t.stream(name)
+		return t.streamByName(name)
 	case !errors.Is(err, ErrNoDurable):
 		return nil, err
 	case route.Wide:
 		return nil, ErrWideDurable
 	}
-	whole := false
+	coversAll := false
 	err = t.b.Streams.Retry(func(ctx context.Context) (err error) {
-		name, whole, err = t.keeper(ctx, route.Subject, durablesStream)
+		name, coversAll, err = t.findOverlappingStream(ctx, route.Subject, durablesStream)
 		return err
 	})
-	switch mayKeep := t.b.cfg.Store.MayKeep; {
+	switch allowDurable := t.b.cfg.Store.MayKeep; {
 	case err != nil:
 		return nil, err
-	case whole:
-		return t.stream(name)
+	case coversAll:
+		return t.streamByName(name)
 	case name != "":
 		t.b.log.Warn("a durable subscription is refused: another stream has a part of its topics", "subject", route.Subject, "stream", name)
 		return nil, ErrKeptInPart
-	case mayKeep != nil && !mayKeep(route.Subject):
+	case allowDurable != nil && !allowDurable(route.Subject):
 		return nil, ErrMayNotKeep
 	case start != nil && start.Kind != stream.StartNew:
 		return nil, ErrNotReplayed
@@ -397,8 +406,8 @@ func (t *storedTopics) home(route router.Route, id DurableID, start *stream.Star
 	return t.durable.open()
 }
 
-// stream returns a stream of stored topics by its name, whoever made it.
-func (t *storedTopics) stream(name string) (*stream.Stream, error) {
+// streamByName returns a stream that stores topics, whether or not natstomp created it.
+func (t *storedTopics) streamByName(name string) (*stream.Stream, error) {
 	switch name {
 	case topicsStream:
 		return t.configured.open()
@@ -408,46 +417,47 @@ func (t *storedTopics) stream(name string) (*stream.Stream, error) {
 	return t.b.bindings.stream(&router.Binding{Stream: name})
 }
 
-// keep has the stream of durable subscriptions take the subjects of one, which is there already: what is sent from now on is for
-// it. made says that it is a new one; else they are there unless a node died in between.
-func (t *storedTopics) keep(filters []string, made bool) error {
-	kept := t.kept.Load()
-	if !made && !slices.ContainsFunc(filters, func(filter string) bool { return kept.find(filter) == nil }) {
+// ensureSubjects adds the filters of an existing durable subscription to the durable stream, so that later messages are
+// stored for it. Unless filtersChanged is set, the subjects are already there, except if a node crashed just after
+// creating the subscription.
+func (t *storedTopics) ensureSubjects(filters []string, filtersChanged bool) error {
+	index := t.index.Load()
+	if !filtersChanged && !slices.ContainsFunc(filters, func(filter string) bool { return index.find(filter) == nil }) {
 		return nil
 	}
-	if t.b.cfg.Broker.External() && made {
+	if t.b.cfg.Broker.External() && filtersChanged {
 		t.b.log.Warn("a durable subscription has NATS keep a topic, requests of native clients there are answered with a PubAck too", "subjects", filters)
 	}
-	err := t.change(&t.durable, func(_ context.Context, have []string) ([]string, error) { return wider(have, filters), nil })
+	err := t.updateSubjects(&t.durable, func(_ context.Context, current []string) ([]string, error) { return addFilters(current, filters), nil })
 	if stream.Refused(err, stream.CodeOverlap) {
 		return fmt.Errorf("%w: %w", ErrKeptInPart, err)
 	}
 	return err
 }
 
-// tidySoon has tidy called, unless that is about to be.
-func (t *storedTopics) tidySoon() {
-	if t.tidying.CompareAndSwap(false, true) {
-		t.b.Streams.Launch(t.tidy)
+// schedulePrune runs pruneSubjects in the background, unless a run is already pending.
+func (t *storedTopics) schedulePrune() {
+	if t.prunePending.CompareAndSwap(false, true) {
+		t.b.Streams.Launch(t.pruneSubjects)
 	}
 }
 
-// tidy takes the subjects out that no durable subscription needs any more.
-func (t *storedTopics) tidy() {
-	defer t.tidying.Store(false)
-	err := t.change(&t.durable, func(ctx context.Context, have []string) ([]string, error) {
-		t.tidying.Store(false) // Who is deleted from now on may not be seen.
-		return t.needed(ctx, &t.durable, have, nil)
+// pruneSubjects removes the subjects that no durable subscription needs from the durable stream.
+func (t *storedTopics) pruneSubjects() {
+	defer t.prunePending.Store(false)
+	err := t.updateSubjects(&t.durable, func(ctx context.Context, current []string) ([]string, error) {
+		t.prunePending.Store(false) // This run may miss a subscription deleted after this point.
+		return t.neededSubjects(ctx, &t.durable, current, nil)
 	})
 	if err != nil && !errors.Is(err, ErrForeignStore) {
 		t.b.log.Warn("a topic is still kept though no durable subscription is left on it", "err", err)
 	}
 }
 
-// repeated is a message as it is sent again, for the stream alone.
-func repeated(m *nats.Msg) *nats.Msg {
-	again := *m
-	again.Header = maps.Clone(m.Header)
-	message.Set(&again, repeatHeader, "1")
-	return &again
+// markAsRepeat returns a copy of m with repeatHeader set.
+func markAsRepeat(m *nats.Msg) *nats.Msg {
+	repeat := *m
+	repeat.Header = maps.Clone(m.Header)
+	message.Set(&repeat, repeatHeader, "1")
+	return &repeat
 }

@@ -12,22 +12,22 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// crowded is a consumer that asks for messages and has no room for any when they come: other subscriptions of its client were
-// faster.
-type crowded struct{ *consumer }
+// rejectingConsumer grants credit but rejects every delivery, like a subscription whose connection buffer was filled by
+// other subscriptions.
+type rejectingConsumer struct{ *fakeConsumer }
 
-func (crowded) DeliverQueue([]byte, stream.Delivery) bool { return false }
+func (rejectingConsumer) DeliverQueue([]byte, stream.Delivery) bool { return false }
 
-// TestWhoLeavesTakesNothingWithIt: what a subscription gave back for want of room, and others have taken, is not looked for among
-// what is in the queue when it ends.
-func TestWhoLeavesTakesNothingWithIt(t *testing.T) {
+// TestStopDoesNotScanQueueForRequeuedMessages checks that a stopping subscription does not search the queue for
+// messages that it requeued earlier and that other subscriptions have since consumed.
+func TestStopDoesNotScanQueueForRequeuedMessages(t *testing.T) {
 	const messages, prefetch = 1_000, 20
-	g := newRig(t, nil)
-	free := newConsumer(prefetch)
-	other := g.subscribe("/queue/shared", free)
-	full := crowded{newConsumer(prefetch)}
+	node := newTestNode(t, nil)
+	accepting := newFakeConsumer(prefetch)
+	acceptingSub := node.subscribe("/queue/shared", accepting)
+	rejecting := rejectingConsumer{newFakeConsumer(prefetch)}
 	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
-	s, err := g.SubscribeQueue(g.route("/queue/shared", router.Subscribe), message.View{Version: frame.V12}, prefetch, hold, bridge.QueueOptions{}, full)
+	s, err := node.SubscribeQueue(node.route("/queue/shared", router.Subscribe), message.View{Version: frame.V12}, prefetch, hold, bridge.QueueOptions{}, rejecting)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,37 +35,37 @@ func TestWhoLeavesTakesNothingWithIt(t *testing.T) {
 	send := func() {
 		t.Helper()
 		for i := range messages {
-			g.SendQueue(g.message("/queue/shared", fmt.Sprint(i), bridge.SendOptions{}), func(err error) { sent <- err })
+			node.SendQueue(node.newSend("/queue/shared", fmt.Sprint(i), bridge.SendOptions{}), func(err error) { sent <- err })
 		}
 		for range messages {
-			if err := outcome(t, "SendQueue", sent); err != nil {
+			if err := awaitResult(t, "SendQueue", sent); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	send()
 	for i := range messages {
-		free.next(t)
+		accepting.next(t)
 		if i%(prefetch/2) == 0 || i == messages-1 {
-			g.ackHeld(free)
-			other.Wake()
+			node.ackAll(accepting)
+			acceptingSub.Wake()
 		}
 	}
-	g.leaveAll(other, free)
-	full.mu.Lock()
-	full.prefetch = 0
-	full.mu.Unlock()
+	node.ackAllAndStop(acceptingSub, accepting)
+	rejecting.mu.Lock()
+	rejecting.prefetch = 0
+	rejecting.mu.Unlock()
 	send()
 	delivered := func() uint64 {
-		c, err := g.js.Consumer(t.Context(), bridge.QueueStream("shared"), "stomp")
+		c, err := node.js.Consumer(t.Context(), bridge.QueueStream("shared"), "stomp")
 		if err != nil {
 			t.Fatal(err)
 		}
 		return c.CachedInfo().Delivered.Consumer
 	}
 	before := delivered()
-	g.leaveAll(s, full.consumer)
-	if taken := delivered() - before; taken > prefetch {
-		t.Errorf("got %d messages out of the queue and back, want at most %d", taken, prefetch)
+	node.ackAllAndStop(s, rejecting.fakeConsumer)
+	if fetched := delivered() - before; fetched > prefetch {
+		t.Errorf("stopping fetched and requeued %d messages, want at most %d", fetched, prefetch)
 	}
 }

@@ -10,111 +10,114 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// fullAt attaches a consumer that holds as much as it may, so that it has no open pull.
-func (g *rig) fullAt(destination string, id bridge.DurableID) (*stream.Subscription, *losing) {
-	g.t.Helper()
-	c := &losing{newConsumer(1), make(chan error, 1)}
-	s, err := g.SubscribeDurable(g.route(destination, router.Subscribe), "", id, nil, message.View{}, 1, stream.Hold{Check: patience}, c)
+// attachWithoutCredit attaches a consumer to a durable subscription and uses up its prefetch, so that it has no open
+// pull.
+func (node *testNode) attachWithoutCredit(destination string, id bridge.DurableID) (*stream.Subscription, *lossReportingConsumer) {
+	node.t.Helper()
+	c := &lossReportingConsumer{newFakeConsumer(1), make(chan error, 1)}
+	s, err := node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, nil, message.View{}, 1, stream.Hold{Check: patience}, c)
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
-	g.t.Cleanup(func() {
+	node.t.Cleanup(func() {
 		c.close()
-		s.Stop(c.takeHeld)
+		s.Stop(c.takeUnacked)
 	})
-	g.stored(destination, "held", "waits")
-	c.next(g.t)
+	node.mustSend(destination, "held", "waits")
+	c.next(node.t)
 	return s, c
 }
 
-func (g *rig) deletes(destination string, id bridge.DurableID) {
-	g.t.Helper()
-	if err := g.DeleteDurable(g.route(destination, router.Subscribe), id); err != nil {
-		g.t.Fatal(err)
+func (node *testNode) deleteDurable(destination string, id bridge.DurableID) {
+	node.t.Helper()
+	if err := node.DeleteDurable(node.route(destination, router.Subscribe), id); err != nil {
+		node.t.Fatal(err)
 	}
 }
 
-// wantLost gives the consumer room again, and has it learn that its durable subscription is gone.
-func (c *losing) wantLost(t *testing.T, s *stream.Subscription) {
+// expectDurableLost gives the consumer credit again and checks that it is told that its durable subscription was
+// deleted.
+func (c *lossReportingConsumer) expectDurableLost(t *testing.T, s *stream.Subscription) {
 	t.Helper()
-	c.takeHeld()
+	c.takeUnacked()
 	s.Wake()
-	if err := outcome(t, "Lost", c.lost); !errors.Is(err, bridge.ErrNoDurable) {
+	if err := awaitResult(t, "Lost", c.lost); !errors.Is(err, bridge.ErrNoDurable) {
 		t.Errorf("the attachment got %v, want %v", err, bridge.ErrNoDurable)
 	}
 }
 
-// TestDeletedDurableIsToldToAll deletes a durable subscription from which full receivers of two nodes read.
-func TestDeletedDurableIsToldToAll(t *testing.T) {
+// TestDurableDeletionReachesAllNodes checks that subscribers without credit on both nodes learn that their durable
+// subscription was deleted.
+func TestDurableDeletionReachesAllNodes(t *testing.T) {
 	srv := startNATS(t)
-	one, two := newNode(t, srv, nil), newNode(t, srv, nil)
+	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	s, here := one.fullAt("/topic-store/a", id)
-	far, there := two.fullAt("/topic-store/a", id)
-	stays := bridge.DurableID{Identity: "me", Name: "stays"}
-	kept, other := one.fullAt("/topic-store/a", stays)
-	one.deletes("/topic-store/a", id)
-	here.wantLost(t, s)
-	there.wantLost(t, far)
+	localSub, local := nodeA.attachWithoutCredit("/topic-store/a", id)
+	remoteSub, remote := nodeB.attachWithoutCredit("/topic-store/a", id)
+	otherID := bridge.DurableID{Identity: "me", Name: "stays"}
+	otherSub, other := nodeA.attachWithoutCredit("/topic-store/a", otherID)
+	nodeA.deleteDurable("/topic-store/a", id)
+	local.expectDurableLost(t, localSub)
+	remote.expectDurableLost(t, remoteSub)
 	if len(other.lost) > 0 {
-		t.Errorf("who reads from another one was told: %v", <-other.lost)
+		t.Errorf("the subscriber of another durable subscription got: %v", <-other.lost)
 	}
-	one.deletes("/topic-store/a", stays)
-	other.wantLost(t, kept)
+	nodeA.deleteDurable("/topic-store/a", otherID)
+	other.expectDurableLost(t, otherSub)
 }
 
-// TestDurableDeletedInAnOutage deletes a durable subscription, and makes one of its name to another destination, while
-// a node that reads from it is away. It must not go on with the other one.
-func TestDurableDeletedInAnOutage(t *testing.T) {
-	for _, again := range []bool{false, true} {
-		srv := externalServer(t)
+// TestDurableDeletedDuringOutage checks that a node notices after an outage that its durable subscription was deleted,
+// and does not continue with a new subscription of the same name on another destination.
+func TestDurableDeletedDuringOutage(t *testing.T) {
+	for _, recreate := range []bool{false, true} {
+		srv := startExternalNATS(t)
 		store := func(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
-		away, there := newRemote(t, srv, store), newRemote(t, srv, store)
+		offline, online := newExternalNode(t, srv, store), newExternalNode(t, srv, store)
 		id := bridge.DurableID{Identity: "me", Name: "n"}
-		s, c := away.fullAt("/topic-store/a", id)
-		away.link.Disconnect()
-		away.noticed()
-		there.deletes("/topic-store/a", id)
-		if again {
-			other := newConsumer(1)
-			there.attach("/topic-store/b", id, nil, other).Stop(other.takeHeld)
-			there.rig.stored("/topic-store/b", "secret")
+		s, c := offline.attachWithoutCredit("/topic-store/a", id)
+		offline.proxy.Disconnect()
+		offline.waitDisconnected()
+		online.deleteDurable("/topic-store/a", id)
+		if recreate {
+			other := newFakeConsumer(1)
+			online.subscribeDurable("/topic-store/b", id, nil, other).Stop(other.takeUnacked)
+			online.testNode.mustSend("/topic-store/b", "secret")
 		}
-		away.link.Restore()
-		c.wantLost(t, s)
-		if len(c.got) > 0 {
-			t.Errorf("got %q of another destination", <-c.got)
+		offline.proxy.Restore()
+		c.expectDurableLost(t, s)
+		if len(c.received) > 0 {
+			t.Errorf("got %q of another destination", <-c.received)
 		}
 	}
 }
 
-// TestDurableReplacedBehindOurBack: NATS deletes a durable subscription without a word to us, and there is another one of
-// its name, to another destination. Who read from the first is shown nothing of it.
-func TestDurableReplacedBehindOurBack(t *testing.T) {
+// TestDurableReplacedOnNATS checks that a subscriber receives no messages from a new durable subscription that replaced
+// its own, after a native client deleted the consumer.
+func TestDurableReplacedOnNATS(t *testing.T) {
 	srv := startNATS(t)
-	one, two := newNode(t, srv, nil), newNode(t, srv, nil)
+	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	s, c := one.fullAt("/topic-store/a", id)
-	for _, name := range one.consumers() {
-		if err := one.js.DeleteConsumer(t.Context(), "STORE", name); err != nil {
+	s, c := nodeA.attachWithoutCredit("/topic-store/a", id)
+	for _, name := range nodeA.storeConsumerNames() {
+		if err := nodeA.js.DeleteConsumer(t.Context(), "STORE", name); err != nil {
 			t.Fatal(err)
 		}
 	}
-	other := newConsumer(1)
-	again := two.attach("/topic-store/b", id, nil, other)
+	other := newFakeConsumer(1)
+	replacement := nodeB.subscribeDurable("/topic-store/b", id, nil, other)
 	defer func() {
 		other.close()
-		again.Stop(other.takeHeld)
+		replacement.Stop(other.takeUnacked)
 	}()
-	one.stored("/topic-store/b", "held", "secret")
+	nodeA.mustSend("/topic-store/b", "held", "secret")
 	other.next(t)
-	c.wantLost(t, s)
+	c.expectDurableLost(t, s)
 	c.close()
-	s.Stop(c.takeHeld)
-	if len(c.got) > 0 {
-		t.Errorf("who was subscribed to another destination got %q", <-c.got)
+	s.Stop(c.takeUnacked)
+	if len(c.received) > 0 {
+		t.Errorf("the subscriber of the deleted subscription got %q", <-c.received)
 	}
-	two.ackHeld(other)
-	again.Wake()
-	other.want(t, "secret")
+	nodeB.ackAll(other)
+	replacement.Wake()
+	other.expectBodies(t, "secret")
 }

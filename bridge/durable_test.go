@@ -14,32 +14,32 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-func (g *rig) attachTo(destination string, id bridge.DurableID, start *stream.Start, c *consumer) (*stream.Subscription, error) {
+func (node *testNode) trySubscribeDurable(destination string, id bridge.DurableID, start *stream.Start, c *fakeConsumer) (*stream.Subscription, error) {
 	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
 	view := message.View{Version: frame.V12, Destination: destination}
-	return g.SubscribeDurable(g.route(destination, router.Subscribe), "", id, start, view, c.prefetch, hold, c)
+	return node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, start, view, c.prefetch, hold, c)
 }
 
-func (g *rig) attach(destination string, id bridge.DurableID, start *stream.Start, c *consumer) *stream.Subscription {
-	g.t.Helper()
-	s, err := g.attachTo(destination, id, start, c)
+func (node *testNode) subscribeDurable(destination string, id bridge.DurableID, start *stream.Start, c *fakeConsumer) *stream.Subscription {
+	node.t.Helper()
+	s, err := node.trySubscribeDurable(destination, id, start, c)
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 	return s
 }
 
-// ackHeld settles everything that the consumer holds, confirmed.
-func (g *rig) ackHeld(c *consumer) {
-	g.t.Helper()
+// ackAll acks all the consumer's unacked messages and waits for the confirmation.
+func (node *testNode) ackAll(c *fakeConsumer) {
+	node.t.Helper()
 	done := make(chan error, 1)
-	g.Streams.ConfirmAck(c.takeHeld(), func(err error) { done <- err })
-	if err := outcome(g.t, "ConfirmAck", done); err != nil {
-		g.t.Fatal(err)
+	node.Streams.ConfirmAck(c.takeUnacked(), func(err error) { done <- err })
+	if err := awaitResult(node.t, "ConfirmAck", done); err != nil {
+		node.t.Fatal(err)
 	}
 }
 
-func (c *consumer) want(t *testing.T, bodies ...string) {
+func (c *fakeConsumer) expectBodies(t *testing.T, bodies ...string) {
 	t.Helper()
 	for i, want := range bodies {
 		if _, got := c.next(t); got != want {
@@ -50,26 +50,26 @@ func (c *consumer) want(t *testing.T, bodies ...string) {
 
 func TestDurableResumesOnAnotherNode(t *testing.T) {
 	srv := startNATS(t)
-	one, two := newNode(t, srv, nil), newNode(t, srv, nil)
+	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	first := &stream.Start{Kind: stream.StartFirst}
-	one.stored("/topic-store/a", numbers(0, 20)...)
+	fromFirst := &stream.Start{Kind: stream.StartFirst}
+	nodeA.mustSend("/topic-store/a", numbers(0, 20)...)
 
-	c := newConsumer(10)
-	s := one.attach("/topic-store/a", id, first, c)
-	c.want(t, numbers(0, 10)...)
+	c := newFakeConsumer(10)
+	s := nodeA.subscribeDurable("/topic-store/a", id, fromFirst, c)
+	c.expectBodies(t, numbers(0, 10)...)
 	c.close()
-	one.ackHeld(c)
-	s.Stop(c.takeHeld)
+	nodeA.ackAll(c)
+	s.Stop(c.takeUnacked)
 
-	c = newConsumer(10)
-	s = two.attach("/topic-store/a", id, first, c)
-	c.want(t, numbers(10, 20)...)
+	c = newFakeConsumer(10)
+	s = nodeB.subscribeDurable("/topic-store/a", id, fromFirst, c)
+	c.expectBodies(t, numbers(10, 20)...)
 	c.close()
-	s.Stop(c.takeHeld) // All of it goes back.
+	s.Stop(c.takeUnacked) // This requeues all ten messages.
 
-	c = newConsumer(20)
-	s = one.attach("/topic-store/a", id, nil, c)
+	c = newFakeConsumer(20)
+	s = nodeA.subscribeDurable("/topic-store/a", id, nil, c)
 	for i := 10; i < 20; i++ {
 		head, body := c.next(t)
 		if body != fmt.Sprint(i) || !strings.Contains(head, "redelivered:true\n") {
@@ -77,22 +77,22 @@ func TestDurableResumesOnAnotherNode(t *testing.T) {
 		}
 	}
 	c.close()
-	s.Stop(c.takeHeld)
+	s.Stop(c.takeUnacked)
 }
 
-func TestDurablesAreTheirOwners(t *testing.T) {
-	g := newRig(t, nil)
-	// Such that plain concatenation would be one.
+func TestDurableNamesAreScopedByOwner(t *testing.T) {
+	node := newTestNode(t, nil)
+	// These ids would collide if identity and name were simply concatenated.
 	ids := []bridge.DurableID{{Identity: "a", Name: "bc"}, {Identity: "ab", Name: "c"}, {Name: "abc"}, {Identity: "abc", Name: ""}, {Identity: "1:a", Name: "bc"}}
 	for _, id := range ids {
-		c := newConsumer(1)
-		s := g.attach("/topic-store/a", id, nil, c)
-		s.Stop(c.takeHeld)
+		c := newFakeConsumer(1)
+		s := node.subscribeDurable("/topic-store/a", id, nil, c)
+		s.Stop(c.takeUnacked)
 	}
-	if got := len(g.consumers()); got != len(ids) {
+	if got := len(node.storeConsumerNames()); got != len(ids) {
 		t.Errorf("consumers: got %d, want %d", got, len(ids))
 	}
-	for _, name := range g.consumers() {
+	for _, name := range node.storeConsumerNames() {
 		if len(name) != 18 || !strings.HasPrefix(name, "d_") {
 			t.Errorf("consumer %q, want d_ and 16 hex digits", name)
 		}
@@ -100,10 +100,10 @@ func TestDurablesAreTheirOwners(t *testing.T) {
 }
 
 func TestDurableChangesAreRefused(t *testing.T) {
-	g := newRig(t, nil)
+	node := newTestNode(t, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	c := newConsumer(1)
-	g.attach("/topic-store/a", id, &stream.Start{Kind: stream.StartAge, Age: time.Hour}, c).Stop(c.takeHeld)
+	c := newFakeConsumer(1)
+	node.subscribeDurable("/topic-store/a", id, &stream.Start{Kind: stream.StartAge, Age: time.Hour}, c).Stop(c.takeUnacked)
 	for _, tt := range []struct {
 		destination string
 		start       *stream.Start
@@ -116,144 +116,145 @@ func TestDurableChangesAreRefused(t *testing.T) {
 		{"/topic-store/b", nil, bridge.ErrDurableFilter},
 		{"/topic-store/>", nil, bridge.ErrDurableFilter},
 	} {
-		s, err := g.attachTo(tt.destination, id, tt.start, c)
+		s, err := node.trySubscribeDurable(tt.destination, id, tt.start, c)
 		if !errors.Is(err, tt.want) {
 			t.Errorf("%s from %v: got %v, want %v", tt.destination, tt.start, err, tt.want)
 		}
 		if s != nil {
-			s.Stop(c.takeHeld)
+			s.Stop(c.takeUnacked)
 		}
 	}
 }
 
 func TestDurableLimit(t *testing.T) {
-	g := newRig(t, func(cfg *bridge.Config) { cfg.Store.Durables = 2 })
-	c := newConsumer(1)
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Durables = 2 })
+	c := newFakeConsumer(1)
 	for _, name := range []string{"one", "two", "one"} {
-		g.attach("/topic-store/a", bridge.DurableID{Name: name}, nil, c).Stop(c.takeHeld)
+		node.subscribeDurable("/topic-store/a", bridge.DurableID{Name: name}, nil, c).Stop(c.takeUnacked)
 	}
-	if _, err := g.attachTo("/topic-store/a", bridge.DurableID{Name: "three"}, nil, c); !errors.Is(err, bridge.ErrDurableLimit) {
+	if _, err := node.trySubscribeDurable("/topic-store/a", bridge.DurableID{Name: "three"}, nil, c); !errors.Is(err, bridge.ErrDurableLimit) {
 		t.Errorf("got %v, want %v", err, bridge.ErrDurableLimit)
 	}
 }
 
 func TestDurableDelete(t *testing.T) {
-	g := newRig(t, nil)
+	node := newTestNode(t, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	route := g.route("/topic-store/a", router.Subscribe)
-	if err := g.DeleteDurable(route, id); !errors.Is(err, bridge.ErrNoDurable) {
-		t.Errorf("one that is not there: got %v, want %v", err, bridge.ErrNoDurable)
+	route := node.route("/topic-store/a", router.Subscribe)
+	if err := node.DeleteDurable(route, id); !errors.Is(err, bridge.ErrNoDurable) {
+		t.Errorf("deleting an unknown subscription: got %v, want %v", err, bridge.ErrNoDurable)
 	}
-	c := &losing{consumer: newConsumer(1), lost: make(chan error, 1)}
+	c := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lost: make(chan error, 1)}
 	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
-	s, err := g.SubscribeDurable(route, "", id, nil, message.View{Version: frame.V12, Destination: "d"}, 1, hold, c)
+	s, err := node.SubscribeDurable(route, "", id, nil, message.View{Version: frame.V12, Destination: "d"}, 1, hold, c)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { s.Stop(c.takeHeld) }()
-	g.awaitPull()
-	if err := g.DeleteDurable(route, id); err != nil {
+	defer func() { s.Stop(c.takeUnacked) }()
+	node.waitForStorePull()
+	if err := node.DeleteDurable(route, id); err != nil {
 		t.Fatal(err)
 	}
-	if err := outcome(t, "Lost", c.lost); !errors.Is(err, bridge.ErrNoDurable) {
+	if err := awaitResult(t, "Lost", c.lost); !errors.Is(err, bridge.ErrNoDurable) {
 		t.Errorf("the attachment got %v, want %v", err, bridge.ErrNoDurable)
 	}
 }
 
-// losing is a consumer that tells of its loss.
-type losing struct {
-	*consumer
+// lossReportingConsumer is a fakeConsumer that passes every call of Lost to its channel.
+type lossReportingConsumer struct {
+	*fakeConsumer
 	lost chan error
 }
 
-func (l *losing) Lost(err error) { l.lost <- err }
+func (l *lossReportingConsumer) Lost(err error) { l.lost <- err }
 
-// TestMarkedAfterUncleanStop starts on a store of which nobody knows what was delivered.
-func TestMarkedAfterUncleanStop(t *testing.T) {
+// TestRedeliveredAfterUncleanShutdown checks that messages stored before a start are flagged as redelivered only if the
+// previous shutdown was unclean.
+func TestRedeliveredAfterUncleanShutdown(t *testing.T) {
 	for _, clean := range []bool{true, false} {
 		srv := startNATS(t)
-		g := newNode(t, srv, nil)
+		node := newNodeOn(t, srv, nil)
 		id := bridge.DurableID{Name: "n"}
-		c := newConsumer(1)
-		g.attach("/topic-store/a", id, nil, c).Stop(c.takeHeld)
-		g.stored("/topic-store/a", "before")
-		g = newNode(t, srv, func(cfg *bridge.Config) { cfg.Queues.CleanMarks = clean })
-		g.stored("/topic-store/a", "after")
-		c = newConsumer(2)
-		s := g.attach("/topic-store/a", id, nil, c)
+		c := newFakeConsumer(1)
+		node.subscribeDurable("/topic-store/a", id, nil, c).Stop(c.takeUnacked)
+		node.mustSend("/topic-store/a", "before")
+		node = newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Queues.CleanMarks = clean })
+		node.mustSend("/topic-store/a", "after")
+		c = newFakeConsumer(2)
+		s := node.subscribeDurable("/topic-store/a", id, nil, c)
 		head, _ := c.next(t)
 		if got := strings.Contains(head, "redelivered:true"); got == clean {
 			t.Errorf("clean stop %t: redelivered is %t", clean, got)
 		}
 		if head, _ = c.next(t); strings.Contains(head, "redelivered:true") {
-			t.Errorf("clean stop %t: what was stored afterwards is flagged", clean)
+			t.Errorf("clean stop %t: a message stored after the start is flagged as redelivered", clean)
 		}
-		s.Stop(c.takeHeld)
+		s.Stop(c.takeUnacked)
 	}
 }
 
-// TestMarksOutlastACleanStop: the server was killed, so that JetStream may have forgotten deliveries, and then stopped cleanly before
-// anybody read. The mark stays until all have read up to it.
-func TestMarksOutlastACleanStop(t *testing.T) {
+// TestWatermarksSurviveCleanShutdown checks that a watermark set after a crash survives later clean shutdowns until all
+// subscriptions have read past it.
+func TestWatermarksSurviveCleanShutdown(t *testing.T) {
 	srv := startNATS(t)
 	streams := map[string]string{"/topic-store/a": "STORE", "/topic/a": "DURABLE_TOPICS", "/topic/kept": "TOPICS"}
-	run := func(clean bool, marks map[string]uint64, do func(g *rig, destination string, c *consumer)) map[string]uint64 {
+	run := func(clean bool, watermarks map[string]uint64, action func(node *testNode, destination string, c *fakeConsumer)) map[string]uint64 {
 		t.Helper()
-		g := newNode(t, srv, func(cfg *bridge.Config) {
-			cfg.Queues.CleanMarks, cfg.Queues.Marks, cfg.Store.Topics = clean, marks, []string{"kept"}
+		node := newNodeOn(t, srv, func(cfg *bridge.Config) {
+			cfg.Queues.CleanMarks, cfg.Queues.Marks, cfg.Store.Topics = clean, watermarks, []string{"kept"}
 		})
 		for destination := range streams {
-			do(g, destination, newConsumer(1))
+			action(node, destination, newFakeConsumer(1))
 		}
-		return g.end()
+		return node.stop()
 	}
-	run(true, nil, func(g *rig, destination string, c *consumer) {
-		g.attach(destination, bridge.DurableID{Name: destination}, nil, c).Stop(c.takeHeld)
-		g.stored(destination, "x")
+	run(true, nil, func(node *testNode, destination string, c *fakeConsumer) {
+		node.subscribeDurable(destination, bridge.DurableID{Name: destination}, nil, c).Stop(c.takeUnacked)
+		node.mustSend(destination, "x")
 	})
-	marks := run(false, nil, func(*rig, string, *consumer) {})
-	again := run(true, marks, func(*rig, string, *consumer) {})
+	afterCrash := run(false, nil, func(*testNode, string, *fakeConsumer) {})
+	afterRestart := run(true, afterCrash, func(*testNode, string, *fakeConsumer) {})
 	for _, stream := range streams {
-		if marks[stream] != 1 || again[stream] != 1 {
-			t.Errorf("%s: got the marks %d and %d, want 1 and 1", stream, marks[stream], again[stream])
+		if afterCrash[stream] != 1 || afterRestart[stream] != 1 {
+			t.Errorf("%s: got the watermarks %d and %d, want 1 and 1", stream, afterCrash[stream], afterRestart[stream])
 		}
 	}
-	read := run(true, again, func(g *rig, destination string, c *consumer) {
-		s := g.attach(destination, bridge.DurableID{Name: destination}, nil, c)
+	afterReading := run(true, afterRestart, func(node *testNode, destination string, c *fakeConsumer) {
+		s := node.subscribeDurable(destination, bridge.DurableID{Name: destination}, nil, c)
 		if head, _ := c.next(t); !strings.Contains(head, "redelivered:true") {
 			t.Errorf("%s: %q lacks redelivered:true", destination, head)
 		}
-		g.ackHeld(c)
-		s.Stop(c.takeHeld)
+		node.ackAll(c)
+		s.Stop(c.takeUnacked)
 	})
-	if len(read) > 0 {
-		t.Errorf("got the marks %v after all was read, want none", read)
+	if len(afterReading) > 0 {
+		t.Errorf("got the watermarks %v after reading all messages, want none", afterReading)
 	}
 }
 
-// TestHeldComesFirstAfterStart starts a bridge where an earlier one died with messages in its hands: they come at once,
-// before what was never delivered, and not what was settled.
-func TestHeldComesFirstAfterStart(t *testing.T) {
+// TestUnackedAreRedeliveredFirstAfterCrash checks that a new bridge redelivers the unacked messages of a crashed bridge
+// at once, before newer messages, and does not redeliver acked messages.
+func TestUnackedAreRedeliveredFirstAfterCrash(t *testing.T) {
 	srv := startNATS(t)
-	g := newNode(t, srv, nil)
+	node := newNodeOn(t, srv, nil)
 	id := bridge.DurableID{Name: "n"}
-	c := newConsumer(6)
-	s := g.attach("/topic-store/a", id, nil, c)
-	defer func() { s.Stop(c.takeHeld) }()
-	g.stored("/topic-store/a", numbers(0, 10)...)
-	c.want(t, numbers(0, 6)...)
+	c := newFakeConsumer(6)
+	s := node.subscribeDurable("/topic-store/a", id, nil, c)
+	defer func() { s.Stop(c.takeUnacked) }()
+	node.mustSend("/topic-store/a", numbers(0, 10)...)
+	c.expectBodies(t, numbers(0, 6)...)
 	c.mu.Lock()
-	held := c.held // It stays full, so that it pulls no more.
+	unacked := c.unacked // The consumer's prefetch stays used up, so it pulls no more messages.
 	c.mu.Unlock()
-	settled := make(chan error, 1)
-	g.Streams.ConfirmAck([]stream.Delivery{held[0], held[3]}, func(err error) { settled <- err })
-	if err := outcome(t, "ConfirmAck", settled); err != nil {
+	acked := make(chan error, 1)
+	node.Streams.ConfirmAck([]stream.Delivery{unacked[0], unacked[3]}, func(err error) { acked <- err })
+	if err := awaitResult(t, "ConfirmAck", acked); err != nil {
 		t.Fatal(err)
 	}
 
-	other := newNode(t, srv, nil)
-	c2 := newConsumer(10)
-	s2 := other.attach("/topic-store/a", id, nil, c2)
-	defer func() { s2.Stop(c2.takeHeld) }()
-	c2.want(t, "1", "2", "4", "5", "6", "7", "8", "9")
+	restarted := newNodeOn(t, srv, nil)
+	c2 := newFakeConsumer(10)
+	s2 := restarted.subscribeDurable("/topic-store/a", id, nil, c2)
+	defer func() { s2.Stop(c2.takeUnacked) }()
+	c2.expectBodies(t, "1", "2", "4", "5", "6", "7", "8", "9")
 }

@@ -13,16 +13,17 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// SubscribeConsumer pulls from any consumer in the way of a subscription on a queue.
-func (b *Bridge) SubscribeConsumer(of, name string, room int, r stream.Receiver) (*stream.Subscription, error) {
+// SubscribeConsumer subscribes to an arbitrary JetStream consumer as if it belonged to a queue.
+func (b *Bridge) SubscribeConsumer(streamName, name string, maxUnacked int, r stream.Receiver) (*stream.Subscription, error) {
 	view := message.View{Version: frame.V12, Destination: "/queue/x"}
 	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
-	d := stream.NewStream(b.Streams, of).Consumer(name, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream)
-	return d.Subscribe(stream.SubscribeOptions{View: view, Room: room, Hold: hold}, r)
+	consumer := stream.NewStream(b.Streams, streamName).Consumer(name, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream)
+	return consumer.Subscribe(stream.SubscribeOptions{View: view, Room: maxUnacked, Hold: hold}, r)
 }
 
-// StoreOnce stores messages in a queue together with the marker of an id; before says that they were stored before.
-func (b *Bridge) StoreOnce(id string, sends []Send, done func(before bool, err error)) {
+// StoreOnce stores messages in a queue together with the marker of id. The callback reports whether they were
+// duplicates.
+func (b *Bridge) StoreOnce(id string, sends []Send, done func(isDuplicate bool, err error)) {
 	q, err := b.queues.getOrCreate(sends[0].Route, true)
 	if err != nil {
 		done(false, err)
@@ -36,7 +37,7 @@ func (b *Bridge) StoreOnce(id string, sends []Send, done func(before bool, err e
 	q.PublishOnce([]string{id}, time.Minute, 0, func(err error) { done(errors.Is(err, stream.ErrDuplicate), err) }, msgs...)
 }
 
-// PublishTopic sends to a topic, on a Sender of its own.
+// PublishTopic publishes to a topic with a new Sender.
 func (b *Bridge) PublishTopic(route router.Route, headers []frame.Header, body []byte, origin string) error {
 	return b.NewSender().Topic(route, headers, body, origin, nil)
 }
@@ -44,7 +45,7 @@ func (b *Bridge) PublishTopic(route router.Route, headers []frame.Header, body [
 // AfterPublish calls done when NATS has everything that was sent before.
 func (b *Bridge) AfterPublish(done func(error)) { b.NewSender().Flush(done) }
 
-// Dispatch hands a message to the receivers of its subject, as their dispatcher does.
+// Dispatch delivers a message to the receivers of its subject, bypassing NATS.
 func (b *Bridge) Dispatch(m *nats.Msg) {
 	b.topics.mu.Lock()
 	t := b.topics.topics[m.Subject]
@@ -52,7 +53,7 @@ func (b *Bridge) Dispatch(m *nats.Msg) {
 	t.dispatch(m)
 }
 
-// ExpireQueue deletes a queue that this node knows, if nobody uses it, as if it had expired.
+// ExpireQueue deletes a known queue as if it had expired, unless it is in use.
 func (b *Bridge) ExpireQueue(channel string) error {
 	q := b.queues.find(channel)
 	if q == nil {

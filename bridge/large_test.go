@@ -14,186 +14,187 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// pullOctets is what one pull brings at most.
-const pullOctets = 1 << 20
+// maxPullBytes is the byte limit of one pull request.
+const maxPullBytes = 1 << 20
 
 // countPulls counts the pull requests of all queues from now on.
-func (g *rig) countPulls() (count func() int) {
-	g.t.Helper()
-	pulls, err := g.nc.SubscribeSync("$JS.API.CONSUMER.MSG.NEXT.>")
+func (node *testNode) countPulls() (count func() int) {
+	node.t.Helper()
+	pulls, err := node.nc.SubscribeSync("$JS.API.CONSUMER.MSG.NEXT.>")
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 	if err := pulls.SetPendingLimits(-1, -1); err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
-	if err := g.nc.Flush(); err != nil {
-		g.t.Fatal(err)
+	if err := node.nc.Flush(); err != nil {
+		node.t.Fatal(err)
 	}
 	return func() int {
-		g.t.Helper()
-		if err := g.nc.Flush(); err != nil {
-			g.t.Fatal(err)
+		node.t.Helper()
+		if err := node.nc.Flush(); err != nil {
+			node.t.Fatal(err)
 		}
 		n, _, err := pulls.Pending()
 		if err != nil {
-			g.t.Fatal(err)
+			node.t.Fatal(err)
 		}
 		return n
 	}
 }
 
-// TestLargeMessageBehindSmallOnesComesWithoutABusyLoop: a message above the octets of a pull ends every pull that finds
-// it; the subscription must then ask for it alone, once, whatever came before.
-func TestLargeMessageBehindSmallOnesComesWithoutABusyLoop(t *testing.T) {
-	const most = 12 // pull requests; a loop makes thousands
-	g := newRig(t, nil)
-	large := strings.Repeat("x", 3*pullOctets/2)
-	for _, small := range []int{1, 10, 33, 64, 90} {
-		queue := fmt.Sprintf("/queue/behind/%d", small)
-		for i := range small {
-			if err := g.send(queue, fmt.Sprint(i)); err != nil {
+// TestLargeMessageAfterSmallOnesNeedsFewPulls checks that a message above a pull's byte limit causes no busy loop. Such
+// a message ends every limited pull that reaches it, so the subscription must fetch it with a separate pull.
+func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
+	const maxPulls = 12 // a busy loop would send thousands
+	node := newTestNode(t, nil)
+	large := strings.Repeat("x", 3*maxPullBytes/2)
+	for _, smallCount := range []int{1, 10, 33, 64, 90} {
+		queue := fmt.Sprintf("/queue/behind/%d", smallCount)
+		for i := range smallCount {
+			if err := node.send(queue, fmt.Sprint(i)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		for _, body := range []string{large, "after"} {
-			if err := g.send(queue, body); err != nil {
+			if err := node.send(queue, body); err != nil {
 				t.Fatal(err)
 			}
 		}
-		g.untilPending(queue, uint64(small)+2) // Until JetStream knows that they are there they come one by one.
-		pulls := g.countPulls()
-		c := newConsumer(200)
-		s := g.subscribe(queue, c)
-		for i := range small {
+		// Until JetStream has counted the messages, it delivers them one by one.
+		node.waitForPending(queue, uint64(smallCount)+2)
+		pulls := node.countPulls()
+		c := newFakeConsumer(200)
+		s := node.subscribe(queue, c)
+		for i := range smallCount {
 			if _, got := c.next(t); got != fmt.Sprint(i) {
-				t.Fatalf("%d small ones: message %d is %.20q", small, i, got)
+				t.Fatalf("%d small messages: message %d is %.20q", smallCount, i, got)
 			}
 		}
 		for _, want := range []string{large, "after"} {
 			if _, got := c.next(t); got != want {
-				t.Fatalf("%d small ones: got %.20q of %d octets, want %d octets", small, got, len(got), len(want))
+				t.Fatalf("%d small messages: got %.20q of %d octets, want %d octets", smallCount, got, len(got), len(want))
 			}
 		}
-		if got := pulls(); got > most {
-			t.Errorf("%d small ones: %d pull requests, want at most %d", small, got, most)
+		if got := pulls(); got > maxPulls {
+			t.Errorf("%d small messages: %d pull requests, want at most %d", smallCount, got, maxPulls)
 		}
 		c.close()
-		s.Stop(c.takeHeld)
+		s.Stop(c.takeUnacked)
 	}
 }
 
-// untilPending waits until JetStream counts so many messages for the consumers of a queue. It does so some time after
-// the PubAck.
-func (g *rig) untilPending(queue string, messages uint64) {
-	g.t.Helper()
-	stream := bridge.QueueStream(g.route(queue, router.Send).Channel)
+// waitForPending waits until the queue's consumer reports the given number of pending messages. JetStream updates that
+// count some time after the PubAck.
+func (node *testNode) waitForPending(queue string, messages uint64) {
+	node.t.Helper()
+	stream := bridge.QueueStream(node.route(queue, router.Send).Channel)
 	for deadline := time.Now().Add(patience); ; {
-		c, err := g.js.Consumer(g.t.Context(), stream, "stomp")
+		c, err := node.js.Consumer(node.t.Context(), stream, "stomp")
 		if err != nil {
-			g.t.Fatal(err)
+			node.t.Fatal(err)
 		}
 		got := c.CachedInfo().NumPending
 		if got == messages {
 			return
 		}
 		if time.Now().After(deadline) {
-			g.t.Fatalf("JetStream counts %d messages pending, want %d", got, messages)
+			node.t.Fatalf("JetStream counts %d messages pending, want %d", got, messages)
 		}
 	}
 }
 
-// noting is a consumer that knows whether it has got anything.
-type noting struct {
-	*consumer
+// trackingConsumer is a fakeConsumer that records whether it has received a message.
+type trackingConsumer struct {
+	*fakeConsumer
 	delivered atomic.Bool
 }
 
-func (n *noting) DeliverQueue(tail []byte, d stream.Delivery) bool {
-	n.delivered.Store(true)
-	return n.consumer.DeliverQueue(tail, d)
+func (c *trackingConsumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
+	c.delivered.Store(true)
+	return c.fakeConsumer.DeliverQueue(tail, d)
 }
 
-// TestLargeMessageThatTheServerDoesNotCountYet: JetStream tells a pull that does not wait that there is nothing as long
-// as its count of what is there lags, and every other pull that what is there is too large.
-func TestLargeMessageThatTheServerDoesNotCountYet(t *testing.T) {
-	const stream, most = "LAG", 100 // pull requests; a loop makes thousands
-	g := newRig(t, nil)
-	large := strings.Repeat("x", 3*pullOctets/2)
-	if err := g.send("/queue/lag", large); err != nil {
+// TestLargeMessageWithLaggingPendingCount checks that there is no busy loop while JetStream's pending count lags. In
+// that state a no-wait pull finds no messages, and a pull with a byte limit is told that the next message is too large.
+func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
+	const stream, maxPulls = "LAG", 100 // a busy loop would send thousands of pulls
+	node := newTestNode(t, nil)
+	large := strings.Repeat("x", 3*maxPullBytes/2)
+	if err := node.send("/queue/lag", large); err != nil {
 		t.Fatal(err)
 	}
-	pulls, c := make(chan string, 1000), &noting{consumer: newConsumer(10)}
-	_, err := g.nc.Subscribe("$JS.API.CONSUMER.MSG.NEXT."+stream+".c", func(m *nats.Msg) {
+	pulls, c := make(chan string, 1000), &trackingConsumer{fakeConsumer: newFakeConsumer(10)}
+	_, err := node.nc.Subscribe("$JS.API.CONSUMER.MSG.NEXT."+stream+".c", func(m *nats.Msg) {
 		request := string(m.Data)
 		select {
 		case pulls <- request:
 		default:
-			return // It loops.
+			return // The subscription is in a busy loop.
 		}
-		answer := nats.NewMsg(m.Reply)
+		response := nats.NewMsg(m.Reply)
 		switch {
 		case strings.Contains(request, `"no_wait"`):
-			answer.Header.Set("Status", "404")
-			answer.Header.Set("Description", "No Messages")
+			response.Header.Set("Status", "404")
+			response.Header.Set("Description", "No Messages")
 		case strings.Contains(request, `"max_bytes"`) && c.delivered.Load():
-			return // It waits.
+			return // Leave the pull open.
 		case strings.Contains(request, `"max_bytes"`):
-			answer.Header.Set("Status", "409")
-			answer.Header.Set("Description", "Message Size Exceeds MaxBytes")
-			answer.Header.Set("Nats-Pending-Messages", "1")
-			answer.Header.Set("Nats-Pending-Bytes", fmt.Sprint(pullOctets))
+			response.Header.Set("Status", "409")
+			response.Header.Set("Description", "Message Size Exceeds MaxBytes")
+			response.Header.Set("Nats-Pending-Messages", "1")
+			response.Header.Set("Nats-Pending-Bytes", fmt.Sprint(maxPullBytes))
 		default:
-			// The queue itself answers; on a busy machine perhaps that its time was over.
-			answer = &nats.Msg{Subject: "$JS.API.CONSUMER.MSG.NEXT." + bridge.QueueStream("lag") + ".stomp", Reply: m.Reply, Data: m.Data}
+			// Forward the pull to the real consumer. On a busy machine it may time out there.
+			response = &nats.Msg{Subject: "$JS.API.CONSUMER.MSG.NEXT." + bridge.QueueStream("lag") + ".stomp", Reply: m.Reply, Data: m.Data}
 		}
-		if err := g.nc.PublishMsg(answer); err != nil {
+		if err := node.nc.PublishMsg(response); err != nil {
 			t.Error(err)
 		}
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := g.nc.Flush(); err != nil {
+	if err := node.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	s, err := g.SubscribeConsumer(stream, "c", 10, c)
+	s, err := node.SubscribeConsumer(stream, "c", 10, c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
 		c.close()
-		s.Stop(c.takeHeld)
+		s.Stop(c.takeUnacked)
 	}()
 	if _, got := c.next(t); got != large {
 		t.Errorf("got %.20q of %d octets, want %d octets", got, len(got), len(large))
 	}
-	if got := len(pulls); got > most {
-		t.Errorf("%d pull requests, want at most %d", got, most)
+	if got := len(pulls); got > maxPulls {
+		t.Errorf("%d pull requests, want at most %d", got, maxPulls)
 	}
 }
 
-// TestLargeMessagesAmongManyConsumersComeWithoutABusyLoop: consumers of one queue end each other's pulls when a large
-// message comes.
-func TestLargeMessagesAmongManyConsumersComeWithoutABusyLoop(t *testing.T) {
-	const consumers, messages, most = 8, 40, 400
-	g := newRig(t, nil)
-	large := strings.Repeat("x", 3*pullOctets/2)
-	pulls := g.countPulls()
-	c := newConsumer(200)
+// TestLargeMessagesWithManyConsumersNeedFewPulls checks that there is no busy loop when a large message ends the pulls
+// of several subscriptions on one queue.
+func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
+	const consumers, messages, maxPulls = 8, 40, 400
+	node := newTestNode(t, nil)
+	large := strings.Repeat("x", 3*maxPullBytes/2)
+	pulls := node.countPulls()
+	c := newFakeConsumer(200)
 	var subs []*stream.Subscription
-	if err := g.EnsureQueue(g.route("/queue/crowd", router.Send), false); err != nil {
+	if err := node.EnsureQueue(node.route("/queue/crowd", router.Send), false); err != nil {
 		t.Fatal(err)
 	}
 	for range consumers {
-		subs = append(subs, g.subscribe("/queue/crowd", c))
+		subs = append(subs, node.subscribe("/queue/crowd", c))
 	}
 	for i := range messages {
 		body := fmt.Sprint(i)
 		if i%4 == 3 {
 			body += large
 		}
-		if err := g.send("/queue/crowd", body); err != nil {
+		if err := node.send("/queue/crowd", body); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -205,22 +206,22 @@ func TestLargeMessagesAmongManyConsumersComeWithoutABusyLoop(t *testing.T) {
 	if len(seen) != messages {
 		t.Errorf("%d different messages, want %d", len(seen), messages)
 	}
-	if got := pulls(); got > most {
-		t.Errorf("%d pull requests for %d messages, want at most %d", got, messages, most)
+	if got := pulls(); got > maxPulls {
+		t.Errorf("%d pull requests for %d messages, want at most %d", got, messages, maxPulls)
 	}
 	c.close()
 	for _, s := range subs {
-		s.Stop(c.takeHeld)
+		s.Stop(c.takeUnacked)
 	}
 }
 
-// TestOctetsOfAPullUsedUpExactly: JetStream ends a pull whose octets are used up without a word. The next message must
-// come all the same, not after the time in which a pull counts as lost.
-func TestOctetsOfAPullUsedUpExactly(t *testing.T) {
+// TestPullByteLimitReachedExactly checks that delivery continues when messages use up a pull's byte limit exactly.
+// JetStream ends such a pull without a status message.
+func TestPullByteLimitReachedExactly(t *testing.T) {
 	for _, tt := range []struct {
-		name string
-		over int // octets above a pull's
-		half int // so many messages make up the pull
+		name   string
+		excess int // bytes above the pull's limit
+		parts  int // number of messages that fill the pull
 	}{
 		{"one short", -1, 1},
 		{"exact", 0, 1},
@@ -228,32 +229,32 @@ func TestOctetsOfAPullUsedUpExactly(t *testing.T) {
 		{"exact with two", 0, 2},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			g := newRig(t, nil)
+			node := newTestNode(t, nil)
 			const queue = "/queue/exact"
-			route := g.route(queue, router.Send)
-			// What JetStream counts beside the body: the subject and the reply of a delivery.
-			reply := len("$JS.ACK.") + len(bridge.QueueStream(route.Channel)) + len(".stomp.1.1.1.1234567890123456789.1")
-			size := (pullOctets+tt.over)/tt.half - len(route.Subject) - reply
-			for range tt.half {
-				if err := g.send(queue, strings.Repeat("x", size)); err != nil {
+			route := node.route(queue, router.Send)
+			// JetStream also counts the subject and the reply subject of a delivery.
+			replyLength := len("$JS.ACK.") + len(bridge.QueueStream(route.Channel)) + len(".stomp.1.1.1.1234567890123456789.1")
+			size := (maxPullBytes+tt.excess)/tt.parts - len(route.Subject) - replyLength
+			for range tt.parts {
+				if err := node.send(queue, strings.Repeat("x", size)); err != nil {
 					t.Fatal(err)
 				}
 			}
 			for _, body := range []string{"second", "third"} {
-				if err := g.send(queue, body); err != nil {
+				if err := node.send(queue, body); err != nil {
 					t.Fatal(err)
 				}
 			}
-			c := newConsumer(8)
-			s := g.subscribe(queue, c)
-			defer func() { c.close(); s.Stop(c.takeHeld) }()
-			octets := 0
-			for i := range tt.half {
+			c := newFakeConsumer(8)
+			s := node.subscribe(queue, c)
+			defer func() { c.close(); s.Stop(c.takeUnacked) }()
+			totalSize := 0
+			for i := range tt.parts {
 				c.next(t)
-				octets += c.size(route.Subject, i)
+				totalSize += c.deliverySize(route.Subject, i)
 			}
-			if want := pullOctets + tt.over; octets != want {
-				t.Fatalf("the messages before have %d octets for JetStream, want %d: the test proves nothing", octets, want)
+			if want := maxPullBytes + tt.excess; totalSize != want {
+				t.Fatalf("test setup: JetStream counts %d bytes for the first messages, want %d", totalSize, want)
 			}
 			for _, want := range []string{"second", "third"} {
 				if _, got := c.next(t); got != want {
@@ -264,59 +265,61 @@ func TestOctetsOfAPullUsedUpExactly(t *testing.T) {
 	}
 }
 
-// size is the octets that JetStream counts for the delivery that was received i-th, on that subject without headers.
-func (c *consumer) size(subject string, i int) int {
+// deliverySize returns the size that JetStream counts for the i-th unacked message, which has the given subject and no
+// headers.
+func (c *fakeConsumer) deliverySize(subject string, i int) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return (&nats.Msg{Subject: subject, Reply: c.held[i].Reply, Data: make([]byte, c.held[i].Size)}).Size()
+	return (&nats.Msg{Subject: subject, Reply: c.unacked[i].Reply, Data: make([]byte, c.unacked[i].Size)}).Size()
 }
 
-// TestConsumerHoldsNoMoreThanItsPrefetch: the server tells the end of a pull only after its last message, when the next
-// pull may be on its way; one must not be taken for the other.
-func TestConsumerHoldsNoMoreThanItsPrefetch(t *testing.T) {
-	const prefetch, settled, others = 10, 20, 100
-	g := newRig(t, nil)
-	if err := g.send("/queue/fair", strings.Repeat("x", 900<<10)); err != nil { // Pulls bring few after it.
+// TestPrefetchIsNeverExceeded checks that a subscription holds no more than its prefetch. The server reports the end of
+// a pull after its last message, when the next pull may already be in flight, and the two must not be confused.
+func TestPrefetchIsNeverExceeded(t *testing.T) {
+	const prefetch, acked, remaining = 10, 20, 100
+	node := newTestNode(t, nil)
+	// After a large message, pulls ask for few messages.
+	if err := node.send("/queue/fair", strings.Repeat("x", 900<<10)); err != nil {
 		t.Fatal(err)
 	}
-	for i := range settled + prefetch + others {
-		if err := g.send("/queue/fair", fmt.Sprint(i)); err != nil {
+	for i := range acked + prefetch + remaining {
+		if err := node.send("/queue/fair", fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	first, second := newConsumer(prefetch), newConsumer(others)
-	s := g.subscribe("/queue/fair", first)
-	defer func() { first.close(); s.Stop(first.takeHeld) }()
-	for range 1 + settled { // One by one: each time there is room for one more.
+	first, second := newFakeConsumer(prefetch), newFakeConsumer(remaining)
+	s := node.subscribe("/queue/fair", first)
+	defer func() { first.close(); s.Stop(first.takeUnacked) }()
+	for range 1 + acked { // Each ack frees credit for exactly one more message.
 		first.next(t)
-		g.settleOldest(first)
+		node.ackOldest(first)
 		s.Wake()
 	}
 	for range prefetch {
 		first.next(t)
 	}
-	s2 := g.subscribe("/queue/fair", second)
-	defer func() { second.close(); s2.Stop(second.takeHeld) }()
-	for i := range others { // All that the first must not hold.
+	s2 := node.subscribe("/queue/fair", second)
+	defer func() { second.close(); s2.Stop(second.takeUnacked) }()
+	for i := range remaining { // The second consumer must get all messages beyond the first one's prefetch.
 		select {
-		case <-second.got:
+		case <-second.received:
 		case <-time.After(patience):
 			t.Fatalf("the consumer holds %d messages, want %d: another has only %d of the other %d",
-				len(first.takeHeld()), prefetch, i, others)
+				len(first.takeUnacked()), prefetch, i, remaining)
 		}
 	}
 }
 
-// settleOldest acks the message that c has held for the longest time.
-func (g *rig) settleOldest(c *consumer) {
-	g.t.Helper()
+// ackOldest acks the consumer's oldest unacked message.
+func (node *testNode) ackOldest(c *fakeConsumer) {
+	node.t.Helper()
 	c.mu.Lock()
-	oldest := c.held[:1:1]
-	c.held = c.held[1:]
+	oldest := c.unacked[:1:1]
+	c.unacked = c.unacked[1:]
 	c.mu.Unlock()
 	done := make(chan error, 1)
-	g.Streams.ConfirmAck(oldest, func(err error) { done <- err })
-	if err := outcome(g.t, "ConfirmAck", done); err != nil {
-		g.t.Fatal(err)
+	node.Streams.ConfirmAck(oldest, func(err error) { done <- err })
+	if err := awaitResult(node.t, "ConfirmAck", done); err != nil {
+		node.t.Fatal(err)
 	}
 }

@@ -13,115 +13,115 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// gate is a link to NATS on which writing can be held up.
-type gate struct {
+// writeGate provides in-process connections to NATS whose writes a test can block.
+type writeGate struct {
 	nats.InProcessConnProvider
 
 	mu      sync.Mutex
-	open    chan struct{} // guarded by mu; closed while octets may pass
-	blocked chan struct{} // hears of each write that is held up
+	open    chan struct{} // guarded by mu; a closed channel lets writes pass
+	blocked chan struct{} // receives a value for each blocked write
 }
 
-func newGate(to nats.InProcessConnProvider) *gate {
-	g := &gate{InProcessConnProvider: to, open: make(chan struct{}), blocked: make(chan struct{}, 100)}
+func newWriteGate(provider nats.InProcessConnProvider) *writeGate {
+	g := &writeGate{InProcessConnProvider: provider, open: make(chan struct{}), blocked: make(chan struct{}, 100)}
 	close(g.open)
 	return g
 }
 
-func (g *gate) shut() {
+func (g *writeGate) block() {
 	g.mu.Lock()
 	g.open = make(chan struct{})
 	g.mu.Unlock()
 }
 
-func (g *gate) release() {
+func (g *writeGate) unblock() {
 	g.mu.Lock()
 	close(g.open)
 	g.mu.Unlock()
 }
 
 // InProcessConn implements nats.InProcessConnProvider.
-func (g *gate) InProcessConn() (net.Conn, error) {
+func (g *writeGate) InProcessConn() (net.Conn, error) {
 	nc, err := g.InProcessConnProvider.InProcessConn()
 	return gatedConn{nc, g}, err
 }
 
 type gatedConn struct {
 	net.Conn
-	g *gate
+	gate *writeGate
 }
 
 func (c gatedConn) Write(p []byte) (int, error) {
-	c.g.mu.Lock()
-	open := c.g.open
-	c.g.mu.Unlock()
+	c.gate.mu.Lock()
+	open := c.gate.open
+	c.gate.mu.Unlock()
 	select {
 	case <-open:
 	default:
-		c.g.blocked <- struct{}{}
+		c.gate.blocked <- struct{}{}
 		<-open
 	}
 	return c.Conn.Write(p)
 }
 
-// TestSecondSubscriberOfATopicInTheMakingWaits: who joins while another makes the NATS subscription must not publish
-// before it is live, or would miss its own message.
-func TestSecondSubscriberOfATopicInTheMakingWaits(t *testing.T) {
-	var link *gate
-	g := newRig(t, func(cfg *bridge.Config) {
-		link = newGate(cfg.Broker.Data.Opts.InProcessServer)
-		cfg.Broker.Data = connect(t, link)
+// TestSecondSubscriberWaitsForPendingSubscription checks that a subscriber that joins while another goroutine is
+// creating the NATS subscription is told to wait for the confirmation. Otherwise it could miss its own messages.
+func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
+	var gate *writeGate
+	node := newTestNode(t, func(cfg *bridge.Config) {
+		gate = newWriteGate(cfg.Broker.Data.Opts.InProcessServer)
+		cfg.Broker.Data = connectInProcess(t, gate)
 	})
-	route := g.route("/topic/making", router.Subscribe)
+	route := node.route("/topic/making", router.Subscribe)
 
-	// A publish that does not fit the client's buffer holds the link, so that the making cannot go on.
-	link.shut()
-	var work sync.WaitGroup
-	work.Go(func() {
-		if err := g.PublishTopic(g.route("/topic/elsewhere", router.Send), nil, make([]byte, 128<<10), ""); err != nil {
-			t.Errorf("publishing what fills the link: %v", err)
+	// A message larger than the client's buffer blocks the connection, so the SUB cannot be sent.
+	gate.block()
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		if err := node.PublishTopic(node.route("/topic/elsewhere", router.Send), nil, make([]byte, 128<<10), ""); err != nil {
+			t.Errorf("publishing the blocking message: %v", err)
 		}
 	})
-	<-link.blocked
+	<-gate.blocked
 	type subscriber struct {
 		*bridge.TopicSubscription
-		got  *listener
-		live chan error
+		listener  *listener
+		confirmed chan error
 	}
 	joined := make(chan subscriber, 2)
 	for range 2 {
-		work.Go(func() {
-			s := subscriber{got: newListener(), live: make(chan error, 1)}
+		wg.Go(func() {
+			s := subscriber{listener: newListener(), confirmed: make(chan error, 1)}
 			view := message.View{Version: frame.V12, Destination: "/topic/making"}
-			s.TopicSubscription = g.SubscribeTopic(route, "", view, s.got, func(err error) { s.live <- err })
+			s.TopicSubscription = node.SubscribeTopic(route, "", view, s.listener, func(err error) { s.confirmed <- err })
 			joined <- s
 		})
 	}
-	second := <-joined // The first is held up in NATS.
+	second := <-joined // The first subscriber is blocked in nats.go.
 	if second.Ordered() {
-		t.Error("the second subscriber may publish at once, its SUB is not sent yet")
+		t.Error("the second subscriber is ordered, although the SUB has not been sent")
 	}
 	select {
-	case err := <-second.live:
-		t.Errorf("live, with %v, before NATS has the SUB", err)
+	case err := <-second.confirmed:
+		t.Errorf("confirmed, with %v, before NATS received the SUB", err)
 	default:
 	}
-	link.release()
+	gate.unblock()
 	first := <-joined
 	if !first.Ordered() {
-		t.Error("the first subscriber has sent its SUB before what it publishes, and must wait")
+		t.Error("the first subscriber is not ordered, although it has sent the SUB")
 	}
 	for _, s := range []subscriber{first, second} {
 		defer s.Close()
-		if err := outcome(t, "SubscribeTopic", s.live); err != nil {
+		if err := awaitResult(t, "SubscribeTopic", s.confirmed); err != nil {
 			t.Fatal(err)
 		}
 	}
-	g.publish("/topic/making", "own")
+	node.publish("/topic/making", "own")
 	for _, s := range []subscriber{first, second} {
-		if got := string(s.got.next(t, frame.V12).Body); got != "own" {
+		if got := string(s.listener.next(t, frame.V12).Body); got != "own" {
 			t.Errorf("got %q, want own", got)
 		}
 	}
-	work.Wait()
+	wg.Wait()
 }

@@ -23,74 +23,75 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // patience is how long a test waits for what must happen at once; only a failing one waits that long.
 const patience = 20 * time.Second
 
-// rig is a bridge on a real server of its own.
-type rig struct {
+// testNode is a started Bridge on a real NATS server, with a native client of the same server.
+type testNode struct {
 	*bridge.Bridge
 	t      testing.TB
 	nc     *nats.Conn // a native client
 	js     jetstream.JetStream
-	nats   *broker.Broker // the bridge's
+	broker *broker.Broker // the bridge's connections
 	router *router.Router
-	end    func() map[string]uint64 // ends the bridge, at the latest with the test, and returns its marks
+	stop   func() map[string]uint64 // stops the bridge and returns its watermarks; also runs when the test ends
 }
 
-func newRig(t testing.TB, change func(*bridge.Config)) *rig {
+// newTestNode starts a bridge on a new in-process server. If configure is not nil, it may modify the configuration.
+func newTestNode(t testing.TB, configure func(*bridge.Config)) *testNode {
 	t.Helper()
-	return newNode(t, startNATS(t), change)
+	return newNodeOn(t, startNATS(t), configure)
 }
 
-// newNode is one of several bridges on one server.
-func newNode(t testing.TB, srv *server.Server, change func(*bridge.Config)) *rig {
+// newNodeOn starts a bridge on an existing in-process server, which several bridges may share.
+func newNodeOn(t testing.TB, srv *server.Server, configure func(*bridge.Config)) *testNode {
 	t.Helper()
 	nc, err := nats.Connect("", nats.InProcessServer(srv))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(nc.Close)
-	return startBridge(t, nc, inProcess(t, srv), change)
+	return startBridge(t, nc, inProcessBroker(t, srv), configure)
 }
 
-// startBridge starts a bridge on a NATS, to which nc is a native client.
-func startBridge(t testing.TB, nc *nats.Conn, on *broker.Broker, change func(*bridge.Config)) *rig {
+// startBridge starts a bridge on the given broker. nc is a native client of the same server.
+func startBridge(t testing.TB, nc *nats.Conn, b *broker.Broker, configure func(*bridge.Config)) *testNode {
 	t.Helper()
-	g := &rig{t: t, nc: nc, nats: on}
+	node := &testNode{t: t, nc: nc, broker: b}
 	var err error
-	if g.js, err = jetstream.New(g.nc); err != nil {
+	if node.js, err = jetstream.New(node.nc); err != nil {
 		t.Fatal(err)
 	}
 	cfg := bridge.Config{
-		Broker:         g.nats,
+		Broker:         node.broker,
 		Logger:         slog.New(slog.DiscardHandler),
 		PublishTimeout: patience,
 		Queues:         bridge.QueueConfig{DedupWindow: time.Minute},
 		Store:          bridge.StoreConfig{Subjects: "stomp.store.>"},
 	}
-	if change != nil {
-		change(&cfg)
+	if configure != nil {
+		configure(&cfg)
 	}
 	if cfg.Router == nil {
 		if cfg.Router, err = router.New(router.DefaultConfig()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	g.router = cfg.Router
-	g.Bridge = bridge.New(cfg)
-	if err := g.Start(t.Context()); err != nil {
+	node.router = cfg.Router
+	node.Bridge = bridge.New(cfg)
+	if err := node.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	g.end = sync.OnceValue(func() map[string]uint64 {
+	node.stop = sync.OnceValue(func() map[string]uint64 {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
-		return g.Stop(ctx)
+		return node.Stop(ctx)
 	})
-	t.Cleanup(func() { g.end() })
-	return g
+	t.Cleanup(func() { node.stop() })
+	return node
 }
 
-// inProcess is what a bridge needs to know of a server in this process.
-func inProcess(t testing.TB, srv nats.InProcessConnProvider) *broker.Broker {
+// inProcessBroker returns a Broker that is connected to an in-process server.
+func inProcessBroker(t testing.TB, srv nats.InProcessConnProvider) *broker.Broker {
 	t.Helper()
-	b := &broker.Broker{Data: connect(t, srv), Control: connect(t, srv), Wide: connect(t, srv)}
+	b := &broker.Broker{Data: connectInProcess(t, srv), Control: connectInProcess(t, srv), Wide: connectInProcess(t, srv)}
 	var err error
 	if b.JS, err = jetstream.New(b.Control.Conn); err != nil {
 		t.Fatal(err)
@@ -98,8 +99,8 @@ func inProcess(t testing.TB, srv nats.InProcessConnProvider) *broker.Broker {
 	return b
 }
 
-// connect is one connection of a bridge.
-func connect(t testing.TB, srv nats.InProcessConnProvider) *broker.Conn {
+// connectInProcess opens one of a Broker's connections.
+func connectInProcess(t testing.TB, srv nats.InProcessConnProvider) *broker.Conn {
 	t.Helper()
 	nc, err := nats.Connect("", nats.InProcessServer(srv))
 	if err != nil {
@@ -113,17 +114,17 @@ func connect(t testing.TB, srv nats.InProcessConnProvider) *broker.Conn {
 	return c
 }
 
-// startNATS is a server in this process only, with JetStream.
+// startNATS starts a JetStream server without a network port.
 func startNATS(t testing.TB) *server.Server {
 	t.Helper()
-	return runNATS(t, server.Options{DontListen: true, MaxPayload: 2 << 20})
+	return startNATSWith(t, server.Options{DontListen: true, MaxPayload: 2 << 20})
 }
 
-// runNATS starts a server with JetStream until the test's end.
-func runNATS(t testing.TB, o server.Options) *server.Server {
+// startNATSWith starts a JetStream server with the given options, and stops it when the test ends.
+func startNATSWith(t testing.TB, opts server.Options) *server.Server {
 	t.Helper()
-	o.JetStream, o.StoreDir, o.NoSigs, o.NoLog = true, t.TempDir(), true, true
-	srv, err := server.NewServer(&o)
+	opts.JetStream, opts.StoreDir, opts.NoSigs, opts.NoLog = true, t.TempDir(), true, true
+	srv, err := server.NewServer(&opts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,38 +136,38 @@ func runNATS(t testing.TB, o server.Options) *server.Server {
 	return srv
 }
 
-func (g *rig) route(destination string, use router.Use) router.Route {
-	g.t.Helper()
-	r, err := g.router.Parse(destination, use)
+func (node *testNode) route(destination string, use router.Use) router.Route {
+	node.t.Helper()
+	r, err := node.router.Parse(destination, use)
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 	return r
 }
 
-// outcome waits for a done function's result.
-func outcome(t testing.TB, what string, c <-chan error) error {
+// awaitResult waits for the result of an asynchronous operation.
+func awaitResult(t testing.TB, operation string, result <-chan error) error {
 	t.Helper()
 	select {
-	case err := <-c:
+	case err := <-result:
 		return err
 	case <-time.After(patience):
-		t.Fatalf("%s: no answer", what)
+		t.Fatalf("%s: no result", operation)
 		return nil
 	}
 }
 
 // send stores one message and waits for the PubAck.
-func (g *rig) send(destination, body string, headers ...frame.Header) error {
-	g.t.Helper()
+func (node *testNode) send(destination, body string, headers ...frame.Header) error {
+	node.t.Helper()
 	c := make(chan error, 1)
-	g.SendQueue(g.message(destination, body, bridge.SendOptions{}, headers...), func(err error) { c <- err })
-	return outcome(g.t, "SendQueue", c)
+	node.SendQueue(node.newSend(destination, body, bridge.SendOptions{}, headers...), func(err error) { c <- err })
+	return awaitResult(node.t, "SendQueue", c)
 }
 
-func (g *rig) message(destination, body string, o bridge.SendOptions, headers ...frame.Header) bridge.Send {
-	g.t.Helper()
-	return bridge.Send{Route: g.route(destination, router.Send), Headers: headers, Body: []byte(body), Options: o}
+func (node *testNode) newSend(destination, body string, opts bridge.SendOptions, headers ...frame.Header) bridge.Send {
+	node.t.Helper()
+	return bridge.Send{Route: node.route(destination, router.Send), Headers: headers, Body: []byte(body), Options: opts}
 }
 
 func header(name, value string) frame.Header {
@@ -187,18 +188,18 @@ func eventually(t testing.TB, what string, f func() (got, want any)) {
 	}
 }
 
-// second is another node on the same NATS.
-func (g *rig) second() *rig {
-	g.t.Helper()
-	n := &rig{t: g.t, nc: g.nc, js: g.js, nats: inProcess(g.t, g.nc.Opts.InProcessServer), router: g.router}
-	n.Bridge = bridge.New(bridge.Config{
-		Broker: n.nats, Router: g.router,
+// newPeer starts another bridge on the same NATS server.
+func (node *testNode) newPeer() *testNode {
+	node.t.Helper()
+	peer := &testNode{t: node.t, nc: node.nc, js: node.js, broker: inProcessBroker(node.t, node.nc.Opts.InProcessServer), router: node.router}
+	peer.Bridge = bridge.New(bridge.Config{
+		Broker: peer.broker, Router: node.router,
 		Logger: slog.New(slog.DiscardHandler), PublishTimeout: patience, RequestTimeout: 30 * time.Second,
 		Queues: bridge.QueueConfig{DedupWindow: time.Minute},
 	})
-	if err := n.Start(g.t.Context()); err != nil {
-		g.t.Fatal(err)
+	if err := peer.Start(node.t.Context()); err != nil {
+		node.t.Fatal(err)
 	}
-	g.t.Cleanup(func() { n.Stop(g.t.Context()) })
-	return n
+	node.t.Cleanup(func() { peer.Stop(node.t.Context()) })
+	return peer
 }

@@ -12,29 +12,29 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// policy are the settings of queues that are shared so.
-func policy(p stream.Policy) func(*bridge.Config) {
+// withPolicy configures all queues with the given sharing policy.
+func withPolicy(p stream.Policy) func(*bridge.Config) {
 	return func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{Policy: p} }
 	}
 }
 
-// subscribeWith subscribes with options and waits until the server knows of the first pull.
-func (g *rig) subscribeWith(destination string, o bridge.QueueOptions, c *consumer) *stream.Subscription {
-	g.t.Helper()
+// subscribeWithOptions subscribes to a queue and waits until the server has received the first pull.
+func (node *testNode) subscribeWithOptions(destination string, opts bridge.QueueOptions, c *fakeConsumer) *stream.Subscription {
+	node.t.Helper()
 	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
 	view := message.View{Version: frame.V12, Destination: destination}
-	before := g.Stats().Pulls
-	s, err := g.SubscribeQueue(g.route(destination, router.Subscribe), view, c.prefetch, hold, o, c)
+	before := node.Stats().Pulls
+	s, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, hold, opts, c)
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
-	g.untilPulls(before + 1)
+	node.waitForPullsSent(before + 1)
 	return s
 }
 
-// inOrder takes messages whose bodies are numbers.
-func (c *consumer) inOrder(t *testing.T, first, last int) {
+// expectNumbers checks that the next bodies are the numbers from first to last, inclusive.
+func (c *fakeConsumer) expectNumbers(t *testing.T, first, last int) {
 	t.Helper()
 	for i := first; i <= last; i++ {
 		if _, got := c.next(t); got != fmt.Sprint(i) {
@@ -43,76 +43,76 @@ func (c *consumer) inOrder(t *testing.T, first, last int) {
 	}
 }
 
-// TestExclusiveQueuePassesOnInOrder: what the first subscription held comes first, though the second waits for any
-// message and there are others.
-func TestExclusiveQueuePassesOnInOrder(t *testing.T) {
-	const queue, held, messages = "/queue/exclusive", 20, 100
-	g := newRig(t, policy(stream.Exclusive))
-	first, second := newConsumer(held), newConsumer(messages)
-	s := g.subscribeWith(queue, bridge.QueueOptions{}, first)
-	for i := range held {
-		if err := g.send(queue, fmt.Sprint(i)); err != nil {
+// TestExclusiveQueueFailoverKeepsOrder checks that the next subscription on an exclusive queue receives its
+// predecessor's unacked messages before newer ones.
+func TestExclusiveQueueFailoverKeepsOrder(t *testing.T) {
+	const queue, unacked, messages = "/queue/exclusive", 20, 100
+	node := newTestNode(t, withPolicy(stream.Exclusive))
+	first, second := newFakeConsumer(unacked), newFakeConsumer(messages)
+	s := node.subscribeWithOptions(queue, bridge.QueueOptions{}, first)
+	for i := range unacked {
+		if err := node.send(queue, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	first.inOrder(t, 0, held-1)
-	s2 := g.subscribeWith(queue, bridge.QueueOptions{}, second)
-	for i := held; i < messages; i++ {
-		if err := g.send(queue, fmt.Sprint(i)); err != nil {
+	first.expectNumbers(t, 0, unacked-1)
+	s2 := node.subscribeWithOptions(queue, bridge.QueueOptions{}, second)
+	for i := unacked; i < messages; i++ {
+		if err := node.send(queue, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	first.close()
-	s.Stop(first.takeHeld)
-	second.inOrder(t, 0, messages-1)
+	s.Stop(first.takeUnacked)
+	second.expectNumbers(t, 0, messages-1)
 	second.close()
-	s2.Stop(second.takeHeld)
+	s2.Stop(second.takeUnacked)
 }
 
-// TestPrioritizedQueueInABurst: the subscription of the highest priority gets all that it has room for, however quickly
-// it comes, and the other one what is beyond.
-func TestPrioritizedQueueInABurst(t *testing.T) {
-	const queue, room, messages = "/queue/prioritized", 600, 1_000
-	g := newRig(t, policy(stream.Prioritized))
-	low, high := newConsumer(messages), newConsumer(room)
-	s := g.subscribeWith(queue, bridge.QueueOptions{}, low)
-	s2 := g.subscribeWith(queue, bridge.QueueOptions{Priority: 5}, high)
-	g.untilWaiting("prioritized", 2) // JetStream takes up a pull some time after the server has it.
+// TestPrioritizedQueueBurst checks that during a burst the subscription with the highest priority receives all messages
+// up to its prefetch, and the other subscription receives the remainder.
+func TestPrioritizedQueueBurst(t *testing.T) {
+	const queue, highPrefetch, messages = "/queue/prioritized", 600, 1_000
+	node := newTestNode(t, withPolicy(stream.Prioritized))
+	low, high := newFakeConsumer(messages), newFakeConsumer(highPrefetch)
+	s := node.subscribeWithOptions(queue, bridge.QueueOptions{}, low)
+	s2 := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 5}, high)
+	node.waitForOpenPulls("prioritized", 2) // JetStream registers a pull some time after the server receives it.
 	results := make(chan error, messages)
 	for i := range messages {
-		g.SendQueue(g.message(queue, fmt.Sprint(i), bridge.SendOptions{}), func(err error) { results <- err })
+		node.SendQueue(node.newSend(queue, fmt.Sprint(i), bridge.SendOptions{}), func(err error) { results <- err })
 	}
 	for range messages {
-		if err := outcome(t, "SendQueue", results); err != nil {
+		if err := awaitResult(t, "SendQueue", results); err != nil {
 			t.Fatal(err)
 		}
 	}
-	high.inOrder(t, 0, room-1)
-	low.inOrder(t, room, messages-1)
+	high.expectNumbers(t, 0, highPrefetch-1)
+	low.expectNumbers(t, highPrefetch, messages-1)
 	high.close()
-	s2.Stop(high.takeHeld)
+	s2.Stop(high.takeUnacked)
 	low.close()
-	s.Stop(low.takeHeld)
+	s.Stop(low.takeUnacked)
 }
 
-// TestPrioritizedSubscriptionStrandsNothingBesideAWideFilter: somebody listens to everything, so its pulls stay open
-// when it has ended, and are served first.
-func TestPrioritizedSubscriptionStrandsNothingBesideAWideFilter(t *testing.T) {
+// TestStoppedPrioritizedSubscriptionWithCatchAll checks that no message gets stuck in the pulls of a stopped
+// high-priority subscription. A subscriber to ">" keeps these pulls open, and JetStream serves them first.
+func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	const queue, messages = "/queue/wide", 50
-	g := newRig(t, policy(stream.Prioritized))
-	if _, err := g.nc.SubscribeSync(">"); err != nil {
+	node := newTestNode(t, withPolicy(stream.Prioritized))
+	if _, err := node.nc.SubscribeSync(">"); err != nil {
 		t.Fatal(err)
 	}
-	if err := g.nc.Flush(); err != nil {
+	if err := node.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	high, low := newConsumer(64), newConsumer(messages)
-	s := g.subscribeWith(queue, bridge.QueueOptions{Priority: 9}, high)
+	high, low := newFakeConsumer(64), newFakeConsumer(messages)
+	s := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 9}, high)
 	high.close()
-	s.Stop(high.takeHeld)
-	s2 := g.subscribeWith(queue, bridge.QueueOptions{}, low)
+	s.Stop(high.takeUnacked)
+	s2 := node.subscribeWithOptions(queue, bridge.QueueOptions{}, low)
 	for i := range messages {
-		if err := g.send(queue, fmt.Sprint(i)); err != nil {
+		if err := node.send(queue, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -124,5 +124,5 @@ func TestPrioritizedSubscriptionStrandsNothingBesideAWideFilter(t *testing.T) {
 		t.Errorf("the last message came after %s", took)
 	}
 	low.close()
-	s2.Stop(low.takeHeld)
+	s2.Stop(low.takeUnacked)
 }

@@ -12,14 +12,15 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// TestOthersAnswerAPublish has a service on the subject of a queue answer before JetStream does.
-func TestOthersAnswerAPublish(t *testing.T) {
-	g := newRig(t, nil)
+// TestPublishIgnoresRepliesOtherThanPubAck checks that replies from a service on a queue's subject are not mistaken for
+// the PubAck.
+func TestPublishIgnoresRepliesOtherThanPubAck(t *testing.T) {
+	node := newTestNode(t, nil)
 	for _, ack := range []string{`{"stream":"X","seq":1}`, `{"error":{"code":503,"err_code":10077,"description":"full"},"stream":"X","seq":0}`} {
 		got := make(chan string, 2)
-		service, err := g.nc.Subscribe("answered", func(m *nats.Msg) {
-			for _, answer := range []string{"done", "", `{"ok":true}`, `{"stream":7}`, `{"error":{"code":500,"description":"out of stock"}}`, "null", ack, "done again"} {
-				if err := m.Respond([]byte(answer)); err != nil {
+		service, err := node.nc.Subscribe("answered", func(m *nats.Msg) {
+			for _, reply := range []string{"done", "", `{"ok":true}`, `{"stream":7}`, `{"error":{"code":500,"description":"out of stock"}}`, "null", ack, "done again"} {
+				if err := m.Respond([]byte(reply)); err != nil {
 					t.Error(err)
 				}
 			}
@@ -27,10 +28,10 @@ func TestOthersAnswerAPublish(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := g.nc.Flush(); err != nil {
+		if err := node.nc.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		g.nats.Data.RequestAsync(&nats.Msg{Subject: "answered"}, func(m *nats.Msg, err error) {
+		node.broker.Data.RequestAsync(&nats.Msg{Subject: "answered"}, func(m *nats.Msg, err error) {
 			if err != nil {
 				got <- err.Error()
 				return
@@ -46,11 +47,11 @@ func TestOthersAnswerAPublish(t *testing.T) {
 	}
 }
 
-// TestClientHeadersMeanNothingToNATS sends the headers by which NATS acts (reliability H3).
-func TestClientHeadersMeanNothingToNATS(t *testing.T) {
-	g := newRig(t, nil)
+// TestClientsCannotSetNATSControlHeaders checks that client headers such as Nats-Rollup have no effect on JetStream.
+func TestClientsCannotSetNATSControlHeaders(t *testing.T) {
+	node := newTestNode(t, nil)
 	for i := range 3 {
-		if err := g.send("/queue/rollup", fmt.Sprint(i)); err != nil {
+		if err := node.send("/queue/rollup", fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -59,11 +60,11 @@ func TestClientHeadersMeanNothingToNATS(t *testing.T) {
 		header("Nats-Expected-Last-Sequence", "999"), header("Nats-TTL", "1s"), header("NATS-Schedule", "@at 2020-01-01T00:00:00Z"),
 		header("Nats-Batch-Id", "b"),
 	} {
-		if err := g.send("/queue/rollup", "x", h); err != nil {
+		if err := node.send("/queue/rollup", "x", h); err != nil {
 			t.Errorf("%s: %v", h.Name, err)
 		}
 	}
-	s, err := g.js.Stream(t.Context(), bridge.QueueStream("rollup"))
+	s, err := node.js.Stream(t.Context(), bridge.QueueStream("rollup"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,26 +73,27 @@ func TestClientHeadersMeanNothingToNATS(t *testing.T) {
 	}
 }
 
-// TestPubAckOfAnotherStream: a service on the subject of a queue passes on that of what it has stored itself.
-func TestPubAckOfAnotherStream(t *testing.T) {
-	g := newRig(t, nil)
-	g.stored("/queue/a", "1")
-	info, err := g.Streams.Info(t.Context(), bridge.QueueStream("a"))
+// TestPubAckOfAnotherStreamIsIgnored checks that a PubAck that a service relays from its own stream does not confirm a
+// SEND.
+func TestPubAckOfAnotherStreamIsIgnored(t *testing.T) {
+	node := newTestNode(t, nil)
+	node.mustSend("/queue/a", "1")
+	info, err := node.Streams.Info(t.Context(), bridge.QueueStream("a"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	info.Config.NoAck = true // So the test says when the queue answers, and what.
-	if _, err := g.js.UpdateStream(t.Context(), info.Config); err != nil {
+	info.Config.NoAck = true // The test sends the queue's PubAck itself.
+	if _, err := node.js.UpdateStream(t.Context(), info.Config); err != nil {
 		t.Fatal(err)
 	}
-	_, err = g.nc.Subscribe("stomp.>", func(m *nats.Msg) {
-		_ = m.Respond([]byte(`{"stream":"AUDIT","seq":1}`)) // What is not sent is missed below.
+	_, err = node.nc.Subscribe("stomp.>", func(m *nats.Msg) {
+		_ = m.Respond([]byte(`{"stream":"AUDIT","seq":1}`)) // A failure here makes the check below fail.
 		_ = m.Respond([]byte(`{"error":{"description":"maximum bytes exceeded"},"stream":"` + info.Config.Name + `"}`))
 	})
-	if err = errors.Join(err, g.nc.Flush()); err != nil {
+	if err = errors.Join(err, node.nc.Flush()); err != nil {
 		t.Fatal(err)
 	}
-	if err := g.send("/queue/a", "2"); !errors.Is(err, stream.ErrQueueFull) {
+	if err := node.send("/queue/a", "2"); !errors.Is(err, stream.ErrQueueFull) {
 		t.Errorf("got %v, want %v", err, stream.ErrQueueFull)
 	}
 }

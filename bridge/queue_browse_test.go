@@ -14,102 +14,103 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// looker is a BrowseReceiver with so much room at a time.
-type looker struct {
-	mu   sync.Mutex
-	room int // guarded by mu
-	got  chan string
-	lost chan error
+// fakeBrowser is a browse.Receiver with a limited amount of buffer space.
+type fakeBrowser struct {
+	mu        sync.Mutex
+	freeBytes int // guarded by mu
+	received  chan string
+	lost      chan error
 }
 
-func newLooker(room int) *looker {
-	return &looker{room: room, got: make(chan string, 10_000), lost: make(chan error, 1)}
+func newFakeBrowser(freeBytes int) *fakeBrowser {
+	return &fakeBrowser{freeBytes: freeBytes, received: make(chan string, 10_000), lost: make(chan error, 1)}
 }
 
-func (l *looker) Room() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.room
+func (b *fakeBrowser) Room() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.freeBytes
 }
 
-func (l *looker) DeliverBrowsed(tail []byte) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.room -= len(tail)
-	l.got <- string(tail)
+func (b *fakeBrowser) DeliverBrowsed(tail []byte) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.freeBytes -= len(tail)
+	b.received <- string(tail)
 	return true
 }
 
-func (l *looker) Lost(err error) { l.lost <- err }
+func (b *fakeBrowser) Lost(err error) { b.lost <- err }
 
-func (l *looker) more(octets int) {
-	l.mu.Lock()
-	l.room += octets
-	l.mu.Unlock()
+func (b *fakeBrowser) addSpace(size int) {
+	b.mu.Lock()
+	b.freeBytes += size
+	b.mu.Unlock()
 }
 
-func (l *looker) next(t *testing.T) string {
+func (b *fakeBrowser) next(t *testing.T) string {
 	t.Helper()
 	select {
-	case tail := <-l.got:
+	case tail := <-b.received:
 		return tail
-	case err := <-l.lost:
+	case err := <-b.lost:
 		t.Fatal(err)
 	case <-time.After(patience):
-		t.Fatal("nothing to see")
+		t.Fatal("no message")
 	}
 	return ""
 }
 
-func (g *rig) browse(destination string, l *looker) *browse.Reader {
-	g.t.Helper()
-	b, err := g.BrowseQueue(g.route(destination, router.Subscribe), 0, 0, message.View{Version: frame.V12, Destination: destination}, l)
+func (node *testNode) browse(destination string, browser *fakeBrowser) *browse.Reader {
+	node.t.Helper()
+	reader, err := node.BrowseQueue(node.route(destination, router.Subscribe), 0, 0, message.View{Version: frame.V12, Destination: destination}, browser)
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
-	return b
+	return reader
 }
 
-// TestBrowse looks at a queue that others use, with and without direct access to its stream.
+// TestBrowse checks that browsing a queue in use shows all remaining messages and consumes none, with and without
+// direct access to the stream.
 func TestBrowse(t *testing.T) {
 	for _, direct := range []bool{true, false} {
 		t.Run(fmt.Sprintf("direct %t", direct), func(t *testing.T) {
 			const messages = 700
-			g := newRig(t, nil)
+			node := newTestNode(t, nil)
 			for i := range messages {
-				if err := g.send("/queue/seen", fmt.Sprint(i), header("n", fmt.Sprint(i))); err != nil {
+				if err := node.send("/queue/seen", fmt.Sprint(i), header("n", fmt.Sprint(i))); err != nil {
 					t.Fatal(err)
 				}
 			}
 			if !direct {
-				s, err := g.js.Stream(t.Context(), bridge.QueueStream("seen"))
+				s, err := node.js.Stream(t.Context(), bridge.QueueStream("seen"))
 				if err != nil {
 					t.Fatal(err)
 				}
 				c := s.CachedInfo().Config
 				c.AllowDirect = false
-				if _, err := g.js.UpdateStream(t.Context(), c); err != nil {
+				if _, err := node.js.UpdateStream(t.Context(), c); err != nil {
 					t.Fatal(err)
 				}
 			}
-			// A consumer takes the first ten for good and holds the next.
-			c := newConsumer(20)
-			s := g.subscribe("/queue/seen", c)
-			defer func() { s.Stop(c.takeHeld) }()
+			// A consumer acks the first ten messages and leaves the next ten unacked.
+			c := newFakeConsumer(20)
+			s := node.subscribe("/queue/seen", c)
+			defer func() { s.Stop(c.takeUnacked) }()
 			for range 20 {
 				c.next(t)
 			}
-			held := c.takeHeld()
+			unacked := c.takeUnacked()
 			acked := make(chan error, 1)
-			g.Streams.ConfirmAck(held[:10], func(err error) { acked <- err })
-			if err := outcome(t, "ConfirmAck", acked); err != nil {
+			node.Streams.ConfirmAck(unacked[:10], func(err error) { acked <- err })
+			if err := awaitResult(t, "ConfirmAck", acked); err != nil {
 				t.Fatal(err)
 			}
-			l := newLooker(1 << 20)
-			b := g.browse("/queue/seen", l)
-			defer b.Stop(nil)
+			browser := newFakeBrowser(1 << 20)
+			reader := node.browse("/queue/seen", browser)
+			defer reader.Stop(nil)
 			for i := 10; i < messages; i++ {
-				tail := l.next(t)
+				tail := browser.next(t)
 				if want := fmt.Sprintf("\nn:%d\n", i); !strings.Contains(tail, want) || !strings.HasSuffix(tail, fmt.Sprintf("\n\n%d\x00\n", i)) {
 					t.Fatalf("message %d: got %q", i, tail)
 				}
@@ -119,55 +120,55 @@ func TestBrowse(t *testing.T) {
 					}
 				}
 			}
-			if tail := l.next(t); !strings.Contains(tail, "browser:end\n") {
+			if tail := browser.next(t); !strings.Contains(tail, "browser:end\n") {
 				t.Errorf("the end: got %q", tail)
 			}
-			if got := g.left(bridge.QueueStream("seen")); got != messages-10 {
+			if got := node.streamMessageCount(bridge.QueueStream("seen")); got != messages-10 {
 				t.Errorf("%d messages left, want %d", got, messages-10)
 			}
 			done := make(chan error, 1)
-			g.Streams.ConfirmAck(held[10:], func(err error) { done <- err })
-			if err := outcome(t, "ConfirmAck", done); err != nil {
+			node.Streams.ConfirmAck(unacked[10:], func(err error) { done <- err })
+			if err := awaitResult(t, "ConfirmAck", done); err != nil {
 				t.Fatal(err)
 			}
 		})
 	}
 }
 
-func TestBrowseWaitsForRoom(t *testing.T) {
-	g := newRig(t, nil)
+func TestBrowseWaitsForBufferSpace(t *testing.T) {
+	node := newTestNode(t, nil)
 	const messages = 50
 	for range messages {
-		if err := g.send("/queue/room", strings.Repeat("x", 10_000)); err != nil {
+		if err := node.send("/queue/room", strings.Repeat("x", 10_000)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	l := newLooker(25_000)
-	b := g.browse("/queue/room", l)
-	defer b.Stop(nil)
+	browser := newFakeBrowser(25_000)
+	reader := node.browse("/queue/room", browser)
+	defer reader.Stop(nil)
 	for seen := 0; seen < messages; {
-		taken := l.next(t)
+		tail := browser.next(t)
 		seen++
-		if n := len(l.got); n > 3 {
-			t.Fatalf("%d messages at once into room for 25,000 octets", n)
+		if n := len(browser.received); n > 3 {
+			t.Fatalf("%d messages were delivered into a buffer of 25,000 bytes", n)
 		}
-		l.more(len(taken))
-		b.Wake()
+		browser.addSpace(len(tail))
+		reader.Wake()
 	}
-	if tail := l.next(t); !strings.Contains(tail, "browser:end\n") {
+	if tail := browser.next(t); !strings.Contains(tail, "browser:end\n") {
 		t.Errorf("the end: got %q", tail)
 	}
 }
 
-func TestBrowseEndsWithTheBridgeAndWithoutRoom(t *testing.T) {
-	g := newRig(t, nil)
-	if err := g.send("/queue/stuck", "x"); err != nil {
+func TestBrowseStopsWithoutBufferSpace(t *testing.T) {
+	node := newTestNode(t, nil)
+	if err := node.send("/queue/stuck", "x"); err != nil {
 		t.Fatal(err)
 	}
-	l := newLooker(0)
-	b := g.browse("/queue/stuck", l)
-	b.Stop(nil)
-	if len(l.got) > 0 {
-		t.Errorf("got %q without room", <-l.got)
+	browser := newFakeBrowser(0)
+	reader := node.browse("/queue/stuck", browser)
+	reader.Stop(nil)
+	if len(browser.received) > 0 {
+		t.Errorf("got %q without buffer space", <-browser.received)
 	}
 }

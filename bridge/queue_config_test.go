@@ -11,52 +11,52 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// twins are two channels whose queues would have streams of one name: the hash in it has 32 bits.
-var twins = [2]string{strings.Repeat("v", 60) + "21701", strings.Repeat("v", 60) + "141902"}
+// collidingChannels are two channels whose stream names are equal, because their 32-bit hashes collide.
+var collidingChannels = [2]string{strings.Repeat("v", 60) + "21701", strings.Repeat("v", 60) + "141902"}
 
-func TestQueueWhoseStreamNameIsTakenIsRefused(t *testing.T) {
-	if a, b := bridge.QueueStream(twins[0]), bridge.QueueStream(twins[1]); a != b {
-		t.Fatalf("the streams are %s and %s: the test proves nothing", a, b)
+func TestQueueWithCollidingStreamNameIsRejected(t *testing.T) {
+	if a, b := bridge.QueueStream(collidingChannels[0]), bridge.QueueStream(collidingChannels[1]); a != b {
+		t.Fatalf("test setup: the stream names %s and %s do not collide", a, b)
 	}
-	g := newRig(t, nil)
-	victim, other := "/queue/"+twins[0], "/queue/"+twins[1]
-	c := newConsumer(8)
-	s := g.subscribe(victim, c)
-	defer func() { c.close(); s.Stop(c.takeHeld) }()
-	if err := g.send(victim, "one"); err != nil {
+	node := newTestNode(t, nil)
+	existing, colliding := "/queue/"+collidingChannels[0], "/queue/"+collidingChannels[1]
+	c := newFakeConsumer(8)
+	s := node.subscribe(existing, c)
+	defer func() { c.close(); s.Stop(c.takeUnacked) }()
+	if err := node.send(existing, "one"); err != nil {
 		t.Fatal(err)
 	}
 	if _, got := c.next(t); got != "one" {
 		t.Fatalf("got %q, want one", got)
 	}
-	for range 2 { // A refusal leaves nothing behind that the next caller would take for the queue.
-		if err := g.EnsureQueue(g.route(other, router.Subscribe), false); !errors.Is(err, bridge.ErrQueueName) {
+	for range 2 { // The second round checks that a rejection leaves no usable queue entry behind.
+		if err := node.EnsureQueue(node.route(colliding, router.Subscribe), false); !errors.Is(err, bridge.ErrQueueName) {
 			t.Errorf("EnsureQueue: got %v, want %v", err, bridge.ErrQueueName)
 		}
-		if err := g.send(other, "stray"); !errors.Is(err, bridge.ErrQueueName) {
+		if err := node.send(colliding, "stray"); !errors.Is(err, bridge.ErrQueueName) {
 			t.Errorf("SendQueue: got %v, want %v", err, bridge.ErrQueueName)
 		}
 	}
-	if err := g.send(victim, "two"); err != nil {
+	if err := node.send(existing, "two"); err != nil {
 		t.Fatal(err)
 	}
 	if _, got := c.next(t); got != "two" {
-		t.Errorf("the queue that has the name: got %q, want two", got)
+		t.Errorf("the existing queue: got %q, want two", got)
 	}
 }
 
 func TestQueueDoesNotTakeOverAForeignStream(t *testing.T) {
-	g := newRig(t, nil)
-	_, err := g.js.CreateStream(t.Context(), jetstream.StreamConfig{
+	node := newTestNode(t, nil)
+	_, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{
 		Name: bridge.QueueStream("mine"), Subjects: []string{"theirs"}, Retention: jetstream.WorkQueuePolicy,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := g.send("/queue/mine", "x"); !errors.Is(err, bridge.ErrQueueName) {
+	if err := node.send("/queue/mine", "x"); !errors.Is(err, bridge.ErrQueueName) {
 		t.Errorf("got %v, want %v", err, bridge.ErrQueueName)
 	}
-	stream, err := g.js.Stream(t.Context(), bridge.QueueStream("mine"))
+	stream, err := node.js.Stream(t.Context(), bridge.QueueStream("mine"))
 	if err != nil {
 		t.Fatal(err)
 	}

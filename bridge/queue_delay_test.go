@@ -12,100 +12,101 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// left is how many messages a stream holds; 0 also if there is none.
-func (g *rig) left(stream string) uint64 {
-	g.t.Helper()
-	s, err := g.js.Stream(g.t.Context(), stream)
+// streamMessageCount returns the number of messages in a stream, or 0 if it does not exist.
+func (node *testNode) streamMessageCount(stream string) uint64 {
+	node.t.Helper()
+	s, err := node.js.Stream(node.t.Context(), stream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return 0
 	}
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 	return s.CachedInfo().State.Msgs
 }
 
-// sendWith stores one message with options and waits for the outcome.
-func (g *rig) sendWith(destination, body string, o bridge.SendOptions) error {
-	g.t.Helper()
+// sendWithOptions stores one message with the given options and waits for the result.
+func (node *testNode) sendWithOptions(destination, body string, opts bridge.SendOptions) error {
+	node.t.Helper()
 	c := make(chan error, 1)
-	g.SendQueue(g.message(destination, body, o), func(err error) { c <- err })
-	return outcome(g.t, "SendQueue", c)
+	node.SendQueue(node.newSend(destination, body, opts), func(err error) { c <- err })
+	return awaitResult(node.t, "SendQueue", c)
 }
 
-func TestDelayIsNeverShorter(t *testing.T) {
-	g := newRig(t, nil)
-	c := newConsumer(100)
-	s := g.subscribe("/queue/later", c)
-	defer func() { s.Stop(c.takeHeld) }()
+func TestDelayedMessagesAreNeverEarly(t *testing.T) {
+	node := newTestNode(t, nil)
+	c := newFakeConsumer(100)
+	s := node.subscribe("/queue/later", c)
+	defer func() { s.Stop(c.takeUnacked) }()
 	const messages = 40
-	dues := make(map[string]time.Time)
+	dueTimes := make(map[string]time.Time)
 	for i := range messages {
 		delay := time.Duration(50+i*37) * time.Millisecond
 		body := fmt.Sprint(i)
-		dues[body] = time.Now().Add(delay)
-		if err := g.sendWith("/queue/later", body, bridge.SendOptions{Delay: delay}); err != nil {
+		dueTimes[body] = time.Now().Add(delay)
+		if err := node.sendWithOptions("/queue/later", body, bridge.SendOptions{Delay: delay}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for range messages {
 		_, body := c.next(t)
-		due, ok := dues[body]
+		due, ok := dueTimes[body]
 		if !ok {
 			t.Fatalf("%q is unknown, or came twice", body)
 		}
 		if early := time.Until(due); early > 0 {
 			t.Errorf("message %s came %s early", body, early)
 		}
-		delete(dues, body)
+		delete(dueTimes, body)
 	}
 }
 
-// later stores so many messages that are due in an hour.
-func (g *rig) later(queue string, messages int) {
-	g.t.Helper()
-	const most = 500
-	for ; messages > 0; messages -= most {
+// storeDelayed stores the given number of messages that are due in an hour.
+func (node *testNode) storeDelayed(queue string, messages int) {
+	node.t.Helper()
+	const maxBatchSize = 500
+	for ; messages > 0; messages -= maxBatchSize {
 		var sends []bridge.Send
-		for range min(messages, most) {
-			sends = append(sends, g.message(queue, "later", bridge.SendOptions{Delay: time.Hour}))
+		for range min(messages, maxBatchSize) {
+			sends = append(sends, node.newSend(queue, "later", bridge.SendOptions{Delay: time.Hour}))
 		}
 		done := make(chan error, 1)
-		g.SendBatch(sends, func(err error) { done <- err })
-		if err := outcome(g.t, "SendBatch", done); err != nil {
-			g.t.Fatal(err)
+		node.SendBatch(sends, func(err error) { done <- err })
+		if err := awaitResult(node.t, "SendBatch", done); err != nil {
+			node.t.Fatal(err)
 		}
 	}
 }
 
-// TestDelayedMessagesTakeNoCredit: a client that takes one message at a time gets what is behind thousands of delayed ones
-// without a request to NATS for each of them.
-func TestDelayedMessagesTakeNoCredit(t *testing.T) {
+// TestDelayedMessagesUseNoCredit checks that a client with a prefetch of 1 reaches a message behind thousands of
+// delayed ones without one pull for each.
+func TestDelayedMessagesUseNoCredit(t *testing.T) {
 	const delayed = 10_000
-	g := newRig(t, nil)
-	g.later("/queue/behind", delayed)
-	if err := g.send("/queue/behind", "now"); err != nil {
+	node := newTestNode(t, nil)
+	node.storeDelayed("/queue/behind", delayed)
+	if err := node.send("/queue/behind", "now"); err != nil {
 		t.Fatal(err)
 	}
-	before := g.Stats().Pulls
-	c := newConsumer(1)
-	s := g.subscribe("/queue/behind", c)
-	defer func() { s.Stop(c.takeHeld) }()
+	before := node.Stats().Pulls
+	c := newFakeConsumer(1)
+	s := node.subscribe("/queue/behind", c)
+	defer func() { s.Stop(c.takeUnacked) }()
 	if _, body := c.next(t); body != "now" {
 		t.Errorf("got %q, want now", body)
 	}
-	if pulls := g.Stats().Pulls - before; pulls > delayed/50 {
+	if pulls := node.Stats().Pulls - before; pulls > delayed/50 {
 		t.Errorf("%d requests for %d messages", pulls, delayed)
 	}
 }
 
-// TestSteadyDelaysHoldUpNothingDue: JetStream looks for what is due only some time after the last NAK with a delay.
-func TestSteadyDelaysHoldUpNothingDue(t *testing.T) {
+// TestSteadyDelayedSendsDoNotStarveDueMessages checks that due messages arrive during a steady flow of delayed ones.
+// JetStream checks for due messages only some time after the last nack with a delay.
+func TestSteadyDelayedSendsDoNotStarveDueMessages(t *testing.T) {
 	const delay = 300 * time.Millisecond
-	g := newRig(t, nil)
-	c := newConsumer(1)
-	s := g.subscribe("/queue/steady", c)
-	defer func() { s.Stop(c.takeHeld) }()
+	node := newTestNode(t, nil)
+	c := newFakeConsumer(1)
+	s := node.subscribe("/queue/steady", c)
+	defer func() { s.Stop(c.takeUnacked) }()
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
@@ -114,7 +115,7 @@ func TestSteadyDelaysHoldUpNothingDue(t *testing.T) {
 		for {
 			select {
 			case <-tick.C:
-				g.SendQueue(g.message("/queue/steady", "later", bridge.SendOptions{Delay: time.Hour}), func(error) {})
+				node.SendQueue(node.newSend("/queue/steady", "later", bridge.SendOptions{Delay: time.Hour}), func(error) {})
 			case <-stop:
 				return
 			}
@@ -123,102 +124,104 @@ func TestSteadyDelaysHoldUpNothingDue(t *testing.T) {
 	defer func() { <-stopped }()
 	defer close(stop)
 	for range 5 {
-		begin := time.Now()
-		if err := g.sendWith("/queue/steady", "soon", bridge.SendOptions{Delay: delay}); err != nil {
+		start := time.Now()
+		if err := node.sendWithOptions("/queue/steady", "soon", bridge.SendOptions{Delay: delay}); err != nil {
 			t.Fatal(err)
 		}
 		if _, body := c.next(t); body != "soon" {
 			t.Errorf("got %q, want soon", body)
 		}
-		g.settleOldest(c)
-		t.Logf("%s late", time.Since(begin)-delay)
+		node.ackOldest(c)
+		t.Logf("%s late", time.Since(start)-delay)
 	}
 }
 
-// TestDelayedMessageComesThoughNobodyWaited: whoever had it before its time has gone.
-func TestDelayedMessageComesThoughNobodyWaited(t *testing.T) {
-	g := newRig(t, nil)
+// TestDelayedMessageSurvivesStoppedSubscriptions checks that a delayed message arrives when due, although the
+// subscriptions that received it too early have stopped.
+func TestDelayedMessageSurvivesStoppedSubscriptions(t *testing.T) {
+	node := newTestNode(t, nil)
 	due := time.Now().Add(time.Second)
-	if err := g.sendWith("/queue/left", "x", bridge.SendOptions{Delay: time.Second}); err != nil {
+	if err := node.sendWithOptions("/queue/left", "x", bridge.SendOptions{Delay: time.Second}); err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
-		g.refuser("/queue/left")()
+		node.subscribeClosedConsumer("/queue/left")()
 	}
-	c := newConsumer(1)
-	s := g.subscribe("/queue/left", c)
-	defer func() { s.Stop(c.takeHeld) }()
+	c := newFakeConsumer(1)
+	s := node.subscribe("/queue/left", c)
+	defer func() { s.Stop(c.takeUnacked) }()
 	if _, body := c.next(t); body != "x" || time.Now().Before(due) {
-		t.Errorf("got %q %s before its time", body, time.Until(due))
+		t.Errorf("got %q %s before it was due", body, time.Until(due))
 	}
 }
 
-// TestDelayIsShorterThanMaxAge: JetStream counts the age from the SEND, so the message would go before it is due.
-func TestDelayIsShorterThanMaxAge(t *testing.T) {
-	g := newRig(t, func(cfg *bridge.Config) {
+// TestDelayMustBeShorterThanMaxAge checks that a delay is rejected if the message would age out before it is due.
+// JetStream counts the age from the SEND.
+func TestDelayMustBeShorterThanMaxAge(t *testing.T) {
+	node := newTestNode(t, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxAge: time.Minute} }
 	})
 	for delay, want := range map[time.Duration]error{59 * time.Second: nil, time.Minute: bridge.ErrDelayAge} {
-		o := bridge.SendOptions{Delay: delay}
-		if err := g.sendWith("/queue/aging", "x", o); !errors.Is(err, want) {
+		opts := bridge.SendOptions{Delay: delay}
+		if err := node.sendWithOptions("/queue/aging", "x", opts); !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", delay, err, want)
 		}
 		done := make(chan error, 1)
-		g.SendBatch([]bridge.Send{g.message("/queue/aging", "x", bridge.SendOptions{}), g.message("/queue/aging", "y", o)}, func(err error) { done <- err })
-		if err := outcome(t, "SendBatch", done); !errors.Is(err, want) {
+		node.SendBatch([]bridge.Send{node.newSend("/queue/aging", "x", bridge.SendOptions{}), node.newSend("/queue/aging", "y", opts)}, func(err error) { done <- err })
+		if err := awaitResult(t, "SendBatch", done); !errors.Is(err, want) {
 			t.Errorf("%s in a batch: got %v, want %v", delay, err, want)
 		}
 	}
-	if got := g.left(bridge.QueueStream("aging")); got != 3 {
+	if got := node.streamMessageCount(bridge.QueueStream("aging")); got != 3 {
 		t.Errorf("%d messages stored, want 3", got)
 	}
 }
 
-func TestExpiry(t *testing.T) {
-	g := newRig(t, nil)
+func TestMessageExpiry(t *testing.T) {
+	node := newTestNode(t, nil)
 	now := time.Now()
-	for i, o := range []bridge.SendOptions{
+	for i, opts := range []bridge.SendOptions{
 		{Expires: now.Add(-time.Second).UnixMilli()},
 		{TTL: time.Second, Delay: 2 * time.Second},
 		{TTL: time.Second, Delay: time.Second},
 		{Expires: now.UnixMilli(), TTL: time.Hour},
 	} {
-		if err := g.sendWith("/queue/dead", "x", o); err != nil {
+		if err := node.sendWithOptions("/queue/dead", "x", opts); err != nil {
 			t.Errorf("SEND %d: %v", i, err)
 		}
 	}
-	if got := g.Stats().Expired; got != 4 {
+	if got := node.Stats().Expired; got != 4 {
 		t.Errorf("expired: got %d, want 4", got)
 	}
-	if g.exists("dead") {
+	if node.queueExists("dead") {
 		t.Error("an expired message was stored")
 	}
 	sent := time.Now()
-	if err := g.sendWith("/queue/dead", "x", bridge.SendOptions{TTL: 1100 * time.Millisecond}); err != nil {
+	if err := node.sendWithOptions("/queue/dead", "x", bridge.SendOptions{TTL: 1100 * time.Millisecond}); err != nil {
 		t.Fatal(err)
 	}
-	comesTrue(t, "the message expires", func() bool { return g.left(bridge.QueueStream("dead")) == 0 })
-	if kept := time.Since(sent); kept < 1100*time.Millisecond {
-		t.Errorf("kept for %s, want at least 1.1 s", kept)
+	comesTrue(t, "the message expires", func() bool { return node.streamMessageCount(bridge.QueueStream("dead")) == 0 })
+	if lifetime := time.Since(sent); lifetime < 1100*time.Millisecond {
+		t.Errorf("the message expired after %s, want at least 1.1 s", lifetime)
 	}
 }
 
-func TestBatchWithoutDuplicates(t *testing.T) {
-	g := newRig(t, nil)
+func TestBatchSkipsDuplicates(t *testing.T) {
+	node := newTestNode(t, nil)
 	batch := func(ids ...string) error {
 		var sends []bridge.Send
 		for _, id := range ids {
-			sends = append(sends, g.message("/queue/ids", id, bridge.SendOptions{DedupID: id, Identity: "me"}))
+			sends = append(sends, node.newSend("/queue/ids", id, bridge.SendOptions{DedupID: id, Identity: "me"}))
 		}
 		c := make(chan error, 1)
-		g.SendBatch(sends, func(err error) { c <- err })
-		return outcome(t, "SendBatch", c)
+		node.SendBatch(sends, func(err error) { c <- err })
+		return awaitResult(t, "SendBatch", c)
 	}
 	name := bridge.QueueStream("ids")
 	for _, tt := range []struct {
-		ids  []string
-		want error
-		left uint64
+		ids        []string
+		want       error
+		wantStored uint64
 	}{
 		{[]string{"a", "b", "c"}, nil, 3},
 		{[]string{"a", "b", "c"}, stream.ErrDuplicate, 3},
@@ -230,14 +233,14 @@ func TestBatchWithoutDuplicates(t *testing.T) {
 		if err := batch(tt.ids...); !errors.Is(err, tt.want) {
 			t.Errorf("%q: got %v, want %v", tt.ids, err, tt.want)
 		}
-		if got := g.left(name); got != tt.left {
-			t.Errorf("%q: %d messages stored, want %d", tt.ids, got, tt.left)
+		if got := node.streamMessageCount(name); got != tt.wantStored {
+			t.Errorf("%q: %d messages stored, want %d", tt.ids, got, tt.wantStored)
 		}
 	}
 }
 
-func TestDedupIsScoped(t *testing.T) {
-	g := newRig(t, nil)
+func TestDedupIsScopedByIdentityAndQueue(t *testing.T) {
+	node := newTestNode(t, nil)
 	for i, tt := range []struct {
 		destination, identity, id string
 		want                      error
@@ -249,7 +252,7 @@ func TestDedupIsScoped(t *testing.T) {
 		{"/queue/a", "m", "e1", nil},
 		{"/queue/b", "me", "1", nil},
 	} {
-		err := g.sendWith(tt.destination, "x", bridge.SendOptions{DedupID: tt.id, Identity: tt.identity})
+		err := node.sendWithOptions(tt.destination, "x", bridge.SendOptions{DedupID: tt.id, Identity: tt.identity})
 		if !errors.Is(err, tt.want) {
 			t.Errorf("SEND %d: got %v, want %v", i, err, tt.want)
 		}

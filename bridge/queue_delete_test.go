@@ -23,39 +23,39 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// expires are the settings of queues that are deleted after that time without use.
-func expires(after time.Duration) func(*bridge.Config) {
+// withExpiry configures all queues to be deleted after the given idle time.
+func withExpiry(idleTime time.Duration) func(*bridge.Config) {
 	return func(cfg *bridge.Config) {
-		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{Expires: after} }
+		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{Expires: idleTime} }
 	}
 }
 
-// logged is what was logged.
-type logged struct {
+// logBuffer collects log output. It is safe for concurrent use.
+type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer // guarded by mu
 }
 
-func (l *logged) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
+func (l *logBuffer) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
 
-func (l *logged) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.Write(p)
 }
 
-func (l *logged) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.String()
 }
 
-// exists says whether a channel's stream is there.
-func (g *rig) exists(channel string) bool {
-	g.t.Helper()
-	_, err := g.js.Stream(g.t.Context(), bridge.QueueStream(channel))
+// queueExists reports whether the stream of a channel's queue exists.
+func (node *testNode) queueExists(channel string) bool {
+	node.t.Helper()
+	_, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 	return err == nil
 }
@@ -72,56 +72,57 @@ func comesTrue(t *testing.T, what string, holds func() bool) {
 	}
 }
 
-// sendSoon sends without waiting; the outcome comes through the channel.
-func (g *rig) sendSoon(destination, body string) <-chan error {
+// sendAsync sends a message and returns a channel that receives the result.
+func (node *testNode) sendAsync(destination, body string) <-chan error {
 	c := make(chan error, 1)
-	g.SendQueue(g.message(destination, body, bridge.SendOptions{}), func(err error) { c <- err })
+	node.SendQueue(node.newSend(destination, body, bridge.SendOptions{}), func(err error) { c <- err })
 	return c
 }
 
-// leaveAll ends a subscription after acknowledging all that it holds.
-func (g *rig) leaveAll(s *stream.Subscription, c *consumer) {
-	g.t.Helper()
+// ackAllAndStop acks all the consumer's unacked messages and stops the subscription.
+func (node *testNode) ackAllAndStop(s *stream.Subscription, c *fakeConsumer) {
+	node.t.Helper()
 	done := make(chan error, 1)
-	g.Streams.ConfirmAck(c.takeHeld(), func(err error) { done <- err })
-	if err := outcome(g.t, "ConfirmAck", done); err != nil {
-		g.t.Fatal(err)
+	node.Streams.ConfirmAck(c.takeUnacked(), func(err error) { done <- err })
+	if err := awaitResult(node.t, "ConfirmAck", done); err != nil {
+		node.t.Fatal(err)
 	}
 	c.close()
-	s.Stop(c.takeHeld)
+	s.Stop(c.takeUnacked)
 }
 
-// TestEagerDeletion has two nodes delete queues all the time, while consumers come and go at both: a queue is never taken
-// from under a consumer, and nothing that was confirmed to a sender is lost to a consumer that was there.
+// TestEagerDeletion checks that a queue is never deleted while it has a subscription, and that the subscription
+// receives every confirmed message. Two nodes try to delete the queues continuously while subscriptions come and go on
+// both.
 func TestEagerDeletion(t *testing.T) {
 	srv := startNATS(t)
-	eagerDeletion(t, newNode(t, srv, nil), newNode(t, srv, nil))
+	checkEagerDeletion(t, newNodeOn(t, srv, nil), newNodeOn(t, srv, nil))
 }
 
-func eagerDeletion(t *testing.T, nodes ...*rig) {
+func checkEagerDeletion(t *testing.T, nodes ...*testNode) {
 	t.Helper()
 	const queues = 4
 	rounds := 60
 	if testing.Short() {
 		rounds = 15
 	}
-	var users, deleters sync.WaitGroup
-	var over atomic.Bool
+	var subscribers, deleters sync.WaitGroup
+	var finished atomic.Bool
 	for n := range queues {
 		channel := fmt.Sprint("eager", n)
-		for _, g := range nodes {
+		for _, node := range nodes {
 			deleters.Go(func() {
-				for !over.Load() {
-					if err := g.ExpireQueue(channel); err != nil && !errors.Is(err, bridge.ErrInUse) {
+				for !finished.Load() {
+					if err := node.ExpireQueue(channel); err != nil && !errors.Is(err, bridge.ErrInUse) {
 						t.Errorf("deleting %s: %v", channel, err)
 					}
 				}
 			})
 		}
-		users.Go(func() {
+		subscribers.Go(func() {
 			for i := range rounds {
-				reader, sender := nodes[(n+i)%len(nodes)], nodes[(n+i/2)%len(nodes)]
-				if err := stay(reader, sender, channel, i); err != nil {
+				receiver, sender := nodes[(n+i)%len(nodes)], nodes[(n+i/2)%len(nodes)]
+				if err := runDeletionRound(receiver, sender, channel, i); err != nil {
 					t.Errorf("%s, round %d: %v", channel, i, err)
 					return
 				}
@@ -129,33 +130,33 @@ func eagerDeletion(t *testing.T, nodes ...*rig) {
 		})
 	}
 	defer deleters.Wait()
-	defer over.Store(true)
-	users.Wait()
-	over.Store(true)
+	defer finished.Store(true)
+	subscribers.Wait()
+	finished.Store(true)
 	deleters.Wait()
 	deleted := uint64(0)
-	for _, g := range nodes {
-		deleted += g.Stats().DeletedQueues
-		if lost := g.Stats().LostStreams; lost > 0 {
+	for _, node := range nodes {
+		deleted += node.Stats().DeletedQueues
+		if lost := node.Stats().LostStreams; lost > 0 {
 			t.Errorf("%d streams count as lost", lost)
 		}
 	}
 	t.Logf("%d deletions in %d rounds", deleted, queues*rounds)
 	if deleted == 0 {
-		t.Error("nothing was deleted")
+		t.Error("no queue was deleted")
 	}
 }
 
-// stay has a consumer come, get what is sent while it is there, and leave.
-func stay(reader, sender *rig, channel string, round int) error {
-	c := newConsumer(100)
-	s := reader.subscribe("/queue/"+channel, c)
-	defer reader.leaveAll(s, c)
-	made := reader.born(channel)
+// runDeletionRound subscribes to a queue, checks that the messages sent meanwhile arrive, and unsubscribes.
+func runDeletionRound(receiver, sender *testNode, channel string, round int) error {
+	c := newFakeConsumer(100)
+	s := receiver.subscribe("/queue/"+channel, c)
+	defer receiver.ackAllAndStop(s, c)
+	createdAt := receiver.queueCreatedAt(channel)
 	const messages = 5
 	results := make(chan error, messages)
 	for i := range messages {
-		sender.SendQueue(sender.message("/queue/"+channel, fmt.Sprintf("%d-%d", round, i), bridge.SendOptions{}), func(err error) { results <- err })
+		sender.SendQueue(sender.newSend("/queue/"+channel, fmt.Sprintf("%d-%d", round, i), bridge.SendOptions{}), func(err error) { results <- err })
 	}
 	for range messages {
 		if err := <-results; err != nil {
@@ -164,67 +165,68 @@ func stay(reader, sender *rig, channel string, round int) error {
 	}
 	for i := 0; i < messages; {
 		select {
-		case tail := <-c.got:
+		case tail := <-c.received:
 			switch head, body, _ := strings.Cut(tail, "\n\n"); {
 			case strings.HasPrefix(body, fmt.Sprintf("%d-%d\x00", round, i)):
 				i++
-			case !strings.Contains(head, "redelivered:true"): // Who wanted to delete the queue took the durable for a moment.
+			// A deletion attempt replaces the consumer, which causes redeliveries.
+			case !strings.Contains(head, "redelivered:true"):
 				return fmt.Errorf("got %q, want %d-%d", tail, round, i)
 			}
 		case <-time.After(patience):
-			return fmt.Errorf("confirmed message %d did not come", i)
+			return fmt.Errorf("confirmed message %d did not arrive", i)
 		}
 	}
-	if now := reader.born(channel); !now.Equal(made) {
-		return fmt.Errorf("the queue of %s was deleted under its consumer, this one is of %s", made, now)
+	if current := receiver.queueCreatedAt(channel); !current.Equal(createdAt) {
+		return fmt.Errorf("the queue created at %s was deleted while in use, and recreated at %s", createdAt, current)
 	}
 	return nil
 }
 
-// born tells streams of one name apart.
-func (g *rig) born(channel string) time.Time {
-	s, err := g.js.Stream(g.t.Context(), bridge.QueueStream(channel))
+// queueCreatedAt returns when a queue's stream was created, or the zero time. A recreated queue has a different time.
+func (node *testNode) queueCreatedAt(channel string) time.Time {
+	s, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
 	if err != nil {
 		return time.Time{}
 	}
 	return s.CachedInfo().Created
 }
 
-// TestExpiryWaitsForOtherNodes: a queue that one SUBSCRIBE wants deleted stays as long as any node has a consumer, and a while
-// longer; then it goes with what is in it.
+// TestExpiryWaitsForOtherNodes checks that a queue with a requested expiry exists as long as any node has a
+// subscription, and is deleted with its messages one expiry period later.
 func TestExpiryWaitsForOtherNodes(t *testing.T) {
 	srv := startNATS(t)
-	a, b := newNode(t, srv, nil), newNode(t, srv, nil)
-	first, second := newConsumer(10), newConsumer(10)
-	s := a.subscribeFor("/queue/x", time.Second, first)
-	other := b.subscribe("/queue/x", second)
+	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
+	first, second := newFakeConsumer(10), newFakeConsumer(10)
+	s := nodeA.subscribeWithExpiry("/queue/x", time.Second, first)
+	otherSub := nodeB.subscribe("/queue/x", second)
 	first.close()
-	s.Stop(first.takeHeld)
-	<-time.After(2500 * time.Millisecond) // It must not go.
-	if err := a.send("/queue/x", "1"); err != nil {
+	s.Stop(first.takeUnacked)
+	<-time.After(2500 * time.Millisecond) // The queue must survive this.
+	if err := nodeA.send("/queue/x", "1"); err != nil {
 		t.Fatal(err)
 	}
 	if head, body := second.next(t); body != "1" {
 		t.Errorf("the other node's consumer got %q %q", head, body)
 	}
-	b.ackHeld(second)
-	a.stored("/queue/x", "2") // While the queue cannot go. It is given back.
-	second.want(t, "2")
-	left := time.Now()
+	nodeB.ackAll(second)
+	nodeA.mustSend("/queue/x", "2") // Sent while the queue is in use. The message is requeued below.
+	second.expectBodies(t, "2")
+	stoppedAt := time.Now()
 	second.close()
-	other.Stop(second.takeHeld)
-	comesTrue(t, "the queue is deleted", func() bool { return !b.exists("x") })
-	if after := time.Since(left); after < time.Second {
-		t.Errorf("deleted %v after its last consumer left, want 1s", after)
+	otherSub.Stop(second.takeUnacked)
+	comesTrue(t, "the queue is deleted", func() bool { return !nodeB.queueExists("x") })
+	if elapsed := time.Since(stoppedAt); elapsed < time.Second {
+		t.Errorf("deleted %v after its last consumer left, want 1s", elapsed)
 	}
-	if a.Stats().LostStreams+b.Stats().LostStreams != 0 {
+	if nodeA.Stats().LostStreams+nodeB.Stats().LostStreams != 0 {
 		t.Error("the queue counts as lost")
 	}
-	// It comes back empty.
-	c := newConsumer(1)
-	s = b.subscribe("/queue/x", c)
-	defer func() { s.Stop(c.takeHeld) }()
-	if err := a.send("/queue/x", "3"); err != nil {
+	// The recreated queue is empty.
+	c := newFakeConsumer(1)
+	s = nodeB.subscribe("/queue/x", c)
+	defer func() { s.Stop(c.takeUnacked) }()
+	if err := nodeA.send("/queue/x", "3"); err != nil {
 		t.Fatal(err)
 	}
 	if head, body := c.next(t); body != "3" {
@@ -232,19 +234,20 @@ func TestExpiryWaitsForOtherNodes(t *testing.T) {
 	}
 }
 
-// TestOldQueueDoesNotExpire: who wants a queue that goes gets one that is there as it is, with what others keep in it.
-func TestOldQueueDoesNotExpire(t *testing.T) {
+// TestExistingQueueIgnoresRequestedExpiry checks that a SUBSCRIBE cannot add an expiry to an existing queue, which may
+// hold other clients' messages.
+func TestExistingQueueIgnoresRequestedExpiry(t *testing.T) {
 	srv := startNATS(t)
-	nodes := []*rig{newNode(t, srv, nil), newNode(t, srv, nil)}
-	if err := nodes[0].send("/queue/old", "kept"); err != nil { // The second one does not know it yet.
+	nodes := []*testNode{newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)}
+	if err := nodes[0].send("/queue/old", "kept"); err != nil { // The second node does not know the queue yet.
 		t.Fatal(err)
 	}
-	for i, g := range nodes {
-		c := newConsumer(1)
-		s := g.subscribeFor("/queue/old", time.Second, c)
+	for i, node := range nodes {
+		c := newFakeConsumer(1)
+		s := node.subscribeWithExpiry("/queue/old", time.Second, c)
 		c.next(t)
-		s.Stop(c.takeHeld)
-		st, err := g.js.Stream(t.Context(), bridge.QueueStream("old"))
+		s.Stop(c.takeUnacked)
+		st, err := node.js.Stream(t.Context(), bridge.QueueStream("old"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -254,35 +257,36 @@ func TestOldQueueDoesNotExpire(t *testing.T) {
 	}
 }
 
-// subscribeFor is subscribe with a wish for when the queue is to be deleted.
-func (g *rig) subscribeFor(destination string, expires time.Duration, c *consumer) *stream.Subscription {
-	g.t.Helper()
+// subscribeWithExpiry subscribes to a queue and requests an idle expiry for it.
+func (node *testNode) subscribeWithExpiry(destination string, expires time.Duration, c *fakeConsumer) *stream.Subscription {
+	node.t.Helper()
 	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
 	view := message.View{Version: frame.V12, Destination: destination}
-	s, err := g.SubscribeQueue(g.route(destination, router.Subscribe), view, c.prefetch, hold, bridge.QueueOptions{Expires: expires}, c)
+	s, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, hold, bridge.QueueOptions{Expires: expires}, c)
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 	return s
 }
 
-// TestQueuesExpire: by a setting, unless they are declared, or used, be it by a native client.
+// TestQueuesExpire checks that a configured expiry deletes queues, unless they are declared or used by another node or
+// a native client.
 func TestQueuesExpire(t *testing.T) {
 	srv := startNATS(t)
-	a := newNode(t, srv, func(cfg *bridge.Config) {
+	nodeA := newNodeOn(t, srv, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(channel string) bridge.QueueSettings {
 			return bridge.QueueSettings{Expires: 2 * time.Second, Keep: channel == "kept"}
 		}
 	})
-	b := newNode(t, srv, nil)
-	none := newConsumer(0) // It takes nothing, and keeps the queues until their users are there.
-	keepers := []*stream.Subscription{a.subscribe("/queue/native", none), a.subscribe("/queue/used", none)}
+	nodeB := newNodeOn(t, srv, nil)
+	idleConsumer := newFakeConsumer(0) // It has no credit, and only keeps the queues alive until their real users attach.
+	placeholders := []*stream.Subscription{nodeA.subscribe("/queue/native", idleConsumer), nodeA.subscribe("/queue/used", idleConsumer)}
 	for _, channel := range []string{"kept", "native", "used"} {
-		if err := a.send("/queue/"+channel, "x"); err != nil {
+		if err := nodeA.send("/queue/"+channel, "x"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	native, err := a.js.Consumer(t.Context(), bridge.QueueStream("native"), "stomp")
+	native, err := nodeA.js.Consumer(t.Context(), bridge.QueueStream("native"), "stomp")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -291,87 +295,89 @@ func TestQueuesExpire(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer pull.Stop()
-	c := newConsumer(1)
-	s := b.subscribe("/queue/used", c)
-	a.untilWaiting("native", 1)
-	for _, keeper := range keepers {
-		keeper.Stop(none.takeHeld)
+	c := newFakeConsumer(1)
+	s := nodeB.subscribe("/queue/used", c)
+	nodeA.waitForOpenPulls("native", 1)
+	for _, placeholder := range placeholders {
+		placeholder.Stop(idleConsumer.takeUnacked)
 	}
-	a.stored("/queue/sent", "x")
-	comesTrue(t, "the queue without consumer is deleted", func() bool { return !a.exists("sent") })
-	<-time.After(2 * time.Second) // The others must not go.
+	nodeA.mustSend("/queue/sent", "x")
+	comesTrue(t, "the queue without consumer is deleted", func() bool { return !nodeA.queueExists("sent") })
+	<-time.After(2 * time.Second) // The other queues must survive this.
 	for _, channel := range []string{"kept", "native", "used"} {
-		if !a.exists(channel) {
+		if !nodeA.queueExists(channel) {
 			t.Errorf("queue %s was deleted", channel)
 		}
 	}
-	b.leaveAll(s, c)
-	comesTrue(t, "the queue that is used no more is deleted", func() bool { return !a.exists("used") })
-	if err := b.send("/queue/used", "y"); err != nil {
+	nodeB.ackAllAndStop(s, c)
+	comesTrue(t, "the queue is deleted after its last use", func() bool { return !nodeA.queueExists("used") })
+	if err := nodeB.send("/queue/used", "y"); err != nil {
 		t.Errorf("SEND to a queue that another node deleted: %v", err)
 	}
 }
 
-// TestSubjectLeftAwayIsGivenBack: a node that died while it looked whether a queue is empty must not keep others from it.
-func TestSubjectLeftAwayIsGivenBack(t *testing.T) {
-	for i, got := range subjectLeftAway(t, newRig(t, nil)) {
+// TestRemovedSubjectIsRestored checks that a queue remains usable after a node crashed in the middle of deleting it,
+// having removed its subject.
+func TestRemovedSubjectIsRestored(t *testing.T) {
+	for i, got := range sendAfterSubjectRemoval(t, newTestNode(t, nil)) {
 		if got != i {
 			t.Fatalf("message %d: got %d", i, got)
 		}
 	}
 }
 
-// takeSubject takes the subject of a queue away, as who deletes an empty one does.
-func (g *rig) takeSubject(channel string) {
-	g.t.Helper()
-	s, err := g.js.Stream(g.t.Context(), bridge.QueueStream(channel))
+// removeSubject removes the subject from a queue's stream, as the deletion of an empty queue does.
+func (node *testNode) removeSubject(channel string) {
+	node.t.Helper()
+	s, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 	cfg := s.CachedInfo().Config
 	cfg.Subjects = slices.DeleteFunc(cfg.Subjects, func(subject string) bool { return subject == "stomp.queue."+channel })
-	if _, err := g.js.UpdateStream(g.t.Context(), cfg); err != nil {
-		g.t.Fatal(err)
+	if _, err := node.js.UpdateStream(node.t.Context(), cfg); err != nil {
+		node.t.Fatal(err)
 	}
 }
 
-// subjectLeftAway returns what was sent to such a queue, as it came.
-func subjectLeftAway(t *testing.T, g *rig) (came []int) {
+// sendAfterSubjectRemoval sends numbered messages to a queue whose subject was removed, and returns the numbers in the
+// order of delivery.
+func sendAfterSubjectRemoval(t *testing.T, node *testNode) (received []int) {
 	t.Helper()
-	if err := g.send("/queue/left", "0"); err != nil {
+	if err := node.send("/queue/left", "0"); err != nil {
 		t.Fatal(err)
 	}
-	g.takeSubject("left")
-	var waiting []<-chan error
+	node.removeSubject("left")
+	var results []<-chan error
 	for i := 1; i <= 20; i++ {
-		waiting = append(waiting, g.sendSoon("/queue/left", fmt.Sprint(i)))
+		results = append(results, node.sendAsync("/queue/left", fmt.Sprint(i)))
 	}
-	for i, c := range waiting {
-		if err := outcome(t, "SEND", c); err != nil {
+	for i, c := range results {
+		if err := awaitResult(t, "SEND", c); err != nil {
 			t.Errorf("SEND %d: %v", i+1, err)
 		}
 	}
-	c := newConsumer(100)
-	sub := g.subscribe("/queue/left", c)
-	defer func() { sub.Stop(c.takeHeld) }()
+	c := newFakeConsumer(100)
+	sub := node.subscribe("/queue/left", c)
+	defer func() { sub.Stop(c.takeUnacked) }()
 	for range 21 {
 		_, body := c.next(t)
 		i, err := strconv.Atoi(body)
 		if err != nil {
 			t.Fatal(err)
 		}
-		came = append(came, i)
+		received = append(received, i)
 	}
-	return came
+	return received
 }
 
-func TestSettingsChangeAtStart(t *testing.T) {
+func TestQueueSettingsAreUpdatedAtStartup(t *testing.T) {
 	srv := startNATS(t)
-	first := newNode(t, srv, func(cfg *bridge.Config) { cfg.Queues.Settings = size(1 << 20) })
+	first := newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Queues.Settings = queuesOfSize(1 << 20) })
 	if err := first.send("/queue/set", "x"); err != nil {
 		t.Fatal(err)
 	}
-	newNode(t, srv, func(cfg *bridge.Config) {
+	newNodeOn(t, srv, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings {
 			return bridge.QueueSettings{MaxBytes: 2 << 20, MaxAge: time.Hour, Policy: stream.Exclusive}
 		}
@@ -397,8 +403,9 @@ func TestSettingsChangeAtStart(t *testing.T) {
 	}
 }
 
-// TestSilenceOfUsers: a node that stands still keeps its queue as long as NATS has its interest. Who listens to much keeps none.
-func TestSilenceOfUsers(t *testing.T) {
+// TestUnresponsiveUserProtectsQueue checks that a paused node protects its queue while NATS has its subscription, and
+// that a wildcard subscriber does not.
+func TestUnresponsiveUserProtectsQueue(t *testing.T) {
 	for subject, want := range map[string]error{
 		"_natstomp.users." + bridge.QueueStream("x"): bridge.ErrInUse,
 		"_natstomp.>": nil,
@@ -406,23 +413,23 @@ func TestSilenceOfUsers(t *testing.T) {
 	} {
 		t.Run(subject, func(t *testing.T) {
 			t.Parallel()
-			g := newRig(t, nil)
-			g.stored("/queue/x", "1")
-			silent, err := g.nc.SubscribeSync(subject)
-			if err = errors.Join(err, g.nc.Flush()); err != nil {
+			node := newTestNode(t, nil)
+			node.mustSend("/queue/x", "1")
+			silentSub, err := node.nc.SubscribeSync(subject)
+			if err = errors.Join(err, node.nc.Flush()); err != nil {
 				t.Fatal(err)
 			}
 			if want != nil {
 				for range 3 {
-					if err := g.ExpireQueue("x"); !errors.Is(err, want) || !g.exists("x") {
+					if err := node.ExpireQueue("x"); !errors.Is(err, want) || !node.queueExists("x") {
 						t.Fatalf("got %v, want %v and the queue", err, want)
 					}
 				}
-				if err := silent.Unsubscribe(); err != nil {
+				if err := silentSub.Unsubscribe(); err != nil {
 					t.Fatal(err)
 				}
 			}
-			comesTrue(t, "the queue is deleted", func() bool { return g.ExpireQueue("x") == nil && !g.exists("x") })
+			comesTrue(t, "the queue is deleted", func() bool { return node.ExpireQueue("x") == nil && !node.queueExists("x") })
 		})
 	}
 }

@@ -10,73 +10,75 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// TestQueueOfTheSameNameDoesNotExpire: the node has missed that the one which was to expire is gone, and that another was made to stay.
-func TestQueueOfTheSameNameDoesNotExpire(t *testing.T) {
-	t.Parallel() // It waits most of the time.
-	g, c := newRig(t, nil), newConsumer(1)
-	s := g.subscribeFor("/queue/x", time.Second, c)
-	info, err := g.Streams.Info(t.Context(), bridge.QueueStream("x"))
+// TestRecreatedQueueDoesNotInheritExpiry checks that a node does not apply the cached expiry of a queue to a
+// replacement of the same name that has no expiry.
+func TestRecreatedQueueDoesNotInheritExpiry(t *testing.T) {
+	t.Parallel()
+	node, c := newTestNode(t, nil), newFakeConsumer(1)
+	s := node.subscribeWithExpiry("/queue/x", time.Second, c)
+	info, err := node.Streams.Info(t.Context(), bridge.QueueStream("x"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	delete(info.Config.Metadata, "natstomp_expires")
-	if _, err := g.js.UpdateStream(t.Context(), info.Config); err != nil {
+	if _, err := node.js.UpdateStream(t.Context(), info.Config); err != nil {
 		t.Fatal(err)
 	}
-	g.leaveAll(s, c)
-	g.leaveAll(g.subscribeFor("/queue/later", 2*time.Second, c), c)
-	comesTrue(t, "a queue with more time has gone", func() bool { return !g.exists("later") })
-	if !g.exists("x") {
-		t.Error("it was deleted")
+	node.ackAllAndStop(s, c)
+	node.ackAllAndStop(node.subscribeWithExpiry("/queue/later", 2*time.Second, c), c)
+	comesTrue(t, "a queue with a longer expiry is deleted", func() bool { return !node.queueExists("later") })
+	if !node.queueExists("x") {
+		t.Error("the queue without an expiry was deleted")
 	}
 }
 
-// TestQueueOfANodeThatDies: its consumer got nothing for long, and was there until the end.
-func TestQueueOfANodeThatDies(t *testing.T) {
-	t.Parallel() // See above.
-	const after = 10 * time.Second
-	srv := externalServer(t)
-	stays, dies := newRemote(t, srv, expires(after)), newRemote(t, srv, expires(after))
-	c := newConsumer(0) // It asks for nothing, so only its node knows of it.
-	if err := stays.EnsureQueue(stays.route("/queue/x", router.Send), true); err != nil {
+// TestExpiryCountsFromNodeCrash checks that the expiry period of a queue starts when the node with its only
+// subscription is lost, even if that subscription had been idle for a long time.
+func TestExpiryCountsFromNodeCrash(t *testing.T) {
+	t.Parallel()
+	const expiry = 10 * time.Second
+	srv := startExternalNATS(t)
+	survivor, crashing := newExternalNode(t, srv, withExpiry(expiry)), newExternalNode(t, srv, withExpiry(expiry))
+	c := newFakeConsumer(0) // It sends no pulls, so only its own node knows about it.
+	if err := survivor.EnsureQueue(survivor.route("/queue/x", router.Send), true); err != nil {
 		t.Fatal(err)
 	}
-	s := dies.subscribe("/queue/x", c)
-	<-time.After(after * 3 / 4)
-	died := time.Now()
-	dies.link.Disconnect()
-	comesTrue(t, "the queue is deleted", func() bool { return !stays.exists("x") })
-	if since := time.Since(died); since <= after/2 {
-		t.Errorf("deleted %v after its consumer was lost, want about %v", since, after)
+	s := crashing.subscribe("/queue/x", c)
+	<-time.After(expiry * 3 / 4)
+	crashedAt := time.Now()
+	crashing.proxy.Disconnect()
+	comesTrue(t, "the queue is deleted", func() bool { return !survivor.queueExists("x") })
+	if elapsed := time.Since(crashedAt); elapsed <= expiry/2 {
+		t.Errorf("deleted %v after its consumer was lost, want about %v", elapsed, expiry)
 	}
-	dies.link.Restore()
+	crashing.proxy.Restore()
 	c.close()
-	s.Stop(c.takeHeld)
+	s.Stop(c.takeUnacked)
 }
 
-// TestDeadLetterQueuesAreCountedApart: a client that refuses messages of ever new topics makes neither any number of queues, nor keeps others
-// from being made.
-func TestDeadLetterQueuesAreCountedApart(t *testing.T) {
-	g := newRig(t, func(cfg *bridge.Config) { cfg.Queues.Limit = 2 })
-	c := newConsumer(3)
-	defer g.leaveAll(g.attach("/topic-store/a/>", bridge.DurableID{Name: "n"}, nil, c), c)
+// TestDeadLetterQueuesHaveSeparateLimit checks that a client that rejects messages of many topics can neither create
+// unlimited dead-letter queues nor prevent the creation of ordinary queues.
+func TestDeadLetterQueuesHaveSeparateLimit(t *testing.T) {
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.Limit = 2 })
+	c := newFakeConsumer(3)
+	defer node.ackAllAndStop(node.subscribeDurable("/topic-store/a/>", bridge.DurableID{Name: "n"}, nil, c), c)
 	for _, topic := range []string{"1", "2", "3"} {
-		g.stored("/topic-store/a/"+topic, topic)
-		c.want(t, topic)
+		node.mustSend("/topic-store/a/"+topic, topic)
+		c.expectBodies(t, topic)
 	}
-	r, done := g.redo(&logged{}), make(chan error, 1)
-	for i, d := range c.takeHeld() {
-		r.Bury(redo.Letter{Delivery: d, From: g.route("/topic-store/a/>", router.Subscribe), Done: func(err error) { done <- err }})
-		if err, want := outcome(t, "Bury", done), []error{nil, nil, bridge.ErrQueueLimit}[i]; !errors.Is(err, want) {
-			t.Errorf("letter %d: got %v, want %v", i, err, want)
+	r, done := node.newRedo(&logBuffer{}), make(chan error, 1)
+	for i, d := range c.takeUnacked() {
+		r.Bury(redo.Letter{Delivery: d, From: node.route("/topic-store/a/>", router.Subscribe), Done: func(err error) { done <- err }})
+		if err, want := awaitResult(t, "Bury", done), []error{nil, nil, bridge.ErrQueueLimit}[i]; !errors.Is(err, want) {
+			t.Errorf("dead letter %d: got %v, want %v", i, err, want)
 		}
 	}
-	g.stored("/queue/orders", "1")
-	if err := g.EnsureQueue(g.route("/queue/empty", router.Send), true); err != nil {
+	node.mustSend("/queue/orders", "1")
+	if err := node.EnsureQueue(node.route("/queue/empty", router.Send), true); err != nil {
 		t.Fatal(err)
 	}
-	g.stored("/queue/invoices", "1") // The empty one makes room, though no dead-letter queue could a moment ago.
-	if err := g.send("/queue/third", "1"); !errors.Is(err, bridge.ErrQueueLimit) {
+	node.mustSend("/queue/invoices", "1") // The empty queue is evicted, although evicting a dead-letter queue has just failed.
+	if err := node.send("/queue/third", "1"); !errors.Is(err, bridge.ErrQueueLimit) {
 		t.Errorf("got %v, want %v", err, bridge.ErrQueueLimit)
 	}
 }

@@ -17,72 +17,73 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// consumer is a QueueReceiver that keeps what it gets.
-type consumer struct {
+// fakeConsumer is a stream.Receiver that records its deliveries and never acks by itself.
+type fakeConsumer struct {
 	prefetch int
 
-	mu     sync.Mutex
-	closed bool
-	held   []stream.Delivery
-	got    chan string
-	lost   chan error
+	mu       sync.Mutex
+	closed   bool
+	unacked  []stream.Delivery
+	received chan string
+	lost     chan error
 }
 
-func newConsumer(prefetch int) *consumer {
-	return &consumer{prefetch: prefetch, got: make(chan string, 10_000), lost: make(chan error, 1)}
+func newFakeConsumer(prefetch int) *fakeConsumer {
+	return &fakeConsumer{prefetch: prefetch, received: make(chan string, 10_000), lost: make(chan error, 1)}
 }
 
-func (c *consumer) Credit(outstanding int) (messages, octets int) {
+func (c *fakeConsumer) Credit(outstanding int) (messages, maxBytes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.prefetch - len(c.held) - outstanding, 1 << 20
+	return c.prefetch - len(c.unacked) - outstanding, 1 << 20
 }
 
-func (c *consumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
+func (c *fakeConsumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		return false
 	}
-	c.held = append(c.held, d)
-	c.got <- string(tail)
+	c.unacked = append(c.unacked, d)
+	c.received <- string(tail)
 	return true
 }
 
-func (c *consumer) Ended() bool {
+func (c *fakeConsumer) Ended() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.closed
 }
 
-func (c *consumer) Held(time.Time) (keep, expired []stream.Delivery) { return nil, nil }
+func (c *fakeConsumer) Held(time.Time) (keep, expired []stream.Delivery) { return nil, nil }
 
-func (c *consumer) Lost(err error) {
+func (c *fakeConsumer) Lost(err error) {
 	select {
 	case c.lost <- err:
-	default: // Said already.
+	default: // An earlier error is still in the channel.
 	}
 }
 
-func (c *consumer) takeHeld() []stream.Delivery {
+// takeUnacked returns the unacked deliveries and forgets them, which frees the consumer's credit.
+func (c *fakeConsumer) takeUnacked() []stream.Delivery {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	held := c.held
-	c.held = nil
-	return held
+	unacked := c.unacked
+	c.unacked = nil
+	return unacked
 }
 
-func (c *consumer) close() {
+func (c *fakeConsumer) close() {
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
 }
 
-// next is the body of the next message, with its other headers.
-func (c *consumer) next(t testing.TB) (head, body string) {
+// next waits for the next message and returns its headers and body.
+func (c *fakeConsumer) next(t testing.TB) (head, body string) {
 	t.Helper()
 	select {
-	case tail := <-c.got:
+	case tail := <-c.received:
 		head, body, _ = strings.Cut(tail, "\n\n")
 		return head, strings.TrimSuffix(body, "\x00\n")
 	case <-time.After(patience):
@@ -91,52 +92,52 @@ func (c *consumer) next(t testing.TB) (head, body string) {
 	}
 }
 
-func (g *rig) subscribe(destination string, c *consumer) *stream.Subscription {
-	g.t.Helper()
+func (node *testNode) subscribe(destination string, c *fakeConsumer) *stream.Subscription {
+	node.t.Helper()
 	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
 	view := message.View{Version: frame.V12, Destination: destination}
-	s, err := g.SubscribeQueue(g.route(destination, router.Subscribe), view, c.prefetch, hold, bridge.QueueOptions{}, c)
+	s, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, hold, bridge.QueueOptions{}, c)
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 	return s
 }
 
-func TestStopReturnsEverythingInOrder(t *testing.T) {
+func TestStopRequeuesAllMessagesInOrder(t *testing.T) {
 	const messages = 300
-	g := newRig(t, nil)
+	node := newTestNode(t, nil)
 	for i := range messages {
-		if err := g.send("/queue/back", fmt.Sprint(i)); err != nil {
+		if err := node.send("/queue/back", fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	first := newConsumer(messages)
-	s := g.subscribe("/queue/back", first)
-	first.next(t) // It pulls; most is still on its way.
+	first := newFakeConsumer(messages)
+	s := node.subscribe("/queue/back", first)
+	first.next(t) // Most messages are still in flight.
 	first.close()
-	s.Stop(first.takeHeld)
+	s.Stop(first.takeUnacked)
 
-	second := newConsumer(messages)
-	s = g.subscribe("/queue/back", second)
-	defer func() { s.Stop(second.takeHeld) }()
+	second := newFakeConsumer(messages)
+	s = node.subscribe("/queue/back", second)
+	defer func() { s.Stop(second.takeUnacked) }()
 	for i := range messages {
 		if _, got := second.next(t); got != fmt.Sprint(i) {
-			t.Fatalf("message %d after the return: got %q", i, got)
+			t.Fatalf("message %d after the requeue: got %q", i, got)
 		}
 	}
 }
 
-func TestMessageLargerThanPullBudgetComes(t *testing.T) {
-	g := newRig(t, nil)
-	large := strings.Repeat("x", 3<<19) // Above the octets of one pull, below max_payload.
+func TestMessageAbovePullByteLimitIsDelivered(t *testing.T) {
+	node := newTestNode(t, nil)
+	large := strings.Repeat("x", 3<<19) // Above a pull's byte limit, but below max_payload.
 	for _, body := range []string{"before", large, "after"} {
-		if err := g.send("/queue/large", body); err != nil {
+		if err := node.send("/queue/large", body); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c := newConsumer(10)
-	s := g.subscribe("/queue/large", c)
-	defer func() { s.Stop(c.takeHeld) }()
+	c := newFakeConsumer(10)
+	s := node.subscribe("/queue/large", c)
+	defer func() { s.Stop(c.takeUnacked) }()
 	for _, want := range []string{"before", large, "after"} {
 		if _, got := c.next(t); got != want {
 			t.Fatalf("got %d octets, want %d", len(got), len(want))
@@ -144,28 +145,28 @@ func TestMessageLargerThanPullBudgetComes(t *testing.T) {
 	}
 }
 
-// size are the settings of queues of so many octets.
-func size(octets int64) func(string) bridge.QueueSettings {
-	return func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxBytes: octets} }
+// queuesOfSize returns a settings function that limits all queues to maxBytes.
+func queuesOfSize(maxBytes int64) func(string) bridge.QueueSettings {
+	return func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxBytes: maxBytes} }
 }
 
 func TestBatchIsAllOrNothing(t *testing.T) {
-	g := newRig(t, func(cfg *bridge.Config) { cfg.Queues.Settings = size(4_000) })
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.Settings = queuesOfSize(4_000) })
 	batch := func(n, size int) error {
 		var sends []bridge.Send
 		for range n {
 			sends = append(sends, bridge.Send{
-				Route: g.route("/queue/batch", router.Send),
+				Route: node.route("/queue/batch", router.Send),
 				Body:  make([]byte, size),
 			})
 		}
 		c := make(chan error, 1)
-		g.SendBatch(sends, func(err error) { c <- err })
-		return outcome(t, "SendBatch", c)
+		node.SendBatch(sends, func(err error) { c <- err })
+		return awaitResult(t, "SendBatch", c)
 	}
-	stored := func() uint64 {
+	storedCount := func() uint64 {
 		t.Helper()
-		s, err := g.js.Stream(t.Context(), bridge.QueueStream("batch"))
+		s, err := node.js.Stream(t.Context(), bridge.QueueStream("batch"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -174,115 +175,118 @@ func TestBatchIsAllOrNothing(t *testing.T) {
 	if err := batch(5, 10); err != nil {
 		t.Fatal(err)
 	}
-	if got := stored(); got != 5 {
+	if got := storedCount(); got != 5 {
 		t.Errorf("after a batch of 5: %d messages stored", got)
 	}
 	if err := batch(5, 1_500); !errors.Is(err, stream.ErrQueueFull) {
 		t.Errorf("a batch above the queue's size: got %v, want %v", err, stream.ErrQueueFull)
 	}
-	if got := stored(); got != 5 {
+	if got := storedCount(); got != 5 {
 		t.Errorf("after a refused batch: %d messages stored, want 5", got)
 	}
 	if err := batch(1, 10); err != nil {
-		t.Errorf("a batch of one after a refused one: %v", err)
+		t.Errorf("a single message after a rejected batch: %v", err)
 	}
 }
 
-// TestBatchWithAMarkerIsStoredOnce: whoever repeats it, after a crash, is told so, though its messages are consumed.
+// TestBatchWithAMarkerIsStoredOnce checks that repeating a batch with the same marker id reports a duplicate and stores
+// no messages.
 func TestBatchWithAMarkerIsStoredOnce(t *testing.T) {
-	g := newRig(t, nil)
+	node := newTestNode(t, nil)
 	stream := bridge.QueueStream("once")
 	for _, tt := range []struct {
-		id     string
-		before bool
-		left   uint64 // with the markers
+		id            string
+		wantDuplicate bool
+		wantStored    uint64 // including markers
 	}{{"a", false, 3}, {"a", true, 3}, {"b", false, 6}, {"a", true, 6}} {
-		sends := []bridge.Send{g.message("/queue/once", "1", bridge.SendOptions{}), g.message("/queue/once", "2", bridge.SendOptions{})}
-		before, c := false, make(chan error, 1)
-		g.StoreOnce(tt.id, sends, func(was bool, err error) { before = was; c <- err })
-		if err := outcome(t, "StoreOnce", c); before != tt.before || (err != nil) != tt.before {
-			t.Errorf("%s: stored before is %t, want %t; %v", tt.id, before, tt.before, err)
+		sends := []bridge.Send{node.newSend("/queue/once", "1", bridge.SendOptions{}), node.newSend("/queue/once", "2", bridge.SendOptions{})}
+		isDuplicate, c := false, make(chan error, 1)
+		node.StoreOnce(tt.id, sends, func(duplicate bool, err error) { isDuplicate = duplicate; c <- err })
+		if err := awaitResult(t, "StoreOnce", c); isDuplicate != tt.wantDuplicate || (err != nil) != tt.wantDuplicate {
+			t.Errorf("%s: duplicate is %t, want %t; %v", tt.id, isDuplicate, tt.wantDuplicate, err)
 		}
-		if got := g.left(stream); got != tt.left {
-			t.Errorf("%s: %d messages stored, want %d", tt.id, got, tt.left)
+		if got := node.streamMessageCount(stream); got != tt.wantStored {
+			t.Errorf("%s: %d messages stored, want %d", tt.id, got, tt.wantStored)
 		}
 	}
 }
 
 func TestQueueFull(t *testing.T) {
-	g := newRig(t, func(cfg *bridge.Config) { cfg.Queues.Settings = size(2_000) })
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.Settings = queuesOfSize(2_000) })
 	err := error(nil)
 	for i := 0; err == nil && i < 10; i++ {
-		err = g.send("/queue/full", strings.Repeat("x", 500))
+		err = node.send("/queue/full", strings.Repeat("x", 500))
 	}
 	if !errors.Is(err, stream.ErrQueueFull) {
 		t.Errorf("got %v, want %v", err, stream.ErrQueueFull)
 	}
 }
 
-// TestQueueLimit: a queue that is empty and not in use makes room, the one that is so for longest; others stay.
+// TestQueueLimit checks that at the limit the least recently used empty queue is evicted, and that other queues are
+// not.
 func TestQueueLimit(t *testing.T) {
-	g := newRig(t, func(cfg *bridge.Config) {
+	node := newTestNode(t, func(cfg *bridge.Config) {
 		cfg.Queues.Limit = 4
 		cfg.Queues.Settings = func(channel string) bridge.QueueSettings { return bridge.QueueSettings{Keep: channel == "kept"} }
 	})
-	c := newConsumer(1)
-	s := g.subscribe("/queue/used", c)
-	defer func() { s.Stop(c.takeHeld) }()
+	c := newFakeConsumer(1)
+	s := node.subscribe("/queue/used", c)
+	defer func() { s.Stop(c.takeUnacked) }()
 	for _, q := range []string{"kept", "old", "new"} {
-		if err := g.EnsureQueue(g.route("/queue/"+q, router.Send), false); err != nil {
+		if err := node.EnsureQueue(node.route("/queue/"+q, router.Send), false); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, q := range []string{"full", "fuller"} {
-		if err := g.send("/queue/"+q, "x"); err != nil {
+		if err := node.send("/queue/"+q, "x"); err != nil {
 			t.Fatalf("%s: %v", q, err)
 		}
 	}
-	if g.exists("old") || !g.exists("new") {
-		t.Errorf("old is there: %t, new is there: %t; want the old one to make room", g.exists("old"), g.exists("new"))
+	if node.queueExists("old") || !node.queueExists("new") {
+		t.Errorf("old exists: %t, new exists: %t; want only old to be evicted", node.queueExists("old"), node.queueExists("new"))
 	}
-	if err := g.send("/queue/fullest", "x"); err != nil {
+	if err := node.send("/queue/fullest", "x"); err != nil {
 		t.Error(err)
 	}
-	if err := g.send("/queue/late", "x"); !errors.Is(err, bridge.ErrQueueLimit) {
+	if err := node.send("/queue/late", "x"); !errors.Is(err, bridge.ErrQueueLimit) {
 		t.Errorf("one more: got %v, want %v", err, bridge.ErrQueueLimit)
 	}
 	for _, q := range []string{"kept", "used", "full", "fuller", "fullest"} {
-		if !g.exists(q) {
+		if !node.queueExists(q) {
 			t.Errorf("queue %s was deleted", q)
 		}
 	}
 }
 
-// TestDeletedStreamIsMadeAnew deletes streams behind natstomp's back: their next use makes them again, and says so.
-func TestDeletedStreamIsMadeAnew(t *testing.T) {
-	log := &logged{}
-	g := newRig(t, func(cfg *bridge.Config) { cfg.Logger, cfg.Audit = log.logger(), log.logger() })
-	c := newConsumer(100)
-	s := g.subscribe("/queue/read", c)
-	defer func() { s.Stop(c.takeHeld) }()
+// TestDeletedStreamIsRecreated checks that a queue's stream deleted by a native client is recreated at its next use,
+// and that the loss is reported.
+func TestDeletedStreamIsRecreated(t *testing.T) {
+	log := &logBuffer{}
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Logger, cfg.Audit = log.logger(), log.logger() })
+	c := newFakeConsumer(100)
+	s := node.subscribe("/queue/read", c)
+	defer func() { s.Stop(c.takeUnacked) }()
 	for i, q := range []string{"/queue/sent", "/queue/read"} {
-		if err := g.send(q, "x"); err != nil {
+		if err := node.send(q, "x"); err != nil {
 			t.Fatal(err)
 		}
 		if i == 1 {
 			c.next(t)
 		}
-		if err := g.js.DeleteStream(t.Context(), bridge.QueueStream(q[len("/queue/"):])); err != nil {
+		if err := node.js.DeleteStream(t.Context(), bridge.QueueStream(q[len("/queue/"):])); err != nil {
 			t.Fatal(err)
 		}
-		var waiting []<-chan error
+		var results []<-chan error
 		for n := range 20 {
-			waiting = append(waiting, g.sendSoon(q, fmt.Sprint(n)))
+			results = append(results, node.sendAsync(q, fmt.Sprint(n)))
 		}
-		for n, c := range waiting {
-			if err := outcome(t, "SEND", c); err != nil {
+		for n, c := range results {
+			if err := awaitResult(t, "SEND", c); err != nil {
 				t.Errorf("%s, message %d: %v", q, n, err)
 			}
 		}
-		// Who tells of the loss need not be who makes the stream.
-		eventually(t, "lost streams", func() (got, want any) { return g.Stats().LostStreams, uint64(i + 1) })
+		// The loss may be reported later than the stream is recreated.
+		eventually(t, "lost streams", func() (got, want any) { return node.Stats().LostStreams, uint64(i + 1) })
 	}
 	for n := range 20 {
 		if head, got := c.next(t); got != fmt.Sprint(n) || strings.Contains(head, "redelivered") {
@@ -297,39 +301,43 @@ func TestDeletedStreamIsMadeAnew(t *testing.T) {
 	}
 }
 
-// TestDeletedWhileSending deletes the stream of a queue while messages are on their way to it, of which JetStream drops some without
-// an answer: no SEND fails for the publish timeout, and those behind the deletion come once and in order.
-func TestDeletedWhileSending(t *testing.T) {
-	for _, present := range []bool{true, false} {
-		t.Run(fmt.Sprintf("consumer %t", present), func(t *testing.T) { deletedWhileSending(t, present) })
+// TestStreamDeletedWhileSending checks that no SEND fails when a queue's stream is deleted while messages are in
+// flight, although JetStream drops some without a response. Messages sent after the deletion must arrive once and in
+// order.
+func TestStreamDeletedWhileSending(t *testing.T) {
+	for _, hasSubscriber := range []bool{true, false} {
+		t.Run(fmt.Sprintf("consumer %t", hasSubscriber), func(t *testing.T) { checkStreamDeletedWhileSending(t, hasSubscriber) })
 	}
 }
 
-func deletedWhileSending(t *testing.T, present bool) {
+func checkStreamDeletedWhileSending(t *testing.T, hasSubscriber bool) {
 	const messages = 3_000
-	g := newRig(t, nil)
-	c := newConsumer(messages + 1)
-	if present {
-		s := g.subscribe("/queue/busy", c)
-		defer func() { s.Stop(c.takeHeld) }()
+	node := newTestNode(t, nil)
+	c := newFakeConsumer(messages + 1)
+	if hasSubscriber {
+		s := node.subscribe("/queue/busy", c)
+		defer func() { s.Stop(c.takeUnacked) }()
 	}
 	results := make(chan error, messages)
 	for i := range messages {
 		if i == messages/2 {
-			go func() { results <- g.js.DeleteStream(context.WithoutCancel(t.Context()), bridge.QueueStream("busy")) }()
+			go func() {
+				results <- node.js.DeleteStream(context.WithoutCancel(t.Context()), bridge.QueueStream("busy"))
+			}()
 		}
-		g.SendQueue(g.message("/queue/busy", fmt.Sprint(i), bridge.SendOptions{}), func(err error) { results <- err })
+		node.SendQueue(node.newSend("/queue/busy", fmt.Sprint(i), bridge.SendOptions{}), func(err error) { results <- err })
 	}
 	for range messages + 1 {
-		if err := outcome(t, "SEND", results); err != nil {
+		if err := awaitResult(t, "SEND", results); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if !present {
-		s := g.subscribe("/queue/busy", c)
-		defer func() { s.Stop(c.takeHeld) }()
+	if !hasSubscriber {
+		s := node.subscribe("/queue/busy", c)
+		defer func() { s.Stop(c.takeUnacked) }()
 	}
-	if err := g.send("/queue/busy", fmt.Sprint(messages)); err != nil { // The deletion may have come behind all others.
+	// The deletion may have removed all earlier messages.
+	if err := node.send("/queue/busy", fmt.Sprint(messages)); err != nil {
 		t.Fatal(err)
 	}
 	last := -1
@@ -343,14 +351,14 @@ func deletedWhileSending(t *testing.T, present bool) {
 	}
 }
 
-func TestDeliveryCountAndFlag(t *testing.T) {
-	g := newRig(t, nil)
-	if err := g.send("/queue/count", "x"); err != nil {
+func TestDeliveryCountAndRedeliveredFlag(t *testing.T) {
+	node := newTestNode(t, nil)
+	if err := node.send("/queue/count", "x"); err != nil {
 		t.Fatal(err)
 	}
-	c := newConsumer(1)
-	s := g.subscribe("/queue/count", c)
-	defer func() { s.Stop(c.takeHeld) }()
+	c := newFakeConsumer(1)
+	s := node.subscribe("/queue/count", c)
+	defer func() { s.Stop(c.takeUnacked) }()
 	for count := 1; count <= 3; count++ {
 		head, _ := c.next(t)
 		if want := fmt.Sprintf("x-delivery-count:%d\n", count); !strings.Contains(head, want) {
@@ -360,33 +368,33 @@ func TestDeliveryCountAndFlag(t *testing.T) {
 			t.Errorf("delivery %d: redelivered is %t, want %t", count, got, want)
 		}
 		done := make(chan error, 1)
-		g.Streams.ConfirmNack(c.takeHeld(), func(stream.Delivery) time.Duration { return 0 }, func(err error) { done <- err })
-		if err := outcome(t, "ConfirmNack", done); err != nil {
+		node.Streams.ConfirmNack(c.takeUnacked(), func(stream.Delivery) time.Duration { return 0 }, func(err error) { done <- err })
+		if err := awaitResult(t, "ConfirmNack", done); err != nil {
 			t.Fatal(err)
 		}
 		s.Wake()
 	}
 }
 
-func TestConfirmedAckRemoves(t *testing.T) {
-	g := newRig(t, nil)
+func TestConfirmedAckRemovesMessages(t *testing.T) {
+	node := newTestNode(t, nil)
 	for i := range 10 {
-		if err := g.send("/queue/acks", fmt.Sprint(i)); err != nil {
+		if err := node.send("/queue/acks", fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c := newConsumer(10)
-	s := g.subscribe("/queue/acks", c)
-	defer func() { s.Stop(c.takeHeld) }()
+	c := newFakeConsumer(10)
+	s := node.subscribe("/queue/acks", c)
+	defer func() { s.Stop(c.takeUnacked) }()
 	for range 10 {
 		c.next(t)
 	}
 	done := make(chan error, 1)
-	g.Streams.ConfirmAck(c.takeHeld(), func(err error) { done <- err })
-	if err := outcome(t, "ConfirmAck", done); err != nil {
+	node.Streams.ConfirmAck(c.takeUnacked(), func(err error) { done <- err })
+	if err := awaitResult(t, "ConfirmAck", done); err != nil {
 		t.Fatal(err)
 	}
-	stream, err := g.js.Stream(t.Context(), bridge.QueueStream("acks"))
+	stream, err := node.js.Stream(t.Context(), bridge.QueueStream("acks"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -413,13 +421,14 @@ func TestQueueStreamNames(t *testing.T) {
 	}
 }
 
-// TestStoredWithoutID: an id costs JetStream a quarter of its speed, and the link to an embedded server does not break.
-func TestStoredWithoutID(t *testing.T) {
-	g := newRig(t, nil)
-	if err := g.send("/queue/plain", "x"); err != nil {
+// TestEmbeddedServerStoresWithoutMsgID checks that messages carry no Nats-Msg-Id on an embedded server. An id costs
+// JetStream a quarter of its throughput, and the in-process connection cannot fail.
+func TestEmbeddedServerStoresWithoutMsgID(t *testing.T) {
+	node := newTestNode(t, nil)
+	if err := node.send("/queue/plain", "x"); err != nil {
 		t.Fatal(err)
 	}
-	s, err := g.js.Stream(t.Context(), bridge.QueueStream("plain"))
+	s, err := node.js.Stream(t.Context(), bridge.QueueStream("plain"))
 	if err != nil {
 		t.Fatal(err)
 	}

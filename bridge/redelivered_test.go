@@ -8,8 +8,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// wantCount checks what the head of a MESSAGE says about earlier deliveries.
-func wantCount(t *testing.T, head, want string, redelivered bool) {
+// expectDeliveryCount checks the x-delivery-count and redelivered headers of a MESSAGE.
+func expectDeliveryCount(t *testing.T, head, want string, redelivered bool) {
 	t.Helper()
 	if !strings.Contains(head, "x-delivery-count:"+want+"\n") {
 		t.Errorf("%q lacks x-delivery-count:%s", head, want)
@@ -19,94 +19,95 @@ func wantCount(t *testing.T, head, want string, redelivered bool) {
 	}
 }
 
-// refuser opens a subscription on a queue that takes nothing, as one does whose client has just gone, and waits until
-// the server knows of it.
-func (g *rig) refuser(queue string) (end func()) {
-	g.t.Helper()
-	c := newConsumer(10)
+// subscribeClosedConsumer subscribes with a consumer that rejects all deliveries, like a client that has just
+// disconnected. It waits until the server has received the first pull.
+func (node *testNode) subscribeClosedConsumer(queue string) (stop func()) {
+	node.t.Helper()
+	c := newFakeConsumer(10)
 	c.close()
-	before := g.Stats().Pulls
-	s := g.subscribe(queue, c)
-	g.untilPulls(before + 1)
-	return func() { s.Stop(c.takeHeld) }
+	before := node.Stats().Pulls
+	s := node.subscribe(queue, c)
+	node.waitForPullsSent(before + 1)
+	return func() { s.Stop(c.takeUnacked) }
 }
 
-func (g *rig) untilPulls(n uint64) {
-	g.t.Helper()
-	until(g.t, "a pull is open", func() bool { return g.Stats().Pulls >= n })
-	if err := g.Streams.FlushControl(); err != nil {
-		g.t.Fatal(err)
+// waitForPullsSent waits until the bridge has sent n pulls in total and the server has received them.
+func (node *testNode) waitForPullsSent(n uint64) {
+	node.t.Helper()
+	until(node.t, "a pull is open", func() bool { return node.Stats().Pulls >= n })
+	if err := node.Streams.FlushControl(); err != nil {
+		node.t.Fatal(err)
 	}
 }
 
-// untilWaiting waits until at least so many pulls wait at the durable of a channel's queue.
-func (g *rig) untilWaiting(channel string, pulls int) {
-	g.t.Helper()
-	until(g.t, "the pulls wait", func() bool {
-		c, err := g.js.Consumer(g.t.Context(), bridge.QueueStream(channel), "stomp")
+// waitForOpenPulls waits until the consumer of a channel's queue has at least the given number of open pulls.
+func (node *testNode) waitForOpenPulls(channel string, pulls int) {
+	node.t.Helper()
+	until(node.t, "the pulls are open", func() bool {
+		c, err := node.js.Consumer(node.t.Context(), bridge.QueueStream(channel), "stomp")
 		return err == nil && c.CachedInfo().NumWaiting >= pulls
 	})
 }
 
-// TestEveryDeliveryCounts: one that reached a client which was about to go is a delivery like any other, as on RabbitMQ,
-// and the next node knows of it.
+// TestEveryDeliveryCounts checks that a delivery to a disconnecting client increases the delivery count, as in
+// RabbitMQ, and that another node sees that count.
 func TestEveryDeliveryCounts(t *testing.T) {
 	const queue = "/queue/counted"
 	srv := startNATS(t)
-	a, b := newNode(t, srv, nil), newNode(t, srv, nil)
-	for _, g := range []*rig{a, b} { // In order: b makes nothing that a has.
-		if err := g.EnsureQueue(g.route(queue, router.Send), false); err != nil {
+	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
+	for _, node := range []*testNode{nodeA, nodeB} { // One after the other, so that only nodeA creates the queue.
+		if err := node.EnsureQueue(node.route(queue, router.Send), false); err != nil {
 			t.Fatal(err)
 		}
 	}
-	end := a.refuser(queue)
-	if err := a.send(queue, "x"); err != nil {
+	stop := nodeA.subscribeClosedConsumer(queue)
+	if err := nodeA.send(queue, "x"); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the message is delivered", func() bool { return a.deliveries(bridge.QueueStream("counted")) == 1 })
-	end()
-	c := newConsumer(1)
-	s := b.subscribe(queue, c)
+	until(t, "the message is delivered", func() bool { return nodeA.deliveryCount(bridge.QueueStream("counted")) == 1 })
+	stop()
+	c := newFakeConsumer(1)
+	s := nodeB.subscribe(queue, c)
 	head, _ := c.next(t)
-	wantCount(t, head, "2", true)
+	expectDeliveryCount(t, head, "2", true)
 	c.close()
-	s.Stop(c.takeHeld)
+	s.Stop(c.takeUnacked)
 }
 
-// TestMessageComesThroughLingeringPulls: somebody listens to everything, so the pulls of subscriptions that have ended
-// stay open and take a message, one after the other, and give it back at once.
-func TestMessageComesThroughLingeringPulls(t *testing.T) {
+// TestMessageIsDeliveredDespiteStalePulls checks that a message reaches a live subscription when a subscriber to ">"
+// keeps the pulls of stopped subscriptions open. Each stale pull receives the message and requeues it at once.
+func TestMessageIsDeliveredDespiteStalePulls(t *testing.T) {
 	const queue = "/queue/linger"
-	g := newRig(t, nil)
-	if _, err := g.nc.SubscribeSync(">"); err != nil {
+	node := newTestNode(t, nil)
+	if _, err := node.nc.SubscribeSync(">"); err != nil {
 		t.Fatal(err)
 	}
-	if err := g.nc.Flush(); err != nil {
+	if err := node.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	for range 4 {
-		g.refuser(queue)()
+		node.subscribeClosedConsumer(queue)()
 	}
-	if err := g.send(queue, "x"); err != nil {
+	if err := node.send(queue, "x"); err != nil {
 		t.Fatal(err)
 	}
-	c := newConsumer(1)
-	s := g.subscribe(queue, c)
+	c := newFakeConsumer(1)
+	s := node.subscribe(queue, c)
 	if _, body := c.next(t); body != "x" {
 		t.Errorf("got %q, want x", body)
 	}
 	c.close()
-	s.Stop(c.takeHeld)
+	s.Stop(c.takeUnacked)
 }
 
-// deliveries is how many the only consumer of a stream has made.
-func (g *rig) deliveries(stream string) uint64 {
-	g.t.Helper()
-	s, err := g.js.Stream(g.t.Context(), stream)
+// deliveryCount returns the number of deliveries that a stream's only consumer has made.
+func (node *testNode) deliveryCount(stream string) uint64 {
+	node.t.Helper()
+	s, err := node.js.Stream(node.t.Context(), stream)
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
-	for info := range s.ListConsumers(g.t.Context()).Info() {
+	for info := range s.ListConsumers(node.t.Context()).Info() {
 		return info.Delivered.Consumer
 	}
 	return 0

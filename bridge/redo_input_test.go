@@ -20,257 +20,265 @@ import (
 
 const redoStream = "natstomp_redo"
 
-// do does work of which the record stays, as if its node had died then.
-func (g *rig) do(w redo.Work) {
-	g.t.Helper()
+// doAndLeaveRecord performs the work but leaves its redo record in place, as if the node had crashed afterwards.
+func (node *testNode) doAndLeaveRecord(w redo.Work) {
+	node.t.Helper()
 	w.Since = time.Now()
-	if err := g.redo(&logged{}).Do(w); err != nil {
-		g.t.Fatal(err)
+	if err := node.newRedo(&logBuffer{}).Do(w); err != nil {
+		node.t.Fatal(err)
 	}
 }
 
-// restart has the records finished as at a start.
-func (g *rig) restart() *redo.Redo {
-	g.t.Helper()
-	r := g.redo(&logged{})
-	if err := r.Start(g.t.Context()); err != nil {
-		g.t.Fatal(err)
+// restartRedo starts a new Redo, which completes the remaining records as it does at startup.
+func (node *testNode) restartRedo() *redo.Redo {
+	node.t.Helper()
+	r := node.newRedo(&logBuffer{})
+	if err := r.Start(node.t.Context()); err != nil {
+		node.t.Fatal(err)
 	}
 	return r
 }
 
-func (g *rig) to(destination string) []bridge.Send {
-	return []bridge.Send{g.message(destination, "out", bridge.SendOptions{})}
+func (node *testNode) oneSendTo(destination string) []bridge.Send {
+	return []bridge.Send{node.newSend(destination, "out", bridge.SendOptions{})}
 }
 
-// waiting is how many messages a queue has, without markers.
-func (g *rig) waiting(channel string) uint64 {
-	g.t.Helper()
-	s, err := g.js.Stream(g.t.Context(), bridge.QueueStream(channel))
+// queueLength returns the number of messages in a channel's queue, not counting markers.
+func (node *testNode) queueLength(channel string) uint64 {
+	node.t.Helper()
+	s, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return 0
 	}
 	var info *jetstream.StreamInfo
 	if err == nil {
-		info, err = s.Info(g.t.Context(), jetstream.WithSubjectFilter("stomp.>"))
+		info, err = s.Info(node.t.Context(), jetstream.WithSubjectFilter("stomp.>"))
 	}
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 	return info.State.Subjects["stomp.queue."+channel]
 }
 
-// decideOnly leaves the record of work whose acks never reach their consumer: the ack subject names it as it is, but for a token that no
-// subscription of the server has.
-func (g *rig) decideOnly(sends []bridge.Send, d stream.Delivery) {
-	g.t.Helper()
+// commitWithoutAck leaves a redo record whose ack never reaches the consumer. The altered ack subject still identifies
+// the delivery, but has extra tokens that the server does not subscribe to.
+func (node *testNode) commitWithoutAck(sends []bridge.Send, d stream.Delivery) {
+	node.t.Helper()
 	d.Reply = strings.Replace(d.Reply, "$JS.ACK.", "$JS.ACK.elsewhere.none.", 1)
-	r := redo.New(redo.Config{Broker: g.nats, Bridge: g.Bridge, Router: g.router, Logger: (&logged{}).logger(), Timeout: time.Millisecond})
-	g.t.Cleanup(r.Stop)
+	r := redo.New(redo.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: (&logBuffer{}).logger(), Timeout: time.Millisecond})
+	node.t.Cleanup(r.Stop)
 	if err := r.Do(redo.Work{Sends: sends, Acks: []stream.Delivery{d}, Since: time.Now()}); err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 }
 
-// TestInputOfARecordThatWasLeft: its node died when it had decided, and nobody was there to finish before the input came again.
-func TestInputOfARecordThatWasLeft(t *testing.T) {
-	for name, again := range map[string]func(*rig, stream.Delivery) error{
-		"COMMIT": func(g *rig, d stream.Delivery) error {
-			return g.redo(&logged{}).Do(redo.Work{Sends: g.to("/queue/out"), Acks: []stream.Delivery{d}, Since: time.Now()})
+// TestRedeliveredInputOfUnfinishedRecordIsRejected checks that an input is not processed twice if a node crashed after
+// writing the redo record, and the input was redelivered before any node completed the record.
+func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
+	for name, processAgain := range map[string]func(*testNode, stream.Delivery) error{
+		"COMMIT": func(node *testNode, d stream.Delivery) error {
+			return node.newRedo(&logBuffer{}).Do(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: []stream.Delivery{d}, Since: time.Now()})
 		},
-		"dead letter": func(g *rig, d stream.Delivery) error {
+		"dead letter": func(node *testNode, d stream.Delivery) error {
 			done := make(chan error, 1)
-			g.redo(&logged{}).Bury(redo.Letter{Delivery: d, From: g.route("/queue/in", router.Subscribe), Done: func(err error) { done <- err }})
-			return outcome(g.t, "Bury", done)
+			node.newRedo(&logBuffer{}).Bury(redo.Letter{Delivery: d, From: node.route("/queue/in", router.Subscribe), Done: func(err error) { done <- err }})
+			return awaitResult(node.t, "Bury", done)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g := newRig(t, nil)
-			g.stored("/queue/in", "job", "next")
-			c := newConsumer(1)
-			defer g.leaveAll(g.subscribe("/queue/in", c), c)
-			c.want(t, "job")
-			first := c.held[0]
-			g.decideOnly(g.to("/queue/out"), first)
+			node := newTestNode(t, nil)
+			node.mustSend("/queue/in", "job", "next")
+			c := newFakeConsumer(1)
+			defer node.ackAllAndStop(node.subscribe("/queue/in", c), c)
+			c.expectBodies(t, "job")
+			first := c.unacked[0]
+			node.commitWithoutAck(node.oneSendTo("/queue/out"), first)
 			second := first
 			second.Redelivered = true
-			if err := again(g, second); !errors.Is(err, redo.ErrLate) {
+			if err := processAgain(node, second); !errors.Is(err, redo.ErrLate) {
 				t.Errorf("got %v, want %v", err, redo.ErrLate)
 			}
-			eventually(t, "inputs left", func() (got, want any) { return g.waiting("in"), uint64(1) })
-			g.restart()
-			if out, dead := g.waiting("out"), g.waiting("dlq.in"); out != 1 || dead != 0 {
-				t.Errorf("got %d outputs and %d dead letters of one input, want 1 and 0", out, dead)
+			eventually(t, "inputs left", func() (got, want any) { return node.queueLength("in"), uint64(1) })
+			node.restartRedo()
+			if outputs, deadLetters := node.queueLength("out"), node.queueLength("dlq.in"); outputs != 1 || deadLetters != 0 {
+				t.Errorf("got %d outputs and %d dead letters of one input, want 1 and 0", outputs, deadLetters)
 			}
 		})
 	}
 }
 
-// TestInputThatCameAgainIsNoRecords: the records of others are no reason to refuse it.
-func TestInputThatCameAgainIsNoRecords(t *testing.T) {
-	g := newRig(t, nil)
-	g.stored("/queue/in", "job", "next")
-	c := newConsumer(1)
-	s := g.subscribe("/queue/in", c)
-	defer g.leaveAll(s, c)
-	c.want(t, "job")
-	g.decideOnly(g.to("/queue/out"), c.takeHeld()[0])
+// TestRedeliveredInputWithoutRecordIsAccepted checks that the redo records of other inputs do not cause a redelivered
+// input to be rejected.
+func TestRedeliveredInputWithoutRecordIsAccepted(t *testing.T) {
+	node := newTestNode(t, nil)
+	node.mustSend("/queue/in", "job", "next")
+	c := newFakeConsumer(1)
+	s := node.subscribe("/queue/in", c)
+	defer node.ackAllAndStop(s, c)
+	c.expectBodies(t, "job")
+	node.commitWithoutAck(node.oneSendTo("/queue/out"), c.takeUnacked()[0])
 	s.Wake()
-	c.want(t, "next")
-	if err := g.Streams.GiveBack(c.takeHeld()); err != nil {
+	c.expectBodies(t, "next")
+	if err := node.Streams.GiveBack(c.takeUnacked()); err != nil {
 		t.Fatal(err)
 	}
 	s.Wake()
-	c.want(t, "next")
-	if !c.held[0].Redelivered {
-		t.Fatalf("got %+v, want it redelivered", c.held[0])
+	c.expectBodies(t, "next")
+	if !c.unacked[0].Redelivered {
+		t.Fatalf("got %+v, want it redelivered", c.unacked[0])
 	}
-	g.do(redo.Work{Sends: g.to("/queue/out"), Acks: c.takeHeld()})
+	node.doAndLeaveRecord(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: c.takeUnacked()})
 }
 
-// TestInputThatHasExpired: it came again and was removed while its client worked. No other work has had it.
-func TestInputThatHasExpired(t *testing.T) {
-	g := newRig(t, nil)
-	g.stored("/queue/in", "job")
-	r, c := g.restart(), newConsumer(1)
-	defer g.leaveAll(g.subscribe("/queue/in", c), c)
-	c.want(t, "job")
-	if _, err := g.nats.Purge(t.Context(), bridge.QueueStream("in"), ">"); err != nil {
+// TestExpiredInputIsAccepted checks that work succeeds if its redelivered input was removed from the queue while the
+// client processed it, and no other work used that input.
+func TestExpiredInputIsAccepted(t *testing.T) {
+	node := newTestNode(t, nil)
+	node.mustSend("/queue/in", "job")
+	r, c := node.restartRedo(), newFakeConsumer(1)
+	defer node.ackAllAndStop(node.subscribe("/queue/in", c), c)
+	c.expectBodies(t, "job")
+	if _, err := node.broker.Purge(t.Context(), bridge.QueueStream("in"), ">"); err != nil {
 		t.Fatal(err)
 	}
-	held := c.takeHeld()
-	held[0].Redelivered = true
-	if err := r.Do(redo.Work{Sends: g.to("/queue/out"), Acks: held, Since: time.Now()}); err != nil || g.waiting("out") != 1 {
-		t.Errorf("got %v and %d outputs, want one", err, g.waiting("out"))
+	unacked := c.takeUnacked()
+	unacked[0].Redelivered = true
+	if err := r.Do(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: unacked, Since: time.Now()}); err != nil || node.queueLength("out") != 1 {
+		t.Errorf("got %v and %d outputs, want one", err, node.queueLength("out"))
 	}
 }
 
-// TestInputThatTheDurableHasForgotten: the server was killed before it had saved that the input was delivered.
-func TestInputThatTheDurableHasForgotten(t *testing.T) {
-	g := newRig(t, nil)
-	id, c := bridge.DurableID{Name: "d"}, newConsumer(100)
-	s := g.attach("/topic-store/in", id, &stream.Start{Kind: stream.StartFirst}, c)
+// TestRedoAcksInputsThatTheConsumerForgot checks that recovery acks a record's inputs although the server crashed
+// before saving that it had delivered them.
+func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
+	node := newTestNode(t, nil)
+	id, c := bridge.DurableID{Name: "d"}, newFakeConsumer(100)
+	s := node.subscribeDurable("/topic-store/in", id, &stream.Start{Kind: stream.StartFirst}, c)
 	var bodies []string
 	for i := range 90 {
 		bodies = append(bodies, strings.Repeat("x", i+1))
 	}
-	g.stored("/topic-store/in", bodies...)
-	c.want(t, bodies...)
-	held := c.takeHeld()
-	g.do(redo.Work{Sends: g.to("/queue/out"), Acks: held[70:80]})
-	g.leaveAll(s, c)
+	node.mustSend("/topic-store/in", bodies...)
+	c.expectBodies(t, bodies...)
+	unacked := c.takeUnacked()
+	node.doAndLeaveRecord(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: unacked[70:80]})
+	node.ackAllAndStop(s, c)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	if _, err := g.js.ResetConsumerToSequence(ctx, "STORE", g.consumers()[0], 1); err != nil {
+	if _, err := node.js.ResetConsumerToSequence(ctx, "STORE", node.storeConsumerNames()[0], 1); err != nil {
 		t.Fatal(err)
 	}
-	g.restart()
-	c = newConsumer(100)
-	defer g.leaveAll(g.attach("/topic-store/in", id, nil, c), c)
-	c.want(t, append(bodies[:70:70], bodies[80:]...)...)
+	node.restartRedo()
+	c = newFakeConsumer(100)
+	defer node.ackAllAndStop(node.subscribeDurable("/topic-store/in", id, nil, c), c)
+	c.expectBodies(t, append(bodies[:70:70], bodies[80:]...)...)
 }
 
-// TestInputThatAConsumerCannotComeTo: as above, but it may have one message out only. The record stays, and refuses a second use of the input.
-func TestInputThatAConsumerCannotComeTo(t *testing.T) {
-	g := newRig(t, nil)
-	id, c := bridge.DurableID{Name: "d"}, newConsumer(2)
-	s := g.attach("/topic-store/in", id, &stream.Start{Kind: stream.StartFirst}, c)
-	g.stored("/topic-store/in", "1", "2")
-	c.want(t, "1", "2")
-	second := c.takeHeld()[1:]
-	g.do(redo.Work{Sends: g.to("/queue/out"), Acks: second})
-	g.leaveAll(s, c)
-	durable, err := g.js.Consumer(t.Context(), "STORE", g.consumers()[0])
+// TestUnreachableInputKeepsItsRecord checks the case in which recovery cannot ack a forgotten input, because the
+// consumer allows only one unacked message. The record must remain and reject a second use of the input.
+func TestUnreachableInputKeepsItsRecord(t *testing.T) {
+	node := newTestNode(t, nil)
+	id, c := bridge.DurableID{Name: "d"}, newFakeConsumer(2)
+	s := node.subscribeDurable("/topic-store/in", id, &stream.Start{Kind: stream.StartFirst}, c)
+	node.mustSend("/topic-store/in", "1", "2")
+	c.expectBodies(t, "1", "2")
+	second := c.takeUnacked()[1:]
+	node.doAndLeaveRecord(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: second})
+	node.ackAllAndStop(s, c)
+	durable, err := node.js.Consumer(t.Context(), "STORE", node.storeConsumerNames()[0])
 	if err != nil {
 		t.Fatal(err)
 	}
 	cfg := durable.CachedInfo().Config
 	cfg.MaxAckPending = 1
-	_, err = g.js.UpdateConsumer(t.Context(), "STORE", cfg)
-	if _, fault := g.js.ResetConsumerToSequence(t.Context(), "STORE", cfg.Durable, 1); err != nil || fault != nil {
-		t.Fatal(err, fault)
+	_, err = node.js.UpdateConsumer(t.Context(), "STORE", cfg)
+	if _, resetErr := node.js.ResetConsumerToSequence(t.Context(), "STORE", cfg.Durable, 1); err != nil || resetErr != nil {
+		t.Fatal(err, resetErr)
 	}
 	second[0].Redelivered = true
-	r := g.restart()
-	if err := r.Do(redo.Work{Sends: g.to("/queue/out"), Acks: second, Since: time.Now()}); !errors.Is(err, redo.ErrLate) {
+	r := node.restartRedo()
+	if err := r.Do(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: second, Since: time.Now()}); !errors.Is(err, redo.ErrLate) {
 		t.Errorf("got %v, want %v", err, redo.ErrLate)
 	}
 }
 
-// TestRecordThatTheDiskRefused: the server shows it, but after a restart it may be gone, so its input stays.
-func TestRecordThatTheDiskRefused(t *testing.T) {
+// TestUnsyncedRecordDoesNotAckInput checks that an input is not acked if its redo record could not be synced to disk.
+// The server still serves the record, but it may be gone after a restart.
+func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	cfg := broker.DefaultConfig()
 	cfg.Embedded.StoreDir, cfg.Embedded.Listen = t.TempDir(), "off"
-	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: (&logged{}).logger(), MaxPayload: 1 << 20})
+	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: (&logBuffer{}).logger(), MaxPayload: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = b.Stop(patience, broker.Marks{}) }) // Its disk has failed.
+	t.Cleanup(func() { _ = b.Stop(patience, broker.Marks{}) }) // An error is expected, because the disk has failed.
 	if b.Durability() != broker.DurabilityFsync {
 		t.Skipf("%s is in memory", cfg.Embedded.StoreDir)
 	}
-	g := startBridge(t, b.Wide.Conn, b, nil)
-	g.stored("/queue/in", "job")
-	c := newConsumer(1)
-	defer g.leaveAll(g.subscribe("/queue/in", c), c)
-	c.want(t, "job")
-	r := g.redo(&logged{})
-	if err := r.Do(redo.Work{Sends: g.to("/queue/out")}); err != nil {
+	node := startBridge(t, b.Wide.Conn, b, nil)
+	node.mustSend("/queue/in", "job")
+	c := newFakeConsumer(1)
+	defer node.ackAllAndStop(node.subscribe("/queue/in", c), c)
+	c.expectBodies(t, "job")
+	r := node.newRedo(&logBuffer{})
+	if err := r.Do(redo.Work{Sends: node.oneSendTo("/queue/out")}); err != nil {
 		t.Fatal(err)
 	}
-	// A device cannot be synced, so a link to one is put beside the records.
+	// Syncing a device fails, so a symlink to one among the stream's blocks simulates a disk error.
 	if err := os.Symlink(os.DevNull, filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", redoStream, "msgs", "0.blk")); err != nil {
 		t.Fatal(err)
 	}
-	err = r.Do(redo.Work{Sends: g.to("/queue/out"), Acks: c.takeHeld(), Since: time.Now()})
-	// Unless the sync of each second has met the link first, and the work was refused at once.
-	if written := g.left(redoStream) > 1; !errors.Is(err, broker.ErrStore) || written && !errors.Is(err, redo.ErrInDoubt) {
+	err = r.Do(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: c.takeUnacked(), Since: time.Now()})
+	// If the periodic sync hit the symlink first, the work was rejected before a record was written.
+	if written := node.streamMessageCount(redoStream) > 1; !errors.Is(err, broker.ErrStore) || written && !errors.Is(err, redo.ErrInDoubt) {
 		t.Errorf("got %v, want %v for %v", err, redo.ErrInDoubt, broker.ErrStore)
 	}
-	if err := r.Start(t.Context()); !errors.Is(err, broker.ErrStore) || g.waiting("in") != 1 {
-		t.Errorf("a look at the records: got %v and %d inputs left, want %v and 1", err, g.waiting("in"), broker.ErrStore)
+	if err := r.Start(t.Context()); !errors.Is(err, broker.ErrStore) || node.queueLength("in") != 1 {
+		t.Errorf("recovering the records: got %v and %d inputs left, want %v and 1", err, node.queueLength("in"), broker.ErrStore)
 	}
 }
 
-// TestPartThatHasAgedOut: so has its marker, by the same max_age.
-func TestPartThatHasAgedOut(t *testing.T) {
-	g := newRig(t, func(cfg *bridge.Config) {
+// TestAgedOutOutputIsNotStoredAgain checks that recovery does not store an output again after the queue's maximum age
+// has removed both the output and its marker.
+func TestAgedOutOutputIsNotStoredAgain(t *testing.T) {
+	node := newTestNode(t, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxAge: time.Second} }
 	})
-	g.do(redo.Work{Sends: g.to("/queue/brief")})
+	node.doAndLeaveRecord(redo.Work{Sends: node.oneSendTo("/queue/brief")})
 	name := bridge.QueueStream("brief")
-	eventually(t, "message and marker", func() (got, want any) { return g.left(name), uint64(0) })
-	g.restart()
-	if info, err := g.Streams.Info(t.Context(), name); err != nil || info.State.LastSeq != 2 {
+	eventually(t, "message and marker", func() (got, want any) { return node.streamMessageCount(name), uint64(0) })
+	node.restartRedo()
+	if info, err := node.Streams.Info(t.Context(), name); err != nil || info.State.LastSeq != 2 {
 		t.Errorf("got %+v, %v, want nothing stored after the message and its marker", info, err)
 	}
 }
 
-// TestIDsLeaveRoomForRecords: dead letters and other work go on while no more can be remembered.
-func TestIDsLeaveRoomForRecords(t *testing.T) {
-	g := newRig(t, nil)
-	named := func(id string) redo.Work {
-		return redo.Work{IDs: []string{id}, Remember: time.Hour, Sends: g.to("/queue/out")}
+// TestTransactionIDsLeaveSpaceForRecords checks that work without an id, such as dead-lettering, continues when the
+// redo stream has no space for more ids.
+func TestTransactionIDsLeaveSpaceForRecords(t *testing.T) {
+	node := newTestNode(t, nil)
+	workWithID := func(id string) redo.Work {
+		return redo.Work{IDs: []string{id}, Remember: time.Hour, Sends: node.oneSendTo("/queue/out")}
 	}
 	for _, id := range strings.Split("abcdefghijklmnop", "") {
-		g.do(named(id))
+		node.doAndLeaveRecord(workWithID(id))
 	}
-	info, err := g.Streams.Info(t.Context(), redoStream)
+	info, err := node.Streams.Info(t.Context(), redoStream)
 	if err != nil {
 		t.Fatal(err)
 	}
 	info.Config.MaxBytes = int64(info.State.Bytes) * 3 / 2
-	if _, err := g.js.UpdateStream(t.Context(), info.Config); err != nil {
+	if _, err := node.js.UpdateStream(t.Context(), info.Config); err != nil {
 		t.Fatal(err)
 	}
-	r := g.restart()
-	if err := r.Do(named("more")); !errors.Is(err, redo.ErrManyIDs) {
+	r := node.restartRedo()
+	if err := r.Do(workWithID("more")); !errors.Is(err, redo.ErrManyIDs) {
 		t.Errorf("work with an id: got %v, want %v", err, redo.ErrManyIDs)
 	}
-	if err := r.Do(redo.Work{Sends: g.to("/queue/out")}); err != nil {
-		t.Errorf("work without: %v", err)
+	if err := r.Do(redo.Work{Sends: node.oneSendTo("/queue/out")}); err != nil {
+		t.Errorf("work without an id: %v", err)
 	}
-	if got := g.waiting("out"); got != 17 {
+	if got := node.queueLength("out"); got != 17 {
 		t.Errorf("got %d messages, want 17", got)
 	}
 }

@@ -18,100 +18,103 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// redo is one that is not started, so that it removes nothing by itself.
-func (g *rig) redo(log *logged) *redo.Redo {
-	r := redo.New(redo.Config{Broker: g.nats, Bridge: g.Bridge, Router: g.router, Logger: log.logger(), Timeout: patience})
-	g.t.Cleanup(r.Stop)
+// newRedo returns a Redo that is not started, so it never removes records by itself.
+func (node *testNode) newRedo(log *logBuffer) *redo.Redo {
+	r := redo.New(redo.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: log.logger(), Timeout: patience})
+	node.t.Cleanup(r.Stop)
 	return r
 }
 
-// slowPulls is a link to NATS on which pulls take longer than nats.go waits for them.
-type slowPulls struct {
-	to nats.InProcessConnProvider
+// slowPullConn is a connection to NATS that delays pull requests for longer than nats.go waits for them.
+type slowPullConn struct {
+	provider nats.InProcessConnProvider
 	net.Conn
 }
 
 // InProcessConn implements nats.InProcessConnProvider.
-func (s slowPulls) InProcessConn() (net.Conn, error) {
-	nc, err := s.to.InProcessConn()
-	return slowPulls{Conn: nc}, err
+func (s slowPullConn) InProcessConn() (net.Conn, error) {
+	nc, err := s.provider.InProcessConn()
+	return slowPullConn{Conn: nc}, err
 }
 
-func (s slowPulls) Write(p []byte) (int, error) {
+func (s slowPullConn) Write(p []byte) (int, error) {
 	if bytes.Contains(p, []byte("CONSUMER.MSG.NEXT")) {
 		time.Sleep(1500 * time.Millisecond)
 	}
 	return s.Conn.Write(p)
 }
 
-// TestRedriveWaitsForNATS: silence does not say that there are no more dead letters.
+// TestRedriveWaitsForNATS checks that a redrive does not mistake a slow response for an empty dead-letter queue.
 func TestRedriveWaitsForNATS(t *testing.T) {
 	srv := startNATS(t)
-	g := newNode(t, srv, nil)
-	g.stored("/queue/dlq/x", "1")
-	g.nats = inProcess(t, slowPulls{to: srv})
-	if done, err := g.redo(&logged{}).Redrive(t.Context(), "dlq.x"); err != nil || done.Moved != 1 {
-		t.Errorf("got %+v, %v, want 1 moved", done, err)
+	node := newNodeOn(t, srv, nil)
+	node.mustSend("/queue/dlq/x", "1")
+	node.broker = inProcessBroker(t, slowPullConn{provider: srv})
+	if result, err := node.newRedo(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.Moved != 1 {
+		t.Errorf("got %+v, %v, want 1 moved", result, err)
 	}
 }
 
-// TestRedriveUnderEachPolicy needs several pulls, of which the last finds nothing: the stream holds a marker too.
+// TestRedriveUnderEachPolicy checks a redrive that needs several pulls. The last pull finds no message, because the
+// stream also holds a marker.
 func TestRedriveUnderEachPolicy(t *testing.T) {
 	for name, policy := range map[string]stream.Policy{"shared": stream.Shared, "exclusive": stream.Exclusive, "prioritized": stream.Prioritized} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			g := newRig(t, func(cfg *bridge.Config) {
+			node := newTestNode(t, func(cfg *bridge.Config) {
 				cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{Policy: policy} }
 			})
-			const letters = 110
-			for range letters {
-				g.stored("/queue/dlq/x", "letter")
+			const deadLetters = 110
+			for range deadLetters {
+				node.mustSend("/queue/dlq/x", "letter")
 			}
-			if _, err := g.nc.Request("_natstomp.once."+bridge.QueueStream("dlq.x")+".id", nil, patience); err != nil {
+			if _, err := node.nc.Request("_natstomp.once."+bridge.QueueStream("dlq.x")+".id", nil, patience); err != nil {
 				t.Fatal(err)
 			}
-			if done, err := g.redo(&logged{}).Redrive(t.Context(), "dlq.x"); err != nil || done.Moved != letters {
-				t.Errorf("got %+v, %v, want %d moved", done, err, letters)
+			if result, err := node.newRedo(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.Moved != deadLetters {
+				t.Errorf("got %+v, %v, want %d moved", result, err, deadLetters)
 			}
 		})
 	}
 }
 
-// At that limit JetStream leaves a pull open though it was not to wait.
-func TestRedriveUnderALimitOfPendingAcks(t *testing.T) {
-	g := newRig(t, func(*bridge.Config) {})
+// TestRedriveWithMaxAckPending checks a redrive from a consumer that limits unacked messages. At that limit JetStream
+// leaves even a no-wait pull open.
+func TestRedriveWithMaxAckPending(t *testing.T) {
+	node := newTestNode(t, func(*bridge.Config) {})
 	for range 3 {
-		g.stored("/queue/dlq/x", "letter")
+		node.mustSend("/queue/dlq/x", "letter")
 	}
-	c, err := g.js.Consumer(t.Context(), bridge.QueueStream("dlq.x"), stream.DurableName)
+	c, err := node.js.Consumer(t.Context(), bridge.QueueStream("dlq.x"), stream.DurableName)
 	if err != nil {
 		t.Fatal(err)
 	}
 	cfg := c.CachedInfo().Config
 	cfg.MaxAckPending = 2
-	if _, err := g.js.UpdateConsumer(t.Context(), bridge.QueueStream("dlq.x"), cfg); err != nil {
+	if _, err := node.js.UpdateConsumer(t.Context(), bridge.QueueStream("dlq.x"), cfg); err != nil {
 		t.Fatal(err)
 	}
-	if done, err := g.redo(&logged{}).Redrive(t.Context(), "dlq.x"); err != nil || done.Moved != 3 {
-		t.Errorf("got %+v, %v, want 3 moved", done, err)
+	if result, err := node.newRedo(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.Moved != 3 {
+		t.Errorf("got %+v, %v, want 3 moved", result, err)
 	}
 }
 
-// TestMarkersAfterAKill: the process ended when a record was removed and its markers were not. What the client calls the work stays.
-func TestMarkersAfterAKill(t *testing.T) {
-	g := newRig(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"kept"} })
-	sends := []bridge.Send{g.message("/topic/kept", "1", bridge.SendOptions{})}
-	if err := g.redo(&logged{}).Do(redo.Work{IDs: []string{"mine"}, Remember: time.Hour, Sends: sends}); err != nil {
+// TestOrphanedMarkersAreRemovedAfterCrash checks that recovery removes the markers of a record that was deleted just
+// before a crash, but not the marker of the client's transaction id.
+func TestOrphanedMarkersAreRemovedAfterCrash(t *testing.T) {
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"kept"} })
+	sends := []bridge.Send{node.newSend("/topic/kept", "1", bridge.SendOptions{})}
+	if err := node.newRedo(&logBuffer{}).Do(redo.Work{IDs: []string{"mine"}, Remember: time.Hour, Sends: sends}); err != nil {
 		t.Fatal(err)
 	}
-	records, err := g.js.Stream(t.Context(), "natstomp_redo")
+	records, err := node.js.Stream(t.Context(), "natstomp_redo")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := records.Purge(t.Context(), jetstream.WithPurgeSubject("_natstomp.redo.>")); err != nil {
 		t.Fatal(err)
 	}
-	if err := g.redo(&logged{}).Start(t.Context()); err != nil {
+	if err := node.newRedo(&logBuffer{}).Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	info, err := records.Info(t.Context(), jetstream.WithSubjectFilter(">"))
@@ -123,20 +126,21 @@ func TestMarkersAfterAKill(t *testing.T) {
 	}
 }
 
-// TestDeadLetterThatWasRemoved: the log says why the dead-letter queue does not have it.
-func TestDeadLetterThatWasRemoved(t *testing.T) {
-	g := newRig(t, nil)
-	g.stored("/queue/x", "1")
-	c := newConsumer(1)
-	s := g.subscribe("/queue/x", c)
-	defer s.Stop(c.takeHeld)
+// TestDeadLetteringRemovedMessageIsLogged checks that the log names a message that could not be dead-lettered because
+// it was no longer in its queue.
+func TestDeadLetteringRemovedMessageIsLogged(t *testing.T) {
+	node := newTestNode(t, nil)
+	node.mustSend("/queue/x", "1")
+	c := newFakeConsumer(1)
+	s := node.subscribe("/queue/x", c)
+	defer s.Stop(c.takeUnacked)
 	c.next(t)
-	if _, err := g.nats.Purge(t.Context(), bridge.QueueStream("x"), ">"); err != nil {
+	if _, err := node.broker.Purge(t.Context(), bridge.QueueStream("x"), ">"); err != nil {
 		t.Fatal(err)
 	}
-	log, done := &logged{}, make(chan error, 1)
-	g.redo(log).Bury(redo.Letter{Delivery: c.takeHeld()[0], From: g.route("/queue/x", router.Subscribe), Done: func(err error) { done <- err }})
-	if err := outcome(t, "Bury", done); err != nil || !strings.Contains(log.String(), "channel=x sequence=1") {
+	log, done := &logBuffer{}, make(chan error, 1)
+	node.newRedo(log).Bury(redo.Letter{Delivery: c.takeUnacked()[0], From: node.route("/queue/x", router.Subscribe), Done: func(err error) { done <- err }})
+	if err := awaitResult(t, "Bury", done); err != nil || !strings.Contains(log.String(), "channel=x sequence=1") {
 		t.Errorf("got %v and the log %q, want the message named", err, log)
 	}
 }

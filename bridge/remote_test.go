@@ -17,142 +17,142 @@ import (
 	"github.com/natstomp/natstomp/test/faultproxy"
 )
 
-// remote is a bridge on an external NATS with a link of its own.
-type remote struct {
-	*rig
-	link   *faultproxy.Proxy
+// externalNode is a bridge on an external NATS server. It connects through a proxy that can simulate network failures.
+type externalNode struct {
+	*testNode
+	proxy  *faultproxy.Proxy
 	broker *broker.Broker
 }
 
-// externalServer is a server on TCP with JetStream.
-func externalServer(t *testing.T) *server.Server {
+// startExternalNATS starts a JetStream server that listens on TCP.
+func startExternalNATS(t *testing.T) *server.Server {
 	t.Helper()
-	return runNATS(t, server.Options{Host: "127.0.0.1", Port: -1})
+	return startNATSWith(t, server.Options{Host: "127.0.0.1", Port: -1})
 }
 
-// newRemote starts a bridge on srv.
-func newRemote(t *testing.T, srv *server.Server, change func(*bridge.Config)) *remote {
+// newExternalNode starts a bridge that connects to srv through a proxy of its own.
+func newExternalNode(t *testing.T, srv *server.Server, configure func(*bridge.Config)) *externalNode {
 	t.Helper()
-	n := &remote{rig: &rig{t: t}, link: faultproxy.Start(t, srv.Addr().String())}
+	node := &externalNode{testNode: &testNode{t: t}, proxy: faultproxy.Start(t, srv.Addr().String())}
 	var err error
-	if n.router, err = router.New(router.DefaultConfig()); err != nil {
+	if node.router, err = router.New(router.DefaultConfig()); err != nil {
 		t.Fatal(err)
 	}
-	if n.nc, err = nats.Connect(srv.ClientURL()); err != nil {
+	if node.nc, err = nats.Connect(srv.ClientURL()); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(n.nc.Close)
-	if n.js, err = jetstream.New(n.nc); err != nil {
+	t.Cleanup(node.nc.Close)
+	if node.js, err = jetstream.New(node.nc); err != nil {
 		t.Fatal(err)
 	}
 	cfg := broker.DefaultConfig()
-	cfg.URL = n.link.Addr()
+	cfg.URL = node.proxy.Addr()
 	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.broker = b
-	n.run(change)
-	return n
+	node.broker = b
+	node.startBridge(configure)
+	return node
 }
 
-// run starts the bridge, which ends with the test.
-func (n *remote) run(change func(*bridge.Config)) {
-	n.t.Helper()
-	b := n.broker
+// startBridge starts the bridge, and stops it when the test ends.
+func (node *externalNode) startBridge(configure func(*bridge.Config)) {
+	node.t.Helper()
+	b := node.broker
 	cfg := bridge.Config{
-		Broker: b, Router: n.router,
+		Broker: b, Router: node.router,
 		Logger:         slog.New(slog.DiscardHandler),
 		PublishTimeout: patience,
 		RequestTimeout: 5 * time.Second,
-		Queues:         bridge.QueueConfig{DedupWindow: time.Minute, Settings: size(1 << 20)},
+		Queues:         bridge.QueueConfig{DedupWindow: time.Minute, Settings: queuesOfSize(1 << 20)},
 	}
-	if change != nil {
-		change(&cfg)
+	if configure != nil {
+		configure(&cfg)
 	}
-	n.Bridge = bridge.New(cfg)
-	if err := n.Start(n.t.Context()); err != nil {
-		n.t.Fatal(err)
+	node.Bridge = bridge.New(cfg)
+	if err := node.Start(node.t.Context()); err != nil {
+		node.t.Fatal(err)
 	}
-	b.OnLink(func(r broker.Role) { n.Streams.LinkUp(r == broker.ControlRole) })
-	for _, join := range []func(context.Context) error{b.Join, n.Join} {
-		if err := join(n.t.Context()); err != nil {
-			n.t.Fatal(err)
+	b.OnLink(func(r broker.Role) { node.Streams.LinkUp(r == broker.ControlRole) })
+	for _, join := range []func(context.Context) error{b.Join, node.Join} {
+		if err := join(node.t.Context()); err != nil {
+			node.t.Fatal(err)
 		}
 	}
-	n.t.Cleanup(func() {
+	node.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
-		n.Stop(ctx)
+		node.Stop(ctx)
 		if err := b.Stop(patience, broker.Marks{}); err != nil {
-			n.t.Error(err)
+			node.t.Error(err)
 		}
 	})
 }
 
-// noticed waits until all connections know that the link is down.
-func (n *remote) noticed() {
-	n.t.Helper()
-	eventually(n.t, "connected", func() (got, want any) {
-		return n.broker.Data.IsConnected() || n.broker.Control.IsConnected() || n.broker.Wide.IsConnected(), false
+// waitDisconnected waits until all the bridge's connections have noticed the outage.
+func (node *externalNode) waitDisconnected() {
+	node.t.Helper()
+	eventually(node.t, "connected", func() (got, want any) {
+		return node.broker.Data.IsConnected() || node.broker.Control.IsConnected() || node.broker.Wide.IsConnected(), false
 	})
 }
 
-// begin stores messages i to j-1 and does not wait.
-func (n *remote) begin(destination string, i, j int, results chan<- error) {
-	n.t.Helper()
-	for ; i < j; i++ {
-		n.SendQueue(n.message(destination, strconv.Itoa(i), bridge.SendOptions{}), func(err error) { results <- err })
+// sendRange sends the numbers from first up to, but not including, end. It does not wait for the results.
+func (node *externalNode) sendRange(destination string, i, end int, results chan<- error) {
+	node.t.Helper()
+	for ; i < end; i++ {
+		node.SendQueue(node.newSend(destination, strconv.Itoa(i), bridge.SendOptions{}), func(err error) { results <- err })
 	}
 }
 
-// all waits for so many results, none of which may be an error.
-func all(t *testing.T, results <-chan error, count int) {
+// expectSuccesses waits for count results and fails the test if any is an error.
+func expectSuccesses(t *testing.T, results <-chan error, count int) {
 	t.Helper()
 	for range count {
-		if err := outcome(t, "a message", results); err != nil {
+		if err := awaitResult(t, "a message", results); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// bodies are the messages of a stream, in order.
-func (n *remote) bodies(stream string) (list []string) {
-	n.t.Helper()
-	s, err := n.js.Stream(n.t.Context(), stream)
+// storedBodies returns the bodies of a stream's messages in order.
+func (node *externalNode) storedBodies(stream string) (bodies []string) {
+	node.t.Helper()
+	s, err := node.js.Stream(node.t.Context(), stream)
 	if err != nil {
-		n.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 	state := s.CachedInfo().State
 	for seq := state.FirstSeq; seq <= state.LastSeq && state.Msgs > 0; seq++ {
-		m, err := s.GetMsg(n.t.Context(), seq)
+		m, err := s.GetMsg(node.t.Context(), seq)
 		if err != nil {
-			n.t.Fatal(err)
+			node.t.Fatal(err)
 		}
-		list = append(list, string(m.Data))
+		bodies = append(bodies, string(m.Data))
 	}
-	return list
+	return bodies
 }
 
-// inOrder fails the test unless the stream has each of 0 to count-1 once, in order.
-func (n *remote) inOrder(stream string, count int) {
-	n.t.Helper()
-	got := n.bodies(stream)
+// expectStoredInOrder checks that the stream holds exactly the numbers 0 to count-1, in order.
+func (node *externalNode) expectStoredInOrder(stream string, count int) {
+	node.t.Helper()
+	got := node.storedBodies(stream)
 	if len(got) != count {
-		n.t.Errorf("%d messages stored, want %d", len(got), count)
+		node.t.Errorf("%d messages stored, want %d", len(got), count)
 	}
 	for i, body := range got {
 		if body != strconv.Itoa(i) {
-			n.t.Fatalf("message %d is %s", i, body)
+			node.t.Fatalf("message %d is %s", i, body)
 		}
 	}
 }
 
-// stored waits until the stream has so many messages.
-func (n *remote) stored(stream string, count uint64) {
-	n.t.Helper()
-	eventually(n.t, "messages stored", func() (got, want any) {
-		s, err := n.js.Stream(n.t.Context(), stream)
+// waitForStored waits until the stream holds count messages.
+func (node *externalNode) waitForStored(stream string, count uint64) {
+	node.t.Helper()
+	eventually(node.t, "messages stored", func() (got, want any) {
+		s, err := node.js.Stream(node.t.Context(), stream)
 		if err != nil {
 			return err, count
 		}

@@ -8,9 +8,9 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
-// TestReturnedMessagesThatFillAPullComeInOrder: JetStream puts a returned message that a pull has no room for behind
-// the others.
-func TestReturnedMessagesThatFillAPullComeInOrder(t *testing.T) {
+// TestRequeuedLargeMessagesKeepOrder checks that requeued messages are redelivered in order although they exceed a
+// pull's byte limit. JetStream moves a requeued message that does not fit into a pull behind the others.
+func TestRequeuedLargeMessagesKeepOrder(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		size func(i int) int
@@ -18,20 +18,20 @@ func TestReturnedMessagesThatFillAPullComeInOrder(t *testing.T) {
 		{"all of 100 KiB", func(int) int { return 100 << 10 }},
 		{"one of 900 KiB behind small ones", func(i int) int { return []int{100, 900 << 10}[min(i/59, 1)] }},
 		{"from 1 to 300 KiB", func(i int) int { return (i%3*150 + 1) << 10 }},
-		{"some above a pull", func(i int) int { return []int{100, 3 << 19}[i/10%2*(i%2)] }},
+		{"some above the byte limit of a pull", func(i int) int { return []int{100, 3 << 19}[i/10%2*(i%2)] }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			const messages = 60
-			g := newRig(t, nil)
+			node := newTestNode(t, nil)
 			for i := range messages {
-				if err := g.send("/queue/full", fmt.Sprint(i, " ", strings.Repeat("x", tt.size(i)))); err != nil {
+				if err := node.send("/queue/full", fmt.Sprint(i, " ", strings.Repeat("x", tt.size(i)))); err != nil {
 					t.Fatal(err)
 				}
 			}
 			var s *stream.Subscription
-			for round := range 3 { // First deliveries, then twice the returned ones.
-				c := newConsumer(messages)
-				s = g.subscribe("/queue/full", c)
+			for round := range 3 { // The first round has first deliveries, the other two have redeliveries.
+				c := newFakeConsumer(messages)
+				s = node.subscribe("/queue/full", c)
 				var got []string
 				for range messages {
 					_, body := c.next(t)
@@ -45,7 +45,7 @@ func TestReturnedMessagesThatFillAPullComeInOrder(t *testing.T) {
 					}
 				}
 				c.close()
-				s.Stop(c.takeHeld)
+				s.Stop(c.takeUnacked)
 			}
 		})
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/natstomp/natstomp/router/selector"
 )
 
-func selected(t testing.TB, text string) *selector.Selector {
+func parseSelector(t testing.TB, text string) *selector.Selector {
 	t.Helper()
 	s, err := selector.Parse(text)
 	if err != nil {
@@ -27,182 +27,182 @@ func selected(t testing.TB, text string) *selector.Selector {
 	return s
 }
 
-// deaf is a TopicReceiver that only counts, and says when it gets something.
-type deaf struct {
-	got  int
-	gets func()
+// countingReceiver is a TopicReceiver that counts its deliveries and calls an optional hook for each.
+type countingReceiver struct {
+	count      int
+	onDelivery func()
 }
 
-func (d *deaf) DeliverTopic([]byte, bool, string) bool {
-	d.got++
-	if d.gets != nil {
-		d.gets()
+func (r *countingReceiver) DeliverTopic([]byte, bool, string) bool {
+	r.count++
+	if r.onDelivery != nil {
+		r.onDelivery()
 	}
 	return true
 }
 
-// audience subscribes so many receivers to a topic, which have the selectors in turn.
-func (g *rig) audience(destination string, receivers int, selectors ...string) []*deaf {
-	g.t.Helper()
-	live := make(chan error, receivers)
-	var all []*deaf
-	for i := range receivers {
+// subscribeMany subscribes the given number of receivers to a topic, and assigns the selectors round-robin.
+func (node *testNode) subscribeMany(destination string, count int, selectors ...string) []*countingReceiver {
+	node.t.Helper()
+	confirmed := make(chan error, count)
+	var receivers []*countingReceiver
+	for i := range count {
 		view := message.View{Version: frame.Version(i % 3), Destination: destination}
 		if len(selectors) > 0 {
-			view.Selector = selected(g.t, selectors[i%len(selectors)])
+			view.Selector = parseSelector(node.t, selectors[i%len(selectors)])
 		}
-		d := new(deaf)
-		all = append(all, d)
-		s := g.SubscribeTopic(g.route(destination, router.Subscribe), "", view, d, func(err error) { live <- err })
-		g.t.Cleanup(s.Close)
+		receiver := new(countingReceiver)
+		receivers = append(receivers, receiver)
+		s := node.SubscribeTopic(node.route(destination, router.Subscribe), "", view, receiver, func(err error) { confirmed <- err })
+		node.t.Cleanup(s.Close)
 	}
-	for range receivers {
-		if err := outcome(g.t, "SubscribeTopic", live); err != nil {
-			g.t.Fatal(err)
+	for range count {
+		if err := awaitResult(node.t, "SubscribeTopic", confirmed); err != nil {
+			node.t.Fatal(err)
 		}
 	}
-	return all
+	return receivers
 }
 
-// TestSelectorIsAskedOnce: what is asked about a message grows with the distinct selectors, not with the subscriptions nor
-// with the ways in which they want it written.
-func TestSelectorIsAskedOnce(t *testing.T) {
-	g := newRig(t, nil)
-	all := g.audience("/topic/once", 60, "n > 1", "n > 2")
+// TestSelectorIsEvaluatedOnce checks that each distinct selector is evaluated once per message, regardless of the
+// number of subscriptions and protocol versions.
+func TestSelectorIsEvaluatedOnce(t *testing.T) {
+	node := newTestNode(t, nil)
+	receivers := node.subscribeMany("/topic/once", 60, "n > 1", "n > 2")
 	m := &nats.Msg{Subject: "once", Header: nats.Header{"n": {"2"}}}
-	for _, d := range all {
-		d.gets = func() { delete(m.Header, "n") } // Whoever asks now gets another answer.
+	for _, receiver := range receivers {
+		receiver.onDelivery = func() { delete(m.Header, "n") } // A later evaluation would now give a different result.
 	}
-	g.Dispatch(m)
-	for i, d := range all {
-		if want := 1 - i%2; d.got != want {
-			t.Errorf("receiver %d: got %d messages, want %d", i, d.got, want)
+	node.Dispatch(m)
+	for i, receiver := range receivers {
+		if want := 1 - i%2; receiver.count != want {
+			t.Errorf("receiver %d: got %d messages, want %d", i, receiver.count, want)
 		}
 	}
 }
 
-// BenchmarkSelectors is one message to 1,000 subscriptions of a topic.
+// BenchmarkSelectors measures the delivery of one message to 1,000 subscriptions of a topic.
 func BenchmarkSelectors(b *testing.B) {
-	ten := make([]string, 10)
-	for i := range ten {
-		ten[i] = fmt.Sprintf("kind = 'order' AND amount > %d", i)
+	selectors := make([]string, 10)
+	for i := range selectors {
+		selectors[i] = fmt.Sprintf("kind = 'order' AND amount > %d", i)
 	}
-	for _, c := range []struct {
+	for _, tt := range []struct {
 		name      string
 		selectors []string
-	}{{"none", nil}, {"one", ten[:1]}, {"ten", ten}} {
-		b.Run(c.name, func(b *testing.B) {
-			g := newRig(b, nil)
-			g.audience("/topic/bench", 1000, c.selectors...)
+	}{{"none", nil}, {"one", selectors[:1]}, {"ten", selectors}} {
+		b.Run(tt.name, func(b *testing.B) {
+			node := newTestNode(b, nil)
+			node.subscribeMany("/topic/bench", 1000, tt.selectors...)
 			m := &nats.Msg{Subject: "bench", Header: nats.Header{"kind": {"order"}, "amount": {"250"}}, Data: make([]byte, 256)}
 			b.ReportAllocs()
 			for b.Loop() {
-				g.Dispatch(m)
+				node.Dispatch(m)
 			}
 		})
 	}
 }
 
-// attachSelecting attaches to a durable subscription from the first message on.
-func (g *rig) attachSelecting(selector string, c *consumer) (*stream.Subscription, error) {
-	g.t.Helper()
+// subscribeWithSelector attaches to a durable subscription that has a selector and starts at the first message.
+func (node *testNode) subscribeWithSelector(selector string, c *fakeConsumer) (*stream.Subscription, error) {
+	node.t.Helper()
 	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
-	view := message.View{Version: frame.V12, Destination: "/topic-store/a", Selector: selected(g.t, selector)}
+	view := message.View{Version: frame.V12, Destination: "/topic-store/a", Selector: parseSelector(node.t, selector)}
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	return g.SubscribeDurable(g.route("/topic-store/a", router.Subscribe), "", id, &stream.Start{Kind: stream.StartFirst}, view, c.prefetch, hold, c)
+	return node.SubscribeDurable(node.route("/topic-store/a", router.Subscribe), "", id, &stream.Start{Kind: stream.StartFirst}, view, c.prefetch, hold, c)
 }
 
-// settled waits until a durable subscription has nothing left, and nothing that waits for an ACK.
-func (g *rig) settled() {
-	g.t.Helper()
+// waitUntilAllAcked waits until the only durable subscription has no pending or unacked messages.
+func (node *testNode) waitUntilAllAcked() {
+	node.t.Helper()
 	for begun := time.Now(); ; time.Sleep(time.Millisecond) {
-		c, err := g.js.Consumer(g.t.Context(), "STORE", g.consumers()[0])
+		c, err := node.js.Consumer(node.t.Context(), "STORE", node.storeConsumerNames()[0])
 		if err != nil {
-			g.t.Fatal(err)
+			node.t.Fatal(err)
 		}
 		info := c.CachedInfo()
 		if info.NumPending == 0 && info.NumAckPending == 0 {
 			return
 		}
 		if time.Since(begun) > patience {
-			g.t.Fatalf("%d messages are left, %d wait for an ACK", info.NumPending, info.NumAckPending)
+			node.t.Fatalf("%d messages are left, %d wait for an ACK", info.NumPending, info.NumAckPending)
 		}
 	}
 }
 
-// TestDurableSelectorOnTwoNodes: two attachments on different nodes share what is wanted; what is not is acknowledged by
-// whichever gets it, and never comes to anybody.
+// TestDurableSelectorOnTwoNodes checks that subscribers on two nodes share the matching messages of a durable
+// subscription, and that other messages are acked without being delivered.
 func TestDurableSelectorOnTwoNodes(t *testing.T) {
-	const wanted = 50
+	const matching = 50
 	srv := startNATS(t)
-	nodes := []*rig{newNode(t, srv, nil), newNode(t, srv, nil)}
-	var consumers []*consumer
-	for _, g := range nodes {
-		c := newConsumer(wanted)
-		s, err := g.attachSelecting("n = 1", c)
+	nodes := []*testNode{newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)}
+	var consumers []*fakeConsumer
+	for _, node := range nodes {
+		c := newFakeConsumer(matching)
+		s, err := node.subscribeWithSelector("n = 1", c)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer func() { s.Stop(c.takeHeld) }()
+		defer func() { s.Stop(c.takeUnacked) }()
 		consumers = append(consumers, c)
 	}
-	for _, other := range []string{"n = 2", ""} {
-		if _, err := nodes[1].attachSelecting(other, newConsumer(1)); !errors.Is(err, bridge.ErrDurableSelector) {
-			t.Errorf("with the selector %q: got %v, want %v", other, err, bridge.ErrDurableSelector)
+	for _, otherSelector := range []string{"n = 2", ""} {
+		if _, err := nodes[1].subscribeWithSelector(otherSelector, newFakeConsumer(1)); !errors.Is(err, bridge.ErrDurableSelector) {
+			t.Errorf("with the selector %q: got %v, want %v", otherSelector, err, bridge.ErrDurableSelector)
 		}
 	}
-	for i := range 4 * wanted {
+	for i := range 4 * matching {
 		if err := nodes[0].send("/topic-store/a", fmt.Sprint(i), header("n", fmt.Sprint(i%4))); err != nil {
 			t.Fatal(err)
 		}
 	}
 	var got []string
-	for len(got) < wanted {
+	for len(got) < matching {
 		select {
-		case tail := <-consumers[0].got:
+		case tail := <-consumers[0].received:
 			got = append(got, tail)
-		case tail := <-consumers[1].got:
+		case tail := <-consumers[1].received:
 			got = append(got, tail)
 		case <-time.After(patience):
-			t.Fatalf("got %d messages, want %d", len(got), wanted)
+			t.Fatalf("got %d messages, want %d", len(got), matching)
 		}
 	}
 	slices.Sort(got)
-	if len(slices.Compact(got)) != wanted || slices.ContainsFunc(got, func(tail string) bool { return !strings.Contains(tail, "\nn:1\n") }) {
+	if len(slices.Compact(got)) != matching || slices.ContainsFunc(got, func(tail string) bool { return !strings.Contains(tail, "\nn:1\n") }) {
 		t.Errorf("got %q, want each message with n:1 once", got)
 	}
 	for i, c := range consumers {
-		nodes[i].ackHeld(c)
+		nodes[i].ackAll(c)
 	}
-	nodes[0].settled()
-	if more := len(consumers[0].got) + len(consumers[1].got); more > 0 {
-		t.Errorf("%d messages more than wanted", more)
+	nodes[0].waitUntilAllAcked()
+	if extra := len(consumers[0].received) + len(consumers[1].received); extra > 0 {
+		t.Errorf("%d unexpected messages", extra)
 	}
 }
 
-// TestDurableSkipsWithoutHolding: what a selector passes over takes no place among the messages that a client holds, and is
-// settled at once.
-func TestDurableSkipsWithoutHolding(t *testing.T) {
+// TestDurableSelectorSkipsWithoutUsingPrefetch checks that messages that a selector rejects are acked at once and do
+// not count towards the prefetch.
+func TestDurableSelectorSkipsWithoutUsingPrefetch(t *testing.T) {
 	const messages = 20_000
-	g := newRig(t, nil)
+	node := newTestNode(t, nil)
 	sent := make(chan error, messages)
 	for i := range messages {
-		g.SendQueue(g.message("/topic-store/a", fmt.Sprint(i), bridge.SendOptions{}, header("n", fmt.Sprint(i))), func(err error) { sent <- err })
+		node.SendQueue(node.newSend("/topic-store/a", fmt.Sprint(i), bridge.SendOptions{}, header("n", fmt.Sprint(i))), func(err error) { sent <- err })
 	}
 	for range messages {
-		if err := outcome(t, "SendQueue", sent); err != nil {
+		if err := awaitResult(t, "SendQueue", sent); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c := newConsumer(3)
-	begun := time.Now()
-	s, err := g.attachSelecting(fmt.Sprintf("n IN ('0', '%d', '%d')", messages/2, messages-1), c)
+	c := newFakeConsumer(3)
+	start := time.Now()
+	s, err := node.subscribeWithSelector(fmt.Sprintf("n IN ('0', '%d', '%d')", messages/2, messages-1), c)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { s.Stop(c.takeHeld) }()
-	c.want(t, "0", fmt.Sprint(messages/2), fmt.Sprint(messages-1))
-	t.Logf("%d messages, of which 3 were wanted, took %v", messages, time.Since(begun))
-	g.ackHeld(c)
-	g.settled()
+	defer func() { s.Stop(c.takeUnacked) }()
+	c.expectBodies(t, "0", fmt.Sprint(messages/2), fmt.Sprint(messages-1))
+	t.Logf("%d messages, of which 3 matched, took %v", messages, time.Since(start))
+	node.ackAll(c)
+	node.waitUntilAllAcked()
 }

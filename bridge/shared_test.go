@@ -17,135 +17,136 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// TestEagerDeletionShared is TestEagerDeletion for two nodes on an external NATS.
-func TestEagerDeletionShared(t *testing.T) {
-	srv := externalServer(t)
-	eagerDeletion(t, newRemote(t, srv, nil).rig, newRemote(t, srv, nil).rig)
+// TestEagerDeletionExternal is TestEagerDeletion with two nodes on an external NATS server.
+func TestEagerDeletionExternal(t *testing.T) {
+	srv := startExternalNATS(t)
+	checkEagerDeletion(t, newExternalNode(t, srv, nil).testNode, newExternalNode(t, srv, nil).testNode)
 }
 
-// TestDeletedWhileAway deletes queues while another node that knows them is away: its subscription and what it sends go on
-// with new ones, and they do not count as lost.
-func TestDeletedWhileAway(t *testing.T) {
-	srv := externalServer(t)
-	n := newRemote(t, srv, expires(3*time.Second))
-	c := newConsumer(10)
-	s := n.subscribe("/queue/read", c)
-	defer func() { s.Stop(c.takeHeld) }()
+// TestQueuesExpireDuringOutage checks that a node's subscription and pending SENDs continue on new queues if another
+// node deleted the old ones during an outage, and that the queues do not count as lost.
+func TestQueuesExpireDuringOutage(t *testing.T) {
+	srv := startExternalNATS(t)
+	node := newExternalNode(t, srv, withExpiry(3*time.Second))
+	c := newFakeConsumer(10)
+	s := node.subscribe("/queue/read", c)
+	defer func() { s.Stop(c.takeUnacked) }()
 	results := make(chan error, 10)
-	n.begin("/queue/sent", 0, 1, results)
-	all(t, results, 1)
-	n.link.Disconnect()
-	n.noticed()
-	n.begin("/queue/sent", 1, 4, results)
-	newRemote(t, srv, expires(3*time.Second))
-	comesTrue(t, "the queues are deleted", func() bool { return !n.exists("read") && !n.exists("sent") })
-	n.link.Restore()
-	all(t, results, 3)
-	if got, want := n.bodies(bridge.QueueStream("sent")), []string{"1", "2", "3"}; !slices.Equal(got, want) {
+	node.sendRange("/queue/sent", 0, 1, results)
+	expectSuccesses(t, results, 1)
+	node.proxy.Disconnect()
+	node.waitDisconnected()
+	node.sendRange("/queue/sent", 1, 4, results)
+	newExternalNode(t, srv, withExpiry(3*time.Second))
+	comesTrue(t, "the queues are deleted", func() bool { return !node.queueExists("read") && !node.queueExists("sent") })
+	node.proxy.Restore()
+	expectSuccesses(t, results, 3)
+	if got, want := node.storedBodies(bridge.QueueStream("sent")), []string{"1", "2", "3"}; !slices.Equal(got, want) {
 		t.Errorf("stored: got %q, want %q", got, want)
 	}
-	if err := n.send("/queue/read", "x"); err != nil {
+	if err := node.send("/queue/read", "x"); err != nil {
 		t.Error(err)
 	}
 	if _, got := c.next(t); got != "x" {
 		t.Errorf("got %q, want x", got)
 	}
-	if lost := n.Stats().LostStreams; lost > 0 {
+	if lost := node.Stats().LostStreams; lost > 0 {
 		t.Errorf("%d streams count as lost", lost)
 	}
 }
 
-// TestSubjectLeftAwayShared: a node that died while it looked whether a queue is empty must not keep others from it.
-func TestSubjectLeftAwayShared(t *testing.T) {
-	came := subjectLeftAway(t, newRemote(t, externalServer(t), nil).rig)
-	slices.Sort(came) // Some may have been on their way when the subject came back.
-	for i, got := range came {
+// TestRemovedSubjectIsRestoredExternal is TestRemovedSubjectIsRestored on an external NATS server.
+func TestRemovedSubjectIsRestoredExternal(t *testing.T) {
+	received := sendAfterSubjectRemoval(t, newExternalNode(t, startExternalNATS(t), nil).testNode)
+	slices.Sort(received) // Messages in flight when the subject was restored may overtake earlier ones.
+	for i, got := range received {
 		if got != i {
 			t.Fatalf("message %d: got %d", i, got)
 		}
 	}
 }
 
-// TestQueueOfADeadNodeMakesRoom: a node died after it had taken the subject of an empty queue away, to delete it.
-func TestQueueOfADeadNodeMakesRoom(t *testing.T) {
-	srv := externalServer(t)
-	dead := newRemote(t, srv, nil)
-	if err := dead.EnsureQueue(dead.route("/queue/left", router.Send), false); err != nil {
+// TestHalfDeletedQueueIsEvicted checks that a queue can be evicted after a node crashed while deleting it, having
+// removed its subject.
+func TestHalfDeletedQueueIsEvicted(t *testing.T) {
+	srv := startExternalNATS(t)
+	crashed := newExternalNode(t, srv, nil)
+	if err := crashed.EnsureQueue(crashed.route("/queue/left", router.Send), false); err != nil {
 		t.Fatal(err)
 	}
-	dead.takeSubject("left")
-	n := newRemote(t, srv, func(cfg *bridge.Config) { cfg.Queues.Limit = 1 })
-	if err := n.send("/queue/next", "x"); err != nil {
+	crashed.removeSubject("left")
+	node := newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.Queues.Limit = 1 })
+	if err := node.send("/queue/next", "x"); err != nil {
 		t.Error(err)
 	}
-	if n.exists("left") {
-		t.Error("the empty queue is still there")
+	if node.queueExists("left") {
+		t.Error("the empty queue still exists")
 	}
 }
 
-// TestForeignQueueIsKept: a stream that somebody else made for a queue is not natstomp's to delete.
-func TestForeignQueueIsKept(t *testing.T) {
-	srv := externalServer(t)
-	n := newRemote(t, srv, expires(time.Second))
-	_, err := n.js.CreateStream(t.Context(), jetstream.StreamConfig{
+// TestForeignQueueDoesNotExpire checks that natstomp does not delete a queue stream that it did not create.
+func TestForeignQueueDoesNotExpire(t *testing.T) {
+	srv := startExternalNATS(t)
+	node := newExternalNode(t, srv, withExpiry(time.Second))
+	_, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{
 		Name: bridge.QueueStream("foreign"), Subjects: []string{"stomp.queue.foreign"}, Retention: jetstream.WorkQueuePolicy,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, channel := range []string{"foreign", "own"} {
-		c := newConsumer(1)
-		s := n.subscribe("/queue/"+channel, c)
-		if err := n.send("/queue/"+channel, strconv.Itoa(i)); err != nil {
+		c := newFakeConsumer(1)
+		s := node.subscribe("/queue/"+channel, c)
+		if err := node.send("/queue/"+channel, strconv.Itoa(i)); err != nil {
 			t.Fatal(err)
 		}
 		c.next(t)
-		n.leaveAll(s, c)
+		node.ackAllAndStop(s, c)
 	}
-	comesTrue(t, "the own queue is deleted", func() bool { return !n.exists("own") })
-	if !n.exists("foreign") {
-		t.Error("the stream of somebody else was deleted")
+	comesTrue(t, "the queue created by natstomp is deleted", func() bool { return !node.queueExists("own") })
+	if !node.queueExists("foreign") {
+		t.Error("the foreign stream was deleted")
 	}
 }
 
-// TestQueueOfADeadNodeExpires: the last subscription of a queue goes with its node, and another one, which never used the
-// queue, deletes it.
-func TestQueueOfADeadNodeExpires(t *testing.T) {
-	srv := externalServer(t)
-	dead := newRemote(t, srv, nil)
-	c := newConsumer(1)
-	s := dead.subscribeFor("/queue/orphan", time.Second, c)
-	dead.link.Disconnect()
-	dead.noticed()
-	n := newRemote(t, srv, nil)
-	comesTrue(t, "the queue is deleted", func() bool { return !n.exists("orphan") })
-	s.Stop(c.takeHeld)
+// TestQueueOfCrashedNodeExpires checks that a node that never used a queue deletes it after the node with its last
+// subscription has crashed.
+func TestQueueOfCrashedNodeExpires(t *testing.T) {
+	srv := startExternalNATS(t)
+	crashed := newExternalNode(t, srv, nil)
+	c := newFakeConsumer(1)
+	s := crashed.subscribeWithExpiry("/queue/orphan", time.Second, c)
+	crashed.proxy.Disconnect()
+	crashed.waitDisconnected()
+	node := newExternalNode(t, srv, nil)
+	comesTrue(t, "the queue is deleted", func() bool { return !node.queueExists("orphan") })
+	s.Stop(c.takeUnacked)
 }
 
-// TestDedupOverAnOutage loses the PubAck of a batch in which one message was stored before: that one is left out, and the
-// rest stored once.
-func TestDedupOverAnOutage(t *testing.T) {
-	n := newRemote(t, externalServer(t), nil)
+// TestDedupDuringOutage checks that duplicates are skipped and other messages are stored once when PubAcks of messages
+// and batches are lost.
+func TestDedupDuringOutage(t *testing.T) {
+	node := newExternalNode(t, startExternalNATS(t), nil)
 	name := bridge.QueueStream("ids")
 	options := func(id string) bridge.SendOptions { return bridge.SendOptions{DedupID: id} }
 	results := make(chan error, 1)
-	put := func(id string) error {
-		n.SendQueue(n.message("/queue/ids", id, options(id)), func(err error) { results <- err })
-		return outcome(t, "SendQueue", results)
+	send := func(id string) error {
+		node.SendQueue(node.newSend("/queue/ids", id, options(id)), func(err error) { results <- err })
+		return awaitResult(t, "SendQueue", results)
 	}
-	if err := put("a"); err != nil {
+	if err := send("a"); err != nil {
 		t.Fatal(err)
 	}
-	if err := put("a"); !errors.Is(err, stream.ErrDuplicate) {
-		t.Errorf("the same again: got %v, want %v", err, stream.ErrDuplicate)
+	if err := send("a"); !errors.Is(err, stream.ErrDuplicate) {
+		t.Errorf("a duplicate: got %v, want %v", err, stream.ErrDuplicate)
 	}
-	n.link.DropResponses()
-	n.SendQueue(n.message("/queue/ids", "a", options("a")), func(err error) { results <- err })
-	retries := n.Stats().Retries
-	n.link.Disconnect()
-	n.link.Restore()
-	if err := outcome(t, "SendQueue", results); !errors.Is(err, stream.ErrDuplicate) || n.Stats().Retries == retries {
-		t.Errorf("the same, sent twice: got %v, want %v", err, stream.ErrDuplicate)
+	node.proxy.DropResponses()
+	node.SendQueue(node.newSend("/queue/ids", "a", options("a")), func(err error) { results <- err })
+	retries := node.Stats().Retries
+	node.proxy.Disconnect()
+	node.proxy.Restore()
+	if err := awaitResult(t, "SendQueue", results); !errors.Is(err, stream.ErrDuplicate) || node.Stats().Retries == retries {
+		t.Errorf("a duplicate that was retried: got %v, want %v", err, stream.ErrDuplicate)
 	}
 	batch := func(ids ...string) {
 		var sends []bridge.Send
@@ -154,60 +155,61 @@ func TestDedupOverAnOutage(t *testing.T) {
 			if id == "-" {
 				o = bridge.SendOptions{}
 			}
-			sends = append(sends, n.message("/queue/ids", id, o))
+			sends = append(sends, node.newSend("/queue/ids", id, o))
 		}
-		n.SendBatch(sends, func(err error) { results <- err })
+		node.SendBatch(sends, func(err error) { results <- err })
 	}
-	n.link.Disconnect()
-	n.noticed()
+	node.proxy.Disconnect()
+	node.waitDisconnected()
 	batch("a", "b", "-")
-	n.link.Restore()
-	all(t, results, 1)
-	n.link.DropResponses()
+	node.proxy.Restore()
+	expectSuccesses(t, results, 1)
+	node.proxy.DropResponses()
 	batch("c", "-")
-	n.stored(name, 5)
-	n.link.Disconnect()
-	n.link.Restore()
-	all(t, results, 1)
-	if got, want := n.bodies(name), []string{"a", "b", "-", "c", "-"}; !slices.Equal(got, want) {
+	node.waitForStored(name, 5)
+	node.proxy.Disconnect()
+	node.proxy.Restore()
+	expectSuccesses(t, results, 1)
+	if got, want := node.storedBodies(name), []string{"a", "b", "-", "c", "-"}; !slices.Equal(got, want) {
 		t.Errorf("stored: got %q, want %q", got, want)
 	}
 	batch("a", "b")
-	if err := outcome(t, "SendBatch", results); !errors.Is(err, stream.ErrDuplicate) {
-		t.Errorf("a batch of which all is there: got %v, want %v", err, stream.ErrDuplicate)
+	if err := awaitResult(t, "SendBatch", results); !errors.Is(err, stream.ErrDuplicate) {
+		t.Errorf("a batch of duplicates: got %v, want %v", err, stream.ErrDuplicate)
 	}
 }
 
-// TestDelayOverAnOutage delays messages while the link is down or says nothing: each comes once, and not early.
-func TestDelayOverAnOutage(t *testing.T) {
-	n := newRemote(t, externalServer(t), nil)
+// TestDelayDuringOutage checks that delayed messages sent during an outage or with lost PubAcks arrive once and not
+// early.
+func TestDelayDuringOutage(t *testing.T) {
+	node := newExternalNode(t, startExternalNATS(t), nil)
 	results := make(chan error, 20)
 	const delay = 400 * time.Millisecond
-	put := func(from, to int) time.Time {
-		due := time.Now().Add(delay) // None is due before.
+	sendDelayed := func(from, to int) time.Time {
+		due := time.Now().Add(delay) // No message is due before this time.
 		for i := from; i < to; i++ {
 			o := bridge.SendOptions{Delay: delay}
-			n.SendQueue(n.message("/queue/late", strconv.Itoa(i), o), func(err error) { results <- err })
+			node.SendQueue(node.newSend("/queue/late", strconv.Itoa(i), o), func(err error) { results <- err })
 		}
 		return due
 	}
-	put(0, 1)
-	all(t, results, 1)
-	n.link.Disconnect()
-	n.noticed()
-	put(1, 10)
-	n.link.Restore()
-	all(t, results, 9)
-	n.stored(bridge.QueueStream("late"), 10)
-	n.link.DropResponses()
-	due := put(10, 20)
-	n.stored(bridge.QueueStream("late"), 20)
-	n.link.Disconnect()
-	n.link.Restore()
-	all(t, results, 10)
-	c := newConsumer(100)
-	s := n.subscribe("/queue/late", c)
-	defer func() { s.Stop(c.takeHeld) }()
+	sendDelayed(0, 1)
+	expectSuccesses(t, results, 1)
+	node.proxy.Disconnect()
+	node.waitDisconnected()
+	sendDelayed(1, 10)
+	node.proxy.Restore()
+	expectSuccesses(t, results, 9)
+	node.waitForStored(bridge.QueueStream("late"), 10)
+	node.proxy.DropResponses()
+	due := sendDelayed(10, 20)
+	node.waitForStored(bridge.QueueStream("late"), 20)
+	node.proxy.Disconnect()
+	node.proxy.Restore()
+	expectSuccesses(t, results, 10)
+	c := newFakeConsumer(100)
+	s := node.subscribe("/queue/late", c)
+	defer func() { s.Stop(c.takeUnacked) }()
 	got := map[string]bool{}
 	for range 20 {
 		_, body := c.next(t)
@@ -218,8 +220,9 @@ func TestDelayOverAnOutage(t *testing.T) {
 	}
 }
 
-// TestAway tells faults that pass from others: a client is told that NATS is away, not of an internal error.
-func TestAway(t *testing.T) {
+// TestUnavailableErrors checks which errors mean that NATS is temporarily unavailable. Clients are told about these,
+// instead of an internal error.
+func TestUnavailableErrors(t *testing.T) {
 	for err, want := range map[error]bool{
 		nats.ErrConnectionClosed: true, nats.ErrDisconnected: true, nats.ErrTimeout: true, nats.ErrNoResponders: true,
 		nats.ErrConnectionDraining: true, context.DeadlineExceeded: true, stream.ErrTimeout: true,
@@ -231,20 +234,21 @@ func TestAway(t *testing.T) {
 	}
 }
 
-// TestSilentDeletion: a node said that it deletes a queue, and died: others use the queue after a while.
-func TestSilentDeletion(t *testing.T) {
-	n := newRemote(t, externalServer(t), nil)
-	deleting := &nats.Msg{Subject: "_natstomp.queue.deleting", Header: nats.Header{"Natstomp-Node": {"other"}}, Data: []byte("silent")}
-	if err := n.nc.PublishMsg(deleting); err != nil {
+// TestUnfinishedDeletionNoticeExpires checks that a queue becomes usable again after a node announced its deletion and
+// then crashed.
+func TestUnfinishedDeletionNoticeExpires(t *testing.T) {
+	node := newExternalNode(t, startExternalNATS(t), nil)
+	notice := &nats.Msg{Subject: "_natstomp.queue.deleting", Header: nats.Header{"Natstomp-Node": {"other"}}, Data: []byte("silent")}
+	if err := node.nc.PublishMsg(notice); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.nc.Flush(); err != nil {
+	if err := node.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Streams.FlushControl(); err != nil {
+	if err := node.Streams.FlushControl(); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.send("/queue/silent", "x"); err != nil {
+	if err := node.send("/queue/silent", "x"); err != nil {
 		t.Errorf("SEND: %v", err)
 	}
 }

@@ -14,15 +14,15 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// TestWhatFitsIsTakenByNATS: a COMMIT checks its parts with CheckSize before it stores the first, so the largest message that
-// fits must pass in a batch and on a topic with an origin; anything larger must not fit.
-func TestWhatFitsIsTakenByNATS(t *testing.T) {
-	const maxPayload = 2 << 20 // The rig's.
-	g := newRig(t, nil)
-	var many []frame.Header
+// TestCheckSizeMatchesNATSLimit checks that the largest message that passes CheckSize is accepted by NATS, in a batch
+// and on a topic with an origin header. A COMMIT relies on CheckSize before it stores its first message.
+func TestCheckSizeMatchesNATSLimit(t *testing.T) {
+	const maxPayload = 2 << 20 // as set by startNATS
+	node := newTestNode(t, nil)
+	var manyHeaders []frame.Header
 	for i := range 60 {
 		name := strings.Repeat("n", i+1)
-		many = append(many, header(name, strings.Repeat("v", 100)))
+		manyHeaders = append(manyHeaders, header(name, strings.Repeat("v", 100)))
 	}
 	for _, tt := range []struct {
 		name    string
@@ -30,103 +30,105 @@ func TestWhatFitsIsTakenByNATS(t *testing.T) {
 	}{
 		{"no headers", nil},
 		{"one header", []frame.Header{header("a", "b")}},
-		{"many headers", many},
+		{"many headers", manyHeaders},
 		{"packed headers", []frame.Header{header("a b", strings.Repeat("%", 8_000)), header("c d", "\r\n")}},
 		{"repeated and owned headers", []frame.Header{header("a", "b"), header("a", "c"), header("receipt", "r")}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			send := bridge.Send{Route: g.route("/queue/fits", router.Send), Headers: tt.headers}
+			send := bridge.Send{Route: node.route("/queue/fits", router.Send), Headers: tt.headers}
 			body := make([]byte, maxPayload)
 			size := sort.Search(maxPayload, func(n int) bool {
 				send.Body = body[:n+1]
-				err := g.CheckSize(send)
+				err := node.CheckSize(send)
 				if err != nil && !errors.Is(err, stream.ErrTooLarge) {
 					t.Fatalf("got %v, want %v", err, stream.ErrTooLarge)
 				}
 				return err != nil
 			})
-			send.Body = body[:size] // The largest that fits.
+			send.Body = body[:size] // This is the largest body that passes.
 			if size < maxPayload-64<<10 {
 				t.Fatalf("a body of %d octets does not fit, max_payload is %d", size+1, maxPayload)
 			}
 			done := make(chan error, 1)
-			g.SendBatch([]bridge.Send{send, send}, func(err error) { done <- err })
-			if err := outcome(t, "SendBatch", done); err != nil {
-				t.Errorf("a batch of what fits, bodies of %d octets: %v", size, err)
+			node.SendBatch([]bridge.Send{send, send}, func(err error) { done <- err })
+			if err := awaitResult(t, "SendBatch", done); err != nil {
+				t.Errorf("a batch with bodies of %d octets: %v", size, err)
 			}
-			err := g.PublishTopic(g.route("/topic/fits", router.Send), send.Headers, send.Body, strings.Repeat("f", 32))
+			err := node.PublishTopic(node.route("/topic/fits", router.Send), send.Headers, send.Body, strings.Repeat("f", 32))
 			if err != nil {
-				t.Errorf("what fits on a topic, body of %d octets: %v", size, err)
+				t.Errorf("a topic message with a body of %d octets: %v", size, err)
 			}
 		})
 	}
 }
 
-// TestHeadersThatFitAreStored: JetStream refuses more than 64 KiB, and loses what it can no longer deliver when it is due.
-func TestHeadersThatFitAreStored(t *testing.T) {
-	const limit = 64 << 10 // JetStream's.
-	g := newRig(t, nil)
+// TestHeadersWithinLimitAreStored checks that headers up to just below JetStream's limit of 64 KiB are stored and
+// delivered, and that larger ones are rejected. JetStream would lose a message whose headers exceed the limit at
+// delivery.
+func TestHeadersWithinLimitAreStored(t *testing.T) {
+	const limit = 64 << 10 // JetStream's limit on headers
+	node := newTestNode(t, nil)
 	queue := "/queue/" + strings.Repeat("long.", 30) + "name"
-	try := func(size int, o bridge.SendOptions, batch int) error {
+	trySend := func(size int, opts bridge.SendOptions, batchSize int) error {
 		t.Helper()
-		value := []frame.Header{header("h", strings.Repeat("v", size))}
-		sends := make([]bridge.Send, batch)
+		headers := []frame.Header{header("h", strings.Repeat("v", size))}
+		sends := make([]bridge.Send, batchSize)
 		for i := range sends {
-			sends[i] = g.message(queue, "x", o, value...)
+			sends[i] = node.newSend(queue, "x", opts, headers...)
 		}
 		done := make(chan error, 1)
-		g.SendBatch(sends, func(err error) { done <- err })
-		return outcome(t, "SendBatch", done)
+		node.SendBatch(sends, func(err error) { done <- err })
+		return awaitResult(t, "SendBatch", done)
 	}
 	for _, tt := range []struct {
-		name  string
-		o     bridge.SendOptions
-		batch int
+		name      string
+		opts      bridge.SendOptions
+		batchSize int
 	}{
-		{"one", bridge.SendOptions{}, 1},
+		{"single message", bridge.SendOptions{}, 1},
 		{"a batch", bridge.SendOptions{}, 2},
-		{"with a time and an id", bridge.SendOptions{TTL: time.Minute, DedupID: "i", Identity: "me"}, 1},
+		{"with a TTL and an id", bridge.SendOptions{TTL: time.Minute, DedupID: "i", Identity: "me"}, 1},
 		{"delayed", bridge.SendOptions{Delay: time.Millisecond, TTL: time.Minute, Identity: "me"}, 1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			c := newConsumer(100)
-			s := g.subscribe(queue, c)
+			c := newFakeConsumer(100)
+			s := node.subscribe(queue, c)
 			defer func() {
 				c.close()
-				s.Stop(c.takeHeld)
+				s.Stop(c.takeUnacked)
 			}()
 			stored := 0
-			least := sort.Search(4<<10, func(n int) bool { // The most that is taken is so much below the limit.
-				o := tt.o
-				if o.DedupID != "" {
-					o.DedupID = fmt.Sprint(n)
+			margin := sort.Search(4<<10, func(n int) bool { // Find the smallest accepted distance from the limit.
+				opts := tt.opts
+				if opts.DedupID != "" {
+					opts.DedupID = fmt.Sprint(n)
 				}
-				err := try(limit-n, o, tt.batch)
+				err := trySend(limit-n, opts, tt.batchSize)
 				if err != nil && !errors.Is(err, stream.ErrHeaders) {
 					t.Fatalf("%d octets below the limit: %v, want %v", n, err, stream.ErrHeaders)
 				}
 				if err == nil {
-					stored += tt.batch
+					stored += tt.batchSize
 				}
 				return err == nil
 			})
-			if most := 2 << 10; least > most {
-				t.Errorf("%d octets below the limit are refused, want at most %d", least-1, most)
+			if maxMargin := 2 << 10; margin > maxMargin {
+				t.Errorf("%d octets below the limit are refused, want at most %d", margin-1, maxMargin)
 			}
 			for range stored {
 				c.next(t)
 			}
-			g.settleAll(c)
+			node.settleAll(c)
 		})
 	}
 }
 
 // settleAll acks what c holds.
-func (g *rig) settleAll(c *consumer) {
-	g.t.Helper()
+func (node *testNode) settleAll(c *fakeConsumer) {
+	node.t.Helper()
 	done := make(chan error, 1)
-	g.Streams.ConfirmAck(c.takeHeld(), func(err error) { done <- err })
-	if err := outcome(g.t, "ConfirmAck", done); err != nil {
-		g.t.Fatal(err)
+	node.Streams.ConfirmAck(c.takeUnacked(), func(err error) { done <- err })
+	if err := awaitResult(node.t, "ConfirmAck", done); err != nil {
+		node.t.Fatal(err)
 	}
 }

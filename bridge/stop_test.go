@@ -8,31 +8,32 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// TestStopDoesNotWaitForASubscriptionInTheMaking: NATS does not answer any more.
-func TestStopDoesNotWaitForASubscriptionInTheMaking(t *testing.T) {
-	n := newRemote(t, externalServer(t), topicStore)
-	n.rig.stored("/topic-store/a", "x")
-	made, err := n.nc.SubscribeSync("$JS.API.STREAM.INFO.STORE") // Its first call.
+// TestAbandonInterruptsPendingSubscribe checks that shutdown does not wait for a SUBSCRIBE to which NATS never
+// responds.
+func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
+	node := newExternalNode(t, startExternalNATS(t), withTopicStore)
+	node.testNode.mustSend("/topic-store/a", "x")
+	requests, err := node.nc.SubscribeSync("$JS.API.STREAM.INFO.STORE") // This is the first request of a SUBSCRIBE.
 	if err == nil {
-		err = n.nc.Flush()
+		err = node.nc.Flush()
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.link.DropResponses()
-	ended := make(chan error, 1)
-	route := n.route("/topic-store/a", router.Subscribe)
+	node.proxy.DropResponses()
+	result := make(chan error, 1)
+	route := node.route("/topic-store/a", router.Subscribe)
 	go func() {
-		_, err := n.SubscribeOrdered(route, nil, stream.Start{}, stream.End{}, message.View{}, newReader(1))
-		ended <- err
+		_, err := node.SubscribeOrdered(route, nil, stream.Start{}, stream.End{}, message.View{}, newFakeReader(1))
+		result <- err
 	}()
-	if _, err := made.NextMsg(patience); err != nil {
+	if _, err := requests.NextMsg(patience); err != nil {
 		t.Fatal(err)
 	}
-	n.Streams.Abandon()
-	soon(t, "the end", func() {
-		if outcome(t, "SUBSCRIBE", ended) == nil {
-			t.Error("subscribed")
+	node.Streams.Abandon()
+	expectPrompt(t, "interrupting the SUBSCRIBE", func() {
+		if awaitResult(t, "SUBSCRIBE", result) == nil {
+			t.Error("the SUBSCRIBE succeeded")
 		}
 	})
 }

@@ -18,49 +18,49 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// reader is a StoreReceiver that keeps what it gets.
-type reader struct {
-	got  chan string
-	lost chan error
+// fakeReader is a stream.OrderedReceiver that records its deliveries.
+type fakeReader struct {
+	received chan string
+	lost     chan error
 
 	mu     sync.Mutex
-	credit int // how many more it takes
+	credit int // number of further messages that it accepts
 	closed bool
 }
 
-func newReader(credit int) *reader {
-	return &reader{got: make(chan string, 100_000), lost: make(chan error, 1), credit: credit}
+func newFakeReader(credit int) *fakeReader {
+	return &fakeReader{received: make(chan string, 100_000), lost: make(chan error, 1), credit: credit}
 }
 
-func (r *reader) Credit(outstanding int) (messages, octets int) {
+func (r *fakeReader) Credit(outstanding int) (messages, maxBytes int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.credit - outstanding, 1 << 20
 }
 
-func (r *reader) DeliverStored(tail []byte) bool {
+func (r *fakeReader) DeliverStored(tail []byte) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed {
 		return false
 	}
 	r.credit--
-	r.got <- string(tail)
+	r.received <- string(tail)
 	return true
 }
 
-func (r *reader) Lost(err error) { r.lost <- err }
+func (r *fakeReader) Lost(err error) { r.lost <- err }
 
-func (r *reader) allow(more int) {
+func (r *fakeReader) addCredit(messages int) {
 	r.mu.Lock()
-	r.credit += more
+	r.credit += messages
 	r.mu.Unlock()
 }
 
-func (r *reader) next(t *testing.T) (head, body string) {
+func (r *fakeReader) next(t *testing.T) (head, body string) {
 	t.Helper()
 	select {
-	case tail := <-r.got:
+	case tail := <-r.received:
 		head, body, _ = strings.Cut(tail, "\n\n")
 		return head, strings.TrimSuffix(body, "\x00\n")
 	case <-time.After(patience):
@@ -69,8 +69,8 @@ func (r *reader) next(t *testing.T) (head, body string) {
 	}
 }
 
-// want asserts the bodies that come next.
-func (r *reader) want(t *testing.T, bodies ...string) {
+// expectBodies checks the bodies of the next messages.
+func (r *fakeReader) expectBodies(t *testing.T, bodies ...string) {
 	t.Helper()
 	for i, want := range bodies {
 		if _, got := r.next(t); got != want {
@@ -79,43 +79,44 @@ func (r *reader) want(t *testing.T, bodies ...string) {
 	}
 }
 
-func (r *reader) nothing(t *testing.T) {
+func (r *fakeReader) expectNoMore(t *testing.T) {
 	t.Helper()
-	if n := len(r.got); n > 0 {
-		t.Fatalf("got %d messages more, the first %q", n, <-r.got)
+	if n := len(r.received); n > 0 {
+		t.Fatalf("got %d unexpected messages, the first is %q", n, <-r.received)
 	}
 }
 
-func (g *rig) read(destination string, start stream.Start, r stream.OrderedReceiver) *stream.Ordered {
-	g.t.Helper()
-	return g.readTo(destination, start, stream.End{}, r)
+func (node *testNode) replay(destination string, start stream.Start, r stream.OrderedReceiver) *stream.Ordered {
+	node.t.Helper()
+	return node.replayUntil(destination, start, stream.End{}, r)
 }
 
-func (g *rig) readTo(destination string, start stream.Start, end stream.End, r stream.OrderedReceiver) *stream.Ordered {
-	g.t.Helper()
-	route := g.route(destination, router.Subscribe)
+func (node *testNode) replayUntil(destination string, start stream.Start, end stream.End, r stream.OrderedReceiver) *stream.Ordered {
+	node.t.Helper()
+	route := node.route(destination, router.Subscribe)
 	view := message.View{Version: frame.V12}
 	if !route.Wildcard {
 		view.Destination = destination
 	}
-	s, err := g.SubscribeOrdered(route, nil, start, end, view, r)
+	s, err := node.SubscribeOrdered(route, nil, start, end, view, r)
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
-	g.t.Cleanup(func() { s.Stop(nil) })
+	node.t.Cleanup(func() { s.Stop(nil) })
 	return s
 }
 
-// stored sends bodies one after the other, each after the PubAck of the one before.
-func (g *rig) stored(destination string, bodies ...string) {
-	g.t.Helper()
+// mustSend sends the bodies in order and waits for the PubAck of each.
+func (node *testNode) mustSend(destination string, bodies ...string) {
+	node.t.Helper()
 	for _, b := range bodies {
-		if err := g.send(destination, b); err != nil {
-			g.t.Fatal(err)
+		if err := node.send(destination, b); err != nil {
+			node.t.Fatal(err)
 		}
 	}
 }
 
+// numbers returns the decimal numbers from from up to, but not including, to.
 func numbers(from, to int) []string {
 	var list []string
 	for i := from; i < to; i++ {
@@ -124,47 +125,47 @@ func numbers(from, to int) []string {
 	return list
 }
 
-// consumers are the names of the consumers of the stream.
-func (g *rig) consumers() []string {
-	g.t.Helper()
-	s, err := g.js.Stream(g.t.Context(), "STORE")
+// storeConsumerNames returns the names of the consumers of the STORE stream.
+func (node *testNode) storeConsumerNames() []string {
+	node.t.Helper()
+	s, err := node.js.Stream(node.t.Context(), "STORE")
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 	var names []string
-	list := s.ConsumerNames(g.t.Context())
+	list := s.ConsumerNames(node.t.Context())
 	for name := range list.Name() {
 		names = append(names, name)
 	}
 	if list.Err() != nil {
-		g.t.Fatal(list.Err())
+		node.t.Fatal(list.Err())
 	}
 	return names
 }
 
-// lose deletes the consumers of ordered subscriptions behind their back.
-func (g *rig) lose() {
-	g.t.Helper()
-	for _, name := range g.consumers() {
+// deleteOrderedConsumers deletes the consumers of replays through the native client.
+func (node *testNode) deleteOrderedConsumers() {
+	node.t.Helper()
+	for _, name := range node.storeConsumerNames() {
 		if strings.HasPrefix(name, "d_") {
 			continue
 		}
-		if err := g.js.DeleteConsumer(g.t.Context(), "STORE", name); err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
-			g.t.Fatal(err)
+		if err := node.js.DeleteConsumer(node.t.Context(), "STORE", name); err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
+			node.t.Fatal(err)
 		}
 	}
 }
 
-// awaitPull waits until the one subscription waits for messages at the server: what is asked of a consumer that goes at
-// that moment is answered by nobody.
-func (g *rig) awaitPull() {
-	g.t.Helper()
-	until(g.t, "the pull", func() bool {
-		names := g.consumers()
+// waitForStorePull waits until the only consumer of the STORE stream has an open pull. A pull that arrives while its
+// consumer is being deleted would get no response.
+func (node *testNode) waitForStorePull() {
+	node.t.Helper()
+	until(node.t, "the pull", func() bool {
+		names := node.storeConsumerNames()
 		if len(names) != 1 {
-			return false // The one of an earlier subscription is still going.
+			return false // The consumer of an earlier subscription is still being deleted.
 		}
-		c, err := g.js.Consumer(g.t.Context(), "STORE", names[0])
+		c, err := node.js.Consumer(node.t.Context(), "STORE", names[0])
 		return err == nil && c.CachedInfo().NumWaiting == 1
 	})
 }
@@ -182,11 +183,11 @@ func until(t testing.TB, what string, condition func() bool) {
 }
 
 func TestStoreSettings(t *testing.T) {
-	g := newRig(t, func(cfg *bridge.Config) {
+	node := newTestNode(t, func(cfg *bridge.Config) {
 		cfg.Store.MaxAge, cfg.Store.MaxBytes = 30*time.Second, 1<<20
 	})
-	g.stored("/topic-store/a/b", "x")
-	s, err := g.js.Stream(t.Context(), "STORE")
+	node.mustSend("/topic-store/a/b", "x")
+	s, err := node.js.Stream(t.Context(), "STORE")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -198,207 +199,211 @@ func TestStoreSettings(t *testing.T) {
 }
 
 func TestStoreDropsOldest(t *testing.T) {
-	g := newRig(t, func(cfg *bridge.Config) { cfg.Store.MaxBytes = 8 << 10 })
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.MaxBytes = 8 << 10 })
 	for i := range 50 {
-		g.stored("/topic-store/a", fmt.Sprint(i, strings.Repeat(" x", 200)))
+		node.mustSend("/topic-store/a", fmt.Sprint(i, strings.Repeat(" x", 200)))
 	}
-	r := newReader(100)
-	g.read("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
+	r := newFakeReader(100)
+	node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
 	_, first := r.next(t)
 	if strings.HasPrefix(first, "0 ") {
-		t.Error("the oldest message is still there")
+		t.Error("the oldest message was not dropped")
 	}
 	last := first
 	until(t, "the newest message", func() bool {
-		if len(r.got) > 0 {
+		if len(r.received) > 0 {
 			_, last = r.next(t)
 		}
 		return strings.HasPrefix(last, "49 ")
 	})
 }
 
-// TestStoreBroughtUpToDate starts with other settings on the same store, and leaves a stream alone that is not ours.
-func TestStoreBroughtUpToDate(t *testing.T) {
+// TestStoreSettingsAreUpdatedAtStartup checks that a restart applies new settings to the stream and preserves its
+// messages.
+func TestStoreSettingsAreUpdatedAtStartup(t *testing.T) {
 	srv := startNATS(t)
-	newNode(t, srv, nil).stored("/topic-store/a", "x")
-	g := newNode(t, srv, func(cfg *bridge.Config) { cfg.Store.MaxAge = time.Hour })
-	s, err := g.js.Stream(t.Context(), "STORE")
+	newNodeOn(t, srv, nil).mustSend("/topic-store/a", "x")
+	node := newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Store.MaxAge = time.Hour })
+	s, err := node.js.Stream(t.Context(), "STORE")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if c := s.CachedInfo(); c.Config.MaxAge != time.Hour || c.State.Msgs != 1 {
-		t.Errorf("got max age %v and %d messages, want an hour and the one", c.Config.MaxAge, c.State.Msgs)
+		t.Errorf("got max age %v and %d messages, want 1h and 1", c.Config.MaxAge, c.State.Msgs)
 	}
 }
 
-func TestForeignStoreIsLeftAlone(t *testing.T) {
+func TestForeignStoreIsNotModified(t *testing.T) {
 	srv := startNATS(t)
-	g := newNode(t, srv, nil)
-	if _, err := g.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "STORE", Subjects: []string{"goods.>"}}); err != nil {
+	node := newNodeOn(t, srv, nil)
+	if _, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "STORE", Subjects: []string{"goods.>"}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := g.send("/topic-store/a", "x"); !errors.Is(err, bridge.ErrForeignStore) {
+	if err := node.send("/topic-store/a", "x"); !errors.Is(err, bridge.ErrForeignStore) {
 		t.Errorf("got %v, want %v", err, bridge.ErrForeignStore)
 	}
-	newNode(t, srv, nil).stored("/queue/fine", "x") // A start beside it is no fault.
-	s, err := g.js.Stream(t.Context(), "STORE")
+	newNodeOn(t, srv, nil).mustSend("/queue/fine", "x") // The foreign stream does not prevent a start.
+	s, err := node.js.Stream(t.Context(), "STORE")
 	if err != nil || !slices.Equal(s.CachedInfo().Config.Subjects, []string{"goods.>"}) {
 		t.Errorf("the stream was changed: %+v, %v", s.CachedInfo().Config, err)
 	}
 }
 
-func TestOrderedGoesOnAfterLoss(t *testing.T) {
-	g := newRig(t, nil)
-	g.stored("/topic-store/a", numbers(0, 300)...)
-	r := newReader(100)
-	s := g.read("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
-	r.want(t, numbers(0, 50)...)
-	g.lose()
-	r.want(t, numbers(50, 100)...)
+func TestReplayContinuesAfterConsumerLoss(t *testing.T) {
+	node := newTestNode(t, nil)
+	node.mustSend("/topic-store/a", numbers(0, 300)...)
+	r := newFakeReader(100)
+	s := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
+	r.expectBodies(t, numbers(0, 50)...)
+	node.deleteOrderedConsumers()
+	r.expectBodies(t, numbers(50, 100)...)
 	for i := 100; i < 300; i += 50 {
-		r.allow(50)
+		r.addCredit(50)
 		s.Wake()
-		r.want(t, numbers(i, i+50)...)
-		g.lose()
+		r.expectBodies(t, numbers(i, i+50)...)
+		node.deleteOrderedConsumers()
 	}
-	g.stored("/topic-store/a", "300")
-	r.allow(1)
+	node.mustSend("/topic-store/a", "300")
+	r.addCredit(1)
 	s.Wake()
-	r.want(t, "300")
-	r.nothing(t)
+	r.expectBodies(t, "300")
+	r.expectNoMore(t)
 }
 
-func TestOrderedStopLeavesNothing(t *testing.T) {
-	g := newRig(t, nil)
-	g.stored("/topic-store/a", numbers(0, 10)...)
-	r := newReader(10)
-	s := g.read("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
-	r.want(t, numbers(0, 10)...)
-	if got := len(g.consumers()); got != 1 {
+func TestStoppingReplayDeletesConsumer(t *testing.T) {
+	node := newTestNode(t, nil)
+	node.mustSend("/topic-store/a", numbers(0, 10)...)
+	r := newFakeReader(10)
+	s := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
+	r.expectBodies(t, numbers(0, 10)...)
+	if got := len(node.storeConsumerNames()); got != 1 {
 		t.Fatalf("consumers: got %d, want 1", got)
 	}
 	s.Stop(nil)
-	until(t, "the end of the consumer", func() bool { return len(g.consumers()) == 0 })
+	until(t, "the consumer is deleted", func() bool { return len(node.storeConsumerNames()) == 0 })
 }
 
-// TestNewSeesAllAfterSubscribe publishes right behind the subscription, over another connection, and takes the consumer
-// away before the first message.
-func TestNewSeesAllAfterSubscribe(t *testing.T) {
-	g := newRig(t, nil)
-	g.stored("/topic-store/a", "old")
+// TestReplayFromNewMissesNoMessage checks that a message published over another connection right after the SUBSCRIBE is
+// delivered, even if the consumer is deleted before the first message.
+func TestReplayFromNewMissesNoMessage(t *testing.T) {
+	node := newTestNode(t, nil)
+	node.mustSend("/topic-store/a", "old")
 	for i := range 50 {
-		r := newReader(10)
-		s := g.read("/topic-store/a", stream.Start{}, r)
+		r := newFakeReader(10)
+		s := node.replay("/topic-store/a", stream.Start{}, r)
 		if i%2 == 1 {
-			g.awaitPull()
-			g.lose()
+			node.waitForStorePull()
+			node.deleteOrderedConsumers()
 		}
-		if _, err := g.js.Publish(t.Context(), "stomp.store.a", fmt.Append(nil, i)); err != nil {
+		if _, err := node.js.Publish(t.Context(), "stomp.store.a", fmt.Append(nil, i)); err != nil {
 			t.Fatal(err)
 		}
-		r.want(t, fmt.Sprint(i))
+		r.expectBodies(t, fmt.Sprint(i))
 		s.Stop(nil)
-		r.nothing(t)
+		r.expectNoMore(t)
 	}
 }
 
-func TestLastPerChannelAfterLoss(t *testing.T) {
+func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 	const channels = 40
-	g := newRig(t, nil)
+	node := newTestNode(t, nil)
 	for round := range 3 {
 		for c := range channels {
-			g.stored(fmt.Sprintf("/topic-store/c/%d", c), fmt.Sprintf("%d-%d", c, round))
+			node.mustSend(fmt.Sprintf("/topic-store/c/%d", c), fmt.Sprintf("%d-%d", c, round))
 		}
 	}
 	for lostAt := range 4 {
-		r := newReader(10 * lostAt)
-		s := g.read("/topic-store/c/*", stream.Start{Kind: stream.StartLastPerChannel}, r)
-		last := map[string]string{}
-		take := func(n int) {
+		r := newFakeReader(10 * lostAt)
+		s := node.replay("/topic-store/c/*", stream.Start{Kind: stream.StartLastPerChannel}, r)
+		roundsByChannel := map[string]string{}
+		receive := func(n int) {
 			for range n {
 				_, body := r.next(t)
 				channel, round, _ := strings.Cut(body, "-")
-				last[channel] += " " + round
+				roundsByChannel[channel] += " " + round
 			}
 		}
-		take(10 * lostAt)
-		// Two channels go on, one of which may not have been delivered yet.
-		for _, more := range []string{"a", "b"} {
-			g.stored("/topic-store/c/0", "0-"+more)
-			g.stored("/topic-store/c/39", "39-"+more)
+		receive(10 * lostAt)
+		// Two channels get new messages. One of them may not have had a delivery yet.
+		for _, suffix := range []string{"a", "b"} {
+			node.mustSend("/topic-store/c/0", "0-"+suffix)
+			node.mustSend("/topic-store/c/39", "39-"+suffix)
 		}
-		g.lose()
-		r.allow(1_000)
+		node.deleteOrderedConsumers()
+		r.addCredit(1_000)
 		s.Wake()
-		for !strings.HasSuffix(last["39"], "b") || len(last) < channels {
-			take(1)
+		for !strings.HasSuffix(roundsByChannel["39"], "b") || len(roundsByChannel) < channels {
+			receive(1)
 		}
 		for c := range channels {
-			got := last[fmt.Sprint(c)]
+			got := roundsByChannel[fmt.Sprint(c)]
 			want := " 2"
 			if c == 0 || c == 39 {
 				want = " a b"
-				got = got[max(0, len(got)-len(want)):] // Whether the one before comes depends on when the consumer was lost.
+				// Whether the older message arrives depends on when the consumer was lost.
+				got = got[max(0, len(got)-len(want)):]
 			}
 			if got != want {
 				t.Errorf("lost after %d: channel %d: got%s, want%s", 10*lostAt, c, got, want)
 			}
 		}
 		s.Stop(nil)
-		r.nothing(t)
-		g.stored("/topic-store/c/0", "0-2")
-		g.stored("/topic-store/c/39", "39-2")
+		r.expectNoMore(t)
+		node.mustSend("/topic-store/c/0", "0-2")
+		node.mustSend("/topic-store/c/39", "39-2")
 	}
 }
 
-// TestDeletedStoreIsMadeAnew takes the stream away under a reader, which goes on with the new one.
-func TestDeletedStoreIsMadeAnew(t *testing.T) {
-	g := newRig(t, nil)
-	g.stored("/topic-store/a", "w", "x")
-	r := newReader(10)
-	s := g.read("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
-	r.want(t, "w", "x")
-	g.awaitPull()
-	if err := g.js.DeleteStream(t.Context(), "STORE"); err != nil {
+// TestDeletedStoreIsRecreated checks that a replay continues on the new stream after a native client deletes the old
+// one.
+func TestDeletedStoreIsRecreated(t *testing.T) {
+	node := newTestNode(t, nil)
+	node.mustSend("/topic-store/a", "w", "x")
+	r := newFakeReader(10)
+	s := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
+	r.expectBodies(t, "w", "x")
+	node.waitForStorePull()
+	if err := node.js.DeleteStream(t.Context(), "STORE"); err != nil {
 		t.Fatal(err)
 	}
-	g.stored("/topic-store/a", "y")
-	r.want(t, "y")
+	node.mustSend("/topic-store/a", "y")
+	r.expectBodies(t, "y")
 	s.Stop(nil)
-	eventually(t, "lost streams", func() (got, want any) { return g.Stats().LostStreams, uint64(1) })
+	eventually(t, "lost streams", func() (got, want any) { return node.Stats().LostStreams, uint64(1) })
 }
 
-// TestStoreMadeAnewInAnOutage: a reader that was cut off meanwhile goes on at the beginning of the new stream.
-func TestStoreMadeAnewInAnOutage(t *testing.T) {
-	srv := externalServer(t)
-	n := newRemote(t, srv, topicStore)
-	n.rig.stored("/topic-store/a", "v", "w")
-	r := newReader(10)
-	n.read("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
-	r.want(t, "v", "w")
-	n.link.Disconnect()
-	if err := n.js.DeleteStream(t.Context(), "STORE"); err != nil {
+// TestStoreRecreatedDuringOutage checks that a replay continues at the first message of a stream that was recreated
+// during an outage.
+func TestStoreRecreatedDuringOutage(t *testing.T) {
+	srv := startExternalNATS(t)
+	node := newExternalNode(t, srv, withTopicStore)
+	node.testNode.mustSend("/topic-store/a", "v", "w")
+	r := newFakeReader(10)
+	node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
+	r.expectBodies(t, "v", "w")
+	node.proxy.Disconnect()
+	if err := node.js.DeleteStream(t.Context(), "STORE"); err != nil {
 		t.Fatal(err)
 	}
-	newRemote(t, srv, topicStore).rig.stored("/topic-store/a", "x", "y", "z")
-	n.link.Restore()
-	r.want(t, "x", "y", "z")
+	newExternalNode(t, srv, withTopicStore).testNode.mustSend("/topic-store/a", "x", "y", "z")
+	node.proxy.Restore()
+	r.expectBodies(t, "x", "y", "z")
 }
 
-// TestOrderedWaitsForCredit holds that nothing comes without credit, and that what was not wanted for long is not lost.
-func TestOrderedWaitsForCredit(t *testing.T) {
-	g := newRig(t, nil)
-	g.stored("/topic-store/a", numbers(0, 20)...)
-	r := newReader(5)
-	s := g.read("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
-	r.want(t, numbers(0, 5)...)
-	until(t, "the consumer to be asked for no more", func() bool {
-		names := g.consumers()
-		c, err := g.js.Consumer(t.Context(), "STORE", names[0])
+// TestReplayWaitsForCredit checks that no message is delivered without credit, and that none is lost while waiting.
+func TestReplayWaitsForCredit(t *testing.T) {
+	node := newTestNode(t, nil)
+	node.mustSend("/topic-store/a", numbers(0, 20)...)
+	r := newFakeReader(5)
+	s := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
+	r.expectBodies(t, numbers(0, 5)...)
+	until(t, "the consumer has no open pull", func() bool {
+		names := node.storeConsumerNames()
+		c, err := node.js.Consumer(t.Context(), "STORE", names[0])
 		return err == nil && c.CachedInfo().NumWaiting == 0 && c.CachedInfo().Delivered.Consumer == 5
 	})
-	r.nothing(t)
-	r.allow(100)
+	r.expectNoMore(t)
+	r.addCredit(100)
 	s.Wake()
-	r.want(t, numbers(5, 20)...)
+	r.expectBodies(t, numbers(5, 20)...)
 }

@@ -16,85 +16,85 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// taken counts the messages that the members of a group have taken, by their bodies.
-type taken struct {
+// groupTally counts the messages that the members of a group have accepted, by body.
+type groupTally struct {
 	mu    sync.Mutex
 	count map[string]int
 	total int
 }
 
-func (t *taken) sum() int {
+func (t *groupTally) sum() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.total
 }
 
-// worker is a member that takes so many messages and has ended then.
+// worker is a group member that closes after accepting a fixed number of messages.
 type worker struct {
-	to *taken
+	tally *groupTally
 
-	mu   sync.Mutex
-	left int
-	full chan struct{} // closed when it has ended
+	mu        sync.Mutex
+	remaining int
+	closed    chan struct{} // closed when the worker accepts no more messages
 }
 
-func (t *taken) worker(messages int) *worker {
-	return &worker{to: t, left: messages, full: make(chan struct{})}
+func (t *groupTally) newWorker(messages int) *worker {
+	return &worker{tally: t, remaining: messages, closed: make(chan struct{})}
 }
 
 func (w *worker) DeliverTopic(tail []byte, _ bool, _ string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.left == 0 {
+	if w.remaining == 0 {
 		return false
 	}
-	if w.left--; w.left == 0 {
-		close(w.full)
+	if w.remaining--; w.remaining == 0 {
+		close(w.closed)
 	}
 	_, body, _ := bytes.Cut(tail, []byte("\n\n"))
-	w.to.mu.Lock()
-	defer w.to.mu.Unlock()
-	w.to.total++
-	w.to.count[string(body)]++
+	w.tally.mu.Lock()
+	defer w.tally.mu.Unlock()
+	w.tally.total++
+	w.tally.count[string(body)]++
 	return true
 }
 
-// end ends the worker.
-func (w *worker) end() {
+// stop makes the worker reject all further messages.
+func (w *worker) stop() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.left > 0 {
-		w.left = 0
-		close(w.full)
+	if w.remaining > 0 {
+		w.remaining = 0
+		close(w.closed)
 	}
 }
 
-// join makes a worker a member and waits until the server knows.
-func (g *rig) join(w *worker) *bridge.TopicSubscription {
-	g.t.Helper()
-	live := make(chan error, 1)
+// joinGroup adds a worker to the group and waits for the server's confirmation.
+func (node *testNode) joinGroup(w *worker) *bridge.TopicSubscription {
+	node.t.Helper()
+	confirmed := make(chan error, 1)
 	view := message.View{Version: frame.V12, Destination: "/topic/work"}
-	s := g.SubscribeTopic(g.route("/topic/work", router.Subscribe), "workers", view, w, func(err error) { live <- err })
-	if err := outcome(g.t, "SubscribeTopic", live); err != nil {
-		g.t.Fatal(err)
+	s := node.SubscribeTopic(node.route("/topic/work", router.Subscribe), "workers", view, w, func(err error) { confirmed <- err })
+	if err := awaitResult(node.t, "SubscribeTopic", confirmed); err != nil {
+		node.t.Fatal(err)
 	}
 	return s
 }
 
-// TestNothingIsLostWithAMember has members of two nodes come and go while messages are published: those that are on their
-// way to one who has gone come to the others, once.
-func TestNothingIsLostWithAMember(t *testing.T) {
-	g := newRig(t, nil)
-	n := g.second()
-	all := &taken{count: map[string]int{}}
-	last := n.join(all.worker(math.MaxInt))
-	accountedFor := func() int { return all.sum() + int(g.Stats().GroupDrops+n.Stats().GroupDrops) }
-	messages, enough := 0, make(chan struct{})
+// TestGroupChurn checks that each message is either delivered once or counted as dropped while members on two nodes
+// join and leave a group.
+func TestGroupChurn(t *testing.T) {
+	node := newTestNode(t, nil)
+	peer := node.newPeer()
+	tally := &groupTally{count: map[string]int{}}
+	permanent := peer.joinGroup(tally.newWorker(math.MaxInt))
+	accountedFor := func() int { return tally.sum() + int(node.Stats().GroupDrops+peer.Stats().GroupDrops) }
+	messages, stopPublishing := 0, make(chan struct{})
 	var publisher sync.WaitGroup
 	publisher.Go(func() {
 		for ; ; messages++ {
 			select {
-			case <-enough:
+			case <-stopPublishing:
 				return
 			default:
 			}
@@ -102,7 +102,7 @@ func TestNothingIsLostWithAMember(t *testing.T) {
 			if messages%2 == 0 {
 				m.Header = nats.Header{"a": {"b"}}
 			}
-			if err := g.nc.PublishMsg(&m); err != nil {
+			if err := node.nc.PublishMsg(&m); err != nil {
 				t.Error(err)
 			}
 			for accountedFor() < messages-1_000 { // Do not outrun the members.
@@ -111,42 +111,42 @@ func TestNothingIsLostWithAMember(t *testing.T) {
 		}
 	})
 	for i := range 100 {
-		w := all.worker(1 + i%20)
-		s := []*rig{g, n}[i%2].join(w)
+		w := tally.newWorker(1 + i%20)
+		s := []*testNode{node, peer}[i%2].joinGroup(w)
 		if i%3 == 0 {
-			w.end()
+			w.stop()
 		}
-		<-w.full // Its place is given up later.
+		<-w.closed // The worker rejects messages before its subscription is closed.
 		s.Close()
 	}
-	close(enough)
+	close(stopPublishing)
 	publisher.Wait()
 	eventually(t, "messages received or dropped", func() (got, want any) { return accountedFor(), messages })
-	for body, times := range all.count {
+	for body, times := range tally.count {
 		if times != 1 {
-			t.Errorf("message %q was taken %d times", body, times)
+			t.Errorf("message %q was delivered %d times", body, times)
 		}
 	}
-	last.Close()
+	permanent.Close()
 }
 
-// TestLastMemberLeaves counts what comes to a group whose only member has gone.
+// TestLastMemberLeaves checks that messages are counted as dropped when the only member of a group has closed.
 func TestLastMemberLeaves(t *testing.T) {
-	g := newRig(t, nil)
-	all := &taken{count: map[string]int{}}
-	s := g.join(all.worker(1))
+	node := newTestNode(t, nil)
+	tally := &groupTally{count: map[string]int{}}
+	s := node.joinGroup(tally.newWorker(1))
 	for i := range 100 {
-		if err := g.nc.Publish("work", fmt.Append(nil, i)); err != nil {
+		if err := node.nc.Publish("work", fmt.Append(nil, i)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := g.nc.Flush(); err != nil {
+	if err := node.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	// NATS drops what is published once it knows that nobody is there.
-	eventually(t, "drops", func() (got, want any) { return g.Stats().GroupDrops > 0, true })
+	// The count is not exact, because NATS discards messages itself once the member has unsubscribed.
+	eventually(t, "drops", func() (got, want any) { return node.Stats().GroupDrops > 0, true })
 	s.Close()
-	if got := all.sum(); got != 1 {
+	if got := tally.sum(); got != 1 {
 		t.Errorf("got %d messages, want 1", got)
 	}
 }

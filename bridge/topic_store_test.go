@@ -19,122 +19,122 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// counter counts what a plain subscriber of a topic gets, by body.
-type counter struct {
-	mu  sync.Mutex
-	got map[string]int
+// bodyCounter is a TopicReceiver that counts its deliveries by body.
+type bodyCounter struct {
+	mu     sync.Mutex
+	counts map[string]int
 }
 
-func (c *counter) DeliverTopic(tail []byte, _ bool, _ string) bool {
+func (c *bodyCounter) DeliverTopic(tail []byte, _ bool, _ string) bool {
 	_, body, _ := strings.Cut(string(tail), "\n\n")
 	c.mu.Lock()
-	c.got[strings.TrimSuffix(body, "\x00\n")]++
+	c.counts[strings.TrimSuffix(body, "\x00\n")]++
 	c.mu.Unlock()
 	return true
 }
 
-// hear subscribes to a topic in the ordinary way.
-func (g *rig) hear(destination string) *counter {
-	g.t.Helper()
-	c, live := &counter{got: map[string]int{}}, make(chan error, 1)
-	s := g.SubscribeTopic(g.route(destination, router.Subscribe), "", message.View{Version: frame.V12}, c, func(err error) { live <- err })
-	g.t.Cleanup(s.Close)
-	if err := outcome(g.t, "SubscribeTopic", live); err != nil {
-		g.t.Fatal(err)
+// subscribeCounter opens a non-durable subscription on a topic.
+func (node *testNode) subscribeCounter(destination string) *bodyCounter {
+	node.t.Helper()
+	c, confirmed := &bodyCounter{counts: map[string]int{}}, make(chan error, 1)
+	s := node.SubscribeTopic(node.route(destination, router.Subscribe), "", message.View{Version: frame.V12}, c, func(err error) { confirmed <- err })
+	node.t.Cleanup(s.Close)
+	if err := awaitResult(node.t, "SubscribeTopic", confirmed); err != nil {
+		node.t.Fatal(err)
 	}
 	return c
 }
 
-// keptSubjects are those of a stream, without natstomp's own.
-func (g *rig) keptSubjects(stream string) []string {
-	g.t.Helper()
-	s, err := g.js.Stream(g.t.Context(), stream)
+// storedSubjects returns the sorted subjects of a stream, without natstomp's internal subjects.
+func (node *testNode) storedSubjects(stream string) []string {
+	node.t.Helper()
+	s, err := node.js.Stream(node.t.Context(), stream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil
 	}
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 	subjects := slices.DeleteFunc(s.CachedInfo().Config.Subjects, func(s string) bool { return strings.HasPrefix(s, "_natstomp.") })
 	slices.Sort(subjects)
 	return subjects
 }
 
-// TestSubjectsChangeUnderLoad widens the subject of a durable subscription while much is sent to it. Nothing that was receipted is
-// missing, nothing is stored twice, and plain subscribers get each message once.
+// TestSubjectsChangeUnderLoad checks that no confirmed message is lost or stored twice when a stream's subject is
+// widened under load, and that non-durable subscribers receive each message once.
 func TestSubjectsChangeUnderLoad(t *testing.T) {
-	const rounds, publishers, each = 8, 4, 1_000
-	g := newRig(t, nil)
+	const rounds, publishers, perPublisher = 8, 4, 1_000
+	node := newTestNode(t, nil)
 	for round := range rounds {
 		topic := fmt.Sprintf("/topic/load%d", round)
-		narrow := newConsumer(10 * publishers * each)
+		narrow := newFakeConsumer(10 * publishers * perPublisher)
 		id := bridge.DurableID{Name: fmt.Sprint(round)}
-		s := g.attach(topic+"/a", id, nil, narrow)
-		plain := g.hear(topic + "/a")
-		results := make(chan error, publishers*each)
+		s := node.subscribeDurable(topic+"/a", id, nil, narrow)
+		liveSubscriber := node.subscribeCounter(topic + "/a")
+		results := make(chan error, publishers*perPublisher)
 		var wg sync.WaitGroup
 		for p := range publishers {
 			wg.Go(func() {
-				for i := range each {
-					g.SendQueue(g.message(topic+"/a", fmt.Sprintf("%d-%d", p, i), bridge.SendOptions{}), func(err error) { results <- err })
+				for i := range perPublisher {
+					node.SendQueue(node.newSend(topic+"/a", fmt.Sprintf("%d-%d", p, i), bridge.SendOptions{}), func(err error) { results <- err })
 				}
 			})
 		}
-		wide := newConsumer(1)
-		w := g.attach(topic+"/>", bridge.DurableID{Name: fmt.Sprint("wide", round)}, nil, wide)
+		wide := newFakeConsumer(1)
+		wideSub := node.subscribeDurable(topic+"/>", bridge.DurableID{Name: fmt.Sprint("wide", round)}, nil, wide)
 		wg.Wait()
-		for range publishers * each {
-			if err := outcome(t, "SendQueue", results); err != nil {
+		for range publishers * perPublisher {
+			if err := awaitResult(t, "SendQueue", results); err != nil {
 				t.Fatal(err)
 			}
 		}
 		got := map[string]int{}
-		for range publishers * each {
+		for range publishers * perPublisher {
 			_, body := narrow.next(t)
 			got[body]++
 		}
 		for body, n := range got {
 			if n != 1 {
-				t.Errorf("round %d: message %s came %d times", round, body, n)
+				t.Errorf("round %d: message %s arrived %d times", round, body, n)
 			}
 		}
-		eventually(t, "plain deliveries", func() (got, want any) {
-			plain.mu.Lock()
-			defer plain.mu.Unlock()
-			return len(plain.got), publishers * each
+		eventually(t, "deliveries to the non-durable subscriber", func() (got, want any) {
+			liveSubscriber.mu.Lock()
+			defer liveSubscriber.mu.Unlock()
+			return len(liveSubscriber.counts), publishers * perPublisher
 		})
-		plain.mu.Lock()
-		for body, n := range plain.got {
+		liveSubscriber.mu.Lock()
+		for body, n := range liveSubscriber.counts {
 			if n != 1 {
-				t.Errorf("round %d: a plain subscriber got %s %d times", round, body, n)
+				t.Errorf("round %d: the non-durable subscriber got %s %d times", round, body, n)
 			}
 		}
-		plain.mu.Unlock()
-		for _, end := range []struct {
-			c *consumer
+		liveSubscriber.mu.Unlock()
+		for _, pair := range []struct {
+			c *fakeConsumer
 			s *stream.Subscription
-		}{{narrow, s}, {wide, w}} {
-			end.c.close()
-			end.s.Stop(end.c.takeHeld)
+		}{{narrow, s}, {wide, wideSub}} {
+			pair.c.close()
+			pair.s.Stop(pair.c.takeUnacked)
 		}
 	}
 }
 
-// TestSubjectLeavesWithLastDurable: what nobody needs is not kept, while a wide subject that a narrower one needs stays. SENDs that
-// are on their way meanwhile are answered.
-func TestSubjectLeavesWithLastDurable(t *testing.T) {
-	g := newRig(t, nil)
-	c := newConsumer(1)
+// TestSubjectIsRemovedWithLastDurable checks that a subject leaves the stream when no durable subscription needs it,
+// that a wildcard subject stays while a narrower subscription needs it, and that SENDs in flight complete.
+func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
+	node := newTestNode(t, nil)
+	c := newFakeConsumer(1)
 	ids := map[string]bridge.DurableID{}
 	for _, destination := range []string{"/topic/a/b", "/topic/a/>", "/topic/c"} {
 		ids[destination] = bridge.DurableID{Name: destination}
-		g.attach(destination, ids[destination], nil, c).Stop(c.takeHeld)
+		node.subscribeDurable(destination, ids[destination], nil, c).Stop(c.takeUnacked)
 	}
-	if got, want := g.keptSubjects("DURABLE_TOPICS"), []string{"a.>", "c"}; !slices.Equal(got, want) {
+	if got, want := node.storedSubjects("DURABLE_TOPICS"), []string{"a.>", "c"}; !slices.Equal(got, want) {
 		t.Fatalf("got %q, want %q", got, want)
 	}
 	stop, sent := make(chan struct{}), make(chan error, 1)
-	go func() { // Ends below.
+	go func() {
 		for {
 			select {
 			case <-stop:
@@ -143,222 +143,226 @@ func TestSubjectLeavesWithLastDurable(t *testing.T) {
 			default:
 			}
 			done := make(chan error, 1)
-			begun := time.Now()
-			g.SendQueue(g.message("/topic/c", "x", bridge.SendOptions{}), func(err error) { done <- err })
-			if err := <-done; err != nil || time.Since(begun) > 10*time.Second {
-				sent <- fmt.Errorf("after %v: %w", time.Since(begun), err)
+			start := time.Now()
+			node.SendQueue(node.newSend("/topic/c", "x", bridge.SendOptions{}), func(err error) { done <- err })
+			if err := <-done; err != nil || time.Since(start) > 10*time.Second {
+				sent <- fmt.Errorf("after %v: %w", time.Since(start), err)
 				return
 			}
 		}
 	}()
-	plain := g.hear("/topic/c") // Nobody answers a SEND that is not kept then.
-	g.deletes("/topic/c", ids["/topic/c"])
+	liveSubscriber := node.subscribeCounter("/topic/c") // With a subscriber, a SEND that is not stored gets no response at all.
+	node.deleteDurable("/topic/c", ids["/topic/c"])
 	eventually(t, "subjects", func() (got, want any) {
-		return strings.Join(g.keptSubjects("DURABLE_TOPICS"), " "), "a.>"
+		return strings.Join(node.storedSubjects("DURABLE_TOPICS"), " "), "a.>"
 	})
-	g.stored("/topic/c", "after")
+	node.mustSend("/topic/c", "after")
 	close(stop)
-	if err := outcome(t, "sender", sent); err != nil {
+	if err := awaitResult(t, "sender", sent); err != nil {
 		t.Error(err)
 	}
 	eventually(t, "deliveries of the last message", func() (got, want any) {
-		plain.mu.Lock()
-		defer plain.mu.Unlock()
-		return plain.got["after"], 1
+		liveSubscriber.mu.Lock()
+		defer liveSubscriber.mu.Unlock()
+		return liveSubscriber.counts["after"], 1
 	})
-	g.deletes("/topic/a/>", ids["/topic/a/>"])
-	g.deletes("/topic/a/b", ids["/topic/a/b"])
-	eventually(t, "subjects", func() (got, want any) { return len(g.keptSubjects("DURABLE_TOPICS")), 0 })
+	node.deleteDurable("/topic/a/>", ids["/topic/a/>"])
+	node.deleteDurable("/topic/a/b", ids["/topic/a/b"])
+	eventually(t, "subjects", func() (got, want any) { return len(node.storedSubjects("DURABLE_TOPICS")), 0 })
 }
 
-// TestNodesKeepTopicsAtOnce makes durable subscriptions on several nodes at the same time: JetStream has no update of a stream that
-// fails where somebody else was quicker.
-func TestNodesKeepTopicsAtOnce(t *testing.T) {
-	const nodes, each = 3, 15
-	srv := externalServer(t)
+// TestNodesAddSubjectsConcurrently checks that no subject is lost when several nodes create durable subscriptions at
+// the same time. JetStream has no compare-and-swap for stream updates.
+func TestNodesAddSubjectsConcurrently(t *testing.T) {
+	const nodes, perNode = 3, 15
+	srv := startExternalNATS(t)
 	store := func(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
 	var wg sync.WaitGroup
 	var want []string
-	for n := range nodes {
-		g := newRemote(t, srv, store)
-		for i := range each {
-			want = append(want, fmt.Sprintf("n%d.t%d", n, i))
+	for nodeIndex := range nodes {
+		node := newExternalNode(t, srv, store)
+		for i := range perNode {
+			want = append(want, fmt.Sprintf("n%d.t%d", nodeIndex, i))
 			wg.Go(func() {
-				c := newConsumer(1)
-				s, err := g.attachTo(fmt.Sprintf("/topic/n%d/t%d", n, i), bridge.DurableID{Name: fmt.Sprint(n, i)}, nil, c)
+				c := newFakeConsumer(1)
+				s, err := node.trySubscribeDurable(fmt.Sprintf("/topic/n%d/t%d", nodeIndex, i), bridge.DurableID{Name: fmt.Sprint(nodeIndex, i)}, nil, c)
 				if err != nil {
 					t.Error(err)
 					return
 				}
-				s.Stop(c.takeHeld)
+				s.Stop(c.takeUnacked)
 			})
 		}
 	}
 	wg.Wait()
-	g := newRemote(t, srv, store)
+	node := newExternalNode(t, srv, store)
 	slices.Sort(want)
-	if got := g.keptSubjects("DURABLE_TOPICS"); !slices.Equal(got, want) {
+	if got := node.storedSubjects("DURABLE_TOPICS"); !slices.Equal(got, want) {
 		t.Errorf("got %d subjects %q, want %d", len(got), got, len(want))
 	}
-	if route := g.route("/topic/n0/t0", router.Send); !g.Stores(route) {
-		t.Error("a node that has just come does not know what is kept")
+	if route := node.route("/topic/n0/t0", router.Send); !node.Stores(route) {
+		t.Error("a new node does not know that the topic is stored")
 	}
 }
 
-// TestDropsAreCounted fills the stream while a durable subscription is away and another one reads.
+// TestDropsAreCounted checks that messages evicted by the size limit while a durable subscription is detached are
+// counted.
 func TestDropsAreCounted(t *testing.T) {
 	const sent = 400
-	g := newRig(t, func(cfg *bridge.Config) { cfg.Store.MaxBytes = 64 << 10 })
-	c := newConsumer(sent)
-	away := bridge.DurableID{Name: "away"}
-	g.attach("/topic/a", away, nil, c).Stop(c.takeHeld)
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.MaxBytes = 64 << 10 })
+	c := newFakeConsumer(sent)
+	id := bridge.DurableID{Name: "away"}
+	node.subscribeDurable("/topic/a", id, nil, c).Stop(c.takeUnacked)
 	body := strings.Repeat("x", 1_000)
 	for range sent - 1 {
-		g.stored("/topic/a", body)
+		node.mustSend("/topic/a", body)
 	}
 	last := strings.Repeat("y", len(body))
-	g.stored("/topic/a", last)
-	s := g.attach("/topic/a", away, nil, c)
+	node.mustSend("/topic/a", last)
+	s := node.subscribeDurable("/topic/a", id, nil, c)
 	defer func() {
 		c.close()
-		s.Stop(c.takeHeld)
+		s.Stop(c.takeUnacked)
 	}()
-	eventually(t, "drops", func() (got, want any) { return g.Stats().DurableDrops > 0, true })
-	left := 0
-	for came := ""; came != last; left++ {
-		_, came = c.next(t)
+	eventually(t, "drops", func() (got, want any) { return node.Stats().DurableDrops > 0, true })
+	delivered := 0
+	for received := ""; received != last; delivered++ {
+		_, received = c.next(t)
 	}
-	eventually(t, "dropped and delivered", func() (got, want any) { return int(g.Stats().DurableDrops) + left, sent })
-	if left < 50 {
-		t.Errorf("%d were delivered, want at least 50", left)
+	eventually(t, "dropped and delivered", func() (got, want any) { return int(node.Stats().DurableDrops) + delivered, sent })
+	if delivered < 50 {
+		t.Errorf("%d were delivered, want at least 50", delivered)
 	}
 }
 
-// TestListedTopicsChange starts again and again with other stored topics. What a durable subscription there needs stays, and what
-// another stream has is left to it.
-func TestListedTopicsChange(t *testing.T) {
+// TestConfiguredTopicsChange checks restarts with different lists of stored topics. Subjects that a durable
+// subscription needs must stay, and subjects of another stream must not be taken over.
+func TestConfiguredTopicsChange(t *testing.T) {
 	srv := startNATS(t)
-	id, c := bridge.DurableID{Name: "n"}, newConsumer(10)
-	for _, tt := range []struct{ listed, kept []string }{
+	id, c := bridge.DurableID{Name: "n"}, newFakeConsumer(10)
+	for _, tt := range []struct{ configured, wantStored []string }{
 		{[]string{"news.>", "news", "prices"}, []string{"news", "news.>", "prices"}},
 		{[]string{"prices"}, []string{"news.>", "prices"}},
 		{[]string{"prices", "a.>"}, []string{"news.>", "prices"}},
 	} {
-		g := newNode(t, srv, func(cfg *bridge.Config) { cfg.Store.Topics = tt.listed })
-		if got := g.keptSubjects("TOPICS"); !slices.Equal(got, tt.kept) {
-			t.Errorf("listed %q: got %q, want %q", tt.listed, got, tt.kept)
+		node := newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Store.Topics = tt.configured })
+		if got := node.storedSubjects("TOPICS"); !slices.Equal(got, tt.wantStored) {
+			t.Errorf("configured %q: got %q, want %q", tt.configured, got, tt.wantStored)
 		}
-		s := g.attach("/topic/news/*", id, nil, c)
-		if err := g.nc.Publish("news.eu", []byte("native")); err != nil {
+		s := node.subscribeDurable("/topic/news/*", id, nil, c)
+		if err := node.nc.Publish("news.eu", []byte("native")); err != nil {
 			t.Fatal(err)
 		}
-		c.want(t, "native")
-		g.ackHeld(c)
-		s.Stop(c.takeHeld)
-		g.attach("/topic/a/b", bridge.DurableID{Name: "other"}, nil, newConsumer(1)).Stop(c.takeHeld)
-		g.end() // Or it would take back what it has listed.
+		c.expectBodies(t, "native")
+		node.ackAll(c)
+		s.Stop(c.takeUnacked)
+		node.subscribeDurable("/topic/a/b", bridge.DurableID{Name: "other"}, nil, newFakeConsumer(1)).Stop(c.takeUnacked)
+		node.stop() // Otherwise this node would restore its own topics.
 	}
-	if _, err := newNode(t, srv, nil).attachTo("/topic/*/b", bridge.DurableID{Name: "wide"}, nil, c); !errors.Is(err, bridge.ErrWideDurable) {
+	if _, err := newNodeOn(t, srv, nil).trySubscribeDurable("/topic/*/b", bridge.DurableID{Name: "wide"}, nil, c); !errors.Is(err, bridge.ErrWideDurable) {
 		t.Errorf("got %v, want %v", err, bridge.ErrWideDurable)
 	}
-	newNode(t, srv, nil).attach("/topic/news/>", bridge.DurableID{Name: "more"}, nil, c).Stop(c.takeHeld)
+	newNodeOn(t, srv, nil).subscribeDurable("/topic/news/>", bridge.DurableID{Name: "more"}, nil, c).Stop(c.takeUnacked)
 }
 
-// TestTopicIsNoLongerKeptInAnOutage: what waited for a stream that has lost the topic goes to those who listen once NATS is back, and
-// nobody is told before that it has.
-func TestTopicIsNoLongerKeptInAnOutage(t *testing.T) {
-	n := newRemote(t, externalServer(t), nil)
-	c := newConsumer(1)
-	n.attach("/topic/a", bridge.DurableID{Name: "n"}, nil, c).Stop(c.takeHeld)
-	heard, err := n.nc.SubscribeSync("a")
+// TestTopicStopsBeingStoredDuringOutage checks that pending SENDs to a topic that is no longer stored reach the live
+// subscribers after the reconnect.
+func TestTopicStopsBeingStoredDuringOutage(t *testing.T) {
+	node := newExternalNode(t, startExternalNATS(t), nil)
+	c := newFakeConsumer(1)
+	node.subscribeDurable("/topic/a", bridge.DurableID{Name: "n"}, nil, c).Stop(c.takeUnacked)
+	nativeSub, err := node.nc.SubscribeSync("a")
 	if err == nil {
-		err = n.nc.Flush()
+		err = node.nc.Flush()
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	results := make(chan error, 10)
-	n.link.Disconnect()
-	n.noticed()
-	n.begin("/topic/a", 0, 3, results)
-	for _, st := range n.Streams.Known() {
+	node.proxy.Disconnect()
+	node.waitDisconnected()
+	node.sendRange("/topic/a", 0, 3, results)
+	for _, st := range node.Streams.Known() {
 		st.SetSubjects(nil)
 	}
-	n.link.Restore()
-	all(t, results, 3)
+	node.proxy.Restore()
+	expectSuccesses(t, results, 3)
 	for i := range 3 {
-		m, err := heard.NextMsg(patience)
+		m, err := nativeSub.NextMsg(patience)
 		if err != nil || string(m.Data) != fmt.Sprint(i) {
 			t.Fatalf("got %v, %v, want %d", m, err, i)
 		}
 	}
 }
 
-// TestListedTopicsWhoseStreamHasVanished: a node reads which topics are kept while the stream is missing, after an outage for example.
-func TestListedTopicsWhoseStreamHasVanished(t *testing.T) {
-	for name, reads := range map[string]func(*testing.T, *rig){
-		"for a durable subscription": func(_ *testing.T, g *rig) {
-			c := newConsumer(1)
-			g.attach("/topic/other", bridge.DurableID{Name: "n"}, nil, c).Stop(c.takeHeld)
+// TestConfiguredTopicsSurviveStreamDeletion checks that configured topics are still stored if a node reloads the stored
+// subjects while their stream is missing.
+func TestConfiguredTopicsSurviveStreamDeletion(t *testing.T) {
+	for name, triggerReload := range map[string]func(*testing.T, *testNode){
+		"for a durable subscription": func(_ *testing.T, node *testNode) {
+			c := newFakeConsumer(1)
+			node.subscribeDurable("/topic/other", bridge.DurableID{Name: "n"}, nil, c).Stop(c.takeUnacked)
 		},
-		"after an outage": func(t *testing.T, g *rig) {
+		"after an outage": func(t *testing.T, node *testNode) {
 			t.Helper()
-			g.Streams.LinkUp(true)
-			comesTrue(t, "it is there again without a SEND", func() bool { return slices.Equal(g.keptSubjects("TOPICS"), []string{"news"}) })
+			node.Streams.LinkUp(true)
+			comesTrue(t, "the stream is recreated without a SEND", func() bool { return slices.Equal(node.storedSubjects("TOPICS"), []string{"news"}) })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g := newRig(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"news"} })
-			g.hear("/topic/news") // So NATS does not say that nobody has it.
-			if err := g.js.DeleteStream(t.Context(), "TOPICS"); err != nil {
+			node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"news"} })
+			node.subscribeCounter("/topic/news") // With a subscriber, NATS does not report "no responders".
+			if err := node.js.DeleteStream(t.Context(), "TOPICS"); err != nil {
 				t.Fatal(err)
 			}
-			reads(t, g)
-			if !g.Stores(g.route("/topic/news", router.Send)) {
+			triggerReload(t, node)
+			if !node.Stores(node.route("/topic/news", router.Send)) {
 				t.Fatal("a SEND would get its RECEIPT without being stored")
 			}
-			g.stored("/topic/news", "kept")
-			if stored, lost := g.left("TOPICS"), g.Stats().LostStreams; stored != 1 || lost != 1 {
+			node.mustSend("/topic/news", "kept")
+			if stored, lost := node.streamMessageCount("TOPICS"), node.Stats().LostStreams; stored != 1 || lost != 1 {
 				t.Errorf("got %d messages and %d lost streams, want 1 and 1", stored, lost)
 			}
 		})
 	}
 }
 
-// TestDurableThatWasDeletedOnNATS: its subject leaves the stream all the same.
-func TestDurableThatWasDeletedOnNATS(t *testing.T) {
-	t.Parallel() // It waits most of the time.
-	for name, notices := range map[string]func(*testing.T, *server.Server){
-		"at a start": func(t *testing.T, srv *server.Server) {
+// TestSubjectIsRemovedAfterNativeDeletion checks that a subject leaves the stream after a native client deletes the
+// durable subscription's consumer.
+func TestSubjectIsRemovedAfterNativeDeletion(t *testing.T) {
+	t.Parallel()
+	for name, afterDeletion := range map[string]func(*testing.T, *server.Server){
+		"at startup": func(t *testing.T, srv *server.Server) {
 			t.Helper()
-			if got := newNode(t, srv, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"a"} }).keptSubjects("TOPICS"); len(got) != 1 {
+			if got := newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"a"} }).storedSubjects("TOPICS"); len(got) != 1 {
 				t.Errorf("got %q, want the topic stored", got)
 			}
 		},
-		"meanwhile": func(*testing.T, *server.Server) {},
+		"while running": func(*testing.T, *server.Server) {},
 	} {
 		t.Run(name, func(t *testing.T) {
-			srv, c := startNATS(t), newConsumer(1)
-			g := newNode(t, srv, nil)
-			g.attach("/topic/a", bridge.DurableID{Name: "n"}, nil, c).Stop(c.takeHeld)
-			s, err := g.js.Stream(t.Context(), "DURABLE_TOPICS")
+			srv, c := startNATS(t), newFakeConsumer(1)
+			node := newNodeOn(t, srv, nil)
+			node.subscribeDurable("/topic/a", bridge.DurableID{Name: "n"}, nil, c).Stop(c.takeUnacked)
+			s, err := node.js.Stream(t.Context(), "DURABLE_TOPICS")
 			if err == nil {
 				err = s.DeleteConsumer(t.Context(), <-s.ConsumerNames(t.Context()).Name())
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
-			notices(t, srv)
-			comesTrue(t, "the topic is kept no more", func() bool { return len(g.keptSubjects("DURABLE_TOPICS")) == 0 })
+			afterDeletion(t, srv)
+			comesTrue(t, "the topic is no longer stored", func() bool { return len(node.storedSubjects("DURABLE_TOPICS")) == 0 })
 		})
 	}
 }
 
-// TestForeignStreamKeepsItsSubjects: it only has the name of natstomp's, and no consumer.
+// TestForeignStreamKeepsItsSubjects checks that a foreign stream named DURABLE_TOPICS is not pruned, although it has no
+// consumers.
 func TestForeignStreamKeepsItsSubjects(t *testing.T) {
 	srv := startNATS(t)
-	newNode(t, srv, nil).stream("DURABLE_TOPICS", "a", "b")
-	if got := newNode(t, srv, nil).keptSubjects("DURABLE_TOPICS"); !slices.Equal(got, []string{"a", "b"}) {
+	newNodeOn(t, srv, nil).createStream("DURABLE_TOPICS", "a", "b")
+	if got := newNodeOn(t, srv, nil).storedSubjects("DURABLE_TOPICS"); !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("got %q after a start, want a and b", got)
 	}
 }

@@ -15,21 +15,21 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// listener is a TopicReceiver that keeps what it gets as frames.
-type listener struct{ got chan string }
+// listener is a TopicReceiver that records its deliveries as MESSAGE frames.
+type listener struct{ received chan string }
 
-func newListener() *listener { return &listener{got: make(chan string, 10_000)} }
+func newListener() *listener { return &listener{received: make(chan string, 10_000)} }
 
 func (l *listener) DeliverTopic(tail []byte, _ bool, _ string) bool {
-	l.got <- "MESSAGE\n" + string(tail)
+	l.received <- "MESSAGE\n" + string(tail)
 	return true
 }
 
-// next decodes the next message as a client of the version would.
+// next waits for the next message and decodes it as a client of protocol version v would.
 func (l *listener) next(t *testing.T, v frame.Version) frame.Frame {
 	t.Helper()
 	select {
-	case text := <-l.got:
+	case text := <-l.received:
 		d := frame.NewDecoder(strings.NewReader(text), frame.Limits{})
 		d.SetVersion(v)
 		var f frame.Frame
@@ -43,31 +43,31 @@ func (l *listener) next(t *testing.T, v frame.Version) frame.Frame {
 	}
 }
 
-// listen subscribes and waits until the server knows.
-func (g *rig) listen(destination, group string, v frame.Version, l *listener) *bridge.TopicSubscription {
-	g.t.Helper()
-	live := make(chan error, 1)
+// listen subscribes l to a topic and waits for the server's confirmation.
+func (node *testNode) listen(destination, group string, v frame.Version, l *listener) *bridge.TopicSubscription {
+	node.t.Helper()
+	confirmed := make(chan error, 1)
 	view := message.View{Version: v, Destination: destination}
-	route := g.route(destination, router.Subscribe)
+	route := node.route(destination, router.Subscribe)
 	if route.Wildcard {
 		view.Destination = ""
 	}
-	s := g.SubscribeTopic(route, group, view, l, func(err error) { live <- err })
-	if err := outcome(g.t, "SubscribeTopic", live); err != nil {
-		g.t.Fatal(err)
+	s := node.SubscribeTopic(route, group, view, l, func(err error) { confirmed <- err })
+	if err := awaitResult(node.t, "SubscribeTopic", confirmed); err != nil {
+		node.t.Fatal(err)
 	}
 	return s
 }
 
-func (g *rig) publish(destination, body string, headers ...frame.Header) {
-	g.t.Helper()
-	if err := g.PublishTopic(g.route(destination, router.Send), headers, []byte(body), ""); err != nil {
-		g.t.Fatal(err)
+func (node *testNode) publish(destination, body string, headers ...frame.Header) {
+	node.t.Helper()
+	if err := node.PublishTopic(node.route(destination, router.Send), headers, []byte(body), ""); err != nil {
+		node.t.Fatal(err)
 	}
 }
 
-// destinations are the destination headers of the next n messages.
-func (l *listener) destinations(t *testing.T, n int) string {
+// nextDestinations returns the destination and body of the next n messages as one string.
+func (l *listener) nextDestinations(t *testing.T, n int) string {
 	t.Helper()
 	var got []string
 	for range n {
@@ -77,30 +77,31 @@ func (l *listener) destinations(t *testing.T, n int) string {
 	return fmt.Sprint(got)
 }
 
-// none asserts that nothing more came. The caller has seen a message published later.
-func (l *listener) none(t *testing.T) {
+// expectNoMore checks that no further message has arrived. The caller must already have seen a message that was
+// published later.
+func (l *listener) expectNoMore(t *testing.T) {
 	t.Helper()
 	select {
-	case text := <-l.got:
+	case text := <-l.received:
 		t.Errorf("unexpected %q", text)
 	default:
 	}
 }
 
 func TestFanoutSharesOneSubscription(t *testing.T) {
-	g := newRig(t, nil)
-	var all []*listener
+	node := newTestNode(t, nil)
+	var listeners []*listener
 	for i := range 10 {
 		l := newListener()
-		all = append(all, l)
+		listeners = append(listeners, l)
 		destination := "/topic/share/one"
 		if i%2 == 1 {
 			destination = "/topic/share.one"
 		}
-		defer g.listen(destination, "", frame.Version(i%3), l).Close()
+		defer node.listen(destination, "", frame.Version(i%3), l).Close()
 	}
-	g.publish("/topic/share/one", "x")
-	for i, l := range all {
+	node.publish("/topic/share/one", "x")
+	for i, l := range listeners {
 		want := "/topic/share/one"
 		if i%2 == 1 {
 			want = "/topic/share.one"
@@ -109,32 +110,32 @@ func TestFanoutSharesOneSubscription(t *testing.T) {
 		if got := f.Get("destination"); got != want {
 			t.Errorf("receiver %d: got %q, want %q", i, got, want)
 		}
-		l.none(t)
+		l.expectNoMore(t)
 	}
 }
 
 func TestWildcards(t *testing.T) {
-	g := newRig(t, nil)
+	node := newTestNode(t, nil)
 	wide, star, tail := newListener(), newListener(), newListener()
-	defer g.listen("/topic/>", "", frame.V12, wide).Close()
-	defer g.listen("/topic/w/*", "", frame.V12, star).Close()
-	defer g.listen("/topic/w/#", "", frame.V12, tail).Close()
-	if err := g.send("/queue/w/a", "queued"); err != nil {
+	defer node.listen("/topic/>", "", frame.V12, wide).Close()
+	defer node.listen("/topic/w/*", "", frame.V12, star).Close()
+	defer node.listen("/topic/w/#", "", frame.V12, tail).Close()
+	if err := node.send("/queue/w/a", "queued"); err != nil {
 		t.Fatal(err)
 	}
 	for _, subject := range []string{"$SYS.x", "_INBOX.x", "stomp.store.x", "stomp.anything", "_natstomp.x", "w.sl/ash"} {
-		if err := g.nc.Publish(subject, []byte("hidden")); err != nil {
+		if err := node.nc.Publish(subject, []byte("hidden")); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := g.nc.Publish("w.a", []byte("1")); err != nil {
+	if err := node.nc.Publish("w.a", []byte("1")); err != nil {
 		t.Fatal(err)
 	}
-	if err := g.nc.Flush(); err != nil {
+	if err := node.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	g.publish("/topic/w/a/b", "2")
-	g.publish("/topic/v", "3")
+	node.publish("/topic/w/a/b", "2")
+	node.publish("/topic/v", "3")
 	for _, tt := range []struct {
 		l    *listener
 		n    int
@@ -144,100 +145,101 @@ func TestWildcards(t *testing.T) {
 		{star, 1, "[/topic/w/a=1]"},
 		{tail, 2, "[/topic/w/a=1 /topic/w/a/b=2]"},
 	} {
-		if got := tt.l.destinations(t, tt.n); got != tt.want {
+		if got := tt.l.nextDestinations(t, tt.n); got != tt.want {
 			t.Errorf("got %s, want %s", got, tt.want)
 		}
-		tt.l.none(t)
+		tt.l.expectNoMore(t)
 	}
 }
 
 func TestGroupSharesMessages(t *testing.T) {
-	g := newRig(t, nil)
-	a, b, all := newListener(), newListener(), newListener()
-	defer g.listen("/topic/work", "g", frame.V12, a).Close()
-	defer g.listen("/topic/work", "g", frame.V12, b).Close()
-	defer g.listen("/topic/work", "", frame.V12, all).Close()
+	node := newTestNode(t, nil)
+	memberA, memberB, nonMember := newListener(), newListener(), newListener()
+	defer node.listen("/topic/work", "g", frame.V12, memberA).Close()
+	defer node.listen("/topic/work", "g", frame.V12, memberB).Close()
+	defer node.listen("/topic/work", "", frame.V12, nonMember).Close()
 	const messages = 200
 	for i := range messages {
-		g.publish("/topic/work", fmt.Sprint(i))
+		node.publish("/topic/work", fmt.Sprint(i))
 	}
-	all.destinations(t, messages)
+	nonMember.nextDestinations(t, messages)
 	seen := map[string]int{}
 	for len(seen) < messages {
 		select {
-		case m := <-a.got:
+		case m := <-memberA.received:
 			seen[m]++
-		case m := <-b.got:
+		case m := <-memberB.received:
 			seen[m]++
 		case <-time.After(patience):
 			t.Fatalf("the group has %d of %d messages", len(seen), messages)
 		}
 	}
-	a.none(t)
-	b.none(t)
+	memberA.expectNoMore(t)
+	memberB.expectNoMore(t)
 }
 
-// TestComingAndGoing subscribes and leaves the same subject from many goroutines: every subscription must see what is
-// published between its start and its end.
-func TestComingAndGoing(t *testing.T) {
-	g := newRig(t, nil)
+// TestConcurrentSubscribeAndClose checks that each subscription receives the messages published while it is open, when
+// many goroutines subscribe to one subject and close again.
+func TestConcurrentSubscribeAndClose(t *testing.T) {
+	node := newTestNode(t, nil)
 	var wg sync.WaitGroup
-	faults := make(chan error, 100)
+	errs := make(chan error, 100)
 	for worker := range 8 {
 		wg.Go(func() {
 			for i := range 50 {
-				if err := g.visit(fmt.Sprintf("%d-%d", worker, i)); err != nil {
-					faults <- err
+				if err := node.subscribeAndRoundTrip(fmt.Sprintf("%d-%d", worker, i)); err != nil {
+					errs <- err
 					return
 				}
 			}
 		})
 	}
 	wg.Wait()
-	close(faults)
-	for err := range faults {
+	close(errs)
+	for err := range errs {
 		t.Error(err)
 	}
 }
 
-// visit is one subscription's life; it returns an error instead of failing, since it runs beside the test.
-func (g *rig) visit(body string) error {
-	route, err := g.router.Parse("/topic/busy", router.Subscribe)
+// subscribeAndRoundTrip subscribes, publishes a message, waits for it and closes the subscription. It returns an error
+// instead of failing the test, because it runs on another goroutine.
+func (node *testNode) subscribeAndRoundTrip(body string) error {
+	route, err := node.router.Parse("/topic/busy", router.Subscribe)
 	if err != nil {
 		return err
 	}
 	l := newListener()
-	live := make(chan error, 1)
-	s := g.SubscribeTopic(route, "", message.View{Version: frame.V12, Destination: "/topic/busy"}, l, func(err error) { live <- err })
+	confirmed := make(chan error, 1)
+	s := node.SubscribeTopic(route, "", message.View{Version: frame.V12, Destination: "/topic/busy"}, l, func(err error) { confirmed <- err })
 	defer s.Close()
-	if err := <-live; err != nil {
+	if err := <-confirmed; err != nil {
 		return err
 	}
-	if err := g.PublishTopic(route, nil, []byte(body), ""); err != nil {
+	if err := node.PublishTopic(route, nil, []byte(body), ""); err != nil {
 		return err
 	}
 	deadline := time.After(patience)
 	want := "MESSAGE\ndestination:/topic/busy\ncontent-length:" + fmt.Sprint(len(body)) + "\n\n" + body + "\x00\n"
 	for {
 		select {
-		case got := <-l.got:
+		case got := <-l.received:
 			if got == want {
 				return nil
 			}
 		case <-deadline:
-			return errors.New("message " + body + " did not come")
+			return errors.New("message " + body + " did not arrive")
 		}
 	}
 }
 
-func TestTooLargeForNATS(t *testing.T) {
-	g := newRig(t, nil)
+func TestMessageAboveMaxPayloadIsRejected(t *testing.T) {
+	node := newTestNode(t, nil)
 	body := make([]byte, 3<<20)
-	err := g.PublishTopic(g.route("/topic/x", router.Send), nil, body, "")
+	err := node.PublishTopic(node.route("/topic/x", router.Send), nil, body, "")
 	if !errors.Is(err, stream.ErrTooLarge) {
 		t.Errorf("topic: got %v, want %v", err, stream.ErrTooLarge)
 	}
-	if err := g.send("/queue/x", string(body)); !errors.Is(err, stream.ErrTooLarge) {
+	if err := node.send("/queue/x", string(body)); !errors.Is(err, stream.ErrTooLarge) {
 		t.Errorf("queue: got %v, want %v", err, stream.ErrTooLarge)
 	}
 }

@@ -12,71 +12,74 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// atOnce is how long something may take that does not wait for a pull to expire, however busy the machine is.
-const atOnce = 5 * time.Second
+// promptTimeout is the time limit for an operation that must not wait for a pull to expire.
+const promptTimeout = 5 * time.Second
 
-// listenToAll has a native client listen to every subject: then JetStream believes that each inbox is wanted.
-func (g *rig) listenToAll() {
-	g.t.Helper()
-	sub, err := g.nc.SubscribeSync(">")
+// subscribeCatchAll subscribes a native client to ">". JetStream then sees interest in every inbox and keeps stale
+// pulls open.
+func (node *testNode) subscribeCatchAll() {
+	node.t.Helper()
+	sub, err := node.nc.SubscribeSync(">")
 	if err == nil {
 		err = sub.SetPendingLimits(-1, -1)
 	}
 	if err == nil {
-		err = g.nc.Flush()
+		err = node.nc.Flush()
 	}
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 }
 
-// soon fails the test if f takes longer than what happens at once.
-func soon(t *testing.T, what string, f func()) {
+// expectPrompt runs f. In the long tier it fails the test if f takes longer than promptTimeout.
+func expectPrompt(t *testing.T, description string, f func()) {
 	t.Helper()
-	begun := time.Now()
-	if f(); time.Since(begun) > atOnce {
-		t.Errorf("%s took %v", what, time.Since(begun))
+	start := time.Now()
+	if f(); time.Since(start) > promptTimeout {
+		t.Errorf("%s took %v", description, time.Since(start))
 	}
 }
 
-// TestIdleSubscriptionOverABrokenLinkBesideAWideFilter: the pull of before the outage is still there, and gets the next message.
-func TestIdleSubscriptionOverABrokenLinkBesideAWideFilter(t *testing.T) {
-	n := newRemote(t, externalServer(t), nil)
-	n.listenToAll()
-	c := newConsumer(10)
-	s := n.subscribe("/queue/idle", c)
-	defer func() { c.close(); s.Stop(c.takeHeld) }()
-	n.untilPulls(1)
+// TestReconnectWithCatchAll checks that a message reaches an idle subscription after a reconnect, although a pull from
+// before the outage is still open and receives it first.
+func TestReconnectWithCatchAll(t *testing.T) {
+	node := newExternalNode(t, startExternalNATS(t), nil)
+	node.subscribeCatchAll()
+	c := newFakeConsumer(10)
+	s := node.subscribe("/queue/idle", c)
+	defer func() { c.close(); s.Stop(c.takeUnacked) }()
+	node.waitForPullsSent(1)
 	for i := range 3 {
-		before := n.Stats().Pulls
-		n.link.Disconnect()
-		n.noticed()
-		n.link.Restore()
-		n.untilPulls(before + 1)
-		if err := n.send("/queue/idle", fmt.Sprint(i)); err != nil {
+		before := node.Stats().Pulls
+		node.proxy.Disconnect()
+		node.waitDisconnected()
+		node.proxy.Restore()
+		node.waitForPullsSent(before + 1)
+		if err := node.send("/queue/idle", fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
-		soon(t, "a message after the outage", func() { c.want(t, fmt.Sprint(i)) })
+		expectPrompt(t, "a message after the outage", func() { c.expectBodies(t, fmt.Sprint(i)) })
 	}
 }
 
-// TestExclusiveQueuePassesOnBesideAWideFilter: the pull of who has left is still there, and may get the queue once more.
-func TestExclusiveQueuePassesOnBesideAWideFilter(t *testing.T) {
-	for _, before := range []int{0, 1, 5} {
-		t.Run(fmt.Sprint(before, " messages before"), func(t *testing.T) {
-			g := newRig(t, policy(stream.Exclusive))
-			g.listenToAll()
-			first, second := newConsumer(20), newConsumer(20)
-			s := g.subscribeWith("/queue/one", bridge.QueueOptions{}, first)
-			g.stored("/queue/one", numbers(0, before)...)
-			first.inOrder(t, 0, before-1)
-			s2 := g.subscribeWith("/queue/one", bridge.QueueOptions{}, second)
-			defer func() { second.close(); s2.Stop(second.takeHeld) }()
+// TestExclusiveQueueFailoverWithCatchAll checks that an exclusive queue passes to the next subscription, although the
+// stopped subscription's pull is still open and may be selected again.
+func TestExclusiveQueueFailoverWithCatchAll(t *testing.T) {
+	for _, sentBefore := range []int{0, 1, 5} {
+		t.Run(fmt.Sprint(sentBefore, " messages before"), func(t *testing.T) {
+			node := newTestNode(t, withPolicy(stream.Exclusive))
+			node.subscribeCatchAll()
+			first, second := newFakeConsumer(20), newFakeConsumer(20)
+			s := node.subscribeWithOptions("/queue/one", bridge.QueueOptions{}, first)
+			node.mustSend("/queue/one", numbers(0, sentBefore)...)
+			first.expectNumbers(t, 0, sentBefore-1)
+			s2 := node.subscribeWithOptions("/queue/one", bridge.QueueOptions{}, second)
+			defer func() { second.close(); s2.Stop(second.takeUnacked) }()
 			first.close()
-			s.Stop(first.takeHeld)
-			g.stored("/queue/one", numbers(before, before+5)...)
-			soon(t, "the change", func() {
-				for range before + 5 {
+			s.Stop(first.takeUnacked)
+			node.mustSend("/queue/one", numbers(sentBefore, sentBefore+5)...)
+			expectPrompt(t, "the failover", func() {
+				for range sentBefore + 5 {
 					second.next(t)
 				}
 			})
@@ -84,51 +87,53 @@ func TestExclusiveQueuePassesOnBesideAWideFilter(t *testing.T) {
 	}
 }
 
-// narrow is a consumer that finds no more room for what comes when it holds so many messages: others of its client were faster.
-type narrow struct {
-	*consumer
-	room int
+// limitedConsumer is a fakeConsumer that rejects deliveries beyond a limit lower than its prefetch, like a subscription
+// whose connection buffer was filled by other subscriptions.
+type limitedConsumer struct {
+	*fakeConsumer
+	maxUnacked int
 }
 
-func (n *narrow) isFull() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return len(n.held) >= n.room
+func (c *limitedConsumer) isFull() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.unacked) >= c.maxUnacked
 }
 
-func (n *narrow) Credit(outstanding int) (messages, octets int) {
-	if n.isFull() {
+func (c *limitedConsumer) Credit(outstanding int) (messages, maxBytes int) {
+	if c.isFull() {
 		return 0, 0
 	}
-	return n.consumer.Credit(outstanding)
+	return c.fakeConsumer.Credit(outstanding)
 }
 
-func (n *narrow) DeliverQueue(tail []byte, d stream.Delivery) bool {
-	return !n.isFull() && n.consumer.DeliverQueue(tail, d)
+func (c *limitedConsumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
+	return !c.isFull() && c.fakeConsumer.DeliverQueue(tail, d)
 }
 
-// TestFullSubscriptionOfAPrioritizedQueueBesideAWideFilter: what the first has no room for, though it had asked, is soon at the second.
-func TestFullSubscriptionOfAPrioritizedQueueBesideAWideFilter(t *testing.T) {
-	const room, messages = 10, 150
-	g := newRig(t, policy(stream.Prioritized))
-	g.listenToAll()
-	low, high := newConsumer(messages), &narrow{newConsumer(64), room}
-	s := g.subscribeWith("/queue/full", bridge.QueueOptions{}, low)
+// TestFullPrioritizedSubscriptionWithCatchAll checks that messages that a high-priority subscription pulled but
+// rejected soon reach the low-priority subscription.
+func TestFullPrioritizedSubscriptionWithCatchAll(t *testing.T) {
+	const highLimit, messages = 10, 150
+	node := newTestNode(t, withPolicy(stream.Prioritized))
+	node.subscribeCatchAll()
+	low, high := newFakeConsumer(messages), &limitedConsumer{newFakeConsumer(64), highLimit}
+	s := node.subscribeWithOptions("/queue/full", bridge.QueueOptions{}, low)
 	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
-	before := g.Stats().Pulls
-	s2, err := g.SubscribeQueue(g.route("/queue/full", router.Subscribe), message.View{Version: frame.V12}, 64, hold, bridge.QueueOptions{Priority: 5}, high)
+	before := node.Stats().Pulls
+	s2, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.View{Version: frame.V12}, 64, hold, bridge.QueueOptions{Priority: 5}, high)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
-		for _, end := range []func(){high.close, func() { s2.Stop(high.takeHeld) }, low.close, func() { s.Stop(low.takeHeld) }} {
-			end()
+		for _, cleanup := range []func(){high.close, func() { s2.Stop(high.takeUnacked) }, low.close, func() { s.Stop(low.takeUnacked) }} {
+			cleanup()
 		}
 	}()
-	g.untilPulls(before + 1)
-	g.stored("/queue/full", numbers(0, messages)...)
-	soon(t, "the rest", func() {
-		for range messages - room {
+	node.waitForPullsSent(before + 1)
+	node.mustSend("/queue/full", numbers(0, messages)...)
+	expectPrompt(t, "the remaining messages", func() {
+		for range messages - highLimit {
 			low.next(t)
 		}
 	})

@@ -61,7 +61,23 @@ func newRootCommand(p cli.Process) *cobra.Command {
 	build := currentBuildInfo()
 	root.Version = build.version
 	root.SetVersionTemplate(build.String())
-	root.AddCommand(newServeCommand(p), settings.NewCheckConfigCommand(p), settings.NewConfigCommand(p), message.NewPubCommand(p), message.NewSubCommand(p), message.NewRequestCommand(p), bench.NewCommand(p),
-		admin.NewStatusCommand(p), admin.NewConnectionsCommand(p), admin.NewQueuesCommand(p), admin.NewTopCommand(p), admin.NewDrainCommand(p), admin.NewLogLevelCommand(p), policy.NewCommand(p), token.NewCommand(p), newVersionCommand(p))
+	root.AddCommand(
+		newServeCommand(p),
+		settings.NewCheckConfigCommand(p),
+		settings.NewConfigCommand(p),
+		message.NewPubCommand(p),
+		message.NewSubCommand(p),
+		message.NewRequestCommand(p),
+		bench.NewCommand(p),
+		admin.NewStatusCommand(p),
+		admin.NewConnectionsCommand(p),
+		admin.NewQueuesCommand(p),
+		admin.NewTopCommand(p),
+		admin.NewDrainCommand(p),
+		admin.NewLogLevelCommand(p),
+		policy.NewCommand(p),
+		token.NewCommand(p),
+		newVersionCommand(p),
+	)
 	return root
 }

@@ -16,13 +16,15 @@ import (
 
 // Flags holds the command-line flags that pub, sub, request and bench share.
 type Flags struct {
-	url, host, login, passcodeFile, tokenFile, Output string
-	tls                                               cli.TLSFlags
-	insecure                                          bool
-	headers                                           []string
-	Timeout, Heartbeat                                time.Duration
-	// Extra time after Timeout that WithConn waits, so that the server's own timeout error can arrive.
+	Output             string // "raw" or "json"; empty unless RegisterOutput was called
+	Timeout, Heartbeat time.Duration
+	// TimeoutGrace is how long WithConn keeps waiting after Timeout, so that the server's own timeout error can arrive.
 	TimeoutGrace time.Duration
+
+	url, host, login, passcodeFile, tokenFile string
+	tls                                       cli.TLSFlags
+	insecure                                  bool
+	headers                                   []string
 }
 
 // Register adds the flags to c. The default and the help text of --timeout differ between commands.

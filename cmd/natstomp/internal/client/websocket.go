@@ -24,19 +24,20 @@ const closeHandshakeTimeout = time.Second
 func dialWebSocket(ctx context.Context, url string, config *tls.Config) (net.Conn, error) {
 	var socket net.Conn // the most recently dialed connection; redirects can cause several
 	dialer := &net.Dialer{}
-	remember := func(conn net.Conn, err error) (net.Conn, error) {
+	recordSocket := func(conn net.Conn, err error) (net.Conn, error) {
 		socket = conn
 		return conn, err
 	}
 	transport := &http.Transport{
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-			return remember(dialer.DialContext(ctx, network, address))
+			return recordSocket(dialer.DialContext(ctx, network, address))
 		},
 		DialTLSContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-			return remember((&tls.Dialer{NetDialer: dialer, Config: config}).DialContext(ctx, network, address))
+			return recordSocket((&tls.Dialer{NetDialer: dialer, Config: config}).DialContext(ctx, network, address))
 		},
 	}
-	ws, response, err := websocket.Dial(ctx, url, &websocket.DialOptions{ //nolint:bodyclose // websocket.Dial closes the body.
+	//nolint:bodyclose // websocket.Dial takes care of the response body.
+	ws, response, err := websocket.Dial(ctx, url, &websocket.DialOptions{
 		HTTPClient:      &http.Client{Transport: transport},
 		Subprotocols:    []string{"v12.stomp", "v11.stomp", "v10.stomp"},
 		CompressionMode: websocket.CompressionDisabled,

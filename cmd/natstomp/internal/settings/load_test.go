@@ -22,25 +22,25 @@ type inputs struct {
 }
 
 // newLoader returns a loader for the inputs that does not search the default paths.
-func (s inputs) newLoader(t *testing.T) *loader {
+func (in inputs) newLoader(t *testing.T) *loader {
 	t.Helper()
 	flags := pflag.NewFlagSet("test", pflag.ContinueOnError)
 	addSettingFlags(flags)
-	if err := flags.Parse(s.args); err != nil {
+	if err := flags.Parse(in.args); err != nil {
 		t.Fatal(err)
 	}
-	l := newLoader(s.environ, flags)
+	l := newLoader(in.environ, flags)
 	l.searchPaths = nil
 	return l
 }
 
 // writeConfigFile writes the configuration file and returns its path, or "" if the inputs have no file.
-func (s inputs) writeConfigFile(t *testing.T) string {
+func (in inputs) writeConfigFile(t *testing.T) string {
 	t.Helper()
-	if s.file == "" {
+	if in.file == "" {
 		return ""
 	}
-	return writeTempFile(t, s.file)
+	return writeTempFile(t, in.file)
 }
 
 func writeTempFile(t *testing.T, text string) string {

@@ -48,80 +48,80 @@ type Client struct {
 
 // NewClient adds the flags for reaching the admin API to c, and returns a client that uses them.
 func NewClient(c *cobra.Command, p cli.Process, source *settings.Source) *Client {
-	a := &Client{Process: p, command: c, source: source}
+	api := &Client{Process: p, command: c, source: source}
 	flags := c.Flags()
-	flags.StringVar(&a.url, "admin-url", "", "`URL` of the admin listener, if it is not the one of the configuration [$NATSTOMP_ADMIN_URL]")
-	flags.StringVar(&a.tokenFile, "admin-token-file", "", "`file` with a token of listeners.admin.tokens [$NATSTOMP_ADMIN_TOKEN, $NATSTOMP_ADMIN_TOKEN_FILE]")
-	a.tls.Register(c)
-	return a
+	flags.StringVar(&api.url, "admin-url", "", "`URL` of the admin listener, if it is not the one of the configuration [$NATSTOMP_ADMIN_URL]")
+	flags.StringVar(&api.tokenFile, "admin-token-file", "", "`file` with a token of listeners.admin.tokens [$NATSTOMP_ADMIN_TOKEN, $NATSTOMP_ADMIN_TOKEN_FILE]")
+	api.tls.Register(c)
+	return api
 }
 
 // withClient adds the configuration and admin API flags to c and makes it call run with a Client. It returns c.
-func withClient(c *cobra.Command, p cli.Process, run func(a *Client, args []string) error) *cobra.Command {
-	a := NewClient(c, p, settings.AddFlags(c, p))
-	a.source.HideFlagsExcept("listeners.admin.address")
-	c.RunE = func(_ *cobra.Command, args []string) error { return run(a, args) }
+func withClient(c *cobra.Command, p cli.Process, run func(api *Client, args []string) error) *cobra.Command {
+	api := NewClient(c, p, settings.AddFlags(c, p))
+	api.source.HideFlagsExcept("listeners.admin.address")
+	c.RunE = func(_ *cobra.Command, args []string) error { return run(api, args) }
 	return c
 }
 
 // withTableOutput is like withClient, but also adds --output, which selects between a table and the JSON response.
-func withTableOutput(c *cobra.Command, p cli.Process, run func(a *Client, args []string) error) *cobra.Command {
+func withTableOutput(c *cobra.Command, p cli.Process, run func(api *Client, args []string) error) *cobra.Command {
 	var output string
 	c.Flags().StringVar(&output, "output", "table", "how to print it: `table` or json")
-	return withClient(c, p, func(a *Client, args []string) error {
+	return withClient(c, p, func(api *Client, args []string) error {
 		if output != "table" && output != "json" {
 			return cli.NewUsageError(c, fmt.Errorf("--output %q is neither table nor json", output))
 		}
-		a.printJSON = output == "json"
-		return run(a, args)
+		api.printJSON = output == "json"
+		return run(api, args)
 	})
 }
 
 // getOrPrint sends a GET request and decodes the response into v. With --output json it also prints the response and
 // reports that it did.
-func (a *Client) getOrPrint(path string, v any) (printed bool, err error) {
-	text, err := a.do(http.MethodGet, path, v)
-	if err != nil || !a.printJSON {
+func (c *Client) getOrPrint(path string, v any) (printed bool, err error) {
+	text, err := c.do(http.MethodGet, path, v)
+	if err != nil || !c.printJSON {
 		return false, err
 	}
-	_, err = a.Stdout.Write(text)
+	_, err = c.Stdout.Write(text)
 	return true, err
 }
 
 // init determines the URL, the TLS configuration and the token on first use.
-func (a *Client) init() error {
-	if a.httpClient != nil {
+func (c *Client) init() error {
+	if c.httpClient != nil {
 		return nil
 	}
-	text, err := cmp.Or(a.url, a.Getenv("NATSTOMP_ADMIN_URL")), error(nil)
+	text, err := cmp.Or(c.url, c.Getenv("NATSTOMP_ADMIN_URL")), error(nil)
 	if text == "" {
-		text, err = a.urlFromConfig()
+		text, err = c.urlFromConfig()
 	}
 	if err != nil {
 		return err
 	}
-	if a.baseURL, err = url.Parse(text); err != nil || a.baseURL.Host == "" || a.baseURL.Scheme != "http" && a.baseURL.Scheme != "https" {
-		return cli.NewUsageError(a.command, fmt.Errorf("%q is no URL of an admin listener: write for instance http://127.0.0.1:8161", text))
+	if c.baseURL, err = url.Parse(text); err != nil || c.baseURL.Host == "" || c.baseURL.Scheme != "http" && c.baseURL.Scheme != "https" {
+		return cli.NewUsageError(c.command, fmt.Errorf("%q is no URL of an admin listener: write for instance http://127.0.0.1:8161", text))
 	}
-	tlsConfig, err := a.tls.ClientConfig(cmp.Or(a.certName, a.baseURL.Hostname()))
+	tlsConfig, err := c.tls.ClientConfig(cmp.Or(c.certName, c.baseURL.Hostname()))
 	if err != nil {
 		return err
 	}
-	if file := cmp.Or(a.tokenFile, a.Getenv("NATSTOMP_ADMIN_TOKEN_FILE")); file != "" {
-		if a.token, err = cli.ReadSecret(file); err != nil {
+	if file := cmp.Or(c.tokenFile, c.Getenv("NATSTOMP_ADMIN_TOKEN_FILE")); file != "" {
+		if c.token, err = cli.ReadSecret(file); err != nil {
 			return err
 		}
 	} else {
-		a.token = a.Getenv("NATSTOMP_ADMIN_TOKEN")
+		c.token = c.Getenv("NATSTOMP_ADMIN_TOKEN")
 	}
-	a.httpClient = &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig}}
+	c.httpClient = &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig}}
 	return nil
 }
 
 // urlFromConfig returns the URL of the admin listener in the configuration. Unless --tls-ca is given, it also makes the
 // client trust the listener's configured certificate, whichever host name that is for.
-func (a *Client) urlFromConfig() (string, error) {
-	config, err := a.source.Config()
+func (c *Client) urlFromConfig() (string, error) {
+	config, err := c.source.Config()
 	if err != nil {
 		return "", err
 	}
@@ -130,10 +130,10 @@ func (a *Client) urlFromConfig() (string, error) {
 	if err != nil || listener.CertFile == "" {
 		return "http://" + address, err
 	}
-	if a.tls.CAFile == "" {
-		a.tls.CAFile = listener.CertFile
+	if c.tls.CAFile == "" {
+		c.tls.CAFile = listener.CertFile
 		if pair, err := tls.LoadX509KeyPair(listener.CertFile, listener.KeyFile); err == nil && len(pair.Leaf.DNSNames) > 0 {
-			a.certName = pair.Leaf.DNSNames[0]
+			c.certName = pair.Leaf.DNSNames[0]
 		}
 	}
 	return "https://" + address, nil
@@ -141,22 +141,22 @@ func (a *Client) urlFromConfig() (string, error) {
 
 // do sends a request, decodes the JSON response into v, and returns the response body. For a status other than 200 it
 // returns the server's error message.
-func (a *Client) do(method, path string, v any) ([]byte, error) {
-	if err := a.init(); err != nil {
+func (c *Client) do(method, path string, v any) ([]byte, error) {
+	if err := c.init(); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(a.command.Context(), requestTimeout)
+	ctx, cancel := context.WithTimeout(c.command.Context(), requestTimeout)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(a.baseURL.String(), "/")+path, nil)
+	request, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(c.baseURL.String(), "/")+path, nil)
 	if err != nil {
 		return nil, err
 	}
-	if a.token != "" {
-		request.Header.Set("Authorization", "Bearer "+a.token)
+	if c.token != "" {
+		request.Header.Set("Authorization", "Bearer "+c.token)
 	}
-	response, err := a.httpClient.Do(request)
+	response, err := c.httpClient.Do(request)
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		err = fmt.Errorf("nothing listens at %s; --listeners-admin-address names the admin listener of the one that runs", a.baseURL.Host)
+		err = fmt.Errorf("nothing listens at %s; --listeners-admin-address names the admin listener of the one that runs", c.baseURL.Host)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("asking the running server: %w", err)
@@ -174,7 +174,7 @@ func (a *Client) do(method, path string, v any) ([]byte, error) {
 		return nil, errors.New(errorBody.Error)
 	}
 	if err := json.Unmarshal(text, v); err != nil {
-		return nil, fmt.Errorf("the answer of the server at %s cannot be read: %w", a.baseURL.Host, err)
+		return nil, fmt.Errorf("the answer of the server at %s cannot be read: %w", c.baseURL.Host, err)
 	}
 	return text, nil
 }
@@ -192,10 +192,10 @@ func dialAddress(listenAddress string) (string, error) {
 }
 
 // warnSilentNodes prints a warning about the nodes that did not respond to a cluster-wide request.
-func (a *Client) warnSilentNodes(nodes []string) {
+func (c *Client) warnSilentNodes(nodes []string) {
 	if len(nodes) > 0 {
 		// A failed write to stderr cannot be reported.
-		_ = cli.WriteWithTimeout(a.Stderr, "no answer of "+strings.Join(nodes, ", ")+": what is there is missing here\n")
+		_ = cli.WriteWithTimeout(c.Stderr, "no answer of "+strings.Join(nodes, ", ")+": what is there is missing here\n")
 	}
 }
 

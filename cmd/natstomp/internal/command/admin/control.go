@@ -23,12 +23,12 @@ func NewDrainCommand(p cli.Process) *cobra.Command {
 		Example: "  natstomp drain",
 		Args:    cli.MaxArgs(0),
 	}
-	return withClient(c, p, func(a *Client, _ []string) error {
+	return withClient(c, p, func(api *Client, _ []string) error {
 		var result struct{ Connections int }
-		if _, err := a.do(http.MethodPost, "/api/v1/drain", &result); err != nil {
+		if _, err := api.do(http.MethodPost, "/api/v1/drain", &result); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(a.Stdout, "drained, %s ended; stop it now, or start it anew to let clients in\n", cli.Plural(result.Connections, "session"))
+		_, err := fmt.Fprintf(api.Stdout, "drained, %s ended; stop it now, or start it anew to let clients in\n", cli.Plural(result.Connections, "session"))
 		return err
 	})
 }
@@ -43,27 +43,27 @@ func NewLogLevelCommand(p cli.Process) *cobra.Command {
 		Example: "  natstomp log-level\n  natstomp log-level debug",
 		Args:    cli.MaxArgs(1),
 	}
-	return withClient(c, p, func(a *Client, args []string) error {
+	return withClient(c, p, func(api *Client, args []string) error {
 		method, path := http.MethodGet, "/api/v1/log-level"
 		if len(args) > 0 {
 			method, path = http.MethodPut, path+"?level="+url.QueryEscape(args[0])
 		}
 		var result struct{ Level string }
-		if _, err := a.do(method, path, &result); err != nil {
+		if _, err := api.do(method, path, &result); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintln(a.Stdout, result.Level)
+		_, err := fmt.Fprintln(api.Stdout, result.Level)
 		return err
 	})
 }
 
 // ExplainPolicy asks the running node how its current policy decides a request. args must be an action and a
 // destination.
-func (a *Client) ExplainPolicy(identity string, roles []string, args []string) (explanation authz.Explanation, err error) {
+func (c *Client) ExplainPolicy(identity string, roles []string, args []string) (explanation authz.Explanation, err error) {
 	if len(args) != 2 {
-		return explanation, cli.NewUsageError(a.command, errors.New("with --running an action and a destination are wanted, such as: read /topic/orders/eu"))
+		return explanation, cli.NewUsageError(c.command, errors.New("with --running an action and a destination are wanted, such as: read /topic/orders/eu"))
 	}
 	query := url.Values{"identity": {identity}, "role": roles, "action": {args[0]}, "destination": {args[1]}}
-	_, err = a.do(http.MethodGet, "/api/v1/policy/explain?"+query.Encode(), &explanation)
+	_, err = c.do(http.MethodGet, "/api/v1/policy/explain?"+query.Encode(), &explanation)
 	return explanation, err
 }

@@ -105,19 +105,19 @@ func newQueuesListCommand(p cli.Process) *cobra.Command {
 		Args:    cli.MaxArgs(0),
 	}
 	c.Flags().StringVar(&sortKey, "sort", "name", queueSortUsage)
-	return withTableOutput(c, p, func(a *Client, _ []string) error {
+	return withTableOutput(c, p, func(api *Client, _ []string) error {
 		var list struct {
 			Queues      []queueInfo
 			SilentNodes []string `json:"silent_nodes"`
 		}
-		if printed, err := a.getOrPrint("/api/v1/queues", &list); err != nil || printed {
+		if printed, err := api.getOrPrint("/api/v1/queues", &list); err != nil || printed {
 			return err
 		}
 		if err := sortQueues(c, list.Queues, sortKey); err != nil {
 			return err
 		}
-		a.warnSilentNodes(list.SilentNodes)
-		return printQueueTable(a.Stdout, list.Queues, time.Now())
+		api.warnSilentNodes(list.SilentNodes)
+		return printQueueTable(api.Stdout, list.Queues, time.Now())
 	})
 }
 
@@ -156,17 +156,17 @@ func newQueuesShowCommand(p cli.Process) *cobra.Command {
 		Example: "  natstomp queues show orders.eu\n  natstomp queues show /queue/orders/eu",
 		Args:    queueNameArg,
 	}
-	return withTableOutput(c, p, func(a *Client, args []string) error {
+	return withTableOutput(c, p, func(api *Client, args []string) error {
 		var q struct {
 			queueInfo
 			Readers     []queueConsumer
 			SilentNodes []string `json:"silent_nodes"`
 		}
-		if printed, err := a.getOrPrint(queuePath(args[0]), &q); err != nil || printed {
+		if printed, err := api.getOrPrint(queuePath(args[0]), &q); err != nil || printed {
 			return err
 		}
-		a.warnSilentNodes(q.SilentNodes)
-		return printQueueDetails(a.Stdout, q.queueInfo, q.Readers, time.Now())
+		api.warnSilentNodes(q.SilentNodes)
+		return printQueueDetails(api.Stdout, q.queueInfo, q.Readers, time.Now())
 	})
 }
 
@@ -223,21 +223,21 @@ func newQueuesPeekCommand(p cli.Process) *cobra.Command {
 		Args:    queueNameArg,
 	}
 	c.Flags().IntVar(&count, "count", 10, "how many `messages` to show, at most 1000")
-	return withClient(c, p, func(a *Client, args []string) error {
+	return withClient(c, p, func(api *Client, args []string) error {
 		var list struct {
 			Messages []json.RawMessage
 			More     bool
 		}
-		if _, err := a.do(http.MethodGet, fmt.Sprintf("%s/messages?limit=%d", queuePath(args[0]), count), &list); err != nil {
+		if _, err := api.do(http.MethodGet, fmt.Sprintf("%s/messages?limit=%d", queuePath(args[0]), count), &list); err != nil {
 			return err
 		}
 		for _, m := range list.Messages {
-			if _, err := fmt.Fprintf(a.Stdout, "%s\n", m); err != nil {
+			if _, err := fmt.Fprintf(api.Stdout, "%s\n", m); err != nil {
 				return err
 			}
 		}
 		if list.More {
-			return cli.WriteWithTimeout(a.Stderr, "there are more, --count shows them\n")
+			return cli.WriteWithTimeout(api.Stderr, "there are more, --count shows them\n")
 		}
 		return nil
 	})
@@ -252,18 +252,18 @@ func newQueuesPurgeCommand(p cli.Process) *cobra.Command {
 		Example: "  natstomp queues purge orders.eu",
 		Args:    queueNameArg,
 	}
-	return withClient(c, p, func(a *Client, args []string) error {
-		return a.removeMessages(http.MethodPost, queuePath(args[0])+"/purge", args[0]+" is empty")
+	return withClient(c, p, func(api *Client, args []string) error {
+		return api.removeMessages(http.MethodPost, queuePath(args[0])+"/purge", args[0]+" is empty")
 	})
 }
 
 // removeMessages sends a purge or delete request, then prints summary and the number of removed messages.
-func (a *Client) removeMessages(method, path, summary string) error {
+func (c *Client) removeMessages(method, path, summary string) error {
 	var result struct{ Messages int }
-	if _, err := a.do(method, path, &result); err != nil {
+	if _, err := c.do(method, path, &result); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(a.Stdout, "%s, %s went\n", summary, cli.Plural(result.Messages, "message"))
+	_, err := fmt.Fprintf(c.Stdout, "%s, %s went\n", summary, cli.Plural(result.Messages, "message"))
 	return err
 }
 
@@ -276,14 +276,14 @@ func newQueuesRedriveCommand(p cli.Process) *cobra.Command {
 		Example: "  natstomp queues redrive orders.eu",
 		Args:    queueNameArg,
 	}
-	return withClient(c, p, func(a *Client, args []string) error {
+	return withClient(c, p, func(api *Client, args []string) error {
 		var result struct {
 			Messages, Stayed int
 			More             bool
 		}
 		total := 0
 		for result.More = true; result.More; total += result.Messages {
-			if _, err := a.do(http.MethodPost, queuePath(args[0])+"/redrive", &result); err != nil {
+			if _, err := api.do(http.MethodPost, queuePath(args[0])+"/redrive", &result); err != nil {
 				return err
 			}
 		}
@@ -291,7 +291,7 @@ func newQueuesRedriveCommand(p cli.Process) *cobra.Command {
 		if result.Stayed > 0 {
 			text += fmt.Sprintf("; %d stayed, since other subscribers of their topics would get them again", result.Stayed)
 		}
-		_, err := fmt.Fprintln(a.Stdout, text)
+		_, err := fmt.Fprintln(api.Stdout, text)
 		return err
 	})
 }
@@ -307,34 +307,34 @@ func newQueuesDeleteCommand(p cli.Process) *cobra.Command {
 		Args:    queueNameArg,
 	}
 	c.Flags().BoolVar(&skipConfirmation, "yes", false, "do not ask")
-	return withClient(c, p, func(a *Client, args []string) error {
+	return withClient(c, p, func(api *Client, args []string) error {
 		if !skipConfirmation {
 			var q queueInfo
-			if _, err := a.do(http.MethodGet, queuePath(args[0]), &q); err != nil {
+			if _, err := api.do(http.MethodGet, queuePath(args[0]), &q); err != nil {
 				return err
 			}
 			prompt := fmt.Sprintf("%s has %s (%s). Delete it with all of them?", q.Name, cli.Plural(int(q.Messages), "message"), formatSize(q.Bytes))
 			if q.Consumers > 0 {
 				prompt = "" // Do not ask, because the server refuses to delete a queue with consumers.
 			}
-			if err := a.confirm(prompt); err != nil {
+			if err := api.confirm(prompt); err != nil {
 				return err
 			}
 		}
-		return a.removeMessages(http.MethodDelete, queuePath(args[0]), args[0]+" is deleted")
+		return api.removeMessages(http.MethodDelete, queuePath(args[0]), args[0]+" is deleted")
 	})
 }
 
 // confirm prints the prompt to stderr and returns an error unless the user enters "y" or "yes". An empty prompt skips
 // the question.
-func (a *Client) confirm(prompt string) error {
+func (c *Client) confirm(prompt string) error {
 	if prompt == "" {
 		return nil
 	}
-	if err := cli.WriteWithTimeout(a.Stderr, prompt+" [y/N] "); err != nil {
+	if err := cli.WriteWithTimeout(c.Stderr, prompt+" [y/N] "); err != nil {
 		return err
 	}
-	input, err := bufio.NewReader(a.Stdin).ReadString('\n')
+	input, err := bufio.NewReader(c.Stdin).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}

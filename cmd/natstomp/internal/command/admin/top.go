@@ -56,8 +56,8 @@ func NewTopCommand(p cli.Process) *cobra.Command {
 	c.Flags().BoolVar(&t.cluster, "cluster", false, "the sessions of all nodes")
 	c.Flags().StringVar(&t.sortColumn, "sort", "", "`column` to sort by, in small letters; without one unacked or messages")
 	c.Flags().DurationVar(&interval, "every", 2*time.Second, "`time` between two looks")
-	return withClient(c, p, func(a *Client, args []string) error {
-		t.Client, t.view = a, "connections"
+	return withClient(c, p, func(api *Client, args []string) error {
+		t.Client, t.view = api, "connections"
 		if len(args) > 0 {
 			t.view = args[0]
 		}

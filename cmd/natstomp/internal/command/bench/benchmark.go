@@ -78,7 +78,8 @@ func (b *benchmark) run(ctx context.Context, p cli.Process) (*Report, error) {
 	}
 	publishers.Wait()
 	sendDuration := time.Since(start)
-	for deadline := time.Now().Add(b.drainTimeout); b.inFlight() > 0 && time.Now().Before(deadline) && ctx.Err() == nil && !b.hasFailed(); {
+	deadline := time.Now().Add(b.drainTimeout)
+	for b.inFlight() > 0 && time.Now().Before(deadline) && ctx.Err() == nil && !b.hasFailed() {
 		time.Sleep(pollInterval)
 	}
 	total := time.Since(start)
@@ -143,10 +144,13 @@ func (b *benchmark) report(sendDuration, totalDuration time.Duration) *Report {
 	defer b.mu.Unlock()
 	return &Report{
 		URL: b.target.URL.String(), Server: b.serverName, Pattern: b.pattern, Destination: b.destination,
-		Pubs: b.publishers, Subs: b.subscribers, Size: b.bodySize, Receipts: b.receipts, Seconds: roundToTenth(sendDuration.Seconds()),
-		Sent: b.sent.Load(), Received: b.received.Load(), Missing: b.inFlight(),
-		SentPerSecond: roundToTenth(float64(b.sent.Load()) / sendDuration.Seconds()), ReceivedPerSecond: roundToTenth(float64(b.received.Load()) / totalDuration.Seconds()),
-		Latency: b.latency.percentiles(), ReceiptLatency: b.receiptLatency.percentiles(), Errors: append([]string{}, b.errs...),
+		Pubs: b.publishers, Subs: b.subscribers, Size: b.bodySize, Receipts: b.receipts,
+		Seconds: roundToTenth(sendDuration.Seconds()),
+		Sent:    b.sent.Load(), Received: b.received.Load(), Missing: b.inFlight(),
+		SentPerSecond:     roundToTenth(float64(b.sent.Load()) / sendDuration.Seconds()),
+		ReceivedPerSecond: roundToTenth(float64(b.received.Load()) / totalDuration.Seconds()),
+		Latency:           b.latency.percentiles(), ReceiptLatency: b.receiptLatency.percentiles(),
+		Errors: append([]string{}, b.errs...),
 	}
 }
 

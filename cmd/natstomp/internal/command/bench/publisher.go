@@ -68,6 +68,7 @@ func (p *publisher) subscribeToReplies() error {
 func (p *publisher) sendAll(ctx context.Context) error {
 	send := frame.Frame{Command: frame.Send, Body: make([]byte, p.bodySize)}
 	start, buf := time.Now(), []byte(nil)
+	// Send at least one message, even if the duration is very short.
 	for n := 0; n == 0 || time.Since(start) < p.duration; n++ {
 		if err := p.waitToSend(ctx, start, n); err != nil {
 			return err

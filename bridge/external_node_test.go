@@ -13,6 +13,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/faultproxy"
 )
@@ -45,7 +46,7 @@ func newExternalNode(t *testing.T, srv *server.Server, configure func(*bridge.Co
 	if node.js, err = jetstream.New(node.nc); err != nil {
 		t.Fatal(err)
 	}
-	cfg := broker.DefaultConfig()
+	cfg := config.DefaultNATS()
 	cfg.URL = node.proxy.Addr()
 	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -205,14 +206,14 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 // TestUnsyncedRecordDoesNotAckInput checks that an input is not acked if its redo record could not be synced to disk.
 // The server still serves the record, but it may be gone after a restart.
 func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
-	cfg := broker.DefaultConfig()
+	cfg := config.DefaultNATS()
 	cfg.Embedded.StoreDir, cfg.Embedded.Listen = t.TempDir(), "off"
 	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: (&logBuffer{}).logger(), MaxPayload: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = b.Stop(patience, broker.Marks{}) }) // An error is expected, because the disk has failed.
-	if b.Durability() != broker.DurabilityFsync {
+	if b.Durability() != config.DurabilityFsync {
 		t.Skipf("%s is in memory", cfg.Embedded.StoreDir)
 	}
 	node := startBridge(t, b.Wide.Conn, b, nil)

@@ -9,6 +9,7 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -21,9 +22,9 @@ type above struct {
 	turn  chan struct{} // one token, for who asks the policy and acts on it: the last one to act has seen the newest
 
 	// Guarded by conn.mu.
-	topic   topicSubscription // nil while the client may not read it
-	opening int               // subscriptions that NATS has not confirmed yet
-	waiting []func()          // for there to be none
+	topic   backend.TopicSubscription // nil while the client may not read it
+	opening int                       // subscriptions that NATS has not confirmed yet
+	waiting []func()                  // for there to be none
 }
 
 // aboveTimeout bounds how long Reload waits for NATS, which may be away.

@@ -6,6 +6,9 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
 const (
@@ -62,7 +65,7 @@ func (s *Server) admit(nc net.Conn, h handshake) *conn {
 
 // enter makes the session of a new socket and gives it a slot, or tells why there is none for it. s.mu is held.
 func (s *Server) enter(nc net.Conn, h handshake) (*conn, rejection) {
-	local := transportOf(nc) == viaLocal // Needs no slot.
+	local := traffic.TransportOf(nc) == traffic.Local // Needs no slot.
 	limit := s.cfg.Limits.Connections
 	refused := !local && limit > 0 && s.taken >= limit
 	switch {
@@ -89,8 +92,8 @@ func (s *Server) forget(c *conn) {
 	s.freeSlot(c)
 	s.mu.Lock()
 	delete(s.conns, c)
-	s.past.add(&c.traffic, c.via)
-	if c.via == viaLocal {
+	s.past.Add(&c.traffic, c.via)
+	if c.via == traffic.Local {
 		s.locals--
 	}
 	s.mu.Unlock()
@@ -104,16 +107,13 @@ func (s *Server) seat(c *conn) error {
 	c.mu.Lock()
 	user := c.who.Name
 	c.mu.Unlock()
-	if limit == 0 || user == "" || c.via == viaLocal {
+	if limit == 0 || user == "" || c.via == traffic.Local {
 		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.users[user] >= limit {
-		return &ClientError{
-			Text:   fmt.Sprintf("connection limit reached for this user, limits.connections_per_user is %d", limit),
-			reason: "connection_limit",
-		}
+		return clienterr.New("connection_limit", fmt.Sprintf("connection limit reached for this user, limits.connections_per_user is %d", limit))
 	}
 	s.users[user]++
 	c.user = user
@@ -135,7 +135,7 @@ func (s *Server) unseat(c *conn) {
 // freeSlot gives back the slot of a session that only waits for its peer to close.
 func (s *Server) freeSlot(c *conn) {
 	s.mu.Lock()
-	if !c.refused && c.via != viaLocal {
+	if !c.refused && c.via != traffic.Local {
 		s.taken--
 		c.refused = true // It has none any more.
 	}

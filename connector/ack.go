@@ -8,6 +8,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 )
 
 // maxNackDelay bounds x-delay on NACK.
@@ -77,7 +79,7 @@ func (c *conn) settlementOf(f *frame.Frame) (settlement, error) {
 		if c.version >= frame.V12 {
 			name = "id"
 		}
-		return settlement{}, refuse("%s needs a header %s", f.Command, name)
+		return settlement{}, clienterr.Newf("%s needs a header %s", f.Command, name)
 	}
 	sub, n, err := c.find(f, id)
 	if err != nil {
@@ -89,10 +91,10 @@ func (c *conn) settlementOf(f *frame.Frame) (settlement, error) {
 	}
 	if v, ok := f.Lookup("requeue"); ok {
 		if s.unwanted = string(v) == "false"; !s.unwanted && string(v) != "true" {
-			return s, refuse("header requeue on NACK must be true or false, not %s", quotable(v))
+			return s, clienterr.Newf("header requeue on NACK must be true or false, not %s", clienterr.Sanitize(v))
 		}
 	}
-	s.delay, s.hasDelay, err = milliseconds(f, "x-delay", 0, maxNackDelay)
+	s.delay, s.hasDelay, err = headers.Milliseconds(f, "x-delay", 0, maxNackDelay)
 	return s, err
 }
 
@@ -100,7 +102,7 @@ func (c *conn) settlementOf(f *frame.Frame) (settlement, error) {
 // delivered on another connection, often the client's own before it reconnected, or the ACK has crossed an UNSUBSCRIBE.
 // Either way the message went back to its queue.
 func (c *conn) find(f *frame.Frame, id []byte) (*subscription, uint64, error) {
-	on, index, n, ok := parseMessageID(id)
+	on, index, n, ok := headers.ParseMessageID(id)
 	if ok && string(on) != c.id {
 		return nil, n, nil
 	}
@@ -109,13 +111,13 @@ func (c *conn) find(f *frame.Frame, id []byte) (*subscription, uint64, error) {
 		if last, gone := c.gone[index]; ok && (gone && n <= last || index <= c.forgotten) {
 			return nil, n, nil
 		}
-		return nil, 0, unknownMessage(f.Command, quotable(id))
+		return nil, 0, unknownMessage(f.Command, clienterr.Sanitize(id))
 	}
 	if named, has := f.Lookup("subscription"); has && c.subs[string(named)] != s {
-		return nil, 0, refuse("%s of message %s, which does not belong to subscription %s", f.Command, quotable(id), quotable(named))
+		return nil, 0, clienterr.Newf("%s of message %s, which does not belong to subscription %s", f.Command, clienterr.Sanitize(id), clienterr.Sanitize(named))
 	}
 	if s.mode == ackAuto {
-		return nil, 0, refuse("%s of message %s, which was delivered with ack auto", f.Command, quotable(id))
+		return nil, 0, clienterr.Newf("%s of message %s, which was delivered with ack auto", f.Command, clienterr.Sanitize(id))
 	}
 	return s, n, nil
 }
@@ -184,7 +186,7 @@ func (s settlement) unknown() error {
 }
 
 func unknownMessage(command frame.Command, id string) error {
-	return refuse("%s of message %s, which was not delivered on this connection or is settled already", command, id)
+	return clienterr.Newf("%s of message %s, which was not delivered on this connection or is settled already", command, id)
 }
 
 // delayOf is after what time a message comes again.

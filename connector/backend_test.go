@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -24,7 +25,7 @@ var errNotInMemory = errors.New("the backend in memory does not do this")
 // they have with NATS, and nothing that JetStream decides. Everything is done when a call returns, but for deliveries of
 // queues. Requests and stored topics are not there: the backend that it embeds is nil.
 type InMemory struct {
-	backend
+	backend.Backend
 	router *router.Router
 
 	// Confirm, if not nil, gets what a SEND to a queue waits for. The test calls it.
@@ -97,7 +98,7 @@ type memoryTopic struct {
 	receiver bridge.TopicReceiver
 }
 
-func (b *InMemory) SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver, live func(error)) topicSubscription {
+func (b *InMemory) SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver, live func(error)) backend.TopicSubscription {
 	t := &memoryTopic{b, route.Subject, view.Of(route), r}
 	if group != "" {
 		live(errNotInMemory)
@@ -137,11 +138,11 @@ func matches(filter, subject string) bool {
 
 // memorySender sends to topics. Answers need the backend that is nil.
 type memorySender struct {
-	sender
+	backend.Sender
 	b *InMemory
 }
 
-func (b *InMemory) NewSender() sender { return memorySender{b: b} }
+func (b *InMemory) NewSender() backend.Sender { return memorySender{b: b} }
 
 func (s memorySender) Flush(done func(error)) { done(nil) }
 
@@ -289,7 +290,7 @@ type memoryPull struct {
 	halted   chan struct{}
 }
 
-func (b *InMemory) SubscribeQueue(route router.Route, view message.View, _ int, hold stream.Hold, o bridge.QueueOptions, r stream.Receiver) (pull, error) {
+func (b *InMemory) SubscribeQueue(route router.Route, view message.View, _ int, hold stream.Hold, o bridge.QueueOptions, r stream.Receiver) (backend.Pull, error) {
 	if o != (bridge.QueueOptions{}) {
 		return nil, errNotInMemory
 	}

@@ -2,15 +2,9 @@ package connector
 
 import (
 	"github.com/natstomp/natstomp/bridge/browse"
-	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 )
-
-// notOnBrowser has the headers that SUBSCRIBE with browser:true cannot have.
-var notOnBrowser = map[string]string{
-	"auto-delete": "a browser is no consumer",
-	"x-expires":   "a browser is no consumer",
-}
 
 var _ browse.Receiver = (*subscription)(nil)
 
@@ -18,14 +12,14 @@ var _ browse.Receiver = (*subscription)(nil)
 // browser:end, and takes nothing. x-start and x-limit choose a part of that. What was sent before on this connection is shown too. ACK and NACK are accepted in the
 // client modes and change nothing.
 func (c *conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
-	if err := unsupported(f, notOnBrowser); err != nil {
+	if err := headers.CheckSupported(f, headers.SubscribeBrowser); err != nil {
 		return err
 	}
-	first, err := browsedFrom(f)
+	first, err := headers.BrowseStart(f)
 	if err != nil {
 		return err
 	}
-	end, err := endOf(f)
+	end, err := headers.ReplayEnd(f)
 	if err != nil {
 		return err
 	}
@@ -45,27 +39,15 @@ func (c *conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
 	return nil
 }
 
-// browsedFrom is the place in a queue that a browser begins at.
-func browsedFrom(f *frame.Frame) (uint64, error) {
-	start, err := startOf(f)
-	switch {
-	case err != nil || start == nil || start.Kind == stream.StartFirst:
-		return 0, err
-	case start.Kind == stream.StartSequence:
-		return start.Sequence, nil
-	}
-	return 0, refuse("header x-start of a browser must be first, or seq with a colon and the x-seq of a message")
-}
-
 // Room implements browse.Receiver.
 func (s *subscription) Room() int {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.closed || s.awaitsReceipt || c.failed.Load() || c.out.closed {
+	if s.closed || s.awaitsReceipt || c.failed.Load() || c.out.Closed {
 		return 0
 	}
-	return max(int(c.srv.cfg.Limits.PendingBytes)/2-c.out.pending(), 0)
+	return max(int(c.srv.cfg.Limits.PendingBytes)/2-c.out.Pending(), 0)
 }
 
 // DeliverBrowsed implements browse.Receiver.

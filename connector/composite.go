@@ -11,36 +11,39 @@ import (
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/exchange"
 )
 
 // sendComposite is SEND to several destinations with commas between them, as ActiveMQ has it.
 func (c *conn) sendComposite(f *frame.Frame, written []byte) error {
 	parts := bytes.Split(written, []byte{','})
-	if len(parts) > maxTargets {
-		return refuse("a SEND names at most %d destinations (got %d)", maxTargets, len(parts))
+	if len(parts) > exchange.MaxTargets {
+		return clienterr.Newf("a SEND names at most %d destinations (got %d)", exchange.MaxTargets, len(parts))
 	}
 	if most := c.srv.cfg.Limits.Destination; most > 0 && len(written) > most {
-		return refuse("destination too long, limits.destination is %d (got %d)", most, len(written))
+		return clienterr.Newf("destination too long, limits.destination is %d (got %d)", most, len(written))
 	}
-	targets := make([]target, 0, len(parts))
+	targets := make([]exchange.Target, 0, len(parts))
 	for _, part := range parts {
 		part = bytes.Trim(part, " ")
 		if !bytes.Contains(part, []byte{'/'}) {
-			return refuse("destination %s has a part %q without prefix; write each as /queue/<channel> or /topic/<channel>", quotable(written), quotable(part))
+			return clienterr.Newf("destination %s has a part %q without prefix; write each as /queue/<channel> or /topic/<channel>", clienterr.Sanitize(written), clienterr.Sanitize(part))
 		}
 		route, err := c.parse(part, router.Send)
 		if err != nil {
 			return err
 		}
-		if !spreads(route.Pattern) {
-			return refuse("destination %s has a part %q, which takes a SEND of its own only", quotable(written), quotable(part))
+		if !exchange.CanFanOut(route.Pattern) {
+			return clienterr.Newf("destination %s has a part %q, which takes a SEND of its own only", clienterr.Sanitize(written), clienterr.Sanitize(part))
 		}
 		if err := c.mayWrite(&route, part); err != nil {
 			return err
 		}
 		c.srv.noteGuess(string(part), route.Channel)
-		targets = append(targets, target{string(part), route})
+		targets = append(targets, exchange.Target{Destination: string(part), Route: route})
 	}
 	if c.hooks.Send != nil {
 		if err := c.askSend(f); err != nil {
@@ -51,37 +54,39 @@ func (c *conn) sendComposite(f *frame.Frame, written []byte) error {
 }
 
 // spread sends a message to several destinations, which the client may write to, and to those that the exchanges among them name.
-func (c *conn) spread(f *frame.Frame, to []target) error {
-	x := expansion{
-		exchanges: c.srv.exchanges,
-		may:       func(t *target) error { return c.mayPass(f, t) },
-		ask:       func(e *exchange, t target) ([]target, error) { return c.askExchange(e, t, f) },
+func (c *conn) spread(f *frame.Frame, to []exchange.Target) error {
+	x := exchange.Expansion{
+		Exchanges: c.srv.exchanges,
+		Authorize: func(t *exchange.Target) error { return c.mayPass(f, t) },
+		RouteDynamic: func(e *exchange.Exchange, t exchange.Target) ([]exchange.Target, error) {
+			return c.askExchange(e, t, f)
+		},
 	}
 	for _, t := range to {
-		if err := x.add(t); err != nil {
+		if err := x.Add(t); err != nil {
 			return err
 		}
 	}
-	sends := make([]bridge.Send, len(x.list))
-	for i := range x.list {
-		t := &x.list[i]
-		if err := c.checkHeaders(f, &t.route); err != nil {
+	sends := make([]bridge.Send, len(x.Targets))
+	for i := range x.Targets {
+		t := &x.Targets[i]
+		if err := c.checkHeaders(f, &t.Route); err != nil {
 			return err
 		}
-		sends[i] = bridge.Send{Route: t.route, Headers: f.Headers, Body: f.Body, Origin: c.origin()}
-		if t.route.Pattern == router.Queues {
+		sends[i] = bridge.Send{Route: t.Route, Headers: f.Headers, Body: f.Body, Origin: c.origin()}
+		if t.Route.Pattern == router.Queues {
 			var err error
-			if sends[i].Options, err = c.sendOptions(f); err != nil {
+			if sends[i].Options, err = headers.SendOptions(f, c.identity); err != nil {
 				return err
 			}
 		}
 	}
 	if tx, ok := f.Lookup("transaction"); ok {
 		for i, s := range sends {
-			if err := c.hold(addressedTo(f, x.list[i].destination), s, string(tx), x.through); err != nil {
+			if err := c.hold(addressedTo(f, x.Targets[i].Destination), s, string(tx), x.Intermediates); err != nil {
 				return err
 			}
-			x.through = nil // Once is enough.
+			x.Intermediates = nil // Once is enough.
 		}
 		c.done(c.receiptOf(f))
 		return nil
@@ -103,20 +108,20 @@ func addressedTo(f *frame.Frame, destination string) *frame.Frame {
 }
 
 // mayPass says whether the client may write to where an exchange passes its message on. It is told no more than it has written.
-func (c *conn) mayPass(f *frame.Frame, t *target) error {
-	if t.route.Pattern == router.User {
-		own, err := c.own(t.route)
+func (c *conn) mayPass(f *frame.Frame, t *exchange.Target) error {
+	if t.Route.Pattern == router.User {
+		own, err := c.own(t.Route)
 		if err != nil {
 			return err
 		}
-		t.route = own
+		t.Route = own
 	}
-	if !c.allowed(authz.Write, &t.route) {
+	if !c.allowed(authz.Write, &t.Route) {
 		destination, _ := f.Lookup("destination")
 		return c.denied(authz.Write, destination)
 	}
 	if c.hooks.Allow != nil {
-		return c.askAllow(authz.Write, []byte(t.destination))
+		return c.askAllow(authz.Write, []byte(t.Destination))
 	}
 	return nil
 }
@@ -178,7 +183,7 @@ func (c *conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) e
 		return nil
 	}
 	if slices.ContainsFunc(sends, func(s bridge.Send) bool { return s.Route.Bound != nil }) {
-		return refuse("a SEND to several queues is not possible with a destination of destinations.bindings; nothing was stored")
+		return clienterr.Newf("a SEND to several queues is not possible with a destination of destinations.bindings; nothing was stored")
 	}
 	if err := c.srv.backend.Do(redo.Work{Sends: sends}); err != nil { // The reader waits: the next frames follow.
 		return err
@@ -188,28 +193,28 @@ func (c *conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) e
 }
 
 // askExchange has the host program say where a message goes.
-func (c *conn) askExchange(e *exchange, at target, f *frame.Frame) (list []target, err error) {
+func (c *conn) askExchange(e *exchange.Exchange, at exchange.Target, f *frame.Frame) (list []exchange.Target, err error) {
 	m, _ := c.messageOf(f)
-	m.Destination = at.destination
+	m.Destination = at.Destination
 	var names []string
 	if err := c.ask("Exchanges", func() error {
-		names = e.choose(m)
+		names = c.srv.cfg.Exchanges[e.Name](m)
 		return nil
 	}); err != nil {
 		return nil, err
 	}
-	if len(names) > maxTargets {
-		return nil, fmt.Errorf("an exchange of the program named %d destinations, %d are possible", len(names), maxTargets)
+	if len(names) > exchange.MaxTargets {
+		return nil, fmt.Errorf("an exchange of the program named %d destinations, %d are possible", len(names), exchange.MaxTargets)
 	}
 	for _, name := range names {
 		route, err := c.srv.router.Parse(name, router.Send)
-		if err == nil && !spreads(route.Pattern) {
+		if err == nil && !exchange.CanFanOut(route.Pattern) {
 			err = errors.New("it takes a SEND of its own only")
 		}
 		if err != nil {
 			return nil, errors.New("an exchange of the program named " + name + ": " + err.Error()) // Not for the client.
 		}
-		list = append(list, target{name, route})
+		list = append(list, exchange.Target{Destination: name, Route: route})
 	}
 	return list, nil
 }

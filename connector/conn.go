@@ -17,7 +17,13 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/backend"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/internal/outbox"
+	"github.com/natstomp/natstomp/connector/internal/socket"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -26,7 +32,7 @@ type conn struct {
 	// Immutable.
 	srv        *Server
 	net        net.Conn
-	via        transport
+	via        traffic.Transport
 	id         string // names the connection to operators, and as the origin of messages; first part of its message ids
 	log        *slog.Logger
 	audit      *slog.Logger
@@ -37,10 +43,10 @@ type conn struct {
 	work       sync.WaitGroup // work in the background, joined by the reader
 	wake       chan struct{}  // tells the writer that there is something to do
 	ended      chan struct{}  // closed when the session is over
-	read       reader
-	unfinished unfinished
-	stall      stallGuard
-	traffic    traffic
+	read       socket.Reader
+	unfinished socket.Memory
+	stall      socket.StallGuard
+	traffic    traffic.Counters
 	began      time.Time
 
 	// Owned by the reader; subs is changed by enroll and withdraw only.
@@ -66,7 +72,7 @@ type conn struct {
 	rate      frameRate
 	maxBody   int // of the frames that are read
 
-	sender sender
+	sender backend.Sender
 
 	// Written by the reader before CONNECTED, read by others only afterwards.
 	version frame.Version
@@ -80,23 +86,23 @@ type conn struct {
 	failed    atomic.Bool  // the last frame is in the outbox, or the socket is gone; set with mu held
 
 	mu           sync.Mutex
-	shown        identity                   // guarded by mu
-	left         bool                       // guarded by mu; it is shown no more
-	metadata     map[string]string          // guarded by mu; what the host program knows of it
-	turn         chan struct{}              // guarded by mu; has a token while a hook runs, nil before the first one
-	who          auth.Identity              // guarded by mu
-	expiry       *time.Timer                // guarded by mu; ends the session, nil: nothing does
-	out          outbox                     // guarded by mu
-	receipts     receipts                   // guarded by mu
-	fault        error                      // guarded by mu; why the server ended the session
-	lost         []autoAck                  // guarded by mu; deliveries that were dropped unwritten
-	broken       bool                       // guarded by mu; the client left without a word
-	revoked      bool                       // guarded by mu; the session has lost what it rests on, or was dismissed
-	queues       map[*subscription]struct{} // guarded by mu; queue subscriptions that pull
-	unacked      int                        // guarded by mu; messages that the client holds
-	unackedBytes int                        // guarded by mu; octets of those
-	requests     map[*request]struct{}      // guarded by mu; that wait for an answer
-	asked        map[uint64]openRequest     // guarded by mu; that this connection has to answer, by number
+	shown        identity                     // guarded by mu
+	left         bool                         // guarded by mu; it is shown no more
+	metadata     map[string]string            // guarded by mu; what the host program knows of it
+	turn         chan struct{}                // guarded by mu; has a token while a hook runs, nil before the first one
+	who          auth.Identity                // guarded by mu
+	expiry       *time.Timer                  // guarded by mu; ends the session, nil: nothing does
+	out          outbox.Outbox[*subscription] // guarded by mu
+	receipts     receipts                     // guarded by mu
+	fault        error                        // guarded by mu; why the server ended the session
+	lost         []autoAck                    // guarded by mu; deliveries that were dropped unwritten
+	broken       bool                         // guarded by mu; the client left without a word
+	revoked      bool                         // guarded by mu; the session has lost what it rests on, or was dismissed
+	queues       map[*subscription]struct{}   // guarded by mu; queue subscriptions that pull
+	unacked      int                          // guarded by mu; messages that the client holds
+	unackedBytes int                          // guarded by mu; octets of those
+	requests     map[*request]struct{}        // guarded by mu; that wait for an answer
+	asked        map[uint64]openRequest       // guarded by mu; that this connection has to answer, by number
 
 	lastRequest uint64 // guarded by mu; number of the newest of those
 
@@ -111,8 +117,8 @@ func newConn(s *Server, nc net.Conn, h handshake, refused bool) *conn {
 	c := &conn{
 		srv:     s,
 		net:     nc,
-		via:     transportOf(nc),
-		id:      newConnectionID(),
+		via:     traffic.TransportOf(nc),
+		id:      headers.NewConnectionID(),
 		log:     s.logLimiter.Logger(s.log, addressOf(nc)).With("remote", nc.RemoteAddr().String()),
 		audit:   s.auditLimiter.Logger(s.audit, addressOf(nc)).With("remote", nc.RemoteAddr().String()),
 		hooks:   &s.cfg.Hooks,
@@ -130,15 +136,12 @@ func newConn(s *Server, nc net.Conn, h handshake, refused bool) *conn {
 	}
 	c.handshake, c.public.c = h, c
 	c.receipts.room.L = &c.mu
-	c.stall.below, c.stall.stall = listen.Stalls(nc), s.cfg.Limits.WriteStall
-	c.read = reader{
-		conn: nc, octets: &c.traffic.octetsIn, unfinished: &c.unfinished, until: c.began.Add(s.cfg.Limits.ConnectTimeout),
-		over: make(chan struct{}),
-	}
-	if c.via == viaLocal {
+	c.stall = socket.NewStallGuard(nc, s.cfg.Limits.WriteStall)
+	c.read = socket.NewReader(nc, &c.traffic.BytesIn, &c.unfinished, c.began.Add(s.cfg.Limits.ConnectTimeout))
+	if c.via == traffic.Local {
 		c.hooks = &noHooks
 	} else {
-		c.unfinished.budget = s.unfinished
+		c.unfinished.Budget = s.unfinished
 	}
 	c.dec = frame.NewDecoder(&c.read, s.handshakeLimits())
 	return c
@@ -152,9 +155,9 @@ func (c *conn) serve() {
 		c.writeLoop()
 	}()
 	receipt, err := c.readLoop()
-	c.read.end()
+	c.read.MarkDone()
 	c.dec, c.txs = nil, nil // Others may wait for the memory.
-	c.unfinished.end()
+	c.unfinished.ReleaseAll()
 	c.finish(receipt, err)
 }
 
@@ -173,8 +176,8 @@ func (c *conn) readLoop() (receipt string, err error) {
 		}
 		err := c.dec.Decode(&f)
 		if err == nil {
-			c.traffic.read(f.Command)
-			c.read.whole = true
+			c.traffic.CountReceived(f.Command)
+			c.read.FrameComplete = true
 			if !c.admit(&f) {
 				err = os.ErrDeadlineExceeded
 			}
@@ -203,16 +206,16 @@ func (c *conn) explain(err error) error {
 	switch {
 	case c.failed.Load():
 		return errFailed
-	case c.read.interrupted():
+	case c.read.IsInterrupted():
 		return errStopping
 	case c.connected:
-		err := fmt.Errorf("%w for %v, twice the interval of its heart-beats", errTimeout, c.read.silence)
-		c.audit.Info("client.timeout", "session", c.session, "interval", (c.read.silence / 2).String(), "reason", err.Error())
+		err := fmt.Errorf("%w for %v, twice the interval of its heart-beats", errTimeout, c.read.IdleTimeout)
+		c.audit.Info("client.timeout", "session", c.session, "interval", (c.read.IdleTimeout / 2).String(), "reason", err.Error())
 		return err
-	case c.read.octets.Load() == 0: // A probe of the port.
+	case c.traffic.BytesIn.Load() == 0: // A probe of the port.
 		return fmt.Errorf("%w for limits.connect_timeout (%v)", errTimeout, c.srv.cfg.Limits.ConnectTimeout)
 	}
-	return refuse("no complete CONNECT frame within limits.connect_timeout (%s); a frame ends with a NUL octet",
+	return clienterr.Newf("no complete CONNECT frame within limits.connect_timeout (%s); a frame ends with a NUL octet",
 		c.srv.cfg.Limits.ConnectTimeout)
 }
 
@@ -233,14 +236,14 @@ func (c *conn) fail(err error, receipt string) {
 	}
 	c.failed.Store(true)
 	c.fault = err
-	if e := clientError(err); !stops(err) && e.Text != "" {
-		c.srv.metrics.Failed(e.countedAs())
-		last := errorFrame(c.version, e, receipt)
-		c.out.keep(frame.Error, 1, append(c.out.tail(len(last)), last...))
+	if e := clienterr.From(err); !stops(err) && e.Text != "" {
+		c.srv.metrics.Failed(clienterr.Reason(e))
+		last := clienterr.Encode(c.version, e, receipt)
+		c.out.Commit(frame.Error, 1, append(c.out.Buffer(len(last)), last...))
 	}
-	c.out.closed = true
+	c.out.Closed = true
 	c.receipts.room.Broadcast()
-	c.read.interrupt()
+	c.read.Interrupt()
 }
 
 // failNow is fail for faults that do not belong to a frame of the client.
@@ -253,8 +256,8 @@ func (c *conn) failNow(err error) {
 
 // mute drops what is not written and accepts nothing more. c.mu is held.
 func (c *conn) mute() {
-	c.out.closed = true
-	c.lost = append(c.lost, c.out.discard()...)
+	c.out.Closed = true
+	c.lost = append(c.lost, c.out.Discard()...)
 	c.receipts.room.Broadcast()
 }
 

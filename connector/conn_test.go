@@ -1,7 +1,6 @@
 package connector
 
 import (
-	"errors"
 	"io"
 	"log/slog"
 	"net"
@@ -12,7 +11,9 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -77,7 +78,7 @@ func TestConnectTimeoutIsExplained(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peer := session(t)
 		c.srv.cfg.Limits.ConnectTimeout = 50 * time.Millisecond
-		c.read.until = time.Now().Add(c.srv.cfg.Limits.ConnectTimeout)
+		c.read.Deadline = time.Now().Add(c.srv.cfg.Limits.ConnectTimeout)
 		go func() { _, _ = io.WriteString(peer, "CONNECT\n") }() // See above.
 		if got := run(t, c, peer); !strings.Contains(got, "limits.connect_timeout (50ms)") {
 			t.Errorf("got %q", got)
@@ -88,7 +89,7 @@ func TestConnectTimeoutIsExplained(t *testing.T) {
 func TestSilentProbeGetsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peer := session(t)
-		c.read.until = time.Now().Add(20 * time.Millisecond)
+		c.read.Deadline = time.Now().Add(20 * time.Millisecond)
 		if got := run(t, c, peer); got != "" {
 			t.Errorf("got %q", got)
 		}
@@ -103,7 +104,7 @@ func TestReceiptsLeaveInOrder(t *testing.T) {
 		numbers = append(numbers, c.reserve(id, 10, nil))
 	}
 	read := func() string {
-		text, _ := c.out.flush()
+		text := flushOutbox(c)
 		return strings.NewReplacer("RECEIPT\nreceipt-id:", "", "\n\n\x00\n", " ").Replace(text)
 	}
 	for _, step := range []struct {
@@ -125,19 +126,19 @@ func TestFailedFrameEndsTheReceipts(t *testing.T) {
 	c.version, c.connected = frame.V12, true
 	a, b, d := c.reserve("a", 0, nil), c.reserve("b", 0, nil), c.reserve("d", 0, nil)
 	c.settle(d, nil)
-	c.settle(b, errQueueFull)
+	c.settle(b, stream.ErrQueueFull)
 	c.settle(a, nil)
-	text, _ := c.out.flush()
+	text := flushOutbox(c)
 	want := "RECEIPT\nreceipt-id:a\n\n\x00\nERROR\nmessage:queue full\ncontent-type:text/plain;charset=utf-8\nreceipt-id:b\n" +
 		"content-length:10\n\nqueue full\x00\n"
 	if text != want {
 		t.Errorf("got  %q\nwant %q", text, want)
 	}
-	if !c.out.closed {
+	if !c.out.Closed {
 		t.Error("the outbox is open after an ERROR")
 	}
 	c.settle(d, nil) // Late answers of a failed session change nothing.
-	if c.out.pending() != 0 {
+	if c.out.Pending() != 0 {
 		t.Error("octets after the ERROR")
 	}
 }
@@ -176,28 +177,6 @@ func TestReceiptsForgetWhatIsAnswered(t *testing.T) {
 	}
 }
 
-func TestErrorTexts(t *testing.T) {
-	for _, tt := range []struct {
-		err   error
-		want  string
-		known bool
-	}{
-		{errSlowConsumer, "slow consumer", true},
-		{&frame.LimitError{Name: "body", Max: 10, Got: 11}, "body too large, limits.body is 10 (got 11)", true},
-		{&frame.SyntaxError{Text: "no colon"}, "no colon", true},
-		{errors.New("dial tcp 10.0.0.1: secret"), "internal error", false},
-	} {
-		e := clientError(tt.err)
-		if known := e.reason != internal; e.Text != tt.want || known != tt.known {
-			t.Errorf("%v: got %q, %t, want %q, %t", tt.err, e.Text, known, tt.want, tt.known)
-		}
-	}
-	long := errorFrame(frame.V12, refuse("a\r\nb\x00\x1b[31m\u2028%s", strings.Repeat("x", 10_000)), "r\n1")
-	if n := strings.Count(string(long), "\x00"); n != 1 || len(long) > 2_500 || strings.Contains(string(long), "\x1b") {
-		t.Errorf("not one clean frame of bounded size: %q", long)
-	}
-}
-
 func TestTopicWindow(t *testing.T) {
 	var w topicWindow
 	last := uint64(3_000)
@@ -213,4 +192,26 @@ func TestTopicWindow(t *testing.T) {
 	if !w.settle(2_995, last, true) || w.settle(2_500, last, false) || !w.settle(2_996, last, false) {
 		t.Error("cumulative: everything up to the message, nothing after it")
 	}
+}
+
+// TestErrorReasons checks the reasons under which the session's own errors are counted.
+func TestErrorReasons(t *testing.T) {
+	for err, want := range map[error]string{
+		errConnectionLimit: "connection_limit", errSlowConsumer: "slow_consumer", errTimeout: "internal",
+	} {
+		if got := clienterr.Reason(clienterr.From(err)); got != want {
+			t.Errorf("%v: got %s, want %s", err, got, want)
+		}
+	}
+}
+
+// flushOutbox takes one burst from the outbox, marks it as written and returns its text.
+func flushOutbox(c *conn) string {
+	burst := c.out.TakeBurst(nil)
+	var text strings.Builder
+	for _, chunk := range burst {
+		text.Write(chunk.Data)
+	}
+	c.out.MarkWritten(burst, time.Time{})
+	return text.String()
 }

@@ -6,7 +6,9 @@ import (
 
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
 // connect is the handshake. The order is DESIGN section 6's: version, NATS, connection limit, authentication and that user's
@@ -16,9 +18,7 @@ func (c *conn) connect(f *frame.Frame) error {
 	version, ok := frame.Negotiate(string(accept))
 	if !ok {
 		ours := "1.0,1.1,1.2"
-		e := refuse("no common STOMP version, the server speaks %s", ours)
-		e.headers = []frame.Header{{Name: []byte("version"), Value: []byte(ours)}}
-		return e
+		return clienterr.WithHeader(clienterr.Newf("no common STOMP version, the server speaks %s", ours), "version", ours)
 	}
 	if err := c.srv.available(); err != nil {
 		return err
@@ -42,12 +42,12 @@ func (c *conn) open(version frame.Version, wish frame.Heartbeat, login string) e
 	limits := &c.srv.cfg.Limits
 	c.dec.SetVersion(version)
 	c.setLimits()
-	c.read.until = time.Time{}
+	c.read.Deadline = time.Time{}
 	var beat, want time.Duration // of the server, and of the client
 	if version > frame.V10 {
 		beat, want = interval(wish.In, limits.Heartbeat), interval(wish.Out, limits.Heartbeat)
 	}
-	c.read.silence = 2 * want
+	c.read.IdleTimeout = 2 * want
 	c.mu.Lock()
 	if c.failed.Load() { // The login has ended before it was answered.
 		c.mu.Unlock()
@@ -59,9 +59,9 @@ func (c *conn) open(version frame.Version, wish frame.Heartbeat, login string) e
 	if c.who.Source != auth.Claimed {
 		login = c.who.Name // That of CONNECT may be anything.
 	}
-	c.shown = identity{session: c.session, login: printable(login), connectedAt: time.Now()}
+	c.shown = identity{session: c.session, login: clienterr.Printable(login), connectedAt: time.Now()}
 	c.mu.Unlock()
-	if c.via != viaLocal {
+	if c.via != traffic.Local {
 		c.srv.enlist(c)
 	}
 	c.connectedNow()
@@ -71,7 +71,7 @@ func (c *conn) open(version frame.Version, wish frame.Heartbeat, login string) e
 		return errFailed
 	}
 	c.beat = beat
-	b := append(c.out.tail(512), "CONNECTED\nversion:"...)
+	b := append(c.out.Buffer(512), "CONNECTED\nversion:"...)
 	b = append(b, version.String()...)
 	if version > frame.V10 {
 		b = strconv.AppendInt(append(b, "\nheart-beat:"...), beat.Milliseconds(), 10)
@@ -80,10 +80,10 @@ func (c *conn) open(version frame.Version, wish frame.Heartbeat, login string) e
 	b = append(b, "\nsession:"+c.session+"\nserver:natstomp/"+c.srv.cfg.Version...)
 	b = append(b, "\ndurability:"+c.srv.backend.Durability()...)
 	b = append(b, "\nx-max-body:"+strconv.Itoa(c.maxBody)+"\n"...)
-	c.out.keep(frame.Connected, 1, append(appendMetadata(b, c.metadata), "\n\x00\n"...))
+	c.out.Commit(frame.Connected, 1, append(appendMetadata(b, c.metadata), "\n\x00\n"...))
 	c.mu.Unlock()
 	c.kick()
-	c.audit.Info(loglimit.ClientConnected, "session", c.session, "identity", printable(c.identity), "version", version.String(), "transport", c.via.String())
+	c.audit.Info(loglimit.ClientConnected, "session", c.session, "identity", clienterr.Printable(c.identity), "version", version.String(), "transport", c.via.String())
 	return nil
 }
 

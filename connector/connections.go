@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -34,7 +35,7 @@ type Connection struct {
 	// Unacked is the messages that the client holds.
 	Unacked int
 	// FramesIn, FramesOut, OctetsIn and OctetsOut count since the connection was accepted, without TLS and WebSocket framing.
-	FramesIn, FramesOut, OctetsIn, OctetsOut uint64
+	FramesIn, FramesOut, BytesIn, BytesOut uint64
 }
 
 // ConnectionSubscription is one subscription of a Connection.
@@ -103,9 +104,9 @@ func (c *conn) show() (Connection, bool) {
 		ID: c.id, Session: c.shown.session, Login: c.shown.login, Remote: c.net.RemoteAddr().String(),
 		Version: c.version.String(), Transport: c.via.String(), ConnectedAt: c.shown.connectedAt,
 		Subscriptions: subs,
-		Pending:       c.out.pending(), PendingReceipts: c.receipts.open(), Unacked: c.unacked,
-		FramesIn: total(c.traffic.received[:]), FramesOut: total(c.traffic.sent[:]),
-		OctetsIn: c.traffic.octetsIn.Load(), OctetsOut: c.traffic.octetsOut.Load(),
+		Pending:       c.out.Pending(), PendingReceipts: c.receipts.open(), Unacked: c.unacked,
+		FramesIn: traffic.Total(c.traffic.Received[:]), FramesOut: traffic.Total(c.traffic.Sent[:]),
+		BytesIn: c.traffic.BytesIn.Load(), BytesOut: c.traffic.BytesOut.Load(),
 	}, true
 }
 

@@ -11,11 +11,11 @@ func (s *subscription) Credit(outstanding int) (messages, octets int) {
 	limits := &c.srv.cfg.Limits
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.closed || s.awaitsReceipt || c.failed.Load() || c.out.closed {
+	if s.closed || s.awaitsReceipt || c.failed.Load() || c.out.Closed {
 		return 0, 0
 	}
 	share := max(len(c.queues), 1)
-	octets = int(limits.PendingBytes)/2 - c.out.pending()
+	octets = int(limits.PendingBytes)/2 - c.out.Pending()
 	least := minPull
 	switch {
 	case s.explicit:

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
 // errDraining is why a drained server is not ready.
@@ -16,7 +18,7 @@ var errDraining = errors.New("drained by an operator, clients are sent to other 
 func (s *Server) drain(ctx context.Context) (int, error) {
 	s.draining.Store(true)
 	s.closeListeners("tcp", "tls", "ws", "wss", served)
-	clients := slices.DeleteFunc(s.sessions(), func(c *conn) bool { return c.via == viaLocal })
+	clients := slices.DeleteFunc(s.sessions(), func(c *conn) bool { return c.via == traffic.Local })
 	haltPulls(clients) // First, so that nothing given back goes to another of them.
 	for _, c := range clients {
 		c.shutdown()

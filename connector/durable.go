@@ -3,52 +3,13 @@ package connector
 import (
 	"errors"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
 )
-
-// durableNames are the headers that name a durable subscription, on SUBSCRIBE and UNSUBSCRIBE: Artemis's, ActiveMQ's, and
-// the spelling that many of ActiveMQ's clients send.
-var durableNames = []string{"durable-subscription-name", "activemq.subscriptionName", "activemq.subcriptionName"}
-
-// durableOf is the durable subscription that a frame names, nil if none: by a header of its own, or by durable:true and
-// the id as RabbitMQ's clients do.
-func (c *conn) durableOf(f *frame.Frame) (*bridge.DurableID, error) {
-	durable, err := flag(f, "durable")
-	if err != nil {
-		return nil, err
-	}
-	header, name := "", []byte(nil)
-	for _, h := range durableNames {
-		if v, ok := f.Lookup(h); ok {
-			header, name = h, v
-			break
-		}
-	}
-	if header == "" {
-		if !durable {
-			return nil, nil
-		}
-		header = "id"
-		if name, _ = f.Lookup(header); len(name) == 0 {
-			return nil, refuse("header durable on %s needs a header id, which names the durable subscription", f.Command)
-		}
-	}
-	switch most := c.srv.cfg.Limits.ID; {
-	case len(name) == 0:
-		return nil, refuse("header %s is empty, it names the durable subscription", header)
-	case most > 0 && len(name) > most:
-		return nil, refuse("header %s too long, limits.id is %d (got %d)", header, most, len(name))
-	case !utf8.Valid(name):
-		return nil, refuse("header %s is not valid UTF-8, it names the durable subscription", header)
-	case !utf8.ValidString(c.identity): // Only where nothing proves it: auth.CheckName.
-		return nil, refuse("header client-id or login of CONNECT is not valid UTF-8, the durable subscription is kept under it")
-	}
-	return &bridge.DurableID{Identity: c.identity, Name: string(name)}, nil
-}
 
 // hasDurables says whether there are durable subscriptions on a pattern.
 func hasDurables(p router.Pattern) bool { return p == router.Events || p == router.Store }
@@ -72,7 +33,7 @@ func (c *conn) deleteDurable(f *frame.Frame, s *subscription, id bridge.DurableI
 	destination, named := f.Lookup("destination")
 	switch {
 	case s != nil && s.durable != id:
-		return refuse("the subscription is not attached to the durable subscription %s", quotable(id.Name))
+		return clienterr.Newf("the subscription is not attached to the durable subscription %s", clienterr.Sanitize(id.Name))
 	case s != nil:
 		route = s.route
 		c.remove(s)
@@ -83,7 +44,7 @@ func (c *conn) deleteDurable(f *frame.Frame, s *subscription, id bridge.DurableI
 			return err
 		}
 		if !hasDurables(route.Pattern) {
-			return refuse("destination %q has no durable subscriptions", quotable(destination))
+			return clienterr.Newf("destination %q has no durable subscriptions", clienterr.Sanitize(destination))
 		}
 		if err := c.mayRead(&route, destination); err != nil {
 			return err
@@ -101,7 +62,7 @@ func (c *conn) deleteDurable(f *frame.Frame, s *subscription, id bridge.DurableI
 			err = c.srv.backend.DeleteDurable(route, id)
 		}
 		if errors.Is(err, bridge.ErrNoDurable) && s == nil {
-			err = refuse("no durable subscription %s exists", quotable(id.Name))
+			err = clienterr.Newf("no durable subscription %s exists", clienterr.Sanitize(id.Name))
 		}
 		c.settle(number, err)
 	})
@@ -114,7 +75,7 @@ func (c *conn) mayDelete(route router.Route, named bool, id bridge.DurableID) er
 	if named {
 		err := c.srv.backend.CheckDurable(route, id)
 		if errors.Is(err, bridge.ErrDurableFilter) {
-			err = refuse("the durable subscription %s has another destination", quotable(id.Name))
+			err = clienterr.Newf("the durable subscription %s has another destination", clienterr.Sanitize(id.Name))
 		}
 		return err
 	}
@@ -126,4 +87,9 @@ func (c *conn) mayDelete(route router.Route, named bool, id bridge.DurableID) er
 		return err
 	}
 	return c.mayRead(&route, []byte(route.Prefix()+strings.ReplaceAll(route.Channel, ".", "/")))
+}
+
+// durableID returns the durable subscription that f names for this client, or nil if it names none.
+func (c *conn) durableID(f *frame.Frame) (*bridge.DurableID, error) {
+	return headers.DurableID(f, c.identity, c.srv.cfg.Limits.ID)
 }

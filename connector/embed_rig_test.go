@@ -7,7 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/connector/config"
+
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
@@ -19,7 +20,7 @@ func embedded(t *testing.T) connector.Config {
 	t.Helper()
 	c := rig.Config(t.TempDir())
 	c.Listeners.TCP.Address = "off"
-	c.NATS.Embedded.Durability = broker.DurabilityMemory
+	c.NATS.Embedded.Durability = config.DurabilityMemory
 	c.Queues.RedeliveryDelay = 10 * time.Millisecond
 	return c
 }

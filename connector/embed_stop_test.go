@@ -9,7 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/connector/config"
+
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
@@ -98,7 +99,7 @@ func TestStopped(t *testing.T) {
 // TestShutdownLetsHandlersFinish stops a server in the middle of a message.
 func TestShutdownLetsHandlersFinish(t *testing.T) {
 	c := embedded(t)
-	c.NATS.Embedded.Durability = broker.DurabilityOS
+	c.NATS.Embedded.Durability = config.DurabilityOS
 	s := server(t, c)
 	publish(t, s, "/queue/work", nil, "first")
 	publish(t, s, "/queue/work", nil, "second")

@@ -5,7 +5,9 @@ import (
 	"io"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
 // logEnd logs how the session ended; not earlier, since a log may block and locks were held.
@@ -16,7 +18,7 @@ func (c *conn) logEnd(why error) {
 		return
 	}
 	reason := endReason(why)
-	received, sent := total(c.traffic.received[:]), total(c.traffic.sent[:])
+	received, sent := traffic.Total(c.traffic.Received[:]), traffic.Total(c.traffic.Sent[:])
 	end := []any{
 		"session", c.session, "reason", reason, "duration", time.Since(c.shown.connectedAt).Round(time.Millisecond).String(),
 		"frames_in", received, "frames_out", sent,
@@ -25,7 +27,7 @@ func (c *conn) logEnd(why error) {
 		Closed() (code int, text string)
 	}); ok && reason == endClosed {
 		if code, text := ws.Closed(); code != 0 {
-			end = append(end, "close_code", code, "close_text", printable(text))
+			end = append(end, "close_code", code, "close_text", clienterr.Printable(text))
 		}
 	}
 	c.audit.Info(loglimit.ClientDisconnected, end...)
@@ -39,13 +41,13 @@ func (c *conn) logFault(why error) {
 	if fault == nil || stops(fault) || errors.Is(fault, errCut) {
 		return
 	}
-	e := clientError(fault)
+	e := clienterr.From(fault)
 	c.noteRefusal(e)
 	switch {
 	case errors.Is(fault, errAuthentication):
 		c.log.Debug("client.error", "session", c.session, "text", errAuthentication.Text) // The audit log tells of it.
-	case e.reason != internal:
-		c.log.Info("client.error", "session", c.session, "text", printable(e.Text))
+	case !clienterr.IsInternal(e):
+		c.log.Info("client.error", "session", c.session, "text", clienterr.Printable(e.Text))
 	default:
 		c.log.Error("session failed", "session", c.session, "err", fault)
 	}
@@ -70,5 +72,5 @@ func endReason(why error) string {
 	case isNetError(why):
 		return "lost"
 	}
-	return clientError(why).countedAs()
+	return clienterr.Reason(clienterr.From(why))
 }

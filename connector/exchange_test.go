@@ -202,7 +202,7 @@ func TestExchangesAreValidated(t *testing.T) {
 	} {
 		cfg := rig.Config(t.TempDir())
 		cfg.Destinations.Exchanges = list
-		var faults connector.Faults
+		var faults connector.FieldErrors
 		if _, err := connector.New(cfg); !errors.As(err, &faults) || !strings.Contains(err.Error(), "destinations.exchanges") || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v", want, err)
 		}

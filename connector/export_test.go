@@ -3,12 +3,14 @@ package connector
 import (
 	"net"
 	"time"
+
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
 // ErrorText is what a client is told of a fault, and whether it is more than the log's.
 func ErrorText(err error) (text string, known bool) {
-	e := clientError(err)
-	return e.Text, e.reason != internal
+	e := clienterr.From(err)
+	return e.Text, !clienterr.IsInternal(e)
 }
 
 // Admit serves a client on a connection of the test's own, such as one without any buffer.

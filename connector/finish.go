@@ -8,7 +8,9 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/internal/socket"
 )
 
 const (
@@ -22,8 +24,8 @@ const (
 // finish ends the session: nothing more is delivered, what the client holds goes back, what is due is written, then
 // the socket is closed.
 func (c *conn) finish(receipt string, cause error) {
-	if end, ok := c.net.(*localEnd); ok {
-		end.deafen()
+	if end, ok := c.net.(*socket.HostConn); ok {
+		end.CloseRead()
 	}
 	c.mu.Lock()
 	if c.expiry != nil {
@@ -90,7 +92,7 @@ func (c *conn) hurry() (stop func()) {
 func (c *conn) owesAutos() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.out.autos) > 0
+	return len(c.out.AutoAcks) > 0
 }
 
 // endWriter joins the writer; what it has not written is lost.
@@ -98,7 +100,7 @@ func (c *conn) endWriter() {
 	c.writer.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.lost = append(c.lost, c.out.abandon()...)
+	c.lost = append(c.lost, c.out.Abandon()...)
 	c.failed.Store(true)
 	c.receipts.room.Broadcast()
 }
@@ -123,7 +125,7 @@ func (c *conn) conclude(receipt string, cause error, orderly bool) {
 		receipt = "" // Of a frame that is not whole.
 		fallthrough
 	case orderly:
-		done := c.reserve(receipt, 0, func() { c.out.closed = true })
+		done := c.reserve(receipt, 0, func() { c.out.Closed = true })
 		c.flushTopics(func(err error) { c.settle(done, err) })
 	default:
 		c.settle(c.reserve(receipt, 0, nil), cause)
@@ -161,7 +163,7 @@ func (c *conn) hush() {
 	c.failed.Store(true)
 	c.mute()
 	c.mu.Unlock()
-	c.read.end()
+	c.read.MarkDone()
 	c.kick()
 }
 
@@ -178,7 +180,7 @@ func (c *conn) silence(cause error) (stop func()) {
 		c.drop()
 	default:
 		c.hush()
-		c.stall.stop(c.net)
+		c.stall.Stop(c.net)
 	}
 	return func() {}
 }
@@ -195,8 +197,8 @@ func (c *conn) cut() {
 // shutdown ends the session because the server stops: what was received takes effect, what is due is written, then the
 // socket is closed without an ERROR. Libraries connect again after a close, and hand an ERROR to the program.
 func (c *conn) shutdown() {
-	c.read.interrupt()
-	c.stall.hasten(c.net, partingStall)
+	c.read.Interrupt()
+	c.stall.Shorten(c.net, partingStall)
 }
 
 // Codes of a WebSocket's close frame (RFC 6455, 7.4.1).
@@ -232,7 +234,7 @@ func (c *conn) part(why error, quiet bool) {
 // closeReason is what the close frame of a WebSocket says; no code where the client has begun the end.
 func closeReason(why error) (code int, text string) {
 	switch {
-	case errors.Is(why, errDisconnect), errors.Is(why, io.EOF), clientError(why).Text == "":
+	case errors.Is(why, errDisconnect), errors.Is(why, io.EOF), clienterr.From(why).Text == "":
 		return 0, ""
 	case stops(why):
 		return goingAway, "server shutting down"
@@ -254,8 +256,8 @@ func (c *conn) returnLost() {
 	}
 	bySource := make(map[source][]stream.Delivery)
 	for _, a := range lost {
-		from := source{a.sub.route.Pattern.String() + " " + a.sub.route.Channel, a.sub.durable}
-		bySource[from] = append(bySource[from], a.d)
+		from := source{a.Sub.route.Pattern.String() + " " + a.Sub.route.Channel, a.Sub.durable}
+		bySource[from] = append(bySource[from], a.Delivery)
 	}
 	for from, ds := range bySource {
 		if err := c.srv.backend.GiveBack(ds); err != nil {

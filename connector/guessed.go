@@ -1,6 +1,10 @@
 package connector
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+)
 
 // maxGuessed bounds the destinations that guessed remembers.
 const maxGuessed = 1_000
@@ -34,7 +38,7 @@ func (s *Server) noteGuess(destination, channel string) {
 	first, last := s.guessed.first(channel)
 	if first {
 		s.log.Warn("destination without a known prefix, taken as destinations.default_pattern says",
-			"destination", printable(destination), "default_pattern", s.cfg.Destinations.DefaultPattern)
+			"destination", clienterr.Printable(destination), "default_pattern", s.cfg.Destinations.DefaultPattern)
 	}
 	if last {
 		s.log.Warn("too many destinations without a known prefix, further ones are not logged", "logged", maxGuessed)

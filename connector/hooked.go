@@ -15,8 +15,11 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
 // noHooks are those of the program's own sessions.
@@ -45,13 +48,13 @@ func (c *conn) ask(hook string, call func() error) (err error) {
 			err = fmt.Errorf("panic in the hook %s", hook)
 		}
 	}()
-	var told *ClientError
+	var told *clienterr.Error
 	switch err = call(); {
 	case err == nil:
 		return nil
 	case errors.As(err, &told) && told != nil:
 		return told
-	case c.srv.stopping.Load(), c.srv.draining.Load() && c.via != viaLocal:
+	case c.srv.stopping.Load(), c.srv.draining.Load() && c.via != traffic.Local:
 		c.log.Debug("a hook failed while the server stops", "hook", hook, "err", err)
 		return errStopping // Its context has ended, most likely. The client connects again.
 	}
@@ -85,12 +88,12 @@ func (l lifetime) Err() error {
 	}
 }
 
-func (c *conn) lifetime() context.Context { return lifetime{context.Background(), c.read.over} }
+func (c *conn) lifetime() context.Context { return lifetime{context.Background(), c.read.Done} }
 
 // askLogin has the program decide about a CONNECT.
 func (c *conn) askLogin(f *frame.Frame) error {
 	l := &Login{
-		Name: f.Get("login"), Passcode: Secret(f.Get("passcode")), Host: f.Get("host"), Headers: make(map[string]string, len(f.Headers)),
+		Name: f.Get("login"), Passcode: config.Secret(f.Get("passcode")), Host: f.Get("host"), Headers: make(map[string]string, len(f.Headers)),
 		Remote: c.net.RemoteAddr(), TLS: listen.TLSState(c.net), Request: c.handshake.request,
 	}
 	for _, h := range f.Headers {
@@ -156,10 +159,10 @@ func appendMetadata(b []byte, metadata map[string]string) []byte {
 // askAllow has the program decide about a right that the policy gives.
 func (c *conn) askAllow(a authz.Action, destination []byte) error {
 	err := c.ask("Allow", func() error { return c.hooks.Allow(c.lifetime(), &c.public, a, string(destination)) })
-	var told *ClientError
+	var told *clienterr.Error
 	if errors.As(err, &told) {
 		c.noteDenied(a, destination)
-		return &ClientError{Text: told.Text, reason: "denied"}
+		return clienterr.New("denied", told.Text)
 	}
 	return err
 }
@@ -205,7 +208,7 @@ func (c *conn) askSend(f *frame.Frame) error {
 // messageOf is a SEND as the program sees it, and the headers that it does not see.
 func (c *conn) messageOf(f *frame.Frame) (m *Message, own []frame.Header) {
 	m = &Message{Destination: f.Get("destination"), Headers: make(map[string]string, len(f.Headers)), Body: slices.Clone(f.Body)}
-	if c.via != viaLocal {
+	if c.via != traffic.Local {
 		m.Session = &c.public
 	}
 	for _, h := range f.Headers {
@@ -263,7 +266,7 @@ func shownEnd(why error) error {
 	case silent(why):
 		return why
 	}
-	return forProgram(why)
+	return clienterr.ForHost(why)
 }
 
 // subscribed tells of a subscription that the client has asked for.

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
 // Hooks are functions of the host program that a Server calls for its clients. Each may be nil, which changes nothing.
@@ -58,7 +60,7 @@ type Login struct {
 	// Name is the header login, empty without.
 	Name string
 	// Passcode is the header passcode, which does not show itself in logs: Reveal returns it.
-	Passcode Secret
+	Passcode config.Secret
 	// Host is the header host, empty without.
 	Host string
 	// Headers are those of CONNECT, without passcode.
@@ -91,4 +93,8 @@ var ErrHandled = errors.New("handled by the program")
 
 // Refuse returns the error with which a hook refuses and tells the client why. Colons and backslashes become question marks:
 // many clients show them wrongly.
-func Refuse(text string) *ClientError { return &ClientError{Text: text} }
+func Refuse(text string) *clienterr.Error { return &clienterr.Error{Text: text} }
+
+// ClientError is an error whose text the client sees in an ERROR frame. Its only exported field is Text, a string that
+// names the problem and the header or limit involved. Create one with Refuse.
+type ClientError = clienterr.Error

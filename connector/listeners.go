@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
@@ -28,21 +30,21 @@ func (s *Server) listen() error {
 	var errs []error
 	l := s.cfg.Listeners
 	if on(l.TCP.Address) {
-		errs = append(errs, s.open(socket{name: "tcp", Listener: l.TCP}, s.accept))
+		errs = append(errs, s.open(listenSpec{name: "tcp", Listener: l.TCP}, s.accept))
 	}
 	if on(l.TLS.Address) {
-		errs = append(errs, s.open(l.TLS.socket(), s.accept))
+		errs = append(errs, s.open(tlsSocket(l.TLS), s.accept))
 	}
 	if on(l.WS.Address) {
-		errs = append(errs, s.openHTTP(l.WS.socket("ws"), s.webSockets(l.WS)))
+		errs = append(errs, s.openHTTP(wsSocket("ws", l.WS), s.webSockets(l.WS)))
 	}
 	if on(l.WSS.Address) {
-		errs = append(errs, s.openHTTP(l.WSS.socket("wss"), s.webSockets(l.WSS)))
+		errs = append(errs, s.openHTTP(wsSocket("wss", l.WSS), s.webSockets(l.WSS)))
 	}
 	if on(l.Admin.Address) {
 		handler, err := s.guarded(s.admin())
 		if err == nil {
-			err = s.openHTTP(l.Admin.socket(), handler)
+			err = s.openHTTP(adminSocket(l.Admin), handler)
 		}
 		errs = append(errs, err)
 	}
@@ -51,7 +53,7 @@ func (s *Server) listen() error {
 
 func on(address string) bool { return address != "" && address != "off" }
 
-func (s *Server) open(at socket, serve func(net.Listener)) error {
+func (s *Server) open(at listenSpec, serve func(net.Listener)) error {
 	l, err := s.bind(at)
 	if err != nil {
 		if at.Optional {
@@ -67,7 +69,7 @@ func (s *Server) open(at socket, serve func(net.Listener)) error {
 	return nil
 }
 
-func (s *Server) openHTTP(at socket, handler http.Handler) error {
+func (s *Server) openHTTP(at listenSpec, handler http.Handler) error {
 	h := &http.Server{
 		Handler:           handler,
 		ReadHeaderTimeout: s.cfg.Limits.ConnectTimeout,
@@ -86,7 +88,7 @@ func (s *Server) openHTTP(at socket, handler http.Handler) error {
 }
 
 // webSockets serves a listener's paths.
-func (s *Server) webSockets(l WSListener) http.Handler {
+func (s *Server) webSockets(l config.WSListener) http.Handler {
 	mux := http.NewServeMux()
 	for _, path := range l.Paths {
 		mux.Handle(path, s.webSocket(l))
@@ -106,7 +108,7 @@ func (s *Server) webSockets(l WSListener) http.Handler {
 // It answers 503 before Start and after Shutdown has begun.
 func (s *Server) WebSocket() http.Handler { return s.webSocket(s.cfg.Listeners.WS) }
 
-func (s *Server) webSocket(l WSListener) http.Handler {
+func (s *Server) webSocket(l config.WSListener) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !s.welcomes() {
 			http.Error(w, "server is not running", http.StatusServiceUnavailable)
@@ -114,7 +116,7 @@ func (s *Server) webSocket(l WSListener) http.Handler {
 		}
 		nc, err := listen.Upgrade(w, r, l.Origins, int(l.MaxFrame))
 		if err != nil {
-			s.logAbout(r).Info("websocket handshake refused", "err", printable(err.Error()))
+			s.logAbout(r).Info("websocket handshake refused", "err", clienterr.Printable(err.Error()))
 			return
 		}
 		s.admit(nc, s.handshakeOf(r))

@@ -8,9 +8,10 @@ import (
 	"io"
 	"maps"
 	"net"
-	"time"
 
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/socket"
 )
 
 // ErrStopped says that the Server does not run: before Start, and from Shutdown on.
@@ -26,47 +27,6 @@ func (s *Server) why(err error) error {
 	}
 	return err
 }
-
-// localEnd is the server's end of a session without a socket, which the host program has. It gets what any client gets,
-// by the same way: destinations, headers, acknowledgement and faults mean the same for both. A pipe has no room: so that
-// the two ends never wait for each other, each direction has its own, and the session closes the one that it reads no
-// more.
-type localEnd struct {
-	net.Conn          // to write to
-	in       net.Conn // to read from
-}
-
-// Read implements net.Conn.
-func (l *localEnd) Read(p []byte) (int, error) {
-	n, err := l.in.Read(p)
-	if errors.Is(err, io.ErrClosedPipe) {
-		err = net.ErrClosed
-	}
-	return n, err
-}
-
-// SetReadDeadline implements net.Conn. That the program has closed its end is for Read to say.
-func (l *localEnd) SetReadDeadline(t time.Time) error {
-	if err := l.in.SetReadDeadline(t); !errors.Is(err, io.ErrClosedPipe) {
-		return err
-	}
-	return nil
-}
-
-// SetWriteDeadline heeds a time that has passed only, which ends a write: limits.write_stall finds sockets that nobody
-// reads, but a listener may take its time.
-func (l *localEnd) SetWriteDeadline(t time.Time) error {
-	if t.After(time.Now()) {
-		return nil
-	}
-	return l.Conn.SetWriteDeadline(t)
-}
-
-// Close implements net.Conn.
-func (l *localEnd) Close() error { return errors.Join(l.in.Close(), l.Conn.Close()) }
-
-// deafen ends every write of the program, which then reads why.
-func (l *localEnd) deafen() { _ = l.in.Close() } // A pipe's close does not fail.
 
 // programEnd is the other one. Reading and writing are for one goroutine each.
 type programEnd struct {
@@ -85,7 +45,7 @@ func (s *Server) openLocal() (*programEnd, error) {
 	requests, requested := net.Pipe()
 	answered, answers := net.Pipe()
 	l := &programEnd{out: requests, in: answered, dec: frame.NewDecoder(answered, frame.Limits{})}
-	l.session = s.admit(&localEnd{Conn: answers, in: requested}, handshake{})
+	l.session = s.admit(socket.NewHostConn(requested, answers), handshake{})
 	connect := frame.Frame{Command: frame.Connect, Headers: []frame.Header{header("accept-version", "1.2")}}
 	if err := l.exchange(&connect, frame.Connected); err != nil {
 		l.close()
@@ -138,7 +98,7 @@ func (l *programEnd) receive(want ...frame.Command) (*frame.Frame, error) {
 		}
 	}
 	if f.Command == frame.Error {
-		return nil, &ClientError{Text: f.Get("message")}
+		return nil, &clienterr.Error{Text: f.Get("message")}
 	}
 	return nil, fmt.Errorf("got %s instead of %v", f.Command, want)
 }

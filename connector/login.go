@@ -10,8 +10,11 @@ import (
 
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
+	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 // refreshDestination takes a new token (DESIGN section 6); it is no destination of section 2.
@@ -21,14 +24,14 @@ const refreshDestination = "/$auth/refresh"
 const clockLook = 30 * time.Second
 
 var (
-	errAuthentication = &ClientError{Text: auth.RefusedText, reason: "authentication"}
-	errTokenExpired   = &ClientError{Text: "token expired", reason: "expired"}
-	errNoMore         = &ClientError{Text: "client certificate expired", reason: "expired"}
+	errAuthentication = clienterr.New("authentication", auth.RefusedText)
+	errTokenExpired   = clienterr.New("expired", "token expired")
+	errNoMore         = clienterr.New("expired", "client certificate expired")
 )
 
 // newLogins makes what knows who clients are.
 func (s *Server) newLogins() error {
-	cfg := s.cfg.AuthConfig()
+	cfg := resolve.Auth(s.cfg.Auth)
 	cfg.Logger, cfg.Changed = s.log, s.usersChanged
 	var err error
 	s.logins, err = auth.New(cfg)
@@ -55,7 +58,7 @@ func (c *conn) login(f *frame.Frame) error {
 		Token: c.handshake.token, Certificate: listen.PeerCertificate(c.net), Remote: c.address(),
 	}
 	defer func() { c.handshake = handshake{} }()
-	if c.via == viaLocal {
+	if c.via == traffic.Local {
 		return c.assume(auth.Identity{Name: shown.Client, Source: auth.Claimed})
 	}
 	if c.hooks.Login != nil {
@@ -91,7 +94,7 @@ func (c *conn) become(who auth.Identity) error {
 
 // assume gives the session an identity, and the rights of that.
 func (c *conn) assume(who auth.Identity) error {
-	if c.srv.rights != nil && c.via != viaLocal {
+	if c.srv.rights != nil && c.via != traffic.Local {
 		rights, err := c.srv.rights.Session(who.Name, who.Roles)
 		if err != nil {
 			return err
@@ -130,14 +133,14 @@ func (c *conn) turnAway(cause error) error {
 	}
 	c.srv.metrics.LoginRefused(code)
 	if c.srv.authFailureLimiter.Allow(c.address(), code) {
-		c.audit.Warn("client.auth_failed", "session", c.session, "code", code, "reason", printable(reason))
+		c.audit.Warn("client.auth_failed", "session", c.session, "code", code, "reason", clienterr.Printable(reason))
 	}
 	if delay := c.srv.damper.Refused(c.address()); delay > 0 {
 		wait := time.NewTimer(delay)
 		defer wait.Stop()
 		select {
 		case <-wait.C:
-		case <-c.read.over:
+		case <-c.read.Done:
 		}
 	}
 	return errAuthentication
@@ -146,13 +149,13 @@ func (c *conn) turnAway(cause error) error {
 // refresh is a SEND to refreshDestination: the token in its body renews the session of the same identity.
 func (c *conn) refresh(f *frame.Frame) error {
 	if _, ok := f.Lookup("transaction"); ok {
-		return refuse("a SEND to %s cannot be in a transaction", refreshDestination)
+		return clienterr.Newf("a SEND to %s cannot be in a transaction", refreshDestination)
 	}
 	c.mu.Lock()
 	who := c.who
 	c.mu.Unlock()
 	if who.Source != auth.Token {
-		return refuse("destination %s is for sessions that a token opened", refreshDestination)
+		return clienterr.Newf("destination %s is for sessions that a token opened", refreshDestination)
 	}
 	ctx, cancel := c.limited(c.srv.cfg.Limits.ConnectTimeout)
 	defer cancel()
@@ -213,7 +216,7 @@ func (c *conn) limited(most time.Duration) (context.Context, context.CancelFunc)
 	ctx, cancel := context.WithTimeout(context.Background(), most)
 	c.background(func() {
 		select {
-		case <-c.read.over:
+		case <-c.read.Done:
 			cancel()
 		case <-ctx.Done():
 		}

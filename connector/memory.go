@@ -6,8 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/pressure"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
 const (
@@ -21,12 +24,6 @@ const (
 	// quietPause is how long after a pause was logged another one is not.
 	quietPause = 10 * time.Second
 )
-
-// errMemory ends a connection that holds what others need.
-var errMemory = &ClientError{
-	Text:   "memory is short (memory_limit), and this connection holds much of it in an unfinished frame or an open transaction",
-	reason: "memory_limit",
-}
 
 // newMemory returns the guard of memory_limit and the budget for what only clients can free, both nil where there is no limit.
 // Publishers of the program itself are not paused: it has their messages.
@@ -122,7 +119,7 @@ func (s *Server) closeDeaf(octets int, need pressure.Need) int {
 	for _, c := range slow {
 		s.shedding.Add(1)
 		c.mu.Lock()
-		session, pending := c.shown.session, c.out.pending()
+		session, pending := c.shown.session, c.out.Pending()
 		c.mu.Unlock()
 		c.audit.Warn("client.slow", "session", session, "reason", "memory_limit", "pending", pending)
 		c.abort()
@@ -136,7 +133,7 @@ func (s *Server) refuseHolders(octets int, late bool) (found int) {
 	now := time.Now()
 	order := []func(*conn) int{func(c *conn) int { return c.stuck(now) }}
 	if late {
-		order = append(order, func(c *conn) int { return c.unfinished.transacted() }, func(c *conn) int { return c.unfinished.all() })
+		order = append(order, func(c *conn) int { return c.unfinished.TransactionBytes() }, func(c *conn) int { return c.unfinished.Total() })
 	}
 	for _, weigh := range order {
 		if found >= octets {
@@ -144,7 +141,7 @@ func (s *Server) refuseHolders(octets int, late bool) (found int) {
 		}
 		holders, n := s.heaviest(octets-found, weigh)
 		for _, c := range holders {
-			c.failNow(errMemory)
+			c.failNow(clienterr.ErrMemoryLimit)
 		}
 		found += n
 	}
@@ -167,7 +164,7 @@ func (s *still) look(mark uint64, now time.Time) time.Duration {
 // beginPause notes what the client has taken and sent so far. c.mu is held.
 func (c *conn) beginPause() int {
 	now := time.Now()
-	c.atPause = c.out.written
+	c.atPause = c.out.BytesWritten
 	c.unread(now, pressure.Lasting)
 	c.stuck(now)
 	return 0
@@ -176,16 +173,16 @@ func (c *conn) beginPause() int {
 // unread returns the octets that wait to be written to a client that does not read; if it is late, or not fast enough to be
 // through with them in the time that the pause has lasted. c.mu is held.
 func (c *conn) unread(now time.Time, need pressure.Need) int {
-	pending := c.out.pending()
+	pending := c.out.Pending()
 	if pending < worthClosing {
 		return 0
 	}
-	still := c.deaf.look(c.out.written-uint64(listen.Unacknowledged(c.net)), now) >= stillness
+	still := c.deaf.look(c.out.BytesWritten-uint64(listen.Unacknowledged(c.net)), now) >= stillness
 	switch need {
 	case pressure.Urgent:
-		still = still || pending >= lag && c.queueSubs.Load() == 0 && now.Sub(c.out.wroteAt) >= blink
+		still = still || pending >= lag && c.queueSubs.Load() == 0 && now.Sub(c.out.LastWrite) >= blink
 	case pressure.Late:
-		still = still || c.out.written-c.atPause < uint64(pending)
+		still = still || c.out.BytesWritten-c.atPause < uint64(pending)
 	}
 	if !still {
 		return 0
@@ -195,8 +192,32 @@ func (c *conn) unread(now time.Time, need pressure.Need) int {
 
 // stuck returns what the client holds if it does not go on with it. c.mu is held.
 func (c *conn) stuck(now time.Time) int {
-	if c.stalled.look(c.unfinished.steps.Load(), now) < stillness || !c.unfinished.waits.Load() {
+	if c.stalled.look(c.unfinished.Progress.Load(), now) < stillness || !c.unfinished.WaitingForClient.Load() {
 		return 0
 	}
-	return c.unfinished.all()
+	return c.unfinished.Total()
+}
+
+// admit has a frame wait that brings something in while memory is short. What a client has begun goes on, since that frees
+// memory: a large frame, which had its turn before it came, and a transaction. false: the session is over.
+func (c *conn) admit(f *frame.Frame) bool {
+	switch {
+	case c.via == traffic.Local:
+		return true
+	case f.Command == frame.Commit && c.txBytes >= pressure.Large:
+		return c.srv.memory.Pass(c.txBytes, c.read.Done)
+	case f.Command != frame.Send:
+		return true
+	case c.read.BufferSize > pressure.Large:
+		c.unfinished.ReleaseFrame()
+		return c.srv.memory.Pass(len(f.Body), c.read.Done)
+	case !c.srv.memory.Paused():
+		return true
+	}
+	if _, transacted := f.Lookup("transaction"); transacted && c.txBytes > 0 {
+		return true
+	}
+	c.unfinished.WaitingForClient.Store(c.txBytes > 0) // See take.
+	defer c.unfinished.WaitingForClient.Store(false)
+	return c.srv.memory.Wait(c.read.Done)
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -35,7 +37,7 @@ func (s *Server) mode() string {
 func (s *Server) join(ctx, life context.Context) error {
 	var declared []router.Route
 	for _, name := range s.cfg.Queues.Declare {
-		route, err := declaredRoute(s.router, name)
+		route, err := resolve.DeclaredRoute(s.router, name)
 		if err != nil {
 			return err
 		}
@@ -144,7 +146,7 @@ func (c *conn) explainLimit(err error) error {
 		handshake.Name = "passcode"
 		return &handshake
 	case limit.Name == "body" && limit.Max < int(c.srv.cfg.Limits.Body):
-		return refuse("body too large, the NATS server takes no more than %d (max_payload, less room for headers)", limit.Max)
+		return clienterr.Newf("body too large, the NATS server takes no more than %d (max_payload, less room for headers)", limit.Max)
 	}
 	return err
 }

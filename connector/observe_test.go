@@ -269,7 +269,7 @@ func TestConnections(t *testing.T) {
 	first := list[0]
 	if first.Session != "ann" || first.Login != "ann" || first.Version != "1.2" || first.Transport != "tcp" ||
 		!strings.HasPrefix(first.Remote, "127.0.0.1:") || !strings.HasPrefix(f.Get("message-id"), first.ID+"-") || time.Since(first.ConnectedAt) > poll.Timeout ||
-		first.Unacked != 1 || first.FramesIn != 3 || first.OctetsIn == 0 || first.OctetsOut == 0 {
+		first.Unacked != 1 || first.FramesIn != 3 || first.BytesIn == 0 || first.BytesOut == 0 {
 		t.Errorf("got %+v", first)
 	}
 	wantSubs := []connector.ConnectionSubscription{

@@ -108,7 +108,7 @@ func (o operator) Sessions() []admin.Connection {
 			ID: c.ID, Node: o.node(), ClientID: c.Session, Username: c.Login, RemoteAddr: c.Remote, Version: c.Version, Transport: c.Transport,
 			ConnectedAt: c.ConnectedAt, Subscriptions: subs,
 			PendingBytes: c.Pending, PendingReceipts: c.PendingReceipts, Unacked: c.Unacked,
-			FramesIn: c.FramesIn, FramesOut: c.FramesOut, BytesIn: c.OctetsIn, BytesOut: c.OctetsOut,
+			FramesIn: c.FramesIn, FramesOut: c.FramesOut, BytesIn: c.BytesIn, BytesOut: c.BytesOut,
 		}
 	}
 	return shown
@@ -137,7 +137,7 @@ func (o operator) Connections(ctx context.Context, q admin.ConnectionQuery) (adm
 // Disconnect implements admin.Server: on this node, else on another.
 func (o operator) Disconnect(ctx context.Context, id string) error {
 	found, err := o.Server.Disconnect(ctx, id, "disconnected by an operator")
-	var silent *SilentError
+	var silent *NoResponseError
 	switch {
 	case errors.As(err, &silent):
 		return &admin.Fault{Status: http.StatusNotFound, Text: fmt.Sprintf("there is no such connection on the nodes that answer; these do not: %v", silent.Nodes)}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 // Policy implements admin.Server.
@@ -33,7 +34,7 @@ func (o operator) Explain(q admin.PolicyQuery) (any, error) {
 	if !ok {
 		return nil, &admin.Fault{Status: http.StatusBadRequest, Text: fmt.Sprintf("action %q is not one of read, write", q.Action)}
 	}
-	resource, channel, err := o.cfg.PolicyTarget(action, q.Destination)
+	resource, channel, err := resolve.PolicyTarget(o.cfg.Destinations, action, q.Destination)
 	if err != nil {
 		return nil, &admin.Fault{Status: http.StatusBadRequest, Text: err.Error()}
 	}

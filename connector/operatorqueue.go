@@ -18,6 +18,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -130,7 +131,7 @@ func (o operator) queueRoute(name string) (router.Route, error) {
 	if !o.live.Load() {
 		return router.Route{}, errNotStarted
 	}
-	route, err := queueNamed(o.router, name)
+	route, err := resolve.QueueRoute(o.router, name)
 	if err != nil {
 		return route, &admin.Fault{Status: http.StatusBadRequest, Text: err.Error()}
 	}

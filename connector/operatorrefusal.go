@@ -5,14 +5,17 @@ import (
 	"slices"
 
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
 // noteRefusal keeps for operators what the client was told.
-func (c *conn) noteRefusal(e *ClientError) {
-	if e.Text == "" || c.via == viaLocal {
+func (c *conn) noteRefusal(e *clienterr.Error) {
+	if e.Text == "" || c.via == traffic.Local {
 		return
 	}
-	r := admin.Refusal{Node: c.srv.node(), Reason: e.countedAs(), Text: printable(e.Text), Action: e.action, Destination: e.destination}
+	r := admin.Refusal{Node: c.srv.node(), Reason: clienterr.Reason(e), Text: clienterr.Printable(e.Text)}
+	r.Action, r.Destination = clienterr.DeniedAccess(e)
 	if from := c.address(); from.IsValid() {
 		r.Host = from.String()
 	}

@@ -6,9 +6,10 @@ import (
 	"fmt"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
-var errNoPolicy = &ClientError{Text: "there is no policy yet, try again later"}
+var errNoPolicy = &clienterr.Error{Text: "there is no policy yet, try again later"}
 
 // followBucket takes each policy of the NATS bucket in force, until ctx ends.
 func (s *Server) followBucket(ctx context.Context) {

@@ -5,22 +5,26 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
-// SilentError says that some nodes did not answer. What they have is not known.
-type SilentError struct {
+// NoResponseError says that some nodes did not answer. What they have is not known.
+type NoResponseError struct {
 	// Nodes are their names.
 	Nodes []string
 }
 
 // Error returns the names.
-func (e *SilentError) Error() string { return fmt.Sprintf("these nodes do not answer: %v", e.Nodes) }
+func (e *NoResponseError) Error() string {
+	return fmt.Sprintf("these nodes do not answer: %v", e.Nodes)
+}
 
 // dismissal is the end of a session that the program, or an operator, wants.
 type dismissal struct{ ID, Text string }
 
 // Disconnect ends the session of that Session.ID or Connection.ID, on whatever node: the client gets an ERROR with the text, or just a
-// closed connection if that is empty, after what was on its way to it, which it has 1 s to read; what it held goes to others. It returns false if there is no such session, with a *SilentError if
+// closed connection if that is empty, after what was on its way to it, which it has 1 s to read; what it held goes to others. It returns false if there is no such session, with a *NoResponseError if
 // a node that may have it did not answer within 2 s. It does not wait for the end.
 func (s *Server) Disconnect(ctx context.Context, id, text string) (bool, error) {
 	d := dismissal{id, text}
@@ -38,7 +42,7 @@ func (s *Server) Disconnect(ctx context.Context, id, text string) (bool, error) 
 	case slices.Contains(found, true):
 		return true, nil
 	case len(silent) > 0:
-		return false, &SilentError{silent}
+		return false, &NoResponseError{silent}
 	}
 	return false, nil
 }
@@ -53,7 +57,7 @@ func (s *Server) dismiss(d dismissal) bool {
 		session := c.shown.session
 		c.mu.Unlock()
 		c.audit.Info("client.kicked", "session", session)
-		c.dismiss(&ClientError{Text: d.Text, reason: "kicked"}, false)
+		c.dismiss(clienterr.New("kicked", d.Text), false)
 		return true
 	}
 	return false

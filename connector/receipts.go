@@ -76,7 +76,7 @@ func (c *conn) reserve(receipt string, size int, then func()) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	limits := &c.srv.cfg.Limits
-	for c.receipts.open() > 0 && !c.out.closed &&
+	for c.receipts.open() > 0 && !c.out.Closed &&
 		(c.receipts.open() >= limits.PublishWindow || c.receipts.size+size > int(limits.PendingBytes)) {
 		c.receipts.room.Wait()
 	}
@@ -88,10 +88,10 @@ func (c *conn) reserve(receipt string, size int, then func()) uint64 {
 func (c *conn) awaitEarlier() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.receipts.open() > 1 && !c.out.closed {
+	for c.receipts.open() > 1 && !c.out.Closed {
 		c.receipts.room.Wait()
 	}
-	return !c.out.closed
+	return !c.out.Closed
 }
 
 // settle records the outcome of a frame and sends every RECEIPT, or the ERROR, that is due. It does not block and may
@@ -117,8 +117,8 @@ func (c *conn) popReceipts() {
 			c.fail(s.err, s.receipt)
 			break
 		}
-		if s.receipt != "" && !c.out.closed {
-			c.out.keep(frame.Receipt, 1, appendReceipt(c.out.tail(receiptRoom+len(s.receipt)), c.version, s))
+		if s.receipt != "" && !c.out.Closed {
+			c.out.Commit(frame.Receipt, 1, appendReceipt(c.out.Buffer(receiptRoom+len(s.receipt)), c.version, s))
 		}
 		if s.then != nil {
 			s.then()

@@ -6,6 +6,10 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/backend"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -17,40 +21,20 @@ type local struct {
 
 func localOf(route router.Route) local { return local{route.Pattern, route.Channel} }
 
-// isLocal says whether a pattern is local to a connection.
-func isLocal(p router.Pattern) bool {
-	return p == router.Reply || p == router.TempQueue || p == router.TempTopic
-}
-
-// notOnReply are the headers of SUBSCRIBE that a local destination does not honour.
-var notOnReply = map[string]string{
-	"selector":                     "selectors are for topics",
-	"durable-subscription-name":    "a reply address ends with its connection",
-	"activemq.subscriptionName":    "a reply address ends with its connection",
-	"activemq.subcriptionName":     "a reply address ends with its connection",
-	"x-start":                      "a reply address keeps nothing",
-	"x-stream-offset":              "a reply address keeps nothing",
-	"browser":                      "only queues can be browsed",
-	"activemq.maximumRedeliveries": "nothing is redelivered on a reply address",
-	"x-group":                      "a reply address belongs to one subscription",
-	"no-local":                     "no-local is for topics",
-	"activemq.noLocal":             "no-local is for topics",
-}
-
 // subscribeLocal is SUBSCRIBE to a local destination: nothing of it reaches NATS, and it is live at once. One that a
 // reply-to of this connection brought into being is taken over.
 func (c *conn) subscribeLocal(f *frame.Frame, s *subscription) error {
-	if err := unsupported(f, notOnReply); err != nil {
+	if err := headers.CheckSupported(f, headers.SubscribeReply); err != nil {
 		return err
 	}
-	if durable, err := flag(f, "durable"); err != nil {
+	if durable, err := headers.Bool(f, "durable"); err != nil {
 		return err
 	} else if durable && s.route.Pattern == router.Reply {
-		return refuse("header durable on SUBSCRIBE is not supported; %s", notOnReply["durable-subscription-name"])
+		return clienterr.Newf("header durable on SUBSCRIBE is not supported; a reply address ends with its connection")
 	}
 	if old := c.locals[localOf(s.route)]; old != nil {
 		if !old.implicit {
-			return refuse("destination %s is subscribed already on this connection", quotable(s.destination))
+			return clienterr.Newf("destination %s is subscribed already on this connection", clienterr.Sanitize(s.destination))
 		}
 		c.forget(old)
 		c.mu.Lock()
@@ -66,16 +50,6 @@ func (c *conn) subscribeLocal(f *frame.Frame, s *subscription) error {
 	return nil
 }
 
-// replyTo is the reply-to header of a frame; nil without.
-func replyTo(f *frame.Frame) *frame.Header {
-	for i := range f.Headers {
-		if string(f.Headers[i].Name) == "reply-to" {
-			return &f.Headers[i]
-		}
-	}
-	return nil
-}
-
 // isPrivate says whether a destination, as written, names a local pattern.
 func isPrivate(destination []byte) bool {
 	first, _, more := bytes.Cut(bytes.TrimPrefix(bytes.Trim(destination, " "), []byte{'/'}), []byte{'/'})
@@ -85,7 +59,7 @@ func isPrivate(destination []byte) bool {
 // openReplyTo makes the reply-to of a SEND to others usable for them: a local destination of this connection is
 // replaced by an address that any node routes here. What is no local destination passes as it is.
 func (c *conn) openReplyTo(f *frame.Frame) error {
-	h := replyTo(f)
+	h := headers.ReplyTo(f)
 	if h == nil || !isPrivate(h.Value) {
 		return nil
 	}
@@ -111,14 +85,14 @@ func (c *conn) localFor(destination []byte, route router.Route) (*subscription, 
 		return s, nil
 	}
 	if route.Pattern == router.Reply {
-		return nil, refuse("header reply-to names %s, which is not subscribed on this connection", quotable(destination))
+		return nil, clienterr.Newf("header reply-to names %s, which is not subscribed on this connection", clienterr.Sanitize(destination))
 	}
-	if c.via == viaLocal { // An answer would come to whoever publishes next.
-		return nil, refuse("header reply-to names %s, where Publish hears no answer; name a topic or a queue, and Subscribe to it", quotable(destination))
+	if c.via == traffic.Local { // An answer would come to whoever publishes next.
+		return nil, clienterr.Newf("header reply-to names %s, where Publish hears no answer; name a topic or a queue, and Subscribe to it", clienterr.Sanitize(destination))
 	}
 	key := string(destination)
 	if _, taken := c.subs[key]; taken {
-		return nil, refuse("header reply-to names %s, which is the id of another subscription on this connection", quotable(key))
+		return nil, clienterr.Newf("header reply-to names %s, which is the id of another subscription on this connection", clienterr.Sanitize(key))
 	}
 	if err := c.roomForSubscription(); err != nil {
 		return nil, err
@@ -139,7 +113,7 @@ func (c *conn) putLocal(s *subscription) {
 }
 
 // reachable is the address of a local subscription, made when it is first needed.
-func (s *subscription) reachable() replyAddress {
+func (s *subscription) reachable() backend.ReplyAddress {
 	if s.address == nil {
 		s.address = s.conn.srv.backend.OpenAddress(s.view(), s)
 	}
@@ -149,7 +123,7 @@ func (s *subscription) reachable() replyAddress {
 // forget takes a subscription off the connection.
 func (c *conn) forget(s *subscription) {
 	c.withdraw(s)
-	if isLocal(s.route.Pattern) {
+	if s.route.Pattern.IsPrivate() {
 		delete(c.locals, localOf(s.route))
 	}
 	if s.noLocal {
@@ -166,7 +140,7 @@ func (s *subscription) acceptReply(tail []byte, shared bool) bool {
 	if s.heir != nil {
 		s = s.heir
 	}
-	if s.closed || c.failed.Load() || c.out.closed {
+	if s.closed || c.failed.Load() || c.out.Closed {
 		return false
 	}
 	if s.crowded(len(tail)) {
@@ -211,12 +185,12 @@ func (c *conn) addressOf(route router.Route) (string, error) {
 		return s.reachable().Channel(), nil
 	}
 	if route.Pattern == router.Reply {
-		return "", refuse("destination %q is no reply address, only the reply-to of a MESSAGE can be answered", addressName(route))
+		return "", clienterr.Newf("destination %q is no reply address, only the reply-to of a MESSAGE can be answered", addressName(route))
 	}
-	return "", refuse("destination %q is not subscribed on this connection; send answers to the reply-to of a MESSAGE", addressName(route))
+	return "", clienterr.Newf("destination %q is not subscribed on this connection; send answers to the reply-to of a MESSAGE", addressName(route))
 }
 
 // addressName is a local destination as text.
 func addressName(route router.Route) string {
-	return quotable(route.Prefix() + route.Channel)
+	return clienterr.Sanitize(route.Prefix() + route.Channel)
 }

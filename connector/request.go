@@ -6,24 +6,19 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/backend"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
 )
 
 // maxTimeout is the longest time that fits a duration: the header timeout only shortens rpc.timeout.
 const maxTimeout = time.Duration(math.MaxInt64 / int64(time.Millisecond) * int64(time.Millisecond))
 
-// notOnRequest are the headers of SEND that /command and /query do not honour.
-var notOnRequest = map[string]string{
-	"x-dedup-id":          "a request is not remembered, use /queue",
-	"_AMQ_DUPL_ID":        "a request is not remembered, use /queue",
-	"x-delay":             "a request is not kept, use /queue",
-	"AMQ_SCHEDULED_DELAY": "a request is not kept, use /queue",
-}
-
 // request is a SEND to /command or /query that waits for its one answer.
 type request struct {
-	sub     *subscription  // that gets the answer
-	pending pendingRequest // owned by the reader
+	sub     *subscription          // that gets the answer
+	pending backend.PendingRequest // owned by the reader
 }
 
 // wish is what the headers of a request ask for.
@@ -36,12 +31,12 @@ type wish struct {
 // wishOf reads and checks the headers of a request: reply-to must name an active local destination of this connection.
 func (c *conn) wishOf(f *frame.Frame) (wish, error) {
 	w := wish{timeout: c.srv.cfg.RPC.Timeout}
-	to, err := required(f, "reply-to")
+	to, err := headers.Required(f, "reply-to")
 	if err != nil {
 		return w, err
 	}
 	if !isPrivate(to) {
-		return w, refuse("header reply-to must be a /reply/ destination that is subscribed on this connection, not %s", quotable(to))
+		return w, clienterr.Newf("header reply-to must be a /reply/ destination that is subscribed on this connection, not %s", clienterr.Sanitize(to))
 	}
 	route, known := c.routes[string(to)]
 	if !known {
@@ -53,7 +48,7 @@ func (c *conn) wishOf(f *frame.Frame) (wish, error) {
 	if w.sub, err = c.localFor(to, route); err != nil {
 		return w, err
 	}
-	if timeout, ok, err := milliseconds(f, "timeout", time.Millisecond, maxTimeout); err != nil {
+	if timeout, ok, err := headers.Milliseconds(f, "timeout", time.Millisecond, maxTimeout); err != nil {
 		return w, err
 	} else if ok {
 		w.timeout = min(w.timeout, timeout)

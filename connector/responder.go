@@ -7,28 +7,14 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
 )
 
 // requestMark begins the name of /reply/<name> by which a request is answered: q, 64 random bits of the connection, the
 // request's number and its deadline in ms. It means something on its connection only.
 const requestMark = "q"
-
-// notOnResponder are the headers of SUBSCRIBE that /command and /query do not honour.
-var notOnResponder = map[string]string{
-	"selector":                     "selectors are for topics, subscribe to a narrower destination",
-	"durable":                      "requests are not kept",
-	"durable-subscription-name":    "requests are not kept",
-	"activemq.subscriptionName":    "requests are not kept",
-	"activemq.subcriptionName":     "requests are not kept",
-	"x-start":                      "requests are not kept",
-	"x-stream-offset":              "requests are not kept",
-	"browser":                      "only queues can be browsed",
-	"activemq.maximumRedeliveries": "requests are not redelivered",
-	"x-group":                      "the responders of a destination share its requests anyway",
-	"no-local":                     "no-local is for topics",
-	"activemq.noLocal":             "no-local is for topics",
-}
 
 // openRequest is a request that this connection has not answered yet.
 type openRequest struct {
@@ -42,7 +28,7 @@ var _ rpc.Responder = (*subscription)(nil)
 // subscribeResponder is SUBSCRIBE to /command or /query: the subscription shares the requests with all other responders
 // of the destination, on all nodes.
 func (c *conn) subscribeResponder(f *frame.Frame, s *subscription) error {
-	if err := unsupported(f, notOnResponder); err != nil {
+	if err := headers.CheckSupported(f, headers.SubscribeResponder); err != nil {
 		return err
 	}
 	if c.tokens == "" {
@@ -71,7 +57,7 @@ func (s *subscription) acceptRequest(q *rpc.Incoming) (refusal string) {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.closed || c.failed.Load() || c.out.closed {
+	if s.closed || c.failed.Load() || c.out.Closed {
 		return rpc.ResponderLeft
 	}
 	if s.crowded(q.Size()) {
@@ -97,7 +83,7 @@ func (s *subscription) acceptRequest(q *rpc.Incoming) (refusal string) {
 		s.waiting = q.Append(s.appendHead(s.waiting, ""), address)
 		return ""
 	}
-	c.out.keep(frame.Message, 1, q.Append(s.appendHead(c.out.tail(s.headRoom()+q.Size()), ""), address))
+	c.out.Commit(frame.Message, 1, q.Append(s.appendHead(c.out.Buffer(s.headRoom()+q.Size()), ""), address))
 	return ""
 }
 
@@ -129,7 +115,7 @@ func (c *conn) requestAddress(number uint64, deadline time.Time) string {
 // findRequest is the number of the open request that a destination answers. late: it was refused because the
 // subscription ended, or its deadline is over, and whether it was answered is not known any more.
 func (c *conn) findRequest(route router.Route) (number uint64, late bool, err error) {
-	unknown := refuse("no request with the reply-to %q came to this connection", addressName(route))
+	unknown := clienterr.Newf("no request with the reply-to %q came to this connection", addressName(route))
 	rest, ok := strings.CutPrefix(route.Channel, c.tokens)
 	if !ok || c.tokens == "" {
 		return 0, false, unknown
@@ -156,7 +142,7 @@ func (c *conn) findRequest(route router.Route) (number uint64, late bool, err er
 	case now.UnixMilli() > deadline:
 		return number, true, nil
 	}
-	return 0, false, refuse("the request with the reply-to %q is answered already", addressName(route))
+	return 0, false, clienterr.Newf("the request with the reply-to %q is answered already", addressName(route))
 }
 
 // answer sends the one answer to a request. One that comes too late is dropped and counted.

@@ -10,6 +10,8 @@ import (
 
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -23,7 +25,7 @@ func (s *Server) newRights() error {
 		}
 		s.log.Warn("nothing is allowed to anybody: auth.mode is " + s.cfg.Auth.Mode + " and there is no authz.policy")
 	}
-	model, err := cfg.model()
+	model, err := resolve.PolicyModel(cfg)
 	if err != nil {
 		return err
 	}
@@ -130,7 +132,7 @@ func (c *conn) may(a authz.Action, route *router.Route, destination []byte) erro
 	switch {
 	case !c.allowed(a, route):
 		return c.denied(a, destination)
-	case c.hooks.Allow != nil && !isLocal(route.Pattern):
+	case c.hooks.Allow != nil && !route.Pattern.IsPrivate():
 		return c.askAllow(a, destination)
 	}
 	return nil
@@ -138,7 +140,7 @@ func (c *conn) may(a authz.Action, route *router.Route, destination []byte) erro
 
 func (c *conn) allowed(a authz.Action, route *router.Route) bool {
 	rights := c.rights.Load()
-	if rights == nil || isLocal(route.Pattern) {
+	if rights == nil || route.Pattern.IsPrivate() {
 		return true
 	}
 	return rights.Allowed(a, route.Pattern.String(), route.Channel)
@@ -147,17 +149,14 @@ func (c *conn) allowed(a authz.Action, route *router.Route) bool {
 // denied is the refusal of an action that the policy does not allow. The text says no more than the client knows.
 func (c *conn) denied(a authz.Action, destination []byte) error {
 	c.noteDenied(a, destination)
-	return &ClientError{
-		Text: fmt.Sprintf("access denied, no right to %s %s", a, quotable(destination)), reason: "denied",
-		action: a.String(), destination: printable(string(destination)),
-	}
+	return clienterr.Denied(a.String(), destination)
 }
 
 func (c *conn) noteDenied(a authz.Action, destination []byte) {
 	c.mu.Lock()
 	session := c.shown.session
 	c.mu.Unlock()
-	c.audit.Warn("client.denied", "session", session, "action", a.String(), "destination", printable(string(destination)))
+	c.audit.Warn("client.denied", "session", session, "action", a.String(), "destination", clienterr.Printable(string(destination)))
 }
 
 // mayKeep says whether the policy still gives the session the rights that a subscription rests on.
@@ -197,7 +196,7 @@ func (c *conn) dismiss(err error, discard bool) {
 	c.mu.Lock()
 	if !c.failed.Load() {
 		if discard {
-			c.lost = append(c.lost, c.out.discard()...)
+			c.lost = append(c.lost, c.out.Discard()...)
 		}
 		c.revoked = true
 		c.fail(err, "")

@@ -4,7 +4,9 @@ import (
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -20,12 +22,6 @@ const (
 
 var rejectionNames = [rejections]string{"connection_limit", "connection_flood", "stopping"}
 
-// reasons are what ERROR frames are counted by.
-var reasons = []string{
-	"syntax", "limit", "destination", "request", "authentication", "denied", "expired", "kicked", "connection_limit", "slow_consumer", "memory_limit", "queue_full", "store", "queue_limit",
-	"stream_gone", "publish_timeout", "too_large", "nats_unavailable", internal,
-}
-
 // loginCodes are what refused logins are counted by.
 var loginCodes = []string{
 	auth.CodePasscode, auth.CodeNoToken, auth.CodeMalformed, auth.CodeKey, auth.CodeSignature, auth.CodeExpired, auth.CodeEarly,
@@ -37,7 +33,7 @@ func (s *Server) newMetrics() *metrics.Metrics {
 	return metrics.New(metrics.Config{
 		Version:    s.cfg.Version,
 		Sample:     s.sample,
-		Reasons:    reasons,
+		Reasons:    clienterr.Reasons,
 		Logins:     loginCodes,
 		Patterns:   []string{router.Events.String(), router.Queues.String(), router.Store.String()},
 		Registerer: s.cfg.Registerer,
@@ -67,22 +63,22 @@ func (s *Server) sample() metrics.Sample {
 		m.DeadLetters[r.String()] = s.deadLetters[r].Load()
 	}
 	m.SlowConsumers[s.cfg.Limits.SlowConsumer] = s.slowDrops.Load()
-	for via := range transports {
+	for via := range traffic.NumTransports {
 		for _, version := range []string{noVersion, frame.V10.String(), frame.V11.String(), frame.V12.String()} {
 			m.Connections[metrics.Kind{Transport: via.String(), Version: version}] = 0
 		}
 	}
-	for p := 1; p < patterns; p++ {
+	for p := 1; p < traffic.NumPatterns; p++ {
 		m.Subscriptions[router.Pattern(p).String()] = 0
 	}
 	s.mu.Lock()
 	sums := s.past
 	for c := range s.conns {
 		c.sample(&m)
-		sums.add(&c.traffic, c.via)
+		sums.Add(&c.traffic, c.via)
 	}
 	for via, n := range s.accepted {
-		m.Accepted[transport(via).String()] = n
+		m.Accepted[traffic.Transport(via).String()] = n
 	}
 	s.mu.Unlock()
 	for reason := range s.turnedAway {
@@ -94,7 +90,7 @@ func (s *Server) sample() metrics.Sample {
 	}
 	m.SettingsRefused = s.settingsFault() != nil
 	m.StoreAlarm = s.storeFault() != nil
-	sums.into(&m)
+	sums.CopyTo(&m)
 	if s.live.Load() {
 		stats := s.bridge.Stats()
 		m.Pulls, m.Expired, m.DeletedQueues = stats.Pulls, stats.Expired, stats.DeletedQueues
@@ -130,26 +126,6 @@ func (c *conn) sample(m *metrics.Sample) {
 		m.Subscriptions[s.route.Pattern.String()]++
 	}
 	m.PendingReceipts += c.receipts.open()
-	m.PendingOctets += c.out.pending()
+	m.PendingOctets += c.out.Pending()
 	m.Unacked += c.unacked
-}
-
-// into gives the sums their names.
-func (s *sums) into(m *metrics.Sample) {
-	m.Received, m.Sent = make(map[string]uint64), make(map[string]uint64)
-	for c := range frame.Command(commands) {
-		if c < frame.Connected {
-			m.Received[c.String()] = s.received[c]
-		} else {
-			m.Sent[c.String()] = s.sent[c]
-		}
-	}
-	m.Deliveries = make(map[string]uint64)
-	for p := 1; p < patterns; p++ {
-		m.Deliveries[router.Pattern(p).String()] = s.delivered[p]
-	}
-	m.OctetsReceived, m.OctetsSent = make(map[string]uint64), make(map[string]uint64)
-	for via := range transports {
-		m.OctetsReceived[via.String()], m.OctetsSent[via.String()] = s.octetsIn[via], s.octetsOut[via]
-	}
 }

@@ -7,45 +7,46 @@ import (
 	"net"
 	"net/netip"
 
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
-// socket is what a listener of the configuration listens on.
-type socket struct {
+// listenSpec is what a listener of the configuration listens on.
+type listenSpec struct {
 	name string
-	Listener
+	config.Listener
 	files   listen.TLSFiles // none: without TLS
 	layered bool            // STOMP goes over TLS or WebSocket
 }
 
-func (l TLSListener) socket() socket {
-	return socket{
+func tlsSocket(l config.TLSListener) listenSpec {
+	return listenSpec{
 		name:     "tls",
-		Listener: Listener{l.Address, l.Optional, l.ProxyProtocol},
+		Listener: config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
 		files:    listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile, ClientCA: l.ClientCAFile},
 		layered:  true,
 	}
 }
 
-func (l WSListener) socket(name string) socket {
-	return socket{
+func wsSocket(name string, l config.WSListener) listenSpec {
+	return listenSpec{
 		name:     name,
-		Listener: Listener{l.Address, l.Optional, l.ProxyProtocol},
+		Listener: config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
 		files:    listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile},
 		layered:  true,
 	}
 }
 
-func (l AdminListener) socket() socket {
-	return socket{
+func adminSocket(l config.AdminListener) listenSpec {
+	return listenSpec{
 		name:     "admin",
-		Listener: Listener{l.Address, l.Optional, l.ProxyProtocol},
+		Listener: config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
 		files:    listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile, ClientCA: l.ClientCAFile, Voluntary: true},
 	}
 }
 
 // bind opens a socket, with TLS where it has a certificate.
-func (s *Server) bind(at socket) (net.Listener, error) {
+func (s *Server) bind(at listenSpec) (net.Listener, error) {
 	log := s.log.With("listener", at.name)
 	about := func(nc net.Conn) *slog.Logger { return s.logLimiter.Logger(log, addressOf(nc)) }
 	var secure *listen.TLS

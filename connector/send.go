@@ -7,38 +7,15 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/exchange"
 )
 
 // maxRoutes bounds the parsed destinations that a session remembers.
 const maxRoutes = 256
-
-// Headers of SEND that ask for something this server does not do on the pattern, with what to do instead. DESIGN
-// section 1: a header that cannot be honoured is refused, never ignored.
-var (
-	unsupportedOnQueue = map[string]string{
-		"AMQ_SCHEDULED_TIME":   "use x-delay, which counts from the SEND",
-		"AMQ_SCHEDULED_PERIOD": "a message is delivered once, repeat the SEND",
-		"AMQ_SCHEDULED_REPEAT": "a message is delivered once, repeat the SEND",
-		"AMQ_SCHEDULED_CRON":   "a message is delivered once, repeat the SEND",
-		"JMSXGroupID":          "use one queue for each group, or an exclusive queue (queues.settings)",
-		"_AMQ_GROUP_ID":        "use one queue for each group, or an exclusive queue (queues.settings)",
-	}
-	unsupportedOnBound = map[string]string{
-		"x-delay":             "the destination is bound to a stream (destinations.bindings), and natstomp delays messages of its own queues",
-		"AMQ_SCHEDULED_DELAY": "the destination is bound to a stream (destinations.bindings), and natstomp delays messages of its own queues",
-	}
-	unsupportedOnTopic = map[string]string{
-		"x-dedup-id":           "a topic does not remember messages, use /queue",
-		"_AMQ_DUPL_ID":         "a topic does not remember messages, use /queue",
-		"x-delay":              "messages of a topic are not delayed, use /queue",
-		"AMQ_SCHEDULED_DELAY":  "messages of a topic are not delayed, use /queue",
-		"AMQ_SCHEDULED_TIME":   "messages of a topic are not delayed, use /queue",
-		"AMQ_SCHEDULED_PERIOD": "a message is sent once, repeat the SEND",
-		"AMQ_SCHEDULED_REPEAT": "a message is sent once, repeat the SEND",
-		"AMQ_SCHEDULED_CRON":   "a message is sent once, repeat the SEND",
-	}
-)
 
 // send is SEND. Its RECEIPT means what DESIGN section 1 promises for the pattern.
 func (c *conn) send(f *frame.Frame) error {
@@ -66,14 +43,14 @@ func (c *conn) sendOne(f *frame.Frame) error {
 		return err
 	}
 	if name, _, ok := router.ExchangeOf(route); ok && c.srv.exchanges[name] != nil {
-		return c.spread(f, []target{{f.Get("destination"), route}})
+		return c.spread(f, []exchange.Target{{Destination: f.Get("destination"), Route: route}})
 	}
 	if err := c.checkHeaders(f, &route); err != nil {
 		return err
 	}
 	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.origin()}
 	if route.Pattern == router.Queues {
-		if s.Options, err = c.sendOptions(f); err != nil {
+		if s.Options, err = headers.SendOptions(f, c.identity); err != nil {
 			return err
 		}
 	}
@@ -129,7 +106,7 @@ func (c *conn) publish(route router.Route, f *frame.Frame, done func(error)) err
 // keptSend is a SEND to a topic that is kept. On a topic headers about expiry may say anything; those that are right are honoured.
 func (c *conn) keptSend(route router.Route, f *frame.Frame) bridge.Send {
 	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.origin()}
-	if options, err := c.sendOptions(f); err == nil {
+	if options, err := headers.SendOptions(f, c.identity); err == nil {
 		s.Options = options
 	}
 	return s
@@ -138,7 +115,7 @@ func (c *conn) keptSend(route router.Route, f *frame.Frame) bridge.Send {
 // origin names the connection in its messages while somebody wants to know: it has a subscription with no-local, or the host program
 // listens.
 func (c *conn) origin() string {
-	if c.noLocal > 0 || c.via != viaLocal && c.srv.listening.Load() > 0 {
+	if c.noLocal > 0 || c.via != traffic.Local && c.srv.listening.Load() > 0 {
 		return c.id
 	}
 	return ""
@@ -158,7 +135,7 @@ func (c *conn) checkUnstored(route router.Route, f *frame.Frame) error {
 
 // sendRoute parses the destination of a SEND, and asks whether the client may send there, and what the host program makes of it.
 func (c *conn) sendRoute(f *frame.Frame) (router.Route, error) {
-	destination, err := required(f, "destination")
+	destination, err := headers.Required(f, "destination")
 	if err != nil {
 		return router.Route{}, err
 	}
@@ -187,15 +164,15 @@ func (c *conn) sendRoute(f *frame.Frame) (router.Route, error) {
 func (c *conn) checkHeaders(f *frame.Frame, route *router.Route) (err error) {
 	switch route.Pattern {
 	case router.Queues:
-		if err = unsupported(f, unsupportedOnQueue); err == nil && route.Bound != nil {
-			err = unsupported(f, unsupportedOnBound)
+		if err = headers.CheckSupported(f, headers.SendQueue); err == nil && route.Bound != nil {
+			err = headers.CheckSupported(f, headers.SendBoundQueue)
 		}
 	case router.Store:
-		err = unsupported(f, unsupportedOnStore)
+		err = headers.CheckSupported(f, headers.SendStored)
 	case router.Commands, router.Queries:
-		return unsupported(f, notOnRequest)
+		return headers.CheckSupported(f, headers.SendRequest)
 	default:
-		err = unsupported(f, unsupportedOnTopic)
+		err = headers.CheckSupported(f, headers.SendTopic)
 	}
 	if err == nil {
 		err = c.openReplyTo(f)
@@ -213,7 +190,7 @@ func (c *conn) cacheRoute(destination []byte, route router.Route) {
 // parse turns a destination into a route of a pattern that is built.
 func (c *conn) parse(destination []byte, use router.Use) (router.Route, error) {
 	if most := c.srv.cfg.Limits.Destination; most > 0 && len(destination) > most {
-		return router.Route{}, refuse("destination too long, limits.destination is %d (got %d)", most, len(destination))
+		return router.Route{}, clienterr.Newf("destination too long, limits.destination is %d (got %d)", most, len(destination))
 	}
 	route, err := c.srv.router.Parse(string(destination), use)
 	if err != nil {

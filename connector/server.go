@@ -22,14 +22,19 @@ import (
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/user"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 	"github.com/natstomp/natstomp/connector/internal/pressure"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/connector/logqueue"
+	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/exchange"
 )
 
 // headerRoom is what a message may have beside its body: NATS headers and the protocol's own.
@@ -51,12 +56,12 @@ type Server struct {
 	declared map[string]bool // channels of queues.declare
 	guessed  guessed
 
-	exchanges   exchanges
+	exchanges   exchange.Set
 	subscribers subscribers
 
 	broker      *broker.Broker
 	bridge      *bridge.Bridge
-	backend     backend // what sessions use of these
+	backend     backend.Backend // what sessions use of these
 	nodes       *nodes.Group
 	relay       *user.Relay      // to the users of all nodes
 	monitor     *monitor.Monitor // of queues
@@ -78,10 +83,10 @@ type Server struct {
 	recent     recent
 	refusals   admin.Refusals
 	metrics    *metrics.Metrics
-	tracer     trace.Tracer             // nil: tracing is off
-	memory     *pressure.Guard          // nil without memory_limit
-	unfinished *pressure.Budget         // nil without memory_limit; what only clients can free
-	stored     [patterns]*metrics.Timer // of SENDs that are stored, by pattern
+	tracer     trace.Tracer                        // nil: tracing is off
+	memory     *pressure.Guard                     // nil without memory_limit
+	unfinished *pressure.Budget                    // nil without memory_limit; what only clients can free
+	stored     [traffic.NumPatterns]*metrics.Timer // of SENDs that are stored, by pattern
 
 	end        context.CancelFunc // ends what goes on in the background until Shutdown
 	live       atomic.Bool        // started
@@ -105,18 +110,18 @@ type Server struct {
 	wg          sync.WaitGroup // accept loops, the admin server and sessions
 
 	mu           sync.Mutex
-	started      bool                       // guarded by mu
-	listeners    []listener                 // guarded by mu
-	conns        map[*conn]struct{}         // guarded by mu
-	certificates []*listen.TLS              // guarded by mu; of the listeners with TLS
-	idle         []*programEnd              // guarded by mu; sessions of Publish
-	subscribed   map[*Subscription]struct{} // guarded by mu; sessions of Subscribe
-	users        map[string]int             // guarded by mu; connections of each, where that is limited
-	roll         roll                       // guarded by mu
-	taken        int                        // guarded by mu; connections that hold a slot of limits.connections
-	locals       int                        // guarded by mu; sessions of the program
-	accepted     [transports]uint64         // guarded by mu
-	past         sums                       // guarded by mu; traffic of the connections that have ended
+	started      bool                          // guarded by mu
+	listeners    []listener                    // guarded by mu
+	conns        map[*conn]struct{}            // guarded by mu
+	certificates []*listen.TLS                 // guarded by mu; of the listeners with TLS
+	idle         []*programEnd                 // guarded by mu; sessions of Publish
+	subscribed   map[*Subscription]struct{}    // guarded by mu; sessions of Subscribe
+	users        map[string]int                // guarded by mu; connections of each, where that is limited
+	roll         roll                          // guarded by mu
+	taken        int                           // guarded by mu; connections that hold a slot of limits.connections
+	locals       int                           // guarded by mu; sessions of the program
+	accepted     [traffic.NumTransports]uint64 // guarded by mu
+	past         traffic.Sums                  // guarded by mu; traffic of the connections that have ended
 }
 
 // New checks the configuration and returns a Server that is not started. The error holds every fault.
@@ -125,15 +130,15 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	cfg.NATS.Embedded.Listen = cfg.embeddedPort()
-	r, err := router.New(cfg.Destinations.router())
+	r, err := router.New(resolve.RouterConfig(cfg.Destinations))
 	if err != nil {
 		return nil, err
 	}
-	declared, err := declaredQueues(r, cfg.Queues.Declare)
+	declared, err := resolve.DeclaredQueues(r, cfg.Queues.Declare)
 	if err != nil {
 		return nil, err
 	}
-	exchanges, err := newExchanges(r, cfg)
+	exchanges, err := resolve.Exchanges(r, cfg.Destinations, cfg.hostExchanges())
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +159,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.maxBody.Store(int64(cfg.Limits.Body))
 	s.sockJS = s.newSockJS(cfg.Listeners.WS)
-	s.metrics, s.tracer = s.newMetrics(), cfg.Tracing.tracer(cfg.Version)
+	s.metrics, s.tracer = s.newMetrics(), newTracer(cfg.Tracing, cfg.Version)
 	s.memory, s.unfinished = s.newMemory()
 	for p := range s.stored {
 		s.stored[p] = s.metrics.Timer(router.Pattern(p).String())
@@ -227,7 +232,7 @@ func (s *Server) startBridge(ctx, life context.Context) error {
 		RequestTimeout: s.cfg.RPC.Timeout,
 		Queues: bridge.QueueConfig{
 			Limit:       s.cfg.Limits.Queues,
-			Settings:    s.queueSettings,
+			Settings:    resolve.BridgeQueueSettings(&s.cfg.Queues, s.declared, s.cfg.NATS.External()),
 			DedupWindow: s.cfg.Queues.DedupWindow,
 			Marks:       marks.Delivered,
 			CleanMarks:  marks.Clean,
@@ -236,13 +241,13 @@ func (s *Server) startBridge(ctx, life context.Context) error {
 			MaxAge:   s.cfg.Store.MaxAge,
 			MaxBytes: int64(s.cfg.Store.MaxBytes),
 			Subjects: s.cfg.Destinations.Subjects.Store + ">",
-			Topics:   subjectsOf(s.router, s.cfg.Destinations.StoredTopics),
+			Topics:   resolve.TopicSubjects(s.router, s.cfg.Destinations.StoredTopics),
 			MayKeep:  s.mayKeep(),
 			Durables: s.cfg.Limits.Durables,
 		},
 	})
 	s.redo = redo.New(redo.Config{Broker: b, Bridge: s.bridge, Router: s.router, Logger: s.log, CleanStart: marks.Clean, Timeout: s.cfg.NATS.PublishTimeout})
-	s.backend = natsBackend{s.bridge, s.redo, b}
+	s.backend = backend.New(s.bridge, s.redo, b)
 	s.nodes = nodes.New(b.Control, s.log, s.answers())
 	s.monitor, err = s.newMonitor()
 	if err == nil {
@@ -357,7 +362,7 @@ func (s *Server) joinAll() {
 func (s *Server) endSessions(ctx context.Context) error {
 	s.mu.Lock()
 	for c := range s.conns {
-		if c.via != viaLocal {
+		if c.via != traffic.Local {
 			c.shutdown()
 		}
 	}
@@ -391,7 +396,7 @@ func (s *Server) endSessions(ctx context.Context) error {
 // cutClients cuts the clients that are left.
 func (s *Server) cutClients() {
 	for _, c := range s.sessions() {
-		if c.via != viaLocal {
+		if c.via != traffic.Local {
 			c.abort()
 		}
 	}
@@ -399,7 +404,7 @@ func (s *Server) cutClients() {
 
 // haltPulls ends all pulling of sessions and waits until nothing is on the way.
 func haltPulls(conns []*conn) {
-	var pulls []pull
+	var pulls []backend.Pull
 	for _, c := range conns {
 		pulls = append(pulls, c.pulls()...)
 	}
@@ -443,4 +448,12 @@ func randomHex() string {
 	var b [16]byte
 	_, _ = rand.Read(b[:]) // Never fails.
 	return hex.EncodeToString(b[:])
+}
+
+// tracer returns nil where tracing is off.
+func newTracer(t config.Tracing, version string) trace.Tracer {
+	if t.Provider == nil {
+		return nil
+	}
+	return t.Provider.Tracer("github.com/natstomp/natstomp/connector", trace.WithInstrumentationVersion(version))
 }

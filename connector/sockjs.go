@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
@@ -18,7 +20,7 @@ import (
 func (s *Server) SockJS(prefix string) http.Handler { return s.sockJSAt(prefix, s.sockJS) }
 
 // newSockJS returns what holds the sessions of one listener, or of the host program.
-func (s *Server) newSockJS(l WSListener) *listen.SockJS {
+func (s *Server) newSockJS(l config.WSListener) *listen.SockJS {
 	return listen.NewSockJS(listen.SockJSConfig{
 		Origins: l.Origins, MaxFrame: int(l.MaxFrame), Stall: s.cfg.Limits.WriteStall, Open: s.welcomes,
 		Admit: func(nc net.Conn, upgrade *http.Request) { s.admit(nc, s.handshakeOf(upgrade)) },
@@ -32,7 +34,7 @@ func (s *Server) sockJSAt(prefix string, sessions *listen.SockJS) http.Handler {
 		if !below {
 			http.NotFound(w, r)
 		} else if err := sessions.Serve(w, r, path); err != nil {
-			s.logAbout(r).Info("sockjs request refused", "err", printable(err.Error()))
+			s.logAbout(r).Info("sockjs request refused", "err", clienterr.Printable(err.Error()))
 		}
 	})
 }

@@ -1,7 +1,6 @@
 package connector
 
 import (
-	"strconv"
 	"strings"
 	"time"
 
@@ -9,6 +8,10 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/backend"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -18,44 +21,23 @@ const maxGone = 256
 // maxAckWait bounds x-ack-wait.
 const maxAckWait = 24 * time.Hour
 
-// Headers of SUBSCRIBE that this server does not honour on the pattern, with what to do instead.
-var (
-	notOnTopic = map[string]string{
-		"browser":                      "only queues can be browsed",
-		"activemq.maximumRedeliveries": "nothing is redelivered on a topic",
-	}
-	notOnQueue = map[string]string{
-		"selector":                     "selectors are for topics, use one queue per kind of message",
-		"activemq.maximumRedeliveries": "the server decides, see queues.max_deliveries",
-		"durable-subscription-name":    "a queue is durable by itself, durable subscriptions are on /topic",
-		"activemq.subscriptionName":    "a queue is durable by itself, durable subscriptions are on /topic",
-		"x-group":                      "the consumers of a queue share it anyway",
-		"no-local":                     "no-local is for topics",
-		"activemq.noLocal":             "no-local is for topics",
-	}
-	notOnConsumer = map[string]string{
-		"x-start":         "a queue has no start, use /topic-store, or browser to look at the queue",
-		"x-stream-offset": "a queue has no start, use /topic-store, or browser to look at the queue",
-	}
-)
-
 // subscribe is SUBSCRIBE. Its RECEIPT precedes the first MESSAGE.
 func (c *conn) subscribe(f *frame.Frame) error {
-	destination, err := required(f, "destination")
+	destination, err := headers.Required(f, "destination")
 	if err != nil {
 		return err
 	}
 	if string(destination) == refreshDestination {
-		return refuse("destination %s takes a SEND with a new token, nothing comes from it", refreshDestination)
+		return clienterr.Newf("destination %s takes a SEND with a new token, nothing comes from it", refreshDestination)
 	}
 	key, err := c.subscriptionKey(f, destination)
 	if err != nil {
 		return err
 	}
 	if old := c.subs[key]; old != nil && (!old.implicit || old.destination != string(destination)) {
-		return refuse("subscription %s is in use on this connection", quotable(strings.TrimPrefix(key, "\x00")))
+		return clienterr.Newf("subscription %s is in use on this connection", clienterr.Sanitize(strings.TrimPrefix(key, "\x00")))
 	}
-	if err := unsupported(f, foreignOnSubscribe); err != nil {
+	if err := headers.CheckSupported(f, headers.SubscribeAny); err != nil {
 		return err
 	}
 	if err := c.roomForSubscription(); err != nil {
@@ -68,8 +50,8 @@ func (c *conn) subscribe(f *frame.Frame) error {
 	if err := c.mayRead(&route, destination); err != nil {
 		return err
 	}
-	if name, _, ok := router.ExchangeOf(route); ok && c.srv.exchanges[name] != nil && !c.srv.exchanges[name].open() {
-		return refuse("the exchange %s passes each message on, and keeps none for subscriptions; subscribe to its destinations", quotable(name))
+	if name, _, ok := router.ExchangeOf(route); ok && c.srv.exchanges[name] != nil && !c.srv.exchanges[name].AcceptsSubscribers() {
+		return clienterr.Newf("the exchange %s passes each message on, and keeps none for subscriptions; subscribe to its destinations", clienterr.Sanitize(name))
 	}
 	if err := c.mayEnd(f, &route); err != nil {
 		return err
@@ -110,7 +92,7 @@ func (c *conn) subscribeTo(f *frame.Frame, s *subscription) error {
 
 func (c *conn) roomForSubscription() error {
 	if most := c.srv.cfg.Limits.Subscriptions; most > 0 && len(c.subs) >= most {
-		return refuse("too many subscriptions, limits.subscriptions is %d", most)
+		return clienterr.Newf("too many subscriptions, limits.subscriptions is %d", most)
 	}
 	return nil
 }
@@ -124,7 +106,7 @@ func (c *conn) subscriptionKey(f *frame.Frame, destination []byte) (string, erro
 	case c.version == frame.V10:
 		return "\x00" + string(destination), nil
 	}
-	_, err := required(f, "id")
+	_, err := headers.Required(f, "id")
 	return "", err
 }
 
@@ -140,7 +122,7 @@ func (c *conn) newSubscription(f *frame.Frame, key string, route router.Route, d
 	case string(ack) == "client-individual":
 		s.mode = ackIndividual
 	default:
-		return nil, refuse("header ack must be auto, client or client-individual, not %q", quotable(ack))
+		return nil, clienterr.Newf("header ack must be auto, client or client-individual, not %q", clienterr.Sanitize(ack))
 	}
 	s.begin()
 	return s, nil
@@ -164,10 +146,10 @@ func (c *conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 	} else if stored {
 		return c.subscribeStore(f, s)
 	}
-	if err := unsupported(f, notOnTopic); err != nil {
+	if err := headers.CheckSupported(f, headers.SubscribeTopic); err != nil {
 		return err
 	}
-	group, err := groupName(f)
+	group, err := headers.GroupName(f)
 	if err != nil {
 		return err
 	}
@@ -180,11 +162,11 @@ func (c *conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 	const excluded = "headers x-group and %s on SUBSCRIBE exclude each other; what this member does not take no other would get"
 	switch {
 	case group != "" && s.noLocal:
-		return refuse(excluded, "no-local")
+		return clienterr.Newf(excluded, "no-local")
 	case group != "" && s.selector != nil:
-		return refuse(excluded, "selector")
+		return clienterr.Newf(excluded, "selector")
 	case group != "" && s.route.Filter != "":
-		return refuse("header x-group and # elsewhere than at the end of a key exclude each other; what this member does not take no other would get")
+		return clienterr.Newf("header x-group and # elsewhere than at the end of a key exclude each other; what this member does not take no other would get")
 	}
 	receipt := c.receiptOf(f)
 	s.awaitsReceipt = receipt != ""
@@ -207,7 +189,7 @@ func (c *conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 // chooseOthers reads whether the subscription is for what other connections send only.
 func (s *subscription) chooseOthers(f *frame.Frame) error {
 	for _, name := range []string{"no-local", "activemq.noLocal"} {
-		asked, err := flag(f, name)
+		asked, err := headers.Bool(f, name)
 		if err != nil {
 			return err
 		}
@@ -219,37 +201,19 @@ func (s *subscription) chooseOthers(f *frame.Frame) error {
 	return nil
 }
 
-// groupName reads x-group, which becomes a NATS queue group.
-func groupName(f *frame.Frame) (string, error) {
-	v, ok := f.Lookup("x-group")
-	if !ok {
-		return "", nil
-	}
-	const most = 64
-	if len(v) == 0 || len(v) > most {
-		return "", refuse("header x-group needs 1 to %d characters", most)
-	}
-	for _, b := range v {
-		if b <= ' ' || b >= 0x7f || b == '*' || b == '>' {
-			return "", refuse("header x-group must be printable ASCII without blank, * and >")
-		}
-	}
-	return string(v), nil
-}
-
 func (c *conn) subscribeQueue(f *frame.Frame, s *subscription) error {
-	if err := unsupported(f, notOnQueue); err != nil {
+	if err := headers.CheckSupported(f, headers.SubscribeQueue); err != nil {
 		return err
 	}
-	if browser, err := flag(f, "browser"); err != nil {
+	if browser, err := headers.Bool(f, "browser"); err != nil {
 		return err
 	} else if browser {
 		return c.subscribeBrowser(f, s)
 	}
-	if err := unsupported(f, notOnConsumer); err != nil {
+	if err := headers.CheckSupported(f, headers.SubscribeQueueConsumer); err != nil {
 		return err
 	}
-	set := c.srv.cfg.Queues.queueSetting(s.route.Channel)
+	set := resolve.QueueSettingFor(&c.srv.cfg.Queues, s.route.Channel)
 	options, err := c.queueOptions(f, s.route, set)
 	if err != nil {
 		return err
@@ -259,11 +223,11 @@ func (c *conn) subscribeQueue(f *frame.Frame, s *subscription) error {
 }
 
 // opener starts the pull of a subscription whose messages are settled on JetStream.
-type opener func(router.Route, message.View, int, stream.Hold, stream.Receiver) (pull, error)
+type opener func(router.Route, message.View, int, stream.Hold, stream.Receiver) (backend.Pull, error)
 
 // openQueue starts the pull of a subscription on a queue, or on a consumer that exists.
 func (c *conn) openQueue(o bridge.QueueOptions) opener {
-	return func(route router.Route, view message.View, room int, hold stream.Hold, r stream.Receiver) (pull, error) {
+	return func(route router.Route, view message.View, room int, hold stream.Hold, r stream.Receiver) (backend.Pull, error) {
 		return c.srv.backend.SubscribeQueue(route, view, room, hold, o, r)
 	}
 }
@@ -277,7 +241,7 @@ func (c *conn) share(f *frame.Frame, s *subscription, open opener) error {
 	if s.ackWait == 0 {
 		s.ackWait, s.maxDeliveries = c.srv.cfg.Queues.AckTimeout, c.srv.cfg.Queues.MaxDeliveries
 	}
-	if wait, ok, err := milliseconds(f, "x-ack-wait", time.Second, maxAckWait); err != nil {
+	if wait, ok, err := headers.Milliseconds(f, "x-ack-wait", time.Second, maxAckWait); err != nil {
 		return err
 	} else if ok {
 		s.ackWait = wait
@@ -304,27 +268,13 @@ func holdCheck(ackWait time.Duration) time.Duration {
 	return min(max(ackWait/10, 100*time.Millisecond), 5*time.Second)
 }
 
-// prefetchOf reads RabbitMQ's prefetch-count, or ActiveMQ's prefetchSize; asked is false without.
-func prefetchOf(f *frame.Frame) (n int, asked bool, err error) {
-	for _, name := range []string{"prefetch-count", "activemq.prefetchSize"} {
-		if v, ok := f.Lookup(name); ok {
-			n, err := strconv.ParseUint(string(v), 10, 31)
-			if err != nil {
-				return 0, true, refuse("header %s must be a number, not %q", name, quotable(v))
-			}
-			return int(n), true, nil
-		}
-	}
-	return 0, false, nil
-}
-
 // prefetch is how many messages the subscription may hold.
 func (c *conn) prefetch(f *frame.Frame) (int, error) {
 	most := c.srv.cfg.Limits.Unacked
 	if most == 0 {
 		most = 1 << 16
 	}
-	n, asked, err := prefetchOf(f)
+	n, asked, err := headers.Prefetch(f)
 	switch {
 	case !asked:
 		n = c.srv.cfg.Queues.Prefetch
@@ -338,7 +288,7 @@ func (c *conn) prefetch(f *frame.Frame) (int, error) {
 func (c *conn) unsubscribe(f *frame.Frame) error {
 	s, err := c.named(f)
 	if s == nil || hasDurables(s.route.Pattern) {
-		if durable, derr := c.durableOf(f); derr != nil {
+		if durable, derr := c.durableID(f); derr != nil {
 			return derr
 		} else if durable != nil {
 			if _, byID := f.Lookup("id"); !byID {
@@ -368,11 +318,11 @@ func (c *conn) named(f *frame.Frame) (*subscription, error) {
 		if s := c.subs[string(id)]; s != nil {
 			return s, nil
 		}
-		return nil, refuse("no subscription %s on this connection", quotable(id))
+		return nil, clienterr.Newf("no subscription %s on this connection", clienterr.Sanitize(id))
 	}
 	destination, _ := f.Lookup("destination")
 	if len(destination) == 0 {
-		return nil, refuse("%s needs a header id or destination", f.Command)
+		return nil, clienterr.Newf("%s needs a header id or destination", f.Command)
 	}
 	if s := c.subs["\x00"+string(destination)]; s != nil {
 		return s, nil
@@ -387,12 +337,12 @@ func (c *conn) named(f *frame.Frame) (*subscription, error) {
 			continue
 		}
 		if found != nil {
-			return nil, refuse("several subscriptions to %s on this connection, UNSUBSCRIBE needs the header id of one", quotable(destination))
+			return nil, clienterr.Newf("several subscriptions to %s on this connection, UNSUBSCRIBE needs the header id of one", clienterr.Sanitize(destination))
 		}
 		found = s
 	}
 	if found == nil {
-		return nil, refuse("no subscription to %s on this connection", quotable(destination))
+		return nil, clienterr.Newf("no subscription to %s on this connection", clienterr.Sanitize(destination))
 	}
 	return found, nil
 }

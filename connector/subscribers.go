@@ -3,6 +3,8 @@ package connector
 import (
 	"sync"
 
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -29,14 +31,14 @@ func (s *subscription) audience() audience {
 // count makes the subscription one of those that its destination may have. It is for the reader.
 func (s *subscription) count() error {
 	most := s.conn.srv.cfg.Limits.Subscribers
-	if most == 0 || s.conn.via == viaLocal || isLocal(s.route.Pattern) {
+	if most == 0 || s.conn.via == traffic.Local || s.route.Pattern.IsPrivate() {
 		return nil
 	}
 	all, a := &s.conn.srv.subscribers, s.audience()
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if all.of[a] >= most {
-		return refuse("too many subscribers of %s, limits.subscribers is %d", quotable(s.asked), most)
+		return clienterr.Newf("too many subscribers of %s, limits.subscribers is %d", clienterr.Sanitize(s.asked), most)
 	}
 	if all.of == nil {
 		all.of = make(map[audience]int)

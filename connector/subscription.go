@@ -14,6 +14,10 @@ import (
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/backend"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/selector"
 )
@@ -50,20 +54,20 @@ type subscription struct {
 	maxDeliveries int    // after how many failures a message is a dead letter
 	head          string // the frame up to the last part of the message id
 	ackHead       string // what goes between message id and ack's last part; empty in ack:auto
-	topic         topicSubscription
-	above         *above        // of a wildcard tail on /topic
-	rests         *router.Route // of one on stored topics: the channel above it, if that is read too
-	service       service       // on /command and /query
-	key           string        // in conn.subs
-	asked         string        // the destination as the client wrote it, to be shown
+	topic         backend.TopicSubscription
+	above         *above          // of a wildcard tail on /topic
+	rests         *router.Route   // of one on stored topics: the channel above it, if that is read too
+	service       backend.Service // on /command and /query
+	key           string          // in conn.subs
+	asked         string          // the destination as the client wrote it, to be shown
 
 	// Owned by the reader.
-	implicit bool         // a reply-to brought it into being
-	counted  bool         // for limits.subscribers
-	address  replyAddress // local destinations, once it is needed
+	implicit bool                 // a reply-to brought it into being
+	counted  bool                 // for limits.subscribers
+	address  backend.ReplyAddress // local destinations, once it is needed
 
 	// Guarded by conn.mu.
-	pull          pull
+	pull          backend.Pull
 	awaitsReceipt bool   // its RECEIPT is not sent yet
 	waiting       []byte // frames that came before the RECEIPT
 	parked        uint32 // how many they are
@@ -117,7 +121,7 @@ func (s *subscription) view() message.View {
 func (s *subscription) choose(f *frame.Frame) (err error) {
 	text, _ := f.Lookup("selector")
 	if s.selector, err = selector.Parse(string(text)); err != nil {
-		return refuse("header selector at %v", err)
+		return clienterr.Newf("header selector at %v", err)
 	}
 	return nil
 }
@@ -129,7 +133,7 @@ func (s *subscription) headRoom() int { return len(s.head) + len(s.ackHead) + 2*
 // is from, in a header that no client can set.
 func (s *subscription) appendHead(dst []byte, origin string) []byte {
 	s.last++
-	s.conn.traffic.delivered[s.route.Pattern].Add(1)
+	s.conn.traffic.Delivered[s.route.Pattern].Add(1)
 	if s.awaitsReceipt {
 		s.parked++
 	}
@@ -139,7 +143,7 @@ func (s *subscription) appendHead(dst []byte, origin string) []byte {
 		dst = append(dst, s.ackHead...)
 		dst = strconv.AppendUint(dst, s.last, 10)
 	}
-	if origin != "" && s.conn.via == viaLocal {
+	if origin != "" && s.conn.via == traffic.Local {
 		dst = frame.AppendHeader(append(dst, '\n'), s.conn.version, originHeader, origin)
 		return dst
 	}
@@ -178,21 +182,21 @@ func (s *subscription) acceptTopic(tail []byte, shared bool, origin string) (put
 	if s.heir != nil {
 		s = s.heir
 	}
-	if s.closed || c.failed.Load() || c.out.closed {
+	if s.closed || c.failed.Load() || c.out.Closed {
 		return false, false, false
 	}
 	if s.crowded(len(tail)) {
 		ended := s.overflow()
 		return false, !ended, ended
 	}
-	idle := len(c.out.chunks) == 0 // Else the writer has been woken for those, and takes all.
+	idle := c.out.IsEmpty() // Else the writer has been woken for those, and takes all.
 	s.put(tail, shared, origin)
 	return true, false, idle && !s.awaitsReceipt
 }
 
 // crowded says that the connection has no room for so many octets more. conn.mu is held.
 func (s *subscription) crowded(octets int) bool {
-	return s.conn.out.pending()+len(s.waiting)+octets > int(s.conn.srv.cfg.Limits.PendingBytes)
+	return s.conn.out.Pending()+len(s.waiting)+octets > int(s.conn.srv.cfg.Limits.PendingBytes)
 }
 
 // put appends a MESSAGE to the outbox, or to what waits for the RECEIPT. conn.mu is held.
@@ -209,13 +213,13 @@ func (s *subscription) put(tail []byte, shared bool, origin string) {
 	if !shared {
 		room += len(tail)
 	}
-	b := s.appendHead(c.out.tail(room), origin)
+	b := s.appendHead(c.out.Buffer(room), origin)
 	if shared {
-		c.out.keep(frame.Message, 1, b)
-		c.out.join(tail)
+		c.out.Commit(frame.Message, 1, b)
+		c.out.AppendShared(tail)
 		return
 	}
-	c.out.keep(frame.Message, 1, append(b, tail...))
+	c.out.Commit(frame.Message, 1, append(b, tail...))
 }
 
 // overflow is the slow-consumer policy. conn.mu is held.
@@ -234,7 +238,7 @@ func (s *subscription) overflow() (wake bool) {
 // tooSlow ends a connection that does not read what is sent to it. c.mu is held.
 func (c *conn) tooSlow() {
 	c.audit.Warn("client.slow", "session", c.session, "reason", "limits.pending_bytes")
-	c.lost = append(c.lost, c.out.discard()...)
+	c.lost = append(c.lost, c.out.Discard()...)
 	c.fail(errSlowConsumer, "")
 }
 
@@ -253,15 +257,15 @@ func (s *subscription) acceptQueue(tail []byte, d stream.Delivery) bool {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.closed || c.failed.Load() || c.out.closed || !s.room(d.Size) {
+	if s.closed || c.failed.Load() || c.out.Closed || !s.room(d.Size) {
 		return false
 	}
-	c.out.keep(frame.Message, 1, append(s.appendHead(c.out.tail(s.headRoom()+len(tail)), d.Origin), tail...))
+	c.out.Commit(frame.Message, 1, append(s.appendHead(c.out.Buffer(s.headRoom()+len(tail)), d.Origin), tail...))
 	s.unacked++
 	c.unacked++
 	c.unackedBytes += d.Size
 	if s.mode == ackAuto {
-		c.out.autos = append(c.out.autos, autoAck{end: c.out.appended, sub: s, d: d})
+		c.out.AckWhenWritten(s, d)
 	} else {
 		s.pending[s.last] = pendingAck{d: d, since: time.Now()}
 	}
@@ -273,7 +277,7 @@ func (s *subscription) Ended() bool {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return s.closed || c.failed.Load() || c.out.closed
+	return s.closed || c.failed.Load() || c.out.Closed
 }
 
 // Held implements stream.Receiver.
@@ -281,9 +285,9 @@ func (s *subscription) Held(now time.Time) (keep, expired []stream.Delivery) {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, a := range c.out.autos {
-		if a.sub == s {
-			keep = append(keep, a.d)
+	for _, a := range c.out.AutoAcks {
+		if a.Sub == s {
+			keep = append(keep, a.Delivery)
 		}
 	}
 	for n, p := range s.pending {
@@ -335,7 +339,7 @@ func (s *subscription) Lost(err error) {
 func (s *subscription) release() {
 	s.awaitsReceipt = false
 	if len(s.waiting) > 0 {
-		s.conn.out.keep(frame.Message, s.parked, append(s.conn.out.tail(len(s.waiting)), s.waiting...))
+		s.conn.out.Commit(frame.Message, s.parked, append(s.conn.out.Buffer(len(s.waiting)), s.waiting...))
 		s.waiting = nil
 	}
 	if s.pull != nil {
@@ -388,10 +392,10 @@ func (s *subscription) takeHeld() []stream.Delivery {
 	}
 	// What is lost of this subscription goes back in one order with the rest.
 	c.lost = slices.DeleteFunc(c.lost, func(a autoAck) bool {
-		if a.sub == s {
-			back = append(back, a.d)
+		if a.Sub == s {
+			back = append(back, a.Delivery)
 		}
-		return a.sub == s
+		return a.Sub == s
 	})
 	c.wakeOthers(s)
 	return back
@@ -457,4 +461,9 @@ func (w *topicWindow) clear(n uint64) {
 		*word &^= bit
 		w.open--
 	}
+}
+
+// idHead is what all message-ids of the subscription begin with.
+func (s *subscription) idHead() string {
+	return headers.MessageIDPrefix(s.conn.id, s.index)
 }

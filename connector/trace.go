@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"net/url"
 	"strings"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -14,38 +13,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
-
-// Tracing configures OpenTelemetry. A message whose header traceparent says that it is sampled gets a span for its SEND and one
-// for each MESSAGE; the header itself passes unchanged, with tracing or without.
-type Tracing struct {
-	// Endpoint is the URL at which a collector takes the spans of natstomp serve by OTLP over HTTP, such as
-	// http://127.0.0.1:4318; empty turns tracing off. Default empty.
-	Endpoint string `yaml:"endpoint"`
-	// Provider makes the spans in a host program, where Endpoint has no effect. Deliveries wait for it: it must export in the
-	// background, as the SDK's batcher does. Default nil: there are none.
-	Provider trace.TracerProvider `yaml:"-"`
-}
-
-func (v *validation) tracing(t Tracing) {
-	if t.Endpoint == "" {
-		return
-	}
-	switch u, err := url.Parse(t.Endpoint); { // The value is not shown: it may hold a password.
-	case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
-		v.fault("tracing.endpoint", "", "is no http or https URL", "write for instance http://127.0.0.1:4318")
-	case u.User != nil || u.RawQuery != "":
-		v.fault("tracing.endpoint", "", "has a user or a query", "OTEL_EXPORTER_OTLP_HEADERS takes credentials")
-	}
-}
-
-// tracer returns nil where tracing is off.
-func (t Tracing) tracer(version string) trace.Tracer {
-	if t.Provider == nil {
-		return nil
-	}
-	return t.Provider.Tracer("github.com/natstomp/natstomp/connector", trace.WithInstrumentationVersion(version))
-}
 
 // traceHeaders are the headers of a message that its spans are made of.
 type traceHeaders struct{ parent, state, destination []byte }
@@ -75,7 +44,7 @@ func (c *conn) startSpan(operation string, kind trace.SpanKind, h traceHeaders) 
 	_, span := c.srv.tracer.Start(ctx, "stomp "+operation, trace.WithSpanKind(kind), trace.WithAttributes(
 		attribute.String("messaging.system", "stomp"),
 		attribute.String("messaging.operation.name", operation),
-		attribute.String("messaging.destination.name", printable(string(h.destination))), // What is no UTF-8 would spoil a whole export.
+		attribute.String("messaging.destination.name", clienterr.Printable(string(h.destination))), // What is no UTF-8 would spoil a whole export.
 		attribute.String("messaging.client.id", c.id),
 	))
 	return span
@@ -84,9 +53,9 @@ func (c *conn) startSpan(operation string, kind trace.SpanKind, h traceHeaders) 
 // endSpan says no more of a fault than the client is told.
 func endSpan(span trace.Span, err error) {
 	if err != nil && !errors.Is(err, stream.ErrDuplicate) {
-		told := clientError(err)
-		span.SetAttributes(attribute.String("error.type", told.countedAs()))
-		span.SetStatus(codes.Error, printable(told.Text))
+		told := clienterr.From(err)
+		span.SetAttributes(attribute.String("error.type", clienterr.Reason(told)))
+		span.SetStatus(codes.Error, clienterr.Printable(told.Text))
 	}
 	span.End()
 }

@@ -1,14 +1,12 @@
 package connector
 
 import (
-	"context"
-	"fmt"
-	"slices"
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/outbox"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
 )
 
@@ -19,27 +17,27 @@ func BenchmarkCounting(b *testing.B) {
 	s.metrics = s.newMetrics()
 	timer := s.metrics.Timer(router.Queues.String())
 	b.Run("frame in", func(b *testing.B) {
-		var t traffic
+		var t traffic.Counters
 		for b.Loop() {
-			t.read(frame.Send)
+			t.CountReceived(frame.Send)
 		}
 	})
 	b.Run("delivery", func(b *testing.B) {
-		var t traffic
-		var frames sentFrames
+		var t traffic.Counters
+		var frames traffic.SentFrames
 		for b.Loop() {
-			t.delivered[router.Events].Add(1)
-			frames.count(frame.Message, 1)
+			t.Delivered[router.Events].Add(1)
+			frames.Count(frame.Message, 1)
 		}
 	})
 	b.Run("burst out", func(b *testing.B) {
-		var t traffic
-		burst := make([]chunk, 4)
+		var t traffic.Counters
+		burst := make([]outbox.Chunk, 4)
 		for i := range burst {
-			burst[i].frames[frame.Message-frame.Connected] = 25
+			burst[i].Frames.Count(frame.Message, 25)
 		}
 		for b.Loop() {
-			t.wrote(burst)
+			t.CountWritten(outbox.Totals(burst))
 		}
 	})
 	b.Run("stored send", func(b *testing.B) {
@@ -64,42 +62,14 @@ func TestCountingAllocatesNothing(t *testing.T) {
 	s := &Server{cfg: DefaultConfig()}
 	s.metrics = s.newMetrics()
 	timer := s.metrics.Timer(router.Queues.String())
-	var tr traffic
-	burst := make([]chunk, 2)
+	var tr traffic.Counters
+	burst := make([]outbox.Chunk, 2)
 	if n := testing.AllocsPerRun(100, func() {
-		tr.read(frame.Send)
-		tr.wrote(burst)
+		tr.CountReceived(frame.Send)
+		tr.CountWritten(outbox.Totals(burst))
 		timer.Done(time.Now(), nil)
 		s.metrics.Failed("syntax")
 	}); n != 0 {
 		t.Errorf("got %v allocations, want none", n)
-	}
-}
-
-// TestReasons holds what faults are counted as to the list that the metrics know.
-func TestReasons(t *testing.T) {
-	for _, tt := range []struct {
-		err  error
-		want string
-	}{
-		{errConnectionLimit, "connection_limit"},
-		{errSlowConsumer, "slow_consumer"},
-		{errQueueFull, "queue_full"},
-		{refuse("header x"), "request"},
-		{&frame.SyntaxError{Text: "x"}, "syntax"},
-		{&frame.LimitError{Name: "body"}, "limit"},
-		{&router.Error{Text: "x"}, "destination"},
-		{errTimeout, "internal"},
-		{fmt.Errorf("storing: %w", stream.ErrQueueFull), "queue_full"},
-		{fmt.Errorf("storing: %w", context.DeadlineExceeded), "nats_unavailable"},
-	} {
-		if got := clientError(tt.err).countedAs(); got != tt.want {
-			t.Errorf("%v: got %s, want %s", tt.err, got, tt.want)
-		}
-	}
-	for _, known := range told {
-		if reason := known.as.countedAs(); !slices.Contains(reasons, reason) {
-			t.Errorf("%v: %s is not counted", known.fault, reason)
-		}
 	}
 }

@@ -13,7 +13,10 @@ import (
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/exchange"
 )
 
 // transaction holds frames until COMMIT. Its name is a label on its connection only (DESIGN section 4.6).
@@ -25,7 +28,7 @@ type transaction struct {
 // step is one frame of a transaction: a SEND, or an ACK or NACK.
 type step struct {
 	send    *bridge.Send
-	through []target // exchanges that have passed it on, whose rights it needs too
+	through []exchange.Target // exchanges that have passed it on, whose rights it needs too
 	settle  settlement
 }
 
@@ -34,15 +37,15 @@ const maxDescribed = 128
 
 // begin is BEGIN.
 func (c *conn) begin(f *frame.Frame) error {
-	name, err := required(f, "transaction")
+	name, err := headers.Required(f, "transaction")
 	if err != nil {
 		return err
 	}
 	if _, open := c.txs[string(name)]; open {
-		return refuse("transaction %s is open already", quotable(name))
+		return clienterr.Newf("transaction %s is open already", clienterr.Sanitize(name))
 	}
 	if most := c.srv.cfg.Limits.Transactions; most > 0 && len(c.txs) >= most {
-		return refuse("too many open transactions, limits.transactions is %d", most)
+		return clienterr.Newf("too many open transactions, limits.transactions is %d", most)
 	}
 	c.txs[string(name)] = &transaction{}
 	c.done(c.receiptOf(f))
@@ -60,7 +63,7 @@ func (c *conn) rollback(f *frame.Frame) error {
 
 // end takes the transaction that a frame names off the connection.
 func (c *conn) end(f *frame.Frame) (*transaction, error) {
-	name, err := required(f, "transaction")
+	name, err := headers.Required(f, "transaction")
 	if err != nil {
 		return nil, err
 	}
@@ -70,14 +73,14 @@ func (c *conn) end(f *frame.Frame) (*transaction, error) {
 	}
 	delete(c.txs, string(name))
 	c.txBytes -= t.bytes
-	c.unfinished.keep(-t.bytes)
+	c.unfinished.AddTransactionBytes(-t.bytes)
 	return t, nil
 }
 
 func (c *conn) transaction(name string) (*transaction, error) {
 	t, ok := c.txs[name]
 	if !ok {
-		return nil, refuse("no transaction %s is open on this connection", quotable(name))
+		return nil, clienterr.Newf("no transaction %s is open on this connection", clienterr.Sanitize(name))
 	}
 	return t, nil
 }
@@ -92,13 +95,13 @@ func (c *conn) sendLater(f *frame.Frame, s bridge.Send, name string) error {
 }
 
 // hold keeps what a transaction is to send.
-func (c *conn) hold(f *frame.Frame, s bridge.Send, name string, through []target) error {
+func (c *conn) hold(f *frame.Frame, s bridge.Send, name string, through []exchange.Target) error {
 	if err := c.checkUnstored(s.Route, f); err != nil {
 		return err
 	}
 	size := maxDescribed + bridge.Size(f.Headers, f.Body)
 	for _, x := range through {
-		size += maxDescribed + len(x.destination)
+		size += maxDescribed + len(x.Destination)
 	}
 	t, err := c.grow(name, size)
 	if err != nil {
@@ -141,15 +144,15 @@ func (c *conn) grow(name string, size int) (*transaction, error) {
 	}
 	limits := &c.srv.cfg.Limits
 	if most := limits.TransactionFrames; most > 0 && len(t.steps) >= most {
-		return nil, refuse("transaction %s is too long, limits.transaction_frames is %d", quotable(name), most)
+		return nil, clienterr.Newf("transaction %s is too long, limits.transaction_frames is %d", clienterr.Sanitize(name), most)
 	}
 	if most := int(limits.TransactionBytes); most > 0 && c.txBytes+size > most {
-		return nil, refuse("transactions are too large, limits.transaction_bytes is %d", most)
+		return nil, clienterr.Newf("transactions are too large, limits.transaction_bytes is %d", most)
 	}
 	t.bytes += size
 	c.txBytes += size
-	if !c.unfinished.keep(size) {
-		return nil, errMemory
+	if !c.unfinished.AddTransactionBytes(size) {
+		return nil, clienterr.ErrMemoryLimit
 	}
 	return t, nil
 }
@@ -242,7 +245,7 @@ func (c *conn) commitID(f *frame.Frame) (string, error) {
 		return "", nil
 	}
 	if len(v) > maxCommitID {
-		return "", refuse("header x-dedup-id on COMMIT has %d octets, at most %d are possible", len(v), maxCommitID)
+		return "", clienterr.Newf("header x-dedup-id on COMMIT has %d octets, at most %d are possible", len(v), maxCommitID)
 	}
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d:%s%s", len(c.identity), c.identity, v))
 	return hex.EncodeToString(sum[:16]), nil
@@ -289,7 +292,7 @@ func (c *conn) plan(t *transaction, named bool) (plan, error) {
 		p.unstored = append(p.unstored, kept...)
 	}
 	if p.whole && slices.ContainsFunc(p.stored, func(s bridge.Send) bool { return s.Route.Bound != nil }) {
-		return p, refuse("COMMIT over several queues, or with ACK or x-dedup-id, is not possible with a destination of destinations.bindings; nothing was stored")
+		return p, clienterr.Newf("COMMIT over several queues, or with ACK or x-dedup-id, is not possible with a destination of destinations.bindings; nothing was stored")
 	}
 	if err := c.checkAllUnstored(p.unstored); err != nil {
 		return p, err
@@ -302,11 +305,11 @@ func (c *conn) plan(t *transaction, named bool) (plan, error) {
 // mayCommit asks again for the rights of a SEND: they may have changed since.
 func (c *conn) mayCommit(s step) error {
 	for _, x := range s.through {
-		if err := c.mayWrite(&x.route, []byte(x.destination)); err != nil {
+		if err := c.mayWrite(&x.Route, []byte(x.Destination)); err != nil {
 			return err
 		}
 	}
-	return c.mayWrite(&s.send.Route, destinationOf(s.send.Headers))
+	return c.mayWrite(&s.send.Route, headers.Destination(s.send.Headers))
 }
 
 // redo has SENDs and ACKs take effect together. NACKs follow: what they give back comes back anyway.
@@ -360,7 +363,7 @@ func (c *conn) checkAllUnstored(sends []bridge.Send) error {
 			continue
 		}
 		if answers[s.Route.Channel] {
-			return refuse("the transaction answers the request of destination %q twice", addressName(s.Route))
+			return clienterr.Newf("the transaction answers the request of destination %q twice", addressName(s.Route))
 		}
 		answers[s.Route.Channel] = true
 	}
@@ -418,14 +421,4 @@ func (c *conn) settleAll(left, all plan, done func(error)) {
 		s.settled(all.taken[i])
 	}
 	one(nil)
-}
-
-// destinationOf is the destination among the headers of a SEND.
-func destinationOf(headers []frame.Header) []byte {
-	for _, h := range headers {
-		if string(h.Name) == "destination" {
-			return h.Value
-		}
-	}
-	return nil
 }

@@ -10,25 +10,14 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/user"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
 )
 
-// notOnUser are the headers of SUBSCRIBE that /user does not honour.
-var notOnUser = map[string]string{
-	"durable":                      "messages for a user are not kept, use /queue",
-	"durable-subscription-name":    "messages for a user are not kept, use /queue",
-	"activemq.subscriptionName":    "messages for a user are not kept, use /queue",
-	"activemq.subcriptionName":     "messages for a user are not kept, use /queue",
-	"x-start":                      "messages for a user are not kept, use /queue",
-	"x-stream-offset":              "messages for a user are not kept, use /queue",
-	"browser":                      "only queues can be browsed",
-	"activemq.maximumRedeliveries": "nothing is redelivered to a user",
-	"x-group":                      "each connection of a user gets every message",
-}
-
 // subscribeUser is SUBSCRIBE to /user: the node hears what is for users anyway, and looks for their subscriptions.
 func (c *conn) subscribeUser(f *frame.Frame, s *subscription) error {
-	if err := unsupported(f, notOnUser); err != nil {
+	if err := headers.CheckSupported(f, headers.SubscribeUser); err != nil {
 		return err
 	}
 	if err := s.chooseOthers(f); err != nil {
@@ -48,7 +37,7 @@ func (c *conn) subscribeUser(f *frame.Frame, s *subscription) error {
 // own gives a route of /user the subject of this session's user.
 func (c *conn) own(route router.Route) (router.Route, error) {
 	if c.identity == "" {
-		return route, refuse("destinations below /user/ belong to a user, and this connection has no login")
+		return route, clienterr.Newf("destinations below /user/ belong to a user, and this connection has no login")
 	}
 	return route.OfUser(c.identity)
 }
@@ -175,7 +164,7 @@ func (s *Server) PublishToSession(ctx context.Context, id, destination string, h
 func (s *Server) publishTo(ctx context.Context, name string, session bool, destination string, headers map[string]string, body []byte) (taken int, err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("publishing to %s of %s: %w", destination, name, s.why(forProgram(err)))
+			err = fmt.Errorf("publishing to %s of %s: %w", destination, name, s.why(clienterr.ForHost(err)))
 		}
 	}()
 	switch {
@@ -195,7 +184,7 @@ func (s *Server) publishTo(ctx context.Context, name string, session bool, desti
 		return 0, err
 	}
 	if most := int(s.maxBody.Load()); len(body) > most {
-		return 0, refuse("body too large, limits.body is %d (got %d)", most, len(body))
+		return 0, clienterr.Newf("body too large, limits.body is %d (got %d)", most, len(body))
 	}
 	m, err := s.relay.New(name, session, own, topic, f.Headers, body)
 	if err != nil {

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/config"
+
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector"
 )
@@ -329,7 +331,7 @@ func TestValidateFindsEachFault(t *testing.T) {
 func faultPaths(t *testing.T, c connector.Config) []string {
 	t.Helper()
 	err := c.Validate()
-	var faults connector.Faults
+	var faults connector.FieldErrors
 	if err != nil && !errors.As(err, &faults) {
 		t.Fatalf("got an error of type %T, want Faults", err)
 	}
@@ -434,7 +436,7 @@ func TestValidateAccepts(t *testing.T) {
 		"external": func(c *connector.Config) {
 			c.NATS.URL, c.NATS.User, c.NATS.Password = "nats://a:4222, tls://b,c:1", "u", "p"
 			c.NATS.Durability, c.NATS.Domain, c.NATS.Replicas = "nats;r=3", "hub", "3"
-			c.NATS.TLS = broker.TLS{CAFile: "a", CertFile: "b", KeyFile: "c", First: true}
+			c.NATS.TLS = config.NATSTLS{CAFile: "a", CertFile: "b", KeyFile: "c", First: true}
 			c.NATS.Embedded.StoreDir = ""
 		},
 		"context with a URL": func(c *connector.Config) { c.NATS.Context, c.NATS.URL = "prod", "ws://a,wss://b:443/nats" },
@@ -477,7 +479,7 @@ func TestFaultsShowNoSecrets(t *testing.T) {
 }
 
 func TestFaultText(t *testing.T) {
-	for want, f := range map[string]connector.Fault{
+	for want, f := range map[string]connector.FieldError{
 		`a.b: "x" is wrong (do y)`: {Path: "a.b", Value: `"x"`, Reason: "is wrong", Hint: "do y"},
 		"a: is missing":            {Path: "a", Reason: "is missing"},
 	} {

@@ -1,17 +1,17 @@
 package connector
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"runtime"
 	"runtime/debug"
-	"sync"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/connector/internal/outbox"
 )
 
 // writeLoop writes the outbox to the socket until it is closed and empty, or the socket fails.
@@ -22,13 +22,13 @@ func (c *conn) writeLoop() {
 			c.abort()
 		}
 	}()
-	var burst []chunk
+	var burst []outbox.Chunk
 	var vectors net.Buffers
 	last := time.Now()
 	for {
 		c.mu.Lock()
-		burst = c.out.take(burst[:0])
-		closed := c.out.closed
+		burst = c.out.TakeBurst(burst[:0])
+		closed := c.out.Closed
 		beat := c.beat
 		c.mu.Unlock()
 		if len(burst) == 0 {
@@ -39,7 +39,7 @@ func (c *conn) writeLoop() {
 		}
 		vectors = vectors[:0]
 		for _, b := range burst {
-			vectors = append(vectors, b.data)
+			vectors = append(vectors, b.Data)
 		}
 		if err := c.write(vectors); err != nil {
 			c.writeFailed(err)
@@ -72,7 +72,7 @@ func (c *conn) idle(beat time.Duration, last *time.Time) bool {
 		c.writeFailed(err)
 		return false
 	}
-	c.traffic.octetsOut.Add(1)
+	c.traffic.BytesOut.Add(1)
 	*last = time.Now()
 	return true
 }
@@ -82,7 +82,7 @@ func (c *conn) write(buffers net.Buffers) error {
 	var extra listen.Overtime
 	var more time.Duration
 	for {
-		deadline, err := c.stall.arm(c.net, more)
+		deadline, err := c.stall.Arm(c.net, more)
 		if err != nil {
 			return err
 		}
@@ -129,18 +129,18 @@ func (c *conn) cutSlow() {
 }
 
 // wrote settles what a burst has delivered and lets the pulls go on.
-func (c *conn) wrote(burst []chunk, at time.Time) {
-	c.traffic.wrote(burst)
+func (c *conn) wrote(burst []outbox.Chunk, at time.Time) {
+	c.traffic.CountWritten(outbox.Totals(burst))
 	c.mu.Lock()
-	settled := c.out.done(burst, at)
+	settled := c.out.MarkWritten(burst, at)
 	for _, a := range settled {
-		a.sub.unacked--
+		a.Sub.unacked--
 		c.unacked--
-		c.unackedBytes -= a.d.Size
+		c.unackedBytes -= a.Delivery.Size
 	}
 	c.mu.Unlock()
 	for _, a := range settled {
-		if err := c.srv.backend.Ack(a.d); err != nil {
+		if err := c.srv.backend.Ack(a.Delivery); err != nil {
 			c.log.Debug("ack not sent, the message may come again", "err", err)
 		}
 	}
@@ -150,10 +150,10 @@ func (c *conn) wrote(burst []chunk, at time.Time) {
 }
 
 // pulls are the queue subscriptions of this connection.
-func (c *conn) pulls() []pull {
+func (c *conn) pulls() []backend.Pull {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	pulls := make([]pull, 0, len(c.queues))
+	pulls := make([]backend.Pull, 0, len(c.queues))
 	for s := range c.queues {
 		pulls = append(pulls, s.pull)
 	}
@@ -169,47 +169,5 @@ func (c *conn) wakePulls() {
 	c.mu.Unlock()
 }
 
-// stallGuard arms the deadline of writes until it is stopped.
-type stallGuard struct {
-	below bool // what the connection runs on does it: see listen.Stall
-
-	mu      sync.Mutex
-	stall   time.Duration // guarded by mu; 0: none
-	stopped bool          // guarded by mu
-}
-
-// arm sets the deadline of the next write, after another time than usual if one is given.
-func (g *stallGuard) arm(nc net.Conn, after time.Duration) (deadline time.Time, err error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.stopped {
-		return deadline, net.ErrClosed
-	}
-	if g.stall == 0 || g.below {
-		return deadline, nil
-	}
-	deadline = time.Now().Add(cmp.Or(after, g.stall))
-	return deadline, nc.SetWriteDeadline(deadline)
-}
-
-// hasten leaves the peer less time from now on, also for the write that is under way.
-func (g *stallGuard) hasten(nc net.Conn, stall time.Duration) {
-	if g.below {
-		listen.Hasten(nc, stall)
-		return
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if !g.stopped && (g.stall == 0 || g.stall > stall) {
-		g.stall = stall
-		_ = nc.SetWriteDeadline(time.Now().Add(stall)) // Fails only on a closed socket.
-	}
-}
-
-// stop ends the write that is under way and all further ones.
-func (g *stallGuard) stop(nc net.Conn) {
-	g.mu.Lock()
-	g.stopped = true
-	_ = nc.SetWriteDeadline(time.Unix(1, 0)) // Fails only on a closed socket.
-	g.mu.Unlock()
-}
+// autoAck is an ack:auto delivery in the outbox, with the subscription that it belongs to.
+type autoAck = outbox.AutoAck[*subscription]

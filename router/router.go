@@ -124,3 +124,7 @@ func New(c Config) (*Router, error) {
 	}
 	return r, nil
 }
+
+// IsPrivate reports whether destinations of this pattern exist on one connection only. That is true for /reply,
+// /temp-queue and /temp-topic.
+func (p Pattern) IsPrivate() bool { return p == Reply || p == TempQueue || p == TempTopic }

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/config"
+
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -196,7 +198,7 @@ func (b *Broker) External() bool { return b.ext != nil }
 func (b *Broker) Durability() string {
 	switch {
 	case b.inMemory:
-		return DurabilityMemory
+		return config.DurabilityMemory
 	case !b.External():
 		return b.cfg.Embedded.Durability
 	case b.cfg.Durability != "":
@@ -209,7 +211,7 @@ func (b *Broker) Durability() string {
 
 // Storage is where streams keep their messages.
 func (b *Broker) Storage() jetstream.StorageType {
-	if !b.External() && b.cfg.Embedded.Durability == DurabilityMemory {
+	if !b.External() && b.cfg.Embedded.Durability == config.DurabilityMemory {
 		return jetstream.MemoryStorage
 	}
 	return jetstream.FileStorage

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/config"
+
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"go.uber.org/goleak"
@@ -19,12 +21,12 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func config(t *testing.T) broker.Config {
+func testConfig(t *testing.T) broker.Config {
 	t.Helper()
-	cfg := broker.DefaultConfig()
+	cfg := config.DefaultNATS()
 	cfg.Embedded.StoreDir = t.TempDir()
 	cfg.Embedded.Listen = "off"
-	cfg.Embedded.Durability = broker.DurabilityOS
+	cfg.Embedded.Durability = config.DurabilityOS
 	return cfg
 }
 
@@ -49,7 +51,7 @@ func stop(t *testing.T, b *broker.Broker, marks map[string]uint64) {
 }
 
 func TestStoreSurvivesRestart(t *testing.T) {
-	cfg := config(t)
+	cfg := testConfig(t)
 	b := start(t, cfg)
 	if err := b.Ready(); err != nil {
 		t.Error(err)
@@ -77,7 +79,7 @@ func TestStoreSurvivesRestart(t *testing.T) {
 }
 
 func TestMarksTellCleanFromUnclean(t *testing.T) {
-	cfg := config(t)
+	cfg := testConfig(t)
 	marks := func(b *broker.Broker) broker.Marks {
 		t.Helper()
 		m, err := b.Marks()
@@ -117,7 +119,7 @@ func TestMarksTellCleanFromUnclean(t *testing.T) {
 }
 
 func TestStoreIsForOneProcess(t *testing.T) {
-	cfg := config(t)
+	cfg := testConfig(t)
 	b := start(t, cfg)
 	_, err := broker.Start(t.Context(), cfg, options())
 	if err == nil || !strings.Contains(err.Error(), "in use by another process") {
@@ -129,7 +131,7 @@ func TestStoreIsForOneProcess(t *testing.T) {
 }
 
 func TestClientPort(t *testing.T) {
-	cfg := config(t)
+	cfg := testConfig(t)
 	cfg.Embedded.Listen = "127.0.0.1:0"
 	b := start(t, cfg)
 	defer stop(t, b, nil)
@@ -149,7 +151,7 @@ func TestClientPortTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	cfg := config(t)
+	cfg := testConfig(t)
 	cfg.Embedded.Listen = l.Addr().String()
 	_, err = broker.Start(t.Context(), cfg, options())
 	if err == nil {
@@ -165,7 +167,7 @@ func TestClientPortTaken(t *testing.T) {
 }
 
 func TestUsersProtectTheClientPort(t *testing.T) {
-	cfg := config(t)
+	cfg := testConfig(t)
 	cfg.Embedded.Listen = "127.0.0.1:0"
 	cfg.Embedded.Users = []string{"app:secret:with:colons"}
 	b := start(t, cfg)
@@ -183,7 +185,7 @@ func TestUsersProtectTheClientPort(t *testing.T) {
 }
 
 func TestConfigFile(t *testing.T) {
-	cfg := config(t)
+	cfg := testConfig(t)
 	cfg.Embedded.Listen = "127.0.0.1:0"
 	cfg.Embedded.ConfigFile = filepath.Join(t.TempDir(), "nats.conf")
 	if err := os.WriteFile(cfg.Embedded.ConfigFile, []byte("server_name: mine\nauthorization { user: u, password: p }\n"), 0o600); err != nil {
@@ -208,18 +210,18 @@ func TestConfigFile(t *testing.T) {
 
 func TestDurability(t *testing.T) {
 	for durability, want := range map[string]jetstream.StorageType{
-		broker.DurabilityFsync:  jetstream.FileStorage,
-		broker.DurabilityOS:     jetstream.FileStorage,
-		broker.DurabilityMemory: jetstream.MemoryStorage,
+		config.DurabilityFsync:  jetstream.FileStorage,
+		config.DurabilityOS:     jetstream.FileStorage,
+		config.DurabilityMemory: jetstream.MemoryStorage,
 	} {
-		cfg := config(t)
+		cfg := testConfig(t)
 		cfg.Embedded.Durability = durability
 		b := start(t, cfg)
 		if got := b.Storage(); got != want {
 			t.Errorf("%s: storage %s, want %s", durability, got, want)
 		}
 		if memory, _ := fsync.InMemory(cfg.Embedded.StoreDir); memory {
-			durability = broker.DurabilityMemory
+			durability = config.DurabilityMemory
 		}
 		if got := b.Durability(); got != durability {
 			t.Errorf("durability %q, want %q", got, durability)

@@ -15,7 +15,7 @@ import (
 // withFile is a configuration whose config_file has that text.
 func withFile(t *testing.T, text string) broker.Config {
 	t.Helper()
-	cfg := config(t)
+	cfg := testConfig(t)
 	cfg.Embedded.Listen = "127.0.0.1:0"
 	cfg.Embedded.ConfigFile = filepath.Join(t.TempDir(), "nats.conf")
 	if err := os.WriteFile(cfg.Embedded.ConfigFile, []byte(text), 0o600); err != nil {

@@ -10,7 +10,7 @@ import (
 // TestAnsweredRequestsAreForgotten: what is answered takes no memory while an earlier request waits.
 func TestAnsweredRequestsAreForgotten(t *testing.T) {
 	const requests, most = 50_000, 512 << 10
-	b := start(t, config(t))
+	b := start(t, testConfig(t))
 	defer stop(t, b, nil)
 	if _, err := b.Control.SubscribeSync("silent"); err != nil {
 		t.Fatal(err)

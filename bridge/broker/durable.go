@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/config"
+
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -43,7 +45,7 @@ func (b *Broker) startSync(log *serverLog) (err error) {
 		return err
 	}
 	log.synced.Store(b.synced)
-	if b.cfg.Embedded.Durability == DurabilityFsync {
+	if b.cfg.Embedded.Durability == config.DurabilityFsync {
 		b.Data.hold = b.holdPubAck
 	}
 	return nil

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/config"
+
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -31,9 +33,9 @@ func refuseWrites(t *testing.T, cfg broker.Config) {
 }
 
 func TestDiskThatRefuses(t *testing.T) {
-	for _, durability := range []string{broker.DurabilityFsync, broker.DurabilityOS} {
+	for _, durability := range []string{config.DurabilityFsync, config.DurabilityOS} {
 		t.Run(durability, func(t *testing.T) {
-			cfg := config(t)
+			cfg := testConfig(t)
 			cfg.Embedded.Durability = durability
 			b := start(t, cfg)
 			if b.Durability() != durability {
@@ -46,7 +48,7 @@ func TestDiskThatRefuses(t *testing.T) {
 				t.Errorf("a healthy disk: %v", err)
 			}
 			refuseWrites(t, cfg)
-			if durability == broker.DurabilityFsync {
+			if durability == config.DurabilityFsync {
 				if err := publish(b, "s", nil); !errors.Is(err, broker.ErrStore) {
 					t.Errorf("got %v instead of a PubAck, want %v", err, broker.ErrStore)
 				}
@@ -77,11 +79,11 @@ func TestDiskThatRefuses(t *testing.T) {
 
 // TestRefusalWaitsForTheDisk: that a marker is there already counts as a PubAck, so it must be on disk.
 func TestRefusalWaitsForTheDisk(t *testing.T) {
-	cfg := config(t)
-	cfg.Embedded.Durability = broker.DurabilityFsync
+	cfg := testConfig(t)
+	cfg.Embedded.Durability = config.DurabilityFsync
 	b := start(t, cfg)
 	defer stop(t, b, nil)
-	if b.Durability() != broker.DurabilityFsync {
+	if b.Durability() != config.DurabilityFsync {
 		t.Skipf("%s is in memory", cfg.Embedded.StoreDir)
 	}
 	_, err := b.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"s"}})
@@ -95,8 +97,8 @@ func TestRefusalWaitsForTheDisk(t *testing.T) {
 }
 
 func TestStoreInMemory(t *testing.T) {
-	cfg := config(t)
-	cfg.Embedded.Durability = broker.DurabilityFsync
+	cfg := testConfig(t)
+	cfg.Embedded.Durability = config.DurabilityFsync
 	dir, err := os.MkdirTemp("/dev/shm", "natstomp")
 	if err != nil {
 		t.Skip("no file system in memory is known here")
@@ -108,7 +110,7 @@ func TestStoreInMemory(t *testing.T) {
 	cfg.Embedded.StoreDir = dir
 	b := start(t, cfg)
 	defer stop(t, b, nil)
-	if got, want := b.Durability(), broker.DurabilityMemory; got != want {
+	if got, want := b.Durability(), config.DurabilityMemory; got != want {
 		t.Errorf("durability: got %q, want %q", got, want)
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 // startTimeout bounds the recovery of the store.
@@ -99,7 +100,7 @@ func (b *Broker) awaitReady(ctx context.Context, logger *serverLog) error {
 	return nil
 }
 
-func embeddedOptions(cfg Embedded, dir string, maxPayload int) (*server.Options, error) {
+func embeddedOptions(cfg config.EmbeddedNATS, dir string, maxPayload int) (*server.Options, error) {
 	opts := &server.Options{}
 	if cfg.ConfigFile != "" {
 		if err := opts.ProcessConfigFile(cfg.ConfigFile); err != nil {

@@ -27,9 +27,6 @@ const (
 	pingsOut     = 2
 )
 
-// External reports whether c names a NATS of its own, so that none is embedded.
-func (c Config) External() bool { return c.URL != "" || c.Context != "" }
-
 // startExternal makes the connections. NATS may be down: then they are made as soon as it is there.
 func (b *Broker) startExternal() error {
 	e := &external{cfg: b.cfg}

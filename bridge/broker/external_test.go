@@ -19,6 +19,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/config"
+
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/nats-io/nkeys"
@@ -54,7 +56,7 @@ func serveNATS(t *testing.T, config string) (*server.Server, string) {
 // external starts a broker on an external NATS and joins it.
 func external(t *testing.T, change func(*broker.Config)) (*broker.Broker, error) {
 	t.Helper()
-	cfg := broker.DefaultConfig()
+	cfg := config.DefaultNATS()
 	change(&cfg)
 	b, err := broker.Start(t.Context(), cfg, options())
 	if err != nil {
@@ -154,7 +156,7 @@ func TestOperatorMode(t *testing.T) {
 func TestRefusedLoginIsTriedAgain(t *testing.T) {
 	srv, address := serveNATS(t, "authorization { user: u, password: wrong }")
 	var log logText
-	cfg := broker.DefaultConfig()
+	cfg := config.DefaultNATS()
 	cfg.URL, cfg.User, cfg.Password = address, "u", "p"
 	o := options()
 	o.Logger = slog.New(slog.NewTextHandler(&log, nil))
@@ -263,10 +265,10 @@ func TestTLS(t *testing.T) {
 	ca, cert, key := certificates(t)
 	for name, first := range map[string]bool{"after INFO": false, "first": true} {
 		t.Run(name, func(t *testing.T) {
-			config := fmt.Sprintf("tls { cert_file: %q, key_file: %q, ca_file: %q, verify: true, handshake_first: %v }", cert, key, ca, first)
-			_, address := serveNATS(t, config)
+			serverConfig := fmt.Sprintf("tls { cert_file: %q, key_file: %q, ca_file: %q, verify: true, handshake_first: %v }", cert, key, ca, first)
+			_, address := serveNATS(t, serverConfig)
 			b, err := external(t, func(c *broker.Config) {
-				c.URL, c.TLS = "tls://"+address, broker.TLS{CAFile: ca, CertFile: cert, KeyFile: key, First: first}
+				c.URL, c.TLS = "tls://"+address, config.NATSTLS{CAFile: ca, CertFile: cert, KeyFile: key, First: first}
 			})
 			if err != nil {
 				t.Fatal(err)

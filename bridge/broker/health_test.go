@@ -16,7 +16,7 @@ import (
 
 // TestFaultOfTheStore takes the directory of a stream away, which is to the server what a full disk is.
 func TestFaultOfTheStore(t *testing.T) {
-	cfg := config(t)
+	cfg := testConfig(t)
 	b := start(t, cfg)
 	defer stop(t, b, nil)
 	for _, name := range []string{"A", "B"} {

@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/tier"
 )
@@ -21,8 +22,8 @@ import (
 // itself.
 func fsyncConfig(t *testing.T) broker.Config {
 	t.Helper()
-	cfg := config(t)
-	cfg.Embedded.StoreDir, cfg.Embedded.Durability = t.TempDir(), broker.DurabilityFsync
+	cfg := testConfig(t)
+	cfg.Embedded.StoreDir, cfg.Embedded.Durability = t.TempDir(), config.DurabilityFsync
 	if inMemory, _ := fsync.InMemory(cfg.Embedded.StoreDir); inMemory || !fsync.Supported {
 		t.Skipf("natstomp does not sync %s", cfg.Embedded.StoreDir)
 	}
@@ -71,7 +72,7 @@ func TestUnknownLayoutGetsNoReceipt(t *testing.T) {
 	t.Parallel()
 	cfg := fsyncConfig(t)
 	s := rig.Start(t, func(c *connector.Config) {
-		c.NATS.Embedded.StoreDir, c.NATS.Embedded.Durability = cfg.Embedded.StoreDir, broker.DurabilityFsync
+		c.NATS.Embedded.StoreDir, c.NATS.Embedded.Durability = cfg.Embedded.StoreDir, config.DurabilityFsync
 	})
 	client := rig.Connect(t, s.ListenerAddr("tcp"))
 	client.SendFrameWithReceipt(rig.Send("/queue/orders", "first"))

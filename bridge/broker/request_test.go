@@ -76,7 +76,7 @@ func TestReplySubjectOfAStreamIsUsedAgain(t *testing.T) {
 		"anybody might have":      {second: "S"},
 		"there may be leaf nodes": {configFile: rig.WriteFile(t, "nats.conf", "max_connections: 100"), first: "S", second: "S"},
 	} {
-		cfg := config(t)
+		cfg := testConfig(t)
 		cfg.Embedded.ConfigFile = tt.configFile
 		b := withStream(t, cfg)
 		first := <-request(b, tt.first, "s")
@@ -91,7 +91,7 @@ func TestReplySubjectOfAStreamIsUsedAgain(t *testing.T) {
 // next request waits: one to that other stream, or to the first again. The test plays the stream that is slow.
 func TestSecondAnswerPassesForNoOther(t *testing.T) {
 	for _, stream := range []string{"S", "SS"} {
-		b := withStream(t, config(t))
+		b := withStream(t, testConfig(t))
 		service, slow := listenTo(t, b, "s"), listenTo(t, b, "slow")
 		<-request(b, "S", "s")
 		next, own := request(b, stream, "slow"), `{"stream":"`+stream+`","seq":2}`
@@ -104,7 +104,7 @@ func TestSecondAnswerPassesForNoOther(t *testing.T) {
 }
 
 func TestLateAnswerPassesForNoOther(t *testing.T) {
-	cfg := config(t)
+	cfg := testConfig(t)
 	cfg.PublishTimeout = 2 * time.Second
 	b := withStream(t, cfg)
 	slow := listenTo(t, b, "slow")
@@ -121,7 +121,7 @@ func TestLateAnswerPassesForNoOther(t *testing.T) {
 
 // TestStraysInTheInbox: anybody who has seen a reply subject can send to others like it.
 func TestStraysInTheInbox(t *testing.T) {
-	b := withStream(t, config(t))
+	b := withStream(t, testConfig(t))
 	service := listenTo(t, b, "service")
 	next := request(b, "", "service")
 	m := service()

@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 // verifiedServerVersion is the minor version of nats-server whose file layout and write order package fsync has been
@@ -33,9 +34,9 @@ func configureSync(opts *server.Options, durability string, o Options) (useSynce
 	case !verified:
 		// Durability "os" needs SyncAlways too. Without it the server syncs neither the metadata of streams and
 		// consumers nor a rewritten block before renaming it, so a power cut could lose far more than the last second.
-		opts.SyncAlways, opts.SyncInterval = durability != DurabilityMemory, time.Second
+		opts.SyncAlways, opts.SyncInterval = durability != config.DurabilityMemory, time.Second
 	case !fsync.Supported:
-		opts.SyncAlways, opts.SyncInterval = durability == DurabilityFsync, time.Second
+		opts.SyncAlways, opts.SyncInterval = durability == config.DurabilityFsync, time.Second
 	default:
 		opts.SyncAlways, opts.SyncInterval = false, rewriteInterval
 		return true

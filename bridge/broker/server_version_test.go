@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 // TestGoModHasVerifiedServerVersion fails when nats-server is upgraded to another minor version. The comment on
@@ -43,14 +44,14 @@ func TestUnverifiedServerSyncsItself(t *testing.T) {
 		version, durability         string
 		wantWarning, wantSyncAlways bool
 	}{
-		{verifiedServerVersion + ".99", DurabilityFsync, false, !fsync.Supported},
-		{verifiedServerVersion + "0.0", DurabilityFsync, true, true},
-		{"3.0.0", DurabilityOS, true, true},
-		{"3.0.0", DurabilityMemory, true, false},
+		{verifiedServerVersion + ".99", config.DurabilityFsync, false, !fsync.Supported},
+		{verifiedServerVersion + "0.0", config.DurabilityFsync, true, true},
+		{"3.0.0", config.DurabilityOS, true, true},
+		{"3.0.0", config.DurabilityMemory, true, false},
 	} {
 		t.Run(tt.version+" "+tt.durability, func(t *testing.T) {
 			t.Parallel()
-			cfg := DefaultConfig()
+			cfg := config.DefaultNATS()
 			cfg.Embedded.StoreDir, cfg.Embedded.Listen, cfg.Embedded.Durability = t.TempDir(), "off", tt.durability
 			var log bytes.Buffer
 			logger := slog.New(slog.NewTextHandler(&log, nil))

@@ -31,7 +31,7 @@ func TestTornBatch(t *testing.T) {
 		{name: "what may have been confirmed stays", lost: "second-3", consumed: true, want: 5},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			cfg := config(t)
+			cfg := testConfig(t)
 			b := start(t, cfg)
 			if _, err := b.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"s"}, AllowAtomicPublish: true}); err != nil {
 				t.Fatal(err)

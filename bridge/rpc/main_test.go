@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/natstomp/natstomp/connector/config"
+
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"go.uber.org/goleak"
@@ -34,8 +36,8 @@ type rig struct {
 
 func newRig(t testing.TB) *rig {
 	t.Helper()
-	cfg := broker.DefaultConfig()
-	cfg.Embedded.StoreDir, cfg.Embedded.Listen, cfg.Embedded.Durability = t.TempDir(), "off", broker.DurabilityMemory
+	cfg := config.DefaultNATS()
+	cfg.Embedded.StoreDir, cfg.Embedded.Listen, cfg.Embedded.Durability = t.TempDir(), "off", config.DurabilityMemory
 	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: slog.New(slog.DiscardHandler), MaxPayload: 2 << 20})
 	if err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
 )
@@ -13,8 +14,8 @@ import (
 // TestAfterOutageRunsAgain checks that AfterOutage is called again if another reconnect happens while it is running.
 func TestAfterOutageRunsAgain(t *testing.T) {
 	t.Parallel()
-	cfg := broker.DefaultConfig()
-	cfg.Embedded = broker.Embedded{StoreDir: natstest.StoreDir(t), Listen: "off", Durability: broker.DurabilityMemory}
+	cfg := config.DefaultNATS()
+	cfg.Embedded = config.EmbeddedNATS{StoreDir: natstest.StoreDir(t), Listen: "off", Durability: config.DurabilityMemory}
 	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: slog.New(slog.DiscardHandler), MaxPayload: 1 << 20})
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/test/rig"
 
 	"github.com/spf13/cobra"
@@ -75,7 +76,7 @@ func TestDocumentedUsers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := auth.New(config.Config.AuthConfig())
+	s, err := auth.New(resolve.Auth(config.Config.Auth))
 	if err != nil {
 		t.Fatal(err)
 	}

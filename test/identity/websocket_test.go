@@ -184,7 +184,7 @@ func TestOneByteFragments(t *testing.T) {
 	}
 	poll.True(t, "all fragments", func() bool {
 		all := srv.Connections()
-		return len(all) == 1 && all[0].OctetsIn >= fragments
+		return len(all) == 1 && all[0].BytesIn >= fragments
 	})
 	if after, _ := heapStats(); after > before+1<<20 {
 		t.Errorf("%d fragments hold %d bytes", fragments, after-before)

@@ -36,13 +36,13 @@ func (s source) String() string {
 // setting.
 type settingError struct {
 	source source
-	connector.Fault
+	connector.FieldError
 	isDuplicate bool // the setting was given twice, and the first value is used
 }
 
 // Error returns one line with the source, path, value, reason and hint, leaving out the parts that are empty.
 func (e settingError) Error() string {
-	text := e.Fault.Error()
+	text := e.FieldError.Error()
 	if e.Path == "" {
 		text = strings.TrimPrefix(text, ": ")
 	}

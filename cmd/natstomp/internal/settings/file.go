@@ -44,8 +44,8 @@ func readFile(name string, keys []key) *fileLayer {
 
 func (f *fileLayer) addError(line int, path, value, reason, hint string) {
 	f.errs = append(f.errs, settingError{
-		source: source{fromFile, f.name, line},
-		Fault:  connector.Fault{Path: path, Value: value, Reason: reason, Hint: hint},
+		source:     source{fromFile, f.name, line},
+		FieldError: connector.FieldError{Path: path, Value: value, Reason: reason, Hint: hint},
 	})
 }
 

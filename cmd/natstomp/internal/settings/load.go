@@ -17,6 +17,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 // Loaded is a valid configuration, with information about where it came from.
@@ -140,17 +141,17 @@ func (l *loader) findFile(explicitFile string) (string, error) {
 
 // addError records an error in the value that source s gives for path.
 func (l *loader) addError(s source, path, value, reason, hint string) {
-	l.errs = append(l.errs, settingError{source: s, Fault: connector.Fault{Path: path, Value: value, Reason: reason, Hint: hint}})
+	l.errs = append(l.errs, settingError{source: s, FieldError: connector.FieldError{Path: path, Value: value, Reason: reason, Hint: hint}})
 }
 
 // validate records the errors that can only be found after all layers are merged.
 func (l *loader) validate(config connector.Config) {
-	var fieldErrs connector.Faults
+	var fieldErrs connector.FieldErrors
 	if errors.As(config.Validate(), &fieldErrs) {
 		parseErrs := slices.Clone(l.errs)
 		for _, f := range fieldErrs {
 			if !parseErrs.covers(f.Path) {
-				l.errs = append(l.errs, settingError{source: l.sourceOf(f.Path), Fault: f})
+				l.errs = append(l.errs, settingError{source: l.sourceOf(f.Path), FieldError: f})
 			}
 		}
 	}
@@ -205,7 +206,7 @@ func (l *loader) checkAuth(config connector.Config) {
 		}
 	}
 	path := map[string]string{"users": "auth.users_file", "jwt": "auth.jwt"}[config.Auth.Mode]
-	if err := auth.Check(config.AuthConfig()); err != nil {
+	if err := auth.Check(resolve.Auth(config.Auth)); err != nil {
 		for reason := range strings.SplitSeq(err.Error(), "\n") {
 			l.addError(l.sourceOf(path), path, "", reason, "")
 		}
@@ -220,7 +221,7 @@ func (l *loader) checkPolicy(config connector.Config) {
 	}
 	text, err := os.ReadFile(a.Policy)
 	if err == nil {
-		err = config.CheckPolicy(a.Policy, text)
+		err = resolve.CheckPolicy(config.Authz, a.Policy, text)
 	}
 	var (
 		pathErr   *fs.PathError

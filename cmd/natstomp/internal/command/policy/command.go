@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
+	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/policies"
 )
 
@@ -142,7 +143,7 @@ func parseAccessRequest(words []string, source *settings.Source) (request access
 	if isDestination {
 		config, err := source.Config()
 		if err == nil {
-			request.resource, request.channel, err = config.PolicyTarget(request.action, words[1])
+			request.resource, request.channel, err = resolve.PolicyTarget(config.Destinations, request.action, words[1])
 		}
 		return request, err
 	}

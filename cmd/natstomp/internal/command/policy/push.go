@@ -4,16 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
 
+	"github.com/cenkalti/backoff/v5"
+
 	"github.com/spf13/cobra"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 // pushTimeout limits how long push waits for NATS.
@@ -46,7 +51,7 @@ func newPushCommand(p cli.Process) *cobra.Command {
 		}
 		ctx, cancel := context.WithTimeout(c.Context(), pushTimeout)
 		defer cancel()
-		revision, err := connector.PushPolicy(ctx, config.Config, args[0], text)
+		revision, err := pushPolicy(ctx, config.Config, args[0], text)
 		var policyErr *authz.PolicyError
 		if errors.As(err, &policyErr) {
 			_, _ = fmt.Fprintln(p.Stderr, policyErr)
@@ -59,4 +64,37 @@ func newPushCommand(p cli.Process) *cobra.Command {
 		return err
 	}
 	return c
+}
+
+const (
+	// pushRetryInterval is the pause between two attempts to store a policy.
+	pushRetryInterval = 100 * time.Millisecond
+	// closeTimeout limits the time for closing the NATS connections.
+	closeTimeout = 5 * time.Second
+)
+
+// pushPolicy checks a policy, stores it in the key-value bucket of the external NATS server, and returns its revision.
+// Every node with authz.kv loads it from there. pushPolicy retries until ctx is done and then returns the last error.
+func pushPolicy(ctx context.Context, c connector.Config, origin string, text []byte) (revision uint64, err error) {
+	if !c.NATS.External() {
+		return 0, errors.New("nats.url is empty: the policy of a server with a NATS of its own is a file (authz.policy)")
+	}
+	if err := resolve.CheckPolicy(c.Authz, origin, text); err != nil {
+		return 0, err
+	}
+	b, err := broker.Start(ctx, c.NATS, broker.Options{Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, b.Stop(closeTimeout, broker.Marks{})) }()
+	var lastErr error
+	put := func() (revision uint64, _ error) {
+		if lastErr = b.Join(ctx); lastErr == nil {
+			revision, lastErr = broker.PutPolicy(ctx, b.JS, b.Replicas(), text)
+		}
+		return revision, lastErr
+	}
+	revision, _ = backoff.Retry(ctx, put,
+		backoff.WithBackOff(backoff.NewConstantBackOff(pushRetryInterval)), backoff.WithMaxElapsedTime(0))
+	return revision, lastErr
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/settings"
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/resolve"
 )
 
 func newInspectCommand(p cli.Process) *cobra.Command {
@@ -86,7 +87,7 @@ func newVerifyCommand(p cli.Process) *cobra.Command {
 		if mode := config.Config.Auth.Mode; mode != "jwt" {
 			return fmt.Errorf("auth.mode is %s: tokens are checked with jwt only", mode)
 		}
-		service, err := auth.New(config.Config.AuthConfig())
+		service, err := auth.New(resolve.Auth(config.Config.Auth))
 		if err != nil {
 			return fmt.Errorf("auth.jwt: %w", err)
 		}

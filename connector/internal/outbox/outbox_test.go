@@ -1,0 +1,97 @@
+package outbox
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/frame"
+)
+
+// add appends one frame and returns where it ends.
+func (o *Outbox[S]) add(text string) uint64 {
+	o.Commit(frame.Message, 1, append(o.Buffer(len(text)), text...))
+	return o.appended
+}
+
+// flush takes and writes one burst.
+func (o *Outbox[S]) flush() (text string, settled []AutoAck[S]) {
+	burst := o.TakeBurst(nil)
+	var b bytes.Buffer
+	for _, c := range burst {
+		b.Write(c.Data)
+	}
+	return b.String(), o.MarkWritten(burst, time.Time{})
+}
+
+func TestOutboxKeepsOrderAndCounts(t *testing.T) {
+	var o Outbox[int]
+	want := ""
+	for i := range 10_000 {
+		text := fmt.Sprintf("frame %d;", i)
+		o.add(text)
+		want += text
+	}
+	if got := o.Pending(); got != len(want) {
+		t.Errorf("pending is %d, want %d", got, len(want))
+	}
+	got := ""
+	for o.Pending() > 0 {
+		text, _ := o.flush()
+		got += text
+	}
+	if got != want {
+		t.Error("what was taken is not what was added")
+	}
+}
+
+func TestOutboxBurstEndsWithWholeFrame(t *testing.T) {
+	var o Outbox[int]
+	body := bytes.Repeat([]byte{'b'}, burstSize)
+	for range 3 {
+		o.Commit(frame.Message, 1, append(o.Buffer(5), "head "...))
+		o.AppendShared(body)
+	}
+	for i := range 3 {
+		text, _ := o.flush()
+		if want := "head " + string(body); text != want {
+			t.Fatalf("burst %d has %d octets, want %d", i, len(text), len(want))
+		}
+	}
+	if o.Pending() != 0 {
+		t.Errorf("%d octets left", o.Pending())
+	}
+}
+
+func TestOutboxNeverWritesIntoSharedOctets(t *testing.T) {
+	var o Outbox[int]
+	shared := append(make([]byte, 0, 100), "shared"...)
+	o.Commit(frame.Message, 1, append(o.Buffer(2), "a "...))
+	o.AppendShared(shared)
+	o.add("b")
+	if text, _ := o.flush(); text != "a sharedb" {
+		t.Errorf("got %q", text)
+	}
+	o.add("overwrite?")
+	if string(shared[:cap(shared)][:16]) != "shared\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00" {
+		t.Errorf("shared octets changed: %q", shared[:cap(shared)])
+	}
+}
+
+func TestOutboxSettlesWhatIsWritten(t *testing.T) {
+	var o Outbox[int]
+	for i := range 3 {
+		end := o.add("frame")
+		o.AutoAcks = append(o.AutoAcks, AutoAck[int]{end: end, Delivery: stream.Delivery{Sequence: uint64(i)}})
+	}
+	burst := o.TakeBurst(nil)
+	o.AutoAcks = append(o.AutoAcks, AutoAck[int]{end: o.add("late"), Delivery: stream.Delivery{Sequence: 3}})
+	if settled := o.MarkWritten(burst, time.Time{}); len(settled) != 3 || settled[2].Delivery.Sequence != 2 {
+		t.Errorf("settled %v, want the first three", settled)
+	}
+	if lost := o.Discard(); len(lost) != 1 || lost[0].Delivery.Sequence != 3 || o.Pending() != 0 {
+		t.Errorf("lost %v, want the fourth; %d octets pending", lost, o.Pending())
+	}
+}

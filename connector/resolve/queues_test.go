@@ -1,0 +1,92 @@
+package resolve
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/router"
+)
+
+func TestQueueSettings(t *testing.T) {
+	q := config.DefaultQueues()
+	q.Declare = []string{"kept", "/queue/kept/too"}
+	q.Settings = []config.QueueSetting{
+		{Queue: "a.b", Exclusive: true, MaxAge: time.Hour, MaxDeliveries: 2},
+		{Queue: "*-user*", Expires: time.Minute},
+		{Queue: "a.*", Prioritized: true, AckTimeout: time.Minute, MaxBytes: 5 << 20},
+	}
+	r, err := router.New(RouterConfig(config.DefaultDestinations()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	declared, err := DeclaredQueues(r, q.Declare)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const gib = 1 << 30
+	for channel, want := range map[string]bridge.QueueSettings{
+		"a":        {MaxBytes: gib},
+		"a.b":      {MaxBytes: gib, MaxAge: time.Hour, Policy: stream.Exclusive},
+		"a.c":      {MaxBytes: 5 << 20, Policy: stream.Prioritized},
+		"e-user7":  {MaxBytes: gib, Expires: time.Minute},
+		"kept":     {MaxBytes: gib, Keep: true},
+		"kept.too": {MaxBytes: gib, Keep: true},
+	} {
+		if got := BridgeQueueSettings(&q, declared, false)(channel); got != want {
+			t.Errorf("%s: got %+v, want %+v", channel, got, want)
+		}
+	}
+	for channel, want := range map[string]config.QueueSetting{
+		"a":   {AckTimeout: 10 * time.Minute, MaxDeliveries: 5},
+		"a.b": {AckTimeout: 10 * time.Minute, MaxDeliveries: 2},
+		"a.c": {AckTimeout: time.Minute, MaxDeliveries: 5},
+	} {
+		got := QueueSettingFor(&q, channel)
+		if got.AckTimeout != want.AckTimeout || got.MaxDeliveries != want.MaxDeliveries {
+			t.Errorf("%s: got %+v, want %+v", channel, got, want)
+		}
+	}
+}
+
+func TestQueuesOfAnExternalNATSReserveNothing(t *testing.T) {
+	q := config.DefaultQueues()
+	q.Settings = []config.QueueSetting{{Queue: "set", MaxBytes: 5 << 20}}
+	for channel, want := range map[string]int64{"a": 0, "set": 5 << 20} {
+		if got := BridgeQueueSettings(&q, nil, true)(channel).MaxBytes; got != want {
+			t.Errorf("%s: got %d octets, want %d", channel, got, want)
+		}
+	}
+}
+
+func TestPatternsOfQueues(t *testing.T) {
+	for _, tt := range []struct {
+		pattern string
+		yes, no []string
+	}{
+		{"a.b", []string{"a.b"}, []string{"a", "a.b.c", "b.a"}},
+		{"*", []string{"a", "errors-user1"}, []string{"a.b"}},
+		{">", []string{"a", "a.b.c"}, nil},
+		{"a.>", []string{"a.b", "a.b.c"}, []string{"a", "b.a"}},
+		{"*-user*", []string{"errors-user1", "-user", "a-user-user"}, []string{"user", "errors", "a.b-user1", "b-user1.a"}},
+		{"a*b*c", []string{"abc", "axbyc", "abbcc"}, []string{"ac", "acb", "ab", "xabc"}},
+		{"a*a", []string{"aa", "aba"}, []string{"a"}},
+		{"x.*-q.>", []string{"x.a-q.b"}, []string{"x.a-q", "x.q.b"}},
+	} {
+		for _, channel := range append(tt.yes, tt.no...) {
+			if got, want := covers(tt.pattern, channel), slices.Contains(tt.yes, channel); got != want {
+				t.Errorf("%s covers %s: got %t, want %t", tt.pattern, channel, got, want)
+			}
+		}
+	}
+}
+
+// TestDefaultSubjects checks that the default settings and the router agree on the subject prefixes.
+func TestDefaultSubjects(t *testing.T) {
+	if got, want := RouterConfig(config.DefaultDestinations()).Subjects, router.DefaultConfig().Subjects; got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}

@@ -6,80 +6,81 @@ import (
 	"time"
 )
 
-// Credentials are what a client showed. The zero value showed nothing. Nothing of it is kept.
+// Credentials are the credentials that a client presented. The zero value means none. The Service does not retain them.
 type Credentials struct {
-	// Client is the header client-id of CONNECT. It counts in ModeNone only.
+	// ClientID is the client-id header of CONNECT. It is used only in ModeNone.
 	Client string
-	// Login is the header login of CONNECT. It counts in ModeNone and ModeUsers only.
+	// Login is the login header of CONNECT. It is used only in ModeNone and ModeUsers.
 	Login string
-	// Passcode is the header passcode of CONNECT: a password, or a token in ModeJWT.
+	// Passcode is the passcode header of CONNECT: a password, or a token in ModeJWT.
 	Passcode string
-	// Token is what Bearer found in the WebSocket handshake. It counts in ModeJWT, where Passcode is empty.
+	// Token is the token that Bearer found in the WebSocket handshake. It is used in ModeJWT if Passcode is empty.
 	Token string
-	// Certificate is the client's certificate, which TLS has verified; nil for none.
+	// Certificate is the client certificate, already verified by TLS, or nil.
 	Certificate *x509.Certificate
-	// Remote is where the client is. Checks of passwords are shared out fairly among addresses.
+	// Remote is the client's address. Password checks are scheduled fairly across addresses.
 	Remote netip.Addr
 }
 
-// Source is what an Identity rests on.
+// Source says how an Identity was established.
 type Source string
 
-// The sources.
+// The sources of an identity.
 const (
-	// Claimed is a name that nothing has proved: ModeNone.
+	// SourceNone means that the client chose the name itself and it was not verified (ModeNone).
 	Claimed Source = "none"
-	// Password is a line of the users file.
+	// SourcePassword means that the login and passcode matched an entry of the users file.
 	Password Source = "users"
-	// Token is a JSON Web Token.
+	// SourceToken means that the name comes from a JSON Web Token.
 	Token Source = "jwt"
-	// Certificate is a client certificate.
+	// SourceCertificate means that the name comes from a client certificate.
 	Certificate Source = "certificate"
-	// Program is the word of the host program.
+	// SourceHost means that the host application supplied the identity.
 	Program Source = "program"
 )
 
-// Identity is who a client is. Policy, durable subscriptions and the audit log use Name.
+// Identity describes an authenticated client. The policy, durable subscriptions and the audit log use its Name.
 type Identity struct {
-	// Name is as it was given, in UTF-8. CheckName holds for it unless Source is Claimed; then, and with Program, it may be empty too.
+	// Name is the client's name, unmodified, in UTF-8. It passes CheckName unless Source is SourceNone. With SourceNone
+	// and SourceHost it may be empty.
 	Name string
-	// Roles are those of the token or of the users file, without the prefix role:.
+	// Roles are the roles from the token or the users file, without the "role:" prefix.
 	Roles []string
-	// Expires is when the session must end, leeway included; zero for never.
+	// Expires is the time at which the session must be closed, including the leeway. Zero means never.
 	Expires time.Time
-	// Source is what Name rests on.
+	// Source says how Name was established.
 	Source Source
 
-	line [8]byte // stands for the hash of the line of the users file that let it in
+	hashFingerprint [8]byte // fingerprint of the user's bcrypt hash; lets Recheck detect a password change
 }
 
-// RefusedText is what every refused client is told, whatever the reason.
+// RefusedText is the message sent to every refused client, regardless of the reason.
 const RefusedText = "authentication failed"
 
-// Refused is why a client is not let in.
+// RefusedError is the error for a failed authentication.
 type Refused struct {
 	// Code is one of the Code constants, for metrics.
 	Code string
-	// Reason is for the audit log. It holds no secret and nothing of what the client sent; it must not be shown to the
-	// client, who could learn from it.
+	// Reason is for the audit log. It contains no secrets and no client input. It must not be sent to the client,
+	// because it would help an attacker.
 	Reason string
 }
 
-// The codes of refusals.
+// The values of RefusedError.Code.
 const (
 	CodePasscode    = "passcode"    // unknown user or wrong passcode
-	CodeNoToken     = "no_token"    // nothing to judge
-	CodeMalformed   = "malformed"   // no token, or one that must not be accepted whatever its signature
-	CodeKey         = "key"         // no key for it
-	CodeSignature   = "signature"   // signed by somebody else, or altered
-	CodeExpired     = "expired"     // too late
-	CodeEarly       = "early"       // not valid yet
-	CodeClaims      = "claims"      // for somebody else, from somebody else, or living too long
-	CodeIdentity    = "identity"    // names nobody, or not whom it should
-	CodeUnavailable = "unavailable" // could not be judged
+	CodeNoToken     = "no_token"    // no token was presented
+	CodeMalformed   = "malformed"   // not a token, or one that is unacceptable regardless of its signature
+	CodeKey         = "key"         // no key matches the token
+	CodeSignature   = "signature"   // the token was signed with another key, or modified
+	CodeExpired     = "expired"     // the token has expired
+	CodeEarly       = "early"       // the token is not valid yet
+	CodeClaims      = "claims"      // wrong audience or issuer, an invalid claim, or too long a lifetime
+	CodeIdentity    = "identity"    // the identity is missing, invalid or not the expected one
+	CodeUnavailable = "unavailable" // the credentials could not be checked
 )
 
-// Error returns RefusedText, which may be shown.
+// Error returns RefusedText, which is safe to send to the client.
 func (*Refused) Error() string { return RefusedText }
 
-func refuse(code, reason string) error { return &Refused{Code: code, Reason: reason} }
+func refusedError(code, reason string) error { return &Refused{Code: code, Reason: reason} }

@@ -6,13 +6,13 @@ import (
 	"encoding/asn1"
 )
 
-// certified returns who a verified client certificate names: its first URI, else its first mail address, else its first
-// DNS name, else the whole distinguished name as RFC 2253 writes it. Never a part of that, such as the common name alone:
-// any authority may sign the same one for somebody else.
-func certified(cert *x509.Certificate) (Identity, error) {
-	var subject pkix.RDNSequence // Not cert.Subject, which sorts its parts.
+// identityFromCertificate returns the identity in a verified client certificate. The name is its first URI, or else its
+// first email address, or else its first DNS name, or else the whole distinguished name in RFC 2253 form. The common
+// name alone is never used, because any CA may issue the same common name to a different subject.
+func identityFromCertificate(cert *x509.Certificate) (Identity, error) {
+	var subject pkix.RDNSequence // cert.Subject would reorder the attributes.
 	if rest, err := asn1.Unmarshal(cert.RawSubject, &subject); err != nil || len(rest) > 0 {
-		return Identity{}, refuse(CodeIdentity, "certificate: no distinguished name")
+		return Identity{}, refusedError(CodeIdentity, "certificate: no distinguished name")
 	}
 	name := subject.String()
 	switch {
@@ -24,7 +24,7 @@ func certified(cert *x509.Certificate) (Identity, error) {
 		name = cert.DNSNames[0]
 	}
 	if err := CheckName(name); err != nil {
-		return Identity{}, refuse(CodeIdentity, "certificate: the name "+err.Error())
+		return Identity{}, refusedError(CodeIdentity, "certificate: the name "+err.Error())
 	}
 	return Identity{Name: name, Expires: cert.NotAfter, Source: Certificate}, nil
 }

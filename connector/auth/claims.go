@@ -6,45 +6,46 @@ import (
 	"time"
 )
 
-// maxRoles is how many roles a client may have.
+// maxRoles is the maximum number of roles in a token.
 const maxRoles = 256
 
-// claims are those of a token that was verified.
+// claims holds the claims of a verified token.
 type claims map[string]any
 
-// time returns a claim that checkTimes has seen.
+// time returns a time claim that checkTimes has already validated.
 func (c claims) time(name string) time.Time {
 	seconds, _ := c[name].(float64)
-	whole, part := math.Modf(seconds)
-	return time.Unix(int64(whole), int64(part*1e9))
+	whole, fraction := math.Modf(seconds)
+	return time.Unix(int64(whole), int64(fraction*1e9))
 }
 
-// name returns the identity: the first of some claims that is there. That claim must be good; another is not asked then.
-func (c claims) name(from []string) (string, error) {
-	if c.refreshes() {
-		return "", refuse(CodeIdentity, "token: it is for the issuer, not for us")
+// clientName returns the value of the first claim in claimNames that is present. If that claim is invalid, the token is
+// refused and the remaining claims are not tried.
+func (c claims) clientName(claimNames []string) (string, error) {
+	if c.isRefreshToken() {
+		return "", refusedError(CodeIdentity, "token: it is for the issuer, not for us")
 	}
-	for _, claim := range from {
+	for _, claim := range claimNames {
 		value, ok := c[claim]
 		if !ok || value == nil {
 			continue
 		}
 		name, ok := value.(string)
 		if !ok {
-			return "", refuse(CodeIdentity, "token: the identity is no text")
+			return "", refusedError(CodeIdentity, "token: the identity is no text")
 		}
 		if err := CheckName(name); err != nil {
-			return "", refuse(CodeIdentity, "token: the identity "+err.Error())
+			return "", refusedError(CodeIdentity, "token: the identity "+err.Error())
 		}
 		return name, nil
 	}
-	return "", refuse(CodeIdentity, "token: no claim names the client")
+	return "", refusedError(CodeIdentity, "token: no claim names the client")
 }
 
-// refreshes says whether a token calls itself one with which others are got or ended. Issuers sign those with the same
-// keys; they live long, and are not meant to be shown to anybody else.
-func (c claims) refreshes() bool {
-	for _, name := range []string{"typ", "token_use"} { // Keycloak; Cognito.
+// isRefreshToken reports whether the token declares itself a refresh, offline or logout token. Issuers sign these with
+// the same keys as access tokens, but they are long-lived and meant only for the issuer.
+func (c claims) isRefreshToken() bool {
+	for _, name := range []string{"typ", "token_use"} { // Keycloak uses typ, Cognito uses token_use.
 		kind, _ := c[name].(string)
 		switch strings.ToLower(kind) {
 		case "refresh", "offline", "logout":
@@ -54,8 +55,9 @@ func (c claims) refreshes() bool {
 	return false
 }
 
-// roles returns the roles of a claim: a list of texts, or one text with blanks between them, as scope is (RFC 8693, 4.2).
-// An empty list, null and no claim are no roles. What cannot be understood is refused: a rule may deny the role.
+// roles returns the roles in a claim, which is either a list of strings or one space-separated string like "scope" (RFC
+// 8693, 4.2). An empty list, null or a missing claim means no roles. A malformed role refuses the token instead of
+// being skipped, because the policy may have a deny rule for that role.
 func (c claims) roles(claim string) ([]string, error) {
 	value, ok := c.lookup(claim)
 	if !ok || value == nil || claim == "" {
@@ -66,28 +68,29 @@ func (c claims) roles(claim string) ([]string, error) {
 	case string:
 		roles = strings.FieldsFunc(v, func(r rune) bool { return r == ' ' })
 	case []any:
-		for _, one := range v {
-			role, ok := one.(string)
+		for _, element := range v {
+			role, ok := element.(string)
 			if !ok {
-				return nil, refuse(CodeClaims, "token: a role is no text")
+				return nil, refusedError(CodeClaims, "token: a role is no text")
 			}
 			roles = append(roles, role)
 		}
 	default:
-		return nil, refuse(CodeClaims, "token: the roles are neither a list nor a text")
+		return nil, refusedError(CodeClaims, "token: the roles are neither a list nor a text")
 	}
 	if len(roles) > maxRoles {
-		return nil, refuse(CodeClaims, "token: there are more than 256 roles")
+		return nil, refusedError(CodeClaims, "token: there are more than 256 roles")
 	}
 	for _, role := range roles {
 		if err := checkText(role); err != nil {
-			return nil, refuse(CodeClaims, "token: a role "+err.Error())
+			return nil, refusedError(CodeClaims, "token: a role "+err.Error())
 		}
 	}
 	return roles, nil
 }
 
-// lookup finds a claim by its name, else by the path that it is: realm_access.roles is roles in realm_access.
+// lookup finds a claim by its exact name, or else by a dotted path: "realm_access.roles" is the member "roles" of
+// "realm_access".
 func (c claims) lookup(claim string) (any, bool) {
 	if value, ok := c[claim]; ok {
 		return value, true

@@ -7,73 +7,74 @@ import (
 )
 
 const (
-	// freeRefusals is how many refused logins per second an address has answered at once.
-	freeRefusals = 5
-	// maxDelay is how late the others are answered.
+	// failuresPerSecond is the number of failed logins per second and address that get a response without delay.
+	failuresPerSecond = 5
+	// maxDelay is the longest delay of the response to a failed login.
 	maxDelay = time.Second
-	// dampedAddresses bounds the addresses that are remembered; what is more shares one entry.
-	dampedAddresses = 10_000
+	// maxTrackedAddresses bounds the memory of a LoginThrottle. Further addresses share one entry.
+	maxTrackedAddresses = 10_000
 )
 
-// Damper says how late to answer a refused login, so that passcodes cannot be tried fast. Its memory is bounded. It is
-// safe for concurrent use; make it with NewDamper.
+// LoginThrottle computes how long to delay the response to a failed login, to slow down password guessing. It keeps one
+// token bucket per address, in bounded memory. It is safe for concurrent use. Create it with NewLoginThrottle.
 type Damper struct {
 	now func() time.Time
 
-	mu    sync.Mutex
-	full  map[netip.Addr]time.Time // guarded by mu; when all of the address's refusals are paid for
-	swept time.Time                // guarded by mu; when the addresses were last looked through
+	mu         sync.Mutex
+	refilledAt map[netip.Addr]time.Time // guarded by mu; when each address's token bucket is full again
+	lastSweep  time.Time                // guarded by mu; when removeIdle last ran
 }
 
-// NewDamper returns a Damper that has seen nothing.
-func NewDamper() *Damper { return newDamper(time.Now) }
+// NewLoginThrottle returns an empty LoginThrottle.
+func NewDamper() *Damper { return newLoginThrottle(time.Now) }
 
-func newDamper(now func() time.Time) *Damper {
-	return &Damper{now: now, full: make(map[netip.Addr]time.Time)}
+func newLoginThrottle(now func() time.Time) *Damper {
+	return &Damper{now: now, refilledAt: make(map[netip.Addr]time.Time)}
 }
 
-// Refused notes a refused login from an address and returns how late to answer it: 0 for the first five of a second,
-// then more and more, up to one second. IPv6 addresses count by their /64, of which one host has all.
-func (d *Damper) Refused(from netip.Addr) time.Duration {
-	const each = time.Second / freeRefusals
-	key := network(from)
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	now := d.now()
-	full, known := d.full[key]
-	if !known && len(d.full) >= dampedAddresses {
-		if now.Sub(d.swept) >= time.Second {
-			d.forget(now)
+// RecordFailure records a failed login from an address and returns how long to delay the response. The delay is 0 for
+// the first five failures in a second and then grows up to one second. IPv6 addresses are grouped by their /64.
+func (t *Damper) Refused(from netip.Addr) time.Duration {
+	const costPerFailure = time.Second / failuresPerSecond
+	key := sourceNetwork(from)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := t.now()
+	refilledAt, known := t.refilledAt[key]
+	if !known && len(t.refilledAt) >= maxTrackedAddresses {
+		if now.Sub(t.lastSweep) >= time.Second {
+			t.removeIdle(now)
 		}
-		if len(d.full) >= dampedAddresses {
-			key = netip.Addr{} // Strangers share one entry while so many addresses attack.
-			full = d.full[key]
-		}
-	}
-	if full.Before(now) {
-		full = now
-	}
-	// More than the largest delay is not held against an address: what it did then is forgotten within two seconds.
-	full = full.Add(each)
-	if most := now.Add(time.Second + maxDelay); full.After(most) {
-		full = most
-	}
-	d.full[key] = full
-	return max(0, full.Sub(now)-time.Second)
-}
-
-// forget drops the addresses whose refusals are paid for. d.mu is held.
-func (d *Damper) forget(now time.Time) {
-	d.swept = now
-	for key, full := range d.full {
-		if !full.After(now) {
-			delete(d.full, key)
+		if len(t.refilledAt) >= maxTrackedAddresses {
+			key = netip.Addr{} // While the table is full, new addresses share one entry.
+			refilledAt = t.refilledAt[key]
 		}
 	}
+	if refilledAt.Before(now) {
+		refilledAt = now
+	}
+	// Cap the backlog at the maximum delay, so that an address recovers within two seconds.
+	refilledAt = refilledAt.Add(costPerFailure)
+	if limit := now.Add(time.Second + maxDelay); refilledAt.After(limit) {
+		refilledAt = limit
+	}
+	t.refilledAt[key] = refilledAt
+	return max(0, refilledAt.Sub(now)-time.Second)
 }
 
-// network is what of an address one attacker has alone.
-func network(a netip.Addr) netip.Addr {
+// removeIdle removes the addresses whose token bucket is full again. The caller holds t.mu.
+func (t *Damper) removeIdle(now time.Time) {
+	t.lastSweep = now
+	for key, refilledAt := range t.refilledAt {
+		if !refilledAt.After(now) {
+			delete(t.refilledAt, key)
+		}
+	}
+}
+
+// sourceNetwork returns an IPv4 address unchanged and the /64 network of an IPv6 address, because a single host usually
+// controls a whole /64.
+func sourceNetwork(a netip.Addr) netip.Addr {
 	a = a.Unmap().WithZone("")
 	if !a.Is6() {
 		return a

@@ -7,36 +7,36 @@ import (
 	"time"
 )
 
-// NewAt is New with a clock, and looks at its files often.
-func NewAt(cfg Config, now func() time.Time) (*Service, error) {
-	s, err := open(cfg, now)
+// NewWithClock is like New, but uses the given clock and polls the files more often.
+func NewWithClock(cfg Config, now func() time.Time) (*Service, error) {
+	s, err := newService(cfg, now)
 	if err == nil {
-		s.look = 20 * time.Millisecond
+		s.pollInterval = 20 * time.Millisecond
 	}
 	return s, err
 }
 
-// NewDamperAt is NewDamper with a clock.
-func NewDamperAt(now func() time.Time) *Damper { return newDamper(now) }
+// NewLoginThrottleWithClock is like NewLoginThrottle, but uses the given clock.
+func NewLoginThrottleWithClock(now func() time.Time) *Damper { return newLoginThrottle(now) }
 
-// Addresses returns how many addresses d remembers.
-func (d *Damper) Addresses() int {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return len(d.full)
+// AddressCount returns the number of tracked addresses.
+func (t *Damper) AddressCount() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.refilledAt)
 }
 
-// Verified returns how many passcodes are remembered, and all octets that stand for them.
-func (s *Service) Verified() (n int, octets []byte) {
+// CachedLogins returns the number of cached logins and their concatenated digests.
+func (s *Service) CachedLogins() (n int, digests []byte) {
 	s.users.mu.Lock()
 	defer s.users.mu.Unlock()
-	for _, v := range s.users.verified {
-		octets = append(octets, v.digest[:]...)
+	for _, v := range s.users.cache {
+		digests = append(digests, v.digest[:]...)
 	}
-	return len(s.users.verified), octets
+	return len(s.users.cache), digests
 }
 
-// CountChecks counts the passcodes that are checked the expensive way from now on.
+// CountChecks returns a counter of all bcrypt comparisons from now on.
 func (s *Service) CountChecks() *atomic.Int64 {
 	var n atomic.Int64
 	compare := s.users.compare
@@ -47,35 +47,37 @@ func (s *Service) CountChecks() *atomic.Int64 {
 	return &n
 }
 
-// Gate is the gate of the package, for tests of its fairness.
-type Gate struct{ *gate }
+// FairSemaphore exports fairSemaphore for tests.
+type FairSemaphore struct{ *fairSemaphore }
 
-// NewGate returns a gate.
-func NewGate(atOnce int) Gate { return Gate{newGate(atOnce)} }
+// NewFairSemaphore returns a semaphore with the given number of slots.
+func NewFairSemaphore(slots int) FairSemaphore { return FairSemaphore{newFairSemaphore(slots)} }
 
-// Waiting returns how many wait.
-func (g Gate) Waiting() int {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+// WaiterCount returns the number of blocked Acquire calls.
+func (s FairSemaphore) WaiterCount() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	n := 0
-	for _, lane := range g.lanes {
-		n += len(lane)
+	for _, queue := range s.queues {
+		n += len(queue)
 	}
 	return n
 }
 
-// Lanes returns how many addresses wait.
-func (g Gate) Lanes() (lanes, turns int) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return len(g.lanes), len(g.turns)
+// QueueCounts returns the number of per-address queues and the length of the round-robin order.
+func (s FairSemaphore) QueueCounts() (queues, order int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.queues), len(s.order)
 }
 
-// Enter waits for a turn.
-func (g Gate) Enter(ctx context.Context, from netip.Addr) error { return g.enter(ctx, from) }
+// Acquire waits for a slot.
+func (s FairSemaphore) Acquire(ctx context.Context, from netip.Addr) error {
+	return s.acquire(ctx, from)
+}
 
-// Leave passes the turn on.
-func (g Gate) Leave() { g.leave() }
+// Release frees a slot.
+func (s FairSemaphore) Release() { s.release() }
 
-// Local is an address.
-var Local = netip.MustParseAddr("127.0.0.1")
+// Loopback is a client address for tests.
+var Loopback = netip.MustParseAddr("127.0.0.1")

@@ -13,27 +13,27 @@ import (
 )
 
 const (
-	// fetchTimeout bounds one fetch, redirects and all.
+	// fetchTimeout bounds one fetch, including redirects.
 	fetchTimeout = 10 * time.Second
-	// maxFetched is the octets of what is fetched.
-	maxFetched = 1 << 20
-	// maxRedirects is how often an answer may point elsewhere.
+	// maxResponseSize is the maximum size of a key set response, in bytes.
+	maxResponseSize = 1 << 20
+	// maxRedirects is the maximum number of redirects in one fetch.
 	maxRedirects = 3
 )
 
-// fetcher gets key sets over https, and over nothing else.
+// fetcher downloads key sets. It uses HTTPS only.
 type fetcher struct{ client *http.Client }
 
-// newFetcher trusts the given authorities, or those of the system where they are nil.
+// newFetcher returns a fetcher that trusts the CAs in roots, or the system's CAs if roots is nil.
 func newFetcher(roots *x509.CertPool) *fetcher {
 	transport := &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
 		TLSClientConfig:        &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots},
 		MaxResponseHeaderBytes: 64 << 10,
-		DisableKeepAlives:      true, // The next fetch is minutes away.
+		DisableKeepAlives:      true, // Fetches are minutes apart.
 		ForceAttemptHTTP2:      true,
 	}
-	redirect := func(r *http.Request, via []*http.Request) error {
+	checkRedirect := func(r *http.Request, via []*http.Request) error {
 		switch {
 		case r.URL.Scheme != "https":
 			return errors.New("redirected to something other than https")
@@ -42,10 +42,10 @@ func newFetcher(roots *x509.CertPool) *fetcher {
 		}
 		return nil
 	}
-	return &fetcher{&http.Client{Transport: transport, CheckRedirect: redirect, Timeout: fetchTimeout}}
+	return &fetcher{&http.Client{Transport: transport, CheckRedirect: checkRedirect, Timeout: fetchTimeout}}
 }
 
-// get returns the body of the answer. The error names the host, not the rest of the URL, which may be secret.
+// get returns the response body. Errors name only the host, because the rest of the URL may contain a secret.
 func (f *fetcher) get(ctx context.Context, u *url.URL) ([]byte, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
@@ -54,22 +54,22 @@ func (f *fetcher) get(ctx context.Context, u *url.URL) ([]byte, error) {
 	r.Header.Set("Accept", "application/jwk-set+json, application/json")
 	resp, err := f.client.Do(r)
 	if err != nil {
-		var inner *url.Error
-		if errors.As(err, &inner) {
-			err = inner.Err
+		var urlErr *url.Error
+		if errors.As(err, &urlErr) {
+			err = urlErr.Err
 		}
 		return nil, fmt.Errorf("%s: %w", u.Host, err)
 	}
-	defer func() { _ = resp.Body.Close() }() // What it says is of no use any more.
+	defer func() { _ = resp.Body.Close() }() // A close error does not affect the result.
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s: answered %d", u.Host, resp.StatusCode)
 	}
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxFetched+1))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseSize+1))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", u.Host, err)
 	}
-	if len(body) > maxFetched {
-		return nil, fmt.Errorf("%s: answered more than %d octets", u.Host, maxFetched)
+	if len(body) > maxResponseSize {
+		return nil, fmt.Errorf("%s: answered more than %d octets", u.Host, maxResponseSize)
 	}
 	return body, nil
 }

@@ -7,79 +7,79 @@ import (
 	"sync"
 )
 
-// gate lets a few checks of passwords go on at once, since each costs a core for a tenth of a second. Who waits is served
-// in turn by address, so that one that tries passwords in bulk delays the others by one check at most. What it holds is
-// bounded by those who wait.
-type gate struct {
-	mu    sync.Mutex
-	free  int                          // guarded by mu
-	lanes map[netip.Addr][]chan<- bool // guarded by mu; who waits
-	turns []netip.Addr                 // guarded by mu; the keys of lanes, the next first
+// fairSemaphore limits the number of concurrent password checks, each of which takes about 100 ms of CPU. Waiters are
+// served round-robin by address, so an address that tries passwords in bulk delays other addresses by at most one
+// check. Its memory use is proportional to the number of waiters.
+type fairSemaphore struct {
+	mu     sync.Mutex
+	free   int                          // guarded by mu; number of unused slots
+	queues map[netip.Addr][]chan<- bool // guarded by mu; the waiters of each address, oldest first
+	order  []netip.Addr                 // guarded by mu; the keys of queues in round-robin order
 }
 
-func newGate(atOnce int) *gate {
-	return &gate{free: atOnce, lanes: make(map[netip.Addr][]chan<- bool)}
+func newFairSemaphore(slots int) *fairSemaphore {
+	return &fairSemaphore{free: slots, queues: make(map[netip.Addr][]chan<- bool)}
 }
 
-// enter waits for a turn. leave must follow unless there is an error.
-func (g *gate) enter(ctx context.Context, from netip.Addr) error {
-	from = network(from)
-	turn := make(chan bool, 1)
-	g.mu.Lock()
-	if g.free > 0 {
-		g.free--
-		g.mu.Unlock()
+// acquire waits for a slot. If it returns nil, the caller must call release.
+func (s *fairSemaphore) acquire(ctx context.Context, from netip.Addr) error {
+	from = sourceNetwork(from)
+	granted := make(chan bool, 1)
+	s.mu.Lock()
+	if s.free > 0 {
+		s.free--
+		s.mu.Unlock()
 		return nil
 	}
-	if len(g.lanes[from]) == 0 {
-		g.turns = append(g.turns, from)
+	if len(s.queues[from]) == 0 {
+		s.order = append(s.order, from)
 	}
-	g.lanes[from] = append(g.lanes[from], turn)
-	g.mu.Unlock()
+	s.queues[from] = append(s.queues[from], granted)
+	s.mu.Unlock()
 	select {
-	case <-turn:
+	case <-granted:
 		return nil
 	case <-ctx.Done():
-		g.withdraw(from, turn)
+		s.cancelWait(from, granted)
 		return ctx.Err()
 	}
 }
 
-// withdraw gives up a place, or the turn that came meanwhile.
-func (g *gate) withdraw(from netip.Addr, turn chan bool) {
-	g.mu.Lock()
-	lane := g.lanes[from]
-	i := slices.Index(lane, (chan<- bool)(turn))
+// cancelWait removes a waiter from its queue. If the waiter was granted a slot in the meantime, it releases that slot.
+func (s *fairSemaphore) cancelWait(from netip.Addr, granted chan bool) {
+	s.mu.Lock()
+	queue := s.queues[from]
+	i := slices.Index(queue, (chan<- bool)(granted))
 	if i >= 0 {
-		g.keep(from, slices.Delete(lane, i, i+1))
+		s.setQueue(from, slices.Delete(queue, i, i+1))
 	}
-	g.mu.Unlock()
+	s.mu.Unlock()
 	if i < 0 {
-		g.leave()
+		s.release()
 	}
 }
 
-// keep stores what is left of a lane. g.mu is held.
-func (g *gate) keep(from netip.Addr, lane []chan<- bool) {
-	if len(lane) > 0 {
-		g.lanes[from] = lane
+// setQueue stores the queue of an address, or removes the address if the queue is empty. The caller holds s.mu.
+func (s *fairSemaphore) setQueue(from netip.Addr, queue []chan<- bool) {
+	if len(queue) > 0 {
+		s.queues[from] = queue
 		return
 	}
-	delete(g.lanes, from)
-	g.turns = slices.DeleteFunc(g.turns, func(a netip.Addr) bool { return a == from })
+	delete(s.queues, from)
+	s.order = slices.DeleteFunc(s.order, func(a netip.Addr) bool { return a == from })
 }
 
-// leave passes the turn on.
-func (g *gate) leave() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if len(g.turns) == 0 {
-		g.free++
+// release hands the caller's slot to the next waiter, or frees it if there is none.
+func (s *fairSemaphore) release() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.order) == 0 {
+		s.free++
 		return
 	}
-	from := g.turns[0]
-	lane := g.lanes[from]
-	lane[0] <- true // Has room: each is told once.
-	g.turns = append(g.turns[1:], from)
-	g.keep(from, lane[1:])
+	from := s.order[0]
+	queue := s.queues[from]
+	queue[0] <- true // Never blocks: the channel is buffered and gets only one value.
+	s.order = append(s.order[1:], from)
+	s.setQueue(from, queue[1:])
 }

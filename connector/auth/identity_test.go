@@ -27,7 +27,7 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 )
 
-func discard() *log.Logger { return log.New(io.Discard, "", 0) }
+func discardLogger() *log.Logger { return log.New(io.Discard, "", 0) }
 
 func privatePEM(t *testing.T, key any) []byte {
 	t.Helper()
@@ -38,14 +38,14 @@ func privatePEM(t *testing.T, key any) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
 }
 
-// smallRSA is a key that is too small to be made any more.
+// smallRSA returns a 1024-bit RSA public key, which is below the accepted minimum.
 func smallRSA(t *testing.T) *rsa.PublicKey {
 	t.Helper()
 	n := new(big.Int).Lsh(big.NewInt(1), 1023)
 	return &rsa.PublicKey{N: n.Add(n, big.NewInt(1)), E: 65537}
 }
 
-func certificate(t *testing.T, template x509.Certificate, key any) *x509.Certificate {
+func newCertificate(t *testing.T, template x509.Certificate, key any) *x509.Certificate {
 	t.Helper()
 	template.SerialNumber, template.NotAfter = big.NewInt(1), time.Date(2040, 1, 1, 0, 0, 0, 0, time.UTC)
 	k := key.(*ecdsa.PrivateKey)
@@ -60,17 +60,17 @@ func certificate(t *testing.T, template x509.Certificate, key any) *x509.Certifi
 	return cert
 }
 
-func selfSigned(t *testing.T, key any) []byte {
+func selfSignedPEM(t *testing.T, key any) []byte {
 	t.Helper()
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate(t, x509.Certificate{}, key).Raw})
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: newCertificate(t, x509.Certificate{}, key).Raw})
 }
 
-// TestT4CertificateIdentity holds FR-123: a certificate is a login.
-func TestT4CertificateIdentity(t *testing.T) {
+// TestCertificateIdentity checks which field of a client certificate becomes the client's name.
+func TestCertificateIdentity(t *testing.T) {
 	key := newEC(elliptic.P256())
 	spiffe := &url.URL{Scheme: "spiffe", Host: "example.org", Path: "/billing"}
 	subject := pkix.Name{CommonName: "alice", Organization: []string{"Example, Inc."}, Country: []string{"DE"}}
-	s, err := auth.New(usersConfig(t, "alice:"+hash(t, "wonderland")))
+	s, err := auth.New(usersConfig(t, "alice:"+bcryptHash(t, "wonderland")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,12 +83,12 @@ func TestT4CertificateIdentity(t *testing.T) {
 		{"mail", x509.Certificate{Subject: subject, EmailAddresses: []string{"a@example.org"}, DNSNames: []string{"a.example.org"}}, "a@example.org"},
 		{"DNS", x509.Certificate{Subject: subject, DNSNames: []string{"a.example.org", "b.example.org"}}, "a.example.org"},
 		{"DN", x509.Certificate{Subject: subject}, `CN=alice,O=Example\, Inc.,C=DE`},
-		{"an address is no name", x509.Certificate{Subject: pkix.Name{CommonName: "alice"}, IPAddresses: []net.IP{{127, 0, 0, 1}}}, "CN=alice"},
-		{"nothing", x509.Certificate{}, ""},
+		{"IP address is ignored", x509.Certificate{Subject: pkix.Name{CommonName: "alice"}, IPAddresses: []net.IP{{127, 0, 0, 1}}}, "CN=alice"},
+		{"no name", x509.Certificate{}, ""},
 		{"control", x509.Certificate{Subject: pkix.Name{CommonName: "a\nb"}}, ""},
 		{"role", x509.Certificate{URIs: []*url.URL{{Scheme: "role", Opaque: "admin"}}}, ""},
 	} {
-		cert := certificate(t, tt.template, key)
+		cert := newCertificate(t, tt.template, key)
 		i, err := s.Authenticate(t.Context(), auth.Credentials{Login: "alice", Certificate: cert})
 		if i.Name != tt.want || (err == nil) != (tt.want != "") {
 			t.Errorf("%s: got %q, %v, want %q", tt.name, i.Name, err, tt.want)
@@ -99,14 +99,15 @@ func TestT4CertificateIdentity(t *testing.T) {
 	}
 }
 
-// TestShownCredentialsMustBeRight whatever the certificate, in every mode.
-func TestShownCredentialsMustBeRight(t *testing.T) {
-	c := newClock()
-	cert := certificate(t, x509.Certificate{DNSNames: []string{"host"}}, newEC(elliptic.P256()))
-	users := service(t, usersConfig(t, "alice:"+hash(t, "wonderland")), c)
-	tokens := service(t, config(t), c)
-	none := service(t, auth.Config{Mode: auth.ModeNone}, c)
-	good := token(t, c.Now(), signers()["HS256"], nil, nil)
+// TestPresentedCredentialsOverrideCertificate checks that a passcode or token must be valid even if the client has a
+// certificate.
+func TestPresentedCredentialsOverrideCertificate(t *testing.T) {
+	c := newFakeClock()
+	cert := newCertificate(t, x509.Certificate{DNSNames: []string{"host"}}, newEC(elliptic.P256()))
+	users := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), c)
+	tokens := mustNewService(t, jwtConfig(t), c)
+	noAuth := mustNewService(t, auth.Config{Mode: auth.ModeNone}, c)
+	validToken := signToken(t, c.Now(), signers()["HS256"], nil, nil)
 	for _, tt := range []struct {
 		name string
 		s    *auth.Service
@@ -116,44 +117,44 @@ func TestShownCredentialsMustBeRight(t *testing.T) {
 		{"users, good passcode", users, auth.Credentials{Login: "alice", Passcode: "wonderland", Certificate: cert}, "alice"},
 		{"users, wrong passcode", users, auth.Credentials{Login: "alice", Passcode: "x", Certificate: cert}, ""},
 		{"users, none", users, auth.Credentials{Certificate: cert}, "host"},
-		{"jwt, good token", tokens, auth.Credentials{Passcode: good, Certificate: cert}, "alice"},
-		{"jwt, wrong token", tokens, auth.Credentials{Passcode: good + "x", Certificate: cert}, ""},
-		{"jwt, wrong bearer", tokens, auth.Credentials{Token: good + "x", Certificate: cert}, ""},
-		{"jwt, passcode before bearer", tokens, auth.Credentials{Passcode: "x", Token: good}, ""},
+		{"jwt, good token", tokens, auth.Credentials{Passcode: validToken, Certificate: cert}, "alice"},
+		{"jwt, wrong token", tokens, auth.Credentials{Passcode: validToken + "x", Certificate: cert}, ""},
+		{"jwt, wrong bearer", tokens, auth.Credentials{Token: validToken + "x", Certificate: cert}, ""},
+		{"jwt, passcode before bearer", tokens, auth.Credentials{Passcode: "x", Token: validToken}, ""},
 		{"jwt, none", tokens, auth.Credentials{Login: "alice", Certificate: cert}, "host"},
-		{"none, certificate", none, auth.Credentials{Login: "alice", Passcode: "x", Client: "c", Certificate: cert}, "host"},
-		{"none, client-id", none, auth.Credentials{Login: "alice", Passcode: "x", Client: "c"}, "c"},
-		{"none, login", none, auth.Credentials{Login: "role:a\n", Passcode: "x"}, "role:a\n"},
+		{"none, certificate", noAuth, auth.Credentials{Login: "alice", Passcode: "x", Client: "c", Certificate: cert}, "host"},
+		{"none, client-id", noAuth, auth.Credentials{Login: "alice", Passcode: "x", Client: "c"}, "c"},
+		{"none, login", noAuth, auth.Credentials{Login: "role:a\n", Passcode: "x"}, "role:a\n"},
 	} {
 		i, err := tt.s.Authenticate(t.Context(), tt.c)
 		if i.Name != tt.want || (err == nil) != (tt.want != "") {
 			t.Errorf("%s: got %q, %v, want %q", tt.name, i.Name, err, tt.want)
 		}
 	}
-	if i, err := none.Authenticate(t.Context(), auth.Credentials{}); err != nil || i.Name != "" || i.Source != auth.Claimed {
-		t.Errorf("nothing shown: got %+v, %v", i, err)
+	if i, err := noAuth.Authenticate(t.Context(), auth.Credentials{}); err != nil || i.Name != "" || i.Source != auth.Claimed {
+		t.Errorf("no credentials: got %+v, %v", i, err)
 	}
 }
 
-// TestNames: whatever is made of random pieces, a name that is accepted has all properties that are promised, one that is
-// refused lacks one, and the form for the header session is always printable.
-func TestNames(t *testing.T) {
+// TestCheckNameRandomInput checks with random names that CheckName accepts exactly the valid ones and that Session
+// always returns printable text.
+func TestCheckNameRandomInput(t *testing.T) {
 	pieces := []string{"a", "Z", "9", "_", "-", ".", "*", ">", "/", "$", " ", "role:", "ROLE:", "ü", "\u2028", "\ufeff", "😀", "\n", "\r", "\x00", "\x7f", "\u0085", "\xff", "\ufffd", strings.Repeat("x", 250)}
 	printable := regexp.MustCompile(`^[A-Za-z0-9_-]{1,256}$`)
 	r := mathrand.New(mathrand.NewPCG(1, 2))
 	accepted := 0
-	for range 100_000 {
+	for range tier.Pick(20_000, 20_000, 100_000) {
 		var b strings.Builder
 		for range r.IntN(6) {
 			b.WriteString(pieces[r.IntN(len(pieces))])
 		}
 		name := b.String()
-		good := name != "" && len(name) <= 256 && utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl) &&
+		valid := name != "" && len(name) <= 256 && utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl) &&
 			!strings.ContainsRune(name, '\ufffd') && !strings.HasPrefix(name, "role:") && name != "*" && name != ">"
-		if err := auth.CheckName(name); (err == nil) != good {
-			t.Fatalf("%q: got %v, want good %t", name, err, good)
+		if err := auth.CheckName(name); (err == nil) != valid {
+			t.Fatalf("%q: got %v, want valid %t", name, err, valid)
 		}
-		if good {
+		if valid {
 			accepted++
 		}
 		session := auth.Identity{Name: name}.Session()
@@ -169,12 +170,12 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// TestNamesThroughTokens: a name arrives octet by octet as the issuer wrote it.
-func TestNamesThroughTokens(t *testing.T) {
-	c := newClock()
-	s := service(t, config(t), c)
+// TestTokenPreservesName checks that the name in a token reaches the Identity byte for byte.
+func TestTokenPreservesName(t *testing.T) {
+	c := newFakeClock()
+	s := mustNewService(t, jwtConfig(t), c)
 	r := mathrand.New(mathrand.NewPCG(3, 4))
-	for range 2_000 {
+	for range tier.Pick(500, 500, 2_000) {
 		runes := make([]rune, 1+r.IntN(8))
 		for i := range runes {
 			for runes[i] == 0 || runes[i] >= 0xd800 && runes[i] < 0xe000 {
@@ -182,7 +183,7 @@ func TestNamesThroughTokens(t *testing.T) {
 			}
 		}
 		name := string(runes)
-		i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: token(t, c.Now(), signers()["HS256"], nil, values{"sub": name})})
+		i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), signers()["HS256"], nil, values{"sub": name})})
 		if want := auth.CheckName(name) == nil; (err == nil) != want || want && i.Name != name {
 			t.Fatalf("%q: got %q, %v", name, i.Name, err)
 		}
@@ -224,18 +225,18 @@ func TestBearer(t *testing.T) {
 	}
 }
 
-func TestDamper(t *testing.T) {
-	c := newClock()
-	d := auth.NewDamperAt(c.Now)
+func TestLoginThrottle(t *testing.T) {
+	c := newFakeClock()
+	throttle := auth.NewLoginThrottleWithClock(c.Now)
 	a, b := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
 	for n := range 5 {
-		if got := d.Refused(a); got != 0 {
+		if got := throttle.Refused(a); got != 0 {
 			t.Errorf("refusal %d: got %v, want none", n+1, got)
 		}
 	}
 	last := time.Duration(0)
 	for n := range 100 {
-		got := d.Refused(a)
+		got := throttle.Refused(a)
 		if got < last || got <= 0 || got > time.Second {
 			t.Fatalf("refusal %d: got %v after %v", n+6, got, last)
 		}
@@ -244,66 +245,67 @@ func TestDamper(t *testing.T) {
 	if last != time.Second {
 		t.Errorf("got %v at most, want 1 s", last)
 	}
-	if got := d.Refused(b); got != 0 {
+	if got := throttle.Refused(b); got != 0 {
 		t.Errorf("another address: got %v", got)
 	}
-	c.add(2 * time.Second)
+	c.advance(2 * time.Second)
 	for n := range 5 {
-		if got := d.Refused(a); got != 0 {
+		if got := throttle.Refused(a); got != 0 {
 			t.Errorf("2 s later, refusal %d: got %v", n+1, got)
 		}
 	}
-	// Five per second are never late.
+	// Five failures per second are never delayed.
 	for range 50 {
-		c.add(200 * time.Millisecond)
-		if got := d.Refused(b); got != 0 {
+		c.advance(200 * time.Millisecond)
+		if got := throttle.Refused(b); got != 0 {
 			t.Errorf("at 5 per second: got %v", got)
 		}
 	}
-	// One host has a whole /64, and the same IPv4 address is one however it is written.
+	// Addresses in one /64 share an entry, and so do an IPv4 address and its IPv4-mapped form.
 	net6 := netip.MustParseAddr("2001:db8::1")
 	for n := range 10 {
-		if got := d.Refused(net6); (got > 0) != (n >= 5) {
+		if got := throttle.Refused(net6); (got > 0) != (n >= 5) {
 			t.Errorf("IPv6 refusal %d: got %v", n+1, got)
 		}
 		net6 = net6.Next()
 	}
 	for range 5 {
-		d.Refused(netip.MustParseAddr("203.0.113.9"))
+		throttle.Refused(netip.MustParseAddr("203.0.113.9"))
 	}
-	if d.Refused(netip.MustParseAddr("::ffff:203.0.113.9")) == 0 {
-		t.Error("a mapped address is another one")
+	if throttle.Refused(netip.MustParseAddr("::ffff:203.0.113.9")) == 0 {
+		t.Error("an IPv4-mapped address was counted separately")
 	}
 }
 
-// TestDamperIsBounded, and while it is full strangers are late together.
-func TestDamperIsBounded(t *testing.T) {
-	c := newClock()
-	d := auth.NewDamperAt(c.Now)
+// TestLoginThrottleIsBounded checks that the table does not grow beyond its limit and that further addresses share one
+// entry.
+func TestLoginThrottleIsBounded(t *testing.T) {
+	c := newFakeClock()
+	throttle := auth.NewLoginThrottleWithClock(c.Now)
 	addr := netip.MustParseAddr("10.0.0.0")
-	late := 0
+	delayed := 0
 	for range 30_000 {
-		if d.Refused(addr) > 0 {
-			late++
+		if throttle.Refused(addr) > 0 {
+			delayed++
 		}
 		addr = addr.Next()
 	}
-	if n := d.Addresses(); n > 10_001 {
+	if n := throttle.AddressCount(); n > 10_001 {
 		t.Errorf("got %d addresses", n)
 	}
-	if late < 19_000 {
-		t.Errorf("got %d late", late)
+	if delayed < 19_000 {
+		t.Errorf("only %d failures were delayed", delayed)
 	}
-	c.add(3 * time.Second)
-	if got := d.Refused(addr); got != 0 || d.Addresses() != 1 {
-		t.Errorf("later: got %v, %d addresses", got, d.Addresses())
+	c.advance(3 * time.Second)
+	if got := throttle.Refused(addr); got != 0 || throttle.AddressCount() != 1 {
+		t.Errorf("later: got %v, %d addresses", got, throttle.AddressCount())
 	}
 }
 
-// FuzzToken: nothing that is not signed is let in, and nothing panics.
+// FuzzToken checks that arbitrary input is never accepted as a token and never causes a panic.
 func FuzzToken(f *testing.F) {
-	c := newClock()
-	s, err := auth.NewAt(auth.Config{Mode: auth.ModeJWT, JWT: auth.JWT{HMACSecret: func() string { return secret }, ClientIDClaims: []string{"sub"}}}, c.Now)
+	c := newFakeClock()
+	s, err := auth.NewWithClock(auth.Config{Mode: auth.ModeJWT, JWT: auth.JWT{HMACSecret: func() string { return secret }, ClientIDClaims: []string{"sub"}}}, c.Now)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -311,16 +313,16 @@ func FuzzToken(f *testing.F) {
 	f.Add(b64(`{"alg":"HS256"}`) + "." + b64(`{"sub":"a","exp":1893553445}`) + ".c2ln")
 	f.Fuzz(func(t *testing.T, text string) {
 		if i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: text}); err == nil {
-			t.Errorf("%q: let in as %+v", text, i)
+			t.Errorf("%q: accepted as %+v", text, i)
 		}
 	})
 }
 
-// FuzzUsersFile: nothing panics, and what is wrong is told without the hash.
+// FuzzUsersFile checks that parsing a users file never panics and that errors never contain a hash.
 func FuzzUsersFile(f *testing.F) {
 	f.Add([]byte("a:$2a$04$abcdefghijklmnopqrstuuJH3l3m4o5p6q7r8s9t0u1v2w3x4y5z6:r,s\n"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		path := write(t, "users", text)
+		path := writeTempFile(t, "users", text)
 		_, err := auth.New(auth.Config{Mode: auth.ModeUsers, UsersFile: path})
 		if err != nil && bytes.Contains([]byte(err.Error()), []byte("$2a$")) {
 			t.Errorf("got %v", err)

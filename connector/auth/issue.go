@@ -17,7 +17,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 )
 
-// SigningKey signs tokens. It does not show its secret when it is printed.
+// SigningKey signs tokens. Printing it does not reveal the secret.
 type SigningKey struct{ secret *key }
 
 // String returns the algorithm.
@@ -28,12 +28,12 @@ func (k SigningKey) String() string {
 	return k.secret.algorithm
 }
 
-// GoString returns what String returns.
+// GoString returns the same text as String, so that %#v does not reveal the secret.
 func (k SigningKey) GoString() string { return k.String() }
 
-// NewSigningKey returns the key in a PEM file with a private key, or the secret that the text is where it is no PEM. The
-// algorithm may be empty: then it is HS256, RS256, ES256, ES384, ES512 or EdDSA by the kind of the key, or that before the
-// secret, as in hmac_secret.
+// NewSigningKey parses text as a PEM private key. If text is not PEM, it is used as an HMAC secret. If algorithm is
+// empty, it is taken from the secret's prefix (as in the hmac_secret setting), or else from the key type: HS256, RS256,
+// ES256, ES384, ES512 or EdDSA.
 func NewSigningKey(algorithm string, text []byte) (SigningKey, error) {
 	if algorithm != "" {
 		if _, known := algorithms[algorithm]; !known {
@@ -42,21 +42,21 @@ func NewSigningKey(algorithm string, text []byte) (SigningKey, error) {
 	}
 	block, _ := pem.Decode(text)
 	if block == nil {
-		before, secret := CutAlgorithm(string(text))
+		prefix, secret := CutAlgorithm(string(text))
 		if algorithm == "" {
-			algorithm = before
+			algorithm = prefix
 		}
-		k, err := bind(algorithm, []byte(secret))
+		k, err := newKey(algorithm, []byte(secret))
 		if err != nil {
 			return SigningKey{}, fmt.Errorf("the secret %w", err)
 		}
 		return SigningKey{&k}, nil
 	}
-	private, err := parsePrivate(block)
+	private, err := parsePrivateKey(block)
 	if err != nil {
 		return SigningKey{}, err
 	}
-	k, err := bind(algorithm, private.Public())
+	k, err := newKey(algorithm, private.Public())
 	if err != nil {
 		return SigningKey{}, fmt.Errorf("the key %w", err)
 	}
@@ -64,7 +64,7 @@ func NewSigningKey(algorithm string, text []byte) (SigningKey, error) {
 	return SigningKey{&k}, nil
 }
 
-func parsePrivate(block *pem.Block) (crypto.Signer, error) {
+func parsePrivateKey(block *pem.Block) (crypto.Signer, error) {
 	var value any
 	var err error
 	switch block.Type {
@@ -78,7 +78,7 @@ func parsePrivate(block *pem.Block) (crypto.Signer, error) {
 		return nil, fmt.Errorf("a PEM block %q is no private key that can be read", block.Type)
 	}
 	if err != nil {
-		return nil, errors.New("the private key cannot be read") // What the parser says tells nobody more.
+		return nil, errors.New("the private key cannot be read") // The parser's error would not help the user.
 	}
 	switch k := value.(type) {
 	case *rsa.PrivateKey:
@@ -91,78 +91,79 @@ func parsePrivate(block *pem.Block) (crypto.Signer, error) {
 	return nil, errors.New("the private key is of a kind for which there is no algorithm")
 }
 
-// Draft is what a token is to say.
+// TokenSpec describes the token that Sign creates.
 type Draft struct {
-	// Name is the identity; CheckName must hold for it. Required.
+	// Name is the identity. It is required and must pass CheckName.
 	Name string
-	// NameClaim is the claim that it goes into. Default sub.
+	// NameClaim is the claim that holds Name. The default is "sub".
 	NameClaim string
-	// Roles are the roles, none of them empty.
+	// Roles are the client's roles. A role must not be empty.
 	Roles []string
-	// RolesClaim is the claim that they go into; required with roles.
+	// RolesClaim is the claim that holds Roles. It is required if there are roles.
 	RolesClaim string
-	// Issuer and Audience are left out where they are empty.
+	// Issuer and Audience are omitted from the token if they are empty.
 	Issuer, Audience string
-	// Issued is when the token is made, Expires when it ends; both in whole seconds. Required.
+	// Issued and Expires become the iat and exp claims, truncated to seconds. Both are required.
 	Issued, Expires time.Time
-	// KeyID names the key; empty for none.
+	// KeyID becomes the kid header. It is omitted if empty.
 	KeyID string
 }
 
-// Sign makes a token.
-func (k SigningKey) Sign(d Draft) (string, error) {
-	switch err := CheckName(d.Name); {
+// Sign creates a signed token.
+func (k SigningKey) Sign(spec Draft) (string, error) {
+	switch err := CheckName(spec.Name); {
 	case err != nil:
 		return "", fmt.Errorf("the identity %w", err)
-	case len(d.Roles) > 0 && d.RolesClaim == "":
+	case len(spec.Roles) > 0 && spec.RolesClaim == "":
 		return "", errors.New("there is no claim for roles")
-	case !d.Expires.After(d.Issued):
+	case !spec.Expires.After(spec.Issued):
 		return "", errors.New("the token would expire before it is made")
 	}
-	for _, role := range d.Roles {
+	for _, role := range spec.Roles {
 		if err := checkText(role); err != nil {
 			return "", fmt.Errorf("a role %w", err)
 		}
 	}
-	if d.NameClaim == "" {
-		d.NameClaim = "sub"
+	if spec.NameClaim == "" {
+		spec.NameClaim = "sub"
 	}
-	all := jwt.MapClaims{d.NameClaim: d.Name, "iat": d.Issued.Unix(), "exp": d.Expires.Unix()}
-	if len(d.Roles) > 0 {
-		all[d.RolesClaim] = d.Roles
+	payload := jwt.MapClaims{spec.NameClaim: spec.Name, "iat": spec.Issued.Unix(), "exp": spec.Expires.Unix()}
+	if len(spec.Roles) > 0 {
+		payload[spec.RolesClaim] = spec.Roles
 	}
-	if d.Issuer != "" {
-		all["iss"] = d.Issuer
+	if spec.Issuer != "" {
+		payload["iss"] = spec.Issuer
 	}
-	if d.Audience != "" {
-		all["aud"] = d.Audience
+	if spec.Audience != "" {
+		payload["aud"] = spec.Audience
 	}
-	token := jwt.NewWithClaims(jwt.GetSigningMethod(k.secret.algorithm), all)
-	if d.KeyID != "" {
-		token.Header["kid"] = d.KeyID
+	token := jwt.NewWithClaims(jwt.GetSigningMethod(k.secret.algorithm), payload)
+	if spec.KeyID != "" {
+		token.Header["kid"] = spec.KeyID
 	}
 	text, err := token.SignedString(k.secret.value)
 	switch {
 	case err != nil:
 		return "", errors.New("the key does not sign")
-	case len(text) > maxToken:
+	case len(text) > maxTokenSize:
 		return "", errors.New("the token would be longer than 16 KiB")
 	}
 	return text, nil
 }
 
-// Inspect returns the header and the claims of a token as JSON, without checking anything: anybody may have written them.
+// Inspect returns the header and the claims of a token as JSON. It does not verify the token, so the result is
+// untrusted.
 func Inspect(token string) (header, claims json.RawMessage, err error) {
 	parts := strings.Split(token, ".")
 	if len(parts) != 3 {
 		return nil, nil, fmt.Errorf("is no signed JSON Web Token: it has %d parts, not 3", len(parts))
 	}
-	for i, to := range []*json.RawMessage{&header, &claims} {
+	for i, dst := range []*json.RawMessage{&header, &claims} {
 		text, err := base64.RawURLEncoding.DecodeString(parts[i])
 		if err != nil || !json.Valid(text) {
 			return nil, nil, fmt.Errorf("is no JSON Web Token: part %d is no JSON in base64url", i+1)
 		}
-		*to = text
+		*dst = text
 	}
 	return header, claims, nil
 }

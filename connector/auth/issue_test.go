@@ -10,32 +10,33 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 )
 
-// TestSignedIsAccepted: what a key of each algorithm signs is let in by its public half.
-func TestSignedIsAccepted(t *testing.T) {
-	c := newClock()
-	s := service(t, config(t), c)
-	for alg, one := range signers() {
+// TestSignedTokenIsAccepted checks for each algorithm that a token from Sign is accepted with the matching verification
+// key.
+func TestSignedTokenIsAccepted(t *testing.T) {
+	c := newFakeClock()
+	s := mustNewService(t, jwtConfig(t), c)
+	for alg, keyPair := range signers() {
 		text := []byte(secret)
-		if _, symmetric := one.Key.([]byte); !symmetric {
-			text = privatePEM(t, one.Key)
+		if _, symmetric := keyPair.Key.([]byte); !symmetric {
+			text = privatePEM(t, keyPair.Key)
 		}
 		key, err := auth.NewSigningKey(alg, text)
 		if err != nil {
 			t.Fatalf("%s: %v", alg, err)
 		}
-		if shown := fmt.Sprintf("%v %+v %#v %s", key, key, key, key); strings.Contains(shown, secret[:8]) || strings.Count(shown, alg) != 4 {
-			t.Errorf("%s: the key shows itself: %s", alg, shown)
+		if printed := fmt.Sprintf("%v %+v %#v %s", key, key, key, key); strings.Contains(printed, secret[:8]) || strings.Count(printed, alg) != 4 {
+			t.Errorf("%s: printing the key reveals it: %s", alg, printed)
 		}
-		draft := auth.Draft{
+		spec := auth.Draft{
 			Name: "häns", Roles: []string{"a", "b c"}, RolesClaim: "roles", Issuer: "https://issuer.example", Audience: "natstomp",
 			Issued: c.Now(), Expires: c.Now().Add(time.Hour), KeyID: alg,
 		}
-		signed, err := key.Sign(draft)
+		signed, err := key.Sign(spec)
 		if err != nil {
 			t.Fatalf("%s: %v", alg, err)
 		}
-		i := admitted(t, s, signed)
-		if i.Name != "häns" || strings.Join(i.Roles, "|") != "a|b c" || !i.Expires.Equal(draft.Expires.Add(30*time.Second)) {
+		i := requireAccepted(t, s, signed)
+		if i.Name != "häns" || strings.Join(i.Roles, "|") != "a|b c" || !i.Expires.Equal(spec.Expires.Add(30*time.Second)) {
 			t.Errorf("%s: got %+v", alg, i)
 		}
 		header, claims, err := auth.Inspect(signed)
@@ -45,24 +46,24 @@ func TestSignedIsAccepted(t *testing.T) {
 	}
 }
 
-func TestDrafts(t *testing.T) {
-	now := newClock().Now()
+func TestSigningRejectsInvalidInput(t *testing.T) {
+	now := newFakeClock().Now()
 	key, err := auth.NewSigningKey("", []byte("HS512:"+secret))
 	if err != nil || key.String() != "HS512" {
 		t.Fatalf("got %v, %v", key, err)
 	}
-	good := auth.Draft{Name: "a", Issued: now, Expires: now.Add(time.Hour)}
+	valid := auth.Draft{Name: "a", Issued: now, Expires: now.Add(time.Hour)}
 	for name, change := range map[string]func(*auth.Draft){
-		"no name":    func(d *auth.Draft) { d.Name = "" },
-		"role":       func(d *auth.Draft) { d.Name = "role:a" },
-		"no claim":   func(d *auth.Draft) { d.Roles = []string{"a"} },
-		"empty role": func(d *auth.Draft) { d.Roles, d.RolesClaim = []string{""}, "roles" },
-		"over":       func(d *auth.Draft) { d.Expires = now },
+		"no name":         func(d *auth.Draft) { d.Name = "" },
+		"role":            func(d *auth.Draft) { d.Name = "role:a" },
+		"no claim":        func(d *auth.Draft) { d.Roles = []string{"a"} },
+		"empty role":      func(d *auth.Draft) { d.Roles, d.RolesClaim = []string{""}, "roles" },
+		"already expired": func(d *auth.Draft) { d.Expires = now },
 		"too long": func(d *auth.Draft) {
 			d.Roles, d.RolesClaim = strings.Split(strings.Repeat(strings.Repeat("r", 250)+",", 60)+"r", ","), "roles"
 		},
 	} {
-		d := good
+		d := valid
 		change(&d)
 		if text, err := key.Sign(d); err == nil {
 			t.Errorf("%s: got %s", name, text)

@@ -12,9 +12,10 @@ import (
 	"github.com/MicahParks/keyfunc/v3"
 )
 
-// parseJWKS returns the keys of a JSON Web Key Set (RFC 7517). Keys that are not for signatures, or of a kind that is
-// not known, are left out, as section 5 asks; secrets too, unless symmetric. A set without any key left is an error.
-func parseJWKS(text []byte, symmetric bool) ([]key, error) {
+// parseJWKS returns the keys of a JSON Web Key Set (RFC 7517). As section 5 of the RFC recommends, it skips keys of
+// unknown types and keys that are not for signatures. It also skips HMAC secrets unless allowSecrets is set. A set
+// without a usable key is an error.
+func parseJWKS(text []byte, allowSecrets bool) ([]key, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
@@ -25,32 +26,32 @@ func parseJWKS(text []byte, symmetric bool) ([]key, error) {
 		return nil, fmt.Errorf("has %d keys, more than %d", len(set.Keys), maxKeys)
 	}
 	var keys []key
-	var left []string
+	var skipped []string
 	for i, text := range set.Keys {
-		k, err := parseJWK(text, symmetric)
+		k, err := parseJWK(text, allowSecrets)
 		if err != nil {
-			left = append(left, fmt.Sprintf("key %d %v", i+1, err))
+			skipped = append(skipped, fmt.Sprintf("key %d %v", i+1, err))
 			continue
 		}
 		keys = append(keys, k)
 	}
 	if len(keys) == 0 {
-		return nil, errors.New(strings.Join(append([]string{"has no key that can be used"}, left...), "; "))
+		return nil, errors.New(strings.Join(append([]string{"has no key that can be used"}, skipped...), "; "))
 	}
 	return keys, nil
 }
 
-// parseJWK returns one key. What its alg does not say is bound to the usual algorithm of its kind.
-func parseJWK(text []byte, symmetric bool) (key, error) {
-	one, err := keyfunc.NewJWKJSON(text)
+// parseJWK parses one key. A key without "alg" gets the default algorithm of its type.
+func parseJWK(text []byte, allowSecrets bool) (key, error) {
+	parsed, err := keyfunc.NewJWKJSON(text)
 	if err != nil {
-		return key{}, errors.New("cannot be read") // The error may show the key.
+		return key{}, errors.New("cannot be read") // The library's error may contain the key.
 	}
-	all, err := one.Storage().KeyReadAll(context.Background())
-	if err != nil || len(all) != 1 {
-		return key{}, errors.New("cannot be read") // See above.
+	stored, err := parsed.Storage().KeyReadAll(context.Background())
+	if err != nil || len(stored) != 1 {
+		return key{}, errors.New("cannot be read") // The library's error may contain the key.
 	}
-	jwk := all[0].Marshal()
+	jwk := stored[0].Marshal()
 	var ops []string
 	for _, o := range jwk.KEYOPS {
 		ops = append(ops, o.String())
@@ -61,14 +62,14 @@ func parseJWK(text []byte, symmetric bool) (key, error) {
 	case len(ops) > 0 && !slices.Contains(ops, "verify"):
 		return key{}, errors.New("is not to verify with")
 	}
-	value := all[0].Key()
+	value := stored[0].Key()
 	if private, ok := value.(interface{ Public() crypto.PublicKey }); ok {
 		value = private.Public()
 	}
-	if _, secret := value.([]byte); secret && !symmetric {
+	if _, isSecret := value.([]byte); isSecret && !allowSecrets {
 		return key{}, errors.New("is a secret, which has no place at a URL")
 	}
-	k, err := bind(jwk.ALG.String(), value)
+	k, err := newKey(jwk.ALG.String(), value)
 	k.id = jwk.KID
 	return k, err
 }

@@ -19,55 +19,56 @@ import (
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
-// issuer serves a key set over https and counts who asks.
+// issuer serves a key set over HTTPS and counts the requests.
 type issuer struct {
 	*httptest.Server
-	asked  atomic.Int64
-	mu     sync.Mutex
-	answer http.HandlerFunc
+	requests atomic.Int64
+	mu       sync.Mutex
+	handler  http.HandlerFunc
 }
 
 func newIssuer(t *testing.T, set []byte) *issuer {
 	t.Helper()
 	i := &issuer{}
-	i.serve(set)
+	i.serveKeySet(set)
 	i.Server = httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		i.asked.Add(1)
+		i.requests.Add(1)
 		i.mu.Lock()
-		answer := i.answer
+		handler := i.handler
 		i.mu.Unlock()
-		answer(w, r)
+		handler(w, r)
 	}))
 	t.Cleanup(i.Close)
 	return i
 }
 
-func (i *issuer) do(answer http.HandlerFunc) {
+func (i *issuer) setHandler(handler http.HandlerFunc) {
 	i.mu.Lock()
-	i.answer = answer
+	i.handler = handler
 	i.mu.Unlock()
 }
 
-func (i *issuer) serve(set []byte) {
-	i.do(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(set) }) // What is missing shows.
+func (i *issuer) serveKeySet(set []byte) {
+	// A failed write shows up as missing keys.
+	i.setHandler(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(set) })
 }
 
-func (i *issuer) fail() {
-	i.do(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "down", http.StatusBadGateway) })
+func (i *issuer) serveError() {
+	i.setHandler(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "down", http.StatusBadGateway) })
 }
 
-// config has no keys but those of the issuer.
+// config returns a configuration whose only keys are those of the issuer.
 func (i *issuer) config(t *testing.T) auth.Config {
 	t.Helper()
-	cfg := config(t)
+	cfg := jwtConfig(t)
 	cfg.JWT.HMACSecret, cfg.JWT.PublicKeyFiles, cfg.JWT.JWKS = nil, nil, i.URL+"/keys?canary"
 	cfg.JWT.RootCAs = x509.NewCertPool()
 	cfg.JWT.RootCAs.AddCert(i.Certificate())
 	return cfg
 }
 
-// run runs a service until the test ends, and joins it.
-func run(t *testing.T, s *auth.Service) {
+// runService calls s.Run in a goroutine. The test's cleanup stops it and waits for it.
+func runService(t *testing.T, s *auth.Service) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -81,170 +82,172 @@ func run(t *testing.T, s *auth.Service) {
 	})
 }
 
-// soon bounds what must not wait for ever.
-func soon(t *testing.T) context.Context {
+// timeoutContext returns a context that keeps a failing test from blocking forever.
+func timeoutContext(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// TestJ19Rotation also holds FR-111: new keys at the issuer lock nobody out until the next fetch.
-func TestJ19Rotation(t *testing.T) {
-	c := newClock()
+// TestKeyRotation checks that a token signed with a new key of the issuer is accepted without waiting for the next
+// periodic fetch.
+func TestKeyRotation(t *testing.T) {
+	c := newFakeClock()
 	old, fresh := signers()["RS256"], signers()["ES256"]
 	i := newIssuer(t, jwks(t, jwk("old", "", old.Key)))
-	s := service(t, i.config(t), c)
+	s := mustNewService(t, i.config(t), c)
 	if s.Ready() == nil {
 		t.Error("ready without keys")
 	}
-	run(t, s)
-	byOld := token(t, c.Now(), old, values{"kid": "old"}, nil)
-	byFresh := token(t, c.Now(), fresh, values{"kid": "fresh"}, nil)
+	runService(t, s)
+	oldKeyToken := signToken(t, c.Now(), old, values{"kid": "old"}, nil)
+	freshKeyToken := signToken(t, c.Now(), fresh, values{"kid": "fresh"}, nil)
 	// The first login waits for the first fetch.
-	if _, err := s.Authenticate(soon(t), auth.Credentials{Passcode: byOld}); err != nil {
-		t.Fatalf("got %v (%s)", err, reason(err))
+	if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: oldKeyToken}); err != nil {
+		t.Fatalf("got %v (%s)", err, refusalReason(err))
 	}
 	if err := s.Ready(); err != nil {
 		t.Error(err)
 	}
-	i.serve(jwks(t, jwk("fresh", "", fresh.Key)))
-	// A token with a new kid is let in at once, by one more fetch.
-	if _, err := s.Authenticate(soon(t), auth.Credentials{Passcode: byFresh}); err != nil {
-		t.Fatalf("got %v (%s)", err, reason(err))
+	i.serveKeySet(jwks(t, jwk("fresh", "", fresh.Key)))
+	// A token with a new kid triggers one more fetch and is accepted.
+	if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: freshKeyToken}); err != nil {
+		t.Fatalf("got %v (%s)", err, refusalReason(err))
 	}
-	if got := i.asked.Load(); got != 2 {
+	if got := i.requests.Load(); got != 2 {
 		t.Errorf("the issuer was asked %d times, want 2", got)
 	}
-	if code := refused(t, s, auth.Credentials{Passcode: byOld}); code != auth.CodeKey {
+	if code := requireRefused(t, s, auth.Credentials{Passcode: oldKeyToken}); code != auth.CodeKey {
 		t.Errorf("rotated out: got code %s", code)
 	}
-	i.serve(jwks(t, jwk("old", "", old.Key)))
+	i.serveKeySet(jwks(t, jwk("old", "", old.Key)))
 	if err := s.Reload(); err != nil {
 		t.Error(err)
 	}
 	poll.True(t, "fetch by Reload", func() bool {
-		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: byOld})
+		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: oldKeyToken})
 		return err == nil
 	})
 }
 
-// TestFirstFetchIsWaitedFor, also for a token that names no key.
-func TestFirstFetchIsWaitedFor(t *testing.T) {
-	c := newClock()
+// TestLoginWaitsForFirstFetch checks that a login waits for the first fetch, whether or not its token has a key ID.
+func TestLoginWaitsForFirstFetch(t *testing.T) {
+	c := newFakeClock()
 	key := signers()["ES256"]
 	i := newIssuer(t, nil)
-	let := make(chan struct{})
-	i.do(func(w http.ResponseWriter, _ *http.Request) {
-		<-let
+	unblock := make(chan struct{})
+	i.setHandler(func(w http.ResponseWriter, _ *http.Request) {
+		<-unblock
 		_, _ = w.Write(jwks(t, jwk("a", "", key.Key)))
 	})
-	s := service(t, i.config(t), c)
-	run(t, s)
+	s := mustNewService(t, i.config(t), c)
+	runService(t, s)
 	var wg sync.WaitGroup
 	for _, kid := range []any{nil, "a"} {
-		text := token(t, c.Now(), key, values{"kid": kid}, nil)
+		text := signToken(t, c.Now(), key, values{"kid": kid}, nil)
 		wg.Go(func() {
-			if _, err := s.Authenticate(soon(t), auth.Credentials{Passcode: text}); err != nil {
-				t.Errorf("kid %v: got %v (%s)", kid, err, reason(err))
+			if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: text}); err != nil {
+				t.Errorf("kid %v: got %v (%s)", kid, err, refusalReason(err))
 			}
 		})
 	}
-	poll.True(t, "fetch", func() bool { return i.asked.Load() == 1 })
+	poll.True(t, "fetch", func() bool { return i.requests.Load() == 1 })
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
-	if _, err := s.Authenticate(ctx, auth.Credentials{Passcode: token(t, c.Now(), key, nil, nil)}); err == nil {
-		t.Error("let in without keys")
+	if _, err := s.Authenticate(ctx, auth.Credentials{Passcode: signToken(t, c.Now(), key, nil, nil)}); err == nil {
+		t.Error("accepted without keys")
 	}
-	close(let)
+	close(unblock)
 	wg.Wait()
-	if got := i.asked.Load(); got != 1 {
+	if got := i.requests.Load(); got != 1 {
 		t.Errorf("the issuer was asked %d times, want 1", got)
 	}
 }
 
-// TestJ5UnknownKid: 1,000 tokens cause one fetch a minute, and no other request.
-func TestJ5UnknownKid(t *testing.T) {
-	c := newClock()
+// TestUnknownKeyIDLimitsFetches checks that a flood of tokens with unknown key IDs causes one fetch a minute, and that
+// the URLs in their headers are never requested.
+func TestUnknownKeyIDLimitsFetches(t *testing.T) {
+	c := newFakeClock()
 	key := signers()["ES256"]
 	i := newIssuer(t, jwks(t, jwk("known", "ES256", key.Key)))
-	elsewhere := newIssuer(t, jwks(t, jwk("unknown", "ES256", key.Key)))
-	s := service(t, i.config(t), c)
-	run(t, s)
+	attackerServer := newIssuer(t, jwks(t, jwk("unknown", "ES256", key.Key)))
+	s := mustNewService(t, i.config(t), c)
+	runService(t, s)
 	poll.True(t, "first fetch", func() bool { return s.Ready() == nil })
 	for minute := int64(0); minute < 3; minute++ {
 		var wg sync.WaitGroup
-		for n := range 1000 {
-			text := token(t, c.Now(), key, values{"kid": fmt.Sprint("unknown", n), "jku": elsewhere.URL, "x5u": elsewhere.URL}, nil)
+		for n := range tier.Pick(100, 200, 1000) {
+			text := signToken(t, c.Now(), key, values{"kid": fmt.Sprint("unknown", n), "jku": attackerServer.URL, "x5u": attackerServer.URL}, nil)
 			wg.Go(func() {
-				if _, err := s.Authenticate(soon(t), auth.Credentials{Passcode: text}); err == nil {
+				if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: text}); err == nil {
 					t.Error("a token with an unknown kid was accepted")
 				}
 			})
 		}
 		wg.Wait()
-		if got, want := i.asked.Load(), 2+minute; got != want {
+		if got, want := i.requests.Load(), 2+minute; got != want {
 			t.Fatalf("minute %d: the issuer was asked %d times, want %d", minute, got, want)
 		}
-		admitted(t, s, token(t, c.Now(), key, values{"kid": "known"}, nil))
-		c.add(time.Minute)
+		requireAccepted(t, s, signToken(t, c.Now(), key, values{"kid": "known"}, nil))
+		c.advance(time.Minute)
 	}
-	if got := elsewhere.asked.Load(); got != 0 {
+	if got := attackerServer.requests.Load(); got != 0 {
 		t.Errorf("the attacker's server was asked %d times", got)
 	}
 }
 
-// TestNewKeyOfOldName: an issuer that signs with another key under the same kid, or without any, locks nobody out, and a flood of
-// wrong signatures causes one fetch a minute and delays nobody whose key is known.
-func TestNewKeyOfOldName(t *testing.T) {
-	c := newClock()
+// TestKeyRotationWithSameKeyID checks that a new key is picked up when it has the old key ID or none. It also checks
+// that a flood of bad signatures causes one fetch a minute and does not delay tokens with a known key.
+func TestKeyRotationWithSameKeyID(t *testing.T) {
+	c := newFakeClock()
 	for _, kid := range []any{"key", nil} {
 		old, fresh, wrong := signers()["ES256"], signers()["ES256"], signers()["ES256"]
 		fresh.Key, wrong.Key = tokens.NewEC(elliptic.P256()), tokens.NewEC(elliptic.P256())
 		i := newIssuer(t, jwks(t, jwk("key", "", old.Key)))
-		s := service(t, i.config(t), c)
-		run(t, s)
+		s := mustNewService(t, i.config(t), c)
+		runService(t, s)
 		poll.True(t, "first fetch", func() bool { return s.Ready() == nil })
 		head := values{"kid": kid}
-		if _, err := s.Authenticate(soon(t), auth.Credentials{Passcode: token(t, c.Now(), old, head, nil)}); err != nil {
-			t.Fatalf("kid %v: got %v (%s)", kid, err, reason(err))
+		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), old, head, nil)}); err != nil {
+			t.Fatalf("kid %v: got %v (%s)", kid, err, refusalReason(err))
 		}
-		i.serve(jwks(t, jwk("key", "", fresh.Key)))
-		if _, err := s.Authenticate(soon(t), auth.Credentials{Passcode: token(t, c.Now(), fresh, head, nil)}); err != nil {
-			t.Errorf("kid %v, new key: got %v (%s)", kid, err, reason(err))
+		i.serveKeySet(jwks(t, jwk("key", "", fresh.Key)))
+		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), fresh, head, nil)}); err != nil {
+			t.Errorf("kid %v, new key: got %v (%s)", kid, err, refusalReason(err))
 		}
-		c.add(time.Minute)
-		let := make(chan struct{})
-		i.do(func(w http.ResponseWriter, _ *http.Request) {
-			<-let
+		c.advance(time.Minute)
+		unblock := make(chan struct{})
+		i.setHandler(func(w http.ResponseWriter, _ *http.Request) {
+			<-unblock
 			_, _ = w.Write(jwks(t, jwk("key", "", fresh.Key)))
 		})
 		var wg sync.WaitGroup
 		for range 100 {
 			wg.Go(func() {
-				if _, err := s.Authenticate(soon(t), auth.Credentials{Passcode: token(t, c.Now(), wrong, head, nil)}); err == nil {
+				if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), wrong, head, nil)}); err == nil {
 					t.Error("a wrong signature was accepted")
 				}
 			})
 		}
-		poll.True(t, "fetch", func() bool { return i.asked.Load() == 3 })
-		admitted(t, s, token(t, c.Now(), fresh, head, nil)) // While the issuer does not answer.
-		close(let)
+		poll.True(t, "fetch", func() bool { return i.requests.Load() == 3 })
+		requireAccepted(t, s, signToken(t, c.Now(), fresh, head, nil)) // The issuer's response is still blocked.
+		close(unblock)
 		wg.Wait()
-		if got := i.asked.Load(); got != 3 {
+		if got := i.requests.Load(); got != 3 {
 			t.Errorf("kid %v: the issuer was asked %d times, want 3", kid, got)
 		}
 	}
 }
 
 func TestStaleKeysAreUsedForADay(t *testing.T) {
-	c := newClock()
+	c := newFakeClock()
 	key := signers()["EdDSA"]
 	i := newIssuer(t, jwks(t, jwk("a", "", key.Key)))
-	s := service(t, i.config(t), c)
-	run(t, s)
+	s := mustNewService(t, i.config(t), c)
+	runService(t, s)
 	poll.True(t, "first fetch", func() bool { return s.Ready() == nil })
-	for name, answer := range map[string]http.HandlerFunc{
+	for name, handler := range map[string]http.HandlerFunc{
 		"error":      func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "x", http.StatusInternalServerError) },
 		"no content": func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) },
 		"no keys":    func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`{"keys":[]}`)) },
@@ -260,77 +263,78 @@ func TestStaleKeysAreUsedForADay(t *testing.T) {
 			_, _ = w.Write([]byte(`{"keys":[{"kty":"EC","crv":"P-256"}]}`))
 		},
 	} {
-		i.do(answer)
-		c.add(time.Minute)
-		unknown := token(t, c.Now(), key, values{"kid": "b"}, nil)
-		if _, err := s.Authenticate(soon(t), auth.Credentials{Passcode: unknown}); err == nil {
+		i.setHandler(handler)
+		c.advance(time.Minute)
+		unknown := signToken(t, c.Now(), key, values{"kid": "b"}, nil)
+		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: unknown}); err == nil {
 			t.Errorf("%s: accepted", name)
 		}
 		if err := s.Fault(); err == nil || strings.Contains(err.Error(), "canary") {
-			t.Errorf("%s: got the fault %v", name, err)
+			t.Errorf("%s: got the load error %v", name, err)
 		}
-		admitted(t, s, token(t, c.Now(), key, values{"kid": "a"}, nil))
+		requireAccepted(t, s, signToken(t, c.Now(), key, values{"kid": "a"}, nil))
 	}
-	c.add(24*time.Hour + time.Second)
+	c.advance(24*time.Hour + time.Second)
 	if s.Ready() == nil {
 		t.Error("ready with keys that are too old")
 	}
-	i.fail()
-	if code := refused(t, s, auth.Credentials{Passcode: token(t, c.Now(), key, nil, nil)}); code != auth.CodeKey {
+	i.serveError()
+	if code := requireRefused(t, s, auth.Credentials{Passcode: signToken(t, c.Now(), key, nil, nil)}); code != auth.CodeKey {
 		t.Errorf("got code %s", code)
 	}
 }
 
-// TestKeysAreNotFetchedOverOpenLines, nor from whom nobody trusts.
-func TestKeysAreNotFetchedOverOpenLines(t *testing.T) {
-	c := newClock()
-	open := httptest.NewServer(http.NotFoundHandler())
-	defer open.Close()
-	cfg := config(t)
-	for _, url := range []string{open.URL, "ftp://x/y", "https://", "https://%zz"} {
+// TestKeyFetchRequiresTrustedHTTPS checks that keys are fetched neither over plain HTTP nor from a server with an
+// untrusted certificate.
+func TestKeyFetchRequiresTrustedHTTPS(t *testing.T) {
+	c := newFakeClock()
+	plainServer := httptest.NewServer(http.NotFoundHandler())
+	defer plainServer.Close()
+	cfg := jwtConfig(t)
+	for _, url := range []string{plainServer.URL, "ftp://x/y", "https://", "https://%zz"} {
 		cfg.JWT.JWKS = url
-		if _, err := auth.NewAt(cfg, c.Now); err == nil {
+		if _, err := auth.NewWithClock(cfg, c.Now); err == nil {
 			t.Errorf("%s: got no error", url)
 		}
 	}
 	i := newIssuer(t, jwks(t, jwk("a", "", signers()["EdDSA"].Key)))
 	cfg = i.config(t)
 	cfg.JWT.RootCAs = x509.NewCertPool()
-	s := service(t, cfg, c)
-	i.Config.ErrorLog = discard()
-	run(t, s)
-	poll.True(t, "fault", func() bool { return s.Fault() != nil })
-	if i.asked.Load() != 0 || s.Ready() == nil {
-		t.Error("keys were fetched from whom nobody trusts")
+	s := mustNewService(t, cfg, c)
+	i.Config.ErrorLog = discardLogger()
+	runService(t, s)
+	poll.True(t, "load error", func() bool { return s.Fault() != nil })
+	if i.requests.Load() != 0 || s.Ready() == nil {
+		t.Error("keys were fetched from an untrusted server")
 	}
 }
 
 func TestKeySetFile(t *testing.T) {
-	c := newClock()
+	c := newFakeClock()
 	old, fresh := signers()["RS256"], signers()["ES384"]
-	path := write(t, "set.json", jwks(t, jwk("old", "", old.Key),
+	path := writeTempFile(t, "set.json", jwks(t, jwk("old", "", old.Key),
 		map[string]any{"kty": "future"}, map[string]any{"kty": "RSA"}, jwk("e", "RSA-OAEP", signers()["RS384"].Key)))
-	cfg := config(t)
+	cfg := jwtConfig(t)
 	cfg.JWT.HMACSecret, cfg.JWT.PublicKeyFiles, cfg.JWT.JWKS = nil, nil, path
-	s := service(t, cfg, c)
-	run(t, s)
-	admitted(t, s, token(t, c.Now(), old, nil, nil))
-	replace(t, path, []byte(`{"keys":[]}`))
-	poll.True(t, "fault", func() bool { return s.Fault() != nil })
-	admitted(t, s, token(t, c.Now(), old, nil, nil))
-	replace(t, path, jwks(t, jwk("fresh", "", fresh.Key)))
+	s := mustNewService(t, cfg, c)
+	runService(t, s)
+	requireAccepted(t, s, signToken(t, c.Now(), old, nil, nil))
+	replaceFile(t, path, []byte(`{"keys":[]}`))
+	poll.True(t, "load error", func() bool { return s.Fault() != nil })
+	requireAccepted(t, s, signToken(t, c.Now(), old, nil, nil))
+	replaceFile(t, path, jwks(t, jwk("fresh", "", fresh.Key)))
 	poll.True(t, "rotation", func() bool {
-		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: token(t, c.Now(), fresh, nil, nil)})
+		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), fresh, nil, nil)})
 		return err == nil
 	})
 	if err := s.Fault(); err != nil {
 		t.Error(err)
 	}
-	refused(t, s, auth.Credentials{Passcode: token(t, c.Now(), old, nil, nil)})
+	requireRefused(t, s, auth.Credentials{Passcode: signToken(t, c.Now(), old, nil, nil)})
 }
 
-func TestKeyFaults(t *testing.T) {
-	c := newClock()
+func TestKeyConfigErrors(t *testing.T) {
+	c := newFakeClock()
 	rs, es := signers()["RS256"], signers()["ES256"]
 	for _, tt := range []struct {
 		name   string
@@ -341,68 +345,73 @@ func TestKeyFaults(t *testing.T) {
 		{"short secret", func(j *auth.JWT) { j.HMACSecret = func() string { return "canary" } }, "hmac_secret has 6 octets, fewer than the 32 of HS256"},
 		{"short for HS512", func(j *auth.JWT) { j.HMACSecret = func() string { return "HS512:" + secret[:63] } }, "fewer than the 64"},
 		{"no file", func(j *auth.JWT) { j.PublicKeyFiles = []string{"missing.pem"} }, "missing.pem"},
-		{"no PEM", func(j *auth.JWT) { j.PublicKeyFiles = []string{write(t, "a", []byte("canary"))} }, "has no PEM block"},
-		{"private", func(j *auth.JWT) { j.PublicKeyFiles = []string{write(t, "a", privatePEM(t, es.Key))} }, "block 1 is a private key"},
-		{"other algorithm", func(j *auth.JWT) { j.PublicKeyFiles = []string{"RS256:" + write(t, "a", publicPEM(t, es.Public()))} }, "does not fit RS256"},
-		{"wrong curve", func(j *auth.JWT) { j.PublicKeyFiles = []string{"ES384:" + write(t, "a", publicPEM(t, es.Public()))} }, "does not fit ES384"},
-		{"small", func(j *auth.JWT) { j.PublicKeyFiles = []string{write(t, "a", publicPEM(t, smallRSA(t)))} }, "1024 bits"},
+		{"no PEM", func(j *auth.JWT) { j.PublicKeyFiles = []string{writeTempFile(t, "a", []byte("canary"))} }, "has no PEM block"},
+		{"private", func(j *auth.JWT) { j.PublicKeyFiles = []string{writeTempFile(t, "a", privatePEM(t, es.Key))} }, "block 1 is a private key"},
+		{"other algorithm", func(j *auth.JWT) {
+			j.PublicKeyFiles = []string{"RS256:" + writeTempFile(t, "a", publicPEM(t, es.Public()))}
+		}, "does not fit RS256"},
+		{"wrong curve", func(j *auth.JWT) {
+			j.PublicKeyFiles = []string{"ES384:" + writeTempFile(t, "a", publicPEM(t, es.Public()))}
+		}, "does not fit ES384"},
+		{"small", func(j *auth.JWT) { j.PublicKeyFiles = []string{writeTempFile(t, "a", publicPEM(t, smallRSA(t)))} }, "1024 bits"},
 		{"no set", func(j *auth.JWT) { j.JWKS = "missing.json" }, "missing.json"},
-		{"broken set", func(j *auth.JWT) { j.JWKS = write(t, "a", []byte("{")) }, "is no JSON Web Key Set"},
-		{"empty set", func(j *auth.JWT) { j.JWKS = write(t, "a", []byte("{}")) }, "no key that can be used"},
-		{"all faults", func(j *auth.JWT) {
-			j.JWKS, j.PublicKeyFiles = write(t, "a", []byte("{")), []string{"missing.pem", write(t, "b", publicPEM(t, rs.Public()))}
+		{"broken set", func(j *auth.JWT) { j.JWKS = writeTempFile(t, "a", []byte("{")) }, "is no JSON Web Key Set"},
+		{"empty set", func(j *auth.JWT) { j.JWKS = writeTempFile(t, "a", []byte("{}")) }, "no key that can be used"},
+		{"several errors", func(j *auth.JWT) {
+			j.JWKS, j.PublicKeyFiles = writeTempFile(t, "a", []byte("{")), []string{"missing.pem", writeTempFile(t, "b", publicPEM(t, rs.Public()))}
 		}, "missing.pem"},
 	} {
 		cfg := auth.Config{Mode: auth.ModeJWT}
 		tt.change(&cfg.JWT)
-		_, err := auth.NewAt(cfg, c.Now)
+		_, err := auth.NewWithClock(cfg, c.Now)
 		if err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "canary") {
 			t.Errorf("%s: got %v, want %q", tt.name, err, tt.want)
 		}
-		if tt.name == "all faults" && (err == nil || !strings.Contains(err.Error(), "is no JSON Web Key Set")) {
-			t.Errorf("got %v, want both faults", err)
+		if tt.name == "several errors" && (err == nil || !strings.Contains(err.Error(), "is no JSON Web Key Set")) {
+			t.Errorf("got %v, want both errors", err)
 		}
 	}
 }
 
-// TestCertificateAsKey: a file may hold several keys, and certificates.
+// TestCertificateAsKey checks that a PEM file may contain several keys, including certificates.
 func TestCertificateAsKey(t *testing.T) {
-	c := newClock()
+	c := newFakeClock()
 	key := signers()["ES256"]
-	file := append(publicPEM(t, signers()["RS256"].Public()), selfSigned(t, key.Key)...)
-	s := service(t, auth.Config{Mode: auth.ModeJWT, JWT: auth.JWT{PublicKeyFiles: []string{write(t, "a", file)}, ClientIDClaims: []string{"sub"}}}, c)
+	file := append(publicPEM(t, signers()["RS256"].Public()), selfSignedPEM(t, key.Key)...)
+	s := mustNewService(t, auth.Config{Mode: auth.ModeJWT, JWT: auth.JWT{PublicKeyFiles: []string{writeTempFile(t, "a", file)}, ClientIDClaims: []string{"sub"}}}, c)
 	for _, alg := range []string{"ES256", "RS256"} {
-		admitted(t, s, token(t, c.Now(), signers()[alg], values{"kid": "any"}, nil))
+		requireAccepted(t, s, signToken(t, c.Now(), signers()[alg], values{"kid": "any"}, nil))
 	}
 }
 
-// TestFetchFromBeforeTheKey: a fetch that ends during the check of a token may have begun before its key was there.
-func TestFetchFromBeforeTheKey(t *testing.T) {
-	c := newClock()
+// TestRefetchAfterOutdatedFetch checks that a token triggers a second fetch if the fetch it waited for started before
+// its key was published.
+func TestRefetchAfterOutdatedFetch(t *testing.T) {
+	c := newFakeClock()
 	old, fresh := jwks(t, jwk("old", "", signers()["RS256"].Key)), signers()["ES256"]
 	i := newIssuer(t, nil)
-	begun := make(chan struct{})
-	checking, check := context.WithCancel(t.Context())
-	defer check()
-	i.do(func(w http.ResponseWriter, _ *http.Request) {
-		close(begun)
-		<-checking.Done()
+	fetchStarted := make(chan struct{})
+	verifyStarted, signalVerifyStarted := context.WithCancel(t.Context())
+	defer signalVerifyStarted()
+	i.setHandler(func(w http.ResponseWriter, _ *http.Request) {
+		close(fetchStarted)
+		<-verifyStarted.Done()
 		_, _ = w.Write(old)
 	})
 	var armed atomic.Bool
-	s, err := auth.NewAt(i.config(t), func() time.Time {
+	s, err := auth.NewWithClock(i.config(t), func() time.Time {
 		if armed.Load() {
-			check() // It asks how old the keys are.
+			signalVerifyStarted() // The verifier reads the clock to check the age of the keys.
 		}
 		return c.Now()
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	run(t, s)
-	<-begun
-	i.serve(jwks(t, jwk("fresh", "", fresh.Key)))
-	text := token(t, c.Now(), fresh, values{"kid": "fresh"}, nil)
+	runService(t, s)
+	<-fetchStarted
+	i.serveKeySet(jwks(t, jwk("fresh", "", fresh.Key)))
+	text := signToken(t, c.Now(), fresh, values{"kid": "fresh"}, nil)
 	armed.Store(true)
-	admitted(t, s, text)
+	requireAccepted(t, s, text)
 }

@@ -11,16 +11,17 @@ import (
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
-func TestJ1ToJ17(t *testing.T) {
-	c := newClock()
-	s := service(t, config(t), c)
+// TestTokenAttacksAreRefused checks that every forged or invalid token from tokens.Attacks is refused.
+func TestTokenAttacksAreRefused(t *testing.T) {
+	c := newFakeClock()
+	s := mustNewService(t, jwtConfig(t), c)
 	seen := map[string]bool{}
 	for _, a := range tokens.Attacks(t, c.Now()) {
 		t.Run(a.Name, func(t *testing.T) {
-			for name, shown := range map[string]auth.Credentials{
-				"passcode": {Passcode: a.Token}, "bearer": {Token: a.Token}, "beside a login": {Login: "alice", Passcode: a.Token},
+			for name, creds := range map[string]auth.Credentials{
+				"passcode": {Passcode: a.Token}, "bearer": {Token: a.Token}, "with a login": {Login: "alice", Passcode: a.Token},
 			} {
-				if code := refused(t, s, shown); a.Code != "" && code != a.Code {
+				if code := requireRefused(t, s, creds); a.Code != "" && code != a.Code {
 					t.Errorf("%s: got code %s, want %s", name, code, a.Code)
 				}
 			}
@@ -35,13 +36,13 @@ func TestJ1ToJ17(t *testing.T) {
 	}
 }
 
-// TestEveryAlgorithm: what must be accepted, or the tests above would prove nothing.
+// TestEveryAlgorithm checks that a valid token is accepted for each algorithm, with and without a key ID.
 func TestEveryAlgorithm(t *testing.T) {
-	c := newClock()
-	s := service(t, config(t), c)
+	c := newFakeClock()
+	s := mustNewService(t, jwtConfig(t), c)
 	for alg, key := range signers() {
 		for name, head := range map[string]values{"with": {"kid": alg}, "without": nil} {
-			i := admitted(t, s, token(t, c.Now(), key, head, values{"roles": []string{"a", "b"}}))
+			i := requireAccepted(t, s, signToken(t, c.Now(), key, head, values{"roles": []string{"a", "b"}}))
 			if i.Name != "alice" || i.Source != auth.Token || strings.Join(i.Roles, " ") != "a b" {
 				t.Errorf("%s %s kid: got %+v", alg, name, i)
 			}
@@ -49,24 +50,24 @@ func TestEveryAlgorithm(t *testing.T) {
 	}
 }
 
-func TestAccepted(t *testing.T) {
-	c := newClock()
-	s := service(t, config(t), c)
+func TestBorderlineTokensAreAccepted(t *testing.T) {
+	c := newFakeClock()
+	s := mustNewService(t, jwtConfig(t), c)
 	hs, unix := signers()["HS256"], func(d time.Duration) int64 { return c.Now().Add(d).Unix() }
 	for name, change := range map[string]values{
-		"J8 exp past within leeway":   {"exp": unix(-29 * time.Second)},
-		"J8 exp with a fraction":      {"exp": float64(unix(time.Hour)) + 0.5},
-		"J9 nbf within leeway":        {"nbf": unix(29 * time.Second)},
-		"J10 aud list with ours":      {"aud": []string{"other", "natstomp"}},
-		"J11 iat within leeway":       {"iat": unix(29 * time.Second)},
-		"J13 exp at the bound":        {"exp": unix(24 * time.Hour)},
-		"J13 exp ahead by the leeway": {"exp": unix(24*time.Hour + 30*time.Second)},
-		"J12 odd but no control":      {"sub": "a$$/b.c*>d äöü"},
-		"J12 256 octets":              {"sub": strings.Repeat("ü", 128)},
-		"J15 of a known type":         {"token_use": "access"},
-		"J16 below 16 KiB":            {"x": strings.Repeat("x", 11<<10)},
+		"exp past within leeway":       {"exp": unix(-29 * time.Second)},
+		"exp with a fraction":          {"exp": float64(unix(time.Hour)) + 0.5},
+		"nbf within leeway":            {"nbf": unix(29 * time.Second)},
+		"aud list with ours":           {"aud": []string{"other", "natstomp"}},
+		"iat within leeway":            {"iat": unix(29 * time.Second)},
+		"exp at the maximum lifetime":  {"exp": unix(24 * time.Hour)},
+		"exp ahead by the leeway":      {"exp": unix(24*time.Hour + 30*time.Second)},
+		"name with special characters": {"sub": "a$$/b.c*>d äöü"},
+		"name of 256 bytes":            {"sub": strings.Repeat("ü", 128)},
+		"access token":                 {"token_use": "access"},
+		"below 16 KiB":                 {"x": strings.Repeat("x", 11<<10)},
 	} {
-		i := admitted(t, s, token(t, c.Now(), hs, values{"typ": "at+jwt"}, change))
+		i := requireAccepted(t, s, signToken(t, c.Now(), hs, values{"typ": "at+jwt"}, change))
 		want := "alice"
 		if sub, ok := change["sub"].(string); ok {
 			want = sub
@@ -77,63 +78,64 @@ func TestAccepted(t *testing.T) {
 	}
 }
 
-func TestJ18SameTokenTwice(t *testing.T) {
-	c := newClock()
-	s := service(t, config(t), c)
-	text := token(t, c.Now(), signers()["ES256"], nil, values{"jti": "1"})
-	if a, b := admitted(t, s, text), admitted(t, s, text); a.Name != b.Name {
+func TestTokenCanBeReused(t *testing.T) {
+	c := newFakeClock()
+	s := mustNewService(t, jwtConfig(t), c)
+	text := signToken(t, c.Now(), signers()["ES256"], nil, values{"jti": "1"})
+	if a, b := requireAccepted(t, s, text), requireAccepted(t, s, text); a.Name != b.Name {
 		t.Errorf("got %q and %q", a.Name, b.Name)
 	}
 }
 
-func TestJ20ExpiryDuringConnect(t *testing.T) {
-	c := newClock()
-	s := service(t, config(t), c)
+func TestTokenExpiresDuringConnect(t *testing.T) {
+	c := newFakeClock()
+	s := mustNewService(t, jwtConfig(t), c)
 	exp := c.Now().Add(time.Second)
-	text := token(t, c.Now(), signers()["RS256"], nil, values{"exp": exp.Unix()})
+	text := signToken(t, c.Now(), signers()["RS256"], nil, values{"exp": exp.Unix()})
 	want := exp.Add(30 * time.Second)
-	c.add(31*time.Second - time.Nanosecond)
-	i := admitted(t, s, text) // In its last nanosecond.
+	c.advance(31*time.Second - time.Nanosecond)
+	i := requireAccepted(t, s, text) // This is the last nanosecond in which the token is valid.
 	if !i.Expires.Equal(want) {
-		t.Errorf("got the end %v, want %v", i.Expires, want)
+		t.Errorf("got expiry %v, want %v", i.Expires, want)
 	}
-	c.add(time.Nanosecond)
-	if left := i.Expires.Sub(c.Now()); left > 0 {
-		t.Errorf("got %v left, want none", left)
+	c.advance(time.Nanosecond)
+	if remaining := i.Expires.Sub(c.Now()); remaining > 0 {
+		t.Errorf("got %v left, want none", remaining)
 	}
-	if code := refused(t, s, auth.Credentials{Passcode: text}); code != auth.CodeExpired {
+	if code := requireRefused(t, s, auth.Credentials{Passcode: text}); code != auth.CodeExpired {
 		t.Errorf("got code %s", code)
 	}
 }
 
-// TestLoginDoesNotCount: a token without an identity is refused whatever login says, and login changes no identity.
-func TestLoginDoesNotCount(t *testing.T) {
-	c := newClock()
-	s := service(t, config(t), c)
-	nobody := token(t, c.Now(), signers()["HS256"], nil, values{"sub": nil})
-	for _, shown := range []auth.Credentials{{Login: "alice", Passcode: nobody}, {Client: "alice", Passcode: nobody}, {Login: "alice", Token: nobody}} {
-		if code := refused(t, s, shown); code != auth.CodeIdentity {
-			t.Errorf("%+v: got code %s", shown, code)
+// TestLoginHeaderIsIgnoredInJWTMode checks that the login header neither supplies a missing identity nor overrides the
+// one in the token.
+func TestLoginHeaderIsIgnoredInJWTMode(t *testing.T) {
+	c := newFakeClock()
+	s := mustNewService(t, jwtConfig(t), c)
+	anonymousToken := signToken(t, c.Now(), signers()["HS256"], nil, values{"sub": nil})
+	for _, creds := range []auth.Credentials{{Login: "alice", Passcode: anonymousToken}, {Client: "alice", Passcode: anonymousToken}, {Login: "alice", Token: anonymousToken}} {
+		if code := requireRefused(t, s, creds); code != auth.CodeIdentity {
+			t.Errorf("%+v: got code %s", creds, code)
 		}
 	}
-	i, err := s.Authenticate(t.Context(), auth.Credentials{Login: "root", Passcode: token(t, c.Now(), signers()["HS256"], nil, nil)})
+	i, err := s.Authenticate(t.Context(), auth.Credentials{Login: "root", Passcode: signToken(t, c.Now(), signers()["HS256"], nil, nil)})
 	if err != nil || i.Name != "alice" {
 		t.Errorf("got %q, %v, want alice", i.Name, err)
 	}
-	if code := refused(t, s, auth.Credentials{Login: "alice"}); code != auth.CodeNoToken {
+	if code := requireRefused(t, s, auth.Credentials{Login: "alice"}); code != auth.CodeNoToken {
 		t.Errorf("no token: got code %s", code)
 	}
 }
 
 func TestClaims(t *testing.T) {
-	c := newClock()
-	cfg := config(t)
+	c := newFakeClock()
+	cfg := jwtConfig(t)
 	for _, tt := range []struct {
-		rolesClaim string
-		payload    values
-		name       string
-		roles      string // joined with |
-		refused    bool
+		rolesClaim  string
+		payload     values
+		name        string
+		roles       string // joined with |
+		wantRefused bool
 	}{
 		{"roles", values{"ClientID": "a", "client_id": "b"}, "a", "", false},
 		{"roles", values{"client_id": "b"}, "b", "", false},
@@ -153,57 +155,57 @@ func TestClaims(t *testing.T) {
 		{"realm_access.roles", values{"realm_access.roles": "exact", "realm_access": values{"roles": "path"}}, "alice", "exact", false},
 	} {
 		cfg.JWT.RolesClaim = tt.rolesClaim
-		s := service(t, cfg, c)
-		i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: token(t, c.Now(), signers()["HS256"], nil, tt.payload)})
-		if (err != nil) != tt.refused || i.Name != tt.name || strings.Join(i.Roles, "|") != tt.roles {
-			t.Errorf("%s of %v: got %q, %v, %v (%s), want %q, %q", tt.rolesClaim, tt.payload, i.Name, i.Roles, err, reason(err), tt.name, tt.roles)
+		s := mustNewService(t, cfg, c)
+		i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), signers()["HS256"], nil, tt.payload)})
+		if (err != nil) != tt.wantRefused || i.Name != tt.name || strings.Join(i.Roles, "|") != tt.roles {
+			t.Errorf("%s of %v: got %q, %v, %v (%s), want %q, %q", tt.rolesClaim, tt.payload, i.Name, i.Roles, err, refusalReason(err), tt.name, tt.roles)
 		}
 	}
 }
 
-// TestReasonsHoldNothingOfTheToken: neither the refusal nor its reason shows what the client sent.
-func TestReasonsHoldNothingOfTheToken(t *testing.T) {
-	c := newClock()
-	s := service(t, config(t), c)
+// TestRefusalDoesNotLeakToken checks that neither the error nor its Reason contains client input.
+func TestRefusalDoesNotLeakToken(t *testing.T) {
+	c := newFakeClock()
+	s := mustNewService(t, jwtConfig(t), c)
 	const canary = "canary7f3a"
 	for _, text := range []string{
 		canary, canary + "." + canary + "." + canary,
-		token(t, c.Now(), signers()["HS256"], values{"kid": canary}, values{"sub": canary + "\n"}),
-		token(t, c.Now(), signers()["HS256"], values{"alg": canary}, nil),
-		token(t, c.Now(), signers()["HS256"], nil, values{"exp": canary}),
-		token(t, c.Now(), signers()["HS256"], nil, values{"iss": canary}),
+		signToken(t, c.Now(), signers()["HS256"], values{"kid": canary}, values{"sub": canary + "\n"}),
+		signToken(t, c.Now(), signers()["HS256"], values{"alg": canary}, nil),
+		signToken(t, c.Now(), signers()["HS256"], nil, values{"exp": canary}),
+		signToken(t, c.Now(), signers()["HS256"], nil, values{"iss": canary}),
 	} {
 		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: text})
-		if err == nil || strings.Contains(fmt.Sprintf("%+v %#v %s", err, err, reason(err)), canary) {
-			t.Errorf("got %+v (%s)", err, reason(err))
+		if err == nil || strings.Contains(fmt.Sprintf("%+v %#v %s", err, err, refusalReason(err)), canary) {
+			t.Errorf("got %+v (%s)", err, refusalReason(err))
 		}
 	}
 }
 
 func TestRefresh(t *testing.T) {
-	c := newClock()
-	s := service(t, config(t), c)
-	now := admitted(t, s, token(t, c.Now(), signers()["HS256"], nil, values{"roles": "old"}))
-	c.add(30 * time.Minute)
-	next, err := s.Refresh(t.Context(), now, token(t, c.Now(), signers()["RS256"], nil, values{"roles": "new"}))
-	if err != nil || !next.Expires.After(now.Expires) || strings.Join(next.Roles, " ") != "new" {
+	c := newFakeClock()
+	s := mustNewService(t, jwtConfig(t), c)
+	current := requireAccepted(t, s, signToken(t, c.Now(), signers()["HS256"], nil, values{"roles": "old"}))
+	c.advance(30 * time.Minute)
+	next, err := s.Refresh(t.Context(), current, signToken(t, c.Now(), signers()["RS256"], nil, values{"roles": "new"}))
+	if err != nil || !next.Expires.After(current.Expires) || strings.Join(next.Roles, " ") != "new" {
 		t.Errorf("got %+v, %v", next, err)
 	}
 	for name, text := range map[string]string{
-		"of another identity": token(t, c.Now(), signers()["HS256"], nil, values{"sub": "bob"}),
-		"in other letters":    token(t, c.Now(), signers()["HS256"], nil, values{"sub": "Alice"}),
-		"expired":             token(t, c.Now(), signers()["HS256"], nil, values{"exp": c.Now().Add(-time.Minute).Unix()}),
+		"of another identity": signToken(t, c.Now(), signers()["HS256"], nil, values{"sub": "bob"}),
+		"different case":      signToken(t, c.Now(), signers()["HS256"], nil, values{"sub": "Alice"}),
+		"expired":             signToken(t, c.Now(), signers()["HS256"], nil, values{"exp": c.Now().Add(-time.Minute).Unix()}),
 		"none":                "",
 	} {
-		if _, err := s.Refresh(t.Context(), now, text); err == nil || err.Error() != auth.RefusedText {
+		if _, err := s.Refresh(t.Context(), current, text); err == nil || err.Error() != auth.RefusedText {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
-	none, err := auth.New(auth.Config{Mode: auth.ModeNone})
+	noAuth, err := auth.New(auth.Config{Mode: auth.ModeNone})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := none.Refresh(t.Context(), auth.Identity{Name: "alice"}, token(t, c.Now(), signers()["HS256"], nil, nil)); err == nil {
+	if _, err := noAuth.Refresh(t.Context(), auth.Identity{Name: "alice"}, signToken(t, c.Now(), signers()["HS256"], nil, nil)); err == nil {
 		t.Error("without tokens: got no refusal")
 	}
 }

@@ -6,36 +6,36 @@ import (
 	"sync"
 )
 
-// keyFiles are the keys that do not come from a key set: the secret, and those of PEM files.
-type keyFiles struct {
+// staticKeys holds the keys that do not come from a key set: the HMAC secret and the keys in PEM files.
+type staticKeys struct {
 	mu   sync.Mutex
 	keys []key // guarded by mu
 }
 
-func (f *keyFiles) all() []key {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.keys
+func (s *staticKeys) all() []key {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.keys
 }
 
-// reloadFiles reads the secret and the PEM files. After an error the keys are those from before.
-func (t *tokens) reloadFiles() error {
+// reloadFiles reads the HMAC secret and the PEM files. On error the previous keys stay in use.
+func (v *tokenVerifier) reloadFiles() error {
 	var keys []key
 	var errs []error
-	if t.cfg.HMACSecret != nil {
-		if algorithm, secret := CutAlgorithm(t.cfg.HMACSecret()); secret != "" {
-			k, err := bind(algorithm, []byte(secret))
+	if v.cfg.HMACSecret != nil {
+		if algorithm, secret := CutAlgorithm(v.cfg.HMACSecret()); secret != "" {
+			k, err := newKey(algorithm, []byte(secret))
 			if err != nil {
 				errs = append(errs, fmt.Errorf("hmac_secret %w", err))
 			}
 			keys = append(keys, k)
 		}
 	}
-	for i, file := range t.files {
+	for i, file := range v.files {
 		text, err := file.read()
 		var found []key
 		if err == nil {
-			algorithm, _ := CutAlgorithm(t.cfg.PublicKeyFiles[i])
+			algorithm, _ := CutAlgorithm(v.cfg.PublicKeyFiles[i])
 			if found, err = parsePEM(algorithm, text); err != nil {
 				err = fmt.Errorf("%s: %w", file.path, err)
 			}
@@ -48,17 +48,18 @@ func (t *tokens) reloadFiles() error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	t.static.mu.Lock()
-	t.static.keys = keys
-	t.static.mu.Unlock()
+	v.static.mu.Lock()
+	v.static.keys = keys
+	v.static.mu.Unlock()
 	return nil
 }
 
-// changed says whether a PEM file is another than that which was read.
-func (t *tokens) changed() bool {
+// pollFiles reports whether any PEM file has changed since it was read. It polls every file, because a poll updates the
+// file's state.
+func (v *tokenVerifier) pollFiles() bool {
 	changed := false
-	for _, file := range t.files {
-		changed = file.changed() || changed
+	for _, file := range v.files {
+		changed = file.pollChanged() || changed
 	}
 	return changed
 }

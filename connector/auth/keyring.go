@@ -14,37 +14,37 @@ import (
 const (
 	// refreshInterval is how often a JWKS is fetched from its URL.
 	refreshInterval = 5 * time.Minute
-	// retryInterval is how soon that is tried again after a failure.
+	// retryInterval is the delay before the next fetch after a failed one.
 	retryInterval = 30 * time.Second
-	// askedInterval is how often tokens that no key fits may have the keys fetched, all together.
-	askedInterval = time.Minute
-	// staleLimit is how long the keys are used while they cannot be fetched.
-	staleLimit = 24 * time.Hour
+	// minOnDemandInterval is the minimum time between fetches that are triggered by tokens with an unknown key.
+	minOnDemandInterval = time.Minute
+	// maxKeyAge is how long fetched keys stay in use while newer ones cannot be fetched.
+	maxKeyAge = 24 * time.Hour
 )
 
-// keyring is the keys of a JSON Web Key Set that is a file or at a URL. Only run fetches.
+// keyring holds the keys of a JSON Web Key Set from a file or a URL. Only the run goroutine fetches the URL.
 type keyring struct {
 	// Immutable.
-	file   watched
-	url    *url.URL // nil: the file
-	fetch  func(context.Context) ([]byte, error)
-	now    func() time.Time
-	log    *slog.Logger
-	wanted chan struct{} // has room for one wish
+	file          watchedFile
+	url           *url.URL // nil if the set comes from a file
+	fetch         func(context.Context) ([]byte, error)
+	now           func() time.Time
+	log           *slog.Logger
+	fetchRequests chan struct{} // buffered for one request; wakes run
 
-	mu       sync.Mutex
-	keys     []key         // guarded by mu
-	loaded   time.Time     // guarded by mu; when keys were fetched or read
-	fault    error         // guarded by mu; of the last attempt
-	tried    bool          // guarded by mu; there was an attempt
-	fetching bool          // guarded by mu
-	asked    time.Time     // guarded by mu; when a token last caused an attempt
-	round    chan struct{} // guarded by mu; closed when the next attempt ends
+	mu           sync.Mutex
+	keys         []key         // guarded by mu
+	loadedAt     time.Time     // guarded by mu; time of the last successful load
+	lastErr      error         // guarded by mu; result of the last load
+	attempted    bool          // guarded by mu; at least one load has finished
+	fetching     bool          // guarded by mu
+	lastOnDemand time.Time     // guarded by mu; when a token last triggered a fetch
+	loadDone     chan struct{} // guarded by mu; closed and replaced whenever a load finishes
 }
 
-// openKeyring reads the file; a URL is fetched by run.
+// openKeyring returns a keyring for a file path or a URL. It reads a file immediately. A URL is fetched later, by run.
 func openKeyring(source string, client *fetcher, now func() time.Time, log *slog.Logger) (*keyring, error) {
-	k := &keyring{now: now, log: log, wanted: make(chan struct{}, 1), round: make(chan struct{})}
+	k := &keyring{now: now, log: log, fetchRequests: make(chan struct{}, 1), loadDone: make(chan struct{})}
 	if !strings.Contains(source, "://") {
 		k.file.path = source
 		return k, k.load(context.Background())
@@ -58,34 +58,34 @@ func openKeyring(source string, client *fetcher, now func() time.Time, log *slog
 	return k, nil
 }
 
-// usable returns the keys that may be used now.
-func (k *keyring) usable() []key {
+// usableKeys returns the current keys, or nil if they were fetched more than maxKeyAge ago.
+func (k *keyring) usableKeys() []key {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.url != nil && k.now().Sub(k.loaded) > staleLimit {
+	if k.url != nil && k.now().Sub(k.loadedAt) > maxKeyAge {
 		return nil
 	}
 	return k.keys
 }
 
-// load gets the keys anew. After an error the keys are those from before.
+// load reads or fetches the keys. On error the previous keys stay in use.
 func (k *keyring) load(ctx context.Context) error {
 	k.mu.Lock()
 	k.fetching = true
 	k.mu.Unlock()
-	keys, err := k.get(ctx)
+	keys, err := k.readKeys(ctx)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.fetching, k.tried, k.fault = false, true, err
+	k.fetching, k.attempted, k.lastErr = false, true, err
 	if err == nil {
-		k.keys, k.loaded = keys, k.now()
+		k.keys, k.loadedAt = keys, k.now()
 	}
-	close(k.round)
-	k.round = make(chan struct{})
+	close(k.loadDone)
+	k.loadDone = make(chan struct{})
 	return err
 }
 
-func (k *keyring) get(ctx context.Context) ([]key, error) {
+func (k *keyring) readKeys(ctx context.Context) ([]key, error) {
 	var text []byte
 	var err error
 	if k.url != nil {
@@ -98,20 +98,21 @@ func (k *keyring) get(ctx context.Context) ([]key, error) {
 	}
 	keys, err := parseJWKS(text, k.url == nil)
 	if err != nil {
-		return nil, fmt.Errorf("jwks: %s %w", k.name(), err)
+		return nil, fmt.Errorf("jwks: %s %w", k.displayName(), err)
 	}
 	return keys, nil
 }
 
-// name is what an operator knows it by, without what of a URL may be secret.
-func (k *keyring) name() string {
+// displayName returns the file path or the URL's host for error messages. The rest of a URL may contain a secret.
+func (k *keyring) displayName() string {
 	if k.url != nil {
 		return k.url.Host
 	}
 	return k.file.path
 }
 
-// run fetches a URL, at once and from then on, until ctx ends. For a file there is nothing to do.
+// run fetches the URL immediately, and then periodically and on request, until ctx is done. For a file it returns
+// immediately.
 func (k *keyring) run(ctx context.Context) {
 	if k.url == nil {
 		return
@@ -122,69 +123,70 @@ func (k *keyring) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-k.wanted:
+		case <-k.fetchRequests:
 		case <-timer.C:
 		}
-		next := refreshInterval
+		delay := refreshInterval
 		if err := k.load(ctx); err != nil {
 			if ctx.Err() != nil {
 				return
 			}
-			next = retryInterval
+			delay = retryInterval
 			k.log.Error("keys not fetched; those from before are used", "err", err)
 		}
-		timer.Reset(next)
+		timer.Reset(delay)
 	}
 }
 
-// want has run fetch the keys.
-func (k *keyring) want() {
+// requestFetch asks run to fetch the keys. It does not block.
+func (k *keyring) requestFetch() {
 	select {
-	case k.wanted <- struct{}{}:
-	default: // The last wish is not granted yet.
+	case k.fetchRequests <- struct{}{}:
+	default: // A request is already pending.
 	}
 }
 
-// nextRound is closed when the next attempt ends.
-func (k *keyring) nextRound() <-chan struct{} {
+// nextLoadDone returns a channel that is closed when the next load finishes.
+func (k *keyring) nextLoadDone() <-chan struct{} {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.round
+	return k.loadDone
 }
 
-// renew has the keys fetched for a token that none of them fits: its key is new, also where it has the name of an old one. It waits
-// for that, or until ctx ends, and reports whether it is worth looking again. Tokens cannot cause more than one attempt a
-// minute together. round is nextRound from before the keys were read.
-func (k *keyring) renew(ctx context.Context, round <-chan struct{}) bool {
+// refetch fetches the keys for a token that none of them verifies, because the issuer may have a new key, even under an
+// old key ID. It waits until the fetch finishes or ctx is done, and reports whether the caller should verify the token
+// again. All tokens together trigger at most one fetch per minute. The caller must get loadDone from nextLoadDone
+// before it reads the keys.
+func (k *keyring) refetch(ctx context.Context, loadDone <-chan struct{}) bool {
 	if k.url == nil {
 		return false
 	}
 	k.mu.Lock()
 	switch {
-	case round != k.round && k.fault == nil: // One has brought keys meanwhile.
+	case loadDone != k.loadDone && k.lastErr == nil: // A fetch has succeeded since the caller read the keys.
 		k.mu.Unlock()
 		return true
-	case !k.tried || k.fetching: // One is under way.
-	case k.now().Sub(k.asked) >= askedInterval:
-		k.asked, k.fetching = k.now(), true // Who comes now waits with us.
-		k.want()
+	case !k.attempted || k.fetching: // A fetch is in progress, or the first one is about to start.
+	case k.now().Sub(k.lastOnDemand) >= minOnDemandInterval:
+		k.lastOnDemand, k.fetching = k.now(), true // Later callers wait for the same fetch.
+		k.requestFetch()
 	default:
 		k.mu.Unlock()
 		return false
 	}
-	round = k.round
+	loadDone = k.loadDone
 	k.mu.Unlock()
 	select {
-	case <-round:
-		return k.lastFault() == nil
+	case <-loadDone:
+		return k.lastError() == nil
 	case <-ctx.Done():
 		return false
 	}
 }
 
-// lastFault returns why the last attempt to get keys failed, or nil.
-func (k *keyring) lastFault() error {
+// lastError returns the error of the last load, or nil.
+func (k *keyring) lastError() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.fault
+	return k.lastErr
 }

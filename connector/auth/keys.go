@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	minRSA, maxRSA = 2048, 8192 // bits: smaller ones can be broken, larger ones cost milliseconds per token
-	maxKeys        = 100        // of one source
+	minRSABits, maxRSABits = 2048, 8192 // Smaller keys are insecure. Larger ones cost milliseconds per token.
+	maxKeys                = 100        // per PEM file or key set
 )
 
-// algorithms are all that a key can be bound to. The value is the octets of an HMAC secret below which it can be guessed
-// (RFC 7518, 3.2), and 0 for the others.
+// algorithms lists the supported signature algorithms. The value is the minimum length of an HMAC secret in bytes (RFC
+// 7518, 3.2), and 0 for asymmetric algorithms.
 var algorithms = map[string]int{
 	"HS256": 32, "HS384": 48, "HS512": 64,
 	"RS256": 0, "RS384": 0, "RS512": 0,
@@ -27,16 +27,16 @@ var algorithms = map[string]int{
 	"EdDSA": 0,
 }
 
-// key is a key and the one algorithm that it is good for, so that nothing that is known as a public key can be taken for
-// a secret.
+// key is a key together with the only algorithm it may be used for. Fixing the algorithm prevents an attacker from
+// using a public key as an HMAC secret.
 type key struct {
 	algorithm string
-	id        string // kid; empty fits every token
-	value     any    // as golang-jwt wants it
+	id        string // the kid; an empty id matches every token
+	value     any    // in the form that golang-jwt expects
 }
 
-// CutAlgorithm splits "PS256:rest", as a key file or a secret may be written. The algorithm is empty where there is none
-// before the colon.
+// CutAlgorithm splits the optional algorithm prefix from a key file path or a secret, as in "PS256:rest". If text does
+// not start with a known algorithm and a colon, algorithm is empty and rest is text.
 func CutAlgorithm(text string) (algorithm, rest string) {
 	before, after, ok := strings.Cut(text, ":")
 	if _, known := algorithms[before]; ok && known {
@@ -45,16 +45,16 @@ func CutAlgorithm(text string) (algorithm, rest string) {
 	return "", text
 }
 
-// bind binds a public key or a secret to an algorithm, or to the usual one of its kind where there is none.
-func bind(algorithm string, value any) (key, error) {
-	fits, err := fitting(value)
+// newKey pairs a public key or a secret with an algorithm. An empty algorithm selects the default for the key type.
+func newKey(algorithm string, value any) (key, error) {
+	supported, err := algorithmsFor(value)
 	switch {
 	case err != nil:
 		return key{}, err
 	case algorithm == "":
-		algorithm = fits[0]
-	case !slices.Contains(fits, algorithm):
-		return key{}, fmt.Errorf("does not fit %s: its algorithms are %s", algorithm, strings.Join(fits, ", "))
+		algorithm = supported[0]
+	case !slices.Contains(supported, algorithm):
+		return key{}, fmt.Errorf("does not fit %s: its algorithms are %s", algorithm, strings.Join(supported, ", "))
 	}
 	if secret, ok := value.([]byte); ok && len(secret) < algorithms[algorithm] {
 		return key{}, fmt.Errorf("has %d octets, fewer than the %d of %s", len(secret), algorithms[algorithm], algorithm)
@@ -62,14 +62,14 @@ func bind(algorithm string, value any) (key, error) {
 	return key{algorithm: algorithm, value: value}, nil
 }
 
-// fitting returns the algorithms that a key can be used with, the usual one first.
-func fitting(value any) ([]string, error) {
+// algorithmsFor returns the algorithms that a key can be used with, the default first.
+func algorithmsFor(value any) ([]string, error) {
 	switch k := value.(type) {
 	case []byte:
 		return []string{"HS256", "HS384", "HS512"}, nil
 	case *rsa.PublicKey:
-		if bits := k.N.BitLen(); bits < minRSA || bits > maxRSA {
-			return nil, fmt.Errorf("is an RSA key of %d bits: from %d to %d are accepted", bits, minRSA, maxRSA)
+		if bits := k.N.BitLen(); bits < minRSABits || bits > maxRSABits {
+			return nil, fmt.Errorf("is an RSA key of %d bits: from %d to %d are accepted", bits, minRSABits, maxRSABits)
 		}
 		return []string{"RS256", "RS384", "RS512", "PS256", "PS384", "PS512"}, nil
 	case *ecdsa.PublicKey:
@@ -83,7 +83,7 @@ func fitting(value any) ([]string, error) {
 	return nil, errors.New("is of a kind for which there is no algorithm")
 }
 
-// parsePEM returns all public keys of a PEM file: bare ones and those of certificates.
+// parsePEM returns all public keys in a PEM file, including those in certificates.
 func parsePEM(algorithm string, text []byte) ([]key, error) {
 	var keys []key
 	for n := 1; ; n++ {
@@ -92,10 +92,10 @@ func parsePEM(algorithm string, text []byte) ([]key, error) {
 			break
 		}
 		text = rest
-		value, err := parseBlock(block)
+		value, err := parsePublicKey(block)
 		var k key
 		if err == nil {
-			k, err = bind(algorithm, value)
+			k, err = newKey(algorithm, value)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("block %d %w", n, err)
@@ -111,7 +111,7 @@ func parsePEM(algorithm string, text []byte) ([]key, error) {
 	return keys, nil
 }
 
-func parseBlock(block *pem.Block) (any, error) {
+func parsePublicKey(block *pem.Block) (any, error) {
 	var value any
 	var err error
 	switch block.Type {
@@ -131,7 +131,8 @@ func parseBlock(block *pem.Block) (any, error) {
 		return nil, errors.New("is neither a public key nor a certificate")
 	}
 	if err != nil {
-		return nil, errors.New("cannot be read as " + strings.ToLower(block.Type)) // What the parser says tells nobody more.
+		// The parser's error would not help the user.
+		return nil, errors.New("cannot be read as " + strings.ToLower(block.Type))
 	}
 	return value, nil
 }

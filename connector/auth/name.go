@@ -11,15 +11,15 @@ import (
 )
 
 const (
-	// maxName is the octets of a name (DESIGN section 6).
-	maxName = 256
-	// rolePrefix sets roles apart from names in a policy.
+	// maxNameLen is the maximum length of a name or a role, in bytes.
+	maxNameLen = 256
+	// rolePrefix distinguishes roles from client names in a policy.
 	rolePrefix = "role:"
 )
 
-// CheckName returns why a text cannot be a client's name: it is empty, longer than 256 octets, no UTF-8, begins with
-// role:, is nothing but a wildcard, or has control characters or the replacement character, which stands for something
-// that was lost.
+// CheckName returns an error if name is not a valid client name. A valid name is 1 to 256 bytes of UTF-8, does not
+// start with "role:", and is not "*" or ">". It contains no control characters and no U+FFFD, which indicates a lossy
+// conversion.
 func CheckName(name string) error {
 	if err := checkText(name); err != nil {
 		return err
@@ -33,12 +33,13 @@ func CheckName(name string) error {
 	return nil
 }
 
-// checkText is CheckName for roles, which may begin with anything: their prefix is set before them.
+// checkText applies the rules that names and roles share. A role may start with any text, because the policy puts
+// rolePrefix in front of it.
 func checkText(text string) error {
 	switch {
 	case text == "":
 		return errors.New("is empty")
-	case len(text) > maxName:
+	case len(text) > maxNameLen:
 		return errors.New("has more than 256 octets")
 	case !utf8.ValidString(text):
 		return errors.New("is no UTF-8")
@@ -50,9 +51,9 @@ func checkText(text string) error {
 	return nil
 }
 
-// Session returns the printable form of the name, for the header session: what is outside [A-Za-z0-9_-] becomes _, and
-// of a long name the first 256 octets count. Without a name it is stomp- and 128 random bits in hex, anew at each call.
-// Several names may have one form: nothing may be keyed by it.
+// Session returns a printable form of the name for the session header of CONNECTED. It uses the first 256 bytes and
+// replaces characters outside [A-Za-z0-9_-] with "_". For an empty name, each call returns "stomp-" and 128 new random
+// bits in hex. Different names can give the same result, so do not use it as a key.
 func (i Identity) Session() string {
 	if i.Name == "" {
 		var b [16]byte
@@ -60,14 +61,14 @@ func (i Identity) Session() string {
 		return "stomp-" + hex.EncodeToString(b[:])
 	}
 	return strings.Map(func(r rune) rune {
-		if plain(r) {
+		if isBase64URLChar(r) {
 			return r
 		}
 		return '_'
-	}, i.Name[:min(len(i.Name), maxName)])
+	}, i.Name[:min(len(i.Name), maxNameLen)])
 }
 
-// plain says whether a character is in [A-Za-z0-9_-].
-func plain(r rune) bool {
+// isBase64URLChar reports whether r is in [A-Za-z0-9_-].
+func isBase64URLChar(r rune) bool {
 	return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '_' || r == '-'
 }

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Bearer returns the token of a WebSocket handshake: of the header Authorization where its scheme is Bearer (RFC 6750,
-// 2.1), else of the cookie of the given name; no cookie is looked for where the name is empty. It returns "" for none.
+// Bearer returns the token in a WebSocket handshake, or "" if there is none. It uses the Authorization header if its
+// scheme is Bearer (RFC 6750, 2.1), and otherwise the named cookie. An empty cookie name disables the cookie lookup.
 func Bearer(r *http.Request, cookie string) string {
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if strings.EqualFold(scheme, "Bearer") {

@@ -16,36 +16,36 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// clock is a time that a test sets.
-type clock struct {
+// fakeClock is a clock that advances only when the test says so.
+type fakeClock struct {
 	mu  sync.Mutex
 	now time.Time
 }
 
-func newClock() *clock { return &clock{now: time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)} }
+func newFakeClock() *fakeClock { return &fakeClock{now: time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)} }
 
-func (c *clock) Now() time.Time {
+func (c *fakeClock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.now
 }
 
-func (c *clock) add(d time.Duration) {
+func (c *fakeClock) advance(d time.Duration) {
 	c.mu.Lock()
 	c.now = c.now.Add(d)
 	c.mu.Unlock()
 }
 
-// write makes a file and returns its path.
-func write(t *testing.T, name string, text []byte) string {
+// writeTempFile creates a file in a temporary directory and returns its path.
+func writeTempFile(t *testing.T, name string, text []byte) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
-	replace(t, path, text)
+	replaceFile(t, path, text)
 	return path
 }
 
-// replace changes a file as programs do that care: all at once.
-func replace(t *testing.T, path string, text []byte) {
+// replaceFile replaces a file atomically.
+func replaceFile(t *testing.T, path string, text []byte) {
 	t.Helper()
 	if err := os.WriteFile(path+".new", text, 0o600); err != nil {
 		t.Fatal(err)
@@ -55,7 +55,7 @@ func replace(t *testing.T, path string, text []byte) {
 	}
 }
 
-// What the tests use of package tokens.
+// Short names for the helpers in package tokens.
 type (
 	signer = tokens.Signer
 	values = tokens.Values
@@ -69,32 +69,32 @@ var (
 	publicPEM = tokens.PublicPEM
 	jwk       = tokens.JWK
 	jwks      = tokens.Set
-	token     = tokens.Sign
-	config    = tokens.Config
+	signToken = tokens.Sign
+	jwtConfig = tokens.Config
 	b64       = tokens.Base64
 )
 
-func service(t *testing.T, cfg auth.Config, c *clock) *auth.Service {
+func mustNewService(t *testing.T, cfg auth.Config, c *fakeClock) *auth.Service {
 	t.Helper()
-	s, err := auth.NewAt(cfg, c.Now)
+	s, err := auth.NewWithClock(cfg, c.Now)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-// admitted wants a token to be accepted.
-func admitted(t *testing.T, s *auth.Service, text string) auth.Identity {
+// requireAccepted fails the test unless the token is accepted, and returns its identity.
+func requireAccepted(t *testing.T, s *auth.Service, text string) auth.Identity {
 	t.Helper()
 	i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: text})
 	if err != nil {
-		t.Fatalf("got %v (%s), want an identity", err, reason(err))
+		t.Fatalf("got %v (%s), want an identity", err, refusalReason(err))
 	}
 	return i
 }
 
-// refused wants credentials to be refused with the one text, and returns the code.
-func refused(t *testing.T, s *auth.Service, c auth.Credentials) string {
+// requireRefused fails the test unless the credentials are refused with RefusedText, and returns the refusal's code.
+func requireRefused(t *testing.T, s *auth.Service, c auth.Credentials) string {
 	t.Helper()
 	i, err := s.Authenticate(t.Context(), c)
 	var r *auth.Refused
@@ -105,12 +105,12 @@ func refused(t *testing.T, s *auth.Service, c auth.Credentials) string {
 		t.Errorf("got %q with code %q and reason %q, want %q with both", err, r.Code, r.Reason, auth.RefusedText)
 	}
 	if i.Name != "" || i.Roles != nil {
-		t.Errorf("got %+v beside a refusal", i)
+		t.Errorf("got %+v together with a refusal", i)
 	}
 	return r.Code
 }
 
-func reason(err error) string {
+func refusalReason(err error) string {
 	var r *auth.Refused
 	if errors.As(err, &r) {
 		return r.Reason

@@ -10,79 +10,80 @@ import (
 	"time"
 )
 
-// Mode is how clients prove who they are.
+// Mode is the authentication method.
 type Mode string
 
-// The modes. Beside each of them a client certificate names the client where no passcode and no token does.
+// The authentication modes. In every mode, a client certificate identifies a client that presents no passcode or token.
 const (
-	// ModeNone lets everybody in, under whatever name.
+	// ModeNone accepts every client under the name that it claims.
 	ModeNone Mode = "none"
-	// ModeUsers asks for a login and a passcode of the users file.
+	// ModeUsers requires a login and a passcode from the users file.
 	ModeUsers Mode = "users"
-	// ModeJWT asks for a JSON Web Token.
+	// ModeJWT requires a JSON Web Token.
 	ModeJWT Mode = "jwt"
 )
 
 // Config configures a Service.
 type Config struct {
-	// Mode is how clients prove who they are. Required.
+	// Mode is the authentication method. It is required.
 	Mode Mode
 	// UsersFile is the path of the users file, for ModeUsers.
 	UsersFile string
 	// JWT configures ModeJWT.
 	JWT JWT
-	// Logger receives what happens to files and keys. Default: discard.
+	// Logger receives records about reloading files and fetching keys. By default they are discarded.
 	Logger *slog.Logger
-	// Changed is called after the users file was read anew, so that sessions can be checked by Recheck. It must not call
-	// Reload. Default nil.
+	// OnUsersReload, if not nil, is called after the users file was reloaded, so that the caller can Recheck its
+	// sessions. It must not call Reload.
 	Changed func()
 }
 
-// JWT configures ModeJWT. It is not copied deeply and must not change.
+// JWT configures ModeJWT. The Service makes only a shallow copy, so the caller must not modify its slices afterwards.
 type JWT struct {
-	// HMACSecret returns the secret of HS256 tokens, or that of others behind HS384: or HS512:. It is a function so that
-	// it cannot be printed; nil or "" for none.
+	// HMACSecret returns the secret for HS256 tokens. The prefix "HS384:" or "HS512:" selects another algorithm. It is
+	// a function so that printing the config does not reveal the secret. A nil function or "" means no secret.
 	HMACSecret func() string
-	// PublicKeyFiles are the paths of PEM files with public keys or certificates. A key is good for one algorithm: RS256,
-	// ES256, ES384, ES512 or EdDSA by its kind, or that before the path, as in PS256:/etc/key.pem.
+	// PublicKeyFiles are the paths of PEM files with public keys or certificates. Each key is valid for one algorithm:
+	// the prefix of the path, as in "PS256:/etc/key.pem", or else RS256, ES256, ES384, ES512 or EdDSA by key type.
 	PublicKeyFiles []string
-	// JWKS is the path or the https URL of a JSON Web Key Set; empty for none. A key without alg is bound as a PEM file's.
+	// JWKS is the path or the https URL of a JSON Web Key Set, or empty. A key without "alg" gets the default algorithm
+	// of its type.
 	JWKS string
-	// Issuer is what iss must be; empty accepts any.
+	// Issuer is the required value of the iss claim. If empty, any issuer is accepted.
 	Issuer string
-	// Audience is what aud must contain; empty accepts any.
+	// Audience is the value that the aud claim must contain. If empty, any audience is accepted.
 	Audience string
-	// Leeway is how far the clocks of issuer and server may differ.
+	// Leeway is the allowed clock skew between the issuer and this server.
 	Leeway time.Duration
-	// MaxTokenLifetime is how far ahead a token may expire; 0 sets no bound.
+	// MaxTokenLifetime is the longest remaining lifetime that a token may have. Zero means no limit.
 	MaxTokenLifetime time.Duration
-	// ClientIDClaims are the claims that may name the client; the first one present does.
+	// ClientIDClaims are the claims that can hold the client's name. The first one present in the token is used.
 	ClientIDClaims []string
-	// RolesClaim is the claim with the roles, or the path to it with dots; empty for none.
+	// RolesClaim is the name or the dotted path of the claim that holds the roles. If empty, clients have no roles.
 	RolesClaim string
-	// RootCAs are whom to trust at the URL of JWKS. Default: the system's.
+	// RootCAs are the CAs trusted for the JWKS URL. The default is the system's pool.
 	RootCAs *x509.CertPool
 }
 
-// Service says who clients are, and follows its files and its key set. Its methods are safe for concurrent use.
+// Service authenticates clients and keeps its users and keys up to date. It is safe for concurrent use.
 type Service struct {
-	mode    Mode
-	users   *users  // nil but in ModeUsers
-	tokens  *tokens // nil but in ModeJWT
-	log     *slog.Logger
-	changed func()
-	look    time.Duration // between two looks at the files
+	mode          Mode
+	users         *userStore     // nil except in ModeUsers
+	tokens        *tokenVerifier // nil except in ModeJWT
+	log           *slog.Logger
+	onUsersReload func()
+	pollInterval  time.Duration // how often Run checks the files for changes
 
-	mu    sync.Mutex
-	fault error // guarded by mu; why a file was not taken over
+	mu        sync.Mutex
+	reloadErr error // guarded by mu; the error of the last Reload
 }
 
-// New reads the files and returns a Service. The error has every fault, a line for each, and no secret. A key set at a URL
-// is not fetched before Run.
-func New(cfg Config) (*Service, error) { return open(cfg, time.Now) }
+// New reads the configured files and returns a Service. The error lists every problem on its own line and contains no
+// secrets. A key set at a URL is not fetched until Run is called.
+func New(cfg Config) (*Service, error) { return newService(cfg, time.Now) }
 
-func open(cfg Config, now func() time.Time) (*Service, error) {
-	s := &Service{mode: cfg.Mode, log: cfg.Logger, changed: cfg.Changed, look: watchInterval}
+func newService(cfg Config, now func() time.Time) (*Service, error) {
+	s := &Service{mode: cfg.Mode, log: cfg.Logger, onUsersReload: cfg.Changed, pollInterval: watchInterval}
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
@@ -90,9 +91,9 @@ func open(cfg Config, now func() time.Time) (*Service, error) {
 	switch cfg.Mode {
 	case ModeNone:
 	case ModeUsers:
-		s.users, err = openUsers(cfg.UsersFile, now)
+		s.users, err = openUserStore(cfg.UsersFile, now)
 	case ModeJWT:
-		s.tokens, err = openTokens(cfg.JWT, now, s.log)
+		s.tokens, err = newTokenVerifier(cfg.JWT, now, s.log)
 	default:
 		err = fmt.Errorf("there is no mode %q", cfg.Mode)
 	}
@@ -102,14 +103,14 @@ func open(cfg Config, now func() time.Time) (*Service, error) {
 	return s, nil
 }
 
-// Check returns the faults that New would, and does nothing else.
+// Check validates cfg and its files. It returns the errors that New would return.
 func Check(cfg Config) error {
 	switch cfg.Mode {
 	case ModeUsers:
-		_, err := readUsers(&watched{path: cfg.UsersFile})
+		_, err := readUsers(&watchedFile{path: cfg.UsersFile})
 		return err
 	case ModeJWT:
-		_, err := openTokens(cfg.JWT, time.Now, slog.New(slog.DiscardHandler))
+		_, err := newTokenVerifier(cfg.JWT, time.Now, slog.New(slog.DiscardHandler))
 		return err
 	case ModeNone:
 		return nil
@@ -117,9 +118,9 @@ func Check(cfg Config) error {
 	return fmt.Errorf("there is no mode %q", cfg.Mode)
 }
 
-// Authenticate returns who the client is, or a *Refused. A passcode or a token that is shown must be right, whatever the
-// certificate; the certificate counts where there is neither. It may wait for a turn to check a password, or for keys that
-// are being fetched, until ctx ends.
+// Authenticate returns the client's identity or a *RefusedError. A passcode or token must be valid even if the client
+// also has a certificate; the certificate is used only if there is neither. Authenticate may block until ctx is done
+// while it waits for its turn to check a password or for keys to be fetched.
 func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, error) {
 	token := c.Passcode
 	if token == "" {
@@ -127,7 +128,7 @@ func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, er
 	}
 	switch {
 	case c.Certificate != nil && (s.mode == ModeNone || s.mode == ModeUsers && c.Passcode == "" || s.mode == ModeJWT && token == ""):
-		return certified(c.Certificate)
+		return identityFromCertificate(c.Certificate)
 	case s.mode == ModeUsers:
 		return s.users.authenticate(ctx, c)
 	case s.mode == ModeJWT:
@@ -140,24 +141,25 @@ func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, er
 	return Identity{Name: name, Source: Claimed}, nil
 }
 
-// Refresh judges a token that is to renew the session of an identity. It must name the same one. It returns a *Refused
-// otherwise, also in the modes that have no tokens; the session then is as it was.
+// Refresh verifies a token that is meant to extend the session of current. The token must name the same identity.
+// Otherwise, and in modes without tokens, Refresh returns a *RefusedError and the session should stay unchanged.
 func (s *Service) Refresh(ctx context.Context, current Identity, token string) (Identity, error) {
 	if s.tokens == nil {
-		return Identity{}, refuse(CodeNoToken, "tokens are not used")
+		return Identity{}, refusedError(CodeNoToken, "tokens are not used")
 	}
 	next, err := s.tokens.authenticate(ctx, token)
 	switch {
 	case err != nil:
 		return Identity{}, err
 	case next.Name != current.Name:
-		return Identity{}, refuse(CodeIdentity, "token: of another identity")
+		return Identity{}, refusedError(CodeIdentity, "token: of another identity")
 	}
 	return next, nil
 }
 
-// Recheck returns an identity as it is after a reload of the users file, with the roles of now, or a *Refused where the
-// line that let it in is gone or has another hash. Other identities are returned as they are.
+// Recheck checks an identity against the reloaded users file and returns it with its current roles. It returns a
+// *RefusedError if the user was removed or the password hash changed. Identities from other sources are returned
+// unchanged.
 func (s *Service) Recheck(i Identity) (Identity, error) {
 	if i.Source != Password || s.users == nil {
 		return i, nil
@@ -165,14 +167,14 @@ func (s *Service) Recheck(i Identity) (Identity, error) {
 	return s.users.recheck(i)
 }
 
-// Run follows the files, and the key set at its URL, until ctx ends. Without it nothing is fetched: tokens with a key that
-// is not known then wait until their ctx ends.
+// Run reloads changed files and refreshes the key set from its URL until ctx is done. Without Run no keys are fetched,
+// and Authenticate blocks on a token with an unknown key until its context is done.
 func (s *Service) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	if s.tokens != nil && s.tokens.ring != nil {
 		wg.Go(func() { s.tokens.ring.run(ctx) })
 	}
-	ticker := time.NewTicker(s.look)
+	ticker := time.NewTicker(s.pollInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -180,30 +182,30 @@ func (s *Service) Run(ctx context.Context) {
 			wg.Wait()
 			return
 		case <-ticker.C:
-			if s.stale() {
-				_ = s.Reload() // Fault tells it, and the log.
+			if s.pollFiles() {
+				_ = s.Reload() // Reload logs the error, and LoadError reports it.
 			}
 		}
 	}
 }
 
-// stale says whether a file has changed.
-func (s *Service) stale() bool {
+// pollFiles reports whether any configured file has changed.
+func (s *Service) pollFiles() bool {
 	switch {
 	case s.users != nil:
-		return s.users.file.changed()
+		return s.users.file.pollChanged()
 	case s.tokens == nil:
 		return false
 	}
-	changed := s.tokens.changed()
+	changed := s.tokens.pollFiles()
 	if ring := s.tokens.ring; ring != nil && ring.url == nil {
-		changed = ring.file.changed() || changed
+		changed = ring.file.pollChanged() || changed
 	}
 	return changed
 }
 
-// Reload reads all files again, as Run does when one has changed. What has a fault is refused whole: what was in use
-// before stays, and Fault tells why. A key set at a URL is fetched by Run, soon.
+// Reload reads all files again, as Run does when a file changes. An invalid file is rejected as a whole: the previous
+// users or keys stay in use, and LoadError returns the error. For a key set at a URL, Reload only asks Run to fetch it.
 func (s *Service) Reload() error {
 	var err error
 	switch {
@@ -216,11 +218,11 @@ func (s *Service) Reload() error {
 		case ring.url == nil:
 			err = errors.Join(err, ring.load(context.Background()))
 		default:
-			ring.want()
+			ring.requestFetch()
 		}
 	}
 	s.mu.Lock()
-	s.fault = err
+	s.reloadErr = err
 	s.mu.Unlock()
 	if err != nil {
 		s.log.Error("authentication files not taken over; those from before are used", "err", err)
@@ -229,33 +231,35 @@ func (s *Service) Reload() error {
 	if s.mode != ModeNone {
 		s.log.Info("authentication files read")
 	}
-	if s.users != nil && s.changed != nil {
-		s.changed()
+	if s.users != nil && s.onUsersReload != nil {
+		s.onUsersReload()
 	}
 	return nil
 }
 
-// Fault returns why the newest file or key set is not in use, or nil. Logins go on with that from before.
+// LoadError returns the reason why the latest file or key set is not in use, or nil. Logins continue with the previous
+// users or keys in the meantime.
 func (s *Service) Fault() error {
 	s.mu.Lock()
-	err := s.fault
+	err := s.reloadErr
 	s.mu.Unlock()
 	if s.tokens != nil && s.tokens.ring != nil {
-		if fault := s.tokens.ring.lastFault(); fault != nil && s.tokens.ring.url != nil {
-			err = errors.Join(err, fault)
+		if fetchErr := s.tokens.ring.lastError(); fetchErr != nil && s.tokens.ring.url != nil {
+			err = errors.Join(err, fetchErr)
 		}
 	}
 	return err
 }
 
-// Ready returns nil when logins can be judged, else why not: the key set at a URL was never fetched, or too long ago.
+// Ready returns nil if the Service can authenticate clients. It returns an error if the key set at a URL has never been
+// fetched or has become too old.
 func (s *Service) Ready() error {
-	if s.tokens == nil || s.tokens.ring == nil || len(s.tokens.ring.usable()) > 0 {
+	if s.tokens == nil || s.tokens.ring == nil || len(s.tokens.ring.usableKeys()) > 0 {
 		return nil
 	}
-	fault := s.tokens.ring.lastFault()
-	if fault == nil {
-		fault = errors.New("not fetched yet")
+	fetchErr := s.tokens.ring.lastError()
+	if fetchErr == nil {
+		fetchErr = errors.New("not fetched yet")
 	}
-	return fmt.Errorf("there are no keys to check tokens with: %w", fault)
+	return fmt.Errorf("there are no keys to check tokens with: %w", fetchErr)
 }

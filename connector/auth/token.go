@@ -17,22 +17,22 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 )
 
-// maxToken is the octets of a token (DESIGN section 6).
-const maxToken = 16 << 10
+// maxTokenSize is the maximum size of a token, in bytes.
+const maxTokenSize = 16 << 10
 
-// tokens judges JSON Web Tokens.
-type tokens struct {
+// tokenVerifier verifies JSON Web Tokens.
+type tokenVerifier struct {
 	// Immutable.
 	cfg    JWT
-	files  []*watched // of public keys
-	ring   *keyring   // nil: none
+	files  []*watchedFile // the PEM files with public keys
+	ring   *keyring       // nil if no key set is configured
 	parser *jwt.Parser
 	now    func() time.Time
 
-	static keyFiles
+	static staticKeys
 }
 
-func openTokens(cfg JWT, now func() time.Time, log *slog.Logger) (*tokens, error) {
+func newTokenVerifier(cfg JWT, now func() time.Time, log *slog.Logger) (*tokenVerifier, error) {
 	options := []jwt.ParserOption{
 		jwt.WithValidMethods(slices.Sorted(maps.Keys(algorithms))),
 		jwt.WithTimeFunc(now),
@@ -40,106 +40,107 @@ func openTokens(cfg JWT, now func() time.Time, log *slog.Logger) (*tokens, error
 		jwt.WithExpirationRequired(),
 		jwt.WithIssuedAt(),
 		jwt.WithStrictDecoding(),
-		jwt.WithIssuer(cfg.Issuer), // Empty: any.
+		jwt.WithIssuer(cfg.Issuer), // An empty issuer accepts any.
 	}
 	if cfg.Audience != "" {
 		options = append(options, jwt.WithAudience(cfg.Audience))
 	}
-	t := &tokens{cfg: cfg, parser: jwt.NewParser(options...), now: now}
+	v := &tokenVerifier{cfg: cfg, parser: jwt.NewParser(options...), now: now}
 	for _, file := range cfg.PublicKeyFiles {
 		_, path := CutAlgorithm(file)
-		t.files = append(t.files, &watched{path: path})
+		v.files = append(v.files, &watchedFile{path: path})
 	}
-	err := t.reloadFiles()
+	err := v.reloadFiles()
 	if cfg.JWKS != "" {
-		var fault error
-		t.ring, fault = openKeyring(cfg.JWKS, newFetcher(cfg.RootCAs), now, log)
-		err = errors.Join(err, fault)
+		var ringErr error
+		v.ring, ringErr = openKeyring(cfg.JWKS, newFetcher(cfg.RootCAs), now, log)
+		err = errors.Join(err, ringErr)
 	}
-	if err == nil && t.ring == nil && len(t.static.all()) == 0 {
+	if err == nil && v.ring == nil && len(v.static.all()) == 0 {
 		err = errors.New("there is no key to check tokens with")
 	}
-	return t, err
+	return v, err
 }
 
-// authenticate judges a token.
-func (t *tokens) authenticate(ctx context.Context, text string) (Identity, error) {
-	claims, err := t.verify(ctx, text)
+// authenticate verifies a token and returns the identity in it.
+func (v *tokenVerifier) authenticate(ctx context.Context, text string) (Identity, error) {
+	claims, err := v.verify(ctx, text)
 	if err != nil {
 		return Identity{}, err
 	}
 	expires := claims.time("exp")
-	if most := t.cfg.MaxTokenLifetime; most > 0 && expires.Sub(t.now()) > most+t.cfg.Leeway {
-		return Identity{}, refuse(CodeClaims, "token expires later than max_token_lifetime allows")
+	if maxLifetime := v.cfg.MaxTokenLifetime; maxLifetime > 0 && expires.Sub(v.now()) > maxLifetime+v.cfg.Leeway {
+		return Identity{}, refusedError(CodeClaims, "token expires later than max_token_lifetime allows")
 	}
-	name, err := claims.name(t.cfg.ClientIDClaims)
+	name, err := claims.clientName(v.cfg.ClientIDClaims)
 	if err != nil {
 		return Identity{}, err
 	}
-	roles, err := claims.roles(t.cfg.RolesClaim)
+	roles, err := claims.roles(v.cfg.RolesClaim)
 	if err != nil {
 		return Identity{}, err
 	}
-	return Identity{Name: name, Roles: roles, Expires: expires.Add(t.cfg.Leeway), Source: Token}, nil
+	return Identity{Name: name, Roles: roles, Expires: expires.Add(v.cfg.Leeway), Source: Token}, nil
 }
 
-// verify returns the claims of a token that is signed, in time, and for us.
-func (t *tokens) verify(ctx context.Context, text string) (claims, error) {
+// verify checks a token's signature, times, issuer and audience, and returns its claims.
+func (v *tokenVerifier) verify(ctx context.Context, text string) (claims, error) {
 	header, err := precheck(text)
 	if err != nil {
 		return nil, err
 	}
-	if t.ring == nil {
-		return t.try(text, t.keys(), header)
+	if v.ring == nil {
+		return v.verifyWithKeys(text, v.keys(), header)
 	}
 	for fetches := 0; ; fetches++ {
-		round := t.ring.nextRound() // Before the keys are read.
-		claims, err := t.try(text, t.keys(), header)
-		// The first fetch that ends may have begun before the token's key was there; the second has not.
-		if !keyTrouble(err) || fetches == 2 || !t.ring.renew(ctx, round) {
+		loadDone := v.ring.nextLoadDone() // Get this before reading the keys, so that no load is missed.
+		claims, err := v.verifyWithKeys(text, v.keys(), header)
+		// Wait for up to two fetches: the first may have started before the issuer published the token's key.
+		if !isKeyError(err) || fetches == 2 || !v.ring.refetch(ctx, loadDone) {
 			return claims, err
 		}
 	}
 }
 
-// keys returns all keys of now.
-func (t *tokens) keys() []key {
-	keys := t.static.all()
-	if t.ring != nil {
-		keys = slices.Concat(keys, t.ring.usable())
+// keys returns the static keys and the usable keys of the key set.
+func (v *tokenVerifier) keys() []key {
+	keys := v.static.all()
+	if v.ring != nil {
+		keys = slices.Concat(keys, v.ring.usableKeys())
 	}
 	return keys
 }
 
-// keyTrouble says that another key may help.
-func keyTrouble(err error) bool {
+// isKeyError reports whether a different key might verify the token.
+func isKeyError(err error) bool {
 	var r *Refused
 	return errors.As(err, &r) && (r.Code == CodeKey || r.Code == CodeSignature)
 }
 
-// try judges a token by some keys: those that are bound to its algorithm, and have its name or none. Where the keys come
-// from is never the token's choice: jku, jwk, x5u and x5c of its header are not looked at.
-func (t *tokens) try(text string, keys []key, h header) (claims, error) {
-	var fits jwt.VerificationKeySet
+// verifyWithKeys verifies a token with the keys that have its algorithm and either its key ID or no key ID. A token
+// cannot choose where keys come from: the jku, jwk, x5u and x5c headers are ignored.
+func (v *tokenVerifier) verifyWithKeys(text string, keys []key, h header) (claims, error) {
+	var candidates jwt.VerificationKeySet
 	for _, k := range keys {
 		if k.algorithm == h.algorithm && (h.kid == nil || k.id == "" || k.id == *h.kid) {
-			fits.Keys = append(fits.Keys, k.value)
+			candidates.Keys = append(candidates.Keys, k.value)
 		}
 	}
-	if len(fits.Keys) == 0 {
-		return nil, refuse(CodeKey, "token: no key for it")
+	if len(candidates.Keys) == 0 {
+		return nil, refusedError(CodeKey, "token: no key for it")
 	}
-	token, err := t.parser.ParseWithClaims(text, jwt.MapClaims{}, func(*jwt.Token) (any, error) { return fits, nil })
+	token, err := v.parser.ParseWithClaims(text, jwt.MapClaims{}, func(*jwt.Token) (any, error) { return candidates, nil })
 	if err != nil {
-		return nil, explain(err)
+		return nil, translateJWTError(err)
 	}
 	return claims(token.Claims.(jwt.MapClaims)), nil
 }
 
-// explain says why the library refused a token. What the library itself says may quote the token.
-func explain(err error) error {
+// translateJWTError converts an error from the JWT library into a *RefusedError. The library's message is dropped
+// because it may quote the token.
+func translateJWTError(err error) error {
 	for _, e := range []struct {
-		is           error
+		target       error
 		code, reason string
 	}{
 		{jwt.ErrTokenMalformed, CodeMalformed, "token: malformed"},
@@ -153,36 +154,37 @@ func explain(err error) error {
 		{jwt.ErrTokenNotValidYet, CodeEarly, "token: nbf is in the future"},
 		{jwt.ErrTokenUsedBeforeIssued, CodeEarly, "token: iat is in the future"},
 	} {
-		if errors.Is(err, e.is) {
-			return refuse(e.code, e.reason)
+		if errors.Is(err, e.target) {
+			return refusedError(e.code, e.reason)
 		}
 	}
-	return refuse(CodeMalformed, "token: not accepted")
+	return refusedError(CodeMalformed, "token: not accepted")
 }
 
-// header is what counts of a token's header.
+// header holds the fields of a token's header that select the key.
 type header struct {
 	algorithm string
-	kid       *string // nil: none
+	kid       *string // nil if the header has no kid
 }
 
-// precheck refuses what the library would accept, before any work is done: what is too long, what names a thing twice, so
-// that two readers could read two tokens, and headers that ask for more than a signature.
+// precheck runs before the signature check and refuses tokens that the JWT library would accept: oversized tokens,
+// tokens with duplicate JSON names (which different parsers read differently), and tokens whose header requires more
+// than a signature check.
 func precheck(text string) (header, error) {
 	switch {
 	case text == "":
-		return header{}, refuse(CodeNoToken, "no token")
-	case len(text) > maxToken:
-		return header{}, refuse(CodeMalformed, "token: longer than 16 KiB")
-	case strings.Count(text, ".") != 2 || strings.ContainsFunc(text, foreign):
-		return header{}, refuse(CodeMalformed, "token: is no signed JSON Web Token")
+		return header{}, refusedError(CodeNoToken, "no token")
+	case len(text) > maxTokenSize:
+		return header{}, refusedError(CodeMalformed, "token: longer than 16 KiB")
+	case strings.Count(text, ".") != 2 || strings.ContainsFunc(text, isInvalidTokenChar):
+		return header{}, refusedError(CodeMalformed, "token: is no signed JSON Web Token")
 	}
 	parts := strings.Split(text, ".")
-	head, err := members(parts[0])
+	head, err := decodeObject(parts[0])
 	if err != nil {
 		return header{}, err
 	}
-	payload, err := members(parts[1])
+	payload, err := decodeObject(parts[1])
 	if err != nil {
 		return header{}, err
 	}
@@ -192,22 +194,22 @@ func precheck(text string) (header, error) {
 	return checkHeader(head)
 }
 
-// foreign says whether a character has no place in a token. Decoders skip line ends, so that several texts would be one
-// token.
-func foreign(r rune) bool { return r != '.' && !plain(r) }
+// isInvalidTokenChar reports whether r cannot occur in a token. Base64 decoders skip line breaks, so without this check
+// several strings would decode to the same token.
+func isInvalidTokenChar(r rune) bool { return r != '.' && !isBase64URLChar(r) }
 
-// members decodes an object of a token. Names must be unique (RFC 7519, 4).
-func members(part string) (map[string]json.RawMessage, error) {
-	malformed := refuse(CodeMalformed, "token: malformed")
+// decodeObject decodes the header or the payload of a token. Member names must be unique (RFC 7519, 4).
+func decodeObject(part string) (map[string]json.RawMessage, error) {
+	malformed := refusedError(CodeMalformed, "token: malformed")
 	text, err := base64.RawURLEncoding.Strict().DecodeString(part)
 	if err != nil || !utf8.Valid(text) {
 		return nil, malformed
 	}
 	dec := json.NewDecoder(bytes.NewReader(text))
-	if open, err := dec.Token(); err != nil || open != json.Delim('{') {
+	if first, err := dec.Token(); err != nil || first != json.Delim('{') {
 		return nil, malformed
 	}
-	all := make(map[string]json.RawMessage)
+	members := make(map[string]json.RawMessage)
 	for dec.More() {
 		name, err := dec.Token()
 		key, ok := name.(string)
@@ -215,10 +217,10 @@ func members(part string) (map[string]json.RawMessage, error) {
 		if err != nil || !ok || dec.Decode(&value) != nil {
 			return nil, malformed
 		}
-		if _, twice := all[key]; twice {
-			return nil, refuse(CodeMalformed, "token: a name is given twice")
+		if _, duplicate := members[key]; duplicate {
+			return nil, refusedError(CodeMalformed, "token: a name is given twice")
 		}
-		all[key] = value
+		members[key] = value
 	}
 	if _, err := dec.Token(); err != nil {
 		return nil, malformed
@@ -226,51 +228,52 @@ func members(part string) (map[string]json.RawMessage, error) {
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
 		return nil, malformed
 	}
-	return all, nil
+	return members, nil
 }
 
-// checkHeader refuses what is no plain signed token, whatever its signature.
+// checkHeader refuses any token that is not a plain signed JWT, regardless of its signature.
 func checkHeader(head map[string]json.RawMessage) (header, error) {
 	for _, name := range []string{"crit", "b64", "enc", "zip"} {
 		if _, ok := head[name]; ok {
-			return header{}, refuse(CodeMalformed, "token: its header has "+name)
+			return header{}, refusedError(CodeMalformed, "token: its header has "+name)
 		}
 	}
 	var h header
 	var typ, cty string
-	for name, to := range map[string]any{"alg": &h.algorithm, "kid": &h.kid, "typ": &typ, "cty": &cty} {
-		if value, ok := head[name]; ok && json.Unmarshal(value, to) != nil {
-			return header{}, refuse(CodeMalformed, "token: "+name+" of its header is no text")
+	for name, dst := range map[string]any{"alg": &h.algorithm, "kid": &h.kid, "typ": &typ, "cty": &cty} {
+		if value, ok := head[name]; ok && json.Unmarshal(value, dst) != nil {
+			return header{}, refusedError(CodeMalformed, "token: "+name+" of its header is no text")
 		}
 	}
 	if _, known := algorithms[h.algorithm]; !known {
-		return header{}, refuse(CodeMalformed, "token: its algorithm is not accepted")
+		return header{}, refusedError(CodeMalformed, "token: its algorithm is not accepted")
 	}
-	// RFC 8725, 3.11: what calls itself something else, such as a logout token, is not for us.
+	// Refuse tokens that declare another type, such as logout tokens (RFC 8725, 3.11).
 	switch strings.TrimPrefix(strings.ToLower(typ), "application/") {
 	case "", "jwt", "at+jwt":
 	default:
-		return header{}, refuse(CodeMalformed, "token: it is of another type")
+		return header{}, refusedError(CodeMalformed, "token: it is of another type")
 	}
 	if cty != "" {
-		return header{}, refuse(CodeMalformed, "token: there is another one in it")
+		return header{}, refusedError(CodeMalformed, "token: there is another one in it")
 	}
 	return h, nil
 }
 
-// maxTime is the last second of the year 9999, in seconds.
+// maxTime is the last second of the year 9999, as Unix time.
 const maxTime = 253402300799
 
-// checkTimes refuses times that do not fit into one, which the library would round to something.
+// checkTimes refuses time claims that are not numbers or are out of range. The JWT library would convert them to an
+// arbitrary time.
 func checkTimes(payload map[string]json.RawMessage) error {
 	for _, name := range []string{"exp", "nbf", "iat"} {
 		value, ok := payload[name]
 		if !ok {
 			continue
 		}
-		var at *float64
-		if json.Unmarshal(value, &at) != nil || at == nil || *at < 0 || *at > maxTime {
-			return refuse(CodeClaims, "token: "+name+" is no time")
+		var seconds *float64
+		if json.Unmarshal(value, &seconds) != nil || seconds == nil || *seconds < 0 || *seconds > maxTime {
+			return refusedError(CodeClaims, "token: "+name+" is no time")
 		}
 	}
 	return nil

@@ -14,27 +14,27 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// The roles of operators' tokens.
+// The roles of an operator token.
 const (
-	RoleRead    = "read"    // looks
-	RoleOperate = "operate" // looks, and changes what runs
+	RoleRead    = "read"    // may only read
+	RoleOperate = "operate" // may read and make changes
 )
 
-// Operators are those who may use the admin listener from other machines. Its methods are safe for concurrent use.
-type Operators struct{ users *users }
+// Operators authenticates the users of the admin API who connect from other machines. It is safe for concurrent use.
+type Operators struct{ users *userStore }
 
-// NewOperators reads entries of name:bcrypt hash:role; see CheckOperators.
+// NewOperators parses entries of the form "name:bcrypt hash:role".
 func NewOperators(entries []string) (*Operators, error) {
 	byName, err := parseOperators(entries)
 	if err != nil {
 		return nil, err
 	}
-	u := &users{now: time.Now, gate: newGate(max(1, runtime.GOMAXPROCS(0)/2)), compare: bcrypt.CompareHashAndPassword}
-	_, _ = rand.Read(u.key[:]) // Never fails.
+	u := &userStore{now: time.Now, checkSlots: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compare: bcrypt.CompareHashAndPassword}
+	_, _ = rand.Read(u.digestKey[:]) // Never fails.
 	return &Operators{u}, u.replace(byName)
 }
 
-// CheckOperators returns the faults of entries for NewOperators, and shows no hash.
+// CheckOperators returns the error that NewOperators would return for entries. The error never contains a hash.
 func CheckOperators(entries []string) error {
 	_, err := parseOperators(entries)
 	return err
@@ -57,23 +57,23 @@ func parseOperators(entries []string) (map[string]user, error) {
 	return byName, nil
 }
 
-// Authenticate returns the name and the role of whoever shows a token: what was hashed, alone or behind its name and a colon. It takes
-// a tenth of a second for each name where the token was not shown before.
+// Authenticate returns the name and the role of the operator with the given token. The token is either "secret" or
+// "name:secret". Unless the token is cached, the check takes about 100 ms for each operator that is tried.
 func (o *Operators) Authenticate(ctx context.Context, token string, from netip.Addr) (name, role string, err error) {
 	o.users.mu.Lock()
 	names := slices.Sorted(maps.Keys(o.users.byName))
 	o.users.mu.Unlock()
-	given, secret, named := strings.Cut(token, ":")
-	if _, known := slices.BinarySearch(names, given); named && known {
-		names, token = []string{given}, secret
+	givenName, secret, hasName := strings.Cut(token, ":")
+	if _, known := slices.BinarySearch(names, givenName); hasName && known {
+		names, token = []string{givenName}, secret
 	}
-	err = refuse(CodePasscode, "there is no such token")
+	err = refusedError(CodePasscode, "there is no such token")
 	for _, name := range names {
-		i, fault := o.users.authenticate(ctx, Credentials{Login: name, Passcode: token, Remote: from})
-		if fault == nil {
+		i, authErr := o.users.authenticate(ctx, Credentials{Login: name, Passcode: token, Remote: from})
+		if authErr == nil {
 			return i.Name, i.Roles[0], nil
 		}
-		err = fault
+		err = authErr
 	}
 	return "", "", err
 }

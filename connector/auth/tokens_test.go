@@ -20,8 +20,8 @@ func hashed(t *testing.T, secret string) string {
 }
 
 func TestOperators(t *testing.T) {
-	looks, works := "ann:"+hashed(t, "one")+":read", "ben:"+hashed(t, "two:three")+":operate"
-	o, err := auth.NewOperators([]string{looks, works})
+	readEntry, operateEntry := "ann:"+hashed(t, "one")+":read", "ben:"+hashed(t, "two:three")+":operate"
+	o, err := auth.NewOperators([]string{readEntry, operateEntry})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,7 +29,7 @@ func TestOperators(t *testing.T) {
 		"one": "ann read", "ann:one": "ann read", "two:three": "ben operate", "ben:two:three": "ben operate",
 		"": "", "ann": "", "ann:": "", "ben:one": "", "ann:two:three": "", "two": "", "eve:one": "", "ann:one:read": "",
 	} {
-		for range 2 { // The second time some are remembered.
+		for range 2 { // The second round uses the login cache.
 			name, role, err := o.Authenticate(t.Context(), token, netip.Addr{})
 			if got := strings.TrimSpace(name + " " + role); got != want || (err == nil) != (want != "") {
 				t.Errorf("%q: got %q, %v, want %q", token, got, err, want)
@@ -37,7 +37,7 @@ func TestOperators(t *testing.T) {
 		}
 	}
 	for _, bad := range [][]string{
-		{"ann"}, {"ann:secret:read"}, {strings.TrimSuffix(looks, ":read")}, {looks + ",operate"}, {looks, looks}, {strings.TrimSuffix(looks, "read") + "write"}, {":" + hashed(t, "x") + ":read"},
+		{"ann"}, {"ann:secret:read"}, {strings.TrimSuffix(readEntry, ":read")}, {readEntry + ",operate"}, {readEntry, readEntry}, {strings.TrimSuffix(readEntry, "read") + "write"}, {":" + hashed(t, "x") + ":read"},
 	} {
 		if err := auth.CheckOperators(bad); err == nil || strings.Contains(err.Error(), "$2a$") {
 			t.Errorf("%q: got %v", bad, err)

@@ -14,38 +14,38 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// rememberLogin is how long a verified passcode is not checked again (DESIGN section 6).
-const rememberLogin = 5 * time.Minute
+// loginCacheTTL is how long a verified passcode is accepted without another bcrypt comparison.
+const loginCacheTTL = 5 * time.Minute
 
-// users checks passcodes by the users file.
-type users struct {
-	file watched
-	now  func() time.Time
-	gate *gate
-	key  [32]byte // of the digests of verified passcodes
+// userStore verifies passcodes against the users file.
+type userStore struct {
+	file       watchedFile
+	now        func() time.Time
+	checkSlots *fairSemaphore
+	digestKey  [32]byte // random HMAC key for the digests in cache
 
 	compare func(hash, passcode []byte) error
 
-	mu       sync.Mutex
-	byName   map[string]user     // guarded by mu
-	verified map[string]verified // guarded by mu; a subset of byName
-	nobody   []byte              // guarded by mu; the hash that an unknown name is checked against
+	mu        sync.Mutex
+	byName    map[string]user        // guarded by mu
+	cache     map[string]cachedLogin // guarded by mu; its keys are a subset of those of byName
+	dummyHash []byte                 // guarded by mu; unknown names are checked against this hash
 }
 
-// verified is a passcode that was right.
-type verified struct {
-	digest [sha256.Size]byte
-	until  time.Time
+// cachedLogin records a passcode that was verified recently.
+type cachedLogin struct {
+	digest  [sha256.Size]byte
+	expires time.Time
 }
 
-// openUsers reads the file.
-func openUsers(path string, now func() time.Time) (*users, error) {
-	u := &users{file: watched{path: path}, now: now, gate: newGate(max(1, runtime.GOMAXPROCS(0)/2)), compare: bcrypt.CompareHashAndPassword}
-	_, _ = rand.Read(u.key[:]) // Never fails.
+// openUserStore reads the users file and returns a store for it.
+func openUserStore(path string, now func() time.Time) (*userStore, error) {
+	u := &userStore{file: watchedFile{path: path}, now: now, checkSlots: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compare: bcrypt.CompareHashAndPassword}
+	_, _ = rand.Read(u.digestKey[:]) // Never fails.
 	return u, u.reload()
 }
 
-func readUsers(file *watched) (map[string]user, error) {
+func readUsers(file *watchedFile) (map[string]user, error) {
 	text, err := file.read()
 	if err != nil {
 		return nil, err
@@ -53,8 +53,8 @@ func readUsers(file *watched) (map[string]user, error) {
 	return parseUsers(file.path, text)
 }
 
-// reload reads the file again. After an error the users are those from before.
-func (u *users) reload() error {
+// reload reads the file again. On error the previous users stay in use.
+func (u *userStore) reload() error {
 	byName, err := readUsers(&u.file)
 	if err != nil {
 		return err
@@ -62,102 +62,104 @@ func (u *users) reload() error {
 	return u.replace(byName)
 }
 
-// replace has others in force from now on.
-func (u *users) replace(byName map[string]user) error {
+// replace installs a new set of users. It keeps the cached logins of users whose hash is unchanged.
+func (u *userStore) replace(byName map[string]user) error {
 	cost := bcrypt.MinCost
-	for _, one := range byName {
-		if c, err := bcrypt.Cost(one.hash); err == nil { // Parsed before.
+	for _, entry := range byName {
+		if c, err := bcrypt.Cost(entry.hash); err == nil { // The hash was validated when it was parsed.
 			cost = max(cost, c)
 		}
 	}
-	// An unknown name costs what the dearest known one does, so that time does not tell which names there are.
-	nobody, err := bcrypt.GenerateFromPassword(u.key[:], cost)
+	// Checking an unknown name costs as much as checking the most expensive known one, so that response times do not
+	// reveal which names exist.
+	dummyHash, err := bcrypt.GenerateFromPassword(u.digestKey[:], cost)
 	if err != nil {
 		return fmt.Errorf("users file: %w", err)
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	kept := make(map[string]verified)
-	for name, v := range u.verified {
-		if one, ok := byName[name]; ok && bytes.Equal(one.hash, u.byName[name].hash) {
-			kept[name] = v
+	cache := make(map[string]cachedLogin)
+	for name, v := range u.cache {
+		if entry, ok := byName[name]; ok && bytes.Equal(entry.hash, u.byName[name].hash) {
+			cache[name] = v
 		}
 	}
-	u.byName, u.verified, u.nobody = byName, kept, nobody
+	u.byName, u.cache, u.dummyHash = byName, cache, dummyHash
 	return nil
 }
 
 // authenticate checks a login and its passcode.
-func (u *users) authenticate(ctx context.Context, c Credentials) (Identity, error) {
+func (u *userStore) authenticate(ctx context.Context, c Credentials) (Identity, error) {
 	digest := u.digest(c)
 	u.mu.Lock()
-	one, known := u.byName[c.Login]
-	hash := one.hash
+	entry, known := u.byName[c.Login]
+	hash := entry.hash
 	if !known {
-		hash = u.nobody
+		hash = u.dummyHash
 	}
 	u.mu.Unlock()
-	if !u.remembers(c.Login, digest) {
-		if err := u.check(ctx, c, hash, digest); err != nil {
+	if !u.isCached(c.Login, digest) {
+		if err := u.checkPasscode(ctx, c, hash, digest); err != nil {
 			return Identity{}, err
 		}
 	}
 	if !known {
-		return Identity{}, refuse(CodePasscode, "unknown user")
+		return Identity{}, refusedError(CodePasscode, "unknown user")
 	}
-	return one.identity(c.Login), nil
+	return entry.identity(c.Login), nil
 }
 
-// check does the expensive comparison, unless somebody else has shown the same while this one waited for its turn: after a
-// restart all programs with one login come at once.
-func (u *users) check(ctx context.Context, c Credentials, hash []byte, digest [sha256.Size]byte) error {
-	if err := u.gate.enter(ctx, c.Remote); err != nil {
-		return refuse(CodeUnavailable, "gave up waiting for the check of a passcode")
+// checkPasscode runs the expensive bcrypt comparison. It skips the comparison if the same credentials were verified
+// while it waited for a slot, which is common after a restart, when many clients with the same login reconnect at once.
+func (u *userStore) checkPasscode(ctx context.Context, c Credentials, hash []byte, digest [sha256.Size]byte) error {
+	if err := u.checkSlots.acquire(ctx, c.Remote); err != nil {
+		return refusedError(CodeUnavailable, "gave up waiting for the check of a passcode")
 	}
-	defer u.gate.leave()
-	if u.remembers(c.Login, digest) {
+	defer u.checkSlots.release()
+	if u.isCached(c.Login, digest) {
 		return nil
 	}
 	if u.compare(hash, []byte(c.Passcode)) != nil {
-		return refuse(CodePasscode, "unknown user or wrong passcode")
+		return refusedError(CodePasscode, "unknown user or wrong passcode")
 	}
-	u.remember(c.Login, hash, digest)
+	u.cacheLogin(c.Login, hash, digest)
 	return nil
 }
 
-// remembers says whether a passcode was right a while ago.
-func (u *users) remembers(name string, digest [sha256.Size]byte) bool {
+// isCached reports whether these credentials were verified within loginCacheTTL.
+func (u *userStore) isCached(name string, digest [sha256.Size]byte) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	v, ok := u.verified[name]
-	return ok && hmac.Equal(v.digest[:], digest[:]) && u.now().Before(v.until)
+	v, ok := u.cache[name]
+	return ok && hmac.Equal(v.digest[:], digest[:]) && u.now().Before(v.expires)
 }
 
-// remember keeps that a passcode was right, unless the file has another hash by now. What was verified a while ago stays
-// verified no longer for being used.
-func (u *users) remember(name string, hash []byte, digest [sha256.Size]byte) {
+// cacheLogin records verified credentials, unless the user's hash has changed in the meantime. Using a cached login
+// does not extend its lifetime.
+func (u *userStore) cacheLogin(name string, hash []byte, digest [sha256.Size]byte) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if one, known := u.byName[name]; known && bytes.Equal(one.hash, hash) {
-		u.verified[name] = verified{digest, u.now().Add(rememberLogin)}
+	if entry, known := u.byName[name]; known && bytes.Equal(entry.hash, hash) {
+		u.cache[name] = cachedLogin{digest, u.now().Add(loginCacheTTL)}
 	}
 }
 
-// digest stands for a login and its passcode in memory. Its key is of this process and random, so it is of no use outside.
-func (u *users) digest(c Credentials) [sha256.Size]byte {
-	h := hmac.New(sha256.New, u.key[:])
-	_, _ = fmt.Fprintf(h, "%d:%s%s", len(c.Login), c.Login, c.Passcode) // A hash takes everything.
+// digest returns the HMAC that represents a login and its passcode in the cache. The key is random, so the digest is
+// useless outside this process.
+func (u *userStore) digest(c Credentials) [sha256.Size]byte {
+	h := hmac.New(sha256.New, u.digestKey[:])
+	_, _ = fmt.Fprintf(h, "%d:%s%s", len(c.Login), c.Login, c.Passcode) // Writing to a hash never fails.
 	return [sha256.Size]byte(h.Sum(nil))
 }
 
-// recheck returns the identity with its roles of now, if the line that let it in still has the same hash.
-func (u *users) recheck(i Identity) (Identity, error) {
+// recheck returns the identity with its current roles, provided that the user still exists with the same hash.
+func (u *userStore) recheck(i Identity) (Identity, error) {
 	u.mu.Lock()
-	one, known := u.byName[i.Name]
+	entry, known := u.byName[i.Name]
 	u.mu.Unlock()
-	next := one.identity(i.Name)
-	if !known || next.line != i.line {
-		return Identity{}, refuse(CodePasscode, "user removed, or passcode changed")
+	next := entry.identity(i.Name)
+	if !known || next.hashFingerprint != i.hashFingerprint {
+		return Identity{}, refusedError(CodePasscode, "user removed, or passcode changed")
 	}
 	return next, nil
 }

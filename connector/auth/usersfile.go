@@ -10,8 +10,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// maxCost is the largest cost of a hash: above it one check takes longer than clients wait.
-const maxCost = 15
+// maxBcryptCost is the highest accepted bcrypt cost. Above it, one check takes longer than clients wait.
+const maxBcryptCost = 15
 
 // user is one line of the users file.
 type user struct {
@@ -21,34 +21,35 @@ type user struct {
 
 func (u user) identity(name string) Identity {
 	sum := sha256.Sum256(u.hash)
-	return Identity{Name: name, Roles: u.roles, Source: Password, line: [8]byte(sum[:8])}
+	return Identity{Name: name, Roles: u.roles, Source: Password, hashFingerprint: [8]byte(sum[:8])}
 }
 
-// parseUsers reads a users file: lines of name:bcrypt hash:role,role, where roles may be left out; empty lines and lines
-// that begin with # are skipped. The error has a line for each fault, with the file's name, and shows no hash.
+// parseUsers parses a users file. Each line has the form "name:bcrypt hash:role,role", where the roles are optional.
+// Empty lines and lines that start with # are skipped. The error lists every problem with its file name and line
+// number, and never contains a hash.
 func parseUsers(file string, text []byte) (map[string]user, error) {
 	users := make(map[string]user)
-	lines := make(map[string]int)
-	var faults []error
+	lineByName := make(map[string]int)
+	var errs []error
 	for i, line := range bytes.Split(bytes.TrimPrefix(text, []byte("\ufeff")), []byte("\n")) {
 		line = bytes.TrimSuffix(line, []byte("\r"))
 		if len(bytes.TrimSpace(line)) == 0 || line[0] == '#' {
 			continue
 		}
 		name, u, err := parseUser(string(line))
-		if first, twice := lines[name]; err == nil && twice {
+		if first, duplicate := lineByName[name]; err == nil && duplicate {
 			err = fmt.Errorf("names a user of line %d again", first)
 		}
 		if err != nil {
-			faults = append(faults, fmt.Errorf("%s: line %d: %w", file, i+1, err))
+			errs = append(errs, fmt.Errorf("%s: line %d: %w", file, i+1, err))
 			continue
 		}
-		users[name], lines[name] = u, i+1
+		users[name], lineByName[name] = u, i+1
 	}
-	if len(users) == 0 && len(faults) == 0 {
-		faults = append(faults, fmt.Errorf("%s: line 1: there is no user", file))
+	if len(users) == 0 && len(errs) == 0 {
+		errs = append(errs, fmt.Errorf("%s: line 1: there is no user", file))
 	}
-	return users, errors.Join(faults...)
+	return users, errors.Join(errs...)
 }
 
 func parseUser(line string) (string, user, error) {
@@ -64,8 +65,8 @@ func parseUser(line string) (string, user, error) {
 	switch {
 	case err != nil || len(parts[1]) != 60:
 		return "", user{}, errors.New("the second field is no bcrypt hash; make one with: htpasswd -nB -C 10 NAME")
-	case cost > maxCost:
-		return "", user{}, fmt.Errorf("the hash has cost %d, more than %d: a login would take seconds", cost, maxCost)
+	case cost > maxBcryptCost:
+		return "", user{}, fmt.Errorf("the hash has cost %d, more than %d: a login would take seconds", cost, maxBcryptCost)
 	}
 	if len(parts) == 3 && parts[2] != "" {
 		u.roles = strings.Split(parts[2], ",")

@@ -10,61 +10,61 @@ import (
 )
 
 const (
-	// maxFile is the octets of a file that is read.
-	maxFile = 16 << 20
-	// watchInterval is how often files are looked at. Asking for their state costs microseconds, works on every file
-	// system and sees the swap of a symbolic link, with which Kubernetes changes files.
+	// maxFileSize is the maximum size of a users or key file, in bytes.
+	maxFileSize = 16 << 20
+	// watchInterval is how often files are polled for changes. A stat call costs microseconds, works on every file
+	// system, and detects the symlink swap that Kubernetes uses to update files.
 	watchInterval = time.Second
 )
 
-// watched is a file of the configuration whose changes are noticed.
-type watched struct {
+// watchedFile is a configuration file that is polled for changes.
+type watchedFile struct {
 	path string
 
 	mu     sync.Mutex
-	loaded os.FileInfo // guarded by mu; the state that was read last, or that was refused; nil: there was no file
-	seen   os.FileInfo // guarded by mu; the state at the last look
+	loaded os.FileInfo // guarded by mu; the version last read or reported as changed; nil if missing
+	polled os.FileInfo // guarded by mu; the version at the previous poll
 }
 
-// read returns what is in the file.
-func (w *watched) read() ([]byte, error) {
+// read returns the file's contents and records its version.
+func (w *watchedFile) read() ([]byte, error) {
 	f, err := os.Open(filepath.Clean(w.path))
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = f.Close() }() // It was only read.
-	state, err := f.Stat()
+	defer func() { _ = f.Close() }() // The file was only read, so a close error is harmless.
+	info, err := f.Stat()
 	if err != nil {
 		return nil, err
 	}
-	text, err := io.ReadAll(io.LimitReader(f, maxFile+1))
+	text, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
 	if err != nil {
 		return nil, err
 	}
-	if len(text) > maxFile {
-		return nil, fmt.Errorf("%s: has more than %d octets", w.path, maxFile)
+	if len(text) > maxFileSize {
+		return nil, fmt.Errorf("%s: has more than %d octets", w.path, maxFileSize)
 	}
 	w.mu.Lock()
-	w.loaded = state
+	w.loaded = info
 	w.mu.Unlock()
 	return text, nil
 }
 
-// changed reports once that the file is another than that which was read, and that it has been the same for one look: a
-// file that is being written is left alone.
-func (w *watched) changed() bool {
-	state, err := os.Stat(w.path)
+// pollChanged reports whether the file differs from the version that was last read. It reports each change once, and
+// only after the file was the same in two consecutive polls, so that a half-written file is not loaded.
+func (w *watchedFile) pollChanged() bool {
+	info, err := os.Stat(w.path)
 	if err != nil {
-		state = nil
+		info = nil
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	settled := sameFile(state, w.seen)
-	w.seen = state
-	if !settled || sameFile(state, w.loaded) {
+	stable := sameFile(info, w.polled)
+	w.polled = info
+	if !stable || sameFile(info, w.loaded) {
 		return false
 	}
-	w.loaded = state // Looked at once, whatever comes of it.
+	w.loaded = info // Do not report this version again, even if loading it fails.
 	return true
 }
 

@@ -1,5 +1,7 @@
-// Package logqueue lets a program log without ever waiting for its log: a pipe that nobody reads, a disk that hangs or a
-// handler that blocks delays nobody. It stands between log/slog and any slog.Handler.
+// Package logqueue provides a slog.Handler that never blocks its caller. It queues records for another handler, so that
+// an unread pipe, a stalled disk or a slow handler does not delay the goroutines that log.
+//
+// This package is not a supported API and may change in any release.
 package logqueue
 
 import (
@@ -9,42 +11,43 @@ import (
 	"time"
 )
 
-// capacity is how many records wait at most, and as many more are on their way to the handler behind. Thousands of clients that
-// leave at once, as at a stop, have a line each, faster than a file takes them. A record is less than half a KiB.
+// capacity is the maximum number of queued records. As many again can be in the batch that is being written. The queue
+// is large because at shutdown thousands of clients log a disconnect faster than a file accepts the lines. A record
+// takes less than 512 bytes.
 const capacity = 16_384
 
-// Handler is a slog.Handler that hands records on to another one from a goroutine of its own, in order. What that one does not
-// take, since it blocks for too long or returns an error, is dropped and counted, and a record tells of it as soon as one is taken
-// again. It is safe for concurrent use; make it with New.
+// Handler is a slog.Handler that passes records to another handler, in order, from a separate goroutine. A record is
+// dropped and counted if the queue is full or the other handler returns an error. A warning with the count is logged as
+// soon as that handler accepts a record again. Handler is safe for concurrent use. Create it with New.
 type Handler struct {
 	// Immutable.
-	queue *queue                          // of all that were made by With from the same one
-	from  *Handler                        // what this one was made from; nil: by New
-	with  func(slog.Handler) slog.Handler // and how
+	queue  *queue                          // shared by all handlers derived from the same New
+	parent *Handler                        // the handler this one was derived from; nil if created by New
+	derive func(slog.Handler) slog.Handler // applies the WithAttrs or WithGroup call to the parent's target
 
-	next slog.Handler // Owned by the goroutine of queue, which makes it when it is wanted.
+	next slog.Handler // The target handler. Owned by the writer goroutine, which creates it on first use.
 }
 
 var _ slog.Handler = (*Handler)(nil)
 
-// queue is what waits. The goroutine that writes it lives as long as there is something.
+// queue holds the pending records. Its writer goroutine runs only while there are any.
 type queue struct {
-	base slog.Handler // what New was given
+	base slog.Handler // the handler passed to New
 
-	mu      sync.Mutex
-	waiting []entry
-	writing chan struct{} // guarded by mu; closed when the goroutine ends; nil: there is none
-	dropped uint64        // guarded by mu
-	untold  uint64        // guarded by mu; those of dropped that no record has told of
+	mu         sync.Mutex
+	pending    []entry
+	writerDone chan struct{} // guarded by mu; closed when the writer exits; nil if none is running
+	dropped    uint64        // guarded by mu
+	unreported uint64        // guarded by mu; dropped records that no warning has reported yet
 }
 
-// entry is a record and what it was given to.
+// entry is a queued record and the handler that received it.
 type entry struct {
 	handler *Handler
 	record  slog.Record
 }
 
-// New returns a Handler before next. A next that is one already is returned as it is.
+// New returns a Handler that queues records for next. If next is already a *Handler, New returns it unchanged.
 func New(next slog.Handler) *Handler {
 	if h, ok := next.(*Handler); ok {
 		return h
@@ -59,106 +62,106 @@ func (h *Handler) Enabled(ctx context.Context, level slog.Level) bool {
 
 // WithAttrs implements slog.Handler.
 func (h *Handler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return &Handler{queue: h.queue, from: h, with: func(next slog.Handler) slog.Handler { return next.WithAttrs(attrs) }}
+	return &Handler{queue: h.queue, parent: h, derive: func(next slog.Handler) slog.Handler { return next.WithAttrs(attrs) }}
 }
 
 // WithGroup implements slog.Handler.
 func (h *Handler) WithGroup(name string) slog.Handler {
-	return &Handler{queue: h.queue, from: h, with: func(next slog.Handler) slog.Handler { return next.WithGroup(name) }}
+	return &Handler{queue: h.queue, parent: h, derive: func(next slog.Handler) slog.Handler { return next.WithGroup(name) }}
 }
 
-// behind returns the handler that takes the records of this one.
-func (h *Handler) behind() slog.Handler {
+// target returns the handler that receives h's records, creating it on first use.
+func (h *Handler) target() slog.Handler {
 	if h.next == nil {
-		h.next = h.with(h.from.behind())
+		h.next = h.derive(h.parent.target())
 	}
 	return h.next
 }
 
-// Handle implements slog.Handler. It never waits and never fails.
+// Handle implements slog.Handler. It never blocks and always returns nil.
 func (h *Handler) Handle(_ context.Context, r slog.Record) error {
 	q := h.queue
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.waiting) >= capacity {
+	if len(q.pending) >= capacity {
 		q.dropped++
-		q.untold++
+		q.unreported++
 		return nil
 	}
-	q.waiting = append(q.waiting, entry{h, r.Clone()})
-	if q.writing == nil {
-		q.writing = make(chan struct{})
-		go q.write()
+	q.pending = append(q.pending, entry{h, r.Clone()})
+	if q.writerDone == nil {
+		q.writerDone = make(chan struct{})
+		go q.writeLoop()
 	}
 	return nil
 }
 
-// Dropped returns how many records were dropped so far.
+// Dropped returns the number of records dropped so far.
 func (h *Handler) Dropped() uint64 {
 	h.queue.mu.Lock()
 	defer h.queue.mu.Unlock()
 	return h.queue.dropped
 }
 
-// Flush waits until all records are taken, but no longer than most, and reports whether they are. What is left then goes on
-// waiting.
-func (h *Handler) Flush(most time.Duration) bool {
+// Flush waits up to timeout for the queue to drain and reports whether it did. Records that remain stay queued.
+func (h *Handler) Flush(timeout time.Duration) bool {
 	h.queue.mu.Lock()
-	writing := h.queue.writing
+	writerDone := h.queue.writerDone
 	h.queue.mu.Unlock()
-	if writing == nil {
+	if writerDone == nil {
 		return true
 	}
-	late := time.NewTimer(most)
-	defer late.Stop()
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
 	select {
-	case <-writing:
+	case <-writerDone:
 		return true
-	case <-late.C:
+	case <-timer.C:
 		return false
 	}
 }
 
-// write hands on what waits until there is nothing more.
-func (q *queue) write() {
+// writeLoop passes queued records to their target handlers and returns when the queue is empty.
+func (q *queue) writeLoop() {
 	for {
 		q.mu.Lock()
-		batch, untold := q.waiting, q.untold
+		batch, unreported := q.pending, q.unreported
 		if len(batch) == 0 {
-			close(q.writing)
-			q.writing = nil
+			close(q.writerDone)
+			q.writerDone = nil
 			q.mu.Unlock()
 			return
 		}
-		q.waiting, q.untold = nil, 0 // What was dropped came after the batch, which was full.
+		q.pending, q.unreported = nil, 0 // The drops happened after this batch filled up, so report them after it.
 		q.mu.Unlock()
-		failed, last := uint64(0), false
+		failed, lastOK := uint64(0), false
 		for _, e := range batch {
-			if last = take(e.handler, e.record); !last {
+			if lastOK = writeRecord(e.handler, e.record); !lastOK {
 				failed++
 			}
 		}
-		untold += failed
-		if untold > 0 && last {
+		unreported += failed
+		if unreported > 0 && lastOK {
 			r := slog.NewRecord(time.Now(), slog.LevelWarn, "log records were dropped: the log did not take them", 0)
-			r.AddAttrs(slog.Uint64("dropped", untold))
-			if take(&Handler{next: q.base}, r) {
-				untold = 0
+			r.AddAttrs(slog.Uint64("dropped", unreported))
+			if writeRecord(&Handler{next: q.base}, r) {
+				unreported = 0
 			}
 		}
 		q.mu.Lock()
 		q.dropped += failed
-		q.untold += untold
+		q.unreported += unreported
 		q.mu.Unlock()
 	}
 }
 
-// take gives a record to the handler behind h and reports whether that took it. A panic is the handler's own; it harms nobody else.
-func take(h *Handler, r slog.Record) (taken bool) {
+// writeRecord passes a record to h's target and reports whether it succeeded. A panic in the target counts as a
+// failure.
+func writeRecord(h *Handler, r slog.Record) (ok bool) {
 	defer func() {
 		if recover() != nil {
-			taken = false
+			ok = false
 		}
 	}()
-	return h.behind().Handle(context.Background(), r) == nil
+	return h.target().Handle(context.Background(), r) == nil
 }

@@ -15,26 +15,26 @@ import (
 	"github.com/natstomp/natstomp/connector/logqueue"
 )
 
-// stubborn is a writer that can be blocked, and broken.
-type stubborn struct {
+// faultyWriter is a writer that a test can block or make fail.
+type faultyWriter struct {
 	bytes.Buffer
 
-	gate   chan struct{} // nil: open; Write waits for its close
-	broken atomic.Bool
+	unblock chan struct{} // if not nil, Write blocks until it is closed
+	broken  atomic.Bool
 }
 
-func (s *stubborn) Write(line []byte) (int, error) {
-	if s.gate != nil {
-		<-s.gate
+func (w *faultyWriter) Write(line []byte) (int, error) {
+	if w.unblock != nil {
+		<-w.unblock
 	}
-	if s.broken.Load() {
+	if w.broken.Load() {
 		return 0, errors.New("broken pipe")
 	}
-	return s.Buffer.Write(line)
+	return w.Buffer.Write(line)
 }
 
-// plain is a text log without times.
-func plain(w *stubborn) slog.Handler {
+// textHandler returns a text handler that omits timestamps.
+func textHandler(w *faultyWriter) slog.Handler {
 	return slog.NewTextHandler(w, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 		if a.Key == slog.TimeKey {
 			return slog.Attr{}
@@ -43,11 +43,11 @@ func plain(w *stubborn) slog.Handler {
 	}})
 }
 
-// TestInOrder: what is logged arrives as it would without the queue.
-func TestInOrder(t *testing.T) {
-	var direct, queued stubborn
-	h := logqueue.New(plain(&queued))
-	for _, handler := range []slog.Handler{plain(&direct), h} {
+// TestRecordsKeepOrder checks that the output is the same with and without the queue.
+func TestRecordsKeepOrder(t *testing.T) {
+	var direct, queued faultyWriter
+	h := logqueue.New(textHandler(&queued))
+	for _, handler := range []slog.Handler{textHandler(&direct), h} {
 		log := slog.New(handler)
 		for i := range 1000 {
 			log.With("of", i).WithGroup("g").Info("line", "n", i)
@@ -65,17 +65,18 @@ func TestInOrder(t *testing.T) {
 	}
 }
 
-// TestStalled: nobody waits for a log that blocks; what it did not take is counted, and told when it takes again.
-func TestStalled(t *testing.T) {
+// TestBlockedWriter checks that logging does not wait for a blocked writer, and that the dropped records are counted
+// and reported once it resumes.
+func TestBlockedWriter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		out := stubborn{gate: make(chan struct{})}
-		h := logqueue.New(plain(&out))
+		out := faultyWriter{unblock: make(chan struct{})}
+		h := logqueue.New(textHandler(&out))
 		log := slog.New(h)
 		const lines = 40_000
 		for i := range lines {
 			log.Info("line", "n", i)
 			if i == 0 {
-				synctest.Wait() // Until the writer blocks: had it begun with a full queue, there would be two gaps.
+				synctest.Wait() // Let the writer block now. If it started with a full queue, the log would have two gaps.
 			}
 		}
 		if h.Flush(time.Second) {
@@ -85,7 +86,7 @@ func TestStalled(t *testing.T) {
 		if dropped == 0 || dropped == lines {
 			t.Errorf("%d of %d records were dropped", dropped, lines)
 		}
-		close(out.gate)
+		close(out.unblock)
 		if !h.Flush(time.Second) {
 			t.Error("not flushed though everything was written")
 		}
@@ -97,20 +98,21 @@ func TestStalled(t *testing.T) {
 		}
 		fmt.Fprintf(&want, "level=WARN msg=\"log records were dropped: the log did not take them\" dropped=%d\nlevel=INFO msg=after\n", dropped)
 		if got := out.String(); got != want.String() {
-			t.Errorf("got the end\n%s", got[max(0, len(got)-300):])
+			t.Errorf("the output ends with\n%s", got[max(0, len(got)-300):])
 		}
 	})
 }
 
-// TestBurst: a line for each of as many clients as there may be by default is none too many, however slow the log is.
+// TestBurst checks that the queue holds one record for each of the default maximum of 10,000 clients, even if the
+// writer is blocked.
 func TestBurst(t *testing.T) {
-	out := stubborn{gate: make(chan struct{})}
-	h := logqueue.New(plain(&out))
+	out := faultyWriter{unblock: make(chan struct{})}
+	h := logqueue.New(textHandler(&out))
 	const clients = 10_000
 	for range clients {
 		slog.New(h).Info("client.disconnected")
 	}
-	close(out.gate)
+	close(out.unblock)
 	if !h.Flush(time.Minute) {
 		t.Fatal("not flushed")
 	}
@@ -119,10 +121,10 @@ func TestBurst(t *testing.T) {
 	}
 }
 
-// TestBroken: a log that fails costs its lines and nothing else.
-func TestBroken(t *testing.T) {
-	var out stubborn
-	h := logqueue.New(plain(&out))
+// TestFailingWriter checks that write errors drop only the affected records and that the drops are reported.
+func TestFailingWriter(t *testing.T) {
+	var out faultyWriter
+	h := logqueue.New(textHandler(&out))
 	log := slog.New(h).With("a", "b")
 	out.broken.Store(true)
 	for range 3 {
@@ -141,14 +143,14 @@ func TestBroken(t *testing.T) {
 	}
 }
 
-// faulty panics.
-type faulty struct{ slog.Handler }
+// panickingHandler is a slog.Handler whose Handle method panics.
+type panickingHandler struct{ slog.Handler }
 
-func (faulty) Enabled(context.Context, slog.Level) bool  { return true }
-func (faulty) Handle(context.Context, slog.Record) error { panic("of the handler") }
+func (panickingHandler) Enabled(context.Context, slog.Level) bool  { return true }
+func (panickingHandler) Handle(context.Context, slog.Record) error { panic("of the handler") }
 
-func TestPanic(t *testing.T) {
-	h := logqueue.New(faulty{})
+func TestHandlerPanicDropsRecord(t *testing.T) {
+	h := logqueue.New(panickingHandler{})
 	slog.New(h).Info("line")
 	h.Flush(time.Minute)
 	if n := h.Dropped(); n != 1 {
@@ -156,9 +158,9 @@ func TestPanic(t *testing.T) {
 	}
 }
 
-func TestOnce(t *testing.T) {
+func TestNewDoesNotWrapTwice(t *testing.T) {
 	h := logqueue.New(slog.DiscardHandler)
 	if again := logqueue.New(h); again != h {
-		t.Error("a queue before a queue")
+		t.Error("New wrapped a Handler in a second queue")
 	}
 }

@@ -11,151 +11,151 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
 )
 
-// told is what a Repeats has told.
-type told struct {
-	mu  sync.Mutex
-	all []loglimit.Summary
+// summaryRecorder collects the summaries of a Limiter.
+type summaryRecorder struct {
+	mu        sync.Mutex
+	summaries []loglimit.Summary
 }
 
-func (l *told) tell(r loglimit.Summary) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.all = append(l.all, r)
+func (r *summaryRecorder) record(s loglimit.Summary) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.summaries = append(r.summaries, s)
 }
 
-func (l *told) take() []loglimit.Summary {
+func (l *summaryRecorder) drain() []loglimit.Summary {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	all := l.all
-	l.all = nil
+	all := l.summaries
+	l.summaries = nil
 	return all
 }
 
-func want(t *testing.T, l *told, when string, want ...loglimit.Summary) {
+func expectSummaries(t *testing.T, recorder *summaryRecorder, when string, want ...loglimit.Summary) {
 	t.Helper()
-	if got := l.take(); !reflect.DeepEqual(got, want) {
+	if got := recorder.drain(); !reflect.DeepEqual(got, want) {
 		t.Errorf("%s: got %v, want %v", when, got, want)
 	}
 }
 
-// TestFR107OneLineAMinute holds FR-107: a browser that comes every 6 s with an expired token is one line, and one more each
-// minute with how often it came, until it stops.
-func TestFR107OneLineAMinute(t *testing.T) {
+// TestOneSummaryPerMinute checks that a client that fails every 6 s causes one record, and then one summary a minute
+// until it stops.
+func TestOneSummaryPerMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var l told
-		r := loglimit.New(1, l.tell)
+		var recorder summaryRecorder
+		limiter := loglimit.New(1, recorder.record)
 		from := netip.MustParseAddr("192.0.2.1")
-		if !r.Allow(from, "expired") {
-			t.Error("the first one is not told")
+		if !limiter.Allow(from, "expired") {
+			t.Error("the first event was suppressed")
 		}
 		for range 3 * 10 { // 3 minutes.
 			time.Sleep(6*time.Second - time.Millisecond)
-			if r.Allow(from, "expired") {
-				t.Error("one more is told at once")
+			if limiter.Allow(from, "expired") {
+				t.Error("a repeated event was allowed")
 			}
 		}
 		synctest.Wait()
-		want(t, &l, "3 minutes of it", loglimit.Summary{From: from, Event: "expired", Count: 10},
+		expectSummaries(t, &recorder, "after 3 minutes", loglimit.Summary{From: from, Event: "expired", Count: 10},
 			loglimit.Summary{From: from, Event: "expired", Count: 10})
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		want(t, &l, "its end", loglimit.Summary{From: from, Event: "expired", Count: 10})
+		expectSummaries(t, &recorder, "after the last event", loglimit.Summary{From: from, Event: "expired", Count: 10})
 		time.Sleep(10 * time.Minute)
 		synctest.Wait()
-		want(t, &l, "silence")
-		if !r.Allow(from, "expired") {
-			t.Error("one of another day is not told")
+		expectSummaries(t, &recorder, "silence")
+		if !limiter.Allow(from, "expired") {
+			t.Error("an event after a quiet period was suppressed")
 		}
-		r.Stop()
-		want(t, &l, "stop")
+		limiter.Stop()
+		expectSummaries(t, &recorder, "stop")
 	})
 }
 
-// TestRepeatsAreOfOneSourceAndEvent: another address, and another reason, are told by themselves.
-func TestRepeatsAreOfOneSourceAndCode(t *testing.T) {
+// TestLimitIsPerSourceAndEvent checks that each address and each event name has its own allowance.
+func TestLimitIsPerSourceAndEvent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var l told
-		r := loglimit.New(1, l.tell)
+		var recorder summaryRecorder
+		limiter := loglimit.New(1, recorder.record)
 		for _, tt := range []struct {
-			from, code string
-			now        bool
+			from, event string
+			allowed     bool
 		}{
 			{"192.0.2.1", "expired", true},
 			{"192.0.2.1", "passcode", true},
 			{"192.0.2.2", "expired", true},
 			{"::ffff:192.0.2.2", "expired", false},
 			{"2001:db8::1", "expired", true},
-			{"2001:db8::2", "expired", false}, // One host has a whole /64.
+			{"2001:db8::2", "expired", false}, // Same /64 as the previous address.
 			{"2001:db8:0:1::1", "expired", true},
 		} {
-			if now := r.Allow(netip.MustParseAddr(tt.from), tt.code); now != tt.now {
-				t.Errorf("%s, %s: got %v", tt.from, tt.code, now)
+			if allowed := limiter.Allow(netip.MustParseAddr(tt.from), tt.event); allowed != tt.allowed {
+				t.Errorf("%s, %s: got %v", tt.from, tt.event, allowed)
 			}
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if got := l.take(); len(got) != 2 {
-			t.Errorf("got %v, want what 2 sources left out", got)
+		if got := recorder.drain(); len(got) != 2 {
+			t.Errorf("got %v, want summaries for 2 sources", got)
 		}
-		r.Stop()
+		limiter.Stop()
 	})
 }
 
-// TestRepeatsAreBounded: an attack from everywhere costs no more memory than from 10,000 sources, and is counted all the same.
-func TestRepeatsAreBounded(t *testing.T) {
+// TestCountersAreBounded checks that sources beyond the first 10,000 share one counter and are still counted.
+func TestCountersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const attackers = 50_000
-		var l told
-		r := loglimit.New(1, l.tell)
+		var recorder summaryRecorder
+		limiter := loglimit.New(1, recorder.record)
 		lines := 0
 		from := netip.MustParseAddr("10.0.0.0")
 		for range attackers {
 			from = from.Next()
-			if r.Allow(from, "passcode") {
+			if limiter.Allow(from, "passcode") {
 				lines++
 			}
 		}
 		if lines != 10_001 {
-			t.Errorf("got %d lines at once", lines)
+			t.Errorf("%d events were allowed", lines)
 		}
-		r.Stop()
-		want(t, &l, "the others", loglimit.Summary{Event: "passcode", Count: attackers - lines})
-		if !r.Allow(from, "passcode") {
-			t.Error("after Stop nobody is told")
+		limiter.Stop()
+		expectSummaries(t, &recorder, "the others", loglimit.Summary{Event: "passcode", Count: attackers - lines})
+		if !limiter.Allow(from, "passcode") {
+			t.Error("an event after Stop was suppressed")
 		}
 	})
 }
 
-// TestRepeatsAfter: what is ordinary is told one by one, and again when a flood is over.
-func TestRepeatsAfter(t *testing.T) {
+// TestBurstIsRestoredAfterFlood checks that events within the burst are allowed, both before a flood and after it.
+func TestBurstIsRestoredAfterFlood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const free = 3
-		var l told
-		r := loglimit.New(free, l.tell)
+		const burst = 3
+		var recorder summaryRecorder
+		limiter := loglimit.New(burst, recorder.record)
 		from := netip.MustParseAddr("192.0.2.1")
-		come := func(when string, count, lines int) {
+		runMinute := func(when string, count, wantAllowed int) {
 			t.Helper()
 			for n := range count {
-				if busy := r.IsLimited(from, "x"); busy != (n >= lines) {
-					t.Errorf("%s, event %d: busy is %v", when, n, busy)
+				if limited := limiter.IsLimited(from, "x"); limited != (n >= wantAllowed) {
+					t.Errorf("%s, event %d: IsLimited returned %v", when, n, limited)
 				}
-				if now := r.Allow(from, "x"); now != (n < lines) {
-					t.Errorf("%s, event %d: told is %v", when, n, now)
+				if allowed := limiter.Allow(from, "x"); allowed != (n < wantAllowed) {
+					t.Errorf("%s, event %d: Allow returned %v", when, n, allowed)
 				}
 			}
 			time.Sleep(time.Minute)
 			synctest.Wait()
 		}
-		come("ordinary", free, free)
-		want(t, &l, "ordinary")
-		come("a flood", 100, free)
-		want(t, &l, "a flood", loglimit.Summary{From: from, Event: "x", Count: 100 - free})
-		come("the flood goes on", 100, 0)
-		want(t, &l, "the flood goes on", loglimit.Summary{From: from, Event: "x", Count: 100})
-		come("it ends", free-1, 0)
-		want(t, &l, "it ends", loglimit.Summary{From: from, Event: "x", Count: free - 1})
-		come("ordinary again", free, free)
-		want(t, &l, "ordinary again")
-		r.Stop()
+		runMinute("ordinary", burst, burst)
+		expectSummaries(t, &recorder, "ordinary")
+		runMinute("a flood", 100, burst)
+		expectSummaries(t, &recorder, "a flood", loglimit.Summary{From: from, Event: "x", Count: 100 - burst})
+		runMinute("the flood goes on", 100, 0)
+		expectSummaries(t, &recorder, "the flood goes on", loglimit.Summary{From: from, Event: "x", Count: 100})
+		runMinute("it ends", burst-1, 0)
+		expectSummaries(t, &recorder, "it ends", loglimit.Summary{From: from, Event: "x", Count: burst - 1})
+		runMinute("ordinary again", burst, burst)
+		expectSummaries(t, &recorder, "ordinary again")
+		limiter.Stop()
 	})
 }

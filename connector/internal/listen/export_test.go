@@ -2,5 +2,5 @@ package listen
 
 import "time"
 
-// Look sets how often the files are looked at. Call it before Listen.
-func (t *TLS) Look(interval time.Duration) { t.look = interval }
+// SetPollInterval sets how often the certificate files are checked for changes. Call it before Listen.
+func (t *TLS) SetPollInterval(interval time.Duration) { t.pollInterval = interval }

@@ -11,41 +11,44 @@ import (
 	"time"
 )
 
-// answerTime is how long somebody who does not speak TLS has to read that he should.
-const answerTime = 500 * time.Millisecond
+// plaintextReplyTimeout is how long a client that connected without TLS has to read the error response.
+const plaintextReplyTimeout = 500 * time.Millisecond
 
-// Listen returns a listener that serves TLS on the connections of l, and owns l; call it once. Its Accept returns connections, each a
-// *tls.Conn, whose handshake is done. Handshakes are bounded in number and time, and failed ones logged with their reason;
-// somebody who speaks STOMP or HTTP in clear is told that this port speaks TLS. Close ends what is under way.
+// Listen returns a listener that serves TLS on the connections of l, and takes ownership of l. Call it only once.
+//
+// Accept returns a *tls.Conn whose handshake is complete. Handshakes are limited in number and duration, and failures
+// are logged with their reason. A client that sends plaintext STOMP or HTTP gets an error saying that the port requires
+// TLS. Close aborts the handshakes in progress.
 func (t *TLS) Listen(l net.Listener) net.Listener {
 	config := t.Config()
-	p := prepare(l, func(ctx context.Context, nc net.Conn) (net.Conn, error) {
-		secure := tls.Server(nc, config)
-		if err := secure.HandshakeContext(ctx); err != nil {
-			t.report(nc, err)
-			redirect(err)
+	hl := newHandshakeListener(l, func(ctx context.Context, nc net.Conn) (net.Conn, error) {
+		tlsConn := tls.Server(nc, config)
+		if err := tlsConn.HandshakeContext(ctx); err != nil {
+			t.logHandshakeError(nc, err)
+			replyToPlaintext(err)
 			return nil, err
 		}
-		return secure, nil
+		return tlsConn, nil
 	})
-	p.work.Go(func() { t.follow(p.done) })
-	return p
+	hl.wg.Go(func() { t.watchFiles(hl.done) })
+	return hl
 }
 
-// report logs a failure. Who only looks whether somebody listens, as load balancers do each second, is no failure.
-func (t *TLS) report(nc net.Conn, err error) {
-	log, remote := t.about(nc), nc.RemoteAddr().String()
+// logHandshakeError logs a failed handshake. A peer that just connects and disconnects, like a load balancer's health
+// check, is logged at debug level only.
+func (t *TLS) logHandshakeError(nc net.Conn, err error) {
+	log, remote := t.connLogger(nc), nc.RemoteAddr().String()
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed) {
 		log.Debug("tls handshake given up", "remote", remote)
 		return
 	}
-	log.Info("tls handshake failed", "remote", remote, "err", reasonOf(err))
+	log.Info("tls handshake failed", "remote", remote, "err", sanitizeError(err))
 }
 
-// reasonOf is an error on one line, with nothing in it that a terminal acts on.
-func reasonOf(err error) string {
-	var plain tls.RecordHeaderError
-	if errors.As(err, &plain) && plain.Conn != nil {
+// sanitizeError returns the text of err on one line, with terminal control characters replaced.
+func sanitizeError(err error) string {
+	var recordErr tls.RecordHeaderError
+	if errors.As(err, &recordErr) && recordErr.Conn != nil {
 		return "the client does not speak TLS"
 	}
 	return strings.Map(func(r rune) rune {
@@ -56,38 +59,40 @@ func reasonOf(err error) string {
 	}, err.Error())
 }
 
-// What somebody is told who speaks in clear. STOMP's ERROR, and an answer of HTTP.
+// The responses to a client that connects without TLS: a STOMP ERROR frame or an HTTP response.
 const (
-	plainText  = "this port speaks TLS: connect with TLS, or to another port"
-	plainError = "ERROR\nmessage:" + plainText + "\ncontent-type:text/plain;charset=utf-8\ncontent-length:58\n\n" + plainText + "\x00\n"
-	plainHTTP  = "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n" + plainText + "\n"
+	tlsRequiredText  = "this port speaks TLS: connect with TLS, or to another port"
+	tlsRequiredFrame = "ERROR\nmessage:" + tlsRequiredText + "\ncontent-type:text/plain;charset=utf-8\ncontent-length:58\n\n" + tlsRequiredText + "\x00\n"
+	tlsRequiredHTTP  = "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n" + tlsRequiredText + "\n"
 )
 
-// redirect answers who speaks in clear, and lets him read it.
-func redirect(err error) {
-	var plain tls.RecordHeaderError
-	if !errors.As(err, &plain) || plain.Conn == nil {
+// replyToPlaintext sends an error response if err shows that the client sent plaintext STOMP or HTTP. It then gives the
+// client time to read the response.
+func replyToPlaintext(err error) {
+	var recordErr tls.RecordHeaderError
+	if !errors.As(err, &recordErr) || recordErr.Conn == nil {
 		return
 	}
-	answer := ""
-	begin := strings.TrimLeft(string(plain.RecordHeader[:]), "\r\n")
-	for _, known := range []struct{ begin, answer string }{
-		{"CONNECT", plainError}, {"STOMP", plainError}, {"GET /", plainHTTP}, {"POST ", plainHTTP}, {"HEAD ", plainHTTP}, {"OPTIONS", plainHTTP},
+	response := ""
+	firstBytes := strings.TrimLeft(string(recordErr.RecordHeader[:]), "\r\n")
+	for _, protocol := range []struct{ prefix, response string }{
+		{"CONNECT", tlsRequiredFrame}, {"STOMP", tlsRequiredFrame}, {"GET /", tlsRequiredHTTP}, {"POST ", tlsRequiredHTTP}, {"HEAD ", tlsRequiredHTTP}, {"OPTIONS", tlsRequiredHTTP},
 	} {
-		if strings.HasPrefix(known.begin, begin) {
-			answer = known.answer
+		if strings.HasPrefix(protocol.prefix, firstBytes) {
+			response = protocol.response
 			break
 		}
 	}
-	if answer == "" {
+	if response == "" {
 		return
 	}
-	_ = plain.Conn.SetDeadline(time.Now().Add(answerTime)) // Fails only on a closed socket.
-	if _, err := io.WriteString(plain.Conn, answer); err != nil {
+	_ = recordErr.Conn.SetDeadline(time.Now().Add(plaintextReplyTimeout)) // Fails only on a closed socket.
+	if _, err := io.WriteString(recordErr.Conn, response); err != nil {
 		return
 	}
-	if half, ok := plain.Conn.(interface{ CloseWrite() error }); ok {
-		_ = half.CloseWrite() // Fails only on a closed socket.
+	if halfCloser, ok := recordErr.Conn.(interface{ CloseWrite() error }); ok {
+		_ = halfCloser.CloseWrite() // Fails only on a closed socket.
 	}
-	_, _ = io.Copy(io.Discard, io.LimitReader(plain.Conn, 64<<10)) // A close before that would reset, and lose the answer.
+	// Closing with unread input would reset the connection and lose the response.
+	_, _ = io.Copy(io.Discard, io.LimitReader(recordErr.Conn, 64<<10))
 }

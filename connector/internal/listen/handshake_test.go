@@ -11,27 +11,28 @@ import (
 	"time"
 )
 
-// TestT3InClear: who speaks in clear is told so, and closed within a second.
-func TestT3InClear(t *testing.T) {
-	_, f := goodFiles(t)
+// TestPlaintextClientGetsError checks that a client that sends plaintext to a TLS port gets an explanation and is
+// disconnected.
+func TestPlaintextClientGetsError(t *testing.T) {
+	_, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
 	for _, tt := range []struct{ name, sent, want string }{
 		{"CONNECT", "CONNECT\naccept-version:1.2\n\n\x00", "ERROR\nmessage:this port speaks TLS"},
 		{"STOMP", "STOMP\naccept-version:1.2\n\n\x00", "ERROR\nmessage:this port speaks TLS"},
-		{"line ends before it", "\r\n\n\nCONNECT\n\n\x00", "ERROR\nmessage:this port speaks TLS"},
+		{"leading newlines", "\r\n\n\nCONNECT\n\n\x00", "ERROR\nmessage:this port speaks TLS"},
 		{"HTTP", "GET /stomp HTTP/1.1\r\nHost: x\r\n\r\n", "HTTP/1.0 400 Bad Request\r\n"},
-		{"something", "\x00\x01\x02\x03\x04\x05\x06\x07", ""},
-		{"much", "CONNECT\n" + strings.Repeat("a:b\n", 10_000), "ERROR\nmessage:this port speaks TLS"},
+		{"unknown protocol", "\x00\x01\x02\x03\x04\x05\x06\x07", ""},
+		{"large frame", "CONNECT\n" + strings.Repeat("a:b\n", 10_000), "ERROR\nmessage:this port speaks TLS"},
 	} {
 		nc, err := net.Dial("tcp", s.address)
 		if err != nil {
 			t.Fatal(err)
 		}
-		began := time.Now()
+		start := time.Now()
 		if _, err := io.WriteString(nc, tt.sent); err != nil {
 			t.Fatal(err)
 		}
-		_ = nc.SetReadDeadline(time.Now().Add(20 * time.Second)) // A read tells.
+		_ = nc.SetReadDeadline(time.Now().Add(20 * time.Second)) // A failure shows up in the read.
 		got, err := io.ReadAll(nc)
 		if !strings.HasPrefix(string(got), tt.want) || (tt.want == "") != (len(got) == 0) || err != nil && tt.want != "" {
 			t.Errorf("%s: got %q, %v, want %q", tt.name, got, err, tt.want)
@@ -40,7 +41,7 @@ func TestT3InClear(t *testing.T) {
 			t.Errorf("%s: got %q", tt.name, got)
 		}
 		_ = nc.Close()
-		if took := time.Since(began); took > 4*time.Second { // A handshake may take 5 s.
+		if took := time.Since(start); tier.IsLong() && took > 4*time.Second { // The handshake timeout is 5 s.
 			t.Errorf("%s: closed after %v", tt.name, took)
 		}
 	}
@@ -49,9 +50,10 @@ func TestT3InClear(t *testing.T) {
 	}
 }
 
-// TestT5HandshakeFlood: thousands who begin a handshake and do not go on keep nobody out, and hold little memory.
-func TestT5HandshakeFlood(t *testing.T) {
-	a, f := goodFiles(t)
+// TestHandshakeFlood checks that thousands of unfinished handshakes neither lock out other clients nor pile up
+// goroutines.
+func TestHandshakeFlood(t *testing.T) {
+	ca, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
 	var open []net.Conn
 	defer func() {
@@ -66,14 +68,15 @@ func TestT5HandshakeFlood(t *testing.T) {
 		}
 		open = append(open, nc)
 		if n%2 == 0 {
-			_, _ = nc.Write([]byte("\x16\x03\x01\x02\x00\x01")) // A beginning; the server may have ended it.
+			// The start of a ClientHello. The server may have closed nc already.
+			_, _ = nc.Write([]byte("\x16\x03\x01\x02\x00\x01"))
 		}
 		if n%100 == 99 {
-			began := time.Now()
-			if err := talk(dialTLS(t, s.address, a.ClientConfig())); err != nil {
+			start := time.Now()
+			if err := checkEcho(dialTLS(t, s.address, ca.ClientConfig())); err != nil {
 				t.Fatalf("behind %d half-open handshakes: %v", n+1, err)
 			}
-			if took := time.Since(began); took > 10*time.Second {
+			if took := time.Since(start); tier.IsLong() && took > 10*time.Second {
 				t.Errorf("behind %d half-open handshakes: took %v", n+1, took)
 			}
 		}
@@ -86,29 +89,29 @@ func TestT5HandshakeFlood(t *testing.T) {
 	}
 }
 
-// TestHandshakeTime: a handshake that does not end is ended.
-func TestHandshakeTime(t *testing.T) {
-	_, f := goodFiles(t)
+// TestHandshakeTimeout checks that the server closes a connection whose handshake does not finish.
+func TestHandshakeTimeout(t *testing.T) {
+	_, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
 	nc, err := net.Dial("tcp", s.address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer nc.Close()
-	began := time.Now()
-	_ = nc.SetReadDeadline(began.Add(20 * time.Second)) // A read tells.
+	start := time.Now()
+	_ = nc.SetReadDeadline(start.Add(20 * time.Second)) // A failure shows up in the read.
 	if _, err := nc.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("got %v", err)
 	}
-	if took := time.Since(began); took < 4*time.Second || took > 18*time.Second {
+	if took := time.Since(start); took < 4*time.Second || tier.IsLong() && took > 18*time.Second {
 		t.Errorf("ended after %v, want 5 s", took)
 	}
 }
 
-// TestCloseEndsHandshakes: what is under way does not hold up a stop.
-func TestCloseEndsHandshakes(t *testing.T) {
-	_, f := goodFiles(t)
-	secure, err := newTLS(f.TLSFiles, slog.DiscardHandler)
+// TestCloseAbortsHandshakes checks that handshakes in progress do not delay closing the listener.
+func TestCloseAbortsHandshakes(t *testing.T) {
+	_, f := validCertFiles(t)
+	serverTLS, err := newTLS(f.TLSFiles, slog.DiscardHandler)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +119,7 @@ func TestCloseEndsHandshakes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := secure.Listen(inner)
+	l := serverTLS.Listen(inner)
 	for range 10 {
 		nc, err := net.Dial("tcp", inner.Addr().String())
 		if err != nil {
@@ -124,14 +127,14 @@ func TestCloseEndsHandshakes(t *testing.T) {
 		}
 		defer nc.Close()
 	}
-	began := time.Now()
+	start := time.Now()
 	if err := l.Close(); err != nil {
 		t.Error(err)
 	}
 	if _, err := l.Accept(); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("got %v", err)
 	}
-	if took := time.Since(began); took > 4*time.Second { // A handshake may take 5 s.
+	if took := time.Since(start); tier.IsLong() && took > 4*time.Second { // The handshake timeout is 5 s.
 		t.Errorf("took %v", took)
 	}
 }

@@ -8,10 +8,12 @@ import (
 	"strings"
 )
 
-// OriginAllowed says whether a browser page may open a WebSocket with this request. Requests without Origin come from no
-// browser and are allowed. An empty list allows pages of the host that the request names, and on a loopback listener
-// pages of any loopback host and no others: a name that an attacker points at loopback must not pass. Otherwise the list
-// names the allowed origins (scheme://host:port), and "*" is any.
+// OriginAllowed reports whether the browser page that sent r may open a WebSocket. A request without an Origin header
+// does not come from a browser and is allowed.
+//
+// origins lists the allowed origins as scheme://host:port, and "*" allows any. If the list is empty, the origin must
+// match the request's Host. On a loopback listener it must be a loopback host instead, so that an attacker's DNS name
+// that resolves to loopback is refused.
 func OriginAllowed(r *http.Request, origins []string) bool {
 	origin := r.Header.Get("Origin")
 	if origin == "" || slices.Contains(origins, "*") {
@@ -24,11 +26,11 @@ func OriginAllowed(r *http.Request, origins []string) bool {
 	}
 	u, err := url.Parse(origin)
 	if err != nil || u.Host == "" {
-		return false // "null", for one.
+		return false // For example "null".
 	}
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
-	if local != nil && loopback(hostOf(local.String())) {
-		return loopback(u.Hostname())
+	if local != nil && isLoopback(hostOf(local.String())) {
+		return isLoopback(u.Hostname())
 	}
 	return strings.EqualFold(u.Host, r.Host)
 }
@@ -41,7 +43,7 @@ func hostOf(address string) string {
 	return host
 }
 
-func loopback(host string) bool {
+func isLoopback(host string) bool {
 	if strings.EqualFold(host, "localhost") {
 		return true
 	}

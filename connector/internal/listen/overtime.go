@@ -2,26 +2,28 @@ package listen
 
 import "time"
 
-// moment is how long a peer is waited for once more in any case.
-const moment = 50 * time.Millisecond
+// minGrace is the shortest extension that a peer gets after its deadline.
+const minGrace = 50 * time.Millisecond
 
-// Overtime is for a peer whose deadline has passed. The process may have stood still, stopped by a signal or moved with its
-// machine: then what the peer did meanwhile is in the socket, or is sent again soon. The zero value is for one wait.
-type Overtime struct{ given bool }
+// DeadlineGrace extends a peer's deadline to make up for a process pause (SIGSTOP, VM migration). After a pause, the
+// peer's data may already be in the socket or about to be retransmitted, so the expired deadline is not the peer's
+// doing. Use a new zero value for each wait.
+type Overtime struct{ granted bool }
 
-// After returns for how long the peer is to be waited for once more after a deadline: as long as the process has missed of the
-// time, and at least for a look at the socket. 0: it has had that, and nothing came; or the deadline is somebody else's.
-func (o *Overtime) After(deadline time.Time) time.Duration {
+// Extension returns how much longer to wait after deadline has expired: the time by which this process overslept the
+// deadline, and at least minGrace. It returns 0 if the peer already had an extension and the process woke up on time,
+// or if deadline is zero, which means that the caller did not set the deadline that expired.
+func (g *Overtime) After(deadline time.Time) time.Duration {
 	if deadline.IsZero() {
 		return 0
 	}
 	missed := time.Since(deadline)
-	if missed < moment {
-		if o.given {
+	if missed < minGrace {
+		if g.granted {
 			return 0
 		}
-		missed = moment
+		missed = minGrace
 	}
-	o.given = true
+	g.granted = true
 	return missed
 }

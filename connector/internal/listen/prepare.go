@@ -10,125 +10,128 @@ import (
 )
 
 const (
-	// handshakeTime bounds a handshake.
-	handshakeTime = 5 * time.Second
-	// maxHandshakes bounds those that are under way. One more ends the oldest: who has not finished while so many others came
-	// is hardly a client.
+	// handshakeTimeout is the maximum duration of a handshake.
+	handshakeTimeout = 5 * time.Second
+	// maxHandshakes limits the handshakes in progress. A further connection aborts the oldest one, which is the least
+	// likely to be a real client.
 	maxHandshakes = 512
 )
 
-// preparer is a listener whose connections have a handshake of some kind behind them, so that nobody waits for that of another.
-type preparer struct {
+// handshakeListener runs a handshake (TLS or PROXY protocol) on each new connection before Accept returns it. The
+// handshakes run concurrently, so a slow client does not delay the others.
+type handshakeListener struct {
 	net.Listener
-	shake  handshake
-	ready  chan net.Conn
-	failed chan error // of Accept below
-	done   chan struct{}
-	work   sync.WaitGroup
-	close  sync.Once
-	err    error // of Close; set before done is closed
+	handshake  handshakeFunc
+	ready      chan net.Conn
+	acceptErrs chan error // errors from the underlying Accept
+	done       chan struct{}
+	wg         sync.WaitGroup
+	closeOnce  sync.Once
+	closeErr   error // result of Close; set before done is closed
 
 	mu      sync.Mutex
 	closing bool       // guarded by mu
-	pending *list.List // guarded by mu; of net.Conn, the oldest first
+	pending *list.List // guarded by mu; the net.Conn of each handshake in progress, oldest first
 }
 
-// handshake makes of a connection what Accept returns. After an error the connection is closed. It ends with ctx, or when the connection is closed.
-type handshake func(ctx context.Context, nc net.Conn) (net.Conn, error)
+// handshakeFunc performs a handshake on nc and returns the connection that Accept should return. It must return when
+// ctx is done or nc is closed. After an error the listener closes nc.
+type handshakeFunc func(ctx context.Context, nc net.Conn) (net.Conn, error)
 
-// prepare returns a listener that does a handshake on each connection of l, and owns l. Handshakes are bounded in number and time. Close
-// ends what is under way.
-func prepare(l net.Listener, shake handshake) *preparer {
-	p := &preparer{
-		Listener: l, shake: shake, pending: list.New(),
-		ready: make(chan net.Conn), failed: make(chan error), done: make(chan struct{}),
+// newHandshakeListener returns a listener that runs handshake on each connection of inner, and takes ownership of
+// inner. Handshakes are limited in number and duration.
+func newHandshakeListener(inner net.Listener, handshake handshakeFunc) *handshakeListener {
+	l := &handshakeListener{
+		Listener: inner, handshake: handshake, pending: list.New(),
+		ready: make(chan net.Conn), acceptErrs: make(chan error), done: make(chan struct{}),
 	}
-	p.work.Go(p.acceptAll)
-	return p
+	l.wg.Go(l.acceptLoop)
+	return l
 }
 
 // Accept implements net.Listener.
-func (p *preparer) Accept() (net.Conn, error) {
+func (l *handshakeListener) Accept() (net.Conn, error) {
 	select {
-	case nc := <-p.ready:
+	case nc := <-l.ready:
 		return nc, nil
-	case err := <-p.failed:
+	case err := <-l.acceptErrs:
 		return nil, err
-	case <-p.done:
+	case <-l.done:
 		return nil, net.ErrClosed
 	}
 }
 
-// Close implements net.Listener. Handshakes that are under way are cut off.
-func (p *preparer) Close() error {
-	p.close.Do(func() {
-		p.err = p.Listener.Close()
-		close(p.done)
-		p.mu.Lock()
-		p.closing = true
-		for e := p.pending.Front(); e != nil; e = e.Next() {
-			_ = e.Value.(net.Conn).Close() // It is of no use any more.
+// Close implements net.Listener. It aborts the handshakes in progress.
+func (l *handshakeListener) Close() error {
+	l.closeOnce.Do(func() {
+		l.closeErr = l.Listener.Close()
+		close(l.done)
+		l.mu.Lock()
+		l.closing = true
+		for e := l.pending.Front(); e != nil; e = e.Next() {
+			_ = e.Value.(net.Conn).Close()
 		}
-		p.mu.Unlock()
-		p.work.Wait()
+		l.mu.Unlock()
+		l.wg.Wait()
 	})
-	return p.err
+	return l.closeErr
 }
 
-func (p *preparer) acceptAll() {
+func (l *handshakeListener) acceptLoop() {
 	for {
-		nc, err := p.Listener.Accept()
+		nc, err := l.Listener.Accept()
 		if err != nil {
 			select {
-			case p.failed <- err:
-			case <-p.done:
+			case l.acceptErrs <- err:
+			case <-l.done:
 			}
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
 			continue
 		}
-		if e := p.enter(nc); e != nil {
-			p.work.Go(func() { p.serve(nc, e) })
+		if e := l.addPending(nc); e != nil {
+			l.wg.Go(func() { l.runHandshake(nc, e) })
 		}
 	}
 }
 
-// enter notes a handshake that begins, and ends the oldest if there are too many.
-func (p *preparer) enter(nc net.Conn) *list.Element {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.closing {
-		_ = nc.Close() // Nobody was promised anything.
+// addPending registers a new handshake and aborts the oldest one if there are too many. If the listener is closing, it
+// closes nc and returns nil.
+func (l *handshakeListener) addPending(nc net.Conn) *list.Element {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closing {
+		_ = nc.Close()
 		return nil
 	}
-	if p.pending.Len() >= maxHandshakes {
-		oldest := p.pending.Front()
-		_ = oldest.Value.(net.Conn).Close() // Its handshake ends with that.
-		p.pending.Remove(oldest)
+	if l.pending.Len() >= maxHandshakes {
+		oldest := l.pending.Front()
+		_ = oldest.Value.(net.Conn).Close() // This makes its handshake fail.
+		l.pending.Remove(oldest)
 	}
-	return p.pending.PushBack(nc)
+	return l.pending.PushBack(nc)
 }
 
-func (p *preparer) leave(e *list.Element) {
-	p.mu.Lock()
-	p.pending.Remove(e) // Does nothing if it was removed before.
-	p.mu.Unlock()
+func (l *handshakeListener) removePending(e *list.Element) {
+	l.mu.Lock()
+	l.pending.Remove(e) // A no-op if addPending has already evicted it.
+	l.mu.Unlock()
 }
 
-// serve does one handshake and hands the connection over.
-func (p *preparer) serve(nc net.Conn, e *list.Element) {
-	defer p.leave(e)
-	ctx, cancel := context.WithTimeout(context.Background(), handshakeTime)
+// runHandshake performs one handshake and passes the connection to Accept.
+func (l *handshakeListener) runHandshake(nc net.Conn, e *list.Element) {
+	defer l.removePending(e)
+	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
 	defer cancel()
-	prepared, err := p.shake(ctx, nc)
+	conn, err := l.handshake(ctx, nc)
 	if err != nil {
-		_ = nc.Close() // It is of no use any more.
+		_ = nc.Close()
 		return
 	}
 	select {
-	case p.ready <- prepared:
-	case <-p.done:
-		_ = nc.Close() // Nobody was promised anything.
+	case l.ready <- conn:
+	case <-l.done:
+		_ = nc.Close()
 	}
 }

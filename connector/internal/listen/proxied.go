@@ -15,48 +15,50 @@ import (
 	"github.com/pires/go-proxyproto"
 )
 
-// Proxied returns a listener for the clients that proxies in some networks pass on, and owns l. The connections of those must begin with
-// a header of the PROXY protocol, version 1 or 2, and then have the client's address; without one, or with a fault in it, they are closed, and the log that
-// about returns has the reason. Whoever comes from elsewhere is a client himself, and what he sends is not looked at. Nobody waits for the header of
-// another.
-func Proxied(l net.Listener, networks []netip.Prefix, about func(net.Conn) *slog.Logger) net.Listener {
-	return prepare(l, func(ctx context.Context, nc net.Conn) (net.Conn, error) {
+// Proxied returns a listener that supports the PROXY protocol, versions 1 and 2, and takes ownership of l.
+//
+// A connection from one of the trusted networks must start with a PROXY header, and its RemoteAddr is then the client's
+// address from that header. If the header is missing or invalid, the connection is closed and the reason is logged to
+// connLogger(nc). Connections from other addresses are passed through unread. Headers are read concurrently, so a slow
+// proxy does not delay other connections.
+func Proxied(l net.Listener, trusted []netip.Prefix, connLogger func(net.Conn) *slog.Logger) net.Listener {
+	return newHandshakeListener(l, func(ctx context.Context, nc net.Conn) (net.Conn, error) {
 		tcp, ok := nc.(*net.TCPConn)
 		from, err := netip.ParseAddrPort(nc.RemoteAddr().String())
-		if !ok || err != nil || !slices.ContainsFunc(networks, func(n netip.Prefix) bool { return n.Contains(from.Addr().Unmap()) }) {
+		if !ok || err != nil || !slices.ContainsFunc(trusted, func(n netip.Prefix) bool { return n.Contains(from.Addr().Unmap()) }) {
 			return nc, nil
 		}
-		client, err := passedOn(ctx, tcp)
+		client, err := readProxyHeader(ctx, tcp)
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, net.ErrClosed):
-			about(nc).Debug("connection of a proxy given up", "remote", from.String()) // It only looks whether somebody listens.
+			connLogger(nc).Debug("connection of a proxy given up", "remote", from.String()) // Probably a health check.
 		case err != nil:
-			about(nc).Info("connection of a proxy refused", "remote", from.String(), "err", err)
+			connLogger(nc).Info("connection of a proxy refused", "remote", from.String(), "err", err)
 		}
 		return client, err
 	})
 }
 
-// passedOn reads the header.
-func passedOn(ctx context.Context, tcp *net.TCPConn) (net.Conn, error) {
-	if end, ok := ctx.Deadline(); ok {
-		if err := tcp.SetReadDeadline(end); err != nil {
+// readProxyHeader reads the PROXY header and returns a connection that reports the client's address.
+func readProxyHeader(ctx context.Context, tcp *net.TCPConn) (net.Conn, error) {
+	if deadline, ok := ctx.Deadline(); ok {
+		if err := tcp.SetReadDeadline(deadline); err != nil {
 			return nil, err
 		}
 	}
-	r := bufio.NewReaderSize(tcp, 256) // A header of version 1 has at most 107 octets, and must come at once.
+	r := bufio.NewReaderSize(tcp, 256) // A version 1 header has at most 107 bytes and must arrive in one read.
 	if _, err := r.Peek(1); err != nil {
-		return nil, err // Read below would say that there is no header.
+		return nil, err // proxyproto.Read would report an EOF as a missing header.
 	}
 	header, err := proxyproto.Read(r)
 	if err != nil {
 		return nil, err
 	}
-	c := &proxied{TCPConn: tcp, client: tcp.RemoteAddr()}
-	if c.rest, err = r.Peek(r.Buffered()); err != nil {
+	c := &proxiedConn{TCPConn: tcp, client: tcp.RemoteAddr()}
+	if c.buffered, err = r.Peek(r.Buffered()); err != nil {
 		return nil, err
 	}
-	if !header.Command.IsLocal() { // Else the proxy speaks for itself.
+	if !header.Command.IsLocal() { // LOCAL means that the connection is the proxy's own.
 		client, ok := header.SourceAddr.(*net.TCPAddr)
 		if !ok {
 			return nil, errors.New("the PROXY header has no TCP address")
@@ -66,39 +68,39 @@ func passedOn(ctx context.Context, tcp *net.TCPConn) (net.Conn, error) {
 	return c, tcp.SetReadDeadline(time.Time{})
 }
 
-// proxied is the connection of a client behind a proxy. What it has of *net.TCPConn lets it write many buffers at once.
-type proxied struct {
+// proxiedConn is the connection of a client behind a proxy. It embeds *net.TCPConn to keep vectored writes working.
+type proxiedConn struct {
 	*net.TCPConn
 
-	client net.Addr
-	rest   []byte // what came with the header; the reader's
+	client   net.Addr
+	buffered []byte // bytes read together with the header; owned by the reader
 }
 
 // RemoteAddr implements net.Conn.
-func (c *proxied) RemoteAddr() net.Addr { return c.client }
+func (c *proxiedConn) RemoteAddr() net.Addr { return c.client }
 
 // Read implements net.Conn.
-func (c *proxied) Read(p []byte) (int, error) {
-	if len(c.rest) == 0 {
+func (c *proxiedConn) Read(p []byte) (int, error) {
+	if len(c.buffered) == 0 {
 		return c.TCPConn.Read(p)
 	}
-	n := copy(p, c.rest)
-	if c.rest = c.rest[n:]; len(c.rest) == 0 {
-		c.rest = nil // Its buffer is not needed any more.
+	n := copy(p, c.buffered)
+	if c.buffered = c.buffered[n:]; len(c.buffered) == 0 {
+		c.buffered = nil // Release the buffer.
 	}
 	return n, nil
 }
 
 // WriteTo implements io.WriterTo.
-func (c *proxied) WriteTo(w io.Writer) (int64, error) {
-	n, err := w.Write(c.rest)
-	c.rest = c.rest[n:]
+func (c *proxiedConn) WriteTo(w io.Writer) (int64, error) {
+	n, err := w.Write(c.buffered)
+	c.buffered = c.buffered[n:]
 	if err != nil {
 		return int64(n), err
 	}
-	more, err := c.TCPConn.WriteTo(w)
-	return int64(n) + more, err
+	copied, err := c.TCPConn.WriteTo(w)
+	return int64(n) + copied, err
 }
 
-// NetConn returns the connection below, for socket options only.
-func (c *proxied) NetConn() net.Conn { return c.TCPConn }
+// NetConn returns the underlying connection. Use it only for socket options.
+func (c *proxiedConn) NetConn() net.Conn { return c.TCPConn }

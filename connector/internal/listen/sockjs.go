@@ -12,73 +12,79 @@ import (
 )
 
 const (
-	// maxSessionID is the octets of the name that a client gives its session.
-	maxSessionID = 128
-	// maxEnded is how many sessions that have ended are remembered, and endedTime for how long: their clients may have requests on the way.
-	maxEnded  = 1_024
-	endedTime = 5 * time.Second
+	// maxSessionIDLen is the maximum length, in bytes, of the session ID that a client chooses.
+	maxSessionIDLen = 128
+	// Closed sessions are remembered for a while, because their clients may still have requests in flight. These
+	// constants bound their number and their age.
+	maxClosedSessions = 1_024
+	closedSessionTTL  = 5 * time.Second
 )
 
-// SockJSConfig is what a SockJS works with.
+// SockJSConfig configures a SockJS server.
 type SockJSConfig struct {
-	// Origins and MaxFrame are those of Upgrade.
+	// Origins and MaxFrame have the same meaning as the arguments of Upgrade.
 	Origins  []string
 	MaxFrame int
-	// Stall is for how long a client without WebSocket may accept nothing, or have no request open that receives. Required.
+	// StallTimeout is how long a client on an HTTP transport may stop reading, or have no receiving request open. It is
+	// required.
 	Stall time.Duration
-	// Open says whether sessions may begin. Required.
+	// IsAccepting reports whether new sessions may start. It is required.
 	Open func() bool
-	// Admit takes a session, and closes it in the end; how many there may be is its decision. upgrade is the request for the WebSocket,
-	// nil without one: see TakeRequest. Required.
+	// Admit takes ownership of a new session and must close it eventually. It is responsible for limiting the number of
+	// sessions. upgrade is the WebSocket handshake request, or nil for an HTTP transport (see TakeRequest). Admit is
+	// required.
 	Admit func(nc net.Conn, upgrade *http.Request)
 }
 
-// SockJS serves the transports websocket, xhr-streaming, eventsource and xhr-polling of the SockJS protocol 0.3.3, and makes a
-// net.Conn of each session, as Upgrade does. Nothing of it outlasts these. It is safe for concurrent use.
+// SockJS serves the websocket, xhr-streaming, eventsource and xhr-polling transports of the SockJS protocol 0.3.3. Like
+// Upgrade, it presents each session as a net.Conn. It has no goroutines besides those of its sessions, so it needs no
+// Close. It is safe for concurrent use.
 type SockJS struct {
 	cfg SockJSConfig
 
 	mu       sync.Mutex
-	sessions map[string]*httpSession // guarded by mu; by id
-	ended    []endedSession          // guarded by mu; those of them that are closed, the oldest first
+	sessions map[string]*httpSession // guarded by mu; by session ID
+	closed   []closedSession         // guarded by mu; the closed entries of sessions, oldest first
 }
 
-type endedSession struct {
-	id string
-	at time.Time
+type closedSession struct {
+	id       string
+	closedAt time.Time
 }
 
-// NewSockJS returns a SockJS without sessions.
+// NewSockJS returns a SockJS server with no sessions.
 func NewSockJS(cfg SockJSConfig) *SockJS {
 	return &SockJS{cfg: cfg, sessions: make(map[string]*httpSession)}
 }
 
-// Serve answers a request; path is what its own has behind the prefix. The error says why a page or a handshake was refused.
+// Serve handles a request. path is the URL path without the SockJS prefix. Serve always writes the response. It returns
+// an error only to report a refused origin or a failed WebSocket handshake.
 func (s *SockJS) Serve(w http.ResponseWriter, r *http.Request, path string) error {
-	if r.ContentLength != 0 { // The server waits for a body that nobody reads.
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(s.cfg.Stall)) // Not every one of a host program can.
+	if r.ContentLength != 0 { // net/http waits for the request body even if the handler does not read it.
+		// A host application's server may not support deadlines.
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(s.cfg.Stall))
 	}
-	id, kind := sockJSPath(path)
-	if kind == "" {
+	id, endpoint := parseSockJSPath(path)
+	if endpoint == "" {
 		http.NotFound(w, r)
 		return nil
 	}
-	if !s.allow(w, r) {
+	if !s.checkOrigin(w, r) {
 		return refuseOrigin(w)
 	}
-	if !methodFits(w, r, kind) {
+	if !checkMethod(w, r, endpoint) {
 		return nil
 	}
-	switch kind {
+	switch endpoint {
 	case "greeting":
-		_, _ = io.WriteString(w, "Welcome to SockJS!\n") // The client is gone.
+		_, _ = io.WriteString(w, "Welcome to SockJS!\n") // Fails only if the client is gone.
 	case "info":
-		if s.open(w) {
+		if s.checkAccepting(w) {
 			w.Header().Set("Content-Type", "application/json; charset=UTF-8")
 			_, _ = fmt.Fprintf(w, `{"websocket":true,"origins":["*:*"],"cookie_needed":false,"entropy":%d}`, rand.Uint32()) //nolint:gosec // No client uses it.
 		}
 	case "websocket":
-		if s.open(w) {
+		if s.checkAccepting(w) {
 			nc, err := upgrade(w, r, s.cfg.MaxFrame, id != "")
 			if err != nil {
 				return err
@@ -86,20 +92,20 @@ func (s *SockJS) Serve(w http.ResponseWriter, r *http.Request, path string) erro
 			s.cfg.Admit(nc, r)
 		}
 	case "xhr_send":
-		if c, _ := s.session(id, nil); c != nil {
+		if c, _ := s.findOrCreateSession(id, nil); c != nil {
 			c.serveSend(w, r)
 		} else {
 			http.NotFound(w, r)
 		}
 	default:
-		s.receive(w, r, id, receivers[kind])
+		s.serveReceive(w, r, id, httpTransports[endpoint])
 	}
 	return nil
 }
 
-// sockJSPath tells what is asked for, and of which session; no kind: nothing that there is. The first part of
-// /<server>/<session>/<transport> is for load balancers.
-func sockJSPath(path string) (id, kind string) {
+// parseSockJSPath returns the session ID and the endpoint in a request path. The endpoint is empty if the path is
+// invalid. In /<server>/<session>/<transport>, the first part is only for load balancers.
+func parseSockJSPath(path string) (id, endpoint string) {
 	switch path {
 	case "", "/":
 		return "", "greeting"
@@ -107,21 +113,22 @@ func sockJSPath(path string) (id, kind string) {
 		return "", path[1:]
 	}
 	parts := strings.SplitN(path, "/", 4)
-	if len(parts) < 4 || parts[0] != "" || parts[1] == "" || parts[2] == "" || len(parts[2]) > maxSessionID || strings.Contains(path, ".") {
+	if len(parts) < 4 || parts[0] != "" || parts[1] == "" || parts[2] == "" || len(parts[2]) > maxSessionIDLen || strings.Contains(path, ".") {
 		return "", ""
 	}
-	if kind = parts[3]; kind != "websocket" && kind != "xhr_send" && receivers[kind] == nil {
+	if endpoint = parts[3]; endpoint != "websocket" && endpoint != "xhr_send" && httpTransports[endpoint] == nil {
 		return "", ""
 	}
-	return strings.Clone(parts[2]), kind
+	return strings.Clone(parts[2]), endpoint
 }
 
-// allow says whether the page may come, and if so sets the headers of every answer.
-func (s *SockJS) allow(w http.ResponseWriter, r *http.Request) bool {
+// checkOrigin reports whether the request's origin is allowed. If so, it sets the CORS and caching headers that every
+// response carries.
+func (s *SockJS) checkOrigin(w http.ResponseWriter, r *http.Request) bool {
 	origin := r.Header.Get("Origin")
-	// What a page of another site fetches as an image, or links to, has no Origin.
-	foreign := origin == "" && strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site")
-	if foreign || !OriginAllowed(r, s.cfg.Origins) {
+	// Image loads and link navigations from another site have no Origin header.
+	crossSite := origin == "" && strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site")
+	if crossSite || !OriginAllowed(r, s.cfg.Origins) {
 		return false
 	}
 	h := w.Header()
@@ -136,10 +143,11 @@ func (s *SockJS) allow(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// methodFits says whether the request is to be served; else it has been answered.
-func methodFits(w http.ResponseWriter, r *http.Request, kind string) bool {
+// checkMethod reports whether the request has the endpoint's method. If not, it writes the response: a CORS preflight
+// response or 405.
+func checkMethod(w http.ResponseWriter, r *http.Request, endpoint string) bool {
 	method, h := http.MethodGet, w.Header()
-	if strings.HasPrefix(kind, "xhr") {
+	if strings.HasPrefix(endpoint, "xhr") {
 		method = http.MethodPost
 	}
 	switch r.Method {
@@ -148,8 +156,8 @@ func methodFits(w http.ResponseWriter, r *http.Request, kind string) bool {
 	case http.MethodOptions:
 		h.Set("Access-Control-Allow-Methods", "OPTIONS, "+method)
 		h.Set("Access-Control-Max-Age", "31536000")
-		if asked := r.Header.Get("Access-Control-Request-Headers"); asked != "" {
-			h.Set("Access-Control-Allow-Headers", asked)
+		if requested := r.Header.Get("Access-Control-Request-Headers"); requested != "" {
+			h.Set("Access-Control-Allow-Headers", requested)
 		}
 		w.WriteHeader(http.StatusNoContent)
 	default:
@@ -159,57 +167,58 @@ func methodFits(w http.ResponseWriter, r *http.Request, kind string) bool {
 	return false
 }
 
-// open says whether sessions may begin; else the request has been answered.
-func (s *SockJS) open(w http.ResponseWriter) bool {
-	open := s.cfg.Open()
-	if !open {
+// checkAccepting reports whether new sessions may start. If not, it responds with 503.
+func (s *SockJS) checkAccepting(w http.ResponseWriter) bool {
+	accepting := s.cfg.Open()
+	if !accepting {
 		http.Error(w, "server is not running", http.StatusServiceUnavailable)
 	}
-	return open
+	return accepting
 }
 
-// receive serves a request for what is written to a session. The first one begins it.
-func (s *SockJS) receive(w http.ResponseWriter, r *http.Request, id string, kind *receiver) {
-	c, made := s.session(id, nil)
+// serveReceive handles a request that receives the session's output. The first such request creates the session.
+func (s *SockJS) serveReceive(w http.ResponseWriter, r *http.Request, id string, transport *httpTransport) {
+	c, created := s.findOrCreateSession(id, nil)
 	if c == nil {
-		if !s.open(w) {
+		if !s.checkAccepting(w) {
 			return
 		}
-		c, made = s.session(id, r)
+		c, created = s.findOrCreateSession(id, r)
 	}
-	if made {
+	if created {
 		s.cfg.Admit(c, nil)
 	}
-	c.serveReceive(w, r, kind)
+	c.serveReceive(w, r, transport)
 }
 
-// session returns that of an id. If there is none, it makes one for the first request, unless that is nil.
-func (s *SockJS) session(id string, first *http.Request) (c *httpSession, made bool) {
+// findOrCreateSession returns the session with the given ID. If there is none and firstRequest is not nil, it creates
+// one.
+func (s *SockJS) findOrCreateSession(id string, firstRequest *http.Request) (c *httpSession, created bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.forget()
-	if c = s.sessions[id]; c != nil || first == nil {
+	s.pruneClosed()
+	if c = s.sessions[id]; c != nil || firstRequest == nil {
 		return c, false
 	}
-	c = newHTTPSession(first, s.cfg.Stall, func() {
+	c = newHTTPSession(firstRequest, s.cfg.Stall, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.ended = append(s.ended, endedSession{id, time.Now()})
-		s.forget()
+		s.closed = append(s.closed, closedSession{id, time.Now()})
+		s.pruneClosed()
 	})
 	s.sessions[id] = c
 	return c, true
 }
 
-// forget drops the sessions that have ended long ago, or are too many. s.mu is held.
-func (s *SockJS) forget() {
-	for len(s.ended) > maxEnded || len(s.ended) > 0 && time.Since(s.ended[0].at) > endedTime {
-		delete(s.sessions, s.ended[0].id)
-		s.ended = s.ended[1:]
+// pruneClosed removes the closed sessions that are too old or exceed maxClosedSessions. The caller holds s.mu.
+func (s *SockJS) pruneClosed() {
+	for len(s.closed) > maxClosedSessions || len(s.closed) > 0 && time.Since(s.closed[0].closedAt) > closedSessionTTL {
+		delete(s.sessions, s.closed[0].id)
+		s.closed = s.closed[1:]
 	}
 }
 
-// IsSockJS reports whether a connection is a session of SockJS, on whatever transport.
+// IsSockJS reports whether nc is a SockJS session, on any transport.
 func IsSockJS(nc net.Conn) bool {
 	if ws, ok := nc.(*webSocket); ok {
 		return ws.sockJS != nil
@@ -218,9 +227,11 @@ func IsSockJS(nc net.Conn) bool {
 	return ok
 }
 
-// TakeRequest returns, once, the request that has brought the first octets of a SockJS session without WebSocket; else nil. Its cookies say
-// who the client is, not those of the request that began the session: any page can have a browser send that one, without Origin, for
-// a session whose id it has chosen.
+// TakeRequest returns the request that carried the first bytes of a SockJS session on an HTTP transport. It returns nil
+// on later calls and for other connections.
+//
+// Authenticate with the cookies of this request, not those of the request that created the session. Any web page can
+// make a browser send that earlier request, without an Origin header and with a session ID of its choice.
 func TakeRequest(nc net.Conn) *http.Request {
 	c, ok := nc.(*httpSession)
 	if !ok {

@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 )
 
-// FuzzUnquote has encoding/json for its judge.
+// FuzzUnquote compares payloadDecoder with encoding/json.
 func FuzzUnquote(f *testing.F) {
 	for _, seed := range []string{
 		``, `[]`, ` [ "a" , "b" ] `, `"a"`, `["\u0000\n\"\\\/\b\f\r\t"]`, `["\ud83d\ude00é"]`, `["\ud83dx\ude00\ud83d\ud83d"]`, "[\"\xff\"]",
@@ -31,26 +31,26 @@ func FuzzUnquote(f *testing.F) {
 		for _, message := range list {
 			text, ok := message.(string)
 			if strings.HasSuffix(want, "\ufffd") && strings.HasPrefix(text, "\ufffd") {
-				return // The judge does not join halves of two messages.
+				return // encoding/json does not join a surrogate pair that spans two messages.
 			}
 			valid, want = valid && ok, want+text
 		}
 		var got bytes.Buffer
-		u := unquoter{to: &got}
-		if err := u.unquote(iotest.OneByteReader(strings.NewReader(payload))); (err == nil) != valid {
+		d := payloadDecoder{out: &got}
+		if err := d.decode(iotest.OneByteReader(strings.NewReader(payload))); (err == nil) != valid {
 			t.Fatalf("got %v, want valid %t", err, valid)
 		}
-		if err := u.unquote(strings.NewReader(`"."`)); err != nil || valid && got.String() != want+"." {
+		if err := d.decode(strings.NewReader(`"."`)); err != nil || valid && got.String() != want+"." {
 			t.Errorf("got %q, %v, want %q", &got, err, want+".")
 		}
 	})
 }
 
-func TestUnquoteJoinsHalvesOfTwoPayloads(t *testing.T) {
+func TestDecodeJoinsSplitSurrogatePair(t *testing.T) {
 	var got bytes.Buffer
-	u := unquoter{to: &got}
+	d := payloadDecoder{out: &got}
 	for _, payload := range []string{`["\ud83d"]`, `["\ude00"]`} {
-		if err := u.unquote(strings.NewReader(payload)); err != nil {
+		if err := d.decode(strings.NewReader(payload)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -59,25 +59,26 @@ func TestUnquoteJoinsHalvesOfTwoPayloads(t *testing.T) {
 	}
 }
 
-// FuzzQuote: each frame is a message from which a client has the body as it was.
+// FuzzQuote checks that encodeMessages produces one JSON string per STOMP frame, from which a client can recover the
+// body.
 func FuzzQuote(f *testing.F) {
-	for _, seed := range []string{"", "a\x00\n\n\r\"\\", "100% \u2028\uffff😀", "\xff\x00", strings.Repeat("\x00é", pieceSize/4)} {
+	for _, seed := range []string{"", "a\x00\n\n\r\"\\", "100% \u2028\uffff😀", "\xff\x00", strings.Repeat("\x00é", chunkSize/4)} {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
-		const form = "MESSAGE\na:b\n%scontent-length:%d\n\n%s\x00\n"
-		frame := fmt.Sprintf(form, "", len(body), body)
+		const format = "MESSAGE\na:b\n%scontent-length:%d\n\n%s\x00\n"
+		frame := fmt.Sprintf(format, "", len(body), body)
 		want := frame
 		if !utf8.Valid(body) {
 			text := base64.StdEncoding.EncodeToString(body)
-			want = fmt.Sprintf(form, "content-transfer-encoding:base64\n", len(text), text)
+			want = fmt.Sprintf(format, "content-transfer-encoding:base64\n", len(text), text)
 		}
 		var all []byte
-		err := quote([]byte(frame+"\n"+frame), func(piece []byte, _ bool) error {
-			if len(piece) > pieceSize+16 || bytes.ContainsAny(piece, "%\r\n\u2028\uffff") {
-				t.Errorf("got a piece of %d octets, %.80q", len(piece), piece)
+		err := encodeMessages([]byte(frame+"\n"+frame), func(chunk []byte, _ bool) error {
+			if len(chunk) > chunkSize+16 || bytes.ContainsAny(chunk, "%\r\n\u2028\uffff") {
+				t.Errorf("got a chunk of %d bytes, %.80q", len(chunk), chunk)
 			}
-			all = append(all, piece...)
+			all = append(all, chunk...)
 			return nil
 		})
 		var got []string

@@ -9,34 +9,37 @@ import (
 	"unicode/utf8"
 )
 
-// The frames of SockJS 0.3.3 that are always the same. The others are a["message",...] and c[code,"reason"].
+// The SockJS frames without a payload. The other two are a["message",...] and c[code,"reason"].
 const (
-	openFrame = "o"
-	beatFrame = "h"
+	openFrame      = "o"
+	heartbeatFrame = "h"
 )
 
 const (
-	// beatInterval keeps proxies from closing a connection on which STOMP has no heart-beats.
-	beatInterval = 25 * time.Second
-	// pieceSize is about how much of a frame is encoded at a time: JSON has up to six octets for one.
-	pieceSize = 32 << 10
+	// heartbeatInterval is the interval of SockJS heartbeats. They keep proxies from closing a connection that has no
+	// STOMP heart-beats.
+	heartbeatInterval = 25 * time.Second
+	// chunkSize is the approximate size of the chunks in which a frame is encoded. Chunking bounds memory use, because
+	// JSON escaping can turn one byte into six.
+	chunkSize = 32 << 10
 )
 
-// closeFrame is the last frame of a session.
+// closeFrame returns the SockJS frame that closes a session.
 func closeFrame(code int, text string) string {
 	quoted, _ := json.Marshal(text) // Never fails for a string.
 	return fmt.Sprintf("c[%d,%s]", code, quoted)
 }
 
-// quote makes one frame of SockJS of whole STOMP frames, each a message, and passes it on in pieces, which emit may keep.
-func quote(frames []byte, emit func(piece []byte, last bool) error) error {
-	b := append(make([]byte, 0, min(len(frames), pieceSize)+64), `a["`...)
+// encodeMessages encodes complete STOMP frames as one SockJS frame with one message per STOMP frame. It passes the
+// result to emit in chunks, which emit may retain.
+func encodeMessages(frames []byte, emit func(chunk []byte, last bool) error) error {
+	b := append(make([]byte, 0, min(len(frames), chunkSize)+64), `a["`...)
 	for {
-		n := frameEnd(frames)
-		for text := asText(frames[:n]); len(text) > 0; {
+		n := firstFrameLen(frames)
+		for text := toTextFrame(frames[:n]); len(text) > 0; {
 			r, size := utf8.DecodeRune(text)
 			b, text = appendQuoted(b, r), text[size:]
-			if len(b) >= pieceSize {
+			if len(b) >= chunkSize {
 				if err := emit(b, false); err != nil {
 					return err
 				}
@@ -50,8 +53,8 @@ func quote(frames []byte, emit func(piece []byte, last bool) error) error {
 	}
 }
 
-// appendQuoted appends a character of a JSON string. The protocol has those escaped too that some browsers drop; and the client
-// of eventsource takes % for the escape of a URL.
+// appendQuoted appends r as part of a JSON string. It also escapes the characters that SockJS requires because some
+// browsers drop them, and "%", which the eventsource client treats as a URL escape.
 func appendQuoted(b []byte, r rune) []byte {
 	const hex = "0123456789abcdef"
 	switch {
@@ -65,15 +68,16 @@ func appendQuoted(b []byte, r rune) []byte {
 	return utf8.AppendRune(b, r)
 }
 
-// asText returns a STOMP frame whose body SockJS can carry, which has text only: one that is not UTF-8 goes as base64, and a header
-// says so. To end the session instead would let one publisher end those of all subscribers.
-func asText(frame []byte) []byte {
-	const end, encoding = "\x00\n", "content-transfer-encoding:"
+// toTextFrame makes a STOMP frame safe for SockJS, which carries only text. A body that is not valid UTF-8 is encoded
+// as base64 and marked with a content-transfer-encoding header. Closing the session instead would let one publisher
+// disconnect all subscribers.
+func toTextFrame(frame []byte) []byte {
+	const terminator, encoding = "\x00\n", "content-transfer-encoding:"
 	head, body, _ := bytes.Cut(frame, []byte("\n\n"))
 	if utf8.Valid(body) {
 		return frame
 	}
-	body = body[:len(body)-len(end)]
+	body = body[:len(body)-len(terminator)]
 	var b []byte
 	for line := range bytes.Lines(frame[:len(head)+1]) {
 		if !bytes.HasPrefix(line, lengthHeader[1:]) && !bytes.HasPrefix(line, []byte(encoding)) {
@@ -81,5 +85,5 @@ func asText(frame []byte) []byte {
 		}
 	}
 	b = fmt.Appendf(b, "%sbase64%s%d\n\n", encoding, lengthHeader, base64.StdEncoding.EncodedLen(len(body)))
-	return append(base64.StdEncoding.AppendEncode(b, body), end...)
+	return append(base64.StdEncoding.AppendEncode(b, body), terminator...)
 }

@@ -9,129 +9,132 @@ import (
 	"time"
 )
 
-// streamSize is after how many octets a streaming answer ends, and the client asks again: browsers keep all of one in memory.
-const streamSize = 128 << 10
+// maxStreamSize is the number of bytes after which a streaming response ends and the client sends a new request.
+// Browsers keep the whole response in memory.
+const maxStreamSize = 128 << 10
 
-// receiver is how a transport writes frames into the answer to a request.
-type receiver struct {
-	contentType   string
-	prelude       string
-	before, after string // each frame
-	size          int    // the answer ends with the frame that reaches it
+// httpTransport describes how a SockJS transport writes frames into an HTTP response.
+type httpTransport struct {
+	contentType              string
+	prelude                  string
+	framePrefix, frameSuffix string // written around each frame
+	maxSize                  int    // the response ends after the frame that reaches this many bytes
 }
 
-// receivers are the transports by the last part of their paths.
-var receivers = map[string]*receiver{
+// httpTransports maps the last element of a request path to its transport.
+var httpTransports = map[string]*httpTransport{
 	"xhr":           {"application/javascript; charset=UTF-8", "", "", "\n", 1},
-	"xhr_streaming": {"application/javascript; charset=UTF-8", strings.Repeat(beatFrame, 2048) + "\n", "", "\n", streamSize},
-	"eventsource":   {"text/event-stream; charset=UTF-8", "\r\n", "data: ", "\r\n\r\n", streamSize},
+	"xhr_streaming": {"application/javascript; charset=UTF-8", strings.Repeat(heartbeatFrame, 2048) + "\n", "", "\n", maxStreamSize},
+	"eventsource":   {"text/event-stream; charset=UTF-8", "\r\n", "data: ", "\r\n\r\n", maxStreamSize},
 }
 
-// response is the answer to a request that receives.
-type response struct {
-	w       http.ResponseWriter
-	control *http.ResponseController
-	kind    *receiver
-	left    int  // octets until it ends
-	within  bool // a frame is begun
+// frameWriter writes SockJS frames into the response to a receiving request.
+type frameWriter struct {
+	w         http.ResponseWriter
+	control   *http.ResponseController
+	transport *httpTransport
+	remaining int  // bytes until the response ends
+	inFrame   bool // a frame is partly written
 }
 
-// write writes a piece, and flushes at the end of a frame.
-func (a *response) write(p piece) error {
-	if !a.within {
-		_, _ = io.WriteString(a.w, a.kind.before) // The next write fails too.
+// write writes a chunk, and flushes the response at the end of a frame.
+func (fw *frameWriter) write(p frameChunk) error {
+	if !fw.inFrame {
+		_, _ = io.WriteString(fw.w, fw.transport.framePrefix) // If this fails, the next write fails too.
 	}
-	a.within, a.left = !p.last, a.left-len(p.data)
-	if _, err := a.w.Write(p.data); err != nil || !p.last {
+	fw.inFrame, fw.remaining = !p.last, fw.remaining-len(p.data)
+	if _, err := fw.w.Write(p.data); err != nil || !p.last {
 		return err
 	}
-	if _, err := io.WriteString(a.w, a.kind.after); err != nil {
+	if _, err := io.WriteString(fw.w, fw.transport.frameSuffix); err != nil {
 		return err
 	}
-	if err := a.control.Flush(); !errors.Is(err, http.ErrNotSupported) {
+	if err := fw.control.Flush(); !errors.Is(err, http.ErrNotSupported) {
 		return err
 	}
-	a.left = 0 // Behind such middleware only its end sends an answer.
+	fw.remaining = 0 // The middleware cannot flush, so end the response to deliver the frame.
 	return nil
 }
 
-func wholeFrame(frame string) piece { return piece{[]byte(frame), true} }
+func wholeFrame(frame string) frameChunk { return frameChunk{[]byte(frame), true} }
 
-// serveReceive answers a request with what is written to the session.
-func (c *httpSession) serveReceive(w http.ResponseWriter, r *http.Request, kind *receiver) {
-	a := &response{w: w, control: http.NewResponseController(w), kind: kind, left: kind.size}
-	w.Header().Set("Content-Type", kind.contentType)
-	w.Header().Set("X-Accel-Buffering", "no") // For nginx.
-	first, refusal := c.attach(a.control)
-	_, _ = io.WriteString(w, kind.prelude) // The next write fails too.
+// serveReceive streams the session's output into the response.
+func (c *httpSession) serveReceive(w http.ResponseWriter, r *http.Request, transport *httpTransport) {
+	fw := &frameWriter{w: w, control: http.NewResponseController(w), transport: transport, remaining: transport.maxSize}
+	w.Header().Set("Content-Type", transport.contentType)
+	w.Header().Set("X-Accel-Buffering", "no") // Disables response buffering in nginx.
+	first, refusal := c.attachReceiver(fw.control)
+	_, _ = io.WriteString(w, transport.prelude) // If this fails, the next write fails too.
 	if refusal != "" {
-		_ = a.write(wholeFrame(refusal)) // The client is gone.
+		_ = fw.write(wholeFrame(refusal)) // Fails only if the client is gone.
 		return
 	}
-	goesOn := false
-	defer func() { c.detach(goesOn) }()
-	if !first || a.write(wholeFrame(openFrame)) == nil {
-		goesOn = c.carry(r.Context(), a)
+	keepSession := false
+	defer func() { c.detachReceiver(keepSession) }()
+	if !first || fw.write(wholeFrame(openFrame)) == nil {
+		keepSession = c.streamFrames(r.Context(), fw)
 	}
 }
 
-// attach makes a request the one that receives, or returns the frame that refuses it.
-func (c *httpSession) attach(control *http.ResponseController) (first bool, refusal string) {
+// attachReceiver makes a request the session's receiver and reports whether it is the first one. If the session has
+// ended or already has a receiver, it returns the close frame to send instead.
+func (c *httpSession) attachReceiver(control *http.ResponseController) (first bool, refusal string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	deadline := time.Now().Add(c.stall)
+	deadline := time.Now().Add(c.stallTimeout)
 	switch {
-	case c.over():
-		refusal = c.last
+	case c.hasEnded():
+		refusal = c.finalFrame
 	case c.receiver != nil:
 		refusal = closeFrame(2010, "Another connection still open")
 	default:
-		first, deadline = !c.opened, time.Time{} // The WriteTimeout of a host program is not meant for a stream.
-		c.receiver, c.opened = control, true
-		c.arm(true)
+		first, deadline = !c.hadReceiver, time.Time{} // The host application's WriteTimeout must not cut off a stream.
+		c.receiver, c.hadReceiver = control, true
+		c.setWaitingLocked(true)
 	}
-	_ = control.SetWriteDeadline(deadline) // Not every server can.
+	_ = control.SetWriteDeadline(deadline) // Not every server supports deadlines.
 	return first, refusal
 }
 
-// detach undoes attach, before the client sees the end of the answer.
-func (c *httpSession) detach(goesOn bool) {
+// detachReceiver undoes attachReceiver, and aborts the session unless keepSession is set. It must run before the client
+// sees the end of the response, because the client then sends its next request.
+func (c *httpSession) detachReceiver(keepSession bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_ = c.receiver.SetWriteDeadline(time.Now().Add(c.stall)) // For that end.
+	_ = c.receiver.SetWriteDeadline(time.Now().Add(c.stallTimeout)) // Bounds the write that ends the response.
 	c.receiver = nil
-	if !goesOn {
-		c.abort()
+	if !keepSession {
+		c.abortLocked()
 	}
-	c.arm(goesOn)
+	c.setWaitingLocked(keepSession)
 }
 
-// carry writes frames until the answer is long enough. false: the session ends, also with a request that was given up, since nobody
-// knows what of its answer has arrived.
-func (c *httpSession) carry(ctx context.Context, a *response) bool {
-	beat := time.NewTicker(beatInterval)
-	defer beat.Stop()
-	for a.left > 0 || a.within {
-		c.expect(false)
-		beats, closing := beat.C, c.closing
-		if a.within {
-			beats, closing = nil, c.ended
+// streamFrames writes frames until the response reaches its size limit, and reports whether the session continues. A
+// canceled request ends the session, because there is no way to know which frames the client received.
+func (c *httpSession) streamFrames(ctx context.Context, fw *frameWriter) bool {
+	ticker := time.NewTicker(heartbeatInterval)
+	defer ticker.Stop()
+	for fw.remaining > 0 || fw.inFrame {
+		c.setWaiting(false)
+		heartbeats, closing := ticker.C, c.closing
+		if fw.inFrame {
+			heartbeats, closing = nil, c.ended
 		}
 		select {
-		case p := <-c.pieces:
-			if !c.put(a, p) {
+		case p := <-c.chunks:
+			if !c.writeChunk(fw, p) {
 				return false
 			}
 			if p.last {
 				c.flushed <- struct{}{}
 			}
-		case <-beats:
-			if !c.put(a, wholeFrame(beatFrame)) {
+		case <-heartbeats:
+			if !c.writeChunk(fw, wholeFrame(heartbeatFrame)) {
 				return false
 			}
 		case <-closing:
-			if !a.within {
-				c.put(a, wholeFrame(c.last)) // It does not change any more.
+			if !fw.inFrame {
+				c.writeChunk(fw, wholeFrame(c.finalFrame)) // The frame is immutable once closing is closed.
 			}
 			return false
 		case <-ctx.Done():
@@ -141,27 +144,28 @@ func (c *httpSession) carry(ctx context.Context, a *response) bool {
 	return true
 }
 
-// put writes a piece, for which the client has its time. false: it did not take it, or the session was over.
-func (c *httpSession) put(a *response, p piece) bool {
-	c.expect(true)
-	return !c.over() && a.write(p) == nil
+// writeChunk writes a chunk under the stall timeout. It returns false if the write failed or the session has ended.
+func (c *httpSession) writeChunk(fw *frameWriter, p frameChunk) bool {
+	c.setWaiting(true)
+	return !c.hasEnded() && fw.write(p) == nil
 }
 
-// serveSend passes on the messages of a request, and answers when the session has read them. What comes for one that has ended is
-// dropped as on a socket: after a failure the client would not read its last frames.
+// serveSend passes the messages in a request to the session and responds once the session has read them. Messages for
+// an ended session are silently dropped, as on a socket, because after an error response the client would not read its
+// last frames.
 func (c *httpSession) serveSend(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
 	var err error
 	select {
-	case c.sending <- struct{}{}:
-		err = c.take(r, control)
-		<-c.sending
+	case c.sendSlot <- struct{}{}:
+		err = c.forwardBody(r, control)
+		<-c.sendSlot
 	case <-c.ended:
 	case <-r.Context().Done():
-		_ = c.Abort() // Nothing may follow what is missing.
+		_ = c.Abort() // This request's data is lost, so later data must not be accepted.
 	}
 	c.mu.Lock()
-	_ = control.SetWriteDeadline(time.Now().Add(c.stall)) // Not every server can.
+	_ = control.SetWriteDeadline(time.Now().Add(c.stallTimeout)) // Not every server supports deadlines.
 	c.mu.Unlock()
 	switch {
 	case errors.Is(err, errNoPayload):
@@ -169,36 +173,37 @@ func (c *httpSession) serveSend(w http.ResponseWriter, r *http.Request) {
 	case errors.Is(err, errBrokenJSON):
 		http.Error(w, "Broken JSON encoding.", http.StatusInternalServerError)
 	default:
-		_, _ = io.Copy(io.Discard, r.Body) // Ends at the deadline.
+		_, _ = io.Copy(io.Discard, r.Body) // The read deadline bounds this.
 		w.WriteHeader(http.StatusNoContent)
 	}
 }
 
-// take passes on the body of the request whose turn it is. That has as long as the session gives a frame.
-func (c *httpSession) take(r *http.Request, control *http.ResponseController) error {
+// forwardBody decodes the request body into the session's input. The caller holds the send slot. The body has no
+// deadline of its own, because the session's timeout for a frame applies.
+func (c *httpSession) forwardBody(r *http.Request, control *http.ResponseController) error {
 	c.mu.Lock()
-	if c.over() {
+	if c.hasEnded() {
 		c.mu.Unlock()
 		return nil
 	}
-	if !c.heard {
-		c.heard, c.tls, c.request = true, r.TLS, r.WithContext(r.Context())
+	if !c.hadSender {
+		c.hadSender, c.tls, c.request = true, r.TLS, r.WithContext(r.Context())
 		c.request.Body = http.NoBody
 	}
 	c.sender = control
-	_ = control.SetReadDeadline(time.Time{}) // Not every server can.
+	_ = control.SetReadDeadline(time.Time{}) // Not every server supports deadlines.
 	c.mu.Unlock()
 
-	err := c.in.unquote(r.Body)
+	err := c.decoder.decode(r.Body)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.sender = nil
 	if err != nil {
-		_ = control.SetReadDeadline(time.Now().Add(closeTime)) // For the rest of the body.
+		_ = control.SetReadDeadline(time.Now().Add(closeTimeout)) // Bounds reading the rest of the body.
 	}
-	if errors.Is(err, errBrokenJSON) && c.in.passed {
-		c.abort() // Nothing may follow what is missing.
+	if errors.Is(err, errBrokenJSON) && c.decoder.wroteOutput {
+		c.abortLocked() // Part of the payload is lost, so later data must not be accepted.
 	}
 	return err
 }

@@ -14,90 +14,92 @@ import (
 	"github.com/coder/websocket"
 )
 
-// httpSession is a session of SockJS without WebSocket, as a net.Conn. It has no goroutine and no queue: Read takes from the request that
-// sends, Write waits for the one that receives. So what waits for a client is in the outbox of its connection, under the limits of that.
+// httpSession is a SockJS session on an HTTP transport, presented as a net.Conn. It has no goroutine and no queue: Read
+// takes data directly from the sending request, and Write blocks until the receiving request has written the data.
+// Pending output therefore stays in the connection's outbox, where its limits apply.
 type httpSession struct {
 	// Immutable.
-	here, there   net.Addr      // of the first request
-	local, remote net.Conn      // incoming octets: requests write into local, Read reads from remote
-	sending       chan struct{} // has a token while a request sends
-	pieces        chan piece    // from Write to the request that receives
-	flushed       chan struct{} // from that to Write: a frame has left
-	closing       chan struct{} // closed when last is set
-	ended         chan struct{} // closed when nothing more is carried
-	end           func()        // closes it
-	closed        func()        // tells the SockJS
+	localAddr, remoteAddr  net.Addr        // addresses of the first request
+	pipeWriter, pipeReader net.Conn        // input pipe: sending requests write, Read reads
+	sendSlot               chan struct{}   // semaphore held by the request that is sending
+	chunks                 chan frameChunk // from Write to the receiving request
+	flushed                chan struct{}   // tells Write that a whole frame was flushed
+	closing                chan struct{}   // closed when finalFrame is set
+	ended                  chan struct{}   // closed when the session transfers no more data
+	markEnded              func()          // closes ended, once
+	onClose                func()          // notifies the SockJS server, once
 
-	in      unquoter // owned by who has the token of sending
-	partial []byte   // owned by the writer: a frame whose end is not written yet
+	decoder payloadDecoder // owned by the holder of sendSlot
+	partial []byte         // owned by the writer; an incomplete STOMP frame
 
-	mu       sync.Mutex
-	receiver *http.ResponseController // guarded by mu; of the request that receives, nil: there is none
-	sender   *http.ResponseController // guarded by mu; of the one that sends
-	opened   bool                     // guarded by mu; there was a receiver
-	heard    bool                     // guarded by mu; there was a sender
-	request  *http.Request            // guarded by mu; of the first sender, until it is taken
-	tls      *tls.ConnectionState     // guarded by mu; of the same
-	last     string                   // guarded by mu; the close frame
-	stall    time.Duration            // guarded by mu
-	due      time.Time                // guarded by mu; until when the client is waited for, zero: it is not
-	timer    *time.Timer              // guarded by mu; calls overdue then
-	extra    Overtime                 // guarded by mu
-	stalled  bool                     // guarded by mu; the session has ended because a receiver accepted nothing
+	mu            sync.Mutex
+	receiver      *http.ResponseController // guarded by mu; the receiving request, or nil
+	sender        *http.ResponseController // guarded by mu; the sending request, or nil
+	hadReceiver   bool                     // guarded by mu
+	hadSender     bool                     // guarded by mu
+	request       *http.Request            // guarded by mu; the first sending request, until TakeRequest
+	tls           *tls.ConnectionState     // guarded by mu; TLS state of the first sending request
+	finalFrame    string                   // guarded by mu; the SockJS close frame
+	stallTimeout  time.Duration            // guarded by mu
+	stallDeadline time.Time                // guarded by mu; zero unless waiting for the client
+	stallTimer    *time.Timer              // guarded by mu; calls handleStallTimer at stallDeadline
+	grace         Overtime                 // guarded by mu
+	stalled       bool                     // guarded by mu; the session ended because the receiver stopped reading
 }
 
-// piece is a part of a frame.
-type piece struct {
+// frameChunk is a part of an encoded SockJS frame.
+type frameChunk struct {
 	data []byte
 	last bool
 }
 
 var _ net.Conn = (*httpSession)(nil)
 
-func newHTTPSession(r *http.Request, stall time.Duration, closed func()) *httpSession {
-	from, _ := netip.ParseAddrPort(r.RemoteAddr) // Not valid for a listener of the program without addresses.
+func newHTTPSession(r *http.Request, stallTimeout time.Duration, onClose func()) *httpSession {
+	from, _ := netip.ParseAddrPort(r.RemoteAddr) // A host application's listener may have no IP addresses.
 	c := &httpSession{
-		here: &net.TCPAddr{}, there: net.TCPAddrFromAddrPort(from), stall: stall, closed: sync.OnceFunc(closed),
-		sending: make(chan struct{}, 1), pieces: make(chan piece), flushed: make(chan struct{}, 1),
+		localAddr: &net.TCPAddr{}, remoteAddr: net.TCPAddrFromAddrPort(from), stallTimeout: stallTimeout, onClose: sync.OnceFunc(onClose),
+		sendSlot: make(chan struct{}, 1), chunks: make(chan frameChunk), flushed: make(chan struct{}, 1),
 		closing: make(chan struct{}), ended: make(chan struct{}),
 	}
-	if here, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
-		c.here = here
+	if localAddr, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
+		c.localAddr = localAddr
 	}
-	c.end = sync.OnceFunc(func() { close(c.ended) })
-	c.local, c.remote = net.Pipe()
-	c.in.to = c.local
+	c.markEnded = sync.OnceFunc(func() { close(c.ended) })
+	c.pipeWriter, c.pipeReader = net.Pipe()
+	c.decoder.out = c.pipeWriter
 	return c
 }
 
-// Read implements net.Conn. The end of the session, however it came, is io.EOF.
-func (c *httpSession) Read(p []byte) (int, error) { return c.remote.Read(p) }
+// Read implements net.Conn. It returns io.EOF when the session has ended, for whatever reason.
+func (c *httpSession) Read(p []byte) (int, error) { return c.pipeReader.Read(p) }
 
-// Write implements net.Conn. It is for one goroutine at a time, and returns when the frames are in a socket. One that p does not
-// end is kept until it ends. The error of a stall is os.ErrDeadlineExceeded.
+// Write implements net.Conn. It blocks until the complete STOMP frames in p are written to a socket, and buffers an
+// incomplete frame until the rest arrives. On a stall it returns os.ErrDeadlineExceeded. It must not be called
+// concurrently.
 func (c *httpSession) Write(p []byte) (int, error) {
-	all, whole := p, 0
+	data, completeLen := p, 0
 	if len(c.partial) > 0 {
 		c.partial = append(c.partial, p...)
-		all = c.partial
+		data = c.partial
 	}
-	for n := 1; n > 0 && whole < len(all); whole += n {
-		n = frameEnd(all[whole:])
+	for n := 1; n > 0 && completeLen < len(data); completeLen += n {
+		n = firstFrameLen(data[completeLen:])
 	}
 	c.partial = nil
-	if whole > 0 {
-		if err := quote(all[:whole], c.hand); err != nil {
+	if completeLen > 0 {
+		if err := encodeMessages(data[:completeLen], c.sendChunk); err != nil {
 			return 0, err
 		}
 	}
-	c.partial = append(c.partial, all[whole:]...)
+	c.partial = append(c.partial, data[completeLen:]...)
 	return len(p), nil
 }
 
-// hand passes a piece to the request that receives.
-func (c *httpSession) hand(data []byte, last bool) error {
+// sendChunk passes a chunk to the receiving request. For the last chunk of a frame it also waits for the flush.
+func (c *httpSession) sendChunk(data []byte, last bool) error {
 	select {
-	case c.pieces <- piece{data, last}:
+	case c.chunks <- frameChunk{data, last}:
 		if !last {
 			return nil
 		}
@@ -109,7 +111,7 @@ func (c *httpSession) hand(data []byte, last bool) error {
 	case <-c.ended:
 	}
 	select {
-	case <-c.flushed: // The client has left as soon as it had that.
+	case <-c.flushed: // The client disconnected right after it received the frame.
 		return nil
 	default:
 	}
@@ -119,46 +121,47 @@ func (c *httpSession) hand(data []byte, last bool) error {
 	return net.ErrClosed
 }
 
-// expect begins or ends a wait for the client: to come with a request that receives, or to accept what is written to that.
-func (c *httpSession) expect(waits bool) {
+// setWaiting starts or stops the stall timer. The timer runs while the session waits for the client to open a receiving
+// request or to read from it.
+func (c *httpSession) setWaiting(waiting bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.arm(waits)
+	c.setWaitingLocked(waiting)
 }
 
-// arm is expect for who holds c.mu.
-func (c *httpSession) arm(waits bool) {
-	c.due, c.extra = time.Time{}, Overtime{}
-	if c.timer != nil {
-		c.timer.Stop()
+// setWaitingLocked is setWaiting for a caller that holds c.mu.
+func (c *httpSession) setWaitingLocked(waiting bool) {
+	c.stallDeadline, c.grace = time.Time{}, Overtime{}
+	if c.stallTimer != nil {
+		c.stallTimer.Stop()
 	}
-	if waits && !c.over() {
-		c.due, c.timer = time.Now().Add(c.stall), time.AfterFunc(c.stall, c.overdue)
+	if waiting && !c.hasEnded() {
+		c.stallDeadline, c.stallTimer = time.Now().Add(c.stallTimeout), time.AfterFunc(c.stallTimeout, c.handleStallTimer)
 	}
 }
 
-// overdue ends the session of a client that has had its time.
-func (c *httpSession) overdue() {
+// handleStallTimer aborts the session if the client has missed stallDeadline and any extension for a process pause.
+func (c *httpSession) handleStallTimer() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.due.IsZero() || time.Now().Before(c.due) {
-		return // It has just come.
+	if c.stallDeadline.IsZero() || time.Now().Before(c.stallDeadline) {
+		return // The client made progress just as the timer fired.
 	}
-	if more := c.extra.After(c.due); more > 0 {
-		c.due = time.Now().Add(more)
-		c.timer.Reset(more)
+	if extension := c.grace.After(c.stallDeadline); extension > 0 {
+		c.stallDeadline = time.Now().Add(extension)
+		c.stallTimer.Reset(extension)
 		return
 	}
 	c.stalled = c.receiver != nil
-	c.abort()
+	c.abortLocked()
 }
 
-func (c *httpSession) hasten(stall time.Duration) {
+func (c *httpSession) shortenStallTimeout(timeout time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.stall > stall {
-		c.stall = stall
-		c.arm(!c.due.IsZero())
+	if c.stallTimeout > timeout {
+		c.stallTimeout = timeout
+		c.setWaitingLocked(!c.stallDeadline.IsZero())
 	}
 }
 
@@ -168,7 +171,7 @@ func (c *httpSession) hasStalled() bool {
 	return c.stalled
 }
 
-func (c *httpSession) over() bool {
+func (c *httpSession) hasEnded() bool {
 	select {
 	case <-c.ended:
 		return true
@@ -177,82 +180,83 @@ func (c *httpSession) over() bool {
 	}
 }
 
-// CloseReason has the client told of the end, with the code and the text. Read goes on until it has been.
+// CloseReason queues a close frame with the given code and text. Read keeps working until the frame has been sent.
 func (c *httpSession) CloseReason(code int, text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.closeWith(code, text)
+	c.setFinalFrame(code, text)
 }
 
-// closeWith sets the close frame, unless there is one. c.mu is held.
-func (c *httpSession) closeWith(code int, text string) {
-	if c.last == "" {
-		c.last = closeFrame(code, text)
+// setFinalFrame sets the close frame, unless it is already set. The caller holds c.mu.
+func (c *httpSession) setFinalFrame(code int, text string) {
+	if c.finalFrame == "" {
+		c.finalFrame = closeFrame(code, text)
 		close(c.closing)
 	}
 }
 
-// Close implements net.Conn: it waits up to a second for the client to fetch the close frame.
+// Close implements net.Conn. It waits up to a second for the client to fetch the close frame.
 func (c *httpSession) Close() error {
-	_ = c.local.Close() // Who sends must not wait for a session that reads no more.
+	_ = c.pipeWriter.Close() // Unblock a sending request, because the session reads no more.
 	c.mu.Lock()
-	waits := c.opened && c.last == "" // After CloseReason it has had its time, unless it is being told right now.
-	waits = waits || c.receiver != nil
-	c.closeWith(int(websocket.StatusNormalClosure), "")
+	shouldWait := c.hadReceiver && c.finalFrame == "" // After CloseReason, wait only if a receiver is attached.
+	shouldWait = shouldWait || c.receiver != nil
+	c.setFinalFrame(int(websocket.StatusNormalClosure), "")
 	c.mu.Unlock()
-	if waits {
+	if shouldWait {
 		select {
 		case <-c.ended:
-		case <-time.After(closeTime):
+		case <-time.After(closeTimeout):
 		}
 	}
-	defer c.closed()
-	_ = TakeRequest(c) // What is remembered of a session is small.
+	defer c.onClose()
+	_ = TakeRequest(c) // Closed sessions are remembered for a while, so release the request.
 	return c.Abort()
 }
 
-// Abort ends the session at once. Close must follow all the same.
+// Abort ends the session immediately. The caller must still call Close.
 func (c *httpSession) Abort() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.abort()
+	c.abortLocked()
 	return nil
 }
 
-// abort is Abort for who holds c.mu. Requests that wait for their sockets are interrupted, where their server can do that; one
-// that sends a little later, since its client would not read its last frames after a failure.
-func (c *httpSession) abort() {
-	if c.over() {
+// abortLocked is Abort for a caller that holds c.mu. It interrupts requests that are blocked on their sockets, if their
+// server supports deadlines. A sending request gets closeTimeout to finish, because after a failed send the client
+// would not read its last frames.
+func (c *httpSession) abortLocked() {
+	if c.hasEnded() {
 		return
 	}
-	c.closeWith(int(websocket.StatusProtocolError), "Connection interrupted")
-	c.end()
-	_ = c.local.Close() // A pipe's close does not fail.
-	if c.receiver != nil && !c.due.IsZero() {
+	c.setFinalFrame(int(websocket.StatusProtocolError), "Connection interrupted")
+	c.markEnded()
+	_ = c.pipeWriter.Close() // Closing a pipe never fails.
+	if c.receiver != nil && !c.stallDeadline.IsZero() {
 		_ = c.receiver.SetWriteDeadline(time.Now())
 	}
 	if c.sender != nil {
-		_ = c.sender.SetReadDeadline(time.Now().Add(closeTime))
+		_ = c.sender.SetReadDeadline(time.Now().Add(closeTimeout))
 	}
-	c.arm(false)
+	c.setWaitingLocked(false)
 }
 
 // LocalAddr implements net.Conn.
-func (c *httpSession) LocalAddr() net.Addr { return c.here }
+func (c *httpSession) LocalAddr() net.Addr { return c.localAddr }
 
 // RemoteAddr implements net.Conn.
-func (c *httpSession) RemoteAddr() net.Addr { return c.there }
+func (c *httpSession) RemoteAddr() net.Addr { return c.remoteAddr }
 
-// SetDeadline implements net.Conn, for reads.
+// SetDeadline implements net.Conn. It affects only reads.
 func (c *httpSession) SetDeadline(t time.Time) error { return c.SetReadDeadline(t) }
 
-// SetReadDeadline implements net.Conn. That the session has ended is for Read to say.
+// SetReadDeadline implements net.Conn. It does not fail on an ended session; the next Read reports that.
 func (c *httpSession) SetReadDeadline(t time.Time) error {
-	if err := c.remote.SetReadDeadline(t); !errors.Is(err, io.ErrClosedPipe) {
+	if err := c.pipeReader.SetReadDeadline(t); !errors.Is(err, io.ErrClosedPipe) {
 		return err
 	}
 	return nil
 }
 
-// SetWriteDeadline implements net.Conn. Writes have none: Stalls is true.
+// SetWriteDeadline implements net.Conn. Write deadlines are not supported, because the stall timeout bounds writes.
 func (c *httpSession) SetWriteDeadline(time.Time) error { return os.ErrNoDeadline }

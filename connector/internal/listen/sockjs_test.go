@@ -15,8 +15,9 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
-// polled runs a test in a bubble. post answers with status and body; latest is the newest session.
-func polled(t *testing.T, test func(t *testing.T, post func(path, body, want string), latest func() net.Conn)) {
+// runPollingTest runs test against a SockJS server in a synctest bubble. post sends a request and compares the status
+// and the body with want. latest returns the newest session.
+func runPollingTest(t *testing.T, test func(t *testing.T, post func(path, body, want string), latest func() net.Conn)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		var latest net.Conn
@@ -34,29 +35,30 @@ func polled(t *testing.T, test func(t *testing.T, post func(path, body, want str
 	})
 }
 
-func TestSockJSBeatsAndWaitsForTheNextPoll(t *testing.T) {
-	polled(t, func(t *testing.T, post func(path, body, want string), latest func() net.Conn) {
-		begun := time.Now()
+func TestSockJSHeartbeatAndPollTimeout(t *testing.T) {
+	runPollingTest(t, func(t *testing.T, post func(path, body, want string), latest func() net.Conn) {
+		start := time.Now()
 		post("/0/a/xhr", "", "200 o")
 		go post("/0/a/xhr", "", "200 h")
 		synctest.Wait()
 		post("/1/a/xhr", "", `200 c[2010,"Another connection still open"]`)
 		_, err := latest().Read(make([]byte, 1))
-		if took := time.Since(begun).Truncate(time.Second); !errors.Is(err, io.EOF) || took != 35*time.Second || listen.Stalled(latest()) {
-			t.Errorf("got %v after %v, want the end 10 s after a beat at 25 s", err, took)
+		if took := time.Since(start).Truncate(time.Second); !errors.Is(err, io.EOF) || took != 35*time.Second || listen.Stalled(latest()) {
+			t.Errorf("got %v after %v, want EOF 10 s after the heartbeat at 25 s", err, took)
 		}
 		post("/0/a/xhr", "", `200 c[1002,"Connection interrupted"]`)
 	})
 }
 
 func TestSockJSBrokenPayloads(t *testing.T) {
-	polled(t, func(t *testing.T, post func(path, body, want string), latest func() net.Conn) {
+	runPollingTest(t, func(t *testing.T, post func(path, body, want string), latest func() net.Conn) {
 		post("/0/a/xhr", "", "200 o")
 		go func() {
 			post("/0/a/xhr_send", "", "500 Payload expected.")
 			post("/0/a/xhr_send", `["lost`, "500 Broken JSON encoding.")
 			post("/0/a/xhr_send", `["a","b"]`, "204")
-			post("/0/a/xhr_send", `["`+strings.Repeat("x", 10_000), "500 Broken JSON encoding.") // Some has been read: that is the end.
+			// Part of this payload was already forwarded, so the session ends.
+			post("/0/a/xhr_send", `["`+strings.Repeat("x", 10_000), "500 Broken JSON encoding.")
 			post("/0/a/xhr_send", `["c"]`, "204")
 		}()
 		if got, err := io.ReadAll(latest()); strings.TrimRight(string(got), "x") != "ab" || err != nil {
@@ -66,8 +68,8 @@ func TestSockJSBrokenPayloads(t *testing.T) {
 	})
 }
 
-func TestSockJSForgetsEndedSessions(t *testing.T) {
-	polled(t, func(_ *testing.T, post func(path, body, want string), latest func() net.Conn) {
+func TestSockJSPrunesClosedSessions(t *testing.T) {
+	runPollingTest(t, func(_ *testing.T, post func(path, body, want string), latest func() net.Conn) {
 		for i := range 1_025 {
 			post(fmt.Sprintf("/0/%d/xhr", i), "", "200 o")
 			latest().(interface{ CloseReason(code int, text string) }).CloseReason(1008, "why")

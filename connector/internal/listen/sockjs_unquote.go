@@ -12,73 +12,74 @@ import (
 )
 
 var (
-	// errNoPayload says that a client sent nothing in place of messages.
+	// errNoPayload means that the client sent an empty payload.
 	errNoPayload = errors.New("payload expected")
-	// errBrokenJSON says that it sent neither a list of strings nor a string.
+	// errBrokenJSON means that the payload is neither a JSON string nor an array of strings.
 	errBrokenJSON = errors.New("broken JSON")
 )
 
-// unquoter passes on the octets of a SockJS client's messages while they come. So a message needs no limit of its own, and no memory
-// beside what the limits of STOMP frames allow: encoding/json would hold each string as a whole. It is for one goroutine at a time.
-type unquoter struct {
-	to     io.Writer
-	passed bool // some of the latest payload was passed on
-	half   rune // the first of a pair of surrogates, 0: none. Clients cut large frames into messages anywhere.
+// payloadDecoder decodes the JSON strings in a SockJS payload as a stream. Unlike encoding/json it never holds a whole
+// string in memory, so the STOMP frame limits are the only size limits needed. It is not safe for concurrent use.
+type payloadDecoder struct {
+	out           io.Writer
+	wroteOutput   bool // part of the current payload was written to out
+	highSurrogate rune // A pending high surrogate, or 0. Clients may split a surrogate pair across messages.
 }
 
-// Write implements io.Writer, for the buffer of a payload.
-func (u *unquoter) Write(p []byte) (int, error) {
-	u.passed = true
-	return u.to.Write(p)
+// Write implements io.Writer. It receives the decoded bytes when the payload's buffer is flushed.
+func (d *payloadDecoder) Write(p []byte) (int, error) {
+	d.wroteOutput = true
+	return d.out.Write(p)
 }
 
-// payloads are the buffers of unquote, which idle sessions do without.
-var payloads = sync.Pool{New: func() any { return bufio.NewReadWriter(bufio.NewReader(nil), bufio.NewWriter(nil)) }}
+// payloadBuffers pools the buffers of decode, so that idle sessions hold none.
+var payloadBuffers = sync.Pool{New: func() any { return bufio.NewReadWriter(bufio.NewReader(nil), bufio.NewWriter(nil)) }}
 
-// unquote passes on one payload, to its end. The error is errNoPayload, errBrokenJSON, also for one that was cut off, or that of the writer.
-func (u *unquoter) unquote(payload io.Reader) error {
-	p := payloads.Get().(*bufio.ReadWriter)
-	p.Reader.Reset(payload)
-	p.Writer.Reset(u)
+// decode reads one payload to its end and writes the decoded bytes to d.out. It returns errNoPayload, errBrokenJSON
+// (also for a truncated payload) or the writer's error.
+func (d *payloadDecoder) decode(payload io.Reader) error {
+	buf := payloadBuffers.Get().(*bufio.ReadWriter)
+	buf.Reader.Reset(payload)
+	buf.Writer.Reset(d)
 	defer func() {
-		p.Reader.Reset(nil)
-		p.Writer.Reset(nil)
-		payloads.Put(p)
+		buf.Reader.Reset(nil)
+		buf.Writer.Reset(nil)
+		payloadBuffers.Put(buf)
 	}()
-	u.passed = false
-	first, err := token(p)
+	d.wroteOutput = false
+	first, err := nextNonSpace(buf)
 	switch {
 	case errors.Is(err, io.EOF):
 		return errNoPayload
 	case first == '"':
-		err = u.text(p)
+		err = d.decodeString(buf)
 	case first == '[':
-		err = u.list(p)
+		err = d.decodeArray(buf)
 	default:
 		err = errBrokenJSON
 	}
 	if err != nil {
 		return err
 	}
-	if _, err := token(p); !errors.Is(err, io.EOF) {
+	if _, err := nextNonSpace(buf); !errors.Is(err, io.EOF) {
 		return errBrokenJSON
 	}
-	return p.Flush()
+	return buf.Flush()
 }
 
-// token is the next octet that is no white space; 0 with an error.
-func token(p *bufio.ReadWriter) (byte, error) {
+// nextNonSpace returns the next byte that is not white space, or 0 and an error.
+func nextNonSpace(buf *bufio.ReadWriter) (byte, error) {
 	for {
-		if c, err := p.ReadByte(); c != ' ' && c != '\t' && c != '\r' && c != '\n' {
+		if c, err := buf.ReadByte(); c != ' ' && c != '\t' && c != '\r' && c != '\n' {
 			return c, err
 		}
 	}
 }
 
-// list reads what follows an opening bracket.
-func (u *unquoter) list(p *bufio.ReadWriter) error {
+// decodeArray decodes an array of strings after its opening bracket.
+func (d *payloadDecoder) decodeArray(buf *bufio.ReadWriter) error {
 	for first := true; ; first = false {
-		c, _ := token(p) // The end is none of what may come.
+		c, _ := nextNonSpace(buf) // On error c is 0, which is rejected below.
 		if c == ']' {
 			return nil
 		}
@@ -86,65 +87,66 @@ func (u *unquoter) list(p *bufio.ReadWriter) error {
 			if c != ',' {
 				return errBrokenJSON
 			}
-			c, _ = token(p) // See above.
+			c, _ = nextNonSpace(buf)
 		}
 		if c != '"' {
 			return errBrokenJSON
 		}
-		if err := u.text(p); err != nil {
+		if err := d.decodeString(buf); err != nil {
 			return err
 		}
 	}
 }
 
-// text reads what follows an opening quote.
-func (u *unquoter) text(p *bufio.ReadWriter) error {
+// decodeString decodes a string after its opening quote.
+func (d *payloadDecoder) decodeString(buf *bufio.ReadWriter) error {
 	for {
-		r, _, err := p.ReadRune()
+		r, _, err := buf.ReadRune()
 		switch {
 		case err != nil, r < ' ':
 			return errBrokenJSON
 		case r == '"':
 			return nil
 		case r == '\\':
-			if r, err = escaped(p); err != nil {
+			if r, err = decodeEscape(buf); err != nil {
 				return errBrokenJSON
 			}
 		}
-		if err := u.put(p, r); err != nil {
+		if err := d.writeRune(buf, r); err != nil {
 			return err
 		}
 	}
 }
 
-// escaped reads what follows a backslash (RFC 8259, 7).
-func escaped(p *bufio.ReadWriter) (rune, error) {
-	c, _ := p.ReadByte() // The end is none of what may come.
+// decodeEscape decodes an escape sequence after its backslash (RFC 8259, 7).
+func decodeEscape(buf *bufio.ReadWriter) (rune, error) {
+	c, _ := buf.ReadByte() // On error c is 0, which is rejected below.
 	if i := strings.IndexByte(`"\/bfnrt`, c); i >= 0 {
 		return rune("\"\\/\b\f\n\r\t"[i]), nil
 	}
-	digits, err := p.Peek(4)
+	digits, err := buf.Peek(4)
 	if c != 'u' || err != nil {
 		return 0, errBrokenJSON
 	}
 	n, err := strconv.ParseUint(string(digits), 16, 16)
-	_, _ = p.Discard(len(digits)) // They are in the buffer.
+	_, _ = buf.Discard(len(digits)) // Cannot fail after Peek.
 	return rune(n), err
 }
 
-// put writes a character, or half of one. A half that stays alone is U+FFFD, as a browser counts it for content-length.
-func (u *unquoter) put(p *bufio.ReadWriter, r rune) error {
-	if half := u.half; half != 0 {
-		u.half = 0
-		pair := utf16.DecodeRune(half, r)
-		if _, err := p.WriteRune(pair); err != nil || pair != utf8.RuneError {
+// writeRune writes r and joins surrogate pairs. An unpaired surrogate becomes U+FFFD, which is also how a browser
+// counts it for content-length.
+func (d *payloadDecoder) writeRune(buf *bufio.ReadWriter, r rune) error {
+	if high := d.highSurrogate; high != 0 {
+		d.highSurrogate = 0
+		pair := utf16.DecodeRune(high, r)
+		if _, err := buf.WriteRune(pair); err != nil || pair != utf8.RuneError {
 			return err
 		}
 	}
 	if 0xd800 <= r && r < 0xdc00 {
-		u.half = r
+		d.highSurrogate = r
 		return nil
 	}
-	_, err := p.WriteRune(r)
+	_, err := buf.WriteRune(r)
 	return err
 }

@@ -11,55 +11,55 @@ import (
 	"github.com/coder/websocket"
 )
 
-// beginSockJS opens SockJS on a WebSocket, begins to read, and has heart-beats sent until that ends.
-func (c *webSocket) beginSockJS() {
-	c.sockJS = &unquoter{to: c.local}
-	c.say(openFrame)
-	ended := make(chan struct{})
-	c.reader.Go(func() {
-		defer close(ended)
-		c.pump()
+// startSockJS sends the SockJS open frame and starts the read loop. It sends heartbeats until the read loop ends.
+func (c *webSocket) startSockJS() {
+	c.sockJS = &payloadDecoder{out: c.pipeWriter}
+	c.writeControlFrame(openFrame)
+	readDone := make(chan struct{})
+	c.wg.Go(func() {
+		defer close(readDone)
+		c.readLoop()
 	})
-	c.reader.Go(func() {
-		beat := time.NewTicker(beatInterval)
-		defer beat.Stop()
+	c.wg.Go(func() {
+		ticker := time.NewTicker(heartbeatInterval)
+		defer ticker.Stop()
 		for {
 			select {
-			case <-beat.C:
-				c.say(beatFrame)
-			case <-ended:
+			case <-ticker.C:
+				c.writeControlFrame(heartbeatFrame)
+			case <-readDone:
 				return
 			}
 		}
 	})
 }
 
-// say sends a frame of SockJS itself.
-func (c *webSocket) say(frame string) {
-	_ = c.ws.Write(context.Background(), websocket.MessageText, []byte(frame)) // Ends with the connection, and Read tells of that.
+// writeControlFrame sends a SockJS open, heartbeat or close frame.
+func (c *webSocket) writeControlFrame(frame string) {
+	_ = c.ws.Write(context.Background(), websocket.MessageText, []byte(frame)) // Read reports a broken connection.
 }
 
-// passQuoted passes on a message of SockJS. An empty one is no fault on a WebSocket.
-func (c *webSocket) passQuoted(message io.Reader) error {
-	if err := c.sockJS.unquote(message); !errors.Is(err, errNoPayload) {
+// forwardSockJSMessage decodes a SockJS message into the input pipe. Empty messages are allowed on a WebSocket.
+func (c *webSocket) forwardSockJSMessage(message io.Reader) error {
+	if err := c.sockJS.decode(message); !errors.Is(err, errNoPayload) {
 		return err
 	}
 	return nil
 }
 
-// sendQuoted sends a STOMP frame as a message of SockJS.
-func (c *webSocket) sendQuoted(ctx context.Context, frame []byte) error {
+// writeSockJSMessage sends a STOMP frame as a SockJS message.
+func (c *webSocket) writeSockJSMessage(ctx context.Context, frame []byte) error {
 	var w io.WriteCloser
-	return quote(frame, func(piece []byte, last bool) (err error) {
+	return encodeMessages(frame, func(chunk []byte, last bool) (err error) {
 		if w == nil {
 			if last {
-				return c.message(ctx, websocket.MessageText, piece)
+				return c.writeMessage(ctx, websocket.MessageText, chunk)
 			}
 			if w, err = c.ws.Writer(ctx, websocket.MessageText); err != nil {
 				return err
 			}
 		}
-		for fragment := range slices.Chunk(piece, cmp.Or(c.maxFrame, len(piece))) {
+		for fragment := range slices.Chunk(chunk, cmp.Or(c.maxFrame, len(chunk))) {
 			if _, err := w.Write(fragment); err != nil {
 				return err
 			}

@@ -2,21 +2,22 @@ package listen
 
 import "bytes"
 
-// lengthHeader begins the header line that says where a body ends.
+// lengthHeader is the start of a content-length header line, including the preceding newline.
 var lengthHeader = []byte("\ncontent-length:")
 
-// frameEnd returns how many octets of b are its first STOMP frame, with the line end behind it, as this server writes
-// them; 0 when the frame is not whole. A line end outside a frame is a heart-beat, and a frame by itself.
-func frameEnd(b []byte) int {
+// firstFrameLen returns the length of the first STOMP frame in b, including its trailing newline, or 0 if the frame is
+// incomplete. It only needs to parse frames as this server writes them. A leading newline is a heart-beat and counts as
+// a frame of its own.
+func firstFrameLen(b []byte) int {
 	if b[0] == '\n' {
 		return 1
 	}
-	head := bytes.Index(b, []byte("\n\n"))
-	if head < 0 {
+	headerEnd := bytes.Index(b, []byte("\n\n"))
+	if headerEnd < 0 {
 		return 0
 	}
-	end := head + 2
-	if i := bytes.Index(b[:head+1], lengthHeader); i >= 0 {
+	end := headerEnd + 2
+	if i := bytes.Index(b[:headerEnd+1], lengthHeader); i >= 0 {
 		length := 0
 		for _, c := range b[i+len(lengthHeader):] {
 			if c < '0' || c > '9' {

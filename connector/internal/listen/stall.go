@@ -10,14 +10,16 @@ import (
 	"time"
 )
 
-// Stall returns a listener whose connections are closed when a write finds that the peer has accepted nothing for so long,
-// and owns l. It goes below TLS and WebSocket, where a deadline cannot do that: what ends a write there ends the connection,
-// however much of it the peer has accepted by then, and TLS writes of its own accord besides.
-func Stall(l net.Listener, stall time.Duration) net.Listener { return &stallListener{l, stall} }
+// WithStallTimeout returns a listener whose connections close themselves when a write makes no progress for timeout. It
+// takes ownership of l.
+//
+// Wrap the TCP listener, below TLS and WebSocket. A write deadline cannot do this job in those layers: there an expired
+// deadline breaks the connection even if the peer is reading slowly, and TLS also writes on its own.
+func Stall(l net.Listener, timeout time.Duration) net.Listener { return &stallListener{l, timeout} }
 
 type stallListener struct {
 	net.Listener
-	stall time.Duration
+	timeout time.Duration
 }
 
 // Accept implements net.Listener.
@@ -26,31 +28,32 @@ func (l *stallListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &stallConn{Conn: nc, stall: l.stall}, nil
+	return &stallConn{Conn: nc, timeout: l.timeout}, nil
 }
 
-// stallConn is a connection of a stallListener.
+// stallConn is a connection accepted by a stallListener.
 type stallConn struct {
 	net.Conn
 
-	mu      sync.Mutex
-	stall   time.Duration // guarded by mu
-	until   time.Time     // guarded by mu; the deadline of writes, if there is one
-	stalled bool          // guarded by mu; that ended the connection
+	mu            sync.Mutex
+	timeout       time.Duration // guarded by mu
+	writeDeadline time.Time     // guarded by mu; the caller's write deadline, or zero
+	stalled       bool          // guarded by mu; the connection was closed because of a stall
 }
 
-// staller is a connection that ends by itself when its peer accepts nothing.
-type staller interface {
-	hasten(stall time.Duration)
+// stallDetector is a connection that closes itself when its peer stops reading.
+type stallDetector interface {
+	shortenStallTimeout(timeout time.Duration)
 	hasStalled() bool
 }
 
-// Stalls reports whether a connection, or what it runs on, comes from a listener of Stall, or behaves like one that does.
-func Stalls(nc net.Conn) bool { return stallOf(nc) != nil }
+// HasStallTimeout reports whether nc, or the connection it wraps, closes itself when its peer stops reading.
+func Stalls(nc net.Conn) bool { return findStallDetector(nc) != nil }
 
-// Stalled reports whether a connection has ended because its peer accepted nothing. Reading may end before writing tells.
+// Stalled reports whether nc was closed because its peer stopped reading. A reader can use it to learn the cause,
+// because Read may fail before Write returns its error.
 func Stalled(nc net.Conn) bool {
-	c := stallOf(nc)
+	c := findStallDetector(nc)
 	return c != nil && c.hasStalled()
 }
 
@@ -60,18 +63,18 @@ func (c *stallConn) hasStalled() bool {
 	return c.stalled
 }
 
-// Hasten leaves the peer of a connection for which Stalls is true less time from now on, also for the write that is under
-// way.
-func Hasten(nc net.Conn, stall time.Duration) {
-	if c := stallOf(nc); c != nil {
-		c.hasten(stall)
+// ShortenStallTimeout lowers the stall timeout of nc, also for a write in progress. It does nothing if the timeout is
+// already lower or HasStallTimeout is false.
+func Hasten(nc net.Conn, timeout time.Duration) {
+	if c := findStallDetector(nc); c != nil {
+		c.shortenStallTimeout(timeout)
 	}
 }
 
-func stallOf(nc net.Conn) staller {
+func findStallDetector(nc net.Conn) stallDetector {
 	for {
 		switch c := nc.(type) {
-		case staller:
+		case stallDetector:
 			return c
 		case *webSocket:
 			nc = c.raw
@@ -83,59 +86,60 @@ func stallOf(nc net.Conn) staller {
 	}
 }
 
-func (c *stallConn) hasten(stall time.Duration) {
+func (c *stallConn) shortenStallTimeout(timeout time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.stall > stall {
-		c.stall = stall
-		_ = c.Conn.SetWriteDeadline(time.Now().Add(stall)) // Fails only on a closed socket.
+	if c.timeout > timeout {
+		c.timeout = timeout
+		_ = c.Conn.SetWriteDeadline(time.Now().Add(timeout)) // Fails only on a closed socket.
 	}
 }
 
-// Write implements net.Conn. The error of a stall is os.ErrDeadlineExceeded.
+// Write implements net.Conn. On a stall it closes the connection and returns os.ErrDeadlineExceeded.
 func (c *stallConn) Write(p []byte) (written int, err error) {
-	var extra Overtime
-	var more time.Duration
+	var grace Overtime
+	var extension time.Duration
 	for {
-		deadline, err := c.arm(more)
+		deadline, err := c.armDeadline(extension)
 		if err != nil {
 			return written, err
 		}
 		n, err := c.Conn.Write(p[written:])
 		written += n
 		switch {
-		case err == nil || !errors.Is(err, os.ErrDeadlineExceeded) || c.late():
+		case err == nil || !errors.Is(err, os.ErrDeadlineExceeded) || c.isPastDeadline():
 			return written, err
 		case n > 0:
-			extra, more = Overtime{}, 0
+			grace, extension = Overtime{}, 0
 			continue
 		}
-		if more = extra.After(deadline); more == 0 {
+		if extension = grace.After(deadline); extension == 0 {
 			c.mu.Lock()
 			c.stalled = true
 			c.mu.Unlock()
-			_ = c.Close() // It is of no use any more.
+			_ = c.Close()
 			return written, err
 		}
 	}
 }
 
-// arm sets the deadline of the next write, after another time than usual if one is given.
-func (c *stallConn) arm(after time.Duration) (deadline time.Time, err error) {
+// armDeadline sets the deadline of the next write to the stall timeout, or to extension if that is not zero. An earlier
+// deadline set by the caller takes precedence.
+func (c *stallConn) armDeadline(extension time.Duration) (deadline time.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	deadline = time.Now().Add(cmp.Or(after, c.stall))
-	if !c.until.IsZero() && c.until.Before(deadline) {
-		deadline = c.until
+	deadline = time.Now().Add(cmp.Or(extension, c.timeout))
+	if !c.writeDeadline.IsZero() && c.writeDeadline.Before(deadline) {
+		deadline = c.writeDeadline
 	}
 	return deadline, c.Conn.SetWriteDeadline(deadline)
 }
 
-// late reports whether the deadline of writes has passed.
-func (c *stallConn) late() bool {
+// isPastDeadline reports whether the caller's write deadline has passed.
+func (c *stallConn) isPastDeadline() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !c.until.IsZero() && !time.Now().Before(c.until)
+	return !c.writeDeadline.IsZero() && !time.Now().Before(c.writeDeadline)
 }
 
 // SetDeadline implements net.Conn.
@@ -147,20 +151,20 @@ func (c *stallConn) SetDeadline(t time.Time) error {
 func (c *stallConn) SetWriteDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.until = t
+	c.writeDeadline = t
 	if t.IsZero() {
-		return nil // The next write has its own.
+		return nil // The next Write sets its own deadline.
 	}
 	return c.Conn.SetWriteDeadline(t)
 }
 
-// CloseWrite ends what is written, where the connection below can do that.
+// CloseWrite shuts down the writing side, if the underlying connection supports that.
 func (c *stallConn) CloseWrite() error {
-	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
-		return half.CloseWrite()
+	if halfCloser, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return halfCloser.CloseWrite()
 	}
 	return nil
 }
 
-// NetConn returns the connection below, for socket options only.
+// NetConn returns the underlying connection. Use it only for socket options.
 func (c *stallConn) NetConn() net.Conn { return c.Conn }

@@ -12,32 +12,33 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
-// one is a listener with one connection.
-type one struct {
+// singleConnListener is a listener whose Accept always returns nc.
+type singleConnListener struct {
 	net.Listener
 	nc net.Conn
 }
 
-func (l one) Accept() (net.Conn, error) { return l.nc, nil }
+func (l singleConnListener) Accept() (net.Conn, error) { return l.nc, nil }
 
-// stalling is a connection that must not stall for 10 s, and its peer.
-func stalling(t *testing.T) (nc, peer net.Conn) {
+// newStallPipe returns a connection with a stall timeout of 10 s, and its peer.
+func newStallPipe(t *testing.T) (nc, peer net.Conn) {
 	t.Helper()
 	inner, peer := net.Pipe()
-	nc, err := listen.Stall(one{nc: inner}, 10*time.Second).Accept()
+	nc, err := listen.Stall(singleConnListener{nc: inner}, 10*time.Second).Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !listen.Stalls(nc) || listen.Stalls(peer) {
-		t.Error("it is not known which of the two it is")
+		t.Error("only the accepted connection should have a stall timeout")
 	}
 	return nc, peer
 }
 
-// TestStall: a write may take as long as it likes while the peer takes something; when it takes nothing, the connection ends.
+// TestStall checks that a write may take any time while the peer keeps reading, and that the connection is closed when
+// the peer stops.
 func TestStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nc, peer := stalling(t)
+		nc, peer := newStallPipe(t)
 		go func() {
 			for buf := make([]byte, 1); ; {
 				time.Sleep(9 * time.Second)
@@ -49,11 +50,11 @@ func TestStall(t *testing.T) {
 		if n, err := nc.Write([]byte("a slow one.")); n != 11 || err != nil {
 			t.Errorf("got %d, %v", n, err)
 		}
-		time.Sleep(time.Hour) // Nothing is written, so nothing is due.
+		time.Sleep(time.Hour) // An idle connection does not stall.
 		go func() { _, _ = io.CopyN(io.Discard, peer, 3) }()
-		begun := time.Now()
+		start := time.Now()
 		n, err := nc.Write([]byte("nobody"))
-		if took := time.Since(begun); n != 3 || !errors.Is(err, os.ErrDeadlineExceeded) || took < 20*time.Second || took > 20100*time.Millisecond {
+		if took := time.Since(start); n != 3 || !errors.Is(err, os.ErrDeadlineExceeded) || took < 20*time.Second || took > 20100*time.Millisecond {
 			t.Errorf("got %d, %v after %v", n, err, took)
 		}
 		if _, err := peer.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
@@ -62,38 +63,39 @@ func TestStall(t *testing.T) {
 	})
 }
 
-// TestStallAndDeadlines: a deadline that somebody sets ends the write, whichever is set first, and not the connection.
+// TestStallAndDeadlines checks that a caller's deadline, set before or during a write, fails that write but keeps the
+// connection open.
 func TestStallAndDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nc, peer := stalling(t)
+		nc, peer := newStallPipe(t)
 		defer peer.Close()
 		defer nc.Close()
-		write := func(what string, want time.Duration) {
+		expectWriteTimeout := func(name string, want time.Duration) {
 			t.Helper()
-			begun := time.Now()
-			if n, err := nc.Write([]byte("x")); n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(begun) != want {
-				t.Errorf("%s: got %d, %v after %v", what, n, err, time.Since(begun))
+			start := time.Now()
+			if n, err := nc.Write([]byte("x")); n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(start) != want {
+				t.Errorf("%s: got %d, %v after %v", name, n, err, time.Since(start))
 			}
 		}
-		deadline := func(at time.Time) {
+		setDeadline := func(at time.Time) {
 			t.Helper()
 			if err := nc.SetDeadline(at); err != nil {
 				t.Fatal(err)
 			}
 		}
-		deadline(time.Now().Add(3 * time.Second))
-		write("a deadline", 3*time.Second)
-		write("one that has passed", 0)
+		setDeadline(time.Now().Add(3 * time.Second))
+		expectWriteTimeout("a deadline", 3*time.Second)
+		expectWriteTimeout("an expired deadline", 0)
 		go func() {
 			time.Sleep(2 * time.Second)
-			deadline(time.Unix(1, 0))
+			setDeadline(time.Unix(1, 0))
 		}()
-		deadline(time.Time{})
-		write("one that comes later", 2*time.Second)
-		deadline(time.Time{})
+		setDeadline(time.Time{})
+		expectWriteTimeout("a deadline set during the write", 2*time.Second)
+		setDeadline(time.Time{})
 		go func() { _, _ = io.CopyN(io.Discard, peer, 1) }()
 		if n, err := nc.Write([]byte("x")); n != 1 || err != nil {
-			t.Errorf("after all that: got %d, %v", n, err)
+			t.Errorf("after clearing the deadline: got %d, %v", n, err)
 		}
 	})
 }

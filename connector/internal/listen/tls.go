@@ -13,56 +13,57 @@ import (
 	"time"
 )
 
-// lookInterval is how often the files of certificates are looked at. Asking for their state costs microseconds, works on
-// every file system and sees the swap of a symbolic link, with which Kubernetes and certbot change files.
-const lookInterval = time.Second
+// certPollInterval is how often the certificate files are checked for changes. A stat call costs microseconds, works on
+// every file system, and detects the symlink swap that Kubernetes and certbot use to update files.
+const certPollInterval = time.Second
 
-// suites are those of TLS 1.2 that are offered; those of TLS 1.3 cannot be chosen. All have forward secrecy, none has CBC.
-var suites = []uint16{
+// cipherSuites are the TLS 1.2 cipher suites offered. All have forward secrecy and none uses CBC. The TLS 1.3 suites
+// are not configurable.
+var cipherSuites = []uint16{
 	tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
 	tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
 	tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
 }
 
-// TLSFiles names what a TLS listener needs.
+// TLSFiles names the files that configure a TLS listener.
 type TLSFiles struct {
-	// Certificate and Key are the paths of PEM files with the certificate chain, the server's own first, and with its key.
-	// Required.
+	// Certificate and Key are the paths of the PEM files with the certificate chain (leaf first) and the private key.
+	// Both are required.
 	Certificate, Key string
-	// ClientCA is the path of a PEM file with the authorities that sign client certificates. With it every client needs one;
-	// empty asks for none.
+	// ClientCA is the path of a PEM file with the CAs that sign client certificates. If it is set, clients must present
+	// a certificate. If it is empty, none is requested.
 	ClientCA string
-	// Voluntary lets clients in that show no certificate.
+	// ClientCertOptional also accepts clients that present no certificate.
 	Voluntary bool
 }
 
-// TLS is the TLS of a listener. While that is open it follows its files: new connections get what is in them now, and those
-// that there are go on. Its methods are safe for concurrent use.
+// TLS holds the TLS configuration of a listener and reloads it when its files change. A reload affects only new
+// connections. TLS is safe for concurrent use.
 type TLS struct {
-	files TLSFiles
-	log   *slog.Logger
-	about func(net.Conn) *slog.Logger
-	look  time.Duration
+	files        TLSFiles
+	log          *slog.Logger
+	connLogger   func(net.Conn) *slog.Logger
+	pollInterval time.Duration
 
 	current atomic.Pointer[tls.Config]
 
 	mu     sync.Mutex
-	loaded [3]os.FileInfo    // guarded by mu; the states that were read last, or refused
-	seen   [3]os.FileInfo    // guarded by mu; the states at the last look
+	loaded [3]os.FileInfo    // guarded by mu; the file versions at the last load, even if it failed
+	polled [3]os.FileInfo    // guarded by mu; the file versions at the previous poll
 	leaf   *x509.Certificate // guarded by mu
 }
 
-// NewTLS reads the files. The log gets what happens to them. about returns the one for what a client causes, whose lines are
-// the caller's to bound. A certificate that has expired is used all the same, with a line in the log: some clients do not
-// care, and there is nothing better.
-func NewTLS(files TLSFiles, log *slog.Logger, about func(net.Conn) *slog.Logger) (*TLS, error) {
-	t := &TLS{files: files, log: log, about: about, look: lookInterval}
-	t.loaded = t.states()
-	config, leaf, err := files.read()
+// NewTLS loads the files. Reloads are logged to log. Events that a client causes are logged to connLogger(nc), which
+// the caller should rate-limit. An expired certificate is logged but still used, because some clients do not check it
+// and there is no alternative.
+func NewTLS(files TLSFiles, log *slog.Logger, connLogger func(net.Conn) *slog.Logger) (*TLS, error) {
+	t := &TLS{files: files, log: log, connLogger: connLogger, pollInterval: certPollInterval}
+	t.loaded = t.statFiles()
+	config, leaf, err := files.load()
 	if err != nil {
 		return nil, err
 	}
-	if err := inTime(leaf, time.Now()); err != nil {
+	if err := checkValidity(leaf, time.Now()); err != nil {
 		log.Error("certificate of a listener", "file", files.Certificate, "err", err)
 	}
 	t.current.Store(config)
@@ -70,15 +71,15 @@ func NewTLS(files TLSFiles, log *slog.Logger, about func(net.Conn) *slog.Logger)
 	return t, nil
 }
 
-// read makes a configuration of the files.
-func (f TLSFiles) read() (*tls.Config, *x509.Certificate, error) {
+// load reads the files and returns the TLS configuration and the leaf certificate.
+func (f TLSFiles) load() (*tls.Config, *x509.Certificate, error) {
 	cert, err := tls.LoadX509KeyPair(f.Certificate, f.Key)
 	if err != nil {
 		return nil, nil, fmt.Errorf("reading the certificate %s and its key: %w", f.Certificate, err)
 	}
 	config := &tls.Config{
 		MinVersion:   tls.VersionTLS12,
-		CipherSuites: suites,
+		CipherSuites: cipherSuites,
 		Certificates: []tls.Certificate{cert},
 	}
 	if f.ClientCA != "" {
@@ -97,7 +98,7 @@ func (f TLSFiles) read() (*tls.Config, *x509.Certificate, error) {
 	return config, cert.Leaf, nil
 }
 
-func inTime(leaf *x509.Certificate, now time.Time) error {
+func checkValidity(leaf *x509.Certificate, now time.Time) error {
 	switch {
 	case now.After(leaf.NotAfter):
 		return fmt.Errorf("the certificate expired at %s", leaf.NotAfter.UTC().Format(time.RFC3339))
@@ -107,7 +108,8 @@ func inTime(leaf *x509.Certificate, now time.Time) error {
 	return nil
 }
 
-// Config returns a configuration whose every handshake uses what is in the files then. TLS 1.2 is the oldest version.
+// Config returns a configuration that uses the most recently loaded files for each handshake. The minimum version is
+// TLS 1.2.
 func (t *TLS) Config() *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
@@ -115,18 +117,18 @@ func (t *TLS) Config() *tls.Config {
 	}
 }
 
-// Reload reads the files again. What has a fault, or a certificate that is not valid now where that in use is, is refused
-// whole: what was in use before stays, and the log tells why.
+// Reload reads the files again. It rejects them if they are invalid, or if the new certificate is outside its validity
+// period while the current one is not. In that case it logs the error, and the previous configuration stays in use.
 func (t *TLS) Reload() error {
-	states := t.states()
-	config, leaf, err := t.files.read()
+	infos := t.statFiles()
+	config, leaf, err := t.files.load()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
-	if err == nil && inTime(t.leaf, now) == nil {
-		err = inTime(leaf, now)
+	if err == nil && checkValidity(t.leaf, now) == nil {
+		err = checkValidity(leaf, now)
 	}
-	t.loaded = states
+	t.loaded = infos
 	if err != nil {
 		t.log.Error("certificate not taken over; that from before is used", "err", err)
 		return err
@@ -137,35 +139,35 @@ func (t *TLS) Reload() error {
 	return nil
 }
 
-// follow follows the files until done is closed.
-func (t *TLS) follow(done <-chan struct{}) {
-	ticker := time.NewTicker(t.look)
+// watchFiles reloads the files whenever they change, until done is closed.
+func (t *TLS) watchFiles(done <-chan struct{}) {
+	ticker := time.NewTicker(t.pollInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-done:
 			return
 		case <-ticker.C:
-			if t.changed() {
-				_ = t.Reload() // The log tells it.
+			if t.pollChanged() {
+				_ = t.Reload() // Reload logs the error.
 			}
 		}
 	}
 }
 
-// changed reports that the files are others than those that were read, and have been the same for one look: a change of
-// two files takes a moment.
-func (t *TLS) changed() bool {
-	states := t.states()
+// pollChanged reports whether the files differ from the loaded ones and were the same in two consecutive polls. The
+// second poll is needed because the certificate and the key are not replaced at the same instant.
+func (t *TLS) pollChanged() bool {
+	infos := t.statFiles()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	settled := sameStates(states, t.seen)
-	t.seen = states
-	return settled && !sameStates(states, t.loaded)
+	stable := sameFiles(infos, t.polled)
+	t.polled = infos
+	return stable && !sameFiles(infos, t.loaded)
 }
 
-// states returns the states of the files; nil for one that is not there.
-func (t *TLS) states() (states [3]os.FileInfo) {
+// statFiles returns the FileInfo of the certificate, key and client CA files. The entry of a missing file is nil.
+func (t *TLS) statFiles() (states [3]os.FileInfo) {
 	for i, path := range []string{t.files.Certificate, t.files.Key, t.files.ClientCA} {
 		if info, err := os.Stat(path); err == nil {
 			states[i] = info
@@ -174,7 +176,7 @@ func (t *TLS) states() (states [3]os.FileInfo) {
 	return states
 }
 
-func sameStates(a, b [3]os.FileInfo) bool {
+func sameFiles(a, b [3]os.FileInfo) bool {
 	for i := range a {
 		if a[i] == nil || b[i] == nil {
 			if a[i] != nil || b[i] != nil {
@@ -189,8 +191,8 @@ func sameStates(a, b [3]os.FileInfo) bool {
 	return true
 }
 
-// PeerCertificate returns the certificate that the client of a connection has shown and TLS has verified, or nil. The
-// connection is one that a listener of TLS or Upgrade returned, or any other.
+// PeerCertificate returns the client certificate that TLS verified for nc, or nil. It accepts any connection, including
+// WebSocket and SockJS connections over TLS.
 func PeerCertificate(nc net.Conn) *x509.Certificate {
 	state := TLSState(nc)
 	if state == nil || len(state.VerifiedChains) == 0 || len(state.VerifiedChains[0]) == 0 {
@@ -199,7 +201,7 @@ func PeerCertificate(nc net.Conn) *x509.Certificate {
 	return state.VerifiedChains[0][0]
 }
 
-// TLSState returns what the handshake of TLS has led to, nil for a connection without TLS.
+// TLSState returns the TLS state of nc, or nil if nc does not use TLS.
 func TLSState(nc net.Conn) *tls.ConnectionState {
 	if c, ok := nc.(*httpSession); ok {
 		c.mu.Lock()
@@ -209,18 +211,19 @@ func TLSState(nc net.Conn) *tls.ConnectionState {
 	if ws, ok := nc.(*webSocket); ok {
 		nc = ws.raw
 	}
-	secure, ok := nc.(*tls.Conn)
+	tlsConn, ok := nc.(*tls.Conn)
 	if !ok {
 		return nil
 	}
-	state := secure.ConnectionState()
+	state := tlsConn.ConnectionState()
 	return &state
 }
 
-// Abort closes a connection at once. TLS would first tell the peer, and wait for up to 5 s if it does not read.
+// Abort closes a connection immediately. Closing a tls.Conn would first send an alert, which blocks for up to 5 s if
+// the peer is not reading.
 func Abort(nc net.Conn) error {
-	if secure, ok := nc.(*tls.Conn); ok {
-		nc = secure.NetConn()
+	if tlsConn, ok := nc.(*tls.Conn); ok {
+		nc = tlsConn.NetConn()
 	}
 	if err := nc.Close(); !errors.Is(err, net.ErrClosed) {
 		return err

@@ -18,53 +18,53 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// issue returns a certificate for this machine, or for a client, as PEM.
-func issue(a *rig.Issuer, name string, begin, end time.Time) (cert, key string) {
-	return rig.EncodeKeyPair(a.Sign(x509.Certificate{
-		Subject: pkix.Name{CommonName: name}, NotBefore: begin, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-	}, end))
+// issueCert returns a PEM certificate and key that are valid for 127.0.0.1 or for a client.
+func issueCert(ca *rig.Issuer, name string, notBefore, notAfter time.Time) (cert, key string) {
+	return rig.EncodeKeyPair(ca.Sign(x509.Certificate{
+		Subject: pkix.Name{CommonName: name}, NotBefore: notBefore, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+	}, notAfter))
 }
 
-// files are what a listener reads.
-type files struct {
+// certFiles holds the paths of a listener's TLS files in a temporary directory.
+type certFiles struct {
 	listen.TLSFiles
 	dir string
 }
 
-func newFiles(t *testing.T) *files {
+func newCertFiles(t *testing.T) *certFiles {
 	t.Helper()
 	dir := t.TempDir()
-	return &files{listen.TLSFiles{Certificate: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key")}, dir}
+	return &certFiles{listen.TLSFiles{Certificate: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key")}, dir}
 }
 
-func (f *files) put(t *testing.T, cert, key string) {
+func (f *certFiles) write(t *testing.T, cert, key string) {
 	t.Helper()
 	rig.ReplaceFile(t, f.Certificate, cert)
 	rig.ReplaceFile(t, f.Key, key)
 }
 
-// secureServer accepts on a listener with TLS and sends back what it gets.
-type secureServer struct {
+// tlsEchoServer is a TLS server that echoes its input.
+type tlsEchoServer struct {
 	*listen.TLS
 	address string
 	log     *rig.Log
 	conns   chan net.Conn
 }
 
-// newTLS is listen.NewTLS with one log for everything.
+// newTLS calls listen.NewTLS with a single logger for all records.
 func newTLS(f listen.TLSFiles, h slog.Handler) (*listen.TLS, error) {
 	log := slog.New(h)
 	return listen.NewTLS(f, log, func(net.Conn) *slog.Logger { return log })
 }
 
-func serveTLS(t *testing.T, f listen.TLSFiles) *secureServer {
+func serveTLS(t *testing.T, f listen.TLSFiles) *tlsEchoServer {
 	t.Helper()
-	s := &secureServer{log: &rig.Log{}, conns: make(chan net.Conn, 10)}
+	s := &tlsEchoServer{log: &rig.Log{}, conns: make(chan net.Conn, 10)}
 	var err error
 	if s.TLS, err = newTLS(f, slog.NewTextHandler(s.log, nil)); err != nil {
 		t.Fatal(err)
 	}
-	s.Look(10 * time.Millisecond)
+	s.SetPollInterval(10 * time.Millisecond)
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func serveTLS(t *testing.T, f listen.TLSFiles) *secureServer {
 	s.address = inner.Addr().String()
 	l := s.Listen(inner)
 	var accepting, serving sync.WaitGroup
-	var all []net.Conn
+	var accepted []net.Conn
 	accepting.Go(func() {
 		for {
 			nc, err := l.Accept()
@@ -82,13 +82,13 @@ func serveTLS(t *testing.T, f listen.TLSFiles) *secureServer {
 				}
 				return
 			}
-			all = append(all, nc)
+			accepted = append(accepted, nc)
 			select {
 			case s.conns <- nc:
-			default: // Nobody looks at so many.
+			default: // Tests inspect only the first few connections.
 			}
 			serving.Go(func() {
-				_, _ = io.Copy(nc, nc) // Ends with the client.
+				_, _ = io.Copy(nc, nc) // Returns when the client disconnects.
 				_ = nc.Close()
 			})
 		}
@@ -96,7 +96,7 @@ func serveTLS(t *testing.T, f listen.TLSFiles) *secureServer {
 	t.Cleanup(func() {
 		_ = l.Close()
 		accepting.Wait()
-		for _, nc := range all {
+		for _, nc := range accepted {
 			_ = nc.Close()
 		}
 		serving.Wait()
@@ -104,9 +104,9 @@ func serveTLS(t *testing.T, f listen.TLSFiles) *secureServer {
 	return s
 }
 
-// talk sends a line and wants it back.
-func talk(nc net.Conn) error {
-	if err := nc.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
+// checkEcho sends a line and returns an error unless it is echoed.
+func checkEcho(nc net.Conn) error {
+	if err := nc.SetDeadline(time.Now().Add(poll.Timeout)); err != nil {
 		return err
 	}
 	if _, err := io.WriteString(nc, "hello\n"); err != nil {
@@ -129,10 +129,10 @@ func dialTLS(t *testing.T, address string, config *tls.Config) *tls.Conn {
 	return nc
 }
 
-func goodFiles(t *testing.T) (*rig.Issuer, *files) {
+func validCertFiles(t *testing.T) (*rig.Issuer, *certFiles) {
 	t.Helper()
-	a, f := rig.NewIssuer(), newFiles(t)
-	cert, key := issue(a, "server", time.Now().Add(-time.Minute), time.Now().Add(time.Hour))
-	f.put(t, cert, key)
-	return a, f
+	ca, f := rig.NewIssuer(), newCertFiles(t)
+	cert, key := issueCert(ca, "server", time.Now().Add(-time.Minute), time.Now().Add(time.Hour))
+	f.write(t, cert, key)
+	return ca, f
 }

@@ -17,9 +17,9 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// TestT1Versions: TLS 1.2 and 1.3 with every suite that is good, and nothing else.
-func TestT1Versions(t *testing.T) {
-	a, f := goodFiles(t)
+// TestTLSVersionsAndCipherSuites checks that only TLS 1.2 and 1.3 and only the secure cipher suites are accepted.
+func TestTLSVersionsAndCipherSuites(t *testing.T) {
+	ca, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
 	for _, tt := range []struct {
 		name     string
@@ -31,11 +31,11 @@ func TestT1Versions(t *testing.T) {
 		{"1.2", tls.VersionTLS12, tls.VersionTLS12, true},
 		{"1.3", tls.VersionTLS13, tls.VersionTLS13, true},
 	} {
-		config := a.ClientConfig()
+		config := ca.ClientConfig()
 		config.MinVersion, config.MaxVersion = tt.min, tt.max
 		nc, err := tls.Dial("tcp", s.address, config)
 		if err == nil {
-			err = errors.Join(talk(nc), nc.Close())
+			err = errors.Join(checkEcho(nc), nc.Close())
 		}
 		if (err == nil) != tt.want {
 			t.Errorf("TLS %s: got %v", tt.name, err)
@@ -43,7 +43,7 @@ func TestT1Versions(t *testing.T) {
 	}
 	accepted := 0
 	for _, suite := range append(tls.CipherSuites(), tls.InsecureCipherSuites()...) {
-		config := a.ClientConfig()
+		config := ca.ClientConfig()
 		config.MaxVersion, config.CipherSuites = tls.VersionTLS12, []uint16{suite.ID}
 		nc, err := tls.Dial("tcp", s.address, config)
 		if err != nil {
@@ -55,7 +55,7 @@ func TestT1Versions(t *testing.T) {
 			t.Errorf("%s is accepted", suite.Name)
 		}
 	}
-	if accepted != 3 { // Those of an ECDSA key.
+	if accepted != 3 { // Three of the suites work with an ECDSA key.
 		t.Errorf("got %d suites, want 3", accepted)
 	}
 	if !strings.Contains(s.log.String(), "client offered only unsupported versions") {
@@ -63,14 +63,15 @@ func TestT1Versions(t *testing.T) {
 	}
 }
 
-// TestT2Reload: new connections get the new certificate, those that there are go on; a bad one changes nothing.
-func TestT2Reload(t *testing.T) {
-	a, f := goodFiles(t)
+// TestCertificateReload checks that new connections get a replaced certificate, that existing connections continue, and
+// that an invalid certificate is ignored.
+func TestCertificateReload(t *testing.T) {
+	ca, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
-	old := dialTLS(t, s.address, a.ClientConfig())
+	oldConn := dialTLS(t, s.address, ca.ClientConfig())
 	serves := func(name string) func() bool {
 		return func() bool {
-			nc, err := tls.Dial("tcp", s.address, a.ClientConfig())
+			nc, err := tls.Dial("tcp", s.address, ca.ClientConfig())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -78,50 +79,50 @@ func TestT2Reload(t *testing.T) {
 			return nc.ConnectionState().PeerCertificates[0].Subject.CommonName == name
 		}
 	}
-	hour := time.Now().Add(time.Hour)
-	second, secondKey := issue(a, "second", time.Now().Add(-time.Minute), hour)
-	f.put(t, second, secondKey)
+	inOneHour := time.Now().Add(time.Hour)
+	second, secondKey := issueCert(ca, "second", time.Now().Add(-time.Minute), inOneHour)
+	f.write(t, second, secondKey)
 	poll.True(t, "second certificate", serves("second"))
-	if err := talk(old); err != nil {
-		t.Errorf("a connection from before: %v", err)
+	if err := checkEcho(oldConn); err != nil {
+		t.Errorf("existing connection: %v", err)
 	}
-	expired, expiredKey := issue(a, "expired", time.Now().Add(-time.Hour), time.Now().Add(-time.Minute))
-	early, earlyKey := issue(a, "early", hour, hour.Add(time.Hour))
+	expired, expiredKey := issueCert(ca, "expired", time.Now().Add(-time.Hour), time.Now().Add(-time.Minute))
+	early, earlyKey := issueCert(ca, "early", inOneHour, inOneHour.Add(time.Hour))
 	for _, tt := range []struct {
 		name      string
 		cert, key string
 		want      string
 	}{
-		{"key of another", second, expiredKey, "private key does not match"},
+		{"mismatched key", second, expiredKey, "private key does not match"},
 		{"expired", expired, expiredKey, "the certificate expired at"},
 		{"not valid yet", early, earlyKey, "the certificate is not valid before"},
 		{"broken", "x", secondKey, "failed to find any PEM data"},
 	} {
-		f.put(t, tt.cert, tt.key)
+		f.write(t, tt.cert, tt.key)
 		poll.True(t, tt.name, func() bool { return strings.Contains(s.log.String(), tt.want) })
 		if !serves("second")() {
-			t.Errorf("%s: the certificate from before is not in use any more", tt.name)
+			t.Errorf("%s: the previous certificate is no longer in use", tt.name)
 		}
 	}
 	if err := os.Remove(f.Certificate); err != nil {
 		t.Fatal(err)
 	}
 	poll.True(t, "missing file", func() bool { return strings.Contains(s.log.String(), "no such file") })
-	third, thirdKey := issue(a, "third", time.Now().Add(-time.Minute), hour)
-	f.put(t, third, thirdKey)
+	third, thirdKey := issueCert(ca, "third", time.Now().Add(-time.Minute), inOneHour)
+	f.write(t, third, thirdKey)
 	poll.True(t, "third certificate", serves("third"))
-	if err := talk(old); err != nil {
-		t.Errorf("the connection from before all that: %v", err)
+	if err := checkEcho(oldConn); err != nil {
+		t.Errorf("existing connection after all reloads: %v", err)
 	}
 	rig.ReplaceFile(t, f.Key, secondKey)
 	if s.Reload() == nil {
-		t.Error("Reload told no fault")
+		t.Error("Reload accepted a mismatched key")
 	}
 }
 
-// TestReloadWhileClientsCome: no handshake fails while certificates change.
-func TestReloadWhileClientsCome(t *testing.T) {
-	a, f := goodFiles(t)
+// TestReloadDuringHandshakes checks that no handshake fails while the certificate is being replaced.
+func TestReloadDuringHandshakes(t *testing.T) {
+	ca, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
 	var wg sync.WaitGroup
 	stop := make(chan struct{})
@@ -133,7 +134,7 @@ func TestReloadWhileClientsCome(t *testing.T) {
 					return
 				default:
 				}
-				nc, err := tls.Dial("tcp", s.address, a.ClientConfig())
+				nc, err := tls.Dial("tcp", s.address, ca.ClientConfig())
 				if err != nil {
 					t.Error(err)
 					return
@@ -143,8 +144,8 @@ func TestReloadWhileClientsCome(t *testing.T) {
 		})
 	}
 	for range 20 {
-		cert, key := issue(a, "next", time.Now().Add(-time.Minute), time.Now().Add(time.Hour))
-		f.put(t, cert, key)
+		cert, key := issueCert(ca, "next", time.Now().Add(-time.Minute), time.Now().Add(time.Hour))
+		f.write(t, cert, key)
 		if err := s.Reload(); err != nil {
 			t.Error(err)
 		}
@@ -153,33 +154,34 @@ func TestReloadWhileClientsCome(t *testing.T) {
 	wg.Wait()
 }
 
-// TestClientCertificates holds FR-124: the reason of a refusal is in the log.
+// TestClientCertificates checks that only valid client certificates are accepted and that the reason for a refusal is
+// logged.
 func TestClientCertificates(t *testing.T) {
-	a, f := goodFiles(t)
+	ca, f := validCertFiles(t)
 	f.ClientCA = filepath.Join(f.dir, "ca")
-	rig.ReplaceFile(t, f.ClientCA, string(a.PEM()))
+	rig.ReplaceFile(t, f.ClientCA, string(ca.PEM()))
 	s := serveTLS(t, f.TLSFiles)
-	with := func(cert, key string) *tls.Config {
+	configWithCert := func(cert, key string) *tls.Config {
 		pair, err := tls.X509KeyPair([]byte(cert), []byte(key))
 		if err != nil {
 			t.Fatal(err)
 		}
-		return a.ClientConfig(pair)
+		return ca.ClientConfig(pair)
 	}
 	now := time.Now()
 	for _, tt := range []struct {
 		name   string
 		config *tls.Config
-		want   string // in the log; empty: accepted
+		want   string // expected log text; empty if the client is accepted
 	}{
-		{"none", a.ClientConfig(), "client didn't provide a certificate"},
-		{"of another authority", with(issue(rig.NewIssuer(), "alice", now.Add(-time.Minute), now.Add(time.Hour))), "client didn't provide a certificate"},
-		{"expired", with(issue(a, "alice", now.Add(-time.Hour), now.Add(-time.Minute))), "expired"},
-		{"good", with(issue(a, "alice", now.Add(-time.Minute), now.Add(time.Hour))), ""},
+		{"none", ca.ClientConfig(), "client didn't provide a certificate"},
+		{"of another authority", configWithCert(issueCert(rig.NewIssuer(), "alice", now.Add(-time.Minute), now.Add(time.Hour))), "client didn't provide a certificate"},
+		{"expired", configWithCert(issueCert(ca, "alice", now.Add(-time.Hour), now.Add(-time.Minute))), "expired"},
+		{"good", configWithCert(issueCert(ca, "alice", now.Add(-time.Minute), now.Add(time.Hour))), ""},
 	} {
 		nc, err := tls.Dial("tcp", s.address, tt.config)
 		if err == nil {
-			err = errors.Join(talk(nc), nc.Close()) // With TLS 1.3 the client hears of a refusal at its first read only.
+			err = errors.Join(checkEcho(nc), nc.Close()) // With TLS 1.3 the client sees a refusal only at its first read.
 		}
 		if (err == nil) != (tt.want == "") {
 			t.Errorf("%s: got %v", tt.name, err)
@@ -198,26 +200,27 @@ func TestClientCertificates(t *testing.T) {
 	}
 }
 
-// TestNoClientCertificateIsAskedFor without an authority, and a certificate that is not verified counts for nothing.
-func TestNoClientCertificateIsAskedFor(t *testing.T) {
-	a, f := goodFiles(t)
+// TestNoClientCertificateRequestWithoutCA checks that the server does not request a client certificate unless a client
+// CA is configured.
+func TestNoClientCertificateRequestWithoutCA(t *testing.T) {
+	ca, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
-	asked := false
-	config := a.ClientConfig()
+	requested := false
+	config := ca.ClientConfig()
 	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		asked = true
+		requested = true
 		return &tls.Certificate{}, nil
 	}
-	if err := talk(dialTLS(t, s.address, config)); err != nil || asked {
-		t.Errorf("got %v, asked %t", err, asked)
+	if err := checkEcho(dialTLS(t, s.address, config)); err != nil || requested {
+		t.Errorf("got %v, asked %t", err, requested)
 	}
 	if listen.PeerCertificate(<-s.conns) != nil {
 		t.Error("got a certificate")
 	}
 }
 
-func TestTLSFaults(t *testing.T) {
-	a, f := goodFiles(t)
+func TestTLSFileErrors(t *testing.T) {
+	ca, f := validCertFiles(t)
 	for name, change := range map[string]func(*listen.TLSFiles){
 		"no certificate": func(f *listen.TLSFiles) { f.Certificate = "missing" },
 		"no key":         func(f *listen.TLSFiles) { f.Key = "missing" },
@@ -230,8 +233,8 @@ func TestTLSFaults(t *testing.T) {
 			t.Errorf("%s: got no error", name)
 		}
 	}
-	cert, key := issue(a, "expired", time.Now().Add(-time.Hour), time.Now().Add(-time.Minute))
-	f.put(t, cert, key)
+	cert, key := issueCert(ca, "expired", time.Now().Add(-time.Hour), time.Now().Add(-time.Minute))
+	f.write(t, cert, key)
 	var log rig.Log
 	if _, err := newTLS(f.TLSFiles, slog.NewTextHandler(&log, nil)); err != nil || !strings.Contains(log.String(), "expired at") {
 		t.Errorf("expired at the start: got %v and the log %s", err, &log)

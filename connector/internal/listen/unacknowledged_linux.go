@@ -7,11 +7,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Unacknowledged returns the octets that were written to a TCP connection, or to what one carries, and that the peer's system has
-// not taken yet; 0 where that is not known.
-func Unacknowledged(nc net.Conn) (octets int) {
-	for over, ok := nc.(interface{ NetConn() net.Conn }); ok; over, ok = nc.(interface{ NetConn() net.Conn }) {
-		nc = over.NetConn()
+// Unacknowledged returns the number of bytes in the send queue of the TCP socket under nc, that is, bytes that the peer
+// has not acknowledged yet. It returns 0 if the number is unknown.
+func Unacknowledged(nc net.Conn) (queued int) {
+	for wrapper, ok := nc.(interface{ NetConn() net.Conn }); ok; wrapper, ok = nc.(interface{ NetConn() net.Conn }) {
+		nc = wrapper.NetConn()
 	}
 	socket, ok := nc.(syscall.Conn)
 	if !ok {
@@ -22,7 +22,7 @@ func Unacknowledged(nc net.Conn) (octets int) {
 		return 0
 	}
 	_ = raw.Control(func(fd uintptr) {
-		octets, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) // A closed socket has none.
+		queued, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) // On error, such as a closed socket, report 0.
 	})
-	return octets
+	return queued
 }

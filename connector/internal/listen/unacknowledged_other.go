@@ -4,6 +4,5 @@ package listen
 
 import "net"
 
-// Unacknowledged returns the octets that were written to a TCP connection, or to what one carries, and that the peer's system has
-// not taken yet; 0 where that is not known.
+// Unacknowledged returns 0, because the size of a socket's send queue is read only on Linux.
 func Unacknowledged(net.Conn) int { return 0 }

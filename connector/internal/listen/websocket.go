@@ -17,20 +17,21 @@ import (
 	"github.com/coder/websocket"
 )
 
-// subprotocols are the names that are echoed, the highest version first.
+// subprotocols are the supported WebSocket subprotocols, in order of preference.
 var subprotocols = []string{"v12.stomp", "v11.stomp", "v10.stomp"}
 
 const (
-	// closeTime bounds the closing handshake.
-	closeTime = time.Second
-	// maxReason is the octets of a close frame's reason (RFC 6455, 5.5).
-	maxReason = 123
+	// closeTimeout bounds the closing handshake.
+	closeTimeout = time.Second
+	// maxCloseReasonLen is the maximum length of a close frame's reason, in bytes (RFC 6455, 5.5).
+	maxCloseReasonLen = 123
 )
 
-// Upgrade answers a WebSocket handshake and returns the connection as a net.Conn: Read gives the octets of all messages
-// one after the other, Write sends each STOMP frame as one message, as text where its octets are valid UTF-8, else as
-// binary, in several WebSocket frames where it is larger than maxFrame; 0 is no limit. origins is as in OriginAllowed. On an
-// error the request has been answered. The caller closes the connection.
+// Upgrade completes a WebSocket handshake and returns the connection as a net.Conn, which the caller must close. On
+// error it has already written the HTTP response. For origins, see OriginAllowed.
+//
+// Read returns the bytes of all incoming messages as one stream. Write sends each STOMP frame as one message: as text
+// if it is valid UTF-8, and as binary otherwise. Messages larger than maxFrame bytes are fragmented; 0 means no limit.
 func Upgrade(w http.ResponseWriter, r *http.Request, origins []string, maxFrame int) (net.Conn, error) {
 	if !OriginAllowed(r, origins) {
 		return nil, refuseOrigin(w)
@@ -38,28 +39,28 @@ func Upgrade(w http.ResponseWriter, r *http.Request, origins []string, maxFrame 
 	return upgrade(w, r, maxFrame, false)
 }
 
-// refuseOrigin answers a page that may not come.
+// refuseOrigin responds with 403 and returns an error for the log.
 func refuseOrigin(w http.ResponseWriter) error {
 	http.Error(w, "origin not allowed: see listeners.ws.origins", http.StatusForbidden)
 	return errors.New("origin not allowed")
 }
 
-// upgrade is Upgrade for a page that may come; with sockJS the messages are frames of that.
+// upgrade is Upgrade without the origin check. If sockJS is set, the messages are SockJS frames.
 func upgrade(w http.ResponseWriter, r *http.Request, maxFrame int, sockJS bool) (net.Conn, error) {
 	raw := &hijacker{ResponseWriter: w}
 	ws, err := websocket.Accept(raw, r, &websocket.AcceptOptions{
 		Subprotocols:       subprotocols,
-		InsecureSkipVerify: true, // Checked before, by our own rule.
+		InsecureSkipVerify: true, // The caller has already checked the origin.
 		CompressionMode:    websocket.CompressionDisabled,
 	})
 	if err != nil {
 		return nil, err
 	}
-	ws.SetReadLimit(-1) // The frames in a message have limits, the message has none.
+	ws.SetReadLimit(-1) // Size limits apply to STOMP frames, not to WebSocket messages.
 	return newWebSocket(ws, raw.conn, maxFrame, sockJS), nil
 }
 
-// hijacker keeps the connection that the handshake takes over.
+// hijacker records the connection that the WebSocket handshake hijacks.
 type hijacker struct {
 	http.ResponseWriter
 	conn net.Conn
@@ -72,88 +73,89 @@ func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return conn, rw, err
 }
 
-// webSocket is a net.Conn on a WebSocket. A goroutine of its own reads, so that a read deadline ends the read and not
-// the connection.
+// webSocket presents a WebSocket as a net.Conn. A separate goroutine reads the messages, so that a read deadline fails
+// only the Read call and does not close the connection.
 type webSocket struct {
-	ws            *websocket.Conn
-	raw           net.Conn  // what the WebSocket runs on
-	maxFrame      int       // octets of a WebSocket frame that is sent, 0: any
-	local, remote net.Conn  // octets of incoming messages: the reader writes into local, Read reads from remote
-	sockJS        *unquoter // nil: messages are STOMP as it is
-	reader        sync.WaitGroup
-	closeOnce     sync.Once
+	ws                     *websocket.Conn
+	raw                    net.Conn        // the underlying connection
+	maxFrame               int             // maximum size of an outgoing WebSocket frame in bytes; 0 means no limit
+	pipeWriter, pipeReader net.Conn        // input pipe: readLoop writes, Read reads
+	sockJS                 *payloadDecoder // nil for plain STOMP over WebSocket
+	wg                     sync.WaitGroup
+	closeOnce              sync.Once
 
-	mu       sync.Mutex
-	deadline time.Time            // guarded by mu; of writes
-	closed   websocket.CloseError // guarded by mu; what the peer said last
-	partial  []byte               // owned by the writer: a frame whose end is not written yet
+	mu            sync.Mutex
+	writeDeadline time.Time            // guarded by mu
+	peerClose     websocket.CloseError // guarded by mu; the peer's close frame
+	partial       []byte               // owned by the writer; an incomplete STOMP frame
 }
 
 var _ net.Conn = (*webSocket)(nil)
 
 func newWebSocket(ws *websocket.Conn, raw net.Conn, maxFrame int, sockJS bool) *webSocket {
 	c := &webSocket{ws: ws, raw: raw, maxFrame: maxFrame}
-	c.local, c.remote = net.Pipe()
+	c.pipeWriter, c.pipeReader = net.Pipe()
 	if sockJS {
-		c.beginSockJS()
+		c.startSockJS()
 	} else {
-		c.reader.Go(c.pump)
+		c.wg.Go(c.readLoop)
 	}
 	return c
 }
 
-// pump passes incoming messages on until the peer or Close ends it.
-func (c *webSocket) pump() {
-	defer c.local.Close() // A pipe's close does not fail.
+// readLoop copies incoming messages into the pipe until the connection is closed.
+func (c *webSocket) readLoop() {
+	defer c.pipeWriter.Close() // Closing a pipe never fails.
 	buf := make([]byte, 4<<10)
 	for {
-		if err := c.pass(buf); err != nil {
+		if err := c.forwardMessage(buf); err != nil {
 			c.mu.Lock()
-			errors.As(err, &c.closed) // Zero for any other end.
+			errors.As(err, &c.peerClose) // Stays zero if there was no close frame.
 			c.mu.Unlock()
 			return
 		}
 	}
 }
 
-// pass passes one message on.
-func (c *webSocket) pass(buf []byte) error {
+// forwardMessage copies the next message into the pipe.
+func (c *webSocket) forwardMessage(buf []byte) error {
 	_, message, err := c.ws.Reader(context.Background())
 	if err != nil {
 		return err
 	}
 	if c.sockJS != nil {
-		return c.passQuoted(message)
+		return c.forwardSockJSMessage(message)
 	}
-	_, err = io.CopyBuffer(onlyWriter{c.local}, onlyReader{message}, buf)
+	_, err = io.CopyBuffer(onlyWriter{c.pipeWriter}, onlyReader{message}, buf)
 	return err
 }
 
-// onlyReader and onlyWriter hide everything else, so that CopyBuffer uses the buffer.
+// onlyReader and onlyWriter hide WriteTo and ReadFrom, so that io.CopyBuffer uses the given buffer.
 type (
 	onlyReader struct{ io.Reader }
 	onlyWriter struct{ io.Writer }
 )
 
-// Read implements net.Conn. The end of the connection, however it came, is io.EOF.
+// Read implements net.Conn. It returns io.EOF when the peer is gone, with or without a closing handshake.
 func (c *webSocket) Read(p []byte) (int, error) {
-	n, err := c.remote.Read(p)
+	n, err := c.pipeReader.Read(p)
 	if errors.Is(err, io.ErrClosedPipe) {
 		err = net.ErrClosed
 	}
 	return n, err
 }
 
-// Write implements net.Conn. It is for one goroutine at a time. A frame that p does not end is kept until it ends.
+// Write implements net.Conn. It buffers an incomplete STOMP frame until the rest arrives. It must not be called
+// concurrently.
 func (c *webSocket) Write(p []byte) (int, error) {
 	c.partial = append(c.partial, p...)
 	rest := c.partial
 	for len(rest) > 0 {
-		n := frameEnd(rest)
+		n := firstFrameLen(rest)
 		if n == 0 {
 			break
 		}
-		if err := c.send(rest[:n]); err != nil {
+		if err := c.writeFrame(rest[:n]); err != nil {
 			return 0, err
 		}
 		rest = rest[n:]
@@ -165,17 +167,17 @@ func (c *webSocket) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (c *webSocket) send(frame []byte) error {
+func (c *webSocket) writeFrame(frame []byte) error {
 	ctx, cancel := c.writeContext()
 	defer cancel()
 	var err error
 	switch {
 	case c.sockJS != nil:
-		err = c.sendQuoted(ctx, frame)
+		err = c.writeSockJSMessage(ctx, frame)
 	case utf8.Valid(frame):
-		err = c.message(ctx, websocket.MessageText, frame)
+		err = c.writeMessage(ctx, websocket.MessageText, frame)
 	default:
-		err = c.message(ctx, websocket.MessageBinary, frame)
+		err = c.writeMessage(ctx, websocket.MessageBinary, frame)
 	}
 	if err != nil && ctx.Err() != nil {
 		return os.ErrDeadlineExceeded
@@ -183,17 +185,17 @@ func (c *webSocket) send(frame []byte) error {
 	return err
 }
 
-// message sends one message, in fragments if it is larger than a frame may be. They may part a character of a text
-// (RFC 6455, 5.6).
-func (c *webSocket) message(ctx context.Context, kind websocket.MessageType, octets []byte) error {
-	if c.maxFrame == 0 || len(octets) <= c.maxFrame {
-		return c.ws.Write(ctx, kind, octets)
+// writeMessage sends one message, in fragments if it is larger than maxFrame. A fragment boundary may fall inside a
+// UTF-8 character (RFC 6455, 5.6).
+func (c *webSocket) writeMessage(ctx context.Context, kind websocket.MessageType, data []byte) error {
+	if c.maxFrame == 0 || len(data) <= c.maxFrame {
+		return c.ws.Write(ctx, kind, data)
 	}
 	w, err := c.ws.Writer(ctx, kind)
 	if err != nil {
 		return err
 	}
-	for fragment := range slices.Chunk(octets, c.maxFrame) {
+	for fragment := range slices.Chunk(data, c.maxFrame) {
 		if _, err := w.Write(fragment); err != nil {
 			return err
 		}
@@ -203,7 +205,7 @@ func (c *webSocket) message(ctx context.Context, kind websocket.MessageType, oct
 
 func (c *webSocket) writeContext() (context.Context, context.CancelFunc) {
 	c.mu.Lock()
-	deadline := c.deadline
+	deadline := c.writeDeadline
 	c.mu.Unlock()
 	if deadline.IsZero() {
 		return context.WithCancel(context.Background())
@@ -211,68 +213,68 @@ func (c *webSocket) writeContext() (context.Context, context.CancelFunc) {
 	return context.WithDeadline(context.Background(), deadline)
 }
 
-// Closed returns what the close frame said with which the peer has ended the connection; no code without one.
+// Closed returns the code and the reason of the peer's close frame. The code is 0 if the peer sent none.
 func (c *webSocket) Closed() (code int, text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return int(c.closed.Code), c.closed.Reason
+	return int(c.peerClose.Code), c.peerClose.Reason
 }
 
-// CloseReason sends a close frame with the code and the text, as much of it as fits, and lets Read go on.
+// CloseReason sends a close frame with the given code and text, truncating the text to fit. Read keeps working.
 func (c *webSocket) CloseReason(code int, text string) {
-	for len(text) > maxReason || !utf8.ValidString(text) {
-		text = text[:min(len(text), maxReason+1)-1]
+	for len(text) > maxCloseReasonLen || !utf8.ValidString(text) {
+		text = text[:min(len(text), maxCloseReasonLen+1)-1]
 	}
-	c.shake(websocket.StatusCode(code), text)
+	c.startClose(websocket.StatusCode(code), text)
 }
 
-// shake starts the closing handshake once; it does not wait for the peer.
-func (c *webSocket) shake(code websocket.StatusCode, text string) {
+// startClose starts the closing handshake, at most once. It does not wait for the peer.
+func (c *webSocket) startClose(code websocket.StatusCode, text string) {
 	c.closeOnce.Do(func() {
-		c.reader.Go(func() {
+		c.wg.Go(func() {
 			if c.sockJS != nil {
-				c.say(closeFrame(int(code), text))
+				c.writeControlFrame(closeFrame(int(code), text))
 			}
-			_ = c.ws.Close(code, text) // Ends with the peer, with Close, or after its own time-out.
+			_ = c.ws.Close(code, text) // Returns when the peer responds, on Close, or after the library's timeout.
 		})
 	})
 }
 
-// Close implements net.Conn: it closes with the handshake if the peer takes part within a second.
+// Close implements net.Conn. It waits up to a second for the peer to complete the closing handshake.
 func (c *webSocket) Close() error {
-	c.shake(websocket.StatusNormalClosure, "")
-	ended := make(chan struct{})
+	c.startClose(websocket.StatusNormalClosure, "")
+	goroutinesDone := make(chan struct{})
 	go func() {
-		defer close(ended)
-		c.reader.Wait()
+		defer close(goroutinesDone)
+		c.wg.Wait()
 	}()
 	drained := make(chan struct{})
-	go func() { // The reader must not wait for a session that reads no more.
+	go func() { // Drain the pipe, so that readLoop does not block on a session that has stopped reading.
 		defer close(drained)
-		_ = c.remote.SetReadDeadline(time.Time{})
-		_, _ = io.Copy(io.Discard, c.remote) // Ends with the pipe.
+		_ = c.pipeReader.SetReadDeadline(time.Time{})
+		_, _ = io.Copy(io.Discard, c.pipeReader) // Returns when the pipe is closed.
 	}()
-	timer := time.NewTimer(closeTime)
+	timer := time.NewTimer(closeTimeout)
 	defer timer.Stop()
 	select {
-	case <-ended:
+	case <-goroutinesDone:
 	case <-timer.C:
 	}
 	err := c.Abort()
-	<-ended
-	_ = c.remote.Close() // A pipe's close does not fail.
+	<-goroutinesDone
+	_ = c.pipeReader.Close() // Closing a pipe never fails.
 	<-drained
 	return err
 }
 
-// Abort closes the connection at once, without the handshake. Close must follow all the same.
+// Abort closes the connection immediately, without the closing handshake. The caller must still call Close.
 func (c *webSocket) Abort() error {
 	err := Abort(c.raw)
-	_ = c.local.Close() // A pipe's close does not fail.
+	_ = c.pipeWriter.Close() // Closing a pipe never fails.
 	return err
 }
 
-// Secure says whether TLS carries the WebSocket.
+// Secure reports whether the WebSocket runs over TLS.
 func (c *webSocket) Secure() bool {
 	_, ok := c.raw.(*tls.Conn)
 	return ok
@@ -284,7 +286,7 @@ func (c *webSocket) LocalAddr() net.Addr { return c.raw.LocalAddr() }
 // RemoteAddr implements net.Conn.
 func (c *webSocket) RemoteAddr() net.Addr { return c.raw.RemoteAddr() }
 
-// NetConn returns what the WebSocket runs on, for socket options only.
+// NetConn returns the underlying connection. Use it only for socket options.
 func (c *webSocket) NetConn() net.Conn { return c.raw }
 
 // SetDeadline implements net.Conn.
@@ -292,19 +294,19 @@ func (c *webSocket) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
-// SetReadDeadline implements net.Conn. A read that ends by it leaves the connection usable. That the connection has ended is
-// for Read to say.
+// SetReadDeadline implements net.Conn. The connection stays usable after a read times out. SetReadDeadline does not
+// fail on a closed connection; the next Read reports that.
 func (c *webSocket) SetReadDeadline(t time.Time) error {
-	if err := c.remote.SetReadDeadline(t); !errors.Is(err, io.ErrClosedPipe) {
+	if err := c.pipeReader.SetReadDeadline(t); !errors.Is(err, io.ErrClosedPipe) {
 		return err
 	}
 	return nil
 }
 
-// SetWriteDeadline implements net.Conn. A write that ends by it ends the connection.
+// SetWriteDeadline implements net.Conn. A write that times out closes the connection.
 func (c *webSocket) SetWriteDeadline(t time.Time) error {
 	c.mu.Lock()
-	c.deadline = t
+	c.writeDeadline = t
 	c.mu.Unlock()
 	return nil
 }

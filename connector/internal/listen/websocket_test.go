@@ -22,10 +22,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// pair is both ends of a WebSocket.
-func pair(t *testing.T, subprotocols ...string) (server net.Conn, client *websocket.Conn) {
+// newWebSocketPair returns both ends of a new WebSocket connection.
+func newWebSocketPair(t *testing.T, subprotocols ...string) (server net.Conn, client *websocket.Conn) {
 	t.Helper()
-	url, conns := serve(t, 0)
+	url, conns := serveWebSocket(t, 0)
 	client, _, err := websocket.Dial(t.Context(), url, &websocket.DialOptions{Subprotocols: subprotocols})
 	if err != nil {
 		t.Fatal(err)
@@ -34,8 +34,9 @@ func pair(t *testing.T, subprotocols ...string) (server net.Conn, client *websoc
 	return <-conns, client
 }
 
-// serve serves WebSockets with a largest frame.
-func serve(t *testing.T, maxFrame int) (url string, conns <-chan net.Conn) {
+// serveWebSocket starts a WebSocket server with the given maximum frame size. It returns the URL and a channel of
+// accepted connections.
+func serveWebSocket(t *testing.T, maxFrame int) (url string, conns <-chan net.Conn) {
 	t.Helper()
 	upgraded := make(chan net.Conn, 1)
 	h := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -51,10 +52,11 @@ func serve(t *testing.T, maxFrame int) (url string, conns <-chan net.Conn) {
 	return h.URL, upgraded
 }
 
-// TestFragments reads the frames on the wire: none is larger than it may be, and together they are the message.
+// TestFragments checks on the wire that no WebSocket frame exceeds maxFrame and that the fragments add up to the
+// message.
 func TestFragments(t *testing.T) {
-	const maxFrame = 1000 // Neither it nor what comes before the text is a multiple of 3.
-	url, conns := serve(t, maxFrame)
+	const maxFrame = 1000 // Chosen so that fragment boundaries fall inside the 3-byte characters.
+	url, conns := serveWebSocket(t, maxFrame)
 	nc, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 	if err != nil {
 		t.Fatal(err)
@@ -77,31 +79,31 @@ func TestFragments(t *testing.T) {
 	}
 	for _, want := range []string{large, "\n", exact} {
 		message, frames := "", 0
-		for over := false; !over; frames++ {
+		for final := false; !final; frames++ {
 			var head [2]byte
 			if _, err := io.ReadFull(in, head[:]); err != nil {
 				t.Fatal(err)
 			}
 			size := int(head[1])
 			if size == 126 {
-				var long [2]byte
-				if _, err := io.ReadFull(in, long[:]); err != nil {
+				var extendedLen [2]byte
+				if _, err := io.ReadFull(in, extendedLen[:]); err != nil {
 					t.Fatal(err)
 				}
-				size = int(binary.BigEndian.Uint16(long[:]))
+				size = int(binary.BigEndian.Uint16(extendedLen[:]))
 			}
-			if kind := head[0] & 0xf; size > maxFrame || (kind == 1) != (frames == 0) {
-				t.Errorf("frame %d: got %d octets and the kind %d", frames, size, kind)
+			if opcode := head[0] & 0xf; size > maxFrame || (opcode == 1) != (frames == 0) {
+				t.Errorf("frame %d: got %d bytes and opcode %d", frames, size, opcode)
 			}
 			fragment := make([]byte, size)
 			if _, err := io.ReadFull(in, fragment); err != nil {
 				t.Fatal(err)
 			}
 			message += string(fragment)
-			over = head[0]&0x80 != 0
+			final = head[0]&0x80 != 0
 		}
 		if message != want || len(want) <= maxFrame && frames != 1 {
-			t.Errorf("got %d octets in %d frames, want the %d that were sent", len(message), frames, len(want))
+			t.Errorf("got %d bytes in %d frames, want the %d that were sent", len(message), frames, len(want))
 		}
 	}
 }
@@ -114,15 +116,15 @@ func TestSubprotocols(t *testing.T) {
 		{"wss v11.stomp https", "v11.stomp"},
 		{"wss ws https", ""},
 	} {
-		_, client := pair(t, strings.Fields(tt.offered)...)
+		_, client := newWebSocketPair(t, strings.Fields(tt.offered)...)
 		if got := client.Subprotocol(); got != tt.want {
 			t.Errorf("offered %q: got %q, want %q", tt.offered, got, tt.want)
 		}
 	}
 }
 
-func TestMessagesAreOctets(t *testing.T) {
-	server, client := pair(t)
+func TestMessagesFormOneByteStream(t *testing.T) {
+	server, client := newWebSocketPair(t)
 	want := ""
 	for i, m := range []string{"CONN", "", "ECTED\n\n\x00SEND\n", "\xff\x00", strings.Repeat("x", 100_000)} {
 		kind := websocket.MessageText
@@ -130,7 +132,7 @@ func TestMessagesAreOctets(t *testing.T) {
 			kind = websocket.MessageBinary
 		}
 		want += m
-		go func() { _ = client.Write(context.Background(), kind, []byte(m)) }() // What is missing shows below.
+		go func() { _ = client.Write(context.Background(), kind, []byte(m)) }() // A failed write makes the read below fail.
 		got := make([]byte, len(m))
 		if _, err := io.ReadFull(server, got); err != nil || string(got) != m {
 			t.Fatalf("message %d: %q, %v", i, got, err)
@@ -142,7 +144,7 @@ func TestMessagesAreOctets(t *testing.T) {
 }
 
 func TestOneFramePerMessage(t *testing.T) {
-	server, client := pair(t)
+	server, client := newWebSocketPair(t)
 	client.SetReadLimit(-1)
 	frames := []struct {
 		text string
@@ -159,11 +161,11 @@ func TestOneFramePerMessage(t *testing.T) {
 	for _, f := range frames {
 		all += f.text
 	}
-	for _, cut := range []int{len(all), 1, 7} {
+	for _, writeSize := range []int{len(all), 1, 7} {
 		done := make(chan error, 1)
 		go func() {
-			for i := 0; i < len(all); i += cut {
-				if _, err := server.Write([]byte(all[i:min(i+cut, len(all))])); err != nil {
+			for i := 0; i < len(all); i += writeSize {
+				if _, err := server.Write([]byte(all[i:min(i+writeSize, len(all))])); err != nil {
 					done <- err
 					return
 				}
@@ -173,7 +175,7 @@ func TestOneFramePerMessage(t *testing.T) {
 		for i, f := range frames {
 			kind, got, err := client.Read(t.Context())
 			if err != nil || string(got) != f.text || kind != f.kind {
-				t.Fatalf("written by %d, frame %d: got %v %q, %v, want %v %q", cut, i, kind, got, err, f.kind, f.text)
+				t.Fatalf("write size %d, frame %d: got %v %q, %v, want %v %q", writeSize, i, kind, got, err, f.kind, f.text)
 			}
 		}
 		if err := <-done; err != nil {
@@ -182,8 +184,8 @@ func TestOneFramePerMessage(t *testing.T) {
 	}
 }
 
-func TestReadDeadlineLeavesTheConnection(t *testing.T) {
-	server, client := pair(t)
+func TestReadDeadlineKeepsConnectionOpen(t *testing.T) {
+	server, client := newWebSocketPair(t)
 	if err := server.SetReadDeadline(time.Now().Add(10 * time.Millisecond)); err != nil {
 		t.Fatal(err)
 	}
@@ -199,7 +201,7 @@ func TestReadDeadlineLeavesTheConnection(t *testing.T) {
 }
 
 func TestWriteDeadline(t *testing.T) {
-	server, _ := pair(t)
+	server, _ := newWebSocketPair(t)
 	if err := server.SetWriteDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
 		t.Fatal(err)
 	}
@@ -213,39 +215,39 @@ func TestWriteDeadline(t *testing.T) {
 	}
 }
 
-func TestEndOfThePeerIsEOF(t *testing.T) {
-	server, client := pair(t)
-	go func() { _ = client.Close(websocket.StatusNormalClosure, "") }() // The server answers by itself.
+func TestPeerCloseIsEOF(t *testing.T) {
+	server, client := newWebSocketPair(t)
+	go func() { _ = client.Close(websocket.StatusNormalClosure, "") }() // The server responds to the close frame automatically.
 	if _, err := server.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("got %v, want EOF", err)
 	}
-	server, client = pair(t)
-	_ = client.CloseNow() // A socket that is gone.
+	server, client = newWebSocketPair(t)
+	_ = client.CloseNow() // Close the socket without a handshake.
 	if _, err := server.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("without a closing handshake: got %v, want EOF", err)
 	}
 	if err := server.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
-		t.Errorf("a deadline after the end: got %v, want none", err)
+		t.Errorf("setting a deadline after EOF: got %v, want none", err)
 	}
 }
 
-func TestCloseShakesHands(t *testing.T) {
-	server, client := pair(t)
-	read := make(chan error, 1)
+func TestCloseSendsNormalClosure(t *testing.T) {
+	server, client := newWebSocketPair(t)
+	readErr := make(chan error, 1)
 	go func() {
 		_, _, err := client.Read(context.Background())
-		read <- err
+		readErr <- err
 	}()
 	if err := server.Close(); err != nil {
 		t.Error(err)
 	}
-	if err := <-read; websocket.CloseStatus(err) != websocket.StatusNormalClosure {
+	if err := <-readErr; websocket.CloseStatus(err) != websocket.StatusNormalClosure {
 		t.Errorf("the client saw %v, want the status of a normal closure", err)
 	}
 }
 
 func TestCloseReason(t *testing.T) {
-	server, client := pair(t)
+	server, client := newWebSocketPair(t)
 	server.(interface{ CloseReason(int, string) }).CloseReason(1001, strings.Repeat("ü", 100))
 	_, _, err := client.Read(t.Context())
 	var ce websocket.CloseError
@@ -254,11 +256,12 @@ func TestCloseReason(t *testing.T) {
 	}
 }
 
-// TestClosed: what a client says as it closes is known, also where it closes within a message.
-func TestClosed(t *testing.T) {
-	for _, within := range []bool{false, true} {
-		server, client := pair(t)
-		if within {
+// TestClosedReturnsPeerReason checks that the client's close code and reason are available, even if it closes in the
+// middle of a message.
+func TestClosedReturnsPeerReason(t *testing.T) {
+	for _, midMessage := range []bool{false, true} {
+		server, client := newWebSocketPair(t)
+		if midMessage {
 			w, err := client.Writer(t.Context(), websocket.MessageText)
 			if err != nil {
 				t.Fatal(err)
@@ -277,15 +280,16 @@ func TestClosed(t *testing.T) {
 		}
 		code, text := server.(interface{ Closed() (int, string) }).Closed()
 		if code != 1009 || text != "Max frame length of 65536 has been exceeded." {
-			t.Errorf("within a message: %t: got %d %q", within, code, text)
+			t.Errorf("within a message: %t: got %d %q", midMessage, code, text)
 		}
 		<-closed
 	}
 }
 
-// TestCloseDoesNotWaitForADeadPeer: neither one that does not take part in the handshake nor one that still sends.
+// TestCloseDoesNotWaitForADeadPeer checks that Close returns even if the peer keeps sending and ignores the closing
+// handshake.
 func TestCloseDoesNotWaitForADeadPeer(t *testing.T) {
-	server, client := pair(t)
+	server, client := newWebSocketPair(t)
 	go func() {
 		for client.Write(context.Background(), websocket.MessageText, make([]byte, 10_000)) == nil {
 		}
@@ -293,17 +297,17 @@ func TestCloseDoesNotWaitForADeadPeer(t *testing.T) {
 	closed := make(chan struct{})
 	go func() {
 		defer close(closed)
-		_ = server.Close() // It is closed either way.
+		_ = server.Close() // Only the return matters, not the error.
 	}()
 	select {
 	case <-closed:
-	case <-time.After(10 * time.Second):
+	case <-time.After(poll.Timeout):
 		t.Fatal("Close hangs")
 	}
 }
 
 func TestAbort(t *testing.T) {
-	server, client := pair(t)
+	server, client := newWebSocketPair(t)
 	if err := server.(interface{ Abort() error }).Abort(); err != nil {
 		t.Error(err)
 	}
@@ -350,7 +354,7 @@ func TestOrigins(t *testing.T) {
 	}
 }
 
-func TestRefusedOriginIsAnswered(t *testing.T) {
+func TestRefusedOriginGets403(t *testing.T) {
 	r := httptest.NewRequest(http.MethodGet, "http://x/stomp", nil)
 	r.Header.Set("Origin", "https://evil.example")
 	w := httptest.NewRecorder()

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// collector turns a Sample into metrics.
+// collector converts a Sample into Prometheus metrics.
 type collector struct {
 	cfg       Config
 	goVersion string
@@ -24,17 +24,17 @@ var (
 	rejected        = desc("connections_rejected_total", "Connections turned away, by reason.", "reason")
 	framesReceived  = desc("frames_received_total", "Frames of clients, by command.", "command")
 	framesSent      = desc("frames_sent_total", "Frames written to clients, by command.", "command")
-	octetsReceived  = desc("received_bytes_total", "Octets of STOMP read from clients, by transport.", "transport")
-	octetsSent      = desc("sent_bytes_total", "Octets of STOMP written to clients, by transport.", "transport")
+	bytesReceived   = desc("received_bytes_total", "Octets of STOMP read from clients, by transport.", "transport")
+	bytesSent       = desc("sent_bytes_total", "Octets of STOMP written to clients, by transport.", "transport")
 	deliveries      = desc("deliveries_total", "Messages handed to connections, by pattern.", "pattern")
 	subscriptions   = desc("subscriptions", "Open subscriptions, by pattern.", "pattern")
 	receiptsPending = desc("pending_receipts", "Frames that wait for their effect on NATS.")
-	octetsPending   = desc("pending_bytes", "Octets that wait to be written to clients.")
+	bytesPending    = desc("pending_bytes", "Octets that wait to be written to clients.")
 	unacked         = desc("unacked_messages", "Messages that clients hold without having acknowledged them.")
 	slowConsumers   = desc("slow_consumers_total", "Topic messages for which a connection had no room, by what was done.", "action")
 	memoryPaused    = desc("memory_alarm", "1 while publishers wait because memory is near memory_limit.")
-	unfinished      = desc("unfinished_bytes", "Octets that unfinished frames and open transactions take; counted only with memory_limit.")
-	shed            = desc("memory_closed_total", "Connections that were closed with much to be written because memory was near memory_limit.")
+	unfinishedBytes = desc("unfinished_bytes", "Octets that unfinished frames and open transactions take; counted only with memory_limit.")
+	closedForMemory = desc("memory_closed_total", "Connections that were closed with much to be written because memory was near memory_limit.")
 	logDropped      = desc("log_dropped_total", "Records of the log and the audit log that were dropped because the log did not take them.")
 	policyEpoch     = desc("policy_epoch", "Policies that were taken in force since the start.")
 	policyRules     = desc("policy_rules", "Rules of the policy in force.")
@@ -57,16 +57,16 @@ var (
 	buildInfo       = desc("build_info", "1, with the versions.", "version", "go", "nats_server")
 )
 
-var all = []*prometheus.Desc{
-	connections, accepted, rejected, framesReceived, framesSent, octetsReceived, octetsSent, deliveries, subscriptions,
-	receiptsPending, octetsPending, unacked, slowConsumers, memoryPaused, unfinished, shed, logDropped, policyEpoch, policyRules, policyReloads,
+var serverDescs = []*prometheus.Desc{
+	connections, accepted, rejected, framesReceived, framesSent, bytesReceived, bytesSent, deliveries, subscriptions,
+	receiptsPending, bytesPending, unacked, slowConsumers, memoryPaused, unfinishedBytes, closedForMemory, logDropped, policyEpoch, policyRules, policyReloads,
 	settingsRefused, storeAlarm, deadLetters, lateAcks, expired, queuesDeleted, droppedReplies, pulls, outageDrops, groupDrops, durableDrops, retries, lostStreams,
 	natsConnected, natsReconnects, buildInfo,
 }
 
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range slices.Concat(all, queueDescription) {
+	for _, d := range slices.Concat(serverDescs, queueTotalDescs) {
 		ch <- d
 	}
 }
@@ -92,26 +92,26 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	counters(rejected, s.Rejected)
 	counters(framesReceived, s.Received)
 	counters(framesSent, s.Sent)
-	counters(octetsReceived, s.OctetsReceived)
-	counters(octetsSent, s.OctetsSent)
+	counters(bytesReceived, s.OctetsReceived)
+	counters(bytesSent, s.OctetsSent)
 	counters(deliveries, s.Deliveries)
 	for pattern, n := range s.Subscriptions {
 		gauge(subscriptions, float64(n), pattern)
 	}
 	gauge(receiptsPending, float64(s.PendingReceipts))
-	gauge(octetsPending, float64(s.PendingOctets))
+	gauge(bytesPending, float64(s.PendingOctets))
 	gauge(unacked, float64(s.Unacked))
 	counters(slowConsumers, s.SlowConsumers)
-	gauge(memoryPaused, number(s.MemoryPaused))
-	gauge(unfinished, float64(s.Unfinished))
-	counter(shed, s.Shed)
+	gauge(memoryPaused, boolToFloat(s.MemoryPaused))
+	gauge(unfinishedBytes, float64(s.Unfinished))
+	counter(closedForMemory, s.Shed)
 	counter(logDropped, s.DroppedLines)
 	gauge(policyEpoch, float64(s.Policy.Epoch))
 	gauge(policyRules, float64(s.Policy.Rules))
 	counter(policyReloads, s.Policy.Epoch, "taken")
 	counter(policyReloads, s.Policy.Refused, "refused")
-	gauge(settingsRefused, number(s.SettingsRefused))
-	gauge(storeAlarm, number(s.StoreAlarm))
+	gauge(settingsRefused, boolToFloat(s.SettingsRefused))
+	gauge(storeAlarm, boolToFloat(s.StoreAlarm))
 	counters(deadLetters, s.DeadLetters)
 	counter(lateAcks, s.LateAcks)
 	counter(expired, s.Expired)
@@ -125,15 +125,15 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	counter(lostStreams, s.LostStreams)
 	s.Queues.collect(gauge)
 	for role, link := range s.Links {
-		gauge(natsConnected, number(link.Connected), role)
+		gauge(natsConnected, boolToFloat(link.Connected), role)
 		counter(natsReconnects, link.Reconnects, role)
 	}
 	gauge(buildInfo, 1, c.cfg.Version, c.goVersion, s.NATSServer)
 }
 
-// number is a truth as a gauge has it.
-func number(truth bool) float64 {
-	if truth {
+// boolToFloat returns 1 for true and 0 for false.
+func boolToFloat(b bool) float64 {
+	if b {
 		return 1
 	}
 	return 0

@@ -1,5 +1,6 @@
-// Package metrics shows what a server does to Prometheus.
+// Package metrics exports a server's metrics to Prometheus.
 //
-// What is counted per message is counted by the connections themselves, each in its own memory; a scrape asks for the sum
-// of it (Sample). Only what happens seldom, or has a distribution, is counted here. No label value comes from a client.
+// Per-message counts are maintained by the connections themselves, and a scrape asks the server for their sum (see
+// Sample). This package counts only rare events and histograms. Label values never come from a client, except for the
+// queue names served by PerObject.
 package metrics

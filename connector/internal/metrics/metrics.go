@@ -13,53 +13,53 @@ import (
 
 const namespace = "natstomp"
 
-// Config is what Metrics work with. All fields are required unless a default is named.
+// Config configures Metrics. All fields except Registerer are required.
 type Config struct {
-	// Version is natstomp's own.
+	// Version is the version of natstomp.
 	Version string
-	// Sample returns the state of the server. It is called by every scrape, also by several at once.
+	// Sample returns the current state of the server. Every scrape calls it, possibly concurrently.
 	Sample func() Sample
-	// Reasons are all that Failed may be called with.
+	// ErrorReasons lists the values that CountError accepts.
 	Reasons []string
-	// Logins are all that LoginRefused may be called with.
+	// AuthFailureCodes lists the values that LoginRefused accepts.
 	Logins []string
-	// Patterns are all that Timer may be called with.
+	// Patterns lists the values that Timer accepts.
 	Patterns []string
-	// Registerer, if not nil, gets the metrics too.
+	// Registerer, if not nil, is an additional registry to which Register adds the metrics.
 	Registerer prometheus.Registerer
 }
 
-// Metrics are those of one server. Its methods are safe for concurrent use.
+// Metrics holds the metrics of one server. It is safe for concurrent use.
 type Metrics struct {
-	cfg       Config
-	registry  *prometheus.Registry
-	failures  map[string]prometheus.Counter
-	refused   map[string]prometheus.Counter
-	logins    *prometheus.CounterVec
-	timers    map[string]*Timer
-	errors    *prometheus.CounterVec
-	durations *prometheus.HistogramVec
-	lifetimes prometheus.Histogram
+	cfg                Config
+	registry           *prometheus.Registry
+	errorsByReason     map[string]prometheus.Counter
+	authFailuresByCode map[string]prometheus.Counter
+	authFailures       *prometheus.CounterVec
+	timers             map[string]*Timer
+	errors             *prometheus.CounterVec
+	publishDurations   *prometheus.HistogramVec
+	connDurations      prometheus.Histogram
 }
 
-// New returns Metrics that nobody sees yet but through Handler. Every series whose labels are known exists from the
-// beginning, so that a rate over it has no gap.
+// New returns Metrics that are visible only through Handler until Register is called. Series with known labels are
+// created up front, so that rates over them have no gap.
 func New(cfg Config) *Metrics {
 	m := &Metrics{
-		cfg:      cfg,
-		registry: prometheus.NewRegistry(),
-		failures: make(map[string]prometheus.Counter, len(cfg.Reasons)),
-		refused:  make(map[string]prometheus.Counter, len(cfg.Logins)),
-		timers:   make(map[string]*Timer, len(cfg.Patterns)),
+		cfg:                cfg,
+		registry:           prometheus.NewRegistry(),
+		errorsByReason:     make(map[string]prometheus.Counter, len(cfg.Reasons)),
+		authFailuresByCode: make(map[string]prometheus.Counter, len(cfg.Logins)),
+		timers:             make(map[string]*Timer, len(cfg.Patterns)),
 		errors: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: namespace, Name: "errors_total",
 			Help: "ERROR frames, each of which ended a session, by reason.",
 		}, []string{"reason"}),
-		logins: prometheus.NewCounterVec(prometheus.CounterOpts{
+		authFailures: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: namespace, Name: "auth_failures_total",
 			Help: "Logins and new tokens that were refused, by reason.",
 		}, []string{"reason"}),
-		durations: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		publishDurations: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Namespace: namespace, Name: "publish_duration_seconds",
 			Help:                            "Time from a SEND to the confirmation that it is stored, by pattern and result.",
 			Buckets:                         prometheus.ExponentialBuckets(0.0001, 2.5, 14), // 0.1 ms to 15 s.
@@ -67,41 +67,42 @@ func New(cfg Config) *Metrics {
 			NativeHistogramMaxBucketNumber:  100,
 			NativeHistogramMinResetDuration: time.Hour,
 		}, []string{"pattern", "result"}),
-		lifetimes: prometheus.NewHistogram(prometheus.HistogramOpts{
+		connDurations: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: namespace, Name: "connection_duration_seconds",
 			Help:    "How long connections lasted.",
 			Buckets: prometheus.ExponentialBuckets(0.1, 6, 9), // 0.1 s to 2 days.
 		}),
 	}
 	for _, reason := range cfg.Reasons {
-		m.failures[reason] = m.errors.WithLabelValues(reason)
+		m.errorsByReason[reason] = m.errors.WithLabelValues(reason)
 	}
 	for _, code := range cfg.Logins {
-		m.refused[code] = m.logins.WithLabelValues(code)
+		m.authFailuresByCode[code] = m.authFailures.WithLabelValues(code)
 	}
 	for _, pattern := range cfg.Patterns {
 		m.timers[pattern] = &Timer{
-			stored: m.durations.WithLabelValues(pattern, "stored"),
-			failed: m.durations.WithLabelValues(pattern, "failed"),
+			stored: m.publishDurations.WithLabelValues(pattern, "stored"),
+			failed: m.publishDurations.WithLabelValues(pattern, "failed"),
 		}
 	}
-	m.registry.MustRegister(m.all()...)
+	m.registry.MustRegister(m.serverCollectors()...)
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
 
-func (m *Metrics) all() []prometheus.Collector {
-	return []prometheus.Collector{&collector{m.cfg, runtime.Version()}, m.errors, m.logins, m.durations, m.lifetimes}
+func (m *Metrics) serverCollectors() []prometheus.Collector {
+	return []prometheus.Collector{&collector{m.cfg, runtime.Version()}, m.errors, m.authFailures, m.publishDurations, m.connDurations}
 }
 
-// Register shows the metrics to the host program's Registerer, if there is one. After an error none of them is.
+// Register adds the metrics to the host application's Registerer, if there is one. On error none of them stays
+// registered.
 func (m *Metrics) Register() error {
 	if m.cfg.Registerer == nil {
 		return nil
 	}
-	for i, c := range m.all() {
+	for i, c := range m.serverCollectors() {
 		if err := m.cfg.Registerer.Register(c); err != nil {
-			for _, registered := range m.all()[:i] {
+			for _, registered := range m.serverCollectors()[:i] {
 				m.cfg.Registerer.Unregister(registered)
 			}
 			return errors.Join(errors.New("registering the metrics"), err)
@@ -115,42 +116,42 @@ func (m *Metrics) Unregister() {
 	if m.cfg.Registerer == nil {
 		return
 	}
-	for _, c := range m.all() {
+	for _, c := range m.serverCollectors() {
 		m.cfg.Registerer.Unregister(c)
 	}
 }
 
-// Handler answers scrapes with the metrics of the server, of the Go runtime and of the process.
+// Handler returns the handler for scrapes. It serves the metrics of the server, the Go runtime and the process.
 func (m *Metrics) Handler() http.Handler {
 	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4, Timeout: 10 * time.Second})
 }
 
-// LoginRefused counts a login that was refused, by one of the codes of Config. An unknown code counts as nothing.
+// LoginRefused counts a refused login. It ignores a code that is not in Config.AuthFailureCodes.
 func (m *Metrics) LoginRefused(code string) {
-	if c, ok := m.refused[code]; ok {
+	if c, ok := m.authFailuresByCode[code]; ok {
 		c.Inc()
 	}
 }
 
-// Failed counts an ERROR frame. An unknown reason counts as nothing.
+// CountError counts an ERROR frame. It ignores a reason that is not in Config.ErrorReasons.
 func (m *Metrics) Failed(reason string) {
-	if c, ok := m.failures[reason]; ok {
+	if c, ok := m.errorsByReason[reason]; ok {
 		c.Inc()
 	}
 }
 
-// Ended counts a connection that has ended.
-func (m *Metrics) Ended(lasted time.Duration) { m.lifetimes.Observe(lasted.Seconds()) }
+// ObserveConnection records the duration of a connection that has closed.
+func (m *Metrics) Ended(duration time.Duration) { m.connDurations.Observe(duration.Seconds()) }
 
-// Timer measures how long the SENDs of one pattern take. The caller keeps it; it returns nil for an unknown pattern.
+// Timer returns the Timer for the SENDs of a pattern, or nil for an unknown pattern. The caller may cache it.
 func (m *Metrics) Timer(pattern string) *Timer { return m.timers[pattern] }
 
-// Timer is a pair of histograms, resolved once.
+// Timer records publish durations. It holds the two histograms of one pattern, which saves a label lookup per message.
 type Timer struct{ stored, failed prometheus.Observer }
 
-// Done counts one that began at a time and ended now, with err.
-func (t *Timer) Done(begun time.Time, err error) {
-	took := time.Since(begun).Seconds()
+// Done records a publish that began at start and has just finished with err.
+func (t *Timer) Done(start time.Time, err error) {
+	took := time.Since(start).Seconds()
 	if err != nil {
 		t.failed.Observe(took)
 		return

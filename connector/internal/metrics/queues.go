@@ -9,111 +9,112 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Queues are sums over all queues on NATS. Dead-letter queues count in All, Octets and DeadLetters only.
+// Queues holds totals over all queues on NATS. Dead-letter queues are included only in Count, Bytes and DeadLetters.
 type Queues struct {
-	// All is how many there are.
+	// Count is the number of queues.
 	All int
-	// Messages are in them, delivered ones included until they are acknowledged.
+	// Messages is the number of messages in the queues, including unacked ones.
 	Messages uint64
-	// DeadLetters are in dead-letter queues.
+	// DeadLetters is the number of messages in dead-letter queues.
 	DeadLetters uint64
-	// Octets are what they take on disk.
+	// Bytes is the size of the queues on disk.
 	Octets uint64
-	// Oldest is when the oldest message was stored; zero: there is none.
+	// Oldest is the time at which the oldest message was stored, or zero if there is none.
 	Oldest time.Time
-	// Fullest is how full the fullest is, from 0 to 1.
+	// Fullest is the fill ratio of the fullest queue, from 0 to 1.
 	Fullest float64
-	// AbsentServers is how many servers of a NATS cluster should keep copies of them, and do not answer.
+	// AbsentServers is the number of NATS servers that should hold queue replicas but do not respond.
 	AbsentServers int
 }
 
-// Queue is one of them.
+// Queue holds the metrics of one queue.
 type Queue struct {
-	// Name is its channel, which clients have chosen.
+	// Name is the queue's channel. It is chosen by clients.
 	Name string
-	// Messages are in it; STOMP clients hold Unacked of them.
+	// Messages is the number of messages in the queue. Unacked is how many of them STOMP clients hold.
 	Messages, Unacked uint64
-	// Consumers are the STOMP subscriptions on it.
+	// Consumers is the number of STOMP subscriptions on the queue.
 	Consumers int
-	// Octets are what it takes on disk.
+	// Bytes is the size of the queue on disk.
 	Octets uint64
-	// Oldest is when its first message was stored; zero: there is none.
+	// Oldest is the time at which the first message was stored, or zero if the queue is empty.
 	Oldest time.Time
-	// Stored are the messages that came since it was made, and Removed those that went.
+	// Stored and Removed count the messages that entered and left the queue since it was created.
 	Stored, Removed uint64
 }
 
 var (
-	queues           = desc("queues", "Queues on NATS, dead-letter queues included. Every node says the same of them.")
-	queuesMessages   = desc("queues_messages", "Messages in all queues but dead-letter queues, with those that clients hold.")
-	queuesDead       = desc("queues_dead_letters", "Messages in dead-letter queues.")
-	queuesOctets     = desc("queues_bytes", "Octets that all queues take on disk.")
-	queuesOldest     = desc("queues_oldest_message_age_seconds", "Age of the oldest message in all queues but dead-letter queues; 0 where there is none.")
-	queuesFullest    = desc("queues_fullest_ratio", "How full the fullest queue is, from 0 to 1.")
-	absentServers    = desc("nats_absent_servers", "Servers of the NATS cluster that keep copies of queues and do not answer.")
-	queueDescription = []*prometheus.Desc{queues, queuesMessages, queuesDead, queuesOctets, queuesOldest, queuesFullest, absentServers}
+	queues            = desc("queues", "Queues on NATS, dead-letter queues included. Every node says the same of them.")
+	queuesMessages    = desc("queues_messages", "Messages in all queues but dead-letter queues, with those that clients hold.")
+	queuesDeadLetters = desc("queues_dead_letters", "Messages in dead-letter queues.")
+	queuesBytes       = desc("queues_bytes", "Octets that all queues take on disk.")
+	queuesOldest      = desc("queues_oldest_message_age_seconds", "Age of the oldest message in all queues but dead-letter queues; 0 where there is none.")
+	queuesFullest     = desc("queues_fullest_ratio", "How full the fullest queue is, from 0 to 1.")
+	absentServers     = desc("nats_absent_servers", "Servers of the NATS cluster that keep copies of queues and do not answer.")
+	queueTotalDescs   = []*prometheus.Desc{queues, queuesMessages, queuesDeadLetters, queuesBytes, queuesOldest, queuesFullest, absentServers}
 
 	queueMessages  = desc("queue_messages", "Messages in a queue, with those that clients hold.", "queue")
 	queueUnacked   = desc("queue_unacked_messages", "Messages of a queue that STOMP clients of all nodes hold.", "queue")
 	queueConsumers = desc("queue_consumers", "STOMP subscriptions of all nodes on a queue.", "queue")
-	queueOctets    = desc("queue_bytes", "Octets that a queue takes on disk.", "queue")
+	queueBytes     = desc("queue_bytes", "Octets that a queue takes on disk.", "queue")
 	queueOldest    = desc("queue_oldest_message_age_seconds", "Age of the first message of a queue; 0 where there is none.", "queue")
 	queueStored    = desc("queue_stored_total", "Messages that came into a queue.", "queue")
 	queueRemoved   = desc("queue_removed_total", "Messages that left a queue: acknowledged, expired or purged.", "queue")
 )
 
-// collect shows the sums; nil: they are not known.
+// collect emits the totals. It emits no metrics if q is nil, which means that the totals are unknown.
 func (q *Queues) collect(gauge func(d *prometheus.Desc, value float64, labels ...string)) {
 	if q == nil {
 		return
 	}
 	gauge(queues, float64(q.All))
 	gauge(queuesMessages, float64(q.Messages))
-	gauge(queuesDead, float64(q.DeadLetters))
-	gauge(queuesOctets, float64(q.Octets))
-	gauge(queuesOldest, age(q.Oldest))
+	gauge(queuesDeadLetters, float64(q.DeadLetters))
+	gauge(queuesBytes, float64(q.Octets))
+	gauge(queuesOldest, ageSeconds(q.Oldest))
 	gauge(absentServers, float64(q.AbsentServers))
 	gauge(queuesFullest, q.Fullest)
 }
 
-// age is that of something of a time, 0 of nothing.
-func age(of time.Time) float64 {
-	if of.IsZero() {
+// ageSeconds returns the seconds since t, or 0 if t is zero.
+func ageSeconds(t time.Time) float64 {
+	if t.IsZero() {
 		return 0
 	}
-	return max(time.Since(of).Seconds(), 0)
+	return max(time.Since(t).Seconds(), 0)
 }
 
-// perQueue has a series for each queue.
-type perQueue []Queue
+// perQueueCollector emits one series per queue for each queue metric.
+type perQueueCollector []Queue
 
-var _ prometheus.Collector = perQueue(nil)
+var _ prometheus.Collector = perQueueCollector(nil)
 
 // Describe implements prometheus.Collector.
-func (perQueue) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{queueMessages, queueUnacked, queueConsumers, queueOctets, queueOldest, queueStored, queueRemoved} {
+func (perQueueCollector) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{queueMessages, queueUnacked, queueConsumers, queueBytes, queueOldest, queueStored, queueRemoved} {
 		ch <- d
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (qs perQueue) Collect(ch chan<- prometheus.Metric) {
+func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 	for i := range qs {
 		q := &qs[i]
-		show := func(d *prometheus.Desc, kind prometheus.ValueType, value float64) {
+		emit := func(d *prometheus.Desc, kind prometheus.ValueType, value float64) {
 			ch <- prometheus.MustNewConstMetric(d, kind, value, q.Name)
 		}
-		show(queueMessages, prometheus.GaugeValue, float64(q.Messages))
-		show(queueUnacked, prometheus.GaugeValue, float64(q.Unacked))
-		show(queueConsumers, prometheus.GaugeValue, float64(q.Consumers))
-		show(queueOctets, prometheus.GaugeValue, float64(q.Octets))
-		show(queueOldest, prometheus.GaugeValue, age(q.Oldest))
-		show(queueStored, prometheus.CounterValue, float64(q.Stored))
-		show(queueRemoved, prometheus.CounterValue, float64(q.Removed))
+		emit(queueMessages, prometheus.GaugeValue, float64(q.Messages))
+		emit(queueUnacked, prometheus.GaugeValue, float64(q.Unacked))
+		emit(queueConsumers, prometheus.GaugeValue, float64(q.Consumers))
+		emit(queueBytes, prometheus.GaugeValue, float64(q.Octets))
+		emit(queueOldest, prometheus.GaugeValue, ageSeconds(q.Oldest))
+		emit(queueStored, prometheus.CounterValue, float64(q.Stored))
+		emit(queueRemoved, prometheus.CounterValue, float64(q.Removed))
 	}
 }
 
-// PerObject answers scrapes with a series for each queue that list returns. family, if it is there, must be queues: there is nothing else yet.
+// PerObject returns a handler that serves one series for each queue that list returns. The optional query parameter
+// "family" must be "queues", the only family so far.
 func PerObject(list func(context.Context) ([]Queue, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if family := r.URL.Query().Get("family"); family != "" && family != "queues" {
@@ -126,7 +127,7 @@ func PerObject(list func(context.Context) ([]Queue, error)) http.Handler {
 			return
 		}
 		registry := prometheus.NewPedanticRegistry()
-		registry.MustRegister(perQueue(found))
+		registry.MustRegister(perQueueCollector(found))
 		promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 	})
 }

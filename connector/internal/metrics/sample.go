@@ -1,94 +1,98 @@
 package metrics
 
-// Sample is the state of a server at one moment. The keys of its maps are label values: they come from fixed lists.
-// Counts only grow from one Sample to the next.
+// Sample is a snapshot of a server's state. The keys of its maps are label values and come from fixed lists. Counters
+// never decrease from one Sample to the next.
 type Sample struct {
-	// Connections are those that are open.
+	// Connections is the number of open connections.
 	Connections map[Kind]int
 	// Accepted counts connections since the start, by transport.
 	Accepted map[string]uint64
-	// Rejected counts those that were turned away, by reason.
+	// Rejected counts rejected connections, by reason.
 	Rejected map[string]uint64
 	// Received and Sent count frames, by command.
 	Received, Sent map[string]uint64
-	// OctetsReceived and OctetsSent are by transport, as STOMP has them: without TLS and WebSocket framing.
+	// BytesReceived and BytesSent count STOMP bytes by transport, excluding TLS and WebSocket framing.
 	OctetsReceived, OctetsSent map[string]uint64
-	// Deliveries counts messages handed to connections, by pattern.
+	// Deliveries counts the messages passed to connections, by pattern.
 	Deliveries map[string]uint64
-	// Subscriptions are those that are open, by pattern.
+	// Subscriptions is the number of open subscriptions, by pattern.
 	Subscriptions map[string]int
-	// PendingReceipts is the frames that wait for their effect on NATS.
+	// PendingReceipts is the number of client frames that are waiting for NATS to confirm them.
 	PendingReceipts int
-	// PendingOctets wait to be written to sockets.
+	// PendingBytes is the number of bytes waiting to be written to sockets.
 	PendingOctets int
-	// Unacked is the messages that clients hold.
+	// Unacked is the number of delivered messages that clients have not acked.
 	Unacked int
-	// SlowConsumers counts topic messages that a connection had no room for, by what was done: close or drop.
+	// SlowConsumers counts topic messages that did not fit into a connection's outbox, by action: close or drop.
 	SlowConsumers map[string]uint64
-	// MemoryPaused says that publishers wait for memory.
+	// MemoryPaused is true while publishers are paused because memory is low.
 	MemoryPaused bool
-	// Shed counts the connections that were closed for memory.
+	// Shed counts the connections that were closed to free memory.
 	Shed uint64
-	// DroppedLines counts the records that the logs did not take.
+	// DroppedLines counts the log records that were dropped.
 	DroppedLines uint64
-	// Unfinished is the octets of unfinished frames and open transactions, where that is limited.
+	// UnfinishedBytes is the size of partly received frames and open transactions. It is counted only if a memory limit
+	// is set.
 	Unfinished int
 	// Policy is the state of the policy.
 	Policy Policy
-	// SettingsRefused says that the newest policy or file of auth has a fault, and the one before is in force.
+	// SettingsRefused is true if the latest policy or authentication file is invalid and the previous one is still in
+	// use.
 	SettingsRefused bool
-	// StoreAlarm says that messages cannot be stored, in all queues or in some.
+	// StoreAlarm is true if some or all queues cannot store messages.
 	StoreAlarm bool
 	// DeadLetters counts messages that went to a dead-letter queue, by reason.
 	DeadLetters map[string]uint64
-	// LateAcks counts ACKs and NACKs of messages that had gone to somebody else meanwhile.
+	// LateAcks counts ACKs and NACKs for messages that had already been redelivered to another consumer.
 	LateAcks uint64
-	// Expired counts messages of queues whose time was over before they were stored there, or while the server was away.
+	// Expired counts queue messages that expired before they were stored, or while the server was down.
 	Expired uint64
-	// DeletedQueues counts the queues that this node deleted since nobody used them.
+	// DeletedQueues counts the unused queues that this node deleted automatically.
 	DeletedQueues uint64
-	// DroppedReplies counts answers that reached nobody, by reason.
+	// DroppedReplies counts replies that could not be delivered, by reason.
 	DroppedReplies map[string]uint64
-	// Pulls counts the requests to JetStream for messages.
+	// Pulls counts pull requests to JetStream.
 	Pulls uint64
-	// OutageDrops counts SENDs without receipt, of what is not stored, that were dropped because NATS was away.
+	// OutageDrops counts SENDs that were dropped while NATS was unavailable. Only messages that are not stored and
+	// request no receipt are dropped.
 	OutageDrops uint64
-	// GroupDrops counts messages that came to a member of a group who had left, and that no other took.
+	// GroupDrops counts messages that were routed to a group member that had left, and that no other member could take.
 	GroupDrops uint64
-	// DurableDrops counts messages that were dropped for store.max_bytes before every durable subscription had them.
+	// DurableDrops counts messages that were dropped because of store.max_bytes before every durable subscription had
+	// received them.
 	DurableDrops uint64
-	// Retries counts how often what is stored was sent to NATS once more.
+	// Retries counts repeated publishes of stored messages to NATS.
 	Retries uint64
-	// LostStreams counts the streams that somebody else deleted, or that came back without what they had.
+	// LostStreams counts streams that were deleted externally or came back without their data.
 	LostStreams uint64
-	// Queues are sums over all queues; nil where they are not known.
+	// Queues holds the totals over all queues, or nil if they are unknown.
 	Queues *Queues
 	// Links are the connections to NATS, by role.
 	Links map[string]Link
-	// NATSServer is the version of the NATS server, empty while that is not known.
+	// NATSServer is the version of the NATS server, or empty if it is unknown.
 	NATSServer string
 }
 
-// Policy is the state of the policy; zero without one.
+// Policy is the state of the authorization policy. It is zero if there is none.
 type Policy struct {
-	// Epoch counts the policies that were taken in force, Refused those that were not.
+	// Epoch counts the policies that were applied, and Refused those that were rejected.
 	Epoch, Refused uint64
-	// Rules are those in force.
+	// Rules is the number of rules in the current policy.
 	Rules int
 }
 
-// Kind is what connections are told apart by.
+// ConnLabels holds the labels by which open connections are counted.
 type Kind struct {
 	// Transport is one of tcp, tls, ws, wss, sockjs and local.
 	Transport string
-	// Version is the STOMP version, or none before CONNECTED.
+	// Version is the STOMP version, or "none" before CONNECTED.
 	Version string
 }
 
-// Link is a connection to NATS.
+// Link is the state of a connection to NATS.
 type Link struct {
-	// Connected says that it is up.
+	// Connected is true while the connection is up.
 	Connected bool
-	// Reconnects counts how often it came back.
+	// Reconnects counts successful reconnects.
 	Reconnects uint64
 }

@@ -7,103 +7,104 @@ import (
 	"time"
 )
 
-// What ends a Take without the memory.
+// The errors of Budget.Take.
 var (
-	// ErrOver says that whoever waited does not want it any more.
+	// ErrCanceled means that the caller stopped waiting.
 	ErrOver = errors.New("nobody wants the memory any more")
-	// ErrCrowded says that too many wait already.
-	ErrCrowded = errors.New("too many wait for memory")
+	// ErrTooManyWaiters means that too many callers are already waiting.
+	ErrTooManyWaiters = errors.New("too many wait for memory")
 )
 
-// Large is the size from which a part of a Budget counts as large: an eighth of the Budget is for the others, and a Guard lets
-// nobody have one during a pause.
+// LargeSize is the size in bytes from which a reservation counts as large. Large reservations cannot use the last
+// eighth of a Budget, and are not granted while the Guard is paused.
 const Large = 64 << 10
 
-// Budget bounds what may be held of one kind of memory. Its methods are safe for concurrent use; a nil Budget has no bound and
+// Budget limits the total size of one kind of memory. It is safe for concurrent use. A nil Budget has no limit and
 // counts nothing.
 type Budget struct {
-	most int
+	limit int
 
-	mu      sync.Mutex
-	taken   int       // guarded by mu
-	open    bool      // guarded by mu; a Guard lets large parts in
-	full    time.Time // guarded by mu; since when more than the bound is taken, zero: it is not
-	waiting []*turn   // guarded by mu; who has waited longest comes first
+	mu             sync.Mutex
+	taken          int       // guarded by mu; bytes reserved
+	allowLarge     bool      // guarded by mu; set by the Guard while it is not paused
+	overLimitSince time.Time // guarded by mu; when taken exceeded limit; zero while it does not
+	waiters        []*waiter // guarded by mu; oldest first
 }
 
-// turn is somebody who waits.
-type turn struct {
-	octets int
-	since  time.Time
-	come   chan struct{}
+// waiter is a blocked call of Take.
+type waiter struct {
+	size    int
+	since   time.Time
+	granted chan struct{}
 }
 
-// NewBudget returns a Budget of so many octets.
-func NewBudget(most int) *Budget { return &Budget{most: most} }
+// NewBudget returns a Budget with a limit in bytes.
+func NewBudget(limit int) *Budget { return &Budget{limit: limit} }
 
-// Add takes octets even where there is no room for them, or gives them back where they are negative. It reports whether more
-// than the bound is taken.
-func (b *Budget) Add(octets int) (full bool) {
+// Add reserves delta bytes even if that exceeds the limit, or releases bytes if delta is negative. It reports whether
+// the Budget is now over its limit.
+func (b *Budget) Add(delta int) (overLimit bool) {
 	if b == nil {
 		return false
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.taken += octets
+	b.taken += delta
 	switch {
-	case b.taken <= b.most:
-		b.full = time.Time{}
-	case b.full.IsZero():
-		b.full = time.Now()
+	case b.taken <= b.limit:
+		b.overLimitSince = time.Time{}
+	case b.overLimitSince.IsZero():
+		b.overLimitSince = time.Now()
 	}
-	return b.taken > b.most
+	return b.taken > b.limit
 }
 
-// Take takes octets as soon as there is room for them. Who asks for a large part waits besides while others do, and until a
-// Guard lets him go on.
-func (b *Budget) Take(octets int, over <-chan struct{}) error {
+// Take reserves size bytes, waiting until there is room or cancel is closed. A large reservation also waits behind
+// earlier waiters and while the Guard is paused.
+func (b *Budget) Take(size int, cancel <-chan struct{}) error {
 	if b == nil {
 		return nil
 	}
-	t := &turn{octets: octets, since: time.Now(), come: make(chan struct{})}
+	w := &waiter{size: size, since: time.Now(), granted: make(chan struct{})}
 	b.mu.Lock()
-	if mayGo := octets < Large || b.open && len(b.waiting) == 0; mayGo && b.missing(t) <= 0 {
-		b.taken += octets
+	if eligible := size < Large || b.allowLarge && len(b.waiters) == 0; eligible && b.shortfall(w) <= 0 {
+		b.taken += size
 		b.mu.Unlock()
 		return nil
 	}
-	if b.crowded(octets) {
+	if b.hasTooManyWaiters(size) {
 		b.mu.Unlock()
-		return ErrCrowded
+		return ErrTooManyWaiters
 	}
-	b.waiting = append(b.waiting, t)
+	b.waiters = append(b.waiters, w)
 	b.mu.Unlock()
 	select {
-	case <-t.come:
+	case <-w.granted:
 		return nil
-	case <-over:
+	case <-cancel:
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if i := slices.Index(b.waiting, t); i >= 0 {
-		b.waiting = slices.Delete(b.waiting, i, i+1)
+	if i := slices.Index(b.waiters, w); i >= 0 {
+		b.waiters = slices.Delete(b.waiters, i, i+1)
 	} else {
-		b.taken -= octets // Its turn has just come.
+		b.taken -= size // The reservation was granted just as the caller canceled.
 	}
 	return ErrOver
 }
 
-// crowded says that those who wait would hold half of everything, with one more: who holds a part asks for twice as much, and
-// for a large one from the beginning. b.mu is held.
-func (b *Budget) crowded(octets int) bool {
-	holding := min(octets, Large)
-	for _, t := range b.waiting {
-		holding += min(t.octets, Large)
+// hasTooManyWaiters reports whether the waiters, with one more of the given size, could hold over half of the Budget.
+// The estimate for each waiter is its request, capped at LargeSize, because callers double their buffers and request a
+// large one in a single step. The caller holds b.mu.
+func (b *Budget) hasTooManyWaiters(size int) bool {
+	holding := min(size, Large)
+	for _, w := range b.waiters {
+		holding += min(w.size, Large)
 	}
-	return holding > b.most/2
+	return holding > b.limit/2
 }
 
-// Taken returns how many octets are taken.
+// Taken returns the number of reserved bytes.
 func (b *Budget) Taken() int {
 	if b == nil {
 		return 0
@@ -113,43 +114,46 @@ func (b *Budget) Taken() int {
 	return b.taken
 }
 
-// admit lets those go on for whom there is room: large parts in their order, if there may be any.
-func (b *Budget) admit(large bool) {
+// grantWaiters grants the waiting reservations that fit. Large ones are granted only if allowLarge is set, and strictly
+// in order.
+func (b *Budget) grantWaiters(allowLarge bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.open = large
-	b.waiting = slices.DeleteFunc(b.waiting, func(t *turn) bool {
-		if t.octets >= Large && !large {
+	b.allowLarge = allowLarge
+	b.waiters = slices.DeleteFunc(b.waiters, func(w *waiter) bool {
+		if w.size >= Large && !allowLarge {
 			return false
 		}
-		if b.missing(t) > 0 {
-			large = large && t.octets < Large
+		if b.shortfall(w) > 0 {
+			allowLarge = allowLarge && w.size < Large
 			return false
 		}
-		b.taken += t.octets
-		close(t.come)
+		b.taken += w.size
+		close(w.granted)
 		return true
 	})
 }
 
-// missing is how many octets somebody lacks who waits. b.mu is held.
-func (b *Budget) missing(t *turn) int {
-	most := b.most
-	if t.octets >= Large {
-		most -= b.most / 8
+// shortfall returns how many bytes must be released before w fits. It is zero or negative if w fits now. The caller
+// holds b.mu.
+func (b *Budget) shortfall(w *waiter) int {
+	limit := b.limit
+	if w.size >= Large {
+		limit -= b.limit / 8
 	}
-	return b.taken + t.octets - most
+	return b.taken + w.size - limit
 }
 
-// wanted returns how many octets would have to be given back, and since when.
-func (b *Budget) wanted() (octets int, since time.Time) {
+// deficit returns how many bytes must be released to get below the limit, or else to serve the first waiter, and since
+// when they have been needed.
+func (b *Budget) deficit() (size int, since time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.full.IsZero() {
-		return b.taken - b.most, b.full
+	if !b.overLimitSince.IsZero() {
+		return b.taken - b.limit, b.overLimitSince
 	}
-	if len(b.waiting) > 0 {
-		return b.missing(b.waiting[0]), b.waiting[0].since
+	if len(b.waiters) > 0 {
+		return b.shortfall(b.waiters[0]), b.waiters[0].since
 	}
 	return 0, since
 }

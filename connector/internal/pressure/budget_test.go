@@ -9,181 +9,183 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/pressure"
 )
 
-// take has somebody ask for octets on a goroutine of its own, and returns what he is told.
-func (r *rig) take(octets int, over <-chan struct{}) <-chan error {
+// takeAsync calls Take in a goroutine, waits until that returns or blocks, and returns a channel for the result.
+func (f *fixture) takeAsync(size int, cancel <-chan struct{}) <-chan error {
 	result := make(chan error, 1)
-	go func() { result <- r.budget.Take(octets, over) }()
+	go func() { result <- f.budget.Take(size, cancel) }()
 	synctest.Wait()
 	return result
 }
 
-// came says whether somebody was told something.
-func came(result <-chan error) bool { return len(result) > 0 }
+// hasReturned reports whether the Take call behind result has returned.
+func hasReturned(result <-chan error) bool { return len(result) > 0 }
 
 const kib = 1 << 10
 
-func TestLargePartsComeInTurn(t *testing.T) {
+func TestLargeReservationsAreGrantedInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig()
-		first, second, third := r.take(200*kib, nil), r.take(200*kib, nil), r.take(70*kib, nil)
-		r.look(100)
+		f := newFixture()
+		first, second, third := f.takeAsync(200*kib, nil), f.takeAsync(200*kib, nil), f.takeAsync(70*kib, nil)
+		f.pollWithUsage(100)
 		synctest.Wait()
-		if !came(first) || came(second) || came(third) {
-			t.Fatalf("got %v, %v, %v, want only the first: 350 KiB are for large parts", came(first), came(second), came(third))
+		if !hasReturned(first) || hasReturned(second) || hasReturned(third) {
+			t.Fatalf("got %v, %v, %v, want only the first: 350 KiB are for large reservations", hasReturned(first), hasReturned(second), hasReturned(third))
 		}
-		if small := r.take(60*kib, nil); !came(small) {
-			t.Error("a small part had to wait")
+		if small := f.takeAsync(60*kib, nil); !hasReturned(small) {
+			t.Error("a small reservation had to wait")
 		}
-		r.budget.Add(-200 * kib)
-		r.look(750) // A pause.
+		f.budget.Add(-200 * kib)
+		f.pollWithUsage(750) // Starts a pause.
 		synctest.Wait()
-		if came(second) {
-			t.Error("a large part came during a pause")
+		if hasReturned(second) {
+			t.Error("a large reservation was granted during a pause")
 		}
-		r.look(100)
+		f.pollWithUsage(100)
 		synctest.Wait()
-		if !came(second) || !came(third) {
-			t.Errorf("got %v, %v after there was room, want both", came(second), came(third))
+		if !hasReturned(second) || !hasReturned(third) {
+			t.Errorf("got %v, %v after there was room, want both", hasReturned(second), hasReturned(third))
 		}
-		if got, want := r.budget.Taken(), 330*kib; got != want {
+		if got, want := f.budget.Taken(), 330*kib; got != want {
 			t.Errorf("got %d taken, want %d", got, want)
 		}
 	})
 }
 
-// TestLargePartsNeedNotWait: as long as there is room for all, nobody waits for the next look.
-func TestLargePartsNeedNotWait(t *testing.T) {
+// TestLargeReservationIsImmediateIfItFits checks that a large reservation does not wait for the next poll when there is
+// room.
+func TestLargeReservationIsImmediateIfItFits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig()
-		over := make(chan struct{})
-		r.look(100)
-		if !came(r.take(200*kib, over)) {
-			t.Error("a large part had to wait, though there was room")
+		f := newFixture()
+		cancel := make(chan struct{})
+		f.pollWithUsage(100)
+		if !hasReturned(f.takeAsync(200*kib, cancel)) {
+			t.Error("a large reservation had to wait, though there was room")
 		}
-		second, third := r.take(200*kib, over), r.take(70*kib, over)
-		if came(second) || came(third) {
-			t.Errorf("got %v, %v, want neither: there is no room for the one, which is before the other", came(second), came(third))
+		second, third := f.takeAsync(200*kib, cancel), f.takeAsync(70*kib, cancel)
+		if hasReturned(second) || hasReturned(third) {
+			t.Errorf("got %v, %v, want neither: the first does not fit, and the second is queued behind it", hasReturned(second), hasReturned(third))
 		}
-		r.budget.Add(-200 * kib)
-		r.look(100)
+		f.budget.Add(-200 * kib)
+		f.pollWithUsage(100)
 		synctest.Wait()
-		r.look(750) // A pause.
-		if came(r.take(70*kib, over)) {
-			t.Error("a large part came during a pause")
+		f.pollWithUsage(750) // Starts a pause.
+		if hasReturned(f.takeAsync(70*kib, cancel)) {
+			t.Error("a large reservation was granted during a pause")
 		}
-		close(over)
+		close(cancel)
 		synctest.Wait()
 	})
 }
 
-func TestWhoeverWaitsMayGo(t *testing.T) {
+func TestTakeCanBeCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig()
-		over := make(chan struct{})
-		waits := r.take(100*kib, over)
-		close(over)
-		if err := <-waits; !errors.Is(err, pressure.ErrOver) {
+		f := newFixture()
+		cancel := make(chan struct{})
+		result := f.takeAsync(100*kib, cancel)
+		close(cancel)
+		if err := <-result; !errors.Is(err, pressure.ErrOver) {
 			t.Errorf("got %v, want %v", err, pressure.ErrOver)
 		}
-		r.look(100)
-		if got := r.budget.Taken(); got != 0 {
+		f.pollWithUsage(100)
+		if got := f.budget.Taken(); got != 0 {
 			t.Errorf("got %d taken, want none", got)
 		}
 	})
 }
 
-func TestNotTooManyWait(t *testing.T) {
+func TestWaitersAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig()
-		over := make(chan struct{})
+		f := newFixture()
+		cancel := make(chan struct{})
 		for range 3 {
-			if came(r.take(100*kib, over)) {
+			if hasReturned(f.takeAsync(100*kib, cancel)) {
 				t.Fatal("did not wait")
 			}
 		}
-		if err := r.budget.Take(100*kib, over); !errors.Is(err, pressure.ErrCrowded) {
-			t.Errorf("the fourth: got %v, want %v: those who wait may hold 64 KiB each", err, pressure.ErrCrowded)
+		if err := f.budget.Take(100*kib, cancel); !errors.Is(err, pressure.ErrTooManyWaiters) {
+			t.Errorf("the fourth: got %v, want %v: each waiter counts as 64 KiB", err, pressure.ErrTooManyWaiters)
 		}
-		close(over)
+		close(cancel)
 		synctest.Wait()
 	})
 }
 
-func TestOthersWaitForWhatIsTaken(t *testing.T) {
+func TestReleaseIsRequestedForWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig()
-		over := make(chan struct{})
-		r.budget.Add(300 * kib)
-		waits := r.take(100*kib, over)
-		r.now = time.Now()
-		r.look(100)
-		if len(r.wanted) != 0 {
-			t.Errorf("asked for %v at once", r.wanted)
+		f := newFixture()
+		cancel := make(chan struct{})
+		f.budget.Add(300 * kib)
+		result := f.takeAsync(100*kib, cancel)
+		f.now = time.Now()
+		f.pollWithUsage(100)
+		if len(f.releaseSizes) != 0 {
+			t.Errorf("Release was called immediately with %v", f.releaseSizes)
 		}
-		r.now = r.now.Add(time.Second)
-		r.look(100)
-		if len(r.wanted) != 1 || r.wanted[0] != 50*kib || r.late {
-			t.Errorf("after a second: got %v, late %v, want the 50 KiB that are missing", r.wanted, r.late)
+		f.now = f.now.Add(time.Second)
+		f.pollWithUsage(100)
+		if len(f.releaseSizes) != 1 || f.releaseSizes[0] != 50*kib || f.overdue {
+			t.Errorf("after a second: got %v, overdue %v, want the 50 KiB that are missing", f.releaseSizes, f.overdue)
 		}
-		r.now = r.now.Add(9 * time.Second)
-		r.look(100)
-		if len(r.wanted) != 2 || !r.late {
-			t.Errorf("after ten seconds: got %v, late %v, want that nobody is spared", r.wanted, r.late)
+		f.now = f.now.Add(9 * time.Second)
+		f.pollWithUsage(100)
+		if len(f.releaseSizes) != 2 || !f.overdue {
+			t.Errorf("after ten seconds: got %v, overdue %v, want a second, overdue call", f.releaseSizes, f.overdue)
 		}
-		close(over)
-		if err := <-waits; !errors.Is(err, pressure.ErrOver) {
+		close(cancel)
+		if err := <-result; !errors.Is(err, pressure.ErrOver) {
 			t.Errorf("got %v, want %v", err, pressure.ErrOver)
 		}
 	})
 }
 
-func TestMoreThanThereIsIsWanted(t *testing.T) {
-	r := newRig()
-	if r.budget.Add(400*kib) || !r.budget.Add(10*kib) {
-		t.Error("the bound is not 400 KiB")
+func TestReleaseIsRequestedOverLimit(t *testing.T) {
+	f := newFixture()
+	if f.budget.Add(400*kib) || !f.budget.Add(10*kib) {
+		t.Error("the limit is not 400 KiB")
 	}
-	r.now = time.Now().Add(time.Second)
-	r.look(100)
-	if len(r.wanted) != 1 || r.wanted[0] != 10*kib {
-		t.Errorf("got %v, want the 10 KiB above the bound", r.wanted)
+	f.now = time.Now().Add(time.Second)
+	f.pollWithUsage(100)
+	if len(f.releaseSizes) != 1 || f.releaseSizes[0] != 10*kib {
+		t.Errorf("got %v, want the 10 KiB above the limit", f.releaseSizes)
 	}
-	r.budget.Add(-10 * kib)
-	r.now = r.now.Add(time.Minute)
-	r.look(100)
-	if len(r.wanted) != 1 {
-		t.Errorf("got %v, want no more", r.wanted)
+	f.budget.Add(-10 * kib)
+	f.now = f.now.Add(time.Minute)
+	f.pollWithUsage(100)
+	if len(f.releaseSizes) != 1 {
+		t.Errorf("got %v, want no more", f.releaseSizes)
 	}
 }
 
 func TestNilBudget(t *testing.T) {
 	var b *pressure.Budget
 	if b.Add(1<<40) || b.Take(1<<40, nil) != nil || b.Taken() != 0 {
-		t.Error("a nil budget has a bound")
+		t.Error("a nil budget has a limit")
 	}
 }
 
-// TestNobodyIsLateAfterAStandstill: while the process stands still nobody can go on, and what clients did is seen only later.
-func TestNobodyIsLateAfterAStandstill(t *testing.T) {
+// TestProcessPauseRestartsShedDelays checks that the time during which the process was suspended does not count towards
+// the shedding delays.
+func TestProcessPauseRestartsShedDelays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig()
-		over := make(chan struct{})
-		r.budget.Add(300 * kib)
-		waits := r.take(100*kib, over)
-		r.now, r.queued = time.Now(), 500
-		r.look(760) // A pause.
-		r.now = r.now.Add(time.Minute)
-		r.Wake(r.now)
-		r.look(760)
-		if len(r.wanted)+len(r.asked) > 0 {
-			t.Errorf("at once somebody had to go: %v, %v", r.wanted, r.asked)
+		f := newFixture()
+		cancel := make(chan struct{})
+		f.budget.Add(300 * kib)
+		result := f.takeAsync(100*kib, cancel)
+		f.now, f.queued = time.Now(), 500
+		f.pollWithUsage(760) // Starts a pause.
+		f.now = f.now.Add(time.Minute)
+		f.PollAfterGap(f.now)
+		f.pollWithUsage(760)
+		if len(f.releaseSizes)+len(f.shedSizes) > 0 {
+			t.Errorf("load was shed immediately: %v, %v", f.releaseSizes, f.shedSizes)
 		}
-		r.now = r.now.Add(time.Second)
-		r.look(760)
-		if len(r.wanted) != 1 || r.late || len(r.asked) != 1 || r.needs[0] == pressure.Late {
-			t.Errorf("after a second: got %v, late %v, and %v for %v, want one of each that is not late", r.wanted, r.late, r.asked, r.needs)
+		f.now = f.now.Add(time.Second)
+		f.pollWithUsage(760)
+		if len(f.releaseSizes) != 1 || f.overdue || len(f.shedSizes) != 1 || f.shedReasons[0] == pressure.Late {
+			t.Errorf("after a second: got %v, overdue %v, and %v for %v, want one Release and one Shed, neither overdue", f.releaseSizes, f.overdue, f.shedSizes, f.shedReasons)
 		}
-		close(over)
-		if err := <-waits; !errors.Is(err, pressure.ErrOver) {
+		close(cancel)
+		if err := <-result; !errors.Is(err, pressure.ErrOver) {
 			t.Errorf("got %v, want %v", err, pressure.ErrOver)
 		}
 	})

@@ -1,3 +1,3 @@
-// Package pressure keeps a process below a limit of memory: near it whoever brings more in has to wait, and what is queued
-// for those who do not take it is let go.
+// Package pressure keeps the process below a memory limit. Near the limit it pauses publishers, and if that does not
+// help, it asks the server to close the connections that hold the most queued data.
 package pressure

@@ -2,21 +2,24 @@ package pressure
 
 import "time"
 
-// Gathered waits until a collection that goes on is over.
-func (g *Guard) Gathered() {
-	if g.gathering != nil {
-		<-g.gathering
+// WaitForGC waits for a running garbage collection to finish.
+func (g *Guard) WaitForGC() {
+	if g.gcDone != nil {
+		<-g.gcDone
 	}
 }
 
-// Fake makes g see memory that a test sets, and look when the test says so.
-func (g *Guard) Fake(used func() uint64, gather func()) { g.used, g.gather = used, gather }
-
-// Look is one look, at a moment, of a Guard that has looked all the time.
-func (g *Guard) Look(now time.Time) {
-	g.seen = now
-	g.look(now)
+// FakeMemory replaces the functions that measure memory and collect garbage.
+func (g *Guard) FakeMemory(readMemory func() uint64, runGC func()) {
+	g.readMemory, g.runGC = readMemory, runGC
 }
 
-// Wake is the first look after the process has stood still.
-func (g *Guard) Wake(now time.Time) { g.look(now) }
+// Poll runs one poll at the given time, as if the previous one had just happened.
+func (g *Guard) Poll(now time.Time) {
+	g.lastPoll = now
+	g.poll(now)
+}
+
+// PollAfterGap runs one poll at the given time, so that the Guard sees the gap since the previous one as a process
+// pause.
+func (g *Guard) PollAfterGap(now time.Time) { g.poll(now) }

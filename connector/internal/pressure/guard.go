@@ -10,109 +10,110 @@ import (
 )
 
 const (
-	// interval is how often the memory is looked at.
-	interval = 10 * time.Millisecond
-	// collectEvery bounds how often a collection of garbage is asked for.
-	collectEvery = 250 * time.Millisecond
-	// patience is how long a pause may last without effect before something is let go, and lateness how long before nobody is
-	// spared.
-	patience, lateness = time.Second, 10 * time.Second
-	// copies is how often NATS has a message in memory while it is stored.
-	copies = 3
-	// shedEvery bounds how often something is looked for that can be let go.
-	shedEvery = 100 * time.Millisecond
+	// pollInterval is how often memory use is measured.
+	pollInterval = 10 * time.Millisecond
+	// minGCInterval is the minimum time between forced garbage collections.
+	minGCInterval = 250 * time.Millisecond
+	// shedDelay is how long a pause may last without effect before load is shed. After shedAllDelay, no connection is
+	// exempt from shedding.
+	shedDelay, shedAllDelay = time.Second, 10 * time.Second
+	// copiesPerMessage is the number of copies of a message that NATS holds in memory while storing it.
+	copiesPerMessage = 3
+	// minShedInterval is the minimum time between attempts to shed load.
+	minShedInterval = 100 * time.Millisecond
 )
 
-// The marks, in parts of the limit. The Go runtime is told to collect harder from soft on; what is in use beyond high
-// is no garbage. The rest of the limit is for the code, and for what is on its way when a pause begins: a message that
-// NATS has already is copied for each subscriber.
+// The thresholds, as fractions of the limit. The memory above shedRatio is headroom for the executable and for messages
+// in flight when a pause begins, which NATS still copies for each subscriber.
 const (
-	low  = 0.65
-	soft = 0.7
-	high = 0.75
-	shed = 0.8
-	more = 0.04
+	resumeRatio       = 0.65 // A pause ends below this.
+	gcLimitRatio      = 0.7  // The Go runtime's soft memory limit, so memory above pauseRatio is not garbage.
+	pauseRatio        = 0.75 // A pause begins at this.
+	shedRatio         = 0.8  // From here on, load is shed without waiting for shedDelay.
+	reshedGrowthRatio = 0.04 // Growth that triggers more shedding before the last round is collected.
 )
 
-// Need is why something has to be let go.
+// ShedReason says why the Guard sheds load.
 type Need uint8
 
 const (
-	// Lasting is a pause that has had no effect for a while.
+	// ShedIneffectivePause means that a pause has had no effect for a second.
 	Lasting Need = iota
-	// Urgent is memory that grows in spite of the pause.
+	// ShedUrgent means that memory keeps growing despite the pause.
 	Urgent
-	// Late is a pause that has lasted for so long that nobody is spared.
+	// ShedAll means that the pause has lasted so long that no connection is exempt.
 	Late
 )
 
-// Config is what a Guard works with. All fields are required.
+// Config configures a Guard. All fields are required.
 type Config struct {
-	// Limit is the memory, in octets, that the process is to stay below.
+	// Limit is the memory limit of the process, in bytes.
 	Limit uint64
-	// Unfinished is what only clients can free. Who waits for it is let in while there is no pause.
+	// Unfinished is the budget for memory that only clients can free: partly received frames and open transactions. The
+	// Guard grants its waiting reservations, but large ones only outside a pause.
 	Unfinished *Budget
-	// Shed lets go of about so many octets of those who do not take what is queued for them, or hold what only they can free,
-	// and returns how many it found. The Guard calls it from its own goroutine.
-	Shed func(octets uint64, need Need) uint64
-	// Release is Shed for octets of Unfinished, which others wait for.
-	Release func(octets int, late bool)
-	// Changed hears of the beginning and the end of each pause, with the memory in use. The Guard calls it from its own
-	// goroutine.
+	// Shed frees about size bytes by closing clients that do not read their queued data or that hold unfinished memory.
+	// It returns the number of bytes it freed. The Guard calls it from its own goroutine.
+	Shed func(size uint64, reason Need) uint64
+	// Release is like Shed, but frees bytes of Unfinished that other clients are waiting for. If overdue is set, they
+	// have waited so long that no client is exempt.
+	Release func(size int, overdue bool)
+	// OnPauseChange is called at the start and the end of each pause, with the memory in use. The Guard calls it from
+	// its own goroutine.
 	Changed func(paused bool, used uint64)
 }
 
-// Guard watches the memory of the process from Start to Stop. Its other methods are safe for concurrent use; a nil Guard
-// never pauses.
+// Guard monitors the memory of the process between Start and Stop. Its other methods are safe for concurrent use. A nil
+// Guard never pauses.
 type Guard struct {
-	cfg    Config
-	paused atomic.Bool
-	used   func() uint64
-	gather func()
+	cfg        Config
+	paused     atomic.Bool
+	readMemory func() uint64
+	runGC      func()
 
-	last  atomic.Uint64 // memory in use when it was last looked at
-	ahead atomic.Uint64 // what those take who have passed since
-	pass  chan struct{} // lets one pass
+	lastUsed     atomic.Uint64 // memory in use at the last poll
+	pendingBytes atomic.Uint64 // estimated memory of the Throttle calls since the last poll
+	permits      chan struct{} // each value unblocks one Throttle call
 
 	mu      sync.Mutex
 	resumed chan struct{} // guarded by mu; closed at the end of the pause
 
-	// Owned by the goroutine.
-	seen      time.Time     // when it looked last
-	woke      time.Time     // when the process last went on after it had stood still
-	began     time.Time     // when the pause did
-	since     time.Time     // of the pause or the last shedding that found something
-	looked    time.Time     // when something that can be let go was last looked for
-	collected time.Time     // when the last collection began
-	gathering chan struct{} // closed when the last collection is over; nil once that is known
-	passed    time.Time     // when somebody was last let go on in a pause
-	released  time.Time     // when somebody who holds memory that others wait for was last looked for
-	shedAt    uint64        // memory in use at the last shedding, 0 once what was let go is collected
+	// Owned by the Guard's goroutine.
+	lastPoll        time.Time
+	wokeAt          time.Time     // when the process last continued after being suspended
+	pausedAt        time.Time     // start of the current pause
+	lastAction      time.Time     // start of the pause, or the last shedding that freed memory
+	lastShedAttempt time.Time     // last call of Config.Shed
+	lastGC          time.Time     // start of the last garbage collection; zero forces the next one
+	gcDone          chan struct{} // closed when the running collection ends; nil if there is none
+	lastPermit      time.Time     // when a Throttle call was last unblocked
+	lastRelease     time.Time     // last call of Config.Release
+	usedAtShed      uint64        // memory in use at the last shedding; 0 after the next collection
 
-	stop, stopped chan struct{}
-	restore       int64
+	stop, stopped   chan struct{}
+	prevMemoryLimit int64
 }
 
-// New returns a Guard that does nothing until Start.
+// New returns a Guard. It is inactive until Start is called.
 func New(cfg Config) *Guard {
 	return &Guard{
-		cfg: cfg, used: inUse, gather: debug.FreeOSMemory,
-		pass: make(chan struct{}), stop: make(chan struct{}), stopped: make(chan struct{}),
+		cfg: cfg, readMemory: memoryInUse, runGC: debug.FreeOSMemory,
+		permits: make(chan struct{}), stop: make(chan struct{}), stopped: make(chan struct{}),
 	}
 }
 
-// Start begins to watch. A process without a memory limit of its own (GOMEMLIMIT) gets one, until Stop. On a nil Guard
-// it does nothing.
+// Start starts monitoring. If the Go runtime has no memory limit (GOMEMLIMIT), Start sets one until Stop. On a nil
+// Guard it does nothing.
 func (g *Guard) Start() {
 	if g == nil {
 		return
 	}
-	if g.restore = debug.SetMemoryLimit(-1); g.restore == math.MaxInt64 {
-		debug.SetMemoryLimit(int64(g.part(soft)))
+	if g.prevMemoryLimit = debug.SetMemoryLimit(-1); g.prevMemoryLimit == math.MaxInt64 {
+		debug.SetMemoryLimit(int64(g.threshold(gcLimitRatio)))
 	}
 	go func() {
 		defer close(g.stopped)
-		tick := time.NewTicker(interval)
+		tick := time.NewTicker(pollInterval)
 		defer tick.Stop()
 		for {
 			select {
@@ -120,150 +121,152 @@ func (g *Guard) Start() {
 				g.resume()
 				return
 			case now := <-tick.C:
-				g.look(now)
+				g.poll(now)
 			}
 		}
 	}()
 }
 
-// Stop ends the watching, and a pause. It must follow Start, once; on a nil Guard it does nothing.
+// Stop stops monitoring and ends any pause. Call it exactly once, after Start. On a nil Guard it does nothing.
 func (g *Guard) Stop() {
 	if g == nil {
 		return
 	}
 	close(g.stop)
 	<-g.stopped
-	if g.gathering != nil {
-		<-g.gathering
+	if g.gcDone != nil {
+		<-g.gcDone
 	}
-	if g.restore == math.MaxInt64 {
-		debug.SetMemoryLimit(g.restore)
+	if g.prevMemoryLimit == math.MaxInt64 {
+		debug.SetMemoryLimit(g.prevMemoryLimit)
 	}
 }
 
-// Paused says whether nobody should bring more in.
+// Paused reports whether publishers must wait because memory is low.
 func (g *Guard) Paused() bool { return g != nil && g.paused.Load() }
 
-// Wait returns true when there is no pause, false when over was closed before.
-func (g *Guard) Wait(over <-chan struct{}) bool {
+// Wait blocks while the Guard is paused. It returns false if cancel is closed first.
+func (g *Guard) Wait(cancel <-chan struct{}) bool {
 	for g.Paused() {
 		g.mu.Lock()
 		resumed := g.resumed
 		g.mu.Unlock()
 		if resumed == nil {
-			continue // It has just ended, or is just beginning.
+			continue // The pause is just starting or ending.
 		}
 		select {
 		case <-resumed:
-		case <-over:
+		case <-cancel:
 			return false
 		}
 	}
 	return true
 }
 
-// Pass is Wait for those who free memory by the octets that they bring. During a pause they go on too, one after the other, and
-// so they do when they are too many at once.
-func (g *Guard) Pass(octets int, over <-chan struct{}) bool {
+// Throttle is like Wait, for a message of size bytes whose processing frees memory. Such messages must make progress
+// during a pause, so they are let through one per poll. The same applies outside a pause if too many bytes arrive
+// between two polls.
+func (g *Guard) Pass(size int, cancel <-chan struct{}) bool {
 	if g == nil {
 		return true
 	}
-	ahead := g.ahead.Add(copies * uint64(octets))
-	if !g.Paused() && g.last.Load()+ahead < g.part(high) {
+	pending := g.pendingBytes.Add(copiesPerMessage * uint64(size))
+	if !g.Paused() && g.lastUsed.Load()+pending < g.threshold(pauseRatio) {
 		return true
 	}
 	select {
-	case <-g.pass:
+	case <-g.permits:
 		return true
-	case <-over:
+	case <-cancel:
 		return false
 	}
 }
 
-// look sees whether memory is short, and who has to go for that.
-func (g *Guard) look(now time.Time) {
-	if !g.seen.IsZero() && now.Sub(g.seen) >= patience {
-		g.woke = now // What clients did meanwhile is yet to be seen.
+// poll measures memory use, and then pauses, resumes, sheds load and unblocks waiters as needed.
+func (g *Guard) poll(now time.Time) {
+	if !g.lastPoll.IsZero() && now.Sub(g.lastPoll) >= shedDelay {
+		g.wokeAt = now // The process was suspended, and the clients' input from that time is still unread.
 	}
-	g.seen = now
-	used := g.used()
-	g.last.Store(used)
-	g.ahead.Store(0)
-	g.compare(now, used)
-	g.letPass(now, used)
-	g.cfg.Unfinished.admit(!g.paused.Load())
-	octets, since := g.cfg.Unfinished.wanted()
-	if waited := now.Sub(latest(since, g.woke)); octets > 0 && waited >= patience && now.Sub(g.released) >= shedEvery {
-		g.released = now
-		g.cfg.Release(octets, waited >= lateness)
+	g.lastPoll = now
+	used := g.readMemory()
+	g.lastUsed.Store(used)
+	g.pendingBytes.Store(0)
+	g.applyThresholds(now, used)
+	g.grantPermit(now, used)
+	g.cfg.Unfinished.grantWaiters(!g.paused.Load())
+	deficit, since := g.cfg.Unfinished.deficit()
+	if waited := now.Sub(latest(since, g.wokeAt)); deficit > 0 && waited >= shedDelay && now.Sub(g.lastRelease) >= minShedInterval {
+		g.lastRelease = now
+		g.cfg.Release(deficit, waited >= shedAllDelay)
 	}
 }
 
-// compare compares the memory in use with the marks.
-func (g *Guard) compare(now time.Time, used uint64) {
+// applyThresholds starts or ends a pause, and sheds load during one, depending on the memory in use.
+func (g *Guard) applyThresholds(now time.Time, used uint64) {
 	if !g.paused.Load() {
-		if used < g.part(high) {
+		if used < g.threshold(pauseRatio) {
 			return
 		}
 		g.pause(now, used)
 	}
-	g.collect(now)
+	g.maybeStartGC(now)
 	switch {
-	case used < g.part(low):
+	case used < g.threshold(resumeRatio):
 		g.resume()
 		g.cfg.Changed(false, used)
-	case g.shedAt > 0 && used < g.shedAt+g.part(more):
-		// What was let go is still counted.
-	case now.Sub(g.looked) < shedEvery, now.Sub(g.woke) < patience:
-	case used >= g.part(shed) || now.Sub(g.since) >= patience:
-		g.looked = now
-		need := Lasting
+	case g.usedAtShed > 0 && used < g.usedAtShed+g.threshold(reshedGrowthRatio):
+		// The memory that was shed has not been collected yet.
+	case now.Sub(g.lastShedAttempt) < minShedInterval, now.Sub(g.wokeAt) < shedDelay:
+	case used >= g.threshold(shedRatio) || now.Sub(g.lastAction) >= shedDelay:
+		g.lastShedAttempt = now
+		reason := Lasting
 		switch {
-		case now.Sub(latest(g.began, g.woke)) >= lateness:
-			need = Late
-		case used >= g.part(shed):
-			need = Urgent
+		case now.Sub(latest(g.pausedAt, g.wokeAt)) >= shedAllDelay:
+			reason = Late
+		case used >= g.threshold(shedRatio):
+			reason = Urgent
 		}
-		if g.cfg.Shed(used-g.part(low), need) > 0 {
-			g.since, g.shedAt, g.collected = now, used, time.Time{}
+		if g.cfg.Shed(used-g.threshold(resumeRatio), reason) > 0 {
+			g.lastAction, g.usedAtShed, g.lastGC = now, used, time.Time{}
 		}
 	}
 }
 
-// letPass lets one go on who waits in Pass, but not many while memory is used up.
-func (g *Guard) letPass(now time.Time, used uint64) {
-	if used >= g.part(shed) && now.Sub(g.passed) < collectEvery {
+// grantPermit unblocks one Throttle call. Above shedRatio it does so only once per minGCInterval.
+func (g *Guard) grantPermit(now time.Time, used uint64) {
+	if used >= g.threshold(shedRatio) && now.Sub(g.lastPermit) < minGCInterval {
 		return
 	}
 	select {
-	case g.pass <- struct{}{}:
-		g.passed = now
-	default: // Nobody waits.
+	case g.permits <- struct{}{}:
+		g.lastPermit = now
+	default: // No call is waiting.
 	}
 }
 
-// collect has garbage collected from time to time, which takes longer than the memory may go unwatched.
-func (g *Guard) collect(now time.Time) {
-	if g.gathering != nil {
+// maybeStartGC starts a garbage collection, at most once per minGCInterval. It runs in its own goroutine, because it
+// takes too long to suspend polling.
+func (g *Guard) maybeStartGC(now time.Time) {
+	if g.gcDone != nil {
 		select {
-		case <-g.gathering:
-			g.gathering = nil
-			if !g.collected.IsZero() {
-				g.shedAt = 0
+		case <-g.gcDone:
+			g.gcDone = nil
+			if !g.lastGC.IsZero() {
+				g.usedAtShed = 0
 			}
 		default:
 			return
 		}
 	}
-	if now.Sub(g.collected) < collectEvery {
+	if now.Sub(g.lastGC) < minGCInterval {
 		return
 	}
-	g.collected = now
+	g.lastGC = now
 	done := make(chan struct{})
-	g.gathering = done
+	g.gcDone = done
 	go func() {
 		defer close(done)
-		g.gather()
+		g.runGC()
 	}()
 }
 
@@ -272,7 +275,7 @@ func (g *Guard) pause(now time.Time, used uint64) {
 	g.resumed = make(chan struct{})
 	g.mu.Unlock()
 	g.paused.Store(true)
-	g.began, g.since = now, now
+	g.pausedAt, g.lastAction = now, now
 	g.cfg.Changed(true, used)
 }
 
@@ -293,10 +296,11 @@ func latest(a, b time.Time) time.Time {
 	return b
 }
 
-func (g *Guard) part(of float64) uint64 { return uint64(of * float64(g.cfg.Limit)) }
+func (g *Guard) threshold(ratio float64) uint64 { return uint64(ratio * float64(g.cfg.Limit)) }
 
-// inUse is the memory that the Go runtime has from the system: all but the code, its data and what C took.
-func inUse() uint64 {
+// memoryInUse returns the memory that the Go runtime holds from the operating system. It excludes the executable's code
+// and data, and memory allocated by C.
+func memoryInUse() uint64 {
 	samples := [...]metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	metrics.Read(samples[:])
 	return samples[0].Value.Uint64() - samples[1].Value.Uint64()

@@ -15,182 +15,182 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// rig is a guard of 1,000 octets whose memory the test sets.
-type rig struct {
+// fixture is a Guard with a limit of 1,000 bytes and fake memory. It records the Guard's callbacks.
+type fixture struct {
 	*pressure.Guard
-	now     time.Time
-	budget  *pressure.Budget
-	asked   []uint64
-	needs   []pressure.Need
-	wanted  []int // octets that others wait for
-	late    bool  // so nobody is spared
-	changes []bool
+	now          time.Time
+	budget       *pressure.Budget
+	shedSizes    []uint64
+	shedReasons  []pressure.Need
+	releaseSizes []int // sizes passed to Release
+	overdue      bool  // argument of the last Release call
+	pauseChanges []bool
 
-	mu       sync.Mutex // guards what follows
-	used     uint64
-	garbage  uint64
-	queued   uint64
-	gathered int
+	mu      sync.Mutex // guards the fields below
+	used    uint64
+	garbage uint64
+	queued  uint64
+	gcCount int
 }
 
-func newRig() *rig {
-	r := &rig{now: time.Now(), budget: pressure.NewBudget(400 << 10)}
-	r.Guard = pressure.New(pressure.Config{
+func newFixture() *fixture {
+	f := &fixture{now: time.Now(), budget: pressure.NewBudget(400 << 10)}
+	f.Guard = pressure.New(pressure.Config{
 		Limit:      1000,
-		Unfinished: r.budget,
-		Release:    func(octets int, late bool) { r.wanted, r.late = append(r.wanted, octets), late },
-		Shed: func(octets uint64, need pressure.Need) uint64 {
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			r.asked, r.needs = append(r.asked, octets), append(r.needs, need)
-			n := min(octets, r.queued)
-			r.queued -= n
-			r.garbage += n
+		Unfinished: f.budget,
+		Release:    func(size int, overdue bool) { f.releaseSizes, f.overdue = append(f.releaseSizes, size), overdue },
+		Shed: func(size uint64, reason pressure.Need) uint64 {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			f.shedSizes, f.shedReasons = append(f.shedSizes, size), append(f.shedReasons, reason)
+			n := min(size, f.queued)
+			f.queued -= n
+			f.garbage += n
 			return n
 		},
-		Changed: func(paused bool, _ uint64) { r.changes = append(r.changes, paused) },
+		Changed: func(paused bool, _ uint64) { f.pauseChanges = append(f.pauseChanges, paused) },
 	})
-	r.Fake(func() uint64 {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return r.used
+	f.FakeMemory(func() uint64 {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		return f.used
 	}, func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.gathered++
-		r.used -= r.garbage
-		r.garbage = 0
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.gcCount++
+		f.used -= f.garbage
+		f.garbage = 0
 	})
-	return r
+	return f
 }
 
-// look sets the memory in use and looks once.
-func (r *rig) look(used uint64) {
-	r.used = used
-	r.again()
+// pollWithUsage sets the memory in use and polls once.
+func (f *fixture) pollWithUsage(used uint64) {
+	f.used = used
+	f.pollAgain()
 }
 
-// again looks once, 50 ms after the last time.
-func (r *rig) again() {
-	r.now = r.now.Add(50 * time.Millisecond)
-	r.Look(r.now)
-	r.Gathered()
+// pollAgain advances the time by 50 ms and polls once.
+func (f *fixture) pollAgain() {
+	f.now = f.now.Add(50 * time.Millisecond)
+	f.Poll(f.now)
+	f.WaitForGC()
 }
 
 func TestPauseBeginsAtTheHighMark(t *testing.T) {
-	r := newRig()
-	r.look(749)
-	if got := r.Paused(); got {
+	f := newFixture()
+	f.pollWithUsage(749)
+	if got := f.Paused(); got {
 		t.Error("paused below the mark")
 	}
-	r.look(750)
-	if got := r.Paused(); !got {
+	f.pollWithUsage(750)
+	if got := f.Paused(); !got {
 		t.Error("not paused at the mark")
 	}
-	r.look(700) // Between the marks it stays.
-	if got := r.Paused(); !got {
+	f.pollWithUsage(700) // The pause continues between the two thresholds.
+	if got := f.Paused(); !got {
 		t.Error("resumed above the low mark")
 	}
-	r.look(649)
-	if got := r.Paused(); got {
+	f.pollWithUsage(649)
+	if got := f.Paused(); got {
 		t.Error("still paused below the low mark")
 	}
-	if len(r.changes) != 2 || !r.changes[0] || r.changes[1] {
-		t.Errorf("got changes %v, want a pause and its end", r.changes)
+	if len(f.pauseChanges) != 2 || !f.pauseChanges[0] || f.pauseChanges[1] {
+		t.Errorf("got changes %v, want a pause and its end", f.pauseChanges)
 	}
-	if len(r.asked) != 0 {
-		t.Errorf("something was let go: %v", r.asked)
+	if len(f.shedSizes) != 0 {
+		t.Errorf("load was shed: %v", f.shedSizes)
 	}
 }
 
 func TestGarbageIsCollectedFirst(t *testing.T) {
-	r := newRig()
-	r.garbage = 300
-	r.look(770)
-	r.again()
-	if got := r.Paused(); got || r.gathered != 1 || len(r.asked) != 0 {
-		t.Errorf("got paused %v, %d collections, let go %v; want the end of the pause after one collection", got, r.gathered, r.asked)
+	f := newFixture()
+	f.garbage = 300
+	f.pollWithUsage(770)
+	f.pollAgain()
+	if got := f.Paused(); got || f.gcCount != 1 || len(f.shedSizes) != 0 {
+		t.Errorf("got paused %v, %d collections, shed %v; want the end of the pause after one collection", got, f.gcCount, f.shedSizes)
 	}
 }
 
-func TestCollectionsAreNotTooMany(t *testing.T) {
-	r := newRig()
+func TestCollectionsAreRateLimited(t *testing.T) {
+	f := newFixture()
 	for range 11 { // 0.55 s
-		r.look(770)
+		f.pollWithUsage(770)
 	}
-	if got, want := r.gathered, 3; got != want {
+	if got, want := f.gcCount, 3; got != want {
 		t.Errorf("got %d collections, want %d", got, want)
 	}
 }
 
-func TestNearTheLimitQueuesAreLetGoAtOnce(t *testing.T) {
-	r := newRig()
-	r.queued = 500
-	r.look(800)
-	if got, want := len(r.asked), 1; got != want {
-		t.Fatalf("asked %d times, want %d", got, want)
+func TestShedsImmediatelyNearLimit(t *testing.T) {
+	f := newFixture()
+	f.queued = 500
+	f.pollWithUsage(800)
+	if got, want := len(f.shedSizes), 1; got != want {
+		t.Fatalf("Shed was called %d times, want %d", got, want)
 	}
-	if got, want := r.asked[0], uint64(150); got != want {
-		t.Errorf("asked for %d octets, want %d", got, want)
+	if got, want := f.shedSizes[0], uint64(150); got != want {
+		t.Errorf("asked for %d bytes, want %d", got, want)
 	}
-	r.again() // Collects at once what was let go, and does not ask again before.
-	if got, want := len(r.asked), 1; got != want {
-		t.Errorf("asked %d times, want %d", got, want)
+	f.pollAgain() // This poll collects the shed memory and must not shed again.
+	if got, want := len(f.shedSizes), 1; got != want {
+		t.Errorf("Shed was called %d times, want %d", got, want)
 	}
-	if got, want := r.used, uint64(650); got != want {
+	if got, want := f.used, uint64(650); got != want {
 		t.Errorf("got %d in use, want %d", got, want)
 	}
 }
 
-func TestWhatGrowsMeanwhileIsLetGoToo(t *testing.T) {
-	r := newRig()
-	r.queued = 500
-	r.look(800)
-	r.look(850) // Too early to ask again.
-	r.look(850)
-	if got, want := len(r.asked), 2; got != want {
-		t.Errorf("asked %d times, want %d", got, want)
+func TestShedsAgainWhenMemoryGrows(t *testing.T) {
+	f := newFixture()
+	f.queued = 500
+	f.pollWithUsage(800)
+	f.pollWithUsage(850) // Too early to shed again.
+	f.pollWithUsage(850)
+	if got, want := len(f.shedSizes), 2; got != want {
+		t.Errorf("Shed was called %d times, want %d", got, want)
 	}
 }
 
-func TestAPauseWithoutEffectLetsQueuesGo(t *testing.T) {
-	r := newRig()
-	for range 20 { // Until 0.95 s after it began.
-		r.look(760)
+func TestShedsAfterIneffectivePause(t *testing.T) {
+	f := newFixture()
+	for range 20 { // The last poll is 0.95 s into the pause.
+		f.pollWithUsage(760)
 	}
-	if len(r.asked) != 0 {
-		t.Fatalf("something was let go after less than a second: %v", r.asked)
+	if len(f.shedSizes) != 0 {
+		t.Fatalf("load was shed after less than a second: %v", f.shedSizes)
 	}
-	r.look(760)
-	if got, want := len(r.asked), 1; got != want {
-		t.Errorf("asked %d times, want %d", got, want)
+	f.pollWithUsage(760)
+	if got, want := len(f.shedSizes), 1; got != want {
+		t.Errorf("Shed was called %d times, want %d", got, want)
 	}
 }
 
 func TestWait(t *testing.T) {
-	r := newRig()
-	over := make(chan struct{})
-	if got := r.Wait(over); !got {
+	f := newFixture()
+	cancel := make(chan struct{})
+	if got := f.Wait(cancel); !got {
 		t.Error("waited without a pause")
 	}
-	r.look(760)
-	waits := func() <-chan bool {
+	f.pollWithUsage(760)
+	waitAsync := func() <-chan bool {
 		result := make(chan bool)
-		go func() { result <- r.Wait(over) }()
+		go func() { result <- f.Wait(cancel) }()
 		return result
 	}
-	first := waits()
-	r.look(100)
+	first := waitAsync()
+	f.pollWithUsage(100)
 	if got := <-first; !got {
-		t.Error("the end of the pause was taken for the end of the session")
+		t.Error("Wait returned false when the pause ended")
 	}
-	r.look(760)
-	second := waits()
-	close(over)
+	f.pollWithUsage(760)
+	second := waitAsync()
+	close(cancel)
 	if got := <-second; got {
-		t.Error("the end of the session was taken for the end of the pause")
+		t.Error("Wait returned true when it was canceled")
 	}
-	r.look(100)
+	f.pollWithUsage(100)
 }
 
 func TestNilGuard(t *testing.T) {
@@ -199,14 +199,14 @@ func TestNilGuard(t *testing.T) {
 		t.Error("a nil guard paused")
 	}
 	if got := g.Wait(nil); !got {
-		t.Error("a nil guard made somebody wait")
+		t.Error("Wait returned false on a nil guard")
 	}
 	g.Stop()
 }
 
-func TestLimitOfTheRuntime(t *testing.T) {
+func TestStartSetsRuntimeMemoryLimit(t *testing.T) {
 	const before = int64(math.MaxInt64)
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(before)) // The process may have one of its own.
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(before)) // GOMEMLIMIT may be set for the test process.
 	g := pressure.New(pressure.Config{
 		Limit: 1 << 30, Unfinished: pressure.NewBudget(1), Shed: func(uint64, pressure.Need) uint64 { return 0 }, Release: func(int, bool) {}, Changed: func(bool, uint64) {},
 	})
@@ -220,73 +220,73 @@ func TestLimitOfTheRuntime(t *testing.T) {
 	}
 }
 
-func TestInTheEndNobodyIsSpared(t *testing.T) {
-	r := newRig()
+func TestShedReasonEscalates(t *testing.T) {
+	f := newFixture()
 	for range 240 { // 12 s
-		r.look(770)
+		f.pollWithUsage(770)
 	}
-	if len(r.needs) == 0 || r.needs[0] != pressure.Lasting || r.needs[len(r.needs)-1] != pressure.Late {
-		t.Errorf("got %v, want first those who stand still and in the end all", r.needs)
+	if len(f.shedReasons) == 0 || f.shedReasons[0] != pressure.Lasting || f.shedReasons[len(f.shedReasons)-1] != pressure.Late {
+		t.Errorf("got %v, want ShedIneffectivePause first and ShedAll last", f.shedReasons)
 	}
-	r = newRig()
-	r.look(800)
-	if len(r.needs) != 1 || r.needs[0] != pressure.Urgent {
-		t.Errorf("near the limit: got %v, want urgent need", r.needs)
+	f = newFixture()
+	f.pollWithUsage(800)
+	if len(f.shedReasons) != 1 || f.shedReasons[0] != pressure.Urgent {
+		t.Errorf("near the limit: got %v, want ShedUrgent", f.shedReasons)
 	}
 }
 
-// TestPass has three go on at once during a pause: one comes through at each look, fewer near the limit.
-func TestPass(t *testing.T) {
+// TestThrottle checks that during a pause one throttled call continues per poll, and fewer near the limit.
+func TestThrottle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig()
-		over := make(chan struct{})
+		f := newFixture()
+		cancel := make(chan struct{})
 		passed := make(chan bool, 5)
-		pass := func(octets int) {
-			go func() { passed <- r.Pass(octets, over) }()
+		throttleAsync := func(size int) {
+			go func() { passed <- f.Pass(size, cancel) }()
 			synctest.Wait()
 		}
-		look := func(used uint64) int {
-			r.look(used)
+		pollAndCount := func(used uint64) int {
+			f.pollWithUsage(used)
 			synctest.Wait()
 			return len(passed)
 		}
-		r.look(100)
-		pass(100)
+		f.pollWithUsage(100)
+		throttleAsync(100)
 		if got := len(passed); got != 1 {
-			t.Fatal("had to wait without need")
+			t.Fatal("a call was throttled although memory was low")
 		}
-		pass(200) // Together they would bring the memory above the mark, in three copies.
+		throttleAsync(200) // With three copies each, the two messages together exceed the pause threshold.
 		if got := len(passed); got != 1 {
 			t.Fatal("too many passed at once")
 		}
-		if got := look(100); got != 2 {
-			t.Errorf("got %d after a look, want 2", got)
+		if got := pollAndCount(100); got != 2 {
+			t.Errorf("got %d after a poll, want 2", got)
 		}
-		r.look(760)
+		f.pollWithUsage(760)
 		for range 3 {
-			pass(1)
+			throttleAsync(1)
 		}
-		if got := look(760); got != 3 {
-			t.Errorf("in a pause: got %d after a look, want 3", got)
+		if got := pollAndCount(760); got != 3 {
+			t.Errorf("in a pause: got %d after a poll, want 3", got)
 		}
-		if got := look(900); got != 3 {
-			t.Errorf("near the limit: got %d after a look, want still 3", got)
+		if got := pollAndCount(900); got != 3 {
+			t.Errorf("near the limit: got %d after a poll, want still 3", got)
 		}
 		for range 4 { // 0.2 s
-			look(900)
+			pollAndCount(900)
 		}
-		if got := look(900); got != 4 {
+		if got := pollAndCount(900); got != 4 {
 			t.Errorf("near the limit: got %d after a quarter of a second, want 4", got)
 		}
-		close(over)
+		close(cancel)
 		synctest.Wait()
 		for range 4 {
 			if !<-passed {
-				t.Error("the end of a turn was taken for the end of the session")
+				t.Error("a call that got a permit returned false")
 			}
 		}
 		if <-passed {
-			t.Error("the end of the session was taken for a turn")
+			t.Error("a canceled call returned true")
 		}
 	})
 }

@@ -1,5 +1,5 @@
-// Package admin is the HTTP side of natstomp: probes, metrics, and what operators see and do. It shows no secret. Who may ask
-// for what is Guard's business.
+// Package admin implements natstomp's admin HTTP endpoints: health probes, metrics, the admin API and the web UI.
+// Responses never contain secrets. Guard implements access control.
 package admin
 
 import (
@@ -13,73 +13,77 @@ import (
 	"time"
 )
 
-// Server is what is shown and changed. Its methods are safe for concurrent use. An error that is a *Fault says how it is answered; any
-// other is answered with 503, since it is NATS that does not do what is asked.
+// Server is the node that the admin API inspects and controls. Its methods must be safe for concurrent use.
+//
+// A *StatusError sets the HTTP status of the response. Any other error is assumed to be a NATS failure and results in
+// 503.
 type Server interface {
-	// Started returns nil once the start is over, whatever has become of NATS since.
+	// Started returns nil once startup is complete, even if NATS has failed since.
 	Started() error
-	// Ready returns nil when clients can be served, else why not.
+	// Ready returns nil if the node can serve clients, and otherwise the reason why it cannot.
 	Ready() error
-	// Checks returns what /readyz shows in detail.
+	// Checks returns the individual checks that /readyz reports.
 	Checks() []Check
 
-	// Overview returns what this node is and does, with what it has done since a time.
+	// Overview describes this node, with the samples taken after since.
 	Overview(since time.Time) Overview
-	// Settings returns the configuration in force, without secrets; nil where a host program has made it.
+	// Settings returns the effective configuration without secrets, or nil if a host application supplied the
+	// configuration.
 	Settings() []Setting
 
 	// Sessions returns the open sessions of this node.
 	Sessions() []Connection
 	// Connections returns a page of sessions.
 	Connections(ctx context.Context, q ConnectionQuery) (ConnectionPage, error)
-	// Disconnect ends a session.
+	// Disconnect closes the session with the given ID.
 	Disconnect(ctx context.Context, id string) error
 
-	// Refusals returns the last ERRORs that clients of all nodes got.
+	// Refusals returns the most recent ERROR frames sent to clients, on all nodes.
 	Refusals(ctx context.Context) (RefusalList, error)
 
-	// Topics returns a page of the topics that somebody is subscribed to, on all nodes.
+	// Topics returns a page of the topics that have subscribers on any node.
 	Topics(ctx context.Context, q TopicQuery) (TopicPage, error)
-	// Tail subscribes to a topic. take gets its messages, one at a time, and must not block.
-	Tail(ctx context.Context, q TailQuery, take func(Message)) (Tail, error)
+	// Tail subscribes to a topic. It calls onMessage for one message at a time, and onMessage must not block.
+	Tail(ctx context.Context, q TailQuery, onMessage func(Message)) (Tail, error)
 
-	// Queues returns all queues by name.
+	// Queues returns all queues, sorted by name.
 	Queues(ctx context.Context) (QueueList, error)
-	// Queue returns one, and who reads it. A queue is named by its channel or its destination.
+	// Queue returns a queue and its consumers. The name is the queue's channel or its destination.
 	Queue(ctx context.Context, name string) (QueueDetail, error)
-	// Messages returns the first messages of a queue and takes none.
+	// Messages returns the first messages of a queue without consuming them.
 	Messages(ctx context.Context, name string, limit int) (MessageList, error)
-	// PurgeQueue empties a queue, DeleteQueue deletes it too. Both say how many messages went.
+	// PurgeQueue empties a queue, and DeleteQueue also deletes it. Both return the number of messages removed.
 	PurgeQueue(ctx context.Context, name string) (uint64, error)
 	DeleteQueue(ctx context.Context, name string) (uint64, error)
-	// Redrive moves the dead letters of a queue back.
+	// Redrive moves a queue's dead letters back into the queue.
 	Redrive(ctx context.Context, name string) (Redriven, error)
 
-	// Policy says which policy is in force.
+	// Policy returns the state of the authorization policy.
 	Policy() Policy
-	// Explain returns how the policy in force decides, as an authz.Explanation.
+	// Explain returns how the current policy decides q, as an authz.Explanation.
 	Explain(q PolicyQuery) (any, error)
-	// LogLevel and SetLogLevel are about the process log.
+	// LogLevel and SetLogLevel get and set the level of the process log.
 	LogLevel() (string, error)
 	SetLogLevel(ctx context.Context, name string) error
-	// Drain ends the sessions of all clients, says how many those were, and lets nobody in any more.
+	// Drain closes all client sessions, stops accepting new ones, and returns the number of sessions it closed.
 	Drain(ctx context.Context) (int, error)
 }
 
-// Fault is an error that the caller can do something about.
+// StatusError is an error with its own HTTP status, typically because the request was wrong.
 type Fault struct {
-	Status int // of HTTP
+	Status int // HTTP status code
 	Text   string
 }
 
-// Error returns the text.
-func (f *Fault) Error() string { return f.Text }
+// Error returns Text.
+func (e *Fault) Error() string { return e.Text }
 
-// requestTime bounds what is done for one request.
-const requestTime = 8 * time.Second
+// requestTimeout bounds the handling of one API request.
+const requestTimeout = 8 * time.Second
 
-// Handler serves /livez, which answers 200 as long as the process serves HTTP, /readyz (see ready), metrics at /metrics, those of single
-// queues at /metrics/per-object, and the API; / lists them. It is safe for concurrent use.
+// Handler returns the handler for all admin endpoints: the probes /livez, /startupz and /readyz, the metrics at
+// /metrics, per-queue metrics at /metrics/per-object, the admin API and the web UI. The path / serves an index. The
+// handler is safe for concurrent use.
 func Handler(s Server, metrics, perObject http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	for pattern, h := range routes(s, metrics, perObject) {
@@ -87,68 +91,68 @@ func Handler(s Server, metrics, perObject http.Handler) http.Handler {
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, pattern := mux.Handler(r); pattern == "" && strings.HasPrefix(r.URL.Path, "/api/v1/") {
-			w = unrouted{w, r}
+			w = jsonErrorWriter{w, r}
 		}
 		mux.ServeHTTP(w, r)
 	})
 }
 
-// unrouted makes a fault of the API of what a ServeMux says to a path or a method that it does not have.
-type unrouted struct {
+// jsonErrorWriter replaces the plain-text 404 and 405 responses of a ServeMux with the API's JSON error format.
+type jsonErrorWriter struct {
 	http.ResponseWriter
 	r *http.Request
 }
 
-func (u unrouted) WriteHeader(status int) {
-	refuse(u.ResponseWriter, u.r, &Fault{status, http.StatusText(status) + ": /api/v1/openapi.yaml says what there is"})
+func (w jsonErrorWriter) WriteHeader(status int) {
+	writeError(w.ResponseWriter, w.r, &Fault{status, http.StatusText(status) + ": /api/v1/openapi.yaml says what there is"})
 }
 
-func (unrouted) Write(text []byte) (int, error) { return len(text), nil }
+func (jsonErrorWriter) Write(text []byte) (int, error) { return len(text), nil }
 
-// routes are what there is, by the patterns of a ServeMux.
+// routes returns all handlers, keyed by ServeMux pattern.
 func routes(s Server, metrics, perObject http.Handler) map[string]http.Handler {
 	return map[string]http.Handler{
 		"GET /{$}": http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			header(w, "text/plain;charset=utf-8")
-			_, _ = io.WriteString(w, index) // A browser that is gone needs no answer.
+			setHeaders(w, "text/plain;charset=utf-8")
+			_, _ = io.WriteString(w, indexText) // Fails only if the client is gone.
 		}),
-		"GET /livez":    http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { answer(w, nil) }),
-		"GET /startupz": http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { answer(w, s.Started()) }),
-		"GET /readyz":   http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { ready(w, r, s) }),
+		"GET /livez":    http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeProbeResult(w, nil) }),
+		"GET /startupz": http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeProbeResult(w, s.Started()) }),
+		"GET /readyz":   http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serveReadyz(w, r, s) }),
 
 		"GET /metrics":            metrics,
 		"GET /metrics/per-object": perObject,
 
-		"GET /api/stomp/connections":         http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { list(w, s.Sessions()) }),
-		"GET /api/v1/connections":            page(s),
-		"DELETE /api/v1/connections/{id}":    disconnect(s),
-		"GET /api/v1/queues":                 queues(s),
-		"GET /api/v1/queues/{name}":          queue(s),
-		"GET /api/v1/queues/{name}/messages": messages(s),
-		"POST /api/v1/queues/{name}/purge":   empty(s.PurgeQueue),
-		"POST /api/v1/queues/{name}/redrive": redrive(s),
-		"DELETE /api/v1/queues/{name}":       empty(s.DeleteQueue),
+		"GET /api/stomp/connections":         http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeKubeMQConnections(w, s.Sessions()) }),
+		"GET /api/v1/connections":            handleConnections(s),
+		"DELETE /api/v1/connections/{id}":    handleDisconnect(s),
+		"GET /api/v1/queues":                 handleQueues(s),
+		"GET /api/v1/queues/{name}":          handleQueue(s),
+		"GET /api/v1/queues/{name}/messages": handleMessages(s),
+		"POST /api/v1/queues/{name}/purge":   handleRemoveMessages(s.PurgeQueue),
+		"POST /api/v1/queues/{name}/redrive": handleRedrive(s),
+		"DELETE /api/v1/queues/{name}":       handleRemoveMessages(s.DeleteQueue),
 
-		"GET /api/v1/overview": overview(s),
-		"GET /api/v1/config":   settings(s),
-		"GET /api/v1/topics":   topics(s),
-		"GET /api/v1/tail":     tail(s),
+		"GET /api/v1/overview": handleOverview(s),
+		"GET /api/v1/config":   handleSettings(s),
+		"GET /api/v1/topics":   handleTopics(s),
+		"GET /api/v1/tail":     handleTail(s),
 
-		"GET /api/v1/refusals":       refusals(s),
-		"GET /api/v1/policy":         policy(s),
-		"GET /api/v1/policy/explain": explain(s),
-		"GET /api/v1/log-level":      logLevel(s),
-		"PUT /api/v1/log-level":      setLogLevel(s),
-		"POST /api/v1/drain":         drain(s),
-		"GET /api/v1/openapi.yaml":   http.HandlerFunc(describe),
+		"GET /api/v1/refusals":       handleRefusals(s),
+		"GET /api/v1/policy":         handlePolicy(s),
+		"GET /api/v1/policy/explain": handleExplain(s),
+		"GET /api/v1/log-level":      handleLogLevel(s),
+		"PUT /api/v1/log-level":      handleSetLogLevel(s),
+		"POST /api/v1/drain":         handleDrain(s),
+		"GET /api/v1/openapi.yaml":   http.HandlerFunc(serveOpenAPI),
 
 		"GET " + pagePath:             http.HandlerFunc(servePage),
 		"GET " + pagePath + "/{name}": http.HandlerFunc(servePage),
 	}
 }
 
-// index is for who looks for a console, which other brokers have at this port.
-const index = `natstomp
+// indexText is served at /, because users of other brokers expect a web console on this port.
+const indexText = `natstomp
 
 /stomp                   the same and more, for a browser
 /readyz                  whether clients can be served, and why not
@@ -161,68 +165,68 @@ const index = `natstomp
 STOMP is on other ports: 61613, and 15674 for WebSocket, unless set otherwise.
 `
 
-// ReadOnly serves what next does, without what changes something.
+// ReadOnly wraps next and rejects all requests that would change state with 405.
 func ReadOnly(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if changes(r) {
+		if isMutating(r) {
 			w.Header().Set("Allow", "GET, HEAD")
-			refuse(w, r, &Fault{http.StatusMethodNotAllowed, "nothing can be changed here"})
+			writeError(w, r, &Fault{http.StatusMethodNotAllowed, "nothing can be changed here"})
 			return
 		}
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), caller{}, Caller{Reads: true})))
+		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, Caller{ReadOnly: true})))
 	})
 }
 
-// changes says whether a request is for a change.
-func changes(r *http.Request) bool {
+// isMutating reports whether the request's method can change state.
+func isMutating(r *http.Request) bool {
 	return r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions
 }
 
-func header(w http.ResponseWriter, contentType string) {
+func setHeaders(w http.ResponseWriter, contentType string) {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 }
 
-func answer(w http.ResponseWriter, err error) {
-	header(w, "text/plain;charset=utf-8")
+func writeProbeResult(w http.ResponseWriter, err error) {
+	setHeaders(w, "text/plain;charset=utf-8")
 	if err != nil {
 		w.WriteHeader(http.StatusServiceUnavailable)
-		_, _ = fmt.Fprintf(w, "not ready: %s\n", err) // A prober that is gone needs no answer.
+		_, _ = fmt.Fprintf(w, "not ready: %s\n", err) // Fails only if the client is gone.
 		return
 	}
-	_, _ = fmt.Fprintln(w, "ok") // See above.
+	_, _ = fmt.Fprintln(w, "ok")
 }
 
-// asJSON answers what f returns.
-func asJSON[T any](f func(ctx context.Context, r *http.Request) (T, error)) http.Handler {
+// jsonHandler returns a handler that calls f with a timeout and responds with the result as JSON.
+func jsonHandler[T any](f func(ctx context.Context, r *http.Request) (T, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), requestTime)
+		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
 		v, err := f(ctx, r)
 		if err != nil {
-			refuse(w, r, err)
+			writeError(w, r, err)
 			return
 		}
-		header(w, "application/json")
-		_ = json.NewEncoder(w).Encode(v) // A caller that is gone needs no answer.
+		setHeaders(w, "application/json")
+		_ = json.NewEncoder(w).Encode(v) // Fails only if the client is gone.
 	})
 }
 
-// refuse says why a request was not done: in the API as {"error":"..."}.
-func refuse(w http.ResponseWriter, r *http.Request, err error) {
+// writeError writes an error response: {"error":"..."} for paths under /api/v1/, and plain text for others.
+func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	status := http.StatusServiceUnavailable
-	var fault *Fault
-	if errors.As(err, &fault) {
-		status = fault.Status
+	var statusErr *Fault
+	if errors.As(err, &statusErr) {
+		status = statusErr.Status
 	}
 	if !strings.HasPrefix(r.URL.Path, "/api/v1/") {
-		header(w, "text/plain;charset=utf-8")
+		setHeaders(w, "text/plain;charset=utf-8")
 		w.WriteHeader(status)
-		_, _ = fmt.Fprintln(w, err) // A caller that is gone needs no answer.
+		_, _ = fmt.Fprintln(w, err) // Fails only if the client is gone.
 		return
 	}
-	header(w, "application/json")
+	setHeaders(w, "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(map[string]string{"error": err.Error()}) // See above.
+	_ = json.NewEncoder(w).Encode(map[string]string{"error": err.Error()})
 }

@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// Connection is a session as JSON. ClientID, Version, RemoteAddr, ConnectedAt, Username and Subscriptions have the
-// names of KubeMQ's connectors.
+// Connection is the JSON form of a session. The fields ClientID, Version, RemoteAddr, ConnectedAt, Username and
+// Subscriptions use the same JSON names as KubeMQ's connectors.
 type Connection struct {
 	ID              string         `json:"id"`
-	Node            string         `json:"node"`      // Where it is.
-	ClientID        string         `json:"client_id"` // The session of CONNECTED.
-	Username        string         `json:"username"`  // The login of CONNECT.
+	Node            string         `json:"node"`      // The node that the client is connected to.
+	ClientID        string         `json:"client_id"` // The session header of CONNECTED.
+	Username        string         `json:"username"`  // The login header of CONNECT.
 	RemoteAddr      string         `json:"remote_addr"`
 	Version         string         `json:"version"`
 	Transport       string         `json:"transport"`
@@ -34,43 +34,43 @@ type Connection struct {
 	BytesOut        uint64         `json:"bytes_out"`
 }
 
-// Subscription is one of a Connection.
+// Subscription is the JSON form of a subscription of a Connection.
 type Subscription struct {
 	ID      string `json:"id"`
 	Filter  string `json:"filter"` // The destination of SUBSCRIBE.
 	Pattern string `json:"pattern"`
 	Channel string `json:"channel"`
 	Ack     string `json:"ack"`
-	Browser bool   `json:"browser"` // It shows a queue and takes nothing.
+	Browser bool   `json:"browser"` // It browses a queue without consuming messages.
 	Unacked int    `json:"unacked"`
-	Dropped uint64 `json:"dropped"` // Messages for which there was no room.
+	Dropped uint64 `json:"dropped"` // Messages dropped because the client was too slow.
 }
 
-// ConnectionPage is a part of the sessions.
+// ConnectionPage is one page of the session list.
 type ConnectionPage struct {
 	Connections []Connection `json:"connections"`
-	Total       int          `json:"total"` // Those that match, on all pages.
-	// SilentNodes are those that did not answer.
+	Total       int          `json:"total"` // Number of matching sessions on all pages.
+	// SilentNodes lists the nodes that did not respond.
 	SilentNodes []string `json:"silent_nodes"`
 }
 
-// ConnectionQuery says which sessions are wanted.
+// ConnectionQuery filters, sorts and pages the session list. Empty filters match all sessions.
 type ConnectionQuery struct {
-	Cluster bool   // Of all nodes.
-	ID      string // The one with this ID.
-	Search  string // With this text, in any case of letters, in ID, session, login, address or a destination that it is subscribed to.
-	Queue   string // That read the queue of this channel.
-	Topic   string // That are subscribed to the topic of this channel.
-	Sort    string // A key of orders; the largest first, but for connected_at.
+	Cluster bool   // Include the sessions of all nodes.
+	ID      string // Only the session with this ID.
+	Search  string // Case-insensitive substring of the ID, session, login, address or a subscribed destination.
+	Queue   string // Only consumers of the queue with this channel.
+	Topic   string // Only subscribers of the topic with this channel.
+	Sort    string // A key of connectionOrders. The order is descending, except for connected_at.
 	Offset  int
 	Limit   int
 }
 
-// mostConnections is how many sessions a request gets at most, those of skipped pages included.
-const mostConnections = 10_000
+// maxConnections is the maximum of offset plus limit in a connection query.
+const maxConnections = 10_000
 
-// orders are the ways to sort sessions.
-var orders = map[string]func(a, b *Connection) int{
+// connectionOrders maps each sort key to its comparison function.
+var connectionOrders = map[string]func(a, b *Connection) int{
 	"connected_at":  func(a, b *Connection) int { return a.ConnectedAt.Compare(b.ConnectedAt) },
 	"unacked":       func(a, b *Connection) int { return cmp.Compare(b.Unacked, a.Unacked) },
 	"pending_bytes": func(a, b *Connection) int { return cmp.Compare(b.PendingBytes, a.PendingBytes) },
@@ -78,54 +78,55 @@ var orders = map[string]func(a, b *Connection) int{
 	"bytes_out":     func(a, b *Connection) int { return cmp.Compare(b.BytesOut, a.BytesOut) },
 }
 
-// ParseConnectionQuery reads the query of a URL.
+// ParseConnectionQuery parses URL query parameters. It returns a *StatusError if one is invalid.
 func ParseConnectionQuery(values url.Values) (ConnectionQuery, error) {
 	q := ConnectionQuery{
 		Cluster: values.Get("scope") == "cluster", ID: values.Get("id"), Search: values.Get("search"), Queue: values.Get("queue"), Topic: values.Get("topic"),
 		Sort: cmp.Or(values.Get("sort"), "connected_at"),
 	}
-	if orders[q.Sort] == nil {
+	if connectionOrders[q.Sort] == nil {
 		return q, &Fault{http.StatusBadRequest, fmt.Sprintf("sort=%q is none of connected_at, unacked, pending_bytes, bytes_in and bytes_out", q.Sort)}
 	}
 	var err error
-	if q.Limit, err = number(values, "limit", 100, mostConnections); err == nil {
-		q.Offset, err = number(values, "offset", 0, mostConnections-q.Limit)
+	if q.Limit, err = intParam(values, "limit", 100, maxConnections); err == nil {
+		q.Offset, err = intParam(values, "offset", 0, maxConnections-q.Limit)
 	}
 	return q, err
 }
 
-// number reads one of a query.
-func number(values url.Values, name string, usual, most int) (int, error) {
+// intParam parses a query parameter in the range 0 to maxValue. It returns defaultValue if the parameter is absent.
+func intParam(values url.Values, name string, defaultValue, maxValue int) (int, error) {
 	text := values.Get(name)
 	if text == "" {
-		return usual, nil
+		return defaultValue, nil
 	}
 	n, err := strconv.Atoi(text)
-	if err != nil || n < 0 || n > most {
-		return 0, &Fault{http.StatusBadRequest, fmt.Sprintf("%s=%q is no number from 0 to %d", name, text, most)}
+	if err != nil || n < 0 || n > maxValue {
+		return 0, &Fault{http.StatusBadRequest, fmt.Sprintf("%s=%q is no number from 0 to %d", name, text, maxValue)}
 	}
 	return n, nil
 }
 
-// Question is the query to ask a node for what Merge needs.
+// NodeQuery returns the parameters to send to each node. They request all sessions up to the end of the page, as Merge
+// requires.
 func (q ConnectionQuery) Question() url.Values {
 	return url.Values{
 		"id": {q.ID}, "search": {q.Search}, "queue": {q.Queue}, "topic": {q.Topic}, "sort": {q.Sort}, "limit": {strconv.Itoa(q.Offset + q.Limit)},
 	}
 }
 
-// Select returns the sessions of a list, which it changes, that are wanted, up to the end of the page.
+// Select filters and sorts list in place, and returns the matches from the first one to the end of the requested page.
 func (q ConnectionQuery) Select(list []Connection) ConnectionPage {
 	search := strings.ToLower(q.Search)
-	list = slices.DeleteFunc(list, func(c Connection) bool { return !q.wants(&c, search) })
+	list = slices.DeleteFunc(list, func(c Connection) bool { return !q.matches(&c, search) })
 	total := len(list)
 	q.sort(list)
 	return ConnectionPage{Connections: list[:min(q.Offset+q.Limit, total)], Total: total, SilentNodes: []string{}}
 }
 
-// Merge makes the page out of what Select returned on each node.
-func (q ConnectionQuery) Merge(parts []ConnectionPage, silent []string) ConnectionPage {
-	page := ConnectionPage{SilentNodes: append([]string{}, silent...)}
+// Merge combines the results of Select from all nodes into the requested page.
+func (q ConnectionQuery) Merge(parts []ConnectionPage, silentNodes []string) ConnectionPage {
+	page := ConnectionPage{SilentNodes: append([]string{}, silentNodes...)}
 	for _, part := range parts {
 		page.Connections = append(page.Connections, part.Connections...)
 		page.Total += part.Total
@@ -137,17 +138,17 @@ func (q ConnectionQuery) Merge(parts []ConnectionPage, silent []string) Connecti
 }
 
 func (q ConnectionQuery) sort(list []Connection) {
-	slices.SortFunc(list, func(a, b Connection) int { return cmp.Or(orders[q.Sort](&a, &b), cmp.Compare(a.ID, b.ID)) })
+	slices.SortFunc(list, func(a, b Connection) int { return cmp.Or(connectionOrders[q.Sort](&a, &b), cmp.Compare(a.ID, b.ID)) })
 }
 
-func (q ConnectionQuery) wants(c *Connection, search string) bool {
+func (q ConnectionQuery) matches(c *Connection, search string) bool {
 	if q.ID != "" && q.ID != c.ID {
 		return false
 	}
-	if q.Queue != "" && !slices.ContainsFunc(c.Subscriptions, func(s Subscription) bool { return s.reads(q.Queue) }) {
+	if q.Queue != "" && !slices.ContainsFunc(c.Subscriptions, func(s Subscription) bool { return s.consumesQueue(q.Queue) }) {
 		return false
 	}
-	if q.Topic != "" && !slices.ContainsFunc(c.Subscriptions, func(s Subscription) bool { return s.hears(q.Topic) }) {
+	if q.Topic != "" && !slices.ContainsFunc(c.Subscriptions, func(s Subscription) bool { return s.subscribesToTopic(q.Topic) }) {
 		return false
 	}
 	for _, text := range []string{c.ID, c.ClientID, c.Username, c.RemoteAddr} {
@@ -158,18 +159,18 @@ func (q ConnectionQuery) wants(c *Connection, search string) bool {
 	return slices.ContainsFunc(c.Subscriptions, func(s Subscription) bool { return strings.Contains(strings.ToLower(s.Filter), search) })
 }
 
-// reads says whether it takes messages from the queue of a channel.
-func (s *Subscription) reads(queue string) bool {
+// consumesQueue reports whether the subscription consumes from the queue with the given channel.
+func (s *Subscription) consumesQueue(queue string) bool {
 	return s.Pattern == "queues" && !s.Browser && s.Channel == queue
 }
 
-// hears says whether it gets the messages of the topic of a channel, stored or not.
-func (s *Subscription) hears(topic string) bool {
+// subscribesToTopic reports whether the subscription is on the topic or stored topic with the given channel.
+func (s *Subscription) subscribesToTopic(topic string) bool {
 	return (s.Pattern == "events" || s.Pattern == "events_store") && s.Channel == topic
 }
 
-func page(s Server) http.Handler {
-	return asJSON(func(ctx context.Context, r *http.Request) (ConnectionPage, error) {
+func handleConnections(s Server) http.Handler {
+	return jsonHandler(func(ctx context.Context, r *http.Request) (ConnectionPage, error) {
 		q, err := ParseConnectionQuery(r.URL.Query())
 		if err != nil {
 			return ConnectionPage{}, err
@@ -178,20 +179,21 @@ func page(s Server) http.Handler {
 	})
 }
 
-func disconnect(s Server) http.Handler {
+func handleDisconnect(s Server) http.Handler {
 	type result struct {
 		Disconnected string `json:"disconnected"`
 	}
-	return asJSON(func(ctx context.Context, r *http.Request) (result, error) {
+	return jsonHandler(func(ctx context.Context, r *http.Request) (result, error) {
 		id := r.PathValue("id")
 		return result{id}, s.Disconnect(ctx, id)
 	})
 }
 
-// list answers in the envelope of KubeMQ, whose tools read error, data.connections and data.total.
-func list(w http.ResponseWriter, connections []Connection) {
-	header(w, "application/json")
-	_ = json.NewEncoder(w).Encode(struct { // A caller that is gone needs no answer.
+// writeKubeMQConnections writes the connections in KubeMQ's response envelope. KubeMQ's tools read the fields error,
+// data.connections and data.total.
+func writeKubeMQConnections(w http.ResponseWriter, connections []Connection) {
+	setHeaders(w, "application/json")
+	_ = json.NewEncoder(w).Encode(struct { // Fails only if the client is gone.
 		Error       bool   `json:"error"`
 		ErrorString string `json:"error_string"`
 		Data        struct {

@@ -6,62 +6,62 @@ import (
 	"time"
 )
 
-// Policy is the state of a node's policy as JSON.
+// Policy is the JSON form of the state of a node's authorization policy.
 type Policy struct {
-	Enforced bool       `json:"enforced"` // false: everybody may do everything.
-	Epoch    uint64     `json:"epoch"`    // How many were taken in force since the start.
+	Enforced bool       `json:"enforced"` // If false, all actions are allowed.
+	Epoch    uint64     `json:"epoch"`    // Number of policies applied since startup.
 	Origin   string     `json:"origin"`
-	LoadedAt *time.Time `json:"loaded_at"` // null before the first.
+	LoadedAt *time.Time `json:"loaded_at"` // null until a policy has been loaded.
 	Rules    int        `json:"rules"`
-	Fault    string     `json:"fault"` // Why a newer one is not in force.
+	Fault    string     `json:"fault"` // Why the latest policy was rejected, if it was.
 }
 
-func policy(s Server) http.Handler {
-	return asJSON(func(context.Context, *http.Request) (Policy, error) { return s.Policy(), nil })
+func handlePolicy(s Server) http.Handler {
+	return jsonHandler(func(context.Context, *http.Request) (Policy, error) { return s.Policy(), nil })
 }
 
-// PolicyQuery is a decision that is to be explained.
+// PolicyQuery describes the authorization decision to explain.
 type PolicyQuery struct {
-	Identity    string   // Empty: no login.
-	Roles       []string // Those of the login, without "role:".
+	Identity    string   // Empty for a client without a login.
+	Roles       []string // The client's roles, without the "role:" prefix.
 	Action      string   // read or write
-	Destination string   // As a client writes it.
+	Destination string   // As in a STOMP destination header.
 }
 
-func explain(s Server) http.Handler {
-	return asJSON(func(_ context.Context, r *http.Request) (any, error) {
+func handleExplain(s Server) http.Handler {
+	return jsonHandler(func(_ context.Context, r *http.Request) (any, error) {
 		q := r.URL.Query()
 		return s.Explain(PolicyQuery{q.Get("identity"), q["role"], q.Get("action"), q.Get("destination")})
 	})
 }
 
-// level is the least level of records that the process log takes.
-type level struct {
+// logLevelResponse holds the minimum level of the process log.
+type logLevelResponse struct {
 	Level string `json:"level"`
 }
 
-func logLevel(s Server) http.Handler {
-	return asJSON(func(context.Context, *http.Request) (level, error) {
+func handleLogLevel(s Server) http.Handler {
+	return jsonHandler(func(context.Context, *http.Request) (logLevelResponse, error) {
 		name, err := s.LogLevel()
-		return level{name}, err
+		return logLevelResponse{name}, err
 	})
 }
 
-func setLogLevel(s Server) http.Handler {
-	return asJSON(func(ctx context.Context, r *http.Request) (level, error) {
+func handleSetLogLevel(s Server) http.Handler {
+	return jsonHandler(func(ctx context.Context, r *http.Request) (logLevelResponse, error) {
 		if err := s.SetLogLevel(ctx, r.URL.Query().Get("level")); err != nil {
-			return level{}, err
+			return logLevelResponse{}, err
 		}
 		name, err := s.LogLevel()
-		return level{name}, err
+		return logLevelResponse{name}, err
 	})
 }
 
-func drain(s Server) http.Handler {
+func handleDrain(s Server) http.Handler {
 	type result struct {
-		Connections int `json:"connections"` // So many were ended.
+		Connections int `json:"connections"` // Number of sessions closed.
 	}
-	return asJSON(func(ctx context.Context, _ *http.Request) (result, error) {
+	return jsonHandler(func(ctx context.Context, _ *http.Request) (result, error) {
 		n, err := s.Drain(ctx)
 		return result{n}, err
 	})

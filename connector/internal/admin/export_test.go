@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// Description is the OpenAPI file.
-var Description = description
+// OpenAPISpec is the content of openapi.yaml.
+var OpenAPISpec = openAPISpec
 
-// Patterns are what Handler serves.
+// Patterns returns the sorted ServeMux patterns that Handler serves.
 func Patterns(s Server) []string {
 	return slices.Sorted(maps.Keys(routes(s, http.NotFoundHandler(), http.NotFoundHandler())))
 }

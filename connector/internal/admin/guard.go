@@ -10,119 +10,125 @@ import (
 	"time"
 )
 
-// Guard says who may do what on a listener. Who is on this machine needs to show nothing; who is on another gets the probes and the
-// metrics, and needs a token or a certificate for the rest. Where there are tokens he gets the page too, which knows nothing but how to ask for one.
+// Guard is the access control of the admin listener. Local clients need no credentials. Remote clients can read the
+// probes and the metrics, and need a token or a certificate for everything else. If tokens are configured, remote
+// clients can also load the web UI's static files, which prompt for a token.
 type Guard struct {
-	// Host is that of the listener's address; where it is a name, the listener may be asked by it.
+	// Host is the host part of the listen address. If it is a name, requests may use it in their Host header.
 	Host string
-	// Authenticate says whose token that is, and whether he may make changes. Nil: there are no tokens.
-	Authenticate func(ctx context.Context, token string, from netip.Addr) (name string, changes bool, err error)
-	// Refused says how late to answer somebody whose token was wrong. Required with Authenticate.
+	// Authenticate returns the name of a token's owner and whether the token allows changes. It is nil if no tokens are
+	// configured.
+	Authenticate func(ctx context.Context, token string, from netip.Addr) (name string, canWrite bool, err error)
+	// FailureDelay returns how long to delay the response to an invalid token. It is required if Authenticate is set.
 	Refused func(from netip.Addr) time.Duration
-	// ProtectMetrics has other machines show something for the metrics too.
+	// ProtectMetrics makes remote clients authenticate for /metrics too.
 	ProtectMetrics bool
 }
 
-// What a refused request is told.
+// The error messages for refused requests.
 const (
-	foreignHost = "this listener is asked by its address or as localhost, not by another name"
-	foreignPage = "pages of other sites may not make changes here"
-	nameless    = "other machines need a token or a certificate here, see listeners.admin.tokens"
-	wrongToken  = "there is no such token"
-	onlyReads   = "this token is for looking only"
+	msgForeignHost   = "this listener is asked by its address or as localhost, not by another name"
+	msgCrossSite     = "pages of other sites may not make changes here"
+	msgNoCredentials = "other machines need a token or a certificate here, see listeners.admin.tokens"
+	msgInvalidToken  = "there is no such token"
+	msgReadOnlyToken = "this token is for looking only"
 )
 
-// Caller is who sent a request.
+// Caller identifies the sender of a request.
 type Caller struct {
-	Name  string `json:"name"`       // Of a token or certificate, else an address.
-	Reads bool   `json:"reads_only"` // He may change nothing.
+	Name     string `json:"name"`       // The name of the token or certificate, or else the address.
+	ReadOnly bool   `json:"reads_only"` // The caller may not make changes.
 }
 
-// caller is the key of a request's context under which its Caller is.
-type caller struct{}
+// callerKey is the context key for a request's Caller.
+type callerKey struct{}
 
-// CallerOf is the name of who sent the request that ctx is of.
+// CallerOf returns the name of the Caller stored in a request's context.
 func CallerOf(ctx context.Context) string { return callerOf(ctx).Name }
 
 func callerOf(ctx context.Context) Caller {
-	who, _ := ctx.Value(caller{}).(Caller)
-	return who
+	caller, _ := ctx.Value(callerKey{}).(Caller)
+	return caller
 }
 
-// Handler serves next, the probes to everybody. What else a browser could be made to ask for by a page of somebody else gets
-// 403: on a loopback address whatever names another host, which is how such a page looks behind a name of its own that
-// leads to this machine (DNS rebinding), and everywhere a change that a page of another site, or of such a name, asks for.
+// Handler wraps next with access control. The probes are always open.
+//
+// It also responds with 403 to requests that a malicious web page could make a browser send. On a loopback address,
+// these are all requests with a foreign Host header, which indicates DNS rebinding. On any address, they are changes
+// requested by a page from another site or from a foreign host name.
 func (g Guard) Handler(next http.Handler) http.Handler {
-	sites := http.NewCrossOriginProtection()
+	protection := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/livez" || r.URL.Path == "/readyz" || r.URL.Path == "/startupz" {
 			next.ServeHTTP(w, r)
 			return
 		}
-		if why := g.foreign(sites, r); why != "" {
-			refuse(w, r, &Fault{http.StatusForbidden, why})
+		if reason := g.checkHostAndOrigin(protection, r); reason != "" {
+			writeError(w, r, &Fault{http.StatusForbidden, reason})
 			return
 		}
-		who, fault := g.admit(r)
-		if fault != nil {
-			if fault.Status == http.StatusUnauthorized {
+		caller, statusErr := g.authorize(r)
+		if statusErr != nil {
+			if statusErr.Status == http.StatusUnauthorized {
 				w.Header().Set("WWW-Authenticate", `Bearer realm="natstomp"`)
 			}
-			refuse(w, r, fault)
+			writeError(w, r, statusErr)
 			return
 		}
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), caller{}, who)))
+		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, caller)))
 	})
 }
 
-// foreign is why a request is refused whoever sends it, or nothing.
-func (g Guard) foreign(sites *http.CrossOriginProtection, r *http.Request) string {
+// checkHostAndOrigin returns the reason to refuse a request regardless of its credentials, or "" if there is none.
+func (g Guard) checkHostAndOrigin(protection *http.CrossOriginProtection, r *http.Request) string {
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
-	if (local == nil || loopback(local.String())) && !g.own(r.Host) {
-		return foreignHost
+	if (local == nil || isLoopback(local.String())) && !g.isTrustedHost(r.Host) {
+		return msgForeignHost
 	}
-	if !changes(r) {
+	if !isMutating(r) {
 		return ""
 	}
-	// A page of the same site says so in Origin, and so does one of a name that leads here.
+	// A page served through DNS rebinding counts as same-origin, so check the host name in Origin too.
 	origin := r.Header.Get("Origin")
-	from, err := url.Parse(origin)
-	if sites.Check(r) != nil || origin != "" && (err != nil || !g.own(from.Host)) {
-		return foreignPage
+	originURL, err := url.Parse(origin)
+	if protection.Check(r) != nil || origin != "" && (err != nil || !g.isTrustedHost(originURL.Host)) {
+		return msgCrossSite
 	}
 	return ""
 }
 
-// admit returns who sends a request that he may send. Who shows a token is judged by it wherever he is.
-func (g Guard) admit(r *http.Request) (who Caller, fault *Fault) {
+// authorize identifies the caller and checks that it may send this request. If tokens are configured, a presented token
+// is checked even for a local client.
+func (g Guard) authorize(r *http.Request) (caller Caller, statusErr *Fault) {
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		return Caller{Name: r.TLS.VerifiedChains[0][0].Subject.CommonName}, nil
 	}
 	token := tokenOf(r)
 	if token == "" || g.Authenticate == nil {
 		switch {
-		case loopback(r.RemoteAddr) && (g.Authenticate == nil || !forwarded(r)), r.URL.Path == "/metrics" && !g.ProtectMetrics,
-			g.Authenticate != nil && ofPage(r.URL.Path): // It asks for the token.
+		case isLoopback(r.RemoteAddr) && (g.Authenticate == nil || !isForwarded(r)), r.URL.Path == "/metrics" && !g.ProtectMetrics,
+			g.Authenticate != nil && isPagePath(r.URL.Path): // The web UI prompts for the token.
 			return Caller{Name: r.RemoteAddr}, nil
 		}
-		return who, &Fault{http.StatusUnauthorized, nameless}
+		return caller, &Fault{http.StatusUnauthorized, msgNoCredentials}
 	}
-	at, _ := netip.ParseAddrPort(r.RemoteAddr) // Not valid in a test only.
-	name, mayChange, err := g.Authenticate(r.Context(), token, at.Addr())
+	remote, _ := netip.ParseAddrPort(r.RemoteAddr) // Fails only in tests.
+	name, canWrite, err := g.Authenticate(r.Context(), token, remote.Addr())
 	switch {
 	case err != nil:
 		select {
-		case <-time.After(g.Refused(at.Addr())):
+		case <-time.After(g.Refused(remote.Addr())):
 		case <-r.Context().Done():
 		}
-		return who, &Fault{http.StatusUnauthorized, wrongToken}
-	case changes(r) && !mayChange:
-		return who, &Fault{http.StatusForbidden, onlyReads}
+		return caller, &Fault{http.StatusUnauthorized, msgInvalidToken}
+	case isMutating(r) && !canWrite:
+		return caller, &Fault{http.StatusForbidden, msgReadOnlyToken}
 	}
-	return Caller{name, !mayChange}, nil
+	return Caller{name, !canWrite}, nil
 }
 
-// tokenOf is the token of a request, as a Bearer or as the password of Basic.
+// tokenOf returns the token in a request's Bearer or Basic credentials. For Basic it is "name:password", or just the
+// password if the name is empty.
 func tokenOf(r *http.Request) string {
 	if name, password, ok := r.BasicAuth(); ok {
 		return strings.TrimPrefix(name+":"+password, ":")
@@ -134,8 +140,9 @@ func tokenOf(r *http.Request) string {
 	return strings.TrimSpace(token)
 }
 
-// forwarded says that a proxy on this machine speaks for somebody else.
-func forwarded(r *http.Request) bool {
+// isForwarded reports whether the request came through a proxy, in which case a loopback address does not mean a local
+// client.
+func isForwarded(r *http.Request) bool {
 	for _, name := range []string{"Forwarded", "X-Forwarded-For", "X-Real-Ip", "Via"} {
 		if r.Header.Get(name) != "" {
 			return true
@@ -144,8 +151,9 @@ func forwarded(r *http.Request) bool {
 	return false
 }
 
-// own reports whether a host, with or without a port, can only mean this listener: no name that somebody else may give out.
-func (g Guard) own(host string) bool {
+// isTrustedHost reports whether host, with or without a port, is an IP address, localhost or the configured Host. An
+// attacker cannot point such a host at this listener through DNS.
+func (g Guard) isTrustedHost(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}
@@ -156,8 +164,8 @@ func (g Guard) own(host string) bool {
 	return host == "localhost" || strings.HasSuffix(host, ".localhost") || host != "" && host == strings.ToLower(g.Host)
 }
 
-// loopback reports whether an address with its port is one of this machine's own.
-func loopback(address string) bool {
-	at, err := netip.ParseAddrPort(address)
-	return err == nil && at.Addr().Unmap().IsLoopback()
+// isLoopback reports whether an ip:port address is a loopback address.
+func isLoopback(address string) bool {
+	addrPort, err := netip.ParseAddrPort(address)
+	return err == nil && addrPort.Addr().Unmap().IsLoopback()
 }

@@ -6,10 +6,10 @@ import (
 )
 
 //go:embed openapi.yaml
-var description []byte
+var openAPISpec []byte
 
-// describe serves the OpenAPI file.
-func describe(w http.ResponseWriter, _ *http.Request) {
-	header(w, "application/yaml")
-	_, _ = w.Write(description) // A caller that is gone needs no answer.
+// serveOpenAPI serves openapi.yaml.
+func serveOpenAPI(w http.ResponseWriter, _ *http.Request) {
+	setHeaders(w, "application/yaml")
+	_, _ = w.Write(openAPISpec) // Fails only if the client is gone.
 }

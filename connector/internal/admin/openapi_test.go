@@ -19,8 +19,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
-// full is a server whose answers lack nothing: each field has a value.
-type full struct{ willing }
+// populatedServer is an admin.Server whose responses have a value in every field.
+type populatedServer struct{ stubServer }
 
 func filled[T any]() (v T) {
 	fill(reflect.ValueOf(&v).Elem())
@@ -49,82 +49,86 @@ func fill(v reflect.Value) {
 	}
 }
 
-func (full) Sessions() []admin.Connection { return filled[[]admin.Connection]() }
-func (full) Connections(context.Context, admin.ConnectionQuery) (admin.ConnectionPage, error) {
+func (populatedServer) Sessions() []admin.Connection { return filled[[]admin.Connection]() }
+func (populatedServer) Connections(context.Context, admin.ConnectionQuery) (admin.ConnectionPage, error) {
 	return filled[admin.ConnectionPage](), nil
 }
 
-func (full) Queues(context.Context) (admin.QueueList, error) { return filled[admin.QueueList](), nil }
+func (populatedServer) Queues(context.Context) (admin.QueueList, error) {
+	return filled[admin.QueueList](), nil
+}
 
-func (full) Queue(context.Context, string) (admin.QueueDetail, error) {
+func (populatedServer) Queue(context.Context, string) (admin.QueueDetail, error) {
 	return filled[admin.QueueDetail](), nil
 }
 
-func (full) Messages(context.Context, string, int) (admin.MessageList, error) {
+func (populatedServer) Messages(context.Context, string, int) (admin.MessageList, error) {
 	return filled[admin.MessageList](), nil
 }
-func (full) Overview(time.Time) admin.Overview { return filled[admin.Overview]() }
-func (full) Settings() []admin.Setting         { return filled[[]admin.Setting]() }
-func (full) Topics(context.Context, admin.TopicQuery) (admin.TopicPage, error) {
+func (populatedServer) Overview(time.Time) admin.Overview { return filled[admin.Overview]() }
+func (populatedServer) Settings() []admin.Setting         { return filled[[]admin.Setting]() }
+func (populatedServer) Topics(context.Context, admin.TopicQuery) (admin.TopicPage, error) {
 	return filled[admin.TopicPage](), nil
 }
 
-func (full) Tail(context.Context, admin.TailQuery, func(admin.Message)) (admin.Tail, error) {
-	return ended{}, nil
+func (populatedServer) Tail(context.Context, admin.TailQuery, func(admin.Message)) (admin.Tail, error) {
+	return closedTail{}, nil
 }
-func (full) PurgeQueue(context.Context, string) (uint64, error)  { return 1, nil }
-func (full) DeleteQueue(context.Context, string) (uint64, error) { return 1, nil }
-func (full) Redrive(context.Context, string) (admin.Redriven, error) {
+func (populatedServer) PurgeQueue(context.Context, string) (uint64, error)  { return 1, nil }
+func (populatedServer) DeleteQueue(context.Context, string) (uint64, error) { return 1, nil }
+func (populatedServer) Redrive(context.Context, string) (admin.Redriven, error) {
 	return filled[admin.Redriven](), nil
 }
 
-func (full) Refusals(context.Context) (admin.RefusalList, error) {
+func (populatedServer) Refusals(context.Context) (admin.RefusalList, error) {
 	return filled[admin.RefusalList](), nil
 }
-func (full) Policy() admin.Policy                      { return filled[admin.Policy]() }
-func (full) Started() error                            { return nil }
-func (full) Explain(admin.PolicyQuery) (any, error)    { return filled[authz.Explanation](), nil }
-func (full) LogLevel() (string, error)                 { return "info", nil }
-func (full) SetLogLevel(context.Context, string) error { return nil }
-func (full) Drain(context.Context) (int, error)        { return 1, nil }
+func (populatedServer) Policy() admin.Policy { return filled[admin.Policy]() }
+func (populatedServer) Started() error       { return nil }
+func (populatedServer) Explain(admin.PolicyQuery) (any, error) {
+	return filled[authz.Explanation](), nil
+}
+func (populatedServer) LogLevel() (string, error)                 { return "info", nil }
+func (populatedServer) SetLogLevel(context.Context, string) error { return nil }
+func (populatedServer) Drain(context.Context) (int, error)        { return 1, nil }
 
-// ended is a subscription that has ended.
-type ended struct{}
+// closedTail is an admin.Tail that has already ended.
+type closedTail struct{}
 
-func (ended) Done() <-chan struct{} {
+func (closedTail) Done() <-chan struct{} {
 	done := make(chan struct{})
 	close(done)
 	return done
 }
-func (ended) Err() error   { return nil }
-func (ended) Close() error { return nil }
+func (closedTail) Err() error   { return nil }
+func (closedTail) Close() error { return nil }
 
-// object is a part of the OpenAPI file.
+// object is a mapping in the OpenAPI document.
 type object = map[string]any
 
-// at returns a part of the file, with references followed.
-func at(t *testing.T, file object, in any, path ...string) object {
+// lookup returns the object at path below root, following $ref references into file.
+func lookup(t *testing.T, file object, root any, path ...string) object {
 	t.Helper()
-	o, _ := in.(object)
+	o, _ := root.(object)
 	for _, name := range path {
 		o, _ = o[name].(object)
 		if ref, ok := o["$ref"].(string); ok {
-			o = at(t, file, file, strings.Split(strings.TrimPrefix(ref, "#/"), "/")...)
+			o = lookup(t, file, file, strings.Split(strings.TrimPrefix(ref, "#/"), "/")...)
 		}
 	}
 	return o
 }
 
-// TestOpenAPI holds the file against the handlers: every route is in it and no other, and each answer is as its schema says, nothing more
-// and nothing less.
+// TestOpenAPI checks that openapi.yaml documents exactly the routes that are served, and that each response has exactly
+// the fields of its schema.
 func TestOpenAPI(t *testing.T) {
 	var file object
-	if err := yaml.Unmarshal(admin.Description, &file); err != nil {
+	if err := yaml.Unmarshal(admin.OpenAPISpec, &file); err != nil {
 		t.Fatal(err)
 	}
 	ok := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	handler := admin.Handler(full{}, ok, ok)
-	documented := []string{"GET /{$}"} // The index is no part of the API.
+	handler := admin.Handler(populatedServer{}, ok, ok)
+	documented := []string{"GET /{$}"} // The index is not part of the API.
 	for path, item := range file["paths"].(object) {
 		for method, operation := range item.(object) {
 			if method == "parameters" {
@@ -138,36 +142,36 @@ func TestOpenAPI(t *testing.T) {
 				t.Errorf("%s %s: got %d %s", method, path, w.Code, w.Body)
 				continue
 			}
-			schema := at(t, file, operation, "responses", "200", "content", "application/json", "schema")
+			schema := lookup(t, file, operation, "responses", "200", "content", "application/json", "schema")
 			if schema == nil {
-				continue // Text.
+				continue // The response is not JSON.
 			}
 			var got any
 			if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil {
 				t.Errorf("%s %s: %v", method, path, err)
 			}
-			conforms(t, file, method+" "+path, schema, got)
+			checkSchema(t, file, method+" "+path, schema, got)
 		}
 	}
 	slices.Sort(documented)
-	if served := admin.Patterns(full{}); !slices.Equal(documented, served) {
+	if served := admin.Patterns(populatedServer{}); !slices.Equal(documented, served) {
 		t.Errorf("documented are\n%s\nserved are\n%s", strings.Join(documented, "\n"), strings.Join(served, "\n"))
 	}
 }
 
-// properties are those of a schema, with what it takes from others.
+// properties returns the properties of a schema, including those inherited through allOf.
 func properties(t *testing.T, file, schema object) object {
 	t.Helper()
-	all := maps.Clone(at(t, file, schema, "properties"))
+	all := maps.Clone(lookup(t, file, schema, "properties"))
 	others, _ := schema["allOf"].([]any)
 	for _, other := range others {
-		maps.Copy(all, properties(t, file, at(t, file, object{"it": other}, "it")))
+		maps.Copy(all, properties(t, file, lookup(t, file, object{"it": other}, "it")))
 	}
 	return all
 }
 
-// conforms holds a value against its schema.
-func conforms(t *testing.T, file object, where string, schema object, got any) {
+// checkSchema checks that a decoded JSON value matches its schema.
+func checkSchema(t *testing.T, file object, where string, schema object, got any) {
 	t.Helper()
 	kind := fmt.Sprint(schema["type"])
 	switch v := got.(type) {
@@ -181,14 +185,14 @@ func conforms(t *testing.T, file object, where string, schema object, got any) {
 			return
 		}
 		for name, value := range v {
-			conforms(t, file, where+" "+name, at(t, file, want, name), value)
+			checkSchema(t, file, where+" "+name, lookup(t, file, want, name), value)
 		}
 	case []any:
 		if kind != "array" || len(v) != 1 {
 			t.Errorf("%s: got %v, the file has type %s", where, v, kind)
 			return
 		}
-		conforms(t, file, where, at(t, file, schema, "items"), v[0])
+		checkSchema(t, file, where, lookup(t, file, schema, "items"), v[0])
 	case string:
 		if !strings.Contains(kind, "string") {
 			t.Errorf("%s: got %q, the file has type %s", where, v, kind)
@@ -206,9 +210,9 @@ func conforms(t *testing.T, file object, where string, schema object, got any) {
 	}
 }
 
-// TestParameters: what the file says of numbers and choices is what is refused.
+// TestParameters checks that query parameters are validated against the ranges and values documented in openapi.yaml.
 func TestParameters(t *testing.T) {
-	handler := admin.Handler(full{}, http.NotFoundHandler(), http.NotFoundHandler())
+	handler := admin.Handler(populatedServer{}, http.NotFoundHandler(), http.NotFoundHandler())
 	for path, want := range map[string]int{
 		"/api/v1/connections?limit=10000": 200, "/api/v1/connections?limit=10001": 400, "/api/v1/connections?limit=-1": 400, "/api/v1/connections?offset=x": 400,
 		"/api/v1/connections?sort=bytes_out": 200, "/api/v1/connections?sort=id": 400,

@@ -6,74 +6,74 @@ import (
 	"time"
 )
 
-// Overview is a node as JSON.
+// Overview is the JSON description of a node.
 type Overview struct {
 	Node      string        `json:"node"`
 	Version   string        `json:"version"`
 	StartedAt time.Time     `json:"started_at"`
-	NotReady  string        `json:"not_ready"` // Why clients cannot be served; empty when they can.
+	NotReady  string        `json:"not_ready"` // Why the node cannot serve clients; empty if it can.
 	Checks    []CheckResult `json:"checks"`
 	Listeners []Listener    `json:"listeners"`
 	NATS      NATS          `json:"nats"`
 	AuthMode  string        `json:"auth_mode"`
-	// Transports are the open connections by what carries them.
+	// Transports is the number of open connections per transport.
 	Transports map[string]int `json:"transports"`
-	// MaxConnections and MemoryLimit are those of the configuration; 0: there is none.
+	// MaxConnections and MemoryLimit are the configured limits. Zero means no limit.
 	MaxConnections int    `json:"max_connections"`
 	MemoryLimit    uint64 `json:"memory_limit"`
-	// Samples are the oldest first; the last one is of now.
+	// Samples are ordered oldest first. The last one is the current state.
 	Samples []Sample `json:"samples"`
-	// Caller is who asks.
+	// Caller is the sender of the request.
 	Caller Caller `json:"caller"`
 }
 
-// Listener is an open socket.
+// Listener is the name and the address of a listening socket.
 type Listener struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
 }
 
-// NATS is the NATS that a node works on.
+// NATS describes the NATS server that a node uses.
 type NATS struct {
 	Mode       string `json:"mode"`    // embedded or external
-	Version    string `json:"version"` // Empty while there is no connection.
+	Version    string `json:"version"` // Empty while disconnected.
 	Server     string `json:"server"`
 	Cluster    string `json:"cluster"`
 	Address    string `json:"address"`
-	Store      string `json:"store"` // The directory of an embedded one.
+	Store      string `json:"store"` // The store directory of an embedded server.
 	Replicas   int    `json:"replicas"`
-	Durability string `json:"durability"` // As CONNECTED announces it.
+	Durability string `json:"durability"` // The value announced in CONNECTED.
 }
 
-// Sample is what a node held at a time, and what it had done until then.
+// Sample holds a node's gauges and counters at one point in time.
 type Sample struct {
 	At            time.Time `json:"at"`
 	Connections   int       `json:"connections"`
 	Subscriptions int       `json:"subscriptions"`
 	Unacked       int       `json:"unacked"`
 	PendingBytes  int       `json:"pending_bytes"`
-	MemoryBytes   uint64    `json:"memory_bytes"` // What the process has of the system.
+	MemoryBytes   uint64    `json:"memory_bytes"` // Memory obtained from the operating system.
 
-	// These count from the start.
-	Sent      uint64 `json:"messages_in"`  // SENDs of clients.
-	Delivered uint64 `json:"messages_out"` // MESSAGEs to clients.
+	// The following counters are totals since startup.
+	Sent      uint64 `json:"messages_in"`  // SEND frames received.
+	Delivered uint64 `json:"messages_out"` // MESSAGE frames sent.
 	BytesIn   uint64 `json:"bytes_in"`
 	BytesOut  uint64 `json:"bytes_out"`
-	Errors    uint64 `json:"errors"` // ERRORs to clients.
+	Errors    uint64 `json:"errors"` // ERROR frames sent.
 
-	// NATSSeconds is how long NATS took to answer; null when it did not.
+	// NATSSeconds is the round-trip time to NATS, or null if NATS did not respond.
 	NATSSeconds *float64 `json:"nats_seconds"`
 }
 
-// Setting is a key of the configuration with the value in force.
+// Setting is a configuration key and its effective value.
 type Setting struct {
 	Key    string `json:"key"`
-	Value  string `json:"value"`  // As YAML; of a secret only stars.
-	Source string `json:"source"` // File and line, variable or flag; else default.
+	Value  string `json:"value"`  // In YAML. Secrets are replaced with asterisks.
+	Source string `json:"source"` // The file and line, the variable, the flag, or "default".
 }
 
-func overview(s Server) http.Handler {
-	return asJSON(func(ctx context.Context, r *http.Request) (Overview, error) {
+func handleOverview(s Server) http.Handler {
+	return jsonHandler(func(ctx context.Context, r *http.Request) (Overview, error) {
 		var since time.Time
 		if text := r.URL.Query().Get("since"); text != "" {
 			var err error
@@ -87,11 +87,11 @@ func overview(s Server) http.Handler {
 	})
 }
 
-func settings(s Server) http.Handler {
+func handleSettings(s Server) http.Handler {
 	type result struct {
 		Settings []Setting `json:"settings"`
 	}
-	return asJSON(func(context.Context, *http.Request) (result, error) {
+	return jsonHandler(func(context.Context, *http.Request) (result, error) {
 		return result{append([]Setting{}, s.Settings()...)}, nil
 	})
 }

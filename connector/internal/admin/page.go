@@ -7,27 +7,28 @@ import (
 	"strings"
 )
 
-// pagePath is where the page for operators is. Its files are below.
+// pagePath is the URL path of the web UI. Its files are served below this path.
 const pagePath = "/stomp"
 
 //go:embed page
 var pageFiles embed.FS
 
-// pagePolicy lets the page load what is here, and nothing else. No text can become a script or a style in it.
-const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+// contentSecurityPolicy restricts the web UI to its own files, and prevents any text from being interpreted as a script
+// or a style.
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
-// pageTypes are the kinds of its files.
-var pageTypes = map[string]string{
+// contentTypes maps the extensions of the web UI's files to their media types.
+var contentTypes = map[string]string{
 	".html": "text/html;charset=utf-8", ".css": "text/css;charset=utf-8", ".js": "text/javascript;charset=utf-8", ".svg": "image/svg+xml",
 }
 
-// ofPage says whether a path is of a file of the page.
-func ofPage(urlPath string) bool {
+// isPagePath reports whether urlPath belongs to the web UI.
+func isPagePath(urlPath string) bool {
 	return urlPath == pagePath || strings.HasPrefix(urlPath, pagePath+"/")
 }
 
-// servePage serves a file of the page.
+// servePage serves a file of the web UI.
 func servePage(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("name")
 	if name == "" {
@@ -38,8 +39,8 @@ func servePage(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
-	header(w, pageTypes[path.Ext(name)])
-	w.Header().Set("Content-Security-Policy", pagePolicy)
+	setHeaders(w, contentTypes[path.Ext(name)])
+	w.Header().Set("Content-Security-Policy", contentSecurityPolicy)
 	w.Header().Set("Referrer-Policy", "no-referrer")
-	_, _ = w.Write(text) // A browser that is gone needs no answer.
+	_, _ = w.Write(text) // Fails only if the client is gone.
 }

@@ -6,98 +6,98 @@ import (
 	"time"
 )
 
-// Queue is a queue as JSON.
+// Queue is the JSON form of a queue.
 type Queue struct {
-	Name        string `json:"name"`        // The channel, in dot form.
-	Destination string `json:"destination"` // What STOMP clients write.
-	Stream      string `json:"stream"`      // On NATS, as is the next.
+	Name        string `json:"name"`        // The channel, with dots as separators.
+	Destination string `json:"destination"` // The destination that STOMP clients use.
+	Stream      string `json:"stream"`      // Stream and Consumer are the JetStream names.
 	Consumer    string `json:"consumer"`
-	Bound       bool   `json:"bound"` // Stream and consumer are the operator's own (destinations.bindings).
+	Bound       bool   `json:"bound"` // It uses an existing stream and consumer (destinations.bindings).
 
-	Messages  uint64 `json:"messages"` // Those that clients hold included.
-	Unacked   int    `json:"unacked"`  // Those that STOMP clients hold.
-	Bytes     uint64 `json:"bytes"`    // 0 where it is bound.
+	Messages  uint64 `json:"messages"` // Includes unacked messages.
+	Unacked   int    `json:"unacked"`  // Delivered to STOMP clients and not yet acked.
+	Bytes     uint64 `json:"bytes"`    // 0 for a bound queue.
 	MaxBytes  uint64 `json:"max_bytes"`
 	Consumers int    `json:"consumers"` // STOMP subscriptions on all nodes.
-	// OldestAt is when the oldest message was stored; null where there is none or the queue is bound.
+	// OldestAt is the time at which the oldest message was stored. It is null for an empty or bound queue.
 	OldestAt    *time.Time `json:"oldest_at"`
 	In          float64    `json:"in_per_second"`
 	Out         float64    `json:"out_per_second"`
-	DeadLetters uint64     `json:"dead_letters"` // In the queue dlq.<name>.
-	// Remark says in a few words why somebody should look at it; mostly empty.
+	DeadLetters uint64     `json:"dead_letters"` // Messages in the queue dlq.<name>.
+	// Remark is a short warning if the queue needs attention, and otherwise empty.
 	Remark string `json:"remark"`
 }
 
-// QueueList is all queues.
+// QueueList is the response that lists all queues.
 type QueueList struct {
 	Queues []Queue `json:"queues"`
-	// AbsentServers are those of a NATS cluster that should keep copies of queues, and do not answer.
+	// AbsentServers lists the NATS servers that should hold queue replicas but do not respond.
 	AbsentServers []string `json:"absent_servers"`
-	// SilentNodes are those that did not answer: their consumers, and what these hold, are missing.
+	// SilentNodes lists the nodes that did not respond. Their consumers and unacked messages are not counted.
 	SilentNodes []string `json:"silent_nodes"`
 }
 
-// QueueDetail is a queue with its readers, who holds most first.
+// QueueDetail is a queue with its consumers, sorted by unacked messages in descending order.
 type QueueDetail struct {
 	Queue
 	Readers     []Reader `json:"readers"`
 	SilentNodes []string `json:"silent_nodes"` // See QueueList.
 }
 
-// Reader is a subscription on a queue.
+// Reader is a subscription that consumes from a queue.
 type Reader struct {
-	Connection   string `json:"connection"` // Its ID.
+	Connection   string `json:"connection"` // The connection's ID.
 	Node         string `json:"node"`
 	ClientID     string `json:"client_id"`
 	Username     string `json:"username"`
 	RemoteAddr   string `json:"remote_addr"`
-	Subscription string `json:"subscription"` // Its id.
+	Subscription string `json:"subscription"` // The id header of SUBSCRIBE.
 	Ack          string `json:"ack"`
 	Unacked      int    `json:"unacked"`
 }
 
-// Readers returns the subscriptions on the queue of a channel.
+// Readers returns the connection's subscriptions on the queue with the given channel.
 func (c *Connection) Readers(queue string) (list []Reader) {
 	for _, s := range c.Subscriptions {
-		if s.reads(queue) {
+		if s.consumesQueue(queue) {
 			list = append(list, Reader{c.ID, c.Node, c.ClientID, c.Username, c.RemoteAddr, s.ID, s.Ack, s.Unacked})
 		}
 	}
 	return list
 }
 
-// Message is one of a queue, with the headers that a consumer would see.
+// Message is the JSON form of a message, with the headers that a consumer would see.
 type Message struct {
 	Destination string            `json:"destination"`
 	Headers     map[string]string `json:"headers"`
 	Body        *string           `json:"body,omitempty"`
-	Octets      []byte            `json:"body_base64,omitempty"` // Of a body that is no text.
+	Octets      []byte            `json:"body_base64,omitempty"` // Set instead of Body if the body is not text.
 }
 
-// MessageList is the first messages of a queue.
+// MessageList holds the first messages of a queue.
 type MessageList struct {
 	Messages []Message `json:"messages"`
-	More     bool      `json:"more"` // There are others behind them.
+	More     bool      `json:"more"` // The queue has further messages.
 }
 
 const (
-	// usualMessages and mostMessages are how many messages a look shows.
-	usualMessages, mostMessages = 10, 1_000
+	// The default and the maximum number of messages in a MessageList.
+	defaultMessageLimit, maxMessageLimit = 10, 1_000
 )
 
-func queues(s Server) http.Handler {
-	return asJSON(func(ctx context.Context, _ *http.Request) (QueueList, error) { return s.Queues(ctx) })
+func handleQueues(s Server) http.Handler {
+	return jsonHandler(func(ctx context.Context, _ *http.Request) (QueueList, error) { return s.Queues(ctx) })
 }
 
-func queue(s Server) http.Handler {
-	return asJSON(func(ctx context.Context, r *http.Request) (QueueDetail, error) {
+func handleQueue(s Server) http.Handler {
+	return jsonHandler(func(ctx context.Context, r *http.Request) (QueueDetail, error) {
 		return s.Queue(ctx, r.PathValue("name"))
 	})
 }
 
-func messages(s Server) http.Handler {
-	return asJSON(func(ctx context.Context, r *http.Request) (MessageList, error) {
-		limit, err := number(r.URL.Query(), "limit", usualMessages, mostMessages)
+func handleMessages(s Server) http.Handler {
+	return jsonHandler(func(ctx context.Context, r *http.Request) (MessageList, error) {
+		limit, err := intParam(r.URL.Query(), "limit", defaultMessageLimit, maxMessageLimit)
 		if err != nil {
 			return MessageList{}, err
 		}
@@ -105,29 +105,31 @@ func messages(s Server) http.Handler {
 	})
 }
 
-// empty serves what removes the messages of a queue.
-func empty(f func(ctx context.Context, name string) (uint64, error)) http.Handler {
+// handleRemoveMessages returns the handler for purging or deleting a queue. It responds with the number of messages
+// removed.
+func handleRemoveMessages(remove func(ctx context.Context, name string) (uint64, error)) http.Handler {
 	type result struct {
-		Messages uint64 `json:"messages"` // So many went.
+		Messages uint64 `json:"messages"`
 	}
-	return asJSON(func(ctx context.Context, r *http.Request) (result, error) {
-		n, err := f(ctx, r.PathValue("name"))
+	return jsonHandler(func(ctx context.Context, r *http.Request) (result, error) {
+		n, err := remove(ctx, r.PathValue("name"))
 		return result{n}, err
 	})
 }
 
-// Redriven is what became of dead letters.
+// RedriveResult is the result of a redrive.
 type Redriven struct {
-	// Messages are back in their queues.
+	// Messages is the number of dead letters moved back to their queue.
 	Messages int `json:"messages"`
-	// Stayed come from topics, whose other subscribers would get them again.
+	// Stayed is the number of dead letters that were not moved because they came from a topic, whose other subscribers
+	// would receive them again.
 	Stayed int `json:"stayed"`
-	// More says that there was no time for all.
+	// More is true if the request ran out of time before all dead letters were moved.
 	More bool `json:"more"`
 }
 
-func redrive(s Server) http.Handler {
-	return asJSON(func(ctx context.Context, r *http.Request) (Redriven, error) {
+func handleRedrive(s Server) http.Handler {
+	return jsonHandler(func(ctx context.Context, r *http.Request) (Redriven, error) {
 		return s.Redrive(ctx, r.PathValue("name"))
 	})
 }

@@ -5,22 +5,22 @@ import (
 	"net/http"
 )
 
-// Check is one thing that somebody may want to know before he sends clients here.
+// Check is the result of one readiness check.
 type Check struct {
-	// Name is how /readyz shows it, and how it is asked for.
+	// Name identifies the check in the /readyz response and query.
 	Name string
-	// Err is why it fails, nil when it does not.
+	// Err is nil if the check passes.
 	Err error
 }
 
-// CheckResult is a Check as JSON.
+// CheckResult is the JSON form of a Check.
 type CheckResult struct {
 	Name   string `json:"name"`
 	OK     bool   `json:"ok"`
 	Reason string `json:"reason,omitempty"`
 }
 
-// Results are what a list of checks has found.
+// Results converts checks to their JSON form.
 func Results(checks []Check) []CheckResult {
 	list := make([]CheckResult, len(checks))
 	for i, check := range checks {
@@ -32,27 +32,27 @@ func Results(checks []Check) []CheckResult {
 	return list
 }
 
-// ready answers 200 when clients can be served, else 503 with the reason. Each check that the query names, as in /readyz?store,
-// must hold too. With ?verbose the answer is a list of all checks.
-func ready(w http.ResponseWriter, r *http.Request, s Server) {
+// serveReadyz responds with 200 if the node can serve clients, and otherwise with 503 and the reason. Checks named in
+// the query, as in /readyz?store, must also pass. With ?verbose the response lists all checks as JSON.
+func serveReadyz(w http.ResponseWriter, r *http.Request, s Server) {
 	checks := s.Checks()
 	query := r.URL.Query()
-	fault := s.Ready()
+	err := s.Ready()
 	for _, check := range checks {
-		if fault == nil && query.Has(check.Name) {
-			fault = check.Err
+		if err == nil && query.Has(check.Name) {
+			err = check.Err
 		}
 	}
 	if !query.Has("verbose") {
-		answer(w, fault)
+		writeProbeResult(w, err)
 		return
 	}
-	header(w, "application/json")
-	if fault != nil {
+	setHeaders(w, "application/json")
+	if err != nil {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
-	_ = json.NewEncoder(w).Encode(struct { // A prober that is gone needs no answer.
+	_ = json.NewEncoder(w).Encode(struct { // Fails only if the client is gone.
 		Ready  bool          `json:"ready"`
 		Checks []CheckResult `json:"checks"`
-	}{fault == nil, Results(checks)})
+	}{err == nil, Results(checks)})
 }

@@ -8,37 +8,37 @@ import (
 	"time"
 )
 
-// mostRefusals is how many different ones a node remembers.
-const mostRefusals = 100
+// maxRefusals is the number of distinct refusals that a node remembers.
+const maxRefusals = 100
 
-// Refusal is an ERROR that a client got, once or again and again.
+// Refusal describes an ERROR frame that was sent to a client one or more times.
 type Refusal struct {
-	At       time.Time `json:"at"` // The last time.
+	At       time.Time `json:"at"` // The most recent occurrence.
 	Count    int       `json:"count"`
 	Node     string    `json:"node"`
 	Username string    `json:"username"` // Empty before CONNECTED.
 	Roles    []string  `json:"roles,omitempty"`
 	Host     string    `json:"remote_host"`
-	Reason   string    `json:"reason"` // As natstomp_errors_total counts it.
+	Reason   string    `json:"reason"` // The reason label of natstomp_errors_total.
 	Text     string    `json:"text"`
-	// Action and Destination are what the policy did not allow, where that is the reason.
+	// Action and Destination are set if the policy denied the action.
 	Action      string `json:"action,omitempty"`
 	Destination string `json:"destination,omitempty"`
 }
 
-// RefusalList is those of all nodes, the newest first.
+// RefusalList holds the refusals of all nodes, newest first.
 type RefusalList struct {
 	Refusals    []Refusal `json:"refusals"`
 	SilentNodes []string  `json:"silent_nodes"`
 }
 
-// Refusals are the last ones of a node. The zero value is empty, and safe for concurrent use.
+// Refusals stores the most recent refusals of a node. The zero value is ready to use. It is safe for concurrent use.
 type Refusals struct {
 	mu   sync.Mutex
-	list []Refusal // guarded by mu; the newest first
+	list []Refusal // guarded by mu; newest first
 }
 
-// Add notes one of now. A client that tries the same again and again takes one place.
+// Add records a refusal at the current time. Refusals with the same user, host and text share one entry with a count.
 func (l *Refusals) Add(r Refusal) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -47,16 +47,16 @@ func (l *Refusals) Add(r Refusal) {
 		r.Count += l.list[i].Count
 		l.list = slices.Delete(l.list, i, i+1)
 	}
-	l.list = slices.Insert(l.list[:min(len(l.list), mostRefusals-1)], 0, r)
+	l.list = slices.Insert(l.list[:min(len(l.list), maxRefusals-1)], 0, r)
 }
 
-// List returns a copy of them, the newest first.
+// List returns a copy of the refusals, newest first.
 func (l *Refusals) List() []Refusal {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.list)
 }
 
-func refusals(s Server) http.Handler {
-	return asJSON(func(ctx context.Context, _ *http.Request) (RefusalList, error) { return s.Refusals(ctx) })
+func handleRefusals(s Server) http.Handler {
+	return jsonHandler(func(ctx context.Context, _ *http.Request) (RefusalList, error) { return s.Refusals(ctx) })
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
-// TestRefusalsAreBounded: the oldest give way, and one that is repeated stays.
+// TestRefusalsAreBounded checks that the oldest refusals are evicted and that a repeated one stays.
 func TestRefusalsAreBounded(t *testing.T) {
 	var l admin.Refusals
 	for i := range 1_000 {

@@ -8,13 +8,14 @@ import (
 	"time"
 )
 
-// TailQuery says what is to be seen of a topic.
+// TailQuery selects the topic messages that a live tail shows.
 type TailQuery struct {
 	Destination string
-	Selector    string // Of the messages that are wanted; empty: all.
+	Selector    string // A message selector. If empty, all messages match.
 }
 
-// Tail is a subscription. Done is closed when it has ended by itself, and Err says why.
+// Tail is the subscription behind a live tail. Done is closed if the subscription ends without a call to Close, and Err
+// then returns the reason.
 type Tail interface {
 	Done() <-chan struct{}
 	Err() error
@@ -22,36 +23,37 @@ type Tail interface {
 }
 
 const (
-	// mostTails is how many may be open at once.
-	mostTails = 32
-	// tailRoom is how many messages wait for a reader; the others are counted.
-	tailRoom = 256
-	// tailBody is how many octets of a body are shown.
-	tailBody = 16 << 10
-	// tailPulse is how often an empty line is written, so that a reader who is gone is noticed; tailStall is how long a write may take.
-	tailPulse, tailStall = 15 * time.Second, 10 * time.Second
+	// maxTails is the maximum number of concurrent live tails.
+	maxTails = 32
+	// tailBufferSize is the number of messages buffered for one HTTP client. Further messages are skipped and counted.
+	tailBufferSize = 256
+	// maxTailBodySize is the length in bytes at which bodies are truncated.
+	maxTailBodySize = 16 << 10
+	// tailKeepAliveInterval is how often an empty line is written to detect a disconnected client. tailWriteTimeout
+	// bounds each write.
+	tailKeepAliveInterval, tailWriteTimeout = 15 * time.Second, 10 * time.Second
 )
 
-// tailLine is one line of the answer.
+// tailLine is one JSON line of a live tail.
 type tailLine struct {
 	At      time.Time `json:"at"`
-	Message           // Its body may be cut.
-	Size    int       `json:"size"`    // Of the whole body, in octets.
-	Skipped uint64    `json:"skipped"` // Messages since the line before for which the reader was too slow.
+	Message           // The body may be truncated.
+	Size    int       `json:"size"`    // Size of the whole body, in bytes.
+	Skipped uint64    `json:"skipped"` // Messages skipped since the previous line because the client was slow.
 }
 
-// tail answers with the messages of a topic as they come, one a line, until the caller goes.
-func tail(s Server) http.Handler {
-	slots := make(chan struct{}, mostTails)
+// handleTail streams a topic's messages as JSON lines until the client disconnects.
+func handleTail(s Server) http.Handler {
+	slots := make(chan struct{}, maxTails)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
 		default:
-			refuse(w, r, &Fault{http.StatusTooManyRequests, "too many look at topics already"})
+			writeError(w, r, &Fault{http.StatusTooManyRequests, "too many look at topics already"})
 			return
 		}
-		lines := make(chan tailLine, tailRoom)
+		lines := make(chan tailLine, tailBufferSize)
 		var skipped atomic.Uint64
 		t, err := s.Tail(r.Context(), TailQuery{r.URL.Query().Get("destination"), r.URL.Query().Get("selector")}, func(m Message) {
 			line := newTailLine(m)
@@ -63,23 +65,23 @@ func tail(s Server) http.Handler {
 			}
 		})
 		if err != nil {
-			refuse(w, r, err)
+			writeError(w, r, err)
 			return
 		}
-		defer t.Close() //nolint:errcheck // why it ended does not matter any more
-		header(w, "application/x-ndjson")
+		defer t.Close() //nolint:errcheck // the response is complete, so the error cannot be reported
+		setHeaders(w, "application/x-ndjson")
 		writeTail(w, r, t, lines)
 	})
 }
 
-// writeTail writes lines until the reader, or the subscription, is gone.
+// writeTail writes lines until the client disconnects or the subscription ends.
 func writeTail(w http.ResponseWriter, r *http.Request, t Tail, lines <-chan tailLine) {
 	c := http.NewResponseController(w)
-	pulse := time.NewTicker(tailPulse)
-	defer pulse.Stop()
-	line := []byte("\n") // The reader learns that it has begun.
+	keepAlive := time.NewTicker(tailKeepAliveInterval)
+	defer keepAlive.Stop()
+	line := []byte("\n") // An initial empty line signals that the subscription is active.
 	for {
-		_ = c.SetWriteDeadline(time.Now().Add(tailStall)) // The handler may be mounted where there is none.
+		_ = c.SetWriteDeadline(time.Now().Add(tailWriteTimeout)) // A host application's server may not support deadlines.
 		if _, err := w.Write(line); err != nil {
 			return
 		}
@@ -93,11 +95,11 @@ func writeTail(w http.ResponseWriter, r *http.Request, t Tail, lines <-chan tail
 				return
 			}
 			line = append(text, '\n')
-		case <-pulse.C:
+		case <-keepAlive.C:
 			line = []byte("\n")
 		case <-t.Done():
 			if err := t.Err(); err != nil {
-				_ = json.NewEncoder(w).Encode(map[string]string{"error": err.Error()}) // A reader that is gone needs no answer.
+				_ = json.NewEncoder(w).Encode(map[string]string{"error": err.Error()}) // Fails only if the client is gone.
 			}
 			return
 		case <-r.Context().Done():
@@ -106,16 +108,16 @@ func writeTail(w http.ResponseWriter, r *http.Request, t Tail, lines <-chan tail
 	}
 }
 
-// newTailLine shows the beginning of a message.
+// newTailLine converts a message to a tailLine, truncating its body.
 func newTailLine(m Message) tailLine {
 	l := tailLine{At: time.Now().UTC(), Message: m, Size: len(m.Octets)}
 	if m.Body != nil {
 		l.Size = len(*m.Body)
-		if l.Size > tailBody {
-			cut := strings.ToValidUTF8((*m.Body)[:tailBody], "") // A character may have been cut too.
-			l.Body = &cut
+		if l.Size > maxTailBodySize {
+			truncated := strings.ToValidUTF8((*m.Body)[:maxTailBodySize], "") // Drop a character that was cut in half.
+			l.Body = &truncated
 		}
 	}
-	l.Octets = m.Octets[:min(len(m.Octets), tailBody)]
+	l.Octets = m.Octets[:min(len(m.Octets), maxTailBodySize)]
 	return l
 }

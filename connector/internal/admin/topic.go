@@ -10,39 +10,39 @@ import (
 	"strings"
 )
 
-// Topic is one that somebody is subscribed to.
+// Topic is the JSON form of a topic that has subscribers.
 type Topic struct {
-	Destination string `json:"destination"` // As one of the subscribers wrote it.
-	Channel     string `json:"channel"`     // In dot form.
-	Stored      bool   `json:"stored"`      // It is a /topic-store.
+	Destination string `json:"destination"` // As written by one of the subscribers.
+	Channel     string `json:"channel"`     // With dots as separators.
+	Stored      bool   `json:"stored"`      // True for a stored topic (/topic-store).
 	Subscribers int    `json:"subscribers"`
-	Dropped     uint64 `json:"dropped"` // Messages for which subscribers had no room.
+	Dropped     uint64 `json:"dropped"` // Messages dropped because subscribers were too slow.
 }
 
-// TopicPage is a part of the topics.
+// TopicPage is one page of the topic list.
 type TopicPage struct {
 	Topics []Topic `json:"topics"`
-	Total  int     `json:"total"` // Those that match, on all pages.
-	// SilentNodes are those that did not answer.
+	Total  int     `json:"total"` // Number of matching topics on all pages.
+	// SilentNodes lists the nodes that did not respond.
 	SilentNodes []string `json:"silent_nodes"`
 }
 
-// TopicQuery says which topics are wanted.
+// TopicQuery filters, sorts and pages the topic list.
 type TopicQuery struct {
-	Search        string // With this text, in any case of letters, in the destination.
-	Sort          string // A key of topicOrders; the largest first, but for destination.
+	Search        string // Case-insensitive substring of the destination.
+	Sort          string // A key of topicOrders. The order is descending, except for destination.
 	Offset, Limit int
 }
 
-// topicOrders are the ways to sort topics.
+// topicOrders maps each sort key to its comparison function.
 var topicOrders = map[string]func(a, b *Topic) int{
 	"destination": func(_, _ *Topic) int { return 0 },
 	"subscribers": func(a, b *Topic) int { return cmp.Compare(b.Subscribers, a.Subscribers) },
 	"dropped":     func(a, b *Topic) int { return cmp.Compare(b.Dropped, a.Dropped) },
 }
 
-// mostTopics is how many topics an answer has at most.
-const mostTopics = 10_000
+// maxTopics is the maximum number of topics in one response.
+const maxTopics = 10_000
 
 func parseTopicQuery(values url.Values) (TopicQuery, error) {
 	q := TopicQuery{Search: values.Get("search"), Sort: cmp.Or(values.Get("sort"), "destination")}
@@ -50,27 +50,27 @@ func parseTopicQuery(values url.Values) (TopicQuery, error) {
 		return q, &Fault{http.StatusBadRequest, fmt.Sprintf("sort=%q is none of destination, subscribers and dropped", q.Sort)}
 	}
 	var err error
-	if q.Limit, err = number(values, "limit", 100, mostTopics); err == nil {
-		q.Offset, err = number(values, "offset", 0, 1_000_000)
+	if q.Limit, err = intParam(values, "limit", 100, maxTopics); err == nil {
+		q.Offset, err = intParam(values, "offset", 0, 1_000_000)
 	}
 	return q, err
 }
 
-// Merge makes the page out of what each node has.
-func (q TopicQuery) Merge(parts [][]Topic, silent []string) TopicPage {
+// Merge combines the topics of all nodes and returns the requested page.
+func (q TopicQuery) Merge(parts [][]Topic, silentNodes []string) TopicPage {
 	search := strings.ToLower(q.Search)
 	byChannel := make(map[Topic]*Topic)
 	for _, part := range parts {
 		for _, t := range part {
 			key := Topic{Channel: t.Channel, Stored: t.Stored}
-			known := byChannel[key]
-			if known == nil {
-				known = &Topic{Destination: t.Destination, Channel: t.Channel, Stored: t.Stored}
-				byChannel[key] = known
+			merged := byChannel[key]
+			if merged == nil {
+				merged = &Topic{Destination: t.Destination, Channel: t.Channel, Stored: t.Stored}
+				byChannel[key] = merged
 			}
-			known.Destination = min(known.Destination, t.Destination)
-			known.Subscribers += t.Subscribers
-			known.Dropped += t.Dropped
+			merged.Destination = min(merged.Destination, t.Destination)
+			merged.Subscribers += t.Subscribers
+			merged.Dropped += t.Dropped
 		}
 	}
 	all := make([]Topic, 0, len(byChannel))
@@ -83,11 +83,11 @@ func (q TopicQuery) Merge(parts [][]Topic, silent []string) TopicPage {
 		return cmp.Or(topicOrders[q.Sort](&a, &b), cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.Channel, b.Channel))
 	})
 	n := len(all)
-	return TopicPage{Topics: all[min(q.Offset, n):min(q.Offset+q.Limit, n)], Total: n, SilentNodes: append([]string{}, silent...)}
+	return TopicPage{Topics: all[min(q.Offset, n):min(q.Offset+q.Limit, n)], Total: n, SilentNodes: append([]string{}, silentNodes...)}
 }
 
-func topics(s Server) http.Handler {
-	return asJSON(func(ctx context.Context, r *http.Request) (TopicPage, error) {
+func handleTopics(s Server) http.Handler {
+	return jsonHandler(func(ctx context.Context, r *http.Request) (TopicPage, error) {
 		q, err := parseTopicQuery(r.URL.Query())
 		if err != nil {
 			return TopicPage{}, err

@@ -25,6 +25,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func discardLogger() *log.Logger { return log.New(io.Discard, "", 0) }
@@ -67,6 +68,7 @@ func selfSignedPEM(t *testing.T, key any) []byte {
 
 // TestCertificateIdentity checks which field of a client certificate becomes the client's name.
 func TestCertificateIdentity(t *testing.T) {
+	t.Parallel()
 	key := newEC(elliptic.P256())
 	spiffe := &url.URL{Scheme: "spiffe", Host: "example.org", Path: "/billing"}
 	subject := pkix.Name{CommonName: "alice", Organization: []string{"Example, Inc."}, Country: []string{"DE"}}
@@ -102,6 +104,7 @@ func TestCertificateIdentity(t *testing.T) {
 // TestPresentedCredentialsOverrideCertificate checks that a passcode or token must be valid even if the client has a
 // certificate.
 func TestPresentedCredentialsOverrideCertificate(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	cert := newCertificate(t, x509.Certificate{DNSNames: []string{"host"}}, newEC(elliptic.P256()))
 	users := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), c)
@@ -139,6 +142,7 @@ func TestPresentedCredentialsOverrideCertificate(t *testing.T) {
 // TestCheckNameRandomInput checks with random names that CheckName accepts exactly the valid ones and that Session
 // always returns printable text.
 func TestCheckNameRandomInput(t *testing.T) {
+	t.Parallel()
 	pieces := []string{"a", "Z", "9", "_", "-", ".", "*", ">", "/", "$", " ", "role:", "ROLE:", "ü", "\u2028", "\ufeff", "😀", "\n", "\r", "\x00", "\x7f", "\u0085", "\xff", "\ufffd", strings.Repeat("x", 250)}
 	printable := regexp.MustCompile(`^[A-Za-z0-9_-]{1,256}$`)
 	r := mathrand.New(mathrand.NewPCG(1, 2))
@@ -172,6 +176,7 @@ func TestCheckNameRandomInput(t *testing.T) {
 
 // TestTokenPreservesName checks that the name in a token reaches the Identity byte for byte.
 func TestTokenPreservesName(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	r := mathrand.New(mathrand.NewPCG(3, 4))
@@ -191,6 +196,7 @@ func TestTokenPreservesName(t *testing.T) {
 }
 
 func TestSessionWithoutName(t *testing.T) {
+	t.Parallel()
 	seen := make(map[string]bool)
 	for range 1_000 {
 		s := auth.Identity{}.Session()
@@ -202,6 +208,7 @@ func TestSessionWithoutName(t *testing.T) {
 }
 
 func TestBearer(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct{ authorization, cookies, cookie, want string }{
 		{"Bearer abc", "", "", "abc"},
 		{"bearer  abc", "", "", "abc"},
@@ -226,6 +233,7 @@ func TestBearer(t *testing.T) {
 }
 
 func TestLoginThrottle(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	throttle := auth.NewLoginThrottleWithClock(c.Now)
 	a, b := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
@@ -280,6 +288,7 @@ func TestLoginThrottle(t *testing.T) {
 // TestLoginThrottleIsBounded checks that the table does not grow beyond its limit and that further addresses share one
 // entry.
 func TestLoginThrottleIsBounded(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	throttle := auth.NewLoginThrottleWithClock(c.Now)
 	addr := netip.MustParseAddr("10.0.0.0")

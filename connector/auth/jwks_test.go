@@ -16,6 +16,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
@@ -93,6 +94,7 @@ func timeoutContext(t *testing.T) context.Context {
 // TestKeyRotation checks that a token signed with a new key of the issuer is accepted without waiting for the next
 // periodic fetch.
 func TestKeyRotation(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	old, fresh := signers()["RS256"], signers()["ES256"]
 	i := newIssuer(t, jwks(t, jwk("old", "", old.Key)))
@@ -133,6 +135,7 @@ func TestKeyRotation(t *testing.T) {
 
 // TestLoginWaitsForFirstFetch checks that a login waits for the first fetch, whether or not its token has a key ID.
 func TestLoginWaitsForFirstFetch(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	key := signers()["ES256"]
 	i := newIssuer(t, nil)
@@ -168,6 +171,7 @@ func TestLoginWaitsForFirstFetch(t *testing.T) {
 // TestUnknownKeyIDLimitsFetches checks that a flood of tokens with unknown key IDs causes one fetch a minute, and that
 // the URLs in their headers are never requested.
 func TestUnknownKeyIDLimitsFetches(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	key := signers()["ES256"]
 	i := newIssuer(t, jwks(t, jwk("known", "ES256", key.Key)))
@@ -200,6 +204,7 @@ func TestUnknownKeyIDLimitsFetches(t *testing.T) {
 // TestKeyRotationWithSameKeyID checks that a new key is picked up when it has the old key ID or none. It also checks
 // that a flood of bad signatures causes one fetch a minute and does not delay tokens with a known key.
 func TestKeyRotationWithSameKeyID(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	for _, kid := range []any{"key", nil} {
 		old, fresh, wrong := signers()["ES256"], signers()["ES256"], signers()["ES256"]
@@ -241,6 +246,7 @@ func TestKeyRotationWithSameKeyID(t *testing.T) {
 }
 
 func TestStaleKeysAreUsedForADay(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	key := signers()["EdDSA"]
 	i := newIssuer(t, jwks(t, jwk("a", "", key.Key)))
@@ -287,6 +293,7 @@ func TestStaleKeysAreUsedForADay(t *testing.T) {
 // TestKeyFetchRequiresTrustedHTTPS checks that keys are fetched neither over plain HTTP nor from a server with an
 // untrusted certificate.
 func TestKeyFetchRequiresTrustedHTTPS(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	plainServer := httptest.NewServer(http.NotFoundHandler())
 	defer plainServer.Close()
@@ -310,6 +317,7 @@ func TestKeyFetchRequiresTrustedHTTPS(t *testing.T) {
 }
 
 func TestKeySetFile(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	old, fresh := signers()["RS256"], signers()["ES384"]
 	path := writeTempFile(t, "set.json", jwks(t, jwk("old", "", old.Key),
@@ -327,13 +335,12 @@ func TestKeySetFile(t *testing.T) {
 		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), fresh, nil, nil)})
 		return err == nil
 	})
-	if err := s.Fault(); err != nil {
-		t.Error(err)
-	}
+	poll.Until(t, s.Fault) // Reload clears the error only after it has installed the keys.
 	requireRefused(t, s, auth.Credentials{Passcode: signToken(t, c.Now(), old, nil, nil)})
 }
 
 func TestKeyConfigErrors(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	rs, es := signers()["RS256"], signers()["ES256"]
 	for _, tt := range []struct {
@@ -375,6 +382,7 @@ func TestKeyConfigErrors(t *testing.T) {
 
 // TestCertificateAsKey checks that a PEM file may contain several keys, including certificates.
 func TestCertificateAsKey(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	key := signers()["ES256"]
 	file := append(publicPEM(t, signers()["RS256"].Public()), selfSignedPEM(t, key.Key)...)
@@ -387,6 +395,7 @@ func TestCertificateAsKey(t *testing.T) {
 // TestRefetchAfterOutdatedFetch checks that a token triggers a second fetch if the fetch it waited for started before
 // its key was published.
 func TestRefetchAfterOutdatedFetch(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	old, fresh := jwks(t, jwk("old", "", signers()["RS256"].Key)), signers()["ES256"]
 	i := newIssuer(t, nil)

@@ -13,6 +13,7 @@ import (
 
 // TestTokenAttacksAreRefused checks that every forged or invalid token from tokens.Attacks is refused.
 func TestTokenAttacksAreRefused(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	seen := map[string]bool{}
@@ -38,6 +39,7 @@ func TestTokenAttacksAreRefused(t *testing.T) {
 
 // TestEveryAlgorithm checks that a valid token is accepted for each algorithm, with and without a key ID.
 func TestEveryAlgorithm(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	for alg, key := range signers() {
@@ -51,6 +53,7 @@ func TestEveryAlgorithm(t *testing.T) {
 }
 
 func TestBorderlineTokensAreAccepted(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	hs, unix := signers()["HS256"], func(d time.Duration) int64 { return c.Now().Add(d).Unix() }
@@ -79,6 +82,7 @@ func TestBorderlineTokensAreAccepted(t *testing.T) {
 }
 
 func TestTokenCanBeReused(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	text := signToken(t, c.Now(), signers()["ES256"], nil, values{"jti": "1"})
@@ -88,6 +92,7 @@ func TestTokenCanBeReused(t *testing.T) {
 }
 
 func TestTokenExpiresDuringConnect(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	exp := c.Now().Add(time.Second)
@@ -110,6 +115,7 @@ func TestTokenExpiresDuringConnect(t *testing.T) {
 // TestLoginHeaderIsIgnoredInJWTMode checks that the login header neither supplies a missing identity nor overrides the
 // one in the token.
 func TestLoginHeaderIsIgnoredInJWTMode(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	anonymousToken := signToken(t, c.Now(), signers()["HS256"], nil, values{"sub": nil})
@@ -128,6 +134,7 @@ func TestLoginHeaderIsIgnoredInJWTMode(t *testing.T) {
 }
 
 func TestClaims(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	cfg := jwtConfig(t)
 	for _, tt := range []struct {
@@ -165,6 +172,7 @@ func TestClaims(t *testing.T) {
 
 // TestRefusalDoesNotLeakToken checks that neither the error nor its Reason contains client input.
 func TestRefusalDoesNotLeakToken(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	const canary = "canary7f3a"
@@ -183,6 +191,7 @@ func TestRefusalDoesNotLeakToken(t *testing.T) {
 }
 
 func TestRefresh(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	current := requireAccepted(t, s, signToken(t, c.Now(), signers()["HS256"], nil, values{"roles": "old"}))

@@ -5,22 +5,12 @@ import (
 	"strings"
 	"testing"
 
-	"golang.org/x/crypto/bcrypt"
-
 	"github.com/natstomp/natstomp/connector/auth"
 )
 
-func hashed(t *testing.T, secret string) string {
-	t.Helper()
-	hash, err := bcrypt.GenerateFromPassword([]byte(secret), bcrypt.MinCost)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(hash)
-}
-
 func TestOperators(t *testing.T) {
-	readEntry, operateEntry := "ann:"+hashed(t, "one")+":read", "ben:"+hashed(t, "two:three")+":operate"
+	t.Parallel()
+	readEntry, operateEntry := "ann:"+bcryptHash(t, "one")+":read", "ben:"+bcryptHash(t, "two:three")+":operate"
 	o, err := auth.NewOperators([]string{readEntry, operateEntry})
 	if err != nil {
 		t.Fatal(err)
@@ -37,7 +27,7 @@ func TestOperators(t *testing.T) {
 		}
 	}
 	for _, bad := range [][]string{
-		{"ann"}, {"ann:secret:read"}, {strings.TrimSuffix(readEntry, ":read")}, {readEntry + ",operate"}, {readEntry, readEntry}, {strings.TrimSuffix(readEntry, "read") + "write"}, {":" + hashed(t, "x") + ":read"},
+		{"ann"}, {"ann:secret:read"}, {strings.TrimSuffix(readEntry, ":read")}, {readEntry + ",operate"}, {readEntry, readEntry}, {strings.TrimSuffix(readEntry, "read") + "write"}, {":" + bcryptHash(t, "x") + ":read"},
 	} {
 		if err := auth.CheckOperators(bad); err == nil || strings.Contains(err.Error(), "$2a$") {
 			t.Errorf("%q: got %v", bad, err)

@@ -3,6 +3,7 @@ package auth_test
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/natstomp/natstomp/connector/auth"
 )
@@ -12,6 +13,7 @@ import (
 // TestAllRefusalsHaveSameText checks that unsigned tokens, algorithm confusion and missing credentials are all refused
 // with the same message.
 func TestAllRefusalsHaveSameText(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	validToken := signToken(t, c.Now(), signers()["RS256"], nil, nil)
@@ -33,6 +35,7 @@ func TestAllRefusalsHaveSameText(t *testing.T) {
 
 // TestAudienceList checks that an aud list is accepted only if it contains the configured audience (CVE-2020-26160).
 func TestAudienceList(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	for name, tt := range map[string]struct {
@@ -51,6 +54,7 @@ func TestAudienceList(t *testing.T) {
 
 // TestLoginRetryLoopIsThrottled checks that clients that retry a failed login in a tight loop get delayed responses.
 func TestLoginRetryLoopIsThrottled(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	throttle := auth.NewLoginThrottleWithClock(c.Now)
 	undelayed := 0

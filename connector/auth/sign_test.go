@@ -13,6 +13,7 @@ import (
 // TestSignedTokenIsAccepted checks for each algorithm that a token from Sign is accepted with the matching verification
 // key.
 func TestSignedTokenIsAccepted(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	for alg, keyPair := range signers() {
@@ -47,6 +48,7 @@ func TestSignedTokenIsAccepted(t *testing.T) {
 }
 
 func TestSigningRejectsInvalidInput(t *testing.T) {
+	t.Parallel()
 	now := newFakeClock().Now()
 	key, err := auth.NewSigningKey("", []byte("HS512:"+secret))
 	if err != nil || key.String() != "HS512" {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func bcryptHash(t *testing.T, passcode string) string {
@@ -32,6 +33,7 @@ func usersConfig(t *testing.T, lines ...string) auth.Config {
 }
 
 func TestUsers(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, usersConfig(t,
 		"# comment", "", "alice:"+bcryptHash(t, "wonderland")+":admin,reader", "bob:"+bcryptHash(t, "builder"), "häns "+":"+bcryptHash(t, "x")+":\r",
@@ -70,6 +72,7 @@ func TestUsers(t *testing.T) {
 // TestLoginCache checks that verified passcodes are cached for five minutes, as keyed digests, with at most one entry
 // per user.
 func TestLoginCache(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), c)
 	alice := auth.Credentials{Login: "alice", Passcode: "wonderland"}
@@ -105,6 +108,7 @@ func TestLoginCache(t *testing.T) {
 // TestConcurrentLoginsShareOneCheck checks that many clients that reconnect at once with the same login do not each
 // need a bcrypt comparison.
 func TestConcurrentLoginsShareOneCheck(t *testing.T) {
+	t.Parallel()
 	s := mustNewService(t, usersConfig(t, "fleet:"+bcryptHash(t, "secret")), newFakeClock())
 	checks := s.CountChecks()
 	const clients = 200
@@ -123,6 +127,7 @@ func TestConcurrentLoginsShareOneCheck(t *testing.T) {
 }
 
 func TestUsersReload(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	first, second := bcryptHash(t, "first"), bcryptHash(t, "second")
 	cfg := usersConfig(t, "alice:"+first+":a", "bob:"+first)
@@ -174,6 +179,7 @@ func TestUsersReload(t *testing.T) {
 }
 
 func TestUsersFileErrors(t *testing.T) {
+	t.Parallel()
 	c := newFakeClock()
 	validHash := bcryptHash(t, "x")
 	for _, tt := range []struct {
@@ -213,6 +219,7 @@ func TestUsersFileErrors(t *testing.T) {
 // TestFairSemaphoreRoundRobin checks that an address with many waiters delays another address by one turn, not by its
 // whole queue.
 func TestFairSemaphoreRoundRobin(t *testing.T) {
+	t.Parallel()
 	sem := auth.NewFairSemaphore(1)
 	attacker, client := auth.Loopback, auth.Loopback.Next()
 	if err := sem.Acquire(t.Context(), attacker); err != nil {
@@ -254,6 +261,7 @@ func TestFairSemaphoreRoundRobin(t *testing.T) {
 }
 
 func TestFairSemaphoreCancel(t *testing.T) {
+	t.Parallel()
 	sem := auth.NewFairSemaphore(1)
 	if err := sem.Acquire(t.Context(), auth.Loopback); err != nil {
 		t.Fatal(err)
@@ -278,14 +286,16 @@ func TestFairSemaphoreCancel(t *testing.T) {
 	}
 }
 
-// TestLoginFloodDoesNotStarveOthers checks that 1,000 failing logins from one address do not hold up a valid login from
+// TestLoginFloodDoesNotStarveOthers checks that many failing logins from one address do not hold up a valid login from
 // another.
 func TestLoginFloodDoesNotStarveOthers(t *testing.T) {
+	tier.Full(t)
 	c := newFakeClock()
 	s := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), c)
 	var wg sync.WaitGroup
 	var refused atomic.Int64
-	for n := range 1000 {
+	attempts := tier.Pick(200, 200, 1000)
+	for n := range attempts {
 		wg.Go(func() {
 			bad := auth.Credentials{Login: fmt.Sprint("user", n), Passcode: "x", Remote: auth.Loopback}
 			if _, err := s.Authenticate(context.Background(), bad); err == nil {
@@ -296,7 +306,7 @@ func TestLoginFloodDoesNotStarveOthers(t *testing.T) {
 	}
 	before := refused.Load()
 	_, err := s.Authenticate(t.Context(), auth.Credentials{Login: "alice", Passcode: "wonderland", Remote: auth.Loopback.Next()})
-	if refusedFirst := refused.Load() - before; err != nil || refusedFirst > 500 {
+	if refusedFirst := refused.Load() - before; err != nil || refusedFirst > int64(attempts/2) {
 		t.Errorf("got %v behind %d others, want to be accepted after only a few", err, refusedFirst)
 	}
 	wg.Wait()

@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // listenProxied returns a listener that trusts proxies in the given network, and its log.
@@ -46,6 +47,7 @@ func dialAndSend(t *testing.T, l net.Listener, data string) net.Conn {
 const v2Signature = "\r\n\r\n\x00\r\nQUIT\n"
 
 func TestProxied(t *testing.T) {
+	t.Parallel()
 	l, _ := listenProxied(t, "127.0.0.0/8")
 	for _, tt := range []struct{ name, header, want string }{
 		{"version 1, IPv4", "PROXY TCP4 203.0.113.7 192.0.2.1 4711 61613\r\n", "203.0.113.7:4711"},
@@ -92,6 +94,7 @@ func TestProxied(t *testing.T) {
 // TestProxiedRefusesInvalidHeader checks that a connection from a trusted proxy is closed if its header is missing or
 // invalid.
 func TestProxiedRefusesInvalidHeader(t *testing.T) {
+	t.Parallel()
 	l, log := listenProxied(t, "127.0.0.1/32")
 	for _, data := range []string{
 		"CONNECT\naccept-version:1.2\n\n\x00", "PROXY\r\n", "PROXY TCP4 x y 1 2\r\n", "PROXY TCP4 " + strings.Repeat("1", 200), v2Signature + "\x31\x11\x00\x00",
@@ -109,6 +112,7 @@ func TestProxiedRefusesInvalidHeader(t *testing.T) {
 // TestProxiedIgnoresUntrustedHeader checks that a PROXY header from an untrusted address is passed through as ordinary
 // data.
 func TestProxiedIgnoresUntrustedHeader(t *testing.T) {
+	t.Parallel()
 	l, _ := listenProxied(t, "10.0.0.0/8")
 	const sent = "PROXY TCP4 203.0.113.7 192.0.2.1 4711 61613\r\n"
 	client := dialAndSend(t, l, sent)
@@ -128,6 +132,8 @@ func TestProxiedIgnoresUntrustedHeader(t *testing.T) {
 
 // TestSlowProxies checks that proxies with incomplete headers do not delay other connections and are eventually closed.
 func TestSlowProxies(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	l, _ := listenProxied(t, "127.0.0.0/8")
 	var slow []net.Conn
 	for _, partialHeader := range []string{"", v2Signature, "", v2Signature[:5]} {

@@ -12,8 +12,8 @@ import (
 	"unicode/utf8"
 )
 
-// FuzzUnquote compares payloadDecoder with encoding/json.
-func FuzzUnquote(f *testing.F) {
+// FuzzPayloadDecoder compares payloadDecoder with encoding/json.
+func FuzzPayloadDecoder(f *testing.F) {
 	for _, seed := range []string{
 		``, `[]`, ` [ "a" , "b" ] `, `"a"`, `["\u0000\n\"\\\/\b\f\r\t"]`, `["\ud83d\ude00é"]`, `["\ud83dx\ude00\ud83d\ud83d"]`, "[\"\xff\"]",
 		`["a",]`, `[,"a"]`, `["a""b"]`, `["a"]x`, `["a`, `["\u12"]`, `["\u+123"]`, `["\x"]`, "[\"\n\"]", `[1]`, `[null]`, `[["a"]]`, `{}`, "[]\x00",
@@ -47,6 +47,7 @@ func FuzzUnquote(f *testing.F) {
 }
 
 func TestDecodeJoinsSplitSurrogatePair(t *testing.T) {
+	t.Parallel()
 	var got bytes.Buffer
 	d := payloadDecoder{out: &got}
 	for _, payload := range []string{`["\ud83d"]`, `["\ude00"]`} {
@@ -59,9 +60,9 @@ func TestDecodeJoinsSplitSurrogatePair(t *testing.T) {
 	}
 }
 
-// FuzzQuote checks that encodeMessages produces one JSON string per STOMP frame, from which a client can recover the
+// FuzzEncodeMessages checks that encodeMessages produces one JSON string per STOMP frame, from which a client can recover the
 // body.
-func FuzzQuote(f *testing.F) {
+func FuzzEncodeMessages(f *testing.F) {
 	for _, seed := range []string{"", "a\x00\n\n\r\"\\", "100% \u2028\uffff😀", "\xff\x00", strings.Repeat("\x00é", chunkSize/4)} {
 		f.Add([]byte(seed))
 	}

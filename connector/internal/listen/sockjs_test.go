@@ -36,6 +36,7 @@ func runPollingTest(t *testing.T, test func(t *testing.T, post func(path, body, 
 }
 
 func TestSockJSHeartbeatAndPollTimeout(t *testing.T) {
+	t.Parallel()
 	runPollingTest(t, func(t *testing.T, post func(path, body, want string), latest func() net.Conn) {
 		start := time.Now()
 		post("/0/a/xhr", "", "200 o")
@@ -51,6 +52,7 @@ func TestSockJSHeartbeatAndPollTimeout(t *testing.T) {
 }
 
 func TestSockJSBrokenPayloads(t *testing.T) {
+	t.Parallel()
 	runPollingTest(t, func(t *testing.T, post func(path, body, want string), latest func() net.Conn) {
 		post("/0/a/xhr", "", "200 o")
 		go func() {
@@ -69,6 +71,7 @@ func TestSockJSBrokenPayloads(t *testing.T) {
 }
 
 func TestSockJSPrunesClosedSessions(t *testing.T) {
+	t.Parallel()
 	runPollingTest(t, func(_ *testing.T, post func(path, body, want string), latest func() net.Conn) {
 		for i := range 1_025 {
 			post(fmt.Sprintf("/0/%d/xhr", i), "", "200 o")

@@ -37,6 +37,7 @@ func newStallPipe(t *testing.T) (nc, peer net.Conn) {
 // TestStall checks that a write may take any time while the peer keeps reading, and that the connection is closed when
 // the peer stops.
 func TestStall(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		nc, peer := newStallPipe(t)
 		go func() {
@@ -66,6 +67,7 @@ func TestStall(t *testing.T) {
 // TestStallAndDeadlines checks that a caller's deadline, set before or during a write, fails that write but keeps the
 // connection open.
 func TestStallAndDeadlines(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		nc, peer := newStallPipe(t)
 		defer peer.Close()

@@ -9,11 +9,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestPlaintextClientGetsError checks that a client that sends plaintext to a TLS port gets an explanation and is
 // disconnected.
 func TestPlaintextClientGetsError(t *testing.T) {
+	tier.Full(t) // The server must respond before a real 500 ms timer fires.
+	t.Parallel()
 	_, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
 	for _, tt := range []struct{ name, sent, want string }{
@@ -53,6 +57,7 @@ func TestPlaintextClientGetsError(t *testing.T) {
 // TestHandshakeFlood checks that thousands of unfinished handshakes neither lock out other clients nor pile up
 // goroutines.
 func TestHandshakeFlood(t *testing.T) {
+	tier.Full(t) // The log stays short only if the flood ends before the handshake timeout.
 	ca, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
 	var open []net.Conn
@@ -91,6 +96,8 @@ func TestHandshakeFlood(t *testing.T) {
 
 // TestHandshakeTimeout checks that the server closes a connection whose handshake does not finish.
 func TestHandshakeTimeout(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	_, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
 	nc, err := net.Dial("tcp", s.address)
@@ -110,6 +117,7 @@ func TestHandshakeTimeout(t *testing.T) {
 
 // TestCloseAbortsHandshakes checks that handshakes in progress do not delay closing the listener.
 func TestCloseAbortsHandshakes(t *testing.T) {
+	t.Parallel()
 	_, f := validCertFiles(t)
 	serverTLS, err := newTLS(f.TLSFiles, slog.DiscardHandler)
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 
 // TestTLSVersionsAndCipherSuites checks that only TLS 1.2 and 1.3 and only the secure cipher suites are accepted.
 func TestTLSVersionsAndCipherSuites(t *testing.T) {
+	t.Parallel()
 	ca, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
 	for _, tt := range []struct {
@@ -66,6 +67,7 @@ func TestTLSVersionsAndCipherSuites(t *testing.T) {
 // TestCertificateReload checks that new connections get a replaced certificate, that existing connections continue, and
 // that an invalid certificate is ignored.
 func TestCertificateReload(t *testing.T) {
+	t.Parallel()
 	ca, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
 	oldConn := dialTLS(t, s.address, ca.ClientConfig())
@@ -122,6 +124,7 @@ func TestCertificateReload(t *testing.T) {
 
 // TestReloadDuringHandshakes checks that no handshake fails while the certificate is being replaced.
 func TestReloadDuringHandshakes(t *testing.T) {
+	t.Parallel()
 	ca, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
 	var wg sync.WaitGroup
@@ -157,6 +160,7 @@ func TestReloadDuringHandshakes(t *testing.T) {
 // TestClientCertificates checks that only valid client certificates are accepted and that the reason for a refusal is
 // logged.
 func TestClientCertificates(t *testing.T) {
+	t.Parallel()
 	ca, f := validCertFiles(t)
 	f.ClientCA = filepath.Join(f.dir, "ca")
 	rig.ReplaceFile(t, f.ClientCA, string(ca.PEM()))
@@ -203,6 +207,7 @@ func TestClientCertificates(t *testing.T) {
 // TestNoClientCertificateRequestWithoutCA checks that the server does not request a client certificate unless a client
 // CA is configured.
 func TestNoClientCertificateRequestWithoutCA(t *testing.T) {
+	t.Parallel()
 	ca, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
 	requested := false
@@ -220,6 +225,7 @@ func TestNoClientCertificateRequestWithoutCA(t *testing.T) {
 }
 
 func TestTLSFileErrors(t *testing.T) {
+	t.Parallel()
 	ca, f := validCertFiles(t)
 	for name, change := range map[string]func(*listen.TLSFiles){
 		"no certificate": func(f *listen.TLSFiles) { f.Certificate = "missing" },

@@ -18,6 +18,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/natstomp/natstomp/connector/internal/listen"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -55,6 +57,7 @@ func serveWebSocket(t *testing.T, maxFrame int) (url string, conns <-chan net.Co
 // TestFragments checks on the wire that no WebSocket frame exceeds maxFrame and that the fragments add up to the
 // message.
 func TestFragments(t *testing.T) {
+	t.Parallel()
 	const maxFrame = 1000 // Chosen so that fragment boundaries fall inside the 3-byte characters.
 	url, conns := serveWebSocket(t, maxFrame)
 	nc, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
@@ -109,6 +112,7 @@ func TestFragments(t *testing.T) {
 }
 
 func TestSubprotocols(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct{ offered, want string }{
 		{"", ""},
 		{"v10.stomp", "v10.stomp"},
@@ -124,6 +128,7 @@ func TestSubprotocols(t *testing.T) {
 }
 
 func TestMessagesFormOneByteStream(t *testing.T) {
+	t.Parallel()
 	server, client := newWebSocketPair(t)
 	want := ""
 	for i, m := range []string{"CONN", "", "ECTED\n\n\x00SEND\n", "\xff\x00", strings.Repeat("x", 100_000)} {
@@ -144,6 +149,7 @@ func TestMessagesFormOneByteStream(t *testing.T) {
 }
 
 func TestOneFramePerMessage(t *testing.T) {
+	t.Parallel()
 	server, client := newWebSocketPair(t)
 	client.SetReadLimit(-1)
 	frames := []struct {
@@ -185,6 +191,7 @@ func TestOneFramePerMessage(t *testing.T) {
 }
 
 func TestReadDeadlineKeepsConnectionOpen(t *testing.T) {
+	t.Parallel()
 	server, client := newWebSocketPair(t)
 	if err := server.SetReadDeadline(time.Now().Add(10 * time.Millisecond)); err != nil {
 		t.Fatal(err)
@@ -201,6 +208,7 @@ func TestReadDeadlineKeepsConnectionOpen(t *testing.T) {
 }
 
 func TestWriteDeadline(t *testing.T) {
+	t.Parallel()
 	server, _ := newWebSocketPair(t)
 	if err := server.SetWriteDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
 		t.Fatal(err)
@@ -216,6 +224,7 @@ func TestWriteDeadline(t *testing.T) {
 }
 
 func TestPeerCloseIsEOF(t *testing.T) {
+	t.Parallel()
 	server, client := newWebSocketPair(t)
 	go func() { _ = client.Close(websocket.StatusNormalClosure, "") }() // The server responds to the close frame automatically.
 	if _, err := server.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
@@ -232,6 +241,8 @@ func TestPeerCloseIsEOF(t *testing.T) {
 }
 
 func TestCloseSendsNormalClosure(t *testing.T) {
+	tier.Full(t) // The close frame must be sent before a real 1 s timer fires.
+	t.Parallel()
 	server, client := newWebSocketPair(t)
 	readErr := make(chan error, 1)
 	go func() {
@@ -247,6 +258,7 @@ func TestCloseSendsNormalClosure(t *testing.T) {
 }
 
 func TestCloseReason(t *testing.T) {
+	t.Parallel()
 	server, client := newWebSocketPair(t)
 	server.(interface{ CloseReason(int, string) }).CloseReason(1001, strings.Repeat("ü", 100))
 	_, _, err := client.Read(t.Context())
@@ -259,6 +271,7 @@ func TestCloseReason(t *testing.T) {
 // TestClosedReturnsPeerReason checks that the client's close code and reason are available, even if it closes in the
 // middle of a message.
 func TestClosedReturnsPeerReason(t *testing.T) {
+	t.Parallel()
 	for _, midMessage := range []bool{false, true} {
 		server, client := newWebSocketPair(t)
 		if midMessage {
@@ -289,6 +302,8 @@ func TestClosedReturnsPeerReason(t *testing.T) {
 // TestCloseDoesNotWaitForADeadPeer checks that Close returns even if the peer keeps sending and ignores the closing
 // handshake.
 func TestCloseDoesNotWaitForADeadPeer(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	server, client := newWebSocketPair(t)
 	go func() {
 		for client.Write(context.Background(), websocket.MessageText, make([]byte, 10_000)) == nil {
@@ -307,6 +322,7 @@ func TestCloseDoesNotWaitForADeadPeer(t *testing.T) {
 }
 
 func TestAbort(t *testing.T) {
+	t.Parallel()
 	server, client := newWebSocketPair(t)
 	if err := server.(interface{ Abort() error }).Abort(); err != nil {
 		t.Error(err)
@@ -317,6 +333,7 @@ func TestAbort(t *testing.T) {
 }
 
 func TestOrigins(t *testing.T) {
+	t.Parallel()
 	loopback, public := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)}
 	for _, tt := range []struct {
 		name    string
@@ -355,6 +372,7 @@ func TestOrigins(t *testing.T) {
 }
 
 func TestRefusedOriginGets403(t *testing.T) {
+	t.Parallel()
 	r := httptest.NewRequest(http.MethodGet, "http://x/stomp", nil)
 	r.Header.Set("Origin", "https://evil.example")
 	w := httptest.NewRecorder()

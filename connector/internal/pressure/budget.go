@@ -20,7 +20,7 @@ var (
 const Large = 64 << 10
 
 // Budget limits the total size of one kind of memory. It is safe for concurrent use. A nil Budget has no limit and
-// counts nothing.
+// always reports 0 bytes taken.
 type Budget struct {
 	limit int
 

@@ -103,7 +103,7 @@ func New(cfg Config) *Guard {
 }
 
 // Start starts monitoring. If the Go runtime has no memory limit (GOMEMLIMIT), Start sets one until Stop. On a nil
-// Guard it does nothing.
+// Guard it is a no-op.
 func (g *Guard) Start() {
 	if g == nil {
 		return
@@ -127,7 +127,7 @@ func (g *Guard) Start() {
 	}()
 }
 
-// Stop stops monitoring and ends any pause. Call it exactly once, after Start. On a nil Guard it does nothing.
+// Stop stops monitoring and ends any pause. Call it exactly once, after Start. On a nil Guard it is a no-op.
 func (g *Guard) Stop() {
 	if g == nil {
 		return

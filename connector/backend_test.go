@@ -41,13 +41,13 @@ func StartInMemory(cfg Config) (s *Server, b *InMemory, stop func() error, err e
 	if s, err = New(cfg); err != nil {
 		return nil, nil, nil, err
 	}
-	b = &InMemory{router: s.router, queues: make(map[string]*memoryQueue)}
-	s.backend, s.end = b, func() {}
+	b = &InMemory{router: s.env.Router, queues: make(map[string]*memoryQueue)}
+	s.env.Backend, s.end = b, func() {}
 	s.joined.Store(true)
 	s.live.Store(true)
 	return s, b, func() error {
-		s.stopping.Store(true)
-		haltPulls(s.sessions())
+		s.env.Stopping.Store(true)
+		s.sessions.HaltPulls()
 		err := s.endSessions(context.Background())
 		s.joinAll()
 		s.flushLogs()

@@ -7,6 +7,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -54,7 +55,7 @@ func TestErrorTextsInTheSource(t *testing.T) {
 			t.Errorf("%s: a colon or a backslash in %s", files.Position(lit.Pos()), lit.Value)
 		}
 	}
-	for _, dir := range []string{".", "frame", "../router"} {
+	for _, dir := range []string{".", "frame", "../router", "internal/clienterr", "internal/headers", "internal/session"} {
 		names, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil {
 			t.Fatal(err)
@@ -71,8 +72,19 @@ func TestErrorTextsInTheSource(t *testing.T) {
 			ast.Inspect(f, func(n ast.Node) bool {
 				switch n := n.(type) {
 				case *ast.CallExpr:
-					if called, ok := n.Fun.(*ast.Ident); ok && (called.Name == "refuse" || called.Name == "syntaxErrorf") {
+					if called, ok := n.Fun.(*ast.Ident); ok && (called.Name == "Newf" || called.Name == "syntaxErrorf") {
 						check(files, n.Args[0])
+					}
+					if called, ok := n.Fun.(*ast.SelectorExpr); ok && types.ExprString(called.X) == "clienterr" {
+						for _, arg := range n.Args {
+							check(files, arg)
+						}
+					}
+				case *ast.CompositeLit: // The table of unsupported headers.
+					if n.Type == nil {
+						for _, element := range n.Elts {
+							check(files, element)
+						}
 					}
 				case *ast.KeyValueExpr: // ClientError.Text, and the hints about headers that are refused.
 					check(files, n.Value)

@@ -14,65 +14,40 @@ func ErrorText(err error) (text string, known bool) {
 }
 
 // Admit serves a client on a connection of the test's own, such as one without any buffer.
-func (s *Server) Admit(nc net.Conn) { s.admit(nc, handshake{}) }
-
-// Sessions is how many sessions are not over. What one held is back in its queues when it is not counted any more.
-func (s *Server) Sessions() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.conns)
-}
-
-// TakeStarved says whether a pull found the limits of its connection used up since the last call.
-func (s *Server) TakeStarved() bool {
-	found := false
-	s.eachConn(func(c *conn) {
-		found = found || c.starved
-		c.starved = false
-	})
-	return found
-}
-
-// Held is the most messages, and the most octets of messages, that one session has taken from queues and not settled.
-func (s *Server) Held() (messages, octets int) {
-	s.eachConn(func(c *conn) {
-		messages, octets = max(messages, c.unacked), max(octets, c.unackedBytes)
-	})
-	return messages, octets
-}
-
-// LateAcks is how many ACKs came for messages that were with somebody else already.
-func (s *Server) LateAcks() uint64 { return s.lateAcks.Load() }
+func (s *Server) Admit(nc net.Conn) { s.sessions.Admit(nc, nil) }
 
 // Closing says whether Close or Shutdown has begun to end the subscription: no further message is handled.
 func (l *Subscription) Closing() bool { return l.closing.Load() }
 
-// LookAtTheClock has every session look whether its time is over, as a timer does that is too early: the clock was set back.
-func (s *Server) LookAtTheClock() {
-	for _, c := range s.sessions() {
-		c.expire()
+// Sessions returns the number of sessions that have not ended. Once a session has ended, its messages have been requeued.
+func (s *Server) Sessions() int { return len(s.sessions.Conns()) }
+
+// TakeStarved reports whether any subscription has found its connection's limits exhausted since the last call.
+func (s *Server) TakeStarved() (found bool) {
+	for _, c := range s.sessions.Conns() {
+		found = c.TakeStarved() || found
 	}
+	return found
 }
 
-// eachConn calls f for every session, with its lock held.
-func (s *Server) eachConn(f func(*conn)) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for c := range s.conns {
-		c.mu.Lock()
-		f(c)
-		c.mu.Unlock()
+// Held returns the largest number and the largest total size of unacked messages on any one connection.
+func (s *Server) Held() (messages, bytes int) {
+	for _, c := range s.sessions.Conns() {
+		n, size := c.Unacked()
+		messages, bytes = max(messages, n), max(bytes, size)
 	}
+	return messages, bytes
 }
 
-// PutClockBack makes every session's end come so much later than its timer, which fires now.
+// LateAcks returns the number of ACKs for messages that had already been requeued.
+func (s *Server) LateAcks() uint64 { return s.sessions.Sample().LateAcks }
+
+// LookAtTheClock fires the expiry timer of every session early, as if the wall clock had been set back.
+func (s *Server) LookAtTheClock() { s.PutClockBack(0) }
+
+// PutClockBack is like LookAtTheClock, but first sets all credentials to expire after the given time.
 func (s *Server) PutClockBack(by time.Duration) {
-	var conns []*conn
-	s.eachConn(func(c *conn) {
-		c.who.Expires = time.Now().Add(by)
-		conns = append(conns, c)
-	})
-	for _, c := range conns {
-		c.expire()
+	for _, c := range s.sessions.Conns() {
+		c.FireExpiryTimer(by)
 	}
 }

@@ -3,7 +3,6 @@ package connector
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"net"
 	"net/http"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/natstomp/natstomp/authz"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
 // Hooks are functions of the host program that a Server calls for its clients. Each may be nil, which changes nothing.
@@ -89,7 +89,7 @@ type User struct {
 }
 
 // ErrHandled says, returned by Hooks.Send, that the program has done what the SEND asks for.
-var ErrHandled = errors.New("handled by the program")
+var ErrHandled = session.ErrHandled
 
 // Refuse returns the error with which a hook refuses and tells the client why. Colons and backslashes become question marks:
 // many clients show them wrongly.

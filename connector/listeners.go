@@ -1,7 +1,6 @@
 package connector
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"net"
@@ -10,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/listen"
@@ -18,6 +16,9 @@ import (
 
 // maxHandshake is the octets of a WebSocket handshake's HTTP headers; cookies and tokens are among them.
 const maxHandshake = 64 << 10
+
+// acceptPause is the pause after a failed accept, for example when the process has run out of file descriptors.
+const acceptPause = 50 * time.Millisecond
 
 // listener is an open socket of the configuration.
 type listener struct {
@@ -42,7 +43,7 @@ func (s *Server) listen() error {
 		errs = append(errs, s.openHTTP(wsSocket("wss", l.WSS), s.webSockets(l.WSS)))
 	}
 	if on(l.Admin.Address) {
-		handler, err := s.guarded(s.admin())
+		handler, err := s.guarded(s.operator.Handler())
 		if err == nil {
 			err = s.openHTTP(adminSocket(l.Admin), handler)
 		}
@@ -119,29 +120,17 @@ func (s *Server) webSocket(l config.WSListener) http.Handler {
 			s.logAbout(r).Info("websocket handshake refused", "err", clienterr.Printable(err.Error()))
 			return
 		}
-		s.admit(nc, s.handshakeOf(r))
+		s.sessions.Admit(nc, r)
 	})
 }
 
 // welcomes says whether clients may come.
-func (s *Server) welcomes() bool { return s.running() && !s.draining.Load() }
+func (s *Server) welcomes() bool { return s.running() && !s.env.Draining.Load() }
 
 // logAbout is the log for what a request causes.
 func (s *Server) logAbout(r *http.Request) *slog.Logger {
 	from, _ := netip.ParseAddrPort(r.RemoteAddr) // Not valid for a listener of the program without addresses.
-	return s.logLimiter.Logger(s.log, from.Addr()).With("remote", r.RemoteAddr)
-}
-
-// handshakeOf is what a login needs of a request, which may be nil.
-func (s *Server) handshakeOf(r *http.Request) (h handshake) {
-	if r == nil {
-		return h
-	}
-	h.token = auth.Bearer(r, s.cfg.Auth.JWT.Cookie)
-	if s.cfg.Hooks.Login != nil {
-		h.request = r.WithContext(context.WithoutCancel(r.Context())) // Middleware may have put values there.
-	}
-	return h
+	return s.env.Logs.LogLimiter.Logger(s.log, from.Addr()).With("remote", r.RemoteAddr)
 }
 
 // closeListeners closes those of the given names, and all without names.
@@ -158,4 +147,45 @@ func (s *Server) closeListeners(names ...string) {
 			_ = h.Close() // See above.
 		}
 	}
+}
+
+// accept serves the clients of one listener until it is closed.
+func (s *Server) accept(l net.Listener) {
+	for {
+		nc, err := l.Accept()
+		switch {
+		case errors.Is(err, net.ErrClosed):
+			return
+		case err != nil:
+			s.env.Logs.LogLimiter.Logger(s.log, netip.Addr{}).Error("accept failed", "err", err)
+			time.Sleep(acceptPause)
+			continue
+		}
+		s.sessions.Admit(nc, nil)
+	}
+}
+
+// served is the name of the listeners that a host program brought.
+const served = "program"
+
+// Serve accepts STOMP connections on a listener of the host program, plain or TLS, until Shutdown, which closes l, or
+// until the program closes it. It returns ErrStopped after Shutdown, and at once when the Server does not run; else the
+// reason why l ended. limits.connections counts these connections too; allow_insecure does not apply: whom the listener
+// lets in is the program's decision.
+func (s *Server) Serve(l net.Listener) error {
+	s.mu.Lock()
+	if !s.running() {
+		s.mu.Unlock()
+		_ = l.Close() // Nobody else would.
+		return ErrStopped
+	}
+	s.listeners = append(s.listeners, listener{served, l})
+	s.wg.Add(1)
+	s.mu.Unlock()
+	defer s.wg.Done()
+	s.accept(l)
+	if s.env.Stopping.Load() {
+		return ErrStopped
+	}
+	return net.ErrClosed
 }

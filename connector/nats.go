@@ -1,14 +1,21 @@
 package connector
 
 import (
+	"slices"
+
+	"github.com/cenkalti/backoff/v5"
+
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
+	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
-	"github.com/natstomp/natstomp/connector/frame"
-	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/bridge/nodes"
+	"github.com/natstomp/natstomp/bridge/redo"
+	"github.com/natstomp/natstomp/bridge/user"
+	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/resolve"
 	"github.com/natstomp/natstomp/router"
 )
@@ -37,7 +44,7 @@ func (s *Server) mode() string {
 func (s *Server) join(ctx, life context.Context) error {
 	var declared []router.Route
 	for _, name := range s.cfg.Queues.Declare {
-		route, err := resolve.DeclaredRoute(s.router, name)
+		route, err := resolve.DeclaredRoute(s.env.Router, name)
 		if err != nil {
 			return err
 		}
@@ -56,28 +63,12 @@ func (s *Server) join(ctx, life context.Context) error {
 		return err
 	}
 	s.wg.Go(func() {
-		s.keepTrying(life, "NATS cannot be used yet, trying on", err, func() error { return s.joinOnce(life, declared) })
+		s.keepTrying(life, "NATS cannot be used yet, trying on", func() error { return s.joinOnce(life, declared) })
 		if life.Err() == nil {
 			s.log.Info("NATS can be used", "server", s.broker.ServerName(), "durability", s.broker.Durability())
 		}
 	})
 	return nil
-}
-
-// keepTrying tries something that has failed until it succeeds or ctx ends. Each reason is logged when it is new.
-func (s *Server) keepTrying(ctx context.Context, message string, err error, try func() error) {
-	said := ""
-	for pause := againLeast; err != nil && ctx.Err() == nil; pause = min(2*pause, againMost) {
-		if text := err.Error(); text != said {
-			said = text
-			s.log.Warn(message, "err", err)
-		}
-		select {
-		case <-time.After(pause):
-			err = try()
-		case <-ctx.Done():
-		}
-	}
 }
 
 func (s *Server) joinOnce(ctx context.Context, declared []router.Route) error {
@@ -121,32 +112,128 @@ func (s *Server) measure() {
 	if payload := s.broker.Data.MaxPayload(); s.broker.External() && payload > 0 {
 		most = min(most, max(payload-natsHeaders, payload/2))
 	}
-	s.maxBody.Store(most)
+	s.env.MaxBody.Store(most)
 }
 
-// setLimits holds the frames of a connected client to the limits.
-func (c *conn) setLimits() {
-	l := &c.srv.cfg.Limits
-	c.maxBody = int(c.srv.maxBody.Load())
-	c.dec.SetLimits(frame.Limits{
-		Headers: l.Headers, HeaderLine: int(l.HeaderLine), HeaderBytes: int(l.HeaderBytes), Body: c.maxBody,
+// keepTrying calls try until it succeeds or ctx is done, with growing pauses. It logs an error with the given message
+// whenever the error differs from the previous one.
+func (s *Server) keepTrying(ctx context.Context, message string, try func() error) {
+	lastLogged := ""
+	_, _ = backoff.Retry(ctx, func() (struct{}, error) { return struct{}{}, try() }, // It fails only if ctx is done.
+		backoff.WithBackOff(&backoff.ExponentialBackOff{InitialInterval: againLeast, Multiplier: 2, MaxInterval: againMost}),
+		backoff.WithMaxElapsedTime(0),
+		backoff.WithNotify(func(err error, _ time.Duration) {
+			if text := err.Error(); text != lastLogged {
+				lastLogged = text
+				s.log.Warn(message, "err", err)
+			}
+		}))
+}
+
+// mayKeep returns what says whether a durable subscription may have NATS keep a subject (destinations.durable_topics).
+func (s *Server) mayKeep() func(subject string) bool {
+	topics := resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.DurableTopics)
+	return func(subject string) bool {
+		if len(topics) == 0 {
+			return !s.broker.External()
+		}
+		return slices.ContainsFunc(topics, func(topic string) bool { return router.Covers(topic, subject) })
+	}
+}
+
+// announce has NATS's own tools show this node.
+func (s *Server) announce() {
+	about := map[string]string{"stomp": "1.0,1.1,1.2", "durability": s.broker.Durability()}
+	for _, l := range s.Status().Listeners {
+		about[l.Name] = l.Address
+	}
+	if err := s.nodes.Register(s.cfg.Version, about); err != nil {
+		s.log.Warn("nats micro does not show this node", "err", err)
+	}
+}
+
+func (s *Server) startBridge(ctx, life context.Context) error {
+	b, err := broker.Start(ctx, s.cfg.NATS, broker.Options{
+		Logger:     s.log,
+		MaxPayload: int(s.cfg.Limits.Body) + headerRoom,
 	})
-}
-
-// explainLimit names the limit that was passed where that is not the one of the configuration with the decoder's name: for
-// the lines of a CONNECT, and where NATS takes less.
-func (c *conn) explainLimit(err error) error {
-	var limit *frame.LimitError
-	if !errors.As(err, &limit) {
+	if err != nil {
 		return err
 	}
-	switch {
-	case limit.Name == "header_line" && !c.connected:
-		handshake := *limit
-		handshake.Name = "passcode"
-		return &handshake
-	case limit.Name == "body" && limit.Max < int(c.srv.cfg.Limits.Body):
-		return clienterr.Newf("body too large, the NATS server takes no more than %d (max_payload, less room for headers)", limit.Max)
+	s.broker = b
+	marks, err := b.Marks()
+	if err != nil {
+		return errors.Join(err, b.Stop(leastStop, marks))
 	}
-	return err
+	s.bridge = bridge.New(bridge.Config{
+		Broker:         b,
+		Router:         s.env.Router,
+		Logger:         s.log,
+		Audit:          s.audit,
+		PublishTimeout: s.cfg.NATS.PublishTimeout,
+		RequestTimeout: s.cfg.RPC.Timeout,
+		Queues: bridge.QueueConfig{
+			Limit:       s.cfg.Limits.Queues,
+			Settings:    resolve.BridgeQueueSettings(&s.cfg.Queues, s.env.DeclaredQueues, s.cfg.NATS.External()),
+			DedupWindow: s.cfg.Queues.DedupWindow,
+			Marks:       marks.Delivered,
+			CleanMarks:  marks.Clean,
+		},
+		Store: bridge.StoreConfig{
+			MaxAge:   s.cfg.Store.MaxAge,
+			MaxBytes: int64(s.cfg.Store.MaxBytes),
+			Subjects: s.cfg.Destinations.Subjects.Store + ">",
+			Topics:   resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.StoredTopics),
+			MayKeep:  s.mayKeep(),
+			Durables: s.cfg.Limits.Durables,
+		},
+	})
+	s.redo = redo.New(redo.Config{Broker: b, Bridge: s.bridge, Router: s.env.Router, Logger: s.log, CleanStart: marks.Clean, Timeout: s.cfg.NATS.PublishTimeout})
+	s.env.Backend = backend.New(s.bridge, s.redo, b)
+	s.nodes = nodes.New(b.Control, s.log, s.operator.NodeHandlers())
+	err = s.operator.Attach(b, s.bridge, s.redo, s.nodes)
+	if err == nil {
+		err = s.bridge.Start(ctx)
+	}
+	s.relay = user.New(user.Config{
+		Conn: b.Data, Router: s.env.Router, Logger: s.log, ShowReply: s.bridge.RPC.ShowReply,
+		Deliver: func(m *user.Message) { s.sessions.DeliverToUser(m) },
+	})
+	if err == nil {
+		err = errors.Join(s.nodes.Start(), s.relay.Start())
+	}
+	if err == nil {
+		err = s.redo.Start(ctx)
+	}
+	if err == nil {
+		err = s.join(ctx, life)
+	}
+	if err != nil {
+		return errors.Join(err, s.stopBridge(ctx))
+	}
+	return nil
 }
+
+// stopBridge stops NATS and saves the marks, which are worth their time even when ctx has ended. NATS has all the time that
+// is left: what it cannot save makes the stop unclean.
+func (s *Server) stopBridge(ctx context.Context) error {
+	brief, cancel := context.WithTimeout(context.WithoutCancel(ctx), leastStop)
+	defer cancel()
+	s.nodes.Stop()
+	s.redo.Stop()
+	marks, limit := s.bridge.Stop(brief), leastStop
+	if end, ok := ctx.Deadline(); ok {
+		limit = max(limit, time.Until(end)-spareStop)
+	}
+	return s.broker.Stop(limit, broker.Marks{Clean: true, Delivered: marks})
+}
+
+const (
+	// leastStop is what a stop of NATS may take however much time is left.
+	leastStop = 5 * time.Second
+	// spareStop is what it leaves of that time for the end of the process.
+	spareStop = 500 * time.Millisecond
+)
+
+// headerRoom is what a message may have beside its body: NATS headers and the protocol's own.
+const headerRoom = 1 << 20

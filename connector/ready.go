@@ -2,11 +2,14 @@ package connector
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/operator"
+	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
 // Ready returns nil when clients can be served, else why not. That nothing can be stored is no reason:
@@ -23,7 +26,7 @@ func (s *Server) admits() error {
 	if err := s.available(); err != nil {
 		return err
 	}
-	if s.draining.Load() {
+	if s.env.Draining.Load() {
 		return errDraining
 	}
 	return nil
@@ -32,15 +35,15 @@ func (s *Server) admits() error {
 // available returns nil when sessions can be opened, else why not.
 func (s *Server) available() error {
 	switch {
-	case s.stopping.Load():
-		return errStopping
+	case s.env.Stopping.Load():
+		return session.ErrStopping
 	case !s.live.Load():
-		return errNotStarted
-	case s.backend.Ready() != nil:
-		return s.backend.Ready()
+		return operator.ErrNotStarted
+	case s.env.Backend.Ready() != nil:
+		return s.env.Backend.Ready()
 	case !s.joined.Load():
 		return fmt.Errorf("%w: its queues were not found yet", broker.ErrNotReady)
-	case s.cfg.Authz.KV && s.rights.Status().Epoch == 0:
+	case s.cfg.Authz.KV && s.env.Authorizer.Status().Epoch == 0:
 		return errNoPolicy
 	}
 	return nil
@@ -82,3 +85,9 @@ func (s *Server) watchStore(ctx context.Context) {
 		})
 	})
 }
+
+// errDraining is why a drained server is not ready.
+var errDraining = errors.New("drained by an operator, clients are sent to other nodes")
+
+// running says whether clients may be admitted.
+func (s *Server) running() bool { return s.live.Load() && !s.env.Stopping.Load() }

@@ -23,7 +23,7 @@ func (s *Server) SockJS(prefix string) http.Handler { return s.sockJSAt(prefix, 
 func (s *Server) newSockJS(l config.WSListener) *listen.SockJS {
 	return listen.NewSockJS(listen.SockJSConfig{
 		Origins: l.Origins, MaxFrame: int(l.MaxFrame), Stall: s.cfg.Limits.WriteStall, Open: s.welcomes,
-		Admit: func(nc net.Conn, upgrade *http.Request) { s.admit(nc, s.handshakeOf(upgrade)) },
+		Admit: func(nc net.Conn, upgrade *http.Request) { s.sessions.Admit(nc, upgrade) },
 	})
 }
 

@@ -41,3 +41,30 @@ type NATSStatus struct {
 	// StoreDir is the absolute path of the embedded server's store; empty for an external one.
 	StoreDir string
 }
+
+// Status tells what runs where. Call it after Start.
+func (s *Server) Status() Status {
+	st := Status{
+		NATS: NATSStatus{
+			Mode:          s.mode(),
+			ServerVersion: s.broker.ServerVersion(),
+			ServerName:    s.broker.ServerName(),
+			Cluster:       s.broker.Data.ConnectedClusterName(),
+			Address:       s.broker.Address(),
+			Replicas:      s.broker.Replicas(),
+			ClientAddress: s.broker.ClientAddress(),
+			StoreDir:      s.broker.StoreDir(),
+		},
+		Durability: s.broker.Durability(),
+		AuthMode:   s.cfg.Auth.Mode,
+	}
+	if err := s.Ready(); err != nil {
+		st.NotReady = err.Error()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.listeners {
+		st.Listeners = append(st.Listeners, ListenerStatus{Name: l.name, Address: l.Addr().String()})
+	}
+	return st
+}

@@ -1,0 +1,92 @@
+package operator
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/session"
+	"github.com/natstomp/natstomp/router"
+)
+
+// Overview implements admin.Server.
+func (o *Operator) Overview(since time.Time) admin.Overview {
+	v := o.cfg.Node.Describe()
+	v.Checks, v.Transports = admin.Results(o.cfg.Node.Checks()), map[string]int{}
+	m := o.cfg.Node.Sample()
+	for kind, n := range m.Connections {
+		if n > 0 {
+			v.Transports[kind.Transport] += n
+		}
+	}
+	v.Samples = append(o.recent.since(since), o.moment(m))
+	if o.cfg.Node.IsStarted() {
+		v.Node, v.StartedAt = o.node(), o.recent.begun
+	}
+	return v
+}
+
+// Settings implements admin.Server.
+func (o *Operator) Settings() []admin.Setting { return slices.Clone(o.cfg.Settings) }
+
+// topicUse returns the topics that clients of this node are subscribed to.
+func (o *Operator) topicUse() []admin.Topic {
+	byChannel := make(map[string]*admin.Topic)
+	for _, c := range o.cfg.Sessions.Connections() {
+		for _, s := range c.Subscriptions {
+			if s.Pattern != router.Events.String() && s.Pattern != router.Store.String() {
+				continue
+			}
+			t := byChannel[s.Pattern+" "+s.Channel]
+			if t == nil {
+				t = &admin.Topic{Destination: s.Filter, Channel: s.Channel, Stored: s.Pattern == router.Store.String()}
+				byChannel[s.Pattern+" "+s.Channel] = t
+			}
+			t.Destination = min(t.Destination, s.Filter)
+			t.Subscribers++
+			t.Dropped += s.Dropped
+		}
+	}
+	list := make([]admin.Topic, 0, len(byChannel))
+	for _, t := range byChannel {
+		list = append(list, *t)
+	}
+	return list
+}
+
+// Topics implements admin.Server.
+func (o *Operator) Topics(ctx context.Context, q admin.TopicQuery) (admin.TopicPage, error) {
+	parts, silent, err := askAll[[]admin.Topic](ctx, o, askTopics, nil)
+	if err != nil {
+		return admin.TopicPage{}, err
+	}
+	return q.Merge(parts, silent), nil
+}
+
+// Tail implements admin.Server.
+func (o *Operator) Tail(ctx context.Context, q admin.TailQuery, take func(admin.Message)) (admin.Tail, error) {
+	if !o.cfg.Node.IsStarted() {
+		return nil, ErrNotStarted
+	}
+	route, err := o.cfg.Env.Router.Parse(q.Destination, router.Subscribe)
+	if err != nil {
+		return nil, &admin.Fault{Status: http.StatusBadRequest, Text: err.Error()}
+	}
+	if route.Pattern != router.Events && route.Pattern != router.Store {
+		return nil, &admin.Fault{Status: http.StatusBadRequest, Text: fmt.Sprintf("%q is no topic: who subscribes to it would take its messages", q.Destination)}
+	}
+	headers := map[string]string{}
+	if q.Selector != "" {
+		headers["selector"] = q.Selector
+	}
+	sub, err := o.cfg.Node.Subscribe(ctx, q.Destination, headers, func(m session.Message) {
+		take(shownMessage(m.Destination, m.Headers, m.Body))
+	})
+	if err != nil {
+		return nil, &admin.Fault{Status: http.StatusBadRequest, Text: err.Error()}
+	}
+	return sub, nil
+}

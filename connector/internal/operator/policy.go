@@ -1,0 +1,84 @@
+package operator
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"strings"
+
+	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/resolve"
+)
+
+// Policy implements admin.Server.
+func (o *Operator) Policy() admin.Policy {
+	if o.cfg.Env.Authorizer == nil {
+		return admin.Policy{}
+	}
+	st := o.cfg.Env.Authorizer.Status()
+	p := admin.Policy{Enforced: true, Epoch: st.Epoch, Origin: st.Origin, Rules: st.Rules}
+	if st.Epoch > 0 {
+		p.LoadedAt = &st.Loaded
+	}
+	if st.Err != nil {
+		p.Fault = st.Err.Error()
+	}
+	return p
+}
+
+// Explain implements admin.Server.
+func (o *Operator) Explain(q admin.PolicyQuery) (any, error) {
+	action, ok := authz.ParseAction(q.Action)
+	if !ok {
+		return nil, &admin.Fault{Status: http.StatusBadRequest, Text: fmt.Sprintf("action %q is not one of read, write", q.Action)}
+	}
+	resource, channel, err := resolve.PolicyTarget(o.cfg.Destinations, action, q.Destination)
+	if err != nil {
+		return nil, &admin.Fault{Status: http.StatusBadRequest, Text: err.Error()}
+	}
+	switch {
+	case resource == "":
+		return authz.Explanation{Allowed: true, Reason: "no right is needed, it belongs to its connection"}, nil
+	case o.cfg.Env.Authorizer == nil:
+		return authz.Explanation{Allowed: true, Reason: "there is no policy, and auth.mode none allows everything"}, nil
+	}
+	session, err := o.cfg.Env.Authorizer.Session(q.Identity, q.Roles)
+	if err != nil {
+		return authz.Explanation{Reason: "not let in: " + err.Error()}, nil
+	}
+	return session.Explain(action, resource, channel), nil
+}
+
+// LogLevel implements admin.Server.
+func (o *Operator) LogLevel() (string, error) {
+	if o.cfg.LogLevel == nil {
+		return "", &admin.Fault{Status: http.StatusConflict, Text: "the log is the host program's, and so is its level"}
+	}
+	text, err := o.cfg.LogLevel.MarshalText()
+	return strings.ToLower(string(text)), err
+}
+
+// SetLogLevel implements admin.Server.
+func (o *Operator) SetLogLevel(ctx context.Context, name string) error {
+	if _, err := o.LogLevel(); err != nil {
+		return err
+	}
+	var level slog.Level
+	if err := level.UnmarshalText([]byte(name)); err != nil {
+		return &admin.Fault{Status: http.StatusBadRequest, Text: fmt.Sprintf("%q is none of debug, info, warn and error", name)}
+	}
+	o.cfg.LogLevel.Set(level)
+	o.cfg.Env.Logs.Audit.Info("log.level", "by", admin.CallerOf(ctx), "level", level.String())
+	return nil
+}
+
+// Drain implements admin.Server.
+func (o *Operator) Drain(ctx context.Context) (int, error) {
+	if !o.cfg.Node.IsStarted() {
+		return 0, ErrNotStarted
+	}
+	o.cfg.Env.Logs.Audit.Info("server.drained", "by", admin.CallerOf(ctx))
+	return o.cfg.Node.Drain(ctx)
+}

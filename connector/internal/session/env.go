@@ -1,0 +1,85 @@
+package session
+
+import (
+	"log/slog"
+	"sync/atomic"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/connector/auth"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/connector/internal/admin"
+	"github.com/natstomp/natstomp/connector/internal/backend"
+	"github.com/natstomp/natstomp/connector/internal/loglimit"
+	"github.com/natstomp/natstomp/connector/internal/metrics"
+	"github.com/natstomp/natstomp/connector/internal/pressure"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
+	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/router/exchange"
+)
+
+// Env is everything that the connections of one server share. The server fills in the exported fields before it admits
+// the first connection. After that only the atomic fields change. An Env must not be copied.
+type Env struct {
+	// Settings.
+	Limits         config.Limits
+	Queues         config.Queues
+	RPC            config.RPC
+	Transactions   config.Transactions
+	DefaultPattern string          // destinations.default_pattern
+	TokenCookie    string          // auth.jwt.cookie
+	Version        string          // the natstomp version shown in CONNECTED
+	DeclaredQueues map[string]bool // the channels of queues.declare
+
+	// Routing and storage.
+	Router    *router.Router
+	Exchanges exchange.Set
+	Backend   backend.Backend
+
+	// Authentication and authorization.
+	Logins        *auth.Service
+	LoginThrottle *auth.Damper
+	Authorizer    *authz.Authorizer // nil if every client may do everything
+
+	// Callbacks into the server and the host application.
+	Hooks Hooks
+	// RouteExchange returns the destinations for a message that was sent to an exchange of the host application.
+	RouteExchange func(c *Conn, name string, m *Message) []string
+	// NewHandle creates the value that represents a connection to the host application.
+	NewHandle func(c *Conn) any
+	// CheckAvailable returns nil if the server can accept a CONNECT, and otherwise the reason why it cannot.
+	CheckAvailable func() error
+	// RecordRefusal records an ERROR that a client received, for the admin API.
+	RecordRefusal func(admin.Refusal)
+
+	// Logs, metrics and traces.
+	Logs    Logs
+	Metrics *metrics.Metrics
+	Tracer  trace.Tracer // nil if tracing is off
+	// StoreTimers measure how long it takes to store a SEND, by pattern.
+	StoreTimers [traffic.NumPatterns]*metrics.Timer
+
+	// State that the server changes while it runs.
+	Stopping          atomic.Bool  // Shutdown has begun
+	Draining          atomic.Bool  // an operator has drained the node, so it accepts no clients
+	MaxBody           atomic.Int64 // limits.body in bytes, or less if NATS accepts less
+	HostSubscriptions atomic.Int32 // the number of subscriptions of the host application
+
+	// State that only this package uses.
+	stats       Stats
+	memory      *pressure.Guard  // nil without memory_limit
+	unfinished  *pressure.Budget // for incomplete frames and open transactions; nil without memory_limit
+	failures    failures         // NACKs and ack timeouts, by message
+	returns     failures         // lost connections, by the oldest message that was unacked on them
+	guessed     guessed
+	subscribers subscribers
+}
+
+// Logs are the two logs of a server, with the limiters that keep clients from flooding them.
+type Logs struct {
+	Log, Audit               *slog.Logger
+	LogLimiter, AuditLimiter *loglimit.ClientLimiter
+	// AuthFailures limits the audit records of failed logins.
+	AuthFailures *loglimit.Limiter
+}

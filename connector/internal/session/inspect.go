@@ -1,0 +1,35 @@
+package session
+
+import (
+	"time"
+)
+
+// The methods in this file exist for the tests of package connector. Those tests run whole servers, and must observe
+// state that a client cannot see.
+
+// TakeStarved reports whether a subscription has found the connection's limits exhausted since the last call.
+func (c *Conn) TakeStarved() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	starved := c.starved
+	c.starved = false
+	return starved
+}
+
+// Unacked returns the number and the total size of the messages that the client has not acked.
+func (c *Conn) Unacked() (messages, bytes int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.unacked, c.unackedBytes
+}
+
+// FireExpiryTimer acts as if the expiry timer fired early because the wall clock was set back. If remaining is not 0, it
+// first sets the credentials to expire after that time.
+func (c *Conn) FireExpiryTimer(remaining time.Duration) {
+	if remaining != 0 {
+		c.mu.Lock()
+		c.who.Expires = time.Now().Add(remaining)
+		c.mu.Unlock()
+	}
+	c.expire()
+}

@@ -1,0 +1,127 @@
+package session
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/natstomp/natstomp/connector/internal/backend"
+	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/traffic"
+)
+
+// Drain closes the connections of all clients gracefully and waits until they have ended or ctx is done. It returns how
+// many have ended. Connections of the host application stay open. The caller sets Env.Draining first.
+func (r *Registry) Drain(ctx context.Context) (int, error) {
+	clients := slices.DeleteFunc(r.Conns(), func(c *Conn) bool { return c.via == traffic.Local })
+	haltPulls(clients) // First, so that nothing given back goes to another of them.
+	for _, c := range clients {
+		c.shutdown()
+	}
+	late := time.AfterFunc(partingTime, r.cutClients)
+	defer late.Stop()
+	for i, c := range clients {
+		select {
+		case <-c.ended:
+		case <-ctx.Done():
+			return i, fmt.Errorf("the sessions of some clients are not over yet: %w", ctx.Err())
+		}
+	}
+	return len(clients), nil
+}
+
+// haltPulls ends all pulling of sessions and waits until nothing is on the way.
+func haltPulls(conns []*Conn) {
+	var pulls []backend.Pull
+	for _, c := range conns {
+		pulls = append(pulls, c.pulls()...)
+	}
+	for _, p := range pulls {
+		p.Halt()
+	}
+	for _, p := range pulls {
+		<-p.Halted()
+	}
+}
+
+// cutClients cuts the clients that are left.
+func (r *Registry) cutClients() {
+	for _, c := range r.Conns() {
+		if c.via != traffic.Local {
+			c.abort()
+		}
+	}
+}
+
+func (r *Registry) sessionsEnded() {
+	for {
+		r.mu.Lock()
+		var one *Conn
+		for c := range r.conns {
+			one = c
+			break
+		}
+		r.mu.Unlock()
+		if one == nil {
+			return
+		}
+		<-one.ended
+	}
+}
+
+// partingTime is how long clients have to read their remaining frames when the server stops or is drained.
+const partingTime = 5 * time.Second
+
+// HaltPulls stops all subscriptions from fetching messages and waits until no message is in flight. Call it before
+// CloseAll, so that requeued messages do not go to another connection that is about to close.
+func (r *Registry) HaltPulls() { haltPulls(r.Conns()) }
+
+// CloseAll closes all client connections gracefully, calls closeHost to close those of the host application, and waits
+// until all have ended. If ctx is done first, it aborts the remaining connections and returns an error. The caller sets
+// Env.Stopping first.
+func (r *Registry) CloseAll(ctx context.Context, closeHost func()) error {
+	for _, c := range r.Conns() {
+		if c.via != traffic.Local {
+			c.shutdown()
+		}
+	}
+	late := time.AfterFunc(partingTime, r.cutClients)
+	defer late.Stop()
+	closeHost()
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		r.sessionsEnded()
+	}()
+	select {
+	case <-ended:
+		return nil
+	case <-ctx.Done():
+		for _, c := range r.Conns() {
+			c.abort()
+		}
+		<-ended
+		return fmt.Errorf("sessions were cut: %w", ctx.Err())
+	}
+}
+
+// Wait waits for the goroutines of all connections. No call of Admit may be in progress or follow.
+func (r *Registry) Wait() { r.wg.Wait() }
+
+// Kick closes the connection with the given id, after an ERROR frame with text unless that is empty. It reports whether
+// this node has such a connection, and does not wait for it to end.
+func (r *Registry) Kick(id, text string) bool {
+	for _, c := range r.Conns() {
+		if c.id != id {
+			continue
+		}
+		c.mu.Lock()
+		session := c.shown.session
+		c.mu.Unlock()
+		c.audit.Info("client.kicked", "session", session)
+		c.dismiss(clienterr.New("kicked", text), false)
+		return true
+	}
+	return false
+}

@@ -1,0 +1,28 @@
+package session
+
+import (
+	"testing"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"go.opentelemetry.io/otel/trace/noop"
+)
+
+// TestTraceAllocs: tracing takes nothing where it is off, nor of a message without a trace.
+func TestTraceAllocs(t *testing.T) {
+	for name, tt := range map[string]struct {
+		tracer trace.Tracer
+		tail   string
+	}{
+		"off":      {nil, "destination:/topic/a\ntraceparent:00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01\n\nx\x00"},
+		"no trace": {noop.NewTracerProvider().Tracer("test"), "destination:/topic/a\ncontent-length:1\n\nx\x00"},
+	} {
+		c, tail := &Conn{env: &Env{Tracer: tt.tracer}}, []byte(tt.tail)
+		if got := testing.AllocsPerRun(1_000, func() {
+			c.outcome(func(error) {})(nil)
+			c.traceDelivery(tail)
+		}); got != 0 {
+			t.Errorf("%s: got %v allocations, want none", name, got)
+		}
+	}
+}

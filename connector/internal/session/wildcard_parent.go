@@ -1,0 +1,63 @@
+package session
+
+import (
+	"strings"
+
+	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/message"
+	"github.com/natstomp/natstomp/connector/internal/backend"
+	"github.com/natstomp/natstomp/router"
+)
+
+// parentSub makes a subscription to a.> also match a, as ActiveMQ and RabbitMQ do. In NATS, > needs at least one token,
+// so the parent channel a gets a NATS subscription of its own. Whether the client may read the parent is decided at
+// SUBSCRIBE. A parentSub is immutable once its subscription is registered.
+type parentSub struct {
+	route router.Route
+	view  message.View
+	topic backend.TopicSubscription
+}
+
+// subscribeParent adds the parent channel to a topic subscription that ends in a wildcard, if the client may read it. It
+// calls done when NATS has confirmed or refused the subscription, or at once if there is nothing to subscribe to. A
+// refusal by NATS does not affect the rest of the subscription.
+func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
+	route, ok := c.env.Router.Above(s.route)
+	if !ok || route.Pattern != router.Events || !c.allowed(authz.Read, &route) {
+		done()
+		return
+	}
+	p := &parentSub{route: route, view: s.view()}
+	if _, _, isExchange := router.ExchangeOf(route); s.destination == "" && !route.Wildcard && !isExchange {
+		p.view.Destination = route.Prefix() + route.Channel
+		if !p.view.Dots {
+			p.view.Destination = route.Prefix() + strings.ReplaceAll(route.Channel, ".", "/")
+		}
+	}
+	s.parent, s.rests = p, &p.route
+	p.topic = c.env.Backend.SubscribeTopic(route, group, p.view, s, func(err error) {
+		if err != nil {
+			c.log.Debug("the channel above a wildcard tail is not heard", "channel", route.Channel, "err", err)
+		}
+		done()
+	})
+}
+
+// storedAbove returns the subject of the channel above the wildcard tail of a subscription to stored topics, where that is in the
+// same stream and the client may read it; empty: it hears no such. With the right to it the subscription ends.
+func (c *Conn) storedAbove(s *subscription) string {
+	route, ok := c.env.Router.Above(s.route)
+	sameStream := route.Pattern == router.Events || bridge.SameStream(s.route, route)
+	if !ok || !sameStream || route.Subject == "" || !c.allowed(authz.Read, &route) {
+		return ""
+	}
+	s.rests = &route
+	return route.Subject
+}
+
+// ordered reports whether a SEND that follows the SUBSCRIBE reaches the NATS server after it, even if the subscription
+// has not been confirmed yet.
+func (s *subscription) ordered() bool {
+	return s.topic.Ordered() && (s.parent == nil || s.parent.topic.Ordered())
+}

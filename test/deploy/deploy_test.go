@@ -20,6 +20,7 @@ import (
 
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func TestMain(m *testing.M) { rig.Main(m, nil) }
@@ -116,6 +117,7 @@ func (c composeFile) serviceNames(prefix string) []string {
 }
 
 func TestComposeServices(t *testing.T) {
+	t.Parallel()
 	c := loadCompose(t)
 	if got := c.serviceNames("natstomp-"); len(got) != 2 {
 		t.Errorf("natstomp: got %q, want two", got)
@@ -144,6 +146,7 @@ func TestComposeServices(t *testing.T) {
 // TestComposeMounts checks that every mounted file exists and is read-only, and that every volume is declared and used
 // by exactly one service.
 func TestComposeMounts(t *testing.T) {
+	t.Parallel()
 	c := loadCompose(t)
 	used := map[string]bool{}
 	for name, s := range c.Services {
@@ -178,6 +181,7 @@ func TestComposeMounts(t *testing.T) {
 
 // TestConfigurationIsAccepted checks that check-config accepts the configuration file of each natstomp service.
 func TestConfigurationIsAccepted(t *testing.T) {
+	t.Parallel()
 	c := loadCompose(t)
 	binary, err := testserver.Binary()
 	if err != nil {
@@ -210,6 +214,7 @@ var portMapping = regexp.MustCompile(`^(127\.0\.0\.1):([0-9]+):([0-9]+)$`)
 // TestComposePorts checks that the published ports match the listeners and are listed in the file's header comment.
 // They must be bound to the loopback address, because the example has no authentication.
 func TestComposePorts(t *testing.T) {
+	t.Parallel()
 	c, listeners := loadCompose(t), loadServerConfig(t).listenerPorts(t)
 	serviceByHostPort := map[string]string{}
 	for name, s := range c.Services {
@@ -248,6 +253,7 @@ func TestComposePorts(t *testing.T) {
 // TestNATSConfig checks that the NATS server can parse deploy/nats.conf, and that its host names, ports and store
 // directory agree with the compose file and the natstomp configuration.
 func TestNATSConfig(t *testing.T) {
+	t.Parallel()
 	c, s := loadCompose(t), loadServerConfig(t)
 	options, err := server.ProcessConfigFile(filepath.Join(repoRoot, "deploy", "nats.conf"))
 	if err != nil {
@@ -308,6 +314,7 @@ func goModValue(t *testing.T, prefix string) string {
 }
 
 func TestPrometheusConfig(t *testing.T) {
+	t.Parallel()
 	c, listeners := loadCompose(t), loadServerConfig(t).listenerPorts(t)
 	var p struct {
 		Global struct {
@@ -353,6 +360,7 @@ func dockerfileInstructions(t *testing.T) [][]string {
 }
 
 func TestDockerfile(t *testing.T) {
+	t.Parallel()
 	listeners := loadServerConfig(t).listenerPorts(t)
 	var baseImages, user, exposed []string
 	for _, words := range dockerfileInstructions(t) {
@@ -388,6 +396,8 @@ func TestDockerfile(t *testing.T) {
 // TestImageBinaryIsStatic builds the binary with the Dockerfile's command and checks that it is statically linked,
 // because the scratch image has no shared libraries. It also checks the size of the binary.
 func TestImageBinaryIsStatic(t *testing.T) {
+	tier.Long(t) // The build flags differ from those of the other tests, so all dependencies are compiled again.
+	t.Parallel()
 	var buildCommand string
 	for _, words := range dockerfileInstructions(t) {
 		if line := strings.Join(words[1:], " "); words[0] == "RUN" && strings.Contains(line, "go build") {

@@ -17,6 +17,7 @@ import (
 // TestImageServes checks that a server started with the command and configuration of the image delivers a message. The
 // server runs as a local process on loopback ports.
 func TestImageServes(t *testing.T) {
+	t.Parallel()
 	var file string
 	var command, exposed []string
 	for _, words := range dockerfileInstructions(t) {

@@ -90,6 +90,7 @@ type (
 // TestKubernetes checks that the files of the kustomize base agree with each other, and that check-config accepts its
 // configuration.
 func TestKubernetes(t *testing.T) {
+	t.Parallel()
 	const base = "deploy/kubernetes/"
 	var k kustomization
 	parseYAML(t, base+"kustomization.yaml", &k)

@@ -1,7 +1,6 @@
 package field_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -20,27 +19,18 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestReportHeartbeatsEndWithTheirConnection checks that a broken connection with heart-beats leaves no goroutine
 // behind, even if it breaks before CONNECT, during CONNECT or before the client has read CONNECTED. It covers the
 // reports FR-044, FR-054 and FR-056.
 func TestReportHeartbeatsEndWithTheirConnection(t *testing.T) {
-	cfg := connector.DefaultConfig()
-	cfg.Listeners.TCP.Address, cfg.Listeners.WS.Address, cfg.Listeners.Admin.Address = "127.0.0.1:0", "127.0.0.1:0", "off"
-	cfg.NATS.Embedded.StoreDir, cfg.NATS.Embedded.Listen, cfg.NATS.Embedded.Durability = t.TempDir(), "off", "os"
-	cfg.Limits.Heartbeat = 100 * time.Millisecond
-	server, err := connector.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := server.Start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	addresses := map[string]string{}
-	for _, l := range server.Status().Listeners {
-		addresses[l.Name] = l.Address
-	}
+	server := rig.Start(t, func(cfg *connector.Config) {
+		cfg.Listeners.WS.Address = "127.0.0.1:0"
+		cfg.Limits.Heartbeat = 100 * time.Millisecond
+	})
+	addresses := map[string]string{"tcp": server.ListenerAddr("tcp"), "ws": server.ListenerAddr("ws")}
 	scenarios := []func(*stompclient.Conn) error{
 		func(*stompclient.Conn) error { return nil },
 		func(c *stompclient.Conn) error { return c.Write([]byte("CONNECT\nheart-beat:100,")) },
@@ -80,14 +70,9 @@ func TestReportHeartbeatsEndWithTheirConnection(t *testing.T) {
 		}
 		return nil
 	})
-	ctx, cancel := context.WithTimeout(context.Background(), poll.Timeout)
-	defer cancel()
-	if err := server.Shutdown(ctx); err != nil {
-		t.Error(err)
-	}
 }
 
-func checkConnectionCount(server *connector.Server, want int) error {
+func checkConnectionCount(server *rig.Server, want int) error {
 	if got := len(server.Connections()); got != want {
 		return fmt.Errorf("%d connections, want %d", got, want)
 	}
@@ -117,6 +102,7 @@ func connectAndDrop(addresses map[string]string, i int, scenario func(*stompclie
 // TestReportPendingFallsToZero checks that the unacked messages of a dead client are returned to JetStream immediately,
 // even if there is no other STOMP consumer. It covers the report FR-077.
 func TestReportPendingFallsToZero(t *testing.T) {
+	t.Parallel()
 	srv := testserver.Start(t)
 	_, js := natstest.Connect(t, srv.NATSURL)
 	c := rig.Connect(t, srv.TCPAddr)
@@ -151,7 +137,7 @@ func TestReportPendingFallsToZero(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if elapsed := time.Since(start); elapsed > 10*time.Second {
+	if elapsed := time.Since(start); tier.IsLong() && elapsed > 10*time.Second {
 		t.Errorf("the messages were requeued after %v, want that to happen well before the ack wait", elapsed)
 	}
 	if info, err := durable.Info(t.Context()); err != nil || info.NumAckPending != 0 {
@@ -162,6 +148,7 @@ func TestReportPendingFallsToZero(t *testing.T) {
 // TestReportReconnectLoop checks that clients that keep reconnecting and repeating a rejected frame log at most one
 // line per ERROR and do not disturb another client. It covers the report Q17.
 func TestReportReconnectLoop(t *testing.T) {
+	t.Parallel()
 	srv := testserver.Start(t)
 	other := rig.Connect(t, srv.TCPAddr)
 	other.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/other")

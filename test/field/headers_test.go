@@ -120,6 +120,7 @@ type headerTest struct {
 // only if the receiver's STOMP version cannot represent them. It also checks that NATS never interprets a client's
 // header: every message arrives exactly once.
 func TestHeadersSurviveEveryPath(t *testing.T) {
+	t.Parallel()
 	srv := testserver.Start(t, "--rpc-stomp-responders", "--destinations-stored-topics", "/topic/kept/>", "--limits-durables", "0",
 		"--limits-rpc-pending", "1000000")
 	seed := *headerSeed

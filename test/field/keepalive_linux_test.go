@@ -16,6 +16,7 @@ import (
 // TestKeepAlive checks that TCP keep-alive is enabled on TCP and WebSocket connections, with the first probe due within
 // 15 s, so that the server detects half-open connections. It covers the reports FR-049, FR-141 and FR-154.
 func TestKeepAlive(t *testing.T) {
+	t.Parallel()
 	srv := testserver.Start(t)
 	for name, address := range map[string]string{
 		"tcp": srv.TCPAddr, "websocket": strings.TrimSuffix(strings.TrimPrefix(srv.WebSocketURL, "ws://"), "/stomp"),

@@ -94,6 +94,7 @@ type nativePath struct {
 // TestNativeHeadersAreHarmless publishes hostile headers with a native client on every pattern. It checks that STOMP
 // clients of every version receive well-formed frames with the original body and without forged broker headers.
 func TestNativeHeadersAreHarmless(t *testing.T) {
+	t.Parallel()
 	srv := testserver.Start(t, "--rpc-stomp-responders")
 	seed := *headerSeed
 	if seed == 0 {

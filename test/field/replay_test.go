@@ -38,6 +38,7 @@ var initialMessages = []string{"first", "second"}
 // an ERROR if the client sent a frame that is invalid in its version. The server must consume all input, and the queue
 // must reflect the client's SENDs and ACKs.
 func TestReplayAgainstTheServer(t *testing.T) {
+	t.Parallel()
 	srv := testserver.Start(t)
 	nc, js := natstest.Connect(t, srv.NATSURL)
 	c := rig.Connect(t, srv.TCPAddr)

@@ -298,6 +298,7 @@ var reports = []report{
 // TestEveryReportHasTests checks that the tests listed for each report exist and mention its id in their comment, and
 // that every script in the conformance group "reports" is listed.
 func TestEveryReportHasTests(t *testing.T) {
+	t.Parallel()
 	seen := map[string]bool{}
 	for _, r := range reports {
 		if seen[r.id] {

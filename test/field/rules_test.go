@@ -278,6 +278,7 @@ var rulesByTopic = map[string][]rule{
 
 // TestEveryRuleHasTests checks that each rule lists at least one test, and that the listed tests exist.
 func TestEveryRuleHasTests(t *testing.T) {
+	t.Parallel()
 	for topic, rules := range rulesByTopic {
 		for _, r := range rules {
 			if len(strings.Fields(r.tests)) == 0 {
@@ -294,6 +295,7 @@ func TestEveryRuleHasTests(t *testing.T) {
 
 // TestScriptsRunOverBothTransports checks that nearly all conformance scripts can run over WebSocket as well as TCP.
 func TestScriptsRunOverBothTransports(t *testing.T) {
+	t.Parallel()
 	total, tcpOnly := 0, 0
 	groups, err := os.ReadDir("../conformance/testdata")
 	if err != nil {

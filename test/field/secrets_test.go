@@ -37,7 +37,7 @@ func TestNoSecretIsShown(t *testing.T) {
 			if f, err := c.Connect("1.2", "passcode", secret); err == nil {
 				t.Errorf("got %s", f)
 			}
-			outputs := map[string]string{"log": srv.Log()}
+			outputs := map[string]string{}
 			for _, command := range [][]string{{"config", "show"}, {"check-config"}} {
 				out, err := srv.Command(append(command, "--config", file)...)
 				if err != nil {

@@ -17,6 +17,7 @@ import (
 // the admin API, and that dropped messages are counted exactly. Another subscriber gets every message, and delivery to
 // the slow subscriber resumes when it reads again. It covers the reports FR-143 and FR-145.
 func TestReportSlowSubscriber(t *testing.T) {
+	t.Parallel()
 	const count, maxPending = 400, 256 << 10
 	srv := testserver.Start(t, "--limits-body", "64KiB", "--limits-pending-bytes", fmt.Sprint(maxPending, "B"), "--limits-slow-consumer", "drop",
 		"--limits-write-stall", "120s")
@@ -79,6 +80,7 @@ func TestReportSlowSubscriber(t *testing.T) {
 // subscription, so that a consumer at its prefetch limit can be distinguished from an idle consumer. Each ACK releases
 // the next message. It covers the report FR-142.
 func TestReportConsumerAtPrefetchLimit(t *testing.T) {
+	t.Parallel()
 	srv := testserver.Start(t)
 	c := rig.Connect(t, srv.TCPAddr, "login", "holds")
 	c.SendWithReceipt("SUBSCRIBE", "id", "idle", "destination", "/queue/idle", "ack", "client-individual", "prefetch-count", "3")

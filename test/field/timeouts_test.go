@@ -16,6 +16,7 @@ import (
 // TestLateRepliesAndAcksAreCounted checks that a reply after the request's deadline and an ACK after the ack timeout
 // are counted in the metrics and do not close the connection.
 func TestLateRepliesAndAcksAreCounted(t *testing.T) {
+	t.Parallel()
 	srv := testserver.Start(t)
 	nc, _ := natstest.Connect(t, srv.NATSURL)
 	sub, err := nc.SubscribeSync("stomp.query.late")
@@ -67,6 +68,7 @@ func checkMetric(t *testing.T, srv *testserver.Server, sample, want string) erro
 // TestSilentClientIsLogged checks that a client that is silent for twice its heart-beat interval is closed and logged
 // as client.timeout, and that a client without heart-beats is not.
 func TestSilentClientIsLogged(t *testing.T) {
+	t.Parallel()
 	srv := testserver.Start(t, "--limits-heartbeat", "100ms")
 	idle := rig.Connect(t, srv.TCPAddr) // This client negotiates no heart-beats.
 	start := time.Now()

@@ -66,6 +66,7 @@ func (s wsClient) expectFrame(kind websocket.MessageType, prefix string) string 
 // unknown names, and that the handshake also succeeds if no STOMP subprotocol is offered. It covers the reports Q7, Q8,
 // FR-125, FR-126 and FR-129.
 func TestReportSubprotocols(t *testing.T) {
+	t.Parallel()
 	srv := testserver.Start(t)
 	for _, tt := range []struct {
 		report  string
@@ -137,6 +138,7 @@ func handshake(t *testing.T, srv *testserver.Server, offered []string) (net.Conn
 // messages, and put several frames into one message. The server sends each frame as one message, which is text if the
 // frame is valid UTF-8 and binary otherwise. It covers the reports Q12, FR-130 and FR-131.
 func TestReportWebSocketMessages(t *testing.T) {
+	t.Parallel()
 	srv := testserver.Start(t)
 	ws := dialWebSocket(t, srv, "v12.stomp")
 	// FR-130: a client that cannot send a NUL in a text message uses binary messages.
@@ -173,6 +175,7 @@ func TestReportWebSocketMessages(t *testing.T) {
 // TestReportCloseReason checks that an invalid ACK over WebSocket causes an ERROR that names the id, followed by a
 // close frame with an error status and a reason. It covers the report FR-066.
 func TestReportCloseReason(t *testing.T) {
+	t.Parallel()
 	srv := testserver.Start(t)
 	ws := dialWebSocket(t, srv, "v12.stomp")
 	ws.sendText("CONNECT\naccept-version:1.2\n\n\x00", "ACK\nid:no-such\n\n\x00")

@@ -12,6 +12,7 @@ import (
 // TestAdminRejectsBrowserAttacks checks that a web page cannot use the admin API through DNS rebinding or a cross-site
 // request, while health probes and the command line can use it.
 func TestAdminRejectsBrowserAttacks(t *testing.T) {
+	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
 	c := srv.login("passcode", newToken(t, nil))
 	id := srv.Connections()[0].ID
@@ -57,6 +58,7 @@ func TestAdminRejectsBrowserAttacks(t *testing.T) {
 // TestPublicAdminListenerNeedsAuth checks that the admin listener, like any other, cannot use a public address if
 // auth.mode is none.
 func TestPublicAdminListenerNeedsAuth(t *testing.T) {
+	t.Parallel()
 	c := connector.DefaultConfig()
 	c.Listeners.Admin.Address = "0.0.0.0:0"
 	if err := c.Validate(); err == nil || !strings.Contains(err.Error(), "listeners.admin.address") {

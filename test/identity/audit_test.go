@@ -26,12 +26,11 @@ func TestAuditLog(t *testing.T) {
 		c.Authz.Policy = policy
 		c.Limits.Body, c.Limits.PendingBytes, c.Limits.Heartbeat = 256<<10, 256<<10, 200*time.Millisecond
 	})
-	loginUntil := func(sub string, expiry time.Time, nameValue ...string) *rig.Client {
+	loginAs := func(sub string, nameValue ...string) *rig.Client {
 		c := srv.dial(rig.DialOptions{})
-		c.Login(append(nameValue, "passcode", newToken(t, tokens.Values{"sub": sub, "exp": expiry.Unix()}))...)
+		c.Login(append(nameValue, "passcode", newToken(t, tokens.Values{"sub": sub}))...)
 		return c
 	}
-	inAnHour := time.Now().Add(time.Hour)
 	want := map[string]*rig.Client{} // the client that caused each audit message
 	initialReloads := len(srv.auditRecords("policy.reloaded"))
 
@@ -40,19 +39,19 @@ func TestAuditLog(t *testing.T) {
 	rejected.ExpectError(auth.RefusedText)
 	want["client.auth_failed"] = rejected
 
-	denied := loginUntil("denied/one", inAnHour)
+	denied := loginAs("denied/one")
 	denied.SendCommand("SEND", "destination", "/topic/b")
 	denied.ExpectError("access denied, no right to write /topic/b")
 	want["client.denied"] = denied
 
-	silent := loginUntil("silent", inAnHour, "heart-beat", "1,0")
+	silent := loginAs("silent", "heart-beat", "1,0")
 	want["client.timeout"] = silent
 
-	expired := loginUntil("expired", expiryAfter(3*time.Second))
+	expired, _ := srv.loginExpiring("tcp", "expired")
 	expired.ExpectFrame("ERROR")
 	want["session.expired"] = expired
 
-	kicked := loginUntil("kicked", inAnHour)
+	kicked := loginAs("kicked")
 	for _, c := range srv.Connections() {
 		if c.Session == "kicked" && !kick(t, srv, c.ID) {
 			t.Error("the session to disconnect was not found")
@@ -61,7 +60,7 @@ func TestAuditLog(t *testing.T) {
 	kicked.ExpectError("disconnected by an operator")
 	want["client.kicked"] = kicked
 
-	slow, publisher := loginUntil("slow", inAnHour), loginUntil("sends", inAnHour)
+	slow, publisher := loginAs("slow"), loginAs("sends")
 	slow.Subscribe("1", "/topic/a/b")
 	for range 200 {
 		publisher.Publish("/topic/a/b", strings.Repeat("x", 200<<10))

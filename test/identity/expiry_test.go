@@ -10,13 +10,57 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
-// expiryAfter returns the first whole second that is more than minDelay from now. Tokens and certificates expire on
-// whole seconds.
-func expiryAfter(minDelay time.Duration) time.Time {
-	return time.Now().Add(minDelay).Truncate(time.Second).Add(time.Second)
+// beforeExpiry prepares a session whose credentials expire in a second or two. It calls setup with the expiry time and
+// a function that opens the connection, and returns the client and the expiry time.
+//
+// On a slow machine the credentials can expire before setup is done, and the server is then right to reject them. In
+// that case only, beforeExpiry abandons the connection and calls setup again with twice the lifetime.
+func (srv *server) beforeExpiry(setup func(expiry time.Time, dial dialFunc) error) (*rig.Client, time.Time) {
+	srv.t.Helper()
+	for lifetime := time.Second; ; lifetime *= 2 {
+		// Tokens and certificates expire on whole seconds.
+		expiry := time.Now().Add(lifetime).Truncate(time.Second).Add(time.Second)
+		var c *rig.Client
+		err := setup(expiry, func(opts rig.DialOptions) *stompclient.Conn {
+			c = srv.dial(opts)
+			return c.Conn
+		})
+		if err == nil {
+			return c, expiry
+		}
+		if time.Now().Before(expiry) || lifetime > poll.Timeout {
+			srv.t.Fatal(err)
+		}
+		srv.t.Logf("the credentials expired during the setup: %v", err)
+		srv.mu.Lock()
+		srv.abandoned = append(srv.abandoned, c.NetConn().LocalAddr().String())
+		srv.mu.Unlock()
+		_ = c.Close()
+	}
+}
+
+// dialFunc opens a connection without sending CONNECT.
+type dialFunc func(rig.DialOptions) *stompclient.Conn
+
+// connectWithToken sends CONNECT with the given headers and a token for user that is valid until expiry.
+func connectWithToken(t *testing.T, c *stompclient.Conn, user string, expiry time.Time, nameValue ...string) error {
+	t.Helper()
+	token := newToken(t, tokens.Values{"sub": user, "exp": expiry.Unix()})
+	_, err := c.Connect("1.2", append(nameValue, "passcode", token)...)
+	return err
+}
+
+// loginExpiring opens a session with a token that expires in a second or two, and returns the client and the expiry
+// time.
+func (srv *server) loginExpiring(transport, user string, nameValue ...string) (*rig.Client, time.Time) {
+	srv.t.Helper()
+	return srv.beforeExpiry(func(expiry time.Time, dial dialFunc) error {
+		return connectWithToken(srv.t, dial(rig.DialOptions{Listener: transport}), user, expiry, nameValue...)
+	})
 }
 
 // expectExpiry checks that the session is closed with the ERROR text, and not before expiry. The long tier also checks
@@ -24,7 +68,7 @@ func expiryAfter(minDelay time.Duration) time.Time {
 func expectExpiry(t *testing.T, c *rig.Client, expiry time.Time, text string) {
 	t.Helper()
 	f := c.ExpectFrame("ERROR")
-	if delay := time.Since(expiry); delay < 0 || delay > 10*time.Second {
+	if delay := time.Since(expiry); delay < 0 || tier.IsLong() && delay > 10*time.Second {
 		t.Errorf("the session ended %v after %s", delay, expiry)
 	}
 	if got := f.Get("message"); got != text {
@@ -50,27 +94,35 @@ func TestExpiry(t *testing.T) {
 		enableJWTWithoutLeeway(t, c)
 		c.Listeners.TLS.ClientCAFile = rig.WriteFile(t, "authority.pem", string(rig.Authority().PEM()))
 	})
-	expiry := expiryAfter(6 * time.Second)
-	token := newToken(t, tokens.Values{"exp": expiry.Unix()})
-	sessions := map[string]*rig.Client{}
+	sessions, expiries := map[string]*rig.Client{}, map[string]time.Time{}
 	for _, transport := range []string{"tcp", "ws", "wss"} {
-		c := srv.dial(rig.DialOptions{Listener: transport})
-		c.Login("passcode", token)
-		sessions["idle over "+transport] = c
+		name := "idle over " + transport
+		sessions[name], expiries[name] = srv.loginExpiring(transport, "alice")
 	}
-	sessions["certificate"] = srv.dial(rig.DialOptions{Listener: "tls", TLS: rig.Authority().ClientConfig(rig.Authority().ClientCert(t, "urn:a", expiry))})
-	sessions["certificate"].Login()
-	sessions["holds messages"] = srv.login("passcode", token)
+	sessions["certificate"], expiries["certificate"] = srv.beforeExpiry(func(expiry time.Time, dial dialFunc) error {
+		tlsConfig := rig.Authority().ClientConfig(rig.Authority().ClientCert(t, "urn:a", expiry))
+		// In TLS 1.3 the client finishes its handshake before the server checks the certificate, so only Connect fails.
+		_, err := dial(rig.DialOptions{Listener: "tls", TLS: tlsConfig}).Connect("1.2")
+		return err
+	})
 	longLived := srv.login("passcode", newToken(t, nil))
-	longLived.Publish("/queue/held", "1", "receipt", "stored")
-	longLived.ExpectReceipt("stored")
-	sessions["holds messages"].Subscribe("1", "/queue/held", "ack", "client")
-	sessions["holds messages"].ExpectFrame("MESSAGE")
+	longLived.SendFrameWithReceipt(rig.Send("/queue/held", "1"))
+	sessions["consumer"], expiries["consumer"] = srv.beforeExpiry(func(expiry time.Time, dial dialFunc) error {
+		c := dial(rig.DialOptions{})
+		if err := connectWithToken(t, c, "alice", expiry); err != nil {
+			return err
+		}
+		if err := c.Confirm(rig.Subscribe("1", "/queue/held", "ack", "client"), poll.Timeout); err != nil {
+			return err
+		}
+		_, err := c.Expect("MESSAGE", poll.Timeout)
+		return err
+	})
 	longLived.Subscribe("1", "/queue/held", "ack", "client")
 
-	publisher, heartbeater := srv.login("passcode", token), srv.dial(rig.DialOptions{})
-	heartbeater.Login("passcode", token, "heart-beat", "100,0")
-	sessions["sends"], sessions["beats"] = publisher, heartbeater
+	sessions["publisher"], expiries["publisher"] = srv.loginExpiring("tcp", "alice")
+	sessions["heart-beats"], expiries["heart-beats"] = srv.loginExpiring("tcp", "alice", "heart-beat", "100,0")
+	publisher, heartbeater := sessions["publisher"], sessions["heart-beats"]
 	var busy sync.WaitGroup
 	busy.Go(func() { // Keep the server's read loop busy.
 		frame := stompclient.New("SEND", "destination", "/topic/busy").WithBody(make([]byte, 512)).Encode("1.2")
@@ -87,7 +139,7 @@ func TestExpiry(t *testing.T) {
 		if name == "certificate" {
 			want = "client certificate expired"
 		}
-		expectExpiry(t, c, expiry, want)
+		expectExpiry(t, c, expiries[name], want)
 		_ = c.Close()
 	}
 	busy.Wait()
@@ -111,9 +163,13 @@ func TestExpiryOfAPausedSession(t *testing.T) {
 		c.MemoryLimit = 64 << 20
 	})
 	poll.True(t, "pause", func() bool { return len(srv.logRecords("memory.paused")) > 0 })
-	expiry := expiryAfter(6 * time.Second)
-	c := srv.login("passcode", newToken(t, tokens.Values{"exp": expiry.Unix()}))
-	c.Publish("/topic/a", "1", "receipt", "never")
+	c, expiry := srv.beforeExpiry(func(expiry time.Time, dial dialFunc) error {
+		c := dial(rig.DialOptions{})
+		if err := connectWithToken(t, c, "alice", expiry); err != nil {
+			return err
+		}
+		return c.Send(rig.Send("/topic/a", "1", "receipt", "never"))
+	})
 	expectExpiry(t, c, expiry, "token expired")
 	if ballast[1] != 1 {
 		t.Error("the ballast is gone")
@@ -129,47 +185,62 @@ func TestRefresh(t *testing.T) {
 		c.Destinations.DefaultPattern = "none"
 		c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, role:reader, events, a, read, allow\np, role:writer, events, a, write, allow\n")
 	})
-	firstExpiry := expiryAfter(5 * time.Second)
 	tokenFor := func(expiry time.Time, sub string, roles ...string) string {
 		return newToken(t, tokens.Values{"sub": sub, "exp": expiry.Unix(), "roles": roles})
 	}
 	const refreshDest = "/$auth/refresh"
-	c := srv.login("passcode", tokenFor(firstExpiry, "alice", "reader"))
-	c.Subscribe("1", "/topic/a")
-	secondExpiry := expiryAfter(12 * time.Second)
-	c.Publish(refreshDest, tokenFor(secondExpiry, "alice", "reader", "writer"), "receipt", "renewed", "content-type", "application/jwt")
-	c.ExpectReceipt("renewed")
-	c.Publish("/topic/a", "with the new role") // The new roles apply immediately.
-	if got := c.ExpectFrame("MESSAGE"); string(got.Body) != "with the new role" {
-		t.Errorf("got %s", got)
-	}
-	demoted := srv.login("passcode", tokenFor(secondExpiry, "alice", "reader"))
+	const extension = 2 * time.Second
+	c, firstExpiry := srv.beforeExpiry(func(expiry time.Time, dial dialFunc) error {
+		c := dial(rig.DialOptions{})
+		if _, err := c.Connect("1.2", "passcode", tokenFor(expiry, "alice", "reader")); err != nil {
+			return err
+		}
+		if err := c.Confirm(rig.Subscribe("1", "/topic/a"), poll.Timeout); err != nil {
+			return err
+		}
+		renewed := tokenFor(expiry.Add(extension), "alice", "reader", "writer")
+		if err := c.Confirm(rig.Send(refreshDest, renewed, "content-type", "application/jwt"), poll.Timeout); err != nil {
+			return err
+		}
+		// The new roles apply immediately.
+		if err := c.Send(rig.Send("/topic/a", "with the new role")); err != nil {
+			return err
+		}
+		f, err := c.Expect("MESSAGE", poll.Timeout)
+		if err == nil && string(f.Body) != "with the new role" {
+			t.Errorf("got %s", f)
+		}
+		return err
+	})
+	expectExpiry(t, c, firstExpiry.Add(extension), "token expired") // The session outlives its first token.
+
+	inAnHour := time.Now().Add(time.Hour)
+	demoted := srv.login("passcode", tokenFor(inAnHour, "alice", "reader"))
 	demoted.Subscribe("1", "/topic/a")
-	demoted.Publish(refreshDest, tokenFor(secondExpiry, "alice", "writer"))
+	demoted.Publish(refreshDest, tokenFor(inAnHour, "alice", "writer"))
 	demoted.ExpectError("access denied, no right to read /topic/a")
 
 	for name, body := range map[string]string{
-		"of another identity": tokenFor(secondExpiry, "bob", "reader"), "not a token": "x", "empty": "", "expired": tokenFor(time.Now().Add(-time.Second), "alice"),
+		"of another identity": tokenFor(inAnHour, "bob", "reader"), "not a token": "x", "empty": "", "expired": tokenFor(time.Now().Add(-time.Second), "alice"),
 	} {
-		d := srv.login("passcode", tokenFor(secondExpiry, "alice", "reader"))
+		d := srv.login("passcode", tokenFor(inAnHour, "alice", "reader"))
 		d.Publish(refreshDest, body, "receipt", "r")
 		if got := d.ExpectError(auth.RefusedText); got.Get("receipt-id") != "r" {
 			t.Errorf("%s: got %s", name, got)
 		}
 	}
-	d := srv.login("passcode", tokenFor(secondExpiry, "alice"))
+	d := srv.login("passcode", tokenFor(inAnHour, "alice"))
 	d.SendCommand("BEGIN", "transaction", "t")
-	d.Publish(refreshDest, tokenFor(secondExpiry, "alice"), "transaction", "t")
+	d.Publish(refreshDest, tokenFor(inAnHour, "alice"), "transaction", "t")
 	d.ExpectError("a SEND to /$auth/refresh cannot be in a transaction")
-	d = srv.login("passcode", tokenFor(secondExpiry, "alice"))
+	d = srv.login("passcode", tokenFor(inAnHour, "alice"))
 	d.SendCommand("SUBSCRIBE", "id", "1", "destination", refreshDest)
 	d.ExpectError("takes a SEND with a new token, nothing comes from it")
 	for _, misspelled := range []string{"/$auth/refresh/", "/$AUTH/refresh", "$auth/refresh", "/topic/$auth/refresh", "/$auth"} {
-		d = srv.login("passcode", tokenFor(secondExpiry, "alice"))
-		d.Publish(misspelled, tokenFor(secondExpiry, "alice"))
+		d = srv.login("passcode", tokenFor(inAnHour, "alice"))
+		d.Publish(misspelled, tokenFor(inAnHour, "alice"))
 		d.ExpectError("destination")
 	}
-	expectExpiry(t, c, secondExpiry, "token expired") // The session has outlived its first token.
 	if got := srv.auditRecords("session.renewed"); len(got) != 2 || got[0]["session"] != "alice" {
 		t.Errorf("got the audit lines %v", got)
 	}
@@ -177,6 +248,7 @@ func TestRefresh(t *testing.T) {
 
 // TestRefreshWithoutToken checks that only a session that logged in with a token can be refreshed.
 func TestRefreshWithoutToken(t *testing.T) {
+	t.Parallel()
 	const want = "is for sessions that a token opened"
 	srv := startServer(t, nil)
 	c := srv.login()

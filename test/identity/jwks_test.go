@@ -16,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/tier"
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
@@ -64,6 +65,7 @@ func (k *jwksServer) requestCount() int {
 // request to a URL in a token. After that fetch a new key is accepted and a removed key is rejected. If the issuer is
 // unavailable, the cached keys stay valid. It covers the report FR-111.
 func TestUnknownKeyID(t *testing.T) {
+	t.Parallel()
 	first := tokens.Signer{Algorithm: "ES256", Key: tokens.NewEC(elliptic.P256())}
 	second := tokens.Signer{Algorithm: "ES256", Key: tokens.NewEC(elliptic.P256())}
 	issuer := newJWKSServer(t, tokens.Set(t, tokens.JWK("first", "ES256", first.Key)))
@@ -78,7 +80,7 @@ func TestUnknownKeyID(t *testing.T) {
 		t.Errorf("the key set was fetched %d times by the first login", n)
 	}
 	issuer.setKeys(tokens.Set(t, tokens.JWK("second", "ES256", second.Key)))
-	const unknownTokens = 1_000
+	unknownTokens := tier.Pick(100, 100, 1_000)
 	runConcurrently(unknownTokens, func(i int) {
 		header := tokens.Values{"kid": fmt.Sprint("unknown-", i), "jku": attackerSite.URL, "x5u": attackerSite.URL}
 		s := &loginAttempt{server: srv, opts: rig.DialOptions{}, token: tokens.Sign(t, time.Now(), second, header, nil)}

@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
@@ -94,9 +95,15 @@ func runConcurrently(n int, f func(i int)) {
 // TestInvalidTokensAreRejected presents every token of [tokens.Attacks] with every carrier. It checks that the client
 // always gets the same error text, and that the audit log has one record with the specific reason.
 func TestInvalidTokensAreRejected(t *testing.T) {
+	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
 	attacks := attackTokens(t)
-	for _, carrier := range tokenCarriers() {
+	carriers := tokenCarriers()
+	for n, carrier := range carriers {
+		// The long tier tries all combinations. Otherwise the carriers take turns.
+		isSelected := func(i int) bool {
+			return carrier.canCarry(attacks[i].Token) && (tier.IsLong() || i%len(carriers) == n)
+		}
 		t.Run(carrier.name+" over "+carrier.transport, func(t *testing.T) {
 			tried, addrs := 0, make([]net.Addr, len(attacks))
 			for i := range attacks {
@@ -109,7 +116,7 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 				t.Errorf("tried %d of %d", tried, len(attacks))
 			}
 			runConcurrently(len(attacks), func(i int) {
-				if a := attacks[i]; carrier.canCarry(a.Token) {
+				if a := attacks[i]; isSelected(i) {
 					attempt := &loginAttempt{server: srv, opts: rig.DialOptions{Listener: carrier.transport, LocalAddr: addrs[i]}, token: a.Token}
 					carrier.present(attempt)
 					attempt.expectRejected(t, a.Name, carrier.name)
@@ -117,10 +124,10 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 			})
 			failed := srv.auditRecords("client.auth_failed")
 			for i, a := range attacks {
-				lines := filterByRemote(failed, ipOf(addrs[i]))
-				if !carrier.canCarry(a.Token) || carrier.name == "passcode" && len(a.Token) > 16<<10 {
+				if !isSelected(i) || carrier.name == "passcode" && len(a.Token) > 16<<10 {
 					continue
 				}
+				lines := filterByRemote(failed, ipOf(addrs[i]))
 				if len(lines) != 1 {
 					t.Errorf("%s: got %d lines of the audit log", a.Name, len(lines))
 				} else if a.Code != "" && carrier.name != "cookie" && lines[0]["code"] != a.Code {
@@ -173,6 +180,7 @@ func (attempt *loginAttempt) expectRejected(t *testing.T, name, carrier string) 
 // TestEveryAlgorithm checks that a valid token of each algorithm is accepted with every carrier, and that the login
 // header is ignored. Without it, TestInvalidTokensAreRejected would pass on a server that rejects everything.
 func TestEveryAlgorithm(t *testing.T) {
+	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
 	for _, carrier := range tokenCarriers() {
 		for alg, signer := range tokens.Signers() {
@@ -232,6 +240,7 @@ func TestIdentityOfToken(t *testing.T) {
 // TestOriginAndCookie checks that a token in a cookie is accepted only from an allowed origin, because a browser sends
 // cookies for any page. Tokens in other cookies or authorization schemes are ignored.
 func TestOriginAndCookie(t *testing.T) {
+	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
 	for origin, allowed := range map[string]bool{allowedOrigin: true, "https://evil.example": false, "null": false, allowedOrigin + ".evil.example": false} {
 		c, err := srv.tryDial(rig.DialOptions{Listener: "ws", Header: http.Header{"Cookie": {cookieName + "=" + newToken(t, nil)}, "Origin": {origin}}})
@@ -262,6 +271,7 @@ func TestOriginAndCookie(t *testing.T) {
 
 // TestSameTokenTwice checks that two connections with the same token are independent sessions.
 func TestSameTokenTwice(t *testing.T) {
+	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
 	token := newToken(t, nil)
 	a, b := srv.login("passcode", token), srv.login("passcode", token)

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"reflect"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -17,6 +18,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const (
@@ -94,7 +96,10 @@ func TestLimitsMemory(t *testing.T) {
 		if tc.excess == "" && tc.minBytes == 0 {
 			name += " stated"
 		}
-		runInSubprocess(t, name, tc.run)
+		// Most cases need seconds of CPU time, so only three cheap limits are measured outside the long tier.
+		if tier.IsLong() || slices.Contains([]string{"header_bytes", "frame_before_connect", "body"}, tc.key) {
+			runInSubprocess(t, name, tc.run)
+		}
 	}
 	for key, reason := range map[string]string{
 		"connect_timeout": "time", "heartbeat": "time", "write_stall": "time", "slow_consumer": "selects the action at pending_bytes",

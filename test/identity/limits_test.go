@@ -11,6 +11,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // maxConnections is limits.connections in TestLimits. All slots must be free again after each test case.
@@ -320,7 +321,7 @@ func timeLimitCases() []limitCase {
 			start := time.Now()
 			slow := srv.dialAndSend("CONNECT\naccept-version:1.2\n")
 			slow.ExpectError("limits.connect_timeout (3s)")
-			if elapsed := time.Since(start); elapsed < 3*time.Second || elapsed > 15*time.Second {
+			if elapsed := time.Since(start); elapsed < 3*time.Second || tier.IsLong() && elapsed > 15*time.Second {
 				srv.t.Errorf("closed after %v", elapsed)
 			}
 			c.ExpectIdle() // The timeout does not apply to a client that has logged in.

@@ -20,6 +20,7 @@ import (
 // so that the client can skip that subscription when it reconnects. Other connections of the user stay open. It covers
 // the report FR-104.
 func TestReportDeniedSubscription(t *testing.T) {
+	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWT(t, c)
 		c.Authz.Policy = rig.WriteFile(t, "policy.csv", "p, alice, events, open.>, *, allow\n")
@@ -107,18 +108,16 @@ func (srv *server) authFailureCount(reason string) string {
 // does not affect other users, and does not count as a failed login. A closed, kicked or expired session releases its
 // slot. It covers the report FR-122.
 func TestReportConnectionsPerUser(t *testing.T) {
+	t.Parallel()
 	const maxPerUser = 2
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWTWithoutLeeway(t, c)
 		c.Limits.ConnectionsPerUser = maxPerUser
 	})
-	tokenFor := func(name string, expiry time.Time) string {
-		return newToken(t, tokens.Values{"sub": name, "exp": expiry.Unix()})
-	}
-	inAnHour := time.Now().Add(time.Hour)
-	loginOver := func(transport, name string, expiry time.Time) *rig.Client {
+	tokenFor := func(name string) string { return newToken(t, tokens.Values{"sub": name}) }
+	loginOver := func(transport, name string) *rig.Client {
 		c := srv.dial(rig.DialOptions{Listener: transport})
-		c.Login("login", "any", "passcode", tokenFor(name, expiry))
+		c.Login("login", "any", "passcode", tokenFor(name))
 		return c
 	}
 	addr := uniqueAddr()
@@ -126,13 +125,17 @@ func TestReportConnectionsPerUser(t *testing.T) {
 		t.Helper()
 		for _, transport := range []string{"tcp", "tls", "ws", "wss"} {
 			c := srv.dial(rig.DialOptions{Listener: transport, LocalAddr: addr})
-			c.SendCommand("CONNECT", "accept-version", "1.2", "login", transport, "passcode", tokenFor("alice", inAnHour))
+			c.SendCommand("CONNECT", "accept-version", "1.2", "login", transport, "passcode", tokenFor("alice"))
 			c.ExpectError("connection limit reached for this user, limits.connections_per_user is 2")
 		}
 	}
-	a, b := loginOver("tcp", "alice", inAnHour), loginOver("wss", "alice", inAnHour)
+	a, b := loginOver("tcp", "alice"), loginOver("wss", "alice")
 	expectLimitReached()
-	others := []*rig.Client{loginOver("tcp", "bob", inAnHour), loginOver("ws", "alice/", inAnHour), loginOver("tls", "Alice", inAnHour)}
+	others := []*rig.Client{loginOver("tcp", "bob"), loginOver("ws", "alice/"), loginOver("tls", "Alice")}
+	waitForFreeSlot := func() {
+		t.Helper()
+		poll.True(t, "the session is closed", func() bool { return len(srv.Connections()) == maxPerUser-1+len(others) })
+	}
 	for reason, c := range map[string]*rig.Client{"closed": a, "kicked": b} {
 		switch reason {
 		case "closed":
@@ -145,11 +148,14 @@ func TestReportConnectionsPerUser(t *testing.T) {
 			}
 			c.ExpectError("disconnected by an operator")
 		}
-		poll.True(t, "the session is closed", func() bool { return len(srv.Connections()) == maxPerUser-1+len(others) })
-		c = loginOver("tcp", "alice", expiryAfter(5*time.Second))
+		waitForFreeSlot()
+		c = loginOver("tcp", "alice")
 		expectLimitReached()
+		_ = c.Close()
+		waitForFreeSlot()
+		c, _ = srv.loginExpiring("tcp", "alice")
 		c.ExpectError("token expired")
-		loginOver("tcp", "alice", inAnHour)
+		loginOver("tcp", "alice")
 	}
 	expectLimitReached()
 	for _, c := range others {
@@ -164,6 +170,7 @@ func TestReportConnectionsPerUser(t *testing.T) {
 // and in a refresh. A larger passcode gets an ERROR that names the limit, and a larger bearer token fails
 // authentication. It covers the report FR-137.
 func TestReportLargeToken(t *testing.T) {
+	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
 	tokenOfSize := func(size int) string {
 		filler := size*3/4 - 300 // Allow for base64 and the other claims.

@@ -41,6 +41,7 @@ func secretParts(token string) []string {
 // TestTokensDoNotLeak sends valid and invalid tokens in the right and in the wrong places. It checks that no part of
 // them appears in a response, the log or the admin API.
 func TestTokensDoNotLeak(t *testing.T) {
+	t.Parallel()
 	const password, hmacSecret = "canary-of-the-embedded-nats", "HS512:canary-0123456789abcdef0123456789abcdef0123456789abcdef0123456789"
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWT(t, c)
@@ -125,6 +126,7 @@ func TestTokensDoNotLeak(t *testing.T) {
 // TestPasscodesDoNotLeak checks that correct passcodes, wrong passcodes and the hashes in the users file do not appear
 // in the log, the admin API or a reload error.
 func TestPasscodesDoNotLeak(t *testing.T) {
+	t.Parallel()
 	const correct, wrong = "canary-right-passcode", "canary-wrong-passcode"
 	alice := usersFileLine(t, "alice", correct, "")
 	file := rig.WriteFile(t, "users.txt", alice)

@@ -29,6 +29,8 @@ type server struct {
 
 	mu      sync.Mutex
 	clients []*rig.Client // opened by dial; guarded by mu
+	// abandoned has the client addresses of the attempts that beforeExpiry gave up. It is guarded by mu.
+	abandoned []string
 }
 
 // forSubtest returns a handle for the same server that reports failures to t.
@@ -125,10 +127,15 @@ func (srv *server) login(nameValue ...string) *rig.Client {
 // logRecord is one decoded line of the JSON log.
 type logRecord map[string]any
 
-// auditRecords returns the audit log records with the given message.
+// auditRecords returns the audit log records with the given message, except those of abandoned connections.
 func (srv *server) auditRecords(message string) []logRecord {
 	srv.t.Helper()
-	return slices.DeleteFunc(srv.logRecords(message), func(r logRecord) bool { return r["stream"] != "audit" })
+	records := srv.logRecords(message)
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	return slices.DeleteFunc(records, func(r logRecord) bool {
+		return r["stream"] != "audit" || slices.Contains(srv.abandoned, fmt.Sprint(r["remote"]))
+	})
 }
 
 // logRecords returns the log records with the given message.

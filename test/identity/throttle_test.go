@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/connector/auth"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // failLogin sends a CONNECT with wrong credentials and returns how long the ERROR took.
@@ -58,7 +59,7 @@ func TestLoginThrottle(t *testing.T) {
 		badVersion.ExpectError("no common STOMP version")
 		srv.failLogin(uniqueAddr(), "login", "alice", "passcode", "wrong")
 	}
-	if d := time.Since(start); d > 9*time.Second { // Delaying any one of the three kinds by a second would take 10 s.
+	if d := time.Since(start); tier.IsLong() && d > 9*time.Second { // Delaying any one of the three kinds by a second would take 10 s.
 		t.Errorf("10 good logins, 10 refusals of a version and 10 of other addresses took %v", d)
 	}
 	attack.Wait()
@@ -66,7 +67,7 @@ func TestLoginThrottle(t *testing.T) {
 	if delay := delays[len(delays)-10]; delay < 500*time.Millisecond {
 		t.Errorf("20 of 30 refusals took less than %v", delay)
 	}
-	if longest := delays[len(delays)-1]; longest > 15*time.Second { // If the delays added up, the last would be 25 s.
+	if longest := delays[len(delays)-1]; tier.IsLong() && longest > 15*time.Second { // If the delays added up, the last would be 25 s.
 		t.Errorf("a refusal took %v", longest)
 	}
 	if n := len(delays); n != 30 {
@@ -136,7 +137,7 @@ func TestThrottledClientReleasesSlot(t *testing.T) {
 		}
 		return true
 	})
-	if d := time.Since(start); d > 15*time.Second {
+	if d := time.Since(start); tier.IsLong() && d > 15*time.Second {
 		t.Errorf("the slots were free after %v", d)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // loginRawTLS opens a STOMP session with a rawTLSClient on the listener "tls" or "wss".
@@ -139,6 +140,7 @@ func TestTLSKeyUpdates(t *testing.T) {
 // TestTLSUnreadKeyUpdates checks that a client that keeps requesting key updates but never reads the responses is
 // closed after limits.write_stall, and that other clients are served in the meantime.
 func TestTLSUnreadKeyUpdates(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {
 		setSmallLimits(&c.Limits)
@@ -189,6 +191,7 @@ func TestTLSUnreadKeyUpdates(t *testing.T) {
 // TestSlowReadersOfLargeMessages checks on every transport that a client that reads slowly but steadily receives a
 // large message, although that takes longer than limits.write_stall.
 func TestSlowReadersOfLargeMessages(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const (
 		stallTimeout  = 5 * time.Second // This leaves room for pauses of the process on a busy machine.

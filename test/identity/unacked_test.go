@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // unackedMessage is a message that the client has received but not acked.
@@ -24,6 +25,7 @@ type unackedMessage struct {
 // a connection together. A message larger than the byte limit is delivered only when no other message is unacked. The
 // limits only pause delivery: all messages arrive, in order for each queue.
 func TestUnackedLimitsSpanSubscriptions(t *testing.T) {
+	t.Parallel()
 	const (
 		queues, messagesPerQueue    = 8, 40
 		maxUnacked, maxUnackedBytes = 12, 96 << 10
@@ -108,6 +110,7 @@ func messagesUntil(t *testing.T, c *rig.Client, command string) func(yield func(
 // each. It checks that the client gets only as many as the limit allows, and that other consumers get the remaining
 // messages.
 func TestUnackedLimitWithIdleSubscriptions(t *testing.T) {
+	t.Parallel()
 	const queues, maxUnacked = 8, 3
 	srv := startServer(t, func(c *connector.Config) {
 		c.Limits.Unacked = maxUnacked
@@ -153,6 +156,8 @@ func TestUnackedLimitWithIdleSubscriptions(t *testing.T) {
 // TestAckTimeoutFreesUnackedSlot checks that a message whose ack timeout has expired no longer counts toward
 // limits.unacked, so that another subscription of the connection can receive a message.
 func TestAckTimeoutFreesUnackedSlot(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { c.Limits.Unacked = 1 })
 	c, other := srv.login(), srv.login()
 	c.SendFrameWithReceipt(rig.Send("/queue/b", "waits"))

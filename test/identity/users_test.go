@@ -26,6 +26,7 @@ func usersFileLine(t *testing.T, name, passcode, roles string) string {
 
 // TestUsers checks logins against the users file on every transport, and how changes to the file affect open sessions.
 func TestUsers(t *testing.T) {
+	t.Parallel()
 	alice, bob, carol := usersFileLine(t, "alice", "secret-a", "reader"), usersFileLine(t, "bob", "secret-b", ""), usersFileLine(t, "carol", "secret-c", "reader")
 	file := rig.WriteFile(t, "users.txt", alice+bob+carol)
 	srv := startServer(t, func(c *connector.Config) {
@@ -114,6 +115,7 @@ func TestUsersFileIsWatched(t *testing.T) {
 // CONNECTED, in the policy and for durable subscriptions. If the client also sends a passcode, it must be valid. The
 // test covers the report FR-123.
 func TestClientCertificate(t *testing.T) {
+	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWT(t, c)
 		c.Listeners.TLS.ClientCAFile = rig.WriteFile(t, "authority.pem", string(rig.Authority().PEM()))

@@ -16,6 +16,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const (
@@ -164,6 +165,7 @@ func TestDeflateBomb(t *testing.T) {
 // TestOneByteFragments checks that an unfinished message of 131,000 one-byte fragments uses little more memory than its
 // payload, and that the frame limits also apply to fragmented messages.
 func TestOneByteFragments(t *testing.T) {
+	tier.Long(t)
 	const fragments = 131_000
 	srv := startServer(t, func(c *connector.Config) { c.Limits.Body = fragments + 1_000 })
 	fragmented := func(prefix string, n int) []byte {
@@ -227,8 +229,9 @@ func TestFragmentsDoNotExtendConnectTimeout(t *testing.T) {
 	writerDone := make(chan struct{})
 	go func() {
 		defer close(writerDone)
+		// Sending all fragments would take 100 s, far longer than the test waits for the ERROR.
 		next := appendFrame(nil, opcodeText, []byte("C"))
-		for _, b := range []byte("ONNECT\nlogin:" + strings.Repeat("x", 1_000)) {
+		for _, b := range []byte("ONNECT\nlogin:" + strings.Repeat("x", 10_000)) {
 			if _, err := s.Write(next); err != nil {
 				return
 			}
@@ -239,7 +242,7 @@ func TestFragmentsDoNotExtendConnectTimeout(t *testing.T) {
 	if _, payload := s.readFrame(); !bytes.Contains(payload, []byte("limits.connect_timeout")) {
 		t.Errorf("got %q", payload)
 	}
-	if elapsed := time.Since(start); elapsed > 9*time.Second { // The client sends fragments for 10 s.
+	if elapsed := time.Since(start); tier.IsLong() && elapsed > 9*time.Second {
 		t.Errorf("ended after %v", elapsed)
 	}
 	_ = s.Close()

@@ -17,6 +17,7 @@ import (
 // TestAdminAuthentication checks over HTTPS that a token with the read role cannot purge a queue, and that a token with
 // the operate role or a trusted client certificate can.
 func TestAdminAuthentication(t *testing.T) {
+	t.Parallel()
 	tokenEntry := func(name, secret, role string) string {
 		hash, err := bcrypt.GenerateFromPassword([]byte(secret), bcrypt.MinCost)
 		if err != nil {

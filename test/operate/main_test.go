@@ -18,14 +18,17 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
-const (
-	// manyQueues hold *messagesPerQueue messages each while the tests run.
-	manyQueues = 1_000
-	// fillClients is the number of clients that create the queues concurrently.
-	fillClients = 8
-)
+// fillClients is the number of clients that create the prefilled queues concurrently.
+const fillClients = 8
+
+// queueCount returns the number of prefilled queues on the shared nodes.
+func queueCount() int { return tier.Pick(50, 50, 1_000) }
+
+// queueName returns the name of the prefilled queue with index i.
+func queueName(i int) string { return fmt.Sprint("many.", i) }
 
 var messagesPerQueue = flag.Int("messages", 10, "number of messages in each prefilled queue; the performance targets assume 100")
 
@@ -51,7 +54,8 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// sharedNodes returns the two shared nodes. The first call starts them and fills the queues.
+// sharedNodes returns the two shared nodes. The first call starts them and fills the queues. Tests that use them must not
+// run in parallel, because they count queues, connections and nodes.
 func sharedNodes(t *testing.T) (first, second *node) {
 	t.Helper()
 	shared.Do(func() { shared.err = startSharedNodes() })
@@ -92,7 +96,7 @@ func fillQueues(srv *testserver.Server) error {
 				return
 			}
 			defer c.Close()
-			for q := i; q < manyQueues && errs[i] == nil; q += fillClients {
+			for q := i; q < queueCount() && errs[i] == nil; q += fillClients {
 				errs[i] = c.Confirm(rig.Send(fmt.Sprintf("/queue/many/%d", q), "0"), poll.Timeout)
 			}
 		})
@@ -111,7 +115,7 @@ func fillQueues(srv *testserver.Server) error {
 		return err
 	}
 	for n := 1; n < *messagesPerQueue; n++ {
-		for q := range manyQueues {
+		for q := range queueCount() {
 			if _, err := js.PublishAsync(fmt.Sprintf("stomp.queue.many.%d", q), []byte(strconv.Itoa(n))); err != nil {
 				return err
 			}

@@ -18,17 +18,20 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// runPromtool runs promtool, the checker that comes with Prometheus. It skips the test if promtool is not installed.
+// runPromtool runs promtool, the checker that comes with Prometheus, in a subtest. The subtest is skipped if promtool is
+// not installed.
 func runPromtool(t *testing.T, input string, args ...string) {
 	t.Helper()
-	if _, err := exec.LookPath("promtool"); err != nil {
-		t.Skip("promtool is not installed: apt-get install --no-install-recommends prometheus")
-	}
-	cmd := exec.CommandContext(t.Context(), "promtool", args...)
-	cmd.Stdin = strings.NewReader(input)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
+	t.Run("promtool", func(t *testing.T) {
+		if _, err := exec.LookPath("promtool"); err != nil {
+			t.Skip("promtool is not installed: apt-get install --no-install-recommends prometheus")
+		}
+		cmd := exec.CommandContext(t.Context(), "promtool", args...)
+		cmd.Stdin = strings.NewReader(input)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
+		}
+	})
 }
 
 // parseSeries groups the sample lines of a scrape by metric name.
@@ -82,14 +85,14 @@ func checkSeriesCount(t *testing.T, scrape string) {
 // destinations and queues.
 func TestMetricsCardinality(t *testing.T) {
 	first, second := sharedNodes(t)
-	const clients = 100
+	clients := min(100, queueCount())
 	for i := range clients {
 		c := rig.Connect(t, second.TCPAddr, "login", fmt.Sprint("metrics-", i))
 		c.SendFrame(rig.Subscribe("t", fmt.Sprint("/topic/metrics/", i)))
 		c.SendFrameWithReceipt(rig.Subscribe("q", fmt.Sprint("/queue/many/", i), "ack", "client", "prefetch-count", "1"))
 		c.ReadAny()
 	}
-	server, queues := second.scrapeMetrics(manyQueues)
+	server, queues := second.scrapeMetrics(queueCount())
 	runPromtool(t, server, "check", "metrics")
 	runPromtool(t, queues, "check", "metrics")
 	checkSeriesCount(t, server)
@@ -107,14 +110,16 @@ func TestMetricsCardinality(t *testing.T) {
 		t.Errorf("many.7: has an unacked message: %v, has a consumer: %v", hasUnacked, hasConsumer)
 	}
 	for name, lines := range parseSeries(queues) {
-		if len(lines) != manyQueues { // There are a few more.
-			t.Errorf("%s has %d series, want %d", name, len(lines), manyQueues)
+		// Other tests create a few more queues. In the long tier, the total exceeds the server's limit.
+		const maxSeries = 1_000
+		if len(lines) < queueCount() || len(lines) > maxSeries {
+			t.Errorf("%s has %d series, want %d to %d", name, len(lines), queueCount(), maxSeries)
 		}
 	}
-	other, _ := first.scrapeMetrics(manyQueues)
+	other, _ := first.scrapeMetrics(queueCount())
 	for _, scrape := range []string{server, other} {
 		// The totals may have been cached while the queues were filled.
-		if got := metricValue(scrape, "natstomp_queues_messages"); got < manyQueues/2 {
+		if got := metricValue(scrape, "natstomp_queues_messages"); got < float64(queueCount()/2) {
 			t.Errorf("got %v messages, want those of all queues", got)
 		}
 	}
@@ -127,7 +132,7 @@ func TestMetricsCardinality(t *testing.T) {
 // in them exist, and that docs/operations.md describes every alert.
 func TestAlertsAndDashboard(t *testing.T) {
 	first, _ := sharedNodes(t)
-	server, queues := first.scrapeMetrics(manyQueues)
+	server, queues := first.scrapeMetrics(queueCount())
 	known := parseSeries(server)
 	maps.Copy(known, parseSeries(queues))
 	const deployDir = "../../deploy/"

@@ -56,18 +56,18 @@ func (n *node) countFullQueues() (count int) {
 func TestManyQueues(t *testing.T) {
 	first, second := sharedNodes(t)
 	for _, n := range []*node{first, second, first, second} {
-		if got := n.countFullQueues(); got != manyQueues {
-			t.Errorf("got %d of the %d queues with %d messages", got, manyQueues, *messagesPerQueue)
+		if got := n.countFullQueues(); got != queueCount() {
+			t.Errorf("got %d of the %d queues with %d messages", got, queueCount(), *messagesPerQueue)
 		}
 	}
 	table := strings.Split(first.run("queues", "ls", "--sort", "messages"), "\n")
-	if len(table) < manyQueues+1 || !strings.HasPrefix(table[0], "QUEUE ") || !strings.HasPrefix(table[1], "many.") {
+	if len(table) < queueCount()+1 || !strings.HasPrefix(table[0], "QUEUE ") || !strings.HasPrefix(table[1], "many.") {
 		t.Errorf("got %d lines, the first are %q", len(table), table[:2])
 	}
 	first.expectFailure("--sort \"x\" is none of", "queues", "ls", "--sort", "x")
 
 	for _, n := range []*node{first, second} {
-		lines := strings.Split(strings.TrimSpace(n.run("queues", "peek", "many.500", "--count", "1000")), "\n")
+		lines := strings.Split(strings.TrimSpace(n.run("queues", "peek", queueName(queueCount()/2), "--count", "1000")), "\n")
 		for i, line := range lines {
 			if want := fmt.Sprintf(`"body":"%d"`, i); len(lines) != *messagesPerQueue || !strings.Contains(line, want) {
 				t.Fatalf("line %d of %d: got %s, want %s", i, len(lines), line, want)
@@ -75,13 +75,13 @@ func TestManyQueues(t *testing.T) {
 		}
 	}
 	wantOutput := fmt.Sprintf("%d messages went", *messagesPerQueue)
-	if out := first.run("queues", "purge", "many.998"); !strings.Contains(out, wantOutput) {
+	if out := first.run("queues", "purge", queueName(queueCount()-2)); !strings.Contains(out, wantOutput) {
 		t.Errorf("got %s, want %s", out, wantOutput)
 	}
-	if out := second.run("queues", "delete", "many.999", "--yes"); !strings.Contains(out, wantOutput) {
+	if out := second.run("queues", "delete", queueName(queueCount()-1), "--yes"); !strings.Contains(out, wantOutput) {
 		t.Errorf("got %s, want %s", out, wantOutput)
 	}
-	if got, want := second.countFullQueues(), manyQueues-2; got != want {
+	if got, want := second.countFullQueues(), queueCount()-2; got != want {
 		t.Errorf("got %d full queues, want %d: messages of another queue were removed", got, want)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // createDeadLetters sends count messages to a queue and nacks each with requeue:false, which moves it to the
@@ -81,6 +82,7 @@ func TestRedrive(t *testing.T) {
 // TestRedriveKilled checks that each dead letter returns to its queue exactly once when the nodes that run the redrive
 // are killed with SIGKILL.
 func TestRedriveKilled(t *testing.T) {
+	tier.Long(t)
 	first, second := sharedNodes(t)
 	const messageCount, kills = 1_500, 3
 	createDeadLetters(t, first.TCPAddr, "/queue/killed", messageCount)
@@ -131,6 +133,7 @@ func TestRedriveKilled(t *testing.T) {
 // TestRedriveSkipsTopicMessages checks that a redrive leaves the dead letters of topics in place, and that it releases
 // an exclusive dead-letter queue afterwards.
 func TestRedriveSkipsTopicMessages(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "natstomp.yaml")
 	if err := os.WriteFile(file, []byte("queues: {settings: [{queue: \"dlq.>\", exclusive: true}]}\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
@@ -18,6 +19,7 @@ func (n *node) waitForOutput(command string, want ...string) {
 		out, err := n.tryRun(strings.Fields(command)...)
 		for _, w := range want {
 			if !regexp.MustCompile(w).MatchString(out) {
+				time.Sleep(100 * time.Millisecond) // Each attempt starts a process, so poll less often than usual.
 				return fmt.Errorf("natstomp %s: got %q\n%s\nwant %s", command, fmt.Sprint(err), out, w)
 			}
 		}
@@ -28,6 +30,7 @@ func (n *node) waitForOutput(command string, want ...string) {
 // TestStatus checks that the status command reports a nearly full queue and a denied client of another node, and the
 // loss of the NATS connection.
 func TestStatus(t *testing.T) {
+	t.Parallel()
 	policy := rig.WriteFile(t, "policy.csv", "p, *, queues, shop.*, *, allow\n")
 	config := rig.WriteFile(t, "natstomp.yaml", "queues: {settings: [{queue: shop.small, max_bytes: 64KiB}]}\nlimits: {body: 4KiB}\n")
 	first := &node{testserver.Start(t, "--config", config, "--authz-policy", policy), t}

@@ -20,6 +20,7 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // traceparent returns the W3C traceparent header of a sampled span whose trace id and span id are both n.
@@ -73,13 +74,14 @@ func (n *tracedNodes) expectSpans(t *testing.T, parent string, want ...string) {
 // TestTraceAcrossNodes checks that the send span on one node and the deliver span on another belong to the sender's
 // trace, and that the receiver gets the trace headers unchanged.
 func TestTraceAcrossNodes(t *testing.T) {
+	t.Parallel()
 	n := startTracedNodes(t)
 	sender, receiver := rig.Connect(t, n.first.ListenerAddr("tcp")), rig.Connect(t, n.second.ListenerAddr("tcp"))
 	destinations := []string{"/topic/a", "/queue/a", "/topic-store/a"}
 	for _, destination := range destinations {
 		receiver.Subscribe(destination, destination)
 	}
-	for i := 1; i <= 100; i++ {
+	for i := 1; i <= tier.Pick(12, 12, 100); i++ {
 		destination, name := destinations[i%3], []string{"traceparent", "Traceparent"}[i%2]
 		sender.SendFrameWithReceipt(rig.Send(destination, "x", name, traceparent(i), "tracestate", "ot=th:8"))
 		if f := receiver.ExpectMessage("x"); f.Get(name) != traceparent(i) || f.Get("tracestate") != "ot=th:8" {
@@ -113,6 +115,7 @@ func TestTraceAcrossNodes(t *testing.T) {
 // TestTraceSamplingAndErrors checks that a message that is not sampled has no span, and that the span of a failed SEND
 // records the error.
 func TestTraceSamplingAndErrors(t *testing.T) {
+	t.Parallel()
 	n := startTracedNodes(t)
 	c := rig.Connect(t, n.first.ListenerAddr("tcp"))
 	c.Subscribe("s", "/topic/a")

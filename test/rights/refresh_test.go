@@ -21,7 +21,8 @@ func enableJWT(cfg *connector.Config) {
 func newToken(t *testing.T, name string, roles ...string) string {
 	t.Helper()
 	now := time.Now()
-	return tokens.Sign(t, now, tokens.Signers()["HS256"], nil, tokens.Values{"sub": name, "exp": now.Add(time.Hour).Unix(), "roles": roles})
+	signer := tokens.Signer{Algorithm: "HS256", Key: []byte(tokens.Secret)} // tokens.Signers would generate RSA keys.
+	return tokens.Sign(t, now, signer, nil, tokens.Values{"sub": name, "exp": now.Add(time.Hour).Unix(), "roles": roles})
 }
 
 // loginWithToken opens a session with a token. It also claims to be root in the login and client-id headers, which the

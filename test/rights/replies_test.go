@@ -7,12 +7,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestReservedSubjectsAreUnreachable checks that even a user with all permissions cannot publish or subscribe to the
@@ -132,9 +131,8 @@ func TestReplyToGrantsNoPermission(t *testing.T) {
 // inbox of a pending request nor a temporary queue.
 func TestReplySubjectsCannotBeGuessed(t *testing.T) {
 	t.Parallel()
-	const guesses = 1_000_000
-	// The request must stay pending during all guesses.
-	s := startServer(t, "p, *, *, >, *, allow\n", func(cfg *connector.Config) { cfg.RPC.Timeout = 10 * time.Minute })
+	guesses := tier.Pick(10_000, 20_000, 1_000_000)
+	s := startServer(t, "p, *, *, >, *, allow\n", nil)
 	nc := s.connectNATS()
 	requestSub := s.subscribeNATS(nc, "stomp.query.svc")
 	topicSub := s.subscribeNATS(nc, "shown")

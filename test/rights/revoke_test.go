@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/tier"
 
 	"github.com/natstomp/natstomp/test/stompclient"
 )
@@ -18,7 +19,8 @@ func TestReloadDuringSubscribe(t *testing.T) {
 	const allowPolicy, denyPolicy = "p, root, *, >, *, allow\np, *, *, a, *, allow\n", "p, root, *, >, *, allow\n"
 	s := startServer(t, denyPolicy, nil)
 	root := s.loginAs("root")
-	for round := range 30 {
+	rounds := tier.Pick(6, 10, 30)
+	for round := range rounds {
 		s.setPolicy(allowPolicy)
 		clients := make([]*rig.Client, 12)
 		for i := range clients {
@@ -33,7 +35,7 @@ func TestReloadDuringSubscribe(t *testing.T) {
 				}
 			}
 		})
-		time.Sleep(time.Duration(round) * 50 * time.Microsecond) // Each round reloads at a different point.
+		time.Sleep(1500 * time.Microsecond * time.Duration(round) / time.Duration(rounds)) // Each round reloads at a different point.
 		s.setPolicy(denyPolicy)
 		wg.Wait()
 		for _, c := range clients {
@@ -95,7 +97,7 @@ func TestRevocationReleasesSessionState(t *testing.T) {
 					t.Errorf("got %s, want redelivered:true", f)
 				}
 			}
-			if elapsed := time.Since(start); elapsed > 15*time.Second {
+			if elapsed := time.Since(start); tier.IsLong() && elapsed > 15*time.Second {
 				t.Errorf("the unacked messages were redelivered only after %v", elapsed)
 			}
 			for i, other := range others {

@@ -2,6 +2,7 @@ package rights_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -33,6 +34,7 @@ func startServer(t *testing.T, policy string, configure func(*connector.Config))
 		cfg.NATS.Embedded.Listen = "127.0.0.1:0"
 		cfg.Authz.Policy = s.policyFile
 		cfg.RPC.StompResponders = true
+		cfg.RPC.Timeout = 10 * time.Minute // No test expects a request to time out.
 		if configure != nil {
 			configure(cfg)
 		}

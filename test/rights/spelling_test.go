@@ -140,9 +140,10 @@ func TestDefaultPatternIsAuthorized(t *testing.T) {
 // or gets no extra permissions.
 func TestLoginCannotImpersonate(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, "p, role:admin, *, >, *, allow\np, anna, *, >, *, allow\np, *, events, open, *, allow\ng, chief, role:admin\n", nil)
+	const policy = "p, role:admin, *, >, *, allow\np, anna, *, >, *, allow\np, *, events, open, *, allow\ng, chief, role:admin\n"
 	for _, login := range []string{"role:admin", "role:", "*", "anna\x01", "\xff", strings.Repeat("a", 257)} {
 		for _, header := range []string{"login", "client-id"} {
+			s := startServer(t, policy, nil) // A shared server would throttle this many failed logins.
 			for _, transport := range transports {
 				c := s.dial(transport)
 				c.SendCommand("CONNECT", "accept-version", "1.2", header, login)
@@ -152,6 +153,7 @@ func TestLoginCannotImpersonate(t *testing.T) {
 			}
 		}
 	}
+	s := startServer(t, policy, nil)
 	for _, login := range []string{"", "Anna", "anna ", " anna", "admin", "ROLE:admin", "anna$$events", "an*na", ">", "{sub}", "anna,role:admin"} {
 		c := s.loginAs(login)
 		c.SendWithReceipt("SEND", "destination", "/topic/open")

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestWildcardParentNeedsPermission checks that a subscription to a.>, which also matches the parent channel a,
@@ -57,6 +58,7 @@ func TestWildcardParentNeedsPermission(t *testing.T) {
 // the parent channel a only to users who may read a. A client that loses this permission gets an ERROR, because its
 // subscription was created with it.
 func TestDurableWildcardParentNeedsPermission(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	const childRules, parentRule = "p, root, *, >, *, allow\np, *, events_store, a.>, read, allow\n", "p, anna, events_store, a, read, allow\n"
 	s := startServer(t, childRules+parentRule, nil)

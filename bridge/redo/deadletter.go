@@ -32,7 +32,7 @@ const (
 	Nacked   Reason = iota // Clients nacked the message until it reached queues.max_deliveries.
 	Unwanted               // A client nacked it with requeue:false.
 	TimedOut               // Its ack timeout expired, and it has reached queues.max_deliveries.
-	Returned               // It was unacked on queues.max_returns connections that were lost.
+	Returned               // It was the oldest unacked message on queues.max_returns lost connections.
 	Reasons                // The number of reasons.
 )
 

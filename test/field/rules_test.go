@@ -10,8 +10,8 @@ import (
 // rule is one rule of natstomp's behavior, with the tests that check it.
 type rule struct {
 	text string
-	// tests is a space-separated list of conformance scripts ("group/name") and Go tests ("directory.TestName"). Go tests
-	// cover the rules that a script cannot express, such as those about concurrency, several nodes or memory.
+	// tests is a space-separated list of conformance scripts ("group/name") and Go tests ("directory.TestName"). Go
+	// tests cover the rules that a script cannot express, such as those about concurrency, several nodes or memory.
 	tests string
 }
 

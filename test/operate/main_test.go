@@ -54,8 +54,8 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// sharedNodes returns the two shared nodes. The first call starts them and fills the queues. Tests that use them must not
-// run in parallel, because they count queues, connections and nodes.
+// sharedNodes returns the two shared nodes. The first call starts them and fills the queues. Tests that use them must
+// not run in parallel, because they count queues, connections and nodes.
 func sharedNodes(t *testing.T) (first, second *node) {
 	t.Helper()
 	shared.Do(func() { shared.err = startSharedNodes() })

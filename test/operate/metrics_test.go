@@ -18,8 +18,8 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// runPromtool runs promtool, the checker that comes with Prometheus, in a subtest. The subtest is skipped if promtool is
-// not installed.
+// runPromtool runs promtool, the checker that comes with Prometheus, in a subtest. The subtest is skipped if promtool
+// is not installed.
 func runPromtool(t *testing.T, input string, args ...string) {
 	t.Helper()
 	t.Run("promtool", func(t *testing.T) {

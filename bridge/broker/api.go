@@ -9,15 +9,15 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// Response is what each answer of the JetStream API has. Those that Call reads embed it.
+// APIResponse holds the field that all responses of the JetStream API have. Response types for CallAPI embed it.
 type Response struct {
-	// Error is why JetStream refused; nil: it did not.
+	// Error is the error that JetStream reported, or nil on success.
 	Error *jetstream.APIError `json:"error"`
 }
 
-func (r *Response) refusal() *jetstream.APIError { return r.Error }
+func (r *Response) apiError() *jetstream.APIError { return r.Error }
 
-// APIPrefix begins the subjects of the JetStream API. It ends with a dot.
+// APIPrefix returns the subject prefix of the JetStream API, including the trailing dot.
 func (b *Broker) APIPrefix() string {
 	o := b.JS.Options()
 	if o.Domain != "" {
@@ -26,9 +26,10 @@ func (b *Broker) APIPrefix() string {
 	return strings.TrimSuffix(cmp.Or(o.APIPrefix, jetstream.DefaultAPIPrefix), ".") + "."
 }
 
-// Call asks the JetStream API, at a subject such as "STREAM.LIST", for what nats.go does not tell, or not in one call. The answer is read
-// into a struct that embeds Response; a refusal is returned as a *jetstream.APIError.
-func (b *Broker) Call(ctx context.Context, subject string, request map[string]any, answer interface{ refusal() *jetstream.APIError }) error {
+// CallAPI sends a request to a JetStream API subject such as "STREAM.LIST". Use it for data that nats.go does not
+// return, or not in a single call. The response is decoded into a struct that embeds APIResponse. An error from
+// JetStream is returned as a *jetstream.APIError.
+func (b *Broker) Call(ctx context.Context, subject string, request map[string]any, response interface{ apiError() *jetstream.APIError }) error {
 	data, err := json.Marshal(request)
 	if err != nil {
 		return err
@@ -37,18 +38,18 @@ func (b *Broker) Call(ctx context.Context, subject string, request map[string]an
 	if err != nil {
 		return err
 	}
-	if err := json.Unmarshal(m.Data, answer); err != nil || answer.refusal() == nil {
+	if err := json.Unmarshal(m.Data, response); err != nil || response.apiError() == nil {
 		return err
 	}
-	return answer.refusal()
+	return response.apiError()
 }
 
-// Purge removes the messages of a stream that a subject covers, and says how many those were.
+// Purge removes the messages that match subject from a stream, and returns their number.
 func (b *Broker) Purge(ctx context.Context, stream, subject string) (uint64, error) {
-	var answer struct {
+	var response struct {
 		Response
 		Purged uint64 `json:"purged"`
 	}
-	err := b.Call(ctx, "STREAM.PURGE."+stream, map[string]any{"filter": subject}, &answer)
-	return answer.Purged, err
+	err := b.Call(ctx, "STREAM.PURGE."+stream, map[string]any{"filter": subject}, &response)
+	return response.Purged, err
 }

@@ -11,62 +11,62 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/config"
-
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
+	"github.com/natstomp/natstomp/connector/config"
 )
 
-// ErrNotReady says that NATS cannot be used at the moment.
+// ErrNotReady is returned while NATS cannot be used.
 var ErrNotReady = errors.New("NATS is not available")
 
-// Options is what the host of a Broker decides.
+// Options holds the settings of a Broker that do not come from the configuration file.
 type Options struct {
 	// Logger receives warnings and errors of the server and of the connections. Required.
 	Logger *slog.Logger
-	// MaxPayload is the largest message, headers included, in octets. Required.
+	// MaxPayload is the maximum size of a message in bytes, including headers. Required.
 	MaxPayload int
 
 	// serverVersion replaces server.VERSION in tests.
 	serverVersion string
 }
 
-// Broker is a running NATS with natstomp's connections to it. It is safe for concurrent use.
+// Broker holds natstomp's connections to NATS, and the embedded server if there is one. It is safe for concurrent use.
 type Broker struct {
 	// Data carries publishes and their acknowledgements, and topic subscriptions.
 	Data *Conn
-	// Control carries pulls, deliveries of queues and their acks.
+	// Control carries pull requests, queue deliveries and their acks.
 	Control *Conn
-	// Wide carries subscriptions that begin with a wildcard, so that what they see burdens nothing else.
+	// Wildcard carries subscriptions whose subject starts with a wildcard. They can match a lot of traffic, which must
+	// not slow down the other connections.
 	Wide *Conn
 	// JS is the JetStream API on Control.
 	JS jetstream.JetStream
 
-	cfg      Config
-	log      *slog.Logger
-	srv      *server.Server
-	lock     *dirLock
-	storeDir string
-	disk     *disk         // nil where nothing is kept on one
-	inMemory bool          // that "disk" is memory
-	synced   *fsync.Syncer // nil where nothing is to be synced
-	unclean  []string      // the streams that an unclean stop may have left with a part of a batch
-	marksMu  sync.Mutex
-	marks    Marks       // guarded by marksMu once started
-	login    nats.Option // nil when nobody must log in
+	cfg            Config
+	log            *slog.Logger
+	srv            *server.Server
+	lock           *dirLock
+	storeDir       string
+	disk           *diskMonitor  // nil unless messages are stored in files
+	storeInRAM     bool          // the store directory is on a RAM file system such as tmpfs
+	syncer         *fsync.Syncer // nil if natstomp does not sync the store itself
+	uncleanStreams []string      // streams that may end in an incomplete batch after an unclean stop
+	watermarksMu   sync.Mutex
+	watermarks     Marks       // guarded by watermarksMu after Start
+	login          nats.Option // nil if the embedded server requires no login
 
-	// Of an external NATS only.
-	ext      *external
-	links    *group
-	replicas atomic.Int32 // 0 until Join has succeeded
+	// These fields are only set for an external NATS server.
+	external  *externalNATS
+	connGroup *connGroup
+	replicas  atomic.Int32 // 0 until ProbeJetStream has succeeded
 }
 
-// Start starts the embedded server and connects to it, or makes the connections to an external NATS. It fails when the
-// store directory is in use, the client port is taken, or the embedded server is not ready within 30 seconds; and when
-// the settings of an external NATS cannot be used. That an external NATS is down is no failure: see Join.
+// Start starts the embedded server and connects to it, or creates the connections to an external NATS server. It fails
+// if the store directory or the client port is in use, if the embedded server is not ready within 30 seconds, or if the
+// settings for an external server are invalid. An external server that is down is not an error: see ProbeJetStream.
 func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 	b := &Broker{
 		cfg: cfg, log: o.Logger,
@@ -74,44 +74,45 @@ func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 	}
 	if cfg.External() {
 		if err := b.startExternal(); err != nil {
-			_, _ = b.shutdown(startTimeout) // Nothing was stored.
+			_, _ = b.shutdown(startTimeout) // No data has been stored yet, so the result does not matter.
 			return nil, err
 		}
 		return b, nil
 	}
 	err := b.startEmbedded(ctx, o)
 	if err == nil {
-		err = b.connect()
+		err = b.connectEmbedded()
 	}
 	if err != nil {
-		_, _ = b.shutdown(startTimeout) // Nothing was stored.
+		_, _ = b.shutdown(startTimeout) // No data has been stored yet, so the result does not matter.
 		if b.lock != nil {
 			err = errors.Join(err, b.lock.release())
 		}
 		return nil, err
 	}
-	b.dropTornBatches(ctx)
+	b.dropIncompleteBatches(ctx)
 	return b, nil
 }
 
-// conns are the connections by their roles.
-func (b *Broker) conns() [roles]*Conn {
-	return [...]*Conn{DataRole: b.Data, ControlRole: b.Control, WideRole: b.Wide}
+// conns returns the connections, indexed by role.
+func (b *Broker) conns() [numRoles]*Conn {
+	return [...]*Conn{DataRole: b.Data, ControlRole: b.Control, WildcardRole: b.Wide}
 }
 
-// Links returns the connections by the names of their roles: data, control and wide.
+// ConnsByRole returns the connections by role name: "data", "control" and "wide".
 func (b *Broker) Links() map[string]*Conn {
-	return map[string]*Conn{DataRole.String(): b.Data, ControlRole.String(): b.Control, WideRole.String(): b.Wide}
+	return map[string]*Conn{DataRole.String(): b.Data, ControlRole.String(): b.Control, WildcardRole.String(): b.Wide}
 }
 
-// writeBuffer is after how many octets a publisher hands over to the embedded server at the latest. With less than a window of SENDs both take
-// turns so often that each stream gets one or two at a time.
-const writeBuffer = 256 << 10
+// writeBufferSize is how many bytes a connection buffers before it writes to the embedded server. If it is smaller than
+// a client's window of SENDs, the publisher and the server alternate so often that each stream gets only one or two
+// messages at a time.
+const writeBufferSize = 256 << 10
 
-func (b *Broker) connect() error {
-	b.Data.requests.reuses = b.cfg.Embedded.ConfigFile == "" // That may have leaf nodes, and other accounts.
+func (b *Broker) connectEmbedded() error {
+	b.Data.requests.reuseSubjects = b.cfg.Embedded.ConfigFile == "" // A config file may add leaf nodes and other accounts.
 	for r, c := range b.conns() {
-		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(gatherers{b.srv}), nats.WriteBufferSize(writeBuffer))
+		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(readAheadProvider{b.srv}), nats.WriteBufferSize(writeBufferSize))
 		if b.login != nil {
 			opts = append(opts, b.login)
 		}
@@ -124,23 +125,23 @@ func (b *Broker) connect() error {
 		}
 	}
 	js, err := jetstream.New(b.Control.Conn)
-	b.JS = newSteady(js, b.AwaitDurable)
+	b.JS = newLockedJetStream(js, b.AwaitDurable)
 	return err
 }
 
-// commonOptions hold for every connection. nats.go's own buffer for the time of an outage is off: what was not sent is
-// reported.
+// commonOptions returns the options that apply to every connection. The reconnect buffer of nats.go is disabled, so
+// that a publish during an outage fails instead of being queued.
 func (b *Broker) commonOptions(r Role) []nats.Option {
 	return []nats.Option{
 		nats.Name("natstomp-" + r.String()),
 		nats.MaxReconnects(-1),
 		nats.ReconnectBufSize(-1),
 		nats.ErrorHandler(func(_ *nats.Conn, sub *nats.Subscription, err error) {
-			if b.links != nil && isLogin(err) {
-				b.links.failed(r, err)
+			if b.connGroup != nil && isAuthError(err) {
+				b.connGroup.recordFailure(r, err)
 				return
 			}
-			if refused := b.conns()[r].refused; refused != nil && errors.Is(err, nats.ErrPermissionViolation) && !refused.note(err) {
+			if denials := b.conns()[r].denials; denials != nil && errors.Is(err, nats.ErrPermissionViolation) && !denials.record(err) {
 				return
 			}
 			subject := ""
@@ -157,15 +158,16 @@ func (b *Broker) commonOptions(r Role) []nats.Option {
 	}
 }
 
-// isLogin says that the server refuses the login.
-func isLogin(err error) bool {
+// isAuthError reports whether err means that the server rejected the credentials.
+func isAuthError(err error) bool {
 	return errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthExpired) || errors.Is(err, nats.ErrAuthRevoked) ||
 		errors.Is(err, nats.ErrAccountAuthExpired)
 }
 
-// Ready returns nil when all connections are up and Join has succeeded, else an error that wraps ErrNotReady.
+// Ready returns nil if all connections are up and ProbeJetStream has succeeded. Otherwise it returns an error that
+// wraps ErrNotReady.
 func (b *Broker) Ready() error {
-	if err := b.connected(); err != nil {
+	if err := b.checkConnected(); err != nil {
 		return err
 	}
 	if b.External() && b.Replicas() == 0 {
@@ -174,15 +176,16 @@ func (b *Broker) Ready() error {
 	return nil
 }
 
-// connected returns nil when all connections are up.
-func (b *Broker) connected() error {
+// checkConnected returns nil if all connections are up, and an error that wraps ErrNotReady otherwise.
+func (b *Broker) checkConnected() error {
 	for _, nc := range b.conns() {
 		if nc.IsConnected() {
 			continue
 		}
-		if b.links != nil {
-			if reason := b.links.reason(); reason != nil {
-				// Not wrapped: a fault of this link is none of the client's.
+		if b.connGroup != nil {
+			if reason := b.connGroup.lastError(); reason != nil {
+				// The cause is not wrapped, so that callers cannot mistake it for an error of the STOMP client's
+				// connection.
 				return fmt.Errorf("%w: %s is %s: %s", ErrNotReady, nc.Opts.Name, nc.Status(), reason.Error())
 			}
 		}
@@ -191,13 +194,14 @@ func (b *Broker) connected() error {
 	return nil
 }
 
-// External says that the NATS is not embedded.
-func (b *Broker) External() bool { return b.ext != nil }
+// External reports whether the broker uses an external NATS server instead of the embedded server.
+func (b *Broker) External() bool { return b.external != nil }
 
-// Durability is what a PubAck means here, as CONNECTED announces it. It is empty until Join has succeeded.
+// Durability returns the guarantee that a PubAck gives, in the form that the CONNECTED frame announces. For an external
+// server it may be empty until ProbeJetStream has succeeded.
 func (b *Broker) Durability() string {
 	switch {
-	case b.inMemory:
+	case b.storeInRAM:
 		return config.DurabilityMemory
 	case !b.External():
 		return b.cfg.Embedded.Durability
@@ -209,7 +213,7 @@ func (b *Broker) Durability() string {
 	return "nats;r=" + strconv.Itoa(b.Replicas())
 }
 
-// Storage is where streams keep their messages.
+// Storage returns the storage type for new streams.
 func (b *Broker) Storage() jetstream.StorageType {
 	if !b.External() && b.cfg.Embedded.Durability == config.DurabilityMemory {
 		return jetstream.MemoryStorage
@@ -217,28 +221,31 @@ func (b *Broker) Storage() jetstream.StorageType {
 	return jetstream.FileStorage
 }
 
-// ServerVersion is the version of the NATS server, empty while there is no connection.
+// ServerVersion returns the version of the NATS server, or "" while disconnected.
 func (b *Broker) ServerVersion() string { return b.Data.ConnectedServerVersion() }
 
-// ServerName is the name of the NATS server, empty while there is no connection.
+// ServerName returns the name of the NATS server, or "" while disconnected.
 func (b *Broker) ServerName() string { return b.Data.ConnectedServerName() }
 
-// Address is the list of URLs of an external NATS, without logins; empty for the embedded one.
+// Address returns the comma-separated URLs of the external NATS servers without credentials. It returns "" for the
+// embedded server.
 func (b *Broker) Address() string {
 	if !b.External() {
 		return ""
 	}
-	return b.ext.address()
+	return b.external.address()
 }
 
-// OnLink has f called after each time that a link is there again; from any goroutine, and at once. f must not block.
+// OnReconnect registers f to be called each time a connection to an external server is established. f can be called
+// immediately and from any goroutine, and must not block.
 func (b *Broker) OnLink(f func(Role)) {
-	if b.links != nil {
-		b.links.notify(f)
+	if b.connGroup != nil {
+		b.connGroup.setOnConnect(f)
 	}
 }
 
-// ClientAddress is host:port for native NATS clients, empty when that port is off.
+// ClientAddress returns the host:port on which the embedded server accepts native NATS clients, or "" if that port is
+// disabled.
 func (b *Broker) ClientAddress() string {
 	if b.External() || b.cfg.Embedded.Listen == "off" || b.srv.Addr() == nil {
 		return ""
@@ -246,64 +253,67 @@ func (b *Broker) ClientAddress() string {
 	return b.srv.Addr().String()
 }
 
-// StoreDir is the absolute path of the store; empty for an external NATS.
+// StoreDir returns the absolute path of the store directory, or "" for an external NATS server.
 func (b *Broker) StoreDir() string { return b.storeDir }
 
-// Stop closes the connections, stops the embedded server and saves the marks; Clean in them says whether they are those of
-// a clean stop. The caller has ended all use of the connections. It returns when the server is down, or after limit:
-// with very many durable subscriptions, or a disk that others keep busy, it takes long to save the position of each. It is
-// then left to the end of the process, as is the lock on its store, and the stop counts as unclean.
-func (b *Broker) Stop(limit time.Duration, marks Marks) error {
-	down, fault := b.shutdown(limit)
+// Stop closes the connections, stops the embedded server and saves the watermarks. Their Clean field records whether
+// this is a clean stop. The caller must have stopped using the connections.
+//
+// Stop returns when the server is down, or after timeout: saving the state of very many durable subscriptions, or to a
+// busy disk, can take a long time. After a timeout the server and the lock on its store remain until the process exits,
+// and the stop is recorded as unclean.
+func (b *Broker) Stop(timeout time.Duration, watermarks Marks) error {
+	stopped, syncErr := b.shutdown(timeout)
 	if b.External() {
 		return nil
 	}
-	if fault != nil {
-		b.log.Error("not all of the store may be on disk", "err", fault)
-		marks.Clean = false
+	if syncErr != nil {
+		b.log.Error("not all of the store may be on disk", "err", syncErr)
+		watermarks.Clean = false
 	}
-	if !down {
+	if !stopped {
 		b.log.Warn("embedded NATS takes long to stop and is left behind; at the next start more messages count as redelivered")
-		marks.Clean = false
-		return saveMarks(b.storeDir, marks)
+		watermarks.Clean = false
+		return writeWatermarks(b.storeDir, watermarks)
 	}
-	err := saveMarks(b.storeDir, marks)
+	err := writeWatermarks(b.storeDir, watermarks)
 	return errors.Join(err, b.lock.release())
 }
 
-// shutdown reports whether the server is down within limit, and why its store may not be on disk.
-func (b *Broker) shutdown(limit time.Duration) (down bool, fault error) {
+// shutdown closes the connections and stops the embedded server. It reports whether the server stopped within the
+// timeout. An error means that the store may not be completely on disk.
+func (b *Broker) shutdown(timeout time.Duration) (stopped bool, syncErr error) {
 	for _, c := range b.conns() {
 		c.Close()
 	}
 	if b.srv == nil {
 		return true, nil
 	}
-	down = b.stopServer(limit)
-	if b.synced != nil {
-		fault = b.synced.Stop()
+	stopped = b.stopServer(timeout)
+	if b.syncer != nil {
+		syncErr = b.syncer.Stop()
 	}
-	return down, fault
+	return stopped, syncErr
 }
 
-func (b *Broker) stopServer(limit time.Duration) bool {
-	down := make(chan struct{})
+func (b *Broker) stopServer(timeout time.Duration) bool {
+	stopped := make(chan struct{})
 	go func() {
-		defer close(down)
+		defer close(stopped)
 		b.srv.Shutdown()
 		b.srv.WaitForShutdown()
 	}()
-	timer := time.NewTimer(limit)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
-	case <-down:
+	case <-stopped:
 		return true
 	case <-timer.C:
 		return false
 	}
 }
 
-func absolute(dir string) (string, error) {
+func absoluteStoreDir(dir string) (string, error) {
 	path, err := filepath.Abs(dir)
 	if err != nil {
 		return "", fmt.Errorf("nats.embedded.store_dir %q: %w", dir, err)

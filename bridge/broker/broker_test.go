@@ -9,14 +9,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/config"
-
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"go.uber.org/goleak"
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -24,51 +25,60 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func testConfig(t *testing.T) broker.Config {
 	t.Helper()
 	cfg := config.DefaultNATS()
-	cfg.Embedded.StoreDir = t.TempDir()
+	cfg.Embedded.StoreDir = natstest.StoreDir(t)
 	cfg.Embedded.Listen = "off"
 	cfg.Embedded.Durability = config.DurabilityOS
 	return cfg
 }
 
-func options() broker.Options {
+// diskConfig returns a configuration with the given durability whose store is on a real disk, if t.TempDir is.
+func diskConfig(t *testing.T, durability string) broker.Config {
+	t.Helper()
+	cfg := testConfig(t)
+	cfg.Embedded.StoreDir, cfg.Embedded.Durability = t.TempDir(), durability
+	return cfg
+}
+
+func testOptions() broker.Options {
 	return broker.Options{Logger: slog.New(slog.DiscardHandler), MaxPayload: 5 << 20}
 }
 
-func start(t *testing.T, cfg broker.Config) *broker.Broker {
+func startBroker(t *testing.T, cfg broker.Config) *broker.Broker {
 	t.Helper()
-	b, err := broker.Start(t.Context(), cfg, options())
+	b, err := broker.Start(t.Context(), cfg, testOptions())
 	if err != nil {
 		t.Fatal(err)
 	}
 	return b
 }
 
-func stop(t *testing.T, b *broker.Broker, marks map[string]uint64) {
+func stopBroker(t *testing.T, b *broker.Broker, watermarks map[string]uint64) {
 	t.Helper()
-	if err := b.Stop(time.Minute, broker.Marks{Clean: true, Delivered: marks}); err != nil {
+	if err := b.Stop(time.Minute, broker.Marks{Clean: true, Delivered: watermarks}); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestStoreSurvivesRestart(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
-	b := start(t, cfg)
+	b := startBroker(t, cfg)
 	if err := b.Ready(); err != nil {
 		t.Error(err)
 	}
 	if _, err := b.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"s"}, MaxBytes: 1 << 50}); err != nil {
-		t.Fatalf("a reservation above the disk: %v", err)
+		t.Fatalf("creating a stream whose limit exceeds the disk: %v", err)
 	}
 	if _, err := b.JS.Publish(t.Context(), "s", []byte("kept")); err != nil {
 		t.Fatal(err)
 	}
-	stop(t, b, nil)
+	stopBroker(t, b, nil)
 	if err := b.Ready(); err == nil {
 		t.Error("ready after Stop")
 	}
 
-	b = start(t, cfg)
-	defer stop(t, b, nil)
+	b = startBroker(t, cfg)
+	defer stopBroker(t, b, nil)
 	s, err := b.JS.Stream(t.Context(), "S")
 	if err != nil {
 		t.Fatal(err)
@@ -78,9 +88,10 @@ func TestStoreSurvivesRestart(t *testing.T) {
 	}
 }
 
-func TestMarksTellCleanFromUnclean(t *testing.T) {
+func TestWatermarksRecordCleanStop(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
-	marks := func(b *broker.Broker) broker.Marks {
+	loadWatermarks := func(b *broker.Broker) broker.Marks {
 		t.Helper()
 		m, err := b.Marks()
 		if err != nil {
@@ -88,54 +99,56 @@ func TestMarksTellCleanFromUnclean(t *testing.T) {
 		}
 		return m
 	}
-	b := start(t, cfg)
-	if m := marks(b); m.Clean {
+	b := startBroker(t, cfg)
+	if m := loadWatermarks(b); m.Clean {
 		t.Error("a new store counts as cleanly stopped")
 	}
-	stop(t, b, map[string]uint64{"Q_a": 7})
+	stopBroker(t, b, map[string]uint64{"Q_a": 7})
 
-	b = start(t, cfg)
-	if m := marks(b); !m.Clean || m.Delivered["Q_a"] != 7 {
+	b = startBroker(t, cfg)
+	if m := loadWatermarks(b); !m.Clean || m.Delivered["Q_a"] != 7 {
 		t.Errorf("after a clean stop: %+v", m)
 	}
-	// What the file says while the process runs is what a killed one leaves behind.
-	left, err := os.ReadFile(filepath.Join(cfg.Embedded.StoreDir, "natstomp-marks.json"))
+	// A killed process leaves the file as it is while the process runs.
+	contents, err := os.ReadFile(filepath.Join(cfg.Embedded.StoreDir, "natstomp-marks.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(string(left), `"clean":false`) {
-		t.Errorf("while running the marks say %s", left)
+	if !strings.Contains(string(contents), `"clean":false`) {
+		t.Errorf("watermarks file while running: %s", contents)
 	}
-	stop(t, b, nil)
+	stopBroker(t, b, nil)
 
 	if err := os.WriteFile(filepath.Join(cfg.Embedded.StoreDir, "natstomp-marks.json"), []byte(`{"clean":tr`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b = start(t, cfg)
-	defer stop(t, b, nil)
-	if m := marks(b); m.Clean {
-		t.Error("a torn file counts as a clean stop")
+	b = startBroker(t, cfg)
+	defer stopBroker(t, b, nil)
+	if m := loadWatermarks(b); m.Clean {
+		t.Error("a truncated file counts as a clean stop")
 	}
 }
 
-func TestStoreIsForOneProcess(t *testing.T) {
+func TestStoreDirIsLocked(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
-	b := start(t, cfg)
-	_, err := broker.Start(t.Context(), cfg, options())
+	b := startBroker(t, cfg)
+	_, err := broker.Start(t.Context(), cfg, testOptions())
 	if err == nil || !strings.Contains(err.Error(), "in use by another process") {
 		t.Errorf("second start on one store: %v", err)
 	}
-	stop(t, b, nil)
-	b = start(t, cfg)
-	stop(t, b, nil)
+	stopBroker(t, b, nil)
+	b = startBroker(t, cfg)
+	stopBroker(t, b, nil)
 }
 
 func TestClientPort(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	cfg.Embedded.Listen = "127.0.0.1:0"
-	b := start(t, cfg)
-	defer stop(t, b, nil)
-	nc, err := nats.Connect("nats://" + b.ClientAddress())
+	b := startBroker(t, cfg)
+	defer stopBroker(t, b, nil)
+	nc, err := nats.Connect("nats://"+b.ClientAddress(), nats.Timeout(poll.Timeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,6 +159,7 @@ func TestClientPort(t *testing.T) {
 }
 
 func TestClientPortTaken(t *testing.T) {
+	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -153,9 +167,9 @@ func TestClientPortTaken(t *testing.T) {
 	defer l.Close()
 	cfg := testConfig(t)
 	cfg.Embedded.Listen = l.Addr().String()
-	_, err = broker.Start(t.Context(), cfg, options())
+	_, err = broker.Start(t.Context(), cfg, testOptions())
 	if err == nil {
-		t.Fatal("started on a port that is taken")
+		t.Fatal("started on a port that is in use")
 	}
 	for _, want := range []string{"--nats-url nats://" + cfg.Embedded.Listen, "--nats-embedded-listen off"} {
 		if !strings.Contains(err.Error(), want) {
@@ -163,21 +177,22 @@ func TestClientPortTaken(t *testing.T) {
 		}
 	}
 	cfg.Embedded.Listen = "off"
-	stop(t, start(t, cfg), nil) // The failed start left nothing behind.
+	stopBroker(t, startBroker(t, cfg), nil) // The failed start must have released the store.
 }
 
 func TestUsersProtectTheClientPort(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	cfg.Embedded.Listen = "127.0.0.1:0"
 	cfg.Embedded.Users = []string{"app:secret:with:colons"}
-	b := start(t, cfg)
-	defer stop(t, b, nil)
+	b := startBroker(t, cfg)
+	defer stopBroker(t, b, nil)
 	url := "nats://" + b.ClientAddress()
-	if nc, err := nats.Connect(url, nats.Timeout(5*time.Second)); err == nil {
+	if nc, err := nats.Connect(url, nats.Timeout(poll.Timeout)); err == nil {
 		nc.Close()
 		t.Error("connected without a login")
 	}
-	nc, err := nats.Connect(url, nats.UserInfo("app", "secret:with:colons"))
+	nc, err := nats.Connect(url, nats.UserInfo("app", "secret:with:colons"), nats.Timeout(poll.Timeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,15 +200,16 @@ func TestUsersProtectTheClientPort(t *testing.T) {
 }
 
 func TestConfigFile(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	cfg.Embedded.Listen = "127.0.0.1:0"
 	cfg.Embedded.ConfigFile = filepath.Join(t.TempDir(), "nats.conf")
 	if err := os.WriteFile(cfg.Embedded.ConfigFile, []byte("server_name: mine\nauthorization { user: u, password: p }\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b := start(t, cfg)
-	defer stop(t, b, nil)
-	nc, err := nats.Connect("nats://"+b.ClientAddress(), nats.UserInfo("u", "p"))
+	b := startBroker(t, cfg)
+	defer stopBroker(t, b, nil)
+	nc, err := nats.Connect("nats://"+b.ClientAddress(), nats.UserInfo("u", "p"), nats.Timeout(poll.Timeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,20 +219,20 @@ func TestConfigFile(t *testing.T) {
 	}
 	cfg.Embedded.StoreDir = t.TempDir()
 	cfg.Embedded.ConfigFile = filepath.Join(t.TempDir(), "missing.conf")
-	if _, err := broker.Start(t.Context(), cfg, options()); err == nil || !strings.Contains(err.Error(), "config_file") {
+	if _, err := broker.Start(t.Context(), cfg, testOptions()); err == nil || !strings.Contains(err.Error(), "config_file") {
 		t.Errorf("missing config_file: %v", err)
 	}
 }
 
 func TestDurability(t *testing.T) {
+	t.Parallel()
 	for durability, want := range map[string]jetstream.StorageType{
 		config.DurabilityFsync:  jetstream.FileStorage,
 		config.DurabilityOS:     jetstream.FileStorage,
 		config.DurabilityMemory: jetstream.MemoryStorage,
 	} {
-		cfg := testConfig(t)
-		cfg.Embedded.Durability = durability
-		b := start(t, cfg)
+		cfg := diskConfig(t, durability)
+		b := startBroker(t, cfg)
 		if got := b.Storage(); got != want {
 			t.Errorf("%s: storage %s, want %s", durability, got, want)
 		}
@@ -226,6 +242,6 @@ func TestDurability(t *testing.T) {
 		if got := b.Durability(); got != durability {
 			t.Errorf("durability %q, want %q", got, durability)
 		}
-		stop(t, b, nil)
+		stopBroker(t, b, nil)
 	}
 }

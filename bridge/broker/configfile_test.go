@@ -10,10 +10,11 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
-// withFile is a configuration whose config_file has that text.
-func withFile(t *testing.T, text string) broker.Config {
+// configWithFile returns a configuration whose config_file contains text.
+func configWithFile(t *testing.T, text string) broker.Config {
 	t.Helper()
 	cfg := testConfig(t)
 	cfg.Embedded.Listen = "127.0.0.1:0"
@@ -24,20 +25,22 @@ func withFile(t *testing.T, text string) broker.Config {
 	return cfg
 }
 
-// TestConfigFileWithAccounts: accounts of others leave natstomp its own, with JetStream, also at the next start.
+// TestConfigFileWithAccounts checks that natstomp's account keeps JetStream and its streams, also after a restart, when
+// the config file defines other accounts.
 func TestConfigFileWithAccounts(t *testing.T) {
-	cfg := withFile(t, "accounts { A: { users: [{user: a, password: b}], jetstream: enabled } }\n")
+	t.Parallel()
+	cfg := configWithFile(t, "accounts { A: { users: [{user: a, password: b}], jetstream: enabled } }\n")
 	cfg.Embedded.Users = []string{"own:pw"}
-	for _, there := range []string{"", "S"} {
-		b := start(t, cfg)
-		if there == "" {
+	for _, existingStream := range []string{"", "S"} {
+		b := startBroker(t, cfg)
+		if existingStream == "" {
 			if _, err := b.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"s"}}); err != nil {
 				t.Error(err)
 			}
 		}
 		for user, want := range map[string]string{"own:pw": "S", "a:b": ""} {
 			name, password, _ := strings.Cut(user, ":")
-			nc, err := nats.Connect("nats://"+b.ClientAddress(), nats.UserInfo(name, password))
+			nc, err := nats.Connect("nats://"+b.ClientAddress(), nats.UserInfo(name, password), nats.Timeout(poll.Timeout))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -54,19 +57,21 @@ func TestConfigFileWithAccounts(t *testing.T) {
 				t.Errorf("streams of %s: got %q, want %q", user, got, want)
 			}
 		}
-		stop(t, b, nil)
+		stopBroker(t, b, nil)
 	}
 }
 
-// TestConfigFileWithCluster: a start that would wait for other servers, and change what is theirs, is refused.
+// TestConfigFileWithCluster checks that a config file with a cluster is rejected. The embedded server would otherwise
+// wait for the other servers and modify their streams.
 func TestConfigFileWithCluster(t *testing.T) {
+	t.Parallel()
 	for _, text := range []string{
 		"cluster { name: c, listen: \"127.0.0.1:-1\", routes: [\"nats://127.0.0.1:1\"] }\n",
 		"cluster { name: c, port: 6222 }\n",
 	} {
-		_, err := broker.Start(t.Context(), withFile(t, text), options())
+		_, err := broker.Start(t.Context(), configWithFile(t, text), testOptions())
 		if err == nil || !strings.Contains(err.Error(), "nats.url") {
-			t.Errorf("%s: got %v, want a refusal that names nats.url", text, err)
+			t.Errorf("%s: got %v, want an error that names nats.url", text, err)
 		}
 	}
 }

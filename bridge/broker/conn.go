@@ -12,52 +12,57 @@ import (
 )
 
 var (
-	// ErrTimeout says that NATS did not answer in time; whether it has the message is not known.
+	// ErrTimeout is returned when NATS does not respond in time. The message may or may not have arrived.
 	ErrTimeout = errors.New("NATS did not answer in time")
-	// ErrStopped says that natstomp ended before the answer came.
+	// ErrStopped is returned when natstomp stops before the response arrives.
 	ErrStopped = errors.New("stopped")
-	// ErrAway says that the link to NATS is down, or broke under a publish, which may have arrived.
+	// ErrUnavailable is returned when the connection to NATS is down, or broke during a publish. In the second case the
+	// message may have arrived.
 	ErrAway = errors.New("NATS is away")
-	// ErrTooLarge says that a message with its headers is above the server's max_payload.
+	// ErrTooLarge is returned when a message, including its headers, exceeds the server's max_payload.
 	ErrTooLarge = errors.New("message too large")
-	// ErrDenied says that NATS does not let natstomp's login publish or subscribe to a subject.
+	// ErrDenied is returned when natstomp's NATS user lacks the permission to publish or subscribe to a subject.
 	ErrDenied = errors.New("denied by NATS")
 )
 
-// PendingBytes bounds what nats.go holds for one subscription while its handler works.
+// MaxPendingBytes limits how much nats.go buffers for one subscription while its handler is busy.
 const PendingBytes = 64 << 20
 
-// inboxSize gives 50 random bits. Each octet of a reply subject is parsed three times for each stored message.
-const inboxSize = 10
+// inboxIDLength is the length of the random part of the inbox subject, which gives 50 bits. It is short because each
+// byte of a reply subject is parsed three times per stored message.
+const inboxIDLength = 10
 
-// Conn is one of natstomp's connections to NATS: a *nats.Conn that has one inbox for the answers to all requests (RequestAsync),
-// one round trip at a time for all who want to know that the server has what they sent (FlushAsync), and a number for each
-// link that carried it (Generation). Its publishes fail with ErrAway where the link is at fault. It is safe for
-// concurrent use.
+// Conn is one of natstomp's connections to NATS. It is safe for concurrent use. It extends *nats.Conn with:
+//   - asynchronous requests that share one inbox (RequestAsync),
+//   - flushes that share one round trip to the server (FlushAsync),
+//   - a counter that changes with each reconnect (Generation).
+//
+// Its publish methods return ErrUnavailable if the network connection fails.
 type Conn struct {
 	*nats.Conn
-	link    *link    // nil where the server is in this process: nothing breaks
-	refused *refused // nil where the server is in this process: nothing is refused
+	guard   *reconnectGuard // nil for an in-process connection, which cannot break
+	denials *denialTracker  // nil for an in-process connection, which has all permissions
 
-	// Accepts tells the answers to RequestAsync from what others send to the same inbox. Default: all are. It must be set
-	// before the first request.
+	// IsResponse distinguishes responses to RequestAsync from other messages sent to the same inbox. If it is nil,
+	// every message is a response. It must be set before the first request.
 	Accepts func(*nats.Msg) bool
-	// hold calls release when an answer may be given, or with what the disk has said; nil: at once.
-	hold func(m *nats.Msg, release func(error))
-	held atomic.Int64 // answers that may not be given yet
+	// holdResponse delays a response until it is safe to deliver, and then calls release, with the error of the disk
+	// sync if any. If it is nil, responses are delivered immediately.
+	holdResponse  func(m *nats.Msg, release func(error))
+	heldResponses atomic.Int64 // number of responses delayed by holdResponse
 
-	flush     flusher
-	requests  requests
-	timeout   time.Duration // of requests and flushes
-	abandoned chan struct{} // closed when nobody is to wait any more
-	abandon   sync.Once
+	flusher   flusher
+	requests  requestTable
+	timeout   time.Duration // for requests and flushes
+	aborted   chan struct{} // closed by AbortPending
+	abortOnce sync.Once
 	closed    chan struct{}
-	shut      sync.Once
+	closeOnce sync.Once
 	wg        sync.WaitGroup
 }
 
-// NewConn returns a connection to a server in this process. Who waits for an answer or a flush does so for timeout at
-// most. The caller closes it.
+// NewConn wraps a connection to an in-process server. Requests and flushes fail after timeout. The caller must close
+// the Conn.
 func NewConn(nc *nats.Conn, timeout time.Duration) (*Conn, error) {
 	c := newConn(timeout)
 	return c, c.start(nc)
@@ -65,35 +70,37 @@ func NewConn(nc *nats.Conn, timeout time.Duration) (*Conn, error) {
 
 func newConn(timeout time.Duration) *Conn {
 	return &Conn{
-		timeout: timeout, abandoned: make(chan struct{}), closed: make(chan struct{}),
-		flush: flusher{wake: make(chan struct{}, 1)},
+		timeout: timeout, aborted: make(chan struct{}), closed: make(chan struct{}),
+		flusher: flusher{wake: make(chan struct{}, 1)},
 	}
 }
 
 func (c *Conn) start(nc *nats.Conn) error {
 	c.Conn = nc
-	// No inbox of NATS's: who listens to a stored topic would show it as the reply-to of the message.
-	c.requests.prefix = "_natstomp.a." + rand.Text()[:inboxSize] + "."
-	sub, err := nc.Subscribe(c.requests.prefix+"*", c.receive)
+	// The prefix is not _INBOX, because subscribers of a stored topic would then see this subject as the message's
+	// reply-to.
+	c.requests.prefix = "_natstomp.a." + rand.Text()[:inboxIDLength] + "."
+	sub, err := nc.Subscribe(c.requests.prefix+"*", c.handleResponse)
 	if err != nil {
 		return err
 	}
 	c.wg.Go(c.runFlushes)
 	c.wg.Go(c.runTimeouts)
-	return sub.SetPendingLimits(-1, -1) // Bounded by what is asked for.
+	return sub.SetPendingLimits(-1, -1) // The number of pending requests already limits the responses.
 }
 
-// Abandon ends all waiting, now and later, with ErrStopped, for the end of the program. What is published still goes out.
+// AbortPending fails all current and future requests and flushes with ErrStopped. It is called during shutdown.
+// Published messages are still sent.
 func (c *Conn) Abandon() {
-	c.abandon.Do(func() { close(c.abandoned) })
+	c.abortOnce.Do(func() { close(c.aborted) })
 	c.failRequests()
-	c.kickFlush()
+	c.wakeFlusher()
 }
 
-// Close ends the connection, and all that waits for it.
+// Close closes the connection and fails all pending requests and flushes.
 func (c *Conn) Close() {
 	c.Abandon()
-	c.shut.Do(func() {
+	c.closeOnce.Do(func() {
 		if c.Conn != nil {
 			c.Conn.Close()
 		}
@@ -102,51 +109,54 @@ func (c *Conn) Close() {
 	c.wg.Wait()
 }
 
-// Generation is the number of the link to an external NATS: it changes when the connection has broken, before it can carry
-// anything again. For the embedded server it is always 0.
-func (c *Conn) Generation() uint64 { return c.link.number() }
+// Generation identifies the current network connection to an external NATS server. It changes after the connection
+// breaks and before the next connection carries any data. For the embedded server it is always 0.
+func (c *Conn) Generation() uint64 { return c.guard.currentGeneration() }
 
-// Enter says whether that is still the generation, for a publish that follows; until Leave, the connection stays down if it
-// breaks. Where it is not, Leave must not follow.
-func (c *Conn) Enter(generation uint64) bool { return c.link.enter(generation) }
+// BeginPublish reports whether generation is still the current generation. If it is, the caller may publish and must
+// then call EndPublish. Until that call, a connection that breaks is not reestablished. If BeginPublish returns false,
+// the caller must not call EndPublish.
+func (c *Conn) BeginPublish(generation uint64) bool { return c.guard.beginPublish(generation) }
 
-// Leave ends what Enter began.
-func (c *Conn) Leave(generation uint64) { c.link.leave(generation) }
+// EndPublish completes a successful BeginPublish.
+func (c *Conn) EndPublish(generation uint64) { c.guard.endPublish(generation) }
 
-func (c *Conn) isAbandoned() bool {
+func (c *Conn) isAborted() bool {
 	select {
-	case <-c.abandoned:
+	case <-c.aborted:
 		return true
 	default:
 		return false
 	}
 }
 
-// Publish is that of *nats.Conn; ErrAway says that the link was at fault.
+// Publish is like nats.Conn.Publish, but returns ErrUnavailable if the network connection fails.
 func (c *Conn) Publish(subject string, data []byte) error {
-	return linkFault(c.Conn.Publish(subject, data))
+	return mapPublishError(c.Conn.Publish(subject, data))
 }
 
-// PublishMsg is that of *nats.Conn; ErrAway says that the link was at fault.
-func (c *Conn) PublishMsg(m *nats.Msg) error { return linkFault(c.Conn.PublishMsg(m)) }
+// PublishMsg is like nats.Conn.PublishMsg, but returns ErrUnavailable if the network connection fails.
+func (c *Conn) PublishMsg(m *nats.Msg) error { return mapPublishError(c.Conn.PublishMsg(m)) }
 
-// PublishRequest is that of *nats.Conn; ErrAway says that the link was at fault.
+// PublishRequest is like nats.Conn.PublishRequest, but returns ErrUnavailable if the network connection fails.
 func (c *Conn) PublishRequest(subject, reply string, data []byte) error {
-	return linkFault(c.Conn.PublishRequest(subject, reply, data))
+	return mapPublishError(c.Conn.PublishRequest(subject, reply, data))
 }
 
-// linkFault tells a publish that failed for the link, whatever its socket said, from others.
-func linkFault(err error) error {
+// mapPublishError converts network errors of any kind to ErrUnavailable, and nats.ErrMaxPayload to ErrTooLarge. It
+// returns other errors unchanged.
+func mapPublishError(err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, nats.ErrMaxPayload):
 		return ErrTooLarge
 	}
-	for _, other := range []error{nats.ErrConnectionClosed, nats.ErrConnectionDraining, nats.ErrBadSubject, nats.ErrHeadersNotSupported} {
-		if errors.Is(err, other) {
+	for _, nonNetworkErr := range []error{nats.ErrConnectionClosed, nats.ErrConnectionDraining, nats.ErrBadSubject, nats.ErrHeadersNotSupported} {
+		if errors.Is(err, nonNetworkErr) {
 			return err
 		}
 	}
-	return fmt.Errorf("%w: %s", ErrAway, err.Error()) // Not wrapped: a fault of this link is none of the client's.
+	// The cause is not wrapped, so that callers cannot mistake it for an error of the STOMP client's connection.
+	return fmt.Errorf("%w: %s", ErrAway, err.Error())
 }

@@ -5,13 +5,17 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestAnsweredRequestsAreForgotten: what is answered takes no memory while an earlier request waits.
-func TestAnsweredRequestsAreForgotten(t *testing.T) {
-	const requests, most = 50_000, 512 << 10
-	b := start(t, testConfig(t))
-	defer stop(t, b, nil)
+// TestCompletedRequestsFreeMemory checks that completed requests use no memory while an earlier request is still
+// pending.
+func TestCompletedRequestsFreeMemory(t *testing.T) {
+	const maxGrowth = 512 << 10
+	requests := tier.Pick(20_000, 20_000, 50_000)
+	b := startBroker(t, testConfig(t))
+	defer stopBroker(t, b, nil)
 	if _, err := b.Control.SubscribeSync("silent"); err != nil {
 		t.Fatal(err)
 	}
@@ -19,25 +23,25 @@ func TestAnsweredRequestsAreForgotten(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.Data.RequestAsync(&nats.Msg{Subject: "silent"}, func(*nats.Msg, error) {})
-	used := func() uint64 {
+	heapSize := func() uint64 {
 		runtime.GC()
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
 		return m.HeapAlloc
 	}
-	answered := make(chan error, 1)
-	ask := func() {
-		b.Data.RequestAsync(&nats.Msg{Subject: "nobody"}, func(_ *nats.Msg, err error) { answered <- err })
-		if err := <-answered; err != nil {
+	result := make(chan error, 1)
+	sendRequest := func() {
+		b.Data.RequestAsync(&nats.Msg{Subject: "nobody"}, func(_ *nats.Msg, err error) { result <- err })
+		if err := <-result; err != nil {
 			t.Fatal(err)
 		}
 	}
-	ask()
-	before := used()
+	sendRequest()
+	before := heapSize()
 	for range requests {
-		ask()
+		sendRequest()
 	}
-	if now := used(); now > before+most {
-		t.Errorf("got %d octets more after %d answers, want at most %d", now-before, requests, most)
+	if after := heapSize(); after > before+maxGrowth {
+		t.Errorf("the heap grew by %d bytes after %d responses, want at most %d", after-before, requests, maxGrowth)
 	}
 }

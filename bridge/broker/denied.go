@@ -11,91 +11,92 @@ import (
 )
 
 const (
-	// maxDenied bounds the subjects that are remembered.
-	maxDenied = 4_096
-	// denialPatience bounds the time between a refusal's arrival and its being noted.
-	denialPatience = time.Second
-	// denialQuiet is the time between two lines in the log about one subject.
-	denialQuiet = time.Minute
+	// maxDeniedSubjects limits how many denied subjects are remembered.
+	maxDeniedSubjects = 4_096
+	// denialRecordTimeout limits the wait for nats.go to pass a received permission error to the error handler.
+	denialRecordTimeout = time.Second
+	// denialLogInterval is the minimum time between two log records about the same subject.
+	denialLogInterval = time.Minute
 )
 
-// refused is what the server refuses to this login on one connection. It says so behind the client's back: a publish, or a
-// subscription, that is refused looks as if it had been taken.
-type refused struct {
-	mu       sync.Mutex
-	subjects map[string]refusal // guarded by mu; by operation and subject
-	last     error              // guarded by mu; the latest that was noted
-	awaited  error              // guarded by mu; noted is closed when it is
-	noted    chan struct{}      // guarded by mu
+// denialTracker records the permission errors of one connection. The server reports them asynchronously, so a denied
+// publish or subscription appears to succeed.
+type denialTracker struct {
+	mu         sync.Mutex
+	subjects   map[string]denialTimes // guarded by mu; the keys come from denialKey
+	lastErr    error                  // guarded by mu; the most recently recorded error
+	awaitedErr error                  // guarded by mu; the error that waitForDenials is waiting for
+	recorded   chan struct{}          // guarded by mu; closed when awaitedErr is recorded
 }
 
-type refusal struct{ at, logged time.Time }
+type denialTimes struct{ deniedAt, loggedAt time.Time }
 
-// denial finds what is refused in the server's words.
-var denial = regexp.MustCompile(`(?i)(publish|subscription) to "([^"]+)"`)
+// denialPattern extracts the operation and the subject from the text of a permission error.
+var denialPattern = regexp.MustCompile(`(?i)(publish|subscription) to "([^"]+)"`)
 
-// note takes an error of the connection. say: the log should be told.
-func (r *refused) note(err error) (say bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.last = err
-	if err == r.awaited { //nolint:errorlint // the very same one
-		close(r.noted)
-		r.awaited = nil
+// record stores a permission error and reports whether it should be logged.
+func (d *denialTracker) record(err error) (shouldLog bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.lastErr = err
+	if err == d.awaitedErr { //nolint:errorlint // compares identity
+		close(d.recorded)
+		d.awaitedErr = nil
 	}
-	m := denial.FindStringSubmatch(err.Error())
+	m := denialPattern.FindStringSubmatch(err.Error())
 	if m == nil {
 		return true
 	}
-	if r.subjects == nil || len(r.subjects) > maxDenied {
-		r.subjects = make(map[string]refusal)
+	if d.subjects == nil || len(d.subjects) > maxDeniedSubjects {
+		d.subjects = make(map[string]denialTimes)
 	}
-	key, now := keyOf(m[1][0]|0x20 == 'p', m[2]), time.Now()
-	logged := r.subjects[key].logged
-	if say = now.Sub(logged) >= denialQuiet; say {
-		logged = now
+	key, now := denialKey(m[1][0]|0x20 == 'p', m[2]), time.Now()
+	loggedAt := d.subjects[key].loggedAt
+	if shouldLog = now.Sub(loggedAt) >= denialLogInterval; shouldLog {
+		loggedAt = now
 	}
-	r.subjects[key] = refusal{now, logged}
-	return say
+	d.subjects[key] = denialTimes{now, loggedAt}
+	return shouldLog
 }
 
-func keyOf(publish bool, subject string) string {
-	if publish {
+func denialKey(isPublish bool, subject string) string {
+	if isPublish {
 		return "publish " + subject
 	}
 	return "subscribe " + subject
 }
 
-// awaitRefusals returns when all that the server has refused up to now is noted: nats.go tells of it on another goroutine. That
-// is nearly always at once. Only one goroutine may call it.
-func (c *Conn) awaitRefusals() {
-	last := c.LastError()
-	if c.refused == nil || !errors.Is(last, nats.ErrPermissionViolation) {
+// waitForDenials returns when all permission errors received so far have been recorded. nats.go reports them on another
+// goroutine, nearly always without delay. Only one goroutine may call waitForDenials.
+func (c *Conn) waitForDenials() {
+	lastErr := c.LastError()
+	if c.denials == nil || !errors.Is(lastErr, nats.ErrPermissionViolation) {
 		return
 	}
-	r := c.refused
-	r.mu.Lock()
-	if r.last == last { //nolint:errorlint // the very same one
-		r.mu.Unlock()
+	d := c.denials
+	d.mu.Lock()
+	if d.lastErr == lastErr { //nolint:errorlint // compares identity
+		d.mu.Unlock()
 		return
 	}
-	noted := make(chan struct{})
-	r.awaited, r.noted = last, noted
-	r.mu.Unlock()
+	recorded := make(chan struct{})
+	d.awaitedErr, d.recorded = lastErr, recorded
+	d.mu.Unlock()
 	select {
-	case <-noted:
-	case <-time.After(denialPatience):
+	case <-recorded:
+	case <-time.After(denialRecordTimeout):
 	case <-c.closed:
 	}
 }
 
-// Listen subscribes, in a queue group unless that is empty, and calls live once: when the server has the subscription, or with the
-// error that prevented it. Messages may come before. It does not block; live must not either.
-func (c *Conn) Listen(subject, group string, receive nats.MsgHandler, live func(error)) *nats.Subscription {
+// SubscribeConfirmed subscribes to subject, in a queue group unless group is empty. It calls onReady once: when the
+// server has registered the subscription, or with the error that prevented that. Messages may arrive earlier.
+// SubscribeConfirmed does not block, and onReady must not block either.
+func (c *Conn) Listen(subject, group string, handler nats.MsgHandler, onReady func(error)) *nats.Subscription {
 	since := time.Now()
-	sub, err := c.QueueSubscribe(subject, group, receive)
+	sub, err := c.QueueSubscribe(subject, group, handler)
 	if err != nil {
-		live(err)
+		onReady(err)
 		return nil
 	}
 	_ = sub.SetPendingLimits(-1, PendingBytes) // Fails only on a closed subscription.
@@ -103,20 +104,21 @@ func (c *Conn) Listen(subject, group string, receive nats.MsgHandler, live func(
 		if err == nil {
 			err = c.Denied(false, subject, since)
 		}
-		live(err)
+		onReady(err)
 	})
 	return sub
 }
 
-// Denied is ErrDenied if an external NATS has refused to this login, since that time, to publish or to subscribe to a subject
-// on this connection. It is to be asked when a flush has shown that the server has dealt with it.
-func (c *Conn) Denied(publish bool, subject string, since time.Time) error {
-	if c.refused == nil {
+// CheckDenied returns ErrDenied if an external NATS server has denied a publish (or, if isPublish is false, a
+// subscription) to subject on this connection since the given time. Call it after a flush has shown that the server has
+// processed the operation.
+func (c *Conn) Denied(isPublish bool, subject string, since time.Time) error {
+	if c.denials == nil {
 		return nil
 	}
-	c.refused.mu.Lock()
-	defer c.refused.mu.Unlock()
-	if r, known := c.refused.subjects[keyOf(publish, subject)]; !known || r.at.Before(since) {
+	c.denials.mu.Lock()
+	defer c.denials.mu.Unlock()
+	if times, known := c.denials.subjects[denialKey(isPublish, subject)]; !known || times.deniedAt.Before(since) {
 		return nil
 	}
 	return fmt.Errorf("%w: %s", ErrDenied, subject)

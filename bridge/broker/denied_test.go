@@ -9,10 +9,12 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 )
 
-// TestAFlushKnowsWhatWasRefused: the client library tells of a refusal on another goroutine than of the flush that follows it.
-func TestAFlushKnowsWhatWasRefused(t *testing.T) {
-	_, address := serveNATS(t, `authorization { users: [{user: u, password: p, permissions: {publish: {deny: "secret.>"}}}] }`)
-	b, err := external(t, func(c *broker.Config) { c.URL, c.User, c.Password = address, "u", "p" })
+// TestFlushWaitsForPermissionErrors checks that CheckDenied knows of a denied publish when the following flush
+// completes, although nats.go reports the error on another goroutine.
+func TestFlushWaitsForPermissionErrors(t *testing.T) {
+	t.Parallel()
+	_, address := startNATS(t, `authorization { users: [{user: u, password: p, permissions: {publish: {deny: "secret.>"}}}] }`)
+	b, err := connectExternal(t, func(c *broker.Config) { c.URL, c.User, c.Password = address, "u", "p" })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,15 +25,15 @@ func TestAFlushKnowsWhatWasRefused(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		known := make(chan error, 2)
+		results := make(chan error, 2)
 		b.Data.FlushAsync(func(err error) {
-			known <- errors.Join(err, b.Data.Denied(true, "open."+strconv.Itoa(i), since))
-			known <- b.Data.Denied(true, denied, since)
+			results <- errors.Join(err, b.Data.Denied(true, "open."+strconv.Itoa(i), since))
+			results <- b.Data.Denied(true, denied, since)
 		})
-		if err := <-known; err != nil {
-			t.Fatalf("an open subject: %v", err)
+		if err := <-results; err != nil {
+			t.Fatalf("a permitted subject: %v", err)
 		}
-		if err := <-known; !errors.Is(err, broker.ErrDenied) {
+		if err := <-results; !errors.Is(err, broker.ErrDenied) {
 			t.Fatalf("%s: got %v, want %v", denied, err, broker.ErrDenied)
 		}
 	}

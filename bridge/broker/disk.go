@@ -8,85 +8,87 @@ import (
 	"time"
 )
 
-// ErrStore says that nothing can be stored at the moment.
+// ErrStore is returned while messages cannot be stored.
 var ErrStore = errors.New("messages cannot be stored")
 
 const (
-	// diskReserve is what is left free on the disk of the embedded server, or a quarter of a smaller disk. JetStream writes
-	// down what consumers have taken, and copies what is left of a file of 8 MiB to a new one; a stream that once finds no
-	// room for that takes nothing more until the server is started anew. So a disk that messages could fill to the end
-	// could not be emptied.
-	diskReserve = 64 << 20
-	diskShare   = 4
-	// diskFresh is how long a look at the disk holds. Others cannot write the reserve in that time.
-	diskFresh = 10 * time.Millisecond
+	// maxDiskReserve is how many bytes stay free on the embedded server's disk. On a small disk the reserve is its size
+	// divided by diskReserveDivisor. Consuming needs space too: JetStream writes consumer state, and copies the
+	// remaining messages of an 8 MiB block to a new file. If that fails once, the stream rejects all writes until the
+	// server restarts. Without a reserve, the queues on a full disk could not be emptied.
+	maxDiskReserve     = 64 << 20
+	diskReserveDivisor = 4
+	// diskRefreshInterval is how long a measurement of free space is reused. It is too short for other writers to use
+	// up the reserve.
+	diskRefreshInterval = 10 * time.Millisecond
 )
 
-// disk is where the embedded server has its store.
-type disk struct {
-	dir   string
-	found os.FileInfo // what the directory was at the start
-	began time.Time
+// diskMonitor tracks the free space on the disk that holds the embedded server's store.
+type diskMonitor struct {
+	dir        string
+	dirAtStart os.FileInfo // used to detect that the directory was replaced
+	startedAt  time.Time
 
-	room   atomic.Int64 // octets that may be stored until the next look
-	looked atomic.Int64 // when that was, in ns since began
-	wanted atomic.Int64 // octets of the largest message that found no room since there was enough
+	availableBytes  atomic.Int64 // how much may be stored until the next refresh
+	refreshedAt     atomic.Int64 // in nanoseconds since startedAt
+	maxRejectedSize atomic.Int64 // size of the largest message rejected since the last successful check
 }
 
-func newDisk(storeDir string) (*disk, error) {
-	d := &disk{dir: jetStreamDir(storeDir), began: time.Now()}
+func newDiskMonitor(storeDir string) (*diskMonitor, error) {
+	d := &diskMonitor{dir: jetStreamDir(storeDir), startedAt: time.Now()}
 	var err error
-	d.found, err = os.Stat(d.dir)
+	d.dirAtStart, err = os.Stat(d.dir)
 	return d, err
 }
 
-// Room takes room for a message on the disk of the embedded server; ErrStore: there is none, or the disk is gone. An
-// external NATS decides itself. It is fast enough for each message.
-func (b *Broker) Room(octets int) error {
+// ReserveDiskSpace reserves size bytes for a message on the embedded server's disk. It returns ErrStore if the disk is
+// full, has failed or has disappeared. For an external NATS server it does nothing. It is fast enough to be called for
+// every message.
+func (b *Broker) Room(size int) error {
 	if b.disk == nil {
 		return nil
 	}
-	if err := b.syncFault(); err != nil {
+	if err := b.syncError(); err != nil {
 		return err
 	}
-	return b.disk.take(int64(octets))
+	return b.disk.reserve(int64(size))
 }
 
-func (d *disk) take(octets int64) error {
-	fresh := time.Since(d.began)-time.Duration(d.looked.Load()) < diskFresh
-	if fresh && d.room.Add(-octets) >= 0 {
+func (d *diskMonitor) reserve(size int64) error {
+	isFresh := time.Since(d.startedAt)-time.Duration(d.refreshedAt.Load()) < diskRefreshInterval
+	if isFresh && d.availableBytes.Add(-size) >= 0 {
 		return nil
 	}
-	return d.look(octets)
+	return d.refreshAndReserve(size)
 }
 
-// check returns nil when whatever was refused before could be stored.
-func (d *disk) check() error {
-	err := d.look(d.wanted.Load())
+// check returns nil if the largest message that was rejected earlier would now fit.
+func (d *diskMonitor) check() error {
+	err := d.refreshAndReserve(d.maxRejectedSize.Load())
 	if err == nil {
-		d.wanted.Store(0)
+		d.maxRejectedSize.Store(0)
 	}
 	return err
 }
 
-// look finds out what may be stored, and takes room for so many octets.
-func (d *disk) look(octets int64) error {
-	now, err := os.Stat(d.dir)
+// refreshAndReserve measures the free space and reserves messageSize bytes of it.
+func (d *diskMonitor) refreshAndReserve(messageSize int64) error {
+	info, err := os.Stat(d.dir)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w: the store of the embedded NATS: %w", ErrStore, err)
-	case !os.SameFile(now, d.found):
+	case !os.SameFile(info, d.dirAtStart):
 		return fmt.Errorf("%w: %s is not the directory that it was at the start; restart natstomp", ErrStore, d.dir)
 	}
 	free, size, err := diskSpace(d.dir)
 	if err != nil {
 		return fmt.Errorf("%w: the disk of %s: %w", ErrStore, d.dir, err)
 	}
-	reserve := min(diskReserve, size/diskShare)
-	d.room.Store(free - reserve - octets)
-	d.looked.Store(int64(time.Since(d.began)))
-	if free-reserve < octets || free <= reserve {
-		d.wanted.Store(max(octets, d.wanted.Load()))
+	reserve := min(maxDiskReserve, size/diskReserveDivisor)
+	d.availableBytes.Store(free - reserve - messageSize)
+	d.refreshedAt.Store(int64(time.Since(d.startedAt)))
+	if free-reserve < messageSize || free <= reserve {
+		d.maxRejectedSize.Store(max(messageSize, d.maxRejectedSize.Load()))
 		return fmt.Errorf("%w: the disk of %s is full; %d KiB of it stay free so that consumers can empty the queues", ErrStore, d.dir, reserve>>10)
 	}
 	return nil

@@ -4,5 +4,5 @@ package broker
 
 import "math"
 
-// diskSpace is not known here.
-func diskSpace(string) (free, size int64, err error) { return math.MaxInt64, math.MaxInt64, nil }
+// diskSpace reports unlimited space, because it is not implemented for this platform.
+func diskSpace(string) (freeSlots, size int64, err error) { return math.MaxInt64, math.MaxInt64, nil }

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// diskSpace is what the disk of a directory has free for this process, and in all, in octets; or why nothing can be written
-// there.
+// diskSpace returns the bytes available to this process on the disk that holds dir, and the disk's total size. It
+// returns an error if dir is not writable.
 func diskSpace(dir string) (free, size int64, err error) {
 	if err := unix.Access(dir, unix.W_OK); err != nil {
 		return 0, 0, err
@@ -18,12 +18,13 @@ func diskSpace(dir string) (free, size int64, err error) {
 	if err := unix.Statfs(dir, &s); err != nil {
 		return 0, 0, err
 	}
-	free, size = space(&s)
+	free, size = spaceFromStatfs(&s)
 	return free, size, nil
 }
 
-// space is the same as a file system tells it. One in memory without a limit tells 0 of 0.
-func space(s *unix.Statfs_t) (free, size int64) {
+// spaceFromStatfs converts the result of statfs to bytes. A RAM file system without a size limit reports zero blocks,
+// which counts as unlimited.
+func spaceFromStatfs(s *unix.Statfs_t) (free, size int64) {
 	if s.Blocks == 0 {
 		return math.MaxInt64, math.MaxInt64
 	}

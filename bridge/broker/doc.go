@@ -1,12 +1,13 @@
-// Package broker gives natstomp its NATS: an in-process nats-server with JetStream on disk, or an external one, reached
-// through one connection per role. It also keeps the marks file, which tells after a restart what may have been delivered
-// before (DESIGN section 4.3).
+// Package broker connects natstomp to NATS. It either runs an embedded nats-server with JetStream or connects to an
+// external server, and provides one connection for each [Role]. It also saves the delivery watermarks, which identify
+// the messages that may have been delivered before a restart.
 //
-//	connections      conn.go, request.go (answers), flush.go, link.go (broken ones), denied.go (what NATS refuses)
-//	embedded server  embedded.go, gather.go, disk.go, durable.go (what a PubAck is worth), torn.go, lock_unix.go, marks.go
-//	external server  external.go, group.go (its connections move together), join.go
+// The files are grouped as follows:
 //
-// health.go tells whether messages can be stored, standstill.go whether the process was stopped.
+//   - Connections: conn.go, request.go, flush.go, reconnect_guard.go and permission_errors.go.
+//   - The embedded server: embedded.go, server_version.go, jetstream_lock.go and readahead.go.
+//   - Its store: group_commit.go, disk.go, incomplete_batch.go, watermarks.go and lock_unix.go.
+//   - An external server: external.go, conn_group.go and jetstream_probe.go.
 //
-// The server's own documentation of JetStream and of server.Options is the reference for what is set here.
+// This package is not a supported API and may change in any release.
 package broker

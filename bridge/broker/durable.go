@@ -10,43 +10,43 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/config"
-
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
+	"github.com/natstomp/natstomp/connector/config"
 )
 
-// rewriteInterval is how often the embedded server looks whether blocks are worth writing anew. It syncs them then, too, but that is left
-// to the Syncer.
-const rewriteInterval = time.Minute
+// compactionInterval is how often the embedded server looks for blocks that are worth compacting. The server also syncs
+// at this interval, but natstomp relies on its own fsync.Syncer for that.
+const compactionInterval = time.Minute
 
-// jetStreamDir is where an embedded server has its streams.
+// jetStreamDir returns the directory in which the embedded server stores its streams.
 func jetStreamDir(storeDir string) string { return filepath.Join(storeDir, "jetstream") }
 
-// checkDisk looks what the disk of the store is, before the server starts. After an unclean stop it may not have what the system shows:
-// a sync that failed looks like any other end.
-func (b *Broker) checkDisk() error {
-	if !b.marks.Clean {
-		if err := fsync.Reread(jetStreamDir(b.storeDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// inspectStore examines the store directory before the server starts. An unclean stop may have followed a failed sync,
+// in which case the page cache holds data that is not on disk. The cache is therefore dropped.
+func (b *Broker) inspectStore() error {
+	if !b.watermarks.Clean {
+		if err := fsync.DropPageCache(jetStreamDir(b.storeDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("nats.embedded.store_dir: %w", err)
 		}
-		b.unclean = fsync.Written(jetStreamDir(b.storeDir))
+		b.uncleanStreams = fsync.StreamsWithData(jetStreamDir(b.storeDir))
 	}
 	var err error
-	b.inMemory, err = fsync.InMemory(b.storeDir)
+	b.storeInRAM, err = fsync.InMemory(b.storeDir)
 	return err
 }
 
-// startSync begins to put on disk what the embedded server writes. With fsync a PubAck counts from then on.
-func (b *Broker) startSync(log *serverLog) (err error) {
-	if b.synced, err = fsync.New(jetStreamDir(b.storeDir), b.Data.expects, b.lookupStream); err != nil {
+// startSyncer starts syncing the files that the embedded server writes. With durability fsync, PubAcks are from now on
+// held until their messages are on disk.
+func (b *Broker) startSyncer(log *serverLog) (err error) {
+	if b.syncer, err = fsync.New(jetStreamDir(b.storeDir), b.Data.expectsResponses, b.lookupStream); err != nil {
 		return err
 	}
-	log.synced.Store(b.synced)
+	log.syncer.Store(b.syncer)
 	if b.cfg.Embedded.Durability == config.DurabilityFsync {
-		b.Data.hold = b.holdPubAck
+		b.Data.holdResponse = b.holdPubAck
 	}
 	return nil
 }
@@ -80,7 +80,7 @@ func (b *Broker) holdPubAck(m *nats.Msg, release func(error)) {
 		release(errUnknownPubAck)
 		return
 	}
-	b.synced.Wait(string(name), release)
+	b.syncer.Wait(string(name), release)
 }
 
 // pubAckPrefix is how nats-server starts every successful PubAck.
@@ -103,23 +103,25 @@ func pubAckStream(data []byte) []byte {
 	return []byte(ack.Stream)
 }
 
-// Sync returns when all that the embedded server has written is on disk, or with why it may not be. An external NATS is as it is set up.
+// Sync returns when all data that the embedded server has written is on disk. An error means that it may not be. Sync
+// does nothing if the server, embedded or external, is responsible for syncing.
 func (b *Broker) Sync() error {
-	if b.synced == nil {
+	if b.syncer == nil {
 		return nil
 	}
-	return storeFault(b.synced.Sync())
+	return toStoreError(b.syncer.Sync())
 }
 
-// syncFault is nil until the disk has refused something.
-func (b *Broker) syncFault() error {
-	if b.synced == nil {
+// syncError returns the error of the first failed sync, or nil.
+func (b *Broker) syncError() error {
+	if b.syncer == nil {
 		return nil
 	}
-	return storeFault(b.synced.Fault())
+	return toStoreError(b.syncer.Err())
 }
 
-func storeFault(err error) error {
+// toStoreError converts an error of the fsync package to ErrStopped or ErrStore.
+func toStoreError(err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -129,16 +131,17 @@ func storeFault(err error) error {
 	return fmt.Errorf("%w: %w; once the disk is well, restart natstomp", ErrStore, err)
 }
 
-// AwaitDurable returns when a stream is on disk, with what it holds and what its consumers are, where a PubAck means that of messages.
+// AwaitDurable returns when a stream's configuration, messages and consumer configurations are on disk. It returns
+// immediately unless natstomp also holds PubAcks until their messages are synced.
 func (b *Broker) AwaitDurable(ctx context.Context, stream string) error {
-	if b.Data.hold == nil {
+	if b.Data.holdResponse == nil {
 		return nil
 	}
 	done := make(chan error, 1)
-	b.synced.Wait(stream, func(err error) { done <- err })
+	b.syncer.Wait(stream, func(err error) { done <- err })
 	select {
 	case err := <-done:
-		return storeFault(err)
+		return toStoreError(err)
 	case <-ctx.Done():
 		return ctx.Err()
 	}

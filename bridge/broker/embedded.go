@@ -22,19 +22,19 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 )
 
-// startTimeout bounds the recovery of the store.
+// startTimeout limits how long the embedded server may take to recover its store.
 const startTimeout = 30 * time.Second
 
-// unlimited is the JetStream reservation limit: every queue reserves its full size, which is a bound and not a promise
-// of space; a full disk shows as an error of the publish.
-const unlimited = int64(1) << 62
+// unlimitedStorage is the limit on JetStream's storage reservations. Every queue reserves its maximum size, which is
+// only an upper bound, so reservations may exceed the disk. A full disk makes publishes fail instead.
+const unlimitedStorage = int64(1) << 62
 
-// maxPending is what the server may hold for one connection before it cuts it.
-const maxPending = 1 << 30
+// maxServerPendingBytes is how much the server buffers for one connection before it closes that connection.
+const maxServerPendingBytes = 1 << 30
 
 func (b *Broker) startEmbedded(ctx context.Context, o Options) error {
 	cfg := b.cfg.Embedded
-	dir, err := absolute(cfg.StoreDir)
+	dir, err := absoluteStoreDir(cfg.StoreDir)
 	if err != nil {
 		return err
 	}
@@ -45,10 +45,10 @@ func (b *Broker) startEmbedded(ctx context.Context, o Options) error {
 	if b.lock, err = lockDir(dir); err != nil {
 		return err
 	}
-	if b.marks, err = loadMarks(dir); err != nil {
+	if b.watermarks, err = readWatermarks(dir); err != nil {
 		return err
 	}
-	if err := b.checkDisk(); err != nil {
+	if err := b.inspectStore(); err != nil {
 		return err
 	}
 	opts, err := embeddedOptions(cfg, dir, o.MaxPayload)
@@ -56,7 +56,7 @@ func (b *Broker) startEmbedded(ctx context.Context, o Options) error {
 		return err
 	}
 	useSyncer := configureSync(opts, cfg.Durability, o)
-	b.login = ownLogin(opts)
+	b.login = internalLogin(opts)
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("embedded NATS: %w", err)
 	}
@@ -66,16 +66,16 @@ func (b *Broker) startEmbedded(ctx context.Context, o Options) error {
 	if err := b.awaitReady(ctx, logger); err != nil || b.Storage() == jetstream.MemoryStorage {
 		return err
 	}
-	if b.disk, err = newDisk(dir); err != nil || !useSyncer || b.inMemory {
+	if b.disk, err = newDiskMonitor(dir); err != nil || !useSyncer || b.storeInRAM {
 		return err
 	}
-	return b.startSync(logger)
+	return b.startSyncer(logger)
 }
 
 func (b *Broker) awaitReady(ctx context.Context, logger *serverLog) error {
 	deadline := time.Now().Add(startTimeout)
 	for !b.srv.ReadyForConnections(100 * time.Millisecond) {
-		if text := logger.fatal.Load(); text != nil {
+		if text := logger.fatalMessage.Load(); text != nil {
 			return fmt.Errorf("embedded NATS: %s", *text)
 		}
 		if err := ctx.Err(); err != nil {
@@ -85,15 +85,16 @@ func (b *Broker) awaitReady(ctx context.Context, logger *serverLog) error {
 			return fmt.Errorf("embedded NATS: not ready within %s", startTimeout)
 		}
 	}
-	if text := logger.fatal.Load(); text != nil {
+	if text := logger.fatalMessage.Load(); text != nil {
 		return fmt.Errorf("embedded NATS: %s", *text)
 	}
 	if !b.srv.JetStreamEnabled() {
 		return errors.New("embedded NATS: JetStream could not be enabled")
 	}
-	// With accounts of its own a configuration names those that have JetStream, and cannot name natstomp's.
-	if own := b.srv.GlobalAccount(); own != nil && !own.JetStreamEnabled() {
-		if err := own.EnableJetStream(nil, nil); err != nil {
+	// A config file that defines accounts enables JetStream per account, and cannot name the global account that
+	// natstomp uses.
+	if account := b.srv.GlobalAccount(); account != nil && !account.JetStreamEnabled() {
+		if err := account.EnableJetStream(nil, nil); err != nil {
 			return fmt.Errorf("embedded NATS: JetStream of natstomp's own account: %w", err)
 		}
 	}
@@ -118,12 +119,12 @@ func embeddedOptions(cfg config.EmbeddedNATS, dir string, maxPayload int) (*serv
 	opts.NoSystemAccount = false
 	opts.JetStream = true
 	opts.StoreDir = dir
-	opts.JetStreamMaxStore = unlimited
-	opts.JetStreamMaxMemory = unlimited
+	opts.JetStreamMaxStore = unlimitedStorage
+	opts.JetStreamMaxMemory = unlimitedStorage
 	opts.JetStreamLimits.DefaultMaxConsumers = -1
 	opts.MaxPayload = int32(maxPayload)
-	// The pulls of all sessions end in one connection; its reader never waits, but a burst of them may be large.
-	opts.MaxPending = max(opts.MaxPending, maxPending)
+	// All sessions share one connection for their pulled messages. Its reader never blocks, but a burst can be large.
+	opts.MaxPending = max(opts.MaxPending, maxServerPendingBytes)
 	if err := setListen(opts, cfg.Listen); err != nil {
 		return nil, err
 	}
@@ -143,7 +144,7 @@ func setListen(opts *server.Options, listen string) error {
 	if err != nil {
 		return fmt.Errorf("nats.embedded.listen %q: %w", listen, err)
 	}
-	// The server only logs a port that is taken, so try it first.
+	// The server only logs an error if the port is in use, so check the port first.
 	l, err := net.Listen("tcp", listen)
 	if err != nil {
 		return fmt.Errorf("nats.embedded.listen: %w; if a NATS server runs there, use it with --nats-url nats://%s, "+
@@ -153,14 +154,14 @@ func setListen(opts *server.Options, listen string) error {
 		return err
 	}
 	if port == 0 {
-		port = server.RANDOM_PORT // The server's word for it; ours may be taken by now.
+		port = server.RANDOM_PORT // Let the server pick a port. The port of the check above may be in use by now.
 	}
 	opts.Host, opts.Port = host, port
 	return nil
 }
 
-// addUsers adds the configured users and, as soon as anybody must log in, one of natstomp's own with a password that
-// only this process knows.
+// addUsers adds the configured users. If the server then requires a login, addUsers also adds an internal user with a
+// random password that only this process knows.
 func addUsers(opts *server.Options, users []string) error {
 	for _, u := range users {
 		name, password, ok := strings.Cut(u, ":")
@@ -169,23 +170,23 @@ func addUsers(opts *server.Options, users []string) error {
 		}
 		opts.Users = append(opts.Users, &server.User{Username: name, Password: password})
 	}
-	if opts.Username != "" { // The server looks at a single user only where there are no others.
+	if opts.Username != "" { // The server ignores Username if Users is not empty.
 		opts.Users = append(opts.Users, &server.User{Username: opts.Username, Password: opts.Password})
 		opts.Username, opts.Password = "", ""
 	}
 	if len(opts.Users) > 0 || len(opts.Nkeys) > 0 {
-		opts.Users = append(opts.Users, &server.User{Username: internalName, Password: rand.Text()})
+		opts.Users = append(opts.Users, &server.User{Username: internalUser, Password: rand.Text()})
 	}
 	return nil
 }
 
-// internalName is the login of natstomp's own connections where the embedded server has users.
-const internalName = "natstomp-internal"
+// internalUser is the user name of natstomp's own connections if the embedded server has users.
+const internalUser = "natstomp-internal"
 
-// ownLogin is how natstomp's own connections log in; nil when nobody must.
-func ownLogin(opts *server.Options) nats.Option {
+// internalLogin returns the credentials for natstomp's own connections, or nil if the server requires no login.
+func internalLogin(opts *server.Options) nats.Option {
 	for _, u := range opts.Users {
-		if u.Username == internalName {
+		if u.Username == internalUser {
 			return nats.UserInfo(u.Username, u.Password)
 		}
 	}
@@ -195,11 +196,12 @@ func ownLogin(opts *server.Options) nats.Option {
 	return nil
 }
 
-// serverLog passes the server's log on. Notices are debug here: natstomp prints its own start block.
+// serverLog forwards the embedded server's log to slog. Notices are logged at debug level, because natstomp prints its
+// own startup banner.
 type serverLog struct {
-	log    *slog.Logger
-	fatal  atomic.Pointer[string]
-	synced atomic.Pointer[fsync.Syncer] // told of what the disk refuses; nil: nobody is
+	log          *slog.Logger
+	fatalMessage atomic.Pointer[string]
+	syncer       atomic.Pointer[fsync.Syncer] // if not nil, is notified of the server's failed syncs
 }
 
 var _ server.Logger = (*serverLog)(nil)
@@ -209,22 +211,23 @@ func (l *serverLog) Warnf(format string, v ...any)   { l.write(slog.LevelWarn, f
 func (l *serverLog) Debugf(format string, v ...any)  { l.write(slog.LevelDebug, format, v) }
 func (l *serverLog) Tracef(string, ...any)           {}
 
-// Errorf looks for a sync that failed: who was told of it is the only one.
+// Errorf logs an error and reports a failed sync to the syncer. The kernel returns a write error only to the first
+// caller of fsync, so the syncer would not see the error otherwise.
 func (l *serverLog) Errorf(format string, v ...any) {
-	synced := l.synced.Load()
+	syncer := l.syncer.Load()
 	for _, value := range v {
-		var fault *fs.PathError
-		if err, ok := value.(error); ok && synced != nil && errors.As(err, &fault) && fault.Op == "sync" {
-			synced.Fail(err)
+		var pathErr *fs.PathError
+		if err, ok := value.(error); ok && syncer != nil && errors.As(err, &pathErr) && pathErr.Op == "sync" {
+			syncer.Fail(err)
 		}
 	}
 	l.write(slog.LevelError, format, v)
 }
 
-// Fatalf keeps the text for Start; the process goes on until Start has returned it.
+// Fatalf saves the message, which Start then returns as an error. It does not exit the process.
 func (l *serverLog) Fatalf(format string, v ...any) {
 	text := fmt.Sprintf(format, v...)
-	l.fatal.CompareAndSwap(nil, &text)
+	l.fatalMessage.CompareAndSwap(nil, &text)
 	l.write(slog.LevelError, format, v)
 }
 

@@ -20,16 +20,17 @@ import (
 )
 
 const (
-	// dialTimeout bounds one attempt to connect to one server.
+	// dialTimeout limits one attempt to connect to one server.
 	dialTimeout = 3 * time.Second
-	// pingInterval and pingsOut say after what time a server that answers nothing is given up.
-	pingInterval = 5 * time.Second
-	pingsOut     = 2
+	// A server counts as dead after maxPingsOutstanding unanswered pings, which are sent every pingInterval.
+	pingInterval        = 5 * time.Second
+	maxPingsOutstanding = 2
 )
 
-// startExternal makes the connections. NATS may be down: then they are made as soon as it is there.
+// startExternal creates the connections to an external NATS server. If the server is down, they connect as soon as it
+// is available.
 func (b *Broker) startExternal() error {
-	e := &external{cfg: b.cfg}
+	e := &externalNATS{cfg: b.cfg}
 	if b.cfg.Context != "" {
 		settings, err := readContext(b.cfg.Context)
 		if err != nil {
@@ -37,31 +38,31 @@ func (b *Broker) startExternal() error {
 		}
 		e.settings = settings
 	}
-	b.ext = e
-	b.links = newGroup(b.log, b.conns())
-	for _, m := range b.links.members {
-		nc, err := e.connect(append(b.commonOptions(m.role), b.links.options(m.role, e.urls())...))
+	b.external = e
+	b.connGroup = newConnGroup(b.log, b.conns())
+	for _, m := range b.connGroup.members {
+		nc, err := e.connect(append(b.commonOptions(m.role), b.connGroup.options(m.role, e.urls())...))
 		if err != nil {
 			return fmt.Errorf("connecting to NATS: %w", err)
 		}
 		if err := m.conn.start(nc); err != nil {
 			return fmt.Errorf("listening for answers of NATS: %w", err)
 		}
-		b.links.add(m.role, nc)
+		b.connGroup.add(m.role, nc)
 	}
 	var err error
 	b.JS, err = e.jetStream(b.Control.Conn)
 	return err
 }
 
-// external is what leads to a NATS outside.
-type external struct {
+// externalNATS holds the settings for connecting to an external NATS server.
+type externalNATS struct {
 	cfg      Config
-	settings natscontext.Settings // of the context; empty without one
+	settings natscontext.Settings // from the NATS CLI context, if there is one
 }
 
-// urls are the servers to try. nats.url wins over the context's.
-func (e *external) urls() []string {
+// urls returns the servers to try. The setting nats.url takes precedence over the URL of the context.
+func (e *externalNATS) urls() []string {
 	list := e.cfg.URL
 	if list == "" {
 		list = e.settings.URL
@@ -73,13 +74,13 @@ func (e *external) urls() []string {
 		}
 	}
 	if len(urls) == 0 {
-		urls = []string{nats.DefaultURL} // As the nats command line tool does with a context that has none.
+		urls = []string{nats.DefaultURL} // The NATS CLI uses the same default for a context without a URL.
 	}
 	return urls
 }
 
-// address is urls for people, without logins.
-func (e *external) address() string {
+// address returns the URLs for display, without credentials.
+func (e *externalNATS) address() string {
 	urls := e.urls()
 	for i, text := range urls {
 		if u, err := url.Parse(text); err == nil && u.User != nil {
@@ -90,12 +91,12 @@ func (e *external) address() string {
 	return strings.Join(urls, ",")
 }
 
-func (e *external) connect(opts []nats.Option) (*nats.Conn, error) {
-	own, err := e.options()
+func (e *externalNATS) connect(opts []nats.Option) (*nats.Conn, error) {
+	configured, err := e.options()
 	if err != nil {
 		return nil, err
 	}
-	opts = append(own, opts...)
+	opts = append(configured, opts...)
 	if e.cfg.Context == "" {
 		return nats.Connect(strings.Join(e.urls(), ","), opts...)
 	}
@@ -103,19 +104,20 @@ func (e *external) connect(opts []nats.Option) (*nats.Conn, error) {
 	return nc, err
 }
 
-// options are the login and the transport security of the configuration; they win over the context's.
-func (e *external) options() ([]nats.Option, error) {
+// options returns the credentials and TLS settings of the configuration. They take precedence over those of the
+// context.
+func (e *externalNATS) options() ([]nats.Option, error) {
 	c := e.cfg
 	opts := []nats.Option{
 		nats.RetryOnFailedConnect(true),
 		nats.IgnoreAuthErrorAbort(), // Credentials may be renewed while natstomp runs.
 		nats.Timeout(dialTimeout),
 		nats.PingInterval(pingInterval),
-		nats.MaxPingsOutstanding(pingsOut),
-		nats.FlusherTimeout(pingsOut * pingInterval), // Publishes hold the connection's lock while they write.
+		nats.MaxPingsOutstanding(maxPingsOutstanding),
+		nats.FlusherTimeout(maxPingsOutstanding * pingInterval), // A publish holds the connection's lock while it writes.
 	}
 	if c.Creds != "" || c.NKey != "" || c.User != "" || c.Token != "" {
-		opts = append(opts, forgetLogin)
+		opts = append(opts, clearCredentials)
 	}
 	switch {
 	case c.Creds != "":
@@ -140,25 +142,25 @@ func (e *external) options() ([]nats.Option, error) {
 	if c.TLS.First {
 		opts = append(opts, nats.TLSHandshakeFirst())
 	}
-	return append(opts, atLeastTLS12), nil
+	return append(opts, requireTLS12), nil
 }
 
-// forgetLogin takes the context's login away.
-func forgetLogin(o *nats.Options) error {
+// clearCredentials is a nats.Option that removes the credentials set by the context.
+func clearCredentials(o *nats.Options) error {
 	o.User, o.Password, o.Token, o.Nkey = "", "", "", ""
 	o.UserInfo, o.TokenHandler, o.UserJWT, o.SignatureCB = nil, nil, nil, nil
 	return nil
 }
 
-func atLeastTLS12(o *nats.Options) error {
+func requireTLS12(o *nats.Options) error {
 	if o.TLSConfig != nil {
 		o.TLSConfig.MinVersion = max(o.TLSConfig.MinVersion, tls.VersionTLS12)
 	}
 	return nil
 }
 
-// jetStream is the JetStream API in the domain, or under the prefix, that the configuration or the context names.
-func (e *external) jetStream(nc *nats.Conn) (jetstream.JetStream, error) {
+// jetStream returns the JetStream API for the domain or API prefix in the configuration or the context.
+func (e *externalNATS) jetStream(nc *nats.Conn) (jetstream.JetStream, error) {
 	switch {
 	case e.cfg.Domain != "":
 		return jetstream.NewWithDomain(nc, e.cfg.Domain)
@@ -170,21 +172,21 @@ func (e *external) jetStream(nc *nats.Conn) (jetstream.JetStream, error) {
 	return jetstream.New(nc)
 }
 
-// firstServer puts the server with that host in front and keeps the order of the rest.
-func firstServer(urls []string, host string) []string {
-	i := slices.IndexFunc(urls, func(text string) bool { return hostOf(text) == host })
+// moveHostToFront returns urls with the URL of host in first place. The other URLs keep their order.
+func moveHostToFront(urls []string, host string) []string {
+	i := slices.IndexFunc(urls, func(text string) bool { return hostPort(text) == host })
 	if i <= 0 {
 		return urls
 	}
 	return slices.Concat(urls[i:i+1], urls[:i], urls[i+1:])
 }
 
-// hostOf is host:port of a URL as nats.go completes it.
-func hostOf(text string) string {
-	if !strings.Contains(text, "://") {
-		text = "nats://" + text
+// hostPort returns the host:port of a server URL, with the same default ports as nats.go.
+func hostPort(rawURL string) string {
+	if !strings.Contains(rawURL, "://") {
+		rawURL = "nats://" + rawURL
 	}
-	u, err := url.Parse(text)
+	u, err := url.Parse(rawURL)
 	if err != nil {
 		return ""
 	}
@@ -200,8 +202,8 @@ func hostOf(text string) string {
 	return u.Host
 }
 
-// readContext reads a context of the nats command line tool, named or given as an absolute path. It refuses what
-// natstomp does not honour: to connect with less than a context says would be another login than the operator's.
+// readContext reads a context of the NATS CLI, given by name or by absolute path. It rejects settings that natstomp
+// does not support, because ignoring them would log in with other credentials than the operator intended.
 func readContext(name string) (natscontext.Settings, error) {
 	var s natscontext.Settings
 	path, err := contextPath(name)
@@ -218,19 +220,19 @@ func readContext(name string) (natscontext.Settings, error) {
 	if err := json.Unmarshal(data, &s); err != nil {
 		return s, fmt.Errorf("the context %q is no JSON of the nats tool: %w", name, err)
 	}
-	for _, refused := range []struct{ key, value, instead string }{
+	for _, unsupported := range []struct{ key, value, hint string }{
 		{"nsc", s.NSCLookup, "it runs another program: export a credentials file with nsc and name that in creds"},
 		{"user_jwt", s.UserJwt, "use creds, which holds the token and its key"},
 		{"windows_cert_store", s.WinCertStoreType, "use cert and key"},
 	} {
-		if refused.value != "" {
-			return s, fmt.Errorf("the context %q has %s, which is not supported: %s", name, refused.key, refused.instead)
+		if unsupported.value != "" {
+			return s, fmt.Errorf("the context %q has %s, which is not supported: %s", name, unsupported.key, unsupported.hint)
 		}
 	}
 	return s, nil
 }
 
-// contextPath is where the nats tool keeps a context.
+// contextPath returns the file in which the NATS CLI stores a context.
 func contextPath(name string) (string, error) {
 	if filepath.IsAbs(name) {
 		return name, nil

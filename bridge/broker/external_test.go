@@ -19,20 +19,22 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/config"
-
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/nats-io/nkeys"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
-// serveNATS starts a server of its own with that configuration and returns host:port of it.
-func serveNATS(t *testing.T, config string) (*server.Server, string) {
+// startNATS starts a standalone server with the given configuration text, and returns it with its host:port.
+func startNATS(t *testing.T, config string) (*server.Server, string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "nats.conf")
-	text := fmt.Sprintf("listen: \"127.0.0.1:-1\"\njetstream { store_dir: %q }\n%s", t.TempDir(), config)
+	text := fmt.Sprintf("listen: \"127.0.0.1:-1\"\njetstream { store_dir: %q }\n%s", natstest.StoreDir(t), config)
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -40,36 +42,27 @@ func serveNATS(t *testing.T, config string) (*server.Server, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	opts.NoSigs, opts.NoLog = true, true
-	srv, err := server.NewServer(opts)
-	if err != nil {
-		t.Fatal(err)
-	}
-	srv.Start()
-	t.Cleanup(func() { srv.Shutdown(); srv.WaitForShutdown() })
-	if !srv.ReadyForConnections(20 * time.Second) {
-		t.Fatal("NATS is not ready")
-	}
+	srv := natstest.Start(t, opts)
 	return srv, srv.Addr().String()
 }
 
-// external starts a broker on an external NATS and joins it.
-func external(t *testing.T, change func(*broker.Config)) (*broker.Broker, error) {
+// connectExternal starts a broker for an external NATS server and returns it with the result of ProbeJetStream.
+func connectExternal(t *testing.T, configure func(*broker.Config)) (*broker.Broker, error) {
 	t.Helper()
 	cfg := config.DefaultNATS()
-	change(&cfg)
-	b, err := broker.Start(t.Context(), cfg, options())
+	configure(&cfg)
+	b, err := broker.Start(t.Context(), cfg, testOptions())
 	if err != nil {
 		return nil, err
 	}
-	t.Cleanup(func() { stop(t, b, nil) })
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	t.Cleanup(func() { stopBroker(t, b, nil) })
+	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	return b, b.Join(ctx)
 }
 
-// write puts text into a file of the test and returns its path.
-func write(t *testing.T, name string, text []byte) string {
+// writeFile writes a temporary file and returns its path.
+func writeFile(t *testing.T, name string, text []byte) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
 	if err := os.WriteFile(path, text, 0o600); err != nil {
@@ -78,8 +71,8 @@ func write(t *testing.T, name string, text []byte) string {
 	return path
 }
 
-// working fails the test unless all roles of b work.
-func working(t *testing.T, b *broker.Broker) {
+// checkWorking fails the test unless b is ready, can store a message, and has all its connections on one server.
+func checkWorking(t *testing.T, b *broker.Broker) {
 	t.Helper()
 	if err := b.Ready(); err != nil {
 		t.Fatal(err)
@@ -98,6 +91,7 @@ func working(t *testing.T, b *broker.Broker) {
 }
 
 func TestLogins(t *testing.T) {
+	t.Parallel()
 	pair, err := nkeys.CreateUser()
 	if err != nil {
 		t.Fatal(err)
@@ -111,24 +105,24 @@ func TestLogins(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, test := range map[string]struct {
-		config string
-		change func(c *broker.Config, address string)
+		config    string
+		configure func(c *broker.Config, address string)
 	}{
-		"none":        {"", func(c *broker.Config, at string) { c.URL = at }},
-		"user":        {"authorization { user: u, password: p }", func(c *broker.Config, at string) { c.URL, c.User, c.Password = at, "u", "p" }},
-		"in the url":  {"authorization { user: u, password: p }", func(c *broker.Config, at string) { c.URL = "nats://u:p@" + at }},
-		"token":       {"authorization { token: secret }", func(c *broker.Config, at string) { c.URL, c.Token = at, "secret" }},
-		"nkey":        {"authorization { users: [{nkey: " + public + "}] }", func(c *broker.Config, at string) { c.URL, c.NKey = at, write(t, "seed", seed) }},
-		"a list":      {"", func(c *broker.Config, at string) { c.URL = "nats://127.0.0.1:1, " + at }},
-		"explicit r1": {"", func(c *broker.Config, at string) { c.URL, c.Replicas = at, "1" }},
+		"none":        {"", func(c *broker.Config, address string) { c.URL = address }},
+		"user":        {"authorization { user: u, password: p }", func(c *broker.Config, address string) { c.URL, c.User, c.Password = address, "u", "p" }},
+		"in the url":  {"authorization { user: u, password: p }", func(c *broker.Config, address string) { c.URL = "nats://u:p@" + address }},
+		"token":       {"authorization { token: secret }", func(c *broker.Config, address string) { c.URL, c.Token = address, "secret" }},
+		"nkey":        {"authorization { users: [{nkey: " + public + "}] }", func(c *broker.Config, address string) { c.URL, c.NKey = address, writeFile(t, "seed", seed) }},
+		"a list":      {"", func(c *broker.Config, address string) { c.URL = "nats://127.0.0.1:1, " + address }},
+		"explicit r1": {"", func(c *broker.Config, address string) { c.URL, c.Replicas = address, "1" }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, address := serveNATS(t, test.config)
-			b, err := external(t, func(c *broker.Config) { test.change(c, address) })
+			_, address := startNATS(t, test.config)
+			b, err := connectExternal(t, func(c *broker.Config) { test.configure(c, address) })
 			if err != nil {
 				t.Fatal(err)
 			}
-			working(t, b)
+			checkWorking(t, b)
 			if got, want := b.Durability(), "nats;r=1"; got != want {
 				t.Errorf("durability: got %q, want %q", got, want)
 			}
@@ -143,33 +137,36 @@ func TestLogins(t *testing.T) {
 }
 
 func TestOperatorMode(t *testing.T) {
-	// Made by server's own rules: an operator, an account with JetStream, a user.
-	config, creds := operator(t)
-	_, address := serveNATS(t, config)
-	b, err := external(t, func(c *broker.Config) { c.URL, c.Creds = address, write(t, "user.creds", creds) })
+	t.Parallel()
+	serverConfig, creds := newOperatorSetup(t)
+	_, address := startNATS(t, serverConfig)
+	b, err := connectExternal(t, func(c *broker.Config) { c.URL, c.Creds = address, writeFile(t, "user.creds", creds) })
 	if err != nil {
 		t.Fatal(err)
 	}
-	working(t, b)
+	checkWorking(t, b)
 }
 
-func TestRefusedLoginIsTriedAgain(t *testing.T) {
-	srv, address := serveNATS(t, "authorization { user: u, password: wrong }")
-	var log logText
+func TestRejectedLoginIsRetried(t *testing.T) {
+	tier.Full(t)
+	srv, address := startNATS(t, "authorization { user: u, password: wrong }")
+	var log logBuffer
 	cfg := config.DefaultNATS()
 	cfg.URL, cfg.User, cfg.Password = address, "u", "p"
-	o := options()
+	o := testOptions()
 	o.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	b, err := broker.Start(t.Context(), cfg, o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer stop(t, b, nil)
+	defer stopBroker(t, b, nil)
+	// nats.go reports the rejected login asynchronously.
+	poll.True(t, "the login is rejected", func() bool { return strings.Contains(log.String(), "uthorization") })
 	if err := b.Join(t.Context()); !errors.Is(err, broker.ErrNotReady) || !strings.Contains(err.Error(), "uthorization") {
-		t.Errorf("Join: got %v, want that the login is refused", err)
+		t.Errorf("Join: got %v, want an authorization error", err)
 	}
 	if err := b.Ready(); !errors.Is(err, broker.ErrNotReady) || !strings.Contains(err.Error(), "uthorization") {
-		t.Errorf("Ready: got %v, want that the login is refused", err)
+		t.Errorf("Ready: got %v, want an authorization error", err)
 	}
 	if got := b.Durability(); got != "" {
 		t.Errorf("durability before Join: got %q, want none", got)
@@ -177,26 +174,19 @@ func TestRefusedLoginIsTriedAgain(t *testing.T) {
 	port := srv.Addr().(*net.TCPAddr).Port
 	srv.Shutdown()
 	srv.WaitForShutdown()
-	restarted, err := server.NewServer(&server.Options{
-		Host: "127.0.0.1", Port: port, Username: "u", Password: "p", JetStream: true, StoreDir: t.TempDir(), NoSigs: true, NoLog: true,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	restarted.Start()
-	defer func() { restarted.Shutdown(); restarted.WaitForShutdown() }()
-	eventually(t, func() error { return b.Join(t.Context()) })
-	working(t, b)
+	natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: port, Username: "u", Password: "p", JetStream: true})
+	poll.Until(t, func() error { return b.Join(t.Context()) })
+	checkWorking(t, b)
 	if n := strings.Count(log.String(), "nats cannot be reached"); n == 0 || n > 12 {
-		t.Errorf("%d lines in the log about one fault:\n%s", n, log.String())
+		t.Errorf("%d log records about the same error:\n%s", n, log.String())
 	}
 }
 
 func TestContexts(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("XDG_CONFIG_HOME", dir)
-	_, address := serveNATS(t, "authorization { user: u, password: p }\njetstream { domain: hub }")
-	context := func(name, text string) string {
+	_, address := startNATS(t, "authorization { user: u, password: p }\njetstream { domain: hub }")
+	writeContext := func(name, text string) string {
 		t.Helper()
 		path := filepath.Join(dir, "nats", "context", name+".json")
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -207,17 +197,17 @@ func TestContexts(t *testing.T) {
 		}
 		return path
 	}
-	full := context("full", `{"url":"nats://`+address+`","user":"u","password":"p","inbox_prefix":"_INBOX_mine","jetstream_domain":"hub"}`)
-	context("login", `{"url":"nats://127.0.0.1:1","user":"other","password":"other"}`)
-	context("nsc", `{"url":"nats://`+address+`","nsc":"nsc://o/a/u"}`)
-	context("jwt", `{"url":"nats://`+address+`","user_jwt":"x"}`)
-	context("torn", `{"url":`)
+	fullPath := writeContext("full", `{"url":"nats://`+address+`","user":"u","password":"p","inbox_prefix":"_INBOX_mine","jetstream_domain":"hub"}`)
+	writeContext("login", `{"url":"nats://127.0.0.1:1","user":"other","password":"other"}`)
+	writeContext("nsc", `{"url":"nats://`+address+`","nsc":"nsc://o/a/u"}`)
+	writeContext("jwt", `{"url":"nats://`+address+`","user_jwt":"x"}`)
+	writeContext("torn", `{"url":`)
 	for name, test := range map[string]struct {
-		change func(*broker.Config)
-		want   string // of the error
+		configure func(*broker.Config)
+		wantErr   string // a substring of the error, or empty for success
 	}{
 		"by name":        {func(c *broker.Config) { c.Context = "full" }, ""},
-		"by path":        {func(c *broker.Config) { c.Context = full }, ""},
+		"by path":        {func(c *broker.Config) { c.Context = fullPath }, ""},
 		"settings win":   {func(c *broker.Config) { c.Context, c.URL, c.User, c.Password = "login", address, "u", "p" }, ""},
 		"nsc":            {func(c *broker.Config) { c.Context = "nsc" }, `nats.context: the context "nsc" has nsc, which is not supported`},
 		"user_jwt":       {func(c *broker.Config) { c.Context = "jwt" }, `has user_jwt, which is not supported`},
@@ -226,10 +216,10 @@ func TestContexts(t *testing.T) {
 		"path in a name": {func(c *broker.Config) { c.Context = "../full" }, `is no name of a context`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b, err := external(t, test.change)
-			if test.want != "" {
-				if err == nil || !strings.Contains(err.Error(), test.want) {
-					t.Errorf("got %v, want %q", err, test.want)
+			b, err := connectExternal(t, test.configure)
+			if test.wantErr != "" {
+				if err == nil || !strings.Contains(err.Error(), test.wantErr) {
+					t.Errorf("got %v, want %q", err, test.wantErr)
 				}
 				return
 			}
@@ -250,56 +240,60 @@ func TestContexts(t *testing.T) {
 }
 
 func TestDomain(t *testing.T) {
-	_, address := serveNATS(t, "jetstream { domain: hub }")
-	b, err := external(t, func(c *broker.Config) { c.URL, c.Domain = address, "hub" })
+	t.Parallel()
+	_, address := startNATS(t, "jetstream { domain: hub }")
+	b, err := connectExternal(t, func(c *broker.Config) { c.URL, c.Domain = address, "hub" })
 	if err != nil {
 		t.Fatal(err)
 	}
-	working(t, b)
-	if _, err := external(t, func(c *broker.Config) { c.URL, c.Domain = address, "other" }); !errors.Is(err, broker.ErrNotReady) {
-		t.Errorf("a domain that is not there: got %v, want %v", err, broker.ErrNotReady)
+	checkWorking(t, b)
+	if _, err := connectExternal(t, func(c *broker.Config) { c.URL, c.Domain = address, "other" }); !errors.Is(err, broker.ErrNotReady) {
+		t.Errorf("an unknown domain: got %v, want %v", err, broker.ErrNotReady)
 	}
 }
 
 func TestTLS(t *testing.T) {
-	ca, cert, key := certificates(t)
+	t.Parallel()
+	ca, cert, key := writeCertificates(t)
 	for name, first := range map[string]bool{"after INFO": false, "first": true} {
 		t.Run(name, func(t *testing.T) {
 			serverConfig := fmt.Sprintf("tls { cert_file: %q, key_file: %q, ca_file: %q, verify: true, handshake_first: %v }", cert, key, ca, first)
-			_, address := serveNATS(t, serverConfig)
-			b, err := external(t, func(c *broker.Config) {
+			_, address := startNATS(t, serverConfig)
+			b, err := connectExternal(t, func(c *broker.Config) {
 				c.URL, c.TLS = "tls://"+address, config.NATSTLS{CAFile: ca, CertFile: cert, KeyFile: key, First: first}
 			})
 			if err != nil {
 				t.Fatal(err)
 			}
-			working(t, b)
-			if _, err := external(t, func(c *broker.Config) { c.URL, c.TLS.First = "tls://"+address, first }); !errors.Is(err, broker.ErrNotReady) {
-				t.Errorf("without the authority: got %v, want %v", err, broker.ErrNotReady)
+			checkWorking(t, b)
+			if _, err := connectExternal(t, func(c *broker.Config) { c.URL, c.TLS.First = "tls://"+address, first }); !errors.Is(err, broker.ErrNotReady) {
+				t.Errorf("without the CA certificate: got %v, want %v", err, broker.ErrNotReady)
 			}
 		})
 	}
-	if _, err := external(t, func(c *broker.Config) { c.URL, c.TLS.CAFile = "127.0.0.1:1", "missing.pem" }); err == nil || errors.Is(err, broker.ErrNotReady) {
-		t.Errorf("a missing file: got %v, want an error of the start", err)
+	if _, err := connectExternal(t, func(c *broker.Config) { c.URL, c.TLS.CAFile = "127.0.0.1:1", "missing.pem" }); err == nil || errors.Is(err, broker.ErrNotReady) {
+		t.Errorf("a missing file: got %v, want an error from Start", err)
 	}
 }
 
 func TestReplicasThatCannotBePlaced(t *testing.T) {
-	_, address := serveNATS(t, "")
-	b, err := external(t, func(c *broker.Config) { c.URL, c.Replicas, c.Durability = address, "3", "mine" })
+	t.Parallel()
+	_, address := startNATS(t, "")
+	b, err := connectExternal(t, func(c *broker.Config) { c.URL, c.Replicas, c.Durability = address, "3", "mine" })
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got := b.Replicas(); got != 3 {
-		t.Errorf("replicas: got %d, want the 3 that were asked for", got)
+		t.Errorf("replicas: got %d, want the configured 3", got)
 	}
 	if got, want := b.Durability(), "mine"; got != want {
 		t.Errorf("durability: got %q, want %q", got, want)
 	}
 }
 
-// certificates makes an authority and a certificate for both sides, and returns the paths of the files.
-func certificates(t *testing.T) (ca, cert, key string) {
+// writeCertificates creates a self-signed certificate that serves as CA, server and client certificate, and returns the
+// file paths.
+func writeCertificates(t *testing.T) (ca, cert, key string) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -320,7 +314,7 @@ func certificates(t *testing.T) (ca, cert, key string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cert = write(t, "cert.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
-	key = write(t, "key.pem", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}))
+	cert = writeFile(t, "cert.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+	key = writeFile(t, "key.pem", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}))
 	return cert, cert, key
 }

@@ -7,48 +7,48 @@ import (
 )
 
 const (
-	// flushTimeout bounds one round trip to the server; after it the next is tried.
-	flushTimeout = 2 * time.Second
-	// flushPause is the time between two round trips of which the first failed.
-	flushPause = 50 * time.Millisecond
+	// flushAttemptTimeout limits one round trip to the server. After a timeout the flush is retried.
+	flushAttemptTimeout = 2 * time.Second
+	// flushRetryDelay is the delay after a failed round trip.
+	flushRetryDelay = 50 * time.Millisecond
 )
 
-// flusher has those who want to know that the server has everything sent so far. There is one round trip at a time: who asks
-// during one is answered by the next. Where the link breaks they wait for the next one: whether what was sent before went over
-// the same link is for the asker to know.
+// flusher holds the callers that wait until the server has received all data sent so far. Only one round trip runs at a
+// time, and a caller that arrives during a round trip waits for the next. If the connection breaks, callers wait for
+// the reconnect. They must check for themselves whether their data was sent over the same connection: see ConfirmAsync.
 type flusher struct {
 	wake chan struct{}
 
 	mu      sync.Mutex
-	waiting []asker // guarded by mu
-	ended   bool    // guarded by mu; nobody is answered any more
+	waiters []flushWaiter // guarded by mu
+	stopped bool          // guarded by mu; no new waiters are accepted
 }
 
-type asker struct {
-	until time.Time
-	done  func(error)
+type flushWaiter struct {
+	deadline time.Time
+	done     func(error)
 }
 
-// FlushAsync calls done when the server has processed all that was sent on the connection before this call, and Denied knows
-// what it refused of that; or with the error that prevented it: ErrTimeout when the link was down for too long. done must not
-// block.
+// FlushAsync calls done when the server has processed all data sent on the connection before this call, and CheckDenied
+// knows of any permission errors for that data. If the connection is down for too long, done gets ErrTimeout. done must
+// not block.
 func (c *Conn) FlushAsync(done func(error)) {
-	f := &c.flush
+	f := &c.flusher
 	f.mu.Lock()
-	ended := f.ended
-	if !ended {
-		f.waiting = append(f.waiting, asker{time.Now().Add(c.timeout), done})
+	stopped := f.stopped
+	if !stopped {
+		f.waiters = append(f.waiters, flushWaiter{time.Now().Add(c.timeout), done})
 	}
 	f.mu.Unlock()
-	if ended {
+	if stopped {
 		done(ErrStopped)
 		return
 	}
-	c.kickFlush()
+	c.wakeFlusher()
 }
 
-// ConfirmAsync is FlushAsync for what must not be lost and was sent over the link of that generation: ErrAway says that this has broken
-// since, so that it may be.
+// ConfirmAsync is like FlushAsync, for data that must not be lost and was sent in the given generation. done gets
+// ErrUnavailable if the connection has broken since then, because the data may have been lost.
 func (c *Conn) ConfirmAsync(generation uint64, done func(error)) {
 	c.FlushAsync(func(err error) {
 		if err == nil && c.Generation() != generation {
@@ -58,11 +58,11 @@ func (c *Conn) ConfirmAsync(generation uint64, done func(error)) {
 	})
 }
 
-// FlushTimeout is FlushAsync for a caller that may block, no longer than the limit.
-func (c *Conn) FlushTimeout(limit time.Duration) error {
+// FlushTimeout is the blocking form of FlushAsync. It returns ErrTimeout after timeout.
+func (c *Conn) FlushTimeout(timeout time.Duration) error {
 	result := make(chan error, 1)
 	c.FlushAsync(func(err error) { result <- err })
-	timer := time.NewTimer(limit)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case err := <-result:
@@ -72,9 +72,9 @@ func (c *Conn) FlushTimeout(limit time.Duration) error {
 	}
 }
 
-func (c *Conn) kickFlush() {
+func (c *Conn) wakeFlusher() {
 	select {
-	case c.flush.wake <- struct{}{}:
+	case c.flusher.wake <- struct{}{}:
 	default:
 	}
 }
@@ -82,57 +82,58 @@ func (c *Conn) kickFlush() {
 func (c *Conn) runFlushes() {
 	for {
 		select {
-		case <-c.flush.wake:
-			c.flushRound()
+		case <-c.flusher.wake:
+			c.flushOnce()
 		case <-c.closed:
-			c.flush.mu.Lock()
-			c.flush.ended = true
-			c.flush.mu.Unlock()
-			c.flushRound()
+			c.flusher.mu.Lock()
+			c.flusher.stopped = true
+			c.flusher.mu.Unlock()
+			c.flushOnce()
 			return
 		}
 	}
 }
 
-// flushRound answers those who had asked before it when the server has answered; else those who have waited for too long while
-// the process was running.
-func (c *Conn) flushRound() {
-	f := &c.flush
+// flushOnce makes one round trip to the server. On success it completes the waiters that were queued before the round
+// trip. On failure it fails the waiters whose deadline has passed, unless the process was paused, and schedules a
+// retry.
+func (c *Conn) flushOnce() {
+	f := &c.flusher
 	f.mu.Lock()
-	n := len(f.waiting)
+	n := len(f.waiters)
 	f.mu.Unlock()
 	if n == 0 {
 		return
 	}
-	still, err := Standstill{time.Now()}, ErrTimeout
+	pauses, err := Standstill{time.Now()}, ErrTimeout
 	if !c.IsReconnecting() {
-		err = c.Conn.FlushTimeout(flushTimeout)
+		err = c.Conn.FlushTimeout(flushAttemptTimeout)
 	}
-	again := err != nil && !c.IsClosed()
-	if again && c.isAbandoned() {
-		again, err = false, ErrStopped
+	retry := err != nil && !c.IsClosed()
+	if retry && c.isAborted() {
+		retry, err = false, ErrStopped
 	}
 	now := time.Now()
-	stood := still.Over(now, flushTimeout)
+	paused := pauses.Over(now, flushAttemptTimeout)
 	f.mu.Lock()
-	if again {
+	if retry {
 		n, err = 0, ErrTimeout
-		for !stood && n < len(f.waiting) && now.After(f.waiting[n].until) { // All wait equally long.
+		for !paused && n < len(f.waiters) && now.After(f.waiters[n].deadline) { // The waiters are ordered by deadline.
 			n++
 		}
 	}
-	over := slices.Clone(f.waiting[:n])
-	f.waiting = slices.Delete(f.waiting, 0, n)
+	completed := slices.Clone(f.waiters[:n])
+	f.waiters = slices.Delete(f.waiters, 0, n)
 	f.mu.Unlock()
-	c.awaitRefusals()
-	for _, a := range over {
-		a.done(err)
+	c.waitForDenials()
+	for _, waiter := range completed {
+		waiter.done(err)
 	}
-	if again {
+	if retry {
 		select {
-		case <-time.After(flushPause):
-		case <-c.abandoned:
+		case <-time.After(flushRetryDelay):
+		case <-c.aborted:
 		}
-		c.kickFlush()
+		c.wakeFlusher()
 	}
 }

@@ -9,113 +9,116 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// gatherMost bounds what a gatherer holds unread; then the server's side waits as on a full socket.
-const gatherMost = 128 << 10
+// maxReadAhead limits the unread bytes in a readAheadConn. Beyond that, the server's writes block as on a full socket.
+const maxReadAhead = 128 << 10
 
-// gatherers connects to an embedded server as the server itself would, but reads ahead. The server's side of an
-// in-process connection is an unbuffered pipe into which it writes 512 octets at a time: without this a reader wakes for
-// every one or two messages, and so does everything behind it.
-type gatherers struct{ srv *server.Server }
+// readAheadProvider creates in-process connections to the embedded server that read ahead. An in-process connection is
+// an unbuffered pipe, to which the server writes 512 bytes at a time. Without read-ahead, the reader and all goroutines
+// that it feeds would wake up for every one or two messages.
+type readAheadProvider struct{ srv *server.Server }
 
 // InProcessConn implements nats.InProcessConnProvider.
-func (g gatherers) InProcessConn() (net.Conn, error) {
-	nc, err := g.srv.InProcessConn()
+func (p readAheadProvider) InProcessConn() (net.Conn, error) {
+	nc, err := p.srv.InProcessConn()
 	if err != nil {
 		return nil, err
 	}
-	return gather(nc), nil
+	return newReadAheadConn(nc), nil
 }
 
-// gather reads nc ahead of the reader of what it returns. Close ends and joins the goroutine that does it.
-func gather(nc net.Conn) net.Conn {
-	c := &gatherer{Conn: nc}
-	c.change.L = &c.mu
-	c.ahead.Go(c.run)
+// newReadAheadConn wraps nc and starts a goroutine that reads from it into a buffer. Close stops that goroutine and
+// waits for it.
+func newReadAheadConn(nc net.Conn) net.Conn {
+	c := &readAheadConn{Conn: nc}
+	c.changed.L = &c.mu
+	c.wg.Go(c.readLoop)
 	return c
 }
 
-type gatherer struct {
+type readAheadConn struct {
 	net.Conn
-	ahead    sync.WaitGroup
-	deadline time.Time // of writes; owned by who writes
+	wg            sync.WaitGroup
+	writeDeadline time.Time // owned by the writer
 
-	mu     sync.Mutex
-	change sync.Cond
-	buf    []byte // guarded by mu
-	read   int    // guarded by mu; octets of buf that are read
-	err    error  // guarded by mu
+	mu      sync.Mutex
+	changed sync.Cond
+	buf     []byte // guarded by mu
+	offset  int    // guarded by mu; start of the unread bytes in buf
+	err     error  // guarded by mu
 }
 
-func (c *gatherer) run() {
-	part := make([]byte, 32<<10)
+func (c *readAheadConn) readLoop() {
+	chunk := make([]byte, 32<<10)
 	for {
-		n, err := c.Conn.Read(part)
-		if !c.store(part[:n], err) {
+		n, err := c.Conn.Read(chunk)
+		if !c.appendChunk(chunk[:n], err) {
 			return
 		}
 	}
 }
 
-// store keeps what was read once there is room; false at the end.
-func (c *gatherer) store(part []byte, err error) bool {
+// appendChunk waits for space in the buffer and appends chunk. It returns false if the connection has failed or is
+// closed.
+func (c *readAheadConn) appendChunk(chunk []byte, err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for len(c.buf)-c.read > gatherMost && c.err == nil {
-		c.change.Wait()
+	for len(c.buf)-c.offset > maxReadAhead && c.err == nil {
+		c.changed.Wait()
 	}
-	if c.read > gatherMost || c.read == len(c.buf) {
-		c.buf = c.buf[:copy(c.buf, c.buf[c.read:])]
-		c.read = 0
+	if c.offset > maxReadAhead || c.offset == len(c.buf) {
+		c.buf = c.buf[:copy(c.buf, c.buf[c.offset:])]
+		c.offset = 0
 	}
-	c.buf = append(c.buf, part...)
+	c.buf = append(c.buf, chunk...)
 	if c.err == nil {
 		c.err = err
 	}
-	c.change.Broadcast()
+	c.changed.Broadcast()
 	return c.err == nil
 }
 
-// Read implements net.Conn. What was read ahead comes before the error that ended it.
-func (c *gatherer) Read(p []byte) (int, error) {
+// Read implements net.Conn. It returns all buffered data before it returns an error.
+func (c *readAheadConn) Read(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.read == len(c.buf) {
-		for c.read == len(c.buf) && c.err == nil {
-			c.change.Wait()
+	if c.offset == len(c.buf) {
+		for c.offset == len(c.buf) && c.err == nil {
+			c.changed.Wait()
 		}
-		// The server goes on first: more comes with this read.
+		// Yield to the server, so that this read returns more data.
 		c.mu.Unlock()
 		runtime.Gosched()
 		c.mu.Lock()
 	}
-	if c.read == len(c.buf) {
+	if c.offset == len(c.buf) {
 		return 0, c.err
 	}
-	n := copy(p, c.buf[c.read:])
-	c.read += n
-	c.change.Broadcast()
+	n := copy(p, c.buf[c.offset:])
+	c.offset += n
+	c.changed.Broadcast()
 	return n, nil
 }
 
-// SetWriteDeadline implements net.Conn, as far as nats.go needs it: that sets one a minute ahead before each write, and takes it away
-// afterwards. A pipe makes a timer for each, so it is only moved on, once a second.
-func (c *gatherer) SetWriteDeadline(t time.Time) error {
-	if !t.After(c.deadline) {
+// SetWriteDeadline implements the part of net.Conn that nats.go needs. nats.go sets a deadline one minute ahead before
+// each write and clears it afterwards. A pipe creates a timer for each deadline, so this method only extends the
+// deadline, at most once a second.
+func (c *readAheadConn) SetWriteDeadline(t time.Time) error {
+	if !t.After(c.writeDeadline) {
 		return nil
 	}
-	c.deadline = t.Add(time.Second)
-	return c.Conn.SetWriteDeadline(c.deadline)
+	c.writeDeadline = t.Add(time.Second)
+	return c.Conn.SetWriteDeadline(c.writeDeadline)
 }
 
 // Close implements net.Conn.
-func (c *gatherer) Close() error {
+func (c *readAheadConn) Close() error {
 	err := c.Conn.Close()
 	c.mu.Lock()
 	if c.err == nil {
 		c.err = net.ErrClosed
 	}
-	c.change.Broadcast()
+	c.changed.Broadcast()
 	c.mu.Unlock()
-	c.ahead.Wait()
+	c.wg.Wait()
 	return err
 }

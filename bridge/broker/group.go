@@ -10,140 +10,142 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// Role says what a connection is for.
+// Role is the purpose of a connection.
 type Role int
 
 const (
-	// DataRole is that of Broker.Data.
+	// DataRole is the role of Broker.Data.
 	DataRole Role = iota
-	// ControlRole is that of Broker.Control.
+	// ControlRole is the role of Broker.Control.
 	ControlRole
-	// WideRole is that of Broker.Wide.
-	WideRole
-	roles
+	// WildcardRole is the role of Broker.Wildcard.
+	WildcardRole
+	numRoles
 )
 
-// String returns the name that shows in logs and in the connection's name on the server.
+// String returns the role's name, which appears in logs and in the connection name on the server.
 func (r Role) String() string { return [...]string{"data", "control", "wide"}[r] }
 
 const (
-	// loyalty is how often a connection tries the server on which the others still are before it leads them away.
-	loyalty = 3
-	// maxMoves is how often connections are moved onto one server before it is given up, which happens where one
-	// address stands for several servers.
+	// maxSameServerRetries is how often a connection retries the server that the other connections are still using,
+	// before all of them switch to the next server.
+	maxSameServerRetries = 3
+	// maxMoves limits the attempts to move all connections to the same server. The attempts can keep failing if one
+	// address resolves to several servers.
 	maxMoves = 8
 )
 
-// group keeps the connections of a node on one server: what SUBSCRIBE and SEND promise about each other holds through
-// one server only. They reconnect for ever, each for itself, but to the server on which the others are, or which all of
-// them try next.
-type group struct {
+// connGroup keeps all connections of a node on the same server, because the ordering between a SUBSCRIBE and a SEND is
+// only guaranteed within one server. Each connection reconnects on its own and never gives up, but all of them try the
+// same target server.
+type connGroup struct {
 	log     *slog.Logger
-	members [roles]*member
+	members [numRoles]*groupMember
 
-	mu    sync.Mutex
-	home  string     // guarded by mu; host:port of the server to be on
-	moves int        // guarded by mu; since all were together
-	up    func(Role) // guarded by mu
+	mu        sync.Mutex
+	target    string     // guarded by mu; host:port of the server that all connections should use
+	moves     int        // guarded by mu; forced reconnects since all connections were on one server
+	onConnect func(Role) // guarded by mu
 }
 
-type member struct {
+type groupMember struct {
 	role Role
 	conn *Conn
 
-	// Guarded by group.mu.
-	nc        *nats.Conn // of conn, once it is known
+	// Guarded by connGroup.mu.
+	nc        *nats.Conn // the connection that conn wraps; nil until it is known
 	connected bool
-	server    string // id of the server
-	tried     string // host:port of the latest attempt
-	fails     int    // attempts since it was connected
-	reason    error  // of the latest failed attempt
+	serverID  string
+	lastHost  string // host:port of the latest connection attempt
+	attempts  int    // since the connection was last up
+	lastErr   error  // error of the latest failed attempt
 }
 
-func newGroup(log *slog.Logger, conns [roles]*Conn) *group {
-	g := &group{log: log}
+func newConnGroup(log *slog.Logger, conns [numRoles]*Conn) *connGroup {
+	g := &connGroup{log: log}
 	for r, c := range conns {
-		c.link, c.refused = new(link), new(refused)
-		g.members[r] = &member{role: Role(r), conn: c}
+		c.guard, c.denials = new(reconnectGuard), new(denialTracker)
+		g.members[r] = &groupMember{role: Role(r), conn: c}
 	}
 	return g
 }
 
-// options make a connection a member. urls are the servers of its first attempts.
-func (g *group) options(r Role, urls []string) []nats.Option {
+// options returns the options that make a connection part of the group. urls are the servers for its first attempts.
+func (g *connGroup) options(r Role, urls []string) []nats.Option {
 	g.mu.Lock()
-	home := g.home
+	target := g.target
 	g.mu.Unlock()
 	return []nats.Option{
 		func(o *nats.Options) error {
 			o.Url, o.Servers = "", urls
-			if home != "" {
-				o.Servers, o.NoRandomize = firstServer(urls, home), true
+			if target != "" {
+				o.Servers, o.NoRandomize = moveHostToFront(urls, target), true
 			}
 			return nil
 		},
-		g.members[r].conn.link.through,
+		g.members[r].conn.guard.wrapDialer,
 		nats.ReconnectToServer(func(servers []nats.Server, _ nats.ServerInfo) (*nats.Server, time.Duration) {
-			return g.pick(r, servers)
+			return g.pickServer(r, servers)
 		}),
-		nats.ConnectHandler(func(nc *nats.Conn) { g.arrived(r, nc, true) }),
+		nats.ConnectHandler(func(nc *nats.Conn) { g.handleConnect(r, nc, true) }),
 		nats.ReconnectHandler(func(nc *nats.Conn) {
 			g.log.Info("nats reconnected", "role", r.String(), "url", nc.ConnectedUrlRedacted())
-			g.arrived(r, nc, true)
+			g.handleConnect(r, nc, true)
 		}),
-		nats.ReconnectErrHandler(func(_ *nats.Conn, err error) { g.failed(r, err) }),
+		nats.ReconnectErrHandler(func(_ *nats.Conn, err error) { g.recordFailure(r, err) }),
 	}
 }
 
-// add notes a new connection, whose handlers may have run before.
-func (g *group) add(r Role, nc *nats.Conn) {
+// add registers a new connection. Its connect handler may already have run.
+func (g *connGroup) add(r Role, nc *nats.Conn) {
 	g.mu.Lock()
 	g.members[r].nc = nc
 	g.mu.Unlock()
-	g.arrived(r, nc, false)
+	g.handleConnect(r, nc, false)
 }
 
-// notify has f called after each time a connection is made again; f may be called at once and from any goroutine.
-func (g *group) notify(f func(Role)) {
+// setOnConnect registers f to be called each time a connection is established. f can be called immediately and from any
+// goroutine.
+func (g *connGroup) setOnConnect(f func(Role)) {
 	g.mu.Lock()
-	g.up = f
+	g.onConnect = f
 	g.mu.Unlock()
 }
 
-// pick chooses the server for the next attempt of a connection that is down. nats.go calls it with that connection's
-// lock held.
-func (g *group) pick(r Role, servers []nats.Server) (*nats.Server, time.Duration) {
+// pickServer chooses the server and the delay for the next attempt of a connection that is down. nats.go calls it with
+// that connection's lock held.
+func (g *connGroup) pickServer(r Role, servers []nats.Server) (*nats.Server, time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	m := g.members[r]
-	m.conn.link.broken()
+	m.conn.guard.markBroken()
 	m.connected = false
-	m.fails++
-	at := func(host string) int {
+	m.attempts++
+	indexOf := func(host string) int {
 		return slices.IndexFunc(servers, func(s nats.Server) bool { return s.URL.Host == host })
 	}
-	if m.tried == g.home && (!g.inhabited() || m.fails > loyalty) {
-		g.home = servers[(at(g.home)+1)%len(servers)].URL.Host
+	if m.lastHost == g.target && (!g.isAnyConnected() || m.attempts > maxSameServerRetries) {
+		g.target = servers[(indexOf(g.target)+1)%len(servers)].URL.Host
 	}
-	i := max(at(g.home), 0)
-	g.home = servers[i].URL.Host
-	m.tried = g.home
-	return &servers[i], pause(m.fails, len(servers))
+	i := max(indexOf(g.target), 0)
+	g.target = servers[i].URL.Host
+	m.lastHost = g.target
+	return &servers[i], reconnectDelay(m.attempts, len(servers))
 }
 
-// inhabited says whether any connection is up. g.mu is held.
-func (g *group) inhabited() bool {
-	return slices.ContainsFunc(g.members[:], func(m *member) bool { return m.connected })
+// isAnyConnected reports whether at least one connection is up. The caller must hold g.mu.
+func (g *connGroup) isAnyConnected() bool {
+	return slices.ContainsFunc(g.members[:], func(m *groupMember) bool { return m.connected })
 }
 
-// pause is the time before an attempt: short for the first round over all servers, always with jitter so that the nodes
-// of a cluster do not come all at once.
-func pause(attempt, servers int) time.Duration {
+// reconnectDelay returns the delay before a connection attempt. It is short during the first pass over all servers. It
+// always includes jitter, so that the nodes of a cluster do not reconnect at the same moment.
+func reconnectDelay(attempt, serverCount int) time.Duration {
 	jitter := func(d time.Duration) time.Duration {
 		return rand.N(d) //nolint:gosec // jitter, not a secret
 	}
 	switch {
-	case attempt <= servers:
+	case attempt <= serverCount:
 		return 10*time.Millisecond + jitter(90*time.Millisecond)
 	case attempt < 60:
 		return 250*time.Millisecond + jitter(250*time.Millisecond)
@@ -151,91 +153,93 @@ func pause(attempt, servers int) time.Duration {
 	return time.Second + jitter(time.Second)
 }
 
-// arrived notes that a connection is up and moves those that are elsewhere.
-func (g *group) arrived(r Role, nc *nats.Conn, tell bool) {
+// handleConnect records that a connection is up, and forces connections that are on another server to reconnect. If
+// notify is set, it calls the onConnect callback.
+func (g *connGroup) handleConnect(r Role, nc *nats.Conn, notify bool) {
 	m := g.members[r]
 	generation := m.conn.Generation()
-	server, host := nc.ConnectedServerId(), hostOf(nc.ConnectedUrl())
-	if server == "" {
-		return // Gone again, it will come back here.
+	serverID, host := nc.ConnectedServerId(), hostPort(nc.ConnectedUrl())
+	if serverID == "" {
+		return // The connection is down again. This method runs again after the reconnect.
 	}
 	g.mu.Lock()
 	if m.conn.Generation() != generation {
 		g.mu.Unlock()
-		return // See above.
+		return // The connection broke in the meantime.
 	}
-	m.nc, m.connected, m.server, m.tried, m.fails, m.reason = nc, true, server, host, 0, nil
-	if !slices.ContainsFunc(g.members[:], func(o *member) bool { return o != m && o.connected && o.tried == g.home }) {
-		g.home = host
+	m.nc, m.connected, m.serverID, m.lastHost, m.attempts, m.lastErr = nc, true, serverID, host, 0, nil
+	if !slices.ContainsFunc(g.members[:], func(o *groupMember) bool { return o != m && o.connected && o.lastHost == g.target }) {
+		g.target = host
 	}
-	elsewhere := g.elsewhere()
-	up := g.up
+	toMove := g.connsToMove()
+	onConnect := g.onConnect
 	g.mu.Unlock()
-	for _, nc := range elsewhere {
+	for _, nc := range toMove {
 		// Fails only on a closed connection.
 		_ = nc.ForceReconnect()
 	}
-	if tell && up != nil {
-		up(r)
+	if notify && onConnect != nil {
+		onConnect(r)
 	}
 }
 
-// elsewhere are the connections that must move so that all are on one server. g.mu is held.
-func (g *group) elsewhere() []*nats.Conn {
-	var at string // id of the server at home
+// connsToMove returns the connections that must reconnect because they are not on the target server, and marks them as
+// disconnected. The caller must hold g.mu.
+func (g *connGroup) connsToMove() []*nats.Conn {
+	var targetID string
 	for _, m := range g.members {
-		if m.connected && m.tried == g.home {
-			at = m.server
+		if m.connected && m.lastHost == g.target {
+			targetID = m.serverID
 			break
 		}
 	}
-	var list []*nats.Conn
-	apart := false
+	var toMove []*nats.Conn
+	anyDisconnected := false
 	for _, m := range g.members {
-		if m.connected && m.server != at {
-			list = append(list, m.nc)
-			// Not twice: it is on its way from now on.
+		if m.connected && m.serverID != targetID {
+			toMove = append(toMove, m.nc)
+			// Mark the connection now, so that it is not forced to reconnect twice.
 			m.connected = false
 		}
-		apart = apart || !m.connected
+		anyDisconnected = anyDisconnected || !m.connected
 	}
 	switch {
-	case len(list) == 0 && !apart:
+	case len(toMove) == 0 && !anyDisconnected:
 		g.moves = 0
-	case len(list) > 0:
+	case len(toMove) > 0:
 		if g.moves++; g.moves > maxMoves {
 			if g.moves == maxMoves+1 {
 				g.log.Warn("the connections to NATS are on different servers behind one address: a SUBSCRIBE to a wildcard may miss what is sent right after it",
-					"address", g.home)
+					"address", g.target)
 			}
 			for _, m := range g.members {
-				m.connected = m.connected || slices.Contains(list, m.nc)
+				m.connected = m.connected || slices.Contains(toMove, m.nc)
 			}
 			return nil
 		}
 	}
-	return list
+	return toMove
 }
 
-// failed notes why an attempt failed.
-func (g *group) failed(r Role, err error) {
+// recordFailure stores the error of a failed connection attempt, and logs it if it differs from the previous error.
+func (g *connGroup) recordFailure(r Role, err error) {
 	g.mu.Lock()
 	m := g.members[r]
-	first := m.reason == nil || m.reason.Error() != err.Error()
-	m.reason = err
+	isNew := m.lastErr == nil || m.lastErr.Error() != err.Error()
+	m.lastErr = err
 	g.mu.Unlock()
-	if first {
+	if isNew {
 		g.log.Warn("nats cannot be reached", "role", r.String(), "err", err)
 	}
 }
 
-// reason is why NATS is not reached, nil if that is not known.
-func (g *group) reason() error {
+// lastError returns the reason why NATS is unreachable, or nil if no reason is known.
+func (g *connGroup) lastError() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, m := range g.members {
-		if m.reason != nil {
-			return m.reason
+		if m.lastErr != nil {
+			return m.lastErr
 		}
 	}
 	return nil

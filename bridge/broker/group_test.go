@@ -10,55 +10,41 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
-// logText gathers a log.
-type logText struct {
+// logBuffer collects log output. It is safe for concurrent use.
+type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer // guarded by mu
 }
 
-func (l *logText) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.Write(p)
 }
 
-func (l *logText) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.String()
 }
 
-// eventually polls a condition that must come true.
-func eventually(t *testing.T, condition func() error) {
-	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(20 * time.Second); ; <-tick.C {
-		err := condition()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
-}
-
-// threeServers are servers that know nothing of each other, with JetStream, by address.
-func threeServers(t *testing.T) (servers []*server.Server, list string) {
+// startThreeServers starts three independent JetStream servers, and returns them with their comma-separated addresses.
+func startThreeServers(t *testing.T) (servers []*server.Server, list string) {
 	t.Helper()
 	for range 3 {
-		srv, address := serveNATS(t, `lame_duck_grace_period: "10ms"`)
+		srv, address := startNATS(t, `lame_duck_grace_period: "10ms"`)
 		servers = append(servers, srv)
 		list += "," + address
 	}
 	return servers, list[1:]
 }
 
-// together says whether all connections of b are up and on one server.
-func together(b *broker.Broker) error {
+// checkSameServer returns nil if all connections of b are up and on the same server.
+func checkSameServer(b *broker.Broker) error {
 	if err := b.Ready(); err != nil {
 		return err
 	}
@@ -71,84 +57,91 @@ func together(b *broker.Broker) error {
 }
 
 func TestConnectionsMoveTogether(t *testing.T) {
-	servers, list := threeServers(t)
-	b, err := external(t, func(c *broker.Config) { c.URL = list })
+	tier.Full(t)
+	t.Parallel()
+	servers, list := startThreeServers(t)
+	b, err := connectExternal(t, func(c *broker.Config) { c.URL = list })
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := together(b); err != nil {
+	if err := checkSameServer(b); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // Two of the three go away, one after the other.
-		home := b.Data.ConnectedServerId()
+	for range 2 { // Stop two of the three servers, one after the other.
+		serverID := b.Data.ConnectedServerId()
 		for _, srv := range servers {
-			if srv.ID() == home {
+			if srv.ID() == serverID {
 				srv.Shutdown()
 			}
 		}
-		eventually(t, func() error {
-			if b.Data.ConnectedServerId() == home {
-				return errors.New("still there")
+		poll.Until(t, func() error {
+			if b.Data.ConnectedServerId() == serverID {
+				return errors.New("still connected to the stopped server")
 			}
-			return together(b)
+			return checkSameServer(b)
 		})
 	}
 }
 
-// TestOneConnectionBreaks has one connection of the three end: it comes back to the server on which the others are.
+// TestOneConnectionBreaks checks that a single broken connection reconnects to the server that the other connections
+// use.
 func TestOneConnectionBreaks(t *testing.T) {
-	_, list := threeServers(t)
-	b, err := external(t, func(c *broker.Config) { c.URL = list })
+	t.Parallel()
+	_, list := startThreeServers(t)
+	b, err := connectExternal(t, func(c *broker.Config) { c.URL = list })
 	if err != nil {
 		t.Fatal(err)
 	}
-	home := b.Data.ConnectedServerId()
+	serverID := b.Data.ConnectedServerId()
 	for i, nc := range []*broker.Conn{b.Data, b.Control, b.Wide} {
 		role := broker.Role(i)
 		before := nc.Generation()
 		if err := nc.ForceReconnect(); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, func() error {
+		poll.Until(t, func() error {
 			if nc.Generation() == before {
 				return errors.New("not reconnected")
 			}
-			return together(b)
+			return checkSameServer(b)
 		})
-		if got := b.Data.ConnectedServerId(); got != home {
-			t.Errorf("%s: all moved to %s, want them to stay on %s", role, got, home)
+		if got := b.Data.ConnectedServerId(); got != serverID {
+			t.Errorf("%s: all moved to %s, want them to stay on %s", role, got, serverID)
 		}
 	}
 }
 
-// TestLameDuck has the server send its clients away one by one: all connections move on together.
+// TestLameDuck checks that all connections move to the same new server when a server in lame duck mode closes them one
+// by one.
 func TestLameDuck(t *testing.T) {
-	servers, list := threeServers(t)
-	b, err := external(t, func(c *broker.Config) { c.URL = list })
+	tier.Full(t)
+	t.Parallel()
+	servers, list := startThreeServers(t)
+	b, err := connectExternal(t, func(c *broker.Config) { c.URL = list })
 	if err != nil {
 		t.Fatal(err)
 	}
-	told := make(chan broker.Role, 16)
-	b.OnLink(func(r broker.Role) { told <- r })
-	home := b.Data.ConnectedServerId()
+	reconnected := make(chan broker.Role, 16)
+	b.OnLink(func(r broker.Role) { reconnected <- r })
+	serverID := b.Data.ConnectedServerId()
 	for _, srv := range servers {
-		if srv.ID() == home {
+		if srv.ID() == serverID {
 			go srv.LameDuckShutdown()
 		}
 	}
-	eventually(t, func() error {
-		if b.Data.ConnectedServerId() == home {
-			return errors.New("still there")
+	poll.Until(t, func() error {
+		if b.Data.ConnectedServerId() == serverID {
+			return errors.New("still connected to the server in lame duck mode")
 		}
-		return together(b)
+		return checkSameServer(b)
 	})
 	seen := map[broker.Role]bool{}
 	for len(seen) < 3 {
 		select {
-		case r := <-told:
+		case r := <-reconnected:
 			seen[r] = true
-		case <-time.After(20 * time.Second):
-			t.Fatalf("told of %v, want all three", seen)
+		case <-time.After(poll.Timeout):
+			t.Fatalf("got reconnects of %v, want all three", seen)
 		}
 	}
 }

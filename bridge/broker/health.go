@@ -14,34 +14,36 @@ import (
 )
 
 const (
-	// diskInterval is how often the disk of the embedded server is looked at.
-	diskInterval = time.Second
-	// healthInterval is how often the embedded server is asked for its streams, and an external NATS stores a message.
-	healthInterval = 5 * time.Second
-	// healthStream keeps the one message by which natstomp knows that an external NATS stores what it is sent.
+	// diskCheckInterval is how often the embedded server's disk is checked.
+	diskCheckInterval = time.Second
+	// healthCheckInterval is how often the embedded server's streams are checked, or a probe message is stored on an
+	// external server.
+	healthCheckInterval = 5 * time.Second
+	// healthStream holds the probe message that shows whether an external NATS server can store messages.
 	healthStream  = "natstomp_health"
 	healthSubject = "_natstomp.health"
-	// healthTry bounds one try to store it, healthPause is the pause until the next.
-	healthTry   = 5 * time.Second
-	healthPause = 250 * time.Millisecond
+	// probeTimeout limits one attempt to store the probe message. probeRetryDelay is the delay before the next attempt.
+	probeTimeout    = 5 * time.Second
+	probeRetryDelay = 250 * time.Millisecond
 )
 
-// WatchStore finds out again and again whether messages can be stored, also when nobody sends any, until ctx ends. It calls
-// report with nil, or with an error that wraps ErrStore. An external NATS has patience, as a SEND has, for what a busy server
-// or the election of a leader takes.
-func (b *Broker) WatchStore(ctx context.Context, patience time.Duration, report func(error)) {
-	interval, look := diskInterval, b.embeddedStore()
+// WatchStore periodically checks whether messages can be stored, even if no client is sending, until ctx is done. After
+// each check it calls report with nil or with an error that wraps ErrStore. Like a SEND, the check of an external
+// server is retried for up to timeout, which covers a busy server or a leader election.
+func (b *Broker) WatchStore(ctx context.Context, timeout time.Duration, report func(error)) {
+	interval, check := diskCheckInterval, b.newEmbeddedStoreCheck()
 	if b.External() {
-		interval, look = healthInterval, func() error { return b.externalStore(ctx, patience) }
+		interval, check = healthCheckInterval, func() error { return b.checkExternalStore(ctx, timeout) }
 	}
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
-		err := look()
+		err := check()
 		if ctx.Err() != nil {
 			return
 		}
-		if !errors.Is(err, ErrNotReady) { // Else nothing is known, and others say why.
+		// While NATS is not ready the state of the store is unknown, and Ready reports the cause.
+		if !errors.Is(err, ErrNotReady) {
 			report(err)
 		}
 		select {
@@ -52,13 +54,14 @@ func (b *Broker) WatchStore(ctx context.Context, patience time.Duration, report 
 	}
 }
 
-// embeddedStore returns a look at the disk and, less often, at all streams. What is said of a stream counts the second time:
-// one that is being made or deleted looks as if it were lost.
-func (b *Broker) embeddedStore() func() error {
-	var said, stay []string
-	var asked time.Time
+// newEmbeddedStoreCheck returns a function that checks the disk and, less often, all streams. A stream error is only
+// reported if it occurs in two consecutive checks, because a stream that is being created or deleted appears to be
+// lost.
+func (b *Broker) newEmbeddedStoreCheck() func() error {
+	var previousErrors, persistentErrors []string
+	var checkedAt time.Time
 	return func() error {
-		if err := b.syncFault(); err != nil {
+		if err := b.syncError(); err != nil {
 			return err
 		}
 		if b.disk != nil {
@@ -66,61 +69,62 @@ func (b *Broker) embeddedStore() func() error {
 				return err
 			}
 		}
-		if time.Since(asked) >= healthInterval {
-			now := b.streamFaults()
-			stay = slices.DeleteFunc(slices.Clone(now), func(fault string) bool { return !slices.Contains(said, fault) })
-			said, asked = now, time.Now()
+		if time.Since(checkedAt) >= healthCheckInterval {
+			currentErrors := b.streamErrors()
+			persistentErrors = slices.DeleteFunc(slices.Clone(currentErrors), func(text string) bool { return !slices.Contains(previousErrors, text) })
+			previousErrors, checkedAt = currentErrors, time.Now()
 		}
-		if len(stay) == 0 {
+		if len(persistentErrors) == 0 {
 			return nil
 		}
-		return fmt.Errorf("%w: embedded NATS: %s; once the cause is gone, restart natstomp", ErrStore, strings.Join(stay, "; "))
+		return fmt.Errorf("%w: embedded NATS: %s; once the cause is gone, restart natstomp", ErrStore, strings.Join(persistentErrors, "; "))
 	}
 }
 
-// streamFaults is why the embedded server stores nothing any more, in all or in some streams, although it answers: after a
-// fault of the disk JetStream writes to such a stream only when it has been started anew.
-func (b *Broker) streamFaults() []string {
+// streamErrors returns the reasons why the running embedded server cannot store messages in some or all streams. After
+// a disk error, JetStream does not write to the affected stream until it is restarted.
+func (b *Broker) streamErrors() []string {
 	if !b.srv.Running() {
 		return nil
 	}
-	var faults []string
+	var descriptions []string
 	for _, e := range b.srv.Healthz(&server.HealthzOptions{Details: true}).Errors {
 		switch {
-		case e.Type == server.HealthzErrorAccount: // The directory of an account that is configured no more.
-		case strings.HasPrefix(e.Stream, "."): // What is still to be removed of a stream that was deleted.
+		case e.Type == server.HealthzErrorAccount: // A leftover directory of an account that is no longer configured.
+		case strings.HasPrefix(e.Stream, "."): // The files of a deleted stream, which are still being removed.
 		default:
-			faults = append(faults, e.Error)
+			descriptions = append(descriptions, e.Error)
 		}
 	}
-	return faults
+	return descriptions
 }
 
-// externalStore stores a message, within the patience that a SEND has.
-func (b *Broker) externalStore(ctx context.Context, patience time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// checkExternalStore tries to store a probe message until it succeeds or the timeout expires.
+func (b *Broker) checkExternalStore(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var lastErr error
 	_, err := backoff.Retry(ctx, func() (struct{}, error) {
 		if err := b.Ready(); err != nil {
 			return struct{}{}, backoff.Permanent(err)
 		}
-		lastErr = b.storeOne(ctx)
+		lastErr = b.storeProbe(ctx)
 		return struct{}{}, lastErr
-	}, backoff.WithBackOff(backoff.NewConstantBackOff(healthPause)), backoff.WithMaxElapsedTime(0))
+	}, backoff.WithBackOff(backoff.NewConstantBackOff(probeRetryDelay)), backoff.WithMaxElapsedTime(0))
 	if err == nil || errors.Is(err, ErrNotReady) {
 		return err
 	}
 	return fmt.Errorf("%w: NATS confirms nothing: %s", ErrStore, lastErr.Error())
 }
 
-// storeOne stores the message. Where the stream takes none it is made anew: a single replica may have been on a server that
-// is gone, and a stream whose disk was full once takes nothing when there is room again.
-func (b *Broker) storeOne(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, healthTry)
+// storeProbe stores the probe message. If that fails, it recreates the stream and tries again: the stream's only
+// replica may have been on a server that is gone, and a stream whose disk was once full keeps rejecting messages after
+// space is freed.
+func (b *Broker) storeProbe(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	store := func() error {
-		ctx, cancel := context.WithTimeout(ctx, healthTry/3)
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout/3)
 		defer cancel()
 		_, err := b.JS.Publish(ctx, healthSubject, nil, jetstream.WithExpectStream(healthStream))
 		return err

@@ -12,26 +12,32 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/connector/config"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestFaultOfTheStore takes the directory of a stream away, which is to the server what a full disk is.
-func TestFaultOfTheStore(t *testing.T) {
-	cfg := testConfig(t)
-	b := start(t, cfg)
-	defer stop(t, b, nil)
+// TestWatchStoreReportsStreamWriteError checks that WatchStore reports a stream that cannot be written, and that other
+// streams keep working. The test removes the stream's directory, which has the same effect on the server as a full
+// disk.
+func TestWatchStoreReportsStreamWriteError(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	cfg := diskConfig(t, config.DurabilityOS)
+	b := startBroker(t, cfg)
+	defer stopBroker(t, b, nil)
 	for _, name := range []string{"A", "B"} {
 		if _, err := b.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: name, Subjects: []string{name}}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	reports, ended := make(chan error), make(chan struct{})
+	reports, watchDone := make(chan error), make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(watchDone)
 		b.WatchStore(ctx, time.Second, func(err error) { reports <- err })
 	}()
 	if err := <-reports; err != nil {
-		t.Errorf("a good store: got %v, want nil", err)
+		t.Errorf("a healthy store: got %v, want nil", err)
 	}
 	found, err := filepath.Glob(filepath.Join(cfg.Embedded.StoreDir, "jetstream", "*", "streams", "A", "msgs"))
 	if err != nil || len(found) != 1 {
@@ -43,12 +49,13 @@ func TestFaultOfTheStore(t *testing.T) {
 	if err := os.WriteFile(found[0], nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	// The server calls the directory of a deleted stream so while it removes its files, which may take long.
+	// The server gives a deleted stream's directory a leading dot while it removes the files, which can take a long
+	// time.
 	if err := os.Mkdir(filepath.Join(found[0], "..", "..", ".GONE"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	body := make([]byte, 1<<20)
-	for range 64 { // The next file of messages is made after some of them.
+	for range 64 { // The write fails when the server has to create the next block.
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		_, err = b.JS.Publish(ctx, "A", body, jetstream.WithRetryAttempts(0))
 		cancel()
@@ -57,33 +64,34 @@ func TestFaultOfTheStore(t *testing.T) {
 		}
 	}
 	if err == nil {
-		t.Fatal("a stream without a directory takes everything")
+		t.Fatal("a stream without a directory accepted all messages")
 	}
 	for deadline := time.Now().Add(30 * time.Second); ; {
-		fault := <-reports
-		if fault != nil && strings.Contains(fault.Error(), "GONE") {
-			t.Fatalf("got %v, want nothing about a stream that was deleted", fault)
+		report := <-reports
+		if report != nil && strings.Contains(report.Error(), "GONE") {
+			t.Fatalf("got %v, want no error about a stream that was deleted", report)
 		}
-		if errors.Is(fault, broker.ErrStore) && strings.Contains(fault.Error(), "A' write error") {
+		if errors.Is(report, broker.ErrStore) && strings.Contains(report.Error(), "A' write error") {
 			break
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("got %v, want the write error of A", fault)
+			t.Fatalf("got %v, want the write error of A", report)
 		}
-		// A failed write is not answered, so the time-out above may have been a stall, before the file was full.
+		// A failed write gets no response, so the timeout above may have been a stall before the block was full. Keep
+		// filling it.
 		if err := b.Data.Publish("A", body); err != nil {
 			t.Fatal(err)
 		}
 	}
 	cancel()
-	for open := true; open; {
+	for watching := true; watching; {
 		select {
-		case fault := <-reports:
-			if fault == nil {
-				t.Error("A is said to be well again")
+		case report := <-reports:
+			if report == nil {
+				t.Error("stream A was reported as healthy again")
 			}
-		case <-ended:
-			open = false
+		case <-watchDone:
+			watching = false
 		}
 	}
 	if _, err := b.JS.Publish(t.Context(), "B", body); err != nil {

@@ -13,37 +13,37 @@ import (
 )
 
 const (
-	// minVersion is the oldest nats-server that has all that natstomp uses: atomic batches.
+	// minVersion is the oldest nats-server that supports atomic batches, the newest feature that natstomp uses.
 	minVersion = "2.12.0"
-	// placementPatience is how long `nats.replicas: auto` waits for a cluster that may be forming.
-	placementPatience = 5 * time.Second
+	// placementTimeout is how long `nats.replicas: auto` waits for a cluster that may still be forming.
+	placementTimeout = 5 * time.Second
 )
 
-// Error codes of JetStream that say that so many replicas cannot be placed.
+// JetStream error codes which mean that the requested number of replicas cannot be placed.
 const (
-	codeNoPeers              = 10005
-	codeReplicasNotSupported = 10074
-	codeInsufficient         = 10023
+	codeNoPeers               = 10005
+	codeReplicasNotSupported  = 10074
+	codeInsufficientResources = 10023
 )
 
-// Replicas is how many copies of a message the streams have that natstomp makes; 0 until Join has succeeded, and for the
-// embedded server, which does not say.
+// Replicas returns the replica count of the streams that natstomp creates. It is 0 until ProbeJetStream has succeeded,
+// and always 0 for the embedded server.
 func (b *Broker) Replicas() int { return int(b.replicas.Load()) }
 
-// Join finds out what the external NATS offers: whether JetStream is there for this login, and how many replicas can be
-// placed. Nothing of natstomp works before it has succeeded; it is to be called again after an error. For the embedded
+// ProbeJetStream checks that JetStream is available to natstomp's user on the external NATS server, and chooses the
+// replica count. natstomp cannot work until it has succeeded, so the caller must retry after an error. For the embedded
 // server it does nothing.
 func (b *Broker) Join(ctx context.Context) error {
 	if !b.External() || b.Replicas() > 0 {
 		return nil
 	}
-	if err := b.connected(); err != nil {
+	if err := b.checkConnected(); err != nil {
 		return err
 	}
 	if _, err := b.JS.AccountInfo(ctx); err != nil {
 		return fmt.Errorf("%w: JetStream for this login: %s", ErrNotReady, err.Error())
 	}
-	if v := b.ServerVersion(); tooOld(v) {
+	if v := b.ServerVersion(); isTooOld(v) {
 		b.log.Warn("the NATS server is older than natstomp needs: transactions on queues will be refused by it",
 			"version", v, "needed", minVersion)
 	}
@@ -55,22 +55,23 @@ func (b *Broker) Join(ctx context.Context) error {
 	return nil
 }
 
-// chooseReplicas is what nats.replicas says, or for auto 3 if that can be placed, else 1.
+// chooseReplicas returns the value of nats.replicas. For "auto" it returns 3 if three replicas can be placed, and
+// otherwise 1.
 func (b *Broker) chooseReplicas(ctx context.Context) (int, error) {
 	if b.cfg.Replicas != "auto" {
 		return strconv.Atoi(b.cfg.Replicas)
 	}
 	if b.Data.ConnectedClusterName() == "" {
-		return 1, nil // A single server: nothing to warn of.
+		return 1, nil // A single server needs no warning.
 	}
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.Now().Add(placementPatience); ; {
+	for deadline := time.Now().Add(placementTimeout); ; {
 		err := b.tryReplicas(ctx, 3)
 		if err == nil {
 			return 3, nil
 		}
-		if !unplaceable(err) {
+		if !isPlacementError(err) {
 			return 0, fmt.Errorf("%w: nats.replicas: %s", ErrNotReady, err.Error())
 		}
 		if time.Now().After(deadline) {
@@ -85,7 +86,7 @@ func (b *Broker) chooseReplicas(ctx context.Context) (int, error) {
 	}
 }
 
-// tryReplicas makes a stream with so many replicas and removes it.
+// tryReplicas creates and deletes a stream with the given replica count.
 func (b *Broker) tryReplicas(ctx context.Context, replicas int) error {
 	name := "natstomp_probe_" + rand.Text()
 	_, err := b.JS.CreateStream(ctx, jetstream.StreamConfig{
@@ -101,16 +102,17 @@ func (b *Broker) tryReplicas(ctx context.Context, replicas int) error {
 	return b.JS.DeleteStream(ctx, name)
 }
 
-func unplaceable(err error) bool {
-	var api *jetstream.APIError
-	return errors.As(err, &api) &&
-		(api.ErrorCode == codeNoPeers || api.ErrorCode == codeReplicasNotSupported || api.ErrorCode == codeInsufficient)
+func isPlacementError(err error) bool {
+	var apiErr *jetstream.APIError
+	return errors.As(err, &apiErr) &&
+		(apiErr.ErrorCode == codeNoPeers || apiErr.ErrorCode == codeReplicasNotSupported || apiErr.ErrorCode == codeInsufficientResources)
 }
 
-// tooOld says whether a version such as 2.12.1 or 2.12.1-RC.1 is below minVersion; one that cannot be read is not.
-func tooOld(version string) bool {
+// isTooOld reports whether a version such as 2.12.1 or 2.12.1-RC.1 is below minVersion. It returns false if the version
+// cannot be parsed.
+func isTooOld(version string) bool {
 	var have, want [3]int
 	n, _ := fmt.Sscanf(version, "%d.%d.%d", &have[0], &have[1], &have[2])
-	_, _ = fmt.Sscanf(minVersion, "%d.%d.%d", &want[0], &want[1], &want[2]) // Our own constant.
+	_, _ = fmt.Sscanf(minVersion, "%d.%d.%d", &want[0], &want[1], &want[2]) // The constant is well-formed.
 	return n > 1 && slices.Compare(have[:], want[:]) < 0
 }

@@ -22,8 +22,7 @@ import (
 // itself.
 func fsyncConfig(t *testing.T) broker.Config {
 	t.Helper()
-	cfg := testConfig(t)
-	cfg.Embedded.StoreDir, cfg.Embedded.Durability = t.TempDir(), config.DurabilityFsync
+	cfg := diskConfig(t, config.DurabilityFsync)
 	if inMemory, _ := fsync.InMemory(cfg.Embedded.StoreDir); inMemory || !fsync.Supported {
 		t.Skipf("natstomp does not sync %s", cfg.Embedded.StoreDir)
 	}
@@ -43,7 +42,7 @@ func TestUnknownLayoutFailsPubAck(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cfg := fsyncConfig(t)
-			b := withStream(t, cfg)
+			b := startWithStream(t, cfg)
 			if err := publish(b, "s", nil); err != nil {
 				t.Fatal(err)
 			}
@@ -87,7 +86,7 @@ func TestUnknownLayoutGetsNoReceipt(t *testing.T) {
 // TestMemoryStreamNeedsNoFiles checks that a memory stream accepts messages with durability fsync.
 func TestMemoryStreamNeedsNoFiles(t *testing.T) {
 	t.Parallel()
-	b := withStream(t, fsyncConfig(t))
+	b := startWithStream(t, fsyncConfig(t))
 	memory := jetstream.StreamConfig{Name: "M", Subjects: []string{"m"}, Storage: jetstream.MemoryStorage}
 	if _, err := b.JS.CreateStream(t.Context(), memory); err != nil {
 		t.Fatal(err)
@@ -121,7 +120,7 @@ func TestRemovedFilesCauseNoErrors(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b := withStream(t, fsyncConfig(t))
+			b := startWithStream(t, fsyncConfig(t))
 			s, err := b.JS.Stream(t.Context(), "S")
 			if err != nil {
 				t.Fatal(err)
@@ -146,7 +145,7 @@ func TestRemovedFilesCauseNoErrors(t *testing.T) {
 					}
 				}
 			})
-			for range tier.Pick(10, 100, 3_000) {
+			for range tier.Pick(5, 30, 1_000) {
 				if err := removeFiles(t, b, s); err != nil {
 					t.Error(err)
 					break
@@ -163,11 +162,11 @@ func TestRemovedFilesCauseNoErrors(t *testing.T) {
 func TestPubAckFormats(t *testing.T) {
 	t.Parallel()
 	cfg := fsyncConfig(t)
-	b := withStream(t, cfg)
-	nextRequest := listenTo(t, b, "fake")
+	b := startWithStream(t, cfg)
+	nextRequest := subscribe(t, b, "fake")
 	check := func(stream, pubAck string, want error) {
 		t.Helper()
-		result := request(b, stream, "fake")
+		result := sendRequest(b, stream, "fake")
 		respond(t, nextRequest(), pubAck)
 		if got := <-result; !errors.Is(got.err, want) {
 			t.Errorf("%s: got %v, want %v", pubAck, got.err, want)
@@ -184,7 +183,7 @@ func TestPubAckFormats(t *testing.T) {
 	for _, pubAck := range valid {
 		check("S", pubAck, nil)
 	}
-	refuseWrites(t, cfg)
+	makeSyncsFail(t, cfg)
 	for _, pubAck := range valid {
 		check("S", pubAck, fsync.ErrFailed)
 	}

@@ -9,74 +9,79 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// link tells apart what went to NATS before a connection broke from what went after it came back. nats.go alone does
-// not: a publish that was about to happen when the connection broke happens on the next one, and overtakes what was
-// lost with the first. A link has a broken connection stay down until no publish of its time is under way any more. Its
-// methods are safe for concurrent use; nil is a connection that does not break.
-type link struct {
+// reconnectGuard separates the publishes made before a connection broke from those made after the reconnect. With
+// nats.go alone, a publish that was about to start when the connection broke is sent over the next connection, where it
+// overtakes the messages that were lost. The guard delays the reconnect until no publish of the old generation is in
+// flight.
+//
+// Its methods are safe for concurrent use. A nil guard stands for a connection that cannot break.
+type reconnectGuard struct {
 	generation atomic.Uint64
-	under      [2]atomic.Int64 // publishes under way, of even and of odd generations
-	live       atomic.Bool     // a connection was made in this generation
+	inFlight   [2]atomic.Int64 // number of publishes in flight, indexed by generation%2
+	dialed     atomic.Bool     // a connection was established in this generation
 }
 
-// number is Conn.Generation.
-func (l *link) number() uint64 {
-	if l == nil {
+// currentGeneration implements Conn.Generation.
+func (g *reconnectGuard) currentGeneration() uint64 {
+	if g == nil {
 		return 0
 	}
-	return l.generation.Load()
+	return g.generation.Load()
 }
 
-// enter is Conn.Enter.
-func (l *link) enter(generation uint64) bool {
-	if l == nil {
+// beginPublish implements Conn.BeginPublish.
+func (g *reconnectGuard) beginPublish(generation uint64) bool {
+	if g == nil {
 		return true
 	}
-	l.under[generation%2].Add(1)
-	if l.generation.Load() == generation {
+	g.inFlight[generation%2].Add(1)
+	if g.generation.Load() == generation {
 		return true
 	}
-	l.under[generation%2].Add(-1)
+	g.inFlight[generation%2].Add(-1)
 	return false
 }
 
-// leave is Conn.Leave.
-func (l *link) leave(generation uint64) {
-	if l != nil {
-		l.under[generation%2].Add(-1)
+// endPublish implements Conn.EndPublish.
+func (g *reconnectGuard) endPublish(generation uint64) {
+	if g != nil {
+		g.inFlight[generation%2].Add(-1)
 	}
 }
 
-// broken begins a new generation, once for each connection that was made.
-func (l *link) broken() {
-	if l.live.CompareAndSwap(true, false) {
-		l.generation.Add(1)
+// markBroken starts a new generation. Repeated calls have no effect until a new connection has been established.
+func (g *reconnectGuard) markBroken() {
+	if g.dialed.CompareAndSwap(true, false) {
+		g.generation.Add(1)
 	}
 }
 
-// errStraggler has an attempt to connect fail.
-var errStraggler = errors.New("a publish of the broken connection is under way")
+// errPublishInFlight fails a connection attempt while a publish of the previous generation is in flight.
+var errPublishInFlight = errors.New("a publish of the broken connection is under way")
 
-// dialer makes the connections of a link.
-type dialer struct {
-	link *link
-	next nats.CustomDialer
+// guardedDialer dials only when its reconnectGuard allows it.
+type guardedDialer struct {
+	guard *reconnectGuard
+	next  nats.CustomDialer
 }
 
 // Dial implements nats.CustomDialer.
-func (d dialer) Dial(network, address string) (net.Conn, error) {
-	if before := d.link.generation.Load() + 1; d.link.under[before%2].Load() > 0 {
-		return nil, errStraggler // It waits for nats.go's lock, which is held here: the next attempt comes soon.
+func (d guardedDialer) Dial(network, address string) (net.Conn, error) {
+	// generation+1 has the same parity as the previous generation.
+	if previous := d.guard.generation.Load() + 1; d.guard.inFlight[previous%2].Load() > 0 {
+		// Do not wait here. The publish needs the lock that nats.go holds during Dial, and the next attempt follows
+		// soon.
+		return nil, errPublishInFlight
 	}
 	c, err := d.next.Dial(network, address)
 	if err == nil {
-		d.link.live.Store(true)
+		d.guard.dialed.Store(true)
 	}
 	return c, err
 }
 
-// through has a connection made by the link's dialer, around the one that it would have.
-func (l *link) through(o *nats.Options) error {
+// wrapDialer is a nats.Option that wraps the connection's dialer in a guardedDialer.
+func (g *reconnectGuard) wrapDialer(o *nats.Options) error {
 	next := o.CustomDialer
 	if next == nil {
 		timeout := o.Timeout
@@ -85,6 +90,6 @@ func (l *link) through(o *nats.Options) error {
 		}
 		next = &net.Dialer{Timeout: timeout}
 	}
-	o.CustomDialer = dialer{l, next}
+	o.CustomDialer = guardedDialer{g, next}
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dirLock keeps a second process off a store directory. The kernel releases it when the process ends.
+// dirLock prevents a second process from using a store directory. The kernel releases the lock when the process exits.
 type dirLock struct{ f *os.File }
 
 func lockDir(dir string) (*dirLock, error) {
@@ -20,7 +20,7 @@ func lockDir(dir string) (*dirLock, error) {
 		return nil, fmt.Errorf("nats.embedded.store_dir: %w", err)
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		_ = f.Close() // The lock is not ours.
+		_ = f.Close() // The lock was not acquired, so a failed close does no harm.
 		if errors.Is(err, unix.EWOULDBLOCK) {
 			return nil, fmt.Errorf("nats.embedded.store_dir %s is in use by another process", dir)
 		}

@@ -10,20 +10,22 @@ import (
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
-// The server syncs now and then, too, and says in its log alone that it failed.
-func TestFailedSyncOfTheServer(t *testing.T) {
+// TestServerSyncErrorFailsSyncer checks that a failed sync in the server, which the server reports only in its log, is
+// passed to the syncer.
+func TestServerSyncErrorFailsSyncer(t *testing.T) {
+	t.Parallel()
 	s, err := fsync.New(t.TempDir(), func() bool { return false }, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	log := &serverLog{log: slog.New(slog.DiscardHandler)}
-	log.synced.Store(s)
+	log.syncer.Store(s)
 	log.Errorf("Critical write error: %v", &fs.PathError{Op: "write", Path: "1.blk", Err: syscall.ENOSPC})
-	if err := s.Fault(); err != nil {
-		t.Errorf("a full disk: got %v, want no fault of a sync", err)
+	if err := s.Err(); err != nil {
+		t.Errorf("a full disk: got %v, want no sync error", err)
 	}
 	log.Errorf("Critical write error: %v", &fs.PathError{Op: "sync", Path: "1.blk", Err: syscall.EIO})
-	if err := s.Fault(); !errors.Is(err, fsync.ErrFailed) {
+	if err := s.Err(); !errors.Is(err, fsync.ErrFailed) {
 		t.Errorf("got %v, want %v", err, fsync.ErrFailed)
 	}
 	if err := s.Stop(); !errors.Is(err, fsync.ErrFailed) {

@@ -12,46 +12,47 @@ import (
 	"github.com/natstomp/natstomp/bridge/internal/fsync"
 )
 
-// marksFile lies in the store directory.
-const marksFile = "natstomp-marks.json"
+// watermarksFile is the name of the file in the store directory that holds the DeliveryWatermarks.
+const watermarksFile = "natstomp-marks.json"
 
-// Marks says for each queue's stream up to which sequence a message may have been delivered before this start
-// (DESIGN section 4.3). The embedded server keeps delivery counts in memory only.
+// DeliveryWatermarks records, for each queue's stream, the highest sequence that may have been delivered before this
+// start. It lets natstomp mark those messages as redelivered, although the embedded server keeps delivery counts only
+// in memory.
 type Marks struct {
-	// Clean is true when the marks were saved by a clean stop. If not, everything stored may have been delivered.
+	// Clean is true if the watermarks were saved by a clean stop. Otherwise any stored message may have been delivered.
 	Clean bool `json:"clean"`
 	// Delivered maps a stream to the highest sequence ever delivered from it.
 	Delivered map[string]uint64 `json:"delivered"`
 }
 
-// Marks returns what the last stop of this store left behind. From this moment on the store counts as not cleanly
-// stopped, until Stop. An external NATS has none.
+// LoadWatermarks returns the watermarks that the previous stop saved. It also marks the store as not cleanly stopped
+// until Stop is called. For an external NATS server the result is empty.
 func (b *Broker) Marks() (Marks, error) {
 	if b.External() {
 		return Marks{}, nil
 	}
-	m := b.marks
-	return m, saveMarks(b.storeDir, Marks{Delivered: m.Delivered})
+	m := b.watermarks
+	return m, writeWatermarks(b.storeDir, Marks{Delivered: m.Delivered})
 }
 
-// ForgetMark takes a stream out of the marks, so that it is not missed at the next start.
+// DeleteWatermark removes a stream from the watermarks, so that the next start does not report the stream as lost.
 func (b *Broker) ForgetMark(stream string) error {
 	if b.External() {
 		return nil
 	}
-	b.marksMu.Lock()
-	defer b.marksMu.Unlock()
-	if _, ok := b.marks.Delivered[stream]; !ok {
+	b.watermarksMu.Lock()
+	defer b.watermarksMu.Unlock()
+	if _, ok := b.watermarks.Delivered[stream]; !ok {
 		return nil
 	}
-	delivered := maps.Clone(b.marks.Delivered) // The old one was handed out.
+	delivered := maps.Clone(b.watermarks.Delivered) // LoadWatermarks has returned the old map to its caller.
 	delete(delivered, stream)
-	b.marks.Delivered = delivered
-	return saveMarks(b.storeDir, Marks{Delivered: delivered})
+	b.watermarks.Delivered = delivered
+	return writeWatermarks(b.storeDir, Marks{Delivered: delivered})
 }
 
-func loadMarks(dir string) (Marks, error) {
-	data, err := os.ReadFile(filepath.Join(dir, marksFile))
+func readWatermarks(dir string) (Marks, error) {
+	data, err := os.ReadFile(filepath.Join(dir, watermarksFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return Marks{}, nil
 	}
@@ -60,19 +61,19 @@ func loadMarks(dir string) (Marks, error) {
 	}
 	var m Marks
 	if err := json.Unmarshal(data, &m); err != nil {
-		// A torn file says nothing, so everything stored may have been delivered.
-		return Marks{}, nil //nolint:nilerr // see above
+		// A corrupt file counts as an unclean stop: any stored message may have been delivered.
+		return Marks{}, nil //nolint:nilerr // A corrupt file is not an error.
 	}
 	return m, nil
 }
 
-// saveMarks replaces the file in one step and syncs it.
-func saveMarks(dir string, m Marks) error {
+// writeWatermarks atomically replaces the watermarks file and syncs it.
+func writeWatermarks(dir string, m Marks) error {
 	data, err := json.Marshal(m)
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(dir, marksFile)
+	path := filepath.Join(dir, watermarksFile)
 	f, err := os.OpenFile(path+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("saving the marks: %w", err)
@@ -80,7 +81,8 @@ func saveMarks(dir string, m Marks) error {
 	_, err = f.Write(data)
 	err = errors.Join(err, f.Sync(), f.Close())
 	if err == nil {
-		err = errors.Join(os.Rename(path+".new", path), fsync.SyncNames(dir)) // Or after a power cut it is the old one.
+		// Without the directory sync, a power cut could bring the old file back.
+		err = errors.Join(os.Rename(path+".new", path), fsync.SyncDir(dir))
 	}
 	if err != nil {
 		return fmt.Errorf("saving the marks: %w", err)

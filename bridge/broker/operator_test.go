@@ -9,11 +9,11 @@ import (
 	"github.com/nats-io/nkeys"
 )
 
-// operator makes an operator, an account with JetStream and a user of it, and returns the configuration of a server that
-// knows them and the user's credentials file.
-func operator(t *testing.T) (config string, creds []byte) {
+// newOperatorSetup creates a NATS operator, an account with JetStream, and a user in that account. It returns the
+// matching server configuration and the user's credentials file.
+func newOperatorSetup(t *testing.T) (config string, creds []byte) {
 	t.Helper()
-	pair := func(p nkeys.KeyPair, err error) (nkeys.KeyPair, string) {
+	withPublicKey := func(p nkeys.KeyPair, err error) (nkeys.KeyPair, string) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
@@ -24,19 +24,19 @@ func operator(t *testing.T) (config string, creds []byte) {
 		}
 		return p, public
 	}
-	op, opKey := pair(nkeys.CreateOperator())
-	acc, accKey := pair(nkeys.CreateAccount())
-	system, systemKey := pair(nkeys.CreateAccount())
+	op, opKey := withPublicKey(nkeys.CreateOperator())
+	acc, accKey := withPublicKey(nkeys.CreateAccount())
+	system, systemKey := withPublicKey(nkeys.CreateAccount())
 	_ = system
-	user, userKey := pair(nkeys.CreateUser())
+	user, userKey := withPublicKey(nkeys.CreateUser())
 	limits := map[string]any{
 		"subs": -1, "data": -1, "payload": -1, "imports": -1, "exports": -1, "wildcards": true, "conn": -1, "leaf": -1,
 		"mem_storage": -1, "disk_storage": -1, "streams": -1, "consumer": -1, "max_ack_pending": -1,
 	}
-	operatorToken := token(t, op, opKey, opKey, map[string]any{"type": "operator", "version": 2, "system_account": systemKey})
-	accountToken := token(t, op, opKey, accKey, map[string]any{"type": "account", "version": 2, "limits": limits})
-	systemToken := token(t, op, opKey, systemKey, map[string]any{"type": "account", "version": 2, "limits": map[string]any{"subs": -1, "data": -1, "payload": -1, "imports": -1, "exports": -1, "wildcards": true, "conn": -1, "leaf": -1}})
-	userToken := token(t, acc, accKey, userKey, map[string]any{"type": "user", "version": 2, "subs": -1, "data": -1, "payload": -1, "pub": map[string]any{}, "sub": map[string]any{}})
+	operatorToken := signJWT(t, op, opKey, opKey, map[string]any{"type": "operator", "version": 2, "system_account": systemKey})
+	accountToken := signJWT(t, op, opKey, accKey, map[string]any{"type": "account", "version": 2, "limits": limits})
+	systemToken := signJWT(t, op, opKey, systemKey, map[string]any{"type": "account", "version": 2, "limits": map[string]any{"subs": -1, "data": -1, "payload": -1, "imports": -1, "exports": -1, "wildcards": true, "conn": -1, "leaf": -1}})
+	userToken := signJWT(t, acc, accKey, userKey, map[string]any{"type": "user", "version": 2, "subs": -1, "data": -1, "payload": -1, "pub": map[string]any{}, "sub": map[string]any{}})
 	seed, err := user.Seed()
 	if err != nil {
 		t.Fatal(err)
@@ -47,21 +47,21 @@ func operator(t *testing.T) (config string, creds []byte) {
 		"-----BEGIN USER NKEY SEED-----\n%s\n------END USER NKEY SEED------\n", userToken, seed)
 }
 
-// token signs the claims of NATS about a key.
-func token(t *testing.T, issuer nkeys.KeyPair, issuerKey, subject string, claims map[string]any) string {
+// signJWT returns a NATS JWT with the given claims about the public key subject.
+func signJWT(t *testing.T, issuer nkeys.KeyPair, issuerKey, subject string, claims map[string]any) string {
 	t.Helper()
-	part := func(v any) string {
+	encodePart := func(v any) string {
 		data, err := json.Marshal(v)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return base64.RawURLEncoding.EncodeToString(data)
 	}
-	text := part(map[string]string{"typ": "JWT", "alg": "ed25519-nkey"}) + "." +
-		part(map[string]any{"jti": subject, "iat": 1_700_000_000, "iss": issuerKey, "sub": subject, "name": "test", "nats": claims})
-	signature, err := issuer.Sign([]byte(text))
+	unsigned := encodePart(map[string]string{"typ": "JWT", "alg": "ed25519-nkey"}) + "." +
+		encodePart(map[string]any{"jti": subject, "iat": 1_700_000_000, "iss": issuerKey, "sub": subject, "name": "test", "nats": claims})
+	signature, err := issuer.Sign([]byte(unsigned))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return text + "." + base64.RawURLEncoding.EncodeToString(signature)
+	return unsigned + "." + base64.RawURLEncoding.EncodeToString(signature)
 }

@@ -8,17 +8,18 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// PolicyBucket is the NATS bucket of authz.kv, PolicyKey the key in it that has the text of the policy (DESIGN section 6).
+// PolicyBucket is the NATS key-value bucket that the setting authz.kv uses. PolicyKey is the key that holds the policy
+// text.
 const (
 	PolicyBucket = "natstomp_policy"
 	PolicyKey    = "policy.csv"
 )
 
-// policyHistory is how many policies the bucket keeps.
+// policyHistory is how many revisions of the policy the bucket retains.
 const policyHistory = 10
 
-// policyBucket returns the bucket, which it makes where it does not exist.
-func policyBucket(ctx context.Context, js jetstream.JetStream, replicas int) (jetstream.KeyValue, error) {
+// openPolicyBucket returns the policy bucket, and creates it if it does not exist.
+func openPolicyBucket(ctx context.Context, js jetstream.JetStream, replicas int) (jetstream.KeyValue, error) {
 	kv, err := js.KeyValue(ctx, PolicyBucket)
 	if errors.Is(err, jetstream.ErrBucketNotFound) {
 		kv, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{
@@ -32,10 +33,9 @@ func policyBucket(ctx context.Context, js jetstream.JetStream, replicas int) (je
 	return kv, nil
 }
 
-// PutPolicy stores the text of a policy in the bucket, for every node, and returns its revision. It does not read the
-// policy.
+// PutPolicy stores the policy text for all nodes and returns its revision. It does not validate the text.
 func PutPolicy(ctx context.Context, js jetstream.JetStream, replicas int, text []byte) (revision uint64, err error) {
-	kv, err := policyBucket(ctx, js, replicas)
+	kv, err := openPolicyBucket(ctx, js, replicas)
 	if err != nil {
 		return 0, err
 	}
@@ -45,10 +45,10 @@ func PutPolicy(ctx context.Context, js jetstream.JetStream, replicas int, text [
 	return revision, nil
 }
 
-// FollowPolicy calls changed, one after the other, with the policy of the bucket now and each that follows, and with nil
-// when it was deleted. It returns why it can follow the bucket no more, at the latest when ctx ends.
-func FollowPolicy(ctx context.Context, js jetstream.JetStream, replicas int, changed func(revision uint64, text []byte)) error {
-	kv, err := policyBucket(ctx, js, replicas)
+// WatchPolicy calls onChange with the current policy and then with each new revision, one call at a time. The text is
+// nil if the policy was deleted. WatchPolicy blocks until ctx is done or the watch fails, and returns the reason.
+func FollowPolicy(ctx context.Context, js jetstream.JetStream, replicas int, onChange func(revision uint64, text []byte)) error {
+	kv, err := openPolicyBucket(ctx, js, replicas)
 	if err != nil {
 		return err
 	}
@@ -56,18 +56,18 @@ func FollowPolicy(ctx context.Context, js jetstream.JetStream, replicas int, cha
 	if err != nil {
 		return fmt.Errorf("bucket %s: %w", PolicyBucket, err)
 	}
-	defer func() { _ = w.Stop() }() // Its subscription ends with the connection at the latest.
+	defer func() { _ = w.Stop() }() // If this fails, the subscription ends with the connection.
 	for {
 		select {
 		case e, ok := <-w.Updates():
 			switch {
 			case !ok:
 				return errors.New("the bucket " + PolicyBucket + " is watched no more")
-			case e == nil: // What was there at the beginning is through.
+			case e == nil: // A nil entry marks the end of the initial values.
 			case e.Operation() == jetstream.KeyValuePut:
-				changed(e.Revision(), append([]byte{}, e.Value()...))
+				onChange(e.Revision(), append([]byte{}, e.Value()...))
 			default:
-				changed(e.Revision(), nil)
+				onChange(e.Revision(), nil)
 			}
 		case <-ctx.Done():
 			return ctx.Err()

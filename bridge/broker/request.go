@@ -10,132 +10,137 @@ import (
 )
 
 const (
-	// sweepInterval is how often overdue answers are looked for.
+	// sweepInterval is how often pending requests are checked for timeouts.
 	sweepInterval = 250 * time.Millisecond
-	// keptRequests is for how many requests there stays room while none is open.
-	keptRequests = 1_024
+	// maxIdleSlots is the largest number of request slots that stay allocated while no request is pending.
+	maxIdleSlots = 1_024
 )
 
-// requests is one inbox for the answers to many requests. The last token of a reply subject is a place in list, a dash, and a number
-// that no other has.
+// requestTable matches the responses in one shared inbox to pending requests. The last token of a reply subject is the
+// index of the request's slot, a dash, and a unique number.
 //
-// It takes a server long to find the way to a subject that is new to it. So where a stream has answered, the next request to that stream
-// has the same reply subject. It answers once; what others say there, late or not, does not name it and is not taken.
-type requests struct {
-	prefix string
-	reuses bool // no other server can hear what is sent, so no other stream of the same name
+// The server is slow to route a subject that it has not seen before. Therefore, after a stream has responded, the next
+// request to the same stream reuses the slot's reply subject. This is safe because a stream responds only once, and
+// messages that do not name the stream are ignored.
+type requestTable struct {
+	prefix        string
+	reuseSubjects bool // no other server gets our messages, so stream names are unique
 
-	mu      sync.Mutex
-	list    []request // guarded by mu
-	free    []int     // guarded by mu; places in list
-	numbers uint64    // guarded by mu; the last that was given out
-	stopped bool      // guarded by mu; nothing is waited for any more
+	mu         sync.Mutex
+	slots      []requestSlot // guarded by mu
+	freeSlots  []int         // guarded by mu; indexes into slots
+	lastNumber uint64        // guarded by mu; the last number used in a reply subject
+	stopped    bool          // guarded by mu; new requests fail immediately
 }
 
-type request struct {
-	reply  string // empty in a free place: the next one needs a new one
-	stream string // that alone may answer; empty: anybody
-	sweeps int    // that it has waited for
+type requestSlot struct {
+	reply  string // in a free slot, empty if the subject cannot be reused
+	stream string // the only stream that may respond; if empty, any response counts
+	sweeps int    // number of sweeps since the request was sent
 	done   func(*nats.Msg, error)
 }
 
-// RequestAsync publishes m, which it does not change, and calls done exactly once: with the answer, or with the fault. done
-// must not block and must not keep the answer.
+// RequestAsync publishes m without modifying it, and calls done exactly once with the response or an error. done must
+// not block and must not retain the response.
 func (c *Conn) RequestAsync(m *nats.Msg, done func(*nats.Msg, error)) { c.StoreAsync("", m, done) }
 
-// StoreAsync is RequestAsync for which only a stream's word counts, or the server's that there is none; with an empty name anybody's. The
-// name is one that JSON does not escape. Who hears m must have no reason to store in that stream, and to pass the PubAck on.
+// StoreAsync is like RequestAsync, but accepts only a PubAck from the named stream, or a status from the server such as
+// "no responders". If stream is empty, it accepts any response. Use it only if no other subscriber of m's subject
+// stores a message in the same stream and forwards that PubAck.
 func (c *Conn) StoreAsync(stream string, m *nats.Msg, done func(*nats.Msg, error)) {
-	asked := *m
-	asked.Reply = c.requests.expect(stream, done)
-	if err := c.PublishMsg(&asked); err != nil {
-		c.requests.end(asked.Reply, nil, err)
+	request := *m
+	request.Reply = c.requests.add(stream, done)
+	if err := c.PublishMsg(&request); err != nil {
+		c.requests.complete(request.Reply, nil, err)
 	}
 }
 
-// expect returns the reply subject of a request.
-func (r *requests) expect(stream string, done func(*nats.Msg, error)) (reply string) {
+// add registers a request and returns its reply subject.
+func (r *requestTable) add(stream string, done func(*nats.Msg, error)) (reply string) {
 	r.mu.Lock()
 	if r.stopped {
 		r.mu.Unlock()
 		done(nil, ErrStopped)
-		return r.prefix + "-" // Nobody waits there.
+		return r.prefix + "-" // This subject matches no slot.
 	}
 	defer r.mu.Unlock()
-	if len(r.free) == 0 {
-		r.list, r.free = append(r.list, request{}), append(r.free, len(r.list))
+	if len(r.freeSlots) == 0 {
+		r.slots, r.freeSlots = append(r.slots, requestSlot{}), append(r.freeSlots, len(r.slots))
 	}
-	at := r.free[len(r.free)-1]
-	r.free = r.free[:len(r.free)-1]
-	if reply = r.list[at].reply; reply == "" || r.list[at].stream != stream {
-		r.numbers++
-		var room [64]byte
-		token := strconv.AppendInt(append(room[:0], r.prefix...), int64(at), 36)
-		reply = string(strconv.AppendUint(append(token, '-'), r.numbers, 36))
+	slot := r.freeSlots[len(r.freeSlots)-1]
+	r.freeSlots = r.freeSlots[:len(r.freeSlots)-1]
+	if reply = r.slots[slot].reply; reply == "" || r.slots[slot].stream != stream {
+		r.lastNumber++
+		var buf [64]byte
+		token := strconv.AppendInt(append(buf[:0], r.prefix...), int64(slot), 36)
+		reply = string(strconv.AppendUint(append(token, '-'), r.lastNumber, 36))
 	}
-	r.list[at] = request{reply: reply, stream: stream, done: done}
+	r.slots[slot] = requestSlot{reply: reply, stream: stream, done: done}
 	return reply
 }
 
-func (c *Conn) receive(m *nats.Msg) {
+func (c *Conn) handleResponse(m *nats.Msg) {
 	if c.Accepts != nil && !c.Accepts(m) {
 		return
 	}
-	if c.hold == nil {
-		c.requests.end(m.Subject, m, nil)
+	if c.holdResponse == nil {
+		c.requests.complete(m.Subject, m, nil)
 		return
 	}
-	c.held.Add(1)
-	c.hold(m, func(err error) {
-		c.held.Add(-1)
-		c.requests.end(m.Subject, m, storeFault(err))
+	c.heldResponses.Add(1)
+	c.holdResponse(m, func(err error) {
+		c.heldResponses.Add(-1)
+		c.requests.complete(m.Subject, m, toStoreError(err))
 	})
 }
 
-// expects says that the server has not answered all requests.
-func (c *Conn) expects() bool {
+// expectsResponses reports whether the server has yet to respond to some request. Responses that are held for a disk
+// sync count as received.
+func (c *Conn) expectsResponses() bool {
 	c.requests.mu.Lock()
 	defer c.requests.mu.Unlock()
-	return int64(len(c.requests.list)-len(c.requests.free)) > c.held.Load()
+	return int64(len(c.requests.slots)-len(c.requests.freeSlots)) > c.heldResponses.Load()
 }
 
-// end ends a request with its answer, or with a fault, unless it has ended before.
-func (r *requests) end(reply string, answer *nats.Msg, err error) {
+// complete finishes a request with a response or an error, unless the request is already finished.
+func (r *requestTable) complete(reply string, response *nats.Msg, err error) {
 	index, _, _ := strings.Cut(reply[len(r.prefix):], "-")
-	at, _ := strconv.ParseUint(index, 36, 64) // Whatever it is, the whole subject is compared.
+	slot, _ := strconv.ParseUint(index, 36, 64) // A malformed index is harmless: the whole subject is compared below.
 	r.mu.Lock()
-	if at >= uint64(len(r.list)) || r.list[at].done == nil || r.list[at].reply != reply || !isFrom(answer, r.list[at].stream) {
+	if slot >= uint64(len(r.slots)) || r.slots[slot].done == nil || r.slots[slot].reply != reply || !isFromStream(response, r.slots[slot].stream) {
 		r.mu.Unlock()
 		return
 	}
-	done := r.take(int(at), err == nil && len(answer.Data) > 0)
+	done := r.freeSlot(int(slot), err == nil && len(response.Data) > 0)
 	r.mu.Unlock()
 	if err != nil {
-		answer = nil
+		response = nil
 	}
-	done(answer, err)
+	done(response, err)
 }
 
-// isFrom says whether what has come of a request may be the word of a stream, or of the server about it.
-func isFrom(answer *nats.Msg, stream string) bool {
-	if answer == nil || stream == "" || len(answer.Data) == 0 {
+// isFromStream reports whether a response may complete a request that waits for stream. That is the case for a PubAck
+// that names the stream, for a status from the server, and for a nil response, which stands for an error.
+func isFromStream(response *nats.Msg, stream string) bool {
+	if response == nil || stream == "" || len(response.Data) == 0 {
 		return true
 	}
-	return string(pubAckStream(answer.Data)) == stream
+	return string(pubAckStream(response.Data)) == stream
 }
 
-// take frees the place of a request, and returns who waits for it. r.mu is held.
-func (r *requests) take(at int, answered bool) (done func(*nats.Msg, error)) {
-	q := &r.list[at]
-	if !answered || !r.reuses || q.stream == "" {
-		q.reply = ""
+// freeSlot releases the slot of a request and returns the request's callback. The caller must hold r.mu.
+func (r *requestTable) freeSlot(slot int, gotPubAck bool) (done func(*nats.Msg, error)) {
+	request := &r.slots[slot]
+	if !gotPubAck || !r.reuseSubjects || request.stream == "" {
+		request.reply = ""
 	}
-	done, q.done = q.done, nil
-	r.free = append(r.free, at)
+	done, request.done = request.done, nil
+	r.freeSlots = append(r.freeSlots, slot)
 	return done
 }
 
-// runTimeouts answers what nobody answers in time. It counts its ticks: time in which the process stood still is one.
+// runTimeouts fails requests that get no response in time. It counts ticks instead of reading the clock, so that a
+// process pause counts as a single tick.
 func (c *Conn) runTimeouts() {
 	tick := time.NewTicker(sweepInterval)
 	defer tick.Stop()
@@ -143,13 +148,13 @@ func (c *Conn) runTimeouts() {
 		select {
 		case <-tick.C:
 			c.requests.sweep(int((c.timeout+sweepInterval-1)/sweepInterval), ErrTimeout)
-		case <-c.abandoned:
+		case <-c.aborted:
 			return
 		}
 	}
 }
 
-// failRequests answers all requests, now and later, with ErrStopped.
+// failRequests fails all current and future requests with ErrStopped.
 func (c *Conn) failRequests() {
 	c.requests.mu.Lock()
 	c.requests.stopped = true
@@ -157,22 +162,22 @@ func (c *Conn) failRequests() {
 	c.requests.sweep(0, ErrStopped)
 }
 
-// sweep ends the requests that have waited for so many sweeps before this one.
-func (r *requests) sweep(most int, err error) {
-	var late []func(*nats.Msg, error)
+// sweep fails, with err, the requests that have already been pending for maxSweeps earlier sweeps.
+func (r *requestTable) sweep(maxSweeps int, err error) {
+	var expired []func(*nats.Msg, error)
 	r.mu.Lock()
-	for at := range r.list {
-		if q := &r.list[at]; q.done != nil {
-			if q.sweeps++; q.sweeps > most {
-				late = append(late, r.take(at, false))
+	for slot := range r.slots {
+		if request := &r.slots[slot]; request.done != nil {
+			if request.sweeps++; request.sweeps > maxSweeps {
+				expired = append(expired, r.freeSlot(slot, false))
 			}
 		}
 	}
-	if len(r.list) > keptRequests && len(r.free) == len(r.list) {
-		r.list, r.free = nil, nil
+	if len(r.slots) > maxIdleSlots && len(r.freeSlots) == len(r.slots) {
+		r.slots, r.freeSlots = nil, nil
 	}
 	r.mu.Unlock()
-	for _, done := range late {
+	for _, done := range expired {
 		done(nil, err)
 	}
 }

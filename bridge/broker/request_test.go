@@ -10,39 +10,40 @@ import (
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
-// answered is what came of a request: where the answer came to, and what it says.
-type answered struct {
+// requestResult is the outcome of a request: the subject and body of the response, or an error.
+type requestResult struct {
 	reply, data string
 	err         error
 }
 
-func request(b *broker.Broker, stream, subject string) <-chan answered {
-	result := make(chan answered, 1)
+func sendRequest(b *broker.Broker, stream, subject string) <-chan requestResult {
+	result := make(chan requestResult, 1)
 	b.Data.StoreAsync(stream, &nats.Msg{Subject: subject}, func(m *nats.Msg, err error) {
 		if err != nil {
-			result <- answered{err: err}
+			result <- requestResult{err: err}
 			return
 		}
-		result <- answered{reply: m.Subject, data: string(m.Data)}
+		result <- requestResult{reply: m.Subject, data: string(m.Data)}
 	})
 	return result
 }
 
-// withStream is a broker that has the stream S on the subject s.
-func withStream(t *testing.T, cfg broker.Config) *broker.Broker {
+// startWithStream starts a broker that has a stream S on the subject "s".
+func startWithStream(t *testing.T, cfg broker.Config) *broker.Broker {
 	t.Helper()
-	b := start(t, cfg)
-	t.Cleanup(func() { stop(t, b, nil) })
+	b := startBroker(t, cfg)
+	t.Cleanup(func() { stopBroker(t, b, nil) })
 	if _, err := b.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"s"}}); err != nil {
 		t.Fatal(err)
 	}
 	return b
 }
 
-// listenTo has a client hear a subject, and returns what it hears next.
-func listenTo(t *testing.T, b *broker.Broker, subject string) (next func() *nats.Msg) {
+// subscribe subscribes to subject and returns a function that waits for the next message.
+func subscribe(t *testing.T, b *broker.Broker, subject string) (next func() *nats.Msg) {
 	t.Helper()
 	sub, err := b.Control.SubscribeSync(subject)
 	if err = errors.Join(err, b.Control.Flush()); err != nil {
@@ -65,74 +66,81 @@ func respond(t *testing.T, m *nats.Msg, text string) {
 	}
 }
 
-func TestReplySubjectOfAStreamIsUsedAgain(t *testing.T) {
+func TestReplySubjectIsReusedForSameStream(t *testing.T) {
+	t.Parallel()
 	for name, tt := range map[string]struct {
-		configFile    string
-		first, second string // streams
-		same          bool
+		configFile      string
+		first, second   string // the streams that the two requests name
+		wantSameSubject bool
 	}{
-		"the same stream":         {first: "S", second: "S", same: true},
-		"anybody may answer":      {},
-		"anybody might have":      {second: "S"},
-		"there may be leaf nodes": {configFile: rig.WriteFile(t, "nats.conf", "max_connections: 100"), first: "S", second: "S"},
+		"the same stream":                   {first: "S", second: "S", wantSameSubject: true},
+		"neither request names a stream":    {},
+		"the first request names no stream": {second: "S"},
+		"there may be leaf nodes":           {configFile: rig.WriteFile(t, "nats.conf", "max_connections: 100"), first: "S", second: "S"},
 	} {
 		cfg := testConfig(t)
 		cfg.Embedded.ConfigFile = tt.configFile
-		b := withStream(t, cfg)
-		first := <-request(b, tt.first, "s")
-		second := <-request(b, tt.second, "s")
-		if first.err != nil || second.data == first.data || (second.reply == first.reply) != tt.same {
-			t.Errorf("%s: got %+v, then %+v; want two PubAcks, on one subject: %v", name, first, second, tt.same)
+		b := startWithStream(t, cfg)
+		first := <-sendRequest(b, tt.first, "s")
+		second := <-sendRequest(b, tt.second, "s")
+		if first.err != nil || second.data == first.data || (second.reply == first.reply) != tt.wantSameSubject {
+			t.Errorf("%s: got %+v, then %+v; want two PubAcks, on one subject: %v", name, first, second, tt.wantSameSubject)
 		}
 	}
 }
 
-// TestSecondAnswerPassesForNoOther: a service that hears what a stream stores may pass on the PubAck of what it has stored itself, when the
-// next request waits: one to that other stream, or to the first again. The test plays the stream that is slow.
-func TestSecondAnswerPassesForNoOther(t *testing.T) {
+// TestForwardedPubAckIsIgnored checks that a late second response does not complete the next request. A service that
+// subscribes to a stored subject may forward the PubAck of a message that it stored in another stream. The next request
+// goes to that other stream, or to the first stream again. The test itself acts as a slow stream.
+func TestForwardedPubAckIsIgnored(t *testing.T) {
+	t.Parallel()
 	for _, stream := range []string{"S", "SS"} {
-		b := withStream(t, testConfig(t))
-		service, slow := listenTo(t, b, "s"), listenTo(t, b, "slow")
-		<-request(b, "S", "s")
-		next, own := request(b, stream, "slow"), `{"stream":"`+stream+`","seq":2}`
-		respond(t, service(), `{"stream":"SS","seq":7}`)
-		respond(t, slow(), own)
-		if got := <-next; got.data != own {
-			t.Errorf("got %+v, want %s", got, own)
+		b := startWithStream(t, testConfig(t))
+		nextServiceRequest, nextSlowRequest := subscribe(t, b, "s"), subscribe(t, b, "slow")
+		<-sendRequest(b, "S", "s")
+		result, wantAck := sendRequest(b, stream, "slow"), `{"stream":"`+stream+`","seq":2}`
+		respond(t, nextServiceRequest(), `{"stream":"SS","seq":7}`)
+		respond(t, nextSlowRequest(), wantAck)
+		if got := <-result; got.data != wantAck {
+			t.Errorf("got %+v, want %s", got, wantAck)
 		}
 	}
 }
 
-func TestLateAnswerPassesForNoOther(t *testing.T) {
+func TestLatePubAckIsIgnored(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	cfg := testConfig(t)
 	cfg.PublishTimeout = 2 * time.Second
-	b := withStream(t, cfg)
-	slow := listenTo(t, b, "slow")
-	if got := <-request(b, "S", "slow"); !errors.Is(got.err, broker.ErrTimeout) {
+	b := startWithStream(t, cfg)
+	nextSlowRequest := subscribe(t, b, "slow")
+	if got := <-sendRequest(b, "S", "slow"); !errors.Is(got.err, broker.ErrTimeout) {
 		t.Fatalf("got %+v, want %v", got, broker.ErrTimeout)
 	}
-	next, own := request(b, "S", "slow"), `{"stream":"S","seq":2}`
-	respond(t, slow(), `{"stream":"S","seq":1}`)
-	respond(t, slow(), own)
-	if got := <-next; got.data != own {
-		t.Errorf("got %+v, want %s", got, own)
+	result, wantAck := sendRequest(b, "S", "slow"), `{"stream":"S","seq":2}`
+	respond(t, nextSlowRequest(), `{"stream":"S","seq":1}`)
+	respond(t, nextSlowRequest(), wantAck)
+	if got := <-result; got.data != wantAck {
+		t.Errorf("got %+v, want %s", got, wantAck)
 	}
 }
 
-// TestStraysInTheInbox: anybody who has seen a reply subject can send to others like it.
-func TestStraysInTheInbox(t *testing.T) {
-	b := withStream(t, testConfig(t))
-	service := listenTo(t, b, "service")
-	next := request(b, "", "service")
-	m := service()
+// TestStrayInboxMessagesAreIgnored checks that messages to subjects that resemble a reply subject complete no request.
+// Any subscriber that has seen a reply subject can send such messages.
+func TestStrayInboxMessagesAreIgnored(t *testing.T) {
+	t.Parallel()
+	b := startWithStream(t, testConfig(t))
+	nextServiceRequest := subscribe(t, b, "service")
+	result := sendRequest(b, "", "service")
+	m := nextServiceRequest()
 	inbox := m.Reply[:len(m.Reply)-len("0-1")]
 	for _, token := range []string{"0", "0-", "0-2", "-", "1-1", "zzzzzzzzzzzzzzzzzzzz-1", "-1-1", "é"} {
 		if err := b.Control.Publish(inbox+token, []byte("stray")); err != nil {
 			t.Fatal(err)
 		}
 	}
-	respond(t, m, "its own")
-	if got := <-next; got.data != "its own" {
-		t.Errorf("got %+v, want its own answer", got)
+	respond(t, m, "real response")
+	if got := <-result; got.data != "real response" {
+		t.Errorf("got %+v, want the real response", got)
 	}
 }

@@ -38,7 +38,7 @@ func configureSync(opts *server.Options, durability string, o Options) (useSynce
 	case !fsync.Supported:
 		opts.SyncAlways, opts.SyncInterval = durability == config.DurabilityFsync, time.Second
 	default:
-		opts.SyncAlways, opts.SyncInterval = false, rewriteInterval
+		opts.SyncAlways, opts.SyncInterval = false, compactionInterval
 		return true
 	}
 	return false

@@ -2,19 +2,21 @@ package broker
 
 import "time"
 
-// hiccup is how late a tick may come while the process runs.
-const hiccup = 500 * time.Millisecond
+// pauseThreshold is the largest timer delay that counts as normal scheduling rather than as a process pause.
+const pauseThreshold = 500 * time.Millisecond
 
-// Standstill notices that the process has stood still, stopped by a signal or moved with its machine. What others have sent in
-// that time is not read yet, so nothing counts as late at such a tick; the next one sees what is. The zero value is ready.
-type Standstill struct{ last time.Time }
+// PauseDetector detects that the process was paused, for example by SIGSTOP or a VM migration. Responses that arrived
+// during the pause may still be unread, so callers should expire no timeouts at the first tick after a pause. The zero
+// value is ready to use.
+type Standstill struct{ lastTick time.Time }
 
-// Over reports whether the process has stood still since the last tick. It is called at each, and they come at an interval.
-func (s *Standstill) Over(now time.Time, interval time.Duration) bool {
-	missed := !s.last.IsZero() && now.Sub(s.last) > interval+hiccup
-	s.last = now
-	return missed
+// DetectPause reports whether the process was paused since the previous call. Call it at every tick of a ticker with
+// the given interval.
+func (d *Standstill) Over(now time.Time, interval time.Duration) bool {
+	paused := !d.lastTick.IsZero() && now.Sub(d.lastTick) > interval+pauseThreshold
+	d.lastTick = now
+	return paused
 }
 
-// StoodStill reports whether something that was due then comes so late that the process must have stood still.
-func StoodStill(due time.Time) bool { return time.Since(due) > hiccup }
+// WasPaused reports whether a timer that was due at the given time is so late that the process must have been paused.
+func WasPaused(due time.Time) bool { return time.Since(due) > pauseThreshold }

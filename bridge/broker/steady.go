@@ -8,52 +8,53 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// steady is the API of the embedded JetStream, where no consumer of a stream is made while the configuration of that stream
-// changes: nats-server 2.15 reads it then without a lock. What streams and durable subscriptions are is as durable as messages.
-type steady struct {
+// lockedJetStream wraps the JetStream API of the embedded server, for two purposes. It prevents a consumer from being
+// created while its stream is being updated, because nats-server 2.15 then reads the stream's configuration without a
+// lock. It also waits until new streams and durable consumers are on disk, so that they are as durable as messages.
+type lockedJetStream struct {
 	jetstream.JetStream
-	durable func(ctx context.Context, stream string) error
-	seed    maphash.Seed
-	locks   [64]sync.RWMutex // each for some of the streams
+	awaitDurable func(ctx context.Context, stream string) error
+	seed         maphash.Seed
+	locks        [64]sync.RWMutex // selected by a hash of the stream name
 }
 
-func newSteady(js jetstream.JetStream, durable func(context.Context, string) error) *steady {
-	return &steady{JetStream: js, durable: durable, seed: maphash.MakeSeed()}
+func newLockedJetStream(js jetstream.JetStream, awaitDurable func(context.Context, string) error) *lockedJetStream {
+	return &lockedJetStream{JetStream: js, awaitDurable: awaitDurable, seed: maphash.MakeSeed()}
 }
 
-func (s *steady) lock(stream string) *sync.RWMutex {
+func (s *lockedJetStream) lockFor(stream string) *sync.RWMutex {
 	return &s.locks[maphash.String(s.seed, stream)%uint64(len(s.locks))]
 }
 
 // CreateStream implements jetstream.JetStream.
-func (s *steady) CreateStream(ctx context.Context, cfg jetstream.StreamConfig) (jetstream.Stream, error) {
+func (s *lockedJetStream) CreateStream(ctx context.Context, cfg jetstream.StreamConfig) (jetstream.Stream, error) {
 	st, err := s.JetStream.CreateStream(ctx, cfg)
 	if err == nil {
-		err = s.durable(ctx, cfg.Name)
+		err = s.awaitDurable(ctx, cfg.Name)
 	}
 	return st, err
 }
 
 // UpdateStream implements jetstream.JetStream.
-func (s *steady) UpdateStream(ctx context.Context, cfg jetstream.StreamConfig) (jetstream.Stream, error) {
-	lock := s.lock(cfg.Name)
+func (s *lockedJetStream) UpdateStream(ctx context.Context, cfg jetstream.StreamConfig) (jetstream.Stream, error) {
+	lock := s.lockFor(cfg.Name)
 	lock.Lock()
 	defer lock.Unlock()
 	st, err := s.JetStream.UpdateStream(ctx, cfg)
 	if err == nil {
-		err = s.durable(ctx, cfg.Name)
+		err = s.awaitDurable(ctx, cfg.Name)
 	}
 	return st, err
 }
 
 // CreateConsumer implements jetstream.JetStream.
-func (s *steady) CreateConsumer(ctx context.Context, stream string, cfg jetstream.ConsumerConfig) (jetstream.Consumer, error) {
-	lock := s.lock(stream)
+func (s *lockedJetStream) CreateConsumer(ctx context.Context, stream string, cfg jetstream.ConsumerConfig) (jetstream.Consumer, error) {
+	lock := s.lockFor(stream)
 	lock.RLock()
 	defer lock.RUnlock()
 	c, err := s.JetStream.CreateConsumer(ctx, stream, cfg)
 	if err == nil && cfg.Durable != "" && !cfg.MemoryStorage {
-		err = s.durable(ctx, stream)
+		err = s.awaitDurable(ctx, stream)
 	}
 	return c, err
 }

@@ -9,23 +9,27 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// Headers of a JetStream atomic batch (ADR-50), which are stored with its messages.
+// Headers of a JetStream atomic batch (NATS ADR-50). They are stored with the batch's messages.
 const (
-	// BatchIDHeader names the batch.
+	// BatchIDHeader identifies the batch.
 	BatchIDHeader = "Nats-Batch-Id"
-	// BatchSequenceHeader counts its messages, from 1.
+	// BatchSequenceHeader is the position of the message in the batch, starting at 1.
 	BatchSequenceHeader = "Nats-Batch-Sequence"
-	// BatchCommitHeader is on the last one.
+	// BatchCommitHeader marks the last message of the batch.
 	BatchCommitHeader = "Nats-Batch-Commit"
 )
 
-// dropTornBatches removes the beginning of an atomic batch whose end a power cut has taken. The server completes one from a copy, which
-// outlives a kill but is never synced. Nobody was told that such a batch is stored.
-func (b *Broker) dropTornBatches(ctx context.Context) {
-	for _, name := range b.unclean {
+// dropIncompleteBatches removes the first messages of atomic batches whose last messages were lost in a power cut.
+// After a crash the server completes a batch from a staged copy, but that copy is never synced, so it survives a kill
+// and not a power cut. No client has received a confirmation for an incomplete batch.
+//
+// This is also safe with an unverified server version. That server syncs every write, so a confirmed batch is always
+// complete. If its file layout differs, uncleanStreams is empty and no message is removed.
+func (b *Broker) dropIncompleteBatches(ctx context.Context) {
+	for _, name := range b.uncleanStreams {
 		s, err := b.JS.Stream(ctx, name)
 		if err == nil && s.CachedInfo().Config.AllowAtomicPublish && s.CachedInfo().State.Msgs > 0 {
-			err = b.dropTornBatch(ctx, s)
+			err = b.dropIncompleteBatch(ctx, s)
 		}
 		if err != nil && ctx.Err() == nil && !errors.Is(err, jetstream.ErrStreamNotFound) && !errors.Is(err, jetstream.ErrMsgNotFound) {
 			b.log.Error("it is not known whether a stream ends with a part of a transaction", "stream", name, "err", err)
@@ -33,24 +37,26 @@ func (b *Broker) dropTornBatches(ctx context.Context) {
 	}
 }
 
-func (b *Broker) dropTornBatch(ctx context.Context, s jetstream.Stream) error {
+func (b *Broker) dropIncompleteBatch(ctx context.Context, s jetstream.Stream) error {
 	info := s.CachedInfo()
 	last, err := s.GetMsg(ctx, info.State.LastSeq)
 	if err != nil {
 		return err
 	}
-	count, _ := strconv.ParseUint(last.Header.Get(BatchSequenceHeader), 10, 64) // 0: it is of no batch.
+	count, _ := strconv.ParseUint(last.Header.Get(BatchSequenceHeader), 10, 64) // 0 if the message is not part of a batch
 	id := last.Header.Get(BatchIDHeader)
 	if id == "" || count == 0 || count > last.Sequence || last.Header.Get(BatchCommitHeader) != "" {
 		return nil
 	}
 	b.log.Warn("a transaction was on disk in part only, which is removed", "stream", info.Config.Name, "messages", count)
-	for sequence := last.Sequence - count + 1; sequence <= last.Sequence; sequence++ { // The last one last: the next start would go by it.
+	// Delete the last message last, so that the next start still recognizes the batch if this start is interrupted.
+	for sequence := last.Sequence - count + 1; sequence <= last.Sequence; sequence++ {
 		m, err := s.GetMsg(ctx, sequence)
 		switch {
 		case err != nil || m.Header.Get(BatchIDHeader) != id:
 		case m.Header.Get(jetstream.MsgIDHeader) != "" && time.Since(m.Time) < info.Config.Duplicates+startTimeout:
-			// It stays: the server remembers its id, and would not store it when it is sent again.
+			// Keep the message. The server remembers its id and would drop it as a duplicate when the client resends
+			// it.
 		default:
 			err = s.DeleteMsg(ctx, sequence)
 		}

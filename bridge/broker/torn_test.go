@@ -15,34 +15,36 @@ import (
 	"github.com/natstomp/natstomp/bridge/broker"
 )
 
-// A stream has two batches of three messages; a power cut takes the end of its block.
-func TestTornBatch(t *testing.T) {
+// TestIncompleteBatchAfterPowerCut checks which messages remain after an unclean stop. The stream has two batches of
+// three messages, and the test truncates its block to simulate a power cut.
+func TestIncompleteBatchAfterPowerCut(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
-		name     string
-		lost     string // the message in which the block ends
-		ids      bool
-		consumed bool // the end is missing since it was in a block that was removed
-		want     uint64
+		name         string
+		truncateAt   string // body of the first message that is lost
+		withMsgIDs   bool
+		consumed     bool // the lost messages were in a later block that was consumed and removed
+		wantMessages uint64
 	}{
-		{name: "a whole batch stays", want: 6},
-		{name: "one without its end goes", lost: "second-3", want: 3},
-		{name: "the one before stays", lost: "second-1", want: 3},
-		{name: "what could not be sent again stays", lost: "second-3", ids: true, want: 5},
-		{name: "what may have been confirmed stays", lost: "second-3", consumed: true, want: 5},
+		{name: "complete batch remains", wantMessages: 6},
+		{name: "batch without its last message is removed", truncateAt: "second-3", wantMessages: 3},
+		{name: "previous batch remains", truncateAt: "second-1", wantMessages: 3},
+		{name: "messages with deduplication ids remain", truncateAt: "second-3", withMsgIDs: true, wantMessages: 5},
+		{name: "possibly confirmed batch remains", truncateAt: "second-3", consumed: true, wantMessages: 5},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			cfg := testConfig(t)
-			b := start(t, cfg)
+			b := startBroker(t, cfg)
 			if _, err := b.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"s"}, AllowAtomicPublish: true}); err != nil {
 				t.Fatal(err)
 			}
-			if err := errors.Join(storeBatch(b, "first", tt.ids), storeBatch(b, "second", tt.ids), b.Stop(time.Minute, broker.Marks{})); err != nil {
+			if err := errors.Join(storeBatch(b, "first", tt.withMsgIDs), storeBatch(b, "second", tt.withMsgIDs), b.Stop(time.Minute, broker.Marks{})); err != nil {
 				t.Fatal(err)
 			}
 			dir := filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", "S", "msgs")
 			block, err := os.ReadFile(filepath.Join(dir, "1.blk"))
-			if tt.lost != "" {
-				err = errors.Join(err, os.Truncate(filepath.Join(dir, "1.blk"), int64(bytes.Index(block, []byte(tt.lost)))))
+			if tt.truncateAt != "" {
+				err = errors.Join(err, os.Truncate(filepath.Join(dir, "1.blk"), int64(bytes.Index(block, []byte(tt.truncateAt)))))
 			}
 			if tt.consumed {
 				err = errors.Join(err, os.WriteFile(filepath.Join(dir, "3.blk"), nil, 0o600))
@@ -50,25 +52,25 @@ func TestTornBatch(t *testing.T) {
 			if err := errors.Join(err, os.RemoveAll(filepath.Join(dir, "index.db"))); err != nil {
 				t.Fatal(err)
 			}
-			b = start(t, cfg)
-			defer stop(t, b, nil)
+			b = startBroker(t, cfg)
+			defer stopBroker(t, b, nil)
 			s, err := b.JS.Stream(t.Context(), "S")
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := s.CachedInfo().State.Msgs; got != tt.want {
-				t.Errorf("got %d messages, want %d", got, tt.want)
+			if got := s.CachedInfo().State.Msgs; got != tt.wantMessages {
+				t.Errorf("got %d messages, want %d", got, tt.wantMessages)
 			}
 		})
 	}
 }
 
-func storeBatch(b *broker.Broker, name string, ids bool) error {
+func storeBatch(b *broker.Broker, name string, withMsgIDs bool) error {
 	for i := 1; i <= 3; i++ {
 		m := &nats.Msg{Subject: "s", Data: fmt.Appendf(nil, "%s-%d", name, i), Header: nats.Header{
 			broker.BatchIDHeader: {name}, broker.BatchSequenceHeader: {fmt.Sprint(i)},
 		}}
-		if ids {
+		if withMsgIDs {
 			m.Header.Set(jetstream.MsgIDHeader, string(m.Data))
 		}
 		if i == 3 {

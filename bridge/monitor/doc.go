@@ -1,3 +1,5 @@
-// Package monitor tells operators what queues hold and what passes through them, whoever uses them, and empties them. It asks
-// JetStream, so that every node says the same.
+// Package monitor reports the size and throughput of queues to operators, and purges queues. It gets its data from
+// JetStream, so every node reports the same values, which include the traffic of native clients.
+//
+// This package is not a supported API and may change in any release.
 package monitor

@@ -14,12 +14,14 @@ import (
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// start makes a Monitor on a server of its own, with a queue that is bound to the consumer workers of ORDERS.
-func start(t *testing.T) (*monitor.Monitor, *router.Router, jetstream.JetStream) {
+// startMonitor returns a Monitor on a new server. /queue/orders is bound to the consumer "workers" of the stream
+// ORDERS.
+func startMonitor(t *testing.T) (*monitor.Monitor, *router.Router, jetstream.JetStream) {
 	t.Helper()
 	_, nc := natstest.InProcess(t)
 	c, err := broker.NewConn(nc, poll.Timeout)
@@ -42,16 +44,16 @@ func start(t *testing.T) (*monitor.Monitor, *router.Router, jetstream.JetStream)
 		t.Fatal(err)
 	}
 	return monitor.New(monitor.Config{
-		Broker: b, Router: r, Subjects: "stomp.queue.>", Stream: streamOf, Bound: []router.Route{bound},
+		Broker: b, Router: r, Subjects: "stomp.queue.>", Stream: streamName, Bound: []router.Route{bound},
 	}), r, b.JS
 }
 
-func streamOf(channel string) string { return "Q_" + strings.ReplaceAll(channel, ".", "_") }
+func streamName(channel string) string { return "Q_" + strings.ReplaceAll(channel, ".", "_") }
 
-// queue makes a stream as natstomp does, with a subject for markers.
-func queue(t *testing.T, js jetstream.JetStream, channel string) {
+// createQueue creates a queue's stream as natstomp does, including the subject for markers.
+func createQueue(t *testing.T, js jetstream.JetStream, channel string) {
 	t.Helper()
-	name := streamOf(channel)
+	name := streamName(channel)
 	_, err := js.CreateStream(t.Context(), jetstream.StreamConfig{
 		Name: name, Subjects: []string{"stomp.queue." + channel, "_natstomp.once." + name + ".>"}, Retention: jetstream.WorkQueuePolicy, MaxBytes: 1 << 20,
 	})
@@ -60,22 +62,23 @@ func queue(t *testing.T, js jetstream.JetStream, channel string) {
 	}
 }
 
-func publish(t *testing.T, js jetstream.JetStream, subject string, times int) {
+func publish(t *testing.T, js jetstream.JetStream, subject string, count int) {
 	t.Helper()
-	for range times {
+	for range count {
 		if _, err := js.Publish(t.Context(), subject, []byte("x")); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// TestQueues counts what belongs to queues and not the markers beside it, and leaves out what is no queue.
+// TestQueues checks that markers are not counted as messages, and that streams that are not queues are not listed.
 func TestQueues(t *testing.T) {
-	m, _, js := start(t)
-	queue(t, js, "a.b")
-	queue(t, js, "empty")
-	queue(t, js, "marked")
-	queue(t, js, "one")
+	t.Parallel()
+	m, _, js := startMonitor(t)
+	createQueue(t, js, "a.b")
+	createQueue(t, js, "empty")
+	createQueue(t, js, "marked")
+	createQueue(t, js, "one")
 	publish(t, js, "stomp.queue.a.b", 3)
 	publish(t, js, "stomp.queue.one", 1)
 	publish(t, js, "_natstomp.once.Q_marked.1", 1)
@@ -90,7 +93,7 @@ func TestQueues(t *testing.T) {
 	if list, err := m.Queues(t.Context()); err != nil || len(list) != 4 {
 		t.Errorf("got %+v, %v, want no bound queue whose consumer is missing", list, err)
 	}
-	// Before the consumer: one that is there counts a message only some time after its PubAck.
+	// Publish before creating the consumer. An existing consumer counts a message only some time after the PubAck.
 	publish(t, js, "orders.new", 2)
 	publish(t, js, "orders.old", 5)
 	workers := jetstream.ConsumerConfig{Durable: "workers", FilterSubject: "orders.new", AckPolicy: jetstream.AckExplicitPolicy}
@@ -110,31 +113,33 @@ func TestQueues(t *testing.T) {
 	}
 }
 
-// TestRates: what comes and goes between two looks is told for each second.
+// TestRates checks the per-second rates of stored and removed messages between two calls of Queues.
 func TestRates(t *testing.T) {
-	m, r, js := start(t)
-	queue(t, js, "busy")
+	tier.Full(t)
+	t.Parallel()
+	m, r, js := startMonitor(t)
+	createQueue(t, js, "busy")
 	publish(t, js, "stomp.queue.busy", 10)
 	if list, err := m.Queues(t.Context()); err != nil || list[0].In != 0 || list[0].Out != 0 {
-		t.Errorf("got %+v, %v, want nothing to come or go", list, err)
+		t.Errorf("got %+v, %v, want rates of zero", list, err)
 	}
-	began := time.Now()
+	start := time.Now()
 	publish(t, js, "stomp.queue.busy", 20)
 	route, err := r.Parse("/queue/busy", router.Send)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if n, err := m.Purge(t.Context(), route); err != nil || n != 30 {
-		t.Errorf("got %d, %v, want 30 messages to go", n, err)
+		t.Errorf("got %d, %v, want 30 messages purged", n, err)
 	}
 	list, err := m.Queues(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	// It was measured over at least that time, and the 250 ms of the first look.
-	least, ratio := 20/(time.Since(began)+poll.Timeout).Seconds(), list[0].Out/list[0].In
-	if list[0].In < least || list[0].In > 20/0.25 || ratio < 1.49 || ratio > 1.51 {
-		t.Errorf("got %+v, want 20 in and 30 out over a moment", list[0])
+	// The measurement window is at least 250 ms, and at most the time since the first call.
+	minRate, ratio := 20/(time.Since(start)+poll.Timeout).Seconds(), list[0].Out/list[0].In
+	if list[0].In < minRate || list[0].In > 20/0.25 || ratio < 1.49 || ratio > 1.51 {
+		t.Errorf("got %+v, want 20 in and 30 out within the measurement window", list[0])
 	}
 	if err := js.DeleteStream(t.Context(), "Q_busy"); err != nil {
 		t.Fatal(err)
@@ -142,9 +147,9 @@ func TestRates(t *testing.T) {
 	if _, err := m.Purge(t.Context(), route); err == nil {
 		t.Error("a queue that does not exist was purged")
 	}
-	queue(t, js, "busy")
+	createQueue(t, js, "busy")
 	publish(t, js, "stomp.queue.busy", 1)
 	if list, err = m.Queues(t.Context()); err != nil || list[0].In <= 0 || list[0].Out != 0 {
-		t.Errorf("after it was made anew: got %+v, %v", list, err)
+		t.Errorf("after recreating the queue: got %+v, %v", list, err)
 	}
 }

@@ -16,89 +16,91 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// ErrNoQueue says that a queue does not exist.
+// ErrNoQueue is returned when a queue does not exist.
 var ErrNoQueue = errors.New("there is no such queue")
 
-// Config is what a Monitor works with. All fields are required, but for Bound.
+// Config holds the dependencies of a Monitor. All fields except Bound are required.
 type Config struct {
-	// Broker has the connection to NATS.
+	// Broker provides the connection to NATS.
 	Broker *broker.Broker
-	// Router tells the channels of subjects.
+	// Router maps subjects to channels.
 	Router *router.Router
-	// Subjects covers the subjects of all queues.
+	// Subjects is a wildcard subject that matches the subjects of all queues.
 	Subjects string
-	// Stream is the name that the stream of a channel's queue has.
+	// Stream returns the name of the stream that stores a channel's queue.
 	Stream func(channel string) string
-	// Bound are the queues that are consumers of streams of the operator's.
+	// Bound lists the queues that are bound to consumers of streams that the operator manages.
 	Bound []router.Route
 }
 
-// Queue is a queue as JetStream has it.
+// Queue is the state of a queue in JetStream.
 type Queue struct {
-	// Channel names it, in dot form.
+	// Channel is the name of the queue, with dots as separators.
 	Channel string
-	// Stream holds its messages, and Consumer is the durable that hands them out.
+	// Stream stores the queue's messages, and Consumer is the durable consumer that delivers them.
 	Stream, Consumer string
-	// Bound says that both belong to somebody else, through destinations.bindings.
+	// Bound is true if the stream and the consumer are managed outside natstomp and configured in
+	// destinations.bindings.
 	Bound bool
-	// Messages are those in it, delivered ones included until they are acknowledged, and Octets their size on disk; 0 where it is
-	// bound, since others share the stream.
+	// Messages is the number of messages in the queue, including unacked messages. Bytes is their size in the store. It
+	// is 0 for a bound queue, whose stream may be shared.
 	Messages, Octets uint64
-	// Oldest is when the first of them was stored; zero where there is none, or where it is bound.
+	// Oldest is when the oldest message was stored. It is zero for an empty or bound queue.
 	Oldest time.Time
-	// Created is when the stream was made.
+	// Created is when the stream was created, or for a bound queue the consumer.
 	Created time.Time
-	// MaxOctets is the size at which it is full; 0: never.
+	// MaxBytes is the size at which the queue is full, or 0 if it is unlimited.
 	MaxOctets uint64
-	// Stored are the messages that came since Created, and Removed those that went: acknowledged, expired or purged.
+	// Stored counts the messages added since Created. Removed counts those that were acked, expired or purged.
 	Stored, Removed uint64
-	// In and Out are the same each second.
+	// InRate and OutRate are the messages stored and removed per second.
 	In, Out float64
 
-	subject  string
-	subjects uint64 // of what the stream holds
-	cluster  *jetstream.ClusterInfo
+	subject      string
+	subjectCount uint64 // number of distinct subjects in the stream
+	cluster      *jetstream.ClusterInfo
 }
 
-// Monitor looks at the queues of one NATS. Its methods are safe for concurrent use.
+// Monitor reports on the queues in one NATS server or cluster. Its methods are safe for concurrent use.
 type Monitor struct {
 	cfg Config
 
-	mu          sync.Mutex
-	last, older *sample // guarded by mu; what later ones are compared with, for In and Out
+	mu                       sync.Mutex
+	newerSample, olderSample *sample // guarded by mu; baselines for computing rates
 }
 
-// sample is what the queues were at a time, by stream and consumer.
+// sample is the state of all queues at one time, keyed by stream and consumer name.
 type sample struct {
-	at     time.Time
-	queues map[string]Queue
+	takenAt time.Time
+	queues  map[string]Queue
 }
 
 const (
-	// leastSpan is the shortest time over which In and Out are measured, when nobody has asked for long; who asks again
-	// and again gets them over usualSpan to twice of that.
-	leastSpan, usualSpan, longestSpan = 250 * time.Millisecond, 5 * time.Second, time.Minute
-	// mostCalls is how many calls of one list wait for JetStream, which serves all clients from one queue and drops that when it is long.
-	mostCalls = 32
+	// Rates are measured over at least minRateWindow. With frequent calls the window is between one and two times
+	// sampleInterval. A sample older than maxSampleAge is not used.
+	minRateWindow, sampleInterval, maxSampleAge = 250 * time.Millisecond, 5 * time.Second, time.Minute
+	// maxConcurrentCalls limits the concurrent JetStream API requests of one listing. JetStream serves all clients from
+	// a single queue, and drops that queue when it grows too long.
+	maxConcurrentCalls = 32
 )
 
 // New returns a Monitor.
 func New(cfg Config) *Monitor { return &Monitor{cfg: cfg} }
 
-// Queues returns all queues, sorted by channel. Where it was not called within the last minute it takes a quarter of a second longer, to see
-// what comes and goes.
+// Queues returns all queues with their rates, sorted by channel. If it has not been called within the last minute, it
+// takes an extra 250 ms to measure the rates.
 func (m *Monitor) Queues(ctx context.Context) ([]Queue, error) {
-	before := m.before(time.Now())
-	if before == nil {
+	baseline := m.baselineSample(time.Now())
+	if baseline == nil {
 		list, err := m.List(ctx)
 		if err != nil {
 			return nil, err
 		}
-		before = m.keep(list)
+		baseline = m.recordSample(list)
 	}
-	if early := leastSpan - time.Since(before.at); early > 0 {
+	if delay := minRateWindow - time.Since(baseline.takenAt); delay > 0 {
 		select {
-		case <-time.After(early):
+		case <-time.After(delay):
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -107,62 +109,63 @@ func (m *Monitor) Queues(ctx context.Context) ([]Queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	now := m.keep(list)
-	span := now.at.Sub(before.at).Seconds()
+	current := m.recordSample(list)
+	seconds := current.takenAt.Sub(baseline.takenAt).Seconds()
 	for i := range list {
 		q := &list[i]
-		was := before.queues[q.Stream+" "+q.Consumer]
-		if !was.Created.Equal(q.Created) || was.Stored > q.Stored || was.Removed > q.Removed {
-			was = Queue{} // It was made since.
+		previous := baseline.queues[q.Stream+" "+q.Consumer]
+		if !previous.Created.Equal(q.Created) || previous.Stored > q.Stored || previous.Removed > q.Removed {
+			previous = Queue{} // The queue was created or recreated after the baseline.
 		}
-		q.In, q.Out = float64(q.Stored-was.Stored)/span, float64(q.Removed-was.Removed)/span
+		q.In, q.Out = float64(q.Stored-previous.Stored)/seconds, float64(q.Removed-previous.Removed)/seconds
 	}
 	return list, nil
 }
 
-// before is the sample that one of now is compared with; nil: there is none.
-func (m *Monitor) before(now time.Time) *sample {
+// baselineSample returns the oldest sample that is recent enough for computing rates, or nil.
+func (m *Monitor) baselineSample(now time.Time) *sample {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, s := range []*sample{m.older, m.last} {
-		if s != nil && now.Sub(s.at) < longestSpan {
+	for _, s := range []*sample{m.olderSample, m.newerSample} {
+		if s != nil && now.Sub(s.takenAt) < maxSampleAge {
 			return s
 		}
 	}
 	return nil
 }
 
-// keep makes a sample of a list, and keeps it if the last one is old enough.
-func (m *Monitor) keep(list []Queue) *sample {
+// recordSample returns a sample of list. It also saves the sample as a baseline if the newest saved sample is older
+// than sampleInterval.
+func (m *Monitor) recordSample(list []Queue) *sample {
 	s := &sample{time.Now(), make(map[string]Queue, len(list))}
 	for _, q := range list {
 		s.queues[q.Stream+" "+q.Consumer] = q
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.last == nil || s.at.Sub(m.last.at) > usualSpan {
-		m.older, m.last = m.last, s
+	if m.newerSample == nil || s.takenAt.Sub(m.newerSample.takenAt) > sampleInterval {
+		m.olderSample, m.newerSample = m.newerSample, s
 	}
 	return s
 }
 
-// List returns all queues, sorted by channel, without In and Out.
+// List returns all queues, sorted by channel, without their rates.
 func (m *Monitor) List(ctx context.Context) ([]Queue, error) {
 	var list []Queue
-	streams, err := m.streams(ctx)
+	streams, err := m.listStreams(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("listing the queues: %w", err)
 	}
 	for _, info := range streams {
-		if q, ok := m.queueOf(info); ok {
+		if q, ok := m.queueFromStream(info); ok {
 			list = append(list, q)
 		}
 	}
-	if err := m.count(ctx, list); err != nil {
+	if err := m.excludeMarkers(ctx, list); err != nil {
 		return nil, err
 	}
 	for _, route := range m.cfg.Bound {
-		q, err := m.bound(ctx, route)
+		q, err := m.boundQueue(ctx, route)
 		switch {
 		case err == nil:
 			list = append(list, q)
@@ -174,8 +177,8 @@ func (m *Monitor) List(ctx context.Context) ([]Queue, error) {
 	return list, nil
 }
 
-// queueOf is the queue whose stream that is; false if it is none.
-func (m *Monitor) queueOf(info *jetstream.StreamInfo) (Queue, bool) {
+// queueFromStream returns the queue that a stream stores. It returns false if the stream is not a queue.
+func (m *Monitor) queueFromStream(info *jetstream.StreamInfo) (Queue, bool) {
 	for _, subject := range info.Config.Subjects {
 		channel, ok := m.cfg.Router.Channel(router.Queues, subject)
 		if !ok || m.cfg.Stream(channel) != info.Config.Name {
@@ -185,7 +188,7 @@ func (m *Monitor) queueOf(info *jetstream.StreamInfo) (Queue, bool) {
 		q := Queue{
 			Channel: channel, Stream: info.Config.Name, Consumer: "stomp", Created: info.Created,
 			Messages: s.Msgs, Octets: s.Bytes, MaxOctets: uint64(max(info.Config.MaxBytes, 0)),
-			subject: subject, Stored: s.LastSeq, Removed: s.LastSeq - s.Msgs, subjects: s.NumSubjects, cluster: info.Cluster,
+			subject: subject, Stored: s.LastSeq, Removed: s.LastSeq - s.Msgs, subjectCount: s.NumSubjects, cluster: info.Cluster,
 		}
 		if s.Msgs > 0 {
 			q.Oldest = s.FirstTime
@@ -195,26 +198,26 @@ func (m *Monitor) queueOf(info *jetstream.StreamInfo) (Queue, bool) {
 	return Queue{}, false
 }
 
-// count finds out how many messages queues have whose streams may also hold markers of natstomp's own: each of these has a
-// subject of its own, so that two messages of one subject are the queue's.
-func (m *Monitor) count(ctx context.Context, list []Queue) error {
+// excludeMarkers corrects the message counts of queues whose streams may also hold natstomp's internal marker messages.
+// Each marker has its own subject, so a stream with several messages and only one subject holds no markers.
+func (m *Monitor) excludeMarkers(ctx context.Context, list []Queue) error {
 	calls, ctx := errgroup.WithContext(ctx)
-	calls.SetLimit(mostCalls)
+	calls.SetLimit(maxConcurrentCalls)
 	for i := range list {
-		if q := &list[i]; q.Messages == 1 || q.subjects > 1 {
-			calls.Go(func() error { return m.countOne(ctx, q) })
+		if q := &list[i]; q.Messages == 1 || q.subjectCount > 1 {
+			calls.Go(func() error { return m.countQueueMessages(ctx, q) })
 		}
 	}
 	return calls.Wait()
 }
 
-func (m *Monitor) countOne(ctx context.Context, q *Queue) error {
+func (m *Monitor) countQueueMessages(ctx context.Context, q *Queue) error {
 	var info struct {
 		broker.Response
 		State jetstream.StreamState `json:"state"`
 	}
 	err := m.cfg.Broker.Call(ctx, "STREAM.INFO."+q.Stream, map[string]any{"subjects_filter": q.subject}, &info)
-	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) { // Else it was deleted meanwhile.
+	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) { // A stream that was deleted meanwhile counts as empty.
 		return fmt.Errorf("counting the messages of stream %s: %w", q.Stream, err)
 	}
 	if q.Messages = info.State.Subjects[q.subject]; q.Messages == 0 {
@@ -223,22 +226,22 @@ func (m *Monitor) countOne(ctx context.Context, q *Queue) error {
 	return nil
 }
 
-// bound is a queue that is a consumer of somebody's stream.
-func (m *Monitor) bound(ctx context.Context, route router.Route) (Queue, error) {
-	to := route.Bound
-	c, err := m.cfg.Broker.JS.Consumer(ctx, to.Stream, to.Consumer)
+// boundQueue returns the state of a queue that is bound to an existing consumer.
+func (m *Monitor) boundQueue(ctx context.Context, route router.Route) (Queue, error) {
+	binding := route.Bound
+	c, err := m.cfg.Broker.JS.Consumer(ctx, binding.Stream, binding.Consumer)
 	if err != nil {
 		return Queue{}, err
 	}
 	info := c.CachedInfo()
-	q := Queue{Channel: route.Channel, Stream: to.Stream, Consumer: to.Consumer, Bound: true, Created: info.Created}
+	q := Queue{Channel: route.Channel, Stream: binding.Stream, Consumer: binding.Consumer, Bound: true, Created: info.Created}
 	q.Messages = info.NumPending + uint64(max(info.NumAckPending, 0))
 	q.Removed = info.AckFloor.Consumer
 	q.Stored = q.Removed + q.Messages
 	return q, nil
 }
 
-// Check returns ErrNoQueue if the queue of a route, which is not bound, does not exist.
+// CheckExists returns ErrNoQueue if the route's queue does not exist. The queue must not be a bound queue.
 func (m *Monitor) Check(ctx context.Context, route router.Route) error {
 	_, err := m.cfg.Broker.JS.Stream(ctx, m.cfg.Stream(route.Channel))
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -247,8 +250,8 @@ func (m *Monitor) Check(ctx context.Context, route router.Route) error {
 	return err
 }
 
-// Purge removes all messages of a queue that is not bound, delivered ones too, and says how many those were. The error may be
-// ErrNoQueue.
+// Purge removes all messages of a queue, including unacked messages, and returns their number. The queue must not be a
+// bound queue. If it does not exist, the error wraps ErrNoQueue.
 func (m *Monitor) Purge(ctx context.Context, route router.Route) (uint64, error) {
 	name := m.cfg.Stream(route.Channel)
 	purged, err := m.cfg.Broker.Purge(ctx, name, route.Subject)

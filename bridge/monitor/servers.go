@@ -6,24 +6,24 @@ import (
 	"time"
 )
 
-// silence is after how long without a word a replica counts as absent. Its leader asks each second; NATS itself calls a server
-// that was killed offline only after minutes.
-const silence = 5 * time.Second
+// replicaTimeout is how long a replica may be inactive before it counts as absent. The leader contacts it every second.
+// NATS itself takes minutes to mark a killed server as offline.
+const replicaTimeout = 5 * time.Second
 
-// AbsentServers returns the names, sorted, of the servers of a NATS cluster that keep replicas of queues, and of which the leader of none
-// has heard lately.
+// AbsentServers returns the sorted names of the cluster's servers that hold queue replicas and have not been in contact
+// with any queue's leader recently.
 func AbsentServers(list []Queue) []string {
-	heard := make(map[string]bool)
+	active := make(map[string]bool)
 	for i := range list {
 		c := list[i].cluster
 		if c == nil || c.Leader == "" {
-			continue // Only a leader knows.
+			continue // Only a leader knows the state of the replicas.
 		}
-		heard[c.Leader] = true
+		active[c.Leader] = true
 		for _, r := range c.Replicas {
-			heard[r.Name] = heard[r.Name] || !r.Offline && r.Active > 0 && r.Active < silence
+			active[r.Name] = active[r.Name] || !r.Offline && r.Active > 0 && r.Active < replicaTimeout
 		}
 	}
-	maps.DeleteFunc(heard, func(_ string, is bool) bool { return is })
-	return slices.Sorted(maps.Keys(heard))
+	maps.DeleteFunc(active, func(_ string, isActive bool) bool { return isActive })
+	return slices.Sorted(maps.Keys(active))
 }

@@ -12,13 +12,14 @@ import (
 )
 
 const (
-	// missingPause is the time until a page is asked for again of which streams did not answer: they may be electing a leader.
-	missingPause = 100 * time.Millisecond
-	// mostNamed is how many of them an error names.
-	mostNamed = 5
+	// listRetryDelay is the delay before a page is requested again because some streams did not respond. They may be
+	// electing a leader.
+	listRetryDelay = 100 * time.Millisecond
+	// maxStreamsInError limits how many unresponsive streams an error message names.
+	maxStreamsInError = 5
 )
 
-// streamPage is an answer to STREAM.LIST.
+// streamPage is a response to STREAM.LIST.
 type streamPage struct {
 	broker.Response
 	Total   int                     `json:"total"`
@@ -26,24 +27,25 @@ type streamPage struct {
 	Missing []string                `json:"missing"`
 }
 
-// streams returns those that may be queues. Unlike nats.go's list it names, when ctx ends, the streams that it has waited for.
-func (m *Monitor) streams(ctx context.Context) (all []*jetstream.StreamInfo, err error) {
+// listStreams returns the streams that may be queues. Unlike the list in nats.go, its error names the unresponsive
+// streams when ctx is done.
+func (m *Monitor) listStreams(ctx context.Context) (streams []*jetstream.StreamInfo, err error) {
 	var missing []string
 	for {
 		var page streamPage
-		err := m.cfg.Broker.Call(ctx, "STREAM.LIST", map[string]any{"subject": m.cfg.Subjects, "offset": len(all)}, &page)
+		err := m.cfg.Broker.Call(ctx, "STREAM.LIST", map[string]any{"subject": m.cfg.Subjects, "offset": len(streams)}, &page)
 		switch {
 		case err != nil && len(missing) > 0:
-			return nil, fmt.Errorf("no NATS server answers for the stream %s: %w", strings.Join(missing[:min(len(missing), mostNamed)], ", "), err)
+			return nil, fmt.Errorf("no NATS server answers for the stream %s: %w", strings.Join(missing[:min(len(missing), maxStreamsInError)], ", "), err)
 		case err != nil:
 			return nil, err
 		}
 		if missing = page.Missing; len(missing) > 0 {
-			time.Sleep(missingPause)
+			time.Sleep(listRetryDelay)
 			continue
 		}
-		if all = append(all, page.Streams...); len(all) >= page.Total || len(page.Streams) == 0 {
-			return all, nil
+		if streams = append(streams, page.Streams...); len(streams) >= page.Total || len(page.Streams) == 0 {
+			return streams, nil
 		}
 	}
 }

@@ -1,4 +1,7 @@
-// Package nodes lets the natstomp nodes of one NATS know and ask each other. JetStream keeps nothing of it.
+// Package nodes lets the natstomp nodes that share a NATS server discover each other and send requests to all nodes. It
+// uses core NATS only and stores no data in JetStream.
+//
+// This package is not a supported API and may change in any release.
 package nodes
 
 import (
@@ -22,157 +25,167 @@ import (
 )
 
 const (
-	// root begins the subjects on which nodes talk to each other.
-	root = "_natstomp.nodes."
-	// hereSubject is where each node says at an interval that it is here, and leftSubject where it says that it ends.
-	hereSubject, leftSubject = root + "here", root + "left"
-	// askRoot begins the subjects of requests to all nodes.
-	askRoot = root + "ask."
-	// nameRoot begins the subjects to which nodes listen under their names, so that NATS tells who is not there any more.
-	nameRoot = root + "name."
+	// subjectPrefix is the prefix of all subjects that nodes use to communicate.
+	subjectPrefix = "_natstomp.nodes."
+	// Each node publishes a heartbeat on heartbeatSubject periodically, and a message on leaveSubject when it stops.
+	heartbeatSubject, leaveSubject = subjectPrefix + "here", subjectPrefix + "left"
+	// requestPrefix is the prefix of the subjects for requests to all nodes.
+	requestPrefix = subjectPrefix + "ask."
+	// probePrefix plus a node's name is a subject that only this node subscribes to. A request to it gets "no
+	// responders" from NATS once the node is gone.
+	probePrefix = subjectPrefix + "name."
 
-	endedMark  = ".ended."       // in the reply subject on which NATS says that a node has ended
-	nodeHeader = "Natstomp-Node" // who says something
-	moreHeader = "Natstomp-More" // on each part of an answer but the last
+	probeReplyInfix = ".ended."       // precedes the node's name in the reply subject of a probe
+	nodeHeader      = "Natstomp-Node" // the name of the sending node
+	moreHeader      = "Natstomp-More" // set on every part of a response except the last
 
-	hereInterval = 10 * time.Second
-	// silentIntervals is after how many intervals without a word a node is not known any more.
-	silentIntervals = 3
-	// answerTime is how long a node that is known may take to answer.
-	answerTime = 2 * time.Second
-	// partSize is the octets of a part of an answer, unless NATS takes less.
-	partSize = 256 << 10
-	// maxParts is how many of them may wait to be read.
-	maxParts = 4_096
+	heartbeatInterval = 10 * time.Second
+	// maxMissedHeartbeats is the number of intervals without a heartbeat after which a node is forgotten.
+	maxMissedHeartbeats = 3
+	// defaultResponseTimeout is how long a known node may take to respond.
+	defaultResponseTimeout = 2 * time.Second
+	// maxPartSize is the maximum size in bytes of one part of a response. The server's max_payload may lower it.
+	maxPartSize = 256 << 10
+	// maxBufferedParts is how many received parts may wait to be read.
+	maxBufferedParts = 4_096
 )
 
-// Handler answers the request of a node, which may be this one. It must not block, since all requests wait for each other.
-// The request is not to be kept; nil leaves it unanswered.
+// Handler returns the response to a request from any node, including this node. If it returns nil, no response is sent.
+// It must not retain the request, and must not block, because requests are handled one at a time.
 type Handler func(request []byte) []byte
 
-// Group is the natstomp nodes of one NATS, as one of them sees it. Its methods are safe for concurrent use.
+// Group is one node's view of all natstomp nodes that share its NATS server. Its methods are safe for concurrent use.
 type Group struct {
 	conn     *broker.Conn
 	log      *slog.Logger
 	name     string
 	handlers map[string]Handler
 	service  micro.Service // nil before Register
-	end      chan struct{}
+	stop     chan struct{}
 	wg       sync.WaitGroup
 
-	mu    sync.Mutex
-	known map[string]int // guarded by mu; intervals since the last word of a node
+	responseTimeout time.Duration // defaultResponseTimeout, except in tests
+
+	mu               sync.Mutex
+	missedHeartbeats map[string]int // guarded by mu; for each known node, the intervals since its last heartbeat
 }
 
-// Answer is what one node has answered.
-type Answer struct {
+// Response is the response of one node.
+type Response struct {
 	Node string
 	Data []byte
 }
 
-// New returns a Group that is not started. handlers answer the requests by their names, which are tokens of a subject.
+// New returns a Group. Call Start before using it. handlers maps request names, which must be valid subject tokens, to
+// their handlers.
 func New(conn *broker.Conn, log *slog.Logger, handlers map[string]Handler) *Group {
 	host, err := os.Hostname()
 	if err != nil {
 		host = "natstomp"
 	}
-	name := host + "-" + strings.ToLower(rand.Text()[:4]) // Several may run on one host.
-	return &Group{conn: conn, log: log, name: name, handlers: handlers, end: make(chan struct{}), known: map[string]int{name: 0}}
+	name := host + "-" + strings.ToLower(rand.Text()[:4]) // The suffix distinguishes nodes on the same host.
+	return &Group{
+		conn: conn, log: log, name: name, handlers: handlers, stop: make(chan struct{}),
+		responseTimeout: defaultResponseTimeout, missedHeartbeats: map[string]int{name: 0},
+	}
 }
 
-// Name is that of this node: its host's, and four characters that are new at each start.
+// Name returns the name of this node: the host name and four random characters that change at each start.
 func (g *Group) Name() string { return g.name }
 
-// Start begins to answer, and makes this node known to the others. While NATS is away it does so later.
+// Start starts handling requests and announces this node to the others. If NATS is unavailable, both take effect after
+// the reconnect.
 func (g *Group) Start() error {
-	for subject, handle := range map[string]nats.MsgHandler{
-		hereSubject: g.hear, leftSubject: g.forget, askRoot + "*": g.answer, nameRoot + g.name: func(*nats.Msg) {},
+	for subject, handler := range map[string]nats.MsgHandler{
+		heartbeatSubject: g.handleHeartbeat, leaveSubject: g.handleLeave, requestPrefix + "*": g.handleRequest, probePrefix + g.name: func(*nats.Msg) {},
 	} {
-		if _, err := g.conn.Subscribe(subject, handle); err != nil {
+		if _, err := g.conn.Subscribe(subject, handler); err != nil {
 			return fmt.Errorf("listening to other nodes: %w", err)
 		}
 	}
 	g.LinkUp()
-	g.wg.Go(g.run)
+	g.wg.Go(g.runHeartbeats)
 	return nil
 }
 
-// LinkUp makes this node known to the others, after NATS was away too. It does not block.
-func (g *Group) LinkUp() { g.say(hereSubject) }
+// Announce sends a heartbeat to the other nodes. Call it after a reconnect. It does not block.
+func (g *Group) LinkUp() { g.publishName(heartbeatSubject) }
 
-// Stop tells the others that this node ends. Its subscriptions end with the connection. It may come without Start, but not twice.
+// Stop notifies the other nodes that this node is stopping. The subscriptions remain until the connection is closed.
+// Stop may be called without Start, but only once.
 func (g *Group) Stop() {
-	close(g.end)
+	close(g.stop)
 	g.wg.Wait()
 	if g.service != nil {
 		if err := g.service.Stop(); err != nil {
 			g.log.Debug("the micro service did not end", "err", err)
 		}
 	}
-	g.say(leftSubject)
+	g.publishName(leaveSubject)
 }
 
-// run says at each interval that this node is here, and forgets those that do not. An interval in which this process stood still
-// counts once.
-func (g *Group) run() {
-	tick := time.NewTicker(hereInterval)
+// runHeartbeats sends heartbeats and forgets the nodes that have stopped sending theirs. It counts ticks instead of
+// reading the clock, so that a process pause counts as a single interval.
+func (g *Group) runHeartbeats() {
+	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-		case <-g.end:
+		case <-g.stop:
 			return
 		}
 		g.mu.Lock()
-		for name := range g.known {
-			g.known[name]++
+		for name := range g.missedHeartbeats {
+			g.missedHeartbeats[name]++
 		}
-		g.known[g.name] = 0
-		maps.DeleteFunc(g.known, func(_ string, silent int) bool { return silent > silentIntervals })
+		g.missedHeartbeats[g.name] = 0
+		maps.DeleteFunc(g.missedHeartbeats, func(_ string, missed int) bool { return missed > maxMissedHeartbeats })
 		g.mu.Unlock()
-		g.say(hereSubject)
+		g.publishName(heartbeatSubject)
 	}
 }
 
-func (g *Group) say(subject string) {
+func (g *Group) publishName(subject string) {
 	if err := g.conn.PublishMsg(&nats.Msg{Subject: subject, Header: nats.Header{nodeHeader: {g.name}}}); err != nil {
 		g.log.Debug("other nodes were not told", "subject", subject, "err", err)
 	}
 }
 
-// hear notes that a node is here. One that was not known does not know this one either.
-func (g *Group) hear(m *nats.Msg) {
+// handleHeartbeat records that a node is alive. A new node does not know this node yet, so it gets a heartbeat in
+// return.
+func (g *Group) handleHeartbeat(m *nats.Msg) {
 	name := m.Header.Get(nodeHeader)
 	g.mu.Lock()
-	_, known := g.known[name]
-	g.known[name] = 0
+	_, isKnown := g.missedHeartbeats[name]
+	g.missedHeartbeats[name] = 0
 	g.mu.Unlock()
-	if !known {
-		g.say(hereSubject)
+	if !isKnown {
+		g.publishName(heartbeatSubject)
 	}
 }
 
-func (g *Group) forget(m *nats.Msg) { g.lose(m.Header.Get(nodeHeader)) }
+func (g *Group) handleLeave(m *nats.Msg) { g.removeNode(m.Header.Get(nodeHeader)) }
 
-func (g *Group) lose(name string) {
+func (g *Group) removeNode(name string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	delete(g.known, name)
+	delete(g.missedHeartbeats, name)
 }
 
-// answer answers a request in parts that NATS takes.
-func (g *Group) answer(m *nats.Msg) {
-	handle := g.handlers[strings.TrimPrefix(m.Subject, askRoot)]
-	if handle == nil {
-		return // Of another version.
+// handleRequest runs the handler for a request and publishes the response in parts that fit the server's max_payload.
+func (g *Group) handleRequest(m *nats.Msg) {
+	handler := g.handlers[strings.TrimPrefix(m.Subject, requestPrefix)]
+	if handler == nil {
+		return // The request comes from another version of natstomp.
 	}
-	data := handle(m.Data)
+	data := handler(m.Data)
 	if data == nil {
 		return
 	}
-	size := partSize
-	if most := int(g.conn.MaxPayload()); most > 0 {
-		size = min(size, most/2)
+	size := maxPartSize
+	if maxPayload := int(g.conn.MaxPayload()); maxPayload > 0 {
+		size = min(size, maxPayload/2)
 	}
 	for more := true; more; {
 		part := &nats.Msg{Subject: m.Reply, Header: nats.Header{nodeHeader: {g.name}}}
@@ -187,27 +200,28 @@ func (g *Group) answer(m *nats.Msg) {
 	}
 }
 
-// Ask asks all nodes, this one included, and returns when all that are known have answered or ended, after 2 s without the others, or
-// with ctx. Both lists are sorted by name; silent are the nodes that did not answer: they stand still, or NATS does not reach them. An
-// error says that nobody could be asked.
-func (g *Group) Ask(ctx context.Context, name string, request []byte) (answers []Answer, silent []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+// RequestAll sends a request to all nodes, including this node. It returns when every known node has responded or is
+// gone, after 2 seconds, or when ctx is done. unresponsive lists the nodes that did not respond, for example because
+// they are paused or unreachable. Both results are sorted by node name. An error means that the request could not be
+// sent or that ctx was canceled.
+func (g *Group) Ask(ctx context.Context, name string, request []byte) (responses []Response, unresponsive []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, g.responseTimeout)
 	defer cancel()
 	inbox := g.conn.NewInbox()
-	came := make(chan *nats.Msg, maxParts)
-	sub, err := g.conn.ChanSubscribe(inbox+".>", came)
+	received := make(chan *nats.Msg, maxBufferedParts)
+	sub, err := g.conn.ChanSubscribe(inbox+".>", received)
 	if err != nil {
 		return nil, nil, fmt.Errorf("asking all nodes: %w", err)
 	}
-	defer sub.Unsubscribe() //nolint:errcheck // fails only when the connection is gone, and then it is done
+	defer sub.Unsubscribe() //nolint:errcheck // Fails only if the connection is closed.
 	g.mu.Lock()
-	waiting := maps.Clone(g.known)
+	waiting := maps.Clone(g.missedHeartbeats)
 	g.mu.Unlock()
-	if err := g.conn.PublishRequest(askRoot+name, inbox+".answer", request); err != nil {
+	if err := g.conn.PublishRequest(requestPrefix+name, inbox+".answer", request); err != nil {
 		return nil, nil, fmt.Errorf("asking all nodes: %w", err)
 	}
 	for name := range waiting {
-		if err := g.conn.PublishRequest(nameRoot+name, inbox+endedMark+name, nil); err != nil {
+		if err := g.conn.PublishRequest(probePrefix+name, inbox+probeReplyInfix+name, nil); err != nil {
 			return nil, nil, fmt.Errorf("asking all nodes: %w", err)
 		}
 	}
@@ -215,29 +229,29 @@ func (g *Group) Ask(ctx context.Context, name string, request []byte) (answers [
 	for len(waiting) > 0 {
 		var m *nats.Msg
 		select {
-		case m = <-came:
+		case m = <-received:
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				return sorted(answers), slices.Sorted(maps.Keys(waiting)), nil
+				return sortByNode(responses), slices.Sorted(maps.Keys(waiting)), nil
 			}
 			return nil, nil, fmt.Errorf("asking all nodes: %w", ctx.Err())
 		}
-		if name, ended := strings.CutPrefix(m.Subject, inbox+endedMark); ended {
-			delete(waiting, name) // Only NATS answers there.
-			g.lose(name)
+		if name, isGone := strings.CutPrefix(m.Subject, inbox+probeReplyInfix); isGone {
+			delete(waiting, name) // The only reply to a probe is the server's "no responders".
+			g.removeNode(name)
 			continue
 		}
 		node := m.Header.Get(nodeHeader)
 		parts[node] = append(parts[node], m.Data...)
 		if m.Header.Get(moreHeader) == "" {
-			answers = append(answers, Answer{node, parts[node]})
+			responses = append(responses, Response{node, parts[node]})
 			delete(waiting, node)
 		}
 	}
-	return sorted(answers), nil, nil
+	return sortByNode(responses), nil, nil
 }
 
-func sorted(answers []Answer) []Answer {
-	slices.SortFunc(answers, func(a, b Answer) int { return cmp.Compare(a.Node, b.Node) })
-	return answers
+func sortByNode(responses []Response) []Response {
+	slices.SortFunc(responses, func(a, b Response) int { return cmp.Compare(a.Node, b.Node) })
+	return responses
 }

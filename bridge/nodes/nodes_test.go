@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -15,12 +14,13 @@ import (
 	"github.com/natstomp/natstomp/bridge/nodes"
 	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// join starts a node that answers with what answer makes of a request.
-func join(t *testing.T, srv *server.Server, answer nodes.Handler) (*nodes.Group, *broker.Conn) {
+// startNode starts a node that handles "echo" requests with handler.
+func startNode(t *testing.T, srv *server.Server, handler nodes.Handler) (*nodes.Group, *broker.Conn) {
 	t.Helper()
 	nc, _ := natstest.Connect(t, "", nats.InProcessServer(srv))
 	c, err := broker.NewConn(nc, poll.Timeout)
@@ -28,89 +28,87 @@ func join(t *testing.T, srv *server.Server, answer nodes.Handler) (*nodes.Group,
 		t.Fatal(err)
 	}
 	t.Cleanup(c.Close)
-	g := nodes.New(c, slog.New(slog.DiscardHandler), map[string]nodes.Handler{"echo": answer})
+	g := nodes.New(c, slog.New(slog.DiscardHandler), map[string]nodes.Handler{"echo": handler})
 	if err := g.Start(); err != nil {
 		t.Fatal(err)
 	}
 	return g, c
 }
 
-// ask returns who answers a request and who does not.
-func ask(t *testing.T, g *nodes.Group, request []byte) (answered, silent []string) {
+// requestEcho sends an "echo" request to all nodes and returns the names of those that responded and those that did
+// not.
+func requestEcho(t *testing.T, g *nodes.Group, request []byte) (responded, unresponsive []string) {
 	t.Helper()
-	answers, silent, err := g.Ask(t.Context(), "echo", request)
+	responses, unresponsive, err := g.Ask(t.Context(), "echo", request)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, a := range answers {
-		if !bytes.Equal(a.Data, request) {
-			t.Errorf("%s: got %d octets, want the %d of the request", a.Node, len(a.Data), len(request))
+	for _, response := range responses {
+		if !bytes.Equal(response.Data, request) {
+			t.Errorf("%s: got %d bytes, want the %d of the request", response.Node, len(response.Data), len(request))
 		}
-		answered = append(answered, a.Node)
+		responded = append(responded, response.Node)
 	}
-	return answered, silent
+	return responded, unresponsive
 }
 
-// TestAsk: every node answers, with whatever much; one that has ended is not missed, one that stands still is named.
-func TestAsk(t *testing.T) {
-	srv, _ := natstest.InProcess(t)
-	echo := func(request []byte) []byte { return bytes.Clone(request) }
-	first, _ := join(t, srv, echo)
-	defer first.Stop()
-	second, _ := join(t, srv, echo)
-	third, _ := join(t, srv, func([]byte) []byte { return nil })
-	names := []string{first.Name(), second.Name()}
-	slices.Sort(names)
-	for _, size := range []int{1, 900 << 10} {
-		// Who has just come is known as soon as its first word is here, which its connection carries before a request.
-		deadline := time.Now().Add(poll.Timeout)
-		for {
-			answered, silent := ask(t, first, bytes.Repeat([]byte("x"), size))
-			if slices.Equal(answered, names) && slices.Equal(silent, []string{third.Name()}) {
-				break
-			}
-			if time.Now().After(deadline) {
-				t.Fatalf("got answers of %v and none of %v, want %v and %s", answered, silent, names, third.Name())
-			}
-		}
-	}
-	third.Stop()
-	second.Stop()
-	for deadline := time.Now().Add(poll.Timeout); ; {
-		answered, silent := ask(t, first, []byte("y"))
-		if len(silent) == 0 {
-			if !slices.Contains(answered, first.Name()) {
-				t.Errorf("got answers of %v, want one of the node that asks", answered)
-			}
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("nodes that have ended are missed: %v", silent)
-		}
-	}
+func echo(request []byte) []byte { return bytes.Clone(request) }
+
+// waitForResponses repeats a request until exactly the expected nodes respond and fail to respond. A new node is only
+// known after its first heartbeat has arrived.
+func waitForResponses(t *testing.T, g *nodes.Group, request []byte, wantResponded, wantUnresponsive []string) {
+	t.Helper()
+	slices.Sort(wantResponded)
+	poll.Equal(t, "responding and unresponsive nodes", func() (got, want any) {
+		responded, unresponsive := requestEcho(t, g, request)
+		return [][]string{responded, unresponsive}, [][]string{wantResponded, wantUnresponsive}
+	})
 }
 
-// TestKilledNodesAreNotMissed ends a node without a word: NATS knows at once that nobody is there.
-func TestKilledNodesAreNotMissed(t *testing.T) {
+// TestRequestAll checks that the response of every node arrives, even if it needs several parts.
+func TestRequestAll(t *testing.T) {
+	t.Parallel()
 	srv, _ := natstest.InProcess(t)
-	echo := func(request []byte) []byte { return bytes.Clone(request) }
-	first, _ := join(t, srv, echo)
+	first, _ := startNode(t, srv, echo)
 	defer first.Stop()
-	second, conn := join(t, srv, echo)
+	first.SetResponseTimeout(poll.Timeout)
+	second, _ := startNode(t, srv, echo)
 	defer second.Stop()
-	for deadline := time.Now().Add(poll.Timeout); ; {
-		if answered, _ := ask(t, first, []byte("x")); len(answered) == 2 {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("the second node is not known")
-		}
+	for _, size := range []int{1, 900 << 10} {
+		waitForResponses(t, first, bytes.Repeat([]byte("x"), size), []string{first.Name(), second.Name()}, nil)
 	}
+}
+
+// TestUnresponsiveNodeIsReported checks that a node that does not respond is reported until it stops.
+func TestUnresponsiveNodeIsReported(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	srv, _ := natstest.InProcess(t)
+	first, _ := startNode(t, srv, echo)
+	defer first.Stop()
+	second, _ := startNode(t, srv, func([]byte) []byte { return nil })
+	waitForResponses(t, first, []byte("x"), []string{first.Name()}, []string{second.Name()})
+	second.Stop()
+	waitForResponses(t, first, []byte("y"), []string{first.Name()}, nil)
+}
+
+// TestKilledNodeIsNotReported checks that a node whose connection closes without a leave message is not reported as
+// unresponsive.
+func TestKilledNodeIsNotReported(t *testing.T) {
+	t.Parallel()
+	srv, _ := natstest.InProcess(t)
+	first, _ := startNode(t, srv, echo)
+	defer first.Stop()
+	first.SetResponseTimeout(poll.Timeout)
+	second, conn := startNode(t, srv, echo)
+	defer second.Stop()
+	waitForResponses(t, first, []byte("x"), []string{first.Name(), second.Name()}, nil)
 	conn.Close()
-	poll.True(t, "NATS has seen the connection end", func() bool {
+	poll.True(t, "the server has removed the subscriptions", func() bool {
 		return !srv.GlobalAccount().SubscriptionInterest("_natstomp.nodes.name." + second.Name())
 	})
-	if answered, silent := ask(t, first, []byte("x")); !slices.Equal(answered, []string{first.Name()}) || len(silent) > 0 {
-		t.Errorf("got answers of %v, and none of %v", answered, silent)
+	responded, unresponsive := requestEcho(t, first, []byte("x"))
+	if !slices.Equal(responded, []string{first.Name()}) || len(unresponsive) > 0 {
+		t.Errorf("got responses from %v and none from %v, want only the first node", responded, unresponsive)
 	}
 }

@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// serviceName is what a node is registered as.
+	// serviceName is the name of the micro service under which nodes register.
 	serviceName = "natstomp"
-	// unknownVersion stands for one that is no semantic version, as a build of a working tree has.
+	// unknownVersion replaces a version that is not a semantic version, such as that of a development build.
 	unknownVersion = "0.0.0-dev"
 )
 
-// Register makes this node known as a NATS micro service (ADR-32), so that `nats micro ls` shows it, with what more there is to know about it;
-// node is added to that. Stop ends it. It may be called once, after Start.
-func (g *Group) Register(version string, about map[string]string) error {
-	metadata := maps.Clone(about)
+// Register registers this node as a NATS micro service (NATS ADR-32), so that `nats micro ls` lists it. The service's
+// metadata is details plus the key "node". Register may be called once, after Start. Stop removes the service.
+func (g *Group) Register(version string, details map[string]string) error {
+	metadata := maps.Clone(details)
 	metadata["node"] = g.name
 	cfg := micro.Config{Name: serviceName, Version: version, Description: "STOMP for NATS", Metadata: metadata}
 	service, err := micro.AddService(g.conn.Conn, cfg)

@@ -1,9 +1,10 @@
-// Package rpc is the asking and answering between clients over NATS: /command, /query and /reply.
+// Package rpc implements request and reply between clients over NATS, for the destinations /command, /query and /reply.
+// It does not depend on STOMP connections, queues or topics.
 //
-//	request.go        requests, each of which gets exactly one answer
-//	responder.go      STOMP clients that answer requests, beside NATS micro services
-//	reply_address.go  addresses that anybody on any node can answer to, and what stands for the reply subjects of native messages
-//	streamack.go      tells answers from the PubAcks of streams that keep a subject
+//   - request.go sends requests, each of which gets exactly one response.
+//   - responder.go lets STOMP clients reply to requests, alongside NATS micro services.
+//   - reply_address.go issues addresses to which clients on any node can send replies.
+//   - puback.go distinguishes replies from the PubAcks of streams that store the request's subject.
 //
-// It knows nothing of connections, queues and topics.
+// This package is not a supported API and may change in any release.
 package rpc

@@ -7,43 +7,41 @@ import (
 	"testing"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/config"
-
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"go.uber.org/goleak"
 
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/bridge/rpc"
+	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience is how long a test waits for what must happen at once; only a failing one waits that long.
-const patience = 20 * time.Second
-
-// rig is a node on a real server of its own.
-type rig struct {
+// testNode is a started Node with its own embedded NATS server.
+type testNode struct {
 	*rpc.Node
 	t      testing.TB
-	nats   *broker.Broker
-	nc     *nats.Conn // another one than the node's
+	broker *broker.Broker
+	nc     *nats.Conn // a connection that the node does not use
 	js     jetstream.JetStream
 	router *router.Router
 }
 
-func newRig(t testing.TB) *rig {
+func newTestNode(t testing.TB) *testNode {
 	t.Helper()
 	cfg := config.DefaultNATS()
-	cfg.Embedded.StoreDir, cfg.Embedded.Listen, cfg.Embedded.Durability = t.TempDir(), "off", config.DurabilityMemory
+	cfg.Embedded.StoreDir, cfg.Embedded.Listen, cfg.Embedded.Durability = natstest.StoreDir(t), "off", config.DurabilityMemory
 	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: slog.New(slog.DiscardHandler), MaxPayload: 2 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := b.Stop(patience, broker.Marks{}); err != nil {
+		if err := b.Stop(poll.Timeout, broker.Marks{}); err != nil {
 			t.Error(err)
 		}
 	})
@@ -51,39 +49,39 @@ func newRig(t testing.TB) *rig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newNode(t, b, r)
+	return startNode(t, b, r)
 }
 
-// newNode is one of several nodes on one NATS.
-func newNode(t testing.TB, b *broker.Broker, r *router.Router) *rig {
+// startNode starts a node on an existing broker.
+func startNode(t testing.TB, b *broker.Broker, r *router.Router) *testNode {
 	t.Helper()
-	g := &rig{t: t, nats: b, nc: b.Wide.Conn, js: b.JS, router: r}
+	g := &testNode{t: t, broker: b, nc: b.Wide.Conn, js: b.JS, router: r}
 	g.Node = rpc.New(rpc.Config{Broker: b, Router: r, Logger: slog.New(slog.DiscardHandler), Timeout: 30 * time.Second})
 	if err := g.Start(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(g.Stop)
-	g.known()
+	g.flush()
 	return g
 }
 
-// second is another node on the same NATS.
-func (g *rig) second() *rig {
+// addNode starts another node on the same NATS server.
+func (g *testNode) addNode() *testNode {
 	g.t.Helper()
-	return newNode(g.t, g.nats, g.router)
+	return startNode(g.t, g.broker, g.router)
 }
 
-// known waits until NATS knows the node's subscriptions: others than the node itself may publish to them next.
-func (g *rig) known() {
+// flush waits until the server has registered the node's subscriptions, so that other connections can publish to them.
+func (g *testNode) flush() {
 	g.t.Helper()
-	ctx, cancel := context.WithTimeout(g.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(g.t.Context(), poll.Timeout)
 	defer cancel()
-	if err := g.nats.Data.FlushWithContext(ctx); err != nil {
+	if err := g.broker.Data.FlushWithContext(ctx); err != nil {
 		g.t.Fatal(err)
 	}
 }
 
-func (g *rig) route(destination string, use router.Use) router.Route {
+func (g *testNode) route(destination string, use router.Use) router.Route {
 	g.t.Helper()
 	r, err := g.router.Parse(destination, use)
 	if err != nil {
@@ -92,12 +90,12 @@ func (g *rig) route(destination string, use router.Use) router.Route {
 	return r
 }
 
-// toAddress sends to a reply address through the node.
-func (g *rig) toAddress(address, body string) {
+// sendToAddress sends a message to a reply address through this node.
+func (g *testNode) sendToAddress(address, body string) {
 	g.t.Helper()
 	m, err := g.ToAddress(strings.TrimPrefix(address, "/reply/"), nil, []byte(body))
 	if err == nil && m.Subject != "" {
-		err = g.nats.Data.PublishMsg(&m)
+		err = g.broker.Data.PublishMsg(&m)
 	}
 	if err != nil {
 		g.t.Errorf("%s: %v", address, err)
@@ -108,8 +106,8 @@ func header(name, value string) frame.Header {
 	return frame.Header{Name: []byte(name), Value: []byte(value)}
 }
 
-// subscribe is a native subscription that NATS knows.
-func (g *rig) subscribe(subject string) *nats.Subscription {
+// subscribe creates a native subscription and waits until the server has registered it.
+func (g *testNode) subscribe(subject string) *nats.Subscription {
 	g.t.Helper()
 	sub, err := g.nc.SubscribeSync(subject)
 	if err == nil {
@@ -121,23 +119,23 @@ func (g *rig) subscribe(subject string) *nats.Subscription {
 	return sub
 }
 
-// listener is a Receiver that keeps what it gets.
-type listener struct{ got chan string }
+// recordingReceiver is a Receiver that collects its messages.
+type recordingReceiver struct{ messages chan string }
 
-func newListener() *listener { return &listener{make(chan string, 10_000)} }
+func newRecordingReceiver() *recordingReceiver { return &recordingReceiver{make(chan string, 10_000)} }
 
-func (l *listener) DeliverTopic(tail []byte, _ bool, _ string) bool {
-	l.got <- string(tail)
+func (r *recordingReceiver) DeliverTopic(tail []byte, _ bool, _ string) bool {
+	r.messages <- string(tail)
 	return true
 }
 
-// next is the next message.
-func (l *listener) next(t *testing.T) string {
+// next waits for the next message and returns it.
+func (r *recordingReceiver) next(t *testing.T) string {
 	t.Helper()
 	select {
-	case tail := <-l.got:
+	case tail := <-r.messages:
 		return tail
-	case <-time.After(patience):
+	case <-time.After(poll.Timeout):
 		t.Fatal("no message")
 		return ""
 	}

@@ -10,41 +10,42 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// Config is what a Node works with. All fields are required.
+// Config holds the dependencies and settings of a Node. All fields are required.
 type Config struct {
-	// Broker has the connections to NATS.
+	// Broker provides the connections to NATS.
 	Broker *broker.Broker
-	// Router knows the reserved subjects.
+	// Router identifies the reserved subjects.
 	Router *router.Router
-	// Logger receives faults.
+	// Logger receives errors.
 	Logger *slog.Logger
-	// Timeout bounds how long a STOMP responder may take for a request.
+	// Timeout is the maximum time that a STOMP responder may take to reply.
 	Timeout time.Duration
 }
 
-// Node has the requests, the responders and the reply addresses of one natstomp. Its methods are safe for concurrent use.
+// Node manages the requests, responders and reply addresses of one natstomp process. Its methods are safe for
+// concurrent use.
 type Node struct {
 	cfg  Config
-	nats *broker.Conn
+	conn *broker.Conn
 
-	requests  *requests
-	addresses *addresses
-	doubtful  chan doubtful // answers that wait to be compared with what a stream has
+	requests      *requestTable
+	addresses     *addressTable
+	ackCandidates chan ackCandidate // replies that wait to be checked against their stream
 
-	life context.Context // ends with Stop
-	end  context.CancelFunc
-	wg   sync.WaitGroup
+	ctx    context.Context // canceled by Stop
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
 }
 
-// New returns a Node that is not started.
+// New returns a Node. Call Start before using it.
 func New(cfg Config) *Node {
-	n := &Node{cfg: cfg, nats: cfg.Broker.Data, doubtful: make(chan doubtful, ackWaits)}
-	n.life, n.end = context.WithCancel(context.Background())
-	n.requests, n.addresses = newRequests(n), newAddresses(n)
+	n := &Node{cfg: cfg, conn: cfg.Broker.Data, ackCandidates: make(chan ackCandidate, maxQueuedAckChecks)}
+	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.requests, n.addresses = newRequestTable(n), newAddressTable(n)
 	return n
 }
 
-// Start begins to listen for answers.
+// Start subscribes to replies.
 func (n *Node) Start() error {
 	if err := n.requests.start(); err != nil {
 		return err
@@ -52,22 +53,23 @@ func (n *Node) Start() error {
 	if err := n.addresses.start(); err != nil {
 		return err
 	}
-	for range ackChecks {
-		n.wg.Go(n.checkAcks)
+	for range ackCheckWorkers {
+		n.wg.Go(n.runAckChecks)
 	}
 	return nil
 }
 
-// Stop ends the Node after all sessions have ended.
+// Stop stops the Node. Call it after all sessions have ended.
 func (n *Node) Stop() {
-	n.end()
+	n.cancel()
 	n.wg.Wait()
 	n.requests.stop()
 	n.addresses.stop()
 }
 
-// LateReplies is how many replies found nobody who still waited for them.
-func (n *Node) LateReplies() uint64 { return n.requests.late.Load() }
+// LateReplies returns the number of replies that arrived when their request was no longer pending.
+func (n *Node) LateReplies() uint64 { return n.requests.lateReplies.Load() }
 
-// Undeliverable is how many messages were sent to reply addresses of this node that had ended.
-func (n *Node) Undeliverable() uint64 { return n.addresses.lost.Load() }
+// Undeliverable returns the number of messages that were dropped because their reply address on this node was closed,
+// expired or invalid.
+func (n *Node) Undeliverable() uint64 { return n.addresses.undeliverable.Load() }

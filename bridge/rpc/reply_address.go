@@ -19,87 +19,92 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// A reply address is the destination /reply/<node>.<name>, where anybody who knows it, on whatever node, can send to. It
-// stands for the subject _natstomp.reply.<node>.<name>, to which that node listens. The name is one of
+// A reply address is a destination of the form /reply/<node>.<name>. Any client that knows the address can send to it,
+// through any node. It maps to the subject _natstomp.reply.<node>.<name>, to which the issuing node subscribes. The
+// name has one of two forms:
+//   - "t" followed by 128 random bits stands for a /temp-queue or /temp-topic of a connection on that node.
+//   - "n" followed by an encrypted ("sealed") NATS subject stands for the reply subject of a native request.
 //
-//	t and 128 random bits        the /temp-queue or /temp-topic of a connection of that node
-//	n and a sealed NATS subject  where a native request that came through that node wants its answer
+// A STOMP client can therefore neither see nor choose a NATS subject.
 //
-// so that no subject of NATS is shown, and none can be chosen, by a STOMP client. In the reply subject of a message the
-// subject of that message comes before the name: who gets an answer there knows what was asked, and so what is only the word of a
-// stream that keeps the question. Who guesses has to guess the name, which stays the last token.
+// When an address is used as the reply subject of a message, the message's own subject is inserted before the name. The
+// receiving node needs it to recognize the PubAck of a stream that stores the message. The unguessable name remains the
+// last token.
 const (
-	addressSubject = "_natstomp.reply."
-	addressPath    = "/reply/"
+	addressSubjectPrefix = "_natstomp.reply."
+	addressPrefix        = "/reply/"
 
-	temporary = 't'
-	sealed    = 'n'
+	temporaryKind = 't'
+	sealedKind    = 'n'
 
-	// maxAddress is the octets of an address: those of any destination.
-	maxAddress = 512
-	// sealLife is how long a native request can be answered.
-	sealLife = 24 * time.Hour
-	// sealClock is the octets of the time in a seal, after which comes the subject.
-	sealClock = 8
+	// maxAddressLength is the maximum length of an address in bytes. It is the same as for any other destination.
+	maxAddressLength = 512
+	// sealedAddressTTL is how long a native request can be replied to.
+	sealedAddressTTL = 24 * time.Hour
+	// timestampSize is the size in bytes of the timestamp that precedes the subject in a sealed name.
+	timestampSize = 8
 )
 
-// ErrAddress says that a destination is no reply address that any node ever gave out.
+// ErrAddress is returned for a destination that is not a reply address issued by any node.
 var ErrAddress = errors.New("no reply address")
 
-// Receiver takes the messages of a reply address.
+// Receiver receives the messages sent to a reply address.
 type Receiver interface {
-	// DeliverTopic hands over the part of a MESSAGE that begins with the destination header. It must not block, and must
-	// not change tail; it may keep tail only if shared. origin is empty. What it does not take is lost.
-	DeliverTopic(tail []byte, shared bool, origin string) (taken bool)
+	// DeliverTopic delivers tail, the part of a MESSAGE frame that starts with the destination header. It must not
+	// block or modify tail, and may retain tail only if shared is true. origin is always empty. If it returns false,
+	// the message is dropped.
+	DeliverTopic(tail []byte, shared bool, origin string) (accepted bool)
 }
 
-// Address is a reply address whose messages go to one receiver.
+// Address is an open reply address. Its messages go to one Receiver.
 type Address struct {
-	a    *addresses
-	name string
+	table *addressTable
+	name  string
 }
 
-// OpenAddress makes an address. It is live at once.
+// OpenAddress creates a reply address, which can receive messages immediately.
 func (n *Node) OpenAddress(view message.View, r Receiver) *Address {
-	a := &Address{a: n.addresses, name: string(temporary) + randomToken()}
+	a := &Address{table: n.addresses, name: string(temporaryKind) + randomToken()}
 	a.Redirect(view, r)
 	return a
 }
 
-// Redirect gives the messages of the address to another receiver.
+// Redirect sends further messages for the address to another receiver.
 func (a *Address) Redirect(view message.View, r Receiver) {
-	a.a.mu.Lock()
-	a.a.open[a.name] = addressee{view, r}
-	a.a.mu.Unlock()
+	a.table.mu.Lock()
+	a.table.targets[a.name] = addressTarget{view, r}
+	a.table.mu.Unlock()
 }
 
-// Close ends the address: what is sent to it is dropped and counted. A delivery may be under way.
+// Close closes the address. Later messages are dropped and counted. A delivery may still be in progress when Close
+// returns.
 func (a *Address) Close() {
-	a.a.mu.Lock()
-	delete(a.a.open, a.name)
-	a.a.mu.Unlock()
+	a.table.mu.Lock()
+	delete(a.table.targets, a.name)
+	a.table.mu.Unlock()
 }
 
-// Channel is the address without its prefix, as ToAddress takes it.
-func (a *Address) Channel() string { return a.a.node + "." + a.name }
+// Channel returns the address without the /reply/ prefix, in the form that NewAddressMessage takes.
+func (a *Address) Channel() string { return a.table.node + "." + a.name }
 
-// String is the destination that answers are sent to.
-func (a *Address) String() string { return addressPath + a.Channel() }
+// String returns the destination to which replies are sent.
+func (a *Address) String() string { return addressPrefix + a.Channel() }
 
-// IsAddress says whether a channel of /reply has the form of an address; only sending shows whether somebody is there.
+// IsAddress reports whether the channel of a /reply destination has the syntax of a reply address. It does not check
+// that the address is open.
 func IsAddress(channel string) bool {
-	if len(addressPath)+len(channel) > maxAddress || len(channel) < tokenLength+2 || channel[tokenLength] != '.' {
+	if len(addressPrefix)+len(channel) > maxAddressLength || len(channel) < tokenLength+2 || channel[tokenLength] != '.' {
 		return false
 	}
 	node, name := channel[:tokenLength], channel[tokenLength+1:]
-	if !isToken(node) || !isToken(name[1:]) {
+	if !isBase64URL(node) || !isBase64URL(name[1:]) {
 		return false
 	}
-	return name[0] == temporary && len(name) == tokenLength+1 || name[0] == sealed && len(name) > tokenLength
+	return name[0] == temporaryKind && len(name) == tokenLength+1 || name[0] == sealedKind && len(name) > tokenLength
 }
 
-// isToken says whether all octets are those of base64url.
-func isToken(s string) bool {
+// isBase64URL reports whether s consists only of characters of the base64url alphabet.
+func isBase64URL(s string) bool {
 	for i := range len(s) {
 		c := s[i]
 		if (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c != '-' && c != '_' {
@@ -109,14 +114,15 @@ func isToken(s string) bool {
 	return true
 }
 
-// ToAddress is a message to an address of any node; without subject if the time of the address is over. ErrAddress says
-// that it was forged.
+// NewAddressMessage returns the NATS message for a SEND to a reply address of any node. If the address has expired, the
+// message has an empty subject and must not be published. If the address is malformed or forged, the error is
+// ErrAddress.
 func (n *Node) ToAddress(channel string, headers []frame.Header, body []byte) (nats.Msg, error) {
 	if !IsAddress(channel) {
 		return nats.Msg{}, ErrAddress
 	}
-	subject := addressSubject + channel
-	if name, ours := strings.CutPrefix(channel, n.addresses.node+"."); ours && name[0] == sealed {
+	subject := addressSubjectPrefix + channel
+	if name, isLocal := strings.CutPrefix(channel, n.addresses.node+"."); isLocal && name[0] == sealedKind {
 		var err error
 		if subject, err = n.addresses.unseal(name); err != nil || subject == "" {
 			return nats.Msg{}, err
@@ -125,64 +131,66 @@ func (n *Node) ToAddress(channel string, headers []frame.Header, body []byte) (n
 	return Message(subject, headers, body), nil
 }
 
-// Message is a SEND to a subject. Native subscribers can answer its reply-to, too.
+// NewMessage returns the NATS message for a SEND to subject. If the reply-to header holds a reply address, the message
+// also gets a reply subject, so that native subscribers can reply.
 func Message(subject string, headers []frame.Header, body []byte) nats.Msg {
 	m := nats.Msg{Subject: subject, Header: message.Headers(headers), Data: body}
-	if to := m.Header["reply-to"]; len(to) > 0 {
-		if channel, ok := strings.CutPrefix(to[0], addressPath); ok && IsAddress(channel) {
+	if replyTo := m.Header["reply-to"]; len(replyTo) > 0 {
+		if channel, ok := strings.CutPrefix(replyTo[0], addressPrefix); ok && IsAddress(channel) {
 			m.Reply = replySubject(channel, subject)
 		}
 	}
 	return m
 }
 
-// replySubject is where answers to a message on a subject go that belong to an address.
+// replySubject returns the reply subject for a message on subject whose replies go to the address channel.
 func replySubject(channel, subject string) string {
 	node, name, _ := strings.Cut(channel, ".")
-	return addressSubject + node + "." + subject + "." + name
+	return addressSubjectPrefix + node + "." + subject + "." + name
 }
 
-// addressIn is the address that a reply subject belongs to.
-func addressIn(reply string) (channel string, ok bool) {
-	rest, ok := strings.CutPrefix(reply, addressSubject)
+// addressFromSubject returns the channel of the reply address that a reply subject belongs to.
+func addressFromSubject(reply string) (channel string, ok bool) {
+	tail, ok := strings.CutPrefix(reply, addressSubjectPrefix)
 	if !ok {
 		return "", false
 	}
-	node, rest, _ := strings.Cut(rest, ".")
-	_, name := cutName(rest)
+	node, tail, _ := strings.Cut(tail, ".")
+	_, name := splitSubjectAndName(tail)
 	channel = node + "." + name
 	return channel, IsAddress(channel)
 }
 
-// cutName splits what follows the node in a reply subject: the subject of the question, if it is there, and the name.
-func cutName(rest string) (asked, name string) {
-	i := strings.LastIndexByte(rest, '.')
-	return rest[:max(i, 0)], rest[i+1:]
+// splitSubjectAndName splits the part of a reply subject after the node into the subject of the request, which may be
+// empty, and the name of the address.
+func splitSubjectAndName(tail string) (requestSubject, name string) {
+	i := strings.LastIndexByte(tail, '.')
+	return tail[:max(i, 0)], tail[i+1:]
 }
 
-// addresses are the reply addresses that this node gave out.
-type addresses struct {
-	n       *Node
-	node    string
-	sub     *nats.Subscription
-	aead    cipher.AEAD
-	lost    atomic.Uint64
-	scratch []byte // owned by the NATS dispatcher
+// addressTable holds the reply addresses that this node has issued.
+type addressTable struct {
+	n             *Node
+	node          string
+	sub           *nats.Subscription
+	aead          cipher.AEAD
+	undeliverable atomic.Uint64
+	scratch       []byte // reused buffer, owned by the subscription's goroutine
 
-	mu   sync.Mutex
-	open map[string]addressee // guarded by mu; by name
+	mu      sync.Mutex
+	targets map[string]addressTarget // guarded by mu; the open addresses by name
 }
 
-type addressee struct {
+type addressTarget struct {
 	view     message.View
 	receiver Receiver
 }
 
-func newAddresses(n *Node) *addresses {
-	return &addresses{n: n, node: randomToken(), open: make(map[string]addressee)}
+func newAddressTable(n *Node) *addressTable {
+	return &addressTable{n: n, node: randomToken(), targets: make(map[string]addressTarget)}
 }
 
-func (a *addresses) start() error {
+func (a *addressTable) start() error {
 	var key [32]byte
 	_, _ = rand.Read(key[:]) // Never fails.
 	block, err := aes.NewCipher(key[:])
@@ -192,30 +200,31 @@ func (a *addresses) start() error {
 	if a.aead, err = cipher.NewGCMWithRandomNonce(block); err != nil {
 		return err
 	}
-	if a.sub, err = a.n.nats.Subscribe(addressSubject+a.node+".>", a.receive); err != nil {
+	if a.sub, err = a.n.conn.Subscribe(addressSubjectPrefix+a.node+".>", a.receive); err != nil {
 		return err
 	}
 	return a.sub.SetPendingLimits(-1, broker.PendingBytes)
 }
 
-func (a *addresses) stop() {
+func (a *addressTable) stop() {
 	if a.sub != nil {
-		_ = a.sub.Unsubscribe() // Fails only when the connection is gone, and then it is done.
+		_ = a.sub.Unsubscribe() // Fails only if the connection is closed, which ends the subscription too.
 	}
 }
 
-// receive runs on the NATS subscription's own goroutine, one message at a time.
-func (a *addresses) receive(m *nats.Msg) {
+// receive handles a message for one of this node's addresses. It runs on the subscription's goroutine, one message at a
+// time.
+func (a *addressTable) receive(m *nats.Msg) {
 	if message.NoResponders(m) {
-		return // Nobody subscribes to the topic that asked: as with any topic, that is no news.
+		return // The request went to a topic without subscribers, which is not an error.
 	}
-	asked, name := cutName(m.Subject[len(addressSubject)+len(a.node)+1:])
-	if name[0] == sealed {
+	requestSubject, name := splitSubjectAndName(m.Subject[len(addressSubjectPrefix)+len(a.node)+1:])
+	if name[0] == sealedKind {
 		a.forward(m, name)
 		return
 	}
-	if ack, ok := looksLikeAck(m); ok && asked != "" {
-		a.n.checkAck(doubtful{ack, asked, func() bool { return true }, func(isAck bool) {
+	if ack, ok := parsePubAck(m); ok && requestSubject != "" {
+		a.n.queueAckCheck(ackCandidate{ack, requestSubject, func() bool { return true }, func(isAck bool) {
 			if !isAck {
 				a.deliver(m, name, nil)
 			}
@@ -225,89 +234,90 @@ func (a *addresses) receive(m *nats.Msg) {
 	a.scratch = a.deliver(m, name, a.scratch)
 }
 
-// deliver hands a message to whoever has the address. The room is for the MESSAGE, and is returned with it.
-func (a *addresses) deliver(m *nats.Msg, name string, room []byte) []byte {
+// deliver passes a message to the receiver of the named address. It encodes the frame in buf, and returns the buffer
+// for reuse.
+func (a *addressTable) deliver(m *nats.Msg, name string, buf []byte) []byte {
 	a.mu.Lock()
-	to, open := a.open[name]
+	target, isOpen := a.targets[name]
 	a.mu.Unlock()
-	if !open {
-		a.lost.Add(1)
-		return room
+	if !isOpen {
+		a.undeliverable.Add(1)
+		return buf
 	}
 	a.n.ShowReply(m)
 	if len(m.Data) >= message.SharedTail {
-		to.receiver.DeliverTopic(message.AppendTail(make([]byte, 0, len(m.Data)+1024), to.view.Version, to.view.Destination, m, nil), true, "")
-		return room
+		target.receiver.DeliverTopic(message.AppendTail(make([]byte, 0, len(m.Data)+1024), target.view.Version, target.view.Destination, m, nil), true, "")
+		return buf
 	}
-	room = message.AppendTail(room[:0], to.view.Version, to.view.Destination, m, nil)
-	to.receiver.DeliverTopic(room, false, "")
-	return room
+	buf = message.AppendTail(buf[:0], target.view.Version, target.view.Destination, m, nil)
+	target.receiver.DeliverTopic(buf, false, "")
+	return buf
 }
 
-// forward sends an answer that another node took to the native requester.
-func (a *addresses) forward(m *nats.Msg, name string) {
+// forward publishes a reply that was sent through another node to the native requester's reply subject.
+func (a *addressTable) forward(m *nats.Msg, name string) {
 	subject, err := a.unseal(name)
 	if err == nil && subject != "" {
-		answer := nats.Msg{Subject: subject, Reply: m.Reply, Header: m.Header, Data: m.Data}
-		if channel, ok := addressIn(m.Reply); ok {
-			answer.Reply = replySubject(channel, subject)
+		reply := nats.Msg{Subject: subject, Reply: m.Reply, Header: m.Header, Data: m.Data}
+		if channel, ok := addressFromSubject(m.Reply); ok {
+			reply.Reply = replySubject(channel, subject)
 		}
-		err = a.n.nats.PublishMsg(&answer)
+		err = a.n.conn.PublishMsg(&reply)
 	}
 	if err != nil {
-		a.lost.Add(1)
+		a.undeliverable.Add(1)
 		a.n.cfg.Logger.Debug("answer to a native request was not forwarded", "err", err)
 	}
 }
 
-// seal returns the name that stands for a NATS subject from now on.
-func (a *addresses) seal(subject string, now time.Time) string {
-	text := binary.BigEndian.AppendUint64(make([]byte, 0, sealClock+len(subject)), uint64(now.UnixMilli()))
-	return string(sealed) + base64.RawURLEncoding.EncodeToString(a.aead.Seal(nil, nil, append(text, subject...), nil))
+// seal encrypts a NATS subject and the given time into the name of an address.
+func (a *addressTable) seal(subject string, now time.Time) string {
+	plaintext := binary.BigEndian.AppendUint64(make([]byte, 0, timestampSize+len(subject)), uint64(now.UnixMilli()))
+	return string(sealedKind) + base64.RawURLEncoding.EncodeToString(a.aead.Seal(nil, nil, append(plaintext, subject...), nil))
 }
 
-// unseal returns the subject that a name stands for: ErrAddress if it is forged, "" if its time is over, which is
-// counted.
-func (a *addresses) unseal(name string) (string, error) {
+// unseal decrypts the name of an address and returns its subject. It returns ErrAddress if the name is forged. If the
+// name has expired, it counts the message as undeliverable and returns "".
+func (a *addressTable) unseal(name string) (string, error) {
 	raw, err := base64.RawURLEncoding.DecodeString(name[1:])
 	if err != nil {
 		return "", ErrAddress
 	}
-	text, err := a.aead.Open(nil, nil, raw, nil)
-	if err != nil || len(text) < sealClock {
+	plaintext, err := a.aead.Open(nil, nil, raw, nil)
+	if err != nil || len(plaintext) < timestampSize {
 		return "", ErrAddress
 	}
-	made := time.UnixMilli(int64(binary.BigEndian.Uint64(text)))
-	if time.Since(made) > sealLife {
-		a.lost.Add(1)
+	createdAt := time.UnixMilli(int64(binary.BigEndian.Uint64(plaintext)))
+	if time.Since(createdAt) > sealedAddressTTL {
+		a.undeliverable.Add(1)
 		return "", nil
 	}
-	return string(text[sealClock:]), nil
+	return string(plaintext[timestampSize:]), nil
 }
 
-// replyable says whether a client's answer may be sent to the reply subject of a native message: never to what NATS
-// itself listens to, nor to what other patterns or natstomp keep for themselves.
-func (n *Node) replyable(subject string) bool {
+// canReplyTo reports whether a client's reply may be published to the reply subject of a native message. It rejects
+// NATS system subjects, and subjects reserved for natstomp or for other destination patterns.
+func (n *Node) canReplyTo(subject string) bool {
 	if subject == "" || subject[0] == '$' || strings.ContainsAny(subject, "*>") {
 		return false
 	}
 	if subject[0] == '_' {
-		_, ours := addressIn(subject)
-		return ours || !strings.HasPrefix(subject, "_natstomp.")
+		_, isAddress := addressFromSubject(subject)
+		return isAddress || !strings.HasPrefix(subject, "_natstomp.")
 	}
 	return !n.cfg.Router.Reserved(subject)
 }
 
-// ShowReply makes the reply subject of a message visible as a reply-to that stands for it.
+// ExposeReply sets the reply-to header of m to a reply address that stands for m's reply subject.
 func (n *Node) ShowReply(m *nats.Msg) {
-	if m.Reply == "" || !n.replyable(m.Reply) {
+	if m.Reply == "" || !n.canReplyTo(m.Reply) {
 		return
 	}
-	channel, known := addressIn(m.Reply)
-	if !known {
+	channel, isAddress := addressFromSubject(m.Reply)
+	if !isAddress {
 		channel = n.addresses.node + "." + n.addresses.seal(m.Reply, time.Now())
 	}
-	if address := addressPath + channel; len(address) <= maxAddress {
+	if address := addressPrefix + channel; len(address) <= maxAddressLength {
 		message.Set(m, "reply-to", address)
 	}
 }

@@ -13,68 +13,75 @@ import (
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
-// TestAddressReachesItsNode sends to an address of one node through another, through itself and as a native client.
+// TestAddressReachesItsNode checks that a reply address receives messages sent through another node, through its own
+// node and by a native client, until it is closed.
 func TestAddressReachesItsNode(t *testing.T) {
-	g := newRig(t)
-	n := g.second()
-	l := newListener()
-	a := g.OpenAddress(message.View{Version: frame.V12, Destination: "/temp-queue/a"}, l)
+	t.Parallel()
+	g := newTestNode(t)
+	otherNode := g.addNode()
+	receiver := newRecordingReceiver()
+	address := g.OpenAddress(message.View{Version: frame.V12, Destination: "/temp-queue/a"}, receiver)
 	for i, send := range []func(body string){
-		func(body string) { n.toAddress(a.String(), body) },
-		func(body string) { g.toAddress(a.String(), body) },
-		func(body string) { _ = g.nc.Publish("_natstomp.reply."+a.Channel(), []byte(body)) }, // Seen below.
+		func(body string) { otherNode.sendToAddress(address.String(), body) },
+		func(body string) { g.sendToAddress(address.String(), body) },
+		// A lost message fails the check below.
+		func(body string) { _ = g.nc.Publish("_natstomp.reply."+address.Channel(), []byte(body)) },
 	} {
 		send(fmt.Sprint(i))
 		want := fmt.Sprintf("destination:/temp-queue/a\ncontent-length:1\n\n%d\x00\n", i)
-		if got := l.next(t); got != want {
+		if got := receiver.next(t); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	a.Close()
-	n.toAddress(a.String(), "for nobody")
-	eventually(t, "undeliverable", func() (got, want any) { return g.Undeliverable(), uint64(1) })
-	if len(l.got) > 0 {
-		t.Errorf("got %q after the end of the address", <-l.got)
+	address.Close()
+	otherNode.sendToAddress(address.String(), "after close")
+	poll.Equal(t, "undeliverable", func() (got, want any) { return g.Undeliverable(), uint64(1) })
+	if len(receiver.messages) > 0 {
+		t.Errorf("got %q after the address was closed", <-receiver.messages)
 	}
 }
 
-// nativeAddress is the reply-to that STOMP subscribers of the node see on a native request.
-func (g *rig) nativeAddress(reply string) string {
+// nativeAddress returns the reply-to header that STOMP subscribers see on a native request with the given reply
+// subject.
+func (g *testNode) nativeAddress(reply string) string {
 	m := &nats.Msg{Subject: "asked", Reply: reply}
 	g.ShowReply(m)
 	return m.Header.Get("reply-to")
 }
 
 func TestSealedReplySubject(t *testing.T) {
-	g := newRig(t)
-	n := g.second()
+	t.Parallel()
+	g := newTestNode(t)
+	otherNode := g.addNode()
 	const inbox = "_INBOX.native.secret"
 	sub := g.subscribe(inbox)
 	address := g.nativeAddress(inbox)
-	if again := g.nativeAddress(inbox); again == address || !strings.HasPrefix(address, "/reply/") || strings.Contains(address, "secret") {
-		t.Errorf("got the addresses %q and %q, want two that show nothing", address, again)
+	if second := g.nativeAddress(inbox); second == address || !strings.HasPrefix(address, "/reply/") || strings.Contains(address, "secret") {
+		t.Errorf("got the addresses %q and %q, want two different addresses that hide the subject", address, second)
 	}
-	for i, node := range []*rig{g, n, g} {
-		node.toAddress(address, fmt.Sprint(i))
-		m, err := sub.NextMsg(patience)
+	for i, node := range []*testNode{g, otherNode, g} {
+		node.sendToAddress(address, fmt.Sprint(i))
+		m, err := sub.NextMsg(poll.Timeout)
 		if err != nil || string(m.Data) != fmt.Sprint(i) {
 			t.Errorf("got %v, %v, want the message %d", m, err, i)
 		}
 	}
 }
 
-// TestForgedSeals changes each character of a sealed address.
+// TestForgedSeals checks that a sealed address is rejected if any of its characters is changed.
 func TestForgedSeals(t *testing.T) {
-	g := newRig(t)
-	n := g.second()
+	t.Parallel()
+	g := newTestNode(t)
+	otherNode := g.addNode()
 	const inbox = "_INBOX.native.secret"
 	sub := g.subscribe(inbox)
 	channel := strings.TrimPrefix(g.nativeAddress(inbox), "/reply/")
-	node := strings.IndexByte(channel, '.')
+	nodeLength := strings.IndexByte(channel, '.')
 	forwarded := uint64(0)
-	for i := node + 2; i < len(channel)-1; i++ { // Of the last character, some bits mean nothing.
+	for i := nodeLength + 2; i < len(channel)-1; i++ { // Some bits of the last character are only padding.
 		changed := []byte(channel)
 		changed[i] = 'A'
 		if channel[i] == 'A' {
@@ -83,32 +90,34 @@ func TestForgedSeals(t *testing.T) {
 		if _, err := g.ToAddress(string(changed), nil, nil); !errors.Is(err, rpc.ErrAddress) {
 			t.Errorf("character %d changed: got %v, want %v", i, err, rpc.ErrAddress)
 		}
-		n.toAddress(string(changed), "") // Which cannot know it.
+		otherNode.sendToAddress(string(changed), "") // The other node cannot detect the forgery, so it forwards the message.
 		forwarded++
 	}
-	eventually(t, "undeliverable", func() (got, want any) { return g.Undeliverable(), forwarded })
+	poll.Equal(t, "undeliverable", func() (got, want any) { return g.Undeliverable(), forwarded })
 	if m, err := sub.NextMsg(50 * time.Millisecond); err == nil {
 		t.Errorf("got %v on the inbox, want nothing", m)
 	}
 }
 
-func TestOldSealIsDropped(t *testing.T) {
-	g := newRig(t)
+func TestExpiredSealedAddressIsDropped(t *testing.T) {
+	t.Parallel()
+	g := newTestNode(t)
 	sub := g.subscribe("_INBOX.native.old")
-	g.toAddress(g.SealedAt("_INBOX.native.old", time.Now().Add(-25*time.Hour)), "too late")
+	g.sendToAddress(g.SealedAt("_INBOX.native.old", time.Now().Add(-25*time.Hour)), "too late")
 	if got := g.Undeliverable(); got != 1 {
 		t.Errorf("undeliverable: got %d, want 1", got)
 	}
-	g.toAddress(g.SealedAt("_INBOX.native.old", time.Now().Add(-23*time.Hour)), "in time")
-	if m, err := sub.NextMsg(patience); err != nil || string(m.Data) != "in time" {
+	g.sendToAddress(g.SealedAt("_INBOX.native.old", time.Now().Add(-23*time.Hour)), "in time")
+	if m, err := sub.NextMsg(poll.Timeout); err != nil || string(m.Data) != "in time" {
 		t.Errorf("got %v, %v, want the second message only", m, err)
 	}
 }
 
-// TestReplySubjectsNotOffered has native reply subjects that no client may be made to publish to, and one that is too
-// long for a destination.
-func TestReplySubjectsNotOffered(t *testing.T) {
-	g := newRig(t)
+// TestReservedReplySubjectsGetNoAddress checks that no reply address is issued for subjects that clients must not
+// publish to, or for a subject that is too long for a destination.
+func TestReservedReplySubjectsGetNoAddress(t *testing.T) {
+	t.Parallel()
+	g := newTestNode(t)
 	for _, reply := range []string{
 		"$KV.bucket.key", "$SYS.x", "stomp.queue.a", "stomp.store.a", "stomp.command.a", "_natstomp.once.a", "_natstomp.reply.a.b",
 		"_INBOX." + strings.Repeat("long", 120),
@@ -125,6 +134,7 @@ func TestReplySubjectsNotOffered(t *testing.T) {
 }
 
 func TestIsAddress(t *testing.T) {
+	t.Parallel()
 	node, secret := strings.Repeat("n", 22), strings.Repeat("s", 22)
 	for channel, want := range map[string]bool{
 		node + ".t" + secret:                          true,
@@ -167,7 +177,7 @@ func FuzzIsAddress(f *testing.F) {
 		if !rpc.IsAddress(channel) {
 			return
 		}
-		// What is an address is a destination as it stands, and so a subject without blank or wildcard.
+		// A valid address must also be a valid destination, so it contains no spaces or wildcards.
 		route, err := r.Parse("/reply/"+channel, router.Send)
 		if err != nil || route.Channel != channel {
 			t.Errorf("%q: got %+v, %v", channel, route, err)

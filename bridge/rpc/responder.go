@@ -11,43 +11,45 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// responderGroup is the NATS queue group of all STOMP responders of a subject, on all nodes: each request goes to one.
+// responderGroup is the NATS queue group of the STOMP responders on all nodes, so that each request goes to only one
+// responder.
 const responderGroup = "stomp"
 
-// serviceUnavailable is the error code with which a request is answered that a responder will not answer.
+// serviceUnavailable is the error code sent to the requester when a responder cannot handle its request.
 const serviceUnavailable = "503"
 
-// Why a request is answered with an error instead of by the responder that it went to.
+// The reasons for rejecting a request that was routed to a responder.
 const (
-	// ResponderLeft: the responder ended its subscription or its connection.
+	// ResponderLeft means that the responder unsubscribed or disconnected.
 	ResponderLeft = "responder disconnected"
-	// ResponderBusy: too much is open at the responder already.
+	// ResponderBusy means that the responder already has too many open requests.
 	ResponderBusy = "responder overloaded"
 )
 
-// Responder takes the requests of one subscription to /command or /query.
+// Responder receives the requests of one subscription to a /command or /query destination.
 type Responder interface {
-	// DeliverRequest hands over a request. The receiver takes it by returning "" and then answers it once, with Sender.Answer
-	// or Refuse. Otherwise it returns why not, and the request is refused. It must not block; q is valid until
-	// it returns.
-	DeliverRequest(q *Incoming) (refusal string)
+	// DeliverRequest offers a request to the responder. The responder accepts it by returning "", and must then reply
+	// once or call Node.Reject. Otherwise it returns the reason for rejecting the request. DeliverRequest must not
+	// block, and req is valid only during the call.
+	DeliverRequest(req *Incoming) (rejectReason string)
 }
 
 // Incoming is a request for a STOMP responder.
 type Incoming struct {
-	// Reply is where Sender.Answer and Refuse send; empty when the sender wants no answer.
+	// Reply is the subject for the reply. It is empty if the sender expects no reply.
 	Reply string
-	// Deadline is when the requester stops waiting, as far as is known, else what rpc.timeout gives. Zero without Reply.
+	// Deadline is when the requester stops waiting. If that is unknown or later, the setting rpc.timeout determines it.
+	// It is zero if Reply is empty.
 	Deadline time.Time
 
 	view message.View
-	m    *nats.Msg
+	msg  *nats.Msg
 }
 
-// Size is about how many octets Append appends.
-func (q *Incoming) Size() int {
-	size := len(q.m.Data) + headRoom + len(q.view.Destination)
-	for name, values := range q.m.Header {
+// Size returns the approximate number of bytes that Append appends.
+func (req *Incoming) Size() int {
+	size := len(req.msg.Data) + serverHeadersSize + len(req.view.Destination)
+	for name, values := range req.msg.Header {
 		if len(values) > 0 {
 			size += len(name) + len(values[0]) + len(":\n")
 		}
@@ -55,74 +57,75 @@ func (q *Incoming) Size() int {
 	return size
 }
 
-// headRoom is about what the headers of a request's MESSAGE take that the server itself makes.
-const headRoom = 192
+// serverHeadersSize is the approximate size in bytes of the headers that natstomp adds to a request's MESSAGE frame.
+const serverHeadersSize = 192
 
-// Append appends the part of a MESSAGE that begins with the destination header; address is its reply-to, unused without
-// Reply.
-func (q *Incoming) Append(dst []byte, address string) []byte {
-	if q.Reply != "" {
-		message.Set(q.m, "reply-to", address)
+// Append appends the part of the MESSAGE frame that starts with the destination header. address becomes the reply-to
+// header, unless Reply is empty.
+func (req *Incoming) Append(dst []byte, address string) []byte {
+	if req.Reply != "" {
+		message.Set(req.msg, "reply-to", address)
 	}
-	dst = q.AppendHeaders(dst)
-	if q.Reply != "" {
+	dst = req.AppendHeaders(dst)
+	if req.Reply != "" {
 		dst = append(dst, "x-deadline:"...)
-		dst = strconv.AppendInt(dst, q.Deadline.UnixMilli(), 10)
+		dst = strconv.AppendInt(dst, req.Deadline.UnixMilli(), 10)
 		dst = append(dst, '\n')
 	}
-	return message.AppendBody(dst, q.m.Data)
+	return message.AppendBody(dst, req.msg.Data)
 }
 
-// AppendHeaders appends the destination header and those of the request.
-func (q *Incoming) AppendHeaders(dst []byte) []byte {
-	dst = frame.AppendHeader(dst, q.view.Version, "destination", q.view.Destination)
-	return message.AppendHeaders(dst, q.view.Version, q.m.Header)
+// AppendHeaders appends the destination header and the request's own headers.
+func (req *Incoming) AppendHeaders(dst []byte) []byte {
+	dst = frame.AppendHeader(dst, req.view.Version, "destination", req.view.Destination)
+	return message.AppendHeaders(dst, req.view.Version, req.msg.Header)
 }
 
-// Service is one responder's place in the queue group of its subject.
+// Service is one responder's subscription in the queue group of its subject.
 type Service struct {
-	n    *Node
-	view message.View
-	r    Responder
-	sub  *nats.Subscription
+	n         *Node
+	view      message.View
+	responder Responder
+	sub       *nats.Subscription
 }
 
-// Serve makes r one of the responders of the route's subject. live is called once, when the server knows it, or with
-// the error that prevented it; requests may come before. Neither blocks.
-func (n *Node) Serve(route router.Route, view message.View, r Responder, live func(error)) *Service {
-	s := &Service{n: n, view: view, r: r}
-	s.sub = n.nats.Listen(route.Subject, responderGroup, s.dispatch, live)
+// Serve adds r to the responders of the route's subject. It calls onReady once: when the server has registered the
+// subscription, or with the error that prevented that. Requests may arrive earlier. Serve does not block, and onReady
+// must not block either.
+func (n *Node) Serve(route router.Route, view message.View, r Responder, onReady func(error)) *Service {
+	s := &Service{n: n, view: view, responder: r}
+	s.sub = n.conn.Listen(route.Subject, responderGroup, s.dispatch, onReady)
 	return s
 }
 
-// Close ends the service. Requests that are on the way still come to the responder, which refuses them. It does not
-// wait for that.
+// Close unsubscribes the responder without blocking. Requests in flight are still delivered to the responder, which
+// rejects them.
 func (s *Service) Close() {
 	if s.sub != nil {
-		_ = s.sub.Drain() // Fails only when the connection is gone, and then it is done.
+		_ = s.sub.Drain() // Fails only if the connection is closed, which ends the subscription too.
 	}
 }
 
-// dispatch runs on the NATS subscription's own goroutine, one request at a time.
+// dispatch passes a request to the responder. It runs on the subscription's goroutine, one request at a time.
 func (s *Service) dispatch(m *nats.Msg) {
-	q := Incoming{view: s.view, m: m}
-	if s.n.replyable(m.Reply) {
-		timeout, ok := timeoutOf(m.Reply)
+	req := Incoming{view: s.view, msg: m}
+	if s.n.canReplyTo(m.Reply) {
+		timeout, ok := parseTimeout(m.Reply)
 		if !ok || timeout > s.n.cfg.Timeout {
 			timeout = s.n.cfg.Timeout
 		}
-		q.Reply, q.Deadline = m.Reply, time.Now().Add(timeout)
+		req.Reply, req.Deadline = m.Reply, time.Now().Add(timeout)
 	}
-	if refusal := s.r.DeliverRequest(&q); refusal != "" && q.Reply != "" {
-		if err := s.n.Refuse(q.Reply, refusal); err != nil {
+	if reason := s.responder.DeliverRequest(&req); reason != "" && req.Reply != "" {
+		if err := s.n.Refuse(req.Reply, reason); err != nil {
 			s.n.cfg.Logger.Debug("refusing a request failed", "err", err)
 		}
 	}
 }
 
-// Refuse answers a request with an error as a NATS micro service does, so that native requesters see it too.
+// Reject replies to a request with the error headers of a NATS micro service, which native requesters understand too.
 func (n *Node) Refuse(reply, text string) error {
-	return n.nats.PublishMsg(&nats.Msg{Subject: reply, Header: nats.Header{
+	return n.conn.PublishMsg(&nats.Msg{Subject: reply, Header: nats.Header{
 		serviceCodeHeader: {serviceUnavailable},
 		serviceTextHeader: {text},
 	}})

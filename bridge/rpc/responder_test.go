@@ -14,81 +14,83 @@ import (
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
-// responder answers requests with their body, or refuses them.
+// responder replies "answer" to every request, or rejects it if rejectReason is set.
 type responder struct {
-	g *rig
+	node *testNode
 
-	mu       sync.Mutex
-	refusal  string
-	requests []string // the tails
-	taken    int
+	mu           sync.Mutex
+	rejectReason string
+	requests     []string // the frames, starting at the destination header
+	accepted     int
 }
 
-func (r *responder) DeliverRequest(q *rpc.Incoming) string {
+func (r *responder) DeliverRequest(req *rpc.Incoming) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.refusal != "" {
-		return r.refusal
+	if r.rejectReason != "" {
+		return r.rejectReason
 	}
-	r.taken++
-	r.requests = append(r.requests, string(q.Append(nil, "/reply/token")))
-	if q.Reply != "" {
-		m := rpc.Message(q.Reply, nil, []byte("answer"))
-		if err := r.g.nats.Data.PublishMsg(&m); err != nil {
-			r.g.t.Error(err)
+	r.accepted++
+	r.requests = append(r.requests, string(req.Append(nil, "/reply/token")))
+	if req.Reply != "" {
+		m := rpc.Message(req.Reply, nil, []byte("answer"))
+		if err := r.node.broker.Data.PublishMsg(&m); err != nil {
+			r.node.t.Error(err)
 		}
 	}
 	return ""
 }
 
-func (r *responder) refuse(text string) {
+func (r *responder) startRejecting(text string) {
 	r.mu.Lock()
-	r.refusal = text
+	r.rejectReason = text
 	r.mu.Unlock()
 }
 
-func (r *responder) last(t *testing.T) string {
+func (r *responder) lastRequest(t *testing.T) string {
 	t.Helper()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.requests) == 0 {
-		t.Fatal("no request came")
+		t.Fatal("no request arrived")
 	}
 	return r.requests[len(r.requests)-1]
 }
 
-// serve makes a responder and waits until NATS knows it.
-func (g *rig) serve(destination string) (*responder, *rpc.Service) {
+// serve starts a responder and waits until the server has registered it.
+func (g *testNode) serve(destination string) (*responder, *rpc.Service) {
 	g.t.Helper()
-	r := &responder{g: g}
-	live := make(chan error, 1)
+	r := &responder{node: g}
+	ready := make(chan error, 1)
 	s := g.Serve(g.route(destination, router.Subscribe), message.View{Version: frame.V12, Destination: destination}, r,
-		func(err error) { live <- err })
-	if err := <-live; err != nil {
+		func(err error) { ready <- err })
+	if err := <-ready; err != nil {
 		g.t.Fatal(err)
 	}
 	return r, s
 }
 
-// TestDeadlineCrossesNodes asks through one node what a responder of another answers.
+// TestDeadlineCrossesNodes checks that a responder on another node gets the requester's timeout as x-deadline.
 func TestDeadlineCrossesNodes(t *testing.T) {
-	g := newRig(t)
-	n := g.second()
-	r, s := n.serve("/query/far")
+	t.Parallel()
+	g := newTestNode(t)
+	otherNode := g.addNode()
+	r, s := otherNode.serve("/query/far")
 	defer s.Close()
 	for i, tt := range []struct{ timeout, want time.Duration }{
-		{5 * time.Second, 5 * time.Second},
+		{poll.Timeout, poll.Timeout},
 		{30 * time.Second, 30 * time.Second},
-		{time.Hour, 30 * time.Second}, // No longer than the responder's own node allows.
+		{time.Hour, 30 * time.Second}, // Limited by the timeout of the responder's node.
 	} {
-		a := newAnswers(t)
+		recorder := newResponseRecorder(t)
 		before := time.Now()
-		a.request(g, i, "/query/far", tt.timeout)
-		a.check(g, 1)
+		recorder.request(g, i, "/query/far", tt.timeout)
+		recorder.check(g, 1)
 		after := time.Now()
-		_, text, _ := strings.Cut(r.last(t), "x-deadline:")
+		_, text, _ := strings.Cut(r.lastRequest(t), "x-deadline:")
 		ms, err := strconv.ParseInt(text[:strings.IndexByte(text, '\n')], 10, 64)
 		if err != nil {
 			t.Fatal(err)
@@ -97,63 +99,67 @@ func TestDeadlineCrossesNodes(t *testing.T) {
 		if got.Before(before.Add(tt.want-time.Millisecond)) || got.After(after.Add(tt.want)) {
 			t.Errorf("timeout %v: x-deadline is %v from now, want %v", tt.timeout, got.Sub(before), tt.want)
 		}
-		if text := string(a.got[i][0].Tail); !strings.HasSuffix(text, "\n\nanswer\x00\n") {
-			t.Errorf("got the answer %q", text)
+		if text := string(recorder.responses[i][0].Tail); !strings.HasSuffix(text, "\n\nanswer\x00\n") {
+			t.Errorf("got the response %q", text)
 		}
 	}
 }
 
 func TestRespondersShareAcrossNodes(t *testing.T) {
-	g := newRig(t)
-	n := g.second()
-	a := newAnswers(t)
-	here, s1 := g.serve("/query/shared")
+	t.Parallel()
+	g := newTestNode(t)
+	otherNode := g.addNode()
+	recorder := newResponseRecorder(t)
+	local, s1 := g.serve("/query/shared")
 	defer s1.Close()
-	there, s2 := n.serve("/query/shared")
+	remote, s2 := otherNode.serve("/query/shared")
 	defer s2.Close()
 	const requests = 200
 	for i := range requests {
-		a.request(g, i, "/query/shared", time.Minute)
+		recorder.request(g, i, "/query/shared", time.Minute)
 	}
-	a.check(g, requests)
-	here.mu.Lock()
-	defer here.mu.Unlock()
-	there.mu.Lock()
-	defer there.mu.Unlock()
-	if here.taken+there.taken != requests || here.taken == 0 || there.taken == 0 {
-		t.Errorf("got %d and %d requests, want %d in all and some on each node", here.taken, there.taken, requests)
+	recorder.check(g, requests)
+	local.mu.Lock()
+	defer local.mu.Unlock()
+	remote.mu.Lock()
+	defer remote.mu.Unlock()
+	if local.accepted+remote.accepted != requests || local.accepted == 0 || remote.accepted == 0 {
+		t.Errorf("got %d and %d requests, want %d in all and some on each node", local.accepted, remote.accepted, requests)
 	}
 }
 
-// TestServiceClosesUnderLoad ends a responder while requests come: each has one answer, and none waits for its deadline.
+// TestServiceClosesUnderLoad checks that every request gets exactly one response, and none times out, when a responder
+// closes while requests are arriving.
 func TestServiceClosesUnderLoad(t *testing.T) {
-	g := newRig(t)
+	t.Parallel()
+	g := newTestNode(t)
 	r, s := g.serve("/command/leaving")
-	a := newAnswers(t)
+	recorder := newResponseRecorder(t)
 	const requests = 3000
 	for i := range requests {
 		if i == requests/3 {
-			r.refuse(rpc.ResponderLeft)
+			r.startRejecting(rpc.ResponderLeft)
 			s.Close()
 		}
-		a.request(g, i, "/command/leaving", time.Minute)
+		recorder.request(g, i, "/command/leaving", time.Minute)
 	}
-	a.check(g, requests)
-	n := a.outcomes()
+	recorder.check(g, requests)
+	outcomes := recorder.outcomes()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if n[rpc.Replied] != r.taken || n[rpc.Replied]+n[rpc.ServiceError]+n[rpc.NoResponder] != requests || n[rpc.NoResponder] == 0 {
-		t.Errorf("got %v with %d taken, want a reply to each that was taken and an error at once to the others", n, r.taken)
+	if outcomes[rpc.Replied] != r.accepted || outcomes[rpc.Replied]+outcomes[rpc.ServiceError]+outcomes[rpc.NoResponder] != requests || outcomes[rpc.NoResponder] == 0 {
+		t.Errorf("got %v with %d accepted, want a reply to each accepted request and an error to the others", outcomes, r.accepted)
 	}
 }
 
-// TestRefusalIsAServiceError looks at a refusal as a native requester sees it.
-func TestRefusalIsAServiceError(t *testing.T) {
-	g := newRig(t)
+// TestRejectionIsAServiceError checks that a native requester sees a rejection as a NATS micro service error.
+func TestRejectionIsAServiceError(t *testing.T) {
+	t.Parallel()
+	g := newTestNode(t)
 	r, s := g.serve("/query/busy")
 	defer s.Close()
-	r.refuse(rpc.ResponderBusy)
-	m, err := g.nc.Request("stomp.query.busy", nil, patience)
+	r.startRejecting(rpc.ResponderBusy)
+	m, err := g.nc.Request("stomp.query.busy", nil, poll.Timeout)
 	if err != nil {
 		t.Fatal(err)
 	}

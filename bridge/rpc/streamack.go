@@ -15,97 +15,101 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// JetStream answers every message that a stream keeps and that has a reply subject, whoever the message was for. Such a
-// PubAck comes to whoever asked a question on a subject that somebody keeps, and looks like an answer: it has no header, and
-// a service may well write the same JSON, or pass on the PubAck of what it has stored itself. So what looks like one is
-// compared with what the stream that it names has taken.
+// JetStream sends a PubAck for every stored message that has a reply subject, even if the message was a request to a
+// service. A requester on a subject that some stream stores therefore receives a PubAck as well as the reply. The two
+// cannot be distinguished by their form: a PubAck has no headers, and a service may reply with the same JSON or forward
+// a PubAck of its own. A reply that looks like a PubAck is therefore checked against the stream that it names.
 
 const (
-	// ackChecks is how many answers are compared at a time.
-	ackChecks = 16
-	// ackWaits is how many may wait for that. More come only where much is sent to a subject that a stream keeps, and then they
-	// are PubAcks.
-	ackWaits = 1_024
-	// askTimeout bounds the question to the stream.
-	askTimeout = 2 * time.Second
+	// ackCheckWorkers is how many replies are checked concurrently.
+	ackCheckWorkers = 16
+	// maxQueuedAckChecks is how many replies may wait to be checked. The queue only overflows under heavy traffic to a
+	// stored subject, so further candidates are treated as PubAcks.
+	maxQueuedAckChecks = 1_024
+	// ackCheckTimeout limits the JetStream requests of one check.
+	ackCheckTimeout = 2 * time.Second
 )
 
-// streamAck holds the fields of a PubAck, or of JetStream's error response to a publish, that identify the message.
-type streamAck struct {
+// pubAck holds the fields that identify the message in a PubAck, or in JetStream's error response to a publish.
+type pubAck struct {
 	Stream   string  `json:"stream"`
 	Domain   string  `json:"domain"`
 	Sequence *uint64 `json:"seq"` // points to 0 in an error response
 }
 
-// from names the stream that acked.
-func (a *streamAck) from() string { return a.Domain + "." + a.Stream }
+// qualifiedStream returns the name of the stream, prefixed with its JetStream domain.
+func (a *pubAck) qualifiedStream() string { return a.Domain + "." + a.Stream }
 
-// How a PubAck and a refusal begin.
-var ackStart, refusalStart = []byte(`{"stream":"`), []byte(`{"error":{`)
+// The prefixes of a successful PubAck and of JetStream's error response to a publish.
+var pubAckPrefix, pubErrorPrefix = []byte(`{"stream":"`), []byte(`{"error":{`)
 
-// looksLikeAck reads an answer that JetStream may have sent.
-func looksLikeAck(m *nats.Msg) (ack streamAck, ok bool) {
-	if len(m.Header) > 0 || !bytes.HasPrefix(m.Data, ackStart) && !bytes.HasPrefix(m.Data, refusalStart) {
+// parsePubAck parses a reply that has the form of a PubAck: no headers, one of the known prefixes, a valid stream name
+// and a sequence number. It ignores unknown fields, which a newer server may add.
+func parsePubAck(m *nats.Msg) (ack pubAck, ok bool) {
+	if len(m.Header) > 0 || !bytes.HasPrefix(m.Data, pubAckPrefix) && !bytes.HasPrefix(m.Data, pubErrorPrefix) {
 		return ack, false
 	}
 	if json.Unmarshal(m.Data, &ack) != nil || ack.Sequence == nil {
 		return ack, false
 	}
-	const never = ".*> \t\r\n/\\" // in the name of a stream or a domain
-	return ack, ack.Stream != "" && !strings.ContainsAny(ack.Stream+ack.Domain, never)
+	const invalidNameChars = ".*> \t\r\n/\\" // not allowed in the name of a stream or domain
+	return ack, ack.Stream != "" && !strings.ContainsAny(ack.Stream+ack.Domain, invalidNameChars)
 }
 
-// doubtful is an answer to a message on a subject that may be the word of a stream that has taken the message.
-type doubtful struct {
-	ack     streamAck
-	subject string
-	waits   func() bool // says whether somebody still waits for an answer
-	done    func(isAck bool)
+// ackCandidate is a reply that may be the PubAck for a request that was sent to subject.
+type ackCandidate struct {
+	ack       pubAck
+	subject   string
+	isPending func() bool // reports whether the request is still waiting for its reply
+	done      func(isAck bool)
 }
 
-// checkAck finds out in the background what a doubtful answer is.
-func (n *Node) checkAck(d doubtful) {
+// queueAckCheck checks in the background whether a candidate is a PubAck, and passes the result to its done callback.
+func (n *Node) queueAckCheck(candidate ackCandidate) {
 	select {
-	case n.doubtful <- d:
+	case n.ackCandidates <- candidate:
 	default:
-		d.done(true)
+		candidate.done(true)
 	}
 }
 
-// checkAcks runs until Stop.
-func (n *Node) checkAcks() {
+// runAckChecks checks queued candidates until Stop is called.
+func (n *Node) runAckChecks() {
 	for {
 		select {
-		case d := <-n.doubtful:
-			if d.waits() {
-				d.done(n.isAck(&d))
+		case candidate := <-n.ackCandidates:
+			if candidate.isPending() {
+				candidate.done(n.isAck(&candidate))
 			}
-		case <-n.life.Done():
+		case <-n.ctx.Done():
 			return
 		}
 	}
 }
 
-func (n *Node) isAck(d *doubtful) bool {
-	ctx, cancel := context.WithTimeout(n.life, askTimeout)
+// isAck reports whether a candidate is a real PubAck. If the stream cannot be queried, the candidate counts as a
+// PubAck.
+func (n *Node) isAck(candidate *ackCandidate) bool {
+	ctx, cancel := context.WithTimeout(n.ctx, ackCheckTimeout)
 	defer cancel()
-	js, ack := n.cfg.Broker.JS, &d.ack
-	isAck, err := acked(ctx, js, ack, d.subject)
+	js, ack := n.cfg.Broker.JS, &candidate.ack
+	isAck, err := isStoredByStream(ctx, js, ack, candidate.subject)
 	if err == nil && !isAck && ack.Domain != "" && ack.Domain != js.Options().Domain {
-		// The stream of a leaf node, for example.
+		// The stream may be in another domain, for example on a leaf node.
 		if js, err = jetstream.NewWithDomain(js.Conn(), ack.Domain); err == nil {
-			isAck, err = acked(ctx, js, ack, d.subject)
+			isAck, err = isStoredByStream(ctx, js, ack, candidate.subject)
 		}
 	}
 	if err != nil {
 		n.cfg.Logger.Warn("an answer looks like a PubAck, and the stream could not be asked: taken for one",
-			"stream", ack.Stream, "subject", d.subject, "err", err)
+			"stream", ack.Stream, "subject", candidate.subject, "err", err)
 	}
 	return isAck || err != nil
 }
 
-// acked asks the stream that an ack names whether it has taken a message on the subject there.
-func acked(ctx context.Context, js jetstream.JetStream, ack *streamAck, subject string) (bool, error) {
+// isStoredByStream reports whether the stream named in ack has stored, or rejected, a message on subject at ack's
+// sequence.
+func isStoredByStream(ctx context.Context, js jetstream.JetStream, ack *pubAck, subject string) (bool, error) {
 	stream, err := js.Stream(ctx, ack.Stream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return false, nil
@@ -114,13 +118,13 @@ func acked(ctx context.Context, js jetstream.JetStream, ack *streamAck, subject 
 		return false, err
 	}
 	cfg := stream.CachedInfo().Config
-	takes := slices.ContainsFunc(cfg.Subjects, func(filter string) bool { return router.Covers(filter, subject) })
-	if !takes || cfg.NoAck {
+	matchesSubject := slices.ContainsFunc(cfg.Subjects, func(filter string) bool { return router.Covers(filter, subject) })
+	if !matchesSubject || cfg.NoAck {
 		return false, nil
 	}
 	if *ack.Sequence == 0 || cfg.SubjectTransform != nil {
 		return true, nil
 	}
 	m, err := stream.GetMsg(ctx, *ack.Sequence)
-	return err != nil || m.Subject == subject, nil // One that is gone already was there.
+	return err != nil || m.Subject == subject, nil // A message that is missing may have been consumed already.
 }

@@ -10,40 +10,43 @@ import (
 	"github.com/natstomp/natstomp/bridge/rpc"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestManyPubAcksAtAnAddress sends faster, with a reply-to and to a topic that somebody keeps, than PubAcks can be told from answers.
-func TestManyPubAcksAtAnAddress(t *testing.T) {
-	g := newRig(t)
-	keep := jetstream.StreamConfig{Name: "KEEP", Subjects: []string{"kept"}, Storage: jetstream.MemoryStorage}
-	if _, err := g.js.CreateStream(t.Context(), keep); err != nil {
+// TestPubAckFloodIsBounded checks that PubAcks that arrive at a reply address faster than they can be checked are
+// neither delivered nor cause unbounded goroutines.
+func TestPubAckFloodIsBounded(t *testing.T) {
+	g := newTestNode(t)
+	streamConfig := jetstream.StreamConfig{Name: "KEEP", Subjects: []string{"kept"}, Storage: jetstream.MemoryStorage}
+	if _, err := g.js.CreateStream(t.Context(), streamConfig); err != nil {
 		t.Fatal(err)
 	}
-	asker := newListener()
-	address := g.OpenAddress(message.View{Version: frame.V12, Destination: "/temp-queue/x"}, asker)
+	requester := newRecordingReceiver()
+	address := g.OpenAddress(message.View{Version: frame.V12, Destination: "/temp-queue/x"}, requester)
 	defer address.Close()
 	route, headers := g.route("/topic/kept", router.Send), []frame.Header{header("reply-to", address.String())}
-	const most = 2_000
-	for i := range 20_000 {
+	const maxGoroutines = 2_000
+	for i := range tier.Pick(5_000, 20_000, 20_000) {
 		m := rpc.Message(route.Subject, headers, nil)
-		if err := g.nats.Data.PublishMsg(&m); err != nil {
+		if err := g.broker.Data.PublishMsg(&m); err != nil {
 			t.Fatal(err)
 		}
-		if now := runtime.NumGoroutine(); now > most {
-			t.Fatalf("got %d goroutines after %d messages, want at most %d", now, i, most)
+		if goroutines := runtime.NumGoroutine(); goroutines > maxGoroutines {
+			t.Fatalf("got %d goroutines after %d messages, want at most %d", goroutines, i, maxGoroutines)
 		}
 	}
-	g.known()
+	g.flush()
 	address.Close()
-	if n := len(asker.got); n > 0 {
-		t.Errorf("got %d PubAcks as answers", n)
+	if n := len(requester.messages); n > 0 {
+		t.Errorf("got %d PubAcks as replies", n)
 	}
 }
 
 // TestPubAckRecognition checks which replies are dropped as PubAcks. Unknown fields must not hide a
 // PubAck, and a reply that only resembles a PubAck must be delivered.
 func TestPubAckRecognition(t *testing.T) {
-	g := newRig(t)
+	t.Parallel()
+	g := newTestNode(t)
 	cfg := jetstream.StreamConfig{Name: "S", Subjects: []string{"stored", "other"}, Storage: jetstream.MemoryStorage}
 	if _, err := g.js.CreateStream(t.Context(), cfg); err != nil {
 		t.Fatal(err)

@@ -8,16 +8,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// aio hands the fdatasyncs of many files to the kernel in one call (io_submit(2), Linux 4.18), so that they share one commit of the file
-// system's log and one flush of the disk. Goroutines do not achieve that: Go starts another thread only for a call that has blocked for a
-// while, so on few cores their calls come one after the other, each with a flush of its own. The zero value is ready, for one goroutine.
+// aio submits fdatasync for many files in one io_submit(2) call (Linux 4.18), so that they share one journal commit and
+// one disk flush. Goroutines cannot achieve that: Go starts another thread only after a system call has blocked for a
+// while, so with few cores the calls run one after another, each with its own flush.
+//
+// The zero value is ready to use. It is not safe for concurrent use.
 type aio struct {
-	context uintptr  // 0: none yet
-	paths   []string // what was submitted
-	open    uintptr  // how many of those are not over
+	context uintptr  // the kernel's AIO context; 0 until the first submit
+	paths   []string // the files of the last submit
+	pending uintptr  // number of submitted syncs that have not finished
 }
 
-// iocb is that of linux/aio_abi.h.
+// iocb is struct iocb of linux/aio_abi.h.
 type iocb struct {
 	data   uint64
 	_      [2]uint32
@@ -38,45 +40,48 @@ type ioEvent struct {
 // cmdFdatasync is IOCB_CMD_FDSYNC.
 const cmdFdatasync = 3
 
-// submit begins to put the content of files on disk, no more than most; await must follow. It leaves out those that it cannot open, and all
-// that the kernel does not take: it may be old, or not allow the calls.
+// submit starts syncing up to maxParallelSyncs files. The caller must then call await. submit skips files that it
+// cannot open, and syncs that the kernel rejects because it is too old or forbids the call.
 //
 //nolint:gosec // Package unix has no functions for these calls.
 func (a *aio) submit(paths []string) {
 	if a.context == 0 {
-		// Where it fails io_submit does, too. The single syncs that follow still gain by what is begun here.
-		_, _, _ = unix.Syscall(unix.SYS_IO_SETUP, most, uintptr(unsafe.Pointer(&a.context)), 0)
+		// If io_setup fails, io_submit fails too. The individual syncs that follow still benefit from the writeback
+		// started below.
+		_, _, _ = unix.Syscall(unix.SYS_IO_SETUP, maxParallelSyncs, uintptr(unsafe.Pointer(&a.context)), 0)
 	}
-	var calls []*iocb
+	var requests []*iocb
 	for i, path := range paths {
 		fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 		if err != nil {
 			continue
 		}
-		// All have their room on the disk then, before the first commit. What goes wrong is told to the sync.
+		// Start the writeback of all files first, so that their space is allocated before the first journal commit. The
+		// sync reports any error.
 		_ = unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE)
-		calls = append(calls, &iocb{data: uint64(i), opcode: cmdFdatasync, fd: uint32(fd)})
+		requests = append(requests, &iocb{data: uint64(i), opcode: cmdFdatasync, fd: uint32(fd)})
 	}
-	taken, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, a.context, uintptr(len(calls)), uintptr(unsafe.Pointer(unsafe.SliceData(calls))))
+	submitted, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, a.context, uintptr(len(requests)), uintptr(unsafe.Pointer(unsafe.SliceData(requests))))
 	if errno == 0 {
-		a.paths, a.open = paths, taken
+		a.paths, a.pending = paths, submitted
 	}
-	for _, call := range calls {
-		_ = unix.Close(int(call.fd)) // The kernel keeps the file for its sync.
+	for _, request := range requests {
+		_ = unix.Close(int(request.fd)) // The kernel holds its own reference until the sync is done.
 	}
 }
 
-// await returns the indexes of the files that submit has put on disk. An error says that what was written may be lost.
+// await waits for the submitted syncs and returns the indexes of the paths that are now on disk. An error means that
+// written data may be lost.
 //
 //nolint:gosec // Package unix has no functions for these calls.
 func (a *aio) await() (synced []int, err error) {
-	var events [most]ioEvent
-	for a.open > 0 {
-		n, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, a.context, a.open, a.open, uintptr(unsafe.Pointer(&events)), 0, 0)
+	var events [maxParallelSyncs]ioEvent
+	for a.pending > 0 {
+		n, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, a.context, a.pending, a.pending, uintptr(unsafe.Pointer(&events)), 0, 0)
 		if errno == unix.EINTR {
 			continue
 		}
-		if errno != 0 { // A sync may have failed, and nobody will be told again.
+		if errno != 0 { // A sync may have failed, and the kernel will not report that again.
 			a.close()
 			return nil, os.NewSyscallError("io_getevents", errno)
 		}
@@ -87,15 +92,15 @@ func (a *aio) await() (synced []int, err error) {
 				synced = append(synced, int(e.data))
 			}
 		}
-		a.open -= n
+		a.pending -= n
 	}
 	return synced, err
 }
 
-// close gives back what the kernel holds.
+// close releases the kernel's AIO context.
 func (a *aio) close() {
 	if a.context != 0 {
-		_, _, _ = unix.Syscall(unix.SYS_IO_DESTROY, a.context, 0, 0) // Fails only where there is none.
+		_, _, _ = unix.Syscall(unix.SYS_IO_DESTROY, a.context, 0, 0) // Fails only if the context does not exist.
 		*a = aio{}
 	}
 }

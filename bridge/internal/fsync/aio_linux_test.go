@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-func TestAIOLeavesOutWhatItCannotSync(t *testing.T) {
+func TestAIOSkipsUnsyncableFiles(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "1.blk")
 	if err := os.WriteFile(file, []byte("x"), 0o600); err != nil {
@@ -19,7 +20,7 @@ func TestAIOLeavesOutWhatItCannotSync(t *testing.T) {
 	defer a.close()
 	a.submit([]string{file})
 	if synced, err := a.await(); len(synced) == 0 && err == nil {
-		t.Skip("the kernel takes no such calls")
+		t.Skip("the kernel does not support fdatasync through io_submit")
 	}
 	for _, tt := range []struct {
 		paths []string
@@ -38,18 +39,21 @@ func TestAIOLeavesOutWhatItCannotSync(t *testing.T) {
 	}
 }
 
-// Of most streams the newest block grows; one gets further blocks, one nothing.
+// TestRoundOverManyStreams checks that one round syncs several streams before it calls their waiters. In most streams
+// the newest block grows, one stream gets new blocks, and one is unchanged.
 func TestRoundOverManyStreams(t *testing.T) {
-	js, store := serve(t)
-	s := &Syncer{dir: store, more: never, lookup: lookupIn(js), streams: map[string]*stream{}, waiting: map[string][]func(error){}}
+	t.Parallel()
+	js, store := startServer(t)
+	s := &Syncer{dir: store, expectsMore: expectNoMore, lookup: lookupIn(js), streams: map[string]*stream{}, waiters: map[string][]func(error){}}
 	defer s.aio.close()
 	names := make([]string, 5)
 	for i := range names {
 		names[i] = fmt.Sprint("Q", i)
-		queue(t, js, names[i])
+		createQueue(t, js, names[i])
 		publish(t, js, names[i], 1, 100)
-		for _, sub := range []string{"", "msgs", "obs"} { // Else the names in them are read each time.
-			if err := os.Chtimes(filepath.Join(store, own, names[i], sub), time.Time{}, time.Now().Add(-time.Hour)); err != nil {
+		// Backdate the directories. Recently modified directories are listed again at every sync.
+		for _, sub := range []string{"", "msgs", "obs"} {
+			if err := os.Chtimes(filepath.Join(store, globalStreamsDir, names[i], sub), time.Time{}, time.Now().Add(-time.Hour)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -61,17 +65,17 @@ func TestRoundOverManyStreams(t *testing.T) {
 		publish(t, js, name, 3, 100)
 	}
 	publish(t, js, names[1], 1000, 10_000)
-	var told []string
+	var notified []string
 	for _, name := range names {
 		s.Wait(name, func(err error) {
-			told = append(told, name)
-			if files := s.missing(t, name); err != nil || len(files) > 0 {
-				t.Errorf("%s is told %v before %v are on disk", name, err, files)
+			notified = append(notified, name)
+			if files := s.unsyncedFiles(t, name); err != nil || len(files) > 0 {
+				t.Errorf("%s: got error %v and unsynced files %v", name, err, files)
 			}
 		})
 	}
-	s.round()
-	if slices.Sort(told); !slices.Equal(told, names) {
-		t.Errorf("%v were told, want %v", told, names)
+	s.runRound()
+	if slices.Sort(notified); !slices.Equal(notified, names) {
+		t.Errorf("%v were notified, want %v", notified, names)
 	}
 }

@@ -11,64 +11,64 @@ import (
 	"time"
 )
 
-// dir is what is known of a directory of JetStream's, which replaces files by others of the same name, and writes on at the end of the
-// newest block only.
-type dir struct {
-	path string
-	mine func(name string) bool // which files are to be on disk
+// trackedDir tracks which files of a JetStream directory are on disk. It relies on JetStream appending only to the
+// newest block, and changing every other file by replacing it.
+type trackedDir struct {
+	path       string
+	shouldSync func(name string) bool // selects the files that must be synced
 
-	was    os.FileInfo            // what the directory was when its names were read; nil: not yet
-	fixed  bool                   // a change since then would show in that, and all files were put on disk
-	names  []string               // of the files, the newest block last
-	synced map[string]os.FileInfo // what of each file is on disk
+	listedInfo   os.FileInfo            // the directory when it was last listed; nil before that
+	listingValid bool                   // all listed files were synced, and any change would alter listedInfo
+	names        []string               // the selected files, with the newest block last
+	synced       map[string]os.FileInfo // the state of each file at its last sync
 }
 
-// syncError is a sync that failed, so that what was written may be lost.
+// syncError is the error of a failed sync. It means that written data may be lost.
 type syncError struct{ error }
 
-// Unwrap returns what the system said.
+// Unwrap returns the error of the system call.
 func (e *syncError) Unwrap() error { return e.error }
 
-// same says that a file, or the names in a directory, have not changed.
-func same(a, b os.FileInfo) bool {
+// isUnchanged reports whether a and b describe the same file or directory, with the same size and modification time.
+func isUnchanged(a, b os.FileInfo) bool {
 	return a != nil && b != nil && os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime())
 }
 
-// isFixed says that any change of a directory from now on gives it another time. Systems take that from a clock that goes in steps, of
-// 10 ms at most; some file systems know seconds only.
-func isFixed(info os.FileInfo, now time.Time) bool {
+// isModTimeSettled reports whether any further change to a directory is certain to give it a new modification time.
+// Kernels take that time from a clock with steps of up to 10 ms, and some file systems store only seconds.
+func isModTimeSettled(info os.FileInfo, now time.Time) bool {
 	age := now.Sub(info.ModTime())
 	return age > 3*time.Second || age > 20*time.Millisecond && info.ModTime().Nanosecond() != 0
 }
 
-// isSame says that the names are those that were read.
-func (d *dir) isSame() bool {
-	if !d.fixed {
+// isListingCurrent reports whether the directory certainly still holds the files in d.names.
+func (d *trackedDir) isListingCurrent() bool {
+	if !d.listingValid {
 		return false
 	}
 	info, err := os.Stat(d.path)
-	return err == nil && same(d.was, info)
+	return err == nil && isUnchanged(d.listedInfo, info)
 }
 
-// file is the path of a name.
-func (d *dir) file(name string) string { return d.path + string(filepath.Separator) + name }
+// filePath returns the path of a file in the directory.
+func (d *trackedDir) filePath(name string) string { return d.path + string(filepath.Separator) + name }
 
-// read reads the names, and says so, unless they must be the same as before.
-func (d *dir) read() (again bool, err error) {
+// refreshListing lists the directory unless it is certainly unchanged, and reports whether it did so.
+func (d *trackedDir) refreshListing() (relisted bool, err error) {
 	now := time.Now()
 	info, err := os.Stat(d.path)
-	if err != nil || d.fixed && same(d.was, info) {
+	if err != nil || d.listingValid && isUnchanged(d.listedInfo, info) {
 		return false, err
 	}
 	var names []string
-	err = with(d.path, func(f *os.File) (err error) {
+	err = withFile(d.path, func(f *os.File) (err error) {
 		names, err = f.Readdirnames(-1)
 		return err
 	})
 	if err != nil {
 		return false, err
 	}
-	d.names = slices.DeleteFunc(names, func(name string) bool { return !d.mine(name) })
+	d.names = slices.DeleteFunc(names, func(name string) bool { return !d.shouldSync(name) })
 	slices.SortFunc(d.names, func(a, b string) int { return blockNumber(a) - blockNumber(b) })
 	synced := make(map[string]os.FileInfo, len(names))
 	for _, name := range d.names {
@@ -76,38 +76,38 @@ func (d *dir) read() (again bool, err error) {
 			synced[name] = info
 		}
 	}
-	d.was, d.fixed, d.synced = info, isFixed(info, now), synced
+	d.listedInfo, d.listingValid, d.synced = info, isModTimeSettled(info, now), synced
 	return true, nil
 }
 
-// blockNumber is that of a block, which rises from one to the next; 0 for other files.
+// blockNumber returns the number in a block's file name, or 0 for other files. Newer blocks have higher numbers.
 func blockNumber(name string) int {
-	number, _ := strconv.Atoi(strings.TrimSuffix(name, ".blk")) // 0 where it fails, as wanted.
+	number, _ := strconv.Atoi(strings.TrimSuffix(name, ".blk")) // 0 if the name is not that of a block
 	return number
 }
 
-// sync puts on disk what has changed of the files, and says whether their names may have, too.
-func (d *dir) sync() (renamed bool, err error) {
-	if renamed, err = d.read(); err != nil {
+// sync syncs the files that have changed. It reports whether files may also have been added, renamed or removed.
+func (d *trackedDir) sync() (relisted bool, err error) {
+	if relisted, err = d.refreshListing(); err != nil {
 		return false, err
 	}
 	names := d.names
-	if !renamed && len(names) > 0 {
-		names = names[len(names)-1:] // No other can have grown.
+	if !relisted && len(names) > 0 {
+		names = names[len(names)-1:] // Only the newest block can have grown.
 	}
 	for _, name := range names {
 		if err := d.syncFile(name); err != nil {
-			return renamed, err
+			return relisted, err
 		}
 	}
-	return renamed, nil
+	return relisted, nil
 }
 
-// syncFile puts a file on disk if it has changed.
-func (d *dir) syncFile(name string) error {
-	path := d.file(name)
-	info, err := os.Stat(path) // Before the sync: what is written meanwhile is for the next one.
-	if err == nil && same(d.synced[name], info) {
+// syncFile syncs a file if it has changed since its last sync.
+func (d *trackedDir) syncFile(name string) error {
+	path := d.filePath(name)
+	info, err := os.Stat(path) // Stat first, so that the next sync covers data written during this sync.
+	if err == nil && isUnchanged(d.synced[name], info) {
 		return nil
 	}
 	if err == nil {
@@ -116,18 +116,18 @@ func (d *dir) syncFile(name string) error {
 	switch {
 	case err == nil:
 		d.synced[name] = info
-	case errors.Is(err, fs.ErrNotExist): // All its messages are consumed.
+	case errors.Is(err, fs.ErrNotExist): // JetStream removed the block after all its messages were consumed.
 		return nil
 	}
 	return err
 }
 
-// SyncNames puts the names in a directory on disk. Windows does that itself.
-func SyncNames(path string) error {
+// SyncDir syncs the entries of a directory. It does nothing on Windows, which needs no such call.
+func SyncDir(path string) error {
 	if !Supported {
 		return nil
 	}
-	return with(path, func(f *os.File) error {
+	return withFile(path, func(f *os.File) error {
 		if err := f.Sync(); err != nil {
 			return &syncError{err}
 		}
@@ -135,11 +135,11 @@ func SyncNames(path string) error {
 	})
 }
 
-// with opens a file, or a directory, for reading, and closes it after do.
-func with(path string, do func(*os.File) error) error {
+// withFile opens a file or directory for reading, calls use, and closes the file.
+func withFile(path string, use func(*os.File) error) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
-	return errors.Join(do(f), f.Close())
+	return errors.Join(use(f), f.Close())
 }

@@ -1,12 +1,15 @@
-// Package fsync puts on disk what the embedded JetStream has written (DESIGN section 4.3). JetStream can sync each write of its
-// own, singly, acks too; here it only writes, and all who wait for a stream share one sync of what has changed in it:
+// Package fsync syncs the files of the embedded JetStream server to disk, using group commit. JetStream can sync by
+// itself, but then it syncs every message and every ack separately. With this package JetStream only writes, and all
+// publishers that wait for the same stream share one sync:
 //
-//	PubAck → Syncer.Wait → fdatasync of the message blocks that changed → RECEIPTs
+//	PubAck → Syncer.Wait → fdatasync of the changed message blocks → RECEIPTs
 //
-// Besides, a Syncer puts everything on disk that changed while nobody waited, each second: JetStream itself never syncs what a stream
-// or a consumer is, and a power cut would take them whole.
+// A [Syncer] also syncs all other changes once a second. JetStream does not otherwise sync the configuration of streams
+// and consumers, so a power cut could remove them entirely.
 //
-// syncer.go has who waits, stream.go and dir.go what has changed, aio_linux.go the sync of many files at once, rewrite_linux.go the
-// blocks that JetStream writes anew. A stream's files are laid out in nats-server's server/filestore.go.
-// What file systems do with them in a power cut was tried: test/powercut.
+// syncer.go manages the waiters, and stream.go and dir.go find the changed files. missing_files.go handles streams
+// whose files are not found. aio_linux.go syncs many files at once, and rewrite_linux.go protects compacted blocks.
+//
+// The package depends on the file layout in nats-server's server/filestore.go, so package broker uses a Syncer only with
+// a verified server version. The tests in test/powercut check the behaviour of real file systems in a power cut.
 package fsync

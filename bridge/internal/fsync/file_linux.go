@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// syncData puts the content of a file on disk. Its times may be old there: to write them costs as much again.
+// syncData syncs the contents of a file, but not its timestamps, which would double the cost.
 func syncData(path string) error {
-	return with(path, func(f *os.File) error {
+	return withFile(path, func(f *os.File) error {
 		err := unix.Fdatasync(int(f.Fd()))
 		for errors.Is(err, unix.EINTR) {
 			err = unix.Fdatasync(int(f.Fd()))
@@ -23,27 +23,28 @@ func syncData(path string) error {
 	})
 }
 
-// InMemory says that the files of a directory are in memory, so that nothing makes them durable.
+// InMemory reports whether dir is on a RAM file system, where syncing cannot make files durable.
 func InMemory(dir string) (bool, error) {
-	kind, err := fileSystem(dir)
+	kind, err := fileSystemType(dir)
 	return kind == unix.TMPFS_MAGIC || kind == unix.RAMFS_MAGIC, err
 }
 
-func fileSystem(dir string) (int64, error) {
+func fileSystemType(dir string) (int64, error) {
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err != nil {
 		return 0, &fs.PathError{Op: "statfs", Path: dir, Err: err}
 	}
-	return int64(s.Type) & 0xffffffff, nil //nolint:unconvert // It has 32 bits elsewhere.
+	return int64(s.Type) & 0xffffffff, nil //nolint:unconvert // The type of s.Type depends on the architecture.
 }
 
-// Reread has the files below dir read from the disk, before a server begins with them. After a sync that failed the system still shows
-// what was written, as if it were on disk. What waits to be written stays.
-func Reread(dir string) error {
+// DropPageCache evicts the files below dir from the page cache, so that the server reads them from disk. Call it before
+// the server starts. After a failed sync, Linux keeps serving the unwritten pages as if they were on disk. Pages that
+// are still waiting to be written are not evicted.
+func DropPageCache(dir string) error {
 	return filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {
 			return err
 		}
-		return with(path, func(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) })
+		return withFile(path, func(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) })
 	})
 }

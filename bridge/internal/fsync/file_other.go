@@ -4,9 +4,9 @@ package fsync
 
 import "os"
 
-// syncData puts a file on disk.
+// syncData syncs a file to disk.
 func syncData(path string) error {
-	return with(path, func(f *os.File) error {
+	return withFile(path, func(f *os.File) error {
 		if err := f.Sync(); err != nil {
 			return &syncError{err}
 		}
@@ -14,7 +14,7 @@ func syncData(path string) error {
 	})
 }
 
-// aio does nothing here: see aio_linux.go.
+// aio does nothing on this platform. See aio_linux.go.
 type aio struct{}
 
 func (*aio) submit([]string) {}
@@ -23,21 +23,22 @@ func (*aio) await() ([]int, error) { return nil, nil }
 
 func (*aio) close() {}
 
-// InMemory says that the files of a directory are in memory, so that nothing makes them durable. That is not known here.
+// InMemory reports whether a directory is on a RAM file system. On this platform it always returns false.
 func InMemory(string) (bool, error) { return false, nil }
 
-// Reread does nothing here: only Linux is known to show what is not on disk.
-func Reread(string) error { return nil }
+// DropPageCache does nothing on this platform. Only Linux is known to keep serving unwritten pages from its cache
+// after a failed fsync.
+func DropPageCache(string) error { return nil }
 
-// rewrites does nothing here: see rewrite_linux.go.
-type rewrites struct{}
+// rewriteGuard does nothing on this platform. See rewrite_linux.go.
+type rewriteGuard struct{}
 
-func newRewrites() *rewrites { return nil }
+func newRewriteGuard() *rewriteGuard { return nil }
 
-func (*rewrites) prepare(*dir) error { return nil }
+func (*rewriteGuard) protect(*trackedDir) error { return nil }
 
-func (*rewrites) close() {}
+func (*rewriteGuard) close() {}
 
-func writeThrough(string) error { return nil }
+func enableSyncWrites(string) error { return nil }
 
-func keepsOrder(string) (bool, error) { return true, nil }
+func hasOrderedRenames(string) (bool, error) { return true, nil }

@@ -12,103 +12,109 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// JetStream writes a block anew whenever more than half of it is consumed, to a file that it then gives the name of the old one, and syncs
-// it later. XFS may have the name on disk before the content: after a power cut all that was in the block is lost, however old. So the
-// directory of the blocks hands on to each new file the attribute by which the system puts each write on disk at once. A new block gets
-// it, too, which only makes it slow: there it is taken away as soon as the system tells of the file, or else by the next sync.
-// ext4, btrfs and ZFS keep the order themselves.
+// When more than half of a block has been consumed, JetStream compacts it: it writes a new file, renames that over the
+// old block, and syncs it only later. XFS may persist the rename before the contents, so a power cut can destroy all
+// messages of the block, however old they are. ext4, btrfs and ZFS persist the contents first.
+//
+// On other file systems this package therefore sets the sync attribute on the blocks directory. New files inherit it,
+// which makes their writes synchronous. Ordinary new blocks inherit it too, which would only make them slow. It is
+// cleared on them as soon as inotify reports the file, or at the next sync.
 
 const (
-	// syncAttribute is what "chattr +S" sets. A directory hands it on to what is made in it.
+	// syncAttribute is the flag that "chattr +S" sets. New files inherit it from their directory.
 	syncAttribute = 0x8
 	zfsMagic      = 0x2fc12fc1
 )
 
-// rewrites has the blocks put on disk at once that JetStream writes anew. It is safe for concurrent use.
-type rewrites struct {
-	fd     int      // of events
-	events *os.File // of inotify(7); nil where the system has none to spare
+// rewriteGuard makes JetStream's writes to compacted blocks synchronous. It is safe for concurrent use.
+type rewriteGuard struct {
+	fd     int      // the file descriptor of events
+	events *os.File // the inotify(7) instance; nil if none was available
 	wg     sync.WaitGroup
 
 	mu   sync.Mutex
 	dirs map[int]string // guarded by mu; by watch descriptor; nil after close
 }
 
-// newRewrites returns rewrites that the caller ends with close.
-func newRewrites() *rewrites {
+// newRewriteGuard starts a rewriteGuard. The caller must close it.
+func newRewriteGuard() *rewriteGuard {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err != nil {
-		return &rewrites{}
+		return &rewriteGuard{}
 	}
-	r := &rewrites{fd: fd, events: os.NewFile(uintptr(fd), "inotify"), dirs: make(map[int]string)}
+	r := &rewriteGuard{fd: fd, events: os.NewFile(uintptr(fd), "inotify"), dirs: make(map[int]string)}
 	r.wg.Go(r.run)
 	return r
 }
 
-// prepare sees to a directory of blocks that may be new, or have other blocks than the last time.
-func (r *rewrites) prepare(blocks *dir) error {
+// protect watches a blocks directory, sets the sync attribute on it, and clears the attribute on its newest block. Call
+// it whenever the directory is new or its list of blocks may have changed.
+func (r *rewriteGuard) protect(blocks *trackedDir) error {
 	r.mu.Lock()
 	if r.dirs != nil {
-		if watch, err := unix.InotifyAddWatch(r.fd, blocks.path, unix.IN_CREATE); err == nil { // Else it is left to the next sync.
+		// Without a watch, the next sync clears the attribute of a new block.
+		if watch, err := unix.InotifyAddWatch(r.fd, blocks.path, unix.IN_CREATE); err == nil {
 			r.dirs[watch] = blocks.path
 		}
 	}
 	r.mu.Unlock()
-	if err := writeThrough(blocks.path); err != nil || len(blocks.names) == 0 {
+	if err := enableSyncWrites(blocks.path); err != nil || len(blocks.names) == 0 {
 		return err
 	}
-	return setSync(blocks.file(blocks.names[len(blocks.names)-1]), false)
+	return setSyncAttribute(blocks.filePath(blocks.names[len(blocks.names)-1]), false)
 }
 
-// run takes the attribute from each new block, until close.
-func (r *rewrites) run() {
+// run clears the sync attribute on each new block until close is called.
+func (r *rewriteGuard) run() {
 	buffer := make([]byte, 4096)
 	for {
 		n, err := r.events.Read(buffer)
 		if err != nil {
 			return
 		}
-		for event := buffer[:n]; len(event) > 0; { // Each has watch descriptor, mask, cookie and the length of the name that follows.
+		// An event consists of the watch descriptor, a mask, a cookie, the length of the name, and the name.
+		for event := buffer[:n]; len(event) > 0; {
 			watch, mask := int(binary.NativeEndian.Uint32(event)), binary.NativeEndian.Uint32(event[4:])
 			end := unix.SizeofInotifyEvent + binary.NativeEndian.Uint32(event[12:])
 			name := unix.ByteSliceToString(event[unix.SizeofInotifyEvent:end])
 			event = event[end:]
 			r.mu.Lock()
 			path, known := r.dirs[watch]
-			if mask&unix.IN_IGNORED != 0 { // The directory is gone.
+			if mask&unix.IN_IGNORED != 0 { // The directory was removed.
 				delete(r.dirs, watch)
 			}
 			r.mu.Unlock()
 			if known && strings.HasSuffix(name, ".blk") {
-				_ = setSync(filepath.Join(path, name), false) // The next sync tries again, and tells.
+				_ = setSyncAttribute(filepath.Join(path, name), false) // The next sync retries and reports any error.
 			}
 		}
 	}
 }
 
-// close stops watching. prepare still works.
-func (r *rewrites) close() {
+// close stops watching for new blocks. protect can still be called afterwards.
+func (r *rewriteGuard) close() {
 	r.mu.Lock()
 	r.dirs = nil
 	r.mu.Unlock()
 	if r.events != nil {
-		_ = r.events.Close() // Nothing was written.
+		_ = r.events.Close() // The file was only read.
 	}
 	r.wg.Wait()
 }
 
-// setSync gives a file the attribute, or takes it away, where the file is there and the system lets it.
-func setSync(path string, on bool) error {
-	err := with(path, func(f *os.File) error {
+// setSyncAttribute sets or clears the sync attribute. It does nothing if the file does not exist, or if the attribute
+// is not supported or not permitted.
+func setSyncAttribute(path string, enable bool) error {
+	err := withFile(path, func(f *os.File) error {
 		have, err := unix.IoctlGetUint32(int(f.Fd()), unix.FS_IOC_GETFLAGS)
 		want := have &^ syncAttribute
-		if on {
+		if enable {
 			want |= syncAttribute
 		}
 		if err == nil && want != have {
 			err = unix.IoctlSetPointerInt(int(f.Fd()), unix.FS_IOC_SETFLAGS, int(want))
 		}
-		if errors.Is(err, unix.ENOTTY) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EPERM) { // No such attributes, or not for us.
+		if errors.Is(err, unix.ENOTTY) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EPERM) {
 			return nil
 		}
 		return err
@@ -119,11 +125,12 @@ func setSync(path string, on bool) error {
 	return err
 }
 
-// writeThrough has everything put on disk at once that is written to new files of a directory.
-func writeThrough(dir string) error { return setSync(dir, true) }
+// enableSyncWrites makes all writes to files that are later created in dir synchronous.
+func enableSyncWrites(dir string) error { return setSyncAttribute(dir, true) }
 
-// keepsOrder says that a file system has the content of a file on disk before the name that it got later.
-func keepsOrder(dir string) (bool, error) {
-	kind, err := fileSystem(dir)
+// hasOrderedRenames reports whether the file system of dir persists a file's contents before a later rename of the
+// file.
+func hasOrderedRenames(dir string) (bool, error) {
+	kind, err := fileSystemType(dir)
 	return kind == unix.EXT4_SUPER_MAGIC || kind == unix.BTRFS_SUPER_MAGIC || kind == zfsMagic, err
 }

@@ -4,13 +4,14 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/natstomp/natstomp/test/poll"
 )
 
-// writesThrough says that the system puts each write to a file on disk at once.
-func writesThrough(t *testing.T, path string) bool {
+// hasSyncAttribute reports whether writes to a file are synchronous.
+func hasSyncAttribute(t *testing.T, path string) bool {
 	t.Helper()
 	f, err := os.Open(path)
 	if err != nil {
@@ -24,69 +25,65 @@ func writesThrough(t *testing.T, path string) bool {
 	return flags&syncAttribute != 0
 }
 
-func TestRewrittenBlocksAreWrittenThrough(t *testing.T) {
-	js, dir := serve(t)
-	s := start(dir, never, lookupIn(js), false)
+func TestCompactedBlocksHaveSyncAttribute(t *testing.T) {
+	t.Parallel()
+	js, dir := startServer(t)
+	s := startSyncer(dir, expectNoMore, lookupIn(js), false)
 	defer s.Stop()
-	c := queue(t, js, "Q")
+	c := createQueue(t, js, "Q")
 	publish(t, js, "Q", 1000, 10_000)
 	if err := s.wait("Q"); err != nil {
 		t.Fatal(err)
 	}
-	msgs := filepath.Join(dir, own+"Q", "msgs")
-	if writesThrough(t, filepath.Join(msgs, "1.blk")) {
-		t.Error("so are ordinary blocks")
+	msgs := filepath.Join(dir, globalStreamsDir+"Q", "msgs")
+	if hasSyncAttribute(t, filepath.Join(msgs, "1.blk")) {
+		t.Error("an ordinary block has the sync attribute")
 	}
 	consume(t, c, 1000)
-	if !writesThrough(t, filepath.Join(msgs, "1.blk")) {
-		t.Error("a block that was written anew is not")
+	if !hasSyncAttribute(t, filepath.Join(msgs, "1.blk")) {
+		t.Error("a compacted block lacks the sync attribute")
 	}
-	again := filepath.Join(msgs, "1.new") // As JetStream makes it for the next time, which may be before any sync.
-	if err := os.WriteFile(again, nil, 0o600); err != nil {
+	nextFile := filepath.Join(msgs, "1.new") // The next compaction creates this file, possibly before any sync.
+	if err := os.WriteFile(nextFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if !writesThrough(t, again) {
-		t.Error("a block that is written anew twice is not")
+	if !hasSyncAttribute(t, nextFile) {
+		t.Error("a block that is compacted twice lacks the sync attribute")
 	}
 }
 
-func TestNewBlocksAreNotWrittenThroughUntilASync(t *testing.T) {
-	r := newRewrites()
+func TestNewBlockLosesSyncAttributeWithoutSync(t *testing.T) {
+	t.Parallel()
+	r := newRewriteGuard()
 	defer r.close()
 	if r.events == nil {
-		t.Skip("the system has no inotify instance to spare")
+		t.Skip("no inotify instance is available")
 	}
-	blocks := &dir{path: t.TempDir()}
-	if err := r.prepare(blocks); err != nil {
+	blocks := &trackedDir{path: t.TempDir()}
+	if err := r.protect(blocks); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(blocks.file("2.blk"), nil, 0o600); err != nil {
+	if err := os.WriteFile(blocks.filePath("2.blk"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for deadline := time.Now().Add(30 * time.Second); writesThrough(t, blocks.file("2.blk")); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("it is")
-		}
-	}
+	poll.True(t, "the new block loses the sync attribute", func() bool { return !hasSyncAttribute(t, blocks.filePath("2.blk")) })
 }
 
-func TestPositionsAreWrittenThrough(t *testing.T) {
-	js, dir := serve(t)
-	s := start(dir, never, lookupIn(js), false)
+func TestConsumerStateHasSyncAttribute(t *testing.T) {
+	t.Parallel()
+	js, dir := startServer(t)
+	s := startSyncer(dir, expectNoMore, lookupIn(js), false)
 	defer s.Stop()
-	c := queue(t, js, "Q")
+	c := createQueue(t, js, "Q")
 	if err := s.wait("Q"); err != nil {
 		t.Fatal(err)
 	}
 	publish(t, js, "Q", 10, 100)
 	consume(t, c, 10)
-	position := filepath.Join(dir, own+"Q", "obs", "d", "o.dat")
-	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
-		if writesThrough(t, position) {
-			return
-		}
-		publish(t, js, "Q", 1, 100) // JetStream writes it some time after an ack.
+	stateFile := filepath.Join(dir, globalStreamsDir+"Q", "obs", "d", "o.dat")
+	poll.True(t, "the consumer's state file has the sync attribute", func() bool {
+		publish(t, js, "Q", 1, 100) // JetStream writes the state file some time after an ack.
 		consume(t, c, 1)
-	}
-	t.Error("the position of a consumer is not")
+		return hasSyncAttribute(t, stateFile)
+	})
 }

@@ -10,78 +10,83 @@ import (
 	"time"
 )
 
-// stream is what is known of the files of one stream.
+// stream tracks which files of one JetStream stream are on disk.
 type stream struct {
-	dir      string
-	rewrites *rewrites // nil where the file system keeps the order: see rewrite_linux.go
-	awaited  time.Time // guarded by Syncer.mu; when its last round began
+	dir          string
+	rewriteGuard *rewriteGuard // nil if the file system orders renames; see rewrite_linux.go
+	lastRoundAt  time.Time     // guarded by Syncer.mu; start of the last round that included the stream
 
 	// inMemoryUntil is the time until which the stream is known to be a memory stream. Only rounds use it.
 	inMemoryUntil time.Time
 
-	files     sync.Mutex
-	meta      dir             // guarded by files; what the stream is
-	blocks    dir             // guarded by files; its messages
-	list      dir             // guarded by files; has a directory for each consumer
-	consumers map[string]*dir // guarded by files; by name: what it is, and how far
+	mu           sync.Mutex
+	meta         trackedDir             // guarded by mu; the stream's configuration files
+	blocks       trackedDir             // guarded by mu; the message blocks
+	consumersDir trackedDir             // guarded by mu; has a subdirectory for each consumer
+	consumers    map[string]*trackedDir // guarded by mu; each consumer's configuration and state, by name
 }
 
-// newStream returns a stream by its directory.
-func newStream(path string, rewrites *rewrites) *stream {
+// newStream returns the tracker for the stream in the directory path.
+func newStream(path string, guard *rewriteGuard) *stream {
 	return &stream{
-		dir:       path,
-		meta:      dir{path: path, mine: isMeta},
-		blocks:    dir{path: filepath.Join(path, "msgs"), mine: isBlock},
-		list:      dir{path: filepath.Join(path, "obs"), mine: isFinished},
-		consumers: make(map[string]*dir),
-		rewrites:  rewrites,
+		dir:          path,
+		meta:         trackedDir{path: path, shouldSync: isMeta},
+		blocks:       trackedDir{path: filepath.Join(path, "msgs"), shouldSync: isBlock},
+		consumersDir: trackedDir{path: filepath.Join(path, "obs"), shouldSync: isPermanent},
+		consumers:    make(map[string]*trackedDir),
+		rewriteGuard: guard,
 	}
 }
 
 // name returns the name of the stream in JetStream.
 func (st *stream) name() string { return filepath.Base(st.dir) }
 
-// isFinished says that a file is not about to get another name.
-func isFinished(name string) bool { return !strings.HasSuffix(name, ".tmp") }
+// isPermanent reports whether a file is not a temporary file that is about to be renamed.
+func isPermanent(name string) bool { return !strings.HasSuffix(name, ".tmp") }
 
-// isMeta says that a file tells what a stream is. The others beside it are directories.
-func isMeta(name string) bool { return strings.HasPrefix(name, "meta.") && isFinished(name) }
+// isMeta reports whether a file in a stream's directory holds the stream's configuration. The other entries are
+// directories.
+func isMeta(name string) bool { return strings.HasPrefix(name, "meta.") && isPermanent(name) }
 
-// isBlock says that a file has messages, or their key. What else is beside them JetStream makes anew where it is missing.
+// isBlock reports whether a file holds messages or their encryption key. JetStream rebuilds the other files in the same
+// directory if they are missing.
 func isBlock(name string) bool {
 	return strings.HasSuffix(name, ".blk") || strings.HasSuffix(name, ".key")
 }
 
-// hasSameFiles says that no file was made, replaced or removed since all was put on disk. files is held.
+// hasSameFiles reports whether no file was created, replaced or removed since the last complete sync. The caller must
+// hold st.mu.
 func (st *stream) hasSameFiles() bool {
-	return st.meta.isSame() && st.blocks.isSame() && st.list.isSame()
+	return st.meta.isListingCurrent() && st.blocks.isListingCurrent() && st.consumersDir.isListingCurrent()
 }
 
-// grown returns the newest block that is known as it is now, if it has changed; else nil. files is held.
-func (st *stream) grown() os.FileInfo {
+// statGrownBlock returns the current state of the newest known block if it has changed since its last sync, and nil
+// otherwise. The caller must hold st.mu.
+func (st *stream) statGrownBlock() os.FileInfo {
 	names := st.blocks.names
 	if len(names) == 0 {
 		return nil
 	}
 	newest := names[len(names)-1]
-	info, err := os.Stat(st.blocks.file(newest))
-	if err != nil || same(st.blocks.synced[newest], info) {
+	info, err := os.Stat(st.blocks.filePath(newest))
+	if err != nil || isUnchanged(st.blocks.synced[newest], info) {
 		return nil
 	}
 	return info
 }
 
-// sync puts on disk what has changed; whole: also how far the consumers are. files is held. fs.ErrNotExist: the stream has no files.
-func (st *stream) sync(whole bool) error {
-	err := st.syncChanges(whole)
-	if err != nil { // What was not reached must not look done.
-		st.meta.fixed, st.blocks.fixed, st.list.fixed = false, false, false
+// sync syncs the stream's changed files. If withConsumers is set, it also syncs the consumers' state. It returns
+// fs.ErrNotExist if the stream has no directory or no block. The caller must hold st.mu.
+func (st *stream) sync(withConsumers bool) error {
+	err := st.syncChanges(withConsumers)
+	if err != nil { // The next sync must check all files, including those that this sync did not reach.
+		st.meta.listingValid, st.blocks.listingValid, st.consumersDir.listingValid = false, false, false
 	}
 	return err
 }
 
-func (st *stream) syncChanges(whole bool) error {
-	renamed, err := st.meta.sync()
+func (st *stream) syncChanges(withConsumers bool) error {
+	relisted, err := st.meta.sync()
 	if err != nil {
 		return err
 	}
@@ -89,12 +94,12 @@ func (st *stream) syncChanges(whole bool) error {
 	if blocksErr != nil && !errors.Is(blocksErr, fs.ErrNotExist) {
 		return blocksErr
 	}
-	if err := st.syncConsumers(whole); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := st.syncConsumers(withConsumers); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if renamed {
+	if relisted {
 		for _, path := range []string{st.dir, filepath.Dir(st.dir)} {
-			if err := SyncNames(path); err != nil {
+			if err := SyncDir(path); err != nil {
 				return err
 			}
 		}
@@ -105,69 +110,73 @@ func (st *stream) syncChanges(whole bool) error {
 // syncBlocks syncs the changed message blocks. It returns fs.ErrNotExist if there is no block. Even an empty stream has
 // a block, because JetStream creates the next block before it removes the last.
 func (st *stream) syncBlocks() error {
-	renamed, err := st.blocks.sync()
+	relisted, err := st.blocks.sync()
 	if names := st.blocks.names; err == nil && (len(names) == 0 || !strings.HasSuffix(names[len(names)-1], ".blk")) {
 		return fs.ErrNotExist
 	}
-	if err != nil || !renamed || st.rewrites == nil {
+	if err != nil || !relisted || st.rewriteGuard == nil {
 		return err
 	}
-	return st.rewrites.prepare(&st.blocks)
+	return st.rewriteGuard.protect(&st.blocks)
 }
 
-// syncConsumers puts new consumers on disk. JetStream writes again and again how far one is: an old position brings messages twice, so
-// that matters for a clean stop only.
-func (st *stream) syncConsumers(whole bool) error {
-	renamed, err := st.list.read()
-	if err != nil || !renamed && !whole {
+// syncConsumers syncs the files of new consumers. It syncs the state of existing consumers only if withState is set.
+// JetStream rewrites that state constantly, and an outdated state only causes redeliveries, so it matters only for a
+// clean stop.
+func (st *stream) syncConsumers(withState bool) error {
+	relisted, err := st.consumersDir.refreshListing()
+	if err != nil || !relisted && !withState {
 		return err
 	}
 	known := st.consumers
-	st.consumers = make(map[string]*dir, len(st.list.names))
-	for _, name := range st.list.names {
+	st.consumers = make(map[string]*trackedDir, len(st.consumersDir.names))
+	for _, name := range st.consumersDir.names {
 		d, err := known[name], error(nil)
-		if d == nil || d.isAnother() {
-			d, err = st.newConsumer(name)
-		} else if whole {
+		if d == nil || d.isRecreatedConsumer() {
+			d, err = st.syncNewConsumer(name)
+		} else if withState {
 			_, err = d.sync()
 		}
 		if err == nil {
 			st.consumers[name] = d
-		} else if !errors.Is(err, fs.ErrNotExist) { // Else it was deleted meanwhile.
+		} else if !errors.Is(err, fs.ErrNotExist) { // A consumer that was deleted meanwhile is not an error.
 			return err
 		}
 	}
-	return SyncNames(st.list.path)
+	return SyncDir(st.consumersDir.path)
 }
 
-// isAnother says that a consumer was deleted, and made anew under its name.
-func (d *dir) isAnother() bool {
+// isRecreatedConsumer reports whether the consumer in d was deleted, and possibly recreated, since its last sync.
+func (d *trackedDir) isRecreatedConsumer() bool {
 	info, err := os.Stat(filepath.Join(d.path, "meta.inf"))
-	return err != nil || !same(d.synced["meta.inf"], info)
+	return err != nil || !isUnchanged(d.synced["meta.inf"], info)
 }
 
-// newConsumer puts a consumer on disk of which nothing is known.
-func (st *stream) newConsumer(name string) (*dir, error) {
-	d := &dir{path: filepath.Join(st.list.path, name), mine: isFinished}
-	if st.rewrites != nil { // What says how far it is gets replaced again and again.
-		if err := writeThrough(d.path); err != nil {
+// syncNewConsumer syncs all files of a consumer that is not tracked yet, and returns its tracker.
+func (st *stream) syncNewConsumer(name string) (*trackedDir, error) {
+	d := &trackedDir{path: filepath.Join(st.consumersDir.path, name), shouldSync: isPermanent}
+	if st.rewriteGuard != nil { // JetStream keeps replacing the consumer's state file by renaming.
+		if err := enableSyncWrites(d.path); err != nil {
 			return nil, err
 		}
 	}
 	if _, err := d.sync(); err != nil {
 		return nil, err
 	}
-	return d, SyncNames(d.path)
+	return d, SyncDir(d.path)
 }
 
-// Written returns the names of natstomp's streams in a store, the "jetstream" directory of a server that does not run, whose newest block
-// is not empty. After a power cut those end with the last that the disk got. The others may end earlier: JetStream removes a block that is
-// consumed, and what it notes of that in a new one may be lost.
-func Written(store string) (names []string) {
-	streams, _ := os.ReadDir(filepath.Join(store, own)) // There may be none; else the server says what is wrong.
+// StreamsWithData returns the names of the streams in natstomp's account whose newest block is not empty. store is the
+// "jetstream" directory of a server that is not running.
+//
+// After a power cut, these streams end with the last message that reached the disk. Other streams may appear to end
+// earlier: JetStream removes a consumed block, and the record of that removal in the next block may have been lost.
+func StreamsWithData(store string) (names []string) {
+	// The directory may not exist yet. The server reports other errors.
+	streams, _ := os.ReadDir(filepath.Join(store, globalStreamsDir))
 	for _, st := range streams {
-		blocks := dir{path: filepath.Join(store, own, st.Name(), "msgs"), mine: isBlock}
-		if _, err := blocks.read(); err != nil || len(blocks.names) == 0 || strings.HasPrefix(st.Name(), ".") {
+		blocks := trackedDir{path: filepath.Join(store, globalStreamsDir, st.Name(), "msgs"), shouldSync: isBlock}
+		if _, err := blocks.refreshListing(); err != nil || len(blocks.names) == 0 || strings.HasPrefix(st.Name(), ".") {
 			continue
 		}
 		if info, err := os.Stat(filepath.Join(blocks.path, blocks.names[len(blocks.names)-1])); err == nil && info.Size() > 0 {

@@ -16,114 +16,123 @@ import (
 )
 
 const (
-	// interval is how often everything is put on disk that nobody waits for.
-	interval = time.Second
-	// busy is how long after its round a stream is left out of that: the next round would have to wait for it.
-	busy = interval / 10
-	// most is how many streams are put on disk at a time.
-	most = 64
-	// behind is the same for those that nobody waits for.
-	behind = 4
-	// patience is how long a sync waits at least for acknowledgements that are about to come, and what part of its time it waits on a slow
-	// disk: who is acknowledged when it has begun waits for two.
-	patience     = 100 * time.Microsecond
-	patiencePart = 4
-	// patientStreams is for how many streams of a round it waits so long.
-	patientStreams = 8
-	// patienceMost bounds all that, for the rounds after one in which the disk stood still.
-	patienceMost = 50 * time.Millisecond
-	// own begins the directories of the streams that are waited for: those of natstomp's own account.
-	own = "$G/streams/"
+	// backgroundInterval is how often streams without waiters are synced.
+	backgroundInterval = time.Second
+	// backgroundDelay is how long after a round the background sync skips the round's streams. Such a stream is busy,
+	// and its next round would have to wait for the background sync.
+	backgroundDelay = backgroundInterval / 10
+	// maxParallelSyncs is how many streams a round syncs at a time.
+	maxParallelSyncs = 64
+	// maxBackgroundSyncs is how many streams the background sync handles at a time.
+	maxBackgroundSyncs = 4
+	// A round is delayed while more PubAcks are expected, because a PubAck that just misses a round has to wait for two
+	// syncs. The delay is the duration of the previous round divided by commitDelayDivisor, but at least
+	// minCommitDelay.
+	minCommitDelay     = 100 * time.Microsecond
+	commitDelayDivisor = 4
+	// The delay is multiplied by the number of streams in the previous round, up to maxCommitDelayFactor.
+	maxCommitDelayFactor = 8
+	// maxCommitDelay limits the delay, which matters after a round in which the disk stalled.
+	maxCommitDelay = 50 * time.Millisecond
+	// globalStreamsDir is the directory, within the store, of the streams in the global account, which natstomp uses.
+	globalStreamsDir = "$G/streams/"
 )
 
-// Supported says that a Syncer can be used. On Windows JetStream could not replace a file while it is being synced.
+// Supported reports whether a Syncer can be used on this platform. On Windows, JetStream could not replace a file while
+// the Syncer has it open.
 const Supported = runtime.GOOS != "windows"
 
 var (
-	// ErrFailed says that the disk did not take what was written. The system tells that once and forgets the data, so no later
-	// success is worth anything: only a new start on the same directory, after Reread, shows what is there.
+	// ErrFailed means that a sync has failed. The kernel reports that only once and may discard the data, so later
+	// successful syncs prove nothing. Only a restart, after DropPageCache, shows which data is on disk.
 	ErrFailed = errors.New("the disk did not take what was written")
-	// ErrStopped says that the Syncer has ended.
+	// ErrStopped is returned after the Syncer has been stopped.
 	ErrStopped = errors.New("stopped")
 )
 
-// Syncer puts the streams of a JetStream store on disk. It is safe for concurrent use.
+// Syncer syncs the streams of a JetStream store to disk. It serves waiters in rounds: each round syncs every stream
+// that has waiters once. It is safe for concurrent use.
 type Syncer struct {
-	dir      string
-	rewrites *rewrites // nil where its file system keeps the order: see rewrite_linux.go
-	more     func() bool
-	lookup   LookupFunc
-	fault    atomic.Pointer[error]
-	aio      aio // owned by serve
+	dir          string
+	rewriteGuard *rewriteGuard // nil if the file system orders renames; see rewrite_linux.go
+	expectsMore  func() bool
+	lookup       LookupFunc
+	firstErr     atomic.Pointer[error]
+	aio          aio // owned by runRounds
 
 	wake chan struct{}
 	stop chan struct{}
 	wg   sync.WaitGroup
 
 	mu      sync.Mutex
-	streams map[string]*stream       // guarded by mu; by directory within dir
-	waiting map[string][]func(error) // guarded by mu; by stream, for the next round
-	ended   bool                     // guarded by mu; nobody waits any more
+	streams map[string]*stream       // guarded by mu; by path relative to dir
+	waiters map[string][]func(error) // guarded by mu; the callbacks for the next round, by stream name
+	stopped bool                     // guarded by mu; no new waiters are accepted
 }
 
-// New returns a Syncer that has begun to put the store in dir on disk: the "jetstream" directory of a server, which exists. more says that
-// JetStream is about to acknowledge more, so that it is worth waiting for a moment. The caller ends it with Stop, after the server.
-func New(dir string, more func() bool, lookup LookupFunc) (*Syncer, error) {
-	ordered, err := keepsOrder(dir)
+// New starts a Syncer for dir, the existing "jetstream" directory of a server. expectsMore reports whether more PubAcks
+// are about to arrive, in which case a round is delayed briefly. lookup is called for a stream whose files are missing.
+// The caller must call Stop after the server has stopped.
+func New(dir string, expectsMore func() bool, lookup LookupFunc) (*Syncer, error) {
+	orderedRenames, err := hasOrderedRenames(dir)
 	if err != nil {
 		return nil, err
 	}
 	accounts, err := os.ReadDir(dir)
 	for _, account := range accounts {
-		err = errors.Join(err, SyncNames(filepath.Join(dir, account.Name())))
+		err = errors.Join(err, SyncDir(filepath.Join(dir, account.Name())))
 	}
-	if err = errors.Join(err, SyncNames(dir), SyncNames(filepath.Dir(dir))); err != nil {
+	if err = errors.Join(err, SyncDir(dir), SyncDir(filepath.Dir(dir))); err != nil {
 		return nil, err
 	}
-	return start(dir, more, lookup, ordered), nil
+	return startSyncer(dir, expectsMore, lookup, orderedRenames), nil
 }
 
-func start(dir string, more func() bool, lookup LookupFunc, ordered bool) *Syncer {
+func startSyncer(dir string, expectsMore func() bool, lookup LookupFunc, orderedRenames bool) *Syncer {
 	s := &Syncer{
-		dir: dir, more: more, lookup: lookup, wake: make(chan struct{}, 1), stop: make(chan struct{}),
-		streams: make(map[string]*stream), waiting: make(map[string][]func(error)),
+		dir: dir, expectsMore: expectsMore, lookup: lookup, wake: make(chan struct{}, 1), stop: make(chan struct{}),
+		streams: make(map[string]*stream), waiters: make(map[string][]func(error)),
 	}
-	if !ordered {
-		s.rewrites = newRewrites()
+	if !orderedRenames {
+		s.rewriteGuard = newRewriteGuard()
 	}
-	s.wg.Go(s.serve)
-	s.wg.Go(s.run)
+	s.wg.Go(s.runRounds)
+	s.wg.Go(s.runBackgroundSync)
 	return s
 }
 
-// Fault is nil, or wraps ErrFailed from the first sync on that has failed.
-func (s *Syncer) Fault() error {
-	if err := s.fault.Load(); err != nil {
+// Err returns nil until a sync fails. From then on it returns an error that wraps ErrFailed.
+func (s *Syncer) Err() error {
+	if err := s.firstErr.Load(); err != nil {
 		return *err
 	}
 	return nil
 }
 
-// Fail notes that a sync of the store has failed. Only the first who syncs is told, which may be the server itself.
+// Fail records that a sync of the store has failed. It is exported because the kernel reports a write error only to the
+// first caller of fsync, which may be the server.
 func (s *Syncer) Fail(err error) {
 	err = fmt.Errorf("%w: %w", ErrFailed, err)
-	s.fault.CompareAndSwap(nil, &err)
+	s.firstErr.CompareAndSwap(nil, &err)
 }
 
-// Wait calls done when everything is on disk that JetStream has acknowledged for a stream before this call, and what the stream and its
-// consumers are; or with why it may not be. Who comes during a round is served by the next, together with others. done must
-// not block. A stream without files is one in memory, or deleted: there is nothing to wait for.
+// Wait calls done when all messages that JetStream acknowledged for the named stream before this call are on disk,
+// along with the configuration of the stream and its consumers. An error means that they may not be. A call during a
+// round is served by the next round. done must not block.
+//
+// For a memory stream or a deleted stream, done gets nil. For any other stream whose files are missing it gets
+// ErrFilesNotFound.
 func (s *Syncer) Wait(name string, done func(error)) {
 	s.mu.Lock()
-	if s.ended {
+	if s.stopped {
 		s.mu.Unlock()
 		done(ErrStopped)
 		return
 	}
-	first := len(s.waiting) == 0
-	s.waiting[name] = append(s.waiting[name], done)
+	isFirst := len(s.waiters) == 0
+	s.waiters[name] = append(s.waiters[name], done)
 	s.mu.Unlock()
-	if first || !s.more() {
+	if isFirst || !s.expectsMore() {
 		select {
 		case s.wake <- struct{}{}:
 		default:
@@ -131,100 +140,102 @@ func (s *Syncer) Wait(name string, done func(error)) {
 	}
 }
 
-// find returns a stream by its directory within dir. s.mu is held.
-func (s *Syncer) find(at string) *stream {
-	st := s.streams[at]
+// trackStream returns the tracker of a stream, and creates it if necessary. The caller must hold s.mu.
+func (s *Syncer) trackStream(relativePath string) *stream {
+	st := s.streams[relativePath]
 	if st == nil {
-		st = newStream(filepath.Join(s.dir, at), s.rewrites)
-		s.streams[at] = st
+		st = newStream(filepath.Join(s.dir, relativePath), s.rewriteGuard)
+		s.streams[relativePath] = st
 	}
 	return st
 }
 
-// serve makes one round after the other for those who wait, and a last one after the end.
-func (s *Syncer) serve() {
+// runRounds runs a round whenever there are waiters, and a final round when the Syncer stops.
+func (s *Syncer) runRounds() {
 	defer s.aio.close()
-	var limit time.Duration
+	var delay time.Duration
 	for {
 		select {
 		case <-s.wake:
 		case <-s.stop:
-			s.round()
+			s.runRound()
 			return
 		}
-		s.linger(max(patience, limit))
-		began := time.Now()
-		if streams := s.round(); streams > 0 { // It falls slowly: else one short round would cut the next one short, too.
-			limit = max(limit/2, time.Since(began)/patiencePart*time.Duration(min(streams, patientStreams)))
-			limit = min(limit, patienceMost)
+		s.waitForMorePubAcks(max(minCommitDelay, delay))
+		start := time.Now()
+		// The delay shrinks gradually, so that a single short round does not cut the next delay short.
+		if streams := s.runRound(); streams > 0 {
+			delay = max(delay/2, time.Since(start)/commitDelayDivisor*time.Duration(min(streams, maxCommitDelayFactor)))
+			delay = min(delay, maxCommitDelay)
 		}
 	}
 }
 
-// linger waits for acknowledgements that are about to come, up to a limit.
-func (s *Syncer) linger(limit time.Duration) {
-	for began := time.Now(); ; {
-		runtime.Gosched() // Who is about to publish goes first.
-		left := limit - time.Since(began)
-		if left <= 0 || !s.more() {
+// waitForMorePubAcks returns when no more PubAcks are expected, or after maxDelay.
+func (s *Syncer) waitForMorePubAcks(maxDelay time.Duration) {
+	for start := time.Now(); ; {
+		runtime.Gosched() // Let goroutines that are about to publish run first.
+		remaining := maxDelay - time.Since(start)
+		if remaining <= 0 || !s.expectsMore() {
 			return
 		}
 		select {
 		case <-s.wake:
-		case <-time.After(left):
+		case <-time.After(remaining):
 		}
 	}
 }
 
-// round puts the streams on disk that somebody waits for, and tells them, and returns how many they were.
-func (s *Syncer) round() int {
+// runRound syncs the streams that have waiters, calls the waiters, and returns the number of streams.
+func (s *Syncer) runRound() int {
 	s.mu.Lock()
-	waiting := make(map[*stream][]func(error), len(s.waiting))
-	for name, done := range s.waiting {
-		st := s.find(own + name)
-		waiting[st], st.awaited = done, time.Now()
+	waiters := make(map[*stream][]func(error), len(s.waiters))
+	for name, done := range s.waiters {
+		st := s.trackStream(globalStreamsDir + name)
+		waiters[st], st.lastRoundAt = done, time.Now()
 	}
-	clear(s.waiting)
+	clear(s.waiters)
 	s.mu.Unlock()
-	list := slices.Collect(maps.Keys(waiting))
-	tell := func(st *stream, err error) {
-		for _, done := range waiting[st] {
+	streams := slices.Collect(maps.Keys(waiters))
+	notify := func(st *stream, err error) {
+		for _, done := range waiters[st] {
 			done(err)
 		}
-		delete(waiting, st)
+		delete(waiters, st)
 	}
-	if len(list) > 1 {
-		for part := range slices.Chunk(list, most) {
-			for _, st := range s.syncGrown(part) {
-				tell(st, s.Fault())
+	if len(streams) > 1 {
+		for batch := range slices.Chunk(streams, maxParallelSyncs) {
+			for _, st := range s.syncNewestBlocks(batch) {
+				notify(st, s.Err())
 			}
 		}
 	}
-	rest := slices.Collect(maps.Keys(waiting))
-	for i, err := range syncAll(rest, most, s.syncAwaited) {
-		tell(rest[i], err)
+	remaining := slices.Collect(maps.Keys(waiters))
+	for i, err := range syncAll(remaining, maxParallelSyncs, s.syncAwaited) {
+		notify(remaining[i], err)
 	}
-	return len(list)
+	return len(streams)
 }
 
-// syncGrown puts the newest blocks of streams on disk, together, and returns the streams of which nothing else has changed.
-func (s *Syncer) syncGrown(list []*stream) (synced []*stream) {
+// syncNewestBlocks syncs the newest blocks of several streams in one batch. It returns the streams that are now
+// completely synced, because none of their other files have changed.
+func (s *Syncer) syncNewestBlocks(streams []*stream) (synced []*stream) {
 	var (
 		grown  []*stream
 		blocks []os.FileInfo
 		paths  []string
 	)
-	for _, st := range list {
-		st.files.Lock() // Nobody else holds more than one.
-		defer st.files.Unlock()
-		if block := st.grown(); block != nil {
-			grown, blocks, paths = append(grown, st), append(blocks, block), append(paths, st.blocks.file(block.Name()))
+	for _, st := range streams {
+		st.mu.Lock() // No other goroutine locks more than one stream, so this cannot deadlock.
+		defer st.mu.Unlock()
+		if block := st.statGrownBlock(); block != nil {
+			grown, blocks, paths = append(grown, st), append(blocks, block), append(paths, st.blocks.filePath(block.Name()))
 		}
 	}
 	s.aio.submit(paths)
-	complete := make([]bool, len(grown))
-	for i, st := range grown { // While the disk works.
-		complete[i] = st.hasSameFiles()
+	onlyBlockChanged := make([]bool, len(grown))
+	for i, st := range grown { // Check the directories while the disk is busy.
+		onlyBlockChanged[i] = st.hasSameFiles()
 	}
 	written, err := s.aio.await()
 	if err != nil {
@@ -233,41 +244,43 @@ func (s *Syncer) syncGrown(list []*stream) (synced []*stream) {
 	for _, i := range written {
 		st := grown[i]
 		st.blocks.synced[blocks[i].Name()] = blocks[i]
-		if complete[i] {
+		if onlyBlockChanged[i] {
 			synced = append(synced, st)
 		}
 	}
 	return synced
 }
 
-// syncAll puts streams on disk, so many at a time, and returns what came of each.
-func syncAll(list []*stream, width int, syncStream func(*stream) error) []error {
+// syncAll calls syncStream for each stream, with at most maxParallel calls at a time, and returns the result of each
+// call.
+func syncAll(streams []*stream, maxParallel int, syncStream func(*stream) error) []error {
 	var (
-		wg     sync.WaitGroup
-		faults = make([]error, len(list))
-		next   atomic.Int64
+		wg   sync.WaitGroup
+		errs = make([]error, len(streams))
+		next atomic.Int64
 	)
 	work := func() {
-		for i := next.Add(1) - 1; i < int64(len(list)); i = next.Add(1) - 1 {
-			faults[i] = syncStream(list[i])
+		for i := next.Add(1) - 1; i < int64(len(streams)); i = next.Add(1) - 1 {
+			errs[i] = syncStream(streams[i])
 		}
 	}
-	for range min(width, len(list)) - 1 {
+	for range min(maxParallel, len(streams)) - 1 {
 		wg.Go(work)
 	}
 	work()
 	wg.Wait()
-	return faults
+	return errs
 }
 
-// sync puts a stream on disk; whole: also how far its consumers are.
-func (s *Syncer) sync(st *stream, whole bool) error {
-	st.files.Lock()
-	defer st.files.Unlock()
-	if err := s.Fault(); err != nil {
+// sync flushes the stream's changed files to disk. If withConsumers is set, it also flushes consumer state. It returns
+// ErrFilesNotFound if the stream has no directory or no block.
+func (s *Syncer) sync(st *stream, withConsumers bool) error {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if err := s.Err(); err != nil {
 		return err
 	}
-	err := st.sync(whole)
+	err := st.sync(withConsumers)
 	if errors.Is(err, fs.ErrNotExist) {
 		if _, err = os.Stat(s.dir); err == nil {
 			return ErrFilesNotFound
@@ -276,81 +289,81 @@ func (s *Syncer) sync(st *stream, whole bool) error {
 	}
 	if failed := (*syncError)(nil); errors.As(err, &failed) {
 		s.Fail(err)
-		return s.Fault()
+		return s.Err()
 	}
 	return err
 }
 
-// run puts on disk what nobody waits for.
-func (s *Syncer) run() {
-	tick := time.NewTicker(interval)
+// runBackgroundSync periodically syncs the streams that have no waiters.
+func (s *Syncer) runBackgroundSync() {
+	tick := time.NewTicker(backgroundInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			list, _ := s.list() // What has not failed for good is tried again; see Fault.
+			streams, _ := s.listStreams() // The next tick retries. Err reports permanent failures.
 			s.mu.Lock()
-			list = slices.DeleteFunc(list, func(st *stream) bool { return time.Since(st.awaited) < busy })
+			streams = slices.DeleteFunc(streams, func(st *stream) bool { return time.Since(st.lastRoundAt) < backgroundDelay })
 			s.mu.Unlock()
-			syncAll(list, behind, func(st *stream) error { return s.syncIfPresent(st, false) })
+			syncAll(streams, maxBackgroundSyncs, func(st *stream) error { return s.syncIfPresent(st, false) })
 		case <-s.stop:
 			return
 		}
 	}
 }
 
-// Sync returns when all messages are on disk as JetStream has them now, and that those are gone which it has removed.
-func (s *Syncer) Sync() error { return s.all(false) }
+// Sync returns when the current messages of all streams, and all removals of messages, are on disk.
+func (s *Syncer) Sync() error { return s.syncStore(false) }
 
-// all puts all streams of all accounts on disk.
-func (s *Syncer) all(whole bool) error {
-	list, err := s.list()
+// syncStore syncs all streams of all accounts.
+func (s *Syncer) syncStore(withConsumers bool) error {
+	streams, err := s.listStreams()
 	if err != nil {
 		return err
 	}
-	return errors.Join(syncAll(list, behind, func(st *stream) error { return s.syncIfPresent(st, whole) })...)
+	return errors.Join(syncAll(streams, maxBackgroundSyncs, func(st *stream) error { return s.syncIfPresent(st, withConsumers) })...)
 }
 
-// list returns all streams, and forgets those that were deleted.
-func (s *Syncer) list() (list []*stream, err error) {
+// listStreams returns the trackers of all streams in the store, and drops the trackers of deleted streams.
+func (s *Syncer) listStreams() (result []*stream, err error) {
 	accounts, err := os.ReadDir(s.dir)
 	if err != nil {
 		return nil, err
 	}
-	there := make(map[string]bool)
+	existing := make(map[string]bool)
 	for _, account := range accounts {
 		streams, err := os.ReadDir(filepath.Join(s.dir, account.Name(), "streams"))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
 		for _, st := range streams {
-			if !strings.HasPrefix(st.Name(), ".") { // Else it is being deleted.
-				there[account.Name()+"/streams/"+st.Name()] = true
+			if !strings.HasPrefix(st.Name(), ".") { // A leading dot marks a stream that is being deleted.
+				existing[account.Name()+"/streams/"+st.Name()] = true
 			}
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.streams, func(at string, _ *stream) bool { return !there[at] })
-	for at := range there {
-		list = append(list, s.find(at))
+	maps.DeleteFunc(s.streams, func(path string, _ *stream) bool { return !existing[path] })
+	for path := range existing {
+		result = append(result, s.trackStream(path))
 	}
-	return list, nil
+	return result, nil
 }
 
-// Stop puts everything on disk, also how far the consumers are, and ends the Syncer. The server has ended before. An error says that not
-// all may be on disk.
+// Stop syncs the whole store, including consumer state, and stops the Syncer. Call it after the server has stopped. An
+// error means that some data may not be on disk.
 func (s *Syncer) Stop() error {
 	s.mu.Lock()
-	s.ended = true
+	s.stopped = true
 	s.mu.Unlock()
 	close(s.stop)
 	s.wg.Wait()
-	if s.rewrites != nil {
-		s.rewrites.close()
+	if s.rewriteGuard != nil {
+		s.rewriteGuard.close()
 	}
-	if err := s.all(true); err != nil {
+	if err := s.syncStore(true); err != nil {
 		return err
 	}
-	return s.Fault()
+	return s.Err()
 }

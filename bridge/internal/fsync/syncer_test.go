@@ -16,39 +16,27 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"go.uber.org/goleak"
+
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// serve starts a server that syncs nothing itself, and returns its JetStream and where that has its store.
-func serve(t *testing.T) (jetstream.JetStream, string) {
+// startServer starts a server that does not sync its files, and returns its JetStream API and its "jetstream"
+// directory.
+func startServer(t *testing.T) (jetstream.JetStream, string) {
 	t.Helper()
 	dir := t.TempDir()
-	srv, err := server.NewServer(&server.Options{
-		DontListen: true, NoSigs: true, NoLog: true, JetStream: true, StoreDir: dir, SyncInterval: time.Hour,
+	srv := natstest.Start(t, &server.Options{
+		DontListen: true, JetStream: true, StoreDir: dir, SyncInterval: time.Hour,
 		JetStreamMaxStore: 1 << 40, JetStreamMaxMemory: 1 << 30,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	srv.Start()
-	t.Cleanup(func() { srv.Shutdown(); srv.WaitForShutdown() })
-	if !srv.ReadyForConnections(20 * time.Second) {
-		t.Fatal("the server is not ready")
-	}
-	nc, err := nats.Connect("", nats.InProcessServer(srv))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(nc.Close)
-	js, err := jetstream.New(nc)
-	if err != nil {
-		t.Fatal(err)
-	}
+	_, js := natstest.Connect(t, "", nats.InProcessServer(srv))
 	return js, filepath.Join(dir, "jetstream")
 }
 
-func queue(t *testing.T, js jetstream.JetStream, name string) jetstream.Consumer {
+func createQueue(t *testing.T, js jetstream.JetStream, name string) jetstream.Consumer {
 	t.Helper()
 	_, err := js.CreateStream(t.Context(), jetstream.StreamConfig{Name: name, Subjects: []string{name}, Retention: jetstream.WorkQueuePolicy})
 	if err != nil {
@@ -61,7 +49,7 @@ func queue(t *testing.T, js jetstream.JetStream, name string) jetstream.Consumer
 	return c
 }
 
-func never() bool { return false }
+func expectNoMore() bool { return false }
 
 // lookupIn returns a LookupFunc for a server that has only file streams.
 func lookupIn(js jetstream.JetStream) LookupFunc {
@@ -74,22 +62,22 @@ func lookupIn(js jetstream.JetStream) LookupFunc {
 	}
 }
 
-// wait is Wait for a caller that has the time.
+// wait is the blocking form of Wait.
 func (s *Syncer) wait(name string) error {
 	result := make(chan error, 1)
 	s.Wait(name, func(err error) { result <- err })
 	return <-result
 }
 
-// missing lists the files of a stream that have changed since they were synced.
-func (s *Syncer) missing(t *testing.T, name string) (files []string) {
+// unsyncedFiles lists the files of a stream that have changed since their last sync.
+func (s *Syncer) unsyncedFiles(t *testing.T, name string) (files []string) {
 	t.Helper()
 	s.mu.Lock()
-	st := s.find(own + name)
+	st := s.trackStream(globalStreamsDir + name)
 	s.mu.Unlock()
-	st.files.Lock()
-	defer st.files.Unlock()
-	for _, d := range []*dir{&st.meta, &st.blocks} {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for _, d := range []*trackedDir{&st.meta, &st.blocks} {
 		entries, err := os.ReadDir(d.path)
 		if err != nil {
 			t.Fatal(err)
@@ -99,7 +87,7 @@ func (s *Syncer) missing(t *testing.T, name string) (files []string) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if d.mine(entry.Name()) && !same(info, d.synced[entry.Name()]) {
+			if d.shouldSync(entry.Name()) && !isUnchanged(info, d.synced[entry.Name()]) {
 				files = append(files, entry.Name())
 			}
 		}
@@ -107,34 +95,35 @@ func (s *Syncer) missing(t *testing.T, name string) (files []string) {
 	return files
 }
 
-func publish(t *testing.T, js jetstream.JetStream, name string, messages, size int) {
+func publish(t *testing.T, js jetstream.JetStream, name string, count, size int) {
 	t.Helper()
-	for range messages {
+	for range count {
 		if _, err := js.PublishAsync(name, make([]byte, size)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	select {
 	case <-js.PublishAsyncComplete():
-	case <-time.After(30 * time.Second):
-		t.Fatal("JetStream does not acknowledge")
+	case <-time.After(poll.Timeout):
+		t.Fatal("JetStream sent no PubAcks")
 	}
 }
 
 func TestEverythingAcknowledgedIsSynced(t *testing.T) {
+	t.Parallel()
 	for _, ordered := range []bool{true, false} {
 		t.Run(fmt.Sprintf("ordered %v", ordered), func(t *testing.T) {
-			js, dir := serve(t)
-			s := start(dir, never, lookupIn(js), ordered)
+			js, dir := startServer(t)
+			s := startSyncer(dir, expectNoMore, lookupIn(js), ordered)
 			defer s.Stop()
-			c := queue(t, js, "Q")
-			check := func(what string) {
+			c := createQueue(t, js, "Q")
+			check := func(step string) {
 				t.Helper()
 				if err := s.wait("Q"); err != nil {
-					t.Fatalf("%s: %v", what, err)
+					t.Fatalf("%s: %v", step, err)
 				}
-				if files := s.missing(t, "Q"); len(files) > 0 {
-					t.Errorf("%s: %v have changed since", what, files)
+				if files := s.unsyncedFiles(t, "Q"); len(files) > 0 {
+					t.Errorf("%s: %v have changed since", step, files)
 				}
 			}
 			check("a new stream")
@@ -144,7 +133,7 @@ func TestEverythingAcknowledgedIsSynced(t *testing.T) {
 			}
 			publish(t, js, "Q", 1000, 10_000)
 			check("several blocks")
-			consume(t, c, 900) // Every tenth is left, so that the blocks are written anew.
+			consume(t, c, 900) // Every tenth message remains, which makes JetStream compact the blocks.
 			publish(t, js, "Q", 1, 100)
 			check("after acks")
 			st, err := js.Stream(t.Context(), "Q")
@@ -160,19 +149,19 @@ func TestEverythingAcknowledgedIsSynced(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := s.wait("Q"); err != nil {
-				t.Errorf("a stream that is deleted: %v", err)
+				t.Errorf("a deleted stream: %v", err)
 			}
-			queue(t, js, "Q")
+			createQueue(t, js, "Q")
 			publish(t, js, "Q", 5, 100)
-			check("made anew")
+			check("after recreating the stream")
 		})
 	}
 }
 
-// consume takes messages and acknowledges nine of ten.
-func consume(t *testing.T, c jetstream.Consumer, messages int) {
+// consume fetches count messages and acks nine out of ten.
+func consume(t *testing.T, c jetstream.Consumer, count int) {
 	t.Helper()
-	batch, err := c.Fetch(messages, jetstream.FetchMaxWait(30*time.Second))
+	batch, err := c.Fetch(count, jetstream.FetchMaxWait(poll.Timeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,21 +174,22 @@ func consume(t *testing.T, c jetstream.Consumer, messages int) {
 			t.Fatal(err)
 		}
 	}
-	if n != messages {
-		t.Fatalf("got %d messages, want %d", n, messages)
+	if n != count {
+		t.Fatalf("got %d messages, want %d", n, count)
 	}
 }
 
-func TestManyWaitTogether(t *testing.T) {
-	js, dir := serve(t)
-	s, err := New(dir, never, lookupIn(js))
+func TestConcurrentWaiters(t *testing.T) {
+	t.Parallel()
+	js, dir := startServer(t)
+	s, err := New(dir, expectNoMore, lookupIn(js))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var wg sync.WaitGroup
 	for q := range 5 {
 		name := fmt.Sprint("Q", q)
-		queue(t, js, name)
+		createQueue(t, js, name)
 		for range 20 {
 			wg.Go(func() {
 				if _, err := js.Publish(t.Context(), name, []byte("x")); err != nil {
@@ -220,20 +210,22 @@ func TestManyWaitTogether(t *testing.T) {
 	}
 }
 
-// A device cannot be synced, so a link to one is a disk that refuses.
-func TestFailedSyncIsBelieved(t *testing.T) {
-	js, dir := serve(t)
-	s, err := New(dir, never, lookupIn(js))
+// TestFailedSyncIsPermanent checks that after one failed sync all later waits fail. A device cannot be synced, so a
+// symlink to /dev/null simulates a failing disk.
+func TestFailedSyncIsPermanent(t *testing.T) {
+	t.Parallel()
+	js, dir := startServer(t)
+	s, err := New(dir, expectNoMore, lookupIn(js))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"Q", "OTHER"} {
-		queue(t, js, name)
+		createQueue(t, js, name)
 		if err := s.wait(name); err != nil {
 			t.Fatal(err)
 		}
 	}
-	bad := filepath.Join(dir, own+"Q", "msgs", "0.blk")
+	bad := filepath.Join(dir, globalStreamsDir+"Q", "msgs", "0.blk")
 	if err := os.Symlink(os.DevNull, bad); err != nil {
 		t.Fatal(err)
 	}
@@ -245,7 +237,7 @@ func TestFailedSyncIsBelieved(t *testing.T) {
 	}
 	for _, name := range []string{"Q", "OTHER"} {
 		if err := s.wait(name); !errors.Is(err, ErrFailed) {
-			t.Errorf("%s after a fault: got %v, want %v", name, err, ErrFailed)
+			t.Errorf("%s after a failed sync: got %v, want %v", name, err, ErrFailed)
 		}
 	}
 	if err := s.Stop(); !errors.Is(err, ErrFailed) {
@@ -253,12 +245,13 @@ func TestFailedSyncIsBelieved(t *testing.T) {
 	}
 }
 
-func TestStoreThatIsGone(t *testing.T) {
+func TestMissingStoreDirectoryFails(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "jetstream")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	s, err := New(dir, never, func(string) (StreamKind, error) { return MemoryStream, nil })
+	s, err := New(dir, expectNoMore, func(string) (StreamKind, error) { return MemoryStream, nil })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -270,12 +263,13 @@ func TestStoreThatIsGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := s.wait("Q"); !errors.Is(err, ErrFailed) {
-		t.Errorf("the store is gone: got %v, want %v", err, ErrFailed)
+		t.Errorf("without the store directory: got %v, want %v", err, ErrFailed)
 	}
 }
 
 // TestMissingFiles checks the result for a stream without message blocks, for each response of the server.
 func TestMissingFiles(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name      string
 		kind      StreamKind
@@ -291,11 +285,11 @@ func TestMissingFiles(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			store := t.TempDir()
-			msgs := filepath.Join(store, own, "Q", "msgs")
+			msgs := filepath.Join(store, globalStreamsDir, "Q", "msgs")
 			if err := errors.Join(os.MkdirAll(msgs, 0o700), os.WriteFile(filepath.Join(msgs, "1.key"), nil, 0o600)); err != nil {
 				t.Fatal(err)
 			}
-			s := start(store, never, func(string) (StreamKind, error) {
+			s := startSyncer(store, expectNoMore, func(string) (StreamKind, error) {
 				if tt.purging {
 					return tt.kind, os.WriteFile(filepath.Join(msgs, "2.blk"), nil, 0o600)
 				}
@@ -311,16 +305,17 @@ func TestMissingFiles(t *testing.T) {
 	}
 }
 
-func TestReread(t *testing.T) {
+func TestDropPageCacheKeepsDirtyData(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	want := bytes.Repeat([]byte("text"), 100_000)
 	if err := os.WriteFile(filepath.Join(dir, "1.blk"), want, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := Reread(dir); err != nil {
+	if err := DropPageCache(dir); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile(filepath.Join(dir, "1.blk")); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("what was written last is not there: %v", err)
+		t.Errorf("the file has lost its unsynced data: %v", err)
 	}
 }

@@ -173,10 +173,10 @@ func (s *Sender) TryPublish(m *nats.Msg) error {
 	if !hasQueued {
 		return s.Conn.PublishMsg(m)
 	}
-	if !isFlowing || !s.Conn.Enter(generation) {
+	if !isFlowing || !s.Conn.BeginPublish(generation) {
 		return broker.ErrAway
 	}
-	defer s.Conn.Leave(generation)
+	defer s.Conn.EndPublish(generation)
 	return s.Conn.PublishMsg(m)
 }
 
@@ -248,11 +248,11 @@ func (s *Sender) transmitAndUnlock(e *Entry, now time.Time) {
 	s.setInFlight(e, true)
 	try, generation := e.tries, s.generation
 	s.mu.Unlock()
-	if !s.Conn.Enter(generation) {
+	if !s.Conn.BeginPublish(generation) {
 		s.Scheduler.Wake()
 		return
 	}
-	defer s.Conn.Leave(generation)
+	defer s.Conn.EndPublish(generation)
 	e.item.Transmit(try, generation)
 }
 

@@ -14,6 +14,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // newNodeWithBindings starts a bridge whose router has the given bindings.
@@ -44,6 +46,7 @@ func (node *testNode) createConsumer(stream string, cfg jetstream.ConsumerConfig
 
 // TestBoundSubjects checks on which subject a SEND to a bound destination is stored.
 func TestBoundSubjects(t *testing.T) {
+	t.Parallel()
 	node := newNodeWithBindings(t,
 		router.Binding{Destination: "/queue/consumer", Stream: "S", Consumer: "one"},
 		router.Binding{Destination: "/queue/stream", Stream: "T"},
@@ -88,6 +91,8 @@ func TestBoundSubjects(t *testing.T) {
 
 // TestBoundConsumerLimits checks that a subscription respects a bound consumer's small pull limits and short ack wait.
 func TestBoundConsumerLimits(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newNodeWithBindings(t, router.Binding{Destination: "/queue/q", Stream: "S", Consumer: "tight"})
 	node.createStream("S", "s")
 	node.createConsumer("S", jetstream.ConsumerConfig{
@@ -117,7 +122,7 @@ func TestBoundConsumerLimits(t *testing.T) {
 	// Messages held longer than the ack wait are not redelivered, because the bridge reports progress after each third
 	// of it.
 	for progressReports := map[string]int{}; ; {
-		m, err := acks.NextMsg(patience)
+		m, err := acks.NextMsg(poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -146,6 +151,7 @@ func (h *holdingConsumer) Held(time.Time) (keep, expired []stream.Delivery) {
 }
 
 func TestUnsuitableBoundConsumersAreRejected(t *testing.T) {
+	t.Parallel()
 	node := newNodeWithBindings(t,
 		router.Binding{Destination: "/queue/none", Stream: "S", Consumer: "none"},
 		router.Binding{Destination: "/queue/push", Stream: "S", Consumer: "push"},
@@ -181,17 +187,18 @@ func TestUnsuitableBoundConsumersAreRejected(t *testing.T) {
 
 // TestBoundStreamDeleted checks that subscribers and senders get an error when a bound stream is deleted while in use.
 func TestBoundStreamDeleted(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newNodeWithBindings(t, router.Binding{Destination: "/queue/q", Stream: "S", Consumer: "c"})
 	node.createStream("S", "s")
 	node.createConsumer("S", jetstream.ConsumerConfig{Durable: "c", AckPolicy: jetstream.AckExplicitPolicy})
 	c := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lost: make(chan error, 1)}
-	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
-	s, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 1, hold, bridge.QueueOptions{}, c)
+	s, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 1, defaultHold, bridge.QueueOptions{}, c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { s.Stop(c.takeUnacked) }()
-	until(t, "the pull", func() bool {
+	poll.True(t, "the pull", func() bool {
 		consumer, err := node.js.Consumer(t.Context(), "S", "c")
 		return err == nil && consumer.CachedInfo().NumWaiting == 1
 	})
@@ -201,7 +208,7 @@ func TestBoundStreamDeleted(t *testing.T) {
 	c.expectBodies(t, "x")
 	node.ackAll(c.fakeConsumer)
 	s.Wake()
-	until(t, "the pull", func() bool {
+	poll.True(t, "the pull", func() bool {
 		consumer, err := node.js.Consumer(t.Context(), "S", "c")
 		return err == nil && consumer.CachedInfo().NumWaiting == 1
 	})

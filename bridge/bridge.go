@@ -1,6 +1,7 @@
 package bridge
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync/atomic"
@@ -28,6 +29,11 @@ type Config struct {
 	PublishTimeout time.Duration
 	// RequestTimeout is how long a STOMP responder may take to reply to a request.
 	RequestTimeout time.Duration
+	// ExpiryInterval is how often the Bridge checks for expired queues. The default is 1 s.
+	ExpiryInterval time.Duration
+	// DropCheckInterval is how often the Bridge polls the stream of durable subscriptions for evicted messages and
+	// deleted subscriptions. The default is 10 s.
+	DropCheckInterval time.Duration
 	// Queues configures /queue.
 	Queues QueueConfig
 	// Store configures /topic-store.
@@ -83,6 +89,8 @@ func New(cfg Config) *Bridge {
 	if cfg.Audit == nil {
 		cfg.Audit = slog.New(slog.DiscardHandler)
 	}
+	cfg.ExpiryInterval = cmp.Or(cfg.ExpiryInterval, defaultExpiryInterval)
+	cfg.DropCheckInterval = cmp.Or(cfg.DropCheckInterval, defaultDropCheckInterval)
 	b := &Bridge{cfg: cfg, log: cfg.Logger}
 	b.Streams = stream.New(stream.Config{
 		Broker: cfg.Broker, Router: cfg.Router, Logger: cfg.Logger, Audit: cfg.Audit, PublishTimeout: cfg.PublishTimeout,

@@ -10,6 +10,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // promptTimeout is the time limit for an operation that must not wait for a pull to expire.
@@ -35,7 +36,7 @@ func (node *testNode) subscribeCatchAll() {
 func expectPrompt(t *testing.T, description string, f func()) {
 	t.Helper()
 	start := time.Now()
-	if f(); time.Since(start) > promptTimeout {
+	if f(); tier.IsLong() && time.Since(start) > promptTimeout {
 		t.Errorf("%s took %v", description, time.Since(start))
 	}
 }
@@ -43,6 +44,7 @@ func expectPrompt(t *testing.T, description string, f func()) {
 // TestReconnectWithCatchAll checks that a message reaches an idle subscription after a reconnect, although a pull from
 // before the outage is still open and receives it first.
 func TestReconnectWithCatchAll(t *testing.T) {
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	node.subscribeCatchAll()
 	c := newFakeConsumer(10)
@@ -65,6 +67,7 @@ func TestReconnectWithCatchAll(t *testing.T) {
 // TestExclusiveQueueFailoverWithCatchAll checks that an exclusive queue passes to the next subscription, although the
 // stopped subscription's pull is still open and may be selected again.
 func TestExclusiveQueueFailoverWithCatchAll(t *testing.T) {
+	t.Parallel()
 	for _, sentBefore := range []int{0, 1, 5} {
 		t.Run(fmt.Sprint(sentBefore, " messages before"), func(t *testing.T) {
 			node := newTestNode(t, withPolicy(stream.Exclusive))
@@ -114,14 +117,14 @@ func (c *limitedConsumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
 // TestFullPrioritizedSubscriptionWithCatchAll checks that messages that a high-priority subscription pulled but
 // rejected soon reach the low-priority subscription.
 func TestFullPrioritizedSubscriptionWithCatchAll(t *testing.T) {
+	t.Parallel()
 	const highLimit, messages = 10, 150
 	node := newTestNode(t, withPolicy(stream.Prioritized))
 	node.subscribeCatchAll()
 	low, high := newFakeConsumer(messages), &limitedConsumer{newFakeConsumer(64), highLimit}
 	s := node.subscribeWithOptions("/queue/full", bridge.QueueOptions{}, low)
-	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
 	before := node.Stats().Pulls
-	s2, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.View{Version: frame.V12}, 64, hold, bridge.QueueOptions{Priority: 5}, high)
+	s2, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.View{Version: frame.V12}, 64, defaultHold, bridge.QueueOptions{Priority: 5}, high)
 	if err != nil {
 		t.Fatal(err)
 	}

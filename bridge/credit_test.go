@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // byteLimitedReader is a fakeReader whose byte credit is computed by a function. It has no credit until start is
@@ -72,6 +73,7 @@ func (node *testNode) storedSize(subject string) int {
 // that has no byte limit. While that pull is open, the bytes of other pulls cannot be counted. JetStream silently ends
 // a pull whose bytes are used up exactly, and the subscription must not wait for that pull to time out.
 func TestReplayContinuesAfterOversizedMessage(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	bodies := numbers(1, 10)
 	node.mustSend("/topic-store/ration", bodies...)
@@ -85,7 +87,7 @@ func TestReplayContinuesAfterOversizedMessage(t *testing.T) {
 	start := time.Now()
 	r.start(node.replay("/topic-store/ration", stream.Start{Kind: stream.StartFirst}, r))
 	r.expectBodies(t, bodies...)
-	if took := time.Since(start); took > 10*time.Second {
+	if took := time.Since(start); tier.IsLong() && took > 10*time.Second {
 		t.Errorf("%d messages took %v", len(bodies), took)
 	}
 }
@@ -93,6 +95,7 @@ func TestReplayContinuesAfterOversizedMessage(t *testing.T) {
 // TestMessageAboveBoundConsumerByteLimit checks that a message larger than a bound consumer's MaxRequestMaxBytes is
 // delivered, using a pull without a byte limit.
 func TestMessageAboveBoundConsumerByteLimit(t *testing.T) {
+	t.Parallel()
 	const maxPullBytes, maxPulls = 1 << 10, 12 // a busy loop would send thousands of pulls
 	node := newNodeWithBindings(t, router.Binding{Destination: "/queue/q", Stream: "S", Consumer: "tight"})
 	node.createStream("S", "s")
@@ -105,8 +108,7 @@ func TestMessageAboveBoundConsumerByteLimit(t *testing.T) {
 		}
 	}
 	c := newFakeConsumer(100)
-	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
-	s, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 100, hold, bridge.QueueOptions{}, c)
+	s, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 100, defaultHold, bridge.QueueOptions{}, c)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,22 +1,25 @@
-// Package bridge carries STOMP's messages to NATS and back. It knows nothing of connections or of rights: package connector
-// asks, and takes deliveries through small interfaces such as TopicReceiver and stream.Receiver.
+// Package bridge maps STOMP destinations to NATS. It publishes the messages of SEND frames, delivers messages to
+// subscriptions, and creates and deletes the JetStream streams and consumers behind them.
 //
-// Nothing here blocks on a client. What may block on NATS says so.
+// The package does not deal with client connections or permissions. Its caller receives deliveries through small
+// interfaces such as [TopicReceiver] and [stream.Receiver]. No method waits for a client. Methods that may wait for
+// NATS say so in their documentation.
 //
-// The destination names the file:
+// The files are organized by destination:
 //
-//	/topic           topic.go (also its selectors, and SENDs that are not stored), topic_group.go (x-group)
-//	                 topic_store.go (topics that are kept), topic_drops.go (what their size drops)
-//	/topic-store     store.go, release.go (what was held at the last end); durable.go (durable subscriptions)
-//	/queue           queue.go (also SUBSCRIBE), queue_config.go (its stream and consumer), queue_start.go (from one start to the
-//	                 next), queue_adopt.go (making what is missing), queue_delete.go, presence.go (who uses one)
+//	/topic           topic.go (fan-out, selectors, SENDs that are not stored), topic_group.go (x-group),
+//	                 stored_topics*.go (topics that are also stored in a stream)
+//	/topic-store     topic_stream*.go, durable.go (durable subscriptions, also on /topic)
+//	/queue           queue.go (lookup, SUBSCRIBE), queue_config.go (stream and consumer settings), queue_create.go,
+//	                 queue_recover.go (startup and shutdown), queue_delete.go (expiry and eviction),
+//	                 queue_usage.go (finding out which nodes use a queue)
 //	bindings         binding.go
-//	/command, /query package rpc, with /reply
+//	/command, /query package rpc, which also handles /reply
 //
-// send.go has the SENDs that are stored, wherever that is. What holds for every stream is in package stream: storing, pulling, acks,
-// delays, outages. Package browse shows what one holds, package message turns STOMP's messages into those of NATS and back, package
-// broker has the connections.
+// send.go stores SENDs for all of these, and bridge.go has the life cycle and the counters. Package stream has the code
+// that is common to all streams: publishing, pulling, acks, delays and outages. Package browse reads a queue without
+// consuming it, package message converts between STOMP and NATS messages, and package broker owns the connections. See
+// docs/architecture.md for an overview.
 //
-// Here, bridge.go has the life cycle and the counters, lazy.go what is made at its first use, lock.go what one node at a time may
-// change, warnings.go what is said of other streams at a start. docs/architecture.md tells how they work together.
+// This package is not a supported API and may change in any release.
 package bridge

@@ -8,6 +8,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // attachWithoutCredit attaches a consumer to a durable subscription and uses up its prefetch, so that it has no open
@@ -15,7 +17,7 @@ import (
 func (node *testNode) attachWithoutCredit(destination string, id bridge.DurableID) (*stream.Subscription, *lossReportingConsumer) {
 	node.t.Helper()
 	c := &lossReportingConsumer{newFakeConsumer(1), make(chan error, 1)}
-	s, err := node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, nil, message.View{}, 1, stream.Hold{Check: patience}, c)
+	s, err := node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, nil, message.View{}, 1, stream.Hold{Check: poll.Timeout}, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -49,6 +51,8 @@ func (c *lossReportingConsumer) expectDurableLost(t *testing.T, s *stream.Subscr
 // TestDurableDeletionReachesAllNodes checks that subscribers without credit on both nodes learn that their durable
 // subscription was deleted.
 func TestDurableDeletionReachesAllNodes(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
@@ -69,6 +73,8 @@ func TestDurableDeletionReachesAllNodes(t *testing.T) {
 // TestDurableDeletedDuringOutage checks that a node notices after an outage that its durable subscription was deleted,
 // and does not continue with a new subscription of the same name on another destination.
 func TestDurableDeletedDuringOutage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	for _, recreate := range []bool{false, true} {
 		srv := startExternalNATS(t)
 		store := func(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
@@ -94,6 +100,8 @@ func TestDurableDeletedDuringOutage(t *testing.T) {
 // TestDurableReplacedOnNATS checks that a subscriber receives no messages from a new durable subscription that replaced
 // its own, after a native client deleted the consumer.
 func TestDurableReplacedOnNATS(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}

@@ -12,12 +12,12 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func (node *testNode) trySubscribeDurable(destination string, id bridge.DurableID, start *stream.Start, c *fakeConsumer) (*stream.Subscription, error) {
-	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
 	view := message.View{Version: frame.V12, Destination: destination}
-	return node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, start, view, c.prefetch, hold, c)
+	return node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, start, view, c.prefetch, defaultHold, c)
 }
 
 func (node *testNode) subscribeDurable(destination string, id bridge.DurableID, start *stream.Start, c *fakeConsumer) *stream.Subscription {
@@ -49,6 +49,7 @@ func (c *fakeConsumer) expectBodies(t *testing.T, bodies ...string) {
 }
 
 func TestDurableResumesOnAnotherNode(t *testing.T) {
+	t.Parallel()
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
@@ -81,6 +82,7 @@ func TestDurableResumesOnAnotherNode(t *testing.T) {
 }
 
 func TestDurableNamesAreScopedByOwner(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	// These ids would collide if identity and name were simply concatenated.
 	ids := []bridge.DurableID{{Identity: "a", Name: "bc"}, {Identity: "ab", Name: "c"}, {Name: "abc"}, {Identity: "abc", Name: ""}, {Identity: "1:a", Name: "bc"}}
@@ -100,6 +102,7 @@ func TestDurableNamesAreScopedByOwner(t *testing.T) {
 }
 
 func TestDurableChangesAreRefused(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
 	c := newFakeConsumer(1)
@@ -127,6 +130,7 @@ func TestDurableChangesAreRefused(t *testing.T) {
 }
 
 func TestDurableLimit(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Durables = 2 })
 	c := newFakeConsumer(1)
 	for _, name := range []string{"one", "two", "one"} {
@@ -138,6 +142,8 @@ func TestDurableLimit(t *testing.T) {
 }
 
 func TestDurableDelete(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newTestNode(t, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
 	route := node.route("/topic-store/a", router.Subscribe)
@@ -145,8 +151,7 @@ func TestDurableDelete(t *testing.T) {
 		t.Errorf("deleting an unknown subscription: got %v, want %v", err, bridge.ErrNoDurable)
 	}
 	c := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lost: make(chan error, 1)}
-	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
-	s, err := node.SubscribeDurable(route, "", id, nil, message.View{Version: frame.V12, Destination: "d"}, 1, hold, c)
+	s, err := node.SubscribeDurable(route, "", id, nil, message.View{Version: frame.V12, Destination: "d"}, 1, defaultHold, c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,6 +176,7 @@ func (l *lossReportingConsumer) Lost(err error) { l.lost <- err }
 // TestRedeliveredAfterUncleanShutdown checks that messages stored before a start are flagged as redelivered only if the
 // previous shutdown was unclean.
 func TestRedeliveredAfterUncleanShutdown(t *testing.T) {
+	t.Parallel()
 	for _, clean := range []bool{true, false} {
 		srv := startNATS(t)
 		node := newNodeOn(t, srv, nil)
@@ -196,6 +202,7 @@ func TestRedeliveredAfterUncleanShutdown(t *testing.T) {
 // TestWatermarksSurviveCleanShutdown checks that a watermark set after a crash survives later clean shutdowns until all
 // subscriptions have read past it.
 func TestWatermarksSurviveCleanShutdown(t *testing.T) {
+	t.Parallel()
 	srv := startNATS(t)
 	streams := map[string]string{"/topic-store/a": "STORE", "/topic/a": "DURABLE_TOPICS", "/topic/kept": "TOPICS"}
 	run := func(clean bool, watermarks map[string]uint64, action func(node *testNode, destination string, c *fakeConsumer)) map[string]uint64 {
@@ -235,6 +242,7 @@ func TestWatermarksSurviveCleanShutdown(t *testing.T) {
 // TestUnackedAreRedeliveredFirstAfterCrash checks that a new bridge redelivers the unacked messages of a crashed bridge
 // at once, before newer messages, and does not redeliver acked messages.
 func TestUnackedAreRedeliveredFirstAfterCrash(t *testing.T) {
+	t.Parallel()
 	srv := startNATS(t)
 	node := newNodeOn(t, srv, nil)
 	id := bridge.DurableID{Name: "n"}

@@ -42,9 +42,6 @@ func (b *Bridge) PublishTopic(route router.Route, headers []frame.Header, body [
 	return b.NewSender().Topic(route, headers, body, origin, nil)
 }
 
-// AfterPublish calls done when NATS has everything that was sent before.
-func (b *Bridge) AfterPublish(done func(error)) { b.NewSender().Flush(done) }
-
 // Dispatch delivers a message to the receivers of its subject, bypassing NATS.
 func (b *Bridge) Dispatch(m *nats.Msg) {
 	b.topics.mu.Lock()

@@ -8,14 +8,14 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
-	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/test/faultproxy"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // externalNode is a bridge on an external NATS server. It connects through a proxy that can simulate network failures.
@@ -39,13 +39,7 @@ func newExternalNode(t *testing.T, srv *server.Server, configure func(*bridge.Co
 	if node.router, err = router.New(router.DefaultConfig()); err != nil {
 		t.Fatal(err)
 	}
-	if node.nc, err = nats.Connect(srv.ClientURL()); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(node.nc.Close)
-	if node.js, err = jetstream.New(node.nc); err != nil {
-		t.Fatal(err)
-	}
+	node.nc, node.js = natstest.Connect(t, srv.ClientURL())
 	cfg := config.DefaultNATS()
 	cfg.URL = node.proxy.Addr()
 	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: slog.New(slog.DiscardHandler)})
@@ -64,7 +58,7 @@ func (node *externalNode) startBridge(configure func(*bridge.Config)) {
 	cfg := bridge.Config{
 		Broker: b, Router: node.router,
 		Logger:         slog.New(slog.DiscardHandler),
-		PublishTimeout: patience,
+		PublishTimeout: poll.Timeout,
 		RequestTimeout: 5 * time.Second,
 		Queues:         bridge.QueueConfig{DedupWindow: time.Minute, Settings: queuesOfSize(1 << 20)},
 	}
@@ -85,7 +79,7 @@ func (node *externalNode) startBridge(configure func(*bridge.Config)) {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		node.Stop(ctx)
-		if err := b.Stop(patience, broker.Marks{}); err != nil {
+		if err := b.Stop(poll.Timeout, broker.Marks{}); err != nil {
 			node.t.Error(err)
 		}
 	})
@@ -94,7 +88,7 @@ func (node *externalNode) startBridge(configure func(*bridge.Config)) {
 // waitDisconnected waits until all the bridge's connections have noticed the outage.
 func (node *externalNode) waitDisconnected() {
 	node.t.Helper()
-	eventually(node.t, "connected", func() (got, want any) {
+	poll.Equal(node.t, "connected", func() (got, want any) {
 		return node.broker.Data.IsConnected() || node.broker.Control.IsConnected() || node.broker.Wide.IsConnected(), false
 	})
 }
@@ -152,7 +146,7 @@ func (node *externalNode) expectStoredInOrder(stream string, count int) {
 // waitForStored waits until the stream holds count messages.
 func (node *externalNode) waitForStored(stream string, count uint64) {
 	node.t.Helper()
-	eventually(node.t, "messages stored", func() (got, want any) {
+	poll.Equal(node.t, "messages stored", func() (got, want any) {
 		s, err := node.js.Stream(node.t.Context(), stream)
 		if err != nil {
 			return err, count

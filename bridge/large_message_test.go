@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // maxPullBytes is the byte limit of one pull request.
@@ -46,6 +47,7 @@ func (node *testNode) countPulls() (count func() int) {
 // TestLargeMessageAfterSmallOnesNeedsFewPulls checks that a message above a pull's byte limit causes no busy loop. Such
 // a message ends every limited pull that reaches it, so the subscription must fetch it with a separate pull.
 func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
+	t.Parallel()
 	const maxPulls = 12 // a busy loop would send thousands
 	node := newTestNode(t, nil)
 	large := strings.Repeat("x", 3*maxPullBytes/2)
@@ -73,7 +75,7 @@ func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 		}
 		for _, want := range []string{large, "after"} {
 			if _, got := c.next(t); got != want {
-				t.Fatalf("%d small messages: got %.20q of %d octets, want %d octets", smallCount, got, len(got), len(want))
+				t.Fatalf("%d small messages: got %.20q of %d bytes, want %d bytes", smallCount, got, len(got), len(want))
 			}
 		}
 		if got := pulls(); got > maxPulls {
@@ -89,19 +91,13 @@ func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 func (node *testNode) waitForPending(queue string, messages uint64) {
 	node.t.Helper()
 	stream := bridge.QueueStream(node.route(queue, router.Send).Channel)
-	for deadline := time.Now().Add(patience); ; {
+	poll.Equal(node.t, "pending messages", func() (got, want any) {
 		c, err := node.js.Consumer(node.t.Context(), stream, "stomp")
 		if err != nil {
 			node.t.Fatal(err)
 		}
-		got := c.CachedInfo().NumPending
-		if got == messages {
-			return
-		}
-		if time.Now().After(deadline) {
-			node.t.Fatalf("JetStream counts %d messages pending, want %d", got, messages)
-		}
-	}
+		return c.CachedInfo().NumPending, messages
+	})
 }
 
 // trackingConsumer is a fakeConsumer that records whether it has received a message.
@@ -118,6 +114,7 @@ func (c *trackingConsumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
 // TestLargeMessageWithLaggingPendingCount checks that there is no busy loop while JetStream's pending count lags. In
 // that state a no-wait pull finds no messages, and a pull with a byte limit is told that the next message is too large.
 func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
+	t.Parallel()
 	const stream, maxPulls = "LAG", 100 // a busy loop would send thousands of pulls
 	node := newTestNode(t, nil)
 	large := strings.Repeat("x", 3*maxPullBytes/2)
@@ -167,7 +164,7 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 		s.Stop(c.takeUnacked)
 	}()
 	if _, got := c.next(t); got != large {
-		t.Errorf("got %.20q of %d octets, want %d octets", got, len(got), len(large))
+		t.Errorf("got %.20q of %d bytes, want %d bytes", got, len(got), len(large))
 	}
 	if got := len(pulls); got > maxPulls {
 		t.Errorf("%d pull requests, want at most %d", got, maxPulls)
@@ -177,6 +174,7 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 // TestLargeMessagesWithManyConsumersNeedFewPulls checks that there is no busy loop when a large message ends the pulls
 // of several subscriptions on one queue.
 func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
+	t.Parallel()
 	const consumers, messages, maxPulls = 8, 40, 400
 	node := newTestNode(t, nil)
 	large := strings.Repeat("x", 3*maxPullBytes/2)
@@ -218,6 +216,7 @@ func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
 // TestPullByteLimitReachedExactly checks that delivery continues when messages use up a pull's byte limit exactly.
 // JetStream ends such a pull without a status message.
 func TestPullByteLimitReachedExactly(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name   string
 		excess int // bytes above the pull's limit
@@ -276,6 +275,7 @@ func (c *fakeConsumer) deliverySize(subject string, i int) int {
 // TestPrefetchIsNeverExceeded checks that a subscription holds no more than its prefetch. The server reports the end of
 // a pull after its last message, when the next pull may already be in flight, and the two must not be confused.
 func TestPrefetchIsNeverExceeded(t *testing.T) {
+	t.Parallel()
 	const prefetch, acked, remaining = 10, 20, 100
 	node := newTestNode(t, nil)
 	// After a large message, pulls ask for few messages.
@@ -303,7 +303,7 @@ func TestPrefetchIsNeverExceeded(t *testing.T) {
 	for i := range remaining { // The second consumer must get all messages beyond the first one's prefetch.
 		select {
 		case <-second.received:
-		case <-time.After(patience):
+		case <-time.After(poll.Timeout):
 			t.Fatalf("the consumer holds %d messages, want %d: another has only %d of the other %d",
 				len(first.takeUnacked()), prefetch, i, remaining)
 		}

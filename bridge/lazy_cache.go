@@ -40,10 +40,3 @@ func (l *lazyCache[T]) get(name string, create func() (T, error)) (T, error) {
 	close(entry.ready)
 	return entry.value, entry.err
 }
-
-// drop forgets the thing of that name, so that it is made at its next use.
-func (l *lazyCache[T]) drop(name string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.entries, name)
-}

@@ -14,14 +14,20 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience is how long a test waits for what must happen at once; only a failing one waits that long.
-const patience = 20 * time.Second
+// shortInterval replaces the bridge's polling intervals in tests that wait for them.
+const shortInterval = 20 * time.Millisecond
+
+// defaultHold checks a subscription's unacked messages once a second and requeues them without a delay.
+var defaultHold = stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
 
 // testNode is a started Bridge on a real NATS server, with a native client of the same server.
 type testNode struct {
@@ -43,11 +49,7 @@ func newTestNode(t testing.TB, configure func(*bridge.Config)) *testNode {
 // newNodeOn starts a bridge on an existing in-process server, which several bridges may share.
 func newNodeOn(t testing.TB, srv *server.Server, configure func(*bridge.Config)) *testNode {
 	t.Helper()
-	nc, err := nats.Connect("", nats.InProcessServer(srv))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(nc.Close)
+	nc, _ := natstest.Connect(t, "", nats.InProcessServer(srv))
 	return startBridge(t, nc, inProcessBroker(t, srv), configure)
 }
 
@@ -62,7 +64,7 @@ func startBridge(t testing.TB, nc *nats.Conn, b *broker.Broker, configure func(*
 	cfg := bridge.Config{
 		Broker:         node.broker,
 		Logger:         slog.New(slog.DiscardHandler),
-		PublishTimeout: patience,
+		PublishTimeout: poll.Timeout,
 		Queues:         bridge.QueueConfig{DedupWindow: time.Minute},
 		Store:          bridge.StoreConfig{Subjects: "stomp.store.>"},
 	}
@@ -80,7 +82,7 @@ func startBridge(t testing.TB, nc *nats.Conn, b *broker.Broker, configure func(*
 		t.Fatal(err)
 	}
 	node.stop = sync.OnceValue(func() map[string]uint64 {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), poll.Timeout)
 		defer cancel()
 		return node.Stop(ctx)
 	})
@@ -102,11 +104,11 @@ func inProcessBroker(t testing.TB, srv nats.InProcessConnProvider) *broker.Broke
 // connectInProcess opens one of a Broker's connections.
 func connectInProcess(t testing.TB, srv nats.InProcessConnProvider) *broker.Conn {
 	t.Helper()
-	nc, err := nats.Connect("", nats.InProcessServer(srv))
+	nc, err := nats.Connect("", nats.InProcessServer(srv), nats.Timeout(poll.Timeout))
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := broker.NewConn(nc, patience)
+	c, err := broker.NewConn(nc, poll.Timeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,17 +125,8 @@ func startNATS(t testing.TB) *server.Server {
 // startNATSWith starts a JetStream server with the given options, and stops it when the test ends.
 func startNATSWith(t testing.TB, opts server.Options) *server.Server {
 	t.Helper()
-	opts.JetStream, opts.StoreDir, opts.NoSigs, opts.NoLog = true, t.TempDir(), true, true
-	srv, err := server.NewServer(&opts)
-	if err != nil {
-		t.Fatal(err)
-	}
-	srv.Start()
-	t.Cleanup(func() { srv.Shutdown(); srv.WaitForShutdown() })
-	if !srv.ReadyForConnections(patience) {
-		t.Fatal("NATS is not ready")
-	}
-	return srv
+	opts.JetStream = true
+	return natstest.Start(t, &opts)
 }
 
 func (node *testNode) route(destination string, use router.Use) router.Route {
@@ -151,7 +144,7 @@ func awaitResult(t testing.TB, operation string, result <-chan error) error {
 	select {
 	case err := <-result:
 		return err
-	case <-time.After(patience):
+	case <-time.After(poll.Timeout):
 		t.Fatalf("%s: no result", operation)
 		return nil
 	}
@@ -174,27 +167,13 @@ func header(name, value string) frame.Header {
 	return frame.Header{Name: []byte(name), Value: []byte(value)}
 }
 
-// eventually waits until got is want.
-func eventually(t testing.TB, what string, f func() (got, want any)) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(2 * time.Millisecond) {
-		got, want := f()
-		if got == want {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: got %v, want %v", what, got, want)
-		}
-	}
-}
-
 // newPeer starts another bridge on the same NATS server.
 func (node *testNode) newPeer() *testNode {
 	node.t.Helper()
 	peer := &testNode{t: node.t, nc: node.nc, js: node.js, broker: inProcessBroker(node.t, node.nc.Opts.InProcessServer), router: node.router}
 	peer.Bridge = bridge.New(bridge.Config{
 		Broker: peer.broker, Router: node.router,
-		Logger: slog.New(slog.DiscardHandler), PublishTimeout: patience, RequestTimeout: 30 * time.Second,
+		Logger: slog.New(slog.DiscardHandler), PublishTimeout: poll.Timeout, RequestTimeout: 30 * time.Second,
 		Queues: bridge.QueueConfig{DedupWindow: time.Minute},
 	})
 	if err := peer.Start(node.t.Context()); err != nil {

@@ -14,11 +14,15 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestPubAcksLost checks that messages whose PubAcks were lost before a disconnect are stored once, ahead of later
 // messages.
 func TestPubAcksLost(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	stream := bridge.QueueStream("acks")
 	results := make(chan error, 1_000)
@@ -40,6 +44,7 @@ func TestPubAcksLost(t *testing.T) {
 
 // TestBatchAckLost checks that a batch is stored once although its PubAck is lost.
 func TestBatchAckLost(t *testing.T) {
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	stream := bridge.QueueStream("batch")
 	results := make(chan error, 1)
@@ -61,6 +66,8 @@ func TestBatchAckLost(t *testing.T) {
 
 // TestSendDuringOutage checks that SENDs during an outage complete only after the reconnect, and are stored in order.
 func TestSendDuringOutage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	stream := bridge.QueueStream("down")
 	results := make(chan error, 1_000)
@@ -81,6 +88,7 @@ func TestSendDuringOutage(t *testing.T) {
 // TestRepeatedDisconnects checks that the messages of several producers are stored once and in order across repeated
 // disconnects.
 func TestRepeatedDisconnects(t *testing.T) {
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	const producers, count = 3, 800
 	results := make(chan error, producers*count)
@@ -103,6 +111,8 @@ func TestRepeatedDisconnects(t *testing.T) {
 // TestTopicSendsDuringOutage checks that topic SENDs with a receipt wait for the reconnect, while those without are
 // dropped and counted.
 func TestTopicSendsDuringOutage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	sub, err := node.nc.SubscribeSync("t")
 	if err != nil {
@@ -136,7 +146,7 @@ func TestTopicSendsDuringOutage(t *testing.T) {
 	expectSuccesses(t, results, 3)
 	publish("4", false)
 	for _, want := range []string{"1", "2", "3", "4"} {
-		m, err := sub.NextMsg(patience)
+		m, err := sub.NextMsg(poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -152,6 +162,8 @@ func TestTopicSendsDuringOutage(t *testing.T) {
 // TestConfirmationLost checks that a topic SEND whose flush gets no response is not confirmed, and is sent again after
 // the reconnect.
 func TestConfirmationLost(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	sub, err := node.nc.SubscribeSync("t")
 	if err != nil {
@@ -166,7 +178,7 @@ func TestConfirmationLost(t *testing.T) {
 	if err := sender.Topic(node.route("/topic/t", router.Send), nil, []byte("x"), "", func(err error) { results <- err }); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := sub.NextMsg(patience); err != nil {
+	if _, err := sub.NextMsg(poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
 	node.proxy.Disconnect()
@@ -177,7 +189,7 @@ func TestConfirmationLost(t *testing.T) {
 	}
 	node.proxy.Restore()
 	expectSuccesses(t, results, 1)
-	if _, err := sub.NextMsg(patience); err != nil {
+	if _, err := sub.NextMsg(poll.Timeout); err != nil {
 		t.Errorf("the message was not sent again: %v", err)
 	}
 }
@@ -185,6 +197,8 @@ func TestConfirmationLost(t *testing.T) {
 // TestPublishTimeoutDuringOutage checks that SENDs fail when an outage lasts longer than the publish timeout, and work
 // again afterwards.
 func TestPublishTimeoutDuringOutage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), func(cfg *bridge.Config) { cfg.PublishTimeout = 3 * time.Second })
 	results := make(chan error, 2)
 	node.sendRange("/queue/late", 0, 1, results)
@@ -202,7 +216,7 @@ func TestPublishTimeoutDuringOutage(t *testing.T) {
 		t.Errorf("topic: got %v, want %v", err, stream.ErrTimeout)
 	}
 	node.proxy.Restore()
-	eventually(t, "a message after the outage", func() (got, want any) {
+	poll.Equal(t, "a message after the outage", func() (got, want any) {
 		node.sendRange("/queue/late", 2, 3, results)
 		return awaitResult(t, "the queue", results), nil
 	})
@@ -210,6 +224,7 @@ func TestPublishTimeoutDuringOutage(t *testing.T) {
 
 // TestAbandonFailsPendingSends checks that Abandon fails all SENDs that wait for NATS.
 func TestAbandonFailsPendingSends(t *testing.T) {
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	results := make(chan error, 10)
 	node.sendRange("/queue/stop", 0, 1, results)
@@ -230,6 +245,8 @@ func TestAbandonFailsPendingSends(t *testing.T) {
 // TestBrowseResumesAfterOutage checks that browsing a queue continues after the last delivered message when the
 // connection is restored.
 func TestBrowseResumesAfterOutage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	const count, bodySize = 40, 10_000
 	for i := range count {
@@ -270,6 +287,8 @@ func TestBrowseResumesAfterOutage(t *testing.T) {
 // TestAcksDuringOutage checks that acks and nacks wait for the reconnect. Those sent before the outage are not
 // repeated, because another client may have the message by now.
 func TestAcksDuringOutage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	sub, err := node.nc.SubscribeSync("held.*")
 	if err == nil {
@@ -287,7 +306,7 @@ func TestAcksDuringOutage(t *testing.T) {
 	expectSubjects := func(subjects ...string) {
 		t.Helper()
 		for _, subject := range subjects {
-			m, err := sub.NextMsg(patience)
+			m, err := sub.NextMsg(poll.Timeout)
 			if err != nil {
 				t.Fatalf("%s: %v", subject, err)
 			}
@@ -313,6 +332,8 @@ func TestAcksDuringOutage(t *testing.T) {
 // TestUnconfirmedAckIsRetriedButNackIsNot checks that an ack is repeated until JetStream confirms it, while a nack is
 // sent only once.
 func TestUnconfirmedAckIsRetriedButNackIsNot(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	acks, err := node.nc.SubscribeSync("ack")
 	if err != nil {
@@ -339,13 +360,13 @@ func TestUnconfirmedAckIsRetriedButNackIsNot(t *testing.T) {
 		}
 	}
 	for range 2 { // Ignore the first two attempts.
-		if _, err := acks.NextMsg(patience); err != nil {
+		if _, err := acks.NextMsg(poll.Timeout); err != nil {
 			t.Fatal(err)
 		}
 	}
-	respond(acks.NextMsg(patience))
+	respond(acks.NextMsg(poll.Timeout))
 	expectSuccesses(t, results, 1)
-	respond(nacks.NextMsg(patience))
+	respond(nacks.NextMsg(poll.Timeout))
 	expectSuccesses(t, results, 1)
 	if repeats, _, _ := nacks.Pending(); repeats > 0 {
 		t.Errorf("the nack was repeated %d times", repeats)

@@ -21,6 +21,7 @@ func (busyResponder) DeliverRequest(*rpc.Incoming) string { return rpc.Responder
 // TestDeniedSubscriptionsAreNotConfirmed checks that a subscription fails if natstomp's NATS user lacks the permission,
 // and that other subscriptions are unaffected.
 func TestDeniedSubscriptionsAreNotConfirmed(t *testing.T) {
+	t.Parallel()
 	deny := &server.Permissions{Subscribe: &server.SubjectPermission{Deny: []string{"secret.>", "*.secret", "stomp.command.secret"}}}
 	node := newExternalNode(t, startNATSWith(t, server.Options{
 		Host: "127.0.0.1", Port: -1, NoAuthUser: "u", Users: []*server.User{{Username: "u", Password: "p", Permissions: deny}},

@@ -10,6 +10,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // withPolicy configures all queues with the given sharing policy.
@@ -22,10 +23,9 @@ func withPolicy(p stream.Policy) func(*bridge.Config) {
 // subscribeWithOptions subscribes to a queue and waits until the server has received the first pull.
 func (node *testNode) subscribeWithOptions(destination string, opts bridge.QueueOptions, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
-	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
 	view := message.View{Version: frame.V12, Destination: destination}
 	before := node.Stats().Pulls
-	s, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, hold, opts, c)
+	s, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultHold, opts, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -46,6 +46,7 @@ func (c *fakeConsumer) expectNumbers(t *testing.T, first, last int) {
 // TestExclusiveQueueFailoverKeepsOrder checks that the next subscription on an exclusive queue receives its
 // predecessor's unacked messages before newer ones.
 func TestExclusiveQueueFailoverKeepsOrder(t *testing.T) {
+	t.Parallel()
 	const queue, unacked, messages = "/queue/exclusive", 20, 100
 	node := newTestNode(t, withPolicy(stream.Exclusive))
 	first, second := newFakeConsumer(unacked), newFakeConsumer(messages)
@@ -72,6 +73,7 @@ func TestExclusiveQueueFailoverKeepsOrder(t *testing.T) {
 // TestPrioritizedQueueBurst checks that during a burst the subscription with the highest priority receives all messages
 // up to its prefetch, and the other subscription receives the remainder.
 func TestPrioritizedQueueBurst(t *testing.T) {
+	t.Parallel()
 	const queue, highPrefetch, messages = "/queue/prioritized", 600, 1_000
 	node := newTestNode(t, withPolicy(stream.Prioritized))
 	low, high := newFakeConsumer(messages), newFakeConsumer(highPrefetch)
@@ -98,6 +100,7 @@ func TestPrioritizedQueueBurst(t *testing.T) {
 // TestStoppedPrioritizedSubscriptionWithCatchAll checks that no message gets stuck in the pulls of a stopped
 // high-priority subscription. A subscriber to ">" keeps these pulls open, and JetStream serves them first.
 func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
+	t.Parallel()
 	const queue, messages = "/queue/wide", 50
 	node := newTestNode(t, withPolicy(stream.Prioritized))
 	if _, err := node.nc.SubscribeSync(">"); err != nil {
@@ -116,11 +119,11 @@ func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	begin := time.Now()
+	start := time.Now()
 	for range messages {
 		low.next(t)
 	}
-	if took := time.Since(begin); took > 5*time.Second {
+	if took := time.Since(start); tier.IsLong() && took > 5*time.Second {
 		t.Errorf("the last message came after %s", took)
 	}
 	low.close()

@@ -15,6 +15,7 @@ import (
 // TestPublishIgnoresRepliesOtherThanPubAck checks that replies from a service on a queue's subject are not mistaken for
 // the PubAck.
 func TestPublishIgnoresRepliesOtherThanPubAck(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	for _, ack := range []string{`{"stream":"X","seq":1}`, `{"error":{"code":503,"err_code":10077,"description":"full"},"stream":"X","seq":0}`} {
 		got := make(chan string, 2)
@@ -49,6 +50,7 @@ func TestPublishIgnoresRepliesOtherThanPubAck(t *testing.T) {
 
 // TestClientsCannotSetNATSControlHeaders checks that client headers such as Nats-Rollup have no effect on JetStream.
 func TestClientsCannotSetNATSControlHeaders(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	for i := range 3 {
 		if err := node.send("/queue/rollup", fmt.Sprint(i)); err != nil {
@@ -76,6 +78,7 @@ func TestClientsCannotSetNATSControlHeaders(t *testing.T) {
 // TestPubAckOfAnotherStreamIsIgnored checks that a PubAck that a service relays from its own stream does not confirm a
 // SEND.
 func TestPubAckOfAnotherStreamIsIgnored(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/queue/a", "1")
 	info, err := node.Streams.Info(t.Context(), bridge.QueueStream("a"))

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/natstomp/natstomp/bridge/browse"
 	"github.com/natstomp/natstomp/bridge/message"
@@ -38,7 +39,7 @@ var ErrQueueName = errors.New("stream name is taken")
 type queueManager struct {
 	b               *Bridge
 	usage           *usageTracker
-	creations       lazyCache[struct{}] // by stream name; merges concurrent attempts to create a queue
+	creations       singleflight.Group // by stream name; merges concurrent attempts to create a queue
 	expiryLoop      sync.WaitGroup
 	ctx             context.Context // cancelled when this node should stop deleting queues
 	cancel          context.CancelFunc
@@ -163,8 +164,7 @@ func (qs *queueManager) ensure(q *queue) error {
 	if q.ready.Load() {
 		return nil
 	}
-	_, err := qs.creations.get(q.Name, func() (struct{}, error) { return struct{}{}, qs.b.Streams.Retry(q.Ensure) })
-	qs.creations.drop(q.Name)
+	_, err, _ := qs.creations.Do(q.Name, func() (any, error) { return nil, qs.b.Streams.Retry(q.Ensure) })
 	if err != nil && !q.IsKnown() && q.Window.Retire() {
 		qs.forget(q) // The queue never existed, so it must not count towards the limit.
 	}

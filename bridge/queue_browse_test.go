@@ -12,6 +12,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // fakeBrowser is a browse.Receiver with a limited amount of buffer space.
@@ -55,7 +56,7 @@ func (b *fakeBrowser) next(t *testing.T) string {
 		return tail
 	case err := <-b.lost:
 		t.Fatal(err)
-	case <-time.After(patience):
+	case <-time.After(poll.Timeout):
 		t.Fatal("no message")
 	}
 	return ""
@@ -73,6 +74,7 @@ func (node *testNode) browse(destination string, browser *fakeBrowser) *browse.R
 // TestBrowse checks that browsing a queue in use shows all remaining messages and consumes none, with and without
 // direct access to the stream.
 func TestBrowse(t *testing.T) {
+	t.Parallel()
 	for _, direct := range []bool{true, false} {
 		t.Run(fmt.Sprintf("direct %t", direct), func(t *testing.T) {
 			const messages = 700
@@ -136,6 +138,7 @@ func TestBrowse(t *testing.T) {
 }
 
 func TestBrowseWaitsForBufferSpace(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	const messages = 50
 	for range messages {
@@ -161,6 +164,7 @@ func TestBrowseWaitsForBufferSpace(t *testing.T) {
 }
 
 func TestBrowseStopsWithoutBufferSpace(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	if err := node.send("/queue/stuck", "x"); err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 var collidingChannels = [2]string{strings.Repeat("v", 60) + "21701", strings.Repeat("v", 60) + "141902"}
 
 func TestQueueWithCollidingStreamNameIsRejected(t *testing.T) {
+	t.Parallel()
 	if a, b := bridge.QueueStream(collidingChannels[0]), bridge.QueueStream(collidingChannels[1]); a != b {
 		t.Fatalf("test setup: the stream names %s and %s do not collide", a, b)
 	}
@@ -46,6 +47,7 @@ func TestQueueWithCollidingStreamNameIsRejected(t *testing.T) {
 }
 
 func TestQueueDoesNotTakeOverAForeignStream(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	_, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{
 		Name: bridge.QueueStream("mine"), Subjects: []string{"theirs"}, Retention: jetstream.WorkQueuePolicy,

@@ -14,11 +14,13 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestNodesCreateQueueConcurrently checks that nodes with different settings can create and use one queue at the same
 // time without overwriting each other's stream or consumer.
 func TestNodesCreateQueueConcurrently(t *testing.T) {
+	t.Parallel()
 	srv := startExternalNATS(t)
 	var nodes []*externalNode
 	for i := range 4 {
@@ -92,6 +94,7 @@ func queueMaxBytes(t *testing.T, node *externalNode, channel string) int64 {
 // TestExistingStreamOrConsumerForQueue checks that an unsuitable existing stream or consumer is rejected, and that a
 // suitable stream is used.
 func TestExistingStreamOrConsumerForQueue(t *testing.T) {
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	limits := jetstream.StreamConfig{Name: bridge.QueueStream("limits"), Subjects: []string{"stomp.queue.limits"}}
 	push := jetstream.StreamConfig{Name: bridge.QueueStream("push"), Subjects: []string{"stomp.queue.push"}, Retention: jetstream.WorkQueuePolicy}
@@ -128,6 +131,7 @@ func TestExistingStreamOrConsumerForQueue(t *testing.T) {
 
 // TestQueueTooLargeForServer checks the error when the server cannot reserve a queue's storage.
 func TestQueueTooLargeForServer(t *testing.T) {
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), func(cfg *bridge.Config) { cfg.Queues.Settings = queuesOfSize(1 << 60) })
 	if err := node.send("/queue/huge", "x"); !errors.Is(err, stream.ErrNoRoom) {
 		t.Errorf("got %v, want %v", err, stream.ErrNoRoom)
@@ -137,6 +141,8 @@ func TestQueueTooLargeForServer(t *testing.T) {
 // TestPullsResumeAfterOutage checks that after an outage a subscription stays within its credit, that an ack sent
 // during the outage is not lost, and that messages that may have been delivered are flagged as redelivered.
 func TestPullsResumeAfterOutage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	c := newFakeConsumer(1)
 	s := node.subscribe("/queue/resume", c)
@@ -187,6 +193,8 @@ func TestPullsResumeAfterOutage(t *testing.T) {
 // TestConfirmedAckDuringOutage checks that acks are confirmed after a reconnect if they were sent during the outage or
 // their response was lost.
 func TestConfirmedAckDuringOutage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	c := newFakeConsumer(10)
 	s := node.subscribe("/queue/confirm", c)
@@ -213,6 +221,8 @@ func TestConfirmedAckDuringOutage(t *testing.T) {
 // TestDeletedQueueConsumerIsRecreated checks that a subscription continues after a native client deletes the queue's
 // consumer, and then its stream.
 func TestDeletedQueueConsumerIsRecreated(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	stream := bridge.QueueStream("again")
 	c := newFakeConsumer(1)
@@ -249,6 +259,7 @@ func TestDeletedQueueConsumerIsRecreated(t *testing.T) {
 // TestStreamMissingAtStartupIsReported checks that a stream that has a watermark but is missing from the embedded store
 // is reported as lost.
 func TestStreamMissingAtStartupIsReported(t *testing.T) {
+	t.Parallel()
 	stream := bridge.QueueStream("was")
 	log := &logBuffer{}
 	node := newTestNode(t, func(cfg *bridge.Config) {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/stream"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // streamMessageCount returns the number of messages in a stream, or 0 if it does not exist.
@@ -34,6 +36,8 @@ func (node *testNode) sendWithOptions(destination, body string, opts bridge.Send
 }
 
 func TestDelayedMessagesAreNeverEarly(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newTestNode(t, nil)
 	c := newFakeConsumer(100)
 	s := node.subscribe("/queue/later", c)
@@ -81,7 +85,8 @@ func (node *testNode) storeDelayed(queue string, messages int) {
 // TestDelayedMessagesUseNoCredit checks that a client with a prefetch of 1 reaches a message behind thousands of
 // delayed ones without one pull for each.
 func TestDelayedMessagesUseNoCredit(t *testing.T) {
-	const delayed = 10_000
+	t.Parallel()
+	delayed := tier.Pick(5_000, 10_000, 10_000)
 	node := newTestNode(t, nil)
 	node.storeDelayed("/queue/behind", delayed)
 	if err := node.send("/queue/behind", "now"); err != nil {
@@ -94,7 +99,7 @@ func TestDelayedMessagesUseNoCredit(t *testing.T) {
 	if _, body := c.next(t); body != "now" {
 		t.Errorf("got %q, want now", body)
 	}
-	if pulls := node.Stats().Pulls - before; pulls > delayed/50 {
+	if pulls := node.Stats().Pulls - before; pulls > uint64(delayed/50) {
 		t.Errorf("%d requests for %d messages", pulls, delayed)
 	}
 }
@@ -102,6 +107,8 @@ func TestDelayedMessagesUseNoCredit(t *testing.T) {
 // TestSteadyDelayedSendsDoNotStarveDueMessages checks that due messages arrive during a steady flow of delayed ones.
 // JetStream checks for due messages only some time after the last nack with a delay.
 func TestSteadyDelayedSendsDoNotStarveDueMessages(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	const delay = 300 * time.Millisecond
 	node := newTestNode(t, nil)
 	c := newFakeConsumer(1)
@@ -139,6 +146,8 @@ func TestSteadyDelayedSendsDoNotStarveDueMessages(t *testing.T) {
 // TestDelayedMessageSurvivesStoppedSubscriptions checks that a delayed message arrives when due, although the
 // subscriptions that received it too early have stopped.
 func TestDelayedMessageSurvivesStoppedSubscriptions(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newTestNode(t, nil)
 	due := time.Now().Add(time.Second)
 	if err := node.sendWithOptions("/queue/left", "x", bridge.SendOptions{Delay: time.Second}); err != nil {
@@ -158,6 +167,7 @@ func TestDelayedMessageSurvivesStoppedSubscriptions(t *testing.T) {
 // TestDelayMustBeShorterThanMaxAge checks that a delay is rejected if the message would age out before it is due.
 // JetStream counts the age from the SEND.
 func TestDelayMustBeShorterThanMaxAge(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxAge: time.Minute} }
 	})
@@ -178,6 +188,8 @@ func TestDelayMustBeShorterThanMaxAge(t *testing.T) {
 }
 
 func TestMessageExpiry(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newTestNode(t, nil)
 	now := time.Now()
 	for i, opts := range []bridge.SendOptions{
@@ -200,13 +212,14 @@ func TestMessageExpiry(t *testing.T) {
 	if err := node.sendWithOptions("/queue/dead", "x", bridge.SendOptions{TTL: 1100 * time.Millisecond}); err != nil {
 		t.Fatal(err)
 	}
-	comesTrue(t, "the message expires", func() bool { return node.streamMessageCount(bridge.QueueStream("dead")) == 0 })
+	poll.True(t, "the message expires", func() bool { return node.streamMessageCount(bridge.QueueStream("dead")) == 0 })
 	if lifetime := time.Since(sent); lifetime < 1100*time.Millisecond {
 		t.Errorf("the message expired after %s, want at least 1.1 s", lifetime)
 	}
 }
 
 func TestBatchSkipsDuplicates(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	batch := func(ids ...string) error {
 		var sends []bridge.Send
@@ -240,6 +253,7 @@ func TestBatchSkipsDuplicates(t *testing.T) {
 }
 
 func TestDedupIsScopedByIdentityAndQueue(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	for i, tt := range []struct {
 		destination, identity, id string

@@ -66,7 +66,7 @@ func (q *queue) hasExpired() bool {
 // runExpiryLoop periodically deletes expired queues with their messages, until the manager stops.
 func (qs *queueManager) runExpiryLoop() {
 	lastDiscovery := time.Now()
-	for tick := range stream.Ticks(qs.ctx, defaultExpiryInterval) {
+	for tick := range stream.Ticks(qs.ctx, qs.b.cfg.ExpiryInterval) {
 		qs.announceUsedQueues(tick)
 		if time.Since(lastDiscovery) > discoveryInterval {
 			lastDiscovery = time.Now()
@@ -100,7 +100,9 @@ func (qs *queueManager) announceUsedQueues(tick int) {
 		return // With an embedded server, the other nodes cannot outlive this node.
 	}
 	for _, q := range qs.list() {
-		if expires := q.expiry(); expires > 0 && tick%max(int(expires/noticesPerExpiry/defaultExpiryInterval), 1) == 0 && !q.Window.IsUnused() {
+		expires := q.expiry()
+		ticksPerNotice := max(int(expires/noticesPerExpiry/qs.b.cfg.ExpiryInterval), 1)
+		if expires > 0 && tick%ticksPerNotice == 0 && !q.Window.IsUnused() {
 			_ = qs.usage.publishNotice(noticeUsed, q.channel) // While NATS is unavailable, the queue cannot be deleted either.
 		}
 	}

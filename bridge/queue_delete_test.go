@@ -21,6 +21,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // withExpiry configures all queues to be deleted after the given idle time.
@@ -60,18 +62,6 @@ func (node *testNode) queueExists(channel string) bool {
 	return err == nil
 }
 
-// comesTrue waits until a condition holds.
-func comesTrue(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(patience); !holds(); <-tick.C {
-		if time.Now().After(deadline) {
-			t.Fatal("it never came about: " + what)
-		}
-	}
-}
-
 // sendAsync sends a message and returns a channel that receives the result.
 func (node *testNode) sendAsync(destination, body string) <-chan error {
 	c := make(chan error, 1)
@@ -95,6 +85,8 @@ func (node *testNode) ackAllAndStop(s *stream.Subscription, c *fakeConsumer) {
 // receives every confirmed message. Two nodes try to delete the queues continuously while subscriptions come and go on
 // both.
 func TestEagerDeletion(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	srv := startNATS(t)
 	checkEagerDeletion(t, newNodeOn(t, srv, nil), newNodeOn(t, srv, nil))
 }
@@ -102,10 +94,7 @@ func TestEagerDeletion(t *testing.T) {
 func checkEagerDeletion(t *testing.T, nodes ...*testNode) {
 	t.Helper()
 	const queues = 4
-	rounds := 60
-	if testing.Short() {
-		rounds = 15
-	}
+	rounds := tier.Pick(20, 20, 60)
 	var subscribers, deleters sync.WaitGroup
 	var finished atomic.Bool
 	for n := range queues {
@@ -173,7 +162,7 @@ func runDeletionRound(receiver, sender *testNode, channel string, round int) err
 			case !strings.Contains(head, "redelivered:true"):
 				return fmt.Errorf("got %q, want %d-%d", tail, round, i)
 			}
-		case <-time.After(patience):
+		case <-time.After(poll.Timeout):
 			return fmt.Errorf("confirmed message %d did not arrive", i)
 		}
 	}
@@ -195,6 +184,8 @@ func (node *testNode) queueCreatedAt(channel string) time.Time {
 // TestExpiryWaitsForOtherNodes checks that a queue with a requested expiry exists as long as any node has a
 // subscription, and is deleted with its messages one expiry period later.
 func TestExpiryWaitsForOtherNodes(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
 	first, second := newFakeConsumer(10), newFakeConsumer(10)
@@ -215,7 +206,7 @@ func TestExpiryWaitsForOtherNodes(t *testing.T) {
 	stoppedAt := time.Now()
 	second.close()
 	otherSub.Stop(second.takeUnacked)
-	comesTrue(t, "the queue is deleted", func() bool { return !nodeB.queueExists("x") })
+	poll.True(t, "the queue is deleted", func() bool { return !nodeB.queueExists("x") })
 	if elapsed := time.Since(stoppedAt); elapsed < time.Second {
 		t.Errorf("deleted %v after its last consumer left, want 1s", elapsed)
 	}
@@ -237,6 +228,7 @@ func TestExpiryWaitsForOtherNodes(t *testing.T) {
 // TestExistingQueueIgnoresRequestedExpiry checks that a SUBSCRIBE cannot add an expiry to an existing queue, which may
 // hold other clients' messages.
 func TestExistingQueueIgnoresRequestedExpiry(t *testing.T) {
+	t.Parallel()
 	srv := startNATS(t)
 	nodes := []*testNode{newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)}
 	if err := nodes[0].send("/queue/old", "kept"); err != nil { // The second node does not know the queue yet.
@@ -260,9 +252,8 @@ func TestExistingQueueIgnoresRequestedExpiry(t *testing.T) {
 // subscribeWithExpiry subscribes to a queue and requests an idle expiry for it.
 func (node *testNode) subscribeWithExpiry(destination string, expires time.Duration, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
-	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
 	view := message.View{Version: frame.V12, Destination: destination}
-	s, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, hold, bridge.QueueOptions{Expires: expires}, c)
+	s, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultHold, bridge.QueueOptions{Expires: expires}, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -272,6 +263,8 @@ func (node *testNode) subscribeWithExpiry(destination string, expires time.Durat
 // TestQueuesExpire checks that a configured expiry deletes queues, unless they are declared or used by another node or
 // a native client.
 func TestQueuesExpire(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	srv := startNATS(t)
 	nodeA := newNodeOn(t, srv, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(channel string) bridge.QueueSettings {
@@ -302,7 +295,7 @@ func TestQueuesExpire(t *testing.T) {
 		placeholder.Stop(idleConsumer.takeUnacked)
 	}
 	nodeA.mustSend("/queue/sent", "x")
-	comesTrue(t, "the queue without consumer is deleted", func() bool { return !nodeA.queueExists("sent") })
+	poll.True(t, "the queue without consumer is deleted", func() bool { return !nodeA.queueExists("sent") })
 	<-time.After(2 * time.Second) // The other queues must survive this.
 	for _, channel := range []string{"kept", "native", "used"} {
 		if !nodeA.queueExists(channel) {
@@ -310,7 +303,7 @@ func TestQueuesExpire(t *testing.T) {
 		}
 	}
 	nodeB.ackAllAndStop(s, c)
-	comesTrue(t, "the queue is deleted after its last use", func() bool { return !nodeA.queueExists("used") })
+	poll.True(t, "the queue is deleted after its last use", func() bool { return !nodeA.queueExists("used") })
 	if err := nodeB.send("/queue/used", "y"); err != nil {
 		t.Errorf("SEND to a queue that another node deleted: %v", err)
 	}
@@ -319,6 +312,7 @@ func TestQueuesExpire(t *testing.T) {
 // TestRemovedSubjectIsRestored checks that a queue remains usable after a node crashed in the middle of deleting it,
 // having removed its subject.
 func TestRemovedSubjectIsRestored(t *testing.T) {
+	t.Parallel()
 	for i, got := range sendAfterSubjectRemoval(t, newTestNode(t, nil)) {
 		if got != i {
 			t.Fatalf("message %d: got %d", i, got)
@@ -372,6 +366,7 @@ func sendAfterSubjectRemoval(t *testing.T, node *testNode) (received []int) {
 }
 
 func TestQueueSettingsAreUpdatedAtStartup(t *testing.T) {
+	t.Parallel()
 	srv := startNATS(t)
 	first := newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Queues.Settings = queuesOfSize(1 << 20) })
 	if err := first.send("/queue/set", "x"); err != nil {
@@ -382,7 +377,7 @@ func TestQueueSettingsAreUpdatedAtStartup(t *testing.T) {
 			return bridge.QueueSettings{MaxBytes: 2 << 20, MaxAge: time.Hour, Policy: stream.Exclusive}
 		}
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	s, err := first.js.Stream(ctx, bridge.QueueStream("set"))
 	if err != nil {
@@ -406,6 +401,8 @@ func TestQueueSettingsAreUpdatedAtStartup(t *testing.T) {
 // TestUnresponsiveUserProtectsQueue checks that a paused node protects its queue while NATS has its subscription, and
 // that a wildcard subscriber does not.
 func TestUnresponsiveUserProtectsQueue(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	for subject, want := range map[string]error{
 		"_natstomp.users." + bridge.QueueStream("x"): bridge.ErrInUse,
 		"_natstomp.>": nil,
@@ -429,7 +426,7 @@ func TestUnresponsiveUserProtectsQueue(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			comesTrue(t, "the queue is deleted", func() bool { return node.ExpireQueue("x") == nil && !node.queueExists("x") })
+			poll.True(t, "the queue is deleted", func() bool { return node.ExpireQueue("x") == nil && !node.queueExists("x") })
 		})
 	}
 }

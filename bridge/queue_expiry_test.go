@@ -8,11 +8,14 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestRecreatedQueueDoesNotInheritExpiry checks that a node does not apply the cached expiry of a queue to a
 // replacement of the same name that has no expiry.
 func TestRecreatedQueueDoesNotInheritExpiry(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	node, c := newTestNode(t, nil), newFakeConsumer(1)
 	s := node.subscribeWithExpiry("/queue/x", time.Second, c)
@@ -26,7 +29,7 @@ func TestRecreatedQueueDoesNotInheritExpiry(t *testing.T) {
 	}
 	node.ackAllAndStop(s, c)
 	node.ackAllAndStop(node.subscribeWithExpiry("/queue/later", 2*time.Second, c), c)
-	comesTrue(t, "a queue with a longer expiry is deleted", func() bool { return !node.queueExists("later") })
+	poll.True(t, "a queue with a longer expiry is deleted", func() bool { return !node.queueExists("later") })
 	if !node.queueExists("x") {
 		t.Error("the queue without an expiry was deleted")
 	}
@@ -35,6 +38,7 @@ func TestRecreatedQueueDoesNotInheritExpiry(t *testing.T) {
 // TestExpiryCountsFromNodeCrash checks that the expiry period of a queue starts when the node with its only
 // subscription is lost, even if that subscription had been idle for a long time.
 func TestExpiryCountsFromNodeCrash(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	const expiry = 10 * time.Second
 	srv := startExternalNATS(t)
@@ -47,7 +51,7 @@ func TestExpiryCountsFromNodeCrash(t *testing.T) {
 	<-time.After(expiry * 3 / 4)
 	crashedAt := time.Now()
 	crashing.proxy.Disconnect()
-	comesTrue(t, "the queue is deleted", func() bool { return !survivor.queueExists("x") })
+	poll.True(t, "the queue is deleted", func() bool { return !survivor.queueExists("x") })
 	if elapsed := time.Since(crashedAt); elapsed <= expiry/2 {
 		t.Errorf("deleted %v after its consumer was lost, want about %v", elapsed, expiry)
 	}
@@ -59,6 +63,7 @@ func TestExpiryCountsFromNodeCrash(t *testing.T) {
 // TestDeadLetterQueuesHaveSeparateLimit checks that a client that rejects messages of many topics can neither create
 // unlimited dead-letter queues nor prevent the creation of ordinary queues.
 func TestDeadLetterQueuesHaveSeparateLimit(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.Limit = 2 })
 	c := newFakeConsumer(3)
 	defer node.ackAllAndStop(node.subscribeDurable("/topic-store/a/>", bridge.DurableID{Name: "n"}, nil, c), c)

@@ -15,10 +15,14 @@ import (
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestEagerDeletionExternal is TestEagerDeletion with two nodes on an external NATS server.
 func TestEagerDeletionExternal(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	srv := startExternalNATS(t)
 	checkEagerDeletion(t, newExternalNode(t, srv, nil).testNode, newExternalNode(t, srv, nil).testNode)
 }
@@ -26,6 +30,8 @@ func TestEagerDeletionExternal(t *testing.T) {
 // TestQueuesExpireDuringOutage checks that a node's subscription and pending SENDs continue on new queues if another
 // node deleted the old ones during an outage, and that the queues do not count as lost.
 func TestQueuesExpireDuringOutage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	srv := startExternalNATS(t)
 	node := newExternalNode(t, srv, withExpiry(3*time.Second))
 	c := newFakeConsumer(10)
@@ -38,7 +44,7 @@ func TestQueuesExpireDuringOutage(t *testing.T) {
 	node.waitDisconnected()
 	node.sendRange("/queue/sent", 1, 4, results)
 	newExternalNode(t, srv, withExpiry(3*time.Second))
-	comesTrue(t, "the queues are deleted", func() bool { return !node.queueExists("read") && !node.queueExists("sent") })
+	poll.True(t, "the queues are deleted", func() bool { return !node.queueExists("read") && !node.queueExists("sent") })
 	node.proxy.Restore()
 	expectSuccesses(t, results, 3)
 	if got, want := node.storedBodies(bridge.QueueStream("sent")), []string{"1", "2", "3"}; !slices.Equal(got, want) {
@@ -57,6 +63,7 @@ func TestQueuesExpireDuringOutage(t *testing.T) {
 
 // TestRemovedSubjectIsRestoredExternal is TestRemovedSubjectIsRestored on an external NATS server.
 func TestRemovedSubjectIsRestoredExternal(t *testing.T) {
+	t.Parallel()
 	received := sendAfterSubjectRemoval(t, newExternalNode(t, startExternalNATS(t), nil).testNode)
 	slices.Sort(received) // Messages in flight when the subject was restored may overtake earlier ones.
 	for i, got := range received {
@@ -69,6 +76,8 @@ func TestRemovedSubjectIsRestoredExternal(t *testing.T) {
 // TestHalfDeletedQueueIsEvicted checks that a queue can be evicted after a node crashed while deleting it, having
 // removed its subject.
 func TestHalfDeletedQueueIsEvicted(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	srv := startExternalNATS(t)
 	crashed := newExternalNode(t, srv, nil)
 	if err := crashed.EnsureQueue(crashed.route("/queue/left", router.Send), false); err != nil {
@@ -86,8 +95,12 @@ func TestHalfDeletedQueueIsEvicted(t *testing.T) {
 
 // TestForeignQueueDoesNotExpire checks that natstomp does not delete a queue stream that it did not create.
 func TestForeignQueueDoesNotExpire(t *testing.T) {
+	t.Parallel()
 	srv := startExternalNATS(t)
-	node := newExternalNode(t, srv, withExpiry(time.Second))
+	node := newExternalNode(t, srv, func(cfg *bridge.Config) {
+		withExpiry(100 * time.Millisecond)(cfg)
+		cfg.ExpiryInterval = shortInterval
+	})
 	_, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{
 		Name: bridge.QueueStream("foreign"), Subjects: []string{"stomp.queue.foreign"}, Retention: jetstream.WorkQueuePolicy,
 	})
@@ -103,7 +116,7 @@ func TestForeignQueueDoesNotExpire(t *testing.T) {
 		c.next(t)
 		node.ackAllAndStop(s, c)
 	}
-	comesTrue(t, "the queue created by natstomp is deleted", func() bool { return !node.queueExists("own") })
+	poll.True(t, "the queue created by natstomp is deleted", func() bool { return !node.queueExists("own") })
 	if !node.queueExists("foreign") {
 		t.Error("the foreign stream was deleted")
 	}
@@ -112,6 +125,8 @@ func TestForeignQueueDoesNotExpire(t *testing.T) {
 // TestQueueOfCrashedNodeExpires checks that a node that never used a queue deletes it after the node with its last
 // subscription has crashed.
 func TestQueueOfCrashedNodeExpires(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	srv := startExternalNATS(t)
 	crashed := newExternalNode(t, srv, nil)
 	c := newFakeConsumer(1)
@@ -119,13 +134,15 @@ func TestQueueOfCrashedNodeExpires(t *testing.T) {
 	crashed.proxy.Disconnect()
 	crashed.waitDisconnected()
 	node := newExternalNode(t, srv, nil)
-	comesTrue(t, "the queue is deleted", func() bool { return !node.queueExists("orphan") })
+	poll.True(t, "the queue is deleted", func() bool { return !node.queueExists("orphan") })
 	s.Stop(c.takeUnacked)
 }
 
 // TestDedupDuringOutage checks that duplicates are skipped and other messages are stored once when PubAcks of messages
 // and batches are lost.
 func TestDedupDuringOutage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	name := bridge.QueueStream("ids")
 	options := func(id string) bridge.SendOptions { return bridge.SendOptions{DedupID: id} }
@@ -182,6 +199,8 @@ func TestDedupDuringOutage(t *testing.T) {
 // TestDelayDuringOutage checks that delayed messages sent during an outage or with lost PubAcks arrive once and not
 // early.
 func TestDelayDuringOutage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	results := make(chan error, 20)
 	const delay = 400 * time.Millisecond
@@ -223,6 +242,7 @@ func TestDelayDuringOutage(t *testing.T) {
 // TestUnavailableErrors checks which errors mean that NATS is temporarily unavailable. Clients are told about these,
 // instead of an internal error.
 func TestUnavailableErrors(t *testing.T) {
+	t.Parallel()
 	for err, want := range map[error]bool{
 		nats.ErrConnectionClosed: true, nats.ErrDisconnected: true, nats.ErrTimeout: true, nats.ErrNoResponders: true,
 		nats.ErrConnectionDraining: true, context.DeadlineExceeded: true, stream.ErrTimeout: true,
@@ -237,6 +257,8 @@ func TestUnavailableErrors(t *testing.T) {
 // TestUnfinishedDeletionNoticeExpires checks that a queue becomes usable again after a node announced its deletion and
 // then crashed.
 func TestUnfinishedDeletionNoticeExpires(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	notice := &nats.Msg{Subject: "_natstomp.queue.deleting", Header: nats.Header{"Natstomp-Node": {"other"}}, Data: []byte("silent")}
 	if err := node.nc.PublishMsg(notice); err != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
@@ -62,9 +63,9 @@ func (qs *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.
 	}
 	if len(missing) > 0 {
 		qs.b.missingStreams.Add(uint64(len(missing)))
-		streams := slices.Sorted(maps.Keys(missing))
-		qs.b.log.Error("the store lacks streams that it had when it was stopped last; what was in them is lost", "streams", streams)
-		qs.b.cfg.Audit.Error("stream.lost", "streams", streams)
+		names := slices.Sorted(maps.Keys(missing))
+		qs.b.log.Error("the store lacks streams that it had when it was stopped last; what was in them is lost", "streams", names)
+		qs.b.cfg.Audit.Error("stream.lost", "streams", names)
 	}
 	return nil
 }
@@ -168,17 +169,16 @@ func (qs *queueManager) discoverQueues(ctx context.Context) error {
 // forEachParallel calls f for each item, with a bounded number of calls running at once. Each call waits for NATS, and
 // there may be thousands of queues.
 func forEachParallel[T any](items []T, f func(T)) {
-	const most = 32
-	slots := make(chan struct{}, most)
-	var wg sync.WaitGroup
-	for _, one := range items {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			f(one)
+	const maxParallel = 32
+	var group errgroup.Group
+	group.SetLimit(maxParallel)
+	for _, item := range items {
+		group.Go(func() error {
+			f(item)
+			return nil
 		})
 	}
-	wg.Wait()
+	_ = group.Wait() // The functions return no errors.
 }
 
 // restoreWatermarks sets the watermark of each stream, up to which messages are flagged as redelivered. JetStream's own

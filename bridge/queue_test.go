@@ -15,6 +15,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // fakeConsumer is a stream.Receiver that records its deliveries and never acks by itself.
@@ -86,7 +88,7 @@ func (c *fakeConsumer) next(t testing.TB) (head, body string) {
 	case tail := <-c.received:
 		head, body, _ = strings.Cut(tail, "\n\n")
 		return head, strings.TrimSuffix(body, "\x00\n")
-	case <-time.After(patience):
+	case <-time.After(poll.Timeout):
 		t.Fatal("no message")
 		return "", ""
 	}
@@ -94,9 +96,8 @@ func (c *fakeConsumer) next(t testing.TB) (head, body string) {
 
 func (node *testNode) subscribe(destination string, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
-	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
 	view := message.View{Version: frame.V12, Destination: destination}
-	s, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, hold, bridge.QueueOptions{}, c)
+	s, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultHold, bridge.QueueOptions{}, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -104,6 +105,7 @@ func (node *testNode) subscribe(destination string, c *fakeConsumer) *stream.Sub
 }
 
 func TestStopRequeuesAllMessagesInOrder(t *testing.T) {
+	t.Parallel()
 	const messages = 300
 	node := newTestNode(t, nil)
 	for i := range messages {
@@ -128,6 +130,7 @@ func TestStopRequeuesAllMessagesInOrder(t *testing.T) {
 }
 
 func TestMessageAbovePullByteLimitIsDelivered(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	large := strings.Repeat("x", 3<<19) // Above a pull's byte limit, but below max_payload.
 	for _, body := range []string{"before", large, "after"} {
@@ -140,7 +143,7 @@ func TestMessageAbovePullByteLimitIsDelivered(t *testing.T) {
 	defer func() { s.Stop(c.takeUnacked) }()
 	for _, want := range []string{"before", large, "after"} {
 		if _, got := c.next(t); got != want {
-			t.Fatalf("got %d octets, want %d", len(got), len(want))
+			t.Fatalf("got %d bytes, want %d", len(got), len(want))
 		}
 	}
 }
@@ -151,6 +154,7 @@ func queuesOfSize(maxBytes int64) func(string) bridge.QueueSettings {
 }
 
 func TestBatchIsAllOrNothing(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.Settings = queuesOfSize(4_000) })
 	batch := func(n, size int) error {
 		var sends []bridge.Send
@@ -192,6 +196,7 @@ func TestBatchIsAllOrNothing(t *testing.T) {
 // TestBatchWithAMarkerIsStoredOnce checks that repeating a batch with the same marker id reports a duplicate and stores
 // no messages.
 func TestBatchWithAMarkerIsStoredOnce(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	stream := bridge.QueueStream("once")
 	for _, tt := range []struct {
@@ -212,6 +217,7 @@ func TestBatchWithAMarkerIsStoredOnce(t *testing.T) {
 }
 
 func TestQueueFull(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.Settings = queuesOfSize(2_000) })
 	err := error(nil)
 	for i := 0; err == nil && i < 10; i++ {
@@ -225,6 +231,7 @@ func TestQueueFull(t *testing.T) {
 // TestQueueLimit checks that at the limit the least recently used empty queue is evicted, and that other queues are
 // not.
 func TestQueueLimit(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) {
 		cfg.Queues.Limit = 4
 		cfg.Queues.Settings = func(channel string) bridge.QueueSettings { return bridge.QueueSettings{Keep: channel == "kept"} }
@@ -261,6 +268,8 @@ func TestQueueLimit(t *testing.T) {
 // TestDeletedStreamIsRecreated checks that a queue's stream deleted by a native client is recreated at its next use,
 // and that the loss is reported.
 func TestDeletedStreamIsRecreated(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	log := &logBuffer{}
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Logger, cfg.Audit = log.logger(), log.logger() })
 	c := newFakeConsumer(100)
@@ -286,7 +295,7 @@ func TestDeletedStreamIsRecreated(t *testing.T) {
 			}
 		}
 		// The loss may be reported later than the stream is recreated.
-		eventually(t, "lost streams", func() (got, want any) { return node.Stats().LostStreams, uint64(i + 1) })
+		poll.Equal(t, "lost streams", func() (got, want any) { return node.Stats().LostStreams, uint64(i + 1) })
 	}
 	for n := range 20 {
 		if head, got := c.next(t); got != fmt.Sprint(n) || strings.Contains(head, "redelivered") {
@@ -294,7 +303,7 @@ func TestDeletedStreamIsRecreated(t *testing.T) {
 		}
 	}
 	for _, want := range []string{"was deleted on NATS and is made anew", "stream.lost"} {
-		until(t, want, func() bool { return strings.Count(log.String(), want) >= 2 })
+		poll.True(t, want, func() bool { return strings.Count(log.String(), want) >= 2 })
 		if got := strings.Count(log.String(), want); got != 2 {
 			t.Errorf("%q is logged %d times, want 2:\n%s", want, got, log)
 		}
@@ -305,6 +314,8 @@ func TestDeletedStreamIsRecreated(t *testing.T) {
 // flight, although JetStream drops some without a response. Messages sent after the deletion must arrive once and in
 // order.
 func TestStreamDeletedWhileSending(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	for _, hasSubscriber := range []bool{true, false} {
 		t.Run(fmt.Sprintf("consumer %t", hasSubscriber), func(t *testing.T) { checkStreamDeletedWhileSending(t, hasSubscriber) })
 	}
@@ -352,6 +363,7 @@ func checkStreamDeletedWhileSending(t *testing.T, hasSubscriber bool) {
 }
 
 func TestDeliveryCountAndRedeliveredFlag(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	if err := node.send("/queue/count", "x"); err != nil {
 		t.Fatal(err)
@@ -377,6 +389,7 @@ func TestDeliveryCountAndRedeliveredFlag(t *testing.T) {
 }
 
 func TestConfirmedAckRemovesMessages(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	for i := range 10 {
 		if err := node.send("/queue/acks", fmt.Sprint(i)); err != nil {
@@ -404,6 +417,7 @@ func TestConfirmedAckRemovesMessages(t *testing.T) {
 }
 
 func TestQueueStreamNames(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct{ channel, want string }{
 		{"orders", "Q_orders_1c168adb"},
 		{"a.b", "Q_a_b_"},
@@ -424,6 +438,7 @@ func TestQueueStreamNames(t *testing.T) {
 // TestEmbeddedServerStoresWithoutMsgID checks that messages carry no Nats-Msg-Id on an embedded server. An id costs
 // JetStream a quarter of its throughput, and the in-process connection cannot fail.
 func TestEmbeddedServerStoresWithoutMsgID(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	if err := node.send("/queue/plain", "x"); err != nil {
 		t.Fatal(err)

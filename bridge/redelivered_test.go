@@ -6,6 +6,7 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // expectDeliveryCount checks the x-delivery-count and redelivered headers of a MESSAGE.
@@ -34,7 +35,7 @@ func (node *testNode) subscribeClosedConsumer(queue string) (stop func()) {
 // waitForPullsSent waits until the bridge has sent n pulls in total and the server has received them.
 func (node *testNode) waitForPullsSent(n uint64) {
 	node.t.Helper()
-	until(node.t, "a pull is open", func() bool { return node.Stats().Pulls >= n })
+	poll.True(node.t, "a pull is open", func() bool { return node.Stats().Pulls >= n })
 	if err := node.Streams.FlushControl(); err != nil {
 		node.t.Fatal(err)
 	}
@@ -43,7 +44,7 @@ func (node *testNode) waitForPullsSent(n uint64) {
 // waitForOpenPulls waits until the consumer of a channel's queue has at least the given number of open pulls.
 func (node *testNode) waitForOpenPulls(channel string, pulls int) {
 	node.t.Helper()
-	until(node.t, "the pulls are open", func() bool {
+	poll.True(node.t, "the pulls are open", func() bool {
 		c, err := node.js.Consumer(node.t.Context(), bridge.QueueStream(channel), "stomp")
 		return err == nil && c.CachedInfo().NumWaiting >= pulls
 	})
@@ -52,6 +53,7 @@ func (node *testNode) waitForOpenPulls(channel string, pulls int) {
 // TestEveryDeliveryCounts checks that a delivery to a disconnecting client increases the delivery count, as in
 // RabbitMQ, and that another node sees that count.
 func TestEveryDeliveryCounts(t *testing.T) {
+	t.Parallel()
 	const queue = "/queue/counted"
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
@@ -64,7 +66,7 @@ func TestEveryDeliveryCounts(t *testing.T) {
 	if err := nodeA.send(queue, "x"); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the message is delivered", func() bool { return nodeA.deliveryCount(bridge.QueueStream("counted")) == 1 })
+	poll.True(t, "the message is delivered", func() bool { return nodeA.deliveryCount(bridge.QueueStream("counted")) == 1 })
 	stop()
 	c := newFakeConsumer(1)
 	s := nodeB.subscribe(queue, c)
@@ -77,6 +79,7 @@ func TestEveryDeliveryCounts(t *testing.T) {
 // TestMessageIsDeliveredDespiteStalePulls checks that a message reaches a live subscription when a subscriber to ">"
 // keeps the pulls of stopped subscriptions open. Each stale pull receives the message and requeues it at once.
 func TestMessageIsDeliveredDespiteStalePulls(t *testing.T) {
+	t.Parallel()
 	const queue = "/queue/linger"
 	node := newTestNode(t, nil)
 	if _, err := node.nc.SubscribeSync(">"); err != nil {

@@ -17,6 +17,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const redoStream = "natstomp_redo"
@@ -76,6 +78,7 @@ func (node *testNode) commitWithoutAck(sends []bridge.Send, d stream.Delivery) {
 // TestRedeliveredInputOfUnfinishedRecordIsRejected checks that an input is not processed twice if a node crashed after
 // writing the redo record, and the input was redelivered before any node completed the record.
 func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
+	t.Parallel()
 	for name, processAgain := range map[string]func(*testNode, stream.Delivery) error{
 		"COMMIT": func(node *testNode, d stream.Delivery) error {
 			return node.newRedo(&logBuffer{}).Do(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: []stream.Delivery{d}, Since: time.Now()})
@@ -99,7 +102,7 @@ func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 			if err := processAgain(node, second); !errors.Is(err, redo.ErrLate) {
 				t.Errorf("got %v, want %v", err, redo.ErrLate)
 			}
-			eventually(t, "inputs left", func() (got, want any) { return node.queueLength("in"), uint64(1) })
+			poll.Equal(t, "inputs left", func() (got, want any) { return node.queueLength("in"), uint64(1) })
 			node.restartRedo()
 			if outputs, deadLetters := node.queueLength("out"), node.queueLength("dlq.in"); outputs != 1 || deadLetters != 0 {
 				t.Errorf("got %d outputs and %d dead letters of one input, want 1 and 0", outputs, deadLetters)
@@ -111,6 +114,7 @@ func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 // TestRedeliveredInputWithoutRecordIsAccepted checks that the redo records of other inputs do not cause a redelivered
 // input to be rejected.
 func TestRedeliveredInputWithoutRecordIsAccepted(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/queue/in", "job", "next")
 	c := newFakeConsumer(1)
@@ -134,6 +138,7 @@ func TestRedeliveredInputWithoutRecordIsAccepted(t *testing.T) {
 // TestExpiredInputIsAccepted checks that work succeeds if its redelivered input was removed from the queue while the
 // client processed it, and no other work used that input.
 func TestExpiredInputIsAccepted(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/queue/in", "job")
 	r, c := node.restartRedo(), newFakeConsumer(1)
@@ -152,6 +157,7 @@ func TestExpiredInputIsAccepted(t *testing.T) {
 // TestRedoAcksInputsThatTheConsumerForgot checks that recovery acks a record's inputs although the server crashed
 // before saving that it had delivered them.
 func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	id, c := bridge.DurableID{Name: "d"}, newFakeConsumer(100)
 	s := node.subscribeDurable("/topic-store/in", id, &stream.Start{Kind: stream.StartFirst}, c)
@@ -164,7 +170,7 @@ func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	unacked := c.takeUnacked()
 	node.doAndLeaveRecord(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: unacked[70:80]})
 	node.ackAllAndStop(s, c)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	if _, err := node.js.ResetConsumerToSequence(ctx, "STORE", node.storeConsumerNames()[0], 1); err != nil {
 		t.Fatal(err)
@@ -178,6 +184,8 @@ func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 // TestUnreachableInputKeepsItsRecord checks the case in which recovery cannot ack a forgotten input, because the
 // consumer allows only one unacked message. The record must remain and reject a second use of the input.
 func TestUnreachableInputKeepsItsRecord(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newTestNode(t, nil)
 	id, c := bridge.DurableID{Name: "d"}, newFakeConsumer(2)
 	s := node.subscribeDurable("/topic-store/in", id, &stream.Start{Kind: stream.StartFirst}, c)
@@ -206,13 +214,14 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 // TestUnsyncedRecordDoesNotAckInput checks that an input is not acked if its redo record could not be synced to disk.
 // The server still serves the record, but it may be gone after a restart.
 func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
+	t.Parallel()
 	cfg := config.DefaultNATS()
 	cfg.Embedded.StoreDir, cfg.Embedded.Listen = t.TempDir(), "off"
 	b, err := broker.Start(t.Context(), cfg, broker.Options{Logger: (&logBuffer{}).logger(), MaxPayload: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = b.Stop(patience, broker.Marks{}) }) // An error is expected, because the disk has failed.
+	t.Cleanup(func() { _ = b.Stop(poll.Timeout, broker.Marks{}) }) // An error is expected, because the disk has failed.
 	if b.Durability() != config.DurabilityFsync {
 		t.Skipf("%s is in memory", cfg.Embedded.StoreDir)
 	}
@@ -242,12 +251,14 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 // TestAgedOutOutputIsNotStoredAgain checks that recovery does not store an output again after the queue's maximum age
 // has removed both the output and its marker.
 func TestAgedOutOutputIsNotStoredAgain(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxAge: time.Second} }
 	})
 	node.doAndLeaveRecord(redo.Work{Sends: node.oneSendTo("/queue/brief")})
 	name := bridge.QueueStream("brief")
-	eventually(t, "message and marker", func() (got, want any) { return node.streamMessageCount(name), uint64(0) })
+	poll.Equal(t, "message and marker", func() (got, want any) { return node.streamMessageCount(name), uint64(0) })
 	node.restartRedo()
 	if info, err := node.Streams.Info(t.Context(), name); err != nil || info.State.LastSeq != 2 {
 		t.Errorf("got %+v, %v, want nothing stored after the message and its marker", info, err)
@@ -257,6 +268,7 @@ func TestAgedOutOutputIsNotStoredAgain(t *testing.T) {
 // TestTransactionIDsLeaveSpaceForRecords checks that work without an id, such as dead-lettering, continues when the
 // redo stream has no space for more ids.
 func TestTransactionIDsLeaveSpaceForRecords(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	workWithID := func(id string) redo.Work {
 		return redo.Work{IDs: []string{id}, Remember: time.Hour, Sends: node.oneSendTo("/queue/out")}

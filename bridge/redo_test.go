@@ -16,11 +16,13 @@ import (
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // newRedo returns a Redo that is not started, so it never removes records by itself.
 func (node *testNode) newRedo(log *logBuffer) *redo.Redo {
-	r := redo.New(redo.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: log.logger(), Timeout: patience})
+	r := redo.New(redo.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: log.logger(), Timeout: poll.Timeout})
 	node.t.Cleanup(r.Stop)
 	return r
 }
@@ -46,6 +48,8 @@ func (s slowPullConn) Write(p []byte) (int, error) {
 
 // TestRedriveWaitsForNATS checks that a redrive does not mistake a slow response for an empty dead-letter queue.
 func TestRedriveWaitsForNATS(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	srv := startNATS(t)
 	node := newNodeOn(t, srv, nil)
 	node.mustSend("/queue/dlq/x", "1")
@@ -58,6 +62,7 @@ func TestRedriveWaitsForNATS(t *testing.T) {
 // TestRedriveUnderEachPolicy checks a redrive that needs several pulls. The last pull finds no message, because the
 // stream also holds a marker.
 func TestRedriveUnderEachPolicy(t *testing.T) {
+	t.Parallel()
 	for name, policy := range map[string]stream.Policy{"shared": stream.Shared, "exclusive": stream.Exclusive, "prioritized": stream.Prioritized} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -68,7 +73,7 @@ func TestRedriveUnderEachPolicy(t *testing.T) {
 			for range deadLetters {
 				node.mustSend("/queue/dlq/x", "letter")
 			}
-			if _, err := node.nc.Request("_natstomp.once."+bridge.QueueStream("dlq.x")+".id", nil, patience); err != nil {
+			if _, err := node.nc.Request("_natstomp.once."+bridge.QueueStream("dlq.x")+".id", nil, poll.Timeout); err != nil {
 				t.Fatal(err)
 			}
 			if result, err := node.newRedo(&logBuffer{}).Redrive(t.Context(), "dlq.x"); err != nil || result.Moved != deadLetters {
@@ -81,6 +86,8 @@ func TestRedriveUnderEachPolicy(t *testing.T) {
 // TestRedriveWithMaxAckPending checks a redrive from a consumer that limits unacked messages. At that limit JetStream
 // leaves even a no-wait pull open.
 func TestRedriveWithMaxAckPending(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newTestNode(t, func(*bridge.Config) {})
 	for range 3 {
 		node.mustSend("/queue/dlq/x", "letter")
@@ -102,6 +109,7 @@ func TestRedriveWithMaxAckPending(t *testing.T) {
 // TestOrphanedMarkersAreRemovedAfterCrash checks that recovery removes the markers of a record that was deleted just
 // before a crash, but not the marker of the client's transaction id.
 func TestOrphanedMarkersAreRemovedAfterCrash(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"kept"} })
 	sends := []bridge.Send{node.newSend("/topic/kept", "1", bridge.SendOptions{})}
 	if err := node.newRedo(&logBuffer{}).Do(redo.Work{IDs: []string{"mine"}, Remember: time.Hour, Sends: sends}); err != nil {
@@ -129,6 +137,7 @@ func TestOrphanedMarkersAreRemovedAfterCrash(t *testing.T) {
 // TestDeadLetteringRemovedMessageIsLogged checks that the log names a message that could not be dead-lettered because
 // it was no longer in its queue.
 func TestDeadLetteringRemovedMessageIsLogged(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/queue/x", "1")
 	c := newFakeConsumer(1)

@@ -9,6 +9,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // expectEnd checks that the next MESSAGE is the end marker and that the subscription stops.
@@ -23,6 +24,7 @@ func (r *fakeReader) expectEnd(t *testing.T, s *stream.Ordered) {
 
 // TestReplayEnds checks that a replay stops at the requested end, even if more messages are stored meanwhile.
 func TestReplayEnds(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	untilNow := stream.End{Now: true, Destination: "shown"}
 	fromFirst := stream.Start{Kind: stream.StartFirst}
@@ -56,6 +58,8 @@ func TestReplayEnds(t *testing.T) {
 // TestReplayEndsIfLastMessageWasRemoved checks that a replay ends although its last message was removed before
 // delivery.
 func TestReplayEndsIfLastMessageWasRemoved(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/gone", numbers(0, 5)...)
 	r := newFakeReader(2)
@@ -75,6 +79,7 @@ func TestReplayEndsIfLastMessageWasRemoved(t *testing.T) {
 
 // TestBrowseRange checks browsing with a start sequence and a limit.
 func TestBrowseRange(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/queue/part", numbers(1, 201)...)
 	for _, tt := range []struct {

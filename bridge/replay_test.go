@@ -16,6 +16,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // fakeReader is a stream.OrderedReceiver that records its deliveries.
@@ -63,7 +65,7 @@ func (r *fakeReader) next(t *testing.T) (head, body string) {
 	case tail := <-r.received:
 		head, body, _ = strings.Cut(tail, "\n\n")
 		return head, strings.TrimSuffix(body, "\x00\n")
-	case <-time.After(patience):
+	case <-time.After(poll.Timeout):
 		t.Fatal("no message")
 		return "", ""
 	}
@@ -160,7 +162,7 @@ func (node *testNode) deleteOrderedConsumers() {
 // consumer is being deleted would get no response.
 func (node *testNode) waitForStorePull() {
 	node.t.Helper()
-	until(node.t, "the pull", func() bool {
+	poll.True(node.t, "the pull", func() bool {
 		names := node.storeConsumerNames()
 		if len(names) != 1 {
 			return false // The consumer of an earlier subscription is still being deleted.
@@ -170,19 +172,8 @@ func (node *testNode) waitForStorePull() {
 	})
 }
 
-// until waits for a condition that must come true.
-func until(t testing.TB, what string, condition func() bool) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(patience); !condition(); <-tick.C {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within %s", what, patience)
-		}
-	}
-}
-
 func TestStoreSettings(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) {
 		cfg.Store.MaxAge, cfg.Store.MaxBytes = 30*time.Second, 1<<20
 	})
@@ -199,6 +190,7 @@ func TestStoreSettings(t *testing.T) {
 }
 
 func TestStoreDropsOldest(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.MaxBytes = 8 << 10 })
 	for i := range 50 {
 		node.mustSend("/topic-store/a", fmt.Sprint(i, strings.Repeat(" x", 200)))
@@ -210,7 +202,7 @@ func TestStoreDropsOldest(t *testing.T) {
 		t.Error("the oldest message was not dropped")
 	}
 	last := first
-	until(t, "the newest message", func() bool {
+	poll.True(t, "the newest message", func() bool {
 		if len(r.received) > 0 {
 			_, last = r.next(t)
 		}
@@ -221,6 +213,7 @@ func TestStoreDropsOldest(t *testing.T) {
 // TestStoreSettingsAreUpdatedAtStartup checks that a restart applies new settings to the stream and preserves its
 // messages.
 func TestStoreSettingsAreUpdatedAtStartup(t *testing.T) {
+	t.Parallel()
 	srv := startNATS(t)
 	newNodeOn(t, srv, nil).mustSend("/topic-store/a", "x")
 	node := newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Store.MaxAge = time.Hour })
@@ -234,6 +227,7 @@ func TestStoreSettingsAreUpdatedAtStartup(t *testing.T) {
 }
 
 func TestForeignStoreIsNotModified(t *testing.T) {
+	t.Parallel()
 	srv := startNATS(t)
 	node := newNodeOn(t, srv, nil)
 	if _, err := node.js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "STORE", Subjects: []string{"goods.>"}}); err != nil {
@@ -250,6 +244,7 @@ func TestForeignStoreIsNotModified(t *testing.T) {
 }
 
 func TestReplayContinuesAfterConsumerLoss(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", numbers(0, 300)...)
 	r := newFakeReader(100)
@@ -271,6 +266,7 @@ func TestReplayContinuesAfterConsumerLoss(t *testing.T) {
 }
 
 func TestStoppingReplayDeletesConsumer(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", numbers(0, 10)...)
 	r := newFakeReader(10)
@@ -280,12 +276,13 @@ func TestStoppingReplayDeletesConsumer(t *testing.T) {
 		t.Fatalf("consumers: got %d, want 1", got)
 	}
 	s.Stop(nil)
-	until(t, "the consumer is deleted", func() bool { return len(node.storeConsumerNames()) == 0 })
+	poll.True(t, "the consumer is deleted", func() bool { return len(node.storeConsumerNames()) == 0 })
 }
 
 // TestReplayFromNewMissesNoMessage checks that a message published over another connection right after the SUBSCRIBE is
 // delivered, even if the consumer is deleted before the first message.
 func TestReplayFromNewMissesNoMessage(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", "old")
 	for i := range 50 {
@@ -305,6 +302,7 @@ func TestReplayFromNewMissesNoMessage(t *testing.T) {
 }
 
 func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
+	t.Parallel()
 	const channels = 40
 	node := newTestNode(t, nil)
 	for round := range 3 {
@@ -357,6 +355,8 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 // TestDeletedStoreIsRecreated checks that a replay continues on the new stream after a native client deletes the old
 // one.
 func TestDeletedStoreIsRecreated(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", "w", "x")
 	r := newFakeReader(10)
@@ -369,12 +369,13 @@ func TestDeletedStoreIsRecreated(t *testing.T) {
 	node.mustSend("/topic-store/a", "y")
 	r.expectBodies(t, "y")
 	s.Stop(nil)
-	eventually(t, "lost streams", func() (got, want any) { return node.Stats().LostStreams, uint64(1) })
+	poll.Equal(t, "lost streams", func() (got, want any) { return node.Stats().LostStreams, uint64(1) })
 }
 
 // TestStoreRecreatedDuringOutage checks that a replay continues at the first message of a stream that was recreated
 // during an outage.
 func TestStoreRecreatedDuringOutage(t *testing.T) {
+	t.Parallel()
 	srv := startExternalNATS(t)
 	node := newExternalNode(t, srv, withTopicStore)
 	node.testNode.mustSend("/topic-store/a", "v", "w")
@@ -392,12 +393,13 @@ func TestStoreRecreatedDuringOutage(t *testing.T) {
 
 // TestReplayWaitsForCredit checks that no message is delivered without credit, and that none is lost while waiting.
 func TestReplayWaitsForCredit(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", numbers(0, 20)...)
 	r := newFakeReader(5)
 	s := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
 	r.expectBodies(t, numbers(0, 5)...)
-	until(t, "the consumer has no open pull", func() bool {
+	poll.True(t, "the consumer has no open pull", func() bool {
 		names := node.storeConsumerNames()
 		c, err := node.js.Consumer(t.Context(), "STORE", names[0])
 		return err == nil && c.CachedInfo().NumWaiting == 0 && c.CachedInfo().Delivered.Consumer == 5

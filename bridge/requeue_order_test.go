@@ -11,6 +11,7 @@ import (
 // TestRequeuedLargeMessagesKeepOrder checks that requeued messages are redelivered in order although they exceed a
 // pull's byte limit. JetStream moves a requeued message that does not fit into a pull behind the others.
 func TestRequeuedLargeMessagesKeepOrder(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name string
 		size func(i int) int

@@ -3,7 +3,6 @@ package bridge_test
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"
@@ -21,13 +20,13 @@ func (rejectingConsumer) DeliverQueue([]byte, stream.Delivery) bool { return fal
 // TestStopDoesNotScanQueueForRequeuedMessages checks that a stopping subscription does not search the queue for
 // messages that it requeued earlier and that other subscriptions have since consumed.
 func TestStopDoesNotScanQueueForRequeuedMessages(t *testing.T) {
+	t.Parallel()
 	const messages, prefetch = 1_000, 20
 	node := newTestNode(t, nil)
 	accepting := newFakeConsumer(prefetch)
 	acceptingSub := node.subscribe("/queue/shared", accepting)
 	rejecting := rejectingConsumer{newFakeConsumer(prefetch)}
-	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
-	s, err := node.SubscribeQueue(node.route("/queue/shared", router.Subscribe), message.View{Version: frame.V12}, prefetch, hold, bridge.QueueOptions{}, rejecting)
+	s, err := node.SubscribeQueue(node.route("/queue/shared", router.Subscribe), message.View{Version: frame.V12}, prefetch, defaultHold, bridge.QueueOptions{}, rejecting)
 	if err != nil {
 		t.Fatal(err)
 	}

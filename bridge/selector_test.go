@@ -16,6 +16,8 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
 	"github.com/natstomp/natstomp/router/selector"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func parseSelector(t testing.TB, text string) *selector.Selector {
@@ -67,6 +69,7 @@ func (node *testNode) subscribeMany(destination string, count int, selectors ...
 // TestSelectorIsEvaluatedOnce checks that each distinct selector is evaluated once per message, regardless of the
 // number of subscriptions and protocol versions.
 func TestSelectorIsEvaluatedOnce(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	receivers := node.subscribeMany("/topic/once", 60, "n > 1", "n > 2")
 	m := &nats.Msg{Subject: "once", Header: nats.Header{"n": {"2"}}}
@@ -106,33 +109,27 @@ func BenchmarkSelectors(b *testing.B) {
 // subscribeWithSelector attaches to a durable subscription that has a selector and starts at the first message.
 func (node *testNode) subscribeWithSelector(selector string, c *fakeConsumer) (*stream.Subscription, error) {
 	node.t.Helper()
-	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
 	view := message.View{Version: frame.V12, Destination: "/topic-store/a", Selector: parseSelector(node.t, selector)}
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	return node.SubscribeDurable(node.route("/topic-store/a", router.Subscribe), "", id, &stream.Start{Kind: stream.StartFirst}, view, c.prefetch, hold, c)
+	return node.SubscribeDurable(node.route("/topic-store/a", router.Subscribe), "", id, &stream.Start{Kind: stream.StartFirst}, view, c.prefetch, defaultHold, c)
 }
 
 // waitUntilAllAcked waits until the only durable subscription has no pending or unacked messages.
 func (node *testNode) waitUntilAllAcked() {
 	node.t.Helper()
-	for begun := time.Now(); ; time.Sleep(time.Millisecond) {
+	poll.Equal(node.t, "pending and unacked messages", func() (got, want any) {
 		c, err := node.js.Consumer(node.t.Context(), "STORE", node.storeConsumerNames()[0])
 		if err != nil {
 			node.t.Fatal(err)
 		}
-		info := c.CachedInfo()
-		if info.NumPending == 0 && info.NumAckPending == 0 {
-			return
-		}
-		if time.Since(begun) > patience {
-			node.t.Fatalf("%d messages are left, %d wait for an ACK", info.NumPending, info.NumAckPending)
-		}
-	}
+		return [2]int{int(c.CachedInfo().NumPending), c.CachedInfo().NumAckPending}, [2]int{}
+	})
 }
 
 // TestDurableSelectorOnTwoNodes checks that subscribers on two nodes share the matching messages of a durable
 // subscription, and that other messages are acked without being delivered.
 func TestDurableSelectorOnTwoNodes(t *testing.T) {
+	t.Parallel()
 	const matching = 50
 	srv := startNATS(t)
 	nodes := []*testNode{newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)}
@@ -163,7 +160,7 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 			got = append(got, tail)
 		case tail := <-consumers[1].received:
 			got = append(got, tail)
-		case <-time.After(patience):
+		case <-time.After(poll.Timeout):
 			t.Fatalf("got %d messages, want %d", len(got), matching)
 		}
 	}
@@ -183,7 +180,8 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 // TestDurableSelectorSkipsWithoutUsingPrefetch checks that messages that a selector rejects are acked at once and do
 // not count towards the prefetch.
 func TestDurableSelectorSkipsWithoutUsingPrefetch(t *testing.T) {
-	const messages = 20_000
+	t.Parallel()
+	messages := tier.Pick(2_000, 5_000, 20_000)
 	node := newTestNode(t, nil)
 	sent := make(chan error, messages)
 	for i := range messages {

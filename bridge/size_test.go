@@ -17,6 +17,7 @@ import (
 // TestCheckSizeMatchesNATSLimit checks that the largest message that passes CheckSize is accepted by NATS, in a batch
 // and on a topic with an origin header. A COMMIT relies on CheckSize before it stores its first message.
 func TestCheckSizeMatchesNATSLimit(t *testing.T) {
+	t.Parallel()
 	const maxPayload = 2 << 20 // as set by startNATS
 	node := newTestNode(t, nil)
 	var manyHeaders []frame.Header
@@ -47,16 +48,16 @@ func TestCheckSizeMatchesNATSLimit(t *testing.T) {
 			})
 			send.Body = body[:size] // This is the largest body that passes.
 			if size < maxPayload-64<<10 {
-				t.Fatalf("a body of %d octets does not fit, max_payload is %d", size+1, maxPayload)
+				t.Fatalf("a body of %d bytes does not fit, max_payload is %d", size+1, maxPayload)
 			}
 			done := make(chan error, 1)
 			node.SendBatch([]bridge.Send{send, send}, func(err error) { done <- err })
 			if err := awaitResult(t, "SendBatch", done); err != nil {
-				t.Errorf("a batch with bodies of %d octets: %v", size, err)
+				t.Errorf("a batch with bodies of %d bytes: %v", size, err)
 			}
 			err := node.PublishTopic(node.route("/topic/fits", router.Send), send.Headers, send.Body, strings.Repeat("f", 32))
 			if err != nil {
-				t.Errorf("a topic message with a body of %d octets: %v", size, err)
+				t.Errorf("a topic message with a body of %d bytes: %v", size, err)
 			}
 		})
 	}
@@ -66,6 +67,7 @@ func TestCheckSizeMatchesNATSLimit(t *testing.T) {
 // delivered, and that larger ones are rejected. JetStream would lose a message whose headers exceed the limit at
 // delivery.
 func TestHeadersWithinLimitAreStored(t *testing.T) {
+	t.Parallel()
 	const limit = 64 << 10 // JetStream's limit on headers
 	node := newTestNode(t, nil)
 	queue := "/queue/" + strings.Repeat("long.", 30) + "name"
@@ -105,7 +107,7 @@ func TestHeadersWithinLimitAreStored(t *testing.T) {
 				}
 				err := trySend(limit-n, opts, tt.batchSize)
 				if err != nil && !errors.Is(err, stream.ErrHeaders) {
-					t.Fatalf("%d octets below the limit: %v, want %v", n, err, stream.ErrHeaders)
+					t.Fatalf("%d bytes below the limit: %v, want %v", n, err, stream.ErrHeaders)
 				}
 				if err == nil {
 					stored += tt.batchSize
@@ -113,22 +115,12 @@ func TestHeadersWithinLimitAreStored(t *testing.T) {
 				return err == nil
 			})
 			if maxMargin := 2 << 10; margin > maxMargin {
-				t.Errorf("%d octets below the limit are refused, want at most %d", margin-1, maxMargin)
+				t.Errorf("%d bytes below the limit are refused, want at most %d", margin-1, maxMargin)
 			}
 			for range stored {
 				c.next(t)
 			}
-			node.settleAll(c)
+			node.ackAll(c)
 		})
-	}
-}
-
-// settleAll acks what c holds.
-func (node *testNode) settleAll(c *fakeConsumer) {
-	node.t.Helper()
-	done := make(chan error, 1)
-	node.Streams.ConfirmAck(c.takeUnacked(), func(err error) { done <- err })
-	if err := awaitResult(node.t, "ConfirmAck", done); err != nil {
-		node.t.Fatal(err)
 	}
 }

@@ -6,11 +6,13 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // TestAbandonInterruptsPendingSubscribe checks that shutdown does not wait for a SUBSCRIBE to which NATS never
 // responds.
 func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), withTopicStore)
 	node.testNode.mustSend("/topic-store/a", "x")
 	requests, err := node.nc.SubscribeSync("$JS.API.STREAM.INFO.STORE") // This is the first request of a SUBSCRIBE.
@@ -27,7 +29,7 @@ func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
 		_, err := node.SubscribeOrdered(route, nil, stream.Start{}, stream.End{}, message.View{}, newFakeReader(1))
 		result <- err
 	}()
-	if _, err := requests.NextMsg(patience); err != nil {
+	if _, err := requests.NextMsg(poll.Timeout); err != nil {
 		t.Fatal(err)
 	}
 	node.Streams.Abandon()

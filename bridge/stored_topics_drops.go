@@ -16,12 +16,12 @@ const defaultDropCheckInterval = 10 * time.Second
 // limit evicted before all subscriptions had received them, and detects deleted subscriptions. JetStream reports
 // neither event.
 func (t *storedTopics) watchDrops() {
-	for range stream.Ticks(t.b.Streams.Lifetime(), defaultDropCheckInterval) {
+	for range stream.Ticks(t.b.Streams.Lifetime(), t.b.cfg.DropCheckInterval) {
 		previous := t.lastSnapshot.Load()
 		if previous == nil {
 			continue // The stream does not exist yet.
 		}
-		ctx, cancel := t.b.Streams.Within(defaultDropCheckInterval)
+		ctx, cancel := t.b.Streams.Within(stream.APITimeout)
 		if info, err := t.b.Streams.Info(ctx, t.durable.name); err == nil { // Other callers report errors.
 			t.lastSnapshot.Store(info)
 			lostConsumers := info.State.Consumers < previous.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1

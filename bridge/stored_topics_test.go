@@ -17,6 +17,8 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // bodyCounter is a TopicReceiver that counts its deliveries by body.
@@ -63,7 +65,9 @@ func (node *testNode) storedSubjects(stream string) []string {
 // TestSubjectsChangeUnderLoad checks that no confirmed message is lost or stored twice when a stream's subject is
 // widened under load, and that non-durable subscribers receive each message once.
 func TestSubjectsChangeUnderLoad(t *testing.T) {
-	const rounds, publishers, perPublisher = 8, 4, 1_000
+	t.Parallel()
+	const publishers, perPublisher = 4, 1_000
+	rounds := tier.Pick(1, 3, 8)
 	node := newTestNode(t, nil)
 	for round := range rounds {
 		topic := fmt.Sprintf("/topic/load%d", round)
@@ -98,7 +102,7 @@ func TestSubjectsChangeUnderLoad(t *testing.T) {
 				t.Errorf("round %d: message %s arrived %d times", round, body, n)
 			}
 		}
-		eventually(t, "deliveries to the non-durable subscriber", func() (got, want any) {
+		poll.Equal(t, "deliveries to the non-durable subscriber", func() (got, want any) {
 			liveSubscriber.mu.Lock()
 			defer liveSubscriber.mu.Unlock()
 			return len(liveSubscriber.counts), publishers * perPublisher
@@ -123,6 +127,8 @@ func TestSubjectsChangeUnderLoad(t *testing.T) {
 // TestSubjectIsRemovedWithLastDurable checks that a subject leaves the stream when no durable subscription needs it,
 // that a wildcard subject stays while a narrower subscription needs it, and that SENDs in flight complete.
 func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newTestNode(t, nil)
 	c := newFakeConsumer(1)
 	ids := map[string]bridge.DurableID{}
@@ -145,7 +151,7 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 			done := make(chan error, 1)
 			start := time.Now()
 			node.SendQueue(node.newSend("/topic/c", "x", bridge.SendOptions{}), func(err error) { done <- err })
-			if err := <-done; err != nil || time.Since(start) > 10*time.Second {
+			if err := <-done; err != nil || tier.IsLong() && time.Since(start) > 10*time.Second {
 				sent <- fmt.Errorf("after %v: %w", time.Since(start), err)
 				return
 			}
@@ -153,7 +159,7 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 	}()
 	liveSubscriber := node.subscribeCounter("/topic/c") // With a subscriber, a SEND that is not stored gets no response at all.
 	node.deleteDurable("/topic/c", ids["/topic/c"])
-	eventually(t, "subjects", func() (got, want any) {
+	poll.Equal(t, "subjects", func() (got, want any) {
 		return strings.Join(node.storedSubjects("DURABLE_TOPICS"), " "), "a.>"
 	})
 	node.mustSend("/topic/c", "after")
@@ -161,19 +167,21 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 	if err := awaitResult(t, "sender", sent); err != nil {
 		t.Error(err)
 	}
-	eventually(t, "deliveries of the last message", func() (got, want any) {
+	poll.Equal(t, "deliveries of the last message", func() (got, want any) {
 		liveSubscriber.mu.Lock()
 		defer liveSubscriber.mu.Unlock()
 		return liveSubscriber.counts["after"], 1
 	})
 	node.deleteDurable("/topic/a/>", ids["/topic/a/>"])
 	node.deleteDurable("/topic/a/b", ids["/topic/a/b"])
-	eventually(t, "subjects", func() (got, want any) { return len(node.storedSubjects("DURABLE_TOPICS")), 0 })
+	poll.Equal(t, "subjects", func() (got, want any) { return len(node.storedSubjects("DURABLE_TOPICS")), 0 })
 }
 
 // TestNodesAddSubjectsConcurrently checks that no subject is lost when several nodes create durable subscriptions at
 // the same time. JetStream has no compare-and-swap for stream updates.
 func TestNodesAddSubjectsConcurrently(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	const nodes, perNode = 3, 15
 	srv := startExternalNATS(t)
 	store := func(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
@@ -208,8 +216,11 @@ func TestNodesAddSubjectsConcurrently(t *testing.T) {
 // TestDropsAreCounted checks that messages evicted by the size limit while a durable subscription is detached are
 // counted.
 func TestDropsAreCounted(t *testing.T) {
+	t.Parallel()
 	const sent = 400
-	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.MaxBytes = 64 << 10 })
+	node := newTestNode(t, func(cfg *bridge.Config) {
+		cfg.Store.MaxBytes, cfg.DropCheckInterval = 64<<10, shortInterval
+	})
 	c := newFakeConsumer(sent)
 	id := bridge.DurableID{Name: "away"}
 	node.subscribeDurable("/topic/a", id, nil, c).Stop(c.takeUnacked)
@@ -224,12 +235,12 @@ func TestDropsAreCounted(t *testing.T) {
 		c.close()
 		s.Stop(c.takeUnacked)
 	}()
-	eventually(t, "drops", func() (got, want any) { return node.Stats().DurableDrops > 0, true })
+	poll.Equal(t, "drops", func() (got, want any) { return node.Stats().DurableDrops > 0, true })
 	delivered := 0
 	for received := ""; received != last; delivered++ {
 		_, received = c.next(t)
 	}
-	eventually(t, "dropped and delivered", func() (got, want any) { return int(node.Stats().DurableDrops) + delivered, sent })
+	poll.Equal(t, "dropped and delivered", func() (got, want any) { return int(node.Stats().DurableDrops) + delivered, sent })
 	if delivered < 50 {
 		t.Errorf("%d were delivered, want at least 50", delivered)
 	}
@@ -238,6 +249,7 @@ func TestDropsAreCounted(t *testing.T) {
 // TestConfiguredTopicsChange checks restarts with different lists of stored topics. Subjects that a durable
 // subscription needs must stay, and subjects of another stream must not be taken over.
 func TestConfiguredTopicsChange(t *testing.T) {
+	t.Parallel()
 	srv := startNATS(t)
 	id, c := bridge.DurableID{Name: "n"}, newFakeConsumer(10)
 	for _, tt := range []struct{ configured, wantStored []string }{
@@ -268,6 +280,8 @@ func TestConfiguredTopicsChange(t *testing.T) {
 // TestTopicStopsBeingStoredDuringOutage checks that pending SENDs to a topic that is no longer stored reach the live
 // subscribers after the reconnect.
 func TestTopicStopsBeingStoredDuringOutage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	c := newFakeConsumer(1)
 	node.subscribeDurable("/topic/a", bridge.DurableID{Name: "n"}, nil, c).Stop(c.takeUnacked)
@@ -288,7 +302,7 @@ func TestTopicStopsBeingStoredDuringOutage(t *testing.T) {
 	node.proxy.Restore()
 	expectSuccesses(t, results, 3)
 	for i := range 3 {
-		m, err := nativeSub.NextMsg(patience)
+		m, err := nativeSub.NextMsg(poll.Timeout)
 		if err != nil || string(m.Data) != fmt.Sprint(i) {
 			t.Fatalf("got %v, %v, want %d", m, err, i)
 		}
@@ -298,6 +312,8 @@ func TestTopicStopsBeingStoredDuringOutage(t *testing.T) {
 // TestConfiguredTopicsSurviveStreamDeletion checks that configured topics are still stored if a node reloads the stored
 // subjects while their stream is missing.
 func TestConfiguredTopicsSurviveStreamDeletion(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	for name, triggerReload := range map[string]func(*testing.T, *testNode){
 		"for a durable subscription": func(_ *testing.T, node *testNode) {
 			c := newFakeConsumer(1)
@@ -306,7 +322,7 @@ func TestConfiguredTopicsSurviveStreamDeletion(t *testing.T) {
 		"after an outage": func(t *testing.T, node *testNode) {
 			t.Helper()
 			node.Streams.LinkUp(true)
-			comesTrue(t, "the stream is recreated without a SEND", func() bool { return slices.Equal(node.storedSubjects("TOPICS"), []string{"news"}) })
+			poll.True(t, "the stream is recreated without a SEND", func() bool { return slices.Equal(node.storedSubjects("TOPICS"), []string{"news"}) })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -342,7 +358,11 @@ func TestSubjectIsRemovedAfterNativeDeletion(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			srv, c := startNATS(t), newFakeConsumer(1)
-			node := newNodeOn(t, srv, nil)
+			node := newNodeOn(t, srv, func(cfg *bridge.Config) {
+				if name == "while running" {
+					cfg.DropCheckInterval = shortInterval
+				}
+			})
 			node.subscribeDurable("/topic/a", bridge.DurableID{Name: "n"}, nil, c).Stop(c.takeUnacked)
 			s, err := node.js.Stream(t.Context(), "DURABLE_TOPICS")
 			if err == nil {
@@ -352,7 +372,7 @@ func TestSubjectIsRemovedAfterNativeDeletion(t *testing.T) {
 				t.Fatal(err)
 			}
 			afterDeletion(t, srv)
-			comesTrue(t, "the topic is no longer stored", func() bool { return len(node.storedSubjects("DURABLE_TOPICS")) == 0 })
+			poll.True(t, "the topic is no longer stored", func() bool { return len(node.storedSubjects("DURABLE_TOPICS")) == 0 })
 		})
 	}
 }
@@ -360,6 +380,7 @@ func TestSubjectIsRemovedAfterNativeDeletion(t *testing.T) {
 // TestForeignStreamKeepsItsSubjects checks that a foreign stream named DURABLE_TOPICS is not pruned, although it has no
 // consumers.
 func TestForeignStreamKeepsItsSubjects(t *testing.T) {
+	t.Parallel()
 	srv := startNATS(t)
 	newNodeOn(t, srv, nil).createStream("DURABLE_TOPICS", "a", "b")
 	if got := newNodeOn(t, srv, nil).storedSubjects("DURABLE_TOPICS"); !slices.Equal(got, []string{"a", "b"}) {

@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // groupTally counts the messages that the members of a group have accepted, by body.
@@ -84,6 +85,7 @@ func (node *testNode) joinGroup(w *worker) *bridge.TopicSubscription {
 // TestGroupChurn checks that each message is either delivered once or counted as dropped while members on two nodes
 // join and leave a group.
 func TestGroupChurn(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	peer := node.newPeer()
 	tally := &groupTally{count: map[string]int{}}
@@ -121,7 +123,7 @@ func TestGroupChurn(t *testing.T) {
 	}
 	close(stopPublishing)
 	publisher.Wait()
-	eventually(t, "messages received or dropped", func() (got, want any) { return accountedFor(), messages })
+	poll.Equal(t, "messages received or dropped", func() (got, want any) { return accountedFor(), messages })
 	for body, times := range tally.count {
 		if times != 1 {
 			t.Errorf("message %q was delivered %d times", body, times)
@@ -132,6 +134,7 @@ func TestGroupChurn(t *testing.T) {
 
 // TestLastMemberLeaves checks that messages are counted as dropped when the only member of a group has closed.
 func TestLastMemberLeaves(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	tally := &groupTally{count: map[string]int{}}
 	s := node.joinGroup(tally.newWorker(1))
@@ -144,7 +147,7 @@ func TestLastMemberLeaves(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The count is not exact, because NATS discards messages itself once the member has unsubscribed.
-	eventually(t, "drops", func() (got, want any) { return node.Stats().GroupDrops > 0, true })
+	poll.Equal(t, "drops", func() (got, want any) { return node.Stats().GroupDrops > 0, true })
 	s.Close()
 	if got := tally.sum(); got != 1 {
 		t.Errorf("got %d messages, want 1", got)

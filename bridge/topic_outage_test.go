@@ -8,6 +8,8 @@ import (
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // makeTopicStored creates a durable subscription, which makes NATS store the topic.
@@ -22,6 +24,8 @@ func withTopicStore(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
 // TestStoredTopicSendDuringOutage checks that live subscribers receive messages sent to a stored topic during an
 // outage. They were never published, so they must not be marked as repeats.
 func TestStoredTopicSendDuringOutage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	srv := startExternalNATS(t)
 	sender, other := newExternalNode(t, srv, withTopicStore), newExternalNode(t, srv, withTopicStore)
 	sender.makeTopicStored("/topic/kept")
@@ -35,7 +39,7 @@ func TestStoredTopicSendDuringOutage(t *testing.T) {
 	sender.proxy.Restore()
 	expectSuccesses(t, results, 3)
 	for i := range 4 {
-		eventually(t, "deliveries of message "+strconv.Itoa(i), func() (got, want any) {
+		poll.Equal(t, "deliveries of message "+strconv.Itoa(i), func() (got, want any) {
 			liveSubscriber.mu.Lock()
 			defer liveSubscriber.mu.Unlock()
 			return liveSubscriber.counts[strconv.Itoa(i)], 1
@@ -46,6 +50,8 @@ func TestStoredTopicSendDuringOutage(t *testing.T) {
 // TestStoredTopicRetryIsDelayed checks that a message to a stored topic is not republished just because its PubAck is
 // slow. Native subscribers would see every repeat.
 func TestStoredTopicRetryIsDelayed(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), withTopicStore)
 	node.makeTopicStored("/topic/kept")
 	native, err := node.nc.SubscribeSync("kept")
@@ -60,7 +66,7 @@ func TestStoredTopicRetryIsDelayed(t *testing.T) {
 	start := time.Now()
 	node.sendRange("/topic/kept", 0, 1, results)
 	for range 2 {
-		if _, err := native.NextMsg(patience); err != nil {
+		if _, err := native.NextMsg(poll.Timeout); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -75,6 +81,7 @@ func TestStoredTopicRetryIsDelayed(t *testing.T) {
 // TestFlushDoesNotConfirmEarlierConnection checks that a flush after a reconnect does not confirm messages sent over
 // the previous connection.
 func TestFlushDoesNotConfirmEarlierConnection(t *testing.T) {
+	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	conn := node.broker.Data
 	oldGeneration := conn.Generation()
@@ -84,7 +91,7 @@ func TestFlushDoesNotConfirmEarlierConnection(t *testing.T) {
 	node.proxy.Disconnect()
 	node.waitDisconnected()
 	node.proxy.Restore()
-	eventually(t, "connected", func() (got, want any) { return conn.IsConnected(), true })
+	poll.Equal(t, "connected", func() (got, want any) { return conn.IsConnected(), true })
 	results := make(chan error, 2)
 	for generation, want := range map[uint64]error{oldGeneration: broker.ErrAway, conn.Generation(): nil} {
 		conn.ConfirmAsync(generation, func(err error) { results <- err })

@@ -67,6 +67,7 @@ func (c gatedConn) Write(p []byte) (int, error) {
 // TestSecondSubscriberWaitsForPendingSubscription checks that a subscriber that joins while another goroutine is
 // creating the NATS subscription is told to wait for the confirmation. Otherwise it could miss its own messages.
 func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
+	t.Parallel()
 	var gate *writeGate
 	node := newTestNode(t, func(cfg *bridge.Config) {
 		gate = newWriteGate(cfg.Broker.Data.Opts.InProcessServer)

@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 // listener is a TopicReceiver that records its deliveries as MESSAGE frames.
@@ -37,7 +38,7 @@ func (l *listener) next(t *testing.T, v frame.Version) frame.Frame {
 			t.Fatalf("%q: %v", text, err)
 		}
 		return f.Clone()
-	case <-time.After(patience):
+	case <-time.After(poll.Timeout):
 		t.Fatal("no message")
 		return frame.Frame{}
 	}
@@ -89,6 +90,7 @@ func (l *listener) expectNoMore(t *testing.T) {
 }
 
 func TestFanoutSharesOneSubscription(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	var listeners []*listener
 	for i := range 10 {
@@ -115,6 +117,7 @@ func TestFanoutSharesOneSubscription(t *testing.T) {
 }
 
 func TestWildcards(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	wide, star, tail := newListener(), newListener(), newListener()
 	defer node.listen("/topic/>", "", frame.V12, wide).Close()
@@ -153,6 +156,7 @@ func TestWildcards(t *testing.T) {
 }
 
 func TestGroupSharesMessages(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	memberA, memberB, nonMember := newListener(), newListener(), newListener()
 	defer node.listen("/topic/work", "g", frame.V12, memberA).Close()
@@ -170,7 +174,7 @@ func TestGroupSharesMessages(t *testing.T) {
 			seen[m]++
 		case m := <-memberB.received:
 			seen[m]++
-		case <-time.After(patience):
+		case <-time.After(poll.Timeout):
 			t.Fatalf("the group has %d of %d messages", len(seen), messages)
 		}
 	}
@@ -181,6 +185,7 @@ func TestGroupSharesMessages(t *testing.T) {
 // TestConcurrentSubscribeAndClose checks that each subscription receives the messages published while it is open, when
 // many goroutines subscribe to one subject and close again.
 func TestConcurrentSubscribeAndClose(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	var wg sync.WaitGroup
 	errs := make(chan error, 100)
@@ -218,7 +223,7 @@ func (node *testNode) subscribeAndRoundTrip(body string) error {
 	if err := node.PublishTopic(route, nil, []byte(body), ""); err != nil {
 		return err
 	}
-	deadline := time.After(patience)
+	deadline := time.After(poll.Timeout)
 	want := "MESSAGE\ndestination:/topic/busy\ncontent-length:" + fmt.Sprint(len(body)) + "\n\n" + body + "\x00\n"
 	for {
 		select {
@@ -233,6 +238,7 @@ func (node *testNode) subscribeAndRoundTrip(body string) error {
 }
 
 func TestMessageAboveMaxPayloadIsRejected(t *testing.T) {
+	t.Parallel()
 	node := newTestNode(t, nil)
 	body := make([]byte, 3<<20)
 	err := node.PublishTopic(node.route("/topic/x", router.Send), nil, body, "")

@@ -21,6 +21,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/loglimit"
 	"github.com/natstomp/natstomp/connector/internal/operator"
 	"github.com/natstomp/natstomp/connector/internal/pressure"
+	"github.com/natstomp/natstomp/connector/internal/registry"
 	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/connector/logqueue"
 	"github.com/natstomp/natstomp/connector/resolve"
@@ -35,7 +36,7 @@ type Server struct {
 	audit    *slog.Logger
 	logs     []*logqueue.Handler // the queues behind log and audit
 	env      *session.Env        // shared with all sessions
-	sessions *session.Registry
+	sessions *registry.Registry
 	operator *operator.Operator
 	policy   *authz.File     // nil without authz.policy
 	memory   *pressure.Guard // nil without memory_limit
@@ -82,7 +83,7 @@ func New(cfg Config) (*Server, error) {
 	if s.env, err = s.newEnv(); err != nil {
 		return nil, err
 	}
-	s.sessions = session.NewRegistry(s.env)
+	s.sessions = registry.New(s.env)
 	if err := errors.Join(s.newLogins(), s.newRights()); err != nil {
 		return nil, err
 	}

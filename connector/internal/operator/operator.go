@@ -18,6 +18,7 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/admin"
 	"github.com/natstomp/natstomp/connector/internal/metrics"
+	"github.com/natstomp/natstomp/connector/internal/registry"
 	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
@@ -46,7 +47,7 @@ type Node interface {
 type Config struct {
 	Node         Node
 	Env          *session.Env
-	Sessions     *session.Registry
+	Sessions     *registry.Registry
 	Destinations config.Destinations
 	// Settings is the effective configuration, for display only.
 	Settings []admin.Setting

@@ -37,7 +37,7 @@ func (c *Conn) acknowledge(f *frame.Frame) error {
 	}
 	receipt := c.receiptOf(f)
 	if s.sub == nil {
-		c.env.stats.lateAcks.Add(1)
+		c.env.Stats.LateAcks.Add(1)
 		c.done(receipt)
 		return nil
 	}
@@ -131,7 +131,7 @@ func (c *Conn) take(s settlement, ds []stream.Delivery) ([]stream.Delivery, erro
 	}
 	sub.acted = time.Now()
 	if !sub.explicit {
-		if !sub.window.settle(s.n, sub.last, sub.mode == ackClient) {
+		if !sub.window.Ack(s.n, sub.last, sub.mode == ackClient) {
 			return nil, s.unknown()
 		}
 		return nil, nil
@@ -159,7 +159,7 @@ func (c *Conn) take(s settlement, ds []stream.Delivery) ([]stream.Delivery, erro
 func (c *Conn) settleLate(s settlement) {
 	before := len(s.sub.late)
 	s.sub.late = slices.DeleteFunc(s.sub.late, s.covers)
-	c.env.stats.lateAcks.Add(uint64(before - len(s.sub.late)))
+	c.env.Stats.LateAcks.Add(uint64(before - len(s.sub.late)))
 }
 
 // covers says whether the settlement is about the message of that number too.

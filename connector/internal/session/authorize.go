@@ -58,8 +58,8 @@ func (c *Conn) mayKeep(s *subscription) error {
 	return c.denied(authz.Read, []byte(s.asked))
 }
 
-// recheck closes the connection if the client may no longer read a destination that it is subscribed to.
-func (c *Conn) recheck() {
+// RecheckPermissions closes the connection if the client may no longer read a destination that it is subscribed to.
+func (c *Conn) RecheckPermissions() {
 	if c.rights.Load() == nil {
 		return // Everything is allowed to it, or it has no CONNECTED yet.
 	}
@@ -90,11 +90,4 @@ func (c *Conn) dismiss(err error, discard bool) {
 	}
 	c.mu.Unlock()
 	c.kick()
-}
-
-// RecheckPermissions closes every connection that has a subscription which the current policy does not allow.
-func (r *Registry) RecheckPermissions() {
-	for _, c := range r.Conns() {
-		c.recheck()
-	}
 }

@@ -59,9 +59,9 @@ func (c *Conn) finish(receipt string, cause error) {
 	c.returnLost()
 	c.work.Wait()
 	why := c.why(cause)
-	c.registry.unseat(c) // The user may come again while hooks take their time.
+	c.owner.ReleaseUserSlot(c) // The user may come again while hooks take their time.
 	c.farewell(why)
-	c.registry.freeSlot(c)
+	c.owner.ReleaseSlot(c)
 	c.part(why, quiet)
 	_ = c.net.Close() // The session is over either way.
 	c.logEnd(why)
@@ -84,7 +84,7 @@ func (c *Conn) hurry() (stop func()) {
 	if !c.revoked {
 		return func() {}
 	}
-	late := time.AfterFunc(drainTime, c.abort)
+	late := time.AfterFunc(drainTime, c.Abort)
 	return func() { late.Stop() }
 }
 
@@ -102,7 +102,7 @@ func (c *Conn) endWriter() {
 	defer c.mu.Unlock()
 	c.lost = append(c.lost, c.out.Abandon()...)
 	c.failed.Store(true)
-	c.receipts.room.Broadcast()
+	c.receipts.SpaceFreed.Broadcast()
 }
 
 // leave ends all subscriptions. It returns when what the client held is on its way back.
@@ -141,8 +141,8 @@ func (c *Conn) flushTopics(done func(error)) {
 	c.sender.Flush(done)
 }
 
-// abort closes the socket at once; both goroutines end.
-func (c *Conn) abort() {
+// Abort closes the socket at once; both goroutines end.
+func (c *Conn) Abort() {
 	c.mu.Lock()
 	if c.fault == nil {
 		c.fault = ErrAborted
@@ -194,9 +194,9 @@ func (c *Conn) cut() {
 	_ = listen.Abort(c.net) // See above.
 }
 
-// shutdown ends the session because the server stops: what was received takes effect, what is due is written, then the
+// Shutdown ends the session because the server stops: what was received takes effect, what is due is written, then the
 // socket is closed without an ERROR. Libraries connect again after a close, and hand an ERROR to the program.
-func (c *Conn) shutdown() {
+func (c *Conn) Shutdown() {
 	c.read.Interrupt()
 	c.stall.Shorten(c.net, partingStall)
 }
@@ -264,4 +264,14 @@ func (c *Conn) returnLost() {
 			c.log.Warn("returning messages failed; they come back after the ack wait", "channel", from.channel, "err", err)
 		}
 	}
+}
+
+// Kick closes the connection on behalf of an operator or the host application. The client receives its pending frames and
+// then an ERROR with text, unless text is empty. Kick does not wait.
+func (c *Conn) Kick(text string) {
+	c.mu.Lock()
+	session := c.shown.session
+	c.mu.Unlock()
+	c.audit.Info("client.kicked", "session", session)
+	c.dismiss(clienterr.New("kicked", text), false)
 }

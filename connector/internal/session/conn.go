@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"os"
 	"runtime/debug"
 	"sync"
@@ -22,6 +23,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/outbox"
+	"github.com/natstomp/natstomp/connector/internal/receipts"
 	"github.com/natstomp/natstomp/connector/internal/socket"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 	"github.com/natstomp/natstomp/router"
@@ -31,7 +33,7 @@ import (
 type Conn struct {
 	// Immutable.
 	env        *Env
-	registry   *Registry
+	owner      Owner
 	net        net.Conn
 	via        traffic.Transport
 	id         string // names the connection to operators, and as the origin of messages; first part of its message ids
@@ -43,7 +45,6 @@ type Conn struct {
 	writer     sync.WaitGroup
 	work       sync.WaitGroup // work in the background, joined by the reader
 	wake       chan struct{}  // tells the writer that there is something to do
-	ended      chan struct{}  // closed when the session is over
 	read       socket.Reader
 	unfinished socket.Memory
 	stall      socket.StallGuard
@@ -79,8 +80,6 @@ type Conn struct {
 	version frame.Version
 	beat    time.Duration // the writer's effective heart-beat interval, 0: none
 
-	user string // guarded by Registry.mu; whose connection it counts as, empty: nobody's
-
 	rights atomic.Pointer[authz.Session] // nil: everything is allowed
 
 	queueSubs atomic.Int32 // queue subscriptions, to save a lock where there are none
@@ -94,7 +93,7 @@ type Conn struct {
 	who          auth.Identity                // guarded by mu
 	expiry       *time.Timer                  // guarded by mu; ends the session, nil: nothing does
 	out          outbox.Outbox[*subscription] // guarded by mu
-	receipts     receipts                     // guarded by mu
+	receipts     receipts.Queue               // guarded by mu
 	fault        error                        // guarded by mu; why the server ended the session
 	lost         []autoAck                    // guarded by mu; deliveries that were dropped unwritten
 	broken       bool                         // guarded by mu; the client left without a word
@@ -114,43 +113,59 @@ type Conn struct {
 	waits   *subscription // guarded by mu; whose turn it is when there is room in the limits on unacknowledged messages
 }
 
-func newConn(r *Registry, nc net.Conn, h handshake, refused bool) *Conn {
+// Owner counts and indexes the connections of a server. Package registry implements it. A connection calls these methods
+// from its reader goroutine and holds no lock while it does.
+type Owner interface {
+	// AcquireUserSlot counts c against limits.connections_per_user, or returns an error if the user has reached it.
+	AcquireUserSlot(c *Conn, user string) error
+	// ReleaseUserSlot undoes AcquireUserSlot. It does nothing if c has no such slot.
+	ReleaseUserSlot(c *Conn)
+	// ReleaseSlot stops counting c against limits.connections, because c only waits for its peer to close.
+	ReleaseSlot(c *Conn)
+	// Register makes c reachable by its id and by its user, which may be empty.
+	Register(c *Conn, user string)
+	// Unregister undoes Register.
+	Unregister(c *Conn, user string)
+}
+
+// NewConn returns the connection for a new socket; Serve runs it. The request is the one that opened a WebSocket, or nil.
+// If refused is set, the server is at limits.connections, and CONNECT is answered with an ERROR.
+func NewConn(env *Env, owner Owner, nc net.Conn, upgrade *http.Request, refused bool) *Conn {
 	c := &Conn{
-		env:      r.env,
-		registry: r,
-		net:      nc,
-		via:      traffic.TransportOf(nc),
-		id:       headers.NewConnectionID(),
-		log:      r.env.Logs.LogLimiter.Logger(r.env.Logs.Log, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
-		audit:    r.env.Logs.AuditLimiter.Logger(r.env.Logs.Audit, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
-		hooks:    &r.env.Hooks,
-		refused:  refused,
-		wake:     make(chan struct{}, 1),
-		ended:    make(chan struct{}),
-		subs:     make(map[string]*subscription),
-		byIndex:  make(map[uint32]*subscription),
-		gone:     make(map[uint32]uint64),
-		txs:      make(map[string]*transaction),
-		routes:   make(map[string]router.Route),
-		queues:   make(map[*subscription]struct{}),
-		sender:   r.env.Backend.NewSender(),
-		began:    time.Now(),
+		env:     env,
+		owner:   owner,
+		net:     nc,
+		via:     traffic.TransportOf(nc),
+		id:      headers.NewConnectionID(),
+		log:     env.Logs.LogLimiter.Logger(env.Logs.Log, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
+		audit:   env.Logs.AuditLimiter.Logger(env.Logs.Audit, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
+		hooks:   &env.Hooks,
+		refused: refused,
+		wake:    make(chan struct{}, 1),
+		subs:    make(map[string]*subscription),
+		byIndex: make(map[uint32]*subscription),
+		gone:    make(map[uint32]uint64),
+		txs:     make(map[string]*transaction),
+		routes:  make(map[string]router.Route),
+		queues:  make(map[*subscription]struct{}),
+		sender:  env.Backend.NewSender(),
+		began:   time.Now(),
 	}
-	c.handshake, c.public = h, r.env.NewHandle(c)
-	c.receipts.room.L = &c.mu
-	c.stall = socket.NewStallGuard(nc, r.env.Limits.WriteStall)
-	c.read = socket.NewReader(nc, &c.traffic.BytesIn, &c.unfinished, c.began.Add(r.env.Limits.ConnectTimeout))
+	c.handshake, c.public = env.handshakeOf(upgrade), env.NewHandle(c)
+	c.receipts.SpaceFreed.L = &c.mu
+	c.stall = socket.NewStallGuard(nc, env.Limits.WriteStall)
+	c.read = socket.NewReader(nc, &c.traffic.BytesIn, &c.unfinished, c.began.Add(env.Limits.ConnectTimeout))
 	if c.via == traffic.Local {
 		c.hooks = &noHooks
 	} else {
-		c.unfinished.Budget = r.env.unfinished
+		c.unfinished.Budget = env.MemoryBudget
 	}
-	c.dec = frame.NewDecoder(&c.read, r.env.handshakeLimits())
+	c.dec = frame.NewDecoder(&c.read, env.handshakeLimits())
 	return c
 }
 
-// serve runs the session to its end.
-func (c *Conn) serve() {
+// Serve runs the session to its end.
+func (c *Conn) Serve() {
 	c.writer.Add(1)
 	go func() {
 		defer c.writer.Done()
@@ -244,12 +259,12 @@ func (c *Conn) fail(err error, receipt string) {
 		c.out.Commit(frame.Error, 1, append(c.out.Buffer(len(last)), last...))
 	}
 	c.out.Closed = true
-	c.receipts.room.Broadcast()
+	c.receipts.SpaceFreed.Broadcast()
 	c.read.Interrupt()
 }
 
-// failNow is fail for faults that do not belong to a frame of the client.
-func (c *Conn) failNow(err error) {
+// Fail is fail for faults that do not belong to a frame of the client.
+func (c *Conn) Fail(err error) {
 	c.mu.Lock()
 	c.fail(err, "")
 	c.mu.Unlock()
@@ -260,7 +275,7 @@ func (c *Conn) failNow(err error) {
 func (c *Conn) mute() {
 	c.out.Closed = true
 	c.lost = append(c.lost, c.out.Discard()...)
-	c.receipts.room.Broadcast()
+	c.receipts.SpaceFreed.Broadcast()
 }
 
 // kick wakes the writer.

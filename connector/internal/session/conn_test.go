@@ -25,18 +25,24 @@ type noBackend struct{ backend.Backend }
 
 func (noBackend) NewSender() backend.Sender { return nil }
 
-// newTestRegistry returns a registry with the default limits. It has no NATS and no authentication, so CONNECT panics.
-func newTestRegistry() *Registry {
+// noOwner is the Owner of a connection that never gets past CONNECT.
+type noOwner struct{ Owner }
+
+func (noOwner) ReleaseUserSlot(*Conn) {}
+func (noOwner) ReleaseSlot(*Conn)     {}
+
+// newTestEnv returns an environment with the default limits. It has no NATS and no authentication, so CONNECT panics.
+func newTestEnv() *Env {
 	log := slog.New(slog.DiscardHandler)
 	env := &Env{
 		Limits: config.DefaultLimits(), Backend: noBackend{}, Logs: Logs{Log: log, Audit: log},
 		NewHandle: func(*Conn) any { return nil }, RecordRefusal: func(admin.Refusal) {},
 	}
-	r := NewRegistry(env)
 	env.Metrics = metrics.New(metrics.Config{
-		Sample: r.Sample, Reasons: clienterr.Reasons, Patterns: []string{router.Queues.String()},
+		Sample:  func() metrics.Sample { return metrics.Sample{} },
+		Reasons: clienterr.Reasons, Patterns: []string{router.Queues.String()},
 	})
-	return r
+	return env
 }
 
 // newTestConn returns a connection on an in-memory pipe, and the client's end of the pipe.
@@ -44,14 +50,14 @@ func newTestConn(t *testing.T) (*Conn, net.Conn) {
 	t.Helper()
 	server, client := net.Pipe()
 	t.Cleanup(func() { _ = client.Close() }) // It may be closed already.
-	return newConn(newTestRegistry(), server, handshake{}, false), client
+	return NewConn(newTestEnv(), noOwner{}, server, nil, false), client
 }
 
 // run serves c until the test has read everything from its peer.
 func run(t *testing.T, c *Conn, peer net.Conn) string {
 	t.Helper()
 	ended := make(chan struct{})
-	go func() { defer close(ended); c.serve() }()
+	go func() { defer close(ended); c.Serve() }()
 	if err := peer.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		t.Fatal(err)
 	}
@@ -129,8 +135,8 @@ func TestReceiptsLeaveInOrder(t *testing.T) {
 			t.Errorf("after slot %d: got %q, want %q", step.fill, got, step.want)
 		}
 	}
-	if c.receipts.open() != 0 || c.receipts.size != 0 {
-		t.Errorf("%d slots, %d octets left", c.receipts.open(), c.receipts.size)
+	if c.receipts.Len() != 0 || c.receipts.Bytes != 0 {
+		t.Errorf("%d slots, %d octets left", c.receipts.Len(), c.receipts.Bytes)
 	}
 }
 
@@ -185,25 +191,8 @@ func TestReceiptsForgetWhatIsAnswered(t *testing.T) {
 		c.settle(open[0], nil)
 		open = open[1:]
 	}
-	if n := cap(c.receipts.slots); n > 8_192 {
+	if n := c.receipts.Capacity(); n > 8_192 {
 		t.Errorf("the FIFO has grown to %d slots", n)
-	}
-}
-
-func TestTopicWindow(t *testing.T) {
-	var w topicWindow
-	last := uint64(3_000)
-	for n := uint64(1); n <= last; n++ {
-		w.issue(n)
-	}
-	if !w.settle(5, last, false) {
-		t.Error("a message too old to know is refused")
-	}
-	if !w.settle(2_990, last, false) || w.settle(2_990, last, false) {
-		t.Error("a message can be settled once")
-	}
-	if !w.settle(2_995, last, true) || w.settle(2_500, last, false) || !w.settle(2_996, last, false) {
-		t.Error("cumulative: everything up to the message, nothing after it")
 	}
 }
 

@@ -29,7 +29,7 @@ func (c *Conn) connect(f *frame.Frame) error {
 	if err := c.login(f); err != nil {
 		return err
 	}
-	if err := c.registry.seat(c); err != nil {
+	if err := c.owner.AcquireUserSlot(c, c.User().Name); err != nil {
 		return err
 	}
 	login, _ := f.Lookup("login")
@@ -62,7 +62,7 @@ func (c *Conn) open(version frame.Version, wish frame.Heartbeat, login string) e
 	c.shown = identity{session: c.session, login: clienterr.Printable(login), connectedAt: time.Now()}
 	c.mu.Unlock()
 	if c.via != traffic.Local {
-		c.registry.enlist(c)
+		c.owner.Register(c, c.identity)
 	}
 	c.connectedNow()
 	c.mu.Lock()

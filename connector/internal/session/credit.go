@@ -32,7 +32,7 @@ func (s *subscription) Credit(outstanding int) (messages, octets int) {
 			octets, least = min(octets, room), min(least, room)
 		}
 	case s.prefetch > 0:
-		messages = s.prefetch - s.window.open - outstanding
+		messages = s.prefetch - s.window.Unacked - outstanding
 	default:
 		messages = math.MaxInt32 // As many as the octets allow.
 	}

@@ -81,7 +81,7 @@ func (s *subscription) bury(d stream.Delivery, reason redo.Reason, done func(err
 	env.Backend.Bury(redo.Letter{Delivery: d, From: s.route, Reason: reason, Done: func(err error) {
 		switch {
 		case err == nil:
-			env.stats.deadLetters[reason].Add(1)
+			env.Stats.DeadLetters[reason].Add(1)
 			env.failures.forget(s, []stream.Delivery{d})
 		case errors.Is(err, redo.ErrLate): // Other work has had it, most likely the same move.
 			err = nil

@@ -13,29 +13,14 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// Connections returns the sessions that have had CONNECTED and are open, the oldest first. Those of this node only.
-func (r *Registry) Connections() []admin.Connection {
-	conns := r.Conns()
-	list := make([]admin.Connection, 0, len(conns))
-	for _, c := range conns {
-		if shown, ok := c.show(); ok {
-			list = append(list, shown)
-		}
-	}
-	slices.SortFunc(list, func(a, b admin.Connection) int {
-		return cmp.Or(a.ConnectedAt.Compare(b.ConnectedAt), strings.Compare(a.ID, b.ID))
-	})
-	return list
-}
-
 // identity is what a connection is shown as. It is empty until CONNECTED.
 type identity struct {
 	session, login string
 	connectedAt    time.Time
 }
 
-// show describes a session; false before CONNECTED, and when it has ended.
-func (c *Conn) show() (admin.Connection, bool) {
+// Describe describes a session; false before CONNECTED, and when it has ended.
+func (c *Conn) Describe() (admin.Connection, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.shown.connectedAt.IsZero() || c.left {
@@ -54,7 +39,7 @@ func (c *Conn) show() (admin.Connection, bool) {
 		ID: c.id, ClientID: c.shown.session, Username: c.shown.login, RemoteAddr: c.net.RemoteAddr().String(),
 		Version: c.version.String(), Transport: c.via.String(), ConnectedAt: c.shown.connectedAt,
 		Subscriptions: subs,
-		PendingBytes:  c.out.Pending(), PendingReceipts: c.receipts.open(), Unacked: c.unacked,
+		PendingBytes:  c.out.Pending(), PendingReceipts: c.receipts.Len(), Unacked: c.unacked,
 		FramesIn: traffic.Total(c.traffic.Received[:]), FramesOut: traffic.Total(c.traffic.Sent[:]),
 		BytesIn: c.traffic.BytesIn.Load(), BytesOut: c.traffic.BytesOut.Load(),
 	}, true
@@ -126,3 +111,9 @@ func (c *Conn) User() User {
 	defer c.mu.Unlock()
 	return User{Name: c.who.Name, Roles: slices.Clone(c.who.Roles), Expires: c.who.Expires, Metadata: c.metadata}
 }
+
+// Traffic returns the connection's counters of frames and bytes.
+func (c *Conn) Traffic() *traffic.Counters { return &c.traffic }
+
+// Age returns the time since the socket was accepted.
+func (c *Conn) Age() time.Duration { return time.Since(c.began) }

@@ -67,13 +67,13 @@ type Env struct {
 	HostSubscriptions atomic.Int32 // the number of subscriptions of the host application
 
 	// State that only this package uses.
-	stats       Stats
-	memory      *pressure.Guard  // nil without memory_limit
-	unfinished  *pressure.Budget // for incomplete frames and open transactions; nil without memory_limit
-	failures    failures         // NACKs and ack timeouts, by message
-	returns     failures         // lost connections, by the oldest message that was unacked on them
-	guessed     guessed
-	subscribers subscribers
+	Stats        Stats
+	MemoryGuard  *pressure.Guard  // nil without memory_limit
+	MemoryBudget *pressure.Budget // for incomplete frames and open transactions; nil without memory_limit
+	failures     failures         // NACKs and ack timeouts, by message
+	returns      failures         // lost connections, by the oldest message that was unacked on them
+	guessed      guessed
+	subscribers  subscribers
 }
 
 // Logs are the two logs of a server, with the limiters that keep clients from flooding them.

@@ -262,7 +262,7 @@ func (c *Conn) farewell(why error) {
 	c.mu.Lock()
 	c.left = true
 	c.mu.Unlock()
-	c.registry.delist(c)
+	c.owner.Unregister(c, c.identity)
 	if c.hooks.Unsubscribed != nil || c.hooks.Dropped != nil {
 		for _, s := range slices.SortedFunc(maps.Values(c.subs), func(a, b *subscription) int { return cmp.Compare(a.index, b.index) }) {
 			s.unsubscribed()

@@ -150,7 +150,7 @@ func (c *Conn) refresh(f *frame.Frame) error {
 	if err := c.assume(next); err != nil {
 		return c.turnAway(err)
 	}
-	c.recheck() // The roles of the new token may be fewer.
+	c.RecheckPermissions() // The roles of the new token may be fewer.
 	c.audit.Info("session.renewed", "session", c.session, "until", next.Expires)
 	c.done(c.receiptOf(f))
 	return nil
@@ -175,24 +175,6 @@ func (c *Conn) expire() {
 		return
 	}
 	c.revoke(errTokenExpired)
-}
-
-// RecheckUsers looks at all sessions after the users file was read anew.
-func (r *Registry) RecheckUsers() {
-	for _, c := range r.Conns() {
-		c.mu.Lock()
-		who := c.who
-		c.mu.Unlock()
-		if who.Source != auth.Password || c.failed.Load() {
-			continue
-		}
-		if err := c.become(who); err != nil {
-			c.audit.Info("session.expired", "session", who.Session(), "reason", "the users file does not have it any more")
-			c.revoke(errAuthentication)
-			continue
-		}
-		c.recheck()
-	}
 }
 
 // limited returns a context for work of the reader, which ends with the session.
@@ -221,4 +203,21 @@ func (e *Env) handshakeOf(r *http.Request) (h handshake) {
 		h.request = r.WithContext(context.WithoutCancel(r.Context())) // Middleware may have put values there.
 	}
 	return h
+}
+
+// RecheckUser updates the roles of a client that logged in with a password, after the users file has been reloaded. It
+// closes the connection if the user has been removed or has lost a permission that a subscription needs.
+func (c *Conn) RecheckUser() {
+	c.mu.Lock()
+	who := c.who
+	c.mu.Unlock()
+	if who.Source != auth.Password || c.failed.Load() {
+		return
+	}
+	if err := c.become(who); err != nil {
+		c.audit.Info("session.expired", "session", who.Session(), "reason", "the users file does not have it any more")
+		c.revoke(errAuthentication)
+		return
+	}
+	c.RecheckPermissions()
 }

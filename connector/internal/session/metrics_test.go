@@ -13,7 +13,7 @@ import (
 // BenchmarkCounting is what the metrics cost one frame in, one delivery, one burst of 100 frames out, and one stored
 // SEND with its two readings of the clock.
 func BenchmarkCounting(b *testing.B) {
-	m := newTestRegistry().env.Metrics
+	m := newTestEnv().Metrics
 	timer := m.Timer(router.Queues.String())
 	b.Run("frame in", func(b *testing.B) {
 		var t traffic.Counters
@@ -46,19 +46,8 @@ func BenchmarkCounting(b *testing.B) {
 	})
 }
 
-// BenchmarkScrape sums up a server with 10,000 connections.
-func BenchmarkScrape(b *testing.B) {
-	s := newTestRegistry()
-	for range 10_000 {
-		s.conns[&Conn{}] = struct{}{}
-	}
-	for b.Loop() {
-		s.Sample()
-	}
-}
-
 func TestCountingAllocatesNothing(t *testing.T) {
-	m := newTestRegistry().env.Metrics
+	m := newTestEnv().Metrics
 	timer := m.Timer(router.Queues.String())
 	var tr traffic.Counters
 	burst := make([]outbox.Chunk, 2)

@@ -102,7 +102,7 @@ func (r *request) answered(a rpc.Answer) {
 	delete(c.requests, r)
 	c.mu.Unlock()
 	if !s.acceptReply(a.Tail, a.Shared) {
-		c.env.stats.lostReplies.Add(1)
+		c.env.Stats.LostReplies.Add(1)
 		return
 	}
 	c.kick()

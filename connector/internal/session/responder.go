@@ -50,7 +50,7 @@ func (s *subscription) DeliverRequest(q *rpc.Incoming) (refusal string) {
 	refusal = s.acceptRequest(q)
 	s.conn.kick()
 	if refusal == "" && s.conn.env.Tracer != nil {
-		s.conn.deliverySpan(q.AppendHeaders(nil))
+		s.conn.traceDelivery(q.AppendHeaders(nil))
 	}
 	return refusal
 }
@@ -79,7 +79,7 @@ func (s *subscription) acceptRequest(q *rpc.Incoming) (refusal string) {
 		address = c.requestAddress(c.lastRequest, q.Deadline)
 	}
 	if s.mode != ackAuto {
-		s.window.issue(s.last + 1)
+		s.window.Add(s.last + 1)
 	}
 	if s.awaitsReceipt {
 		s.waiting = q.Append(s.appendHead(s.waiting, ""), address)
@@ -158,7 +158,7 @@ func (c *Conn) answer(route router.Route, f *frame.Frame, done func(error)) erro
 	delete(c.asked, number)
 	c.mu.Unlock()
 	if late || !open {
-		c.env.stats.lateAnswers.Add(1)
+		c.env.Stats.LateReplies.Add(1)
 		if done != nil {
 			c.sender.Flush(done)
 		}

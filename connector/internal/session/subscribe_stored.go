@@ -5,6 +5,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/ackwindow"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -127,7 +128,7 @@ func (c *Conn) fetches(s *subscription, p backend.Pull) {
 // any number. An ACK has no other effect there, so without prefetch-count nobody who does not acknowledge is held up.
 func (c *Conn) ackWindow(f *frame.Frame) (int, error) {
 	n, _, err := headers.Prefetch(f)
-	return min(n, topicWindowSize), err
+	return min(n, ackwindow.Size), err
 }
 
 // DeliverStored implements bridge.StoreReceiver.
@@ -138,7 +139,7 @@ func (s *subscription) DeliverStored(tail []byte) bool {
 	taken := !s.closed && !c.failed.Load() && !c.out.Closed
 	if taken {
 		if s.mode != ackAuto {
-			s.window.issue(s.last + 1)
+			s.window.Add(s.last + 1)
 		}
 		c.out.Commit(frame.Message, 1, append(s.appendHead(c.out.Buffer(s.headRoom()+len(tail)), ""), tail...))
 	}

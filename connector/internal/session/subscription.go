@@ -14,6 +14,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/redo"
 	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
+	"github.com/natstomp/natstomp/connector/internal/ackwindow"
 	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
@@ -83,7 +84,7 @@ type subscription struct {
 	late          []uint64              // held too long
 	size          int                   // of the largest message lately, to be expected again
 	need          int                   // octets that there must be room for before more comes; 0: no need
-	window        topicWindow           // topic and ephemeral, client modes
+	window        ackwindow.Window      // topic and ephemeral, client modes
 }
 
 // pendingAck is a message that a client holds.
@@ -154,7 +155,7 @@ func (s *subscription) appendHead(dst []byte, origin string) []byte {
 func (s *subscription) recovered() {
 	if p := recover(); p != nil {
 		s.conn.log.Error("panic in a delivery", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-		s.conn.abort()
+		s.conn.Abort()
 	}
 }
 
@@ -203,7 +204,7 @@ func (s *subscription) crowded(octets int) bool {
 func (s *subscription) put(tail []byte, shared bool, origin string) {
 	c := s.conn
 	if s.mode != ackAuto {
-		s.window.issue(s.last + 1)
+		s.window.Add(s.last + 1)
 	}
 	if s.awaitsReceipt {
 		s.waiting = append(s.appendHead(s.waiting, origin), tail...)
@@ -225,7 +226,7 @@ func (s *subscription) put(tail []byte, shared bool, origin string) {
 // overflow is the slow-consumer policy. conn.mu is held.
 func (s *subscription) overflow() (wake bool) {
 	c := s.conn
-	c.env.stats.slowDrops.Add(1)
+	c.env.Stats.SlowConsumerEvents.Add(1)
 	if c.env.Limits.SlowConsumer == "drop" {
 		s.dropped++
 		s.drops()
@@ -331,7 +332,7 @@ func (s *subscription) Lost(err error) {
 	ended := s.closed
 	s.conn.mu.Unlock()
 	if !ended {
-		s.conn.failNow(err)
+		s.conn.Fail(err)
 	}
 }
 
@@ -411,57 +412,6 @@ func (s *subscription) blame() {
 	oldest := slices.Min(slices.Collect(maps.Keys(s.pending)))
 	if s.conn.env.returns.count(s.failed(s.pending[oldest].d), 1) >= s.conn.env.Queues.MaxReturns {
 		s.bury(s.drop(oldest), redo.Returned, nil)
-	}
-}
-
-// topicWindow remembers which of the last messages of a topic, or of an ephemeral subscription to stored topics, are not
-// settled, in the client modes. Acknowledging there has no other effect (DESIGN sections 4.1 and 4.2).
-type topicWindow struct {
-	bits []uint64
-	open int // how many bits are set
-}
-
-// topicWindowSize is how many messages it remembers.
-const topicWindowSize = 1_024
-
-func (w *topicWindow) at(n uint64) (word *uint64, bit uint64) {
-	i := n % topicWindowSize
-	return &w.bits[i/64], 1 << (i % 64)
-}
-
-// issue notes a new message.
-func (w *topicWindow) issue(n uint64) {
-	if w.bits == nil {
-		w.bits = make([]uint64, topicWindowSize/64)
-	}
-	word, bit := w.at(n)
-	if *word&bit == 0 {
-		w.open++
-	}
-	*word |= bit
-}
-
-// settle takes n, and if cumulative all before it, out of the window. false: it was settled before.
-func (w *topicWindow) settle(n, last uint64, cumulative bool) bool {
-	if last-n >= topicWindowSize {
-		return true // Too old to know.
-	}
-	word, bit := w.at(n)
-	if *word&bit == 0 {
-		return false
-	}
-	w.clear(n)
-	for i := n; cumulative && i > 1 && last-(i-1) < topicWindowSize; i-- {
-		w.clear(i - 1)
-	}
-	return true
-}
-
-func (w *topicWindow) clear(n uint64) {
-	word, bit := w.at(n)
-	if *word&bit != 0 {
-		*word &^= bit
-		w.open--
 	}
 }
 

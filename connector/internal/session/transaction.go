@@ -339,7 +339,7 @@ func (c *Conn) redo(p plan, id string) error {
 			c.log.Warn("returning messages failed; they come back after the ack wait", "err", fault)
 		}
 		if errors.Is(err, redo.ErrLate) {
-			c.env.stats.lateAcks.Add(1)
+			c.env.Stats.LateAcks.Add(1)
 			err = errLateCommit
 		}
 		return err
@@ -384,7 +384,7 @@ func (c *Conn) takeAll(acks []settlement) (taken [][]stream.Delivery, since time
 	for _, s := range acks {
 		switch {
 		case s.sub == nil || s.sub.closed || slices.ContainsFunc(s.sub.late, s.covers):
-			c.env.stats.lateAcks.Add(1)
+			c.env.Stats.LateAcks.Add(1)
 			return nil, since, errLateCommit
 		case !s.sub.settles(s.n):
 			return nil, since, s.unknown()

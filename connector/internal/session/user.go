@@ -1,7 +1,6 @@
 package session
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/natstomp/natstomp/authz"
@@ -40,56 +39,6 @@ func (c *Conn) own(route router.Route) (router.Route, error) {
 	return route.OfUser(c.identity)
 }
 
-// roll is the sessions of clients, by their ids and by the names of their users. It is guarded by Registry.mu.
-type roll struct {
-	ids   map[string]*Conn
-	users map[string]map[*Conn]struct{}
-}
-
-func newRoll() roll { return roll{make(map[string]*Conn), make(map[string]map[*Conn]struct{})} }
-
-// enlist puts a session on the roll.
-func (r *Registry) enlist(c *Conn) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.roll.ids[c.id] = c
-	if c.identity == "" {
-		return
-	}
-	if r.roll.users[c.identity] == nil {
-		r.roll.users[c.identity] = make(map[*Conn]struct{})
-	}
-	r.roll.users[c.identity][c] = struct{}{}
-}
-
-// delist undoes enlist.
-func (r *Registry) delist(c *Conn) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.roll.ids, c.id)
-	delete(r.roll.users[c.identity], c)
-	if len(r.roll.users[c.identity]) == 0 {
-		delete(r.roll.users, c.identity)
-	}
-}
-
-// addressed are the sessions of this node that a message is for.
-func (r *Registry) addressed(m *user.Message) []*Conn {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if m.Session {
-		if c := r.roll.ids[m.Name]; c != nil {
-			return []*Conn{c}
-		}
-		return nil
-	}
-	conns := make([]*Conn, 0, len(r.roll.users[m.Name]))
-	for c := range r.roll.users[m.Name] {
-		conns = append(conns, c)
-	}
-	return conns
-}
-
 // hearer is a subscription that a message for a user is for.
 type hearer struct {
 	sub   *subscription
@@ -124,35 +73,12 @@ func (c *Conn) hearsUser(route *router.Route, channel string) bool {
 	return tail && router.Covers(above, channel) && c.allowed(authz.Read, &router.Route{Pattern: router.User, Channel: channel})
 }
 
-// Lookup returns the client connection with the given id, or nil if this node has none.
-func (r *Registry) Lookup(id string) *Conn {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.roll.ids[id]
-}
-
-// DeliverToUser passes m to the matching subscriptions of its user or session on this node. It returns the number of
-// subscriptions that accepted m, and whether the user or session is connected to this node.
-func (r *Registry) DeliverToUser(m *user.Message) (taken int, connected bool) {
-	conns := r.addressed(m)
-	for _, c := range conns {
-		for _, h := range c.hearing(m) {
-			if tail, shared := m.Tail(h.view, h.topic); tail != nil && h.sub.DeliverTopic(tail, shared, m.Origin) {
-				taken++
-			}
+// DeliverToUser passes m to the matching subscriptions of the connection and returns how many accepted it.
+func (c *Conn) DeliverToUser(m *user.Message) (taken int) {
+	for _, h := range c.hearing(m) {
+		if tail, shared := m.Tail(h.view, h.topic); tail != nil && h.sub.DeliverTopic(tail, shared, m.Origin) {
+			taken++
 		}
 	}
-	return taken, len(conns) > 0
-}
-
-// Users are the users of this node.
-func (r *Registry) Users() []string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	names := make([]string, 0, len(r.roll.users))
-	for name := range r.roll.users {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return names
+	return taken
 }

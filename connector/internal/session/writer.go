@@ -19,7 +19,7 @@ func (c *Conn) writeLoop() {
 	defer func() {
 		if p := recover(); p != nil {
 			c.log.Error("panic in a writer", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-			c.abort()
+			c.Abort()
 		}
 	}()
 	var burst []outbox.Chunk
@@ -149,8 +149,8 @@ func (c *Conn) wrote(burst []outbox.Chunk, at time.Time) {
 	}
 }
 
-// pulls are the queue subscriptions of this connection.
-func (c *Conn) pulls() []backend.Pull {
+// Pulls are the queue subscriptions of this connection.
+func (c *Conn) Pulls() []backend.Pull {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	pulls := make([]backend.Pull, 0, len(c.queues))

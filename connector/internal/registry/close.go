@@ -1,4 +1,4 @@
-package session
+package registry
 
 import (
 	"context"
@@ -7,35 +7,33 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector/internal/backend"
-	"github.com/natstomp/natstomp/connector/internal/clienterr"
+	"github.com/natstomp/natstomp/connector/internal/session"
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
 // Drain closes the connections of all clients gracefully and waits until they have ended or ctx is done. It returns how
 // many have ended. Connections of the host application stay open. The caller sets Env.Draining first.
 func (r *Registry) Drain(ctx context.Context) (int, error) {
-	clients := slices.DeleteFunc(r.Conns(), func(c *Conn) bool { return c.via == traffic.Local })
+	clients := slices.DeleteFunc(r.Conns(), func(c *session.Conn) bool { return c.Transport() == traffic.Local })
 	haltPulls(clients) // First, so that nothing given back goes to another of them.
 	for _, c := range clients {
-		c.shutdown()
+		c.Shutdown()
 	}
 	late := time.AfterFunc(partingTime, r.cutClients)
 	defer late.Stop()
 	for i, c := range clients {
-		select {
-		case <-c.ended:
-		case <-ctx.Done():
-			return i, fmt.Errorf("the sessions of some clients are not over yet: %w", ctx.Err())
+		if err := r.waitForEnd(ctx, c); err != nil {
+			return i, fmt.Errorf("the sessions of some clients are not over yet: %w", err)
 		}
 	}
 	return len(clients), nil
 }
 
 // haltPulls ends all pulling of sessions and waits until nothing is on the way.
-func haltPulls(conns []*Conn) {
+func haltPulls(conns []*session.Conn) {
 	var pulls []backend.Pull
 	for _, c := range conns {
-		pulls = append(pulls, c.pulls()...)
+		pulls = append(pulls, c.Pulls()...)
 	}
 	for _, p := range pulls {
 		p.Halt()
@@ -48,25 +46,9 @@ func haltPulls(conns []*Conn) {
 // cutClients cuts the clients that are left.
 func (r *Registry) cutClients() {
 	for _, c := range r.Conns() {
-		if c.via != traffic.Local {
-			c.abort()
+		if c.Transport() != traffic.Local {
+			c.Abort()
 		}
-	}
-}
-
-func (r *Registry) sessionsEnded() {
-	for {
-		r.mu.Lock()
-		var one *Conn
-		for c := range r.conns {
-			one = c
-			break
-		}
-		r.mu.Unlock()
-		if one == nil {
-			return
-		}
-		<-one.ended
 	}
 }
 
@@ -82,28 +64,30 @@ func (r *Registry) HaltPulls() { haltPulls(r.Conns()) }
 // Env.Stopping first.
 func (r *Registry) CloseAll(ctx context.Context, closeHost func()) error {
 	for _, c := range r.Conns() {
-		if c.via != traffic.Local {
-			c.shutdown()
+		if c.Transport() != traffic.Local {
+			c.Shutdown()
 		}
 	}
 	late := time.AfterFunc(partingTime, r.cutClients)
 	defer late.Stop()
 	closeHost()
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		r.sessionsEnded()
-	}()
-	select {
-	case <-ended:
-		return nil
-	case <-ctx.Done():
-		for _, c := range r.Conns() {
-			c.abort()
+	var err error
+	for _, c := range r.Conns() {
+		if err = r.waitForEnd(ctx, c); err != nil {
+			break
 		}
-		<-ended
-		return fmt.Errorf("sessions were cut: %w", ctx.Err())
 	}
+	if err == nil {
+		return nil
+	}
+	remaining := r.Conns()
+	for _, c := range remaining {
+		c.Abort()
+	}
+	for _, c := range remaining {
+		_ = r.waitForEnd(context.WithoutCancel(ctx), c) // It fails only if its context is done.
+	}
+	return fmt.Errorf("sessions were cut: %w", err)
 }
 
 // Wait waits for the goroutines of all connections. No call of Admit may be in progress or follow.
@@ -113,15 +97,26 @@ func (r *Registry) Wait() { r.wg.Wait() }
 // this node has such a connection, and does not wait for it to end.
 func (r *Registry) Kick(id, text string) bool {
 	for _, c := range r.Conns() {
-		if c.id != id {
-			continue
+		if c.ID() == id {
+			c.Kick(text)
+			return true
 		}
-		c.mu.Lock()
-		session := c.shown.session
-		c.mu.Unlock()
-		c.audit.Info("client.kicked", "session", session)
-		c.dismiss(clienterr.New("kicked", text), false)
-		return true
 	}
 	return false
+}
+
+// waitForEnd waits until c has left the registry or ctx is done.
+func (r *Registry) waitForEnd(ctx context.Context, c *session.Conn) error {
+	r.mu.Lock()
+	e := r.conns[c]
+	r.mu.Unlock()
+	if e == nil {
+		return nil
+	}
+	select {
+	case <-e.ended:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }

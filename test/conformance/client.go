@@ -14,19 +14,19 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// client is a connection of a script.
+// client is a STOMP connection that a script has opened.
 type client struct {
 	*stompclient.Conn
-	name      string
-	connected bool
-	beating   bool            // The script sent a heart-beat header.
-	ended     bool            // One side has closed.
-	ids       map[string]bool // The message-ids so far.
-	next      *stompclient.Frame
+	name              string
+	connected         bool
+	expectsHeartbeats bool            // The script sent a heart-beat header, so the server may send heart-beats.
+	closed            bool            // The client or the server has closed the connection.
+	seenMessageIDs    map[string]bool // The message-ids received so far.
+	unreadFrame       *stompclient.Frame
 }
 
-// client returns the open connection of that name.
-func (r *runner) client(name string) (*client, error) {
+// findClient returns the most recently opened connection with the given name.
+func (r *runner) findClient(name string) (*client, error) {
 	for _, c := range slices.Backward(r.clients) {
 		if c.name == name {
 			return c, nil
@@ -35,7 +35,7 @@ func (r *runner) client(name string) (*client, error) {
 	return nil, fmt.Errorf("script: no connection %s", name)
 }
 
-func (e Env) open() (*stompclient.Conn, error) {
+func (e Env) dialServer() (*stompclient.Conn, error) {
 	if e.WebSocket {
 		return stompclient.DialWebSocket(e.Server.WebSocketURL)
 	}
@@ -43,24 +43,24 @@ func (e Env) open() (*stompclient.Conn, error) {
 }
 
 func (r *runner) dial(name string) (*client, error) {
-	if c, err := r.client(name); err == nil && !c.ended {
-		return nil, fmt.Errorf("script: connection %s is open", name)
+	if c, err := r.findClient(name); err == nil && !c.closed {
+		return nil, fmt.Errorf("script: connection %s is already open", name)
 	}
-	conn, err := r.env.open()
+	conn, err := r.env.dialServer()
 	if err != nil {
 		return nil, err
 	}
-	c := &client{Conn: conn, name: name, ids: map[string]bool{}}
+	c := &client{Conn: conn, name: name, seenMessageIDs: map[string]bool{}}
 	r.clients = append(r.clients, c)
 	return c, nil
 }
 
-// connStep runs one step of a connection, or a group of <any.
-func (r *runner) connStep(group []step) error {
+// runConnStep runs a step on a STOMP connection. group holds one step, or several consecutive <any steps.
+func (r *runner) runConnStep(group []step) error {
 	st := group[0]
 	if !strings.HasPrefix(st.verb, "<") {
-		r.began = time.Now()
-		defer func() { r.mark = time.Now() }()
+		r.actionStart = time.Now()
+		defer func() { r.actionEnd = time.Now() }()
 	}
 	switch st.verb {
 	case "dial":
@@ -69,53 +69,53 @@ func (r *runner) connStep(group []step) error {
 	case "connect":
 		return r.connect(st)
 	}
-	c, err := r.client(st.conn)
+	c, err := r.findClient(st.conn)
 	if err != nil {
 		return err
 	}
 	switch st.verb {
 	case "<":
-		return r.expect(c, st)
+		return r.expectFrame(c, st)
 	case "<any":
 		return r.expectAny(c, group)
 	case "<skip":
-		return c.skip(st.words[0])
+		return c.skipFrames(st.words[0])
 	case "<none":
-		return c.silent(st.words[0])
+		return c.expectSilence(st.words[0])
 	case "<beat":
-		return r.expectBeat(c, st)
+		return r.expectHeartbeat(c, st)
 	case "<close":
-		c.ended = true
-		return r.inTime(st, c.ExpectClose(poll.Timeout))
+		c.closed = true
+		return r.checkElapsed(st, c.ExpectClose(poll.Timeout))
 	case "<end":
 		return r.expectEnd(c, st)
 	default:
-		return r.act(c, st)
+		return r.sendOrClose(c, st)
 	}
 }
 
-// connect dials, sends CONNECT and expects CONNECTED in the version asked for.
+// connect opens a connection, sends CONNECT, and expects CONNECTED with the requested version.
 func (r *runner) connect(st step) error {
 	c, err := r.dial(st.conn)
 	if err != nil {
 		return err
 	}
 	version, words := r.version, st.words
-	if len(words) > 0 && slices.Contains(versions, words[0]) {
+	if len(words) > 0 && slices.Contains(stompVersions, words[0]) {
 		version, words = words[0], words[1:]
 	}
-	f, err := r.frame(append([]string{"CONNECT"}, words...), "")
+	f, err := r.buildFrame(append([]string{"CONNECT"}, words...), "")
 	if err != nil {
 		return err
 	}
 	if version != "1.0" {
 		f.Headers = append(f.Headers, stompclient.Header{Name: "accept-version", Value: version})
 	}
-	_, c.beating = f.Lookup("heart-beat")
+	_, c.expectsHeartbeats = f.Lookup("heart-beat")
 	if err := c.Send(f); err != nil {
 		return err
 	}
-	got, err := c.read()
+	got, err := c.readFrame()
 	if err != nil {
 		return err
 	}
@@ -125,12 +125,12 @@ func (r *runner) connect(st step) error {
 	return nil
 }
 
-// frame makes a frame of expanded words.
-func (r *runner) frame(words []string, body string) (stompclient.Frame, error) {
+// buildFrame builds a frame from the words and the body of a step, and expands their variables.
+func (r *runner) buildFrame(words []string, body string) (stompclient.Frame, error) {
 	f := stompclient.Frame{Command: r.expand(words[0]), Body: []byte(r.expand(body))}
 	for _, w := range words[1:] {
 		if name, ok := strings.CutPrefix(w, "@"); ok {
-			headers, err := r.settling(name)
+			headers, err := r.ackHeaders(name)
 			if err != nil {
 				return f, err
 			}
@@ -146,38 +146,38 @@ func (r *runner) frame(words []string, body string) (stompclient.Frame, error) {
 	return f, nil
 }
 
-// settling returns the headers by which each version acknowledges a captured message.
-func (r *runner) settling(name string) ([]stompclient.Header, error) {
-	h, ok := r.acks[name]
+// ackHeaders returns the headers that identify a captured message in an ACK or NACK of the run's STOMP version.
+func (r *runner) ackHeaders(captureName string) ([]stompclient.Header, error) {
+	target, ok := r.ackTargets[captureName]
 	if !ok {
-		return nil, fmt.Errorf("script: no message was captured as %s", name)
+		return nil, fmt.Errorf("script: no message was captured as %s", captureName)
 	}
 	switch r.version {
 	case "1.0":
-		return []stompclient.Header{{Name: "message-id", Value: h.id}}, nil
+		return []stompclient.Header{{Name: "message-id", Value: target.id}}, nil
 	case "1.1":
-		return []stompclient.Header{{Name: "message-id", Value: h.id}, {Name: "subscription", Value: h.subscription}}, nil
+		return []stompclient.Header{{Name: "message-id", Value: target.id}, {Name: "subscription", Value: target.subscription}}, nil
 	default:
-		return []stompclient.Header{{Name: "id", Value: h.id}}, nil
+		return []stompclient.Header{{Name: "id", Value: target.id}}, nil
 	}
 }
 
-// act runs a step that sends or closes.
-func (r *runner) act(c *client, st step) error {
+// sendOrClose runs a step that writes to the connection or closes it.
+func (r *runner) sendOrClose(c *client, st step) error {
 	switch st.verb {
 	case ">":
-		f, err := r.frame(st.words, st.body)
+		f, err := r.buildFrame(st.words, st.body)
 		if err != nil {
 			return err
 		}
 		if _, found := f.Lookup("heart-beat"); found {
-			c.beating = true
+			c.expectsHeartbeats = true
 		}
 		return c.Send(f)
 	case ">>":
-		octets := r.expand(strings.Join(st.words, " "))
-		c.beating = c.beating || strings.Contains(octets, "heart-beat:")
-		return c.Write([]byte(octets))
+		raw := r.expand(strings.Join(st.words, " "))
+		c.expectsHeartbeats = c.expectsHeartbeats || strings.Contains(raw, "heart-beat:")
+		return c.Write([]byte(raw))
 	case ">1":
 		for _, b := range []byte(r.expand(strings.Join(st.words, " "))) {
 			if err := c.Write([]byte{b}); err != nil {
@@ -186,7 +186,7 @@ func (r *runner) act(c *client, st step) error {
 		}
 		return nil
 	case "beat":
-		return c.beat(st.words[0], st.words[1])
+		return c.sendHeartbeats(st.words[0], st.words[1])
 	case "half":
 		tcp, ok := c.NetConn().(*net.TCPConn)
 		if !ok {
@@ -194,25 +194,25 @@ func (r *runner) act(c *client, st step) error {
 		}
 		return tcp.CloseWrite()
 	case "reset":
-		c.ended = true
+		c.closed = true
 		return c.Reset()
 	default:
-		c.ended = true
+		c.closed = true
 		return c.Close()
 	}
 }
 
-// beat sends n heart-beats.
-func (c *client) beat(every, n string) error {
-	d, err := time.ParseDuration(every)
+// sendHeartbeats sends heart-beats at a fixed interval. Its arguments are the unparsed words of a beat step.
+func (c *client) sendHeartbeats(intervalWord, countWord string) error {
+	interval, err := time.ParseDuration(intervalWord)
 	if err != nil {
 		return err
 	}
-	count, err := strconv.Atoi(n)
+	count, err := strconv.Atoi(countWord)
 	if err != nil {
 		return err
 	}
-	tick := time.NewTicker(d)
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for range count {
 		<-tick.C
@@ -223,70 +223,71 @@ func (c *client) beat(every, n string) error {
 	return nil
 }
 
-// read returns the next frame after checking what holds for each.
-func (c *client) read() (stompclient.Frame, error) {
-	if c.next != nil {
-		f := *c.next
-		c.next = nil
+// readFrame returns the next frame, after applying the checks that hold for every frame.
+func (c *client) readFrame() (stompclient.Frame, error) {
+	if c.unreadFrame != nil {
+		f := *c.unreadFrame
+		c.unreadFrame = nil
 		return f, nil
 	}
 	f, err := c.Read(poll.Timeout)
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return f, fmt.Errorf("nothing arrived within %v", poll.Timeout)
+		return f, fmt.Errorf("no frame arrived within %v", poll.Timeout)
 	case err != nil:
-		return f, fmt.Errorf("instead of a frame: %w", err)
+		return f, fmt.Errorf("reading the next frame: %w", err)
 	}
-	return f, c.check(f)
+	return f, c.checkFrame(f)
 }
 
-// silent expects that nothing arrives for a while.
-func (c *client) silent(d string) error {
-	timeout, err := time.ParseDuration(d)
+// expectSilence returns an error if a frame or a heart-beat arrives, or the connection closes, within the duration.
+func (c *client) expectSilence(duration string) error {
+	timeout, err := time.ParseDuration(duration)
 	if err != nil {
 		return err
 	}
-	beats := c.Beats()
+	heartbeatsBefore := c.Beats()
 	f, err := c.Read(timeout)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		if n := c.Beats() - beats; n > 0 {
-			return fmt.Errorf("got %d heart-beats, want nothing", n)
+		if n := c.Beats() - heartbeatsBefore; n > 0 {
+			return fmt.Errorf("got %d heart-beats, want silence", n)
 		}
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("want nothing, not even the end: %w", err)
+		return fmt.Errorf("want silence on an open connection: %w", err)
 	}
-	return fmt.Errorf("got %s, want nothing", f)
+	return fmt.Errorf("got %s, want silence", f)
 }
 
-// skip reads frames up to one of another command, which is the next then.
-func (c *client) skip(command string) error {
+// skipFrames discards frames with the given command. The first other frame is left for the next readFrame call.
+func (c *client) skipFrames(command string) error {
 	for {
-		f, err := c.read()
+		f, err := c.readFrame()
 		if err != nil {
 			return err
 		}
 		if f.Command != command {
-			c.next = &f
+			c.unreadFrame = &f
 			return nil
 		}
 	}
 }
 
-// finish ends an open connection by DISCONNECT and expects its RECEIPT and the close as the next things.
-func (c *client) finish() error {
-	if c.ended {
+// disconnect sends DISCONNECT if the session is still open. It expects the RECEIPT as the next frame, followed by the
+// close of the connection.
+func (c *client) disconnect() error {
+	if c.closed {
 		return nil
 	}
-	c.ended = true
+	c.closed = true
 	if !c.connected {
 		return c.Close()
 	}
 	if err := c.Send(stompclient.New("DISCONNECT", "receipt", "end-of-script")); err != nil {
 		return err
 	}
-	f, err := c.read()
+	f, err := c.readFrame()
 	if err != nil {
 		return err
 	}

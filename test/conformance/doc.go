@@ -1,11 +1,17 @@
-// Package conformance runs scripts of STOMP frames against a server: what is sent, what must arrive and what must not.
-// The scripts are the text files under testdata, one folder per group of clauses; TestConformance runs each once per
-// STOMP version that it names, all of them side by side against one natstomp process, those with settings of their own
-// against a process that has them.
+// Package conformance runs scripts of STOMP frames against a natstomp server. A script lists the frames that clients
+// send, the frames that must arrive, and the frames that must not. The scripts are the text files in testdata, with one
+// directory per subject. TestConformance runs them concurrently, and scripts with the same settings share one process.
 //
-// # A script
+// To run a single script:
 //
-//	# STOMP 1.2, ACK; DESIGN 3: client acks are cumulative.
+//	go test ./test/conformance -run Conformance/ack/client-cumulative
+//
+// With -rewrite, a failed expectation is replaced in the script by the frame that arrived. Review the diff afterwards.
+//
+// # Example
+//
+//	# A message leaves the queue when the client acks it.
+//	# Specification: STOMP 1.2, ACK.
 //	versions: 1.1 1.2
 //
 //	a connect
@@ -15,70 +21,130 @@
 //	a< MESSAGE subscription:s message-id:$m ack:* !redelivered | hello
 //	a> ACK @m receipt:ack
 //	a< RECEIPT receipt-id:ack
+//	js count ${id} 0
 //
-// It begins with a comment that names the clause, then has settings:
+// A script starts with a comment that states the rule it checks. Settings follow, and then one step per line. Here "a"
+// is the name of a connection, "a>" sends a frame on it, and "a<" expects the next frame.
 //
-//	versions: 1.0 1.1 1.2   the versions it runs in; at least one
-//	flags: --limits-x 1     arguments of the server; scripts with the same flags share a process
-//	file: queues: {...}     a line of the server's configuration file, in YAML
-//	alone                   a process of its own for each run
-//	tcp only                the script needs what only TCP has, and is not run over WebSocket
+// # Settings
 //
-// then one step per line. A step that begins with [1.0 1.1] is for those versions only. Words are separated by blanks;
-// a word in double quotes is a Go string. Everything behind " | " is the body, a Go string if it begins with a quote.
-// ${id} is a name that no other run uses, ${version} the version, ${i} counts the rounds of a repeat, ${300*ab} is ab
-// 300 times, ${m} a captured value, ${stream:x} the name of the stream of the queue with channel x. In the name of a
-// header %3A is a colon.
+//	versions: 1.0 1.1 1.2   The STOMP versions to run in. Required.
+//	flags: --limits-x 1     Extra command-line arguments for the server.
+//	file: queues: {...}     One line of the server's YAML configuration file. May be repeated.
+//	alone                   Start a separate server for each run. Required for server steps.
+//	tcp only                Do not run over WebSocket, for example because the script half-closes a socket.
+//	slow                    The script depends on real time or has its own server. See Tiers.
 //
-// # Steps of a STOMP connection, here a
+// # Tiers
 //
-//	a dial                       open a connection and send nothing
-//	a connect [1.1] [name:value] dial, CONNECT with that accept-version (or the script's), expect CONNECTED
-//	a> SEND name:value | body    send a frame, escaped as the version has it, nothing added
-//	a> ACK @m                    @m: the headers that settle the message whose message-id was captured as m
-//	a>> "octets"                 send octets in one write
-//	a>1 "octets"                 send octets in one write each
-//	a< MESSAGE name:value | body the next frame
-//	a<[1s,3s] MESSAGE ...        the next frame, between 1 s and 3 s after the step that last sent or closed something
-//	a<any MESSAGE ...            such lines in a row: that many frames in any order
-//	a<skip MESSAGE               skip all frames of that command up to one of another
-//	a<none 200ms                 nothing arrives for so long; prefer a step that proves it by order
-//	a<beat [50ms,300ms]          a heart-beat, so long after the last octet
-//	a<close                      the server closes without another frame
-//	a<end [1s,3s]                the server closes, with or without an ERROR
-//	a beat 100ms 5               send a heart-beat each 100 ms, 5 times
-//	a half / a drop / a reset    end our side of it, close it, reset it
+// With -short, all scripts except the slow ones run over TCP. A script runs in its newest version, and in each version
+// that is named in a step prefix such as [1.0].
 //
-// A header that is expected: name:value exactly; name:* any value; name:~text contains it, in any case;
-// name:=~regexp; name:$m any value, captured as m (if m is known, that value); !name not there; !* no others.
-// The body must be exact, empty if none is written; * is any, ~text contains it.
+// Without -short, the slow scripts run too. The directories about the wire protocol (wireGroups in conformance_test.go)
+// also run in all their versions, and once over WebSocket.
 //
-// Not written but asserted for every frame: all that package stompclient asserts; message-id and destination on
-// MESSAGE, message-id unique on the connection, ack equal to it where present; RECEIPT with nothing but its id; ERROR with
-// its text in header and body, no colon, no backslash and nothing of what is inside in it, its content-type, and then the end of the connection; no
-// heart-beats unless the script sent a heart-beat header. A connection that is still open at the end of the script sends DISCONNECT with a receipt,
-// whose RECEIPT and close must come next: what else had come fails the script.
+// With TEST_LONG=1, every script runs in all its versions over both transports. Only this tier checks the upper bounds
+// of time windows.
 //
-// # Steps of native NATS clients and others
+// [Parse] requires the slow setting if a script has a time window, has its own server, or waits for more than 0.5 s in
+// total. Also add it if the result depends on a timer in another way, such as a short expiry, a request timeout or a
+// heart-beat interval.
 //
-//	nats sub n subject [group]   subscribe, under the name n, in a queue group
-//	nats> subject name:value | body    publish, flushed; @reply=x sets the reply subject
-//	nats< n name:value | body    the next message of n; !* and the other forms as above; @reply:$r captures the reply
-//	                             subject, !* says that there is none either
-//	nats<none n                  nothing arrived at n, after a flush
-//	js> subject name:value | body      publish to JetStream and wait for the PubAck
-//	js< channel name:value | body      pull one message of the queue through its durable and ack it
-//	js count channel 3           the queue's stream comes to hold 3 messages; 0 also if there is no stream
-//	js waiting channel 3         3 pulls come to wait at the queue's durable
-//	js stream name subject...    make a stream
-//	js consumer stream name [subject...]  make a pull consumer with explicit acks
-//	js next stream consumer name:value | body  pull one message of it and ack it
-//	js remove stream consumer    remove the consumer, or the stream where that has no such consumer
-//	js gone channel              the queue's stream goes
-//	repeat 3 ... end             the lines between, 3 times
-//	wait 100ms                   only for clauses about time
-//	server restart|kill|term     end and start the server on the same store; kill it and start; SIGTERM and go on
-//	server stop|start            end the server and wait for that; start it on the same store
+// # Syntax of a step
 //
-// go test -run Conformance/group/name -rewrite writes what arrived into the expectations that failed, for review.
+// A step consists of words that are separated by spaces. A word in double quotes is a Go string literal. The text after
+// " | " is the body, which may also be a Go string literal. Write %3A for a colon in a header name. A step with a prefix
+// such as [1.0 1.1] runs only in those versions. Lines that start with # are comments.
+//
+// These variables are expanded in words and bodies:
+//
+//	${id}         A name that is unique to this run. Use it in destinations, because scripts share servers.
+//	${version}    The STOMP version of this run.
+//	${i}          The iteration of the enclosing repeat, counted from 0.
+//	${300*ab}     The text "ab", repeated 300 times.
+//	${m}          The header value that was captured with $m.
+//	${stream:x}   The name of the JetStream stream of the queue /queue/x.
+//
+// # Steps on a STOMP connection
+//
+// A connection's name is a letter, optionally followed by a digit. These steps act on the connection "a":
+//
+//	a dial                         Open the connection without sending anything.
+//	a connect [1.1] [name:value]   Dial, send CONNECT and expect CONNECTED. The version defaults to that of the run.
+//	a> SEND name:value | body      Send a frame. Headers are escaped for the version, and none are added.
+//	a> ACK @m                      Send a frame with the headers that identify the message captured by message-id:$m.
+//	a>> "bytes"                    Send raw bytes in one write.
+//	a>1 "bytes"                    Send raw bytes, one per write.
+//	a beat 100ms 5                 Send 5 heart-beats, one every 100 ms.
+//	a half                         Close the sending side of the socket.
+//	a drop                         Close the socket without DISCONNECT.
+//	a reset                        Close the socket with a TCP reset.
+//
+// These steps check what the connection receives:
+//
+//	a< MESSAGE name:value | body   Expect this as the next frame.
+//	a<[1s,3s] MESSAGE ...          The same, 1 s to 3 s after the last step that sent or closed on any connection.
+//	a<any MESSAGE ...              Consecutive <any steps expect their frames in any order.
+//	a<skip MESSAGE                 Discard frames until one has a different command.
+//	a<none 200ms                   Expect no data for 200 ms. Where possible, send a later message and expect it instead.
+//	a<beat [50ms,300ms]            Expect a heart-beat. The optional time window counts from the start of this step.
+//	a<close                        Expect the server to close the connection without another frame.
+//	a<end [1s,3s]                  Expect the server to close the connection, with or without an ERROR.
+//
+// # Matching headers and bodies
+//
+// An expectation checks only the headers that it lists:
+//
+//	name:value      The header has exactly this value.
+//	name:*          The header has any value.
+//	name:~text      The value contains the text, ignoring case.
+//	name:=~regexp   The value matches the regular expression.
+//	name:$m         Capture the value as m. If m was captured before, the value must equal it.
+//	!name           The header is absent.
+//	!*              There are no headers other than those listed.
+//
+// The body must match exactly, and must be empty if the step has none (except in an ERROR). The body * matches any
+// body, and ~text matches a body that contains the text.
+//
+// # Implicit checks
+//
+// In addition to the wire rules that package stompclient enforces, every script checks the following:
+//
+//   - A MESSAGE has a destination and a message-id that is unique on the connection. If it has an ack header, that
+//     equals the message-id.
+//   - A RECEIPT has a receipt-id, optionally x-duplicate, and no other header.
+//   - An ERROR has the same text in its message header and its body, and the content-type text/plain;charset=utf-8. The
+//     text has no colon, backslash or internal detail. The server closes the connection after the ERROR.
+//   - The server sends heart-beats only if the script sent a heart-beat header.
+//   - At the end of the script, each open connection sends DISCONNECT and must receive its RECEIPT next. Any frame that
+//     the script did not expect therefore fails the run.
+//
+// # Steps of native NATS clients
+//
+// A queue is identified by its channel, which is its name without /queue/ and with dots as separators.
+//
+//	nats sub n subject [group]            Subscribe under the name n, optionally in a queue group.
+//	nats> subject name:value | body       Publish and flush. The word @reply=x sets the reply subject.
+//	nats< n name:value | body             Expect the next message on n. Its reply subject is matched as the header @reply.
+//	nats<none n                           Flush, and expect that no message is waiting on n.
+//	js> subject name:value | body         Publish to JetStream and wait for the PubAck.
+//	js< channel name:value | body         Pull one message from a queue's durable consumer, match it and ack it.
+//	js count channel 3                    Wait until a queue holds 3 messages. A missing queue counts as 0.
+//	js waiting channel 3                  Wait until 3 pull requests are pending on a queue's durable consumer.
+//	js gone channel                       Wait until a queue's stream does not exist.
+//	js stream name subject...             Create a stream.
+//	js consumer stream name [subject...]  Create a durable pull consumer with explicit acks.
+//	js next stream consumer name:value | body
+//	                                      Pull one message from a consumer, match it and ack it.
+//	js remove stream consumer             Delete the consumer. If it does not exist, delete the stream.
+//
+// # Other steps
+//
+//	repeat 3         Run the steps up to the matching "end" line 3 times.
+//	wait 100ms       Sleep. Use this only for rules about time.
+//	server restart   Stop the server with SIGTERM and start it again on the same store.
+//	server kill      Kill the server with SIGKILL and start it again on the same store.
+//	server term      Send SIGTERM and continue without waiting.
+//	server stop      Send SIGTERM and wait until the server has exited.
+//	server start     Start the stopped server on the same store.
 package conformance

@@ -12,97 +12,99 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// expect reads one frame and matches it.
-func (r *runner) expect(c *client, st step) error {
-	f, err := c.read()
+// expectFrame reads the next frame and matches it against the step.
+func (r *runner) expectFrame(c *client, st step) error {
+	f, err := c.readFrame()
 	if err != nil {
 		return err
 	}
-	if err := r.inTime(st, nil); err != nil {
+	if err := r.checkElapsed(st, nil); err != nil {
 		return err
 	}
-	return r.accept(c, st, f)
+	return r.acceptFrame(c, st, f)
 }
 
-// accept matches a frame that was read, takes over what it captures and, after an ERROR, expects the close.
-func (r *runner) accept(c *client, st step, f stompclient.Frame) error {
+// acceptFrame matches f against the step and stores the captured header values. After an ERROR, it also expects the
+// server to close the connection.
+func (r *runner) acceptFrame(c *client, st step, f stompclient.Frame) error {
 	got := message{f.Command, f.Headers, f.Body}
-	found, err := r.match(st, got)
+	captured, err := r.match(st, got)
 	if err != nil {
 		if r.env.Rewrite == nil {
 			return fmt.Errorf("%w\n\tgot %s", err, f)
 		}
-		r.env.Rewrite(st.line, r.rewritten(st, got))
+		r.env.Rewrite(st.line, r.rewriteLine(st, got))
 	}
-	for name, value := range found {
+	for name, value := range captured {
 		r.vars[name] = value
-		r.acks[name] = held{value, f.Get("subscription")}
+		r.ackTargets[name] = ackTarget{value, f.Get("subscription")}
 	}
 	if f.Command != "ERROR" {
 		return nil
 	}
-	c.ended = true
+	c.closed = true
 	if err := c.ExpectClose(poll.Timeout); err != nil {
 		return fmt.Errorf("after %s: %w", f, err)
 	}
 	return nil
 }
 
-// expectAny reads as many frames as there are steps; each must match one of them.
+// expectAny reads one frame per step in group. The frames may arrive in any order, but each must match a different
+// step.
 func (r *runner) expectAny(c *client, group []step) error {
 	for len(group) > 0 {
-		f, err := c.read()
+		f, err := c.readFrame()
 		if err != nil {
 			return err
 		}
-		var misses []string
-		matched := -1
+		var mismatches []string
+		matchIndex := -1
 		for i, st := range group {
 			_, err := r.match(st, message{f.Command, f.Headers, f.Body})
 			if err == nil {
-				matched = i
+				matchIndex = i
 				break
 			}
-			misses = append(misses, err.Error())
+			mismatches = append(mismatches, err.Error())
 		}
-		if matched < 0 {
-			return fmt.Errorf("got %s, which matches none of %d lines:\n\t%s", f, len(group), strings.Join(misses, "\n\t"))
+		if matchIndex < 0 {
+			return fmt.Errorf("got %s, which matches none of %d lines:\n\t%s", f, len(group), strings.Join(mismatches, "\n\t"))
 		}
-		if err := r.accept(c, group[matched], f); err != nil {
+		if err := r.acceptFrame(c, group[matchIndex], f); err != nil {
 			return err
 		}
-		group = append(group[:matched:matched], group[matched+1:]...)
+		group = append(group[:matchIndex:matchIndex], group[matchIndex+1:]...)
 	}
 	return nil
 }
 
-// expectBeat waits for a heart-beat; its range counts from the call or the last octet, whichever is later.
-func (r *runner) expectBeat(c *client, st step) error {
-	began := time.Now()
+// expectHeartbeat waits for a heart-beat. The step's time window counts from the call.
+func (r *runner) expectHeartbeat(c *client, st step) error {
+	start := time.Now()
 	if err := c.ReadBeat(poll.Timeout); err != nil {
 		return err
 	}
-	took := time.Since(began)
-	return within(st, took, took)
+	elapsed := time.Since(start)
+	return checkWindow(st, elapsed, elapsed)
 }
 
-// expectEnd expects the close, after an ERROR or without one.
+// expectEnd expects the server to close the connection, with or without an ERROR.
 func (r *runner) expectEnd(c *client, st step) error {
-	c.ended = true
+	c.closed = true
 	f, err := c.Read(poll.Timeout)
 	if err == nil {
 		if f.Command != "ERROR" {
-			return fmt.Errorf("got %s, want the end of the connection", f)
+			return fmt.Errorf("got %s, want the connection to close", f)
 		}
-		if err = c.check(f); err == nil {
+		if err = c.checkFrame(f); err == nil {
 			err = c.ExpectClose(poll.Timeout)
 		}
-		return r.inTime(st, err)
+		return r.checkElapsed(st, err)
 	}
 	if errors.Is(err, stompclient.ErrWire) || isTimeout(err) {
-		return fmt.Errorf("instead of the end of the connection: %w", err)
+		return fmt.Errorf("waiting for the connection to close: %w", err)
 	}
-	return r.inTime(st, nil)
+	return r.checkElapsed(st, nil)
 }
 
 func isTimeout(err error) bool {
@@ -110,36 +112,40 @@ func isTimeout(err error) bool {
 	return errors.As(err, &t) && t.Timeout()
 }
 
-// inTime returns err, or else checks the range of the step against the time since the last step that did something. When
-// within that step it was done nobody knows: this process may wait for the processor before and after.
-func (r *runner) inTime(st step, err error) error {
+// checkElapsed returns err if it is not nil. Otherwise it checks the step's time window against the time since the last
+// step that sent or closed. The test process may be descheduled during that step, so the elapsed time is only known to
+// lie between two values.
+func (r *runner) checkElapsed(st step, err error) error {
 	if err != nil {
 		return err
 	}
 	now := time.Now()
-	return within(st, now.Sub(r.began), now.Sub(r.mark))
+	return checkWindow(st, now.Sub(r.actionStart), now.Sub(r.actionEnd))
 }
 
-// within checks the range of a step, given the most and the least time that it can have taken.
-func within(st step, most, least time.Duration) error {
-	if st.max != 0 && (most < st.min || tier.IsLong() && least > st.max) {
-		return fmt.Errorf("came after %v to %v, want between %v and %v", least, most, st.min, st.max)
+// checkWindow returns an error if an elapsed time between minElapsed and maxElapsed cannot lie in the step's time
+// window. The upper bound is only checked in the long tier, because a busy machine can exceed it.
+func checkWindow(st step, maxElapsed, minElapsed time.Duration) error {
+	if st.maxElapsed != 0 && (maxElapsed < st.minElapsed || tier.IsLong() && minElapsed > st.maxElapsed) {
+		return fmt.Errorf("arrived after %v to %v, want between %v and %v", minElapsed, maxElapsed, st.minElapsed, st.maxElapsed)
 	}
 	return nil
 }
 
-// errorType is the content-type of each ERROR (DESIGN section 3: exactly text/plain kills one well-known client).
-const errorType = "text/plain;charset=utf-8"
+// errorContentType is the content-type of every ERROR. It needs the charset, because the stompit client crashes on
+// exactly text/plain.
+const errorContentType = "text/plain;charset=utf-8"
 
-// internals is what no ERROR shows (DESIGN section 3): texts of libraries, places in the source, names of our streams.
-var internals = regexp.MustCompile(`nats: |\.go:\d|goroutine|runtime error|nil pointer|JetStream|Q_[A-Za-z0-9_-]+_[0-9a-f]{8}`)
+// internalDetails matches text that an ERROR must not reveal: library errors, source locations and stream names.
+var internalDetails = regexp.MustCompile(`nats: |\.go:\d|goroutine|runtime error|nil pointer|JetStream|Q_[A-Za-z0-9_-]+_[0-9a-f]{8}`)
 
-// replaced is where a text had a colon of its own, for which the server put ? at the last moment.
-var replaced = regexp.MustCompile(`^[^"]*\w\? `)
+// replacedColon matches a question mark outside quotes that follows a word. The server replaces colons in ERROR texts
+// with question marks, so a match means that one of its own messages contains a colon.
+var replacedColon = regexp.MustCompile(`^[^"]*\w\? `)
 
-// check asserts what DESIGN section 3 says of every frame of a kind.
-func (c *client) check(f stompclient.Frame) error {
-	if err := c.checkBeats(); err != nil {
+// checkFrame applies the rules that hold for every frame with f's command. The package comment lists them.
+func (c *client) checkFrame(f stompclient.Frame) error {
+	if err := c.checkHeartbeats(); err != nil {
 		return err
 	}
 	switch f.Command {
@@ -161,12 +167,12 @@ func (c *client) check(f stompclient.Frame) error {
 		switch text := f.Get("message"); {
 		case text == "" || text != string(f.Body):
 			return fmt.Errorf("message header and body of an ERROR must be the same text: %s", f)
-		case f.Get("content-type") != errorType:
-			return fmt.Errorf("content-type of an ERROR: got %q, want %q", f.Get("content-type"), errorType)
-		case strings.ContainsAny(text, ":\\"), replaced.MatchString(text):
-			return fmt.Errorf("a colon or a backslash in the text of an ERROR, or ? in its place outside what is quoted: %s", f)
-		case internals.MatchString(text):
-			return fmt.Errorf("an ERROR shows what is inside: %s", f)
+		case f.Get("content-type") != errorContentType:
+			return fmt.Errorf("content-type of an ERROR: got %q, want %q", f.Get("content-type"), errorContentType)
+		case strings.ContainsAny(text, ":\\"), replacedColon.MatchString(text):
+			return fmt.Errorf("the text of an ERROR has a colon, a backslash, or a colon that was replaced by ?: %s", f)
+		case internalDetails.MatchString(text):
+			return fmt.Errorf("an ERROR reveals internal details: %s", f)
 		}
 	default:
 		return c.checkMessage(f)
@@ -179,24 +185,24 @@ func (c *client) checkMessage(f stompclient.Frame) error {
 	switch {
 	case id == "" || f.Get("destination") == "":
 		return fmt.Errorf("a MESSAGE without message-id or destination: %s", f)
-	case c.ids[id]:
+	case c.seenMessageIDs[id]:
 		return fmt.Errorf("message-id %q for the second time: %s", id, f)
 	case strings.ContainsAny(id, ":\\\r\n"):
 		return fmt.Errorf("a message-id that needs escaping: %s", f)
 	}
-	c.ids[id] = true
+	c.seenMessageIDs[id] = true
 	if ack, found := f.Lookup("ack"); found && ack != id {
 		return fmt.Errorf("ack %q differs from message-id %q", ack, id)
 	}
 	if v, found := f.Lookup("redelivered"); found && v != "true" {
-		return fmt.Errorf("redelivered:%s, which is there only when true", v)
+		return fmt.Errorf("got redelivered:%s, want true or no such header", v)
 	}
 	return nil
 }
 
-func (c *client) checkBeats() error {
-	if c.Beats() > 0 && !c.beating {
-		return fmt.Errorf("%d EOLs between frames although the client wants no heart-beats", c.Beats())
+func (c *client) checkHeartbeats() error {
+	if c.Beats() > 0 && !c.expectsHeartbeats {
+		return fmt.Errorf("%d line endings between frames, but the client asked for no heart-beats", c.Beats())
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// SplitLine cuts a line of a script into its words and its body, as the package comment has them.
+// SplitLine splits a script line into its words and its body. The package comment describes the syntax.
 func SplitLine(line string) (words []string, body string, hasBody bool, err error) {
 	rest := line
 	for rest != "" {
@@ -41,16 +41,16 @@ func SplitLine(line string) (words []string, body string, hasBody bool, err erro
 	return words, "", false, nil
 }
 
-// ParseHeader reads a word name:value, in whose name %3A is a colon.
+// ParseHeader parses a word of the form name:value. In the name, %3A stands for a colon.
 func ParseHeader(word string) (stompclient.Header, error) {
 	name, value, ok := strings.Cut(word, ":")
 	if !ok {
-		return stompclient.Header{}, fmt.Errorf("script: %q is no header", word)
+		return stompclient.Header{}, fmt.Errorf("script: %q is not a header", word)
 	}
 	return stompclient.Header{Name: strings.ReplaceAll(name, "%3A", ":"), Value: value}, nil
 }
 
-// QuoteWord writes a word such that SplitLine reads it.
+// QuoteWord quotes w if necessary, so that [SplitLine] reads it back as one word.
 func QuoteWord(w string) string {
 	if q := strconv.Quote(w); w == "" || strings.ContainsAny(w, " |") || q != `"`+w+`"` {
 		return q
@@ -58,7 +58,7 @@ func QuoteWord(w string) string {
 	return w
 }
 
-// QuoteBody writes a body such that SplitLine reads it.
+// QuoteBody quotes b if necessary, so that [SplitLine] reads it back as the same body.
 func QuoteBody(b string) string {
 	if q := strconv.Quote(b); strings.TrimSpace(b) != b || q != `"`+b+`"` {
 		return q

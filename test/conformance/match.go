@@ -10,19 +10,19 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// message is what a STOMP frame and a NATS message have in common.
+// message is a received STOMP frame or NATS message. A NATS message has no command.
 type message struct {
 	command string
 	headers []stompclient.Header
 	body    []byte
 }
 
-// captures are the values that a match found, by name.
+// captures maps each variable that a step captured with $name to its header value.
 type captures map[string]string
 
-// match compares got with the words and the body of the step, which are expanded. It returns what they capture.
+// match compares got with the headers and the body that the step expects, and returns the captured header values.
 func (r *runner) match(st step, got message) (captures, error) {
-	found := captures{}
+	captured := captures{}
 	words := st.words
 	if got.command != "" {
 		if words[0] != got.command {
@@ -30,49 +30,50 @@ func (r *runner) match(st step, got message) (captures, error) {
 		}
 		words = words[1:]
 	}
-	named := map[string]bool{}
+	listedHeaders := map[string]bool{}
 	for _, w := range words {
-		name, err := r.matchWord(w, got, found)
+		name, err := r.matchWord(w, got, captured)
 		if err != nil {
 			return nil, err
 		}
-		named[name] = true
+		listedHeaders[name] = true
 	}
-	if named["*"] {
+	if listedHeaders["*"] {
 		for _, h := range got.headers {
-			if !named[h.Name] {
+			if !listedHeaders[h.Name] {
 				return nil, fmt.Errorf("header %q is not expected", h.Name+":"+h.Value)
 			}
 		}
 	}
-	return found, r.matchBody(st, got)
+	return captured, r.matchBody(st, got)
 }
 
-// matchWord compares one header and returns its name, or "*" for the word !*.
-func (r *runner) matchWord(word string, got message, found captures) (string, error) {
+// matchWord checks got against one header expectation and adds any captured value to captured. It returns the header's
+// name, or "*" for the word !*.
+func (r *runner) matchWord(word string, got message, captured captures) (string, error) {
 	if strings.HasPrefix(word, "!") {
 		name := r.expand(word[1:])
 		if name == "*" {
 			return name, nil
 		}
-		if v, there := lookup(got, name); there {
-			return name, fmt.Errorf("header %q must not be there", name+":"+v)
+		if v, present := lookupHeader(got, name); present {
+			return name, fmt.Errorf("header %q must be absent", name+":"+v)
 		}
 		return name, nil
 	}
 	name, want, ok := strings.Cut(word, ":")
 	if !ok {
-		return "", fmt.Errorf("script: %q is no header", word)
+		return "", fmt.Errorf("script: %q is not a header", word)
 	}
 	name = r.expand(strings.ReplaceAll(name, "%3A", ":"))
-	value, there := lookup(got, name)
-	if !there {
+	value, present := lookupHeader(got, name)
+	if !present {
 		return name, fmt.Errorf("header %q is missing", name)
 	}
-	return name, r.matchValue(name, want, value, found)
+	return name, r.matchValue(name, want, value, captured)
 }
 
-func (r *runner) matchValue(name, want, got string, found captures) error {
+func (r *runner) matchValue(name, want, got string, captured captures) error {
 	switch {
 	case want == "*":
 		return nil
@@ -86,17 +87,17 @@ func (r *runner) matchValue(name, want, got string, found captures) error {
 		}
 		return nil
 	case strings.HasPrefix(want, "~"):
-		if part := r.expand(want[1:]); !contains(got, part) {
+		if part := r.expand(want[1:]); !containsFold(got, part) {
 			return fmt.Errorf("header %s: got %q, want it to contain %q", name, got, part)
 		}
 		return nil
 	case strings.HasPrefix(want, "$") && !strings.HasPrefix(want, "${"):
-		known, ok := r.vars[want[1:]]
+		earlierValue, ok := r.vars[want[1:]]
 		if !ok {
-			found[want[1:]] = got
+			captured[want[1:]] = got
 			return nil
 		}
-		want = known
+		want = earlierValue
 	default:
 		want = r.expand(want)
 	}
@@ -112,7 +113,7 @@ func (r *runner) matchBody(st step, got message) error {
 	case !st.hasBody && got.command == "ERROR", want == "*":
 		return nil
 	case strings.HasPrefix(want, "~"):
-		if !contains(body, want[1:]) {
+		if !containsFold(body, want[1:]) {
 			return fmt.Errorf("body: got %.300q, want it to contain %.300q", body, want[1:])
 		}
 	case body != want:
@@ -121,22 +122,23 @@ func (r *runner) matchBody(st step, got message) error {
 	return nil
 }
 
-func contains(s, part string) bool {
+func containsFold(s, part string) bool {
 	return strings.Contains(strings.ToLower(s), strings.ToLower(part))
 }
 
-func lookup(m message, name string) (string, bool) {
+func lookupHeader(m message, name string) (string, bool) {
 	return stompclient.Frame{Headers: m.headers}.Lookup(name)
 }
 
-// variable matches the innermost variables of a text: repetition, stream name, value.
-var variable = regexp.MustCompile(`\$\{(?:([0-9]+)\*([^{}]*)|(stream:)?([^{}]+))\}`)
+// variablePattern matches a variable that contains no other variable: ${count*text}, ${stream:channel} or ${name}.
+var variablePattern = regexp.MustCompile(`\$\{(?:([0-9]+)\*([^{}]*)|(stream:)?([^{}]+))\}`)
 
-// expand replaces the variables in s. An unknown one fails the step.
+// expand replaces the variables in s, innermost first. It records an unknown variable in r.unknownVar, which fails the
+// step.
 func (r *runner) expand(s string) string {
 	for strings.Contains(s, "${") {
-		done := variable.ReplaceAllStringFunc(s, func(v string) string {
-			m := variable.FindStringSubmatch(v)
+		expanded := variablePattern.ReplaceAllStringFunc(s, func(v string) string {
+			m := variablePattern.FindStringSubmatch(v)
 			if m[1] != "" {
 				n, _ := strconv.Atoi(m[1])
 				return strings.Repeat(m[2], n)
@@ -147,13 +149,13 @@ func (r *runner) expand(s string) string {
 			if value, ok := r.vars[m[4]]; ok {
 				return value
 			}
-			r.unknown = v
+			r.unknownVar = v
 			return ""
 		})
-		if done == s {
+		if expanded == s {
 			break
 		}
-		s = done
+		s = expanded
 	}
 	return s
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// natsConn returns the run's own NATS connection.
+// natsConn returns the run's native NATS connection, and opens it on first use.
 func (r *runner) natsConn() (*nats.Conn, error) {
 	if r.nc == nil {
 		nc, err := nats.Connect(r.env.Server.NATSURL, nats.NoReconnect(), nats.Timeout(poll.Timeout))
@@ -28,19 +28,20 @@ func (r *runner) natsConn() (*nats.Conn, error) {
 	return r.nc, nil
 }
 
-func (r *runner) nativeStep(st step) error {
+func (r *runner) runNativeStep(st step) error {
 	nc, err := r.natsConn()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*poll.Timeout) // Steps that poll have an end of their own.
+	// Longer than poll.Timeout, so that polling steps report their own error.
+	ctx, cancel := context.WithTimeout(context.Background(), 2*poll.Timeout)
 	defer cancel()
-	first := r.expand(st.words[0])
+	target := r.expand(st.words[0])
 	switch st.verb {
 	case "nats":
 		return r.natsSubscribe(st)
 	case "nats>":
-		m, err := r.natsMsg(st)
+		m, err := r.buildNATSMessage(st)
 		if err != nil {
 			return err
 		}
@@ -49,7 +50,7 @@ func (r *runner) nativeStep(st step) error {
 		}
 		return nc.Flush()
 	case "nats<":
-		sub, err := r.sub(first)
+		sub, err := r.findSubscription(target)
 		if err != nil {
 			return err
 		}
@@ -57,9 +58,9 @@ func (r *runner) nativeStep(st step) error {
 		if err != nil {
 			return fmt.Errorf("waiting for a NATS message: %w", err)
 		}
-		return r.matchNATS(st, withReply(m), m.Data)
+		return r.matchNATS(st, headersWithReply(m), m.Data)
 	case "nats<none":
-		return r.natsNone(first)
+		return r.expectNoNATSMessage(target)
 	}
 	js, err := jetstream.New(nc)
 	if err != nil {
@@ -67,16 +68,16 @@ func (r *runner) nativeStep(st step) error {
 	}
 	switch st.verb {
 	case "js>":
-		m, err := r.natsMsg(st)
+		m, err := r.buildNATSMessage(st)
 		if err != nil {
 			return err
 		}
 		_, err = js.PublishMsg(ctx, m)
 		return err
 	case "js<":
-		return r.pull(ctx, js, first, st)
+		return r.pullFromQueue(ctx, js, target, st)
 	default:
-		return r.streamStep(ctx, js, st)
+		return r.runJetStreamStep(ctx, js, st)
 	}
 }
 
@@ -96,7 +97,7 @@ func (r *runner) natsSubscribe(st step) error {
 	return r.nc.Flush()
 }
 
-func (r *runner) natsMsg(st step) (*nats.Msg, error) {
+func (r *runner) buildNATSMessage(st step) (*nats.Msg, error) {
 	m := nats.NewMsg(r.expand(st.words[0]))
 	m.Data = []byte(r.expand(st.body))
 	for _, w := range st.words[1:] {
@@ -106,14 +107,14 @@ func (r *runner) natsMsg(st step) (*nats.Msg, error) {
 		}
 		name, value, ok := strings.Cut(w, ":")
 		if !ok {
-			return nil, fmt.Errorf("script: %q is no header", w)
+			return nil, fmt.Errorf("script: %q is not a header", w)
 		}
 		m.Header[name] = append(m.Header[name], r.expand(value))
 	}
 	return m, nil
 }
 
-func (r *runner) sub(name string) (*nats.Subscription, error) {
+func (r *runner) findSubscription(name string) (*nats.Subscription, error) {
 	sub := r.subs[name]
 	if sub == nil {
 		return nil, fmt.Errorf("script: no NATS subscription %s", name)
@@ -121,9 +122,10 @@ func (r *runner) sub(name string) (*nats.Subscription, error) {
 	return sub, nil
 }
 
-// natsNone asserts that nothing waits for the subscription: what the server sent before the flush is there after it.
-func (r *runner) natsNone(name string) error {
-	sub, err := r.sub(name)
+// expectNoNATSMessage returns an error if a message is waiting on the named subscription. It flushes first, so that all
+// messages that the server has already sent have arrived.
+func (r *runner) expectNoNATSMessage(name string) error {
+	sub, err := r.findSubscription(name)
 	if err != nil {
 		return err
 	}
@@ -138,17 +140,17 @@ func (r *runner) natsNone(name string) error {
 	return err
 }
 
-// replyWord is the word that stands for the reply subject of a NATS message.
-const replyWord = "@reply"
+// replyPseudoHeader is the header name under which scripts match the reply subject of a NATS message.
+const replyPseudoHeader = "@reply"
 
-// withReply returns the headers of a message and, as another, its reply subject.
-func withReply(m *nats.Msg) nats.Header {
+// headersWithReply returns a copy of m's headers, with its reply subject added as replyPseudoHeader.
+func headersWithReply(m *nats.Msg) nats.Header {
 	h := nats.Header{}
 	for name, values := range m.Header {
 		h[name] = values
 	}
 	if m.Reply != "" {
-		h[replyWord] = []string{m.Reply}
+		h[replyPseudoHeader] = []string{m.Reply}
 	}
 	return h
 }
@@ -162,35 +164,35 @@ func (r *runner) matchNATS(st step, h nats.Header, body []byte) error {
 	}
 	sort.Slice(got.headers, func(i, j int) bool { return got.headers[i].Name < got.headers[j].Name })
 	st.words = st.words[1:]
-	found, err := r.match(st, got)
+	captured, err := r.match(st, got)
 	if err != nil {
 		return fmt.Errorf("%w\n\tgot the NATS message %v %.300q", err, h, body)
 	}
-	for name, value := range found {
+	for name, value := range captured {
 		r.vars[name] = value
 	}
 	return nil
 }
 
-// pull takes one message of a queue through the durable that natstomp shares, and acks it.
-func (r *runner) pull(ctx context.Context, js jetstream.JetStream, channel string, st step) error {
-	return r.nextOf(ctx, js, rig.QueueStream(channel), "stomp", st)
+// pullFromQueue pulls one message from the durable consumer that natstomp uses for a queue, matches it and acks it.
+func (r *runner) pullFromQueue(ctx context.Context, js jetstream.JetStream, channel string, st step) error {
+	return r.pullFromConsumer(ctx, js, rig.QueueStream(channel), "stomp", st)
 }
 
-// gone is an error while there is a stream of a queue.
-func gone(ctx context.Context, js jetstream.JetStream, channel string) error {
+// checkQueueDeleted returns an error if the queue's stream exists.
+func checkQueueDeleted(ctx context.Context, js jetstream.JetStream, channel string) error {
 	_, err := js.Stream(ctx, rig.QueueStream(channel))
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNotFound):
 		return nil
 	case err == nil:
-		return errors.New("the queue's stream is still there")
+		return errors.New("the queue's stream still exists")
 	}
 	return err
 }
 
-// waiting is an error unless so many pulls wait at the durable of a queue.
-func waiting(ctx context.Context, js jetstream.JetStream, channel, number string) error {
+// checkWaitingPulls returns an error unless the queue's durable consumer has the given number of pending pull requests.
+func checkWaitingPulls(ctx context.Context, js jetstream.JetStream, channel, number string) error {
 	want, err := strconv.Atoi(number)
 	if err != nil {
 		return err
@@ -200,13 +202,14 @@ func waiting(ctx context.Context, js jetstream.JetStream, channel, number string
 		return err
 	}
 	if got := c.CachedInfo().NumWaiting; got != want {
-		return fmt.Errorf("pulls that wait: got %d, want %d", got, want)
+		return fmt.Errorf("pending pull requests: got %d, want %d", got, want)
 	}
 	return nil
 }
 
-// count is an error unless the stream of a queue holds so many messages.
-func count(ctx context.Context, js jetstream.JetStream, channel, number string) error {
+// checkMessageCount returns an error unless the queue holds the given number of messages. A queue without a stream
+// counts as empty.
+func checkMessageCount(ctx context.Context, js jetstream.JetStream, channel, number string) error {
 	want, err := strconv.ParseUint(number, 10, 64)
 	if err != nil {
 		return err
@@ -222,23 +225,23 @@ func count(ctx context.Context, js jetstream.JetStream, channel, number string) 
 	if err != nil {
 		return err
 	}
-	markers := uint64(len(info.State.Subjects)) // Those of transactions may stay for a minute.
+	markers := uint64(len(info.State.Subjects)) // Transaction markers can stay in the stream for a minute.
 	if got := info.State.Msgs - markers; got != want {
-		return fmt.Errorf("messages in the stream: got %d, want %d%s", got, want, firstOf(ctx, stream, info))
+		return fmt.Errorf("messages in the stream: got %d, want %d%s", got, want, describeStream(ctx, stream, info))
 	}
 	return nil
 }
 
-// firstOf describes the first message of a stream and what its consumers have done, for a failure.
-func firstOf(ctx context.Context, stream jetstream.Stream, info *jetstream.StreamInfo) string {
+// describeStream describes the stream's first message and the state of its consumers, for use in a failure message.
+func describeStream(ctx context.Context, stream jetstream.Stream, info *jetstream.StreamInfo) string {
 	m, err := stream.GetMsg(ctx, info.State.FirstSeq)
 	if err != nil {
-		return fmt.Sprintf("; the first: %v", err)
+		return fmt.Sprintf("; reading the first message: %v", err)
 	}
-	text := fmt.Sprintf("; the first, of %d to %d: %s %v %.100q", m.Sequence, info.State.LastSeq, m.Subject, m.Header, m.Data)
+	text := fmt.Sprintf("; first message (sequences %d to %d): %s %v %.100q", m.Sequence, info.State.LastSeq, m.Subject, m.Header, m.Data)
 	consumers := stream.ListConsumers(ctx)
 	for c := range consumers.Info() {
-		text += fmt.Sprintf("; %s delivered %d of %d, acked %d, unacked %d, again %d, waiting %d", c.Name,
+		text += fmt.Sprintf("; %s delivered %d of %d, acked %d, unacked %d, redelivered %d, pending %d", c.Name,
 			c.Delivered.Stream, c.Delivered.Consumer, c.AckFloor.Stream, c.NumAckPending, c.NumRedelivered, c.NumPending)
 	}
 	return text

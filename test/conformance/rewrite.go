@@ -4,20 +4,20 @@ import (
 	"strings"
 )
 
-// rewritten returns the line of an expectation as it would have matched got: what matched stays as it is written.
-func (r *runner) rewritten(st step, got message) string {
+// rewriteLine returns the step's line, changed so that it matches got. Words that already match stay as they are.
+func (r *runner) rewriteLine(st step, got message) string {
 	line := r.script.lines[st.line]
 	head := line[:len(line)-len(strings.TrimLeft(line, " \t"))]
-	if st.only != nil {
-		head += "[" + strings.Join(st.only, " ") + "] "
+	if st.onlyVersions != nil {
+		head += "[" + strings.Join(st.onlyVersions, " ") + "] "
 	}
 	head += st.conn + st.verb
-	if st.max != 0 {
-		head += "[" + st.min.String() + "," + st.max.String() + "]"
+	if st.maxElapsed != 0 {
+		head += "[" + st.minElapsed.String() + "," + st.maxElapsed.String() + "]"
 	}
 	words := []string{head, got.command}
 	for _, w := range st.words[1:] {
-		words = append(words, r.rewrittenWord(w, got))
+		words = append(words, r.rewriteWord(w, got))
 	}
 	out := strings.Join(words, " ")
 	switch {
@@ -26,24 +26,24 @@ func (r *runner) rewritten(st step, got message) string {
 			out += " | " + body
 		}
 	case len(got.body) > 0:
-		out += " | " + QuoteBody(r.collapse(string(got.body)))
+		out += " | " + QuoteBody(r.restoreIDVariable(string(got.body)))
 	}
 	return out
 }
 
-func (r *runner) rewrittenWord(word string, got message) string {
+func (r *runner) rewriteWord(word string, got message) string {
 	if _, err := r.matchWord(word, got, captures{}); err == nil {
 		return QuoteWord(word)
 	}
 	name, _, _ := strings.Cut(strings.TrimPrefix(word, "!"), ":")
-	value, there := lookup(got, r.expand(strings.ReplaceAll(name, "%3A", ":")))
-	if !there {
+	value, present := lookupHeader(got, r.expand(strings.ReplaceAll(name, "%3A", ":")))
+	if !present {
 		return QuoteWord("!" + name)
 	}
-	return QuoteWord(name + ":" + r.collapse(value))
+	return QuoteWord(name + ":" + r.restoreIDVariable(value))
 }
 
-// collapse puts the run's id back as a variable.
-func (r *runner) collapse(s string) string {
+// restoreIDVariable replaces the run's unique name in s with ${id}.
+func (r *runner) restoreIDVariable(s string) string {
 	return strings.ReplaceAll(s, r.vars["id"], "${id}")
 }

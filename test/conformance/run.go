@@ -14,100 +14,101 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// Env is what a script runs against.
+// Env describes the server and the transport for a run.
 type Env struct {
-	// Server is the program under test. Only a script that has it alone may stop it.
+	// Server is the server under test. Only a script with the alone setting may stop it.
 	Server *testserver.Server
 	// WebSocket makes the script run over WebSocket instead of TCP.
 	WebSocket bool
-	// IDSuffix makes ${id} differ between runs of one script against one store. May be empty.
+	// IDSuffix is appended to ${id}, to separate runs of the same script and version on one server. It may be empty.
 	IDSuffix string
-	// Rewrite, if not nil, is called with the line (counted from 0) of each expectation that failed and the text that
-	// would have passed, and the run goes on.
+	// Rewrite, if not nil, is called for each frame that does not match its expectation, and the run then continues. It
+	// receives the line number, counted from 0, and a replacement line that would match.
 	Rewrite func(line int, text string)
 }
 
-// runner is one run of one script in one version.
+// runner holds the state of one run of a script in one STOMP version.
 type runner struct {
-	env     Env
-	script  *Script
-	version string
-	vars    map[string]string
-	unknown string // A variable that expand did not know.
-	acks    map[string]held
-	clients []*client
-	began   time.Time // Before the last step that sent or closed something.
-	mark    time.Time // After it.
+	env         Env
+	script      *Script
+	version     string
+	vars        map[string]string
+	unknownVar  string // A variable that expand could not resolve.
+	ackTargets  map[string]ackTarget
+	clients     []*client
+	actionStart time.Time // When the last step that sent or closed began.
+	actionEnd   time.Time // When that step returned.
 
 	nc   *nats.Conn
 	subs map[string]*nats.Subscription
 }
 
-// held is what settles a captured message.
-type held struct{ id, subscription string }
+// ackTarget holds the headers of a captured message that an ACK or NACK needs.
+type ackTarget struct{ id, subscription string }
 
-// Run runs the script in one version and returns the first failure, with its line.
+// Run runs the script in one STOMP version. It stops at the first failure and returns an error that names the line.
 func Run(env Env, s *Script, version string) error {
 	r := &runner{
 		env: env, script: s, version: version,
-		vars: map[string]string{"version": version, "id": runID(s.Name, version, env.IDSuffix)},
-		acks: map[string]held{},
-		subs: map[string]*nats.Subscription{},
+		vars:       map[string]string{"version": version, "id": runID(s.Name, version, env.IDSuffix)},
+		ackTargets: map[string]ackTarget{},
+		subs:       map[string]*nats.Subscription{},
 	}
-	defer r.release()
-	if err := r.run(s.steps); err != nil {
+	defer r.closeAll()
+	if err := r.runSteps(s.steps); err != nil {
 		return err
 	}
-	return r.finish()
+	return r.disconnectAll()
 }
 
-var notToken = regexp.MustCompile(`[^a-z0-9]+`)
+var nonAlphanumeric = regexp.MustCompile(`[^a-z0-9]+`)
 
-// runID makes a token of a name: "ack/client-one" in 1.2 is "ack-client-one-v12".
-func runID(name, version, unique string) string {
-	return notToken.ReplaceAllString(name, "-") + "-v" + strings.ReplaceAll(version, ".", "") + unique
+// runID returns the value of ${id}, a single destination token. For "ack/client-one" in STOMP 1.2 it is
+// "ack-client-one-v12", followed by suffix.
+func runID(name, version, suffix string) string {
+	return nonAlphanumeric.ReplaceAllString(name, "-") + "-v" + strings.ReplaceAll(version, ".", "") + suffix
 }
 
-// release closes whatever is still open.
-func (r *runner) release() {
+// closeAll closes all STOMP and NATS connections of the run.
+func (r *runner) closeAll() {
 	for _, c := range r.clients {
-		_ = c.Close() // It may be closed.
+		_ = c.Close() // It may already be closed.
 	}
 	if r.nc != nil {
 		r.nc.Close()
 	}
 }
 
-// finish ends the connections that are still open; nothing may be waiting on them.
-func (r *runner) finish() error {
+// disconnectAll disconnects the sessions that are still open. It returns an error if any of them has an unread frame.
+func (r *runner) disconnectAll() error {
 	for _, c := range r.clients {
-		if err := c.finish(); err != nil {
-			return fmt.Errorf("%s.txt: end of connection %s: %w", r.script.Name, c.name, err)
+		if err := c.disconnect(); err != nil {
+			return fmt.Errorf("%s.txt: disconnecting %s: %w", r.script.Name, c.name, err)
 		}
 	}
 	return nil
 }
 
-func (r *runner) run(steps []step) error {
+func (r *runner) runSteps(steps []step) error {
 	for i := 0; i < len(steps); i++ {
 		st := steps[i]
-		if !r.applies(st) {
+		if !r.appliesToVersion(st) {
 			continue
 		}
 		group := []step{st}
 		for st.verb == "<any" && i+1 < len(steps) && steps[i+1].verb == "<any" && steps[i+1].conn == st.conn {
 			i++
-			if r.applies(steps[i]) {
+			if r.appliesToVersion(steps[i]) {
 				group = append(group, steps[i])
 			}
 		}
-		err := r.step(group)
-		if err == nil && r.unknown != "" {
-			err = fmt.Errorf("script: unknown variable %s", r.unknown)
+		err := r.runStep(group)
+		if err == nil && r.unknownVar != "" {
+			err = fmt.Errorf("script: unknown variable %s", r.unknownVar)
 		}
 		if err != nil {
-			var inner *stepError
-			if errors.As(err, &inner) {
+			var nestedErr *stepError
+			if errors.As(err, &nestedErr) {
 				return err
 			}
 			return &stepError{r.script, st.line, err}
@@ -116,9 +117,11 @@ func (r *runner) run(steps []step) error {
 	return nil
 }
 
-func (r *runner) applies(st step) bool { return st.only == nil || slices.Contains(st.only, r.version) }
+func (r *runner) appliesToVersion(st step) bool {
+	return st.onlyVersions == nil || slices.Contains(st.onlyVersions, r.version)
+}
 
-// stepError adds the place to an error.
+// stepError adds the script's name and the failed line to an error.
 type stepError struct {
 	script *Script
 	line   int
@@ -131,51 +134,51 @@ func (e *stepError) Error() string {
 
 func (e *stepError) Unwrap() error { return e.err }
 
-// step runs one step, or a group of <any.
-func (r *runner) step(group []step) error {
+// runStep runs one step, or a group of consecutive <any steps.
+func (r *runner) runStep(group []step) error {
 	st := group[0]
 	if st.conn != "" {
-		return r.connStep(group)
+		return r.runConnStep(group)
 	}
 	switch st.verb {
 	case "repeat":
-		return r.repeat(st)
+		return r.runRepeat(st)
 	case "wait":
 		d, err := time.ParseDuration(st.words[0])
-		time.Sleep(d) // The script is about time.
+		time.Sleep(d)
 		return err
 	case "server":
-		return r.serverStep(st.words[0])
+		return r.runServerStep(st.words[0])
 	default:
-		return r.nativeStep(st)
+		return r.runNativeStep(st)
 	}
 }
 
-func (r *runner) repeat(st step) error {
+func (r *runner) runRepeat(st step) error {
 	n, err := strconv.Atoi(st.words[0])
 	if err != nil {
 		return err
 	}
 	for i := range n {
 		r.vars["i"] = strconv.Itoa(i)
-		if err := r.run(st.block); err != nil {
-			return fmt.Errorf("round %d of a repeat: %w", i, err)
+		if err := r.runSteps(st.block); err != nil {
+			return fmt.Errorf("iteration %d of a repeat: %w", i, err)
 		}
 	}
 	return nil
 }
 
-func (r *runner) serverStep(what string) error {
+func (r *runner) runServerStep(action string) error {
 	if !r.script.Alone {
-		return errors.New("script: a server step needs a server alone")
+		return errors.New("script: a server step needs the alone setting")
 	}
-	r.began = time.Now()
-	r.mark = r.began
-	if r.nc != nil && what != "term" {
+	r.actionStart = time.Now()
+	r.actionEnd = r.actionStart
+	if r.nc != nil && action != "term" {
 		r.nc.Close()
 		r.nc = nil
 	}
-	switch what {
+	switch action {
 	case "term":
 		return r.env.Server.Terminate()
 	case "kill":
@@ -191,6 +194,6 @@ func (r *runner) serverStep(what string) error {
 	case "start":
 		return r.env.Server.Restart()
 	default:
-		return fmt.Errorf("script: unknown server step %q", what)
+		return fmt.Errorf("script: unknown server step %q", action)
 	}
 }

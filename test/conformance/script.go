@@ -10,20 +10,21 @@ import (
 	"time"
 )
 
-// Script is one parsed script. It is not changed by a run, so runs may share it.
+// Script is a parsed script. Running it does not modify it, so concurrent runs may share it.
 type Script struct {
-	// Name is the path below the root without its extension, for example "ack/client-cumulative".
+	// Name is the script's path below the root directory, without the extension, for example "ack/client-cumulative".
 	Name string
-	// Doc is the comment at the head, which names the clause.
+	// Doc is the script's leading comment, which states the rule that it checks.
 	Doc string
-	// Versions are the STOMP versions that it runs in.
+	// Versions are the STOMP versions in which the script runs.
 	Versions []string
-	// Flags are extra arguments of the server. Alone asks for a server of its own per run.
+	// Flags are extra command-line arguments for the server.
 	Flags []string
+	// Alone means that each run needs its own server.
 	Alone bool
-	// File is the text of the server's configuration file; empty: none.
+	// File is the content of the server's configuration file. It is empty if the script needs none.
 	File string
-	// TCPOnly says that the script needs what only a TCP connection has, such as closing one direction.
+	// TCPOnly means that the script cannot run over WebSocket, for example because it half-closes a socket.
 	TCPOnly bool
 	// Slow means that the script depends on real time or needs its own server. It does not run under -short.
 	Slow bool
@@ -34,22 +35,23 @@ type Script struct {
 	steps []step
 }
 
-// step is one line.
+// step is one parsed line of a script.
 type step struct {
-	line     int // Counted from 0.
-	only     []string
-	conn     string // The connection, "" for steps of others.
-	verb     string // As written, without the connection: ">", "<any", "connect", "nats>", ...
-	min, max time.Duration
-	words    []string
-	body     string
-	hasBody  bool
-	block    []step // Of repeat.
+	line         int // Line number, counted from 0.
+	onlyVersions []string
+	conn         string // Name of the STOMP connection. Empty if the step does not use one.
+	verb         string // The action without the connection name, such as ">", "<any", "connect" or "nats>".
+	// The step's time window. maxElapsed is 0 if it has none.
+	minElapsed, maxElapsed time.Duration
+	words                  []string
+	body                   string
+	hasBody                bool
+	block                  []step // The steps inside a repeat.
 }
 
-var versions = []string{"1.0", "1.1", "1.2"}
+var stompVersions = []string{"1.0", "1.1", "1.2"}
 
-// Load parses all scripts below the root of fsys, ordered by name.
+// Load parses all .txt files below the root of fsys and returns the scripts in lexical order.
 func Load(fsys fs.FS) ([]*Script, error) {
 	var scripts []*Script
 	err := fs.WalkDir(fsys, ".", func(name string, d fs.DirEntry, err error) error {
@@ -67,12 +69,13 @@ func Load(fsys fs.FS) ([]*Script, error) {
 	return scripts, err
 }
 
-// Parse parses one script. Errors name the line.
+// Parse parses the text of one script. A syntax error names its line. Parse also returns an error if the script needs
+// the slow setting but does not have it.
 func Parse(name, text string) (*Script, error) {
 	s := &Script{Name: name, lines: strings.Split(strings.TrimSuffix(text, "\n"), "\n")}
 	n := 0
 	for ; n < len(s.lines); n++ {
-		done, err := s.setting(strings.TrimSpace(s.lines[n]))
+		done, err := s.parseSetting(strings.TrimSpace(s.lines[n]))
 		if err != nil {
 			return nil, fmt.Errorf("%s.txt:%d: %w", name, n+1, err)
 		}
@@ -81,12 +84,12 @@ func Parse(name, text string) (*Script, error) {
 		}
 	}
 	if s.Doc == "" || len(s.Versions) == 0 {
-		return nil, fmt.Errorf("%s.txt: a comment with the clause and a versions line must come first", name)
+		return nil, fmt.Errorf("%s.txt: the script must start with a comment and a versions line", name)
 	}
-	p := parser{lines: s.lines, next: n}
+	p := parser{lines: s.lines, nextLine: n}
 	var err error
-	if s.steps, err = p.block(false); err != nil {
-		return nil, fmt.Errorf("%s.txt:%d: %w", name, p.next, err)
+	if s.steps, err = p.parseBlock(false); err != nil {
+		return nil, fmt.Errorf("%s.txt:%d: %w", name, p.nextLine, err)
 	}
 	s.TotalWait = totalWait(s.steps)
 	if err := s.checkSlowMark(); err != nil {
@@ -97,11 +100,11 @@ func Parse(name, text string) (*Script, error) {
 
 // HasStepsOnlyFor reports whether the script has a step with a version prefix, such as [1.0 1.1], that lists version.
 func (s *Script) HasStepsOnlyFor(version string) bool {
-	return containsStep(s.steps, func(st step) bool { return slices.Contains(st.only, version) })
+	return containsStep(s.steps, func(st step) bool { return slices.Contains(st.onlyVersions, version) })
 }
 
-// setting takes one line of the head and reports whether the head ended before it.
-func (s *Script) setting(line string) (done bool, err error) {
+// parseSetting parses a comment or setting at the top of the script. It returns done if the line is the first step.
+func (s *Script) parseSetting(line string) (done bool, err error) {
 	switch {
 	case strings.HasPrefix(line, "#"):
 		s.Doc = strings.TrimSpace(s.Doc + " " + strings.TrimSpace(line[1:]))
@@ -126,7 +129,7 @@ func (s *Script) setting(line string) (done bool, err error) {
 
 func checkVersions(list []string) error {
 	for _, v := range list {
-		if !slices.Contains(versions, v) {
+		if !slices.Contains(stompVersions, v) {
 			return fmt.Errorf("unknown version %q", v)
 		}
 	}
@@ -134,52 +137,53 @@ func checkVersions(list []string) error {
 }
 
 type parser struct {
-	lines []string
-	next  int
+	lines    []string
+	nextLine int
 }
 
-// block parses lines up to the end of the file or, in a repeat, to its end line.
-func (p *parser) block(inner bool) ([]step, error) {
+// parseBlock parses steps up to the end of the script or, if inRepeat is set, up to the matching "end" line.
+func (p *parser) parseBlock(inRepeat bool) ([]step, error) {
 	var steps []step
-	for p.next < len(p.lines) {
-		line := strings.TrimSpace(p.lines[p.next])
-		p.next++
+	for p.nextLine < len(p.lines) {
+		line := strings.TrimSpace(p.lines[p.nextLine])
+		p.nextLine++
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		if line == "end" && inner {
+		if line == "end" && inRepeat {
 			return steps, nil
 		}
 		st, err := parseStep(line)
 		if err != nil {
 			return nil, err
 		}
-		st.line = p.next - 1
+		st.line = p.nextLine - 1
 		if st.verb == "repeat" {
-			if st.block, err = p.block(true); err != nil {
+			if st.block, err = p.parseBlock(true); err != nil {
 				return nil, err
 			}
 		}
 		steps = append(steps, st)
 	}
-	if inner {
+	if inRepeat {
 		return nil, fmt.Errorf("repeat without end")
 	}
 	return steps, nil
 }
 
 var (
-	onlyPart = regexp.MustCompile(`^\[([0-9. ]+)\]\s+`)
-	// connVerb is a connection with one of the verbs that are written without a blank.
-	connVerb  = regexp.MustCompile(`^([a-z][0-9]?)(>>|>1|>|<any|<skip|<none|<beat|<close|<end|<)$`)
-	connName  = regexp.MustCompile(`^[a-z][0-9]?$`)
-	rangePart = regexp.MustCompile(`^\[([0-9a-z.]*),([0-9a-z.]+)\]$`)
+	versionPrefixPattern = regexp.MustCompile(`^\[([0-9. ]+)\]\s+`)
+	// connVerbPattern matches a connection name that is directly followed by a verb, as in "a>" or "b<none".
+	connVerbPattern   = regexp.MustCompile(`^([a-z][0-9]?)(>>|>1|>|<any|<skip|<none|<beat|<close|<end|<)$`)
+	connNamePattern   = regexp.MustCompile(`^[a-z][0-9]?$`)
+	timeWindowPattern = regexp.MustCompile(`^\[([0-9a-z.]*),([0-9a-z.]+)\]$`)
 )
 
-// arity is the least number of words behind each verb; connections have the second table.
+// minArgsByVerb and minArgsByConnVerb give the minimum number of words after each verb. The second table is for steps
+// on a STOMP connection.
 var (
-	arity     = map[string]int{"nats": 3, "nats>": 1, "nats<": 1, "nats<none": 1, "js>": 1, "js<": 1, "js": 2, "repeat": 1, "wait": 1, "server": 1}
-	connArity = map[string]int{
+	minArgsByVerb     = map[string]int{"nats": 3, "nats>": 1, "nats<": 1, "nats<none": 1, "js>": 1, "js<": 1, "js": 2, "repeat": 1, "wait": 1, "server": 1}
+	minArgsByConnVerb = map[string]int{
 		">": 1, ">>": 1, ">1": 1, "<": 1, "<any": 1, "<skip": 1, "<none": 1, "<beat": 0, "<close": 0, "<end": 0,
 		"dial": 0, "connect": 0, "beat": 2, "half": 0, "drop": 0, "reset": 0,
 	}
@@ -187,9 +191,9 @@ var (
 
 func parseStep(line string) (step, error) {
 	var st step
-	if m := onlyPart.FindStringSubmatch(line); m != nil {
-		st.only = strings.Fields(m[1])
-		if err := checkVersions(st.only); err != nil {
+	if m := versionPrefixPattern.FindStringSubmatch(line); m != nil {
+		st.onlyVersions = strings.Fields(m[1])
+		if err := checkVersions(st.onlyVersions); err != nil {
 			return st, err
 		}
 		line = line[len(m[0]):]
@@ -200,46 +204,46 @@ func parseStep(line string) (step, error) {
 	}
 	st.body, st.hasBody = body, hasBody
 	head := words[0]
-	// A range may be written at the verb or behind it.
+	// A time window may be attached to the verb or follow it as a separate word.
 	if i := strings.IndexByte(head, '['); i > 0 {
 		words = slices.Insert(words, 1, head[i:])
 		head = head[:i]
 	}
 	words = words[1:]
-	table := arity
-	switch m := connVerb.FindStringSubmatch(head); {
+	table := minArgsByVerb
+	switch m := connVerbPattern.FindStringSubmatch(head); {
 	case m != nil:
-		st.conn, st.verb, table = m[1], m[2], connArity
-	case connName.MatchString(head) && len(words) > 0:
-		st.conn, st.verb, words, table = head, words[0], words[1:], connArity
+		st.conn, st.verb, table = m[1], m[2], minArgsByConnVerb
+	case connNamePattern.MatchString(head) && len(words) > 0:
+		st.conn, st.verb, words, table = head, words[0], words[1:], minArgsByConnVerb
 	default:
 		st.verb = head
 	}
 	if strings.HasPrefix(st.verb, "<") && len(words) > 0 {
-		if m := rangePart.FindStringSubmatch(words[0]); m != nil {
-			if st.min, st.max, err = parseRange(m[1], m[2]); err != nil {
+		if m := timeWindowPattern.FindStringSubmatch(words[0]); m != nil {
+			if st.minElapsed, st.maxElapsed, err = parseTimeWindow(m[1], m[2]); err != nil {
 				return st, err
 			}
 			words = words[1:]
 		}
 	}
-	least, known := table[st.verb]
+	minArgs, known := table[st.verb]
 	if !known {
 		return st, fmt.Errorf("unknown step %q", line)
 	}
-	if len(words) < least {
-		return st, fmt.Errorf("%q needs %d words", st.verb, least)
+	if len(words) < minArgs {
+		return st, fmt.Errorf("%q needs %d words", st.verb, minArgs)
 	}
 	st.words = words
 	return st, nil
 }
 
-func parseRange(low, high string) (lowest, highest time.Duration, err error) {
+func parseTimeWindow(low, high string) (minElapsed, maxElapsed time.Duration, err error) {
 	if low != "" {
-		if lowest, err = time.ParseDuration(low); err != nil {
+		if minElapsed, err = time.ParseDuration(low); err != nil {
 			return 0, 0, err
 		}
 	}
-	highest, err = time.ParseDuration(high)
-	return lowest, highest, err
+	maxElapsed, err = time.ParseDuration(high)
+	return minElapsed, maxElapsed, err
 }

@@ -21,7 +21,7 @@ func (s *Script) checkSlowMark() error {
 		return errors.New("a script with its own server must be marked slow")
 	case s.TotalWait > maxUnmarkedWait:
 		return fmt.Errorf("a script that waits for %v (more than %v) must be marked slow", s.TotalWait, maxUnmarkedWait)
-	case containsStep(s.steps, func(st step) bool { return st.max != 0 }):
+	case containsStep(s.steps, func(st step) bool { return st.maxElapsed != 0 }):
 		return errors.New("a script with a time window must be marked slow")
 	}
 	return nil
@@ -44,7 +44,7 @@ func totalWait(steps []step) time.Duration {
 			count, _ := strconv.Atoi(st.words[0])
 			total += time.Duration(count) * totalWait(st.block)
 		default:
-			total += st.min
+			total += st.minElapsed
 		}
 	}
 	return total

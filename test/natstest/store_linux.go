@@ -6,23 +6,22 @@ import (
 	"testing"
 )
 
-// inMemory is where Linux has a file system in memory, and wantedRoom what must be free there for it to be used.
+// StoreDir uses the in-memory file system at tmpfsDir if it has at least minFreeBytes available.
 const (
-	inMemory   = "/dev/shm"
-	wantedRoom = 4 << 30
+	tmpfsDir     = "/dev/shm"
+	minFreeBytes = 4 << 30
 )
 
-// StoreDir returns a directory for stores of servers that a test runs, which is removed when the test ends. It is in memory
-// where there is room: JetStream waits for the disk before it confirms a transaction and before it ends, and a disk that
-// others write to may take longer for that than nats.publish_timeout allows. What a killed process wrote is there all the
-// same.
+// StoreDir returns a temporary directory for a JetStream store, and removes it when the test ends. The directory is in
+// memory if there is enough space. JetStream syncs before it confirms a transaction and at shutdown, and on a busy disk
+// that can take longer than nats.publish_timeout. The files still survive when a server process is killed.
 func StoreDir(tb testing.TB) string {
 	tb.Helper()
 	var fs syscall.Statfs_t
-	if err := syscall.Statfs(inMemory, &fs); err != nil || fs.Bavail*uint64(fs.Bsize) < wantedRoom {
+	if err := syscall.Statfs(tmpfsDir, &fs); err != nil || fs.Bavail*uint64(fs.Bsize) < minFreeBytes {
 		return tb.TempDir()
 	}
-	dir, err := os.MkdirTemp(inMemory, "natstomp-test-")
+	dir, err := os.MkdirTemp(tmpfsDir, "natstomp-test-")
 	if err != nil {
 		return tb.TempDir()
 	}

@@ -4,7 +4,7 @@ package natstest
 
 import "testing"
 
-// StoreDir returns a directory for stores of servers that a test runs, which is removed when the test ends.
+// StoreDir returns a temporary directory for a JetStream store, and removes it when the test ends.
 func StoreDir(tb testing.TB) string {
 	tb.Helper()
 	return tb.TempDir()

@@ -8,25 +8,26 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// Client is a STOMP client whose faults end the test. It is for the goroutine of the test; others use its Conn.
+// Client is a STOMP client that fails the test on any error. Use it only from the test's goroutine. Other goroutines
+// must use the embedded Conn, whose methods return errors.
 type Client struct {
 	*stompclient.Conn
 	tb testing.TB
 }
 
-// NewClient returns a client on an open connection, which the test's end closes.
+// NewClient wraps an open connection, and closes it when the test ends.
 func NewClient(tb testing.TB, conn *stompclient.Conn) *Client {
 	tb.Cleanup(func() { _ = conn.Close() }) // It may be closed already.
 	return &Client{conn, tb}
 }
 
-// Connect opens a session of STOMP 1.2 at an address.
+// Connect opens a STOMP 1.2 session to addr. nameValue holds extra CONNECT headers as alternating names and values.
 func Connect(tb testing.TB, addr string, nameValue ...string) *Client {
 	tb.Helper()
 	return ConnectVersion(tb, addr, "1.2", nameValue...)
 }
 
-// ConnectVersion is Connect for another accept-version.
+// ConnectVersion is like [Connect], but sends version as the accept-version header.
 func ConnectVersion(tb testing.TB, addr, version string, nameValue ...string) *Client {
 	tb.Helper()
 	conn, err := stompclient.Dial(addr)
@@ -40,7 +41,8 @@ func ConnectVersion(tb testing.TB, addr, version string, nameValue ...string) *C
 	return c
 }
 
-// Open opens a session of STOMP 1.2 for a goroutine that is not the test's. The caller closes it.
+// Open is like [Connect], but returns an error instead of failing the test, so any goroutine may call it. The caller
+// must close the connection.
 func Open(addr string, nameValue ...string) (*stompclient.Conn, error) {
 	c, err := stompclient.Dial(addr)
 	if err != nil {
@@ -53,7 +55,7 @@ func Open(addr string, nameValue ...string) (*stompclient.Conn, error) {
 	return c, nil
 }
 
-// Login sends CONNECT for STOMP 1.2 and reads CONNECTED.
+// Login sends CONNECT for STOMP 1.2 with the extra headers, and returns the CONNECTED frame.
 func (c *Client) Login(nameValue ...string) stompclient.Frame {
 	c.tb.Helper()
 	f, err := c.Connect("1.2", nameValue...)
@@ -63,7 +65,7 @@ func (c *Client) Login(nameValue ...string) stompclient.Frame {
 	return f
 }
 
-// SendCommand sends a frame, as Frame makes it.
+// SendCommand builds a frame with [Frame] and sends it.
 func (c *Client) SendCommand(command string, nameValue ...string) {
 	c.tb.Helper()
 	c.SendFrame(Frame(command, nameValue...))
@@ -77,7 +79,7 @@ func (c *Client) SendFrame(f stompclient.Frame) {
 	}
 }
 
-// SendRaw writes what a client sends as it is.
+// SendRaw writes text to the connection unchanged.
 func (c *Client) SendRaw(text string) {
 	c.tb.Helper()
 	if err := c.Write([]byte(text)); err != nil {
@@ -85,13 +87,13 @@ func (c *Client) SendRaw(text string) {
 	}
 }
 
-// SendWithReceipt is Do, and waits for the receipt, which must be what comes next.
+// SendWithReceipt is like [Client.SendCommand], but requests a receipt and expects it as the next frame.
 func (c *Client) SendWithReceipt(command string, nameValue ...string) {
 	c.tb.Helper()
 	c.SendFrameWithReceipt(Frame(command, nameValue...))
 }
 
-// SendFrameWithReceipt is DoFrame, and waits for the receipt, which must be what comes next.
+// SendFrameWithReceipt is like [Client.SendFrame], but requests a receipt and expects it as the next frame.
 func (c *Client) SendFrameWithReceipt(f stompclient.Frame) {
 	c.tb.Helper()
 	if err := c.Confirm(f, poll.Timeout); err != nil {
@@ -99,7 +101,7 @@ func (c *Client) SendFrameWithReceipt(f stompclient.Frame) {
 	}
 }
 
-// Publish sends a message.
+// Publish sends a SEND frame without waiting for a receipt.
 func (c *Client) Publish(destination, body string, nameValue ...string) {
 	c.tb.Helper()
 	c.SendFrame(Send(destination, body, nameValue...))
@@ -111,7 +113,7 @@ func (c *Client) Subscribe(id, destination string, nameValue ...string) {
 	c.SendFrameWithReceipt(Subscribe(id, destination, nameValue...))
 }
 
-// ReadAny reads a frame.
+// ReadAny returns the next frame, whatever its command is.
 func (c *Client) ReadAny() stompclient.Frame {
 	c.tb.Helper()
 	f, err := c.Read(poll.Timeout)
@@ -121,7 +123,7 @@ func (c *Client) ReadAny() stompclient.Frame {
 	return f
 }
 
-// ExpectFrame reads a frame, which must be of that command.
+// ExpectFrame returns the next frame, which must have the given command.
 func (c *Client) ExpectFrame(command string) stompclient.Frame {
 	c.tb.Helper()
 	f, err := c.Expect(command, poll.Timeout)
@@ -131,7 +133,7 @@ func (c *Client) ExpectFrame(command string) stompclient.Frame {
 	return f
 }
 
-// ExpectReceipt reads the RECEIPT of that id.
+// ExpectReceipt reads the next frame, which must be the RECEIPT with the given id.
 func (c *Client) ExpectReceipt(id string) {
 	c.tb.Helper()
 	if got := c.ExpectFrame("RECEIPT").Get("receipt-id"); got != id {
@@ -139,7 +141,7 @@ func (c *Client) ExpectReceipt(id string) {
 	}
 }
 
-// ExpectMessage reads a MESSAGE, which must have that body.
+// ExpectMessage returns the next frame, which must be a MESSAGE with the given body.
 func (c *Client) ExpectMessage(body string) stompclient.Frame {
 	c.tb.Helper()
 	f := c.ExpectFrame("MESSAGE")
@@ -149,7 +151,8 @@ func (c *Client) ExpectMessage(body string) stompclient.Frame {
 	return f
 }
 
-// ExpectError reads an ERROR that tells the text, and the end of the connection.
+// ExpectError returns the next frame, which must be an ERROR whose message contains text and has no colon or backslash.
+// It then expects the server to close the connection.
 func (c *Client) ExpectError(text string) stompclient.Frame {
 	c.tb.Helper()
 	f := c.ExpectFrame("ERROR")
@@ -164,13 +167,15 @@ func (c *Client) ExpectError(text string) stompclient.Frame {
 	return f
 }
 
-// ExpectDenied reads the ERROR that refuses an action on a destination for want of a right, and the end of the connection.
+// ExpectDenied expects the ERROR for a missing permission to perform action on destination, followed by the close of
+// the connection.
 func (c *Client) ExpectDenied(action, destination string) {
 	c.tb.Helper()
 	c.ExpectError("access denied, no right to " + action + " " + destination)
 }
 
-// ExpectIdle says that the session goes on and that nothing has come.
+// ExpectIdle checks that the session is still open and has no unread frames. It does so with a BEGIN and an ABORT,
+// whose receipts must be the next frames.
 func (c *Client) ExpectIdle() {
 	c.tb.Helper()
 	c.SendWithReceipt("BEGIN", "transaction", "alive")

@@ -1,4 +1,4 @@
-// Package rig is what the tests of whole servers share: a server in this process, clients whose faults end the test,
-// an authority that signs certificates, a NATS client beside them, and waiting. Servers that are processes of their own
-// are those of test/testserver.
+// Package rig provides helpers for tests of a whole natstomp server: an in-process server, STOMP clients that fail the
+// test on errors, a certificate authority, free ports, and access to metrics and JetStream state. To run natstomp as a
+// separate process, use package testserver.
 package rig

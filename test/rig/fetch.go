@@ -10,7 +10,7 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// HTTPGet returns what is answered to a GET, on a connection of its own.
+// HTTPGet fetches url over a new connection and returns the response body, regardless of the status code.
 func HTTPGet(tb testing.TB, url string) string {
 	tb.Helper()
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: poll.Timeout}
@@ -25,10 +25,11 @@ func HTTPGet(tb testing.TB, url string) string {
 	return string(text)
 }
 
-// Metric returns the value of one sample, which must be there, of the server whose admin listener has that address.
-func Metric(tb testing.TB, admin, sample string) string {
+// Metric returns the value of a sample from the /metrics endpoint at adminAddr. sample is the metric name with its
+// labels. The test fails if the sample is missing.
+func Metric(tb testing.TB, adminAddr, sample string) string {
 	tb.Helper()
-	m := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(sample) + ` (\S+)$`).FindStringSubmatch(HTTPGet(tb, "http://"+admin+"/metrics"))
+	m := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(sample) + ` (\S+)$`).FindStringSubmatch(HTTPGet(tb, "http://"+adminAddr+"/metrics"))
 	if m == nil {
 		tb.Fatalf("no metric %s", sample)
 	}

@@ -7,41 +7,42 @@ import (
 	"testing"
 )
 
-// NewFileSystem makes a file system of a kind, ext4 or xfs, in a file, which may be one that a program serves. It needs root.
-func NewFileSystem(tb testing.TB, kind, file string) {
+// NewFileSystem creates a file system of type fsType, ext4 or xfs, in an image file. The file may be served by a FUSE
+// program. It needs root privileges.
+func NewFileSystem(tb testing.TB, fsType, file string) {
 	tb.Helper()
-	loop := system(tb, "losetup", "--show", "-f", file)
-	defer system(tb, "losetup", "-d", loop)
-	if kind == "xfs" {
-		system(tb, "mkfs.xfs", "-q", "-f", "-K", loop)
+	loopDevice := runCommand(tb, "losetup", "--show", "-f", file)
+	defer runCommand(tb, "losetup", "-d", loopDevice)
+	if fsType == "xfs" {
+		runCommand(tb, "mkfs.xfs", "-q", "-f", "-K", loopDevice)
 		return
 	}
-	system(tb, "mkfs."+kind, "-q", "-E", "nodiscard", loop)
+	runCommand(tb, "mkfs."+fsType, "-q", "-E", "nodiscard", loopDevice)
 }
 
-// Mount mounts the file system that is in a file and returns where, and what ends that.
-func Mount(tb testing.TB, file string) (dir string, end func()) {
+// Mount mounts the file system in an image file. It returns the mount point and a function that unmounts it.
+func Mount(tb testing.TB, file string) (dir string, unmount func()) {
 	tb.Helper()
-	loop := system(tb, "losetup", "--show", "-f", file)
+	loopDevice := runCommand(tb, "losetup", "--show", "-f", file)
 	dir, err := os.MkdirTemp("", "natstomp-mount-")
 	if err != nil {
 		tb.Fatal(err)
 	}
-	if out, err := exec.Command("mount", "-o", "nodiscard", loop, dir).CombinedOutput(); err != nil {
-		system(tb, "losetup", "-d", loop)
+	if out, err := exec.Command("mount", "-o", "nodiscard", loopDevice, dir).CombinedOutput(); err != nil {
+		runCommand(tb, "losetup", "-d", loopDevice)
 		tb.Fatalf("mount: %v\n%s", err, out)
 	}
 	return dir, func() {
-		system(tb, "umount", dir)
-		system(tb, "losetup", "-d", loop)
+		runCommand(tb, "umount", dir)
+		runCommand(tb, "losetup", "-d", loopDevice)
 		if err := os.Remove(dir); err != nil {
 			tb.Error(err)
 		}
 	}
 }
 
-// system runs a program of the system and returns the line that it prints.
-func system(tb testing.TB, name string, args ...string) string {
+// runCommand runs a command and returns its trimmed output. It fails the test if the command fails.
+func runCommand(tb testing.TB, name string, args ...string) string {
 	tb.Helper()
 	out, err := exec.Command(name, args...).CombinedOutput()
 	if err != nil {

@@ -2,7 +2,7 @@ package rig
 
 import "github.com/natstomp/natstomp/test/stompclient"
 
-// Frame is stompclient.New, except that a header "body" is the body.
+// Frame is like [stompclient.New], except that the value of a header named "body" becomes the frame's body.
 func Frame(command string, nameValue ...string) stompclient.Frame {
 	f := stompclient.New(command, nameValue...)
 	for i, h := range f.Headers {
@@ -14,12 +14,12 @@ func Frame(command string, nameValue ...string) stompclient.Frame {
 	return f
 }
 
-// Send is a SEND.
+// Send returns a SEND frame with the given destination, body and extra headers.
 func Send[T ~string | ~[]byte](destination string, body T, nameValue ...string) stompclient.Frame {
 	return stompclient.New("SEND", append([]string{"destination", destination}, nameValue...)...).WithBody([]byte(body))
 }
 
-// Subscribe is a SUBSCRIBE.
+// Subscribe returns a SUBSCRIBE frame with the given id, destination and extra headers.
 func Subscribe(id, destination string, nameValue ...string) stompclient.Frame {
 	return stompclient.New("SUBSCRIBE", append([]string{"id", id, "destination", destination}, nameValue...)...)
 }

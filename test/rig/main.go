@@ -12,22 +12,22 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// Main runs the tests of a package and ends the process, for TestMain. When they are done it calls end, which may be
-// nil, and removes the programs that were built. An error of it is a fault, and so is a goroutine that is left, except
-// those that are ignored.
-func Main(m *testing.M, end func() error, ignored ...goleak.Option) {
-	// The race detector would let each process sleep for a second at its end.
+// Main runs a package's tests and exits the process. Call it from TestMain. After the tests it calls cleanup, which may
+// be nil, and removes the executables that testserver built. The run fails if cleanup returns an error, or if a
+// goroutine has leaked that leakOptions do not exempt.
+func Main(m *testing.M, cleanup func() error, leakOptions ...goleak.Option) {
+	// By default, the race detector makes each child process sleep for a second before it exits.
 	if err := os.Setenv("GORACE", strings.TrimSpace(os.Getenv("GORACE")+" atexit_sleep_ms=0")); err != nil {
 		panic(err)
 	}
 	code := m.Run()
 	var err error
-	if end != nil {
-		err = end()
+	if cleanup != nil {
+		err = cleanup()
 	}
 	testserver.Clean()
 	if code == 0 {
-		err = errors.Join(err, goleak.Find(ignored...))
+		err = errors.Join(err, goleak.Find(leakOptions...))
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

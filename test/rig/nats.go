@@ -13,14 +13,16 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// QueueStream is the name of the stream of a queue's channel in dot form, as the documentation has it.
+// QueueStream returns the documented name of the JetStream stream that holds a queue. channel is the queue's name
+// without its prefix, with dots as separators.
 func QueueStream(channel string) string {
 	name := regexp.MustCompile(`[^A-Za-z0-9_-]`).ReplaceAllString(strings.ReplaceAll(channel, ".", "_"), "-")
 	sum := sha256.Sum256([]byte(channel))
 	return fmt.Sprintf("Q_%s_%x", name[:min(len(name), 60)], sum[:4])
 }
 
-// ShortenAckWait has a queue hand out anew after a second what its consumer has not acknowledged.
+// ShortenAckWait sets the ack wait of a queue's durable consumer to one second, so that JetStream quickly redelivers
+// unacked messages.
 func ShortenAckWait(tb testing.TB, js jetstream.JetStream, stream string) {
 	tb.Helper()
 	c, err := js.Consumer(tb.Context(), stream, "stomp")
@@ -34,17 +36,17 @@ func ShortenAckWait(tb testing.TB, js jetstream.JetStream, stream string) {
 	}
 }
 
-// WaitForRedo returns when no redo record is left, so that nothing more will be done for a node that has died.
+// WaitForRedo waits until no redo records remain, which means that all interrupted transactions have been completed.
 func WaitForRedo(tb testing.TB, js jetstream.JetStream) {
 	tb.Helper()
 	poll.Until(tb, func() error {
-		records, err := js.Stream(tb.Context(), "natstomp_redo")
+		redoStream, err := js.Stream(tb.Context(), "natstomp_redo")
 		if err != nil {
 			return err
 		}
-		info, err := records.Info(tb.Context(), jetstream.WithSubjectFilter("_natstomp.redo.>"))
+		info, err := redoStream.Info(tb.Context(), jetstream.WithSubjectFilter("_natstomp.redo.>"))
 		if err == nil && len(info.State.Subjects) > 0 {
-			err = fmt.Errorf("%d parts of redo records are left", len(info.State.Subjects))
+			err = fmt.Errorf("%d parts of redo records remain", len(info.State.Subjects))
 		}
 		return err
 	})

@@ -8,21 +8,22 @@ import (
 	"testing"
 )
 
-const leastPort, portRange = 20_000, 12_000
+const minPort, portCount = 20_000, 12_000
 
-// Ports are tried in turn, so that no test gets that of another whose server is down for a moment.
+// FreePorts tries ports in sequence from a random offset. It thus does not hand out a port again while the server of
+// another test is restarting on it.
 var (
-	firstPort  = rand.IntN(portRange) //nolint:gosec // no secret
+	portOffset = rand.IntN(portCount) //nolint:gosec // no secret
 	portsTried atomic.Int64
 )
 
-// FreePorts returns ports of loopback that nothing listened on a moment ago. They are below those that the system gives to
-// whoever asks for any: those would be somebody else's by the time that a server listens, or listens again.
+// FreePorts returns n loopback ports that were free a moment ago. They are below the kernel's ephemeral port range, so
+// that no outgoing connection or port 0 listener takes them before the server starts or while it restarts.
 func FreePorts(tb testing.TB, n int) []int {
 	tb.Helper()
 	ports := make([]int, 0, n)
 	for tries := 0; len(ports) < n; tries++ {
-		port := leastPort + (firstPort+int(portsTried.Add(1)))%portRange
+		port := minPort + (portOffset+int(portsTried.Add(1)))%portCount
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 		if err != nil {
 			if tries > 100 {
@@ -30,7 +31,7 @@ func FreePorts(tb testing.TB, n int) []int {
 			}
 			continue
 		}
-		_ = l.Close() // Else who gets the port says so.
+		_ = l.Close() // If this fails, the caller's listen reports the port as in use.
 		ports = append(ports, port)
 	}
 	return ports

@@ -18,36 +18,37 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// Server is a server in this process, on an embedded NATS of its own.
+// Server is a natstomp server that runs in the test process, with its own embedded NATS server.
 type Server struct {
 	*connector.Server
-	// Log is what it logs.
+	// Log collects the server's log output.
 	Log *Log
 
 	tb   testing.TB
 	stop func()
 }
 
-// Config is that of a server on a store directory with one listener, for TCP. Its NATS has no port.
-func Config(store string) connector.Config {
+// Config returns a configuration with a single TCP listener on a free port, and an embedded NATS server that has no
+// port and stores its data in storeDir.
+func Config(storeDir string) connector.Config {
 	cfg := connector.DefaultConfig()
 	cfg.Listeners.TCP.Address = "127.0.0.1:0"
 	cfg.Listeners.WS.Address, cfg.Listeners.Admin.Address = "off", "off"
 	cfg.NATS.Embedded.Listen = "off"
-	cfg.NATS.Embedded.StoreDir = store
+	cfg.NATS.Embedded.StoreDir = storeDir
 	cfg.NATS.Embedded.Durability = "os"
 	return cfg
 }
 
-// Start starts a server with a store of its own, whose Config was changed; change may be nil. The log has everything,
-// in JSON. The test's end stops the server.
-func Start(tb testing.TB, change func(*connector.Config)) *Server {
+// Start starts a server with a temporary store, and stops it when the test ends. If configure is not nil, it may modify
+// the result of [Config] first. The server logs all levels as JSON.
+func Start(tb testing.TB, configure func(*connector.Config)) *Server {
 	tb.Helper()
 	s := &Server{tb: tb, Log: &Log{}}
 	cfg := Config(natstest.StoreDir(tb))
 	cfg.Logger = s.Log.Logger()
-	if change != nil {
-		change(&cfg)
+	if configure != nil {
+		configure(&cfg)
 	}
 	var err error
 	if s.Server, err = connector.New(cfg); err != nil {
@@ -67,7 +68,7 @@ func Start(tb testing.TB, change func(*connector.Config)) *Server {
 	return s
 }
 
-// Shutdown stops a server within poll.Timeout.
+// Shutdown shuts the server down. It fails the test on an error, or if that takes longer than [poll.Timeout].
 func Shutdown(tb testing.TB, s *connector.Server) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), poll.Timeout)
@@ -80,7 +81,7 @@ func Shutdown(tb testing.TB, s *connector.Server) {
 // Stop stops the server. Further calls do nothing.
 func (s *Server) Stop() { s.stop() }
 
-// ListenerAddr returns the address of a listener.
+// ListenerAddr returns the address of the named listener, such as "tcp" or "admin". The test fails if there is none.
 func (s *Server) ListenerAddr(listener string) string {
 	s.tb.Helper()
 	for _, l := range s.Status().Listeners {
@@ -92,34 +93,34 @@ func (s *Server) ListenerAddr(listener string) string {
 	return ""
 }
 
-// DialOptions is how a client comes.
+// DialOptions selects how a client connects to a [Server].
 type DialOptions struct {
-	Listener  string      // The listener: tcp, tls, ws, wss; tcp if empty.
-	LocalAddr net.Addr    // The client's address; nil: any.
-	TLS       *tls.Config // nil: the Authority is trusted and no certificate shown.
-	Header    http.Header // Of the WebSocket handshake.
+	Listener  string      // One of "tcp", "tls", "ws" and "wss". The default is "tcp".
+	LocalAddr net.Addr    // The client's own address. If nil, the system chooses it.
+	TLS       *tls.Config // If nil, the client trusts Authority and presents no certificate.
+	Header    http.Header // Extra headers for the WebSocket handshake.
 }
 
-// Open opens a connection and sends nothing. The caller closes it.
-func (s *Server) Open(v DialOptions) (*stompclient.Conn, error) {
-	if v.Listener == "" {
-		v.Listener = "tcp"
+// Open opens a connection without sending CONNECT. The caller must close it.
+func (s *Server) Open(opts DialOptions) (*stompclient.Conn, error) {
+	if opts.Listener == "" {
+		opts.Listener = "tcp"
 	}
-	if v.TLS == nil {
-		v.TLS = Authority().ClientConfig()
+	if opts.TLS == nil {
+		opts.TLS = Authority().ClientConfig()
 	}
-	dialer := &net.Dialer{LocalAddr: v.LocalAddr, Timeout: poll.Timeout}
-	address := s.ListenerAddr(v.Listener)
+	dialer := &net.Dialer{LocalAddr: opts.LocalAddr, Timeout: poll.Timeout}
+	address := s.ListenerAddr(opts.Listener)
 	var nc net.Conn
 	var err error
-	switch v.Listener {
+	switch opts.Listener {
 	case "tcp":
 		nc, err = dialer.Dial("tcp", address)
 	case "tls":
-		nc, err = tls.DialWithDialer(dialer, "tcp", address, v.TLS)
+		nc, err = tls.DialWithDialer(dialer, "tcp", address, opts.TLS)
 	default:
-		client := &http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, TLSClientConfig: v.TLS, DisableKeepAlives: true}}
-		return stompclient.DialWebSocketWithClient(client, v.Listener+"://"+address+"/stomp", v.Header)
+		client := &http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, TLSClientConfig: opts.TLS, DisableKeepAlives: true}}
+		return stompclient.DialWebSocketWithClient(client, opts.Listener+"://"+address+"/stomp", opts.Header)
 	}
 	if err != nil {
 		return nil, err
@@ -127,25 +128,26 @@ func (s *Server) Open(v DialOptions) (*stompclient.Conn, error) {
 	return stompclient.NewConn(nc), nil
 }
 
-// Dial is Open for a client of the test.
-func (s *Server) Dial(v DialOptions) *Client {
+// Dial is like [Server.Open], but returns a [Client] and fails the test on an error.
+func (s *Server) Dial(opts DialOptions) *Client {
 	s.tb.Helper()
-	conn, err := s.Open(v)
+	conn, err := s.Open(opts)
 	if err != nil {
 		s.tb.Fatal(err)
 	}
 	return NewClient(s.tb, conn)
 }
 
-// Log is a text that is safe for concurrent use. The zero value is empty.
+// Log is a log buffer that is safe for concurrent use. The zero value is an empty log.
 type Log struct {
-	queue *logqueue.Handler // what Logger has given away; nil: nothing
+	queue *logqueue.Handler // The handler that Logger created. It is nil if Logger was not called.
 
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-// Logger returns a logger that writes everything to l, in JSON. Call it at most once, before anything else.
+// Logger returns a logger that writes records of all levels to l as JSON. Call it at most once, before any other
+// method.
 func (l *Log) Logger() *slog.Logger {
 	l.queue = logqueue.New(slog.NewJSONHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	return slog.New(l.queue)
@@ -158,7 +160,7 @@ func (l *Log) Write(p []byte) (int, error) {
 	return l.text.Write(p)
 }
 
-// String returns what was written so far, with all that was given to the logger.
+// String returns the log so far. It first waits for the records that are still queued in the logger.
 func (l *Log) String() string {
 	if l.queue != nil {
 		l.queue.Flush(poll.Timeout)

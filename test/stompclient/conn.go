@@ -9,17 +9,18 @@ import (
 	"time"
 )
 
-// Conn is one connection. One goroutine may read while another writes.
+// Conn is a STOMP client connection. One goroutine may read while another writes.
 type Conn struct {
 	nc net.Conn
 	br *bufio.Reader
 
-	// Owned by the reading goroutine, except that version is set before the first frame of that version is sent.
-	version string
-	beats   int
+	// Owned by the reading goroutine. Send also reads version, which is safe because CONNECTED sets it before the
+	// caller sends frames in that version.
+	version        string
+	heartbeatCount int
 }
 
-// Dial opens a TCP connection to addr and sends nothing.
+// Dial opens a TCP connection to addr without sending CONNECT.
 func Dial(addr string) (*Conn, error) {
 	nc, err := net.DialTimeout("tcp", addr, 10*time.Second)
 	if err != nil {
@@ -28,19 +29,19 @@ func Dial(addr string) (*Conn, error) {
 	return NewConn(nc), nil
 }
 
-// NewConn returns a Conn on an open connection, which it owns from then on.
+// NewConn returns a Conn that takes ownership of the open connection nc.
 func NewConn(nc net.Conn) *Conn {
 	return &Conn{nc: nc, br: bufio.NewReader(nc)}
 }
 
-// NetConn returns the underlying connection, for socket options.
+// NetConn returns the underlying connection, for example to set socket options.
 func (c *Conn) NetConn() net.Conn { return c.nc }
 
-// Version returns the version of CONNECTED, or "" before it.
+// Version returns the negotiated STOMP version, or "" if CONNECTED has not been read yet.
 func (c *Conn) Version() string { return c.version }
 
-// Connect sends CONNECT with the given accept-version (none if it is "") and headers, and reads CONNECTED. Any other
-// answer within 10 s, or none, is an error.
+// Connect sends CONNECT and returns the CONNECTED frame. It omits the accept-version header if acceptVersion is empty.
+// nameValue holds extra headers as alternating names and values. Any other response, or none within 10 s, is an error.
 func (c *Conn) Connect(acceptVersion string, nameValue ...string) (Frame, error) {
 	f := New("CONNECT", nameValue...)
 	if acceptVersion != "" {
@@ -52,10 +53,10 @@ func (c *Conn) Connect(acceptVersion string, nameValue ...string) (Frame, error)
 	return c.Expect("CONNECTED", 10*time.Second)
 }
 
-// Send writes the frame in the version of the connection, as Encode has it, in one write.
+// Send encodes f for the connection's STOMP version and sends it in one write.
 func (c *Conn) Send(f Frame) error { return c.Write(f.Encode(c.version)) }
 
-// Write writes octets as they are, in one write that may last 10 s.
+// Write sends raw bytes in one write, with a timeout of 10 s.
 func (c *Conn) Write(p []byte) error {
 	if err := c.nc.SetWriteDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		return err
@@ -64,7 +65,8 @@ func (c *Conn) Write(p []byte) error {
 	return err
 }
 
-// Confirm sends f with a receipt and waits for it. Anything else that comes on the connection before it is an error.
+// Confirm sends f with a receipt header and waits for the RECEIPT. It returns an error if any other frame arrives
+// first.
 func (c *Conn) Confirm(f Frame, timeout time.Duration) error {
 	f.Headers = append(f.Headers[:len(f.Headers):len(f.Headers)], Header{"receipt", "confirmed"})
 	if err := c.Send(f); err != nil {
@@ -80,7 +82,8 @@ func (c *Conn) Confirm(f Frame, timeout time.Duration) error {
 	return nil
 }
 
-// Expect is Read for a frame of that command. Another one is an error, and returned.
+// Expect reads the next frame, which must have the given command. If the command differs, Expect returns both the frame
+// and an error.
 func (c *Conn) Expect(command string, timeout time.Duration) (Frame, error) {
 	f, err := c.Read(timeout)
 	switch {
@@ -93,10 +96,11 @@ func (c *Conn) Expect(command string, timeout time.Duration) (Frame, error) {
 }
 
 // Read returns the next frame, which must be complete within the timeout, and counts the heart-beats before it. The
-// error wraps os.ErrDeadlineExceeded on a timeout, ErrWire on octets that no server may send, and is io.EOF exactly
-// when the peer closed between frames.
+// error wraps [os.ErrDeadlineExceeded] on a timeout and [ErrWire] on a malformed frame. It is [io.EOF] only if the
+// server closed the connection between frames.
 func (c *Conn) Read(timeout time.Duration) (Frame, error) {
-	// A net.Pipe whose other end is closed takes no deadline; reading tells that as io.EOF.
+	// Setting a deadline fails on a net.Pipe whose other end is closed. Ignore that, because the read then returns
+	// io.EOF.
 	if err := c.nc.SetReadDeadline(time.Now().Add(timeout)); err != nil && !errors.Is(err, io.ErrClosedPipe) {
 		return Frame{}, err
 	}
@@ -106,7 +110,7 @@ func (c *Conn) Read(timeout time.Duration) (Frame, error) {
 			return Frame{}, err
 		}
 		if b == '\n' {
-			c.beats++
+			c.heartbeatCount++
 			continue
 		}
 		if err := c.br.UnreadByte(); err != nil {
@@ -120,7 +124,8 @@ func (c *Conn) Read(timeout time.Duration) (Frame, error) {
 	}
 }
 
-// ReadBeat waits for one heart-beat. A frame, the end of the connection or silence beyond the timeout is an error.
+// ReadHeartbeat waits for one heart-beat. It returns an error if a frame arrives, the connection closes or the timeout
+// expires.
 func (c *Conn) ReadBeat(timeout time.Duration) error {
 	if err := c.nc.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		return err
@@ -130,26 +135,27 @@ func (c *Conn) ReadBeat(timeout time.Duration) error {
 		return err
 	}
 	if b != '\n' {
-		return fmt.Errorf("octet %q instead of a heart-beat", b)
+		return fmt.Errorf("got byte %q, want a heart-beat", b)
 	}
-	c.beats++
+	c.heartbeatCount++
 	return nil
 }
 
-// Beats returns how many heart-beats were read so far: EOLs between frames beyond the one that ends each frame.
-func (c *Conn) Beats() int { return c.beats }
+// HeartbeatCount returns the number of heart-beats read so far. The line feed that follows each frame does not count.
+func (c *Conn) Beats() int { return c.heartbeatCount }
 
-// ExpectClose waits until the peer closes. A frame or a timeout is an error; a reset of the connection is not.
+// ExpectClose waits until the server closes or resets the connection. It returns an error if a frame arrives or the
+// timeout expires.
 func (c *Conn) ExpectClose(timeout time.Duration) error {
 	f, err := c.Read(timeout)
-	var ne net.Error
+	var netErr net.Error
 	switch {
 	case err == nil:
-		return fmt.Errorf("%s instead of the end of the connection", f)
+		return fmt.Errorf("got %s, want the connection to close", f)
 	case errors.Is(err, io.EOF):
 		return nil
-	case errors.As(err, &ne) && ne.Timeout(), errors.Is(err, ErrWire):
-		return fmt.Errorf("instead of the end of the connection: %w", err)
+	case errors.As(err, &netErr) && netErr.Timeout(), errors.Is(err, ErrWire):
+		return fmt.Errorf("waiting for the connection to close: %w", err)
 	default:
 		return nil
 	}
@@ -158,7 +164,8 @@ func (c *Conn) ExpectClose(timeout time.Duration) error {
 // Close closes the socket without DISCONNECT.
 func (c *Conn) Close() error { return c.nc.Close() }
 
-// Reset closes the socket such that the peer sees a reset instead of an orderly end.
+// Reset closes the socket so that the server sees a TCP reset instead of an orderly close. On other transports it is
+// the same as Close.
 func (c *Conn) Reset() error {
 	if tcp, ok := c.nc.(*net.TCPConn); ok {
 		if err := tcp.SetLinger(0); err != nil {

@@ -1,5 +1,7 @@
-// Package stompclient is a STOMP client for tests. It shares no code with the server: frames are written and read by a
-// codec of its own, so that a fault in one is not hidden by the same fault in the other. It sends what it is told to,
-// also octets that are no STOMP at all, and is strict about what it reads: a frame that breaks a rule of DESIGN section
-// 3 is an error that names the rule.
+// Package stompclient is a STOMP client for tests. It has its own codec and shares no code with the server, so that a
+// bug in the server's codec cannot hide itself.
+//
+// The client sends whatever the test asks for, including bytes that are not valid STOMP. It is strict about the frames
+// that it reads: lines end in LF, headers are correctly escaped and not repeated, MESSAGE and ERROR have a
+// content-length, and one LF follows each frame. A violation is an error that wraps [ErrWire].
 package stompclient

@@ -17,8 +17,8 @@ type Frame struct {
 	Body    []byte
 }
 
-// New returns a frame with the given command and headers; nameValue alternates names and values and panics if it is
-// of odd length.
+// New returns a frame with the given command and headers. nameValue holds alternating names and values, and New panics
+// if its length is odd.
 func New(command string, nameValue ...string) Frame {
 	if len(nameValue)%2 != 0 {
 		panic("stompclient: a header name without a value")
@@ -30,7 +30,7 @@ func New(command string, nameValue ...string) Frame {
 	return f
 }
 
-// WithBody returns a copy of f with the body and a content-length header that states its length.
+// WithBody returns a copy of f with the given body and a matching content-length header.
 func (f Frame) WithBody(body []byte) Frame {
 	headers := append([]Header(nil), f.Headers...)
 	f.Headers = append(headers, Header{"content-length", strconv.Itoa(len(body))})
@@ -54,7 +54,8 @@ func (f Frame) Get(name string) string {
 	return v
 }
 
-// String returns the frame for a test's message: command and headers quoted as Go strings, a long body cut.
+// String formats the frame for a failure message. Headers and body are quoted as Go strings, and a long body is
+// truncated.
 func (f Frame) String() string {
 	var b strings.Builder
 	b.WriteString(f.Command)
@@ -63,22 +64,22 @@ func (f Frame) String() string {
 	}
 	switch {
 	case len(f.Body) > 256:
-		fmt.Fprintf(&b, " | %q... (%d octets)", f.Body[:256], len(f.Body))
+		fmt.Fprintf(&b, " | %q... (%d bytes)", f.Body[:256], len(f.Body))
 	case len(f.Body) > 0:
 		fmt.Fprintf(&b, " | %q", f.Body)
 	}
 	return b.String()
 }
 
-// Encode returns the octets of the frame in the given version ("1.0", "1.1" or "1.2"; anything else counts as 1.0).
-// Headers are escaped as the version has it, those of CONNECT and STOMP never. Nothing is added: neither a
-// content-length nor an EOL behind the NUL.
+// Encode returns the frame's bytes in the given STOMP version. Any version other than "1.1" and "1.2" means 1.0.
+// Headers are escaped for that version, except in CONNECT, STOMP and CONNECTED. Encode adds neither a content-length
+// header nor a line feed after the NUL.
 func (f Frame) Encode(version string) []byte {
 	var b bytes.Buffer
 	b.WriteString(f.Command)
 	b.WriteByte('\n')
-	escape := escaper(version)
-	if plain(f.Command) {
+	escape := newEscaper(version)
+	if isNeverEscaped(f.Command) {
 		escape = strings.NewReplacer()
 	}
 	for _, h := range f.Headers {
@@ -93,12 +94,12 @@ func (f Frame) Encode(version string) []byte {
 	return b.Bytes()
 }
 
-// plain reports whether the headers of that command are never escaped.
-func plain(command string) bool {
+// isNeverEscaped reports whether frames with this command have unescaped headers in every STOMP version.
+func isNeverEscaped(command string) bool {
 	return command == "CONNECT" || command == "STOMP" || command == "CONNECTED"
 }
 
-func escaper(version string) *strings.Replacer {
+func newEscaper(version string) *strings.Replacer {
 	switch version {
 	case "1.2":
 		return strings.NewReplacer(`\`, `\\`, "\n", `\n`, "\r", `\r`, ":", `\c`)
@@ -109,7 +110,8 @@ func escaper(version string) *strings.Replacer {
 	}
 }
 
-// unescape undoes the escaping of a header name or value; an undefined pair is an error.
+// unescape decodes the escape sequences in a header name or value. A sequence that the version does not define is an
+// error.
 func unescape(version, s string) (string, error) {
 	if version != "1.1" && version != "1.2" {
 		return s, nil

@@ -9,24 +9,24 @@ import (
 	"strings"
 )
 
-// ErrWire is wrapped by the errors about octets that a STOMP server must not send.
-var ErrWire = errors.New("wire rule broken")
+// ErrWire is wrapped by all errors that report a violation of the wire format by the server.
+var ErrWire = errors.New("invalid STOMP from the server")
 
-func wiref(format string, args ...any) error {
+func wireErrorf(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrWire}, args...)...)
 }
 
-// readFrame reads one frame whose first octet is next in r. The version is that of the connection, "" before CONNECTED.
-// A connection that ends inside the frame is a broken rule, never io.EOF.
+// readFrame reads the frame that starts at the next byte of r. version is the connection's STOMP version, or "" before
+// CONNECTED. If the connection ends inside the frame, the error wraps ErrWire instead of io.EOF.
 func readFrame(r *bufio.Reader, version string) (Frame, error) {
-	f, err := readParts(r, version)
+	f, err := parseFrame(r, version)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = wiref("the connection ended inside %s", f)
+		err = wireErrorf("the connection ended inside %s", f)
 	}
 	return f, err
 }
 
-func readParts(r *bufio.Reader, version string) (Frame, error) {
+func parseFrame(r *bufio.Reader, version string) (Frame, error) {
 	var f Frame
 	var err error
 	if f.Command, err = readLine(r); err != nil {
@@ -35,9 +35,9 @@ func readParts(r *bufio.Reader, version string) (Frame, error) {
 	switch f.Command {
 	case "CONNECTED", "MESSAGE", "RECEIPT", "ERROR":
 	default:
-		return f, wiref("unknown server command %q", f.Command)
+		return f, wireErrorf("unknown server command %q", f.Command)
 	}
-	if plain(f.Command) {
+	if isNeverEscaped(f.Command) {
 		version = ""
 	}
 	for {
@@ -50,28 +50,28 @@ func readParts(r *bufio.Reader, version string) (Frame, error) {
 		}
 		h, err := parseHeader(version, line)
 		if err != nil {
-			return f, wiref("%s: %v", f.Command, err)
+			return f, wireErrorf("%s: %v", f.Command, err)
 		}
 		if _, found := f.Lookup(h.Name); found {
-			return f, wiref("%s: header %q twice", f.Command, h.Name)
+			return f, wireErrorf("%s: header %q twice", f.Command, h.Name)
 		}
 		f.Headers = append(f.Headers, h)
 	}
 	if f.Body, err = readBody(r, f); err != nil {
 		return f, err
 	}
-	return f, readEnd(r, f.Command)
+	return f, readTrailingLF(r, f.Command)
 }
 
-// readLine reads up to an LF. A CR anywhere in it is an error: no version lets a server send one unescaped, except as
-// a line end of 1.2, which this server has no reason to use.
+// readLine reads a line and returns it without its LF. A NUL or CR in the line is an error. STOMP 1.2 allows CRLF line
+// endings, but natstomp never sends them.
 func readLine(r *bufio.Reader) (string, error) {
 	line, err := r.ReadString('\n')
 	if err != nil {
 		return "", fmt.Errorf("inside a frame, after %q: %w", line, err)
 	}
 	if strings.ContainsAny(line, "\r\x00") {
-		return "", wiref("CR or NUL in the line %q", line)
+		return "", wireErrorf("CR or NUL in the line %q", line)
 	}
 	return line[:len(line)-1], nil
 }
@@ -94,12 +94,12 @@ func parseHeader(version, line string) (Header, error) {
 	return Header{name, value}, err
 }
 
-// readBody reads the body and its NUL. MESSAGE and ERROR must state their length.
+// readBody reads the body and its terminating NUL. MESSAGE and ERROR must have a content-length header.
 func readBody(r *bufio.Reader, f Frame) ([]byte, error) {
-	stated, found := f.Lookup("content-length")
+	lengthHeader, found := f.Lookup("content-length")
 	if !found {
 		if f.Command == "MESSAGE" || f.Command == "ERROR" {
-			return nil, wiref("%s without content-length", f.Command)
+			return nil, wireErrorf("%s without content-length", f.Command)
 		}
 		body, err := r.ReadBytes(0)
 		if err != nil {
@@ -107,28 +107,28 @@ func readBody(r *bufio.Reader, f Frame) ([]byte, error) {
 		}
 		return body[:len(body)-1], nil
 	}
-	n, err := strconv.ParseUint(stated, 10, 31)
+	n, err := strconv.ParseUint(lengthHeader, 10, 31)
 	if err != nil {
-		return nil, wiref("content-length %q", stated)
+		return nil, wireErrorf("content-length %q", lengthHeader)
 	}
 	body := make([]byte, n+1)
 	if got, err := io.ReadFull(r, body); err != nil {
-		return nil, fmt.Errorf("in the body of a %s, %d of %d octets: %w", f.Command, got, n, err)
+		return nil, fmt.Errorf("in the body of a %s, %d of %d bytes: %w", f.Command, got, n, err)
 	}
 	if body[n] != 0 {
-		return nil, wiref("octet %#x instead of NUL behind the %d octets of a body", body[n], n)
+		return nil, wireErrorf("byte %#x instead of NUL after a body of %d bytes", body[n], n)
 	}
 	return body[:n], nil
 }
 
-// readEnd reads the one LF that follows the NUL of each frame (DESIGN section 3).
-func readEnd(r *bufio.Reader, command string) error {
+// readTrailingLF reads the line feed that natstomp writes after the NUL of every frame.
+func readTrailingLF(r *bufio.Reader, command string) error {
 	b, err := r.ReadByte()
 	if err != nil {
 		return fmt.Errorf("after the NUL of a %s: %w", command, err)
 	}
 	if b != '\n' {
-		return wiref("octet %#x instead of LF behind the NUL of a %s", b, command)
+		return wireErrorf("byte %#x instead of LF after the NUL of a %s", b, command)
 	}
 	return nil
 }

@@ -13,18 +13,16 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience is how long a test waits for octets that are there already, or on their way.
-const patience = 20 * time.Second
-
 const connected12 = "CONNECTED\nversion:1.2\n\n\x00\n"
 
-// pipe returns the two ends of a TCP connection.
-func pipe(t *testing.T) (client *stompclient.Conn, server net.Conn) {
+// tcpPair returns both ends of a new TCP connection.
+func tcpPair(t *testing.T) (client *stompclient.Conn, server net.Conn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -45,14 +43,14 @@ func pipe(t *testing.T) (client *stompclient.Conn, server net.Conn) {
 	return client, server
 }
 
-// serve returns a client whose peer writes the given octets and closes.
-func serve(t *testing.T, octets string) *stompclient.Conn {
+// clientReceiving returns a client whose server writes data and then closes the connection.
+func clientReceiving(t *testing.T, data string) *stompclient.Conn {
 	t.Helper()
-	client, server := pipe(t)
+	client, server := tcpPair(t)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_, _ = io.WriteString(server, octets) // The reader may stop early.
+		_, _ = io.WriteString(server, data) // The reader may stop early.
 		_ = server.Close()
 	}()
 	t.Cleanup(func() {
@@ -62,7 +60,9 @@ func serve(t *testing.T, octets string) *stompclient.Conn {
 	return client
 }
 
+// TestEncode checks that Encode escapes headers according to the STOMP version and the command.
 func TestEncode(t *testing.T) {
+	t.Parallel()
 	tests := []struct{ version, command, want string }{
 		{"1.0", "SEND", "SEND\nn:m:a\\b\rc\nd:e\n\n\x00"},
 		{"1.1", "SEND", "SEND\nn\\cm:a\\\\b\rc\\nd\\ce\n\n\x00"},
@@ -81,18 +81,20 @@ func TestEncode(t *testing.T) {
 	}
 }
 
+// TestReadUnescapesByVersion checks that Read unescapes headers in the negotiated version and counts heart-beats.
 func TestReadUnescapesByVersion(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct{ version, line, name, value string }{
 		{"1.0", `a\cb:c\nd:e`, `a\cb`, `c\nd:e`},
 		{"1.1", `a\cb:c\nd\\e`, `a:b`, "c\nd\\e"},
 		{"1.2", `a\cb:c\r\nd\\e`, `a:b`, "c\r\nd\\e"},
 	} {
-		c := serve(t, "CONNECTED\nversion:"+tt.version+"\n\n\x00\n\n\n"+
+		c := clientReceiving(t, "CONNECTED\nversion:"+tt.version+"\n\n\x00\n\n\n"+
 			"MESSAGE\n"+tt.line+"\ncontent-length:2\n\n\x00\n\x00\n\n")
-		if _, err := c.Read(patience); err != nil {
+		if _, err := c.Read(poll.Timeout); err != nil {
 			t.Fatal(err)
 		}
-		got, err := c.Read(patience)
+		got, err := c.Read(poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -101,22 +103,24 @@ func TestReadUnescapesByVersion(t *testing.T) {
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: got %s, want %s", tt.version, got, want)
 		}
-		if err := c.ReadBeat(patience); err != nil {
+		if err := c.ReadBeat(poll.Timeout); err != nil {
 			t.Error(err)
 		}
 		if got, want := c.Beats(), 3; got != want {
-			t.Errorf("beats: got %d, want %d", got, want)
+			t.Errorf("heart-beats: got %d, want %d", got, want)
 		}
-		if err := c.ExpectClose(patience); err != nil {
+		if err := c.ExpectClose(poll.Timeout); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-func TestReadRefusesBrokenFrames(t *testing.T) {
+// TestReadRejectsMalformedFrames checks that Read and ExpectClose report each violation of the wire format.
+func TestReadRejectsMalformedFrames(t *testing.T) {
+	t.Parallel()
 	tests := map[string]string{
 		"unknown command":          "SEND\n\n\x00\n",
-		"no LF behind NUL":         "RECEIPT\nreceipt-id:1\n\n\x00RECEIPT",
+		"no LF after NUL":          "RECEIPT\nreceipt-id:1\n\n\x00RECEIPT",
 		"end instead of LF":        "RECEIPT\nreceipt-id:1\n\n\x00",
 		"CR line end":              "RECEIPT\r\nreceipt-id:1\r\n\r\n\x00\n",
 		"header without colon":     "RECEIPT\nreceipt-id\n\n\x00\n",
@@ -125,7 +129,7 @@ func TestReadRefusesBrokenFrames(t *testing.T) {
 		"NUL in a header":          "RECEIPT\nreceipt-id:\x00\n\n\x00\n",
 		"raw colon":                "MESSAGE\na:b:c\ncontent-length:0\n\n\x00\n",
 		"undefined escape":         "MESSAGE\na:b\\tc\ncontent-length:0\n\n\x00\n",
-		"cut escape":               "MESSAGE\na:b\\\ncontent-length:0\n\n\x00\n",
+		"truncated escape":         "MESSAGE\na:b\\\ncontent-length:0\n\n\x00\n",
 		"MESSAGE without length":   "MESSAGE\na:b\n\n\x00\n",
 		"ERROR without length":     "ERROR\nmessage:b\n\nb\x00\n",
 		"length too small":         "MESSAGE\ncontent-length:1\n\nab\x00\n",
@@ -137,63 +141,67 @@ func TestReadRefusesBrokenFrames(t *testing.T) {
 		"end in a NUL-ended body":  "RECEIPT\nreceipt-id:1\n\n",
 		"end before a sized NUL":   "MESSAGE\ncontent-length:3\n\nabc",
 		"LF missing before a NUL":  "RECEIPT\nreceipt-id:1\n\x00\n",
-		"blank before the command": " RECEIPT\nreceipt-id:1\n\n\x00\n",
+		"space before the command": " RECEIPT\nreceipt-id:1\n\n\x00\n",
 	}
-	for name, octets := range tests {
+	for name, data := range tests {
 		t.Run(name, func(t *testing.T) {
-			c := serve(t, connected12+octets)
-			if _, err := c.Read(patience); err != nil {
+			c := clientReceiving(t, connected12+data)
+			if _, err := c.Read(poll.Timeout); err != nil {
 				t.Fatal(err)
 			}
-			if f, err := c.Read(patience); !errors.Is(err, stompclient.ErrWire) {
+			if f, err := c.Read(poll.Timeout); !errors.Is(err, stompclient.ErrWire) {
 				t.Errorf("got %s, %v, want ErrWire", f, err)
 			}
 		})
 		t.Run(name+", close expected", func(t *testing.T) {
-			c := serve(t, connected12+octets)
-			if _, err := c.Read(patience); err != nil {
+			c := clientReceiving(t, connected12+data)
+			if _, err := c.Read(poll.Timeout); err != nil {
 				t.Fatal(err)
 			}
-			if err := c.ExpectClose(patience); err == nil {
+			if err := c.ExpectClose(poll.Timeout); err == nil {
 				t.Error("got a close, want an error")
 			}
 		})
 	}
 }
 
+// TestTimeouts checks that the reading methods time out when the server is silent.
 func TestTimeouts(t *testing.T) {
-	c, _ := pipe(t)
-	const short = 10 * time.Millisecond
-	if _, err := c.Read(short); !errors.Is(err, os.ErrDeadlineExceeded) {
+	t.Parallel()
+	c, _ := tcpPair(t)
+	const timeout = 10 * time.Millisecond
+	if _, err := c.Read(timeout); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("Read: got %v, want a timeout", err)
 	}
-	if err := c.ReadBeat(short); !errors.Is(err, os.ErrDeadlineExceeded) {
+	if err := c.ReadBeat(timeout); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("ReadBeat: got %v, want a timeout", err)
 	}
-	if err := c.ExpectClose(short); err == nil {
+	if err := c.ExpectClose(timeout); err == nil {
 		t.Error("ExpectClose: got nil, want a timeout")
 	}
 }
 
+// TestConnect checks that Connect succeeds and stores the version only if the server sends CONNECTED.
 func TestConnect(t *testing.T) {
-	for _, tt := range []struct{ answer, version string }{
+	t.Parallel()
+	for _, tt := range []struct{ response, version string }{
 		{connected12, "1.2"},
 		{"ERROR\nmessage:no\ncontent-length:2\n\nno\x00\n", ""},
 		{"", ""},
 	} {
-		c, server := pipe(t)
+		c, server := tcpPair(t)
 		sent := make(chan []byte, 1)
 		go func() {
-			want := len("CONNECT\nhost:h\naccept-version:1.2\n\n\x00")
-			p := make([]byte, want)
+			connectLength := len("CONNECT\nhost:h\naccept-version:1.2\n\n\x00")
+			p := make([]byte, connectLength)
 			_, _ = io.ReadFull(server, p)
 			sent <- p
-			_, _ = io.WriteString(server, tt.answer)
+			_, _ = io.WriteString(server, tt.response)
 			_ = server.Close()
 		}()
 		_, err := c.Connect("1.2", "host", "h")
 		if got := err == nil; got != (tt.version != "") {
-			t.Errorf("answer %q: got %v", tt.answer, err)
+			t.Errorf("response %q: got %v", tt.response, err)
 		}
 		if got := c.Version(); got != tt.version {
 			t.Errorf("version: got %q, want %q", got, tt.version)
@@ -204,7 +212,9 @@ func TestConnect(t *testing.T) {
 	}
 }
 
+// TestString checks that Frame.String quotes the headers and the body.
 func TestString(t *testing.T) {
+	t.Parallel()
 	f := stompclient.New("MESSAGE", "a", "b c").WithBody([]byte(strings.Repeat("x", 300)))
 	if got, want := f.String(), `MESSAGE "a:b c" "content-length:300" | "`; !strings.HasPrefix(got, want) {
 		t.Errorf("got %s, want prefix %s", got, want)

@@ -15,13 +15,15 @@ import (
 	"github.com/coder/websocket"
 )
 
-// DialWebSocket opens a WebSocket to a ws: URL, offering the three STOMP subprotocols, and sends nothing. Each Write
-// becomes one text message where it is valid UTF-8, else one binary message. Reading checks that each message holds one
-// frame, or one heart-beat, and has the kind that its octets ask for.
+// DialWebSocket opens a WebSocket to a ws: URL without sending CONNECT. It offers all three STOMP subprotocols and
+// expects the server to choose v12.stomp.
+//
+// Each Write sends one WebSocket message, as text if it is valid UTF-8 and as binary otherwise. Read checks that the
+// server follows the same rule, and that each message holds a complete frame or a heart-beat.
 func DialWebSocket(url string) (*Conn, error) { return DialWebSocketWithClient(nil, url, nil) }
 
-// DialWebSocketWithClient is DialWebSocket through an HTTP client, such as one that trusts the server of a wss: URL, and with
-// further headers in the handshake. nil is the default client.
+// DialWebSocketWithClient is like [DialWebSocket], but performs the handshake with the given HTTP client and extra
+// headers. Use it for wss: URLs. A nil client means the default client.
 func DialWebSocketWithClient(client *http.Client, url string, header http.Header) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -37,29 +39,29 @@ func DialWebSocketWithClient(client *http.Client, url string, header http.Header
 		return nil, fmt.Errorf("subprotocol %q was chosen, want the highest", got)
 	}
 	ws.SetReadLimit(-1)
-	return NewConn(newSocket(ws)), nil
+	return NewConn(newWebSocketConn(ws)), nil
 }
 
-// socket is a WebSocket as a net.Conn.
-type socket struct {
-	net.Conn // the reading end of a pipe
-	feed     net.Conn
-	ws       *websocket.Conn
-	pump     sync.WaitGroup
+// webSocketConn adapts a WebSocket to net.Conn. A goroutine copies the incoming messages into a pipe.
+type webSocketConn struct {
+	net.Conn   // The reading end of the pipe.
+	pipeWriter net.Conn
+	ws         *websocket.Conn
+	receiver   sync.WaitGroup
 
-	mu    sync.Mutex
-	fault error // guarded by mu: a message that no server may send
+	mu      sync.Mutex
+	wireErr error // Guarded by mu. Set when the server sends an invalid message.
 }
 
-func newSocket(ws *websocket.Conn) *socket {
-	s := &socket{ws: ws}
-	s.Conn, s.feed = net.Pipe()
-	s.pump.Go(s.receive)
+func newWebSocketConn(ws *websocket.Conn) *webSocketConn {
+	s := &webSocketConn{ws: ws}
+	s.Conn, s.pipeWriter = net.Pipe()
+	s.receiver.Go(s.receiveLoop)
 	return s
 }
 
-func (s *socket) receive() {
-	defer s.feed.Close()
+func (s *webSocketConn) receiveLoop() {
+	defer s.pipeWriter.Close()
 	for {
 		kind, message, err := s.ws.Read(context.Background())
 		if err != nil {
@@ -67,11 +69,11 @@ func (s *socket) receive() {
 		}
 		if err := checkMessage(kind, message); err != nil {
 			s.mu.Lock()
-			s.fault = err
+			s.wireErr = err
 			s.mu.Unlock()
 			return
 		}
-		if _, err := s.feed.Write(message); err != nil {
+		if _, err := s.pipeWriter.Write(message); err != nil {
 			return
 		}
 	}
@@ -79,29 +81,29 @@ func (s *socket) receive() {
 
 func checkMessage(kind websocket.MessageType, message []byte) error {
 	if !bytes.Equal(message, []byte("\n")) && !bytes.HasSuffix(message, []byte("\x00\n")) {
-		return wiref("a message is neither a frame nor a heart-beat: %q", message)
+		return wireErrorf("a message is neither a frame nor a heart-beat: %q", message)
 	}
-	if text := kind == websocket.MessageText; text != utf8.Valid(message) {
-		return wiref("message %q came as %v", message, kind)
+	if isText := kind == websocket.MessageText; isText != utf8.Valid(message) {
+		return wireErrorf("message %q has the wrong type %v", message, kind)
 	}
 	return nil
 }
 
 // Read implements net.Conn.
-func (s *socket) Read(p []byte) (int, error) {
+func (s *webSocketConn) Read(p []byte) (int, error) {
 	n, err := s.Conn.Read(p)
 	if errors.Is(err, io.EOF) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.fault != nil {
-			return n, s.fault
+		if s.wireErr != nil {
+			return n, s.wireErr
 		}
 	}
 	return n, err
 }
 
 // Write implements net.Conn.
-func (s *socket) Write(p []byte) (int, error) {
+func (s *webSocketConn) Write(p []byte) (int, error) {
 	kind := websocket.MessageBinary
 	if utf8.Valid(p) {
 		kind = websocket.MessageText
@@ -112,34 +114,36 @@ func (s *socket) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (s *socket) send(kind websocket.MessageType, p []byte) error {
+func (s *webSocketConn) send(kind websocket.MessageType, p []byte) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	return s.ws.Write(ctx, kind, p)
 }
 
-// SetReadDeadline implements net.Conn. Behind the end of the connection it does nothing: Read says what it is.
-func (s *socket) SetReadDeadline(t time.Time) error {
+// SetReadDeadline implements net.Conn. It succeeds on a closed connection, so that the following Read reports why it
+// closed.
+func (s *webSocketConn) SetReadDeadline(t time.Time) error {
 	if err := s.Conn.SetReadDeadline(t); !errors.Is(err, io.ErrClosedPipe) {
 		return err
 	}
 	return nil
 }
 
-// SetWriteDeadline implements net.Conn; Write has a time limit of its own.
-func (s *socket) SetWriteDeadline(time.Time) error { return nil }
+// SetWriteDeadline implements net.Conn. It has no effect, because Write has its own timeout.
+func (s *webSocketConn) SetWriteDeadline(time.Time) error { return nil }
 
-// Close implements net.Conn, without a closing handshake.
-func (s *socket) Close() error {
+// Close implements net.Conn. It skips the WebSocket closing handshake.
+func (s *webSocketConn) Close() error {
 	err := s.ws.CloseNow()
 	_ = s.Conn.Close()
-	s.pump.Wait()
+	s.receiver.Wait()
 	return err
 }
 
-// WriteKind writes octets as they are: on a WebSocket as one message, binary or text, whatever they hold.
+// WriteWebSocketMessage sends p as one binary or text WebSocket message, even if p is not valid UTF-8. On other
+// transports it is the same as Write.
 func (c *Conn) WriteKind(binary bool, p []byte) error {
-	s, ok := c.nc.(*socket)
+	s, ok := c.nc.(*webSocketConn)
 	if !ok {
 		return c.Write(p)
 	}

@@ -10,15 +10,15 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// built are the programs of this test process.
-var built struct {
+// binaries caches the executables that this test process has built, by name.
+var binaries struct {
 	sync.Mutex
 	dir   string
 	paths map[string]string
 }
 
-// Binary returns the path of the natstomp program. The Makefile builds it once for all packages and passes the path in
-// TEST_BINARY. Without that variable, the first call builds it.
+// Binary returns the path of the natstomp executable. The Makefile builds it once for all packages and passes the path
+// in TEST_BINARY. Without that variable, the first call builds it, with the race detector if the test has it.
 func Binary() (string, error) {
 	if path := os.Getenv("TEST_BINARY"); path != "" {
 		return path, nil
@@ -30,33 +30,33 @@ func Binary() (string, error) {
 	return Build("natstomp", "github.com/natstomp/natstomp/cmd/natstomp", args...)
 }
 
-// Build builds the program of a package with further arguments of go build, on its first call for that name, and returns
-// its path, whose last element is the name. It is safe for concurrent use.
+// Build builds the main package pkg and returns the path of the executable, whose file name is name. args are passed to
+// go build. Later calls with the same name return the same executable. Build is safe for concurrent use.
 func Build(name, pkg string, args ...string) (string, error) {
-	built.Lock()
-	defer built.Unlock()
-	if path, found := built.paths[name]; found {
+	binaries.Lock()
+	defer binaries.Unlock()
+	if path, found := binaries.paths[name]; found {
 		return path, nil
 	}
-	if built.dir == "" {
+	if binaries.dir == "" {
 		dir, err := os.MkdirTemp("", "natstomp-test-")
 		if err != nil {
 			return "", err
 		}
-		built.dir, built.paths = dir, map[string]string{}
+		binaries.dir, binaries.paths = dir, map[string]string{}
 	}
-	path := filepath.Join(built.dir, name)
+	path := filepath.Join(binaries.dir, name)
 	cmd := exec.Command("go", append(append([]string{"build", "-o", path}, args...), pkg)...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building %s: %w\n%s", name, err, out)
 	}
-	built.paths[name] = path
+	binaries.paths[name] = path
 	return path, nil
 }
 
-// Clean removes the programs that were built. Call it once, when none of them runs any more.
+// Clean removes the executables that [Build] created. Call it once, after all of their processes have exited.
 func Clean() {
-	if built.dir != "" {
-		_ = os.RemoveAll(built.dir)
+	if binaries.dir != "" {
+		_ = os.RemoveAll(binaries.dir)
 	}
 }

@@ -1,6 +1,6 @@
-// Package testserver runs the real natstomp program for tests: built once per test process, with the race detector
-// where the test has it, on loopback ports of its own and a store of its own. A server that a test ends must exit with
-// 0 within the time DESIGN section 8 promises, and its log must show neither a panic nor a data race.
+// Package testserver runs the natstomp executable as a child process of a test. Each server has its own loopback ports
+// and store directory. When a server is stopped, it must exit with status 0 in time, and its log must show no panic and
+// no data race. A [Pool] shares servers among subtests.
 //
-// A test package that uses it calls Clean at the end of its TestMain.
+// A test package that uses testserver must call [Clean] at the end of its TestMain. rig.Main does that.
 package testserver

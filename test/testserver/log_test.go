@@ -6,7 +6,9 @@ import (
 	"testing"
 )
 
+// TestCheckLog checks that data races, panics and goroutine dumps in the log are reported.
 func TestCheckLog(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct{ log, want string }{
 		{"ready\nall well\n", ""},
 		{"ready\nWARNING: DATA RACE\nRead at\n", "DATA RACE"},
@@ -15,7 +17,7 @@ func TestCheckLog(t *testing.T) {
 		{"no line end: fatal\ngoroutine 7 [running]:", "goroutine 7"},
 	} {
 		s := &Server{}
-		s.record(io.NopCloser(strings.NewReader(tt.log)), make(chan string, 10))
+		s.recordOutput(io.NopCloser(strings.NewReader(tt.log)), make(chan string, 10))
 		if got, want := s.Log(), tt.log; got != want {
 			t.Errorf("log: got %q, want %q", got, want)
 		}
@@ -26,7 +28,9 @@ func TestCheckLog(t *testing.T) {
 	}
 }
 
-func TestListenLine(t *testing.T) {
+// TestListenerLinePattern checks that only the listener lines of the startup banner are matched.
+func TestListenerLinePattern(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct{ line, name, address string }{
 		{"  tcp            127.0.0.1:61613\n", "tcp", "127.0.0.1:61613"},
 		{"  admin          127.0.0.1:8161\n", "admin", "127.0.0.1:8161"},
@@ -34,7 +38,7 @@ func TestListenLine(t *testing.T) {
 		{"  nats           embedded nats-server 2.15.3, store x\n", "", ""},
 		{`{"msg":"tcp 127.0.0.1:1"}`, "", ""},
 	} {
-		m := listenLine.FindStringSubmatch(tt.line)
+		m := listenerLinePattern.FindStringSubmatch(tt.line)
 		if tt.name == "" {
 			if m != nil {
 				t.Errorf("%q: got %q, want none", tt.line, m)

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// Memory is a figure of the process's memory in octets, by its name in /proc, such as VmRSS. It is for Linux.
+// Memory returns a memory statistic of the process in bytes. name is a field of /proc/PID/status, such as VmRSS. It
+// works only on Linux.
 func (s *Server) Memory(tb testing.TB, name string) int64 {
 	tb.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.PID()))
@@ -32,7 +33,7 @@ func (s *Server) Memory(tb testing.TB, name string) int64 {
 	return 0
 }
 
-// Descriptors is how many files and sockets the process has open. It is for Linux.
+// OpenFileCount returns the number of files and sockets that the process has open. It works only on Linux.
 func (s *Server) Descriptors(tb testing.TB) int {
 	tb.Helper()
 	entries, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", s.PID()))
@@ -42,23 +43,24 @@ func (s *Server) Descriptors(tb testing.TB) int {
 	return len(entries)
 }
 
-// clockTick is the unit of CPU time in /proc on every Linux that Go runs on.
+// clockTick is the unit of CPU times in /proc. It is the same on all Linux platforms that Go supports.
 const clockTick = time.Second / 100
 
-// CPU is how much CPU time the process has used, 0 where the system does not tell.
+// CPUTime returns the user and system CPU time that the process has used. It returns 0 if /proc is not available.
 func (s *Server) CPU() time.Duration {
 	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", s.PID()))
 	if err != nil {
 		return 0
 	}
-	// The second field is the program's name in brackets and may hold anything.
+	// Skip the second field, the executable's name in parentheses, because it may contain spaces. The remaining fields
+	// start at number 3, and utime and stime are numbers 14 and 15.
 	fields := bytes.Fields(line[bytes.LastIndexByte(line, ')')+1:])
-	const user, system = 14 - 3, 15 - 3
-	if len(fields) <= system {
+	const userField, systemField = 14 - 3, 15 - 3
+	if len(fields) <= systemField {
 		return 0
 	}
 	ticks := 0
-	for _, field := range [][]byte{fields[user], fields[system]} {
+	for _, field := range [][]byte{fields[userField], fields[systemField]} {
 		n, err := strconv.Atoi(string(field))
 		if err != nil {
 			return 0

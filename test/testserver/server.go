@@ -17,49 +17,51 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/test/natstest"
+	"github.com/natstomp/natstomp/test/poll"
 )
 
 const (
 	startTimeout = 30 * time.Second
-	// stopTimeout is DESIGN section 8, exit 0 within 10 s, and what a busy machine adds: the program counts its 10 s itself.
+	// stopTimeout is how long Stop waits for the process to exit. natstomp enforces its own shutdown limit of 10 s, and
+	// the rest is slack for a busy machine.
 	stopTimeout = time.Minute
 )
 
-// Server is a running natstomp program. Its methods are not safe for concurrent use, except Log.
+// Server is a running natstomp process. Its methods are not safe for concurrent use, except for those that read the
+// log.
 type Server struct {
-	// TCPAddr and AdminAddr are host:port of the listeners, NATSURL is what a native NATS client connects to. They
-	// change with Restart; NATSURL is empty where that port is off.
+	// TCPAddr and AdminAddr are the host:port addresses of the STOMP and admin listeners. NATSURL is the URL for native
+	// NATS clients, and is empty if that listener is off. All addresses change with Restart.
 	TCPAddr, AdminAddr, NATSURL string
-	// WebSocketURL is where STOMP over WebSocket is served.
+	// WebSocketURL is the URL for STOMP over WebSocket.
 	WebSocketURL string
 
-	dir    string
-	args   []string
-	early  bool // The start is over when the listeners are open.
-	cmd    *exec.Cmd
-	exited chan struct{} // Closed when the process has ended and all its output is in the log.
-	err    error         // Of the process; valid after exited.
-	ending bool          // SIGTERM was sent.
+	dir           string
+	args          []string
+	skipReadyWait bool // Restart returns as soon as the listeners are open, without waiting for readiness.
+	cmd           *exec.Cmd
+	exited        chan struct{} // Closed when the process has exited and all of its output is in the log.
+	exitErr       error         // The result of cmd.Wait. Valid after exited is closed.
+	sentSIGTERM   bool          // SIGTERM has been sent to the current process.
 
 	mu  sync.Mutex
 	log strings.Builder
 }
 
-// Start runs `natstomp serve` for the test, with its store in a directory of the test and the extra arguments behind
-// its own. It is stopped when the test ends; a stop that is not clean fails the test, and the log of a failed test is
-// shown.
+// Start runs `natstomp serve` with a temporary store and the extra arguments, and waits until it is ready. The server
+// is stopped when the test ends. An unclean shutdown fails the test, and a failed test prints the end of the log.
 func Start(tb testing.TB, args ...string) *Server {
 	tb.Helper()
 	s, err := Launch(natstest.StoreDir(tb), args...)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	s.endWith(tb)
+	s.stopOnCleanup(tb)
 	return s
 }
 
-// endWith has the server stopped with the test.
-func (s *Server) endWith(tb testing.TB) {
+// stopOnCleanup stops the server when the test ends, and prints the end of its log if the test failed.
+func (s *Server) stopOnCleanup(tb testing.TB) {
 	tb.Cleanup(func() {
 		if err := s.Stop(); err != nil {
 			tb.Error(err)
@@ -70,32 +72,33 @@ func (s *Server) endWith(tb testing.TB) {
 	})
 }
 
-// Launch runs `natstomp serve` with the embedded NATS server on the store directory dir and returns when it is ready.
-// Arguments given here win over the ones it uses itself. The caller must Stop or Kill the server.
+// Launch runs `natstomp serve` with dir as its working and store directory, and waits until it is ready. args override
+// the default arguments, which select an embedded NATS server and free ports. The caller must Stop or Kill the server.
 func Launch(dir string, args ...string) (*Server, error) {
 	s := &Server{dir: dir, args: args}
 	return s, s.Restart()
 }
 
-// StartEarly is Start for a server whose NATS may be away: it returns when the listeners are open. See Await.
+// StartWithoutWaiting is like [Start], but returns as soon as the listeners are open. Use it when NATS may be
+// unavailable, and call [Server.WaitReady] later.
 func StartEarly(tb testing.TB, args ...string) *Server {
 	tb.Helper()
-	s := &Server{dir: natstest.StoreDir(tb), args: args, early: true}
+	s := &Server{dir: natstest.StoreDir(tb), args: args, skipReadyWait: true}
 	if err := s.Restart(); err != nil {
 		tb.Fatal(err)
 	}
-	s.endWith(tb)
+	s.stopOnCleanup(tb)
 	return s
 }
 
-// WaitReady waits until the server says that it is ready.
+// WaitReady waits until the server's /readyz endpoint reports that it is ready.
 func (s *Server) WaitReady(timeout time.Duration) error {
 	deadline := time.NewTimer(timeout)
 	defer deadline.Stop()
-	return s.await(deadline)
+	return s.pollReadiness(deadline)
 }
 
-// Readiness returns what the server says about being ready: "ok", or why not.
+// Readiness returns the body of the server's /readyz endpoint: "ok", or the reason why it is not ready.
 func (s *Server) Readiness() (string, error) {
 	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Get("http://" + s.AdminAddr + "/readyz")
@@ -107,9 +110,9 @@ func (s *Server) Readiness() (string, error) {
 	return strings.TrimSpace(string(text)), err
 }
 
-// Restart runs the program again, with the same arguments on the same store, after Stop or Kill. The addresses change.
+// Restart starts the process again after Stop or Kill, with the same arguments and store. The addresses change.
 func (s *Server) Restart() error {
-	program, err := Binary()
+	binary, err := Binary()
 	if err != nil {
 		return err
 	}
@@ -122,43 +125,44 @@ func (s *Server) Restart() error {
 		"--nats-embedded-store-dir", s.dir,
 		"--nats-embedded-durability", "os",
 	}, s.args...)
-	s.cmd = exec.Command(program, args...)
+	s.cmd = exec.Command(binary, args...)
 	s.cmd.Dir = s.dir
-	s.cmd.Env = environment()
+	s.cmd.Env = serverEnvironment()
 	pr, pw := io.Pipe()
 	s.cmd.Stdout, s.cmd.Stderr = pw, pw
 	if err := s.cmd.Start(); err != nil {
 		return err
 	}
-	read, exited := make(chan struct{}), make(chan struct{})
+	outputDone, exited := make(chan struct{}), make(chan struct{})
 	lines := make(chan string, 1024)
 	go func() {
-		defer close(read)
-		s.record(pr, lines)
+		defer close(outputDone)
+		s.recordOutput(pr, lines)
 	}()
-	s.exited, s.ending = exited, false
+	s.exited, s.sentSIGTERM = exited, false
 	go func() {
 		defer close(exited)
-		s.err = s.cmd.Wait()
+		s.exitErr = s.cmd.Wait()
 		_ = pw.Close()
-		<-read
+		<-outputDone
 	}()
-	if err := s.ready(lines); err != nil {
+	if err := s.waitForStartup(lines); err != nil {
 		s.Kill()
 		return fmt.Errorf("natstomp did not start: %w\n%s", err, s.Log())
 	}
 	return nil
 }
 
-// environment is ours without the variables that natstomp reads.
-func environment() []string {
+// serverEnvironment returns the test's environment without the variables that configure natstomp.
+func serverEnvironment() []string {
 	return slices.DeleteFunc(os.Environ(), func(v string) bool {
 		return strings.HasPrefix(v, "NATSTOMP_") || strings.HasPrefix(v, "CONNECTORS_STOMP_") || strings.HasPrefix(v, "NATS_")
 	})
 }
 
-// record appends the lines of r to the log and offers them to lines, which the start reads.
-func (s *Server) record(r io.Reader, lines chan<- string) {
+// recordOutput appends the process output from r to the log. It also sends each line to lines without blocking, so that
+// waitForStartup can parse the startup banner. It closes lines at the end of the output.
+func (s *Server) recordOutput(r io.Reader, lines chan<- string) {
 	defer close(lines)
 	br := bufio.NewReader(r)
 	for {
@@ -168,7 +172,7 @@ func (s *Server) record(r io.Reader, lines chan<- string) {
 		s.mu.Unlock()
 		select {
 		case lines <- line:
-		default: // The start is over, nobody reads.
+		default: // Startup is complete, and the channel is no longer read.
 		}
 		if err != nil {
 			return
@@ -176,47 +180,48 @@ func (s *Server) record(r io.Reader, lines chan<- string) {
 	}
 }
 
-// listenLine finds the addresses in the start block.
-var listenLine = regexp.MustCompile(`^\s*(tcp|ws|admin|nats)\b.*?(127\.0\.0\.1:[1-9][0-9]*)`)
+// listenerLinePattern matches a line of the startup banner and captures the listener's name and address.
+var listenerLinePattern = regexp.MustCompile(`^\s*(tcp|ws|admin|nats)\b.*?(127\.0\.0\.1:[1-9][0-9]*)`)
 
-// ready reads the start block and asks the admin listener until the server says that it is ready.
-func (s *Server) ready(lines <-chan string) error {
+// waitForStartup reads the listener addresses from the startup banner. Unless skipReadyWait is set, it then waits until
+// the server is ready.
+func (s *Server) waitForStartup(lines <-chan string) error {
 	deadline := time.NewTimer(startTimeout)
 	defer deadline.Stop()
-	found := map[string]string{}
-	for begun := false; !begun; {
+	addresses := map[string]string{}
+	for bannerDone := false; !bannerDone; {
 		select {
 		case line, ok := <-lines:
 			if !ok {
-				return errors.New("the process ended")
+				return errors.New("the process exited")
 			}
-			if m := listenLine.FindStringSubmatch(line); m != nil {
-				found[m[1]] = m[2]
+			if m := listenerLinePattern.FindStringSubmatch(line); m != nil {
+				addresses[m[1]] = m[2]
 			}
-			begun = line == "ready\n" || strings.HasPrefix(line, "not ready")
+			bannerDone = line == "ready\n" || strings.HasPrefix(line, "not ready")
 		case <-deadline.C:
-			return fmt.Errorf("no complete start block within %v, found %v", startTimeout, found)
+			return fmt.Errorf("no complete startup banner within %v, found %v", startTimeout, addresses)
 		}
 	}
-	s.TCPAddr, s.AdminAddr, s.NATSURL = found["tcp"], found["admin"], ""
-	if at := found["nats"]; at != "" {
-		s.NATSURL = "nats://" + at
+	s.TCPAddr, s.AdminAddr, s.NATSURL = addresses["tcp"], addresses["admin"], ""
+	if address := addresses["nats"]; address != "" {
+		s.NATSURL = "nats://" + address
 	}
-	s.WebSocketURL = "ws://" + found["ws"] + "/stomp"
-	if s.early {
+	s.WebSocketURL = "ws://" + addresses["ws"] + "/stomp"
+	if s.skipReadyWait {
 		return nil
 	}
-	return s.await(deadline)
+	return s.pollReadiness(deadline)
 }
 
-func (s *Server) await(deadline *time.Timer) error {
+func (s *Server) pollReadiness(deadline *time.Timer) error {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for !s.isReady() {
 		select {
 		case <-tick.C:
 		case <-s.exited:
-			return errors.New("the process ended")
+			return errors.New("the process exited")
 		case <-deadline.C:
 			return errors.New("not ready in time")
 		}
@@ -234,14 +239,15 @@ func (s *Server) isReady() bool {
 	return resp.StatusCode == http.StatusOK
 }
 
-// Command runs another command of the program and returns all its output. An exit code other than 0 is an error.
+// Command runs the natstomp executable with args in the server's directory, and returns its combined output. A non-zero
+// exit status is an error.
 func (s *Server) Command(args ...string) (string, error) {
-	program, err := Binary()
+	binary, err := Binary()
 	if err != nil {
 		return "", err
 	}
-	cmd := exec.Command(program, args...)
-	cmd.Dir, cmd.Env = s.dir, environment()
+	cmd := exec.Command(binary, args...)
+	cmd.Dir, cmd.Env = s.dir, serverEnvironment()
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
@@ -249,26 +255,19 @@ func (s *Server) Command(args ...string) (string, error) {
 // PID returns the process id.
 func (s *Server) PID() int { return s.cmd.Process.Pid }
 
-// Log returns all output of the process so far, over all its restarts. But for the start block it lags behind what clients see, since
-// natstomp does not wait for its log: look for a line with LogWith.
+// Log returns all output of the server so far, across restarts. natstomp logs asynchronously, so a record may appear
+// after a client has seen the event. Use [Server.WaitForLog] to wait for a record.
 func (s *Server) Log() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.log.String()
 }
 
-// WaitForLog returns Log as soon as it has text, and so all that was logged before that. The test fails if that takes as long as a start may.
+// WaitForLog waits until the log contains text, and returns the whole log. It fails the test after [poll.Timeout].
 func (s *Server) WaitForLog(tb testing.TB, text string) string {
 	tb.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for began := time.Now(); time.Since(began) < startTimeout; <-tick.C {
-		if log := s.Log(); strings.Contains(log, text) {
-			return log
-		}
-	}
-	tb.Fatalf("the log does not say %s", text)
-	return ""
+	poll.True(tb, fmt.Sprintf("the log does not contain %q", text), func() bool { return strings.Contains(s.Log(), text) })
+	return s.Log()
 }
 
 // LogTail returns the last n lines of Log.
@@ -277,20 +276,21 @@ func (s *Server) LogTail(n int) string {
 	return strings.Join(lines[max(0, len(lines)-n):], "")
 }
 
-// Terminate sends SIGTERM, unless that was done, and does not wait. It is an error if the process had ended by itself.
+// Terminate sends SIGTERM, unless it was already sent, and returns without waiting. It returns an error if the process
+// has already exited unexpectedly.
 func (s *Server) Terminate() error {
-	if s.ending {
+	if s.sentSIGTERM {
 		return nil
 	}
-	s.ending = true
+	s.sentSIGTERM = true
 	if err := s.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		return fmt.Errorf("natstomp had ended by itself: %w", err)
+		return fmt.Errorf("natstomp had already exited: %w", err)
 	}
 	return nil
 }
 
-// Stop sends SIGTERM and waits. It is an error if the process had ended before without Stop or Kill, does not exit
-// with 0 in time, or has logged a panic or a data race. Further calls do nothing.
+// Stop sends SIGTERM and waits for the process to exit. It returns an error if the process had exited unexpectedly,
+// does not exit with status 0 in time, or has logged a panic or a data race. Further calls do nothing.
 func (s *Server) Stop() error {
 	if s.cmd == nil {
 		return nil
@@ -303,12 +303,12 @@ func (s *Server) Stop() error {
 	defer timer.Stop()
 	select {
 	case <-s.exited:
-		if s.err != nil {
-			errs = append(errs, fmt.Errorf("natstomp ended with: %w", s.err))
+		if s.exitErr != nil {
+			errs = append(errs, fmt.Errorf("natstomp exited with: %w", s.exitErr))
 		}
 	case <-timer.C:
 		errs = append(errs, fmt.Errorf("natstomp did not exit within %v; its goroutines are in its log", stopTimeout))
-		_ = s.cmd.Process.Signal(syscall.SIGQUIT) // It may end just now.
+		_ = s.cmd.Process.Signal(syscall.SIGQUIT) // Request a goroutine dump. The process may have just exited.
 		select {
 		case <-s.exited:
 		case <-time.After(stopTimeout):
@@ -319,22 +319,22 @@ func (s *Server) Stop() error {
 	return errors.Join(append(errs, s.checkLog())...)
 }
 
-// Kill ends the process by SIGKILL and waits for its end. Further calls do nothing.
+// Kill sends SIGKILL and waits for the process to exit. Further calls do nothing.
 func (s *Server) Kill() {
 	if s.cmd == nil {
 		return
 	}
-	_ = s.cmd.Process.Kill() // It may have ended by itself.
+	_ = s.cmd.Process.Kill() // The process may have exited already.
 	<-s.exited
 	s.cmd = nil
 }
 
-// checkLog looks for what must never be in a log.
+// checkLog returns an error if the log shows a data race, a panic or a goroutine dump.
 func (s *Server) checkLog() error {
 	for line := range strings.Lines(s.Log()) {
-		for _, bad := range []string{"DATA RACE", "panic", "goroutine "} {
-			if strings.Contains(line, bad) {
-				return fmt.Errorf("%q in the log of natstomp: %s", bad, strings.TrimSpace(line))
+		for _, marker := range []string{"DATA RACE", "panic", "goroutine "} {
+			if strings.Contains(line, marker) {
+				return fmt.Errorf("%q in the log of natstomp: %s", marker, strings.TrimSpace(line))
 			}
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -16,7 +15,9 @@ import (
 
 func TestMain(m *testing.M) { rig.Main(m, nil) }
 
+// TestKillAndRestart checks that Restart after Kill starts a new process on the same store.
 func TestKillAndRestart(t *testing.T) {
+	t.Parallel()
 	s := testserver.Start(t)
 	nc, err := nats.Connect(s.NATSURL, nats.NoReconnect())
 	if err != nil {
@@ -30,8 +31,8 @@ func TestKillAndRestart(t *testing.T) {
 	c.ExpectFrame("RECEIPT")
 	pid := s.PID()
 	s.Kill()
-	s.Kill() // Does nothing.
-	if err := c.ExpectClose(20 * time.Second); err != nil {
+	s.Kill() // A second Kill has no effect.
+	if err := c.ExpectClose(poll.Timeout); err != nil {
 		t.Error(err)
 	}
 	if err := s.Restart(); err != nil {
@@ -52,7 +53,9 @@ func TestKillAndRestart(t *testing.T) {
 	}
 }
 
+// TestStop checks that Terminate closes client connections, and that Stop may be called twice.
 func TestStop(t *testing.T) {
+	t.Parallel()
 	s, err := testserver.Launch(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -64,14 +67,16 @@ func TestStop(t *testing.T) {
 	if err := c.ExpectClose(poll.Timeout); err != nil {
 		t.Error(err)
 	}
-	for range 2 { // The second does nothing.
+	for range 2 { // A second Stop has no effect.
 		if err := s.Stop(); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-func TestStopReportsAnEarlyEnd(t *testing.T) {
+// TestStopReportsUnexpectedExit checks that Stop returns an error if the process was killed from outside.
+func TestStopReportsUnexpectedExit(t *testing.T) {
+	t.Parallel()
 	s, err := testserver.Launch(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -80,7 +85,7 @@ func TestStopReportsAnEarlyEnd(t *testing.T) {
 	if err := syscall.Kill(s.PID(), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.ExpectClose(20 * time.Second); err != nil {
+	if err := c.ExpectClose(poll.Timeout); err != nil {
 		t.Error(err)
 	}
 	if err := s.Stop(); err == nil || !strings.Contains(err.Error(), "killed") {
@@ -88,9 +93,11 @@ func TestStopReportsAnEarlyEnd(t *testing.T) {
 	}
 }
 
-func TestLaunchReportsWhy(t *testing.T) {
+// TestLaunchReportsStartupError checks that the error of Launch includes natstomp's own message.
+func TestLaunchReportsStartupError(t *testing.T) {
+	t.Parallel()
 	_, err := testserver.Launch(t.TempDir(), "--limits-headers", "many")
 	if err == nil || !strings.Contains(err.Error(), "limits.headers") {
-		t.Errorf("got %v, want the text of the program about limits.headers", err)
+		t.Errorf("got %v, want the error message about limits.headers", err)
 	}
 }

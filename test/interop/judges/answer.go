@@ -10,53 +10,55 @@ import (
 	"github.com/natstomp/natstomp/test/conformance"
 )
 
-// What a client program relies on is defined here and nowhere else: which frames come on a connection, in which order, with
-// which of these headers and which body, and whether the connection ends.
+// This file defines which parts of a broker's responses the tests compare, namely those that a client application
+// relies on: the frames on each connection, their order, certain headers, the body, and whether the connection closes.
 
-// ignored are the headers of a MESSAGE that do not count, with this value or, if it is *, with any: programs do not rely on
-// them, or they differ from run to run. All others count, since what was sent must come.
-var ignored = map[string]string{
-	"receipt":              "*", // RabbitMQ passes on those of the SEND.
+// ignoredMessageHeaders lists the MESSAGE headers that are not compared when they have the given value, where * means
+// any value. Applications do not rely on them, or they vary between runs. All other headers are compared, because a
+// consumer must receive the headers that were sent.
+var ignoredMessageHeaders = map[string]string{
+	"receipt":              "*", // RabbitMQ copies receipt and transaction from the SEND.
 	"transaction":          "*",
-	"message-id":           "*", // There is always one.
+	"message-id":           "*", // Always present.
 	"timestamp":            "*",
 	"content-length":       "*",
-	"expires":              "0", // ActiveMQ writes the defaults of JMS.
+	"expires":              "0", // ActiveMQ adds the JMS default values.
 	"priority":             "4",
 	"redelivered":          "false",
 	"scheduledJobId":       "*",
 	"original-destination": "*",
-	"x-seq":                "*", // natstomp's own.
+	"x-seq":                "*", // Only natstomp adds these two.
 	"x-delivery-count":     "*",
 }
 
-// relied are the headers that count in the other frames.
-var relied = map[string][]string{
+// comparedHeaders lists, by command, the headers that are compared in frames other than MESSAGE.
+var comparedHeaders = map[string][]string{
 	"CONNECTED": {"version", "heart-beat"},
 	"RECEIPT":   {"receipt-id"},
-	"ERROR":     {"receipt-id"}, // Its texts are each server's own.
+	"ERROR":     {"receipt-id"}, // Each broker has its own error texts.
 }
 
-// opaque are the headers whose values may be the server's own: clients send them back as they are.
-var opaque = []string{"ack", "reply-to", "destination", "expires"}
+// opaqueHeaders lists the headers whose values a broker may generate. Clients only echo them, so such values are
+// recorded as *.
+var opaqueHeaders = []string{"ack", "reply-to", "destination", "expires"}
 
-// Answer returns a frame on a connection of that version as one line of a session. Values that the session itself has
-// written stay as they are.
-func Answer(version string, f *frame.Frame, written func(value string) bool) string {
+// FormatResponse formats a received frame as a response line of a session. version is the connection's STOMP version.
+// The value of an opaque header becomes *, unless sentByClient reports that the session itself sent that value.
+func FormatResponse(version string, f *frame.Frame, sentByClient func(value string) bool) string {
 	words := []string{f.Command}
 	for i := range f.Header.Len() {
 		name, value := f.Header.GetAt(i)
-		if known := relied[f.Command]; known != nil {
-			if !slices.Contains(known, name) {
+		if compared := comparedHeaders[f.Command]; compared != nil {
+			if !slices.Contains(compared, name) {
 				continue
 			}
-		} else if v, found := ignored[name]; found && (v == "*" || v == value) {
+		} else if v, found := ignoredMessageHeaders[name]; found && (v == "*" || v == value) {
 			continue
 		}
 		if name == "heart-beat" && value == "0,0" || name == "ack" && version != "1.2" {
-			continue // The same as none.
+			continue // Equivalent to omitting the header.
 		}
-		if slices.Contains(opaque, name) && !written(value) {
+		if slices.Contains(opaqueHeaders, name) && !sentByClient(value) {
 			value = "*"
 		}
 		words = append(words, conformance.QuoteWord(strings.ReplaceAll(name, ":", "%3A")+":"+value))
@@ -69,32 +71,34 @@ func Answer(version string, f *frame.Frame, written func(value string) bool) str
 	return line
 }
 
-var place = regexp.MustCompile(`^([a-z])(?:< MESSAGE .*subscription:(\S+))?`)
+var responseOriginPattern = regexp.MustCompile(`^([a-z])(?:< MESSAGE .*subscription:(\S+))?`)
 
-// Precedes reports whether the answer a is written before b though it has come later: no order is promised between two
-// connections, nor between the messages of two subscriptions.
-func Precedes(a, b string) bool {
-	of, than := place.FindStringSubmatch(a), place.FindStringSubmatch(b)
-	return of[1] < than[1] || of[1] == than[1] && of[2] != "" && of[2] < than[2]
+// SortsBefore reports whether response a is recorded before response b even if it arrived later. Brokers guarantee no
+// order between connections or between subscriptions, so responses are sorted by both.
+func SortsBefore(a, b string) bool {
+	originA, originB := responseOriginPattern.FindStringSubmatch(a), responseOriginPattern.FindStringSubmatch(b)
+	return originA[1] < originB[1] || originA[1] == originB[1] && originA[2] != "" && originA[2] < originB[2]
 }
 
-// Agrees reports whether a program cannot tell our answers from theirs, but for one thing: with an ERROR natstomp names
-// the receipt and closes the connection, as STOMP has it, where the others often do neither. What a client then does on
-// that connection is answered by them and not by natstomp, which is a difference.
-func Agrees(ours, theirs []string) bool { return slices.Equal(errorsOnly(ours), errorsOnly(theirs)) }
+// ResponsesMatch reports whether natstomp's responses equal those of another broker, ignoring the details of an ERROR.
+// natstomp adds the receipt-id and closes the connection, as the specification requires, while the other brokers often
+// do neither. If the client keeps using that connection, their later responses do count as a difference.
+func ResponsesMatch(natstompResponses, brokerResponses []string) bool {
+	return slices.Equal(simplifyErrors(natstompResponses), simplifyErrors(brokerResponses))
+}
 
-// errorsOnly leaves of an ERROR and what belongs to it the bare frame.
-func errorsOnly(answers []string) []string {
+// simplifyErrors removes the headers of each ERROR, and the close that directly follows it.
+func simplifyErrors(responses []string) []string {
 	var out []string
-	for _, a := range answers {
-		conn, what, _ := strings.Cut(a, " ")
-		if n := len(out); what == "closed" && n > 0 && out[n-1] == conn+"< ERROR" {
+	for _, response := range responses {
+		conn, content, _ := strings.Cut(response, " ")
+		if n := len(out); content == "closed" && n > 0 && out[n-1] == conn+"< ERROR" {
 			continue
 		}
-		if strings.HasPrefix(what, "ERROR") {
-			a = conn + " ERROR"
+		if strings.HasPrefix(content, "ERROR") {
+			response = conn + " ERROR"
 		}
-		out = append(out, a)
+		out = append(out, response)
 	}
 	return out
 }

@@ -12,9 +12,10 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestBench measures natstomp, and with -record ActiveMQ and RabbitMQ too, by natstomp bench: it works with any server.
+// TestBench checks that "natstomp bench" works against natstomp and, with -record, against ActiveMQ and RabbitMQ. It
+// logs the measured rates.
 func TestBench(t *testing.T) {
-	program, err := testserver.Binary()
+	binary, err := testserver.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,25 +30,25 @@ func TestBench(t *testing.T) {
 			"--pattern topic --subs 2", "--pattern queue --receipts 10 --subs 2 --ack client", "--pattern queue --ack client-individual", "--pattern rpc --pubs 2 --receipts 4",
 		} {
 			t.Run(name+"/"+args, func(t *testing.T) {
-				cmd := exec.CommandContext(t.Context(), program, append([]string{"bench", "--url", "tcp://" + address, "--login", "guest", "--host", "/", "--duration", "500ms", "--timeout", "60s"}, strings.Fields(args)...)...)
+				cmd := exec.CommandContext(t.Context(), binary, append([]string{"bench", "--url", "tcp://" + address, "--login", "guest", "--host", "/", "--duration", "500ms", "--timeout", "60s"}, strings.Fields(args)...)...)
 				cmd.Env = append(os.Environ(), "NATSTOMP_PASSCODE=guest")
-				var problems strings.Builder
-				cmd.Stderr = &problems
+				var stderr strings.Builder
+				cmd.Stderr = &stderr
 				out, err := cmd.Output()
 				var report struct {
-					Server          string
-					Sent, Missing   uint64
-					LatencyMS       struct{ P50, Max float64 } `json:"latency_ms"`
-					SentPerSecond   float64                    `json:"sent_per_second"`
-					ReceivedOverall float64                    `json:"received_per_second"`
+					Server            string
+					Sent, Missing     uint64
+					LatencyMS         struct{ P50, Max float64 } `json:"latency_ms"`
+					SentPerSecond     float64                    `json:"sent_per_second"`
+					ReceivedPerSecond float64                    `json:"received_per_second"`
 				}
 				if err == nil {
 					err = json.Unmarshal(out, &report)
 				}
 				if err != nil || report.Sent == 0 || report.Missing != 0 || report.LatencyMS.P50 <= 0 || report.LatencyMS.Max < report.LatencyMS.P50 {
-					t.Fatalf("%v\n%s%s", err, out, problems.String())
+					t.Fatalf("%v\n%s%s", err, out, stderr.String())
 				}
-				t.Logf("%s: %.0f sent/s, %.0f received/s, p50 %.3f ms", report.Server, report.SentPerSecond, report.ReceivedOverall, report.LatencyMS.P50)
+				t.Logf("%s: %.0f sent/s, %.0f received/s, p50 %.3f ms", report.Server, report.SentPerSecond, report.ReceivedPerSecond, report.LatencyMS.P50)
 			})
 		}
 	}

@@ -12,21 +12,21 @@ import (
 	"time"
 )
 
-// startTimeout is for a broker that makes its store on a busy machine.
+// startTimeout allows for a broker that has to create its store on a busy machine.
 const startTimeout = 3 * time.Minute
 
-// Broker is a running ActiveMQ or RabbitMQ of Debian's packages, as a plain process on loopback. It implements Server.
+// Broker is an ActiveMQ or RabbitMQ process from Debian's packages that listens on loopback. It implements [Server].
 type Broker struct {
 	address string
 	command func() *exec.Cmd
 	log     *os.File
 	process *process
-	beside  *process // epmd, which RabbitMQ needs.
+	epmd    *process // The Erlang port mapper, which RabbitMQ needs. It is nil for ActiveMQ.
 }
 
 var _ Server = (*Broker)(nil)
 
-// StartActiveMQ starts ActiveMQ with everything that it writes in dir. The caller must Stop it.
+// StartActiveMQ starts ActiveMQ with all of its data in dir. The caller must Stop it.
 func StartActiveMQ(dir string) (*Broker, error) {
 	config, err := filepath.Abs("brokers/activemq.xml")
 	if err != nil {
@@ -37,10 +37,10 @@ func StartActiveMQ(dir string) (*Broker, error) {
 		return exec.Command("java", "-Xmx512m", "-Dactivemq.home=/usr/share/activemq", "-Dactivemq.base="+dir,
 			"-Dstomp.address="+b.address, "-jar", "/usr/share/activemq/bin/activemq.jar", "start", "xbean:file:"+config)
 	}
-	return b.begin(dir)
+	return b.openLogAndStart(dir)
 }
 
-// StartRabbitMQ starts RabbitMQ with its STOMP plugin and everything that it writes in dir. The caller must Stop it.
+// StartRabbitMQ starts RabbitMQ with its STOMP plugin and all of its data in dir. The caller must Stop it.
 func StartRabbitMQ(dir string) (*Broker, error) {
 	b := &Broker{address: freeAddress()}
 	config := fmt.Sprintf("listeners.tcp = none\nstomp.listeners.tcp.1 = %s\nlog.console = true\nlog.file = false\n", b.address)
@@ -51,13 +51,14 @@ func StartRabbitMQ(dir string) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	epmd := port(freeAddress())
-	// The script behind the one of the PATH, which insists on a user of its own and on /var/lib/rabbitmq.
+	epmdPort := portOf(freeAddress())
+	// Run the internal start script, because the rabbitmq-server wrapper in PATH requires the rabbitmq user and
+	// /var/lib/rabbitmq.
 	environment := append(os.Environ(),
 		"HOME="+dir, "RABBITMQ_BASE="+dir, "RABBITMQ_MNESIA_BASE="+dir+"/mnesia", "RABBITMQ_LOG_BASE="+dir+"/log",
 		"RABBITMQ_CONFIG_FILE="+dir+"/rabbitmq.conf", "RABBITMQ_CONF_ENV_FILE="+dir+"/none",
 		"RABBITMQ_ENABLED_PLUGINS_FILE="+dir+"/enabled_plugins", "RABBITMQ_PID_FILE="+dir+"/pid",
-		"RABBITMQ_NODENAME=judges@localhost", "RABBITMQ_DIST_PORT="+port(freeAddress()), "ERL_EPMD_PORT="+epmd,
+		"RABBITMQ_NODENAME=judges@localhost", "RABBITMQ_DIST_PORT="+portOf(freeAddress()), "ERL_EPMD_PORT="+epmdPort,
 		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}",
 	)
 	b.command = func() *exec.Cmd {
@@ -65,13 +66,13 @@ func StartRabbitMQ(dir string) (*Broker, error) {
 		cmd.Env = environment
 		return cmd
 	}
-	if b.beside, err = run(exec.Command("epmd", "-address", "127.0.0.1", "-port", epmd)); err != nil {
+	if b.epmd, err = startProcess(exec.Command("epmd", "-address", "127.0.0.1", "-port", epmdPort)); err != nil {
 		return nil, err
 	}
-	return b.begin(dir)
+	return b.openLogAndStart(dir)
 }
 
-func (b *Broker) begin(dir string) (*Broker, error) {
+func (b *Broker) openLogAndStart(dir string) (*Broker, error) {
 	var err error
 	if b.log, err = os.Create(filepath.Join(dir, "output")); err == nil {
 		err = b.start()
@@ -82,12 +83,12 @@ func (b *Broker) begin(dir string) (*Broker, error) {
 	return b, nil
 }
 
-// start returns when the broker accepts connections.
+// start starts the broker's process and waits until it accepts connections.
 func (b *Broker) start() error {
 	cmd := b.command()
 	cmd.Dir, cmd.Stdout, cmd.Stderr = filepath.Dir(b.log.Name()), b.log, b.log
 	var err error
-	if b.process, err = run(cmd); err != nil {
+	if b.process, err = startProcess(cmd); err != nil {
 		return err
 	}
 	tick := time.NewTicker(100 * time.Millisecond)
@@ -97,16 +98,16 @@ func (b *Broker) start() error {
 			return nc.Close()
 		}
 		select {
-		case <-b.process.ended:
-			return fmt.Errorf("%s ended:\n%s", cmd, b.output())
+		case <-b.process.exited:
+			return fmt.Errorf("%s exited:\n%s", cmd, b.logTail())
 		case <-tick.C:
 		}
 	}
-	return fmt.Errorf("%s does not listen after %v:\n%s", cmd, startTimeout, b.output())
+	return fmt.Errorf("%s does not listen after %v:\n%s", cmd, startTimeout, b.logTail())
 }
 
-// output is the end of what the broker has written.
-func (b *Broker) output() string {
+// logTail returns the last 4,000 bytes of the broker's output.
+func (b *Broker) logTail() string {
 	text, err := os.ReadFile(b.log.Name())
 	if err != nil {
 		return err.Error()
@@ -123,28 +124,28 @@ func (b *Broker) Restart() error {
 	return b.start()
 }
 
-// Stop ends the broker.
+// Stop stops the broker and waits for its processes to exit.
 func (b *Broker) Stop() error {
 	b.process.stop()
-	b.beside.stop()
+	b.epmd.stop()
 	return b.log.Close()
 }
 
-// process is one that was started here.
+// process is a running child process.
 type process struct {
-	cmd   *exec.Cmd
-	ended chan struct{}
+	cmd    *exec.Cmd
+	exited chan struct{}
 }
 
-func run(cmd *exec.Cmd) (*process, error) {
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // An interrupt is for the test, which stops them then.
+func startProcess(cmd *exec.Cmd) (*process, error) {
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Keep Ctrl-C from reaching the child, which the test stops itself.
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
 	p := &process{cmd, make(chan struct{})}
 	go func() {
-		defer close(p.ended)
-		_ = cmd.Wait() // A broker that ends early is seen by its silence.
+		defer close(p.exited)
+		_ = cmd.Wait() // The exit status does not matter: an early exit shows up as missing responses.
 	}()
 	return p, nil
 }
@@ -153,17 +154,17 @@ func (p *process) stop() {
 	if p == nil {
 		return
 	}
-	_ = p.cmd.Process.Signal(syscall.SIGTERM) // It may have ended.
+	_ = p.cmd.Process.Signal(syscall.SIGTERM) // The process may have exited already.
 	select {
-	case <-p.ended:
+	case <-p.exited:
 	case <-time.After(time.Minute):
 		_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
-		<-p.ended
+		<-p.exited
 	}
 }
 
-// freeAddress is an address on loopback where nobody listens now. Its port is none that the system gives away by itself, so
-// that it is still free when a broker takes it, or takes it again.
+// freeAddress returns a loopback address that is not in use. Its port is below the kernel's ephemeral range, so it
+// stays free until the broker starts and while it restarts.
 func freeAddress() string {
 	for range 100 {
 		address := fmt.Sprintf("127.0.0.1:%d", 20_000+rand.IntN(10_000)) //nolint:gosec // A port is no secret.
@@ -175,7 +176,7 @@ func freeAddress() string {
 	panic("judges: no port is free on loopback")
 }
 
-func port(address string) string {
+func portOf(address string) string {
 	_, p, _ := net.SplitHostPort(address)
 	return p
 }

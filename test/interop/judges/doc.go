@@ -1,8 +1,10 @@
-// Package judges compares natstomp with the brokers that its clients were written for: ActiveMQ Classic and RabbitMQ.
+// Package judges compares natstomp with the brokers that most STOMP clients were written for: ActiveMQ Classic and
+// RabbitMQ.
 //
-// A session is a text file below testdata that says what clients do and, behind each step, what each server has answered:
+// A session is a text file in testdata. It lists the steps of one or more clients and, indented below each step, the
+// responses that each broker sent:
 //
-//	# A message for a queue with a wildcard.
+//	# The client subscribes to queues with an ActiveMQ wildcard.
 //
 //	a connect
 //		all: a< CONNECTED version:1.2
@@ -10,29 +12,36 @@
 //		activemq rabbitmq: a< RECEIPT receipt-id:s
 //		natstomp: a< ERROR receipt-id:s
 //		natstomp: a closed
-//		why: refused: one consumer cannot take from many queues, and RabbitMQ reads the star as a letter
+//		why: a natstomp consumer cannot read from several queues
 //
-// The steps and the why lines are written by hand, the answers by the test: go test -run Record -record natstomp, or
-// make judges, which starts all three servers (Debian's packages activemq and rabbitmq-server must be installed; they are run
-// on loopback with everything that they write in a temporary directory). It plays each session three times and fails where
-// the answers differ between them. The other tests need natstomp only: it answers as it is written, and where it answers as
-// neither of the others does there is a why. What counts in an answer is defined in answer.go.
+// The steps and the "why" lines are written by hand. The responses are recorded by TestRecord, which runs each session
+// three times and fails if the responses differ. "go test -run Record -record natstomp" records only natstomp.
+// "make judges" records all three brokers, and needs Debian's activemq and rabbitmq-server packages. The brokers listen
+// on loopback and store their data in a temporary directory.
+//
+// The other tests need only natstomp. They check that it still sends the recorded responses, and that a step has a
+// "why" line if natstomp differs from both other brokers. response.go defines which parts of a response are compared.
 //
 // # Steps
 //
-//	a connect name:value         open connection a, in place of an older one, and send CONNECT with what most clients send
-//	a> SEND name:value | body    send a frame; words and body are written as in package conformance
-//	a>> "octets"                 send octets as they are
-//	a half / a drop              end our side of the connection, close it
-//	server restart               end the server in its ordinary way and start it on the same store
-//	wait 2s                      only for sessions about time
+//	a connect name:value        Open connection a, replacing any earlier one, and send a typical CONNECT.
+//	a> SEND name:value | body   Send a frame. The syntax of words and body is that of package conformance.
+//	a>> "bytes"                 Send raw bytes.
+//	a half                      Close the sending side of the socket.
+//	a drop                      Close the socket without DISCONNECT.
+//	server restart              Shut the broker down cleanly and start it again on the same store.
+//	wait 2s                     Sleep. Use this only in sessions about time.
 //
-// A connection that was not opened by connect is opened by its first step. ${id} is a name that no other run uses, and
-// ${a.one.ack} the header ack of the last MESSAGE with the body one that connection a got.
+// A connection without a connect step is opened by its first step. ${id} is a name that is unique to the run.
+// ${a.one.ack} is the ack header of the most recent MESSAGE with the body "one" on connection a.
 //
-// At the head, users makes natstomp know its users, as the other two always do: guest, with the passcode guest. judge: activemq
-// says that only ActiveMQ is right where the two differ, since RabbitMQ loses messages there or does not know what is asked for.
+// Brokers guarantee no order between a RECEIPT and a MESSAGE that result from the same frame, so a step should cause
+// only one of them on a connection.
 //
-// No order is promised between a RECEIPT and a MESSAGE that one frame causes on one connection, so sessions ask for one of
-// them only.
+// # Settings
+//
+// These lines may follow the leading comment:
+//
+//	users             natstomp requires the login guest with the passcode guest, as the other brokers do.
+//	judge: activemq   Compare natstomp only with ActiveMQ, because RabbitMQ loses messages or lacks the feature.
 package judges

@@ -20,163 +20,167 @@ import (
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	// The sessions wait far more than they compute.
+	// The sessions mostly wait, so run more of them at once than there are cores.
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
-		sessions := "24"
+		parallelism := "24"
 		if *record != "" {
-			sessions = "16" // Each three times.
+			parallelism = "16" // Recording runs each session three times concurrently.
 		}
-		_ = flag.Set("test.parallel", sessions)
+		_ = flag.Set("test.parallel", parallelism)
 	}
 	rig.Main(m, nil)
 }
 
-func load(t *testing.T) []*judges.Session {
+func loadSessions(t *testing.T) []*judges.Session {
 	t.Helper()
-	all, err := judges.Load(os.DirFS("testdata"))
+	sessions, err := judges.Load(os.DirFS("testdata"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return all
+	return sessions
 }
 
-// TestSessions: natstomp answers as the sessions have it.
+// TestSessions checks that natstomp sends the responses that are recorded in each session.
 func TestSessions(t *testing.T) {
 	pool := testserver.NewPool[stoppableServer](t)
-	for _, s := range load(t) {
+	for _, s := range loadSessions(t) {
 		t.Run(s.Name, func(t *testing.T) {
 			t.Parallel()
-			check(t, s, serverFor(t, pool, judges.Natstomp, s))
+			checkSession(t, s, serverFor(t, pool, judges.Natstomp, s))
 		})
 	}
 }
 
-// check plays a session to natstomp, going on as soon as what is written has come. At the end each connection says
-// goodbye: what had come late, or too much, is before the answer to that.
-func check(t *testing.T, s *judges.Session, srv judges.Server) {
+// checkSession runs a session against natstomp, and continues with each next step as soon as the recorded responses
+// have arrived. It disconnects all connections at the end, so that a late or extra frame shows up before the final
+// RECEIPT.
+func checkSession(t *testing.T, s *judges.Session, srv judges.Server) {
 	t.Helper()
-	s = s.WithEnd()
-	want := func(step int) []string { return s.Steps[step].Answers[judges.Natstomp] }
-	current, last, failed := 0, []string(nil), false // What comes behind a failure is not waited for.
-	got, err := judges.Play(s, srv, unique(s, ""), func(step int, got []string) (bool, time.Duration) {
-		if step != current {
-			failed = failed || !asWritten(s.Steps[current], last)
-			current = step
+	s = s.WithDisconnects()
+	want := func(step int) []string { return s.Steps[step].Responses[judges.Natstomp] }
+	// After a failed step, do not wait for the responses to later steps.
+	currentStep, lastResponses, failed := 0, []string(nil), false
+	got, err := judges.Play(s, srv, runID(s, ""), func(step int, got []string) (bool, time.Duration) {
+		if step != currentStep {
+			failed = failed || !matchesRecording(s.Steps[currentStep], lastResponses)
+			currentStep = step
 		}
-		last = got
-		done := asWritten(s.Steps[step], got)
-		if done && slices.Contains(inTurn, s.Name) && slices.Contains(s.Steps[step].Words, "SUBSCRIBE") {
-			awaitPull(t, srv, unique(s, ""))
+		lastResponses = got
+		done := matchesRecording(s.Steps[step], got)
+		if done && slices.Contains(orderedConsumerSessions, s.Name) && slices.Contains(s.Steps[step].Words, "SUBSCRIBE") {
+			awaitPull(t, srv, runID(s, ""))
 		}
 		return failed || done, poll.Timeout
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, answers := range got {
-		if !asWritten(s.Steps[i], answers) {
-			t.Errorf("%s\ngot  %s\nwant %s", s.Steps[i], list(answers), list(want(i)))
-			return // What comes behind follows from it.
+	for i, responses := range got {
+		if !matchesRecording(s.Steps[i], responses) {
+			t.Errorf("%s\ngot  %s\nwant %s", s.Steps[i], formatResponses(responses), formatResponses(want(i)))
+			return // Later differences are a consequence of this one.
 		}
 	}
 }
 
-// asWritten reports whether natstomp has answered a step as the session has it. The RECEIPT of a NACK may be later than the
-// message that comes again.
-func asWritten(st *judges.Step, got []string) bool {
-	want := st.Answers[judges.Natstomp]
+// matchesRecording reports whether got equals natstomp's recorded responses to the step. For a NACK the order is
+// ignored, because the redelivered message may arrive before the RECEIPT.
+func matchesRecording(st *judges.Step, got []string) bool {
+	want := st.Responses[judges.Natstomp]
 	if slices.Contains(st.Words, "NACK") {
 		got, want = slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))
 	}
 	return slices.Equal(got, want)
 }
 
-// inTurn are the sessions in which the first subscriber of a queue is served first. A subscription asks for messages only after its
-// RECEIPT, so the second could overtake it.
-var inTurn = []string{"queue/two-consumers", "subscribe/two-on-one-queue"}
+// orderedConsumerSessions lists the sessions that expect the first subscriber of a queue to receive the first message.
+// A subscription starts pulling only after its RECEIPT, so the test waits for that pull before the next SUBSCRIBE.
+var orderedConsumerSessions = []string{"queue/two-consumers", "subscribe/two-on-one-queue"}
 
-// awaitPull waits until somebody has asked a queue of natstomp for a message.
+// awaitPull waits until a pull request is pending on the queue's durable consumer.
 func awaitPull(t *testing.T, srv judges.Server, channel string) {
 	t.Helper()
 	_, js := natstest.Connect(t, srv.(natstompServer).NATSURL)
 	poll.Until(t, func() error {
 		c, err := js.Consumer(t.Context(), rig.QueueStream(channel), "stomp")
 		if err == nil && c.CachedInfo().NumWaiting == 0 {
-			return fmt.Errorf("no pull waits at %s", channel)
+			return fmt.Errorf("no pull request is pending on %s", channel)
 		}
 		return err
 	})
 }
 
-func list(answers []string) string {
-	if len(answers) == 0 {
-		return "nothing"
+func formatResponses(responses []string) string {
+	if len(responses) == 0 {
+		return "no response"
 	}
-	return strings.Join(answers, "\n     ")
+	return strings.Join(responses, "\n     ")
 }
 
-// TestRule: where natstomp answers as neither of the brokers does, the session says why, and nowhere else.
-func TestRule(t *testing.T) {
-	all := load(t)
-	if got, want := len(all), 80; got < want {
+// TestDifferencesHaveReasons checks that a step has a "why" line exactly when natstomp responds differently from the
+// reference brokers.
+func TestDifferencesHaveReasons(t *testing.T) {
+	sessions := loadSessions(t)
+	if got, want := len(sessions), 80; got < want {
 		t.Errorf("got %d sessions, want at least %d", got, want)
 	}
-	for _, s := range all {
-		for _, fault := range s.Faults() {
-			t.Errorf("%s: %v", s.Name, fault)
+	for _, s := range sessions {
+		for _, err := range s.CheckReasons() {
+			t.Errorf("%s: %v", s.Name, err)
 		}
 	}
 }
 
-var record = flag.String("record", "", "the servers, separated by commas, whose answers are to be recorded anew")
+var record = flag.String("record", "", "comma-separated list of the brokers whose responses to record")
 
-// TestRecord records. It plays each session three times side by side, and what differs between them fails.
+// TestRecord records the responses of the brokers named by -record in the session files. It runs each session three
+// times, and fails if the responses differ between the runs.
 func TestRecord(t *testing.T) {
 	if *record == "" {
 		t.Skip("only with -record")
 	}
-	all := load(t)
-	var mu sync.Mutex // Guards the answers of all.
-	t.Run("of", func(t *testing.T) {
+	sessions := loadSessions(t)
+	var mu sync.Mutex // Guards the responses in sessions.
+	t.Run("brokers", func(t *testing.T) {
 		for name := range strings.SplitSeq(*record, ",") {
 			pool := testserver.NewPool[stoppableServer](t)
-			for _, s := range all {
+			for _, s := range sessions {
 				t.Run(name+"/"+s.Name, func(t *testing.T) {
 					t.Parallel()
-					answers := recordOne(t, s, serverFor(t, pool, name, s))
+					responses := recordSession(t, s, serverFor(t, pool, name, s))
 					mu.Lock()
 					defer mu.Unlock()
 					for i, st := range s.Steps {
-						st.Answers[name] = answers[i]
+						st.Responses[name] = responses[i]
 					}
 				})
 			}
 		}
 	})
-	for _, s := range all {
+	for _, s := range sessions {
 		if err := os.WriteFile(filepath.Join("testdata", s.Name+".txt"), []byte(s.String()), 0o644); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-func recordOne(t *testing.T, s *judges.Session, srv judges.Server) [][]string {
+func recordSession(t *testing.T, s *judges.Session, srv judges.Server) [][]string {
 	t.Helper()
 	const rounds = 3
 	var got [rounds][][]string
 	var errs [rounds]error
 	play := func(i int) {
-		got[i], errs[i] = judges.Play(s, srv, unique(s, fmt.Sprint("-r", i)), func(step int, got []string) (bool, time.Duration) {
+		got[i], errs[i] = judges.Play(s, srv, runID(s, fmt.Sprint("-r", i)), func(step int, got []string) (bool, time.Duration) {
 			st := s.Steps[step]
-			if st.Asks() && !slices.ContainsFunc(got, func(a string) bool { return strings.HasPrefix(a, st.Conn) }) {
+			if st.ExpectsResponse() && !slices.ContainsFunc(got, func(a string) bool { return strings.HasPrefix(a, st.Conn) }) {
 				return false, 10 * time.Second
 			}
-			return false, quiet
+			return false, recordIdleTimeout
 		})
 	}
 	var players sync.WaitGroup
 	for i := range rounds {
-		if s.Restarts() {
+		if s.RestartsServer() {
 			play(i)
 		} else {
 			players.Go(func() { play(i) })
@@ -191,17 +195,17 @@ func recordOne(t *testing.T, s *judges.Session, srv judges.Server) [][]string {
 	for i, st := range s.Steps {
 		for _, other := range got[1:] {
 			if !slices.Equal(got[0][i], other[i]) {
-				t.Errorf("not the same each time: %s\nonce  %s\nthen  %s", st, list(got[0][i]), list(other[i]))
+				t.Errorf("not the same each time: %s\nonce  %s\nthen  %s", st, formatResponses(got[0][i]), formatResponses(other[i]))
 			}
 		}
 	}
 	return got[0]
 }
 
-// quiet is how long nothing comes when a server has answered.
-const quiet = 1500 * time.Millisecond
+// recordIdleTimeout is how long a broker must stay silent before its responses to a step are considered complete.
+const recordIdleTimeout = 1500 * time.Millisecond
 
-// unique is ${id} of a run: a token that no other run has.
-func unique(s *judges.Session, more string) string {
-	return "judged-" + strings.NewReplacer("/", "-", ".", "-").Replace(s.Name) + more
+// runID returns the value of ${id} for a run of the session. suffix distinguishes several runs on one broker.
+func runID(s *judges.Session, suffix string) string {
+	return "judged-" + strings.NewReplacer("/", "-", ".", "-").Replace(s.Name) + suffix
 }

@@ -16,56 +16,56 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// waiting is how many messages are moved.
-const waiting = 1000
+// movedMessageCount is the number of messages in the source queue.
+const movedMessageCount = 1000
 
-// TestMove moves the messages of a queue to natstomp by the program and the command of docs/move-messages.md: from another
-// natstomp, and with -record from ActiveMQ and RabbitMQ too.
-func TestMove(t *testing.T) {
+// TestMoveMessages checks that the script and the command in docs/move-messages.md move a queue's messages to natstomp.
+// The source is another natstomp server and, with -record, also ActiveMQ and RabbitMQ.
+func TestMoveMessages(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/move-messages.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	blocks := regexp.MustCompile("(?s)```(?:python move.py|sh)\n(.*?)\n```").FindAllStringSubmatch(string(text), -1)
 	if len(blocks) != 2 {
-		t.Fatalf("the page has %d blocks, not a program and a command", len(blocks))
+		t.Fatalf("the page has %d code blocks, want a script and a command", len(blocks))
 	}
-	from := map[string]bool{judges.Natstomp: true}
+	sourceBrokers := map[string]bool{judges.Natstomp: true}
 	for name := range strings.SplitSeq(*record, ",") {
-		from[name] = name != ""
+		sourceBrokers[name] = name != ""
 	}
 	targetPool := testserver.NewPool[stoppableServer](t)
-	for name, wanted := range from {
-		if !wanted {
+	for name, enabled := range sourceBrokers {
+		if !enabled {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
 			sourcePool := testserver.NewPool[stoppableServer](t)
-			old := serverFor(t, sourcePool, name, &judges.Session{}).Address()
+			source := serverFor(t, sourcePool, name, &judges.Session{}).Address()
 			target := serverFor(t, targetPool, judges.Natstomp, &judges.Session{}).Address()
 			queue := "/queue/move-from-" + name
-			fill(t, old, queue)
+			fillQueue(t, source, queue)
 
 			dir := t.TempDir()
 			if err := os.WriteFile(filepath.Join(dir, "move.py"), []byte(blocks[0][1]), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			command := strings.NewReplacer("old.example:61613", old, "new.example:61613", target, "/queue/orders", queue).Replace(blocks[1][1])
+			command := strings.NewReplacer("old.example:61613", source, "new.example:61613", target, "/queue/orders", queue).Replace(blocks[1][1])
 			ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 			defer cancel()
 			cmd := exec.CommandContext(ctx, "sh", "-ec", command)
 			cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH=/usr/bin:"+os.Getenv("PATH")) // Debian's Python has stomp.py.
 			out, err := cmd.CombinedOutput()
-			if want := fmt.Sprintf("%d messages moved\n", waiting); err != nil || string(out) != want {
+			if want := fmt.Sprintf("%d messages moved\n", movedMessageCount); err != nil || string(out) != want {
 				t.Fatalf("%v, it printed %q, want %q", err, out, want)
 			}
-			wantMoved(t, target, queue)
-			wantEmpty(t, old, queue)
+			expectMovedMessages(t, target, queue)
+			expectEmptyQueue(t, source, queue)
 		})
 	}
 }
 
-func dial(t *testing.T, address string) *stompclient.Conn {
+func connectAsGuest(t *testing.T, address string) *stompclient.Conn {
 	t.Helper()
 	c, err := stompclient.Dial(address)
 	if err != nil {
@@ -78,21 +78,21 @@ func dial(t *testing.T, address string) *stompclient.Conn {
 	return c
 }
 
-// body of the nth message: with octets that are no text.
-func body(n int) []byte { return fmt.Appendf(nil, "%d\x00\xff\n", n) }
+// messageBody returns the body of the nth message. It contains bytes that are not valid text.
+func messageBody(n int) []byte { return fmt.Appendf(nil, "%d\x00\xff\n", n) }
 
-// note is a header value that is escaped on its way.
-const note = "a:b\\c\nd"
+// noteHeaderValue is a header value that needs escaping.
+const noteHeaderValue = "a:b\\c\nd"
 
-func fill(t *testing.T, address, queue string) {
+func fillQueue(t *testing.T, address, queue string) {
 	t.Helper()
-	c := dial(t, address)
-	for n := range waiting {
-		f := stompclient.New("SEND", "destination", queue, "persistent", "true", "correlation-id", fmt.Sprint(n), "note", note)
-		if n == waiting-1 {
+	c := connectAsGuest(t, address)
+	for n := range movedMessageCount {
+		f := stompclient.New("SEND", "destination", queue, "persistent", "true", "correlation-id", fmt.Sprint(n), "note", noteHeaderValue)
+		if n == movedMessageCount-1 {
 			f.Headers = append(f.Headers, stompclient.Header{Name: "receipt", Value: "all"})
 		}
-		if err := c.Send(f.WithBody(body(n))); err != nil {
+		if err := c.Send(f.WithBody(messageBody(n))); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -101,28 +101,28 @@ func fill(t *testing.T, address, queue string) {
 	}
 }
 
-// wantMoved reads what is in the queue, which must be what fill has sent, in its order.
-func wantMoved(t *testing.T, address, queue string) {
+// expectMovedMessages checks that the queue holds the messages from fillQueue, in order.
+func expectMovedMessages(t *testing.T, address, queue string) {
 	t.Helper()
-	c := dial(t, address)
+	c := connectAsGuest(t, address)
 	if err := c.Send(stompclient.New("SUBSCRIBE", "id", "1", "destination", queue)); err != nil {
 		t.Fatal(err)
 	}
-	for n := range waiting {
+	for n := range movedMessageCount {
 		m, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if string(m.Body) != string(body(n)) || m.Get("correlation-id") != fmt.Sprint(n) || m.Get("note") != note {
-			t.Fatalf("message %d came as %s", n, m)
+		if string(m.Body) != string(messageBody(n)) || m.Get("correlation-id") != fmt.Sprint(n) || m.Get("note") != noteHeaderValue {
+			t.Fatalf("message %d arrived as %s", n, m)
 		}
 	}
 }
 
-// wantEmpty sends one more message to the queue, which must be the only one.
-func wantEmpty(t *testing.T, address, queue string) {
+// expectEmptyQueue checks that the queue is empty, by sending a message and expecting it as the first delivery.
+func expectEmptyQueue(t *testing.T, address, queue string) {
 	t.Helper()
-	c := dial(t, address)
+	c := connectAsGuest(t, address)
 	for _, f := range []stompclient.Frame{
 		stompclient.New("SEND", "destination", queue).WithBody([]byte("last")),
 		stompclient.New("SUBSCRIBE", "id", "1", "destination", queue),

@@ -9,8 +9,9 @@ import (
 	"github.com/natstomp/natstomp/test/interop/judges"
 )
 
-// inPages is what the pages about migration say of sessions that are not about a header.
-var inPages = map[string]string{
+// requiredPageText maps a session to text that the migration pages must contain. It covers the sessions in which
+// natstomp rejects a frame for a reason other than an unsupported header.
+var requiredPageText = map[string]string{
 	"ack/in-auto-mode":           "such as one in the mode `auto`",
 	"blanks/ack-mode":            "**Blanks** around the value of a header",
 	"destination/amq-queue":      "`SUBSCRIBE /amq/queue/",
@@ -32,27 +33,28 @@ var inPages = map[string]string{
 	"transaction/twice":          "BEGIN of a transaction that is open",
 }
 
-// TestMigrationPages: where a broker takes a frame and natstomp does not, the page about that broker names the header or
-// the destination.
+// TestMigrationPages checks that whenever a broker accepts a frame that natstomp rejects, the migration page for that
+// broker mentions the header or the destination.
 func TestMigrationPages(t *testing.T) {
-	for broker, foreign := range map[string][]string{
-		judges.ActiveMQ: {"x-", "durable", "auto-delete", "requeue"}, // Headers that it does not know, and so its users do not send.
+	for broker, ignoredPrefixes := range map[string][]string{
+		// Prefixes of headers that this broker does not support, so its users do not send them.
+		judges.ActiveMQ: {"x-", "durable", "auto-delete", "requeue"},
 		judges.RabbitMQ: {"activemq.", "JMS"},
 	} {
 		text, err := os.ReadFile("../../../docs/migrate-" + broker + ".md")
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, s := range load(t) {
+		for _, s := range loadSessions(t) {
 			for _, step := range s.Steps {
-				if !refuses(step.Answers[judges.Natstomp]) || refuses(step.Answers[broker]) {
+				if !isRejection(step.Responses[judges.Natstomp]) || isRejection(step.Responses[broker]) {
 					continue
 				}
-				wanted := []string{inPages[s.Name]}
-				if wanted[0] == "" {
-					wanted = headersOf(step, foreign)
+				requiredTexts := []string{requiredPageText[s.Name]}
+				if requiredTexts[0] == "" {
+					requiredTexts = extensionHeaders(step, ignoredPrefixes)
 				}
-				for _, want := range wanted {
+				for _, want := range requiredTexts {
 					if !strings.Contains(string(text), want) {
 						t.Errorf("%s, %s: the page about %s does not say %q", s.Name, step, broker, want)
 					}
@@ -62,17 +64,18 @@ func TestMigrationPages(t *testing.T) {
 	}
 }
 
-func refuses(answers []string) bool {
-	return slices.ContainsFunc(answers, func(a string) bool { return strings.Contains(a, "< ERROR") || strings.HasSuffix(a, " closed") })
+func isRejection(responses []string) bool {
+	return slices.ContainsFunc(responses, func(a string) bool { return strings.Contains(a, "< ERROR") || strings.HasSuffix(a, " closed") })
 }
 
-// headersOf returns the headers of a step, as the pages write them, that the specification does not have.
-func headersOf(step *judges.Step, foreign []string) []string {
+// extensionHeaders returns the names of the step's non-standard headers, except those that start with one of
+// ignoredPrefixes. Each name has a leading backquote, as in the migration pages.
+func extensionHeaders(step *judges.Step, ignoredPrefixes []string) []string {
 	var names []string
 	for _, word := range step.Words {
 		name, _, ok := strings.Cut(word, ":")
 		if ok && !slices.Contains([]string{"destination", "id", "receipt", "ack", "transaction"}, name) &&
-			!slices.ContainsFunc(foreign, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
+			!slices.ContainsFunc(ignoredPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
 			names = append(names, "`"+name)
 		}
 	}

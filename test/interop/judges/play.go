@@ -16,81 +16,84 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// Server is a server that a session is played to.
+// Server is a broker against which a session can run.
 type Server interface {
-	// Address is host:port for STOMP over TCP.
+	// Address returns the host:port for STOMP over TCP.
 	Address() string
-	// Restart ends the server in its ordinary way and starts it on the same store.
+	// Restart shuts the broker down cleanly and starts it again on the same store.
 	Restart() error
 }
 
-// Play plays the session to a server and returns what it answers to each step. The id is put for ${id}. After each step
-// enough is asked whether all answers have come, until it says so, or nothing more comes for as long as it says.
-func Play(s *Session, srv Server, id string, enough func(step int, got []string) (bool, time.Duration)) ([][]string, error) {
-	p := &player{session: s, server: srv, id: id, conns: map[string]*conn{}, got: make(chan event), done: make(chan struct{})}
-	defer p.release()
-	answers := make([][]string, 0, len(s.Steps))
+// Play runs the session against srv and returns the responses to each step. id is the value of ${id}.
+//
+// After each step, and again after each response, Play calls isComplete with the step's responses so far. It moves on
+// to the next step when isComplete returns true, or when no response arrives within the returned duration.
+func Play(s *Session, srv Server, id string, isComplete func(step int, got []string) (bool, time.Duration)) ([][]string, error) {
+	p := &player{session: s, server: srv, id: id, conns: map[string]*conn{}, events: make(chan event), done: make(chan struct{})}
+	defer p.closeAll()
+	responses := make([][]string, 0, len(s.Steps))
 	for i, st := range s.Steps {
-		if err := p.step(st); err != nil {
-			return answers, fmt.Errorf("%s: %w", st.text, err)
+		if err := p.runStep(st); err != nil {
+			return responses, fmt.Errorf("%s: %w", st.text, err)
 		}
-		answers = append(answers, p.collect(func(got []string) (bool, time.Duration) { return enough(i, got) }))
+		responses = append(responses, p.collectResponses(func(got []string) (bool, time.Duration) { return isComplete(i, got) }))
 	}
-	return answers, nil
+	return responses, nil
 }
 
-// player is one run of a session.
+// player holds the state of one run of a session.
 type player struct {
 	session *Session
 	server  Server
 	id      string
 	conns   map[string]*conn
-	got     chan event
+	events  chan event
 	done    chan struct{}
 	readers sync.WaitGroup
 }
 
-// conn is one connection. All but nc and over is owned by the player.
+// conn is a client connection of a session. Its reader goroutine uses only nc and readDone. The player owns the other
+// fields.
 type conn struct {
 	name     string
 	nc       net.Conn
-	over     chan struct{} // Closed when the end was read.
+	readDone chan struct{} // Closed when the reader reaches the end of the connection.
 	version  string
-	ended    bool
-	messages map[string]*frame.Frame // The last MESSAGE with each body.
+	closed   bool
+	messages map[string]*frame.Frame // The most recent MESSAGE for each body.
 }
 
-// event is what one connection read; err is its end.
+// event is a frame that a connection received or, if err is set, the end of that connection.
 type event struct {
-	conn *conn
-	f    *frame.Frame
-	err  error
+	conn     *conn
+	received *frame.Frame
+	err      error
 }
 
-func (p *player) release() {
+func (p *player) closeAll() {
 	close(p.done)
 	for _, c := range p.conns {
-		_ = c.nc.Close() // It may be closed.
+		_ = c.nc.Close() // It may already be closed.
 	}
 	p.readers.Wait()
 }
 
-func (p *player) open(name string) (*conn, error) {
+func (p *player) openConn(name string) (*conn, error) {
 	nc, err := net.DialTimeout("tcp", p.server.Address(), 10*time.Second)
 	if err != nil {
 		return nil, err
 	}
 	if old := p.conns[name]; old != nil {
-		old.ended = true
+		old.closed = true
 		_ = old.nc.Close()
 	}
-	c := &conn{name: name, nc: nc, over: make(chan struct{}), messages: map[string]*frame.Frame{}}
+	c := &conn{name: name, nc: nc, readDone: make(chan struct{}), messages: map[string]*frame.Frame{}}
 	p.conns[name] = c
-	p.readers.Go(func() { p.read(c) })
+	p.readers.Go(func() { p.readLoop(c) })
 	return c, nil
 }
 
-func (p *player) read(c *conn) {
+func (p *player) readLoop(c *conn) {
 	r := frame.NewReader(c.nc)
 	for {
 		f, err := r.Read()
@@ -98,10 +101,10 @@ func (p *player) read(c *conn) {
 			continue
 		}
 		if err != nil {
-			close(c.over)
+			close(c.readDone)
 		}
 		select {
-		case p.got <- event{c, f, err}:
+		case p.events <- event{c, f, err}:
 		case <-p.done:
 			return
 		}
@@ -111,21 +114,21 @@ func (p *player) read(c *conn) {
 	}
 }
 
-// collect gathers answers in the order that Precedes leaves to them.
-func (p *player) collect(enough func([]string) (bool, time.Duration)) []string {
+// collectResponses returns the responses to one step in their order of arrival, adjusted by SortsBefore.
+func (p *player) collectResponses(isComplete func([]string) (bool, time.Duration)) []string {
 	var got []string
 	for {
-		done, quiet := enough(got)
+		done, idleTimeout := isComplete(got)
 		if done {
 			return got
 		}
-		timer := time.NewTimer(quiet)
+		timer := time.NewTimer(idleTimeout)
 		select {
-		case e := <-p.got:
+		case e := <-p.events:
 			timer.Stop()
-			if line := p.answer(e); line != "" {
+			if line := p.formatEvent(e); line != "" {
 				i := len(got)
-				for i > 0 && Precedes(line, got[i-1]) {
+				for i > 0 && SortsBefore(line, got[i-1]) {
 					i--
 				}
 				got = slices.Insert(got, i, line)
@@ -136,38 +139,40 @@ func (p *player) collect(enough func([]string) (bool, time.Duration)) []string {
 	}
 }
 
-// answer is the line for what a connection has read, "" for nothing that counts.
-func (p *player) answer(e event) string {
+// formatEvent returns the response line for an event. It returns "" for the end of a connection that is already known
+// to be closed.
+func (p *player) formatEvent(e event) string {
 	c := e.conn
 	switch {
 	case e.err == nil:
-	case c.ended:
+	case c.closed:
 		return ""
 	case errors.Is(e.err, frame.ErrInvalidCommand), errors.Is(e.err, frame.ErrInvalidFrameFormat):
 		return c.name + " " + e.err.Error()
 	default:
-		c.ended = true
+		c.closed = true
 		return c.name + " closed"
 	}
-	switch e.f.Command {
+	switch e.received.Command {
 	case frame.CONNECTED:
-		c.version = e.f.Header.Get("version")
+		c.version = e.received.Header.Get("version")
 	case frame.MESSAGE:
-		c.messages[string(e.f.Body)] = e.f
+		c.messages[string(e.received.Body)] = e.received
 	}
-	line := Answer(c.version, e.f, func(value string) bool {
-		return strings.Contains(value, p.id) || strings.Contains(p.session.sent(), value)
+	line := FormatResponse(c.version, e.received, func(value string) bool {
+		return strings.Contains(value, p.id) || strings.Contains(p.session.stepsText(), value)
 	})
-	return c.name + "< " + p.collapse(line)
+	return c.name + "< " + p.restoreIDVariable(line)
 }
 
-func (p *player) collapse(s string) string { return strings.ReplaceAll(s, p.id, "${id}") }
+func (p *player) restoreIDVariable(s string) string { return strings.ReplaceAll(s, p.id, "${id}") }
 
-// variable is ${id}, ${connection.body.header} of the last MESSAGE with that body.
-var variable = regexp.MustCompile(`\$\{([^{}]*)\}`)
+// variablePattern matches ${id} and ${connection.body.header}. The latter is a header of the most recent MESSAGE with
+// that body on that connection.
+var variablePattern = regexp.MustCompile(`\$\{([^{}]*)\}`)
 
 func (p *player) expand(s string) string {
-	return variable.ReplaceAllStringFunc(s, func(v string) string {
+	return variablePattern.ReplaceAllStringFunc(s, func(v string) string {
 		name := v[2 : len(v)-1]
 		if name == "id" {
 			return p.id
@@ -180,11 +185,11 @@ func (p *player) expand(s string) string {
 	})
 }
 
-func (p *player) step(st *Step) error {
+func (p *player) runStep(st *Step) error {
 	switch st.Verb {
 	case "wait":
 		d, err := time.ParseDuration(st.Words[0])
-		time.Sleep(d) // The session is about time.
+		time.Sleep(d)
 		return err
 	case "server":
 		return p.server.Restart()
@@ -192,13 +197,13 @@ func (p *player) step(st *Step) error {
 	c := p.conns[st.Conn]
 	if c == nil || st.Verb == "connect" {
 		var err error
-		if c, err = p.open(st.Conn); err != nil {
+		if c, err = p.openConn(st.Conn); err != nil {
 			return err
 		}
 	}
 	switch st.Verb {
 	case "connect":
-		return p.send(c, slices.Concat(connect, st.Words), "")
+		return p.send(c, slices.Concat(defaultConnect, st.Words), "")
 	case ">":
 		return p.send(c, st.Words, st.Body)
 	case ">>":
@@ -206,11 +211,12 @@ func (p *player) step(st *Step) error {
 	case "half":
 		return c.nc.(*net.TCPConn).CloseWrite()
 	case "drop":
-		// The server has let go of the session when it ends its side, too: what is sent after that is not on its way to this client.
-		c.ended = true
+		// Half-close first and wait for the server to close its side. The server has then ended the session, so it
+		// cannot deliver later messages to this connection.
+		c.closed = true
 		_ = c.nc.(*net.TCPConn).CloseWrite() // The server may have closed.
 		select {
-		case <-c.over:
+		case <-c.readDone:
 		case <-time.After(5 * time.Second):
 		}
 		return c.nc.Close()
@@ -218,8 +224,8 @@ func (p *player) step(st *Step) error {
 	return nil
 }
 
-// connect is how most clients begin. Sessions about logins and versions send CONNECT themselves.
-var connect = []string{frame.CONNECT, "accept-version:1.2", "host:/", "login:guest", "passcode:guest"}
+// defaultConnect holds the words of a typical CONNECT frame. Sessions about logins and versions send their own CONNECT.
+var defaultConnect = []string{frame.CONNECT, "accept-version:1.2", "host:/", "login:guest", "passcode:guest"}
 
 func (p *player) send(c *conn, words []string, body string) error {
 	f := stompclient.Frame{Command: words[0], Body: []byte(p.expand(body))}
@@ -230,6 +236,6 @@ func (p *player) send(c *conn, words []string, body string) error {
 		}
 		f.Headers = append(f.Headers, stompclient.Header{Name: p.expand(h.Name), Value: p.expand(h.Value)})
 	}
-	_, _ = c.nc.Write(f.Encode(c.version)) // The server may have closed, which is an answer.
+	_, _ = c.nc.Write(f.Encode(c.version)) // If the server has closed, the reader reports that as a response.
 	return nil
 }

@@ -56,9 +56,9 @@ func startServer(brokerName, dir string, requireLogin bool) (stoppableServer, er
 // session with a restart gets its own, and sessions that need logins share a second natstomp process.
 func serverFor(t *testing.T, pool *testserver.Pool[stoppableServer], brokerName string, session *judges.Session) judges.Server {
 	t.Helper()
-	key, requireLogin := brokerName, session.Users && brokerName == judges.Natstomp
+	key, requireLogin := brokerName, session.RequiresLogin && brokerName == judges.Natstomp
 	switch {
-	case session.Restarts():
+	case session.RestartsServer():
 		key += " for " + session.Name
 	case requireLogin:
 		key += " with users"

@@ -12,55 +12,57 @@ import (
 	"github.com/natstomp/natstomp/test/conformance"
 )
 
-// The servers whose answers are in a session, in the order in which they are written.
+// The names of the brokers, in the order in which a session file lists their responses.
 const (
 	ActiveMQ = "activemq"
 	RabbitMQ = "rabbitmq"
 	Natstomp = "natstomp"
 )
 
-var servers = []string{ActiveMQ, RabbitMQ, Natstomp}
+var brokerNames = []string{ActiveMQ, RabbitMQ, Natstomp}
 
-// Session is one file of testdata.
+// Session is a parsed file from testdata: the steps of the clients and each broker's recorded responses.
 type Session struct {
-	// Name is the path below testdata without its extension.
+	// Name is the file's path below testdata, without the extension.
 	Name string
-	// Users says that natstomp knows its users, as RabbitMQ always does, instead of letting in everybody.
-	Users bool
-	// Judges are those whose answers natstomp may give where they differ: one of them, or both.
-	Judges []string
-	Steps  []*Step
+	// RequiresLogin means that natstomp runs with configured users, as RabbitMQ always does, instead of accepting any
+	// login.
+	RequiresLogin bool
+	// ReferenceBrokers are the brokers whose behavior natstomp may follow. The default is both ActiveMQ and RabbitMQ.
+	ReferenceBrokers []string
+	Steps            []*Step
 
-	head []string // The lines before the first step.
+	headerLines []string // The comments and settings before the first step.
 }
 
-// Step is what the client side does at one point, and what each server answers to it.
+// Step is one client action in a session, with each broker's responses to it.
 type Step struct {
-	// Conn is the connection, "" for a step of the session itself.
+	// Conn is the name of the connection. It is empty for wait and server steps.
 	Conn string
-	// Verb is >, >>, connect, half or drop for a connection, else wait or server.
+	// Verb is >, >>, connect, half or drop for a step on a connection, and otherwise wait or server.
 	Verb  string
 	Words []string
 	Body  string
-	// Answers are lines as Answer makes them, by server.
-	Answers map[string][]string
-	// Why says why natstomp answers as neither of the others does.
-	Why string
+	// Responses maps each broker's name to its response lines. See [FormatResponse].
+	Responses map[string][]string
+	// Reason explains why natstomp responds differently from the reference brokers. It comes from the step's "why"
+	// line.
+	Reason string
 
-	text  string   // The line as it is written.
-	after []string // Comments and blank lines behind the answers.
+	text          string   // The step's line in the file.
+	trailingLines []string // Comments and empty lines after the responses.
 }
 
-// String returns the line of the step.
+// String returns the step's line as it appears in the file.
 func (st *Step) String() string { return st.text }
 
-// Restarts reports whether the session needs a server that nobody else uses.
-func (s *Session) Restarts() bool {
+// RestartsServer reports whether the session restarts the broker, in which case it cannot share it with other sessions.
+func (s *Session) RestartsServer() bool {
 	return slices.ContainsFunc(s.Steps, func(st *Step) bool { return st.Verb == "server" })
 }
 
-// sent is everything that the client side writes.
-func (s *Session) sent() string {
+// stepsText returns the lines of all steps, which contain every value that the clients send.
+func (s *Session) stepsText() string {
 	var text strings.Builder
 	for _, st := range s.Steps {
 		text.WriteString(st.text + "\n")
@@ -68,15 +70,15 @@ func (s *Session) sent() string {
 	return text.String()
 }
 
-// Asks reports whether every server answers the step in some way: it asks for a receipt or opens a connection.
-func (st *Step) Asks() bool {
+// ExpectsResponse reports whether every broker must respond to the step, because it connects or requests a receipt.
+func (st *Step) ExpectsResponse() bool {
 	return st.Verb == "connect" || st.Verb == ">" && (st.Words[0] == "CONNECT" || st.Words[0] == "STOMP" ||
 		slices.ContainsFunc(st.Words, func(w string) bool { return strings.HasPrefix(w, "receipt:") }))
 }
 
-// Load parses all sessions of fsys, ordered by name.
+// Load parses all .txt files in fsys and returns the sessions in lexical order.
 func Load(fsys fs.FS) ([]*Session, error) {
-	var all []*Session
+	var sessions []*Session
 	err := fs.WalkDir(fsys, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || path.Ext(name) != ".txt" {
 			return err
@@ -86,137 +88,139 @@ func Load(fsys fs.FS) ([]*Session, error) {
 			return err
 		}
 		s, err := Parse(strings.TrimSuffix(name, ".txt"), string(text))
-		all = append(all, s)
+		sessions = append(sessions, s)
 		return err
 	})
-	return all, err
+	return sessions, err
 }
 
 var (
-	stepLine   = regexp.MustCompile(`^(?:([a-z])(?:(>>?) | (connect|half|drop)\b)|(wait|server) )`)
-	answerLine = regexp.MustCompile(`^\t([a-z ]+): (.*)$`)
+	stepLinePattern     = regexp.MustCompile(`^(?:([a-z])(?:(>>?) | (connect|half|drop)\b)|(wait|server) )`)
+	responseLinePattern = regexp.MustCompile(`^\t([a-z ]+): (.*)$`)
 )
 
-// Parse parses one session. Errors name the line.
+// Parse parses the text of one session. A syntax error names its line.
 func Parse(name, text string) (*Session, error) {
-	s := &Session{Name: name, Judges: []string{ActiveMQ, RabbitMQ}}
+	s := &Session{Name: name, ReferenceBrokers: []string{ActiveMQ, RabbitMQ}}
 	for i, line := range strings.Split(strings.TrimSuffix(text, "\n"), "\n") {
-		if err := s.line(line); err != nil {
+		if err := s.parseLine(line); err != nil {
 			return nil, fmt.Errorf("%s.txt:%d: %w", name, i+1, err)
 		}
 	}
-	if len(s.head) == 0 || !strings.HasPrefix(s.head[0], "# ") {
-		return nil, fmt.Errorf("%s.txt: a comment that says what the client does must come first", name)
+	if len(s.headerLines) == 0 || !strings.HasPrefix(s.headerLines[0], "# ") {
+		return nil, fmt.Errorf("%s.txt: the session must start with a comment that describes it", name)
 	}
 	return s, nil
 }
 
-func (s *Session) line(line string) error {
-	var last *Step
+func (s *Session) parseLine(line string) error {
+	var lastStep *Step
 	if n := len(s.Steps); n > 0 {
-		last = s.Steps[n-1]
+		lastStep = s.Steps[n-1]
 	}
-	if m := answerLine.FindStringSubmatch(line); m != nil && last != nil {
-		return last.answer(m[1], m[2])
+	if m := responseLinePattern.FindStringSubmatch(line); m != nil && lastStep != nil {
+		return lastStep.parseResponse(m[1], m[2])
 	}
-	m := stepLine.FindStringSubmatch(line)
+	m := stepLinePattern.FindStringSubmatch(line)
 	switch {
 	case m != nil:
 		words, body, _, err := conformance.SplitLine(line[len(m[0]):])
 		s.Steps = append(s.Steps, &Step{
-			Conn: m[1], Verb: m[2] + m[3] + m[4], Words: words, Body: body, Answers: map[string][]string{}, text: line,
+			Conn: m[1], Verb: m[2] + m[3] + m[4], Words: words, Body: body, Responses: map[string][]string{}, text: line,
 		})
 		return err
-	case last == nil:
-		s.head = append(s.head, line)
-		return s.setting(line)
+	case lastStep == nil:
+		s.headerLines = append(s.headerLines, line)
+		return s.parseSetting(line)
 	case line != "" && line[0] != '#':
-		return fmt.Errorf("no step, answer or comment: %q", line)
+		return fmt.Errorf("not a step, response or comment: %q", line)
 	default:
-		last.after = append(last.after, line)
+		lastStep.trailingLines = append(lastStep.trailingLines, line)
 	}
 	return nil
 }
 
-// setting takes one line of the head.
-func (s *Session) setting(line string) error {
-	switch judge, ok := strings.CutPrefix(line, "judge: "); {
-	case ok && slices.Contains(s.Judges, judge):
-		s.Judges = []string{judge}
+// parseSetting parses a line that precedes the first step.
+func (s *Session) parseSetting(line string) error {
+	switch brokerName, ok := strings.CutPrefix(line, "judge: "); {
+	case ok && slices.Contains(s.ReferenceBrokers, brokerName):
+		s.ReferenceBrokers = []string{brokerName}
 	case line == "users":
-		s.Users = true
+		s.RequiresLogin = true
 	case line != "" && line[0] != '#':
-		return fmt.Errorf("no step, setting or comment: %q", line)
+		return fmt.Errorf("not a step, setting or comment: %q", line)
 	}
 	return nil
 }
 
-// answer takes one line that says who answered what.
-func (st *Step) answer(who, text string) error {
-	if who == "why" {
-		st.Why = text
+// parseResponse parses an indented "label: text" line. The label is "why", "all", or a list of broker names.
+func (st *Step) parseResponse(label, text string) error {
+	if label == "why" {
+		st.Reason = text
 		return nil
 	}
-	names := strings.Fields(who)
-	if who == "all" {
-		names = servers
+	names := strings.Fields(label)
+	if label == "all" {
+		names = brokerNames
 	}
 	for _, name := range names {
-		if !slices.Contains(servers, name) {
+		if !slices.Contains(brokerNames, name) {
 			return fmt.Errorf("unknown server %q", name)
 		}
-		st.Answers[name] = append(st.Answers[name], text)
+		st.Responses[name] = append(st.Responses[name], text)
 	}
 	return nil
 }
 
-// String returns the text of the file.
+// String returns the session in its file format.
 func (s *Session) String() string {
-	lines := slices.Clone(s.head)
+	lines := slices.Clone(s.headerLines)
 	for _, st := range s.Steps {
-		lines = append(append(append(lines, st.text), st.written()...), st.after...)
+		lines = append(append(append(lines, st.text), st.responseLines()...), st.trailingLines...)
 	}
 	return strings.Join(lines, "\n") + "\n"
 }
 
-// written returns the lines of the answers: who gives the same ones is named together.
-func (st *Step) written() []string {
+// responseLines formats the step's responses and its reason for the session file. Brokers with identical responses
+// share their lines.
+func (st *Step) responseLines() []string {
 	var lines []string
-	done := map[string]bool{}
-	for i, first := range servers {
-		if done[first] {
+	listed := map[string]bool{}
+	for i, name := range brokerNames {
+		if listed[name] {
 			continue
 		}
-		var same []string
-		for _, other := range servers[i:] {
-			if slices.Equal(st.Answers[first], st.Answers[other]) {
-				same, done[other] = append(same, other), true
+		var agreeing []string
+		for _, other := range brokerNames[i:] {
+			if slices.Equal(st.Responses[name], st.Responses[other]) {
+				agreeing, listed[other] = append(agreeing, other), true
 			}
 		}
-		who := strings.Join(same, " ")
-		if len(same) == len(servers) {
-			who = "all"
+		label := strings.Join(agreeing, " ")
+		if len(agreeing) == len(brokerNames) {
+			label = "all"
 		}
-		for _, a := range st.Answers[first] {
-			lines = append(lines, "\t"+who+": "+a)
+		for _, response := range st.Responses[name] {
+			lines = append(lines, "\t"+label+": "+response)
 		}
 	}
-	if st.Why != "" {
-		lines = append(lines, "\twhy: "+st.Why)
+	if st.Reason != "" {
+		lines = append(lines, "\twhy: "+st.Reason)
 	}
 	return lines
 }
 
-// WithEnd returns the session with an orderly end for each connection that natstomp leaves open.
-func (s *Session) WithEnd() *Session {
+// WithDisconnects returns a copy of the session with an extra DISCONNECT step for each connection that natstomp leaves
+// open.
+func (s *Session) WithDisconnects() *Session {
 	open := map[string]bool{}
 	for _, st := range s.Steps {
-		for _, a := range st.Answers[Natstomp] {
-			conn, what, _ := strings.Cut(a, " ")
-			if strings.HasPrefix(what, "CONNECTED") {
+		for _, response := range st.Responses[Natstomp] {
+			conn, content, _ := strings.Cut(response, " ")
+			if strings.HasPrefix(content, "CONNECTED") {
 				open[conn[:1]] = true
 			}
-			if what == "closed" {
+			if content == "closed" {
 				delete(open, conn)
 			}
 		}
@@ -224,47 +228,49 @@ func (s *Session) WithEnd() *Session {
 			delete(open, st.Conn)
 		}
 	}
-	ended := *s
+	extended := *s
 	for _, conn := range slices.Sorted(maps.Keys(open)) {
-		ended.Steps = append(ended.Steps[:len(ended.Steps):len(ended.Steps)], &Step{
-			Conn: conn, Verb: ">", Words: []string{"DISCONNECT", "receipt:end"}, text: "the end of connection " + conn,
-			Answers: map[string][]string{Natstomp: {conn + "< RECEIPT receipt-id:end", conn + " closed"}},
+		extended.Steps = append(extended.Steps[:len(extended.Steps):len(extended.Steps)], &Step{
+			Conn: conn, Verb: ">", Words: []string{"DISCONNECT", "receipt:end"}, text: "final DISCONNECT of " + conn,
+			Responses: map[string][]string{Natstomp: {conn + "< RECEIPT receipt-id:end", conn + " closed"}},
 		})
 	}
-	return &ended
+	return &extended
 }
 
-// Faults returns what breaks the rule: where natstomp answers as none of the judges does, a why says so, and nowhere else. What then is not said on a connection that natstomp has closed needs no why of its own.
-func (s *Session) Faults() []error {
-	var faults []error
-	explained := map[string]bool{} // The connections that were closed at a why.
+// CheckReasons returns an error for each step in which natstomp differs from all reference brokers without a "why"
+// line, and for each "why" line on a step without such a difference. After natstomp closes a connection for a stated
+// reason, its missing responses on that connection need no further reason.
+func (s *Session) CheckReasons() []error {
+	var errs []error
+	closedWithReason := map[string]bool{} // Connections that natstomp closed in a step with a reason.
 	for _, st := range s.Steps {
 		if st.Verb == "connect" {
-			delete(explained, st.Conn)
+			delete(closedWithReason, st.Conn)
 		}
-		ours := st.Answers[Natstomp]
-		differs := !slices.ContainsFunc(s.Judges, func(judge string) bool {
-			return Agrees(ours, without(st.Answers[judge], explained))
+		natstompResponses := st.Responses[Natstomp]
+		differs := !slices.ContainsFunc(s.ReferenceBrokers, func(brokerName string) bool {
+			return ResponsesMatch(natstompResponses, withoutConnections(st.Responses[brokerName], closedWithReason))
 		})
 		switch {
-		case st.Verb == "connect" && slices.ContainsFunc(servers, func(name string) bool { return st.Answers[name] == nil }):
-			faults = append(faults, fmt.Errorf("%s: a server has no answer, its session was not recorded", st))
-		case differs && st.Why == "":
-			faults = append(faults, fmt.Errorf("%s: natstomp answers as none of the judges does, and nothing says why", st))
-		case !differs && st.Why != "":
-			faults = append(faults, fmt.Errorf("%s: natstomp answers as one of the judges does, and a why explains it", st))
+		case st.Verb == "connect" && slices.ContainsFunc(brokerNames, func(name string) bool { return st.Responses[name] == nil }):
+			errs = append(errs, fmt.Errorf("%s: a broker has no response, so the session must be recorded", st))
+		case differs && st.Reason == "":
+			errs = append(errs, fmt.Errorf("%s: natstomp differs from all reference brokers, but the step has no why line", st))
+		case !differs && st.Reason != "":
+			errs = append(errs, fmt.Errorf("%s: natstomp matches a reference broker, but the step has a why line", st))
 		case differs:
-			for _, a := range ours {
-				if conn, ended := strings.CutSuffix(a, " closed"); ended {
-					explained[conn] = true
+			for _, response := range natstompResponses {
+				if conn, closed := strings.CutSuffix(response, " closed"); closed {
+					closedWithReason[conn] = true
 				}
 			}
 		}
 	}
-	return faults
+	return errs
 }
 
-// without returns the answers but those of some connections.
-func without(answers []string, conns map[string]bool) []string {
-	return slices.DeleteFunc(slices.Clone(answers), func(a string) bool { return conns[a[:1]] })
+// withoutConnections returns a copy of responses without the responses on the given connections.
+func withoutConnections(responses []string, conns map[string]bool) []string {
+	return slices.DeleteFunc(slices.Clone(responses), func(a string) bool { return conns[a[:1]] })
 }

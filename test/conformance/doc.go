@@ -53,8 +53,8 @@
 // # Syntax of a step
 //
 // A step consists of words that are separated by spaces. A word in double quotes is a Go string literal. The text after
-// " | " is the body, which may also be a Go string literal. Write %3A for a colon in a header name. A step with a prefix
-// such as [1.0 1.1] runs only in those versions. Lines that start with # are comments.
+// " | " is the body, which may also be a Go string literal. Write %3A for a colon in a header name. A step with a
+// prefix such as [1.0 1.1] runs only in those versions. Lines that start with # are comments.
 //
 // These variables are expanded in words and bodies:
 //
@@ -86,7 +86,7 @@
 //	a<[1s,3s] MESSAGE ...          The same, 1 s to 3 s after the last step that sent or closed on any connection.
 //	a<any MESSAGE ...              Consecutive <any steps expect their frames in any order.
 //	a<skip MESSAGE                 Discard frames until one has a different command.
-//	a<none 200ms                   Expect no data for 200 ms. Where possible, send a later message and expect it instead.
+//	a<none 200ms                   Expect no data for 200 ms. Prefer to send a later message and expect that instead.
 //	a<beat [50ms,300ms]            Expect a heart-beat. The optional time window counts from the start of this step.
 //	a<close                        Expect the server to close the connection without another frame.
 //	a<end [1s,3s]                  Expect the server to close the connection, with or without an ERROR.
@@ -125,7 +125,7 @@
 //
 //	nats sub n subject [group]            Subscribe under the name n, optionally in a queue group.
 //	nats> subject name:value | body       Publish and flush. The word @reply=x sets the reply subject.
-//	nats< n name:value | body             Expect the next message on n. Its reply subject is matched as the header @reply.
+//	nats< n name:value | body             Expect the next message on n. The header @reply is its reply subject.
 //	nats<none n                           Flush, and expect that no message is waiting on n.
 //	js> subject name:value | body         Publish to JetStream and wait for the PubAck.
 //	js< channel name:value | body         Pull one message from a queue's durable consumer, match it and ack it.

@@ -78,7 +78,7 @@ func Shutdown(tb testing.TB, s *connector.Server) {
 	}
 }
 
-// Stop stops the server. Further calls do nothing.
+// Stop stops the server. Further calls have no effect.
 func (s *Server) Stop() { s.stop() }
 
 // ListenerAddr returns the address of the named listener, such as "tcp" or "admin". The test fails if there is none.

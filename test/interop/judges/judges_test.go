@@ -195,7 +195,7 @@ func recordSession(t *testing.T, s *judges.Session, srv judges.Server) [][]strin
 	for i, st := range s.Steps {
 		for _, other := range got[1:] {
 			if !slices.Equal(got[0][i], other[i]) {
-				t.Errorf("not the same each time: %s\nonce  %s\nthen  %s", st, formatResponses(got[0][i]), formatResponses(other[i]))
+				t.Errorf("responses differ between runs: %s\nfirst  %s\nlater  %s", st, formatResponses(got[0][i]), formatResponses(other[i]))
 			}
 		}
 	}

@@ -75,11 +75,11 @@ func TestBoundSubjects(t *testing.T) {
 		stream, subject string
 		want            uint64
 	}{{"S", "s.a", 0}, {"S", "s.b", 1}, {"T", "t.in", 2}} {
-		s, err := node.js.Stream(t.Context(), tt.stream)
+		st, err := node.js.Stream(t.Context(), tt.stream)
 		if err != nil {
 			t.Fatal(err)
 		}
-		info, err := s.Info(t.Context(), jetstream.WithSubjectFilter(tt.subject))
+		info, err := st.Info(t.Context(), jetstream.WithSubjectFilter(tt.subject))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -99,13 +99,13 @@ func TestBoundConsumerLimits(t *testing.T) {
 		Durable: "tight", AckPolicy: jetstream.AckExplicitPolicy, AckWait: 4 * time.Second,
 		MaxRequestBatch: 3, MaxRequestMaxBytes: 4 << 10, MaxRequestExpires: time.Second,
 	})
-	c := &holdingConsumer{newFakeConsumer(100)}
+	consumer := &holdingConsumer{newFakeConsumer(100)}
 	hold := stream.Hold{Check: 5 * time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
-	s, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 100, hold, bridge.QueueOptions{}, c)
+	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 100, hold, bridge.QueueOptions{}, consumer)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { s.Stop(c.takeUnacked) }()
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	acks, err := node.nc.SubscribeSync("$JS.ACK.>")
 	if err == nil {
 		err = node.nc.Flush()
@@ -118,7 +118,7 @@ func TestBoundConsumerLimits(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.expectBodies(t, numbers(0, 20)...)
+	consumer.expectBodies(t, numbers(0, 20)...)
 	// Messages held longer than the ack wait are not redelivered, because the bridge reports progress after each third
 	// of it.
 	for progressReports := map[string]int{}; ; {
@@ -136,7 +136,7 @@ func TestBoundConsumerLimits(t *testing.T) {
 	if err := node.send("/queue/q", "last"); err != nil {
 		t.Fatal(err)
 	}
-	if head, body := c.next(t); body != "last" || strings.Contains(head, "redelivered") {
+	if head, body := consumer.next(t); body != "last" || strings.Contains(head, "redelivered") {
 		t.Errorf("got %q with %q, want the last message, not a redelivery", body, head)
 	}
 }
@@ -192,12 +192,12 @@ func TestBoundStreamDeleted(t *testing.T) {
 	node := newNodeWithBindings(t, router.Binding{Destination: "/queue/q", Stream: "S", Consumer: "c"})
 	node.createStream("S", "s")
 	node.createConsumer("S", jetstream.ConsumerConfig{Durable: "c", AckPolicy: jetstream.AckExplicitPolicy})
-	c := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lost: make(chan error, 1)}
-	s, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 1, defaultHold, bridge.QueueOptions{}, c)
+	consumer := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lost: make(chan error, 1)}
+	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 1, defaultHold, bridge.QueueOptions{}, consumer)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { s.Stop(c.takeUnacked) }()
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	poll.True(t, "the pull", func() bool {
 		consumer, err := node.js.Consumer(t.Context(), "S", "c")
 		return err == nil && consumer.CachedInfo().NumWaiting == 1
@@ -205,9 +205,9 @@ func TestBoundStreamDeleted(t *testing.T) {
 	if err := node.send("/queue/q", "x"); err != nil {
 		t.Fatal(err)
 	}
-	c.expectBodies(t, "x")
-	node.ackAll(c.fakeConsumer)
-	s.Wake()
+	consumer.expectBodies(t, "x")
+	node.ackAll(consumer.fakeConsumer)
+	sub.Wake()
 	poll.True(t, "the pull", func() bool {
 		consumer, err := node.js.Consumer(t.Context(), "S", "c")
 		return err == nil && consumer.CachedInfo().NumWaiting == 1
@@ -215,7 +215,7 @@ func TestBoundStreamDeleted(t *testing.T) {
 	if err := node.js.DeleteStream(t.Context(), "S"); err != nil {
 		t.Fatal(err)
 	}
-	if err := awaitResult(t, "Lost", c.lost); !errors.Is(err, stream.ErrNotThere) {
+	if err := awaitResult(t, "Lost", consumer.lost); !errors.Is(err, stream.ErrNotThere) {
 		t.Errorf("the reader got %v, want %v", err, stream.ErrNotThere)
 	}
 	if err := node.send("/queue/q", "y"); !errors.Is(err, stream.ErrNotThere) {

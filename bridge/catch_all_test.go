@@ -47,9 +47,9 @@ func TestReconnectWithCatchAll(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	node.subscribeCatchAll()
-	c := newFakeConsumer(10)
-	s := node.subscribe("/queue/idle", c)
-	defer func() { c.close(); s.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(10)
+	sub := node.subscribe("/queue/idle", consumer)
+	defer func() { consumer.close(); sub.Stop(consumer.takeUnacked) }()
 	node.waitForPullsSent(1)
 	for i := range 3 {
 		before := node.Stats().Pulls
@@ -60,7 +60,7 @@ func TestReconnectWithCatchAll(t *testing.T) {
 		if err := node.send("/queue/idle", fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
-		expectPrompt(t, "a message after the outage", func() { c.expectBodies(t, fmt.Sprint(i)) })
+		expectPrompt(t, "a message after the outage", func() { consumer.expectBodies(t, fmt.Sprint(i)) })
 	}
 }
 
@@ -73,13 +73,13 @@ func TestExclusiveQueueFailoverWithCatchAll(t *testing.T) {
 			node := newTestNode(t, withPolicy(stream.Exclusive))
 			node.subscribeCatchAll()
 			first, second := newFakeConsumer(20), newFakeConsumer(20)
-			s := node.subscribeWithOptions("/queue/one", bridge.QueueOptions{}, first)
+			sub := node.subscribeWithOptions("/queue/one", bridge.QueueOptions{}, first)
 			node.mustSend("/queue/one", numbers(0, sentBefore)...)
 			first.expectNumbers(t, 0, sentBefore-1)
-			s2 := node.subscribeWithOptions("/queue/one", bridge.QueueOptions{}, second)
-			defer func() { second.close(); s2.Stop(second.takeUnacked) }()
+			secondSub := node.subscribeWithOptions("/queue/one", bridge.QueueOptions{}, second)
+			defer func() { second.close(); secondSub.Stop(second.takeUnacked) }()
 			first.close()
-			s.Stop(first.takeUnacked)
+			sub.Stop(first.takeUnacked)
 			node.mustSend("/queue/one", numbers(sentBefore, sentBefore+5)...)
 			expectPrompt(t, "the failover", func() {
 				for range sentBefore + 5 {
@@ -122,14 +122,14 @@ func TestFullPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	node := newTestNode(t, withPolicy(stream.Prioritized))
 	node.subscribeCatchAll()
 	low, high := newFakeConsumer(messages), &limitedConsumer{newFakeConsumer(64), highLimit}
-	s := node.subscribeWithOptions("/queue/full", bridge.QueueOptions{}, low)
+	sub := node.subscribeWithOptions("/queue/full", bridge.QueueOptions{}, low)
 	before := node.Stats().Pulls
-	s2, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.View{Version: frame.V12}, 64, defaultHold, bridge.QueueOptions{Priority: 5}, high)
+	secondSub, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.View{Version: frame.V12}, 64, defaultHold, bridge.QueueOptions{Priority: 5}, high)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
-		for _, cleanup := range []func(){high.close, func() { s2.Stop(high.takeUnacked) }, low.close, func() { s.Stop(low.takeUnacked) }} {
+		for _, cleanup := range []func(){high.close, func() { secondSub.Stop(high.takeUnacked) }, low.close, func() { sub.Stop(low.takeUnacked) }} {
 			cleanup()
 		}
 	}()

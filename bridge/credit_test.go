@@ -78,15 +78,15 @@ func TestReplayContinuesAfterOversizedMessage(t *testing.T) {
 	bodies := numbers(1, 10)
 	node.mustSend("/topic-store/ration", bodies...)
 	size := node.storedSize("stomp.store.ration")
-	r := &byteLimitedReader{fakeReader: newFakeReader(1_000), byteCredit: func(delivered, outstanding int) int {
+	reader := &byteLimitedReader{fakeReader: newFakeReader(1_000), byteCredit: func(delivered, outstanding int) int {
 		if delivered+outstanding == 0 {
 			return size - 1
 		}
 		return 2 * size
 	}}
 	start := time.Now()
-	r.start(node.replay("/topic-store/ration", stream.Start{Kind: stream.StartFirst}, r))
-	r.expectBodies(t, bodies...)
+	reader.start(node.replay("/topic-store/ration", stream.Start{Kind: stream.StartFirst}, reader))
+	reader.expectBodies(t, bodies...)
 	if took := time.Since(start); tier.IsLong() && took > 10*time.Second {
 		t.Errorf("%d messages took %v", len(bodies), took)
 	}
@@ -107,13 +107,13 @@ func TestMessageAboveBoundConsumerByteLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c := newFakeConsumer(100)
-	s, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 100, defaultHold, bridge.QueueOptions{}, c)
+	consumer := newFakeConsumer(100)
+	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 100, defaultHold, bridge.QueueOptions{}, consumer)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { s.Stop(c.takeUnacked) }()
-	c.expectBodies(t, "before", large, "after")
+	defer func() { sub.Stop(consumer.takeUnacked) }()
+	consumer.expectBodies(t, "before", large, "after")
 	if got := pulls(); got > maxPulls {
 		t.Errorf("%d pull requests, want at most %d", got, maxPulls)
 	}

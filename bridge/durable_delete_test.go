@@ -16,18 +16,18 @@ import (
 // pull.
 func (node *testNode) attachWithoutCredit(destination string, id bridge.DurableID) (*stream.Subscription, *lossReportingConsumer) {
 	node.t.Helper()
-	c := &lossReportingConsumer{newFakeConsumer(1), make(chan error, 1)}
-	s, err := node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, nil, message.View{}, 1, stream.Hold{Check: poll.Timeout}, c)
+	consumer := &lossReportingConsumer{newFakeConsumer(1), make(chan error, 1)}
+	sub, err := node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, nil, message.View{}, 1, stream.Hold{Check: poll.Timeout}, consumer)
 	if err != nil {
 		node.t.Fatal(err)
 	}
 	node.t.Cleanup(func() {
-		c.close()
-		s.Stop(c.takeUnacked)
+		consumer.close()
+		sub.Stop(consumer.takeUnacked)
 	})
 	node.mustSend(destination, "held", "waits")
-	c.next(node.t)
-	return s, c
+	consumer.next(node.t)
+	return sub, consumer
 }
 
 func (node *testNode) deleteDurable(destination string, id bridge.DurableID) {
@@ -80,7 +80,7 @@ func TestDurableDeletedDuringOutage(t *testing.T) {
 		store := func(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
 		offline, online := newExternalNode(t, srv, store), newExternalNode(t, srv, store)
 		id := bridge.DurableID{Identity: "me", Name: "n"}
-		s, c := offline.attachWithoutCredit("/topic-store/a", id)
+		sub, c := offline.attachWithoutCredit("/topic-store/a", id)
 		offline.proxy.Disconnect()
 		offline.waitDisconnected()
 		online.deleteDurable("/topic-store/a", id)
@@ -90,7 +90,7 @@ func TestDurableDeletedDuringOutage(t *testing.T) {
 			online.testNode.mustSend("/topic-store/b", "secret")
 		}
 		offline.proxy.Restore()
-		c.expectDurableLost(t, s)
+		c.expectDurableLost(t, sub)
 		if len(c.received) > 0 {
 			t.Errorf("got %q of another destination", <-c.received)
 		}
@@ -105,7 +105,7 @@ func TestDurableReplacedOnNATS(t *testing.T) {
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	s, c := nodeA.attachWithoutCredit("/topic-store/a", id)
+	sub, c := nodeA.attachWithoutCredit("/topic-store/a", id)
 	for _, name := range nodeA.storeConsumerNames() {
 		if err := nodeA.js.DeleteConsumer(t.Context(), "STORE", name); err != nil {
 			t.Fatal(err)
@@ -119,9 +119,9 @@ func TestDurableReplacedOnNATS(t *testing.T) {
 	}()
 	nodeA.mustSend("/topic-store/b", "held", "secret")
 	other.next(t)
-	c.expectDurableLost(t, s)
+	c.expectDurableLost(t, sub)
 	c.close()
-	s.Stop(c.takeUnacked)
+	sub.Stop(c.takeUnacked)
 	if len(c.received) > 0 {
 		t.Errorf("the subscriber of the deleted subscription got %q", <-c.received)
 	}

@@ -22,11 +22,11 @@ func (node *testNode) trySubscribeDurable(destination string, id bridge.DurableI
 
 func (node *testNode) subscribeDurable(destination string, id bridge.DurableID, start *stream.Start, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
-	s, err := node.trySubscribeDurable(destination, id, start, c)
+	sub, err := node.trySubscribeDurable(destination, id, start, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
-	return s
+	return sub
 }
 
 // ackAll acks all the consumer's unacked messages and waits for the confirmation.
@@ -56,29 +56,29 @@ func TestDurableResumesOnAnotherNode(t *testing.T) {
 	fromFirst := &stream.Start{Kind: stream.StartFirst}
 	nodeA.mustSend("/topic-store/a", numbers(0, 20)...)
 
-	c := newFakeConsumer(10)
-	s := nodeA.subscribeDurable("/topic-store/a", id, fromFirst, c)
-	c.expectBodies(t, numbers(0, 10)...)
-	c.close()
-	nodeA.ackAll(c)
-	s.Stop(c.takeUnacked)
+	consumer := newFakeConsumer(10)
+	sub := nodeA.subscribeDurable("/topic-store/a", id, fromFirst, consumer)
+	consumer.expectBodies(t, numbers(0, 10)...)
+	consumer.close()
+	nodeA.ackAll(consumer)
+	sub.Stop(consumer.takeUnacked)
 
-	c = newFakeConsumer(10)
-	s = nodeB.subscribeDurable("/topic-store/a", id, fromFirst, c)
-	c.expectBodies(t, numbers(10, 20)...)
-	c.close()
-	s.Stop(c.takeUnacked) // This requeues all ten messages.
+	consumer = newFakeConsumer(10)
+	sub = nodeB.subscribeDurable("/topic-store/a", id, fromFirst, consumer)
+	consumer.expectBodies(t, numbers(10, 20)...)
+	consumer.close()
+	sub.Stop(consumer.takeUnacked) // This requeues all ten messages.
 
-	c = newFakeConsumer(20)
-	s = nodeA.subscribeDurable("/topic-store/a", id, nil, c)
+	consumer = newFakeConsumer(20)
+	sub = nodeA.subscribeDurable("/topic-store/a", id, nil, consumer)
 	for i := 10; i < 20; i++ {
-		head, body := c.next(t)
+		head, body := consumer.next(t)
 		if body != fmt.Sprint(i) || !strings.Contains(head, "redelivered:true\n") {
 			t.Errorf("got %q with %q, want %d, redelivered", body, head, i)
 		}
 	}
-	c.close()
-	s.Stop(c.takeUnacked)
+	consumer.close()
+	sub.Stop(consumer.takeUnacked)
 }
 
 func TestDurableNamesAreScopedByOwner(t *testing.T) {
@@ -87,9 +87,9 @@ func TestDurableNamesAreScopedByOwner(t *testing.T) {
 	// These ids would collide if identity and name were simply concatenated.
 	ids := []bridge.DurableID{{Identity: "a", Name: "bc"}, {Identity: "ab", Name: "c"}, {Name: "abc"}, {Identity: "abc", Name: ""}, {Identity: "1:a", Name: "bc"}}
 	for _, id := range ids {
-		c := newFakeConsumer(1)
-		s := node.subscribeDurable("/topic-store/a", id, nil, c)
-		s.Stop(c.takeUnacked)
+		consumer := newFakeConsumer(1)
+		sub := node.subscribeDurable("/topic-store/a", id, nil, consumer)
+		sub.Stop(consumer.takeUnacked)
 	}
 	if got := len(node.storeConsumerNames()); got != len(ids) {
 		t.Errorf("consumers: got %d, want %d", got, len(ids))
@@ -105,8 +105,8 @@ func TestDurableChangesAreRefused(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	c := newFakeConsumer(1)
-	node.subscribeDurable("/topic-store/a", id, &stream.Start{Kind: stream.StartAge, Age: time.Hour}, c).Stop(c.takeUnacked)
+	consumer := newFakeConsumer(1)
+	node.subscribeDurable("/topic-store/a", id, &stream.Start{Kind: stream.StartAge, Age: time.Hour}, consumer).Stop(consumer.takeUnacked)
 	for _, tt := range []struct {
 		destination string
 		start       *stream.Start
@@ -119,12 +119,12 @@ func TestDurableChangesAreRefused(t *testing.T) {
 		{"/topic-store/b", nil, bridge.ErrDurableFilter},
 		{"/topic-store/>", nil, bridge.ErrDurableFilter},
 	} {
-		s, err := node.trySubscribeDurable(tt.destination, id, tt.start, c)
+		sub, err := node.trySubscribeDurable(tt.destination, id, tt.start, consumer)
 		if !errors.Is(err, tt.want) {
 			t.Errorf("%s from %v: got %v, want %v", tt.destination, tt.start, err, tt.want)
 		}
-		if s != nil {
-			s.Stop(c.takeUnacked)
+		if sub != nil {
+			sub.Stop(consumer.takeUnacked)
 		}
 	}
 }
@@ -132,11 +132,11 @@ func TestDurableChangesAreRefused(t *testing.T) {
 func TestDurableLimit(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Durables = 2 })
-	c := newFakeConsumer(1)
+	consumer := newFakeConsumer(1)
 	for _, name := range []string{"one", "two", "one"} {
-		node.subscribeDurable("/topic-store/a", bridge.DurableID{Name: name}, nil, c).Stop(c.takeUnacked)
+		node.subscribeDurable("/topic-store/a", bridge.DurableID{Name: name}, nil, consumer).Stop(consumer.takeUnacked)
 	}
-	if _, err := node.trySubscribeDurable("/topic-store/a", bridge.DurableID{Name: "three"}, nil, c); !errors.Is(err, bridge.ErrDurableLimit) {
+	if _, err := node.trySubscribeDurable("/topic-store/a", bridge.DurableID{Name: "three"}, nil, consumer); !errors.Is(err, bridge.ErrDurableLimit) {
 		t.Errorf("got %v, want %v", err, bridge.ErrDurableLimit)
 	}
 }
@@ -150,17 +150,17 @@ func TestDurableDelete(t *testing.T) {
 	if err := node.DeleteDurable(route, id); !errors.Is(err, bridge.ErrNoDurable) {
 		t.Errorf("deleting an unknown subscription: got %v, want %v", err, bridge.ErrNoDurable)
 	}
-	c := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lost: make(chan error, 1)}
-	s, err := node.SubscribeDurable(route, "", id, nil, message.View{Version: frame.V12, Destination: "d"}, 1, defaultHold, c)
+	consumer := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lost: make(chan error, 1)}
+	sub, err := node.SubscribeDurable(route, "", id, nil, message.View{Version: frame.V12, Destination: "d"}, 1, defaultHold, consumer)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { s.Stop(c.takeUnacked) }()
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	node.waitForStorePull()
 	if err := node.DeleteDurable(route, id); err != nil {
 		t.Fatal(err)
 	}
-	if err := awaitResult(t, "Lost", c.lost); !errors.Is(err, bridge.ErrNoDurable) {
+	if err := awaitResult(t, "Lost", consumer.lost); !errors.Is(err, bridge.ErrNoDurable) {
 		t.Errorf("the attachment got %v, want %v", err, bridge.ErrNoDurable)
 	}
 }
@@ -181,21 +181,21 @@ func TestRedeliveredAfterUncleanShutdown(t *testing.T) {
 		srv := startNATS(t)
 		node := newNodeOn(t, srv, nil)
 		id := bridge.DurableID{Name: "n"}
-		c := newFakeConsumer(1)
-		node.subscribeDurable("/topic-store/a", id, nil, c).Stop(c.takeUnacked)
+		consumer := newFakeConsumer(1)
+		node.subscribeDurable("/topic-store/a", id, nil, consumer).Stop(consumer.takeUnacked)
 		node.mustSend("/topic-store/a", "before")
 		node = newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Queues.CleanMarks = clean })
 		node.mustSend("/topic-store/a", "after")
-		c = newFakeConsumer(2)
-		s := node.subscribeDurable("/topic-store/a", id, nil, c)
-		head, _ := c.next(t)
+		consumer = newFakeConsumer(2)
+		sub := node.subscribeDurable("/topic-store/a", id, nil, consumer)
+		head, _ := consumer.next(t)
 		if got := strings.Contains(head, "redelivered:true"); got == clean {
 			t.Errorf("clean stop %t: redelivered is %t", clean, got)
 		}
-		if head, _ = c.next(t); strings.Contains(head, "redelivered:true") {
+		if head, _ = consumer.next(t); strings.Contains(head, "redelivered:true") {
 			t.Errorf("clean stop %t: a message stored after the start is flagged as redelivered", clean)
 		}
-		s.Stop(c.takeUnacked)
+		sub.Stop(consumer.takeUnacked)
 	}
 }
 
@@ -227,12 +227,12 @@ func TestWatermarksSurviveCleanShutdown(t *testing.T) {
 		}
 	}
 	afterReading := run(true, afterRestart, func(node *testNode, destination string, c *fakeConsumer) {
-		s := node.subscribeDurable(destination, bridge.DurableID{Name: destination}, nil, c)
+		sub := node.subscribeDurable(destination, bridge.DurableID{Name: destination}, nil, c)
 		if head, _ := c.next(t); !strings.Contains(head, "redelivered:true") {
 			t.Errorf("%s: %q lacks redelivered:true", destination, head)
 		}
 		node.ackAll(c)
-		s.Stop(c.takeUnacked)
+		sub.Stop(c.takeUnacked)
 	})
 	if len(afterReading) > 0 {
 		t.Errorf("got the watermarks %v after reading all messages, want none", afterReading)
@@ -246,14 +246,14 @@ func TestUnackedAreRedeliveredFirstAfterCrash(t *testing.T) {
 	srv := startNATS(t)
 	node := newNodeOn(t, srv, nil)
 	id := bridge.DurableID{Name: "n"}
-	c := newFakeConsumer(6)
-	s := node.subscribeDurable("/topic-store/a", id, nil, c)
-	defer func() { s.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(6)
+	sub := node.subscribeDurable("/topic-store/a", id, nil, consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	node.mustSend("/topic-store/a", numbers(0, 10)...)
-	c.expectBodies(t, numbers(0, 6)...)
-	c.mu.Lock()
-	unacked := c.unacked // The consumer's prefetch stays used up, so it pulls no more messages.
-	c.mu.Unlock()
+	consumer.expectBodies(t, numbers(0, 6)...)
+	consumer.mu.Lock()
+	unacked := consumer.unacked // The consumer's prefetch stays used up, so it pulls no more messages.
+	consumer.mu.Unlock()
 	acked := make(chan error, 1)
 	node.Streams.ConfirmAck([]stream.Delivery{unacked[0], unacked[3]}, func(err error) { acked <- err })
 	if err := awaitResult(t, "ConfirmAck", acked); err != nil {
@@ -261,8 +261,8 @@ func TestUnackedAreRedeliveredFirstAfterCrash(t *testing.T) {
 	}
 
 	restarted := newNodeOn(t, srv, nil)
-	c2 := newFakeConsumer(10)
-	s2 := restarted.subscribeDurable("/topic-store/a", id, nil, c2)
-	defer func() { s2.Stop(c2.takeUnacked) }()
-	c2.expectBodies(t, "1", "2", "4", "5", "6", "7", "8", "9")
+	secondConsumer := newFakeConsumer(10)
+	secondSub := restarted.subscribeDurable("/topic-store/a", id, nil, secondConsumer)
+	defer func() { secondSub.Stop(secondConsumer.takeUnacked) }()
+	secondConsumer.expectBodies(t, "1", "2", "4", "5", "6", "7", "8", "9")
 }

@@ -31,10 +31,10 @@ func (b *Bridge) StoreOnce(id string, sends []Send, done func(isDuplicate bool, 
 	}
 	msgs := make([]*nats.Msg, len(sends))
 	for i := range sends {
-		msgs[i] = sends[i].natsMessage(q.Stream, q.subject, time.Now())
+		msgs[i] = sends[i].natsMessage(q.stream, q.subject, time.Now())
 	}
-	q.Window.Enter(len(msgs)+1, 0)
-	q.PublishOnce([]string{id}, time.Minute, 0, func(err error) { done(errors.Is(err, stream.ErrDuplicate), err) }, msgs...)
+	q.stream.Window.Enter(len(msgs)+1, 0)
+	q.stream.PublishOnce([]string{id}, time.Minute, 0, func(err error) { done(errors.Is(err, stream.ErrDuplicate), err) }, msgs...)
 }
 
 // PublishTopic publishes to a topic with a new Sender.

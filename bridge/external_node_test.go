@@ -114,13 +114,13 @@ func expectSuccesses(t *testing.T, results <-chan error, count int) {
 // storedBodies returns the bodies of a stream's messages in order.
 func (node *externalNode) storedBodies(stream string) (bodies []string) {
 	node.t.Helper()
-	s, err := node.js.Stream(node.t.Context(), stream)
+	st, err := node.js.Stream(node.t.Context(), stream)
 	if err != nil {
 		node.t.Fatal(err)
 	}
-	state := s.CachedInfo().State
+	state := st.CachedInfo().State
 	for seq := state.FirstSeq; seq <= state.LastSeq && state.Msgs > 0; seq++ {
-		m, err := s.GetMsg(node.t.Context(), seq)
+		m, err := st.GetMsg(node.t.Context(), seq)
 		if err != nil {
 			node.t.Fatal(err)
 		}
@@ -147,10 +147,10 @@ func (node *externalNode) expectStoredInOrder(stream string, count int) {
 func (node *externalNode) waitForStored(stream string, count uint64) {
 	node.t.Helper()
 	poll.Equal(node.t, "messages stored", func() (got, want any) {
-		s, err := node.js.Stream(node.t.Context(), stream)
+		st, err := node.js.Stream(node.t.Context(), stream)
 		if err != nil {
 			return err, count
 		}
-		return s.CachedInfo().State.Msgs, count
+		return st.CachedInfo().State.Msgs, count
 	})
 }

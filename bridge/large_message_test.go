@@ -66,23 +66,23 @@ func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 		// Until JetStream has counted the messages, it delivers them one by one.
 		node.waitForPending(queue, uint64(smallCount)+2)
 		pulls := node.countPulls()
-		c := newFakeConsumer(200)
-		s := node.subscribe(queue, c)
+		consumer := newFakeConsumer(200)
+		sub := node.subscribe(queue, consumer)
 		for i := range smallCount {
-			if _, got := c.next(t); got != fmt.Sprint(i) {
+			if _, got := consumer.next(t); got != fmt.Sprint(i) {
 				t.Fatalf("%d small messages: message %d is %.20q", smallCount, i, got)
 			}
 		}
 		for _, want := range []string{large, "after"} {
-			if _, got := c.next(t); got != want {
+			if _, got := consumer.next(t); got != want {
 				t.Fatalf("%d small messages: got %.20q of %d bytes, want %d bytes", smallCount, got, len(got), len(want))
 			}
 		}
 		if got := pulls(); got > maxPulls {
 			t.Errorf("%d small messages: %d pull requests, want at most %d", smallCount, got, maxPulls)
 		}
-		c.close()
-		s.Stop(c.takeUnacked)
+		consumer.close()
+		sub.Stop(consumer.takeUnacked)
 	}
 }
 
@@ -155,13 +155,13 @@ func TestLargeMessageWithLaggingPendingCount(t *testing.T) {
 	if err := node.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	s, err := node.SubscribeConsumer(stream, "c", 10, c)
+	sub, err := node.SubscribeConsumer(stream, "c", 10, c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
 		c.close()
-		s.Stop(c.takeUnacked)
+		sub.Stop(c.takeUnacked)
 	}()
 	if _, got := c.next(t); got != large {
 		t.Errorf("got %.20q of %d bytes, want %d bytes", got, len(got), len(large))
@@ -179,13 +179,13 @@ func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
 	node := newTestNode(t, nil)
 	large := strings.Repeat("x", 3*maxPullBytes/2)
 	pulls := node.countPulls()
-	c := newFakeConsumer(200)
+	consumer := newFakeConsumer(200)
 	var subs []*stream.Subscription
 	if err := node.EnsureQueue(node.route("/queue/crowd", router.Send), false); err != nil {
 		t.Fatal(err)
 	}
 	for range consumers {
-		subs = append(subs, node.subscribe("/queue/crowd", c))
+		subs = append(subs, node.subscribe("/queue/crowd", consumer))
 	}
 	for i := range messages {
 		body := fmt.Sprint(i)
@@ -198,7 +198,7 @@ func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
 	}
 	seen := map[string]bool{}
 	for range messages {
-		_, body := c.next(t)
+		_, body := consumer.next(t)
 		seen[strings.TrimRight(body, "x")] = true
 	}
 	if len(seen) != messages {
@@ -207,9 +207,9 @@ func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
 	if got := pulls(); got > maxPulls {
 		t.Errorf("%d pull requests for %d messages, want at most %d", got, messages, maxPulls)
 	}
-	c.close()
+	consumer.close()
 	for _, s := range subs {
-		s.Stop(c.takeUnacked)
+		s.Stop(consumer.takeUnacked)
 	}
 }
 
@@ -244,19 +244,19 @@ func TestPullByteLimitReachedExactly(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			c := newFakeConsumer(8)
-			s := node.subscribe(queue, c)
-			defer func() { c.close(); s.Stop(c.takeUnacked) }()
+			consumer := newFakeConsumer(8)
+			sub := node.subscribe(queue, consumer)
+			defer func() { consumer.close(); sub.Stop(consumer.takeUnacked) }()
 			totalSize := 0
 			for i := range tt.parts {
-				c.next(t)
-				totalSize += c.deliverySize(route.Subject, i)
+				consumer.next(t)
+				totalSize += consumer.deliverySize(route.Subject, i)
 			}
 			if want := maxPullBytes + tt.excess; totalSize != want {
 				t.Fatalf("test setup: JetStream counts %d bytes for the first messages, want %d", totalSize, want)
 			}
 			for _, want := range []string{"second", "third"} {
-				if _, got := c.next(t); got != want {
+				if _, got := consumer.next(t); got != want {
 					t.Errorf("got %.20q, want %q", got, want)
 				}
 			}
@@ -288,18 +288,18 @@ func TestPrefetchIsNeverExceeded(t *testing.T) {
 		}
 	}
 	first, second := newFakeConsumer(prefetch), newFakeConsumer(remaining)
-	s := node.subscribe("/queue/fair", first)
-	defer func() { first.close(); s.Stop(first.takeUnacked) }()
+	sub := node.subscribe("/queue/fair", first)
+	defer func() { first.close(); sub.Stop(first.takeUnacked) }()
 	for range 1 + acked { // Each ack frees credit for exactly one more message.
 		first.next(t)
 		node.ackOldest(first)
-		s.Wake()
+		sub.Wake()
 	}
 	for range prefetch {
 		first.next(t)
 	}
-	s2 := node.subscribe("/queue/fair", second)
-	defer func() { second.close(); s2.Stop(second.takeUnacked) }()
+	secondSub := node.subscribe("/queue/fair", second)
+	defer func() { second.close(); secondSub.Stop(second.takeUnacked) }()
 	for i := range remaining { // The second consumer must get all messages beyond the first one's prefetch.
 		select {
 		case <-second.received:

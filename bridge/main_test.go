@@ -153,9 +153,9 @@ func awaitResult(t testing.TB, operation string, result <-chan error) error {
 // send stores one message and waits for the PubAck.
 func (node *testNode) send(destination, body string, headers ...frame.Header) error {
 	node.t.Helper()
-	c := make(chan error, 1)
-	node.SendQueue(node.newSend(destination, body, bridge.SendOptions{}, headers...), func(err error) { c <- err })
-	return awaitResult(node.t, "SendQueue", c)
+	result := make(chan error, 1)
+	node.SendQueue(node.newSend(destination, body, bridge.SendOptions{}, headers...), func(err error) { result <- err })
+	return awaitResult(node.t, "SendQueue", result)
 }
 
 func (node *testNode) newSend(destination, body string, opts bridge.SendOptions, headers ...frame.Header) bridge.Send {

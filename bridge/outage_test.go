@@ -88,6 +88,7 @@ func TestSendDuringOutage(t *testing.T) {
 // TestRepeatedDisconnects checks that the messages of several producers are stored once and in order across repeated
 // disconnects.
 func TestRepeatedDisconnects(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	const producers, count = 3, 800

@@ -25,12 +25,12 @@ func (node *testNode) subscribeWithOptions(destination string, opts bridge.Queue
 	node.t.Helper()
 	view := message.View{Version: frame.V12, Destination: destination}
 	before := node.Stats().Pulls
-	s, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultHold, opts, c)
+	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultHold, opts, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
 	node.waitForPullsSent(before + 1)
-	return s
+	return sub
 }
 
 // expectNumbers checks that the next bodies are the numbers from first to last, inclusive.
@@ -50,24 +50,24 @@ func TestExclusiveQueueFailoverKeepsOrder(t *testing.T) {
 	const queue, unacked, messages = "/queue/exclusive", 20, 100
 	node := newTestNode(t, withPolicy(stream.Exclusive))
 	first, second := newFakeConsumer(unacked), newFakeConsumer(messages)
-	s := node.subscribeWithOptions(queue, bridge.QueueOptions{}, first)
+	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, first)
 	for i := range unacked {
 		if err := node.send(queue, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	first.expectNumbers(t, 0, unacked-1)
-	s2 := node.subscribeWithOptions(queue, bridge.QueueOptions{}, second)
+	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, second)
 	for i := unacked; i < messages; i++ {
 		if err := node.send(queue, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	first.close()
-	s.Stop(first.takeUnacked)
+	sub.Stop(first.takeUnacked)
 	second.expectNumbers(t, 0, messages-1)
 	second.close()
-	s2.Stop(second.takeUnacked)
+	secondSub.Stop(second.takeUnacked)
 }
 
 // TestPrioritizedQueueBurst checks that during a burst the subscription with the highest priority receives all messages
@@ -77,8 +77,8 @@ func TestPrioritizedQueueBurst(t *testing.T) {
 	const queue, highPrefetch, messages = "/queue/prioritized", 600, 1_000
 	node := newTestNode(t, withPolicy(stream.Prioritized))
 	low, high := newFakeConsumer(messages), newFakeConsumer(highPrefetch)
-	s := node.subscribeWithOptions(queue, bridge.QueueOptions{}, low)
-	s2 := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 5}, high)
+	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, low)
+	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 5}, high)
 	node.waitForOpenPulls("prioritized", 2) // JetStream registers a pull some time after the server receives it.
 	results := make(chan error, messages)
 	for i := range messages {
@@ -92,9 +92,9 @@ func TestPrioritizedQueueBurst(t *testing.T) {
 	high.expectNumbers(t, 0, highPrefetch-1)
 	low.expectNumbers(t, highPrefetch, messages-1)
 	high.close()
-	s2.Stop(high.takeUnacked)
+	secondSub.Stop(high.takeUnacked)
 	low.close()
-	s.Stop(low.takeUnacked)
+	sub.Stop(low.takeUnacked)
 }
 
 // TestStoppedPrioritizedSubscriptionWithCatchAll checks that no message gets stuck in the pulls of a stopped
@@ -110,10 +110,10 @@ func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 		t.Fatal(err)
 	}
 	high, low := newFakeConsumer(64), newFakeConsumer(messages)
-	s := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 9}, high)
+	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 9}, high)
 	high.close()
-	s.Stop(high.takeUnacked)
-	s2 := node.subscribeWithOptions(queue, bridge.QueueOptions{}, low)
+	sub.Stop(high.takeUnacked)
+	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, low)
 	for i := range messages {
 		if err := node.send(queue, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
@@ -127,5 +127,5 @@ func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 		t.Errorf("the last message came after %s", took)
 	}
 	low.close()
-	s2.Stop(low.takeUnacked)
+	secondSub.Stop(low.takeUnacked)
 }

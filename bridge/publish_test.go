@@ -66,11 +66,11 @@ func TestClientsCannotSetNATSControlHeaders(t *testing.T) {
 			t.Errorf("%s: %v", h.Name, err)
 		}
 	}
-	s, err := node.js.Stream(t.Context(), bridge.QueueStream("rollup"))
+	st, err := node.js.Stream(t.Context(), bridge.QueueStream("rollup"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := s.CachedInfo().State.Msgs, uint64(11); got != want {
+	if got, want := st.CachedInfo().State.Msgs, uint64(11); got != want {
 		t.Errorf("%d messages stored, want %d", got, want)
 	}
 }

@@ -53,7 +53,7 @@ type queueManager struct {
 
 // queue is the work-queue stream of one channel, with the durable consumer that all its subscriptions share.
 type queue struct {
-	*stream.Stream
+	stream          *stream.Stream
 	channel         string
 	subject         string
 	durable         *stream.Consumer
@@ -72,17 +72,17 @@ func newQueueManager(b *Bridge) *queueManager {
 	return &queueManager{b: b, usage: newUsageTracker(b), ctx: ctx, cancel: cancel, byChannel: make(map[string]*queue)}
 }
 
-func (qs *queueManager) newQueue(channel, subject string) *queue {
-	st := stream.NewStream(qs.b.Streams, QueueStream(channel))
+func (qm *queueManager) newQueue(channel, subject string) *queue {
+	st := stream.NewStream(qm.b.Streams, QueueStream(channel))
 	q := &queue{
-		Stream:  st,
+		stream:  st,
 		channel: channel,
 		subject: subject,
 		durable: st.Consumer(stream.DurableName, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream),
 	}
-	st.Ensure = func(ctx context.Context) error { return qs.create(ctx, q) }
+	st.Ensure = func(ctx context.Context) error { return qm.create(ctx, q) }
 	st.Expires, st.OneSubject = q.expiry, true
-	if settings := qs.b.cfg.Queues.Settings; settings != nil {
+	if settings := qm.b.cfg.Queues.Settings; settings != nil {
 		q.settings = settings(channel)
 	}
 	q.durable.WithStream, q.durable.Policy = true, q.settings.Policy
@@ -106,43 +106,43 @@ func (b *Bridge) EnsureQueue(route router.Route, enforceLimit bool) error {
 }
 
 // getOrCreate returns the route's queue. It blocks while the queue is created on NATS.
-func (qs *queueManager) getOrCreate(route router.Route, enforceLimit bool) (*queue, error) {
-	q, err := qs.lookup(route, enforceLimit)
+func (qm *queueManager) getOrCreate(route router.Route, enforceLimit bool) (*queue, error) {
+	q, err := qm.lookup(route, enforceLimit)
 	if err != nil {
 		return nil, err
 	}
-	return q, qs.ensure(q)
+	return q, qm.ensure(q)
 }
 
 // lookup returns the local entry of the route's queue, and adds it if necessary, without creating the queue on NATS. At
 // the queue limit it tries to evict an empty, unused queue first.
-func (qs *queueManager) lookup(route router.Route, enforceLimit bool) (*queue, error) {
+func (qm *queueManager) lookup(route router.Route, enforceLimit bool) (*queue, error) {
 	for {
-		qs.mu.Lock()
-		q := qs.byChannel[route.Channel]
-		full := enforceLimit && q == nil && qs.isFull(route.Channel)
+		qm.mu.Lock()
+		q := qm.byChannel[route.Channel]
+		full := enforceLimit && q == nil && qm.isFull(route.Channel)
 		if q == nil && !full {
-			q = qs.newQueue(route.Channel, route.Subject)
-			qs.byChannel[route.Channel] = q
+			q = qm.newQueue(route.Channel, route.Subject)
+			qm.byChannel[route.Channel] = q
 		}
-		qs.mu.Unlock()
+		qm.mu.Unlock()
 		if !full {
 			return q, nil
 		}
-		if !qs.evictQueue(route.Channel) {
-			return nil, fmt.Errorf("%w: %d", ErrQueueLimit, qs.b.cfg.Queues.Limit)
+		if !qm.evictQueue(route.Channel) {
+			return nil, fmt.Errorf("%w: %d", ErrQueueLimit, qm.b.cfg.Queues.Limit)
 		}
 	}
 }
 
-// isFull reports whether adding a queue for the channel would exceed the limit. The caller holds qs.mu.
-func (qs *queueManager) isFull(channel string) bool {
-	limit := qs.b.cfg.Queues.Limit
-	if limit == 0 || len(qs.byChannel) < limit {
+// isFull reports whether adding a queue for the channel would exceed the limit. The caller holds qm.mu.
+func (qm *queueManager) isFull(channel string) bool {
+	limit := qm.b.cfg.Queues.Limit
+	if limit == 0 || len(qm.byChannel) < limit {
 		return false
 	}
 	count := 0
-	for _, q := range qs.byChannel {
+	for _, q := range qm.byChannel {
 		if q.sharesLimitWith(channel) {
 			count++
 		}
@@ -160,57 +160,57 @@ func (q *queue) sharesLimitWith(channel string) bool {
 func isDeadLetterChannel(channel string) bool { return strings.HasPrefix(channel, DeadLetterRoot) }
 
 // ensure creates the queue's stream and consumer unless they are known to exist. Concurrent callers share one attempt.
-func (qs *queueManager) ensure(q *queue) error {
+func (qm *queueManager) ensure(q *queue) error {
 	if q.ready.Load() {
 		return nil
 	}
-	_, err, _ := qs.creations.Do(q.Name, func() (any, error) { return nil, qs.b.Streams.Retry(q.Ensure) })
-	if err != nil && !q.IsKnown() && q.Window.Retire() {
-		qs.forget(q) // The queue never existed, so it must not count towards the limit.
+	_, err, _ := qm.creations.Do(q.stream.Name, func() (any, error) { return nil, qm.b.Streams.Retry(q.stream.Ensure) })
+	if err != nil && !q.stream.IsKnown() && q.stream.Window.Retire() {
+		qm.forget(q) // The queue never existed, so it must not count towards the limit.
 	}
 	return err
 }
 
 // forget removes the entry of a queue that no longer exists and has no local subscriptions. Callers that still hold q
 // will see that it is deleted and look the queue up again.
-func (qs *queueManager) forget(q *queue) {
-	qs.mu.Lock()
-	if qs.byChannel[q.channel] == q {
-		delete(qs.byChannel, q.channel)
+func (qm *queueManager) forget(q *queue) {
+	qm.mu.Lock()
+	if qm.byChannel[q.channel] == q {
+		delete(qm.byChannel, q.channel)
 	}
-	qs.mu.Unlock()
-	q.SetDeleted()
+	qm.mu.Unlock()
+	q.stream.SetDeleted()
 }
 
-func (qs *queueManager) list() []*queue {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
-	return slices.Collect(maps.Values(qs.byChannel))
+func (qm *queueManager) list() []*queue {
+	qm.mu.Lock()
+	defer qm.mu.Unlock()
+	return slices.Collect(maps.Values(qm.byChannel))
 }
 
 // acquire returns the route's queue, creating it if necessary, and registers one more subscription on it. The caller
 // must call release afterwards. A positive expires sets the idle time after which the queue is deleted, but only if
 // this call creates the queue: an existing queue may hold messages that other clients expect to be preserved.
-func (qs *queueManager) acquire(route router.Route, expires time.Duration) (*queue, error) {
+func (qm *queueManager) acquire(route router.Route, expires time.Duration) (*queue, error) {
 	for {
-		q, err := qs.lookup(route, true)
+		q, err := qm.lookup(route, true)
 		if err != nil {
 			return nil, err
 		}
 		if !q.ready.Load() && expires > 0 {
 			q.requestedExpiry.CompareAndSwap(0, max(expires.Milliseconds(), 1))
 		}
-		if err := qs.ensure(q); err != nil {
+		if err := qm.ensure(q); err != nil {
 			return nil, err
 		}
-		if !q.Window.Join() {
+		if !q.stream.Window.Join() {
 			continue // The queue was deleted in the meantime.
 		}
-		if err = qs.announceUse(q); err == nil {
-			err = qs.applyAutoDelete(q)
+		if err = qm.announceUse(q); err == nil {
+			err = qm.applyAutoDelete(q)
 		}
 		if err != nil {
-			qs.release(q)
+			qm.release(q)
 			return nil, err
 		}
 		return q, nil
@@ -219,32 +219,32 @@ func (qs *queueManager) acquire(route router.Route, expires time.Duration) (*que
 
 // announceUse shows the other nodes that this node uses the queue. On first use it then checks that no other node has
 // begun to delete the queue.
-func (qs *queueManager) announceUse(q *queue) error {
-	isFirstUse, err := qs.usage.update(q)
+func (qm *queueManager) announceUse(q *queue) error {
+	isFirstUse, err := qm.usage.update(q)
 	if err != nil || !isFirstUse {
 		return err
 	}
-	if err := qs.b.cfg.Broker.Control.FlushTimeout(stream.APITimeout); err != nil {
+	if err := qm.b.cfg.Broker.Control.FlushTimeout(stream.APITimeout); err != nil {
 		return err
 	}
-	return qs.b.Streams.Retry(q.Ensure)
+	return qm.b.Streams.Retry(q.stream.Ensure)
 }
 
 // applyAutoDelete writes the queue's AutoDelete setting into the stream's metadata, so that the queue expires now that
 // it has had a subscription.
-func (qs *queueManager) applyAutoDelete(q *queue) error {
+func (qm *queueManager) applyAutoDelete(q *queue) error {
 	expiryMillis := q.settings.AutoDelete.Milliseconds()
 	if requested := q.requestedExpiry.Load(); expiryMillis == 0 || requested > 0 && requested <= expiryMillis {
 		return nil
 	}
-	return qs.b.Streams.Retry(func(ctx context.Context) error {
-		info, err := qs.b.Streams.Info(ctx, q.Name)
+	return qm.b.Streams.Retry(func(ctx context.Context) error {
+		info, err := qm.b.Streams.Info(ctx, q.stream.Name)
 		// natstomp never deletes a stream that it did not create.
 		if err != nil || info.Config.Metadata[channelKey] != q.channel {
 			return err
 		}
 		info.Config.Metadata[expiresKey] = strconv.FormatInt(expiryMillis, 10)
-		if _, err = qs.b.cfg.Broker.JS.UpdateStream(ctx, info.Config); err == nil {
+		if _, err = qm.b.cfg.Broker.JS.UpdateStream(ctx, info.Config); err == nil {
 			q.requestedExpiry.Store(expiryMillis)
 		}
 		return err
@@ -252,17 +252,17 @@ func (qs *queueManager) applyAutoDelete(q *queue) error {
 }
 
 // release unregisters one subscription from the queue.
-func (qs *queueManager) release(q *queue) {
+func (qm *queueManager) release(q *queue) {
 	q.markUsed()
-	if q.Window.Part(); !q.Window.IsUnused() {
+	if q.stream.Window.Part(); !q.stream.Window.IsUnused() {
 		return
 	}
-	_, err := qs.usage.update(q)
+	_, err := qm.usage.update(q)
 	if err == nil && q.expiry() > 0 {
-		err = qs.usage.publishNotice(noticeUsed, q.channel)
+		err = qm.usage.publishNotice(noticeUsed, q.channel)
 	}
 	if err != nil {
-		qs.b.log.Debug("the end of a queue's use was not told", "stream", q.Name, "err", err)
+		qm.b.log.Debug("the end of a queue's use was not told", "stream", q.stream.Name, "err", err)
 	}
 }
 

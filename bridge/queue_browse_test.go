@@ -85,24 +85,24 @@ func TestBrowse(t *testing.T) {
 				}
 			}
 			if !direct {
-				s, err := node.js.Stream(t.Context(), bridge.QueueStream("seen"))
+				st, err := node.js.Stream(t.Context(), bridge.QueueStream("seen"))
 				if err != nil {
 					t.Fatal(err)
 				}
-				c := s.CachedInfo().Config
+				c := st.CachedInfo().Config
 				c.AllowDirect = false
 				if _, err := node.js.UpdateStream(t.Context(), c); err != nil {
 					t.Fatal(err)
 				}
 			}
 			// A consumer acks the first ten messages and leaves the next ten unacked.
-			c := newFakeConsumer(20)
-			s := node.subscribe("/queue/seen", c)
-			defer func() { s.Stop(c.takeUnacked) }()
+			consumer := newFakeConsumer(20)
+			sub := node.subscribe("/queue/seen", consumer)
+			defer func() { sub.Stop(consumer.takeUnacked) }()
 			for range 20 {
-				c.next(t)
+				consumer.next(t)
 			}
-			unacked := c.takeUnacked()
+			unacked := consumer.takeUnacked()
 			acked := make(chan error, 1)
 			node.Streams.ConfirmAck(unacked[:10], func(err error) { acked <- err })
 			if err := awaitResult(t, "ConfirmAck", acked); err != nil {

@@ -89,10 +89,10 @@ func (b *Bridge) baseStreamConfig(name string, maxBytes int64, maxAge time.Durat
 }
 
 // streamConfig returns the configuration of a queue's stream.
-func (qs *queueManager) streamConfig(q *queue) jetstream.StreamConfig {
-	c := qs.b.baseStreamConfig(q.Name, q.settings.MaxBytes, q.settings.MaxAge)
+func (qm *queueManager) streamConfig(q *queue) jetstream.StreamConfig {
+	c := qm.b.baseStreamConfig(q.stream.Name, q.settings.MaxBytes, q.settings.MaxAge)
 	c.Description, c.Metadata = "natstomp queue "+q.channel, map[string]string{channelKey: q.channel}
-	c.Subjects = []string{q.subject, q.Marker(">")}
+	c.Subjects = []string{q.subject, q.stream.Marker(">")}
 	c.Retention, c.Discard = jetstream.WorkQueuePolicy, jetstream.DiscardNew
 	if expiryMillis := q.requestedExpiry.Load(); expiryMillis > 0 {
 		c.Metadata[expiresKey] = strconv.FormatInt(expiryMillis, 10)
@@ -134,9 +134,9 @@ func baseConsumerConfig(name string) jetstream.ConsumerConfig {
 //
 // On the embedded server the consumer's state is in memory. JetStream writes delivery counts to disk with a delay, so
 // after a restart only the watermark is reliable anyway. On an external server the consumer uses the stream's storage.
-func (qs *queueManager) consumerConfig(q *queue, watermark uint64) jetstream.ConsumerConfig {
+func (qm *queueManager) consumerConfig(q *queue, watermark uint64) jetstream.ConsumerConfig {
 	c := baseConsumerConfig(stream.DurableName)
-	c.FilterSubject, c.MemoryStorage = q.subject, !qs.b.cfg.Broker.External()
+	c.FilterSubject, c.MemoryStorage = q.subject, !qm.b.cfg.Broker.External()
 	if watermark > 0 {
 		c.Metadata = map[string]string{watermarkKey: strconv.FormatUint(watermark, 10)}
 	}

@@ -21,13 +21,13 @@ func TestQueueWithCollidingStreamNameIsRejected(t *testing.T) {
 	}
 	node := newTestNode(t, nil)
 	existing, colliding := "/queue/"+collidingChannels[0], "/queue/"+collidingChannels[1]
-	c := newFakeConsumer(8)
-	s := node.subscribe(existing, c)
-	defer func() { c.close(); s.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(8)
+	sub := node.subscribe(existing, consumer)
+	defer func() { consumer.close(); sub.Stop(consumer.takeUnacked) }()
 	if err := node.send(existing, "one"); err != nil {
 		t.Fatal(err)
 	}
-	if _, got := c.next(t); got != "one" {
+	if _, got := consumer.next(t); got != "one" {
 		t.Fatalf("got %q, want one", got)
 	}
 	for range 2 { // The second round checks that a rejection leaves no usable queue entry behind.
@@ -41,7 +41,7 @@ func TestQueueWithCollidingStreamNameIsRejected(t *testing.T) {
 	if err := node.send(existing, "two"); err != nil {
 		t.Fatal(err)
 	}
-	if _, got := c.next(t); got != "two" {
+	if _, got := consumer.next(t); got != "two" {
 		t.Errorf("the existing queue: got %q, want two", got)
 	}
 }

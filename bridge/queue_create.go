@@ -19,43 +19,43 @@ const deletionPollInterval = 5 * time.Millisecond
 // create creates the queue's stream and consumer if they are missing. Other nodes or native clients may have created
 // them first, possibly with other settings; create then uses them as they are. If the queue is being deleted, create
 // waits for the deletion and recreates the queue.
-func (qs *queueManager) create(ctx context.Context, q *queue) error {
+func (qm *queueManager) create(ctx context.Context, q *queue) error {
 	for {
-		info, err := qs.createStream(ctx, q)
+		info, err := qm.createStream(ctx, q)
 		if err == nil {
-			err = qs.adoptStream(ctx, q, info)
+			err = qm.adoptStream(ctx, q, info)
 		}
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
 			err = stream.ErrDeleting
 		}
 		switch {
 		case err == nil:
-			q.Found(info)
+			q.stream.Found(info)
 			q.ready.Store(true)
 			return nil
 		case !errors.Is(err, stream.ErrDeleting) || ctx.Err() != nil:
-			return fmt.Errorf("making stream %s: %w", q.Name, err)
+			return fmt.Errorf("making stream %s: %w", q.stream.Name, err)
 		}
-		qs.b.Streams.Pause(deletionPollInterval)
+		qm.b.Streams.Pause(deletionPollInterval)
 	}
 }
 
 // createStream returns the queue's stream, and creates it if it does not exist.
-func (qs *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.StreamInfo, error) {
-	info, err := q.Seen(ctx)
+func (qm *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.StreamInfo, error) {
+	info, err := q.stream.Seen(ctx)
 	if info != nil || err != nil {
 		return info, err
 	}
-	if err := qs.usage.waitForNotices(); err != nil {
+	if err := qm.usage.waitForNotices(); err != nil {
 		return nil, err
 	}
-	if qs.usage.isDeleting(q.channel) {
+	if qm.usage.isDeleting(q.channel) {
 		// nats-server loses the files of a stream created while its predecessor is being deleted.
 		return nil, stream.ErrDeleting
 	}
-	s, err := qs.b.cfg.Broker.JS.CreateStream(ctx, qs.streamConfig(q))
+	s, err := qm.b.cfg.Broker.JS.CreateStream(ctx, qm.streamConfig(q))
 	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
-		return qs.b.Streams.Info(ctx, q.Name)
+		return qm.b.Streams.Info(ctx, q.stream.Name)
 	}
 	if err != nil {
 		return nil, stream.RoomFault(err)
@@ -66,7 +66,7 @@ func (qs *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.
 // adoptStream checks that a stream is suitable for the queue, ensures that the consumer exists, and enables the stream
 // features that natstomp needs. The consumer comes first, because creating it fails while another node is deleting the
 // queue.
-func (qs *queueManager) adoptStream(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
+func (qm *queueManager) adoptStream(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
 	existing := info.Config
 	channel := existing.Metadata[channelKey]
 	if channel != q.channel && (channel != "" || !slices.Contains(existing.Subjects, q.subject)) {
@@ -75,14 +75,14 @@ func (qs *queueManager) adoptStream(ctx context.Context, q *queue, info *jetstre
 	if existing.Retention != jetstream.WorkQueuePolicy {
 		return fmt.Errorf("%w: it is no work queue", ErrQueueName)
 	}
-	if err := qs.ensureConsumer(ctx, q, info); err != nil {
+	if err := qm.ensureConsumer(ctx, q, info); err != nil {
 		return err
 	}
 	q.loadExpiry(existing.Metadata)
-	if want := qs.b.cfg.Broker.Replicas(); existing.Replicas < want {
-		qs.b.log.Warn("a queue has fewer replicas than new ones get", "stream", q.Name, "replicas", existing.Replicas, "new", want)
+	if want := qm.b.cfg.Broker.Replicas(); existing.Replicas < want {
+		qm.b.log.Warn("a queue has fewer replicas than new ones get", "stream", q.stream.Name, "replicas", existing.Replicas, "new", want)
 	}
-	return qs.b.enableStreamFeatures(ctx, existing, q.subject, q.Marker(">"))
+	return qm.b.enableStreamFeatures(ctx, existing, q.subject, q.stream.Marker(">"))
 }
 
 // enableStreamFeatures turns on the stream features that natstomp needs and adds the missing subjects. All nodes ask
@@ -106,25 +106,25 @@ func (b *Bridge) enableStreamFeatures(ctx context.Context, cfg jetstream.StreamC
 
 // ensureConsumer finds or creates the queue's durable consumer. An earlier consumer may have delivered any stored
 // message, so a new consumer records the stream's last sequence in its metadata as the watermark for all nodes.
-func (qs *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
-	c, err := qs.b.cfg.Broker.JS.Consumer(ctx, q.Name, stream.DurableName)
+func (qm *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
+	c, err := qm.b.cfg.Broker.JS.Consumer(ctx, q.stream.Name, stream.DurableName)
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
 		watermark := uint64(0)
 		if info.State.Msgs > 0 {
 			watermark = info.State.LastSeq
 		}
-		c, err = qs.b.cfg.Broker.JS.CreateConsumer(ctx, q.Name, qs.consumerConfig(q, watermark))
+		c, err = qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, qm.consumerConfig(q, watermark))
 		if errors.Is(err, jetstream.ErrConsumerExists) || stream.Refused(err, stream.CodeManyReaders, stream.CodeSameReader, stream.CodeEndedReader) {
 			// A deletion lock (see lockForDeletion) is in place, or another node was faster.
 			return fmt.Errorf("%w: %w", stream.ErrDeleting, err)
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("the durable of %s: %w", q.Name, err)
+		return fmt.Errorf("the durable of %s: %w", q.stream.Name, err)
 	}
-	have, want := c.CachedInfo().Config, qs.consumerConfig(q, 0)
+	have, want := c.CachedInfo().Config, qm.consumerConfig(q, 0)
 	if watermark, err := strconv.ParseUint(have.Metadata[watermarkKey], 10, 64); err == nil {
-		q.Mark.Set(watermark)
+		q.stream.Mark.Set(watermark)
 	}
 	if have.AckPolicy != jetstream.AckExplicitPolicy || have.FilterSubject != "" && have.FilterSubject != q.subject {
 		return fmt.Errorf("consumer %s exists and is none of natstomp: it wants explicit acks and the filter %s", stream.DurableName, q.subject)
@@ -133,7 +133,7 @@ func (qs *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jets
 		return nil
 	}
 	have.PriorityPolicy, have.PriorityGroups, have.PinnedTTL = want.PriorityPolicy, want.PriorityGroups, want.PinnedTTL
-	if _, err := qs.b.cfg.Broker.JS.UpdateConsumer(ctx, q.Name, have); err != nil {
+	if _, err := qm.b.cfg.Broker.JS.UpdateConsumer(ctx, q.stream.Name, have); err != nil {
 		return fmt.Errorf("giving consumer %s the policy of queues.settings: %w", stream.DurableName, err)
 	}
 	return nil

@@ -40,13 +40,13 @@ func TestNodesCreateQueueConcurrently(t *testing.T) {
 	createdAt := consumerCreatedAt(t, nodes[0], "a")
 	maxBytes := queueMaxBytes(t, nodes[0], "a")
 	for _, node := range nodes {
-		c := newFakeConsumer(1)
-		s := node.subscribe("/queue/a", c)
+		consumer := newFakeConsumer(1)
+		sub := node.subscribe("/queue/a", consumer)
 		if err := node.send("/queue/a", "x"); err != nil {
 			t.Error(err)
 		}
-		c.next(t)
-		s.Stop(c.takeUnacked)
+		consumer.next(t)
+		sub.Stop(consumer.takeUnacked)
 	}
 	if got := consumerCreatedAt(t, nodes[0], "a"); !got.Equal(createdAt) {
 		t.Error("the durable was recreated")
@@ -84,11 +84,11 @@ func consumerCreatedAt(t *testing.T, node *externalNode, channel string) time.Ti
 
 func queueMaxBytes(t *testing.T, node *externalNode, channel string) int64 {
 	t.Helper()
-	s, err := node.js.Stream(t.Context(), bridge.QueueStream(channel))
+	st, err := node.js.Stream(t.Context(), bridge.QueueStream(channel))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return s.CachedInfo().Config.MaxBytes
+	return st.CachedInfo().Config.MaxBytes
 }
 
 // TestExistingStreamOrConsumerForQueue checks that an unsuitable existing stream or consumer is rejected, and that a
@@ -120,11 +120,11 @@ func TestExistingStreamOrConsumerForQueue(t *testing.T) {
 	if err := node.send("/queue/plain", "x"); err != nil {
 		t.Fatal(err)
 	}
-	s, err := node.js.Stream(t.Context(), plain.Name)
+	st, err := node.js.Stream(t.Context(), plain.Name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := s.CachedInfo().Config; got.MaxMsgs != 7 || !got.AllowAtomicPublish || !got.AllowMsgTTL {
+	if got := st.CachedInfo().Config; got.MaxMsgs != 7 || !got.AllowAtomicPublish || !got.AllowMsgTTL {
 		t.Errorf("its settings: got %+v, want its own limit, batches and TTL", got)
 	}
 }
@@ -144,13 +144,13 @@ func TestPullsResumeAfterOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
-	c := newFakeConsumer(1)
-	s := node.subscribe("/queue/resume", c)
-	defer func() { s.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(1)
+	sub := node.subscribe("/queue/resume", consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	if err := node.send("/queue/resume", "1"); err != nil {
 		t.Fatal(err)
 	}
-	if head, body := c.next(t); body != "1" || strings.Contains(head, "redelivered") {
+	if head, body := consumer.next(t); body != "1" || strings.Contains(head, "redelivered") {
 		t.Errorf("got %q %q, want 1, delivered for the first time", head, body)
 	}
 	for _, body := range []string{"2", "3"} {
@@ -160,32 +160,32 @@ func TestPullsResumeAfterOutage(t *testing.T) {
 	}
 	node.proxy.Disconnect()
 	node.waitDisconnected()
-	unacked := c.takeUnacked()
+	unacked := consumer.takeUnacked()
 	if err := node.Streams.Ack(unacked[0]); err != nil {
 		t.Errorf("an ack during the outage: %v", err)
 	}
 	node.proxy.Restore()
-	s.Wake()
+	sub.Wake()
 	for _, want := range []string{"2", "3"} {
-		head, body := c.next(t)
+		head, body := consumer.next(t)
 		if body != want || !strings.Contains(head, "redelivered:true\n") {
 			t.Errorf("got %q %q, want %s with redelivered:true", head, body, want)
 		}
-		unacked := c.takeUnacked()
+		unacked := consumer.takeUnacked()
 		if len(unacked) != 1 {
 			t.Errorf("%d messages at a time, want 1", len(unacked))
 		}
 		if err := node.Streams.Ack(unacked[0]); err != nil {
 			t.Error(err)
 		}
-		s.Wake()
+		sub.Wake()
 	}
 	node.waitForStored(bridge.QueueStream("resume"), 0)
 	// A message sent after the outage is not flagged.
 	if err := node.send("/queue/resume", "4"); err != nil {
 		t.Fatal(err)
 	}
-	if head, body := c.next(t); body != "4" || strings.Contains(head, "redelivered") {
+	if head, body := consumer.next(t); body != "4" || strings.Contains(head, "redelivered") {
 		t.Errorf("got %q %q, want 4, delivered for the first time", head, body)
 	}
 }
@@ -196,16 +196,16 @@ func TestConfirmedAckDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
-	c := newFakeConsumer(10)
-	s := node.subscribe("/queue/confirm", c)
-	defer func() { s.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(10)
+	sub := node.subscribe("/queue/confirm", consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	for range 2 {
 		if err := node.send("/queue/confirm", "x"); err != nil {
 			t.Fatal(err)
 		}
-		c.next(t)
+		consumer.next(t)
 	}
-	unacked := c.takeUnacked()
+	unacked := consumer.takeUnacked()
 	results := make(chan error, 2)
 	node.proxy.DropResponses()
 	node.Streams.ConfirmAck(unacked[:1], func(err error) { results <- err })
@@ -225,9 +225,9 @@ func TestDeletedQueueConsumerIsRecreated(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
 	stream := bridge.QueueStream("again")
-	c := newFakeConsumer(1)
-	s := node.subscribe("/queue/again", c)
-	defer func() { s.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(1)
+	sub := node.subscribe("/queue/again", consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	for i, remove := range []func() error{
 		func() error { return nil },
 		func() error { return node.js.DeleteConsumer(t.Context(), stream, "stomp") },
@@ -243,13 +243,13 @@ func TestDeletedQueueConsumerIsRecreated(t *testing.T) {
 		if err := node.send("/queue/again", strconv.Itoa(i)); err != nil {
 			t.Fatal(err)
 		}
-		if head, body := c.next(t); body != strconv.Itoa(i) || i != 1 && strings.Contains(head, "redelivered") {
+		if head, body := consumer.next(t); body != strconv.Itoa(i) || i != 1 && strings.Contains(head, "redelivered") {
 			t.Errorf("got %q %q, want %d", head, body, i)
 		}
 		results := make(chan error, 1)
-		node.Streams.ConfirmAck(c.takeUnacked(), func(err error) { results <- err })
+		node.Streams.ConfirmAck(consumer.takeUnacked(), func(err error) { results <- err })
 		expectSuccesses(t, results, 1)
-		s.Wake()
+		sub.Wake()
 	}
 	if got := node.Stats().LostStreams; got != 1 {
 		t.Errorf("%d lost streams, want 1", got)

@@ -17,31 +17,31 @@ import (
 // streamMessageCount returns the number of messages in a stream, or 0 if it does not exist.
 func (node *testNode) streamMessageCount(stream string) uint64 {
 	node.t.Helper()
-	s, err := node.js.Stream(node.t.Context(), stream)
+	st, err := node.js.Stream(node.t.Context(), stream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return 0
 	}
 	if err != nil {
 		node.t.Fatal(err)
 	}
-	return s.CachedInfo().State.Msgs
+	return st.CachedInfo().State.Msgs
 }
 
 // sendWithOptions stores one message with the given options and waits for the result.
 func (node *testNode) sendWithOptions(destination, body string, opts bridge.SendOptions) error {
 	node.t.Helper()
-	c := make(chan error, 1)
-	node.SendQueue(node.newSend(destination, body, opts), func(err error) { c <- err })
-	return awaitResult(node.t, "SendQueue", c)
+	result := make(chan error, 1)
+	node.SendQueue(node.newSend(destination, body, opts), func(err error) { result <- err })
+	return awaitResult(node.t, "SendQueue", result)
 }
 
 func TestDelayedMessagesAreNeverEarly(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newTestNode(t, nil)
-	c := newFakeConsumer(100)
-	s := node.subscribe("/queue/later", c)
-	defer func() { s.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(100)
+	sub := node.subscribe("/queue/later", consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	const messages = 40
 	dueTimes := make(map[string]time.Time)
 	for i := range messages {
@@ -53,7 +53,7 @@ func TestDelayedMessagesAreNeverEarly(t *testing.T) {
 		}
 	}
 	for range messages {
-		_, body := c.next(t)
+		_, body := consumer.next(t)
 		due, ok := dueTimes[body]
 		if !ok {
 			t.Fatalf("%q is unknown, or came twice", body)
@@ -93,10 +93,10 @@ func TestDelayedMessagesUseNoCredit(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := node.Stats().Pulls
-	c := newFakeConsumer(1)
-	s := node.subscribe("/queue/behind", c)
-	defer func() { s.Stop(c.takeUnacked) }()
-	if _, body := c.next(t); body != "now" {
+	consumer := newFakeConsumer(1)
+	sub := node.subscribe("/queue/behind", consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
+	if _, body := consumer.next(t); body != "now" {
 		t.Errorf("got %q, want now", body)
 	}
 	if pulls := node.Stats().Pulls - before; pulls > uint64(delayed/50) {
@@ -111,9 +111,9 @@ func TestSteadyDelayedSendsDoNotStarveDueMessages(t *testing.T) {
 	t.Parallel()
 	const delay = 300 * time.Millisecond
 	node := newTestNode(t, nil)
-	c := newFakeConsumer(1)
-	s := node.subscribe("/queue/steady", c)
-	defer func() { s.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(1)
+	sub := node.subscribe("/queue/steady", consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
@@ -135,10 +135,10 @@ func TestSteadyDelayedSendsDoNotStarveDueMessages(t *testing.T) {
 		if err := node.sendWithOptions("/queue/steady", "soon", bridge.SendOptions{Delay: delay}); err != nil {
 			t.Fatal(err)
 		}
-		if _, body := c.next(t); body != "soon" {
+		if _, body := consumer.next(t); body != "soon" {
 			t.Errorf("got %q, want soon", body)
 		}
-		node.ackOldest(c)
+		node.ackOldest(consumer)
 		t.Logf("%s late", time.Since(start)-delay)
 	}
 }
@@ -156,10 +156,10 @@ func TestDelayedMessageSurvivesStoppedSubscriptions(t *testing.T) {
 	for range 3 {
 		node.subscribeClosedConsumer("/queue/left")()
 	}
-	c := newFakeConsumer(1)
-	s := node.subscribe("/queue/left", c)
-	defer func() { s.Stop(c.takeUnacked) }()
-	if _, body := c.next(t); body != "x" || time.Now().Before(due) {
+	consumer := newFakeConsumer(1)
+	sub := node.subscribe("/queue/left", consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
+	if _, body := consumer.next(t); body != "x" || time.Now().Before(due) {
 		t.Errorf("got %q %s before it was due", body, time.Until(due))
 	}
 }
@@ -226,9 +226,9 @@ func TestBatchSkipsDuplicates(t *testing.T) {
 		for _, id := range ids {
 			sends = append(sends, node.newSend("/queue/ids", id, bridge.SendOptions{DedupID: id, Identity: "me"}))
 		}
-		c := make(chan error, 1)
-		node.SendBatch(sends, func(err error) { c <- err })
-		return awaitResult(t, "SendBatch", c)
+		result := make(chan error, 1)
+		node.SendBatch(sends, func(err error) { result <- err })
+		return awaitResult(t, "SendBatch", result)
 	}
 	name := bridge.QueueStream("ids")
 	for _, tt := range []struct {

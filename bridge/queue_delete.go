@@ -55,7 +55,7 @@ func (q *queue) expiry() time.Duration {
 // hasExpired reports whether the queue has been unused for its whole expiry period, as far as this node knows.
 func (q *queue) hasExpired() bool {
 	expires := q.expiry()
-	if expires == 0 || !q.Window.IsUnused() {
+	if expires == 0 || !q.stream.Window.IsUnused() {
 		return false
 	}
 	q.mu.Lock()
@@ -64,30 +64,30 @@ func (q *queue) hasExpired() bool {
 }
 
 // runExpiryLoop periodically deletes expired queues with their messages, until the manager stops.
-func (qs *queueManager) runExpiryLoop() {
+func (qm *queueManager) runExpiryLoop() {
 	lastDiscovery := time.Now()
-	for tick := range stream.Ticks(qs.ctx, qs.b.cfg.ExpiryInterval) {
-		qs.announceUsedQueues(tick)
+	for tick := range stream.Ticks(qm.ctx, qm.b.cfg.ExpiryInterval) {
+		qm.announceUsedQueues(tick)
 		if time.Since(lastDiscovery) > discoveryInterval {
 			lastDiscovery = time.Now()
-			if err := qs.discoverQueues(qs.ctx); err != nil {
-				qs.b.log.Debug("queues of other nodes were not looked for", "err", err)
+			if err := qm.discoverQueues(qm.ctx); err != nil {
+				qm.b.log.Debug("queues of other nodes were not looked for", "err", err)
 			}
 		}
-		expired := slices.DeleteFunc(qs.list(), func(q *queue) bool { return !q.hasExpired() })
+		expired := slices.DeleteFunc(qm.list(), func(q *queue) bool { return !q.hasExpired() })
 		forEachParallel(expired, func(q *queue) {
 			expires := q.expiry()
 			if expires == 0 {
 				return // The queue's expiry was removed in the meantime.
 			}
-			switch err := qs.deleteUnused(q, false, expires); {
+			switch err := qm.deleteUnused(q, false, expires); {
 			case err == nil:
-				qs.b.log.Info("queue deleted, it was not in use", "stream", q.Name, "expires", expires.String())
+				qm.b.log.Info("queue deleted, it was not in use", "stream", q.stream.Name, "expires", expires.String())
 			case errors.Is(err, ErrInUse):
-			case stream.Away(err) || qs.ctx.Err() != nil:
-				qs.b.log.Debug("queue not deleted yet", "stream", q.Name, "err", err)
+			case stream.Away(err) || qm.ctx.Err() != nil:
+				qm.b.log.Debug("queue not deleted yet", "stream", q.stream.Name, "err", err)
 			default:
-				qs.b.log.Warn("queue could not be deleted", "stream", q.Name, "err", err)
+				qm.b.log.Warn("queue could not be deleted", "stream", q.stream.Name, "err", err)
 			}
 		})
 	}
@@ -95,45 +95,46 @@ func (qs *queueManager) runExpiryLoop() {
 
 // announceUsedQueues periodically notifies the other nodes of the expiring queues that this node uses. If this node
 // crashes, they then know roughly when each queue was last used.
-func (qs *queueManager) announceUsedQueues(tick int) {
-	if !qs.b.cfg.Broker.External() {
+func (qm *queueManager) announceUsedQueues(tick int) {
+	if !qm.b.cfg.Broker.External() {
 		return // With an embedded server, the other nodes cannot outlive this node.
 	}
-	for _, q := range qs.list() {
+	for _, q := range qm.list() {
 		expires := q.expiry()
-		ticksPerNotice := max(int(expires/noticesPerExpiry/qs.b.cfg.ExpiryInterval), 1)
-		if expires > 0 && tick%ticksPerNotice == 0 && !q.Window.IsUnused() {
-			_ = qs.usage.publishNotice(noticeUsed, q.channel) // While NATS is unavailable, the queue cannot be deleted either.
+		ticksPerNotice := max(int(expires/noticesPerExpiry/qm.b.cfg.ExpiryInterval), 1)
+		if expires > 0 && tick%ticksPerNotice == 0 && !q.stream.Window.IsUnused() {
+			// While NATS is unavailable, the queue cannot be deleted either.
+			_ = qm.usage.publishNotice(noticeUsed, q.channel)
 		}
 	}
 }
 
 // evictQueue deletes the least recently used empty queue to make room for the channel's queue. It reports whether the
 // caller should check the limit again.
-func (qs *queueManager) evictQueue(channel string) bool {
-	failedAt := &qs.evictionFailedAt
+func (qm *queueManager) evictQueue(channel string) bool {
+	failedAt := &qm.evictionFailedAt
 	if isDeadLetterChannel(channel) {
-		failedAt = &qs.dlqEvictionFailedAt
+		failedAt = &qm.dlqEvictionFailedAt
 	}
 	if time.Since(time.Unix(0, failedAt.Load())) < evictionRetryDelay {
 		return false
 	}
-	othersDeleting := qs.activeDeletions.Load() > 0
-	candidates := slices.DeleteFunc(qs.list(), func(q *queue) bool { return !q.sharesLimitWith(channel) || !q.Window.IsUnused() })
+	othersDeleting := qm.activeDeletions.Load() > 0
+	candidates := slices.DeleteFunc(qm.list(), func(q *queue) bool { return !q.sharesLimitWith(channel) || !q.stream.Window.IsUnused() })
 	slices.SortFunc(candidates, func(a, b *queue) int { return a.lastUseTime().Compare(b.lastUseTime()) })
 	start := time.Now()
 	for _, q := range candidates {
-		if qs.deleteUnused(q, true, 0) == nil {
-			qs.b.log.Info("an empty queue made room, limits.queues is reached", "stream", q.Name, "for", QueueStream(channel))
+		if qm.deleteUnused(q, true, 0) == nil {
+			qm.b.log.Info("an empty queue made room, limits.queues is reached", "stream", q.stream.Name, "for", QueueStream(channel))
 			return true
 		}
-		if qs.ctx.Err() != nil || time.Since(start) > qs.b.cfg.PublishTimeout {
+		if qm.ctx.Err() != nil || time.Since(start) > qm.b.cfg.PublishTimeout {
 			othersDeleting = false
 			break
 		}
 	}
 	if othersDeleting { // A concurrent deletion has freed a slot or is about to.
-		qs.b.Streams.Pause(deletionPollInterval)
+		qm.b.Streams.Pause(deletionPollInterval)
 		return true
 	}
 	failedAt.Store(time.Now().UnixNano())
@@ -151,26 +152,26 @@ func (q *queue) lastUseTime() time.Time {
 //
 // Callers that want to use the queue meanwhile wait and then recreate it. On this node they wait at the stream's
 // publish window, on other nodes for the deletion lock.
-func (qs *queueManager) deleteUnused(q *queue, onlyIfEmpty bool, expires time.Duration) error {
-	err := qs.checkDeletable(q, onlyIfEmpty, expires)
+func (qm *queueManager) deleteUnused(q *queue, onlyIfEmpty bool, expires time.Duration) error {
+	err := qm.checkDeletable(q, onlyIfEmpty, expires)
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNotFound):
-		if !q.Window.Retire() {
+		if !q.stream.Window.Retire() {
 			return ErrInUse // The queue is being recreated, or will be.
 		}
-		qs.forget(q)
+		qm.forget(q)
 		return nil
 	case err != nil:
 		return err
-	case !q.Window.HoldUnused():
+	case !q.stream.Window.HoldUnused():
 		return ErrInUse
 	}
-	ctx, cancel := context.WithTimeout(qs.ctx, deletionTimeout)
+	ctx, cancel := context.WithTimeout(qm.ctx, deletionTimeout)
 	defer cancel()
-	qs.activeDeletions.Add(1)
-	defer qs.activeDeletions.Add(-1)
-	unlock, err := qs.lockAndDelete(ctx, q, onlyIfEmpty)
-	q.Window.Open()
+	qm.activeDeletions.Add(1)
+	defer qm.activeDeletions.Add(-1)
+	unlock, err := qm.lockAndDelete(ctx, q, onlyIfEmpty)
+	q.stream.Window.Open()
 	if unlock != nil { // Unlock after opening the window, so that local callers do not wait for it.
 		unlock()
 	}
@@ -179,48 +180,49 @@ func (qs *queueManager) deleteUnused(q *queue, onlyIfEmpty bool, expires time.Du
 
 // lockAndDelete deletes the queue while its publish window is closed to local callers. The caller must call unlock if
 // it is not nil.
-func (qs *queueManager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty bool) (unlock func(), err error) {
-	if !q.Window.Drain(deletionTimeout) {
+func (qm *queueManager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty bool) (unlock func(), err error) {
+	if !q.stream.Window.Drain(deletionTimeout) {
 		return nil, ErrInUse
 	}
-	unlock, err = qs.lockForDeletion(ctx, q)
+	unlock, err = qm.lockForDeletion(ctx, q)
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNotFound):
-		qs.forget(q)
+		qm.forget(q)
 		return nil, nil
 	case err != nil:
 		return nil, err
-	case qs.usage.isInUse(q, onlyIfEmpty, shortUsageTimeout):
+	case qm.usage.isInUse(q, onlyIfEmpty, shortUsageTimeout):
 		err = ErrInUse
 	case onlyIfEmpty:
-		err = qs.sealIfEmpty(ctx, q)
+		err = qm.sealIfEmpty(ctx, q)
 	}
 	if err != nil {
 		return unlock, err
 	}
-	return nil, qs.deleteStream(ctx, q)
+	return nil, qm.deleteStream(ctx, q)
 }
 
 // checkDeletable returns nil if the queue appears to be unused. It takes no lock, so the caller must check again.
-func (qs *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expires time.Duration) error {
-	ctx, cancel := context.WithTimeout(qs.ctx, deletionTimeout)
+func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expires time.Duration) error {
+	ctx, cancel := context.WithTimeout(qm.ctx, deletionTimeout)
 	defer cancel()
 	timeout := usageTimeout
 	if onlyIfEmpty {
 		timeout = shortUsageTimeout
 	}
-	info, err := qs.b.Streams.Info(ctx, q.Name)
+	info, err := qm.b.Streams.Info(ctx, q.stream.Name)
 	if err != nil {
 		return err
 	}
 	if info.Config.Metadata[channelKey] != q.channel || onlyIfEmpty && info.State.Msgs > 0 {
 		return ErrInUse // The queue has messages, or natstomp did not create its stream.
 	}
-	q.loadExpiry(info.Config.Metadata) // The cached value may stem from a failed SUBSCRIBE or an earlier queue of this name.
+	// The cached value may stem from a failed SUBSCRIBE or an earlier queue of this name.
+	q.loadExpiry(info.Config.Metadata)
 	if !onlyIfEmpty && (q.expiry() != expires || time.Since(info.Created) < expires) {
 		return ErrInUse // The expiry has changed, or the queue was recreated and gets a full period.
 	}
-	c, err := qs.b.cfg.Broker.JS.Consumer(ctx, q.Name, stream.DurableName)
+	c, err := qm.b.cfg.Broker.JS.Consumer(ctx, q.stream.Name, stream.DurableName)
 	switch {
 	case errors.Is(err, jetstream.ErrConsumerNotFound):
 		if time.Since(info.Created) < createGracePeriod {
@@ -228,7 +230,7 @@ func (qs *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expires time.
 		}
 	case err != nil:
 		return err
-	case c.CachedInfo().NumWaiting > 0 || qs.usage.isInUse(q, onlyIfEmpty, timeout):
+	case c.CachedInfo().NumWaiting > 0 || qm.usage.isInUse(q, onlyIfEmpty, timeout):
 		q.recordOtherUsers(true)
 		return ErrInUse
 	case !onlyIfEmpty && q.recordOtherUsers(false):
@@ -267,25 +269,25 @@ func (q *queue) recordLastDelivery(deliveredAt *time.Time) bool {
 // lockForDeletion keeps all other nodes from using or deleting the queue. It replaces the durable consumer with a
 // temporary consumer of all subjects, and JetStream allows no overlapping consumers on a work queue. The unlock
 // function restores the durable consumer.
-func (qs *queueManager) lockForDeletion(ctx context.Context, q *queue) (unlock func(), err error) {
-	err = qs.b.cfg.Broker.JS.DeleteConsumer(ctx, q.Name, stream.DurableName)
+func (qm *queueManager) lockForDeletion(ctx context.Context, q *queue) (unlock func(), err error) {
+	err = qm.b.cfg.Broker.JS.DeleteConsumer(ctx, q.stream.Name, stream.DurableName)
 	if err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
 		return nil, err
 	}
 	name := "deleting-" + rand.Text()
-	_, err = qs.b.cfg.Broker.JS.CreateConsumer(ctx, q.Name, jetstream.ConsumerConfig{
+	_, err = qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, jetstream.ConsumerConfig{
 		Name: name, AckPolicy: jetstream.AckExplicitPolicy, InactiveThreshold: deletionLockTTL, MemoryStorage: true,
 	})
 	if stream.Refused(err, stream.CodeManyReaders, stream.CodeSameReader) {
 		return nil, ErrInUse // Another node has started to use or delete the queue.
 	}
 	unlock = func() {
-		err := qs.b.Streams.Retry(func(ctx context.Context) error { return qs.b.cfg.Broker.JS.DeleteConsumer(ctx, q.Name, name) })
+		err := qm.b.Streams.Retry(func(ctx context.Context) error { return qm.b.cfg.Broker.JS.DeleteConsumer(ctx, q.stream.Name, name) })
 		if err == nil {
-			err = qs.b.Streams.Retry(q.Ensure)
+			err = qm.b.Streams.Retry(q.stream.Ensure)
 		}
 		if err != nil {
-			qs.b.log.Debug("a queue is in use again later", "stream", q.Name, "err", err)
+			qm.b.log.Debug("a queue is in use again later", "stream", q.stream.Name, "err", err)
 		}
 	}
 	return unlock, err
@@ -294,8 +296,8 @@ func (qs *queueManager) lockForDeletion(ctx context.Context, q *queue) (unlock f
 // sealIfEmpty removes the subject from a locked queue's stream, so that no more messages can arrive. It returns nil
 // only if the stream is still empty, which it proves by storing a marker with the expected last sequence. If the
 // deletion is abandoned, the node that recreates the consumer restores the subject.
-func (qs *queueManager) sealIfEmpty(ctx context.Context, q *queue) error {
-	info, err := qs.b.Streams.Info(ctx, q.Name)
+func (qm *queueManager) sealIfEmpty(ctx context.Context, q *queue) error {
+	info, err := qm.b.Streams.Info(ctx, q.stream.Name)
 	if err != nil {
 		return err
 	}
@@ -303,13 +305,13 @@ func (qs *queueManager) sealIfEmpty(ctx context.Context, q *queue) error {
 		return ErrInUse
 	}
 	sealed := info.Config
-	sealed.Subjects = []string{q.Marker(">")}
-	if _, err := qs.b.cfg.Broker.JS.UpdateStream(ctx, sealed); err != nil {
+	sealed.Subjects = []string{q.stream.Marker(">")}
+	if _, err := qm.b.cfg.Broker.JS.UpdateStream(ctx, sealed); err != nil {
 		return err
 	}
-	qs.b.Streams.Pause(subjectRemovalDelay)
-	response, err := qs.b.cfg.Broker.Data.RequestMsgWithContext(ctx, &nats.Msg{
-		Subject: q.Marker("empty"),
+	qm.b.Streams.Pause(subjectRemovalDelay)
+	response, err := qm.b.cfg.Broker.Data.RequestMsgWithContext(ctx, &nats.Msg{
+		Subject: q.stream.Marker("empty"),
 		Header:  nats.Header{nats.ExpectedLastSeqHdr: {strconv.FormatUint(info.State.LastSeq, 10)}, jetstream.MsgTTLHeader: {"60"}},
 	})
 	if err == nil {
@@ -323,23 +325,23 @@ func (qs *queueManager) sealIfEmpty(ctx context.Context, q *queue) error {
 
 // deleteStream deletes the stream of a locked queue. It does not retry, because the lock may be gone after the first
 // attempt, and a retry could delete a recreated queue.
-func (qs *queueManager) deleteStream(ctx context.Context, q *queue) error {
-	if err := qs.usage.publishNoticeAndFlush(noticeDeleting, q.channel); err != nil {
+func (qm *queueManager) deleteStream(ctx context.Context, q *queue) error {
+	if err := qm.usage.publishNoticeAndFlush(noticeDeleting, q.channel); err != nil {
 		return err
 	}
-	if err := qs.b.cfg.Broker.ForgetMark(q.Name); err != nil {
-		return fmt.Errorf("forgetting the mark of %s: %w", q.Name, err)
+	if err := qm.b.cfg.Broker.ForgetMark(q.stream.Name); err != nil {
+		return fmt.Errorf("forgetting the mark of %s: %w", q.stream.Name, err)
 	}
-	q.Forget()
-	err := qs.b.cfg.Broker.JS.DeleteStream(ctx, q.Name)
+	q.stream.Forget()
+	err := qm.b.cfg.Broker.JS.DeleteStream(ctx, q.stream.Name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		err = nil
 	}
 	if err == nil {
-		qs.b.deletedQueues.Add(1)
-		qs.forget(q)
+		qm.b.deletedQueues.Add(1)
+		qm.forget(q)
 	}
-	return errors.Join(err, qs.usage.publishNoticeAndFlush(noticeDeleted, q.channel))
+	return errors.Join(err, qm.usage.publishNoticeAndFlush(noticeDeleted, q.channel))
 }
 
 // DeleteQueue deletes the route's queue if it is empty and unused. Otherwise it returns ErrInUse.
@@ -351,29 +353,29 @@ func (b *Bridge) DeleteQueue(route router.Route) error {
 	return b.queues.deleteUnused(q, true, 0)
 }
 
-func (qs *queueManager) find(channel string) *queue {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
-	return qs.byChannel[channel]
+func (qm *queueManager) find(channel string) *queue {
+	qm.mu.Lock()
+	defer qm.mu.Unlock()
+	return qm.byChannel[channel]
 }
 
 // handleRemoteUse records that another node used the channel's queue until now.
-func (qs *queueManager) handleRemoteUse(channel string) {
-	if q := qs.find(channel); q != nil {
+func (qm *queueManager) handleRemoteUse(channel string) {
+	if q := qm.find(channel); q != nil {
 		q.markUsed()
 	}
 }
 
 // handleRemoteDeletion reacts to another node's deletion of a queue. Local subscriptions, if any, recreate the queue.
-func (qs *queueManager) handleRemoteDeletion(channel string) {
-	q := qs.find(channel)
+func (qm *queueManager) handleRemoteDeletion(channel string) {
+	q := qm.find(channel)
 	if q == nil {
 		return
 	}
-	q.Forget()
-	if q.Window.Retire() {
-		qs.forget(q)
+	q.stream.Forget()
+	if q.stream.Window.Retire() {
+		qm.forget(q)
 		return
 	}
-	q.Resubscribe()
+	q.stream.Resubscribe()
 }

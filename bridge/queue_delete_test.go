@@ -64,9 +64,9 @@ func (node *testNode) queueExists(channel string) bool {
 
 // sendAsync sends a message and returns a channel that receives the result.
 func (node *testNode) sendAsync(destination, body string) <-chan error {
-	c := make(chan error, 1)
-	node.SendQueue(node.newSend(destination, body, bridge.SendOptions{}), func(err error) { c <- err })
-	return c
+	result := make(chan error, 1)
+	node.SendQueue(node.newSend(destination, body, bridge.SendOptions{}), func(err error) { result <- err })
+	return result
 }
 
 // ackAllAndStop acks all the consumer's unacked messages and stops the subscription.
@@ -94,7 +94,14 @@ func TestEagerDeletion(t *testing.T) {
 func checkEagerDeletion(t *testing.T, nodes ...*testNode) {
 	t.Helper()
 	const queues = 4
-	rounds := tier.Pick(20, 20, 60)
+	// Most deletion attempts find the queue in use, so the rounds continue until at least one has succeeded.
+	minRounds, maxRounds := tier.Pick(20, 20, 60), 300
+	deletions := func() (total uint64) {
+		for _, node := range nodes {
+			total += node.Stats().DeletedQueues
+		}
+		return total
+	}
 	var subscribers, deleters sync.WaitGroup
 	var finished atomic.Bool
 	for n := range queues {
@@ -109,7 +116,7 @@ func checkEagerDeletion(t *testing.T, nodes ...*testNode) {
 			})
 		}
 		subscribers.Go(func() {
-			for i := range rounds {
+			for i := 0; i < minRounds || i < maxRounds && deletions() == 0; i++ {
 				receiver, sender := nodes[(n+i)%len(nodes)], nodes[(n+i/2)%len(nodes)]
 				if err := runDeletionRound(receiver, sender, channel, i); err != nil {
 					t.Errorf("%s, round %d: %v", channel, i, err)
@@ -123,24 +130,22 @@ func checkEagerDeletion(t *testing.T, nodes ...*testNode) {
 	subscribers.Wait()
 	finished.Store(true)
 	deleters.Wait()
-	deleted := uint64(0)
 	for _, node := range nodes {
-		deleted += node.Stats().DeletedQueues
 		if lost := node.Stats().LostStreams; lost > 0 {
 			t.Errorf("%d streams count as lost", lost)
 		}
 	}
-	t.Logf("%d deletions in %d rounds", deleted, queues*rounds)
-	if deleted == 0 {
+	t.Logf("%d deletions", deletions())
+	if deletions() == 0 {
 		t.Error("no queue was deleted")
 	}
 }
 
 // runDeletionRound subscribes to a queue, checks that the messages sent meanwhile arrive, and unsubscribes.
 func runDeletionRound(receiver, sender *testNode, channel string, round int) error {
-	c := newFakeConsumer(100)
-	s := receiver.subscribe("/queue/"+channel, c)
-	defer receiver.ackAllAndStop(s, c)
+	consumer := newFakeConsumer(100)
+	sub := receiver.subscribe("/queue/"+channel, consumer)
+	defer receiver.ackAllAndStop(sub, consumer)
 	createdAt := receiver.queueCreatedAt(channel)
 	const messages = 5
 	results := make(chan error, messages)
@@ -154,7 +159,7 @@ func runDeletionRound(receiver, sender *testNode, channel string, round int) err
 	}
 	for i := 0; i < messages; {
 		select {
-		case tail := <-c.received:
+		case tail := <-consumer.received:
 			switch head, body, _ := strings.Cut(tail, "\n\n"); {
 			case strings.HasPrefix(body, fmt.Sprintf("%d-%d\x00", round, i)):
 				i++
@@ -174,11 +179,11 @@ func runDeletionRound(receiver, sender *testNode, channel string, round int) err
 
 // queueCreatedAt returns when a queue's stream was created, or the zero time. A recreated queue has a different time.
 func (node *testNode) queueCreatedAt(channel string) time.Time {
-	s, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
+	st, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
 	if err != nil {
 		return time.Time{}
 	}
-	return s.CachedInfo().Created
+	return st.CachedInfo().Created
 }
 
 // TestExpiryWaitsForOtherNodes checks that a queue with a requested expiry exists as long as any node has a
@@ -189,10 +194,10 @@ func TestExpiryWaitsForOtherNodes(t *testing.T) {
 	srv := startNATS(t)
 	nodeA, nodeB := newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)
 	first, second := newFakeConsumer(10), newFakeConsumer(10)
-	s := nodeA.subscribeWithExpiry("/queue/x", time.Second, first)
+	sub := nodeA.subscribeWithExpiry("/queue/x", time.Second, first)
 	otherSub := nodeB.subscribe("/queue/x", second)
 	first.close()
-	s.Stop(first.takeUnacked)
+	sub.Stop(first.takeUnacked)
 	<-time.After(2500 * time.Millisecond) // The queue must survive this.
 	if err := nodeA.send("/queue/x", "1"); err != nil {
 		t.Fatal(err)
@@ -214,13 +219,13 @@ func TestExpiryWaitsForOtherNodes(t *testing.T) {
 		t.Error("the queue counts as lost")
 	}
 	// The recreated queue is empty.
-	c := newFakeConsumer(1)
-	s = nodeB.subscribe("/queue/x", c)
-	defer func() { s.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(1)
+	sub = nodeB.subscribe("/queue/x", consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	if err := nodeA.send("/queue/x", "3"); err != nil {
 		t.Fatal(err)
 	}
-	if head, body := c.next(t); body != "3" {
+	if head, body := consumer.next(t); body != "3" {
 		t.Errorf("got %q %q, want 3", head, body)
 	}
 }
@@ -235,10 +240,10 @@ func TestExistingQueueIgnoresRequestedExpiry(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, node := range nodes {
-		c := newFakeConsumer(1)
-		s := node.subscribeWithExpiry("/queue/old", time.Second, c)
-		c.next(t)
-		s.Stop(c.takeUnacked)
+		consumer := newFakeConsumer(1)
+		sub := node.subscribeWithExpiry("/queue/old", time.Second, consumer)
+		consumer.next(t)
+		sub.Stop(consumer.takeUnacked)
 		st, err := node.js.Stream(t.Context(), bridge.QueueStream("old"))
 		if err != nil {
 			t.Fatal(err)
@@ -253,11 +258,11 @@ func TestExistingQueueIgnoresRequestedExpiry(t *testing.T) {
 func (node *testNode) subscribeWithExpiry(destination string, expires time.Duration, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	view := message.View{Version: frame.V12, Destination: destination}
-	s, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultHold, bridge.QueueOptions{Expires: expires}, c)
+	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultHold, bridge.QueueOptions{Expires: expires}, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
-	return s
+	return sub
 }
 
 // TestQueuesExpire checks that a configured expiry deletes queues, unless they are declared or used by another node or
@@ -272,7 +277,8 @@ func TestQueuesExpire(t *testing.T) {
 		}
 	})
 	nodeB := newNodeOn(t, srv, nil)
-	idleConsumer := newFakeConsumer(0) // It has no credit, and only keeps the queues alive until their real users attach.
+	// It has no credit, and only keeps the queues alive until their real users attach.
+	idleConsumer := newFakeConsumer(0)
 	placeholders := []*stream.Subscription{nodeA.subscribe("/queue/native", idleConsumer), nodeA.subscribe("/queue/used", idleConsumer)}
 	for _, channel := range []string{"kept", "native", "used"} {
 		if err := nodeA.send("/queue/"+channel, "x"); err != nil {
@@ -288,8 +294,8 @@ func TestQueuesExpire(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer pull.Stop()
-	c := newFakeConsumer(1)
-	s := nodeB.subscribe("/queue/used", c)
+	consumer := newFakeConsumer(1)
+	sub := nodeB.subscribe("/queue/used", consumer)
 	nodeA.waitForOpenPulls("native", 1)
 	for _, placeholder := range placeholders {
 		placeholder.Stop(idleConsumer.takeUnacked)
@@ -302,7 +308,7 @@ func TestQueuesExpire(t *testing.T) {
 			t.Errorf("queue %s was deleted", channel)
 		}
 	}
-	nodeB.ackAllAndStop(s, c)
+	nodeB.ackAllAndStop(sub, consumer)
 	poll.True(t, "the queue is deleted after its last use", func() bool { return !nodeA.queueExists("used") })
 	if err := nodeB.send("/queue/used", "y"); err != nil {
 		t.Errorf("SEND to a queue that another node deleted: %v", err)
@@ -323,11 +329,11 @@ func TestRemovedSubjectIsRestored(t *testing.T) {
 // removeSubject removes the subject from a queue's stream, as the deletion of an empty queue does.
 func (node *testNode) removeSubject(channel string) {
 	node.t.Helper()
-	s, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
+	st, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
 	if err != nil {
 		node.t.Fatal(err)
 	}
-	cfg := s.CachedInfo().Config
+	cfg := st.CachedInfo().Config
 	cfg.Subjects = slices.DeleteFunc(cfg.Subjects, func(subject string) bool { return subject == "stomp.queue."+channel })
 	if _, err := node.js.UpdateStream(node.t.Context(), cfg); err != nil {
 		node.t.Fatal(err)
@@ -351,11 +357,11 @@ func sendAfterSubjectRemoval(t *testing.T, node *testNode) (received []int) {
 			t.Errorf("SEND %d: %v", i+1, err)
 		}
 	}
-	c := newFakeConsumer(100)
-	sub := node.subscribe("/queue/left", c)
-	defer func() { sub.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(100)
+	sub := node.subscribe("/queue/left", consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	for range 21 {
-		_, body := c.next(t)
+		_, body := consumer.next(t)
 		i, err := strconv.Atoi(body)
 		if err != nil {
 			t.Fatal(err)
@@ -379,17 +385,17 @@ func TestQueueSettingsAreUpdatedAtStartup(t *testing.T) {
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
-	s, err := first.js.Stream(ctx, bridge.QueueStream("set"))
+	st, err := first.js.Stream(ctx, bridge.QueueStream("set"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c := s.CachedInfo().Config; c.MaxBytes != 2<<20 || c.MaxAge != time.Hour {
+	if c := st.CachedInfo().Config; c.MaxBytes != 2<<20 || c.MaxAge != time.Hour {
 		t.Errorf("stream: max_bytes %d, max_age %s", c.MaxBytes, c.MaxAge)
 	}
-	if n := s.CachedInfo().State.Msgs; n != 1 {
+	if n := st.CachedInfo().State.Msgs; n != 1 {
 		t.Errorf("%d messages, want 1", n)
 	}
-	consumer, err := s.Consumer(ctx, "stomp")
+	consumer, err := st.Consumer(ctx, "stomp")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ func TestRecreatedQueueDoesNotInheritExpiry(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node, c := newTestNode(t, nil), newFakeConsumer(1)
-	s := node.subscribeWithExpiry("/queue/x", time.Second, c)
+	sub := node.subscribeWithExpiry("/queue/x", time.Second, c)
 	info, err := node.Streams.Info(t.Context(), bridge.QueueStream("x"))
 	if err != nil {
 		t.Fatal(err)
@@ -27,7 +27,7 @@ func TestRecreatedQueueDoesNotInheritExpiry(t *testing.T) {
 	if _, err := node.js.UpdateStream(t.Context(), info.Config); err != nil {
 		t.Fatal(err)
 	}
-	node.ackAllAndStop(s, c)
+	node.ackAllAndStop(sub, c)
 	node.ackAllAndStop(node.subscribeWithExpiry("/queue/later", 2*time.Second, c), c)
 	poll.True(t, "a queue with a longer expiry is deleted", func() bool { return !node.queueExists("later") })
 	if !node.queueExists("x") {
@@ -43,11 +43,11 @@ func TestExpiryCountsFromNodeCrash(t *testing.T) {
 	const expiry = 10 * time.Second
 	srv := startExternalNATS(t)
 	survivor, crashing := newExternalNode(t, srv, withExpiry(expiry)), newExternalNode(t, srv, withExpiry(expiry))
-	c := newFakeConsumer(0) // It sends no pulls, so only its own node knows about it.
+	consumer := newFakeConsumer(0) // It sends no pulls, so only its own node knows about it.
 	if err := survivor.EnsureQueue(survivor.route("/queue/x", router.Send), true); err != nil {
 		t.Fatal(err)
 	}
-	s := crashing.subscribe("/queue/x", c)
+	sub := crashing.subscribe("/queue/x", consumer)
 	<-time.After(expiry * 3 / 4)
 	crashedAt := time.Now()
 	crashing.proxy.Disconnect()
@@ -56,8 +56,8 @@ func TestExpiryCountsFromNodeCrash(t *testing.T) {
 		t.Errorf("deleted %v after its consumer was lost, want about %v", elapsed, expiry)
 	}
 	crashing.proxy.Restore()
-	c.close()
-	s.Stop(c.takeUnacked)
+	consumer.close()
+	sub.Stop(consumer.takeUnacked)
 }
 
 // TestDeadLetterQueuesHaveSeparateLimit checks that a client that rejects messages of many topics can neither create
@@ -65,14 +65,14 @@ func TestExpiryCountsFromNodeCrash(t *testing.T) {
 func TestDeadLetterQueuesHaveSeparateLimit(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.Limit = 2 })
-	c := newFakeConsumer(3)
-	defer node.ackAllAndStop(node.subscribeDurable("/topic-store/a/>", bridge.DurableID{Name: "n"}, nil, c), c)
+	consumer := newFakeConsumer(3)
+	defer node.ackAllAndStop(node.subscribeDurable("/topic-store/a/>", bridge.DurableID{Name: "n"}, nil, consumer), consumer)
 	for _, topic := range []string{"1", "2", "3"} {
 		node.mustSend("/topic-store/a/"+topic, topic)
-		c.expectBodies(t, topic)
+		consumer.expectBodies(t, topic)
 	}
 	r, done := node.newRedo(&logBuffer{}), make(chan error, 1)
-	for i, d := range c.takeUnacked() {
+	for i, d := range consumer.takeUnacked() {
 		r.Bury(redo.Letter{Delivery: d, From: node.route("/topic-store/a/>", router.Subscribe), Done: func(err error) { done <- err }})
 		if err, want := awaitResult(t, "Bury", done), []error{nil, nil, bridge.ErrQueueLimit}[i]; !errors.Is(err, want) {
 			t.Errorf("dead letter %d: got %v, want %v", i, err, want)
@@ -82,7 +82,8 @@ func TestDeadLetterQueuesHaveSeparateLimit(t *testing.T) {
 	if err := node.EnsureQueue(node.route("/queue/empty", router.Send), true); err != nil {
 		t.Fatal(err)
 	}
-	node.mustSend("/queue/invoices", "1") // The empty queue is evicted, although evicting a dead-letter queue has just failed.
+	// The empty queue is evicted, although evicting a dead-letter queue has just failed.
+	node.mustSend("/queue/invoices", "1")
 	if err := node.send("/queue/third", "1"); !errors.Is(err, bridge.ErrQueueLimit) {
 		t.Errorf("got %v, want %v", err, bridge.ErrQueueLimit)
 	}

@@ -34,9 +34,9 @@ func TestQueuesExpireDuringOutage(t *testing.T) {
 	t.Parallel()
 	srv := startExternalNATS(t)
 	node := newExternalNode(t, srv, withExpiry(3*time.Second))
-	c := newFakeConsumer(10)
-	s := node.subscribe("/queue/read", c)
-	defer func() { s.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(10)
+	sub := node.subscribe("/queue/read", consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	results := make(chan error, 10)
 	node.sendRange("/queue/sent", 0, 1, results)
 	expectSuccesses(t, results, 1)
@@ -53,7 +53,7 @@ func TestQueuesExpireDuringOutage(t *testing.T) {
 	if err := node.send("/queue/read", "x"); err != nil {
 		t.Error(err)
 	}
-	if _, got := c.next(t); got != "x" {
+	if _, got := consumer.next(t); got != "x" {
 		t.Errorf("got %q, want x", got)
 	}
 	if lost := node.Stats().LostStreams; lost > 0 {
@@ -108,13 +108,13 @@ func TestForeignQueueDoesNotExpire(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, channel := range []string{"foreign", "own"} {
-		c := newFakeConsumer(1)
-		s := node.subscribe("/queue/"+channel, c)
+		consumer := newFakeConsumer(1)
+		sub := node.subscribe("/queue/"+channel, consumer)
 		if err := node.send("/queue/"+channel, strconv.Itoa(i)); err != nil {
 			t.Fatal(err)
 		}
-		c.next(t)
-		node.ackAllAndStop(s, c)
+		consumer.next(t)
+		node.ackAllAndStop(sub, consumer)
 	}
 	poll.True(t, "the queue created by natstomp is deleted", func() bool { return !node.queueExists("own") })
 	if !node.queueExists("foreign") {
@@ -129,13 +129,13 @@ func TestQueueOfCrashedNodeExpires(t *testing.T) {
 	t.Parallel()
 	srv := startExternalNATS(t)
 	crashed := newExternalNode(t, srv, nil)
-	c := newFakeConsumer(1)
-	s := crashed.subscribeWithExpiry("/queue/orphan", time.Second, c)
+	consumer := newFakeConsumer(1)
+	sub := crashed.subscribeWithExpiry("/queue/orphan", time.Second, consumer)
 	crashed.proxy.Disconnect()
 	crashed.waitDisconnected()
 	node := newExternalNode(t, srv, nil)
 	poll.True(t, "the queue is deleted", func() bool { return !node.queueExists("orphan") })
-	s.Stop(c.takeUnacked)
+	sub.Stop(consumer.takeUnacked)
 }
 
 // TestDedupDuringOutage checks that duplicates are skipped and other messages are stored once when PubAcks of messages
@@ -226,12 +226,12 @@ func TestDelayDuringOutage(t *testing.T) {
 	node.proxy.Disconnect()
 	node.proxy.Restore()
 	expectSuccesses(t, results, 10)
-	c := newFakeConsumer(100)
-	s := node.subscribe("/queue/late", c)
-	defer func() { s.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(100)
+	sub := node.subscribe("/queue/late", consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	got := map[string]bool{}
 	for range 20 {
-		_, body := c.next(t)
+		_, body := consumer.next(t)
 		if i, err := strconv.Atoi(body); err != nil || got[body] || i >= 10 && time.Now().Before(due) {
 			t.Errorf("got %q again or early", body)
 		}

@@ -19,41 +19,41 @@ import (
 )
 
 // start recovers the queues among the given streams if NATS is embedded, and starts the expiry loop.
-func (qs *queueManager) start(ctx context.Context, streams []*jetstream.StreamInfo) error {
-	if err := qs.usage.start(); err != nil {
+func (qm *queueManager) start(ctx context.Context, streams []*jetstream.StreamInfo) error {
+	if err := qm.usage.start(); err != nil {
 		return err
 	}
-	qs.b.Streams.Launch(qs.usage.respondToUsageRequests)
-	if !qs.b.cfg.Broker.External() {
-		if err := qs.recoverQueues(ctx, streams); err != nil {
+	qm.b.Streams.Launch(qm.usage.respondToUsageRequests)
+	if !qm.b.cfg.Broker.External() {
+		if err := qm.recoverQueues(ctx, streams); err != nil {
 			return err
 		}
 	}
-	qs.expiryLoop.Go(qs.runExpiryLoop)
+	qm.expiryLoop.Go(qm.runExpiryLoop)
 	return nil
 }
 
 // stop ends the expiry loop and waits for it.
-func (qs *queueManager) stop() {
-	qs.cancel()
-	qs.expiryLoop.Wait()
+func (qm *queueManager) stop() {
+	qm.cancel()
+	qm.expiryLoop.Wait()
 }
 
 // recoverQueues registers the queues among the given streams and recreates their consumers. It reports streams that
 // have a watermark but no longer exist as lost.
-func (qs *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.StreamInfo) error {
-	missing := maps.Clone(qs.b.cfg.Queues.Marks)
+func (qm *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.StreamInfo) error {
+	missing := maps.Clone(qm.b.cfg.Queues.Marks)
 	var firstErr atomic.Pointer[error]
 	forEachParallel(streams, func(info *jetstream.StreamInfo) {
-		q, ok := qs.queueFromStream(info)
+		q, ok := qm.queueFromStream(info)
 		if !ok || firstErr.Load() != nil {
 			return
 		}
-		if err := qs.recoverQueue(ctx, q, info); err != nil {
+		if err := qm.recoverQueue(ctx, q, info); err != nil {
 			firstErr.CompareAndSwap(nil, &err)
 			return
 		}
-		qs.add(q)
+		qm.add(q)
 	})
 	if err := firstErr.Load(); err != nil {
 		return *err
@@ -62,10 +62,10 @@ func (qs *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.
 		delete(missing, info.Config.Name)
 	}
 	if len(missing) > 0 {
-		qs.b.missingStreams.Add(uint64(len(missing)))
+		qm.b.missingStreams.Add(uint64(len(missing)))
 		names := slices.Sorted(maps.Keys(missing))
-		qs.b.log.Error("the store lacks streams that it had when it was stopped last; what was in them is lost", "streams", names)
-		qs.b.cfg.Audit.Error("stream.lost", "streams", names)
+		qm.b.log.Error("the store lacks streams that it had when it was stopped last; what was in them is lost", "streams", names)
+		qm.b.cfg.Audit.Error("stream.lost", "streams", names)
 	}
 	return nil
 }
@@ -86,18 +86,18 @@ func (b *Bridge) listStreams(ctx context.Context, opts ...jetstream.StreamListOp
 }
 
 // queueFromStream returns the queue that a stream represents. It returns false if the stream is not a queue.
-func (qs *queueManager) queueFromStream(info *jetstream.StreamInfo) (*queue, bool) {
+func (qm *queueManager) queueFromStream(info *jetstream.StreamInfo) (*queue, bool) {
 	stream := &info.Config
 	channel := stream.Metadata[channelKey]
 	if channel == "" || !strings.HasPrefix(stream.Name, queueStreamPrefix) {
 		return nil, false
 	}
-	route, err := qs.b.cfg.Router.Parse("/queue/"+channel, router.Send)
+	route, err := qm.b.cfg.Router.Parse("/queue/"+channel, router.Send)
 	if err != nil || QueueStream(channel) != stream.Name {
 		return nil, false // The stream is a renamed copy of a queue's stream.
 	}
-	q := qs.newQueue(channel, route.Subject)
-	q.Remember(info)
+	q := qm.newQueue(channel, route.Subject)
+	q.stream.Remember(info)
 	q.loadExpiry(stream.Metadata)
 	if q.lastUsed = info.Created; info.State.LastTime.After(info.Created) {
 		q.lastUsed = info.State.LastTime
@@ -106,32 +106,32 @@ func (qs *queueManager) queueFromStream(info *jetstream.StreamInfo) (*queue, boo
 }
 
 // add registers an existing queue, unless its channel already has an entry.
-func (qs *queueManager) add(q *queue) {
-	qs.mu.Lock()
-	defer qs.mu.Unlock()
-	if qs.byChannel[q.channel] == nil {
-		qs.byChannel[q.channel] = q
+func (qm *queueManager) add(q *queue) {
+	qm.mu.Lock()
+	defer qm.mu.Unlock()
+	if qm.byChannel[q.channel] == nil {
+		qm.byChannel[q.channel] = q
 	}
 }
 
 // recoverQueue applies the current settings to a stored queue and replaces its consumer.
-func (qs *queueManager) recoverQueue(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
+func (qm *queueManager) recoverQueue(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
 	have := info.Config
-	if want := qs.streamConfig(q); needsUpdate(have, want) {
+	if want := qm.streamConfig(q); needsUpdate(have, want) {
 		want.Storage = have.Storage
-		if _, err := qs.b.cfg.Broker.JS.UpdateStream(ctx, want); err != nil {
-			return fmt.Errorf("updating stream %s: %w", q.Name, err)
+		if _, err := qm.b.cfg.Broker.JS.UpdateStream(ctx, want); err != nil {
+			return fmt.Errorf("updating stream %s: %w", q.stream.Name, err)
 		}
 	}
-	err := qs.b.cfg.Broker.JS.DeleteConsumer(ctx, q.Name, stream.DurableName)
+	err := qm.b.cfg.Broker.JS.DeleteConsumer(ctx, q.stream.Name, stream.DurableName)
 	if err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
-		return fmt.Errorf("removing the old durable of %s: %w", q.Name, err)
+		return fmt.Errorf("removing the old durable of %s: %w", q.stream.Name, err)
 	}
-	if _, err := qs.b.cfg.Broker.JS.CreateConsumer(ctx, q.Name, qs.consumerConfig(q, q.Mark.Sequence())); err != nil {
-		return fmt.Errorf("creating the durable of %s: %w", q.Name, err)
+	if _, err := qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, qm.consumerConfig(q, q.stream.Mark.Sequence())); err != nil {
+		return fmt.Errorf("creating the durable of %s: %w", q.stream.Name, err)
 	}
 	q.ready.Store(true)
-	q.Found(info)
+	q.stream.Found(info)
 	return nil
 }
 
@@ -149,18 +149,18 @@ func (b *Bridge) Join(ctx context.Context) error {
 }
 
 // discoverQueues registers the queues that exist on NATS. It does not modify them.
-func (qs *queueManager) discoverQueues(ctx context.Context) error {
-	streams, err := qs.b.listStreams(ctx, jetstream.WithStreamListSubject(stream.Markers))
+func (qm *queueManager) discoverQueues(ctx context.Context) error {
+	streams, err := qm.b.listStreams(ctx, jetstream.WithStreamListSubject(stream.Markers))
 	for _, info := range streams {
-		if q := qs.find(info.Config.Metadata[channelKey]); q != nil {
-			if q.IsKnown() && q.Name == info.Config.Name {
+		if q := qm.find(info.Config.Metadata[channelKey]); q != nil {
+			if q.stream.IsKnown() && q.stream.Name == info.Config.Name {
 				q.loadExpiry(info.Config.Metadata) // Another node may have changed the expiry; see applyAutoDelete.
 			}
 			continue
 		}
-		if q, ok := qs.queueFromStream(info); ok {
+		if q, ok := qm.queueFromStream(info); ok {
 			q.hadOtherUsers = true // Assume that the queue's creator still uses it.
-			qs.add(q)
+			qm.add(q)
 		}
 	}
 	return err
@@ -198,11 +198,11 @@ func (b *Bridge) restoreWatermarks(streams []*jetstream.StreamInfo) {
 
 // isInMemory reports whether a queue's stream is in memory, so that the next start must not report it as lost. A stream
 // created under another nats.embedded.durability setting retains its original storage.
-func (qs *queueManager) isInMemory(ctx context.Context, q *queue) bool {
-	if qs.b.cfg.Broker.Storage() != jetstream.MemoryStorage {
+func (qm *queueManager) isInMemory(ctx context.Context, q *queue) bool {
+	if qm.b.cfg.Broker.Storage() != jetstream.MemoryStorage {
 		return false
 	}
-	info, err := qs.b.Streams.Info(ctx, q.Name)
+	info, err := qm.b.Streams.Info(ctx, q.stream.Name)
 	return err == nil && info.Config.Storage == jetstream.MemoryStorage
 }
 
@@ -228,7 +228,7 @@ func (b *Bridge) collectWatermarks(ctx context.Context) map[string]uint64 {
 	forEachParallel(nonQueueStreams, func(name string) { record(name, previous[name], b.hasConsumerBehind(ctx, name, previous[name])) })
 	forEachParallel(b.queues.list(), func(q *queue) {
 		watermark, known := b.queues.finalWatermark(ctx, q)
-		record(q.Name, watermark, known)
+		record(q.stream.Name, watermark, known)
 	})
 	return watermarks
 }
@@ -243,19 +243,19 @@ func (b *Bridge) hasConsumerBehind(ctx context.Context, stream string, watermark
 }
 
 // finalWatermark pauses the queue's consumer and returns the highest sequence that may have been delivered.
-func (qs *queueManager) finalWatermark(ctx context.Context, q *queue) (watermark uint64, known bool) {
-	if !q.ready.Load() || qs.isInMemory(ctx, q) {
+func (qm *queueManager) finalWatermark(ctx context.Context, q *queue) (watermark uint64, known bool) {
+	if !q.ready.Load() || qm.isInMemory(ctx, q) {
 		return 0, false
 	}
 	// Pause first, so that native clients of the consumer receive no message beyond the watermark.
-	if _, err := qs.b.cfg.Broker.JS.PauseConsumer(ctx, q.Name, stream.DurableName, time.Now().Add(time.Hour)); err != nil {
-		qs.b.log.Warn("queue could not be paused", "stream", q.Name, "err", err)
+	if _, err := qm.b.cfg.Broker.JS.PauseConsumer(ctx, q.stream.Name, stream.DurableName, time.Now().Add(time.Hour)); err != nil {
+		qm.b.log.Warn("queue could not be paused", "stream", q.stream.Name, "err", err)
 		return 0, false
 	}
-	c, err := qs.b.cfg.Broker.JS.Consumer(ctx, q.Name, stream.DurableName)
+	c, err := qm.b.cfg.Broker.JS.Consumer(ctx, q.stream.Name, stream.DurableName)
 	if err != nil {
-		qs.b.log.Warn("queue's mark is unknown", "stream", q.Name, "err", err)
+		qm.b.log.Warn("queue's mark is unknown", "stream", q.stream.Name, "err", err)
 		return 0, false
 	}
-	return max(q.Mark.Sequence(), c.CachedInfo().Delivered.Stream), true
+	return max(q.stream.Mark.Sequence(), c.CachedInfo().Delivered.Stream), true
 }

@@ -97,11 +97,11 @@ func (c *fakeConsumer) next(t testing.TB) (head, body string) {
 func (node *testNode) subscribe(destination string, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	view := message.View{Version: frame.V12, Destination: destination}
-	s, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultHold, bridge.QueueOptions{}, c)
+	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultHold, bridge.QueueOptions{}, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
-	return s
+	return sub
 }
 
 func TestStopRequeuesAllMessagesInOrder(t *testing.T) {
@@ -114,14 +114,14 @@ func TestStopRequeuesAllMessagesInOrder(t *testing.T) {
 		}
 	}
 	first := newFakeConsumer(messages)
-	s := node.subscribe("/queue/back", first)
+	sub := node.subscribe("/queue/back", first)
 	first.next(t) // Most messages are still in flight.
 	first.close()
-	s.Stop(first.takeUnacked)
+	sub.Stop(first.takeUnacked)
 
 	second := newFakeConsumer(messages)
-	s = node.subscribe("/queue/back", second)
-	defer func() { s.Stop(second.takeUnacked) }()
+	sub = node.subscribe("/queue/back", second)
+	defer func() { sub.Stop(second.takeUnacked) }()
 	for i := range messages {
 		if _, got := second.next(t); got != fmt.Sprint(i) {
 			t.Fatalf("message %d after the requeue: got %q", i, got)
@@ -138,11 +138,11 @@ func TestMessageAbovePullByteLimitIsDelivered(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c := newFakeConsumer(10)
-	s := node.subscribe("/queue/large", c)
-	defer func() { s.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(10)
+	sub := node.subscribe("/queue/large", consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	for _, want := range []string{"before", large, "after"} {
-		if _, got := c.next(t); got != want {
+		if _, got := consumer.next(t); got != want {
 			t.Fatalf("got %d bytes, want %d", len(got), len(want))
 		}
 	}
@@ -164,17 +164,17 @@ func TestBatchIsAllOrNothing(t *testing.T) {
 				Body:  make([]byte, size),
 			})
 		}
-		c := make(chan error, 1)
-		node.SendBatch(sends, func(err error) { c <- err })
-		return awaitResult(t, "SendBatch", c)
+		result := make(chan error, 1)
+		node.SendBatch(sends, func(err error) { result <- err })
+		return awaitResult(t, "SendBatch", result)
 	}
 	storedCount := func() uint64 {
 		t.Helper()
-		s, err := node.js.Stream(t.Context(), bridge.QueueStream("batch"))
+		st, err := node.js.Stream(t.Context(), bridge.QueueStream("batch"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		return s.CachedInfo().State.Msgs
+		return st.CachedInfo().State.Msgs
 	}
 	if err := batch(5, 10); err != nil {
 		t.Fatal(err)
@@ -236,9 +236,9 @@ func TestQueueLimit(t *testing.T) {
 		cfg.Queues.Limit = 4
 		cfg.Queues.Settings = func(channel string) bridge.QueueSettings { return bridge.QueueSettings{Keep: channel == "kept"} }
 	})
-	c := newFakeConsumer(1)
-	s := node.subscribe("/queue/used", c)
-	defer func() { s.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(1)
+	sub := node.subscribe("/queue/used", consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	for _, q := range []string{"kept", "old", "new"} {
 		if err := node.EnsureQueue(node.route("/queue/"+q, router.Send), false); err != nil {
 			t.Fatal(err)
@@ -272,15 +272,15 @@ func TestDeletedStreamIsRecreated(t *testing.T) {
 	t.Parallel()
 	log := &logBuffer{}
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Logger, cfg.Audit = log.logger(), log.logger() })
-	c := newFakeConsumer(100)
-	s := node.subscribe("/queue/read", c)
-	defer func() { s.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(100)
+	sub := node.subscribe("/queue/read", consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	for i, q := range []string{"/queue/sent", "/queue/read"} {
 		if err := node.send(q, "x"); err != nil {
 			t.Fatal(err)
 		}
 		if i == 1 {
-			c.next(t)
+			consumer.next(t)
 		}
 		if err := node.js.DeleteStream(t.Context(), bridge.QueueStream(q[len("/queue/"):])); err != nil {
 			t.Fatal(err)
@@ -298,7 +298,7 @@ func TestDeletedStreamIsRecreated(t *testing.T) {
 		poll.Equal(t, "lost streams", func() (got, want any) { return node.Stats().LostStreams, uint64(i + 1) })
 	}
 	for n := range 20 {
-		if head, got := c.next(t); got != fmt.Sprint(n) || strings.Contains(head, "redelivered") {
+		if head, got := consumer.next(t); got != fmt.Sprint(n) || strings.Contains(head, "redelivered") {
 			t.Errorf("message %d: got %q %q", n, head, got)
 		}
 	}
@@ -324,10 +324,10 @@ func TestStreamDeletedWhileSending(t *testing.T) {
 func checkStreamDeletedWhileSending(t *testing.T, hasSubscriber bool) {
 	const messages = 3_000
 	node := newTestNode(t, nil)
-	c := newFakeConsumer(messages + 1)
+	consumer := newFakeConsumer(messages + 1)
 	if hasSubscriber {
-		s := node.subscribe("/queue/busy", c)
-		defer func() { s.Stop(c.takeUnacked) }()
+		sub := node.subscribe("/queue/busy", consumer)
+		defer func() { sub.Stop(consumer.takeUnacked) }()
 	}
 	results := make(chan error, messages)
 	for i := range messages {
@@ -344,8 +344,8 @@ func checkStreamDeletedWhileSending(t *testing.T, hasSubscriber bool) {
 		}
 	}
 	if !hasSubscriber {
-		s := node.subscribe("/queue/busy", c)
-		defer func() { s.Stop(c.takeUnacked) }()
+		sub := node.subscribe("/queue/busy", consumer)
+		defer func() { sub.Stop(consumer.takeUnacked) }()
 	}
 	// The deletion may have removed all earlier messages.
 	if err := node.send("/queue/busy", fmt.Sprint(messages)); err != nil {
@@ -353,7 +353,7 @@ func checkStreamDeletedWhileSending(t *testing.T, hasSubscriber bool) {
 	}
 	last := -1
 	for last < messages {
-		_, body := c.next(t)
+		_, body := consumer.next(t)
 		i, err := strconv.Atoi(body)
 		if err != nil || i <= last {
 			t.Fatalf("got %q after %d", body, last)
@@ -368,11 +368,11 @@ func TestDeliveryCountAndRedeliveredFlag(t *testing.T) {
 	if err := node.send("/queue/count", "x"); err != nil {
 		t.Fatal(err)
 	}
-	c := newFakeConsumer(1)
-	s := node.subscribe("/queue/count", c)
-	defer func() { s.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(1)
+	sub := node.subscribe("/queue/count", consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	for count := 1; count <= 3; count++ {
-		head, _ := c.next(t)
+		head, _ := consumer.next(t)
 		if want := fmt.Sprintf("x-delivery-count:%d\n", count); !strings.Contains(head, want) {
 			t.Errorf("delivery %d: %q lacks %q", count, head, want)
 		}
@@ -380,11 +380,11 @@ func TestDeliveryCountAndRedeliveredFlag(t *testing.T) {
 			t.Errorf("delivery %d: redelivered is %t, want %t", count, got, want)
 		}
 		done := make(chan error, 1)
-		node.Streams.ConfirmNack(c.takeUnacked(), func(stream.Delivery) time.Duration { return 0 }, func(err error) { done <- err })
+		node.Streams.ConfirmNack(consumer.takeUnacked(), func(stream.Delivery) time.Duration { return 0 }, func(err error) { done <- err })
 		if err := awaitResult(t, "ConfirmNack", done); err != nil {
 			t.Fatal(err)
 		}
-		s.Wake()
+		sub.Wake()
 	}
 }
 
@@ -396,14 +396,14 @@ func TestConfirmedAckRemovesMessages(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c := newFakeConsumer(10)
-	s := node.subscribe("/queue/acks", c)
-	defer func() { s.Stop(c.takeUnacked) }()
+	consumer := newFakeConsumer(10)
+	sub := node.subscribe("/queue/acks", consumer)
+	defer func() { sub.Stop(consumer.takeUnacked) }()
 	for range 10 {
-		c.next(t)
+		consumer.next(t)
 	}
 	done := make(chan error, 1)
-	node.Streams.ConfirmAck(c.takeUnacked(), func(err error) { done <- err })
+	node.Streams.ConfirmAck(consumer.takeUnacked(), func(err error) { done <- err })
 	if err := awaitResult(t, "ConfirmAck", done); err != nil {
 		t.Fatal(err)
 	}
@@ -443,11 +443,11 @@ func TestEmbeddedServerStoresWithoutMsgID(t *testing.T) {
 	if err := node.send("/queue/plain", "x"); err != nil {
 		t.Fatal(err)
 	}
-	s, err := node.js.Stream(t.Context(), bridge.QueueStream("plain"))
+	st, err := node.js.Stream(t.Context(), bridge.QueueStream("plain"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := s.GetMsg(t.Context(), 1)
+	m, err := st.GetMsg(t.Context(), 1)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -86,7 +86,8 @@ func (u *usageTracker) isDeleting(channel string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	since, ok := u.deletionStarts[channel]
-	return ok && time.Since(since) < deletionTimeout // After the timeout, assume that the node crashed or its notice was lost.
+	// After the timeout, assume that the node crashed or its notice was lost.
+	return ok && time.Since(since) < deletionTimeout
 }
 
 // waitForNotices returns once this node has processed all notices that the server received before the call.
@@ -131,7 +132,7 @@ func (u *usageTracker) stop() {
 func (u *usageTracker) update(q *queue) (subscribed bool, err error) {
 	for {
 		u.mu.Lock()
-		unused := q.Window.IsUnused()
+		unused := q.stream.Window.IsUnused()
 		sub := u.usageSubs[q]
 		if unused {
 			delete(u.usageSubs, q)
@@ -146,7 +147,7 @@ func (u *usageTracker) update(q *queue) (subscribed bool, err error) {
 			}
 			continue
 		}
-		sub, err := u.b.cfg.Broker.Control.ChanSubscribe(usagePrefix+q.Name, u.usageRequests)
+		sub, err := u.b.cfg.Broker.Control.ChanSubscribe(usagePrefix+q.stream.Name, u.usageRequests)
 		if err != nil {
 			return subscribed, err
 		}
@@ -174,11 +175,11 @@ func (u *usageTracker) isInUse(q *queue, onlyIfEmpty bool, timeout time.Duration
 			return true
 		}
 		if !hasWildcardSubscriber {
-			hasInterest, err := u.b.Streams.Listens(usagePrefix + q.Name)
+			hasInterest, err := u.b.Streams.Listens(usagePrefix + q.stream.Name)
 			return hasInterest || err != nil
 		}
 	}
-	_, err := u.b.cfg.Broker.Control.Request(usagePrefix+q.Name, nil, timeout)
+	_, err := u.b.cfg.Broker.Control.Request(usagePrefix+q.stream.Name, nil, timeout)
 	return !errors.Is(err, nats.ErrNoResponders) && !errors.Is(err, nats.ErrTimeout)
 }
 

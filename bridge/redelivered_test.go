@@ -24,12 +24,12 @@ func expectDeliveryCount(t *testing.T, head, want string, redelivered bool) {
 // disconnected. It waits until the server has received the first pull.
 func (node *testNode) subscribeClosedConsumer(queue string) (stop func()) {
 	node.t.Helper()
-	c := newFakeConsumer(10)
-	c.close()
+	consumer := newFakeConsumer(10)
+	consumer.close()
 	before := node.Stats().Pulls
-	s := node.subscribe(queue, c)
+	sub := node.subscribe(queue, consumer)
 	node.waitForPullsSent(before + 1)
-	return func() { s.Stop(c.takeUnacked) }
+	return func() { sub.Stop(consumer.takeUnacked) }
 }
 
 // waitForPullsSent waits until the bridge has sent n pulls in total and the server has received them.
@@ -68,12 +68,12 @@ func TestEveryDeliveryCounts(t *testing.T) {
 	}
 	poll.True(t, "the message is delivered", func() bool { return nodeA.deliveryCount(bridge.QueueStream("counted")) == 1 })
 	stop()
-	c := newFakeConsumer(1)
-	s := nodeB.subscribe(queue, c)
-	head, _ := c.next(t)
+	consumer := newFakeConsumer(1)
+	sub := nodeB.subscribe(queue, consumer)
+	head, _ := consumer.next(t)
 	expectDeliveryCount(t, head, "2", true)
-	c.close()
-	s.Stop(c.takeUnacked)
+	consumer.close()
+	sub.Stop(consumer.takeUnacked)
 }
 
 // TestMessageIsDeliveredDespiteStalePulls checks that a message reaches a live subscription when a subscriber to ">"
@@ -94,23 +94,23 @@ func TestMessageIsDeliveredDespiteStalePulls(t *testing.T) {
 	if err := node.send(queue, "x"); err != nil {
 		t.Fatal(err)
 	}
-	c := newFakeConsumer(1)
-	s := node.subscribe(queue, c)
-	if _, body := c.next(t); body != "x" {
+	consumer := newFakeConsumer(1)
+	sub := node.subscribe(queue, consumer)
+	if _, body := consumer.next(t); body != "x" {
 		t.Errorf("got %q, want x", body)
 	}
-	c.close()
-	s.Stop(c.takeUnacked)
+	consumer.close()
+	sub.Stop(consumer.takeUnacked)
 }
 
 // deliveryCount returns the number of deliveries that a stream's only consumer has made.
 func (node *testNode) deliveryCount(stream string) uint64 {
 	node.t.Helper()
-	s, err := node.js.Stream(node.t.Context(), stream)
+	st, err := node.js.Stream(node.t.Context(), stream)
 	if err != nil {
 		node.t.Fatal(err)
 	}
-	for info := range s.ListConsumers(node.t.Context()).Info() {
+	for info := range st.ListConsumers(node.t.Context()).Info() {
 		return info.Delivered.Consumer
 	}
 	return 0

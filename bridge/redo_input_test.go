@@ -49,13 +49,13 @@ func (node *testNode) oneSendTo(destination string) []bridge.Send {
 // queueLength returns the number of messages in a channel's queue, not counting markers.
 func (node *testNode) queueLength(channel string) uint64 {
 	node.t.Helper()
-	s, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
+	st, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return 0
 	}
 	var info *jetstream.StreamInfo
 	if err == nil {
-		info, err = s.Info(node.t.Context(), jetstream.WithSubjectFilter("stomp.>"))
+		info, err = st.Info(node.t.Context(), jetstream.WithSubjectFilter("stomp.>"))
 	}
 	if err != nil {
 		node.t.Fatal(err)
@@ -92,10 +92,10 @@ func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			node := newTestNode(t, nil)
 			node.mustSend("/queue/in", "job", "next")
-			c := newFakeConsumer(1)
-			defer node.ackAllAndStop(node.subscribe("/queue/in", c), c)
-			c.expectBodies(t, "job")
-			first := c.unacked[0]
+			consumer := newFakeConsumer(1)
+			defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
+			consumer.expectBodies(t, "job")
+			first := consumer.unacked[0]
 			node.commitWithoutAck(node.oneSendTo("/queue/out"), first)
 			second := first
 			second.Redelivered = true
@@ -117,22 +117,22 @@ func TestRedeliveredInputWithoutRecordIsAccepted(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/queue/in", "job", "next")
-	c := newFakeConsumer(1)
-	s := node.subscribe("/queue/in", c)
-	defer node.ackAllAndStop(s, c)
-	c.expectBodies(t, "job")
-	node.commitWithoutAck(node.oneSendTo("/queue/out"), c.takeUnacked()[0])
-	s.Wake()
-	c.expectBodies(t, "next")
-	if err := node.Streams.GiveBack(c.takeUnacked()); err != nil {
+	consumer := newFakeConsumer(1)
+	sub := node.subscribe("/queue/in", consumer)
+	defer node.ackAllAndStop(sub, consumer)
+	consumer.expectBodies(t, "job")
+	node.commitWithoutAck(node.oneSendTo("/queue/out"), consumer.takeUnacked()[0])
+	sub.Wake()
+	consumer.expectBodies(t, "next")
+	if err := node.Streams.GiveBack(consumer.takeUnacked()); err != nil {
 		t.Fatal(err)
 	}
-	s.Wake()
-	c.expectBodies(t, "next")
-	if !c.unacked[0].Redelivered {
-		t.Fatalf("got %+v, want it redelivered", c.unacked[0])
+	sub.Wake()
+	consumer.expectBodies(t, "next")
+	if !consumer.unacked[0].Redelivered {
+		t.Fatalf("got %+v, want it redelivered", consumer.unacked[0])
 	}
-	node.doAndLeaveRecord(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: c.takeUnacked()})
+	node.doAndLeaveRecord(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: consumer.takeUnacked()})
 }
 
 // TestExpiredInputIsAccepted checks that work succeeds if its redelivered input was removed from the queue while the
@@ -160,7 +160,7 @@ func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	id, c := bridge.DurableID{Name: "d"}, newFakeConsumer(100)
-	s := node.subscribeDurable("/topic-store/in", id, &stream.Start{Kind: stream.StartFirst}, c)
+	sub := node.subscribeDurable("/topic-store/in", id, &stream.Start{Kind: stream.StartFirst}, c)
 	var bodies []string
 	for i := range 90 {
 		bodies = append(bodies, strings.Repeat("x", i+1))
@@ -169,7 +169,7 @@ func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	c.expectBodies(t, bodies...)
 	unacked := c.takeUnacked()
 	node.doAndLeaveRecord(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: unacked[70:80]})
-	node.ackAllAndStop(s, c)
+	node.ackAllAndStop(sub, c)
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	if _, err := node.js.ResetConsumerToSequence(ctx, "STORE", node.storeConsumerNames()[0], 1); err != nil {
@@ -188,12 +188,12 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	id, c := bridge.DurableID{Name: "d"}, newFakeConsumer(2)
-	s := node.subscribeDurable("/topic-store/in", id, &stream.Start{Kind: stream.StartFirst}, c)
+	sub := node.subscribeDurable("/topic-store/in", id, &stream.Start{Kind: stream.StartFirst}, c)
 	node.mustSend("/topic-store/in", "1", "2")
 	c.expectBodies(t, "1", "2")
 	second := c.takeUnacked()[1:]
 	node.doAndLeaveRecord(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: second})
-	node.ackAllAndStop(s, c)
+	node.ackAllAndStop(sub, c)
 	durable, err := node.js.Consumer(t.Context(), "STORE", node.storeConsumerNames()[0])
 	if err != nil {
 		t.Fatal(err)
@@ -227,9 +227,9 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	}
 	node := startBridge(t, b.Wide.Conn, b, nil)
 	node.mustSend("/queue/in", "job")
-	c := newFakeConsumer(1)
-	defer node.ackAllAndStop(node.subscribe("/queue/in", c), c)
-	c.expectBodies(t, "job")
+	consumer := newFakeConsumer(1)
+	defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
+	consumer.expectBodies(t, "job")
 	r := node.newRedo(&logBuffer{})
 	if err := r.Do(redo.Work{Sends: node.oneSendTo("/queue/out")}); err != nil {
 		t.Fatal(err)
@@ -238,7 +238,7 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	if err := os.Symlink(os.DevNull, filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", redoStream, "msgs", "0.blk")); err != nil {
 		t.Fatal(err)
 	}
-	err = r.Do(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: c.takeUnacked(), Since: time.Now()})
+	err = r.Do(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: consumer.takeUnacked(), Since: time.Now()})
 	// If the periodic sync hit the symlink first, the work was rejected before a record was written.
 	if written := node.streamMessageCount(redoStream) > 1; !errors.Is(err, broker.ErrStore) || written && !errors.Is(err, redo.ErrInDoubt) {
 		t.Errorf("got %v, want %v for %v", err, redo.ErrInDoubt, broker.ErrStore)

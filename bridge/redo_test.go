@@ -62,6 +62,7 @@ func TestRedriveWaitsForNATS(t *testing.T) {
 // TestRedriveUnderEachPolicy checks a redrive that needs several pulls. The last pull finds no message, because the
 // stream also holds a marker.
 func TestRedriveUnderEachPolicy(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for name, policy := range map[string]stream.Policy{"shared": stream.Shared, "exclusive": stream.Exclusive, "prioritized": stream.Prioritized} {
 		t.Run(name, func(t *testing.T) {
@@ -140,15 +141,15 @@ func TestDeadLetteringRemovedMessageIsLogged(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/queue/x", "1")
-	c := newFakeConsumer(1)
-	s := node.subscribe("/queue/x", c)
-	defer s.Stop(c.takeUnacked)
-	c.next(t)
+	consumer := newFakeConsumer(1)
+	sub := node.subscribe("/queue/x", consumer)
+	defer sub.Stop(consumer.takeUnacked)
+	consumer.next(t)
 	if _, err := node.broker.Purge(t.Context(), bridge.QueueStream("x"), ">"); err != nil {
 		t.Fatal(err)
 	}
 	log, done := &logBuffer{}, make(chan error, 1)
-	node.newRedo(log).Bury(redo.Letter{Delivery: c.takeUnacked()[0], From: node.route("/queue/x", router.Subscribe), Done: func(err error) { done <- err }})
+	node.newRedo(log).Bury(redo.Letter{Delivery: consumer.takeUnacked()[0], From: node.route("/queue/x", router.Subscribe), Done: func(err error) { done <- err }})
 	if err := awaitResult(t, "Bury", done); err != nil || !strings.Contains(log.String(), "channel=x sequence=1") {
 		t.Errorf("got %v and the log %q, want the message named", err, log)
 	}

@@ -45,13 +45,13 @@ func TestReplayEnds(t *testing.T) {
 		topic := fmt.Sprintf("/topic-store/end%d/", i)
 		node.mustSend(topic+"a", numbers(0, 100)...)
 		node.mustSend(topic+"b", "b")
-		r := newFakeReader(0)
-		s := node.replayUntil(topic+tt.channel, tt.start, tt.end, r)
+		reader := newFakeReader(0)
+		sub := node.replayUntil(topic+tt.channel, tt.start, tt.end, reader)
 		node.mustSend(topic+"a", "later", "later") // The reader has no credit yet.
-		r.addCredit(1_000)
-		s.Wake()
-		r.expectBodies(t, tt.want...)
-		r.expectEnd(t, s)
+		reader.addCredit(1_000)
+		sub.Wake()
+		reader.expectBodies(t, tt.want...)
+		reader.expectEnd(t, sub)
 	}
 }
 
@@ -62,9 +62,9 @@ func TestReplayEndsIfLastMessageWasRemoved(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/gone", numbers(0, 5)...)
-	r := newFakeReader(2)
-	s := node.replayUntil("/topic-store/gone", stream.Start{Kind: stream.StartFirst}, stream.End{Now: true, Destination: "shown"}, r)
-	r.expectBodies(t, "0", "1")
+	reader := newFakeReader(2)
+	sub := node.replayUntil("/topic-store/gone", stream.Start{Kind: stream.StartFirst}, stream.End{Now: true, Destination: "shown"}, reader)
+	reader.expectBodies(t, "0", "1")
 	st, err := node.js.Stream(t.Context(), "STORE")
 	if err != nil {
 		t.Fatal(err)
@@ -72,9 +72,9 @@ func TestReplayEndsIfLastMessageWasRemoved(t *testing.T) {
 	if err := st.Purge(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	r.addCredit(10)
-	s.Wake()
-	r.expectEnd(t, s)
+	reader.addCredit(10)
+	sub.Wake()
+	reader.expectEnd(t, sub)
 }
 
 // TestBrowseRange checks browsing with a start sequence and a limit.

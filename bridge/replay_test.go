@@ -100,12 +100,12 @@ func (node *testNode) replayUntil(destination string, start stream.Start, end st
 	if !route.Wildcard {
 		view.Destination = destination
 	}
-	s, err := node.SubscribeOrdered(route, nil, start, end, view, r)
+	sub, err := node.SubscribeOrdered(route, nil, start, end, view, r)
 	if err != nil {
 		node.t.Fatal(err)
 	}
-	node.t.Cleanup(func() { s.Stop(nil) })
-	return s
+	node.t.Cleanup(func() { sub.Stop(nil) })
+	return sub
 }
 
 // mustSend sends the bodies in order and waits for the PubAck of each.
@@ -130,12 +130,12 @@ func numbers(from, to int) []string {
 // storeConsumerNames returns the names of the consumers of the STORE stream.
 func (node *testNode) storeConsumerNames() []string {
 	node.t.Helper()
-	s, err := node.js.Stream(node.t.Context(), "STORE")
+	st, err := node.js.Stream(node.t.Context(), "STORE")
 	if err != nil {
 		node.t.Fatal(err)
 	}
 	var names []string
-	list := s.ConsumerNames(node.t.Context())
+	list := st.ConsumerNames(node.t.Context())
 	for name := range list.Name() {
 		names = append(names, name)
 	}
@@ -178,11 +178,11 @@ func TestStoreSettings(t *testing.T) {
 		cfg.Store.MaxAge, cfg.Store.MaxBytes = 30*time.Second, 1<<20
 	})
 	node.mustSend("/topic-store/a/b", "x")
-	s, err := node.js.Stream(t.Context(), "STORE")
+	st, err := node.js.Stream(t.Context(), "STORE")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := s.CachedInfo().Config
+	c := st.CachedInfo().Config
 	if c.Retention != jetstream.LimitsPolicy || c.Discard != jetstream.DiscardOld || c.MaxAge != 30*time.Second || c.MaxBytes != 1<<20 ||
 		!slices.Equal(c.Subjects, []string{"stomp.store.>", "_natstomp.once.STORE.>"}) || c.Duplicates != 30*time.Second {
 		t.Errorf("got %+v", c)
@@ -195,16 +195,16 @@ func TestStoreDropsOldest(t *testing.T) {
 	for i := range 50 {
 		node.mustSend("/topic-store/a", fmt.Sprint(i, strings.Repeat(" x", 200)))
 	}
-	r := newFakeReader(100)
-	node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
-	_, first := r.next(t)
+	reader := newFakeReader(100)
+	node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
+	_, first := reader.next(t)
 	if strings.HasPrefix(first, "0 ") {
 		t.Error("the oldest message was not dropped")
 	}
 	last := first
 	poll.True(t, "the newest message", func() bool {
-		if len(r.received) > 0 {
-			_, last = r.next(t)
+		if len(reader.received) > 0 {
+			_, last = reader.next(t)
 		}
 		return strings.HasPrefix(last, "49 ")
 	})
@@ -217,11 +217,11 @@ func TestStoreSettingsAreUpdatedAtStartup(t *testing.T) {
 	srv := startNATS(t)
 	newNodeOn(t, srv, nil).mustSend("/topic-store/a", "x")
 	node := newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Store.MaxAge = time.Hour })
-	s, err := node.js.Stream(t.Context(), "STORE")
+	st, err := node.js.Stream(t.Context(), "STORE")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c := s.CachedInfo(); c.Config.MaxAge != time.Hour || c.State.Msgs != 1 {
+	if c := st.CachedInfo(); c.Config.MaxAge != time.Hour || c.State.Msgs != 1 {
 		t.Errorf("got max age %v and %d messages, want 1h and 1", c.Config.MaxAge, c.State.Msgs)
 	}
 }
@@ -237,9 +237,9 @@ func TestForeignStoreIsNotModified(t *testing.T) {
 		t.Errorf("got %v, want %v", err, bridge.ErrForeignStore)
 	}
 	newNodeOn(t, srv, nil).mustSend("/queue/fine", "x") // The foreign stream does not prevent a start.
-	s, err := node.js.Stream(t.Context(), "STORE")
-	if err != nil || !slices.Equal(s.CachedInfo().Config.Subjects, []string{"goods.>"}) {
-		t.Errorf("the stream was changed: %+v, %v", s.CachedInfo().Config, err)
+	st, err := node.js.Stream(t.Context(), "STORE")
+	if err != nil || !slices.Equal(st.CachedInfo().Config.Subjects, []string{"goods.>"}) {
+		t.Errorf("the stream was changed: %+v, %v", st.CachedInfo().Config, err)
 	}
 }
 
@@ -247,35 +247,35 @@ func TestReplayContinuesAfterConsumerLoss(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", numbers(0, 300)...)
-	r := newFakeReader(100)
-	s := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
-	r.expectBodies(t, numbers(0, 50)...)
+	reader := newFakeReader(100)
+	sub := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
+	reader.expectBodies(t, numbers(0, 50)...)
 	node.deleteOrderedConsumers()
-	r.expectBodies(t, numbers(50, 100)...)
+	reader.expectBodies(t, numbers(50, 100)...)
 	for i := 100; i < 300; i += 50 {
-		r.addCredit(50)
-		s.Wake()
-		r.expectBodies(t, numbers(i, i+50)...)
+		reader.addCredit(50)
+		sub.Wake()
+		reader.expectBodies(t, numbers(i, i+50)...)
 		node.deleteOrderedConsumers()
 	}
 	node.mustSend("/topic-store/a", "300")
-	r.addCredit(1)
-	s.Wake()
-	r.expectBodies(t, "300")
-	r.expectNoMore(t)
+	reader.addCredit(1)
+	sub.Wake()
+	reader.expectBodies(t, "300")
+	reader.expectNoMore(t)
 }
 
 func TestStoppingReplayDeletesConsumer(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", numbers(0, 10)...)
-	r := newFakeReader(10)
-	s := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
-	r.expectBodies(t, numbers(0, 10)...)
+	reader := newFakeReader(10)
+	sub := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
+	reader.expectBodies(t, numbers(0, 10)...)
 	if got := len(node.storeConsumerNames()); got != 1 {
 		t.Fatalf("consumers: got %d, want 1", got)
 	}
-	s.Stop(nil)
+	sub.Stop(nil)
 	poll.True(t, "the consumer is deleted", func() bool { return len(node.storeConsumerNames()) == 0 })
 }
 
@@ -286,8 +286,8 @@ func TestReplayFromNewMissesNoMessage(t *testing.T) {
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", "old")
 	for i := range 50 {
-		r := newFakeReader(10)
-		s := node.replay("/topic-store/a", stream.Start{}, r)
+		reader := newFakeReader(10)
+		sub := node.replay("/topic-store/a", stream.Start{}, reader)
 		if i%2 == 1 {
 			node.waitForStorePull()
 			node.deleteOrderedConsumers()
@@ -295,9 +295,9 @@ func TestReplayFromNewMissesNoMessage(t *testing.T) {
 		if _, err := node.js.Publish(t.Context(), "stomp.store.a", fmt.Append(nil, i)); err != nil {
 			t.Fatal(err)
 		}
-		r.expectBodies(t, fmt.Sprint(i))
-		s.Stop(nil)
-		r.expectNoMore(t)
+		reader.expectBodies(t, fmt.Sprint(i))
+		sub.Stop(nil)
+		reader.expectNoMore(t)
 	}
 }
 
@@ -311,12 +311,12 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 		}
 	}
 	for lostAt := range 4 {
-		r := newFakeReader(10 * lostAt)
-		s := node.replay("/topic-store/c/*", stream.Start{Kind: stream.StartLastPerChannel}, r)
+		reader := newFakeReader(10 * lostAt)
+		sub := node.replay("/topic-store/c/*", stream.Start{Kind: stream.StartLastPerChannel}, reader)
 		roundsByChannel := map[string]string{}
 		receive := func(n int) {
 			for range n {
-				_, body := r.next(t)
+				_, body := reader.next(t)
 				channel, round, _ := strings.Cut(body, "-")
 				roundsByChannel[channel] += " " + round
 			}
@@ -328,8 +328,8 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 			node.mustSend("/topic-store/c/39", "39-"+suffix)
 		}
 		node.deleteOrderedConsumers()
-		r.addCredit(1_000)
-		s.Wake()
+		reader.addCredit(1_000)
+		sub.Wake()
 		for !strings.HasSuffix(roundsByChannel["39"], "b") || len(roundsByChannel) < channels {
 			receive(1)
 		}
@@ -345,8 +345,8 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 				t.Errorf("lost after %d: channel %d: got%s, want%s", 10*lostAt, c, got, want)
 			}
 		}
-		s.Stop(nil)
-		r.expectNoMore(t)
+		sub.Stop(nil)
+		reader.expectNoMore(t)
 		node.mustSend("/topic-store/c/0", "0-2")
 		node.mustSend("/topic-store/c/39", "39-2")
 	}
@@ -359,16 +359,16 @@ func TestDeletedStoreIsRecreated(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", "w", "x")
-	r := newFakeReader(10)
-	s := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
-	r.expectBodies(t, "w", "x")
+	reader := newFakeReader(10)
+	sub := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
+	reader.expectBodies(t, "w", "x")
 	node.waitForStorePull()
 	if err := node.js.DeleteStream(t.Context(), "STORE"); err != nil {
 		t.Fatal(err)
 	}
 	node.mustSend("/topic-store/a", "y")
-	r.expectBodies(t, "y")
-	s.Stop(nil)
+	reader.expectBodies(t, "y")
+	sub.Stop(nil)
 	poll.Equal(t, "lost streams", func() (got, want any) { return node.Stats().LostStreams, uint64(1) })
 }
 
@@ -379,16 +379,16 @@ func TestStoreRecreatedDuringOutage(t *testing.T) {
 	srv := startExternalNATS(t)
 	node := newExternalNode(t, srv, withTopicStore)
 	node.testNode.mustSend("/topic-store/a", "v", "w")
-	r := newFakeReader(10)
-	node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
-	r.expectBodies(t, "v", "w")
+	reader := newFakeReader(10)
+	node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
+	reader.expectBodies(t, "v", "w")
 	node.proxy.Disconnect()
 	if err := node.js.DeleteStream(t.Context(), "STORE"); err != nil {
 		t.Fatal(err)
 	}
 	newExternalNode(t, srv, withTopicStore).testNode.mustSend("/topic-store/a", "x", "y", "z")
 	node.proxy.Restore()
-	r.expectBodies(t, "x", "y", "z")
+	reader.expectBodies(t, "x", "y", "z")
 }
 
 // TestReplayWaitsForCredit checks that no message is delivered without credit, and that none is lost while waiting.
@@ -396,16 +396,16 @@ func TestReplayWaitsForCredit(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/a", numbers(0, 20)...)
-	r := newFakeReader(5)
-	s := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, r)
-	r.expectBodies(t, numbers(0, 5)...)
+	reader := newFakeReader(5)
+	sub := node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
+	reader.expectBodies(t, numbers(0, 5)...)
 	poll.True(t, "the consumer has no open pull", func() bool {
 		names := node.storeConsumerNames()
 		c, err := node.js.Consumer(t.Context(), "STORE", names[0])
 		return err == nil && c.CachedInfo().NumWaiting == 0 && c.CachedInfo().Delivered.Consumer == 5
 	})
-	r.expectNoMore(t)
-	r.addCredit(100)
-	s.Wake()
-	r.expectBodies(t, numbers(5, 20)...)
+	reader.expectNoMore(t)
+	reader.addCredit(100)
+	sub.Wake()
+	reader.expectBodies(t, numbers(5, 20)...)
 }

@@ -31,11 +31,11 @@ func TestRequeuedLargeMessagesKeepOrder(t *testing.T) {
 			}
 			var s *stream.Subscription
 			for round := range 3 { // The first round has first deliveries, the other two have redeliveries.
-				c := newFakeConsumer(messages)
-				s = node.subscribe("/queue/full", c)
+				consumer := newFakeConsumer(messages)
+				s = node.subscribe("/queue/full", consumer)
 				var got []string
 				for range messages {
-					_, body := c.next(t)
+					_, body := consumer.next(t)
 					number, _, _ := strings.Cut(body, " ")
 					got = append(got, number)
 				}
@@ -45,8 +45,8 @@ func TestRequeuedLargeMessagesKeepOrder(t *testing.T) {
 						break
 					}
 				}
-				c.close()
-				s.Stop(c.takeUnacked)
+				consumer.close()
+				s.Stop(consumer.takeUnacked)
 			}
 		})
 	}

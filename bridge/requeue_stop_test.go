@@ -26,7 +26,7 @@ func TestStopDoesNotScanQueueForRequeuedMessages(t *testing.T) {
 	accepting := newFakeConsumer(prefetch)
 	acceptingSub := node.subscribe("/queue/shared", accepting)
 	rejecting := rejectingConsumer{newFakeConsumer(prefetch)}
-	s, err := node.SubscribeQueue(node.route("/queue/shared", router.Subscribe), message.View{Version: frame.V12}, prefetch, defaultHold, bridge.QueueOptions{}, rejecting)
+	sub, err := node.SubscribeQueue(node.route("/queue/shared", router.Subscribe), message.View{Version: frame.V12}, prefetch, defaultHold, bridge.QueueOptions{}, rejecting)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +63,7 @@ func TestStopDoesNotScanQueueForRequeuedMessages(t *testing.T) {
 		return c.CachedInfo().Delivered.Consumer
 	}
 	before := delivered()
-	node.ackAllAndStop(s, rejecting.fakeConsumer)
+	node.ackAllAndStop(sub, rejecting.fakeConsumer)
 	if fetched := delivered() - before; fetched > prefetch {
 		t.Errorf("stopping fetched and requeued %d messages, want at most %d", fetched, prefetch)
 	}

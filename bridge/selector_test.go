@@ -55,8 +55,8 @@ func (node *testNode) subscribeMany(destination string, count int, selectors ...
 		}
 		receiver := new(countingReceiver)
 		receivers = append(receivers, receiver)
-		s := node.SubscribeTopic(node.route(destination, router.Subscribe), "", view, receiver, func(err error) { confirmed <- err })
-		node.t.Cleanup(s.Close)
+		sub := node.SubscribeTopic(node.route(destination, router.Subscribe), "", view, receiver, func(err error) { confirmed <- err })
+		node.t.Cleanup(sub.Close)
 	}
 	for range count {
 		if err := awaitResult(node.t, "SubscribeTopic", confirmed); err != nil {
@@ -135,13 +135,13 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 	nodes := []*testNode{newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)}
 	var consumers []*fakeConsumer
 	for _, node := range nodes {
-		c := newFakeConsumer(matching)
-		s, err := node.subscribeWithSelector("n = 1", c)
+		consumer := newFakeConsumer(matching)
+		sub, err := node.subscribeWithSelector("n = 1", consumer)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer func() { s.Stop(c.takeUnacked) }()
-		consumers = append(consumers, c)
+		defer func() { sub.Stop(consumer.takeUnacked) }()
+		consumers = append(consumers, consumer)
 	}
 	for _, otherSelector := range []string{"n = 2", ""} {
 		if _, err := nodes[1].subscribeWithSelector(otherSelector, newFakeConsumer(1)); !errors.Is(err, bridge.ErrDurableSelector) {
@@ -192,15 +192,15 @@ func TestDurableSelectorSkipsWithoutUsingPrefetch(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c := newFakeConsumer(3)
+	consumer := newFakeConsumer(3)
 	start := time.Now()
-	s, err := node.subscribeWithSelector(fmt.Sprintf("n IN ('0', '%d', '%d')", messages/2, messages-1), c)
+	sub, err := node.subscribeWithSelector(fmt.Sprintf("n IN ('0', '%d', '%d')", messages/2, messages-1), consumer)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { s.Stop(c.takeUnacked) }()
-	c.expectBodies(t, "0", fmt.Sprint(messages/2), fmt.Sprint(messages-1))
+	defer func() { sub.Stop(consumer.takeUnacked) }()
+	consumer.expectBodies(t, "0", fmt.Sprint(messages/2), fmt.Sprint(messages-1))
 	t.Logf("%d messages, of which 3 matched, took %v", messages, time.Since(start))
-	node.ackAll(c)
+	node.ackAll(consumer)
 	node.waitUntilAllAcked()
 }

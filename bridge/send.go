@@ -99,7 +99,8 @@ func (o *SendOptions) expiresBeforeDue(now time.Time) bool {
 // natsMessage builds the NATS message that is stored for the SEND.
 func (s *Send) natsMessage(st *stream.Stream, subject string, now time.Time) *nats.Msg {
 	m := st.Message(subject, s.Carried(), s.Body)
-	if s.Options.Delay > 0 { // Remove the delay headers, so that a client that forwards the message does not delay it again.
+	// Remove the delay headers, so that a client that forwards the message does not delay it again.
+	if s.Options.Delay > 0 {
 		delete(m.Header, "x-delay")
 		delete(m.Header, "AMQ_SCHEDULED_DELAY")
 		message.Set(m, message.DueHeader, strconv.FormatInt(now.Add(s.Options.Delay+time.Millisecond-1).UnixMilli(), 10))
@@ -306,7 +307,7 @@ func (b *Bridge) target(route router.Route) (st *stream.Stream, subject string, 
 	if err != nil {
 		return nil, "", err
 	}
-	return q.Stream, q.subject, nil
+	return q.stream, q.subject, nil
 }
 
 // SameStream reports whether SENDs to the two routes are stored in the same stream.

@@ -93,11 +93,11 @@ func TestHeadersWithinLimitAreStored(t *testing.T) {
 		{"delayed", bridge.SendOptions{Delay: time.Millisecond, TTL: time.Minute, Identity: "me"}, 1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			c := newFakeConsumer(100)
-			s := node.subscribe(queue, c)
+			consumer := newFakeConsumer(100)
+			sub := node.subscribe(queue, consumer)
 			defer func() {
-				c.close()
-				s.Stop(c.takeUnacked)
+				consumer.close()
+				sub.Stop(consumer.takeUnacked)
 			}()
 			stored := 0
 			margin := sort.Search(4<<10, func(n int) bool { // Find the smallest accepted distance from the limit.
@@ -118,9 +118,9 @@ func TestHeadersWithinLimitAreStored(t *testing.T) {
 				t.Errorf("%d bytes below the limit are refused, want at most %d", margin-1, maxMargin)
 			}
 			for range stored {
-				c.next(t)
+				consumer.next(t)
 			}
-			node.ackAll(c)
+			node.ackAll(consumer)
 		})
 	}
 }

@@ -149,7 +149,8 @@ func (t *storedTopics) start(ctx context.Context) (err error) {
 
 func (t *storedTopics) stop() {
 	if t.changeSub != nil {
-		_ = t.changeSub.Unsubscribe() // This fails only if the connection is closed, which has ended the subscription too.
+		// This fails only if the connection is closed, which has ended the subscription too.
+		_ = t.changeSub.Unsubscribe()
 	}
 }
 
@@ -355,7 +356,8 @@ func (t *storedTopics) restoreSubjects(ctx context.Context, s *topicStream) erro
 // refresh reloads the index in the background and only logs errors. The next change, reconnect or SEND tries again.
 func (t *storedTopics) refresh() {
 	err := t.reloadIndex()
-	if err == nil && t.index.Load().hasMissingSubjects { // Recreate the stream now, to store messages of native publishers.
+	// Recreate the stream now, to store messages of native publishers.
+	if err == nil && t.index.Load().hasMissingSubjects {
 		var st *stream.Stream
 		if st, err = t.configured.open(); err == nil {
 			err = t.b.Streams.Retry(st.Ensure)

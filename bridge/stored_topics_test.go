@@ -39,8 +39,8 @@ func (c *bodyCounter) DeliverTopic(tail []byte, _ bool, _ string) bool {
 func (node *testNode) subscribeCounter(destination string) *bodyCounter {
 	node.t.Helper()
 	c, confirmed := &bodyCounter{counts: map[string]int{}}, make(chan error, 1)
-	s := node.SubscribeTopic(node.route(destination, router.Subscribe), "", message.View{Version: frame.V12}, c, func(err error) { confirmed <- err })
-	node.t.Cleanup(s.Close)
+	sub := node.SubscribeTopic(node.route(destination, router.Subscribe), "", message.View{Version: frame.V12}, c, func(err error) { confirmed <- err })
+	node.t.Cleanup(sub.Close)
 	if err := awaitResult(node.t, "SubscribeTopic", confirmed); err != nil {
 		node.t.Fatal(err)
 	}
@@ -50,14 +50,14 @@ func (node *testNode) subscribeCounter(destination string) *bodyCounter {
 // storedSubjects returns the sorted subjects of a stream, without natstomp's internal subjects.
 func (node *testNode) storedSubjects(stream string) []string {
 	node.t.Helper()
-	s, err := node.js.Stream(node.t.Context(), stream)
+	st, err := node.js.Stream(node.t.Context(), stream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil
 	}
 	if err != nil {
 		node.t.Fatal(err)
 	}
-	subjects := slices.DeleteFunc(s.CachedInfo().Config.Subjects, func(s string) bool { return strings.HasPrefix(s, "_natstomp.") })
+	subjects := slices.DeleteFunc(st.CachedInfo().Config.Subjects, func(s string) bool { return strings.HasPrefix(s, "_natstomp.") })
 	slices.Sort(subjects)
 	return subjects
 }
@@ -73,7 +73,7 @@ func TestSubjectsChangeUnderLoad(t *testing.T) {
 		topic := fmt.Sprintf("/topic/load%d", round)
 		narrow := newFakeConsumer(10 * publishers * perPublisher)
 		id := bridge.DurableID{Name: fmt.Sprint(round)}
-		s := node.subscribeDurable(topic+"/a", id, nil, narrow)
+		sub := node.subscribeDurable(topic+"/a", id, nil, narrow)
 		liveSubscriber := node.subscribeCounter(topic + "/a")
 		results := make(chan error, publishers*perPublisher)
 		var wg sync.WaitGroup
@@ -117,7 +117,7 @@ func TestSubjectsChangeUnderLoad(t *testing.T) {
 		for _, pair := range []struct {
 			c *fakeConsumer
 			s *stream.Subscription
-		}{{narrow, s}, {wide, wideSub}} {
+		}{{narrow, sub}, {wide, wideSub}} {
 			pair.c.close()
 			pair.s.Stop(pair.c.takeUnacked)
 		}
@@ -130,11 +130,11 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newTestNode(t, nil)
-	c := newFakeConsumer(1)
+	consumer := newFakeConsumer(1)
 	ids := map[string]bridge.DurableID{}
 	for _, destination := range []string{"/topic/a/b", "/topic/a/>", "/topic/c"} {
 		ids[destination] = bridge.DurableID{Name: destination}
-		node.subscribeDurable(destination, ids[destination], nil, c).Stop(c.takeUnacked)
+		node.subscribeDurable(destination, ids[destination], nil, consumer).Stop(consumer.takeUnacked)
 	}
 	if got, want := node.storedSubjects("DURABLE_TOPICS"), []string{"a.>", "c"}; !slices.Equal(got, want) {
 		t.Fatalf("got %q, want %q", got, want)
@@ -157,7 +157,8 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 			}
 		}
 	}()
-	liveSubscriber := node.subscribeCounter("/topic/c") // With a subscriber, a SEND that is not stored gets no response at all.
+	// With a subscriber, a SEND that is not stored gets no response at all.
+	liveSubscriber := node.subscribeCounter("/topic/c")
 	node.deleteDurable("/topic/c", ids["/topic/c"])
 	poll.Equal(t, "subjects", func() (got, want any) {
 		return strings.Join(node.storedSubjects("DURABLE_TOPICS"), " "), "a.>"
@@ -192,13 +193,13 @@ func TestNodesAddSubjectsConcurrently(t *testing.T) {
 		for i := range perNode {
 			want = append(want, fmt.Sprintf("n%d.t%d", nodeIndex, i))
 			wg.Go(func() {
-				c := newFakeConsumer(1)
-				s, err := node.trySubscribeDurable(fmt.Sprintf("/topic/n%d/t%d", nodeIndex, i), bridge.DurableID{Name: fmt.Sprint(nodeIndex, i)}, nil, c)
+				consumer := newFakeConsumer(1)
+				sub, err := node.trySubscribeDurable(fmt.Sprintf("/topic/n%d/t%d", nodeIndex, i), bridge.DurableID{Name: fmt.Sprint(nodeIndex, i)}, nil, consumer)
 				if err != nil {
 					t.Error(err)
 					return
 				}
-				s.Stop(c.takeUnacked)
+				sub.Stop(consumer.takeUnacked)
 			})
 		}
 	}
@@ -221,24 +222,24 @@ func TestDropsAreCounted(t *testing.T) {
 	node := newTestNode(t, func(cfg *bridge.Config) {
 		cfg.Store.MaxBytes, cfg.DropCheckInterval = 64<<10, shortInterval
 	})
-	c := newFakeConsumer(sent)
+	consumer := newFakeConsumer(sent)
 	id := bridge.DurableID{Name: "away"}
-	node.subscribeDurable("/topic/a", id, nil, c).Stop(c.takeUnacked)
+	node.subscribeDurable("/topic/a", id, nil, consumer).Stop(consumer.takeUnacked)
 	body := strings.Repeat("x", 1_000)
 	for range sent - 1 {
 		node.mustSend("/topic/a", body)
 	}
 	last := strings.Repeat("y", len(body))
 	node.mustSend("/topic/a", last)
-	s := node.subscribeDurable("/topic/a", id, nil, c)
+	sub := node.subscribeDurable("/topic/a", id, nil, consumer)
 	defer func() {
-		c.close()
-		s.Stop(c.takeUnacked)
+		consumer.close()
+		sub.Stop(consumer.takeUnacked)
 	}()
 	poll.Equal(t, "drops", func() (got, want any) { return node.Stats().DurableDrops > 0, true })
 	delivered := 0
 	for received := ""; received != last; delivered++ {
-		_, received = c.next(t)
+		_, received = consumer.next(t)
 	}
 	poll.Equal(t, "dropped and delivered", func() (got, want any) { return int(node.Stats().DurableDrops) + delivered, sent })
 	if delivered < 50 {
@@ -261,13 +262,13 @@ func TestConfiguredTopicsChange(t *testing.T) {
 		if got := node.storedSubjects("TOPICS"); !slices.Equal(got, tt.wantStored) {
 			t.Errorf("configured %q: got %q, want %q", tt.configured, got, tt.wantStored)
 		}
-		s := node.subscribeDurable("/topic/news/*", id, nil, c)
+		sub := node.subscribeDurable("/topic/news/*", id, nil, c)
 		if err := node.nc.Publish("news.eu", []byte("native")); err != nil {
 			t.Fatal(err)
 		}
 		c.expectBodies(t, "native")
 		node.ackAll(c)
-		s.Stop(c.takeUnacked)
+		sub.Stop(c.takeUnacked)
 		node.subscribeDurable("/topic/a/b", bridge.DurableID{Name: "other"}, nil, newFakeConsumer(1)).Stop(c.takeUnacked)
 		node.stop() // Otherwise this node would restore its own topics.
 	}
@@ -283,8 +284,8 @@ func TestTopicStopsBeingStoredDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
-	c := newFakeConsumer(1)
-	node.subscribeDurable("/topic/a", bridge.DurableID{Name: "n"}, nil, c).Stop(c.takeUnacked)
+	consumer := newFakeConsumer(1)
+	node.subscribeDurable("/topic/a", bridge.DurableID{Name: "n"}, nil, consumer).Stop(consumer.takeUnacked)
 	nativeSub, err := node.nc.SubscribeSync("a")
 	if err == nil {
 		err = node.nc.Flush()
@@ -316,8 +317,8 @@ func TestConfiguredTopicsSurviveStreamDeletion(t *testing.T) {
 	t.Parallel()
 	for name, triggerReload := range map[string]func(*testing.T, *testNode){
 		"for a durable subscription": func(_ *testing.T, node *testNode) {
-			c := newFakeConsumer(1)
-			node.subscribeDurable("/topic/other", bridge.DurableID{Name: "n"}, nil, c).Stop(c.takeUnacked)
+			consumer := newFakeConsumer(1)
+			node.subscribeDurable("/topic/other", bridge.DurableID{Name: "n"}, nil, consumer).Stop(consumer.takeUnacked)
 		},
 		"after an outage": func(t *testing.T, node *testNode) {
 			t.Helper()
@@ -364,9 +365,9 @@ func TestSubjectIsRemovedAfterNativeDeletion(t *testing.T) {
 				}
 			})
 			node.subscribeDurable("/topic/a", bridge.DurableID{Name: "n"}, nil, c).Stop(c.takeUnacked)
-			s, err := node.js.Stream(t.Context(), "DURABLE_TOPICS")
+			st, err := node.js.Stream(t.Context(), "DURABLE_TOPICS")
 			if err == nil {
-				err = s.DeleteConsumer(t.Context(), <-s.ConsumerNames(t.Context()).Name())
+				err = st.DeleteConsumer(t.Context(), <-st.ConsumerNames(t.Context()).Name())
 			}
 			if err != nil {
 				t.Fatal(err)

@@ -75,11 +75,11 @@ func (node *testNode) joinGroup(w *worker) *bridge.TopicSubscription {
 	node.t.Helper()
 	confirmed := make(chan error, 1)
 	view := message.View{Version: frame.V12, Destination: "/topic/work"}
-	s := node.SubscribeTopic(node.route("/topic/work", router.Subscribe), "workers", view, w, func(err error) { confirmed <- err })
+	sub := node.SubscribeTopic(node.route("/topic/work", router.Subscribe), "workers", view, w, func(err error) { confirmed <- err })
 	if err := awaitResult(node.t, "SubscribeTopic", confirmed); err != nil {
 		node.t.Fatal(err)
 	}
-	return s
+	return sub
 }
 
 // TestGroupChurn checks that each message is either delivered once or counted as dropped while members on two nodes
@@ -137,7 +137,7 @@ func TestLastMemberLeaves(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	tally := &groupTally{count: map[string]int{}}
-	s := node.joinGroup(tally.newWorker(1))
+	sub := node.joinGroup(tally.newWorker(1))
 	for i := range 100 {
 		if err := node.nc.Publish("work", fmt.Append(nil, i)); err != nil {
 			t.Fatal(err)
@@ -148,7 +148,7 @@ func TestLastMemberLeaves(t *testing.T) {
 	}
 	// The count is not exact, because NATS discards messages itself once the member has unsubscribed.
 	poll.Equal(t, "drops", func() (got, want any) { return node.Stats().GroupDrops > 0, true })
-	s.Close()
+	sub.Close()
 	if got := tally.sum(); got != 1 {
 		t.Errorf("got %d messages, want 1", got)
 	}

@@ -15,8 +15,8 @@ import (
 // makeTopicStored creates a durable subscription, which makes NATS store the topic.
 func (node *externalNode) makeTopicStored(topic string) {
 	node.t.Helper()
-	c := newFakeConsumer(1)
-	node.subscribeDurable(topic, bridge.DurableID{Name: topic}, nil, c).Stop(c.takeUnacked)
+	consumer := newFakeConsumer(1)
+	node.subscribeDurable(topic, bridge.DurableID{Name: topic}, nil, consumer).Stop(consumer.takeUnacked)
 }
 
 func withTopicStore(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }

@@ -44,8 +44,8 @@ type StoreConfig struct {
 
 // topicStream manages one of the streams that store topic messages: STORE, TOPICS or DURABLE_TOPICS.
 type topicStream struct {
-	b *Bridge
-	lazyCache[*stream.Stream]
+	b                  *Bridge
+	cache              lazyCache[*stream.Stream] // holds the stream once it has been opened
 	name               string
 	description        string
 	baseSubject        string // the subject that the stream always has
@@ -109,7 +109,7 @@ func (s *topicStream) recoverStream(ctx context.Context) error {
 
 // open returns the stream. The first call creates the stream or updates its settings.
 func (s *topicStream) open() (*stream.Stream, error) {
-	return s.get(s.name, func() (*stream.Stream, error) {
+	return s.cache.get(s.name, func() (*stream.Stream, error) {
 		st := stream.NewStream(s.b.Streams, s.name)
 		if s.hasDynamicSubjects {
 			st.SendAgainAs(markAsRepeat)
@@ -120,7 +120,8 @@ func (s *topicStream) open() (*stream.Stream, error) {
 			if err != nil || !s.hasDynamicSubjects || !opened.Swap(true) {
 				return err
 			}
-			return s.b.storedTopics.restoreSubjects(ctx, s) // A recreated stream may lack the subjects of pending publishes.
+			// A recreated stream may lack the subjects of pending publishes.
+			return s.b.storedTopics.restoreSubjects(ctx, s)
 		}
 		return st, s.b.Streams.Retry(st.Ensure)
 	})
@@ -155,7 +156,8 @@ func (s *topicStream) adoptStream(ctx context.Context, want jetstream.StreamConf
 	case !isOwned:
 		return fmt.Errorf("%w: %v", ErrForeignStore, have.Subjects)
 	case s.b.cfg.Broker.External():
-		return s.b.enableStreamFeatures(ctx, have, want.Subjects...) // The node that created the stream determines its limits.
+		// The node that created the stream determines its limits.
+		return s.b.enableStreamFeatures(ctx, have, want.Subjects...)
 	case !needsUpdate(have, want):
 		return nil
 	}

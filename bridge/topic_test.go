@@ -53,11 +53,11 @@ func (node *testNode) listen(destination, group string, v frame.Version, l *list
 	if route.Wildcard {
 		view.Destination = ""
 	}
-	s := node.SubscribeTopic(route, group, view, l, func(err error) { confirmed <- err })
+	sub := node.SubscribeTopic(route, group, view, l, func(err error) { confirmed <- err })
 	if err := awaitResult(node.t, "SubscribeTopic", confirmed); err != nil {
 		node.t.Fatal(err)
 	}
-	return s
+	return sub
 }
 
 func (node *testNode) publish(destination, body string, headers ...frame.Header) {
@@ -215,8 +215,8 @@ func (node *testNode) subscribeAndRoundTrip(body string) error {
 	}
 	l := newListener()
 	confirmed := make(chan error, 1)
-	s := node.SubscribeTopic(route, "", message.View{Version: frame.V12, Destination: "/topic/busy"}, l, func(err error) { confirmed <- err })
-	defer s.Close()
+	sub := node.SubscribeTopic(route, "", message.View{Version: frame.V12, Destination: "/topic/busy"}, l, func(err error) { confirmed <- err })
+	defer sub.Close()
 	if err := <-confirmed; err != nil {
 		return err
 	}

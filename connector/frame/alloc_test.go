@@ -9,13 +9,13 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-func TestDecodeAllocatesNothing(t *testing.T) {
+func TestDecodeDoesNotAllocate(t *testing.T) {
 	if tier.Race {
 		t.Skip("the race detector allocates")
 	}
 	for _, test := range []struct {
-		name   string
-		octets []byte
+		name  string
+		input []byte
 	}{
 		{"small", benchSend(16)},
 		{"256", benchSend(256)},
@@ -27,8 +27,8 @@ func TestDecodeAllocatesNothing(t *testing.T) {
 		{"mixed sizes", append(benchSend(10), append(benchSend(9000), "\n\nACK\nid:1\n\n\x00"...)...)},
 		{"64 headers, then few", []byte("SEND\n" + string(bytes.Repeat([]byte("a:1\n"), 64)) + "\n\x00ACK\nid:1\n\n\x00")},
 	} {
-		for _, chunk := range []int{100, 1000, 1 << 20} {
-			d := frame.NewDecoder(&counted{r: &endless{octets: test.octets}, n: chunk}, benchLimits)
+		for _, readSize := range []int{100, 1000, 1 << 20} {
+			d := frame.NewDecoder(&countingReader{r: &repeatReader{data: test.input}, maxReadSize: readSize}, benchLimits)
 			d.SetVersion(frame.V12)
 			var f frame.Frame
 			decode := func() {
@@ -36,17 +36,17 @@ func TestDecodeAllocatesNothing(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			for range 2000 { // The buffer reaches its size.
+			for range 2000 { // Let the buffer grow to its final size.
 				decode()
 			}
 			if got := testing.AllocsPerRun(1000, decode); got != 0 {
-				t.Errorf("%s in reads of %d: got %v allocations a frame, want 0", test.name, chunk, got)
+				t.Errorf("%s in reads of %d: got %v allocations per frame, want 0", test.name, readSize, got)
 			}
 		}
 	}
 }
 
-func TestAppendAllocatesNothing(t *testing.T) {
+func TestAppendDoesNotAllocate(t *testing.T) {
 	if tier.Race {
 		t.Skip("the race detector allocates")
 	}
@@ -73,7 +73,7 @@ func TestAppendAllocatesNothing(t *testing.T) {
 	}
 }
 
-func TestLookupAllocatesNothing(t *testing.T) {
+func TestLookupDoesNotAllocate(t *testing.T) {
 	if tier.Race {
 		t.Skip("the race detector allocates")
 	}

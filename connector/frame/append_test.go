@@ -10,13 +10,13 @@ import (
 func TestRepresentableAndAppendHeader(t *testing.T) {
 	for _, test := range []struct {
 		name, key, value string
-		want             [3]string // In 1.0, 1.1 and 1.2; empty: not representable.
+		want             [3]string // The header line in 1.0, 1.1 and 1.2, or "" if the header is not representable.
 	}{
 		{"plain", "a", "b", [3]string{"a:b", "a:b", "a:b"}},
 		{"empty value", "a", "", [3]string{"a:", "a:", "a:"}},
-		{"blanks", " a ", "\tb ", [3]string{" a :\tb ", " a :\tb ", " a :\tb "}},
-		{"octets above 127", "\xff", "é\x80", [3]string{"\xff:é\x80", "\xff:é\x80", "\xff:é\x80"}},
-		{"control octets", "\x01", "\x1b\x7f", [3]string{"\x01:\x1b\x7f", "\x01:\x1b\x7f", "\x01:\x1b\x7f"}},
+		{"whitespace", " a ", "\tb ", [3]string{" a :\tb ", " a :\tb ", " a :\tb "}},
+		{"bytes above 127", "\xff", "é\x80", [3]string{"\xff:é\x80", "\xff:é\x80", "\xff:é\x80"}},
+		{"control bytes", "\x01", "\x1b\x7f", [3]string{"\x01:\x1b\x7f", "\x01:\x1b\x7f", "\x01:\x1b\x7f"}},
 		{"colon in the value", "a", "b:c", [3]string{"a:b:c", `a:b\cc`, `a:b\cc`}},
 		{"colon in the name", "a:", "b", [3]string{"", `a\c:b`, `a\c:b`}},
 		{"backslash", `a\`, `\b\n`, [3]string{`a\:\b\n`, `a\\:\\b\\n`, `a\\:\\b\\n`}},
@@ -37,7 +37,7 @@ func TestRepresentableAndAppendHeader(t *testing.T) {
 				t.Errorf("%s in %v: got %q, want %q", test.name, v, got, want)
 			}
 			if got := string(frame.AppendHeader([]byte("start;"), v, []byte(test.key), []byte(test.value))); got != want {
-				t.Errorf("%s in %v, as octets: got %q, want %q", test.name, v, got, want)
+				t.Errorf("%s in %v, as []byte: got %q, want %q", test.name, v, got, want)
 			}
 			if got := frame.Representable(v, test.key, test.value); got != (test.want[i] != "") {
 				t.Errorf("%s in %v: got Representable %t, want %t", test.name, v, got, !got)
@@ -47,59 +47,60 @@ func TestRepresentableAndAppendHeader(t *testing.T) {
 }
 
 func TestAppend(t *testing.T) {
-	odd := headers("a:", "1", "b", "x\ny", "c", "x\rz", "d", `\:`, "", "e", "f", "\x00", "g", "2")
+	specialHeaders := headers("a:", "1", "b", "x\ny", "c", "x\rz", "d", `\:`, "", "e", "f", "\x00", "g", "2")
 	for _, test := range []struct {
 		name string
 		f    frame.Frame
-		want [3]string // In 1.0, 1.1 and 1.2.
+		want [3]string // The encoded frame in 1.0, 1.1 and 1.2.
 	}{
 		{
-			"odd headers",
-			frame.Frame{Command: frame.Receipt, Headers: odd},
+			"headers with special characters",
+			frame.Frame{Command: frame.Receipt, Headers: specialHeaders},
 			[3]string{
 				"RECEIPT\nd:\\:\ng:2\n\n\x00\n",
 				"RECEIPT\na\\c:1\nb:x\\ny\nd:\\\\\\c\ng:2\n\n\x00\n",
 				"RECEIPT\na\\c:1\nb:x\\ny\nc:x\\rz\nd:\\\\\\c\ng:2\n\n\x00\n",
 			},
 		},
-		{"CONNECT is not escaped", frame.Frame{Command: frame.Connect, Headers: odd}, same("CONNECT\nd:\\:\ng:2\n\n\x00\n")},
-		{"STOMP is not escaped", frame.Frame{Command: frame.Stomp, Headers: odd}, same("STOMP\nd:\\:\ng:2\n\n\x00\n")},
-		{"CONNECTED is not escaped", frame.Frame{Command: frame.Connected, Headers: odd}, same("CONNECTED\nd:\\:\ng:2\n\n\x00\n")},
-		{"MESSAGE with a body", frame.Frame{Command: frame.Message, Headers: headers("a", "1"), Body: []byte("x\x00\n")}, same("MESSAGE\na:1\ncontent-length:3\n\nx\x00\n\x00\n")},
-		{"MESSAGE without a body", frame.Frame{Command: frame.Message}, same("MESSAGE\ncontent-length:0\n\n\x00\n")},
-		{"ERROR without a body", frame.Frame{Command: frame.Error}, same("ERROR\ncontent-length:0\n\n\x00\n")},
-		{"SEND with a body", frame.Frame{Command: frame.Send, Body: []byte("x")}, same("SEND\ncontent-length:1\n\nx\x00\n")},
-		{"SEND without a body", frame.Frame{Command: frame.Send, Headers: headers("content-length", "9")}, same("SEND\n\n\x00\n")},
+		{"CONNECT is not escaped", frame.Frame{Command: frame.Connect, Headers: specialHeaders}, inAllVersions("CONNECT\nd:\\:\ng:2\n\n\x00\n")},
+		{"STOMP is not escaped", frame.Frame{Command: frame.Stomp, Headers: specialHeaders}, inAllVersions("STOMP\nd:\\:\ng:2\n\n\x00\n")},
+		{"CONNECTED is not escaped", frame.Frame{Command: frame.Connected, Headers: specialHeaders}, inAllVersions("CONNECTED\nd:\\:\ng:2\n\n\x00\n")},
+		{"MESSAGE with a body", frame.Frame{Command: frame.Message, Headers: headers("a", "1"), Body: []byte("x\x00\n")}, inAllVersions("MESSAGE\na:1\ncontent-length:3\n\nx\x00\n\x00\n")},
+		{"MESSAGE without a body", frame.Frame{Command: frame.Message}, inAllVersions("MESSAGE\ncontent-length:0\n\n\x00\n")},
+		{"ERROR without a body", frame.Frame{Command: frame.Error}, inAllVersions("ERROR\ncontent-length:0\n\n\x00\n")},
+		{"SEND with a body", frame.Frame{Command: frame.Send, Body: []byte("x")}, inAllVersions("SEND\ncontent-length:1\n\nx\x00\n")},
+		{"SEND without a body", frame.Frame{Command: frame.Send, Headers: headers("content-length", "9")}, inAllVersions("SEND\n\n\x00\n")},
 		{
 			"content-length is replaced",
 			frame.Frame{Command: frame.Message, Headers: headers("content-length", "9", "a", "1", "content-length", "8"), Body: []byte("x")},
-			same("MESSAGE\na:1\ncontent-length:1\n\nx\x00\n"),
+			inAllVersions("MESSAGE\na:1\ncontent-length:1\n\nx\x00\n"),
 		},
-		{"no body where none may be", frame.Frame{Command: frame.Ack, Headers: headers("content-length", "1"), Body: []byte("x")}, same("ACK\n\n\x00\n")},
-		{"repeated headers", frame.Frame{Command: frame.Ack, Headers: headers("a", "1", "a", "2")}, same("ACK\na:1\na:2\n\n\x00\n")},
-		{"unknown command", frame.Frame{Headers: headers("a", "1"), Body: []byte("x")}, same("")},
-		{"no command at all", frame.Frame{Command: 200}, same("")},
+		{"body of ACK is omitted", frame.Frame{Command: frame.Ack, Headers: headers("content-length", "1"), Body: []byte("x")}, inAllVersions("ACK\n\n\x00\n")},
+		{"repeated headers", frame.Frame{Command: frame.Ack, Headers: headers("a", "1", "a", "2")}, inAllVersions("ACK\na:1\na:2\n\n\x00\n")},
+		{"unknown command", frame.Frame{Headers: headers("a", "1"), Body: []byte("x")}, inAllVersions("")},
+		{"command out of range", frame.Frame{Command: 200}, inAllVersions("")},
 	} {
 		for i, v := range allVersions {
 			if got, want := string(frame.Append([]byte("start;"), v, &test.f)), "start;"+test.want[i]; got != want {
 				t.Errorf("%s in %v: got %q, want %q", test.name, v, got, want)
 			}
 		}
-		if got, want := string(frame.Append(nil, none, &test.f)), test.want[0]; got != want {
-			t.Errorf("%s before a version: got %q, want as in 1.0, %q", test.name, got, want)
+		if got, want := string(frame.Append(nil, noVersion, &test.f)), test.want[0]; got != want {
+			t.Errorf("%s without a version: got %q, want as in 1.0, %q", test.name, got, want)
 		}
 	}
 }
 
-func same(s string) [3]string { return [3]string{s, s, s} }
+func inAllVersions(s string) [3]string { return [3]string{s, s, s} }
 
-// TestAppendToFullSlice leaves out a header that moved the slice before it was found odd.
+// TestAppendToFullSlice checks that AppendHeader omits an unrepresentable header even if the slice was reallocated
+// before the offending byte was reached.
 func TestAppendToFullSlice(t *testing.T) {
-	for room := range 12 {
-		dst := append(make([]byte, 0, 2+room), "ab"...)
+	for spareCapacity := range 12 {
+		dst := append(make([]byte, 0, 2+spareCapacity), "ab"...)
 		got := frame.AppendHeader(dst, frame.V11, "name", "\n\n\n\r")
 		if !slices.Equal(got, []byte("ab")) {
-			t.Errorf("with room for %d: got %q, want %q", room, got, "ab")
+			t.Errorf("with room for %d: got %q, want %q", spareCapacity, got, "ab")
 		}
 	}
 }

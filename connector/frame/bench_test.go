@@ -9,25 +9,25 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// endless gives the same octets again and again, as much in one read as there is room for.
-type endless struct {
-	octets []byte
-	at     int
+// repeatReader repeats data forever. Each Read fills the whole buffer.
+type repeatReader struct {
+	data   []byte
+	offset int
 }
 
-func (r *endless) Read(p []byte) (int, error) {
+func (r *repeatReader) Read(p []byte) (int, error) {
 	n := 0
 	for n < len(p) {
-		c := copy(p[n:], r.octets[r.at:])
+		c := copy(p[n:], r.data[r.offset:])
 		n += c
-		r.at = (r.at + c) % len(r.octets)
+		r.offset = (r.offset + c) % len(r.data)
 	}
 	return n, nil
 }
 
-var _ io.Reader = (*endless)(nil)
+var _ io.Reader = (*repeatReader)(nil)
 
-// benchSend is a SEND with three headers and a body of n octets.
+// benchSend returns a SEND frame with three headers and a body of n bytes.
 func benchSend(n int) []byte {
 	return []byte("SEND\ndestination:/topic/orders.eu.berlin\ncontent-type:application/json\ncontent-length:" +
 		strconv.Itoa(n) + "\n\n" + string(bytes.Repeat([]byte("x"), n)) + "\x00\n")
@@ -35,8 +35,8 @@ func benchSend(n int) []byte {
 
 func BenchmarkDecode(b *testing.B) {
 	for _, bench := range []struct {
-		name   string
-		octets []byte
+		name  string
+		input []byte
 	}{
 		{"heartbeat-and-ack", []byte("\nACK\nid:m-1234567\n\n\x00\n")},
 		{"send-small", benchSend(16)},
@@ -46,15 +46,15 @@ func BenchmarkDecode(b *testing.B) {
 		{"send-256-without-length", bytes.Replace(benchSend(256), []byte("content-length:256"), []byte("priority:5"), 1)},
 	} {
 		b.Run(bench.name, func(b *testing.B) {
-			d := frame.NewDecoder(&endless{octets: bench.octets}, benchLimits)
+			d := frame.NewDecoder(&repeatReader{data: bench.input}, benchLimits)
 			d.SetVersion(frame.V12)
 			var f frame.Frame
-			for range 4096 { // The buffer reaches its size.
+			for range 4096 { // Let the buffer grow to its final size.
 				if err := d.Decode(&f); err != nil {
 					b.Fatal(err)
 				}
 			}
-			b.SetBytes(int64(len(bench.octets)))
+			b.SetBytes(int64(len(bench.input)))
 			b.ReportAllocs()
 			for b.Loop() {
 				if err := d.Decode(&f); err != nil {

@@ -6,85 +6,92 @@ import (
 )
 
 const (
-	minBuffer  = 4 << 10  // minBuffer is the size at the start and of an idle connection.
-	maxBuffer  = 64 << 10 // maxBuffer is the size up to which many small frames let it grow.
-	small      = 2 << 10  // small is the most octets of a read or a frame that counts as small.
-	smallReads = 8        // smallReads is the length of a run after which a buffer shrinks.
-	overRead   = 2 << 10  // overRead is the room behind the largest frame that may come.
+	minBufferSize      = 4 << 10  // The initial buffer size, and the size for an idle connection.
+	maxBulkBufferSize  = 64 << 10 // The size to which a stream of small frames can grow the buffer.
+	maxSmallSize       = 2 << 10  // A read or a frame of up to this many bytes counts as small.
+	smallReadsToShrink = 8        // The buffer shrinks after this many consecutive small reads.
+	bufferSlack        = 2 << 10  // Extra space beyond the largest size that the current frame can reach.
 
-	// maxEmptyReads is how often a reader may return neither octets nor an error.
+	// maxEmptyReads is the number of consecutive reads that may return neither data nor an error.
 	maxEmptyReads = 100
 )
 
-// Memory is what the reader of a [Decoder] may implement besides, to know of the memory that the decoder takes for what it reads.
+// MemoryLimiter is an optional interface of the reader passed to [NewDecoder]. It lets the reader track and limit the
+// size of the decoder's buffer.
 type Memory interface {
-	// Take is called before the decoder's buffer, which has 4 KiB at first, gets a size. frame is 0 where no frame needs it,
-	// else the size that the one which has come in part may need, as far as is known. Take may wait. An error of it ends
-	// decoding, as one of Read does.
-	Take(size, frame int) error
+	// Reserve is called before the decoder resizes its buffer to size bytes. The initial size, 4 KiB, is not reported.
+	// If a partly received frame needs the memory, frameSize is the size that the buffer may have to reach for that
+	// frame, as far as the decoder knows. Otherwise frameSize is 0. Reserve is also called after [ErrIdle], with the
+	// current size in both arguments, if a partly received frame keeps the buffer from shrinking.
+	//
+	// Reserve may block. If it returns an error, Decode fails with that error, as it does for a read error.
+	Take(size, frameSize int) error
 }
 
-// ErrIdle is what the reader of a [Decoder] may return when nothing has come for a while: the decoder gives back the memory that
-// it does not need for what it has, and reads again.
+// ErrIdle may be returned by the reader of a [Decoder] when no data has arrived for a while. The decoder then releases
+// spare buffer memory and reads again.
 var ErrIdle = errors.New("nothing to read for a while")
 
-// buffer holds the octets that were read and are not decoded yet. It grows by doubling in two
-// cases: up to maxBuffer when a read filled it and frames came out of it, so that the next
-// read brings more of them; and without that bound when one frame fills it whole. It shrinks to
-// maxBuffer at the first read after a frame larger than that, and to minBuffer after a run of
-// small reads into an empty buffer, heart-beats for one, without a frame that is not small.
+// buffer holds the bytes that have been read but not yet decoded.
+//
+// Its size doubles in two cases. If a read filled the buffer and yielded complete frames, it grows up to
+// maxBulkBufferSize, so that the next read returns more frames. If a single frame fills the buffer, it grows beyond
+// that size as needed.
+//
+// It shrinks to maxBulkBufferSize at the first read after a larger frame. It shrinks to minBufferSize after a series of
+// small reads into an empty buffer, such as heart-beats, unless a large frame interrupts the series.
 type buffer struct {
-	r      io.Reader
-	memory Memory // nil: nobody wants to know
-	data   []byte
+	r       io.Reader
+	limiter Memory // Nil if r does not implement MemoryLimiter.
+	data    []byte
 
-	start, end int // data[start:end] is not decoded yet.
+	start, end int // data[start:end] has not been decoded yet.
 
-	filled bool  // The last read left no room.
-	frames int   // Frames decoded since the last read.
-	run    int   // Small reads into an empty buffer in a row.
-	err    error // What the reader returned with its last octets.
+	lastReadFilled  bool  // The last read filled the buffer.
+	framesSinceRead int   // The number of frames decoded since the last read.
+	smallReadCount  int   // The number of consecutive small reads into an empty buffer.
+	pendingErr      error // An error that the reader returned together with data.
 }
 
-// fill reads once and appends to data[start:end]; it may move that to other memory. No more than
-// bound octets, counted from start, can belong to the frame at start, as far as is known.
-func (b *buffer) fill(bound int) error {
-	if b.err != nil {
-		return b.err
+// fill reads once and appends the result to data[start:end], which it may move. maxFrameSize is the largest size that
+// the frame at start can have, as far as the decoder knows.
+func (b *buffer) fill(maxFrameSize int) error {
+	if b.pendingErr != nil {
+		return b.pendingErr
 	}
-	if err := b.makeRoom(bound); err != nil {
+	if err := b.makeRoom(maxFrameSize); err != nil {
 		return err
 	}
 	for range maxEmptyReads {
 		n, err := b.r.Read(b.data[b.end:])
 		if errors.Is(err, ErrIdle) {
-			if err = b.settle(); err != nil {
+			if err = b.shrinkWhenIdle(); err != nil {
 				return err
 			}
 		}
 		if n == 0 && err == nil {
 			continue
 		}
-		if n > small {
-			b.run = 0
+		if n > maxSmallSize {
+			b.smallReadCount = 0
 		} else if b.end == 0 {
-			b.run++
+			b.smallReadCount++
 		}
 		b.end += n
-		b.filled = b.end == len(b.data)
-		b.frames = 0
+		b.lastReadFilled = b.end == len(b.data)
+		b.framesSinceRead = 0
 		if n == 0 {
 			return err
 		}
-		b.err = err // The octets come first.
+		b.pendingErr = err // Report the error after the data has been decoded.
 		return nil
 	}
 	return io.ErrNoProgress
 }
 
-// makeRoom leaves at least one octet free behind end.
-func (b *buffer) makeRoom(bound int) error {
-	size := b.size(bound)
+// makeRoom compacts or resizes the buffer so that at least one byte is free after end.
+func (b *buffer) makeRoom(maxFrameSize int) error {
+	size := b.nextSize(maxFrameSize)
 	if size == len(b.data) {
 		if b.start > 0 {
 			b.end = copy(b.data, b.data[b.start:b.end])
@@ -92,33 +99,34 @@ func (b *buffer) makeRoom(bound int) error {
 		}
 		return nil
 	}
-	frame := 0
-	if b.end-b.start == len(b.data) { // One frame fills it.
-		frame = max(size, bound+overRead)
+	frameSize := 0
+	if b.end-b.start == len(b.data) { // A single frame fills the buffer.
+		frameSize = max(size, maxFrameSize+bufferSlack)
 	}
-	return b.resize(size, frame)
+	return b.resize(size, frameSize)
 }
 
-// settle gives back what is not needed while nothing comes. A frame that has come in part keeps the rest.
-func (b *buffer) settle() error {
+// shrinkWhenIdle shrinks the buffer to minBufferSize. If the buffer holds a large partial frame, it keeps its size, and
+// the limiter is informed that the frame needs this memory.
+func (b *buffer) shrinkWhenIdle() error {
 	switch {
-	case len(b.data) == minBuffer:
+	case len(b.data) == minBufferSize:
 		return nil
-	case b.end-b.start <= small:
-		return b.resize(minBuffer, 0)
+	case b.end-b.start <= maxSmallSize:
+		return b.resize(minBufferSize, 0)
 	}
-	return b.take(len(b.data), len(b.data))
+	return b.reserve(len(b.data), len(b.data))
 }
 
-func (b *buffer) take(size, frame int) error {
-	if b.memory == nil {
+func (b *buffer) reserve(size, frameSize int) error {
+	if b.limiter == nil {
 		return nil
 	}
-	return b.memory.Take(size, frame)
+	return b.limiter.Take(size, frameSize)
 }
 
-func (b *buffer) resize(size, frame int) error {
-	if err := b.take(size, frame); err != nil {
+func (b *buffer) resize(size, frameSize int) error {
+	if err := b.reserve(size, frameSize); err != nil {
 		return err
 	}
 	data := make([]byte, size)
@@ -127,35 +135,35 @@ func (b *buffer) resize(size, frame int) error {
 	return nil
 }
 
-// size returns the length that data should have for the next read.
-func (b *buffer) size(bound int) int {
-	size, rest := len(b.data), b.end-b.start
+// nextSize returns the length that data should have for the next read.
+func (b *buffer) nextSize(maxFrameSize int) int {
+	size, buffered := len(b.data), b.end-b.start
 	switch {
-	case rest == size:
-		// A frame gets as much memory as octets of it came, not as it says will come.
-		return max(min(2*size, bound+overRead), size+1)
-	case size > maxBuffer && rest < maxBuffer:
-		return maxBuffer
-	case size < maxBuffer && b.filled && b.frames > 0:
-		return min(2*size, maxBuffer)
-	case size > minBuffer && size <= maxBuffer && b.run >= smallReads && rest <= small:
-		return minBuffer
+	case buffered == size:
+		// Grow with the bytes received, not with the declared content-length, which a peer could inflate.
+		return max(min(2*size, maxFrameSize+bufferSlack), size+1)
+	case size > maxBulkBufferSize && buffered < maxBulkBufferSize:
+		return maxBulkBufferSize
+	case size < maxBulkBufferSize && b.lastReadFilled && b.framesSinceRead > 0:
+		return min(2*size, maxBulkBufferSize)
+	case size > minBufferSize && size <= maxBulkBufferSize && b.smallReadCount >= smallReadsToShrink && buffered <= maxSmallSize:
+		return minBufferSize
 	default:
 		return size
 	}
 }
 
-// decoded moves start over a frame of n octets.
-func (b *buffer) decoded(n int) {
+// consumeFrame advances start past a decoded frame of n bytes.
+func (b *buffer) consumeFrame(n int) {
 	b.start += n
-	b.frames++
-	if n > small {
-		b.run = 0
+	b.framesSinceRead++
+	if n > maxSmallSize {
+		b.smallReadCount = 0
 	}
 }
 
-// skipLineEnds moves start over the LF and CRLF at it, as far as they are read.
-// STOMP 1.2, Augmented BNF: any number of EOLs may follow a frame; a heart-beat is one of them.
+// skipLineEnds advances start past any buffered LF and CRLF. Any number of line ends may follow a frame, and
+// heart-beats are line ends too (STOMP 1.2, "Augmented BNF").
 func (b *buffer) skipLineEnds() {
 	for b.start < b.end {
 		switch {

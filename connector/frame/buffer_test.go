@@ -12,99 +12,100 @@ import (
 
 const kib = 1 << 10
 
-// sendOf is a SEND with a sized body of n octets.
-func sendOf(n int) []byte {
+// sendFrame returns a SEND frame with a content-length header and a body of n bytes.
+func sendFrame(n int) []byte {
 	return []byte("SEND\ncontent-length:" + strconv.Itoa(n) + "\n\n" + strings.Repeat("b", n) + "\x00\n")
 }
 
-// source gives what it is told to, as much of it as there is room for, one piece a read.
-type source struct{ pieces }
+// queueReader is a chunkReader to which a test can add chunks while decoding.
+type queueReader struct{ chunkReader }
 
-func (s *source) add(octets []byte) { s.list = append(s.list, octets) }
+func (s *queueReader) add(chunk []byte) { s.chunks = append(s.chunks, chunk) }
 
-func decodeNext(t *testing.T, d *frame.Decoder, f *frame.Frame, body int) {
+func decodeNext(t *testing.T, d *frame.Decoder, f *frame.Frame, wantBodyLen int) {
 	t.Helper()
 	if err := d.Decode(f); err != nil {
 		t.Fatal(err)
 	}
-	if len(f.Body) != body {
-		t.Fatalf("got a body of %d octets, want %d", len(f.Body), body)
+	if len(f.Body) != wantBodyLen {
+		t.Fatalf("got a body of %d bytes, want %d", len(f.Body), wantBodyLen)
 	}
 }
 
 func TestBufferGrowsForBulkAndShrinksWhenIdle(t *testing.T) {
-	s := &source{}
+	s := &queueReader{}
 	d := frame.NewDecoder(s, frame.Limits{})
 	var f frame.Frame
 	if got := d.BufferSize(); got != 4*kib {
-		t.Errorf("at the start: got %d octets, want %d", got, 4*kib)
+		t.Errorf("at the start: got %d bytes, want %d", got, 4*kib)
 	}
-	s.add([]byte(strings.Repeat(string(sendOf(100)), 3000)))
+	s.add([]byte(strings.Repeat(string(sendFrame(100)), 3000)))
 	for range 3000 {
 		decodeNext(t, d, &f, 100)
 	}
 	if got := d.BufferSize(); got != 64*kib {
-		t.Errorf("after 400 KiB in full reads: got %d octets, want %d", got, 64*kib)
+		t.Errorf("after 400 KiB in full reads: got %d bytes, want %d", got, 64*kib)
 	}
 	for i := range 20 {
-		s.add(sendOf(10))
+		s.add(sendFrame(10))
 		decodeNext(t, d, &f, 10)
 		if got := d.BufferSize(); i < 5 && got != 64*kib {
-			t.Errorf("after %d small reads: got %d octets, want still %d", i+1, got, 64*kib)
+			t.Errorf("after %d small reads: got %d bytes, want still %d", i+1, got, 64*kib)
 		}
 	}
 	if got := d.BufferSize(); got != 4*kib {
-		t.Errorf("after 20 small reads: got %d octets, want %d", got, 4*kib)
+		t.Errorf("after 20 small reads: got %d bytes, want %d", got, 4*kib)
 	}
 }
 
 func TestBufferStaysSmallForSmallReads(t *testing.T) {
-	s := &source{}
+	s := &queueReader{}
 	d := frame.NewDecoder(s, frame.Limits{})
 	var f frame.Frame
 	for range 1000 {
-		s.add(sendOf(3000))
+		s.add(sendFrame(3000))
 		decodeNext(t, d, &f, 3000)
 	}
 	if got := d.BufferSize(); got != 4*kib {
-		t.Errorf("got %d octets, want %d", got, 4*kib)
+		t.Errorf("got %d bytes, want %d", got, 4*kib)
 	}
 }
 
 func TestBufferShrinksAfterALargeFrame(t *testing.T) {
-	s := &source{}
+	s := &queueReader{}
 	d := frame.NewDecoder(s, frame.Limits{})
 	var f frame.Frame
-	for _, large := range []int{100 * kib, 1 << 20, 3_333_333} {
-		s.add(sendOf(large))
-		decodeNext(t, d, &f, large)
-		if got := d.BufferSize(); got < large || got > large+8*kib {
-			t.Errorf("with a frame of %d: got %d octets, want little more than the frame", large, got)
+	for _, bodyLen := range []int{100 * kib, 1 << 20, 3_333_333} {
+		s.add(sendFrame(bodyLen))
+		decodeNext(t, d, &f, bodyLen)
+		if got := d.BufferSize(); got < bodyLen || got > bodyLen+8*kib {
+			t.Errorf("with a frame of %d: got %d bytes, want little more than the frame", bodyLen, got)
 		}
-		s.add(sendOf(10))
+		s.add(sendFrame(10))
 		decodeNext(t, d, &f, 10)
 		if got := d.BufferSize(); got > 64*kib {
-			t.Errorf("after a frame of %d: got %d octets, want at most %d", large, got, 64*kib)
+			t.Errorf("after a frame of %d: got %d bytes, want at most %d", bodyLen, got, 64*kib)
 		}
 	}
 	for range 10 {
 		s.add([]byte("\n"))
 	}
-	s.add(sendOf(10))
+	s.add(sendFrame(10))
 	decodeNext(t, d, &f, 10)
 	if got := d.BufferSize(); got != 4*kib {
-		t.Errorf("after heart-beats: got %d octets, want %d", got, 4*kib)
+		t.Errorf("after heart-beats: got %d bytes, want %d", got, 4*kib)
 	}
 }
 
-// TestBufferShrinksBeforeItWaits lets a decoder wait for the frame behind a large one.
-func TestBufferShrinksBeforeItWaits(t *testing.T) {
-	s := &source{}
+// TestBufferShrinksBeforeNextRead checks that the decoder releases the memory of a large frame before it blocks to read
+// the next frame.
+func TestBufferShrinksBeforeNextRead(t *testing.T) {
+	s := &queueReader{}
 	s.err = io.EOF
-	s.add(sendOf(1 << 20))
-	room := 0
+	s.add(sendFrame(1 << 20))
+	freeBytes := 0
 	d := frame.NewDecoder(readerFunc(func(p []byte) (int, error) {
-		room = len(p)
+		freeBytes = len(p)
 		return s.Read(p)
 	}), frame.Limits{})
 	var f frame.Frame
@@ -112,8 +113,8 @@ func TestBufferShrinksBeforeItWaits(t *testing.T) {
 	if err := d.Decode(&f); !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
-	if room > 64*kib || d.BufferSize() > 64*kib {
-		t.Errorf("waits with %d octets, %d of them free, want at most %d", d.BufferSize(), room, 64*kib)
+	if freeBytes > 64*kib || d.BufferSize() > 64*kib {
+		t.Errorf("waits with %d bytes, %d of them free, want at most %d", d.BufferSize(), freeBytes, 64*kib)
 	}
 }
 
@@ -121,8 +122,8 @@ type readerFunc func(p []byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-func TestHeaderRoomIsGivenBack(t *testing.T) {
-	s := &source{}
+func TestHeaderCapacityIsReleased(t *testing.T) {
+	s := &queueReader{}
 	d := frame.NewDecoder(s, frame.Limits{})
 	var f frame.Frame
 	s.add([]byte("SEND\n" + strings.Repeat("a:1\n", 5000) + "\n\x00"))
@@ -130,9 +131,9 @@ func TestHeaderRoomIsGivenBack(t *testing.T) {
 	if got := len(f.Headers); got != 5000 {
 		t.Fatalf("got %d headers, want 5000", got)
 	}
-	s.add(sendOf(1))
+	s.add(sendFrame(1))
 	decodeNext(t, d, &f, 1)
-	if got := d.HeaderRoom(); got > 64 {
-		t.Errorf("after 5000 headers: got room for %d, want at most 64", got)
+	if got := d.HeaderCapacity(); got > 64 {
+		t.Errorf("after 5000 headers: got capacity %d, want at most 64", got)
 	}
 }

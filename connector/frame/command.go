@@ -1,10 +1,10 @@
 package frame
 
-// Command is the command of a frame.
+// Command identifies the command of a frame, such as SEND.
 type Command uint8
 
-// The commands of the three versions; Stomp came with 1.1. Unknown is no command: a Decoder
-// refuses any other text with a [SyntaxError].
+// The commands of STOMP 1.0, 1.1 and 1.2. Stomp was added in 1.1. Unknown is the zero value and not a valid command. A
+// [Decoder] rejects unknown commands with a [SyntaxError].
 const (
 	Unknown Command = iota
 	Connect
@@ -43,7 +43,7 @@ var commandNames = [...]string{
 	Error:       "ERROR",
 }
 
-// String returns the command as it stands on the wire, and "unknown" for any other value.
+// String returns the command as it appears on the wire, or "unknown" if c is not a valid command.
 func (c Command) String() string {
 	if int(c) >= len(commandNames) {
 		c = Unknown
@@ -51,19 +51,18 @@ func (c Command) String() string {
 	return commandNames[c]
 }
 
-// hasBody reports whether a frame of this command may carry a body.
-// STOMP 1.2, Body: only SEND, MESSAGE and ERROR.
+// hasBody reports whether a frame with this command may have a body (STOMP 1.2, "Body").
 func (c Command) hasBody() bool {
 	return c == Send || c == Message || c == Error
 }
 
-// raw reports whether the headers of a frame of this command are never escaped.
-// STOMP 1.2, Value Encoding: CONNECT and CONNECTED; STOMP is another name of CONNECT.
-func (c Command) raw() bool {
+// hasRawHeaders reports whether the headers of this command are exempt from escaping. That applies to CONNECT, its
+// alias STOMP, and CONNECTED (STOMP 1.2, "Value Encoding").
+func (c Command) hasRawHeaders() bool {
 	return c == Connect || c == Stomp || c == Connected
 }
 
-// parseCommand returns Unknown for a line that is not exactly a command.
+// parseCommand returns the command that equals line exactly, or Unknown.
 func parseCommand(line []byte) Command {
 	switch string(line) {
 	case "CONNECT":

@@ -5,94 +5,95 @@ import (
 	"math"
 )
 
-// decodeHeader takes apart the header line at from, unescapes it in place and adds its span.
+// decodeHeader parses the header line at offsets from:to of the frame, unescapes it in place and appends it to d.spans.
 func (d *Decoder) decodeHeader(from, to int) error {
 	if len(d.spans) >= d.limits.Headers {
 		return &LimitError{Name: limitHeaders, Max: d.limits.Headers, Got: len(d.spans) + 1}
 	}
 	line := d.in.data[d.in.start+from : d.in.start+to]
-	// Many clients send raw colons in values, in all versions: the first one splits.
+	// Split at the first colon, because many clients send unescaped colons in values, in all versions.
 	colon := bytes.IndexByte(line, ':')
 	if colon <= 0 {
-		return d.lineError(line, colon)
+		return d.malformedHeaderError(line, colon)
 	}
-	s := span{name: from, nameEnd: from + colon, value: from + colon + 1, valueEnd: to}
-	if d.version >= V11 && !d.command.raw() {
+	s := headerSpan{nameStart: from, nameEnd: from + colon, valueStart: from + colon + 1, valueEnd: to}
+	if d.version >= V11 && !d.command.hasRawHeaders() {
 		if err := d.unescapeHeader(line, &s); err != nil {
 			return err
 		}
 	}
-	if d.length < 0 && string(line[:colon]) == nameContentLength {
-		d.length = len(d.spans)
+	if d.contentLengthIndex < 0 && string(line[:colon]) == headerContentLength {
+		d.contentLengthIndex = len(d.spans)
 	}
 	d.spans = append(d.spans, s)
 	return nil
 }
 
-// lineError is the fault of a header line whose first colon is at index colon, 0 or -1. What stands in
-// CONNECT and STOMP is not shown: it may be a part of a passcode.
-func (d *Decoder) lineError(line []byte, colon int) error {
-	shown := "a header line"
+// malformedHeaderError returns the error for a header line that has no name (colon is 0) or no colon (colon is -1). The
+// error does not quote lines of CONNECT and STOMP frames, because they may contain part of a passcode.
+func (d *Decoder) malformedHeaderError(line []byte, colon int) error {
+	description := "a header line"
 	if d.command != Connect && d.command != Stomp {
-		shown = "header line " + show(line)
+		description = "header line " + quoteInput(line)
 	}
 	if colon < 0 {
-		return syntaxErrorf("%s of %s has no colon", shown, d.command)
+		return syntaxErrorf("%s of %s has no colon", description, d.command)
 	}
-	return syntaxErrorf("%s of %s has no name", shown, d.command)
+	return syntaxErrorf("%s of %s has no name", description, d.command)
 }
 
-// unescapeHeader undoes the escapes of a header line in place and moves the ends of its span.
-func (d *Decoder) unescapeHeader(line []byte, s *span) error {
-	colon := s.nameEnd - s.name
-	// STOMP 1.2, Augmented BNF: a CR in a header is an escape or belongs to the line end.
+// unescapeHeader unescapes a header line in place and adjusts the end offsets in s.
+func (d *Decoder) unescapeHeader(line []byte, s *headerSpan) error {
+	colon := s.nameEnd - s.nameStart
+	// In STOMP 1.2, an unescaped CR is only allowed as part of a line end (see "Augmented BNF").
 	if d.version == V12 && bytes.IndexByte(line, '\r') >= 0 {
-		return syntaxErrorf("raw carriage return in header %s of %s", show(line[:colon]), d.command)
+		return syntaxErrorf("raw carriage return in header %s of %s", quoteInput(line[:colon]), d.command)
 	}
 	if bytes.IndexByte(line, '\\') < 0 {
 		return nil
 	}
-	if pair := undefinedEscape(line, d.version); pair != nil {
-		// STOMP 1.2, Value Encoding: undefined escapes are a fatal protocol error.
-		before := "the end of the line"
-		if len(pair) > 1 {
-			before = show(pair[1:])
+	if escape := findUndefinedEscape(line, d.version); escape != nil {
+		// An undefined escape sequence is a fatal protocol error (STOMP 1.2, "Value Encoding").
+		nextChar := "the end of the line"
+		if len(escape) > 1 {
+			nextChar = quoteInput(escape[1:])
 		}
 		return syntaxErrorf("undefined escape in header %s of %s, a backslash before %s; STOMP %s was agreed on",
-			show(line[:colon]), d.command, before, d.version)
+			quoteInput(line[:colon]), d.command, nextChar, d.version)
 	}
-	s.nameEnd = s.name + unescape(line[:colon])
-	s.valueEnd = s.value + unescape(line[colon+1:])
+	s.nameEnd = s.nameStart + unescape(line[:colon])
+	s.valueEnd = s.valueStart + unescape(line[colon+1:])
 	return nil
 }
 
-// dropBlanks moves the values of a 1.0 frame behind the blanks that follow the colon. The specification of 1.0 says nothing
-// of them, its clients write them, and other servers drop them; in later versions they are part of the value. A CONNECT
-// is of 1.0 if it names no version.
-func (d *Decoder) dropBlanks() {
+// trimLeadingSpaces removes the spaces after the colon from the header values of a STOMP 1.0 frame. The 1.0
+// specification does not mention such spaces, but 1.0 clients send them and other servers remove them. In later
+// versions they are part of the value. Before a version is set, a frame counts as 1.0 unless it has an accept-version
+// header.
+func (d *Decoder) trimLeadingSpaces() {
 	data := d.in.data[d.in.start:]
 	if d.version == 0 {
 		for _, s := range d.spans {
-			if string(data[s.name:s.nameEnd]) == "accept-version" {
+			if string(data[s.nameStart:s.nameEnd]) == "accept-version" {
 				return
 			}
 		}
 	}
 	for i := range d.spans {
 		s := &d.spans[i]
-		for s.value < s.valueEnd && data[s.value] == ' ' {
-			s.value++
+		for s.valueStart < s.valueEnd && data[s.valueStart] == ' ' {
+			s.valueStart++
 		}
 	}
 }
 
-// decodeBody reads what follows the blank line, up to the NUL.
+// decodeBody reads the rest of the frame after the blank line, including the NUL.
 func (d *Decoder) decodeBody() error {
 	switch {
 	case !d.command.hasBody():
-		return d.dropBody()
-	case d.length >= 0:
-		return d.sizedBody()
+		return d.discardBody()
+	case d.contentLengthIndex >= 0:
+		return d.decodeSizedBody()
 	}
 	nul, err := d.findNUL(d.limits.Body)
 	if err != nil {
@@ -105,9 +106,9 @@ func (d *Decoder) decodeBody() error {
 	return nil
 }
 
-// dropBody passes over what stands where a frame of this command has no body. Its content-length
-// is not looked at: some clients copy the one of a MESSAGE into their ACK.
-func (d *Decoder) dropBody() error {
+// discardBody skips to the NUL of a frame whose command does not allow a body. It ignores content-length, because some
+// clients copy that header from a MESSAGE into their ACK.
+func (d *Decoder) discardBody() error {
 	nul, err := d.findNUL(d.limits.HeaderLine)
 	if err != nil {
 		return err
@@ -119,19 +120,19 @@ func (d *Decoder) dropBody() error {
 	return nil
 }
 
-// sizedBody reads a body of as many octets as content-length says.
-func (d *Decoder) sizedBody() error {
-	s := d.spans[d.length]
-	value := d.in.data[d.in.start+s.value : d.in.start+s.valueEnd]
-	length, ok := parseLength(value)
+// decodeSizedBody reads a body whose length is given by the content-length header.
+func (d *Decoder) decodeSizedBody() error {
+	s := d.spans[d.contentLengthIndex]
+	value := d.in.data[d.in.start+s.valueStart : d.in.start+s.valueEnd]
+	length, ok := parseContentLength(value)
 	if !ok {
-		return syntaxErrorf("content-length %s of %s is not a number of octets", show(value), d.command)
+		return syntaxErrorf("content-length %s of %s is not a number of octets", quoteInput(value), d.command)
 	}
-	if length > maxLength {
+	if length > maxContentLength {
 		if d.limits.Body < unlimited {
 			return &LimitError{Name: limitBody, Max: d.limits.Body}
 		}
-		return syntaxErrorf("content-length %s of %s is too large", show(value), d.command)
+		return syntaxErrorf("content-length %s of %s is too large", quoteInput(value), d.command)
 	}
 	if length > d.limits.Body {
 		return &LimitError{Name: limitBody, Max: d.limits.Body, Got: length}
@@ -140,27 +141,28 @@ func (d *Decoder) sizedBody() error {
 	if end >= d.limits.Frame {
 		return &LimitError{Name: limitFrame, Max: d.limits.Frame, Got: end + 1}
 	}
-	if err := d.readTo(end + 1); err != nil {
+	if err := d.readAtLeast(end + 1); err != nil {
 		return err
 	}
-	if d.seen()[end] != 0 {
+	if d.buffered()[end] != 0 {
 		return syntaxErrorf("%s frame has no NUL after its body, its content-length of %d is wrong", d.command, length)
 	}
 	d.body.from, d.body.to, d.pos = d.pos, end, end+1
 	return nil
 }
 
-// maxLength is the largest content-length that is taken for a number where bodies have no limit.
-const maxLength = unlimited / 2
+// maxContentLength is the largest content-length that is accepted when the body size is unlimited.
+const maxContentLength = unlimited / 2
 
-// parseLength reads a content-length: digits only. One above maxLength comes back as math.MaxInt.
-func parseLength(value []byte) (int, bool) {
+// parseContentLength parses a content-length value, which must consist of digits. A value that is too large yields a
+// result above maxContentLength instead of overflowing.
+func parseContentLength(value []byte) (int, bool) {
 	n := 0
 	for _, c := range value {
 		if c < '0' || c > '9' {
 			return 0, false
 		}
-		if n > maxLength/10 {
+		if n > maxContentLength/10 {
 			n = math.MaxInt
 			continue
 		}

@@ -2,121 +2,122 @@ package frame
 
 import "io"
 
-// Decoder reads frames from a stream. It is not safe for concurrent use.
-//
-// Between two calls of Decode it keeps 4 KiB, up to 64 KiB while the peer sends in bulk, and more
-// only until the frame after a larger one. See [ErrIdle] for a peer that has stopped sending.
+// Its buffer is 4 KiB at first and grows to 64 KiB while the peer sends at a high rate. A larger frame grows the buffer
+// further, but only until the next frame is read. See [ErrIdle] for releasing memory when the peer stops sending.
 type Decoder struct {
 	in      buffer
 	version Version
-	limits  Limits // As given by Limits.bounded.
+	limits  Limits // Normalized by Limits.normalize.
 
-	// The frame at in.start as far as it is decoded; all positions are counted from there.
-	command Command
-	pos     int // The first octet not decoded yet; after a frame the one behind its NUL.
-	spans   []span
-	lines   int // The octets of the header lines so far.
-	length  int // The index in spans of the first content-length, or -1.
-	body    struct{ from, to int }
+	// The state of the frame that is being decoded. All offsets are relative to in.start.
+	command            Command
+	pos                int // The offset of the first byte not yet decoded. After a complete frame, it is just past the NUL.
+	spans              []headerSpan
+	headerBytes        int // The total length of the header lines decoded so far.
+	contentLengthIndex int // The index in spans of the first content-length header, or -1.
+	body               struct{ from, to int }
 
-	headers []Header // What spans stand for, as handed out.
-	err     error    // The fault that ended decoding.
+	headers []Header // The headers returned to the caller, built from spans.
+	err     error    // The error that stopped decoding.
 }
 
-// span is where one header's name and value are.
-type span struct{ name, nameEnd, value, valueEnd int }
+// headerSpan holds the start and end offsets of a header's name and value within the frame.
+type headerSpan struct{ nameStart, nameEnd, valueStart, valueEnd int }
 
-// NewDecoder returns a decoder of the frames in r, which may be a [Memory] too. It reads nothing yet.
+// NewDecoder returns a decoder that reads from r and enforces the limits l. If r implements [MemoryLimiter], the
+// decoder reports its buffer size to r. NewDecoder does not read from r.
 func NewDecoder(r io.Reader, l Limits) *Decoder {
-	memory, _ := r.(Memory)
-	return &Decoder{in: buffer{r: r, memory: memory, data: make([]byte, minBuffer)}, limits: l.bounded()}
+	limiter, _ := r.(Memory)
+	return &Decoder{in: buffer{r: r, limiter: limiter, data: make([]byte, minBufferSize)}, limits: l.normalize()}
 }
 
-// SetVersion makes the frames from the next Decode on follow the rules of v. Before the first call nothing is unescaped.
+// SetVersion sets the protocol version for subsequent calls to Decode. Until it is called, headers are not unescaped.
 func (d *Decoder) SetVersion(v Version) { d.version = v }
 
-// SetLimits sets the limits of the frames from the next Decode on.
-func (d *Decoder) SetLimits(l Limits) { d.limits = l.bounded() }
+// SetLimits replaces the limits for subsequent calls to Decode.
+func (d *Decoder) SetLimits(l Limits) { d.limits = l.normalize() }
 
-// Decode reads the next frame into f. What f points to belongs to the decoder and is valid until
-// the next call.
+// Decode reads the next frame into f. The headers and the body point into the decoder's buffer and are valid only until
+// the next call. Use [Frame.Clone] to retain them.
 //
-// It returns io.EOF if the stream ends between frames, io.ErrUnexpectedEOF if it ends inside one,
-// a *[SyntaxError], a *[LimitError], or the error of the reader. On an error f holds the command
-// and the headers decoded so far, without a body; every later call gives the same again. The headers of an unknown command
-// are read too once there is a version: its ERROR has to name the receipt.
+// Decode returns [io.EOF] if the stream ends between frames and [io.ErrUnexpectedEOF] if it ends inside a frame. Any
+// other error is a *[SyntaxError], a *[LimitError] or an error from the reader. Errors are permanent: later calls
+// return the same result.
+//
+// After an error, f holds the command and the headers decoded so far, and no body. Once a version has been set, Decode
+// also reads the headers of an unknown command, so that the caller's ERROR frame can include the receipt id.
 func (d *Decoder) Decode(f *Frame) error {
 	if d.err == nil {
 		d.reset()
-		f.Headers, f.Body = nil, nil // They must not keep the memory that the frame to come replaces.
-		d.err = d.decode()
+		f.Headers, f.Body = nil, nil // Drop references to the old buffer, so that it can be freed after a resize.
+		d.err = d.decodeFrame()
 	}
 	f.Command = d.command
-	f.Headers = d.takeHeaders()
+	f.Headers = d.buildHeaders()
 	f.Body = nil
 	if d.err != nil {
 		return d.err
 	}
 	b := d.in.data[d.in.start:d.in.end]
 	f.Body = b[d.body.from:d.body.to:d.body.to]
-	d.in.decoded(d.pos)
+	d.in.consumeFrame(d.pos)
 	d.in.skipLineEnds()
 	return nil
 }
 
-// keepHeaders is the number of headers that a decoder keeps room for.
-const keepHeaders = 64
+// maxRetainedHeaders is the largest header capacity that a decoder reuses for the next frame.
+const maxRetainedHeaders = 64
 
-// reset forgets the last frame.
+// reset clears the state of the previous frame.
 func (d *Decoder) reset() {
-	if cap(d.spans) > keepHeaders {
+	if cap(d.spans) > maxRetainedHeaders {
 		d.spans, d.headers = nil, nil
 	}
 	clear(d.headers)
-	d.command, d.pos, d.spans, d.lines, d.length = Unknown, 0, d.spans[:0], 0, -1
+	d.command, d.pos, d.spans, d.headerBytes, d.contentLengthIndex = Unknown, 0, d.spans[:0], 0, -1
 }
 
-// takeHeaders turns the spans into names and values without room to append over what stands
-// behind them.
-func (d *Decoder) takeHeaders() []Header {
+// buildHeaders converts the spans to headers. It limits the capacity of each name and value, so that appending to them
+// cannot overwrite the buffer.
+func (d *Decoder) buildHeaders() []Header {
 	h := d.headers[:0]
 	b := d.in.data[d.in.start:]
 	for i := range d.spans {
 		s := &d.spans[i]
-		h = append(h, Header{Name: b[s.name:s.nameEnd:s.nameEnd], Value: b[s.value:s.valueEnd:s.valueEnd]})
+		h = append(h, Header{Name: b[s.nameStart:s.nameEnd:s.nameEnd], Value: b[s.valueStart:s.valueEnd:s.valueEnd]})
 	}
 	d.headers = h
 	return h
 }
 
-// decode takes the frame at in.start apart.
-func (d *Decoder) decode() error {
+// decodeFrame parses the next frame.
+func (d *Decoder) decodeFrame() error {
 	if err := d.findFrame(); err != nil {
 		return err
 	}
-	fault := d.decodeCommand()
-	if fault != nil && d.pos == 0 {
-		return fault
+	firstErr := d.decodeCommand()
+	if firstErr != nil && d.pos == 0 {
+		return firstErr
 	}
-	if err := d.decodeHeaders(); fault == nil {
-		fault = err
+	if err := d.decodeHeaders(); firstErr == nil {
+		firstErr = err
 	}
-	if fault != nil {
-		return fault
+	if firstErr != nil {
+		return firstErr
 	}
 	return d.decodeBody()
 }
 
-// decodeHeaders reads up to the blank line.
+// decodeHeaders reads header lines up to and including the blank line.
 func (d *Decoder) decodeHeaders() error {
 	for {
-		from, to, err := d.headerLine()
+		from, to, err := d.readHeaderLine()
 		if err != nil {
 			return err
 		}
 		if from == to {
 			if d.version < V11 {
-				d.dropBlanks()
+				d.trimLeadingSpaces()
 			}
 			return nil
 		}

@@ -1,16 +1,13 @@
-// Package frame reads and writes STOMP frames in the versions 1.0, 1.1 and 1.2.
+// Package frame reads and writes frames of STOMP 1.0, 1.1 and 1.2.
 //
-// A [Decoder] cuts a stream of octets into frames, whatever the borders of the
-// reads are, and holds every limit before the memory it guards is taken. [Append]
-// and [AppendHeader] write frames into a buffer of the caller. Neither allocates per frame.
-// [Negotiate] and [ParseHeartbeat] read the two headers of CONNECT that decide how
-// the connection goes on.
+// A [Decoder] splits a byte stream into frames, regardless of where the reads begin and end. It checks each of its
+// [Limits] before it allocates the memory in question. [Append] and [AppendHeader] encode frames into a buffer supplied
+// by the caller. Neither decoding nor encoding allocates per frame. [Negotiate] and [ParseHeartbeat] parse the
+// accept-version and heart-beat headers of CONNECT.
 //
-// The specifications are https://stomp.github.io/stomp-specification-1.0.html and its
-// successors 1.1 and 1.2. Where real clients force a choice that the specifications leave open,
-// the comment at the place says which.
+// The specifications are at https://stomp.github.io/. Where they leave a choice open, the package accepts the input
+// that existing clients send.
 //
-// The package knows octets only. What a command means, which headers it must have and how a
-// fault is answered is decided by package connector; package bridge uses the package to build
-// MESSAGE frames. It imports nothing but the standard library.
+// The package only deals with syntax. Package connector defines the meaning of each command, its required headers and
+// the response to an error. This package imports only the standard library.
 package frame

@@ -2,49 +2,49 @@ package frame
 
 import "bytes"
 
-// bad marks an octet that a version has no form for.
-const bad = 0xff
+// unrepresentable marks a byte in an escapeTable that the version cannot encode.
+const unrepresentable = 0xff
 
-// table says for each octet of a header name or value how a version writes it: 0 as it is, bad
-// not at all, else as a backslash and that letter.
-type table [256]byte
+// escapeTable describes how a version encodes each byte of a header name or value. An entry is 0 if the byte is written
+// unchanged, unrepresentable if it cannot be written, and otherwise the letter that follows the backslash.
+type escapeTable [256]byte
 
-// STOMP 1.0 has no escapes, and a CR at the end of a value would read as part of the line end, so
-// CR and LF cannot be written. The colon of a name would end the name.
+// STOMP 1.0 has no escapes, so it cannot represent an LF, a colon in a name, or a CR, which would be read as part of
+// the line end if it were the last byte of a value.
 var (
-	names10  = table{0: bad, '\n': bad, '\r': bad, ':': bad}
-	values10 = table{0: bad, '\n': bad, '\r': bad}
+	nameEscapesV10  = escapeTable{0: unrepresentable, '\n': unrepresentable, '\r': unrepresentable, ':': unrepresentable}
+	valueEscapesV10 = escapeTable{0: unrepresentable, '\n': unrepresentable, '\r': unrepresentable}
 )
 
-// STOMP 1.1, Value Encoding: \n, \c and \\. A CR has no escape and is not written raw.
-var all11 = table{0: bad, '\r': bad, '\n': 'n', ':': 'c', '\\': '\\'}
+// STOMP 1.1 defines \n, \c and \\ (see "Value Encoding"). A CR has no escape and is never written unescaped.
+var escapesV11 = escapeTable{0: unrepresentable, '\r': unrepresentable, '\n': 'n', ':': 'c', '\\': '\\'}
 
-// STOMP 1.2, Value Encoding: \r, \n, \c and \\. NUL has no escape; a raw one would end the frame
-// for many receivers.
-var all12 = table{0: bad, '\r': 'r', '\n': 'n', ':': 'c', '\\': '\\'}
+// STOMP 1.2 defines \r, \n, \c and \\ (see "Value Encoding"). NUL has no escape, and many receivers would treat an
+// unescaped NUL as the end of the frame.
+var escapesV12 = escapeTable{0: unrepresentable, '\r': 'r', '\n': 'n', ':': 'c', '\\': '\\'}
 
-// tables returns how v writes names and values. The zero Version is written like V10.
-func (v Version) tables() (name, value *table) {
+// escapeTables returns the tables for header names and values in version v. The zero Version uses the tables of V10.
+func (v Version) escapeTables() (name, value *escapeTable) {
 	switch v {
 	case V11:
-		return &all11, &all11
+		return &escapesV11, &escapesV11
 	case V12:
-		return &all12, &all12
+		return &escapesV12, &escapesV12
 	default:
-		return &names10, &values10
+		return &nameEscapesV10, &valueEscapesV10
 	}
 }
 
-// appendEscaped appends s as t writes it, and reports false, with an unspecified part of s
-// appended, if t has no form for s.
-func appendEscaped[T ~string | ~[]byte](dst []byte, t *table, s T) ([]byte, bool) {
+// appendEscaped appends s, escaped according to t. If s is not representable, it returns false and may have appended a
+// prefix of s.
+func appendEscaped[T ~string | ~[]byte](dst []byte, t *escapeTable, s T) ([]byte, bool) {
 	from := 0
 	for i := range len(s) {
 		c := t[s[i]]
 		if c == 0 {
 			continue
 		}
-		if c == bad {
+		if c == unrepresentable {
 			return dst, false
 		}
 		dst = append(dst, s[from:i]...)
@@ -54,18 +54,18 @@ func appendEscaped[T ~string | ~[]byte](dst []byte, t *table, s T) ([]byte, bool
 	return append(dst, s[from:]...), true
 }
 
-func writable[T ~string | ~[]byte](t *table, s T) bool {
+func canEncode[T ~string | ~[]byte](t *escapeTable, s T) bool {
 	for i := range len(s) {
-		if t[s[i]] == bad {
+		if t[s[i]] == unrepresentable {
 			return false
 		}
 	}
 	return true
 }
 
-// escaped returns the octet that stands for a backslash and letter in v, V11 or V12, and whether
-// there is one.
-func (v Version) escaped(letter byte) (byte, bool) {
+// unescapeLetter returns the byte that a backslash followed by letter stands for, and whether v defines that escape. v
+// must be V11 or V12.
+func (v Version) unescapeLetter(letter byte) (byte, bool) {
 	switch letter {
 	case '\\':
 		return '\\', true
@@ -80,9 +80,9 @@ func (v Version) escaped(letter byte) (byte, bool) {
 	}
 }
 
-// undefinedEscape returns the first escape in b that v does not define, a backslash and the octet
-// behind it or a lone one at the end, and nil if there is none.
-func undefinedEscape(b []byte, v Version) []byte {
+// findUndefinedEscape returns the first escape sequence in b that v does not define, or nil if there is none. The
+// result is a backslash and the next byte, or only the backslash if it is the last byte of b.
+func findUndefinedEscape(b []byte, v Version) []byte {
 	for i := 0; i < len(b); i++ {
 		if b[i] != '\\' {
 			continue
@@ -90,7 +90,7 @@ func undefinedEscape(b []byte, v Version) []byte {
 		if i+1 == len(b) {
 			return b[i:]
 		}
-		if _, ok := v.escaped(b[i+1]); !ok {
+		if _, ok := v.unescapeLetter(b[i+1]); !ok {
 			return b[i : i+2]
 		}
 		i++
@@ -98,8 +98,7 @@ func undefinedEscape(b []byte, v Version) []byte {
 	return nil
 }
 
-// unescape undoes the escapes in b, all of them defined, inside b's own memory and returns how
-// many octets are left.
+// unescape unescapes b in place and returns the new length. All escape sequences in b must be valid.
 func unescape(b []byte) int {
 	first := bytes.IndexByte(b, '\\')
 	if first < 0 {
@@ -110,7 +109,7 @@ func unescape(b []byte) int {
 		c := b[r]
 		if c == '\\' {
 			r++
-			c, _ = V12.escaped(b[r])
+			c, _ = V12.unescapeLetter(b[r])
 		}
 		b[w] = c
 		w++

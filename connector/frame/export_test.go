@@ -1,7 +1,7 @@
 package frame
 
-// BufferSize returns the octets of memory that the decoder holds for input.
+// BufferSize returns the size of the decoder's input buffer in bytes.
 func (d *Decoder) BufferSize() int { return len(d.in.data) }
 
-// HeaderRoom returns for how many headers the decoder holds memory.
-func (d *Decoder) HeaderRoom() int { return cap(d.spans) }
+// HeaderCapacity returns the number of headers for which the decoder has memory allocated.
+func (d *Decoder) HeaderCapacity() int { return cap(d.spans) }

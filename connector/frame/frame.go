@@ -1,19 +1,19 @@
 package frame
 
-// Header is one header of a frame, without escapes.
+// Header is a frame header. Name and Value are unescaped.
 type Header struct{ Name, Value []byte }
 
-// Frame is one STOMP frame. A frame filled by [Decoder.Decode] points into the decoder's memory
-// and is valid until the next call; whoever keeps it longer takes a [Frame.Clone].
+// Frame is a STOMP frame. A frame filled in by [Decoder.Decode] points into the decoder's buffer and is valid only
+// until the next call to Decode. Use [Frame.Clone] to retain it.
 type Frame struct {
 	Command Command
-	Headers []Header // Headers has all headers in order, repeated ones included.
+	Headers []Header // Headers lists all headers in wire order, including repeated names.
 	Body    []byte
 }
 
-// Lookup returns the value of the first header with that name, as STOMP 1.2, Repeated Header
-// Entries, demands, and whether there is one. Names are case-sensitive. It does not allocate;
-// the value belongs to the frame.
+// Lookup returns the value of the first header with the given name and reports whether the header exists. The first
+// occurrence takes precedence (STOMP 1.2, "Repeated Header Entries"), and names are case-sensitive. Lookup does not
+// allocate: the value shares memory with the frame.
 func (f *Frame) Lookup(name string) ([]byte, bool) {
 	for i := range f.Headers {
 		if string(f.Headers[i].Name) == name {
@@ -23,29 +23,28 @@ func (f *Frame) Lookup(name string) ([]byte, bool) {
 	return nil, false
 }
 
-// Get returns the value of the first header with that name as a string of its own, and "" if
-// there is none.
+// Get is like [Frame.Lookup], but returns a copy of the value as a string, or "" if the header is missing.
 func (f *Frame) Get(name string) string {
 	value, _ := f.Lookup(name)
 	return string(value)
 }
 
-// Clone returns a copy of the frame that shares no memory with it.
+// Clone returns a deep copy of the frame.
 func (f *Frame) Clone() Frame {
 	size := len(f.Body)
 	for _, h := range f.Headers {
 		size += len(h.Name) + len(h.Value)
 	}
-	octets := make([]byte, 0, size)
-	keep := func(b []byte) []byte {
-		from := len(octets)
-		octets = append(octets, b...)
-		return octets[from:len(octets):len(octets)]
+	buf := make([]byte, 0, size)
+	copyToBuf := func(b []byte) []byte {
+		from := len(buf)
+		buf = append(buf, b...)
+		return buf[from:len(buf):len(buf)]
 	}
 	c := Frame{Command: f.Command, Headers: make([]Header, len(f.Headers))}
 	for i, h := range f.Headers {
-		c.Headers[i] = Header{Name: keep(h.Name), Value: keep(h.Value)}
+		c.Headers[i] = Header{Name: copyToBuf(h.Name), Value: copyToBuf(h.Value)}
 	}
-	c.Body = keep(f.Body)
+	c.Body = copyToBuf(f.Body)
 	return c
 }

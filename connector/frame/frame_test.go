@@ -36,7 +36,7 @@ func TestClone(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := f.Clone()
-	want := render(&f)
+	want := formatFrame(&f)
 	for _, h := range f.Headers {
 		clear(h.Name)
 		clear(h.Value)
@@ -46,16 +46,16 @@ func TestClone(t *testing.T) {
 	if err := d.Decode(&f); err != nil {
 		t.Fatal(err)
 	}
-	if got := render(&c); got != want {
+	if got := formatFrame(&c); got != want {
 		t.Errorf("after the next Decode: got %s, want %s", got, want)
 	}
 	_ = append(c.Headers[0].Name, "****"...)
 	_ = append(c.Headers[0].Value, "****"...)
-	if got := render(&c); got != want {
+	if got := formatFrame(&c); got != want {
 		t.Errorf("after appends to its slices: got %s, want %s", got, want)
 	}
 	empty := frame.Frame{Command: frame.Ack}
-	if got, want := render(new(empty.Clone())), `ACK{}""`; got != want {
+	if got, want := formatFrame(new(empty.Clone())), `ACK{}""`; got != want {
 		t.Errorf("without headers: got %s, want %s", got, want)
 	}
 }

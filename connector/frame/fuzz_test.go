@@ -14,8 +14,8 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// FuzzDecode asserts that cuts change nothing, that texts are safe, and that what was decoded is
-// read back after Append.
+// FuzzDecode checks that the result does not depend on read boundaries, that error messages are safe to send to a
+// client, and that decoded frames survive a round trip through Append.
 func FuzzDecode(f *testing.F) {
 	for _, s := range []string{
 		"CONNECT\r\naccept-version:1.2\r\npasscode:a\\tb\r\n\r\n\x00\r\n",
@@ -38,83 +38,83 @@ func FuzzDecode(f *testing.F) {
 			f.Add([]byte(s), v, v%2 == 0, uint64(len(s)))
 		}
 	}
-	f.Fuzz(func(t *testing.T, octets []byte, version byte, limited bool, seed uint64) {
+	f.Fuzz(func(t *testing.T, input []byte, version byte, limited bool, seed uint64) {
 		v := frame.Version(version % 4)
 		var limits frame.Limits
 		if limited {
 			limits = frame.Limits{Headers: 3, HeaderLine: 20, HeaderBytes: 30, Body: 40, Frame: 100}
 		}
-		got := decodeAll(v, limits, [][]byte{octets})
-		for _, list := range [][][]byte{octetByOctet(octets), randomCuts(rand.New(rand.NewPCG(seed, 0)), octets)} {
-			if cut := decodeAll(v, limits, list); cut.String() != got.String() {
-				t.Errorf("cut: got %v, want as read at once: %v", cut, got)
+		got := decodeAll(v, limits, [][]byte{input})
+		for _, chunks := range [][][]byte{splitIntoBytes(input), splitRandomly(rand.New(rand.NewPCG(seed, 0)), input)} {
+			if chunked := decodeAll(v, limits, chunks); chunked.String() != got.String() {
+				t.Errorf("in chunks: got %v, want the result of a single read: %v", chunked, got)
 			}
 		}
 		checkError(t, got.err, limited)
 		for _, f := range got.clones {
-			want := readBack(v, f)
-			back := decodeAll(v, frame.Limits{}, [][]byte{frame.Append(nil, v, &f)})
-			if !errors.Is(back.err, io.EOF) || !slices.Equal(back.frames, []string{render(&want)}) {
-				t.Errorf("read back: got %v, want %s", back, render(&want))
+			want := expectedRoundTrip(v, f)
+			roundTrip := decodeAll(v, frame.Limits{}, [][]byte{frame.Append(nil, v, &f)})
+			if !errors.Is(roundTrip.err, io.EOF) || !slices.Equal(roundTrip.frames, []string{formatFrame(&want)}) {
+				t.Errorf("round trip: got %v, want %s", roundTrip, formatFrame(&want))
 			}
 		}
 	})
 }
 
-// checkError asserts that err is one of those that Decode names, and fit for a client.
+// checkError checks that err is a documented error of Decode and that its message is safe to send to a client.
 func checkError(t *testing.T, err error, limited bool) {
 	t.Helper()
-	var syntax *frame.SyntaxError
-	var limit *frame.LimitError
+	var syntaxErr *frame.SyntaxError
+	var limitErr *frame.LimitError
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-	case errors.As(err, &syntax):
-		unsafe := func(r rune) bool { return r != ' ' && (!unicode.IsPrint(r) || r == unicode.ReplacementChar) }
-		if syntax.Text == "" || len(syntax.Text) > 400 || strings.ContainsFunc(syntax.Text, unsafe) {
-			t.Errorf("got text %q, want one that is safe and short", syntax.Text)
+	case errors.As(err, &syntaxErr):
+		isUnsafe := func(r rune) bool { return r != ' ' && (!unicode.IsPrint(r) || r == unicode.ReplacementChar) }
+		if syntaxErr.Text == "" || len(syntaxErr.Text) > 400 || strings.ContainsFunc(syntaxErr.Text, isUnsafe) {
+			t.Errorf("got text %q, want one that is safe and short", syntaxErr.Text)
 		}
-	case errors.As(err, &limit):
-		if !limited || limit.Max <= 0 || (limit.Got != 0 && limit.Got <= limit.Max) {
-			t.Errorf("got %+v, limited %t, want a limit that was set and exceeded", limit, limited)
+	case errors.As(err, &limitErr):
+		if !limited || limitErr.Max <= 0 || (limitErr.Got != 0 && limitErr.Got <= limitErr.Max) {
+			t.Errorf("got %+v, limited %t, want a limit that was set and exceeded", limitErr, limited)
 		}
 	default:
 		t.Errorf("got %v, want one of the package's errors", err)
 	}
 }
 
-// defined has the escapes by version, as the specifications list them.
-var defined = map[frame.Version]map[string]string{
+// specEscapes lists the escape sequences that each version of the specification defines.
+var specEscapes = map[frame.Version]map[string]string{
 	frame.V10: {},
 	frame.V11: {`\n`: "\n", `\c`: ":", `\\`: `\`},
 	frame.V12: {`\r`: "\r", `\n`: "\n", `\c`: ":", `\\`: `\`},
 }
 
-var pair = regexp.MustCompile(`(?s)\\.?`)
+var escapePattern = regexp.MustCompile(`(?s)\\.?`)
 
-// unescape is a second reading of the escapes, slow and plain.
-func unescape(v frame.Version, s string) (string, bool) {
+// referenceUnescape is a simple, slow implementation of unescaping against which the decoder is compared.
+func referenceUnescape(v frame.Version, s string) (string, bool) {
 	ok := true
 	if v == frame.V10 {
 		return s, true
 	}
-	plain := pair.ReplaceAllStringFunc(s, func(p string) string {
-		c, found := defined[v][p]
+	unescaped := escapePattern.ReplaceAllStringFunc(s, func(p string) string {
+		c, found := specEscapes[v][p]
 		ok = ok && found
 		return c
 	})
-	return plain, ok
+	return unescaped, ok
 }
 
-// behindBlanks is the value without the blanks that 1.0 drops.
-func behindBlanks(v frame.Version, value string) string {
+// trimForVersion removes the leading spaces of a header value if v is STOMP 1.0, as the decoder does.
+func trimForVersion(v frame.Version, value string) string {
 	if v == frame.V10 {
 		return strings.TrimLeft(value, " ")
 	}
 	return value
 }
 
-// FuzzEscape asserts that a header is read back if it is representable and left out if it
-// is not, and that unescaping does what a plain reading of the specifications does.
+// FuzzEscape checks that a representable header survives a round trip, that any other header is omitted, and that the
+// decoder agrees with referenceUnescape.
 func FuzzEscape(f *testing.F) {
 	for _, s := range []string{"plain", `\\`, `\n\c\r`, `\`, `a\`, `\d`, `\\n`, "a:b", "a\nb", "a\rb", "\x00", "\\\xff", `c\\d\c\\\n`, "é\\c"} {
 		f.Add(s, "value")
@@ -130,35 +130,35 @@ func FuzzEscape(f *testing.F) {
 				t.Errorf("%v: got Representable %t and line %q, want %t", v, got, line, representable)
 			}
 			if representable {
-				want := outcome{frames: []string{"RECEIPT{" + strconv.Quote(name) + ":" + strconv.Quote(behindBlanks(v, value)) + `}""`}, rest: `unknown{}""`, err: io.EOF}
+				want := decodeResult{frames: []string{"RECEIPT{" + strconv.Quote(name) + ":" + strconv.Quote(trimForVersion(v, value)) + `}""`}, partialFrame: `unknown{}""`, err: io.EOF}
 				if got := decodeAll(v, frame.Limits{}, [][]byte{[]byte("RECEIPT\n"), line, []byte("\n\x00")}); got.String() != want.String() {
 					t.Errorf("%v: got %v, want %v", v, got, want)
 				}
 			}
 			if raw := "x:" + value; !strings.ContainsAny(value, "\x00\n\r") {
-				plain, ok := unescape(v, behindBlanks(v, value))
+				unescaped, ok := referenceUnescape(v, trimForVersion(v, value))
 				d := frame.NewDecoder(strings.NewReader("RECEIPT\n"+raw+"\n\n\x00"), frame.Limits{})
 				d.SetVersion(v)
 				var f frame.Frame
 				err := d.Decode(&f)
-				if (err == nil) != ok || (ok && f.Get("x") != plain) {
-					t.Errorf("%v: line %q: got %q, %v, want %q, %t", v, raw, f.Get("x"), err, plain, ok)
+				if (err == nil) != ok || (ok && f.Get("x") != unescaped) {
+					t.Errorf("%v: line %q: got %q, %v, want %q, %t", v, raw, f.Get("x"), err, unescaped, ok)
 				}
 			}
 		}
 	})
 }
 
-var heartbeat = regexp.MustCompile(`^[ \t]*([0-9]{1,10})[ \t]*,[ \t]*([0-9]{1,10})[ \t]*$`)
+var heartbeatPattern = regexp.MustCompile(`^[ \t]*([0-9]{1,10})[ \t]*,[ \t]*([0-9]{1,10})[ \t]*$`)
 
-// FuzzHeartbeat compares with a reading by regular expression.
+// FuzzHeartbeat compares ParseHeartbeat with an implementation based on a regular expression.
 func FuzzHeartbeat(f *testing.F) {
 	for _, c := range heartbeatCases {
 		f.Add(c.value)
 	}
 	f.Fuzz(func(t *testing.T, value string) {
 		var want frame.Heartbeat
-		if m := heartbeat.FindStringSubmatch(value); m != nil {
+		if m := heartbeatPattern.FindStringSubmatch(value); m != nil {
 			out, outErr := strconv.ParseInt(m[1], 10, 32)
 			in, inErr := strconv.ParseInt(m[2], 10, 32)
 			if outErr == nil && inErr == nil {
@@ -171,27 +171,27 @@ func FuzzHeartbeat(f *testing.F) {
 	})
 }
 
-// FuzzNegotiate compares with a reading by regular expression.
+// FuzzNegotiate compares Negotiate with an implementation based on regular expressions.
 func FuzzNegotiate(f *testing.F) {
 	for _, c := range negotiateCases {
 		f.Add(c.value)
 	}
-	empty := regexp.MustCompile(`^[ \t,]*$`)
-	element := map[frame.Version]*regexp.Regexp{}
+	emptyListPattern := regexp.MustCompile(`^[ \t,]*$`)
+	versionPatterns := map[frame.Version]*regexp.Regexp{}
 	for _, v := range allVersions {
-		element[v] = regexp.MustCompile(`(^|,)[ \t]*` + regexp.QuoteMeta(v.String()) + `[ \t]*(,|$)`)
+		versionPatterns[v] = regexp.MustCompile(`(^|,)[ \t]*` + regexp.QuoteMeta(v.String()) + `[ \t]*(,|$)`)
 	}
 	f.Fuzz(func(t *testing.T, value string) {
-		want := none
+		want := noVersion
 		for _, v := range allVersions {
-			if element[v].MatchString(value) {
+			if versionPatterns[v].MatchString(value) {
 				want = v
 			}
 		}
-		if empty.MatchString(value) {
+		if emptyListPattern.MatchString(value) {
 			want = frame.V10
 		}
-		if got, ok := frame.Negotiate(value); got != want || ok != (want != none) {
+		if got, ok := frame.Negotiate(value); got != want || ok != (want != noVersion) {
 			t.Errorf("%q: got %v, %t, want %v", value, got, ok, want)
 		}
 	})

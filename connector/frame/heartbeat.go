@@ -5,30 +5,30 @@ import (
 	"strings"
 )
 
-// Heartbeat is the value of a heart-beat header, seen from the side that sent it. Both
-// figures are milliseconds, 0 means none.
+// Heartbeat is the value of a heart-beat header, from the point of view of the header's sender. Both intervals are in
+// milliseconds, and 0 disables heart-beats in that direction.
 type Heartbeat struct {
-	Out int // Out is the longest pause the sender promises between two of its own octets.
-	In  int // In is the longest pause the sender wishes to see from its peer.
+	Out int // Out is the interval at which the sender can send heart-beats.
+	In  int // In is the interval at which the sender wants to receive heart-beats.
 }
 
-// ParseHeartbeat reads the value of a heart-beat header: two decimal numbers joined by one comma,
-// without sign, each at most 2147483647; blanks around them are no fault. Anything else, the value
-// of a missing header included, counts as 0,0.
+// ParseHeartbeat parses the value of a heart-beat header: two unsigned decimal numbers of at most 2147483647, separated
+// by a comma. Spaces and tabs around the numbers are ignored. Any other value, including the empty string of a missing
+// header, yields the zero Heartbeat.
 func ParseHeartbeat(value string) Heartbeat {
-	before, after, _ := strings.Cut(value, ",")
-	out, ok := parseMilliseconds(before)
+	outText, inText, _ := strings.Cut(value, ",")
+	out, ok := parseMilliseconds(outText)
 	if !ok {
 		return Heartbeat{}
 	}
-	in, ok := parseMilliseconds(after)
+	in, ok := parseMilliseconds(inText)
 	if !ok {
 		return Heartbeat{}
 	}
 	return Heartbeat{Out: out, In: in}
 }
 
-// parseMilliseconds reads 1 to 10 digits and blanks around them.
+// parseMilliseconds parses 1 to 10 digits, ignoring surrounding spaces and tabs. The number must fit in an int32.
 func parseMilliseconds(s string) (int, bool) {
 	s = strings.Trim(s, " \t")
 	if len(s) == 0 || len(s) > len("2147483647") {

@@ -10,12 +10,12 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// none is a connection that has not agreed on a version.
-const none = frame.Version(0)
+// noVersion is the version of a connection before negotiation.
+const noVersion = frame.Version(0)
 
 var allVersions = []frame.Version{frame.V10, frame.V11, frame.V12}
 
-// headers makes headers of names and values in turn.
+// headers builds a header list from alternating names and values.
 func headers(namesAndValues ...string) []frame.Header {
 	var h []frame.Header
 	for i := 0; i < len(namesAndValues); i += 2 {
@@ -24,60 +24,60 @@ func headers(namesAndValues ...string) []frame.Header {
 	return h
 }
 
-// pieces gives one piece a read, then err.
-type pieces struct {
-	list [][]byte
-	err  error
+// chunkReader returns at most one chunk per Read, and err after the last chunk.
+type chunkReader struct {
+	chunks [][]byte
+	err    error
 }
 
-func (p *pieces) Read(b []byte) (int, error) {
-	if len(p.list) == 0 {
+func (p *chunkReader) Read(b []byte) (int, error) {
+	if len(p.chunks) == 0 {
 		return 0, p.err
 	}
-	n := copy(b, p.list[0])
-	if p.list[0] = p.list[0][n:]; len(p.list[0]) == 0 {
-		p.list = p.list[1:]
+	n := copy(b, p.chunks[0])
+	if p.chunks[0] = p.chunks[0][n:]; len(p.chunks[0]) == 0 {
+		p.chunks = p.chunks[1:]
 	}
 	return n, nil
 }
 
-// octetByOctet cuts into single octets.
-func octetByOctet(octets []byte) [][]byte {
-	return slices.Collect(slices.Chunk(octets, 1))
+// splitIntoBytes splits data into chunks of one byte.
+func splitIntoBytes(data []byte) [][]byte {
+	return slices.Collect(slices.Chunk(data, 1))
 }
 
-// outcome is all that a decoder made of some input.
-type outcome struct {
-	frames []string // As render gives them.
-	clones []frame.Frame
-	rest   string // What the frame held when decoding ended.
-	err    error
+// decodeResult is the result of decoding a whole input stream.
+type decodeResult struct {
+	frames       []string // The decoded frames, formatted by formatFrame.
+	clones       []frame.Frame
+	partialFrame string // The contents of the frame when Decode returned err.
+	err          error
 }
 
-func (o outcome) String() string {
-	return fmt.Sprintf("%s, then %s and %v", strings.Join(o.frames, " "), o.rest, o.err)
+func (r decodeResult) String() string {
+	return fmt.Sprintf("%s, then %s and %v", strings.Join(r.frames, " "), r.partialFrame, r.err)
 }
 
-// decodeAll decodes until an error.
-func decodeAll(v frame.Version, l frame.Limits, list [][]byte) outcome {
-	d := frame.NewDecoder(&pieces{list: list, err: io.EOF}, l)
-	if v != none {
+// decodeAll decodes frames from chunks until Decode returns an error.
+func decodeAll(v frame.Version, l frame.Limits, chunks [][]byte) decodeResult {
+	d := frame.NewDecoder(&chunkReader{chunks: chunks, err: io.EOF}, l)
+	if v != noVersion {
 		d.SetVersion(v)
 	}
-	var o outcome
+	var result decodeResult
 	var f frame.Frame
 	for {
-		if o.err = d.Decode(&f); o.err != nil {
-			o.rest = render(&f)
-			return o
+		if result.err = d.Decode(&f); result.err != nil {
+			result.partialFrame = formatFrame(&f)
+			return result
 		}
-		o.frames = append(o.frames, render(&f))
-		o.clones = append(o.clones, f.Clone())
+		result.frames = append(result.frames, formatFrame(&f))
+		result.clones = append(result.clones, f.Clone())
 	}
 }
 
-// render shows a frame as SEND{"name":"value"}"body".
-func render(f *frame.Frame) string {
+// formatFrame formats a frame as SEND{"name":"value"}"body".
+func formatFrame(f *frame.Frame) string {
 	var b strings.Builder
 	b.WriteString(f.Command.String())
 	b.WriteByte('{')
@@ -91,20 +91,20 @@ func render(f *frame.Frame) string {
 	return b.String()
 }
 
-// checkSplits decodes whole, octet by octet and cut in two at each place, and reports
-// outcomes that differ from the first.
-func checkSplits(t *testing.T, v frame.Version, l frame.Limits, octets []byte) outcome {
+// checkSplits decodes input in a single read, byte by byte, and split in two at every offset. It checks that all
+// results are equal and returns that result.
+func checkSplits(t *testing.T, v frame.Version, l frame.Limits, input []byte) decodeResult {
 	t.Helper()
-	want := decodeAll(v, l, [][]byte{octets})
-	compare := func(how string, list [][]byte) {
+	want := decodeAll(v, l, [][]byte{input})
+	compare := func(description string, chunks [][]byte) {
 		t.Helper()
-		if got := decodeAll(v, l, list); got.String() != want.String() {
-			t.Errorf("%s: got %v, want as read at once: %v", how, got, want)
+		if got := decodeAll(v, l, chunks); got.String() != want.String() {
+			t.Errorf("%s: got %v, want the result of a single read: %v", description, got, want)
 		}
 	}
-	compare("octet by octet", octetByOctet(octets))
-	for i := 1; i < len(octets); i++ {
-		compare(fmt.Sprintf("cut at %d", i), [][]byte{octets[:i], octets[i:]})
+	compare("byte by byte", splitIntoBytes(input))
+	for i := 1; i < len(input); i++ {
+		compare(fmt.Sprintf("cut at %d", i), [][]byte{input[:i], input[i:]})
 	}
 	return want
 }

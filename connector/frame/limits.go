@@ -5,25 +5,24 @@ import (
 	"math"
 )
 
-// Limits bounds what one frame may take; 0 means no bound. Lengths are octets as they stand on
-// the wire, escapes and all, without the end of the line.
+// Limits restricts the size of a single frame. A zero field means no limit. Lengths are in bytes as they appear on the
+// wire, before unescaping. The lengths of header lines exclude the line end.
 type Limits struct {
-	// Headers is the number of headers, repeated ones counted.
+	// Headers is the maximum number of headers, including repeated names.
 	Headers int
-	// HeaderLine is the length of one header line: name, colon and value. It is also the most
-	// octets that are read and dropped between the blank line and the NUL of a frame that may
-	// not carry a body.
+	// HeaderLine is the maximum length of a header line: name, colon and value. For a command that does not allow a
+	// body, it also limits the bytes that are discarded between the blank line and the NUL.
 	HeaderLine int
-	// HeaderBytes is the length of all header lines together.
+	// HeaderBytes is the maximum total length of all header lines.
 	HeaderBytes int
-	// Body is the length of the body.
+	// Body is the maximum length of the body.
 	Body int
-	// Frame is the length of the whole frame, NUL included. It is meant for the
-	// time before CONNECT.
+	// Frame is the maximum length of the whole frame, including the NUL. It is intended for connections that have not
+	// yet completed CONNECT.
 	Frame int
 }
 
-// The names of the limits in a [LimitError].
+// The values of [LimitError.Name].
 const (
 	limitHeaders     = "headers"
 	limitHeaderLine  = "header_line"
@@ -32,11 +31,11 @@ const (
 	limitFrame       = "frame_before_connect"
 )
 
-// unlimited is the bound that no length reaches; a few octets can be added to it.
+// unlimited is larger than any real length, but small enough that adding a few bytes to it cannot overflow.
 const unlimited = math.MaxInt / 2
 
-// bounded returns the limits with unlimited in the place of 0.
-func (l Limits) bounded() Limits {
+// normalize returns a copy of l in which zero, negative and oversized limits are replaced by unlimited.
+func (l Limits) normalize() Limits {
 	for _, p := range []*int{&l.Headers, &l.HeaderLine, &l.HeaderBytes, &l.Body, &l.Frame} {
 		if *p <= 0 || *p > unlimited {
 			*p = unlimited
@@ -45,22 +44,22 @@ func (l Limits) bounded() Limits {
 	return l
 }
 
-// LimitError says that a frame is larger than one of the [Limits] allows. It is found before the
-// octets in question are kept.
+// LimitError reports that a frame exceeds its [Limits]. The decoder detects this without buffering the rest of the
+// frame.
 type LimitError struct {
-	// Name is the limit as the configuration spells it: "headers", "header_line", "header_bytes",
-	// "body" or "frame_before_connect".
+	// Name is the name of the limit in the configuration: "headers", "header_line", "header_bytes", "body" or
+	// "frame_before_connect".
 	Name string
-	// Max is the limit: headers for "headers", octets for all others.
+	// Max is the value of the limit: a number of headers for "headers", and of bytes otherwise.
 	Max int
-	// Got is what the frame has, in the same unit; 0 if it is not known.
+	// Got is the frame's actual count or size in the same unit, or 0 if it is unknown.
 	Got int
-	// Bodiless is the command of a frame that carries no body, where the octets in question stand in the place of one;
-	// else Unknown.
+	// Bodiless is the frame's command if that command does not allow a body and the limit was exceeded by data after
+	// the headers. Otherwise it is [Unknown].
 	Bodiless Command
 }
 
-// Error returns a text that is safe for a client and names the limit.
+// Error returns a message that names the limit and is safe to send to a client.
 func (e *LimitError) Error() string {
 	unit := "octets"
 	if e.Name == limitHeaders {

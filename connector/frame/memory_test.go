@@ -10,99 +10,101 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// watched is a source that knows of the memory. It says that it is idle once, when it has nothing, and then ends.
-type watched struct {
-	source
-	idle    bool
-	takes   [][2]int // size and frame of each Take
-	refused error
+// limiterReader is a queueReader that implements MemoryLimiter. When its chunks run out, it returns ErrIdle once and
+// io.EOF after that.
+type limiterReader struct {
+	queueReader
+	reportedIdle bool
+	reservations [][2]int // The arguments of each call to Reserve.
+	reserveErr   error
 }
 
-func (w *watched) Read(p []byte) (int, error) {
-	if len(w.list) == 0 && !w.idle {
-		w.idle = true
+func (r *limiterReader) Read(p []byte) (int, error) {
+	if len(r.chunks) == 0 && !r.reportedIdle {
+		r.reportedIdle = true
 		return 0, frame.ErrIdle
 	}
-	w.err = io.EOF
-	return w.source.Read(p)
+	r.err = io.EOF
+	return r.queueReader.Read(p)
 }
 
-func (w *watched) Take(size, frame int) error {
-	w.takes = append(w.takes, [2]int{size, frame})
-	return w.refused
+func (r *limiterReader) Take(size, frameSize int) error {
+	r.reservations = append(r.reservations, [2]int{size, frameSize})
+	return r.reserveErr
 }
 
-func TestReaderKnowsOfTheMemory(t *testing.T) {
-	const large = 100 * kib
-	w := &watched{}
-	d := frame.NewDecoder(w, frame.Limits{})
+func TestDecoderReservesMemory(t *testing.T) {
+	const bodyLen = 100 * kib
+	reader := &limiterReader{}
+	d := frame.NewDecoder(reader, frame.Limits{})
 	var f frame.Frame
-	w.add(sendOf(large))
-	decodeNext(t, d, &f, large)
-	if len(w.takes) == 0 {
-		t.Fatal("nobody was told")
+	reader.add(sendFrame(bodyLen))
+	decodeNext(t, d, &f, bodyLen)
+	if len(reader.reservations) == 0 {
+		t.Fatal("the decoder reserved no memory")
 	}
-	for i, take := range w.takes {
-		if size, need := take[0], take[1]; need < large || need > large+3*kib || size != min(8*kib<<i, need) {
-			t.Errorf("got a buffer of %d octets for a frame of %d, want twice as much each time, for little more than %d", size, need, large)
+	for i, reservation := range reader.reservations {
+		if size, frameSize := reservation[0], reservation[1]; frameSize < bodyLen || frameSize > bodyLen+3*kib || size != min(8*kib<<i, frameSize) {
+			t.Errorf("got a buffer of %d bytes for a frame of %d, want twice as much each time, for little more than %d", size, frameSize, bodyLen)
 		}
 	}
-	w.takes = nil
-	w.add(sendOf(10))
+	reader.reservations = nil
+	reader.add(sendFrame(10))
 	decodeNext(t, d, &f, 10)
-	if want := [][2]int{{64 * kib, 0}}; !slices.Equal(w.takes, want) {
-		t.Errorf("after a large frame: got %v, want %v", w.takes, want)
+	if want := [][2]int{{64 * kib, 0}}; !slices.Equal(reader.reservations, want) {
+		t.Errorf("after a large frame: got %v, want %v", reader.reservations, want)
 	}
-	w.refused = errors.New("no memory")
-	w.add(sendOf(large))
-	if err := d.Decode(&f); !errors.Is(err, w.refused) {
-		t.Errorf("got %v, want %v", err, w.refused)
+	reader.reserveErr = errors.New("no memory")
+	reader.add(sendFrame(bodyLen))
+	if err := d.Decode(&f); !errors.Is(err, reader.reserveErr) {
+		t.Errorf("got %v, want %v", err, reader.reserveErr)
 	}
 }
 
-func TestBufferWhileNothingComes(t *testing.T) {
+func TestBufferSizeWhenIdle(t *testing.T) {
 	for _, test := range []struct {
-		name  string
-		begun int // octets of a frame that have come
-		takes [2]int
+		name            string
+		partialLen      int // The number of bytes of the next frame that arrive before the reader is idle.
+		wantReservation [2]int
 	}{
 		{"between frames", 0, [2]int{4 * kib, 0}},
-		{"within a small part", 1 * kib, [2]int{4 * kib, 0}},
-		{"within a large part", 10 * kib, [2]int{64 * kib, 64 * kib}},
+		{"small partial frame", 1 * kib, [2]int{4 * kib, 0}},
+		{"large partial frame", 10 * kib, [2]int{64 * kib, 64 * kib}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			w := &watched{}
-			w.add([]byte(strings.Repeat(string(sendOf(100)), 3000)))
-			d := frame.NewDecoder(w, frame.Limits{})
+			reader := &limiterReader{}
+			reader.add([]byte(strings.Repeat(string(sendFrame(100)), 3000)))
+			d := frame.NewDecoder(reader, frame.Limits{})
 			var f frame.Frame
 			for range 3000 {
 				decodeNext(t, d, &f, 100)
 			}
-			w.takes = nil
-			if test.begun > 0 {
-				w.add(sendOf(20 * kib)[:test.begun])
+			reader.reservations = nil
+			if test.partialLen > 0 {
+				reader.add(sendFrame(20 * kib)[:test.partialLen])
 			}
 			if err := d.Decode(&f); !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Fatal(err)
 			}
-			if want := [][2]int{test.takes}; !slices.Equal(w.takes, want) || d.BufferSize() != test.takes[0] {
-				t.Errorf("got %v and a buffer of %d octets, want %v", w.takes, d.BufferSize(), want)
+			if want := [][2]int{test.wantReservation}; !slices.Equal(reader.reservations, want) || d.BufferSize() != test.wantReservation[0] {
+				t.Errorf("got %v and a buffer of %d bytes, want %v", reader.reservations, d.BufferSize(), want)
 			}
 		})
 	}
 }
 
-// TestIdleLosesNothing has a decoder with a large buffer go on with a frame that stood still anywhere.
-func TestIdleLosesNothing(t *testing.T) {
-	bulk := []byte(strings.Repeat(string(sendOf(100)), 3000))
-	next := append(sendOf(3000), sendOf(500)...)
+// TestIdlePreservesPartialFrame checks that a frame is decoded correctly if the reader becomes idle in the middle of it
+// and the buffer shrinks.
+func TestIdlePreservesPartialFrame(t *testing.T) {
+	bulk := []byte(strings.Repeat(string(sendFrame(100)), 3000))
+	next := append(sendFrame(3000), sendFrame(500)...)
 	for cut := 1; cut < len(next); cut += 61 {
-		w := &watched{}
-		w.add(bulk)
+		reader := &limiterReader{}
+		reader.add(bulk)
 		r := readerFunc(func(p []byte) (int, error) {
-			n, err := w.Read(p)
+			n, err := reader.Read(p)
 			if errors.Is(err, frame.ErrIdle) {
-				w.add(next[cut:])
+				reader.add(next[cut:])
 			}
 			return n, err
 		})
@@ -111,10 +113,10 @@ func TestIdleLosesNothing(t *testing.T) {
 		for range 3000 {
 			decodeNext(t, d, &f, 100)
 		}
-		w.add(next[:cut])
+		reader.add(next[:cut])
 		decodeNext(t, d, &f, 3000)
 		if string(f.Body) != strings.Repeat("b", 3000) {
-			t.Fatalf("cut after %d octets: got another body", cut)
+			t.Fatalf("cut after %d bytes: got the wrong body", cut)
 		}
 		decodeNext(t, d, &f, 500)
 	}

@@ -11,10 +11,10 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// readBack is what a decoder in version v must make of f as Append writes it: the headers that v
-// can represent, a content-length where there is one to be, no body where none may be.
-func readBack(v frame.Version, f frame.Frame) frame.Frame {
-	trims := v < frame.V11
+// expectedRoundTrip returns the frame that results from encoding and decoding f in version v. Unrepresentable headers
+// are omitted, content-length is recomputed, and the body is omitted if the command does not allow it.
+func expectedRoundTrip(v frame.Version, f frame.Frame) frame.Frame {
+	trimsSpaces := v < frame.V11
 	switch f.Command {
 	case frame.Connect, frame.Stomp, frame.Connected:
 		v = frame.V10
@@ -22,7 +22,7 @@ func readBack(v frame.Version, f frame.Frame) frame.Frame {
 	want := frame.Frame{Command: f.Command}
 	for _, h := range f.Headers {
 		if string(h.Name) != "content-length" && frame.Representable(v, h.Name, h.Value) {
-			if trims {
+			if trimsSpaces {
 				h.Value = bytes.TrimLeft(h.Value, " ")
 			}
 			want.Headers = append(want.Headers, h)
@@ -36,19 +36,19 @@ func readBack(v frame.Version, f frame.Frame) frame.Frame {
 	return want
 }
 
-// randomOctets draws octets that matter to the codec more often than others.
-func randomOctets(rng *rand.Rand, most int) []byte {
-	const odd = "\\\\\\nrc::\n\r\x00 \t\xff\xc3"
-	b := make([]byte, rng.IntN(most+1))
-	plain := rng.IntN(2) == 0
+// randomBytes returns up to maxLen random bytes, biased towards bytes that have a special meaning in STOMP.
+func randomBytes(rng *rand.Rand, maxLen int) []byte {
+	const specialBytes = "\\\\\\nrc::\n\r\x00 \t\xff\xc3"
+	b := make([]byte, rng.IntN(maxLen+1))
+	lettersOnly := rng.IntN(2) == 0
 	for i := range b {
 		switch {
-		case plain:
+		case lettersOnly:
 			b[i] = 'a' + byte(rng.IntN(26))
 		case rng.IntN(3) == 0:
 			b[i] = byte(rng.IntN(256))
 		default:
-			b[i] = odd[rng.IntN(len(odd))]
+			b[i] = specialBytes[rng.IntN(len(specialBytes))]
 		}
 	}
 	return b
@@ -57,45 +57,45 @@ func randomOctets(rng *rand.Rand, most int) []byte {
 func randomFrame(rng *rand.Rand) frame.Frame {
 	f := frame.Frame{Command: frame.Connect + frame.Command(rng.IntN(int(frame.Error)))}
 	for range rng.IntN(6) {
-		f.Headers = append(f.Headers, frame.Header{Name: randomOctets(rng, 8), Value: randomOctets(rng, 20)})
+		f.Headers = append(f.Headers, frame.Header{Name: randomBytes(rng, 8), Value: randomBytes(rng, 20)})
 	}
-	f.Body = randomOctets(rng, 50)
+	f.Body = randomBytes(rng, 50)
 	if rng.IntN(50) == 0 {
-		f.Body = randomOctets(rng, 200_000)
+		f.Body = randomBytes(rng, 200_000)
 	}
 	return f
 }
 
-// randomCuts cuts octets into pieces of random lengths.
-func randomCuts(rng *rand.Rand, octets []byte) [][]byte {
-	var list [][]byte
-	for len(octets) > 0 {
-		n := 1 + rng.IntN(min(len(octets), 1<<rng.IntN(18)))
-		list = append(list, octets[:n])
-		octets = octets[n:]
+// splitRandomly splits data into chunks of random length.
+func splitRandomly(rng *rand.Rand, data []byte) [][]byte {
+	var chunks [][]byte
+	for len(data) > 0 {
+		n := 1 + rng.IntN(min(len(data), 1<<rng.IntN(18)))
+		chunks = append(chunks, data[:n])
+		data = data[n:]
 	}
-	return list
+	return chunks
 }
 
-func TestDecodeUndoesAppend(t *testing.T) {
-	for _, v := range append([]frame.Version{none}, allVersions...) {
+func TestAppendDecodeRoundTrip(t *testing.T) {
+	for _, v := range append([]frame.Version{noVersion}, allVersions...) {
 		t.Run(v.String(), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(uint64(v), 2026))
-			left, kept := 0, 0
+			generatedHeaders, encodedHeaders := 0, 0
 			for range 300 {
-				var octets []byte
+				var encoded []byte
 				var want []string
 				for range 1 + rng.IntN(10) {
 					f := randomFrame(rng)
-					octets = frame.Append(octets, v, &f)
-					back := readBack(v, f)
-					want = append(want, render(&back))
-					left += len(f.Headers)
-					kept += len(back.Headers)
+					encoded = frame.Append(encoded, v, &f)
+					expected := expectedRoundTrip(v, f)
+					want = append(want, formatFrame(&expected))
+					generatedHeaders += len(f.Headers)
+					encodedHeaders += len(expected.Headers)
 				}
-				got := decodeAll(v, frame.Limits{}, randomCuts(rng, octets))
+				got := decodeAll(v, frame.Limits{}, splitRandomly(rng, encoded))
 				if !errors.Is(got.err, io.EOF) || len(got.frames) != len(want) {
-					t.Fatalf("got %d frames and %v, want %d and %v, of %q", len(got.frames), got.err, len(want), io.EOF, octets)
+					t.Fatalf("got %d frames and %v, want %d and %v, of %q", len(got.frames), got.err, len(want), io.EOF, encoded)
 				}
 				for i := range want {
 					if got.frames[i] != want[i] {
@@ -103,8 +103,8 @@ func TestDecodeUndoesAppend(t *testing.T) {
 					}
 				}
 			}
-			if kept < left/4 {
-				t.Errorf("%d of %d headers were written, want enough for the test to mean something", kept, left)
+			if encodedHeaders < generatedHeaders/4 {
+				t.Errorf("%d of %d headers were written, want enough for the test to be meaningful", encodedHeaders, generatedHeaders)
 			}
 		})
 	}

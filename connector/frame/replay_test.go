@@ -14,19 +14,20 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// connection is what one client wrote on one connection, a piece for each read or WebSocket message.
+// connection holds the bytes that a client sent on one connection, with one chunk per read or WebSocket message.
 type connection [][]byte
 
-// captures reads testdata/c2s.tsv, recorded from real clients: name of the capture, seconds, kind,
-// number of octets, the octets as a Go string. A new CONNECT or STOMP begins a connection.
-func captures(t *testing.T) map[string][]connection {
+// loadCaptures reads testdata/c2s.tsv, which was recorded from real clients, and returns the connections by capture
+// name. The columns are the capture name, the time in seconds, the kind, the byte count and the bytes as a Go string
+// literal. Each CONNECT or STOMP frame starts a new connection.
+func loadCaptures(t *testing.T) map[string][]connection {
 	t.Helper()
 	file, err := os.Open("testdata/c2s.tsv")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	all := map[string][]connection{}
+	captures := map[string][]connection{}
 	lines := bufio.NewScanner(file)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
@@ -36,128 +37,127 @@ func captures(t *testing.T) map[string][]connection {
 		}
 		text, err := strconv.Unquote(fields[4])
 		if err != nil || strconv.Itoa(len(text)) != fields[3] {
-			t.Fatalf("%s: got %d octets, %v, want %s", fields[0], len(text), err, fields[3])
+			t.Fatalf("%s: got %d bytes, %v, want %s", fields[0], len(text), err, fields[3])
 		}
-		list := all[fields[0]]
-		if len(list) == 0 || strings.HasPrefix(text, "CONNECT\n") || strings.HasPrefix(text, "STOMP\n") {
-			list = append(list, nil)
+		connections := captures[fields[0]]
+		if len(connections) == 0 || strings.HasPrefix(text, "CONNECT\n") || strings.HasPrefix(text, "STOMP\n") {
+			connections = append(connections, nil)
 		}
-		list[len(list)-1] = append(list[len(list)-1], []byte(text))
-		all[fields[0]] = list
+		connections[len(connections)-1] = append(connections[len(connections)-1], []byte(text))
+		captures[fields[0]] = connections
 	}
 	if err := lines.Err(); err != nil {
 		t.Fatal(err)
 	}
-	return all
+	return captures
 }
 
-// defaultLimits are those of a server out of the box, after CONNECT.
+// defaultLimits are the server's default limits after CONNECT.
 var defaultLimits = frame.Limits{Headers: 64, HeaderLine: 32 << 10, HeaderBytes: 60 << 10, Body: 4 << 20}
 
-// serve decodes as a server does: smaller limits before CONNECT, then the version agreed on, or,
-// to look at the framing alone, none.
-func serve(t *testing.T, list [][]byte, negotiate bool) outcome {
+// decodeLikeServer decodes chunks with the limits that the server uses before and after CONNECT. If negotiate is false,
+// it does not set a version, so only the framing is tested.
+func decodeLikeServer(t *testing.T, chunks [][]byte, negotiate bool) decodeResult {
 	t.Helper()
 	limits := defaultLimits
 	limits.Frame = 32 << 10
-	d := frame.NewDecoder(&pieces{list: slices.Clone(list), err: io.EOF}, limits)
-	var o outcome
+	d := frame.NewDecoder(&chunkReader{chunks: slices.Clone(chunks), err: io.EOF}, limits)
+	var result decodeResult
 	var f frame.Frame
 	for {
-		if o.err = d.Decode(&f); o.err != nil {
-			o.rest = render(&f)
-			return o
+		if result.err = d.Decode(&f); result.err != nil {
+			result.partialFrame = formatFrame(&f)
+			return result
 		}
 		if f.Command == frame.Connect || f.Command == frame.Stomp {
 			v, ok := frame.Negotiate(f.Get("accept-version"))
-			if !ok || len(o.frames) > 0 {
-				t.Errorf("got %s as frame %d, want a version in common in the first", render(&f), len(o.frames))
+			if !ok || len(result.frames) > 0 {
+				t.Errorf("got %s as frame %d, want a version in common in the first", formatFrame(&f), len(result.frames))
 			}
 			if negotiate {
 				d.SetVersion(v)
 			}
 			d.SetLimits(defaultLimits)
 		}
-		o.frames = append(o.frames, render(&f))
-		o.clones = append(o.clones, f.Clone())
+		result.frames = append(result.frames, formatFrame(&f))
+		result.clones = append(result.clones, f.Clone())
 	}
 }
 
 const (
-	noColon   = `header line "f" of SEND has no colon`
-	undefined = `undefined escape in header "x-bs" of SEND, a backslash before "d"; STOMP `
+	noColonMessage        = `header line "f" of SEND has no colon`
+	undefinedEscapePrefix = `undefined escape in header "x-bs" of SEND, a backslash before "d"; STOMP `
 )
 
-// refused has the captures in which a SEND must be refused, and nothing before it: with the
-// framing alone, and with the version that was agreed on. Their clients write a header value with
-// a raw LF, or a raw backslash before it.
-var refused = map[string]struct{ framing, negotiated string }{
-	"gozirra-session":         {"", undefined + "1.1 was agreed on"},
-	"netstomp-1.2-session":    {noColon, noColon},
-	"netstomp-def-session":    {noColon, noColon},
-	"phpext-1.2-session-lf":   {noColon, undefined + "1.2 was agreed on"},
-	"phpext-def-session-nolf": {noColon, noColon},
-	"rubystomp-1.0-session":   {noColon, noColon},
-	"stompjs2-tcp-session":    {noColon, undefined + "1.1 was agreed on"},
-	"stomppy8-1.0-session":    {noColon, noColon},
-	"webstomp-ws-session":     {noColon, noColon},
-	"webstomp-ws-v12-session": {noColon, undefined + "1.2 was agreed on"},
+// wantCaptureErrors lists the captures that contain an invalid SEND frame, with the expected error without and with
+// version negotiation. These clients send a header value with an unescaped LF or backslash.
+var wantCaptureErrors = map[string]struct{ framing, negotiated string }{
+	"gozirra-session":         {"", undefinedEscapePrefix + "1.1 was agreed on"},
+	"netstomp-1.2-session":    {noColonMessage, noColonMessage},
+	"netstomp-def-session":    {noColonMessage, noColonMessage},
+	"phpext-1.2-session-lf":   {noColonMessage, undefinedEscapePrefix + "1.2 was agreed on"},
+	"phpext-def-session-nolf": {noColonMessage, noColonMessage},
+	"rubystomp-1.0-session":   {noColonMessage, noColonMessage},
+	"stompjs2-tcp-session":    {noColonMessage, undefinedEscapePrefix + "1.1 was agreed on"},
+	"stomppy8-1.0-session":    {noColonMessage, noColonMessage},
+	"webstomp-ws-session":     {noColonMessage, noColonMessage},
+	"webstomp-ws-v12-session": {noColonMessage, undefinedEscapePrefix + "1.2 was agreed on"},
 }
 
-// reconnecting lists the captures with several connections.
-var reconnecting = map[string]int{
+// wantConnectionCounts lists the captures that have more than one connection.
+var wantConnectionCounts = map[string]int{
 	"netstomp-error": 2, "rubystomp-error-reliable": 2, "stompjs7-ws-connect-refused": 5, "stompjs7-ws-error": 2,
 }
 
 func TestReplayOfRealClients(t *testing.T) {
-	all := captures(t)
-	if len(all) != 62 {
-		t.Errorf("got %d captures, want 62", len(all))
+	captures := loadCaptures(t)
+	if len(captures) != 62 {
+		t.Errorf("got %d captures, want 62", len(captures))
 	}
-	for name, list := range all {
+	for name, connections := range captures {
 		t.Run(name, func(t *testing.T) {
-			if got, want := len(list), max(1, reconnecting[name]); got != want {
+			if got, want := len(connections), max(1, wantConnectionCounts[name]); got != want {
 				t.Fatalf("got %d connections, want %d", got, want)
 			}
-			for _, c := range list {
-				checkReplay(t, c, false, refused[name].framing)
-				checkReplay(t, c, true, refused[name].negotiated)
+			for _, c := range connections {
+				checkReplay(t, c, false, wantCaptureErrors[name].framing)
+				checkReplay(t, c, true, wantCaptureErrors[name].negotiated)
 			}
 		})
 	}
 }
 
-// checkReplay decodes as it came, whole and octet by octet, and asserts how it ends: with a
-// SyntaxError of that text in a SEND, or, if it is empty, with every octet accounted for.
-func checkReplay(t *testing.T, c connection, negotiate bool, text string) {
+// checkReplay decodes c in its recorded chunks, in a single read and byte by byte. If wantErr is not empty, it expects
+// a SyntaxError with that text in a SEND frame. Otherwise it expects the whole input to be decoded.
+func checkReplay(t *testing.T, c connection, negotiate bool, wantErr string) {
 	t.Helper()
-	octets := bytes.Join(c, nil)
-	got := serve(t, c, negotiate)
-	for _, cut := range [][][]byte{{octets}, octetByOctet(octets)} {
-		if again := serve(t, cut, negotiate); again.String() != got.String() {
-			t.Errorf("in %d pieces: got %v, want as it came: %v", len(cut), again, got)
+	input := bytes.Join(c, nil)
+	got := decodeLikeServer(t, c, negotiate)
+	for _, chunks := range [][][]byte{{input}, splitIntoBytes(input)} {
+		if rechunked := decodeLikeServer(t, chunks, negotiate); rechunked.String() != got.String() {
+			t.Errorf("in %d chunks: got %v, want the result for the recorded chunks: %v", len(chunks), rechunked, got)
 		}
 	}
 	for _, f := range got.clones {
 		if f.Command == frame.Send && f.Get("destination") == "" {
-			t.Errorf("got %s, want a destination", render(&f))
+			t.Errorf("got %s, want a destination", formatFrame(&f))
 		}
 		if n, ok := f.Lookup("content-length"); ok && string(n) != strconv.Itoa(len(f.Body)) {
-			t.Errorf("got a body of %d octets, want %s", len(f.Body), n)
+			t.Errorf("got a body of %d bytes, want %s", len(f.Body), n)
 		}
 	}
-	if text != "" {
-		var syntax *frame.SyntaxError
-		if !errors.As(got.err, &syntax) || syntax.Text != text || !strings.HasPrefix(got.rest, "SEND{") {
-			t.Errorf("got %v, want %q in a SEND", got, text)
+	if wantErr != "" {
+		var syntaxErr *frame.SyntaxError
+		if !errors.As(got.err, &syntaxErr) || syntaxErr.Text != wantErr || !strings.HasPrefix(got.partialFrame, "SEND{") {
+			t.Errorf("got %v, want %q in a SEND", got, wantErr)
 		}
 		return
 	}
-	nuls := len(got.frames)
+	nulCount := len(got.frames)
 	for _, f := range got.clones {
-		nuls += bytes.Count(f.Body, []byte{0})
+		nulCount += bytes.Count(f.Body, []byte{0})
 	}
-	if want := bytes.Count(octets, []byte{0}); !errors.Is(got.err, io.EOF) || nuls != want {
-		t.Errorf("got %v after %d frames and NULs in bodies, want %v after %d", got.err, nuls, io.EOF, want)
+	if want := bytes.Count(input, []byte{0}); !errors.Is(got.err, io.EOF) || nulCount != want {
+		t.Errorf("got %v after %d frames and NULs in bodies, want %v after %d", got.err, nulCount, io.EOF, want)
 	}
 }

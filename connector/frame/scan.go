@@ -6,25 +6,25 @@ import (
 	"io"
 )
 
-// maxCommandLine is the longest command line that is waited for. No command is half as long.
+// maxCommandLine is the longest command line that the decoder reads. It is more than twice as long as any command.
 const maxCommandLine = 32
 
-// The functions of this file find the parts of a frame while its octets arrive. What they
-// find, faults included, depends on the octets alone and never on how reads cut them.
+// The functions in this file locate the parts of a frame as its bytes arrive. Their results, including errors, depend
+// only on the bytes and never on how the stream is split into reads.
 
-// findFrame moves in.start to the first octet of the next frame.
+// findFrame advances in.start to the first byte of the next frame.
 func (d *Decoder) findFrame() error {
 	for {
 		d.in.skipLineEnds()
-		rest := d.in.data[d.in.start:d.in.end]
-		if len(rest) > 0 && rest[0] != '\r' {
+		buffered := d.in.data[d.in.start:d.in.end]
+		if len(buffered) > 0 && buffered[0] != '\r' {
 			return nil
 		}
-		if len(rest) > 1 {
+		if len(buffered) > 1 {
 			return syntaxErrorf("carriage return without line feed between frames")
 		}
-		if err := d.in.fill(len(rest) + 1); err != nil {
-			if len(rest) > 0 && errors.Is(err, io.EOF) {
+		if err := d.in.fill(len(buffered) + 1); err != nil {
+			if len(buffered) > 0 && errors.Is(err, io.EOF) {
 				return io.ErrUnexpectedEOF
 			}
 			return err
@@ -32,8 +32,8 @@ func (d *Decoder) findFrame() error {
 	}
 }
 
-// seen returns the octets of the frame that are read, none above the limit of the frame.
-func (d *Decoder) seen() []byte {
+// buffered returns the bytes read since the start of the frame, truncated to the frame size limit.
+func (d *Decoder) buffered() []byte {
 	b := d.in.data[d.in.start:d.in.end]
 	if len(b) > d.limits.Frame {
 		b = b[:d.limits.Frame]
@@ -41,13 +41,13 @@ func (d *Decoder) seen() []byte {
 	return b
 }
 
-// more reads on after seen was not enough. No more than bound octets can belong to the
-// frame by what is known of it.
-func (d *Decoder) more(bound int) error {
+// readMore reads more of the current frame. maxFrameSize is the largest size that the frame can have, as far as the
+// caller knows.
+func (d *Decoder) readMore(maxFrameSize int) error {
 	if d.in.end-d.in.start >= d.limits.Frame {
 		return &LimitError{Name: limitFrame, Max: d.limits.Frame}
 	}
-	err := d.in.fill(min(bound, d.limits.Frame+1))
+	err := d.in.fill(min(maxFrameSize, d.limits.Frame+1))
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}
@@ -57,7 +57,7 @@ func (d *Decoder) more(bound int) error {
 // decodeCommand reads the command line.
 func (d *Decoder) decodeCommand() error {
 	for {
-		b := d.seen()
+		b := d.buffered()
 		line := b[:min(len(b), maxCommandLine+1)]
 		end := bytes.IndexByte(line, '\n')
 		if end >= 0 {
@@ -67,79 +67,80 @@ func (d *Decoder) decodeCommand() error {
 				return nil
 			}
 			if d.version != 0 {
-				d.pos = end + 1 // decode looks for the receipt then.
+				d.pos = end + 1 // A non-zero pos makes decodeFrame read the headers, to find the receipt.
 			}
 		}
 		if nul := bytes.IndexByte(line, 0); nul >= 0 || end >= 0 || len(line) > maxCommandLine {
 			return d.commandError(line, nul, end >= 0)
 		}
-		if err := d.more(maxCommandLine + 2); err != nil {
+		if err := d.readMore(maxCommandLine + 2); err != nil {
 			return err
 		}
 	}
 }
 
-// commandError is the fault of a command line: a NUL at index nul, if not negative, or else a whole
-// line that is no command, or the start of one that is too long.
-func (d *Decoder) commandError(line []byte, nul int, whole bool) error {
+// commandError returns the error for an invalid command line. nul is the index of a NUL in line, or -1. isComplete
+// reports whether the line end was found. If neither was found, the line is too long.
+func (d *Decoder) commandError(line []byte, nul int, isComplete bool) error {
 	switch {
 	case nul == 0:
 		return syntaxErrorf("NUL where a command should begin (an empty frame, or a PROXY protocol header, which is not expected here)")
 	case nul > 0:
-		return syntaxErrorf("frame ended inside its command line %s%s", show(line[:nul]), foreignHint(line[:nul]))
-	case whole:
-		return syntaxErrorf("unknown command %s%s", show(trimCR(line)), foreignHint(line))
+		return syntaxErrorf("frame ended inside its command line %s%s", quoteInput(line[:nul]), wrongProtocolHint(line[:nul]))
+	case isComplete:
+		return syntaxErrorf("unknown command %s%s", quoteInput(trimCR(line)), wrongProtocolHint(line))
 	default:
-		return syntaxErrorf("no command, the line %s is longer than %d octets%s", show(line), maxCommandLine, foreignHint(line))
+		return syntaxErrorf("no command, the line %s is longer than %d octets%s", quoteInput(line), maxCommandLine, wrongProtocolHint(line))
 	}
 }
 
-// headerLine reads one line of the headers and returns where it is, without its end; an empty one
-// is the blank line behind them.
-func (d *Decoder) headerLine() (from, to int, err error) {
+// readHeaderLine reads a header line and returns its offsets, excluding the line end. For the blank line that ends the
+// headers, from equals to.
+func (d *Decoder) readHeaderLine() (from, to int, err error) {
 	for scanned := d.pos; ; {
-		b := d.seen()
+		b := d.buffered()
 		end := bytes.IndexByte(b[scanned:], '\n')
-		whole := end >= 0
-		if whole {
+		isComplete := end >= 0
+		if isComplete {
 			end += scanned
 		} else {
 			end = len(b)
 		}
 		line := b[d.pos:end]
-		limit := min(d.limits.HeaderLine, d.limits.HeaderBytes-d.lines)
+		limit := min(d.limits.HeaderLine, d.limits.HeaderBytes-d.headerBytes)
 		if bytes.IndexByte(b[min(scanned, d.pos+limit):min(end, d.pos+limit)], 0) >= 0 {
 			return 0, 0, syntaxErrorf("%s frame ended inside its headers, before a blank line", d.command)
 		}
-		if whole {
+		if isComplete {
 			line = trimCR(line)
 		}
 		switch {
-		case len(line) > limit && (whole || len(line) > limit+1 || line[limit] != '\r'):
-			return 0, 0, d.lineTooLong(limit)
-		case whole:
+		case len(line) > limit && (isComplete || len(line) > limit+1 || line[limit] != '\r'):
+			return 0, 0, d.lineTooLongError(limit)
+		case isComplete:
 			from, d.pos = d.pos, end+1
-			d.lines += len(line)
+			d.headerBytes += len(line)
 			return from, from + len(line), nil
 		}
 		scanned = end
-		// A quarter of the decoded lines on top lets the buffer grow by a factor, not line by line.
-		if err := d.more(d.pos + min(d.pos/4+limit, d.limits.HeaderBytes-d.lines) + len("\r\n")); err != nil {
+		// Adding a quarter of the bytes decoded so far makes the buffer grow geometrically, not line by line.
+		if err := d.readMore(d.pos + min(d.pos/4+limit, d.limits.HeaderBytes-d.headerBytes) + len("\r\n")); err != nil {
 			return 0, 0, err
 		}
 	}
 }
 
-// lineTooLong is the fault of a header line that is longer than limit, the smaller of the two that hold for it.
-func (d *Decoder) lineTooLong(limit int) error {
+// lineTooLongError returns the error for a header line that exceeds limit, which is the smaller of Limits.HeaderLine
+// and the remainder of Limits.HeaderBytes.
+func (d *Decoder) lineTooLongError(limit int) error {
 	if limit < d.limits.HeaderLine {
 		return &LimitError{Name: limitHeaderBytes, Max: d.limits.HeaderBytes}
 	}
 	return &LimitError{Name: limitHeaderLine, Max: limit}
 }
 
-// trimCR removes the CR that is part of the line end. STOMP knows CRLF since 1.2, but clients write it in all versions,
-// and other servers take it.
+// trimCR removes the CR of a CRLF line end. Only STOMP 1.2 allows CRLF, but clients send it in all versions and other
+// servers accept it.
 func trimCR(line []byte) []byte {
 	if n := len(line); n > 0 && line[n-1] == '\r' {
 		return line[:n-1]
@@ -147,21 +148,20 @@ func trimCR(line []byte) []byte {
 	return line
 }
 
-// readTo reads until the frame has n octets.
-func (d *Decoder) readTo(n int) error {
-	for len(d.seen()) < n {
-		if err := d.more(n); err != nil {
+// readAtLeast reads until n bytes of the frame are buffered.
+func (d *Decoder) readAtLeast(n int) error {
+	for len(d.buffered()) < n {
+		if err := d.readMore(n); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// findNUL returns where the NUL is that ends the frame, and -1 if more than limit octets
-// stand before it.
+// findNUL returns the offset of the NUL that ends the frame, or -1 if it does not occur within limit bytes after d.pos.
 func (d *Decoder) findNUL(limit int) (int, error) {
 	for scanned := d.pos; ; {
-		b := d.seen()
+		b := d.buffered()
 		last := min(len(b), d.pos+limit+1)
 		if i := bytes.IndexByte(b[scanned:last], 0); i >= 0 {
 			return scanned + i, nil
@@ -170,7 +170,7 @@ func (d *Decoder) findNUL(limit int) (int, error) {
 			return -1, nil
 		}
 		scanned = len(b)
-		if err := d.more(d.pos + limit + 1); err != nil {
+		if err := d.readMore(d.pos + limit + 1); err != nil {
 			return -1, err
 		}
 	}

@@ -8,29 +8,30 @@ import (
 	"unicode/utf8"
 )
 
-// SyntaxError says that the octets read are not a STOMP frame.
+// SyntaxError reports that the input is not a valid STOMP frame.
 type SyntaxError struct {
-	// Text names what is wrong and in which command and header. It is safe for a client: octets
-	// of the peer stand in it cut short, without control characters, colons and backslashes.
+	// Text describes the problem and names the command and header concerned. It is safe to send to a client: quoted
+	// input is truncated and contains no control characters, colons or backslashes.
 	Text string
 }
 
-// Error returns the text.
+// Error returns e.Text.
 func (e *SyntaxError) Error() string { return e.Text }
 
 func syntaxErrorf(format string, args ...any) *SyntaxError {
 	return &SyntaxError{Text: fmt.Sprintf(format, args...)}
 }
 
-// maxShown is how many octets of the peer's are shown in a text.
-const maxShown = 32
+// maxQuotedLength is the maximum number of input bytes that an error message quotes.
+const maxQuotedLength = 32
 
-// show returns b in quotes, cut to maxShown octets. What is not printable UTF-8 is shown as ?, and so are colon and
-// backslash: many clients show those as they are escaped in the header of an ERROR.
-func show(b []byte) string {
-	cut := len(b) > maxShown
-	if cut {
-		b = b[:maxShown]
+// quoteInput returns b in quotes, truncated to maxQuotedLength bytes. It replaces invalid UTF-8 and unprintable
+// characters with "?". It also replaces colons and backslashes, because many clients would display them in the escaped
+// form that they have in the header of an ERROR frame.
+func quoteInput(b []byte) string {
+	truncated := len(b) > maxQuotedLength
+	if truncated {
+		b = b[:maxQuotedLength]
 	}
 	text := strings.Map(func(r rune) rune {
 		if r == ':' || r == '\\' || r == utf8.RuneError || !strconv.IsPrint(r) {
@@ -38,14 +39,15 @@ func show(b []byte) string {
 		}
 		return r
 	}, string(b))
-	if cut {
+	if truncated {
 		text += "..."
 	}
 	return `"` + text + `"`
 }
 
-// foreignHint tells the owner of a misdirected client what its first octets look like.
-func foreignHint(line []byte) string {
+// wrongProtocolHint returns a suffix for an error message if line looks like the start of a TLS, PROXY or HTTP
+// connection, and "" otherwise.
+func wrongProtocolHint(line []byte) string {
 	switch {
 	case len(line) > 1 && line[0] == 0x16 && line[1] == 3:
 		return "; this looks like a TLS handshake on a listener without TLS"

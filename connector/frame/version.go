@@ -2,19 +2,17 @@ package frame
 
 import "strings"
 
-// Version is a version of the STOMP protocol. The zero value stands for a connection that has
-// not agreed on one yet.
+// Version is a version of the STOMP protocol. The zero value means that no version has been negotiated yet.
 type Version uint8
 
-// The versions this package speaks, in rising order.
+// The supported versions, in ascending order.
 const (
 	V10 Version = iota + 1
 	V11
 	V12
 )
 
-// String returns the version as the version header spells it, "1.2" for example, and "none" for
-// the zero value.
+// String returns the version as it appears in the version header, such as "1.2", or "none" for the zero value.
 func (v Version) String() string {
 	switch v {
 	case V10:
@@ -28,13 +26,12 @@ func (v Version) String() string {
 	}
 }
 
-// Negotiate returns the highest version that acceptVersion, the value of an accept-version
-// header, has in common with this package, and false if there is none. The versions may come in
-// any order, with blanks around them; empty and unknown elements are passed over. A
-// value without any element, which is also the value of a missing header, means 1.0.
+// Negotiate returns the highest supported version listed in acceptVersion, the value of an accept-version header. It
+// returns false if no listed version is supported. Versions may appear in any order and be surrounded by spaces or
+// tabs. Empty and unknown elements are ignored. An empty list, as for a missing header, means STOMP 1.0.
 func Negotiate(acceptVersion string) (Version, bool) {
 	var best Version
-	named := false
+	hasElement := false
 	for element := range strings.SplitSeq(acceptVersion, ",") {
 		switch strings.Trim(element, " \t") {
 		case "":
@@ -46,10 +43,10 @@ func Negotiate(acceptVersion string) (Version, bool) {
 		case "1.2":
 			best = max(best, V12)
 		}
-		named = true
+		hasElement = true
 	}
-	if !named {
-		return V10, true // STOMP 1.1, Protocol Negotiation: no header means 1.0.
+	if !hasElement {
+		return V10, true // A missing header means 1.0 (STOMP 1.1, "Protocol Negotiation").
 	}
 	return best, best != 0
 }

@@ -9,73 +9,76 @@ import (
 	"time"
 )
 
-// Config is what an Authorizer is made of. The zero value is a good one.
+// Config configures an [Authorizer]. The zero value is valid.
 type Config struct {
-	// Model is the text of a Casbin model; empty is DefaultModel. It may change effect, roles and matcher; request and rule
-	// keep their fields, and chanMatch(r.chan, p.chan, r.sub) must be one of the conditions that && joins in the matcher.
+	// Model is the text of a Casbin model. The default is [DefaultModel]. A custom model may change the effect, the
+	// roles and the matcher. It must keep the request and policy fields, and its matcher must include chanMatch(r.chan,
+	// p.chan, r.sub) as a top-level && condition.
 	Model string
-	// Changed is called after each policy that was taken or refused, with the status that this attempt led to, by the
-	// goroutine that brought it and with no lock held. Two calls may overlap. Default nil.
+	// Changed, if not nil, is called after each attempt to load a policy, successful or not, with the resulting status.
+	// It runs on the goroutine that made the attempt, with no lock held. Calls may be concurrent.
 	Changed func(Status)
-	// Logger receives decisions that failed, which only a faulty Model can cause. Default: discard.
+	// Logger records errors in evaluating a request, which only an incorrect Model can cause. By default they are
+	// discarded.
 	Logger *slog.Logger
 }
 
-// Status says which policy is in force and how the last attempt to change it went.
+// Status describes the active policy and the result of the last load attempt.
 type Status struct {
-	Epoch  uint64    // Epoch counts the policies that were taken since New; 0 means none yet, and everything is denied.
-	Origin string    // Origin is where the one in force came from.
-	Loaded time.Time // Loaded is when it was taken.
-	Rules  int       // Rules are its p lines.
-	Links  int       // Links are its g lines.
+	Epoch  uint64    // Epoch counts the policies loaded successfully. While it is 0, all requests are denied.
+	Origin string    // Origin names the source of the active policy.
+	Loaded time.Time // LoadedAt is the time at which the active policy was loaded.
+	Rules  int       // Rules is the number of p lines in the active policy.
+	Links  int       // RoleBindings is the number of g lines in the active policy.
 
-	Err     error     // Err says why the last attempt failed, nil if it did not: the policy in force is not the one that should be.
-	Failed  time.Time // Failed is when that was, zero without Err.
-	Refused uint64    // Refused counts the attempts that failed since New.
+	Err      error     // Err is the error of the last load attempt. If it is not nil, the active policy is out of date.
+	FailedAt time.Time // FailedAt is the time at which Err occurred, or zero if Err is nil.
+	Refused  uint64    // FailedLoads counts all failed load attempts.
 }
 
-// Authorizer holds the policy in force. It is safe for concurrent use, has no goroutine and needs no end.
+// Authorizer holds the active policy. It is safe for concurrent use. It starts no goroutines and does not need to be
+// closed.
 type Authorizer struct {
 	// Immutable.
-	engine     *engine
-	definition *definition
-	changed    func(Status)
-	log        *slog.Logger
+	engine   *engine
+	model    *modelDefinition
+	onChange func(Status)
+	log      *slog.Logger
 
-	state atomic.Pointer[state]
+	active atomic.Pointer[snapshot]
 
 	// Guarded by mu.
 	mu     sync.Mutex
 	status Status
 }
 
-// state is what is in force.
-type state struct {
+// snapshot is an immutable view of the active policy. Each successful load creates a new snapshot.
+type snapshot struct {
 	epoch  uint64
-	policy *compiled // nil before the first one: nothing is allowed.
+	policy *compiledPolicy // Nil until the first policy is loaded, which denies all requests.
 	log    *slog.Logger
 }
 
-func (st *state) subjects(identity string, roles []string) *subjects {
-	if st.policy == nil {
-		return &subjects{identity: identity}
+func (snap *snapshot) resolveSubjects(identity string, roles []string) *subjectSet {
+	if snap.policy == nil {
+		return &subjectSet{identity: identity}
 	}
-	return st.policy.subjects(identity, roles)
+	return snap.policy.resolveSubjects(identity, roles)
 }
 
-func (st *state) decide(r request) bool {
-	if st.policy == nil {
+func (snap *snapshot) decide(r request) bool {
+	if snap.policy == nil {
 		return false
 	}
-	allowed, _, err := st.policy.decide(r)
+	allowed, _, err := snap.policy.decide(r)
 	if err != nil {
-		st.log.Error("decision failed and is a denial", "resource", r.resource, "action", r.action.String(), "err", err)
+		snap.log.Error("decision failed and is a denial", "resource", r.resource, "action", r.action.String(), "err", err)
 	}
 	return allowed && err == nil
 }
 
-// New returns an Authorizer that denies everything until Load takes a policy. The error says what is wrong with the
-// model.
+// New returns an Authorizer that denies all requests until [Authorizer.Load] succeeds. It returns an error if the model
+// is invalid.
 func New(c Config) (*Authorizer, error) {
 	if c.Model == "" {
 		c.Model = DefaultModel
@@ -83,81 +86,87 @@ func New(c Config) (*Authorizer, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	e, d, err := newEngine(c.Model)
+	eng, def, err := newEngine(c.Model)
 	if err != nil {
 		return nil, fmt.Errorf("reading the model: %w", err)
 	}
-	a := &Authorizer{engine: e, definition: d, changed: c.Changed, log: c.Logger}
-	a.state.Store(&state{log: c.Logger})
+	a := &Authorizer{engine: eng, model: def, onChange: c.Changed, log: c.Logger}
+	a.active.Store(&snapshot{log: c.Logger})
 	return a, nil
 }
 
-// Load puts a policy in force whose text is given, or refuses it with a *PolicyError that has all its faults; then the one
-// before stays. Origin says where the text came from, for faults and Status. When Load has returned, no decision of the
-// policy before is given any more. Calls take effect one after the other; the text is not kept.
+// Load parses text and makes it the active policy. If the policy is invalid, Load returns a *[PolicyError] that lists
+// its errors, and the previous policy stays active. origin names the source of the text in errors and in [Status].
+//
+// After Load succeeds, no further decision is based on the previous policy. Concurrent calls are serialized. Load does
+// not retain text.
 func (a *Authorizer) Load(origin string, text []byte) error {
-	st, err := a.take(origin, text)
-	a.tell(st)
+	status, err := a.loadWithoutNotify(origin, text)
+	a.notifyChanged(status)
 	return err
 }
 
-// Fail tells that a policy that should be in force could not be had; the one before stays.
+// ReportLoadError records that the policy could not be read from origin. The previous policy stays active.
 func (a *Authorizer) Fail(origin string, err error) {
 	a.mu.Lock()
-	_ = a.refuse(fmt.Errorf("%s: %w", origin, err))
-	st := a.status
+	_ = a.recordFailure(fmt.Errorf("%s: %w", origin, err))
+	status := a.status
 	a.mu.Unlock()
-	a.tell(st)
+	a.notifyChanged(status)
 }
 
-// take is Load without telling; the status is that which the attempt led to.
-func (a *Authorizer) take(origin string, policy []byte) (Status, error) {
+// loadWithoutNotify is like Load, but returns the resulting status instead of calling Config.Changed.
+func (a *Authorizer) loadWithoutNotify(origin string, policy []byte) (Status, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	err := a.replace(origin, policy)
+	err := a.replacePolicy(origin, policy)
 	return a.status, err
 }
 
-// replace puts a policy in force or refuses it. a.mu is held.
-func (a *Authorizer) replace(origin string, policy []byte) error {
-	t := parse(policy, len(a.definition.roles) > 0)
-	if len(t.faults) > 0 {
-		return a.refuse(&PolicyError{origin, t.faults})
+// replacePolicy parses and compiles policy, and activates it if it is valid. The caller must hold a.mu.
+func (a *Authorizer) replacePolicy(origin string, policy []byte) error {
+	parsed := parsePolicy(policy, len(a.model.roleDefinitions) > 0)
+	if len(parsed.errors) > 0 {
+		return a.recordFailure(&PolicyError{origin, parsed.errors})
 	}
-	p, err := compile(a.engine, a.definition, t)
+	p, err := compile(a.engine, a.model, parsed)
 	if err != nil {
-		return a.refuse(&PolicyError{origin, []Fault{{0, err.Error()}}})
+		return a.recordFailure(&PolicyError{origin, []LineError{{0, err.Error()}}})
 	}
 	a.status.Epoch++
 	a.status.Origin, a.status.Loaded = origin, time.Now()
-	a.status.Rules, a.status.Links = len(p.rules), p.links
-	a.status.Err, a.status.Failed = nil, time.Time{}
-	a.state.Store(&state{epoch: a.status.Epoch, policy: p, log: a.log})
+	a.status.Rules, a.status.Links = len(p.rules), p.bindingCount
+	a.status.Err, a.status.FailedAt = nil, time.Time{}
+	a.active.Store(&snapshot{epoch: a.status.Epoch, policy: p, log: a.log})
 	return nil
 }
 
-func (a *Authorizer) refuse(err error) error {
-	a.status.Err, a.status.Failed = err, time.Now()
+// recordFailure records a failed load attempt in the status and returns err. The caller must hold a.mu.
+func (a *Authorizer) recordFailure(err error) error {
+	a.status.Err, a.status.FailedAt = err, time.Now()
 	a.status.Refused++
 	return err
 }
 
-func (a *Authorizer) tell(st Status) {
-	if a.changed != nil {
-		a.changed(st)
+func (a *Authorizer) notifyChanged(status Status) {
+	if a.onChange != nil {
+		a.onChange(status)
 	}
 }
 
-// Status returns the status now.
+// Status returns the current status.
 func (a *Authorizer) Status() Status {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.status
 }
 
-// Session returns the session of an identity with the roles of its login, which are named without "role:". The empty
-// identity is a session without login. The error wraps ErrIdentity: the identity could be taken for something else, or a
-// rule that denies with {sub} could apply to it and it is no single token, so that nobody can say to which channel.
+// Session returns a session for an identity and the roles from its login. Role names do not include the "role:" prefix.
+// An empty identity stands for an anonymous client.
+//
+// The error wraps [ErrIdentity]. An identity is rejected if it is malformed or could be confused with a role or
+// wildcard. It is also rejected if a deny rule with {sub} applies to it and it is not a single channel token, because
+// the channel that the rule denies would be undefined.
 func (a *Authorizer) Session(identity string, roles []string) (*Session, error) {
 	if err := checkIdentity(identity); err != nil {
 		return nil, err
@@ -166,9 +175,9 @@ func (a *Authorizer) Session(identity string, roles []string) (*Session, error) 
 	for i, role := range s.roles {
 		s.roles[i] = rolePrefix + role
 	}
-	s.view = s.look(a.state.Load())
-	if s.view.subjects.sealed {
-		return nil, fmt.Errorf("%w: it is no single token of a channel, and a rule with %s could deny it something", ErrIdentity, placeholder)
+	s.view = s.newView(a.active.Load())
+	if s.view.subjects.denyAll {
+		return nil, fmt.Errorf("%w: it is no single token of a channel, and a rule with %s could deny it something", ErrIdentity, identityPlaceholder)
 	}
 	return s, nil
 }

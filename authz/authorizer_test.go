@@ -9,17 +9,18 @@ import (
 	"github.com/natstomp/natstomp/authz"
 )
 
-// TestChangedTellsOfEachAttempt loads good and broken policies at once: what is told of a good one never has the fault of
-// another, by which sessions would not be looked at again.
-func TestChangedTellsOfEachAttempt(t *testing.T) {
+// TestChangedReportsEachAttempt loads valid and invalid policies concurrently. It checks that the status reported for a
+// valid policy never carries the error of another attempt, which would cause the caller to skip rechecking its
+// sessions.
+func TestChangedReportsEachAttempt(t *testing.T) {
 	t.Parallel()
-	const each = 2_000
-	var taken, refused atomic.Int64
+	const loadsPerPolicy = 2_000
+	var accepted, rejected atomic.Int64
 	a, err := authz.New(authz.Config{Changed: func(st authz.Status) {
 		if st.Err != nil {
-			refused.Add(1)
+			rejected.Add(1)
 		} else {
-			taken.Add(1)
+			accepted.Add(1)
 		}
 	}})
 	if err != nil {
@@ -28,13 +29,13 @@ func TestChangedTellsOfEachAttempt(t *testing.T) {
 	var wg sync.WaitGroup
 	for _, text := range []string{"p, *, events, a, *, allow", "p, *, events, a, *, alow"} {
 		wg.Go(func() {
-			for range each {
-				_ = a.Load("test", []byte(text)) // The status tells.
+			for range loadsPerPolicy {
+				_ = a.Load("test", []byte(text)) // The result is counted in Changed.
 			}
 		})
 	}
 	wg.Wait()
-	if got, want := fmt.Sprint(taken.Load(), refused.Load()), fmt.Sprint(each, each); got != want {
-		t.Errorf("got %s policies taken and refused, want %s", got, want)
+	if got, want := fmt.Sprint(accepted.Load(), rejected.Load()), fmt.Sprint(loadsPerPolicy, loadsPerPolicy); got != want {
+		t.Errorf("got %s policies accepted and rejected, want %s", got, want)
 	}
 }

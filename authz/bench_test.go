@@ -11,8 +11,8 @@ import (
 	"github.com/natstomp/natstomp/authz"
 )
 
-// rulesFor returns a policy of n rules, ten for each role, with one denial among ten.
-func rulesFor(n int) string {
+// manyRolesPolicy returns a policy of n rules. Each role has ten rules, the last of which is a deny rule.
+func manyRolesPolicy(n int) string {
 	var b strings.Builder
 	for i := range n {
 		effect := "allow"
@@ -27,8 +27,8 @@ func rulesFor(n int) string {
 	return b.String()
 }
 
-// rulesOfOne returns a policy of n rules that are all for one role.
-func rulesOfOne(n int) string {
+// singleRolePolicy returns a policy of n rules for the same role.
+func singleRolePolicy(n int) string {
 	var b strings.Builder
 	for i := range n {
 		fmt.Fprintf(&b, "p, role:all, events, dept.team%d.>, *, allow\n", i)
@@ -42,11 +42,11 @@ func newAuthorizer(t testing.TB, policy string) *authz.Authorizer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	load(t, a, policy)
+	mustLoad(t, a, policy)
 	return a
 }
 
-func load(t testing.TB, a *authz.Authorizer, policy string) {
+func mustLoad(t testing.TB, a *authz.Authorizer, policy string) {
 	t.Helper()
 	if err := a.Load("policy.csv", []byte(policy)); err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func newSession(t testing.TB, a *authz.Authorizer, identity string, roles ...str
 }
 
 func BenchmarkHit(b *testing.B) {
-	s := newSession(b, newAuthorizer(b, rulesFor(1000)), "user0")
+	s := newSession(b, newAuthorizer(b, manyRolesPolicy(1000)), "user0")
 	channel := "dept0.team0.orders.eu"
 	if !s.Allowed(authz.Write, "events", channel) {
 		b.Fatal("got a denial, want allowed")
@@ -74,12 +74,12 @@ func BenchmarkHit(b *testing.B) {
 	}
 }
 
-// BenchmarkMiss makes a session for each decision, since a session asks only once.
+// BenchmarkMiss measures uncached decisions. It creates a new session for each decision to bypass the cache.
 func BenchmarkMiss(b *testing.B) {
 	for _, shape := range []struct {
 		name   string
 		policy func(int) string
-	}{{"roles", rulesFor}, {"one", rulesOfOne}} {
+	}{{"roles", manyRolesPolicy}, {"one", singleRolePolicy}} {
 		for _, n := range []int{10, 100, 1000, 10_000, 100_000} {
 			b.Run(fmt.Sprintf("%s/%d", shape.name, n), func(b *testing.B) {
 				a := newAuthorizer(b, shape.policy(n))
@@ -92,9 +92,9 @@ func BenchmarkMiss(b *testing.B) {
 	}
 }
 
-// BenchmarkLogins is 5,000 sessions that log in and use three destinations each, under 100 rules.
+// BenchmarkLogins measures 5,000 sessions that log in and use three destinations each, with a policy of 100 rules.
 func BenchmarkLogins(b *testing.B) {
-	a := newAuthorizer(b, rulesFor(100))
+	a := newAuthorizer(b, manyRolesPolicy(100))
 	for b.Loop() {
 		for i := range 5000 {
 			s := newSession(b, a, fmt.Sprintf("user%d", i), fmt.Sprintf("r%d", i%10))
@@ -105,9 +105,10 @@ func BenchmarkLogins(b *testing.B) {
 	}
 }
 
-// BenchmarkRecheck asks 5,000 sessions with one subscription each anew after a change of 1,000 rules.
+// BenchmarkRecheck measures rechecking 5,000 sessions with one subscription each after a policy of 1,000 rules is
+// reloaded.
 func BenchmarkRecheck(b *testing.B) {
-	text := []byte(rulesFor(1000))
+	text := []byte(manyRolesPolicy(1000))
 	a := newAuthorizer(b, string(text))
 	sessions := make([]*authz.Session, 5000)
 	for i := range sessions {
@@ -130,8 +131,8 @@ func BenchmarkRecheck(b *testing.B) {
 func BenchmarkLoad(b *testing.B) {
 	for _, n := range []int{100, 100_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			a := newAuthorizer(b, rulesFor(n))
-			text := []byte(rulesFor(n))
+			a := newAuthorizer(b, manyRolesPolicy(n))
+			text := []byte(manyRolesPolicy(n))
 			b.ReportAllocs()
 			for b.Loop() {
 				if err := a.Load("policy.csv", text); err != nil {
@@ -142,9 +143,10 @@ func BenchmarkLoad(b *testing.B) {
 	}
 }
 
-// BenchmarkBesideLoads takes pairs of decisions, one remembered and one not, while 100,000 rules are loaded all the time.
-func BenchmarkBesideLoads(b *testing.B) {
-	text := []byte(rulesFor(100_000))
+// BenchmarkDecideDuringLoads measures pairs of decisions, one cached and one uncached, while a policy of 100,000 rules
+// is reloaded continuously.
+func BenchmarkDecideDuringLoads(b *testing.B) {
+	text := []byte(manyRolesPolicy(100_000))
 	a := newAuthorizer(b, string(text))
 	s := newSession(b, a, "user0")
 	var done atomic.Bool
@@ -156,14 +158,14 @@ func BenchmarkBesideLoads(b *testing.B) {
 			}
 		}
 	})
-	var worst time.Duration
+	var maxLatency time.Duration
 	for i := 0; b.Loop(); i++ {
-		begun := time.Now()
+		start := time.Now()
 		s.Allowed(authz.Write, "events", "dept0.team0.x")
 		s.Allowed(authz.Write, "events", fmt.Sprintf("dept0.team0.n%d", i))
-		worst = max(worst, time.Since(begun))
+		maxLatency = max(maxLatency, time.Since(start))
 	}
 	done.Store(true)
 	loads.Wait()
-	b.ReportMetric(float64(worst.Microseconds()), "worst-µs")
+	b.ReportMetric(float64(maxLatency.Microseconds()), "worst-µs")
 }

@@ -8,118 +8,119 @@ import (
 	"github.com/casbin/casbin/v2/model"
 )
 
-// request is what Casbin is asked.
+// request holds the inputs of one authorization decision.
 type request struct {
-	subjects          *subjects
+	subjects          *subjectSet
 	resource, channel string
 	action            Action
 }
 
-// engine takes decisions. It is what this package needs of Casbin, which nothing but this file knows. It keeps enforcers
-// that are made of one model and idle: an enforcer takes one decision at a time, because the rows are put into it for
-// that.
+// engine evaluates requests with Casbin, which only this file imports. It keeps a pool of enforcers for one model. An
+// enforcer can handle only one request at a time, because the candidate rules are stored in it for that request.
 type engine struct {
-	model string
-	idle  sync.Pool // Of *seat.
+	modelText  string
+	evaluators sync.Pool // Holds idle *evaluator values.
 }
 
-// seat is an enforcer and what it works on. The roles are not Casbin's: its role manager does not know those that a
-// session comes with, gives up above ten levels, and its g remembers every name it was ever asked about.
-type seat struct {
+// evaluator is a Casbin enforcer together with the rules and subjects of the current request. It does not use Casbin's
+// role manager, which does not know the roles from a session's login, stops at ten levels of inheritance, and caches
+// every name it is asked about without limit.
+type evaluator struct {
 	enforcer *casbin.Enforcer
 	rules    *model.Assertion
-	subjects *subjects
+	subjects *subjectSet
 }
 
-func newSeat(text string) (*seat, error) {
-	m, err := model.NewModelFromString(text)
+func newEvaluator(modelText string) (*evaluator, error) {
+	m, err := model.NewModelFromString(modelText)
 	if err != nil {
 		return nil, err
 	}
-	delete(m, "g") // Otherwise Casbin would put its own in the place of ours.
-	s := &seat{rules: m["p"]["p"]}
-	if s.enforcer, err = casbin.NewEnforcer(m); err != nil {
+	delete(m, "g") // Otherwise Casbin would replace our g function with its own.
+	ev := &evaluator{rules: m["p"]["p"]}
+	if ev.enforcer, err = casbin.NewEnforcer(m); err != nil {
 		return nil, err
 	}
-	s.enforcer.AddFunction("g", s.hasRole)
-	s.enforcer.AddFunction("chanMatch", func(args ...any) (any, error) {
-		t, err := texts("chanMatch", 3, args)
-		return err == nil && chanMatch(t[0], t[1], t[2]), err
+	ev.enforcer.AddFunction("g", ev.hasRole)
+	ev.enforcer.AddFunction("chanMatch", func(args ...any) (any, error) {
+		values, err := stringArgs("chanMatch", 3, args)
+		return err == nil && chanMatch(values[0], values[1], values[2]), err
 	})
-	return s, nil
+	return ev, nil
 }
 
-// hasRole is g(r.sub, p.sub).
-func (s *seat) hasRole(args ...any) (any, error) {
-	t, err := texts("g", 2, args)
-	return err == nil && (t[0] == s.subjects.identity && s.subjects.has(t[1])), err
+// hasRole implements the matcher function g(r.sub, p.sub).
+func (ev *evaluator) hasRole(args ...any) (any, error) {
+	values, err := stringArgs("g", 2, args)
+	return err == nil && (values[0] == ev.subjects.identity && ev.subjects.has(values[1])), err
 }
 
-// texts returns the arguments of a function that takes n texts.
-func texts(name string, n int, args []any) (t [3]string, err error) {
+// stringArgs checks that the matcher function called name received n string arguments, and returns them.
+func stringArgs(name string, n int, args []any) (values [3]string, err error) {
 	if len(args) != n {
-		return t, fmt.Errorf("%s takes %d values", name, n)
+		return values, fmt.Errorf("%s takes %d values", name, n)
 	}
 	for i, arg := range args {
 		text, ok := arg.(string)
 		if !ok {
-			return t, fmt.Errorf("%s takes texts", name)
+			return values, fmt.Errorf("%s takes texts", name)
 		}
-		t[i] = text
+		values[i] = text
 	}
-	return t, nil
+	return values, nil
 }
 
-// newEngine returns an engine for a model and what the model says, or why it cannot be used.
-func newEngine(text string) (*engine, *definition, error) {
-	d, err := read(text)
+// newEngine parses and validates a model. It returns an engine for the model and the model's definition.
+func newEngine(modelText string) (*engine, *modelDefinition, error) {
+	def, err := parseModel(modelText)
 	if err == nil {
-		err = d.check()
+		err = def.validate()
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	e := &engine{model: text}
-	return e, d, e.try()
+	e := &engine{modelText: modelText}
+	return e, def, e.selfTest()
 }
 
-// read takes a model apart.
-func read(text string) (*definition, error) {
+// parseModel parses the text of a Casbin model.
+func parseModel(text string) (*modelDefinition, error) {
 	m, err := model.NewModelFromString(text)
 	if err != nil {
 		return nil, err
 	}
-	d := &definition{}
+	def := &modelDefinition{}
 	for section, entries := range m {
-		for name, a := range entries {
+		for name, assertion := range entries {
 			switch name {
 			case "r":
-				d.request = a.Tokens
+				def.requestFields = assertion.Tokens
 			case "p":
-				d.rule = a.Tokens
+				def.ruleFields = assertion.Tokens
 			case "g":
-				d.roles = append(d.roles, a.Value)
+				def.roleDefinitions = append(def.roleDefinitions, assertion.Value)
 			case "e":
-				d.effect = a.Value
+				def.effect = assertion.Value
 			case "m":
-				d.matcher = a.Value
+				def.matcher = assertion.Value
 			case "logger":
 			default:
-				d.others = append(d.others, section+" "+name)
+				def.unsupported = append(def.unsupported, section+" "+name)
 			}
 		}
 	}
-	return d, nil
+	return def, nil
 }
 
-// try takes decisions that meet and miss rules of both effects, so that a fault of a model shows at the start.
-func (e *engine) try() error {
-	who := &subjects{identity: "a", names: []string{"a"}, set: map[string]struct{}{"a": {}}}
-	permit, forbid := Rule{0, "a", "events", "a", "write", allow}, Rule{0, "a", "events", "a", "write", deny}
-	other := Rule{0, "role:b", "queues", "b.>", "read", allow}
+// selfTest evaluates sample requests against matching and non-matching rules of both effects, so that errors in the
+// model surface at startup.
+func (e *engine) selfTest() error {
+	sampleSubjects := &subjectSet{identity: "a", names: []string{"a"}, set: map[string]struct{}{"a": {}}}
+	allowRule, denyRule := Rule{0, "a", "events", "a", "write", effectAllow}, Rule{0, "a", "events", "a", "write", effectDeny}
+	unrelatedRule := Rule{0, "role:b", "queues", "b.>", "read", effectAllow}
 	for _, channel := range []string{"a", "b.c"} {
-		for _, rows := range [][][]string{nil, {permit.row()}, {other.row(), forbid.row()}, {permit.row(), forbid.row(), other.row()}} {
-			if _, _, err := e.decide(request{who, "events", channel, Write}, rows); err != nil {
+		for _, rows := range [][][]string{nil, {allowRule.casbinRow()}, {unrelatedRule.casbinRow(), denyRule.casbinRow()}, {allowRule.casbinRow(), denyRule.casbinRow(), unrelatedRule.casbinRow()}} {
+			if _, _, err := e.decide(request{sampleSubjects, "events", channel, Write}, rows); err != nil {
 				return err
 			}
 		}
@@ -127,41 +128,41 @@ func (e *engine) try() error {
 	return nil
 }
 
-// decide decides over rows of rules, in the order of the policy. It returns the index of the row that led to the decision,
-// -1 if there is none. It is safe for concurrent use.
-func (e *engine) decide(r request, rows [][]string) (allowed bool, by int, err error) {
-	s, _ := e.idle.Get().(*seat)
-	if s == nil {
-		if s, err = newSeat(e.model); err != nil {
+// decide evaluates r against rows, which must be in policy order. rowIndex is the index of the deciding row, or -1 if
+// no row decided. It is safe for concurrent use.
+func (e *engine) decide(r request, rows [][]string) (allowed bool, rowIndex int, err error) {
+	ev, _ := e.evaluators.Get().(*evaluator)
+	if ev == nil {
+		if ev, err = newEvaluator(e.modelText); err != nil {
 			return false, -1, err
 		}
 	}
-	s.subjects, s.rules.Policy = r.subjects, rows
-	allowed, rule, err := s.enforcer.EnforceEx(r.subjects.identity, r.resource, r.channel, r.action.String())
-	s.subjects, s.rules.Policy = nil, nil
-	e.idle.Put(s)
+	ev.subjects, ev.rules.Policy = r.subjects, rows
+	allowed, rule, err := ev.enforcer.EnforceEx(r.subjects.identity, r.resource, r.channel, r.action.String())
+	ev.subjects, ev.rules.Policy = nil, nil
+	e.evaluators.Put(ev)
 	if err != nil {
 		return false, -1, err
 	}
-	by = -1
+	rowIndex = -1
 	for i := range rows {
-		if len(rule) > 0 && &rule[0] == &rows[i][0] { // Casbin returns the row itself.
-			by = i
+		if len(rule) > 0 && &rule[0] == &rows[i][0] { // Casbin returns the deciding row itself, not a copy.
+			rowIndex = i
 		}
 	}
-	return allowed, by, nil
+	return allowed, rowIndex, nil
 }
 
-// arrange puts rows into the order of a ranked effect: those for a member of a role, by the links, before those for the
-// role. It works in rows.
-func (e *engine) arrange(rows, links [][]string) error {
-	m, err := model.NewModelFromString(e.model)
+// sortBySubjectPriority sorts rows in place for the subjectPriority effect: the rules for a member of a role come
+// before the rules for that role. bindings holds the g lines of the policy.
+func (e *engine) sortBySubjectPriority(rows, bindings [][]string) error {
+	m, err := model.NewModelFromString(e.modelText)
 	if err != nil {
 		return err
 	}
 	m["p"]["p"].Policy = rows
 	if g := m["g"]["g"]; g != nil {
-		g.Policy = links
+		g.Policy = bindings
 	}
 	return m.SortPoliciesBySubjectHierarchy()
 }

@@ -9,46 +9,47 @@ import (
 	"unicode/utf8"
 )
 
-// The bounds of a channel, those of package router.
+// The limits on a channel. They match those of package router.
 const (
-	maxChannel = 512
-	maxTokens  = 32
+	maxChannelLength = 512
+	maxTokens        = 32
 )
 
-// placeholder is the token of a rule that stands for the identity of the session.
-const placeholder = "{sub}"
+// identityPlaceholder is the token in a rule's channel that stands for the session's identity.
+const identityPlaceholder = "{sub}"
 
-// denies marks the channel of a rule that denies, on its way through Casbin to chanMatch, which is told nothing else of
-// the rule. No channel begins with it.
-const denies = "\x00"
+// denyMarker is prepended to the channel of a deny rule before the rule is passed to Casbin. chanMatch receives only
+// the rule's channel and needs the marker to know its effect. No valid channel starts with this byte.
+const denyMarker = "\x00"
 
-// chanMatch reports whether a rule is about a channel. A subscription's channel may have wildcards: a rule that allows
-// has to cover all that it matches, one that denies (see denies) must have something in common with it.
-func chanMatch(channel, rule, identity string) bool {
-	if pattern, ok := strings.CutPrefix(rule, denies); ok {
-		return match(pattern, channel, identity, true)
+// chanMatch reports whether the channel of a rule matches the requested channel, which may contain wildcards. An allow
+// rule must cover every channel that the request matches. A deny rule, marked by denyMarker, only needs to overlap with
+// the request.
+func chanMatch(channel, ruleChannel, identity string) bool {
+	if pattern, ok := strings.CutPrefix(ruleChannel, denyMarker); ok {
+		return matchChannel(pattern, channel, identity, true)
 	}
-	return match(rule, channel, identity, false)
+	return matchChannel(ruleChannel, channel, identity, false)
 }
 
-// match reports whether pattern and channel meet, or, unless meet is asked for, whether the pattern covers the channel.
-// It does not allocate.
-func match(pattern, channel, identity string, meet bool) bool {
+// matchChannel reports whether pattern covers channel or, if overlap is true, whether at least one concrete channel
+// matches both. It does not allocate.
+func matchChannel(pattern, channel, identity string, overlap bool) bool {
 	for {
-		p, patternRest, patternMore := strings.Cut(pattern, ".")
-		c, channelRest, channelMore := strings.Cut(channel, ".")
+		patternToken, patternRest, patternMore := strings.Cut(pattern, ".")
+		channelToken, channelRest, channelMore := strings.Cut(channel, ".")
 		switch {
-		case p == ">":
+		case patternToken == ">":
 			return true
-		case c == ">":
-			return meet // It may be as long as the pattern, and longer.
-		case p == "*":
-		case p == placeholder && !isToken(identity):
-			if !meet {
+		case channelToken == ">":
+			return overlap // The channel overlaps with the rest of the pattern, but also matches longer channels.
+		case patternToken == "*":
+		case patternToken == identityPlaceholder && !isToken(identity):
+			if !overlap {
 				return false
-			} // Which channel it is for is not known: any.
-		case p == placeholder && c == identity, p != placeholder && c == p:
-		case c != "*" || !meet:
+			} // The identity cannot be substituted, so a deny rule matches any token here.
+		case patternToken == identityPlaceholder && channelToken == identity, patternToken != identityPlaceholder && channelToken == patternToken:
+		case channelToken != "*" || !overlap:
 			return false
 		}
 		if !patternMore || !channelMore {
@@ -58,32 +59,32 @@ func match(pattern, channel, identity string, meet bool) bool {
 	}
 }
 
-// isToken reports whether a text can be one token of a channel that says what it says: no wildcard, no separator.
+// isToken reports whether s is a single literal token of a channel, without wildcards or separators.
 func isToken(s string) bool {
-	return s != "" && len(s) <= maxChannel && !strings.ContainsAny(s, "./*>") && !edged(s) && checkText(s) == nil
+	return s != "" && len(s) <= maxChannelLength && !strings.ContainsAny(s, "./*>") && !hasOuterSpace(s) && checkCharacters(s) == nil
 }
 
-// edged reports whether a token begins or ends with a blank, which no destination can say.
-func edged(token string) bool { return token[0] == ' ' || token[len(token)-1] == ' ' }
+// hasOuterSpace reports whether token starts or ends with a space. No destination produces such a token.
+func hasOuterSpace(token string) bool { return token[0] == ' ' || token[len(token)-1] == ' ' }
 
-// isChannel reports whether a text is the channel of a SEND or a SUBSCRIBE as package router writes it. It does not
+// isChannel reports whether s is a channel that package router could return for a SEND or SUBSCRIBE. It does not
 // allocate.
 func isChannel(s string) bool {
-	if s == "" || len(s) > maxChannel || checkText(s) != nil {
+	if s == "" || len(s) > maxChannelLength || checkCharacters(s) != nil {
 		return false
 	}
 	for n, more := 1, true; more; n++ {
 		var token string
 		token, s, more = strings.Cut(s, ".")
-		if token == "" || n > maxTokens || edged(token) || strings.IndexByte(token, '/') >= 0 || checkWildcard(token, more) != nil {
+		if token == "" || n > maxTokens || hasOuterSpace(token) || strings.IndexByte(token, '/') >= 0 || checkWildcard(token, more) != nil {
 			return false
 		}
 	}
 	return true
 }
 
-// CheckChannel says what is wrong with a channel that somebody wrote for Allowed or Explain; what package router returns
-// is always right.
+// CheckChannel validates a user-supplied channel before it is passed to [Session.Allowed] or [Session.Explain].
+// Channels returned by package router do not need this check.
 func CheckChannel(a Action, channel string) error {
 	if err := checkPattern(channel); err != nil {
 		return err
@@ -94,23 +95,23 @@ func CheckChannel(a Action, channel string) error {
 	return nil
 }
 
-// CheckResource says what is wrong with the name of a resource.
+// CheckResource returns an error if resource is not one of [Resources].
 func CheckResource(resource string) error {
 	if !slices.Contains(resources, resource) {
-		return fmt.Errorf("resource %s is not one of %s", shown(resource), strings.Join(resources, ", "))
+		return fmt.Errorf("resource %s is not one of %s", quoteValue(resource), strings.Join(resources, ", "))
 	}
 	return nil
 }
 
-// checkPattern refuses what can never be the channel of a rule, with what to write instead.
+// checkPattern validates the channel of a rule. Where possible, the error suggests the correct spelling.
 func checkPattern(pattern string) error {
 	switch {
-	case len(pattern) > maxChannel:
-		return fmt.Errorf("has %d octets, the limit is %d", len(pattern), maxChannel)
+	case len(pattern) > maxChannelLength:
+		return fmt.Errorf("has %d octets, the limit is %d", len(pattern), maxChannelLength)
 	case strings.IndexByte(pattern, '/') >= 0:
 		return errors.New("has a slash: write the channel without prefix and with dots, orders.eu for /topic/orders/eu")
 	}
-	if err := checkText(pattern); err != nil {
+	if err := checkCharacters(pattern); err != nil {
 		return err
 	}
 	for n, more, rest := 1, true, pattern; more; n++ {
@@ -121,15 +122,15 @@ func checkPattern(pattern string) error {
 			return fmt.Errorf("has more than %d tokens", maxTokens)
 		case token == "":
 			return errors.New("has an empty token (two dots together, or one at an edge)")
-		case edged(token):
+		case hasOuterSpace(token):
 			return errors.New("has a word that begins or ends with a blank")
 		case token == "#", token == "**":
 			return fmt.Errorf("has %s: the wildcard for the rest is >", token)
-		case token == placeholder:
-		case strings.Contains(token, placeholder):
-			return fmt.Errorf("has %s inside a token: it is always a whole one", placeholder)
+		case token == identityPlaceholder:
+		case strings.Contains(token, identityPlaceholder):
+			return fmt.Errorf("has %s inside a token: it is always a whole one", identityPlaceholder)
 		case token[0] == '{' && token[len(token)-1] == '}':
-			return fmt.Errorf("has %s: the only placeholder is %s", token, placeholder)
+			return fmt.Errorf("has %s: the only placeholder is %s", token, identityPlaceholder)
 		}
 		if err := checkWildcard(token, more); err != nil {
 			return err
@@ -138,10 +139,10 @@ func checkPattern(pattern string) error {
 	return nil
 }
 
-// checkWildcard refuses a wildcard that has no meaning; more says that tokens follow.
-func checkWildcard(token string, more bool) error {
+// checkWildcard returns an error if token contains a misplaced wildcard. hasNext reports whether another token follows.
+func checkWildcard(token string, hasNext bool) error {
 	switch {
-	case token == "*", token == ">" && !more:
+	case token == "*", token == ">" && !hasNext:
 		return nil
 	case token == ">":
 		return errors.New("has > elsewhere than at its end")
@@ -151,8 +152,8 @@ func checkWildcard(token string, more bool) error {
 	return nil
 }
 
-// checkText refuses characters that no destination has.
-func checkText(s string) error {
+// checkCharacters returns an error if s contains a character that is not allowed in a destination.
+func checkCharacters(s string) error {
 	if !utf8.ValidString(s) {
 		return errors.New("is not valid UTF-8")
 	}

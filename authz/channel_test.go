@@ -8,11 +8,11 @@ import (
 	"github.com/natstomp/natstomp/authz"
 )
 
-// TestChannels holds one rule at a time against channels. A rule that allows covers what it lists in covers; one that
-// denies refuses what it lists in meets, both for the identity alice. A rule covers neither what is below it (FR-117) nor
-// another last token behind a star (FR-119).
-func TestChannels(t *testing.T) {
-	for _, tt := range []struct{ rule, covers, meets, apart string }{
+// TestChannelMatching checks single rules against channels, for the identity alice. As an allow rule, rule must allow
+// exactly the channels in covers. As a deny rule, it must deny the channels in overlaps and not those in disjoint. In
+// particular, a rule does not cover its subchannels, and tokens after a "*" must still match.
+func TestChannelMatching(t *testing.T) {
+	for _, tt := range []struct{ rule, covers, overlaps, disjoint string }{
 		{"a", "a", "a * >", "b a.a A aa a.> *.> a.*"},
 		{"a.b", "a.b", "a.b a.* *.b *.* a.> *.> >", "a b a.c b.b a.b.c a.b.> a.*.c * *.a"},
 		{"*", "a *", "a * >", "a.b *.* a.> *.>"},
@@ -26,20 +26,20 @@ func TestChannels(t *testing.T) {
 		{"{sub}.>", "alice.x alice.x.y alice.>", "alice.x alice.x.y alice.> *.x > *.>", "bob.x alice"},
 		{"{sub}", "alice", "alice * >", "bob {sub}"},
 	} {
-		allowed := newSession(t, newAuthorizer(t, "p, alice, events, "+tt.rule+", read, allow"), "alice")
-		denied := newSession(t, newAuthorizer(t, "p, alice, events, >, read, allow\np, alice, events, "+tt.rule+", read, deny"), "alice")
-		check := func(list string, wantCovers func(string) bool, wantMeets bool) {
-			for channel := range strings.FieldsSeq(list) {
-				if got, want := allowed.Allowed(authz.Read, "events", channel), wantCovers(channel); got != want {
+		allowSession := newSession(t, newAuthorizer(t, "p, alice, events, "+tt.rule+", read, allow"), "alice")
+		denySession := newSession(t, newAuthorizer(t, "p, alice, events, >, read, allow\np, alice, events, "+tt.rule+", read, deny"), "alice")
+		check := func(channels string, wantCovers func(string) bool, wantOverlap bool) {
+			for channel := range strings.FieldsSeq(channels) {
+				if got, want := allowSession.Allowed(authz.Read, "events", channel), wantCovers(channel); got != want {
 					t.Errorf("allow %s: %s: got %t, want %t", tt.rule, channel, got, want)
 				}
-				if got := denied.Allowed(authz.Read, "events", channel); got != !wantMeets {
-					t.Errorf("deny %s: %s: got %t, want %t", tt.rule, channel, got, !wantMeets)
+				if got := denySession.Allowed(authz.Read, "events", channel); got != !wantOverlap {
+					t.Errorf("deny %s: %s: got %t, want %t", tt.rule, channel, got, !wantOverlap)
 				}
 			}
 		}
 		covers := strings.Fields(tt.covers)
-		in := func(channel string) bool {
+		isCovered := func(channel string) bool {
 			for _, c := range covers {
 				if c == channel {
 					return true
@@ -47,14 +47,14 @@ func TestChannels(t *testing.T) {
 			}
 			return false
 		}
-		check(tt.covers, in, true)
-		check(tt.meets, in, true)
-		check(tt.apart, func(string) bool { return false }, false)
+		check(tt.covers, isCovered, true)
+		check(tt.overlaps, isCovered, true)
+		check(tt.disjoint, func(string) bool { return false }, false)
 	}
 }
 
-// TestNoChannel asks for what package router never returns.
-func TestNoChannel(t *testing.T) {
+// TestInvalidChannelIsDenied checks channels that package router never returns.
+func TestInvalidChannelIsDenied(t *testing.T) {
 	s := newSession(t, newAuthorizer(t, "p, *, *, >, *, allow"), "alice")
 	for _, channel := range []string{
 		"", ".", "a.", ".a", "a..b", "a/b", "/topic/a", "a .b", " a", "a ", "a\x00", "\x00a", "a\n", ">.a", "a*", "a.b>", "\xff",
@@ -71,7 +71,7 @@ func TestNoChannel(t *testing.T) {
 	}
 }
 
-// TestResources asks for each resource and action beside what one rule is about.
+// TestResources checks that a rule applies to its own resource and action and to no other.
 func TestResources(t *testing.T) {
 	for _, resource := range authz.Resources() {
 		for _, action := range []authz.Action{authz.Read, authz.Write} {

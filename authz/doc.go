@@ -1,18 +1,24 @@
-// Package authz says what a session may do: it decides over a Casbin policy that can change at any time.
+// Package authz decides whether a session may read from or write to a channel. It evaluates a Casbin policy that can be
+// replaced at any time.
 //
-// An Authorizer holds the policy in force. Load takes the text of a new one, from a file, from a NATS bucket or from
-// anywhere else; one with any fault is refused whole and the old one stays. A File loads and watches a file. A Session
-// is one login; its Allowed is what SEND and SUBSCRIBE ask, and it remembers decisions for as long as the policy stays.
+// An [Authorizer] holds the active policy. [Authorizer.Load] accepts the text of a new policy from any source, such as
+// a file or a NATS key-value bucket. A policy with any error is rejected as a whole, and the previous policy stays
+// active. A [File] loads a policy file and watches it for changes. A [Session] represents one login. SEND and SUBSCRIBE
+// call [Session.Allowed], which caches its decisions until the policy changes.
 //
-// The language is Casbin's (model, policy lines, effects), and Casbin takes every decision. Ours are:
+// Models, policy lines and effects use Casbin's syntax, and Casbin makes every decision. This package adds:
 //
-//   - chanMatch, which compares channels token by token and judges the wildcards of a subscription: an allow rule has to
-//     cover all of it, a deny rule needs only to have something in common with it;
-//   - the subjects of a session: its identity, the roles it came with, and what g adds to them;
-//   - the choice of the rules that Casbin is shown: those that could match. Casbin's time grows with the rules it is
-//     shown, and a deny anywhere among them makes it look at all;
-//   - the decisions that a session remembers. Casbin's cached enforcer is not used: it keeps answers of an old policy.
+//   - The matcher function chanMatch, which compares channels token by token. For a wildcard subscription, an allow
+//     rule must cover every channel that the subscription matches, while a deny rule only needs to overlap with it.
+//   - Role resolution. The subjects of a session are its identity, the roles from its login, and the roles that the
+//     policy's g lines add.
+//   - A rule index, so that Casbin only sees the rules that could match. Casbin's cost grows with the number of rules,
+//     and a possible deny rule forces it to evaluate all of them.
+//   - A decision cache per session. Casbin's cached enforcer is not used, because it retains the results of an old
+//     policy.
 //
-// The package knows nothing of destinations: its callers hand it the resource and channel of package router, from the
-// same parsed value that the NATS subject comes from. It imports nothing of ours.
+// The package does not parse destinations and imports no other natstomp package. Callers pass the resource and channel
+// of the same router.Route that determines the NATS subject.
+//
+// Except for [Action] and its values, this package is not a supported API and may change in any release.
 package authz

@@ -6,113 +6,115 @@ import (
 	"strings"
 )
 
-// Explanation says how a decision came about.
+// Explanation describes how a decision was reached.
 type Explanation struct {
 	Allowed  bool        `json:"allowed"`
-	Epoch    uint64      `json:"epoch"`    // Epoch is that of the policy that was asked; 0: none was.
-	Subjects []string    `json:"subjects"` // Subjects are whom the session was taken for, beside "*".
-	Rule     *Rule       `json:"rule"`     // Rule led to the decision; nil if none did.
-	Reason   string      `json:"reason"`   // Reason says it in a few words.
-	Others   []OtherRule `json:"others"`   // Others are all other rules, in the order of the policy.
+	Epoch    uint64      `json:"epoch"`    // Epoch identifies the policy used, or is 0 if none is loaded.
+	Subjects []string    `json:"subjects"` // Subjects are the session's identity and roles, without "*".
+	Rule     *Rule       `json:"rule"`     // Rule is the deciding rule, or nil if no rule decided.
+	Reason   string      `json:"reason"`   // Reason is a short description of the decision.
+	Others   []OtherRule `json:"others"`   // Others lists all other rules in policy order.
 }
 
-// OtherRule is a rule that did not decide.
+// OtherRule is a rule that did not decide the request.
 type OtherRule struct {
 	Rule
-	Matched bool   `json:"matched"` // Matched is true if it matched all the same.
-	Reason  string `json:"reason"`  // Reason says why it did not decide, in a few words.
+	Matched bool   `json:"matched"` // Matched reports whether the rule matched the request.
+	Reason  string `json:"reason"`  // Reason briefly describes why the rule did not decide.
 }
 
-// Explain takes the decision of Allowed anew and says how it comes about. Nothing is remembered.
+// Explain evaluates a request as [Session.Allowed] does and describes how the decision was reached. It neither reads
+// nor fills the decision cache.
 func (s *Session) Explain(a Action, resource, channel string) Explanation {
-	v := s.current()
-	x := Explanation{Epoch: v.state.epoch, Subjects: slices.Clone(v.subjects.names)}
-	p := v.state.policy
+	v := s.currentView()
+	result := Explanation{Epoch: v.snapshot.epoch, Subjects: slices.Clone(v.subjects.names)}
+	p := v.snapshot.policy
 	if p == nil {
-		x.Reason = "no policy is loaded"
-		return x
+		result.Reason = "no policy is loaded"
+		return result
 	}
-	if _, ok := kindOf(a, resource); !ok {
-		x.Reason = "there is no such resource or action"
-		return x
+	if _, ok := encodeResourceAction(a, resource); !ok {
+		result.Reason = "there is no such resource or action"
+		return result
 	}
 	r := request{v.subjects, resource, channel, a}
-	allowed, by, err := p.decide(r)
-	x.Allowed = allowed && err == nil
-	if by >= 0 {
-		x.Rule = &p.rules[by]
+	allowed, ruleIndex, err := p.decide(r)
+	result.Allowed = allowed && err == nil
+	if ruleIndex >= 0 {
+		result.Rule = &p.rules[ruleIndex]
 	}
-	x.Reason = p.verdict(r, x, err)
+	result.Reason = p.decisionReason(r, result, err)
 	for i := range p.rules {
-		if i != by {
-			o := OtherRule{Rule: p.rules[i]}
-			o.Matched, o.Reason = p.why(r, i, x)
-			x.Others = append(x.Others, o)
+		if i != ruleIndex {
+			other := OtherRule{Rule: p.rules[i]}
+			other.Matched, other.Reason = p.explainRule(r, i, result)
+			result.Others = append(result.Others, other)
 		}
 	}
-	return x
+	return result
 }
 
-// verdict says why the decision is what it is.
-func (p *compiled) verdict(r request, x Explanation, err error) string {
+// decisionReason returns the value of Explanation.Reason.
+func (p *compiledPolicy) decisionReason(r request, result Explanation, err error) string {
 	switch {
 	case err != nil:
 		return "the model failed: " + err.Error()
-	case r.subjects.sealed:
-		return fmt.Sprintf("the identity is no single token, and a rule that denies with %s could apply to it", placeholder)
+	case r.subjects.denyAll:
+		return fmt.Sprintf("the identity is no single token, and a rule that denies with %s could apply to it", identityPlaceholder)
 	case !isChannel(r.channel):
 		return "there is no such channel"
-	case x.Rule != nil:
-		return fmt.Sprintf("line %d %s", x.Rule.Line, map[string]string{allow: "allows", deny: "denies"}[x.Rule.Effect])
-	case x.Allowed:
+	case result.Rule != nil:
+		return fmt.Sprintf("line %d %s", result.Rule.Line, map[string]string{effectAllow: "allows", effectDeny: "denies"}[result.Rule.Effect])
+	case result.Allowed:
 		return "no rule denies"
 	}
 	return "no rule allows"
 }
 
-// why says whether a rule that did not decide matches, and why it did not decide.
-func (p *compiled) why(r request, place int, x Explanation) (matched bool, reason string) {
-	rule := &p.rules[place]
-	if !p.plain {
-		return p.whyOther(r, place, x)
+// explainRule reports whether the rule at ruleIndex, which did not decide the request, matches it, and why it did not
+// decide.
+func (p *compiledPolicy) explainRule(r request, ruleIndex int, result Explanation) (matched bool, reason string) {
+	rule := &p.rules[ruleIndex]
+	if !p.hasDefaultMatcher {
+		return p.explainRuleMatch(r, ruleIndex, result)
 	}
 	switch {
-	case rule.Subject != anything && !r.subjects.has(rule.Subject):
+	case rule.Subject != matchAny && !r.subjects.has(rule.Subject):
 		return false, "is for " + rule.Subject
-	case rule.fits(r):
-	case rule.Resource != anything && rule.Resource != r.resource:
+	case rule.matchesResourceAndAction(r):
+	case rule.Resource != matchAny && rule.Resource != r.resource:
 		return false, "is about " + rule.Resource
 	default:
 		return false, "is about " + rule.Action
 	}
-	return p.whyOther(r, place, x)
+	return p.explainRuleMatch(r, ruleIndex, result)
 }
 
-// whyOther is why for what no field but the channel tells.
-func (p *compiled) whyOther(r request, place int, x Explanation) (matched bool, reason string) {
-	rule := &p.rules[place]
-	if !rule.about(r.channel, r.subjects.identity) {
-		return false, mismatch(rule, r)
+// explainRuleMatch is the part of explainRule that compares the channels and evaluates the model's matcher.
+func (p *compiledPolicy) explainRuleMatch(r request, ruleIndex int, result Explanation) (matched bool, reason string) {
+	rule := &p.rules[ruleIndex]
+	if !rule.matchesChannel(r.channel, r.subjects.identity) {
+		return false, channelMismatchReason(rule, r)
 	}
-	_, by, err := p.engine.decide(r, [][]string{rule.row()})
+	_, rowIndex, err := p.engine.decide(r, [][]string{rule.casbinRow()})
 	switch {
-	case err != nil || by < 0 && !p.plain:
+	case err != nil || rowIndex < 0 && !p.hasDefaultMatcher:
 		return false, "is refused by the matcher of the model"
-	case x.Rule != nil:
-		return true, fmt.Sprintf("matches, but line %d decides", x.Rule.Line)
+	case result.Rule != nil:
+		return true, fmt.Sprintf("matches, but line %d decides", result.Rule.Line)
 	}
 	return true, "matches, but does not decide"
 }
 
-// mismatch says why the channels of a rule and a request do not fit.
-func mismatch(rule *Rule, r request) string {
-	wild := slices.ContainsFunc(strings.Split(r.channel, "."), func(token string) bool { return token == "*" || token == ">" })
+// channelMismatchReason describes why the channel of rule does not match the channel of r.
+func channelMismatchReason(rule *Rule, r request) string {
+	hasWildcard := slices.ContainsFunc(strings.Split(r.channel, "."), func(token string) bool { return token == "*" || token == ">" })
 	switch {
-	case rule.named() && !isToken(r.subjects.identity):
-		return fmt.Sprintf("needs an identity that is a single token for %s", placeholder)
-	case rule.Effect == deny && wild:
+	case rule.hasPlaceholder() && !isToken(r.subjects.identity):
+		return fmt.Sprintf("needs an identity that is a single token for %s", identityPlaceholder)
+	case rule.Effect == effectDeny && hasWildcard:
 		return fmt.Sprintf("has nothing in common with %s", r.channel)
-	case wild && match(rule.Channel, r.channel, r.subjects.identity, true):
+	case hasWildcard && matchChannel(rule.Channel, r.channel, r.subjects.identity, true):
 		return fmt.Sprintf("covers only a part of %s", r.channel)
 	}
 	return fmt.Sprintf("is about other channels: %s", rule.Channel)

@@ -8,7 +8,7 @@ import (
 	"github.com/natstomp/natstomp/authz"
 )
 
-const explained = `# The rules that are explained.
+const explainPolicy = `# The rules that are explained.
 p, role:sales, events, orders.>, *, allow
 p, *, events, news.*, read, allow
 p, alice, queues, jobs, write, allow
@@ -21,12 +21,12 @@ g, alice, role:sales
 `
 
 func TestExplain(t *testing.T) {
-	a := newAuthorizer(t, explained)
+	a := newAuthorizer(t, explainPolicy)
 	for _, tt := range []struct {
 		identity          string
 		action            authz.Action
 		resource, channel string
-		want              string // The decision, its reason, and a reason for each other rule, unless it is one line.
+		want              string // The decision and its reason, optionally followed by one line for each other rule.
 	}{
 		{"alice", authz.Read, "events", "orders.eu", `true: line 2 allows
 3: is about other channels: news.*
@@ -68,33 +68,34 @@ func TestExplain(t *testing.T) {
 		{"alice", authz.Read, "events", "a..b", "false: there is no such channel"},
 		{"alice", authz.Read, "topic", "a", "false: there is no such resource or action"},
 	} {
-		x := newSession(t, a, tt.identity).Explain(tt.action, tt.resource, tt.channel)
-		got := fmt.Sprintf("%t: %s", x.Allowed, x.Reason)
-		for _, o := range x.Others {
+		result := newSession(t, a, tt.identity).Explain(tt.action, tt.resource, tt.channel)
+		got := fmt.Sprintf("%t: %s", result.Allowed, result.Reason)
+		for _, other := range result.Others {
 			if strings.Contains(tt.want, "\n") {
-				got += fmt.Sprintf("\n%d: %s", o.Line, o.Reason)
+				got += fmt.Sprintf("\n%d: %s", other.Line, other.Reason)
 			}
 		}
 		if got != tt.want {
 			t.Errorf("%v %s %s by %s: got\n%s\nwant\n%s", tt.action, tt.resource, tt.channel, tt.identity, got, tt.want)
 		}
-		if want := newSession(t, a, tt.identity).Allowed(tt.action, tt.resource, tt.channel); x.Allowed != want {
-			t.Errorf("%s: explained %t, decided %t", tt.channel, x.Allowed, want)
+		if want := newSession(t, a, tt.identity).Allowed(tt.action, tt.resource, tt.channel); result.Allowed != want {
+			t.Errorf("%s: explained %t, decided %t", tt.channel, result.Allowed, want)
 		}
 	}
-	x := newSession(t, a, "alice", "staff").Explain(authz.Read, "events", "orders.eu")
-	if got := strings.Join(x.Subjects, " "); got != "alice role:staff role:sales" || x.Rule.Line != 2 || x.Rule.String() != "p, role:sales, events, orders.>, *, allow" || x.Epoch != 1 {
-		t.Errorf("got %+v, want three subjects and the rule of line 2", x)
+	result := newSession(t, a, "alice", "staff").Explain(authz.Read, "events", "orders.eu")
+	if got := strings.Join(result.Subjects, " "); got != "alice role:staff role:sales" || result.Rule.Line != 2 || result.Rule.String() != "p, role:sales, events, orders.>, *, allow" || result.Epoch != 1 {
+		t.Errorf("got %+v, want three subjects and the rule of line 2", result)
 	}
 }
 
-// TestTurnedRoles asks g the wrong way round: who has the identity as a role. Nobody has, but the identity itself.
-func TestTurnedRoles(t *testing.T) {
+// TestSwappedRoleArguments checks a model that swaps the arguments of g. Only the rules for the identity itself match
+// then.
+func TestSwappedRoleArguments(t *testing.T) {
 	a, err := authz.New(authz.Config{Model: strings.Replace(authz.DefaultModel, "g(r.sub, p.sub)", "g(p.sub, r.sub)", 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	load(t, a, "p, bob, events, a, read, allow\np, alice, events, b, read, allow\np, role:x, events, c, read, allow\ng, alice, role:x")
+	mustLoad(t, a, "p, bob, events, a, read, allow\np, alice, events, b, read, allow\np, role:x, events, c, read, allow\ng, alice, role:x")
 	s := newSession(t, a, "alice")
 	for channel, want := range map[string]bool{"a": false, "b": true, "c": false} {
 		if got := s.Allowed(authz.Read, "events", channel); got != want {
@@ -103,31 +104,33 @@ func TestTurnedRoles(t *testing.T) {
 	}
 }
 
-// TestExplainNothing explains where there is nothing to go by.
-func TestExplainNothing(t *testing.T) {
+// TestExplainWithoutDecidingRule checks the reasons given when no policy is loaded and when the identity is not a
+// single token.
+func TestExplainWithoutDecidingRule(t *testing.T) {
 	a, err := authz.New(authz.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := newSession(t, a, "x.y")
-	if x := s.Explain(authz.Read, "events", "a"); x.Allowed || x.Reason != "no policy is loaded" {
-		t.Errorf("got %+v, want that there is no policy", x)
+	if result := s.Explain(authz.Read, "events", "a"); result.Allowed || result.Reason != "no policy is loaded" {
+		t.Errorf("got %+v, want the reason that no policy is loaded", result)
 	}
-	load(t, a, "p, *, *, >, *, allow\np, *, events, a.{sub}, *, deny")
-	if x := s.Explain(authz.Read, "queues", "a"); x.Allowed || !strings.HasPrefix(x.Reason, "the identity is no single token") {
-		t.Errorf("got %+v, want that the identity is in the way", x)
+	mustLoad(t, a, "p, *, *, >, *, allow\np, *, events, a.{sub}, *, deny")
+	if result := s.Explain(authz.Read, "queues", "a"); result.Allowed || !strings.HasPrefix(result.Reason, "the identity is no single token") {
+		t.Errorf("got %+v, want the reason that the identity is not a single token", result)
 	}
 }
 
-// TestExplainModel explains under a model of somebody else's, where only Casbin knows what matches.
-func TestExplainModel(t *testing.T) {
-	a, err := authz.New(authz.Config{Model: models["root"](authz.DefaultModel)})
+// TestExplainCustomModel checks Explain with a custom matcher, for which only Casbin can determine whether a rule
+// matches.
+func TestExplainCustomModel(t *testing.T) {
+	a, err := authz.New(authz.Config{Model: modelVariants["root"](authz.DefaultModel)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	load(t, a, "p, *, queues, a, read, allow\np, bob, events, a, read, allow\np, *, *, a, *, allow")
-	x := newSession(t, a, "al").Explain(authz.Read, "events", "a")
-	if !x.Allowed || x.Rule.Line != 1 || x.Others[0].Reason != "is refused by the matcher of the model" || x.Others[0].Matched || !x.Others[1].Matched {
-		t.Errorf("got %+v, want line 1, which the model opens for al, and line 3", x)
+	mustLoad(t, a, "p, *, queues, a, read, allow\np, bob, events, a, read, allow\np, *, *, a, *, allow")
+	result := newSession(t, a, "al").Explain(authz.Read, "events", "a")
+	if !result.Allowed || result.Rule.Line != 1 || result.Others[0].Reason != "is refused by the matcher of the model" || result.Others[0].Matched || !result.Others[1].Matched {
+		t.Errorf("got %+v, want line 1, which the model applies to al, and line 3", result)
 	}
 }

@@ -7,19 +7,19 @@ import (
 	"github.com/fsnotify/fsnotify"
 )
 
-// Settle is how long a file must have been left alone before it is read.
-const Settle = settle
+// DebounceDelay is how long a file must be unchanged before it is read.
+const DebounceDelay = debounceDelay
 
-// SetLookEvery changes how often a file is looked at that nothing is heard of. To be called before Run.
-func SetLookEvery(f *File, d time.Duration) { f.lookEvery = d }
+// SetPollInterval sets how often f polls its file. It must be called before Run.
+func SetPollInterval(f *File, d time.Duration) { f.pollInterval = d }
 
-// RunOn is Run on events that a test makes.
-func RunOn(ctx context.Context, f *File, events <-chan fsnotify.Event) {
+// RunWithEvents is like File.Run, but takes its file system events from the test.
+func RunWithEvents(ctx context.Context, f *File, events <-chan fsnotify.Event) {
 	f.run(ctx, events, nil, func() {})
 }
 
-// HoldLoads has every Load wait until the lock is released, in the state in which one reads and indexes a policy.
-func HoldLoads(a *Authorizer) (release func()) {
+// BlockLoads takes the lock that Load holds while it parses and indexes a policy. Loads block until release is called.
+func BlockLoads(a *Authorizer) (release func()) {
 	a.mu.Lock()
 	return a.mu.Unlock
 }

@@ -17,80 +17,80 @@ import (
 )
 
 const (
-	// settle is how long a file must have been left alone before it is read: who writes it does so in several steps.
-	settle = 100 * time.Millisecond
-	// settleMost bounds settle where something happens all the time.
-	settleMost = 500 * time.Millisecond
-	// lookEvery is how often the file is looked at though nothing was heard, for file systems that tell nothing.
-	lookEvery = 2 * time.Second
+	// debounceDelay is how long the file must be unchanged before it is read, because writers take several steps.
+	debounceDelay = 100 * time.Millisecond
+	// maxDebounceDelay is the time after the first event beyond which further events no longer postpone the read.
+	maxDebounceDelay = 500 * time.Millisecond
+	// defaultPollInterval is how often the file is polled, for file systems that do not report changes.
+	defaultPollInterval = 2 * time.Second
 )
 
-// File gives an Authorizer the policy of a file. It is safe for concurrent use.
+// File loads the policy of an [Authorizer] from a file and watches the file for changes. It is safe for concurrent use.
 type File struct {
 	// Immutable.
-	authorizer *Authorizer
-	path       string
-	lookEvery  time.Duration
+	authorizer   *Authorizer
+	path         string
+	pollInterval time.Duration
 
 	// Guarded by mu.
-	mu   sync.Mutex
-	seen seen
-	info fs.FileInfo // Of the file when it was read; nil if there was none.
+	mu       sync.Mutex
+	lastRead readResult
+	lastInfo fs.FileInfo // The file's metadata at the last read, or nil if Stat failed.
 }
 
-// seen is what was found the last time.
-type seen struct {
-	sum   [sha256.Size]byte
-	fault string // Why nothing was.
+// readResult identifies the result of reading the file, so that an unchanged result can be ignored.
+type readResult struct {
+	checksum [sha256.Size]byte
+	errText  string // The read error, or "" if the read succeeded.
 }
 
-// NewFile returns a File that has read nothing yet.
+// NewFile returns a File for the policy at path. It does not read the file.
 func NewFile(a *Authorizer, path string) *File {
-	return &File{authorizer: a, path: path, lookEvery: lookEvery}
+	return &File{authorizer: a, path: path, pollInterval: defaultPollInterval}
 }
 
-// Reload reads the file and loads it, also if it is as before; what SIGHUP asks for, and the start. The error is that of
-// reading it or a *PolicyError; the policy before stays then, and Status says so.
-func (f *File) Reload() error { return f.look(true) }
+// Reload reads and loads the file even if it has not changed. It is called at startup and on SIGHUP. It returns a read
+// error or a *[PolicyError]. In both cases the previous policy stays active and [Status] reports the error.
+func (f *File) Reload() error { return f.load(true) }
 
-// glance is look where nothing was heard of a change: it reads the file only if it seems to be another one.
-func (f *File) glance() {
+// poll reloads the file if its identity, size or modification time has changed since the last read.
+func (f *File) poll() {
 	f.mu.Lock()
-	old := f.info
+	previous := f.lastInfo
 	f.mu.Unlock()
-	now, err := os.Stat(f.path)
-	if err != nil || old == nil || !os.SameFile(old, now) || old.Size() != now.Size() || !old.ModTime().Equal(now.ModTime()) {
-		_ = f.look(false)
+	current, err := os.Stat(f.path)
+	if err != nil || previous == nil || !os.SameFile(previous, current) || previous.Size() != current.Size() || !previous.ModTime().Equal(current.ModTime()) {
+		_ = f.load(false)
 	}
 }
 
-// look reads the file and loads it if it has changed or always is set.
-func (f *File) look(always bool) error {
+// load reads the file and loads it if its contents have changed or force is true.
+func (f *File) load(force bool) error {
 	f.mu.Lock()
-	text, now, err := f.read()
-	if now == f.seen && !always {
+	text, result, err := f.read()
+	if result == f.lastRead && !force {
 		f.mu.Unlock()
 		return nil
 	}
-	f.seen = now
+	f.lastRead = result
 	if err != nil {
 		f.mu.Unlock()
 		f.authorizer.Fail(f.path, err)
 		return fmt.Errorf("%s: %w", f.path, err)
 	}
-	st, err := f.authorizer.take(f.path, text) // Under the lock: who has read last must be taken last.
+	status, err := f.authorizer.loadWithoutNotify(f.path, text) // Hold f.mu, so that loads happen in read order.
 	f.mu.Unlock()
-	f.authorizer.tell(st)
+	f.authorizer.notifyChanged(status)
 	return err
 }
 
-func (f *File) read() (text []byte, now seen, err error) {
-	f.info, _ = os.Stat(f.path) // Before reading: what is written meanwhile has another time.
+func (f *File) read() (text []byte, result readResult, err error) {
+	f.lastInfo, _ = os.Stat(f.path) // Stat first, so that the next poll detects a write during the read.
 	text, err = readFile(f.path)
 	if err != nil {
-		return nil, seen{fault: err.Error()}, err
+		return nil, readResult{errText: err.Error()}, err
 	}
-	return text, seen{sum: sha256.Sum256(text)}, nil
+	return text, readResult{checksum: sha256.Sum256(text)}, nil
 }
 
 func readFile(path string) ([]byte, error) {
@@ -98,85 +98,88 @@ func readFile(path string) ([]byte, error) {
 	if err == nil {
 		defer func() { _ = file.Close() }()
 		var text []byte
-		if text, err = io.ReadAll(io.LimitReader(file, maxPolicy+1)); err == nil {
+		if text, err = io.ReadAll(io.LimitReader(file, maxPolicySize+1)); err == nil {
 			return text, nil
 		}
 	}
-	var at *fs.PathError
-	if errors.As(err, &at) {
-		err = at.Err
+	var pathErr *fs.PathError
+	if errors.As(err, &pathErr) {
+		err = pathErr.Err
 	}
 	return nil, fmt.Errorf("cannot be read: %w", err)
 }
 
-// Run loads the file each time that it changes, until ctx is done. Who writes it may replace it, as editors do, or a
-// link on the way to it, as Kubernetes does; whoever writes into it in several steps should do so within a tenth of a
-// second. What Reload has loaded already is not loaded again. Run returns nil, or why nothing can be watched; Reload can
-// still be called then.
+// Run watches the file and loads it whenever it changes, until ctx is done. It also detects when the file is replaced,
+// as by an editor, or when a symbolic link in its path is replaced, as by Kubernetes. A program that writes the file in
+// place should pause for less than 100 ms between writes. Contents that Reload has already loaded are not loaded again.
+//
+// Run returns an error only if it cannot create a watcher. Reload still works in that case.
 func (f *File) Run(ctx context.Context) error {
 	w, err := fsnotify.NewWatcher()
 	if err != nil {
 		return fmt.Errorf("watching %s: %w", f.path, err)
 	}
 	defer func() { _ = w.Close() }()
-	watched := watching{watcher: w}
-	f.run(ctx, w.Events, w.Errors, func() { watched.follow(f.path) })
+	dirs := dirWatcher{watcher: w}
+	f.run(ctx, w.Events, w.Errors, func() { dirs.watchPath(f.path) })
 	return nil
 }
 
-// run is Run on what a watcher tells. It calls follow where the path may lead over other directories than before.
-func (f *File) run(ctx context.Context, events <-chan fsnotify.Event, faults <-chan error, follow func()) {
-	tick := time.NewTicker(f.lookEvery)
-	defer tick.Stop()
-	quiet := time.NewTimer(settle) // What changed before the watch began.
-	defer quiet.Stop()
-	var since time.Time // When the first event came that was not looked after; zero if there is none.
-	follow()
+// run is the event loop of Run. It calls updateWatches whenever the path may resolve through different directories than
+// before.
+func (f *File) run(ctx context.Context, events <-chan fsnotify.Event, watchErrors <-chan error, updateWatches func()) {
+	pollTicker := time.NewTicker(f.pollInterval)
+	defer pollTicker.Stop()
+	debounce := time.NewTimer(debounceDelay) // The first expiry picks up changes made before the watch started.
+	defer debounce.Stop()
+	var firstEventAt time.Time // The time of the first unhandled event, or zero if there is none.
+	updateWatches()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case err := <-faults:
-			if err != nil { // Something was missed.
-				quiet.Reset(settle)
+		case err := <-watchErrors:
+			if err != nil { // Events may have been lost.
+				debounce.Reset(debounceDelay)
 			}
 		case <-events:
-			if since.IsZero() {
-				since = time.Now()
+			if firstEventAt.IsZero() {
+				firstEventAt = time.Now()
 			}
-			if time.Since(since) < settleMost {
-				quiet.Reset(settle)
+			if time.Since(firstEventAt) < maxDebounceDelay {
+				debounce.Reset(debounceDelay)
 			}
 			continue
-		case <-tick.C:
-			if since.IsZero() {
-				follow()
-				f.glance()
+		case <-pollTicker.C:
+			if firstEventAt.IsZero() {
+				updateWatches()
+				f.poll()
 			}
-		case <-quiet.C:
-			since = time.Time{}
-			follow()
-			_ = f.look(false) // Status has it.
+		case <-debounce.C:
+			firstEventAt = time.Time{}
+			updateWatches()
+			_ = f.load(false) // The error is available from Status.
 		}
 	}
 }
 
-// watching keeps a watcher on the directories that decide what a path leads to.
-type watching struct {
+// dirWatcher watches the directories that determine which file a path resolves to.
+type dirWatcher struct {
 	watcher     *fsnotify.Watcher
 	directories []string
 }
 
-// follow watches the directory of the path and of each link that it leads over.
-func (w *watching) follow(path string) {
-	const most = 40 // Links in a row, as in Linux.
-	var now []string
-	for range most {
+// watchPath watches the directory of path and the directories of the symbolic links that it resolves through. It stops
+// watching all other directories.
+func (w *dirWatcher) watchPath(path string) {
+	const maxSymlinks = 40 // The same limit as in Linux.
+	var wanted []string
+	for range maxSymlinks {
 		directory := filepath.Dir(path)
-		now = append(now, directory)
-		// A link may be in the middle of the path too.
-		if whole, err := filepath.EvalSymlinks(directory); err == nil && whole != directory {
-			now = append(now, whole, filepath.Dir(directory))
+		wanted = append(wanted, directory)
+		// A directory in the path may be a symbolic link too.
+		if resolved, err := filepath.EvalSymlinks(directory); err == nil && resolved != directory {
+			wanted = append(wanted, resolved, filepath.Dir(directory))
 		}
 		target, err := os.Readlink(path)
 		if err != nil {
@@ -188,13 +191,13 @@ func (w *watching) follow(path string) {
 		path = target
 	}
 	for _, old := range w.directories {
-		if !slices.Contains(now, old) {
+		if !slices.Contains(wanted, old) {
 			_ = w.watcher.Remove(old)
 		}
 	}
 	w.directories = w.directories[:0]
-	for _, directory := range now {
-		if w.watcher.Add(directory) == nil { // Again too: it may be another one of the same name.
+	for _, directory := range wanted {
+		if w.watcher.Add(directory) == nil { // Always add it, because the directory may have been recreated.
 			w.directories = append(w.directories, directory)
 		}
 	}

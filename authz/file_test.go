@@ -16,270 +16,271 @@ import (
 	"github.com/natstomp/natstomp/authz"
 )
 
-// patience is how long a test waits for what must come.
 const patience = 20 * time.Second
 
 const (
-	onlyA = "p, alice, events, a, read, allow\n"
-	onlyB = "p, alice, events, b, read, allow\n"
+	policyAllowingA = "p, alice, events, a, read, allow\n"
+	policyAllowingB = "p, alice, events, b, read, allow\n"
 )
 
-// watched is a File that is being watched.
-type watched struct {
-	t     *testing.T
-	a     *authz.Authorizer
-	s     *authz.Session
-	told  chan authz.Status
-	path  string
-	file  *authz.File
-	ended chan error
-	end   context.CancelFunc
+// watchFixture is an Authorizer whose policy file is being watched.
+type watchFixture struct {
+	t          *testing.T
+	authorizer *authz.Authorizer
+	session    *authz.Session
+	statuses   chan authz.Status
+	path       string
+	file       *authz.File
+	runResult  chan error
+	cancel     context.CancelFunc
 }
 
-// watch loads the policy of a file and watches it until the end of the test. With an hour for lookEvery only what is
-// heard counts.
-func watch(t *testing.T, path string, lookEvery time.Duration) *watched {
+// startWatching loads the policy file at path and watches it until the test ends. With a long pollInterval, only file
+// system events trigger a reload.
+func startWatching(t *testing.T, path string, pollInterval time.Duration) *watchFixture {
 	t.Helper()
-	w := &watched{t: t, told: make(chan authz.Status, 100), path: path, ended: make(chan error, 1)}
+	w := &watchFixture{t: t, statuses: make(chan authz.Status, 100), path: path, runResult: make(chan error, 1)}
 	var err error
-	if w.a, err = authz.New(authz.Config{Changed: func(st authz.Status) { w.told <- st }}); err != nil {
+	if w.authorizer, err = authz.New(authz.Config{Changed: func(st authz.Status) { w.statuses <- st }}); err != nil {
 		t.Fatal(err)
 	}
-	w.file = authz.NewFile(w.a, path)
-	authz.SetLookEvery(w.file, lookEvery)
+	w.file = authz.NewFile(w.authorizer, path)
+	authz.SetPollInterval(w.file, pollInterval)
 	if err := w.file.Reload(); err != nil {
 		t.Fatal(err)
 	}
-	w.next(true)
-	w.s = newSession(t, w.a, "alice")
-	ctx, end := context.WithCancel(context.Background())
-	w.end = end
-	go func() { w.ended <- w.file.Run(ctx) }()
+	w.waitForLoad(true)
+	w.session = newSession(t, w.authorizer, "alice")
+	ctx, cancel := context.WithCancel(context.Background())
+	w.cancel = cancel
+	go func() { w.runResult <- w.file.Run(ctx) }()
 	t.Cleanup(w.stop)
 	return w
 }
 
-func (w *watched) stop() {
-	w.end()
+func (w *watchFixture) stop() {
+	w.cancel()
 	select {
-	case err := <-w.ended:
+	case err := <-w.runResult:
 		if err != nil {
 			w.t.Errorf("Run: got %v, want nil", err)
 		}
-		w.ended <- nil // For another stop.
+		w.runResult <- nil // Allow stop to be called again.
 	case <-time.After(patience):
-		w.t.Error("Run does not end")
+		w.t.Error("Run did not return")
 	}
 }
 
-// next waits until a policy is taken, or refused.
-func (w *watched) next(ready bool) authz.Status {
+// waitForLoad waits for a successful load if wantSuccess is true, and for a failed load otherwise.
+func (w *watchFixture) waitForLoad(wantSuccess bool) authz.Status {
 	w.t.Helper()
-	return w.await(fmt.Sprintf("ready %t", ready), func(st authz.Status) bool { return (st.Err == nil && st.Epoch > 0) == ready })
+	return w.waitForStatus(fmt.Sprintf("load success = %t", wantSuccess), func(st authz.Status) bool { return (st.Err == nil && st.Epoch > 0) == wantSuccess })
 }
 
-// fails waits until the policy is refused for a reason.
-func (w *watched) fails(reason string) {
+// waitForError waits for a load error that starts with the file's path followed by reason.
+func (w *watchFixture) waitForError(reason string) {
 	w.t.Helper()
-	w.await(reason, func(st authz.Status) bool { return st.Err != nil && strings.HasPrefix(st.Err.Error(), w.path+reason) })
+	w.waitForStatus(reason, func(st authz.Status) bool { return st.Err != nil && strings.HasPrefix(st.Err.Error(), w.path+reason) })
 }
 
-func (w *watched) await(what string, want func(authz.Status) bool) authz.Status {
+func (w *watchFixture) waitForStatus(description string, isExpected func(authz.Status) bool) authz.Status {
 	w.t.Helper()
 	var last authz.Status
 	for {
 		select {
-		case last = <-w.told:
-			if want(last) {
+		case last = <-w.statuses:
+			if isExpected(last) {
 				return last
 			}
 		case <-time.After(patience):
-			w.t.Fatalf("got %+v at last, want %s", last, what)
+			w.t.Fatalf("timed out with status %+v, want %s", last, description)
 		}
 	}
 }
 
-func (w *watched) want(channel string) {
+func (w *watchFixture) checkOnlyAllowed(channel string) {
 	w.t.Helper()
 	for _, c := range []string{"a", "b"} {
-		if got := w.s.Allowed(authz.Read, "events", c); got != (c == channel) {
-			w.t.Errorf("%s: got %t, want the rights of %s", c, got, channel)
+		if got := w.session.Allowed(authz.Read, "events", c); got != (c == channel) {
+			w.t.Errorf("%s: got %t, want access to %s only", c, got, channel)
 		}
 	}
 }
 
-func write(t *testing.T, path, text string) {
+func writeFile(t *testing.T, path, text string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func do(t *testing.T, err error) {
+func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-// TestFileChanges changes a watched file in the ways in which people and programs do (FR-121).
+// TestFileChanges checks that the watcher detects the common ways of changing a file.
 func TestFileChanges(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "policy.csv")
-	write(t, path, onlyA)
-	w := watch(t, path, time.Hour)
-	w.want("a")
+	writeFile(t, path, policyAllowingA)
+	w := startWatching(t, path, time.Hour)
+	w.checkOnlyAllowed("a")
 
-	write(t, path, onlyB) // In place.
-	w.next(true)
-	w.want("b")
+	writeFile(t, path, policyAllowingB) // Overwrite the file in place.
+	w.waitForLoad(true)
+	w.checkOnlyAllowed("b")
 
-	write(t, path+".new", onlyA) // As editors do: a new file under the old name.
-	do(t, os.Rename(path+".new", path))
-	w.next(true)
-	w.want("a")
+	writeFile(t, path+".new", policyAllowingA) // Rename a new file over the old one, as editors do.
+	must(t, os.Rename(path+".new", path))
+	w.waitForLoad(true)
+	w.checkOnlyAllowed("a")
 
-	do(t, os.Rename(path, path+"~")) // The same with a backup, and a moment without a file.
-	write(t, path, onlyB)
-	w.next(true)
-	w.want("b")
+	must(t, os.Rename(path, path+"~")) // Move the file to a backup, so that it is briefly missing.
+	writeFile(t, path, policyAllowingB)
+	w.waitForLoad(true)
+	w.checkOnlyAllowed("b")
 
-	do(t, os.Remove(path))
-	w.fails(": cannot be read: no such file or directory")
-	w.want("b")
-	write(t, path, onlyB) // The same as before: it is there again, and that has to be told.
-	w.next(true)
-	w.want("b")
+	must(t, os.Remove(path))
+	w.waitForError(": cannot be read: no such file or directory")
+	w.checkOnlyAllowed("b")
+	writeFile(t, path, policyAllowingB) // The contents are unchanged, but the recovery must be reported.
+	w.waitForLoad(true)
+	w.checkOnlyAllowed("b")
 
-	write(t, path, onlyA+"p, alice, events, c, raed, allow\n")
-	w.fails(`:2: action "raed"`)
-	w.want("b")
-	write(t, path, onlyA)
-	w.next(true)
-	w.want("a")
+	writeFile(t, path, policyAllowingA+"p, alice, events, c, raed, allow\n")
+	w.waitForError(`:2: action "raed"`)
+	w.checkOnlyAllowed("b")
+	writeFile(t, path, policyAllowingA)
+	w.waitForLoad(true)
+	w.checkOnlyAllowed("a")
 
 	w.stop()
-	write(t, path, onlyB)
-	w.want("a")
-	do(t, w.file.Reload())
-	w.want("b")
+	writeFile(t, path, policyAllowingB)
+	w.checkOnlyAllowed("a")
+	must(t, w.file.Reload())
+	w.checkOnlyAllowed("b")
 }
 
-// TestFileSteps writes a policy in two steps, and then again and again. What lies between the steps is not taken; that
-// something happens all the time does not put a change off for ever.
-func TestFileSteps(t *testing.T) {
+// TestFileDebounce checks that the intermediate states of a file written in several steps are not loaded, and that
+// continuous changes do not postpone loading forever.
+func TestFileDebounce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "policy.csv")
-		write(t, path, onlyA)
-		a := newAuthorizer(t, onlyA)
+		writeFile(t, path, policyAllowingA)
+		a := newAuthorizer(t, policyAllowingA)
 		f := authz.NewFile(a, path)
-		authz.SetLookEvery(f, time.Hour)
-		do(t, f.Reload())
-		ctx, end := context.WithCancel(t.Context())
+		authz.SetPollInterval(f, time.Hour)
+		must(t, f.Reload())
+		ctx, cancel := context.WithCancel(t.Context())
 		events := make(chan fsnotify.Event)
-		var run sync.WaitGroup
-		run.Go(func() { authz.RunOn(ctx, f, events) })
-		step := func(text string, rest time.Duration) authz.Status {
-			write(t, path, text)
+		var wg sync.WaitGroup
+		wg.Go(func() { authz.RunWithEvents(ctx, f, events) })
+		writeAndSleep := func(text string, delay time.Duration) authz.Status {
+			writeFile(t, path, text)
 			events <- fsnotify.Event{}
-			time.Sleep(rest)
+			time.Sleep(delay)
 			synctest.Wait()
 			return a.Status()
 		}
-		before := a.Status().Epoch
-		step("", authz.Settle-time.Millisecond)
-		if st := step(onlyB, authz.Settle-time.Millisecond); st.Epoch != before || st.Refused != 0 {
-			t.Errorf("got %+v between the steps, want what was before", st)
+		initialEpoch := a.Status().Epoch
+		writeAndSleep("", authz.DebounceDelay-time.Millisecond)
+		if st := writeAndSleep(policyAllowingB, authz.DebounceDelay-time.Millisecond); st.Epoch != initialEpoch || st.Refused != 0 {
+			t.Errorf("got %+v between the steps, want the previous policy", st)
 		}
-		if st := step(onlyB+onlyA, authz.Settle); st.Epoch != before+1 || st.Rules != 2 || st.Refused != 0 {
+		if st := writeAndSleep(policyAllowingB+policyAllowingA, authz.DebounceDelay); st.Epoch != initialEpoch+1 || st.Rules != 2 || st.Refused != 0 {
 			t.Errorf("got %+v, want the whole policy at once", st)
 		}
 		for range 10 {
-			step(onlyA, authz.Settle-10*time.Millisecond)
+			writeAndSleep(policyAllowingA, authz.DebounceDelay-10*time.Millisecond)
 		}
-		if st := a.Status(); st.Epoch != before+2 || st.Rules != 1 {
-			t.Errorf("got %+v of a file that is never left alone, want what is in it", st)
+		if st := a.Status(); st.Epoch != initialEpoch+2 || st.Rules != 1 {
+			t.Errorf("got %+v for a file that changes continuously, want its contents loaded", st)
 		}
-		end()
-		run.Wait()
+		cancel()
+		wg.Wait()
 	})
 }
 
-// TestFileLinks is a Kubernetes volume: the file is a link into a directory that is a link, and only that changes.
-func TestFileLinks(t *testing.T) {
+// TestFileSymlinks simulates a Kubernetes volume. The file is a symbolic link into a directory that is itself a link,
+// and only the directory link changes.
+func TestFileSymlinks(t *testing.T) {
 	dir := t.TempDir()
 	publish := func(name, text string) {
-		do(t, os.Mkdir(filepath.Join(dir, name), 0o700))
-		write(t, filepath.Join(dir, name, "policy.csv"), text)
-		do(t, os.Symlink(name, filepath.Join(dir, "..data_tmp")))
-		do(t, os.Rename(filepath.Join(dir, "..data_tmp"), filepath.Join(dir, "..data")))
+		must(t, os.Mkdir(filepath.Join(dir, name), 0o700))
+		writeFile(t, filepath.Join(dir, name, "policy.csv"), text)
+		must(t, os.Symlink(name, filepath.Join(dir, "..data_tmp")))
+		must(t, os.Rename(filepath.Join(dir, "..data_tmp"), filepath.Join(dir, "..data")))
 	}
-	publish("..1", onlyA)
+	publish("..1", policyAllowingA)
 	path := filepath.Join(dir, "policy.csv")
-	do(t, os.Symlink(filepath.Join("..data", "policy.csv"), path))
-	w := watch(t, path, time.Hour)
-	w.want("a")
-	publish("..2", onlyB)
-	do(t, os.RemoveAll(filepath.Join(dir, "..1")))
-	w.next(true)
-	w.want("b")
-	publish("..3", onlyA)
-	w.next(true)
-	w.want("a")
+	must(t, os.Symlink(filepath.Join("..data", "policy.csv"), path))
+	w := startWatching(t, path, time.Hour)
+	w.checkOnlyAllowed("a")
+	publish("..2", policyAllowingB)
+	must(t, os.RemoveAll(filepath.Join(dir, "..1")))
+	w.waitForLoad(true)
+	w.checkOnlyAllowed("b")
+	publish("..3", policyAllowingA)
+	w.waitForLoad(true)
+	w.checkOnlyAllowed("a")
 
-	// What the link leads to is changed in its place, elsewhere.
-	write(t, filepath.Join(dir, "..3", "policy.csv"), onlyB)
-	w.next(true)
-	w.want("b")
+	// Overwrite the link's target, which is in another directory.
+	writeFile(t, filepath.Join(dir, "..3", "policy.csv"), policyAllowingB)
+	w.waitForLoad(true)
+	w.checkOnlyAllowed("b")
 }
 
-// TestFileDirectory takes the directory away with the file, and brings both back.
-func TestFileDirectory(t *testing.T) {
+// TestFileDirectoryRecreated checks that watching continues after the file's directory is removed and recreated.
+func TestFileDirectoryRecreated(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "conf")
-	do(t, os.Mkdir(dir, 0o700))
+	must(t, os.Mkdir(dir, 0o700))
 	path := filepath.Join(dir, "policy.csv")
-	write(t, path, onlyA)
-	w := watch(t, path, 50*time.Millisecond)
-	do(t, os.RemoveAll(dir))
-	w.next(false)
-	w.want("a")
-	do(t, os.Mkdir(dir, 0o700))
-	write(t, path, onlyB)
-	w.next(true)
-	w.want("b")
-	write(t, path, onlyA)
-	w.next(true)
-	w.want("a")
+	writeFile(t, path, policyAllowingA)
+	w := startWatching(t, path, 50*time.Millisecond)
+	must(t, os.RemoveAll(dir))
+	w.waitForLoad(false)
+	w.checkOnlyAllowed("a")
+	must(t, os.Mkdir(dir, 0o700))
+	writeFile(t, path, policyAllowingB)
+	w.waitForLoad(true)
+	w.checkOnlyAllowed("b")
+	writeFile(t, path, policyAllowingA)
+	w.waitForLoad(true)
+	w.checkOnlyAllowed("a")
 }
 
-// TestFileUnchanged touches a file, and those beside it: nothing is told.
+// TestFileUnchanged checks that rewriting the same contents, touching the file or changing other files in its directory
+// does not cause a reload.
 func TestFileUnchanged(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "policy.csv")
-	write(t, path, onlyA)
-	w := watch(t, path, 50*time.Millisecond)
+	writeFile(t, path, policyAllowingA)
+	w := startWatching(t, path, 50*time.Millisecond)
 	replace := func(text string) {
-		write(t, path+".new", text)
-		do(t, os.Rename(path+".new", path))
+		writeFile(t, path+".new", text)
+		must(t, os.Rename(path+".new", path))
 	}
 	for range 3 {
-		replace(onlyA)
-		do(t, os.Chtimes(path, time.Now(), time.Now()))
-		write(t, path+".other", onlyB)
+		replace(policyAllowingA)
+		must(t, os.Chtimes(path, time.Now(), time.Now()))
+		writeFile(t, path+".other", policyAllowingB)
 	}
 	select {
-	case st := <-w.told:
-		t.Errorf("got %+v told, want nothing", st)
+	case st := <-w.statuses:
+		t.Errorf("got status %+v, want no notification", st)
 	case <-time.After(500 * time.Millisecond):
 	}
-	replace(onlyB)
-	if st := w.next(true); st.Epoch != 2 {
-		t.Errorf("got epoch %d, want 2: only one change changed anything", st.Epoch)
+	replace(policyAllowingB)
+	if st := w.waitForLoad(true); st.Epoch != 2 {
+		t.Errorf("got epoch %d, want 2: the contents changed only once", st.Epoch)
 	}
 }
 
-// TestFileErrors reads what is no file.
+// TestFileErrors checks the errors for a missing file and for a directory.
 func TestFileErrors(t *testing.T) {
 	dir := t.TempDir()
-	a := newAuthorizer(t, onlyA)
+	a := newAuthorizer(t, policyAllowingA)
 	for path, want := range map[string]string{
 		filepath.Join(dir, "none"): ": cannot be read: no such file or directory", dir: ": cannot be read: is a directory",
 	} {
@@ -289,6 +290,6 @@ func TestFileErrors(t *testing.T) {
 		}
 	}
 	if !newSession(t, a, "alice").Allowed(authz.Read, "events", "a") {
-		t.Error("the policy before is not in force any more")
+		t.Error("the previous policy is no longer active")
 	}
 }

@@ -8,9 +8,10 @@ import (
 	"github.com/natstomp/natstomp/authz"
 )
 
-// FuzzPolicy loads anything. It is taken or refused with a reason for each fault, and decisions are taken either way.
+// FuzzPolicy checks that any text is either loaded or rejected with well-formed errors, and that Allowed and Explain
+// agree in both cases.
 func FuzzPolicy(f *testing.F) {
-	for _, seed := range []string{"", explained, "p, alice, events, a, read, allow", "g, a, role:b\ng, role:b, role:b", "p,\"a\n\",x", "\ufeffp, *, *, >, *, deny", "p, *, events, {sub}.>, *, deny"} {
+	for _, seed := range []string{"", explainPolicy, "p, alice, events, a, read, allow", "g, a, role:b\ng, role:b, role:b", "p,\"a\n\",x", "\ufeffp, *, *, >, *, deny", "p, *, events, {sub}.>, *, deny"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, policy string) {
@@ -19,18 +20,18 @@ func FuzzPolicy(f *testing.F) {
 			t.Fatal(err)
 		}
 		err = a.Load("policy.csv", []byte(policy))
-		var refused *authz.PolicyError
+		var policyErr *authz.PolicyError
 		switch {
 		case err == nil:
 			if st := a.Status(); st.Rules == 0 || st.Err != nil {
 				t.Errorf("got %+v, want rules", st)
 			}
-		case !errors.As(err, &refused) || len(refused.Faults) == 0:
-			t.Errorf("got %v, want a *PolicyError with faults", err)
+		case !errors.As(err, &policyErr) || len(policyErr.Faults) == 0:
+			t.Errorf("got %v, want a *PolicyError that lists errors", err)
 		default:
-			for i, fault := range refused.Faults {
-				if fault.Text == "" || strings.ContainsAny(fault.Text, "\r\n\x00") || i > 0 && i < 100 && fault.Line < refused.Faults[i-1].Line {
-					t.Errorf("got fault %+v, want a line of text, in order", fault)
+			for i, lineErr := range policyErr.Faults {
+				if lineErr.Text == "" || strings.ContainsAny(lineErr.Text, "\r\n\x00") || i > 0 && i < 100 && lineErr.Line < policyErr.Faults[i-1].Line {
+					t.Errorf("got error %+v, want a line of text, in order", lineErr)
 				}
 			}
 		}
@@ -40,16 +41,16 @@ func FuzzPolicy(f *testing.F) {
 				continue
 			}
 			for _, channel := range []string{"a", "alice.x", "a.*", ">"} {
-				x := s.Explain(authz.Read, "events", channel)
-				if got := s.Allowed(authz.Read, "events", channel); got != x.Allowed || got && refused != nil {
-					t.Errorf("%s by %q: got %t, explained %+v", channel, identity, got, x)
+				explanation := s.Explain(authz.Read, "events", channel)
+				if got := s.Allowed(authz.Read, "events", channel); got != explanation.Allowed || got && policyErr != nil {
+					t.Errorf("%s by %q: got %t, explained %+v", channel, identity, got, explanation)
 				}
 			}
 		}
 	})
 }
 
-// FuzzChannels compares one rule and one channel with code that looks at lists of tokens.
+// FuzzChannels compares the matching of one rule and one channel with a reference implementation on token slices.
 func FuzzChannels(f *testing.F) {
 	f.Add("a.*.>", "a.b.c", "alice")
 	f.Add("{sub}.*", "alice.>", "alice")
@@ -69,21 +70,21 @@ func FuzzChannels(f *testing.F) {
 		if err != nil {
 			return
 		}
-		token := identity != "" && !strings.ContainsAny(identity, ".*>/ ,?\ufffd")
-		p, c := strings.Split(pattern, "."), strings.Split(channel, ".")
-		named := false
-		for i := range p {
-			if p[i] == "{sub}" {
-				p[i], named = identity, true
+		identityIsToken := identity != "" && !strings.ContainsAny(identity, ".*>/ ,?\ufffd")
+		patternTokens, channelTokens := strings.Split(pattern, "."), strings.Split(channel, ".")
+		hasPlaceholder := false
+		for i := range patternTokens {
+			if patternTokens[i] == "{sub}" {
+				patternTokens[i], hasPlaceholder = identity, true
 			}
 		}
-		if got, want := s.Allowed(authz.Read, "events", channel), contains(p, c) && (token || !named); got != want {
+		if got, want := s.Allowed(authz.Read, "events", channel), tokensCover(patternTokens, channelTokens) && (identityIsToken || !hasPlaceholder); got != want {
 			t.Errorf("allow %s: %s by %q: got %t, want %t", pattern, channel, identity, got, want)
 		}
 		if err := a.Load("p", []byte("p, *, events, >, read, allow\np, *, events, "+pattern+", read, deny\n")); err != nil {
 			t.Fatal(err)
 		}
-		if got, want := s.Allowed(authz.Read, "events", channel), !overlaps(p, c) && (token || !named); got != want {
+		if got, want := s.Allowed(authz.Read, "events", channel), !tokensOverlap(patternTokens, channelTokens) && (identityIsToken || !hasPlaceholder); got != want {
 			t.Errorf("deny %s: %s by %q: got %t, want %t", pattern, channel, identity, got, want)
 		}
 	})

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// DefaultModel is the Casbin model that is used unless Config names another one, also shipped as policies/model.conf.
+// DefaultModel is the Casbin model used if [Config.Model] is empty. It is also shipped as policies/model.conf.
 const DefaultModel = `[request_definition]
 r = sub, res, chan, act
 
@@ -25,86 +25,90 @@ e = some(where (p.eft == allow)) && !some(where (p.eft == deny))
 m = (p.sub == "*" || g(r.sub, p.sub)) && (p.res == "*" || p.res == r.res) && (p.act == "*" || p.act == r.act) && chanMatch(r.chan, p.chan, r.sub)
 `
 
-// The fields of a request and of a rule, in Casbin's spelling.
+// The required fields of a request and of a rule, as Casbin names them internally.
 var (
 	requestFields = []string{"r_sub", "r_res", "r_chan", "r_act"}
 	ruleFields    = []string{"p_sub", "p_res", "p_chan", "p_act", "p_eft"}
 )
 
-// chanCondition is what every matcher has to ask for, without blanks and in Casbin's spelling.
+// chanCondition is the condition that every matcher must contain, in Casbin's internal form and without spaces.
 const chanCondition = "chanMatch(r_chan,p_chan,r_sub)"
 
-// rankedEffect lets the rules for a member of a role go before those for the role.
-const rankedEffect = "subjectPriority(p_eft)||deny"
+// subjectPriorityEffect gives the rules for a member of a role precedence over the rules for that role.
+const subjectPriorityEffect = "subjectPriority(p_eft)||deny"
 
-// effects are what Casbin knows, without blanks and in Casbin's spelling.
-var effects = []string{
+// supportedEffects lists the policy effects that Casbin implements, in its internal form and without spaces.
+var supportedEffects = []string{
 	"some(where(p_eft==allow))", "!some(where(p_eft==deny))", "some(where(p_eft==allow))&&!some(where(p_eft==deny))",
-	"priority(p_eft)||deny", rankedEffect,
+	"priority(p_eft)||deny", subjectPriorityEffect,
 }
 
-// definition is a model, read.
-type definition struct {
-	request, rule []string
-	roles         []string // Values of role definitions.
-	effect        string
-	matcher       string
-	others        []string // Names of definitions that are none of these.
+// modelDefinition is a parsed Casbin model.
+type modelDefinition struct {
+	requestFields, ruleFields []string
+	roleDefinitions           []string // The values of the g definitions.
+	effect                    string
+	matcher                   string
+	unsupported               []string // The names of any definitions other than r, p, g, e and m.
 }
 
-// check refuses a model under which the promises of this package would not hold.
-func (d *definition) check() error {
+// validate returns an error if the model would break the guarantees of this package.
+func (d *modelDefinition) validate() error {
 	switch {
-	case len(d.others) > 0:
-		return fmt.Errorf("%s: only one definition each is supported (r, p, g, e, m)", strings.Join(d.others, ", "))
-	case !slices.Equal(d.request, requestFields):
+	case len(d.unsupported) > 0:
+		return fmt.Errorf("%s: only one definition each is supported (r, p, g, e, m)", strings.Join(d.unsupported, ", "))
+	case !slices.Equal(d.requestFields, requestFields):
 		return errors.New("request_definition: must be r = sub, res, chan, act")
-	case !slices.Equal(d.rule, ruleFields):
+	case !slices.Equal(d.ruleFields, ruleFields):
 		return errors.New("policy_definition: must be p = sub, res, chan, act, eft")
-	case len(d.roles) > 0 && squeeze(d.roles[0]) != "_,_":
+	case len(d.roleDefinitions) > 0 && removeSpaces(d.roleDefinitions[0]) != "_,_":
 		return errors.New("role_definition: must be g = _, _")
-	case !slices.Contains(effects, squeeze(d.effect)):
+	case !slices.Contains(supportedEffects, removeSpaces(d.effect)):
 		return errors.New("policy_effect: is none of those that Casbin knows")
-	case d.ranked() && len(d.roles) == 0:
+	case d.usesSubjectPriority() && len(d.roleDefinitions) == 0:
 		return errors.New("policy_effect: subjectPriority needs a role_definition")
 	}
 	return d.checkMatcher()
 }
 
-// called finds what a matcher calls, patterns the operators that take a regular expression.
+// These expressions find function calls and regular expression operators in a matcher.
 var (
-	called   = regexp.MustCompile(`([A-Za-z_][A-Za-z0-9_.]*)\s*\(`)
-	patterns = regexp.MustCompile(`[=!]~`)
+	functionCallPattern   = regexp.MustCompile(`([A-Za-z_][A-Za-z0-9_.]*)\s*\(`)
+	regexpOperatorPattern = regexp.MustCompile(`[=!]~`)
 )
 
-func (d *definition) checkMatcher() error {
-	for _, call := range called.FindAllStringSubmatch(d.matcher, -1) {
-		if name := call[1]; name != "chanMatch" && name != "in" && (name != "g" || len(d.roles) == 0) {
+func (d *modelDefinition) checkMatcher() error {
+	for _, call := range functionCallPattern.FindAllStringSubmatch(d.matcher, -1) {
+		if name := call[1]; name != "chanMatch" && name != "in" && (name != "g" || len(d.roleDefinitions) == 0) {
 			return fmt.Errorf("matchers: %s is not offered, only chanMatch and, with a role_definition, g", name)
 		}
 	}
-	if patterns.MatchString(d.matcher) {
+	if regexpOperatorPattern.MatchString(d.matcher) {
 		return errors.New("matchers: regular expressions are not offered")
 	}
-	conditions, ok := conjunction(squeeze(d.matcher))
+	conditions, ok := splitConjunction(removeSpaces(d.matcher))
 	if !ok || !slices.Contains(conditions, chanCondition) {
 		return errors.New("matchers: chanMatch(r.chan, p.chan, r.sub) must be one of the conditions that && joins, outside of any parentheses")
 	}
 	return nil
 }
 
-// ranked reports whether the effect depends on the order of the roles.
-func (d *definition) ranked() bool { return squeeze(d.effect) == rankedEffect }
-
-// plain reports whether the matcher is that of DefaultModel, whose rules can be told by their subject.
-func (d *definition) plain() bool {
-	_, matcher, _ := strings.Cut(DefaultModel, "\nm = ")
-	matcher = strings.NewReplacer("r.", "r_", "p.", "p_").Replace(matcher)
-	return squeeze(d.matcher) == squeeze(matcher)
+// usesSubjectPriority reports whether the effect depends on the role hierarchy.
+func (d *modelDefinition) usesSubjectPriority() bool {
+	return removeSpaces(d.effect) == subjectPriorityEffect
 }
 
-// conjunction splits an expression at the && of its top level, false if anything else there binds less.
-func conjunction(expression string) ([]string, bool) {
+// hasDefaultMatcher reports whether the model uses the matcher of DefaultModel, which allows rules to be indexed by
+// subject.
+func (d *modelDefinition) hasDefaultMatcher() bool {
+	_, matcher, _ := strings.Cut(DefaultModel, "\nm = ")
+	matcher = strings.NewReplacer("r.", "r_", "p.", "p_").Replace(matcher)
+	return removeSpaces(d.matcher) == removeSpaces(matcher)
+}
+
+// splitConjunction splits expression at its top-level && operators. It returns false if the expression is unbalanced or
+// has a top-level operator of lower precedence.
+func splitConjunction(expression string) ([]string, bool) {
 	var parts []string
 	depth, begin, quote := 0, 0, byte(0)
 	for i := 0; i < len(expression); i++ {
@@ -132,5 +136,5 @@ func conjunction(expression string) ([]string, bool) {
 	return append(parts, expression[begin:]), depth == 0 && quote == 0
 }
 
-// squeeze removes blanks. Within quotes too, so it is for comparing only.
-func squeeze(s string) string { return strings.Join(strings.Fields(s), "") }
+// removeSpaces removes all whitespace, even inside quotes. The result is only suitable for comparisons.
+func removeSpaces(s string) string { return strings.Join(strings.Fields(s), "") }

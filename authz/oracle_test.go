@@ -14,23 +14,23 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// scene is a policy and who asks, small enough to look at every channel there is.
-type scene struct {
-	rules    []authz.Rule
-	links    [][2]string
-	identity string
-	claims   []string
+// scenario is a policy and a login. Its alphabet is small enough for a test to enumerate all channels.
+type scenario struct {
+	rules      []authz.Rule
+	bindings   [][2]string
+	identity   string
+	loginRoles []string
 }
 
-// tokens are all that rules and channels are made of, and one ("z") that no rule names.
+// tokens is the alphabet of channels. Rules never use the last token, "z".
 var tokens = []string{"a", "b", "al", "z"}
 
-// longest bounds rules and patterns; channels may be longer by one.
-const longest = 3
+// maxPatternTokens is the maximum number of tokens in a rule or subscription. Channels may have one more.
+const maxPatternTokens = 3
 
-func randomScene(r *rand.Rand) scene {
+func randomScenario(r *rand.Rand) scenario {
 	pick := func(list ...string) string { return list[r.IntN(len(list))] }
-	s := scene{identity: pick("al", "al", "b", "x.y", "x*", "")}
+	s := scenario{identity: pick("al", "al", "b", "x.y", "x*", "")}
 	roles := []string{"role:1", "role:2", "role:3"}
 	for range 1 + r.IntN(12) {
 		s.rules = append(s.rules, authz.Rule{
@@ -41,51 +41,52 @@ func randomScene(r *rand.Rand) scene {
 	}
 	for range r.IntN(3) {
 		from := r.IntN(3)
-		s.links = append(s.links, [2]string{pick("al", "b", "x.y", roles[from]), roles[min(from+1+r.IntN(2), 2)]})
+		s.bindings = append(s.bindings, [2]string{pick("al", "b", "x.y", roles[from]), roles[min(from+1+r.IntN(2), 2)]})
 	}
-	s.links = slices.DeleteFunc(s.links, func(l [2]string) bool { return l[0] == l[1] })
+	s.bindings = slices.DeleteFunc(s.bindings, func(l [2]string) bool { return l[0] == l[1] })
 	for range r.IntN(2) {
-		s.claims = append(s.claims, pick("1", "2", "3"))
+		s.loginRoles = append(s.loginRoles, pick("1", "2", "3"))
 	}
-	s.rules = slices.DeleteFunc(s.rules, func(r authz.Rule) bool { return r.Subject == "" || r.Subject == "x*" }) // No policy has them.
+	// These subjects are invalid in a policy.
+	s.rules = slices.DeleteFunc(s.rules, func(r authz.Rule) bool { return r.Subject == "" || r.Subject == "x*" })
 	return s
 }
 
-func randomPattern(r *rand.Rand, rule bool) string {
-	list := make([]string, 1+r.IntN(longest))
-	for i := range list {
-		list[i] = tokens[r.IntN(len(tokens)-1)]
+func randomPattern(r *rand.Rand, allowPlaceholder bool) string {
+	parts := make([]string, 1+r.IntN(maxPatternTokens))
+	for i := range parts {
+		parts[i] = tokens[r.IntN(len(tokens)-1)]
 		switch r.IntN(6) {
 		case 0:
-			list[i] = "*"
+			parts[i] = "*"
 		case 1:
-			if rule {
-				list[i] = "{sub}"
+			if allowPlaceholder {
+				parts[i] = "{sub}"
 			}
 		case 2:
-			if i == len(list)-1 {
-				list[i] = ">"
+			if i == len(parts)-1 {
+				parts[i] = ">"
 			}
 		}
 	}
-	return strings.Join(list, ".")
+	return strings.Join(parts, ".")
 }
 
-func (s scene) policy() string {
+func (s scenario) policy() string {
 	var b strings.Builder
 	for _, r := range s.rules {
 		b.WriteString(r.String() + "\n")
 	}
-	for _, l := range s.links {
+	for _, l := range s.bindings {
 		fmt.Fprintf(&b, "g, %s, %s\n", l[0], l[1])
 	}
 	return b.String()
 }
 
-// universe lists every channel without wildcards.
-var universe = func() (all []string) {
+// allChannels lists every channel without wildcards that can be built from tokens.
+var allChannels = func() (all []string) {
 	level := []string{""}
-	for range longest + 1 {
+	for range maxPatternTokens + 1 {
 		var next []string
 		for _, head := range level {
 			for _, t := range tokens {
@@ -100,61 +101,61 @@ var universe = func() (all []string) {
 	return all
 }()
 
-// matches is NATS's rule for subjects, written once more.
-func matches(pattern, channel string) bool {
+// subjectMatches is an independent implementation of NATS subject matching.
+func subjectMatches(pattern, channel string) bool {
 	p, c := strings.Split(pattern, "."), strings.Split(channel, ".")
 	if last := len(p) - 1; p[last] == ">" {
-		return len(c) > last && matches(strings.Join(append(slices.Clone(p[:last]), "*"), "."), strings.Join(append(slices.Clone(c[:last]), c[last]), "."))
+		return len(c) > last && subjectMatches(strings.Join(append(slices.Clone(p[:last]), "*"), "."), strings.Join(append(slices.Clone(c[:last]), c[last]), "."))
 	}
 	return slices.EqualFunc(p, c, func(p, c string) bool { return p == "*" || p == c })
 }
 
-// extent is the set of the channels that a pattern matches, as places in the universe.
-type extent [6]uint64
+// channelSet is a bit set of indexes into allChannels.
+type channelSet [6]uint64
 
-var extents = make(map[string]extent)
+var matchingChannelsCache = make(map[string]channelSet)
 
-func extentOf(pattern string) extent {
-	e, known := extents[pattern]
-	if !known {
-		for i, channel := range universe {
-			if matches(pattern, channel) {
-				e[i/64] |= 1 << (i % 64)
+func matchingChannels(pattern string) channelSet {
+	set, cached := matchingChannelsCache[pattern]
+	if !cached {
+		for i, channel := range allChannels {
+			if subjectMatches(pattern, channel) {
+				set[i/64] |= 1 << (i % 64)
 			}
 		}
-		extents[pattern] = e
+		matchingChannelsCache[pattern] = set
 	}
-	return e
+	return set
 }
 
-// within reports whether all of e is in o, meets whether any is.
-func (e extent) within(o extent) bool { return e.and(o) == e }
+// isSubsetOf reports whether other contains every channel in s.
+func (s channelSet) isSubsetOf(other channelSet) bool { return s.intersect(other) == s }
 
-func (e extent) meets(o extent) bool { return e.and(o) != extent{} }
+func (s channelSet) intersects(other channelSet) bool { return s.intersect(other) != channelSet{} }
 
-func (e extent) and(o extent) extent {
-	for i := range e {
-		e[i] &= o[i]
+func (s channelSet) intersect(other channelSet) channelSet {
+	for i := range s {
+		s[i] &= other[i]
 	}
-	return e
+	return s
 }
 
-// without returns e without what is in o.
-func (e extent) without(o extent) extent {
-	for i := range e {
-		e[i] &^= o[i]
+// subtract returns the channels that are in s but not in other.
+func (s channelSet) subtract(other channelSet) channelSet {
+	for i := range s {
+		s[i] &^= other[i]
 	}
-	return e
+	return s
 }
 
-// subjects are whom the rules take the session for.
-func (s scene) subjects() map[string]bool {
+// subjects returns the set of rule subjects that apply to the scenario's login.
+func (s scenario) subjects() map[string]bool {
 	all := map[string]bool{"*": true, s.identity: s.identity != ""}
-	for _, c := range s.claims {
+	for _, c := range s.loginRoles {
 		all["role:"+c] = true
 	}
-	for range s.links { // As often as it could take.
-		for _, l := range s.links {
+	for range s.bindings { // The number of bindings bounds the depth of inheritance.
+		for _, l := range s.bindings {
 			if all[l[0]] {
 				all[l[1]] = true
 			}
@@ -163,106 +164,107 @@ func (s scene) subjects() map[string]bool {
 	return all
 }
 
-// concerning returns the rules that are about who asks, resource and action, with the placeholder filled in. Those that
-// cannot be are left out; sealed tells that one of them denies.
-func (s scene) concerning(resource, action string) (rules []authz.Rule, sealed bool) {
-	who := s.subjects()
+// applicableRules returns the rules that apply to the login, resource and action, with {sub} substituted. If the
+// identity is not a single token, rules with {sub} are omitted, and denyAll reports whether the login has a deny rule
+// with {sub}.
+func (s scenario) applicableRules(resource, action string) (rules []authz.Rule, denyAll bool) {
+	subjects := s.subjects()
 	for _, r := range s.rules {
-		named := slices.Contains(strings.Split(r.Channel, "."), "{sub}")
-		broken := s.identity == "" || strings.ContainsAny(s.identity, ".*>")
-		if who[r.Subject] && named && broken && r.Effect == "deny" {
-			sealed = true
+		hasPlaceholder := slices.Contains(strings.Split(r.Channel, "."), "{sub}")
+		identityIsNotToken := s.identity == "" || strings.ContainsAny(s.identity, ".*>")
+		if subjects[r.Subject] && hasPlaceholder && identityIsNotToken && r.Effect == "deny" {
+			denyAll = true
 		}
-		if !who[r.Subject] || r.Resource != "*" && r.Resource != resource || r.Action != "*" && r.Action != action || named && broken {
+		if !subjects[r.Subject] || r.Resource != "*" && r.Resource != resource || r.Action != "*" && r.Action != action || hasPlaceholder && identityIsNotToken {
 			continue
 		}
 		r.Channel = strings.ReplaceAll(r.Channel, "{sub}", s.identity)
 		rules = append(rules, r)
 	}
-	return rules, sealed
+	return rules, denyAll
 }
 
-// exact is the set of the channels that are allowed by themselves: what decides about a message.
-func exact(rules []authz.Rule) (allowed extent) {
+// allowedChannels returns the set of concrete channels that rules allow.
+func allowedChannels(rules []authz.Rule) (allowed channelSet) {
 	for _, effect := range []string{"allow", "deny"} {
 		for _, r := range rules {
-			switch e := extentOf(r.Channel); {
+			switch set := matchingChannels(r.Channel); {
 			case r.Effect != effect:
 			case effect == "allow":
-				for i := range e {
-					allowed[i] |= e[i]
+				for i := range set {
+					allowed[i] |= set[i]
 				}
 			default:
-				allowed = allowed.without(e)
+				allowed = allowed.subtract(set)
 			}
 		}
 	}
 	return allowed
 }
 
-// wide is the decision on a subscription with wildcards, by looking at every channel: one rule allows all that it
-// matches, none denies any.
-func wide(rules []authz.Rule, pattern string) bool {
+// isSubscriptionAllowed decides a wildcard subscription by enumerating channels. One allow rule must cover all matching
+// channels, and no deny rule may match any of them.
+func isSubscriptionAllowed(rules []authz.Rule, pattern string) bool {
 	covered := false
 	for _, r := range rules {
-		if r.Effect == "deny" && extentOf(pattern).meets(extentOf(r.Channel)) {
+		if r.Effect == "deny" && matchingChannels(pattern).intersects(matchingChannels(r.Channel)) {
 			return false
 		}
-		covered = covered || r.Effect == "allow" && extentOf(pattern).within(extentOf(r.Channel))
+		covered = covered || r.Effect == "allow" && matchingChannels(pattern).isSubsetOf(matchingChannels(r.Channel))
 	}
 	return covered
 }
 
-// TestOracle is C8. For random policies, sessions, subscriptions and subjects it looks at every message that an allowed
-// subscription would get, and asks for each channel by itself.
+// TestOracle compares Allowed with a brute-force implementation for random policies, logins and channels. It also
+// checks that an allowed wildcard subscription cannot receive a message on a denied channel.
 func TestOracle(t *testing.T) {
-	left := 100_000
+	remaining := 100_000
 	if tier.Race || testing.Short() {
-		left = 10_000
+		remaining = 10_000
 	}
 	r := rand.New(rand.NewPCG(4, 8))
 	a, err := authz.New(authz.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	var counts struct{ sealed, wideAllowed, wideDenied, exactAllowed, exactDenied int }
-	for left > 0 {
-		sc := randomScene(r)
+	var counts struct{ denyAll, wildcardAllowed, wildcardDenied, exactAllowed, exactDenied int }
+	for remaining > 0 {
+		sc := randomScenario(r)
 		if len(sc.rules) == 0 {
 			continue
 		}
-		load(t, a, sc.policy())
+		mustLoad(t, a, sc.policy())
 		resource := []string{"events", "user"}[r.IntN(2)]
-		rules, sealed := sc.concerning(resource, "read")
-		s, err := a.Session(sc.identity, sc.claims)
-		if (err != nil) != sealed {
-			t.Fatalf("%+v: got session error %v, want refused %t", sc, err, sealed)
+		rules, denyAll := sc.applicableRules(resource, "read")
+		s, err := a.Session(sc.identity, sc.loginRoles)
+		if (err != nil) != denyAll {
+			t.Fatalf("%+v: got session error %v, want refused %t", sc, err, denyAll)
 		}
-		if sealed {
-			counts.sealed++
-			left--
+		if denyAll {
+			counts.denyAll++
+			remaining--
 			continue
 		}
 		for range 4 {
-			left--
+			remaining--
 			pattern := randomPattern(r, false)
 			got := s.Allowed(authz.Read, resource, pattern)
-			if want := wide(rules, pattern); got != want {
-				t.Fatalf("SUBSCRIBE %s by %q with %v: got %t, want %t\n%s", pattern, sc.identity, sc.claims, got, want, sc.policy())
+			if want := isSubscriptionAllowed(rules, pattern); got != want {
+				t.Fatalf("SUBSCRIBE %s by %q with %v: got %t, want %t\n%s", pattern, sc.identity, sc.loginRoles, got, want, sc.policy())
 			}
 			if got {
-				counts.wideAllowed++
-				if denied := extentOf(pattern).without(exact(rules)); denied != (extent{}) {
-					t.Fatalf("SUBSCRIBE %s by %q with %v: got %v delivered, want none of them\n%s", pattern, sc.identity, sc.claims, denied, sc.policy())
+				counts.wildcardAllowed++
+				if denied := matchingChannels(pattern).subtract(allowedChannels(rules)); denied != (channelSet{}) {
+					t.Fatalf("SUBSCRIBE %s by %q with %v: got %v delivered, want none of them\n%s", pattern, sc.identity, sc.loginRoles, denied, sc.policy())
 				}
 			} else {
-				counts.wideDenied++
+				counts.wildcardDenied++
 			}
-			place := r.IntN(len(universe))
-			channel := universe[place]
-			got, want := s.Allowed(authz.Read, resource, channel), exact(rules)[place/64]>>(place%64)&1 == 1
+			index := r.IntN(len(allChannels))
+			channel := allChannels[index]
+			got, want := s.Allowed(authz.Read, resource, channel), allowedChannels(rules)[index/64]>>(index%64)&1 == 1
 			if got != want {
-				t.Fatalf("%s by %q with %v: got %t, want %t\n%s", channel, sc.identity, sc.claims, got, want, sc.policy())
+				t.Fatalf("%s by %q with %v: got %t, want %t\n%s", channel, sc.identity, sc.loginRoles, got, want, sc.policy())
 			}
 			if got {
 				counts.exactAllowed++
@@ -272,13 +274,13 @@ func TestOracle(t *testing.T) {
 		}
 	}
 	t.Logf("%+v", counts)
-	if min(counts.sealed, counts.wideAllowed, counts.wideDenied, counts.exactAllowed, counts.exactDenied) < 100 {
+	if min(counts.denyAll, counts.wildcardAllowed, counts.wildcardDenied, counts.exactAllowed, counts.exactDenied) < 100 {
 		t.Errorf("got %+v, want a hundred of each", counts)
 	}
 }
 
-// models are ones that differ from the default in what they may differ in.
-var models = map[string]func(string) string{
+// modelVariants maps names to functions that derive a supported custom model from the default model.
+var modelVariants = map[string]func(string) string{
 	"default":  func(m string) string { return m },
 	"first":    strings.NewReplacer("some(where (p.eft == allow)) && !some(where (p.eft == deny))", "priority(p.eft) || deny").Replace,
 	"ranked":   strings.NewReplacer("some(where (p.eft == allow)) && !some(where (p.eft == deny))", "subjectPriority(p.eft) || deny").Replace,
@@ -288,11 +290,11 @@ var models = map[string]func(string) string{
 	"root":     strings.NewReplacer(`(p.res == "*"`, `(r.sub == "al" || p.res == "*"`).Replace,
 }
 
-// TestCasbin takes the same decisions with Casbin alone, over all rules and with its own roles: what it is shown of a
-// policy makes no difference.
-func TestCasbin(t *testing.T) {
+// TestMatchesPlainCasbin checks that the rule index and role resolution do not change any decision. It compares with a
+// plain Casbin enforcer that has all rules and uses Casbin's own role manager.
+func TestMatchesPlainCasbin(t *testing.T) {
 	r := rand.New(rand.NewPCG(15, 16))
-	for name, edit := range models {
+	for name, edit := range modelVariants {
 		t.Run(name, func(t *testing.T) {
 			text := edit(authz.DefaultModel)
 			if name != "default" && text == authz.DefaultModel {
@@ -303,24 +305,24 @@ func TestCasbin(t *testing.T) {
 				t.Fatal(err)
 			}
 			for range 300 {
-				sc := randomScene(r)
-				if len(sc.rules) == 0 || sc.identity == "" { // Casbin takes the empty name for a subject.
+				sc := randomScenario(r)
+				if len(sc.rules) == 0 || sc.identity == "" { // Casbin treats the empty name as a real subject.
 					continue
 				}
-				sc.claims = nil // Casbin's roles are those of the policy.
+				sc.loginRoles = nil // Casbin only knows the roles from the policy.
 				if name == "no roles" {
-					sc.links = nil
+					sc.bindings = nil
 				}
-				load(t, a, sc.policy())
+				mustLoad(t, a, sc.policy())
 				s, err := a.Session(sc.identity, nil)
 				if err != nil {
-					continue // Nobody to ask for.
+					continue // The identity was rejected.
 				}
-				plain := casbinAlone(t, text, sc)
+				enforcer := newPlainEnforcer(t, text, sc)
 				for range 10 {
-					channel := universe[r.IntN(len(universe))]
+					channel := allChannels[r.IntN(len(allChannels))]
 					resource := authz.Resources()[r.IntN(len(authz.Resources()))]
-					want, err := plain.Enforce(sc.identity, resource, channel, "read")
+					want, err := enforcer.Enforce(sc.identity, resource, channel, "read")
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -333,8 +335,8 @@ func TestCasbin(t *testing.T) {
 	}
 }
 
-// casbinAlone returns an enforcer of Casbin's with the whole policy and a matcher for exact channels.
-func casbinAlone(t *testing.T, text string, sc scene) *casbin.Enforcer {
+// newPlainEnforcer returns a Casbin enforcer with the whole policy and a chanMatch for channels without wildcards.
+func newPlainEnforcer(t *testing.T, text string, sc scenario) *casbin.Enforcer {
 	t.Helper()
 	m, err := model.NewModelFromString(text)
 	if err != nil {
@@ -345,14 +347,14 @@ func casbinAlone(t *testing.T, text string, sc scene) *casbin.Enforcer {
 		t.Fatal(err)
 	}
 	e.AddFunction("chanMatch", func(args ...any) (any, error) {
-		return matches(strings.ReplaceAll(args[1].(string), "{sub}", args[2].(string)), args[0].(string)), nil
+		return subjectMatches(strings.ReplaceAll(args[1].(string), "{sub}", args[2].(string)), args[0].(string)), nil
 	})
 	for _, r := range sc.rules {
 		if _, err := e.AddPolicy(r.Subject, r.Resource, r.Channel, r.Action, r.Effect); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for _, l := range sc.links {
+	for _, l := range sc.bindings {
 		if _, err := e.AddGroupingPolicy(l[0], l[1]); err != nil {
 			t.Fatal(err)
 		}

@@ -11,93 +11,93 @@ import (
 	"unicode/utf8"
 )
 
-// maxPolicy bounds the text of a policy, in octets. A hundred thousand rules take about 5 MiB.
-const maxPolicy = 64 << 20
+// maxPolicySize is the maximum size of a policy in bytes. For comparison, 100,000 rules take about 5 MiB.
+const maxPolicySize = 64 << 20
 
-// maxFaults bounds the faults that are kept of one policy.
-const maxFaults = 100
+// maxReportedErrors is the maximum number of errors listed for one policy.
+const maxReportedErrors = 100
 
-// text is a policy that is being read. Its rules and links refer to the text of the policy.
-type text struct {
-	roles  bool // The model has roles.
-	rules  []Rule
-	links  []link
-	faults []Fault
-	more   int // Faults that were not kept.
+// parsedPolicy collects the rules, role bindings and errors of a policy during parsing.
+type parsedPolicy struct {
+	modelHasRoles bool
+	rules         []Rule
+	bindings      []roleBinding
+	errors        []LineError
+	omittedErrors int // The number of errors beyond maxReportedErrors.
 }
 
-// parse reads the lines of a policy and returns all that is wrong with them.
-func parse(policy []byte, roles bool) *text {
-	t := &text{roles: roles}
-	if len(policy) > maxPolicy {
-		t.fault(0, "has %d octets, the limit is %d", len(policy), maxPolicy)
-		return t
+// parsePolicy parses the text of a policy. Any errors are in the errors field of the result.
+func parsePolicy(policy []byte, modelHasRoles bool) *parsedPolicy {
+	p := &parsedPolicy{modelHasRoles: modelHasRoles}
+	if len(policy) > maxPolicySize {
+		p.addError(0, "has %d octets, the limit is %d", len(policy), maxPolicySize)
+		return p
 	}
-	whole := string(bytes.TrimPrefix(policy, []byte("\ufeff"))) // What some editors put at the head of a file.
-	t.rules = make([]Rule, 0, strings.Count(whole, "\n")+1)
-	n := 0
-	for line := range strings.Lines(whole) {
-		n++
-		t.line(n, strings.TrimSpace(line))
+	text := string(bytes.TrimPrefix(policy, []byte("\ufeff"))) // Some editors add a byte order mark.
+	p.rules = make([]Rule, 0, strings.Count(text, "\n")+1)
+	lineNumber := 0
+	for line := range strings.Lines(text) {
+		lineNumber++
+		p.parseLine(lineNumber, strings.TrimSpace(line))
 	}
-	t.circles()
-	slices.SortStableFunc(t.faults, func(a, b Fault) int { return a.Line - b.Line })
-	if len(t.rules) == 0 && len(t.faults) == 0 {
-		t.fault(0, "has no rule, which would deny everything to everybody")
+	p.checkRoleCycles()
+	slices.SortStableFunc(p.errors, func(a, b LineError) int { return a.Line - b.Line })
+	if len(p.rules) == 0 && len(p.errors) == 0 {
+		p.addError(0, "has no rule, which would deny everything to everybody")
 	}
-	if t.more > 0 {
-		t.faults = append(t.faults, Fault{0, fmt.Sprintf("and %d more", t.more)})
+	if p.omittedErrors > 0 {
+		p.errors = append(p.errors, LineError{0, fmt.Sprintf("and %d more", p.omittedErrors)})
 	}
-	return t
+	return p
 }
 
-func (t *text) fault(line int, format string, args ...any) {
-	if len(t.faults) == maxFaults {
-		t.more++
+func (p *parsedPolicy) addError(line int, format string, args ...any) {
+	if len(p.errors) == maxReportedErrors {
+		p.omittedErrors++
 		return
 	}
-	t.faults = append(t.faults, Fault{line, fmt.Sprintf(format, args...)})
+	p.errors = append(p.errors, LineError{line, fmt.Sprintf(format, args...)})
 }
 
-// line reads one line without its end.
-func (t *text) line(n int, line string) {
+// parseLine parses one line, from which surrounding whitespace has been removed.
+func (p *parsedPolicy) parseLine(lineNumber int, line string) {
 	if line == "" || line[0] == '#' {
 		return
 	}
 	if !utf8.ValidString(line) {
-		t.fault(n, "is not valid UTF-8")
+		p.addError(lineNumber, "is not valid UTF-8")
 		return
 	}
-	f, err := split(line)
+	f, err := splitFields(line)
 	if err != nil {
-		t.fault(n, "%v", err)
+		p.addError(lineNumber, "%v", err)
 		return
 	}
-	switch kind := f.list[0]; kind {
+	switch kind := f.values[0]; kind {
 	case "p":
-		t.rule(n, f)
+		p.parseRule(lineNumber, f)
 	case "g":
-		t.link(n, f)
+		p.parseRoleBinding(lineNumber, f)
 	default:
-		t.fault(n, "begins with %s: a line is a rule (p) or gives a role (g)", shown(kind))
+		p.addError(lineNumber, "begins with %s: a line is a rule (p) or gives a role (g)", quoteValue(kind))
 	}
 }
 
-// fields are those of a line; count may be more than the list holds.
-type fields struct {
-	list  [6]string
-	count int
+// lineFields holds the fields of a line. count includes any fields that do not fit in values.
+type lineFields struct {
+	values [6]string
+	count  int
 }
 
-func (f *fields) add(field string) {
-	if f.count < len(f.list) {
-		f.list[f.count] = field
+func (f *lineFields) add(field string) {
+	if f.count < len(f.values) {
+		f.values[f.count] = field
 	}
 	f.count++
 }
 
-// split returns the fields of a line. Blanks around one that is not quoted are not part of it.
-func split(line string) (f fields, err error) {
+// splitFields splits a line into its CSV fields. It trims the whitespace around unquoted fields.
+func splitFields(line string) (f lineFields, err error) {
 	if strings.IndexByte(line, '"') < 0 {
 		for field := range strings.SplitSeq(line, ",") {
 			f.add(strings.TrimSpace(field))
@@ -106,46 +106,46 @@ func split(line string) (f fields, err error) {
 	}
 	r := csv.NewReader(strings.NewReader(line))
 	r.TrimLeadingSpace = true
-	list, err := r.Read()
-	var bad *csv.ParseError
-	if errors.As(err, &bad) {
-		return f, fmt.Errorf("is no CSV: %w in column %d", bad.Err, bad.Column)
+	record, err := r.Read()
+	var parseErr *csv.ParseError
+	if errors.As(err, &parseErr) {
+		return f, fmt.Errorf("is no CSV: %w in column %d", parseErr.Err, parseErr.Column)
 	}
-	for _, field := range list {
+	for _, field := range record {
 		f.add(field)
 	}
 	return f, err
 }
 
-// rule reads what follows the p of a line.
-func (t *text) rule(n int, f fields) {
+// parseRule parses a p line.
+func (p *parsedPolicy) parseRule(lineNumber int, f lineFields) {
 	if f.count != 6 {
-		t.fault(n, "a rule has 6 fields (p, subject, resource, channel, action, effect), this one has %d", f.count)
+		p.addError(lineNumber, "a rule has 6 fields (p, subject, resource, channel, action, effect), this one has %d", f.count)
 		return
 	}
-	r := Rule{n, f.list[1], f.list[2], f.list[3], f.list[4], f.list[5]}
-	before := len(t.faults) + t.more
-	if r.Subject != anything {
-		t.name(n, "subject", r.Subject)
+	r := Rule{lineNumber, f.values[1], f.values[2], f.values[3], f.values[4], f.values[5]}
+	errorsBefore := len(p.errors) + p.omittedErrors
+	if r.Subject != matchAny {
+		p.checkName(lineNumber, "subject", r.Subject)
 	}
-	t.oneOf(n, "resource", r.Resource, resources, resourceHints)
+	p.checkOneOf(lineNumber, "resource", r.Resource, resources, resourceHints)
 	if r.Channel == "" {
-		t.fault(n, "the channel is empty: > is any")
+		p.addError(lineNumber, "the channel is empty: > is any")
 	} else if err := checkPattern(r.Channel); err != nil {
-		t.fault(n, "channel %s %v", shown(r.Channel), err)
+		p.addError(lineNumber, "channel %s %v", quoteValue(r.Channel), err)
 	}
-	t.oneOf(n, "action", r.Action, actions, actionHints)
-	if r.Effect != allow && r.Effect != deny {
-		t.fault(n, "effect %s is not one of allow, deny", shown(r.Effect))
+	p.checkOneOf(lineNumber, "action", r.Action, actions, actionHints)
+	if r.Effect != effectAllow && r.Effect != effectDeny {
+		p.addError(lineNumber, "effect %s is not one of allow, deny", quoteValue(r.Effect))
 	}
-	if len(t.faults)+t.more == before {
-		t.rules = append(t.rules, r)
+	if len(p.errors)+p.omittedErrors == errorsBefore {
+		p.rules = append(p.rules, r)
 	}
 }
 
 var actions = []string{"read", "write"}
 
-// Names that people write, with what is meant.
+// These maps translate common mistakes to the valid names, for use in error messages.
 var (
 	resourceHints = map[string]string{
 		"event": "events", "topic": "events", "topics": "events", "store": "events_store", "topic-store": "events_store",
@@ -156,42 +156,42 @@ var (
 	}
 )
 
-func (t *text) oneOf(n int, field, value string, known []string, hints map[string]string) {
-	if value == anything || slices.Contains(known, value) {
+func (p *parsedPolicy) checkOneOf(lineNumber int, field, value string, validValues []string, hints map[string]string) {
+	if value == matchAny || slices.Contains(validValues, value) {
 		return
 	}
-	reason := fmt.Sprintf("%s %s is not one of %s, *", field, shown(value), strings.Join(known, ", "))
+	reason := fmt.Sprintf("%s %s is not one of %s, *", field, quoteValue(value), strings.Join(validValues, ", "))
 	if value == "reply" || value == "temp_queue" || value == "temp_topic" {
 		reason += " (there are no rights on reply addresses)"
 	} else if hint := hints[strings.ToLower(value)]; hint != "" {
 		reason += fmt.Sprintf(" (did you mean %s?)", hint)
 	}
-	t.fault(n, "%s", reason)
+	p.addError(lineNumber, "%s", reason)
 }
 
-// link reads what follows the g of a line.
-func (t *text) link(n int, f fields) {
-	if !t.roles {
-		t.fault(n, "gives a role, and the model has none (role_definition)")
+// parseRoleBinding parses a g line.
+func (p *parsedPolicy) parseRoleBinding(lineNumber int, f lineFields) {
+	if !p.modelHasRoles {
+		p.addError(lineNumber, "gives a role, and the model has none (role_definition)")
 		return
 	}
 	if f.count != 3 {
-		t.fault(n, "a role is given by 3 fields (g, member, role), here are %d", f.count)
+		p.addError(lineNumber, "a role is given by 3 fields (g, member, role), here are %d", f.count)
 		return
 	}
-	member, role := f.list[1], f.list[2]
+	member, role := f.values[1], f.values[2]
 	switch {
-	case member == anything:
-		t.fault(n, "gives a role to everybody: write rules for the subject * instead")
+	case member == matchAny:
+		p.addError(lineNumber, "gives a role to everybody: write rules for the subject * instead")
 	case !strings.HasPrefix(role, rolePrefix):
-		t.fault(n, "role %s does not begin with %s", shown(role), rolePrefix)
-	case t.name(n, "member", member) && t.name(n, "role", role):
-		t.links = append(t.links, link{n, member, role})
+		p.addError(lineNumber, "role %s does not begin with %s", quoteValue(role), rolePrefix)
+	case p.checkName(lineNumber, "member", member) && p.checkName(lineNumber, "role", role):
+		p.bindings = append(p.bindings, roleBinding{lineNumber, member, role})
 	}
 }
 
-// name checks an identity or a role and reports whether it is one.
-func (t *text) name(n int, field, name string) bool {
+// checkName reports whether name is a valid identity or role. If not, it records an error.
+func (p *parsedPolicy) checkName(lineNumber int, field, name string) bool {
 	role, isRole := strings.CutPrefix(name, rolePrefix)
 	reason := ""
 	switch {
@@ -201,26 +201,26 @@ func (t *text) name(n int, field, name string) bool {
 		reason = "names no role"
 	case !isRole && len(name) >= len(rolePrefix) && strings.EqualFold(name[:len(rolePrefix)], rolePrefix):
 		reason = "is no role: write " + rolePrefix + name[len(rolePrefix):]
-	case len(role) > maxIdentity:
-		reason = fmt.Sprintf("has %d octets, the limit is %d", len(role), maxIdentity)
+	case len(role) > maxIdentityLength:
+		reason = fmt.Sprintf("has %d octets, the limit is %d", len(role), maxIdentityLength)
 	case strings.ContainsFunc(name, unicode.IsControl):
 		reason = "has a control character"
 	case strings.IndexByte(name, '*') >= 0:
 		reason = "has a wildcard: only * alone stands for anybody"
 	case name[0] == '{' && name[len(name)-1] == '}':
-		reason = "is a placeholder: " + placeholder + " is for channels, * is anybody"
+		reason = "is a placeholder: " + identityPlaceholder + " is for channels, * is anybody"
 	default:
 		return true
 	}
-	t.fault(n, "%s %s %s", field, shown(name), reason)
+	p.addError(lineNumber, "%s %s %s", field, quoteValue(name), reason)
 	return false
 }
 
-// shown quotes a value and cuts a long one.
-func shown(value string) string {
-	const most = 64
-	if len(value) > most {
-		return fmt.Sprintf("%q...", strings.ToValidUTF8(value[:most], ""))
+// quoteValue quotes value for an error message and truncates it if it is long.
+func quoteValue(value string) string {
+	const maxLength = 64
+	if len(value) > maxLength {
+		return fmt.Sprintf("%q...", strings.ToValidUTF8(value[:maxLength], ""))
 	}
 	return fmt.Sprintf("%q", value)
 }

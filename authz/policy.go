@@ -2,96 +2,97 @@ package authz
 
 import "slices"
 
-// compiled is a policy that is ready for decisions. It is immutable and safe for concurrent use.
-type compiled struct {
-	engine *engine
-	plain  bool // Rules match only by their subject, resource, action and channel.
-	rules  []Rule
-	places map[string][]int32 // For each subject the places of its rules; all of them at "*" unless plain.
-	roles  map[string][]string
-	links  int
-	seals  map[string]bool // Subjects of rules that deny with a placeholder.
+// compiledPolicy is a policy that has been indexed for evaluation. It is immutable and safe for concurrent use.
+type compiledPolicy struct {
+	engine             *engine
+	hasDefaultMatcher  bool // If true, rules match only by subject, resource, action and channel.
+	rules              []Rule
+	rulesBySubject     map[string][]int32 // Indexes into rules. With a custom matcher, all rules are listed under "*".
+	rolesByMember      map[string][]string
+	bindingCount       int
+	hasPlaceholderDeny map[string]bool // The subjects that have a deny rule containing {sub}.
 }
 
-// compile prepares a policy without faults.
-func compile(e *engine, d *definition, t *text) (*compiled, error) {
-	p := &compiled{
-		engine: e, plain: d.plain(), rules: t.rules, links: len(t.links),
-		roles: make(map[string][]string), places: make(map[string][]int32), seals: make(map[string]bool),
+// compile indexes a policy that was parsed without errors.
+func compile(e *engine, def *modelDefinition, parsed *parsedPolicy) (*compiledPolicy, error) {
+	p := &compiledPolicy{
+		engine: e, hasDefaultMatcher: def.hasDefaultMatcher(), rules: parsed.rules, bindingCount: len(parsed.bindings),
+		rolesByMember: make(map[string][]string), rulesBySubject: make(map[string][]int32), hasPlaceholderDeny: make(map[string]bool),
 	}
-	for _, l := range t.links {
-		p.roles[l.member] = append(p.roles[l.member], l.role)
+	for _, binding := range parsed.bindings {
+		p.rolesByMember[binding.member] = append(p.rolesByMember[binding.member], binding.role)
 	}
-	if d.ranked() {
-		if err := p.arrange(t.links); err != nil {
+	if def.usesSubjectPriority() {
+		if err := p.sortBySubjectPriority(parsed.bindings); err != nil {
 			return nil, err
 		}
 	}
 	for i := range p.rules {
 		r := &p.rules[i]
 		subject := r.Subject
-		if !p.plain {
-			subject = anything // What a matcher makes of a subject is its own affair.
+		if !p.hasDefaultMatcher {
+			subject = matchAny // A custom matcher may interpret the subject in any way.
 		}
-		p.places[subject] = append(p.places[subject], int32(i))
-		if r.Effect == deny && r.named() {
-			p.seals[subject] = true
+		p.rulesBySubject[subject] = append(p.rulesBySubject[subject], int32(i))
+		if r.Effect == effectDeny && r.hasPlaceholder() {
+			p.hasPlaceholderDeny[subject] = true
 		}
 	}
 	return p, nil
 }
 
-// arrange puts the rules into the order of the roles that they are for.
-func (p *compiled) arrange(given []link) error {
-	links := make([][]string, len(given))
-	for i, l := range given {
-		links[i] = []string{l.member, l.role}
+// sortBySubjectPriority sorts the rules so that those for a member of a role come before those for the role.
+func (p *compiledPolicy) sortBySubjectPriority(bindings []roleBinding) error {
+	bindingRows := make([][]string, len(bindings))
+	for i, binding := range bindings {
+		bindingRows[i] = []string{binding.member, binding.role}
 	}
 	rows := make([][]string, len(p.rules))
-	of := make(map[*string]Rule, len(rows)) // Which rule a row is of.
+	ruleByRow := make(map[*string]Rule, len(rows)) // Keyed by the address of the row's first field.
 	for i, r := range p.rules {
-		rows[i] = r.row()
-		of[&rows[i][0]] = r
+		rows[i] = r.casbinRow()
+		ruleByRow[&rows[i][0]] = r
 	}
-	if err := p.engine.arrange(rows, links); err != nil {
+	if err := p.engine.sortBySubjectPriority(rows, bindingRows); err != nil {
 		return err
 	}
 	for i, row := range rows {
-		p.rules[i] = of[&row[0]]
+		p.rules[i] = ruleByRow[&row[0]]
 	}
 	return nil
 }
 
-// decide is the decision: false in case of doubt, with the place of the rule that led to it, -1 for none.
-func (p *compiled) decide(r request) (allowed bool, by int, err error) {
-	if r.subjects.sealed || !isChannel(r.channel) {
+// decide evaluates r and denies it if the channel is invalid or an error occurs. ruleIndex is the index of the deciding
+// rule, or -1 if no rule decided.
+func (p *compiledPolicy) decide(r request) (allowed bool, ruleIndex int, err error) {
+	if r.subjects.denyAll || !isChannel(r.channel) {
 		return false, -1, nil
 	}
-	places := p.candidates(r)
-	rows := make([][]string, len(places))
-	for i, place := range places {
-		rows[i] = p.rules[place].row()
+	indexes := p.candidateRules(r)
+	rows := make([][]string, len(indexes))
+	for i, index := range indexes {
+		rows[i] = p.rules[index].casbinRow()
 	}
-	allowed, by, err = p.engine.decide(r, rows)
-	if by >= 0 {
-		by = int(places[by])
+	allowed, ruleIndex, err = p.engine.decide(r, rows)
+	if ruleIndex >= 0 {
+		ruleIndex = int(indexes[ruleIndex])
 	}
-	return allowed, by, err
+	return allowed, ruleIndex, err
 }
 
-// candidates returns the places of the rules that could match, in order.
-func (p *compiled) candidates(r request) (places []int32) {
-	take := func(subject string) {
-		for _, i := range p.places[subject] {
-			if rule := &p.rules[i]; (!p.plain || rule.fits(r)) && rule.about(r.channel, r.subjects.identity) {
-				places = append(places, i)
+// candidateRules returns the indexes of the rules that could match r, in ascending order.
+func (p *compiledPolicy) candidateRules(r request) (indexes []int32) {
+	addRulesOf := func(subject string) {
+		for _, i := range p.rulesBySubject[subject] {
+			if rule := &p.rules[i]; (!p.hasDefaultMatcher || rule.matchesResourceAndAction(r)) && rule.matchesChannel(r.channel, r.subjects.identity) {
+				indexes = append(indexes, i)
 			}
 		}
 	}
-	take(anything)
+	addRulesOf(matchAny)
 	for _, name := range r.subjects.names {
-		take(name)
+		addRulesOf(name)
 	}
-	slices.Sort(places)
-	return places
+	slices.Sort(indexes)
+	return indexes
 }

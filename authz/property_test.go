@@ -10,8 +10,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// pieces are what destinations are put together from, to come close to each other and to what is special.
-var pieces = []string{
+// destinationFragments are the building blocks of random destinations. They are chosen to produce near-duplicates and
+// special characters.
+var destinationFragments = []string{
 	"/", "/", "/", ".", ".", "a", "b", "secret", "secret", "SECRET", "ok", "ok", "Ok", "*", ">", "#", "**", "..", "//", "%2e", "\u00f6", "o\u0308",
 	"\u200b", "\xff", "\x00", "\r\n", " ", "%20", "$JS", "_INBOX", "stomp", "queue", "topic", "{sub}", "alice", ",", "?",
 }
@@ -21,9 +22,9 @@ var prefixes = []string{
 	"/events-store/", "/command/", "/commands/", "/query/", "/queries/", "", "/", "//topic/", "/topic//", "/reply/", "/topic_store/", "/exchange/amq.topic/", "/exchange/amq.direct/",
 }
 
-// TestD6OneValue is also C3: whatever is written in a destination, what is decided about is what goes to NATS. The
-// decision on the parsed value equals one that is taken, by other code, on the NATS subject alone.
-func TestD6OneValue(t *testing.T) {
+// TestDecisionMatchesNATSSubject checks that no spelling of a destination is authorized as one channel and then sent to
+// another. The decision for the parsed route must equal an independent decision based only on the NATS subject.
+func TestDecisionMatchesNATSSubject(t *testing.T) {
 	n := 1_000_000
 	if tier.Race || testing.Short() {
 		n = 20_000
@@ -42,15 +43,15 @@ func TestD6OneValue(t *testing.T) {
 	}
 	s := newSession(t, newAuthorizer(t, policy.String()), "alice")
 	r := newRouter(t)
-	roots := map[string]string{"stomp.store.": "events_store", "stomp.queue.": "queues", "stomp.command.": "commands", "stomp.query.": "queries"}
-	owners := make(map[string]router.Route) // D6: a subject has one pattern and channel.
+	resourceByPrefix := map[string]string{"stomp.store.": "events_store", "stomp.queue.": "queues", "stomp.command.": "commands", "stomp.query.": "queries"}
+	routeBySubject := make(map[string]router.Route) // Each subject must belong to a single pattern and channel.
 	random := rand.New(rand.NewPCG(3, 6))
 	var parsed, allowed, denied int
 	for range n {
 		var b strings.Builder
 		b.WriteString(prefixes[random.IntN(len(prefixes))])
 		for range 1 + random.IntN(6) {
-			b.WriteString(pieces[random.IntN(len(pieces))])
+			b.WriteString(destinationFragments[random.IntN(len(destinationFragments))])
 		}
 		destination := b.String()
 		use, action := router.Use(random.IntN(2)), authz.Write
@@ -64,12 +65,12 @@ func TestD6OneValue(t *testing.T) {
 		parsed++
 		got := s.Allowed(action, route.Pattern.String(), route.Channel)
 		resource, channel := "events", route.Subject
-		for root, name := range roots {
-			if rest, ok := strings.CutPrefix(route.Subject, root); ok {
+		for prefix, name := range resourceByPrefix {
+			if rest, ok := strings.CutPrefix(route.Subject, prefix); ok {
 				resource, channel = name, rest
 			}
 		}
-		if want := decideOn(rules, resource, channel); got != want {
+		if want := referenceDecision(rules, resource, channel); got != want {
 			t.Fatalf("%q is subject %q: got %t, want %t", destination, route.Subject, got, want)
 		}
 		if got {
@@ -78,11 +79,11 @@ func TestD6OneValue(t *testing.T) {
 			denied++
 		}
 		owner := router.Route{Pattern: route.Pattern, Channel: route.Channel}
-		if other, taken := owners[route.Subject]; taken && other != owner {
+		if other, seen := routeBySubject[route.Subject]; seen && other != owner {
 			t.Fatalf("subject %q: got %+v and %+v, want one owner", route.Subject, other, owner)
 		}
-		if len(owners) < 100_000 {
-			owners[route.Subject] = owner
+		if len(routeBySubject) < 100_000 {
+			routeBySubject[route.Subject] = owner
 		}
 	}
 	t.Logf("%d destinations, %d parsed, %d allowed, %d denied", n, parsed, allowed, denied)
@@ -91,42 +92,42 @@ func TestD6OneValue(t *testing.T) {
 	}
 }
 
-// decideOn decides by the subject: token lists, without anything of the package.
-func decideOn(rules []authz.Rule, resource, channel string) bool {
+// referenceDecision evaluates rules on token slices, without using the code under test.
+func referenceDecision(rules []authz.Rule, resource, channel string) bool {
 	allowed := false
 	for _, r := range rules {
 		if r.Resource != "*" && r.Resource != resource {
 			continue
 		}
 		p, c := strings.Split(r.Channel, "."), strings.Split(channel, ".")
-		if r.Effect == "deny" && overlaps(p, c) {
+		if r.Effect == "deny" && tokensOverlap(p, c) {
 			return false
 		}
-		allowed = allowed || r.Effect == "allow" && contains(p, c)
+		allowed = allowed || r.Effect == "allow" && tokensCover(p, c)
 	}
 	return allowed
 }
 
-func contains(p, c []string) bool {
+func tokensCover(pattern, channel []string) bool {
 	switch {
-	case len(p) == 0 || len(c) == 0:
-		return len(p) == len(c)
-	case p[0] == ">":
+	case len(pattern) == 0 || len(channel) == 0:
+		return len(pattern) == len(channel)
+	case pattern[0] == ">":
 		return true
-	case c[0] == ">" || p[0] != "*" && p[0] != c[0]:
+	case channel[0] == ">" || pattern[0] != "*" && pattern[0] != channel[0]:
 		return false
 	}
-	return contains(p[1:], c[1:])
+	return tokensCover(pattern[1:], channel[1:])
 }
 
-func overlaps(p, c []string) bool {
+func tokensOverlap(pattern, channel []string) bool {
 	switch {
-	case len(p) == 0 || len(c) == 0:
-		return len(p) == len(c)
-	case p[0] == ">" || c[0] == ">":
+	case len(pattern) == 0 || len(channel) == 0:
+		return len(pattern) == len(channel)
+	case pattern[0] == ">" || channel[0] == ">":
 		return true
-	case p[0] != "*" && c[0] != "*" && p[0] != c[0]:
+	case pattern[0] != "*" && channel[0] != "*" && pattern[0] != channel[0]:
 		return false
 	}
-	return overlaps(p[1:], c[1:])
+	return tokensOverlap(pattern[1:], channel[1:])
 }

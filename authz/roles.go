@@ -2,56 +2,56 @@ package authz
 
 import "strings"
 
-// circles finds roles that are given, over some others, to themselves.
-func (t *text) circles() {
-	w := walk{given: make(map[string][]link), state: make(map[string]uint8)}
-	for _, l := range t.links {
-		w.given[l.member] = append(w.given[l.member], l)
+// checkRoleCycles records an error for each role that inherits from itself, directly or indirectly.
+func (p *parsedPolicy) checkRoleCycles() {
+	finder := cycleFinder{bindingsByMember: make(map[string][]roleBinding), state: make(map[string]uint8)}
+	for _, binding := range p.bindings {
+		finder.bindingsByMember[binding.member] = append(finder.bindingsByMember[binding.member], binding)
 	}
-	for _, l := range t.links {
-		if w.state[l.member] == 0 {
-			w.visit(t, l.member)
+	for _, binding := range p.bindings {
+		if finder.state[binding.member] == 0 {
+			finder.visit(p, binding.member)
 		}
 	}
 }
 
-// walk goes through all roles once.
-type walk struct {
-	given map[string][]link
-	state map[string]uint8 // 0 not seen, onPath, done.
-	path  []string
+// cycleFinder finds cycles in the role bindings with a depth-first search.
+type cycleFinder struct {
+	bindingsByMember map[string][]roleBinding
+	state            map[string]uint8 // 0 for an unvisited name, otherwise stateOnPath or stateDone.
+	path             []string
 }
 
 const (
-	onPath uint8 = iota + 1
-	done
+	stateOnPath uint8 = iota + 1
+	stateDone
 )
 
-func (w *walk) visit(t *text, name string) {
-	w.state[name] = onPath
-	w.path = append(w.path, name)
-	for _, l := range w.given[name] {
-		switch w.state[l.role] {
+func (f *cycleFinder) visit(policy *parsedPolicy, name string) {
+	f.state[name] = stateOnPath
+	f.path = append(f.path, name)
+	for _, binding := range f.bindingsByMember[name] {
+		switch f.state[binding.role] {
 		case 0:
-			w.visit(t, l.role)
-		case onPath:
-			t.fault(l.line, "makes a circle of roles: %s", w.circle(l.role))
+			f.visit(policy, binding.role)
+		case stateOnPath:
+			policy.addError(binding.line, "makes a circle of roles: %s", f.formatCycle(binding.role))
 		}
 	}
-	w.path = w.path[:len(w.path)-1]
-	w.state[name] = done
+	f.path = f.path[:len(f.path)-1]
+	f.state[name] = stateDone
 }
 
-// circle shows the end of the path from a name on, back to it.
-func (w *walk) circle(name string) string {
-	const most = 5
-	begin := len(w.path) - 1
-	for w.path[begin] != name {
+// formatCycle formats the cycle that starts and ends at name, which must be on the current path.
+func (f *cycleFinder) formatCycle(name string) string {
+	const maxNames = 5
+	begin := len(f.path) - 1
+	for f.path[begin] != name {
 		begin--
 	}
-	around := w.path[begin:]
-	if len(around) > most {
-		around = append(append([]string{}, around[:most]...), "...")
+	cycle := f.path[begin:]
+	if len(cycle) > maxNames {
+		cycle = append(append([]string{}, cycle[:maxNames]...), "...")
 	}
-	return strings.Join(append(append([]string{}, around...), name), " > ")
+	return strings.Join(append(append([]string{}, cycle...), name), " > ")
 }

@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// Action is what a session wants to do with a channel.
+// Action is an operation on a channel for which a session needs permission.
 type Action uint8
 
-// The actions.
+// The actions that a policy can allow or deny.
 const (
-	Read  Action = iota + 1 // Read is SUBSCRIBE, browsing a queue, deleting a durable subscription, answering requests.
-	Write                   // Write is SEND.
+	Read  Action = iota + 1 // Read covers SUBSCRIBE, browsing a queue, deleting a durable subscription and serving requests.
+	Write                   // Write covers SEND.
 )
 
 // String returns the name of the action in a policy: "read" or "write".
@@ -26,7 +26,7 @@ func (a Action) String() string {
 	return "unknown"
 }
 
-// ParseAction returns the action of a name, false if it is none.
+// ParseAction returns the action with the given name, "read" or "write". It returns false for any other name.
 func ParseAction(name string) (Action, bool) {
 	switch name {
 	case "read":
@@ -37,26 +37,27 @@ func ParseAction(name string) (Action, bool) {
 	return 0, false
 }
 
-// Resources returns the names of what rights exist on: the patterns of package router that reach NATS.
+// Resources returns the resource names that a rule can use. They are the names of the router patterns that map to NATS
+// subjects.
 func Resources() []string { return slices.Clone(resources) }
 
 var resources = []string{"events", "events_store", "queues", "commands", "queries", "user"}
 
-// anything is every subject, resource or action of a rule.
-const anything = "*"
+// matchAny is the value of a rule's subject, resource or action that matches every request.
+const matchAny = "*"
 
 // The effects of rules.
 const (
-	allow = "allow"
-	deny  = "deny"
+	effectAllow = "allow"
+	effectDeny  = "deny"
 )
 
-// Rule is a p line of a policy. A field may be quoted there, here it is as it is meant.
+// Rule is a p line of a policy, with any CSV quoting removed.
 type Rule struct {
-	Line     int    `json:"line"`     // Line counts from 1.
-	Subject  string `json:"subject"`  // Subject is an identity, a role ("role:sales") or "*" for anybody.
+	Line     int    `json:"line"`     // Line is the line number, starting at 1.
+	Subject  string `json:"subject"`  // Subject is an identity, a role ("role:sales") or "*" for all clients.
 	Resource string `json:"resource"` // Resource is one of Resources, or "*" for any.
-	Channel  string `json:"channel"`  // Channel is a channel in dot form with "*", ">" and "{sub}" as whole tokens.
+	Channel  string `json:"channel"`  // Channel is dot-separated and may have "*", ">" and "{sub}" as tokens.
 	Action   string `json:"action"`   // Action is "read", "write" or "*" for both.
 	Effect   string `json:"effect"`   // Effect is "allow" or "deny".
 }
@@ -66,56 +67,56 @@ func (r Rule) String() string {
 	return "p, " + strings.Join([]string{r.Subject, r.Resource, r.Channel, r.Action, r.Effect}, ", ")
 }
 
-// about reports whether the rule is about the channel; see match.
-func (r *Rule) about(channel, identity string) bool {
-	return match(r.Channel, channel, identity, r.Effect == deny)
+// matchesChannel reports whether the rule applies to channel. See chanMatch for the handling of wildcards.
+func (r *Rule) matchesChannel(channel, identity string) bool {
+	return matchChannel(r.Channel, channel, identity, r.Effect == effectDeny)
 }
 
-// fits reports whether the rule is about the resource and the action.
-func (r *Rule) fits(q request) bool {
-	return (r.Resource == anything || r.Resource == q.resource) && (r.Action == anything || r.Action == q.action.String())
+// matchesResourceAndAction reports whether the rule applies to the resource and action of req.
+func (r *Rule) matchesResourceAndAction(req request) bool {
+	return (r.Resource == matchAny || r.Resource == req.resource) && (r.Action == matchAny || r.Action == req.action.String())
 }
 
-// named reports whether the rule has the placeholder.
-func (r *Rule) named() bool {
+// hasPlaceholder reports whether the rule's channel contains {sub}.
+func (r *Rule) hasPlaceholder() bool {
 	for token := range strings.SplitSeq(r.Channel, ".") {
-		if token == placeholder {
+		if token == identityPlaceholder {
 			return true
 		}
 	}
 	return false
 }
 
-// row returns the rule as Casbin gets it.
-func (r *Rule) row() []string {
+// casbinRow returns the rule in the form that is passed to Casbin.
+func (r *Rule) casbinRow() []string {
 	channel := r.Channel
-	if r.Effect == deny {
-		channel = denies + channel
+	if r.Effect == effectDeny {
+		channel = denyMarker + channel
 	}
 	return []string{r.Subject, r.Resource, channel, r.Action, r.Effect}
 }
 
-// link is a g line: who has which role.
-type link struct {
+// roleBinding is a g line of a policy. It assigns a role to a member, which is an identity or another role.
+type roleBinding struct {
 	line         int
 	member, role string
 }
 
-// Fault is one thing that is wrong with a policy.
-type Fault struct {
-	Line int    // Line counts from 1; 0 means the policy as a whole.
-	Text string // Text says on one line what is wrong.
+// LineError describes one error in a policy.
+type LineError struct {
+	Line int    // Line is the line number, starting at 1, or 0 if the error concerns the whole policy.
+	Text string // Text is a single-line description of the error.
 }
 
-// PolicyError says why a policy was refused.
+// PolicyError is the error returned for an invalid policy.
 type PolicyError struct {
-	Origin string  // Origin is where the policy came from, such as the name of its file.
-	Faults []Fault // Faults are all that was found, by line; after the first hundred one says how many more there are.
+	Origin string      // Origin names the source of the policy, such as its file name.
+	Faults []LineError // Errors is sorted by line. After 100 entries, a final entry counts the remaining errors.
 }
 
 var _ error = (*PolicyError)(nil)
 
-// Error returns the faults, one on each line, each with origin and line.
+// Error returns one line per error, prefixed with the origin and the line number.
 func (e *PolicyError) Error() string {
 	lines := make([]string, len(e.Faults))
 	for i, f := range e.Faults {

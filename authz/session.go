@@ -2,116 +2,118 @@ package authz
 
 import "sync"
 
-// maxKnown bounds the decisions that a session remembers. With channels of at most 512 octets and the subjects that they
-// are cut from, it keeps a session below 1 MiB whatever its client asks for.
-const maxKnown = 512
+// maxCachedDecisions limits the decision cache of a session. A channel has at most 512 bytes, so a session stays below
+// 1 MiB, even counting the NATS subjects with which the channel strings share memory.
+const maxCachedDecisions = 512
 
-// Session is what one login may do. It is safe for concurrent use and needs no end.
+// Session holds the permissions of one login. It is safe for concurrent use and does not need to be closed.
 type Session struct {
 	authorizer *Authorizer
 	identity   string
-	roles      []string // As the session came with them, with prefix.
+	roles      []string // The roles from the login, with rolePrefix added.
 
 	// Guarded by mu.
 	mu   sync.Mutex
-	view *view
+	view *sessionView
 }
 
-// view is a session under one policy.
-type view struct {
-	state    *state
-	subjects *subjects
-	known    map[question]bool // Guarded by the session's mu.
+// sessionView holds the subjects and cached decisions of a session for one policy snapshot.
+type sessionView struct {
+	snapshot *snapshot
+	subjects *subjectSet
+	cache    map[cacheKey]bool // Guarded by Session.mu.
 }
 
-// question is what decisions are remembered by. Equal routes give equal questions and no others do: the channel is
-// compared octet by octet beside resource and action.
-type question struct {
-	channel string
-	kind    uint8 // Resource and action.
+// cacheKey identifies a request in the decision cache. The channel is a separate field and is not concatenated with the
+// resource and action, so different requests cannot have the same key.
+type cacheKey struct {
+	channel        string
+	resourceAction uint8 // The result of encodeResourceAction.
 }
 
-// kindOf returns the kind of a question, false if there is no such resource or action.
-func kindOf(a Action, resource string) (uint8, bool) {
-	var r uint8
+// encodeResourceAction packs a resource and an action into one byte. It returns false if either is unknown.
+func encodeResourceAction(a Action, resource string) (uint8, bool) {
+	var resourceIndex uint8
 	switch resource {
 	case "events":
-		r = 0
+		resourceIndex = 0
 	case "events_store":
-		r = 1
+		resourceIndex = 1
 	case "queues":
-		r = 2
+		resourceIndex = 2
 	case "commands":
-		r = 3
+		resourceIndex = 3
 	case "queries":
-		r = 4
+		resourceIndex = 4
 	case "user":
-		r = 5
+		resourceIndex = 5
 	default:
 		return 0, false
 	}
-	return r<<1 | uint8(a-Read), a == Read || a == Write
+	return resourceIndex<<1 | uint8(a-Read), a == Read || a == Write
 }
 
-// Allowed reports whether the session may act on a channel. The resource is the name of the pattern (Resources), the
-// channel the one of the same route, for Read also with wildcards. An unknown resource is denied; reply addresses are
-// not asked for. The strings are kept.
+// Allowed reports whether the session may perform the action on a channel. resource is the name of the route's pattern
+// (see [Resources]), and channel is the route's channel, which may contain wildcards for Read. An unknown resource is
+// denied. Callers do not check reply addresses, which need no permission. Allowed retains channel.
 //
-// A decision is one of the policy in force when Allowed returns; one that is remembered costs no allocation. What a
-// caller registers on the strength of a decision, such as a subscription, it asks again after it is registered: from
-// then on Config.Changed leads to it.
+// The decision is based on the policy that is active when Allowed returns. A cached decision does not allocate.
+//
+// A caller that registers a long-lived object, such as a subscription, must call Allowed again after registering it.
+// Otherwise it could miss a policy change that [Config.Changed] reported between the check and the registration.
 func (s *Session) Allowed(a Action, resource, channel string) bool {
-	kind, ok := kindOf(a, resource)
+	resourceAction, ok := encodeResourceAction(a, resource)
 	if !ok {
 		return false
 	}
-	q := question{channel, kind}
+	key := cacheKey{channel, resourceAction}
 	s.mu.Lock()
 	v := s.view
-	allowed, known := v.known[q]
-	known = known && v.state == s.authorizer.state.Load()
+	allowed, cached := v.cache[key]
+	cached = cached && v.snapshot == s.authorizer.active.Load()
 	s.mu.Unlock()
-	if known {
+	if cached {
 		return allowed
 	}
-	return s.decide(q, a, resource)
+	return s.decide(key, a, resource)
 }
 
-// decide asks the policy in force and remembers its answer.
-func (s *Session) decide(q question, a Action, resource string) bool {
+// decide evaluates a request against the active policy and caches the result. It retries if the policy changes during
+// the evaluation.
+func (s *Session) decide(key cacheKey, a Action, resource string) bool {
 	for {
-		v := s.current()
-		allowed := v.state.decide(request{v.subjects, resource, q.channel, a})
-		if v.state != s.authorizer.state.Load() {
+		v := s.currentView()
+		allowed := v.snapshot.decide(request{v.subjects, resource, key.channel, a})
+		if v.snapshot != s.authorizer.active.Load() {
 			continue
 		}
 		s.mu.Lock()
-		if len(v.known) >= maxKnown {
-			clear(v.known)
+		if len(v.cache) >= maxCachedDecisions {
+			clear(v.cache)
 		}
-		v.known[q] = allowed
+		v.cache[key] = allowed
 		s.mu.Unlock()
 		return allowed
 	}
 }
 
-// current returns the view of the policy in force.
-func (s *Session) current() *view {
-	state := s.authorizer.state.Load()
+// currentView returns the session's view of the active policy, and creates it if the policy has changed.
+func (s *Session) currentView() *sessionView {
+	snap := s.authorizer.active.Load()
 	s.mu.Lock()
 	v := s.view
 	s.mu.Unlock()
-	if v.state == state {
+	if v.snapshot == snap {
 		return v
 	}
-	v = s.look(state)
+	v = s.newView(snap)
 	s.mu.Lock()
 	s.view = v
 	s.mu.Unlock()
 	return v
 }
 
-// look returns the session as a policy sees it.
-func (s *Session) look(st *state) *view {
-	return &view{state: st, subjects: st.subjects(s.identity, s.roles), known: make(map[question]bool)}
+// newView resolves the session's subjects for snap and returns a view with an empty cache.
+func (s *Session) newView(snap *snapshot) *sessionView {
+	return &sessionView{snapshot: snap, subjects: snap.resolveSubjects(s.identity, s.roles), cache: make(map[cacheKey]bool)}
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestAllocations holds a remembered decision to what Allowed promises.
-func TestAllocations(t *testing.T) {
-	s := newSession(t, newAuthorizer(t, rulesFor(100)), "user0")
+// TestCachedDecisionDoesNotAllocate checks that Allowed does not allocate for a cached decision.
+func TestCachedDecisionDoesNotAllocate(t *testing.T) {
+	s := newSession(t, newAuthorizer(t, manyRolesPolicy(100)), "user0")
 	for _, channel := range []string{"dept0.team0.in", "elsewhere"} {
 		s.Allowed(authz.Write, "events", channel)
 		if got := testing.AllocsPerRun(1000, func() { s.Allowed(authz.Write, "events", channel) }); got != 0 {
@@ -25,13 +25,13 @@ func TestAllocations(t *testing.T) {
 	}
 }
 
-// TestC13CacheDies changes a policy under what a session remembers.
-func TestC13CacheDies(t *testing.T) {
-	const open, closed = "p, role:x, events, >, *, allow\ng, alice, role:x", "p, role:x, events, >, *, allow"
-	a := newAuthorizer(t, open)
+// TestLoadInvalidatesCache checks that a session does not use cached decisions after the policy changes.
+func TestLoadInvalidatesCache(t *testing.T) {
+	const allowPolicy, denyPolicy = "p, role:x, events, >, *, allow\ng, alice, role:x", "p, role:x, events, >, *, allow"
+	a := newAuthorizer(t, allowPolicy)
 	s := newSession(t, a, "alice")
 	for i := range 100 {
-		load(t, a, []string{open, closed}[i%2])
+		mustLoad(t, a, []string{allowPolicy, denyPolicy}[i%2])
 		for range 2 {
 			for _, channel := range []string{"a", "b", ">", "a.*"} {
 				if got, want := s.Allowed(authz.Read, "events", channel), i%2 == 0; got != want {
@@ -45,50 +45,50 @@ func TestC13CacheDies(t *testing.T) {
 	}
 }
 
-// TestC13Memory asks a session for a million channels, the longest there are.
-func TestC13Memory(t *testing.T) {
-	asked := 1_000_000
+// TestCacheMemoryIsBounded checks that a session stays below 1 MiB after requests for many long, distinct channels.
+func TestCacheMemoryIsBounded(t *testing.T) {
+	channelCount := 1_000_000
 	if tier.Race || testing.Short() {
-		asked = 10_000
+		channelCount = 10_000
 	}
 	s := newSession(t, newAuthorizer(t, "p, alice, events, x.>, write, allow"), "alice")
-	heap := func() uint64 {
+	heapInUse := func() uint64 {
 		var m runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&m)
 		return m.HeapAlloc
 	}
-	s.Allowed(authz.Write, "events", "a") // What an enforcer needs is no session's.
-	before := heap()
+	s.Allowed(authz.Write, "events", "a") // Create an enforcer first, so that its memory is not attributed to the session.
+	before := heapInUse()
 	tail := strings.Repeat("x", 500)
-	for i := range asked {
+	for i := range channelCount {
 		s.Allowed(authz.Write, "events", fmt.Sprintf("x.%09d%s", i, tail))
 	}
-	if after := heap(); after > before+1<<20 {
-		t.Errorf("got %d octets for a session, want at most 1 MiB", after-before)
+	if after := heapInUse(); after > before+1<<20 {
+		t.Errorf("got %d bytes for a session, want at most 1 MiB", after-before)
 	}
 	runtime.KeepAlive(s)
 }
 
-// TestC14Reload has eight goroutines decide while the policy changes a thousand times. What is asked after a Load has
-// returned, and answered before the next begins, is answered by that policy.
-func TestC14Reload(t *testing.T) {
+// TestNoStaleDecisionAfterLoad runs decisions on eight goroutines while the policy changes repeatedly. A call that
+// starts after a Load returns and finishes before the next Load starts must use that Load's policy.
+func TestNoStaleDecisionAfterLoad(t *testing.T) {
 	const toggles = 1000
-	const open = "p, role:x, events, >, *, allow\np, role:y, events, >, *, allow\ng, alice, role:x"
-	const closed = "p, role:x, events, >, *, allow\np, role:y, events, >, *, deny\ng, alice, role:x\ng, alice, role:y"
-	a := newAuthorizer(t, open)
-	s := newSession(t, a, "alice") // One for all: its memory is what could go stale.
-	var loaded atomic.Int64        // Twice the number of the policy in force; one more while the next is loaded.
+	const allowPolicy = "p, role:x, events, >, *, allow\np, role:y, events, >, *, allow\ng, alice, role:x"
+	const denyPolicy = "p, role:x, events, >, *, allow\np, role:y, events, >, *, deny\ng, alice, role:x\ng, alice, role:y"
+	a := newAuthorizer(t, allowPolicy)
+	s := newSession(t, a, "alice") // The goroutines share one session and thus one cache.
+	var loadSeq atomic.Int64       // Twice the number of completed loads, plus 1 while a load is in progress.
 	var done atomic.Bool
 	var wg sync.WaitGroup
-	var asked, checked, stale [8]int
+	var decisions, checked, stale [8]int
 	for g := range 8 {
 		wg.Go(func() {
 			for i := 0; !done.Load(); i++ {
-				before := loaded.Load()
+				before := loadSeq.Load()
 				got := s.Allowed(authz.Action(1+i%2), "events", fmt.Sprintf("c%d", (i+g)%20))
-				asked[g]++
-				if before%2 == 0 && loaded.Load() == before {
+				decisions[g]++
+				if before%2 == 0 && loadSeq.Load() == before {
 					checked[g]++
 					if got != (before/2%2 == 0) {
 						stale[g]++
@@ -98,9 +98,9 @@ func TestC14Reload(t *testing.T) {
 		})
 	}
 	for i := range int64(toggles) {
-		loaded.Store(2*i + 1)
-		load(t, a, []string{closed, open}[i%2])
-		loaded.Store(2*i + 2)
+		loadSeq.Store(2*i + 1)
+		mustLoad(t, a, []string{denyPolicy, allowPolicy}[i%2])
+		loadSeq.Store(2*i + 2)
 		for deadline := time.Now().Add(200 * time.Microsecond); time.Now().Before(deadline); {
 			runtime.Gosched()
 		}
@@ -116,18 +116,18 @@ func TestC14Reload(t *testing.T) {
 	if sum(stale) != 0 || sum(checked) < toggles {
 		t.Errorf("got %d decisions of an old policy among %d, want 0 among at least %d", sum(stale), sum(checked), toggles)
 	}
-	t.Logf("%d decisions, %d of them between changes", sum(asked), sum(checked))
+	t.Logf("%d decisions, %d of them between changes", sum(decisions), sum(checked))
 }
 
-// TestNoDecisionWaitsForALoad (FR-114) takes decisions, remembered and not, of sessions that are there and of new ones,
-// while no Load can get on. How long they take beside one that does is BenchmarkBesideLoads.
-func TestNoDecisionWaitsForALoad(t *testing.T) {
-	a := newAuthorizer(t, rulesFor(100))
+// TestDecisionsDoNotWaitForLoad checks that cached and uncached decisions, for existing and new sessions, complete
+// while a Load is blocked. BenchmarkDecideDuringLoads measures their latency during real loads.
+func TestDecisionsDoNotWaitForLoad(t *testing.T) {
+	a := newAuthorizer(t, manyRolesPolicy(100))
 	s := newSession(t, a, "user0")
 	s.Allowed(authz.Write, "events", "dept0.team0.x")
-	release := authz.HoldLoads(a)
+	release := authz.BlockLoads(a)
 	loaded, decided := make(chan error, 1), make(chan bool, 1)
-	go func() { loaded <- a.Load("policy.csv", []byte(onlyB)) }()
+	go func() { loaded <- a.Load("policy.csv", []byte(policyAllowingB)) }()
 	go func() {
 		decided <- s.Allowed(authz.Write, "events", "dept0.team0.x") && s.Allowed(authz.Write, "events", "dept0.team0.y") &&
 			newSession(t, a, "user1").Allowed(authz.Write, "events", "dept1.team0.x")
@@ -135,7 +135,7 @@ func TestNoDecisionWaitsForALoad(t *testing.T) {
 	select {
 	case allowed := <-decided:
 		if !allowed {
-			t.Error("got a denial, want what the policy before allows")
+			t.Error("got a denial, want the previous policy to allow the requests")
 		}
 	case <-time.After(patience):
 		t.Error("decisions wait for a Load")
@@ -145,19 +145,20 @@ func TestNoDecisionWaitsForALoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.Allowed(authz.Write, "events", "dept0.team0.x") {
-		t.Error("got what the policy before allows, want a denial")
+		t.Error("got allowed as under the previous policy, want a denial")
 	}
 }
 
-// TestHook looks at what Changed is told and at what holds when it is.
-func TestHook(t *testing.T) {
-	var told []authz.Status
+// TestChangedCallback checks the statuses passed to Config.Changed, and that the new policy is already active during
+// the call.
+func TestChangedCallback(t *testing.T) {
+	var statuses []authz.Status
 	var a *authz.Authorizer
 	var s *authz.Session
 	c := authz.Config{Changed: func(st authz.Status) {
-		told = append(told, st)
+		statuses = append(statuses, st)
 		if s != nil && s.Allowed(authz.Read, "events", "a") != (st.Epoch == 1) {
-			t.Errorf("epoch %d: the session was not asked anew", st.Epoch)
+			t.Errorf("epoch %d: the session used a stale decision", st.Epoch)
 		}
 		if a.Status().Epoch != st.Epoch {
 			t.Errorf("got epoch %d, want that of the status, %d", st.Epoch, a.Status().Epoch)
@@ -168,29 +169,29 @@ func TestHook(t *testing.T) {
 		t.Fatal(err)
 	}
 	if st := a.Status(); st.Epoch != 0 || newSession(t, a, "alice").Allowed(authz.Read, "events", "a") {
-		t.Errorf("got %+v before the first policy, want that nothing is allowed", st)
+		t.Errorf("got %+v before the first policy, want epoch 0 and a denial", st)
 	}
-	load(t, a, "# first\np, alice, events, a, read, allow\n\np, bob, events, a, read, allow\ng, bob, role:x\n")
+	mustLoad(t, a, "# first\np, alice, events, a, read, allow\n\np, bob, events, a, read, allow\ng, bob, role:x\n")
 	s = newSession(t, a, "alice")
 	s.Allowed(authz.Read, "events", "a")
-	bad := a.Load("other.csv", nil)
-	lost := errors.New("lost")
-	a.Fail("bucket", lost)
-	load(t, a, "p, bob, events, a, read, allow")
+	loadErr := a.Load("other.csv", nil)
+	readErr := errors.New("lost")
+	a.Fail("bucket", readErr)
+	mustLoad(t, a, "p, bob, events, a, read, allow")
 
-	if len(told) != 4 {
-		t.Fatalf("got %d calls, want 4", len(told))
+	if len(statuses) != 4 {
+		t.Fatalf("got %d calls, want 4", len(statuses))
 	}
-	if st := told[0]; st.Epoch != 1 || st.Origin != "policy.csv" || st.Rules != 2 || st.Links != 1 || st.Loaded.IsZero() || st.Err != nil {
+	if st := statuses[0]; st.Epoch != 1 || st.Origin != "policy.csv" || st.Rules != 2 || st.Links != 1 || st.Loaded.IsZero() || st.Err != nil {
 		t.Errorf("got %+v, want the first policy", st)
 	}
-	if st := told[1]; st.Epoch != 1 || st.Origin != "policy.csv" || !errors.Is(st.Err, bad) || st.Refused != 1 {
-		t.Errorf("got %+v, want the first policy and %v", st, bad)
+	if st := statuses[1]; st.Epoch != 1 || st.Origin != "policy.csv" || !errors.Is(st.Err, loadErr) || st.Refused != 1 {
+		t.Errorf("got %+v, want the first policy and %v", st, loadErr)
 	}
-	if st := told[2]; !errors.Is(st.Err, lost) || st.Err.Error() != "bucket: lost" || st.Refused != 2 {
-		t.Errorf("got %+v, want %v", st, lost)
+	if st := statuses[2]; !errors.Is(st.Err, readErr) || st.Err.Error() != "bucket: lost" || st.Refused != 2 {
+		t.Errorf("got %+v, want %v", st, readErr)
 	}
-	if st := told[3]; st.Epoch != 2 || st.Err != nil || st.Refused != 2 {
+	if st := statuses[3]; st.Epoch != 2 || st.Err != nil || st.Refused != 2 {
 		t.Errorf("got %+v, want the second policy", st)
 	}
 }

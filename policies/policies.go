@@ -1,20 +1,23 @@
-// Package policies holds the files that a natstomp with rights begins with: the Casbin model, an open policy and a
-// worked example. docs/policies.md explains them.
+// Package policies embeds the starter files for authorization: the Casbin model, a policy that allows all access, and
+// an example policy. docs/policies.md explains them.
+//
+// This package is not a supported API and may change in any release.
 package policies
 
-import _ "embed" // For the files.
+import _ "embed" // Required by the go:embed directives.
 
-// Model is model.conf, the model that is used unless authz.model names another one; the same as authz.DefaultModel.
+// Model is the content of model.conf, the Casbin model that is used unless authz.model is set. It equals
+// authz.DefaultModel.
 //
 //go:embed model.conf
 var Model string
 
-// Open is open.csv, a policy that allows everything to everybody.
+// Open is the content of open.csv, a policy that allows all access.
 //
 //go:embed open.csv
 var Open string
 
-// Example is example.csv, a policy of a shop with roles, denials, wildcards and {sub}.
+// Example is the content of example.csv, a policy for an online shop that uses roles, deny rules, wildcards and {sub}.
 //
 //go:embed example.csv
 var Example string

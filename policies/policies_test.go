@@ -7,8 +7,9 @@ import (
 	"github.com/natstomp/natstomp/policies"
 )
 
-// TestFiles loads what is shipped; cmd/natstomp runs the tests beside it.
-func TestFiles(t *testing.T) {
+// TestShippedFilesLoad checks that the embedded model and policies are valid. The tests of the command line run the
+// YAML test files that accompany the policies.
+func TestShippedFilesLoad(t *testing.T) {
 	if policies.Model != authz.DefaultModel {
 		t.Errorf("got model.conf\n%s\nwant authz.DefaultModel\n%s", policies.Model, authz.DefaultModel)
 	}

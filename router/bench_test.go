@@ -16,7 +16,7 @@ var benchDestinations = []struct {
 	{"unicode", "/topic/bestellung/gr\u00f6\u00dfe", router.Send},
 }
 
-// TestAllocations holds the hot path to what its comments promise.
+// TestAllocations checks the number of allocations of the functions that run for every message.
 func TestAllocations(t *testing.T) {
 	r := newRouter(t, nil)
 	for _, b := range benchDestinations {

@@ -6,48 +6,49 @@ import (
 	"strings"
 )
 
-// Binding maps a destination onto something that exists on NATS.
+// Binding maps a destination to an existing NATS subject, stream or consumer.
 type Binding struct {
-	// Destination is what clients write, such as /queue/orders. With a slash at its end it is a prefix: the tokens that
-	// follow it are appended to Subject.
+	// Destination is the destination that clients use, such as /queue/orders. If it ends with a slash, it is a prefix,
+	// and the tokens that follow the prefix are appended to Subject.
 	Destination string
-	// Subject is the NATS subject that stands for it, without wildcards. It may be empty for a single destination of
-	// Store or Queues that has a Stream.
+	// Subject is the NATS subject, without wildcards. It may be empty if Stream is set and Destination is not a prefix.
 	Subject string
-	// Stream is the JetStream stream that holds its messages; for Store and Queues only, required for Store.
+	// Stream is the JetStream stream that holds the messages. It is required for Store, optional for Queues, and not
+	// allowed for other patterns.
 	Stream string
-	// Consumer is the durable of Stream that all subscribers share; for single destinations only.
+	// Consumer is a durable consumer of Stream that all subscribers share. It is not allowed if Destination is a
+	// prefix.
 	Consumer string
 }
 
-// bound is a Binding with its destination parsed.
-type bound struct {
+// parsedBinding is a Binding whose destination has been parsed.
+type parsedBinding struct {
 	*Binding
-	pattern Pattern
-	channel string
-	prefix  bool
+	pattern  Pattern
+	channel  string
+	isPrefix bool
 }
 
-// takes reports whether the binding is for the channel.
-func (b *bound) takes(p Pattern, channel string) bool {
+// matches reports whether the binding applies to the pattern and channel.
+func (b *parsedBinding) matches(p Pattern, channel string) bool {
 	if p != b.pattern {
 		return false
 	}
 	rest, ok := strings.CutPrefix(channel, b.channel)
-	if b.prefix {
+	if b.isPrefix {
 		return ok && rest != "" && rest[0] == '.'
 	}
 	return ok && rest == ""
 }
 
-// bind gives a route the subject, stream and consumer of the most specific binding that takes it.
-func (r *Router) bind(route *Route) bool {
-	var best *bound
+// applyBinding applies the most specific matching binding to route and reports whether there was one.
+func (r *Router) applyBinding(route *Route) bool {
+	var best *parsedBinding
 	for i := range r.bindings {
 		b := &r.bindings[i]
-		if b.takes(route.Pattern, route.Channel) && (best == nil || !b.prefix || len(b.channel) > len(best.channel)) {
+		if b.matches(route.Pattern, route.Channel) && (best == nil || !b.isPrefix || len(b.channel) > len(best.channel)) {
 			best = b
-			if !b.prefix {
+			if !b.isPrefix {
 				break
 			}
 		}
@@ -57,14 +58,14 @@ func (r *Router) bind(route *Route) bool {
 	}
 	route.Bound = best.Binding
 	route.Subject = best.Subject
-	if best.prefix {
-		route.Subject += onNATS(route.Channel[len(best.channel):])
+	if best.isPrefix {
+		route.Subject += escapeSpaces(route.Channel[len(best.channel):])
 	}
 	return true
 }
 
-// boundTo returns a binding of this router with its destination parsed.
-func (r *Router) boundTo(b *Binding) *bound {
+// findParsedBinding returns the parsed form of b, or nil if b does not belong to this router.
+func (r *Router) findParsedBinding(b *Binding) *parsedBinding {
 	for i := range r.bindings {
 		if r.bindings[i].Binding == b {
 			return &r.bindings[i]
@@ -73,76 +74,76 @@ func (r *Router) boundTo(b *Binding) *bound {
 	return nil
 }
 
-// compile parses and checks the bindings. Its errors begin with the path of the setting at fault.
-func (r *Router) compile(list []Binding) error {
-	var faults []error
-	bindings := make([]bound, 0, len(list))
-	for i := range list {
-		b, err := r.compileOne(list[i])
-		if err == nil && taken(bindings, b) {
+// setBindings parses, validates and stores the bindings. Each error starts with the path of the invalid setting.
+func (r *Router) setBindings(configured []Binding) error {
+	var errs []error
+	bindings := make([]parsedBinding, 0, len(configured))
+	for i := range configured {
+		b, err := r.parseBinding(configured[i])
+		if err == nil && isDuplicateBinding(bindings, b) {
 			err = fmt.Errorf("%q is bound already", b.Destination)
 		}
 		if err != nil {
-			faults = append(faults, fmt.Errorf("destinations.bindings[%d]: %w", i, err))
+			errs = append(errs, fmt.Errorf("destinations.bindings[%d]: %w", i, err))
 			continue
 		}
 		bindings = append(bindings, b)
 	}
 	r.bindings = bindings
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-func taken(bindings []bound, b bound) bool {
+func isDuplicateBinding(bindings []parsedBinding, b parsedBinding) bool {
 	for _, earlier := range bindings {
-		if earlier.pattern == b.pattern && earlier.channel == b.channel && earlier.prefix == b.prefix {
+		if earlier.pattern == b.pattern && earlier.channel == b.channel && earlier.isPrefix == b.isPrefix {
 			return true
 		}
 	}
 	return false
 }
 
-func (r *Router) compileOne(b Binding) (bound, error) {
-	destination, prefix := strings.CutSuffix(b.Destination, "/")
+func (r *Router) parseBinding(b Binding) (parsedBinding, error) {
+	destination, isPrefix := strings.CutSuffix(b.Destination, "/")
 	route, err := r.Parse(destination, Send)
 	if err != nil {
-		return bound{}, err
+		return parsedBinding{}, err
 	}
-	c := bound{Binding: &b, pattern: route.Pattern, channel: route.Channel, prefix: prefix}
-	return c, c.check(r)
+	parsed := parsedBinding{Binding: &b, pattern: route.Pattern, channel: route.Channel, isPrefix: isPrefix}
+	return parsed, parsed.validate(r)
 }
 
-// check refuses a binding that could not be honoured.
-func (b *bound) check(r *Router) error {
-	stored := b.pattern == Store || b.pattern == Queues
+// validate returns an error if the binding's fields are incomplete or do not fit its pattern.
+func (b *parsedBinding) validate(r *Router) error {
+	usesStream := b.pattern == Store || b.pattern == Queues
 	switch {
 	case b.pattern > Queries:
 		return fmt.Errorf("%q never reaches NATS", b.Destination)
-	case b.Stream != "" && !stored:
+	case b.Stream != "" && !usesStream:
 		return fmt.Errorf("%q has no stream", b.Destination)
 	case b.Consumer != "" && b.Stream == "":
 		return fmt.Errorf("consumer %q has no stream", b.Consumer)
-	case b.Consumer != "" && b.prefix:
+	case b.Consumer != "" && b.isPrefix:
 		return fmt.Errorf("consumer %q cannot stand for every destination below %q", b.Consumer, b.Destination)
 	case b.pattern == Store && b.Stream == "":
 		return fmt.Errorf("%q needs a stream", b.Destination)
-	case b.Subject == "" && (b.prefix || b.Stream == ""):
+	case b.Subject == "" && (b.isPrefix || b.Stream == ""):
 		return fmt.Errorf("%q needs a subject", b.Destination)
 	case b.Subject == "":
 		return nil
 	}
-	return r.checkSubject(b.Subject, b.prefix)
+	return r.checkBoundSubject(b.Subject, b.isPrefix)
 }
 
-// checkSubject refuses what is no subject of other people.
-func (r *Router) checkSubject(subject string, prefix bool) error {
-	most := 2 * maxPrefix
-	if prefix {
-		most = maxPrefix
+// checkBoundSubject returns an error if the subject of a binding is invalid or reserved.
+func (r *Router) checkBoundSubject(subject string, isPrefix bool) error {
+	maxLength := 2 * maxPrefixLength
+	if isPrefix {
+		maxLength = maxPrefixLength
 	}
 	switch {
-	case len(subject) > most:
-		return fmt.Errorf("subject has %d octets, the limit is %d", len(subject), most)
-	case checkSubjectText(subject) != nil, !tokensFilled(subject), strings.ContainsAny(subject, "*>"):
+	case len(subject) > maxLength:
+		return fmt.Errorf("subject has %d octets, the limit is %d", len(subject), maxLength)
+	case checkSubjectCharacters(subject) != nil, !allTokensNonEmpty(subject), strings.ContainsAny(subject, "*>"):
 		return fmt.Errorf("%q is no NATS subject", subject)
 	case r.Reserved(subject):
 		return fmt.Errorf("subject %q is reserved", subject)

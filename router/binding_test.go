@@ -7,7 +7,7 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-func boundRouter(t *testing.T) *router.Router {
+func newRouterWithBindings(t *testing.T) *router.Router {
 	t.Helper()
 	c := router.DefaultConfig()
 	c.Bindings = []router.Binding{
@@ -30,12 +30,12 @@ func boundRouter(t *testing.T) *router.Router {
 }
 
 func TestBindings(t *testing.T) {
-	r := boundRouter(t)
+	r := newRouterWithBindings(t)
 	for _, tt := range []struct {
 		destination string
 		use         router.Use
 		subject     string
-		binding     string // The destination of the binding; empty for none.
+		binding     string // The destination of the expected binding, or "" if no binding applies.
 	}{
 		{"/queue/orders", router.Send, "", "/queue/orders"},
 		{"queues.orders", router.Send, "stomp.queue.queues.orders", ""},
@@ -73,16 +73,16 @@ func TestBindings(t *testing.T) {
 			t.Errorf("%s: got subject %q by %q, want %q by %q", tt.destination, route.Subject, binding, tt.subject, tt.binding)
 		}
 		if route.Bound != nil && route.Wide {
-			t.Errorf("%s: got %+v, want nothing but the binding", tt.destination, route)
+			t.Errorf("%s: got %+v, want no leading wildcard in a bound route", tt.destination, route)
 		}
-		if again, _ := r.Parse(tt.destination, tt.use); again != route {
-			t.Errorf("%s: got %+v and %+v, want the same each time", tt.destination, route, again)
+		if reparsed, _ := r.Parse(tt.destination, tt.use); reparsed != route {
+			t.Errorf("%s: got %+v and %+v, want the same each time", tt.destination, route, reparsed)
 		}
 	}
 }
 
-func TestBoundShown(t *testing.T) {
-	r := boundRouter(t)
+func TestDeliveryDestinationWithBindings(t *testing.T) {
+	r := newRouterWithBindings(t)
 	for _, tt := range []struct{ destination, subject, want string }{
 		{"/topic/x/*", "plant.one.a", "/topic/x/a"},
 		{"/events/x.>", "plant.one.a.b", "/topic/x.a.b"},
@@ -110,13 +110,13 @@ func TestBoundShown(t *testing.T) {
 	}
 }
 
-func TestBindingFaults(t *testing.T) {
+func TestBindingErrors(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		b    router.Binding
 		want string
 	}{
-		{"nothing", router.Binding{}, "destination"},
+		{"empty binding", router.Binding{}, "destination"},
 		{"reply", router.Binding{Destination: "/reply/a", Subject: "a"}, "never reaches NATS"},
 		{"temporary", router.Binding{Destination: "/temp-queue/a", Subject: "a"}, "never reaches NATS"},
 		{"wildcard", router.Binding{Destination: "/topic/*", Subject: "a"}, "wildcard"},
@@ -128,7 +128,7 @@ func TestBindingFaults(t *testing.T) {
 		{"prefix without subject", router.Binding{Destination: "/topic-store/a/", Stream: "S"}, "needs a subject"},
 		{"topic without subject", router.Binding{Destination: "/topic/a"}, "needs a subject"},
 		{"wildcard subject", router.Binding{Destination: "/topic/a", Subject: "a.*"}, "no NATS subject"},
-		{"blank subject", router.Binding{Destination: "/topic/a", Subject: "a b"}, "no NATS subject"},
+		{"space in the subject", router.Binding{Destination: "/topic/a", Subject: "a b"}, "no NATS subject"},
 		{"injected subject", router.Binding{Destination: "/topic/a", Subject: "a\r\nPUB"}, "no NATS subject"},
 		{"empty token", router.Binding{Destination: "/topic/a", Subject: "a..b"}, "no NATS subject"},
 		{"API", router.Binding{Destination: "/topic/a/", Subject: "$JS.API"}, "reserved"},
@@ -146,6 +146,6 @@ func TestBindingFaults(t *testing.T) {
 	c := router.DefaultConfig()
 	c.Bindings = []router.Binding{{Destination: "/topic/a", Subject: "a"}, {Destination: "/events/a", Subject: "b"}}
 	if _, err := router.New(c); err == nil || !strings.Contains(err.Error(), "bindings[1]: \"/events/a\" is bound already") {
-		t.Errorf("got %v, want the second binding", err)
+		t.Errorf("got %v, want an error for the second binding", err)
 	}
 }

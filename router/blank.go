@@ -2,12 +2,14 @@ package router
 
 import "strings"
 
-// NATS ends a subject at a blank, so a blank is "%20" there. What reads like that already, with any number of "25" behind its
-// "%", has one "25" more: "%20" is "%2520", and that "%252520". Thus each text without blanks is the subject of exactly one
-// channel, and natives who write "%20" mean the blank.
+// A NATS subject cannot contain a space, so a space in a channel is encoded as "%20". Text that already looks like an
+// encoded space gets an extra "25" after its "%": "%20" becomes "%2520", which in turn becomes "%252520". Other percent
+// signs are unchanged. Each subject thus corresponds to exactly one channel, and a native client that writes "%20"
+// addresses a space.
 
-// onNATS returns a channel as it is written in a subject. It allocates only where they differ.
-func onNATS(channel string) string {
+// escapeSpaces returns channel as it appears in a NATS subject. It does not allocate unless channel contains a space or
+// a percent sign.
+func escapeSpaces(channel string) string {
 	if strings.IndexByte(channel, ' ') < 0 && strings.IndexByte(channel, '%') < 0 {
 		return channel
 	}
@@ -16,7 +18,7 @@ func onNATS(channel string) string {
 		switch {
 		case channel[i] == ' ':
 			b.WriteString("%20")
-		case escape(channel[i:]) > 0:
+		case escapedSpaceLen(channel[i:]) > 0:
 			b.WriteString("%25")
 		default:
 			b.WriteByte(channel[i])
@@ -25,29 +27,30 @@ func onNATS(channel string) string {
 	return b.String()
 }
 
-// offNATS returns the channel that onNATS writes as subject, which has no blank.
-func offNATS(subject string) string {
+// unescapeSpaces is the inverse of escapeSpaces. subject must not contain a space.
+func unescapeSpaces(subject string) string {
 	if strings.IndexByte(subject, '%') < 0 {
 		return subject
 	}
 	var b strings.Builder
 	for len(subject) > 0 {
-		c, octets := subject[0], 1
-		switch escape(subject) {
+		c, consumed := subject[0], 1
+		switch escapedSpaceLen(subject) {
 		case 0:
 		case len("%20"):
-			c, octets = ' ', len("%20")
+			c, consumed = ' ', len("%20")
 		default:
-			octets = len("%25")
+			consumed = len("%25")
 		}
 		b.WriteByte(c)
-		subject = subject[octets:]
+		subject = subject[consumed:]
 	}
 	return b.String()
 }
 
-// escape returns how long the blank is, escaped once or more often, that s begins with; 0 if it begins with none.
-func escape(s string) int {
+// escapedSpaceLen returns the length of the "%20", "%2520", "%252520" and so on at the start of s, or 0 if s does not
+// start with such a sequence.
+func escapedSpaceLen(s string) int {
 	if s[0] != '%' {
 		return 0
 	}
@@ -61,9 +64,9 @@ func escape(s string) int {
 	return end + 2
 }
 
-// edged reports whether a token of a channel begins or ends with a blank. No destination can say that: programs and brokers
-// drop such blanks here and there.
-func edged(channel string) bool {
+// hasSpaceAtTokenEdge reports whether any token of channel starts or ends with a space. Destinations must not have such
+// tokens, because some clients and brokers trim those spaces.
+func hasSpaceAtTokenEdge(channel string) bool {
 	return strings.IndexByte(channel, ' ') >= 0 &&
 		(channel[0] == ' ' || channel[len(channel)-1] == ' ' || strings.Contains(channel, " .") || strings.Contains(channel, ". "))
 }

@@ -6,23 +6,29 @@ import (
 	"strings"
 )
 
-// maxPrefix bounds a subject prefix, in octets. With a destination of at most maxDestination octets it keeps every
-// subject within the 1,024 octets that are safe on a NATS control line.
-const maxPrefix = 512
+// maxPrefixLength is the maximum length of a subject prefix in bytes. Together with maxDestinationLength, it keeps
+// subjects within the 1,024 bytes that are safe on a NATS control line.
+const maxPrefixLength = 512
 
-// Config is the part of the configuration that the grammar depends on. Start from DefaultConfig: the zero value is
-// refused by New.
+// Config configures a [Router]. Start from [DefaultConfig], because [New] rejects the zero value.
 type Config struct {
-	BareNames      string   // BareNames takes a destination without any slash: "queues" (default), "events", "store" or "none" to refuse it.
-	DefaultPattern string   // DefaultPattern takes any other unknown first segment: "events" (default), "queues", "store" or "none".
-	Subjects       Subjects // Subjects places the patterns on NATS.
+	// BareNames selects the pattern for a destination without a slash: "queues" (the default), "events", "store", or
+	// "none" to reject such destinations.
+	BareNames string
+	// DefaultPattern selects the pattern for a destination with an unknown prefix: "events" (the default), "queues",
+	// "store", or "none" to reject such destinations.
+	DefaultPattern string
+	// Subjects holds the NATS subject prefix of each pattern.
+	Subjects Subjects
 
-	Bindings []Binding // Bindings map destinations onto what exists on NATS.
+	Bindings []Binding // Bindings map destinations to existing NATS subjects and streams.
 }
 
-// Subjects holds the NATS subject prefix of each pattern. A prefix ends with a dot and is written before the channel.
-// Only Topic may be empty; then "stomp" and the first tokens of the other prefixes are reserved and no topic channel may begin
-// with one of them, with "$" or with "_". No prefix may begin with another, with "stomp.user.", "$" or "_".
+// Subjects holds the NATS subject prefix of each pattern. A subject consists of the prefix, which ends with a dot, and
+// the channel. A prefix must not start with another prefix, "stomp.user.", "$" or "_".
+//
+// Only Topic may be empty. In that case a topic channel must not start with "$" or "_", and its first token must not be
+// "stomp" or the first token of another prefix.
 type Subjects struct {
 	Topic   string // Topic is the prefix of /topic/; default empty.
 	Store   string // Store is the prefix of /topic-store/; default "stomp.store.".
@@ -31,7 +37,7 @@ type Subjects struct {
 	Query   string // Query is the prefix of /query/; default "stomp.query.".
 }
 
-// DefaultConfig returns the defaults named at the fields.
+// DefaultConfig returns a Config with the default value of each field.
 func DefaultConfig() Config {
 	return Config{
 		BareNames:      "queues",
@@ -45,15 +51,15 @@ func DefaultConfig() Config {
 	}
 }
 
-// placed is one subject prefix with the name of its setting.
-type placed struct {
+// prefixSetting is the subject prefix of one pattern, together with its configuration key.
+type prefixSetting struct {
 	pattern Pattern
 	key     string
 	prefix  string
 }
 
-func (s Subjects) list() [5]placed {
-	return [5]placed{
+func (s Subjects) prefixSettings() [5]prefixSetting {
+	return [5]prefixSetting{
 		{Events, "destinations.subjects.topic", s.Topic},
 		{Store, "destinations.subjects.store", s.Store},
 		{Queues, "destinations.subjects.queue", s.Queue},
@@ -62,54 +68,56 @@ func (s Subjects) list() [5]placed {
 	}
 }
 
-// check returns all faults of c joined.
-func (c Config) check() error {
-	var faults []error
+// validate returns all errors in c, joined.
+func (c Config) validate() error {
+	var errs []error
 	for _, s := range [...]struct{ key, value string }{
 		{"destinations.bare_names", c.BareNames},
 		{"destinations.default_pattern", c.DefaultPattern},
 	} {
-		if _, ok := choices[s.value]; !ok {
-			faults = append(faults, fmt.Errorf("%s: %q is none of events, queues, store, none", s.key, s.value))
+		if _, ok := patternBySetting[s.value]; !ok {
+			errs = append(errs, fmt.Errorf("%s: %q is none of events, queues, store, none", s.key, s.value))
 		}
 	}
-	list := c.Subjects.list()
-	for i, s := range list {
+	settings := c.Subjects.prefixSettings()
+	for i, s := range settings {
 		if err := checkPrefix(s); err != nil {
-			faults = append(faults, err)
+			errs = append(errs, err)
 			continue
 		}
-		if overlap(UserRoot, s.prefix) {
-			faults = append(faults, fmt.Errorf("%s: %q overlaps %q, where messages for users are", s.key, s.prefix, UserRoot))
+		if prefixesOverlap(UserRoot, s.prefix) {
+			errs = append(errs, fmt.Errorf("%s: %q overlaps %q, where messages for users are", s.key, s.prefix, UserRoot))
 		}
-		for _, earlier := range list[:i] {
-			if overlap(earlier.prefix, s.prefix) {
-				faults = append(faults, fmt.Errorf("%s: %q overlaps %q of %s", s.key, s.prefix, earlier.prefix, earlier.key))
+		for _, earlier := range settings[:i] {
+			if prefixesOverlap(earlier.prefix, s.prefix) {
+				errs = append(errs, fmt.Errorf("%s: %q overlaps %q of %s", s.key, s.prefix, earlier.prefix, earlier.key))
 			}
 		}
 	}
-	return errors.Join(faults...)
+	return errors.Join(errs...)
 }
 
-// choices are the patterns that a destination without a prefix may have; 0 refuses it.
-var choices = map[string]Pattern{"events": Events, "queues": Queues, "store": Store, "none": 0}
+// patternBySetting maps the valid values of BareNames and DefaultPattern to patterns. The zero Pattern means that the
+// destination is rejected.
+var patternBySetting = map[string]Pattern{"events": Events, "queues": Queues, "store": Store, "none": 0}
 
-// overlap reports whether a subject could lie under both prefixes. An empty one is kept apart by the reserved roots.
-func overlap(a, b string) bool {
+// prefixesOverlap reports whether a subject could start with both prefixes. An empty prefix does not count, because the
+// reserved first tokens separate it from the others.
+func prefixesOverlap(a, b string) bool {
 	return a != "" && b != "" && (strings.HasPrefix(a, b) || strings.HasPrefix(b, a))
 }
 
-func checkPrefix(s placed) error {
+func checkPrefix(s prefixSetting) error {
 	if s.prefix == "" {
 		if s.pattern == Events {
 			return nil
 		}
 		return fmt.Errorf("%s: must not be empty", s.key)
 	}
-	if len(s.prefix) > maxPrefix {
-		return fmt.Errorf("%s: has %d octets, the limit is %d", s.key, len(s.prefix), maxPrefix)
+	if len(s.prefix) > maxPrefixLength {
+		return fmt.Errorf("%s: has %d octets, the limit is %d", s.key, len(s.prefix), maxPrefixLength)
 	}
-	if err := checkSubjectText(s.prefix); err != nil {
+	if err := checkSubjectCharacters(s.prefix); err != nil {
 		return fmt.Errorf("%s: %q: %w", s.key, s.prefix, err)
 	}
 	if s.prefix[0] == '$' || s.prefix[0] == '_' {

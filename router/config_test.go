@@ -10,13 +10,13 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// quoted is how the text of an Error quotes s: without colon and backslash, and with ? for what is not printable.
-func quoted(s string) string {
-	q := unprintable.ReplaceAllString(strconv.Quote(s), "?")
+// quoteLikeError quotes s as an Error does, with colons, backslashes and unprintable characters replaced by "?".
+func quoteLikeError(s string) string {
+	q := goEscapePattern.ReplaceAllString(strconv.Quote(s), "?")
 	return strings.NewReplacer(":", "?", "\ufffd", "?").Replace(q)
 }
 
-var unprintable = regexp.MustCompile(`\\(x..|u....|U........|.)`)
+var goEscapePattern = regexp.MustCompile(`\\(x..|u....|U........|.)`)
 
 func TestDefaultConfig(t *testing.T) {
 	want := router.Config{BareNames: "queues", DefaultPattern: "events", Subjects: router.Subjects{
@@ -27,12 +27,12 @@ func TestDefaultConfig(t *testing.T) {
 	}
 }
 
-// TestConfigFaults changes one thing in the default configuration and wants the one fault that this is.
-func TestConfigFaults(t *testing.T) {
+// TestConfigErrors makes one invalid change to the default configuration and checks the resulting error.
+func TestConfigErrors(t *testing.T) {
 	const (
-		queue = "destinations.subjects.queue: "
-		topic = "destinations.subjects.topic: "
-		keep  = ` begins with "$" or "_", which NATS and natstomp keep for themselves`
+		queueKey        = "destinations.subjects.queue: "
+		topicKey        = "destinations.subjects.topic: "
+		reservedMessage = ` begins with "$" or "_", which NATS and natstomp keep for themselves`
 	)
 	setQueue := func(prefix string) func(*router.Config) {
 		return func(c *router.Config) { c.Subjects.Queue = prefix }
@@ -40,38 +40,38 @@ func TestConfigFaults(t *testing.T) {
 	setTopic := func(prefix string) func(*router.Config) {
 		return func(c *router.Config) { c.Subjects.Topic = prefix }
 	}
-	long := strings.Repeat("a", 512)
+	longToken := strings.Repeat("a", 512)
 	for _, tt := range []struct {
 		name string
 		edit func(*router.Config)
 		want string
 	}{
-		{"default pattern unknown", defaultPattern("topic"), `destinations.default_pattern: "topic" is none of events, queues, store, none`},
-		{"default pattern empty", defaultPattern(""), `destinations.default_pattern: "" is none of events, queues, store, none`},
-		{"bare names unknown", bareNames("queue"), `destinations.bare_names: "queue" is none of events, queues, store, none`},
-		{"bare names empty", bareNames(""), `destinations.bare_names: "" is none of events, queues, store, none`},
-		{"empty", setQueue(""), queue + "must not be empty"},
-		{"no dot at the end", setQueue("q"), queue + `"q" does not end with a dot`},
-		{"only a dot", setQueue("."), queue + `".": it has an empty token (two dots together, or one at an edge)`},
-		{"dot at the head", setQueue(".q."), queue + `".q.": it has an empty token (two dots together, or one at an edge)`},
-		{"two dots", setQueue("a..q."), queue + `"a..q.": it has an empty token (two dots together, or one at an edge)`},
-		{"star", setQueue("a.*."), queue + `"a.*." holds "*", ">" or "/"`},
-		{"tail", setTopic("a>."), topic + `"a>." holds "*", ">" or "/"`},
-		{"slash", setTopic("a/b."), topic + `"a/b." holds "*", ">" or "/"`},
-		{"space", setTopic("a b."), topic + `"a b.": it holds a space`},
-		{"line feed", setTopic("a\n."), topic + `"a\n.": it holds the control character U+000A`},
-		{"UTF-8", setTopic("\xff."), topic + `"\xff.": it is not valid UTF-8`},
-		{"JetStream", setQueue("$JS."), queue + `"$JS."` + keep},
-		{"internal", setTopic("_natstomp."), topic + `"_natstomp."` + keep},
-		{"too long", setQueue(long + "."), queue + "has 513 octets, the limit is 512"},
-		{"same", setQueue("stomp.store."), queue + `"stomp.store." overlaps "stomp.store." of destinations.subjects.store`},
-		{"inside another", setQueue("stomp.store.q."), queue + `"stomp.store.q." overlaps "stomp.store." of destinations.subjects.store`},
+		{"default pattern unknown", withDefaultPattern("topic"), `destinations.default_pattern: "topic" is none of events, queues, store, none`},
+		{"default pattern empty", withDefaultPattern(""), `destinations.default_pattern: "" is none of events, queues, store, none`},
+		{"bare names unknown", withBareNames("queue"), `destinations.bare_names: "queue" is none of events, queues, store, none`},
+		{"bare names empty", withBareNames(""), `destinations.bare_names: "" is none of events, queues, store, none`},
+		{"empty", setQueue(""), queueKey + "must not be empty"},
+		{"no dot at the end", setQueue("q"), queueKey + `"q" does not end with a dot`},
+		{"only a dot", setQueue("."), queueKey + `".": it has an empty token (two dots together, or one at an edge)`},
+		{"leading dot", setQueue(".q."), queueKey + `".q.": it has an empty token (two dots together, or one at an edge)`},
+		{"two dots", setQueue("a..q."), queueKey + `"a..q.": it has an empty token (two dots together, or one at an edge)`},
+		{"star", setQueue("a.*."), queueKey + `"a.*." holds "*", ">" or "/"`},
+		{"tail", setTopic("a>."), topicKey + `"a>." holds "*", ">" or "/"`},
+		{"slash", setTopic("a/b."), topicKey + `"a/b." holds "*", ">" or "/"`},
+		{"space", setTopic("a b."), topicKey + `"a b.": it holds a space`},
+		{"line feed", setTopic("a\n."), topicKey + `"a\n.": it holds the control character U+000A`},
+		{"UTF-8", setTopic("\xff."), topicKey + `"\xff.": it is not valid UTF-8`},
+		{"JetStream", setQueue("$JS."), queueKey + `"$JS."` + reservedMessage},
+		{"internal", setTopic("_natstomp."), topicKey + `"_natstomp."` + reservedMessage},
+		{"too long", setQueue(longToken + "."), queueKey + "has 513 octets, the limit is 512"},
+		{"same", setQueue("stomp.store."), queueKey + `"stomp.store." overlaps "stomp.store." of destinations.subjects.store`},
+		{"inside another", setQueue("stomp.store.q."), queueKey + `"stomp.store.q." overlaps "stomp.store." of destinations.subjects.store`},
 		{"around another", func(c *router.Config) {
 			c.Subjects = router.Subjects{Store: "s.", Queue: "q.c.", Command: "c.", Query: "q."}
 		}, `destinations.subjects.query: "q." overlaps "q.c." of destinations.subjects.queue`},
 		{"topic around a queue", func(c *router.Config) {
 			c.Subjects = router.Subjects{Topic: "t.", Store: "s.", Queue: "t.q.", Command: "c.", Query: "y."}
-		}, queue + `"t.q." overlaps "t." of destinations.subjects.topic`},
+		}, queueKey + `"t.q." overlaps "t." of destinations.subjects.topic`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := router.DefaultConfig()
@@ -84,10 +84,10 @@ func TestConfigFaults(t *testing.T) {
 	}
 }
 
-func TestConfigAllFaultsAtOnce(t *testing.T) {
+func TestConfigReportsAllErrors(t *testing.T) {
 	_, err := router.New(router.Config{DefaultPattern: "x", Subjects: router.Subjects{Topic: "t", Store: "s.", Queue: "s."}})
 	if err == nil {
-		t.Fatal("got no error, want six faults")
+		t.Fatal("got no error, want six errors")
 	}
 	var got []string
 	for line := range strings.Lines(err.Error()) {
@@ -96,39 +96,40 @@ func TestConfigAllFaultsAtOnce(t *testing.T) {
 	}
 	want := "bare_names default_pattern subjects.topic subjects.queue subjects.command subjects.query"
 	if strings.Join(got, " ") != want {
-		t.Errorf("got faults at %v, want %v", got, want)
+		t.Errorf("got errors for %v, want %v", got, want)
 	}
 }
 
-// TestReservedFollowsSubjects moves the prefixes: what is reserved moves with them, but for users and exchanges, which stay.
+// TestReservedFollowsSubjects checks that the reserved tokens follow the configured subject prefixes. "stomp" is always
+// reserved, because the subjects of users and exchanges start with it.
 func TestReservedFollowsSubjects(t *testing.T) {
-	moved := newRouter(t, func(c *router.Config) {
+	customRouter := newRouter(t, func(c *router.Config) {
 		c.Subjects = router.Subjects{Store: "keep.", Queue: "jobs.q.", Command: "jobs.c.", Query: "ask."}
 	})
-	for destination, fault := range map[string]string{
+	for destination, wantReason := range map[string]string{
 		"/topic/a":       "",
-		"/topic/stomp/a": `topic channels with the first token "stomp" ` + reservedText,
-		"/topic/keep/a":  `topic channels with the first token "keep" ` + reservedText,
-		"/topic/jobs":    `topic channels with the first token "jobs" ` + reservedText,
-		"/topic/ask.a":   `topic channels with the first token "ask" ` + reservedText,
-		"/topic/$a":      `topic channels beginning with "$" ` + reservedText,
+		"/topic/stomp/a": `topic channels with the first token "stomp" ` + reservedSuffix,
+		"/topic/keep/a":  `topic channels with the first token "keep" ` + reservedSuffix,
+		"/topic/jobs":    `topic channels with the first token "jobs" ` + reservedSuffix,
+		"/topic/ask.a":   `topic channels with the first token "ask" ` + reservedSuffix,
+		"/topic/$a":      `topic channels beginning with "$" ` + reservedSuffix,
 	} {
-		_, err := moved.Parse(destination, send)
-		if fault == "" {
+		_, err := customRouter.Parse(destination, send)
+		if wantReason == "" {
 			if err != nil {
 				t.Errorf("%s: got %v, want no error", destination, err)
 			}
 			continue
 		}
-		checkFault(t, err, quoted(destination), fault)
+		checkParseError(t, err, quoteLikeError(destination), wantReason)
 	}
 
-	// A topic prefix keeps topics clear of all reserved space, even below the same root.
+	// With a topic prefix, no topic channel is reserved, even if the prefix starts with "stomp".
 	for _, prefix := range []string{"app.", "stomp.topic."} {
 		r := newRouter(t, func(c *router.Config) { c.Subjects.Topic = prefix })
-		for channel, wild := range map[string]bool{"stomp.queue.a": false, "$JS.API": false, "_INBOX.a": false, ">": true, "*.a": true} {
+		for channel, hasWildcard := range map[string]bool{"stomp.queue.a": false, "$JS.API": false, "_INBOX.a": false, ">": true, "*.a": true} {
 			got, err := r.Parse("/topic/"+channel, subscribe)
-			want := router.Route{Pattern: router.Events, Channel: channel, Subject: prefix + channel, Wildcard: wild}
+			want := router.Route{Pattern: router.Events, Channel: channel, Subject: prefix + channel, Wildcard: hasWildcard}
 			if err != nil || got != want {
 				t.Errorf("prefix %s: got %+v, %v, want %+v", prefix, got, err, want)
 			}
@@ -144,13 +145,13 @@ func TestReservedFollowsSubjects(t *testing.T) {
 	}
 }
 
-// TestLongestSubject holds the longest prefix against the longest channel.
+// TestLongestSubject checks that the longest prefix and the longest channel together fit in a subject.
 func TestLongestSubject(t *testing.T) {
 	r := newRouter(t, func(c *router.Config) {
 		c.Subjects.Queue = strings.Repeat("p", 511) + "."
 	})
 	got, err := r.Parse(strings.Repeat("c", 512), send)
 	if err != nil || len(got.Subject) != 1024 {
-		t.Errorf("got %d octets, %v, want a subject of 1024", len(got.Subject), err)
+		t.Errorf("got %d bytes, %v, want a subject of 1024", len(got.Subject), err)
 	}
 }

@@ -20,20 +20,20 @@ func TestDefaultPattern(t *testing.T) {
 		{"store", "/foo/bar", router.Route{Pattern: router.Store, Channel: "foo.bar", Subject: "stomp.store.foo.bar"}},
 		{"none", "/store/bar", router.Route{Pattern: router.Store, Channel: "bar", Subject: "stomp.store.bar"}},
 	} {
-		got, err := newRouter(t, defaultPattern(tt.setting)).Parse(tt.destination, send)
+		got, err := newRouter(t, withDefaultPattern(tt.setting)).Parse(tt.destination, send)
 		if err != nil || got != tt.want {
 			t.Errorf("%s: Parse(%q): got %+v, %v, want %+v", tt.setting, tt.destination, got, err, tt.want)
 		}
 	}
 	for _, destination := range []string{"/foo/bar", "/TOPIC/a", "/topic_store/a", "/eventstore/a", "/topic.a"} {
 		first := strings.Split(destination, "/")[1]
-		_, err := newRouter(t, defaultPattern("none")).Parse(destination, subscribe)
-		checkFault(t, err, quoted(destination), quoted(first)+" is no known prefix such as /topic/ or /queue/ (setting destinations.default_pattern)")
+		_, err := newRouter(t, withDefaultPattern("none")).Parse(destination, subscribe)
+		checkParseError(t, err, quoteLikeError(destination), quoteLikeError(first)+" is no known prefix such as /topic/ or /queue/ (setting destinations.default_pattern)")
 	}
-	_, err := newRouter(t, defaultPattern("queues")).Parse("/foo/*", subscribe)
-	checkFault(t, err, `"/foo/*"`, "wildcards are not supported on /queue/, only on /topic/ and /topic-store/")
-	_, err = newRouter(t, defaultPattern("none")).Parse("/exchange/a", send)
-	checkFault(t, err, `"/exchange/a"`, exchanges)
+	_, err := newRouter(t, withDefaultPattern("queues")).Parse("/foo/*", subscribe)
+	checkParseError(t, err, `"/foo/*"`, "wildcards are not supported on /queue/, only on /topic/ and /topic-store/")
+	_, err = newRouter(t, withDefaultPattern("none")).Parse("/exchange/a", send)
+	checkParseError(t, err, `"/exchange/a"`, reasonInvalidExchange)
 }
 
 func TestBareNames(t *testing.T) {
@@ -46,22 +46,22 @@ func TestBareNames(t *testing.T) {
 		{"store", "orders", router.Route{Pattern: router.Store, Channel: "orders", Subject: "stomp.store.orders"}},
 		{"none", "/orders", router.Route{Pattern: router.Events, Channel: "orders", Subject: "orders"}},
 	} {
-		got, err := newRouter(t, bareNames(tt.setting)).Parse(tt.destination, send)
+		got, err := newRouter(t, withBareNames(tt.setting)).Parse(tt.destination, send)
 		if err != nil || got != tt.want {
 			t.Errorf("%s: Parse(%q): got %+v, %v, want %+v", tt.setting, tt.destination, got, err, tt.want)
 		}
 	}
 	for _, destination := range []string{"orders", "queue", "topic", "a.b"} {
-		_, err := newRouter(t, bareNames("none")).Parse(destination, subscribe)
-		checkFault(t, err, quoted(destination), "it has no prefix such as /queue/ or /topic/ (setting destinations.bare_names)")
+		_, err := newRouter(t, withBareNames("none")).Parse(destination, subscribe)
+		checkParseError(t, err, quoteLikeError(destination), "it has no prefix such as /queue/ or /topic/ (setting destinations.bare_names)")
 	}
 	_, err := newRouter(t, nil).Parse("orders.*", subscribe)
-	checkFault(t, err, `"orders.*"`, "wildcards are not supported on /queue/, only on /topic/ and /topic-store/")
-	_, err = newRouter(t, bareNames("events")).Parse("$JS.API.STREAM.LIST", send)
-	checkFault(t, err, `"$JS.API.STREAM.LIST"`, `topic channels beginning with "$" `+reservedText)
+	checkParseError(t, err, `"orders.*"`, "wildcards are not supported on /queue/, only on /topic/ and /topic-store/")
+	_, err = newRouter(t, withBareNames("events")).Parse("$JS.API.STREAM.LIST", send)
+	checkParseError(t, err, `"$JS.API.STREAM.LIST"`, `topic channels beginning with "$" `+reservedSuffix)
 }
 
-func TestGuessed(t *testing.T) {
+func TestUsesDefaultPattern(t *testing.T) {
 	r := newRouter(t, nil)
 	for destination, want := range map[string]bool{
 		"/foo/bar": true, "foo/bar": true, "/foo": true, "/TOPIC/a": true, "/topic.a": true,
@@ -72,7 +72,7 @@ func TestGuessed(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := r.Guessed(destination); got != want {
-			t.Errorf("Guessed(%q): got %t, want %t", destination, got, want)
+			t.Errorf("UsesDefaultPattern(%q): got %t, want %t", destination, got, want)
 		}
 	}
 }

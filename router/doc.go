@@ -1,24 +1,27 @@
-// Package router turns a STOMP destination into a Route and back: which messaging pattern, which channel,
-// which NATS subject. It knows the whole destination grammar and nothing else: it opens no connection, checks
-// no right and keeps no state.
+// Package router maps a STOMP destination to a [Route], which consists of a messaging pattern, a channel and a NATS
+// subject, and maps subjects back to destinations. It implements only the destination grammar. It opens no connections,
+// checks no permissions and has no mutable state.
 //
-// A destination is a path. Its first segment selects the pattern, the rest is the channel in dot form:
+// A destination is a path. Its first segment selects the pattern. The remaining segments, joined with dots, form the
+// channel:
 //
-//	/topic/a/b  =  /topic/a.b  =  /events/a/b   ->  Events, channel a.b, subject a.b
-//	/queue/a/b                                  ->  Queues, channel a.b, subject stomp.queue.a.b
-//	/reply/r1                                   ->  Reply, name r1, no subject
+//	/topic/a/b = /topic/a.b = /events/a/b  ->  Events, channel a.b, subject a.b
+//	/queue/a/b                             ->  Queues, channel a.b, subject stomp.queue.a.b
+//	/reply/r1                              ->  Reply, name r1, no subject
 //
-// A binding (Config.Bindings) replaces the subject of a Route and nothing else.
+// A [Binding] changes the subject of a Route, but not its pattern or channel.
 //
-// The grammar is written down for users in docs/destinations.md. Three properties hold for every router that
-// New returns, and the tests check them:
+// docs/destinations.md describes the grammar for users. Every Router has three properties, which the tests check:
 //
-//   - canonical: the rights (Pattern and Channel) and the Subject of a Route come from the same tokens, so two
-//     spellings of one channel can never be judged apart from each other;
-//   - injective: two Routes that differ in pattern or channel never share a subject, unless bindings give them one;
-//   - inert: a subject holds no blank, no control character and no empty token, has at most 1,024 octets, and
-//     holds a wildcard token only when the Route says so. It may be written to a NATS protocol line as it is.
+//   - Pattern and Channel, which determine the permissions, come from the same tokens as Subject. Two spellings of a
+//     channel therefore always get the same authorization decision.
+//   - Routes that differ in pattern or channel never share a subject, unless bindings assign them the same subject.
+//   - A subject is safe to write to a NATS protocol line. It has at most 1,024 bytes and contains no spaces, control
+//     characters or empty tokens. It contains a wildcard only if Route.Wildcard is true.
 //
-// Neighbours: connector calls Parse for each SEND and SUBSCRIBE, bridge uses the Route and calls Destination and
-// Reserved for what a wildcard subscription receives. The package uses the standard library only.
+// Package connector parses the destination of each SEND and SUBSCRIBE. Package bridge uses the resulting Route, and
+// calls [Router.Destination] and [Router.IsReserved] for the messages of wildcard subscriptions. This package imports
+// only the standard library.
+//
+// This package is not a supported API and may change in any release.
 package router

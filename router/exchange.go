@@ -2,101 +2,105 @@ package router
 
 import "strings"
 
-// RabbitMQ's destinations /exchange/<name>/<key>. Each exchange is a space of its own among the channels of Events, whose subjects are
-// the channels themselves: no /topic/ reaches them. Only amq.topic is /topic/ itself.
+// RabbitMQ-style destinations have the form /exchange/<name>/<key>. Each exchange has its own namespace within the
+// Events pattern, which /topic/ destinations cannot reach. The subject of such a channel does not get the topic prefix.
+// The exception is amq.topic, which is an alias of /topic/.
 const (
-	exchangePath   = "exchange/"
-	topicExchange  = "exchange/amq.topic/"
-	directExchange = "exchange/amq.direct/"
-	exchangeRoot   = "stomp.exchange."
+	exchangePath          = "exchange/"
+	topicExchangePath     = "exchange/amq.topic/"
+	directExchangePath    = "exchange/amq.direct/"
+	exchangeChannelPrefix = "stomp.exchange."
 )
 
-// exchange makes the Route of a path that begins with "exchange/", and is none of amq.topic.
-func (r *Router) exchange(path string, use Use) (Route, error) {
+// parseExchange parses a path that starts with "exchange/" and names an exchange other than amq.topic.
+func (r *Router) parseExchange(path string, use Use) (Route, error) {
 	name, key, ok := strings.Cut(path[len(exchangePath):], "/")
-	direct := strings.HasPrefix(path, directExchange)
-	if !ok || strings.HasPrefix(name, "amq.") && !direct {
-		return Route{}, errExchange
+	isDirect := strings.HasPrefix(path, directExchangePath)
+	if !ok || strings.HasPrefix(name, "amq.") && !isDirect {
+		return Route{}, errInvalidExchange
 	}
 	filter := ""
-	if use == Subscribe && !direct {
-		key, filter = cutFilter(key)
+	if use == Subscribe && !isDirect {
+		key, filter = splitKeyPattern(key)
 	}
-	channel, wildcard, err := write(exchangeRoot+Token(name)+".", Events, key, use)
+	channel, wildcard, err := normalizeChannel(exchangeChannelPrefix+EscapeToken(name)+".", Events, key, use)
 	switch {
 	case err != nil:
 		return Route{}, err
-	case wildcard && direct:
-		return Route{}, errDirect
-	case len(channel) > maxDestination || strings.Count(channel, ".") >= maxTokens:
-		return Route{}, errKey
+	case wildcard && isDirect:
+		return Route{}, errWildcardInDirectExchange
+	case len(channel) > maxDestinationLength || strings.Count(channel, ".") >= maxTokens:
+		return Route{}, errRoutingKeyTooLong
 	}
-	return r.ofExchange(channel, filter, wildcard), nil
+	return r.exchangeRoute(channel, filter, wildcard), nil
 }
 
-// ofExchange makes the Route of a channel below exchangeRoot.
-func (r *Router) ofExchange(channel, filter string, wildcard bool) Route {
-	route := Route{Pattern: Events, Channel: channel, Subject: onNATS(channel), Filter: filter, Wildcard: wildcard}
-	r.bind(&route)
+// exchangeRoute returns the route for a channel that starts with exchangeChannelPrefix.
+func (r *Router) exchangeRoute(channel, filter string, wildcard bool) Route {
+	route := Route{Pattern: Events, Channel: channel, Subject: escapeSpaces(channel), Filter: filter, Wildcard: wildcard}
+	r.applyBinding(&route)
 	return route
 }
 
-// cutFilter returns what NATS can say of a pattern of AMQP, in which "#" may stand anywhere: all that comes from the first one on. The
-// whole pattern, in dot form, is then the filter of what comes; empty: there is no need of one.
-func cutFilter(key string) (cut, filter string) {
+// splitKeyPattern handles an AMQP key pattern with a "#" before its end, which NATS cannot express. natsKey is the
+// pattern up to and including the first "#", and is used to subscribe. filter is the whole pattern with dots, and must
+// be applied to the received messages. If NATS can express the pattern, splitKeyPattern returns key and an empty
+// filter.
+func splitKeyPattern(key string) (natsKey, filter string) {
 	pattern := strings.ReplaceAll(key, "/", ".")
-	head, tail, inside := strings.Cut("."+pattern, ".#.")
-	if !inside || strings.Trim(tail, ".#") == "" {
+	head, tail, found := strings.Cut("."+pattern, ".#.")
+	if !found || strings.Trim(tail, ".#") == "" {
 		return key, ""
 	}
 	return strings.TrimPrefix(head+".#", "."), pattern
 }
 
-// MatchesKey reports whether a pattern of AMQP matches a routing key: "*" is one token, "#" any number, also none. The time that it
-// takes is bounded by the product of their lengths, whatever a client writes.
+// MatchesKey reports whether an AMQP key pattern matches a routing key. "*" matches one token and "#" matches zero or
+// more tokens. The running time is at most proportional to the product of the two lengths.
 func MatchesKey(pattern, key string) bool {
-	tokens, left := strings.Split(pattern, "."), strings.Split(key, ".")
-	after, again := -1, 0 // Behind the latest "#", and from where in the key it was tried.
-	at, i := 0, 0
-	for i < len(left) {
+	patternTokens, keyTokens := strings.Split(pattern, "."), strings.Split(key, ".")
+	retryPatternPos, retryKeyPos := -1, 0 // Where to backtrack to: just after the most recent "#".
+	patternPos, keyPos := 0, 0
+	for keyPos < len(keyTokens) {
 		switch {
-		case at < len(tokens) && tokens[at] == "#":
-			at++
-			after, again = at, i
-		case at < len(tokens) && (tokens[at] == "*" || tokens[at] == left[i]):
-			at++
-			i++
-		case after >= 0: // The "#" takes one more.
-			again++
-			at, i = after, again
+		case patternPos < len(patternTokens) && patternTokens[patternPos] == "#":
+			patternPos++
+			retryPatternPos, retryKeyPos = patternPos, keyPos
+		case patternPos < len(patternTokens) && (patternTokens[patternPos] == "*" || patternTokens[patternPos] == keyTokens[keyPos]):
+			patternPos++
+			keyPos++
+		case retryPatternPos >= 0: // Backtrack and let the "#" consume one more token.
+			retryKeyPos++
+			patternPos, keyPos = retryPatternPos, retryKeyPos
 		default:
 			return false
 		}
 	}
-	for at < len(tokens) && tokens[at] == "#" {
-		at++
+	for patternPos < len(patternTokens) && patternTokens[patternPos] == "#" {
+		patternPos++
 	}
-	return at == len(tokens)
+	return patternPos == len(patternTokens)
 }
 
-// ExchangeOf returns the name of the exchange and the routing key of a route, false for any other route.
+// ExchangeOf returns the exchange name and routing key of route. It returns false if route is not an exchange route.
 func ExchangeOf(route Route) (name, key string, ok bool) {
-	rest, ok := strings.CutPrefix(route.Channel, exchangeRoot)
+	rest, ok := strings.CutPrefix(route.Channel, exchangeChannelPrefix)
 	if !ok || route.Pattern != Events {
 		return "", "", false
 	}
 	token, key, _ := strings.Cut(rest, ".")
-	name, ok = fromToken(token)
+	name, ok = unescapeToken(token)
 	return name, key, ok
 }
 
-// shownByExchange is Shown for a route of an exchange. What the filter does not match is not shown.
-func shownByExchange(route Route, subject string) (string, bool) {
-	name, key, ok := ExchangeOf(Route{Pattern: Events, Channel: offNATS(subject)})
+// exchangeDestination implements DeliveryDestination for an exchange route. It returns false if the routing key does
+// not match the route's filter.
+func exchangeDestination(route Route, subject string) (string, bool) {
+	name, key, ok := ExchangeOf(Route{Pattern: Events, Channel: unescapeSpaces(subject)})
 	if !ok || route.Filter != "" && !MatchesKey(route.Filter, key) {
 		return "", false
 	}
-	if _, ok := destination(Events, key, true); !ok {
+	if _, ok := formatDestination(Events, key, true); !ok {
 		return "", false
 	}
 	return "/" + exchangePath + name + "/" + key, true

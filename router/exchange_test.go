@@ -9,19 +9,19 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// TestMatchesKey holds patterns of AMQP to what a regular expression makes of them.
+// TestMatchesKey compares MatchesKey with an equivalent regular expression for random patterns and keys.
 func TestMatchesKey(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	text := func(tokens ...string) string {
+	randomKey := func(tokens ...string) string {
 		picked := make([]string, 1+r.IntN(5))
 		for i := range picked {
 			picked[i] = tokens[r.IntN(len(tokens))]
 		}
 		return strings.Join(picked, ".")
 	}
-	matched := 0
+	matchCount := 0
 	for range 20_000 {
-		pattern, key := text("a", "b", "*", "#"), text("a", "b")
+		pattern, key := randomKey("a", "b", "*", "#"), randomKey("a", "b")
 		expression := "." + strings.ReplaceAll(strings.ReplaceAll("."+pattern, ".*", `\.[^.]+`), ".#", `(\.[^.]+)*`) + "$"
 		expression = "^" + strings.TrimPrefix(strings.ReplaceAll(strings.ReplaceAll(expression, ".a", `\.a`), ".b", `\.b`), ".")
 		want := regexp.MustCompile(expression).MatchString("." + key)
@@ -29,11 +29,11 @@ func TestMatchesKey(t *testing.T) {
 			t.Fatalf("%s and %s: got %t, want %t (%s)", pattern, key, got, want, expression)
 		}
 		if want {
-			matched++
+			matchCount++
 		}
 	}
-	if matched < 1_000 {
-		t.Errorf("only %d matched", matched)
+	if matchCount < 1_000 {
+		t.Errorf("only %d matched", matchCount)
 	}
 }
 
@@ -52,22 +52,22 @@ func TestExchangeRoutes(t *testing.T) {
 		}
 	}
 	if _, ok := r.Above(route); ok {
-		t.Error("the filter's first part is taken for a channel of its own")
+		t.Error("a route with a filter has a parent route, want none")
 	}
 	for pattern, want := range map[string]string{"a.#": "stomp.exchange.logs.a", "#": "", "a.*.#": "stomp.exchange.logs.a.*"} {
 		route, err := r.Parse("/exchange/logs/"+pattern, router.Subscribe)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if above, ok := r.Above(route); ok != (want != "") || ok && above.Subject != want {
-			t.Errorf("%s: got %+v, %t", pattern, above, ok)
+		if parent, ok := r.Above(route); ok != (want != "") || ok && parent.Subject != want {
+			t.Errorf("%s: got %+v, %t", pattern, parent, ok)
 		}
 	}
-	sent, err := r.Parse("/exchange/my.logs/a/b", router.Send)
-	if name, key, ok := router.ExchangeOf(sent); err != nil || name != "my.logs" || key != "a.b" || !ok {
+	sendRoute, err := r.Parse("/exchange/my.logs/a/b", router.Send)
+	if name, key, ok := router.ExchangeOf(sendRoute); err != nil || name != "my.logs" || key != "a.b" || !ok {
 		t.Errorf("got %q, %q, %t, %v", name, key, ok, err)
 	}
 	if _, _, ok := router.ExchangeOf(router.Route{Pattern: router.Queues, Channel: "stomp.exchange.a.b"}); ok {
-		t.Error("a queue is an exchange")
+		t.Error("ExchangeOf accepted a queue route")
 	}
 }

@@ -5,17 +5,16 @@ import (
 	"strings"
 )
 
-// Bounds of a destination. Those of NATS are wider; these keep policies, logs and control lines small.
+// Limits on a destination. They are stricter than those of NATS, to keep policies, logs and control lines short.
 const (
-	maxDestination = 512 // Octets of the raw value.
-	maxTokens      = 32  // Tokens of the channel.
+	maxDestinationLength = 512 // In bytes.
+	maxTokens            = 32  // The number of tokens in a channel.
 
-	usualName  = 128   // Octets up to which a name is put together on the stack.
-	maxSubject = 1_024 // Octets of a subject; only one with escaped blanks could have more.
+	stackBufferSize  = 128   // Names of up to this many bytes are assembled on the stack.
+	maxSubjectLength = 1_024 // In bytes. Only escaping can make a subject exceed this limit.
 )
 
-// Parse reads the value of a destination header, as it stands after the frame's unescaping. The error is an *Error
-// that wraps ErrDestination.
+// Parse parses the unescaped value of a destination header. Any error is an *[Error] that wraps [ErrDestination].
 func (r *Router) Parse(destination string, use Use) (route Route, err error) {
 	if err := r.parse(&route, destination, use); err != nil {
 		return Route{}, newError(destination, err)
@@ -23,12 +22,13 @@ func (r *Router) Parse(destination string, use Use) (route Route, err error) {
 	return route, nil
 }
 
-// parse fills in a route: to return it from step to step takes a fifth of the time.
+// parse implements Parse. It fills in route through a pointer, because returning a Route from each step would account
+// for a fifth of the running time.
 func (r *Router) parse(route *Route, destination string, use Use) error {
-	if len(destination) > maxDestination {
-		return fmt.Errorf("it has %d octets, the limit is %d", len(destination), maxDestination)
+	if len(destination) > maxDestinationLength {
+		return fmt.Errorf("it has %d octets, the limit is %d", len(destination), maxDestinationLength)
 	}
-	if err := checkText(destination); err != nil {
+	if err := checkCharacters(destination); err != nil {
 		return err
 	}
 	destination = strings.Trim(destination, " ")
@@ -39,41 +39,41 @@ func (r *Router) parse(route *Route, destination string, use Use) error {
 	if path[0] == '/' || path[len(path)-1] == '/' || strings.Contains(path, "//") {
 		return errEmptySegment
 	}
-	if err := checkForeign(path); err != nil {
+	if err := checkUnsupported(path); err != nil {
 		return err
 	}
 	if len(path) == len(destination) && strings.IndexByte(path, '/') < 0 {
-		if r.bare == 0 {
-			return errBare
+		if r.barePattern == 0 {
+			return errNoPrefix
 		}
-		return r.route(route, r.bare, path, use)
+		return r.parseChannel(route, r.barePattern, path, use)
 	}
 	if strings.HasPrefix(path, exchangePath) {
-		if key, ok := strings.CutPrefix(path, topicExchange); ok {
-			return r.route(route, Events, key, use)
+		if key, ok := strings.CutPrefix(path, topicExchangePath); ok {
+			return r.parseChannel(route, Events, key, use)
 		}
 		var err error
-		*route, err = r.exchange(path, use)
+		*route, err = r.parseExchange(path, use)
 		return err
 	}
 	pattern, path, err := r.selectPattern(path)
 	if err != nil {
 		return err
 	}
-	return r.route(route, pattern, path, use)
+	return r.parseChannel(route, pattern, path, use)
 }
 
-// checkForeign refuses by name what other brokers understand and we do not: taken for a channel of the default
-// pattern it would lose messages without a word.
-func checkForeign(path string) error {
+// checkUnsupported rejects destination syntax that only other brokers support. Treating such a destination as a channel
+// of the default pattern would silently lose messages.
+func checkUnsupported(path string) error {
 	if strings.IndexByte(path, ',') >= 0 {
-		return errComma
+		return errComposite
 	}
 	if strings.IndexByte(path, '?') >= 0 {
 		return errOptions
 	}
-	first, rest, more := strings.Cut(path, "/")
-	if !more {
+	first, rest, hasSlash := strings.Cut(path, "/")
+	if !hasSlash {
 		return nil
 	}
 	switch first {
@@ -82,32 +82,32 @@ func checkForeign(path string) error {
 			return errAMQQueue
 		}
 	case "reply-queue":
-		return errReplyQ
+		return errReplyQueue
 	case "dsub":
-		return errDsub
+		return errDsubPrefix
 	}
 	return nil
 }
 
-// selectPattern returns the pattern that the first segment names and the segments after it, or the default pattern
-// and the whole path.
+// selectPattern returns the pattern named by the first segment of path, and the remaining segments. If the first
+// segment is not a known prefix, it returns the default pattern and the whole path.
 func (r *Router) selectPattern(path string) (Pattern, string, error) {
 	first, rest, _ := strings.Cut(path, "/")
-	pattern := patternOf(first)
+	pattern := patternForPrefix(first)
 	switch {
-	case pattern == 0 && r.fallback == 0:
+	case pattern == 0 && r.defaultPattern == 0:
 		return 0, "", fmt.Errorf("%s is no known prefix such as /topic/ or /queue/ (setting destinations.default_pattern)", quote(first))
 	case pattern == 0:
-		return r.fallback, path, nil
+		return r.defaultPattern, path, nil
 	case rest == "":
 		return 0, "", fmt.Errorf("no channel follows /%s", first)
 	}
 	return pattern, rest, nil
 }
 
-// patternOf returns the pattern that a first segment names, 0 for none.
-func patternOf(first string) Pattern {
-	switch first {
+// patternForPrefix returns the pattern that a destination's first segment names, or 0 if the segment is unknown.
+func patternForPrefix(segment string) Pattern {
+	switch segment {
 	case "topic", "events":
 		return Events
 	case "topic-store", "store", "events-store":
@@ -130,35 +130,36 @@ func patternOf(first string) Pattern {
 	return 0
 }
 
-// Guessed reports whether the pattern of a destination that Parse has taken is the one of DefaultPattern, because its first
-// segment names none. Whoever wrote it may have meant another.
+// UsesDefaultPattern reports whether destination gets its pattern from Config.DefaultPattern because its first segment
+// is not a known prefix, which may be a typo. Parse must have accepted the destination.
 func (r *Router) Guessed(destination string) bool {
 	destination = strings.Trim(destination, " ")
-	first, _, more := strings.Cut(strings.TrimPrefix(destination, "/"), "/")
-	return (more || destination[0] == '/') && patternOf(first) == 0 && first != "exchange"
+	first, _, hasSlash := strings.Cut(strings.TrimPrefix(destination, "/"), "/")
+	return (hasSlash || destination[0] == '/') && patternForPrefix(first) == 0 && first != "exchange"
 }
 
-// route makes the Route of a path, whose tokens are separated by slashes and dots alike.
-func (r *Router) route(route *Route, pattern Pattern, path string, use Use) error {
-	subject, wildcard, err := write(r.subjects[pattern], pattern, path, use)
+// parseChannel fills in route for the channel in path, whose tokens are separated by slashes or dots.
+func (r *Router) parseChannel(route *Route, pattern Pattern, path string, use Use) error {
+	subject, wildcard, err := normalizeChannel(r.subjectPrefixes[pattern], pattern, path, use)
 	if err != nil {
 		return err
 	}
-	err = r.place(route, pattern, subject, wildcard)
-	if err == nil && use == Send && pattern == Queues && route.virtual() {
-		err = errVirtual
+	err = r.fillRoute(route, pattern, subject, wildcard)
+	if err == nil && use == Send && pattern == Queues && route.isVirtualQueue() {
+		err = errSendToVirtualQueue
 	}
 	return err
 }
 
-// write returns the channel of a path behind a prefix, and whether it has wildcards.
-func write(prefix string, pattern Pattern, path string, use Use) (written string, wildcard bool, err error) {
-	var room [usualName]byte
-	b := append(room[:0], prefix...) // The subject, of which the channel is the tail: one allocation for both.
-	marked := strings.IndexByte(path, '*') >= 0 || strings.IndexByte(path, '>') >= 0
+// normalizeChannel validates the tokens of path and returns prefix followed by the tokens joined with dots. Wildcards
+// are converted to NATS syntax, and wildcard reports whether there were any.
+func normalizeChannel(prefix string, pattern Pattern, path string, use Use) (prefixed string, wildcard bool, err error) {
+	var stackBuf [stackBufferSize]byte
+	b := append(stackBuf[:0], prefix...) // The channel is a suffix of the subject, so they share one allocation.
+	hasWildcardChar := strings.IndexByte(path, '*') >= 0 || strings.IndexByte(path, '>') >= 0
 	for n, more := 1, true; more; n++ {
 		if n > maxTokens {
-			return "", false, errTokens
+			return "", false, errTooManyTokens
 		}
 		var token string
 		token, path, more = cutToken(path)
@@ -166,15 +167,15 @@ func write(prefix string, pattern Pattern, path string, use Use) (written string
 			return "", false, errEmptyToken
 		}
 		if token[0] == ' ' || token[len(token)-1] == ' ' {
-			return "", false, errBlankEdge
+			return "", false, errSpaceAtTokenEdge
 		}
-		if wild := wildcardOf(token); wild != "" {
-			if err := checkWildcard(pattern, use, wild, more); err != nil {
+		if natsToken := natsWildcard(token); natsToken != "" {
+			if err := checkWildcard(pattern, use, natsToken, more); err != nil {
 				return "", false, err
 			}
-			token, wildcard = wild, true
-		} else if marked && (strings.IndexByte(token, '*') >= 0 || strings.IndexByte(token, '>') >= 0) {
-			return "", false, errInside
+			token, wildcard = natsToken, true
+		} else if hasWildcardChar && (strings.IndexByte(token, '*') >= 0 || strings.IndexByte(token, '>') >= 0) {
+			return "", false, errWildcardInToken
 		}
 		b = append(b, token...)
 		if more {
@@ -184,12 +185,12 @@ func write(prefix string, pattern Pattern, path string, use Use) (written string
 	return string(b), wildcard, nil
 }
 
-// place makes the Route of a pattern's subject prefix with a channel behind it.
-func (r *Router) place(route *Route, pattern Pattern, subject string, wildcard bool) error {
-	prefix := r.subjects[pattern]
+// fillRoute fills in route. subject is the pattern's subject prefix followed by the unescaped channel.
+func (r *Router) fillRoute(route *Route, pattern Pattern, subject string, wildcard bool) error {
+	prefix := r.subjectPrefixes[pattern]
 	*route = Route{Pattern: pattern, Channel: subject[len(prefix):], Subject: subject, Wildcard: wildcard}
-	if written := onNATS(route.Channel); written != route.Channel {
-		route.Subject = prefix + written
+	if escaped := escapeSpaces(route.Channel); escaped != route.Channel {
+		route.Subject = prefix + escaped
 	}
 	switch pattern {
 	case Reply, TempQueue, TempTopic, User:
@@ -201,31 +202,33 @@ func (r *Router) place(route *Route, pattern Pattern, subject string, wildcard b
 		}
 		route.Wide = subject[0] == '*' || subject[0] == '>'
 	}
-	r.bind(route)
-	if len(route.Subject) > maxSubject {
-		return errSubject
+	r.applyBinding(route)
+	if len(route.Subject) > maxSubjectLength {
+		return errSubjectTooLong
 	}
 	return nil
 }
 
-// Above returns the route that a wildcard tail stands for where it stands for no token: of a for a.>, which NATS takes for one
-// or more. It is false for a route without a tail, and for a tail alone, since there is no channel without a token.
+// ParentRoute returns the route for "a" if route is for "a.>". In NATS, ">" needs at least one token, so matching "a"
+// as well takes a second subscription. ParentRoute returns false if route does not end in a tail wildcard or has no
+// valid parent, as for ">" alone.
 func (r *Router) Above(route Route) (Route, bool) {
 	channel, ok := strings.CutSuffix(route.Channel, ".>")
 	if !ok {
 		return Route{}, false
 	}
 	wildcard := strings.Contains("."+channel+".", ".*.")
-	if rest, of := strings.CutPrefix(channel, exchangeRoot); of && route.Pattern == Events {
-		return r.ofExchange(channel, "", wildcard), route.Filter == "" && strings.Contains(rest, ".") // Behind the name there is a key.
+	if rest, isExchange := strings.CutPrefix(channel, exchangeChannelPrefix); isExchange && route.Pattern == Events {
+		// A key must follow the exchange name.
+		return r.exchangeRoute(channel, "", wildcard), route.Filter == "" && strings.Contains(rest, ".")
 	}
-	var above Route
-	err := r.place(&above, route.Pattern, r.subjects[route.Pattern]+channel, wildcard)
-	return above, err == nil
+	var parent Route
+	err := r.fillRoute(&parent, route.Pattern, r.subjectPrefixes[route.Pattern]+channel, wildcard)
+	return parent, err == nil
 }
 
-// cutToken splits path at its first separator and reports whether there was one.
-func cutToken(path string) (token, rest string, more bool) {
+// cutToken splits path at its first dot or slash and reports whether it found a separator.
+func cutToken(path string) (token, rest string, found bool) {
 	for i := 0; i < len(path); i++ {
 		if path[i] == '.' || path[i] == '/' {
 			return path[:i], path[i+1:], true
@@ -234,8 +237,8 @@ func cutToken(path string) (token, rest string, more bool) {
 	return path, "", false
 }
 
-// wildcardOf returns "*" or ">", NATS's spelling, for a token that is a wildcard, else "".
-func wildcardOf(token string) string {
+// natsWildcard returns the NATS equivalent of a wildcard token, "*" or ">", or "" if token is not a wildcard.
+func natsWildcard(token string) string {
 	switch token {
 	case "*":
 		return "*"
@@ -245,15 +248,16 @@ func wildcardOf(token string) string {
 	return ""
 }
 
-// checkWildcard refuses a wildcard token where it has no meaning; more says that tokens follow it.
-func checkWildcard(pattern Pattern, use Use, wild string, more bool) error {
+// checkWildcard returns an error if a wildcard token is not allowed here. hasNext reports whether another token
+// follows.
+func checkWildcard(pattern Pattern, use Use, wildcard string, hasNext bool) error {
 	switch {
 	case use != Subscribe:
-		return errWildSend
-	case !pattern.wildcards():
-		return fmt.Errorf("wildcards are not supported on %s, only on /topic/ and /topic-store/", patterns[pattern].prefix)
-	case wild == ">" && more:
-		return errNotLast
+		return errWildcardInSend
+	case !pattern.allowsWildcards():
+		return fmt.Errorf("wildcards are not supported on %s, only on /topic/ and /topic-store/", patternNames[pattern].prefix)
+	case wildcard == ">" && hasNext:
+		return errTailWildcardNotLast
 	}
 	return nil
 }

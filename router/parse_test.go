@@ -13,7 +13,7 @@ const (
 	subscribe = router.Subscribe
 )
 
-// newRouter returns a router for the default configuration as edit changes it.
+// newRouter returns a router for the default configuration, modified by edit if edit is not nil.
 func newRouter(t testing.TB, edit func(*router.Config)) *router.Router {
 	t.Helper()
 	c := router.DefaultConfig()
@@ -27,22 +27,22 @@ func newRouter(t testing.TB, edit func(*router.Config)) *router.Router {
 	return r
 }
 
-func bareNames(name string) func(*router.Config) {
+func withBareNames(name string) func(*router.Config) {
 	return func(c *router.Config) { c.BareNames = name }
 }
 
-func defaultPattern(name string) func(*router.Config) {
+func withDefaultPattern(name string) func(*router.Config) {
 	return func(c *router.Config) { c.DefaultPattern = name }
 }
 
-// checkFault asserts that err is a *router.Error for destination with the given fault.
-func checkFault(t *testing.T, err error, shown, fault string) {
+// checkParseError checks that err is a *router.Error with the given quoted destination and reason.
+func checkParseError(t *testing.T, err error, quotedDestination, reason string) {
 	t.Helper()
 	var e *router.Error
 	if !errors.As(err, &e) || !errors.Is(err, router.ErrDestination) {
 		t.Fatalf("got error %#v, want a *router.Error that wraps ErrDestination", err)
 	}
-	if want := "destination " + shown + " is refused because " + fault; e.Text != want {
+	if want := "destination " + quotedDestination + " is refused because " + reason; e.Text != want {
 		t.Errorf("got text %s\n        want %s", e.Text, want)
 	}
 	if e.Error() != e.Text {
@@ -50,14 +50,14 @@ func checkFault(t *testing.T, err error, shown, fault string) {
 	}
 }
 
-func direct(key, written string) router.Route {
+func directExchangeRoute(key, escapedKey string) router.Route {
 	const root = "stomp.exchange.amq%2Edirect."
-	return router.Route{Pattern: router.Events, Channel: root + key, Subject: root + written}
+	return router.Route{Pattern: router.Events, Channel: root + key, Subject: root + escapedKey}
 }
 
 func TestPatterns(t *testing.T) {
 	r := newRouter(t, nil)
-	const wild = true
+	const hasWildcard = true
 	for _, tt := range []struct {
 		destination string
 		use         router.Use
@@ -79,13 +79,13 @@ func TestPatterns(t *testing.T) {
 		{"/temp-queue/x", send, router.Route{Pattern: router.TempQueue, Channel: "x"}},
 		{"/temp-topic/x/y", subscribe, router.Route{Pattern: router.TempTopic, Channel: "x.y"}},
 
-		// Dots inside segments, the optional leading slash.
+		// Dots can separate tokens, and the leading slash is optional.
 		{"/topic/a.b", send, router.Route{Pattern: router.Events, Channel: "a.b", Subject: "a.b"}},
 		{"/topic/a.b/c.d", send, router.Route{Pattern: router.Events, Channel: "a.b.c.d", Subject: "a.b.c.d"}},
 		{"topic/a", send, router.Route{Pattern: router.Events, Channel: "a", Subject: "a"}},
 		{"queue/a", send, router.Route{Pattern: router.Queues, Channel: "a", Subject: "stomp.queue.a"}},
 
-		// Everything but the letters of the grammar is text, and nothing is decoded or folded.
+		// Characters without a meaning in the grammar are literal. There is no decoding, case folding or normalization.
 		{"/topic/a%2Fb", send, router.Route{Pattern: router.Events, Channel: "a%2Fb", Subject: "a%2Fb"}},
 		{"/topic/%2e%2e/a", send, router.Route{Pattern: router.Events, Channel: "%2e%2e.a", Subject: "%2e%2e.a"}},
 		{"/topic/A", send, router.Route{Pattern: router.Events, Channel: "A", Subject: "A"}},
@@ -97,7 +97,7 @@ func TestPatterns(t *testing.T) {
 		{"/topic/\u2215a", send, router.Route{Pattern: router.Events, Channel: "\u2215a", Subject: "\u2215a"}},
 		{"/queue/errors-user8f1d-x_y:z;=@+~!&()[]{}|^'`\"\\", send, router.Route{Pattern: router.Queues, Channel: "errors-user8f1d-x_y:z;=@+~!&()[]{}|^'`\"\\", Subject: "stomp.queue.errors-user8f1d-x_y:z;=@+~!&()[]{}|^'`\"\\"}},
 
-		// Unknown first segments are part of the channel; the case counts; two near misses are no prefixes.
+		// An unknown first segment is part of the channel. Prefixes are case-sensitive and must match exactly.
 		{"/foo/bar", send, router.Route{Pattern: router.Events, Channel: "foo.bar", Subject: "foo.bar"}},
 		{"/TOPIC/a", send, router.Route{Pattern: router.Events, Channel: "TOPIC.a", Subject: "TOPIC.a"}},
 		{"/Queue/a", send, router.Route{Pattern: router.Events, Channel: "Queue.a", Subject: "Queue.a"}},
@@ -113,7 +113,7 @@ func TestPatterns(t *testing.T) {
 		{"/user/queue/a.b", send, router.Route{Pattern: router.User, Channel: "queue.a.b"}},
 		{"/user/>", subscribe, router.Route{Pattern: router.User, Channel: ">", Wildcard: true}},
 
-		// Without any slash it is the name of a queue, whatever it is.
+		// A destination without a slash always names a queue.
 		{"foo", send, router.Route{Pattern: router.Queues, Channel: "foo", Subject: "stomp.queue.foo"}},
 		{"foo.bar", subscribe, router.Route{Pattern: router.Queues, Channel: "foo.bar", Subject: "stomp.queue.foo.bar"}},
 		{"topic", send, router.Route{Pattern: router.Queues, Channel: "topic", Subject: "stomp.queue.topic"}},
@@ -125,7 +125,7 @@ func TestPatterns(t *testing.T) {
 		{"/queue/Consumer/a", send, router.Route{Pattern: router.Queues, Channel: "Consumer.a", Subject: "stomp.queue.Consumer.a"}},
 		{"/topic/VirtualTopic.a", send, router.Route{Pattern: router.Events, Channel: "VirtualTopic.a", Subject: "VirtualTopic.a"}},
 
-		// Reserved words are free elsewhere than at the head of a topic channel.
+		// Reserved words are only reserved as the first token of a topic channel.
 		{"/topic/a/stomp/$b/_c", send, router.Route{Pattern: router.Events, Channel: "a.stomp.$b._c", Subject: "a.stomp.$b._c"}},
 		{"/topic/Stomp/a", send, router.Route{Pattern: router.Events, Channel: "Stomp.a", Subject: "Stomp.a"}},
 		{"/topic/stomper", send, router.Route{Pattern: router.Events, Channel: "stomper", Subject: "stomper"}},
@@ -133,17 +133,17 @@ func TestPatterns(t *testing.T) {
 		{"/queue/$JS/_a", send, router.Route{Pattern: router.Queues, Channel: "$JS._a", Subject: "stomp.queue.$JS._a"}},
 		{"/topic-store/_a", send, router.Route{Pattern: router.Store, Channel: "_a", Subject: "stomp.store._a"}},
 
-		// RabbitMQ's exchanges that Spring's applications use.
+		// RabbitMQ exchanges, as used by Spring applications.
 		{"/exchange/amq.topic/a.b", send, router.Route{Pattern: router.Events, Channel: "a.b", Subject: "a.b"}},
-		{"/exchange/amq.topic/a.*.#", subscribe, router.Route{Pattern: router.Events, Channel: "a.*.>", Subject: "a.*.>", Wildcard: wild}},
-		{"/exchange/amq.direct/a.b", send, direct("a.b", "a.b")},
-		{"exchange/amq.direct/$a/b c", subscribe, direct("$a.b c", "$a.b%20c")},
+		{"/exchange/amq.topic/a.*.#", subscribe, router.Route{Pattern: router.Events, Channel: "a.*.>", Subject: "a.*.>", Wildcard: hasWildcard}},
+		{"/exchange/amq.direct/a.b", send, directExchangeRoute("a.b", "a.b")},
+		{"exchange/amq.direct/$a/b c", subscribe, directExchangeRoute("$a.b c", "$a.b%20c")},
 		{"/exchange/my.logs/a", send, router.Route{Pattern: router.Events, Channel: "stomp.exchange.my%2Elogs.a", Subject: "stomp.exchange.my%2Elogs.a"}},
-		{"/exchange/logs/a.*.#", subscribe, router.Route{Pattern: router.Events, Channel: "stomp.exchange.logs.a.*.>", Subject: "stomp.exchange.logs.a.*.>", Wildcard: wild}},
-		{"/exchange/logs/a.#.b", subscribe, router.Route{Pattern: router.Events, Channel: "stomp.exchange.logs.a.>", Subject: "stomp.exchange.logs.a.>", Filter: "a.#.b", Wildcard: wild}},
-		{"/exchange/logs/#.b", subscribe, router.Route{Pattern: router.Events, Channel: "stomp.exchange.logs.>", Subject: "stomp.exchange.logs.>", Filter: "#.b", Wildcard: wild}},
+		{"/exchange/logs/a.*.#", subscribe, router.Route{Pattern: router.Events, Channel: "stomp.exchange.logs.a.*.>", Subject: "stomp.exchange.logs.a.*.>", Wildcard: hasWildcard}},
+		{"/exchange/logs/a.#.b", subscribe, router.Route{Pattern: router.Events, Channel: "stomp.exchange.logs.a.>", Subject: "stomp.exchange.logs.a.>", Filter: "a.#.b", Wildcard: hasWildcard}},
+		{"/exchange/logs/#.b", subscribe, router.Route{Pattern: router.Events, Channel: "stomp.exchange.logs.>", Subject: "stomp.exchange.logs.>", Filter: "#.b", Wildcard: hasWildcard}},
 
-		// Blanks, and what reads like one on NATS.
+		// Spaces, and text that looks like an escaped space.
 		{"/topic/a b", send, router.Route{Pattern: router.Events, Channel: "a b", Subject: "a%20b"}},
 		{"/queue/user bob  lee/x", send, router.Route{Pattern: router.Queues, Channel: "user bob  lee.x", Subject: "stomp.queue.user%20bob%20%20lee.x"}},
 		{"  /topic/a ", subscribe, router.Route{Pattern: router.Events, Channel: "a", Subject: "a"}},
@@ -154,22 +154,22 @@ func TestPatterns(t *testing.T) {
 		{"/topic/\u00e9 a", send, router.Route{Pattern: router.Events, Channel: "\u00e9 a", Subject: "\u00e9%20a"}},
 		{"/reply/a b", subscribe, router.Route{Pattern: router.Reply, Channel: "a b"}},
 		{"/my app/a", send, router.Route{Pattern: router.Events, Channel: "my app.a", Subject: "my%20app.a"}},
-		{"/store/a b/*", subscribe, router.Route{Pattern: router.Store, Channel: "a b.*", Subject: "stomp.store.a%20b.*", Wildcard: wild}},
+		{"/store/a b/*", subscribe, router.Route{Pattern: router.Store, Channel: "a b.*", Subject: "stomp.store.a%20b.*", Wildcard: hasWildcard}},
 
 		// Wildcards.
-		{"/topic/*", subscribe, router.Route{Pattern: router.Events, Channel: "*", Subject: "*", Wildcard: wild, Wide: true}},
-		{"/topic/>", subscribe, router.Route{Pattern: router.Events, Channel: ">", Subject: ">", Wildcard: wild, Wide: true}},
-		{"/topic/**", subscribe, router.Route{Pattern: router.Events, Channel: ">", Subject: ">", Wildcard: wild, Wide: true}},
-		{"/topic/#", subscribe, router.Route{Pattern: router.Events, Channel: ">", Subject: ">", Wildcard: wild, Wide: true}},
-		{"/topic/*/a", subscribe, router.Route{Pattern: router.Events, Channel: "*.a", Subject: "*.a", Wildcard: wild, Wide: true}},
-		{"/topic/*.>", subscribe, router.Route{Pattern: router.Events, Channel: "*.>", Subject: "*.>", Wildcard: wild, Wide: true}},
-		{"/topic/a/*/b", subscribe, router.Route{Pattern: router.Events, Channel: "a.*.b", Subject: "a.*.b", Wildcard: wild}},
-		{"/topic/a/*.*/#", subscribe, router.Route{Pattern: router.Events, Channel: "a.*.*.>", Subject: "a.*.*.>", Wildcard: wild}},
-		{"/topic/a.**", subscribe, router.Route{Pattern: router.Events, Channel: "a.>", Subject: "a.>", Wildcard: wild}},
+		{"/topic/*", subscribe, router.Route{Pattern: router.Events, Channel: "*", Subject: "*", Wildcard: hasWildcard, Wide: true}},
+		{"/topic/>", subscribe, router.Route{Pattern: router.Events, Channel: ">", Subject: ">", Wildcard: hasWildcard, Wide: true}},
+		{"/topic/**", subscribe, router.Route{Pattern: router.Events, Channel: ">", Subject: ">", Wildcard: hasWildcard, Wide: true}},
+		{"/topic/#", subscribe, router.Route{Pattern: router.Events, Channel: ">", Subject: ">", Wildcard: hasWildcard, Wide: true}},
+		{"/topic/*/a", subscribe, router.Route{Pattern: router.Events, Channel: "*.a", Subject: "*.a", Wildcard: hasWildcard, Wide: true}},
+		{"/topic/*.>", subscribe, router.Route{Pattern: router.Events, Channel: "*.>", Subject: "*.>", Wildcard: hasWildcard, Wide: true}},
+		{"/topic/a/*/b", subscribe, router.Route{Pattern: router.Events, Channel: "a.*.b", Subject: "a.*.b", Wildcard: hasWildcard}},
+		{"/topic/a/*.*/#", subscribe, router.Route{Pattern: router.Events, Channel: "a.*.*.>", Subject: "a.*.*.>", Wildcard: hasWildcard}},
+		{"/topic/a.**", subscribe, router.Route{Pattern: router.Events, Channel: "a.>", Subject: "a.>", Wildcard: hasWildcard}},
 		{"/topic/c#/##/#c", subscribe, router.Route{Pattern: router.Events, Channel: "c#.##.#c", Subject: "c#.##.#c"}},
-		{"/topic-store/>", subscribe, router.Route{Pattern: router.Store, Channel: ">", Subject: "stomp.store.>", Wildcard: wild}},
-		{"/store/*/#", subscribe, router.Route{Pattern: router.Store, Channel: "*.>", Subject: "stomp.store.*.>", Wildcard: wild}},
-		{"/foo/#", subscribe, router.Route{Pattern: router.Events, Channel: "foo.>", Subject: "foo.>", Wildcard: wild}},
+		{"/topic-store/>", subscribe, router.Route{Pattern: router.Store, Channel: ">", Subject: "stomp.store.>", Wildcard: hasWildcard}},
+		{"/store/*/#", subscribe, router.Route{Pattern: router.Store, Channel: "*.>", Subject: "stomp.store.*.>", Wildcard: hasWildcard}},
+		{"/foo/#", subscribe, router.Route{Pattern: router.Events, Channel: "foo.>", Subject: "foo.>", Wildcard: hasWildcard}},
 	} {
 		got, err := r.Parse(tt.destination, tt.use)
 		if err != nil {
@@ -183,54 +183,54 @@ func TestPatterns(t *testing.T) {
 }
 
 const (
-	emptySegment = "it has an empty segment (two slashes together, or one at the end)"
-	emptyToken   = "it has an empty token (two dots together, or one at an edge)"
-	inside       = `"*" and ">" must stand alone as a token and cannot be part of one`
-	notLast      = `">", "**" and "#" stand for the rest of a channel and must be its last token`
-	wildSend     = "wildcards are for SUBSCRIBE only, a SEND names one channel"
-	blankEdge    = "a word of it begins or ends with a blank"
-	exchanges    = "/exchange/ needs a name and a routing key, and of RabbitMQ's own exchanges only amq.topic, which is /topic/, and amq.direct are here"
-	reservedText = "are reserved (setting destinations.subjects)"
+	reasonEmptySegment    = "it has an empty segment (two slashes together, or one at the end)"
+	reasonEmptyToken      = "it has an empty token (two dots together, or one at an edge)"
+	reasonWildcardInToken = `"*" and ">" must stand alone as a token and cannot be part of one`
+	reasonTailNotLast     = `">", "**" and "#" stand for the rest of a channel and must be its last token`
+	reasonWildcardInSend  = "wildcards are for SUBSCRIBE only, a SEND names one channel"
+	reasonSpaceAtEdge     = "a word of it begins or ends with a blank"
+	reasonInvalidExchange = "/exchange/ needs a name and a routing key, and of RabbitMQ's own exchanges only amq.topic, which is /topic/, and amq.direct are here"
+	reservedSuffix        = "are reserved (setting destinations.subjects)"
 )
 
-// TestRefused lists faults that do not depend on the use, so each is tried with both.
-func TestRefused(t *testing.T) {
+// TestInvalidDestinations checks the errors that are the same for SEND and SUBSCRIBE.
+func TestInvalidDestinations(t *testing.T) {
 	r := newRouter(t, nil)
-	for _, tt := range []struct{ name, destination, fault string }{
+	for _, tt := range []struct{ name, destination, reason string }{
 		{"empty", "", "it is empty"},
 		{"a slash only", "/", "it is empty"},
-		{"two slashes only", "//", emptySegment},
-		{"two leading slashes", "//topic/a", emptySegment},
-		{"empty segment inside", "/topic//a", emptySegment},
-		{"trailing slash", "/topic/a/", emptySegment},
-		{"prefix and slash", "/topic/", emptySegment},
-		{"URL of another broker", "queue://a", emptySegment},
-		{"foreign prefix without channel", "/exchange/", emptySegment},
+		{"two slashes only", "//", reasonEmptySegment},
+		{"two leading slashes", "//topic/a", reasonEmptySegment},
+		{"empty segment inside", "/topic//a", reasonEmptySegment},
+		{"trailing slash", "/topic/a/", reasonEmptySegment},
+		{"prefix and slash", "/topic/", reasonEmptySegment},
+		{"URL of another broker", "queue://a", reasonEmptySegment},
+		{"exchange prefix without channel", "/exchange/", reasonEmptySegment},
 
 		{"prefix alone", "/topic", "no channel follows /topic"},
 		{"alias alone", "/events-store", "no channel follows /events-store"},
 		{"reply without name", "/reply", "no channel follows /reply"},
 		{"temp-queue without name", "/temp-queue", "no channel follows /temp-queue"},
 
-		{"only a dot", "/topic/.", emptyToken},
-		{"dot segment", "/topic/./a", emptyToken},
-		{"parent segment", "/topic/a/../b", emptyToken},
-		{"two dots", "/topic/a..b", emptyToken},
-		{"leading dot", "/topic/.a", emptyToken},
-		{"trailing dot", "/queue/a.", emptyToken},
-		{"dot before slash", "/queue/a./b", emptyToken},
-		{"dot as unknown prefix", "/.", emptyToken},
-		{"dot in a reply name", "/reply/a.", emptyToken},
+		{"only a dot", "/topic/.", reasonEmptyToken},
+		{"dot segment", "/topic/./a", reasonEmptyToken},
+		{"parent segment", "/topic/a/../b", reasonEmptyToken},
+		{"two dots", "/topic/a..b", reasonEmptyToken},
+		{"leading dot", "/topic/.a", reasonEmptyToken},
+		{"trailing dot", "/queue/a.", reasonEmptyToken},
+		{"dot before slash", "/queue/a./b", reasonEmptyToken},
+		{"dot as unknown prefix", "/.", reasonEmptyToken},
+		{"dot in a reply name", "/reply/a.", reasonEmptyToken},
 
-		{"blanks only", "  ", "it is empty"},
-		{"blank behind the prefix", "/topic/ a", blankEdge},
-		{"blank before a slash", "/topic/a /b", blankEdge},
-		{"blank before a dot", "/queue/a .b", blankEdge},
-		{"blank behind a dot", "/queue/a. b", blankEdge},
-		{"blank as a segment", "/queue/a/ /b", blankEdge},
-		{"blank in front of the prefix", "/ topic/a", blankEdge},
-		{"blank in a reply name", "/reply/a/ b", blankEdge},
-		{"trailing slash and blank", "/topic/a/ ", emptySegment},
+		{"spaces only", "  ", "it is empty"},
+		{"space after the prefix", "/topic/ a", reasonSpaceAtEdge},
+		{"space before a slash", "/topic/a /b", reasonSpaceAtEdge},
+		{"space before a dot", "/queue/a .b", reasonSpaceAtEdge},
+		{"space after a dot", "/queue/a. b", reasonSpaceAtEdge},
+		{"space as a segment", "/queue/a/ /b", reasonSpaceAtEdge},
+		{"space before the prefix", "/ topic/a", reasonSpaceAtEdge},
+		{"space in a reply name", "/reply/a/ b", reasonSpaceAtEdge},
+		{"trailing slash and space", "/topic/a/ ", reasonEmptySegment},
 		{"NUL", "/topic/a\x00b", "it holds the control character U+0000"},
 		{"tab", "/topic/a\tb", "it holds the control character U+0009"},
 		{"LF", "/topic/a\nPUB x 0", "it holds the control character U+000A"},
@@ -244,51 +244,51 @@ func TestRefused(t *testing.T) {
 		{"last of C1", "/queue/\u009f", "it holds the control character U+009F"},
 		{"replacement character", "/queue/\ufffd", "it holds U+FFFD, the mark of text that was decoded wrongly"},
 
-		{"exchange", "/exchange/amq.fanout/key", exchanges},
-		{"exchange without slash", "exchange/a", exchanges},
-		{"exchange without key", "/exchange/amq.topic", exchanges},
-		{"wildcard inside a key", "/exchange/amq.direct/a*", inside},
-		{"reserved by exchange", "/exchange/amq.topic/$JS.API.INFO", `topic channels beginning with "$" ` + reservedText},
-		{"exchange by topic", "/topic/stomp/exchange/amq%2Edirect/k", `topic channels with the first token "stomp" ` + reservedText},
-		{"exchange by topic of an exchange", "/exchange/amq.topic/stomp.exchange.amq%2Edirect.k", `topic channels with the first token "stomp" ` + reservedText},
+		{"exchange", "/exchange/amq.fanout/key", reasonInvalidExchange},
+		{"exchange without slash", "exchange/a", reasonInvalidExchange},
+		{"exchange without key", "/exchange/amq.topic", reasonInvalidExchange},
+		{"wildcard inside a key", "/exchange/amq.direct/a*", reasonWildcardInToken},
+		{"reserved by exchange", "/exchange/amq.topic/$JS.API.INFO", `topic channels beginning with "$" ` + reservedSuffix},
+		{"exchange by topic", "/topic/stomp/exchange/amq%2Edirect/k", `topic channels with the first token "stomp" ` + reservedSuffix},
+		{"exchange by topic of an exchange", "/exchange/amq.topic/stomp.exchange.amq%2Edirect.k", `topic channels with the first token "stomp" ` + reservedSuffix},
 		{"key of many tokens", "/exchange/amq.direct/a" + strings.Repeat(".a", 29), "its routing key is too long"},
 		{"amq queue", "/amq/queue/a", "/amq/queue/ is not supported, use /queue/<channel>"},
 		{"reply-queue", "/reply-queue/a", "/reply-queue/ is not supported, use /temp-queue/<name>"},
 		{"dsub", "/dsub/a", "/dsub/ is not supported, use /topic/<channel> with the headers durable and id"},
-		{"user without channel", "/user/", emptySegment},
+		{"user without channel", "/user/", reasonEmptySegment},
 		{"composite", "/queue/a,/queue/b", "a comma (composite destinations) is for SEND only, use one frame for each destination"},
 		{"comma in a reply name", "/reply/a,b", "a comma (composite destinations) is for SEND only, use one frame for each destination"},
 		{"options", "/queue/a?consumer.prefetchSize=1", "a question mark (destination options) is not supported, use headers such as prefetch-count"},
 
-		{"star at the end of a token", "/topic/a*", inside},
-		{"star at the head of a token", "/topic/*a", inside},
-		{"stars in a token", "/topic/a**b", inside},
-		{"three stars", "/topic/***", inside},
-		{"tail at the head of a token", "/topic/>x", inside},
-		{"tail at the end of a token", "/topic/x>", inside},
-		{"both in one token", "/topic/*>", inside},
-		{"star and hash", "/topic/#*", inside},
-		{"star in a queue's token", "/queue/a*", inside},
-		{"star in a reply name", "/reply/a*", inside},
-		{"star in a later token", "/topic-store/a/b.c*", inside},
+		{"star at the end of a token", "/topic/a*", reasonWildcardInToken},
+		{"star at the start of a token", "/topic/*a", reasonWildcardInToken},
+		{"stars in a token", "/topic/a**b", reasonWildcardInToken},
+		{"three stars", "/topic/***", reasonWildcardInToken},
+		{"tail at the start of a token", "/topic/>x", reasonWildcardInToken},
+		{"tail at the end of a token", "/topic/x>", reasonWildcardInToken},
+		{"both in one token", "/topic/*>", reasonWildcardInToken},
+		{"star and hash", "/topic/#*", reasonWildcardInToken},
+		{"star in a queue's token", "/queue/a*", reasonWildcardInToken},
+		{"star in a reply name", "/reply/a*", reasonWildcardInToken},
+		{"star in a later token", "/topic-store/a/b.c*", reasonWildcardInToken},
 
-		{"root", "/topic/stomp", `topic channels with the first token "stomp" ` + reservedText},
-		{"root of a queue", "/topic/stomp/queue/a", `topic channels with the first token "stomp" ` + reservedText},
-		{"root in dot form", "/events/stomp.queue.a", `topic channels with the first token "stomp" ` + reservedText},
-		{"root as unknown prefix", "/stomp/queue/a", `topic channels with the first token "stomp" ` + reservedText},
-		{"JetStream API", "/topic/$JS/API/STREAM/LIST", `topic channels beginning with "$" ` + reservedText},
-		{"JetStream API as unknown prefix", "/$JS.API.STREAM.LIST", `topic channels beginning with "$" ` + reservedText},
-		{"ack subject", "/topic/$JS.ACK.a", `topic channels beginning with "$" ` + reservedText},
-		{"system", "/topic/$SYS/REQ", `topic channels beginning with "$" ` + reservedText},
-		{"key-value", "/topic/$KV", `topic channels beginning with "$" ` + reservedText},
-		{"object store", "/topic/$O.x", `topic channels beginning with "$" ` + reservedText},
-		{"micro", "/topic/$SRV.PING", `topic channels beginning with "$" ` + reservedText},
-		{"dollar alone", "/topic/$", `topic channels beginning with "$" ` + reservedText},
-		{"token refresh, when the connector lets it through", "/$auth/refresh", `topic channels beginning with "$" ` + reservedText},
-		{"inbox", "/topic/_INBOX.x.y", `topic channels beginning with "_" ` + reservedText},
-		{"service reply", "/topic/_R_.x", `topic channels beginning with "_" ` + reservedText},
-		{"our own", "/topic/_natstomp/once", `topic channels beginning with "_" ` + reservedText},
-		{"underscore", "/_a", `topic channels beginning with "_" ` + reservedText},
+		{"root", "/topic/stomp", `topic channels with the first token "stomp" ` + reservedSuffix},
+		{"root of a queue", "/topic/stomp/queue/a", `topic channels with the first token "stomp" ` + reservedSuffix},
+		{"root in dot form", "/events/stomp.queue.a", `topic channels with the first token "stomp" ` + reservedSuffix},
+		{"root as unknown prefix", "/stomp/queue/a", `topic channels with the first token "stomp" ` + reservedSuffix},
+		{"JetStream API", "/topic/$JS/API/STREAM/LIST", `topic channels beginning with "$" ` + reservedSuffix},
+		{"JetStream API as unknown prefix", "/$JS.API.STREAM.LIST", `topic channels beginning with "$" ` + reservedSuffix},
+		{"ack subject", "/topic/$JS.ACK.a", `topic channels beginning with "$" ` + reservedSuffix},
+		{"system", "/topic/$SYS/REQ", `topic channels beginning with "$" ` + reservedSuffix},
+		{"key-value", "/topic/$KV", `topic channels beginning with "$" ` + reservedSuffix},
+		{"object store", "/topic/$O.x", `topic channels beginning with "$" ` + reservedSuffix},
+		{"micro", "/topic/$SRV.PING", `topic channels beginning with "$" ` + reservedSuffix},
+		{"dollar alone", "/topic/$", `topic channels beginning with "$" ` + reservedSuffix},
+		{"token refresh, when the connector lets it through", "/$auth/refresh", `topic channels beginning with "$" ` + reservedSuffix},
+		{"inbox", "/topic/_INBOX.x.y", `topic channels beginning with "_" ` + reservedSuffix},
+		{"service reply", "/topic/_R_.x", `topic channels beginning with "_" ` + reservedSuffix},
+		{"internal subject", "/topic/_natstomp/once", `topic channels beginning with "_" ` + reservedSuffix},
+		{"underscore", "/_a", `topic channels beginning with "_" ` + reservedSuffix},
 	} {
 		for _, use := range []router.Use{send, subscribe} {
 			t.Run(tt.name, func(t *testing.T) {
@@ -296,7 +296,7 @@ func TestRefused(t *testing.T) {
 				if got != (router.Route{}) {
 					t.Errorf("got route %+v, want none", got)
 				}
-				checkFault(t, err, quoted(tt.destination), tt.fault)
+				checkParseError(t, err, quoteLikeError(tt.destination), tt.reason)
 			})
 		}
 	}
@@ -305,22 +305,22 @@ func TestRefused(t *testing.T) {
 func TestInvalidUTF8(t *testing.T) {
 	r := newRouter(t, nil)
 	for _, tt := range []struct{ name, destination string }{
-		{"stray octet", "/topic/a\xff"},
+		{"stray byte", "/topic/a\xff"},
 		{"truncated", "/topic/\xc3"},
 		{"overlong slash", "/topic/a\xc0\xafb"},
 		{"overlong NUL", "/topic/a\xc0\x80"},
 		{"surrogate", "/topic/\xed\xa0\x80"},
 		{"beyond Unicode", "/topic/\xf4\x90\x80\x80"},
-		{"raw C1 octet", "/topic/\x85"},
+		{"raw C1 byte", "/topic/\x85"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := r.Parse(tt.destination, subscribe)
-			checkFault(t, err, quoted(tt.destination), "it is not valid UTF-8")
+			checkParseError(t, err, quoteLikeError(tt.destination), "it is not valid UTF-8")
 		})
 	}
 }
 
-func TestRefusedWildcards(t *testing.T) {
+func TestInvalidWildcards(t *testing.T) {
 	r := newRouter(t, nil)
 	unsupported := func(prefix string) string {
 		return "wildcards are not supported on " + prefix + ", only on /topic/ and /topic-store/"
@@ -328,26 +328,26 @@ func TestRefusedWildcards(t *testing.T) {
 	for _, tt := range []struct {
 		destination string
 		use         router.Use
-		fault       string
+		reason      string
 	}{
-		{"/topic/*", send, wildSend},
-		{"/topic/>", send, wildSend},
-		{"/topic/**", send, wildSend},
-		{"/topic/#", send, wildSend},
-		{"/topic/a/#/b", send, wildSend},
-		{"/topic/a.*.b", send, wildSend},
-		{"/topic-store/a/>", send, wildSend},
-		{"/queue/*", send, wildSend},
-		{"/command/*", send, wildSend},
-		{"/reply/*", send, wildSend},
-		{"/temp-queue/#", send, wildSend},
-		{"/>", send, wildSend},
+		{"/topic/*", send, reasonWildcardInSend},
+		{"/topic/>", send, reasonWildcardInSend},
+		{"/topic/**", send, reasonWildcardInSend},
+		{"/topic/#", send, reasonWildcardInSend},
+		{"/topic/a/#/b", send, reasonWildcardInSend},
+		{"/topic/a.*.b", send, reasonWildcardInSend},
+		{"/topic-store/a/>", send, reasonWildcardInSend},
+		{"/queue/*", send, reasonWildcardInSend},
+		{"/command/*", send, reasonWildcardInSend},
+		{"/reply/*", send, reasonWildcardInSend},
+		{"/temp-queue/#", send, reasonWildcardInSend},
+		{"/>", send, reasonWildcardInSend},
 
-		{"/topic/>/a", subscribe, notLast},
-		{"/topic/a/**/b", subscribe, notLast},
-		{"/topic/#.a", subscribe, notLast},
-		{"/topic/>/>", subscribe, notLast},
-		{"/topic-store/a/#/*", subscribe, notLast},
+		{"/topic/>/a", subscribe, reasonTailNotLast},
+		{"/topic/a/**/b", subscribe, reasonTailNotLast},
+		{"/topic/#.a", subscribe, reasonTailNotLast},
+		{"/topic/>/>", subscribe, reasonTailNotLast},
+		{"/topic-store/a/#/*", subscribe, reasonTailNotLast},
 
 		{"/queue/*", subscribe, unsupported("/queue/")},
 		{"/queues/a/>", subscribe, unsupported("/queue/")},
@@ -360,7 +360,7 @@ func TestRefusedWildcards(t *testing.T) {
 		{"/temp-topic/a/*", subscribe, unsupported("/temp-topic/")},
 	} {
 		_, err := r.Parse(tt.destination, tt.use)
-		checkFault(t, err, quoted(tt.destination), tt.fault)
+		checkParseError(t, err, quoteLikeError(tt.destination), tt.reason)
 	}
 }
 
@@ -368,18 +368,18 @@ func TestLengths(t *testing.T) {
 	r := newRouter(t, nil)
 	atLimit := "/topic/" + strings.Repeat("a", 512-len("/topic/"))
 	if _, err := r.Parse(atLimit, send); err != nil {
-		t.Errorf("512 octets: got %v, want no error", err)
+		t.Errorf("512 bytes: got %v, want no error", err)
 	}
 	_, err := r.Parse(atLimit+"a", send)
-	checkFault(t, err, `"/topic/`+strings.Repeat("a", 57)+`"...`, "it has 513 octets, the limit is 512")
+	checkParseError(t, err, `"/topic/`+strings.Repeat("a", 57)+`"...`, "it has 513 octets, the limit is 512")
 
-	// Octets count, not characters, and the shown part ends between characters.
+	// The limit counts bytes, not characters, and the quoted part is truncated at a character boundary.
 	_, err = r.Parse("/topic/"+strings.Repeat("\u20ac", 169), send)
-	checkFault(t, err, `"/topic/`+strings.Repeat("\u20ac", 19)+`"...`, "it has 514 octets, the limit is 512")
+	checkParseError(t, err, `"/topic/`+strings.Repeat("\u20ac", 19)+`"...`, "it has 514 octets, the limit is 512")
 
-	// Octets that begin no character do not lead the cut astray.
+	// The search for a character boundary terminates even if there are only continuation bytes.
 	_, err = r.Parse(strings.Repeat("\xbf", 600), send)
-	checkFault(t, err, `"`+strings.Repeat("?", 60)+`"...`, "it has 600 octets, the limit is 512")
+	checkParseError(t, err, `"`+strings.Repeat("?", 60)+`"...`, "it has 600 octets, the limit is 512")
 
 	tokens := "/topic/a" + strings.Repeat(".a", 31)
 	route, err := r.Parse(tokens, send)
@@ -387,34 +387,34 @@ func TestLengths(t *testing.T) {
 		t.Errorf("32 tokens: got %+v, %v, want a channel of 32 tokens", route, err)
 	}
 	_, err = r.Parse(tokens+"/b", send)
-	checkFault(t, err, quoted(tokens+"/b"), "it has more than 32 tokens")
+	checkParseError(t, err, quoteLikeError(tokens+"/b"), "it has more than 32 tokens")
 	_, err = r.Parse("/reply/a"+strings.Repeat("/a", 32), subscribe)
-	checkFault(t, err, quoted("/reply/a"+strings.Repeat("/a", 32)), "it has more than 32 tokens")
-	// The whole path of an unknown prefix counts.
+	checkParseError(t, err, quoteLikeError("/reply/a"+strings.Repeat("/a", 32)), "it has more than 32 tokens")
+	// An unknown prefix counts as a token.
 	_, err = r.Parse("x"+strings.Repeat("/a", 32), send)
-	checkFault(t, err, quoted("x"+strings.Repeat("/a", 32)), "it has more than 32 tokens")
+	checkParseError(t, err, quoteLikeError("x"+strings.Repeat("/a", 32)), "it has more than 32 tokens")
 }
 
-// TestAbove has what a tail stands for where it stands for no token.
-func TestAbove(t *testing.T) {
-	r := boundRouter(t)
-	for _, tt := range []struct{ tail, want string }{
+// TestParentRoute checks the route that a tail wildcard matches when it matches zero tokens.
+func TestParentRoute(t *testing.T) {
+	r := newRouterWithBindings(t)
+	for _, tt := range []struct{ destination, want string }{
 		{"/topic/a/>", "/topic/a"},
 		{"/events/a b.c.**", "/topic/a b.c"},
 		{"/topic/*/#", "/topic/*"},
 		{"/topic/*/a/#", "/topic/*/a"},
 		{"/store/a/>", "/topic-store/a"},
-		{"/topic/x/>", "/topic/x"},               // Both are bound.
-		{"/topic/my plant/#", "/topic/my plant"}, // Only what is below is bound.
-		{"/topic/n/>", "/topic/n"},               // Only what is below is stored.
-		{"/topic/n/a/>", "/topic/n/a"},           // Both are stored.
+		{"/topic/x/>", "/topic/x"},               // Both the parent and its children have a binding.
+		{"/topic/my plant/#", "/topic/my plant"}, // Only the children have a binding.
+		{"/topic/n/>", "/topic/n"},
+		{"/topic/n/a/>", "/topic/n/a"},
 		{"/topic-store/z/>", "/topic-store/z"},
 		{"/topic/>", ""},
 		{"/topic/a/*", ""},
 		{"/topic/a", ""},
 		{"/queue/a", ""},
 	} {
-		route, err := r.Parse(tt.tail, subscribe)
+		route, err := r.Parse(tt.destination, subscribe)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -425,24 +425,24 @@ func TestAbove(t *testing.T) {
 			}
 		}
 		if got, ok := r.Above(route); ok != (tt.want != "") || got != want {
-			t.Errorf("%s: got %+v, %t, want %+v", tt.tail, got, ok, want)
+			t.Errorf("%s: got %+v, %t, want %+v", tt.destination, got, ok, want)
 		}
 	}
 }
 
-// TestSpelled has what MESSAGE shows to whoever subscribed without a wildcard.
-func TestSpelled(t *testing.T) {
+// TestEchoDestination checks the destination header that a subscriber without wildcards receives.
+func TestEchoDestination(t *testing.T) {
 	r := newRouter(t, nil)
-	for written, want := range map[string]string{
+	for original, want := range map[string]string{
 		"/topic/a.b/c": "/topic/a.b/c", "events/a": "/topic/a", " /queues/a b ": "/queue/a b", "a.b": "/queue/a.b", "queue": "/queue/queue", "/foo/a": "/topic/foo/a",
 		"/exchange/amq.topic/a.b": "/topic/a.b", "/exchange/amq.topic/queue/a": "/topic/queue/a", "/exchange/amq.direct/a.b": "/exchange/amq.direct/a.b", "/topic/exchange/amq.direct/a": "/topic/exchange/amq.direct/a",
 	} {
-		route, err := r.Parse(written, subscribe)
+		route, err := r.Parse(original, subscribe)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := route.Spelled(written); got != want {
-			t.Errorf("%q: got %q, want %q", written, got, want)
+		if got := route.Spelled(original); got != want {
+			t.Errorf("%q: got %q, want %q", original, got, want)
 		}
 	}
 }

@@ -5,58 +5,60 @@ import (
 	"strings"
 )
 
-// A pattern is a channel or a subject in which "*" is one token and a last ">" is one or more.
+// In this file, a pattern is a channel or subject in which "*" matches one token and a final ">" matches one or more
+// tokens.
 
-// Covers reports whether a pattern matches a channel, or a subject, or whatever another pattern matches. It does not allocate.
+// Covers reports whether pattern matches everything that narrower matches. narrower may be a concrete channel or
+// subject, or another pattern. Covers does not allocate.
 func Covers(pattern, narrower string) bool {
 	for {
-		token, rest, last := cutPattern(pattern)
+		token, rest, isLast := cutPattern(pattern)
 		if token == ">" {
-			return true // There is a token left, or the one before had ended the other.
+			return true // narrower has a token left, or the previous iteration would have returned.
 		}
-		first, more, end := cutPattern(narrower)
+		narrowToken, narrowRest, narrowIsLast := cutPattern(narrower)
 		switch {
-		case first == ">", token != "*" && token != first, last != end:
+		case narrowToken == ">", token != "*" && token != narrowToken, isLast != narrowIsLast:
 			return false
-		case last:
+		case isLast:
 			return true
 		}
-		pattern, narrower = rest, more
+		pattern, narrower = rest, narrowRest
 	}
 }
 
-// cutPattern splits off the first token and says whether it is the last.
-func cutPattern(pattern string) (token, rest string, last bool) {
+// cutPattern splits off the first token of pattern and reports whether it is the last token.
+func cutPattern(pattern string) (token, rest string, isLast bool) {
 	token, rest, more := strings.Cut(pattern, ".")
 	return token, rest, !more
 }
 
-// Overlap reports whether there is something that both patterns match.
+// Overlap reports whether at least one subject matches both patterns.
 func Overlap(a, b string) bool {
 	for {
-		first, restA, endA := cutPattern(a)
-		second, restB, endB := cutPattern(b)
+		tokenA, restA, isLastA := cutPattern(a)
+		tokenB, restB, isLastB := cutPattern(b)
 		switch {
-		case first == ">" || second == ">":
+		case tokenA == ">" || tokenB == ">":
 			return true
-		case first != second && first != "*" && second != "*":
+		case tokenA != tokenB && tokenA != "*" && tokenB != "*":
 			return false
-		case endA || endB:
-			return endA && endB
+		case isLastA || isLastB:
+			return isLastA && isLastB
 		}
 		a, b = restA, restB
 	}
 }
 
-// Merge returns patterns that match whatever those of the list match, no two of which overlap. Where the list has patterns that
-// overlap in part they match more than that.
-func Merge(list []string) []string {
-	merged := make([]string, 0, len(list))
-	for _, next := range list {
+// Merge returns non-overlapping patterns that together match everything that the given patterns match. If some patterns
+// overlap only partly, the result matches additional subjects.
+func Merge(patterns []string) []string {
+	merged := make([]string, 0, len(patterns))
+	for _, next := range patterns {
 		for i := 0; i < len(merged); {
 			if Overlap(merged[i], next) {
 				next = union(merged[i], next)
-				merged, i = slices.Delete(merged, i, i+1), 0 // It may overlap those before, now.
+				merged, i = slices.Delete(merged, i, i+1), 0 // Start over, since next has become wider.
 			} else {
 				i++
 			}
@@ -66,16 +68,16 @@ func Merge(list []string) []string {
 	return merged
 }
 
-// union returns the narrowest pattern that covers two which overlap.
+// union returns the narrowest pattern that covers the overlapping patterns a and b.
 func union(a, b string) string {
-	one, two := strings.Split(a, "."), strings.Split(b, ".")
-	for i := range one {
-		if one[i] == ">" || two[i] == ">" {
-			return strings.Join(append(one[:i], ">"), ".")
+	tokensA, tokensB := strings.Split(a, "."), strings.Split(b, ".")
+	for i := range tokensA {
+		if tokensA[i] == ">" || tokensB[i] == ">" {
+			return strings.Join(append(tokensA[:i], ">"), ".")
 		}
-		if one[i] != two[i] {
-			one[i] = "*"
+		if tokensA[i] != tokensB[i] {
+			tokensA[i] = "*"
 		}
 	}
-	return strings.Join(one, ".")
+	return strings.Join(tokensA, ".")
 }

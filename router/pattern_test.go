@@ -9,38 +9,39 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// matched returns for each channel whether a pattern matches it, as NATS defines that.
-func matched(pattern string, channels []string) []bool {
-	text := regexp.QuoteMeta(pattern)
-	text = strings.ReplaceAll(text, `\*`, `[^.]+`)
-	text = strings.ReplaceAll(text, `>`, `.+`)
-	like := regexp.MustCompile("^" + text + "$")
-	list := make([]bool, len(channels))
+// referenceMatches reports for each channel whether pattern matches it under the NATS rules, using a regular
+// expression.
+func referenceMatches(pattern string, channels []string) []bool {
+	expression := regexp.QuoteMeta(pattern)
+	expression = strings.ReplaceAll(expression, `\*`, `[^.]+`)
+	expression = strings.ReplaceAll(expression, `>`, `.+`)
+	re := regexp.MustCompile("^" + expression + "$")
+	matches := make([]bool, len(channels))
 	for i, channel := range channels {
-		list[i] = like.MatchString(channel)
+		matches[i] = re.MatchString(channel)
 	}
-	return list
+	return matches
 }
 
-// channelsOf returns every channel of one to most tokens of the words.
-func channelsOf(words []string, most int) []string {
-	list := slices.Clone(words)
-	for i, shorter := 1, words; i < most; i++ {
+// allChannels returns every channel of 1 to maxTokens tokens that can be built from words.
+func allChannels(words []string, maxTokens int) []string {
+	channels := slices.Clone(words)
+	for i, shorter := 1, words; i < maxTokens; i++ {
 		var longer []string
 		for _, c := range shorter {
 			for _, w := range words {
 				longer = append(longer, c+"."+w)
 			}
 		}
-		list = append(list, longer...)
+		channels = append(channels, longer...)
 		shorter = longer
 	}
-	return list
+	return channels
 }
 
 // smallPatterns returns every pattern of one to three tokens.
 func smallPatterns() (patterns []string) {
-	for _, p := range channelsOf([]string{"a", "b", "*", ">"}, 3) {
+	for _, p := range allChannels([]string{"a", "b", "*", ">"}, 3) {
 		if i := strings.IndexByte(p, '>'); i < 0 || i == len(p)-1 {
 			patterns = append(patterns, p)
 		}
@@ -48,25 +49,26 @@ func smallPatterns() (patterns []string) {
 	return patterns
 }
 
-// TestSmallPatterns holds every pair of small patterns against every channel that could tell them apart.
+// TestSmallPatterns checks Covers and Overlap for every pair of small patterns, by enumerating the channels that they
+// match.
 func TestSmallPatterns(t *testing.T) {
-	channels := channelsOf([]string{"a", "b", "c"}, 4)
+	channels := allChannels([]string{"a", "b", "c"}, 4)
 	patterns := smallPatterns()
-	in := map[string][]bool{}
+	matches := map[string][]bool{}
 	for _, p := range patterns {
-		in[p] = matched(p, channels)
+		matches[p] = referenceMatches(p, channels)
 	}
 	for _, p := range patterns {
 		for i, channel := range channels {
-			if got, want := router.Covers(p, channel), in[p][i]; got != want {
+			if got, want := router.Covers(p, channel), matches[p][i]; got != want {
 				t.Fatalf("%s matches %s: got %t, want %t", p, channel, got, want)
 			}
 		}
 		for _, q := range patterns {
 			covers, overlap := true, false
 			for i := range channels {
-				covers = covers && (in[p][i] || !in[q][i])
-				overlap = overlap || in[p][i] && in[q][i]
+				covers = covers && (matches[p][i] || !matches[q][i])
+				overlap = overlap || matches[p][i] && matches[q][i]
 			}
 			if got := router.Covers(p, q); got != covers {
 				t.Fatalf("%s covers %s: got %t, want %t", p, q, got, covers)
@@ -78,27 +80,27 @@ func TestSmallPatterns(t *testing.T) {
 	}
 }
 
-// TestMerge merges every three small patterns: what comes out never overlaps, covers each of them, and is the patterns
-// themselves where none of them overlap.
+// TestMerge checks Merge for every combination of three small patterns. The results must not overlap and must cover
+// each input. Inputs that do not overlap must be returned unchanged.
 func TestMerge(t *testing.T) {
 	patterns := smallPatterns()
 	for i, p := range patterns {
 		for j, q := range patterns[i:] {
 			for _, r := range patterns[i+j:] {
-				list := []string{p, q, r}
-				merged := router.Merge(list)
+				inputs := []string{p, q, r}
+				merged := router.Merge(inputs)
 				for k, m := range merged {
 					if slices.ContainsFunc(merged[:k], func(earlier string) bool { return router.Overlap(earlier, m) }) {
-						t.Fatalf("%q: got %q, which overlap", list, merged)
+						t.Fatalf("%q: got %q, which overlap", inputs, merged)
 					}
 				}
-				for _, one := range list {
-					if !slices.ContainsFunc(merged, func(m string) bool { return router.Covers(m, one) }) {
-						t.Fatalf("%q: got %q, which does not cover %s", list, merged, one)
+				for _, input := range inputs {
+					if !slices.ContainsFunc(merged, func(m string) bool { return router.Covers(m, input) }) {
+						t.Fatalf("%q: got %q, which does not cover %s", inputs, merged, input)
 					}
 				}
-				if !router.Overlap(p, q) && !router.Overlap(q, r) && !router.Overlap(p, r) && !slices.Equal(merged, list) {
-					t.Fatalf("%q: got %q, want no change", list, merged)
+				if !router.Overlap(p, q) && !router.Overlap(q, r) && !router.Overlap(p, r) && !slices.Equal(merged, inputs) {
+					t.Fatalf("%q: got %q, want no change", inputs, merged)
 				}
 			}
 		}
@@ -114,7 +116,7 @@ func TestVirtualTopic(t *testing.T) {
 		{"/queue/Consumer.A.VirtualTopic.orders", "VirtualTopic.orders"},
 		{"/queue/Consumer/A/VirtualTopic/orders/eu", "VirtualTopic.orders.eu"},
 		{"/queue/Consumer.VirtualTopic.VirtualTopic.b", "VirtualTopic.b"},
-		{"/queue/Consumer.A.B.VirtualTopic.orders", ""}, // ActiveMQ's name of a consumer is one token.
+		{"/queue/Consumer.A.B.VirtualTopic.orders", ""}, // In ActiveMQ, the consumer name is a single token.
 		{"/queue/Consumer.A.VirtualTopic", ""},
 		{"/queue/Consumer.A.VirtualTopics.b", ""},
 		{"/queue/MyConsumer.A.VirtualTopic.b", ""},

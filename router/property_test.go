@@ -12,96 +12,97 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// subjects gives the subject prefix of each pattern under c.
-func subjects(c router.Config) map[router.Pattern]string {
+// subjectPrefixes returns the subject prefix of each pattern in c.
+func subjectPrefixes(c router.Config) map[router.Pattern]string {
 	return map[router.Pattern]string{
 		router.Events: c.Subjects.Topic, router.Store: c.Subjects.Store, router.Queues: c.Subjects.Queue,
 		router.Commands: c.Subjects.Command, router.Queries: c.Subjects.Query,
 	}
 }
 
-var escapes = regexp.MustCompile("%((?:25)*20)")
+var escapedSpacePattern = regexp.MustCompile("%((?:25)*20)")
 
-// written is a channel as it stands in a subject.
-func written(channel string) string {
-	return strings.ReplaceAll(escapes.ReplaceAllString(channel, "%25$1"), " ", "%20")
+// referenceEscape returns channel as it appears in a subject.
+func referenceEscape(channel string) string {
+	return strings.ReplaceAll(escapedSpacePattern.ReplaceAllString(channel, "%25$1"), " ", "%20")
 }
 
-// checkParse parses destination and asserts everything that holds for any destination at all. It returns the route.
+// checkParse parses destination and checks the invariants that hold for any input. It returns the route and whether
+// parsing succeeded.
 func checkParse(t *testing.T, r *router.Router, c router.Config, destination string, use router.Use) (router.Route, bool) {
 	t.Helper()
 	route, err := r.Parse(destination, use)
 	if err != nil {
-		checkRefusal(t, destination, route, err)
+		checkRejection(t, destination, route, err)
 		return route, false
 	}
-	fail := func(what string) {
+	fail := func(want string) {
 		t.Helper()
-		t.Fatalf("Parse(%q, %v): got %+v, want %s", destination, use, route, what)
+		t.Fatalf("Parse(%q, %v): got %+v, want %s", destination, use, route, want)
 	}
 	if len(destination) > 512 || !utf8.ValidString(destination) {
-		fail("a refusal")
+		fail("an error")
 	}
-	prefix, onNATS := subjects(c)[route.Pattern]
+	prefix, hasSubject := subjectPrefixes(c)[route.Pattern]
 	path := strings.Trim(destination, " /")
-	exchange := strings.HasPrefix(path, "exchange/") && !strings.HasPrefix(path, "exchange/amq.topic/")
-	if exchange {
-		prefix = "" // A place of its own, whatever the others are.
+	isExchange := strings.HasPrefix(path, "exchange/") && !strings.HasPrefix(path, "exchange/amq.topic/")
+	if isExchange {
+		prefix = "" // Exchanges do not use the topic prefix.
 	}
 	switch {
-	case onNATS && route.Subject != prefix+written(route.Channel):
+	case hasSubject && route.Subject != prefix+referenceEscape(route.Channel):
 		fail("the subject to be prefix and channel")
-	case !onNATS && route.Subject != "":
+	case !hasSubject && route.Subject != "":
 		fail("no subject")
 	case len(route.Subject) > 1024:
-		fail("at most 1024 octets")
+		fail("at most 1024 bytes")
 	case strings.ContainsFunc(route.Channel, func(c rune) bool { return c == '/' || unicode.IsControl(c) }):
 		fail("no slash or control character")
 	case strings.Contains(route.Subject, " "):
-		fail("no blank on NATS")
+		fail("no space in the subject")
 	}
 	tokens := strings.Split(route.Channel, ".")
-	wild := false
+	hasWildcard := false
 	for i, token := range tokens {
 		switch {
 		case token == "":
 			fail("no empty token")
 		case token == "*", token == ">" && i == len(tokens)-1:
-			wild = true
+			hasWildcard = true
 		case strings.ContainsAny(token, "*>"):
 			fail("wildcards as whole tokens, the tail last")
 		case strings.Trim(token, " ") != token:
-			fail("no token with a blank at its edge")
+			fail("no token with a space at its edge")
 		}
 	}
 	if len(tokens) > 32 {
 		fail("at most 32 tokens")
 	}
-	if wild != route.Wildcard || wild && (use == router.Send || route.Pattern != router.Events && route.Pattern != router.Store && route.Pattern != router.User) {
-		fail("wildcards only where they are allowed and announced")
+	if hasWildcard != route.Wildcard || hasWildcard && (use == router.Send || route.Pattern != router.Events && route.Pattern != router.Store && route.Pattern != router.User) {
+		fail("wildcards only where they are allowed, and Wildcard set")
 	}
 	first, _, _ := strings.Cut(route.Subject, ".")
 	if route.Wide != (first == "*" || first == ">") {
-		fail("Wide for a leading wildcard")
+		fail("LeadingWildcard set exactly for a leading wildcard")
 	}
-	if exchange {
-		direct := strings.HasPrefix(path, "exchange/amq.direct/")
-		if !strings.HasPrefix(route.Channel, "stomp.exchange.") || direct != strings.HasPrefix(route.Channel, "stomp.exchange.amq%2Edirect.") || direct && wild {
-			fail("a place of its own for the exchange, without wildcards for amq.direct")
+	if isExchange {
+		isDirect := strings.HasPrefix(path, "exchange/amq.direct/")
+		if !strings.HasPrefix(route.Channel, "stomp.exchange.") || isDirect != strings.HasPrefix(route.Channel, "stomp.exchange.amq%2Edirect.") || isDirect && hasWildcard {
+			fail("a separate namespace for the exchange, without wildcards for amq.direct")
 		}
-		return route, true // MESSAGE shows it as its subscriber spells it.
+		return route, true // Skip the round trip, because MESSAGE frames echo the subscriber's spelling.
 	}
 	if route.Pattern == router.Events && r.Reserved(route.Subject) {
 		fail("no reserved topic")
 	}
-	if onNATS && !wild {
+	if hasSubject && !hasWildcard {
 		checkRoundTrip(t, r, route)
 	}
 	return route, true
 }
 
-// checkRefusal asserts that a refusal is of the right type and that its text can be shown to anybody.
-func checkRefusal(t *testing.T, destination string, route router.Route, err error) {
+// checkRejection checks that err has the documented type and that its text is safe to send to a client.
+func checkRejection(t *testing.T, destination string, route router.Route, err error) {
 	t.Helper()
 	var e *router.Error
 	if !errors.As(err, &e) || !errors.Is(err, router.ErrDestination) || route != (router.Route{}) {
@@ -114,34 +115,34 @@ func checkRefusal(t *testing.T, destination string, route router.Route, err erro
 	}
 }
 
-// checkRoundTrip asserts that what a SEND reached is shown under a destination that leads to the same route again.
+// checkRoundTrip checks that the destination of a delivered message parses back to the route that it was sent to.
 func checkRoundTrip(t *testing.T, r *router.Router, route router.Route) {
 	t.Helper()
-	shown, ok := r.Destination(route.Pattern, route.Subject, false)
+	destination, ok := r.Destination(route.Pattern, route.Subject, false)
 	if !ok {
 		t.Fatalf("Destination(%v, %q): got none, want one for every parsed subject", route.Pattern, route.Subject)
 	}
-	if len(shown) > 512 {
-		return // An alias was shorter than the primary prefix.
+	if len(destination) > 512 {
+		return // The sender used a prefix shorter than the primary prefix.
 	}
-	if again, err := r.Parse(shown, router.Send); err != nil || again != route {
-		t.Fatalf("Parse(Destination): got %+v, %v for %q, want %+v", again, err, shown, route)
+	if reparsed, err := r.Parse(destination, router.Send); err != nil || reparsed != route {
+		t.Fatalf("Parse(Destination): got %+v, %v for %q, want %+v", reparsed, err, destination, route)
 	}
 }
 
-// shortConfig has prefixes that a small alphabet can spell.
-func shortConfig(fallback, topic string) router.Config {
-	return router.Config{BareNames: fallback, DefaultPattern: fallback, Subjects: router.Subjects{
-		Topic: topic, Store: "s.", Queue: "q.a.", Command: "q.c.", Query: "y.",
+// shortPrefixConfig returns a configuration whose subject prefixes can be spelled with a small alphabet.
+func shortPrefixConfig(defaultPattern, topicPrefix string) router.Config {
+	return router.Config{BareNames: defaultPattern, DefaultPattern: defaultPattern, Subjects: router.Subjects{
+		Topic: topicPrefix, Store: "s.", Queue: "q.a.", Command: "q.c.", Query: "y.",
 	}}
 }
 
-// TestExhaustive parses every path of up to four letters of a small alphabet under every prefix. Two routes that
-// differ in pattern or channel never share a subject, and slash and dot are one separator.
+// TestExhaustive parses every short path over a small alphabet with every prefix. It checks the invariants of
+// checkParse, and that routes that differ in pattern or channel never share a subject.
 func TestExhaustive(t *testing.T) {
 	const alphabet = "aqs./*>#$"
 	prefixes := []string{"", "/", "/topic/", "/events/", "/topic-store/", "/store/", "/queue/", "/queues/", "/command/", "/query/", "/reply/", "/temp-queue/", "/temp-topic/", "/exchange/amq.direct/", "/exchange/x/", "/user/"}
-	for _, c := range []router.Config{shortConfig("events", ""), shortConfig("queues", "t."), shortConfig("store", "")} {
+	for _, c := range []router.Config{shortPrefixConfig("events", ""), shortPrefixConfig("queues", "t."), shortPrefixConfig("store", "")} {
 		r, err := router.New(c)
 		if err != nil {
 			t.Fatal(err)
@@ -150,77 +151,77 @@ func TestExhaustive(t *testing.T) {
 			pattern router.Pattern
 			channel string
 		}
-		owners := map[string]key{}
+		keyBySubject := map[string]key{}
 		parsed := 0
-		try := func(destination string) {
+		check := func(destination string) {
 			route, ok := checkParse(t, r, c, destination, router.Subscribe)
-			if sent, sendOK := checkParse(t, r, c, destination, router.Send); sendOK && sent != route || sendOK != (ok && !route.Wildcard) {
-				t.Fatalf("%q: got %+v to SEND and %+v to SUBSCRIBE, want the same", destination, sent, route)
+			if sendRoute, sendOK := checkParse(t, r, c, destination, router.Send); sendOK && sendRoute != route || sendOK != (ok && !route.Wildcard) {
+				t.Fatalf("%q: got %+v to SEND and %+v to SUBSCRIBE, want the same", destination, sendRoute, route)
 			}
 			if !ok {
 				return
 			}
 			parsed++
-			mine := key{route.Pattern, route.Channel}
-			if other, taken := owners[route.Subject]; taken && other != mine && route.Subject != "" {
-				t.Fatalf("subject %q: got both %v and %v, want one owner", route.Subject, other, mine)
+			routeKey := key{route.Pattern, route.Channel}
+			if other, seen := keyBySubject[route.Subject]; seen && other != routeKey && route.Subject != "" {
+				t.Fatalf("subject %q: got both %v and %v, want one owner", route.Subject, other, routeKey)
 			}
-			owners[route.Subject] = mine
+			keyBySubject[route.Subject] = routeKey
 		}
-		var walk func(tail string, left int)
-		walk = func(tail string, left int) {
+		var walk func(tail string, remaining int)
+		walk = func(tail string, remaining int) {
 			for _, prefix := range prefixes {
-				try(prefix + tail)
+				check(prefix + tail)
 			}
-			if left == 0 {
+			if remaining == 0 {
 				return
 			}
 			for i := range len(alphabet) {
-				walk(tail+alphabet[i:i+1], left-1)
+				walk(tail+alphabet[i:i+1], remaining-1)
 			}
 		}
 		walk("", 4)
 		if parsed < 1000 {
-			t.Errorf("got %d routes, want a test that parses something", parsed)
+			t.Errorf("got %d routes, want at least 1000", parsed)
 		}
 	}
 }
 
-// TestBlanks parses and shows everything that a few pieces of escapes make: each text without blanks is the subject of one
-// channel at most, and each channel is shown as what leads to it.
-func TestBlanks(t *testing.T) {
+// TestSpaceEscaping enumerates short strings of the characters involved in escaping spaces. It checks that each subject
+// belongs to at most one channel, and that its destination parses back to the same subject.
+func TestSpaceEscaping(t *testing.T) {
 	c := router.DefaultConfig()
 	r := newRouter(t, nil)
 	pieces := []string{" ", "%", "2", "0", "5", "a", "."}
-	named, shown := 0, 0
-	var walk func(text string, left int)
-	walk = func(text string, left int) {
+	validChannels, validSubjects := 0, 0
+	var walk func(text string, remaining int)
+	walk = func(text string, remaining int) {
 		if route, ok := checkParse(t, r, c, "/queue/"+text, router.Send); ok && route.Channel == text {
-			named++
+			validChannels++
 		}
 		if destination, ok := r.Destination(router.Queues, "stomp.queue."+text, false); ok {
-			shown++
+			validSubjects++
 			route, err := r.Parse(destination, router.Send)
 			if err != nil || route.Subject != "stomp.queue."+text {
-				t.Fatalf("subject %q is shown as %q, got %+v, %v from that", text, destination, route, err)
+				t.Fatalf("subject %q has destination %q, which parses to %+v, %v", text, destination, route, err)
 			}
 		} else if strings.Trim(strings.ReplaceAll(text, "%20", " "), " .") == text && !strings.ContainsAny(text, " .") {
-			t.Fatalf("subject %q is not shown", text)
+			t.Fatalf("subject %q has no destination", text)
 		}
 		for _, piece := range pieces {
-			if left > 0 {
-				walk(text+piece, left-1)
+			if remaining > 0 {
+				walk(text+piece, remaining-1)
 			}
 		}
 	}
 	walk("a", 6)
-	if named < 10_000 || shown < 10_000 {
-		t.Errorf("got %d channels and %d subjects, want a test that says something", named, shown)
+	if validChannels < 10_000 || validSubjects < 10_000 {
+		t.Errorf("got %d channels and %d subjects, want a test that says something", validChannels, validSubjects)
 	}
 }
 
-// TestSeparators respells one million random channels: dots and slashes after the prefix never change the route,
-// nor does an alias.
+// TestSeparators checks with random channels that the route depends neither on the choice of dots or slashes nor on the
+// prefix alias.
 func TestSeparators(t *testing.T) {
 	c := router.DefaultConfig()
 	r := newRouter(t, nil)
@@ -234,7 +235,7 @@ func TestSeparators(t *testing.T) {
 		{"/query/", "/queries/", "query/"},
 		{"/reply/", "reply/"},
 	}
-	respell := func(tokens []string) string {
+	joinRandomly := func(tokens []string) string {
 		var b strings.Builder
 		for i, token := range tokens {
 			if i > 0 {
@@ -252,8 +253,8 @@ func TestSeparators(t *testing.T) {
 		}
 		prefixes := spellings[rnd.IntN(len(spellings))]
 		use := router.Use(rnd.IntN(2))
-		first := prefixes[rnd.IntN(len(prefixes))] + respell(tokens)
-		second := prefixes[rnd.IntN(len(prefixes))] + respell(tokens)
+		first := prefixes[rnd.IntN(len(prefixes))] + joinRandomly(tokens)
+		second := prefixes[rnd.IntN(len(prefixes))] + joinRandomly(tokens)
 		a, okA := checkParse(t, r, c, first, use)
 		b, okB := checkParse(t, r, c, second, use)
 		if okA != okB || a != b {
@@ -268,7 +269,8 @@ func TestSeparators(t *testing.T) {
 	}
 }
 
-// FuzzParse asserts the properties of checkParse for any octets, and that a native subject is shown as no other channel.
+// FuzzParse checks the invariants of checkParse for any input, and that the destination of a native subject never names
+// a different channel.
 func FuzzParse(f *testing.F) {
 	for _, destination := range []string{
 		"/topic/a/b", "/events/a.b", "/topic-store/>", "/store/*/#", "/queue/a", "/command/x", "/query/x", "/reply/r", "/temp-queue/x",
@@ -278,7 +280,7 @@ func FuzzParse(f *testing.F) {
 		f.Add(destination, true)
 		f.Add(destination, false)
 	}
-	configs := []router.Config{router.DefaultConfig(), shortConfig("queues", "t."), shortConfig("events", "")}
+	configs := []router.Config{router.DefaultConfig(), shortPrefixConfig("queues", "t."), shortPrefixConfig("events", "")}
 	routers := make([]*router.Router, len(configs))
 	for i, c := range configs {
 		r, err := router.New(c)
@@ -295,13 +297,13 @@ func FuzzParse(f *testing.F) {
 		for i, r := range routers {
 			checkParse(t, r, configs[i], text, use)
 			for p := router.Events; p <= router.Queries; p++ {
-				subject := subjects(configs[i])[p] + text
-				shown, ok := r.Destination(p, subject, false)
+				subject := subjectPrefixes(configs[i])[p] + text
+				destination, ok := r.Destination(p, subject, false)
 				if !ok {
 					continue
 				}
-				if route, err := r.Parse(shown, router.Send); err == nil && (route.Pattern != p || route.Subject != subject) {
-					t.Fatalf("subject %q of %v is shown as %q, got %+v from that", subject, p, shown, route)
+				if route, err := r.Parse(destination, router.Send); err == nil && (route.Pattern != p || route.Subject != subject) {
+					t.Fatalf("subject %q of %v has destination %q, which parses to %+v", subject, p, destination, route)
 				}
 			}
 		}

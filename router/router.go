@@ -5,26 +5,28 @@ import (
 	"strings"
 )
 
-// Pattern is a messaging pattern: what happens to a message sent to a destination. The zero value is no pattern.
+// Pattern is a messaging pattern, which determines how messages sent to a destination are delivered. The zero value is
+// not a valid pattern.
 type Pattern uint8
 
-// The patterns. Reply, TempQueue and TempTopic are local to a connection and have no NATS subject; that of User has the name of the
-// user in it, see OfUser.
+// The messaging patterns. Reply, TempQueue and TempTopic are private to a connection and have no NATS subject. The
+// subject for User includes the user name; see [Route.ForUser].
 const (
-	Events    Pattern = iota + 1 // /topic/: at most once, to all who listen.
+	Events    Pattern = iota + 1 // /topic/: delivered at most once to each current subscriber.
 	Store                        // /topic-store/: stored and replayable.
-	Queues                       // /queue/: stored, one consumer at a time.
-	Commands                     // /command/: a request that does something.
-	Queries                      // /query/: a request that asks something.
-	Reply                        // /reply/: where the answers to requests arrive.
+	Queues                       // /queue/: stored, and delivered to one consumer at a time.
+	Commands                     // /command/: a request to perform an action.
+	Queries                      // /query/: a request for data.
+	Reply                        // /reply/: receives the responses to requests.
 	TempQueue                    // /temp-queue/: a private reply address, as in RabbitMQ and ActiveMQ.
-	TempTopic                    // /temp-topic/: the same under its other name.
-	User                         // /user/: at most once, to whatever connections one user has.
+	TempTopic                    // /temp-topic/: behaves like TempQueue.
+	User                         // /user/: delivered at most once to each connection of one user.
 	patternEnd
 )
 
-// patterns holds the two names of each pattern: the resource that a policy names, and the prefix that a MESSAGE carries.
-var patterns = [patternEnd]struct{ resource, prefix string }{
+// patternNames holds each pattern's resource name, as used in policies, and its primary destination prefix, as used in
+// MESSAGE frames.
+var patternNames = [patternEnd]struct{ resource, prefix string }{
 	Events:    {"events", "/topic/"},
 	Store:     {"events_store", "/topic-store/"},
 	Queues:    {"queues", "/queue/"},
@@ -36,90 +38,94 @@ var patterns = [patternEnd]struct{ resource, prefix string }{
 	User:      {"user", "/user/"},
 }
 
-// String returns the name of the pattern as a policy's resource, such as "events_store", and "unknown" for a value
-// that is no pattern.
+// String returns the pattern's resource name in a policy, such as "events_store", or "unknown" if p is invalid.
 func (p Pattern) String() string {
 	if p == 0 || p >= patternEnd {
 		return "unknown"
 	}
-	return patterns[p].resource
+	return patternNames[p].resource
 }
 
-// wildcards reports whether a SUBSCRIBE to the pattern may hold wildcard tokens.
-func (p Pattern) wildcards() bool { return p == Events || p == Store || p == User }
+// allowsWildcards reports whether a subscription to this pattern may contain wildcards.
+func (p Pattern) allowsWildcards() bool { return p == Events || p == Store || p == User }
 
-// Use says what a destination is parsed for.
+// Use identifies the command for which a destination is parsed.
 type Use uint8
 
-// The uses. Only Subscribe permits wildcards.
+// The values of Use. Only Subscribe allows wildcards.
 const (
 	Send Use = iota
 	Subscribe
 )
 
-// Route is a parsed destination. It is a value without references into the destination's text, free to keep and to
-// compare with ==.
+// Route is a parsed destination. It does not reference the memory of the parsed string, so it is safe to retain. Routes
+// can be compared with ==.
 type Route struct {
 	Pattern  Pattern
-	Channel  string // Channel is in dot form, with ">" for a wildcard tail; of a local pattern it is the name.
+	Channel  string // Channel is dot-separated, with ">" as the tail wildcard. For a private pattern it is the name.
 	Subject  string // Subject is the NATS subject; empty for Reply, TempQueue, TempTopic and User.
-	Wildcard bool   // Wildcard is true if a token of the channel is "*" or ">"; never for Send.
-	Wide     bool   // Wide is true if the subject's first token is a wildcard: it would match reserved subjects too.
+	Wildcard bool   // Wildcard reports whether the channel has a "*" or ">" token. It is false for Send.
+	// LeadingWildcard reports whether the subject starts with a wildcard and thus also matches reserved subjects.
+	Wide bool
 
-	Filter string // Filter is the pattern that routing keys of an exchange must match besides; empty for none. See MatchesKey.
+	// Filter, if not empty, is a pattern that the routing keys of an exchange must also match. See [MatchesKey].
+	Filter string
 
-	Bound *Binding // Bound is the binding that gave the route its subject, which may then be empty; nil without. Read only.
+	// Binding is the binding that set Subject, or nil. A binding to a stream may leave Subject empty. The binding must
+	// not be modified.
+	Bound *Binding
 }
 
-// Prefix returns the primary prefix of the route, such as "/topic/", whatever alias was written.
-func (r Route) Prefix() string { return patterns[r.Pattern].prefix }
+// Prefix returns the primary prefix of the route, such as "/topic/", even if the destination used an alias.
+func (r Route) Prefix() string { return patternNames[r.Pattern].prefix }
 
-// Spelled returns the destination that the MESSAGEs of a subscription without wildcard show, which Parse has taken as written:
-// the primary prefix, and the channel as the subscriber spelled it.
-func (r Route) Spelled(written string) string {
-	written = strings.TrimPrefix(strings.Trim(written, " "), "/")
-	if key, ok := strings.CutPrefix(written, topicExchange); ok {
+// EchoDestination returns the destination header for the MESSAGE frames of a subscription without wildcards: the
+// primary prefix, followed by the channel as the subscriber spelled it. original is the destination that r was parsed
+// from.
+func (r Route) Spelled(original string) string {
+	original = strings.TrimPrefix(strings.Trim(original, " "), "/")
+	if key, ok := strings.CutPrefix(original, topicExchangePath); ok {
 		return r.Prefix() + key
 	}
-	if strings.HasPrefix(written, exchangePath) {
-		return "/" + written
+	if strings.HasPrefix(original, exchangePath) {
+		return "/" + original
 	}
-	if first, channel, more := strings.Cut(written, "/"); more && patternOf(first) != 0 {
-		written = channel
+	if first, channel, hasSlash := strings.Cut(original, "/"); hasSlash && patternForPrefix(first) != 0 {
+		original = channel
 	}
-	return r.Prefix() + written
+	return r.Prefix() + original
 }
 
-// Dotted reports whether a destination, which Parse has taken as written, has dots between the tokens of its channel and no
-// slash.
-func (r Route) Dotted(written string) bool {
-	channel := r.Spelled(written)[len(r.Prefix()):]
+// UsesDots reports whether original, the destination that r was parsed from, separates the tokens of its channel with
+// dots and not with slashes.
+func (r Route) Dotted(original string) bool {
+	channel := r.Spelled(original)[len(r.Prefix()):]
 	return strings.IndexByte(channel, '.') >= 0 && strings.IndexByte(channel, '/') < 0
 }
 
 // Router parses destinations. It is immutable and safe for concurrent use.
 type Router struct {
-	subjects [patternEnd]string // Subject prefix of each pattern.
-	roots    []string           // First tokens of the subject prefixes that a topic without prefix must keep clear of.
-	bare     Pattern            // Pattern of a destination without any slash; 0 refuses it.
-	fallback Pattern            // Pattern of any other unknown first segment; 0 refuses it.
-	bindings []bound
+	subjectPrefixes [patternEnd]string // The subject prefix of each pattern.
+	reservedTokens  []string           // First tokens of subjects that a topic without a prefix must not use.
+	barePattern     Pattern            // For destinations without a slash. 0 rejects them.
+	defaultPattern  Pattern            // For destinations with an unknown prefix. 0 rejects them.
+	bindings        []parsedBinding
 }
 
-// New returns a Router for c, or an error that joins all faults found in c, each beginning with the path of the
-// setting at fault, such as "destinations.subjects.queue".
+// New returns a Router for c. If c is invalid, it returns all errors joined. Each error starts with the path of the
+// invalid setting, such as "destinations.subjects.queue".
 func New(c Config) (*Router, error) {
-	if err := c.check(); err != nil {
+	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	r := &Router{bare: choices[c.BareNames], fallback: choices[c.DefaultPattern], roots: []string{firstToken(UserRoot)}}
-	for _, s := range c.Subjects.list() {
-		r.subjects[s.pattern] = s.prefix
-		if root := firstToken(s.prefix); s.pattern != Events && !slices.Contains(r.roots, root) {
-			r.roots = append(r.roots, root)
+	r := &Router{barePattern: patternBySetting[c.BareNames], defaultPattern: patternBySetting[c.DefaultPattern], reservedTokens: []string{firstToken(UserRoot)}}
+	for _, s := range c.Subjects.prefixSettings() {
+		r.subjectPrefixes[s.pattern] = s.prefix
+		if token := firstToken(s.prefix); s.pattern != Events && !slices.Contains(r.reservedTokens, token) {
+			r.reservedTokens = append(r.reservedTokens, token)
 		}
 	}
-	if err := r.compile(c.Bindings); err != nil {
+	if err := r.setBindings(c.Bindings); err != nil {
 		return nil, err
 	}
 	return r, nil

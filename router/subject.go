@@ -6,17 +6,18 @@ import (
 	"strings"
 )
 
-// Reserved reports whether subject belongs to NATS, to natstomp or to another pattern than Events: its first token
-// begins with "$" or "_", or is the first token of another pattern's subject prefix ("stomp" by default). A Wide
-// subscription must drop such a message before any other work. It does not allocate.
+// IsReserved reports whether subject belongs to NATS, to natstomp or to a pattern other than Events. That is the case
+// if it starts with "$" or "_", or if its first token is that of another pattern's subject prefix ("stomp" by default).
+// A subscription with Route.LeadingWildcard must drop such messages before any other processing. IsReserved does not
+// allocate.
 func (r *Router) Reserved(subject string) bool {
-	if topic := r.subjects[Events]; topic != "" && strings.HasPrefix(subject, topic) {
+	if topic := r.subjectPrefixes[Events]; topic != "" && strings.HasPrefix(subject, topic) {
 		return false
 	}
-	return subject != "" && (subject[0] == '$' || subject[0] == '_') || slices.Contains(r.roots, firstToken(subject))
+	return subject != "" && (subject[0] == '$' || subject[0] == '_') || slices.Contains(r.reservedTokens, firstToken(subject))
 }
 
-// checkReserved refuses the subject of a topic channel that would reach into reserved space.
+// checkReserved returns an error if the subject of a topic channel is reserved.
 func (r *Router) checkReserved(subject string) error {
 	if !r.Reserved(subject) {
 		return nil
@@ -28,13 +29,17 @@ func (r *Router) checkReserved(subject string) error {
 	return fmt.Errorf("topic channels with the first token %s are reserved (setting destinations.subjects)", quote(first))
 }
 
-// Destination returns what the destination header of a MESSAGE says for a message that arrived on subject: the
-// primary prefix of p and the tokens of the channel joined with slashes, or with dots. It is false if p has no subjects, if subject
-// is not under the prefix of p, or if no destination can stand for it: a native publisher may use octets that a
-// destination cannot hold, more than 512 of them, or a slash inside a token, which would name another channel.
-// Whatever Parse accepts for a SEND is shown, in up to 525 octets where an alias or a bare channel was shorter than
-// the primary prefix. So is a native subject that Parse would refuse for another reason, such as a comma.
-func (r *Router) Destination(p Pattern, subject string, dots bool) (string, bool) {
+// Destination returns the destination header for a MESSAGE received on subject. It consists of the primary prefix of p
+// and the tokens of the channel, joined with dots if useDots is true and with slashes otherwise.
+//
+// It returns false if p has no subject prefix, if subject does not start with that prefix, or if the channel cannot be
+// written as a destination. The last case arises when a native publisher uses forbidden characters, more than 512
+// bytes, or a slash inside a token, which would name a different channel.
+//
+// Destination succeeds for every route that Parse accepts for a SEND. The result can have up to 525 bytes if the sender
+// used a shorter prefix. It also succeeds for native subjects that Parse would reject for other reasons, such as a
+// comma.
+func (r *Router) Destination(p Pattern, subject string, useDots bool) (string, bool) {
 	if p < Events || p > Queries {
 		return "", false
 	}
@@ -42,50 +47,51 @@ func (r *Router) Destination(p Pattern, subject string, dots bool) (string, bool
 	if !ok {
 		return "", false
 	}
-	return destination(p, channel, dots)
+	return formatDestination(p, channel, useDots)
 }
 
-// Channel returns the channel of a subject, which may have wildcards. It is false if subject is not under the prefix of p.
+// Channel returns the channel for subject, which may contain wildcards. It returns false if subject does not start with
+// the subject prefix of p or contains a space.
 func (r *Router) Channel(p Pattern, subject string) (string, bool) {
-	tokens, ok := strings.CutPrefix(subject, r.subjects[p])
-	return offNATS(tokens), ok && strings.IndexByte(tokens, ' ') < 0
+	tokens, ok := strings.CutPrefix(subject, r.subjectPrefixes[p])
+	return unescapeSpaces(tokens), ok && strings.IndexByte(tokens, ' ') < 0
 }
 
-// Shown is Destination for a message that a wildcard subscription of route received. Below a bound prefix the
-// destination is made from the binding.
-func (r *Router) Shown(route Route, subject string, dots bool) (string, bool) {
+// DeliveryDestination is like [Router.Destination], for a message received by a wildcard subscription to route. It also
+// handles user destinations, exchanges and prefix bindings.
+func (r *Router) Shown(route Route, subject string, useDots bool) (string, bool) {
 	if route.Pattern == User {
 		_, channel, ok := UserOf(subject)
 		if !ok {
 			return "", false
 		}
-		return destination(User, channel, dots)
+		return formatDestination(User, channel, useDots)
 	}
-	if strings.HasPrefix(route.Channel, exchangeRoot) {
-		return shownByExchange(route, subject)
+	if strings.HasPrefix(route.Channel, exchangeChannelPrefix) {
+		return exchangeDestination(route, subject)
 	}
 	if route.Bound == nil {
-		return r.Destination(route.Pattern, subject, dots)
+		return r.Destination(route.Pattern, subject, useDots)
 	}
-	b := r.boundTo(route.Bound)
+	b := r.findParsedBinding(route.Bound)
 	rest, ok := strings.CutPrefix(subject, route.Bound.Subject)
 	if b == nil || !ok || rest == "" || rest[0] != '.' {
 		return "", false
 	}
-	return destination(b.pattern, b.channel+offNATS(rest), dots)
+	return formatDestination(b.pattern, b.channel+unescapeSpaces(rest), useDots)
 }
 
-// destination writes a channel as a destination, false if none can stand for it.
-func destination(p Pattern, channel string, dots bool) (string, bool) {
-	if !tokensFilled(channel) || edged(channel) || strings.IndexByte(channel, '/') >= 0 || len(channel) > maxDestination || checkText(channel) != nil {
+// formatDestination returns the destination for a channel, or false if the channel cannot be written as one.
+func formatDestination(p Pattern, channel string, useDots bool) (string, bool) {
+	if !allTokensNonEmpty(channel) || hasSpaceAtTokenEdge(channel) || strings.IndexByte(channel, '/') >= 0 || len(channel) > maxDestinationLength || checkCharacters(channel) != nil {
 		return "", false
 	}
-	prefix := patterns[p].prefix
-	if dots {
+	prefix := patternNames[p].prefix
+	if useDots {
 		return prefix + channel, true
 	}
-	var room [usualName]byte
-	b := append(append(room[:0], prefix...), channel...)
+	var stackBuf [stackBufferSize]byte
+	b := append(append(stackBuf[:0], prefix...), channel...)
 	for i := len(prefix); i < len(b); i++ {
 		if b[i] == '.' {
 			b[i] = '/'
@@ -94,8 +100,8 @@ func destination(p Pattern, channel string, dots bool) (string, bool) {
 	return string(b), true
 }
 
-// tokensFilled reports whether a channel in dot form has a token, and no empty one.
-func tokensFilled(channel string) bool {
+// allTokensNonEmpty reports whether the dot-separated channel has at least one token and no empty tokens.
+func allTokensNonEmpty(channel string) bool {
 	return channel != "" && channel[0] != '.' && channel[len(channel)-1] != '.' && !strings.Contains(channel, "..")
 }
 

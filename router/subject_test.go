@@ -23,12 +23,12 @@ func TestReserved(t *testing.T) {
 
 func TestDestination(t *testing.T) {
 	r := newRouter(t, nil)
-	long := strings.Repeat("a", 512)
+	longToken := strings.Repeat("a", 512)
 	for _, tt := range []struct {
 		name    string
 		pattern router.Pattern
 		subject string
-		want    string // Empty: there is none.
+		want    string // If empty, Destination must return false.
 	}{
 		{"topic", router.Events, "a.b", "/topic/a/b"},
 		{"topic of one token", router.Events, "a", "/topic/a"},
@@ -38,7 +38,7 @@ func TestDestination(t *testing.T) {
 		{"query", router.Queries, "stomp.query.a", "/query/a"},
 		{"beyond ASCII", router.Events, "\u00e9.\U0001F600", "/topic/\u00e9/\U0001F600"},
 		{"a word that is a prefix", router.Events, "topic.a", "/topic/topic/a"},
-		{"longest", router.Store, "stomp.store." + long, "/topic-store/" + long},
+		{"longest", router.Store, "stomp.store." + longToken, "/topic-store/" + longToken},
 
 		{"native comma", router.Events, "a,b.c", "/topic/a,b/c"},
 		{"native question mark", router.Events, "a?", "/topic/a?"},
@@ -46,7 +46,7 @@ func TestDestination(t *testing.T) {
 		{"native star in a token", router.Events, "a*.b", "/topic/a*/b"},
 		{"native with many tokens", router.Events, "a" + strings.Repeat(".a", 40), "/topic/a" + strings.Repeat("/a", 40)},
 
-		{"foreign prefix", router.Queues, "stomp.store.a", ""},
+		{"prefix of another pattern", router.Queues, "stomp.store.a", ""},
 		{"prefix only", router.Queues, "stomp.queue.", ""},
 		{"prefix without its dot", router.Queues, "stomp.queue", ""},
 		{"empty", router.Events, "", ""},
@@ -58,7 +58,7 @@ func TestDestination(t *testing.T) {
 		{"space", router.Events, "a b", ""},
 		{"UTF-8", router.Events, "a\xff", ""},
 		{"replacement character", router.Events, "a\ufffd", ""},
-		{"too long", router.Store, "stomp.store." + long + "a", ""},
+		{"too long", router.Store, "stomp.store." + longToken + "a", ""},
 		{"empty token inside", router.Events, "a..b", ""},
 		{"empty token first", router.Events, ".a", ""},
 		{"empty token last", router.Events, "a.", ""},

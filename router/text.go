@@ -6,44 +6,44 @@ import (
 	"unicode/utf8"
 )
 
-// checkText refuses what no destination and no subject may hold. Everything a NATS protocol line treats as the end
-// of a word or of the line is among it, but for the blank.
-func checkText(s string) error {
+// checkCharacters rejects characters that are not allowed in destinations or subjects. They include all delimiters of
+// the NATS protocol except the space.
+func checkCharacters(s string) error {
 	for i := 0; i < len(s); i++ {
 		c := s[i]
 		if c >= utf8.RuneSelf {
 			return checkRunes(s)
 		}
 		if c < ' ' || c == 0x7f {
-			return controlError(rune(c))
+			return controlCharError(rune(c))
 		}
 	}
 	return nil
 }
 
-// checkRunes is checkText for a text that is not plain ASCII.
+// checkRunes is the slow path of checkCharacters, for strings that are not pure ASCII.
 func checkRunes(s string) error {
 	if !utf8.ValidString(s) {
-		return errUTF8
+		return errInvalidUTF8
 	}
 	for _, c := range s {
 		switch {
 		case c < ' ' || c >= 0x7f && c < 0xa0: // C0, DEL and C1.
-			return controlError(c)
+			return controlCharError(c)
 		case c == utf8.RuneError:
-			// JetStream takes a stored subject with this character for a corrupt index when it starts.
-			return errReplacement
+			// At startup, JetStream interprets a stored subject with this character as a corrupt index.
+			return errReplacementChar
 		}
 	}
 	return nil
 }
 
-// checkSubjectText refuses what no subject may hold.
-func checkSubjectText(s string) error {
+// checkSubjectCharacters is like checkCharacters, but also rejects spaces.
+func checkSubjectCharacters(s string) error {
 	if strings.IndexByte(s, ' ') >= 0 {
 		return errSpace
 	}
-	return checkText(s)
+	return checkCharacters(s)
 }
 
-func controlError(c rune) error { return fmt.Errorf("it holds the control character %U", c) }
+func controlCharError(c rune) error { return fmt.Errorf("it holds the control character %U", c) }

@@ -5,40 +5,42 @@ import (
 	"strings"
 )
 
-// UserRoot begins the subjects of /user/, after which come the name of the user as one token, and the channel.
+// UserRoot is the subject prefix of /user/ destinations. It is followed by the user name, as one token, and the
+// channel.
 const UserRoot = "stomp.user."
 
-// OfUser returns the route of /user/ of somebody of that name, with a subject. The error is one of Parse.
+// ForUser returns a copy of a /user/ route with Subject set for the named user. If the subject is too long, it returns
+// an *[Error], as Parse does.
 func (route Route) OfUser(name string) (Route, error) {
-	route.Subject = UserRoot + Token(name) + "." + onNATS(route.Channel)
-	if len(route.Subject) > maxSubject {
-		return route, newError(route.Prefix()+route.Channel, errSubject)
+	route.Subject = UserRoot + EscapeToken(name) + "." + escapeSpaces(route.Channel)
+	if len(route.Subject) > maxSubjectLength {
+		return route, newError(route.Prefix()+route.Channel, errSubjectTooLong)
 	}
 	return route, nil
 }
 
-// UserOf returns the name and the channel that a subject of /user/ has; false for any other subject. Natives may escape less of the
-// name than Token does, or more.
+// ParseUserSubject returns the user name and channel of a /user/ subject, or false for any other subject. It accepts
+// names in which a native client has escaped more or fewer bytes than [EscapeToken] does.
 func UserOf(subject string) (name, channel string, ok bool) {
 	rest, ok := strings.CutPrefix(subject, UserRoot)
-	token, channel, more := strings.Cut(rest, ".")
-	name, whole := fromToken(token)
-	return name, offNATS(channel), ok && more && whole
+	token, channel, hasChannel := strings.Cut(rest, ".")
+	name, isValidName := unescapeToken(token)
+	return name, unescapeSpaces(channel), ok && hasChannel && isValidName
 }
 
-// Token returns a name as one token of a subject: every octet but letters, digits, "-" and "_" is "%" and two hexadecimal digits.
-// Otherwise ann would hear what is for ann.lee.
-func Token(name string) string {
-	plain := true
+// EscapeToken encodes name as a single subject token. It percent-encodes every byte except ASCII letters, digits, "-"
+// and "_". Without this, the user "ann" could receive the messages for "ann.lee".
+func EscapeToken(name string) string {
+	allSafe := true
 	for i := range len(name) {
-		plain = plain && tokenOctet(name[i])
+		allSafe = allSafe && isSafeTokenByte(name[i])
 	}
-	if plain {
+	if allSafe {
 		return name
 	}
 	var b strings.Builder
 	for i := range len(name) {
-		if c := name[i]; tokenOctet(c) {
+		if c := name[i]; isSafeTokenByte(c) {
 			b.WriteByte(c)
 		} else {
 			b.WriteString("%" + strings.ToUpper(hex.EncodeToString([]byte{c})))
@@ -47,8 +49,8 @@ func Token(name string) string {
 	return b.String()
 }
 
-// fromToken returns the name that Token writes as token. It is false where there is none.
-func fromToken(token string) (string, bool) {
+// unescapeToken is the inverse of EscapeToken. It returns false if token is empty or malformed.
+func unescapeToken(token string) (string, bool) {
 	if !strings.Contains(token, "%") {
 		return token, token != ""
 	}
@@ -62,16 +64,16 @@ func fromToken(token string) (string, bool) {
 		if len(token) < 3 {
 			return "", false
 		}
-		octet, err := hex.DecodeString(token[1:3])
+		decoded, err := hex.DecodeString(token[1:3])
 		if err != nil {
 			return "", false
 		}
-		b.Write(octet)
+		b.Write(decoded)
 		token = token[3:]
 	}
 	return b.String(), true
 }
 
-func tokenOctet(c byte) bool {
+func isSafeTokenByte(c byte) bool {
 	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '-' || c == '_'
 }

@@ -25,11 +25,11 @@ func TestUserSubjects(t *testing.T) {
 		if err != nil || got.Subject != want {
 			t.Errorf("%q: got %q, %v, want %q", name, got.Subject, err, want)
 		}
-		if back, channel, ok := router.UserOf(got.Subject); back != name || channel != route.Channel || !ok {
-			t.Errorf("%q: read back as %q, %q, %t", name, back, channel, ok)
+		if gotName, channel, ok := router.UserOf(got.Subject); gotName != name || channel != route.Channel || !ok {
+			t.Errorf("%q: parsed as %q, %q, %t", name, gotName, channel, ok)
 		}
-		if shown, ok := r.Shown(router.Route{Pattern: router.User, Channel: ">"}, got.Subject, false); shown != "/user/queue/my events" || !ok {
-			t.Errorf("%q: got the destination %q, %t", name, shown, ok)
+		if destination, ok := r.Shown(router.Route{Pattern: router.User, Channel: ">"}, got.Subject, false); destination != "/user/queue/my events" || !ok {
+			t.Errorf("%q: got the destination %q, %t", name, destination, ok)
 		}
 	}
 	if _, err := route.OfUser(strings.Repeat("@", 400)); !errors.Is(err, router.ErrDestination) {
@@ -37,10 +37,10 @@ func TestUserSubjects(t *testing.T) {
 	}
 	for _, subject := range []string{"stomp.user.ann", "stomp.user..a", "stomp.user.a%2.b", "stomp.user.%zz.b", "stomp.queue.ann.a", ""} {
 		if name, _, ok := router.UserOf(subject); ok {
-			t.Errorf("%q is one of %q", subject, name)
+			t.Errorf("%q was accepted as a subject of user %q", subject, name)
 		}
 	}
-	// No other destination reaches the subjects of users, wherever the others are.
+	// Topics cannot reach the subjects of users, regardless of the configured prefixes.
 	for _, change := range []func(*router.Config){
 		func(*router.Config) {},
 		func(c *router.Config) {
@@ -55,7 +55,7 @@ func TestUserSubjects(t *testing.T) {
 		c := router.DefaultConfig()
 		c.Subjects.Topic = prefix
 		if _, err := router.New(c); err == nil {
-			t.Errorf("topics may be below %q", prefix)
+			t.Errorf("New accepted the topic prefix %q", prefix)
 		}
 	}
 }

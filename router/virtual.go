@@ -2,40 +2,42 @@ package router
 
 import "strings"
 
-// ActiveMQ's virtual topics: what is sent to /topic/VirtualTopic.<x> is in each queue /queue/Consumer.<name>.VirtualTopic.<x>.
+// As with ActiveMQ's virtual topics, a message sent to /topic/VirtualTopic.<x> is copied to every queue named
+// /queue/Consumer.<name>.VirtualTopic.<x>.
 const (
-	virtualQueue = "Consumer."
-	virtualTopic = "VirtualTopic."
+	virtualQueuePrefix = "Consumer."
+	virtualTopicPrefix = "VirtualTopic."
 )
 
-// virtual reports whether the route is the queue of one consumer of a virtual topic. Where the operator has bound that queue it is
-// one as others.
-func (r Route) virtual() bool { return r.virtualTopic() != "" }
+// isVirtualQueue reports whether the route is a consumer queue of a virtual topic. A queue that has a binding is always
+// an ordinary queue.
+func (r Route) isVirtualQueue() bool { return r.virtualTopicChannel() != "" }
 
-// virtualTopic is the channel of the topic behind such a queue, empty for any other route.
-func (r Route) virtualTopic() string {
+// virtualTopicChannel returns the channel of the virtual topic that feeds this queue, or "" if the route is not a
+// consumer queue of a virtual topic.
+func (r Route) virtualTopicChannel() string {
 	if r.Pattern != Queues || r.Bound != nil {
 		return ""
 	}
-	rest, ok := strings.CutPrefix(r.Channel, virtualQueue)
+	rest, ok := strings.CutPrefix(r.Channel, virtualQueuePrefix)
 	if !ok {
 		return ""
 	}
-	_, topic, _ := strings.Cut(rest, ".") // Behind the name of the consumer, which is one token.
-	if !strings.HasPrefix(topic, virtualTopic) {
+	_, topic, _ := strings.Cut(rest, ".") // Skip the consumer name, which is one token.
+	if !strings.HasPrefix(topic, virtualTopicPrefix) {
 		return ""
 	}
 	return topic
 }
 
-// VirtualTopic returns the topic whose messages are in the queue of route: /topic/VirtualTopic.a for /queue/Consumer.b.VirtualTopic.a.
-// It is false for any other route.
+// VirtualTopic returns the virtual topic that feeds the queue of route, for example /topic/VirtualTopic.a for
+// /queue/Consumer.b.VirtualTopic.a. It returns false for any other route.
 func (r *Router) VirtualTopic(route Route) (Route, bool) {
-	channel := route.virtualTopic()
+	channel := route.virtualTopicChannel()
 	if channel == "" {
 		return Route{}, false
 	}
 	var topic Route
-	err := r.place(&topic, Events, r.subjects[Events]+channel, false)
+	err := r.fillRoute(&topic, Events, r.subjectPrefixes[Events]+channel, false)
 	return topic, err == nil
 }

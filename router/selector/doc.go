@@ -1,19 +1,24 @@
-// Package selector decides which messages a JMS message selector wants.
+// Package selector parses and evaluates JMS message selectors.
 //
-// [Parse] reads the language of the Java Message Service specification 2.0, section 3.8.1 (the same as 1.1), whole:
+// [Parse] accepts the complete language of the Java Message Service specification 2.0, section 3.8.1, which is
+// unchanged from version 1.1:
 //
 //	type = 'order' AND (amount > 100 OR customer IN ('ann', 'bob')) AND note NOT LIKE 'test%' AND region IS NOT NULL
 //
-// Keywords have no case, names and texts do. A comparison with a header that the message lacks is unknown, neither true nor
-// false, and so is what depends on it; a [Selector] matches only what is true.
+// Keywords are case-insensitive. Header names and strings are case-sensitive. A comparison with a missing header is
+// unknown, as in SQL's three-valued logic, and a [Selector] matches only if its result is true.
 //
-// STOMP has no types: every header is text. So a text beside a number counts as the number that it spells, beside TRUE and
-// FALSE as whether it spells true, and a header alone is a condition that asks this. Where the specification leaves something
-// open, or speaks of types, ActiveMQ Classic over STOMP was asked; testdata/cases.txt has the answers, and where we differ.
+// STOMP headers have no types, so their values are converted as needed. A string compared with a number is parsed as a
+// number. A string compared with TRUE or FALSE, or used as a condition, is true if it equals "true" in any case. Where
+// the specification is silent or depends on types, the package follows ActiveMQ Classic over STOMP. testdata/cases.txt
+// records ActiveMQ's results and the differences.
 //
-// Beyond the specification it takes what ActiveMQ takes and programs use: the operator %, and the prefixes
-// convert_string_expressions: (which says what is so anyway) and hyphenated_props: (names may have hyphens).
+// The package also supports these ActiveMQ extensions: the % operator, the prefix "convert_string_expressions:", which
+// has no effect because strings are always converted, and the prefix "hyphenated_props:", which allows hyphens in
+// names.
 //
-// The length of a selector and its nesting are bounded, and evaluation takes time in proportion to the selector times the
-// headers that it names. Neighbour: bridge hands in the messages. The package uses the standard library only.
+// The length and nesting depth of a selector are limited. Evaluation time is proportional to the length of the selector
+// times the length of the headers that it names. The package imports only the standard library.
+//
+// This package is not a supported API and may change in any release.
 package selector

@@ -5,101 +5,102 @@ import (
 	"slices"
 )
 
-// expr is a part of a selector.
+// expr is a node in the syntax tree of a selector.
 type expr interface {
 	eval(m Message) value
 }
 
-// constant is a literal.
-type constant struct{ value value }
+// literalExpr is a string, number or boolean literal.
+type literalExpr struct{ value value }
 
-func (c *constant) eval(Message) value { return c.value }
+func (e *literalExpr) eval(Message) value { return e.value }
 
-// header is what a header says.
-type header struct {
-	name   string
-	absent value // what a message without it has
+// headerExpr evaluates to the value of a message header.
+type headerExpr struct {
+	name         string
+	defaultValue value // Used if the header is missing.
 }
 
-func (h *header) eval(m Message) value {
-	if v, ok := m.Header(h.name); ok {
-		return textValue(v)
+func (e *headerExpr) eval(m Message) value {
+	if v, ok := m.Header(e.name); ok {
+		return stringValue(v)
 	}
-	return h.absent
+	return e.defaultValue
 }
 
-// deliveryMode is what JMSDeliveryMode says: a word for the header persistent.
-type deliveryMode struct{}
+// deliveryModeExpr implements JMSDeliveryMode, which is derived from the persistent header.
+type deliveryModeExpr struct{}
 
-func (deliveryMode) eval(m Message) value {
+func (deliveryModeExpr) eval(m Message) value {
 	if v, _ := m.Header("persistent"); v == "true" {
-		return textValue("PERSISTENT")
+		return stringValue("PERSISTENT")
 	}
-	return textValue("NON_PERSISTENT")
+	return stringValue("NON_PERSISTENT")
 }
 
-// arithmetic is an operator between two numbers. All are calculated as Java's doubles: a quotient is no whole number, as it
-// is none for ActiveMQ.
-type arithmetic struct {
+// arithmeticExpr is a binary arithmetic operation. It always uses floating point, so division does not truncate, as in
+// ActiveMQ.
+type arithmeticExpr struct {
 	operator    byte
 	left, right expr
 }
 
-func (a *arithmetic) eval(m Message) value {
-	l, r := a.left.eval(m), a.right.eval(m)
-	x, ok := l.number()
-	y, both := r.number()
-	if !ok || !both {
-		return value{} // What is no number has no value here.
+func (e *arithmeticExpr) eval(m Message) value {
+	l, r := e.left.eval(m), e.right.eval(m)
+	x, leftOK := l.asNumber()
+	y, rightOK := r.asNumber()
+	if !leftOK || !rightOK {
+		return value{} // The result is NULL if an operand is not a number.
 	}
-	switch a.operator {
+	switch e.operator {
 	case '+':
-		return fractionValue(x.float() + y.float())
+		return floatValue(x.asFloat() + y.asFloat())
 	case '-':
-		return fractionValue(x.float() - y.float())
+		return floatValue(x.asFloat() - y.asFloat())
 	case '*':
-		return fractionValue(x.float() * y.float())
+		return floatValue(x.asFloat() * y.asFloat())
 	case '/':
-		return fractionValue(x.float() / y.float())
+		return floatValue(x.asFloat() / y.asFloat())
 	}
-	return fractionValue(math.Mod(x.float(), y.float()))
+	return floatValue(math.Mod(x.asFloat(), y.asFloat()))
 }
 
-// negative is a number with the other sign.
-type negative struct{ of expr }
+// unaryMinusExpr negates a number.
+type unaryMinusExpr struct{ operand expr }
 
-func (n *negative) eval(m Message) value {
-	v := n.of.eval(m)
-	x, ok := v.number()
+func (e *unaryMinusExpr) eval(m Message) value {
+	v := e.operand.eval(m)
+	x, ok := v.asNumber()
 	if !ok {
 		return value{}
 	}
-	x.whole, x.fraction = -x.whole, -x.fraction
+	x.intVal, x.floatVal = -x.intVal, -x.floatVal
 	return x
 }
 
-// comparison compares two values. What a message lacks compares as unknown, what cannot be compared is not equal.
-type comparison struct {
+// comparisonExpr compares two values. The result is unknown if either is NULL. Values that cannot be compared are
+// unequal.
+type comparisonExpr struct {
 	operator    string
 	left, right expr
 }
 
-func (c *comparison) eval(m Message) value {
-	l, r := c.left.eval(m), c.right.eval(m)
-	return truthValue(compare(&l, c.operator, &r))
+func (e *comparisonExpr) eval(m Message) value {
+	l, r := e.left.eval(m), e.right.eval(m)
+	return truthValue(compare(&l, e.operator, &r))
 }
 
 func compare(l *value, operator string, r *value) truth {
-	if l.sort == noValue || r.sort == noValue {
-		return isUnknown
+	if l.typ == typeNull || r.typ == typeNull {
+		return truthUnknown
 	}
 	switch operator {
 	case "=":
-		return truthIf(same(l, r))
+		return truthFromBool(valuesEqual(l, r))
 	case "<>":
-		return truthIf(!same(l, r))
+		return truthFromBool(!valuesEqual(l, r))
 	}
-	n, ok := order(l, r)
+	n, ok := compareValues(l, r)
 	switch operator {
 	case "<":
 		ok = ok && n < 0
@@ -110,85 +111,85 @@ func compare(l *value, operator string, r *value) truth {
 	case ">=":
 		ok = ok && n >= 0
 	}
-	return truthIf(ok)
+	return truthFromBool(ok)
 }
 
-// between is BETWEEN, whose bounds belong to it.
-type between struct{ of, low, high expr }
+// betweenExpr implements BETWEEN. Both bounds are inclusive.
+type betweenExpr struct{ operand, low, high expr }
 
-func (b *between) eval(m Message) value {
-	v, low, high := b.of.eval(m), b.low.eval(m), b.high.eval(m)
+func (e *betweenExpr) eval(m Message) value {
+	v, low, high := e.operand.eval(m), e.low.eval(m), e.high.eval(m)
 	return truthValue(min(compare(&v, ">=", &low), compare(&v, "<=", &high)))
 }
 
-// in is IN.
-type in struct {
-	of    expr
-	texts []string
+// inExpr implements IN.
+type inExpr struct {
+	operand expr
+	values  []string
 }
 
-func (i *in) eval(m Message) value {
-	v := i.of.eval(m)
-	if v.sort == noValue {
+func (e *inExpr) eval(m Message) value {
+	v := e.operand.eval(m)
+	if v.typ == typeNull {
 		return v
 	}
-	return truthValue(truthIf(slices.Contains(i.texts, v.text)))
+	return truthValue(truthFromBool(slices.Contains(e.values, v.text)))
 }
 
-// like is LIKE.
-type like struct {
-	of      expr
-	pattern *pattern
+// likeExpr implements LIKE.
+type likeExpr struct {
+	operand expr
+	pattern *likePattern
 }
 
-func (l *like) eval(m Message) value {
-	v := l.of.eval(m)
-	if v.sort == noValue {
+func (e *likeExpr) eval(m Message) value {
+	v := e.operand.eval(m)
+	if v.typ == typeNull {
 		return v
 	}
-	return truthValue(truthIf(l.pattern.match(v.text)))
+	return truthValue(truthFromBool(e.pattern.match(v.text)))
 }
 
-// isNull is IS NULL.
-type isNull struct{ of expr }
+// isNullExpr implements IS NULL.
+type isNullExpr struct{ operand expr }
 
-func (n *isNull) eval(m Message) value {
-	v := n.of.eval(m)
-	return truthValue(truthIf(v.sort == noValue))
+func (e *isNullExpr) eval(m Message) value {
+	v := e.operand.eval(m)
+	return truthValue(truthFromBool(v.typ == typeNull))
 }
 
-// not is NOT.
-type not struct{ of expr }
+// notExpr implements NOT.
+type notExpr struct{ operand expr }
 
-func (n *not) eval(m Message) value {
-	v := n.of.eval(m)
-	return truthValue(-v.holds())
+func (e *notExpr) eval(m Message) value {
+	v := e.operand.eval(m)
+	return truthValue(-v.asTruth())
 }
 
-// and is true if all terms are.
-type and []expr
+// andExpr implements AND. It is true if all of its terms are true.
+type andExpr []expr
 
-func (a and) eval(m Message) value {
-	all := isTrue
-	for _, term := range a {
+func (e andExpr) eval(m Message) value {
+	result := truthTrue
+	for _, term := range e {
 		v := term.eval(m)
-		if all = min(all, v.holds()); all == isFalse {
+		if result = min(result, v.asTruth()); result == truthFalse {
 			break
 		}
 	}
-	return truthValue(all)
+	return truthValue(result)
 }
 
-// or is true if one term is.
-type or []expr
+// orExpr implements OR. It is true if any of its terms is true.
+type orExpr []expr
 
-func (o or) eval(m Message) value {
-	any := isFalse
-	for _, term := range o {
+func (e orExpr) eval(m Message) value {
+	result := truthFalse
+	for _, term := range e {
 		v := term.eval(m)
-		if any = max(any, v.holds()); any == isTrue {
+		if result = max(result, v.asTruth()); result == truthTrue {
 			break
 		}
 	}
-	return truthValue(any)
+	return truthValue(result)
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/natstomp/natstomp/router/selector"
 )
 
-// FuzzParse wants no panic for any text, a place within the text for a fault, and for what is a selector the laws of logic.
+// FuzzParse checks that Parse never panics, that error positions lie within the text, and that logically equivalent
+// forms of a valid selector give the same result.
 func FuzzParse(f *testing.F) {
 	file, err := os.Open("testdata/cases.txt")
 	if err != nil {
@@ -19,42 +20,42 @@ func FuzzParse(f *testing.F) {
 	defer file.Close()
 	for lines := bufio.NewScanner(file); lines.Scan(); {
 		if line := lines.Text(); len(line) > 4 && line[0] != '#' {
-			text, sent, _ := strings.Cut(line[4:], " | ")
-			f.Add(text, sent)
+			text, headerList, _ := strings.Cut(line[4:], " | ")
+			f.Add(text, headerList)
 		}
 	}
-	f.Fuzz(func(t *testing.T, text, sent string) {
+	f.Fuzz(func(t *testing.T, text, headerList string) {
 		s, err := selector.Parse(text)
 		if err != nil {
-			var syntax *selector.SyntaxError
-			if !errors.As(err, &syntax) || syntax.At < 1 || syntax.At > len(text)+1 {
-				t.Errorf("%q: got %v, want a place in it", text, err)
+			var syntaxErr *selector.SyntaxError
+			if !errors.As(err, &syntaxErr) || syntaxErr.Position < 1 || syntaxErr.Position > len(text)+1 {
+				t.Errorf("%q: got %v, want a position within the text", text, err)
 			}
 			return
 		}
 		if s == nil || len(text) > selector.MaxLength/4 || strings.Contains(text, ":") {
-			return // None; or no room for what follows; or a prefix, which stands only at the beginning.
+			return // The selector is empty, is too long to extend, or may have a prefix, which cannot be nested.
 		}
-		m := message(sent)
-		yes := s.Match(m)
-		for same, want := range map[string]bool{
-			text:                                yes,
-			"(" + text + ") AND TRUE":           yes,
-			"FALSE OR (" + text + ")":           yes,
-			"NOT (NOT (" + text + "))":          yes,
-			"(" + text + ") AND (" + text + ")": yes,
+		m := parseHeaders(headerList)
+		matches := s.Match(m)
+		for equivalent, want := range map[string]bool{
+			text:                                matches,
+			"(" + text + ") AND TRUE":           matches,
+			"FALSE OR (" + text + ")":           matches,
+			"NOT (NOT (" + text + "))":          matches,
+			"(" + text + ") AND (" + text + ")": matches,
 		} {
-			again, err := selector.Parse(same)
+			variant, err := selector.Parse(equivalent)
 			if err != nil {
 				if strings.Contains(err.Error(), "levels are nested") {
 					continue
 				}
-				t.Errorf("%q is a selector, but %q is none: %v", text, same, err)
-			} else if got := again.Match(m); got != want {
-				t.Errorf("%q: got %v, want %v as for %q", same, got, want, text)
+				t.Errorf("%q is valid, but %q is not: %v", text, equivalent, err)
+			} else if got := variant.Match(m); got != want {
+				t.Errorf("%q: got %v, want %v as for %q", equivalent, got, want, text)
 			}
 		}
-		if no, err := selector.Parse("NOT (" + text + ")"); err == nil && yes && no.Match(m) {
+		if negated, err := selector.Parse("NOT (" + text + ")"); err == nil && matches && negated.Match(m) {
 			t.Errorf("%q: it matches, and so does its NOT", text)
 		}
 	})

@@ -9,112 +9,112 @@ import (
 	"unicode/utf8"
 )
 
-// blanks may stand between any two tokens (JMS 2.0, 3.8.1.1: space, tab, form feed and line ends).
-const blanks = " \t\n\r\f"
+// whitespace lists the characters allowed between tokens (JMS 2.0, section 3.8.1.1).
+const whitespace = " \t\n\r\f"
 
-// Prefixes that ActiveMQ's relatives know.
+// Selector prefixes supported by the ActiveMQ family of brokers.
 const (
 	convertPrefix = "convert_string_expressions:"
 	hyphenPrefix  = "hyphenated_props:"
 )
 
-// kind is what a token is.
-type kind int
+// tokenKind classifies a token.
+type tokenKind int
 
 const (
-	end     kind = iota
-	symbol       // an operator, a parenthesis or a comma: text has it
-	keyword      // text has it in upper case
-	name
-	literal // value has it
+	tokenEOF     tokenKind = iota
+	tokenSymbol            // An operator, parenthesis or comma, stored in token.text.
+	tokenKeyword           // Stored in token.text, in upper case.
+	tokenIdentifier
+	tokenLiteral // Stored in token.value.
 )
 
 type token struct {
-	kind  kind
-	at    int // octet in the selector
-	text  string
-	value value
+	kind   tokenKind
+	offset int // The byte offset in the selector.
+	text   string
+	value  value
 }
 
-// keywords are what cannot be a name (JMS 2.0, 3.8.1.1).
+// keywords are the reserved words, which cannot be identifiers (JMS 2.0, section 3.8.1.1).
 var keywords = map[string]bool{
 	"NULL": true, "TRUE": true, "FALSE": true, "NOT": true, "AND": true, "OR": true, "BETWEEN": true, "LIKE": true, "IN": true,
 	"IS": true, "ESCAPE": true,
 }
 
-// symbols in the order in which they are tried.
+// symbols lists the operators and punctuation. Longer symbols come first, so that they take precedence.
 var symbols = []string{"<>", "<=", ">=", "=", "<", ">", "(", ")", ",", "+", "-", "*", "/", "%"}
 
-// advice is what those want who write something of another language.
-var advice = map[string]string{
+// syntaxHints maps syntax from other languages to an error message that names the correct syntax.
+var syntaxHints = map[string]string{
 	"!=": "the operator is <>", "==": "the operator is =", "=>": "the operator is >=", "=<": "the operator is <=",
 	"&&": "the operator is AND", "||": "the operator is OR", "\"": "text stands in single quotes",
 	"/*": "a selector has no comments",
 }
 
-// lexer cuts a selector into tokens.
+// lexer splits a selector into tokens.
 type lexer struct {
-	text    string
-	at      int
-	hyphens bool // names may have hyphens
+	text         string
+	offset       int
+	allowHyphens bool // Whether identifiers may contain hyphens.
 }
 
-// fault is a SyntaxError at an octet.
-func (l *lexer) fault(at int, format string, args ...any) error {
-	return &SyntaxError{At: utf8.RuneCountInString(l.text[:at]) + 1, Reason: fmt.Sprintf(format, args...)}
+// errorAt returns a SyntaxError for a byte offset in the selector.
+func (l *lexer) errorAt(offset int, format string, args ...any) error {
+	return &SyntaxError{Position: utf8.RuneCountInString(l.text[:offset]) + 1, Reason: fmt.Sprintf(format, args...)}
 }
 
-// prefixes takes the prefixes off.
-func (l *lexer) prefixes() {
+// consumePrefixes consumes and applies the ActiveMQ prefixes at the start of the selector.
+func (l *lexer) consumePrefixes() {
 	for {
-		rest := strings.TrimLeft(l.text[l.at:], blanks)
-		l.at = len(l.text) - len(rest)
+		rest := strings.TrimLeft(l.text[l.offset:], whitespace)
+		l.offset = len(l.text) - len(rest)
 		switch {
 		case strings.HasPrefix(rest, convertPrefix):
-			l.at += len(convertPrefix)
+			l.offset += len(convertPrefix)
 		case strings.HasPrefix(rest, hyphenPrefix):
-			l.at += len(hyphenPrefix)
-			l.hyphens = true
+			l.offset += len(hyphenPrefix)
+			l.allowHyphens = true
 		default:
 			return
 		}
 	}
 }
 
-// next returns the next token.
-func (l *lexer) next() (token, error) {
-	rest := strings.TrimLeft(l.text[l.at:], blanks)
-	l.at = len(l.text) - len(rest)
+// nextToken returns the next token, or a token of kind tokenEOF at the end of the selector.
+func (l *lexer) nextToken() (token, error) {
+	rest := strings.TrimLeft(l.text[l.offset:], whitespace)
+	l.offset = len(l.text) - len(rest)
 	if rest == "" {
-		return token{at: l.at}, nil
+		return token{offset: l.offset}, nil
 	}
-	for wrong, right := range advice {
-		if strings.HasPrefix(rest, wrong) {
-			return token{}, l.fault(l.at, "%s", right)
+	for mistake, hint := range syntaxHints {
+		if strings.HasPrefix(rest, mistake) {
+			return token{}, l.errorAt(l.offset, "%s", hint)
 		}
 	}
 	first, _ := utf8.DecodeRuneInString(rest)
 	switch {
 	case first == '\'':
-		return l.quoted()
-	case digit(rest[0]) || rest[0] == '.' && len(rest) > 1 && digit(rest[1]):
-		return l.number()
-	case starts(first):
-		return l.word(), nil
+		return l.scanString()
+	case isDigit(rest[0]) || rest[0] == '.' && len(rest) > 1 && isDigit(rest[1]):
+		return l.scanNumber()
+	case isIdentifierStart(first):
+		return l.scanWord(), nil
 	}
 	for _, s := range symbols {
 		if strings.HasPrefix(rest, s) {
-			l.at += len(s)
-			return token{kind: symbol, at: l.at - len(s), text: s}, nil
+			l.offset += len(s)
+			return token{kind: tokenSymbol, offset: l.offset - len(s), text: s}, nil
 		}
 	}
-	return token{}, l.fault(l.at, "%c means nothing here", first)
+	return token{}, l.errorAt(l.offset, "%c means nothing here", first)
 }
 
-// quoted reads a text; a quote in it is doubled.
-func (l *lexer) quoted() (token, error) {
-	t := token{kind: literal, at: l.at}
-	for i := l.at + 1; i < len(l.text); i++ {
+// scanString scans a string literal, in which two single quotes stand for one.
+func (l *lexer) scanString() (token, error) {
+	t := token{kind: tokenLiteral, offset: l.offset}
+	for i := l.offset + 1; i < len(l.text); i++ {
 		if l.text[i] != '\'' {
 			continue
 		}
@@ -122,70 +122,71 @@ func (l *lexer) quoted() (token, error) {
 			i++
 			continue
 		}
-		t.value = textValue(strings.ReplaceAll(l.text[l.at+1:i], "''", "'"))
-		l.at = i + 1
+		t.value = stringValue(strings.ReplaceAll(l.text[l.offset+1:i], "''", "'"))
+		l.offset = i + 1
 		return t, nil
 	}
-	return t, l.fault(l.at, "the text that begins here has no end")
+	return t, l.errorAt(l.offset, "the text that begins here has no end")
 }
 
-// word reads a name or a keyword.
-func (l *lexer) word() token {
-	rest := strings.TrimLeftFunc(l.text[l.at:], func(r rune) bool {
-		return starts(r) || unicode.IsDigit(r) || r == '-' && l.hyphens
+// scanWord scans an identifier or a keyword.
+func (l *lexer) scanWord() token {
+	rest := strings.TrimLeftFunc(l.text[l.offset:], func(r rune) bool {
+		return isIdentifierStart(r) || unicode.IsDigit(r) || r == '-' && l.allowHyphens
 	})
-	t := token{kind: name, at: l.at, text: l.text[l.at : len(l.text)-len(rest)]}
-	if upper := strings.ToUpper(t.text); len(upper) == len(t.text) && keywords[upper] { // Else a letter like ı has become an I.
-		t.kind, t.text = keyword, upper
+	t := token{kind: tokenIdentifier, offset: l.offset, text: l.text[l.offset : len(l.text)-len(rest)]}
+	// The length check excludes ı, which maps to I.
+	if upper := strings.ToUpper(t.text); len(upper) == len(t.text) && keywords[upper] {
+		t.kind, t.text = tokenKeyword, upper
 	}
-	l.at += len(t.text)
+	l.offset += len(t.text)
 	return t
 }
 
-// starts says whether a name may begin with r, as Java's identifiers do.
-func starts(r rune) bool { return r == '_' || r == '$' || unicode.IsLetter(r) }
+// isIdentifierStart reports whether an identifier may start with r. The rule is that of Java.
+func isIdentifierStart(r rune) bool { return r == '_' || r == '$' || unicode.IsLetter(r) }
 
-// Numeric literals, in the syntax that Java had when the specification was written (JMS 2.0, 3.8.1.1).
+// Numeric literals use the Java syntax of the time of the specification (JMS 2.0, section 3.8.1.1).
 var (
-	wholeNumber = regexp.MustCompile(`^(0[xX][0-9a-fA-F]+|[0-9]+)[lL]?`)
-	fraction    = regexp.MustCompile(`^([0-9]+\.[0-9]*|\.[0-9]+|[0-9]+)([eE][+-]?[0-9]+)?[dDfF]?`)
+	integerPattern = regexp.MustCompile(`^(0[xX][0-9a-fA-F]+|[0-9]+)[lL]?`)
+	floatPattern   = regexp.MustCompile(`^([0-9]+\.[0-9]*|\.[0-9]+|[0-9]+)([eE][+-]?[0-9]+)?[dDfF]?`)
 )
 
-// number reads a numeric literal.
-func (l *lexer) number() (token, error) {
-	t := token{kind: literal, at: l.at}
-	rest := l.text[l.at:]
-	whole, part := wholeNumber.FindString(rest), fraction.FindString(rest)
-	if len(part) > len(whole) {
-		l.at += len(part)
-		f, _ := strconv.ParseFloat(strings.TrimRight(part, "dDfF"), 64) // Out of range: infinite.
-		t.value = fractionValue(f)
+// scanNumber scans a numeric literal.
+func (l *lexer) scanNumber() (token, error) {
+	t := token{kind: tokenLiteral, offset: l.offset}
+	rest := l.text[l.offset:]
+	intText, floatText := integerPattern.FindString(rest), floatPattern.FindString(rest)
+	if len(floatText) > len(intText) {
+		l.offset += len(floatText)
+		f, _ := strconv.ParseFloat(strings.TrimRight(floatText, "dDfF"), 64) // An out-of-range value becomes infinity.
+		t.value = floatValue(f)
 		return t, nil
 	}
-	l.at += len(whole)
-	digits := strings.TrimRight(whole, "lL")
+	l.offset += len(intText)
+	digits := strings.TrimRight(intText, "lL")
 	if n, err := strconv.ParseInt(digits, 0, 64); err == nil {
-		t.value = wholeValue(n)
+		t.value = intValue(n)
 		return t, nil
 	}
 	f, err := strconv.ParseFloat(digits, 64)
 	if err != nil || digits[0] == '0' {
-		return t, l.fault(t.at, "%s is no number", whole)
+		return t, l.errorAt(t.offset, "%s is no number", intText)
 	}
-	t.value = fractionValue(f) // More than a long holds.
+	t.value = floatValue(f) // The integer does not fit in an int64.
 	return t, nil
 }
 
-func digit(c byte) bool { return c >= '0' && c <= '9' }
+func isDigit(c byte) bool { return c >= '0' && c <= '9' }
 
-// String shows the token in an error.
+// String describes the token for an error message.
 func (t token) String() string {
 	switch {
-	case t.kind == end:
+	case t.kind == tokenEOF:
 		return "the end"
-	case t.kind != literal:
+	case t.kind != tokenLiteral:
 		return t.text
-	case t.value.sort == aText:
+	case t.value.typ == typeString:
 		return "'" + t.value.text + "'"
 	}
 	return "a number"

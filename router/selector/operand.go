@@ -2,143 +2,144 @@ package selector
 
 import "unicode/utf8"
 
-// sum reads a value with + and -.
-func (p *parser) sum() expr {
-	at := p.token.at
-	e := p.product()
-	for p.is("+") || p.is("-") {
-		e = p.calculate(at, e, p.product)
+// parseSum parses an expression with the operators + and -.
+func (p *parser) parseSum() expr {
+	offset := p.token.offset
+	e := p.parseProduct()
+	for p.isNext("+") || p.isNext("-") {
+		e = p.parseArithmetic(offset, e, p.parseProduct)
 	}
 	return e
 }
 
-// product reads a value with *, / and %.
-func (p *parser) product() expr {
-	at := p.token.at
-	e := p.signed()
-	for p.is("*") || p.is("/") || p.is("%") {
-		e = p.calculate(at, e, p.signed)
+// parseProduct parses an expression with the operators *, / and %.
+func (p *parser) parseProduct() expr {
+	offset := p.token.offset
+	e := p.parseUnary()
+	for p.isNext("*") || p.isNext("/") || p.isNext("%") {
+		e = p.parseArithmetic(offset, e, p.parseUnary)
 	}
 	return e
 }
 
-// calculate reads an operator and its right side.
-func (p *parser) calculate(at int, left expr, right func() expr) expr {
+// parseArithmetic parses a binary operator and its right operand. left has already been parsed, starting at leftOffset.
+func (p *parser) parseArithmetic(leftOffset int, left expr, parseRight func() expr) expr {
 	operator := p.token.text[0]
 	p.advance()
-	behind := p.token.at
-	return &arithmetic{operator: operator, left: p.number(at, left), right: p.number(behind, right())}
+	rightOffset := p.token.offset
+	return &arithmeticExpr{operator: operator, left: p.requireNumber(leftOffset, left), right: p.requireNumber(rightOffset, parseRight())}
 }
 
-// signed reads a value with its signs.
-func (p *parser) signed() expr {
-	minus := p.is("-")
-	if !minus && !p.is("+") {
-		return p.value()
+// parseUnary parses a value with optional leading signs.
+func (p *parser) parseUnary() expr {
+	minus := p.isNext("-")
+	if !minus && !p.isNext("+") {
+		return p.parsePrimary()
 	}
 	p.advance()
-	at := p.token.at
-	e := p.number(at, p.nested(p.signed))
+	offset := p.token.offset
+	e := p.requireNumber(offset, p.parseNested(p.parseUnary))
 	if minus {
-		return &negative{e}
+		return &unaryMinusExpr{e}
 	}
 	return e
 }
 
-// value reads a literal, a header, or anything in parentheses.
-func (p *parser) value() expr {
+// parsePrimary parses a literal, a header name or a parenthesized expression.
+func (p *parser) parsePrimary() expr {
 	t := p.token
 	p.advance()
 	switch {
-	case t.kind == literal:
-		return &constant{t.value}
-	case t.kind == keyword && (t.text == "TRUE" || t.text == "FALSE"):
-		return &constant{truthValue(truthIf(t.text == "TRUE"))}
-	case t.kind == name:
-		return p.header(t)
-	case t.kind == symbol && t.text == "(":
-		e := p.nested(p.or)
+	case t.kind == tokenLiteral:
+		return &literalExpr{t.value}
+	case t.kind == tokenKeyword && (t.text == "TRUE" || t.text == "FALSE"):
+		return &literalExpr{truthValue(truthFromBool(t.text == "TRUE"))}
+	case t.kind == tokenIdentifier:
+		return p.resolveIdentifier(t)
+	case t.kind == tokenSymbol && t.text == "(":
+		e := p.parseNested(p.parseOr)
 		p.expect(")")
 		return e
-	case t.kind == keyword && t.text == "NULL":
-		p.fail(t.at, "nothing equals NULL, ask IS NULL")
+	case t.kind == tokenKeyword && t.text == "NULL":
+		p.fail(t.offset, "nothing equals NULL, ask IS NULL")
 	}
-	p.fail(t.at, "a header or a value is expected, not %s", t)
-	return &constant{}
+	p.fail(t.offset, "a header or a value is expected, not %s", t)
+	return &literalExpr{}
 }
 
-// Headers of JMS that STOMP has under another name (JMS 2.0, 3.8.1.1). A message without priority has JMS's default.
+// jmsHeaders maps JMS header names to their STOMP equivalents (JMS 2.0, section 3.8.1.1). A missing priority or
+// expiration has the JMS default value.
 var jmsHeaders = map[string]expr{
-	"JMSType":          &header{name: "type"},
-	"JMSCorrelationID": &header{name: "correlation-id"},
-	"JMSTimestamp":     &header{name: "timestamp"},
-	"JMSPriority":      &header{name: "priority", absent: wholeValue(4)},
-	"JMSExpiration":    &header{name: "expires", absent: wholeValue(0)},
-	"JMSDeliveryMode":  deliveryMode{},
+	"JMSType":          &headerExpr{name: "type"},
+	"JMSCorrelationID": &headerExpr{name: "correlation-id"},
+	"JMSTimestamp":     &headerExpr{name: "timestamp"},
+	"JMSPriority":      &headerExpr{name: "priority", defaultValue: intValue(4)},
+	"JMSExpiration":    &headerExpr{name: "expires", defaultValue: intValue(0)},
+	"JMSDeliveryMode":  deliveryModeExpr{},
 }
 
-// deliveryHeaders are what a delivery has, not a message.
+// deliveryHeaders lists the headers that are only set at delivery and are therefore not available to selectors.
 var deliveryHeaders = map[string]bool{
 	"JMSMessageID": true, "JMSDestination": true, "JMSReplyTo": true, "JMSRedelivered": true, "JMSXDeliveryCount": true,
 	"destination": true, "subscription": true, "redelivered": true, "ack": true,
 }
 
-// header is what a name stands for.
-func (p *parser) header(t token) expr {
+// resolveIdentifier returns the expression for the identifier t.
+func (p *parser) resolveIdentifier(t token) expr {
 	switch {
-	case p.is("("):
-		p.fail(t.at, "functions are not supported, such as %s", t.text)
-	case (t.text == "XPATH" || t.text == "XQUERY") && p.token.kind == literal:
-		p.fail(t.at, "%s is not supported, a selector sees headers only", t.text)
+	case p.isNext("("):
+		p.fail(t.offset, "functions are not supported, such as %s", t.text)
+	case (t.text == "XPATH" || t.text == "XQUERY") && p.token.kind == tokenLiteral:
+		p.fail(t.offset, "%s is not supported, a selector sees headers only", t.text)
 	case deliveryHeaders[t.text]:
-		p.fail(t.at, "a selector does not see %s", t.text)
+		p.fail(t.offset, "a selector does not see %s", t.text)
 	}
 	if e, ok := jmsHeaders[t.text]; ok {
 		return e
 	}
-	return &header{name: t.text}
+	return &headerExpr{name: t.text}
 }
 
-// in reads the list of IN.
-func (p *parser) in(at int, of expr) expr {
-	if sortOf(of) != noValue {
-		p.fail(at, "IN is about a header")
+// parseIn parses the list that follows IN.
+func (p *parser) parseIn(offset int, operand expr) expr {
+	if staticType(operand) != typeNull {
+		p.fail(offset, "IN is about a header")
 	}
 	p.expect("(")
-	e := &in{of: of, texts: []string{p.words()}}
+	e := &inExpr{operand: operand, values: []string{p.parseString()}}
 	for p.accept(",") {
-		e.texts = append(e.texts, p.words())
+		e.values = append(e.values, p.parseString())
 	}
 	p.expect(")")
 	return e
 }
 
-// like reads the pattern of LIKE.
-func (p *parser) like(at int, of expr) expr {
-	if s := sortOf(of); s != noValue && s != aText {
-		p.fail(at, "LIKE is about a text")
+// parseLike parses the pattern that follows LIKE, and an optional ESCAPE clause.
+func (p *parser) parseLike(offset int, operand expr) expr {
+	if typ := staticType(operand); typ != typeNull && typ != typeString {
+		p.fail(offset, "LIKE is about a text")
 	}
-	at = p.token.at
-	text, escape := p.words(), rune(0)
+	offset = p.token.offset
+	text, escape := p.parseString(), rune(0)
 	if p.accept("ESCAPE") {
-		at := p.token.at
-		c := p.words()
-		if escape, _ = utf8.DecodeRuneInString(c); utf8.RuneCountInString(c) != 1 {
-			p.fail(at, "ESCAPE takes one character")
+		escapeOffset := p.token.offset
+		escapeText := p.parseString()
+		if escape, _ = utf8.DecodeRuneInString(escapeText); utf8.RuneCountInString(escapeText) != 1 {
+			p.fail(escapeOffset, "ESCAPE takes one character")
 		}
 	}
-	pattern, ok := newPattern(text, escape)
+	pattern, ok := compileLikePattern(text, escape)
 	if !ok {
-		p.fail(at, "a pattern has at most %d octets", maxPattern)
+		p.fail(offset, "a pattern has at most %d octets", maxPatternLength)
 	}
-	return &like{of: of, pattern: pattern}
+	return &likeExpr{operand: operand, pattern: pattern}
 }
 
-// words reads a literal that must be a text.
-func (p *parser) words() string {
+// parseString parses a string literal.
+func (p *parser) parseString() string {
 	t := p.token
-	if t.kind != literal || t.value.sort != aText {
-		p.fail(t.at, "a text in single quotes is expected, not %s", t)
+	if t.kind != tokenLiteral || t.value.typ != typeString {
+		p.fail(t.offset, "a text in single quotes is expected, not %s", t)
 	}
 	p.advance()
 	return t.value.text

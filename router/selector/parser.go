@@ -1,143 +1,144 @@
 package selector
 
-// parser reads a selector by recursive descent. Its first fault ends the text: what is read then does not count.
+// parser is a recursive descent parser for selectors. After the first error it behaves as if the input had ended, and
+// the resulting tree is discarded.
 type parser struct {
 	lexer
-	token token // what comes next
+	token token // The next token to be parsed.
 	depth int
 	err   error
 }
 
-// selector reads all of the text.
-func (p *parser) selector() (expr, error) {
-	p.prefixes()
+// parseSelector parses the whole input.
+func (p *parser) parseSelector() (expr, error) {
+	p.consumePrefixes()
 	p.advance()
-	at := p.token.at
-	e := p.or()
-	if p.token.kind != end {
-		p.fail(p.token.at, "%s is not expected here", p.token)
+	offset := p.token.offset
+	e := p.parseOr()
+	if p.token.kind != tokenEOF {
+		p.fail(p.token.offset, "%s is not expected here", p.token)
 	}
-	return p.condition(at, e), p.err
+	return p.requireCondition(offset, e), p.err
 }
 
-// advance goes to the next token.
+// advance moves to the next token.
 func (p *parser) advance() {
 	if p.err != nil {
 		return
 	}
-	t, err := p.next()
+	t, err := p.nextToken()
 	if err != nil {
-		p.err, t = err, token{at: len(p.text)}
+		p.err, t = err, token{offset: len(p.text)}
 	}
 	p.token = t
 }
 
-// fail notes the first fault.
-func (p *parser) fail(at int, format string, args ...any) {
+// fail records an error, unless there already is one, and skips to the end of the input.
+func (p *parser) fail(offset int, format string, args ...any) {
 	if p.err == nil {
-		p.err = p.fault(at, format, args...)
+		p.err = p.errorAt(offset, format, args...)
 	}
-	p.token = token{at: len(p.text)}
+	p.token = token{offset: len(p.text)}
 }
 
-// accept takes a keyword or symbol if it comes next.
+// accept consumes the next token if it is the given keyword or symbol, and reports whether it did.
 func (p *parser) accept(text string) bool {
-	if !p.is(text) {
+	if !p.isNext(text) {
 		return false
 	}
 	p.advance()
 	return true
 }
 
-// expect takes a keyword or symbol that must come next.
+// expect consumes the given keyword or symbol, and records an error if the next token is different.
 func (p *parser) expect(text string) {
-	if at := p.token.at; !p.accept(text) {
-		p.fail(at, "%s is expected, not %s", text, p.token)
+	if offset := p.token.offset; !p.accept(text) {
+		p.fail(offset, "%s is expected, not %s", text, p.token)
 	}
 }
 
-// is says whether a keyword or symbol comes next.
-func (p *parser) is(text string) bool {
-	return (p.token.kind == symbol || p.token.kind == keyword) && p.token.text == text
+// isNext reports whether the next token is the given keyword or symbol.
+func (p *parser) isNext(text string) bool {
+	return (p.token.kind == tokenSymbol || p.token.kind == tokenKeyword) && p.token.text == text
 }
 
-// nested reads what may have itself in it.
-func (p *parser) nested(read func() expr) expr {
+// parseNested calls parse for a recursive construct and enforces MaxDepth.
+func (p *parser) parseNested(parse func() expr) expr {
 	p.depth++
 	defer func() { p.depth-- }()
 	if p.depth > MaxDepth {
-		p.fail(p.token.at, "more than %d levels are nested", MaxDepth)
+		p.fail(p.token.offset, "more than %d levels are nested", MaxDepth)
 	}
-	return read()
+	return parse()
 }
 
-func (p *parser) or() expr {
-	at := p.token.at
-	e := p.and()
-	if !p.is("OR") {
+func (p *parser) parseOr() expr {
+	offset := p.token.offset
+	e := p.parseAnd()
+	if !p.isNext("OR") {
 		return e
 	}
-	terms := or{p.condition(at, e)}
+	terms := orExpr{p.requireCondition(offset, e)}
 	for p.accept("OR") {
-		at = p.token.at
-		terms = append(terms, p.condition(at, p.and()))
+		offset = p.token.offset
+		terms = append(terms, p.requireCondition(offset, p.parseAnd()))
 	}
 	return terms
 }
 
-func (p *parser) and() expr {
-	at := p.token.at
-	e := p.not()
-	if !p.is("AND") {
+func (p *parser) parseAnd() expr {
+	offset := p.token.offset
+	e := p.parseNot()
+	if !p.isNext("AND") {
 		return e
 	}
-	terms := and{p.condition(at, e)}
+	terms := andExpr{p.requireCondition(offset, e)}
 	for p.accept("AND") {
-		at = p.token.at
-		terms = append(terms, p.condition(at, p.not()))
+		offset = p.token.offset
+		terms = append(terms, p.requireCondition(offset, p.parseNot()))
 	}
 	return terms
 }
 
-// not reads NOT, which is about the comparison behind it, as in SQL.
-func (p *parser) not() expr {
+// parseNot parses a predicate with optional leading NOTs. As in SQL, NOT applies to the whole comparison that follows.
+func (p *parser) parseNot() expr {
 	if !p.accept("NOT") {
-		return p.predicate()
+		return p.parsePredicate()
 	}
-	at := p.token.at
-	return &not{p.condition(at, p.nested(p.not))}
+	offset := p.token.offset
+	return &notExpr{p.requireCondition(offset, p.parseNested(p.parseNot))}
 }
 
-// predicate reads a comparison, or a value alone.
-func (p *parser) predicate() expr {
-	at := p.token.at
-	e := p.sum()
+// parsePredicate parses a value and the comparison, IS NULL, BETWEEN, LIKE or IN that may follow it.
+func (p *parser) parsePredicate() expr {
+	offset := p.token.offset
+	e := p.parseSum()
 	t := p.token
 	switch {
-	case t.kind == symbol && (t.text[0] == '=' || t.text[0] == '<' || t.text[0] == '>'):
+	case t.kind == tokenSymbol && (t.text[0] == '=' || t.text[0] == '<' || t.text[0] == '>'):
 		p.advance()
-		return p.comparison(t, e, p.sum())
+		return p.newComparison(t, e, p.parseSum())
 	case p.accept("IS"):
 		negated := p.accept("NOT")
 		p.expect("NULL")
-		return negate(negated, &isNull{e})
+		return negateIf(negated, &isNullExpr{e})
 	}
 	negated := p.accept("NOT")
 	switch {
 	case p.accept("BETWEEN"):
-		b := &between{of: p.number(at, e)}
-		at = p.token.at
-		b.low = p.number(at, p.sum())
+		b := &betweenExpr{operand: p.requireNumber(offset, e)}
+		offset = p.token.offset
+		b.low = p.requireNumber(offset, p.parseSum())
 		p.expect("AND")
-		at = p.token.at
-		b.high = p.number(at, p.sum())
-		return negate(negated, b)
+		offset = p.token.offset
+		b.high = p.requireNumber(offset, p.parseSum())
+		return negateIf(negated, b)
 	case p.accept("LIKE"):
-		return negate(negated, p.like(t.at, e))
+		return negateIf(negated, p.parseLike(t.offset, e))
 	case p.accept("IN"):
-		return negate(negated, p.in(t.at, e))
+		return negateIf(negated, p.parseIn(t.offset, e))
 	case negated:
-		p.fail(p.token.at, "BETWEEN, LIKE or IN is expected, not %s", p.token)
+		p.fail(p.token.offset, "BETWEEN, LIKE or IN is expected, not %s", p.token)
 	}
 	return e
 }

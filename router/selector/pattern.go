@@ -2,29 +2,30 @@ package selector
 
 import "unicode/utf8"
 
-// maxPattern is the most octets of a pattern of LIKE, % not counted.
-const maxPattern = 255
+// maxPatternLength is the maximum length of a LIKE pattern in bytes, not counting % wildcards.
+const maxPatternLength = 255
 
-// set is a set of numbers up to maxPattern.
-type set [maxPattern/64 + 1]uint64
+// stateSet is a bit set of the states 0 to maxPatternLength.
+type stateSet [maxPatternLength/64 + 1]uint64
 
-func (s *set) add(i int)      { s[i/64] |= 1 << (i % 64) }
-func (s *set) has(i int) bool { return s[i/64]&(1<<(i%64)) != 0 }
+func (s *stateSet) add(i int)      { s[i/64] |= 1 << (i % 64) }
+func (s *stateSet) has(i int) bool { return s[i/64]&(1<<(i%64)) != 0 }
 
-// pattern is what LIKE compares a text with. It is an automaton that is in several states at once (Baeza-Yates and Gonnet,
-// Shift-And): state i means that a beginning of the text fits the first i steps. So every octet of a text is looked at once,
-// whatever the pattern.
-type pattern struct {
-	length int        // steps
-	class  [256]uint8 // of an octet: which of steps
-	steps  []set      // the steps that take an octet; first for those that the pattern does not name
-	one    set        // steps that are _ and take any character
-	all    set        // states with a % behind them, which takes anything
+// likePattern is a compiled LIKE pattern. It is a nondeterministic automaton, simulated with the Shift-And algorithm of
+// Baeza-Yates and Gonnet. Each literal byte and each _ is one step, and state i is active if the input so far matches
+// the first i steps. Matching reads each input byte once, regardless of the pattern.
+type likePattern struct {
+	length          int        // The number of steps.
+	byteClass       [256]uint8 // Maps a byte to its index in stepsByClass.
+	stepsByClass    []stateSet // The steps that match each byte. Index 0 is for bytes not in the pattern.
+	anyCharSteps    stateSet   // The steps for _, which match any character.
+	anyStringStates stateSet   // The states followed by %, which stay active on any byte.
 }
 
-// newPattern reads a pattern. escape takes the meaning from a %, a _ or an escape behind it; 0 is none. false: too long.
-func newPattern(text string, escape rune) (*pattern, bool) {
-	p := &pattern{steps: make([]set, 1)}
+// compileLikePattern compiles a LIKE pattern. The escape character makes a following %, _ or escape character literal,
+// and 0 disables escaping. It returns false if the pattern is too long.
+func compileLikePattern(text string, escape rune) (*likePattern, bool) {
+	p := &likePattern{stepsByClass: make([]stateSet, 1)}
 	for text != "" {
 		c, size := utf8.DecodeRuneInString(text)
 		next, _ := utf8.DecodeRuneInString(text[size:])
@@ -34,61 +35,61 @@ func newPattern(text string, escape rune) (*pattern, bool) {
 			text = text[size:]
 			size = utf8.RuneLen(next)
 		case c == '%':
-			p.all.add(p.length)
+			p.anyStringStates.add(p.length)
 			text = text[1:]
 			continue
 		}
-		if p.length+size > maxPattern {
+		if p.length+size > maxPatternLength {
 			return nil, false
 		}
 		if c == '_' && !escaped {
 			p.length++
-			p.one.add(p.length)
+			p.anyCharSteps.add(p.length)
 		} else {
-			p.octets(text[:size])
+			p.addLiteral(text[:size])
 		}
 		text = text[size:]
 	}
 	return p, true
 }
 
-// octets adds a step for each octet of text.
-func (p *pattern) octets(text string) {
+// addLiteral adds one step for each byte of text.
+func (p *likePattern) addLiteral(text string) {
 	for i := range len(text) {
-		class := &p.class[text[i]]
+		class := &p.byteClass[text[i]]
 		if *class == 0 {
-			*class = uint8(len(p.steps))
-			p.steps = append(p.steps, set{})
+			*class = uint8(len(p.stepsByClass))
+			p.stepsByClass = append(p.stepsByClass, stateSet{})
 		}
 		p.length++
-		p.steps[*class].add(p.length)
+		p.stepsByClass[*class].add(p.length)
 	}
 }
 
-// match says whether all of text fits.
-func (p *pattern) match(text string) bool {
-	states := set{1}
-	words, open := p.length/64+1, p.all.has(p.length)
+// match reports whether the pattern matches the whole of text.
+func (p *likePattern) match(text string) bool {
+	states := stateSet{1}
+	wordCount, endsWithPercent := p.length/64+1, p.anyStringStates.has(p.length)
 	for i := range len(text) {
-		if open && states.has(p.length) {
+		if endsWithPercent && states.has(p.length) {
 			return true
 		}
-		steps := &p.steps[p.class[text[i]]]
-		begins := utf8.RuneStart(text[i])
-		carry, left := uint64(0), uint64(0)
-		for w := range words {
-			take, stay := steps[w], p.all[w]
-			if begins {
-				take |= p.one[w]
+		steps := &p.stepsByClass[p.byteClass[text[i]]]
+		isRuneStart := utf8.RuneStart(text[i])
+		carry, activeStates := uint64(0), uint64(0)
+		for w := range wordCount {
+			advanceMask, stayMask := steps[w], p.anyStringStates[w]
+			if isRuneStart {
+				advanceMask |= p.anyCharSteps[w]
 			} else {
-				stay |= p.one[w] // The rest of the character that a _ has taken.
+				stayMask |= p.anyCharSteps[w] // A _ also consumes the continuation bytes of its character.
 			}
 			old := states[w]
-			states[w] = (old<<1|carry)&take | old&stay
+			states[w] = (old<<1|carry)&advanceMask | old&stayMask
 			carry = old >> 63
-			left |= states[w]
+			activeStates |= states[w]
 		}
-		if left == 0 {
+		if activeStates == 0 {
 			return false
 		}
 	}

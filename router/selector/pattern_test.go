@@ -8,21 +8,21 @@ import (
 	"unicode/utf8"
 )
 
-// like says what LIKE does, by way of a regular expression.
-func like(pattern, text string) bool {
-	var e strings.Builder
-	e.WriteString("(?s)^")
+// referenceLike implements LIKE with a regular expression.
+func referenceLike(pattern, text string) bool {
+	var expression strings.Builder
+	expression.WriteString("(?s)^")
 	for _, r := range pattern {
 		switch r {
 		case '%':
-			e.WriteString(".*")
+			expression.WriteString(".*")
 		case '_':
-			e.WriteString(".")
+			expression.WriteString(".")
 		default:
-			e.WriteString(regexp.QuoteMeta(string(r)))
+			expression.WriteString(regexp.QuoteMeta(string(r)))
 		}
 	}
-	return regexp.MustCompile(e.String() + "$").MatchString(text)
+	return regexp.MustCompile(expression.String() + "$").MatchString(text)
 }
 
 func FuzzLike(f *testing.F) {
@@ -34,24 +34,25 @@ func FuzzLike(f *testing.F) {
 		if len(pattern) > 255 || len(text) > 1000 || !utf8.ValidString(pattern) || !utf8.ValidString(text) {
 			return
 		}
-		s := parse(t, "a LIKE '"+strings.ReplaceAll(pattern, "'", "''")+"'")
-		if got, want := s.Match(headers{"a": text}), like(pattern, text); got != want {
+		s := mustParse(t, "a LIKE '"+strings.ReplaceAll(pattern, "'", "''")+"'")
+		if got, want := s.Match(headers{"a": text}), referenceLike(pattern, text); got != want {
 			t.Errorf("%q LIKE %q: got %v, want %v", text, pattern, got, want)
 		}
 	})
 }
 
-// The time of LIKE is that of reading the text, whatever the pattern: a search that goes back would take hours here.
-func TestLikeDoesNotGoBack(t *testing.T) {
-	s := parse(t, "a LIKE '"+strings.Repeat("%a_", 80)+"%b'")
-	text := headers{"a": strings.Repeat("a", 32<<10)}
-	began := time.Now()
+// TestLikeDoesNotBacktrack checks that LIKE takes time linear in the input. A backtracking implementation would need
+// hours for this pattern.
+func TestLikeDoesNotBacktrack(t *testing.T) {
+	s := mustParse(t, "a LIKE '"+strings.Repeat("%a_", 80)+"%b'")
+	msg := headers{"a": strings.Repeat("a", 32<<10)}
+	start := time.Now()
 	for range 10 {
-		if s.Match(text) {
+		if s.Match(msg) {
 			t.Fatal("got a match")
 		}
 	}
-	if took := time.Since(began); took > 2*time.Second {
-		t.Errorf("10 texts of 32 KiB: got %v, want some ms", took)
+	if elapsed := time.Since(start); elapsed > 2*time.Second {
+		t.Errorf("10 texts of 32 KiB: got %v, want a few milliseconds", elapsed)
 	}
 }

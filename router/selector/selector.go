@@ -7,64 +7,65 @@ import (
 )
 
 const (
-	// MaxLength is the most octets that a selector may have.
+	// MaxLength is the maximum length of a selector in bytes.
 	MaxLength = 8192
-	// MaxDepth is how deep parentheses, NOTs and signs may be nested.
+	// MaxDepth is the maximum nesting depth of parentheses, NOT operators and signs.
 	MaxDepth = 64
 )
 
-// Message is what a selector asks.
+// Message gives a selector access to the headers of a message.
 type Message interface {
-	// Header returns the value of a STOMP header; false: the message has none of that name.
+	// Header returns the value of a STOMP header and reports whether the message has that header.
 	Header(name string) (string, bool)
 }
 
-// Selector is a condition that messages meet or not. It never changes and is safe for concurrent use.
+// Selector is a parsed message selector. It is immutable and safe for concurrent use.
 type Selector struct {
 	text string
 	root expr
 }
 
-// SyntaxError says what is wrong with a selector.
+// SyntaxError describes an invalid selector.
 type SyntaxError struct {
-	// At is the place: the number of a character, counted from 1.
-	At int
-	// Reason says what is wrong there.
+	// Position is the location of the error, counted in characters from 1.
+	Position int
+	// Reason describes the error.
 	Reason string
 }
 
-// Error returns place and reason.
-func (e *SyntaxError) Error() string { return fmt.Sprintf("character %d, %s", e.At, e.Reason) }
+// Error returns the position and the reason.
+func (e *SyntaxError) Error() string { return fmt.Sprintf("character %d, %s", e.Position, e.Reason) }
 
-// Parse reads a selector. Any error is a *SyntaxError. A selector without anything but blanks is none: it returns nil.
+// Parse parses a selector. Any error is a *[SyntaxError]. If text is empty or only whitespace, Parse returns a nil
+// Selector, which matches all messages.
 func Parse(text string) (*Selector, error) {
-	if strings.TrimLeft(text, blanks) == "" {
+	if strings.TrimLeft(text, whitespace) == "" {
 		return nil, nil
 	}
 	if !utf8.ValidString(text) {
-		return nil, &SyntaxError{At: utf8.RuneCountInString(text[:strings.IndexRune(text, utf8.RuneError)]) + 1, Reason: "this is not UTF-8"}
+		return nil, &SyntaxError{Position: utf8.RuneCountInString(text[:strings.IndexRune(text, utf8.RuneError)]) + 1, Reason: "this is not UTF-8"}
 	}
 	if len(text) > MaxLength {
-		return nil, &SyntaxError{At: utf8.RuneCountInString(text[:MaxLength]) + 1, Reason: fmt.Sprintf("a selector ends after %d octets", MaxLength)}
+		return nil, &SyntaxError{Position: utf8.RuneCountInString(text[:MaxLength]) + 1, Reason: fmt.Sprintf("a selector ends after %d octets", MaxLength)}
 	}
 	p := &parser{lexer: lexer{text: text}}
-	root, err := p.selector()
+	root, err := p.parseSelector()
 	if err != nil {
 		return nil, err
 	}
 	return &Selector{text: text, root: root}, nil
 }
 
-// Match says whether a message meets the condition. A nil Selector wants all.
+// Match reports whether m satisfies the selector. A nil Selector matches all messages.
 func (s *Selector) Match(m Message) bool {
 	if s == nil {
 		return true
 	}
 	v := s.root.eval(m)
-	return v.holds() == isTrue
+	return v.asTruth() == truthTrue
 }
 
-// String returns what was parsed.
+// String returns the source text of the selector.
 func (s *Selector) String() string {
 	if s == nil {
 		return ""

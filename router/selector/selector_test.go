@@ -11,7 +11,7 @@ import (
 	"github.com/natstomp/natstomp/router/selector"
 )
 
-// headers is a message.
+// headers implements selector.Message with a map.
 type headers map[string]string
 
 func (h headers) Header(name string) (string, bool) {
@@ -19,8 +19,8 @@ func (h headers) Header(name string) (string, bool) {
 	return v, ok
 }
 
-// message reads name:value, name:value.
-func message(text string) headers {
+// parseHeaders parses a list of the form "name:value, name:value".
+func parseHeaders(text string) headers {
 	m := make(headers)
 	for field := range strings.SplitSeq(text, ", ") {
 		if name, value, ok := strings.Cut(field, ":"); ok {
@@ -30,7 +30,7 @@ func message(text string) headers {
 	return m
 }
 
-func parse(t testing.TB, text string) *selector.Selector {
+func mustParse(t testing.TB, text string) *selector.Selector {
 	t.Helper()
 	s, err := selector.Parse(text)
 	if err != nil {
@@ -39,20 +39,21 @@ func parse(t testing.TB, text string) *selector.Selector {
 	return s
 }
 
-// verdict is T, F, U or E, as testdata/cases.txt has them.
-func verdict(t *testing.T, text string, m selector.Message) string {
+// evaluate returns the result of a selector in the notation of testdata/cases.txt: T (true), F (false), U (unknown) or
+// E (syntax error).
+func evaluate(t *testing.T, text string, m selector.Message) string {
 	t.Helper()
 	s, err := selector.Parse(text)
 	if err != nil {
 		return "E"
 	}
-	matches, opposite := s.Match(m), parse(t, "NOT ("+text+")").Match(m)
+	matches, negationMatches := s.Match(m), mustParse(t, "NOT ("+text+")").Match(m)
 	switch {
-	case matches && opposite:
+	case matches && negationMatches:
 		return "T and F"
 	case matches:
 		return "T"
-	case opposite:
+	case negationMatches:
 		return "F"
 	}
 	return "U"
@@ -71,18 +72,18 @@ func TestCases(t *testing.T) {
 			continue
 		}
 		cases++
-		text, sent, _ := strings.Cut(line[4:], " | ")
-		if got := verdict(t, strings.TrimPrefix(text, " "), message(sent)); got != line[:1] {
+		text, headerList, _ := strings.Cut(line[4:], " | ")
+		if got := evaluate(t, strings.TrimPrefix(text, " "), parseHeaders(headerList)); got != line[:1] {
 			t.Errorf("%s: got %s", line, got)
 		}
 	}
 	if cases < 300 {
-		t.Errorf("got %d cases, want all", cases)
+		t.Errorf("got %d cases, want at least 300", cases)
 	}
 }
 
-// TestPage holds docs/selectors.md to its examples.
-func TestPage(t *testing.T) {
+// TestDocExamples checks the examples in docs/selectors.md.
+func TestDocExamples(t *testing.T) {
 	page, err := os.ReadFile("../../docs/selectors.md")
 	if err != nil {
 		t.Fatal(err)
@@ -92,20 +93,20 @@ func TestPage(t *testing.T) {
 		t.Errorf("got %d examples", len(rows))
 	}
 	for _, row := range rows {
-		if got := parse(t, row[1]).Match(message(row[2])); got != (row[3] == "yes") {
+		if got := mustParse(t, row[1]).Match(parseHeaders(row[2])); got != (row[3] == "yes") {
 			t.Errorf("%s: got %v", row[0], got)
 		}
 	}
 }
 
 func TestPrefixes(t *testing.T) {
-	m := message("content-type:text/plain, n:5")
+	m := parseHeaders("content-type:text/plain, n:5")
 	for _, text := range []string{
 		"hyphenated_props:content-type = 'text/plain'",
 		" convert_string_expressions: hyphenated_props:content-type LIKE 'text/%' AND n > 4",
 		"hyphenated_props:n - 4 = 1",
 	} {
-		if !parse(t, text).Match(m) {
+		if !mustParse(t, text).Match(m) {
 			t.Errorf("%s: got no match", text)
 		}
 	}
@@ -113,9 +114,9 @@ func TestPrefixes(t *testing.T) {
 
 func TestNoSelector(t *testing.T) {
 	for _, text := range []string{"", " ", "\t\r\n "} {
-		s := parse(t, text)
+		s := mustParse(t, text)
 		if s != nil || !s.Match(headers{}) || s.String() != "" {
-			t.Errorf("%q: got %v, want none, which wants all", text, s)
+			t.Errorf("%q: got %v, want a nil selector that matches all messages", text, s)
 		}
 	}
 }
@@ -145,23 +146,23 @@ func TestSyntaxErrors(t *testing.T) {
 		{"a + 1", "character 1, a condition is expected, not a value alone"},
 	} {
 		_, err := selector.Parse(c.text)
-		var syntax *selector.SyntaxError
-		if !errors.As(err, &syntax) || err.Error() != c.want {
+		var syntaxErr *selector.SyntaxError
+		if !errors.As(err, &syntaxErr) || err.Error() != c.want {
 			t.Errorf("%s: got %v, want %s", c.text, err, c.want)
 		}
 	}
 }
 
-func TestBounds(t *testing.T) {
+func TestLimits(t *testing.T) {
 	nested := func(n int) string { return strings.Repeat("(", n) + "a" + strings.Repeat(")", n) }
-	long := func(n int) string { return "a = '" + strings.Repeat("x", n-6) + "'" }
+	selectorOfLength := func(n int) string { return "a = '" + strings.Repeat("x", n-6) + "'" }
 	for _, c := range []struct {
 		name, text string
 		ok         bool
 	}{
-		{"as long as may be", long(selector.MaxLength), true},
-		{"too long", long(selector.MaxLength + 1), false},
-		{"as deep as may be", nested(selector.MaxDepth), true},
+		{"maximum length", selectorOfLength(selector.MaxLength), true},
+		{"too long", selectorOfLength(selector.MaxLength + 1), false},
+		{"maximum depth", nested(selector.MaxDepth), true},
 		{"too deep", nested(selector.MaxDepth + 1), false},
 		{"only parentheses", strings.Repeat("(", selector.MaxLength), false},
 		{"only NOT", strings.Repeat("NOT ", selector.MaxLength/4), false},
@@ -176,10 +177,10 @@ func TestBounds(t *testing.T) {
 			t.Errorf("%s: got %v", c.name, err)
 		}
 		if err == nil {
-			s.Match(message("a:1"))
+			s.Match(parseHeaders("a:1"))
 		}
 	}
-	if s := parse(t, "a"+strings.Repeat("+a", 4000)+"=4001"); !s.Match(message("a:1")) {
+	if s := mustParse(t, "a"+strings.Repeat("+a", 4000)+"=4001"); !s.Match(parseHeaders("a:1")) {
 		t.Error("many summands: got no match")
 	}
 }

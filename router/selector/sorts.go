@@ -2,69 +2,70 @@ package selector
 
 import "strings"
 
-// sortOf is what an expression always is. noValue: a header, which takes the meaning that is wanted.
-func sortOf(e expr) sort {
+// staticType returns the type that e is known to have at parse time. For a header it returns typeNull, because a header
+// is converted to the type that its context requires.
+func staticType(e expr) valueType {
 	switch e := e.(type) {
-	case *header:
-		return noValue
-	case *constant:
-		return e.value.sort
-	case deliveryMode:
-		return aText
-	case *arithmetic, *negative:
-		return aFraction
+	case *headerExpr:
+		return typeNull
+	case *literalExpr:
+		return e.value.typ
+	case deliveryModeExpr:
+		return typeString
+	case *arithmeticExpr, *unaryMinusExpr:
+		return typeFloat
 	}
-	return aTruth
+	return typeBool
 }
 
-// condition returns e, which begins at an octet, if it can be true.
-func (p *parser) condition(at int, e expr) expr {
-	if s := sortOf(e); s != noValue && s != aTruth {
-		p.fail(at, "a condition is expected, not a value alone")
-	}
-	return e
-}
-
-// number returns e if it can be a number.
-func (p *parser) number(at int, e expr) expr {
-	if s := sortOf(e); s == aText || s == aTruth {
-		p.fail(at, "a number is expected")
+// requireCondition returns e, and records an error at offset if e cannot be a boolean.
+func (p *parser) requireCondition(offset int, e expr) expr {
+	if typ := staticType(e); typ != typeNull && typ != typeBool {
+		p.fail(offset, "a condition is expected, not a value alone")
 	}
 	return e
 }
 
-// comparison refuses what can never be compared.
-func (p *parser) comparison(operator token, left, right expr) expr {
-	l, r := sortOf(left), sortOf(right)
-	equality := operator.text == "=" || operator.text == "<>"
+// requireNumber returns e, and records an error at offset if e cannot be a number.
+func (p *parser) requireNumber(offset int, e expr) expr {
+	if typ := staticType(e); typ == typeString || typ == typeBool {
+		p.fail(offset, "a number is expected")
+	}
+	return e
+}
+
+// newComparison returns a comparison, and records an error if the operands can never be compared with operator.
+func (p *parser) newComparison(operator token, left, right expr) expr {
+	leftType, rightType := staticType(left), staticType(right)
+	isEquality := operator.text == "=" || operator.text == "<>"
 	switch {
-	case !equality && (l == aText || r == aText || l == aTruth || r == aTruth):
-		p.fail(operator.at, "%s is for numbers, anything else has = and <>", operator.text)
-	case (l == aTruth) != (r == aTruth) && l != noValue && r != noValue:
-		p.fail(operator.at, "TRUE and FALSE are compared with headers and conditions only")
-	case isNumber(l) && noNumber(right), isNumber(r) && noNumber(left):
-		p.fail(operator.at, "a number is compared with a text that is none (for names with a hyphen begin with %s)",
+	case !isEquality && (leftType == typeString || rightType == typeString || leftType == typeBool || rightType == typeBool):
+		p.fail(operator.offset, "%s is for numbers, anything else has = and <>", operator.text)
+	case (leftType == typeBool) != (rightType == typeBool) && leftType != typeNull && rightType != typeNull:
+		p.fail(operator.offset, "TRUE and FALSE are compared with headers and conditions only")
+	case isNumber(leftType) && isNonNumericString(right), isNumber(rightType) && isNonNumericString(left):
+		p.fail(operator.offset, "a number is compared with a text that is none (for names with a hyphen begin with %s)",
 			strings.TrimSuffix(hyphenPrefix, ":"))
 	}
-	return &comparison{operator: operator.text, left: left, right: right}
+	return &comparisonExpr{operator: operator.text, left: left, right: right}
 }
 
-func isNumber(s sort) bool { return s == aWhole || s == aFraction }
+func isNumber(typ valueType) bool { return typ == typeInt || typ == typeFloat }
 
-// noNumber says whether e is a text that spells no number.
-func noNumber(e expr) bool {
-	c, ok := e.(*constant)
-	if !ok || c.value.sort != aText {
+// isNonNumericString reports whether e is a string literal that cannot be parsed as a number.
+func isNonNumericString(e expr) bool {
+	c, ok := e.(*literalExpr)
+	if !ok || c.value.typ != typeString {
 		return false
 	}
-	_, ok = spelled(c.value.text)
+	_, ok = parseNumber(c.value.text)
 	return !ok
 }
 
-// negate puts NOT before a condition.
-func negate(negated bool, e expr) expr {
+// negateIf wraps e in NOT if negated is true.
+func negateIf(negated bool, e expr) expr {
 	if negated {
-		return &not{e}
+		return &notExpr{e}
 	}
 	return e
 }

@@ -6,146 +6,148 @@ import (
 	"strings"
 )
 
-// truth is false, unknown or true, in this order: AND is the least of its terms, OR the greatest, NOT changes the sign.
+// truth is a value of three-valued logic, ordered false < unknown < true. AND is thus the minimum of its terms, OR is
+// the maximum, and NOT flips the sign.
 type truth int8
 
 const (
-	isFalse truth = iota - 1
-	isUnknown
-	isTrue
+	truthFalse truth = iota - 1
+	truthUnknown
+	truthTrue
 )
 
-func truthIf(b bool) truth {
+func truthFromBool(b bool) truth {
 	if b {
-		return isTrue
+		return truthTrue
 	}
-	return isFalse
+	return truthFalse
 }
 
-// sort is what a value is.
-type sort uint8
+// valueType is the type of a value.
+type valueType uint8
 
 const (
-	noValue   sort = iota // what a message lacks, and what follows from that
-	aText                 // every header is one
-	aWhole                // exact number
-	aFraction             // approximate number
-	aTruth
+	typeNull   valueType = iota // A missing header, or an unknown result.
+	typeString                  // All header values are strings.
+	typeInt
+	typeFloat
+	typeBool
 )
 
-// value is the result of an expression.
+// value is the result of an expression. typ selects the field that holds the data. The zero value is NULL.
 type value struct {
-	sort     sort
+	typ      valueType
 	truth    truth
 	text     string
-	whole    int64
-	fraction float64
+	intVal   int64
+	floatVal float64
 }
 
-func textValue(s string) value      { return value{sort: aText, text: s} }
-func wholeValue(n int64) value      { return value{sort: aWhole, whole: n} }
-func fractionValue(f float64) value { return value{sort: aFraction, fraction: f} }
+func stringValue(s string) value { return value{typ: typeString, text: s} }
+func intValue(n int64) value     { return value{typ: typeInt, intVal: n} }
+func floatValue(f float64) value { return value{typ: typeFloat, floatVal: f} }
 
 func truthValue(t truth) value {
-	if t == isUnknown {
+	if t == truthUnknown {
 		return value{}
 	}
-	return value{sort: aTruth, truth: t}
+	return value{typ: typeBool, truth: t}
 }
 
-// holds is the value as the answer to a question. A text says true or does not.
-func (v *value) holds() truth {
-	switch v.sort {
-	case aTruth:
+// asTruth converts the value to a truth. A string is true if it equals "true" in any case, and false otherwise.
+func (v *value) asTruth() truth {
+	switch v.typ {
+	case typeBool:
 		return v.truth
-	case aText:
-		return truthIf(strings.EqualFold(v.text, "true"))
+	case typeString:
+		return truthFromBool(strings.EqualFold(v.text, "true"))
 	}
-	return isUnknown
+	return truthUnknown
 }
 
-// number is the value as a number. false: it is none.
-func (v *value) number() (value, bool) {
-	if v.sort == aText {
-		return spelled(v.text)
+// asNumber converts the value to a number and reports whether that is possible.
+func (v *value) asNumber() (value, bool) {
+	if v.typ == typeString {
+		return parseNumber(v.text)
 	}
-	return *v, v.sort == aWhole || v.sort == aFraction
+	return *v, v.typ == typeInt || v.typ == typeFloat
 }
 
-func (v *value) float() float64 {
-	if v.sort == aWhole {
-		return float64(v.whole)
+func (v *value) asFloat() float64 {
+	if v.typ == typeInt {
+		return float64(v.intVal)
 	}
-	return v.fraction
+	return v.floatVal
 }
 
-// same says whether two values that are there are equal.
-func same(l, r *value) bool {
+// valuesEqual reports whether two non-NULL values are equal.
+func valuesEqual(l, r *value) bool {
 	switch {
-	case l.sort == aTruth || r.sort == aTruth:
-		return l.holds() == r.holds()
-	case l.sort == aText && r.sort == aText:
+	case l.typ == typeBool || r.typ == typeBool:
+		return l.asTruth() == r.asTruth()
+	case l.typ == typeString && r.typ == typeString:
 		return l.text == r.text
 	}
-	n, ok := order(l, r)
+	n, ok := compareValues(l, r)
 	return ok && n == 0
 }
 
-// order compares two values that are there by size: as numbers, or as texts where they are nothing else.
-func order(l, r *value) (n int, ok bool) {
-	x, isNumber := l.number()
-	y, both := r.number()
+// compareValues compares two non-NULL values, as numbers if possible and otherwise as strings. n is -1, 0 or +1. ok is
+// false if the values cannot be compared.
+func compareValues(l, r *value) (n int, ok bool) {
+	x, leftOK := l.asNumber()
+	y, rightOK := r.asNumber()
 	switch {
-	case isNumber && both && x.sort == aWhole && y.sort == aWhole:
-		return cmp.Compare(x.whole, y.whole), true
-	case isNumber && both:
-		return cmp.Compare(x.float(), y.float()), true
+	case leftOK && rightOK && x.typ == typeInt && y.typ == typeInt:
+		return cmp.Compare(x.intVal, y.intVal), true
+	case leftOK && rightOK:
+		return cmp.Compare(x.asFloat(), y.asFloat()), true
 	}
-	return strings.Compare(l.text, r.text), l.sort == aText && r.sort == aText
+	return strings.Compare(l.text, r.text), l.typ == typeString && r.typ == typeString
 }
 
-// spelled is the decimal number that a text spells. Blanks around it do not count.
-func spelled(s string) (value, bool) {
-	s = strings.Trim(s, blanks)
-	isWhole, ok := decimal(s)
+// parseNumber parses s as a decimal number, ignoring surrounding whitespace.
+func parseNumber(s string) (value, bool) {
+	s = strings.Trim(s, whitespace)
+	isInteger, ok := classifyDecimal(s)
 	if !ok {
 		return value{}, false
 	}
-	if isWhole {
+	if isInteger {
 		if n, err := strconv.ParseInt(s, 10, 64); err == nil {
-			return wholeValue(n), true
+			return intValue(n), true
 		}
 	}
-	f, _ := strconv.ParseFloat(s, 64) // Out of range: infinite.
-	return fractionValue(f), true
+	f, _ := strconv.ParseFloat(s, 64) // An out-of-range value becomes infinity.
+	return floatValue(f), true
 }
 
-// decimal says whether s is a decimal number, and whether it is a whole one. The functions of strconv take more than that,
-// and allocate for what they do not take.
-func decimal(s string) (isWhole, ok bool) {
-	n, rest := digits(unsigned(s))
-	isWhole = rest == ""
-	if !isWhole && rest[0] == '.' {
+// classifyDecimal reports whether s is a decimal number (ok) and whether it is an integer. The strconv functions are
+// unsuitable for this check, because they accept other formats too and allocate an error for invalid input.
+func classifyDecimal(s string) (isInteger, ok bool) {
+	n, rest := skipDigits(trimSign(s))
+	isInteger = rest == ""
+	if !isInteger && rest[0] == '.' {
 		m := 0
-		m, rest = digits(rest[1:])
+		m, rest = skipDigits(rest[1:])
 		n += m
 	}
 	if n > 0 && rest != "" && rest[0]|0x20 == 'e' {
-		n, rest = digits(unsigned(rest[1:]))
+		n, rest = skipDigits(trimSign(rest[1:]))
 	}
-	return isWhole, n > 0 && rest == ""
+	return isInteger, n > 0 && rest == ""
 }
 
-func unsigned(s string) string {
+func trimSign(s string) string {
 	if s != "" && (s[0] == '+' || s[0] == '-') {
 		return s[1:]
 	}
 	return s
 }
 
-// digits counts the digits that s begins with.
-func digits(s string) (n int, rest string) {
-	for n < len(s) && digit(s[n]) {
+// skipDigits returns the number of leading digits in s, and the rest of s.
+func skipDigits(s string) (n int, rest string) {
+	for n < len(s) && isDigit(s[n]) {
 		n++
 	}
 	return n, s[n:]

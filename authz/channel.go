@@ -45,10 +45,12 @@ func matchChannel(pattern, channel, identity string, overlap bool) bool {
 			return overlap // The channel overlaps with the rest of the pattern, but also matches longer channels.
 		case patternToken == "*":
 		case patternToken == identityPlaceholder && !isToken(identity):
+			// The identity cannot be substituted, so an allow rule matches no token here and a deny rule matches all.
 			if !overlap {
 				return false
-			} // The identity cannot be substituted, so a deny rule matches any token here.
-		case patternToken == identityPlaceholder && channelToken == identity, patternToken != identityPlaceholder && channelToken == patternToken:
+			}
+		case patternToken == identityPlaceholder && channelToken == identity,
+			patternToken != identityPlaceholder && channelToken == patternToken:
 		case channelToken != "*" || !overlap:
 			return false
 		}

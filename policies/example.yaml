@@ -1,7 +1,7 @@
-# What example.csv has to say. A line is an action, a resource and a channel.
+# Tests for example.csv. Each request consists of an action, a resource and a channel.
 policy: example.csv
 tests:
-  - name: anna of sales
+  - name: anna from sales
     identity: anna
     allow:
       - read events news.sport
@@ -22,13 +22,13 @@ tests:
       - read events user.bert.status
       - read events user.*.status
       - read events store.berlin.audit
-      - read events store.>                  # More than sales and alarm.
+      - read events store.>                  # Matches more than sales and alarm.
       - read events_store orders.internal.margins
-      - read events_store orders.>           # A denial lies in it.
+      - read events_store orders.>           # Overlaps a deny rule.
       - write queues orders.new
       - write commands store.berlin
 
-  - name: bert of support, by the claim of his token
+  - name: bert, with the role support from the token
     identity: bert
     roles: [support]
     allow: [write commands store.berlin, read events store.*.alarm, write queues inbox.anna]
@@ -63,11 +63,11 @@ tests:
     allow: [write events news.sport.today]
     deny: [write events news]
 
-  - name: mallory, whatever his roles are
+  - name: mallory is denied regardless of roles
     identity: mallory
     roles: [sales, support, press]
     deny: [read events news.sport, write events news.sport, read queues inbox.mallory, write queues inbox.anna]
 
-  - name: nobody is a role
+  - name: a role name is not a valid identity
     identity: role:sales
     refused: true

@@ -1,94 +1,94 @@
 import { Stomp } from "/page/stomp.js";
 
 const $ = (id) => document.getElementById(id);
-const make = (tag, properties) => Object.assign(document.createElement(tag), properties);
+const createElement = (tag, properties) => Object.assign(document.createElement(tag), properties);
 
-const kept = 200; // Messages that a talk shows.
-const talks = new Map(); // By the name of a room, "#lobby", or a person, "@ann".
-let stomp, me, shown;
+const maxMessages = 200; // Per conversation.
+const conversations = new Map(); // Keyed by room ("#lobby") or user ("@ann").
+let stomp, userName, selected;
 
 $("login").onsubmit = (event) => {
   event.preventDefault();
-  me = $("name").value.trim();
-  stomp = new Stomp({ login: me }, { CONNECTED: enter, MESSAGE: receive, ERROR: leave, closed: () => document.body.classList.add("offline") });
+  userName = $("name").value.trim();
+  stomp = new Stomp({ login: userName }, { CONNECTED: onConnected, MESSAGE: onMessage, ERROR: onError, closed: () => document.body.classList.add("offline") });
 };
 
-function enter() {
+function onConnected() {
   document.body.classList.remove("offline");
   $("login").hidden = true;
   $("chat").hidden = false;
-  $("text").placeholder = `Say something, ${me}`;
+  $("text").placeholder = `Say something, ${userName}`;
   stomp.send("SUBSCRIBE", { id: "people", destination: "/topic/people" });
   stomp.send("SUBSCRIBE", { id: "private", destination: "/user/queue/private" });
-  talk("#lobby");
-  talk("#coffee");
-  for (const name of talks.keys()) if (name[0] === "#") listen(name);
-  show(shown ?? "#lobby");
+  getConversation("#lobby");
+  getConversation("#coffee");
+  for (const name of conversations.keys()) if (name[0] === "#") subscribeToRoom(name);
+  selectConversation(selected ?? "#lobby");
 }
 
-/** Also after a refusal: the text says why. */
-function leave({ message }) {
+/** Returns to the login form and displays the message of the ERROR frame. */
+function onError({ message }) {
   $("fault").textContent = message;
   $("login").hidden = false;
   $("chat").hidden = true;
   $("name").focus();
 }
 
-/** What was said in a room within the last hour comes first, then what is said. */
-function listen(room) {
-  talk(room).list.replaceChildren();
+/** Subscribes to a room. The messages of the last hour arrive first, followed by new messages. */
+function subscribeToRoom(room) {
+  getConversation(room).list.replaceChildren();
   stomp.send("SUBSCRIBE", { id: room, destination: "/topic-store/rooms/" + room.slice(1), "x-start": "age:1h" });
 }
 
-/** A talk is a button beside and a list of messages. */
-function talk(name) {
-  if (!talks.has(name)) {
-    const t = { button: make("button", { textContent: name, onclick: () => show(name) }), list: make("ol", { hidden: true }) };
+/** Returns the sidebar button and message list of a conversation, and creates them if needed. */
+function getConversation(name) {
+  if (!conversations.has(name)) {
+    const t = { button: createElement("button", { textContent: name, onclick: () => selectConversation(name) }), list: createElement("ol", { hidden: true }) };
     $(name[0] === "#" ? "rooms" : "people").append(t.button);
     $("messages").append(t.list);
-    talks.set(name, t);
+    conversations.set(name, t);
   }
-  return talks.get(name);
+  return conversations.get(name);
 }
 
-function show(name) {
-  shown = name;
-  for (const [other, { button, list }] of talks) {
+function selectConversation(name) {
+  selected = name;
+  for (const [other, { button, list }] of conversations) {
     button.ariaCurrent = String(other === name);
     list.hidden = other !== name;
   }
-  delete talk(name).button.dataset.unread;
+  delete getConversation(name).button.dataset.unread;
   $("title").textContent = name;
   $("messages").scrollTop = $("messages").scrollHeight;
   $("text").focus();
 }
 
-function receive(headers, body) {
-  if (headers.subscription === "people") return greet(JSON.parse(body));
+function onMessage(headers, body) {
+  if (headers.subscription === "people") return updatePresence(JSON.parse(body));
   const { from, to, timestamp } = headers;
-  const name = headers.subscription === "private" ? "@" + (from === me ? to : from) : headers.subscription;
-  const { button, list } = talk(name);
+  const name = headers.subscription === "private" ? "@" + (from === userName ? to : from) : headers.subscription;
+  const { button, list } = getConversation(name);
   const time = new Date(Number(timestamp ?? Date.now()));
-  const line = make("li", { className: from === me ? "mine" : "" });
-  line.append(make("b", { textContent: from }), make("time", { textContent: time.toLocaleTimeString([], { timeStyle: "short" }) }), make("div", { className: "text", textContent: body }));
+  const line = createElement("li", { className: from === userName ? "mine" : "" });
+  line.append(createElement("b", { textContent: from }), createElement("time", { textContent: time.toLocaleTimeString([], { timeStyle: "short" }) }), createElement("div", { className: "text", textContent: body }));
   list.append(line);
-  if (list.childElementCount > kept) list.firstChild.remove();
-  if (name === shown) line.scrollIntoView();
+  if (list.childElementCount > maxMessages) list.firstChild.remove();
+  if (name === selected) line.scrollIntoView();
   else button.dataset.unread = Number(button.dataset.unread ?? 0) + 1;
 }
 
-/** Shows who is there; who has left stays if there was a talk. */
-function greet(nodes) {
-  const there = new Set(Object.values(nodes).flat().map((name) => "@" + name));
-  there.delete("@" + me);
-  for (const name of there) talk(name);
-  for (const [name, { button, list }] of talks) {
+/** Updates the user list. An offline user stays in the list if the conversation is open or has messages. */
+function updatePresence(nodes) {
+  const online = new Set(Object.values(nodes).flat().map((name) => "@" + name));
+  online.delete("@" + userName);
+  for (const name of online) getConversation(name);
+  for (const [name, { button, list }] of conversations) {
     if (name[0] === "#") continue;
-    button.classList.toggle("away", !there.has(name));
-    if (there.has(name) || name === shown || list.childElementCount > 0) continue;
+    button.classList.toggle("away", !online.has(name));
+    if (online.has(name) || name === selected || list.childElementCount > 0) continue;
     button.remove();
     list.remove();
-    talks.delete(name);
+    conversations.delete(name);
   }
 }
 
@@ -96,14 +96,14 @@ $("join").onsubmit = (event) => {
   event.preventDefault();
   const name = "#" + $("room").value.trim();
   if (name === "#") return;
-  if (!talks.has(name)) listen(name);
-  show(name);
+  if (!conversations.has(name)) subscribeToRoom(name);
+  selectConversation(name);
   $("room").value = "";
 };
 
 $("say").onsubmit = (event) => {
   event.preventDefault();
   const body = $("text").value;
-  const sent = shown[0] === "#" ? stomp.send("SEND", { destination: "/topic-store/rooms/" + shown.slice(1) }, body) : stomp.send("SEND", { destination: "/topic/private", to: shown.slice(1) }, body);
+  const sent = selected[0] === "#" ? stomp.send("SEND", { destination: "/topic-store/rooms/" + selected.slice(1) }, body) : stomp.send("SEND", { destination: "/topic/private", to: selected.slice(1) }, body);
   if (sent) $("text").value = "";
 };

@@ -1,4 +1,5 @@
-// Command chat is a chat with rooms, private messages and who is there, on as many nodes as you like; docs/embedding.md explains it.
+// Command chat is a chat application with rooms, private messages and a list of online users. It can run on several
+// nodes. docs/embedding.md explains it.
 package main
 
 import (
@@ -24,31 +25,31 @@ import (
 var files embed.FS
 
 var (
-	name = regexp.MustCompile(`^[\pL\pN_-]{1,24}$`)
-	room = regexp.MustCompile(`^/topic-store/rooms/[\pL\pN_-]{1,24}$`)
+	namePattern = regexp.MustCompile(`^[\pL\pN_-]{1,24}$`)
+	roomPattern = regexp.MustCompile(`^/topic-store/rooms/[\pL\pN_-]{1,24}$`)
 )
 
-// chat is a node.
+// chat is one node of the application.
 type chat struct{ *connector.Server }
 
 func main() {
-	web := flag.String("http", "127.0.0.1:8080", "`address` of the page")
-	store := flag.String("store", "./chat-data", "`directory` for what is said in rooms")
-	listen := flag.String("nats", "127.0.0.1:4222", "`address` for other nodes")
-	join := flag.String("join", "", "`URL` of the first node's NATS, for all others")
+	httpAddress := flag.String("http", "127.0.0.1:8080", "`address` of the page")
+	storeDir := flag.String("store", "./chat-data", "`directory` for what is said in rooms")
+	natsAddress := flag.String("nats", "127.0.0.1:4222", "`address` for other nodes")
+	joinURL := flag.String("join", "", "`URL` of the first node's NATS, for all others")
 	flag.Parse()
 	config := connector.DefaultConfig()
-	config.Listeners = connector.Listeners{} // None: the program's own HTTP server has the WebSocket.
-	config.NATS.URL, config.NATS.Embedded.Listen, config.NATS.Embedded.StoreDir = *join, *listen, *store
+	config.Listeners = connector.Listeners{} // No listeners: the application's HTTP server serves the WebSocket.
+	config.NATS.URL, config.NATS.Embedded.Listen, config.NATS.Embedded.StoreDir = *joinURL, *natsAddress, *storeDir
 	config.Limits.Body, config.Limits.FramesPerSecond, config.Limits.ConnectionsPerUser = 4<<10, 50, 1
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, config, *web); err != nil {
+	if err := run(ctx, config, *httpAddress); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(ctx context.Context, config connector.Config, web string) (err error) {
+func run(ctx context.Context, config connector.Config, httpAddress string) (err error) {
 	c := &chat{}
 	config.Hooks = connector.Hooks{Login: c.login, Allow: c.allow, Send: c.send}
 	if c.Server, err = connector.New(config); err != nil {
@@ -61,16 +62,16 @@ func run(ctx context.Context, config connector.Config, web string) (err error) {
 	if address := c.Status().NATS.ClientAddress; address != "" {
 		fmt.Printf("For a second node: go run ./examples/chat -http 127.0.0.1:8081 -join nats://%s\n", address)
 	}
-	go c.tellPeople(ctx)
+	go c.broadcastPresence(ctx)
 	mux := http.NewServeMux()
 	mux.Handle("/", page.Handler(files))
 	mux.Handle("/stomp", c.WebSocket())
-	return page.Serve(ctx, web, mux)
+	return page.Serve(ctx, httpAddress, mux)
 }
 
-// login lets everybody in under a name that nobody has at the moment.
+// login accepts any valid name that is not currently in use.
 func (c *chat) login(ctx context.Context, l *connector.Login) (*connector.User, error) {
-	if !name.MatchString(l.Name) {
+	if !namePattern.MatchString(l.Name) {
 		return nil, connector.Refuse("a name has 1 to 24 letters, digits, - and _")
 	}
 	nodes, err := c.Presence(ctx)
@@ -82,10 +83,10 @@ func (c *chat) login(ctx context.Context, l *connector.Login) (*connector.User, 
 	return &connector.User{Name: l.Name}, err
 }
 
-// allow names all that a page may do.
+// allow permits only the destinations that the web page needs.
 func (c *chat) allow(_ context.Context, _ *connector.Session, a authz.Action, destination string) error {
 	switch {
-	case room.MatchString(destination),
+	case roomPattern.MatchString(destination),
 		a == authz.Read && destination == "/topic/people",
 		a == authz.Read && destination == "/user/queue/private",
 		a == authz.Write && destination == "/topic/private":
@@ -94,14 +95,14 @@ func (c *chat) allow(_ context.Context, _ *connector.Session, a authz.Action, de
 	return connector.Refuse("this chat has no " + destination)
 }
 
-// send says on each message who wrote it, whatever the page says, and hands private ones to both sides.
+// send sets the from header, so that clients cannot forge it, and delivers private messages to sender and recipient.
 func (c *chat) send(ctx context.Context, s *connector.Session, m *connector.Message) error {
 	from, to := s.User().Name, m.Headers["to"]
 	m.Headers = map[string]string{"from": from}
 	if m.Destination != "/topic/private" {
 		return nil
 	}
-	if !name.MatchString(to) || to == from {
+	if !namePattern.MatchString(to) || to == from {
 		return connector.Refuse("nobody to talk to")
 	}
 	m.Headers["to"] = to
@@ -113,11 +114,11 @@ func (c *chat) send(ctx context.Context, s *connector.Session, m *connector.Mess
 	return connector.ErrHandled
 }
 
-// tellPeople tells all pages each second who is there, on whatever node.
-func (c *chat) tellPeople(ctx context.Context) {
+// broadcastPresence publishes the users of all nodes once per second.
+func (c *chat) broadcastPresence(ctx context.Context) {
 	for ctx.Err() == nil {
 		if nodes, err := c.Presence(ctx); err == nil {
-			_ = c.PublishJSON(ctx, "/topic/people", nil, nodes) // The next one comes soon.
+			_ = c.PublishJSON(ctx, "/topic/people", nil, nodes) // On failure, the next iteration tries again.
 		}
 		select {
 		case <-time.After(time.Second):

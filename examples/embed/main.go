@@ -1,4 +1,4 @@
-// Command embed is an HTTP application whose mux serves STOMP over WebSocket; docs/embedding.md explains it.
+// Command embed is an HTTP application that also serves STOMP over WebSocket. docs/embedding.md explains it.
 package main
 
 import (
@@ -18,22 +18,22 @@ import (
 )
 
 func main() {
-	web := flag.String("http", "127.0.0.1:8080", "`address` of the application")
-	tcp := flag.String("stomp", "127.0.0.1:61613", "`address` for STOMP over TCP")
-	store := flag.String("store", "./natstomp-data", "`directory` for stored messages")
+	httpAddress := flag.String("http", "127.0.0.1:8080", "`address` of the application")
+	stompAddress := flag.String("stomp", "127.0.0.1:61613", "`address` for STOMP over TCP")
+	storeDir := flag.String("store", "./natstomp-data", "`directory` for stored messages")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, *web, *tcp, *store); err != nil {
+	if err := run(ctx, *httpAddress, *stompAddress, *storeDir); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(ctx context.Context, web, tcp, store string) (err error) {
+func run(ctx context.Context, httpAddress, stompAddress, storeDir string) (err error) {
 	config := connector.DefaultConfig()
-	config.Listeners.TCP.Address = tcp
+	config.Listeners.TCP.Address = stompAddress
 	config.Listeners.WS.Address, config.Listeners.Admin.Address = "off", "off" // The mux below serves both.
-	config.NATS.Embedded.StoreDir, config.NATS.Embedded.Listen = store, "off"
+	config.NATS.Embedded.StoreDir, config.NATS.Embedded.Listen = storeDir, "off"
 	stomp, err := connector.New(config)
 	if err != nil {
 		return err
@@ -46,7 +46,7 @@ func run(ctx context.Context, web, tcp, store string) (err error) {
 		defer cancel()
 		err = errors.Join(err, stomp.Shutdown(ctx))
 	}()
-	// The application is one more consumer of the queue: nil acknowledges, an error brings the message again.
+	// Consume the queue in the application. Returning nil acks the message, and an error causes a redelivery.
 	_, err = stomp.Subscribe(ctx, "/queue/orders", nil, func(ctx context.Context, m connector.Message) error {
 		return stomp.Publish(ctx, "/topic/orders", nil, append([]byte("accepted: "), m.Body...))
 	})
@@ -58,14 +58,14 @@ func run(ctx context.Context, web, tcp, store string) (err error) {
 	mux.Handle("/ops/", http.StripPrefix("/ops", stomp.Admin()))
 	mux.HandleFunc("POST /orders", func(w http.ResponseWriter, r *http.Request) {
 		order, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
-		if err == nil { // Returns when the order is stored.
+		if err == nil { // Publish returns once the order is stored.
 			err = stomp.Publish(r.Context(), "/queue/orders", map[string]string{"via": "http"}, order)
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})
-	l, err := net.Listen("tcp", web)
+	l, err := net.Listen("tcp", httpAddress)
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-// Command notify is a web application that tells its users of news at once, on all pages that they have open; docs/embedding.md explains it.
+// Command notify is a web application that pushes notifications to all of a user's open pages. See docs/embedding.md.
 package main
 
 import (
@@ -31,28 +31,28 @@ type note struct {
 	Time       time.Time
 }
 
-// app is the application. One in earnest has a database and hashed passwords.
+// app holds the application state. A real application would use a database and hashed passwords.
 type app struct {
 	*connector.Server
 	mu       sync.Mutex
-	sessions map[string]string // The cookies of users who are logged in, by their names.
-	notes    map[string][]note // By names too, the newest first.
+	sessions map[string]string // The session cookie of each logged-in user, by user name.
+	notes    map[string][]note // The notes of each user, newest first.
 }
 
 func main() {
-	web := flag.String("http", "127.0.0.1:8080", "`address` of the application")
+	httpAddress := flag.String("http", "127.0.0.1:8080", "`address` of the application")
 	flag.Parse()
 	config := connector.DefaultConfig()
-	config.Listeners = connector.Listeners{} // None: the program's own HTTP server has the WebSocket.
+	config.Listeners = connector.Listeners{} // No listeners: the application's HTTP server serves the WebSocket.
 	config.NATS.Embedded.Listen, config.NATS.Embedded.Durability = "off", "memory"
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, config, *web); err != nil {
+	if err := run(ctx, config, *httpAddress); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(ctx context.Context, config connector.Config, web string) (err error) {
+func run(ctx context.Context, config connector.Config, httpAddress string) (err error) {
 	a := &app{sessions: map[string]string{}, notes: map[string][]note{"ann": {}, "bob": {}, "eve": {}}}
 	config.Hooks = connector.Hooks{Login: a.connect, Allow: a.allow}
 	if a.Server, err = connector.New(config); err != nil {
@@ -67,13 +67,13 @@ func run(ctx context.Context, config connector.Config, web string) (err error) {
 	mux.Handle("/stomp", a.WebSocket())
 	mux.HandleFunc("POST /login", a.login)
 	mux.HandleFunc("POST /logout", a.logout)
-	mux.HandleFunc("GET /notes", a.show)
-	mux.HandleFunc("POST /notes", a.tell)
-	return page.Serve(ctx, web, mux)
+	mux.HandleFunc("GET /notes", a.listNotes)
+	mux.HandleFunc("POST /notes", a.addNote)
+	return page.Serve(ctx, httpAddress, mux)
 }
 
-// user is who sent a request, by his cookie; empty for nobody.
-func (a *app) user(r *http.Request) string {
+// userName returns the user that the request's session cookie belongs to, or "" if the user is not logged in.
+func (a *app) userName(r *http.Request) string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for name, session := range a.sessions {
@@ -84,9 +84,9 @@ func (a *app) user(r *http.Request) string {
 	return ""
 }
 
-// connect lets in who is logged in: the request for the WebSocket has the application's cookie.
+// connect authenticates a STOMP client by the session cookie of its WebSocket request.
 func (a *app) connect(_ context.Context, l *connector.Login) (*connector.User, error) {
-	if name := a.user(l.Request); name != "" {
+	if name := a.userName(l.Request); name != "" {
 		return &connector.User{Name: name}, nil
 	}
 	return nil, connector.Refuse("log in first")
@@ -109,40 +109,40 @@ func (a *app) login(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, "/", http.StatusSeeOther)
 }
 
-// logout ends all sessions of a user, and with them his connections.
+// logout ends the user's session and closes all of the user's STOMP connections.
 func (a *app) logout(w http.ResponseWriter, r *http.Request) {
-	name := a.user(r)
+	name := a.userName(r)
 	a.mu.Lock()
 	delete(a.sessions, name)
 	a.mu.Unlock()
 	for _, c := range a.Connections() {
 		if c.Login == name {
-			_, _ = a.Disconnect(r.Context(), c.ID, "logged out") // It may have ended.
+			_, _ = a.Disconnect(r.Context(), c.ID, "logged out") // The connection may be closed already.
 		}
 	}
 	http.Redirect(w, r, "/", http.StatusSeeOther)
 }
 
-// show answers with the notes of who asks, and whom he may tell something.
-func (a *app) show(w http.ResponseWriter, r *http.Request) {
-	name := a.user(r)
+// listNotes responds with the current user's notes and the list of possible recipients.
+func (a *app) listNotes(w http.ResponseWriter, r *http.Request) {
+	name := a.userName(r)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	_ = json.NewEncoder(w).Encode(map[string]any{"Name": name, "Users": slices.Sorted(maps.Keys(a.notes)), "Notes": a.notes[name]})
 }
 
-// tell keeps a note for a user, and has his pages fetch it.
-func (a *app) tell(w http.ResponseWriter, r *http.Request) {
-	from, to, text := a.user(r), r.PostFormValue("to"), r.PostFormValue("text")
+// addNote stores a note for a user and notifies that user's open pages, which then fetch it.
+func (a *app) addNote(w http.ResponseWriter, r *http.Request) {
+	from, to, text := a.userName(r), r.PostFormValue("to"), r.PostFormValue("text")
 	a.mu.Lock()
-	known := from != "" && a.notes[to] != nil && len(text) <= 1000
-	if known {
+	isValid := from != "" && a.notes[to] != nil && len(text) <= 1000
+	if isValid {
 		a.notes[to] = append([]note{{from, text, time.Now()}}, a.notes[to][:min(len(a.notes[to]), 99)]...)
 	}
 	a.mu.Unlock()
-	if !known {
+	if !isValid {
 		http.Error(w, "not logged in, or nobody of that name", http.StatusForbidden)
 	} else if _, err := a.PublishToUser(r.Context(), to, "/queue/notes", nil, nil); err != nil {
-		log.Print(err) // The note is kept: the next page that he opens has it.
+		log.Print(err) // The note is stored, so the recipient sees it on the next page load.
 	}
 }

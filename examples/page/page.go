@@ -1,4 +1,7 @@
-// Package page has what the examples share that have pages: a small STOMP client, a look, and an HTTP server.
+// Package page contains the code shared by the examples that have a web page: a small STOMP client, a style sheet and
+// an HTTP server.
+//
+// This package is not a supported API and may change in any release.
 package page
 
 import (
@@ -13,13 +16,14 @@ import (
 )
 
 //go:embed stomp.js style.css icon.svg
-var shared embed.FS
+var sharedFiles embed.FS
 
-// Handler serves the files of an example, and the shared ones below /page/. The pages load nothing from elsewhere, and run no script that stands in them.
+// Handler serves the files of an example, and the shared files under /page/. Its content security policy forbids
+// external resources and inline scripts.
 func Handler(files fs.FS) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", http.FileServerFS(files))
-	mux.Handle("/page/", http.StripPrefix("/page/", http.FileServerFS(shared)))
+	mux.Handle("/page/", http.StripPrefix("/page/", http.FileServerFS(sharedFiles)))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Security-Policy", "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
@@ -27,7 +31,7 @@ func Handler(files fs.FS) http.Handler {
 	})
 }
 
-// Serve serves HTTP at an address, which it prints, until ctx ends. Forms of other sites are refused.
+// Serve prints its listen address and serves HTTP until ctx is done. It rejects cross-origin form submissions.
 func Serve(ctx context.Context, address string, handler http.Handler) error {
 	l, err := net.Listen("tcp", address)
 	if err != nil {

@@ -1,33 +1,33 @@
 /**
- * As much STOMP 1.2 as the pages of the examples need. An application would take a library, such as @stomp/stompjs.
+ * A minimal STOMP 1.2 client for the examples. A real application would use a library such as @stomp/stompjs.
  */
 
 const escapes = { "\\": "\\\\", "\r": "\\r", "\n": "\\n", ":": "\\c" };
-const meanings = { "\\\\": "\\", "\\r": "\r", "\\n": "\n", "\\c": ":" };
+const unescapes = { "\\\\": "\\", "\\r": "\r", "\\n": "\n", "\\c": ":" };
 
 export class Stomp {
   /**
-   * Connects to /stomp on the page's own server, and again when the connection is lost. After an ERROR it stays closed.
-   * login has headers of CONNECT; on has functions for what comes, by the names of its frames: on.MESSAGE(headers, body).
+   * Connects to /stomp on the page's own server, and reconnects if the connection is lost, except after an ERROR.
+   * login holds additional CONNECT headers. handlers maps commands to callbacks, as in handlers.MESSAGE(headers, body).
    */
-  constructor(login, on) {
+  constructor(login, handlers) {
     this.login = login;
-    this.on = on;
+    this.handlers = handlers;
     this.open();
   }
 
   open() {
     this.socket = new WebSocket(location.origin.replace("http", "ws") + "/stomp", "v12.stomp");
-    this.socket.binaryType = "arraybuffer"; // Bodies that are no text.
+    this.socket.binaryType = "arraybuffer"; // For binary bodies.
     this.socket.onopen = () => this.send("CONNECT", { "accept-version": "1.2", host: location.hostname, ...this.login });
     this.socket.onmessage = ({ data }) => this.receive(typeof data === "string" ? data : new TextDecoder().decode(data));
     this.socket.onclose = () => {
-      this.on.closed?.();
-      if (!this.over) setTimeout(() => this.open(), 500 + 1000 * Math.random());
+      this.handlers.closed?.();
+      if (!this.failed) setTimeout(() => this.open(), 500 + 1000 * Math.random());
     };
   }
 
-  /** Sends a frame; false says that there is no connection. */
+  /** Sends a frame. Returns false if the connection is not open. */
   send(command, headers, body = "") {
     if (this.socket.readyState !== WebSocket.OPEN) return false;
     const escape = (text) => (command === "CONNECT" ? text : text.replace(/[\\\r\n:]/g, (c) => escapes[c]));
@@ -41,9 +41,9 @@ export class Stomp {
     const end = frame.indexOf("\n\n");
     if (end < 0) return; // A heart-beat.
     const [command, ...lines] = frame.slice(0, end).split("\n");
-    const unescape = (text) => text.replace(/\\[\\rnc]/g, (c) => meanings[c]);
+    const unescape = (text) => text.replace(/\\[\\rnc]/g, (c) => unescapes[c]);
     const headers = Object.fromEntries(lines.map((line) => line.split(":").map(unescape)));
-    this.over ||= command === "ERROR";
-    this.on[command]?.(headers, frame.slice(end + 2, frame.lastIndexOf("\0")));
+    this.failed ||= command === "ERROR";
+    this.handlers[command]?.(headers, frame.slice(end + 2, frame.lastIndexOf("\0")));
   }
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/fsnotify/fsnotify"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
-
-const patience = 20 * time.Second
 
 const (
 	policyAllowingA = "p, alice, events, a, read, allow\n"
@@ -66,7 +66,7 @@ func (w *watchFixture) stop() {
 			w.t.Errorf("Run: got %v, want nil", err)
 		}
 		w.runResult <- nil // Allow stop to be called again.
-	case <-time.After(patience):
+	case <-time.After(poll.Timeout):
 		w.t.Error("Run did not return")
 	}
 }
@@ -92,7 +92,7 @@ func (w *watchFixture) waitForStatus(description string, isExpected func(authz.S
 			if isExpected(last) {
 				return last
 			}
-		case <-time.After(patience):
+		case <-time.After(poll.Timeout):
 			w.t.Fatalf("timed out with status %+v, want %s", last, description)
 		}
 	}
@@ -123,6 +123,8 @@ func must(t *testing.T, err error) {
 
 // TestFileChanges checks that the watcher detects the common ways of changing a file.
 func TestFileChanges(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "policy.csv")
 	writeFile(t, path, policyAllowingA)
 	w := startWatching(t, path, time.Hour)
@@ -206,6 +208,7 @@ func TestFileDebounce(t *testing.T) {
 // TestFileSymlinks simulates a Kubernetes volume. The file is a symbolic link into a directory that is itself a link,
 // and only the directory link changes.
 func TestFileSymlinks(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	publish := func(name, text string) {
 		must(t, os.Mkdir(filepath.Join(dir, name), 0o700))
@@ -234,6 +237,7 @@ func TestFileSymlinks(t *testing.T) {
 
 // TestFileDirectoryRecreated checks that watching continues after the file's directory is removed and recreated.
 func TestFileDirectoryRecreated(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "conf")
 	must(t, os.Mkdir(dir, 0o700))
 	path := filepath.Join(dir, "policy.csv")
@@ -254,6 +258,8 @@ func TestFileDirectoryRecreated(t *testing.T) {
 // TestFileUnchanged checks that rewriting the same contents, touching the file or changing other files in its directory
 // does not cause a reload.
 func TestFileUnchanged(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "policy.csv")
 	writeFile(t, path, policyAllowingA)
 	w := startWatching(t, path, 50*time.Millisecond)

@@ -218,10 +218,7 @@ func isSubscriptionAllowed(rules []authz.Rule, pattern string) bool {
 // TestOracle compares Allowed with a brute-force implementation for random policies, logins and channels. It also
 // checks that an allowed wildcard subscription cannot receive a message on a denied channel.
 func TestOracle(t *testing.T) {
-	remaining := 100_000
-	if tier.Race || testing.Short() {
-		remaining = 10_000
-	}
+	remaining := tier.Pick(10_000, 10_000, 100_000)
 	r := rand.New(rand.NewPCG(4, 8))
 	a, err := authz.New(authz.Config{})
 	if err != nil {
@@ -304,7 +301,7 @@ func TestMatchesPlainCasbin(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for range 300 {
+			for range tier.Pick(100, 300, 300) {
 				sc := randomScenario(r)
 				if len(sc.rules) == 0 || sc.identity == "" { // Casbin treats the empty name as a real subject.
 					continue

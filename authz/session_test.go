@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/authz"
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/tier"
 )
 
@@ -47,10 +48,7 @@ func TestLoadInvalidatesCache(t *testing.T) {
 
 // TestCacheMemoryIsBounded checks that a session stays below 1 MiB after requests for many long, distinct channels.
 func TestCacheMemoryIsBounded(t *testing.T) {
-	channelCount := 1_000_000
-	if tier.Race || testing.Short() {
-		channelCount = 10_000
-	}
+	channelCount := tier.Pick(10_000, 10_000, 1_000_000)
 	s := newSession(t, newAuthorizer(t, "p, alice, events, x.>, write, allow"), "alice")
 	heapInUse := func() uint64 {
 		var m runtime.MemStats
@@ -73,7 +71,7 @@ func TestCacheMemoryIsBounded(t *testing.T) {
 // TestNoStaleDecisionAfterLoad runs decisions on eight goroutines while the policy changes repeatedly. A call that
 // starts after a Load returns and finishes before the next Load starts must use that Load's policy.
 func TestNoStaleDecisionAfterLoad(t *testing.T) {
-	const toggles = 1000
+	toggles := tier.Pick(100, 1000, 1000)
 	const allowPolicy = "p, role:x, events, >, *, allow\np, role:y, events, >, *, allow\ng, alice, role:x"
 	const denyPolicy = "p, role:x, events, >, *, allow\np, role:y, events, >, *, deny\ng, alice, role:x\ng, alice, role:y"
 	a := newAuthorizer(t, allowPolicy)
@@ -81,7 +79,8 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 	var loadSeq atomic.Int64       // Twice the number of completed loads, plus 1 while a load is in progress.
 	var done atomic.Bool
 	var wg sync.WaitGroup
-	var decisions, checked, stale [8]int
+	var checked atomic.Int64 // The number of decisions that did not overlap with a load.
+	var decisions, stale [8]int
 	for g := range 8 {
 		wg.Go(func() {
 			for i := 0; !done.Load(); i++ {
@@ -89,7 +88,7 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 				got := s.Allowed(authz.Action(1+i%2), "events", fmt.Sprintf("c%d", (i+g)%20))
 				decisions[g]++
 				if before%2 == 0 && loadSeq.Load() == before {
-					checked[g]++
+					checked.Add(1)
 					if got != (before/2%2 == 0) {
 						stale[g]++
 					}
@@ -100,8 +99,10 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 	for i := range int64(toggles) {
 		loadSeq.Store(2*i + 1)
 		mustLoad(t, a, []string{denyPolicy, allowPolicy}[i%2])
+		checkedBefore := checked.Load()
 		loadSeq.Store(2*i + 2)
-		for deadline := time.Now().Add(200 * time.Microsecond); time.Now().Before(deadline); {
+		// Let the goroutines run under this policy for a moment, and until they have checked at least one decision.
+		for deadline := time.Now().Add(200 * time.Microsecond); time.Now().Before(deadline) || checked.Load() == checkedBefore; {
 			runtime.Gosched()
 		}
 	}
@@ -113,10 +114,10 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 		}
 		return n
 	}
-	if sum(stale) != 0 || sum(checked) < toggles {
-		t.Errorf("got %d decisions of an old policy among %d, want 0 among at least %d", sum(stale), sum(checked), toggles)
+	if sum(stale) != 0 || checked.Load() < int64(toggles) {
+		t.Errorf("got %d decisions of an old policy among %d, want 0 among at least %d", sum(stale), checked.Load(), toggles)
 	}
-	t.Logf("%d decisions, %d of them between changes", sum(decisions), sum(checked))
+	t.Logf("%d decisions, %d of them between changes", sum(decisions), checked.Load())
 }
 
 // TestDecisionsDoNotWaitForLoad checks that cached and uncached decisions, for existing and new sessions, complete
@@ -137,7 +138,7 @@ func TestDecisionsDoNotWaitForLoad(t *testing.T) {
 		if !allowed {
 			t.Error("got a denial, want the previous policy to allow the requests")
 		}
-	case <-time.After(patience):
+	case <-time.After(poll.Timeout):
 		t.Error("decisions wait for a Load")
 	}
 	release()

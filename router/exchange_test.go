@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestMatchesKey compares MatchesKey with an equivalent regular expression for random patterns and keys.
@@ -20,7 +21,8 @@ func TestMatchesKey(t *testing.T) {
 		return strings.Join(picked, ".")
 	}
 	matchCount := 0
-	for range 20_000 {
+	rounds := tier.Pick(5_000, 20_000, 20_000)
+	for range rounds {
 		pattern, key := randomKey("a", "b", "*", "#"), randomKey("a", "b")
 		expression := "." + strings.ReplaceAll(strings.ReplaceAll("."+pattern, ".*", `\.[^.]+`), ".#", `(\.[^.]+)*`) + "$"
 		expression = "^" + strings.TrimPrefix(strings.ReplaceAll(strings.ReplaceAll(expression, ".a", `\.a`), ".b", `\.b`), ".")
@@ -32,7 +34,7 @@ func TestMatchesKey(t *testing.T) {
 			matchCount++
 		}
 	}
-	if matchCount < 1_000 {
+	if matchCount < rounds/20 {
 		t.Errorf("only %d matched", matchCount)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/natstomp/natstomp/router"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // subjectPrefixes returns the subject prefix of each pattern in c.
@@ -180,7 +181,7 @@ func TestExhaustive(t *testing.T) {
 				walk(tail+alphabet[i:i+1], remaining-1)
 			}
 		}
-		walk("", 4)
+		walk("", tier.Pick(3, 3, 4))
 		if parsed < 1000 {
 			t.Errorf("got %d routes, want at least 1000", parsed)
 		}
@@ -216,7 +217,7 @@ func TestSpaceEscaping(t *testing.T) {
 	}
 	walk("a", 6)
 	if validChannels < 10_000 || validSubjects < 10_000 {
-		t.Errorf("got %d channels and %d subjects, want a test that says something", validChannels, validSubjects)
+		t.Errorf("got %d channels and %d subjects, want at least 10000 of each", validChannels, validSubjects)
 	}
 }
 
@@ -246,7 +247,8 @@ func TestSeparators(t *testing.T) {
 		return b.String()
 	}
 	parsed := 0
-	for range 500_000 {
+	rounds := tier.Pick(25_000, 50_000, 500_000)
+	for range rounds {
 		tokens := make([]string, 1+rnd.IntN(4))
 		for i := range tokens {
 			tokens[i] = words[rnd.IntN(len(words))]
@@ -264,8 +266,8 @@ func TestSeparators(t *testing.T) {
 			parsed++
 		}
 	}
-	if parsed < 10_000 {
-		t.Errorf("got %d routes, want a test that parses something", parsed)
+	if parsed < rounds/50 {
+		t.Errorf("got %d routes, want at least %d", parsed, rounds/50)
 	}
 }
 

@@ -237,8 +237,9 @@ func TestEndlessHeartbeats(t *testing.T) {
 // TestByteByByteIsLinear checks that decoding takes linear time when large frames arrive one byte at a time. A decoder
 // that rescanned its buffer after every read would need minutes.
 func TestByteByByteIsLinear(t *testing.T) {
+	tier.Full(t)
 	if tier.Race {
-		t.Skip("times under the race detector say nothing")
+		t.Skip("too slow under the race detector")
 	}
 	const bodyLen = 2 << 20
 	var in bytes.Buffer
@@ -253,7 +254,7 @@ func TestByteByByteIsLinear(t *testing.T) {
 			t.Fatalf("got %d bytes of body and %v, want %d", len(f.Body), err, bodyLen)
 		}
 	}
-	if elapsed := time.Since(start); elapsed > 30*time.Second {
+	if elapsed := time.Since(start); tier.IsLong() && elapsed > 30*time.Second {
 		t.Errorf("took %v, want time linear in the input size", elapsed)
 	}
 }

@@ -11,7 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -20,27 +22,28 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// TestDocs runs the commands of docs/embedding.md, with other addresses.
+// TestDocs runs the shell commands of docs/embedding.md against the example, with the addresses replaced.
 func TestDocs(t *testing.T) {
+	tier.Full(t)
 	page, err := os.ReadFile("../../docs/embedding.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)\n```").FindAllStringSubmatch(string(page), -1)
 	if len(blocks) < 3 || blocks[0][1] != "go run ./examples/embed" {
-		t.Fatalf("the page has the commands %q", blocks)
+		t.Fatalf("unexpected commands in the docs: %q", blocks)
 	}
-	web, tcp := start(t)
-	program, err := testserver.Binary()
+	httpAddress, stompAddress := startExample(t)
+	natstompBinary, err := testserver.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
 	shell := func(script string) *exec.Cmd {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 		t.Cleanup(cancel)
-		script = strings.ReplaceAll(script, "127.0.0.1:8080", web)
+		script = strings.ReplaceAll(script, "127.0.0.1:8080", httpAddress)
 		cmd := exec.CommandContext(ctx, "sh", "-ec", script)
-		cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(program)+":"+os.Getenv("PATH"), "NATSTOMP_URL=tcp://"+tcp)
+		cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(natstompBinary)+":"+os.Getenv("PATH"), "NATSTOMP_URL=tcp://"+stompAddress)
 		return cmd
 	}
 	var out bytes.Buffer
@@ -53,15 +56,15 @@ func TestDocs(t *testing.T) {
 	if err := sub.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := stderr.Read(make([]byte, 100)); err != nil { // It says that it is subscribed.
+	if _, err := stderr.Read(make([]byte, 100)); err != nil { // Wait until the command reports its subscription.
 		t.Fatal(err)
 	}
 	lines := strings.Split(blocks[2][1], "\n")
 	if len(lines) != 2 || lines[0] != "curl --data 'two teas' http://127.0.0.1:8080/orders" {
-		t.Fatalf("the page has the commands %q", lines)
+		t.Fatalf("unexpected commands in the docs: %q", lines)
 	}
 	if _, err := exec.LookPath("curl"); err != nil {
-		response, err := http.Post("http://"+web+"/orders", "text/plain", strings.NewReader("two teas"))
+		response, err := http.Post("http://"+httpAddress+"/orders", "text/plain", strings.NewReader("two teas"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -78,7 +81,7 @@ func TestDocs(t *testing.T) {
 	}
 	for line := range strings.Lines(out.String()) {
 		if !bytes.Contains(page, []byte("`"+strings.TrimSpace(line)+"`")) {
-			t.Errorf("the page does not tell of %q", line)
+			t.Errorf("the docs do not mention the output %q", line)
 		}
 	}
 	if got, want := out.String(), "accepted: two teas\naccepted: one coffee\n"; got != want {

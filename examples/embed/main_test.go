@@ -7,24 +7,23 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
+	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/testserver"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
-const patience = 20 * time.Second
-
-// start builds and runs the example and returns where it listens.
-func start(t *testing.T) (web, tcp string) {
+// startExample builds and starts the example and returns its listen addresses.
+func startExample(t *testing.T) (httpAddress, stompAddress string) {
 	t.Helper()
-	program := filepath.Join(t.TempDir(), "embed")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, ".").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	program, err := testserver.Build("embed", "github.com/natstomp/natstomp/examples/embed")
+	if err != nil {
+		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(context.Background(), program, "-http", "127.0.0.1:0", "-stomp", "127.0.0.1:0", "-store", t.TempDir())
 	cmd.Stderr = os.Stderr
@@ -36,9 +35,9 @@ func start(t *testing.T) (web, tcp string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM) // It may have ended.
+		_ = cmd.Process.Signal(syscall.SIGTERM) // The process may have exited already.
 		if err := cmd.Wait(); err != nil {
-			t.Errorf("the example ended with %v", err)
+			t.Errorf("the example exited with %v", err)
 		}
 	})
 	line, err := bufio.NewReader(stdout).ReadString('\n')
@@ -49,7 +48,7 @@ func start(t *testing.T) (web, tcp string) {
 	return m[1], m[2]
 }
 
-// subscribe makes a client of a topic.
+// subscribe logs in on c and subscribes to destination. err is the error from dialing c.
 func subscribe(t *testing.T, c *stompclient.Conn, err error, destination string) *stompclient.Conn {
 	t.Helper()
 	if err != nil {
@@ -62,21 +61,21 @@ func subscribe(t *testing.T, c *stompclient.Conn, err error, destination string)
 	if err := c.Send(stompclient.New("SUBSCRIBE", "id", "1", "destination", destination, "receipt", "1")); err != nil {
 		t.Fatal(err)
 	}
-	if f, err := c.Read(patience); err != nil || f.Command != "RECEIPT" {
+	if f, err := c.Read(poll.Timeout); err != nil || f.Command != "RECEIPT" {
 		t.Fatalf("got %s, %v", f, err)
 	}
 	return c
 }
 
-func wantMessage(t *testing.T, c *stompclient.Conn, body string) {
+func expectMessage(t *testing.T, c *stompclient.Conn, body string) {
 	t.Helper()
-	f, err := c.Read(patience)
+	f, err := c.Read(poll.Timeout)
 	if err != nil || f.Command != "MESSAGE" || string(f.Body) != body {
 		t.Errorf("got %s, %v; want %q", f, err, body)
 	}
 }
 
-func get(t *testing.T, url string) string {
+func httpGet(t *testing.T, url string) string {
 	t.Helper()
 	response, err := http.Get(url)
 	if err != nil {
@@ -90,15 +89,17 @@ func get(t *testing.T, url string) string {
 	return string(body)
 }
 
-// TestEmbed orders by HTTP, by TCP and over the WebSocket; each time clients on both transports hear of it.
+// TestEmbed places orders over HTTP, TCP and WebSocket, and checks that the subscribers on both STOMP transports
+// receive each confirmation.
 func TestEmbed(t *testing.T) {
-	web, tcp := start(t)
-	ws, err := stompclient.DialWebSocket("ws://" + web + "/stomp")
+	tier.Full(t)
+	httpAddress, stompAddress := startExample(t)
+	ws, err := stompclient.DialWebSocket("ws://" + httpAddress + "/stomp")
 	subscribe(t, ws, err, "/topic/orders")
-	plain, err := stompclient.Dial(tcp)
-	subscribe(t, plain, err, "/topic/orders")
+	tcp, err := stompclient.Dial(stompAddress)
+	subscribe(t, tcp, err, "/topic/orders")
 
-	response, err := http.Post("http://"+web+"/orders", "text/plain", strings.NewReader("two teas"))
+	response, err := http.Post("http://"+httpAddress+"/orders", "text/plain", strings.NewReader("two teas"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,29 +107,29 @@ func TestEmbed(t *testing.T) {
 	if response.StatusCode != http.StatusOK {
 		t.Errorf("POST /orders: got status %d", response.StatusCode)
 	}
-	for _, c := range []*stompclient.Conn{ws, plain} {
-		wantMessage(t, c, "accepted: two teas")
+	for _, c := range []*stompclient.Conn{ws, tcp} {
+		expectMessage(t, c, "accepted: two teas")
 	}
-	for _, c := range []*stompclient.Conn{ws, plain} {
+	for _, c := range []*stompclient.Conn{ws, tcp} {
 		if err := c.Send(stompclient.New("SEND", "destination", "/queue/orders").WithBody([]byte("coffee"))); err != nil {
 			t.Fatal(err)
 		}
-		wantMessage(t, ws, "accepted: coffee")
-		wantMessage(t, plain, "accepted: coffee")
+		expectMessage(t, ws, "accepted: coffee")
+		expectMessage(t, tcp, "accepted: coffee")
 	}
-	if got := get(t, "http://"+web+"/ops/readyz"); got != "ok\n" {
+	if got := httpGet(t, "http://"+httpAddress+"/ops/readyz"); got != "ok\n" {
 		t.Errorf("readyz: got %q", got)
 	}
-	if got := get(t, "http://"+web+"/ops/api/stomp/connections"); !strings.Contains(got, `"transport":"ws"`) || !strings.Contains(got, `"transport":"tcp"`) {
+	if got := httpGet(t, "http://"+httpAddress+"/ops/api/stomp/connections"); !strings.Contains(got, `"transport":"ws"`) || !strings.Contains(got, `"transport":"tcp"`) {
 		t.Errorf("connections: got %s", got)
 	}
-	if got := get(t, "http://"+web+"/ops/metrics"); !strings.Contains(got, "natstomp_connections{") {
+	if got := httpGet(t, "http://"+httpAddress+"/ops/metrics"); !strings.Contains(got, "natstomp_connections{") {
 		t.Errorf("metrics: got %s", got)
 	}
 }
 
-// TestLength holds the example to what a reader takes in at once.
-func TestLength(t *testing.T) {
+// TestExampleIsShort checks that the example stays below 80 lines.
+func TestExampleIsShort(t *testing.T) {
 	source, err := os.ReadFile("main.go")
 	if err != nil {
 		t.Fatal(err)

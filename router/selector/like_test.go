@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 	"unicode/utf8"
+
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // referenceLike implements LIKE with a regular expression.
@@ -52,7 +54,7 @@ func TestLikeDoesNotBacktrack(t *testing.T) {
 			t.Fatal("got a match")
 		}
 	}
-	if elapsed := time.Since(start); elapsed > 2*time.Second {
+	if elapsed := time.Since(start); tier.IsLong() && elapsed > 2*time.Second {
 		t.Errorf("10 texts of 32 KiB: got %v, want a few milliseconds", elapsed)
 	}
 }

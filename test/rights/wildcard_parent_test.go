@@ -9,49 +9,52 @@ import (
 )
 
 // TestWildcardParentNeedsPermission checks that a subscription to a.>, which also matches the parent channel a,
-// receives messages sent to a only while its user may read a. Messages below a arrive in either case.
+// receives messages sent to a only if its user could read a at SUBSCRIBE. Messages below a arrive in either case. A
+// client that receives a and then loses the permission for it gets an ERROR.
 func TestWildcardParentNeedsPermission(t *testing.T) {
 	t.Parallel()
-	const childRules, parentRule = "p, root, *, >, *, allow\np, *, events, a.>, read, allow\n", "p, anna, events, a, read, allow\n"
-	s := startServer(t, childRules, nil)
+	const childRules = "p, root, *, >, *, allow\np, *, events, a.>, read, allow\n"
+	const annaRule, bobRule = "p, anna, events, a, read, allow\n", "p, bob, events, a, read, allow\n"
+	s := startServer(t, childRules+annaRule, nil)
 	root := s.loginAs("root")
 	anna, bob := s.loginAs("anna"), s.loginAs("bob")
-	readers := []*rig.Client{anna, bob}
-	for i, c := range readers {
+	for i, c := range []*rig.Client{anna, bob} {
 		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/a/>")
 		c.SendWithReceipt("SUBSCRIBE", "id", "2", "destination", "/topic/a/#", "x-group", fmt.Sprint("group", i))
 	}
-	for round := range 6 {
-		canReadParent := round%2 == 1
-		if canReadParent {
-			s.setPolicy(childRules + parentRule)
-		} else {
-			s.setPolicy(childRules)
-		}
-		for range 3 {
-			root.SendWithReceipt("SEND", "destination", "/topic/a", "body", "above")
-			root.SendWithReceipt("SEND", "destination", "/topic/a/b", "body", "below")
-			for i, c := range readers {
-				want := map[string]int{"below": 2}
-				if canReadParent && i == 0 {
-					want["above"] = 2
-				}
-				for n := want["above"] + want["below"]; n > 0; n-- {
-					f := c.ExpectFrame("MESSAGE")
-					want[string(f.Body)]--
-				}
-				if want["above"] != 0 || want["below"] != 0 {
-					t.Fatalf("round %d, client %d: missing or too many: %v", round, i, want)
-				}
-			}
-		}
+	publish := func() {
+		root.SendWithReceipt("SEND", "destination", "/topic/a", "body", "parent")
+		root.SendWithReceipt("SEND", "destination", "/topic/a/b", "body", "child")
 	}
-	anna.ExpectIdle()
-	bob.ExpectIdle()
+	expect := func(c *rig.Client, parents, children int) {
+		t.Helper()
+		got := map[string]int{}
+		for range parents + children {
+			got[string(c.ExpectFrame("MESSAGE").Body)]++
+		}
+		if got["parent"] != parents || got["child"] != children {
+			t.Fatalf("got %v, want %d parent and %d child messages", got, parents, children)
+		}
+		c.ExpectIdle()
+	}
+	publish()
+	expect(anna, 2, 2)
+	expect(bob, 0, 2)
+
+	s.setPolicy(childRules + annaRule + bobRule) // The new permission applies to new subscriptions only.
+	bob.SendWithReceipt("SUBSCRIBE", "id", "3", "destination", "/topic/a/>")
+	publish()
+	expect(anna, 2, 2)
+	expect(bob, 1, 3)
+	bob.SendWithReceipt("UNSUBSCRIBE", "id", "3")
+
+	s.setPolicy(childRules)
+	anna.ExpectError("access denied, no right to read /topic/a/")
+	publish()
+	expect(bob, 0, 2)
+
 	s.setPolicy("p, root, *, >, *, allow\np, *, events, a, read, allow\n")
-	for _, c := range readers {
-		c.ExpectError("access denied, no right to read /topic/a/")
-	}
+	bob.ExpectError("access denied, no right to read /topic/a/")
 }
 
 // TestDurableWildcardParentNeedsPermission checks that a durable subscription to a.> delivers the stored messages of

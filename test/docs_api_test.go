@@ -1,52 +1,27 @@
 package test
 
 import (
-	"go/ast"
-	"go/parser"
-	"go/token"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 )
 
-// exported are the names that programs see of package connector: types, functions, methods and fields.
-func exported(t *testing.T) map[string]bool {
-	t.Helper()
-	files, err := filepath.Glob("../connector/*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	names := map[string]bool{}
-	for _, name := range files {
-		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.SkipObjectResolution)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if file.Name.Name != "connector" {
-			continue // Tests.
-		}
-		ast.Inspect(file, func(n ast.Node) bool {
-			if id, ok := n.(*ast.Ident); ok && id.IsExported() {
-				names[id.Name] = true
-			}
-			return true
-		})
-	}
-	return names
-}
-
-// TestFromPages: what the pages for users of other embedded brokers name in the column "here" is there.
-func TestFromPages(t *testing.T) {
+// TestMigrationPagesUseRealNames checks that the settings and Go names in the tables of docs/from-*.md exist.
+func TestMigrationPagesUseRealNames(t *testing.T) {
 	pages, err := filepath.Glob("../docs/from-*.md")
 	if err != nil || len(pages) != 3 {
 		t.Fatalf("got the pages %q, %v", pages, err)
 	}
-	names, settings := exported(t), read(t, "../docs/configuration.md")
+	names := map[string]bool{"Write": true, "Read": true} // The values of authz.Action.
+	for _, name := range append(exportedNames(t, "connector"), exportedNames(t, "connector/config")...) {
+		names[name[strings.LastIndex(name, ".")+1:]] = true
+	}
+	settings := readFile(t, "../docs/configuration.md")
 	code := regexp.MustCompile("`([^`]+)`")
 	for _, page := range pages {
 		found := 0
-		for line := range strings.Lines(read(t, page)) {
+		for line := range strings.Lines(readFile(t, page)) {
 			cells := strings.Split(line, " | ")
 			if !strings.HasPrefix(line, "| ") || len(cells) < 2 {
 				continue
@@ -73,21 +48,22 @@ func TestFromPages(t *testing.T) {
 	}
 }
 
-// TestSnippets: the functions that docs/embedding.md shows are those of the examples, and those are as short as it says.
-func TestSnippets(t *testing.T) {
+// TestEmbeddingPageQuotesExamples checks that the functions shown in docs/embedding.md match the code in examples, and
+// that each example is as short as the page says.
+func TestEmbeddingPageQuotesExamples(t *testing.T) {
 	files, err := filepath.Glob("../examples/*/main.go")
 	if err != nil || len(files) != 3 {
 		t.Fatalf("got the examples %q, %v", files, err)
 	}
 	all := ""
 	for _, name := range files {
-		source := read(t, name)
+		source := readFile(t, name)
 		all += source
 		if n := strings.Count(source, "\n"); n >= 150 {
 			t.Errorf("%s has %d lines, want less than 150", name, n)
 		}
 	}
-	shown := regexp.MustCompile("(?s)```go\n(func .*?)```").FindAllStringSubmatch(read(t, "../docs/embedding.md"), -1)
+	shown := regexp.MustCompile("(?s)```go\n(func .*?)```").FindAllStringSubmatch(readFile(t, "../docs/embedding.md"), -1)
 	if len(shown) != 3 {
 		t.Errorf("the page shows %d functions, want 3", len(shown))
 	}

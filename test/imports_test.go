@@ -1,0 +1,160 @@
+package test
+
+// allowedImports lists, for each product package, the packages of this module that it may import. A package that is not
+// listed may import none. A path that ends in "/..." stands for all packages below it.
+//
+// Imports point one way: cmd, connector, bridge, router. The exceptions are connector/frame and connector/config, which
+// import no other package of the module and may be used from anywhere. No package below connector imports connector
+// itself, so a session cannot reach the Server.
+var allowedImports = map[string][]string{
+	"cmd/natstomp":                 {"cmd/natstomp/internal/...", "connector", "connector/logqueue"},
+	"cmd/natstomp/internal/client": {"cmd/natstomp/internal/cli", "connector/frame"},
+	"cmd/natstomp/internal/command/admin": {
+		"authz", "cmd/natstomp/internal/cli", "cmd/natstomp/internal/settings",
+	},
+	"cmd/natstomp/internal/command/bench": {
+		"cmd/natstomp/internal/cli", "cmd/natstomp/internal/client", "connector/frame",
+	},
+	"cmd/natstomp/internal/command/message": {
+		"cmd/natstomp/internal/cli", "cmd/natstomp/internal/client", "connector/frame",
+	},
+	"cmd/natstomp/internal/command/policy": {
+		"authz", "bridge/broker", "cmd/natstomp/internal/cli", "cmd/natstomp/internal/command/admin",
+		"cmd/natstomp/internal/settings", "connector", "connector/resolve", "policies",
+	},
+	"cmd/natstomp/internal/command/token": {
+		"cmd/natstomp/internal/cli", "cmd/natstomp/internal/settings", "connector", "connector/auth",
+		"connector/resolve",
+	},
+	"cmd/natstomp/internal/settings": {
+		"authz", "cmd/natstomp/internal/cli", "connector", "connector/auth", "connector/resolve",
+	},
+	"connector": {
+		"authz", "bridge", "bridge/broker", "bridge/nodes", "bridge/redo", "bridge/user", "connector/auth",
+		"connector/config", "connector/frame", "connector/internal/...", "connector/logqueue", "connector/resolve",
+		"router",
+	},
+	"connector/internal/backend": {
+		"bridge", "bridge/broker", "bridge/browse", "bridge/message", "bridge/redo", "bridge/rpc", "bridge/stream",
+		"connector/frame", "router",
+	},
+	"connector/internal/clienterr": {
+		"bridge", "bridge/broker", "bridge/redo", "bridge/rpc", "bridge/stream", "connector/frame", "router",
+		"router/exchange",
+	},
+	"connector/internal/headers": {
+		"bridge", "bridge/stream", "connector/frame", "connector/internal/clienterr",
+	},
+	"connector/internal/operator": {
+		"authz", "bridge", "bridge/broker", "bridge/message", "bridge/monitor", "bridge/nodes", "bridge/redo",
+		"connector/config", "connector/frame", "connector/internal/admin", "connector/internal/metrics",
+		"connector/internal/registry", "connector/internal/session", "connector/resolve", "router",
+	},
+	"connector/internal/outbox": {
+		"bridge/stream", "connector/frame", "connector/internal/traffic",
+	},
+	"connector/internal/receipts": {"bridge/stream", "connector/frame"},
+	"connector/internal/registry": {
+		"bridge/redo", "bridge/user", "connector/config", "connector/frame", "connector/internal/admin",
+		"connector/internal/backend", "connector/internal/clienterr", "connector/internal/metrics",
+		"connector/internal/pressure", "connector/internal/session", "connector/internal/traffic", "router",
+	},
+	"connector/internal/session": {
+		"authz", "bridge", "bridge/browse", "bridge/message", "bridge/redo", "bridge/rpc", "bridge/stream",
+		"bridge/user", "connector/auth", "connector/config", "connector/frame", "connector/internal/ackwindow",
+		"connector/internal/admin", "connector/internal/backend", "connector/internal/clienterr",
+		"connector/internal/headers", "connector/internal/listen", "connector/internal/loglimit",
+		"connector/internal/metrics", "connector/internal/outbox", "connector/internal/pressure",
+		"connector/internal/receipts", "connector/internal/socket", "connector/internal/tracing",
+		"connector/internal/traffic", "connector/resolve", "router", "router/exchange", "router/selector",
+	},
+	"connector/internal/socket": {
+		"connector/frame", "connector/internal/clienterr", "connector/internal/listen",
+		"connector/internal/pressure",
+	},
+	"connector/internal/tracing": {
+		"bridge/stream", "connector/frame", "connector/internal/clienterr",
+	},
+	"connector/internal/traffic": {
+		"connector/frame", "connector/internal/listen", "connector/internal/metrics", "connector/internal/socket",
+		"router",
+	},
+	"connector/internal/validate": {
+		"connector/auth", "connector/config", "connector/resolve", "router", "router/exchange",
+	},
+	"connector/resolve": {
+		"authz", "bridge", "bridge/stream", "connector/auth", "connector/config", "router", "router/exchange",
+	},
+	"bridge": {
+		"bridge/broker", "bridge/browse", "bridge/message", "bridge/rpc", "bridge/stream", "connector/frame",
+		"router", "router/selector",
+	},
+	"bridge/broker":          {"bridge/internal/fsync", "connector/config"},
+	"bridge/browse":          {"bridge/broker", "bridge/message", "bridge/stream", "router"},
+	"bridge/internal/resend": {"bridge/broker"},
+	"bridge/message":         {"connector/frame", "router", "router/selector"},
+	"bridge/monitor":         {"bridge/broker", "router"},
+	"bridge/nodes":           {"bridge/broker"},
+	"bridge/redo": {
+		"bridge", "bridge/broker", "bridge/message", "bridge/stream", "router",
+	},
+	"bridge/rpc": {"bridge/broker", "bridge/message", "connector/frame", "router"},
+	"bridge/stream": {
+		"bridge/broker", "bridge/internal/resend", "bridge/message", "router",
+	},
+	"bridge/user":     {"bridge/broker", "bridge/message", "connector/frame", "router"},
+	"router/exchange": {"router"},
+}
+
+// libraryUsers lists, for each third-party library, the product packages that may import it. The longest matching path
+// applies. Add a library here when you introduce it.
+var libraryUsers = map[string][]string{
+	"github.com/nats-io/nats.go": {
+		"bridge", "bridge/broker", "bridge/browse", "bridge/internal/resend", "bridge/message", "bridge/monitor",
+		"bridge/nodes", "bridge/redo", "bridge/rpc", "bridge/stream", "bridge/user",
+	},
+	"github.com/nats-io/nats-server/v2":          {"bridge/broker"},
+	"github.com/synadia-io/orbit.go/natscontext": {"bridge/broker"},
+	"github.com/casbin/casbin/v2":                {"authz"},
+	"github.com/golang-jwt/jwt/v5":               {"connector/auth"},
+	"github.com/MicahParks/keyfunc/v3":           {"connector/auth"},
+	"github.com/prometheus/client_golang":        {"connector/internal/metrics"},
+	"github.com/prometheus/client_golang/prometheus": {
+		"connector", "connector/internal/metrics",
+	},
+	"github.com/prometheus/client_golang/prometheus/promhttp": {
+		"connector/internal/metrics",
+	},
+	"go.opentelemetry.io/otel": {
+		"cmd/natstomp", "connector", "connector/config", "connector/internal/session", "connector/internal/tracing",
+	},
+	"go.opentelemetry.io/otel/sdk":       {"cmd/natstomp"},
+	"go.opentelemetry.io/otel/exporters": {"cmd/natstomp"},
+	"github.com/coder/websocket": {
+		"cmd/natstomp/internal/client", "connector/internal/listen",
+	},
+	"github.com/pires/go-proxyproto": {"connector/internal/listen"},
+	"github.com/fsnotify/fsnotify":   {"authz"},
+	"github.com/cenkalti/backoff/v5": {
+		"bridge/broker", "cmd/natstomp/internal/command/policy", "connector",
+	},
+	"github.com/hashicorp/golang-lru/v2": {"connector/internal/session"},
+	"github.com/HdrHistogram/hdrhistogram-go": {
+		"cmd/natstomp/internal/command/bench",
+	},
+	"github.com/agnivade/levenshtein": {"cmd/natstomp/internal/settings"},
+	"github.com/spf13/cobra":          {"cmd/natstomp", "cmd/natstomp/internal/..."},
+	"github.com/spf13/pflag":          {"cmd/natstomp/internal/settings"},
+	"go.yaml.in/yaml/v3": {
+		"cmd/natstomp/internal/command/policy", "cmd/natstomp/internal/settings",
+	},
+	"golang.org/x/crypto": {"connector/auth"},
+	"golang.org/x/sync":   {"bridge", "bridge/monitor"},
+	"golang.org/x/sys": {
+		"bridge/broker", "bridge/internal/fsync", "cmd/natstomp/internal/command/message",
+		"connector/internal/listen",
+	},
+	"golang.org/x/term": {
+		"cmd/natstomp/internal/cli", "cmd/natstomp/internal/command/admin",
+	},
+}

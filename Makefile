@@ -1,32 +1,51 @@
-# make             lint and test, what a change must pass
-# make interop     real client libraries and programs against a real server (.ci/run has the Debian packages that it needs)
-# make judges      records anew what ActiveMQ and RabbitMQ answer, and moves messages from both (needs Debian's activemq and rabbitmq-server)
-# make powercut    cuts the power under load, CUTS times on XFS and two thirds as often on ext4 (needs Linux, root, e2fsprogs and xfsprogs)
-# make fuzz T=20s  every fuzz target for T
-# make bench       benchmarks, COUNT runs each, for benchstat; BENCH and PKG narrow them
-# make fmt         writes what lint wants formatted
+# make                lint and test
+# make test           the fast, deterministic tests; needs only Go
+# make test-full      those and the slower tests, with the race detector
+# make test-long      everything at full size: the whole conformance matrix, soak, cluster and kill tests, and all
+#                     bounds on elapsed time. Run it on an idle machine before a release, and after a change to
+#                     delivery or storage.
+# make interop        real client libraries and programs against a real server (.ci/run lists the Debian packages)
+# make upgrade-check  the tests that must pass before nats-server is upgraded (needs the same as powercut)
+# make powercut       simulates CUTS power cuts under load on XFS, and two thirds as many on ext4 (needs Linux, root,
+#                     e2fsprogs and xfsprogs)
+# make judges         records again how ActiveMQ and RabbitMQ respond, and migrates messages from both (needs Debian's
+#                     activemq and rabbitmq-server)
+# make fuzz T=20s     runs each fuzz target for T
+# make bench          runs each benchmark COUNT times, for benchstat; BENCH and PKG select benchmarks
+# make fmt            formats the code
+#
+# TESTFLAGS is passed to go test, for example: make test TESTFLAGS='-v -run Requeue'
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DELETE_ON_ERROR:
 
-GO       ?= go
-GOLANGCI ?= $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
-PKG      ?= ./...
-T        ?= 20s
-BENCH    ?= .
-COUNT    ?= 6
-CUTS     ?= 100
-TIMEOUT  ?= 30m
+GO        ?= go
+GOLANGCI  ?= $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+TESTFLAGS ?=
+PKG       ?= ./...
+T         ?= 20s
+BENCH     ?= .
+COUNT     ?= 6
+CUTS      ?= 100
 
-# Interop tests need other people's clients; they run in a target of their own.
-packages = $$($(GO) list $(PKG) | grep -Ev '/test/interop(/|$$)')
-# These run many servers, or one under load, and take turns: side by side they starve each other.
-crowded = /test/(cluster|conformance|soak)$$
-# Allocation counts mean something without the race detector only.
-allocation_packages = $$(grep -rl --include='*_test.go' AllocsPerRun . | xargs -r -n 1 dirname | sort -u)
+# Tests that run the natstomp program get its path in TEST_BINARY, so it is built once for all packages. Go's test
+# cache does not see changes to that program, so every run uses -count=1.
+BINARY      := $(CURDIR)/.build/natstomp
+RACE_BINARY := $(CURDIR)/.build/race/natstomp
+GOTEST       = $(GO) test -count=1 -parallel 8 $(TESTFLAGS)
 
-.PHONY: all lint fmt vet test interop judges powercut fuzz bench bench-smoke
+PRODUCT    := ./authz/... ./bridge/... ./cmd/... ./connector/... ./examples/... ./policies/... ./router/...
+FAST       := ./test/conformance $(PRODUCT) ./test ./test/rights ./test/stompclient ./test/testserver
+END_TO_END := ./test/identity ./test/operate ./test/field ./test/deploy
+# These load the machine or measure time, so the long tier runs them one package at a time.
+LOAD       := ./test/cluster ./test/soak
+
+# Interop tests need other people's clients and have their own target.
+benchmark_packages = $$($(GO) list $(PKG) | grep -Ev '/test/interop(/|$$)')
+
+.PHONY: all lint fmt vet binary race-binary test test-full test-long interop upgrade-check judges powercut fuzz bench \
+	bench-smoke
 
 all: lint test
 
@@ -36,20 +55,36 @@ lint: vet
 fmt:
 	$(GOLANGCI) fmt ./...
 
-# The toolchain's own analysers, which may be newer than the linter's.
+# The toolchain's analyzers may be newer than the linter's.
 vet:
 	$(GO) vet ./...
 
-test:
-	printf '%s\n' $(packages) | sed -E '\#$(crowded)#d' | xargs -r $(GO) test -race -timeout $(TIMEOUT)
-	printf '%s\n' $(packages) | sed -E '\#$(crowded)#!d' | xargs -r $(GO) test -race -timeout $(TIMEOUT) -p 1
-	$(GO) test -run Alloc -timeout $(TIMEOUT) $(allocation_packages)
+binary:
+	$(GO) build -o '$(BINARY)' ./cmd/natstomp
 
-# They wait for their clients most of the time.
-interop:
-	$(GO) test -count=1 -parallel 4 -timeout $(TIMEOUT) ./test/interop/...
+race-binary:
+	$(GO) build -race -o '$(RACE_BINARY)' ./cmd/natstomp
 
-# It starts and stops the brokers itself, on loopback. Review what git diff shows then.
+test: binary
+	TEST_BINARY='$(BINARY)' $(GOTEST) -short -timeout 5m $(FAST)
+
+# Most of these tests wait more than they compute, so three packages run at once even on two cores.
+test-full: race-binary
+	TEST_BINARY='$(RACE_BINARY)' $(GOTEST) -race -p 3 -timeout 10m $(LOAD) $(END_TO_END) $(FAST)
+
+test-long: binary
+	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 30m $(FAST) $(END_TO_END) $(LOAD)
+	$(MAKE) bench-smoke
+
+# These tests spend most of their time waiting for clients.
+interop: binary
+	TEST_BINARY='$(BINARY)' $(GO) test -count=1 -parallel 4 -timeout 15m $(TESTFLAGS) ./test/interop/...
+
+upgrade-check: binary
+	TEST_BINARY='$(BINARY)' TEST_LONG=1 $(GOTEST) -p 1 -timeout 30m ./bridge/... $(LOAD)
+	$(MAKE) powercut
+
+# The test starts and stops both brokers itself, on loopback. Review git diff afterwards.
 judges:
 	$(GO) test -count=1 -run 'TestRecord|TestMove|TestBench' -timeout 30m ./test/interop/judges -record activemq,rabbitmq,natstomp
 
@@ -64,8 +99,8 @@ fuzz:
 	done
 
 bench:
-	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem -count $(COUNT) -timeout 60m $(packages)
+	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem -count $(COUNT) -timeout 60m $(benchmark_packages)
 
-# Shows that the benchmarks run; their figures mean nothing.
-bench-smoke:
-	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 20x -timeout $(TIMEOUT) $(packages)
+# Checks that the benchmarks still run. The figures are meaningless.
+bench-smoke: binary
+	TEST_BINARY='$(BINARY)' $(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 20x -timeout 30m $(benchmark_packages)

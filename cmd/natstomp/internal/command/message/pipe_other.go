@@ -12,5 +12,5 @@ type outputPipe struct{}
 
 func newOutputPipe(io.Writer) *outputPipe { return nil }
 
-func (*outputPipe) loaded(context.Context) error     { return nil }
-func (*outputPipe) waitClosed(context.Context) error { return nil }
+func (*outputPipe) waitDrained(context.Context) error { return nil }
+func (*outputPipe) waitClosed(context.Context) error  { return nil }

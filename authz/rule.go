@@ -11,8 +11,10 @@ type Action uint8
 
 // The actions that a policy can allow or deny.
 const (
-	Read  Action = iota + 1 // Read covers SUBSCRIBE, browsing a queue, deleting a durable subscription and serving requests.
-	Write                   // Write covers SEND.
+	// Read covers SUBSCRIBE, browsing a queue, deleting a durable subscription and serving requests.
+	Read Action = iota + 1
+	// Write covers SEND.
+	Write
 )
 
 // String returns the name of the action in a policy: "read" or "write".

@@ -56,7 +56,8 @@ func TestCacheMemoryIsBounded(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return m.HeapAlloc
 	}
-	s.Allowed(authz.Write, "events", "a") // Create an enforcer first, so that its memory is not attributed to the session.
+	// Create an enforcer first, so that its memory is not attributed to the session.
+	s.Allowed(authz.Write, "events", "a")
 	before := heapInUse()
 	tail := strings.Repeat("x", 500)
 	for i := range channelCount {
@@ -84,6 +85,9 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 	for g := range 8 {
 		wg.Go(func() {
 			for i := 0; !done.Load(); i++ {
+				if i%64 == 0 {
+					runtime.Gosched() // Otherwise each load would have to wait for this goroutine to be preempted.
+				}
 				before := loadSeq.Load()
 				got := s.Allowed(authz.Action(1+i%2), "events", fmt.Sprintf("c%d", (i+g)%20))
 				decisions[g]++

@@ -13,7 +13,8 @@ var ErrDestination = errors.New("bad destination")
 
 // Error is the error type returned by [Router.Parse].
 type Error struct {
-	Text string // Text is one printable line that quotes the destination and explains the error. It is safe for clients.
+	// Text is one printable line that quotes the destination and explains the error. It is safe to send to a client.
+	Text string
 }
 
 var _ error = (*Error)(nil)

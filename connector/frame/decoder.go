@@ -11,7 +11,7 @@ type Decoder struct {
 
 	// The state of the frame that is being decoded. All offsets are relative to in.start.
 	command            Command
-	pos                int // The offset of the first byte not yet decoded. After a complete frame, it is just past the NUL.
+	pos                int // The offset of the first byte not yet decoded, or just past the NUL of a complete frame.
 	spans              []headerSpan
 	headerBytes        int // The total length of the header lines decoded so far.
 	contentLengthIndex int // The index in spans of the first content-length header, or -1.

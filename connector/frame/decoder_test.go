@@ -47,7 +47,7 @@ var (
 	onlyV11             = []frame.Version{frame.V11}
 	onlyV12             = []frame.Version{frame.V12}
 	escapingVersions    = []frame.Version{frame.V11, frame.V12}
-	trimmingVersions    = []frame.Version{noVersion, frame.V10} // These trim the values of a frame without accept-version.
+	trimmingVersions    = []frame.Version{noVersion, frame.V10} // These trim spaces after the colon.
 	nonEscapingVersions = []frame.Version{noVersion, frame.V10}
 )
 

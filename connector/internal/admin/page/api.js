@@ -1,17 +1,18 @@
-// Requests to the API. A token is kept for this tab only.
+// Requests to the admin API. The token is stored in sessionStorage, so it lasts only as long as the tab.
 
-const root = new URL("../api/v1/", import.meta.url);
+const apiRoot = new URL("../api/v1/", import.meta.url);
 const tokenKey = "natstomp.token";
 
-// Failure is an answer that is none. Its status is 0 where nothing has answered.
-export class Failure extends Error {
+// APIError is a failed request. Its status is the HTTP status, or 0 if the node did not respond.
+export class APIError extends Error {
   constructor(status, text) {
     super(text);
     this.status = status;
   }
 }
 
-// token is what is shown to the node. It is wanted from the first refusal until there is another one.
+// token holds the bearer token for API requests. token.wanted is true from a 401 response until the user enters a new
+// token.
 export const token = {
   wanted: false,
   get: () => sessionStorage.getItem(tokenKey) ?? "",
@@ -21,49 +22,49 @@ export const token = {
   },
 };
 
-// needed is called when a request needs a token, or another one.
-let needed = () => {};
-export const onTokenNeeded = (f) => { needed = f; };
+// tokenNeededHandler is called when a request fails because the token is missing or invalid.
+let tokenNeededHandler = () => {};
+export const onTokenNeeded = (f) => { tokenNeededHandler = f; };
 
 async function request(path, { method = "GET", query = {}, signal } = {}) {
-  const url = new URL(path, root);
+  const url = new URL(path, apiRoot);
   for (const [name, value] of Object.entries(query)) {
-    for (const one of [value].flat()) if (one !== undefined && one !== "") url.searchParams.append(name, one);
+    for (const item of [value].flat()) if (item !== undefined && item !== "") url.searchParams.append(name, item);
   }
-  const shown = token.get(), headers = shown ? { Authorization: `Bearer ${shown}` } : {};
+  const sentToken = token.get(), headers = sentToken ? { Authorization: `Bearer ${sentToken}` } : {};
   let response;
   try {
     response = await fetch(url, { method, headers, signal, cache: "no-store" });
   } catch (err) {
     if (err.name === "AbortError") throw err;
-    throw new Failure(0, "The node does not answer.");
+    throw new APIError(0, "The node does not answer.");
   }
   if (response.ok) return response;
-  const text = await response.json().then((answer) => answer.error, () => response.statusText);
-  if (response.status === 401 && shown === token.get() && !token.wanted) {
+  const text = await response.json().then((body) => body.error, () => response.statusText);
+  if (response.status === 401 && sentToken === token.get() && !token.wanted) {
     token.wanted = true;
-    needed();
+    tokenNeededHandler();
   }
-  throw new Failure(response.status, text);
+  throw new APIError(response.status, text);
 }
 
-// ask sends a request and returns what the JSON says.
-export const ask = async (path, options) => (await request(path, options)).json();
+// fetchJSON sends a request and returns the decoded JSON response.
+export const fetchJSON = async (path, options) => (await request(path, options)).json();
 
-// lines calls take for each line of JSON that an answer has, as it comes.
-export async function lines(path, options, begun, take) {
+// streamJSONLines calls onOpen when the response starts, and then onLine for each JSON line as it arrives.
+export async function streamJSONLines(path, options, onOpen, onLine) {
   const response = await request(path, options);
-  begun();
+  onOpen();
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  let rest = "";
+  let partialLine = "";
   for (;;) {
     const { value, done } = await reader.read();
     if (done) return;
-    const parts = (rest + value).split("\n");
-    rest = parts.pop();
-    for (const part of parts) if (part) take(JSON.parse(part));
+    const parts = (partialLine + value).split("\n");
+    partialLine = parts.pop();
+    for (const part of parts) if (part) onLine(JSON.parse(part));
   }
 }
 
-// named is a name as a part of a path.
-export const named = encodeURIComponent;
+// encodeName escapes a name for use in a URL.
+export const encodeName = encodeURIComponent;

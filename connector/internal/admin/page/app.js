@@ -1,86 +1,87 @@
-// The frame of the page: where one is, the state of the node, and the question for a token.
+// The application shell: routing, the status line of the node, and the token form.
 import { onTokenNeeded, token } from "./api.js";
-import { h, say, show } from "./dom.js";
-import { clock } from "./format.js";
-import { node, onNode, watch } from "./node.js";
-import { configuration } from "./configuration.js";
-import { connection, connections } from "./connections.js";
-import { overview } from "./overview.js";
-import { policy } from "./policy.js";
-import { queue, queues } from "./queues.js";
-import { tail } from "./tail.js";
-import { topic, topics } from "./topics.js";
+import { h, setText, setChildren } from "./dom.js";
+import { formatTime } from "./format.js";
+import { node, onNodeUpdate, startNodePolling } from "./node.js";
+import { configurationView } from "./configuration.js";
+import { connectionView, connectionListView } from "./connections.js";
+import { overviewView } from "./overview.js";
+import { policyView } from "./policy.js";
+import { queueView, queueListView } from "./queues.js";
+import { tailView } from "./tail.js";
+import { topicView, topicListView } from "./topics.js";
 
-// Each view is a function of the rest of the address and its query that returns an element, and what ends it.
-const places = [
-  ["", "Overview", overview],
-  ["connections", "Connections", connections, connection],
-  ["queues", "Queues", queues, queue],
-  ["topics", "Topics", topics, topic],
-  ["tail", "Live tail", tail],
-  ["policy", "Who may", policy],
-  ["config", "Configuration", configuration],
+// Each route is [path, title, list view, detail view]. A list view gets the URL query, and a detail view the rest of
+// the path. A view returns { element, dispose }, where dispose is optional.
+const routes = [
+  ["", "Overview", overviewView],
+  ["connections", "Connections", connectionListView, connectionView],
+  ["queues", "Queues", queueListView, queueView],
+  ["topics", "Topics", topicListView, topicView],
+  ["tail", "Live tail", tailView],
+  ["policy", "Who may", policyView],
+  ["config", "Configuration", configurationView],
 ];
 
-const links = places.map(([path, title]) => h("a", { href: `#/${path}` }, title));
-const name = h("span", { class: "node" });
-const state = h("p", { class: "state", role: "status" });
+const links = routes.map(([path, title]) => h("a", { href: `#/${path}` }, title));
+const nodeName = h("span", { class: "node" });
+const statusLine = h("p", { class: "state", role: "status" });
 const main = h("main", { id: "main", tabindex: "-1" });
 
-let end = () => {};
+let disposeView = () => {};
 
-function go() {
+function navigate() {
   if (token.wanted) return;
   const [path, query = ""] = location.hash.replace(/^#\/?/, "").split("?");
   const [first, ...rest] = path.split("/");
-  const at = Math.max(0, places.findIndex(([place]) => place === first));
-  const [, title, list, one] = places[at];
-  links.forEach((link, i) => i === at ? link.setAttribute("aria-current", "page") : link.removeAttribute("aria-current"));
-  end();
-  let what = rest.join("/");
+  const routeIndex = Math.max(0, routes.findIndex(([routePath]) => routePath === first));
+  const [, title, listView, detailView] = routes[routeIndex];
+  links.forEach((link, i) => i === routeIndex ? link.setAttribute("aria-current", "page") : link.removeAttribute("aria-current"));
+  disposeView();
+  let itemName = rest.join("/");
   try {
-    what = decodeURIComponent(what);
-  } catch { /* Somebody wrote it by hand. */ }
-  const view = what && one ? one(what) : list(new URLSearchParams(query));
-  end = view.end ?? (() => {});
-  document.title = `${what && one ? what : title} – natstomp`;
-  show(main, view.element);
+    itemName = decodeURIComponent(itemName);
+  } catch { /* Use a malformed escape as it was typed. */ }
+  const view = itemName && detailView ? detailView(itemName) : listView(new URLSearchParams(query));
+  disposeView = view.dispose ?? (() => {});
+  document.title = `${itemName && detailView ? itemName : title} – natstomp`;
+  setChildren(main, view.element);
   scrollTo(0, 0);
 }
 
-function tell() {
-  const { now, failure, asked } = node;
-  if (now) say(name, now.node);
-  state.classList.toggle("trouble", Boolean(failure || now?.not_ready));
-  if (failure) say(state, failure.status ? failure.message : `No answer since ${clock(node.points.at(-1)?.time ?? asked)}`);
-  else say(state, now.not_ready ? `Not ready: ${now.not_ready}` : now.caller.reads_only ? "Ready, for looking only" : "Ready");
+function renderStatus() {
+  const { now, failure, polledAt } = node;
+  if (now) setText(nodeName, now.node);
+  statusLine.classList.toggle("trouble", Boolean(failure || now?.not_ready));
+  if (failure) setText(statusLine, failure.status ? failure.message : `No answer since ${formatTime(node.points.at(-1)?.time ?? polledAt)}`);
+  else setText(statusLine, now.not_ready ? `Not ready: ${now.not_ready}` : now.caller.reads_only ? "Ready, for looking only" : "Ready");
 }
 
-// askToken puts a form in the place of the view.
-function askToken() {
-  end();
-  end = () => {};
-  const wrong = token.get() !== "";
+// showTokenForm replaces the current view with a form that asks for a token.
+function showTokenForm() {
+  disposeView();
+  disposeView = () => {};
+  const tokenRejected = token.get() !== "";
   const input = h("input", { id: "token", type: "password", autocomplete: "off", required: true, spellcheck: "false" });
-  show(main, h("form", {
+  setChildren(main, h("form", {
     class: "token",
     onsubmit: (event) => {
       event.preventDefault();
       token.set(input.value.trim());
-      go();
-      look();
+      navigate();
+      refreshNode();
     },
   }, h("h1", {}, "Token"),
   h("p", {}, "From another machine this node asks who you are. Its tokens are those of ", h("code", {}, "listeners.admin.tokens"), ". This tab keeps yours until it is closed."),
-  wrong && h("p", { class: "trouble", role: "alert" }, "There is no such token."),
+  tokenRejected && h("p", { class: "trouble", role: "alert" }, "There is no such token."),
   h("label", { for: "token" }, "Token"), h("div", { class: "line" }, input, h("button", {}, "Open"))));
   input.focus();
 }
 
-onTokenNeeded(askToken);
+onTokenNeeded(showTokenForm);
 document.body.append(
   h("a", { class: "skip", href: "#main", onclick: (event) => { event.preventDefault(); main.focus(); } }, "Skip to the content"),
-  h("header", {}, h("p", { class: "mark" }, h("strong", {}, "natstomp"), " ", name), h("nav", { "aria-label": "Views" }, links), state),
+  h("header", {}, h("p", { class: "mark" }, h("strong", {}, "natstomp"), " ", nodeName), h("nav", { "aria-label": "Views" }, links), statusLine),
   main);
 document.addEventListener("keydown", (event) => {
   if (event.key !== "/" || event.ctrlKey || event.metaKey || event.altKey || event.target.closest("input, select, textarea, dialog")) return;
@@ -90,7 +91,7 @@ document.addEventListener("keydown", (event) => {
   search.focus();
   search.select();
 });
-addEventListener("hashchange", go);
-onNode(tell);
-const look = watch();
-go();
+addEventListener("hashchange", navigate);
+onNodeUpdate(renderStatus);
+const refreshNode = startNodePolling();
+navigate();

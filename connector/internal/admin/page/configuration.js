@@ -1,35 +1,35 @@
-// The configuration in force.
-import { ask } from "./api.js";
-import { h, say, show } from "./dom.js";
-import { many } from "./format.js";
-import { found } from "./parts.js";
+// The view of the effective configuration.
+import { fetchJSON } from "./api.js";
+import { h, setText, setChildren } from "./dom.js";
+import { pluralize } from "./format.js";
+import { searchInput } from "./parts.js";
 
-// configuration is the view.
-export function configuration() {
-  let settings = [], search = "", all = false;
-  const body = h("div"), number = h("span", { class: "total", role: "status" });
+// configurationView lists the settings, with a search field and an option to include the defaults.
+export function configurationView() {
+  let settings = [], search = "", showDefaults = false;
+  const body = h("div"), totalLabel = h("span", { class: "total", role: "status" });
   const draw = () => {
-    const list = settings.filter((s) => (all || s.source !== "default") && `${s.key} ${s.value} ${s.source}`.toLowerCase().includes(search.toLowerCase()));
-    say(number, many(list.length, "key"));
+    const list = settings.filter((s) => (showDefaults || s.source !== "default") && `${s.key} ${s.value} ${s.source}`.toLowerCase().includes(search.toLowerCase()));
+    setText(totalLabel, pluralize(list.length, "key"));
     if (list.length === 0) {
       const text = settings.length === 0 ? "A program has natstomp in it, and has made its configuration."
         : search ? "No key, value or source has this text." : "Nothing is set: every key has its default.";
-      return show(body, h("p", { class: "empty" }, text));
+      return setChildren(body, h("p", { class: "empty" }, text));
     }
     let section = "";
-    show(body, h("table", { class: "settings", "aria-label": "Configuration" }, h("tbody", {}, list.map((s) => {
-      const [first] = s.key.split("."), begins = first !== section;
+    setChildren(body, h("table", { class: "settings", "aria-label": "Configuration" }, h("tbody", {}, list.map((s) => {
+      const [first] = s.key.split("."), startsSection = first !== section;
       section = first;
-      return h("tr", { class: begins && "begins" }, h("th", { scope: "row" }, s.key), h("td", {}, h("code", {}, s.value)), h("td", { class: "quiet" }, s.source));
+      return h("tr", { class: startsSection && "begins" }, h("th", { scope: "row" }, s.key), h("td", {}, h("code", {}, s.value)), h("td", { class: "quiet" }, s.source));
     }))));
   };
-  ask("config").then((answer) => {
-    settings = answer.settings;
+  fetchJSON("config").then((response) => {
+    settings = response.settings;
     draw();
-  }, (err) => show(body, h("p", { class: "trouble", role: "alert" }, err.message)));
+  }, (err) => setChildren(body, h("p", { class: "trouble", role: "alert" }, err.message)));
   const element = h("section", {},
-    h("div", { class: "bar" }, h("h1", {}, "Configuration"), number, found("Key, value or source", "", (text) => { search = text; draw(); }),
-      h("label", { class: "check" }, h("input", { type: "checkbox", onchange: (event) => { all = event.target.checked; draw(); } }), "defaults too")),
+    h("div", { class: "bar" }, h("h1", {}, "Configuration"), totalLabel, searchInput("Key, value or source", "", (text) => { search = text; draw(); }),
+      h("label", { class: "check" }, h("input", { type: "checkbox", onchange: (event) => { showDefaults = event.target.checked; draw(); } }), "defaults too")),
     body);
   return { element };
 }

@@ -1,8 +1,9 @@
-// Elements are made here only, and texts become text nodes: nothing that a client has written is ever read as HTML.
+// DOM helpers. All elements are created here, and strings always become text nodes, so client input is never parsed as
+// HTML.
 
-const svgSpace = "http://www.w3.org/2000/svg";
+const svgNamespace = "http://www.w3.org/2000/svg";
 
-function fill(element, attributes, children) {
+function populate(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes ?? {})) {
     if (name.startsWith("on")) element.addEventListener(name.slice(2), value);
     else if (value === true) element.setAttribute(name, "");
@@ -12,57 +13,58 @@ function fill(element, attributes, children) {
   return element;
 }
 
-// h makes an element. Attributes that begin with "on" are listeners.
-export const h = (tag, attributes, ...children) => fill(document.createElement(tag), attributes, children);
+// h creates an HTML element. Attributes that start with "on" become event listeners.
+export const h = (tag, attributes, ...children) => populate(document.createElement(tag), attributes, children);
 
-// svg makes an element of a drawing.
-export const svg = (tag, attributes, ...children) => fill(document.createElementNS(svgSpace, tag), attributes, children);
+// svg creates an SVG element.
+export const svg = (tag, attributes, ...children) => populate(document.createElementNS(svgNamespace, tag), attributes, children);
 
-// show replaces what is in an element.
-export const show = (element, ...children) => element.replaceChildren(...children.flat(Infinity).filter((child) => child !== undefined && child !== null && child !== false));
+// setChildren replaces the children of an element.
+export const setChildren = (element, ...children) => element.replaceChildren(...children.flat(Infinity).filter((child) => child !== undefined && child !== null && child !== false));
 
-// renew is show for what is drawn again and again: the link that has the focus keeps it, and nothing is touched where nothing has changed.
-export function renew(element, ...children) {
-  const next = fill(element.cloneNode(), {}, children);
+// updateChildren is like setChildren, for content that is redrawn periodically. It keeps the focus on the focused link,
+// and leaves the DOM untouched if the content is unchanged.
+export function updateChildren(element, ...children) {
+  const next = populate(element.cloneNode(), {}, children);
   if (next.isEqualNode(element)) return;
   const focused = element.contains(document.activeElement) && document.activeElement.href;
-  show(element, [...next.childNodes]);
+  setChildren(element, [...next.childNodes]);
   [...element.querySelectorAll("a")].find((link) => link.href === focused)?.focus({ preventScroll: true });
 }
 
-// say replaces the text of an element, if it is another one.
-export function say(element, text) {
+// setText sets the text of an element if it differs from the current text.
+export function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
-// facts is a list of names and values. An undefined value leaves its name out.
-export function facts(list) {
+// definitionList renders [name, value] pairs. Pairs with an undefined or empty value are omitted.
+export function definitionList(list) {
   return h("dl", { class: "facts" }, list.filter(([, value]) => value !== undefined && value !== "")
     .map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))));
 }
 
-// choice is a row of buttons of which one is pressed.
-export function choice(label, options, chosen, choose) {
+// buttonGroup renders a row of toggle buttons of which exactly one is selected.
+export function buttonGroup(label, options, selected, onSelect) {
   const buttons = options.map(([value, text]) => h("button", {
-    type: "button", "aria-pressed": String(value === chosen),
+    type: "button", "aria-pressed": String(value === selected),
     onclick: () => {
       for (const [i, button] of buttons.entries()) button.setAttribute("aria-pressed", String(options[i][0] === value));
-      choose(value);
+      onSelect(value);
     },
   }, text));
   return h("div", { class: "choice", role: "group", "aria-label": label }, buttons);
 }
 
-// confirmed asks before something is done that cannot be undone.
-export function confirmed({ title, text, action }) {
+// confirmDialog asks the user to confirm an irreversible action. The promise resolves to true if they confirm.
+export function confirmDialog({ title, text, action }) {
   return new Promise((resolve) => {
-    let answer = false;
-    const dialog = h("dialog", { "aria-labelledby": "question", onclose: () => { dialog.remove(); resolve(answer); } },
+    let confirmed = false;
+    const dialog = h("dialog", { "aria-labelledby": "question", onclose: () => { dialog.remove(); resolve(confirmed); } },
       h("h2", { id: "question" }, title),
       h("p", {}, text),
       h("div", { class: "actions" },
         h("button", { type: "button", autofocus: true, onclick: () => dialog.close() }, "Cancel"),
-        h("button", { type: "button", class: "final", onclick: () => { answer = true; dialog.close(); } }, action)));
+        h("button", { type: "button", class: "final", onclick: () => { confirmed = true; dialog.close(); } }, action)));
     document.body.append(dialog);
     dialog.showModal();
   });

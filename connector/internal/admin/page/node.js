@@ -1,62 +1,64 @@
-// What is known of this node: the last overview and the samples of an hour, for all views.
-import { ask, token } from "./api.js";
-import { repeat } from "./poll.js";
+// The state of this node, shared by all views: the latest overview and one hour of samples.
+import { fetchJSON, token } from "./api.js";
+import { startPolling } from "./poll.js";
 
-const fine = 10 * 60e3, kept = 60 * 60e3, coarse = 9e3;
-const closest = 1e3; // A rate over less time is a spike that means nothing.
+// All times are in milliseconds. Points older than fullResolutionAge are thinned to one per coarseInterval.
+const fullResolutionAge = 10 * 60e3, maxAge = 60 * 60e3, coarseInterval = 9e3;
+const minSampleGap = 1e3; // Rates over a shorter interval would be meaningless spikes.
 
-export const node = { now: null, points: [], failure: null, asked: 0 };
+export const node = { now: null, points: [], failure: null, polledAt: 0 };
 
 const listeners = new Set();
 
-// onNode calls f at each news, and at once if there are any. It returns what ends that.
-export function onNode(f) {
+// onNodeUpdate calls f after every poll, and immediately if a result already exists. It returns an unsubscribe
+// function.
+export function onNodeUpdate(f) {
   listeners.add(f);
   if (node.now || node.failure) f();
   return () => listeners.delete(f);
 }
 
-// point is a sample with what was done each second since the one before.
-function point(sample, before) {
+// toPoint returns a chart point: the sample and its per-second rates since the previous point.
+function toPoint(sample, previous) {
   const time = Date.parse(sample.at);
-  const each = (name) => before ? Math.max(0, sample[name] - before.sample[name]) * 1000 / (time - before.time) : null;
+  const perSecond = (name) => previous ? Math.max(0, sample[name] - previous.sample[name]) * 1000 / (time - previous.time) : null;
   return {
     time, sample,
-    messagesIn: each("messages_in"), messagesOut: each("messages_out"), bytesIn: each("bytes_in"), bytesOut: each("bytes_out"), errors: each("errors"),
+    messagesIn: perSecond("messages_in"), messagesOut: perSecond("messages_out"), bytesIn: perSecond("bytes_in"), bytesOut: perSecond("bytes_out"), errors: perSecond("errors"),
   };
 }
 
-function take(answer) {
-  if (node.now?.started_at !== answer.started_at) node.points = []; // It was started anew, and counts from 0.
-  for (const sample of answer.samples) {
-    const before = node.points.at(-1);
-    if (!before || Date.parse(sample.at) > before.time + closest) node.points.push(point(sample, before));
+function applyOverview(response) {
+  if (node.now?.started_at !== response.started_at) node.points = []; // The node restarted, so its counters start from 0.
+  for (const sample of response.samples) {
+    const previous = node.points.at(-1);
+    if (!previous || Date.parse(sample.at) > previous.time + minSampleGap) node.points.push(toPoint(sample, previous));
   }
   const now = node.points.at(-1).time;
-  let last = 0;
+  let lastKeptTime = 0;
   node.points = node.points.filter(({ time }) => {
-    const keep = now - time < fine || now - time < kept && time - last > coarse;
-    if (keep) last = time;
+    const keep = now - time < fullResolutionAge || now - time < maxAge && time - lastKeptTime > coarseInterval;
+    if (keep) lastKeptTime = time;
     return keep;
   });
-  node.now = answer;
+  node.now = response;
 }
 
-async function look(signal) {
+async function fetchOverview(signal) {
   if (token.wanted) return;
   try {
-    take(await ask("overview", { query: { since: node.points.at(-1)?.sample.at }, signal }));
+    applyOverview(await fetchJSON("overview", { query: { since: node.points.at(-1)?.sample.at }, signal }));
     node.failure = null;
   } catch (err) {
     if (err.name === "AbortError") throw err;
     node.failure = err;
   }
-  node.asked = Date.now();
+  node.polledAt = Date.now();
   for (const f of listeners) f();
 }
 
-// watch begins to ask. It returns what asks at once.
-export const watch = () => repeat(2000, look).now;
+// startNodePolling starts polling the overview. It returns a function that polls immediately.
+export const startNodePolling = () => startPolling(2000, fetchOverview).now;
 
-// mayChange says whether who looks at the page may do more than that.
-export const mayChange = () => node.now !== null && !node.now.caller.reads_only;
+// canWrite reports whether the user is allowed to make changes.
+export const canWrite = () => node.now !== null && !node.now.caller.reads_only;

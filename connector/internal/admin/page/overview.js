@@ -1,46 +1,46 @@
-// What the node does, and what it is.
+// The overview: charts of the node's activity and details of its setup.
 import { Charts } from "./chart.js";
-import { choice, facts, h, show } from "./dom.js";
-import { count, octetRate, octets, rate, seconds, since } from "./format.js";
-import { node, onNode } from "./node.js";
-import { trouble } from "./trouble.js";
+import { buttonGroup, definitionList, h, setChildren } from "./dom.js";
+import { formatCount, formatByteRate, formatBytes, formatRate, formatLatency, formatAge } from "./format.js";
+import { node, onNodeUpdate } from "./node.js";
+import { problemsPanel } from "./trouble.js";
 
-const field = (name) => (point) => point[name];
-const held = (name) => (point) => point.sample[name];
+const pointField = (name) => (point) => point[name];
+const sampleField = (name) => (point) => point.sample[name];
 
-const list = [
+const chartSpecs = [
   {
-    title: "Messages each second", format: rate, axis: count, least: 4,
-    series: [{ name: "in", tone: "in", value: field("messagesIn") }, { name: "out", tone: "out", value: field("messagesOut") }],
+    title: "Messages each second", format: formatRate, axis: formatCount, minRange: 4,
+    series: [{ name: "in", tone: "in", value: pointField("messagesIn") }, { name: "out", tone: "out", value: pointField("messagesOut") }],
   },
   {
-    title: "Data", format: octetRate, octets: true, least: 1024,
-    series: [{ name: "in", tone: "in", value: field("bytesIn") }, { name: "out", tone: "out", value: field("bytesOut") }],
+    title: "Data", format: formatByteRate, isBytes: true, minRange: 1024,
+    series: [{ name: "in", tone: "in", value: pointField("bytesIn") }, { name: "out", tone: "out", value: pointField("bytesOut") }],
   },
   {
-    title: "Connections", format: count, whole: true, limit: (now) => now?.max_connections,
-    series: [{ tone: "plain", value: held("connections") }],
+    title: "Connections", format: formatCount, integerOnly: true, limit: (overview) => overview?.max_connections,
+    series: [{ tone: "plain", value: sampleField("connections") }],
   },
   {
-    title: "Messages that clients hold", format: count, whole: true,
-    series: [{ tone: "plain", value: held("unacked") }],
+    title: "Messages that clients hold", format: formatCount, integerOnly: true,
+    series: [{ tone: "plain", value: sampleField("unacked") }],
   },
   {
-    title: "Memory", format: octets, octets: true, limit: (now) => now?.memory_limit,
-    series: [{ tone: "plain", value: held("memory_bytes") }],
+    title: "Memory", format: formatBytes, isBytes: true, limit: (overview) => overview?.memory_limit,
+    series: [{ tone: "plain", value: sampleField("memory_bytes") }],
   },
   {
-    title: "NATS answers after", format: seconds, least: 1e-4, missing: "no answer",
-    series: [{ tone: "plain", value: held("nats_seconds") }],
-    broken: (point) => point.sample.nats_seconds === null,
+    title: "NATS answers after", format: formatLatency, minRange: 1e-4, missing: "no answer",
+    series: [{ tone: "plain", value: sampleField("nats_seconds") }],
+    isGap: (point) => point.sample.nats_seconds === null,
   },
 ];
 
-const lengths = [[10 * 60e3, "10 minutes"], [60 * 60e3, "1 hour"]];
-let length = lengths[0][0];
+const timeSpans = [[10 * 60e3, "10 minutes"], [60 * 60e3, "1 hour"]];
+let timeSpan = timeSpans[0][0];
 
 function natsFacts(nats) {
-  return facts([
+  return definitionList([
     ["Runs", nats.mode === "embedded" ? "in this process" : "by itself"],
     ["Version", nats.version || "no connection"],
     ["Server", nats.server],
@@ -51,42 +51,42 @@ function natsFacts(nats) {
   ]);
 }
 
-function about(now) {
-  const transports = Object.entries(now.transports).sort(([a], [b]) => a.localeCompare(b));
+function renderDetails(overview) {
+  const transports = Object.entries(overview.transports).sort(([a], [b]) => a.localeCompare(b));
   return [
-    h("div", {}, h("h2", {}, "This node"), facts([
-      ["Name", now.node], ["Version", now.version], ["Runs for", since(now.started_at)], ["Logins", now.auth_mode === "none" ? "none are checked" : now.auth_mode],
-      ["Subscriptions", count(node.points.at(-1).sample.subscriptions)],
-      ...transports.map(([name, n]) => [`Connections by ${name}`, count(n)]),
+    h("div", {}, h("h2", {}, "This node"), definitionList([
+      ["Name", overview.node], ["Version", overview.version], ["Runs for", formatAge(overview.started_at)], ["Logins", overview.auth_mode === "none" ? "none are checked" : overview.auth_mode],
+      ["Subscriptions", formatCount(node.points.at(-1).sample.subscriptions)],
+      ...transports.map(([name, n]) => [`Connections by ${name}`, formatCount(n)]),
     ])),
-    h("div", {}, h("h2", {}, "NATS"), natsFacts(now.nats)),
-    h("div", {}, h("h2", {}, "Listeners"), facts(now.listeners.map(({ name, address }) => [name, address]))),
+    h("div", {}, h("h2", {}, "NATS"), natsFacts(overview.nats)),
+    h("div", {}, h("h2", {}, "Listeners"), definitionList(overview.listeners.map(({ name, address }) => [name, address]))),
   ];
 }
 
-// overview is the view.
-export function overview() {
-  const charts = new Charts(list);
-  const faults = h("ul", { class: "faults" });
-  const details = h("div", { class: "columns" }), lookAt = trouble();
-  let text = "";
+// overviewView shows failed checks, current problems, the charts and the node's details.
+export function overviewView() {
+  const charts = new Charts(chartSpecs);
+  const failedChecks = h("ul", { class: "faults" });
+  const details = h("div", { class: "columns" }), problems = problemsPanel();
+  let detailsText = "";
   const draw = () => {
-    const { now, points } = node;
-    if (!now) return;
-    charts.update(points, length, now);
-    const failed = now.checks.filter((check) => !check.ok);
-    show(faults, failed.map((check) => h("li", { class: "alarm" }, h("b", {}, check.name), " ", check.reason)));
-    faults.hidden = failed.length === 0;
-    const next = about(now);
+    const { now: overview, points } = node;
+    if (!overview) return;
+    charts.update(points, timeSpan, overview);
+    const failed = overview.checks.filter((check) => !check.ok);
+    setChildren(failedChecks, failed.map((check) => h("li", { class: "alarm" }, h("b", {}, check.name), " ", check.reason)));
+    failedChecks.hidden = failed.length === 0;
+    const next = renderDetails(overview);
     const nextText = next.map((element) => element.textContent).join();
-    if (nextText !== text) show(details, next); // Else a selection in it would be lost.
-    text = nextText;
+    if (nextText !== detailsText) setChildren(details, next); // Redrawing would clear the text selection.
+    detailsText = nextText;
   };
   const element = h("section", {},
-    h("div", { class: "bar" }, h("h1", {}, "Overview")), faults, lookAt.element,
-    h("div", { class: "bar" }, h("h2", {}, "What this node does"), charts.when,
-      choice("Time that the charts show", lengths, length, (value) => { length = value; draw(); })),
+    h("div", { class: "bar" }, h("h1", {}, "Overview")), failedChecks, problems.element,
+    h("div", { class: "bar" }, h("h2", {}, "What this node does"), charts.cursorLabel,
+      buttonGroup("Time that the charts show", timeSpans, timeSpan, (value) => { timeSpan = value; draw(); })),
     charts.element, details);
-  const ends = [onNode(draw), lookAt.end];
-  return { element, end: () => ends.forEach((end) => end()) };
+  const disposers = [onNodeUpdate(draw), problems.dispose];
+  return { element, dispose: () => disposers.forEach((dispose) => dispose()) };
 }

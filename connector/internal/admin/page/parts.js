@@ -1,37 +1,37 @@
-// Parts that several views have.
-import { facts, h, show } from "./dom.js";
-import { octets } from "./format.js";
+// Components shared by several views.
+import { definitionList, h, setChildren } from "./dom.js";
+import { formatBytes } from "./format.js";
 
-// found is a field for a search. search is called when somebody has stopped writing.
-export function found(label, text, search) {
+// searchInput returns a search field. It calls onSearch 200 ms after the user stops typing.
+export function searchInput(label, text, onSearch) {
   let timer = 0;
   return h("input", {
     type: "search", value: text, placeholder: label, "aria-label": label, title: "The key / leads here", spellcheck: "false", autocomplete: "off",
     oninput: (event) => {
       clearTimeout(timer);
-      timer = setTimeout(() => event.target.isConnected && search(event.target.value.trim()), 200);
+      timer = setTimeout(() => event.target.isConnected && onSearch(event.target.value.trim()), 200);
     },
   });
 }
 
-// silent says what is missing in a list.
-export function silent(element, nodes, more) {
-  const texts = [nodes.length > 0 && `No answer of ${nodes.join(", ")}: what is there is missing.`, more].filter(Boolean);
+// showWarnings explains why a list is incomplete: nodes that did not respond, and an optional extra warning.
+export function showWarnings(element, silentNodes, extraWarning) {
+  const texts = [silentNodes.length > 0 && `No answer of ${silentNodes.join(", ")}: what is there is missing.`, extraWarning].filter(Boolean);
   if (texts.join() === element.dataset.said) return;
   element.dataset.said = texts.join();
-  show(element, texts.map((text) => h("p", { class: "trouble", role: "alert" }, text)));
+  setChildren(element, texts.map((text) => h("p", { class: "trouble", role: "alert" }, text)));
 }
 
-const shownAtOnce = 2_000;
+const bodyPreviewLength = 2_000;
 
-// remember puts what is searched for, and how it is sorted, into the address, so that the way back leads to it.
-export function remember(path, state) {
+// saveStateInURL stores the search and sort state in the URL, so that the browser's back button restores it.
+export function saveStateInURL(path, state) {
   const query = new URLSearchParams(Object.entries(state).filter(([, value]) => value));
   history.replaceState(null, "", `#/${path}${query.size ? `?${query}` : ""}`);
 }
 
-// bodyOf shows the body of a message; of one that is no text the beginning in hexadecimal digits.
-export function bodyOf(message) {
+// renderBody renders a message body. For a binary body it shows the first 256 bytes in hexadecimal.
+export function renderBody(message) {
   if (message.body_base64) {
     const text = atob(message.body_base64);
     const digits = Array.from(text.slice(0, 256), (c) => c.charCodeAt(0).toString(16).padStart(2, "0")).join(" ");
@@ -39,12 +39,12 @@ export function bodyOf(message) {
   }
   const text = message.body ?? "";
   if (text === "") return h("p", { class: "quiet" }, "no body");
-  if (text.length <= shownAtOnce) return h("pre", {}, text);
-  const pre = h("pre", {}, text.slice(0, shownAtOnce), " …");
+  if (text.length <= bodyPreviewLength) return h("pre", {}, text);
+  const pre = h("pre", {}, text.slice(0, bodyPreviewLength), " …");
   return h("div", {}, pre, h("button", {
-    type: "button", onclick: (event) => { show(pre, text); event.target.remove(); },
-  }, `Show all of it (${octets(new Blob([text]).size)})`));
+    type: "button", onclick: (event) => { setChildren(pre, text); event.target.remove(); },
+  }, `Show all of it (${formatBytes(new Blob([text]).size)})`));
 }
 
-// headersOf shows the headers of a message.
-export const headersOf = (message) => facts(Object.entries(message.headers).sort(([a], [b]) => a.localeCompare(b)));
+// renderHeaders renders the headers of a message, sorted by name.
+export const renderHeaders = (message) => definitionList(Object.entries(message.headers).sort(([a], [b]) => a.localeCompare(b)));

@@ -1,10 +1,11 @@
-// repeat calls f now, and again so many milliseconds after it has ended, while the tab is seen. It returns what ends that.
-export function repeat(milliseconds, f) {
+// startPolling calls f immediately, and again intervalMs after each call finishes, while the tab is visible. It returns
+// { stop, now }: stop ends the polling, and now triggers a call.
+export function startPolling(intervalMs, f) {
   const controller = new AbortController();
-  let timer = 0, running = false, again = false;
+  let timer = 0, running = false, rerun = false;
   const run = async () => {
     clearTimeout(timer);
-    again = running; // What is under way was asked before something changed.
+    rerun = running; // The running call may return outdated data, so repeat it right afterwards.
     if (running || controller.signal.aborted || document.hidden) return;
     running = true;
     try {
@@ -13,7 +14,7 @@ export function repeat(milliseconds, f) {
       if (err.name !== "AbortError") throw err;
     } finally {
       running = false;
-      if (!controller.signal.aborted) timer = setTimeout(run, again ? 0 : milliseconds);
+      if (!controller.signal.aborted) timer = setTimeout(run, rerun ? 0 : intervalMs);
     }
   };
   document.addEventListener("visibilitychange", run, { signal: controller.signal });

@@ -1,180 +1,180 @@
-// What queues hold, who reads them, and what can be done about it.
-import { ask, named } from "./api.js";
-import { confirmed, facts, h, renew, say, show } from "./dom.js";
-import { clock, count, many, octets, rate, since } from "./format.js";
-import { Grid, table } from "./grid.js";
-import { mayChange } from "./node.js";
+// The queue list and the detail view of one queue.
+import { fetchJSON, encodeName } from "./api.js";
+import { confirmDialog, definitionList, h, updateChildren, setText, setChildren } from "./dom.js";
+import { formatTime, formatCount, pluralize, formatBytes, formatRate, formatAge } from "./format.js";
+import { Grid, staticTable } from "./grid.js";
+import { canWrite } from "./node.js";
 import { advice, urgency } from "./remark.js";
-import { bodyOf, found, headersOf, remember, silent } from "./parts.js";
-import { repeat } from "./poll.js";
+import { renderBody, searchInput, renderHeaders, saveStateInURL, showWarnings } from "./parts.js";
+import { startPolling } from "./poll.js";
 
-const numeric = (name) => (a, b) => b[name] - a[name];
-const oldest = (q) => q.oldest_at ? Date.parse(q.oldest_at) : Infinity;
+const descendingBy = (name) => (a, b) => b[name] - a[name];
+const oldestTime = (q) => q.oldest_at ? Date.parse(q.oldest_at) : Infinity;
 
-const orders = {
-  name: (a, b) => a.name < b.name ? -1 : 1, messages: numeric("messages"), unacked: numeric("unacked"), consumers: numeric("consumers"), bytes: numeric("bytes"),
-  in: numeric("in_per_second"), out: numeric("out_per_second"), dead: numeric("dead_letters"), oldest: (a, b) => oldest(a) - oldest(b) || 0,
+const comparators = {
+  name: (a, b) => a.name < b.name ? -1 : 1, messages: descendingBy("messages"), unacked: descendingBy("unacked"), consumers: descendingBy("consumers"), bytes: descendingBy("bytes"),
+  in: descendingBy("in_per_second"), out: descendingBy("out_per_second"), dead: descendingBy("dead_letters"), oldest: (a, b) => oldestTime(a) - oldestTime(b) || 0,
   remark: (a, b) => urgency(b) - urgency(a) || b.messages - a.messages,
 };
 
 const columns = [
   { title: "Queue", key: "name", ascending: true, cell: (q) => q.name },
-  { title: "Remark", key: "remark", width: "11rem", wide: true, tone: (q) => q.remark !== "", cell: (q) => q.remark },
-  { title: "Messages", key: "messages", width: "5.75rem", number: true, about: "With those that clients hold", tone: (q) => urgency(q) > 1, cell: (q) => count(q.messages) },
-  { title: "Held", key: "unacked", width: "4rem", number: true, about: "Messages that clients have not acknowledged", cell: (q) => count(q.unacked) },
-  { title: "Consumers", key: "consumers", width: "6.5rem", number: true, about: "Subscriptions on all nodes", cell: (q) => count(q.consumers) },
-  { title: "Oldest", key: "oldest", ascending: true, width: "5.5rem", number: true, wide: true, about: "Age of the first message", cell: (q) => q.oldest_at ? since(q.oldest_at) : "" },
-  { title: "In/s", key: "in", width: "4.5rem", number: true, wide: true, about: "Messages stored each second", cell: (q) => rate(q.in_per_second) },
-  { title: "Out/s", key: "out", width: "4.5rem", number: true, wide: true, about: "Messages gone each second", cell: (q) => rate(q.out_per_second) },
-  { title: "Size", key: "bytes", width: "5.5rem", number: true, wide: true, cell: (q) => q.bound ? "" : octets(q.bytes) },
-  { title: "Dead", key: "dead", width: "4rem", number: true, wide: true, about: "Messages that nobody could handle, in dlq. and its name", tone: (q) => q.dead_letters > 0, cell: (q) => count(q.dead_letters) },
+  { title: "Remark", key: "remark", width: "11rem", wide: true, isWarning: (q) => q.remark !== "", cell: (q) => q.remark },
+  { title: "Messages", key: "messages", width: "5.75rem", number: true, tooltip: "With those that clients hold", isWarning: (q) => urgency(q) > 1, cell: (q) => formatCount(q.messages) },
+  { title: "Held", key: "unacked", width: "4rem", number: true, tooltip: "Messages that clients have not acknowledged", cell: (q) => formatCount(q.unacked) },
+  { title: "Consumers", key: "consumers", width: "6.5rem", number: true, tooltip: "Subscriptions on all nodes", cell: (q) => formatCount(q.consumers) },
+  { title: "Oldest", key: "oldest", ascending: true, width: "5.5rem", number: true, wide: true, tooltip: "Age of the first message", cell: (q) => q.oldest_at ? formatAge(q.oldest_at) : "" },
+  { title: "In/s", key: "in", width: "4.5rem", number: true, wide: true, tooltip: "Messages stored each second", cell: (q) => formatRate(q.in_per_second) },
+  { title: "Out/s", key: "out", width: "4.5rem", number: true, wide: true, tooltip: "Messages gone each second", cell: (q) => formatRate(q.out_per_second) },
+  { title: "Size", key: "bytes", width: "5.5rem", number: true, wide: true, cell: (q) => q.bound ? "" : formatBytes(q.bytes) },
+  { title: "Dead", key: "dead", width: "4rem", number: true, wide: true, tooltip: "Messages that nobody could handle, in dlq. and its name", isWarning: (q) => q.dead_letters > 0, cell: (q) => formatCount(q.dead_letters) },
 ];
 
-// queues is the list. The query of its address has search and sort.
-export function queues(query) {
-  const state = { search: query.get("search") ?? "", sort: orders[query.get("sort")] ? query.get("sort") : "name" };
-  let all = [], shown = [], known = false;
-  const number = h("span", { class: "total", role: "status" }), warning = h("div");
-  const arrange = () => {
+// queueListView lists the queues. Its URL query has search and sort.
+export function queueListView(query) {
+  const state = { search: query.get("search") ?? "", sort: comparators[query.get("sort")] ? query.get("sort") : "name" };
+  let allQueues = [], matchingQueues = [], loaded = false;
+  const totalLabel = h("span", { class: "total", role: "status" }), warning = h("div");
+  const filterAndSort = () => {
     const search = state.search.toLowerCase();
-    shown = all.filter((q) => q.name.toLowerCase().includes(search) || q.destination.toLowerCase().includes(search))
-      .sort((a, b) => orders[state.sort](a, b) || orders.name(a, b));
-    const messages = shown.reduce((sum, q) => sum + q.messages, 0);
-    if (known) say(number, `${many(shown.length, "queue")}, ${many(messages, "message")}`);
-    grid.update(shown.length, known);
+    matchingQueues = allQueues.filter((q) => q.name.toLowerCase().includes(search) || q.destination.toLowerCase().includes(search))
+      .sort((a, b) => comparators[state.sort](a, b) || comparators.name(a, b));
+    const messages = matchingQueues.reduce((sum, q) => sum + q.messages, 0);
+    if (loaded) setText(totalLabel, `${pluralize(matchingQueues.length, "queue")}, ${pluralize(messages, "message")}`);
+    grid.update(matchingQueues.length, loaded);
   };
   const grid = new Grid({
     label: "Queues", columns, sorted: state.sort, empty: "There is no such queue. The first SEND or SUBSCRIBE makes one.",
-    get: (i) => shown[i], href: (q) => `#/queues/${named(q.name)}`,
-    sort: (key) => { state.sort = key; changed(); },
+    get: (i) => matchingQueues[i], href: (q) => `#/queues/${encodeName(q.name)}`,
+    sort: (key) => { state.sort = key; onQueryChange(); },
   });
-  const changed = () => {
-    remember("queues", state);
-    grid.top();
-    arrange();
+  const onQueryChange = () => {
+    saveStateInURL("queues", state);
+    grid.scrollToTop();
+    filterAndSort();
   };
-  const polling = repeat(3000, async (signal) => {
+  const polling = startPolling(3000, async (signal) => {
     try {
-      const answer = await ask("queues", { signal });
-      [all, known] = [answer.queues, true];
-      silent(warning, answer.silent_nodes);
-      arrange();
+      const response = await fetchJSON("queues", { signal });
+      [allQueues, loaded] = [response.queues, true];
+      showWarnings(warning, response.silent_nodes);
+      filterAndSort();
     } catch (err) {
       if (err.name === "AbortError") throw err;
-      silent(warning, [], err.message);
+      showWarnings(warning, [], err.message);
     }
   });
   const element = h("section", { class: "full" },
-    h("div", { class: "bar" }, h("h1", {}, "Queues"), number, found("Name", state.search, (text) => { state.search = text; changed(); })),
+    h("div", { class: "bar" }, h("h1", {}, "Queues"), totalLabel, searchInput("Name", state.search, (text) => { state.search = text; onQueryChange(); })),
     warning, h("div", { class: "fill" }, grid.element));
-  return { element, end: polling.stop };
+  return { element, dispose: polling.stop };
 }
 
 const readerColumns = [
-  { title: "Login", class: "name", cell: (r) => h("a", { href: `#/connections/${named(r.connection)}` }, r.username || "no login") },
+  { title: "Login", class: "name", cell: (r) => h("a", { href: `#/connections/${encodeName(r.connection)}` }, r.username || "no login") },
   { title: "Address", wide: true, cell: (r) => r.remote_addr },
   { title: "Node", wide: true, cell: (r) => r.node },
   { title: "Ack", wide: true, cell: (r) => r.ack },
-  { title: "Holds", number: true, cell: (r) => count(r.unacked) },
+  { title: "Holds", number: true, cell: (r) => formatCount(r.unacked) },
 ];
 
-// messageOf shows a message, with what all of them have in its first line.
-function messageOf({ headers: { "x-seq": number, timestamp, redelivered, "content-length": length, ...headers }, ...message }) {
+// renderMessage renders a queued message. The standard headers are summarized in its first line.
+function renderMessage({ headers: { "x-seq": sequence, timestamp, redelivered, "content-length": length, ...headers }, ...message }) {
   return h("li", {},
-    h("div", {}, h("p", { class: "head" }, h("b", {}, `№ ${number ?? ""}`), " ", timestamp && clock(Number(timestamp), "date"),
-      length && `, ${octets(Number(length))}`, redelivered === "true" && ", delivered before"), headersOf({ headers })),
-    bodyOf(message));
+    h("div", {}, h("p", { class: "head" }, h("b", {}, `№ ${sequence ?? ""}`), " ", timestamp && formatTime(Number(timestamp), "date"),
+      length && `, ${formatBytes(Number(length))}`, redelivered === "true" && ", delivered before"), renderHeaders({ headers })),
+    renderBody(message));
 }
 
-// queue is one of them.
-export function queue(name) {
-  const path = `queues/${named(name)}`;
+// queueView shows one queue with its consumers and first messages, and offers redrive, purge and delete.
+export function queueView(name) {
+  const path = `queues/${encodeName(name)}`;
   const notice = h("p", { class: "notice", role: "status" }), body = h("div"), messages = h("div");
-  const more = h("div", {}, h("div", { class: "bar" }, h("h2", {}, "First messages"), h("button", { type: "button", onclick: () => look() }, "Look again")), messages);
-  let now = null, limit = 10;
+  const messagesSection = h("div", {}, h("div", { class: "bar" }, h("h2", {}, "First messages"), h("button", { type: "button", onclick: () => loadMessages() }, "Look again")), messages);
+  let detail = null, limit = 10;
 
-  const look = async () => {
+  const loadMessages = async () => {
     try {
-      const answer = await ask(`${path}/messages`, { query: { limit } });
-      show(messages,
-        answer.messages.length ? h("ol", { class: "messages" }, answer.messages.map(messageOf)) : h("p", { class: "empty" }, "There is none."),
-        answer.more && limit < 1000 && h("button", { type: "button", onclick: () => { limit = Math.min(limit * 3, 1000); look(); } }, "Show more"));
+      const response = await fetchJSON(`${path}/messages`, { query: { limit } });
+      setChildren(messages,
+        response.messages.length ? h("ol", { class: "messages" }, response.messages.map(renderMessage)) : h("p", { class: "empty" }, "There is none."),
+        response.more && limit < 1000 && h("button", { type: "button", onclick: () => { limit = Math.min(limit * 3, 1000); loadMessages(); } }, "Show more"));
     } catch (err) {
-      show(messages, h("p", { class: "trouble", role: "alert" }, err.message));
+      setChildren(messages, h("p", { class: "trouble", role: "alert" }, err.message));
     }
   };
-  // act asks, does something, and says what came of it.
-  const act = async (question, request, done, gone) => {
-    if (!await confirmed(question)) return;
-    say(notice, "");
+  // runAction asks for confirmation, sends the request and shows the result.
+  const runAction = async (question, request, describeResult, deletesQueue) => {
+    if (!await confirmDialog(question)) return;
+    setText(notice, "");
     try {
-      say(notice, await done(await ask(...request)));
-      if (gone) return end();
+      setText(notice, await describeResult(await fetchJSON(...request)));
+      if (deletesQueue) return showDeleted();
     } catch (err) {
-      say(notice, err.message);
+      setText(notice, err.message);
     }
     polling.now();
-    look();
+    loadMessages();
   };
-  // end is for a queue that is not there any more.
-  const end = () => {
+  // showDeleted stops polling and clears the view after the queue was deleted.
+  const showDeleted = () => {
     polling.stop();
     actions.remove();
-    more.remove();
-    show(body);
+    messagesSection.remove();
+    setChildren(body);
   };
-  const held = () => now?.unacked ? ` ${many(now.unacked, "of them is", "of them are")} held by clients, whose ACKs will change nothing.` : "";
+  const unackedWarning = () => detail?.unacked ? ` ${pluralize(detail.unacked, "of them is", "of them are")} held by clients, whose ACKs will change nothing.` : "";
   const purge = h("button", {
-    type: "button", class: "final", onclick: () => act({
-      title: `Purge ${name}?`, text: `${many(now?.messages ?? 0, "message")} will be gone for good.${held()}`, action: "Purge",
-    }, [`${path}/purge`, { method: "POST" }], (answer) => `${many(answer.messages, "message")} went.`),
+    type: "button", class: "final", onclick: () => runAction({
+      title: `Purge ${name}?`, text: `${pluralize(detail?.messages ?? 0, "message")} will be gone for good.${unackedWarning()}`, action: "Purge",
+    }, [`${path}/purge`, { method: "POST" }], (response) => `${pluralize(response.messages, "message")} went.`),
   }, "Purge");
   const remove = h("button", {
-    type: "button", class: "final", onclick: () => act({
-      title: `Delete ${name}?`, text: `The queue and ${many(now?.messages ?? 0, "message")} will be gone for good.`, action: "Delete",
-    }, [path, { method: "DELETE" }], (answer) => `The queue was deleted, and ${many(answer.messages, "message")} with it.`, true),
+    type: "button", class: "final", onclick: () => runAction({
+      title: `Delete ${name}?`, text: `The queue and ${pluralize(detail?.messages ?? 0, "message")} will be gone for good.`, action: "Delete",
+    }, [path, { method: "DELETE" }], (response) => `The queue was deleted, and ${pluralize(response.messages, "message")} with it.`, true),
   }, "Delete");
-  const letters = () => now.name.startsWith("dlq.") ? now.messages : now.dead_letters;
-  const back = [`${path}/redrive`, { method: "POST" }];
+  const deadLetterCount = () => detail.name.startsWith("dlq.") ? detail.messages : detail.dead_letters;
+  const redriveRequest = [`${path}/redrive`, { method: "POST" }];
   const redrive = h("button", {
-    type: "button", onclick: () => act({
-      title: `Redrive ${name}?`, text: `${many(letters(), "dead letter")} will go back to be delivered again.`, action: "Redrive",
-    }, back, async (answer) => {
-      let moved = answer.messages;
-      while (answer.more) {
-        say(notice, `${many(moved, "message")} so far.`);
-        answer = await ask(...back);
-        moved += answer.messages;
+    type: "button", onclick: () => runAction({
+      title: `Redrive ${name}?`, text: `${pluralize(deadLetterCount(), "dead letter")} will go back to be delivered again.`, action: "Redrive",
+    }, redriveRequest, async (response) => {
+      let moved = response.messages;
+      while (response.more) {
+        setText(notice, `${pluralize(moved, "message")} so far.`);
+        response = await fetchJSON(...redriveRequest);
+        moved += response.messages;
       }
-      return `${many(moved, "message")} went back.${answer.stayed ? ` ${count(answer.stayed)} stayed, since other subscribers of their topics would get them again.` : ""}`;
+      return `${pluralize(moved, "message")} went back.${response.stayed ? ` ${formatCount(response.stayed)} stayed, since other subscribers of their topics would get them again.` : ""}`;
     }),
   }, "Redrive");
   const actions = h("div", { class: "actions", hidden: true }, redrive, purge, remove);
 
   const draw = async (signal) => {
     try {
-      now = await ask(path, { signal });
-      actions.hidden = !mayChange() || now.bound;
-      redrive.hidden = letters() === 0;
-      renew(body, now.remark && h("p", { class: "alarm" }, advice[now.remark]),
+      detail = await fetchJSON(path, { signal });
+      actions.hidden = !canWrite() || detail.bound;
+      redrive.hidden = deadLetterCount() === 0;
+      updateChildren(body, detail.remark && h("p", { class: "alarm" }, advice[detail.remark]),
         h("div", { class: "columns" },
-          facts([["Messages", count(now.messages)], ["Held by clients", count(now.unacked)], ["Oldest", now.oldest_at ? since(now.oldest_at) : "–"]]),
-          facts([["In", `${rate(now.in_per_second)} /s`], ["Out", `${rate(now.out_per_second)} /s`],
-            ["Size", now.bound ? "" : octets(now.bytes) + (now.max_bytes ? ` of ${octets(now.max_bytes)}` : "")]]),
-          facts([["Destination", now.destination], ["NATS stream", now.stream], ["NATS consumer", now.consumer],
-            ["Dead letters", now.dead_letters ? h("a", { href: `#/queues/${named(`dlq.${now.name}`)}` }, count(now.dead_letters)) : now.name.startsWith("dlq.") ? "" : "none"]])),
-        h("h2", {}, "Consumers"), table("Consumers", readerColumns, now.readers, "Nobody reads this queue."));
+          definitionList([["Messages", formatCount(detail.messages)], ["Held by clients", formatCount(detail.unacked)], ["Oldest", detail.oldest_at ? formatAge(detail.oldest_at) : "–"]]),
+          definitionList([["In", `${formatRate(detail.in_per_second)} /s`], ["Out", `${formatRate(detail.out_per_second)} /s`],
+            ["Size", detail.bound ? "" : formatBytes(detail.bytes) + (detail.max_bytes ? ` of ${formatBytes(detail.max_bytes)}` : "")]]),
+          definitionList([["Destination", detail.destination], ["NATS stream", detail.stream], ["NATS consumer", detail.consumer],
+            ["Dead letters", detail.dead_letters ? h("a", { href: `#/queues/${encodeName(`dlq.${detail.name}`)}` }, formatCount(detail.dead_letters)) : detail.name.startsWith("dlq.") ? "" : "none"]])),
+        h("h2", {}, "Consumers"), staticTable("Consumers", readerColumns, detail.readers, "Nobody reads this queue."));
     } catch (err) {
       if (err.name === "AbortError") throw err;
       if (err.status === 404) actions.hidden = true;
-      show(body, h("p", { class: "empty" }, err.message));
+      setChildren(body, h("p", { class: "empty" }, err.message));
     }
   };
-  const polling = repeat(3000, draw);
-  look();
+  const polling = startPolling(3000, draw);
+  loadMessages();
   return {
     element: h("section", {}, h("p", { class: "back" }, h("a", { href: "#/queues" }, "Queues")),
-      h("div", { class: "bar" }, h("h1", {}, name), actions), notice, body, more),
-    end: polling.stop,
+      h("div", { class: "bar" }, h("h1", {}, name), actions), notice, body, messagesSection),
+    dispose: polling.stop,
   };
 }

@@ -1,9 +1,9 @@
-// What an operator should look at.
+// The remarks that the API attaches to queues that need attention.
 
-// urgency orders queues by their remarks: the larger, the sooner somebody should look.
+// urgency ranks a queue by its remark. A larger number is more urgent.
 export const urgency = (q) => ({ "nearly full": 3, "not acknowledged": 2, "": 0 })[q.remark] ?? 1;
 
-// advice is what is behind a remark, and what helps.
+// advice maps each remark to an explanation for the operator.
 export const advice = {
   "nearly full": "It is nearly full. What does not fit any more is refused.",
   "dead letters": "No client could handle these messages. Redrive sends them back when the cause is mended.",

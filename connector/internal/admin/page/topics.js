@@ -1,84 +1,84 @@
-// The topics that somebody listens to.
-import { ask, named } from "./api.js";
-import { h, say } from "./dom.js";
-import { count, many, since } from "./format.js";
-import { Grid, table } from "./grid.js";
-import { found, remember, silent } from "./parts.js";
-import { repeat } from "./poll.js";
+// The list of topics that have subscribers, and the detail view of one topic.
+import { fetchJSON, encodeName } from "./api.js";
+import { h, setText } from "./dom.js";
+import { formatCount, pluralize, formatAge } from "./format.js";
+import { Grid, staticTable } from "./grid.js";
+import { searchInput, saveStateInURL, showWarnings } from "./parts.js";
+import { startPolling } from "./poll.js";
 
-const most = 10_000;
+const maxRows = 10_000;
 
 const columns = [
   { title: "Topic", key: "destination", ascending: true, cell: (t) => t.destination },
-  { title: "Subscribers", key: "subscribers", width: "7rem", number: true, about: "On all nodes", cell: (t) => count(t.subscribers) },
-  { title: "Dropped", key: "dropped", width: "6rem", number: true, about: "Messages for which subscribers had no room", tone: (t) => t.dropped > 0, cell: (t) => count(t.dropped) },
+  { title: "Subscribers", key: "subscribers", width: "7rem", number: true, tooltip: "On all nodes", cell: (t) => formatCount(t.subscribers) },
+  { title: "Dropped", key: "dropped", width: "6rem", number: true, tooltip: "Messages for which subscribers had no room", isWarning: (t) => t.dropped > 0, cell: (t) => formatCount(t.dropped) },
 ];
 
-// topics is the list. The query of its address has search and sort.
-export function topics(query) {
+// topicListView lists the topics. Its URL query has search and sort.
+export function topicListView(query) {
   const state = { search: query.get("search") ?? "", sort: query.get("sort") ?? "destination" };
   let rows = [];
-  const number = h("span", { class: "total", role: "status" }), warning = h("div");
+  const totalLabel = h("span", { class: "total", role: "status" }), warning = h("div");
   const grid = new Grid({
     label: "Topics", columns, sorted: state.sort, empty: "Nobody is subscribed to such a topic.",
-    get: (i) => rows[i], href: (t) => `#/topics/${named(t.channel)}`,
-    sort: (key) => { state.sort = key; changed(); },
+    get: (i) => rows[i], href: (t) => `#/topics/${encodeName(t.channel)}`,
+    sort: (key) => { state.sort = key; onQueryChange(); },
   });
-  const polling = repeat(3000, async (signal) => {
+  const polling = startPolling(3000, async (signal) => {
     try {
-      const asked = JSON.stringify(state);
-      const answer = await ask("topics", { query: { ...state, limit: most }, signal });
-      if (asked !== JSON.stringify(state)) return;
-      rows = answer.topics;
-      say(number, many(answer.total, "topic"));
-      silent(warning, answer.silent_nodes, answer.total > most && `Only the first ${count(most)} are listed: search for others.`);
+      const requestedState = JSON.stringify(state);
+      const response = await fetchJSON("topics", { query: { ...state, limit: maxRows }, signal });
+      if (requestedState !== JSON.stringify(state)) return;
+      rows = response.topics;
+      setText(totalLabel, pluralize(response.total, "topic"));
+      showWarnings(warning, response.silent_nodes, response.total > maxRows && `Only the first ${formatCount(maxRows)} are listed: search for others.`);
       grid.update(rows.length);
     } catch (err) {
       if (err.name === "AbortError") throw err;
-      silent(warning, [], err.message);
+      showWarnings(warning, [], err.message);
     }
   });
-  const changed = () => {
-    remember("topics", state);
-    grid.top();
+  const onQueryChange = () => {
+    saveStateInURL("topics", state);
+    grid.scrollToTop();
     polling.now();
   };
   const element = h("section", { class: "full" },
-    h("div", { class: "bar" }, h("h1", {}, "Topics"), number, found("Destination", state.search, (text) => { state.search = text; changed(); })),
+    h("div", { class: "bar" }, h("h1", {}, "Topics"), totalLabel, searchInput("Destination", state.search, (text) => { state.search = text; onQueryChange(); })),
     warning, h("div", { class: "fill" }, grid.element));
-  return { element, end: polling.stop };
+  return { element, dispose: polling.stop };
 }
 
 const subscriberColumns = (channel) => {
-  const own = (c) => c.subscriptions.filter((s) => s.channel === channel && s.pattern.startsWith("events"));
+  const topicSubscriptions = (c) => c.subscriptions.filter((s) => s.channel === channel && s.pattern.startsWith("events"));
   return [
-    { title: "Login", class: "name", cell: (c) => h("a", { href: `#/connections/${named(c.id)}` }, c.username || "no login") },
+    { title: "Login", class: "name", cell: (c) => h("a", { href: `#/connections/${encodeName(c.id)}` }, c.username || "no login") },
     { title: "Address", wide: true, cell: (c) => c.remote_addr },
     { title: "Node", wide: true, cell: (c) => c.node },
-    { title: "For", number: true, wide: true, cell: (c) => since(c.connected_at) },
-    { title: "Dropped", number: true, cell: (c) => count(own(c).reduce((sum, s) => sum + s.dropped, 0)) },
+    { title: "For", number: true, wide: true, cell: (c) => formatAge(c.connected_at) },
+    { title: "Dropped", number: true, cell: (c) => formatCount(topicSubscriptions(c).reduce((sum, s) => sum + s.dropped, 0)) },
   ];
 };
 
-// topic is one of them, by its channel.
-export function topic(channel) {
-  const shown = 500, destination = `/topic/${channel.replaceAll(".", "/")}`;
-  const warning = h("div"), body = h("div"), number = h("span", { class: "total", role: "status" });
-  const polling = repeat(3000, async (signal) => {
+// topicView shows the subscribers of the topic with the given channel.
+export function topicView(channel) {
+  const maxSubscribers = 500, destination = `/topic/${channel.replaceAll(".", "/")}`;
+  const warning = h("div"), body = h("div"), totalLabel = h("span", { class: "total", role: "status" });
+  const polling = startPolling(3000, async (signal) => {
     try {
-      const answer = await ask("connections", { query: { topic: channel, scope: "cluster", limit: shown }, signal });
-      say(number, many(answer.total, "connection"));
-      silent(warning, answer.silent_nodes, answer.total > shown && `The ${count(shown)} oldest are listed.`);
-      body.replaceChildren(table("Subscribers", subscriberColumns(channel), answer.connections, "Nobody is subscribed to this topic any more."));
+      const response = await fetchJSON("connections", { query: { topic: channel, scope: "cluster", limit: maxSubscribers }, signal });
+      setText(totalLabel, pluralize(response.total, "connection"));
+      showWarnings(warning, response.silent_nodes, response.total > maxSubscribers && `The ${formatCount(maxSubscribers)} oldest are listed.`);
+      body.replaceChildren(staticTable("Subscribers", subscriberColumns(channel), response.connections, "Nobody is subscribed to this topic any more."));
     } catch (err) {
       if (err.name === "AbortError") throw err;
-      silent(warning, [], err.message);
+      showWarnings(warning, [], err.message);
     }
   });
   return {
     element: h("section", {}, h("p", { class: "back" }, h("a", { href: "#/topics" }, "Topics")),
-      h("div", { class: "bar" }, h("h1", {}, channel), number, h("a", { class: "button", href: `#/tail?destination=${named(destination)}` }, "Live tail")),
+      h("div", { class: "bar" }, h("h1", {}, channel), totalLabel, h("a", { class: "button", href: `#/tail?destination=${encodeName(destination)}` }, "Live tail")),
       warning, h("h2", {}, "Subscribers"), body),
-    end: polling.stop,
+    dispose: polling.stop,
   };
 }

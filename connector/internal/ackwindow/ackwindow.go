@@ -1,50 +1,55 @@
+// Package ackwindow tracks which recent messages of a subscription are unacked, for subscriptions whose acks never
+// reach JetStream.
 package ackwindow
 
-// Window remembers which of the last messages of a topic, or of an ephemeral subscription to stored topics, are not
-// settled, in the client modes. Acknowledging there has no other effect (DESIGN sections 4.1 and 4.2).
+// Window records which of the last Size messages of a subscription are unacked. Live topic subscriptions and ephemeral
+// subscriptions to stored topics use it in the client ack modes, to detect a repeated ack and to enforce prefetch.
+// Messages are numbered from 1. The zero value is an empty window. A Window is not safe for concurrent use.
 type Window struct {
 	bits    []uint64
-	Unacked int // how many bits are set
+	Unacked int // the number of unacked messages in the window
 }
 
-// Size is how many messages it remembers.
+// Size is the number of messages that a Window tracks.
 const Size = 1_024
 
-func (w *Window) at(n uint64) (word *uint64, bit uint64) {
+// locate returns the word and the bit that represent message n.
+func (w *Window) locate(n uint64) (word *uint64, bit uint64) {
 	i := n % Size
 	return &w.bits[i/64], 1 << (i % 64)
 }
 
-// Add notes a new message.
+// Add records message n as unacked. It replaces the entry of message n-Size.
 func (w *Window) Add(n uint64) {
 	if w.bits == nil {
 		w.bits = make([]uint64, Size/64)
 	}
-	word, bit := w.at(n)
+	word, bit := w.locate(n)
 	if *word&bit == 0 {
 		w.Unacked++
 	}
 	*word |= bit
 }
 
-// Ack takes n, and if cumulative all before it, out of the window. false: it was settled before.
+// Ack marks message n as acked, and all earlier messages too if cumulative is set. last is the number of the newest
+// message. Ack returns false if n had already been acked.
 func (w *Window) Ack(n, last uint64, cumulative bool) bool {
 	if last-n >= Size {
-		return true // Too old to know.
+		return true // The message has left the window, so accept the ack.
 	}
-	word, bit := w.at(n)
+	word, bit := w.locate(n)
 	if *word&bit == 0 {
 		return false
 	}
-	w.clear(n)
+	w.markAcked(n)
 	for i := n; cumulative && i > 1 && last-(i-1) < Size; i-- {
-		w.clear(i - 1)
+		w.markAcked(i - 1)
 	}
 	return true
 }
 
-func (w *Window) clear(n uint64) {
-	word, bit := w.at(n)
+func (w *Window) markAcked(n uint64) {
+	word, bit := w.locate(n)
 	if *word&bit != 0 {
 		*word &^= bit
 		w.Unacked--

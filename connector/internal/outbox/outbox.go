@@ -1,3 +1,5 @@
+// Package outbox buffers the encoded frames that wait to be written to one connection. Frames are appended to pooled
+// chunks, and the connection's writer goroutine takes them out in bursts.
 package outbox
 
 import (
@@ -10,152 +12,159 @@ import (
 )
 
 const (
-	// firstChunk is the size of the only chunk of a connection that has little to write, nextChunk that of all others.
-	firstChunk, nextChunk = 2 << 10, 16 << 10
-	// burstSize bounds what is handed to the socket at once.
+	// firstChunkSize is the size of the first chunk of an outbox, which is enough for a quiet connection. nextChunkSize
+	// is the size of all further chunks.
+	firstChunkSize, nextChunkSize = 2 << 10, 16 << 10
+	// burstSize is the number of bytes after which TakeBurst adds no further frame to a burst.
 	burstSize = 256 << 10
 )
 
-// Chunks that no connection uses. A connection keeps none while it has nothing to write.
+// The pools hold unused chunks. A connection keeps no chunk while its outbox is empty.
 var (
-	firstChunks = sync.Pool{New: func() any { return new([firstChunk]byte) }}
-	nextChunks  = sync.Pool{New: func() any { return new([nextChunk]byte) }}
+	firstChunkPool = sync.Pool{New: func() any { return new([firstChunkSize]byte) }}
+	nextChunkPool  = sync.Pool{New: func() any { return new([nextChunkSize]byte) }}
 )
 
-// newChunk returns an empty buffer for at least room octets.
-func newChunk(first bool, room int) []byte {
+// newChunk returns an empty buffer with a capacity of at least minSize bytes.
+func newChunk(isFirst bool, minSize int) []byte {
 	switch {
-	case first && room <= firstChunk:
-		return firstChunks.Get().(*[firstChunk]byte)[:0]
-	case room <= nextChunk:
-		return nextChunks.Get().(*[nextChunk]byte)[:0]
+	case isFirst && minSize <= firstChunkSize:
+		return firstChunkPool.Get().(*[firstChunkSize]byte)[:0]
+	case minSize <= nextChunkSize:
+		return nextChunkPool.Get().(*[nextChunkSize]byte)[:0]
 	}
-	return make([]byte, 0, room)
+	return make([]byte, 0, minSize)
 }
 
-// freeChunk takes a buffer of newChunk back, or one that an append has put in its place, which is dropped.
+// freeChunk returns a buffer to its pool. A buffer of any other capacity is left to the garbage collector.
 func freeChunk(buf []byte) {
 	switch cap(buf) {
-	case firstChunk:
-		firstChunks.Put((*[firstChunk]byte)(buf[:firstChunk]))
-	case nextChunk:
-		nextChunks.Put((*[nextChunk]byte)(buf[:nextChunk]))
+	case firstChunkSize:
+		firstChunkPool.Put((*[firstChunkSize]byte)(buf[:firstChunkSize]))
+	case nextChunkSize:
+		nextChunkPool.Put((*[nextChunkSize]byte)(buf[:nextChunkSize]))
 	}
 }
 
-// Chunk is a run of octets to write. A chunk that is joined holds the continuation of a frame that began in the chunk
-// before; one that is shared belongs to several connections and is never written into.
+// Chunk is a contiguous run of bytes to write.
 type Chunk struct {
-	Data   []byte
-	Frames traffic.SentFrames // those that begin in it
-	joined bool
-	shared bool
+	Data         []byte
+	Frames       traffic.SentFrames // the frames that start in this chunk
+	continuation bool               // the chunk continues a frame that started in the previous chunk
+	shared       bool               // several connections write the same Data, so it must not be modified
 }
 
-// AutoAck is a delivery that is settled once everything up to end is written (ack:auto).
+// AutoAck is a delivery to an ack:auto subscription. The connection acks it once its frame has been written.
 type AutoAck[S any] struct {
-	end      uint64
-	Sub      S
-	Delivery stream.Delivery
+	endOffset uint64 // the position of the frame's end in the connection's output
+	Sub       S
+	Delivery  stream.Delivery
 }
 
-// Outbox is what waits to be written to one connection. All of it is guarded by conn.mu.
+// Outbox holds the frames that wait to be written to one connection. S is the connection's subscription type. The zero
+// value is an empty outbox. The connection's mutex guards it.
 type Outbox[S any] struct {
-	chunks       []Chunk
-	AutoAcks     []AutoAck[S]
-	appended     uint64    // octets ever accepted
-	taken        uint64    // octets ever handed to the writer
-	BytesWritten uint64    // octets ever written
-	LastWrite    time.Time // when the last of them were
-	Closed       bool      // nothing more is accepted; the writer ends when all is written
+	chunks        []Chunk
+	AutoAcks      []AutoAck[S]
+	bytesAppended uint64    // total bytes appended
+	bytesTaken    uint64    // total bytes passed to the writer
+	BytesWritten  uint64    // total bytes written to the socket
+	LastWrite     time.Time // when the last burst was written
+	Closed        bool      // no more frames may be appended; the writer exits when the outbox is empty
 }
 
-// Pending is the octets that are not written yet.
-func (o *Outbox[S]) Pending() int { return int(o.appended - o.BytesWritten) }
+// Pending returns the number of bytes that have not been written yet.
+func (o *Outbox[S]) Pending() int { return int(o.bytesAppended - o.BytesWritten) }
 
-// Buffer returns the buffer to append a frame of about room octets to; keep takes it back.
-func (o *Outbox[S]) Buffer(room int) []byte {
+// Buffer returns a buffer with at least size bytes of spare capacity. The caller appends frames to it and passes the
+// result to Commit.
+func (o *Outbox[S]) Buffer(size int) []byte {
 	n := len(o.chunks)
 	if n > 0 {
-		if last := &o.chunks[n-1]; !last.shared && cap(last.Data)-len(last.Data) >= room {
+		if last := &o.chunks[n-1]; !last.shared && cap(last.Data)-len(last.Data) >= size {
 			return last.Data
 		}
 	}
-	buf := newChunk(n == 0, room)
+	buf := newChunk(n == 0, size)
 	o.chunks = append(o.chunks, Chunk{Data: buf})
 	return buf
 }
 
-// Commit puts back the buffer that tail returned, extended by so many whole frames of a command.
+// Commit stores buf, which is the result of Buffer with frames appended. command and frames give the type and the
+// number of those frames, for the metrics.
 func (o *Outbox[S]) Commit(command frame.Command, frames uint32, buf []byte) {
 	last := &o.chunks[len(o.chunks)-1]
-	o.appended += uint64(len(buf) - len(last.Data))
+	o.bytesAppended += uint64(len(buf) - len(last.Data))
 	last.Data = buf
 	last.Frames.Count(command, frames)
 }
 
-// AppendShared appends octets that belong to the frame just begun and that other connections write too.
+// AppendShared appends the rest of the frame that was just committed, without copying it. Other connections write the
+// same bytes, so they must not be modified.
 func (o *Outbox[S]) AppendShared(shared []byte) {
-	o.chunks = append(o.chunks, Chunk{Data: shared, joined: true, shared: true})
-	o.appended += uint64(len(shared))
+	o.chunks = append(o.chunks, Chunk{Data: shared, continuation: true, shared: true})
+	o.bytesAppended += uint64(len(shared))
 }
 
-// TakeBurst hands over the chunks of the next burst, always whole frames. The caller returns them with done.
-func (o *Outbox[S]) TakeBurst(into []Chunk) []Chunk {
+// TakeBurst removes the chunks of the next burst and appends them to dst. A burst consists of whole frames. The caller
+// writes it and then calls MarkWritten.
+func (o *Outbox[S]) TakeBurst(dst []Chunk) []Chunk {
 	size, n := 0, 0
-	for n < len(o.chunks) && (size < burstSize || o.chunks[n].joined) {
+	for n < len(o.chunks) && (size < burstSize || o.chunks[n].continuation) {
 		size += len(o.chunks[n].Data)
 		n++
 	}
-	into = append(into, o.chunks[:n]...)
-	rest := copy(o.chunks, o.chunks[n:])
-	clear(o.chunks[rest:])
-	o.chunks = o.chunks[:rest]
-	o.taken += uint64(size)
-	return into
+	dst = append(dst, o.chunks[:n]...)
+	remaining := copy(o.chunks, o.chunks[n:])
+	clear(o.chunks[remaining:])
+	o.chunks = o.chunks[:remaining]
+	o.bytesTaken += uint64(size)
+	return dst
 }
 
-// MarkWritten counts a burst as written at a time, frees its buffers and returns the deliveries that it settled.
-func (o *Outbox[S]) MarkWritten(burst []Chunk, at time.Time) []AutoAck[S] {
-	o.BytesWritten, o.LastWrite = o.taken, at
+// MarkWritten records that burst has been written and frees its buffers. It returns the ack:auto deliveries in the
+// burst, which the caller must ack.
+func (o *Outbox[S]) MarkWritten(burst []Chunk, writtenAt time.Time) []AutoAck[S] {
+	o.BytesWritten, o.LastWrite = o.bytesTaken, writtenAt
 	for _, c := range burst {
 		if !c.shared {
 			freeChunk(c.Data)
 		}
 	}
 	n := 0
-	for n < len(o.AutoAcks) && o.AutoAcks[n].end <= o.BytesWritten {
+	for n < len(o.AutoAcks) && o.AutoAcks[n].endOffset <= o.BytesWritten {
 		n++
 	}
 	if n == 0 {
 		return nil
 	}
-	settled := append([]AutoAck[S](nil), o.AutoAcks[:n]...)
-	rest := copy(o.AutoAcks, o.AutoAcks[n:])
-	clear(o.AutoAcks[rest:])
-	o.AutoAcks = o.AutoAcks[:rest]
-	return settled
+	written := append([]AutoAck[S](nil), o.AutoAcks[:n]...)
+	remaining := copy(o.AutoAcks, o.AutoAcks[n:])
+	clear(o.AutoAcks[remaining:])
+	o.AutoAcks = o.AutoAcks[:remaining]
+	return written
 }
 
-// Discard drops everything that the writer does not have yet and returns the deliveries that are thereby not written.
+// Discard drops all frames that the writer has not taken yet, and returns the ack:auto deliveries among them.
 func (o *Outbox[S]) Discard() []AutoAck[S] {
 	o.chunks = nil
-	o.appended = o.taken
+	o.bytesAppended = o.bytesTaken
 	n := 0
-	for n < len(o.AutoAcks) && o.AutoAcks[n].end <= o.taken {
+	for n < len(o.AutoAcks) && o.AutoAcks[n].endOffset <= o.bytesTaken {
 		n++
 	}
-	lost := append([]AutoAck[S](nil), o.AutoAcks[n:]...)
+	unsent := append([]AutoAck[S](nil), o.AutoAcks[n:]...)
 	o.AutoAcks = o.AutoAcks[:n]
-	return lost
+	return unsent
 }
 
-// Abandon returns all deliveries that are not known to be written. The writer has ended.
+// Abandon closes the outbox after the writer has exited. It returns the ack:auto deliveries that are not known to have
+// been written.
 func (o *Outbox[S]) Abandon() []AutoAck[S] {
-	lost := o.AutoAcks
+	unsent := o.AutoAcks
 	o.AutoAcks, o.chunks = nil, nil
 	o.Closed = true
-	return lost
+	return unsent
 }
 
 // Totals returns the number of bytes and frames in a burst.
@@ -172,5 +181,5 @@ func (o *Outbox[S]) IsEmpty() bool { return len(o.chunks) == 0 }
 
 // AckWhenWritten records that the frame appended last is a delivery to acknowledge once it has been written.
 func (o *Outbox[S]) AckWhenWritten(sub S, d stream.Delivery) {
-	o.AutoAcks = append(o.AutoAcks, AutoAck[S]{end: o.appended, Sub: sub, Delivery: d})
+	o.AutoAcks = append(o.AutoAcks, AutoAck[S]{endOffset: o.bytesAppended, Sub: sub, Delivery: d})
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// add appends one frame and returns where it ends.
+// add appends one frame and returns the offset of its end.
 func (o *Outbox[S]) add(text string) uint64 {
 	o.Commit(frame.Message, 1, append(o.Buffer(len(text)), text...))
-	return o.appended
+	return o.bytesAppended
 }
 
 // flush takes and writes one burst.
-func (o *Outbox[S]) flush() (text string, settled []AutoAck[S]) {
+func (o *Outbox[S]) flush() (text string, acked []AutoAck[S]) {
 	burst := o.TakeBurst(nil)
 	var b bytes.Buffer
 	for _, c := range burst {
@@ -43,7 +43,7 @@ func TestOutboxKeepsOrderAndCounts(t *testing.T) {
 		got += text
 	}
 	if got != want {
-		t.Error("what was taken is not what was added")
+		t.Error("the bytes taken differ from the bytes added")
 	}
 }
 
@@ -57,15 +57,15 @@ func TestOutboxBurstEndsWithWholeFrame(t *testing.T) {
 	for i := range 3 {
 		text, _ := o.flush()
 		if want := "head " + string(body); text != want {
-			t.Fatalf("burst %d has %d octets, want %d", i, len(text), len(want))
+			t.Fatalf("burst %d has %d bytes, want %d", i, len(text), len(want))
 		}
 	}
 	if o.Pending() != 0 {
-		t.Errorf("%d octets left", o.Pending())
+		t.Errorf("%d bytes left", o.Pending())
 	}
 }
 
-func TestOutboxNeverWritesIntoSharedOctets(t *testing.T) {
+func TestOutboxNeverModifiesSharedBytes(t *testing.T) {
 	var o Outbox[int]
 	shared := append(make([]byte, 0, 100), "shared"...)
 	o.Commit(frame.Message, 1, append(o.Buffer(2), "a "...))
@@ -76,22 +76,22 @@ func TestOutboxNeverWritesIntoSharedOctets(t *testing.T) {
 	}
 	o.add("overwrite?")
 	if string(shared[:cap(shared)][:16]) != "shared\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00" {
-		t.Errorf("shared octets changed: %q", shared[:cap(shared)])
+		t.Errorf("shared bytes changed: %q", shared[:cap(shared)])
 	}
 }
 
-func TestOutboxSettlesWhatIsWritten(t *testing.T) {
+func TestOutboxReturnsWrittenAndUnsentAutoAcks(t *testing.T) {
 	var o Outbox[int]
 	for i := range 3 {
 		end := o.add("frame")
-		o.AutoAcks = append(o.AutoAcks, AutoAck[int]{end: end, Delivery: stream.Delivery{Sequence: uint64(i)}})
+		o.AutoAcks = append(o.AutoAcks, AutoAck[int]{endOffset: end, Delivery: stream.Delivery{Sequence: uint64(i)}})
 	}
 	burst := o.TakeBurst(nil)
-	o.AutoAcks = append(o.AutoAcks, AutoAck[int]{end: o.add("late"), Delivery: stream.Delivery{Sequence: 3}})
-	if settled := o.MarkWritten(burst, time.Time{}); len(settled) != 3 || settled[2].Delivery.Sequence != 2 {
-		t.Errorf("settled %v, want the first three", settled)
+	o.AutoAcks = append(o.AutoAcks, AutoAck[int]{endOffset: o.add("late"), Delivery: stream.Delivery{Sequence: 3}})
+	if written := o.MarkWritten(burst, time.Time{}); len(written) != 3 || written[2].Delivery.Sequence != 2 {
+		t.Errorf("written: got %v, want the first three", written)
 	}
-	if lost := o.Discard(); len(lost) != 1 || lost[0].Delivery.Sequence != 3 || o.Pending() != 0 {
-		t.Errorf("lost %v, want the fourth; %d octets pending", lost, o.Pending())
+	if unsent := o.Discard(); len(unsent) != 1 || unsent[0].Delivery.Sequence != 3 || o.Pending() != 0 {
+		t.Errorf("unsent: got %v, want the fourth; %d bytes pending", unsent, o.Pending())
 	}
 }

@@ -1,3 +1,5 @@
+// Package receipts keeps the RECEIPT frames of a connection in the order of the client's frames, although NATS
+// completes those frames in any order.
 package receipts
 
 import (
@@ -8,79 +10,82 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// Queue is the FIFO of a connection's frames that wait for their effect: a RECEIPT leaves only when all frames
-// before it have taken effect (STOMP 1.2, RECEIPT). A frame whose effect failed ends the connection in its turn. All of
-// it is guarded by conn.mu.
+// Queue is the FIFO of a connection's frames that have not taken effect yet. A RECEIPT is sent only after all earlier
+// frames have taken effect (STOMP 1.2, RECEIPT). A frame that failed closes the connection when it reaches the front.
+// The connection's mutex guards the Queue.
 type Queue struct {
 	slots      []Slot
-	head       int    // index of the oldest open slot
-	base       uint64 // number of slots[head]
-	Bytes      int    // octets that wait
+	head       int    // the index in slots of the oldest pending slot
+	headNumber uint64 // the slot number of slots[head]
+	Bytes      int    // the total Size of the pending slots
 	SpaceFreed sync.Cond
 }
 
-// Slot is one frame that waits.
+// Slot is the place of one pending frame in a Queue.
 type Slot struct {
 	Receipt      string
 	Size         int
-	filled       bool
-	twice        bool // nothing was stored, because it was before
+	completed    bool
+	duplicate    bool // the message was not stored because it had been stored before
 	Err          error
-	AfterReceipt func() // runs, with conn.mu held, right after the RECEIPT
+	AfterReceipt func() // if not nil, runs right after the RECEIPT is queued, with the connection's mutex held
 }
 
-func (r *Queue) Len() int { return len(r.slots) - r.head }
+// Len returns the number of pending slots.
+func (q *Queue) Len() int { return len(q.slots) - q.head }
 
 // Push adds a slot and returns its number.
-func (r *Queue) Push(s Slot) uint64 {
-	if r.head > 0 && r.head == len(r.slots) {
-		r.slots, r.head = r.slots[:0], 0
+func (q *Queue) Push(s Slot) uint64 {
+	if q.head > 0 && q.head == len(q.slots) {
+		q.slots, q.head = q.slots[:0], 0
 	}
-	if r.head > 1024 && r.head > len(r.slots)/2 {
-		n := copy(r.slots, r.slots[r.head:])
-		clear(r.slots[n:])
-		r.slots, r.head = r.slots[:n], 0
+	if q.head > 1024 && q.head > len(q.slots)/2 {
+		n := copy(q.slots, q.slots[q.head:])
+		clear(q.slots[n:])
+		q.slots, q.head = q.slots[:n], 0
 	}
-	r.slots = append(r.slots, s)
-	r.Bytes += s.Size
-	return r.base + uint64(r.Len()) - 1
+	q.slots = append(q.slots, s)
+	q.Bytes += s.Size
+	return q.headNumber + uint64(q.Len()) - 1
 }
 
-// Complete records the outcome of a slot; stream.ErrDuplicate is none that fails. Unknown numbers are those of a connection that has failed meanwhile.
-func (r *Queue) Complete(number uint64, err error) {
-	if i := number - r.base; i < uint64(r.Len()) {
-		s := &r.slots[r.head+int(i)]
-		s.filled, s.Err = true, err
+// Complete records the result of a slot. stream.ErrDuplicate counts as success. Complete ignores an unknown number,
+// which occurs after the connection has failed.
+func (q *Queue) Complete(number uint64, err error) {
+	if i := number - q.headNumber; i < uint64(q.Len()) {
+		s := &q.slots[q.head+int(i)]
+		s.completed, s.Err = true, err
 		if errors.Is(err, stream.ErrDuplicate) {
-			s.twice, s.Err = true, nil
+			s.duplicate, s.Err = true, nil
 		}
 	}
 }
 
-// Pop removes the oldest slot if it is filled.
-func (r *Queue) Pop() (Slot, bool) {
-	if r.Len() == 0 || !r.slots[r.head].filled {
+// Pop removes and returns the oldest slot. It returns false if the queue is empty or that slot has not completed.
+func (q *Queue) Pop() (Slot, bool) {
+	if q.Len() == 0 || !q.slots[q.head].completed {
 		return Slot{}, false
 	}
-	s := r.slots[r.head]
-	r.slots[r.head] = Slot{}
-	r.head++
-	r.base++
-	r.Bytes -= s.Size
+	s := q.slots[q.head]
+	q.slots[q.head] = Slot{}
+	q.head++
+	q.headNumber++
+	q.Bytes -= s.Size
 	return s, true
 }
 
-// FrameOverhead is what a RECEIPT has beside the receipt id, when nothing in that is escaped.
+// FrameOverhead is the size in bytes of a RECEIPT frame without its receipt id.
 const FrameOverhead = len("RECEIPT\nreceipt-id:\n\n\x00\n")
 
+// AppendFrame appends the RECEIPT frame for s to dst.
 func AppendFrame(dst []byte, v frame.Version, s Slot) []byte {
 	dst = append(dst, "RECEIPT\n"...)
 	dst = frame.AppendHeader(dst, v, "receipt-id", s.Receipt)
-	if s.twice {
+	if s.duplicate {
 		dst = append(dst, "x-duplicate:true\n"...)
 	}
 	return append(dst, '\n', 0, '\n')
 }
 
 // Capacity returns the number of slots for which the queue holds memory.
-func (r *Queue) Capacity() int { return cap(r.slots) }
+func (q *Queue) Capacity() int { return cap(q.slots) }

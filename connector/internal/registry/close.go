@@ -15,12 +15,12 @@ import (
 // many have ended. Connections of the host application stay open. The caller sets Env.Draining first.
 func (r *Registry) Drain(ctx context.Context) (int, error) {
 	clients := slices.DeleteFunc(r.Conns(), func(c *session.Conn) bool { return c.Transport() == traffic.Local })
-	haltPulls(clients) // First, so that nothing given back goes to another of them.
+	haltPulls(clients) // First, so that requeued messages do not go to another of these clients.
 	for _, c := range clients {
 		c.Shutdown()
 	}
-	late := time.AfterFunc(partingTime, r.cutClients)
-	defer late.Stop()
+	abortTimer := time.AfterFunc(shutdownGrace, r.abortClients)
+	defer abortTimer.Stop()
 	for i, c := range clients {
 		if err := r.waitForEnd(ctx, c); err != nil {
 			return i, fmt.Errorf("the sessions of some clients are not over yet: %w", err)
@@ -29,7 +29,7 @@ func (r *Registry) Drain(ctx context.Context) (int, error) {
 	return len(clients), nil
 }
 
-// haltPulls ends all pulling of sessions and waits until nothing is on the way.
+// haltPulls stops the subscriptions of conns from fetching messages and waits until no message is in flight.
 func haltPulls(conns []*session.Conn) {
 	var pulls []backend.Pull
 	for _, c := range conns {
@@ -43,8 +43,8 @@ func haltPulls(conns []*session.Conn) {
 	}
 }
 
-// cutClients cuts the clients that are left.
-func (r *Registry) cutClients() {
+// abortClients aborts all remaining connections except those of the host application.
+func (r *Registry) abortClients() {
 	for _, c := range r.Conns() {
 		if c.Transport() != traffic.Local {
 			c.Abort()
@@ -52,8 +52,8 @@ func (r *Registry) cutClients() {
 	}
 }
 
-// partingTime is how long clients have to read their remaining frames when the server stops or is drained.
-const partingTime = 5 * time.Second
+// shutdownGrace is how long clients have to read their remaining frames when the server stops or is drained.
+const shutdownGrace = 5 * time.Second
 
 // HaltPulls stops all subscriptions from fetching messages and waits until no message is in flight. Call it before
 // CloseAll, so that requeued messages do not go to another connection that is about to close.
@@ -68,8 +68,8 @@ func (r *Registry) CloseAll(ctx context.Context, closeHost func()) error {
 			c.Shutdown()
 		}
 	}
-	late := time.AfterFunc(partingTime, r.cutClients)
-	defer late.Stop()
+	abortTimer := time.AfterFunc(shutdownGrace, r.abortClients)
+	defer abortTimer.Stop()
 	closeHost()
 	var err error
 	for _, c := range r.Conns() {

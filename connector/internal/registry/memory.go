@@ -18,118 +18,119 @@ func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 	if limit == 0 {
 		return nil
 	}
-	unfinished := pressure.NewBudget(int(max(limit/2, 2*r.env.Limits.Body)))
+	budget := pressure.NewBudget(int(max(limit/2, 2*r.env.Limits.Body)))
 	log := pauseLog{log: r.env.Logs.Log.With("memory_limit", int64(limit))}
 	r.env.MemoryGuard, r.env.MemoryBudget = pressure.New(pressure.Config{
 		Limit:      uint64(limit),
-		Unfinished: unfinished,
+		Unfinished: budget,
 		Changed: func(paused bool, used uint64) {
 			if paused {
 				for _, c := range r.Conns() {
 					c.RecordPauseStart()
 				}
 			}
-			log.changed(paused, used, unfinished.Taken())
+			log.logChange(paused, used, budget.Taken())
 		},
-		Shed: func(octets uint64, need pressure.Need) uint64 {
-			found := r.closeDeaf(int(octets), need)
-			found += r.refuseHolders(int(octets)-found, need == pressure.Late)
-			if found == 0 && need == pressure.Late {
-				log.helpless()
+		Shed: func(target uint64, reason pressure.Need) uint64 {
+			freed := r.closeStalledReaders(int(target), reason)
+			freed += r.closeMemoryHolders(int(target)-freed, reason == pressure.Late)
+			if freed == 0 && reason == pressure.Late {
+				log.logExhausted()
 			}
-			return uint64(found)
+			return uint64(freed)
 		},
-		Release: func(octets int, late bool) { r.refuseHolders(octets, late) },
-	}), unfinished
+		Release: func(target int, force bool) { r.closeMemoryHolders(target, force) },
+	}), budget
 	return r.env.MemoryGuard
 }
 
-// quietPause is the minimum time between two log records about pauses.
-const quietPause = 10 * time.Second
+// minPauseLogInterval is the minimum time between two log records about the start of a pause.
+const minPauseLogInterval = 10 * time.Second
 
-// pauseLog logs pauses, not each of many.
+// pauseLog logs when publishers are paused and resumed because of memory_limit, at a limited rate.
 type pauseLog struct {
-	log   *slog.Logger
-	last  time.Time // when a pause was logged
-	begun time.Time // of the pause that goes on, zero where that was not logged
-	told  bool      // that nothing ends this pause
+	log             *slog.Logger
+	lastLogged      time.Time // when the start of a pause was last logged
+	pauseStart      time.Time // zero unless the start of the current pause was logged
+	exhaustedLogged bool      // logExhausted has logged the current pause
 }
 
-func (l *pauseLog) changed(paused bool, used uint64, unfinished int) {
+func (l *pauseLog) logChange(paused bool, used uint64, clientBytes int) {
 	now := time.Now()
-	l.told = false
+	l.exhaustedLogged = false
 	switch {
-	case paused && now.Sub(l.last) >= quietPause:
-		l.last, l.begun = now, now
-		l.log.Warn("memory.paused", "used", used, "unfinished", unfinished)
-	case !paused && !l.begun.IsZero():
-		l.log.Info("memory.resumed", "used", used, "unfinished", unfinished, "after", now.Sub(l.begun).Round(time.Millisecond).String())
-		l.begun = time.Time{}
+	case paused && now.Sub(l.lastLogged) >= minPauseLogInterval:
+		l.lastLogged, l.pauseStart = now, now
+		l.log.Warn("memory.paused", "used", used, "unfinished", clientBytes)
+	case !paused && !l.pauseStart.IsZero():
+		l.log.Info("memory.resumed", "used", used, "unfinished", clientBytes, "after", now.Sub(l.pauseStart).Round(time.Millisecond).String())
+		l.pauseStart = time.Time{}
 	}
 }
 
-// helpless logs once in a pause that it will not end by itself.
-func (l *pauseLog) helpless() {
-	if !l.told {
-		l.told = true
+// logExhausted logs, once per pause, that closing connections cannot free any memory.
+func (l *pauseLog) logExhausted() {
+	if !l.exhaustedLogged {
+		l.exhaustedLogged = true
 		l.log.Error("memory.exhausted", "hint", "publishers wait, and nothing that clients hold can be freed: the rest of the process, or the number of connections, needs a larger memory_limit")
 	}
 }
 
-// heaviest returns the connections that weigh most until they weigh octets together, and how much that is. weigh is called for
-// all connections.
-func (r *Registry) heaviest(octets int, weigh func(*session.Conn) int) (chosen []*session.Conn, found int) {
-	type weighed struct {
-		c      *session.Conn
-		octets int
+// pickLargest picks connections in descending order of sizeOf, until their sizes add up to target bytes. It returns
+// them and their total size. It calls sizeOf for every connection, with r.mu held.
+func (r *Registry) pickLargest(target int, sizeOf func(*session.Conn) int) (chosen []*session.Conn, total int) {
+	type candidate struct {
+		c    *session.Conn
+		size int
 	}
-	var all []weighed
+	var candidates []candidate
 	r.mu.Lock()
 	for c := range r.conns {
-		if n := weigh(c); n > 0 {
-			all = append(all, weighed{c, n})
+		if n := sizeOf(c); n > 0 {
+			candidates = append(candidates, candidate{c, n})
 		}
 	}
 	r.mu.Unlock()
-	slices.SortFunc(all, func(a, b weighed) int { return cmp.Compare(b.octets, a.octets) })
-	for _, w := range all {
-		if found >= octets {
+	slices.SortFunc(candidates, func(a, b candidate) int { return cmp.Compare(b.size, a.size) })
+	for _, next := range candidates {
+		if total >= target {
 			break
 		}
-		found += w.octets
-		chosen = append(chosen, w.c)
+		total += next.size
+		chosen = append(chosen, next.c)
 	}
-	return chosen, found
+	return chosen, total
 }
 
-// closeDeaf closes connections that do not read, those with the most to be written first, until that was about octets. It returns
-// how much it was.
-func (r *Registry) closeDeaf(octets int, need pressure.Need) int {
+// closeStalledReaders closes the connections of clients that do not read, largest outbox first, until about target
+// bytes are freed. It returns the number of bytes freed.
+func (r *Registry) closeStalledReaders(target int, reason pressure.Need) int {
 	now := time.Now()
-	slow, found := r.heaviest(octets, func(c *session.Conn) int { return c.UnreadBytes(now, need) })
+	slow, freed := r.pickLargest(target, func(c *session.Conn) int { return c.UnreadBytes(now, reason) })
 	for _, c := range slow {
 		c.CloseForMemory()
 	}
-	return found
+	return freed
 }
 
-// refuseHolders ends connections that hold about octets of what only they can free: those that stand still, and where that was
-// late, open transactions and then all others.
-func (r *Registry) refuseHolders(octets int, late bool) (found int) {
+// closeMemoryHolders frees about target bytes of incomplete frames and open transactions by closing connections with an
+// ERROR. It starts with clients that make no progress. If force is set, it continues with clients that have open
+// transactions, and then with all others. It returns the number of bytes freed.
+func (r *Registry) closeMemoryHolders(target int, force bool) (freed int) {
 	now := time.Now()
-	order := []func(*session.Conn) int{func(c *session.Conn) int { return c.StalledBytes(now) }}
-	if late {
-		order = append(order, func(c *session.Conn) int { return c.Memory().TransactionBytes() }, func(c *session.Conn) int { return c.Memory().Total() })
+	criteria := []func(*session.Conn) int{func(c *session.Conn) int { return c.StalledBytes(now) }}
+	if force {
+		criteria = append(criteria, func(c *session.Conn) int { return c.Memory().TransactionBytes() }, func(c *session.Conn) int { return c.Memory().Total() })
 	}
-	for _, weigh := range order {
-		if found >= octets {
+	for _, sizeOf := range criteria {
+		if freed >= target {
 			break
 		}
-		holders, n := r.heaviest(octets-found, weigh)
+		holders, n := r.pickLargest(target-freed, sizeOf)
 		for _, c := range holders {
 			c.Fail(clienterr.ErrMemoryLimit)
 		}
-		found += n
+		freed += n
 	}
-	return found
+	return freed
 }

@@ -9,17 +9,17 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// rejection is why a socket got no session.
+// rejection is the reason why a new connection was refused.
 type rejection uint8
 
 const (
-	rejectedLimit    rejection = iota // told so at the handshake
-	rejectedFlood                     // too many of those already: closed at once
-	rejectedStopping                  // closed at once
-	rejections
+	rejectedLimit    rejection = iota // at limits.connections; CONNECT gets an ERROR
+	rejectedFlood                     // more than maxOverLimitConns over that limit; closed at once
+	rejectedStopping                  // the server is stopping or drained; closed at once
+	numRejections
 )
 
-var rejectionNames = [rejections]string{"connection_limit", "connection_flood", "stopping"}
+var rejectionNames = [numRejections]string{"connection_limit", "connection_flood", "stopping"}
 
 // Sample returns the metrics of all connections, past and present.
 func (r *Registry) Sample() metrics.Sample {
@@ -42,22 +42,22 @@ func (r *Registry) Sample() metrics.Sample {
 		m.DeadLetters[reason.String()] = r.env.Stats.DeadLetters[reason].Load()
 	}
 	m.SlowConsumers[r.env.Limits.SlowConsumer] = r.env.Stats.SlowConsumerEvents.Load()
-	for via := range traffic.NumTransports {
+	for transport := range traffic.NumTransports {
 		for _, version := range []string{session.NoVersion, frame.V10.String(), frame.V11.String(), frame.V12.String()} {
-			m.Connections[metrics.Kind{Transport: via.String(), Version: version}] = 0
+			m.Connections[metrics.Kind{Transport: transport.String(), Version: version}] = 0
 		}
 	}
 	for p := 1; p < traffic.NumPatterns; p++ {
 		m.Subscriptions[router.Pattern(p).String()] = 0
 	}
 	r.mu.Lock()
-	sums := r.past
+	sums := r.closedTraffic
 	for c := range r.conns {
 		c.AddToSample(&m)
 		sums.Add(c.Traffic(), c.Transport())
 	}
-	for via, n := range r.accepted {
-		m.Accepted[traffic.Transport(via).String()] = n
+	for transport, n := range r.accepted {
+		m.Accepted[traffic.Transport(transport).String()] = n
 	}
 	r.mu.Unlock()
 	for reason := range r.rejected {

@@ -1,3 +1,5 @@
+// Package registry holds all connections of a server. It admits new sockets, enforces the connection limits and
+// memory_limit, finds connections by id and by user, and closes them when the server stops.
 package registry
 
 import (
@@ -18,28 +20,30 @@ import (
 )
 
 const (
-	// keepAlive finds peers that vanished: idle and interval of TCP's probes, 3 of them (DESIGN section 3).
-	keepAlive = 15 * time.Second
-	// refusedRoom is how many connections above the limit are held to be told so; more are closed at once.
-	refusedRoom = 256
+	// keepAliveInterval is both the idle time before the first TCP keep-alive probe and the time between probes. Three
+	// unanswered probes close the connection.
+	keepAliveInterval = 15 * time.Second
+	// maxOverLimitConns is how many connections above limits.connections may wait for their ERROR frame. Further
+	// connections are closed at once.
+	maxOverLimitConns = 256
 )
 
 // Registry holds all connections of a server. It enforces the connection limits, finds connections by id and by user,
 // and acts on all of them at once. Its methods are safe for concurrent use.
 type Registry struct {
 	env      *session.Env
-	wg       sync.WaitGroup            // the reader goroutines
-	rejected [rejections]atomic.Uint64 // sockets that got no session, by reason
+	wg       sync.WaitGroup               // the reader goroutines
+	rejected [numRejections]atomic.Uint64 // refused connections, by reason
 
 	// Guarded by mu, which is locked before the mutex of any connection.
-	mu       sync.Mutex
-	conns    map[*session.Conn]*entry
-	users    map[string]int // connections per user; only counted if limits.connections_per_user is set
-	roll     roll
-	taken    int // connections that count against limits.connections
-	locals   int // connections of the host application
-	accepted [traffic.NumTransports]uint64
-	past     traffic.Sums // the traffic of connections that have ended
+	mu            sync.Mutex
+	conns         map[*session.Conn]*entry
+	users         map[string]int // connections per user; only counted if limits.connections_per_user is set
+	index         sessionIndex
+	slotsInUse    int // connections that count against limits.connections
+	hostConns     int // connections of the host application
+	accepted      [traffic.NumTransports]uint64
+	closedTraffic traffic.Sums // the traffic of connections that have ended
 }
 
 var _ session.Owner = (*Registry)(nil)
@@ -50,36 +54,37 @@ type entry struct {
 
 	// Guarded by Registry.mu.
 	hasSlot bool   // the connection counts against limits.connections
-	user    string // the user whose limits.connections_per_user it counts against; empty if none
+	user    string // the user whose limits.connections_per_user the connection counts against, or empty
 }
 
 // New returns an empty registry whose connections use env.
 func New(env *session.Env) *Registry {
-	return &Registry{env: env, conns: make(map[*session.Conn]*entry), users: make(map[string]int), roll: newRoll()}
+	return &Registry{env: env, conns: make(map[*session.Conn]*entry), users: make(map[string]int), index: newSessionIndex()}
 }
 
-// Admit starts the session of a new socket. The slot below limits.connections is taken here; who gets none is told so
-// at the handshake. nil: the socket is closed instead.
+// Admit starts a session for a new socket and returns its connection. upgrade is the HTTP request that opened a
+// WebSocket, or nil. A client above limits.connections still gets a session, which responds to CONNECT with an ERROR.
+// Admit closes the socket and returns nil if the server is stopping or too many clients are above the limit.
 func (r *Registry) Admit(nc net.Conn, upgrade *http.Request) *session.Conn {
 	raw := nc
-	for over, ok := raw.(interface{ NetConn() net.Conn }); ok; over, ok = raw.(interface{ NetConn() net.Conn }) {
-		raw = over.NetConn()
+	for wrapper, ok := raw.(interface{ NetConn() net.Conn }); ok; wrapper, ok = raw.(interface{ NetConn() net.Conn }) {
+		raw = wrapper.NetConn()
 	}
 	if tcp, ok := raw.(*net.TCPConn); ok {
-		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{ // A socket that is gone shows at the first read.
-			Enable: true, Idle: keepAlive, Interval: keepAlive, Count: 3,
+		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{ // A dead socket fails at the first read.
+			Enable: true, Idle: keepAliveInterval, Interval: keepAliveInterval, Count: 3,
 		})
 	}
 	r.mu.Lock()
-	c, why := r.enter(nc, upgrade)
+	c, reason := r.addConn(nc, upgrade)
 	r.mu.Unlock()
 	if c == nil {
-		r.rejected[why].Add(1)
-		_ = nc.Close() // Nobody was promised anything.
+		r.rejected[reason].Add(1)
+		_ = nc.Close() // The socket is discarded either way.
 		return nil
 	}
 	r.wg.Go(func() {
-		defer r.forget(c)
+		defer r.removeConn(c)
 		c.Serve()
 	})
 	return c
@@ -103,13 +108,13 @@ func (r *Registry) RecheckPermissions() {
 	}
 }
 
-// Connections returns the sessions that have had CONNECTED and are open, the oldest first. Those of this node only.
+// Connections describes this node's open connections that have logged in, oldest first.
 func (r *Registry) Connections() []admin.Connection {
 	conns := r.Conns()
 	list := make([]admin.Connection, 0, len(conns))
 	for _, c := range conns {
-		if shown, ok := c.Describe(); ok {
-			list = append(list, shown)
+		if description, ok := c.Describe(); ok {
+			list = append(list, description)
 		}
 	}
 	slices.SortFunc(list, func(a, b admin.Connection) int {
@@ -125,41 +130,41 @@ func (r *Registry) RecheckUsers() {
 	}
 }
 
-// enter creates and registers the connection for a new socket. It returns nil and the reason if the socket must be closed
-// at once. r.mu is held.
-func (r *Registry) enter(nc net.Conn, upgrade *http.Request) (*session.Conn, rejection) {
-	local := traffic.TransportOf(nc) == traffic.Local // The host application needs no slot.
+// addConn creates and registers the connection for a new socket. It returns nil and the reason if the socket must be
+// closed at once. The caller holds r.mu.
+func (r *Registry) addConn(nc net.Conn, upgrade *http.Request) (*session.Conn, rejection) {
+	isHost := traffic.TransportOf(nc) == traffic.Local // The host application needs no slot.
 	limit := r.env.Limits.Connections
-	refused := !local && limit > 0 && r.taken >= limit
+	overLimit := !isHost && limit > 0 && r.slotsInUse >= limit
 	switch {
-	case r.env.Stopping.Load(), !local && r.env.Draining.Load():
+	case r.env.Stopping.Load(), !isHost && r.env.Draining.Load():
 		return nil, rejectedStopping
-	case refused && len(r.conns)-r.taken-r.locals >= refusedRoom:
+	case overLimit && len(r.conns)-r.slotsInUse-r.hostConns >= maxOverLimitConns:
 		return nil, rejectedFlood
 	}
-	c := session.NewConn(r.env, r, nc, upgrade, refused)
-	r.conns[c] = &entry{ended: make(chan struct{}), hasSlot: !local && !refused}
+	c := session.NewConn(r.env, r, nc, upgrade, overLimit)
+	r.conns[c] = &entry{ended: make(chan struct{}), hasSlot: !isHost && !overLimit}
 	r.accepted[c.Transport()]++
 	switch {
-	case local:
-		r.locals++
-	case refused:
+	case isHost:
+		r.hostConns++
+	case overLimit:
 		r.rejected[rejectedLimit].Add(1)
 	default:
-		r.taken++
+		r.slotsInUse++
 	}
 	return c, 0
 }
 
-// forget removes a connection that has ended and adds its traffic to the totals.
-func (r *Registry) forget(c *session.Conn) {
+// removeConn removes a connection that has ended and adds its traffic to the totals.
+func (r *Registry) removeConn(c *session.Conn) {
 	r.ReleaseSlot(c)
 	r.mu.Lock()
 	e := r.conns[c]
 	delete(r.conns, c)
-	r.past.Add(c.Traffic(), c.Transport())
+	r.closedTraffic.Add(c.Traffic(), c.Transport())
 	if c.Transport() == traffic.Local {
-		r.locals--
+		r.hostConns--
 	}
 	r.mu.Unlock()
 	r.env.Metrics.Ended(c.Age())
@@ -201,6 +206,6 @@ func (r *Registry) ReleaseSlot(c *session.Conn) {
 	defer r.mu.Unlock()
 	if e := r.conns[c]; e.hasSlot {
 		e.hasSlot = false
-		r.taken--
+		r.slotsInUse--
 	}
 }

@@ -7,53 +7,53 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
-// roll is the sessions of clients, by their ids and by the names of their users. It is guarded by Registry.mu.
-type roll struct {
-	ids   map[string]*session.Conn
-	users map[string]map[*session.Conn]struct{}
+// sessionIndex finds the connections of logged-in clients by id and by user name. Registry.mu guards it.
+type sessionIndex struct {
+	byID   map[string]*session.Conn
+	byUser map[string]map[*session.Conn]struct{}
 }
 
-func newRoll() roll {
-	return roll{make(map[string]*session.Conn), make(map[string]map[*session.Conn]struct{})}
+func newSessionIndex() sessionIndex {
+	return sessionIndex{make(map[string]*session.Conn), make(map[string]map[*session.Conn]struct{})}
 }
 
 // Register implements session.Owner.
 func (r *Registry) Register(c *session.Conn, user string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.roll.ids[c.ID()] = c
+	r.index.byID[c.ID()] = c
 	if user == "" {
 		return
 	}
-	if r.roll.users[user] == nil {
-		r.roll.users[user] = make(map[*session.Conn]struct{})
+	if r.index.byUser[user] == nil {
+		r.index.byUser[user] = make(map[*session.Conn]struct{})
 	}
-	r.roll.users[user][c] = struct{}{}
+	r.index.byUser[user][c] = struct{}{}
 }
 
 // Unregister implements session.Owner.
 func (r *Registry) Unregister(c *session.Conn, user string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.roll.ids, c.ID())
-	delete(r.roll.users[user], c)
-	if len(r.roll.users[user]) == 0 {
-		delete(r.roll.users, user)
+	delete(r.index.byID, c.ID())
+	delete(r.index.byUser[user], c)
+	if len(r.index.byUser[user]) == 0 {
+		delete(r.index.byUser, user)
 	}
 }
 
-// addressed are the sessions of this node that a message is for.
-func (r *Registry) addressed(m *user.Message) []*session.Conn {
+// recipientsOf returns this node's connections of the user or session that m is addressed to.
+func (r *Registry) recipientsOf(m *user.Message) []*session.Conn {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if m.Session {
-		if c := r.roll.ids[m.Name]; c != nil {
+		if c := r.index.byID[m.Name]; c != nil {
 			return []*session.Conn{c}
 		}
 		return nil
 	}
-	conns := make([]*session.Conn, 0, len(r.roll.users[m.Name]))
-	for c := range r.roll.users[m.Name] {
+	conns := make([]*session.Conn, 0, len(r.index.byUser[m.Name]))
+	for c := range r.index.byUser[m.Name] {
 		conns = append(conns, c)
 	}
 	return conns
@@ -63,25 +63,25 @@ func (r *Registry) addressed(m *user.Message) []*session.Conn {
 func (r *Registry) Lookup(id string) *session.Conn {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.roll.ids[id]
+	return r.index.byID[id]
 }
 
 // DeliverToUser passes m to the matching subscriptions of its user or session on this node. It returns the number of
 // subscriptions that accepted m, and whether the user or session is connected to this node.
-func (r *Registry) DeliverToUser(m *user.Message) (taken int, connected bool) {
-	conns := r.addressed(m)
+func (r *Registry) DeliverToUser(m *user.Message) (accepted int, connected bool) {
+	conns := r.recipientsOf(m)
 	for _, c := range conns {
-		taken += c.DeliverToUser(m)
+		accepted += c.DeliverToUser(m)
 	}
-	return taken, len(conns) > 0
+	return accepted, len(conns) > 0
 }
 
-// Users are the users of this node.
+// Users returns the sorted names of the users that are connected to this node.
 func (r *Registry) Users() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	names := make([]string, 0, len(r.roll.users))
-	for name := range r.roll.users {
+	names := make([]string, 0, len(r.index.byUser))
+	for name := range r.index.byUser {
 		names = append(names, name)
 	}
 	slices.Sort(names)

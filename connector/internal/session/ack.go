@@ -12,64 +12,64 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/headers"
 )
 
-// maxNackDelay bounds x-delay on NACK.
+// maxNackDelay is the largest x-delay that a NACK may request.
 const maxNackDelay = 24 * time.Hour
 
-// settlement is an ACK or NACK: which message, and what is to become of it.
-type settlement struct {
-	nack     bool
-	sub      *subscription // nil: too late, the message is with somebody else
-	n        uint64
-	delay    time.Duration // NACK with x-delay
-	hasDelay bool
-	unwanted bool // NACK with requeue:false
+// ackRequest is a parsed ACK or NACK frame.
+type ackRequest struct {
+	nack      bool
+	sub       *subscription // nil if the ack came too late and the message has been requeued
+	msgNum    uint64        // the message's number within sub
+	delay     time.Duration // the x-delay header of a NACK
+	hasDelay  bool
+	noRequeue bool // a NACK with requeue:false
 }
 
-// acknowledge is ACK and NACK. Without receipt they are not confirmed by JetStream; a message whose ACK got lost comes
-// again.
-func (c *Conn) acknowledge(f *frame.Frame) error {
-	s, err := c.settlementOf(f)
+// handleAck handles ACK and NACK. It asks JetStream for a confirmation only if the frame has a receipt header. If an
+// unconfirmed ack is lost, the message is redelivered.
+func (c *Conn) handleAck(f *frame.Frame) error {
+	ack, err := c.parseAck(f)
 	if err != nil {
 		return err
 	}
 	if tx, ok := f.Lookup("transaction"); ok {
-		return c.acknowledgeLater(s, f, string(tx))
+		return c.ackInTransaction(ack, f, string(tx))
 	}
 	receipt := c.receiptOf(f)
-	if s.sub == nil {
+	if ack.sub == nil {
 		c.env.Stats.LateAcks.Add(1)
-		c.done(receipt)
+		c.sendReceipt(receipt)
 		return nil
 	}
-	var room []stream.Delivery
-	if receipt == "" && !s.nack { // Nobody keeps it then.
-		room = c.acked[:0]
+	var buf []stream.Delivery
+	if receipt == "" && !ack.nack { // The deliveries are not retained, so the buffer can be reused.
+		buf = c.ackBuf[:0]
 	}
 	c.mu.Lock()
-	ds, err := c.take(s, room)
+	deliveries, err := c.removeUnacked(ack, buf)
 	c.mu.Unlock()
 	if err != nil {
 		return err
 	}
 	if receipt == "" {
-		c.settleUnconfirmed(s, ds)
-		s.settled(ds)
+		c.sendAcks(ack, deliveries)
+		ack.notifySettled(deliveries)
 		return nil
 	}
-	number := c.reserve(receipt, 0, nil)
-	done := func(err error) { c.settle(number, err) }
-	if c.hooks.Settled != nil { // The RECEIPT waits for the hook; the message, which others may want, does not.
+	slot := c.reserveReceipt(receipt, 0, nil)
+	done := func(err error) { c.completeReceipt(slot, err) }
+	if c.hooks.Settled != nil { // The hook delays the RECEIPT, but not the ack itself.
 		done = stream.AfterAll(2, done)
 		defer done(nil)
 	}
-	c.settleConfirmed(s, ds, done)
-	s.settled(ds)
+	c.sendConfirmedAcks(ack, deliveries, done)
+	ack.notifySettled(deliveries)
 	return nil
 }
 
-// settlementOf reads an ACK or NACK frame. The message is named by id (STOMP 1.2) or message-id (all versions, and
-// clients that use it on 1.2 too).
-func (c *Conn) settlementOf(f *frame.Frame) (settlement, error) {
+// parseAck parses an ACK or NACK frame. The frame names the message in the id header (STOMP 1.2) or in message-id,
+// which is accepted in all versions because some 1.2 clients use it.
+func (c *Conn) parseAck(f *frame.Frame) (ackRequest, error) {
 	name := "message-id"
 	id, ok := f.Lookup(name)
 	if v, has := f.Lookup("id"); has && c.version >= frame.V12 {
@@ -79,42 +79,42 @@ func (c *Conn) settlementOf(f *frame.Frame) (settlement, error) {
 		if c.version >= frame.V12 {
 			name = "id"
 		}
-		return settlement{}, clienterr.Newf("%s needs a header %s", f.Command, name)
+		return ackRequest{}, clienterr.Newf("%s needs a header %s", f.Command, name)
 	}
-	sub, n, err := c.find(f, id)
+	sub, n, err := c.resolveMessageID(f, id)
 	if err != nil {
-		return settlement{}, err
+		return ackRequest{}, err
 	}
-	s := settlement{nack: f.Command == frame.Nack, sub: sub, n: n}
-	if !s.nack {
-		return s, nil
+	ack := ackRequest{nack: f.Command == frame.Nack, sub: sub, msgNum: n}
+	if !ack.nack {
+		return ack, nil
 	}
 	if v, ok := f.Lookup("requeue"); ok {
-		if s.unwanted = string(v) == "false"; !s.unwanted && string(v) != "true" {
-			return s, clienterr.Newf("header requeue on NACK must be true or false, not %s", clienterr.Sanitize(v))
+		if ack.noRequeue = string(v) == "false"; !ack.noRequeue && string(v) != "true" {
+			return ack, clienterr.Newf("header requeue on NACK must be true or false, not %s", clienterr.Sanitize(v))
 		}
 	}
-	s.delay, s.hasDelay, err = headers.Milliseconds(f, "x-delay", 0, maxNackDelay)
-	return s, err
+	ack.delay, ack.hasDelay, err = headers.Milliseconds(f, "x-delay", 0, maxNackDelay)
+	return ack, err
 }
 
-// find is the subscription and the number within it that a message id names. No subscription and no error: the message was
-// delivered on another connection, often the client's own before it reconnected, or the ACK has crossed an UNSUBSCRIBE.
-// Either way the message went back to its queue.
-func (c *Conn) find(f *frame.Frame, id []byte) (*subscription, uint64, error) {
-	on, index, n, ok := headers.ParseMessageID(id)
-	if ok && string(on) != c.id {
+// resolveMessageID returns the subscription that a message id belongs to, and the message's number within it. It
+// returns a nil subscription without an error if the message has already been requeued. That is the case if it was
+// delivered on another connection, typically before the client reconnected, or if the ACK crossed an UNSUBSCRIBE.
+func (c *Conn) resolveMessageID(f *frame.Frame, id []byte) (*subscription, uint64, error) {
+	connID, index, n, ok := headers.ParseMessageID(id)
+	if ok && string(connID) != c.id {
 		return nil, n, nil
 	}
-	s := c.byIndex[index]
+	s := c.subsByIndex[index]
 	if !ok || s == nil {
-		if last, gone := c.gone[index]; ok && (gone && n <= last || index <= c.forgotten) {
+		if last, wasClosed := c.closedSubs[index]; ok && (wasClosed && n <= last || index <= c.maxForgottenIndex) {
 			return nil, n, nil
 		}
-		return nil, 0, unknownMessage(f.Command, clienterr.Sanitize(id))
+		return nil, 0, newUnknownMessageError(f.Command, clienterr.Sanitize(id))
 	}
-	if named, has := f.Lookup("subscription"); has && c.subs[string(named)] != s {
-		return nil, 0, clienterr.Newf("%s of message %s, which does not belong to subscription %s", f.Command, clienterr.Sanitize(id), clienterr.Sanitize(named))
+	if subID, has := f.Lookup("subscription"); has && c.subs[string(subID)] != s {
+		return nil, 0, clienterr.Newf("%s of message %s, which does not belong to subscription %s", f.Command, clienterr.Sanitize(id), clienterr.Sanitize(subID))
 	}
 	if s.mode == ackAuto {
 		return nil, 0, clienterr.Newf("%s of message %s, which was delivered with ack auto", f.Command, clienterr.Sanitize(id))
@@ -122,146 +122,151 @@ func (c *Conn) find(f *frame.Frame, id []byte) (*subscription, uint64, error) {
 	return s, n, nil
 }
 
-// take removes from what the client holds all messages that a settlement covers, and appends them to ds in the order of delivery.
-// conn.mu is held.
-func (c *Conn) take(s settlement, ds []stream.Delivery) ([]stream.Delivery, error) {
-	sub := s.sub
-	if !sub.settles(s.n) {
-		return nil, s.unknown()
+// removeUnacked removes the messages that ack covers from the unacked messages of its subscription, and appends them to
+// dst in delivery order. The caller holds c.mu.
+func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.Delivery, error) {
+	sub := ack.sub
+	if !sub.canAck(ack.msgNum) {
+		return nil, ack.unknownMessageError()
 	}
-	sub.acted = time.Now()
-	if !sub.explicit {
-		if !sub.window.Ack(s.n, sub.last, sub.mode == ackClient) {
-			return nil, s.unknown()
+	sub.lastAckAt = time.Now()
+	if !sub.acksToJetStream {
+		if !sub.window.Ack(ack.msgNum, sub.lastMsgNum, sub.mode == ackClient) {
+			return nil, ack.unknownMessageError()
 		}
 		return nil, nil
 	}
 	if sub.mode == ackClient {
-		// Cumulative within its own subscription only (STOMP 1.2, ACK).
-		for sub.ackFloor < s.n {
+		// The ack is cumulative within its own subscription only (STOMP 1.2, ACK).
+		for sub.ackFloor < ack.msgNum {
 			sub.ackFloor++
 			if _, ok := sub.pending[sub.ackFloor]; ok {
-				ds = append(ds, sub.drop(sub.ackFloor))
+				dst = append(dst, sub.removePending(sub.ackFloor))
 			}
 		}
-		c.settleLate(s)
-		return ds, nil
+		c.acceptLateAcks(ack)
+		return dst, nil
 	}
-	if _, ok := sub.pending[s.n]; ok {
-		return append(ds, sub.drop(s.n)), nil
+	if _, ok := sub.pending[ack.msgNum]; ok {
+		return append(dst, sub.removePending(ack.msgNum)), nil
 	}
-	c.settleLate(s)
+	c.acceptLateAcks(ack)
 	return nil, nil
 }
 
-// settleLate accepts and counts the ACK of messages that were held too long: they are with somebody else. conn.mu is
-// held.
-func (c *Conn) settleLate(s settlement) {
-	before := len(s.sub.late)
-	s.sub.late = slices.DeleteFunc(s.sub.late, s.covers)
-	c.env.Stats.LateAcks.Add(uint64(before - len(s.sub.late)))
+// acceptLateAcks accepts and counts acks for messages that were requeued after their ack timeout. The caller holds
+// c.mu.
+func (c *Conn) acceptLateAcks(ack ackRequest) {
+	before := len(ack.sub.timedOut)
+	ack.sub.timedOut = slices.DeleteFunc(ack.sub.timedOut, ack.covers)
+	c.env.Stats.LateAcks.Add(uint64(before - len(ack.sub.timedOut)))
 }
 
-// covers says whether the settlement is about the message of that number too.
-func (s settlement) covers(n uint64) bool { return n == s.n || n < s.n && s.sub.mode == ackClient }
+// covers reports whether the ack applies to message n. With ack:client it also applies to all earlier messages.
+func (a ackRequest) covers(n uint64) bool {
+	return n == a.msgNum || n < a.msgNum && a.sub.mode == ackClient
+}
 
-// settles says whether n is a message that the client may settle. conn.mu is held.
-func (s *subscription) settles(n uint64) bool {
-	if n > s.last {
+// canAck reports whether the client may ack or nack message n. The caller holds conn.mu.
+func (s *subscription) canAck(n uint64) bool {
+	if n > s.lastMsgNum {
 		return false
 	}
-	if !s.explicit {
+	if !s.acksToJetStream {
 		return true
 	}
 	_, ok := s.pending[n]
-	return ok || slices.Contains(s.late, n)
+	return ok || slices.Contains(s.timedOut, n)
 }
 
-func (s settlement) unknown() error {
+func (a ackRequest) unknownMessageError() error {
 	command := frame.Ack
-	if s.nack {
+	if a.nack {
 		command = frame.Nack
 	}
-	return unknownMessage(command, s.sub.idHead()+strconv.FormatUint(s.n, 10))
+	return newUnknownMessageError(command, a.sub.messageIDPrefix()+strconv.FormatUint(a.msgNum, 10))
 }
 
-func unknownMessage(command frame.Command, id string) error {
+func newUnknownMessageError(command frame.Command, id string) error {
 	return clienterr.Newf("%s of message %s, which was not delivered on this connection or is settled already", command, id)
 }
 
-// delayOf is after what time a message comes again.
-func (c *Conn) delayOf(s settlement) func(stream.Delivery) time.Duration {
-	if s.hasDelay {
-		return func(stream.Delivery) time.Duration { return s.delay }
+// nackDelayFunc returns the function that computes the redelivery delay of each message that ack rejects.
+func (c *Conn) nackDelayFunc(ack ackRequest) func(stream.Delivery) time.Duration {
+	if ack.hasDelay {
+		return func(stream.Delivery) time.Duration { return ack.delay }
 	}
-	return s.sub.redeliveryDelay
+	return ack.sub.redeliveryDelay
 }
 
-// redeliveryDelay is after what time a message comes again: it doubles with each failure. From a dead-letter queue it is the largest.
+// redeliveryDelay returns the delay before d is redelivered. It doubles with each failure, up to the configured
+// maximum. Messages from a dead-letter queue always get the maximum.
 func (s *subscription) redeliveryDelay(d stream.Delivery) time.Duration {
 	q := &s.conn.env.Queues
 	if redo.IsDead(s.route) {
 		return q.RedeliveryDelayMax
 	}
 	delay := q.RedeliveryDelay
-	for n := s.conn.env.failures.count(s.failed(d), 0); n > 1 && delay < q.RedeliveryDelayMax; n-- {
+	for n := s.conn.env.failures.add(s.keyOf(d), 0); n > 1 && delay < q.RedeliveryDelayMax; n-- {
 		delay *= 2
 	}
 	return min(delay, q.RedeliveryDelayMax)
 }
 
-func (c *Conn) settleUnconfirmed(s settlement, ds []stream.Delivery) {
-	if s.nack {
-		dead, again, reason := s.dead(ds)
+// sendAcks sends acks or nacks for deliveries to JetStream without asking for a confirmation.
+func (c *Conn) sendAcks(ack ackRequest, deliveries []stream.Delivery) {
+	if ack.nack {
+		dead, retry, reason := ack.splitNacked(deliveries)
 		for _, d := range dead {
-			s.sub.bury(d, reason, nil)
+			ack.sub.deadLetter(d, reason, nil)
 		}
-		delay := c.delayOf(s)
-		for _, d := range again {
-			c.sent(c.env.Backend.Nack(d, delay(d)))
+		delay := c.nackDelayFunc(ack)
+		for _, d := range retry {
+			c.logAckError(c.env.Backend.Nack(d, delay(d)))
 		}
 	} else {
-		c.env.failures.forget(s.sub, ds)
-		for _, d := range ds {
-			c.sent(c.env.Backend.Ack(d))
+		c.env.failures.forget(ack.sub, deliveries)
+		for _, d := range deliveries {
+			c.logAckError(c.env.Backend.Ack(d))
 		}
 	}
-	c.wakeAfter(s.sub)
+	c.wakePullsAfterAck(ack.sub)
 }
 
-// sent notes what came of an ack that nobody waits for.
-func (c *Conn) sent(err error) {
+// logAckError logs the failure of an unconfirmed ack or nack, if err is not nil.
+func (c *Conn) logAckError(err error) {
 	if err != nil {
 		c.log.Debug("ack not sent, the message comes again", "err", err)
 	}
 }
 
-func (c *Conn) settleConfirmed(s settlement, ds []stream.Delivery, done func(error)) {
-	if s.nack {
-		dead, again, reason := s.dead(ds)
-		one := stream.AfterAll(len(dead)+1, done)
+// sendConfirmedAcks is like sendAcks, but calls done when JetStream has confirmed all of them.
+func (c *Conn) sendConfirmedAcks(ack ackRequest, deliveries []stream.Delivery, done func(error)) {
+	if ack.nack {
+		dead, retry, reason := ack.splitNacked(deliveries)
+		partDone := stream.AfterAll(len(dead)+1, done)
 		for _, d := range dead {
-			s.sub.bury(d, reason, one)
+			ack.sub.deadLetter(d, reason, partDone)
 		}
-		c.env.Backend.ConfirmNack(again, c.delayOf(s), one)
+		c.env.Backend.ConfirmNack(retry, c.nackDelayFunc(ack), partDone)
 	} else {
-		c.env.failures.forget(s.sub, ds)
-		c.env.Backend.ConfirmAck(ds, done)
+		c.env.failures.forget(ack.sub, deliveries)
+		c.env.Backend.ConfirmAck(deliveries, done)
 	}
-	c.wakeAfter(s.sub)
+	c.wakePullsAfterAck(ack.sub)
 }
 
-// wakeAfter lets pulls go on after messages were settled: the subscription's own, and all of the connection when one
-// found the connection's limits used up.
-func (c *Conn) wakeAfter(s *subscription) {
+// wakePullsAfterAck lets s fetch more messages. If any subscription was blocked by the connection's limits, it wakes
+// all of the connection's subscriptions.
+func (c *Conn) wakePullsAfterAck(s *subscription) {
 	c.mu.Lock()
-	starved := c.starved
-	c.starved = false
-	if !starved && s.pull != nil {
+	blocked := c.pullBlocked
+	c.pullBlocked = false
+	if !blocked && s.pull != nil {
 		s.pull.Wake()
 	}
 	c.mu.Unlock()
-	if starved {
+	if blocked {
 		c.wakePulls()
 	}
 }

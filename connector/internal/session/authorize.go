@@ -9,85 +9,89 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// mayWrite is the right to SEND. It and mayRead ask the host program too, so they are for what a client does at the moment.
-func (c *Conn) mayWrite(route *router.Route, destination []byte) error {
-	return c.may(authz.Write, route, destination)
+// authorizeWrite checks that the client may SEND to route.
+func (c *Conn) authorizeWrite(route *router.Route, destination []byte) error {
+	return c.authorize(authz.Write, route, destination)
 }
 
-// mayRead is the right to SUBSCRIBE.
-func (c *Conn) mayRead(route *router.Route, destination []byte) error {
-	return c.may(authz.Read, route, destination)
+// authorizeRead checks that the client may SUBSCRIBE to route.
+func (c *Conn) authorizeRead(route *router.Route, destination []byte) error {
+	return c.authorize(authz.Read, route, destination)
 }
 
-func (c *Conn) may(a authz.Action, route *router.Route, destination []byte) error {
+// authorize checks an action against the policy and then against the Allow hook. Use it only for an action that the
+// client is requesting now; later rechecks use isAllowed, which does not call the hook.
+func (c *Conn) authorize(action authz.Action, route *router.Route, destination []byte) error {
 	switch {
-	case !c.allowed(a, route):
-		return c.denied(a, destination)
+	case !c.isAllowed(action, route):
+		return c.deny(action, destination)
 	case c.hooks.Allow != nil && !route.Pattern.IsPrivate():
-		return c.askAllow(a, destination)
+		return c.callAllowHook(action, destination)
 	}
 	return nil
 }
 
-func (c *Conn) allowed(a authz.Action, route *router.Route) bool {
-	rights := c.rights.Load()
-	if rights == nil || route.Pattern.IsPrivate() {
+// isAllowed reports whether the policy allows the action. Private destinations need no permission.
+func (c *Conn) isAllowed(action authz.Action, route *router.Route) bool {
+	permissions := c.permissions.Load()
+	if permissions == nil || route.Pattern.IsPrivate() {
 		return true
 	}
-	return rights.Allowed(a, route.Pattern.String(), route.Channel)
+	return permissions.Allowed(action, route.Pattern.String(), route.Channel)
 }
 
-// denied is the refusal of an action that the policy does not allow. The text says no more than the client knows.
-func (c *Conn) denied(a authz.Action, destination []byte) error {
-	c.noteDenied(a, destination)
-	return clienterr.Denied(a.String(), destination)
+// deny audits a denied action and returns the error for the client. The error reveals nothing about the policy.
+func (c *Conn) deny(action authz.Action, destination []byte) error {
+	c.auditDenied(action, destination)
+	return clienterr.Denied(action.String(), destination)
 }
 
-func (c *Conn) noteDenied(a authz.Action, destination []byte) {
+func (c *Conn) auditDenied(action authz.Action, destination []byte) {
 	c.mu.Lock()
-	session := c.shown.session
+	session := c.info.session
 	c.mu.Unlock()
-	c.audit.Warn("client.denied", "session", session, "action", a.String(), "destination", clienterr.Printable(string(destination)))
+	c.audit.Warn("client.denied", "session", session, "action", action.String(), "destination", clienterr.Printable(string(destination)))
 }
 
-// mayKeep says whether the policy still gives the session the rights that a subscription rests on.
-func (c *Conn) mayKeep(s *subscription) error {
-	if c.allowed(authz.Read, &s.route) && (s.rests == nil || c.allowed(authz.Read, s.rests)) {
+// reauthorize checks that the current policy still allows subscription s, including its parent channel.
+func (c *Conn) reauthorize(s *subscription) error {
+	if c.isAllowed(authz.Read, &s.route) && (s.parentRoute == nil || c.isAllowed(authz.Read, s.parentRoute)) {
 		return nil
 	}
-	return c.denied(authz.Read, []byte(s.asked))
+	return c.deny(authz.Read, []byte(s.rawDestination))
 }
 
 // RecheckPermissions closes the connection if the client may no longer read a destination that it is subscribed to.
 func (c *Conn) RecheckPermissions() {
-	if c.rights.Load() == nil {
-		return // Everything is allowed to it, or it has no CONNECTED yet.
+	if c.permissions.Load() == nil {
+		return // There is no policy, or the client has not logged in yet.
 	}
 	c.mu.Lock()
 	subs := slices.Collect(maps.Values(c.subs))
 	c.mu.Unlock()
 	for _, s := range subs {
-		if err := c.mayKeep(s); err != nil {
-			c.revoke(err)
+		if err := c.reauthorize(s); err != nil {
+			c.revokeAccess(err)
 			return
 		}
 	}
 }
 
-// revoke ends a session that has lost what it rests on. What waits to be written it has no right to any more: the ERROR
-// comes next.
-func (c *Conn) revoke(err error) { c.dismiss(err, true) }
+// revokeAccess closes a connection that has lost its credentials or a permission. It drops the unsent frames, because
+// the client may no longer read them.
+func (c *Conn) revokeAccess(err error) { c.closeWithError(err, true) }
 
-// dismiss ends a session with an ERROR, behind what waits to be written or in its place. finish waits for no client that does not read it.
-func (c *Conn) dismiss(err error, discard bool) {
+// closeWithError queues an ERROR and closes the connection. If discard is set, unsent frames are dropped first. A
+// client that does not read the ERROR is aborted after lingerTimeout.
+func (c *Conn) closeWithError(err error, discard bool) {
 	c.mu.Lock()
-	if !c.failed.Load() {
+	if !c.closing.Load() {
 		if discard {
-			c.lost = append(c.lost, c.out.Discard()...)
+			c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.Discard()...)
 		}
-		c.revoked = true
-		c.fail(err, "")
+		c.evicted = true
+		c.failLocked(err, "")
 	}
 	c.mu.Unlock()
-	c.kick()
+	c.wakeWriter()
 }

@@ -14,253 +14,259 @@ import (
 )
 
 const (
-	// drainTime is how long input is read and dropped after the last frame, so that the peer reads it (DESIGN section 3).
-	drainTime = time.Second
-	// partingStall is what limits.write_stall becomes when the server stops. A socket may have taken something just before
-	// that time began and is given it twice, so a client that does not read is cut after 2 s (DESIGN section 8).
-	partingStall = time.Second
+	// lingerTimeout is how long a closing connection waits for the client to read the last frame.
+	lingerTimeout = time.Second
+	// shutdownWriteStall replaces limits.write_stall when the server stops. A write that made some progress gets a
+	// second period, so a client that does not read is aborted after at most 2 s.
+	shutdownWriteStall = time.Second
 )
 
-// finish ends the session: nothing more is delivered, what the client holds goes back, what is due is written, then
-// the socket is closed.
-func (c *Conn) finish(receipt string, cause error) {
-	if end, ok := c.net.(*socket.HostConn); ok {
-		end.CloseRead()
+// teardown closes the connection after the read loop has ended with cause. It stops deliveries, requeues unacked
+// messages, lets the writer send the remaining frames and closes the socket. receipt is the receipt header of the last
+// frame read. It runs on the reader goroutine.
+func (c *Conn) teardown(receipt string, cause error) {
+	if hostConn, ok := c.netConn.(*socket.HostConn); ok {
+		hostConn.CloseRead()
 	}
 	c.mu.Lock()
-	if c.expiry != nil {
-		c.expiry.Stop()
+	if c.expiryTimer != nil {
+		c.expiryTimer.Stop()
 	}
 	c.mu.Unlock()
 	for _, s := range c.subs {
-		s.close()
-		s.uncount()
+		s.stopDelivery()
+		s.releaseSubscriberSlot()
 	}
-	orderly := errors.Is(cause, errDisconnect) || stops(cause) || errors.Is(cause, io.EOF) && !c.owesAutos()
-	quiet := !orderly && silent(cause)
+	graceful := errors.Is(cause, errDisconnect) || isShutdown(cause) || errors.Is(cause, io.EOF) && !c.hasUnwrittenAutoAcks()
+	peerGone := !graceful && isPeerGone(cause)
 	c.mu.Lock()
-	c.broken = !orderly || errors.Is(cause, io.EOF)
+	c.closedAbruptly = !graceful || errors.Is(cause, io.EOF)
 	c.mu.Unlock()
-	if quiet {
-		// Nobody reads what is still to be written; the writer must not hold up the return of messages. The socket is
-		// closed after that: who sees its end finds the messages back.
-		stop := c.silence(cause)
-		c.endWriter() // It ends at once, and then what it had is known to be lost.
+	if peerGone {
+		// The client will not read the remaining frames, so stop the writer before it can delay the requeue. The socket
+		// is closed later, so that a client that sees the close finds its messages requeued.
+		stop := c.interruptWriter(cause)
+		c.waitForWriter() // This returns quickly. Afterwards the unsent ack:auto deliveries are known.
 		stop()
 	}
-	c.leave()
-	if !quiet {
-		c.conclude(receipt, cause, orderly)
+	c.closeSubscriptions()
+	if !peerGone {
+		c.queueFinalFrame(receipt, cause, graceful)
 	}
-	c.returnLost() // What the slow-consumer policy dropped does not wait for the socket.
-	stop := c.hurry()
-	c.endWriter()
+	c.requeueUnsent() // Messages that the slow-consumer policy discarded need not wait for the writer.
+	stop := c.startAbortTimer()
+	c.waitForWriter()
 	stop()
-	c.returnLost()
-	c.work.Wait()
-	why := c.why(cause)
-	c.owner.ReleaseUserSlot(c) // The user may come again while hooks take their time.
-	c.farewell(why)
+	c.requeueUnsent()
+	c.backgroundWG.Wait()
+	reason := c.closeCause(cause)
+	c.owner.ReleaseUserSlot(c) // Release it before the hooks run, so that a slow hook does not block a reconnect.
+	c.notifyDisconnected(reason)
 	c.owner.ReleaseSlot(c)
-	c.part(why, quiet)
-	_ = c.net.Close() // The session is over either way.
-	c.logEnd(why)
+	c.lingerClose(reason, peerGone)
+	_ = c.netConn.Close() // The session is over either way.
+	c.logClose(reason)
 }
 
-// why is what ended the session: the server's own reason if there is one, else what reading ended with.
-func (c *Conn) why(cause error) error {
+// closeCause returns why the connection closed: the server's own reason if there is one, and otherwise readErr.
+func (c *Conn) closeCause(readErr error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.fault != nil {
-		return c.fault
+	if c.closeErr != nil {
+		return c.closeErr
 	}
-	return cause
+	return readErr
 }
 
-// hurry cuts a session that was revoked and whose client does not read why. The caller stops it.
-func (c *Conn) hurry() (stop func()) {
+// startAbortTimer aborts an evicted connection if its client has not read the ERROR after lingerTimeout. The caller
+// calls stop when the writer has exited.
+func (c *Conn) startAbortTimer() (stop func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.revoked {
+	if !c.evicted {
 		return func() {}
 	}
-	late := time.AfterFunc(drainTime, c.Abort)
-	return func() { late.Stop() }
+	timer := time.AfterFunc(lingerTimeout, c.Abort)
+	return func() { timer.Stop() }
 }
 
-// owesAutos says whether messages of ack:auto wait to be written: a peer that has closed its side would lose them.
-func (c *Conn) owesAutos() bool {
+// hasUnwrittenAutoAcks reports whether the outbox holds ack:auto deliveries. They would be lost if they were written to
+// a client that has closed its side.
+func (c *Conn) hasUnwrittenAutoAcks() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.out.AutoAcks) > 0
+	return len(c.outbox.AutoAcks) > 0
 }
 
-// endWriter joins the writer; what it has not written is lost.
-func (c *Conn) endWriter() {
-	c.writer.Wait()
+// waitForWriter waits for the writer goroutine to exit, and moves unwritten ack:auto deliveries to unsentAutoAcks.
+func (c *Conn) waitForWriter() {
+	c.writerWG.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.lost = append(c.lost, c.out.Abandon()...)
-	c.failed.Store(true)
+	c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.Abandon()...)
+	c.closing.Store(true)
 	c.receipts.SpaceFreed.Broadcast()
 }
 
-// leave ends all subscriptions. It returns when what the client held is on its way back.
-func (c *Conn) leave() {
+// closeSubscriptions closes all subscriptions and cancels outgoing requests. It returns once the requeue of all unacked
+// messages has been sent to NATS.
+func (c *Conn) closeSubscriptions() {
 	var wg sync.WaitGroup
 	for _, s := range c.subs {
-		s.close()
-		wg.Go(s.leave)
+		s.stopDelivery()
+		wg.Go(s.closeBackend)
 	}
 	c.cancelRequests()
 	wg.Wait()
 }
 
-// conclude writes the last frame of a session, in its turn after the receipts that are due.
-func (c *Conn) conclude(receipt string, cause error, orderly bool) {
+// queueFinalFrame queues the last RECEIPT or the ERROR of the connection, behind the receipts that are still pending.
+func (c *Conn) queueFinalFrame(receipt string, cause error, graceful bool) {
 	switch {
-	case errors.Is(cause, errFailed):
-		return // An ERROR is on its way already.
-	case stops(cause):
-		receipt = "" // Of a frame that is not whole.
+	case errors.Is(cause, errAlreadyFailed):
+		return // The ERROR has already been queued.
+	case isShutdown(cause):
+		receipt = "" // The receipt header belongs to an incomplete frame.
 		fallthrough
-	case orderly:
-		done := c.reserve(receipt, 0, func() { c.out.Closed = true })
-		c.flushTopics(func(err error) { c.settle(done, err) })
+	case graceful:
+		slot := c.reserveReceipt(receipt, 0, func() { c.outbox.Closed = true })
+		c.flushSends(func(err error) { c.completeReceipt(slot, err) })
 	default:
-		c.settle(c.reserve(receipt, 0, nil), cause)
+		c.completeReceipt(c.reserveReceipt(receipt, 0, nil), cause)
 	}
 }
 
-// flushTopics calls done when NATS has all topic SENDs of this session.
-func (c *Conn) flushTopics(done func(error)) {
-	if !c.published {
+// flushSends calls done when NATS has received all unstored SENDs of this connection.
+func (c *Conn) flushSends(done func(error)) {
+	if !c.needsFlush {
 		done(nil)
 		return
 	}
 	c.sender.Flush(done)
 }
 
-// Abort closes the socket at once; both goroutines end.
+// Abort closes the socket at once, without an ERROR frame. The reader and the writer then exit.
 func (c *Conn) Abort() {
 	c.mu.Lock()
-	if c.fault == nil {
-		c.fault = ErrAborted
+	if c.closeErr == nil {
+		c.closeErr = ErrAborted
 	}
 	c.mu.Unlock()
-	c.drop()
+	c.closeNow()
 }
 
-// drop is abort for a session whose end has a reason already.
-func (c *Conn) drop() {
-	c.hush()
-	c.cut()
+// closeNow stops the writer and closes the socket. Unlike Abort, it does not record a cause.
+func (c *Conn) closeNow() {
+	c.stopWriter()
+	c.closeSocket()
 }
 
-// hush has the writer end after the write that is under way; the rest is lost.
-func (c *Conn) hush() {
+// stopWriter discards the unsent frames and makes the writer exit after its current write.
+func (c *Conn) stopWriter() {
 	c.mu.Lock()
-	c.failed.Store(true)
-	c.mute()
+	c.closing.Store(true)
+	c.discardOutbox()
 	c.mu.Unlock()
-	c.read.MarkDone()
-	c.kick()
+	c.reader.MarkDone()
+	c.wakeWriter()
 }
 
-// silence ends the writer, even in the middle of a write, and leaves the socket open where the transport allows that. The
-// caller calls stop when the writer has ended.
-func (c *Conn) silence(cause error) (stop func()) {
-	_, whole := c.net.(interface{ Abort() error }) // Only its end ends a write.
+// interruptWriter makes the writer exit, even in the middle of a write. It leaves the socket open if the transport
+// allows that. The caller calls stop when the writer has exited.
+func (c *Conn) interruptWriter(cause error) (stop func()) {
+	_, needsAbort := c.netConn.(interface{ Abort() error }) // On these transports only a close interrupts a write.
 	switch {
-	case whole && errors.Is(cause, errTimeout): // The peer is still to be told why.
-		c.hush()
-		late := time.AfterFunc(drainTime, c.cut)
-		return func() { late.Stop() }
-	case whole:
-		c.drop()
+	case needsAbort && errors.Is(cause, errTimeout): // Leave time to send the close reason to the client.
+		c.stopWriter()
+		timer := time.AfterFunc(lingerTimeout, c.closeSocket)
+		return func() { timer.Stop() }
+	case needsAbort:
+		c.closeNow()
 	default:
-		c.hush()
-		c.stall.Stop(c.net)
+		c.stopWriter()
+		c.stallGuard.Stop(c.netConn)
 	}
 	return func() {}
 }
 
-// cut closes the socket without waiting for anything.
-func (c *Conn) cut() {
-	if a, ok := c.net.(interface{ Abort() error }); ok {
+// closeSocket closes the socket without a closing handshake and without flushing it.
+func (c *Conn) closeSocket() {
+	if a, ok := c.netConn.(interface{ Abort() error }); ok {
 		_ = a.Abort() // The session is over either way.
 		return
 	}
-	_ = listen.Abort(c.net) // See above.
+	_ = listen.Abort(c.netConn) // The session is over either way.
 }
 
-// Shutdown ends the session because the server stops: what was received takes effect, what is due is written, then the
-// socket is closed without an ERROR. Libraries connect again after a close, and hand an ERROR to the program.
+// Shutdown starts to close the connection because the server is stopping. Frames that were received take effect,
+// pending frames are written, and then the socket is closed. No ERROR is sent, because client libraries reconnect after
+// a close but pass an ERROR on to the application.
 func (c *Conn) Shutdown() {
-	c.read.Interrupt()
-	c.stall.Shorten(c.net, partingStall)
+	c.reader.Interrupt()
+	c.stallGuard.Shorten(c.netConn, shutdownWriteStall)
 }
 
-// Codes of a WebSocket's close frame (RFC 6455, 7.4.1).
+// Status codes of a WebSocket close frame (RFC 6455, 7.4.1).
 const (
-	goingAway       = 1001
-	policyViolation = 1008
+	wsGoingAway       = 1001
+	wsPolicyViolation = 1008
 )
 
-// part takes leave of a peer: it reads and drops input until the peer closes, so that that reads our last frame instead of a
-// reset. A WebSocket is told why it is closed. quiet: nobody is there to read a frame.
-func (c *Conn) part(why error, quiet bool) {
-	switch nc := c.net.(type) {
+// lingerClose half-closes the socket and discards input until the client closes too, so that the client reads the last
+// frame instead of a TCP reset. A WebSocket gets a close frame with the reason. If peerGone is set, lingerClose does
+// not wait.
+func (c *Conn) lingerClose(cause error, peerGone bool) {
+	switch nc := c.netConn.(type) {
 	case interface{ CloseReason(code int, text string) }:
-		code, text := closeReason(why)
+		code, text := wsCloseReason(cause)
 		if code == 0 {
-			return // The close has a handshake.
+			return // Close performs the normal closing handshake.
 		}
 		nc.CloseReason(code, text)
 	case interface{ CloseWrite() error }:
-		if !quiet {
-			_ = nc.CloseWrite() // A peer that is gone needs no end of file.
+		if !peerGone {
+			_ = nc.CloseWrite() // It fails only if the client is already gone.
 		}
 	}
-	if quiet {
+	if peerGone {
 		return
 	}
-	if err := c.net.SetReadDeadline(time.Now().Add(drainTime)); err != nil {
+	if err := c.netConn.SetReadDeadline(time.Now().Add(lingerTimeout)); err != nil {
 		return
 	}
-	_, _ = io.Copy(io.Discard, c.net) // Ends at the deadline or with the peer.
+	_, _ = io.Copy(io.Discard, c.netConn) // It returns at the deadline or when the client closes.
 }
 
-// closeReason is what the close frame of a WebSocket says; no code where the client has begun the end.
-func closeReason(why error) (code int, text string) {
+// wsCloseReason returns the status code and text for a WebSocket close frame. The code is 0 for a normal close.
+func wsCloseReason(cause error) (code int, text string) {
 	switch {
-	case errors.Is(why, errDisconnect), errors.Is(why, io.EOF), clienterr.From(why).Text == "":
+	case errors.Is(cause, errDisconnect), errors.Is(cause, io.EOF), clienterr.From(cause).Text == "":
 		return 0, ""
-	case stops(why):
-		return goingAway, "server shutting down"
-	case errors.Is(why, errTimeout):
-		return policyViolation, why.Error()
+	case isShutdown(cause):
+		return wsGoingAway, "server shutting down"
+	case errors.Is(cause, errTimeout):
+		return wsPolicyViolation, cause.Error()
 	}
-	return policyViolation, "see the ERROR frame"
+	return wsPolicyViolation, "see the ERROR frame"
 }
 
-// returnLost gives back deliveries of ack:auto that never reached the socket.
-func (c *Conn) returnLost() {
+// requeueUnsent requeues the ack:auto deliveries that never reached the socket.
+func (c *Conn) requeueUnsent() {
 	c.mu.Lock()
-	lost := c.lost
-	c.lost = nil
+	unsent := c.unsentAutoAcks
+	c.unsentAutoAcks = nil
 	c.mu.Unlock()
 	type source struct {
 		channel string
 		durable bridge.DurableID
 	}
 	bySource := make(map[source][]stream.Delivery)
-	for _, a := range lost {
+	for _, a := range unsent {
 		from := source{a.Sub.route.Pattern.String() + " " + a.Sub.route.Channel, a.Sub.durable}
 		bySource[from] = append(bySource[from], a.Delivery)
 	}
-	for from, ds := range bySource {
-		if err := c.env.Backend.GiveBack(ds); err != nil {
+	for from, deliveries := range bySource {
+		if err := c.env.Backend.GiveBack(deliveries); err != nil {
 			c.log.Warn("returning messages failed; they come back after the ack wait", "channel", from.channel, "err", err)
 		}
 	}
@@ -270,8 +276,8 @@ func (c *Conn) returnLost() {
 // then an ERROR with text, unless text is empty. Kick does not wait.
 func (c *Conn) Kick(text string) {
 	c.mu.Lock()
-	session := c.shown.session
+	session := c.info.session
 	c.mu.Unlock()
 	c.audit.Info("client.kicked", "session", session)
-	c.dismiss(clienterr.New("kicked", text), false)
+	c.closeWithError(clienterr.New("kicked", text), false)
 }

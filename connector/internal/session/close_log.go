@@ -11,83 +11,84 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
-// logEnd logs how the session ended; not earlier, since a log may block and locks were held.
-func (c *Conn) logEnd(why error) {
-	c.logFault(why)
+// logClose logs why the connection closed. It runs last and without locks, because logging may block.
+func (c *Conn) logClose(cause error) {
+	c.logCloseError(cause)
 	if !c.connected {
-		c.log.Debug(loglimit.ClientDisconnected, "cause", why.Error())
+		c.log.Debug(loglimit.ClientDisconnected, "cause", cause.Error())
 		return
 	}
-	reason := endReason(why)
+	reason := auditReason(cause)
 	received, sent := traffic.Total(c.traffic.Received[:]), traffic.Total(c.traffic.Sent[:])
-	end := []any{
-		"session", c.session, "reason", reason, "duration", time.Since(c.shown.connectedAt).Round(time.Millisecond).String(),
+	attrs := []any{
+		"session", c.sessionID, "reason", reason, "duration", time.Since(c.info.connectedAt).Round(time.Millisecond).String(),
 		"frames_in", received, "frames_out", sent,
 	}
-	if ws, ok := c.net.(interface {
+	if ws, ok := c.netConn.(interface {
 		Closed() (code int, text string)
-	}); ok && reason == endClosed {
+	}); ok && reason == reasonClosed {
 		if code, text := ws.Closed(); code != 0 {
-			end = append(end, "close_code", code, "close_text", clienterr.Printable(text))
+			attrs = append(attrs, "close_code", code, "close_text", clienterr.Printable(text))
 		}
 	}
-	c.audit.Info(loglimit.ClientDisconnected, end...)
+	c.audit.Info(loglimit.ClientDisconnected, attrs...)
 }
 
-// logFault logs the fault that the client was told of, if there is one.
-func (c *Conn) logFault(why error) {
+// logCloseError logs the error with which the server closed the connection, if there is one.
+func (c *Conn) logCloseError(why error) {
 	c.mu.Lock()
-	fault := c.fault
+	closeErr := c.closeErr
 	c.mu.Unlock()
-	if fault == nil || stops(fault) || errors.Is(fault, ErrAborted) {
+	if closeErr == nil || isShutdown(closeErr) || errors.Is(closeErr, ErrAborted) {
 		return
 	}
-	e := clienterr.From(fault)
-	c.noteRefusal(e)
+	clientErr := clienterr.From(closeErr)
+	c.recordRefusal(clientErr)
 	switch {
-	case errors.Is(fault, errAuthentication):
-		c.log.Debug("client.error", "session", c.session, "text", errAuthentication.Text) // The audit log tells of it.
-	case !clienterr.IsInternal(e):
-		c.log.Info("client.error", "session", c.session, "text", clienterr.Printable(e.Text))
+	case errors.Is(closeErr, errAuthentication):
+		c.log.Debug("client.error", "session", c.sessionID, "text", errAuthentication.Text) // The audit log has the details.
+	case !clienterr.IsInternal(clientErr):
+		c.log.Info("client.error", "session", c.sessionID, "text", clienterr.Printable(clientErr.Text))
 	default:
-		c.log.Error("session failed", "session", c.session, "err", fault)
+		c.log.Error("session failed", "session", c.sessionID, "err", closeErr)
 	}
 }
 
-// endClosed is the end of a session whose client just closed, perhaps in the middle of a frame.
-const endClosed = "closed"
+// reasonClosed means that the client closed the socket without DISCONNECT, possibly in the middle of a frame.
+const reasonClosed = "closed"
 
-// endReason names the end of a session for the audit log: for one that ended with an ERROR what that is counted as.
-func endReason(why error) string {
+// auditReason returns the audit log's name for the cause of a close. After an ERROR frame, that is the reason under
+// which the metrics count the error.
+func auditReason(cause error) string {
 	switch {
-	case errors.Is(why, errDisconnect):
+	case errors.Is(cause, errDisconnect):
 		return "disconnect"
-	case errors.Is(why, io.EOF), errors.Is(why, io.ErrUnexpectedEOF):
-		return endClosed
-	case errors.Is(why, errTimeout):
+	case errors.Is(cause, io.EOF), errors.Is(cause, io.ErrUnexpectedEOF):
+		return reasonClosed
+	case errors.Is(cause, errTimeout):
 		return "silent"
-	case errors.Is(why, ErrAborted):
+	case errors.Is(cause, ErrAborted):
 		return "cut"
-	case stops(why):
+	case isShutdown(cause):
 		return "stopping"
-	case isNetError(why):
+	case isNetError(cause):
 		return "lost"
 	}
-	return clienterr.Reason(clienterr.From(why))
+	return clienterr.Reason(clienterr.From(cause))
 }
 
-// noteRefusal keeps for operators what the client was told.
-func (c *Conn) noteRefusal(e *clienterr.Error) {
-	if e.Text == "" || c.via == traffic.Local {
+// recordRefusal records the ERROR that the client received, for the admin API.
+func (c *Conn) recordRefusal(e *clienterr.Error) {
+	if e.Text == "" || c.transport == traffic.Local {
 		return
 	}
-	r := admin.Refusal{Reason: clienterr.Reason(e), Text: clienterr.Printable(e.Text)}
-	r.Action, r.Destination = clienterr.DeniedAccess(e)
-	if from := c.address(); from.IsValid() {
-		r.Host = from.String()
+	refusal := admin.Refusal{Reason: clienterr.Reason(e), Text: clienterr.Printable(e.Text)}
+	refusal.Action, refusal.Destination = clienterr.DeniedAccess(e)
+	if addr := c.remoteIP(); addr.IsValid() {
+		refusal.Host = addr.String()
 	}
 	c.mu.Lock()
-	r.Username, r.Roles = c.shown.login, c.who.Roles
+	refusal.Username, refusal.Roles = c.info.login, c.authIdentity.Roles
 	c.mu.Unlock()
-	c.env.RecordRefusal(r)
+	c.env.RecordRefusal(refusal)
 }

@@ -29,88 +29,89 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// Conn is one client's session. serve runs on the reader goroutine, starts the writer and joins it.
+// Conn is the server side of one STOMP connection. The package comment describes its goroutines and its lock.
 type Conn struct {
-	// Immutable.
-	env        *Env
-	owner      Owner
-	net        net.Conn
-	via        traffic.Transport
-	id         string // names the connection to operators, and as the origin of messages; first part of its message ids
-	log        *slog.Logger
-	audit      *slog.Logger
-	hooks      *Hooks
-	public     any  // what the host program knows of it
-	refused    bool // above limits.connections: the handshake is answered with an ERROR
-	writer     sync.WaitGroup
-	work       sync.WaitGroup // work in the background, joined by the reader
-	wake       chan struct{}  // tells the writer that there is something to do
-	read       socket.Reader
-	unfinished socket.Memory
-	stall      socket.StallGuard
-	traffic    traffic.Counters
-	began      time.Time
+	// Set by NewConn and never reassigned.
+	env          *Env
+	owner        Owner
+	netConn      net.Conn
+	transport    traffic.Transport
+	id           string // shown to operators; also the origin of sent messages and the first part of message ids
+	log          *slog.Logger
+	audit        *slog.Logger
+	hooks        *Hooks
+	hostHandle   any  // the result of Env.NewHandle
+	overLimit    bool // the server was at limits.connections, so CONNECT gets an ERROR
+	writerWG     sync.WaitGroup
+	backgroundWG sync.WaitGroup // the goroutines started by runInBackground
+	writerWake   chan struct{}  // signals the writer that the outbox has changed
+	reader       socket.Reader
+	memory       socket.Memory
+	stallGuard   socket.StallGuard
+	traffic      traffic.Counters
+	acceptedAt   time.Time
 
-	// Owned by the reader; subs is changed by enroll and withdraw only.
-	dec       *frame.Decoder
-	connected bool
-	session   string
-	identity  string                   // whose durable subscriptions and x-dedup-ids these are; the name in who
-	handshake handshake                // of a WebSocket, until CONNECT
-	subs      map[string]*subscription // by id, or by destination for a 1.0 client without ids
-	byIndex   map[uint32]*subscription
-	gone      map[uint32]uint64 // ended subscriptions: the newest message of each
-	forgotten uint32            // up to this one gone does not have them any more
-	lastIndex uint32
-	noLocal   int // subscriptions with no-local
-	txs       map[string]*transaction
-	txBytes   int
-	locals    map[local]*subscription // by destination
-	routes    map[string]router.Route // parsed destinations of SENDs
-	acked     [1]stream.Delivery      // room for what an ACK covers
-	published bool                    // a SEND that is not stored may not have reached NATS yet
-	tokens    string                  // begins the reply-to of every request that this connection answers
-	span      trace.Span              // of the SEND that is being handled; nil: it has none
-	rate      frameRate
-	maxBody   int // of the frames that are read
+	// Owned by the reader. Only registerSubscription and unregisterSubscription change subs, and they hold mu.
+	decoder           *frame.Decoder
+	connected         bool
+	sessionID         string
+	userName          string                   // authIdentity.Name; the scope of durable names and x-dedup-ids
+	handshake         handshake                // from the WebSocket request; cleared after CONNECT
+	subs              map[string]*subscription // by id, or by NUL + destination for a STOMP 1.0 client without ids
+	subsByIndex       map[uint32]*subscription
+	closedSubs        map[uint32]uint64 // the last message number of closed subscriptions, by index
+	maxForgottenIndex uint32            // subscriptions up to this index may have been dropped from closedSubs
+	lastSubIndex      uint32
+	noLocalCount      int // the number of subscriptions with no-local
+	transactions      map[string]*transaction
+	txBytes           int
+	privateSubs       map[privateDest]*subscription // subscriptions to /reply, /temp-queue and /temp-topic
+	routeCache        map[string]router.Route       // the parsed destinations of earlier SENDs
+	ackBuf            [1]stream.Delivery            // saves an allocation for an ACK of one message
+	needsFlush        bool                          // an unstored SEND may not have reached NATS yet
+	requestPrefix     string                        // the start of the reply-to name of each incoming request
+	sendSpan          trace.Span                    // the span of the SEND being handled, or nil
+	rate              frameRate
+	maxBody           int // the body limit that the decoder currently applies
 
 	sender backend.Sender
 
 	// Written by the reader before CONNECTED, read by others only afterwards.
-	version frame.Version
-	beat    time.Duration // the writer's effective heart-beat interval, 0: none
+	version           frame.Version
+	heartbeatInterval time.Duration // for heart-beats from the server; 0 if none are sent
 
-	rights atomic.Pointer[authz.Session] // nil: everything is allowed
+	permissions atomic.Pointer[authz.Session] // nil if the client may do everything
 
-	queueSubs atomic.Int32 // queue subscriptions, to save a lock where there are none
-	failed    atomic.Bool  // the last frame is in the outbox, or the socket is gone; set with mu held
+	pullSubCount atomic.Int32 // lets the writer skip wakePulls and its lock when there are no pull subscriptions
+	closing      atomic.Bool  // the last frame is in the outbox or the socket is closed; set with mu held
 
-	mu           sync.Mutex
-	shown        identity                     // guarded by mu
-	left         bool                         // guarded by mu; it is shown no more
-	metadata     map[string]string            // guarded by mu; what the host program knows of it
-	turn         chan struct{}                // guarded by mu; has a token while a hook runs, nil before the first one
-	who          auth.Identity                // guarded by mu
-	expiry       *time.Timer                  // guarded by mu; ends the session, nil: nothing does
-	out          outbox.Outbox[*subscription] // guarded by mu
-	receipts     receipts.Queue               // guarded by mu
-	fault        error                        // guarded by mu; why the server ended the session
-	lost         []autoAck                    // guarded by mu; deliveries that were dropped unwritten
-	broken       bool                         // guarded by mu; the client left without a word
-	revoked      bool                         // guarded by mu; the session has lost what it rests on, or was dismissed
-	queues       map[*subscription]struct{}   // guarded by mu; queue subscriptions that pull
-	unacked      int                          // guarded by mu; messages that the client holds
-	unackedBytes int                          // guarded by mu; octets of those
-	requests     map[*request]struct{}        // guarded by mu; that wait for an answer
-	asked        map[uint64]openRequest       // guarded by mu; that this connection has to answer, by number
+	// mu guards all fields below, and the mutable state of the connection's subscriptions.
+	mu               sync.Mutex
+	info             connInfo
+	unregistered     bool              // the connection no longer appears in the admin API and the metrics
+	metadata         map[string]string // from the Login hook
+	hookLock         chan struct{}     // holds a value while a hook runs; nil before the first hook
+	authIdentity     auth.Identity
+	expiryTimer      *time.Timer // nil if the credentials do not expire
+	outbox           outbox.Outbox[*subscription]
+	receipts         receipts.Queue
+	closeErr         error                         // why the server closed the connection, or nil
+	unsentAutoAcks   []autoAck                     // ack:auto deliveries that were discarded and must be requeued
+	closedAbruptly   bool                          // the connection ended by neither DISCONNECT nor a shutdown
+	evicted          bool                          // credentials expired, a permission was revoked, or the client was kicked
+	pullSubs         map[*subscription]struct{}    // the subscriptions that fetch messages from JetStream
+	unacked          int                           // the number of deliveries that still need an ack to JetStream
+	unackedBytes     int                           // the total size of those deliveries
+	outgoingRequests map[*outgoingRequest]struct{} // requests from this client that await a reply
+	incomingRequests map[uint64]incomingRequest    // requests that this client must reply to, by number
 
-	lastRequest uint64 // guarded by mu; number of the newest of those
+	lastRequestNum uint64 // the number of the newest incoming request
 
-	deaf, stalled still  // guarded by mu; for memory_limit: what the client takes and sends
-	atPause       uint64 // guarded by mu; octets written when publishers were paused last
+	writeStall, readStall stallTimer // for memory_limit: how long the client has not read, and not sent
+	writtenAtPause        uint64     // outbox.BytesWritten when publishers were last paused
 
-	starved bool          // guarded by mu; a pull waits for room in the connection's limits
-	waits   *subscription // guarded by mu; whose turn it is when there is room in the limits on unacknowledged messages
+	pullBlocked bool          // a subscription could not fetch because of the connection's limits
+	firstWaiter *subscription // the subscription that fetches first when the unacked limits allow it
 }
 
 // Owner counts and indexes the connections of a server. Package registry implements it. A connection calls these methods
@@ -128,57 +129,58 @@ type Owner interface {
 	Unregister(c *Conn, user string)
 }
 
-// NewConn returns the connection for a new socket; Serve runs it. The request is the one that opened a WebSocket, or nil.
-// If refused is set, the server is at limits.connections, and CONNECT is answered with an ERROR.
-func NewConn(env *Env, owner Owner, nc net.Conn, upgrade *http.Request, refused bool) *Conn {
+// NewConn returns the connection for a new socket; Serve runs it. upgrade is the request that opened a WebSocket, or
+// nil. If overLimit is set, the server is at limits.connections, and CONNECT gets an ERROR.
+func NewConn(env *Env, owner Owner, nc net.Conn, upgrade *http.Request, overLimit bool) *Conn {
 	c := &Conn{
-		env:     env,
-		owner:   owner,
-		net:     nc,
-		via:     traffic.TransportOf(nc),
-		id:      headers.NewConnectionID(),
-		log:     env.Logs.LogLimiter.Logger(env.Logs.Log, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
-		audit:   env.Logs.AuditLimiter.Logger(env.Logs.Audit, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
-		hooks:   &env.Hooks,
-		refused: refused,
-		wake:    make(chan struct{}, 1),
-		subs:    make(map[string]*subscription),
-		byIndex: make(map[uint32]*subscription),
-		gone:    make(map[uint32]uint64),
-		txs:     make(map[string]*transaction),
-		routes:  make(map[string]router.Route),
-		queues:  make(map[*subscription]struct{}),
-		sender:  env.Backend.NewSender(),
-		began:   time.Now(),
+		env:          env,
+		owner:        owner,
+		netConn:      nc,
+		transport:    traffic.TransportOf(nc),
+		id:           headers.NewConnectionID(),
+		log:          env.Logs.LogLimiter.Logger(env.Logs.Log, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
+		audit:        env.Logs.AuditLimiter.Logger(env.Logs.Audit, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
+		hooks:        &env.Hooks,
+		overLimit:    overLimit,
+		writerWake:   make(chan struct{}, 1),
+		subs:         make(map[string]*subscription),
+		subsByIndex:  make(map[uint32]*subscription),
+		closedSubs:   make(map[uint32]uint64),
+		transactions: make(map[string]*transaction),
+		routeCache:   make(map[string]router.Route),
+		pullSubs:     make(map[*subscription]struct{}),
+		sender:       env.Backend.NewSender(),
+		acceptedAt:   time.Now(),
 	}
-	c.handshake, c.public = env.handshakeOf(upgrade), env.NewHandle(c)
+	c.handshake, c.hostHandle = env.handshakeOf(upgrade), env.NewHandle(c)
 	c.receipts.SpaceFreed.L = &c.mu
-	c.stall = socket.NewStallGuard(nc, env.Limits.WriteStall)
-	c.read = socket.NewReader(nc, &c.traffic.BytesIn, &c.unfinished, c.began.Add(env.Limits.ConnectTimeout))
-	if c.via == traffic.Local {
+	c.stallGuard = socket.NewStallGuard(nc, env.Limits.WriteStall)
+	c.reader = socket.NewReader(nc, &c.traffic.BytesIn, &c.memory, c.acceptedAt.Add(env.Limits.ConnectTimeout))
+	if c.transport == traffic.Local {
 		c.hooks = &noHooks
 	} else {
-		c.unfinished.Budget = env.MemoryBudget
+		c.memory.Budget = env.MemoryBudget
 	}
-	c.dec = frame.NewDecoder(&c.read, env.handshakeLimits())
+	c.decoder = frame.NewDecoder(&c.reader, env.handshakeLimits())
 	return c
 }
 
-// Serve runs the session to its end.
+// Serve runs the connection and returns when it is closed. The calling goroutine becomes the reader.
 func (c *Conn) Serve() {
-	c.writer.Add(1)
+	c.writerWG.Add(1)
 	go func() {
-		defer c.writer.Done()
+		defer c.writerWG.Done()
 		c.writeLoop()
 	}()
 	receipt, err := c.readLoop()
-	c.read.MarkDone()
-	c.dec, c.txs = nil, nil // Others may wait for the memory.
-	c.unfinished.ReleaseAll()
-	c.finish(receipt, err)
+	c.reader.MarkDone()
+	c.decoder, c.transactions = nil, nil // Free the memory now, because other connections may be waiting for it.
+	c.memory.ReleaseAll()
+	c.teardown(receipt, err)
 }
 
-// readLoop handles frames until one fails or the peer leaves. It returns the receipt header of the frame that failed.
+// readLoop handles frames until one fails or the client disconnects. It returns the receipt header of the last frame
+// and the reason for stopping.
 func (c *Conn) readLoop() (receipt string, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -189,54 +191,54 @@ func (c *Conn) readLoop() (receipt string, err error) {
 	var f frame.Frame
 	for {
 		if c.connected && int64(c.maxBody) != c.env.MaxBody.Load() {
-			c.setLimits()
+			c.applyFrameLimits()
 		}
-		err := c.dec.Decode(&f)
+		err := c.decoder.Decode(&f)
 		if err == nil {
 			c.traffic.CountReceived(f.Command)
-			c.read.FrameComplete = true
-			if !c.admit(&f) {
+			c.reader.FrameComplete = true
+			if !c.waitForMemory(&f) {
 				err = os.ErrDeadlineExceeded
 			}
 		}
 		switch {
-		case err == nil && c.failed.Load():
-			err = errFailed // What came in one read with the frame that failed.
+		case err == nil && c.closing.Load():
+			err = errAlreadyFailed // Ignore frames that were already buffered when the connection failed.
 		case err == nil:
-			err = c.handle(&f)
+			err = c.handleFrame(&f)
 		}
 		if err != nil {
-			return c.receiptOf(&f), c.explain(err)
+			return c.receiptOf(&f), c.classifyReadError(err)
 		}
 	}
 }
 
-// explain says what the end of reading means.
-func (c *Conn) explain(err error) error {
-	if listen.Stalled(c.net) {
-		c.cutSlow()
+// classifyReadError turns the error that ended the read loop into the cause of the close.
+func (c *Conn) classifyReadError(err error) error {
+	if listen.Stalled(c.netConn) {
+		c.abortStalled()
 		return ErrAborted
 	}
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
-		return c.explainLimit(err)
+		return c.rewordLimitError(err)
 	}
 	switch {
-	case c.failed.Load():
-		return errFailed
-	case c.read.IsInterrupted():
+	case c.closing.Load():
+		return errAlreadyFailed
+	case c.reader.IsInterrupted():
 		return ErrStopping
 	case c.connected:
-		err := fmt.Errorf("%w for %v, twice the interval of its heart-beats", errTimeout, c.read.IdleTimeout)
-		c.audit.Info("client.timeout", "session", c.session, "interval", (c.read.IdleTimeout / 2).String(), "reason", err.Error())
+		err := fmt.Errorf("%w for %v, twice the interval of its heart-beats", errTimeout, c.reader.IdleTimeout)
+		c.audit.Info("client.timeout", "session", c.sessionID, "interval", (c.reader.IdleTimeout / 2).String(), "reason", err.Error())
 		return err
-	case c.traffic.BytesIn.Load() == 0: // A probe of the port.
+	case c.traffic.BytesIn.Load() == 0: // Probably a port probe, so send no ERROR.
 		return fmt.Errorf("%w for limits.connect_timeout (%v)", errTimeout, c.env.Limits.ConnectTimeout)
 	}
 	return clienterr.Newf("no complete CONNECT frame within limits.connect_timeout (%s); a frame ends with a NUL octet",
 		c.env.Limits.ConnectTimeout)
 }
 
-// receiptOf is the receipt header of a frame, as far as it was decoded.
+// receiptOf returns the receipt header of f, which may be partly decoded. It ignores a value longer than limits.id.
 func (c *Conn) receiptOf(f *frame.Frame) string {
 	r, _ := f.Lookup("receipt")
 	if len(r) > c.env.Limits.ID && c.env.Limits.ID > 0 {
@@ -245,78 +247,81 @@ func (c *Conn) receiptOf(f *frame.Frame) string {
 	return string(r)
 }
 
-// fail puts the ERROR for err into the outbox as its last frame; none where err has nothing to tell, or is that the server stops. c.mu is
-// held.
-func (c *Conn) fail(err error, receipt string) {
-	if c.failed.Load() {
+// failLocked records err as the cause of the close, queues its ERROR as the last frame and interrupts the reader. It
+// sends no ERROR if err has no text for the client or the server is stopping. Only the first call has an effect. The
+// caller holds c.mu.
+func (c *Conn) failLocked(err error, receipt string) {
+	if c.closing.Load() {
 		return
 	}
-	c.failed.Store(true)
-	c.fault = err
-	if e := clienterr.From(err); !stops(err) && e.Text != "" {
+	c.closing.Store(true)
+	c.closeErr = err
+	if e := clienterr.From(err); !isShutdown(err) && e.Text != "" {
 		c.env.Metrics.Failed(clienterr.Reason(e))
-		last := clienterr.Encode(c.version, e, receipt)
-		c.out.Commit(frame.Error, 1, append(c.out.Buffer(len(last)), last...))
+		errorFrame := clienterr.Encode(c.version, e, receipt)
+		c.outbox.Commit(frame.Error, 1, append(c.outbox.Buffer(len(errorFrame)), errorFrame...))
 	}
-	c.out.Closed = true
+	c.outbox.Closed = true
 	c.receipts.SpaceFreed.Broadcast()
-	c.read.Interrupt()
+	c.reader.Interrupt()
 }
 
-// Fail is fail for faults that do not belong to a frame of the client.
+// Fail closes the connection with an ERROR for err, after the frames already queued. Use it for errors that no
+// particular client frame caused.
 func (c *Conn) Fail(err error) {
 	c.mu.Lock()
-	c.fail(err, "")
+	c.failLocked(err, "")
 	c.mu.Unlock()
-	c.kick()
+	c.wakeWriter()
 }
 
-// mute drops what is not written and accepts nothing more. c.mu is held.
-func (c *Conn) mute() {
-	c.out.Closed = true
-	c.lost = append(c.lost, c.out.Discard()...)
+// discardOutbox drops the unsent frames and closes the outbox. The caller holds c.mu.
+func (c *Conn) discardOutbox() {
+	c.outbox.Closed = true
+	c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.Discard()...)
 	c.receipts.SpaceFreed.Broadcast()
 }
 
-// kick wakes the writer.
-func (c *Conn) kick() {
+// wakeWriter signals the writer to check the outbox. It does not block.
+func (c *Conn) wakeWriter() {
 	select {
-	case c.wake <- struct{}{}:
+	case c.writerWake <- struct{}{}:
 	default:
 	}
 }
 
-// background runs f on a goroutine that finish joins.
-func (c *Conn) background(f func()) { c.work.Go(f) }
+// runInBackground runs f on a new goroutine, which teardown waits for.
+func (c *Conn) runInBackground(f func()) { c.backgroundWG.Go(f) }
 
-// setLimits holds the frames of a connected client to the limits.
-func (c *Conn) setLimits() {
+// applyFrameLimits gives the decoder the limits that apply after CONNECT.
+func (c *Conn) applyFrameLimits() {
 	l := &c.env.Limits
 	c.maxBody = int(c.env.MaxBody.Load())
-	c.dec.SetLimits(frame.Limits{
+	c.decoder.SetLimits(frame.Limits{
 		Headers: l.Headers, HeaderLine: int(l.HeaderLine), HeaderBytes: int(l.HeaderBytes), Body: c.maxBody,
 	})
 }
 
-// explainLimit names the limit that was passed where that is not the one of the configuration with the decoder's name: for
-// the lines of a CONNECT, and where NATS takes less.
-func (c *Conn) explainLimit(err error) error {
+// rewordLimitError makes a decoder's limit error name the limit that really applied: limits.passcode for the header
+// lines of CONNECT, or NATS's max_payload if that is below limits.body. Other errors are returned unchanged.
+func (c *Conn) rewordLimitError(err error) error {
 	var limit *frame.LimitError
 	if !errors.As(err, &limit) {
 		return err
 	}
 	switch {
 	case limit.Name == "header_line" && !c.connected:
-		handshake := *limit
-		handshake.Name = "passcode"
-		return &handshake
+		renamed := *limit
+		renamed.Name = "passcode"
+		return &renamed
 	case limit.Name == "body" && limit.Max < int(c.env.Limits.Body):
 		return clienterr.Newf("body too large, the NATS server takes no more than %d (max_payload, less room for headers)", limit.Max)
 	}
 	return err
 }
 
-// handshakeLimits hold until a client is connected. Whatever the longest line is, it is the one of a passcode or a token.
+// handshakeLimits returns the decoder's limits before CONNECT. limits.passcode bounds all header lines, because the
+// longest line is a passcode or a token.
 func (e *Env) handshakeLimits() frame.Limits {
 	l := &e.Limits
 	return frame.Limits{

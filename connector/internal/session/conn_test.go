@@ -53,8 +53,8 @@ func newTestConn(t *testing.T) (*Conn, net.Conn) {
 	return NewConn(newTestEnv(), noOwner{}, server, nil, false), client
 }
 
-// run serves c until the test has read everything from its peer.
-func run(t *testing.T, c *Conn, peer net.Conn) string {
+// serveAndReadAll serves c until it closes, and returns all that the client received.
+func serveAndReadAll(t *testing.T, c *Conn, peer net.Conn) string {
 	t.Helper()
 	ended := make(chan struct{})
 	go func() { defer close(ended); c.Serve() }()
@@ -72,21 +72,21 @@ func run(t *testing.T, c *Conn, peer net.Conn) string {
 func TestPanicEndsOneSessionWithAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peer := newTestConn(t)
-		go func() { _, _ = io.WriteString(peer, "CONNECT\nreceipt:1\n\n\x00") }() // A failed write shows in what is read.
-		got := run(t, c, peer)
+		go func() { _, _ = io.WriteString(peer, "CONNECT\nreceipt:1\n\n\x00") }() // A failed write shows up in the output.
+		got := serveAndReadAll(t, c, peer)
 		if !strings.HasPrefix(got, "ERROR\nmessage:internal error\n") || !strings.Contains(got, "\n\ninternal error\x00\n") {
 			t.Errorf("got %q", got)
 		}
 	})
 }
 
-func TestPanicInDeliveryCutsTheConnection(t *testing.T) {
+func TestPanicInDeliveryAbortsConnection(t *testing.T) {
 	c, _ := newTestConn(t)
 	s := &subscription{conn: c, mode: ackIndividual}
 	c.env = nil
 	s.DeliverTopic([]byte("x"), false, "")
-	if !c.failed.Load() {
-		t.Error("the connection goes on")
+	if !c.closing.Load() {
+		t.Error("the connection is still open")
 	}
 	if !c.mu.TryLock() {
 		t.Error("the connection is locked")
@@ -97,99 +97,99 @@ func TestConnectTimeoutIsExplained(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peer := newTestConn(t)
 		c.env.Limits.ConnectTimeout = 50 * time.Millisecond
-		c.read.Deadline = time.Now().Add(c.env.Limits.ConnectTimeout)
-		go func() { _, _ = io.WriteString(peer, "CONNECT\n") }() // See above.
-		if got := run(t, c, peer); !strings.Contains(got, "limits.connect_timeout (50ms)") {
+		c.reader.Deadline = time.Now().Add(c.env.Limits.ConnectTimeout)
+		go func() { _, _ = io.WriteString(peer, "CONNECT\n") }() // A failed write shows up in the output.
+		if got := serveAndReadAll(t, c, peer); !strings.Contains(got, "limits.connect_timeout (50ms)") {
 			t.Errorf("got %q", got)
 		}
 	})
 }
 
-func TestSilentProbeGetsNothing(t *testing.T) {
+func TestPortProbeGetsNoErrorFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peer := newTestConn(t)
-		c.read.Deadline = time.Now().Add(20 * time.Millisecond)
-		if got := run(t, c, peer); got != "" {
+		c.reader.Deadline = time.Now().Add(20 * time.Millisecond)
+		if got := serveAndReadAll(t, c, peer); got != "" {
 			t.Errorf("got %q", got)
 		}
 	})
 }
 
-func TestReceiptsLeaveInOrder(t *testing.T) {
+func TestReceiptsAreSentInOrder(t *testing.T) {
 	c, _ := newTestConn(t)
 	c.version = frame.V12
-	var numbers []uint64
+	var slots []uint64
 	for _, id := range []string{"a", "", "b", "c"} {
-		numbers = append(numbers, c.reserve(id, 10, nil))
+		slots = append(slots, c.reserveReceipt(id, 10, nil))
 	}
 	read := func() string {
 		text := flushOutbox(c)
 		return strings.NewReplacer("RECEIPT\nreceipt-id:", "", "\n\n\x00\n", " ").Replace(text)
 	}
 	for _, step := range []struct {
-		fill int
-		want string
+		complete int
+		want     string
 	}{{2, ""}, {0, "a "}, {1, "b "}, {3, "c "}} {
-		c.settle(numbers[step.fill], nil)
+		c.completeReceipt(slots[step.complete], nil)
 		if got := read(); got != step.want {
-			t.Errorf("after slot %d: got %q, want %q", step.fill, got, step.want)
+			t.Errorf("after slot %d: got %q, want %q", step.complete, got, step.want)
 		}
 	}
 	if c.receipts.Len() != 0 || c.receipts.Bytes != 0 {
-		t.Errorf("%d slots, %d octets left", c.receipts.Len(), c.receipts.Bytes)
+		t.Errorf("%d slots, %d bytes left", c.receipts.Len(), c.receipts.Bytes)
 	}
 }
 
-func TestFailedFrameEndsTheReceipts(t *testing.T) {
+func TestFailedFrameSuppressesLaterReceipts(t *testing.T) {
 	c, _ := newTestConn(t)
 	c.version, c.connected = frame.V12, true
-	a, b, d := c.reserve("a", 0, nil), c.reserve("b", 0, nil), c.reserve("d", 0, nil)
-	c.settle(d, nil)
-	c.settle(b, stream.ErrQueueFull)
-	c.settle(a, nil)
+	a, b, d := c.reserveReceipt("a", 0, nil), c.reserveReceipt("b", 0, nil), c.reserveReceipt("d", 0, nil)
+	c.completeReceipt(d, nil)
+	c.completeReceipt(b, stream.ErrQueueFull)
+	c.completeReceipt(a, nil)
 	text := flushOutbox(c)
 	want := "RECEIPT\nreceipt-id:a\n\n\x00\nERROR\nmessage:queue full\ncontent-type:text/plain;charset=utf-8\nreceipt-id:b\n" +
 		"content-length:10\n\nqueue full\x00\n"
 	if text != want {
 		t.Errorf("got  %q\nwant %q", text, want)
 	}
-	if !c.out.Closed {
+	if !c.outbox.Closed {
 		t.Error("the outbox is open after an ERROR")
 	}
-	c.settle(d, nil) // Late answers of a failed session change nothing.
-	if c.out.Pending() != 0 {
-		t.Error("octets after the ERROR")
+	c.completeReceipt(d, nil) // A completion after the failure has no effect.
+	if c.outbox.Pending() != 0 {
+		t.Error("bytes were queued after the ERROR")
 	}
 }
 
-func TestReserveWaitsForRoom(t *testing.T) {
+func TestReserveReceiptBlocksWhenWindowIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newTestConn(t)
 		c.env.Limits.PublishWindow = 2
-		first := c.reserve("", 0, nil)
-		c.reserve("", 0, nil)
+		first := c.reserveReceipt("", 0, nil)
+		c.reserveReceipt("", 0, nil)
 		third := make(chan uint64, 1)
-		go func() { third <- c.reserve("", 0, nil) }()
+		go func() { third <- c.reserveReceipt("", 0, nil) }()
 		synctest.Wait()
 		select {
 		case <-third:
-			t.Error("a third frame waits for NATS, the window is 2")
+			t.Error("a third slot was reserved, although the window is 2")
 		default:
 		}
-		c.settle(first, nil)
+		c.completeReceipt(first, nil)
 		<-third
 	})
 }
 
-func TestReceiptsForgetWhatIsAnswered(t *testing.T) {
+func TestReceiptQueueReusesCompletedSlots(t *testing.T) {
 	c, _ := newTestConn(t)
 	c.version = frame.V12
 	c.env.Limits.PublishWindow = 10
-	open := []uint64{c.reserve("", 0, nil)}
+	pending := []uint64{c.reserveReceipt("", 0, nil)}
 	for range 100_000 {
-		open = append(open, c.reserve("", 0, nil))
-		c.settle(open[0], nil)
-		open = open[1:]
+		pending = append(pending, c.reserveReceipt("", 0, nil))
+		c.completeReceipt(pending[0], nil)
+		pending = pending[1:]
 	}
 	if n := c.receipts.Capacity(); n > 8_192 {
 		t.Errorf("the FIFO has grown to %d slots", n)
@@ -209,11 +209,11 @@ func TestErrorReasons(t *testing.T) {
 
 // flushOutbox takes one burst from the outbox, marks it as written and returns its text.
 func flushOutbox(c *Conn) string {
-	burst := c.out.TakeBurst(nil)
+	burst := c.outbox.TakeBurst(nil)
 	var text strings.Builder
 	for _, chunk := range burst {
 		text.Write(chunk.Data)
 	}
-	c.out.MarkWritten(burst, time.Time{})
+	c.outbox.MarkWritten(burst, time.Time{})
 	return text.String()
 }

@@ -11,88 +11,88 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
-// connect is the handshake. The order is DESIGN section 6's: version, NATS, connection limit, authentication and that user's
-// connection limit, session id, heart-beat, CONNECTED.
-func (c *Conn) connect(f *frame.Frame) error {
+// handleConnect handles CONNECT and STOMP. It checks, in this order, the protocol version, the availability of the
+// server, limits.connections, the credentials and limits.connections_per_user.
+func (c *Conn) handleConnect(f *frame.Frame) error {
 	accept, _ := f.Lookup("accept-version")
 	version, ok := frame.Negotiate(string(accept))
 	if !ok {
-		ours := "1.0,1.1,1.2"
-		return clienterr.WithHeader(clienterr.Newf("no common STOMP version, the server speaks %s", ours), "version", ours)
+		supported := "1.0,1.1,1.2"
+		return clienterr.WithHeader(clienterr.Newf("no common STOMP version, the server speaks %s", supported), "version", supported)
 	}
 	if err := c.env.CheckAvailable(); err != nil {
 		return err
 	}
-	if c.refused {
+	if c.overLimit {
 		return errConnectionLimit
 	}
-	if err := c.login(f); err != nil {
+	if err := c.authenticate(f); err != nil {
 		return err
 	}
 	if err := c.owner.AcquireUserSlot(c, c.User().Name); err != nil {
 		return err
 	}
 	login, _ := f.Lookup("login")
-	wish, _ := f.Lookup("heart-beat")
-	return c.open(version, frame.ParseHeartbeat(string(wish)), string(login))
+	heartbeat, _ := f.Lookup("heart-beat")
+	return c.startSession(version, frame.ParseHeartbeat(string(heartbeat)), string(login))
 }
 
-// open sets the session up and answers CONNECTED.
-func (c *Conn) open(version frame.Version, wish frame.Heartbeat, login string) error {
+// startSession negotiates heart-beats, registers the connection, calls the Connected hook and queues CONNECTED.
+func (c *Conn) startSession(version frame.Version, requested frame.Heartbeat, login string) error {
 	limits := &c.env.Limits
-	c.dec.SetVersion(version)
-	c.setLimits()
-	c.read.Deadline = time.Time{}
-	var beat, want time.Duration // of the server, and of the client
+	c.decoder.SetVersion(version)
+	c.applyFrameLimits()
+	c.reader.Deadline = time.Time{}
+	var serverBeat, clientBeat time.Duration // the heart-beat intervals in each direction
 	if version > frame.V10 {
-		beat, want = interval(wish.In, limits.Heartbeat), interval(wish.Out, limits.Heartbeat)
+		serverBeat, clientBeat = negotiateHeartbeat(requested.In, limits.Heartbeat), negotiateHeartbeat(requested.Out, limits.Heartbeat)
 	}
-	c.read.IdleTimeout = 2 * want
+	c.reader.IdleTimeout = 2 * clientBeat
 	c.mu.Lock()
-	if c.failed.Load() { // The login has ended before it was answered.
+	if c.closing.Load() { // The connection was closed during the login.
 		c.mu.Unlock()
-		return errFailed
+		return errAlreadyFailed
 	}
 	c.connected = true
-	c.session, c.identity = c.who.Session(), c.who.Name
+	c.sessionID, c.userName = c.authIdentity.Session(), c.authIdentity.Name
 	c.version = version
-	if c.who.Source != auth.Claimed {
-		login = c.who.Name // That of CONNECT may be anything.
+	if c.authIdentity.Source != auth.Claimed {
+		login = c.authIdentity.Name // The login header is not verified and may differ.
 	}
-	c.shown = identity{session: c.session, login: clienterr.Printable(login), connectedAt: time.Now()}
+	c.info = connInfo{session: c.sessionID, login: clienterr.Printable(login), connectedAt: time.Now()}
 	c.mu.Unlock()
-	if c.via != traffic.Local {
-		c.owner.Register(c, c.identity)
+	if c.transport != traffic.Local {
+		c.owner.Register(c, c.userName)
 	}
-	c.connectedNow()
+	c.notifyConnected()
 	c.mu.Lock()
-	if c.failed.Load() { // The program has ended it, or its time is over.
+	if c.closing.Load() { // The hook closed the connection, or the credentials have expired.
 		c.mu.Unlock()
-		return errFailed
+		return errAlreadyFailed
 	}
-	c.beat = beat
-	b := append(c.out.Buffer(512), "CONNECTED\nversion:"...)
+	c.heartbeatInterval = serverBeat
+	b := append(c.outbox.Buffer(512), "CONNECTED\nversion:"...)
 	b = append(b, version.String()...)
 	if version > frame.V10 {
-		b = strconv.AppendInt(append(b, "\nheart-beat:"...), beat.Milliseconds(), 10)
-		b = strconv.AppendInt(append(b, ','), want.Milliseconds(), 10)
+		b = strconv.AppendInt(append(b, "\nheart-beat:"...), serverBeat.Milliseconds(), 10)
+		b = strconv.AppendInt(append(b, ','), clientBeat.Milliseconds(), 10)
 	}
-	b = append(b, "\nsession:"+c.session+"\nserver:natstomp/"+c.env.Version...)
+	b = append(b, "\nsession:"+c.sessionID+"\nserver:natstomp/"+c.env.Version...)
 	b = append(b, "\ndurability:"+c.env.Backend.Durability()...)
 	b = append(b, "\nx-max-body:"+strconv.Itoa(c.maxBody)+"\n"...)
-	c.out.Commit(frame.Connected, 1, append(appendMetadata(b, c.metadata), "\n\x00\n"...))
+	c.outbox.Commit(frame.Connected, 1, append(appendMetadata(b, c.metadata), "\n\x00\n"...))
 	c.mu.Unlock()
-	c.kick()
-	c.audit.Info(loglimit.ClientConnected, "session", c.session, "identity", clienterr.Printable(c.identity), "version", version.String(), "transport", c.via.String())
+	c.wakeWriter()
+	c.audit.Info(loglimit.ClientConnected, "session", c.sessionID, "identity", clienterr.Printable(c.userName), "version", version.String(), "transport", c.transport.String())
 	return nil
 }
 
-// interval answers what the client said of one direction, in milliseconds. Where it wants no beats it gets none: some clients
-// give up when beats do not come that they have not asked for. The answer is never less than what the client said, so it is
-// also the interval that holds (STOMP 1.2, Heart-beating).
-func interval(client int, least time.Duration) time.Duration {
-	if client == 0 || least == 0 {
+// negotiateHeartbeat returns the heart-beat interval for one direction. A client that asks for no heart-beats gets
+// none, because some clients disconnect when they miss heart-beats that they never asked for. The result is never below
+// the client's value, so it is also the effective interval (STOMP 1.2, Heart-beating).
+func negotiateHeartbeat(clientMillis int, minInterval time.Duration) time.Duration {
+	if clientMillis == 0 || minInterval == 0 {
 		return 0
 	}
-	return max(time.Duration(client)*time.Millisecond, least)
+	return max(time.Duration(clientMillis)*time.Millisecond, minInterval)
 }

@@ -2,104 +2,108 @@ package session
 
 import "math"
 
-// minPull is the least octets that a pull asks for where only the out queue bounds it; one larger message comes alone.
-const minPull = 64 << 10
+// minPullBytes is the smallest byte credit that a pull gets, unless limits.unacked_bytes leaves less. A larger message
+// is fetched on its own.
+const minPullBytes = 64 << 10
 
-// Credit implements stream.Receiver. The subscriptions of a connection share what its limits leave.
-func (s *subscription) Credit(outstanding int) (messages, octets int) {
+// Credit implements stream.Receiver. It returns how many more messages and bytes the subscription may fetch, given that
+// outstanding messages have been requested and have not arrived. The pull subscriptions of a connection share its
+// limits equally.
+func (s *subscription) Credit(outstanding int) (messages, maxBytes int) {
 	c := s.conn
 	limits := &c.env.Limits
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.closed || s.awaitsReceipt || c.failed.Load() || c.out.Closed {
+	if s.closed || s.awaitsReceipt || c.closing.Load() || c.outbox.Closed {
 		return 0, 0
 	}
-	share := max(len(c.queues), 1)
-	octets = int(limits.PendingBytes)/2 - c.out.Pending()
-	least := minPull
+	numSubs := max(len(c.pullSubs), 1)
+	maxBytes = int(limits.PendingBytes)/2 - c.outbox.Pending()
+	minBytes := minPullBytes
 	switch {
-	case s.explicit:
-		if !s.mayPull(outstanding) {
-			c.starved = true
+	case s.acksToJetStream:
+		if !s.tryStartPull(outstanding) {
+			c.pullBlocked = true
 			return 0, 0
 		}
 		messages = s.prefetch - s.unacked - outstanding
 		if limits.Unacked > 0 {
-			messages = min(messages, max((limits.Unacked-c.unacked)/share, 1)-outstanding)
+			messages = min(messages, max((limits.Unacked-c.unacked)/numSubs, 1)-outstanding)
 		}
 		if limits.UnackedBytes > 0 {
 			room := int(limits.UnackedBytes) - c.unackedBytes
-			octets, least = min(octets, room), min(least, room)
+			maxBytes, minBytes = min(maxBytes, room), min(minBytes, room)
 		}
 	case s.prefetch > 0:
 		messages = s.prefetch - s.window.Unacked - outstanding
 	default:
-		messages = math.MaxInt32 // As many as the octets allow.
+		messages = math.MaxInt32 // Only the byte credit limits the pull.
 	}
-	if octets <= 0 {
-		c.starved = true
+	if maxBytes <= 0 {
+		c.pullBlocked = true
 		return 0, 0
 	}
-	return messages, max(octets/share, least)
+	return messages, max(maxBytes/numSubs, minBytes)
 }
 
-// hasRoom reports whether a message of a queue keeps the connection within limits.unacked and limits.unacked_bytes. One that is
-// larger than the latter comes alone. conn.mu is held.
-func (c *Conn) hasRoom(octets int) bool {
+// hasUnackedRoom reports whether a queue message of size bytes fits within limits.unacked and limits.unacked_bytes. A
+// message larger than the byte limit fits if no other message is unacked. The caller holds c.mu.
+func (c *Conn) hasUnackedRoom(size int) bool {
 	limits := &c.env.Limits
 	if limits.Unacked > 0 && c.unacked >= limits.Unacked {
 		return false
 	}
-	return limits.UnackedBytes == 0 || c.unacked == 0 || c.unackedBytes+octets <= int(limits.UnackedBytes)
+	return limits.UnackedBytes == 0 || c.unacked == 0 || c.unackedBytes+size <= int(limits.UnackedBytes)
 }
 
-// mayPull reports whether the subscription may ask for messages, as far as the limits on unacknowledged ones go. Who waits
-// for room goes first: others would take what comes free, and a large message would never have enough. conn.mu is held.
-func (s *subscription) mayPull(outstanding int) bool {
+// tryStartPull reports whether the unacked limits allow the subscription to fetch. If they do not, it becomes the
+// connection's firstWaiter and blocks the other subscriptions. Otherwise those would use up all freed room, and a large
+// message would never fit. The caller holds conn.mu.
+func (s *subscription) tryStartPull(outstanding int) bool {
 	c := s.conn
-	if c.waits != nil && c.waits != s {
+	if c.firstWaiter != nil && c.firstWaiter != s {
 		return false
 	}
-	if s.need > 0 && outstanding > 0 || !c.hasRoom(max(s.need, s.size)) {
-		c.waits = s
+	if s.refusedSize > 0 && outstanding > 0 || !c.hasUnackedRoom(max(s.refusedSize, s.expectedSize)) {
+		c.firstWaiter = s
 		return false
 	}
-	s.served()
+	s.stopWaiting()
 	return true
 }
 
-// served says that the subscription waits for room no more. conn.mu is held.
-func (s *subscription) served() {
+// stopWaiting records that the subscription no longer waits for room. The caller holds conn.mu.
+func (s *subscription) stopWaiting() {
 	c := s.conn
-	s.need = 0
-	if c.waits != s {
+	s.refusedSize = 0
+	if c.firstWaiter != s {
 		return
 	}
-	c.waits = nil
-	c.wakeOthers(s)
+	c.firstWaiter = nil
+	c.wakeOtherPulls(s)
 }
 
-// wakeOthers tells the other pulls of the connection that there may be room in its limits. c.mu is held.
-func (c *Conn) wakeOthers(s *subscription) {
-	for other := range c.queues {
+// wakeOtherPulls wakes all pull subscriptions except s, because the limits may have room again. The caller holds c.mu.
+func (c *Conn) wakeOtherPulls(s *subscription) {
+	for other := range c.pullSubs {
 		if other != s && other.pull != nil {
 			other.pull.Wake()
 		}
 	}
 }
 
-// room reports whether a message that has come may be handed over. Subscriptions ask independently of each other, and do not
-// know what comes, so there may be none; then nothing else is handed over until what was asked for has come, since a later
-// one must not overtake it. conn.mu is held.
-func (s *subscription) room(octets int) bool {
-	s.size = max(octets, s.size-s.size/1024-1, 0)
-	if s.need == 0 && s.conn.hasRoom(octets) {
+// tryAdmit reports whether a fetched message of size bytes may be delivered. It may not fit, because subscriptions
+// fetch independently and do not know the sizes in advance. After one refusal, tryAdmit refuses the rest of the open
+// pull too, so that a later message does not overtake. The caller holds conn.mu.
+func (s *subscription) tryAdmit(size int) bool {
+	s.expectedSize = max(size, s.expectedSize-s.expectedSize/1024-1, 0)
+	if s.refusedSize == 0 && s.conn.hasUnackedRoom(size) {
 		return true
 	}
-	s.need = max(s.need, octets, 1)
-	if s.conn.waits == nil {
-		s.conn.waits = s
+	s.refusedSize = max(s.refusedSize, size, 1)
+	if s.conn.firstWaiter == nil {
+		s.conn.firstWaiter = s
 	}
-	s.conn.starved = true
+	s.conn.pullBlocked = true
 	return false
 }

@@ -18,62 +18,65 @@ import (
 // dropped first, so a message may get more attempts than configured, but never fewer.
 const maxTrackedMessages = 100_000
 
-// failures counts in memory how often clients failed to process each message. JetStream's delivery count cannot be used,
-// because it also rises when a prefetched message is requeued. The zero value is ready and safe for concurrent use.
-type failures struct {
+// failureCounter counts in memory how often clients failed to process each message. JetStream's delivery count cannot
+// be used, because it also rises when a prefetched message is requeued. The zero value is ready and safe for concurrent
+// use.
+type failureCounter struct {
 	mu     sync.Mutex
-	counts *simplelru.LRU[failed, int] // guarded by mu; nil until the first failure
+	counts *simplelru.LRU[messageKey, int] // guarded by mu; nil until the first failure
 }
 
-// count adds more to the count of a message and returns the new count.
-func (fs *failures) count(key failed, more int) int {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
-	if fs.counts == nil {
-		fs.counts, _ = simplelru.NewLRU[failed, int](maxTrackedMessages, nil) // It fails only if the size is not positive.
+// add adds delta to the count of a message and returns the new count. A delta of 0 only reads the count.
+func (fc *failureCounter) add(key messageKey, delta int) int {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	if fc.counts == nil {
+		fc.counts, _ = simplelru.NewLRU[messageKey, int](maxTrackedMessages, nil) // It fails only if the size is not positive.
 	}
-	n, _ := fs.counts.Get(key)
-	if more != 0 {
-		fs.counts.Add(key, n+more)
+	n, _ := fc.counts.Get(key)
+	if delta != 0 {
+		fc.counts.Add(key, n+delta)
 	}
-	return n + more
+	return n + delta
 }
 
 // forget drops the counts of messages that have been acked or dead-lettered.
-func (fs *failures) forget(s *subscription, ds []stream.Delivery) {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
-	if fs.counts == nil || fs.counts.Len() == 0 {
+func (fc *failureCounter) forget(s *subscription, deliveries []stream.Delivery) {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	if fc.counts == nil || fc.counts.Len() == 0 {
 		return
 	}
-	for _, d := range ds {
-		fs.counts.Remove(s.failed(d))
+	for _, d := range deliveries {
+		fc.counts.Remove(s.keyOf(d))
 	}
 }
 
-// failed is a message that a client failed at, of a queue or of a durable subscription. A queue that is made anew begins its sequences again.
-type failed struct {
+// messageKey identifies a message of a queue or a durable subscription. It includes the time at which the message was
+// stored, because a recreated queue reuses sequence numbers.
+type messageKey struct {
 	pattern  router.Pattern
 	channel  string
 	durable  bridge.DurableID
 	sequence uint64
-	stored   int64 // in ns since the epoch
+	storedAt int64 // Unix time in nanoseconds
 }
 
-func (s *subscription) failed(d stream.Delivery) failed {
-	at, _ := message.PositionOf(d.Reply)
-	return failed{s.route.Pattern, s.route.Channel, s.durable, d.Sequence, at.Stored.UnixNano()}
+func (s *subscription) keyOf(d stream.Delivery) messageKey {
+	position, _ := message.PositionOf(d.Reply)
+	return messageKey{s.route.Pattern, s.route.Channel, s.durable, d.Sequence, position.Stored.UnixNano()}
 }
 
-// fail notes that the client failed at a message, and says whether that was once too often.
-func (s *subscription) fail(d stream.Delivery) bool {
-	n := s.conn.env.failures.count(s.failed(d), 1)
+// countFailure counts a NACK or an ack timeout for d, and reports whether the message must now be dead-lettered.
+func (s *subscription) countFailure(d stream.Delivery) bool {
+	n := s.conn.env.failures.add(s.keyOf(d), 1)
 	return s.maxDeliveries > 0 && n >= s.maxDeliveries && !redo.IsDead(s.route)
 }
 
-// bury has a message moved to the dead-letter queue. What cannot be moved comes again, after the largest delay, and its next failure is one
-// too many again. done, if not nil, is called when JetStream has the one or the other; it must not block.
-func (s *subscription) bury(d stream.Delivery, reason redo.Reason, done func(error)) {
+// deadLetter moves a message to the dead-letter queue in the background. If the move fails, the message is redelivered
+// after the maximum delay, and its next failure triggers another attempt. done may be nil. It is called when JetStream
+// has confirmed the move or the nack, and must not block.
+func (s *subscription) deadLetter(d stream.Delivery, reason redo.Reason, done func(error)) {
 	env := s.conn.env
 	if done == nil {
 		done = func(error) {}
@@ -83,9 +86,10 @@ func (s *subscription) bury(d stream.Delivery, reason redo.Reason, done func(err
 		case err == nil:
 			env.Stats.DeadLetters[reason].Add(1)
 			env.failures.forget(s, []stream.Delivery{d})
-		case errors.Is(err, redo.ErrLate): // Other work has had it, most likely the same move.
+		case errors.Is(err, redo.ErrLate): // The message was already consumed, most likely by an earlier attempt to move it.
 			err = nil
-		case !errors.Is(err, stream.ErrStopped) && !errors.Is(err, redo.ErrInDoubt): // Else it is moved later, or comes again.
+		// After these two errors, recovery moves the message or JetStream redelivers it.
+		case !errors.Is(err, stream.ErrStopped) && !errors.Is(err, redo.ErrInDoubt):
 			env.Logs.Log.Warn("a dead letter cannot be moved and comes again", "destination", s.route.Prefix()+s.route.Channel, "err", err)
 			env.Backend.ConfirmNack([]stream.Delivery{d}, func(stream.Delivery) time.Duration { return env.Queues.RedeliveryDelayMax }, done)
 			return
@@ -94,22 +98,23 @@ func (s *subscription) bury(d stream.Delivery, reason redo.Reason, done func(err
 	}})
 }
 
-// dead are the messages that a NACK makes dead letters, and why; the others come again.
-func (s settlement) dead(ds []stream.Delivery) (dead, again []stream.Delivery, reason redo.Reason) {
+// splitNacked counts a failure for each nacked delivery, and splits them into those to dead-letter and those to retry.
+// With requeue:false all are dead-lettered.
+func (a ackRequest) splitNacked(deliveries []stream.Delivery) (dead, retry []stream.Delivery, reason redo.Reason) {
 	switch {
-	case !s.unwanted:
+	case !a.noRequeue:
 		reason = redo.Nacked
-	case redo.IsDead(s.sub.route):
-		return nil, ds, 0 // There is nowhere else to go.
+	case redo.IsDead(a.sub.route):
+		return nil, deliveries, 0 // A dead-letter queue has no dead-letter queue.
 	default:
-		return ds, nil, redo.Unwanted
+		return deliveries, nil, redo.Unwanted
 	}
-	for _, d := range ds {
-		if s.sub.fail(d) {
+	for _, d := range deliveries {
+		if a.sub.countFailure(d) {
 			dead = append(dead, d)
 		} else {
-			again = append(again, d)
+			retry = append(retry, d)
 		}
 	}
-	return dead, again, reason
+	return dead, retry, reason
 }

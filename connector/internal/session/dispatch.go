@@ -8,18 +8,18 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
-// handle does what a frame asks for. An error ends the session.
-func (c *Conn) handle(f *frame.Frame) error {
-	connect := f.Command == frame.Connect || f.Command == frame.Stomp
+// handleFrame passes a frame to the handler of its command. An error closes the connection.
+func (c *Conn) handleFrame(f *frame.Frame) error {
+	isConnect := f.Command == frame.Connect || f.Command == frame.Stomp
 	switch {
-	case !c.connected && connect:
-		return c.connect(f)
+	case !c.connected && isConnect:
+		return c.handleConnect(f)
 	case !c.connected:
 		return clienterr.Newf("%s before CONNECT, the first frame must be CONNECT or STOMP", f.Command)
-	case connect:
+	case isConnect:
 		return clienterr.Newf("second %s on one connection", f.Command)
 	}
-	if c.via != traffic.Local {
+	if c.transport != traffic.Local {
 		if err := c.rate.count(c.env.Limits.FramesPerSecond); err != nil {
 			return err
 		}
@@ -30,38 +30,38 @@ func (c *Conn) handle(f *frame.Frame) error {
 	switch f.Command {
 	case frame.Send:
 		if c.env.Tracer != nil {
-			return c.sendTraced(f)
+			return c.handleTracedSend(f)
 		}
-		return c.send(f)
+		return c.handleSend(f)
 	case frame.Subscribe:
-		return c.subscribe(f)
+		return c.handleSubscribe(f)
 	case frame.Unsubscribe:
-		return c.unsubscribe(f)
+		return c.handleUnsubscribe(f)
 	case frame.Ack, frame.Nack:
-		return c.acknowledge(f)
+		return c.handleAck(f)
 	case frame.Begin:
-		return c.begin(f)
+		return c.handleBegin(f)
 	case frame.Commit:
-		return c.commit(f)
+		return c.handleCommit(f)
 	case frame.Abort:
-		return c.rollback(f)
+		return c.handleAbort(f)
 	case frame.Disconnect:
 		return errDisconnect
 	}
 	return clienterr.Newf("%s is a server's frame", f.Command)
 }
 
-// checkIDs holds ids and receipts to limits.id, and to what the version can echo.
+// checkIDs checks that the id and receipt headers are within limits.id, and that the STOMP version can echo them.
 func (c *Conn) checkIDs(f *frame.Frame) error {
-	most := c.env.Limits.ID
+	limit := c.env.Limits.ID
 	for _, h := range f.Headers {
 		switch string(h.Name) {
 		case "id", "receipt", "transaction", "message-id", "subscription", "ack":
 		default:
 			continue
 		}
-		if most > 0 && len(h.Value) > most {
-			return clienterr.Newf("header %s too long, limits.id is %d (got %d)", h.Name, most, len(h.Value))
+		if limit > 0 && len(h.Value) > limit {
+			return clienterr.Newf("header %s too long, limits.id is %d (got %d)", h.Name, limit, len(h.Value))
 		}
 		if !frame.Representable(c.version, h.Name, h.Value) {
 			return clienterr.Newf("header %s holds what STOMP %s cannot represent", h.Name, c.version)
@@ -76,6 +76,7 @@ type frameRate struct {
 	frames int
 }
 
+// count counts one frame and returns an error if the current second has more than limit frames. 0 means no limit.
 func (r *frameRate) count(limit int) error {
 	if limit == 0 {
 		return nil

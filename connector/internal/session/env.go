@@ -66,14 +66,14 @@ type Env struct {
 	MaxBody           atomic.Int64 // limits.body in bytes, or less if NATS accepts less
 	HostSubscriptions atomic.Int32 // the number of subscriptions of the host application
 
-	// State that only this package uses.
-	Stats        Stats
-	MemoryGuard  *pressure.Guard  // nil without memory_limit
-	MemoryBudget *pressure.Budget // for incomplete frames and open transactions; nil without memory_limit
-	failures     failures         // NACKs and ack timeouts, by message
-	returns      failures         // lost connections, by the oldest message that was unacked on them
-	guessed      guessed
-	subscribers  subscribers
+	// State that only this package and package registry use.
+	Stats            Stats
+	MemoryGuard      *pressure.Guard  // nil without memory_limit
+	MemoryBudget     *pressure.Budget // for incomplete frames and open transactions; nil without memory_limit
+	failures         failureCounter   // NACKs and ack timeouts, by message
+	disconnectCounts failureCounter   // lost connections, by the oldest message that was unacked on them
+	unprefixed       unprefixedChannels
+	subscribers      subscriberCounts
 }
 
 // Logs are the two logs of a server, with the limiters that keep clients from flooding them.

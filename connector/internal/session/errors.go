@@ -10,7 +10,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
-// The fixed texts of DESIGN section 3.
+// Errors whose text the client receives in an ERROR frame.
 var (
 	errConnectionLimit = clienterr.New("connection_limit", "connection limit reached")
 	errRPCSubscribe    = &clienterr.Error{Text: "cannot subscribe to RPC destinations"}
@@ -19,19 +19,21 @@ var (
 )
 
 var (
-	// errDisconnect ends a session after DISCONNECT.
+	// errDisconnect ends the read loop after DISCONNECT.
 	errDisconnect = errors.New("disconnected")
-	// errFailed ends reading because an ERROR is already on its way.
-	errFailed = errors.New("failed")
-	// errTimeout ends a session whose peer was silent for too long.
+	// errAlreadyFailed ends the read loop when the ERROR frame has already been queued, or will be by a receipt slot.
+	errAlreadyFailed = errors.New("failed")
+	// errTimeout means that the client sent no data for too long.
 	errTimeout = errors.New("the client was silent")
 )
 
-// stops says that a session ends because the server does. Its client gets no ERROR.
-func stops(err error) bool { return errors.Is(err, ErrStopping) || errors.Is(err, stream.ErrStopped) }
+// isShutdown reports whether err means that the server is stopping. The client gets no ERROR in that case.
+func isShutdown(err error) bool {
+	return errors.Is(err, ErrStopping) || errors.Is(err, stream.ErrStopped)
+}
 
-// silent says that nobody is there to read an ERROR about err.
-func silent(err error) bool {
+// isPeerGone reports whether err means that the client can no longer read an ERROR frame.
+func isPeerGone(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) ||
 		errors.Is(err, errTimeout) || errors.Is(err, ErrAborted) || errors.Is(err, os.ErrDeadlineExceeded) || isNetError(err)
 }
@@ -44,7 +46,8 @@ func isNetError(err error) bool {
 // ErrStopping means that the server is shutting down. A connection that ends with it gets no ERROR frame.
 var ErrStopping = errors.New("stopping")
 
-// ErrAborted says that a session was ended without a word, such as that of a client that does not read.
+// ErrAborted means that the server closed the socket without an ERROR frame, for example because the client did not
+// read.
 var ErrAborted = errors.New("the session was cut")
 
 // ErrStopped means that the server is not running. Package connector exports it.

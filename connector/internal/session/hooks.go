@@ -51,81 +51,82 @@ type Message struct {
 	Body        []byte
 }
 
-// noHooks are those of the program's own sessions.
+// noHooks is used for the host application's own connections, which trigger no hooks.
 var noHooks Hooks
 
-// handshake is what the request for a WebSocket said, until CONNECT.
+// handshake holds the parts of a WebSocket's HTTP request that the login needs.
 type handshake struct {
-	token   string        // empty: none
-	request *http.Request // nil: nobody asks for it
+	token   string        // the bearer token, or empty
+	request *http.Request // nil unless there is a Login hook
 }
 
-// ask calls a hook once no other one of the session is under way. The error is a *ClientError where the hook returned one, else
-// it says no more than its text: what it wraps is of the program's world.
-func (c *Conn) ask(hook string, call func() error) (err error) {
+// callHook runs call once no other hook of the connection is running, and turns a panic into an error. It passes a
+// *clienterr.Error through. Of any other error it keeps only the text, so that errors.Is cannot mistake an error of the
+// host application for one of the server.
+func (c *Conn) callHook(hook string, call func() error) (err error) {
 	c.mu.Lock()
-	if c.turn == nil {
-		c.turn = make(chan struct{}, 1)
+	if c.hookLock == nil {
+		c.hookLock = make(chan struct{}, 1)
 	}
-	turn := c.turn
+	lock := c.hookLock
 	c.mu.Unlock()
-	turn <- struct{}{}
-	defer func() { <-turn }()
+	lock <- struct{}{}
+	defer func() { <-lock }()
 	defer func() {
 		if p := recover(); p != nil {
 			c.log.Error("panic in a hook", "hook", hook, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 			err = fmt.Errorf("panic in the hook %s", hook)
 		}
 	}()
-	var told *clienterr.Error
+	var clientErr *clienterr.Error
 	switch err = call(); {
 	case err == nil:
 		return nil
-	case errors.As(err, &told) && told != nil:
-		return told
-	case c.env.Stopping.Load(), c.env.Draining.Load() && c.via != traffic.Local:
+	case errors.As(err, &clientErr) && clientErr != nil:
+		return clientErr
+	case c.env.Stopping.Load(), c.env.Draining.Load() && c.transport != traffic.Local:
 		c.log.Debug("a hook failed while the server stops", "hook", hook, "err", err)
-		return ErrStopping // Its context has ended, most likely. The client connects again.
+		return ErrStopping // The hook's context was probably canceled. The client will reconnect.
 	}
 	return errors.New("hook " + hook + ": " + err.Error())
 }
 
-// tell is ask for hooks that only watch.
-func (c *Conn) tell(hook string, call func()) {
-	_ = c.ask(hook, func() error { // A panic is logged.
+// notifyHook is callHook for hooks that return no result.
+func (c *Conn) notifyHook(hook string, call func()) {
+	_ = c.callHook(hook, func() error { // callHook logs a panic.
 		call()
 		return nil
 	})
 }
 
-// lifetime is the context of a session's hooks. It ends when the server ends the session.
-type lifetime struct {
+// connContext is the context passed to hooks. It is canceled when the connection stops reading.
+type connContext struct {
 	context.Context
-	over <-chan struct{}
+	done <-chan struct{}
 }
 
 // Done implements context.Context.
-func (l lifetime) Done() <-chan struct{} { return l.over }
+func (ctx connContext) Done() <-chan struct{} { return ctx.done }
 
 // Err implements context.Context.
-func (l lifetime) Err() error {
+func (ctx connContext) Err() error {
 	select {
-	case <-l.over:
+	case <-ctx.done:
 		return context.Canceled
 	default:
 		return nil
 	}
 }
 
-func (c *Conn) lifetime() context.Context { return lifetime{context.Background(), c.read.Done} }
+func (c *Conn) hookContext() context.Context { return connContext{context.Background(), c.reader.Done} }
 
-// askLogin has the program decide about a CONNECT.
-func (c *Conn) askLogin(f *frame.Frame) error {
+// callLoginHook authenticates a CONNECT frame with the Login hook.
+func (c *Conn) callLoginHook(f *frame.Frame) error {
 	var user *User
-	err := c.ask("Login", func() (err error) {
-		ctx, cancel := c.limited(c.env.Limits.ConnectTimeout)
+	err := c.callHook("Login", func() (err error) {
+		ctx, cancel := c.contextWithTimeout(c.env.Limits.ConnectTimeout)
 		defer cancel()
-		if user, err = c.hooks.Login(ctx, f, c.net, c.handshake.request); err == nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		if user, err = c.hooks.Login(ctx, f, c.netConn, c.handshake.request); err == nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return errors.New("it took longer than limits.connect_timeout")
 		}
 		return err
@@ -137,21 +138,21 @@ func (c *Conn) askLogin(f *frame.Frame) error {
 		c.mu.Lock()
 		c.metadata = maps.Clone(user.Metadata)
 		c.mu.Unlock()
-		return c.assume(auth.Identity{Name: user.Name, Roles: user.Roles, Expires: user.Expires, Source: auth.Program})
+		return c.setIdentity(auth.Identity{Name: user.Name, Roles: user.Roles, Expires: user.Expires, Source: auth.Program})
 	}
-	if stops(err) || stops(c.turnAway(err)) {
+	if isShutdown(err) || isShutdown(c.rejectLogin(err)) {
 		return ErrStopping
 	}
 	return err
 }
 
-// checkUser refuses what Hooks.Login must not return.
+// checkUser validates the user that the Login hook returned.
 func checkUser(u *User) error {
 	if u == nil {
 		return errors.New("hook Login: it returned neither a user nor an error")
 	}
 	if !u.Expires.IsZero() && !time.Now().Before(u.Expires) {
-		return errTokenExpired // Its timer would come after the next frames.
+		return errTokenExpired // The expiry timer could fire only after further frames had been handled.
 	}
 	if u.Name == "" {
 		return nil
@@ -162,42 +163,44 @@ func checkUser(u *User) error {
 	return nil
 }
 
-// ownOfConnected are the headers of CONNECTED that no metadata replaces, and the one that would give it a body.
-var ownOfConnected = []string{"version", "heart-beat", "session", "server", "durability", "x-max-body", "content-length"}
+// reservedConnectedHeaders are the names that metadata may not use: the server's own headers of CONNECTED, and
+// content-length, which would announce a body.
+var reservedConnectedHeaders = []string{"version", "heart-beat", "session", "server", "durability", "x-max-body", "content-length"}
 
-// appendMetadata appends to CONNECTED what a client may see of the metadata. CONNECTED is never escaped, so it holds no more than a
-// frame of STOMP 1.0.
+// appendMetadata appends the metadata as CONNECTED headers, except for reserved names. CONNECTED is never escaped, so
+// the encoding rules of STOMP 1.0 apply.
 func appendMetadata(b []byte, metadata map[string]string) []byte {
 	for _, name := range slices.Sorted(maps.Keys(metadata)) {
-		if !slices.Contains(ownOfConnected, name) {
+		if !slices.Contains(reservedConnectedHeaders, name) {
 			b = frame.AppendHeader(b, frame.V10, name, metadata[name])
 		}
 	}
 	return b
 }
 
-// askAllow has the program decide about a right that the policy gives.
-func (c *Conn) askAllow(a authz.Action, destination []byte) error {
-	err := c.ask("Allow", func() error { return c.hooks.Allow(c.lifetime(), c, a, string(destination)) })
-	var told *clienterr.Error
-	if errors.As(err, &told) {
-		c.noteDenied(a, destination)
-		return clienterr.New("denied", told.Text)
+// callAllowHook lets the Allow hook veto an action that the policy allows.
+func (c *Conn) callAllowHook(action authz.Action, destination []byte) error {
+	err := c.callHook("Allow", func() error { return c.hooks.Allow(c.hookContext(), c, action, string(destination)) })
+	var clientErr *clienterr.Error
+	if errors.As(err, &clientErr) {
+		c.auditDenied(action, destination)
+		return clienterr.New("denied", clientErr.Text)
 	}
 	return err
 }
 
-// askSend shows a SEND to the program. The frame is what that made of it.
-func (c *Conn) askSend(f *frame.Frame) error {
+// callSendHook passes a SEND to the Send hook and applies the hook's changes to f. It returns ErrHandled if the hook
+// has consumed the message.
+func (c *Conn) callSendHook(f *frame.Frame) error {
 	if tx, ok := f.Lookup("transaction"); ok {
-		if _, err := c.transaction(string(tx)); err != nil {
+		if _, err := c.findTransaction(string(tx)); err != nil {
 			return err
 		}
 	}
-	m, own := c.messageOf(f)
+	m, frameHeaders := c.messageOf(f)
 	handled := false
-	err := c.ask("Send", func() error {
-		err := c.hooks.Send(c.lifetime(), c, m)
+	err := c.callHook("Send", func() error {
+		err := c.hooks.Send(c.hookContext(), c, m)
 		if handled = errors.Is(err, ErrHandled); handled {
 			return nil
 		}
@@ -216,30 +219,30 @@ func (c *Conn) askSend(f *frame.Frame) error {
 		return fmt.Errorf("hook Send: it made a body of %d octets, %d are allowed", len(m.Body), c.maxBody)
 	}
 	for name, value := range m.Headers {
-		if ownOfSend(name) || !frame.Representable(frame.V12, name, value) {
+		if isFrameHeader(name) || !frame.Representable(frame.V12, name, value) {
 			return fmt.Errorf("hook Send: it made a header %q, which a SEND cannot have from a hook", name)
 		}
-		own = append(own, frame.Header{Name: []byte(name), Value: []byte(value)})
+		frameHeaders = append(frameHeaders, frame.Header{Name: []byte(name), Value: []byte(value)})
 	}
-	f.Headers, f.Body = own, m.Body
+	f.Headers, f.Body = frameHeaders, m.Body
 	return nil
 }
 
-// messageOf is a SEND as the program sees it, and the headers that it does not see.
-func (c *Conn) messageOf(f *frame.Frame) (m *Message, own []frame.Header) {
+// messageOf copies a SEND for a hook. It also returns the frame-level headers, which the hook does not see.
+func (c *Conn) messageOf(f *frame.Frame) (m *Message, frameHeaders []frame.Header) {
 	m = &Message{Destination: f.Get("destination"), Headers: make(map[string]string, len(f.Headers)), Body: slices.Clone(f.Body)}
 	for _, h := range f.Headers {
-		if ownOfSend(string(h.Name)) {
-			own = append(own, h)
+		if isFrameHeader(string(h.Name)) {
+			frameHeaders = append(frameHeaders, h)
 		} else if _, repeated := m.Headers[string(h.Name)]; !repeated {
 			m.Headers[string(h.Name)] = string(h.Value)
 		}
 	}
-	return m, own
+	return m, frameHeaders
 }
 
-// ownOfSend says whether a header is about the frame and not about the message.
-func ownOfSend(name string) bool {
+// isFrameHeader reports whether a SEND header describes the frame rather than the message.
+func isFrameHeader(name string) bool {
 	switch name {
 	case "destination", "content-length", "receipt", "transaction":
 		return true
@@ -247,92 +250,93 @@ func ownOfSend(name string) bool {
 	return false
 }
 
-// connectedNow tells of a session.
-func (c *Conn) connectedNow() {
+// notifyConnected calls the Connected hook.
+func (c *Conn) notifyConnected() {
 	if c.hooks.Connected != nil {
-		c.tell("Connected", func() { c.hooks.Connected(c) })
+		c.notifyHook("Connected", func() { c.hooks.Connected(c) })
 	}
 }
 
-// farewell tells of the end of a session, and takes it off Connections.
-func (c *Conn) farewell(why error) {
+// notifyDisconnected unregisters the connection, and calls the Unsubscribed and Disconnected hooks.
+func (c *Conn) notifyDisconnected(cause error) {
 	if !c.connected {
 		return
 	}
 	c.mu.Lock()
-	c.left = true
+	c.unregistered = true
 	c.mu.Unlock()
-	c.owner.Unregister(c, c.identity)
+	c.owner.Unregister(c, c.userName)
 	if c.hooks.Unsubscribed != nil || c.hooks.Dropped != nil {
 		for _, s := range slices.SortedFunc(maps.Values(c.subs), func(a, b *subscription) int { return cmp.Compare(a.index, b.index) }) {
-			s.unsubscribed()
+			s.notifyUnsubscribed()
 		}
 	}
 	if c.hooks.Disconnected != nil {
-		c.tell("Disconnected", func() { c.hooks.Disconnected(c, shownEnd(why)) })
+		c.notifyHook("Disconnected", func() { c.hooks.Disconnected(c, causeForHook(cause)) })
 	}
 }
 
-// shownEnd is why a session ended, for the program.
-func shownEnd(why error) error {
+// causeForHook converts the cause of a close into the error for the Disconnected hook. It is nil after DISCONNECT.
+func causeForHook(cause error) error {
 	switch {
-	case errors.Is(why, errDisconnect):
+	case errors.Is(cause, errDisconnect):
 		return nil
-	case stops(why):
+	case isShutdown(cause):
 		return ErrStopped
-	case silent(why):
-		return why
+	case isPeerGone(cause):
+		return cause
 	}
-	return clienterr.ForHost(why)
+	return clienterr.ForHost(cause)
 }
 
-// subscribed tells of a subscription that the client has asked for.
-func (s *subscription) subscribed() {
+// notifySubscribed calls the Subscribed hook, unless the subscription is implicit.
+func (s *subscription) notifySubscribed() {
 	if hooks := s.conn.hooks; hooks.Subscribed != nil && !s.implicit {
-		s.conn.tell("Subscribed", func() { hooks.Subscribed(s.conn, s.show()) })
+		s.conn.notifyHook("Subscribed", func() { hooks.Subscribed(s.conn, s.snapshot()) })
 	}
 }
 
-// unsubscribed tells of the end of a subscription, which is closed.
-func (s *subscription) unsubscribed() {
-	s.tellDropped()
+// notifyUnsubscribed reports any remaining dropped messages of a closed subscription, and calls the Unsubscribed hook.
+func (s *subscription) notifyUnsubscribed() {
+	s.notifyDropped()
 	if hooks := s.conn.hooks; hooks.Unsubscribed != nil && !s.implicit {
-		s.conn.tell("Unsubscribed", func() { hooks.Unsubscribed(s.conn, s.show()) })
+		s.conn.notifyHook("Unsubscribed", func() { hooks.Unsubscribed(s.conn, s.snapshot()) })
 	}
 }
 
-// settled tells of an ACK or NACK that covers messages, or is on a topic, where none is held.
-func (s settlement) settled(covered []stream.Delivery) {
-	if hooks := s.sub.conn.hooks; hooks.Settled != nil && (len(covered) > 0 || !s.sub.explicit) {
-		id := s.sub.idHead() + strconv.FormatUint(s.n, 10)
-		s.sub.conn.tell("Settled", func() { hooks.Settled(s.sub.conn, s.sub.show(), id, !s.nack) })
+// notifySettled calls the Settled hook for an ACK or NACK. It skips a late ack, which covers no message any more.
+func (a ackRequest) notifySettled(covered []stream.Delivery) {
+	if hooks := a.sub.conn.hooks; hooks.Settled != nil && (len(covered) > 0 || !a.sub.acksToJetStream) {
+		id := a.sub.messageIDPrefix() + strconv.FormatUint(a.msgNum, 10)
+		a.sub.conn.notifyHook("Settled", func() { hooks.Settled(a.sub.conn, a.sub.snapshot(), id, !a.nack) })
 	}
 }
 
-// drops has somebody tell how many messages the subscription has lost: nobody who delivers waits for a hook. conn.mu is held, and the
-// subscription is not closed, so finish has yet to wait for the work.
-func (s *subscription) drops() {
+// scheduleNotifyDropped counts a dropped message and calls the Dropped hook in the background, because a delivery must
+// not wait for a hook. The caller holds conn.mu. The subscription is still open, so teardown has not yet waited for the
+// background goroutines.
+func (s *subscription) scheduleNotifyDropped() {
 	if s.conn.hooks.Dropped == nil {
 		return
 	}
-	if s.untold++; s.untold == 1 {
-		s.conn.background(s.tellDropped)
+	if s.unreportedDrops++; s.unreportedDrops == 1 {
+		s.conn.runInBackground(s.notifyDropped)
 	}
 }
 
-// tellDropped tells what the subscription has lost since the last time.
-func (s *subscription) tellDropped() {
+// notifyDropped calls the Dropped hook with the number of messages dropped since its previous call.
+func (s *subscription) notifyDropped() {
 	c := s.conn
 	if c.hooks.Dropped == nil {
 		return
 	}
-	c.tell("Dropped", func() {
+	c.notifyHook("Dropped", func() {
 		c.mu.Lock()
-		lost := s.untold
-		s.untold = 0
+		dropped := s.unreportedDrops
+		s.unreportedDrops = 0
 		c.mu.Unlock()
-		if lost > 0 {
-			c.hooks.Dropped(c, s.show(), lost)
+		if dropped > 0 {
+			c.hooks.Dropped(c, s.snapshot(), dropped)
 		}
 	})
 }

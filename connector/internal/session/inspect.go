@@ -11,9 +11,9 @@ import (
 func (c *Conn) TakeStarved() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	starved := c.starved
-	c.starved = false
-	return starved
+	blocked := c.pullBlocked
+	c.pullBlocked = false
+	return blocked
 }
 
 // Unacked returns the number and the total size of the messages that the client has not acked.
@@ -28,8 +28,8 @@ func (c *Conn) Unacked() (messages, bytes int) {
 func (c *Conn) FireExpiryTimer(remaining time.Duration) {
 	if remaining != 0 {
 		c.mu.Lock()
-		c.who.Expires = time.Now().Add(remaining)
+		c.authIdentity.Expires = time.Now().Add(remaining)
 		c.mu.Unlock()
 	}
-	c.expire()
+	c.checkExpiry()
 }

@@ -16,98 +16,100 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
-// refreshDestination takes a new token (DESIGN section 6); it is no destination of section 2.
+// refreshDestination is the special destination to which a client sends a new token. It is not routed.
 const refreshDestination = "/$auth/refresh"
 
-// clockLook is how often the wall clock is looked at for the end of a session.
-const clockLook = 30 * time.Second
+// expiryCheckInterval is the longest time between two comparisons of the credentials' expiry with the wall clock.
+const expiryCheckInterval = 30 * time.Second
 
 var (
-	errAuthentication = clienterr.New("authentication", auth.RefusedText)
-	errTokenExpired   = clienterr.New("expired", "token expired")
-	errNoMore         = clienterr.New("expired", "client certificate expired")
+	errAuthentication     = clienterr.New("authentication", auth.RefusedText)
+	errTokenExpired       = clienterr.New("expired", "token expired")
+	errCertificateExpired = clienterr.New("expired", "client certificate expired")
 )
 
-// login finds out who sent a CONNECT, and what he may do. The host program's own sessions are who they say.
-func (c *Conn) login(f *frame.Frame) error {
-	text := func(name string) string {
+// authenticate verifies the credentials of a CONNECT frame, and sets the connection's identity and permissions.
+// Connections of the host application are trusted.
+func (c *Conn) authenticate(f *frame.Frame) error {
+	header := func(name string) string {
 		v, _ := f.Lookup(name)
 		return string(v)
 	}
-	if r := listen.TakeRequest(c.net); r != nil {
+	if r := listen.TakeRequest(c.netConn); r != nil {
 		c.handshake = c.env.handshakeOf(r)
 	}
-	shown := auth.Credentials{
-		Client: text("client-id"), Login: text("login"), Passcode: text("passcode"),
-		Token: c.handshake.token, Certificate: listen.PeerCertificate(c.net), Remote: c.address(),
+	credentials := auth.Credentials{
+		Client: header("client-id"), Login: header("login"), Passcode: header("passcode"),
+		Token: c.handshake.token, Certificate: listen.PeerCertificate(c.netConn), Remote: c.remoteIP(),
 	}
 	defer func() { c.handshake = handshake{} }()
-	if c.via == traffic.Local {
-		return c.assume(auth.Identity{Name: shown.Client, Source: auth.Claimed})
+	if c.transport == traffic.Local {
+		return c.setIdentity(auth.Identity{Name: credentials.Client, Source: auth.Claimed})
 	}
 	if c.hooks.Login != nil {
-		return c.askLogin(f)
+		return c.callLoginHook(f)
 	}
-	ctx, cancel := c.limited(c.env.Limits.ConnectTimeout)
+	ctx, cancel := c.contextWithTimeout(c.env.Limits.ConnectTimeout)
 	defer cancel()
-	who, err := c.env.Logins.Authenticate(ctx, shown)
+	identity, err := c.env.Logins.Authenticate(ctx, credentials)
 	if err == nil {
-		err = c.become(who)
+		err = c.setVerifiedIdentity(identity)
 	}
 	if err != nil {
-		return c.turnAway(err)
+		return c.rejectLogin(err)
 	}
 	return nil
 }
 
-// become is assume for an identity that the users file may change at any time, also while the passcode was checked:
-// what the session has in the end is what the file says.
-func (c *Conn) become(who auth.Identity) error {
+// setVerifiedIdentity calls setIdentity and then checks the identity against the users file, until the roles are
+// stable. The file may be reloaded at any time, even while the passcode is being verified.
+func (c *Conn) setVerifiedIdentity(identity auth.Identity) error {
 	for {
-		if err := c.assume(who); err != nil {
+		if err := c.setIdentity(identity); err != nil {
 			return err
 		}
-		// usersChanged knows it from now on.
-		next, err := c.env.Logins.Recheck(who)
-		if err != nil || slices.Equal(next.Roles, who.Roles) {
+		// RecheckUser handles any reload after this point.
+		next, err := c.env.Logins.Recheck(identity)
+		if err != nil || slices.Equal(next.Roles, identity.Roles) {
 			return err
 		}
-		who = next
+		identity = next
 	}
 }
 
-// assume gives the session an identity, and the rights of that.
-func (c *Conn) assume(who auth.Identity) error {
-	if c.env.Authorizer != nil && c.via != traffic.Local {
-		rights, err := c.env.Authorizer.Session(who.Name, who.Roles)
+// setIdentity stores the identity and its permissions, and restarts the expiry timer.
+func (c *Conn) setIdentity(identity auth.Identity) error {
+	if c.env.Authorizer != nil && c.transport != traffic.Local {
+		permissions, err := c.env.Authorizer.Session(identity.Name, identity.Roles)
 		if err != nil {
 			return err
 		}
-		c.rights.Store(rights)
+		c.permissions.Store(permissions)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.who = who
-	c.awaitExpiry()
+	c.authIdentity = identity
+	c.resetExpiryTimer()
 	return nil
 }
 
-// awaitExpiry has expire called when the identity ends. Its time is one of the wall clock, which can be set, and the timer
-// stands still while the machine sleeps; so it looks now and then. c.mu is held.
-func (c *Conn) awaitExpiry() {
-	if c.expiry != nil {
-		c.expiry.Stop()
-		c.expiry = nil
+// resetExpiryTimer schedules checkExpiry. The timer runs for at most expiryCheckInterval, because the expiry is a wall
+// clock time: the clock can be set, and timers stop while the machine sleeps. The caller holds c.mu.
+func (c *Conn) resetExpiryTimer() {
+	if c.expiryTimer != nil {
+		c.expiryTimer.Stop()
+		c.expiryTimer = nil
 	}
-	if !c.who.Expires.IsZero() && !c.failed.Load() {
-		c.expiry = time.AfterFunc(min(time.Until(c.who.Expires), clockLook), c.expire)
+	if !c.authIdentity.Expires.IsZero() && !c.closing.Load() {
+		c.expiryTimer = time.AfterFunc(min(time.Until(c.authIdentity.Expires), expiryCheckInterval), c.checkExpiry)
 	}
 }
 
-// turnAway is the answer to a login that was refused: always the same, and late where an address tries too often.
-func (c *Conn) turnAway(cause error) error {
+// rejectLogin counts and audits a failed login, and returns the same error for every cause. It waits first if the
+// client's address has failed too often.
+func (c *Conn) rejectLogin(cause error) error {
 	if c.env.Stopping.Load() {
-		return ErrStopping // Who still waited for the check of his passcode may be right.
+		return ErrStopping // The shutdown may have interrupted the check of valid credentials.
 	}
 	code := auth.CodeIdentity
 	var refused *auth.Refused
@@ -116,73 +118,73 @@ func (c *Conn) turnAway(cause error) error {
 		code, reason = refused.Code, refused.Reason
 	}
 	c.env.Metrics.LoginRefused(code)
-	if c.env.Logs.AuthFailures.Allow(c.address(), code) {
-		c.audit.Warn("client.auth_failed", "session", c.session, "code", code, "reason", clienterr.Printable(reason))
+	if c.env.Logs.AuthFailures.Allow(c.remoteIP(), code) {
+		c.audit.Warn("client.auth_failed", "session", c.sessionID, "code", code, "reason", clienterr.Printable(reason))
 	}
-	if delay := c.env.LoginThrottle.Refused(c.address()); delay > 0 {
-		wait := time.NewTimer(delay)
-		defer wait.Stop()
+	if delay := c.env.LoginThrottle.Refused(c.remoteIP()); delay > 0 {
+		timer := time.NewTimer(delay)
+		defer timer.Stop()
 		select {
-		case <-wait.C:
-		case <-c.read.Done:
+		case <-timer.C:
+		case <-c.reader.Done:
 		}
 	}
 	return errAuthentication
 }
 
-// refresh is a SEND to refreshDestination: the token in its body renews the session of the same identity.
-func (c *Conn) refresh(f *frame.Frame) error {
+// refreshToken handles a SEND to refreshDestination. The body is a new token for the same identity.
+func (c *Conn) refreshToken(f *frame.Frame) error {
 	if _, ok := f.Lookup("transaction"); ok {
 		return clienterr.Newf("a SEND to %s cannot be in a transaction", refreshDestination)
 	}
 	c.mu.Lock()
-	who := c.who
+	identity := c.authIdentity
 	c.mu.Unlock()
-	if who.Source != auth.Token {
+	if identity.Source != auth.Token {
 		return clienterr.Newf("destination %s is for sessions that a token opened", refreshDestination)
 	}
-	ctx, cancel := c.limited(c.env.Limits.ConnectTimeout)
+	ctx, cancel := c.contextWithTimeout(c.env.Limits.ConnectTimeout)
 	defer cancel()
-	next, err := c.env.Logins.Refresh(ctx, who, string(f.Body))
+	next, err := c.env.Logins.Refresh(ctx, identity, string(f.Body))
 	if err != nil {
-		return c.turnAway(err)
+		return c.rejectLogin(err)
 	}
-	if err := c.assume(next); err != nil {
-		return c.turnAway(err)
+	if err := c.setIdentity(next); err != nil {
+		return c.rejectLogin(err)
 	}
-	c.RecheckPermissions() // The roles of the new token may be fewer.
-	c.audit.Info("session.renewed", "session", c.session, "until", next.Expires)
-	c.done(c.receiptOf(f))
+	c.RecheckPermissions() // The new token may have fewer roles.
+	c.audit.Info("session.renewed", "session", c.sessionID, "until", next.Expires)
+	c.sendReceipt(c.receiptOf(f))
 	return nil
 }
 
-// expire ends the session if what it rests on is over. A timer of awaitExpiry calls it.
-func (c *Conn) expire() {
+// checkExpiry closes the connection if its credentials have expired, and otherwise restarts the expiry timer.
+func (c *Conn) checkExpiry() {
 	c.mu.Lock()
-	who, session := c.who, c.shown.session
-	over := !time.Now().Before(who.Expires)
-	if !over {
-		c.awaitExpiry()
+	identity, session := c.authIdentity, c.info.session
+	expired := !time.Now().Before(identity.Expires)
+	if !expired {
+		c.resetExpiryTimer()
 	}
-	ended := c.failed.Load()
+	closing := c.closing.Load()
 	c.mu.Unlock()
-	if !over || ended {
+	if !expired || closing {
 		return
 	}
 	c.audit.Info("session.expired", "session", session)
-	if who.Source == auth.Certificate {
-		c.revoke(errNoMore)
+	if identity.Source == auth.Certificate {
+		c.revokeAccess(errCertificateExpired)
 		return
 	}
-	c.revoke(errTokenExpired)
+	c.revokeAccess(errTokenExpired)
 }
 
-// limited returns a context for work of the reader, which ends with the session.
-func (c *Conn) limited(most time.Duration) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(context.Background(), most)
-	c.background(func() {
+// contextWithTimeout returns a context that is canceled after timeout or when the connection stops reading.
+func (c *Conn) contextWithTimeout(timeout time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	c.runInBackground(func() {
 		select {
-		case <-c.read.Done:
+		case <-c.reader.Done:
 			cancel()
 		case <-ctx.Done():
 		}
@@ -190,17 +192,17 @@ func (c *Conn) limited(most time.Duration) (context.Context, context.CancelFunc)
 	return ctx, cancel
 }
 
-// address is where the client is; not valid for one without a socket.
-func (c *Conn) address() netip.Addr { return socket.RemoteIP(c.net) }
+// remoteIP returns the client's IP address, or the zero Addr for an in-process connection.
+func (c *Conn) remoteIP() netip.Addr { return socket.RemoteIP(c.netConn) }
 
-// handshakeOf is what a login needs of a request, which may be nil.
+// handshakeOf extracts the login data from r, which may be nil.
 func (e *Env) handshakeOf(r *http.Request) (h handshake) {
 	if r == nil {
 		return h
 	}
 	h.token = auth.Bearer(r, e.TokenCookie)
 	if e.Hooks.Login != nil {
-		h.request = r.WithContext(context.WithoutCancel(r.Context())) // Middleware may have put values there.
+		h.request = r.WithContext(context.WithoutCancel(r.Context())) // Keep the context values that middleware has set.
 	}
 	return h
 }
@@ -209,14 +211,14 @@ func (e *Env) handshakeOf(r *http.Request) (h handshake) {
 // closes the connection if the user has been removed or has lost a permission that a subscription needs.
 func (c *Conn) RecheckUser() {
 	c.mu.Lock()
-	who := c.who
+	identity := c.authIdentity
 	c.mu.Unlock()
-	if who.Source != auth.Password || c.failed.Load() {
+	if identity.Source != auth.Password || c.closing.Load() {
 		return
 	}
-	if err := c.become(who); err != nil {
-		c.audit.Info("session.expired", "session", who.Session(), "reason", "the users file does not have it any more")
-		c.revoke(errAuthentication)
+	if err := c.setVerifiedIdentity(identity); err != nil {
+		c.audit.Info("session.expired", "session", identity.Session(), "reason", "the users file does not have it any more")
+		c.revokeAccess(errAuthentication)
 		return
 	}
 	c.RecheckPermissions()

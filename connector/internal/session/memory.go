@@ -11,103 +11,107 @@ import (
 )
 
 const (
-	// worthClosing is the least that must wait to be written to a connection that is closed for memory.
-	worthClosing = 64 << 10
-	// stillness is how long a client takes nothing of what is sent to it, or sends nothing of what it has begun, until it has to go
-	// while memory is short.
-	stillness = 3 * time.Second
-	// topics have no end: a subscriber who is behind by lag, and has taken nothing for a blink, goes at once when memory grows.
-	lag, blink = 1 << 20, 100 * time.Millisecond
+	// minBytesToShed is the smallest outbox for which a connection is closed to free memory.
+	minBytesToShed = 64 << 10
+	// stallTimeout is how long a client may read no output, or make no progress on a frame or transaction, before it is
+	// closed under memory pressure.
+	stallTimeout = 3 * time.Second
+	// Topics have no backpressure. Under urgent memory pressure, a topic subscriber is therefore closed as soon as it
+	// is urgentBacklog bytes behind and has read nothing for urgentStallTimeout.
+	urgentBacklog, urgentStallTimeout = 1 << 20, 100 * time.Millisecond
 )
 
-// still tells for how long something has not changed, as far as somebody has looked.
-type still struct {
-	mark  uint64
-	since time.Time
+// stallTimer measures how long a polled counter has not changed.
+type stallTimer struct {
+	lastValue uint64
+	since     time.Time
 }
 
-func (s *still) look(mark uint64, now time.Time) time.Duration {
-	if mark != s.mark || s.since.IsZero() {
-		s.mark, s.since = mark, now
+// observe records the counter's value and returns how long it has been unchanged.
+func (s *stallTimer) observe(value uint64, now time.Time) time.Duration {
+	if value != s.lastValue || s.since.IsZero() {
+		s.lastValue, s.since = value, now
 	}
 	return now.Sub(s.since)
 }
 
-// RecordPauseStart notes what the client has taken and sent so far.
+// RecordPauseStart records the client's progress at the moment when publishers are paused because of memory_limit.
 func (c *Conn) RecordPauseStart() {
 	now := time.Now()
 	c.mu.Lock()
-	c.atPause = c.out.BytesWritten
+	c.writtenAtPause = c.outbox.BytesWritten
 	c.mu.Unlock()
 	c.UnreadBytes(now, pressure.Lasting)
 	c.StalledBytes(now)
 }
 
-// UnreadBytes returns the octets that wait to be written to a client that does not read; if it is late, or not fast enough to be
-// through with them in the time that the pause has lasted.
-func (c *Conn) UnreadBytes(now time.Time, need pressure.Need) int {
+// UnreadBytes returns the size of the outbox if the client has stopped reading, and otherwise 0. With pressure.ShedAll,
+// a client also qualifies if it has read less during the pause than is still pending.
+func (c *Conn) UnreadBytes(now time.Time, reason pressure.Need) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	pending := c.out.Pending()
-	if pending < worthClosing {
+	pending := c.outbox.Pending()
+	if pending < minBytesToShed {
 		return 0
 	}
-	still := c.deaf.look(c.out.BytesWritten-uint64(listen.Unacknowledged(c.net)), now) >= stillness
-	switch need {
+	stalled := c.writeStall.observe(c.outbox.BytesWritten-uint64(listen.Unacknowledged(c.netConn)), now) >= stallTimeout
+	switch reason {
 	case pressure.Urgent:
-		still = still || pending >= lag && c.queueSubs.Load() == 0 && now.Sub(c.out.LastWrite) >= blink
+		stalled = stalled || pending >= urgentBacklog && c.pullSubCount.Load() == 0 && now.Sub(c.outbox.LastWrite) >= urgentStallTimeout
 	case pressure.Late:
-		still = still || c.out.BytesWritten-c.atPause < uint64(pending)
+		stalled = stalled || c.outbox.BytesWritten-c.writtenAtPause < uint64(pending)
 	}
-	if !still {
+	if !stalled {
 		return 0
 	}
 	return pending
 }
 
-// StalledBytes returns what the client holds if it does not go on with it.
+// StalledBytes returns the memory of the client's incomplete frame and open transactions if the client has stopped
+// making progress, and otherwise 0.
 func (c *Conn) StalledBytes(now time.Time) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.stalled.look(c.unfinished.Progress.Load(), now) < stillness || !c.unfinished.WaitingForClient.Load() {
+	if c.readStall.observe(c.memory.Progress.Load(), now) < stallTimeout || !c.memory.WaitingForClient.Load() {
 		return 0
 	}
-	return c.unfinished.Total()
+	return c.memory.Total()
 }
 
-// admit has a frame wait that brings something in while memory is short. What a client has begun goes on, since that frees
-// memory: a large frame, which had its turn before it came, and a transaction. false: the session is over.
-func (c *Conn) admit(f *frame.Frame) bool {
+// waitForMemory delays a SEND or a large COMMIT while publishers are paused. Work that the client has already started
+// continues, because finishing it frees memory: large frames are only throttled, and SENDs in an open transaction pass.
+// It returns false if the connection closed during the wait.
+func (c *Conn) waitForMemory(f *frame.Frame) bool {
 	switch {
-	case c.via == traffic.Local:
+	case c.transport == traffic.Local:
 		return true
 	case f.Command == frame.Commit && c.txBytes >= pressure.Large:
-		return c.env.MemoryGuard.Pass(c.txBytes, c.read.Done)
+		return c.env.MemoryGuard.Pass(c.txBytes, c.reader.Done)
 	case f.Command != frame.Send:
 		return true
-	case c.read.BufferSize > pressure.Large:
-		c.unfinished.ReleaseFrame()
-		return c.env.MemoryGuard.Pass(len(f.Body), c.read.Done)
+	case c.reader.BufferSize > pressure.Large:
+		c.memory.ReleaseFrame()
+		return c.env.MemoryGuard.Pass(len(f.Body), c.reader.Done)
 	case !c.env.MemoryGuard.Paused():
 		return true
 	}
 	if _, transacted := f.Lookup("transaction"); transacted && c.txBytes > 0 {
 		return true
 	}
-	c.unfinished.WaitingForClient.Store(c.txBytes > 0) // See take.
-	defer c.unfinished.WaitingForClient.Store(false)
-	return c.env.MemoryGuard.Wait(c.read.Done)
+	c.memory.WaitingForClient.Store(c.txBytes > 0) // Open transactions must not hold their memory for the whole pause.
+	defer c.memory.WaitingForClient.Store(false)
+	return c.env.MemoryGuard.Wait(c.reader.Done)
 }
 
 // CloseForMemory aborts the connection of a client that does not read, to free the memory of its outbox.
 func (c *Conn) CloseForMemory() {
 	c.env.Stats.ClosedForMemory.Add(1)
 	c.mu.Lock()
-	session, pending := c.shown.session, c.out.Pending()
+	session, pending := c.info.session, c.outbox.Pending()
 	c.mu.Unlock()
 	c.audit.Warn("client.slow", "session", session, "reason", "memory_limit", "pending", pending)
 	c.Abort()
 }
 
 // Memory returns the memory that the client holds in an incomplete frame and in open transactions.
-func (c *Conn) Memory() *socket.Memory { return &c.unfinished }
+func (c *Conn) Memory() *socket.Memory { return &c.memory }

@@ -17,25 +17,25 @@ type Stats struct {
 	LateReplies        atomic.Uint64               // replies that STOMP responders sent after the deadline
 }
 
-// NoVersion is the version of a connection that has had no CONNECTED.
+// NoVersion is the version label of a connection that has not logged in yet.
 const NoVersion = "none"
 
-// AddToSample adds a connection to m.
+// AddToSample adds the connection's gauges to m.
 func (c *Conn) AddToSample(m *metrics.Sample) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.left {
+	if c.unregistered {
 		return
 	}
-	kind := metrics.Kind{Transport: c.via.String(), Version: NoVersion}
-	if !c.shown.connectedAt.IsZero() {
-		kind.Version = c.version.String()
+	labels := metrics.Kind{Transport: c.transport.String(), Version: NoVersion}
+	if !c.info.connectedAt.IsZero() {
+		labels.Version = c.version.String()
 	}
-	m.Connections[kind]++
+	m.Connections[labels]++
 	for _, s := range c.subs {
 		m.Subscriptions[s.route.Pattern.String()]++
 	}
 	m.PendingReceipts += c.receipts.Len()
-	m.PendingOctets += c.out.Pending()
+	m.PendingOctets += c.outbox.Pending()
 	m.Unacked += c.unacked
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// BenchmarkCounting is what the metrics cost one frame in, one delivery, one burst of 100 frames out, and one stored
-// SEND with its two readings of the clock.
+// BenchmarkCounting measures the cost of the metrics for a received frame, a delivery, a written burst of 100 frames,
+// and a stored SEND, which reads the clock twice.
 func BenchmarkCounting(b *testing.B) {
 	m := newTestEnv().Metrics
 	timer := m.Timer(router.Queues.String())
@@ -46,14 +46,14 @@ func BenchmarkCounting(b *testing.B) {
 	})
 }
 
-func TestCountingAllocatesNothing(t *testing.T) {
+func TestCountingDoesNotAllocate(t *testing.T) {
 	m := newTestEnv().Metrics
 	timer := m.Timer(router.Queues.String())
-	var tr traffic.Counters
+	var counters traffic.Counters
 	burst := make([]outbox.Chunk, 2)
 	if n := testing.AllocsPerRun(100, func() {
-		tr.CountReceived(frame.Send)
-		tr.CountWritten(outbox.Totals(burst))
+		counters.CountReceived(frame.Send)
+		counters.CountWritten(outbox.Totals(burst))
 		timer.Done(time.Now(), nil)
 		m.Failed("syntax")
 	}); n != 0 {

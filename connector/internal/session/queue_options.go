@@ -13,47 +13,48 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// queueOptions reads what a SUBSCRIBE asks of its queue. Exclusive and prioritised are settings of the queue: a client can
-// only agree with them.
-func (c *Conn) queueOptions(f *frame.Frame, route router.Route, set config.QueueSetting) (o bridge.QueueOptions, err error) {
+// parseQueueOptions parses the queue options of a SUBSCRIBE. Whether a queue is exclusive or prioritized is part of its
+// configuration, so a header may only ask for a feature that is enabled there.
+func (c *Conn) parseQueueOptions(f *frame.Frame, route router.Route, setting config.QueueSetting) (options bridge.QueueOptions, err error) {
 	if route.Bound != nil {
-		return o, headers.CheckSupported(f, headers.SubscribeBoundQueue)
+		return options, headers.CheckSupported(f, headers.SubscribeBoundQueue)
 	}
-	if o.Expires, err = c.expires(f, route.Channel); err != nil {
-		return o, err
+	if options.Expires, err = c.parseQueueExpiry(f, route.Channel); err != nil {
+		return options, err
 	}
 	exclusive, err := headers.Bool(f, "activemq.exclusive")
 	if err != nil {
-		return o, err
+		return options, err
 	}
-	if exclusive && !set.Exclusive {
-		return o, clienterr.Newf("header activemq.exclusive on SUBSCRIBE is not supported; set exclusive for the queue in queues.settings")
+	if exclusive && !setting.Exclusive {
+		return options, clienterr.Newf("header activemq.exclusive on SUBSCRIBE is not supported; set exclusive for the queue in queues.settings")
 	}
-	o.Priority, err = headers.ConsumerPriority(f, set.Prioritized)
-	return o, err
+	options.Priority, err = headers.ConsumerPriority(f, setting.Prioritized)
+	return options, err
 }
 
-// expires is after what time without consumer a SUBSCRIBE wants its queue deleted; 0: nothing is asked for.
-func (c *Conn) expires(f *frame.Frame, channel string) (time.Duration, error) {
-	expires, asked, err := headers.Milliseconds(f, "x-expires", time.Millisecond, math.MaxInt64)
+// parseQueueExpiry returns how long the queue may be without consumers before it is deleted, according to x-expires,
+// auto-delete and the configuration. It returns 0 if no expiry was requested.
+func (c *Conn) parseQueueExpiry(f *frame.Frame, channel string) (time.Duration, error) {
+	expires, hasExpires, err := headers.Milliseconds(f, "x-expires", time.Millisecond, math.MaxInt64)
 	if err != nil {
 		return 0, err
 	}
-	auto, err := headers.Bool(f, "auto-delete")
+	autoDelete, err := headers.Bool(f, "auto-delete")
 	if err != nil {
 		return 0, err
 	}
 	if c.env.DeclaredQueues[channel] {
 		switch {
-		case auto:
+		case autoDelete:
 			return 0, clienterr.Newf("header auto-delete on SUBSCRIBE is not supported; queues.declare keeps this queue")
-		case asked:
+		case hasExpires:
 			return 0, clienterr.Newf("header x-expires on SUBSCRIBE is not supported; queues.declare keeps this queue")
 		}
 		return 0, nil
 	}
-	if auto || resolve.IsAutoDelete(&c.env.Queues, channel) {
-		if !asked || expires > resolve.AutoDeleteDelay {
+	if autoDelete || resolve.IsAutoDelete(&c.env.Queues, channel) {
+		if !hasExpires || expires > resolve.AutoDeleteDelay {
 			expires = resolve.AutoDeleteDelay
 		}
 	}

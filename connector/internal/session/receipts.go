@@ -5,55 +5,57 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/receipts"
 )
 
-// reserve takes the next place in the FIFO. It waits while limits.publish_window frames, or limits.pending_bytes
-// octets, wait for NATS already: reading of this socket pauses meanwhile (DESIGN section 8). Called by the reader only.
-func (c *Conn) reserve(receipt string, size int, then func()) uint64 {
+// reserveReceipt adds a slot for the current frame to the receipt queue and returns its number for completeReceipt.
+// afterReceipt may be nil. The call blocks while limits.publish_window frames or limits.pending_bytes bytes are waiting
+// for NATS, which applies backpressure to the client. Only the reader calls it.
+func (c *Conn) reserveReceipt(receipt string, size int, afterReceipt func()) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	limits := &c.env.Limits
-	for c.receipts.Len() > 0 && !c.out.Closed &&
+	for c.receipts.Len() > 0 && !c.outbox.Closed &&
 		(c.receipts.Len() >= limits.PublishWindow || c.receipts.Bytes+size > int(limits.PendingBytes)) {
 		c.receipts.SpaceFreed.Wait()
 	}
-	return c.receipts.Push(receipts.Slot{Receipt: receipt, Size: size, AfterReceipt: then})
+	return c.receipts.Push(receipts.Slot{Receipt: receipt, Size: size, AfterReceipt: afterReceipt})
 }
 
-// awaitEarlier waits until all frames before the newest one have taken effect, for a SUBSCRIBE that is shown what they stored.
-// Reading of this socket pauses meanwhile. False: the connection has ended. Called by the reader only.
-func (c *Conn) awaitEarlier() bool {
+// waitForEarlierFrames blocks until all frames before the current one have taken effect, so that a SUBSCRIBE sees the
+// messages that they stored. It returns false if the connection has closed. Only the reader calls it.
+func (c *Conn) waitForEarlierFrames() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.receipts.Len() > 1 && !c.out.Closed {
+	for c.receipts.Len() > 1 && !c.outbox.Closed {
 		c.receipts.SpaceFreed.Wait()
 	}
-	return !c.out.Closed
+	return !c.outbox.Closed
 }
 
-// settle records the outcome of a frame and sends every RECEIPT, or the ERROR, that is due. It does not block and may
-// be called from any goroutine that holds no lock of the connection.
-func (c *Conn) settle(number uint64, err error) {
+// completeReceipt records the result of a frame and queues the RECEIPTs, or the ERROR, that are now due. It does not
+// block. Any goroutine that does not hold c.mu may call it.
+func (c *Conn) completeReceipt(slot uint64, err error) {
 	c.mu.Lock()
-	c.receipts.Complete(number, err)
-	c.popReceipts()
+	c.receipts.Complete(slot, err)
+	c.queueDueReceipts()
 	c.mu.Unlock()
-	c.kick()
+	c.wakeWriter()
 }
 
-// popReceipts sends what is due. c.mu is held.
-func (c *Conn) popReceipts() {
+// queueDueReceipts pops the completed slots at the front of the receipt queue and appends their frames to the outbox.
+// The caller holds c.mu.
+func (c *Conn) queueDueReceipts() {
 	popped := false
-	for !c.failed.Load() {
+	for !c.closing.Load() {
 		s, ok := c.receipts.Pop()
 		if !ok {
 			break
 		}
 		popped = true
 		if s.Err != nil {
-			c.fail(s.Err, s.Receipt)
+			c.failLocked(s.Err, s.Receipt)
 			break
 		}
-		if s.Receipt != "" && !c.out.Closed {
-			c.out.Commit(frame.Receipt, 1, receipts.AppendFrame(c.out.Buffer(receipts.FrameOverhead+len(s.Receipt)), c.version, s))
+		if s.Receipt != "" && !c.outbox.Closed {
+			c.outbox.Commit(frame.Receipt, 1, receipts.AppendFrame(c.outbox.Buffer(receipts.FrameOverhead+len(s.Receipt)), c.version, s))
 		}
 		if s.AfterReceipt != nil {
 			s.AfterReceipt()
@@ -64,10 +66,10 @@ func (c *Conn) popReceipts() {
 	}
 }
 
-// done answers a frame that has taken effect at once.
-func (c *Conn) done(receipt string) {
+// sendReceipt queues the RECEIPT of a frame that has already taken effect, if the client asked for one.
+func (c *Conn) sendReceipt(receipt string) {
 	if receipt == "" {
 		return
 	}
-	c.settle(c.reserve(receipt, 0, nil), nil)
+	c.completeReceipt(c.reserveReceipt(receipt, 0, nil), nil)
 }

@@ -13,17 +13,17 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// local names a destination that exists on its connection only: /reply, /temp-queue or /temp-topic.
-type local struct {
+// privateDest identifies a destination that exists only on its connection: /reply, /temp-queue or /temp-topic.
+type privateDest struct {
 	pattern router.Pattern
 	channel string
 }
 
-func localOf(route router.Route) local { return local{route.Pattern, route.Channel} }
+func privateDestOf(route router.Route) privateDest { return privateDest{route.Pattern, route.Channel} }
 
-// subscribeLocal is SUBSCRIBE to a local destination: nothing of it reaches NATS, and it is live at once. One that a
-// reply-to of this connection brought into being is taken over.
-func (c *Conn) subscribeLocal(f *frame.Frame, s *subscription) error {
+// subscribePrivate subscribes to a private destination. It does not involve NATS, so it takes effect at once. It
+// replaces an implicit subscription that an earlier reply-to header created.
+func (c *Conn) subscribePrivate(f *frame.Frame, s *subscription) error {
 	if err := headers.CheckSupported(f, headers.SubscribeReply); err != nil {
 		return err
 	}
@@ -32,33 +32,33 @@ func (c *Conn) subscribeLocal(f *frame.Frame, s *subscription) error {
 	} else if durable && s.route.Pattern == router.Reply {
 		return clienterr.Newf("header durable on SUBSCRIBE is not supported; a reply address ends with its connection")
 	}
-	if old := c.locals[localOf(s.route)]; old != nil {
+	if old := c.privateSubs[privateDestOf(s.route)]; old != nil {
 		if !old.implicit {
 			return clienterr.Newf("destination %s is subscribed already on this connection", clienterr.Sanitize(s.destination))
 		}
-		c.forget(old)
+		c.removeSubscription(old)
 		c.mu.Lock()
-		old.heir = s
+		old.replacedBy = s
 		c.mu.Unlock()
 		if s.address = old.address; s.address != nil {
 			s.address.Redirect(s.view(), s)
 		}
 	}
-	c.putLocal(s)
-	c.enroll(s)
-	c.done(c.receiptOf(f))
+	c.addPrivateSub(s)
+	c.registerSubscription(s)
+	c.sendReceipt(c.receiptOf(f))
 	return nil
 }
 
-// isPrivate says whether a destination, as written, names a local pattern.
+// isPrivate reports whether an unparsed destination has the prefix of a private destination.
 func isPrivate(destination []byte) bool {
-	first, _, more := bytes.Cut(bytes.TrimPrefix(bytes.Trim(destination, " "), []byte{'/'}), []byte{'/'})
-	return more && (string(first) == "reply" || string(first) == "temp-queue" || string(first) == "temp-topic")
+	prefix, _, hasChannel := bytes.Cut(bytes.TrimPrefix(bytes.Trim(destination, " "), []byte{'/'}), []byte{'/'})
+	return hasChannel && (string(prefix) == "reply" || string(prefix) == "temp-queue" || string(prefix) == "temp-topic")
 }
 
-// openReplyTo makes the reply-to of a SEND to others usable for them: a local destination of this connection is
-// replaced by an address that any node routes here. What is no local destination passes as it is.
-func (c *Conn) openReplyTo(f *frame.Frame) error {
+// rewriteReplyTo replaces a private destination in the reply-to header with a reply address that every node routes to
+// this connection. It leaves other destinations unchanged.
+func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 	h := headers.ReplyTo(f)
 	if h == nil || !isPrivate(h.Value) {
 		return nil
@@ -68,129 +68,130 @@ func (c *Conn) openReplyTo(f *frame.Frame) error {
 		return err
 	}
 	if route.Pattern == router.Reply && rpc.IsAddress(route.Channel) {
-		return nil // Somebody else's, passed on.
+		return nil // The client is forwarding a reply address that it received.
 	}
-	s, err := c.localFor(h.Value, route)
+	s, err := c.replySubscription(h.Value, route)
 	if err != nil {
 		return err
 	}
-	h.Value = []byte(s.reachable().String())
+	h.Value = []byte(s.replyAddress().String())
 	return nil
 }
 
-// localFor is the subscription that a reply-to names. A /temp-queue or /temp-topic that is not subscribed comes into
-// being with a private subscription whose id is the destination, as in RabbitMQ.
-func (c *Conn) localFor(destination []byte, route router.Route) (*subscription, error) {
-	if s := c.locals[localOf(route)]; s != nil {
+// replySubscription returns the subscription that a reply-to header names. For a /temp-queue or /temp-topic without
+// one, it creates an implicit subscription whose id is the destination, as RabbitMQ does.
+func (c *Conn) replySubscription(destination []byte, route router.Route) (*subscription, error) {
+	if s := c.privateSubs[privateDestOf(route)]; s != nil {
 		return s, nil
 	}
 	if route.Pattern == router.Reply {
 		return nil, clienterr.Newf("header reply-to names %s, which is not subscribed on this connection", clienterr.Sanitize(destination))
 	}
-	if c.via == traffic.Local { // An answer would come to whoever publishes next.
+	if c.transport == traffic.Local { // The connection is shared, so the reply would reach the next caller of Publish.
 		return nil, clienterr.Newf("header reply-to names %s, where Publish hears no answer; name a topic or a queue, and Subscribe to it", clienterr.Sanitize(destination))
 	}
 	key := string(destination)
-	if _, taken := c.subs[key]; taken {
+	if _, inUse := c.subs[key]; inUse {
 		return nil, clienterr.Newf("header reply-to names %s, which is the id of another subscription on this connection", clienterr.Sanitize(key))
 	}
-	if err := c.roomForSubscription(); err != nil {
+	if err := c.checkSubscriptionLimit(); err != nil {
 		return nil, err
 	}
-	c.lastIndex++
-	s := &subscription{conn: c, index: c.lastIndex, route: route, destination: egress(route, key, key), key: key, asked: key, implicit: true}
-	s.begin()
-	c.enroll(s)
-	c.putLocal(s)
+	c.lastSubIndex++
+	s := &subscription{conn: c, index: c.lastSubIndex, route: route, destination: destinationHeader(route, key, key), key: key, rawDestination: key, implicit: true}
+	s.initFramePrefix()
+	c.registerSubscription(s)
+	c.addPrivateSub(s)
 	return s, nil
 }
 
-func (c *Conn) putLocal(s *subscription) {
-	if c.locals == nil {
-		c.locals = make(map[local]*subscription)
+func (c *Conn) addPrivateSub(s *subscription) {
+	if c.privateSubs == nil {
+		c.privateSubs = make(map[privateDest]*subscription)
 	}
-	c.locals[localOf(s.route)] = s
+	c.privateSubs[privateDestOf(s.route)] = s
 }
 
-// reachable is the address of a local subscription, made when it is first needed.
-func (s *subscription) reachable() backend.ReplyAddress {
+// replyAddress returns the reply address of a private subscription, and opens it on first use.
+func (s *subscription) replyAddress() backend.ReplyAddress {
 	if s.address == nil {
 		s.address = s.conn.env.Backend.OpenAddress(s.view(), s)
 	}
 	return s.address
 }
 
-// forget takes a subscription off the connection.
-func (c *Conn) forget(s *subscription) {
-	c.withdraw(s)
+// removeSubscription removes s from all of the connection's indexes and counts. It does not stop deliveries.
+func (c *Conn) removeSubscription(s *subscription) {
+	c.unregisterSubscription(s)
 	if s.route.Pattern.IsPrivate() {
-		delete(c.locals, localOf(s.route))
+		delete(c.privateSubs, privateDestOf(s.route))
 	}
 	if s.noLocal {
-		c.noLocal--
+		c.noLocalCount--
 	}
 }
 
-// acceptReply hands over the answer to a request. false: the subscription has ended. An answer is never left out: where
-// it finds no room the connection ends (limits.pending_bytes).
+// acceptReply queues the reply to a request, and returns false if it could not. The slow-consumer policy "drop" does
+// not apply to replies: if a reply exceeds limits.pending_bytes, the connection is closed.
 func (s *subscription) acceptReply(tail []byte, shared bool) bool {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.heir != nil {
-		s = s.heir
+	if s.replacedBy != nil {
+		s = s.replacedBy
 	}
-	if s.closed || c.failed.Load() || c.out.Closed {
+	if s.closed || c.closing.Load() || c.outbox.Closed {
 		return false
 	}
-	if s.crowded(len(tail)) {
-		c.tooSlow()
+	if s.exceedsPendingLimit(len(tail)) {
+		c.failSlowConsumer()
 		return false
 	}
-	s.put(tail, shared, "")
+	s.queueMessage(tail, shared, "")
 	return true
 }
 
-// sendLocal is SEND to /reply, /temp-queue or /temp-topic: an answer, or a message to this connection's own address.
-func (c *Conn) sendLocal(route router.Route, f *frame.Frame, done func(error)) error {
-	channel, err := c.addressOf(route)
+// sendPrivate handles a SEND to /reply, /temp-queue or /temp-topic. That is either the reply to an incoming request or
+// a message to a reply address.
+func (c *Conn) sendPrivate(route router.Route, f *frame.Frame, done func(error)) error {
+	channel, err := c.replyChannelOf(route)
 	if err != nil {
 		return err
 	}
 	if channel == "" {
-		return c.answer(route, f, done)
+		return c.sendReply(route, f, done)
 	}
 	return c.sender.Address(channel, f.Headers, f.Body, done)
 }
 
-// checkLocal says whether a SEND to a local destination could be carried out now.
-func (c *Conn) checkLocal(route router.Route) error {
-	channel, err := c.addressOf(route)
+// checkPrivateSend returns the error that a SEND to a private destination would fail with now, or nil.
+func (c *Conn) checkPrivateSend(route router.Route) error {
+	channel, err := c.replyChannelOf(route)
 	if err == nil && channel == "" {
 		_, _, err = c.findRequest(route)
 	}
 	return err
 }
 
-// addressOf is the address that a SEND to a local destination goes to; empty for a request that this connection is to
-// answer.
-func (c *Conn) addressOf(route router.Route) (string, error) {
+// replyChannelOf returns the channel of the reply address that a SEND to a private destination goes to. It returns an
+// empty string if the destination names an incoming request.
+func (c *Conn) replyChannelOf(route router.Route) (string, error) {
 	switch {
 	case route.Pattern == router.Reply && rpc.IsAddress(route.Channel):
 		return route.Channel, nil
-	case route.Pattern == router.Reply && strings.HasPrefix(route.Channel, requestMark):
+	case route.Pattern == router.Reply && strings.HasPrefix(route.Channel, requestMarker):
 		return "", nil
 	}
-	if s := c.locals[localOf(route)]; s != nil && route.Pattern != router.Reply {
-		return s.reachable().Channel(), nil
+	if s := c.privateSubs[privateDestOf(route)]; s != nil && route.Pattern != router.Reply {
+		return s.replyAddress().Channel(), nil
 	}
 	if route.Pattern == router.Reply {
-		return "", clienterr.Newf("destination %q is no reply address, only the reply-to of a MESSAGE can be answered", addressName(route))
+		return "", clienterr.Newf("destination %q is no reply address, only the reply-to of a MESSAGE can be answered", printableDestination(route))
 	}
-	return "", clienterr.Newf("destination %q is not subscribed on this connection; send answers to the reply-to of a MESSAGE", addressName(route))
+	return "", clienterr.Newf("destination %q is not subscribed on this connection; send answers to the reply-to of a MESSAGE", printableDestination(route))
 }
 
-// addressName is a local destination as text.
-func addressName(route router.Route) string {
+// printableDestination formats route for an error message.
+func printableDestination(route router.Route) string {
 	return clienterr.Sanitize(route.Prefix() + route.Channel)
 }

@@ -12,110 +12,112 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// maxTimeout is the longest time that fits a duration: the header timeout only shortens rpc.timeout.
+// maxTimeout is the largest whole number of milliseconds that fits a Duration. The timeout header needs no tighter
+// bound, because it can only shorten rpc.timeout.
 const maxTimeout = time.Duration(math.MaxInt64 / int64(time.Millisecond) * int64(time.Millisecond))
 
-// request is a SEND to /command or /query that waits for its one answer.
-type request struct {
-	sub     *subscription          // that gets the answer
+// outgoingRequest is a SEND to /command or /query that is waiting for its reply.
+type outgoingRequest struct {
+	sub     *subscription          // receives the reply
 	pending backend.PendingRequest // owned by the reader
 }
 
-// wish is what the headers of a request ask for.
-type wish struct {
-	sub         *subscription
-	timeout     time.Duration
-	correlation *string
+// requestOptions holds the parsed headers of a request.
+type requestOptions struct {
+	sub           *subscription
+	timeout       time.Duration
+	correlationID *string
 }
 
-// wishOf reads and checks the headers of a request: reply-to must name an active local destination of this connection.
-func (c *Conn) wishOf(f *frame.Frame) (wish, error) {
-	w := wish{timeout: c.env.RPC.Timeout}
-	to, err := headers.Required(f, "reply-to")
+// parseRequestOptions parses the headers of a request. reply-to must name a private destination of this connection.
+func (c *Conn) parseRequestOptions(f *frame.Frame) (requestOptions, error) {
+	opts := requestOptions{timeout: c.env.RPC.Timeout}
+	replyTo, err := headers.Required(f, "reply-to")
 	if err != nil {
-		return w, err
+		return opts, err
 	}
-	if !isPrivate(to) {
-		return w, clienterr.Newf("header reply-to must be a /reply/ destination that is subscribed on this connection, not %s", clienterr.Sanitize(to))
+	if !isPrivate(replyTo) {
+		return opts, clienterr.Newf("header reply-to must be a /reply/ destination that is subscribed on this connection, not %s", clienterr.Sanitize(replyTo))
 	}
-	route, known := c.routes[string(to)]
-	if !known {
-		if route, err = c.parse(to, router.Send); err != nil {
-			return w, err
+	route, cached := c.routeCache[string(replyTo)]
+	if !cached {
+		if route, err = c.parseDestination(replyTo, router.Send); err != nil {
+			return opts, err
 		}
-		c.cacheRoute(to, route)
+		c.cacheRoute(replyTo, route)
 	}
-	if w.sub, err = c.localFor(to, route); err != nil {
-		return w, err
+	if opts.sub, err = c.replySubscription(replyTo, route); err != nil {
+		return opts, err
 	}
 	if timeout, ok, err := headers.Milliseconds(f, "timeout", time.Millisecond, maxTimeout); err != nil {
-		return w, err
+		return opts, err
 	} else if ok {
-		w.timeout = min(w.timeout, timeout)
+		opts.timeout = min(opts.timeout, timeout)
 	}
 	if id, ok := f.Lookup("correlation-id"); ok {
 		text := string(id)
-		w.correlation = &text
+		opts.correlationID = &text
 	}
-	return w, nil
+	return opts, nil
 }
 
-// request sends a request. Whatever becomes of it, exactly one MESSAGE answers it while the reply subscription lives.
-func (c *Conn) request(route router.Route, f *frame.Frame) error {
-	w, err := c.wishOf(f)
+// sendRequest sends a request. The client receives exactly one MESSAGE for it, a reply or an error, as long as the
+// reply subscription stays open.
+func (c *Conn) sendRequest(route router.Route, f *frame.Frame) error {
+	opts, err := c.parseRequestOptions(f)
 	if err != nil {
 		return err
 	}
-	r := &request{sub: w.sub}
-	q := rpc.Request{
+	r := &outgoingRequest{sub: opts.sub}
+	req := rpc.Request{
 		Route: route, Headers: f.Headers, Body: f.Body,
-		Timeout: w.timeout, Correlation: w.correlation, View: w.sub.view(),
-		Done: r.answered,
+		Timeout: opts.timeout, Correlation: opts.correlationID, View: opts.sub.view(),
+		Done: r.deliverResponse,
 	}
 	c.mu.Lock()
-	room := len(c.requests) < c.env.Limits.RPCPending
-	if room {
-		if c.requests == nil {
-			c.requests = make(map[*request]struct{})
+	hasRoom := len(c.outgoingRequests) < c.env.Limits.RPCPending
+	if hasRoom {
+		if c.outgoingRequests == nil {
+			c.outgoingRequests = make(map[*outgoingRequest]struct{})
 		}
-		c.requests[r] = struct{}{}
+		c.outgoingRequests[r] = struct{}{}
 	}
 	c.mu.Unlock()
-	if !room {
-		q.Overload()
+	if !hasRoom {
+		req.Overload()
 		return nil
 	}
-	if r.pending, err = c.env.Backend.Request(q); err != nil {
+	if r.pending, err = c.env.Backend.Request(req); err != nil {
 		c.mu.Lock()
-		delete(c.requests, r)
+		delete(c.outgoingRequests, r)
 		c.mu.Unlock()
 	}
 	return err
 }
 
-// answered takes the answer, on whatever goroutine it comes.
-func (r *request) answered(a rpc.Answer) {
+// deliverResponse passes the response to the reply subscription. It may run on any goroutine.
+func (r *outgoingRequest) deliverResponse(response rpc.Answer) {
 	s := r.sub
-	defer s.recovered()
+	defer s.recoverPanic()
 	c := s.conn
 	c.mu.Lock()
-	delete(c.requests, r)
+	delete(c.outgoingRequests, r)
 	c.mu.Unlock()
-	if !s.acceptReply(a.Tail, a.Shared) {
+	if !s.acceptReply(response.Tail, response.Shared) {
 		c.env.Stats.LostReplies.Add(1)
 		return
 	}
-	c.kick()
-	c.traceDelivery(a.Tail)
+	c.wakeWriter()
+	c.traceDelivery(response.Tail)
 }
 
-// cancelRequests gives up what nobody waits for any more. Called by the reader, after the last SEND.
+// cancelRequests cancels all outgoing requests. The reader calls it after the last SEND.
 func (c *Conn) cancelRequests() {
 	c.mu.Lock()
-	open := c.requests
-	c.requests = nil
+	requests := c.outgoingRequests
+	c.outgoingRequests = nil
 	c.mu.Unlock()
-	for r := range open {
+	for r := range requests {
 		r.pending.Cancel()
 	}
 }

@@ -14,174 +14,177 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// requestMark begins the name of /reply/<name> by which a request is answered: q, 64 random bits of the connection, the
-// request's number and its deadline in ms. It means something on its connection only.
-const requestMark = "q"
+// requestMarker starts the name in the /reply/<name> destination to which a responder sends its reply. It is followed
+// by 64 random bits of the connection, the request's number and its deadline in Unix milliseconds. The name is valid
+// only on that connection.
+const requestMarker = "q"
 
-// openRequest is a request that this connection has not answered yet.
-type openRequest struct {
-	sub      *subscription
-	reply    string // empty: the subscription ended, and so the request was refused
-	deadline time.Time
+// incomingRequest is a request that the client has received and not replied to yet.
+type incomingRequest struct {
+	sub          *subscription
+	replySubject string // empty if the request was rejected because its subscription closed
+	deadline     time.Time
 }
 
 var _ rpc.Responder = (*subscription)(nil)
 
-// subscribeResponder is SUBSCRIBE to /command or /query: the subscription shares the requests with all other responders
-// of the destination, on all nodes.
+// subscribeResponder subscribes to /command or /query. The requests are distributed among all responders of the
+// destination, on all nodes.
 func (c *Conn) subscribeResponder(f *frame.Frame, s *subscription) error {
 	if err := headers.CheckSupported(f, headers.SubscribeResponder); err != nil {
 		return err
 	}
-	if c.tokens == "" {
-		c.tokens = requestMark + randomHex()[:16] + "-"
+	if c.requestPrefix == "" {
+		c.requestPrefix = requestMarker + randomHex()[:16] + "-"
 	}
 	receipt := c.receiptOf(f)
 	s.awaitsReceipt = receipt != ""
-	number := c.reserve(receipt, 0, s.release)
-	c.enroll(s)
-	s.service = c.env.Backend.Serve(s.route, s.view(), s, func(err error) { c.settle(number, err) })
+	slot := c.reserveReceipt(receipt, 0, s.startDelivery)
+	c.registerSubscription(s)
+	s.service = c.env.Backend.Serve(s.route, s.view(), s, func(err error) { c.completeReceipt(slot, err) })
 	return nil
 }
 
 // DeliverRequest implements rpc.Responder.
-func (s *subscription) DeliverRequest(q *rpc.Incoming) (refusal string) {
-	defer s.recovered()
-	refusal = s.acceptRequest(q)
-	s.conn.kick()
-	if refusal == "" && s.conn.env.Tracer != nil {
-		s.conn.traceDelivery(q.AppendHeaders(nil))
+func (s *subscription) DeliverRequest(req *rpc.Incoming) (rejectReason string) {
+	defer s.recoverPanic()
+	rejectReason = s.acceptRequest(req)
+	s.conn.wakeWriter()
+	if rejectReason == "" && s.conn.env.Tracer != nil {
+		s.conn.traceDelivery(req.AppendHeaders(nil))
 	}
-	return refusal
+	return rejectReason
 }
 
-func (s *subscription) acceptRequest(q *rpc.Incoming) (refusal string) {
+// acceptRequest queues a request as a MESSAGE frame, or returns the reason for rejecting it.
+func (s *subscription) acceptRequest(req *rpc.Incoming) (rejectReason string) {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.closed || c.failed.Load() || c.out.Closed {
+	if s.closed || c.closing.Load() || c.outbox.Closed {
 		return rpc.ResponderLeft
 	}
-	if s.crowded(q.Size()) {
-		s.overflow()
+	if s.exceedsPendingLimit(req.Size()) {
+		s.applySlowConsumerPolicy()
 		return rpc.ResponderBusy
 	}
 	address := ""
-	if q.Reply != "" {
-		if !c.roomForRequest() {
+	if req.Reply != "" {
+		if !c.makeRoomForRequest() {
 			return rpc.ResponderBusy
 		}
-		if c.asked == nil {
-			c.asked = make(map[uint64]openRequest)
+		if c.incomingRequests == nil {
+			c.incomingRequests = make(map[uint64]incomingRequest)
 		}
-		c.lastRequest++
-		c.asked[c.lastRequest] = openRequest{sub: s, reply: q.Reply, deadline: q.Deadline}
-		address = c.requestAddress(c.lastRequest, q.Deadline)
+		c.lastRequestNum++
+		c.incomingRequests[c.lastRequestNum] = incomingRequest{sub: s, replySubject: req.Reply, deadline: req.Deadline}
+		address = c.requestAddress(c.lastRequestNum, req.Deadline)
 	}
 	if s.mode != ackAuto {
-		s.window.Add(s.last + 1)
+		s.window.Add(s.lastMsgNum + 1)
 	}
 	if s.awaitsReceipt {
-		s.waiting = q.Append(s.appendHead(s.waiting, ""), address)
+		s.earlyFrames = req.Append(s.appendHead(s.earlyFrames, ""), address)
 		return ""
 	}
-	c.out.Commit(frame.Message, 1, q.Append(s.appendHead(c.out.Buffer(s.headRoom()+q.Size()), ""), address))
+	c.outbox.Commit(frame.Message, 1, req.Append(s.appendHead(c.outbox.Buffer(s.maxHeadSize()+req.Size()), ""), address))
 	return ""
 }
 
-// roomForRequest says whether one more request may be open; those refused or past their deadline do not count. c.mu is
-// held.
-func (c *Conn) roomForRequest() bool {
-	most := c.env.Limits.RPCPending
-	if len(c.asked) < most {
+// makeRoomForRequest reports whether limits.rpc_pending allows another incoming request. At the limit, it first removes
+// rejected and expired requests. The caller holds c.mu.
+func (c *Conn) makeRoomForRequest() bool {
+	limit := c.env.Limits.RPCPending
+	if len(c.incomingRequests) < limit {
 		return true
 	}
 	now := time.Now()
-	for number, r := range c.asked {
-		if r.reply == "" || now.After(r.deadline) {
-			delete(c.asked, number)
+	for number, r := range c.incomingRequests {
+		if r.replySubject == "" || now.After(r.deadline) {
+			delete(c.incomingRequests, number)
 		}
 	}
-	return len(c.asked) < most
+	return len(c.incomingRequests) < limit
 }
 
-// requestAddress is the reply-to of a request.
+// requestAddress returns the reply-to header for an incoming request.
 func (c *Conn) requestAddress(number uint64, deadline time.Time) string {
 	b := append(make([]byte, 0, 64), "/reply/"...)
-	b = append(b, c.tokens...)
+	b = append(b, c.requestPrefix...)
 	b = strconv.AppendUint(b, number, 10)
 	b = append(b, '-')
 	return string(strconv.AppendInt(b, deadline.UnixMilli(), 10))
 }
 
-// findRequest is the number of the open request that a destination answers. late: it was refused because the
-// subscription ended, or its deadline is over, and whether it was answered is not known any more.
-func (c *Conn) findRequest(route router.Route) (number uint64, late bool, err error) {
-	unknown := clienterr.Newf("no request with the reply-to %q came to this connection", addressName(route))
-	rest, ok := strings.CutPrefix(route.Channel, c.tokens)
-	if !ok || c.tokens == "" {
-		return 0, false, unknown
+// findRequest returns the number of the incoming request that a SEND to route replies to. expired is true if the
+// request is past its deadline or was rejected because its subscription closed. A duplicate reply cannot be detected in
+// that case.
+func (c *Conn) findRequest(route router.Route) (number uint64, expired bool, err error) {
+	errUnknown := clienterr.Newf("no request with the reply-to %q came to this connection", printableDestination(route))
+	suffix, ok := strings.CutPrefix(route.Channel, c.requestPrefix)
+	if !ok || c.requestPrefix == "" {
+		return 0, false, errUnknown
 	}
-	first, last, _ := strings.Cut(rest, "-")
-	number, err = strconv.ParseUint(first, 10, 64)
+	numberText, deadlineText, _ := strings.Cut(suffix, "-")
+	number, err = strconv.ParseUint(numberText, 10, 64)
 	if err != nil {
-		return 0, false, unknown
+		return 0, false, errUnknown
 	}
-	deadline, err := strconv.ParseInt(last, 10, 64)
+	deadline, err := strconv.ParseInt(deadlineText, 10, 64)
 	if err != nil {
-		return 0, false, unknown
+		return 0, false, errUnknown
 	}
 	c.mu.Lock()
-	r, open := c.asked[number]
-	issued := number > 0 && number <= c.lastRequest
+	r, pending := c.incomingRequests[number]
+	issued := number > 0 && number <= c.lastRequestNum
 	c.mu.Unlock()
 	now := time.Now()
 	switch {
 	case !issued:
-		return 0, false, unknown
-	case open && r.deadline.UnixMilli() == deadline:
-		return number, r.reply == "" || now.After(r.deadline), nil
+		return 0, false, errUnknown
+	case pending && r.deadline.UnixMilli() == deadline:
+		return number, r.replySubject == "" || now.After(r.deadline), nil
 	case now.UnixMilli() > deadline:
 		return number, true, nil
 	}
-	return 0, false, clienterr.Newf("the request with the reply-to %q is answered already", addressName(route))
+	return 0, false, clienterr.Newf("the request with the reply-to %q is answered already", printableDestination(route))
 }
 
-// answer sends the one answer to a request. One that comes too late is dropped and counted.
-func (c *Conn) answer(route router.Route, f *frame.Frame, done func(error)) error {
-	number, late, err := c.findRequest(route)
+// sendReply sends the client's reply to an incoming request. It drops and counts a reply that comes too late.
+func (c *Conn) sendReply(route router.Route, f *frame.Frame, done func(error)) error {
+	number, expired, err := c.findRequest(route)
 	if err != nil {
 		return err
 	}
 	c.mu.Lock()
-	r, open := c.asked[number]
-	delete(c.asked, number)
+	r, pending := c.incomingRequests[number]
+	delete(c.incomingRequests, number)
 	c.mu.Unlock()
-	if late || !open {
+	if expired || !pending {
 		c.env.Stats.LateReplies.Add(1)
 		if done != nil {
 			c.sender.Flush(done)
 		}
 		return nil
 	}
-	return c.sender.Answer(r.reply, f.Headers, f.Body, done)
+	return c.sender.Answer(r.replySubject, f.Headers, f.Body, done)
 }
 
-// refuseOpen answers every request that a subscription leaves open with an error. The subscription takes no more.
-func (s *subscription) refuseOpen() {
+// rejectPendingRequests sends an error response for each request that a closed subscription has not replied to.
+func (s *subscription) rejectPendingRequests() {
 	c := s.conn
 	var replies []string
 	now := time.Now()
 	c.mu.Lock()
-	for number, r := range c.asked {
+	for number, r := range c.incomingRequests {
 		if r.sub != s {
 			continue
 		}
-		if r.reply != "" && now.Before(r.deadline) {
-			replies = append(replies, r.reply)
+		if r.replySubject != "" && now.Before(r.deadline) {
+			replies = append(replies, r.replySubject)
 		}
-		r.reply = "" // An answer may cross the UNSUBSCRIBE.
-		c.asked[number] = r
+		r.replySubject = "" // Keep the entry, because the client's reply may cross the UNSUBSCRIBE.
+		c.incomingRequests[number] = r
 	}
 	c.mu.Unlock()
 	for _, reply := range replies {
@@ -191,7 +194,7 @@ func (s *subscription) refuseOpen() {
 	}
 }
 
-// randomHex is 128 random bits.
+// randomHex returns 128 random bits in hexadecimal.
 func randomHex() string {
 	var b [16]byte
 	_, _ = rand.Read(b[:]) // Never fails.

@@ -14,154 +14,156 @@ import (
 	"github.com/natstomp/natstomp/router/exchange"
 )
 
-// maxRoutes bounds the parsed destinations that a session remembers.
-const maxRoutes = 256
+// maxCachedRoutes limits the size of a connection's route cache.
+const maxCachedRoutes = 256
 
-// send is SEND. Its RECEIPT means what DESIGN section 1 promises for the pattern.
-func (c *Conn) send(f *frame.Frame) error {
-	to, _ := f.Lookup("destination")
-	if string(to) == refreshDestination {
-		return c.refresh(f)
+// handleSend handles SEND. For a stored message, the RECEIPT means that JetStream has stored it. For any other message
+// it means that NATS has received it.
+func (c *Conn) handleSend(f *frame.Frame) error {
+	destination, _ := f.Lookup("destination")
+	if string(destination) == refreshDestination {
+		return c.refreshToken(f)
 	}
 	var err error
-	if bytes.IndexByte(to, ',') >= 0 {
-		err = c.sendComposite(f, to)
+	if bytes.IndexByte(destination, ',') >= 0 {
+		err = c.sendComposite(f, destination)
 	} else {
 		err = c.sendOne(f)
 	}
 	if errors.Is(err, ErrHandled) {
-		c.done(c.receiptOf(f))
+		c.sendReceipt(c.receiptOf(f))
 		return nil
 	}
 	return err
 }
 
-// sendOne is SEND to one destination, which may be an exchange that passes messages on.
+// sendOne handles a SEND with a single destination, which may be an exchange that forwards to several others.
 func (c *Conn) sendOne(f *frame.Frame) error {
-	route, err := c.sendRoute(f)
+	route, err := c.prepareSend(f)
 	if err != nil {
 		return err
 	}
 	if name, _, ok := router.ExchangeOf(route); ok && c.env.Exchanges[name] != nil {
-		return c.spread(f, []exchange.Target{{Destination: f.Get("destination"), Route: route}})
+		return c.sendMulti(f, []exchange.Target{{Destination: f.Get("destination"), Route: route}})
 	}
-	if err := c.checkHeaders(f, &route); err != nil {
+	if err := c.prepareHeaders(f, &route); err != nil {
 		return err
 	}
 	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.origin()}
 	if route.Pattern == router.Queues {
-		if s.Options, err = headers.SendOptions(f, c.identity); err != nil {
+		if s.Options, err = headers.SendOptions(f, c.userName); err != nil {
 			return err
 		}
 	}
 	if tx, ok := f.Lookup("transaction"); ok {
-		return c.sendLater(f, s, string(tx))
+		return c.sendInTransaction(f, s, string(tx))
 	}
 	receipt := c.receiptOf(f)
 	if c.env.Backend.Stores(route) {
 		if route.Pattern == router.Events {
-			s = c.keptSend(route, f)
+			s = c.storedTopicSend(route, f)
 		}
-		number := c.reserve(receipt, bridge.Size(f.Headers, f.Body), nil)
-		begun, timer := time.Now(), c.env.StoreTimers[route.Pattern]
-		c.env.Backend.SendQueue(s, c.outcome(func(err error) {
-			timer.Done(begun, err)
-			c.settle(number, err)
+		slot := c.reserveReceipt(receipt, bridge.Size(f.Headers, f.Body), nil)
+		start, timer := time.Now(), c.env.StoreTimers[route.Pattern]
+		c.env.Backend.SendQueue(s, c.withSpanEnd(func(err error) {
+			timer.Done(start, err)
+			c.completeReceipt(slot, err)
 		}))
 		return nil
 	}
 	if receipt == "" {
 		return c.publish(route, f, nil)
 	}
-	number := c.reserve(receipt, len(f.Body), nil)
-	settle := c.outcome(func(err error) { c.settle(number, err) })
-	if err := c.publish(route, f, settle); err != nil {
-		settle(err)
-		return errFailed
+	slot := c.reserveReceipt(receipt, len(f.Body), nil)
+	complete := c.withSpanEnd(func(err error) { c.completeReceipt(slot, err) })
+	if err := c.publish(route, f, complete); err != nil {
+		complete(err)
+		return errAlreadyFailed
 	}
 	return nil
 }
 
-// publish sends what is not stored: to a topic, a request, an answer. done, if not nil, is called when NATS has it, or
-// with the error that prevented it, unless an error is returned.
+// publish sends a message to a topic, or sends a request or a reply. If it returns nil and done is not nil, done is
+// called when NATS has the message or the send has failed.
 func (c *Conn) publish(route router.Route, f *frame.Frame, done func(error)) error {
-	c.published = true
+	c.needsFlush = true
 	switch route.Pattern {
 	case router.Commands, router.Queries:
-		err := c.request(route, f)
+		err := c.sendRequest(route, f)
 		if err == nil && done != nil {
 			c.sender.Flush(done)
 		}
 		return err
 	case router.Reply, router.TempQueue, router.TempTopic:
-		return c.sendLocal(route, f, done)
+		return c.sendPrivate(route, f, done)
 	}
 	if done != nil && c.env.Backend.Stores(route) {
-		c.env.Backend.SendQueue(c.keptSend(route, f), done)
+		c.env.Backend.SendQueue(c.storedTopicSend(route, f), done)
 		return nil
 	}
 	return c.sender.Topic(route, f.Headers, f.Body, c.origin(), done)
 }
 
-// keptSend is a SEND to a topic that is kept. On a topic headers about expiry may say anything; those that are right are honoured.
-func (c *Conn) keptSend(route router.Route, f *frame.Frame) bridge.Send {
+// storedTopicSend builds the bridge.Send for a stored topic. It applies the send options, such as expiry, if their
+// headers are valid. Invalid values are ignored, because a live topic accepts them too.
+func (c *Conn) storedTopicSend(route router.Route, f *frame.Frame) bridge.Send {
 	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.origin()}
-	if options, err := headers.SendOptions(f, c.identity); err == nil {
+	if options, err := headers.SendOptions(f, c.userName); err == nil {
 		s.Options = options
 	}
 	return s
 }
 
-// origin names the connection in its messages while somebody wants to know: it has a subscription with no-local, or the host program
-// listens.
+// origin returns the connection id to attach to sent messages, or an empty string if no subscriber needs it. It is
+// needed if this connection has a no-local subscription or the host application has any subscription.
 func (c *Conn) origin() string {
-	if c.noLocal > 0 || c.via != traffic.Local && c.env.HostSubscriptions.Load() > 0 {
+	if c.noLocalCount > 0 || c.transport != traffic.Local && c.env.HostSubscriptions.Load() > 0 {
 		return c.id
 	}
 	return ""
 }
 
-// checkUnstored says whether a SEND that a transaction holds could be carried out now.
-func (c *Conn) checkUnstored(route router.Route, f *frame.Frame) error {
+// checkUnstoredSend returns the error that a transacted request or reply would fail with now, or nil.
+func (c *Conn) checkUnstoredSend(route router.Route, f *frame.Frame) error {
 	switch route.Pattern {
 	case router.Commands, router.Queries:
-		_, err := c.wishOf(f)
+		_, err := c.parseRequestOptions(f)
 		return err
 	case router.Reply, router.TempQueue, router.TempTopic:
-		return c.checkLocal(route)
+		return c.checkPrivateSend(route)
 	}
 	return nil
 }
 
-// sendRoute parses the destination of a SEND, and asks whether the client may send there, and what the host program makes of it.
-func (c *Conn) sendRoute(f *frame.Frame) (router.Route, error) {
+// prepareSend parses the destination of a SEND, checks the write permission and calls the Send hook.
+func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 	destination, err := headers.Required(f, "destination")
 	if err != nil {
 		return router.Route{}, err
 	}
-	route, ok := c.routes[string(destination)]
+	route, ok := c.routeCache[string(destination)]
 	if !ok {
-		if route, err = c.parse(destination, router.Send); err != nil {
+		if route, err = c.parseDestination(destination, router.Send); err != nil {
 			return route, err
 		}
 	}
-	if err := c.mayWrite(&route, destination); err != nil {
+	if err := c.authorizeWrite(&route, destination); err != nil {
 		return route, err
 	}
-	if !ok && route.Pattern != router.Reply { // Those are used once or a few times.
+	if !ok && route.Pattern != router.Reply { // Reply destinations are rarely reused, so they are not cached.
 		c.cacheRoute(destination, route)
-		c.env.noteGuess(string(destination), route.Channel)
+		c.env.warnIfUnprefixed(string(destination), route.Channel)
 	}
 	if c.hooks.Send != nil {
-		if err := c.askSend(f); err != nil {
+		if err := c.callSendHook(f); err != nil {
 			return route, err
 		}
 	}
 	return route, nil
 }
 
-// checkHeaders refuses the headers of a SEND that a destination does not honour, and makes its reply-to usable.
-func (c *Conn) checkHeaders(f *frame.Frame, route *router.Route) (err error) {
+// prepareHeaders rejects SEND headers that the destination does not support, and rewrites the reply-to header.
+func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) (err error) {
 	switch route.Pattern {
 	case router.Queues:
 		if err = headers.CheckSupported(f, headers.SendQueue); err == nil && route.Bound != nil {
@@ -175,22 +177,23 @@ func (c *Conn) checkHeaders(f *frame.Frame, route *router.Route) (err error) {
 		err = headers.CheckSupported(f, headers.SendTopic)
 	}
 	if err == nil {
-		err = c.openReplyTo(f)
+		err = c.rewriteReplyTo(f)
 	}
 	return err
 }
 
 func (c *Conn) cacheRoute(destination []byte, route router.Route) {
-	if len(c.routes) >= maxRoutes {
-		clear(c.routes)
+	if len(c.routeCache) >= maxCachedRoutes {
+		clear(c.routeCache)
 	}
-	c.routes[string(destination)] = route
+	c.routeCache[string(destination)] = route
 }
 
-// parse turns a destination into a route of a pattern that is built.
-func (c *Conn) parse(destination []byte, use router.Use) (router.Route, error) {
-	if most := c.env.Limits.Destination; most > 0 && len(destination) > most {
-		return router.Route{}, clienterr.Newf("destination too long, limits.destination is %d (got %d)", most, len(destination))
+// parseDestination parses a destination and applies limits.destination and the setting for STOMP responders. For a SEND
+// to /user, it returns the route of this connection's user.
+func (c *Conn) parseDestination(destination []byte, use router.Use) (router.Route, error) {
+	if limit := c.env.Limits.Destination; limit > 0 && len(destination) > limit {
+		return router.Route{}, clienterr.Newf("destination too long, limits.destination is %d (got %d)", limit, len(destination))
 	}
 	route, err := c.env.Router.Parse(string(destination), use)
 	if err != nil {
@@ -200,9 +203,9 @@ func (c *Conn) parse(destination []byte, use router.Use) (router.Route, error) {
 		return route, errRPCSubscribe
 	}
 	if route.Pattern == router.User {
-		own, err := c.own(route)
+		resolved, err := c.resolveUserRoute(route)
 		if use == router.Send || err != nil {
-			return own, err
+			return resolved, err
 		}
 	}
 	return route, nil

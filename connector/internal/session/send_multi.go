@@ -17,155 +17,159 @@ import (
 	"github.com/natstomp/natstomp/router/exchange"
 )
 
-// sendComposite is SEND to several destinations with commas between them, as ActiveMQ has it.
-func (c *Conn) sendComposite(f *frame.Frame, written []byte) error {
-	parts := bytes.Split(written, []byte{','})
+// sendComposite handles a SEND to a comma-separated list of destinations, which ActiveMQ calls a composite destination.
+func (c *Conn) sendComposite(f *frame.Frame, destination []byte) error {
+	parts := bytes.Split(destination, []byte{','})
 	if len(parts) > exchange.MaxTargets {
 		return clienterr.Newf("a SEND names at most %d destinations (got %d)", exchange.MaxTargets, len(parts))
 	}
-	if most := c.env.Limits.Destination; most > 0 && len(written) > most {
-		return clienterr.Newf("destination too long, limits.destination is %d (got %d)", most, len(written))
+	if limit := c.env.Limits.Destination; limit > 0 && len(destination) > limit {
+		return clienterr.Newf("destination too long, limits.destination is %d (got %d)", limit, len(destination))
 	}
 	targets := make([]exchange.Target, 0, len(parts))
 	for _, part := range parts {
 		part = bytes.Trim(part, " ")
 		if !bytes.Contains(part, []byte{'/'}) {
-			return clienterr.Newf("destination %s has a part %q without prefix; write each as /queue/<channel> or /topic/<channel>", clienterr.Sanitize(written), clienterr.Sanitize(part))
+			return clienterr.Newf("destination %s has a part %q without prefix; write each as /queue/<channel> or /topic/<channel>", clienterr.Sanitize(destination), clienterr.Sanitize(part))
 		}
-		route, err := c.parse(part, router.Send)
+		route, err := c.parseDestination(part, router.Send)
 		if err != nil {
 			return err
 		}
 		if !exchange.CanFanOut(route.Pattern) {
-			return clienterr.Newf("destination %s has a part %q, which takes a SEND of its own only", clienterr.Sanitize(written), clienterr.Sanitize(part))
+			return clienterr.Newf("destination %s has a part %q, which takes a SEND of its own only", clienterr.Sanitize(destination), clienterr.Sanitize(part))
 		}
-		if err := c.mayWrite(&route, part); err != nil {
+		if err := c.authorizeWrite(&route, part); err != nil {
 			return err
 		}
-		c.env.noteGuess(string(part), route.Channel)
+		c.env.warnIfUnprefixed(string(part), route.Channel)
 		targets = append(targets, exchange.Target{Destination: string(part), Route: route})
 	}
 	if c.hooks.Send != nil {
-		if err := c.askSend(f); err != nil {
+		if err := c.callSendHook(f); err != nil {
 			return err
 		}
 	}
-	return c.spread(f, targets)
+	return c.sendMulti(f, targets)
 }
 
-// spread sends a message to several destinations, which the client may write to, and to those that the exchanges among them name.
-func (c *Conn) spread(f *frame.Frame, to []exchange.Target) error {
-	x := exchange.Expansion{
+// sendMulti sends a message to several targets, after expanding the exchanges among them. The caller has checked the
+// write permission for the targets themselves.
+func (c *Conn) sendMulti(f *frame.Frame, targets []exchange.Target) error {
+	expansion := exchange.Expansion{
 		Exchanges: c.env.Exchanges,
-		Authorize: func(t *exchange.Target) error { return c.mayPass(f, t) },
+		Authorize: func(t *exchange.Target) error { return c.authorizeTarget(f, t) },
 		RouteDynamic: func(e *exchange.Exchange, t exchange.Target) ([]exchange.Target, error) {
-			return c.askExchange(e, t, f)
+			return c.callExchangeHook(e, t, f)
 		},
 	}
-	for _, t := range to {
-		if err := x.Add(t); err != nil {
+	for _, t := range targets {
+		if err := expansion.Add(t); err != nil {
 			return err
 		}
 	}
-	sends := make([]bridge.Send, len(x.Targets))
-	for i := range x.Targets {
-		t := &x.Targets[i]
-		if err := c.checkHeaders(f, &t.Route); err != nil {
+	sends := make([]bridge.Send, len(expansion.Targets))
+	for i := range expansion.Targets {
+		t := &expansion.Targets[i]
+		if err := c.prepareHeaders(f, &t.Route); err != nil {
 			return err
 		}
 		sends[i] = bridge.Send{Route: t.Route, Headers: f.Headers, Body: f.Body, Origin: c.origin()}
 		if t.Route.Pattern == router.Queues {
 			var err error
-			if sends[i].Options, err = headers.SendOptions(f, c.identity); err != nil {
+			if sends[i].Options, err = headers.SendOptions(f, c.userName); err != nil {
 				return err
 			}
 		}
 	}
 	if tx, ok := f.Lookup("transaction"); ok {
 		for i, s := range sends {
-			if err := c.hold(addressedTo(f, x.Targets[i].Destination), s, string(tx), x.Intermediates); err != nil {
+			if err := c.bufferSend(withDestination(f, expansion.Targets[i].Destination), s, string(tx), expansion.Intermediates); err != nil {
 				return err
 			}
-			x.Intermediates = nil // Once is enough.
+			expansion.Intermediates = nil // COMMIT needs to check the exchanges only once.
 		}
-		c.done(c.receiptOf(f))
+		c.sendReceipt(c.receiptOf(f))
 		return nil
 	}
 	return c.sendAll(f, sends)
 }
 
-// addressedTo is a SEND with another destination, whose right COMMIT asks for again.
-func addressedTo(f *frame.Frame, destination string) *frame.Frame {
-	g := *f
-	g.Headers = slices.Clone(f.Headers)
-	for i := range g.Headers {
-		if string(g.Headers[i].Name) == "destination" {
-			g.Headers[i].Value = []byte(destination)
+// withDestination returns a copy of f with another destination header, which COMMIT uses to recheck the permission.
+func withDestination(f *frame.Frame, destination string) *frame.Frame {
+	clone := *f
+	clone.Headers = slices.Clone(f.Headers)
+	for i := range clone.Headers {
+		if string(clone.Headers[i].Name) == "destination" {
+			clone.Headers[i].Value = []byte(destination)
 			break
 		}
 	}
-	return &g
+	return &clone
 }
 
-// mayPass says whether the client may write to where an exchange passes its message on. It is told no more than it has written.
-func (c *Conn) mayPass(f *frame.Frame, t *exchange.Target) error {
+// authorizeTarget checks that the client may write to a destination that an exchange forwards to. A denial by the
+// policy names only the destination that the client wrote.
+func (c *Conn) authorizeTarget(f *frame.Frame, t *exchange.Target) error {
 	if t.Route.Pattern == router.User {
-		own, err := c.own(t.Route)
+		resolved, err := c.resolveUserRoute(t.Route)
 		if err != nil {
 			return err
 		}
-		t.Route = own
+		t.Route = resolved
 	}
-	if !c.allowed(authz.Write, &t.Route) {
+	if !c.isAllowed(authz.Write, &t.Route) {
 		destination, _ := f.Lookup("destination")
-		return c.denied(authz.Write, destination)
+		return c.deny(authz.Write, destination)
 	}
 	if c.hooks.Allow != nil {
-		return c.askAllow(authz.Write, []byte(t.Destination))
+		return c.callAllowHook(authz.Write, []byte(t.Destination))
 	}
 	return nil
 }
 
-// sendAll sends one message to several destinations: all that store it do, or none. Its RECEIPT leaves when all have it.
+// sendAll sends one message to several destinations. Either all queues and /store destinations among them store it, or
+// none does. The RECEIPT is sent when all destinations have the message.
 func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send) error {
 	receipt := c.receiptOf(f)
 	var stored []bridge.Send
 	sends = slices.DeleteFunc(sends, func(s bridge.Send) bool {
-		kept := s.Route.Pattern == router.Queues || s.Route.Pattern == router.Store
-		if kept {
+		isStored := s.Route.Pattern == router.Queues || s.Route.Pattern == router.Store
+		if isStored {
 			stored = append(stored, s)
 		}
-		return kept
+		return isStored
 	})
-	number := c.reserve(receipt, len(f.Body), nil)
-	waiting := 1 // For this function.
+	slot := c.reserveReceipt(receipt, len(f.Body), nil)
+	parts := 1 // This function calls done once itself.
 	if len(stored) > 0 {
-		waiting++
+		parts++
 	}
 	if receipt != "" {
-		waiting += len(sends)
+		parts += len(sends)
 	}
-	settle := c.outcome(func(err error) { c.settle(number, err) })
-	done := stream.AfterAll(waiting, settle)
+	complete := c.withSpanEnd(func(err error) { c.completeReceipt(slot, err) })
+	done := stream.AfterAll(parts, complete)
 	if err := c.storeAll(f, stored, done); err != nil {
-		settle(err)
-		return errFailed
+		complete(err)
+		return errAlreadyFailed
 	}
 	for _, s := range sends {
-		each := done
+		onPublished := done
 		if receipt == "" {
-			each = nil
+			onPublished = nil
 		}
-		if err := c.publish(s.Route, f, each); err != nil {
-			settle(err)
-			return errFailed
+		if err := c.publish(s.Route, f, onPublished); err != nil {
+			complete(err)
+			return errAlreadyFailed
 		}
 	}
 	done(nil)
 	return nil
 }
 
-// storeAll stores a message in several queues and stored topics, or in none. done is called if there are any, unless an error is returned.
+// storeAll stores a message atomically in several queues and stored topics. It calls done unless sends is empty or it
+// returns an error.
 func (c *Conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) error {
 	switch len(sends) {
 	case 0:
@@ -174,9 +178,9 @@ func (c *Conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) e
 		c.env.Backend.SendQueue(sends[0], done)
 		return nil
 	}
-	kept := f.Clone()
+	clone := f.Clone()
 	for i := range sends {
-		sends[i].Headers, sends[i].Body = kept.Headers, kept.Body
+		sends[i].Headers, sends[i].Body = clone.Headers, clone.Body
 	}
 	if !slices.ContainsFunc(sends, func(s bridge.Send) bool { return !bridge.SameStream(s.Route, sends[0].Route) }) {
 		c.env.Backend.SendBatch(sends, done)
@@ -185,19 +189,19 @@ func (c *Conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) e
 	if slices.ContainsFunc(sends, func(s bridge.Send) bool { return s.Route.Bound != nil }) {
 		return clienterr.Newf("a SEND to several queues is not possible with a destination of destinations.bindings; nothing was stored")
 	}
-	if err := c.env.Backend.Do(redo.Work{Sends: sends}); err != nil { // The reader waits: the next frames follow.
+	if err := c.env.Backend.Do(redo.Work{Sends: sends}); err != nil { // This blocks the reader, so later frames stay in order.
 		return err
 	}
 	done(nil)
 	return nil
 }
 
-// askExchange has the host program say where a message goes.
-func (c *Conn) askExchange(e *exchange.Exchange, at exchange.Target, f *frame.Frame) (list []exchange.Target, err error) {
+// callExchangeHook asks an exchange of the host application for the targets of a message.
+func (c *Conn) callExchangeHook(e *exchange.Exchange, source exchange.Target, f *frame.Frame) (targets []exchange.Target, err error) {
 	m, _ := c.messageOf(f)
-	m.Destination = at.Destination
+	m.Destination = source.Destination
 	var names []string
-	if err := c.ask("Exchanges", func() error {
+	if err := c.callHook("Exchanges", func() error {
 		names = c.env.RouteExchange(c, e.Name, m)
 		return nil
 	}); err != nil {
@@ -212,9 +216,10 @@ func (c *Conn) askExchange(e *exchange.Exchange, at exchange.Target, f *frame.Fr
 			err = errors.New("it takes a SEND of its own only")
 		}
 		if err != nil {
-			return nil, errors.New("an exchange of the program named " + name + ": " + err.Error()) // Not for the client.
+			// Not wrapped, so that the client does not see it.
+			return nil, errors.New("an exchange of the program named " + name + ": " + err.Error())
 		}
-		list = append(list, exchange.Target{Destination: name, Route: route})
+		targets = append(targets, exchange.Target{Destination: name, Route: route})
 	}
-	return list, nil
+	return targets, nil
 }

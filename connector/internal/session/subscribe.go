@@ -15,14 +15,14 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// maxGone bounds the ended subscriptions that a session remembers.
-const maxGone = 256
+// maxClosedSubs limits the size of Conn.closedSubs.
+const maxClosedSubs = 256
 
-// maxAckWait bounds x-ack-wait.
+// maxAckWait is the largest x-ack-wait that a SUBSCRIBE may request.
 const maxAckWait = 24 * time.Hour
 
-// subscribe is SUBSCRIBE. Its RECEIPT precedes the first MESSAGE.
-func (c *Conn) subscribe(f *frame.Frame) error {
+// handleSubscribe handles SUBSCRIBE. The RECEIPT is sent before the first MESSAGE.
+func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	destination, err := headers.Required(f, "destination")
 	if err != nil {
 		return err
@@ -40,38 +40,38 @@ func (c *Conn) subscribe(f *frame.Frame) error {
 	if err := headers.CheckSupported(f, headers.SubscribeAny); err != nil {
 		return err
 	}
-	if err := c.roomForSubscription(); err != nil {
+	if err := c.checkSubscriptionLimit(); err != nil {
 		return err
 	}
-	route, err := c.parse(destination, router.Subscribe)
+	route, err := c.parseDestination(destination, router.Subscribe)
 	if err != nil {
 		return err
 	}
-	if err := c.mayRead(&route, destination); err != nil {
+	if err := c.authorizeRead(&route, destination); err != nil {
 		return err
 	}
 	if name, _, ok := router.ExchangeOf(route); ok && c.env.Exchanges[name] != nil && !c.env.Exchanges[name].AcceptsSubscribers() {
 		return clienterr.Newf("the exchange %s passes each message on, and keeps none for subscriptions; subscribe to its destinations", clienterr.Sanitize(name))
 	}
-	if err := c.mayEnd(f, &route); err != nil {
+	if err := c.checkReplayEnd(f, &route); err != nil {
 		return err
 	}
 	s, err := c.newSubscription(f, key, route, string(destination))
 	if err != nil {
 		return err
 	}
-	if err := s.count(); err != nil {
+	if err := s.acquireSubscriberSlot(); err != nil {
 		return err
 	}
-	if err := c.subscribeTo(f, s); err != nil {
-		s.uncount()
+	if err := c.subscribeByPattern(f, s); err != nil {
+		s.releaseSubscriberSlot()
 		return err
 	}
-	return c.mayKeep(s) // Again: recheck did not know it when the right was looked up.
+	return c.reauthorize(s) // Check again, because a policy reload before s was registered would have missed it.
 }
 
-// subscribeTo is the part of SUBSCRIBE that depends on the pattern.
-func (c *Conn) subscribeTo(f *frame.Frame, s *subscription) error {
+// subscribeByPattern starts s in the way that its destination's pattern requires.
+func (c *Conn) subscribeByPattern(f *frame.Frame, s *subscription) error {
 	switch s.route.Pattern {
 	case router.Queues:
 		if topic, virtual := c.env.Router.VirtualTopic(s.route); virtual {
@@ -79,25 +79,26 @@ func (c *Conn) subscribeTo(f *frame.Frame, s *subscription) error {
 		}
 		return c.subscribeQueue(f, s)
 	case router.Store:
-		return c.subscribeStore(f, s)
+		return c.subscribeStored(f, s)
 	case router.Commands, router.Queries:
 		return c.subscribeResponder(f, s)
 	case router.Reply, router.TempQueue, router.TempTopic:
-		return c.subscribeLocal(f, s)
+		return c.subscribePrivate(f, s)
 	case router.User:
 		return c.subscribeUser(f, s)
 	}
 	return c.subscribeTopic(f, s)
 }
 
-func (c *Conn) roomForSubscription() error {
-	if most := c.env.Limits.Subscriptions; most > 0 && len(c.subs) >= most {
-		return clienterr.Newf("too many subscriptions, limits.subscriptions is %d", most)
+func (c *Conn) checkSubscriptionLimit() error {
+	if limit := c.env.Limits.Subscriptions; limit > 0 && len(c.subs) >= limit {
+		return clienterr.Newf("too many subscriptions, limits.subscriptions is %d", limit)
 	}
 	return nil
 }
 
-// subscriptionKey is the id; STOMP 1.0 may do without and is then known by its destination.
+// subscriptionKey returns the key for Conn.subs, which is the id header. STOMP 1.0 allows a subscription without an id;
+// its key is a NUL byte followed by the destination.
 func (c *Conn) subscriptionKey(f *frame.Frame, destination []byte) (string, error) {
 	id, ok := f.Lookup("id")
 	switch {
@@ -111,8 +112,8 @@ func (c *Conn) subscriptionKey(f *frame.Frame, destination []byte) (string, erro
 }
 
 func (c *Conn) newSubscription(f *frame.Frame, key string, route router.Route, destination string) (*subscription, error) {
-	c.lastIndex++
-	s := &subscription{conn: c, index: c.lastIndex, route: route, destination: egress(route, destination, key), key: key, asked: destination}
+	c.lastSubIndex++
+	s := &subscription{conn: c, index: c.lastSubIndex, route: route, destination: destinationHeader(route, destination, key), key: key, rawDestination: destination}
 	ack, given := f.Lookup("ack")
 	switch {
 	case !given || string(ack) == "auto":
@@ -124,13 +125,14 @@ func (c *Conn) newSubscription(f *frame.Frame, key string, route router.Route, d
 	default:
 		return nil, clienterr.Newf("header ack must be auto, client or client-individual, not %q", clienterr.Sanitize(ack))
 	}
-	s.begin()
+	s.initFramePrefix()
 	return s, nil
 }
 
-// egress is the destination header of the subscription's messages; empty: made from each message's subject. A 1.0
-// subscriber without id gets exactly what it subscribed with.
-func egress(route router.Route, destination, key string) string {
+// destinationHeader returns the destination header for the subscription's messages. It is empty for a wildcard, where
+// the header is derived from each message's subject. A STOMP 1.0 subscription without an id always gets the destination
+// exactly as the client wrote it.
+func destinationHeader(route router.Route, destination, key string) string {
 	switch {
 	case strings.HasPrefix(key, "\x00"):
 		return destination
@@ -140,11 +142,12 @@ func egress(route router.Route, destination, key string) string {
 	return route.Spelled(destination)
 }
 
+// subscribeTopic subscribes to a topic. It passes replays and durable subscriptions on to subscribeStored.
 func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 	if stored, err := c.wantsStored(f); err != nil {
 		return err
 	} else if stored {
-		return c.subscribeStore(f, s)
+		return c.subscribeStored(f, s)
 	}
 	if err := headers.CheckSupported(f, headers.SubscribeTopic); err != nil {
 		return err
@@ -153,54 +156,55 @@ func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 	if err != nil {
 		return err
 	}
-	if err := s.chooseOthers(f); err != nil {
+	if err := s.parseNoLocal(f); err != nil {
 		return err
 	}
-	if err := s.choose(f); err != nil {
+	if err := s.parseSelector(f); err != nil {
 		return err
 	}
-	const excluded = "headers x-group and %s on SUBSCRIBE exclude each other; what this member does not take no other would get"
+	const conflictFormat = "headers x-group and %s on SUBSCRIBE exclude each other; what this member does not take no other would get"
 	switch {
 	case group != "" && s.noLocal:
-		return clienterr.Newf(excluded, "no-local")
+		return clienterr.Newf(conflictFormat, "no-local")
 	case group != "" && s.selector != nil:
-		return clienterr.Newf(excluded, "selector")
+		return clienterr.Newf(conflictFormat, "selector")
 	case group != "" && s.route.Filter != "":
 		return clienterr.Newf("header x-group and # elsewhere than at the end of a key exclude each other; what this member does not take no other would get")
 	}
 	receipt := c.receiptOf(f)
 	s.awaitsReceipt = receipt != ""
-	number := c.reserve(receipt, 0, s.release)
-	live := make(chan struct{})
-	begun := stream.AfterAll(3, func(err error) {
-		c.settle(number, err)
-		close(live)
+	slot := c.reserveReceipt(receipt, 0, s.startDelivery)
+	confirmed := make(chan struct{})
+	partDone := stream.AfterAll(3, func(err error) {
+		c.completeReceipt(slot, err)
+		close(confirmed)
 	})
-	s.topic = c.env.Backend.SubscribeTopic(s.route, group, s.view(), s, begun)
-	c.subscribeParent(s, group, func() { begun(nil) })
-	c.enroll(s)
-	begun(nil)
-	if !s.ordered() {
-		<-live // The SENDs that may follow must not overtake.
+	s.topic = c.env.Backend.SubscribeTopic(s.route, group, s.view(), s, partDone)
+	c.subscribeParent(s, group, func() { partDone(nil) })
+	c.registerSubscription(s)
+	partDone(nil)
+	if !s.isOrdered() {
+		<-confirmed // Later SENDs must not overtake the subscription.
 	}
 	return nil
 }
 
-// chooseOthers reads whether the subscription is for what other connections send only.
-func (s *subscription) chooseOthers(f *frame.Frame) error {
+// parseNoLocal parses the headers that exclude the connection's own messages from the subscription.
+func (s *subscription) parseNoLocal(f *frame.Frame) error {
 	for _, name := range []string{"no-local", "activemq.noLocal"} {
-		asked, err := headers.Bool(f, name)
+		enabled, err := headers.Bool(f, name)
 		if err != nil {
 			return err
 		}
-		s.noLocal = s.noLocal || asked
+		s.noLocal = s.noLocal || enabled
 	}
 	if s.noLocal {
-		s.conn.noLocal++
+		s.conn.noLocalCount++
 	}
 	return nil
 }
 
+// subscribeQueue subscribes to a queue as a consumer or as a browser.
 func (c *Conn) subscribeQueue(f *frame.Frame, s *subscription) error {
 	if err := headers.CheckSupported(f, headers.SubscribeQueue); err != nil {
 		return err
@@ -213,29 +217,30 @@ func (c *Conn) subscribeQueue(f *frame.Frame, s *subscription) error {
 	if err := headers.CheckSupported(f, headers.SubscribeQueueConsumer); err != nil {
 		return err
 	}
-	set := resolve.QueueSettingFor(&c.env.Queues, s.route.Channel)
-	options, err := c.queueOptions(f, s.route, set)
+	setting := resolve.QueueSettingFor(&c.env.Queues, s.route.Channel)
+	options, err := c.parseQueueOptions(f, s.route, setting)
 	if err != nil {
 		return err
 	}
-	s.ackWait, s.maxDeliveries = set.AckTimeout, set.MaxDeliveries
-	return c.share(f, s, c.openQueue(options))
+	s.ackWait, s.maxDeliveries = setting.AckTimeout, setting.MaxDeliveries
+	return c.subscribePull(f, s, c.queueOpener(options))
 }
 
-// opener starts the pull of a subscription whose messages are settled on JetStream.
-type opener func(router.Route, message.View, int, stream.Hold, stream.Receiver) (backend.Pull, error)
+// pullOpener starts fetching for a subscription whose acks go to JetStream. The int is the prefetch count.
+type pullOpener func(router.Route, message.View, int, stream.Hold, stream.Receiver) (backend.Pull, error)
 
-// openQueue starts the pull of a subscription on a queue, or on a consumer that exists.
-func (c *Conn) openQueue(o bridge.QueueOptions) opener {
-	return func(route router.Route, view message.View, room int, hold stream.Hold, r stream.Receiver) (backend.Pull, error) {
-		return c.env.Backend.SubscribeQueue(route, view, room, hold, o, r)
+// queueOpener returns the pullOpener for a queue or for a binding to an existing JetStream consumer.
+func (c *Conn) queueOpener(options bridge.QueueOptions) pullOpener {
+	return func(route router.Route, view message.View, prefetch int, policy stream.Hold, r stream.Receiver) (backend.Pull, error) {
+		return c.env.Backend.SubscribeQueue(route, view, prefetch, policy, options, r)
 	}
 }
 
-// share is SUBSCRIBE to what several clients may share: a queue, a durable subscription, a consumer that exists.
-func (c *Conn) share(f *frame.Frame, s *subscription, open opener) error {
+// subscribePull starts a subscription whose acks go to JetStream: to a queue, a durable subscription or an existing
+// JetStream consumer. Several clients may share each of those.
+func (c *Conn) subscribePull(f *frame.Frame, s *subscription, open pullOpener) error {
 	var err error
-	if s.prefetch, err = c.prefetch(f); err != nil {
+	if s.prefetch, err = c.parsePrefetch(f); err != nil {
 		return err
 	}
 	if s.ackWait == 0 {
@@ -246,53 +251,54 @@ func (c *Conn) share(f *frame.Frame, s *subscription, open opener) error {
 	} else if ok {
 		s.ackWait = wait
 	}
-	s.explicit = true
+	s.acksToJetStream = true
 	s.pending = make(map[uint64]pendingAck)
 	receipt := c.receiptOf(f)
 	s.awaitsReceipt = true
-	number := c.reserve(receipt, 0, s.release)
-	hold := stream.Hold{Check: holdCheck(s.ackWait), Delay: s.redeliveryDelay}
-	pull, err := open(s.route, s.view(), s.prefetch, hold, s)
+	slot := c.reserveReceipt(receipt, 0, s.startDelivery)
+	policy := stream.Hold{Check: ackCheckInterval(s.ackWait), Delay: s.redeliveryDelay}
+	pull, err := open(s.route, s.view(), s.prefetch, policy, s)
 	if err != nil {
-		c.settle(number, err)
-		return errFailed
+		c.completeReceipt(slot, err)
+		return errAlreadyFailed
 	}
-	c.fetches(s, pull)
-	c.enroll(s)
-	c.settle(number, nil)
+	c.attachPull(s, pull)
+	c.registerSubscription(s)
+	c.completeReceipt(slot, nil)
 	return nil
 }
 
-// holdCheck is how often holding times are looked at: a tenth of them, within bounds.
-func holdCheck(ackWait time.Duration) time.Duration {
+// ackCheckInterval returns how often to check for ack timeouts: a tenth of ackWait, between 100 ms and 5 s.
+func ackCheckInterval(ackWait time.Duration) time.Duration {
 	return min(max(ackWait/10, 100*time.Millisecond), 5*time.Second)
 }
 
-// prefetch is how many messages the subscription may hold.
-func (c *Conn) prefetch(f *frame.Frame) (int, error) {
-	most := c.env.Limits.Unacked
-	if most == 0 {
-		most = 1 << 16
+// parsePrefetch returns how many unacked messages the subscription may have, at most limits.unacked.
+func (c *Conn) parsePrefetch(f *frame.Frame) (int, error) {
+	limit := c.env.Limits.Unacked
+	if limit == 0 {
+		limit = 1 << 16
 	}
-	n, asked, err := headers.Prefetch(f)
+	n, given, err := headers.Prefetch(f)
 	switch {
-	case !asked:
+	case !given:
 		n = c.env.Queues.Prefetch
 	case n == 0:
-		n = most // RabbitMQ: no limit.
+		n = limit // As in RabbitMQ, 0 means no limit.
 	}
-	return min(n, most), err
+	return min(n, limit), err
 }
 
-// unsubscribe is UNSUBSCRIBE. Its RECEIPT follows the last MESSAGE; what the client held is then on its way back.
-func (c *Conn) unsubscribe(f *frame.Frame) error {
-	s, err := c.named(f)
-	if s == nil || hasDurables(s.route.Pattern) {
-		if durable, derr := c.durableID(f); derr != nil {
-			return derr
+// handleUnsubscribe handles UNSUBSCRIBE. The RECEIPT is sent after the last MESSAGE, once the requeue of the unacked
+// messages has been sent to NATS.
+func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
+	s, err := c.findSubscription(f)
+	if s == nil || supportsDurables(s.route.Pattern) {
+		if durable, durableErr := c.durableID(f); durableErr != nil {
+			return durableErr
 		} else if durable != nil {
 			if _, byID := f.Lookup("id"); !byID {
-				s = c.attached(f, *durable)
+				s = c.findAttached(f, *durable)
 			}
 			return c.deleteDurable(f, s, *durable)
 		}
@@ -300,20 +306,20 @@ func (c *Conn) unsubscribe(f *frame.Frame) error {
 	if err != nil {
 		return err
 	}
-	c.remove(s)
-	number := c.reserve(c.receiptOf(f), 0, nil)
-	done := stream.AfterAll(2, func(error) { c.settle(number, nil) })
-	c.background(func() { // Others do not wait for the hook.
-		s.leave()
+	c.closeSubscription(s)
+	slot := c.reserveReceipt(c.receiptOf(f), 0, nil)
+	done := stream.AfterAll(2, func(error) { c.completeReceipt(slot, nil) })
+	c.runInBackground(func() { // In the background, so that the hook does not delay the requeue.
+		s.closeBackend()
 		done(nil)
 	})
-	s.unsubscribed()
+	s.notifyUnsubscribed()
 	done(nil)
 	return nil
 }
 
-// named is the subscription that an UNSUBSCRIBE names: by its id, or by its destination where no other has it.
-func (c *Conn) named(f *frame.Frame) (*subscription, error) {
+// findSubscription returns the subscription that an UNSUBSCRIBE names: by id, or by destination if that is unambiguous.
+func (c *Conn) findSubscription(f *frame.Frame) (*subscription, error) {
 	if id, _ := f.Lookup("id"); len(id) > 0 {
 		if s := c.subs[string(id)]; s != nil {
 			return s, nil
@@ -327,7 +333,7 @@ func (c *Conn) named(f *frame.Frame) (*subscription, error) {
 	if s := c.subs["\x00"+string(destination)]; s != nil {
 		return s, nil
 	}
-	route, err := c.parse(destination, router.Subscribe)
+	route, err := c.parseDestination(destination, router.Subscribe)
 	if err != nil {
 		return nil, err
 	}
@@ -347,24 +353,26 @@ func (c *Conn) named(f *frame.Frame) (*subscription, error) {
 	return found, nil
 }
 
-// remember keeps which messages an ended subscription has delivered in a client mode: an ACK may cross the UNSUBSCRIBE.
-func (c *Conn) remember(s *subscription) {
+// rememberClosed records the last message number of a closing subscription, so that an ACK that crosses the UNSUBSCRIBE
+// is not an error.
+func (c *Conn) rememberClosed(s *subscription) {
 	c.mu.Lock()
-	last := s.last
+	last := s.lastMsgNum
 	c.mu.Unlock()
 	if s.mode == ackAuto || last == 0 {
 		return
 	}
-	if len(c.gone) >= maxGone {
-		clear(c.gone)
-		c.forgotten = c.lastIndex
+	if len(c.closedSubs) >= maxClosedSubs {
+		clear(c.closedSubs)
+		c.maxForgottenIndex = c.lastSubIndex
 	}
-	c.gone[s.index] = last
+	c.closedSubs[s.index] = last
 }
 
-// remove takes a subscription off the connection: it delivers nothing more. The caller tells the host program.
-func (c *Conn) remove(s *subscription) {
-	c.remember(s)
-	c.forget(s)
-	s.close()
+// closeSubscription removes s from the connection and stops its deliveries. The caller then calls closeBackend and
+// notifyUnsubscribed.
+func (c *Conn) closeSubscription(s *subscription) {
+	c.rememberClosed(s)
+	c.removeSubscription(s)
+	s.stopDelivery()
 }

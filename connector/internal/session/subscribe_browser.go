@@ -8,9 +8,9 @@ import (
 
 var _ browse.Receiver = (*subscription)(nil)
 
-// subscribeBrowser is SUBSCRIBE with browser:true: it shows what the queue holds, ends with a MESSAGE that has
-// browser:end, and takes nothing. x-start and x-limit choose a part of that. What was sent before on this connection is shown too. ACK and NACK are accepted in the
-// client modes and change nothing.
+// subscribeBrowser handles a SUBSCRIBE with browser:true. It delivers the queue's messages without consuming them,
+// including those sent earlier on this connection, and ends with a MESSAGE that has browser:end. x-start and x-limit
+// select a range. ACK and NACK are accepted in the client ack modes, but have no effect.
 func (c *Conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
 	if err := headers.CheckSupported(f, headers.SubscribeBrowser); err != nil {
 		return err
@@ -24,18 +24,18 @@ func (c *Conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
 		return err
 	}
 	s.awaitsReceipt = true
-	number := c.reserve(c.receiptOf(f), 0, s.release)
-	if !c.awaitEarlier() {
-		return errFailed
+	slot := c.reserveReceipt(c.receiptOf(f), 0, s.startDelivery)
+	if !c.waitForEarlierFrames() {
+		return errAlreadyFailed
 	}
-	look, err := c.env.Backend.BrowseQueue(s.route, first, end.Limit, s.view(), s)
+	pull, err := c.env.Backend.BrowseQueue(s.route, first, end.Limit, s.view(), s)
 	if err != nil {
-		c.settle(number, err)
-		return errFailed
+		c.completeReceipt(slot, err)
+		return errAlreadyFailed
 	}
-	c.fetches(s, look)
-	c.enroll(s)
-	c.settle(number, nil)
+	c.attachPull(s, pull)
+	c.registerSubscription(s)
+	c.completeReceipt(slot, nil)
 	return nil
 }
 
@@ -44,10 +44,10 @@ func (s *subscription) Room() int {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.closed || s.awaitsReceipt || c.failed.Load() || c.out.Closed {
+	if s.closed || s.awaitsReceipt || c.closing.Load() || c.outbox.Closed {
 		return 0
 	}
-	return max(int(c.env.Limits.PendingBytes)/2-c.out.Pending(), 0)
+	return max(int(c.env.Limits.PendingBytes)/2-c.outbox.Pending(), 0)
 }
 
 // DeliverBrowsed implements browse.Receiver.

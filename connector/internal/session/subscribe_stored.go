@@ -12,7 +12,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// wantsStored says whether a SUBSCRIBE to a topic asks for what is stored of it. All others get what is sent from now on.
+// wantsStored reports whether a SUBSCRIBE to a topic asks for a replay or a durable subscription, rather than for live
+// messages only.
 func (c *Conn) wantsStored(f *frame.Frame) (bool, error) {
 	if start, err := headers.ReplayStart(f); err != nil || start != nil || headers.HasReplayEnd(f) {
 		return true, err
@@ -21,18 +22,18 @@ func (c *Conn) wantsStored(f *frame.Frame) (bool, error) {
 	return id != nil, err
 }
 
-// subscribeStore is SUBSCRIBE to what is stored of topics: durable, or ephemeral and ordered.
-func (c *Conn) subscribeStore(f *frame.Frame, s *subscription) error {
+// subscribeStored subscribes to a stored topic, with a durable subscription or an ephemeral, ordered one.
+func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 	if err := headers.CheckSupported(f, headers.SubscribeStored); err != nil {
 		return err
 	}
-	if to := s.route.Bound; to != nil && to.Consumer != "" {
+	if binding := s.route.Bound; binding != nil && binding.Consumer != "" {
 		if err := headers.CheckSupported(f, headers.SubscribeBoundConsumer); err != nil {
 			return err
 		}
-		return c.share(f, s, c.openQueue(bridge.QueueOptions{}))
+		return c.subscribePull(f, s, c.queueOpener(bridge.QueueOptions{}))
 	}
-	if err := s.choose(f); err != nil {
+	if err := s.parseSelector(f); err != nil {
 		return err
 	}
 	start, err := headers.ReplayStart(f)
@@ -47,15 +48,16 @@ func (c *Conn) subscribeStore(f *frame.Frame, s *subscription) error {
 		return c.subscribeOrdered(f, s, start)
 	}
 	s.durable = *id
-	return c.share(f, s, func(route router.Route, view message.View, room int, hold stream.Hold, r stream.Receiver) (backend.Pull, error) {
-		if !c.awaitEarlier() {
-			return nil, errFailed
+	return c.subscribePull(f, s, func(route router.Route, view message.View, prefetch int, policy stream.Hold, r stream.Receiver) (backend.Pull, error) {
+		if !c.waitForEarlierFrames() {
+			return nil, errAlreadyFailed
 		}
-		return c.env.Backend.SubscribeDurable(route, c.storedAbove(s), *id, start, view, room, hold, r)
+		return c.env.Backend.SubscribeDurable(route, c.includeStoredParent(s), *id, start, view, prefetch, policy, r)
 	})
 }
 
-// subscribeOrdered is an ephemeral subscription. ACK and NACK only move the window of prefetch-count, where that is given.
+// subscribeOrdered starts an ephemeral subscription to a stored topic. ACK and NACK only free prefetch credit, if the
+// client has set prefetch-count.
 func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.Start) error {
 	if err := headers.CheckSupported(f, headers.SubscribeReplay); err != nil {
 		return err
@@ -65,41 +67,41 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 		return err
 	}
 	if end.Destination = s.destination; s.destination == "" {
-		end.Destination = s.asked
+		end.Destination = s.rawDestination
 	}
 	if start == nil {
 		start = &stream.Start{}
 		if end.Now {
-			start.Kind = stream.StartFirst // What is stored from now on would be nothing.
+			start.Kind = stream.StartFirst // Starting at new messages would give an empty replay.
 		}
 	}
 	if s.mode != ackAuto {
-		if s.prefetch, err = c.ackWindow(f); err != nil {
+		if s.prefetch, err = c.parseWindowPrefetch(f); err != nil {
 			return err
 		}
 	}
 	s.awaitsReceipt = true
-	number := c.reserve(c.receiptOf(f), 0, s.release)
+	slot := c.reserveReceipt(c.receiptOf(f), 0, s.startDelivery)
 	filters := []string(nil)
-	if above := c.storedAbove(s); above != "" {
-		filters = []string{s.route.Subject, above}
+	if parent := c.includeStoredParent(s); parent != "" {
+		filters = []string{s.route.Subject, parent}
 	}
-	if !c.awaitEarlier() {
-		return errFailed
+	if !c.waitForEarlierFrames() {
+		return errAlreadyFailed
 	}
 	pull, err := c.env.Backend.SubscribeOrdered(s.route, filters, *start, end, s.view(), s)
 	if err != nil {
-		c.settle(number, err)
-		return errFailed
+		c.completeReceipt(slot, err)
+		return errAlreadyFailed
 	}
-	c.fetches(s, pull)
-	c.enroll(s)
-	c.settle(number, nil)
+	c.attachPull(s, pull)
+	c.registerSubscription(s)
+	c.completeReceipt(slot, nil)
 	return nil
 }
 
-// subscribeVirtual is SUBSCRIBE to the queue of a virtual topic of ActiveMQ's: a durable subscription of the topic that all who
-// subscribe to the queue share.
+// subscribeVirtual subscribes to the consumer queue of an ActiveMQ virtual topic. That queue is a durable subscription
+// to the topic, shared by all of the queue's subscribers.
 func (c *Conn) subscribeVirtual(f *frame.Frame, s *subscription, topic router.Route) error {
 	for _, scope := range []headers.Scope{headers.SubscribeQueue, headers.SubscribeQueueConsumer, headers.SubscribeVirtualTopic} {
 		if err := headers.CheckSupported(f, scope); err != nil {
@@ -107,52 +109,52 @@ func (c *Conn) subscribeVirtual(f *frame.Frame, s *subscription, topic router.Ro
 		}
 	}
 	id := bridge.DurableID{Name: s.route.Channel, Queue: true}
-	return c.share(f, s, func(_ router.Route, view message.View, room int, hold stream.Hold, r stream.Receiver) (backend.Pull, error) {
-		if !c.awaitEarlier() {
-			return nil, errFailed
+	return c.subscribePull(f, s, func(_ router.Route, view message.View, prefetch int, policy stream.Hold, r stream.Receiver) (backend.Pull, error) {
+		if !c.waitForEarlierFrames() {
+			return nil, errAlreadyFailed
 		}
-		return c.env.Backend.SubscribeDurable(topic, "", id, nil, view, room, hold, r)
+		return c.env.Backend.SubscribeDurable(topic, "", id, nil, view, prefetch, policy, r)
 	})
 }
 
-// fetches notes what fetches the messages of a subscription.
-func (c *Conn) fetches(s *subscription, p backend.Pull) {
+// attachPull records p as the source of the subscription's messages.
+func (c *Conn) attachPull(s *subscription, p backend.Pull) {
 	c.mu.Lock()
 	s.pull = p
-	c.queues[s] = struct{}{}
+	c.pullSubs[s] = struct{}{}
 	c.mu.Unlock()
-	c.queueSubs.Add(1)
+	c.pullSubCount.Add(1)
 }
 
-// ackWindow is how many messages an ephemeral subscription in a client mode may have delivered and not acknowledged; 0:
-// any number. An ACK has no other effect there, so without prefetch-count nobody who does not acknowledge is held up.
-func (c *Conn) ackWindow(f *frame.Frame) (int, error) {
+// parseWindowPrefetch returns how many unacked messages an ephemeral subscription in a client ack mode may have.
+// Without prefetch-count it returns 0 for no limit, so that a client that never acks is not blocked.
+func (c *Conn) parseWindowPrefetch(f *frame.Frame) (int, error) {
 	n, _, err := headers.Prefetch(f)
 	return min(n, ackwindow.Size), err
 }
 
-// DeliverStored implements bridge.StoreReceiver.
+// DeliverStored implements stream.OrderedReceiver.
 func (s *subscription) DeliverStored(tail []byte) bool {
-	defer s.recovered()
+	defer s.recoverPanic()
 	c := s.conn
 	c.mu.Lock()
-	taken := !s.closed && !c.failed.Load() && !c.out.Closed
-	if taken {
+	accepted := !s.closed && !c.closing.Load() && !c.outbox.Closed
+	if accepted {
 		if s.mode != ackAuto {
-			s.window.Add(s.last + 1)
+			s.window.Add(s.lastMsgNum + 1)
 		}
-		c.out.Commit(frame.Message, 1, append(s.appendHead(c.out.Buffer(s.headRoom()+len(tail)), ""), tail...))
+		c.outbox.Commit(frame.Message, 1, append(s.appendHead(c.outbox.Buffer(s.maxHeadSize()+len(tail)), ""), tail...))
 	}
 	c.mu.Unlock()
-	if taken {
-		c.kick()
+	if accepted {
+		c.wakeWriter()
 		c.traceDelivery(tail)
 	}
-	return taken
+	return accepted
 }
 
-// mayEnd refuses that on subscriptions that share messages with others, or hear them live.
-func (c *Conn) mayEnd(f *frame.Frame, route *router.Route) error {
+// checkReplayEnd rejects x-end and x-limit unless the subscription is a queue browser or an ephemeral replay.
+func (c *Conn) checkReplayEnd(f *frame.Frame, route *router.Route) error {
 	if !headers.HasReplayEnd(f) {
 		return nil
 	}
@@ -161,7 +163,7 @@ func (c *Conn) mayEnd(f *frame.Frame, route *router.Route) error {
 		return err
 	}
 	id, err := c.durableID(f)
-	if err != nil || hasDurables(route.Pattern) && id == nil && (route.Bound == nil || route.Bound.Consumer == "") {
+	if err != nil || supportsDurables(route.Pattern) && id == nil && (route.Bound == nil || route.Bound.Consumer == "") {
 		return err
 	}
 	return clienterr.Newf("headers x-end and x-limit are for what a client reads for itself, a queue with browser or a stored topic without a durable name")

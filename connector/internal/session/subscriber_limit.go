@@ -8,56 +8,58 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// audience names a destination, however it is spelled. Each user has his own below /user/.
-type audience struct {
+// destinationKey identifies a destination regardless of its spelling. Below /user/, each user has separate
+// destinations.
+type destinationKey struct {
 	pattern               router.Pattern
 	channel, filter, user string
 }
 
-// subscribers counts the subscriptions of this node's clients for limits.subscribers. The zero value has none.
-type subscribers struct {
-	mu sync.Mutex
-	of map[audience]int // guarded by mu; without those that have none
+// subscriberCounts counts this node's subscriptions by destination, for limits.subscribers. The zero value is ready.
+type subscriberCounts struct {
+	mu            sync.Mutex
+	byDestination map[destinationKey]int // guarded by mu; has no zero entries
 }
 
-func (s *subscription) audience() audience {
-	a := audience{pattern: s.route.Pattern, channel: s.route.Channel, filter: s.route.Filter}
+func (s *subscription) subscriberKey() destinationKey {
+	a := destinationKey{pattern: s.route.Pattern, channel: s.route.Channel, filter: s.route.Filter}
 	if a.pattern == router.User {
-		a.user = s.conn.identity
+		a.user = s.conn.userName
 	}
 	return a
 }
 
-// count makes the subscription one of those that its destination may have. It is for the reader.
-func (s *subscription) count() error {
-	most := s.conn.env.Limits.Subscribers
-	if most == 0 || s.conn.via == traffic.Local || s.route.Pattern.IsPrivate() {
+// acquireSubscriberSlot counts s against limits.subscribers, or returns an error at the limit. Only the reader calls
+// it.
+func (s *subscription) acquireSubscriberSlot() error {
+	limit := s.conn.env.Limits.Subscribers
+	if limit == 0 || s.conn.transport == traffic.Local || s.route.Pattern.IsPrivate() {
 		return nil
 	}
-	all, a := &s.conn.env.subscribers, s.audience()
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	if all.of[a] >= most {
-		return clienterr.Newf("too many subscribers of %s, limits.subscribers is %d", clienterr.Sanitize(s.asked), most)
+	counts, key := &s.conn.env.subscribers, s.subscriberKey()
+	counts.mu.Lock()
+	defer counts.mu.Unlock()
+	if counts.byDestination[key] >= limit {
+		return clienterr.Newf("too many subscribers of %s, limits.subscribers is %d", clienterr.Sanitize(s.rawDestination), limit)
 	}
-	if all.of == nil {
-		all.of = make(map[audience]int)
+	if counts.byDestination == nil {
+		counts.byDestination = make(map[destinationKey]int)
 	}
-	all.of[a]++
-	s.counted = true
+	counts.byDestination[key]++
+	s.hasSubscriberSlot = true
 	return nil
 }
 
-// uncount undoes count, once.
-func (s *subscription) uncount() {
-	if !s.counted {
+// releaseSubscriberSlot undoes acquireSubscriberSlot. It may be called more than once.
+func (s *subscription) releaseSubscriberSlot() {
+	if !s.hasSubscriberSlot {
 		return
 	}
-	s.counted = false
-	all, a := &s.conn.env.subscribers, s.audience()
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	if all.of[a]--; all.of[a] == 0 {
-		delete(all.of, a)
+	s.hasSubscriberSlot = false
+	counts, key := &s.conn.env.subscribers, s.subscriberKey()
+	counts.mu.Lock()
+	defer counts.mu.Unlock()
+	if counts.byDestination[key]--; counts.byDestination[key] == 0 {
+		delete(counts.byDestination, key)
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/natstomp/natstomp/router/selector"
 )
 
+// ackMode is the value of the ack header of SUBSCRIBE.
 type ackMode uint8
 
 const (
@@ -35,62 +36,62 @@ var ackNames = [...]string{ackAuto: "auto", ackClient: "client", ackIndividual: 
 
 func (m ackMode) String() string { return ackNames[m] }
 
-// maxLate bounds the ids of messages that a subscription held too long and whose late ACK is still accepted.
-const maxLate = 1_024
+// maxTimedOut limits how many timed-out messages a subscription remembers in order to accept their late acks.
+const maxTimedOut = 1_024
 
-// subscription is one SUBSCRIBE. It takes messages from the bridge.
+// subscription is the state of one SUBSCRIBE. It receives messages from the backend and appends them to the outbox.
 type subscription struct {
-	// Immutable once the reader has made it.
-	conn          *Conn
-	index         uint32 // second part of its message ids
-	route         router.Route
-	destination   string
-	mode          ackMode
-	noLocal       bool
-	selector      *selector.Selector // which messages it wants; only on topics
-	explicit      bool               // its messages are settled on JetStream
-	durable       bridge.DurableID   // what it is attached to; empty unless durable
-	prefetch      int                // how many messages the client may hold; 0, where that is not explicit: any number
-	ackWait       time.Duration
-	maxDeliveries int    // after how many failures a message is a dead letter
-	head          string // the frame up to the last part of the message id
-	ackHead       string // what goes between message id and ack's last part; empty in ack:auto
-	topic         backend.TopicSubscription
-	parent        *parentSub      // of a wildcard tail on /topic
-	rests         *router.Route   // of one on stored topics: the channel above it, if that is read too
-	service       backend.Service // on /command and /query
-	key           string          // in conn.subs
-	asked         string          // the destination as the client wrote it, to be shown
+	// Set by the reader during SUBSCRIBE, and immutable afterwards.
+	conn            *Conn
+	index           uint32 // unique within the connection; the second part of message ids
+	route           router.Route
+	destination     string // the destination header of its messages; see destinationHeader
+	mode            ackMode
+	noLocal         bool
+	selector        *selector.Selector // filters messages; only for topics
+	acksToJetStream bool               // true for queues, durable subscriptions and bound consumers
+	durable         bridge.DurableID   // zero unless the subscription is durable
+	prefetch        int                // the maximum number of unacked messages; 0 means no limit
+	ackWait         time.Duration
+	maxDeliveries   int    // the number of failures after which a message is dead-lettered
+	framePrefix     string // the start of a MESSAGE frame, up to the message number
+	ackPrefix       string // the ack header up to the message number; empty with ack:auto
+	topic           backend.TopicSubscription
+	parent          *parentSub      // set for a live topic that ends in a wildcard
+	parentRoute     *router.Route   // the parent channel of a trailing wildcard, if it is read too
+	service         backend.Service // set for /command and /query
+	key             string          // the key in Conn.subs
+	rawDestination  string          // the destination as the client wrote it
 
 	// Owned by the reader.
-	implicit bool                 // a reply-to brought it into being
-	counted  bool                 // for limits.subscribers
-	address  backend.ReplyAddress // local destinations, once it is needed
+	implicit          bool                 // created by a reply-to header, not by SUBSCRIBE
+	hasSubscriberSlot bool                 // counted against limits.subscribers
+	address           backend.ReplyAddress // for private destinations; opened on first use
 
 	// Guarded by conn.mu.
-	pull          backend.Pull
-	awaitsReceipt bool   // its RECEIPT is not sent yet
-	waiting       []byte // frames that came before the RECEIPT
-	parked        uint32 // how many they are
-	untold        int    // of those, what the host program has not heard of
-	dropped       uint64 // messages for which there was no room, with limits.slow_consumer drop
-	closed        bool
-	heir          *subscription         // took over its local destination
-	last          uint64                // last part of the newest message id
-	pending       map[uint64]pendingAck // queue, client modes: what the client holds
-	ackFloor      uint64                // queue, ack:client: it holds nothing up to this one
-	unacked       int                   // messages delivered and not settled
-	acted         time.Time             // when the client last settled one
-	late          []uint64              // held too long
-	size          int                   // of the largest message lately, to be expected again
-	need          int                   // octets that there must be room for before more comes; 0: no need
-	window        ackwindow.Window      // topic and ephemeral, client modes
+	pull            backend.Pull
+	awaitsReceipt   bool   // the RECEIPT of the SUBSCRIBE has not been queued yet
+	earlyFrames     []byte // MESSAGE frames held back until that RECEIPT
+	earlyFrameCount uint32
+	unreportedDrops int    // dropped messages not yet reported to the Dropped hook
+	dropped         uint64 // messages dropped by the slow-consumer policy
+	closed          bool
+	replacedBy      *subscription         // the subscription that took over this implicit one
+	lastMsgNum      uint64                // the last part of the newest message id
+	pending         map[uint64]pendingAck // deliveries that await the client's ack, by message number
+	ackFloor        uint64                // with ack:client, no message up to this number is pending
+	unacked         int                   // the number of deliveries that still need an ack to JetStream
+	lastAckAt       time.Time             // when the client last sent an ACK or NACK
+	timedOut        []uint64              // the numbers of messages whose ack timeout has expired
+	expectedSize    int                   // a slowly decaying maximum of recent message sizes
+	refusedSize     int                   // the largest message that tryAdmit refused, or 0
+	window          ackwindow.Window      // replaces pending if acksToJetStream is false
 }
 
-// pendingAck is a message that a client holds.
+// pendingAck is a delivery that the client has not acked yet.
 type pendingAck struct {
-	d     stream.Delivery
-	since time.Time
+	delivery    stream.Delivery
+	deliveredAt time.Time
 }
 
 var (
@@ -99,27 +100,27 @@ var (
 	_ stream.OrderedReceiver = (*subscription)(nil)
 )
 
-// begin prepares the part of MESSAGE that never changes.
-func (s *subscription) begin() {
+// initFramePrefix encodes the parts of a MESSAGE frame that are the same for all messages of the subscription.
+func (s *subscription) initFramePrefix() {
 	b := []byte("MESSAGE\n")
 	if !strings.HasPrefix(s.key, "\x00") {
 		b = frame.AppendHeader(b, s.conn.version, "subscription", s.key)
 	}
-	s.head = string(b) + "message-id:" + s.idHead()
+	s.framePrefix = string(b) + "message-id:" + s.messageIDPrefix()
 	if s.mode != ackAuto {
-		s.ackHead = "\nack:" + s.idHead()
+		s.ackPrefix = "\nack:" + s.messageIDPrefix()
 	}
 }
 
-// view is which messages the subscription wants, and how they are written. Where a wildcard has their destinations differ, the
-// tokens are joined as those of the wildcard: clients of ActiveMQ and RabbitMQ write dots there, and look for them.
+// view returns the selector and the encoding options for the subscription's messages. If the client wrote its wildcard
+// with dots, the destination headers use dots too, as clients of ActiveMQ and RabbitMQ expect.
 func (s *subscription) view() message.View {
-	dots := s.destination == "" && s.route.Dotted(s.asked)
+	dots := s.destination == "" && s.route.Dotted(s.rawDestination)
 	return message.View{Version: s.conn.version, Destination: s.destination, Dots: dots, Selector: s.selector}
 }
 
-// choose reads the selector of a subscription to topics.
-func (s *subscription) choose(f *frame.Frame) (err error) {
+// parseSelector parses the selector header of a topic subscription.
+func (s *subscription) parseSelector(f *frame.Frame) (err error) {
 	text, _ := f.Lookup("selector")
 	if s.selector, err = selector.Parse(string(text)); err != nil {
 		return clienterr.Newf("header selector at %v", err)
@@ -127,32 +128,33 @@ func (s *subscription) choose(f *frame.Frame) (err error) {
 	return nil
 }
 
-// headRoom is the most octets that appendHead appends for a client.
-func (s *subscription) headRoom() int { return len(s.head) + len(s.ackHead) + 2*20 + 1 }
+// maxHeadSize returns the most bytes that appendHead appends, not counting OriginHeader.
+func (s *subscription) maxHeadSize() int { return len(s.framePrefix) + len(s.ackPrefix) + 2*20 + 1 }
 
-// appendHead appends the headers that differ per delivery; the message-id is also the ack value. The host program hears who the message
-// is from, in a header that no client can set.
+// appendHead assigns the next message number, and appends the MESSAGE command and the headers that differ for each
+// delivery. The message id doubles as the ack value. The host application also gets OriginHeader. The caller holds
+// conn.mu.
 func (s *subscription) appendHead(dst []byte, origin string) []byte {
-	s.last++
+	s.lastMsgNum++
 	s.conn.traffic.Delivered[s.route.Pattern].Add(1)
 	if s.awaitsReceipt {
-		s.parked++
+		s.earlyFrameCount++
 	}
-	dst = append(dst, s.head...)
-	dst = strconv.AppendUint(dst, s.last, 10)
-	if s.ackHead != "" {
-		dst = append(dst, s.ackHead...)
-		dst = strconv.AppendUint(dst, s.last, 10)
+	dst = append(dst, s.framePrefix...)
+	dst = strconv.AppendUint(dst, s.lastMsgNum, 10)
+	if s.ackPrefix != "" {
+		dst = append(dst, s.ackPrefix...)
+		dst = strconv.AppendUint(dst, s.lastMsgNum, 10)
 	}
-	if origin != "" && s.conn.via == traffic.Local {
+	if origin != "" && s.conn.transport == traffic.Local {
 		dst = frame.AppendHeader(append(dst, '\n'), s.conn.version, OriginHeader, origin)
 		return dst
 	}
 	return append(dst, '\n')
 }
 
-// recovered logs a panic of a delivery and ends the one connection.
-func (s *subscription) recovered() {
+// recoverPanic is deferred by delivery callbacks. It logs a panic and aborts only this connection.
+func (s *subscription) recoverPanic() {
 	if p := recover(); p != nil {
 		s.conn.log.Error("panic in a delivery", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 		s.conn.Abort()
@@ -160,164 +162,169 @@ func (s *subscription) recovered() {
 }
 
 // DeliverTopic implements bridge.TopicReceiver.
-func (s *subscription) DeliverTopic(tail []byte, shared bool, origin string) (taken bool) {
-	defer s.recovered()
+func (s *subscription) DeliverTopic(tail []byte, shared bool, origin string) (accepted bool) {
+	defer s.recoverPanic()
 	c := s.conn
 	if s.noLocal && origin == c.id {
 		return true
 	}
-	put, dropped, wake := s.acceptTopic(tail, shared, origin)
+	queued, dropped, wake := s.acceptTopic(tail, shared, origin)
 	if wake {
-		c.kick()
+		c.wakeWriter()
 	}
-	if put {
+	if queued {
 		c.traceDelivery(tail)
 	}
-	return put || dropped
+	return queued || dropped
 }
 
-func (s *subscription) acceptTopic(tail []byte, shared bool, origin string) (put, dropped, wake bool) {
+// acceptTopic queues a topic message or applies the slow-consumer policy. If wake is set, the caller wakes the writer.
+func (s *subscription) acceptTopic(tail []byte, shared bool, origin string) (queued, dropped, wake bool) {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.heir != nil {
-		s = s.heir
+	if s.replacedBy != nil {
+		s = s.replacedBy
 	}
-	if s.closed || c.failed.Load() || c.out.Closed {
+	if s.closed || c.closing.Load() || c.outbox.Closed {
 		return false, false, false
 	}
-	if s.crowded(len(tail)) {
-		ended := s.overflow()
-		return false, !ended, ended
+	if s.exceedsPendingLimit(len(tail)) {
+		closed := s.applySlowConsumerPolicy()
+		return false, !closed, closed
 	}
-	idle := c.out.IsEmpty() // Else the writer has been woken for those, and takes all.
-	s.put(tail, shared, origin)
-	return true, false, idle && !s.awaitsReceipt
+	wasEmpty := c.outbox.IsEmpty() // Otherwise the writer has already been woken.
+	s.queueMessage(tail, shared, origin)
+	return true, false, wasEmpty && !s.awaitsReceipt
 }
 
-// crowded says that the connection has no room for so many octets more. conn.mu is held.
-func (s *subscription) crowded(octets int) bool {
-	return s.conn.out.Pending()+len(s.waiting)+octets > int(s.conn.env.Limits.PendingBytes)
+// exceedsPendingLimit reports whether size more bytes would exceed limits.pending_bytes. The caller holds conn.mu.
+func (s *subscription) exceedsPendingLimit(size int) bool {
+	return s.conn.outbox.Pending()+len(s.earlyFrames)+size > int(s.conn.env.Limits.PendingBytes)
 }
 
-// put appends a MESSAGE to the outbox, or to what waits for the RECEIPT. conn.mu is held.
-func (s *subscription) put(tail []byte, shared bool, origin string) {
+// queueMessage appends a MESSAGE to the outbox, or to earlyFrames before the RECEIPT. The caller holds conn.mu.
+func (s *subscription) queueMessage(tail []byte, shared bool, origin string) {
 	c := s.conn
 	if s.mode != ackAuto {
-		s.window.Add(s.last + 1)
+		s.window.Add(s.lastMsgNum + 1)
 	}
 	if s.awaitsReceipt {
-		s.waiting = append(s.appendHead(s.waiting, origin), tail...)
+		s.earlyFrames = append(s.appendHead(s.earlyFrames, origin), tail...)
 		return
 	}
-	room := s.headRoom()
+	size := s.maxHeadSize()
 	if !shared {
-		room += len(tail)
+		size += len(tail)
 	}
-	b := s.appendHead(c.out.Buffer(room), origin)
+	b := s.appendHead(c.outbox.Buffer(size), origin)
 	if shared {
-		c.out.Commit(frame.Message, 1, b)
-		c.out.AppendShared(tail)
+		c.outbox.Commit(frame.Message, 1, b)
+		c.outbox.AppendShared(tail)
 		return
 	}
-	c.out.Commit(frame.Message, 1, append(b, tail...))
+	c.outbox.Commit(frame.Message, 1, append(b, tail...))
 }
 
-// overflow is the slow-consumer policy. conn.mu is held.
-func (s *subscription) overflow() (wake bool) {
+// applySlowConsumerPolicy drops the current message or closes the connection, as limits.slow_consumer says. It reports
+// whether it closed the connection. The caller holds conn.mu.
+func (s *subscription) applySlowConsumerPolicy() (closed bool) {
 	c := s.conn
 	c.env.Stats.SlowConsumerEvents.Add(1)
 	if c.env.Limits.SlowConsumer == "drop" {
 		s.dropped++
-		s.drops()
+		s.scheduleNotifyDropped()
 		return false
 	}
-	c.tooSlow()
+	c.failSlowConsumer()
 	return true
 }
 
-// tooSlow ends a connection that does not read what is sent to it. c.mu is held.
-func (c *Conn) tooSlow() {
-	c.audit.Warn("client.slow", "session", c.session, "reason", "limits.pending_bytes")
-	c.lost = append(c.lost, c.out.Discard()...)
-	c.fail(errSlowConsumer, "")
+// failSlowConsumer discards the outbox and closes the connection with a "slow consumer" ERROR. The caller holds c.mu.
+func (c *Conn) failSlowConsumer() {
+	c.audit.Warn("client.slow", "session", c.sessionID, "reason", "limits.pending_bytes")
+	c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.Discard()...)
+	c.failLocked(errSlowConsumer, "")
 }
 
 // DeliverQueue implements stream.Receiver.
 func (s *subscription) DeliverQueue(tail []byte, d stream.Delivery) bool {
-	defer s.recovered()
+	defer s.recoverPanic()
 	if !s.acceptQueue(tail, d) {
 		return false
 	}
-	s.conn.kick()
+	s.conn.wakeWriter()
 	s.conn.traceDelivery(tail)
 	return true
 }
 
+// acceptQueue appends a queue message to the outbox and records it as unacked. It returns false if it cannot.
 func (s *subscription) acceptQueue(tail []byte, d stream.Delivery) bool {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.closed || c.failed.Load() || c.out.Closed || !s.room(d.Size) {
+	if s.closed || c.closing.Load() || c.outbox.Closed || !s.tryAdmit(d.Size) {
 		return false
 	}
-	c.out.Commit(frame.Message, 1, append(s.appendHead(c.out.Buffer(s.headRoom()+len(tail)), d.Origin), tail...))
+	c.outbox.Commit(frame.Message, 1, append(s.appendHead(c.outbox.Buffer(s.maxHeadSize()+len(tail)), d.Origin), tail...))
 	s.unacked++
 	c.unacked++
 	c.unackedBytes += d.Size
 	if s.mode == ackAuto {
-		c.out.AckWhenWritten(s, d)
+		c.outbox.AckWhenWritten(s, d)
 	} else {
-		s.pending[s.last] = pendingAck{d: d, since: time.Now()}
+		s.pending[s.lastMsgNum] = pendingAck{delivery: d, deliveredAt: time.Now()}
 	}
 	return true
 }
 
-// Ended implements stream.Receiver.
+// IsClosed implements stream.Receiver.
 func (s *subscription) Ended() bool {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return s.closed || c.failed.Load() || c.out.Closed
+	return s.closed || c.closing.Load() || c.outbox.Closed
 }
 
-// Held implements stream.Receiver.
+// CheckUnacked implements stream.Receiver. It removes the messages whose ack timeout has expired, dead-letters those
+// that have failed too often, and returns the others as expired.
 func (s *subscription) Held(now time.Time) (keep, expired []stream.Delivery) {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, a := range c.out.AutoAcks {
+	for _, a := range c.outbox.AutoAcks {
 		if a.Sub == s {
 			keep = append(keep, a.Delivery)
 		}
 	}
 	for n, p := range s.pending {
-		if now.Sub(p.since) < s.ackWait || now.Sub(s.acted) < s.ackWait { // Who is at work has not come to this one yet.
-			keep = append(keep, p.d)
+		// If the client acked recently, this message may still be in its prefetch buffer.
+		if now.Sub(p.deliveredAt) < s.ackWait || now.Sub(s.lastAckAt) < s.ackWait {
+			keep = append(keep, p.delivery)
 			continue
 		}
-		d := s.drop(n)
-		s.late = append(s.late, n)
-		if s.fail(d) {
-			s.bury(d, redo.TimedOut, nil)
+		d := s.removePending(n)
+		s.timedOut = append(s.timedOut, n)
+		if s.countFailure(d) {
+			s.deadLetter(d, redo.TimedOut, nil)
 		} else {
 			expired = append(expired, d)
 		}
 	}
-	if len(s.late) > 0 && c.starved {
-		c.starved = false
-		c.wakeOthers(s)
+	if len(s.timedOut) > 0 && c.pullBlocked {
+		c.pullBlocked = false
+		c.wakeOtherPulls(s)
 	}
-	if over := len(s.late) - maxLate; over > 0 {
-		slices.Sort(s.late)
-		s.late = append(s.late[:0], s.late[over:]...)
+	if over := len(s.timedOut) - maxTimedOut; over > 0 {
+		slices.Sort(s.timedOut)
+		s.timedOut = append(s.timedOut[:0], s.timedOut[over:]...)
 	}
 	return keep, expired
 }
 
-// drop takes a message out of what the client holds. conn.mu is held.
-func (s *subscription) drop(n uint64) stream.Delivery {
-	d := s.pending[n].d
+// removePending removes message n from the unacked messages and returns its delivery. The caller holds conn.mu.
+func (s *subscription) removePending(n uint64) stream.Delivery {
+	d := s.pending[n].delivery
 	delete(s.pending, n)
 	s.unacked--
 	s.conn.unacked--
@@ -325,42 +332,42 @@ func (s *subscription) drop(n uint64) stream.Delivery {
 	return d
 }
 
-// Lost implements stream.Receiver. A subscription that has ended has nothing to lose: its client may have deleted what it
-// read from.
+// Lost implements stream.Receiver. It ignores the error if the subscription is closed, because the client may have
+// deleted the durable subscription itself.
 func (s *subscription) Lost(err error) {
 	s.conn.mu.Lock()
-	ended := s.closed
+	closed := s.closed
 	s.conn.mu.Unlock()
-	if !ended {
+	if !closed {
 		s.conn.Fail(err)
 	}
 }
 
-// release lets the messages flow once the RECEIPT is in the outbox. conn.mu is held.
-func (s *subscription) release() {
+// startDelivery lets messages flow once the RECEIPT of the SUBSCRIBE is in the outbox. The caller holds conn.mu.
+func (s *subscription) startDelivery() {
 	s.awaitsReceipt = false
-	if len(s.waiting) > 0 {
-		s.conn.out.Commit(frame.Message, s.parked, append(s.conn.out.Buffer(len(s.waiting)), s.waiting...))
-		s.waiting = nil
+	if len(s.earlyFrames) > 0 {
+		s.conn.outbox.Commit(frame.Message, s.earlyFrameCount, append(s.conn.outbox.Buffer(len(s.earlyFrames)), s.earlyFrames...))
+		s.earlyFrames = nil
 	}
 	if s.pull != nil {
 		s.pull.Wake()
 	}
 }
 
-// close stops deliveries: none comes after it.
-func (s *subscription) close() {
+// stopDelivery marks the subscription as closed. No MESSAGE is queued for it afterwards.
+func (s *subscription) stopDelivery() {
 	c := s.conn
 	c.mu.Lock()
 	s.closed = true
-	s.waiting = nil
-	delete(c.queues, s)
-	s.served()
+	s.earlyFrames = nil
+	delete(c.pullSubs, s)
+	s.stopWaiting()
 	c.mu.Unlock()
 }
 
-// leave ends the subscription on NATS and gives back what the client holds. It waits for NATS.
-func (s *subscription) leave() {
+// closeBackend ends the subscription in NATS and requeues its unacked messages. It waits for NATS.
+func (s *subscription) closeBackend() {
 	if s.address != nil {
 		s.address.Close()
 	}
@@ -372,53 +379,55 @@ func (s *subscription) leave() {
 	}
 	if s.service != nil {
 		s.service.Close()
-		s.refuseOpen()
+		s.rejectPendingRequests()
 	}
-	if s.pull != nil { // Set by the reader, which is who leaves.
-		s.pull.Stop(s.takeHeld)
-		s.conn.queueSubs.Add(-1)
+	if s.pull != nil { // No lock is needed, because pull is not written after SUBSCRIBE.
+		s.pull.Stop(s.takeUnacked)
+		s.conn.pullSubCount.Add(-1)
 	}
 }
 
-// takeHeld empties what the client holds. What ack:auto has in the outbox stays: it is written, or given back when the
-// session ends.
-func (s *subscription) takeHeld() []stream.Delivery {
+// takeUnacked removes and returns all unacked messages, for the requeue. It leaves the ack:auto deliveries in the
+// outbox, which are either written or requeued when the connection closes.
+func (s *subscription) takeUnacked() []stream.Delivery {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	back := make([]stream.Delivery, 0, len(s.pending))
-	if c.broken {
-		s.blame()
+	requeue := make([]stream.Delivery, 0, len(s.pending))
+	if c.closedAbruptly {
+		s.countDisconnect()
 	}
 	for n := range s.pending {
-		back = append(back, s.drop(n))
+		requeue = append(requeue, s.removePending(n))
 	}
-	// What is lost of this subscription goes back in one order with the rest.
-	c.lost = slices.DeleteFunc(c.lost, func(a autoAck) bool {
+	// Include the subscription's discarded ack:auto deliveries, so that all messages are requeued in order.
+	c.unsentAutoAcks = slices.DeleteFunc(c.unsentAutoAcks, func(a autoAck) bool {
 		if a.Sub == s {
-			back = append(back, a.Delivery)
+			requeue = append(requeue, a.Delivery)
 		}
 		return a.Sub == s
 	})
-	c.wakeOthers(s)
-	return back
+	c.wakeOtherPulls(s)
+	return requeue
 }
 
-// blame counts a lost connection for the oldest message that the client held: it may be why. conn.mu is held.
-func (s *subscription) blame() {
+// countDisconnect counts an abrupt disconnect against the oldest unacked message, which may have crashed the client. It
+// dead-letters the message at queues.max_returns. The caller holds conn.mu.
+func (s *subscription) countDisconnect() {
 	if len(s.pending) == 0 || redo.IsDead(s.route) {
 		return
 	}
 	oldest := slices.Min(slices.Collect(maps.Keys(s.pending)))
-	if s.conn.env.returns.count(s.failed(s.pending[oldest].d), 1) >= s.conn.env.Queues.MaxReturns {
-		s.bury(s.drop(oldest), redo.Returned, nil)
+	if s.conn.env.disconnectCounts.add(s.keyOf(s.pending[oldest].delivery), 1) >= s.conn.env.Queues.MaxReturns {
+		s.deadLetter(s.removePending(oldest), redo.Returned, nil)
 	}
 }
 
-// idHead is what all message-ids of the subscription begin with.
-func (s *subscription) idHead() string {
+// messageIDPrefix returns the common prefix of the subscription's message ids.
+func (s *subscription) messageIDPrefix() string {
 	return headers.MessageIDPrefix(s.conn.id, s.index)
 }
 
-// OriginHeader tells the program's own sessions the connection that a message is from. It is never passed on from a SEND.
+// OriginHeader carries the id of the sending connection in messages to the host application. A client cannot forge it,
+// because the header is never copied from a SEND.
 const OriginHeader = "session"

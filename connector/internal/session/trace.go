@@ -5,32 +5,32 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/tracing"
 )
 
-// sendTraced is send within a span, which ends here unless outcome has taken it.
-func (c *Conn) sendTraced(f *frame.Frame) error {
-	c.span = tracing.StartSend(c.env.Tracer, c.id, f)
-	err := c.send(f)
-	if c.span != nil {
-		tracing.EndSpan(c.span, err)
-		c.span = nil
+// handleTracedSend runs handleSend in a span. The span ends here, unless withSpanEnd has taken it over.
+func (c *Conn) handleTracedSend(f *frame.Frame) error {
+	c.sendSpan = tracing.StartSend(c.env.Tracer, c.id, f)
+	err := c.handleSend(f)
+	if c.sendSpan != nil {
+		tracing.EndSpan(c.sendSpan, err)
+		c.sendSpan = nil
 	}
 	return err
 }
 
-// outcome returns done, which takes what comes of the SEND that is being handled, so that it ends the span of that first. Called by
-// the reader only.
-func (c *Conn) outcome(done func(error)) func(error) {
-	span := c.span
+// withSpanEnd wraps the completion callback of the current SEND so that it also ends the SEND's span. Only the reader
+// calls it.
+func (c *Conn) withSpanEnd(done func(error)) func(error) {
+	span := c.sendSpan
 	if span == nil {
 		return done
 	}
-	c.span = nil
+	c.sendSpan = nil
 	return func(err error) {
 		tracing.EndSpan(span, err)
 		done(err)
 	}
 }
 
-// traceDelivery marks the moment at which a MESSAGE was handed to the connection. c.mu is not held.
+// traceDelivery records a span for a MESSAGE that has been queued. The caller must not hold c.mu.
 func (c *Conn) traceDelivery(tail []byte) {
 	if c.env.Tracer != nil {
 		tracing.RecordDelivery(c.env.Tracer, c.id, c.version, tail)

@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 )
 
-// TestTraceAllocs: tracing takes nothing where it is off, nor of a message without a trace.
+// TestTraceAllocs checks that tracing does not allocate if it is off or the message has no trace context.
 func TestTraceAllocs(t *testing.T) {
 	for name, tt := range map[string]struct {
 		tracer trace.Tracer
@@ -19,7 +19,7 @@ func TestTraceAllocs(t *testing.T) {
 	} {
 		c, tail := &Conn{env: &Env{Tracer: tt.tracer}}, []byte(tt.tail)
 		if got := testing.AllocsPerRun(1_000, func() {
-			c.outcome(func(error) {})(nil)
+			c.withSpanEnd(func(error) {})(nil)
 			c.traceDelivery(tail)
 		}); got != 0 {
 			t.Errorf("%s: got %v allocations, want none", name, got)

@@ -19,324 +19,329 @@ import (
 	"github.com/natstomp/natstomp/router/exchange"
 )
 
-// transaction holds frames until COMMIT. Its name is a label on its connection only (DESIGN section 4.6).
+// transaction buffers frames until COMMIT. Its name is valid only on its connection.
 type transaction struct {
-	steps []step
+	steps []txStep
 	bytes int
 }
 
-// step is one frame of a transaction: a SEND, or an ACK or NACK.
-type step struct {
-	send    *bridge.Send
-	through []exchange.Target // exchanges that have passed it on, whose rights it needs too
-	settle  settlement
+// txStep is one frame of a transaction: a SEND, or else an ACK or NACK.
+type txStep struct {
+	send         *bridge.Send
+	viaExchanges []exchange.Target // the exchanges that forwarded the SEND; COMMIT rechecks their permissions
+	ack          ackRequest
 }
 
-// maxDescribed is the octets that a step without body counts for.
-const maxDescribed = 128
+// stepOverhead is the number of bytes that each step counts for, in addition to its headers and body.
+const stepOverhead = 128
 
-// begin is BEGIN.
-func (c *Conn) begin(f *frame.Frame) error {
+// handleBegin handles BEGIN.
+func (c *Conn) handleBegin(f *frame.Frame) error {
 	name, err := headers.Required(f, "transaction")
 	if err != nil {
 		return err
 	}
-	if _, open := c.txs[string(name)]; open {
+	if _, open := c.transactions[string(name)]; open {
 		return clienterr.Newf("transaction %s is open already", clienterr.Sanitize(name))
 	}
-	if most := c.env.Limits.Transactions; most > 0 && len(c.txs) >= most {
-		return clienterr.Newf("too many open transactions, limits.transactions is %d", most)
+	if limit := c.env.Limits.Transactions; limit > 0 && len(c.transactions) >= limit {
+		return clienterr.Newf("too many open transactions, limits.transactions is %d", limit)
 	}
-	c.txs[string(name)] = &transaction{}
-	c.done(c.receiptOf(f))
+	c.transactions[string(name)] = &transaction{}
+	c.sendReceipt(c.receiptOf(f))
 	return nil
 }
 
-// rollback is ABORT: nothing of the transaction takes effect, what it acknowledged is still held.
-func (c *Conn) rollback(f *frame.Frame) error {
-	if _, err := c.end(f); err != nil {
+// handleAbort handles ABORT. It discards the transaction, so the messages that it acked remain unacked.
+func (c *Conn) handleAbort(f *frame.Frame) error {
+	if _, err := c.removeTransaction(f); err != nil {
 		return err
 	}
-	c.done(c.receiptOf(f))
+	c.sendReceipt(c.receiptOf(f))
 	return nil
 }
 
-// end takes the transaction that a frame names off the connection.
-func (c *Conn) end(f *frame.Frame) (*transaction, error) {
+// removeTransaction removes and returns the transaction that f names.
+func (c *Conn) removeTransaction(f *frame.Frame) (*transaction, error) {
 	name, err := headers.Required(f, "transaction")
 	if err != nil {
 		return nil, err
 	}
-	t, err := c.transaction(string(name))
+	t, err := c.findTransaction(string(name))
 	if err != nil {
 		return nil, err
 	}
-	delete(c.txs, string(name))
+	delete(c.transactions, string(name))
 	c.txBytes -= t.bytes
-	c.unfinished.AddTransactionBytes(-t.bytes)
+	c.memory.AddTransactionBytes(-t.bytes)
 	return t, nil
 }
 
-func (c *Conn) transaction(name string) (*transaction, error) {
-	t, ok := c.txs[name]
+func (c *Conn) findTransaction(name string) (*transaction, error) {
+	t, ok := c.transactions[name]
 	if !ok {
 		return nil, clienterr.Newf("no transaction %s is open on this connection", clienterr.Sanitize(name))
 	}
 	return t, nil
 }
 
-// sendLater adds a SEND to its transaction. Its RECEIPT says that it is accepted.
-func (c *Conn) sendLater(f *frame.Frame, s bridge.Send, name string) error {
-	if err := c.hold(f, s, name, nil); err != nil {
+// sendInTransaction adds a SEND to its transaction. The RECEIPT only means that the frame was accepted.
+func (c *Conn) sendInTransaction(f *frame.Frame, s bridge.Send, name string) error {
+	if err := c.bufferSend(f, s, name, nil); err != nil {
 		return err
 	}
-	c.done(c.receiptOf(f))
+	c.sendReceipt(c.receiptOf(f))
 	return nil
 }
 
-// hold keeps what a transaction is to send.
-func (c *Conn) hold(f *frame.Frame, s bridge.Send, name string, through []exchange.Target) error {
-	if err := c.checkUnstored(s.Route, f); err != nil {
+// bufferSend validates a SEND and adds a copy of it to the named transaction.
+func (c *Conn) bufferSend(f *frame.Frame, s bridge.Send, name string, viaExchanges []exchange.Target) error {
+	if err := c.checkUnstoredSend(s.Route, f); err != nil {
 		return err
 	}
-	size := maxDescribed + bridge.Size(f.Headers, f.Body)
-	for _, x := range through {
-		size += maxDescribed + len(x.Destination)
+	size := stepOverhead + bridge.Size(f.Headers, f.Body)
+	for _, target := range viaExchanges {
+		size += stepOverhead + len(target.Destination)
 	}
-	t, err := c.grow(name, size)
+	t, err := c.growTransaction(name, size)
 	if err != nil {
 		return err
 	}
-	kept := f.Clone()
-	s.Headers, s.Body = kept.Headers, kept.Body
+	clone := f.Clone()
+	s.Headers, s.Body = clone.Headers, clone.Body
 	if err := c.env.Backend.CheckSize(s); err != nil {
 		return err
 	}
-	t.steps = append(t.steps, step{send: &s, through: through})
+	t.steps = append(t.steps, txStep{send: &s, viaExchanges: viaExchanges})
 	return nil
 }
 
-// acknowledgeLater adds an ACK or NACK to its transaction.
-func (c *Conn) acknowledgeLater(s settlement, f *frame.Frame, name string) error {
-	if s.sub != nil {
+// ackInTransaction adds an ACK or NACK to its transaction.
+func (c *Conn) ackInTransaction(ack ackRequest, f *frame.Frame, name string) error {
+	if ack.sub != nil {
 		c.mu.Lock()
-		known := s.sub.settles(s.n)
-		s.sub.acted = time.Now()
+		known := ack.sub.canAck(ack.msgNum)
+		ack.sub.lastAckAt = time.Now()
 		c.mu.Unlock()
 		if !known {
-			return s.unknown()
+			return ack.unknownMessageError()
 		}
 	}
-	t, err := c.grow(name, maxDescribed)
+	t, err := c.growTransaction(name, stepOverhead)
 	if err != nil {
 		return err
 	}
-	t.steps = append(t.steps, step{settle: s})
-	c.done(c.receiptOf(f))
+	t.steps = append(t.steps, txStep{ack: ack})
+	c.sendReceipt(c.receiptOf(f))
 	return nil
 }
 
-// grow checks the limits of a transaction for one more frame of so many octets.
-func (c *Conn) grow(name string, size int) (*transaction, error) {
-	t, err := c.transaction(name)
+// growTransaction returns the named transaction, after charging one more frame of size bytes to its limits.
+func (c *Conn) growTransaction(name string, size int) (*transaction, error) {
+	t, err := c.findTransaction(name)
 	if err != nil {
 		return nil, err
 	}
 	limits := &c.env.Limits
-	if most := limits.TransactionFrames; most > 0 && len(t.steps) >= most {
-		return nil, clienterr.Newf("transaction %s is too long, limits.transaction_frames is %d", clienterr.Sanitize(name), most)
+	if limit := limits.TransactionFrames; limit > 0 && len(t.steps) >= limit {
+		return nil, clienterr.Newf("transaction %s is too long, limits.transaction_frames is %d", clienterr.Sanitize(name), limit)
 	}
-	if most := int(limits.TransactionBytes); most > 0 && c.txBytes+size > most {
-		return nil, clienterr.Newf("transactions are too large, limits.transaction_bytes is %d", most)
+	if limit := int(limits.TransactionBytes); limit > 0 && c.txBytes+size > limit {
+		return nil, clienterr.Newf("transactions are too large, limits.transaction_bytes is %d", limit)
 	}
 	t.bytes += size
 	c.txBytes += size
-	if !c.unfinished.AddTransactionBytes(size) {
+	if !c.memory.AddTransactionBytes(size) {
 		return nil, clienterr.ErrMemoryLimit
 	}
 	return t, nil
 }
 
-// commit is COMMIT. SENDs to one queue are one atomic batch, ACKs alone are applied in order; what needs more goes by a record that
-// says all of it (DESIGN section 4.6).
-func (c *Conn) commit(f *frame.Frame) error {
+// handleCommit handles COMMIT. SENDs to a single stream are stored as one atomic batch, and a transaction with only
+// acks applies them in order. A transaction that spans streams, mixes stored SENDs with acks, or has an x-dedup-id is
+// committed through a redo record.
+func (c *Conn) handleCommit(f *frame.Frame) error {
 	id, err := c.commitID(f)
 	if err != nil {
 		return err
 	}
-	t, err := c.end(f)
+	t, err := c.removeTransaction(f)
 	if err != nil {
 		return err
 	}
-	if id != "" { // First: what it acknowledged is settled if it was done.
-		done, err := c.env.Backend.WasDone(id)
+	if id != "" { // Check this first, because the acks of a repeated COMMIT are no longer valid.
+		committed, err := c.env.Backend.WasDone(id)
 		if err != nil {
 			return err
 		}
-		if done {
-			c.settleRest(t)
-			c.settle(c.reserve(c.receiptOf(f), t.bytes, nil), stream.ErrDuplicate)
+		if committed {
+			c.ackRedelivered(t)
+			c.completeReceipt(c.reserveReceipt(c.receiptOf(f), t.bytes, nil), stream.ErrDuplicate)
 			return nil
 		}
 	}
-	p, err := c.plan(t, id != "" && len(t.steps) > 0) // Nothing is remembered of nothing, for which no right is needed.
+	// An empty transaction needs no permission, so it must not be able to store its id.
+	p, err := c.planCommit(t, id != "" && len(t.steps) > 0)
 	if err != nil {
 		return err
 	}
-	number := c.reserve(c.receiptOf(f), t.bytes, nil)
-	settled := func(err error) { c.settle(number, err) }
-	if len(p.unstored) == 0 && !p.whole {
-		c.apply(p, settled)
+	slot := c.reserveReceipt(c.receiptOf(f), t.bytes, nil)
+	complete := func(err error) { c.completeReceipt(slot, err) }
+	if len(p.unstored) == 0 && !p.needsRedo {
+		c.commitDirectly(p, complete)
 		return nil
 	}
-	// The other SENDs, and the next frames, follow what is stored: the reader waits for that.
+	// Block the reader until the messages are stored, so that the unstored SENDs and later frames follow them.
 	var result error
-	if p.whole {
-		result = c.redo(p, id)
+	if p.needsRedo {
+		result = c.commitWithRedo(p, id)
 	} else {
 		stored := make(chan error, 1)
-		c.apply(p, func(err error) { stored <- err })
+		c.commitDirectly(p, func(err error) { stored <- err })
 		result = <-stored
 	}
-	if result != nil && (p.whole || !errors.Is(result, stream.ErrDuplicate)) || len(p.unstored) == 0 {
-		settled(result)
+	if result != nil && (p.needsRedo || !errors.Is(result, stream.ErrDuplicate)) || len(p.unstored) == 0 {
+		complete(result)
 		return nil
 	}
-	one := stream.AfterAll(len(p.unstored), func(err error) {
+	partDone := stream.AfterAll(len(p.unstored), func(err error) {
 		if err == nil {
 			err = result
 		}
-		settled(err)
+		complete(err)
 	})
-	var failed error
+	var publishErr error
 	for _, s := range p.unstored {
-		if failed == nil {
-			failed = c.publish(s.Route, sendFrame(s), one)
+		if publishErr == nil {
+			publishErr = c.publish(s.Route, frameOf(s), partDone)
 		}
-		if failed != nil {
-			one(failed)
+		if publishErr != nil {
+			partDone(publishErr)
 		}
 	}
 	return nil
 }
 
-// settleRest acknowledges what a transaction that was done before covers and the client holds: it has come again since.
-func (c *Conn) settleRest(t *transaction) {
-	for _, s := range t.steps {
-		if s.send != nil || s.settle.nack || s.settle.sub == nil {
+// ackRedelivered applies the ACKs of a transaction that was committed before, for messages that have been redelivered
+// since.
+func (c *Conn) ackRedelivered(t *transaction) {
+	for _, step := range t.steps {
+		if step.send != nil || step.ack.nack || step.ack.sub == nil {
 			continue
 		}
 		c.mu.Lock()
-		ds, err := c.take(s.settle, nil)
+		deliveries, err := c.removeUnacked(step.ack, nil)
 		c.mu.Unlock()
 		if err == nil {
-			c.settleUnconfirmed(s.settle, ds)
+			c.sendAcks(step.ack, deliveries)
 		}
 	}
 }
 
-// maxCommitID is the most octets of x-dedup-id on COMMIT.
-const maxCommitID = 128
+// maxCommitIDSize is the maximum length in bytes of x-dedup-id on COMMIT.
+const maxCommitIDSize = 128
 
-// commitID is what a COMMIT is known by, unlike for another identity; empty: by nothing.
+// commitID returns a hash of the user name and the x-dedup-id of a COMMIT, so that the ids of different users never
+// collide. It returns an empty string if the frame has no id.
 func (c *Conn) commitID(f *frame.Frame) (string, error) {
 	v, ok := f.Lookup("x-dedup-id")
 	if !ok || len(v) == 0 {
 		return "", nil
 	}
-	if len(v) > maxCommitID {
-		return "", clienterr.Newf("header x-dedup-id on COMMIT has %d octets, at most %d are possible", len(v), maxCommitID)
+	if len(v) > maxCommitIDSize {
+		return "", clienterr.Newf("header x-dedup-id on COMMIT has %d octets, at most %d are possible", len(v), maxCommitIDSize)
 	}
-	sum := sha256.Sum256(fmt.Appendf(nil, "%d:%s%s", len(c.identity), c.identity, v))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%d:%s%s", len(c.userName), c.userName, v))
 	return hex.EncodeToString(sum[:16]), nil
 }
 
-// plan is what a COMMIT will do.
-type plan struct {
-	whole    bool          // it needs a record
-	stored   []bridge.Send // with a record also to topics that are kept
-	unstored []bridge.Send // to topics, also those that are kept: who listens must not get them before; requests, answers
-	acks     []settlement
-	taken    [][]stream.Delivery // what each of those covers
-	since    time.Time           // the client holds the oldest of that since then
+// commitPlan holds the validated steps of a transaction, grouped by how they are applied.
+type commitPlan struct {
+	needsRedo  bool          // the commit needs a redo record
+	stored     []bridge.Send // SENDs stored atomically; with needsRedo also those to stored topics
+	unstored   []bridge.Send // all other SENDs; published afterwards, so that subscribers do not see them early
+	acks       []ackRequest
+	deliveries [][]stream.Delivery // the deliveries that each element of acks covers
+	heldSince  time.Time           // when the oldest of those was delivered
 }
 
-// plan sorts the frames of a transaction and refuses what cannot be done.
-func (c *Conn) plan(t *transaction, named bool) (plan, error) {
-	var p plan
-	var kept []bridge.Send
-	settles := false
-	for _, s := range t.steps {
-		if s.send == nil {
-			p.acks = append(p.acks, s.settle)
-			settles = settles || !s.settle.nack
+// planCommit groups and validates the steps of a transaction, and removes the acked messages from the unacked ones.
+func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
+	var p commitPlan
+	var storedTopics []bridge.Send
+	hasAck := false
+	for _, step := range t.steps {
+		if step.send == nil {
+			p.acks = append(p.acks, step.ack)
+			hasAck = hasAck || !step.ack.nack
 			continue
 		}
-		if err := c.mayCommit(s); err != nil {
+		if err := c.reauthorizeSend(step); err != nil {
 			return p, err
 		}
 		switch {
-		case s.send.Route.Pattern == router.Queues || s.send.Route.Pattern == router.Store:
-			p.stored = append(p.stored, *s.send)
-		case c.env.Backend.Stores(s.send.Route):
-			kept = append(kept, *s.send)
+		case step.send.Route.Pattern == router.Queues || step.send.Route.Pattern == router.Store:
+			p.stored = append(p.stored, *step.send)
+		case c.env.Backend.Stores(step.send.Route):
+			storedTopics = append(storedTopics, *step.send)
 		default:
-			p.unstored = append(p.unstored, *s.send)
+			p.unstored = append(p.unstored, *step.send)
 		}
 	}
-	over := slices.ContainsFunc(p.stored, func(s bridge.Send) bool { return !bridge.SameStream(s.Route, p.stored[0].Route) })
-	p.whole = named || over || (len(p.stored) > 0 || len(kept) > 0) && len(p.acks) > 0 || len(p.stored) > 0 && len(kept) > 0
-	if p.whole {
-		p.stored = append(p.stored, kept...)
+	spansStreams := slices.ContainsFunc(p.stored, func(s bridge.Send) bool { return !bridge.SameStream(s.Route, p.stored[0].Route) })
+	p.needsRedo = hasID || spansStreams || (len(p.stored) > 0 || len(storedTopics) > 0) && len(p.acks) > 0 || len(p.stored) > 0 && len(storedTopics) > 0
+	if p.needsRedo {
+		p.stored = append(p.stored, storedTopics...)
 	} else {
-		p.unstored = append(p.unstored, kept...)
+		p.unstored = append(p.unstored, storedTopics...)
 	}
-	if p.whole && slices.ContainsFunc(p.stored, func(s bridge.Send) bool { return s.Route.Bound != nil }) {
+	if p.needsRedo && slices.ContainsFunc(p.stored, func(s bridge.Send) bool { return s.Route.Bound != nil }) {
 		return p, clienterr.Newf("COMMIT over several queues, or with ACK or x-dedup-id, is not possible with a destination of destinations.bindings; nothing was stored")
 	}
-	if err := c.checkAllUnstored(p.unstored); err != nil {
+	if err := c.checkUnstoredSends(p.unstored); err != nil {
 		return p, err
 	}
 	var err error
-	p.taken, p.since, err = c.takeAll(p.acks)
+	p.deliveries, p.heldSince, err = c.removeAllUnacked(p.acks)
 	return p, err
 }
 
-// mayCommit asks again for the rights of a SEND: they may have changed since.
-func (c *Conn) mayCommit(s step) error {
-	for _, x := range s.through {
-		if err := c.mayWrite(&x.Route, []byte(x.Destination)); err != nil {
+// reauthorizeSend checks the permissions of a buffered SEND again, because they may have changed.
+func (c *Conn) reauthorizeSend(step txStep) error {
+	for _, target := range step.viaExchanges {
+		if err := c.authorizeWrite(&target.Route, []byte(target.Destination)); err != nil {
 			return err
 		}
 	}
-	return c.mayWrite(&s.send.Route, headers.Destination(s.send.Headers))
+	return c.authorizeWrite(&step.send.Route, headers.Destination(step.send.Headers))
 }
 
-// redo has SENDs and ACKs take effect together. NACKs follow: what they give back comes back anyway.
-func (c *Conn) redo(p plan, id string) error {
-	w := redo.Work{Remember: c.env.Transactions.Remember, Sends: p.stored, Since: p.since}
+// commitWithRedo applies the stored SENDs and the ACKs atomically through a redo record. NACKs are sent afterwards.
+// They need no atomicity, because their messages are redelivered in any case.
+func (c *Conn) commitWithRedo(p commitPlan, id string) error {
+	tx := redo.Work{Remember: c.env.Transactions.Remember, Sends: p.stored, Since: p.heldSince}
 	if id != "" {
-		w.IDs = []string{id}
+		tx.IDs = []string{id}
 	}
-	var nacks plan
-	for i, s := range p.acks {
-		if s.nack {
-			nacks.acks, nacks.taken = append(nacks.acks, s), append(nacks.taken, p.taken[i])
+	var nacks commitPlan
+	for i, ack := range p.acks {
+		if ack.nack {
+			nacks.acks, nacks.deliveries = append(nacks.acks, ack), append(nacks.deliveries, p.deliveries[i])
 			continue
 		}
-		w.Acks = append(w.Acks, p.taken[i]...)
-		c.env.failures.forget(s.sub, p.taken[i])
+		tx.Acks = append(tx.Acks, p.deliveries[i]...)
+		c.env.failures.forget(ack.sub, p.deliveries[i])
 	}
-	err := c.env.Backend.Do(w)
+	err := c.env.Backend.Do(tx)
 	switch {
 	case errors.Is(err, redo.ErrInDoubt):
-		return err // It may be done still: what it acknowledges comes again after the ack wait, if not.
+		return err // The commit may still be applied. If not, the messages are redelivered after the ack wait.
 	case errors.Is(err, stream.ErrDuplicate):
-		c.env.Backend.ConfirmAck(w.Acks, func(error) {}) // It has come again since.
+		c.env.Backend.ConfirmAck(tx.Acks, func(error) {}) // These messages were redelivered after the first commit.
 		return err
 	case err != nil:
-		if fault := c.env.Backend.GiveBack(slices.Concat(p.taken...)); fault != nil {
-			c.log.Warn("returning messages failed; they come back after the ack wait", "err", fault)
+		if requeueErr := c.env.Backend.GiveBack(slices.Concat(p.deliveries...)); requeueErr != nil {
+			c.log.Warn("returning messages failed; they come back after the ack wait", "err", requeueErr)
 		}
 		if errors.Is(err, redo.ErrLate) {
 			c.env.Stats.LateAcks.Add(1)
@@ -344,81 +349,83 @@ func (c *Conn) redo(p plan, id string) error {
 		}
 		return err
 	}
-	for _, s := range p.acks {
-		c.wakeAfter(s.sub)
+	for _, ack := range p.acks {
+		c.wakePullsAfterAck(ack.sub)
 	}
 	done := make(chan error, 1)
-	c.settleAll(nacks, p, func(err error) { done <- err })
+	c.sendPlannedAcks(nacks, p, func(err error) { done <- err })
 	return <-done
 }
 
-// checkAllUnstored refuses a COMMIT whose requests or answers are no longer possible.
-func (c *Conn) checkAllUnstored(sends []bridge.Send) error {
-	answers := make(map[string]bool)
+// checkUnstoredSends rejects a COMMIT whose requests or replies can no longer be sent.
+func (c *Conn) checkUnstoredSends(sends []bridge.Send) error {
+	replied := make(map[string]bool)
 	for _, s := range sends {
-		if err := c.checkUnstored(s.Route, sendFrame(s)); err != nil {
+		if err := c.checkUnstoredSend(s.Route, frameOf(s)); err != nil {
 			return err
 		}
 		if s.Route.Pattern != router.Reply || rpc.IsAddress(s.Route.Channel) {
 			continue
 		}
-		if answers[s.Route.Channel] {
-			return clienterr.Newf("the transaction answers the request of destination %q twice", addressName(s.Route))
+		if replied[s.Route.Channel] {
+			return clienterr.Newf("the transaction answers the request of destination %q twice", printableDestination(s.Route))
 		}
-		answers[s.Route.Channel] = true
+		replied[s.Route.Channel] = true
 	}
 	return nil
 }
 
-// sendFrame is the frame that a transaction kept.
-func sendFrame(s bridge.Send) *frame.Frame {
+// frameOf rebuilds the frame of a buffered SEND.
+func frameOf(s bridge.Send) *frame.Frame {
 	return &frame.Frame{Command: frame.Send, Headers: s.Headers, Body: s.Body}
 }
 
-// takeAll takes what the ACKs of a COMMIT cover out of what the client holds, which has the oldest of it since then, or nothing if one of
-// them is no longer possible.
-func (c *Conn) takeAll(acks []settlement) (taken [][]stream.Delivery, since time.Time, err error) {
+// removeAllUnacked calls removeUnacked for each ack of a COMMIT, and also returns when the oldest of the messages was
+// delivered. If any ack is no longer valid, it removes no message and returns an error.
+func (c *Conn) removeAllUnacked(acks []ackRequest) (covered [][]stream.Delivery, since time.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	since = time.Now()
-	for _, s := range acks {
+	for _, ack := range acks {
 		switch {
-		case s.sub == nil || s.sub.closed || slices.ContainsFunc(s.sub.late, s.covers):
+		case ack.sub == nil || ack.sub.closed || slices.ContainsFunc(ack.sub.timedOut, ack.covers):
 			c.env.Stats.LateAcks.Add(1)
 			return nil, since, errLateCommit
-		case !s.sub.settles(s.n):
-			return nil, since, s.unknown()
+		case !ack.sub.canAck(ack.msgNum):
+			return nil, since, ack.unknownMessageError()
 		}
-		for n, p := range s.sub.pending {
-			if n <= s.n && p.since.Before(since) {
-				since = p.since
+		for n, p := range ack.sub.pending {
+			if n <= ack.msgNum && p.deliveredAt.Before(since) {
+				since = p.deliveredAt
 			}
 		}
 	}
-	taken = make([][]stream.Delivery, len(acks))
-	for i, s := range acks {
-		taken[i], _ = c.take(s, nil) // An earlier one may have covered it.
+	covered = make([][]stream.Delivery, len(acks))
+	for i, ack := range acks {
+		covered[i], _ = c.removeUnacked(ack, nil) // An earlier cumulative ack may have covered it.
 	}
-	return taken, since, nil
+	return covered, since, nil
 }
 
-// apply stores the SENDs, or settles the messages in order, and calls done after the confirmation of all.
-func (c *Conn) apply(p plan, done func(error)) {
+// commitDirectly applies a plan that needs no redo record: either its stored SENDs or its acks. It calls done when
+// JetStream has confirmed all of them.
+func (c *Conn) commitDirectly(p commitPlan, done func(error)) {
 	if len(p.stored) > 0 {
 		c.env.Backend.SendBatch(p.stored, done)
 		return
 	}
-	c.settleAll(p, p, done)
+	c.sendPlannedAcks(p, p, done)
 }
 
-// settleAll settles what is left of a plan's messages, and only then tells the host program of all: others may wait for them.
-func (c *Conn) settleAll(left, all plan, done func(error)) {
-	one := stream.AfterAll(len(left.acks)+1, done)
-	for i, s := range left.acks {
-		c.settleConfirmed(s, left.taken[i], one)
+// sendPlannedAcks sends the acks of remaining, and then calls the Settled hook for the acks of all. The hooks run last,
+// so that they do not delay a redelivery.
+func (c *Conn) sendPlannedAcks(remaining, all commitPlan, done func(error)) {
+	partDone := stream.AfterAll(len(remaining.acks)+1, done)
+	for i, ack := range remaining.acks {
+		c.sendConfirmedAcks(ack, remaining.deliveries[i], partDone)
 	}
-	for i, s := range all.acks {
-		s.settled(all.taken[i])
+	for i, ack := range all.acks {
+		ack.notifySettled(all.deliveries[i])
 	}
-	one(nil)
+	partDone(nil)
 }

@@ -11,52 +11,52 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// hasDurables says whether there are durable subscriptions on a pattern.
-func hasDurables(p router.Pattern) bool { return p == router.Events || p == router.Store }
+// supportsDurables reports whether destinations of pattern p can have durable subscriptions.
+func supportsDurables(p router.Pattern) bool { return p == router.Events || p == router.Store }
 
-// attached is the subscription of this connection that reads from a durable one, if it is to the destination that the frame
-// names.
-func (c *Conn) attached(f *frame.Frame, id bridge.DurableID) *subscription {
-	destination, named := f.Lookup("destination")
+// findAttached returns this connection's subscription that is attached to the durable subscription id, or nil. If f has
+// a destination header, the subscription must match it.
+func (c *Conn) findAttached(f *frame.Frame, id bridge.DurableID) *subscription {
+	destination, hasDestination := f.Lookup("destination")
 	for _, s := range c.subs {
-		if s.durable == id && (!named || s.asked == string(destination)) {
+		if s.durable == id && (!hasDestination || s.rawDestination == string(destination)) {
 			return s
 		}
 	}
 	return nil
 }
 
-// deleteDurable is UNSUBSCRIBE with a durable header: the subscription ends, if this connection has it, and its position is
-// deleted. s is nil where it is not attached here.
+// deleteDurable handles an UNSUBSCRIBE that names a durable subscription, and deletes its stored position. s is the
+// connection's subscription that is attached to it, which is closed first, or nil.
 func (c *Conn) deleteDurable(f *frame.Frame, s *subscription, id bridge.DurableID) error {
 	var route router.Route
-	destination, named := f.Lookup("destination")
+	destination, hasDestination := f.Lookup("destination")
 	switch {
 	case s != nil && s.durable != id:
 		return clienterr.Newf("the subscription is not attached to the durable subscription %s", clienterr.Sanitize(id.Name))
 	case s != nil:
 		route = s.route
-		c.remove(s)
-		s.unsubscribed()
-	case named:
+		c.closeSubscription(s)
+		s.notifyUnsubscribed()
+	case hasDestination:
 		var err error
-		if route, err = c.parse(destination, router.Subscribe); err != nil {
+		if route, err = c.parseDestination(destination, router.Subscribe); err != nil {
 			return err
 		}
-		if !hasDurables(route.Pattern) {
+		if !supportsDurables(route.Pattern) {
 			return clienterr.Newf("destination %q has no durable subscriptions", clienterr.Sanitize(destination))
 		}
-		if err := c.mayRead(&route, destination); err != nil {
+		if err := c.authorizeRead(&route, destination); err != nil {
 			return err
 		}
 	}
-	number := c.reserve(c.receiptOf(f), 0, nil)
-	c.background(func() {
+	slot := c.reserveReceipt(c.receiptOf(f), 0, nil)
+	c.runInBackground(func() {
 		var err error
 		if s != nil {
-			s.leave()
+			s.closeBackend()
 		} else {
-			err = c.mayDelete(route, named, id)
+			err = c.checkDurableDeletion(route, hasDestination, id)
 		}
 		if err == nil {
 			err = c.env.Backend.DeleteDurable(route, id)
@@ -64,32 +64,33 @@ func (c *Conn) deleteDurable(f *frame.Frame, s *subscription, id bridge.DurableI
 		if errors.Is(err, bridge.ErrNoDurable) && s == nil {
 			err = clienterr.Newf("no durable subscription %s exists", clienterr.Sanitize(id.Name))
 		}
-		c.settle(number, err)
+		c.completeReceipt(slot, err)
 	})
 	return nil
 }
 
-// mayDelete says whether a durable subscription that is not attached here can be deleted: it must be one to the destination
-// that the client named, or its own has to be one that the session may read.
-func (c *Conn) mayDelete(route router.Route, named bool, id bridge.DurableID) error {
-	if named {
+// checkDurableDeletion checks that the client may delete a durable subscription that it is not attached to. If the
+// client named a destination, it must be the durable subscription's. Otherwise the client needs the read permission for
+// the stored destination.
+func (c *Conn) checkDurableDeletion(route router.Route, hasDestination bool, id bridge.DurableID) error {
+	if hasDestination {
 		err := c.env.Backend.CheckDurable(route, id)
 		if errors.Is(err, bridge.ErrDurableFilter) {
 			err = clienterr.Newf("the durable subscription %s has another destination", clienterr.Sanitize(id.Name))
 		}
 		return err
 	}
-	if c.rights.Load() == nil {
+	if c.permissions.Load() == nil {
 		return nil
 	}
 	route, err := c.env.Backend.DurableRoute(id)
 	if err != nil {
 		return err
 	}
-	return c.mayRead(&route, []byte(route.Prefix()+strings.ReplaceAll(route.Channel, ".", "/")))
+	return c.authorizeRead(&route, []byte(route.Prefix()+strings.ReplaceAll(route.Channel, ".", "/")))
 }
 
 // durableID returns the durable subscription that f names for this client, or nil if it names none.
 func (c *Conn) durableID(f *frame.Frame) (*bridge.DurableID, error) {
-	return headers.DurableID(f, c.identity, c.env.Limits.ID)
+	return headers.DurableID(f, c.userName, c.env.Limits.ID)
 }

@@ -12,73 +12,75 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// subscribeUser is SUBSCRIBE to /user: the node hears what is for users anyway, and looks for their subscriptions.
+// subscribeUser subscribes to /user. It needs no NATS subscription, because the node receives the messages for all
+// users and passes them to DeliverToUser.
 func (c *Conn) subscribeUser(f *frame.Frame, s *subscription) error {
 	if err := headers.CheckSupported(f, headers.SubscribeUser); err != nil {
 		return err
 	}
-	if err := s.chooseOthers(f); err != nil {
+	if err := s.parseNoLocal(f); err != nil {
 		return err
 	}
-	if err := s.choose(f); err != nil {
+	if err := s.parseSelector(f); err != nil {
 		return err
 	}
 	receipt := c.receiptOf(f)
 	s.awaitsReceipt = receipt != ""
-	number := c.reserve(receipt, 0, s.release)
-	c.enroll(s)
-	c.settle(number, nil)
+	slot := c.reserveReceipt(receipt, 0, s.startDelivery)
+	c.registerSubscription(s)
+	c.completeReceipt(slot, nil)
 	return nil
 }
 
-// own gives a route of /user the subject of this session's user.
-func (c *Conn) own(route router.Route) (router.Route, error) {
-	if c.identity == "" {
+// resolveUserRoute binds a /user route to the user of this connection.
+func (c *Conn) resolveUserRoute(route router.Route) (router.Route, error) {
+	if c.userName == "" {
 		return route, clienterr.Newf("destinations below /user/ belong to a user, and this connection has no login")
 	}
-	return route.OfUser(c.identity)
+	return route.OfUser(c.userName)
 }
 
-// hearer is a subscription that a message for a user is for.
-type hearer struct {
-	sub   *subscription
-	view  message.View
-	topic bool // it is one to the message's topic
+// recipient is a subscription that matches a message for a user.
+type recipient struct {
+	sub      *subscription
+	view     message.View
+	viaTopic bool // the subscription is to the message's topic, not to /user
 }
 
-// hearing are the subscriptions of a session that a message is for.
-func (c *Conn) hearing(m *user.Message) (list []hearer) {
+// recipientsOf returns the connection's subscriptions that match m.
+func (c *Conn) recipientsOf(m *user.Message) (recipients []recipient) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range c.subs {
 		switch {
-		case s.route.Pattern == router.User && c.hearsUser(&s.route, m.Channel):
-			list = append(list, hearer{s, s.view().Of(s.route), false})
+		case s.route.Pattern == router.User && c.matchesUserChannel(&s.route, m.Channel):
+			recipients = append(recipients, recipient{s, s.view().Of(s.route), false})
 		case m.Topic == "" || s.topic == nil || s.route.Wide && c.env.Router.Reserved(m.Topic):
 		case router.Covers(s.route.Subject, m.Topic):
-			list = append(list, hearer{s, s.view().Of(s.route), true})
+			recipients = append(recipients, recipient{s, s.view().Of(s.route), true})
 		case s.parent != nil && s.parent.route.Subject == m.Topic:
-			list = append(list, hearer{s, s.parent.view.Of(s.parent.route), true})
+			recipients = append(recipients, recipient{s, s.parent.view.Of(s.parent.route), true})
 		}
 	}
-	return list
+	return recipients
 }
 
-// hearsUser says whether a subscription to /user is for a channel: a wildcard tail is also for no token, if the client may read that.
-func (c *Conn) hearsUser(route *router.Route, channel string) bool {
+// matchesUserChannel reports whether a subscription to /user matches channel. A trailing wildcard also matches its
+// parent channel, if the client may read that.
+func (c *Conn) matchesUserChannel(route *router.Route, channel string) bool {
 	if router.Covers(route.Channel, channel) {
 		return true
 	}
-	above, tail := strings.CutSuffix(route.Channel, ".>")
-	return tail && router.Covers(above, channel) && c.allowed(authz.Read, &router.Route{Pattern: router.User, Channel: channel})
+	parent, endsInWildcard := strings.CutSuffix(route.Channel, ".>")
+	return endsInWildcard && router.Covers(parent, channel) && c.isAllowed(authz.Read, &router.Route{Pattern: router.User, Channel: channel})
 }
 
 // DeliverToUser passes m to the matching subscriptions of the connection and returns how many accepted it.
-func (c *Conn) DeliverToUser(m *user.Message) (taken int) {
-	for _, h := range c.hearing(m) {
-		if tail, shared := m.Tail(h.view, h.topic); tail != nil && h.sub.DeliverTopic(tail, shared, m.Origin) {
-			taken++
+func (c *Conn) DeliverToUser(m *user.Message) (accepted int) {
+	for _, r := range c.recipientsOf(m) {
+		if tail, shared := m.Tail(r.view, r.viaTopic); tail != nil && r.sub.DeliverTopic(tail, shared, m.Origin) {
+			accepted++
 		}
 	}
-	return taken
+	return accepted
 }

@@ -24,7 +24,7 @@ type parentSub struct {
 // refusal by NATS does not affect the rest of the subscription.
 func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
 	route, ok := c.env.Router.Above(s.route)
-	if !ok || route.Pattern != router.Events || !c.allowed(authz.Read, &route) {
+	if !ok || route.Pattern != router.Events || !c.isAllowed(authz.Read, &route) {
 		done()
 		return
 	}
@@ -35,7 +35,7 @@ func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
 			p.view.Destination = route.Prefix() + strings.ReplaceAll(route.Channel, ".", "/")
 		}
 	}
-	s.parent, s.rests = p, &p.route
+	s.parent, s.parentRoute = p, &p.route
 	p.topic = c.env.Backend.SubscribeTopic(route, group, p.view, s, func(err error) {
 		if err != nil {
 			c.log.Debug("the channel above a wildcard tail is not heard", "channel", route.Channel, "err", err)
@@ -44,20 +44,21 @@ func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
 	})
 }
 
-// storedAbove returns the subject of the channel above the wildcard tail of a subscription to stored topics, where that is in the
-// same stream and the client may read it; empty: it hears no such. With the right to it the subscription ends.
-func (c *Conn) storedAbove(s *subscription) string {
+// includeStoredParent adds the parent channel to a stored-topic subscription that ends in a wildcard, and returns the
+// parent's subject. It returns an empty string if the parent is in another stream or the client may not read it. If the
+// client later loses that permission, the connection is closed.
+func (c *Conn) includeStoredParent(s *subscription) string {
 	route, ok := c.env.Router.Above(s.route)
 	sameStream := route.Pattern == router.Events || bridge.SameStream(s.route, route)
-	if !ok || !sameStream || route.Subject == "" || !c.allowed(authz.Read, &route) {
+	if !ok || !sameStream || route.Subject == "" || !c.isAllowed(authz.Read, &route) {
 		return ""
 	}
-	s.rests = &route
+	s.parentRoute = &route
 	return route.Subject
 }
 
-// ordered reports whether a SEND that follows the SUBSCRIBE reaches the NATS server after it, even if the subscription
-// has not been confirmed yet.
-func (s *subscription) ordered() bool {
+// isOrdered reports whether a SEND that follows the SUBSCRIBE reaches the NATS server after it, even if the
+// subscription has not been confirmed yet.
+func (s *subscription) isOrdered() bool {
 	return s.topic.Ordered() && (s.parent == nil || s.parent.topic.Ordered())
 }

@@ -24,15 +24,15 @@ func (c *Conn) writeLoop() {
 	}()
 	var burst []outbox.Chunk
 	var vectors net.Buffers
-	last := time.Now()
+	lastWrite := time.Now()
 	for {
 		c.mu.Lock()
-		burst = c.out.TakeBurst(burst[:0])
-		closed := c.out.Closed
-		beat := c.beat
+		burst = c.outbox.TakeBurst(burst[:0])
+		closed := c.outbox.Closed
+		heartbeat := c.heartbeatInterval
 		c.mu.Unlock()
 		if len(burst) == 0 {
-			if closed || !c.idle(beat, &last) {
+			if closed || !c.waitForOutput(heartbeat, &lastWrite) {
 				return
 			}
 			continue
@@ -42,128 +42,128 @@ func (c *Conn) writeLoop() {
 			vectors = append(vectors, b.Data)
 		}
 		if err := c.write(vectors); err != nil {
-			c.writeFailed(err)
+			c.handleWriteError(err)
 			return
 		}
-		last = time.Now()
-		c.wrote(burst, last)
+		lastWrite = time.Now()
+		c.afterWrite(burst, lastWrite)
 		clear(burst)
 	}
 }
 
-// idle waits for work. When nothing was written for half the heart-beat interval it sends an EOL (STOMP 1.2,
-// Heart-beating). false: the socket failed.
-func (c *Conn) idle(beat time.Duration, last *time.Time) bool {
-	if beat == 0 {
-		<-c.wake
-		// Whoever fills the outbox goes first: one write then carries many messages instead of one or two.
+// waitForOutput blocks until the writer is woken. After half the heart-beat interval without a write, it sends a
+// heart-beat instead (STOMP 1.2, Heart-beating). It returns false if that write failed.
+func (c *Conn) waitForOutput(heartbeat time.Duration, lastWrite *time.Time) bool {
+	if heartbeat == 0 {
+		<-c.writerWake
+		// Yield to the goroutines that fill the outbox, so that one write carries many messages.
 		runtime.Gosched()
 		return true
 	}
-	timer := time.NewTimer(time.Until(last.Add(beat / 2)))
+	timer := time.NewTimer(time.Until(lastWrite.Add(heartbeat / 2)))
 	defer timer.Stop()
 	select {
-	case <-c.wake:
-		runtime.Gosched() // See above.
+	case <-c.writerWake:
+		runtime.Gosched() // Yield, as above.
 		return true
 	case <-timer.C:
 	}
 	if err := c.write(net.Buffers{{'\n'}}); err != nil {
-		c.writeFailed(err)
+		c.handleWriteError(err)
 		return false
 	}
 	c.traffic.BytesOut.Add(1)
-	*last = time.Now()
+	*lastWrite = time.Now()
 	return true
 }
 
-// write writes all of buffers; a socket that accepts nothing for limits.write_stall is an error.
+// write writes all of buffers. It fails if the socket accepts no data for limits.write_stall.
 func (c *Conn) write(buffers net.Buffers) error {
-	var extra listen.Overtime
-	var more time.Duration
+	var grace listen.Overtime
+	var extension time.Duration
 	for {
-		deadline, err := c.stall.Arm(c.net, more)
+		deadline, err := c.stallGuard.Arm(c.netConn, extension)
 		if err != nil {
 			return err
 		}
-		n, err := buffers.WriteTo(c.net)
+		n, err := buffers.WriteTo(c.netConn)
 		switch {
 		case err == nil:
 			return nil
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return err
 		case n > 0:
-			extra, more = listen.Overtime{}, 0
+			grace, extension = listen.Overtime{}, 0
 		default:
-			if more = extra.After(deadline); more == 0 {
+			if extension = grace.After(deadline); extension == 0 {
 				return err
 			}
 		}
 	}
 }
 
-// writeFailed ends the writer. A peer that only does not read is cut; one that is gone may have left frames in the
-// socket that still count, so the reader goes on to their end.
-func (c *Conn) writeFailed(err error) {
-	if errors.Is(err, os.ErrDeadlineExceeded) && !c.failed.Load() {
-		c.cutSlow()
+// handleWriteError aborts the connection if the client has stopped reading. After any other error it only discards the
+// outbox, so that the reader still handles the frames that the client sent before it closed.
+func (c *Conn) handleWriteError(err error) {
+	if errors.Is(err, os.ErrDeadlineExceeded) && !c.closing.Load() {
+		c.abortStalled()
 		return
 	}
 	c.mu.Lock()
-	c.mute()
+	c.discardOutbox()
 	c.mu.Unlock()
 }
 
-// cutSlow ends the session of a client that accepts nothing, which reader and writer may both notice.
-func (c *Conn) cutSlow() {
+// abortStalled aborts the connection of a client that has stopped reading. Both the reader and the writer may call it.
+func (c *Conn) abortStalled() {
 	c.mu.Lock()
-	first, session := c.fault == nil, c.shown.session
+	first, session := c.closeErr == nil, c.info.session
 	if first {
-		c.fault = ErrAborted
+		c.closeErr = ErrAborted
 	}
 	c.mu.Unlock()
-	c.drop()
-	if first && !c.env.Stopping.Load() { // Then it had less time.
+	c.closeNow()
+	if first && !c.env.Stopping.Load() { // During a shutdown the timeout is shorter, so do not report the client.
 		c.audit.Warn("client.slow", "session", session, "reason", "limits.write_stall")
 	}
 }
 
-// wrote settles what a burst has delivered and lets the pulls go on.
-func (c *Conn) wrote(burst []outbox.Chunk, at time.Time) {
+// afterWrite counts a written burst, acks its ack:auto deliveries and wakes the pull subscriptions.
+func (c *Conn) afterWrite(burst []outbox.Chunk, writtenAt time.Time) {
 	c.traffic.CountWritten(outbox.Totals(burst))
 	c.mu.Lock()
-	settled := c.out.MarkWritten(burst, at)
-	for _, a := range settled {
+	autoAcks := c.outbox.MarkWritten(burst, writtenAt)
+	for _, a := range autoAcks {
 		a.Sub.unacked--
 		c.unacked--
 		c.unackedBytes -= a.Delivery.Size
 	}
 	c.mu.Unlock()
-	for _, a := range settled {
+	for _, a := range autoAcks {
 		if err := c.env.Backend.Ack(a.Delivery); err != nil {
 			c.log.Debug("ack not sent, the message may come again", "err", err)
 		}
 	}
-	if c.queueSubs.Load() > 0 {
+	if c.pullSubCount.Load() > 0 {
 		c.wakePulls()
 	}
 }
 
-// Pulls are the queue subscriptions of this connection.
+// Pulls returns the pulls of all subscriptions of the connection that fetch from JetStream.
 func (c *Conn) Pulls() []backend.Pull {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	pulls := make([]backend.Pull, 0, len(c.queues))
-	for s := range c.queues {
+	pulls := make([]backend.Pull, 0, len(c.pullSubs))
+	for s := range c.pullSubs {
 		pulls = append(pulls, s.pull)
 	}
 	return pulls
 }
 
-// wakePulls tells every pull of this connection that there may be room.
+// wakePulls wakes all pull subscriptions of the connection, because they may have credit again.
 func (c *Conn) wakePulls() {
 	c.mu.Lock()
-	for s := range c.queues {
+	for s := range c.pullSubs {
 		s.pull.Wake()
 	}
 	c.mu.Unlock()

@@ -7,46 +7,47 @@ import (
 	"time"
 )
 
-// HostConn is the server's end of a session without a socket, which the host program has. It gets what any client gets,
-// by the same way: destinations, headers, acknowledgement and faults mean the same for both. A pipe has no room: so that
-// the two ends never wait for each other, each direction has its own, and the session closes the one that it reads no
-// more.
+// HostConn is the server's end of an in-process connection of the host application. The host application speaks STOMP
+// over it like any other client, so destinations, headers, acks and errors work the same way.
+//
+// net.Pipe has no buffer, so both ends could block writing to each other. HostConn therefore uses one pipe for each
+// direction, and the session closes the incoming pipe when it stops reading.
 type HostConn struct {
-	net.Conn          // to write to
-	in       net.Conn // to read from
+	net.Conn          // the outgoing pipe
+	in       net.Conn // the incoming pipe
 }
 
 // Read implements net.Conn.
-func (l *HostConn) Read(p []byte) (int, error) {
-	n, err := l.in.Read(p)
+func (c *HostConn) Read(p []byte) (int, error) {
+	n, err := c.in.Read(p)
 	if errors.Is(err, io.ErrClosedPipe) {
 		err = net.ErrClosed
 	}
 	return n, err
 }
 
-// SetReadDeadline implements net.Conn. That the program has closed its end is for Read to say.
-func (l *HostConn) SetReadDeadline(t time.Time) error {
-	if err := l.in.SetReadDeadline(t); !errors.Is(err, io.ErrClosedPipe) {
+// SetReadDeadline implements net.Conn. It ignores a closed pipe, which the next Read reports.
+func (c *HostConn) SetReadDeadline(t time.Time) error {
+	if err := c.in.SetReadDeadline(t); !errors.Is(err, io.ErrClosedPipe) {
 		return err
 	}
 	return nil
 }
 
-// SetWriteDeadline heeds a time that has passed only, which ends a write: limits.write_stall finds sockets that nobody
-// reads, but a listener may take its time.
-func (l *HostConn) SetWriteDeadline(t time.Time) error {
+// SetWriteDeadline applies only a deadline in the past, which interrupts a write. It ignores future deadlines, because
+// limits.write_stall must not disconnect a slow handler of the host application.
+func (c *HostConn) SetWriteDeadline(t time.Time) error {
 	if t.After(time.Now()) {
 		return nil
 	}
-	return l.Conn.SetWriteDeadline(t)
+	return c.Conn.SetWriteDeadline(t)
 }
 
 // Close implements net.Conn.
-func (l *HostConn) Close() error { return errors.Join(l.in.Close(), l.Conn.Close()) }
+func (c *HostConn) Close() error { return errors.Join(c.in.Close(), c.Conn.Close()) }
 
-// CloseRead ends every write of the program, which then reads why.
-func (l *HostConn) CloseRead() { _ = l.in.Close() } // A pipe's close does not fail.
+// CloseRead closes the incoming pipe. The host application's writes then fail, and it can read the final ERROR frame.
+func (c *HostConn) CloseRead() { _ = c.in.Close() } // Closing a pipe never fails.
 
 // NewHostConn returns a connection that reads from in and writes to out.
 func NewHostConn(in, out net.Conn) *HostConn { return &HostConn{Conn: out, in: in} }

@@ -9,70 +9,77 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/pressure"
 )
 
-// progress is how much of a frame must come for its client to have gone on with it.
-const progress = 64 << 10
+// minProgressBytes is how many bytes of an incomplete frame must arrive to count as progress.
+const minProgressBytes = 64 << 10
 
-// Memory is the memory that only the client of a connection can free: that of a frame of which a part has come, and its open
-// transactions. The reader writes, whoever holds memory_limit reads.
+// Memory accounts for the memory of a connection that only the client can free: a partly received frame and open
+// transactions. The reader goroutine updates it, and the code that enforces memory_limit reads it.
 type Memory struct {
-	Budget *pressure.Budget // nil: it has no bound
+	Budget *pressure.Budget // nil if there is no limit
 
-	frame            atomic.Int64
-	txs              atomic.Int64
-	Progress         atomic.Uint64 // changes while the client goes on
-	WaitingForClient atomic.Bool   // the reader waits for the client
-	octets           int           // owned by the reader; since the last step
+	frameBytes         atomic.Int64
+	txBytes            atomic.Int64
+	Progress           atomic.Uint64 // increases whenever the client makes progress
+	WaitingForClient   atomic.Bool   // the reader is waiting for input, or is paused with open transactions
+	bytesSinceProgress int           // owned by the reader goroutine
 }
 
-func (u *Memory) incoming() int         { return int(u.frame.Load()) }
-func (u *Memory) TransactionBytes() int { return int(u.txs.Load()) }
-func (u *Memory) Total() int            { return u.incoming() + u.TransactionBytes() }
+func (m *Memory) incompleteFrameBytes() int { return int(m.frameBytes.Load()) }
 
-// came notes octets of the client, and whether a frame was whole since the last ones.
-func (u *Memory) came(octets int, whole bool) {
-	if u.octets += octets; whole || u.octets >= progress {
-		u.octets = 0
-		u.Progress.Add(1)
+// TransactionBytes returns the size of the open transactions.
+func (m *Memory) TransactionBytes() int { return int(m.txBytes.Load()) }
+
+// Total returns the bytes held by the incomplete frame and the open transactions.
+func (m *Memory) Total() int { return m.incompleteFrameBytes() + m.TransactionBytes() }
+
+// recordRead records a read of n bytes. frameComplete reports whether a frame was completed since the previous read.
+func (m *Memory) recordRead(n int, frameComplete bool) {
+	if m.bytesSinceProgress += n; frameComplete || m.bytesSinceProgress >= minProgressBytes {
+		m.bytesSinceProgress = 0
+		m.Progress.Add(1)
 	}
 }
 
-// take has the frame that comes take so many octets; a large one waits for its turn before it comes.
-func (u *Memory) take(octets int, over <-chan struct{}) error {
-	more := octets - u.incoming()
-	if more <= 0 {
-		u.Budget.Add(more)
-		u.frame.Store(int64(octets))
+// reserveFrame sets the memory reserved for the incomplete frame to size bytes. If the budget is exhausted, it waits
+// until there is room or cancel is closed.
+func (m *Memory) reserveFrame(size int, cancel <-chan struct{}) error {
+	delta := size - m.incompleteFrameBytes()
+	if delta <= 0 {
+		m.Budget.Add(delta)
+		m.frameBytes.Store(int64(size))
 		return nil
 	}
-	u.Progress.Add(1)
-	// What it holds in transactions keeps others waiting, so that it may not wait for long.
-	u.WaitingForClient.Store(u.TransactionBytes() > 0)
-	err := u.Budget.Take(more, over)
-	u.WaitingForClient.Store(false)
+	m.Progress.Add(1)
+	// Open transactions hold memory that other connections wait for. Mark this connection, so that it is closed if it
+	// waits too long.
+	m.WaitingForClient.Store(m.TransactionBytes() > 0)
+	err := m.Budget.Take(delta, cancel)
+	m.WaitingForClient.Store(false)
 	switch {
 	case errors.Is(err, pressure.ErrOver):
 		return os.ErrDeadlineExceeded
 	case err != nil:
 		return clienterr.ErrMemoryLimit
 	}
-	u.frame.Store(int64(octets))
+	m.frameBytes.Store(int64(size))
 	return nil
 }
 
-// AddTransactionBytes has transactions keep octets more, or less. false: there is no room for a transaction that is not a small one.
-func (u *Memory) AddTransactionBytes(octets int) bool {
-	u.txs.Add(int64(octets))
-	return !u.Budget.Add(octets) || u.TransactionBytes() < pressure.Large
+// AddTransactionBytes adds delta, which may be negative, to the size of the open transactions. It returns false if the
+// budget is exceeded and the transactions hold at least pressure.LargeSize bytes.
+func (m *Memory) AddTransactionBytes(delta int) bool {
+	m.txBytes.Add(int64(delta))
+	return !m.Budget.Add(delta) || m.TransactionBytes() < pressure.Large
 }
 
-// ReleaseFrame gives back what the frame took: it is whole, and not the client's any more.
-func (u *Memory) ReleaseFrame() {
-	u.Budget.Add(-int(u.frame.Swap(0)))
+// ReleaseFrame returns the frame's memory to the budget, once the frame is complete.
+func (m *Memory) ReleaseFrame() {
+	m.Budget.Add(-int(m.frameBytes.Swap(0)))
 }
 
-// ReleaseAll gives all of it back.
-func (u *Memory) ReleaseAll() {
-	u.Budget.Add(-u.Total())
-	u.frame.Store(0)
-	u.txs.Store(0)
+// ReleaseAll returns all of the connection's memory to the budget.
+func (m *Memory) ReleaseAll() {
+	m.Budget.Add(-m.Total())
+	m.frameBytes.Store(0)
+	m.txBytes.Store(0)
 }

@@ -1,3 +1,5 @@
+// Package socket wraps the network connection of a session. It applies the read and write deadlines, accounts for the
+// memory of incomplete frames, and provides the in-process connection of the host application.
 package socket
 
 import (
@@ -14,144 +16,149 @@ import (
 )
 
 const (
-	// smallBuffer is what a decoder always has.
-	smallBuffer = 4 << 10
-	// idleAfter is how long a client sends nothing until the decoder gives back what it took for more.
-	idleAfter = time.Second
+	// baseBufferSize is the buffer size that a decoder always has. It does not count against the memory budget.
+	baseBufferSize = 4 << 10
+	// bufferShrinkDelay is the time without input after which the decoder frees its spare buffer capacity.
+	bufferShrinkDelay = time.Second
 )
 
-// Reader reads from the socket under the deadline that the session's state asks for.
+// Reader reads from a client's socket and enforces the connect timeout and the heart-beat timeout. Only Interrupt,
+// IsInterrupted and MarkDone may be called from other goroutines than the connection's reader.
 type Reader struct {
-	conn       net.Conn
-	octets     *atomic.Uint64
-	unfinished *Memory
-	Done       chan struct{} // closed when nothing more will be read
+	conn    net.Conn
+	bytesIn *atomic.Uint64
+	memory  *Memory
+	Done    chan struct{} // closed when the connection stops reading
 
 	// Owned by the reader goroutine.
-	Deadline      time.Time     // an absolute deadline, until CONNECT
-	IdleTimeout   time.Duration // the longest silence, 0: none
-	BufferSize    int           // octets that the decoder has for what is read
-	since         time.Time     // when the wait for the client began; zero: it does not wait
-	FrameComplete bool          // a frame was whole since the last read
-	extra         listen.Overtime
+	Deadline      time.Time     // the deadline for CONNECT; zero afterwards
+	IdleTimeout   time.Duration // the maximum time without input; 0 means no limit
+	BufferSize    int           // the size of the decoder's buffer in bytes
+	waitingSince  time.Time     // when the current wait for input began; zero if there is none
+	FrameComplete bool          // a frame was completed since the last read
+	grace         listen.Overtime
 
-	mu      sync.Mutex
-	stopped bool // guarded by mu
-	ended   bool // guarded by mu; over is closed
+	mu          sync.Mutex
+	interrupted bool // guarded by mu
+	doneClosed  bool // guarded by mu
 }
 
 var _ frame.Memory = (*Reader)(nil)
 
-// Take implements frame.Memory. What a frame does not need, the decoder gives back when the client is idle.
-func (r *Reader) Take(size, frame int) error {
+// Reserve implements frame.MemoryLimiter. It charges the decoder's buffer of size bytes, of which the current frame
+// needs frameSize, to the memory budget. The decoder frees spare capacity after 1 s without input.
+func (r *Reader) Take(size, frameSize int) error {
 	r.BufferSize = size
 	switch {
-	case frame == 0:
-		frame = min(size, smallBuffer+r.unfinished.incoming())
+	case frameSize == 0:
+		frameSize = min(size, baseBufferSize+r.memory.incompleteFrameBytes())
 	case size <= pressure.Large:
-		frame = size
+		frameSize = size
 	}
-	return r.unfinished.take(frame-smallBuffer, r.Done)
+	return r.memory.reserveFrame(frameSize-baseBufferSize, r.Done)
 }
 
 // Read implements io.Reader.
 func (r *Reader) Read(p []byte) (int, error) {
-	n, err := r.await(p)
+	n, err := r.readWithDeadline(p)
 	if errors.Is(err, frame.ErrIdle) {
 		return 0, err
 	}
-	r.since = time.Time{}
+	r.waitingSince = time.Time{}
 	if r.Deadline.IsZero() {
-		r.extra = listen.Overtime{}
+		r.grace = listen.Overtime{}
 	}
-	r.octets.Add(uint64(n))
-	r.unfinished.came(n, r.FrameComplete)
+	r.bytesIn.Add(uint64(n))
+	r.memory.recordRead(n, r.FrameComplete)
 	r.FrameComplete = false
 	return n, err
 }
 
-// await reads once the client has sent something, or its time is over.
-func (r *Reader) await(p []byte) (int, error) {
+// readWithDeadline reads until input arrives or the deadline passes. It returns frame.ErrIdle when the decoder should
+// shrink its buffer.
+func (r *Reader) readWithDeadline(p []byte) (int, error) {
 	for {
-		deadline, brief, err := r.arm()
+		deadline, forShrink, err := r.setDeadline()
 		if err != nil {
 			return 0, err
 		}
-		r.unfinished.WaitingForClient.Store(true)
+		r.memory.WaitingForClient.Store(true)
 		n, err := r.conn.Read(p)
-		r.unfinished.WaitingForClient.Store(false)
+		r.memory.WaitingForClient.Store(false)
 		switch {
 		case n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) || r.IsInterrupted():
 			return n, err
-		case brief:
+		case forShrink:
 			return 0, frame.ErrIdle
-		case !r.extend(deadline):
+		case !r.extendDeadline(deadline):
 			return 0, err
 		}
 	}
 }
 
-// extend waits once more for a client whose deadline has passed. false: it has had its time.
-func (r *Reader) extend(deadline time.Time) bool {
-	extra := r.extra.After(deadline)
-	until := time.Now().Add(extra)
+// extendDeadline adds a grace period to a deadline that has passed. It returns false if no grace is left.
+func (r *Reader) extendDeadline(deadline time.Time) bool {
+	extension := r.grace.After(deadline)
+	until := time.Now().Add(extension)
 	if r.Deadline.IsZero() {
-		r.since = until.Add(-r.IdleTimeout)
+		r.waitingSince = until.Add(-r.IdleTimeout)
 	} else {
 		r.Deadline = until
 	}
-	return extra > 0
+	return extension > 0
 }
 
-// arm sets the deadline of a read. brief: it is only that after which the decoder gives back memory.
-func (r *Reader) arm() (deadline time.Time, brief bool, err error) {
+// setDeadline sets the deadline for the next read. If forShrink is true, that deadline only signals that the decoder
+// should shrink its buffer, and is not a timeout.
+func (r *Reader) setDeadline() (deadline time.Time, forShrink bool, err error) {
 	now := time.Now()
-	first := r.since.IsZero()
-	if first {
-		r.since = now
+	isNewWait := r.waitingSince.IsZero()
+	if isNewWait {
+		r.waitingSince = now
 	}
 	deadline = r.Deadline
 	if deadline.IsZero() && r.IdleTimeout > 0 {
-		deadline = r.since.Add(r.IdleTimeout)
+		deadline = r.waitingSince.Add(r.IdleTimeout)
 	}
-	if idle := now.Add(idleAfter); first && r.BufferSize > smallBuffer && (deadline.IsZero() || idle.Before(deadline)) {
-		brief, deadline = true, idle
+	if shrinkAt := now.Add(bufferShrinkDelay); isNewWait && r.BufferSize > baseBufferSize && (deadline.IsZero() || shrinkAt.Before(deadline)) {
+		forShrink, deadline = true, shrinkAt
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.stopped {
+	if r.interrupted {
 		return deadline, false, os.ErrDeadlineExceeded
 	}
-	return deadline, brief, r.conn.SetReadDeadline(deadline)
+	return deadline, forShrink, r.conn.SetReadDeadline(deadline)
 }
 
-// Interrupt ends the read that is under way and all further ones.
+// Interrupt makes the current read and all later reads fail.
 func (r *Reader) Interrupt() {
 	r.MarkDone()
 	r.mu.Lock()
-	r.stopped = true
+	r.interrupted = true
 	_ = r.conn.SetReadDeadline(time.Unix(1, 0)) // Fails only on a closed socket.
 	r.mu.Unlock()
 }
 
-// MarkDone lets a read that waits for memory go on.
+// MarkDone closes Done, which cancels any wait for memory. It may be called more than once.
 func (r *Reader) MarkDone() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.ended {
-		r.ended = true
+	if !r.doneClosed {
+		r.doneClosed = true
 		close(r.Done)
 	}
 }
 
+// IsInterrupted reports whether Interrupt has been called.
 func (r *Reader) IsInterrupted() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.stopped
+	return r.interrupted
 }
 
 // NewReader returns a reader for nc that adds the bytes it reads to bytesIn and charges large frames to memory. Reads
 // fail after deadline until the caller clears Deadline.
 func NewReader(nc net.Conn, bytesIn *atomic.Uint64, memory *Memory, deadline time.Time) Reader {
-	return Reader{conn: nc, octets: bytesIn, unfinished: memory, Deadline: deadline, Done: make(chan struct{})}
+	return Reader{conn: nc, bytesIn: bytesIn, memory: memory, Deadline: deadline, Done: make(chan struct{})}
 }

@@ -9,44 +9,45 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
-// StallGuard arms the deadline of writes until it is stopped.
+// StallGuard sets the write deadlines that detect a client that has stopped reading. It is safe for concurrent use.
 type StallGuard struct {
-	below bool // what the connection runs on does it: see listen.Stall
+	delegated bool // the transport enforces the timeout itself; see listen.WithStallTimeout
 
 	mu      sync.Mutex
-	stall   time.Duration // guarded by mu; 0: none
+	timeout time.Duration // guarded by mu; 0 means no limit
 	stopped bool          // guarded by mu
 }
 
-// Arm sets the deadline of the next write, after another time than usual if one is given.
-func (g *StallGuard) Arm(nc net.Conn, after time.Duration) (deadline time.Time, err error) {
+// Arm sets and returns the deadline for the next write. A non-zero override replaces the usual timeout. Arm returns
+// net.ErrClosed after Stop.
+func (g *StallGuard) Arm(nc net.Conn, override time.Duration) (deadline time.Time, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.stopped {
 		return deadline, net.ErrClosed
 	}
-	if g.stall == 0 || g.below {
+	if g.timeout == 0 || g.delegated {
 		return deadline, nil
 	}
-	deadline = time.Now().Add(cmp.Or(after, g.stall))
+	deadline = time.Now().Add(cmp.Or(override, g.timeout))
 	return deadline, nc.SetWriteDeadline(deadline)
 }
 
-// Shorten leaves the peer less time from now on, also for the write that is under way.
-func (g *StallGuard) Shorten(nc net.Conn, stall time.Duration) {
-	if g.below {
-		listen.Hasten(nc, stall)
+// Shorten lowers the timeout, also for a write that is in progress.
+func (g *StallGuard) Shorten(nc net.Conn, timeout time.Duration) {
+	if g.delegated {
+		listen.Hasten(nc, timeout)
 		return
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.stopped && (g.stall == 0 || g.stall > stall) {
-		g.stall = stall
-		_ = nc.SetWriteDeadline(time.Now().Add(stall)) // Fails only on a closed socket.
+	if !g.stopped && (g.timeout == 0 || g.timeout > timeout) {
+		g.timeout = timeout
+		_ = nc.SetWriteDeadline(time.Now().Add(timeout)) // Fails only on a closed socket.
 	}
 }
 
-// Stop ends the write that is under way and all further ones.
+// Stop makes the current write and all later writes fail.
 func (g *StallGuard) Stop(nc net.Conn) {
 	g.mu.Lock()
 	g.stopped = true
@@ -56,5 +57,5 @@ func (g *StallGuard) Stop(nc net.Conn) {
 
 // NewStallGuard returns a guard for nc that fails a write after timeout without progress. A timeout of 0 means no limit.
 func NewStallGuard(nc net.Conn, timeout time.Duration) StallGuard {
-	return StallGuard{below: listen.Stalls(nc), stall: timeout}
+	return StallGuard{delegated: listen.Stalls(nc), timeout: timeout}
 }

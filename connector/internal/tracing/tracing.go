@@ -1,3 +1,4 @@
+// Package tracing records OpenTelemetry spans for SEND and MESSAGE frames that carry a sampled W3C traceparent header.
 package tracing
 
 import (
@@ -16,11 +17,12 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
-// traceHeaders are the headers of a message that its spans are made of.
+// traceHeaders holds the values of the message headers that a span needs.
 type traceHeaders struct{ parent, state, destination []byte }
 
-// note looks at one header. The first of a name counts; libraries write those of W3C Trace Context in any case.
-func (h *traceHeaders) note(name, value []byte) {
+// collect stores the value of a header if the span needs it. The first header of each name wins. The names of W3C Trace
+// Context match in any case, because client libraries differ.
+func (h *traceHeaders) collect(name, value []byte) {
 	switch {
 	case h.destination == nil && string(name) == "destination":
 		h.destination = value
@@ -31,7 +33,8 @@ func (h *traceHeaders) note(name, value []byte) {
 	}
 }
 
-// startSpan returns nil for a message that is not sampled. Attributes are those of the semantic conventions for messaging.
+// startSpan starts a span with the attributes of the OpenTelemetry conventions for messaging. It returns nil if the
+// message is not sampled.
 func startSpan(tracer trace.Tracer, connectionID, operation string, kind trace.SpanKind, h traceHeaders) trace.Span {
 	if h.parent == nil {
 		return nil
@@ -44,24 +47,25 @@ func startSpan(tracer trace.Tracer, connectionID, operation string, kind trace.S
 	_, span := tracer.Start(ctx, "stomp "+operation, trace.WithSpanKind(kind), trace.WithAttributes(
 		attribute.String("messaging.system", "stomp"),
 		attribute.String("messaging.operation.name", operation),
-		attribute.String("messaging.destination.name", clienterr.Printable(string(h.destination))), // What is no UTF-8 would spoil a whole export.
+		// Invalid UTF-8 in one attribute would make the whole export fail.
+		attribute.String("messaging.destination.name", clienterr.Printable(string(h.destination))),
 		attribute.String("messaging.client.id", connectionID),
 	))
 	return span
 }
 
-// EndSpan says no more of a fault than the client is told.
+// EndSpan ends span. If err is a failure, the span records only the error text that the client receives.
 func EndSpan(span trace.Span, err error) {
 	if err != nil && !errors.Is(err, stream.ErrDuplicate) {
-		told := clienterr.From(err)
-		span.SetAttributes(attribute.String("error.type", clienterr.Reason(told)))
-		span.SetStatus(codes.Error, clienterr.Printable(told.Text))
+		clientErr := clienterr.From(err)
+		span.SetAttributes(attribute.String("error.type", clienterr.Reason(clientErr)))
+		span.SetStatus(codes.Error, clienterr.Printable(clientErr.Text))
 	}
 	span.End()
 }
 
-// unescaped undoes those escapes of STOMP 1.1 and 1.2 that a destination or a tracestate can have.
-var unescaped = strings.NewReplacer(`\c`, ":", `\\`, `\`)
+// unescaper decodes the STOMP 1.1 and 1.2 escapes that can occur in a destination or a tracestate.
+var unescaper = strings.NewReplacer(`\c`, ":", `\\`, `\`)
 
 // RecordDelivery records a span for a MESSAGE frame, given its encoded headers and body, if the message is sampled.
 func RecordDelivery(tracer trace.Tracer, connectionID string, version frame.Version, tail []byte) {
@@ -71,10 +75,10 @@ func RecordDelivery(tracer trace.Tracer, connectionID string, version frame.Vers
 		if !ok {
 			break // The body follows.
 		}
-		h.note(name, value)
+		h.collect(name, value)
 	}
 	if h.parent != nil && version != frame.V10 {
-		h.state, h.destination = []byte(unescaped.Replace(string(h.state))), []byte(unescaped.Replace(string(h.destination)))
+		h.state, h.destination = []byte(unescaper.Replace(string(h.state))), []byte(unescaper.Replace(string(h.destination)))
 	}
 	if span := startSpan(tracer, connectionID, "deliver", trace.SpanKindProducer, h); span != nil {
 		span.End()
@@ -84,8 +88,8 @@ func RecordDelivery(tracer trace.Tracer, connectionID string, version frame.Vers
 // StartSend starts the span of a SEND frame. It returns nil if the message is not sampled.
 func StartSend(tracer trace.Tracer, connectionID string, f *frame.Frame) trace.Span {
 	var h traceHeaders
-	for _, each := range f.Headers {
-		h.note(each.Name, each.Value)
+	for _, header := range f.Headers {
+		h.collect(header.Name, header.Value)
 	}
 	return startSpan(tracer, connectionID, "send", trace.SpanKindConsumer, h)
 }

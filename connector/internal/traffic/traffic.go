@@ -1,3 +1,4 @@
+// Package traffic counts the frames and bytes of each connection, and sums them up by transport for the metrics.
 package traffic
 
 import (
@@ -13,34 +14,37 @@ import (
 )
 
 const (
-	commands    = int(frame.Error) + 1
+	numCommands = int(frame.Error) + 1
+	// NumPatterns is the length of an array that is indexed by router.Pattern.
 	NumPatterns = int(router.User) + 1
-	// sentKinds is how many commands a server sends: CONNECTED to ERROR.
-	sentKinds = commands - int(frame.Connected)
+	// numServerCommands is the number of commands that a server sends, from CONNECTED to ERROR.
+	numServerCommands = numCommands - int(frame.Connected)
 )
 
-// SentFrames counts frames of the server, by command from CONNECTED on.
-type SentFrames [sentKinds]uint32
+// SentFrames counts server frames by command. Index 0 is CONNECTED.
+type SentFrames [numServerCommands]uint32
 
+// Count adds n frames with command c.
 func (s *SentFrames) Count(c frame.Command, n uint32) { s[c-frame.Connected] += n }
 
-func (s *SentFrames) Add(more SentFrames) {
-	for i, n := range more {
+// Add adds the counts of other to s.
+func (s *SentFrames) Add(other SentFrames) {
+	for i, n := range other {
 		s[i] += n
 	}
 }
 
-// Counters is what one connection has carried. Each part is written by one goroutine, or with conn.mu held, and read by
-// whoever asks: the memory is the connection's own, so counting costs no contention.
+// Counters counts the traffic of one connection. Any goroutine may read it. Each counter has one writer at a time and
+// is not shared between connections, so counting causes no contention.
 type Counters struct {
-	Received  [frame.Connected]atomic.Uint64 // by command
-	Sent      [sentKinds]atomic.Uint64       // by command from CONNECTED on
-	Delivered [NumPatterns]atomic.Uint64     // by pattern
+	Received  [frame.Connected]atomic.Uint64   // by command
+	Sent      [numServerCommands]atomic.Uint64 // by command; index 0 is CONNECTED
+	Delivered [NumPatterns]atomic.Uint64       // by pattern
 	BytesIn   atomic.Uint64
 	BytesOut  atomic.Uint64
 }
 
-// CountReceived counts a frame of the client. A command that is none of a client's counts as unknown.
+// CountReceived counts a frame from the client. A server command counts as unknown.
 func (t *Counters) CountReceived(c frame.Command) {
 	if int(c) >= len(t.Received) {
 		c = frame.Unknown
@@ -48,9 +52,9 @@ func (t *Counters) CountReceived(c frame.Command) {
 	t.Received[c].Add(1)
 }
 
-// CountWritten counts what is in the socket.
-func (t *Counters) CountWritten(octets int, frames SentFrames) {
-	t.BytesOut.Add(uint64(octets))
+// CountWritten counts the bytes and frames that have been written to the socket.
+func (t *Counters) CountWritten(size int, frames SentFrames) {
+	t.BytesOut.Add(uint64(size))
 	for i, n := range frames {
 		if n > 0 {
 			t.Sent[i].Add(uint64(n))
@@ -58,30 +62,31 @@ func (t *Counters) CountWritten(octets int, frames SentFrames) {
 	}
 }
 
-// Sums is the traffic of several connections. It is not safe for concurrent use.
+// Sums is the total traffic of several connections. It is not safe for concurrent use.
 type Sums struct {
-	received  [commands]uint64
-	sent      [commands]uint64
+	received  [numCommands]uint64
+	sent      [numCommands]uint64
 	delivered [NumPatterns]uint64
-	octetsIn  [NumTransports]uint64
-	octetsOut [NumTransports]uint64
+	bytesIn   [NumTransports]uint64
+	bytesOut  [NumTransports]uint64
 }
 
-func (s *Sums) Add(t *Counters, via Transport) {
-	for i := range t.Received {
-		s.received[i] += t.Received[i].Load()
+// Add adds the counters of one connection.
+func (s *Sums) Add(counters *Counters, transport Transport) {
+	for i := range counters.Received {
+		s.received[i] += counters.Received[i].Load()
 	}
-	for i := range t.Sent {
-		s.sent[int(frame.Connected)+i] += t.Sent[i].Load()
+	for i := range counters.Sent {
+		s.sent[int(frame.Connected)+i] += counters.Sent[i].Load()
 	}
-	for i := range t.Delivered {
-		s.delivered[i] += t.Delivered[i].Load()
+	for i := range counters.Delivered {
+		s.delivered[i] += counters.Delivered[i].Load()
 	}
-	s.octetsIn[via] += t.BytesIn.Load()
-	s.octetsOut[via] += t.BytesOut.Load()
+	s.bytesIn[transport] += counters.BytesIn.Load()
+	s.bytesOut[transport] += counters.BytesOut.Load()
 }
 
-// Total is the sum over an array of counters.
+// Total returns the sum of counters.
 func Total(counters []atomic.Uint64) (n uint64) {
 	for i := range counters {
 		n += counters[i].Load()
@@ -89,24 +94,27 @@ func Total(counters []atomic.Uint64) (n uint64) {
 	return n
 }
 
-// Transport is what carries a connection.
+// Transport identifies how a client is connected.
 type Transport uint8
 
+// The transports, followed by their number.
 const (
 	TCP Transport = iota
 	TLS
 	WS
 	WSS
 	SockJS
-	Local // Server.Subscribe and Server.Publish.
+	Local // an in-process connection of the host application
 	NumTransports
 )
 
 var transportNames = [NumTransports]string{"tcp", "tls", "ws", "wss", "sockjs", "local"}
 
+// String returns the name used in logs and metrics.
 func (t Transport) String() string { return transportNames[t] }
 
-// TransportOf tells what carries a connection. A WebSocket says it by itself, because package listen hides its type.
+// TransportOf returns the transport of nc. It recognizes a WebSocket by its Secure method, because package listen does
+// not export the type.
 func TransportOf(nc net.Conn) Transport {
 	if listen.IsSockJS(nc) {
 		return SockJS
@@ -125,10 +133,10 @@ func TransportOf(nc net.Conn) Transport {
 	return TCP
 }
 
-// CopyTo gives the sums their names.
+// CopyTo stores the sums in m, keyed by the names of the commands, patterns and transports.
 func (s *Sums) CopyTo(m *metrics.Sample) {
 	m.Received, m.Sent = make(map[string]uint64), make(map[string]uint64)
-	for c := range frame.Command(commands) {
+	for c := range frame.Command(numCommands) {
 		if c < frame.Connected {
 			m.Received[c.String()] = s.received[c]
 		} else {
@@ -140,7 +148,7 @@ func (s *Sums) CopyTo(m *metrics.Sample) {
 		m.Deliveries[router.Pattern(p).String()] = s.delivered[p]
 	}
 	m.OctetsReceived, m.OctetsSent = make(map[string]uint64), make(map[string]uint64)
-	for via := range NumTransports {
-		m.OctetsReceived[via.String()], m.OctetsSent[via.String()] = s.octetsIn[via], s.octetsOut[via]
+	for transport := range NumTransports {
+		m.OctetsReceived[transport.String()], m.OctetsSent[transport.String()] = s.bytesIn[transport], s.bytesOut[transport]
 	}
 }

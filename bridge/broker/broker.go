@@ -110,7 +110,7 @@ func (b *Broker) Links() map[string]*Conn {
 const writeBufferSize = 256 << 10
 
 func (b *Broker) connectEmbedded() error {
-	b.Data.requests.reuseSubjects = b.cfg.Embedded.ConfigFile == "" // A config file may add leaf nodes and other accounts.
+	b.Data.requests.reuseSubjects = b.cfg.Embedded.ConfigFile == "" // A config file may add leaf nodes or accounts.
 	for r, c := range b.conns() {
 		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(readAheadProvider{b.srv}), nats.WriteBufferSize(writeBufferSize))
 		if b.login != nil {

@@ -114,7 +114,7 @@ func (e *externalNATS) options() ([]nats.Option, error) {
 		nats.Timeout(dialTimeout),
 		nats.PingInterval(pingInterval),
 		nats.MaxPingsOutstanding(maxPingsOutstanding),
-		nats.FlusherTimeout(maxPingsOutstanding * pingInterval), // A publish holds the connection's lock while it writes.
+		nats.FlusherTimeout(maxPingsOutstanding * pingInterval), // A blocked write holds the connection's lock.
 	}
 	if c.Creds != "" || c.NKey != "" || c.User != "" || c.Token != "" {
 		opts = append(opts, clearCredentials)

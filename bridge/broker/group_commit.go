@@ -104,7 +104,7 @@ func pubAckStream(data []byte) []byte {
 }
 
 // Sync returns when all data that the embedded server has written is on disk. An error means that it may not be. Sync
-// does nothing if the server, embedded or external, is responsible for syncing.
+// is a no-op if the server, embedded or external, is responsible for syncing.
 func (b *Broker) Sync() error {
 	if b.syncer == nil {
 		return nil

@@ -43,7 +43,7 @@ func (b *Broker) dropIncompleteBatch(ctx context.Context, s jetstream.Stream) er
 	if err != nil {
 		return err
 	}
-	count, _ := strconv.ParseUint(last.Header.Get(BatchSequenceHeader), 10, 64) // 0 if the message is not part of a batch
+	count, _ := strconv.ParseUint(last.Header.Get(BatchSequenceHeader), 10, 64) // 0 if not part of a batch
 	id := last.Header.Get(BatchIDHeader)
 	if id == "" || count == 0 || count > last.Sequence || last.Header.Get(BatchCommitHeader) != "" {
 		return nil

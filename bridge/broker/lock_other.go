@@ -2,7 +2,7 @@
 
 package broker
 
-// dirLock does nothing on platforms without flock.
+// dirLock is a no-op on platforms without flock.
 type dirLock struct{}
 
 func lockDir(string) (*dirLock, error) { return &dirLock{}, nil }

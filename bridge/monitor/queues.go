@@ -217,7 +217,7 @@ func (m *Monitor) countQueueMessages(ctx context.Context, q *Queue) error {
 		State jetstream.StreamState `json:"state"`
 	}
 	err := m.cfg.Broker.Call(ctx, "STREAM.INFO."+q.Stream, map[string]any{"subjects_filter": q.subject}, &info)
-	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) { // A stream that was deleted meanwhile counts as empty.
+	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) { // A deleted stream counts as empty.
 		return fmt.Errorf("counting the messages of stream %s: %w", q.Stream, err)
 	}
 	if q.Messages = info.State.Subjects[q.subject]; q.Messages == 0 {

@@ -90,7 +90,7 @@ func TestForgedSeals(t *testing.T) {
 		if _, err := g.ToAddress(string(changed), nil, nil); !errors.Is(err, rpc.ErrAddress) {
 			t.Errorf("character %d changed: got %v, want %v", i, err, rpc.ErrAddress)
 		}
-		otherNode.sendToAddress(string(changed), "") // The other node cannot detect the forgery, so it forwards the message.
+		otherNode.sendToAddress(string(changed), "") // This node cannot detect the forgery, and forwards it.
 		forwarded++
 	}
 	poll.Equal(t, "undeliverable", func() (got, want any) { return g.Undeliverable(), forwarded })

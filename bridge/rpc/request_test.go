@@ -181,14 +181,14 @@ func TestCancelledRequestsAreSilent(t *testing.T) {
 	t.Parallel()
 	g := newTestNode(t)
 	g.respond("stomp.query.echo", func(m *nats.Msg) { _ = m.Respond(m.Data) }) // A lost reply fails the check below.
-	var answered atomic.Int64
+	var completed atomic.Int64
 	const requests = 2000
 	for i := range requests {
 		id := fmt.Sprint(i)
 		p, err := g.Request(rpc.Request{
 			Route: g.route("/query/echo", router.Send), Timeout: time.Minute, Correlation: &id,
 			View: message.View{Version: frame.V12, Destination: "/reply/a"},
-			Done: func(rpc.Answer) { answered.Add(1) },
+			Done: func(rpc.Answer) { completed.Add(1) },
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -198,9 +198,9 @@ func TestCancelledRequestsAreSilent(t *testing.T) {
 		}
 	}
 	poll.Equal(t, "open requests", func() (got, want any) { return g.OpenRequests(), 0 })
-	poll.Equal(t, "replies", func() (got, want any) { return uint64(answered.Load()) + g.LateReplies(), uint64(requests) })
-	if n := answered.Load(); n < requests/2 {
-		t.Errorf("answered: got %d, want at least the %d that were not cancelled", n, requests/2)
+	poll.Equal(t, "replies", func() (got, want any) { return uint64(completed.Load()) + g.LateReplies(), uint64(requests) })
+	if n := completed.Load(); n < requests/2 {
+		t.Errorf("completed: got %d, want at least the %d that were not cancelled", n, requests/2)
 	}
 }
 

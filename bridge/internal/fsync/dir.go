@@ -122,7 +122,7 @@ func (d *trackedDir) syncFile(name string) error {
 	return err
 }
 
-// SyncDir syncs the entries of a directory. It does nothing on Windows, which needs no such call.
+// SyncDir syncs the entries of a directory. It is a no-op on Windows, which does not need it.
 func SyncDir(path string) error {
 	if !Supported {
 		return nil

@@ -14,7 +14,7 @@ func syncData(path string) error {
 	})
 }
 
-// aio does nothing on this platform. See aio_linux.go.
+// aio is a no-op on this platform. See aio_linux.go.
 type aio struct{}
 
 func (*aio) submit([]string) {}
@@ -26,11 +26,11 @@ func (*aio) close() {}
 // InMemory reports whether a directory is on a RAM file system. On this platform it always returns false.
 func InMemory(string) (bool, error) { return false, nil }
 
-// DropPageCache does nothing on this platform. Only Linux is known to keep serving unwritten pages from its cache
+// DropPageCache is a no-op on this platform. Only Linux is known to keep serving unwritten pages from its cache
 // after a failed fsync.
 func DropPageCache(string) error { return nil }
 
-// rewriteGuard does nothing on this platform. See rewrite_linux.go.
+// rewriteGuard is a no-op on this platform. See rewrite_linux.go.
 type rewriteGuard struct{}
 
 func newRewriteGuard() *rewriteGuard { return nil }

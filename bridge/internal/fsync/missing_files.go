@@ -15,7 +15,7 @@ const (
 )
 
 // ErrFilesNotFound is returned for a file stream whose directory or message blocks are not where this package expects
-// them. Nothing was synced. Either the server uses another file layout, or the files were moved or removed.
+// them. No data was synced. Either the server uses another file layout, or the files were moved or removed.
 var ErrFilesNotFound = errors.New("the files of the stream were not found, so they cannot be synced")
 
 // StreamKind is the result of a [LookupFunc].

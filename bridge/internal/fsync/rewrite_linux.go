@@ -102,7 +102,7 @@ func (r *rewriteGuard) close() {
 	r.wg.Wait()
 }
 
-// setSyncAttribute sets or clears the sync attribute. It does nothing if the file does not exist, or if the attribute
+// setSyncAttribute sets or clears the sync attribute. It is a no-op if the file does not exist, or if the attribute
 // is not supported or not permitted.
 func setSyncAttribute(path string, enable bool) error {
 	err := withFile(path, func(f *os.File) error {

@@ -44,7 +44,7 @@ const Supported = runtime.GOOS != "windows"
 
 var (
 	// ErrFailed means that a sync has failed. The kernel reports that only once and may discard the data, so later
-	// successful syncs prove nothing. Only a restart, after DropPageCache, shows which data is on disk.
+	// successful syncs are no proof. Only a restart, after DropPageCache, shows which data is on disk.
 	ErrFailed = errors.New("the disk did not take what was written")
 	// ErrStopped is returned after the Syncer has been stopped.
 	ErrStopped = errors.New("stopped")

@@ -271,7 +271,7 @@ func (b *InMemory) ConfirmNack(ds []stream.Delivery, delay func(stream.Delivery)
 	done(nil)
 }
 
-func (b *InMemory) GiveBack(ds []stream.Delivery) error {
+func (b *InMemory) Requeue(ds []stream.Delivery) error {
 	for _, d := range ds {
 		_ = b.Nack(d, 0) // Never fails.
 	}
@@ -363,5 +363,5 @@ func (p *memoryPull) Stop(held func() []stream.Delivery) {
 	p.q.mu.Lock()
 	p.q.pulls = slices.DeleteFunc(p.q.pulls, func(other *memoryPull) bool { return other == p })
 	p.q.mu.Unlock()
-	_ = p.q.b.GiveBack(held()) // Never fails.
+	_ = p.q.b.Requeue(held()) // Never fails.
 }

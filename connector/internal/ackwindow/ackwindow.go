@@ -2,6 +2,9 @@
 // reach JetStream.
 package ackwindow
 
+// Size is the number of messages that a Window tracks.
+const Size = 1_024
+
 // Window records which of the last Size messages of a subscription are unacked. Live topic subscriptions and ephemeral
 // subscriptions to stored topics use it in the client ack modes, to detect a repeated ack and to enforce prefetch.
 // Messages are numbered from 1. The zero value is an empty window. A Window is not safe for concurrent use.
@@ -9,9 +12,6 @@ type Window struct {
 	bits    []uint64
 	Unacked int // the number of unacked messages in the window
 }
-
-// Size is the number of messages that a Window tracks.
-const Size = 1_024
 
 // locate returns the word and the bit that represent message n.
 func (w *Window) locate(n uint64) (word *uint64, bit uint64) {

@@ -5,6 +5,7 @@ import (
 )
 
 func TestWindowAcceptsEachAckOnce(t *testing.T) {
+	t.Parallel()
 	var w Window
 	last := uint64(3_000)
 	for n := uint64(1); n <= last; n++ {

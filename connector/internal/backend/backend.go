@@ -1,3 +1,5 @@
+// Package backend declares the operations that a session needs from NATS, and implements them with package bridge.
+// Tests replace the implementation with one that works in memory.
 package backend
 
 import (
@@ -14,89 +16,123 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// Backend is what a session needs of the world behind the server. It has no part in the life of the server: that is
-// Server's own business with bridge and broker. The methods are those of bridge.Bridge, whose comments hold.
+// Backend is a session's access to messaging and storage. Starting and stopping NATS is not part of it. Most methods
+// forward to the method of the same name in package bridge or its subpackages, which documents the details.
 type Backend interface {
-	// Ready returns nil when NATS can be used, else why not.
+	// Ready returns nil if NATS is available, and otherwise the reason why it is not.
 	Ready() error
-	// Durability is what the RECEIPT of a stored message is worth, for CONNECTED.
+	// Durability returns the durability header of CONNECTED, which says what the RECEIPT of a stored message
+	// guarantees.
 	Durability() string
 
-	// SENDs that are stored. Stores says which are.
+	// IsStored reports whether messages sent to route are stored in JetStream.
 	Stores(route router.Route) bool
+	// CheckSize returns an error if the message is too large for NATS.
 	CheckSize(s bridge.Send) error
+	// SendQueue stores one message in a queue or a stored topic, and calls done with the result.
 	SendQueue(s bridge.Send, done func(error))
+	// SendBatch atomically stores messages that belong to one stream, and calls done with the result.
 	SendBatch(sends []bridge.Send, done func(error))
-	// NewSender is for all others of one connection.
+	// NewSender returns the Sender for the unstored messages of one connection.
 	NewSender() Sender
 
-	SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver, live func(error)) TopicSubscription
-	SubscribeQueue(route router.Route, view message.View, room int, hold stream.Hold, o bridge.QueueOptions, r stream.Receiver) (Pull, error)
-	SubscribeDurable(route router.Route, above string, id bridge.DurableID, start *stream.Start, view message.View, room int, hold stream.Hold, r stream.Receiver) (Pull, error)
-	SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End, view message.View, r stream.OrderedReceiver) (Pull, error)
+	// SubscribeTopic subscribes to live messages, and calls onReady when NATS has confirmed or refused that.
+	SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver,
+		onReady func(error)) TopicSubscription
+	// SubscribeQueue starts consuming from a queue.
+	SubscribeQueue(route router.Route, view message.View, prefetch int, policy stream.Hold,
+		options bridge.QueueOptions, r stream.Receiver) (Pull, error)
+	// SubscribeDurable starts consuming from a durable subscription. parent is an additional subject to read, or empty.
+	SubscribeDurable(route router.Route, parent string, id bridge.DurableID, start *stream.Start, view message.View,
+		prefetch int, policy stream.Hold, r stream.Receiver) (Pull, error)
+	// SubscribeOrdered starts an ephemeral replay of a stored topic.
+	SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End, view message.View,
+		r stream.OrderedReceiver) (Pull, error)
+	// BrowseQueue delivers the messages of a queue without consuming them.
 	BrowseQueue(route router.Route, first uint64, limit int, view message.View, r browse.Receiver) (Pull, error)
 
+	// CheckDurable returns nil if the durable subscription exists and its destination is route.
 	CheckDurable(route router.Route, id bridge.DurableID) error
+	// DeleteDurable deletes a durable subscription.
 	DeleteDurable(route router.Route, id bridge.DurableID) error
+	// DurableRoute returns the destination of a durable subscription.
 	DurableRoute(id bridge.DurableID) (router.Route, error)
 
-	// What becomes of deliveries.
+	// Ack acknowledges a delivery without waiting for JetStream.
 	Ack(d stream.Delivery) error
+	// Nack asks for a redelivery after delay, without waiting for JetStream.
 	Nack(d stream.Delivery, delay time.Duration) error
-	ConfirmAck(ds []stream.Delivery, done func(error))
-	ConfirmNack(ds []stream.Delivery, delay func(stream.Delivery) time.Duration, done func(error))
-	GiveBack(ds []stream.Delivery) error
+	// ConfirmAck acknowledges deliveries and calls done when JetStream has confirmed that.
+	ConfirmAck(deliveries []stream.Delivery, done func(error))
+	// ConfirmNack is like ConfirmAck, but asks for redeliveries.
+	ConfirmNack(deliveries []stream.Delivery, delay func(stream.Delivery) time.Duration, done func(error))
+	// Requeue returns unprocessed deliveries to their queue.
+	Requeue(deliveries []stream.Delivery) error
 
-	// Do does work over several streams; WasDone says whether that of an id was. Bury makes a message a dead letter.
-	Do(w redo.Work) error
+	// Commit atomically applies sends and acks that span several streams.
+	Do(tx redo.Work) error
+	// WasCommitted reports whether a transaction with the given deduplication id has been committed.
 	WasDone(id string) (bool, error)
-	Bury(l redo.Letter)
+	// MoveToDLQ moves a message to its dead-letter queue in the background.
+	Bury(letter redo.Letter)
 
-	// Requests and answers.
-	Request(q rpc.Request) (PendingRequest, error)
-	Serve(route router.Route, view message.View, r rpc.Responder, live func(error)) Service
-	Refuse(reply, text string) error
+	// Request sends a request to /command or /query.
+	Request(req rpc.Request) (PendingRequest, error)
+	// Serve registers a responder, and calls onReady when NATS has confirmed or refused that.
+	Serve(route router.Route, view message.View, r rpc.Responder, onReady func(error)) Service
+	// Reject sends an error response to a request's reply subject.
+	Reject(reply, text string) error
+	// OpenAddress creates a reply address whose messages go to r.
 	OpenAddress(view message.View, r rpc.Receiver) ReplyAddress
 }
 
-// Sender sends what is not stored, in order. done, if not nil, is called when NATS has it, or with the error that
-// prevented it, unless an error is returned.
+// Sender publishes the unstored messages of one connection, in order. If a method returns nil and done is not nil, done
+// is called when NATS has the message or the send has failed.
 type Sender interface {
 	Topic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error
 	Address(channel string, headers []frame.Header, body []byte, done func(error)) error
 	Answer(reply string, headers []frame.Header, body []byte, done func(error)) error
-	// Flush calls done when NATS has everything that was sent before.
+	// Flush calls done when NATS has received all earlier messages.
 	Flush(done func(error))
 }
 
-// Pull fetches the messages of a subscription.
+// Pull fetches the messages of a subscription from JetStream.
 type Pull interface {
-	// Halt ends pulling and does not wait; Halted is closed when nothing is on the way any more.
+	// Halt stops fetching and returns immediately.
 	Halt()
+	// Halted returns a channel that is closed after Halt, when no message is in flight.
 	Halted() <-chan struct{}
-	// Wake says that there may be credit again. It does not block.
+	// Wake signals that the receiver may have credit again. It does not block.
 	Wake()
-	// Stop ends it; held is what the client holds and goes back. It waits for NATS.
-	Stop(held func() []stream.Delivery)
+	// Stop ends the subscription and requeues the deliveries that takeUnacked returns. It waits for NATS.
+	Stop(takeUnacked func() []stream.Delivery)
 }
 
+// TopicSubscription is a subscription to the live messages of a topic.
 type TopicSubscription interface {
+	// IsOrdered reports whether later SENDs reach NATS after the subscription, even before it is confirmed.
 	Ordered() bool
 	Close()
 }
 
+// PendingRequest is a request that is waiting for its reply.
 type PendingRequest interface{ Cancel() }
 
+// Service is the registration of a responder.
 type Service interface{ Close() }
 
+// ReplyAddress is a destination that every node routes to one receiver.
 type ReplyAddress interface {
+	// Channel returns the address without its prefix.
 	Channel() string
+	// String returns the address as the value of a reply-to header.
 	String() string
+	// Redirect sends further messages to another receiver.
 	Redirect(view message.View, r rpc.Receiver)
 	Close()
 }
 
-// natsBackend is the backend of a server that was started. It only gives results their interfaces.
+// natsBackend implements Backend. Its methods only forward calls and convert results to this package's interfaces.
 type natsBackend struct {
 	*bridge.Bridge
 	*redo.Redo
@@ -114,24 +150,29 @@ func (b natsBackend) Durability() string { return b.broker.Durability() }
 
 func (b natsBackend) NewSender() Sender { return b.Bridge.NewSender() }
 
-func (b natsBackend) SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver, live func(error)) TopicSubscription {
-	return b.Bridge.SubscribeTopic(route, group, view, r, live)
+func (b natsBackend) SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver,
+	onReady func(error)) TopicSubscription {
+	return b.Bridge.SubscribeTopic(route, group, view, r, onReady)
 }
 
-func (b natsBackend) SubscribeQueue(route router.Route, view message.View, room int, hold stream.Hold, o bridge.QueueOptions, r stream.Receiver) (Pull, error) {
-	return pulling(b.Bridge.SubscribeQueue(route, view, room, hold, o, r))
+func (b natsBackend) SubscribeQueue(route router.Route, view message.View, prefetch int, policy stream.Hold,
+	options bridge.QueueOptions, r stream.Receiver) (Pull, error) {
+	return asPull(b.Bridge.SubscribeQueue(route, view, prefetch, policy, options, r))
 }
 
-func (b natsBackend) SubscribeDurable(route router.Route, above string, id bridge.DurableID, start *stream.Start, view message.View, room int, hold stream.Hold, r stream.Receiver) (Pull, error) {
-	return pulling(b.Bridge.SubscribeDurable(route, above, id, start, view, room, hold, r))
+func (b natsBackend) SubscribeDurable(route router.Route, parent string, id bridge.DurableID, start *stream.Start,
+	view message.View, prefetch int, policy stream.Hold, r stream.Receiver) (Pull, error) {
+	return asPull(b.Bridge.SubscribeDurable(route, parent, id, start, view, prefetch, policy, r))
 }
 
-func (b natsBackend) SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End, view message.View, r stream.OrderedReceiver) (Pull, error) {
-	return pulling(b.Bridge.SubscribeOrdered(route, filters, start, end, view, r))
+func (b natsBackend) SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End,
+	view message.View, r stream.OrderedReceiver) (Pull, error) {
+	return asPull(b.Bridge.SubscribeOrdered(route, filters, start, end, view, r))
 }
 
-func (b natsBackend) BrowseQueue(route router.Route, first uint64, limit int, view message.View, r browse.Receiver) (Pull, error) {
-	return pulling(b.Bridge.BrowseQueue(route, first, limit, view, r))
+func (b natsBackend) BrowseQueue(route router.Route, first uint64, limit int, view message.View,
+	r browse.Receiver) (Pull, error) {
+	return asPull(b.Bridge.BrowseQueue(route, first, limit, view, r))
 }
 
 func (b natsBackend) Ack(d stream.Delivery) error { return b.Streams.Ack(d) }
@@ -140,36 +181,38 @@ func (b natsBackend) Nack(d stream.Delivery, delay time.Duration) error {
 	return b.Streams.Nack(d, delay)
 }
 
-func (b natsBackend) ConfirmAck(ds []stream.Delivery, done func(error)) {
-	b.Streams.ConfirmAck(ds, done)
+func (b natsBackend) ConfirmAck(deliveries []stream.Delivery, done func(error)) {
+	b.Streams.ConfirmAck(deliveries, done)
 }
 
-func (b natsBackend) ConfirmNack(ds []stream.Delivery, delay func(stream.Delivery) time.Duration, done func(error)) {
-	b.Streams.ConfirmNack(ds, delay, done)
+func (b natsBackend) ConfirmNack(deliveries []stream.Delivery, delay func(stream.Delivery) time.Duration, done func(error)) {
+	b.Streams.ConfirmNack(deliveries, delay, done)
 }
 
-func (b natsBackend) GiveBack(ds []stream.Delivery) error { return b.Streams.GiveBack(ds) }
+func (b natsBackend) Requeue(deliveries []stream.Delivery) error {
+	return b.Streams.GiveBack(deliveries)
+}
 
-func (b natsBackend) Refuse(reply, text string) error { return b.RPC.Refuse(reply, text) }
+func (b natsBackend) Reject(reply, text string) error { return b.RPC.Refuse(reply, text) }
 
-func (b natsBackend) Request(q rpc.Request) (PendingRequest, error) {
-	p, err := b.RPC.Request(q)
+func (b natsBackend) Request(req rpc.Request) (PendingRequest, error) {
+	p, err := b.RPC.Request(req)
 	if err != nil {
 		return nil, err
 	}
 	return p, nil
 }
 
-func (b natsBackend) Serve(route router.Route, view message.View, r rpc.Responder, live func(error)) Service {
-	return b.RPC.Serve(route, view, r, live)
+func (b natsBackend) Serve(route router.Route, view message.View, r rpc.Responder, onReady func(error)) Service {
+	return b.RPC.Serve(route, view, r, onReady)
 }
 
 func (b natsBackend) OpenAddress(view message.View, r rpc.Receiver) ReplyAddress {
 	return b.RPC.OpenAddress(view, r)
 }
 
-// pulling keeps a nil of one type from becoming a pull.
-func pulling[P Pull](p P, err error) (Pull, error) {
+// asPull converts p to a Pull. On error it returns a nil interface rather than one that holds a nil pointer.
+func asPull[P Pull](p P, err error) (Pull, error) {
 	if err != nil {
 		return nil, err
 	}

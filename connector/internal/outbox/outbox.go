@@ -76,6 +76,9 @@ type Outbox[S any] struct {
 // Pending returns the number of bytes that have not been written yet.
 func (o *Outbox[S]) Pending() int { return int(o.bytesAppended - o.BytesWritten) }
 
+// IsEmpty reports whether the writer has taken all chunks.
+func (o *Outbox[S]) IsEmpty() bool { return len(o.chunks) == 0 }
+
 // Buffer returns a buffer with at least size bytes of spare capacity. The caller appends frames to it and passes the
 // result to Commit.
 func (o *Outbox[S]) Buffer(size int) []byte {
@@ -104,6 +107,11 @@ func (o *Outbox[S]) Commit(command frame.Command, frames uint32, buf []byte) {
 func (o *Outbox[S]) AppendShared(shared []byte) {
 	o.chunks = append(o.chunks, Chunk{Data: shared, continuation: true, shared: true})
 	o.bytesAppended += uint64(len(shared))
+}
+
+// AckWhenWritten records that the frame appended last is a delivery to acknowledge once it has been written.
+func (o *Outbox[S]) AckWhenWritten(sub S, d stream.Delivery) {
+	o.AutoAcks = append(o.AutoAcks, AutoAck[S]{endOffset: o.bytesAppended, Sub: sub, Delivery: d})
 }
 
 // TakeBurst removes the chunks of the next burst and appends them to dst. A burst consists of whole frames. The caller
@@ -174,12 +182,4 @@ func Totals(burst []Chunk) (size int, frames traffic.SentFrames) {
 		frames.Add(burst[i].Frames)
 	}
 	return size, frames
-}
-
-// IsEmpty reports whether the writer has taken all chunks.
-func (o *Outbox[S]) IsEmpty() bool { return len(o.chunks) == 0 }
-
-// AckWhenWritten records that the frame appended last is a delivery to acknowledge once it has been written.
-func (o *Outbox[S]) AckWhenWritten(sub S, d stream.Delivery) {
-	o.AutoAcks = append(o.AutoAcks, AutoAck[S]{endOffset: o.bytesAppended, Sub: sub, Delivery: d})
 }

@@ -3,6 +3,7 @@ package outbox
 import (
 	"bytes"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,13 +28,15 @@ func (o *Outbox[S]) flush() (text string, acked []AutoAck[S]) {
 }
 
 func TestOutboxKeepsOrderAndCounts(t *testing.T) {
+	t.Parallel()
 	var o Outbox[int]
-	want := ""
+	var added strings.Builder
 	for i := range 10_000 {
 		text := fmt.Sprintf("frame %d;", i)
 		o.add(text)
-		want += text
+		added.WriteString(text)
 	}
+	want := added.String()
 	if got := o.Pending(); got != len(want) {
 		t.Errorf("pending is %d, want %d", got, len(want))
 	}
@@ -48,6 +51,7 @@ func TestOutboxKeepsOrderAndCounts(t *testing.T) {
 }
 
 func TestOutboxBurstEndsWithWholeFrame(t *testing.T) {
+	t.Parallel()
 	var o Outbox[int]
 	body := bytes.Repeat([]byte{'b'}, burstSize)
 	for range 3 {
@@ -66,6 +70,7 @@ func TestOutboxBurstEndsWithWholeFrame(t *testing.T) {
 }
 
 func TestOutboxNeverModifiesSharedBytes(t *testing.T) {
+	t.Parallel()
 	var o Outbox[int]
 	shared := append(make([]byte, 0, 100), "shared"...)
 	o.Commit(frame.Message, 1, append(o.Buffer(2), "a "...))
@@ -81,6 +86,7 @@ func TestOutboxNeverModifiesSharedBytes(t *testing.T) {
 }
 
 func TestOutboxReturnsWrittenAndUnsentAutoAcks(t *testing.T) {
+	t.Parallel()
 	var o Outbox[int]
 	for i := range 3 {
 		end := o.add("frame")

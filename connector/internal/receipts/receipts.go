@@ -10,15 +10,18 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
+// FrameOverhead is the size in bytes of a RECEIPT frame without its receipt id.
+const FrameOverhead = len("RECEIPT\nreceipt-id:\n\n\x00\n")
+
 // Queue is the FIFO of a connection's frames that have not taken effect yet. A RECEIPT is sent only after all earlier
 // frames have taken effect (STOMP 1.2, RECEIPT). A frame that failed closes the connection when it reaches the front.
 // The connection's mutex guards the Queue.
 type Queue struct {
 	slots      []Slot
-	head       int    // the index in slots of the oldest pending slot
-	headNumber uint64 // the slot number of slots[head]
-	Bytes      int    // the total Size of the pending slots
-	SpaceFreed sync.Cond
+	head       int       // the index in slots of the oldest pending slot
+	headNumber uint64    // the slot number of slots[head]
+	Bytes      int       // the total Size of the pending slots
+	SpaceFreed sync.Cond // signaled by the connection after it pops slots, and when it closes
 }
 
 // Slot is the place of one pending frame in a Queue.
@@ -33,6 +36,9 @@ type Slot struct {
 
 // Len returns the number of pending slots.
 func (q *Queue) Len() int { return len(q.slots) - q.head }
+
+// Capacity returns the number of slots for which the queue holds memory.
+func (q *Queue) Capacity() int { return cap(q.slots) }
 
 // Push adds a slot and returns its number.
 func (q *Queue) Push(s Slot) uint64 {
@@ -74,9 +80,6 @@ func (q *Queue) Pop() (Slot, bool) {
 	return s, true
 }
 
-// FrameOverhead is the size in bytes of a RECEIPT frame without its receipt id.
-const FrameOverhead = len("RECEIPT\nreceipt-id:\n\n\x00\n")
-
 // AppendFrame appends the RECEIPT frame for s to dst.
 func AppendFrame(dst []byte, v frame.Version, s Slot) []byte {
 	dst = append(dst, "RECEIPT\n"...)
@@ -86,6 +89,3 @@ func AppendFrame(dst []byte, v frame.Version, s Slot) []byte {
 	}
 	return append(dst, '\n', 0, '\n')
 }
-
-// Capacity returns the number of slots for which the queue holds memory.
-func (q *Queue) Capacity() int { return cap(q.slots) }

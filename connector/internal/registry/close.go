@@ -11,6 +11,9 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
+// shutdownGrace is how long clients have to read their remaining frames when the server stops or is drained.
+const shutdownGrace = 5 * time.Second
+
 // Drain closes the connections of all clients gracefully and waits until they have ended or ctx is done. It returns how
 // many have ended. Connections of the host application stay open. The caller sets Env.Draining first.
 func (r *Registry) Drain(ctx context.Context) (int, error) {
@@ -51,9 +54,6 @@ func (r *Registry) abortClients() {
 		}
 	}
 }
-
-// shutdownGrace is how long clients have to read their remaining frames when the server stops or is drained.
-const shutdownGrace = 5 * time.Second
 
 // HaltPulls stops all subscriptions from fetching messages and waits until no message is in flight. Call it before
 // CloseAll, so that requeued messages do not go to another connection that is about to close.

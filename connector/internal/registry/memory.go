@@ -12,8 +12,12 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
-// LimitMemory enforces memory_limit and returns the guard, which the caller starts and stops. It returns nil if limit is 0.
-// Call it before the first Admit. The host application is never paused, because its messages are already in memory.
+// minPauseLogInterval is the minimum time between two log records about the start of a pause.
+const minPauseLogInterval = 10 * time.Second
+
+// LimitMemory enforces memory_limit and returns the guard, which the caller starts and stops. It returns nil if limit
+// is 0. Call it before the first Admit. The host application is never paused, because its messages are already in
+// memory.
 func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 	if limit == 0 {
 		return nil
@@ -44,9 +48,6 @@ func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 	return r.env.MemoryGuard
 }
 
-// minPauseLogInterval is the minimum time between two log records about the start of a pause.
-const minPauseLogInterval = 10 * time.Second
-
 // pauseLog logs when publishers are paused and resumed because of memory_limit, at a limited rate.
 type pauseLog struct {
 	log             *slog.Logger
@@ -63,7 +64,8 @@ func (l *pauseLog) logChange(paused bool, used uint64, clientBytes int) {
 		l.lastLogged, l.pauseStart = now, now
 		l.log.Warn("memory.paused", "used", used, "unfinished", clientBytes)
 	case !paused && !l.pauseStart.IsZero():
-		l.log.Info("memory.resumed", "used", used, "unfinished", clientBytes, "after", now.Sub(l.pauseStart).Round(time.Millisecond).String())
+		l.log.Info("memory.resumed", "used", used, "unfinished", clientBytes,
+			"after", now.Sub(l.pauseStart).Round(time.Millisecond).String())
 		l.pauseStart = time.Time{}
 	}
 }
@@ -72,7 +74,9 @@ func (l *pauseLog) logChange(paused bool, used uint64, clientBytes int) {
 func (l *pauseLog) logExhausted() {
 	if !l.exhaustedLogged {
 		l.exhaustedLogged = true
-		l.log.Error("memory.exhausted", "hint", "publishers wait, and nothing that clients hold can be freed: the rest of the process, or the number of connections, needs a larger memory_limit")
+		l.log.Error("memory.exhausted", "hint",
+			"publishers wait, and nothing that clients hold can be freed: "+
+				"the rest of the process, or the number of connections, needs a larger memory_limit")
 	}
 }
 
@@ -120,7 +124,8 @@ func (r *Registry) closeMemoryHolders(target int, force bool) (freed int) {
 	now := time.Now()
 	criteria := []func(*session.Conn) int{func(c *session.Conn) int { return c.StalledBytes(now) }}
 	if force {
-		criteria = append(criteria, func(c *session.Conn) int { return c.Memory().TransactionBytes() }, func(c *session.Conn) int { return c.Memory().Total() })
+		criteria = append(criteria, func(c *session.Conn) int { return c.Memory().TransactionBytes() },
+			func(c *session.Conn) int { return c.Memory().Total() })
 	}
 	for _, sizeOf := range criteria {
 		if freed >= target {

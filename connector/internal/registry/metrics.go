@@ -35,7 +35,8 @@ func (r *Registry) Sample() metrics.Sample {
 		Shed:          r.env.Stats.ClosedForMemory.Load(),
 		Unfinished:    r.env.MemoryBudget.Taken(),
 		DroppedReplies: map[string]uint64{
-			"late": 0, "no_address": 0, "unsubscribed": r.env.Stats.LostReplies.Load(), "after_deadline": r.env.Stats.LateReplies.Load(),
+			"late": 0, "no_address": 0, "unsubscribed": r.env.Stats.LostReplies.Load(),
+			"after_deadline": r.env.Stats.LateReplies.Load(),
 		},
 	}
 	for reason := range redo.Reasons {

@@ -90,46 +90,6 @@ func (r *Registry) Admit(nc net.Conn, upgrade *http.Request) *session.Conn {
 	return c
 }
 
-// Conns returns a snapshot of all connections, including those that have not sent CONNECT yet.
-func (r *Registry) Conns() []*session.Conn {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	conns := make([]*session.Conn, 0, len(r.conns))
-	for c := range r.conns {
-		conns = append(conns, c)
-	}
-	return conns
-}
-
-// RecheckPermissions closes every connection that has a subscription which the current policy does not allow.
-func (r *Registry) RecheckPermissions() {
-	for _, c := range r.Conns() {
-		c.RecheckPermissions()
-	}
-}
-
-// Connections describes this node's open connections that have logged in, oldest first.
-func (r *Registry) Connections() []admin.Connection {
-	conns := r.Conns()
-	list := make([]admin.Connection, 0, len(conns))
-	for _, c := range conns {
-		if description, ok := c.Describe(); ok {
-			list = append(list, description)
-		}
-	}
-	slices.SortFunc(list, func(a, b admin.Connection) int {
-		return cmp.Or(a.ConnectedAt.Compare(b.ConnectedAt), strings.Compare(a.ID, b.ID))
-	})
-	return list
-}
-
-// RecheckUsers checks every connection against the users file, after that has been reloaded.
-func (r *Registry) RecheckUsers() {
-	for _, c := range r.Conns() {
-		c.RecheckUser()
-	}
-}
-
 // addConn creates and registers the connection for a new socket. It returns nil and the reason if the socket must be
 // closed at once. The caller holds r.mu.
 func (r *Registry) addConn(nc net.Conn, upgrade *http.Request) (*session.Conn, rejection) {
@@ -171,6 +131,46 @@ func (r *Registry) removeConn(c *session.Conn) {
 	close(e.ended)
 }
 
+// Conns returns a snapshot of all connections, including those that have not sent CONNECT yet.
+func (r *Registry) Conns() []*session.Conn {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	conns := make([]*session.Conn, 0, len(r.conns))
+	for c := range r.conns {
+		conns = append(conns, c)
+	}
+	return conns
+}
+
+// RecheckPermissions closes every connection that has a subscription which the current policy does not allow.
+func (r *Registry) RecheckPermissions() {
+	for _, c := range r.Conns() {
+		c.RecheckPermissions()
+	}
+}
+
+// RecheckUsers checks every connection against the users file, after that has been reloaded.
+func (r *Registry) RecheckUsers() {
+	for _, c := range r.Conns() {
+		c.RecheckUser()
+	}
+}
+
+// Connections describes this node's open connections that have logged in, oldest first.
+func (r *Registry) Connections() []admin.Connection {
+	conns := r.Conns()
+	list := make([]admin.Connection, 0, len(conns))
+	for _, c := range conns {
+		if description, ok := c.Describe(); ok {
+			list = append(list, description)
+		}
+	}
+	slices.SortFunc(list, func(a, b admin.Connection) int {
+		return cmp.Or(a.ConnectedAt.Compare(b.ConnectedAt), strings.Compare(a.ID, b.ID))
+	})
+	return list
+}
+
 // AcquireUserSlot implements session.Owner.
 func (r *Registry) AcquireUserSlot(c *session.Conn, user string) error {
 	limit := r.env.Limits.ConnectionsPerUser
@@ -180,7 +180,8 @@ func (r *Registry) AcquireUserSlot(c *session.Conn, user string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.users[user] >= limit {
-		return clienterr.New("connection_limit", fmt.Sprintf("connection limit reached for this user, limits.connections_per_user is %d", limit))
+		return clienterr.New("connection_limit",
+			fmt.Sprintf("connection limit reached for this user, limits.connections_per_user is %d", limit))
 	}
 	r.users[user]++
 	r.conns[c].user = user

@@ -114,7 +114,8 @@ func (c *Conn) resolveMessageID(f *frame.Frame, id []byte) (*subscription, uint6
 		return nil, 0, newUnknownMessageError(f.Command, clienterr.Sanitize(id))
 	}
 	if subID, has := f.Lookup("subscription"); has && c.subs[string(subID)] != s {
-		return nil, 0, clienterr.Newf("%s of message %s, which does not belong to subscription %s", f.Command, clienterr.Sanitize(id), clienterr.Sanitize(subID))
+		return nil, 0, clienterr.Newf("%s of message %s, which does not belong to subscription %s", f.Command,
+			clienterr.Sanitize(id), clienterr.Sanitize(subID))
 	}
 	if s.mode == ackAuto {
 		return nil, 0, clienterr.Newf("%s of message %s, which was delivered with ack auto", f.Command, clienterr.Sanitize(id))

@@ -50,7 +50,8 @@ func (c *Conn) auditDenied(action authz.Action, destination []byte) {
 	c.mu.Lock()
 	session := c.info.session
 	c.mu.Unlock()
-	c.audit.Warn("client.denied", "session", session, "action", action.String(), "destination", clienterr.Printable(string(destination)))
+	c.audit.Warn("client.denied", "session", session, "action", action.String(),
+		"destination", clienterr.Printable(string(destination)))
 }
 
 // reauthorize checks that the current policy still allows subscription s, including its parent channel.
@@ -80,18 +81,3 @@ func (c *Conn) RecheckPermissions() {
 // revokeAccess closes a connection that has lost its credentials or a permission. It drops the unsent frames, because
 // the client may no longer read them.
 func (c *Conn) revokeAccess(err error) { c.closeWithError(err, true) }
-
-// closeWithError queues an ERROR and closes the connection. If discard is set, unsent frames are dropped first. A
-// client that does not read the ERROR is aborted after lingerTimeout.
-func (c *Conn) closeWithError(err error, discard bool) {
-	c.mu.Lock()
-	if !c.closing.Load() {
-		if discard {
-			c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.Discard()...)
-		}
-		c.evicted = true
-		c.failLocked(err, "")
-	}
-	c.mu.Unlock()
-	c.wakeWriter()
-}

@@ -21,6 +21,12 @@ const (
 	shutdownWriteStall = time.Second
 )
 
+// Status codes of a WebSocket close frame (RFC 6455, 7.4.1).
+const (
+	wsGoingAway       = 1001
+	wsPolicyViolation = 1008
+)
+
 // teardown closes the connection after the read loop has ended with cause. It stops deliveries, requeues unacked
 // messages, lets the writer send the remaining frames and closes the socket. receipt is the receipt header of the last
 // frame read. It runs on the reader goroutine.
@@ -206,11 +212,30 @@ func (c *Conn) Shutdown() {
 	c.stallGuard.Shorten(c.netConn, shutdownWriteStall)
 }
 
-// Status codes of a WebSocket close frame (RFC 6455, 7.4.1).
-const (
-	wsGoingAway       = 1001
-	wsPolicyViolation = 1008
-)
+// Kick closes the connection on behalf of an operator or the host application. The client receives its pending frames
+// and then an ERROR with text, unless text is empty. Kick does not wait.
+func (c *Conn) Kick(text string) {
+	c.mu.Lock()
+	session := c.info.session
+	c.mu.Unlock()
+	c.audit.Info("client.kicked", "session", session)
+	c.closeWithError(clienterr.New("kicked", text), false)
+}
+
+// closeWithError queues an ERROR and closes the connection. If discard is set, unsent frames are dropped first. A
+// client that does not read the ERROR is aborted after lingerTimeout.
+func (c *Conn) closeWithError(err error, discard bool) {
+	c.mu.Lock()
+	if !c.closing.Load() {
+		if discard {
+			c.unsentAutoAcks = append(c.unsentAutoAcks, c.outbox.Discard()...)
+		}
+		c.evicted = true
+		c.failLocked(err, "")
+	}
+	c.mu.Unlock()
+	c.wakeWriter()
+}
 
 // lingerClose half-closes the socket and discards input until the client closes too, so that the client reads the last
 // frame instead of a TCP reset. A WebSocket gets a close frame with the reason. If peerGone is set, lingerClose does
@@ -266,18 +291,8 @@ func (c *Conn) requeueUnsent() {
 		bySource[from] = append(bySource[from], a.Delivery)
 	}
 	for from, deliveries := range bySource {
-		if err := c.env.Backend.GiveBack(deliveries); err != nil {
+		if err := c.env.Backend.Requeue(deliveries); err != nil {
 			c.log.Warn("returning messages failed; they come back after the ack wait", "channel", from.channel, "err", err)
 		}
 	}
-}
-
-// Kick closes the connection on behalf of an operator or the host application. The client receives its pending frames and
-// then an ERROR with text, unless text is empty. Kick does not wait.
-func (c *Conn) Kick(text string) {
-	c.mu.Lock()
-	session := c.info.session
-	c.mu.Unlock()
-	c.audit.Info("client.kicked", "session", session)
-	c.closeWithError(clienterr.New("kicked", text), false)
 }

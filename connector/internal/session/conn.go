@@ -31,7 +31,7 @@ import (
 
 // Conn is the server side of one STOMP connection. The package comment describes its goroutines and its lock.
 type Conn struct {
-	// Set by NewConn and never reassigned.
+	// Initialized by NewConn.
 	env          *Env
 	owner        Owner
 	netConn      net.Conn
@@ -104,8 +104,7 @@ type Conn struct {
 	unackedBytes     int                           // the total size of those deliveries
 	outgoingRequests map[*outgoingRequest]struct{} // requests from this client that await a reply
 	incomingRequests map[uint64]incomingRequest    // requests that this client must reply to, by number
-
-	lastRequestNum uint64 // the number of the newest incoming request
+	lastRequestNum   uint64                        // the number of the newest incoming request
 
 	writeStall, readStall stallTimer // for memory_limit: how long the client has not read, and not sent
 	writtenAtPause        uint64     // outbox.BytesWritten when publishers were last paused
@@ -114,8 +113,8 @@ type Conn struct {
 	firstWaiter *subscription // the subscription that fetches first when the unacked limits allow it
 }
 
-// Owner counts and indexes the connections of a server. Package registry implements it. A connection calls these methods
-// from its reader goroutine and holds no lock while it does.
+// Owner counts and indexes the connections of a server. Package registry implements it. A connection calls these
+// methods from its reader goroutine and holds no lock while it does.
 type Owner interface {
 	// AcquireUserSlot counts c against limits.connections_per_user, or returns an error if the user has reached it.
 	AcquireUserSlot(c *Conn, user string) error
@@ -229,7 +228,8 @@ func (c *Conn) classifyReadError(err error) error {
 		return ErrStopping
 	case c.connected:
 		err := fmt.Errorf("%w for %v, twice the interval of its heart-beats", errTimeout, c.reader.IdleTimeout)
-		c.audit.Info("client.timeout", "session", c.sessionID, "interval", (c.reader.IdleTimeout / 2).String(), "reason", err.Error())
+		c.audit.Info("client.timeout", "session", c.sessionID, "interval", (c.reader.IdleTimeout / 2).String(),
+			"reason", err.Error())
 		return err
 	case c.traffic.BytesIn.Load() == 0: // Probably a port probe, so send no ERROR.
 		return fmt.Errorf("%w for limits.connect_timeout (%v)", errTimeout, c.env.Limits.ConnectTimeout)
@@ -315,7 +315,8 @@ func (c *Conn) rewordLimitError(err error) error {
 		renamed.Name = "passcode"
 		return &renamed
 	case limit.Name == "body" && limit.Max < int(c.env.Limits.Body):
-		return clienterr.Newf("body too large, the NATS server takes no more than %d (max_payload, less room for headers)", limit.Max)
+		return clienterr.Newf("body too large, the NATS server takes no more than %d (max_payload, less room for headers)",
+			limit.Max)
 	}
 	return err
 }

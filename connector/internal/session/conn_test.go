@@ -70,6 +70,7 @@ func serveAndReadAll(t *testing.T, c *Conn, peer net.Conn) string {
 }
 
 func TestPanicEndsOneSessionWithAnError(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, peer := newTestConn(t)
 		go func() { _, _ = io.WriteString(peer, "CONNECT\nreceipt:1\n\n\x00") }() // A failed write shows up in the output.
@@ -81,6 +82,7 @@ func TestPanicEndsOneSessionWithAnError(t *testing.T) {
 }
 
 func TestPanicInDeliveryAbortsConnection(t *testing.T) {
+	t.Parallel()
 	c, _ := newTestConn(t)
 	s := &subscription{conn: c, mode: ackIndividual}
 	c.env = nil
@@ -94,6 +96,7 @@ func TestPanicInDeliveryAbortsConnection(t *testing.T) {
 }
 
 func TestConnectTimeoutIsExplained(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, peer := newTestConn(t)
 		c.env.Limits.ConnectTimeout = 50 * time.Millisecond
@@ -106,6 +109,7 @@ func TestConnectTimeoutIsExplained(t *testing.T) {
 }
 
 func TestPortProbeGetsNoErrorFrame(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, peer := newTestConn(t)
 		c.reader.Deadline = time.Now().Add(20 * time.Millisecond)
@@ -116,6 +120,7 @@ func TestPortProbeGetsNoErrorFrame(t *testing.T) {
 }
 
 func TestReceiptsAreSentInOrder(t *testing.T) {
+	t.Parallel()
 	c, _ := newTestConn(t)
 	c.version = frame.V12
 	var slots []uint64
@@ -141,6 +146,7 @@ func TestReceiptsAreSentInOrder(t *testing.T) {
 }
 
 func TestFailedFrameSuppressesLaterReceipts(t *testing.T) {
+	t.Parallel()
 	c, _ := newTestConn(t)
 	c.version, c.connected = frame.V12, true
 	a, b, d := c.reserveReceipt("a", 0, nil), c.reserveReceipt("b", 0, nil), c.reserveReceipt("d", 0, nil)
@@ -163,6 +169,7 @@ func TestFailedFrameSuppressesLaterReceipts(t *testing.T) {
 }
 
 func TestReserveReceiptBlocksWhenWindowIsFull(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newTestConn(t)
 		c.env.Limits.PublishWindow = 2
@@ -182,6 +189,7 @@ func TestReserveReceiptBlocksWhenWindowIsFull(t *testing.T) {
 }
 
 func TestReceiptQueueReusesCompletedSlots(t *testing.T) {
+	t.Parallel()
 	c, _ := newTestConn(t)
 	c.version = frame.V12
 	c.env.Limits.PublishWindow = 10
@@ -198,6 +206,7 @@ func TestReceiptQueueReusesCompletedSlots(t *testing.T) {
 
 // TestErrorReasons checks the reasons under which the session's own errors are counted.
 func TestErrorReasons(t *testing.T) {
+	t.Parallel()
 	for err, want := range map[error]string{
 		errConnectionLimit: "connection_limit", errSlowConsumer: "slow_consumer", errTimeout: "internal",
 	} {

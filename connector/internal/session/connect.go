@@ -1,6 +1,8 @@
 package session
 
 import (
+	"maps"
+	"slices"
 	"strconv"
 	"time"
 
@@ -11,6 +13,12 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
+// reservedConnectedHeaders are the names that metadata may not use: the server's own headers of CONNECTED, and
+// content-length, which would announce a body.
+var reservedConnectedHeaders = []string{
+	"version", "heart-beat", "session", "server", "durability", "x-max-body", "content-length",
+}
+
 // handleConnect handles CONNECT and STOMP. It checks, in this order, the protocol version, the availability of the
 // server, limits.connections, the credentials and limits.connections_per_user.
 func (c *Conn) handleConnect(f *frame.Frame) error {
@@ -18,7 +26,8 @@ func (c *Conn) handleConnect(f *frame.Frame) error {
 	version, ok := frame.Negotiate(string(accept))
 	if !ok {
 		supported := "1.0,1.1,1.2"
-		return clienterr.WithHeader(clienterr.Newf("no common STOMP version, the server speaks %s", supported), "version", supported)
+		return clienterr.WithHeader(clienterr.Newf("no common STOMP version, the server speaks %s", supported),
+			"version", supported)
 	}
 	if err := c.env.CheckAvailable(); err != nil {
 		return err
@@ -45,7 +54,8 @@ func (c *Conn) startSession(version frame.Version, requested frame.Heartbeat, lo
 	c.reader.Deadline = time.Time{}
 	var serverBeat, clientBeat time.Duration // the heart-beat intervals in each direction
 	if version > frame.V10 {
-		serverBeat, clientBeat = negotiateHeartbeat(requested.In, limits.Heartbeat), negotiateHeartbeat(requested.Out, limits.Heartbeat)
+		serverBeat = negotiateHeartbeat(requested.In, limits.Heartbeat)
+		clientBeat = negotiateHeartbeat(requested.Out, limits.Heartbeat)
 	}
 	c.reader.IdleTimeout = 2 * clientBeat
 	c.mu.Lock()
@@ -83,7 +93,8 @@ func (c *Conn) startSession(version frame.Version, requested frame.Heartbeat, lo
 	c.outbox.Commit(frame.Connected, 1, append(appendMetadata(b, c.metadata), "\n\x00\n"...))
 	c.mu.Unlock()
 	c.wakeWriter()
-	c.audit.Info(loglimit.ClientConnected, "session", c.sessionID, "identity", clienterr.Printable(c.userName), "version", version.String(), "transport", c.transport.String())
+	c.audit.Info(loglimit.ClientConnected, "session", c.sessionID, "identity", clienterr.Printable(c.userName),
+		"version", version.String(), "transport", c.transport.String())
 	return nil
 }
 
@@ -95,4 +106,15 @@ func negotiateHeartbeat(clientMillis int, minInterval time.Duration) time.Durati
 		return 0
 	}
 	return max(time.Duration(clientMillis)*time.Millisecond, minInterval)
+}
+
+// appendMetadata appends the metadata as CONNECTED headers, except for reserved names. CONNECTED is never escaped, so
+// the encoding rules of STOMP 1.0 apply.
+func appendMetadata(b []byte, metadata map[string]string) []byte {
+	for _, name := range slices.Sorted(maps.Keys(metadata)) {
+		if !slices.Contains(reservedConnectedHeaders, name) {
+			b = frame.AppendHeader(b, frame.V10, name, metadata[name])
+		}
+	}
+	return b
 }

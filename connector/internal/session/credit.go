@@ -1,6 +1,10 @@
 package session
 
-import "math"
+import (
+	"math"
+
+	"github.com/natstomp/natstomp/connector/internal/backend"
+)
 
 // minPullBytes is the smallest byte credit that a pull gets, unless limits.unacked_bytes leaves less. A larger message
 // is fetched on its own.
@@ -106,4 +110,33 @@ func (s *subscription) tryAdmit(size int) bool {
 	}
 	s.conn.pullBlocked = true
 	return false
+}
+
+// attachPull records p as the source of the subscription's messages.
+func (c *Conn) attachPull(s *subscription, p backend.Pull) {
+	c.mu.Lock()
+	s.pull = p
+	c.pullSubs[s] = struct{}{}
+	c.mu.Unlock()
+	c.pullSubCount.Add(1)
+}
+
+// Pulls returns the pulls of all subscriptions of the connection that fetch from JetStream.
+func (c *Conn) Pulls() []backend.Pull {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	pulls := make([]backend.Pull, 0, len(c.pullSubs))
+	for s := range c.pullSubs {
+		pulls = append(pulls, s.pull)
+	}
+	return pulls
+}
+
+// wakePulls wakes all pull subscriptions of the connection, because they may have credit again.
+func (c *Conn) wakePulls() {
+	c.mu.Lock()
+	for s := range c.pullSubs {
+		s.pull.Wake()
+	}
+	c.mu.Unlock()
 }

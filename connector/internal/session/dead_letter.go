@@ -18,6 +18,16 @@ import (
 // dropped first, so a message may get more attempts than configured, but never fewer.
 const maxTrackedMessages = 100_000
 
+// messageKey identifies a message of a queue or a durable subscription. It includes the time at which the message was
+// stored, because a recreated queue reuses sequence numbers.
+type messageKey struct {
+	pattern  router.Pattern
+	channel  string
+	durable  bridge.DurableID
+	sequence uint64
+	storedAt int64 // Unix time in nanoseconds
+}
+
 // failureCounter counts in memory how often clients failed to process each message. JetStream's delivery count cannot
 // be used, because it also rises when a prefetched message is requeued. The zero value is ready and safe for concurrent
 // use.
@@ -52,16 +62,6 @@ func (fc *failureCounter) forget(s *subscription, deliveries []stream.Delivery) 
 	}
 }
 
-// messageKey identifies a message of a queue or a durable subscription. It includes the time at which the message was
-// stored, because a recreated queue reuses sequence numbers.
-type messageKey struct {
-	pattern  router.Pattern
-	channel  string
-	durable  bridge.DurableID
-	sequence uint64
-	storedAt int64 // Unix time in nanoseconds
-}
-
 func (s *subscription) keyOf(d stream.Delivery) messageKey {
 	position, _ := message.PositionOf(d.Reply)
 	return messageKey{s.route.Pattern, s.route.Channel, s.durable, d.Sequence, position.Stored.UnixNano()}
@@ -90,8 +90,10 @@ func (s *subscription) deadLetter(d stream.Delivery, reason redo.Reason, done fu
 			err = nil
 		// After these two errors, recovery moves the message or JetStream redelivers it.
 		case !errors.Is(err, stream.ErrStopped) && !errors.Is(err, redo.ErrInDoubt):
-			env.Logs.Log.Warn("a dead letter cannot be moved and comes again", "destination", s.route.Prefix()+s.route.Channel, "err", err)
-			env.Backend.ConfirmNack([]stream.Delivery{d}, func(stream.Delivery) time.Duration { return env.Queues.RedeliveryDelayMax }, done)
+			env.Logs.Log.Warn("a dead letter cannot be moved and comes again",
+				"destination", s.route.Prefix()+s.route.Channel, "err", err)
+			env.Backend.ConfirmNack([]stream.Delivery{d},
+				func(stream.Delivery) time.Duration { return env.Queues.RedeliveryDelayMax }, done)
 			return
 		}
 		done(err)

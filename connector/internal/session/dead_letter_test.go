@@ -9,6 +9,7 @@ import (
 
 // TestFailureCounter checks that forget resets a count, and that a full counter drops the least recently used entry.
 func TestFailureCounter(t *testing.T) {
+	t.Parallel()
 	var counter failureCounter
 	s := &subscription{route: router.Route{Pattern: router.Queues, Channel: "a"}}
 	delivery := func(n int) stream.Delivery { return stream.Delivery{Sequence: uint64(n)} }

@@ -41,6 +41,7 @@ func (e *Env) warnIfUnprefixed(destination, channel string) {
 			"destination", clienterr.Printable(destination), "default_pattern", e.DefaultPattern)
 	}
 	if nowFull {
-		e.Logs.Log.Warn("too many destinations without a known prefix, further ones are not logged", "logged", maxUnprefixedChannels)
+		e.Logs.Log.Warn("too many destinations without a known prefix, further ones are not logged",
+			"logged", maxUnprefixedChannels)
 	}
 }

@@ -50,7 +50,8 @@ func (c *Conn) Describe() (admin.Connection, bool) {
 func (s *subscription) describeLocked() admin.Subscription {
 	return admin.Subscription{
 		ID: s.clientID(), Filter: s.rawDestination, Pattern: s.route.Pattern.String(), Channel: s.route.Channel,
-		Ack: s.mode.String(), Browser: s.route.Pattern == router.Queues && !s.acksToJetStream, Unacked: s.unacked, Dropped: s.dropped,
+		Ack: s.mode.String(), Browser: s.route.Pattern == router.Queues && !s.acksToJetStream, Unacked: s.unacked,
+		Dropped: s.dropped,
 	}
 }
 
@@ -67,26 +68,6 @@ func (s *subscription) clientID() string {
 		return ""
 	}
 	return s.key
-}
-
-// registerSubscription adds s to the connection and calls the Subscribed hook. Call it before the RECEIPT can be sent,
-// so that a client that has the RECEIPT finds s in the admin API. Only the reader changes c.subs, so it needs the lock
-// for writing but not for reading.
-func (c *Conn) registerSubscription(s *subscription) {
-	c.mu.Lock()
-	c.subs[s.key] = s
-	c.mu.Unlock()
-	c.subsByIndex[s.index] = s
-	s.notifySubscribed()
-}
-
-// unregisterSubscription removes s from the connection's maps and from the count for limits.subscribers.
-func (c *Conn) unregisterSubscription(s *subscription) {
-	c.mu.Lock()
-	delete(c.subs, s.key)
-	c.mu.Unlock()
-	delete(c.subsByIndex, s.index)
-	s.releaseSubscriberSlot()
 }
 
 // ID returns the id of the connection, which is unique across all nodes.
@@ -111,7 +92,10 @@ func (c *Conn) IsClosing() bool { return c.closing.Load() }
 func (c *Conn) User() User {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return User{Name: c.authIdentity.Name, Roles: slices.Clone(c.authIdentity.Roles), Expires: c.authIdentity.Expires, Metadata: c.metadata}
+	return User{
+		Name: c.authIdentity.Name, Roles: slices.Clone(c.authIdentity.Roles),
+		Expires: c.authIdentity.Expires, Metadata: c.metadata,
+	}
 }
 
 // Traffic returns the connection's counters of frames and bytes.

@@ -14,8 +14,9 @@ import (
 var (
 	errConnectionLimit = clienterr.New("connection_limit", "connection limit reached")
 	errRPCSubscribe    = &clienterr.Error{Text: "cannot subscribe to RPC destinations"}
-	errLateCommit      = &clienterr.Error{Text: "COMMIT refused, nothing happened; a message that it acknowledges has gone back and is with another consumer"}
-	errSlowConsumer    = clienterr.New("slow_consumer", "slow consumer")
+	errLateCommit      = &clienterr.Error{Text: "COMMIT refused, nothing happened; " +
+		"a message that it acknowledges has gone back and is with another consumer"}
+	errSlowConsumer = clienterr.New("slow_consumer", "slow consumer")
 )
 
 var (
@@ -26,6 +27,20 @@ var (
 	// errTimeout means that the client sent no data for too long.
 	errTimeout = errors.New("the client was silent")
 )
+
+// ErrStopping means that the server is shutting down. A connection that ends with it gets no ERROR frame.
+var ErrStopping = errors.New("stopping")
+
+// ErrAborted means that the server closed the socket without an ERROR frame, for example because the client did not
+// read.
+var ErrAborted = errors.New("the session was cut")
+
+// ErrStopped means that the server is not running. Package connector exports it.
+var ErrStopped = errors.New("the server does not run")
+
+// ErrHandled is returned by Hooks.Send when the host application has dealt with the message itself. Package connector
+// exports it.
+var ErrHandled = errors.New("handled by the program")
 
 // isShutdown reports whether err means that the server is stopping. The client gets no ERROR in that case.
 func isShutdown(err error) bool {
@@ -42,17 +57,3 @@ func isNetError(err error) bool {
 	var op *net.OpError
 	return errors.As(err, &op)
 }
-
-// ErrStopping means that the server is shutting down. A connection that ends with it gets no ERROR frame.
-var ErrStopping = errors.New("stopping")
-
-// ErrAborted means that the server closed the socket without an ERROR frame, for example because the client did not
-// read.
-var ErrAborted = errors.New("the session was cut")
-
-// ErrStopped means that the server is not running. Package connector exports it.
-var ErrStopped = errors.New("the server does not run")
-
-// ErrHandled is returned by Hooks.Send when the host application has dealt with the message itself. Package connector
-// exports it.
-var ErrHandled = errors.New("handled by the program")

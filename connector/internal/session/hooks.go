@@ -54,12 +54,6 @@ type Message struct {
 // noHooks is used for the host application's own connections, which trigger no hooks.
 var noHooks Hooks
 
-// handshake holds the parts of a WebSocket's HTTP request that the login needs.
-type handshake struct {
-	token   string        // the bearer token, or empty
-	request *http.Request // nil unless there is a Login hook
-}
-
 // callHook runs call once no other hook of the connection is running, and turns a panic into an error. It passes a
 // *clienterr.Error through. Of any other error it keeps only the text, so that errors.Is cannot mistake an error of the
 // host application for one of the server.
@@ -126,7 +120,8 @@ func (c *Conn) callLoginHook(f *frame.Frame) error {
 	err := c.callHook("Login", func() (err error) {
 		ctx, cancel := c.contextWithTimeout(c.env.Limits.ConnectTimeout)
 		defer cancel()
-		if user, err = c.hooks.Login(ctx, f, c.netConn, c.handshake.request); err == nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		user, err = c.hooks.Login(ctx, f, c.netConn, c.handshake.request)
+		if err == nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return errors.New("it took longer than limits.connect_timeout")
 		}
 		return err
@@ -161,21 +156,6 @@ func checkUser(u *User) error {
 		return fmt.Errorf("hook Login: name %q: %w", u.Name, err)
 	}
 	return nil
-}
-
-// reservedConnectedHeaders are the names that metadata may not use: the server's own headers of CONNECTED, and
-// content-length, which would announce a body.
-var reservedConnectedHeaders = []string{"version", "heart-beat", "session", "server", "durability", "x-max-body", "content-length"}
-
-// appendMetadata appends the metadata as CONNECTED headers, except for reserved names. CONNECTED is never escaped, so
-// the encoding rules of STOMP 1.0 apply.
-func appendMetadata(b []byte, metadata map[string]string) []byte {
-	for _, name := range slices.Sorted(maps.Keys(metadata)) {
-		if !slices.Contains(reservedConnectedHeaders, name) {
-			b = frame.AppendHeader(b, frame.V10, name, metadata[name])
-		}
-	}
-	return b
 }
 
 // callAllowHook lets the Allow hook veto an action that the policy allows.
@@ -267,7 +247,8 @@ func (c *Conn) notifyDisconnected(cause error) {
 	c.mu.Unlock()
 	c.owner.Unregister(c, c.userName)
 	if c.hooks.Unsubscribed != nil || c.hooks.Dropped != nil {
-		for _, s := range slices.SortedFunc(maps.Values(c.subs), func(a, b *subscription) int { return cmp.Compare(a.index, b.index) }) {
+		byIndex := func(a, b *subscription) int { return cmp.Compare(a.index, b.index) }
+		for _, s := range slices.SortedFunc(maps.Values(c.subs), byIndex) {
 			s.notifyUnsubscribed()
 		}
 	}

@@ -28,6 +28,12 @@ var (
 	errCertificateExpired = clienterr.New("expired", "client certificate expired")
 )
 
+// handshake holds the parts of a WebSocket's HTTP request that the login needs.
+type handshake struct {
+	token   string        // the bearer token, or empty
+	request *http.Request // nil unless there is a Login hook
+}
+
 // authenticate verifies the credentials of a CONNECT frame, and sets the connection's identity and permissions.
 // Connections of the host application are trusted.
 func (c *Conn) authenticate(f *frame.Frame) error {

@@ -57,7 +57,8 @@ func (c *Conn) UnreadBytes(now time.Time, reason pressure.Need) int {
 	stalled := c.writeStall.observe(c.outbox.BytesWritten-uint64(listen.Unacknowledged(c.netConn)), now) >= stallTimeout
 	switch reason {
 	case pressure.Urgent:
-		stalled = stalled || pending >= urgentBacklog && c.pullSubCount.Load() == 0 && now.Sub(c.outbox.LastWrite) >= urgentStallTimeout
+		stalled = stalled || pending >= urgentBacklog && c.pullSubCount.Load() == 0 &&
+			now.Sub(c.outbox.LastWrite) >= urgentStallTimeout
 	case pressure.Late:
 		stalled = stalled || c.outbox.BytesWritten-c.writtenAtPause < uint64(pending)
 	}

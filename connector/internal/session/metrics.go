@@ -7,6 +7,9 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/metrics"
 )
 
+// NoVersion is the version label of a connection that has not logged in yet.
+const NoVersion = "none"
+
 // Stats are the counters that all connections of a server share.
 type Stats struct {
 	LateAcks           atomic.Uint64               // ACKs for messages that had already been requeued
@@ -16,9 +19,6 @@ type Stats struct {
 	LostReplies        atomic.Uint64               // replies that arrived after their subscription had ended
 	LateReplies        atomic.Uint64               // replies that STOMP responders sent after the deadline
 }
-
-// NoVersion is the version label of a connection that has not logged in yet.
-const NoVersion = "none"
 
 // AddToSample adds the connection's gauges to m.
 func (c *Conn) AddToSample(m *metrics.Sample) {

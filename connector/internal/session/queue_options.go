@@ -15,7 +15,8 @@ import (
 
 // parseQueueOptions parses the queue options of a SUBSCRIBE. Whether a queue is exclusive or prioritized is part of its
 // configuration, so a header may only ask for a feature that is enabled there.
-func (c *Conn) parseQueueOptions(f *frame.Frame, route router.Route, setting config.QueueSetting) (options bridge.QueueOptions, err error) {
+func (c *Conn) parseQueueOptions(f *frame.Frame, route router.Route,
+	setting config.QueueSetting) (options bridge.QueueOptions, err error) {
 	if route.Bound != nil {
 		return options, headers.CheckSupported(f, headers.SubscribeBoundQueue)
 	}
@@ -27,7 +28,8 @@ func (c *Conn) parseQueueOptions(f *frame.Frame, route router.Route, setting con
 		return options, err
 	}
 	if exclusive && !setting.Exclusive {
-		return options, clienterr.Newf("header activemq.exclusive on SUBSCRIBE is not supported; set exclusive for the queue in queues.settings")
+		return options, clienterr.Newf("header activemq.exclusive on SUBSCRIBE is not supported; " +
+			"set exclusive for the queue in queues.settings")
 	}
 	options.Priority, err = headers.ConsumerPriority(f, setting.Prioritized)
 	return options, err

@@ -55,7 +55,8 @@ func (c *Conn) queueDueReceipts() {
 			break
 		}
 		if s.Receipt != "" && !c.outbox.Closed {
-			c.outbox.Commit(frame.Receipt, 1, receipts.AppendFrame(c.outbox.Buffer(receipts.FrameOverhead+len(s.Receipt)), c.version, s))
+			c.outbox.Commit(frame.Receipt, 1,
+				receipts.AppendFrame(c.outbox.Buffer(receipts.FrameOverhead+len(s.Receipt)), c.version, s))
 		}
 		if s.AfterReceipt != nil {
 			s.AfterReceipt()

@@ -85,20 +85,26 @@ func (c *Conn) replySubscription(destination []byte, route router.Route) (*subsc
 		return s, nil
 	}
 	if route.Pattern == router.Reply {
-		return nil, clienterr.Newf("header reply-to names %s, which is not subscribed on this connection", clienterr.Sanitize(destination))
+		return nil, clienterr.Newf("header reply-to names %s, which is not subscribed on this connection",
+			clienterr.Sanitize(destination))
 	}
 	if c.transport == traffic.Local { // The connection is shared, so the reply would reach the next caller of Publish.
-		return nil, clienterr.Newf("header reply-to names %s, where Publish hears no answer; name a topic or a queue, and Subscribe to it", clienterr.Sanitize(destination))
+		return nil, clienterr.Newf("header reply-to names %s, where Publish hears no answer; "+
+			"name a topic or a queue, and Subscribe to it", clienterr.Sanitize(destination))
 	}
 	key := string(destination)
 	if _, inUse := c.subs[key]; inUse {
-		return nil, clienterr.Newf("header reply-to names %s, which is the id of another subscription on this connection", clienterr.Sanitize(key))
+		return nil, clienterr.Newf("header reply-to names %s, which is the id of another subscription on this connection",
+			clienterr.Sanitize(key))
 	}
 	if err := c.checkSubscriptionLimit(); err != nil {
 		return nil, err
 	}
 	c.lastSubIndex++
-	s := &subscription{conn: c, index: c.lastSubIndex, route: route, destination: destinationHeader(route, key, key), key: key, rawDestination: key, implicit: true}
+	s := &subscription{
+		conn: c, index: c.lastSubIndex, route: route,
+		destination: destinationHeader(route, key, key), key: key, rawDestination: key, implicit: true,
+	}
 	s.initFramePrefix()
 	c.registerSubscription(s)
 	c.addPrivateSub(s)
@@ -118,17 +124,6 @@ func (s *subscription) replyAddress() backend.ReplyAddress {
 		s.address = s.conn.env.Backend.OpenAddress(s.view(), s)
 	}
 	return s.address
-}
-
-// removeSubscription removes s from all of the connection's indexes and counts. It does not stop deliveries.
-func (c *Conn) removeSubscription(s *subscription) {
-	c.unregisterSubscription(s)
-	if s.route.Pattern.IsPrivate() {
-		delete(c.privateSubs, privateDestOf(s.route))
-	}
-	if s.noLocal {
-		c.noLocalCount--
-	}
 }
 
 // acceptReply queues the reply to a request, and returns false if it could not. The slow-consumer policy "drop" does
@@ -186,9 +181,11 @@ func (c *Conn) replyChannelOf(route router.Route) (string, error) {
 		return s.replyAddress().Channel(), nil
 	}
 	if route.Pattern == router.Reply {
-		return "", clienterr.Newf("destination %q is no reply address, only the reply-to of a MESSAGE can be answered", printableDestination(route))
+		return "", clienterr.Newf("destination %q is no reply address, only the reply-to of a MESSAGE can be answered",
+			printableDestination(route))
 	}
-	return "", clienterr.Newf("destination %q is not subscribed on this connection; send answers to the reply-to of a MESSAGE", printableDestination(route))
+	return "", clienterr.Newf("destination %q is not subscribed on this connection; send answers to the reply-to of a MESSAGE",
+		printableDestination(route))
 }
 
 // printableDestination formats route for an error message.

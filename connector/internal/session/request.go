@@ -37,7 +37,8 @@ func (c *Conn) parseRequestOptions(f *frame.Frame) (requestOptions, error) {
 		return opts, err
 	}
 	if !isPrivate(replyTo) {
-		return opts, clienterr.Newf("header reply-to must be a /reply/ destination that is subscribed on this connection, not %s", clienterr.Sanitize(replyTo))
+		return opts, clienterr.Newf("header reply-to must be a /reply/ destination that is subscribed on this connection, "+
+			"not %s", clienterr.Sanitize(replyTo))
 	}
 	route, cached := c.routeCache[string(replyTo)]
 	if !cached {

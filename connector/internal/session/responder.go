@@ -188,7 +188,7 @@ func (s *subscription) rejectPendingRequests() {
 	}
 	c.mu.Unlock()
 	for _, reply := range replies {
-		if err := c.env.Backend.Refuse(reply, rpc.ResponderLeft); err != nil {
+		if err := c.env.Backend.Reject(reply, rpc.ResponderLeft); err != nil {
 			c.log.Debug("a request stays without answer", "err", err)
 		}
 	}

@@ -199,7 +199,8 @@ func (c *Conn) parseDestination(destination []byte, use router.Use) (router.Rout
 	if err != nil {
 		return route, err
 	}
-	if use == router.Subscribe && !c.env.RPC.StompResponders && (route.Pattern == router.Commands || route.Pattern == router.Queries) {
+	if use == router.Subscribe && !c.env.RPC.StompResponders &&
+		(route.Pattern == router.Commands || route.Pattern == router.Queries) {
 		return route, errRPCSubscribe
 	}
 	if route.Pattern == router.User {

@@ -30,14 +30,16 @@ func (c *Conn) sendComposite(f *frame.Frame, destination []byte) error {
 	for _, part := range parts {
 		part = bytes.Trim(part, " ")
 		if !bytes.Contains(part, []byte{'/'}) {
-			return clienterr.Newf("destination %s has a part %q without prefix; write each as /queue/<channel> or /topic/<channel>", clienterr.Sanitize(destination), clienterr.Sanitize(part))
+			return clienterr.Newf("destination %s has a part %q without prefix; write each as /queue/<channel> or /topic/<channel>",
+				clienterr.Sanitize(destination), clienterr.Sanitize(part))
 		}
 		route, err := c.parseDestination(part, router.Send)
 		if err != nil {
 			return err
 		}
 		if !exchange.CanFanOut(route.Pattern) {
-			return clienterr.Newf("destination %s has a part %q, which takes a SEND of its own only", clienterr.Sanitize(destination), clienterr.Sanitize(part))
+			return clienterr.Newf("destination %s has a part %q, which takes a SEND of its own only",
+				clienterr.Sanitize(destination), clienterr.Sanitize(part))
 		}
 		if err := c.authorizeWrite(&route, part); err != nil {
 			return err
@@ -84,7 +86,8 @@ func (c *Conn) sendMulti(f *frame.Frame, targets []exchange.Target) error {
 	}
 	if tx, ok := f.Lookup("transaction"); ok {
 		for i, s := range sends {
-			if err := c.bufferSend(withDestination(f, expansion.Targets[i].Destination), s, string(tx), expansion.Intermediates); err != nil {
+			addressed := withDestination(f, expansion.Targets[i].Destination)
+			if err := c.bufferSend(addressed, s, string(tx), expansion.Intermediates); err != nil {
 				return err
 			}
 			expansion.Intermediates = nil // COMMIT needs to check the exchanges only once.
@@ -187,7 +190,8 @@ func (c *Conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) e
 		return nil
 	}
 	if slices.ContainsFunc(sends, func(s bridge.Send) bool { return s.Route.Bound != nil }) {
-		return clienterr.Newf("a SEND to several queues is not possible with a destination of destinations.bindings; nothing was stored")
+		return clienterr.Newf("a SEND to several queues is not possible with a destination of destinations.bindings; " +
+			"nothing was stored")
 	}
 	if err := c.env.Backend.Do(redo.Work{Sends: sends}); err != nil { // This blocks the reader, so later frames stay in order.
 		return err
@@ -197,7 +201,8 @@ func (c *Conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) e
 }
 
 // callExchangeHook asks an exchange of the host application for the targets of a message.
-func (c *Conn) callExchangeHook(e *exchange.Exchange, source exchange.Target, f *frame.Frame) (targets []exchange.Target, err error) {
+func (c *Conn) callExchangeHook(e *exchange.Exchange, source exchange.Target,
+	f *frame.Frame) (targets []exchange.Target, err error) {
 	m, _ := c.messageOf(f)
 	m.Destination = source.Destination
 	var names []string
@@ -208,7 +213,8 @@ func (c *Conn) callExchangeHook(e *exchange.Exchange, source exchange.Target, f 
 		return nil, err
 	}
 	if len(names) > exchange.MaxTargets {
-		return nil, fmt.Errorf("an exchange of the program named %d destinations, %d are possible", len(names), exchange.MaxTargets)
+		return nil, fmt.Errorf("an exchange of the program named %d destinations, %d are possible", len(names),
+			exchange.MaxTargets)
 	}
 	for _, name := range names {
 		route, err := c.env.Router.Parse(name, router.Send)

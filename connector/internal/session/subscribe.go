@@ -15,9 +15,6 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// maxClosedSubs limits the size of Conn.closedSubs.
-const maxClosedSubs = 256
-
 // maxAckWait is the largest x-ack-wait that a SUBSCRIBE may request.
 const maxAckWait = 24 * time.Hour
 
@@ -50,8 +47,10 @@ func (c *Conn) handleSubscribe(f *frame.Frame) error {
 	if err := c.authorizeRead(&route, destination); err != nil {
 		return err
 	}
-	if name, _, ok := router.ExchangeOf(route); ok && c.env.Exchanges[name] != nil && !c.env.Exchanges[name].AcceptsSubscribers() {
-		return clienterr.Newf("the exchange %s passes each message on, and keeps none for subscriptions; subscribe to its destinations", clienterr.Sanitize(name))
+	if name, _, ok := router.ExchangeOf(route); ok && c.env.Exchanges[name] != nil &&
+		!c.env.Exchanges[name].AcceptsSubscribers() {
+		return clienterr.Newf("the exchange %s passes each message on, and keeps none for subscriptions; "+
+			"subscribe to its destinations", clienterr.Sanitize(name))
 	}
 	if err := c.checkReplayEnd(f, &route); err != nil {
 		return err
@@ -113,7 +112,10 @@ func (c *Conn) subscriptionKey(f *frame.Frame, destination []byte) (string, erro
 
 func (c *Conn) newSubscription(f *frame.Frame, key string, route router.Route, destination string) (*subscription, error) {
 	c.lastSubIndex++
-	s := &subscription{conn: c, index: c.lastSubIndex, route: route, destination: destinationHeader(route, destination, key), key: key, rawDestination: destination}
+	s := &subscription{
+		conn: c, index: c.lastSubIndex, route: route,
+		destination: destinationHeader(route, destination, key), key: key, rawDestination: destination,
+	}
 	ack, given := f.Lookup("ack")
 	switch {
 	case !given || string(ack) == "auto":
@@ -127,6 +129,17 @@ func (c *Conn) newSubscription(f *frame.Frame, key string, route router.Route, d
 	}
 	s.initFramePrefix()
 	return s, nil
+}
+
+// registerSubscription adds s to the connection and calls the Subscribed hook. Call it before the RECEIPT can be sent,
+// so that a client that has the RECEIPT finds s in the admin API. Only the reader changes c.subs, so it needs the lock
+// for writing but not for reading.
+func (c *Conn) registerSubscription(s *subscription) {
+	c.mu.Lock()
+	c.subs[s.key] = s
+	c.mu.Unlock()
+	c.subsByIndex[s.index] = s
+	s.notifySubscribed()
 }
 
 // destinationHeader returns the destination header for the subscription's messages. It is empty for a wildcard, where
@@ -162,14 +175,16 @@ func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 	if err := s.parseSelector(f); err != nil {
 		return err
 	}
-	const conflictFormat = "headers x-group and %s on SUBSCRIBE exclude each other; what this member does not take no other would get"
+	const conflictFormat = "headers x-group and %s on SUBSCRIBE exclude each other; " +
+		"what this member does not take no other would get"
 	switch {
 	case group != "" && s.noLocal:
 		return clienterr.Newf(conflictFormat, "no-local")
 	case group != "" && s.selector != nil:
 		return clienterr.Newf(conflictFormat, "selector")
 	case group != "" && s.route.Filter != "":
-		return clienterr.Newf("header x-group and # elsewhere than at the end of a key exclude each other; what this member does not take no other would get")
+		return clienterr.Newf("header x-group and # elsewhere than at the end of a key exclude each other; " +
+			"what this member does not take no other would get")
 	}
 	receipt := c.receiptOf(f)
 	s.awaitsReceipt = receipt != ""
@@ -231,7 +246,8 @@ type pullOpener func(router.Route, message.View, int, stream.Hold, stream.Receiv
 
 // queueOpener returns the pullOpener for a queue or for a binding to an existing JetStream consumer.
 func (c *Conn) queueOpener(options bridge.QueueOptions) pullOpener {
-	return func(route router.Route, view message.View, prefetch int, policy stream.Hold, r stream.Receiver) (backend.Pull, error) {
+	return func(route router.Route, view message.View, prefetch int, policy stream.Hold,
+		r stream.Receiver) (backend.Pull, error) {
 		return c.env.Backend.SubscribeQueue(route, view, prefetch, policy, options, r)
 	}
 }
@@ -287,92 +303,4 @@ func (c *Conn) parsePrefetch(f *frame.Frame) (int, error) {
 		n = limit // As in RabbitMQ, 0 means no limit.
 	}
 	return min(n, limit), err
-}
-
-// handleUnsubscribe handles UNSUBSCRIBE. The RECEIPT is sent after the last MESSAGE, once the requeue of the unacked
-// messages has been sent to NATS.
-func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
-	s, err := c.findSubscription(f)
-	if s == nil || supportsDurables(s.route.Pattern) {
-		if durable, durableErr := c.durableID(f); durableErr != nil {
-			return durableErr
-		} else if durable != nil {
-			if _, byID := f.Lookup("id"); !byID {
-				s = c.findAttached(f, *durable)
-			}
-			return c.deleteDurable(f, s, *durable)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	c.closeSubscription(s)
-	slot := c.reserveReceipt(c.receiptOf(f), 0, nil)
-	done := stream.AfterAll(2, func(error) { c.completeReceipt(slot, nil) })
-	c.runInBackground(func() { // In the background, so that the hook does not delay the requeue.
-		s.closeBackend()
-		done(nil)
-	})
-	s.notifyUnsubscribed()
-	done(nil)
-	return nil
-}
-
-// findSubscription returns the subscription that an UNSUBSCRIBE names: by id, or by destination if that is unambiguous.
-func (c *Conn) findSubscription(f *frame.Frame) (*subscription, error) {
-	if id, _ := f.Lookup("id"); len(id) > 0 {
-		if s := c.subs[string(id)]; s != nil {
-			return s, nil
-		}
-		return nil, clienterr.Newf("no subscription %s on this connection", clienterr.Sanitize(id))
-	}
-	destination, _ := f.Lookup("destination")
-	if len(destination) == 0 {
-		return nil, clienterr.Newf("%s needs a header id or destination", f.Command)
-	}
-	if s := c.subs["\x00"+string(destination)]; s != nil {
-		return s, nil
-	}
-	route, err := c.parseDestination(destination, router.Subscribe)
-	if err != nil {
-		return nil, err
-	}
-	var found *subscription
-	for _, s := range c.subs {
-		if s.route != route {
-			continue
-		}
-		if found != nil {
-			return nil, clienterr.Newf("several subscriptions to %s on this connection, UNSUBSCRIBE needs the header id of one", clienterr.Sanitize(destination))
-		}
-		found = s
-	}
-	if found == nil {
-		return nil, clienterr.Newf("no subscription to %s on this connection", clienterr.Sanitize(destination))
-	}
-	return found, nil
-}
-
-// rememberClosed records the last message number of a closing subscription, so that an ACK that crosses the UNSUBSCRIBE
-// is not an error.
-func (c *Conn) rememberClosed(s *subscription) {
-	c.mu.Lock()
-	last := s.lastMsgNum
-	c.mu.Unlock()
-	if s.mode == ackAuto || last == 0 {
-		return
-	}
-	if len(c.closedSubs) >= maxClosedSubs {
-		clear(c.closedSubs)
-		c.maxForgottenIndex = c.lastSubIndex
-	}
-	c.closedSubs[s.index] = last
-}
-
-// closeSubscription removes s from the connection and stops its deliveries. The caller then calls closeBackend and
-// notifyUnsubscribed.
-func (c *Conn) closeSubscription(s *subscription) {
-	c.rememberClosed(s)
-	c.removeSubscription(s)
-	s.stopDelivery()
 }

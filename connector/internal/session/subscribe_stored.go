@@ -48,7 +48,8 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 		return c.subscribeOrdered(f, s, start)
 	}
 	s.durable = *id
-	return c.subscribePull(f, s, func(route router.Route, view message.View, prefetch int, policy stream.Hold, r stream.Receiver) (backend.Pull, error) {
+	return c.subscribePull(f, s, func(route router.Route, view message.View, prefetch int, policy stream.Hold,
+		r stream.Receiver) (backend.Pull, error) {
 		if !c.waitForEarlierFrames() {
 			return nil, errAlreadyFailed
 		}
@@ -109,21 +110,13 @@ func (c *Conn) subscribeVirtual(f *frame.Frame, s *subscription, topic router.Ro
 		}
 	}
 	id := bridge.DurableID{Name: s.route.Channel, Queue: true}
-	return c.subscribePull(f, s, func(_ router.Route, view message.View, prefetch int, policy stream.Hold, r stream.Receiver) (backend.Pull, error) {
+	return c.subscribePull(f, s, func(_ router.Route, view message.View, prefetch int, policy stream.Hold,
+		r stream.Receiver) (backend.Pull, error) {
 		if !c.waitForEarlierFrames() {
 			return nil, errAlreadyFailed
 		}
 		return c.env.Backend.SubscribeDurable(topic, "", id, nil, view, prefetch, policy, r)
 	})
-}
-
-// attachPull records p as the source of the subscription's messages.
-func (c *Conn) attachPull(s *subscription, p backend.Pull) {
-	c.mu.Lock()
-	s.pull = p
-	c.pullSubs[s] = struct{}{}
-	c.mu.Unlock()
-	c.pullSubCount.Add(1)
 }
 
 // parseWindowPrefetch returns how many unacked messages an ephemeral subscription in a client ack mode may have.
@@ -166,5 +159,6 @@ func (c *Conn) checkReplayEnd(f *frame.Frame, route *router.Route) error {
 	if err != nil || supportsDurables(route.Pattern) && id == nil && (route.Bound == nil || route.Bound.Consumer == "") {
 		return err
 	}
-	return clienterr.Newf("headers x-end and x-limit are for what a client reads for itself, a queue with browser or a stored topic without a durable name")
+	return clienterr.Newf("headers x-end and x-limit are for what a client reads for itself, " +
+		"a queue with browser or a stored topic without a durable name")
 }

@@ -23,6 +23,13 @@ import (
 	"github.com/natstomp/natstomp/router/selector"
 )
 
+// OriginHeader carries the id of the sending connection in messages to the host application. A client cannot forge it,
+// because the header is never copied from a SEND.
+const OriginHeader = "session"
+
+// maxTimedOut limits how many timed-out messages a subscription remembers in order to accept their late acks.
+const maxTimedOut = 1_024
+
 // ackMode is the value of the ack header of SUBSCRIBE.
 type ackMode uint8
 
@@ -35,9 +42,6 @@ const (
 var ackNames = [...]string{ackAuto: "auto", ackClient: "client", ackIndividual: "client-individual"}
 
 func (m ackMode) String() string { return ackNames[m] }
-
-// maxTimedOut limits how many timed-out messages a subscription remembers in order to accept their late acks.
-const maxTimedOut = 1_024
 
 // subscription is the state of one SUBSCRIBE. It receives messages from the backend and appends them to the outbox.
 type subscription struct {
@@ -427,7 +431,3 @@ func (s *subscription) countDisconnect() {
 func (s *subscription) messageIDPrefix() string {
 	return headers.MessageIDPrefix(s.conn.id, s.index)
 }
-
-// OriginHeader carries the id of the sending connection in messages to the host application. A client cannot forge it,
-// because the header is never copied from a SEND.
-const OriginHeader = "session"

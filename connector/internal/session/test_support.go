@@ -23,8 +23,8 @@ func (c *Conn) Unacked() (messages, bytes int) {
 	return c.unacked, c.unackedBytes
 }
 
-// FireExpiryTimer acts as if the expiry timer fired early because the wall clock was set back. If remaining is not 0, it
-// first sets the credentials to expire after that time.
+// FireExpiryTimer acts as if the expiry timer fired early because the wall clock was set back. If remaining is not 0,
+// it first sets the credentials to expire after that time.
 func (c *Conn) FireExpiryTimer(remaining time.Duration) {
 	if remaining != 0 {
 		c.mu.Lock()

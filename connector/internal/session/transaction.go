@@ -19,6 +19,12 @@ import (
 	"github.com/natstomp/natstomp/router/exchange"
 )
 
+// stepOverhead is the number of bytes that each step counts for, in addition to its headers and body.
+const stepOverhead = 128
+
+// maxCommitIDSize is the maximum length in bytes of x-dedup-id on COMMIT.
+const maxCommitIDSize = 128
+
 // transaction buffers frames until COMMIT. Its name is valid only on its connection.
 type transaction struct {
 	steps []txStep
@@ -31,9 +37,6 @@ type txStep struct {
 	viaExchanges []exchange.Target // the exchanges that forwarded the SEND; COMMIT rechecks their permissions
 	ack          ackRequest
 }
-
-// stepOverhead is the number of bytes that each step counts for, in addition to its headers and body.
-const stepOverhead = 128
 
 // handleBegin handles BEGIN.
 func (c *Conn) handleBegin(f *frame.Frame) error {
@@ -238,9 +241,6 @@ func (c *Conn) ackRedelivered(t *transaction) {
 	}
 }
 
-// maxCommitIDSize is the maximum length in bytes of x-dedup-id on COMMIT.
-const maxCommitIDSize = 128
-
 // commitID returns a hash of the user name and the x-dedup-id of a COMMIT, so that the ids of different users never
 // collide. It returns an empty string if the frame has no id.
 func (c *Conn) commitID(f *frame.Frame) (string, error) {
@@ -288,15 +288,19 @@ func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
 			p.unstored = append(p.unstored, *step.send)
 		}
 	}
-	spansStreams := slices.ContainsFunc(p.stored, func(s bridge.Send) bool { return !bridge.SameStream(s.Route, p.stored[0].Route) })
-	p.needsRedo = hasID || spansStreams || (len(p.stored) > 0 || len(storedTopics) > 0) && len(p.acks) > 0 || len(p.stored) > 0 && len(storedTopics) > 0
+	spansStreams := slices.ContainsFunc(p.stored, func(s bridge.Send) bool {
+		return !bridge.SameStream(s.Route, p.stored[0].Route)
+	})
+	p.needsRedo = hasID || spansStreams || (len(p.stored) > 0 || len(storedTopics) > 0) && len(p.acks) > 0 ||
+		len(p.stored) > 0 && len(storedTopics) > 0
 	if p.needsRedo {
 		p.stored = append(p.stored, storedTopics...)
 	} else {
 		p.unstored = append(p.unstored, storedTopics...)
 	}
 	if p.needsRedo && slices.ContainsFunc(p.stored, func(s bridge.Send) bool { return s.Route.Bound != nil }) {
-		return p, clienterr.Newf("COMMIT over several queues, or with ACK or x-dedup-id, is not possible with a destination of destinations.bindings; nothing was stored")
+		return p, clienterr.Newf("COMMIT over several queues, or with ACK or x-dedup-id, " +
+			"is not possible with a destination of destinations.bindings; nothing was stored")
 	}
 	if err := c.checkUnstoredSends(p.unstored); err != nil {
 		return p, err
@@ -340,7 +344,7 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 		c.env.Backend.ConfirmAck(tx.Acks, func(error) {}) // These messages were redelivered after the first commit.
 		return err
 	case err != nil:
-		if requeueErr := c.env.Backend.GiveBack(slices.Concat(p.deliveries...)); requeueErr != nil {
+		if requeueErr := c.env.Backend.Requeue(slices.Concat(p.deliveries...)); requeueErr != nil {
 			c.log.Warn("returning messages failed; they come back after the ack wait", "err", requeueErr)
 		}
 		if errors.Is(err, redo.ErrLate) {

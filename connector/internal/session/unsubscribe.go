@@ -5,11 +5,124 @@ import (
 	"strings"
 
 	"github.com/natstomp/natstomp/bridge"
+	"github.com/natstomp/natstomp/bridge/stream"
 	"github.com/natstomp/natstomp/connector/frame"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/headers"
 	"github.com/natstomp/natstomp/router"
 )
+
+// maxClosedSubs limits the size of Conn.closedSubs.
+const maxClosedSubs = 256
+
+// handleUnsubscribe handles UNSUBSCRIBE. The RECEIPT is sent after the last MESSAGE, once the requeue of the unacked
+// messages has been sent to NATS.
+func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
+	s, err := c.findSubscription(f)
+	if s == nil || supportsDurables(s.route.Pattern) {
+		if durable, durableErr := c.durableID(f); durableErr != nil {
+			return durableErr
+		} else if durable != nil {
+			if _, byID := f.Lookup("id"); !byID {
+				s = c.findAttached(f, *durable)
+			}
+			return c.deleteDurable(f, s, *durable)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	c.closeSubscription(s)
+	slot := c.reserveReceipt(c.receiptOf(f), 0, nil)
+	done := stream.AfterAll(2, func(error) { c.completeReceipt(slot, nil) })
+	c.runInBackground(func() { // In the background, so that the hook does not delay the requeue.
+		s.closeBackend()
+		done(nil)
+	})
+	s.notifyUnsubscribed()
+	done(nil)
+	return nil
+}
+
+// findSubscription returns the subscription that an UNSUBSCRIBE names: by id, or by destination if that is unambiguous.
+func (c *Conn) findSubscription(f *frame.Frame) (*subscription, error) {
+	if id, _ := f.Lookup("id"); len(id) > 0 {
+		if s := c.subs[string(id)]; s != nil {
+			return s, nil
+		}
+		return nil, clienterr.Newf("no subscription %s on this connection", clienterr.Sanitize(id))
+	}
+	destination, _ := f.Lookup("destination")
+	if len(destination) == 0 {
+		return nil, clienterr.Newf("%s needs a header id or destination", f.Command)
+	}
+	if s := c.subs["\x00"+string(destination)]; s != nil {
+		return s, nil
+	}
+	route, err := c.parseDestination(destination, router.Subscribe)
+	if err != nil {
+		return nil, err
+	}
+	var found *subscription
+	for _, s := range c.subs {
+		if s.route != route {
+			continue
+		}
+		if found != nil {
+			return nil, clienterr.Newf("several subscriptions to %s on this connection, UNSUBSCRIBE needs the header id of one",
+				clienterr.Sanitize(destination))
+		}
+		found = s
+	}
+	if found == nil {
+		return nil, clienterr.Newf("no subscription to %s on this connection", clienterr.Sanitize(destination))
+	}
+	return found, nil
+}
+
+// closeSubscription removes s from the connection and stops its deliveries. The caller then calls closeBackend and
+// notifyUnsubscribed.
+func (c *Conn) closeSubscription(s *subscription) {
+	c.rememberClosed(s)
+	c.removeSubscription(s)
+	s.stopDelivery()
+}
+
+// rememberClosed records the last message number of a closing subscription, so that an ACK that crosses the UNSUBSCRIBE
+// is not an error.
+func (c *Conn) rememberClosed(s *subscription) {
+	c.mu.Lock()
+	last := s.lastMsgNum
+	c.mu.Unlock()
+	if s.mode == ackAuto || last == 0 {
+		return
+	}
+	if len(c.closedSubs) >= maxClosedSubs {
+		clear(c.closedSubs)
+		c.maxForgottenIndex = c.lastSubIndex
+	}
+	c.closedSubs[s.index] = last
+}
+
+// removeSubscription removes s from all of the connection's indexes and counts. It does not stop deliveries.
+func (c *Conn) removeSubscription(s *subscription) {
+	c.unregisterSubscription(s)
+	if s.route.Pattern.IsPrivate() {
+		delete(c.privateSubs, privateDestOf(s.route))
+	}
+	if s.noLocal {
+		c.noLocalCount--
+	}
+}
+
+// unregisterSubscription removes s from the connection's maps and from the count for limits.subscribers.
+func (c *Conn) unregisterSubscription(s *subscription) {
+	c.mu.Lock()
+	delete(c.subs, s.key)
+	c.mu.Unlock()
+	delete(c.subsByIndex, s.index)
+	s.releaseSubscriberSlot()
+}
 
 // supportsDurables reports whether destinations of pattern p can have durable subscriptions.
 func supportsDurables(p router.Pattern) bool { return p == router.Events || p == router.Store }

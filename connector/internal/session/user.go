@@ -72,7 +72,8 @@ func (c *Conn) matchesUserChannel(route *router.Route, channel string) bool {
 		return true
 	}
 	parent, endsInWildcard := strings.CutSuffix(route.Channel, ".>")
-	return endsInWildcard && router.Covers(parent, channel) && c.isAllowed(authz.Read, &router.Route{Pattern: router.User, Channel: channel})
+	return endsInWildcard && router.Covers(parent, channel) &&
+		c.isAllowed(authz.Read, &router.Route{Pattern: router.User, Channel: channel})
 }
 
 // DeliverToUser passes m to the matching subscriptions of the connection and returns how many accepted it.

@@ -19,8 +19,8 @@ type parentSub struct {
 	topic backend.TopicSubscription
 }
 
-// subscribeParent adds the parent channel to a topic subscription that ends in a wildcard, if the client may read it. It
-// calls done when NATS has confirmed or refused the subscription, or at once if there is nothing to subscribe to. A
+// subscribeParent adds the parent channel to a topic subscription that ends in a wildcard, if the client may read it.
+// It calls done when NATS has confirmed or refused the subscription, or at once if there is nothing to subscribe to. A
 // refusal by NATS does not affect the rest of the subscription.
 func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
 	route, ok := c.env.Router.Above(s.route)

@@ -9,10 +9,12 @@ import (
 	"runtime/debug"
 	"time"
 
-	"github.com/natstomp/natstomp/connector/internal/backend"
 	"github.com/natstomp/natstomp/connector/internal/listen"
 	"github.com/natstomp/natstomp/connector/internal/outbox"
 )
+
+// autoAck is an ack:auto delivery in the outbox, with the subscription that it belongs to.
+type autoAck = outbox.AutoAck[*subscription]
 
 // writeLoop writes the outbox to the socket until it is closed and empty, or the socket fails.
 func (c *Conn) writeLoop() {
@@ -148,26 +150,3 @@ func (c *Conn) afterWrite(burst []outbox.Chunk, writtenAt time.Time) {
 		c.wakePulls()
 	}
 }
-
-// Pulls returns the pulls of all subscriptions of the connection that fetch from JetStream.
-func (c *Conn) Pulls() []backend.Pull {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	pulls := make([]backend.Pull, 0, len(c.pullSubs))
-	for s := range c.pullSubs {
-		pulls = append(pulls, s.pull)
-	}
-	return pulls
-}
-
-// wakePulls wakes all pull subscriptions of the connection, because they may have credit again.
-func (c *Conn) wakePulls() {
-	c.mu.Lock()
-	for s := range c.pullSubs {
-		s.pull.Wake()
-	}
-	c.mu.Unlock()
-}
-
-// autoAck is an ack:auto delivery in the outbox, with the subscription that it belongs to.
-type autoAck = outbox.AutoAck[*subscription]

@@ -17,6 +17,9 @@ type HostConn struct {
 	in       net.Conn // the incoming pipe
 }
 
+// NewHostConn returns a connection that reads from in and writes to out.
+func NewHostConn(in, out net.Conn) *HostConn { return &HostConn{Conn: out, in: in} }
+
 // Read implements net.Conn.
 func (c *HostConn) Read(p []byte) (int, error) {
 	n, err := c.in.Read(p)
@@ -48,6 +51,3 @@ func (c *HostConn) Close() error { return errors.Join(c.in.Close(), c.Conn.Close
 
 // CloseRead closes the incoming pipe. The host application's writes then fail, and it can read the final ERROR frame.
 func (c *HostConn) CloseRead() { _ = c.in.Close() } // Closing a pipe never fails.
-
-// NewHostConn returns a connection that reads from in and writes to out.
-func NewHostConn(in, out net.Conn) *HostConn { return &HostConn{Conn: out, in: in} }

@@ -1,5 +1,3 @@
-// Package socket wraps the network connection of a session. It applies the read and write deadlines, accounts for the
-// memory of incomplete frames, and provides the in-process connection of the host application.
 package socket
 
 import (
@@ -44,6 +42,12 @@ type Reader struct {
 }
 
 var _ frame.Memory = (*Reader)(nil)
+
+// NewReader returns a reader for nc that adds the bytes it reads to bytesIn and charges large frames to memory. Reads
+// fail after deadline until the caller clears Deadline.
+func NewReader(nc net.Conn, bytesIn *atomic.Uint64, memory *Memory, deadline time.Time) Reader {
+	return Reader{conn: nc, bytesIn: bytesIn, memory: memory, Deadline: deadline, Done: make(chan struct{})}
+}
 
 // Reserve implements frame.MemoryLimiter. It charges the decoder's buffer of size bytes, of which the current frame
 // needs frameSize, to the memory budget. The decoder frees spare capacity after 1 s without input.
@@ -120,7 +124,8 @@ func (r *Reader) setDeadline() (deadline time.Time, forShrink bool, err error) {
 	if deadline.IsZero() && r.IdleTimeout > 0 {
 		deadline = r.waitingSince.Add(r.IdleTimeout)
 	}
-	if shrinkAt := now.Add(bufferShrinkDelay); isNewWait && r.BufferSize > baseBufferSize && (deadline.IsZero() || shrinkAt.Before(deadline)) {
+	shrinkAt := now.Add(bufferShrinkDelay)
+	if isNewWait && r.BufferSize > baseBufferSize && (deadline.IsZero() || shrinkAt.Before(deadline)) {
 		forShrink, deadline = true, shrinkAt
 	}
 	r.mu.Lock()
@@ -155,10 +160,4 @@ func (r *Reader) IsInterrupted() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.interrupted
-}
-
-// NewReader returns a reader for nc that adds the bytes it reads to bytesIn and charges large frames to memory. Reads
-// fail after deadline until the caller clears Deadline.
-func NewReader(nc net.Conn, bytesIn *atomic.Uint64, memory *Memory, deadline time.Time) Reader {
-	return Reader{conn: nc, bytesIn: bytesIn, memory: memory, Deadline: deadline, Done: make(chan struct{})}
 }

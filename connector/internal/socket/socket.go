@@ -1,3 +1,5 @@
+// Package socket wraps the network connection of a session. It applies the read and write deadlines, accounts for the
+// memory of incomplete frames, and provides the in-process connection of the host application.
 package socket
 
 import (
@@ -5,7 +7,8 @@ import (
 	"net/netip"
 )
 
-// RemoteIP returns the IP address of the peer. The result is the zero Addr for a connection without one, such as a pipe.
+// RemoteIP returns the IP address of the peer. The result is the zero Addr for a connection without one, such as a
+// pipe.
 func RemoteIP(nc net.Conn) netip.Addr {
 	remote, err := netip.ParseAddrPort(nc.RemoteAddr().String())
 	if err != nil {

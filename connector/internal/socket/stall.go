@@ -18,6 +18,12 @@ type StallGuard struct {
 	stopped bool          // guarded by mu
 }
 
+// NewStallGuard returns a guard for nc that fails a write after timeout without progress. A timeout of 0 means no
+// limit.
+func NewStallGuard(nc net.Conn, timeout time.Duration) StallGuard {
+	return StallGuard{delegated: listen.Stalls(nc), timeout: timeout}
+}
+
 // Arm sets and returns the deadline for the next write. A non-zero override replaces the usual timeout. Arm returns
 // net.ErrClosed after Stop.
 func (g *StallGuard) Arm(nc net.Conn, override time.Duration) (deadline time.Time, err error) {
@@ -53,9 +59,4 @@ func (g *StallGuard) Stop(nc net.Conn) {
 	g.stopped = true
 	_ = nc.SetWriteDeadline(time.Unix(1, 0)) // Fails only on a closed socket.
 	g.mu.Unlock()
-}
-
-// NewStallGuard returns a guard for nc that fails a write after timeout without progress. A timeout of 0 means no limit.
-func NewStallGuard(nc net.Conn, timeout time.Duration) StallGuard {
-	return StallGuard{delegated: listen.Stalls(nc), timeout: timeout}
 }

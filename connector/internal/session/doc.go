@@ -1,0 +1,43 @@
+// Package session implements the server side of one STOMP connection. It decodes the client's frames, runs each
+// command against a backend.Backend, and writes MESSAGE, RECEIPT and ERROR frames. The state that all connections
+// share is in Env. Package registry creates the connections and implements Owner.
+//
+// # Goroutines
+//
+// Each Conn has two goroutines. The reader (Conn.Serve) decodes and handles one frame at a time. It applies
+// backpressure by not reading, and it runs teardown when the connection ends. The writer (writeLoop) copies the outbox
+// to the socket and sends heart-beats. Only the writer writes STOMP frames to the socket.
+//
+// The backend's goroutines call the Deliver methods of a subscription and the completion callbacks of SENDs and acks.
+// Those only append to the outbox and wake the writer, so a slow client never blocks the backend. Work that must not
+// hold up the reader, such as the requeue after UNSUBSCRIBE, runs in runInBackground. The reader waits for that work
+// and for the writer before Serve returns.
+//
+// # The lock
+//
+// Conn.mu guards the outbox, the receipt queue and the mutable state of all subscriptions of the connection. It is
+// never held while waiting for NATS, a hook or the socket. The registry's mutex is locked before it, so a connection
+// calls its Owner without holding Conn.mu. The field comments of Conn say which fields belong to the reader instead.
+//
+// # Receipts
+//
+// A frame that completes asynchronously takes a slot with reserveReceipt, and completeReceipt later records its result.
+// RECEIPTs are sent in the order of the client's frames. The first failure becomes the ERROR frame and closes the
+// connection.
+//
+// # Files
+//
+// Start with conn.go (the Conn type and the read loop) and dispatch.go, which selects the handler of each command:
+//
+//	CONNECT, STOMP        connect.go; login.go for authentication and expiry
+//	SEND                  send.go; send_multi.go for exchanges and lists; request.go for /command and /query
+//	SUBSCRIBE             subscribe.go for topics and queues; subscribe_stored.go, subscribe_browser.go;
+//	                      responder.go for /command and /query; reply.go for /reply and /temp-*; user.go for /user
+//	UNSUBSCRIBE           unsubscribe.go
+//	ACK, NACK             ack.go, dead_letter.go
+//	BEGIN, COMMIT, ABORT  transaction.go
+//	DISCONNECT            close.go, which also handles every other way to close
+//
+// Deliveries are in subscription.go, their flow control is in credit.go, and the writer is in writer.go. Permissions
+// are checked in authorize.go, hooks are called in hooks.go, and memory.go applies memory_limit.
+package session

@@ -83,11 +83,14 @@ func (s *Syncer) unsyncedFiles(t *testing.T, name string) (files []string) {
 			t.Fatal(err)
 		}
 		for _, entry := range entries {
+			if !d.shouldSync(entry.Name()) {
+				continue // JetStream may remove other entries, such as the directory of a purge, at any time.
+			}
 			info, err := entry.Info()
 			if err != nil {
 				t.Fatal(err)
 			}
-			if d.shouldSync(entry.Name()) && !isUnchanged(info, d.synced[entry.Name()]) {
+			if !isUnchanged(info, d.synced[entry.Name()]) {
 				files = append(files, entry.Name())
 			}
 		}

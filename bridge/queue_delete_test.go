@@ -85,8 +85,8 @@ func (node *testNode) ackAllAndStop(s *stream.Subscription, c *fakeConsumer) {
 // receives every confirmed message. Two nodes try to delete the queues continuously while subscriptions come and go on
 // both.
 func TestEagerDeletion(t *testing.T) {
-	tier.Full(t)
-	t.Parallel()
+	tier.Long(t)
+	// This test is not parallel, because its busy loops would starve other tests of CPU time.
 	srv := startNATS(t)
 	checkEagerDeletion(t, newNodeOn(t, srv, nil), newNodeOn(t, srv, nil))
 }
@@ -95,7 +95,7 @@ func checkEagerDeletion(t *testing.T, nodes ...*testNode) {
 	t.Helper()
 	const queues = 4
 	// Most deletion attempts find the queue in use, so the rounds continue until at least one has succeeded.
-	minRounds, maxRounds := tier.Pick(20, 20, 60), 300
+	const minRounds, maxRounds = 60, 300
 	deletions := func() (total uint64) {
 		for _, node := range nodes {
 			total += node.Stats().DeletedQueues

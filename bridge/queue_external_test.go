@@ -21,8 +21,8 @@ import (
 
 // TestEagerDeletionExternal is TestEagerDeletion with two nodes on an external NATS server.
 func TestEagerDeletionExternal(t *testing.T) {
-	tier.Full(t)
-	t.Parallel()
+	tier.Long(t)
+	// This test is not parallel, because its busy loops would starve other tests of CPU time.
 	srv := startExternalNATS(t)
 	checkEagerDeletion(t, newExternalNode(t, srv, nil).testNode, newExternalNode(t, srv, nil).testNode)
 }

@@ -25,15 +25,15 @@ type Config struct {
 
 // Status describes the active policy and the result of the last load attempt.
 type Status struct {
-	Epoch  uint64    // Epoch counts the policies loaded successfully. While it is 0, all requests are denied.
-	Origin string    // Origin names the source of the active policy.
-	Loaded time.Time // LoadedAt is the time at which the active policy was loaded.
-	Rules  int       // Rules is the number of p lines in the active policy.
-	Links  int       // RoleBindings is the number of g lines in the active policy.
+	Epoch        uint64    // Epoch counts the policies loaded successfully. While it is 0, all requests are denied.
+	Origin       string    // Origin names the source of the active policy.
+	LoadedAt     time.Time // LoadedAt is the time at which the active policy was loaded.
+	Rules        int       // Rules is the number of p lines in the active policy.
+	RoleBindings int       // RoleBindings is the number of g lines in the active policy.
 
-	Err      error     // Err is the error of the last load attempt. If it is not nil, the active policy is out of date.
-	FailedAt time.Time // FailedAt is the time at which Err occurred, or zero if Err is nil.
-	Refused  uint64    // FailedLoads counts all failed load attempts.
+	Err         error     // Err is the error of the last load attempt. If it is not nil, the active policy is out of date.
+	FailedAt    time.Time // FailedAt is the time at which Err occurred, or zero if Err is nil.
+	FailedLoads uint64    // FailedLoads counts all failed load attempts.
 }
 
 // Authorizer holds the active policy. It is safe for concurrent use. It starts no goroutines and does not need to be
@@ -107,7 +107,7 @@ func (a *Authorizer) Load(origin string, text []byte) error {
 }
 
 // ReportLoadError records that the policy could not be read from origin. The previous policy stays active.
-func (a *Authorizer) Fail(origin string, err error) {
+func (a *Authorizer) ReportLoadError(origin string, err error) {
 	a.mu.Lock()
 	_ = a.recordFailure(fmt.Errorf("%s: %w", origin, err))
 	status := a.status
@@ -134,8 +134,8 @@ func (a *Authorizer) replacePolicy(origin string, policy []byte) error {
 		return a.recordFailure(&PolicyError{origin, []LineError{{0, err.Error()}}})
 	}
 	a.status.Epoch++
-	a.status.Origin, a.status.Loaded = origin, time.Now()
-	a.status.Rules, a.status.Links = len(p.rules), p.bindingCount
+	a.status.Origin, a.status.LoadedAt = origin, time.Now()
+	a.status.Rules, a.status.RoleBindings = len(p.rules), p.bindingCount
 	a.status.Err, a.status.FailedAt = nil, time.Time{}
 	a.active.Store(&snapshot{epoch: a.status.Epoch, policy: p, log: a.log})
 	return nil
@@ -144,7 +144,7 @@ func (a *Authorizer) replacePolicy(origin string, policy []byte) error {
 // recordFailure records a failed load attempt in the status and returns err. The caller must hold a.mu.
 func (a *Authorizer) recordFailure(err error) error {
 	a.status.Err, a.status.FailedAt = err, time.Now()
-	a.status.Refused++
+	a.status.FailedLoads++
 	return err
 }
 

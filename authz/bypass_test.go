@@ -275,7 +275,7 @@ func TestReplyDestinations(t *testing.T) {
 func TestInboxesAreReserved(t *testing.T) {
 	r := newRouter(t)
 	for _, subject := range []string{"_INBOX.abc.1", "_natstomp.reply.x", "$SYS.x", "stomp.query.x"} {
-		if !r.Reserved(subject) {
+		if !r.IsReserved(subject) {
 			t.Errorf("%s: got visible to wildcard subscriptions, want reserved", subject)
 		}
 	}

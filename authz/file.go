@@ -75,7 +75,7 @@ func (f *File) load(force bool) error {
 	f.lastRead = result
 	if err != nil {
 		f.mu.Unlock()
-		f.authorizer.Fail(f.path, err)
+		f.authorizer.ReportLoadError(f.path, err)
 		return fmt.Errorf("%s: %w", f.path, err)
 	}
 	status, err := f.authorizer.loadWithoutNotify(f.path, text) // Hold f.mu, so that loads happen in read order.

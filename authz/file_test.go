@@ -188,10 +188,10 @@ func TestFileDebounce(t *testing.T) {
 		}
 		initialEpoch := a.Status().Epoch
 		writeAndSleep("", authz.DebounceDelay-time.Millisecond)
-		if st := writeAndSleep(policyAllowingB, authz.DebounceDelay-time.Millisecond); st.Epoch != initialEpoch || st.Refused != 0 {
+		if st := writeAndSleep(policyAllowingB, authz.DebounceDelay-time.Millisecond); st.Epoch != initialEpoch || st.FailedLoads != 0 {
 			t.Errorf("got %+v between the steps, want the previous policy", st)
 		}
-		if st := writeAndSleep(policyAllowingB+policyAllowingA, authz.DebounceDelay); st.Epoch != initialEpoch+1 || st.Rules != 2 || st.Refused != 0 {
+		if st := writeAndSleep(policyAllowingB+policyAllowingA, authz.DebounceDelay); st.Epoch != initialEpoch+1 || st.Rules != 2 || st.FailedLoads != 0 {
 			t.Errorf("got %+v, want the whole policy at once", st)
 		}
 		for range 10 {

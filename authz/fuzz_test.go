@@ -26,11 +26,11 @@ func FuzzPolicy(f *testing.F) {
 			if st := a.Status(); st.Rules == 0 || st.Err != nil {
 				t.Errorf("got %+v, want rules", st)
 			}
-		case !errors.As(err, &policyErr) || len(policyErr.Faults) == 0:
+		case !errors.As(err, &policyErr) || len(policyErr.Errors) == 0:
 			t.Errorf("got %v, want a *PolicyError that lists errors", err)
 		default:
-			for i, lineErr := range policyErr.Faults {
-				if lineErr.Text == "" || strings.ContainsAny(lineErr.Text, "\r\n\x00") || i > 0 && i < 100 && lineErr.Line < policyErr.Faults[i-1].Line {
+			for i, lineErr := range policyErr.Errors {
+				if lineErr.Text == "" || strings.ContainsAny(lineErr.Text, "\r\n\x00") || i > 0 && i < 100 && lineErr.Line < policyErr.Errors[i-1].Line {
 					t.Errorf("got error %+v, want a line of text, in order", lineErr)
 				}
 			}

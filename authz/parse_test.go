@@ -70,7 +70,7 @@ func TestPolicyErrors(t *testing.T) {
 				t.Errorf("got %v, want %s", err, tt.want)
 			}
 			st := a.Status()
-			if st.Epoch != before.Epoch || st.Rules != 1 || !errors.Is(st.Err, err) || st.FailedAt.IsZero() || st.Refused != before.Refused+1 {
+			if st.Epoch != before.Epoch || st.Rules != 1 || !errors.Is(st.Err, err) || st.FailedAt.IsZero() || st.FailedLoads != before.FailedLoads+1 {
 				t.Errorf("got status %+v, want the previous policy and the load error", st)
 			}
 			if !s.Allowed(authz.Read, "events", "a") || s.Allowed(authz.Write, "events", "a") {
@@ -94,7 +94,7 @@ func TestAllErrorsAreReported(t *testing.T) {
 		t.Fatalf("got %v, want a *PolicyError of p.csv", err)
 	}
 	var got []int
-	for _, f := range policyErr.Faults {
+	for _, f := range policyErr.Errors {
 		got = append(got, f.Line)
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
@@ -102,8 +102,8 @@ func TestAllErrorsAreReported(t *testing.T) {
 	}
 
 	err = a.Load("p.csv", []byte(strings.Repeat("x\n", 100_000)))
-	if !errors.As(err, &policyErr) || len(policyErr.Faults) != 101 || policyErr.Faults[100].Text != "and 99900 more" {
-		t.Errorf("got %d errors, want 100 and a count of the others", len(policyErr.Faults))
+	if !errors.As(err, &policyErr) || len(policyErr.Errors) != 101 || policyErr.Errors[100].Text != "and 99900 more" {
+		t.Errorf("got %d errors, want 100 and a count of the others", len(policyErr.Errors))
 	}
 }
 

@@ -113,15 +113,15 @@ type LineError struct {
 // PolicyError is the error returned for an invalid policy.
 type PolicyError struct {
 	Origin string      // Origin names the source of the policy, such as its file name.
-	Faults []LineError // Errors is sorted by line. After 100 entries, a final entry counts the remaining errors.
+	Errors []LineError // Errors is sorted by line. After 100 entries, a final entry counts the remaining errors.
 }
 
 var _ error = (*PolicyError)(nil)
 
 // Error returns one line per error, prefixed with the origin and the line number.
 func (e *PolicyError) Error() string {
-	lines := make([]string, len(e.Faults))
-	for i, f := range e.Faults {
+	lines := make([]string, len(e.Errors))
+	for i, f := range e.Errors {
 		lines[i] = fmt.Sprintf("%s: %s", e.Origin, f.Text)
 		if f.Line > 0 {
 			lines[i] = fmt.Sprintf("%s:%d: %s", e.Origin, f.Line, f.Text)

@@ -181,22 +181,22 @@ func TestChangedCallback(t *testing.T) {
 	s.Allowed(authz.Read, "events", "a")
 	loadErr := a.Load("other.csv", nil)
 	readErr := errors.New("lost")
-	a.Fail("bucket", readErr)
+	a.ReportLoadError("bucket", readErr)
 	mustLoad(t, a, "p, bob, events, a, read, allow")
 
 	if len(statuses) != 4 {
 		t.Fatalf("got %d calls, want 4", len(statuses))
 	}
-	if st := statuses[0]; st.Epoch != 1 || st.Origin != "policy.csv" || st.Rules != 2 || st.Links != 1 || st.Loaded.IsZero() || st.Err != nil {
+	if st := statuses[0]; st.Epoch != 1 || st.Origin != "policy.csv" || st.Rules != 2 || st.RoleBindings != 1 || st.LoadedAt.IsZero() || st.Err != nil {
 		t.Errorf("got %+v, want the first policy", st)
 	}
-	if st := statuses[1]; st.Epoch != 1 || st.Origin != "policy.csv" || !errors.Is(st.Err, loadErr) || st.Refused != 1 {
+	if st := statuses[1]; st.Epoch != 1 || st.Origin != "policy.csv" || !errors.Is(st.Err, loadErr) || st.FailedLoads != 1 {
 		t.Errorf("got %+v, want the first policy and %v", st, loadErr)
 	}
-	if st := statuses[2]; !errors.Is(st.Err, readErr) || st.Err.Error() != "bucket: lost" || st.Refused != 2 {
+	if st := statuses[2]; !errors.Is(st.Err, readErr) || st.Err.Error() != "bucket: lost" || st.FailedLoads != 2 {
 		t.Errorf("got %+v, want %v", st, readErr)
 	}
-	if st := statuses[3]; st.Epoch != 2 || st.Err != nil || st.Refused != 2 {
+	if st := statuses[3]; st.Epoch != 2 || st.Err != nil || st.FailedLoads != 2 {
 		t.Errorf("got %+v, want the second policy", st)
 	}
 }

@@ -16,7 +16,7 @@ import (
 var (
 	// ErrUnsupportedConsumer means that a destination is bound to a consumer that is not a pull consumer with explicit
 	// acks.
-	ErrNotShared = errors.New("the consumer is not a pull consumer with explicit acks")
+	ErrUnsupportedConsumer = errors.New("the consumer is not a pull consumer with explicit acks")
 	// ErrNoSubject means that a SEND to a bound destination has no subject to publish on: the binding names none, and
 	// its consumer and stream do not have exactly one.
 	ErrNoSubject = errors.New("the binding names no subject")
@@ -50,7 +50,7 @@ func (bs *bindings) findStream(binding *router.Binding) (*stream.Stream, error) 
 	if err != nil {
 		return nil, bindingError(binding, err)
 	}
-	st.Found(s.CachedInfo())
+	st.SetFound(s.CachedInfo())
 	return st, nil
 }
 
@@ -58,21 +58,21 @@ func (bs *bindings) findStream(binding *router.Binding) (*stream.Stream, error) 
 // consumer" into the errors that callers test for.
 func bindingError(binding *router.Binding, err error) error {
 	if errors.Is(err, jetstream.ErrNotPullConsumer) {
-		err = ErrNotShared
+		err = ErrUnsupportedConsumer
 	}
 	if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrConsumerNotFound) {
-		err = stream.ErrNotThere
+		err = stream.ErrBindingNotFound
 	}
 	return fmt.Errorf("binding of %s: %w", binding.Destination, err)
 }
 
 // target returns the stream and subject in which a SEND to a bound destination is stored.
 func (bs *bindings) target(route router.Route) (*stream.Stream, string, error) {
-	st, err := bs.stream(route.Bound)
+	st, err := bs.stream(route.Binding)
 	if err != nil || route.Subject != "" {
 		return st, route.Subject, err
 	}
-	subject, err := bs.subjects.get(route.Bound.Destination, func() (string, error) { return bs.findSingleSubject(route.Bound) })
+	subject, err := bs.subjects.get(route.Binding.Destination, func() (string, error) { return bs.findSingleSubject(route.Binding) })
 	return st, subject, err
 }
 
@@ -125,7 +125,7 @@ func (bs *bindings) findConsumer(binding *router.Binding) (*stream.Consumer, *je
 	}
 	cfg := c.CachedInfo().Config
 	if cfg.AckPolicy != jetstream.AckExplicitPolicy {
-		return nil, nil, fmt.Errorf("binding of %s: %w", binding.Destination, ErrNotShared)
+		return nil, nil, fmt.Errorf("binding of %s: %w", binding.Destination, ErrUnsupportedConsumer)
 	}
-	return st.Consumer(binding.Consumer, cfg, stream.ErrNotThere), c.CachedInfo(), nil
+	return st.NewConsumer(binding.Consumer, cfg, stream.ErrBindingNotFound), c.CachedInfo(), nil
 }

@@ -65,7 +65,7 @@ func TestBoundSubjects(t *testing.T) {
 		{"/queue/stream", nil},
 		{"/queue/subject", nil},
 		{"/queue/many", bridge.ErrNoSubject},
-		{"/queue/nowhere", stream.ErrNotThere},
+		{"/queue/nowhere", stream.ErrBindingNotFound},
 	} {
 		if err := node.send(tt.destination, tt.destination); !errors.Is(err, tt.want) {
 			t.Errorf("%s: got %v, want %v", tt.destination, err, tt.want)
@@ -100,7 +100,7 @@ func TestBoundConsumerLimits(t *testing.T) {
 		MaxRequestBatch: 3, MaxRequestMaxBytes: 4 << 10, MaxRequestExpires: time.Second,
 	})
 	consumer := &holdingConsumer{newFakeConsumer(100)}
-	hold := stream.Hold{Check: 5 * time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
+	hold := stream.AckTimeoutPolicy{CheckInterval: 5 * time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
 	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 100, hold, bridge.QueueOptions{}, consumer)
 	if err != nil {
 		t.Fatal(err)
@@ -144,7 +144,7 @@ func TestBoundConsumerLimits(t *testing.T) {
 // holdingConsumer is a fakeConsumer that asks to extend the ack wait of all its unacked messages.
 type holdingConsumer struct{ *fakeConsumer }
 
-func (h *holdingConsumer) Held(time.Time) (keep, expired []stream.Delivery) {
+func (h *holdingConsumer) CheckUnacked(time.Time) (keep, expired []stream.Delivery) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return append(keep, h.unacked...), nil
@@ -167,13 +167,13 @@ func TestUnsuitableBoundConsumersAreRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	for destination, want := range map[string]error{
-		"/queue/none": bridge.ErrNotShared,
-		"/queue/push": bridge.ErrNotShared,
+		"/queue/none": bridge.ErrUnsupportedConsumer,
+		"/queue/push": bridge.ErrUnsupportedConsumer,
 		"/queue/send": bridge.ErrNoConsumer,
-		"/queue/gone": stream.ErrNotThere,
-		"/queue/away": stream.ErrNotThere,
+		"/queue/gone": stream.ErrBindingNotFound,
+		"/queue/away": stream.ErrBindingNotFound,
 	} {
-		_, err := node.SubscribeQueue(node.route(destination, router.Subscribe), message.View{}, 1, stream.Hold{}, bridge.QueueOptions{}, newFakeConsumer(1))
+		_, err := node.SubscribeQueue(node.route(destination, router.Subscribe), message.View{}, 1, stream.AckTimeoutPolicy{}, bridge.QueueOptions{}, newFakeConsumer(1))
 		if !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", destination, err, want)
 		}
@@ -215,10 +215,10 @@ func TestBoundStreamDeleted(t *testing.T) {
 	if err := node.js.DeleteStream(t.Context(), "S"); err != nil {
 		t.Fatal(err)
 	}
-	if err := awaitResult(t, "Lost", consumer.lost); !errors.Is(err, stream.ErrNotThere) {
-		t.Errorf("the reader got %v, want %v", err, stream.ErrNotThere)
+	if err := awaitResult(t, "Lost", consumer.lost); !errors.Is(err, stream.ErrBindingNotFound) {
+		t.Errorf("the reader got %v, want %v", err, stream.ErrBindingNotFound)
 	}
-	if err := node.send("/queue/q", "y"); !errors.Is(err, stream.ErrNotThere) {
-		t.Errorf("the sender got %v, want %v", err, stream.ErrNotThere)
+	if err := node.send("/queue/q", "y"); !errors.Is(err, stream.ErrBindingNotFound) {
+		t.Errorf("the sender got %v, want %v", err, stream.ErrBindingNotFound)
 	}
 }

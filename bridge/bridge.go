@@ -43,17 +43,17 @@ type Config struct {
 // QueueConfig configures /queue destinations.
 type QueueConfig struct {
 	// MaxQueues is the maximum number of queues that clients may create by using them. 0 means no limit.
-	Limit int
+	MaxQueues int
 	// Settings returns the settings of a channel's queue. By default all queues have the zero settings.
 	Settings func(channel string) QueueSettings
 	// DedupWindow is how long JetStream remembers a message id.
 	DedupWindow time.Duration
 	// Watermarks maps stream names to the highest sequence that may have been delivered before this start. Messages up
 	// to the watermark are flagged as redelivered. A queue without an entry uses its last sequence.
-	Marks map[string]uint64
+	Watermarks map[string]uint64
 	// CleanShutdown reports that Watermarks were saved by a clean shutdown. If it is false, every stored message counts
 	// as possibly delivered.
-	CleanMarks bool
+	CleanShutdown bool
 }
 
 // Bridge connects one node to NATS: it publishes SENDs and delivers messages to subscriptions. Its methods are safe for
@@ -163,7 +163,7 @@ type Stats struct {
 // Stats returns the counters.
 func (b *Bridge) Stats() Stats {
 	s := Stats{
-		Stats: b.Streams.Counts(), DeletedQueues: b.deletedQueues.Load(), LateReplies: b.RPC.LateReplies(), Undeliverable: b.RPC.Undeliverable(),
+		Stats: b.Streams.Stats(), DeletedQueues: b.deletedQueues.Load(), LateReplies: b.RPC.LateReplies(), Undeliverable: b.RPC.Undeliverable(),
 		GroupDrops: b.groupDrops.Load(), DurableDrops: b.durableDrops.Load(),
 	}
 	s.Expired += b.expiredOnSend.Load()

@@ -45,15 +45,15 @@ func (b *Bridge) withClusterLock(ctx context.Context, key string, f func() error
 		return ctx.Err()
 	}
 	revision, err := kv.Create(ctx, key, nil, jetstream.KeyTTL(lockTTL))
-	for (errors.Is(err, jetstream.ErrKeyExists) || stream.Refused(err, stream.CodeLastInDoubt)) && ctx.Err() == nil {
-		b.Streams.Pause(lockRetryDelay)
+	for (errors.Is(err, jetstream.ErrKeyExists) || stream.HasErrorCode(err, stream.CodeLastSequenceBusy)) && ctx.Err() == nil {
+		b.Streams.Sleep(lockRetryDelay)
 		revision, err = kv.Create(ctx, key, nil, jetstream.KeyTTL(lockTTL))
 	}
 	if err != nil {
 		return fmt.Errorf("lock %s: %w", key, cmp.Or(ctx.Err(), err))
 	}
 	defer func() {
-		ctx, cancel := b.Streams.Within(lockTTL) // The caller's context may have expired.
+		ctx, cancel := b.Streams.WithTimeout(lockTTL) // The caller's context may have expired.
 		defer cancel()
 		if err := kv.Purge(ctx, key, jetstream.LastRevision(revision)); err != nil {
 			b.log.Debug("a lock was not given back, it ends by itself", "key", key, "err", err)

@@ -23,8 +23,8 @@ type byteLimitedReader struct {
 	byteCredit func(delivered, outstanding int) (maxBytes int)
 
 	mu        sync.Mutex
-	sub       *stream.Ordered // guarded by mu; nil until start is called
-	delivered int             // guarded by mu
+	sub       *stream.OrderedReader // guarded by mu; nil until start is called
+	delivered int                   // guarded by mu
 }
 
 func (r *byteLimitedReader) Credit(outstanding int) (messages, maxBytes int) {
@@ -44,7 +44,7 @@ func (r *byteLimitedReader) DeliverStored(tail []byte) bool {
 	return r.fakeReader.DeliverStored(tail)
 }
 
-func (r *byteLimitedReader) start(s *stream.Ordered) {
+func (r *byteLimitedReader) start(s *stream.OrderedReader) {
 	r.mu.Lock()
 	r.sub = s
 	r.mu.Unlock()

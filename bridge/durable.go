@@ -69,12 +69,12 @@ func (id DurableID) consumerName() string {
 // If parentSubject is not empty, the subscription also receives that subject ("a" for "a.>") until a client attaches
 // without it. A nil start accepts the position of an existing subscription and uses the default for a new one. See
 // SubscribeQueue for the other parameters.
-func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, start *stream.Start, view message.View, maxUnacked int, hold stream.Hold, r stream.Receiver) (*stream.Subscription, error) {
+func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, start *stream.Start, view message.View, maxUnacked int, hold stream.AckTimeoutPolicy, r stream.Receiver) (*stream.Subscription, error) {
 	durable, err := b.ensureDurable(route, parentSubject, id, start, view.Selector.String())
 	if err != nil {
 		return nil, err
 	}
-	return durable.Subscribe(stream.SubscribeOptions{View: view.Of(route), Room: maxUnacked, Hold: hold}, r)
+	return durable.Subscribe(stream.SubscribeOptions{View: view.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: hold}, r)
 }
 
 // ensureDurable returns the consumer of a durable subscription. It creates the consumer if necessary, and otherwise
@@ -119,16 +119,16 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 		}
 		filtersChanged = true
 	}
-	durable := st.Consumer(id.consumerName(), cfg, ErrNoDurable)
-	durable.Born, durable.Filters, durable.Least = c.CachedInfo().Created, filters, cfg.OptStartSeq
+	durable := st.NewConsumer(id.consumerName(), cfg, ErrNoDurable)
+	durable.Created, durable.Filters, durable.MinSequence = c.CachedInfo().Created, filters, cfg.OptStartSeq
 	if cfg.OptStartTime != nil {
-		durable.Since = *cfg.OptStartTime
+		durable.MinTime = *cfg.OptStartTime
 	}
 	if st.Name != durablesStream {
 		return durable, nil
 	}
 	err = b.storedTopics.ensureSubjects(filters, filtersChanged)
-	if errors.Is(err, ErrKeptInPart) && isNew {
+	if errors.Is(err, ErrStreamOverlap) && isNew {
 		err = errors.Join(err, b.DeleteDurable(route, id)) // The new subscription would never receive a message.
 	}
 	return durable, err
@@ -178,7 +178,7 @@ func (b *Bridge) createDurable(ctx context.Context, streamName string, filters [
 
 // checkDurableLimit returns ErrDurableLimit if the stream already has the maximum number of durable subscriptions.
 func (b *Bridge) checkDurableLimit(ctx context.Context, stream string) error {
-	limit := b.cfg.Store.Durables
+	limit := b.cfg.Store.MaxDurables
 	if limit == 0 {
 		return nil
 	}
@@ -258,8 +258,8 @@ func (b *Bridge) findDurable(route router.Route, id DurableID) (stream string, c
 	switch {
 	case route.Pattern == router.Events:
 		candidates = candidates[:2]
-	case route.Bound != nil:
-		candidates = []string{route.Bound.Stream}
+	case route.Binding != nil:
+		candidates = []string{route.Binding.Stream}
 	case route.Pattern == router.Store:
 		candidates = candidates[2:]
 	}

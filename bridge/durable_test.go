@@ -131,7 +131,7 @@ func TestDurableChangesAreRefused(t *testing.T) {
 
 func TestDurableLimit(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Durables = 2 })
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.MaxDurables = 2 })
 	consumer := newFakeConsumer(1)
 	for _, name := range []string{"one", "two", "one"} {
 		node.subscribeDurable("/topic-store/a", bridge.DurableID{Name: name}, nil, consumer).Stop(consumer.takeUnacked)
@@ -184,7 +184,7 @@ func TestRedeliveredAfterUncleanShutdown(t *testing.T) {
 		consumer := newFakeConsumer(1)
 		node.subscribeDurable("/topic-store/a", id, nil, consumer).Stop(consumer.takeUnacked)
 		node.mustSend("/topic-store/a", "before")
-		node = newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Queues.CleanMarks = clean })
+		node = newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Queues.CleanShutdown = clean })
 		node.mustSend("/topic-store/a", "after")
 		consumer = newFakeConsumer(2)
 		sub := node.subscribeDurable("/topic-store/a", id, nil, consumer)
@@ -208,7 +208,7 @@ func TestWatermarksSurviveCleanShutdown(t *testing.T) {
 	run := func(clean bool, watermarks map[string]uint64, action func(node *testNode, destination string, c *fakeConsumer)) map[string]uint64 {
 		t.Helper()
 		node := newNodeOn(t, srv, func(cfg *bridge.Config) {
-			cfg.Queues.CleanMarks, cfg.Queues.Marks, cfg.Store.Topics = clean, watermarks, []string{"kept"}
+			cfg.Queues.CleanShutdown, cfg.Queues.Watermarks, cfg.Store.Topics = clean, watermarks, []string{"kept"}
 		})
 		for destination := range streams {
 			action(node, destination, newFakeConsumer(1))

@@ -16,9 +16,9 @@ import (
 // SubscribeConsumer subscribes to an arbitrary JetStream consumer as if it belonged to a queue.
 func (b *Bridge) SubscribeConsumer(streamName, name string, maxUnacked int, r stream.Receiver) (*stream.Subscription, error) {
 	view := message.View{Version: frame.V12, Destination: "/queue/x"}
-	hold := stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
-	consumer := stream.NewStream(b.Streams, streamName).Consumer(name, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream)
-	return consumer.Subscribe(stream.SubscribeOptions{View: view, Room: maxUnacked, Hold: hold}, r)
+	hold := stream.AckTimeoutPolicy{CheckInterval: time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
+	consumer := stream.NewStream(b.Streams, streamName).NewConsumer(name, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream)
+	return consumer.Subscribe(stream.SubscribeOptions{View: view, MaxOutstanding: maxUnacked, AckTimeout: hold}, r)
 }
 
 // StoreOnce stores messages in a queue together with the marker of id. The callback reports whether they were
@@ -33,13 +33,13 @@ func (b *Bridge) StoreOnce(id string, sends []Send, done func(isDuplicate bool, 
 	for i := range sends {
 		msgs[i] = sends[i].natsMessage(q.stream, q.subject, time.Now())
 	}
-	q.stream.Window.Enter(len(msgs)+1, 0)
+	q.stream.Window.Acquire(len(msgs)+1, 0)
 	q.stream.PublishOnce([]string{id}, time.Minute, 0, func(err error) { done(errors.Is(err, stream.ErrDuplicate), err) }, msgs...)
 }
 
 // PublishTopic publishes to a topic with a new Sender.
 func (b *Bridge) PublishTopic(route router.Route, headers []frame.Header, body []byte, origin string) error {
-	return b.NewSender().Topic(route, headers, body, origin, nil)
+	return b.NewSender().SendTopic(route, headers, body, origin, nil)
 }
 
 // Dispatch delivers a message to the receivers of its subject, bypassing NATS.

@@ -69,8 +69,8 @@ func (node *externalNode) startBridge(configure func(*bridge.Config)) {
 	if err := node.Start(node.t.Context()); err != nil {
 		node.t.Fatal(err)
 	}
-	b.OnLink(func(r broker.Role) { node.Streams.LinkUp(r == broker.ControlRole) })
-	for _, join := range []func(context.Context) error{b.Join, node.Join} {
+	b.OnReconnect(func(r broker.Role) { node.Streams.NotifyReconnect(r == broker.ControlRole) })
+	for _, join := range []func(context.Context) error{b.ProbeJetStream, node.InitExternal} {
 		if err := join(node.t.Context()); err != nil {
 			node.t.Fatal(err)
 		}
@@ -79,7 +79,7 @@ func (node *externalNode) startBridge(configure func(*bridge.Config)) {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		node.Stop(ctx)
-		if err := b.Stop(poll.Timeout, broker.Marks{}); err != nil {
+		if err := b.Stop(poll.Timeout, broker.DeliveryWatermarks{}); err != nil {
 			node.t.Error(err)
 		}
 	})
@@ -89,7 +89,7 @@ func (node *externalNode) startBridge(configure func(*bridge.Config)) {
 func (node *externalNode) waitDisconnected() {
 	node.t.Helper()
 	poll.Equal(node.t, "connected", func() (got, want any) {
-		return node.broker.Data.IsConnected() || node.broker.Control.IsConnected() || node.broker.Wide.IsConnected(), false
+		return node.broker.Data.IsConnected() || node.broker.Control.IsConnected() || node.broker.Wildcard.IsConnected(), false
 	})
 }
 

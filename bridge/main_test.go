@@ -27,7 +27,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 const shortInterval = 20 * time.Millisecond
 
 // defaultHold checks a subscription's unacked messages once a second and requeues them without a delay.
-var defaultHold = stream.Hold{Check: time.Second, Delay: func(stream.Delivery) time.Duration { return 0 }}
+var defaultHold = stream.AckTimeoutPolicy{CheckInterval: time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
 
 // testNode is a started Bridge on a real NATS server, with a native client of the same server.
 type testNode struct {
@@ -93,7 +93,7 @@ func startBridge(t testing.TB, nc *nats.Conn, b *broker.Broker, configure func(*
 // inProcessBroker returns a Broker that is connected to an in-process server.
 func inProcessBroker(t testing.TB, srv nats.InProcessConnProvider) *broker.Broker {
 	t.Helper()
-	b := &broker.Broker{Data: connectInProcess(t, srv), Control: connectInProcess(t, srv), Wide: connectInProcess(t, srv)}
+	b := &broker.Broker{Data: connectInProcess(t, srv), Control: connectInProcess(t, srv), Wildcard: connectInProcess(t, srv)}
 	var err error
 	if b.JS, err = jetstream.New(b.Control.Conn); err != nil {
 		t.Fatal(err)

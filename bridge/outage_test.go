@@ -131,7 +131,7 @@ func TestTopicSendsDuringOutage(t *testing.T) {
 		if confirmed {
 			done = func(err error) { results <- err }
 		}
-		if err := sender.Topic(route, nil, []byte(body), "", done); err != nil {
+		if err := sender.SendTopic(route, nil, []byte(body), "", done); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -176,7 +176,7 @@ func TestConfirmationLost(t *testing.T) {
 	node.proxy.DropResponses()
 	results := make(chan error, 1)
 	sender := node.NewSender()
-	if err := sender.Topic(node.route("/topic/t", router.Send), nil, []byte("x"), "", func(err error) { results <- err }); err != nil {
+	if err := sender.SendTopic(node.route("/topic/t", router.Send), nil, []byte("x"), "", func(err error) { results <- err }); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := sub.NextMsg(poll.Timeout); err != nil {
@@ -210,7 +210,7 @@ func TestPublishTimeoutDuringOutage(t *testing.T) {
 		t.Errorf("queue: got %v, want %v", err, stream.ErrTimeout)
 	}
 	sender := node.NewSender()
-	if err := sender.Topic(node.route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
+	if err := sender.SendTopic(node.route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
 		t.Fatal(err)
 	}
 	if err := awaitResult(t, "the topic", results); !errors.Is(err, stream.ErrTimeout) {
@@ -232,7 +232,7 @@ func TestAbandonFailsPendingSends(t *testing.T) {
 	expectSuccesses(t, results, 1)
 	node.proxy.Disconnect()
 	node.sendRange("/queue/stop", 1, 4, results)
-	if err := node.NewSender().Topic(node.route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
+	if err := node.NewSender().SendTopic(node.route("/topic/t", router.Send), nil, nil, "", func(err error) { results <- err }); err != nil {
 		t.Fatal(err)
 	}
 	node.Streams.Abandon()

@@ -81,7 +81,7 @@ func TestPubAckOfAnotherStreamIsIgnored(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	node.mustSend("/queue/a", "1")
-	info, err := node.Streams.Info(t.Context(), bridge.QueueStream("a"))
+	info, err := node.Streams.StreamInfo(t.Context(), bridge.QueueStream("a"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,7 +26,7 @@ const (
 	// of subscriptions.
 	maxWaitingPulls = 65_536
 	// DeadLetterPrefix is the prefix of the channels of dead-letter queues.
-	DeadLetterRoot = "dlq."
+	DeadLetterPrefix = "dlq."
 )
 
 // ErrQueueLimit means that creating another queue would exceed QueueConfig.MaxQueues.
@@ -78,14 +78,14 @@ func (qm *queueManager) newQueue(channel, subject string) *queue {
 		stream:  st,
 		channel: channel,
 		subject: subject,
-		durable: st.Consumer(stream.DurableName, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream),
+		durable: st.NewConsumer(stream.DurableName, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream),
 	}
 	st.Ensure = func(ctx context.Context) error { return qm.create(ctx, q) }
-	st.Expires, st.OneSubject = q.expiry, true
+	st.IdleExpiry, st.SingleSubject = q.expiry, true
 	if settings := qm.b.cfg.Queues.Settings; settings != nil {
 		q.settings = settings(channel)
 	}
-	q.durable.WithStream, q.durable.Policy = true, q.settings.Policy
+	q.durable.EnsuredWithStream, q.durable.Policy = true, q.settings.Policy
 	q.markUsed()
 	return q
 }
@@ -130,14 +130,14 @@ func (qm *queueManager) lookup(route router.Route, enforceLimit bool) (*queue, e
 			return q, nil
 		}
 		if !qm.evictQueue(route.Channel) {
-			return nil, fmt.Errorf("%w: %d", ErrQueueLimit, qm.b.cfg.Queues.Limit)
+			return nil, fmt.Errorf("%w: %d", ErrQueueLimit, qm.b.cfg.Queues.MaxQueues)
 		}
 	}
 }
 
 // isFull reports whether adding a queue for the channel would exceed the limit. The caller holds qm.mu.
 func (qm *queueManager) isFull(channel string) bool {
-	limit := qm.b.cfg.Queues.Limit
+	limit := qm.b.cfg.Queues.MaxQueues
 	if limit == 0 || len(qm.byChannel) < limit {
 		return false
 	}
@@ -154,10 +154,10 @@ func (qm *queueManager) isFull(channel string) bool {
 // are counted separately: they are rarely empty, so they would crowd out ordinary queues, and ordinary queues must not
 // crowd them out either.
 func (q *queue) sharesLimitWith(channel string) bool {
-	return !q.settings.Keep && isDeadLetterChannel(q.channel) == isDeadLetterChannel(channel)
+	return !q.settings.Declared && isDeadLetterChannel(q.channel) == isDeadLetterChannel(channel)
 }
 
-func isDeadLetterChannel(channel string) bool { return strings.HasPrefix(channel, DeadLetterRoot) }
+func isDeadLetterChannel(channel string) bool { return strings.HasPrefix(channel, DeadLetterPrefix) }
 
 // ensure creates the queue's stream and consumer unless they are known to exist. Concurrent callers share one attempt.
 func (qm *queueManager) ensure(q *queue) error {
@@ -165,7 +165,7 @@ func (qm *queueManager) ensure(q *queue) error {
 		return nil
 	}
 	_, err, _ := qm.creations.Do(q.stream.Name, func() (any, error) { return nil, qm.b.Streams.Retry(q.stream.Ensure) })
-	if err != nil && !q.stream.IsKnown() && q.stream.Window.Retire() {
+	if err != nil && !q.stream.IsKnown() && q.stream.Window.MarkDeletedIfUnused() {
 		qm.forget(q) // The queue never existed, so it must not count towards the limit.
 	}
 	return err
@@ -203,7 +203,7 @@ func (qm *queueManager) acquire(route router.Route, expires time.Duration) (*que
 		if err := qm.ensure(q); err != nil {
 			return nil, err
 		}
-		if !q.stream.Window.Join() {
+		if !q.stream.Window.AddSubscription() {
 			continue // The queue was deleted in the meantime.
 		}
 		if err = qm.announceUse(q); err == nil {
@@ -238,7 +238,7 @@ func (qm *queueManager) applyAutoDelete(q *queue) error {
 		return nil
 	}
 	return qm.b.Streams.Retry(func(ctx context.Context) error {
-		info, err := qm.b.Streams.Info(ctx, q.stream.Name)
+		info, err := qm.b.Streams.StreamInfo(ctx, q.stream.Name)
 		// natstomp never deletes a stream that it did not create.
 		if err != nil || info.Config.Metadata[channelKey] != q.channel {
 			return err
@@ -254,7 +254,7 @@ func (qm *queueManager) applyAutoDelete(q *queue) error {
 // release unregisters one subscription from the queue.
 func (qm *queueManager) release(q *queue) {
 	q.markUsed()
-	if q.stream.Window.Part(); !q.stream.Window.IsUnused() {
+	if q.stream.Window.RemoveSubscription(); !q.stream.Window.IsUnused() {
 		return
 	}
 	_, err := qm.usage.update(q)
@@ -277,10 +277,10 @@ type QueueOptions struct {
 
 // SubscribeQueue starts delivering messages from the route's queue to r. It blocks while the queue is created, if
 // necessary. At most maxUnacked messages are outstanding at any time. The caller must call Stop on the subscription.
-func (b *Bridge) SubscribeQueue(route router.Route, view message.View, maxUnacked int, hold stream.Hold, opts QueueOptions, r stream.Receiver) (*stream.Subscription, error) {
-	options := stream.SubscribeOptions{View: view.Of(route), Room: maxUnacked, Hold: hold, Priority: opts.Priority}
-	if route.Bound != nil {
-		consumer, _, err := b.bindings.findConsumer(route.Bound)
+func (b *Bridge) SubscribeQueue(route router.Route, view message.View, maxUnacked int, hold stream.AckTimeoutPolicy, opts QueueOptions, r stream.Receiver) (*stream.Subscription, error) {
+	options := stream.SubscribeOptions{View: view.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: hold, Priority: opts.Priority}
+	if route.Binding != nil {
+		consumer, _, err := b.bindings.findConsumer(route.Binding)
 		if err != nil {
 			return nil, err
 		}
@@ -290,7 +290,7 @@ func (b *Bridge) SubscribeQueue(route router.Route, view message.View, maxUnacke
 	if err != nil {
 		return nil, err
 	}
-	options.Stopped = func() { b.queues.release(q) }
+	options.OnStopped = func() { b.queues.release(q) }
 	s, err := q.durable.Subscribe(options, r)
 	if err != nil {
 		b.queues.release(q)
@@ -303,17 +303,17 @@ func (b *Bridge) SubscribeQueue(route router.Route, view message.View, maxUnacke
 // created. The caller must call Stop on the reader.
 func (b *Bridge) BrowseQueue(route router.Route, firstSequence uint64, limit int, view message.View, r browse.Receiver) (*browse.Reader, error) {
 	cfg := browse.Config{
-		Client: b.Streams, Broker: b.cfg.Broker, Stream: QueueStream(route.Channel), Filters: []string{route.Subject}, First: firstSequence, Limit: limit,
-		View: view.Of(route), Receiver: r,
+		Client: b.Streams, Broker: b.cfg.Broker, Stream: QueueStream(route.Channel), Filters: []string{route.Subject}, FirstSequence: firstSequence, Limit: limit,
+		View: view.ForRoute(route), Receiver: r,
 	}
-	if route.Bound == nil {
+	if route.Binding == nil {
 		return browse.Start(cfg)
 	}
-	consumer, info, err := b.bindings.findConsumer(route.Bound)
+	consumer, info, err := b.bindings.findConsumer(route.Binding)
 	if err != nil {
 		return nil, err
 	}
-	cfg.Stream, cfg.First, cfg.Filters = consumer.Source.Name, max(firstSequence, info.AckFloor.Stream+1), consumerFilters(info.Config)
+	cfg.Stream, cfg.FirstSequence, cfg.Filters = consumer.Source.Name, max(firstSequence, info.AckFloor.Stream+1), consumerFilters(info.Config)
 	if cfg.Filters[0] == "" {
 		cfg.Filters = []string{">"}
 	}

@@ -58,7 +58,7 @@ type QueueSettings struct {
 	AutoDelete time.Duration
 	// Declared marks a queue that is declared in the configuration. It is never deleted and does not count towards the
 	// limit.
-	Keep bool
+	Declared bool
 }
 
 const (
@@ -92,7 +92,7 @@ func (b *Bridge) baseStreamConfig(name string, maxBytes int64, maxAge time.Durat
 func (qm *queueManager) streamConfig(q *queue) jetstream.StreamConfig {
 	c := qm.b.baseStreamConfig(q.stream.Name, q.settings.MaxBytes, q.settings.MaxAge)
 	c.Description, c.Metadata = "natstomp queue "+q.channel, map[string]string{channelKey: q.channel}
-	c.Subjects = []string{q.subject, q.stream.Marker(">")}
+	c.Subjects = []string{q.subject, q.stream.MarkerSubject(">")}
 	c.Retention, c.Discard = jetstream.WorkQueuePolicy, jetstream.DiscardNew
 	if expiryMillis := q.requestedExpiry.Load(); expiryMillis > 0 {
 		c.Metadata[expiresKey] = strconv.FormatInt(expiryMillis, 10)

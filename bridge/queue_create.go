@@ -30,19 +30,19 @@ func (qm *queueManager) create(ctx context.Context, q *queue) error {
 		}
 		switch {
 		case err == nil:
-			q.stream.Found(info)
+			q.stream.SetFound(info)
 			q.ready.Store(true)
 			return nil
 		case !errors.Is(err, stream.ErrDeleting) || ctx.Err() != nil:
 			return fmt.Errorf("making stream %s: %w", q.stream.Name, err)
 		}
-		qm.b.Streams.Pause(deletionPollInterval)
+		qm.b.Streams.Sleep(deletionPollInterval)
 	}
 }
 
 // createStream returns the queue's stream, and creates it if it does not exist.
 func (qm *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.StreamInfo, error) {
-	info, err := q.stream.Seen(ctx)
+	info, err := q.stream.Recheck(ctx)
 	if info != nil || err != nil {
 		return info, err
 	}
@@ -55,10 +55,10 @@ func (qm *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.
 	}
 	s, err := qm.b.cfg.Broker.JS.CreateStream(ctx, qm.streamConfig(q))
 	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
-		return qm.b.Streams.Info(ctx, q.stream.Name)
+		return qm.b.Streams.StreamInfo(ctx, q.stream.Name)
 	}
 	if err != nil {
-		return nil, stream.RoomFault(err)
+		return nil, stream.WrapStorageError(err)
 	}
 	return s.CachedInfo(), nil
 }
@@ -82,7 +82,7 @@ func (qm *queueManager) adoptStream(ctx context.Context, q *queue, info *jetstre
 	if want := qm.b.cfg.Broker.Replicas(); existing.Replicas < want {
 		qm.b.log.Warn("a queue has fewer replicas than new ones get", "stream", q.stream.Name, "replicas", existing.Replicas, "new", want)
 	}
-	return qm.b.enableStreamFeatures(ctx, existing, q.subject, q.stream.Marker(">"))
+	return qm.b.enableStreamFeatures(ctx, existing, q.subject, q.stream.MarkerSubject(">"))
 }
 
 // enableStreamFeatures turns on the stream features that natstomp needs and adds the missing subjects. All nodes ask
@@ -114,7 +114,7 @@ func (qm *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jets
 			watermark = info.State.LastSeq
 		}
 		c, err = qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, qm.consumerConfig(q, watermark))
-		if errors.Is(err, jetstream.ErrConsumerExists) || stream.Refused(err, stream.CodeManyReaders, stream.CodeSameReader, stream.CodeEndedReader) {
+		if errors.Is(err, jetstream.ErrConsumerExists) || stream.HasErrorCode(err, stream.CodeUnfilteredExists, stream.CodeFilterNotUnique, stream.CodeConsumerDeleted) {
 			// A deletion lock (see lockForDeletion) is in place, or another node was faster.
 			return fmt.Errorf("%w: %w", stream.ErrDeleting, err)
 		}
@@ -124,7 +124,7 @@ func (qm *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jets
 	}
 	have, want := c.CachedInfo().Config, qm.consumerConfig(q, 0)
 	if watermark, err := strconv.ParseUint(have.Metadata[watermarkKey], 10, 64); err == nil {
-		q.stream.Mark.Set(watermark)
+		q.stream.Watermark.Set(watermark)
 	}
 	if have.AckPolicy != jetstream.AckExplicitPolicy || have.FilterSubject != "" && have.FilterSubject != q.subject {
 		return fmt.Errorf("consumer %s exists and is none of natstomp: it wants explicit acks and the filter %s", stream.DurableName, q.subject)

@@ -55,7 +55,7 @@ func TestNodesCreateQueueConcurrently(t *testing.T) {
 		t.Errorf("the size of the queue: got %d, want the first one's %d", got, maxBytes)
 	}
 	// A node that starts later discovers the queues and does not change them either.
-	lateNode := newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.Queues.Limit = 5 })
+	lateNode := newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.Queues.MaxQueues = 5 })
 	for _, name := range []string{"a", "b", "c", "d", "e"} {
 		if err := lateNode.send("/queue/"+name, "y"); err != nil {
 			t.Errorf("SEND to a discovered queue: %v", err)
@@ -133,8 +133,8 @@ func TestExistingStreamOrConsumerForQueue(t *testing.T) {
 func TestQueueTooLargeForServer(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), func(cfg *bridge.Config) { cfg.Queues.Settings = queuesOfSize(1 << 60) })
-	if err := node.send("/queue/huge", "x"); !errors.Is(err, stream.ErrNoRoom) {
-		t.Errorf("got %v, want %v", err, stream.ErrNoRoom)
+	if err := node.send("/queue/huge", "x"); !errors.Is(err, stream.ErrNoStorage) {
+		t.Errorf("got %v, want %v", err, stream.ErrNoStorage)
 	}
 }
 
@@ -263,7 +263,7 @@ func TestStreamMissingAtStartupIsReported(t *testing.T) {
 	stream := bridge.QueueStream("was")
 	log := &logBuffer{}
 	node := newTestNode(t, func(cfg *bridge.Config) {
-		cfg.Queues.Marks = map[string]uint64{stream: 7}
+		cfg.Queues.Watermarks = map[string]uint64{stream: 7}
 		cfg.Logger = log.logger()
 	})
 	if got := log.String(); !strings.Contains(got, "level=ERROR") || !strings.Contains(got, stream) || node.Stats().LostStreams != 1 {

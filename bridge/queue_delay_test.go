@@ -171,7 +171,7 @@ func TestDelayMustBeShorterThanMaxAge(t *testing.T) {
 	node := newTestNode(t, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxAge: time.Minute} }
 	})
-	for delay, want := range map[time.Duration]error{59 * time.Second: nil, time.Minute: bridge.ErrDelayAge} {
+	for delay, want := range map[time.Duration]error{59 * time.Second: nil, time.Minute: bridge.ErrDelayExceedsMaxAge} {
 		opts := bridge.SendOptions{Delay: delay}
 		if err := node.sendWithOptions("/queue/aging", "x", opts); !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", delay, err, want)

@@ -44,7 +44,7 @@ var ErrInUse = errors.New("in use")
 func (q *queue) expiry() time.Duration {
 	requested, configured := time.Duration(q.requestedExpiry.Load())*time.Millisecond, q.settings.Expires
 	switch {
-	case q.settings.Keep:
+	case q.settings.Declared:
 		return 0
 	case requested == 0 || configured > 0 && configured < requested:
 		return configured
@@ -84,7 +84,7 @@ func (qm *queueManager) runExpiryLoop() {
 			case err == nil:
 				qm.b.log.Info("queue deleted, it was not in use", "stream", q.stream.Name, "expires", expires.String())
 			case errors.Is(err, ErrInUse):
-			case stream.Away(err) || qm.ctx.Err() != nil:
+			case stream.IsUnavailable(err) || qm.ctx.Err() != nil:
 				qm.b.log.Debug("queue not deleted yet", "stream", q.stream.Name, "err", err)
 			default:
 				qm.b.log.Warn("queue could not be deleted", "stream", q.stream.Name, "err", err)
@@ -134,7 +134,7 @@ func (qm *queueManager) evictQueue(channel string) bool {
 		}
 	}
 	if othersDeleting { // A concurrent deletion has freed a slot or is about to.
-		qm.b.Streams.Pause(deletionPollInterval)
+		qm.b.Streams.Sleep(deletionPollInterval)
 		return true
 	}
 	failedAt.Store(time.Now().UnixNano())
@@ -156,14 +156,14 @@ func (qm *queueManager) deleteUnused(q *queue, onlyIfEmpty bool, expires time.Du
 	err := qm.checkDeletable(q, onlyIfEmpty, expires)
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNotFound):
-		if !q.stream.Window.Retire() {
+		if !q.stream.Window.MarkDeletedIfUnused() {
 			return ErrInUse // The queue is being recreated, or will be.
 		}
 		qm.forget(q)
 		return nil
 	case err != nil:
 		return err
-	case !q.stream.Window.HoldUnused():
+	case !q.stream.Window.CloseIfUnused():
 		return ErrInUse
 	}
 	ctx, cancel := context.WithTimeout(qm.ctx, deletionTimeout)
@@ -210,7 +210,7 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expires time.
 	if onlyIfEmpty {
 		timeout = shortUsageTimeout
 	}
-	info, err := qm.b.Streams.Info(ctx, q.stream.Name)
+	info, err := qm.b.Streams.StreamInfo(ctx, q.stream.Name)
 	if err != nil {
 		return err
 	}
@@ -278,7 +278,7 @@ func (qm *queueManager) lockForDeletion(ctx context.Context, q *queue) (unlock f
 	_, err = qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, jetstream.ConsumerConfig{
 		Name: name, AckPolicy: jetstream.AckExplicitPolicy, InactiveThreshold: deletionLockTTL, MemoryStorage: true,
 	})
-	if stream.Refused(err, stream.CodeManyReaders, stream.CodeSameReader) {
+	if stream.HasErrorCode(err, stream.CodeUnfilteredExists, stream.CodeFilterNotUnique) {
 		return nil, ErrInUse // Another node has started to use or delete the queue.
 	}
 	unlock = func() {
@@ -297,7 +297,7 @@ func (qm *queueManager) lockForDeletion(ctx context.Context, q *queue) (unlock f
 // only if the stream is still empty, which it proves by storing a marker with the expected last sequence. If the
 // deletion is abandoned, the node that recreates the consumer restores the subject.
 func (qm *queueManager) sealIfEmpty(ctx context.Context, q *queue) error {
-	info, err := qm.b.Streams.Info(ctx, q.stream.Name)
+	info, err := qm.b.Streams.StreamInfo(ctx, q.stream.Name)
 	if err != nil {
 		return err
 	}
@@ -305,19 +305,19 @@ func (qm *queueManager) sealIfEmpty(ctx context.Context, q *queue) error {
 		return ErrInUse
 	}
 	sealed := info.Config
-	sealed.Subjects = []string{q.stream.Marker(">")}
+	sealed.Subjects = []string{q.stream.MarkerSubject(">")}
 	if _, err := qm.b.cfg.Broker.JS.UpdateStream(ctx, sealed); err != nil {
 		return err
 	}
-	qm.b.Streams.Pause(subjectRemovalDelay)
+	qm.b.Streams.Sleep(subjectRemovalDelay)
 	response, err := qm.b.cfg.Broker.Data.RequestMsgWithContext(ctx, &nats.Msg{
-		Subject: q.stream.Marker("empty"),
+		Subject: q.stream.MarkerSubject("empty"),
 		Header:  nats.Header{nats.ExpectedLastSeqHdr: {strconv.FormatUint(info.State.LastSeq, 10)}, jetstream.MsgTTLHeader: {"60"}},
 	})
 	if err == nil {
-		err = stream.PubAck(response)
+		err = stream.ParsePubAck(response)
 	}
-	if stream.Refused(err, stream.CodeWrongLast, stream.CodeLastInDoubt) {
+	if stream.HasErrorCode(err, stream.CodeWrongLastSequence, stream.CodeLastSequenceBusy) {
 		return ErrInUse
 	}
 	return err
@@ -329,10 +329,10 @@ func (qm *queueManager) deleteStream(ctx context.Context, q *queue) error {
 	if err := qm.usage.publishNoticeAndFlush(noticeDeleting, q.channel); err != nil {
 		return err
 	}
-	if err := qm.b.cfg.Broker.ForgetMark(q.stream.Name); err != nil {
+	if err := qm.b.cfg.Broker.DeleteWatermark(q.stream.Name); err != nil {
 		return fmt.Errorf("forgetting the mark of %s: %w", q.stream.Name, err)
 	}
-	q.stream.Forget()
+	q.stream.ExpectDeletion()
 	err := qm.b.cfg.Broker.JS.DeleteStream(ctx, q.stream.Name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		err = nil
@@ -372,8 +372,8 @@ func (qm *queueManager) handleRemoteDeletion(channel string) {
 	if q == nil {
 		return
 	}
-	q.stream.Forget()
-	if q.stream.Window.Retire() {
+	q.stream.ExpectDeletion()
+	if q.stream.Window.MarkDeletedIfUnused() {
 		qm.forget(q)
 		return
 	}

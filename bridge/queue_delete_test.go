@@ -273,7 +273,7 @@ func TestQueuesExpire(t *testing.T) {
 	srv := startNATS(t)
 	nodeA := newNodeOn(t, srv, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(channel string) bridge.QueueSettings {
-			return bridge.QueueSettings{Expires: 2 * time.Second, Keep: channel == "kept"}
+			return bridge.QueueSettings{Expires: 2 * time.Second, Declared: channel == "kept"}
 		}
 	})
 	nodeB := newNodeOn(t, srv, nil)

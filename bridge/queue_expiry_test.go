@@ -19,7 +19,7 @@ func TestRecreatedQueueDoesNotInheritExpiry(t *testing.T) {
 	t.Parallel()
 	node, c := newTestNode(t, nil), newFakeConsumer(1)
 	sub := node.subscribeWithExpiry("/queue/x", time.Second, c)
-	info, err := node.Streams.Info(t.Context(), bridge.QueueStream("x"))
+	info, err := node.Streams.StreamInfo(t.Context(), bridge.QueueStream("x"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func TestExpiryCountsFromNodeCrash(t *testing.T) {
 // unlimited dead-letter queues nor prevent the creation of ordinary queues.
 func TestDeadLetterQueuesHaveSeparateLimit(t *testing.T) {
 	t.Parallel()
-	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.Limit = 2 })
+	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.MaxQueues = 2 })
 	consumer := newFakeConsumer(3)
 	defer node.ackAllAndStop(node.subscribeDurable("/topic-store/a/>", bridge.DurableID{Name: "n"}, nil, consumer), consumer)
 	for _, topic := range []string{"1", "2", "3"} {
@@ -73,7 +73,7 @@ func TestDeadLetterQueuesHaveSeparateLimit(t *testing.T) {
 	}
 	r, done := node.newRedo(&logBuffer{}), make(chan error, 1)
 	for i, d := range consumer.takeUnacked() {
-		r.Bury(redo.Letter{Delivery: d, From: node.route("/topic-store/a/>", router.Subscribe), Done: func(err error) { done <- err }})
+		r.MoveToDLQ(redo.DeadLetter{Delivery: d, From: node.route("/topic-store/a/>", router.Subscribe), Done: func(err error) { done <- err }})
 		if err, want := awaitResult(t, "Bury", done), []error{nil, nil, bridge.ErrQueueLimit}[i]; !errors.Is(err, want) {
 			t.Errorf("dead letter %d: got %v, want %v", i, err, want)
 		}

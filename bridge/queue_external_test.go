@@ -84,7 +84,7 @@ func TestHalfDeletedQueueIsEvicted(t *testing.T) {
 		t.Fatal(err)
 	}
 	crashed.removeSubject("left")
-	node := newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.Queues.Limit = 1 })
+	node := newExternalNode(t, srv, func(cfg *bridge.Config) { cfg.Queues.MaxQueues = 1 })
 	if err := node.send("/queue/next", "x"); err != nil {
 		t.Error(err)
 	}
@@ -246,9 +246,9 @@ func TestUnavailableErrors(t *testing.T) {
 	for err, want := range map[error]bool{
 		nats.ErrConnectionClosed: true, nats.ErrDisconnected: true, nats.ErrTimeout: true, nats.ErrNoResponders: true,
 		nats.ErrConnectionDraining: true, context.DeadlineExceeded: true, stream.ErrTimeout: true,
-		&jetstream.APIError{Code: 503}: true, &jetstream.APIError{Code: 400}: false, stream.ErrQueueFull: false, stream.ErrNoRoom: false,
+		&jetstream.APIError{Code: 503}: true, &jetstream.APIError{Code: 400}: false, stream.ErrQueueFull: false, stream.ErrNoStorage: false,
 	} {
-		if got := stream.Away(fmt.Errorf("doing: %w", err)); got != want {
+		if got := stream.IsUnavailable(fmt.Errorf("doing: %w", err)); got != want {
 			t.Errorf("%v: got %v, want %v", err, got, want)
 		}
 	}

@@ -42,7 +42,7 @@ func (qm *queueManager) stop() {
 // recoverQueues registers the queues among the given streams and recreates their consumers. It reports streams that
 // have a watermark but no longer exist as lost.
 func (qm *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.StreamInfo) error {
-	missing := maps.Clone(qm.b.cfg.Queues.Marks)
+	missing := maps.Clone(qm.b.cfg.Queues.Watermarks)
 	var firstErr atomic.Pointer[error]
 	forEachParallel(streams, func(info *jetstream.StreamInfo) {
 		q, ok := qm.queueFromStream(info)
@@ -97,7 +97,7 @@ func (qm *queueManager) queueFromStream(info *jetstream.StreamInfo) (*queue, boo
 		return nil, false // The stream is a renamed copy of a queue's stream.
 	}
 	q := qm.newQueue(channel, route.Subject)
-	q.stream.Remember(info)
+	q.stream.SetCreated(info)
 	q.loadExpiry(stream.Metadata)
 	if q.lastUsed = info.Created; info.State.LastTime.After(info.Created) {
 		q.lastUsed = info.State.LastTime
@@ -127,30 +127,30 @@ func (qm *queueManager) recoverQueue(ctx context.Context, q *queue, info *jetstr
 	if err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
 		return fmt.Errorf("removing the old durable of %s: %w", q.stream.Name, err)
 	}
-	if _, err := qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, qm.consumerConfig(q, q.stream.Mark.Sequence())); err != nil {
+	if _, err := qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, qm.consumerConfig(q, q.stream.Watermark.Sequence())); err != nil {
 		return fmt.Errorf("creating the durable of %s: %w", q.stream.Name, err)
 	}
 	q.ready.Store(true)
-	q.stream.Found(info)
+	q.stream.SetFound(info)
 	return nil
 }
 
 // InitExternal discovers the queues on an external NATS server, without changing them, and creates the stream for
 // stored topics. It may be called again after an error. With an embedded server it has no effect.
-func (b *Bridge) Join(ctx context.Context) error {
+func (b *Bridge) InitExternal(ctx context.Context) error {
 	if !b.cfg.Broker.External() {
 		return nil
 	}
 	if err := b.queues.discoverQueues(ctx); err != nil {
 		return err
 	}
-	b.Streams.Joined()
+	b.Streams.TrustCurrentLink()
 	return b.storedTopics.applyConfiguredTopics(ctx, false)
 }
 
 // discoverQueues registers the queues that exist on NATS. It does not modify them.
 func (qm *queueManager) discoverQueues(ctx context.Context) error {
-	streams, err := qm.b.listStreams(ctx, jetstream.WithStreamListSubject(stream.Markers))
+	streams, err := qm.b.listStreams(ctx, jetstream.WithStreamListSubject(stream.MarkerWildcard))
 	for _, info := range streams {
 		if q := qm.find(info.Config.Metadata[channelKey]); q != nil {
 			if q.stream.IsKnown() && q.stream.Name == info.Config.Name {
@@ -186,12 +186,12 @@ func forEachParallel[T any](items []T, f func(T)) {
 func (b *Bridge) restoreWatermarks(streams []*jetstream.StreamInfo) {
 	for _, info := range streams {
 		name := info.Config.Name
-		watermark, known := b.cfg.Queues.Marks[name]
-		if !b.cfg.Queues.CleanMarks || !known && strings.HasPrefix(name, queueStreamPrefix) {
+		watermark, known := b.cfg.Queues.Watermarks[name]
+		if !b.cfg.Queues.CleanShutdown || !known && strings.HasPrefix(name, queueStreamPrefix) {
 			watermark = info.State.LastSeq
 		}
 		if watermark > 0 {
-			b.Streams.Remind(name, watermark)
+			b.Streams.RestoreWatermark(name, watermark)
 		}
 	}
 }
@@ -202,7 +202,7 @@ func (qm *queueManager) isInMemory(ctx context.Context, q *queue) bool {
 	if qm.b.cfg.Broker.Storage() != jetstream.MemoryStorage {
 		return false
 	}
-	info, err := qm.b.Streams.Info(ctx, q.stream.Name)
+	info, err := qm.b.Streams.StreamInfo(ctx, q.stream.Name)
 	return err == nil && info.Config.Storage == jetstream.MemoryStorage
 }
 
@@ -210,9 +210,9 @@ func (qm *queueManager) isInMemory(ctx context.Context, q *queue) bool {
 // A queue whose watermark is unknown is omitted, so the next start treats all its messages as delivered. Other streams
 // are omitted once their consumers have passed the old watermark.
 func (b *Bridge) collectWatermarks(ctx context.Context) map[string]uint64 {
-	watermarks := b.Streams.Marks()
-	if len(watermarks) == 0 && len(b.cfg.Queues.Marks) > 0 && b.cfg.Queues.CleanMarks {
-		watermarks = maps.Clone(b.cfg.Queues.Marks) // Startup was aborted before it restored the watermarks.
+	watermarks := b.Streams.Watermarks()
+	if len(watermarks) == 0 && len(b.cfg.Queues.Watermarks) > 0 && b.cfg.Queues.CleanShutdown {
+		watermarks = maps.Clone(b.cfg.Queues.Watermarks) // Startup was aborted before it restored the watermarks.
 	}
 	var mu sync.Mutex // guards watermarks
 	record := func(name string, watermark uint64, known bool) {
@@ -257,5 +257,5 @@ func (qm *queueManager) finalWatermark(ctx context.Context, q *queue) (watermark
 		qm.b.log.Warn("queue's mark is unknown", "stream", q.stream.Name, "err", err)
 		return 0, false
 	}
-	return max(q.stream.Mark.Sequence(), c.CachedInfo().Delivered.Stream), true
+	return max(q.stream.Watermark.Sequence(), c.CachedInfo().Delivered.Stream), true
 }

@@ -51,13 +51,13 @@ func (c *fakeConsumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
 	return true
 }
 
-func (c *fakeConsumer) Ended() bool {
+func (c *fakeConsumer) IsClosed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.closed
 }
 
-func (c *fakeConsumer) Held(time.Time) (keep, expired []stream.Delivery) { return nil, nil }
+func (c *fakeConsumer) CheckUnacked(time.Time) (keep, expired []stream.Delivery) { return nil, nil }
 
 func (c *fakeConsumer) Lost(err error) {
 	select {
@@ -233,8 +233,8 @@ func TestQueueFull(t *testing.T) {
 func TestQueueLimit(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) {
-		cfg.Queues.Limit = 4
-		cfg.Queues.Settings = func(channel string) bridge.QueueSettings { return bridge.QueueSettings{Keep: channel == "kept"} }
+		cfg.Queues.MaxQueues = 4
+		cfg.Queues.Settings = func(channel string) bridge.QueueSettings { return bridge.QueueSettings{Declared: channel == "kept"} }
 	})
 	consumer := newFakeConsumer(1)
 	sub := node.subscribe("/queue/used", consumer)

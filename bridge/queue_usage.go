@@ -99,7 +99,7 @@ func (u *usageTracker) waitForNotices() error {
 		if pending == 0 && u.handledNotices.Load() >= delivered || subErr != nil {
 			return subErr
 		}
-		u.b.Streams.Pause(100 * time.Microsecond)
+		u.b.Streams.Sleep(100 * time.Microsecond)
 	}
 	return err
 }
@@ -170,12 +170,12 @@ func (u *usageTracker) update(q *queue) (subscribed bool, err error) {
 // wildcard subscriber covers all usage subjects, because its interest cannot be told from a node's.
 func (u *usageTracker) isInUse(q *queue, onlyIfEmpty bool, timeout time.Duration) bool {
 	if !onlyIfEmpty {
-		hasWildcardSubscriber, err := u.b.Streams.Listens(usagePrefix + "nobody") // No queue's stream has this name.
+		hasWildcardSubscriber, err := u.b.Streams.HasSubscribers(usagePrefix + "nobody") // No queue's stream has this name.
 		if err != nil {
 			return true
 		}
 		if !hasWildcardSubscriber {
-			hasInterest, err := u.b.Streams.Listens(usagePrefix + q.stream.Name)
+			hasInterest, err := u.b.Streams.HasSubscribers(usagePrefix + q.stream.Name)
 			return hasInterest || err != nil
 		}
 	}

@@ -24,16 +24,16 @@ import (
 const redoStream = "natstomp_redo"
 
 // doAndLeaveRecord performs the work but leaves its redo record in place, as if the node had crashed afterwards.
-func (node *testNode) doAndLeaveRecord(w redo.Work) {
+func (node *testNode) doAndLeaveRecord(w redo.Transaction) {
 	node.t.Helper()
-	w.Since = time.Now()
-	if err := node.newRedo(&logBuffer{}).Do(w); err != nil {
+	w.HeldSince = time.Now()
+	if err := node.newRedo(&logBuffer{}).Commit(w); err != nil {
 		node.t.Fatal(err)
 	}
 }
 
 // restartRedo starts a new Redo, which completes the remaining records as it does at startup.
-func (node *testNode) restartRedo() *redo.Redo {
+func (node *testNode) restartRedo() *redo.Log {
 	node.t.Helper()
 	r := node.newRedo(&logBuffer{})
 	if err := r.Start(node.t.Context()); err != nil {
@@ -70,7 +70,7 @@ func (node *testNode) commitWithoutAck(sends []bridge.Send, d stream.Delivery) {
 	d.Reply = strings.Replace(d.Reply, "$JS.ACK.", "$JS.ACK.elsewhere.none.", 1)
 	r := redo.New(redo.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: (&logBuffer{}).logger(), Timeout: time.Millisecond})
 	node.t.Cleanup(r.Stop)
-	if err := r.Do(redo.Work{Sends: sends, Acks: []stream.Delivery{d}, Since: time.Now()}); err != nil {
+	if err := r.Commit(redo.Transaction{Sends: sends, Acks: []stream.Delivery{d}, HeldSince: time.Now()}); err != nil {
 		node.t.Fatal(err)
 	}
 }
@@ -81,11 +81,11 @@ func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 	t.Parallel()
 	for name, processAgain := range map[string]func(*testNode, stream.Delivery) error{
 		"COMMIT": func(node *testNode, d stream.Delivery) error {
-			return node.newRedo(&logBuffer{}).Do(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: []stream.Delivery{d}, Since: time.Now()})
+			return node.newRedo(&logBuffer{}).Commit(redo.Transaction{Sends: node.oneSendTo("/queue/out"), Acks: []stream.Delivery{d}, HeldSince: time.Now()})
 		},
 		"dead letter": func(node *testNode, d stream.Delivery) error {
 			done := make(chan error, 1)
-			node.newRedo(&logBuffer{}).Bury(redo.Letter{Delivery: d, From: node.route("/queue/in", router.Subscribe), Done: func(err error) { done <- err }})
+			node.newRedo(&logBuffer{}).MoveToDLQ(redo.DeadLetter{Delivery: d, From: node.route("/queue/in", router.Subscribe), Done: func(err error) { done <- err }})
 			return awaitResult(node.t, "Bury", done)
 		},
 	} {
@@ -99,8 +99,8 @@ func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 			node.commitWithoutAck(node.oneSendTo("/queue/out"), first)
 			second := first
 			second.Redelivered = true
-			if err := processAgain(node, second); !errors.Is(err, redo.ErrLate) {
-				t.Errorf("got %v, want %v", err, redo.ErrLate)
+			if err := processAgain(node, second); !errors.Is(err, redo.ErrAlreadyAcked) {
+				t.Errorf("got %v, want %v", err, redo.ErrAlreadyAcked)
 			}
 			poll.Equal(t, "inputs left", func() (got, want any) { return node.queueLength("in"), uint64(1) })
 			node.restartRedo()
@@ -124,7 +124,7 @@ func TestRedeliveredInputWithoutRecordIsAccepted(t *testing.T) {
 	node.commitWithoutAck(node.oneSendTo("/queue/out"), consumer.takeUnacked()[0])
 	sub.Wake()
 	consumer.expectBodies(t, "next")
-	if err := node.Streams.GiveBack(consumer.takeUnacked()); err != nil {
+	if err := node.Streams.Requeue(consumer.takeUnacked()); err != nil {
 		t.Fatal(err)
 	}
 	sub.Wake()
@@ -132,7 +132,7 @@ func TestRedeliveredInputWithoutRecordIsAccepted(t *testing.T) {
 	if !consumer.unacked[0].Redelivered {
 		t.Fatalf("got %+v, want it redelivered", consumer.unacked[0])
 	}
-	node.doAndLeaveRecord(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: consumer.takeUnacked()})
+	node.doAndLeaveRecord(redo.Transaction{Sends: node.oneSendTo("/queue/out"), Acks: consumer.takeUnacked()})
 }
 
 // TestExpiredInputIsAccepted checks that work succeeds if its redelivered input was removed from the queue while the
@@ -149,7 +149,7 @@ func TestExpiredInputIsAccepted(t *testing.T) {
 	}
 	unacked := c.takeUnacked()
 	unacked[0].Redelivered = true
-	if err := r.Do(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: unacked, Since: time.Now()}); err != nil || node.queueLength("out") != 1 {
+	if err := r.Commit(redo.Transaction{Sends: node.oneSendTo("/queue/out"), Acks: unacked, HeldSince: time.Now()}); err != nil || node.queueLength("out") != 1 {
 		t.Errorf("got %v and %d outputs, want one", err, node.queueLength("out"))
 	}
 }
@@ -168,7 +168,7 @@ func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	node.mustSend("/topic-store/in", bodies...)
 	c.expectBodies(t, bodies...)
 	unacked := c.takeUnacked()
-	node.doAndLeaveRecord(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: unacked[70:80]})
+	node.doAndLeaveRecord(redo.Transaction{Sends: node.oneSendTo("/queue/out"), Acks: unacked[70:80]})
 	node.ackAllAndStop(sub, c)
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
@@ -192,7 +192,7 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	node.mustSend("/topic-store/in", "1", "2")
 	c.expectBodies(t, "1", "2")
 	second := c.takeUnacked()[1:]
-	node.doAndLeaveRecord(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: second})
+	node.doAndLeaveRecord(redo.Transaction{Sends: node.oneSendTo("/queue/out"), Acks: second})
 	node.ackAllAndStop(sub, c)
 	durable, err := node.js.Consumer(t.Context(), "STORE", node.storeConsumerNames()[0])
 	if err != nil {
@@ -206,8 +206,8 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	}
 	second[0].Redelivered = true
 	r := node.restartRedo()
-	if err := r.Do(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: second, Since: time.Now()}); !errors.Is(err, redo.ErrLate) {
-		t.Errorf("got %v, want %v", err, redo.ErrLate)
+	if err := r.Commit(redo.Transaction{Sends: node.oneSendTo("/queue/out"), Acks: second, HeldSince: time.Now()}); !errors.Is(err, redo.ErrAlreadyAcked) {
+		t.Errorf("got %v, want %v", err, redo.ErrAlreadyAcked)
 	}
 }
 
@@ -221,24 +221,24 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = b.Stop(poll.Timeout, broker.Marks{}) }) // An error is expected, because the disk has failed.
+	t.Cleanup(func() { _ = b.Stop(poll.Timeout, broker.DeliveryWatermarks{}) }) // An error is expected, because the disk has failed.
 	if b.Durability() != config.DurabilityFsync {
 		t.Skipf("%s is in memory", cfg.Embedded.StoreDir)
 	}
-	node := startBridge(t, b.Wide.Conn, b, nil)
+	node := startBridge(t, b.Wildcard.Conn, b, nil)
 	node.mustSend("/queue/in", "job")
 	consumer := newFakeConsumer(1)
 	defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
 	consumer.expectBodies(t, "job")
 	r := node.newRedo(&logBuffer{})
-	if err := r.Do(redo.Work{Sends: node.oneSendTo("/queue/out")}); err != nil {
+	if err := r.Commit(redo.Transaction{Sends: node.oneSendTo("/queue/out")}); err != nil {
 		t.Fatal(err)
 	}
 	// Syncing a device fails, so a symlink to one among the stream's blocks simulates a disk error.
 	if err := os.Symlink(os.DevNull, filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", redoStream, "msgs", "0.blk")); err != nil {
 		t.Fatal(err)
 	}
-	err = r.Do(redo.Work{Sends: node.oneSendTo("/queue/out"), Acks: consumer.takeUnacked(), Since: time.Now()})
+	err = r.Commit(redo.Transaction{Sends: node.oneSendTo("/queue/out"), Acks: consumer.takeUnacked(), HeldSince: time.Now()})
 	// If the periodic sync hit the symlink first, the work was rejected before a record was written.
 	if written := node.streamMessageCount(redoStream) > 1; !errors.Is(err, broker.ErrStore) || written && !errors.Is(err, redo.ErrInDoubt) {
 		t.Errorf("got %v, want %v for %v", err, redo.ErrInDoubt, broker.ErrStore)
@@ -256,11 +256,11 @@ func TestAgedOutOutputIsNotStoredAgain(t *testing.T) {
 	node := newTestNode(t, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxAge: time.Second} }
 	})
-	node.doAndLeaveRecord(redo.Work{Sends: node.oneSendTo("/queue/brief")})
+	node.doAndLeaveRecord(redo.Transaction{Sends: node.oneSendTo("/queue/brief")})
 	name := bridge.QueueStream("brief")
 	poll.Equal(t, "message and marker", func() (got, want any) { return node.streamMessageCount(name), uint64(0) })
 	node.restartRedo()
-	if info, err := node.Streams.Info(t.Context(), name); err != nil || info.State.LastSeq != 2 {
+	if info, err := node.Streams.StreamInfo(t.Context(), name); err != nil || info.State.LastSeq != 2 {
 		t.Errorf("got %+v, %v, want nothing stored after the message and its marker", info, err)
 	}
 }
@@ -270,13 +270,13 @@ func TestAgedOutOutputIsNotStoredAgain(t *testing.T) {
 func TestTransactionIDsLeaveSpaceForRecords(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	workWithID := func(id string) redo.Work {
-		return redo.Work{IDs: []string{id}, Remember: time.Hour, Sends: node.oneSendTo("/queue/out")}
+	workWithID := func(id string) redo.Transaction {
+		return redo.Transaction{IDs: []string{id}, IDRetention: time.Hour, Sends: node.oneSendTo("/queue/out")}
 	}
 	for _, id := range strings.Split("abcdefghijklmnop", "") {
 		node.doAndLeaveRecord(workWithID(id))
 	}
-	info, err := node.Streams.Info(t.Context(), redoStream)
+	info, err := node.Streams.StreamInfo(t.Context(), redoStream)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -285,10 +285,10 @@ func TestTransactionIDsLeaveSpaceForRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := node.restartRedo()
-	if err := r.Do(workWithID("more")); !errors.Is(err, redo.ErrManyIDs) {
-		t.Errorf("work with an id: got %v, want %v", err, redo.ErrManyIDs)
+	if err := r.Commit(workWithID("more")); !errors.Is(err, redo.ErrTooManyIDs) {
+		t.Errorf("work with an id: got %v, want %v", err, redo.ErrTooManyIDs)
 	}
-	if err := r.Do(redo.Work{Sends: node.oneSendTo("/queue/out")}); err != nil {
+	if err := r.Commit(redo.Transaction{Sends: node.oneSendTo("/queue/out")}); err != nil {
 		t.Errorf("work without an id: %v", err)
 	}
 	if got := node.queueLength("out"); got != 17 {

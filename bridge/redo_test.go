@@ -21,7 +21,7 @@ import (
 )
 
 // newRedo returns a Redo that is not started, so it never removes records by itself.
-func (node *testNode) newRedo(log *logBuffer) *redo.Redo {
+func (node *testNode) newRedo(log *logBuffer) *redo.Log {
 	r := redo.New(redo.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: log.logger(), Timeout: poll.Timeout})
 	node.t.Cleanup(r.Stop)
 	return r
@@ -113,7 +113,7 @@ func TestOrphanedMarkersAreRemovedAfterCrash(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"kept"} })
 	sends := []bridge.Send{node.newSend("/topic/kept", "1", bridge.SendOptions{})}
-	if err := node.newRedo(&logBuffer{}).Do(redo.Work{IDs: []string{"mine"}, Remember: time.Hour, Sends: sends}); err != nil {
+	if err := node.newRedo(&logBuffer{}).Commit(redo.Transaction{IDs: []string{"mine"}, IDRetention: time.Hour, Sends: sends}); err != nil {
 		t.Fatal(err)
 	}
 	records, err := node.js.Stream(t.Context(), "natstomp_redo")
@@ -149,7 +149,7 @@ func TestDeadLetteringRemovedMessageIsLogged(t *testing.T) {
 		t.Fatal(err)
 	}
 	log, done := &logBuffer{}, make(chan error, 1)
-	node.newRedo(log).Bury(redo.Letter{Delivery: consumer.takeUnacked()[0], From: node.route("/queue/x", router.Subscribe), Done: func(err error) { done <- err }})
+	node.newRedo(log).MoveToDLQ(redo.DeadLetter{Delivery: consumer.takeUnacked()[0], From: node.route("/queue/x", router.Subscribe), Done: func(err error) { done <- err }})
 	if err := awaitResult(t, "Bury", done); err != nil || !strings.Contains(log.String(), "channel=x sequence=1") {
 		t.Errorf("got %v and the log %q, want the message named", err, log)
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // expectEnd checks that the next MESSAGE is the end marker and that the subscription stops.
-func (r *fakeReader) expectEnd(t *testing.T, s *stream.Ordered) {
+func (r *fakeReader) expectEnd(t *testing.T, s *stream.OrderedReader) {
 	t.Helper()
 	if head, body := r.next(t); !strings.HasPrefix(head, "destination:shown\nbrowser:end\n") || body != "" {
 		t.Errorf("the end: got %q, %q", head, body)
@@ -26,7 +26,7 @@ func (r *fakeReader) expectEnd(t *testing.T, s *stream.Ordered) {
 func TestReplayEnds(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	untilNow := stream.End{Now: true, Destination: "shown"}
+	untilNow := stream.End{AtSnapshot: true, Destination: "shown"}
 	fromFirst := stream.Start{Kind: stream.StartFirst}
 	for i, tt := range []struct {
 		channel string
@@ -36,7 +36,7 @@ func TestReplayEnds(t *testing.T) {
 	}{
 		{"a", fromFirst, untilNow, numbers(0, 100)},
 		{"a", fromFirst, stream.End{Limit: 7, Destination: "shown"}, numbers(0, 7)},
-		{"b", fromFirst, stream.End{Now: true, Limit: 7, Destination: "shown"}, []string{"b"}},
+		{"b", fromFirst, stream.End{AtSnapshot: true, Limit: 7, Destination: "shown"}, []string{"b"}},
 		{"c", fromFirst, untilNow, nil},
 		{"a", stream.Start{}, untilNow, nil},
 		{"*", stream.Start{Kind: stream.StartLastPerChannel}, untilNow, []string{"99", "b"}},
@@ -63,7 +63,7 @@ func TestReplayEndsIfLastMessageWasRemoved(t *testing.T) {
 	node := newTestNode(t, nil)
 	node.mustSend("/topic-store/gone", numbers(0, 5)...)
 	reader := newFakeReader(2)
-	sub := node.replayUntil("/topic-store/gone", stream.Start{Kind: stream.StartFirst}, stream.End{Now: true, Destination: "shown"}, reader)
+	sub := node.replayUntil("/topic-store/gone", stream.Start{Kind: stream.StartFirst}, stream.End{AtSnapshot: true, Destination: "shown"}, reader)
 	reader.expectBodies(t, "0", "1")
 	st, err := node.js.Stream(t.Context(), "STORE")
 	if err != nil {

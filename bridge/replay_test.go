@@ -88,12 +88,12 @@ func (r *fakeReader) expectNoMore(t *testing.T) {
 	}
 }
 
-func (node *testNode) replay(destination string, start stream.Start, r stream.OrderedReceiver) *stream.Ordered {
+func (node *testNode) replay(destination string, start stream.Start, r stream.OrderedReceiver) *stream.OrderedReader {
 	node.t.Helper()
 	return node.replayUntil(destination, start, stream.End{}, r)
 }
 
-func (node *testNode) replayUntil(destination string, start stream.Start, end stream.End, r stream.OrderedReceiver) *stream.Ordered {
+func (node *testNode) replayUntil(destination string, start stream.Start, end stream.End, r stream.OrderedReceiver) *stream.OrderedReader {
 	node.t.Helper()
 	route := node.route(destination, router.Subscribe)
 	view := message.View{Version: frame.V12}

@@ -21,9 +21,9 @@ import (
 
 var (
 	// ErrDelayUnsupported means that a SEND asked for a delay on a queue that is bound to an existing stream.
-	ErrNoDelay = errors.New("messages of a bound queue cannot be delayed")
+	ErrDelayUnsupported = errors.New("messages of a bound queue cannot be delayed")
 	// ErrDelayExceedsMaxAge means that the queue's maximum age would remove the message before it is due.
-	ErrDelayAge = errors.New("the delay is longer than the queue keeps messages")
+	ErrDelayExceedsMaxAge = errors.New("the delay is longer than the queue keeps messages")
 )
 
 // Size returns the size in bytes of a message's headers and body, as counted against limits.
@@ -59,21 +59,21 @@ type Send struct {
 	// Origin, if not empty, identifies the sending connection, for no-local subscriptions.
 	Origin string
 	// StoredHeaders replaces Headers for a message that was read from a stream and already has NATS headers.
-	Stored nats.Header
+	StoredHeaders nats.Header
 }
 
 // NATSHeaders returns the client's headers in their NATS form. The caller may modify the result.
-func (s *Send) Carried() nats.Header {
-	if s.Stored != nil {
-		return maps.Clone(s.Stored)
+func (s *Send) NATSHeaders() nats.Header {
+	if s.StoredHeaders != nil {
+		return maps.Clone(s.StoredHeaders)
 	}
-	return message.Headers(s.Headers)
+	return message.ToNATSHeader(s.Headers)
 }
 
 // Size returns the size of the message in bytes, as counted against limits.
 func (s *Send) Size() int {
 	size := Size(s.Headers, s.Body)
-	for name, values := range s.Stored {
+	for name, values := range s.StoredHeaders {
 		size += len(name) + len(values[0])
 	}
 	return size
@@ -98,22 +98,22 @@ func (o *SendOptions) expiresBeforeDue(now time.Time) bool {
 
 // natsMessage builds the NATS message that is stored for the SEND.
 func (s *Send) natsMessage(st *stream.Stream, subject string, now time.Time) *nats.Msg {
-	m := st.Message(subject, s.Carried(), s.Body)
+	m := st.NewMessage(subject, s.NATSHeaders(), s.Body)
 	// Remove the delay headers, so that a client that forwards the message does not delay it again.
 	if s.Options.Delay > 0 {
 		delete(m.Header, "x-delay")
 		delete(m.Header, "AMQ_SCHEDULED_DELAY")
-		message.Set(m, message.DueHeader, strconv.FormatInt(now.Add(s.Options.Delay+time.Millisecond-1).UnixMilli(), 10))
+		message.SetHeader(m, message.DueHeader, strconv.FormatInt(now.Add(s.Options.Delay+time.Millisecond-1).UnixMilli(), 10))
 	}
 	if expiresAt := s.Options.expiresAt(now); expiresAt > 0 {
-		message.Set(m, message.ExpiresHeader, strconv.FormatInt(expiresAt, 10))
+		message.SetHeader(m, message.ExpiresHeader, strconv.FormatInt(expiresAt, 10))
 		stream.SetTTL(m, expiresAt, now)
 	}
 	if id := s.msgID(); id != "" {
 		stream.SetID(m, id)
 	}
 	if s.Origin != "" {
-		message.Set(m, originHeader, s.Origin)
+		message.SetHeader(m, originHeader, s.Origin)
 	}
 	return m
 }
@@ -134,10 +134,10 @@ func (s *Send) msgID() string {
 	return hex.EncodeToString(h.Sum(nil)[:16])
 }
 
-// CheckSize returns stream.ErrTooLarge or stream.ErrHeaders if NATS would reject the message because of its size.
+// CheckSize returns stream.ErrTooLarge or stream.ErrHeadersTooLarge if NATS would reject the message because of its size.
 func (b *Bridge) CheckSize(s Send) error {
 	stored := s.Route.Pattern == router.Queues || s.Route.Pattern == router.Store
-	return b.Streams.CheckMessage(message.Headers(s.Headers), len(s.Body), stored)
+	return b.Streams.CheckMessage(message.ToNATSHeader(s.Headers), len(s.Body), stored)
 }
 
 // SendQueue stores one message in a queue or a stored topic, and creates the stream on first use. It blocks while the
@@ -155,9 +155,9 @@ func (b *Bridge) SendQueue(s Send, done func(error)) {
 		return
 	}
 	size := s.Size()
-	err := b.MayDelay(&s)
+	err := b.CheckDelay(&s)
 	if err == nil {
-		err = b.cfg.Broker.Room(size)
+		err = b.cfg.Broker.ReserveDiskSpace(size)
 	}
 	if err != nil {
 		done(err)
@@ -197,7 +197,7 @@ func (b *Bridge) filterBatch(sends []Send, now time.Time) (live []Send, err erro
 	live = make([]Send, 0, len(sends))
 	var seen map[string]bool
 	for _, s := range sends {
-		if err := b.MayDelay(&s); err != nil {
+		if err := b.CheckDelay(&s); err != nil {
 			return nil, err
 		}
 		if s.Options.expiresBeforeDue(now) {
@@ -228,7 +228,7 @@ func (b *Bridge) prepareBatch(sends []Send, extraMessages int, now time.Time, do
 		size += sends[i].Size()
 	}
 	if err == nil {
-		err = b.cfg.Broker.Room(size)
+		err = b.cfg.Broker.ReserveDiskSpace(size)
 	}
 	if err != nil || len(sends) == 0 {
 		done(err)
@@ -243,7 +243,7 @@ func (b *Bridge) prepareBatch(sends []Send, extraMessages int, now time.Time, do
 	for i := range sends {
 		if i > 0 {
 			if _, subject, err = b.target(sends[i].Route); err != nil {
-				st.Window.Leave(len(sends)+extraMessages, size)
+				st.Window.Release(len(sends)+extraMessages, size)
 				done(err)
 				return nil, nil, 0
 			}
@@ -258,21 +258,21 @@ func (b *Bridge) prepareBatch(sends []Send, extraMessages int, now time.Time, do
 func (b *Bridge) reserveWindow(route router.Route, messages, size int) (*stream.Stream, string, error) {
 	for {
 		st, subject, err := b.target(route)
-		if err != nil || st.Window.Enter(messages, size) {
+		if err != nil || st.Window.Acquire(messages, size) {
 			return st, subject, err
 		}
 	}
 }
 
 // CheckDelay returns an error if the SEND has a delay that its queue cannot honor.
-func (b *Bridge) MayDelay(s *Send) error {
+func (b *Bridge) CheckDelay(s *Send) error {
 	switch {
 	case s.Options.Delay == 0:
-	case s.Route.Bound != nil:
-		return ErrNoDelay
+	case s.Route.Binding != nil:
+		return ErrDelayUnsupported
 	case b.cfg.Queues.Settings != nil:
 		if maxAge := b.cfg.Queues.Settings(s.Route.Channel).MaxAge; maxAge > 0 && s.Options.Delay >= maxAge {
-			return ErrDelayAge
+			return ErrDelayExceedsMaxAge
 		}
 	}
 	return nil
@@ -284,7 +284,7 @@ func (b *Bridge) MaxAge(ctx context.Context, route router.Route) (time.Duration,
 	if err != nil {
 		return 0, err
 	}
-	info, err := b.Streams.Info(ctx, st.Name)
+	info, err := b.Streams.StreamInfo(ctx, st.Name)
 	if err != nil {
 		return 0, err
 	}
@@ -297,7 +297,7 @@ func (b *Bridge) target(route router.Route) (st *stream.Stream, subject string, 
 	case route.Pattern == router.Events:
 		st, err = b.storedTopics.target(route.Subject)
 		return st, route.Subject, err
-	case route.Bound != nil:
+	case route.Binding != nil:
 		return b.bindings.target(route)
 	case route.Pattern == router.Store:
 		st, err = b.store.open()
@@ -313,9 +313,9 @@ func (b *Bridge) target(route router.Route) (st *stream.Stream, subject string, 
 // SameStream reports whether SENDs to the two routes are stored in the same stream.
 func SameStream(a, b router.Route) bool {
 	switch {
-	case a.Bound != nil && b.Bound != nil:
-		return a.Bound.Stream == b.Bound.Stream && (a.Bound.Stream != "" || a.Subject == b.Subject)
-	case a.Bound != nil || b.Bound != nil || a.Pattern != b.Pattern:
+	case a.Binding != nil && b.Binding != nil:
+		return a.Binding.Stream == b.Binding.Stream && (a.Binding.Stream != "" || a.Subject == b.Subject)
+	case a.Binding != nil || b.Binding != nil || a.Pattern != b.Pattern:
 		return false
 	}
 	return a.Pattern == router.Store || a.Channel == b.Channel

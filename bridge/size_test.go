@@ -106,8 +106,8 @@ func TestHeadersWithinLimitAreStored(t *testing.T) {
 					opts.DedupID = fmt.Sprint(n)
 				}
 				err := trySend(limit-n, opts, tt.batchSize)
-				if err != nil && !errors.Is(err, stream.ErrHeaders) {
-					t.Fatalf("%d bytes below the limit: %v, want %v", n, err, stream.ErrHeaders)
+				if err != nil && !errors.Is(err, stream.ErrHeadersTooLarge) {
+					t.Fatalf("%d bytes below the limit: %v, want %v", n, err, stream.ErrHeadersTooLarge)
 				}
 				if err == nil {
 					stored += tt.batchSize

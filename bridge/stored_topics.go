@@ -30,14 +30,14 @@ const (
 
 var (
 	// ErrTopicNotStored means that a topic cannot be replayed because no stream retains its messages.
-	ErrNotReplayed = errors.New("the topic is not stored")
+	ErrTopicNotStored = errors.New("the topic is not stored")
 	// ErrDurableNotAllowed means that StoreConfig.AllowDurable rejects durable subscriptions on the topic.
-	ErrMayNotKeep = errors.New("no durable subscriptions on the topic")
+	ErrDurableNotAllowed = errors.New("no durable subscriptions on the topic")
 	// ErrDurableLeadingWildcard means that a durable subscription starts with a wildcard, which would make NATS store
 	// all subjects.
-	ErrWideDurable = errors.New("a durable subscription begins with a wildcard")
+	ErrDurableLeadingWildcard = errors.New("a durable subscription begins with a wildcard")
 	// ErrStreamOverlap means that another stream stores some, but not all, of a durable subscription's topics.
-	ErrKeptInPart = errors.New("another stream has a part of the topics")
+	ErrStreamOverlap = errors.New("another stream has a part of the topics")
 )
 
 // storedTopics manages the /topic destinations whose messages are also stored in a stream. The streams capture the
@@ -109,7 +109,7 @@ func (s *subjectIndex) find(subject string) *topicStream {
 }
 
 // IsStored reports whether a SEND to the route must be stored, using SendQueue.
-func (b *Bridge) Stores(route router.Route) bool {
+func (b *Bridge) IsStored(route router.Route) bool {
 	switch route.Pattern {
 	case router.Queues, router.Store:
 		return true
@@ -141,7 +141,7 @@ func (t *storedTopics) start(ctx context.Context) (err error) {
 	if err := errors.Join(t.configured.recoverStream(ctx), t.durable.recoverStream(ctx)); err != nil {
 		return err
 	}
-	if _, err := t.b.Streams.Info(ctx, durablesStream); err == nil {
+	if _, err := t.b.Streams.StreamInfo(ctx, durablesStream); err == nil {
 		t.pruneSubjects() // A subscription may have been deleted by a native client, or just before a crash.
 	}
 	return t.applyConfiguredTopics(ctx, true)
@@ -170,7 +170,7 @@ func (t *storedTopics) applyConfiguredTopics(ctx context.Context, removeUnused b
 		t.b.log.Error("a topic of destinations.stored_topics is not stored: another stream has its subject, or a part", "subject", subject, "stream", otherStream)
 	}
 	t.configuredSubjects.Store(&available)
-	_, err := t.b.Streams.Info(ctx, topicsStream)
+	_, err := t.b.Streams.StreamInfo(ctx, topicsStream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) && len(available) == 0 {
 		return t.reloadIndex()
 	}
@@ -198,7 +198,7 @@ func (t *storedTopics) findOverlappingStream(ctx context.Context, filter, exclud
 		if candidate == excluded || coversAll || strings.HasPrefix(candidate, queueStreamPrefix) {
 			continue // Keep reading, or the goroutine that lists the names would block.
 		}
-		info, err := t.b.Streams.Info(ctx, candidate)
+		info, err := t.b.Streams.StreamInfo(ctx, candidate)
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
 			continue // The stream was deleted in the meantime.
 		}
@@ -275,7 +275,7 @@ func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Co
 	changed := false
 	err := t.b.Streams.Retry(func(ctx context.Context) error {
 		return t.b.withClusterLock(ctx, "topics", func() error {
-			info, err := t.b.Streams.Info(ctx, s.name)
+			info, err := t.b.Streams.StreamInfo(ctx, s.name)
 			if err != nil {
 				return err
 			}
@@ -336,7 +336,7 @@ func (t *storedTopics) reloadIndex() error {
 		}
 	}
 	t.index.Store(index)
-	for _, st := range t.b.Streams.Known() {
+	for _, st := range t.b.Streams.KnownStreams() {
 		if subjects, isTopicStream := subjectsByStream[st.Name]; isTopicStream {
 			st.SetSubjects(subjects)
 		}
@@ -373,7 +373,7 @@ func (t *storedTopics) streamForReplay(filter string) (*stream.Stream, error) {
 	if t.index.Load().find(filter) == &t.configured {
 		return t.configured.open()
 	}
-	return nil, ErrNotReplayed
+	return nil, ErrTopicNotStored
 }
 
 // streamForDurable returns the stream that holds a durable subscription on a topic, or in which it should be created.
@@ -384,26 +384,26 @@ func (t *storedTopics) streamForDurable(route router.Route, id DurableID, start 
 		return t.streamByName(name)
 	case !errors.Is(err, ErrNoDurable):
 		return nil, err
-	case route.Wide:
-		return nil, ErrWideDurable
+	case route.LeadingWildcard:
+		return nil, ErrDurableLeadingWildcard
 	}
 	coversAll := false
 	err = t.b.Streams.Retry(func(ctx context.Context) (err error) {
 		name, coversAll, err = t.findOverlappingStream(ctx, route.Subject, durablesStream)
 		return err
 	})
-	switch allowDurable := t.b.cfg.Store.MayKeep; {
+	switch allowDurable := t.b.cfg.Store.AllowDurable; {
 	case err != nil:
 		return nil, err
 	case coversAll:
 		return t.streamByName(name)
 	case name != "":
 		t.b.log.Warn("a durable subscription is refused: another stream has a part of its topics", "subject", route.Subject, "stream", name)
-		return nil, ErrKeptInPart
+		return nil, ErrStreamOverlap
 	case allowDurable != nil && !allowDurable(route.Subject):
-		return nil, ErrMayNotKeep
+		return nil, ErrDurableNotAllowed
 	case start != nil && start.Kind != stream.StartNew:
-		return nil, ErrNotReplayed
+		return nil, ErrTopicNotStored
 	}
 	return t.durable.open()
 }
@@ -431,8 +431,8 @@ func (t *storedTopics) ensureSubjects(filters []string, filtersChanged bool) err
 		t.b.log.Warn("a durable subscription has NATS keep a topic, requests of native clients there are answered with a PubAck too", "subjects", filters)
 	}
 	err := t.updateSubjects(&t.durable, func(_ context.Context, current []string) ([]string, error) { return addFilters(current, filters), nil })
-	if stream.Refused(err, stream.CodeOverlap) {
-		return fmt.Errorf("%w: %w", ErrKeptInPart, err)
+	if stream.HasErrorCode(err, stream.CodeSubjectOverlap) {
+		return fmt.Errorf("%w: %w", ErrStreamOverlap, err)
 	}
 	return err
 }
@@ -460,6 +460,6 @@ func (t *storedTopics) pruneSubjects() {
 func markAsRepeat(m *nats.Msg) *nats.Msg {
 	repeat := *m
 	repeat.Header = maps.Clone(m.Header)
-	message.Set(&repeat, repeatHeader, "1")
+	message.SetHeader(&repeat, repeatHeader, "1")
 	return &repeat
 }

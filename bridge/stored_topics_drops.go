@@ -21,8 +21,8 @@ func (t *storedTopics) watchDrops() {
 		if previous == nil {
 			continue // The stream does not exist yet.
 		}
-		ctx, cancel := t.b.Streams.Within(stream.APITimeout)
-		if info, err := t.b.Streams.Info(ctx, t.durable.name); err == nil { // Other callers report errors.
+		ctx, cancel := t.b.Streams.WithTimeout(stream.APITimeout)
+		if info, err := t.b.Streams.StreamInfo(ctx, t.durable.name); err == nil { // Other callers report errors.
 			t.lastSnapshot.Store(info)
 			lostConsumers := info.State.Consumers < previous.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1
 			if lostConsumers && info.Config.Metadata[storeKey] != "" {

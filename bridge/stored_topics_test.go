@@ -209,7 +209,7 @@ func TestNodesAddSubjectsConcurrently(t *testing.T) {
 	if got := node.storedSubjects("DURABLE_TOPICS"); !slices.Equal(got, want) {
 		t.Errorf("got %d subjects %q, want %d", len(got), got, len(want))
 	}
-	if route := node.route("/topic/n0/t0", router.Send); !node.Stores(route) {
+	if route := node.route("/topic/n0/t0", router.Send); !node.IsStored(route) {
 		t.Error("a new node does not know that the topic is stored")
 	}
 }
@@ -272,8 +272,8 @@ func TestConfiguredTopicsChange(t *testing.T) {
 		node.subscribeDurable("/topic/a/b", bridge.DurableID{Name: "other"}, nil, newFakeConsumer(1)).Stop(c.takeUnacked)
 		node.stop() // Otherwise this node would restore its own topics.
 	}
-	if _, err := newNodeOn(t, srv, nil).trySubscribeDurable("/topic/*/b", bridge.DurableID{Name: "wide"}, nil, c); !errors.Is(err, bridge.ErrWideDurable) {
-		t.Errorf("got %v, want %v", err, bridge.ErrWideDurable)
+	if _, err := newNodeOn(t, srv, nil).trySubscribeDurable("/topic/*/b", bridge.DurableID{Name: "wide"}, nil, c); !errors.Is(err, bridge.ErrDurableLeadingWildcard) {
+		t.Errorf("got %v, want %v", err, bridge.ErrDurableLeadingWildcard)
 	}
 	newNodeOn(t, srv, nil).subscribeDurable("/topic/news/>", bridge.DurableID{Name: "more"}, nil, c).Stop(c.takeUnacked)
 }
@@ -297,7 +297,7 @@ func TestTopicStopsBeingStoredDuringOutage(t *testing.T) {
 	node.proxy.Disconnect()
 	node.waitDisconnected()
 	node.sendRange("/topic/a", 0, 3, results)
-	for _, st := range node.Streams.Known() {
+	for _, st := range node.Streams.KnownStreams() {
 		st.SetSubjects(nil)
 	}
 	node.proxy.Restore()
@@ -322,7 +322,7 @@ func TestConfiguredTopicsSurviveStreamDeletion(t *testing.T) {
 		},
 		"after an outage": func(t *testing.T, node *testNode) {
 			t.Helper()
-			node.Streams.LinkUp(true)
+			node.Streams.NotifyReconnect(true)
 			poll.True(t, "the stream is recreated without a SEND", func() bool { return slices.Equal(node.storedSubjects("TOPICS"), []string{"news"}) })
 		},
 	} {
@@ -333,7 +333,7 @@ func TestConfiguredTopicsSurviveStreamDeletion(t *testing.T) {
 				t.Fatal(err)
 			}
 			triggerReload(t, node)
-			if !node.Stores(node.route("/topic/news", router.Send)) {
+			if !node.IsStored(node.route("/topic/news", router.Send)) {
 				t.Fatal("a SEND would get its RECEIPT without being stored")
 			}
 			node.mustSend("/topic/news", "kept")

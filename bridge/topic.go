@@ -49,7 +49,7 @@ type TopicSubscription struct {
 
 // IsOrdered reports whether the SUB has been written to the connection that carries SENDs. If so, the server processes
 // it before any later SEND, and the caller need not wait for the confirmation.
-func (s *TopicSubscription) Ordered() bool { return s.ordered }
+func (s *TopicSubscription) IsOrdered() bool { return s.ordered }
 
 // fanout holds one NATS subscription per distinct subject and distributes its messages to the local receivers.
 type fanout struct {
@@ -96,7 +96,7 @@ func newFanout(b *Bridge) *fanout {
 // The onSubscribed callback is called once, when the server has confirmed or rejected the subscription, and must not
 // block. Messages may arrive before that. SubscribeTopic does not block, except as described at stream.Client.ListenOn.
 func (b *Bridge) SubscribeTopic(route router.Route, group string, view message.View, r TopicReceiver, onSubscribed func(error)) *TopicSubscription {
-	s := &TopicSubscription{fanout: b.topics, view: view.Of(route), receiver: r, ordered: !route.Wide}
+	s := &TopicSubscription{fanout: b.topics, view: view.ForRoute(route), receiver: r, ordered: !route.LeadingWildcard}
 	if group != "" {
 		s.group = b.joinGroup(route, group, s.view, r, onSubscribed)
 		return s
@@ -104,7 +104,7 @@ func (b *Bridge) SubscribeTopic(route router.Route, group string, view message.V
 	s.fanout.mu.Lock()
 	t, exists := s.fanout.topics[route.Subject]
 	if !exists {
-		t = &topic{fanout: s.fanout, subject: route.Subject, hasLeadingWildcard: route.Wide}
+		t = &topic{fanout: s.fanout, subject: route.Subject, hasLeadingWildcard: route.LeadingWildcard}
 		t.groups.Store(&[]receiverGroup{})
 		s.fanout.topics[route.Subject] = t
 	}
@@ -158,7 +158,7 @@ func (t *topic) unsubscribe(s *TopicSubscription) {
 // conn returns the NATS connection for a subscription. Subjects that start with a wildcard use a separate connection.
 func (f *fanout) conn(hasLeadingWildcard bool) *broker.Conn {
 	if hasLeadingWildcard {
-		return f.b.cfg.Broker.Wide
+		return f.b.cfg.Broker.Wildcard
 	}
 	return f.b.cfg.Broker.Data
 }
@@ -236,16 +236,16 @@ func (t *topic) dispatch(m *nats.Msg) {
 			t.fanout.b.log.Error("panic in a dispatcher", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 		}
 	}()
-	if t.hasLeadingWildcard && t.fanout.b.cfg.Router.Reserved(m.Subject) || len(m.Header[repeatHeader]) > 0 {
+	if t.hasLeadingWildcard && t.fanout.b.cfg.Router.IsReserved(m.Subject) || len(m.Header[repeatHeader]) > 0 {
 		return
 	}
-	t.fanout.b.RPC.ShowReply(m)
+	t.fanout.b.RPC.ExposeReply(m)
 	origin := ""
 	if o := m.Header[originHeader]; len(o) > 0 {
 		origin = o[0]
 	}
 	t.messageNumber++
-	shared := len(m.Data) >= message.SharedTail
+	shared := len(m.Data) >= message.MinSharedBodySize
 	var tail []byte // the message as encoded for view
 	var view *message.View
 	groups, receiverCount := *t.groups.Load(), 0
@@ -286,7 +286,7 @@ func (t *topic) maybeYield(size, receiverCount int) {
 // encode returns the frame tail of a message for a view, or nil if its subject has no STOMP destination. Unless shared
 // is set, the result is valid only until the next call.
 func (t *topic) encode(v *message.View, m *nats.Msg, shared bool) []byte {
-	destination, ok := v.Shown(t.fanout.b.cfg.Router, m.Subject)
+	destination, ok := v.DestinationFor(t.fanout.b.cfg.Router, m.Subject)
 	if !ok {
 		return nil
 	}
@@ -327,31 +327,31 @@ func (c *cachedSelector) matches(m *nats.Msg, messageNumber uint64) bool {
 		return true
 	}
 	if c.lastMessageNumber != messageNumber {
-		c.lastMessageNumber, c.lastResult = messageNumber, message.Selected(c.Selector, m, nil)
+		c.lastMessageNumber, c.lastResult = messageNumber, message.MatchesSelector(c.Selector, m, nil)
 	}
 	return c.lastResult
 }
 
-// Sender publishes one connection's messages that are not stored. See stream.Unstored for ordering, outages and the
+// Sender publishes one connection's messages that are not stored. See stream.CorePublisher for ordering, outages and the
 // done callbacks. Headers and bodies are copied.
 type Sender struct {
-	*stream.Unstored
+	*stream.CorePublisher
 	b *Bridge
 }
 
 // NewSender returns a Sender. It does not need to be closed.
-func (b *Bridge) NewSender() *Sender { return &Sender{b.Streams.NewUnstored(), b} }
+func (b *Bridge) NewSender() *Sender { return &Sender{b.Streams.NewCorePublisher(), b} }
 
 // SendTopic publishes a message to a topic. If origin is not empty, it identifies the sending connection for no-local
 // subscriptions.
-func (s *Sender) Topic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error {
+func (s *Sender) SendTopic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error {
 	return s.Send(topicMessage(route, headers, body, origin), done)
 }
 
 // SendToAddress publishes a message to a reply address on any node. It returns rpc.ErrAddress if the address is forged.
 // If the address is closed, the node that issued it drops the message and counts it.
-func (s *Sender) Address(channel string, headers []frame.Header, body []byte, done func(error)) error {
-	m, err := s.b.RPC.ToAddress(channel, headers, body)
+func (s *Sender) SendToAddress(channel string, headers []frame.Header, body []byte, done func(error)) error {
+	m, err := s.b.RPC.NewAddressMessage(channel, headers, body)
 	switch {
 	case err != nil:
 		return err
@@ -364,14 +364,14 @@ func (s *Sender) Address(channel string, headers []frame.Header, body []byte, do
 }
 
 // SendReply publishes a responder's reply to a request.
-func (s *Sender) Answer(reply string, headers []frame.Header, body []byte, done func(error)) error {
-	return s.Send(rpc.Message(reply, headers, body), done)
+func (s *Sender) SendReply(reply string, headers []frame.Header, body []byte, done func(error)) error {
+	return s.Send(rpc.NewMessage(reply, headers, body), done)
 }
 
 func topicMessage(route router.Route, headers []frame.Header, body []byte, origin string) nats.Msg {
-	m := rpc.Message(route.Subject, headers, body)
+	m := rpc.NewMessage(route.Subject, headers, body)
 	if origin != "" {
-		message.Set(&m, originHeader, origin)
+		message.SetHeader(&m, originHeader, origin)
 	}
 	return m
 }

@@ -93,7 +93,7 @@ func TestFlushDoesNotConfirmEarlierConnection(t *testing.T) {
 	node.proxy.Restore()
 	poll.Equal(t, "connected", func() (got, want any) { return conn.IsConnected(), true })
 	results := make(chan error, 2)
-	for generation, want := range map[uint64]error{oldGeneration: broker.ErrAway, conn.Generation(): nil} {
+	for generation, want := range map[uint64]error{oldGeneration: broker.ErrUnavailable, conn.Generation(): nil} {
 		conn.ConfirmAsync(generation, func(err error) { results <- err })
 		if err := awaitResult(t, "ConfirmAsync", results); !errors.Is(err, want) {
 			t.Errorf("generation %d: got %v, want %v", generation, err, want)

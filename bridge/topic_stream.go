@@ -37,9 +37,9 @@ type StoreConfig struct {
 	// Topics lists the subjects of the topics that are stored for replay. They may contain wildcards.
 	Topics []string
 	// AllowDurable reports whether a durable subscription may cause a subject to be stored. By default all may.
-	MayKeep func(subject string) bool
+	AllowDurable func(subject string) bool
 	// MaxDurables is the maximum number of durable subscriptions per stream. 0 means no limit.
-	Durables int
+	MaxDurables int
 }
 
 // topicStream manages one of the streams that store topic messages: STORE, TOPICS or DURABLE_TOPICS.
@@ -59,8 +59,8 @@ func (b *Bridge) streamForReplay(route router.Route) (*stream.Stream, error) {
 	switch {
 	case route.Pattern == router.Events:
 		return b.storedTopics.streamForReplay(route.Subject)
-	case route.Bound != nil:
-		return b.bindings.stream(route.Bound)
+	case route.Binding != nil:
+		return b.bindings.stream(route.Binding)
 	}
 	return b.store.open()
 }
@@ -68,7 +68,7 @@ func (b *Bridge) streamForReplay(route router.Route) (*stream.Stream, error) {
 // SubscribeOrdered replays the route's channels in order, from start to end. If filters is not empty, it replays those
 // subjects of the route's stream instead. It blocks until JetStream has created the consumer, so r receives every
 // message stored after the call returns. The caller must call Stop on the result.
-func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End, view message.View, r stream.OrderedReceiver) (*stream.Ordered, error) {
+func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End, view message.View, r stream.OrderedReceiver) (*stream.OrderedReader, error) {
 	st, err := b.streamForReplay(route)
 	if err != nil {
 		return nil, err
@@ -76,7 +76,7 @@ func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, start st
 	if len(filters) == 0 {
 		filters = []string{subjectFilter(route)}
 	}
-	return st.Read(filters, start, end, view.Of(route), r)
+	return st.Read(filters, start, end, view.ForRoute(route), r)
 }
 
 // subjectFilter returns the filter that selects the route's messages in their stream.
@@ -90,7 +90,7 @@ func subjectFilter(route router.Route) string {
 // recoverStream applies the current settings to the stream, if it exists from an earlier run, and requeues its unacked
 // messages.
 func (s *topicStream) recoverStream(ctx context.Context) error {
-	_, err := s.b.Streams.Info(ctx, s.name)
+	_, err := s.b.Streams.StreamInfo(ctx, s.name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return nil
 	}
@@ -112,11 +112,11 @@ func (s *topicStream) open() (*stream.Stream, error) {
 	return s.cache.get(s.name, func() (*stream.Stream, error) {
 		st := stream.NewStream(s.b.Streams, s.name)
 		if s.hasDynamicSubjects {
-			st.SendAgainAs(markAsRepeat)
+			st.EnableResend(markAsRepeat)
 		}
 		var opened atomic.Bool
 		st.Ensure = func(ctx context.Context) error {
-			err := st.Make(ctx, s.config(st), s.adoptStream)
+			err := st.CreateIfMissing(ctx, s.config(st), s.adoptStream)
 			if err != nil || !s.hasDynamicSubjects || !opened.Swap(true) {
 				return err
 			}
@@ -133,7 +133,7 @@ func (s *topicStream) config(st *stream.Stream) jetstream.StreamConfig {
 	c.Retention, c.Discard = s.retention, jetstream.DiscardOld
 	c.Subjects = []string{s.baseSubject}
 	if !s.hasDynamicSubjects {
-		c.Subjects = append(c.Subjects, st.Marker(">"))
+		c.Subjects = append(c.Subjects, st.MarkerSubject(">"))
 	}
 	return c
 }

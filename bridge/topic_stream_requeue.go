@@ -63,7 +63,7 @@ func (s *topicStream) requeueConsumer(info *jetstream.ConsumerInfo) error {
 	for sequence := first; sequence <= last; sequence++ {
 		deliveries = append(deliveries, stream.Delivery{Reply: prefix + strconv.FormatUint(sequence, 10) + suffix, Sequence: sequence})
 	}
-	if err := s.b.Streams.GiveBack(deliveries); err != nil {
+	if err := s.b.Streams.Requeue(deliveries); err != nil {
 		return fmt.Errorf("giving back what %s of %s held: %w", info.Name, info.Stream, err)
 	}
 	return nil

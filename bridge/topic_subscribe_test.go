@@ -99,7 +99,7 @@ func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 		})
 	}
 	second := <-joined // The first subscriber is blocked in nats.go.
-	if second.Ordered() {
+	if second.IsOrdered() {
 		t.Error("the second subscriber is ordered, although the SUB has not been sent")
 	}
 	select {
@@ -109,7 +109,7 @@ func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 	}
 	gate.unblock()
 	first := <-joined
-	if !first.Ordered() {
+	if !first.IsOrdered() {
 		t.Error("the first subscriber is not ordered, although it has sent the SUB")
 	}
 	for _, s := range []subscriber{first, second} {

@@ -19,7 +19,7 @@ import (
 func (s *Server) guarded(next http.Handler) (http.Handler, error) {
 	l := s.cfg.Listeners.Admin
 	host, _, _ := net.SplitHostPort(l.Address) // It was validated.
-	g := admin.Guard{Host: host, ProtectMetrics: l.ProtectMetrics, Refused: s.env.LoginThrottle.Refused}
+	g := admin.Guard{Host: host, ProtectMetrics: l.ProtectMetrics, FailureDelay: s.env.LoginThrottle.RecordFailure}
 	if len(l.Tokens) > 0 {
 		operators, err := auth.NewOperators(l.Tokens)
 		if err != nil {
@@ -39,10 +39,10 @@ func (s *Server) guarded(next http.Handler) (http.Handler, error) {
 // newLogins makes what knows who clients are.
 func (s *Server) newLogins() error {
 	cfg := resolve.Auth(s.cfg.Auth)
-	cfg.Logger, cfg.Changed = s.log, s.sessions.RecheckUsers
+	cfg.Logger, cfg.OnUsersReload = s.log, s.sessions.RecheckUsers
 	var err error
 	s.env.Logins, err = auth.New(cfg)
-	s.env.LoginThrottle, s.env.Logs.AuthFailures = auth.NewDamper(), loglimit.New(1, s.turnedAwayMore)
+	s.env.LoginThrottle, s.env.Logs.AuthFailures = auth.NewLoginThrottle(), loglimit.New(1, s.turnedAwayMore)
 	return err
 }
 

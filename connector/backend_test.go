@@ -62,9 +62,9 @@ func (*InMemory) Durability() string { return "memory" }
 func (*InMemory) CheckSize(bridge.Send) error { return nil }
 
 // WasDone is as with a NATS that is away.
-func (*InMemory) WasDone(string) (bool, error) { return false, nats.ErrDisconnected }
+func (*InMemory) WasCommitted(string) (bool, error) { return false, nats.ErrDisconnected }
 
-func (*InMemory) Stores(route router.Route) bool { return route.Pattern == router.Queues }
+func (*InMemory) IsStored(route router.Route) bool { return route.Pattern == router.Queues }
 
 func (b *InMemory) SendQueue(s bridge.Send, done func(error)) { b.SendBatch([]bridge.Send{s}, done) }
 
@@ -87,7 +87,7 @@ func (b *InMemory) SendBatch(sends []bridge.Send, done func(error)) {
 
 // natsMessage copies what the caller may change.
 func natsMessage(subject string, headers []frame.Header, body []byte) *nats.Msg {
-	return &nats.Msg{Subject: subject, Header: message.Headers(headers), Data: slices.Clone(body)}
+	return &nats.Msg{Subject: subject, Header: message.ToNATSHeader(headers), Data: slices.Clone(body)}
 }
 
 // memoryTopic is a subscription to a topic.
@@ -99,7 +99,7 @@ type memoryTopic struct {
 }
 
 func (b *InMemory) SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver, live func(error)) backend.TopicSubscription {
-	t := &memoryTopic{b, route.Subject, view.Of(route), r}
+	t := &memoryTopic{b, route.Subject, view.ForRoute(route), r}
 	if group != "" {
 		live(errNotInMemory)
 		return t
@@ -111,7 +111,7 @@ func (b *InMemory) SubscribeTopic(route router.Route, group string, view message
 	return t
 }
 
-func (*memoryTopic) Ordered() bool { return true }
+func (*memoryTopic) IsOrdered() bool { return true }
 
 func (t *memoryTopic) Close() {
 	t.b.mu.Lock()
@@ -146,16 +146,16 @@ func (b *InMemory) NewSender() backend.Sender { return memorySender{b: b} }
 
 func (s memorySender) Flush(done func(error)) { done(nil) }
 
-func (s memorySender) Topic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error {
+func (s memorySender) SendTopic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error {
 	m := natsMessage(route.Subject, headers, body)
 	s.b.mu.Lock()
 	topics := slices.Clone(s.b.topics)
 	s.b.mu.Unlock()
 	for _, t := range topics {
-		if !matches(t.subject, m.Subject) || !t.view.Wants(m, nil) {
+		if !matches(t.subject, m.Subject) || !t.view.Matches(m, nil) {
 			continue
 		}
-		if destination, ok := t.view.Shown(s.b.router, m.Subject); ok {
+		if destination, ok := t.view.DestinationFor(s.b.router, m.Subject); ok {
 			t.receiver.DeliverTopic(message.AppendTail(nil, t.view.Version, destination, m, nil), true, origin)
 		}
 	}
@@ -177,7 +177,7 @@ type memoryQueue struct {
 
 type memoryMessage struct {
 	*nats.Msg
-	message.Stored
+	message.Metadata
 	held bool // by a client, or back in the queue and not due yet
 }
 
@@ -196,7 +196,7 @@ func (q *memoryQueue) put(m *nats.Msg) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.last++
-	q.messages = append(q.messages, &memoryMessage{Msg: m, Stored: message.Stored{Sequence: q.last, Timestamp: time.Now().UnixMilli()}})
+	q.messages = append(q.messages, &memoryMessage{Msg: m, Metadata: message.Metadata{Sequence: q.last, Timestamp: time.Now().UnixMilli()}})
 	q.wake()
 }
 
@@ -214,8 +214,8 @@ func (q *memoryQueue) take() (m memoryMessage, ok bool) {
 	for _, m := range q.messages {
 		if !m.held {
 			m.held = true
-			m.Count++
-			m.Redelivered = m.Count > 1
+			m.DeliveryCount++
+			m.Redelivered = m.DeliveryCount > 1
 			return *m, true
 		}
 	}
@@ -283,20 +283,20 @@ type memoryPull struct {
 	q        *memoryQueue
 	channel  string
 	view     message.View
-	hold     stream.Hold
+	hold     stream.AckTimeoutPolicy
 	receiver stream.Receiver
 	awake    chan struct{}
 	halt     func()
 	halted   chan struct{}
 }
 
-func (b *InMemory) SubscribeQueue(route router.Route, view message.View, _ int, hold stream.Hold, o bridge.QueueOptions, r stream.Receiver) (backend.Pull, error) {
+func (b *InMemory) SubscribeQueue(route router.Route, view message.View, _ int, hold stream.AckTimeoutPolicy, o bridge.QueueOptions, r stream.Receiver) (backend.Pull, error) {
 	if o != (bridge.QueueOptions{}) {
 		return nil, errNotInMemory
 	}
 	ctx, halt := context.WithCancel(context.Background())
 	p := &memoryPull{
-		q: b.queue(route.Channel), channel: route.Channel, view: view.Of(route), hold: hold, receiver: r,
+		q: b.queue(route.Channel), channel: route.Channel, view: view.ForRoute(route), hold: hold, receiver: r,
 		awake: make(chan struct{}, 1), halt: halt, halted: make(chan struct{}),
 	}
 	p.q.mu.Lock()
@@ -309,7 +309,7 @@ func (b *InMemory) SubscribeQueue(route router.Route, view message.View, _ int, 
 // run delivers while there is credit, and gives back what was held too long.
 func (p *memoryPull) run(ctx context.Context) {
 	defer close(p.halted)
-	ticker := time.NewTicker(p.hold.Check)
+	ticker := time.NewTicker(p.hold.CheckInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -317,9 +317,9 @@ func (p *memoryPull) run(ctx context.Context) {
 			return
 		case <-p.awake:
 		case now := <-ticker.C:
-			_, expired := p.receiver.Held(now)
+			_, expired := p.receiver.CheckUnacked(now)
 			for _, d := range expired {
-				_ = p.q.b.Nack(d, p.hold.Delay(d)) // Never fails.
+				_ = p.q.b.Nack(d, p.hold.RedeliveryDelay(d)) // Never fails.
 			}
 		}
 		for ctx.Err() == nil && p.deliver() {
@@ -336,9 +336,9 @@ func (p *memoryPull) deliver() bool {
 	if !ok {
 		return false
 	}
-	destination, _ := p.view.Shown(p.q.b.router, m.Subject) // A queue has one name.
-	tail := message.AppendTail(nil, p.view.Version, destination, m.Msg, &m.Stored)
-	d := stream.Delivery{Reply: p.channel, Sequence: m.Sequence, Count: m.Count, Size: len(m.Data)}
+	destination, _ := p.view.DestinationFor(p.q.b.router, m.Subject) // A queue has one name.
+	tail := message.AppendTail(nil, p.view.Version, destination, m.Msg, &m.Metadata)
+	d := stream.Delivery{Reply: p.channel, Sequence: m.Sequence, Count: m.DeliveryCount, Size: len(m.Data)}
 	if !p.receiver.DeliverQueue(tail, d) {
 		p.q.returned(m.Sequence) // Flagged when it comes again, though nobody saw it.
 		return false

@@ -42,7 +42,7 @@ func adminSocket(l config.AdminListener) listenSpec {
 	return listenSpec{
 		name:     "admin",
 		Listener: config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
-		files:    listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile, ClientCA: l.ClientCAFile, Voluntary: true},
+		files:    listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile, ClientCA: l.ClientCAFile, ClientCertOptional: true},
 	}
 }
 
@@ -65,7 +65,7 @@ func (s *Server) bind(at listenSpec) (net.Listener, error) {
 		l = listen.Proxied(l, networks(at.ProxyProtocol), about)
 	}
 	if at.layered {
-		l = listen.Stall(l, s.cfg.Limits.WriteStall)
+		l = listen.WithStallTimeout(l, s.cfg.Limits.WriteStall)
 	}
 	if secure == nil {
 		return l, nil

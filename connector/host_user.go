@@ -49,7 +49,7 @@ func (s *Server) publishTo(ctx context.Context, name string, session bool, desti
 	if most := int(s.env.MaxBody.Load()); len(body) > most {
 		return 0, clienterr.Newf("body too large, limits.body is %d (got %d)", most, len(body))
 	}
-	m, err := s.relay.New(name, session, own, topic, f.Headers, body)
+	m, err := s.relay.NewMessage(name, session, own, topic, f.Headers, body)
 	if err != nil {
 		return 0, err
 	}

@@ -38,7 +38,7 @@ func TestKeepAliveBelowEverything(t *testing.T) {
 		t.Fatal(err)
 	}
 	accepted := make(chan *net.TCPConn, 1)
-	wrapped := tls.NewListener(listen.Stall(shownSockets{l, accepted}, poll.Timeout), &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12})
+	wrapped := tls.NewListener(listen.WithStallTimeout(shownSockets{l, accepted}, poll.Timeout), &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12})
 	go func() { _ = s.Serve(wrapped) }() // It ends with the server.
 	nc, err := tls.Dial("tcp", l.Addr().String(), rig.Authority().ClientConfig())
 	if err != nil {

@@ -16,12 +16,12 @@ var loginCodes = []string{
 // newMetrics makes the metrics of a server.
 func (s *Server) newMetrics() *metrics.Metrics {
 	return metrics.New(metrics.Config{
-		Version:    s.cfg.Version,
-		Sample:     s.sample,
-		Reasons:    clienterr.Reasons,
-		Logins:     loginCodes,
-		Patterns:   []string{router.Events.String(), router.Queues.String(), router.Store.String()},
-		Registerer: s.cfg.Registerer,
+		Version:          s.cfg.Version,
+		Sample:           s.sample,
+		ErrorReasons:     clienterr.Reasons,
+		AuthFailureCodes: loginCodes,
+		Patterns:         []string{router.Events.String(), router.Queues.String(), router.Store.String()},
+		Registerer:       s.cfg.Registerer,
 	})
 }
 
@@ -31,7 +31,7 @@ func (s *Server) sample() metrics.Sample {
 	m.DroppedLines, m.Links = s.droppedLines(), make(map[string]metrics.Link)
 	if s.env.Authorizer != nil {
 		st := s.env.Authorizer.Status()
-		m.Policy = metrics.Policy{Epoch: st.Epoch, Refused: st.Refused, Rules: st.Rules}
+		m.Policy = metrics.Policy{Epoch: st.Epoch, Refused: st.FailedLoads, Rules: st.Rules}
 	}
 	m.SettingsRefused = s.settingsFault() != nil
 	m.StoreAlarm = s.storeFault() != nil
@@ -44,7 +44,7 @@ func (s *Server) sample() metrics.Sample {
 		m.DroppedReplies["late"], m.DroppedReplies["no_address"] = stats.LateReplies, stats.Undeliverable
 		m.Queues = s.operator.QueueTotals()
 		m.NATSServer = s.broker.ServerVersion()
-		for role, c := range s.broker.Links() {
+		for role, c := range s.broker.ConnsByRole() {
 			m.Links[role] = metrics.Link{Connected: c.IsConnected(), Reconnects: c.Stats().Reconnects}
 		}
 	}

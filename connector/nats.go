@@ -50,11 +50,11 @@ func (s *Server) join(ctx, life context.Context) error {
 		}
 		declared = append(declared, route)
 	}
-	s.broker.OnLink(func(r broker.Role) {
+	s.broker.OnReconnect(func(r broker.Role) {
 		s.measure()
-		s.bridge.Streams.LinkUp(r == broker.ControlRole)
+		s.bridge.Streams.NotifyReconnect(r == broker.ControlRole)
 		if r == broker.ControlRole {
-			s.nodes.LinkUp()
+			s.nodes.Announce()
 		}
 	})
 	s.measure()
@@ -74,11 +74,11 @@ func (s *Server) join(ctx, life context.Context) error {
 func (s *Server) joinOnce(ctx context.Context, declared []router.Route) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	if err := s.broker.Join(ctx); err != nil {
+	if err := s.broker.ProbeJetStream(ctx); err != nil {
 		return err
 	}
 	s.measure()
-	if err := s.bridge.Join(ctx); err != nil {
+	if err := s.bridge.InitExternal(ctx); err != nil {
 		return err
 	}
 	if err := s.bridge.WarnOfOverlaps(ctx); err != nil {
@@ -161,7 +161,7 @@ func (s *Server) startBridge(ctx, life context.Context) error {
 		return err
 	}
 	s.broker = b
-	marks, err := b.Marks()
+	marks, err := b.LoadWatermarks()
 	if err != nil {
 		return errors.Join(err, b.Stop(leastStop, marks))
 	}
@@ -173,19 +173,19 @@ func (s *Server) startBridge(ctx, life context.Context) error {
 		PublishTimeout: s.cfg.NATS.PublishTimeout,
 		RequestTimeout: s.cfg.RPC.Timeout,
 		Queues: bridge.QueueConfig{
-			Limit:       s.cfg.Limits.Queues,
-			Settings:    resolve.BridgeQueueSettings(&s.cfg.Queues, s.env.DeclaredQueues, s.cfg.NATS.External()),
-			DedupWindow: s.cfg.Queues.DedupWindow,
-			Marks:       marks.Delivered,
-			CleanMarks:  marks.Clean,
+			MaxQueues:     s.cfg.Limits.Queues,
+			Settings:      resolve.BridgeQueueSettings(&s.cfg.Queues, s.env.DeclaredQueues, s.cfg.NATS.External()),
+			DedupWindow:   s.cfg.Queues.DedupWindow,
+			Watermarks:    marks.Delivered,
+			CleanShutdown: marks.Clean,
 		},
 		Store: bridge.StoreConfig{
-			MaxAge:   s.cfg.Store.MaxAge,
-			MaxBytes: int64(s.cfg.Store.MaxBytes),
-			Subjects: s.cfg.Destinations.Subjects.Store + ">",
-			Topics:   resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.StoredTopics),
-			MayKeep:  s.mayKeep(),
-			Durables: s.cfg.Limits.Durables,
+			MaxAge:       s.cfg.Store.MaxAge,
+			MaxBytes:     int64(s.cfg.Store.MaxBytes),
+			Subjects:     s.cfg.Destinations.Subjects.Store + ">",
+			Topics:       resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.StoredTopics),
+			AllowDurable: s.mayKeep(),
+			MaxDurables:  s.cfg.Limits.Durables,
 		},
 	})
 	s.redo = redo.New(redo.Config{Broker: b, Bridge: s.bridge, Router: s.env.Router, Logger: s.log, CleanStart: marks.Clean, Timeout: s.cfg.NATS.PublishTimeout})
@@ -196,7 +196,7 @@ func (s *Server) startBridge(ctx, life context.Context) error {
 		err = s.bridge.Start(ctx)
 	}
 	s.relay = user.New(user.Config{
-		Conn: b.Data, Router: s.env.Router, Logger: s.log, ShowReply: s.bridge.RPC.ShowReply,
+		Conn: b.Data, Router: s.env.Router, Logger: s.log, ExposeReply: s.bridge.RPC.ExposeReply,
 		Deliver: func(m *user.Message) { s.sessions.DeliverToUser(m) },
 	})
 	if err == nil {
@@ -225,7 +225,7 @@ func (s *Server) stopBridge(ctx context.Context) error {
 	if end, ok := ctx.Deadline(); ok {
 		limit = max(limit, time.Until(end)-spareStop)
 	}
-	return s.broker.Stop(limit, broker.Marks{Clean: true, Delivered: marks})
+	return s.broker.Stop(limit, broker.DeliveryWatermarks{Clean: true, Delivered: marks})
 }
 
 const (

@@ -76,7 +76,7 @@ func (s *Server) settingsFault() error {
 	} else if s.cfg.Authz.KV && st.Epoch == 0 {
 		return errors.New("no policy yet in the NATS bucket " + broker.PolicyBucket)
 	}
-	if err := s.env.Logins.Fault(); err != nil {
+	if err := s.env.Logins.LoadError(); err != nil {
 		return fmt.Errorf("file of auth refused, what it said before stays: %w", firstLine(err))
 	}
 	return s.env.Logins.Ready()
@@ -97,7 +97,7 @@ func (s *Server) policyChanged(st authz.Status) {
 		s.audit.Error("policy.refused", "epoch", st.Epoch, "err", st.Err)
 		return
 	}
-	s.audit.Info("policy.reloaded", "epoch", st.Epoch, "origin", st.Origin, "rules", st.Rules, "links", st.Links)
+	s.audit.Info("policy.reloaded", "epoch", st.Epoch, "origin", st.Origin, "rules", st.Rules, "links", st.RoleBindings)
 	s.sessions.RecheckPermissions()
 }
 
@@ -109,7 +109,7 @@ func (s *Server) followBucket(ctx context.Context) {
 		if err := s.broker.Ready(); err != nil {
 			return err
 		}
-		return broker.FollowPolicy(ctx, s.broker.JS, s.broker.Replicas(), s.takePolicy)
+		return broker.WatchPolicy(ctx, s.broker.JS, s.broker.Replicas(), s.takePolicy)
 	}
 	s.keepTrying(ctx, "the policy cannot be followed, trying on", follow)
 }
@@ -117,7 +117,7 @@ func (s *Server) followBucket(ctx context.Context) {
 // takePolicy takes a policy of the bucket in force; policyChanged tells of it.
 func (s *Server) takePolicy(revision uint64, text []byte) {
 	if text == nil {
-		s.env.Authorizer.Fail(broker.PolicyBucket, errors.New("the policy was deleted"))
+		s.env.Authorizer.ReportLoadError(broker.PolicyBucket, errors.New("the policy was deleted"))
 		return
 	}
 	_ = s.env.Authorizer.Load(fmt.Sprintf("%s, revision %d", broker.PolicyBucket, revision), text)

@@ -45,7 +45,7 @@ type Server struct {
 	// Set by Start.
 	broker *broker.Broker
 	bridge *bridge.Bridge
-	redo   *redo.Redo
+	redo   *redo.Log
 	nodes  *nodes.Group
 	relay  *user.Relay        // carries messages for users to the other nodes
 	end    context.CancelFunc // stops the background goroutines
@@ -177,7 +177,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	defer s.giveUpNATS().Stop()
 	s.sessions.HaltPulls()
 	if !s.broker.External() {
-		s.bridge.Streams.Closing()
+		s.bridge.Streams.SetServerClosing()
 	}
 	giveUp := context.AfterFunc(ctx, s.bridge.Streams.Abandon)
 	err := s.endSessions(ctx)

@@ -22,7 +22,7 @@ func (s *Server) SockJS(prefix string) http.Handler { return s.sockJSAt(prefix, 
 // newSockJS returns what holds the sessions of one listener, or of the host program.
 func (s *Server) newSockJS(l config.WSListener) *listen.SockJS {
 	return listen.NewSockJS(listen.SockJSConfig{
-		Origins: l.Origins, MaxFrame: int(l.MaxFrame), Stall: s.cfg.Limits.WriteStall, Open: s.welcomes,
+		Origins: l.Origins, MaxFrame: int(l.MaxFrame), StallTimeout: s.cfg.Limits.WriteStall, IsAccepting: s.welcomes,
 		Admit: func(nc net.Conn, upgrade *http.Request) { s.sessions.Admit(nc, upgrade) },
 	})
 }

@@ -24,7 +24,7 @@ func TestAllocations(t *testing.T) {
 			t.Errorf("Parse(%q): got %v allocations, want at most 1", b.destination, got)
 		}
 	}
-	if got := testing.AllocsPerRun(100, func() { r.Reserved("orders.eu.created") }); got != 0 {
+	if got := testing.AllocsPerRun(100, func() { r.IsReserved("orders.eu.created") }); got != 0 {
 		t.Errorf("Reserved: got %v allocations, want 0", got)
 	}
 	if got := testing.AllocsPerRun(100, func() { r.Destination(router.Events, "orders.eu.created", false) }); got > 1 {
@@ -50,7 +50,7 @@ func BenchmarkReserved(b *testing.B) {
 	r := newRouter(b, nil)
 	b.ReportAllocs()
 	for b.Loop() {
-		r.Reserved("orders.eu.created")
+		r.IsReserved("orders.eu.created")
 	}
 }
 

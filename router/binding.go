@@ -56,7 +56,7 @@ func (r *Router) applyBinding(route *Route) bool {
 	if best == nil {
 		return false
 	}
-	route.Bound = best.Binding
+	route.Binding = best.Binding
 	route.Subject = best.Subject
 	if best.isPrefix {
 		route.Subject += escapeSpaces(route.Channel[len(best.channel):])
@@ -145,7 +145,7 @@ func (r *Router) checkBoundSubject(subject string, isPrefix bool) error {
 		return fmt.Errorf("subject has %d octets, the limit is %d", len(subject), maxLength)
 	case checkSubjectCharacters(subject) != nil, !allTokensNonEmpty(subject), strings.ContainsAny(subject, "*>"):
 		return fmt.Errorf("%q is no NATS subject", subject)
-	case r.Reserved(subject):
+	case r.IsReserved(subject):
 		return fmt.Errorf("subject %q is reserved", subject)
 	}
 	return nil

@@ -66,13 +66,13 @@ func TestBindings(t *testing.T) {
 			continue
 		}
 		binding := ""
-		if route.Bound != nil {
-			binding = route.Bound.Destination
+		if route.Binding != nil {
+			binding = route.Binding.Destination
 		}
 		if route.Subject != tt.subject || binding != tt.binding {
 			t.Errorf("%s: got subject %q by %q, want %q by %q", tt.destination, route.Subject, binding, tt.subject, tt.binding)
 		}
-		if route.Bound != nil && route.Wide {
+		if route.Binding != nil && route.LeadingWildcard {
 			t.Errorf("%s: got %+v, want no leading wildcard in a bound route", tt.destination, route)
 		}
 		if reparsed, _ := r.Parse(tt.destination, tt.use); reparsed != route {
@@ -104,7 +104,7 @@ func TestDeliveryDestinationWithBindings(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, ok := r.Shown(route, tt.subject, route.Dotted(tt.destination)); got != tt.want || ok != (tt.want != "") {
+		if got, ok := r.DeliveryDestination(route, tt.subject, route.UsesDots(tt.destination)); got != tt.want || ok != (tt.want != "") {
 			t.Errorf("%s, %q: got %q, %t, want %q", tt.destination, tt.subject, got, ok, tt.want)
 		}
 	}

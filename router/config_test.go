@@ -133,12 +133,12 @@ func TestReservedFollowsSubjects(t *testing.T) {
 			if err != nil || got != want {
 				t.Errorf("prefix %s: got %+v, %v, want %+v", prefix, got, err, want)
 			}
-			if r.Reserved(prefix + channel) {
+			if r.IsReserved(prefix + channel) {
 				t.Errorf("prefix %s: Reserved(%q): got true, want false", prefix, prefix+channel)
 			}
 		}
 		for _, subject := range []string{"stomp.queue.a", "$JS.API", "_INBOX.a"} {
-			if !r.Reserved(subject) {
+			if !r.IsReserved(subject) {
 				t.Errorf("prefix %s: Reserved(%q): got false, want true", prefix, subject)
 			}
 		}

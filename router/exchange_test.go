@@ -49,11 +49,11 @@ func TestExchangeRoutes(t *testing.T) {
 		"stomp.exchange.my%20logs.a.z": "/exchange/my logs/a.z", "stomp.exchange.my%20logs.a.b.z": "/exchange/my logs/a.b.z",
 		"stomp.exchange.my%20logs.a.b": "", "stomp.queue.a": "",
 	} {
-		if got, ok := r.Shown(route, subject, false); got != want || ok != (want != "") {
+		if got, ok := r.DeliveryDestination(route, subject, false); got != want || ok != (want != "") {
 			t.Errorf("%s: got %q, %t, want %q", subject, got, ok, want)
 		}
 	}
-	if _, ok := r.Above(route); ok {
+	if _, ok := r.ParentRoute(route); ok {
 		t.Error("a route with a filter has a parent route, want none")
 	}
 	for pattern, want := range map[string]string{"a.#": "stomp.exchange.logs.a", "#": "", "a.*.#": "stomp.exchange.logs.a.*"} {
@@ -61,7 +61,7 @@ func TestExchangeRoutes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if parent, ok := r.Above(route); ok != (want != "") || ok && parent.Subject != want {
+		if parent, ok := r.ParentRoute(route); ok != (want != "") || ok && parent.Subject != want {
 			t.Errorf("%s: got %+v, %t", pattern, parent, ok)
 		}
 	}

@@ -132,7 +132,7 @@ func patternForPrefix(segment string) Pattern {
 
 // UsesDefaultPattern reports whether destination gets its pattern from Config.DefaultPattern because its first segment
 // is not a known prefix, which may be a typo. Parse must have accepted the destination.
-func (r *Router) Guessed(destination string) bool {
+func (r *Router) UsesDefaultPattern(destination string) bool {
 	destination = strings.Trim(destination, " ")
 	first, _, hasSlash := strings.Cut(strings.TrimPrefix(destination, "/"), "/")
 	return (hasSlash || destination[0] == '/') && patternForPrefix(first) == 0 && first != "exchange"
@@ -200,7 +200,7 @@ func (r *Router) fillRoute(route *Route, pattern Pattern, subject string, wildca
 		if err := r.checkReserved(subject); err != nil {
 			return err
 		}
-		route.Wide = subject[0] == '*' || subject[0] == '>'
+		route.LeadingWildcard = subject[0] == '*' || subject[0] == '>'
 	}
 	r.applyBinding(route)
 	if len(route.Subject) > maxSubjectLength {
@@ -212,7 +212,7 @@ func (r *Router) fillRoute(route *Route, pattern Pattern, subject string, wildca
 // ParentRoute returns the route for "a" if route is for "a.>". In NATS, ">" needs at least one token, so matching "a"
 // as well takes a second subscription. ParentRoute returns false if route does not end in a tail wildcard or has no
 // valid parent, as for ">" alone.
-func (r *Router) Above(route Route) (Route, bool) {
+func (r *Router) ParentRoute(route Route) (Route, bool) {
 	channel, ok := strings.CutSuffix(route.Channel, ".>")
 	if !ok {
 		return Route{}, false

@@ -157,12 +157,12 @@ func TestPatterns(t *testing.T) {
 		{"/store/a b/*", subscribe, router.Route{Pattern: router.Store, Channel: "a b.*", Subject: "stomp.store.a%20b.*", Wildcard: hasWildcard}},
 
 		// Wildcards.
-		{"/topic/*", subscribe, router.Route{Pattern: router.Events, Channel: "*", Subject: "*", Wildcard: hasWildcard, Wide: true}},
-		{"/topic/>", subscribe, router.Route{Pattern: router.Events, Channel: ">", Subject: ">", Wildcard: hasWildcard, Wide: true}},
-		{"/topic/**", subscribe, router.Route{Pattern: router.Events, Channel: ">", Subject: ">", Wildcard: hasWildcard, Wide: true}},
-		{"/topic/#", subscribe, router.Route{Pattern: router.Events, Channel: ">", Subject: ">", Wildcard: hasWildcard, Wide: true}},
-		{"/topic/*/a", subscribe, router.Route{Pattern: router.Events, Channel: "*.a", Subject: "*.a", Wildcard: hasWildcard, Wide: true}},
-		{"/topic/*.>", subscribe, router.Route{Pattern: router.Events, Channel: "*.>", Subject: "*.>", Wildcard: hasWildcard, Wide: true}},
+		{"/topic/*", subscribe, router.Route{Pattern: router.Events, Channel: "*", Subject: "*", Wildcard: hasWildcard, LeadingWildcard: true}},
+		{"/topic/>", subscribe, router.Route{Pattern: router.Events, Channel: ">", Subject: ">", Wildcard: hasWildcard, LeadingWildcard: true}},
+		{"/topic/**", subscribe, router.Route{Pattern: router.Events, Channel: ">", Subject: ">", Wildcard: hasWildcard, LeadingWildcard: true}},
+		{"/topic/#", subscribe, router.Route{Pattern: router.Events, Channel: ">", Subject: ">", Wildcard: hasWildcard, LeadingWildcard: true}},
+		{"/topic/*/a", subscribe, router.Route{Pattern: router.Events, Channel: "*.a", Subject: "*.a", Wildcard: hasWildcard, LeadingWildcard: true}},
+		{"/topic/*.>", subscribe, router.Route{Pattern: router.Events, Channel: "*.>", Subject: "*.>", Wildcard: hasWildcard, LeadingWildcard: true}},
 		{"/topic/a/*/b", subscribe, router.Route{Pattern: router.Events, Channel: "a.*.b", Subject: "a.*.b", Wildcard: hasWildcard}},
 		{"/topic/a/*.*/#", subscribe, router.Route{Pattern: router.Events, Channel: "a.*.*.>", Subject: "a.*.*.>", Wildcard: hasWildcard}},
 		{"/topic/a.**", subscribe, router.Route{Pattern: router.Events, Channel: "a.>", Subject: "a.>", Wildcard: hasWildcard}},
@@ -424,7 +424,7 @@ func TestParentRoute(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if got, ok := r.Above(route); ok != (tt.want != "") || got != want {
+		if got, ok := r.ParentRoute(route); ok != (tt.want != "") || got != want {
 			t.Errorf("%s: got %+v, %t, want %+v", tt.destination, got, ok, want)
 		}
 	}
@@ -441,7 +441,7 @@ func TestEchoDestination(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := route.Spelled(original); got != want {
+		if got := route.EchoDestination(original); got != want {
 			t.Errorf("%q: got %q, want %q", original, got, want)
 		}
 	}

@@ -83,7 +83,7 @@ func checkParse(t *testing.T, r *router.Router, c router.Config, destination str
 		fail("wildcards only where they are allowed, and Wildcard set")
 	}
 	first, _, _ := strings.Cut(route.Subject, ".")
-	if route.Wide != (first == "*" || first == ">") {
+	if route.LeadingWildcard != (first == "*" || first == ">") {
 		fail("LeadingWildcard set exactly for a leading wildcard")
 	}
 	if isExchange {
@@ -93,7 +93,7 @@ func checkParse(t *testing.T, r *router.Router, c router.Config, destination str
 		}
 		return route, true // Skip the round trip, because MESSAGE frames echo the subscriber's spelling.
 	}
-	if route.Pattern == router.Events && r.Reserved(route.Subject) {
+	if route.Pattern == router.Events && r.IsReserved(route.Subject) {
 		fail("no reserved topic")
 	}
 	if hasSubject && !hasWildcard {

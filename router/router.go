@@ -66,14 +66,14 @@ type Route struct {
 	Subject  string // Subject is the NATS subject; empty for Reply, TempQueue, TempTopic and User.
 	Wildcard bool   // Wildcard reports whether the channel has a "*" or ">" token. It is false for Send.
 	// LeadingWildcard reports whether the subject starts with a wildcard and thus also matches reserved subjects.
-	Wide bool
+	LeadingWildcard bool
 
 	// Filter, if not empty, is a pattern that the routing keys of an exchange must also match. See [MatchesKey].
 	Filter string
 
 	// Binding is the binding that set Subject, or nil. A binding to a stream may leave Subject empty. The binding must
 	// not be modified.
-	Bound *Binding
+	Binding *Binding
 }
 
 // Prefix returns the primary prefix of the route, such as "/topic/", even if the destination used an alias.
@@ -82,7 +82,7 @@ func (r Route) Prefix() string { return patternNames[r.Pattern].prefix }
 // EchoDestination returns the destination header for the MESSAGE frames of a subscription without wildcards: the
 // primary prefix, followed by the channel as the subscriber spelled it. original is the destination that r was parsed
 // from.
-func (r Route) Spelled(original string) string {
+func (r Route) EchoDestination(original string) string {
 	original = strings.TrimPrefix(strings.Trim(original, " "), "/")
 	if key, ok := strings.CutPrefix(original, topicExchangePath); ok {
 		return r.Prefix() + key
@@ -98,8 +98,8 @@ func (r Route) Spelled(original string) string {
 
 // UsesDots reports whether original, the destination that r was parsed from, separates the tokens of its channel with
 // dots and not with slashes.
-func (r Route) Dotted(original string) bool {
-	channel := r.Spelled(original)[len(r.Prefix()):]
+func (r Route) UsesDots(original string) bool {
+	channel := r.EchoDestination(original)[len(r.Prefix()):]
 	return strings.IndexByte(channel, '.') >= 0 && strings.IndexByte(channel, '/') < 0
 }
 

@@ -10,7 +10,7 @@ import (
 // if it starts with "$" or "_", or if its first token is that of another pattern's subject prefix ("stomp" by default).
 // A subscription with Route.LeadingWildcard must drop such messages before any other processing. IsReserved does not
 // allocate.
-func (r *Router) Reserved(subject string) bool {
+func (r *Router) IsReserved(subject string) bool {
 	if topic := r.subjectPrefixes[Events]; topic != "" && strings.HasPrefix(subject, topic) {
 		return false
 	}
@@ -19,7 +19,7 @@ func (r *Router) Reserved(subject string) bool {
 
 // checkReserved returns an error if the subject of a topic channel is reserved.
 func (r *Router) checkReserved(subject string) error {
-	if !r.Reserved(subject) {
+	if !r.IsReserved(subject) {
 		return nil
 	}
 	first := firstToken(subject)
@@ -59,9 +59,9 @@ func (r *Router) Channel(p Pattern, subject string) (string, bool) {
 
 // DeliveryDestination is like [Router.Destination], for a message received by a wildcard subscription to route. It also
 // handles user destinations, exchanges and prefix bindings.
-func (r *Router) Shown(route Route, subject string, useDots bool) (string, bool) {
+func (r *Router) DeliveryDestination(route Route, subject string, useDots bool) (string, bool) {
 	if route.Pattern == User {
-		_, channel, ok := UserOf(subject)
+		_, channel, ok := ParseUserSubject(subject)
 		if !ok {
 			return "", false
 		}
@@ -70,11 +70,11 @@ func (r *Router) Shown(route Route, subject string, useDots bool) (string, bool)
 	if strings.HasPrefix(route.Channel, exchangeChannelPrefix) {
 		return exchangeDestination(route, subject)
 	}
-	if route.Bound == nil {
+	if route.Binding == nil {
 		return r.Destination(route.Pattern, subject, useDots)
 	}
-	b := r.findParsedBinding(route.Bound)
-	rest, ok := strings.CutPrefix(subject, route.Bound.Subject)
+	b := r.findParsedBinding(route.Binding)
+	rest, ok := strings.CutPrefix(subject, route.Binding.Subject)
 	if b == nil || !ok || rest == "" || rest[0] != '.' {
 		return "", false
 	}

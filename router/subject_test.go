@@ -15,7 +15,7 @@ func TestReserved(t *testing.T) {
 		"_INBOX.a.b": true, "_natstomp.once": true, "_R_.x": true, "_": true,
 		"a": false, "a.stomp.$b._c": false, "stomper.a": false, "Stomp.a": false, "sto.mp": false, "": false, ".stomp": false,
 	} {
-		if got := r.Reserved(subject); got != want {
+		if got := r.IsReserved(subject); got != want {
 			t.Errorf("Reserved(%q): got %v, want %v", subject, got, want)
 		}
 	}

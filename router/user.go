@@ -11,7 +11,7 @@ const UserRoot = "stomp.user."
 
 // ForUser returns a copy of a /user/ route with Subject set for the named user. If the subject is too long, it returns
 // an *[Error], as Parse does.
-func (route Route) OfUser(name string) (Route, error) {
+func (route Route) ForUser(name string) (Route, error) {
 	route.Subject = UserRoot + EscapeToken(name) + "." + escapeSpaces(route.Channel)
 	if len(route.Subject) > maxSubjectLength {
 		return route, newError(route.Prefix()+route.Channel, errSubjectTooLong)
@@ -21,7 +21,7 @@ func (route Route) OfUser(name string) (Route, error) {
 
 // ParseUserSubject returns the user name and channel of a /user/ subject, or false for any other subject. It accepts
 // names in which a native client has escaped more or fewer bytes than [EscapeToken] does.
-func UserOf(subject string) (name, channel string, ok bool) {
+func ParseUserSubject(subject string) (name, channel string, ok bool) {
 	rest, ok := strings.CutPrefix(subject, UserRoot)
 	token, channel, hasChannel := strings.Cut(rest, ".")
 	name, isValidName := unescapeToken(token)

@@ -21,22 +21,22 @@ func TestUserSubjects(t *testing.T) {
 		"a_b-C9":          "stomp.user.a_b-C9.queue.my%20events",
 		"ü >%*":           "stomp.user.%C3%BC%20%3E%25%2A.queue.my%20events",
 	} {
-		got, err := route.OfUser(name)
+		got, err := route.ForUser(name)
 		if err != nil || got.Subject != want {
 			t.Errorf("%q: got %q, %v, want %q", name, got.Subject, err, want)
 		}
-		if gotName, channel, ok := router.UserOf(got.Subject); gotName != name || channel != route.Channel || !ok {
+		if gotName, channel, ok := router.ParseUserSubject(got.Subject); gotName != name || channel != route.Channel || !ok {
 			t.Errorf("%q: parsed as %q, %q, %t", name, gotName, channel, ok)
 		}
-		if destination, ok := r.Shown(router.Route{Pattern: router.User, Channel: ">"}, got.Subject, false); destination != "/user/queue/my events" || !ok {
+		if destination, ok := r.DeliveryDestination(router.Route{Pattern: router.User, Channel: ">"}, got.Subject, false); destination != "/user/queue/my events" || !ok {
 			t.Errorf("%q: got the destination %q, %t", name, destination, ok)
 		}
 	}
-	if _, err := route.OfUser(strings.Repeat("@", 400)); !errors.Is(err, router.ErrDestination) {
+	if _, err := route.ForUser(strings.Repeat("@", 400)); !errors.Is(err, router.ErrDestination) {
 		t.Errorf("a subject above the limit: got %v", err)
 	}
 	for _, subject := range []string{"stomp.user.ann", "stomp.user..a", "stomp.user.a%2.b", "stomp.user.%zz.b", "stomp.queue.ann.a", ""} {
-		if name, _, ok := router.UserOf(subject); ok {
+		if name, _, ok := router.ParseUserSubject(subject); ok {
 			t.Errorf("%q was accepted as a subject of user %q", subject, name)
 		}
 	}

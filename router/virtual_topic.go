@@ -16,7 +16,7 @@ func (r Route) isVirtualQueue() bool { return r.virtualTopicChannel() != "" }
 // virtualTopicChannel returns the channel of the virtual topic that feeds this queue, or "" if the route is not a
 // consumer queue of a virtual topic.
 func (r Route) virtualTopicChannel() string {
-	if r.Pattern != Queues || r.Bound != nil {
+	if r.Pattern != Queues || r.Binding != nil {
 		return ""
 	}
 	rest, ok := strings.CutPrefix(r.Channel, virtualQueuePrefix)

@@ -10,12 +10,12 @@ import (
 )
 
 // APIResponse holds the field that all responses of the JetStream API have. Response types for CallAPI embed it.
-type Response struct {
+type APIResponse struct {
 	// Error is the error that JetStream reported, or nil on success.
 	Error *jetstream.APIError `json:"error"`
 }
 
-func (r *Response) apiError() *jetstream.APIError { return r.Error }
+func (r *APIResponse) apiError() *jetstream.APIError { return r.Error }
 
 // APIPrefix returns the subject prefix of the JetStream API, including the trailing dot.
 func (b *Broker) APIPrefix() string {
@@ -29,7 +29,7 @@ func (b *Broker) APIPrefix() string {
 // CallAPI sends a request to a JetStream API subject such as "STREAM.LIST". Use it for data that nats.go does not
 // return, or not in a single call. The response is decoded into a struct that embeds APIResponse. An error from
 // JetStream is returned as a *jetstream.APIError.
-func (b *Broker) Call(ctx context.Context, subject string, request map[string]any, response interface{ apiError() *jetstream.APIError }) error {
+func (b *Broker) CallAPI(ctx context.Context, subject string, request map[string]any, response interface{ apiError() *jetstream.APIError }) error {
 	data, err := json.Marshal(request)
 	if err != nil {
 		return err
@@ -47,9 +47,9 @@ func (b *Broker) Call(ctx context.Context, subject string, request map[string]an
 // Purge removes the messages that match subject from a stream, and returns their number.
 func (b *Broker) Purge(ctx context.Context, stream, subject string) (uint64, error) {
 	var response struct {
-		Response
+		APIResponse
 		Purged uint64 `json:"purged"`
 	}
-	err := b.Call(ctx, "STREAM.PURGE."+stream, map[string]any{"filter": subject}, &response)
+	err := b.CallAPI(ctx, "STREAM.PURGE."+stream, map[string]any{"filter": subject}, &response)
 	return response.Purged, err
 }

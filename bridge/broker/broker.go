@@ -41,7 +41,7 @@ type Broker struct {
 	Control *Conn
 	// Wildcard carries subscriptions whose subject starts with a wildcard. They can match a lot of traffic, which must
 	// not slow down the other connections.
-	Wide *Conn
+	Wildcard *Conn
 	// JS is the JetStream API on Control.
 	JS jetstream.JetStream
 
@@ -55,8 +55,8 @@ type Broker struct {
 	syncer         *fsync.Syncer // nil if natstomp does not sync the store itself
 	uncleanStreams []string      // streams that may end in an incomplete batch after an unclean stop
 	watermarksMu   sync.Mutex
-	watermarks     Marks       // guarded by watermarksMu after Start
-	login          nats.Option // nil if the embedded server requires no login
+	watermarks     DeliveryWatermarks // guarded by watermarksMu after Start
+	login          nats.Option        // nil if the embedded server requires no login
 
 	// These fields are only set for an external NATS server.
 	external  *externalNATS
@@ -70,7 +70,7 @@ type Broker struct {
 func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 	b := &Broker{
 		cfg: cfg, log: o.Logger,
-		Data: newConn(cfg.PublishTimeout), Control: newConn(cfg.PublishTimeout), Wide: newConn(cfg.PublishTimeout),
+		Data: newConn(cfg.PublishTimeout), Control: newConn(cfg.PublishTimeout), Wildcard: newConn(cfg.PublishTimeout),
 	}
 	if cfg.External() {
 		if err := b.startExternal(); err != nil {
@@ -96,12 +96,12 @@ func Start(ctx context.Context, cfg Config, o Options) (*Broker, error) {
 
 // conns returns the connections, indexed by role.
 func (b *Broker) conns() [numRoles]*Conn {
-	return [...]*Conn{DataRole: b.Data, ControlRole: b.Control, WildcardRole: b.Wide}
+	return [...]*Conn{DataRole: b.Data, ControlRole: b.Control, WildcardRole: b.Wildcard}
 }
 
 // ConnsByRole returns the connections by role name: "data", "control" and "wide".
-func (b *Broker) Links() map[string]*Conn {
-	return map[string]*Conn{DataRole.String(): b.Data, ControlRole.String(): b.Control, WildcardRole.String(): b.Wide}
+func (b *Broker) ConnsByRole() map[string]*Conn {
+	return map[string]*Conn{DataRole.String(): b.Data, ControlRole.String(): b.Control, WildcardRole.String(): b.Wildcard}
 }
 
 // writeBufferSize is how many bytes a connection buffers before it writes to the embedded server. If it is smaller than
@@ -238,7 +238,7 @@ func (b *Broker) Address() string {
 
 // OnReconnect registers f to be called each time a connection to an external server is established. f can be called
 // immediately and from any goroutine, and must not block.
-func (b *Broker) OnLink(f func(Role)) {
+func (b *Broker) OnReconnect(f func(Role)) {
 	if b.connGroup != nil {
 		b.connGroup.setOnConnect(f)
 	}
@@ -262,7 +262,7 @@ func (b *Broker) StoreDir() string { return b.storeDir }
 // Stop returns when the server is down, or after timeout: saving the state of very many durable subscriptions, or to a
 // busy disk, can take a long time. After a timeout the server and the lock on its store remain until the process exits,
 // and the stop is recorded as unclean.
-func (b *Broker) Stop(timeout time.Duration, watermarks Marks) error {
+func (b *Broker) Stop(timeout time.Duration, watermarks DeliveryWatermarks) error {
 	stopped, syncErr := b.shutdown(timeout)
 	if b.External() {
 		return nil

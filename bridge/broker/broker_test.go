@@ -54,7 +54,7 @@ func startBroker(t *testing.T, cfg broker.Config) *broker.Broker {
 
 func stopBroker(t *testing.T, b *broker.Broker, watermarks map[string]uint64) {
 	t.Helper()
-	if err := b.Stop(time.Minute, broker.Marks{Clean: true, Delivered: watermarks}); err != nil {
+	if err := b.Stop(time.Minute, broker.DeliveryWatermarks{Clean: true, Delivered: watermarks}); err != nil {
 		t.Error(err)
 	}
 }
@@ -91,9 +91,9 @@ func TestStoreSurvivesRestart(t *testing.T) {
 func TestWatermarksRecordCleanStop(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)
-	loadWatermarks := func(b *broker.Broker) broker.Marks {
+	loadWatermarks := func(b *broker.Broker) broker.DeliveryWatermarks {
 		t.Helper()
-		m, err := b.Marks()
+		m, err := b.LoadWatermarks()
 		if err != nil {
 			t.Fatal(err)
 		}

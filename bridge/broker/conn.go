@@ -18,7 +18,7 @@ var (
 	ErrStopped = errors.New("stopped")
 	// ErrUnavailable is returned when the connection to NATS is down, or broke during a publish. In the second case the
 	// message may have arrived.
-	ErrAway = errors.New("NATS is away")
+	ErrUnavailable = errors.New("NATS is away")
 	// ErrTooLarge is returned when a message, including its headers, exceeds the server's max_payload.
 	ErrTooLarge = errors.New("message too large")
 	// ErrDenied is returned when natstomp's NATS user lacks the permission to publish or subscribe to a subject.
@@ -26,7 +26,7 @@ var (
 )
 
 // MaxPendingBytes limits how much nats.go buffers for one subscription while its handler is busy.
-const PendingBytes = 64 << 20
+const MaxPendingBytes = 64 << 20
 
 // inboxIDLength is the length of the random part of the inbox subject, which gives 50 bits. It is short because each
 // byte of a reply subject is parsed three times per stored message.
@@ -45,7 +45,7 @@ type Conn struct {
 
 	// IsResponse distinguishes responses to RequestAsync from other messages sent to the same inbox. If it is nil,
 	// every message is a response. It must be set before the first request.
-	Accepts func(*nats.Msg) bool
+	IsResponse func(*nats.Msg) bool
 	// holdResponse delays a response until it is safe to deliver, and then calls release, with the error of the disk
 	// sync if any. If it is nil, responses are delivered immediately.
 	holdResponse  func(m *nats.Msg, release func(error))
@@ -91,7 +91,7 @@ func (c *Conn) start(nc *nats.Conn) error {
 
 // AbortPending fails all current and future requests and flushes with ErrStopped. It is called during shutdown.
 // Published messages are still sent.
-func (c *Conn) Abandon() {
+func (c *Conn) AbortPending() {
 	c.abortOnce.Do(func() { close(c.aborted) })
 	c.failRequests()
 	c.wakeFlusher()
@@ -99,7 +99,7 @@ func (c *Conn) Abandon() {
 
 // Close closes the connection and fails all pending requests and flushes.
 func (c *Conn) Close() {
-	c.Abandon()
+	c.AbortPending()
 	c.closeOnce.Do(func() {
 		if c.Conn != nil {
 			c.Conn.Close()
@@ -158,5 +158,5 @@ func mapPublishError(err error) error {
 		}
 	}
 	// The cause is not wrapped, so that callers cannot mistake it for an error of the STOMP client's connection.
-	return fmt.Errorf("%w: %s", ErrAway, err.Error())
+	return fmt.Errorf("%w: %s", ErrUnavailable, err.Error())
 }

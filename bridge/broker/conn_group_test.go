@@ -48,7 +48,7 @@ func checkSameServer(b *broker.Broker) error {
 	if err := b.Ready(); err != nil {
 		return err
 	}
-	for _, nc := range []*broker.Conn{b.Control, b.Wide} {
+	for _, nc := range []*broker.Conn{b.Control, b.Wildcard} {
 		if nc.ConnectedServerId() != b.Data.ConnectedServerId() {
 			return errors.New("the connections are on different servers")
 		}
@@ -93,7 +93,7 @@ func TestOneConnectionBreaks(t *testing.T) {
 		t.Fatal(err)
 	}
 	serverID := b.Data.ConnectedServerId()
-	for i, nc := range []*broker.Conn{b.Data, b.Control, b.Wide} {
+	for i, nc := range []*broker.Conn{b.Data, b.Control, b.Wildcard} {
 		role := broker.Role(i)
 		before := nc.Generation()
 		if err := nc.ForceReconnect(); err != nil {
@@ -122,7 +122,7 @@ func TestLameDuck(t *testing.T) {
 		t.Fatal(err)
 	}
 	reconnected := make(chan broker.Role, 16)
-	b.OnLink(func(r broker.Role) { reconnected <- r })
+	b.OnReconnect(func(r broker.Role) { reconnected <- r })
 	serverID := b.Data.ConnectedServerId()
 	for _, srv := range servers {
 		if srv.ID() == serverID {

@@ -44,7 +44,7 @@ func newDiskMonitor(storeDir string) (*diskMonitor, error) {
 // ReserveDiskSpace reserves size bytes for a message on the embedded server's disk. It returns ErrStore if the disk is
 // full, has failed or has disappeared. For an external NATS server it is a no-op. It is fast enough to be called for
 // every message.
-func (b *Broker) Room(size int) error {
+func (b *Broker) ReserveDiskSpace(size int) error {
 	if b.disk == nil {
 		return nil
 	}

@@ -58,7 +58,7 @@ func connectExternal(t *testing.T, configure func(*broker.Config)) (*broker.Brok
 	t.Cleanup(func() { stopBroker(t, b, nil) })
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
-	return b, b.Join(ctx)
+	return b, b.ProbeJetStream(ctx)
 }
 
 // writeFile writes a temporary file and returns its path.
@@ -83,7 +83,7 @@ func checkWorking(t *testing.T, b *broker.Broker) {
 	if _, err := b.JS.Publish(t.Context(), "w", []byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	for _, nc := range []*broker.Conn{b.Data, b.Wide} {
+	for _, nc := range []*broker.Conn{b.Data, b.Wildcard} {
 		if got, want := nc.ConnectedServerId(), b.Control.ConnectedServerId(); got != want {
 			t.Errorf("a connection is on %s, another on %s", got, want)
 		}
@@ -162,7 +162,7 @@ func TestRejectedLoginIsRetried(t *testing.T) {
 	defer stopBroker(t, b, nil)
 	// nats.go reports the rejected login asynchronously.
 	poll.True(t, "the login is rejected", func() bool { return strings.Contains(log.String(), "uthorization") })
-	if err := b.Join(t.Context()); !errors.Is(err, broker.ErrNotReady) || !strings.Contains(err.Error(), "uthorization") {
+	if err := b.ProbeJetStream(t.Context()); !errors.Is(err, broker.ErrNotReady) || !strings.Contains(err.Error(), "uthorization") {
 		t.Errorf("Join: got %v, want an authorization error", err)
 	}
 	if err := b.Ready(); !errors.Is(err, broker.ErrNotReady) || !strings.Contains(err.Error(), "uthorization") {
@@ -175,7 +175,7 @@ func TestRejectedLoginIsRetried(t *testing.T) {
 	srv.Shutdown()
 	srv.WaitForShutdown()
 	natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: port, Username: "u", Password: "p", JetStream: true})
-	poll.Until(t, func() error { return b.Join(t.Context()) })
+	poll.Until(t, func() error { return b.ProbeJetStream(t.Context()) })
 	checkWorking(t, b)
 	if n := strings.Count(log.String(), "nats cannot be reached"); n == 0 || n > 12 {
 		t.Errorf("%d log records about the same error:\n%s", n, log.String())

@@ -52,7 +52,7 @@ func (c *Conn) FlushAsync(done func(error)) {
 func (c *Conn) ConfirmAsync(generation uint64, done func(error)) {
 	c.FlushAsync(func(err error) {
 		if err == nil && c.Generation() != generation {
-			err = ErrAway
+			err = ErrUnavailable
 		}
 		done(err)
 	})
@@ -105,7 +105,7 @@ func (c *Conn) flushOnce() {
 	if n == 0 {
 		return
 	}
-	pauses, err := Standstill{time.Now()}, ErrTimeout
+	pauses, err := PauseDetector{time.Now()}, ErrTimeout
 	if !c.IsReconnecting() {
 		err = c.Conn.FlushTimeout(flushAttemptTimeout)
 	}
@@ -114,7 +114,7 @@ func (c *Conn) flushOnce() {
 		retry, err = false, ErrStopped
 	}
 	now := time.Now()
-	paused := pauses.Over(now, flushAttemptTimeout)
+	paused := pauses.DetectPause(now, flushAttemptTimeout)
 	f.mu.Lock()
 	if retry {
 		n, err = 0, ErrTimeout

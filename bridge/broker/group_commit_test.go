@@ -67,13 +67,13 @@ func TestFailedSyncIsReported(t *testing.T) {
 			if !errors.Is(reported, fsync.ErrFailed) {
 				t.Errorf("the state of the store: got %v, want %v", reported, fsync.ErrFailed)
 			}
-			if err := b.Room(1); !errors.Is(err, broker.ErrStore) {
+			if err := b.ReserveDiskSpace(1); !errors.Is(err, broker.ErrStore) {
 				t.Errorf("reserving disk space: got %v, want %v", err, broker.ErrStore)
 			}
 			stopBroker(t, b, nil)
 			b = startBroker(t, cfg)
 			defer stopBroker(t, b, nil)
-			if m, err := b.Marks(); err != nil || m.Clean {
+			if m, err := b.LoadWatermarks(); err != nil || m.Clean {
 				t.Errorf("the stop counts as clean although a sync failed: %v", err)
 			}
 		})

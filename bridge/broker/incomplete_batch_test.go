@@ -38,7 +38,7 @@ func TestIncompleteBatchAfterPowerCut(t *testing.T) {
 			if _, err := b.JS.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Subjects: []string{"s"}, AllowAtomicPublish: true}); err != nil {
 				t.Fatal(err)
 			}
-			if err := errors.Join(storeBatch(b, "first", tt.withMsgIDs), storeBatch(b, "second", tt.withMsgIDs), b.Stop(time.Minute, broker.Marks{})); err != nil {
+			if err := errors.Join(storeBatch(b, "first", tt.withMsgIDs), storeBatch(b, "second", tt.withMsgIDs), b.Stop(time.Minute, broker.DeliveryWatermarks{})); err != nil {
 				t.Fatal(err)
 			}
 			dir := filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", "S", "msgs")

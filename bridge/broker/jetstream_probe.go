@@ -33,7 +33,7 @@ func (b *Broker) Replicas() int { return int(b.replicas.Load()) }
 // ProbeJetStream checks that JetStream is available to natstomp's user on the external NATS server, and chooses the
 // replica count. natstomp cannot work until it has succeeded, so the caller must retry after an error. For the embedded
 // server it is a no-op.
-func (b *Broker) Join(ctx context.Context) error {
+func (b *Broker) ProbeJetStream(ctx context.Context) error {
 	if !b.External() || b.Replicas() > 0 {
 		return nil
 	}

@@ -8,11 +8,11 @@ const pauseThreshold = 500 * time.Millisecond
 // PauseDetector detects that the process was paused, for example by SIGSTOP or a VM migration. Responses that arrived
 // during the pause may still be unread, so callers should expire no timeouts at the first tick after a pause. The zero
 // value is ready to use.
-type Standstill struct{ lastTick time.Time }
+type PauseDetector struct{ lastTick time.Time }
 
 // DetectPause reports whether the process was paused since the previous call. Call it at every tick of a ticker with
 // the given interval.
-func (d *Standstill) Over(now time.Time, interval time.Duration) bool {
+func (d *PauseDetector) DetectPause(now time.Time, interval time.Duration) bool {
 	paused := !d.lastTick.IsZero() && now.Sub(d.lastTick) > interval+pauseThreshold
 	d.lastTick = now
 	return paused

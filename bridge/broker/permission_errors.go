@@ -92,17 +92,17 @@ func (c *Conn) waitForDenials() {
 // SubscribeConfirmed subscribes to subject, in a queue group unless group is empty. It calls onReady once: when the
 // server has registered the subscription, or with the error that prevented that. Messages may arrive earlier.
 // SubscribeConfirmed does not block, and onReady must not block either.
-func (c *Conn) Listen(subject, group string, handler nats.MsgHandler, onReady func(error)) *nats.Subscription {
+func (c *Conn) SubscribeConfirmed(subject, group string, handler nats.MsgHandler, onReady func(error)) *nats.Subscription {
 	since := time.Now()
 	sub, err := c.QueueSubscribe(subject, group, handler)
 	if err != nil {
 		onReady(err)
 		return nil
 	}
-	_ = sub.SetPendingLimits(-1, PendingBytes) // Fails only on a closed subscription.
+	_ = sub.SetPendingLimits(-1, MaxPendingBytes) // Fails only on a closed subscription.
 	c.FlushAsync(func(err error) {
 		if err == nil {
-			err = c.Denied(false, subject, since)
+			err = c.CheckDenied(false, subject, since)
 		}
 		onReady(err)
 	})
@@ -112,7 +112,7 @@ func (c *Conn) Listen(subject, group string, handler nats.MsgHandler, onReady fu
 // CheckDenied returns ErrDenied if an external NATS server has denied a publish (or, if isPublish is false, a
 // subscription) to subject on this connection since the given time. Call it after a flush has shown that the server has
 // processed the operation.
-func (c *Conn) Denied(isPublish bool, subject string, since time.Time) error {
+func (c *Conn) CheckDenied(isPublish bool, subject string, since time.Time) error {
 	if c.denials == nil {
 		return nil
 	}

@@ -27,8 +27,8 @@ func TestFlushWaitsForPermissionErrors(t *testing.T) {
 		}
 		results := make(chan error, 2)
 		b.Data.FlushAsync(func(err error) {
-			results <- errors.Join(err, b.Data.Denied(true, "open."+strconv.Itoa(i), since))
-			results <- b.Data.Denied(true, denied, since)
+			results <- errors.Join(err, b.Data.CheckDenied(true, "open."+strconv.Itoa(i), since))
+			results <- b.Data.CheckDenied(true, denied, since)
 		})
 		if err := <-results; err != nil {
 			t.Fatalf("a permitted subject: %v", err)
@@ -37,7 +37,7 @@ func TestFlushWaitsForPermissionErrors(t *testing.T) {
 			t.Fatalf("%s: got %v, want %v", denied, err, broker.ErrDenied)
 		}
 	}
-	if err := b.Control.Denied(true, "secret.1", time.Time{}); err != nil {
+	if err := b.Control.CheckDenied(true, "secret.1", time.Time{}); err != nil {
 		t.Errorf("on a connection that did not publish it: %v", err)
 	}
 }

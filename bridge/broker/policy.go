@@ -47,7 +47,7 @@ func PutPolicy(ctx context.Context, js jetstream.JetStream, replicas int, text [
 
 // WatchPolicy calls onChange with the current policy and then with each new revision, one call at a time. The text is
 // nil if the policy was deleted. WatchPolicy blocks until ctx is done or the watch fails, and returns the reason.
-func FollowPolicy(ctx context.Context, js jetstream.JetStream, replicas int, onChange func(revision uint64, text []byte)) error {
+func WatchPolicy(ctx context.Context, js jetstream.JetStream, replicas int, onChange func(revision uint64, text []byte)) error {
 	kv, err := openPolicyBucket(ctx, js, replicas)
 	if err != nil {
 		return err

@@ -80,7 +80,7 @@ func (r *requestTable) add(stream string, done func(*nats.Msg, error)) (reply st
 }
 
 func (c *Conn) handleResponse(m *nats.Msg) {
-	if c.Accepts != nil && !c.Accepts(m) {
+	if c.IsResponse != nil && !c.IsResponse(m) {
 		return
 	}
 	if c.holdResponse == nil {

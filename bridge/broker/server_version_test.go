@@ -76,7 +76,7 @@ func TestUnverifiedServerSyncsItself(t *testing.T) {
 			if err := b.Sync(); err != nil {
 				t.Errorf("Sync: %v", err)
 			}
-			if err := b.Stop(time.Minute, Marks{Clean: true}); err != nil {
+			if err := b.Stop(time.Minute, DeliveryWatermarks{Clean: true}); err != nil {
 				t.Fatal(err)
 			}
 			if got := strings.Contains(log.String(), "not the verified version"); got != tt.wantWarning {

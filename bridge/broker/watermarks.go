@@ -18,7 +18,7 @@ const watermarksFile = "natstomp-marks.json"
 // DeliveryWatermarks records, for each queue's stream, the highest sequence that may have been delivered before this
 // start. It lets natstomp mark those messages as redelivered, although the embedded server keeps delivery counts only
 // in memory.
-type Marks struct {
+type DeliveryWatermarks struct {
 	// Clean is true if the watermarks were saved by a clean stop. Otherwise any stored message may have been delivered.
 	Clean bool `json:"clean"`
 	// Delivered maps a stream to the highest sequence ever delivered from it.
@@ -27,16 +27,16 @@ type Marks struct {
 
 // LoadWatermarks returns the watermarks that the previous stop saved. It also marks the store as not cleanly stopped
 // until Stop is called. For an external NATS server the result is empty.
-func (b *Broker) Marks() (Marks, error) {
+func (b *Broker) LoadWatermarks() (DeliveryWatermarks, error) {
 	if b.External() {
-		return Marks{}, nil
+		return DeliveryWatermarks{}, nil
 	}
 	m := b.watermarks
-	return m, writeWatermarks(b.storeDir, Marks{Delivered: m.Delivered})
+	return m, writeWatermarks(b.storeDir, DeliveryWatermarks{Delivered: m.Delivered})
 }
 
 // DeleteWatermark removes a stream from the watermarks, so that the next start does not report the stream as lost.
-func (b *Broker) ForgetMark(stream string) error {
+func (b *Broker) DeleteWatermark(stream string) error {
 	if b.External() {
 		return nil
 	}
@@ -48,27 +48,27 @@ func (b *Broker) ForgetMark(stream string) error {
 	delivered := maps.Clone(b.watermarks.Delivered) // LoadWatermarks has returned the old map to its caller.
 	delete(delivered, stream)
 	b.watermarks.Delivered = delivered
-	return writeWatermarks(b.storeDir, Marks{Delivered: delivered})
+	return writeWatermarks(b.storeDir, DeliveryWatermarks{Delivered: delivered})
 }
 
-func readWatermarks(dir string) (Marks, error) {
+func readWatermarks(dir string) (DeliveryWatermarks, error) {
 	data, err := os.ReadFile(filepath.Join(dir, watermarksFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return Marks{}, nil
+		return DeliveryWatermarks{}, nil
 	}
 	if err != nil {
-		return Marks{}, fmt.Errorf("reading the marks: %w", err)
+		return DeliveryWatermarks{}, fmt.Errorf("reading the marks: %w", err)
 	}
-	var m Marks
+	var m DeliveryWatermarks
 	if err := json.Unmarshal(data, &m); err != nil {
 		// A corrupt file counts as an unclean stop: any stored message may have been delivered.
-		return Marks{}, nil //nolint:nilerr // A corrupt file is not an error.
+		return DeliveryWatermarks{}, nil //nolint:nilerr // A corrupt file is not an error.
 	}
 	return m, nil
 }
 
 // writeWatermarks atomically replaces the watermarks file and syncs it.
-func writeWatermarks(dir string, m Marks) error {
+func writeWatermarks(dir string, m DeliveryWatermarks) error {
 	data, err := json.Marshal(m)
 	if err != nil {
 		return err

@@ -60,7 +60,7 @@ type Config struct {
 	Stream  string
 	Filters []string
 	// FirstSequence is the lowest stream sequence to deliver.
-	First uint64
+	FirstSequence uint64
 	// Limit is the maximum number of messages to deliver. Zero means no limit.
 	Limit int
 	// View determines how the MESSAGE frames are encoded.
@@ -134,7 +134,7 @@ func (r *Reader) browse() error {
 	// Make GetMsg use the regular API. With Direct Get, nats.go could mistake headers set by a publisher for the
 	// server's metadata.
 	st.CachedInfo().Config.AllowDirect = false
-	r.nextSeq, r.lastSeq = max(state.FirstSeq, r.First), state.LastSeq
+	r.nextSeq, r.lastSeq = max(state.FirstSeq, r.FirstSequence), state.LastSeq
 	for more := state.Msgs > 0; more && r.nextSeq <= r.lastSeq && !r.isAtLimit(); {
 		if err := r.waitForRoom(); err != nil {
 			return err
@@ -221,7 +221,7 @@ func (r *Reader) handleMessage(m *nats.Msg, seq uint64, storedAt time.Time) erro
 
 // deliver passes m to the receiver unless it has expired. It returns false if the receiver accepts no more messages.
 func (r *Reader) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
-	meta := message.Stored{Sequence: seq, Timestamp: storedAt.UnixMilli()}
+	meta := message.Metadata{Sequence: seq, Timestamp: storedAt.UnixMilli()}
 	now := time.Now().UnixMilli()
 	if expires := meta.Expires(m.Header); expires > 0 && expires <= now {
 		return true // JetStream is about to remove it.

@@ -19,7 +19,7 @@ type DeliveryInfo struct {
 // ParseAckSubject parses the reply subject of a JetStream delivery, to which acks are sent (NATS ADR-15). It returns
 // false for any other subject; on a pull inbox that means the message is a server status. Unlike the parser of nats.go,
 // it does not allocate.
-func PositionOf(reply string) (info DeliveryInfo, ok bool) {
+func ParseAckSubject(reply string) (info DeliveryInfo, ok bool) {
 	const shortFormTokens = 7 // The long form starts with two more: the domain and the account hash.
 	rest, ok := strings.CutPrefix(reply, "$JS.ACK.")
 	if !ok {

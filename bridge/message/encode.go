@@ -12,17 +12,17 @@ import (
 )
 
 // Metadata holds the values of the headers that the broker adds to the MESSAGE frame of a stored message.
-type Stored struct {
-	Redelivered bool
-	Count       uint64 // 0 if deliveries are not counted
-	Sequence    uint64 // stream sequence
-	Timestamp   int64  // time of storage, in milliseconds since the Unix epoch
-	Due         int64  // end of the delay, in milliseconds since the Unix epoch; 0 omits the x-due header
+type Metadata struct {
+	Redelivered   bool
+	DeliveryCount uint64 // 0 if deliveries are not counted
+	Sequence      uint64 // stream sequence
+	Timestamp     int64  // time of storage, in milliseconds since the Unix epoch
+	Due           int64  // end of the delay, in milliseconds since the Unix epoch; 0 omits the x-due header
 }
 
 // Expires returns the expiry time of a stored message, in milliseconds since the Unix epoch, or 0 if the message has no
 // TTL. It prefers the sender's expires header, because the TTL is rounded up to whole seconds.
-func (meta *Stored) Expires(h nats.Header) int64 {
+func (meta *Metadata) Expires(h nats.Header) int64 {
 	ttlEnd := meta.TTLEnd(h)
 	if values := h[ExpiresHeader]; ttlEnd > 0 && len(values) > 0 {
 		if expires, err := strconv.ParseInt(values[0], 10, 64); err == nil && expires > 0 {
@@ -34,7 +34,7 @@ func (meta *Stored) Expires(h nats.Header) int64 {
 
 // TTLEnd returns the time at which the JetStream TTL of a stored message runs out, in milliseconds since the Unix
 // epoch. It returns 0 if the message has no TTL.
-func (meta *Stored) TTLEnd(h nats.Header) int64 {
+func (meta *Metadata) TTLEnd(h nats.Header) int64 {
 	ttl := h[nats.MsgTTLHdr]
 	if len(ttl) == 0 {
 		return 0
@@ -52,12 +52,12 @@ func (meta *Stored) TTLEnd(h nats.Header) int64 {
 
 // MinSharedBodySize is the body size, in bytes, from which subscribers share one encoded tail instead of each copying
 // it.
-const SharedTail = 16 << 10
+const MinSharedBodySize = 16 << 10
 
 // AppendTail appends the part of a MESSAGE frame that is the same for every subscriber: the destination header, the
 // message's own headers, content-length, the empty line, the body and the frame terminator. meta is nil for a message
 // that does not come from a stream.
-func AppendTail(dst []byte, v frame.Version, destination string, m *nats.Msg, meta *Stored) []byte {
+func AppendTail(dst []byte, v frame.Version, destination string, m *nats.Msg, meta *Metadata) []byte {
 	dst = frame.AppendHeader(dst, v, "destination", destination)
 	if len(m.Header) > 0 {
 		dst = appendHeaders(dst, v, m.Header, overriddenHeaders{timestamp: meta != nil, expires: meta != nil && meta.Expires(m.Header) > 0, due: meta != nil && meta.Due > 0})
@@ -87,13 +87,13 @@ func AppendBrowseEnd(dst []byte, v frame.Version, destination string) []byte {
 	return AppendBody(append(frame.AppendHeader(dst, v, "destination", destination), "browser:end\n"...), nil)
 }
 
-func (meta *Stored) appendHeaders(dst []byte) []byte {
+func (meta *Metadata) appendHeaders(dst []byte) []byte {
 	if meta.Redelivered {
 		dst = append(dst, "redelivered:true\n"...)
 	}
-	if meta.Count > 0 {
+	if meta.DeliveryCount > 0 {
 		dst = append(dst, "x-delivery-count:"...)
-		dst = append(strconv.AppendUint(dst, meta.Count, 10), '\n')
+		dst = append(strconv.AppendUint(dst, meta.DeliveryCount, 10), '\n')
 	}
 	dst = append(dst, "x-seq:"...)
 	dst = strconv.AppendUint(dst, meta.Sequence, 10)

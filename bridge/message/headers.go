@@ -59,7 +59,7 @@ func isBrokerHeader[T ~string | ~[]byte](name T) bool {
 // ToNATSHeader converts the headers of a SEND frame to NATS headers. It drops the headers that only the broker may set
 // and those listed in omit, and returns nil if none are left. If a header is repeated, the first value wins (STOMP 1.2,
 // Repeated Header Entries).
-func Headers(headers []frame.Header, omit ...string) nats.Header {
+func ToNATSHeader(headers []frame.Header, omit ...string) nats.Header {
 	var h nats.Header
 	var packed url.Values
 	for _, header := range headers {
@@ -151,7 +151,7 @@ var isTokenByte = func() (table [256]bool) {
 }()
 
 // SetHeader sets a header of m and replaces any previous values. It allocates m.Header if necessary.
-func Set(m *nats.Msg, name, value string) {
+func SetHeader(m *nats.Msg, name, value string) {
 	if m.Header == nil {
 		m.Header = make(nats.Header, 1)
 	}
@@ -160,7 +160,7 @@ func Set(m *nats.Msg, name, value string) {
 
 // IsNoResponders reports whether m is the status by which the NATS server says that a request's subject has no
 // subscriber.
-func NoResponders(m *nats.Msg) bool { return len(m.Data) == 0 && m.Header.Get("Status") == "503" }
+func IsNoResponders(m *nats.Msg) bool { return len(m.Data) == 0 && m.Header.Get("Status") == "503" }
 
 // NATS headers that record the original destination of a dead letter and the reason it was dead-lettered.
 const (

@@ -39,7 +39,7 @@ func newLoopback(t *testing.T) *loopback {
 // decodes.
 func (lb *loopback) roundTrip(v frame.Version, body []byte, headers ...frame.Header) frame.Frame {
 	lb.t.Helper()
-	return lb.roundTripMsg(v, &nats.Msg{Subject: "x", Header: message.Headers(headers), Data: body})
+	return lb.roundTripMsg(v, &nats.Msg{Subject: "x", Header: message.ToNATSHeader(headers), Data: body})
 }
 
 func (lb *loopback) roundTripMsg(v frame.Version, m *nats.Msg) frame.Frame {
@@ -156,7 +156,7 @@ func TestUnrepresentableHeadersAreLeftOut(t *testing.T) {
 }
 
 func TestNoHeaderBlockWithoutHeaders(t *testing.T) {
-	if got := message.Headers([]frame.Header{header("receipt", "1"), header("content-length", "1")}); got != nil {
+	if got := message.ToNATSHeader([]frame.Header{header("receipt", "1"), header("content-length", "1")}); got != nil {
 		t.Errorf("got headers %v", got)
 	}
 }
@@ -192,7 +192,7 @@ func TestParseAckSubject(t *testing.T) {
 		{"$JS.ACK.h.S.c.1.2.3.4.5", false},
 		{"$JS.FC.S.c.1.2.3.1700000000123456789.4", false},
 	} {
-		info, ok := message.PositionOf(tt.reply)
+		info, ok := message.ParseAckSubject(tt.reply)
 		if ok != tt.ok {
 			t.Errorf("%q: got %v, want %v", tt.reply, ok, tt.ok)
 		}
@@ -213,7 +213,7 @@ func TestParseAckSubject(t *testing.T) {
 			t.Errorf("%q: got %+v, want %+v", tt.reply, got, want)
 		}
 	}
-	if got := testing.AllocsPerRun(100, func() { message.PositionOf("$JS.ACK.S.c.1.2.3.1700000000123456789.4") }); got > 0 {
+	if got := testing.AllocsPerRun(100, func() { message.ParseAckSubject("$JS.ACK.S.c.1.2.3.1700000000123456789.4") }); got > 0 {
 		t.Errorf("got %v allocations, want 0", got)
 	}
 }

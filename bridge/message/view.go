@@ -22,13 +22,13 @@ type View struct {
 	// Selector filters the messages. If it is nil, all messages match. It is always nil for a queue.
 	Selector *selector.Selector
 	// UseDots separates the tokens of a derived destination with dots instead of slashes.
-	Dots bool
+	UseDots bool
 
 	route router.Route // the subscription's route; set only if each message's subject must be examined
 }
 
 // ForRoute returns a copy of v for a subscription to route.
-func (v View) Of(route router.Route) View {
+func (v View) ForRoute(route router.Route) View {
 	if v.Destination == "" || route.Filter != "" {
 		v.route = route
 	}
@@ -37,22 +37,22 @@ func (v View) Of(route router.Route) View {
 
 // DestinationFor returns the destination header for a message on subject. It returns false if the message must be
 // skipped, because the subject has no valid STOMP destination or does not match the route's filter.
-func (v *View) Shown(r *router.Router, subject string) (string, bool) {
+func (v *View) DestinationFor(r *router.Router, subject string) (string, bool) {
 	if v.Destination != "" && v.route.Filter == "" {
 		return v.Destination, true
 	}
-	destination, ok := r.Shown(v.route, subject, v.Dots)
+	destination, ok := r.DeliveryDestination(v.route, subject, v.UseDots)
 	return cmp.Or(v.Destination, destination), ok
 }
 
 // Matches reports whether m passes the view's selector. meta is nil for a message that does not come from a stream.
-func (v *View) Wants(m *nats.Msg, meta *Stored) bool {
-	return v.Selector == nil || Selected(v.Selector, m, meta)
+func (v *View) Matches(m *nats.Msg, meta *Metadata) bool {
+	return v.Selector == nil || MatchesSelector(v.Selector, m, meta)
 }
 
 // MatchesSelector reports whether s matches m. The selector sees the headers as they would appear in the MESSAGE frame.
 // meta is nil for a message that does not come from a stream.
-func Selected(s *selector.Selector, m *nats.Msg, meta *Stored) bool {
+func MatchesSelector(s *selector.Selector, m *nats.Msg, meta *Metadata) bool {
 	sm := &selectorMessage{msg: m}
 	if meta != nil {
 		sm.meta = new(*meta) // The copy keeps the caller's value off the heap when there is no selector.
@@ -63,7 +63,7 @@ func Selected(s *selector.Selector, m *nats.Msg, meta *Stored) bool {
 // selectorMessage gives a selector access to the headers of a NATS message.
 type selectorMessage struct {
 	msg    *nats.Msg
-	meta   *Stored
+	meta   *Metadata
 	packed url.Values
 }
 

@@ -106,7 +106,7 @@ func TestQueues(t *testing.T) {
 	}
 	got := ""
 	for _, q := range list {
-		got += fmt.Sprintf("%s %d %v %v %d\n", q.Channel, q.Messages, !q.Oldest.IsZero(), q.Bound, q.MaxOctets)
+		got += fmt.Sprintf("%s %d %v %v %d\n", q.Channel, q.Messages, !q.Oldest.IsZero(), q.Bound, q.MaxBytes)
 	}
 	if want := "a.b 3 true false 1048576\nempty 0 false false 1048576\nmarked 0 false false 1048576\none 1 true false 1048576\norders 2 false true 0\n"; got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
@@ -120,7 +120,7 @@ func TestRates(t *testing.T) {
 	m, r, js := startMonitor(t)
 	createQueue(t, js, "busy")
 	publish(t, js, "stomp.queue.busy", 10)
-	if list, err := m.Queues(t.Context()); err != nil || list[0].In != 0 || list[0].Out != 0 {
+	if list, err := m.Queues(t.Context()); err != nil || list[0].InRate != 0 || list[0].OutRate != 0 {
 		t.Errorf("got %+v, %v, want rates of zero", list, err)
 	}
 	start := time.Now()
@@ -137,8 +137,8 @@ func TestRates(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The measurement window is at least 250 ms, and at most the time since the first call.
-	minRate, ratio := 20/(time.Since(start)+poll.Timeout).Seconds(), list[0].Out/list[0].In
-	if list[0].In < minRate || list[0].In > 20/0.25 || ratio < 1.49 || ratio > 1.51 {
+	minRate, ratio := 20/(time.Since(start)+poll.Timeout).Seconds(), list[0].OutRate/list[0].InRate
+	if list[0].InRate < minRate || list[0].InRate > 20/0.25 || ratio < 1.49 || ratio > 1.51 {
 		t.Errorf("got %+v, want 20 in and 30 out within the measurement window", list[0])
 	}
 	if err := js.DeleteStream(t.Context(), "Q_busy"); err != nil {
@@ -149,7 +149,7 @@ func TestRates(t *testing.T) {
 	}
 	createQueue(t, js, "busy")
 	publish(t, js, "stomp.queue.busy", 1)
-	if list, err = m.Queues(t.Context()); err != nil || list[0].In <= 0 || list[0].Out != 0 {
+	if list, err = m.Queues(t.Context()); err != nil || list[0].InRate <= 0 || list[0].OutRate != 0 {
 		t.Errorf("after recreating the queue: got %+v, %v", list, err)
 	}
 }

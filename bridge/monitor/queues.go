@@ -44,17 +44,17 @@ type Queue struct {
 	Bound bool
 	// Messages is the number of messages in the queue, including unacked messages. Bytes is their size in the store. It
 	// is 0 for a bound queue, whose stream may be shared.
-	Messages, Octets uint64
+	Messages, Bytes uint64
 	// Oldest is when the oldest message was stored. It is zero for an empty or bound queue.
 	Oldest time.Time
 	// Created is when the stream was created, or for a bound queue the consumer.
 	Created time.Time
 	// MaxBytes is the size at which the queue is full, or 0 if it is unlimited.
-	MaxOctets uint64
+	MaxBytes uint64
 	// Stored counts the messages added since Created. Removed counts those that were acked, expired or purged.
 	Stored, Removed uint64
 	// InRate and OutRate are the messages stored and removed per second.
-	In, Out float64
+	InRate, OutRate float64
 
 	subject      string
 	subjectCount uint64 // number of distinct subjects in the stream
@@ -117,7 +117,7 @@ func (m *Monitor) Queues(ctx context.Context) ([]Queue, error) {
 		if !previous.Created.Equal(q.Created) || previous.Stored > q.Stored || previous.Removed > q.Removed {
 			previous = Queue{} // The queue was created or recreated after the baseline.
 		}
-		q.In, q.Out = float64(q.Stored-previous.Stored)/seconds, float64(q.Removed-previous.Removed)/seconds
+		q.InRate, q.OutRate = float64(q.Stored-previous.Stored)/seconds, float64(q.Removed-previous.Removed)/seconds
 	}
 	return list, nil
 }
@@ -170,7 +170,7 @@ func (m *Monitor) List(ctx context.Context) ([]Queue, error) {
 		case err == nil:
 			list = append(list, q)
 		case !errors.Is(err, jetstream.ErrStreamNotFound) && !errors.Is(err, jetstream.ErrConsumerNotFound):
-			return nil, fmt.Errorf("the queue that %s is bound to: %w", route.Bound.Destination, err)
+			return nil, fmt.Errorf("the queue that %s is bound to: %w", route.Binding.Destination, err)
 		}
 	}
 	slices.SortFunc(list, func(a, b Queue) int { return cmp.Compare(a.Channel, b.Channel) })
@@ -187,7 +187,7 @@ func (m *Monitor) queueFromStream(info *jetstream.StreamInfo) (Queue, bool) {
 		s := &info.State
 		q := Queue{
 			Channel: channel, Stream: info.Config.Name, Consumer: "stomp", Created: info.Created,
-			Messages: s.Msgs, Octets: s.Bytes, MaxOctets: uint64(max(info.Config.MaxBytes, 0)),
+			Messages: s.Msgs, Bytes: s.Bytes, MaxBytes: uint64(max(info.Config.MaxBytes, 0)),
 			subject: subject, Stored: s.LastSeq, Removed: s.LastSeq - s.Msgs, subjectCount: s.NumSubjects, cluster: info.Cluster,
 		}
 		if s.Msgs > 0 {
@@ -213,22 +213,22 @@ func (m *Monitor) excludeMarkers(ctx context.Context, list []Queue) error {
 
 func (m *Monitor) countQueueMessages(ctx context.Context, q *Queue) error {
 	var info struct {
-		broker.Response
+		broker.APIResponse
 		State jetstream.StreamState `json:"state"`
 	}
-	err := m.cfg.Broker.Call(ctx, "STREAM.INFO."+q.Stream, map[string]any{"subjects_filter": q.subject}, &info)
+	err := m.cfg.Broker.CallAPI(ctx, "STREAM.INFO."+q.Stream, map[string]any{"subjects_filter": q.subject}, &info)
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) { // A deleted stream counts as empty.
 		return fmt.Errorf("counting the messages of stream %s: %w", q.Stream, err)
 	}
 	if q.Messages = info.State.Subjects[q.subject]; q.Messages == 0 {
-		q.Octets, q.Oldest = 0, time.Time{}
+		q.Bytes, q.Oldest = 0, time.Time{}
 	}
 	return nil
 }
 
 // boundQueue returns the state of a queue that is bound to an existing consumer.
 func (m *Monitor) boundQueue(ctx context.Context, route router.Route) (Queue, error) {
-	binding := route.Bound
+	binding := route.Binding
 	c, err := m.cfg.Broker.JS.Consumer(ctx, binding.Stream, binding.Consumer)
 	if err != nil {
 		return Queue{}, err
@@ -242,7 +242,7 @@ func (m *Monitor) boundQueue(ctx context.Context, route router.Route) (Queue, er
 }
 
 // CheckExists returns ErrNoQueue if the route's queue does not exist. The queue must not be a bound queue.
-func (m *Monitor) Check(ctx context.Context, route router.Route) error {
+func (m *Monitor) CheckExists(ctx context.Context, route router.Route) error {
 	_, err := m.cfg.Broker.JS.Stream(ctx, m.cfg.Stream(route.Channel))
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		return ErrNoQueue

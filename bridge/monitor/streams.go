@@ -21,7 +21,7 @@ const (
 
 // streamPage is a response to STREAM.LIST.
 type streamPage struct {
-	broker.Response
+	broker.APIResponse
 	Total   int                     `json:"total"`
 	Streams []*jetstream.StreamInfo `json:"streams"`
 	Missing []string                `json:"missing"`
@@ -33,7 +33,7 @@ func (m *Monitor) listStreams(ctx context.Context) (streams []*jetstream.StreamI
 	var missing []string
 	for {
 		var page streamPage
-		err := m.cfg.Broker.Call(ctx, "STREAM.LIST", map[string]any{"subject": m.cfg.Subjects, "offset": len(streams)}, &page)
+		err := m.cfg.Broker.CallAPI(ctx, "STREAM.LIST", map[string]any{"subject": m.cfg.Subjects, "offset": len(streams)}, &page)
 		switch {
 		case err != nil && len(missing) > 0:
 			return nil, fmt.Errorf("no NATS server answers for the stream %s: %w", strings.Join(missing[:min(len(missing), maxStreamsInError)], ", "), err)

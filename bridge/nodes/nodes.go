@@ -103,13 +103,13 @@ func (g *Group) Start() error {
 			return fmt.Errorf("listening to other nodes: %w", err)
 		}
 	}
-	g.LinkUp()
+	g.Announce()
 	g.wg.Go(g.runHeartbeats)
 	return nil
 }
 
 // Announce sends a heartbeat to the other nodes. Call it after a reconnect. It does not block.
-func (g *Group) LinkUp() { g.publishName(heartbeatSubject) }
+func (g *Group) Announce() { g.publishName(heartbeatSubject) }
 
 // Stop notifies the other nodes that this node is stopping. The subscriptions remain until the connection is closed.
 // Stop may be called without Start, but only once.
@@ -204,7 +204,7 @@ func (g *Group) handleRequest(m *nats.Msg) {
 // gone, after 2 seconds, or when ctx is done. unresponsive lists the nodes that did not respond, for example because
 // they are paused or unreachable. Both results are sorted by node name. An error means that the request could not be
 // sent or that ctx was canceled.
-func (g *Group) Ask(ctx context.Context, name string, request []byte) (responses []Response, unresponsive []string, err error) {
+func (g *Group) RequestAll(ctx context.Context, name string, request []byte) (responses []Response, unresponsive []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, g.responseTimeout)
 	defer cancel()
 	inbox := g.conn.NewInbox()

@@ -39,7 +39,7 @@ func startNode(t *testing.T, srv *server.Server, handler nodes.Handler) (*nodes.
 // not.
 func requestEcho(t *testing.T, g *nodes.Group, request []byte) (responded, unresponsive []string) {
 	t.Helper()
-	responses, unresponsive, err := g.Ask(t.Context(), "echo", request)
+	responses, unresponsive, err := g.RequestAll(t.Context(), "echo", request)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,13 +19,13 @@ type marker struct{ stream, subject string }
 
 // prepare creates the destination queues and checks the sizes and limits for which JetStream would reject the messages.
 // It runs before the commit point, because a committed transaction cannot be rolled back.
-func (l *Redo) prepare(sends []bridge.Send) error {
+func (l *Log) prepare(sends []bridge.Send) error {
 	sizes := make(map[string]int)
 	for i := range sends {
 		s := &sends[i]
-		err := l.cfg.Bridge.MayDelay(s)
+		err := l.cfg.Bridge.CheckDelay(s)
 		if err == nil {
-			err = l.cfg.Bridge.Streams.CheckMessage(s.Carried(), len(s.Body), true)
+			err = l.cfg.Bridge.Streams.CheckMessage(s.NATSHeaders(), len(s.Body), true)
 		}
 		if _, known := sizes[s.Route.Channel]; !known && err == nil && s.Route.Pattern == router.Queues {
 			err = l.cfg.Bridge.EnsureQueue(s.Route, true)
@@ -40,13 +40,13 @@ func (l *Redo) prepare(sends []bridge.Send) error {
 	}
 	for channel, size := range sizes {
 		err := l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
-			info, err := l.cfg.Bridge.Streams.Info(ctx, bridge.QueueStream(channel))
+			info, err := l.cfg.Bridge.Streams.StreamInfo(ctx, bridge.QueueStream(channel))
 			if err == nil && info.Config.MaxBytes > 0 && int64(info.State.Bytes)+int64(size) > info.Config.MaxBytes {
 				err = stream.ErrQueueFull
 			}
 			return err
 		})
-		if err = errors.Join(err, l.cfg.Broker.Room(size)); err != nil {
+		if err = errors.Join(err, l.cfg.Broker.ReserveDiskSpace(size)); err != nil {
 			return err
 		}
 	}
@@ -60,7 +60,7 @@ const messageOverhead = 300
 // apply acks the inputs of a record and stores its messages, and returns the markers that it wrote. recovering is true
 // if the record may have been partly applied before. The inputs are acked even if storing fails, so that they are not
 // redelivered to another client.
-func (l *Redo) apply(ctx context.Context, rec *record, recovering bool) ([]marker, error) {
+func (l *Log) apply(ctx context.Context, rec *record, recovering bool) ([]marker, error) {
 	acked := make(chan error, 1)
 	if recovering {
 		err := l.removeInputs(ctx, rec)
@@ -77,7 +77,7 @@ func (l *Redo) apply(ctx context.Context, rec *record, recovering bool) ([]marke
 
 // storeMessages stores the messages of a record, concurrently and with one atomic batch per stream. Messages to topics
 // go last, because live subscribers see them immediately and must not get them before the rest is stored.
-func (l *Redo) storeMessages(ctx context.Context, rec *record, recovering bool) ([]marker, error) {
+func (l *Log) storeMessages(ctx context.Context, rec *record, recovering bool) ([]marker, error) {
 	var parts [][]bridge.Send
 	var topics []bridge.Send
 	for _, s := range rec.Sends {
@@ -95,7 +95,7 @@ func (l *Redo) storeMessages(ctx context.Context, rec *record, recovering bool) 
 	for _, part := range parts {
 		target := l.cfg.Bridge.SendOnce(rec.id, markerTTL, part, rec.created, func(err error) { done <- err })
 		if target != nil {
-			markers = append(markers, marker{target.Name, target.Marker(rec.id)})
+			markers = append(markers, marker{target.Name, target.MarkerSubject(rec.id)})
 		}
 	}
 	if err := awaitResults(ctx, done, len(parts)); err != nil {
@@ -104,12 +104,12 @@ func (l *Redo) storeMessages(ctx context.Context, rec *record, recovering bool) 
 	if len(topics) == 0 {
 		return markers, nil
 	}
-	return append(markers, marker{streamName, l.records.Marker(topicMarkerPrefix + rec.id)}), l.sendTopics(ctx, rec.id, topics, recovering)
+	return append(markers, marker{streamName, l.records.MarkerSubject(topicMarkerPrefix + rec.id)}), l.sendTopics(ctx, rec.id, topics, recovering)
 }
 
 // hasAgedOut reports whether the record is older than the max_age of the stream that part goes to. That stream would
 // have removed both the messages and their marker by now, so the part must not be stored again.
-func (l *Redo) hasAgedOut(ctx context.Context, rec *record, part []bridge.Send) bool {
+func (l *Log) hasAgedOut(ctx context.Context, rec *record, part []bridge.Send) bool {
 	route := part[0].Route
 	maxAge, err := l.cfg.Bridge.MaxAge(ctx, route)
 	if err != nil || maxAge == 0 || time.Since(rec.created) < maxAge {
@@ -126,9 +126,9 @@ const topicMarkerPrefix = "topics."
 
 // sendTopics publishes the messages to stored topics and then writes a marker to the record stream. Live subscribers
 // receive duplicates only if the process dies between the two steps.
-func (l *Redo) sendTopics(ctx context.Context, id string, sends []bridge.Send, recovering bool) error {
+func (l *Log) sendTopics(ctx context.Context, id string, sends []bridge.Send, recovering bool) error {
 	if recovering {
-		if sent, err := l.WasDone(topicMarkerPrefix + id); sent || err != nil {
+		if sent, err := l.WasCommitted(topicMarkerPrefix + id); sent || err != nil {
 			return err
 		}
 	}
@@ -140,7 +140,7 @@ func (l *Redo) sendTopics(ctx context.Context, id string, sends []bridge.Send, r
 	if err := awaitResults(ctx, done, len(sends)); err != nil {
 		return err
 	}
-	l.records.Window.Enter(1, 0)
+	l.records.Window.Acquire(1, 0)
 	l.records.PublishOnce([]string{topicMarkerPrefix + id}, markerTTL, 0, func(err error) { done <- err })
 	return awaitResults(ctx, done, 1)
 }
@@ -173,7 +173,7 @@ func awaitResults(ctx context.Context, results <-chan error, count int) error {
 }
 
 // purge deletes all messages on subject from the named stream. A missing stream is not an error.
-func (l *Redo) purge(name, subject string) error {
+func (l *Log) purge(name, subject string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stream.APITimeout)
 	defer cancel()
 	if _, err := l.cfg.Broker.Purge(ctx, name, subject); !errors.Is(err, jetstream.ErrStreamNotFound) {

@@ -29,18 +29,20 @@ type Reason uint8
 
 // The reasons for dead-lettering.
 const (
-	Nacked   Reason = iota // Clients nacked the message until it reached queues.max_deliveries.
-	Unwanted               // A client nacked it with requeue:false.
-	TimedOut               // Its ack timeout expired, and it has reached queues.max_deliveries.
-	Returned               // It was the oldest unacked message on queues.max_returns lost connections.
-	Reasons                // The number of reasons.
+	Nacked     Reason = iota // Clients nacked the message until it reached queues.max_deliveries.
+	Rejected                 // A client nacked it with requeue:false.
+	TimedOut                 // Its ack timeout expired, and it has reached queues.max_deliveries.
+	Returned                 // It was the oldest unacked message on queues.max_returns lost connections.
+	NumReasons               // The number of reasons.
 )
 
 // String returns the value of the x-dead-letter-reason header.
-func (r Reason) String() string { return [Reasons]string{"nack", "requeue", "timeout", "returned"}[r] }
+func (r Reason) String() string {
+	return [NumReasons]string{"nack", "requeue", "timeout", "returned"}[r]
+}
 
 // DeadLetter is a request to move a delivered message to the dead-letter queue of its destination.
-type Letter struct {
+type DeadLetter struct {
 	stream.Delivery
 	// From is the destination of the subscription that received the message.
 	From router.Route
@@ -52,12 +54,12 @@ type Letter struct {
 }
 
 // IsDLQ reports whether route is a dead-letter queue. Such a queue has no dead-letter queue of its own.
-func IsDead(route router.Route) bool {
-	return route.Pattern == router.Queues && strings.HasPrefix(route.Channel, bridge.DeadLetterRoot)
+func IsDLQ(route router.Route) bool {
+	return route.Pattern == router.Queues && strings.HasPrefix(route.Channel, bridge.DeadLetterPrefix)
 }
 
 // MoveToDLQ moves a message to its dead-letter queue in the background, and reports the result to letter.Done.
-func (l *Redo) Bury(letter Letter) {
+func (l *Log) MoveToDLQ(letter DeadLetter) {
 	var err error
 	l.mu.Lock()
 	switch {
@@ -79,7 +81,7 @@ func (l *Redo) Bury(letter Letter) {
 }
 
 // moveDeadLetters moves the queued dead letters in batches until none are left.
-func (l *Redo) moveDeadLetters() {
+func (l *Log) moveDeadLetters() {
 	for {
 		l.mu.Lock()
 		n, size := 0, 0
@@ -99,16 +101,16 @@ func (l *Redo) moveDeadLetters() {
 }
 
 // moveBatch moves dead letters in one transaction. If that fails, it tries each of them separately.
-func (l *Redo) moveBatch(batch []Letter) {
+func (l *Log) moveBatch(batch []DeadLetter) {
 	if l.lifetime.Err() != nil {
 		for _, letter := range batch {
 			letter.Done(stream.ErrStopped)
 		}
 		return
 	}
-	tx := Work{Since: time.Now()}
-	var ready []Letter
-	ctx, cancel := l.cfg.Bridge.Streams.Within(l.cfg.Timeout)
+	tx := Transaction{HeldSince: time.Now()}
+	var ready []DeadLetter
+	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.Timeout)
 	streams := make(streamCache)
 	for _, letter := range batch {
 		send, err := l.prepareDeadLetter(ctx, letter, streams)
@@ -127,7 +129,7 @@ func (l *Redo) moveBatch(batch []Letter) {
 	if len(ready) == 0 {
 		return
 	}
-	err := l.Do(tx)
+	err := l.Commit(tx)
 	if err != nil && len(ready) > 1 && !errors.Is(err, ErrInDoubt) {
 		for i := range ready { // One failing message must not hold back the others.
 			l.moveBatch(ready[i : i+1])
@@ -141,8 +143,8 @@ func (l *Redo) moveBatch(batch []Letter) {
 
 // prepareDeadLetter reads the original message and returns the copy to store in the dead-letter queue. It creates that
 // queue if necessary.
-func (l *Redo) prepareDeadLetter(ctx context.Context, letter Letter, streams streamCache) (send bridge.Send, err error) {
-	info, ok := message.PositionOf(letter.Reply)
+func (l *Log) prepareDeadLetter(ctx context.Context, letter DeadLetter, streams streamCache) (send bridge.Send, err error) {
+	info, ok := message.ParseAckSubject(letter.Reply)
 	if !ok {
 		return send, jetstream.ErrMsgNotFound
 	}
@@ -156,9 +158,9 @@ func (l *Redo) prepareDeadLetter(ctx context.Context, letter Letter, streams str
 			return send, fmt.Errorf("no destination has the subject of message %d of %s", info.Sequence, info.Stream)
 		}
 	}
-	if send.Route, err = l.cfg.Router.Parse("/queue/"+bridge.DeadLetterRoot+channel, router.Send); err != nil {
+	if send.Route, err = l.cfg.Router.Parse("/queue/"+bridge.DeadLetterPrefix+channel, router.Send); err != nil {
 		return send, err
 	}
-	send.Stored, send.Body = message.DeadLetterHeaders(m.Header, letter.Reason.String(), letter.From.Prefix()+strings.ReplaceAll(channel, ".", "/")), m.Data
+	send.StoredHeaders, send.Body = message.DeadLetterHeaders(m.Header, letter.Reason.String(), letter.From.Prefix()+strings.ReplaceAll(channel, ".", "/")), m.Data
 	return send, l.cfg.Bridge.EnsureQueue(send.Route, true)
 }

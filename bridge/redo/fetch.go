@@ -17,7 +17,7 @@ const fetchExpiry = time.Second
 
 // fetcher fetches the messages that a consumer has available now.
 type fetcher struct {
-	log      *Redo
+	log      *Log
 	consumer *jetstream.ConsumerInfo
 	pinID    string // assigned by the consumer of an exclusive queue
 }
@@ -38,13 +38,13 @@ func (f *fetcher) fetch(maxMessages int) (msgs []*nats.Msg, err error) {
 	} else if info.Config.MaxAckPending > 0 {
 		request = fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, maxMessages, fetchExpiry)
 	}
-	ctx, cancel := f.log.cfg.Bridge.Streams.Within(stream.APITimeout)
+	ctx, cancel := f.log.cfg.Bridge.Streams.WithTimeout(stream.APITimeout)
 	defer cancel()
 	err = conn.PublishRequest(f.log.cfg.Broker.APIPrefix()+"CONSUMER.MSG.NEXT."+info.Stream+"."+info.Name, sub.Subject, request)
 	for err == nil && len(msgs) < maxMessages {
 		select {
 		case m := <-responses:
-			_, ok := message.PositionOf(m.Reply)
+			_, ok := message.ParseAckSubject(m.Reply)
 			switch status := m.Header.Get("Status"); {
 			case ok:
 				msgs = append(msgs, m)
@@ -53,7 +53,7 @@ func (f *fetcher) fetch(maxMessages int) (msgs []*nats.Msg, err error) {
 				}
 			case status == "404" || status == "408": // No more messages are available to this pull.
 				return msgs, nil
-			case message.NoResponders(m):
+			case message.IsNoResponders(m):
 				err = nats.ErrNoResponders
 			default:
 				err = fmt.Errorf("JetStream answers %s %s", status, m.Header.Get("Description"))

@@ -36,11 +36,11 @@ func newInput(info message.DeliveryInfo) input {
 // needs requests to NATS, so it runs only where that is possible:
 //   - for all inputs if the client has held them so long that JetStream may have redelivered them to another client;
 //   - for redelivered inputs if recovery has not kept up, since the record of a failed node may contain them.
-func (l *Redo) checkInputs(tx Work) error {
+func (l *Log) checkInputs(tx Transaction) error {
 	toCheck := tx.Acks
 	switch {
-	case time.Since(tx.Since) >= stream.AckWait-recoveryDelay:
-	case l.isCaughtUpSince(tx.Since):
+	case time.Since(tx.HeldSince) >= stream.AckWait-recoveryDelay:
+	case l.isCaughtUpSince(tx.HeldSince):
 		return nil
 	default:
 		toCheck = slices.DeleteFunc(slices.Clone(toCheck), func(d stream.Delivery) bool { return !d.Redelivered })
@@ -55,16 +55,16 @@ func (l *Redo) checkInputs(tx Work) error {
 		}
 		streams := make(streamCache)
 		for _, d := range toCheck {
-			info, ok := message.PositionOf(d.Reply)
+			info, ok := message.ParseAckSubject(d.Reply)
 			if !ok {
 				continue
 			}
 			if claimed[newInput(info)] {
 				// Ack the message, or it is redelivered again and again until recovery completes.
-				return errors.Join(ErrLate, l.cfg.Bridge.Streams.Ack(d))
+				return errors.Join(ErrAlreadyAcked, l.cfg.Bridge.Streams.Ack(d))
 			}
 			if _, err := l.readMessage(ctx, streams, info); errors.Is(err, jetstream.ErrMsgNotFound) {
-				return ErrLate
+				return ErrAlreadyAcked
 			} else if err != nil {
 				return err
 			}
@@ -74,7 +74,7 @@ func (l *Redo) checkInputs(tx Work) error {
 }
 
 // claimedInputs returns the inputs of all orphan records. It returns nil without reading them if recovery has kept up.
-func (l *Redo) claimedInputs(ctx context.Context) (map[input]bool, error) {
+func (l *Log) claimedInputs(ctx context.Context) (map[input]bool, error) {
 	if l.isCaughtUpSince(time.Now()) {
 		return nil, nil
 	}
@@ -97,7 +97,7 @@ func (l *Redo) claimedInputs(ctx context.Context) (map[input]bool, error) {
 			orphan.acks.Store(acks)
 		}
 		for _, d := range *acks {
-			info, _ := message.PositionOf(d.Reply)
+			info, _ := message.ParseAckSubject(d.Reply)
 			claimed[newInput(info)] = true
 		}
 	}
@@ -109,7 +109,7 @@ type streamCache map[string]jetstream.Stream
 
 // readMessage reads a delivered message from the leader of its stream, because replicas may lag. It returns
 // jetstream.ErrMsgNotFound if the message was removed or the sequence now belongs to a different message.
-func (l *Redo) readMessage(ctx context.Context, streams streamCache, info message.DeliveryInfo) (*jetstream.RawStreamMsg, error) {
+func (l *Log) readMessage(ctx context.Context, streams streamCache, info message.DeliveryInfo) (*jetstream.RawStreamMsg, error) {
 	source := streams[info.Stream]
 	if source == nil {
 		var err error
@@ -129,10 +129,10 @@ func (l *Redo) readMessage(ctx context.Context, streams streamCache, info messag
 // removeInputs consumes the inputs of a record during recovery. A plain ack is not enough, because the consumer may
 // have forgotten the delivery. The message is therefore deleted from a work queue; for other streams the consumer is
 // advanced to the message before the ack.
-func (l *Redo) removeInputs(ctx context.Context, rec *record) error {
+func (l *Log) removeInputs(ctx context.Context, rec *record) error {
 	streams := make(streamCache)
 	for _, d := range slices.Backward(rec.Acks) { // Newest first, so that each consumer is advanced only once.
-		info, ok := message.PositionOf(d.Reply)
+		info, ok := message.ParseAckSubject(d.Reply)
 		if !ok {
 			continue
 		}
@@ -145,7 +145,7 @@ func (l *Redo) removeInputs(ctx context.Context, rec *record) error {
 		}
 		if streams[info.Stream].CachedInfo().Config.Retention != jetstream.WorkQueuePolicy {
 			fetched, advanceErr := l.advanceConsumer(ctx, info, rec.created)
-			err = errors.Join(advanceErr, l.cfg.Bridge.Streams.Ack(d), l.cfg.Bridge.Streams.GiveBack(fetched))
+			err = errors.Join(advanceErr, l.cfg.Bridge.Streams.Ack(d), l.cfg.Bridge.Streams.Requeue(fetched))
 		} else if err = streams[info.Stream].DeleteMsg(ctx, info.Sequence); errors.Is(err, jetstream.ErrMsgDeleteUnsuccessful) {
 			// This error covers every kind of rejection. Another node may have deleted the message first, and a stream
 			// that denies deletes still accepts an ack.
@@ -164,7 +164,7 @@ func (l *Redo) removeInputs(ctx context.Context, rec *record) error {
 // advanceConsumer fetches from a consumer of the embedded server until it has delivered target, and returns the
 // deliveries, which the caller must requeue. JetStream saves a consumer's position with a delay, and after a crash it
 // ignores acks beyond the saved position. A consumer created after recordTime is left alone.
-func (l *Redo) advanceConsumer(ctx context.Context, target message.DeliveryInfo, recordTime time.Time) (fetched []stream.Delivery, err error) {
+func (l *Log) advanceConsumer(ctx context.Context, target message.DeliveryInfo, recordTime time.Time) (fetched []stream.Delivery, err error) {
 	if l.cfg.Broker.External() {
 		return nil, nil // An external server did not crash with this process.
 	}
@@ -179,7 +179,7 @@ func (l *Redo) advanceConsumer(ctx context.Context, target message.DeliveryInfo,
 	for lastSeq := f.consumer.Delivered.Stream; lastSeq < target.Sequence; {
 		page, err := f.fetch(advanceBatchSize)
 		for _, m := range page {
-			info, _ := message.PositionOf(m.Reply)
+			info, _ := message.ParseAckSubject(m.Reply)
 			lastSeq, fetched = max(lastSeq, info.Sequence), append(fetched, stream.Delivery{Reply: m.Reply, Sequence: info.Sequence})
 		}
 		if err != nil || len(page) == 0 {

@@ -28,7 +28,7 @@ const headerReserve = 1 << 10
 type record struct {
 	id      string
 	created time.Time // when Commit was called
-	Work
+	Transaction
 }
 
 // storedRecord is the gob-encoded form of a record. Its field names, and those of the types it contains, are part of
@@ -47,7 +47,7 @@ type storedSend struct {
 }
 
 // writeRecord stores the redo record. The transaction is committed once the PubAck has arrived.
-func (l *Redo) writeRecord(rec *record) error {
+func (l *Log) writeRecord(rec *record) error {
 	msgs, size, err := l.encode(rec)
 	if err != nil {
 		return err
@@ -59,12 +59,12 @@ func (l *Redo) writeRecord(rec *record) error {
 	}
 	done := make(chan error, 1)
 	if len(rec.IDs) == 0 {
-		l.records.Window.Enter(len(msgs), size)
+		l.records.Window.Acquire(len(msgs), size)
 		l.records.Publish(time.Now(), size, func(err error) { done <- err }, msgs...)
 		return <-done
 	}
-	l.records.Window.Enter(len(msgs)+len(rec.IDs), size)
-	l.records.PublishOnce(rec.IDs, rec.Remember, size, func(err error) { done <- err }, msgs...)
+	l.records.Window.Acquire(len(msgs)+len(rec.IDs), size)
+	l.records.PublishOnce(rec.IDs, rec.IDRetention, size, func(err error) { done <- err }, msgs...)
 	err = <-done
 	if errors.Is(err, stream.ErrDuplicate) && l.isStored(rec) {
 		return nil // The duplicate is this record itself: the PubAck of an earlier try was lost.
@@ -74,17 +74,17 @@ func (l *Redo) writeRecord(rec *record) error {
 
 // WasCommitted reports whether a transaction with the given deduplication ID has been committed and is still
 // remembered.
-func (l *Redo) WasDone(id string) (bool, error) {
-	return l.hasSubject(l.records.Marker(id))
+func (l *Log) WasCommitted(id string) (bool, error) {
+	return l.hasSubject(l.records.MarkerSubject(id))
 }
 
-func (l *Redo) isStored(rec *record) bool {
+func (l *Log) isStored(rec *record) bool {
 	found, err := l.hasSubject(recordPrefix + rec.id + ".0")
 	return found && err == nil
 }
 
 // hasSubject reports whether the record stream has a message on subject.
-func (l *Redo) hasSubject(subject string) (has bool, err error) {
+func (l *Log) hasSubject(subject string) (has bool, err error) {
 	err = l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
 		s, err := l.cfg.Broker.JS.Stream(ctx, streamName)
 		if err == nil {
@@ -102,11 +102,11 @@ func (l *Redo) hasSubject(subject string) (has bool, err error) {
 }
 
 // encode encodes a record and splits it into chunks that fit into a NATS message. size is their total in bytes.
-func (l *Redo) encode(rec *record) (msgs []*nats.Msg, size int, err error) {
+func (l *Log) encode(rec *record) (msgs []*nats.Msg, size int, err error) {
 	stored := storedRecord{At: rec.created, Acks: rec.Acks}
 	for i := range rec.Sends {
 		s := &rec.Sends[i]
-		stored.Sends = append(stored.Sends, storedSend{To: s.Route, Header: s.Carried(), Body: s.Body, Options: s.Options})
+		stored.Sends = append(stored.Sends, storedSend{To: s.Route, Header: s.NATSHeaders(), Body: s.Body, Options: s.Options})
 	}
 	var b bytes.Buffer
 	if err := gob.NewEncoder(&b).Encode(stored); err != nil {
@@ -120,7 +120,7 @@ func (l *Redo) encode(rec *record) (msgs []*nats.Msg, size int, err error) {
 }
 
 // load reads and decodes the record with the given ID, which is stored in the given number of chunks.
-func (l *Redo) load(ctx context.Context, records jetstream.Stream, id string, chunks int) (*record, error) {
+func (l *Log) load(ctx context.Context, records jetstream.Stream, id string, chunks int) (*record, error) {
 	var b bytes.Buffer
 	for i := range chunks {
 		m, err := records.GetLastMsgForSubject(ctx, recordPrefix+id+"."+strconv.Itoa(i))
@@ -133,9 +133,9 @@ func (l *Redo) load(ctx context.Context, records jetstream.Stream, id string, ch
 	if err := gob.NewDecoder(&b).Decode(&stored); err != nil {
 		return nil, fmt.Errorf("reading the transaction %s: %w", id, err)
 	}
-	rec := &record{id: id, created: stored.At, Work: Work{Acks: stored.Acks}}
+	rec := &record{id: id, created: stored.At, Transaction: Transaction{Acks: stored.Acks}}
 	for _, s := range stored.Sends {
-		rec.Sends = append(rec.Sends, bridge.Send{Route: s.To, Stored: s.Header, Body: s.Body, Options: s.Options})
+		rec.Sends = append(rec.Sends, bridge.Send{Route: s.To, StoredHeaders: s.Header, Body: s.Body, Options: s.Options})
 	}
 	return rec, nil
 }

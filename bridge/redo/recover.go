@@ -49,13 +49,13 @@ type orphanRecord struct {
 }
 
 // runRecovery periodically deletes applied records and recovers orphan records, until Stop is called.
-func (l *Redo) runRecovery() {
+func (l *Log) runRecovery() {
 	for round := range stream.Ticks(l.lifetime, cleanupInterval) {
 		l.cleanUp(time.Now())
 		if round%int(recoveryDelay/cleanupInterval) != 0 {
 			continue
 		}
-		ctx, cancel := l.cfg.Bridge.Streams.Within(l.cfg.Timeout)
+		ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.Timeout)
 		if err := l.recoverAll(ctx, recoveryDelay); err != nil {
 			l.cfg.Logger.Debug("transactions of others could not be looked at", "err", err)
 		} else {
@@ -67,7 +67,7 @@ func (l *Redo) runRecovery() {
 
 // recordScan notes a successful scan for records. If the previous scan is older than maxScanGap, recovery counts as
 // caught up only after delay.
-func (l *Redo) recordScan(delay time.Duration) {
+func (l *Log) recordScan(delay time.Duration) {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -78,7 +78,7 @@ func (l *Redo) recordScan(delay time.Duration) {
 }
 
 // markBehind notes that recovery has fallen behind: a record may still have inputs that are not acked.
-func (l *Redo) markBehind() {
+func (l *Log) markBehind() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.caughtUpAt = time.Now().Add(catchUpDelay)
@@ -86,7 +86,7 @@ func (l *Redo) markBehind() {
 
 // isCaughtUpSince reports whether, from the given time until now, every orphan record was recovered before JetStream
 // could redeliver its inputs.
-func (l *Redo) isCaughtUpSince(since time.Time) bool {
+func (l *Log) isCaughtUpSince(since time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return time.Since(l.lastScan) <= maxScanGap && !since.Before(l.caughtUpAt)
@@ -94,7 +94,7 @@ func (l *Redo) isCaughtUpSince(since time.Time) bool {
 
 // recoverAll scans the record stream and applies the orphan records that were first seen at least minAge ago, oldest
 // first.
-func (l *Redo) recoverAll(ctx context.Context, minAge time.Duration) error {
+func (l *Log) recoverAll(ctx context.Context, minAge time.Duration) error {
 	records, chunks, err := l.listRecords(ctx)
 	if err != nil {
 		return err
@@ -114,7 +114,7 @@ func (l *Redo) recoverAll(ctx context.Context, minAge time.Duration) error {
 }
 
 // recoverRecord loads and applies one orphan record, which is stored in the given number of chunks.
-func (l *Redo) recoverRecord(ctx context.Context, records jetstream.Stream, id string, chunks int) error {
+func (l *Log) recoverRecord(ctx context.Context, records jetstream.Stream, id string, chunks int) error {
 	rec, err := l.load(ctx, records, id, chunks)
 	if errors.Is(err, jetstream.ErrMsgNotFound) {
 		return nil // Another node has completed the record.
@@ -135,7 +135,7 @@ func (l *Redo) recoverRecord(ctx context.Context, records jetstream.Stream, id s
 
 // listRecords returns the record stream and the number of chunks of each record, by ID. It waits until the records are
 // on disk, because the server also lists a record whose sync failed, and that one must not be applied.
-func (l *Redo) listRecords(ctx context.Context) (records jetstream.Stream, chunks map[string]int, err error) {
+func (l *Log) listRecords(ctx context.Context) (records jetstream.Stream, chunks map[string]int, err error) {
 	records, err = l.cfg.Broker.JS.Stream(ctx, streamName)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		l.halfFull.Store(false)
@@ -168,7 +168,7 @@ func streamCapacity(cfg jetstream.StreamConfig) int64 {
 }
 
 // updateOrphans updates the set of orphan records from the result of listRecords, and returns a copy of the set.
-func (l *Redo) updateOrphans(chunks map[string]int) map[string]*orphanRecord {
+func (l *Log) updateOrphans(chunks map[string]int) map[string]*orphanRecord {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	maps.DeleteFunc(l.orphans, func(id string, _ *orphanRecord) bool { return chunks[id] == 0 })
@@ -181,14 +181,14 @@ func (l *Redo) updateOrphans(chunks map[string]int) map[string]*orphanRecord {
 }
 
 // scheduleCleanup queues an applied record and its markers for deletion by cleanUp.
-func (l *Redo) scheduleCleanup(rec *record, markers []marker, exclusive bool) {
+func (l *Log) scheduleCleanup(rec *record, markers []marker, exclusive bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.cleanups = append(l.cleanups, cleanup{id: rec.id, markers: markers, created: rec.created, since: time.Now(), exclusive: exclusive})
 }
 
 // cleanUp deletes the applied records whose delay has passed, and in a later call their markers.
-func (l *Redo) cleanUp(now time.Time) {
+func (l *Log) cleanUp(now time.Time) {
 	l.mu.Lock()
 	pending := l.cleanups
 	l.cleanups = nil
@@ -227,7 +227,7 @@ func (l *Redo) cleanUp(now time.Time) {
 
 // purgeStaleMarkers deletes the markers that a killed process left in the streams of the embedded server. It runs at
 // startup, before any transaction.
-func (l *Redo) purgeStaleMarkers(ctx context.Context) error {
+func (l *Log) purgeStaleMarkers(ctx context.Context) error {
 	l.mu.Lock()
 	records := len(l.cleanups) + len(l.orphans)
 	l.mu.Unlock()
@@ -235,16 +235,16 @@ func (l *Redo) purgeStaleMarkers(ctx context.Context) error {
 		return nil // Those records still need their markers. Stale ones expire, or are purged after the next crash.
 	}
 	var streamNames []string
-	list := l.cfg.Broker.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.Markers))
+	list := l.cfg.Broker.JS.ListStreams(ctx, jetstream.WithStreamListSubject(stream.MarkerWildcard))
 	for info := range list.Info() {
 		if info.Config.Name != streamName && info.State.NumSubjects > 0 && info.State.Msgs > 0 {
 			streamNames = append(streamNames, info.Config.Name)
 		}
 	}
 	for _, name := range streamNames {
-		if err := l.purge(name, stream.Markers); err != nil {
+		if err := l.purge(name, stream.MarkerWildcard); err != nil {
 			return err
 		}
 	}
-	return errors.Join(list.Err(), l.purge(streamName, l.records.Marker(topicMarkerPrefix+">")))
+	return errors.Join(list.Err(), l.purge(streamName, l.records.MarkerSubject(topicMarkerPrefix+">")))
 }

@@ -34,9 +34,9 @@ var (
 	// applied completely later or not at all.
 	ErrInDoubt = errors.New("it is not known whether the transaction is decided")
 	// ErrAlreadyAcked means that a message that the transaction acks has already been consumed elsewhere.
-	ErrLate = errors.New("a message is settled already")
+	ErrAlreadyAcked = errors.New("a message is settled already")
 	// ErrTooManyIDs means that no more transaction IDs can be remembered until some have expired.
-	ErrManyIDs = errors.New("too many ids of transactions are remembered")
+	ErrTooManyIDs = errors.New("too many ids of transactions are remembered")
 )
 
 // Config configures a Log. All fields are required except CleanStart.
@@ -57,7 +57,7 @@ type Config struct {
 
 // Log commits transactions through redo records. A background goroutine recovers the records that this or another node
 // left unfinished, and deletes completed ones. Its methods are safe for concurrent use.
-type Redo struct {
+type Log struct {
 	cfg      Config
 	records  *stream.Stream
 	halfFull atomic.Bool // the record stream was more than half full at the last scan
@@ -66,7 +66,7 @@ type Redo struct {
 	active      map[string]bool          // guarded by mu; IDs of records that this node is applying or has applied
 	orphans     map[string]*orphanRecord // guarded by mu; all other records in the stream, by ID
 	cleanups    []cleanup                // guarded by mu; applied transactions that await cleanup
-	deadLetters []Letter                 // guarded by mu; messages waiting to be dead-lettered
+	deadLetters []DeadLetter             // guarded by mu; messages waiting to be dead-lettered
 	moving      bool                     // guarded by mu; moveDeadLetters is running
 	lastScan    time.Time                // guarded by mu; time of the last successful scan for records
 	caughtUpAt  time.Time                // guarded by mu; see isCaughtUpSince
@@ -77,22 +77,22 @@ type Redo struct {
 }
 
 // Transaction is a set of publishes and acks that take effect together or not at all.
-type Work struct {
+type Transaction struct {
 	// IDs are optional deduplication IDs. For the duration of IDRetention, any other transaction that has one of them
 	// is rejected.
-	IDs      []string
-	Remember time.Duration
+	IDs         []string
+	IDRetention time.Duration
 	// Sends are the messages to store. Messages to the same queue keep their order. Bound destinations are not
 	// supported.
 	Sends []bridge.Send
 	// Acks are the deliveries to acknowledge, and HeldSince is when the client received the oldest of them.
-	Acks  []stream.Delivery
-	Since time.Time
+	Acks      []stream.Delivery
+	HeldSince time.Time
 }
 
 // New returns a Log. Call Start before using it.
-func New(cfg Config) *Redo {
-	l := &Redo{cfg: cfg, active: make(map[string]bool), orphans: make(map[string]*orphanRecord)}
+func New(cfg Config) *Log {
+	l := &Log{cfg: cfg, active: make(map[string]bool), orphans: make(map[string]*orphanRecord)}
 	l.records = stream.NewStream(cfg.Bridge.Streams, streamName)
 	l.records.Ensure = l.ensureStream
 	l.lifetime, l.cancelLifetime = context.WithCancel(context.Background())
@@ -101,7 +101,7 @@ func New(cfg Config) *Redo {
 
 // Start starts the background recovery. With the embedded server it first completes the transactions that the previous
 // process left unfinished.
-func (l *Redo) Start(ctx context.Context) error {
+func (l *Log) Start(ctx context.Context) error {
 	if !l.cfg.Broker.External() {
 		if err := l.recoverAll(ctx, 0); err != nil {
 			return err
@@ -119,7 +119,7 @@ func (l *Redo) Start(ctx context.Context) error {
 
 // Stop waits for the background goroutines, and deletes the completed records and those markers that are no longer
 // needed. It must be called before the Bridge stops.
-func (l *Redo) Stop() {
+func (l *Log) Stop() {
 	l.mu.Lock()
 	l.cancelLifetime()
 	l.mu.Unlock()
@@ -134,16 +134,16 @@ func (l *Redo) Stop() {
 }
 
 // ensureStream creates the record stream if it does not exist.
-func (l *Redo) ensureStream(ctx context.Context) error {
+func (l *Log) ensureStream(ctx context.Context) error {
 	cfg := jetstream.StreamConfig{
-		Name: streamName, Description: "natstomp transactions over several queues", Subjects: []string{recordPrefix + ">", l.records.Marker(">")},
+		Name: streamName, Description: "natstomp transactions over several queues", Subjects: []string{recordPrefix + ">", l.records.MarkerSubject(">")},
 		Storage: l.cfg.Broker.Storage(), Replicas: l.cfg.Broker.Replicas(), Discard: jetstream.DiscardNew, MaxBytes: -1,
 		AllowMsgTTL: true, AllowAtomicPublish: true, // No AllowDirect: a replica could miss the latest records.
 	}
 	if !l.cfg.Broker.External() {
 		cfg.MaxBytes = maxStreamBytes
 	}
-	return l.records.Make(ctx, cfg, nil)
+	return l.records.CreateIfMissing(ctx, cfg, nil)
 }
 
 // Commit commits tx and waits until it has been applied, so that the caller's next messages are stored after it. If tx
@@ -152,10 +152,10 @@ func (l *Redo) ensureStream(ctx context.Context) error {
 // Commit returns stream.ErrDuplicate if a transaction with one of the same IDs was committed before, and
 // ErrAlreadyAcked if one of the acked messages has been consumed elsewhere. After any error other than ErrInDoubt, the
 // transaction has had no effect and never will.
-func (l *Redo) Do(tx Work) error {
-	rec := &record{id: rand.Text(), created: time.Now(), Work: tx}
+func (l *Log) Commit(tx Transaction) error {
+	rec := &record{id: rand.Text(), created: time.Now(), Transaction: tx}
 	if len(tx.IDs) > 0 && l.halfFull.Load() {
-		return ErrManyIDs
+		return ErrTooManyIDs
 	}
 	if err := l.prepare(tx.Sends); err != nil {
 		return err
@@ -166,12 +166,12 @@ func (l *Redo) Do(tx Work) error {
 	l.markActive(rec.id)
 	if err := l.writeRecord(rec); err != nil {
 		l.clearActive(rec.id)
-		if stream.Away(err) || errors.Is(err, stream.ErrStopped) || errors.Is(err, broker.ErrStore) {
+		if stream.IsUnavailable(err) || errors.Is(err, stream.ErrStopped) || errors.Is(err, broker.ErrStore) {
 			err = fmt.Errorf("%w: %w", ErrInDoubt, err)
 		}
 		return err
 	}
-	ctx, cancel := l.cfg.Bridge.Streams.Within(l.cfg.Timeout)
+	ctx, cancel := l.cfg.Bridge.Streams.WithTimeout(l.cfg.Timeout)
 	defer cancel()
 	markers, err := l.apply(ctx, rec, false)
 	if err == nil {
@@ -186,19 +186,19 @@ func (l *Redo) Do(tx Work) error {
 	return nil
 }
 
-func (l *Redo) markActive(id string) {
+func (l *Log) markActive(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.active[id] = true
 }
 
-func (l *Redo) isActive(id string) bool {
+func (l *Log) isActive(id string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.active[id]
 }
 
-func (l *Redo) clearActive(id string) {
+func (l *Log) clearActive(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.active, id)

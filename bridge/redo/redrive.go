@@ -18,18 +18,18 @@ import (
 )
 
 // ErrNoDLQ means that the dead-letter queue does not exist.
-var ErrNoLetters = errors.New("there is no dead-letter queue")
+var ErrNoDLQ = errors.New("there is no dead-letter queue")
 
 // redriveIDRetention is how long the ID of a redriven message is remembered, to keep it from being moved twice. A
 // redelivery would come much sooner, after stream.AckWait.
 const redriveIDRetention = time.Hour
 
 // DLQChannel returns the channel of queue's dead-letter queue. For a dead-letter queue it returns queue's own channel.
-func DeadLetters(queue router.Route) string {
-	if IsDead(queue) {
+func DLQChannel(queue router.Route) string {
+	if IsDLQ(queue) {
 		return queue.Channel
 	}
-	return bridge.DeadLetterRoot + queue.Channel
+	return bridge.DeadLetterPrefix + queue.Channel
 }
 
 // RedriveResult is the outcome of a call to Redrive.
@@ -46,7 +46,7 @@ type RedriveResult struct {
 // Redrive moves the messages of the dead-letter queue with the given channel back to their original queues. They keep
 // their order, and each is moved at most once even if a node fails. When ctx ends, Redrive finishes the current batch
 // and returns. It ignores messages that are unacked at a client or waiting for a delay.
-func (l *Redo) Redrive(ctx context.Context, channel string) (result RedriveResult, err error) {
+func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult, err error) {
 	rd := &redriver{fetcher: fetcher{log: l}}
 	err = l.cfg.Bridge.Streams.Retry(func(ctx context.Context) (err error) {
 		if rd.dlq, err = l.cfg.Broker.JS.Stream(ctx, bridge.QueueStream(channel)); err != nil {
@@ -59,7 +59,7 @@ func (l *Redo) Redrive(ctx context.Context, channel string) (result RedriveResul
 		return err
 	})
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		return result, ErrNoLetters
+		return result, ErrNoDLQ
 	}
 	if err != nil {
 		return result, fmt.Errorf("looking at dead letters: %w", err)
@@ -94,9 +94,9 @@ type redriver struct {
 
 // close requeues the skipped messages and releases the dead-letter queue if it is exclusive.
 func (rd *redriver) close() error {
-	err := rd.log.cfg.Bridge.Streams.GiveBack(rd.skipped)
+	err := rd.log.cfg.Bridge.Streams.Requeue(rd.skipped)
 	if cfg := rd.consumer.Config; cfg.PriorityPolicy == jetstream.PriorityPolicyPinned {
-		ctx, cancel := rd.log.cfg.Bridge.Streams.Within(stream.APITimeout)
+		ctx, cancel := rd.log.cfg.Bridge.Streams.WithTimeout(stream.APITimeout)
 		defer cancel()
 		err = errors.Join(err, rd.dlq.UnpinConsumer(ctx, cfg.Name, cfg.PriorityGroups[0]))
 	}
@@ -106,10 +106,10 @@ func (rd *redriver) close() error {
 // redriveBatch fetches up to maxMessages dead letters and moves those that came from a queue. It returns how many it
 // fetched and how many it moved.
 func (rd *redriver) redriveBatch(maxMessages int) (fetched, moved int, err error) {
-	tx := Work{Remember: redriveIDRetention, Since: time.Now()}
+	tx := Transaction{IDRetention: redriveIDRetention, HeldSince: time.Now()}
 	letters, err := rd.fetch(maxMessages)
 	for _, letter := range letters {
-		info, _ := message.PositionOf(letter.Reply)
+		info, _ := message.ParseAckSubject(letter.Reply)
 		fetched++
 		d := stream.Delivery{Reply: letter.Reply, Sequence: info.Sequence, Count: info.DeliveryCount, Size: len(letter.Data)}
 		origin, ok := rd.log.originQueue(letter)
@@ -119,10 +119,10 @@ func (rd *redriver) redriveBatch(maxMessages int) (fetched, moved int, err error
 		}
 		tx.IDs = append(tx.IDs, "letter-"+info.Stream+"-"+strconv.FormatUint(info.Sequence, 10)+"-"+strconv.FormatInt(info.Stored.UnixNano(), 36))
 		tx.Acks = append(tx.Acks, d)
-		tx.Sends = append(tx.Sends, bridge.Send{Route: origin, Stored: message.UserHeaders(letter.Header), Body: letter.Data})
+		tx.Sends = append(tx.Sends, bridge.Send{Route: origin, StoredHeaders: message.UserHeaders(letter.Header), Body: letter.Data})
 	}
 	if err != nil {
-		return fetched, 0, errors.Join(fmt.Errorf("reading dead letters: %w", err), rd.log.cfg.Bridge.Streams.GiveBack(tx.Acks))
+		return fetched, 0, errors.Join(fmt.Errorf("reading dead letters: %w", err), rd.log.cfg.Bridge.Streams.Requeue(tx.Acks))
 	}
 	moved, err = rd.log.commitRedrive(tx)
 	return fetched, moved, err
@@ -130,27 +130,27 @@ func (rd *redriver) redriveBatch(maxMessages int) (fetched, moved int, err error
 
 // commitRedrive commits a redrive transaction and returns the number of messages moved. If some were already moved by a
 // node that then failed, it commits the messages one by one, and leaves those to the recovery of that node's record.
-func (l *Redo) commitRedrive(tx Work) (moved int, err error) {
+func (l *Log) commitRedrive(tx Transaction) (moved int, err error) {
 	if len(tx.Acks) == 0 {
 		return 0, nil
 	}
-	err = l.Do(tx)
-	alreadyMoved := errors.Is(err, stream.ErrDuplicate) || errors.Is(err, ErrLate)
+	err = l.Commit(tx)
+	alreadyMoved := errors.Is(err, stream.ErrDuplicate) || errors.Is(err, ErrAlreadyAcked)
 	switch {
 	case err == nil:
 		return len(tx.Acks), nil
 	case errors.Is(err, ErrInDoubt):
 		return 0, err // Messages that were not moved are redelivered after the ack wait.
 	case !alreadyMoved:
-		return 0, errors.Join(err, l.cfg.Bridge.Streams.GiveBack(tx.Acks))
+		return 0, errors.Join(err, l.cfg.Bridge.Streams.Requeue(tx.Acks))
 	case len(tx.Acks) == 1:
 		return 0, nil
 	}
 	for i := range tx.Acks {
-		single := Work{IDs: tx.IDs[i : i+1], Remember: tx.Remember, Acks: tx.Acks[i : i+1], Since: tx.Since, Sends: tx.Sends[i : i+1]}
+		single := Transaction{IDs: tx.IDs[i : i+1], IDRetention: tx.IDRetention, Acks: tx.Acks[i : i+1], HeldSince: tx.HeldSince, Sends: tx.Sends[i : i+1]}
 		n, err := l.commitRedrive(single)
 		if moved += n; err != nil {
-			return moved, errors.Join(err, l.cfg.Bridge.Streams.GiveBack(tx.Acks[i+1:]))
+			return moved, errors.Join(err, l.cfg.Bridge.Streams.Requeue(tx.Acks[i+1:]))
 		}
 	}
 	return moved, nil
@@ -158,12 +158,12 @@ func (l *Redo) commitRedrive(tx Work) (moved int, err error) {
 
 // originQueue returns the queue to which a dead letter is redriven, and false if it cannot be redriven. A message that
 // was sent directly to the dead-letter queue goes to the queue after which that one is named.
-func (l *Redo) originQueue(letter *nats.Msg) (router.Route, bool) {
+func (l *Log) originQueue(letter *nats.Msg) (router.Route, bool) {
 	from := message.DeadLetterSource(letter.Header)
 	if from == "" {
 		channel, _ := l.cfg.Router.Channel(router.Queues, letter.Subject)
-		from = "/queue/" + strings.TrimPrefix(channel, bridge.DeadLetterRoot)
+		from = "/queue/" + strings.TrimPrefix(channel, bridge.DeadLetterPrefix)
 	}
 	route, err := l.cfg.Router.Parse(from, router.Send)
-	return route, err == nil && route.Pattern == router.Queues && route.Bound == nil
+	return route, err == nil && route.Pattern == router.Queues && route.Binding == nil
 }

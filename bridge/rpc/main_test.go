@@ -41,7 +41,7 @@ func newTestNode(t testing.TB) *testNode {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := b.Stop(poll.Timeout, broker.Marks{}); err != nil {
+		if err := b.Stop(poll.Timeout, broker.DeliveryWatermarks{}); err != nil {
 			t.Error(err)
 		}
 	})
@@ -55,7 +55,7 @@ func newTestNode(t testing.TB) *testNode {
 // startNode starts a node on an existing broker.
 func startNode(t testing.TB, b *broker.Broker, r *router.Router) *testNode {
 	t.Helper()
-	g := &testNode{t: t, broker: b, nc: b.Wide.Conn, js: b.JS, router: r}
+	g := &testNode{t: t, broker: b, nc: b.Wildcard.Conn, js: b.JS, router: r}
 	g.Node = rpc.New(rpc.Config{Broker: b, Router: r, Logger: slog.New(slog.DiscardHandler), Timeout: 30 * time.Second})
 	if err := g.Start(); err != nil {
 		t.Fatal(err)
@@ -93,7 +93,7 @@ func (g *testNode) route(destination string, use router.Use) router.Route {
 // sendToAddress sends a message to a reply address through this node.
 func (g *testNode) sendToAddress(address, body string) {
 	g.t.Helper()
-	m, err := g.ToAddress(strings.TrimPrefix(address, "/reply/"), nil, []byte(body))
+	m, err := g.NewAddressMessage(strings.TrimPrefix(address, "/reply/"), nil, []byte(body))
 	if err == nil && m.Subject != "" {
 		err = g.broker.Data.PublishMsg(&m)
 	}

@@ -27,7 +27,7 @@ func TestPubAckFloodIsBounded(t *testing.T) {
 	route, headers := g.route("/topic/kept", router.Send), []frame.Header{header("reply-to", address.String())}
 	const maxGoroutines = 2_000
 	for i := range tier.Pick(5_000, 20_000, 20_000) {
-		m := rpc.Message(route.Subject, headers, nil)
+		m := rpc.NewMessage(route.Subject, headers, nil)
 		if err := g.broker.Data.PublishMsg(&m); err != nil {
 			t.Fatal(err)
 		}

@@ -117,7 +117,7 @@ func isBase64URL(s string) bool {
 // NewAddressMessage returns the NATS message for a SEND to a reply address of any node. If the address has expired, the
 // message has an empty subject and must not be published. If the address is malformed or forged, the error is
 // ErrAddress.
-func (n *Node) ToAddress(channel string, headers []frame.Header, body []byte) (nats.Msg, error) {
+func (n *Node) NewAddressMessage(channel string, headers []frame.Header, body []byte) (nats.Msg, error) {
 	if !IsAddress(channel) {
 		return nats.Msg{}, ErrAddress
 	}
@@ -128,13 +128,13 @@ func (n *Node) ToAddress(channel string, headers []frame.Header, body []byte) (n
 			return nats.Msg{}, err
 		}
 	}
-	return Message(subject, headers, body), nil
+	return NewMessage(subject, headers, body), nil
 }
 
 // NewMessage returns the NATS message for a SEND to subject. If the reply-to header holds a reply address, the message
 // also gets a reply subject, so that native subscribers can reply.
-func Message(subject string, headers []frame.Header, body []byte) nats.Msg {
-	m := nats.Msg{Subject: subject, Header: message.Headers(headers), Data: body}
+func NewMessage(subject string, headers []frame.Header, body []byte) nats.Msg {
+	m := nats.Msg{Subject: subject, Header: message.ToNATSHeader(headers), Data: body}
 	if replyTo := m.Header["reply-to"]; len(replyTo) > 0 {
 		if channel, ok := strings.CutPrefix(replyTo[0], addressPrefix); ok && IsAddress(channel) {
 			m.Reply = replySubject(channel, subject)
@@ -203,7 +203,7 @@ func (a *addressTable) start() error {
 	if a.sub, err = a.n.conn.Subscribe(addressSubjectPrefix+a.node+".>", a.receive); err != nil {
 		return err
 	}
-	return a.sub.SetPendingLimits(-1, broker.PendingBytes)
+	return a.sub.SetPendingLimits(-1, broker.MaxPendingBytes)
 }
 
 func (a *addressTable) stop() {
@@ -215,7 +215,7 @@ func (a *addressTable) stop() {
 // receive handles a message for one of this node's addresses. It runs on the subscription's goroutine, one message at a
 // time.
 func (a *addressTable) receive(m *nats.Msg) {
-	if message.NoResponders(m) {
+	if message.IsNoResponders(m) {
 		return // The request went to a topic without subscribers, which is not an error.
 	}
 	requestSubject, name := splitSubjectAndName(m.Subject[len(addressSubjectPrefix)+len(a.node)+1:])
@@ -244,8 +244,8 @@ func (a *addressTable) deliver(m *nats.Msg, name string, buf []byte) []byte {
 		a.undeliverable.Add(1)
 		return buf
 	}
-	a.n.ShowReply(m)
-	if len(m.Data) >= message.SharedTail {
+	a.n.ExposeReply(m)
+	if len(m.Data) >= message.MinSharedBodySize {
 		target.receiver.DeliverTopic(message.AppendTail(make([]byte, 0, len(m.Data)+1024), target.view.Version, target.view.Destination, m, nil), true, "")
 		return buf
 	}
@@ -305,11 +305,11 @@ func (n *Node) canReplyTo(subject string) bool {
 		_, isAddress := addressFromSubject(subject)
 		return isAddress || !strings.HasPrefix(subject, "_natstomp.")
 	}
-	return !n.cfg.Router.Reserved(subject)
+	return !n.cfg.Router.IsReserved(subject)
 }
 
 // ExposeReply sets the reply-to header of m to a reply address that stands for m's reply subject.
-func (n *Node) ShowReply(m *nats.Msg) {
+func (n *Node) ExposeReply(m *nats.Msg) {
 	if m.Reply == "" || !n.canReplyTo(m.Reply) {
 		return
 	}
@@ -318,6 +318,6 @@ func (n *Node) ShowReply(m *nats.Msg) {
 		channel = n.addresses.node + "." + n.addresses.seal(m.Reply, time.Now())
 	}
 	if address := addressPrefix + channel; len(address) <= maxAddressLength {
-		message.Set(m, "reply-to", address)
+		message.SetHeader(m, "reply-to", address)
 	}
 }

@@ -48,7 +48,7 @@ func TestAddressReachesItsNode(t *testing.T) {
 // subject.
 func (g *testNode) nativeAddress(reply string) string {
 	m := &nats.Msg{Subject: "asked", Reply: reply}
-	g.ShowReply(m)
+	g.ExposeReply(m)
 	return m.Header.Get("reply-to")
 }
 
@@ -87,7 +87,7 @@ func TestForgedSeals(t *testing.T) {
 		if channel[i] == 'A' {
 			changed[i] = 'B'
 		}
-		if _, err := g.ToAddress(string(changed), nil, nil); !errors.Is(err, rpc.ErrAddress) {
+		if _, err := g.NewAddressMessage(string(changed), nil, nil); !errors.Is(err, rpc.ErrAddress) {
 			t.Errorf("character %d changed: got %v, want %v", i, err, rpc.ErrAddress)
 		}
 		otherNode.sendToAddress(string(changed), "") // This node cannot detect the forgery, and forwards it.

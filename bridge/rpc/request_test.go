@@ -27,11 +27,11 @@ type responseRecorder struct {
 	pending sync.WaitGroup
 
 	mu        sync.Mutex
-	responses map[int][]rpc.Answer
+	responses map[int][]rpc.Response
 }
 
 func newResponseRecorder(t *testing.T) *responseRecorder {
-	return &responseRecorder{t: t, responses: map[int][]rpc.Answer{}}
+	return &responseRecorder{t: t, responses: map[int][]rpc.Response{}}
 }
 
 // request sends a request with the given number as its correlation id. check then waits for its response.
@@ -41,7 +41,7 @@ func (a *responseRecorder) request(g *testNode, number int, destination string, 
 	p, err := g.Request(rpc.Request{
 		Route: g.route(destination, router.Send), Body: []byte(id), Timeout: timeout, Correlation: &id,
 		View: message.View{Version: frame.V12, Destination: "/reply/a"},
-		Done: func(response rpc.Answer) {
+		Done: func(response rpc.Response) {
 			response.Tail = append([]byte(nil), response.Tail...)
 			a.mu.Lock()
 			a.responses[number] = append(a.responses[number], response)
@@ -188,7 +188,7 @@ func TestCancelledRequestsAreSilent(t *testing.T) {
 		p, err := g.Request(rpc.Request{
 			Route: g.route("/query/echo", router.Send), Timeout: time.Minute, Correlation: &id,
 			View: message.View{Version: frame.V12, Destination: "/reply/a"},
-			Done: func(rpc.Answer) { completed.Add(1) },
+			Done: func(rpc.Response) { completed.Add(1) },
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -243,7 +243,7 @@ func TestRequestTooLarge(t *testing.T) {
 	g := newTestNode(t)
 	_, err := g.Request(rpc.Request{
 		Route: g.route("/query/x", router.Send), Body: make([]byte, 3<<20), Timeout: time.Minute,
-		Done: func(rpc.Answer) { t.Error("Done was called") },
+		Done: func(rpc.Response) { t.Error("Done was called") },
 	})
 	if !errors.Is(err, broker.ErrTooLarge) {
 		t.Errorf("got %v, want %v", err, broker.ErrTooLarge)

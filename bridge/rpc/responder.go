@@ -64,7 +64,7 @@ const serverHeadersSize = 192
 // header, unless Reply is empty.
 func (req *Incoming) Append(dst []byte, address string) []byte {
 	if req.Reply != "" {
-		message.Set(req.msg, "reply-to", address)
+		message.SetHeader(req.msg, "reply-to", address)
 	}
 	dst = req.AppendHeaders(dst)
 	if req.Reply != "" {
@@ -94,7 +94,7 @@ type Service struct {
 // must not block either.
 func (n *Node) Serve(route router.Route, view message.View, r Responder, onReady func(error)) *Service {
 	s := &Service{n: n, view: view, responder: r}
-	s.sub = n.conn.Listen(route.Subject, responderGroup, s.dispatch, onReady)
+	s.sub = n.conn.SubscribeConfirmed(route.Subject, responderGroup, s.dispatch, onReady)
 	return s
 }
 
@@ -117,14 +117,14 @@ func (s *Service) dispatch(m *nats.Msg) {
 		req.Reply, req.Deadline = m.Reply, time.Now().Add(timeout)
 	}
 	if reason := s.responder.DeliverRequest(&req); reason != "" && req.Reply != "" {
-		if err := s.n.Refuse(req.Reply, reason); err != nil {
+		if err := s.n.Reject(req.Reply, reason); err != nil {
 			s.n.cfg.Logger.Debug("refusing a request failed", "err", err)
 		}
 	}
 }
 
 // Reject replies to a request with the error headers of a NATS micro service, which native requesters understand too.
-func (n *Node) Refuse(reply, text string) error {
+func (n *Node) Reject(reply, text string) error {
 	return n.conn.PublishMsg(&nats.Msg{Subject: reply, Header: nats.Header{
 		serviceCodeHeader: {serviceUnavailable},
 		serviceTextHeader: {text},

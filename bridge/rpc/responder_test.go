@@ -36,7 +36,7 @@ func (r *responder) DeliverRequest(req *rpc.Incoming) string {
 	r.accepted++
 	r.requests = append(r.requests, string(req.Append(nil, "/reply/token")))
 	if req.Reply != "" {
-		m := rpc.Message(req.Reply, nil, []byte("answer"))
+		m := rpc.NewMessage(req.Reply, nil, []byte("answer"))
 		if err := r.node.broker.Data.PublishMsg(&m); err != nil {
 			r.node.t.Error(err)
 		}

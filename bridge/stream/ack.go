@@ -82,7 +82,7 @@ func nakPayload(delay time.Duration) []byte {
 // Requeue nacks deliveries in stream order for immediate redelivery, and sorts the slice to do so. It waits until
 // JetStream has processed the nacks, so that the next pull gets these messages first. If NATS is unavailable, it
 // buffers the nacks and does not wait.
-func (c *Client) GiveBack(deliveries []Delivery) error {
+func (c *Client) Requeue(deliveries []Delivery) error {
 	if len(deliveries) == 0 {
 		return nil
 	}
@@ -211,9 +211,9 @@ type confirmedAck struct {
 func (a *confirmedAck) Transmit(try int, _ uint64) {
 	a.Conn().RequestAsync(&nats.Msg{Subject: a.reply, Data: a.payload}, func(m *nats.Msg, err error) {
 		mayRetry := a.external
-		if err == nil && message.NoResponders(m) {
+		if err == nil && message.IsNoResponders(m) {
 			err = ErrNoStream
-			info, _ := message.PositionOf(a.reply)
+			info, _ := message.ParseAckSubject(a.reply)
 			mayRetry = mayRetry || info.Consumer == DurableName // A queue's consumer can be missing briefly.
 		}
 		a.ReportResult(try, err, mayRetry && isRetryablePublishError(err))
@@ -244,7 +244,7 @@ func (b *nackBatcher) add(delivery Delivery, due time.Time) {
 	b.pending = append(b.pending, delayedNack{delivery.Reply, due})
 	first := len(b.pending) == 1
 	b.mu.Unlock()
-	if first && !b.client.Launch(func() { b.client.Pause(nackFlushInterval); b.flush() }) {
+	if first && !b.client.Launch(func() { b.client.Sleep(nackFlushInterval); b.flush() }) {
 		b.flush()
 	}
 }

@@ -32,14 +32,14 @@ const (
 	codeNoPeers           = 10005 // the stream cannot be placed; this may change when a server returns
 	codeNotLeader         = 10009
 	codeWrongStream       = 10060 // the subject belongs to a stream other than the expected one
-	CodeOverlap           = 10065 // another stream already has the subject
-	CodeWrongLast         = 10071 // for PublishOnce: the marker already exists
-	CodeManyReaders       = 10099 // the work queue already has an unfiltered consumer
-	CodeSameReader        = 10100 // the work queue already has a consumer for these subjects
+	CodeSubjectOverlap    = 10065 // another stream already has the subject
+	CodeWrongLastSequence = 10071 // for PublishOnce: the marker already exists
+	CodeUnfilteredExists  = 10099 // the work queue already has an unfiltered consumer
+	CodeFilterNotUnique   = 10100 // the work queue already has a consumer for these subjects
 	codeRollupFailed      = 10111 // invalid rollup header; see withoutDuplicates
-	CodeEndedReader       = 10149 // the consumer is being deleted
+	CodeConsumerDeleted   = 10149 // the consumer is being deleted
 	codeIDInProcess       = 10158 // a message with the same ID is being stored
-	CodeLastInDoubt       = 10164 // like CodeWrongLastSequence, but the other write is in progress
+	CodeLastSequenceBusy  = 10164 // like CodeWrongLastSequence, but the other write is in progress
 	codeTTLDisabled       = 10166 // the stream does not allow per-message TTLs
 	codeBatchesDisabled   = 10174 // the stream does not allow atomic batches
 	codeBatchIncomplete   = 10176 // part of the atomic batch did not reach the stream
@@ -60,11 +60,11 @@ const (
 // ErrStopped if the Client stops first.
 func (c *Client) Retry(f func(context.Context) error) error {
 	if !c.cfg.Broker.External() {
-		ctx, cancel := c.Within(APITimeout)
+		ctx, cancel := c.WithTimeout(APITimeout)
 		defer cancel()
 		return f(ctx)
 	}
-	ctx, cancel := c.Within(c.cfg.PublishTimeout)
+	ctx, cancel := c.WithTimeout(c.cfg.PublishTimeout)
 	defer cancel()
 	began := time.Now()
 	for backoff := resend.MinBackoff / 2; ; backoff = min(2*backoff, resend.MaxBackoff) {
@@ -80,7 +80,7 @@ func (c *Client) Retry(f func(context.Context) error) error {
 			return err
 		}
 		c.log.Debug("NATS does not do yet what is asked", "err", err)
-		c.Pause(backoff)
+		c.Sleep(backoff)
 		if ctx.Err() != nil && !c.isStopping() {
 			c.log.Warn("NATS did not do in time what was asked", "err", err)
 			return fmt.Errorf("%w: %s", ErrTimeout, err.Error())
@@ -109,22 +109,22 @@ func (c *Client) tryOnce(ctx context.Context, timeout time.Duration, f func(cont
 }
 
 // ErrNoStorage means that NATS cannot reserve storage for another stream.
-var ErrNoRoom = errors.New("no room for another stream")
+var ErrNoStorage = errors.New("no room for another stream")
 
 // noStorageCodes are the error codes with which JetStream rejects a stream that is too large.
 var noStorageCodes = []int{10002, 10028, 10047, 10122}
 
 // WrapStorageError wraps err in ErrNoStorage if it reports insufficient storage. It returns other errors unchanged.
-func RoomFault(err error) error {
-	if Refused(err, noStorageCodes...) || Refused(err, codeNoPeers) && strings.Contains(err.Error(), "insufficient storage") {
-		return fmt.Errorf("%w: %w", ErrNoRoom, err)
+func WrapStorageError(err error) error {
+	if HasErrorCode(err, noStorageCodes...) || HasErrorCode(err, codeNoPeers) && strings.Contains(err.Error(), "insufficient storage") {
+		return fmt.Errorf("%w: %w", ErrNoStorage, err)
 	}
 	return err
 }
 
 // isRetryableAPIError reports whether a JetStream API call that failed with err may succeed later.
 func isRetryableAPIError(err error) bool {
-	if errors.Is(err, ErrNoRoom) {
+	if errors.Is(err, ErrNoStorage) {
 		return false
 	}
 	if isDisconnected(err) || errors.Is(err, ErrDeleting) || errors.Is(err, ErrTimeout) || errors.Is(err, nats.ErrNoResponders) || errors.Is(err, nats.ErrTimeout) ||
@@ -134,16 +134,16 @@ func isRetryableAPIError(err error) bool {
 		return true
 	}
 	var apiErr *jetstream.APIError
-	return errors.As(err, &apiErr) && (apiErr.Code == 503 || apiErr.Code == 429) || Refused(err, codeNotLeader, codeNoPeers)
+	return errors.As(err, &apiErr) && (apiErr.Code == 503 || apiErr.Code == 429) || HasErrorCode(err, codeNotLeader, codeNoPeers)
 }
 
 // IsUnavailable reports whether err means that NATS was unavailable or did not respond.
-func Away(err error) bool {
+func IsUnavailable(err error) bool {
 	return isRetryableAPIError(err) || errors.Is(err, nats.ErrConnectionDraining)
 }
 
 // StreamInfo requests the current configuration and state of a stream. It does not retry.
-func (c *Client) Info(ctx context.Context, stream string) (*jetstream.StreamInfo, error) {
+func (c *Client) StreamInfo(ctx context.Context, stream string) (*jetstream.StreamInfo, error) {
 	s, err := c.cfg.Broker.JS.Stream(ctx, stream)
 	if err != nil {
 		return nil, err
@@ -162,8 +162,8 @@ func (c *Client) FindStream(name string) (s jetstream.Stream, err error) {
 
 // CreateIfMissing creates the stream with cfg unless it exists. If a stream of that name exists with a different
 // configuration, adopt is called and can update the stream or reject it with an error. A nil adopt accepts it as it is.
-func (st *Stream) Make(ctx context.Context, cfg jetstream.StreamConfig, adopt func(context.Context, jetstream.StreamConfig) error) error {
-	info, err := st.Seen(ctx)
+func (st *Stream) CreateIfMissing(ctx context.Context, cfg jetstream.StreamConfig, adopt func(context.Context, jetstream.StreamConfig) error) error {
+	info, err := st.Recheck(ctx)
 	if info == nil && err == nil {
 		if _, err = st.client.cfg.Broker.JS.CreateStream(ctx, cfg); errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 			if err = nil; adopt != nil {
@@ -171,16 +171,16 @@ func (st *Stream) Make(ctx context.Context, cfg jetstream.StreamConfig, adopt fu
 			}
 		}
 		if err == nil {
-			info, err = st.client.Info(ctx, st.Name)
+			info, err = st.client.StreamInfo(ctx, st.Name)
 		}
 	}
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		err = ErrDeleting // Or another node is creating it, and the cluster does not show it yet.
 	}
 	if err != nil {
-		return fmt.Errorf("making stream %s: %w", st.Name, RoomFault(err))
+		return fmt.Errorf("making stream %s: %w", st.Name, WrapStorageError(err))
 	}
-	st.Found(info)
+	st.SetFound(info)
 	return nil
 }
 
@@ -193,7 +193,7 @@ func SetFilters(cfg *jetstream.ConsumerConfig, filters []string) {
 }
 
 // ErrorCode returns the JetStream error code in err, or 0 if err is not a JetStream API error.
-func Refusal(err error) int {
+func ErrorCode(err error) int {
 	if err == nil {
 		return 0 // Return early because errors.As allocates, and this runs for every stored message.
 	}
@@ -205,9 +205,9 @@ func Refusal(err error) int {
 }
 
 // HasErrorCode reports whether err is a JetStream API error with one of the given codes.
-func Refused(err error, codes ...int) bool { return slices.Contains(codes, Refusal(err)) }
+func HasErrorCode(err error, codes ...int) bool { return slices.Contains(codes, ErrorCode(err)) }
 
 // isDisconnected reports whether err means that the connection to NATS was down.
 func isDisconnected(err error) bool {
-	return err != nil && (errors.Is(err, broker.ErrAway) || errors.Is(err, nats.ErrDisconnected))
+	return err != nil && (errors.Is(err, broker.ErrUnavailable) || errors.Is(err, nats.ErrDisconnected))
 }

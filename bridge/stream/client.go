@@ -90,7 +90,7 @@ func New(cfg Config) *Client {
 	}
 	c.lifetime, c.cancelLifetime = context.WithCancel(context.Background())
 	c.linkCtx, c.cancelLink = context.WithCancel(context.Background())
-	cfg.Broker.Data.Accepts = isPubAck
+	cfg.Broker.Data.IsResponse = isPubAck
 	c.batchIDs.prefix, c.messageIDs.prefix = rand.Text()+"-", rand.Text()+"-"
 	c.APIPrefix = cfg.Broker.APIPrefix()
 	c.scheduler = resend.NewScheduler(c.lifetime)
@@ -124,22 +124,22 @@ func (c *Client) Abandon() {
 }
 
 func (c *Client) abandonRequests() {
-	for _, conn := range []*broker.Conn{c.cfg.Broker.Data, c.cfg.Broker.Control, c.cfg.Broker.Wide} {
-		conn.Abandon()
+	for _, conn := range []*broker.Conn{c.cfg.Broker.Data, c.cfg.Broker.Control, c.cfg.Broker.Wildcard} {
+		conn.AbortPending()
 	}
 }
 
 // SetServerClosing tells the Client that the embedded NATS server shuts down with it. From then on, messages are
 // requeued in a way that survives the restart.
-func (c *Client) Closing() { c.serverClosing.Store(true) }
+func (c *Client) SetServerClosing() { c.serverClosing.Store(true) }
 
 // TrustCurrentLink records that the node has finished discovering the existing streams. Until the control connection
 // next breaks, JetStream's delivery counts are taken as accurate and streams need no watermark.
-func (c *Client) Joined() { c.trustedGeneration.Store(c.cfg.Broker.Control.Generation()) }
+func (c *Client) TrustCurrentLink() { c.trustedGeneration.Store(c.cfg.Broker.Control.Generation()) }
 
 // NotifyReconnect tells the Client that a NATS connection has reconnected. isControl is true for the control
 // connection. It does not block.
-func (c *Client) LinkUp(isControl bool) {
+func (c *Client) NotifyReconnect(isControl bool) {
 	if isControl {
 		c.mu.Lock()
 		c.cancelLink()
@@ -165,12 +165,12 @@ func (c *Client) Launch(f func()) bool {
 func (c *Client) Lifetime() context.Context { return c.lifetime }
 
 // WithTimeout returns a context that is canceled after d, or earlier by Abandon or Stop.
-func (c *Client) Within(d time.Duration) (context.Context, context.CancelFunc) {
+func (c *Client) WithTimeout(d time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(c.lifetime, d)
 }
 
 // Sleep waits for d. It returns early if Abandon or Stop is called.
-func (c *Client) Pause(d time.Duration) {
+func (c *Client) Sleep(d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -204,7 +204,7 @@ func (c *Client) FlushControl() error { return c.cfg.Broker.Control.FlushTimeout
 
 // HasSubscribers reports whether any NATS client is subscribed to subject. It sends an empty request and checks for a
 // No Responders status; it does not wait for a subscriber to reply.
-func (c *Client) Listens(subject string) (bool, error) {
+func (c *Client) HasSubscribers(subject string) (bool, error) {
 	sub, err := c.cfg.Broker.Control.SubscribeSync(c.cfg.Broker.Control.NewInbox())
 	if err != nil {
 		return false, err
@@ -221,7 +221,7 @@ func (c *Client) Listens(subject string) (bool, error) {
 }
 
 // KnownStreams returns the streams that this node has found on NATS.
-func (c *Client) Known() (list []*Stream) {
+func (c *Client) KnownStreams() (list []*Stream) {
 	c.streams.Range(func(_, st any) bool {
 		list = append(list, st.(*Stream))
 		return true
@@ -232,7 +232,7 @@ func (c *Client) Known() (list []*Stream) {
 // handleReconnect restarts the pulls of all subscriptions and runs Config.AfterOutage in the background. It is called
 // after the control connection has reconnected.
 func (c *Client) handleReconnect() {
-	for _, st := range c.Known() {
+	for _, st := range c.KnownStreams() {
 		st.Resubscribe()
 	}
 	if c.pendingOutages.Add(1) > 1 {
@@ -260,6 +260,6 @@ type Stats struct {
 }
 
 // Stats returns the current values of the counters.
-func (c *Client) Counts() Stats {
+func (c *Client) Stats() Stats {
 	return Stats{Pulls: c.pulls.Load(), Expired: c.expired.Load(), Retries: c.retries.Load(), LostStreams: c.lostStreams.Load(), Drops: c.drops.Load()}
 }

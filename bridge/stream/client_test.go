@@ -21,7 +21,7 @@ func TestAfterOutageRunsAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() {
-		if err := b.Stop(time.Minute, broker.Marks{}); err != nil {
+		if err := b.Stop(time.Minute, broker.DeliveryWatermarks{}); err != nil {
 			t.Error(err)
 		}
 	}()

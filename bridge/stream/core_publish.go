@@ -11,25 +11,25 @@ import (
 
 // CorePublisher publishes messages that no stream stores, such as those to plain topics, over core NATS. It keeps them
 // in the order of the calls, even across an outage. Its methods are safe for concurrent use.
-type Unstored struct {
+type CorePublisher struct {
 	client *Client
 	sender resend.Sender
 }
 
 // NewCorePublisher returns a CorePublisher. It does not need to be closed.
-func (c *Client) NewUnstored() *Unstored {
-	return &Unstored{client: c, sender: resend.Sender{Scheduler: c.scheduler, Conn: c.cfg.Broker.Data}}
+func (c *Client) NewCorePublisher() *CorePublisher {
+	return &CorePublisher{client: c, sender: resend.Sender{Scheduler: c.scheduler, Conn: c.cfg.Broker.Data}}
 }
 
 // Flush calls done when the server has received all earlier messages that were not dropped. done must not block.
-func (p *Unstored) Flush(done func(error)) { p.sendConfirmed(nil, done) }
+func (p *CorePublisher) Flush(done func(error)) { p.sendConfirmed(nil, done) }
 
 // Send publishes m. The caller may reuse m.Data afterwards. Send can block while the connection's write buffer is full.
 //
 // If done is not nil, it is called when the server has received the message, or with an error, and must not block.
 // During an outage the message waits for up to the publish timeout, and it is sent again if the link breaks while it is
 // in flight. If done is nil, the message is dropped and counted during an outage, which is not an error.
-func (p *Unstored) Send(m nats.Msg, done func(error)) error {
+func (p *CorePublisher) Send(m nats.Msg, done func(error)) error {
 	if done != nil {
 		retained := m                       // Copying here keeps m off the heap when done is nil.
 		retained.Data = bytes.Clone(m.Data) // It may have to be sent again.
@@ -44,7 +44,7 @@ func (p *Unstored) Send(m nats.Msg, done func(error)) error {
 	return err
 }
 
-func (p *Unstored) sendConfirmed(m *nats.Msg, done func(error)) {
+func (p *CorePublisher) sendConfirmed(m *nats.Msg, done func(error)) {
 	p.sender.Send(&corePublish{Entry: resend.Entry{Deadline: time.Now().Add(p.client.cfg.PublishTimeout)}, msg: m, done: done})
 }
 
@@ -66,7 +66,7 @@ func (m *corePublish) Transmit(try int, generation uint64) {
 	}
 	m.Conn().ConfirmAsync(generation, func(err error) {
 		if err == nil && m.msg != nil {
-			err = m.Conn().Denied(true, m.msg.Subject, sentAt)
+			err = m.Conn().CheckDenied(true, m.msg.Subject, sentAt)
 		}
 		m.ReportResult(try, err, isDisconnected(err))
 	})

@@ -23,22 +23,22 @@ func (b *batch) dropDuplicates() {
 	switch {
 	case err == nil && len(remaining) == 0 && !sentBefore:
 		err = ErrDuplicate
-	case err == nil && len(remaining) == 0: // An earlier transmission was stored, but its PubAck was lost.
+	case err == nil && len(remaining) == 0: // An earlier transmission was stored, but its ParsePubAck was lost.
 		b.finish(nil)
 		return
 	case (err == nil || c.cfg.Broker.External() && isRetryablePublishError(err)) && time.Now().After(b.Deadline):
 		err = ErrTimeout
 	case err != nil && c.cfg.Broker.External() && isRetryablePublishError(err):
-		c.Pause(resend.MinBackoff)
+		c.Sleep(resend.MinBackoff)
 		remaining, err = b.msgs, nil // The probe failed, so resubmit the whole batch.
 	case len(remaining) == len(b.msgs):
-		c.Pause(duplicateRetryDelay) // The duplicate ID has just expired, or its message is still being stored.
+		c.Sleep(duplicateRetryDelay) // The duplicate ID has just expired, or its message is still being stored.
 	}
 	if err != nil {
 		b.finish(err)
 		return
 	}
-	b.stream.Window.Leave(len(b.msgs)-len(remaining), 0)
+	b.stream.Window.Release(len(b.msgs)-len(remaining), 0)
 	reduced := batch{
 		Entry: resend.Entry{Deadline: b.Deadline}, stream: b.stream, msgs: remaining, size: b.size,
 		hasMarker: b.hasMarker, sentBefore: sentBefore, seqBeforeSend: b.seqBeforeSend, done: b.done,
@@ -60,7 +60,7 @@ func (c *Client) withoutDuplicates(msgs []*nats.Msg) (remaining []*nats.Msg, pro
 		probe := &nats.Msg{Subject: m.Subject, Header: nats.Header{jetstream.MsgIDHeader: {id}, nats.MsgRollup: {"none"}}}
 		c.cfg.Broker.Data.RequestAsync(probe, func(response *nats.Msg, err error) {
 			if err == nil {
-				err = PubAck(response)
+				err = ParsePubAck(response)
 			}
 			results[i] = err
 			wg.Done()
@@ -70,7 +70,7 @@ func (c *Client) withoutDuplicates(msgs []*nats.Msg) (remaining []*nats.Msg, pro
 	for i, err := range results {
 		switch {
 		case errors.Is(err, ErrDuplicate):
-		case err == nil || Refused(err, codeRollupFailed, codeIDInProcess):
+		case err == nil || HasErrorCode(err, codeRollupFailed, codeIDInProcess):
 			remaining = append(remaining, msgs[i])
 		default:
 			probeErr = errors.Join(probeErr, err)

@@ -41,7 +41,7 @@ type OrderedReceiver interface {
 // The reader has a private, in-memory JetStream consumer without acks, and tracks its position itself. If the
 // consumer's sequence skips a number, the consumer disappears or the connection breaks, the reader creates a new
 // consumer that starts after the last message delivered. Its methods are safe for concurrent use.
-type Ordered struct {
+type OrderedReader struct {
 	puller
 	view     message.View
 	receiver OrderedReceiver
@@ -71,8 +71,8 @@ type Ordered struct {
 
 // Read starts an OrderedReader for the subjects in filters, from start to end. It blocks until JetStream has created
 // the consumer, so the reader sees every message that is stored after Read returns. The caller must call Stop.
-func (st *Stream) Read(filters []string, start Start, end End, view message.View, r OrderedReceiver) (*Ordered, error) {
-	o := &Ordered{
+func (st *Stream) Read(filters []string, start Start, end End, view message.View, r OrderedReceiver) (*OrderedReader, error) {
+	o := &OrderedReader{
 		view: view, receiver: r, start: start, end: end, filters: filters,
 	}
 	o.puller = newPuller(&Consumer{Source: st}, orderedMaxOutstanding, o.pullCredit)
@@ -87,19 +87,19 @@ func (st *Stream) Read(filters []string, start Start, end End, view message.View
 }
 
 // Halt asks the reader to stop and returns immediately. The caller must also call Stop.
-func (o *Ordered) Halt() {
+func (o *OrderedReader) Halt() {
 	o.cancel()
 	o.puller.Halt()
 }
 
 // Stop stops the reader and waits for its goroutine. The receiver must already refuse new messages. Stop ignores its
 // argument, because the reader has no unacked messages to requeue.
-func (o *Ordered) Stop(_ func() []Delivery) {
+func (o *OrderedReader) Stop(_ func() []Delivery) {
 	o.Halt()
 	<-o.done
 }
 
-func (o *Ordered) run() {
+func (o *OrderedReader) run() {
 	defer close(o.done)
 	defer o.stream.subs.Delete(o)
 	o.loop(orderedCheckInterval, o)
@@ -107,8 +107,8 @@ func (o *Ordered) run() {
 }
 
 // receive implements pullHandler. It recreates the consumer if it detects a gap.
-func (o *Ordered) receive(m *nats.Msg) {
-	info, ok := message.PositionOf(m.Reply)
+func (o *OrderedReader) receive(m *nats.Msg) {
+	info, ok := message.ParseAckSubject(m.Reply)
 	switch {
 	case o.finished:
 		return
@@ -127,7 +127,7 @@ func (o *Ordered) receive(m *nats.Msg) {
 	o.consumerSeq++
 	o.inHistory = o.inHistory && info.Pending > 0 && info.Stored.Before(o.subscribedAt)
 	switch {
-	case o.end.Now && info.Sequence > o.snapshotSeq:
+	case o.end.AtSnapshot && info.Sequence > o.snapshotSeq:
 		o.finish()
 		return
 	case info.Sequence < o.nextSeq || o.start.Kind == StartTime && info.Stored.Before(o.start.Time):
@@ -140,7 +140,7 @@ func (o *Ordered) receive(m *nats.Msg) {
 	}
 	if o.deliver(m, info) {
 		o.nextSeq = info.Sequence + 1
-		if o.end.Now && info.Pending == 0 || o.end.Limit > 0 && o.delivered >= o.end.Limit {
+		if o.end.AtSnapshot && info.Pending == 0 || o.end.Limit > 0 && o.delivered >= o.end.Limit {
 			o.finish()
 		}
 	}
@@ -148,12 +148,12 @@ func (o *Ordered) receive(m *nats.Msg) {
 
 // deliver passes m to the receiver, or skips it if the view does not select it. It returns false if the receiver did
 // not accept the message, in which case the position must not advance.
-func (o *Ordered) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
-	destination, ok := o.view.Shown(o.client.cfg.Router, m.Subject)
+func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
+	destination, ok := o.view.DestinationFor(o.client.cfg.Router, m.Subject)
 	if !ok {
 		return true
 	}
-	meta := message.Stored{Sequence: info.Sequence, Timestamp: info.Stored.UnixMilli()}
+	meta := message.Metadata{Sequence: info.Sequence, Timestamp: info.Stored.UnixMilli()}
 	if !o.matchesView(&o.view, m, &meta) {
 		return true
 	}
@@ -164,7 +164,7 @@ func (o *Ordered) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 	o.scratch = message.AppendTail(o.scratch[:0], o.view.Version, destination, m, &meta)
 	ok = o.receiver.DeliverStored(o.scratch)
 	o.delivered++
-	if cap(o.scratch) > message.SharedTail {
+	if cap(o.scratch) > message.MinSharedBodySize {
 		o.scratch = nil
 	}
 	return ok
@@ -172,7 +172,7 @@ func (o *Ordered) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 
 // pullCredit returns the receiver's credit. While a long history is being read, that is limited to one page per
 // bulk-read turn. It also delivers the end marker once the consumer is drained.
-func (o *Ordered) pullCredit() (messages, bytes int) {
+func (o *OrderedReader) pullCredit() (messages, bytes int) {
 	if o.drained {
 		// A receiver that has never had credit is not ready for the end marker yet.
 		if messages, _ = o.receiver.Credit(0); messages > 0 || o.delivered > 0 {
@@ -194,31 +194,31 @@ func (o *Ordered) pullCredit() (messages, bytes int) {
 }
 
 // reportLost implements subscriber.
-func (o *Ordered) reportLost(err error) { o.lostOnce.Do(func() { o.receiver.Lost(err) }) }
+func (o *OrderedReader) reportLost(err error) { o.lostOnce.Do(func() { o.receiver.Lost(err) }) }
 
 // hasMissedDelivery reports whether the idle heartbeat m mentions a delivery that has not arrived.
-func (o *Ordered) hasMissedDelivery(m *nats.Msg) bool {
+func (o *OrderedReader) hasMissedDelivery(m *nats.Msg) bool {
 	last, err := strconv.ParseUint(m.Header.Get("Nats-Last-Consumer"), 10, 64)
 	return err == nil && last > o.consumerSeq
 }
 
 // tick implements pullHandler.
-func (o *Ordered) tick(time.Time) {
+func (o *OrderedReader) tick(time.Time) {
 	if o.needsConsumer {
 		o.recreateConsumer()
 		return
 	}
-	if o.end.Now && !o.drained && o.seqAtLastTick == o.consumerSeq {
+	if o.end.AtSnapshot && !o.drained && o.seqAtLastTick == o.consumerSeq {
 		o.drained = o.isConsumerDrained()
 	}
 	o.seqAtLastTick = o.consumerSeq
 }
 
 // pullLost implements pullHandler.
-func (o *Ordered) pullLost() { o.recreateConsumer() }
+func (o *OrderedReader) pullLost() { o.recreateConsumer() }
 
 // recreateConsumer replaces the consumer with a new one. If that fails, tick tries again.
-func (o *Ordered) recreateConsumer() {
+func (o *OrderedReader) recreateConsumer() {
 	if !o.needsConsumer {
 		o.needsConsumer, o.paused = true, true
 		o.deleteConsumer()
@@ -238,7 +238,7 @@ func (o *Ordered) recreateConsumer() {
 }
 
 // deleteConsumer deletes the consumer and discards its messages that are still in flight.
-func (o *Ordered) deleteConsumer() {
+func (o *OrderedReader) deleteConsumer() {
 	o.forgetPulls()
 	_ = o.sub.Unsubscribe() // It fails only if the connection is closed.
 	o.messages = make(chan *nats.Msg, cap(o.messages))
@@ -248,7 +248,7 @@ func (o *Ordered) deleteConsumer() {
 
 // createConsumer creates a consumer that begins at the start position or, if the reader has already started, at
 // nextSeq.
-func (o *Ordered) createConsumer(ctx context.Context) error {
+func (o *OrderedReader) createConsumer(ctx context.Context) error {
 	cfg := jetstream.ConsumerConfig{
 		Name:              rand.Text(),
 		Description:       "natstomp subscription",
@@ -259,7 +259,7 @@ func (o *Ordered) createConsumer(ctx context.Context) error {
 		InactiveThreshold: orderedInactiveTimeout,
 	}
 	SetFilters(&cfg, o.filters)
-	info, err := o.client.Info(ctx, o.stream.Name) // Another node may have recreated the stream.
+	info, err := o.client.StreamInfo(ctx, o.stream.Name) // Another node may have recreated the stream.
 	if err != nil {
 		return err
 	}
@@ -286,12 +286,12 @@ func (o *Ordered) createConsumer(ctx context.Context) error {
 }
 
 // recordStart initializes the reader's position from its first consumer.
-func (o *Ordered) recordStart(ctx context.Context, consumer jetstream.Consumer) error {
+func (o *OrderedReader) recordStart(ctx context.Context, consumer jetstream.Consumer) error {
 	info := consumer.CachedInfo()
 	o.nextSeq = max(info.Delivered.Stream+1, o.start.Sequence)
 	o.subscribedAt, o.inHistory = info.Created, info.NumPending > MaxPageMessages
-	o.drained = o.end.Now && info.NumPending == 0
-	if o.start.Kind == StartLastPerChannel || o.end.Now {
+	o.drained = o.end.AtSnapshot && info.NumPending == 0
+	if o.start.Kind == StartLastPerChannel || o.end.AtSnapshot {
 		stream, err := o.client.cfg.Broker.JS.Stream(ctx, o.stream.Name)
 		if err != nil {
 			return err
@@ -305,7 +305,7 @@ func (o *Ordered) recordStart(ctx context.Context, consumer jetstream.Consumer) 
 // End specifies where an OrderedReader stops. With the zero value it never stops.
 type End struct {
 	// AtSnapshot stops the reader after the messages that were stored when it started.
-	Now bool
+	AtSnapshot bool
 	// Limit is the maximum number of messages to deliver. Zero means no limit.
 	Limit int
 	// Destination is the destination header of the MESSAGE frame that marks the end.
@@ -313,7 +313,7 @@ type End struct {
 }
 
 // finish delivers the MESSAGE frame that marks the end, and halts the reader.
-func (o *Ordered) finish() {
+func (o *OrderedReader) finish() {
 	if o.finished {
 		return
 	}
@@ -324,7 +324,7 @@ func (o *Ordered) finish() {
 
 // isConsumerDrained asks the server whether the consumer has no messages left and all its deliveries have arrived. This
 // detects the end even if the last expected messages were removed from the stream.
-func (o *Ordered) isConsumerDrained() bool {
+func (o *OrderedReader) isConsumerDrained() bool {
 	ctx, cancel := context.WithTimeout(o.ctx, APITimeout)
 	defer cancel()
 	consumer, err := o.client.cfg.Broker.JS.Consumer(ctx, o.stream.Name, o.consumer.Name)

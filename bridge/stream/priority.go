@@ -105,7 +105,7 @@ func (s *Subscription) unpin() {
 	defer cancel()
 	consumer, err := s.client.cfg.Broker.JS.Consumer(ctx, s.stream.Name, s.consumer.Name)
 	if err == nil && slices.ContainsFunc(consumer.CachedInfo().PriorityGroups, func(g jetstream.PriorityGroupState) bool { return g.PinnedClientID == s.pinID }) {
-		err = s.client.cfg.Broker.Call(ctx, "CONSUMER.UNPIN."+s.stream.Name+"."+s.consumer.Name, map[string]any{"group": priorityGroup}, &broker.Response{})
+		err = s.client.cfg.Broker.CallAPI(ctx, "CONSUMER.UNPIN."+s.stream.Name+"."+s.consumer.Name, map[string]any{"group": priorityGroup}, &broker.APIResponse{})
 	}
 	if err != nil {
 		s.client.log.Debug("exclusive queue passes on later", "stream", s.stream.Name, "err", err)

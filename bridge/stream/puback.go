@@ -13,7 +13,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 )
 
-// Byte patterns that let ParsePubAck recognize a successful PubAck without decoding JSON.
+// Byte patterns that let ParsePubAck recognize a successful ParsePubAck without decoding JSON.
 var pubAckPrefix, errorField, duplicateField = []byte(`{"stream":"`), []byte(`"error":`), []byte(`"duplicate":`)
 
 // errNotPubAck means that the response to a publish did not come from JetStream.
@@ -22,13 +22,13 @@ var errNotPubAck = errors.New("not a PubAck")
 // isPubAck reports whether the response to a publish comes from JetStream. A native subscriber to the same subject,
 // such as a service, may respond too.
 func isPubAck(m *nats.Msg) bool {
-	return bytes.HasPrefix(m.Data, pubAckPrefix) || !errors.Is(PubAck(m), errNotPubAck)
+	return bytes.HasPrefix(m.Data, pubAckPrefix) || !errors.Is(ParsePubAck(m), errNotPubAck)
 }
 
 // ParsePubAck returns the result in JetStream's response to a publish: nil if the message was stored, and otherwise one
 // of this package's errors or a *jetstream.APIError.
-func PubAck(m *nats.Msg) error {
-	if message.NoResponders(m) {
+func ParsePubAck(m *nats.Msg) error {
+	if message.IsNoResponders(m) {
 		return ErrNoStream
 	}
 	if bytes.HasPrefix(m.Data, pubAckPrefix) && !bytes.Contains(m.Data, errorField) && !bytes.Contains(m.Data, duplicateField) {
@@ -53,16 +53,16 @@ func PubAck(m *nats.Msg) error {
 		strings.Contains(ack.Error.Description, "maximum messages exceeded"):
 		return ErrQueueFull
 	case ack.Error.ErrorCode == codeWrongStream:
-		return ErrNotThere
+		return ErrBindingNotFound
 	case ack.Error.ErrorCode == codeBatchesDisabled:
-		return ErrNoBatch
+		return ErrBatchUnsupported
 	case ack.Error.ErrorCode == codeTTLDisabled:
-		return ErrNoTTL
+		return ErrTTLUnsupported
 	}
 	return ack.Error
 }
 
-// pubAckSequence returns the stream sequence in a PubAck.
+// pubAckSequence returns the stream sequence in a ParsePubAck.
 func pubAckSequence(m *nats.Msg) uint64 {
 	_, number, _ := bytes.Cut(m.Data, []byte(`"seq":`))
 	number = number[:len(number)-len(bytes.TrimLeft(number, "0123456789"))]
@@ -76,5 +76,5 @@ func isRetryablePublishError(err error) bool {
 		return err != nil
 	}
 	var apiErr *jetstream.APIError
-	return errors.As(err, &apiErr) && (apiErr.Code == 503 || apiErr.Code == 429 || Refused(err, codeNotLeader, codeIDInProcess, codeBatchIncomplete, CodeLastInDoubt))
+	return errors.As(err, &apiErr) && (apiErr.Code == 503 || apiErr.Code == 429 || HasErrorCode(err, codeNotLeader, codeIDInProcess, codeBatchIncomplete, CodeLastSequenceBusy))
 }

@@ -23,16 +23,16 @@ var (
 	// ErrTooLarge means that a message, including its headers, exceeds the server's max_payload.
 	ErrTooLarge = broker.ErrTooLarge
 	// ErrHeadersTooLarge means that the headers of a message exceed the size that JetStream can store.
-	ErrHeaders = errors.New("headers too large")
+	ErrHeadersTooLarge = errors.New("headers too large")
 	// ErrDuplicate means that the message was not stored because the stream has already seen its ID.
 	ErrDuplicate = errors.New("stored before")
 	// ErrBatchUnsupported means that a bound stream does not allow atomic batches, which transactions need.
-	ErrNoBatch = errors.New("the stream takes no atomic batches")
+	ErrBatchUnsupported = errors.New("the stream takes no atomic batches")
 	// ErrTTLUnsupported means that a bound stream does not allow per-message expiry.
-	ErrNoTTL = errors.New("the stream takes no messages that expire")
+	ErrTTLUnsupported = errors.New("the stream takes no messages that expire")
 	// ErrBindingNotFound means that the stream or consumer to which a destination is bound does not exist. natstomp
 	// never creates those.
-	ErrNotThere = errors.New("what the destination is bound to does not exist")
+	ErrBindingNotFound = errors.New("what the destination is bound to does not exist")
 	// ErrNoStream means that no stream stores the subject any more.
 	ErrNoStream = errors.New("the stream is gone")
 )
@@ -43,7 +43,7 @@ const (
 	markerPrefix = "_natstomp.once."
 	// MarkerWildcard matches the marker subjects of all streams. Only natstomp's own streams have such subjects, so it
 	// can be used to list them.
-	Markers = markerPrefix + ">"
+	MarkerWildcard = markerPrefix + ">"
 	// maxBatches limits the atomic batches in flight to one stream. JetStream's own limit is 50.
 	maxBatches = 16
 	// clientIDPrefix is prepended to message IDs chosen by clients, to keep them apart from generated IDs.
@@ -60,16 +60,16 @@ const (
 
 // NewMessage returns the NATS message to publish for a SEND. For a bound stream it adds a header that makes any other
 // stream reject the message.
-func (st *Stream) Message(subject string, headers nats.Header, body []byte) *nats.Msg {
+func (st *Stream) NewMessage(subject string, headers nats.Header, body []byte) *nats.Msg {
 	m := &nats.Msg{Subject: subject, Header: headers, Data: body}
 	if st.Bound && st.Name != "" {
-		message.Set(m, nats.ExpectedStreamHdr, st.Name)
+		message.SetHeader(m, nats.ExpectedStreamHdr, st.Name)
 	}
 	return m
 }
 
 // MarkerSubject returns the subject of the marker with the given ID. The ID ">" matches all markers of the stream.
-func (st *Stream) Marker(id string) string { return markerPrefix + st.Name + "." + id }
+func (st *Stream) MarkerSubject(id string) string { return markerPrefix + st.Name + "." + id }
 
 // SetTTL makes JetStream remove m at expiresAt, in milliseconds since the Unix epoch. The TTL is rounded up to whole
 // seconds.
@@ -79,18 +79,18 @@ func SetTTL(m *nats.Msg, expiresAt int64, now time.Time) {
 	if expiresAt > math.MaxInt64/2 || remaining > maxMillis {
 		return
 	}
-	message.Set(m, jetstream.MsgTTLHeader, strconv.FormatInt(max((remaining+999)/1000, 1), 10))
+	message.SetHeader(m, jetstream.MsgTTLHeader, strconv.FormatInt(max((remaining+999)/1000, 1), 10))
 }
 
 // SetID sets a deduplication ID chosen by a client. JetStream stores only the first message with that ID.
-func SetID(m *nats.Msg, id string) { message.Set(m, jetstream.MsgIDHeader, clientIDPrefix+id) }
+func SetID(m *nats.Msg, id string) { message.SetHeader(m, jetstream.MsgIDHeader, clientIDPrefix+id) }
 
 // CheckMessage returns ErrTooLarge or ErrHeadersTooLarge if NATS would reject a message because of its size. stored is
 // true if the message goes to a JetStream stream.
 func (c *Client) CheckMessage(h nats.Header, bodyBytes int, stored bool) error {
 	headerBytes := headerSize(h)
 	if stored && headerBytes > maxStoredHeaderBytes {
-		return fmt.Errorf("%w: %d octets", ErrHeaders, headerBytes)
+		return fmt.Errorf("%w: %d octets", ErrHeadersTooLarge, headerBytes)
 	}
 	if int64(bodyBytes+headerBytes+headerReserve) > c.cfg.Broker.Data.MaxPayload() {
 		return ErrTooLarge
@@ -133,7 +133,7 @@ type batch struct {
 // Publish stores msgs atomically. The caller must have acquired len(msgs) messages and size bytes from st.Window;
 // Publish releases them.
 //
-// done is called exactly once and must not block. It receives nil after the PubAck, ErrDuplicate if the messages were
+// done is called exactly once and must not block. It receives nil after the ParsePubAck, ErrDuplicate if the messages were
 // stored before, or another error. The publish timeout is measured from since.
 func (st *Stream) Publish(since time.Time, size int, done func(error), msgs ...*nats.Msg) {
 	b := &batch{Entry: resend.Entry{Deadline: since.Add(st.client.cfg.PublishTimeout)}, stream: st, size: size, done: done}
@@ -149,7 +149,7 @@ func (st *Stream) Publish(since time.Time, size int, done func(error), msgs ...*
 // timeout starts now.
 func (st *Stream) PublishOnce(ids []string, markerTTL time.Duration, size int, done func(error), msgs ...*nats.Msg) {
 	onResult := func(err error) {
-		if Refused(err, CodeWrongLast) {
+		if HasErrorCode(err, CodeWrongLastSequence) {
 			err = ErrDuplicate
 		}
 		done(err)
@@ -157,7 +157,7 @@ func (st *Stream) PublishOnce(ids []string, markerTTL time.Duration, size int, d
 	msgs = slices.Clip(msgs)
 	for _, id := range ids {
 		msgs = append(msgs, &nats.Msg{
-			Subject: st.Marker(id),
+			Subject: st.MarkerSubject(id),
 			Header:  nats.Header{jetstream.ExpectedLastSubjSeqHeader: {"0"}, jetstream.MsgTTLHeader: {strconv.Itoa(int(markerTTL / time.Second))}},
 		})
 	}
@@ -170,12 +170,12 @@ func (st *Stream) PublishOnce(ids []string, markerTTL time.Duration, size int, d
 func (b *batch) submit() {
 	for _, m := range b.msgs {
 		if size := headerSize(m.Header); size > maxStoredHeaderBytes {
-			b.finish(fmt.Errorf("%w: %d octets", ErrHeaders, size))
+			b.finish(fmt.Errorf("%w: %d octets", ErrHeadersTooLarge, size))
 			return
 		}
 		if b.stream.sender.Idempotent && !b.hasMarker && len(m.Header[jetstream.MsgIDHeader]) == 0 {
 			// The ID lets JetStream drop retransmissions.
-			message.Set(m, jetstream.MsgIDHeader, b.stream.client.messageIDs.next())
+			message.SetHeader(m, jetstream.MsgIDHeader, b.stream.client.messageIDs.next())
 		}
 	}
 	if !b.sentBefore {
@@ -187,7 +187,7 @@ func (b *batch) submit() {
 	b.stream.sender.Send(b)
 }
 
-// Transmit implements resend.Item. It publishes the batch and decides from the PubAck whether to retry.
+// Transmit implements resend.Item. It publishes the batch and decides from the ParsePubAck whether to retry.
 func (b *batch) Transmit(try int, generation uint64) {
 	st, msgs := b.stream, b.msgs
 	if try > 1 {
@@ -202,16 +202,16 @@ func (b *batch) Transmit(try int, generation uint64) {
 			b.sentGeneration.Store(0) // No subscriber has received it.
 		}
 		if err == nil {
-			err = PubAck(m)
+			err = ParsePubAck(m)
 		}
 		retry := isRetryablePublishError(err)
 		switch {
 		case !st.sender.Idempotent:
-			retry = st.Ensure != nil && (errors.Is(err, ErrNoStream) || Refused(err, codeBatchIncomplete))
+			retry = st.Ensure != nil && (errors.Is(err, ErrNoStream) || HasErrorCode(err, codeBatchIncomplete))
 		case err == nil:
 			st.recordAckedSeq(pubAckSequence(m))
 		case errors.Is(err, ErrDuplicate) && (b.sentBefore || try > 1) && pubAckSequence(m) > min(b.seqBeforeSend, st.lastAckedSeq.Load()):
-			err = nil // An earlier try was stored, but its PubAck was lost. The min covers a recreated stream.
+			err = nil // An earlier try was stored, but its ParsePubAck was lost. The min covers a recreated stream.
 		}
 		b.ReportResult(try, err, retry)
 	})
@@ -222,7 +222,7 @@ func (b *batch) Complete(err error) {
 	if len(b.msgs) > 1 {
 		<-b.stream.batchSlots
 	}
-	if Refused(err, codeBatchHasDuplicate, codeIDInProcess) && b.stream.client.Launch(b.dropDuplicates) {
+	if HasErrorCode(err, codeBatchHasDuplicate, codeIDInProcess) && b.stream.client.Launch(b.dropDuplicates) {
 		return
 	}
 	if errors.Is(err, ErrNoStream) && b.stream.Ensure == nil {
@@ -234,7 +234,7 @@ func (b *batch) Complete(err error) {
 
 // finish releases the batch's space in the window and reports the result to the publisher.
 func (b *batch) finish(err error) {
-	b.stream.Window.Leave(len(b.msgs), b.size)
+	b.stream.Window.Release(len(b.msgs), b.size)
 	if err != nil && !errors.Is(err, ErrDuplicate) {
 		err = fmt.Errorf("storing in %s: %w", b.stream.Name, err)
 	}
@@ -245,7 +245,7 @@ func (b *batch) finish(err error) {
 // does not modify msgs.
 func (st *Stream) publish(msgs []*nats.Msg, done func(*nats.Msg, error)) {
 	c, expectedStream := st.client, ""
-	if st.OneSubject {
+	if st.SingleSubject {
 		expectedStream = st.Name
 	}
 	if len(msgs) == 1 {

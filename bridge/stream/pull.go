@@ -154,7 +154,7 @@ func (p *puller) loop(interval time.Duration, handler pullHandler) {
 	heartbeats := time.NewTicker(p.heartbeat)
 	defer heartbeats.Stop()
 	p.lastActivity = time.Now()
-	var tickPause, heartbeatPause broker.Standstill
+	var tickPause, heartbeatPause broker.PauseDetector
 	defer p.releaseTurn()
 	for {
 		if p.retryTimer == nil && !p.paused {
@@ -170,12 +170,12 @@ func (p *puller) loop(interval time.Duration, handler pullHandler) {
 		case <-p.retryTimer:
 			p.retryTimer = nil
 		case now := <-ticks.C:
-			if tickPause.Over(now, interval) {
+			if tickPause.DetectPause(now, interval) {
 				continue
 			}
 			handler.tick(now)
 		case now := <-heartbeats.C:
-			if heartbeatPause.Over(now, p.heartbeat) {
+			if heartbeatPause.DetectPause(now, p.heartbeat) {
 				p.lastActivity = now
 			}
 			if p.outstanding+p.outstandingBytes > 0 && now.Sub(p.lastActivity) > maxMissedHeartbeats*p.heartbeat {

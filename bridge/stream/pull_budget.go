@@ -42,8 +42,8 @@ func (p *puller) pullBudget() (messages, bytes int) {
 }
 
 // matchesView reports whether m passes the view's selector, and counts consecutive messages that do not.
-func (p *puller) matchesView(v *message.View, m *nats.Msg, meta *message.Stored) bool {
-	if v.Wants(m, meta) {
+func (p *puller) matchesView(v *message.View, m *nats.Msg, meta *message.Metadata) bool {
+	if v.Matches(m, meta) {
 		p.skipped = 0
 		return true
 	}

@@ -33,8 +33,8 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	s.stream.subs.Delete(s)
 	s.refused = append(takeUnacked(), s.refused...)
 	s.requeueRefused(true)
-	if s.Stopped != nil {
-		s.Stopped()
+	if s.OnStopped != nil {
+		s.OnStopped()
 	}
 	if s.hasOpenPull() {
 		s.client.Launch(s.linger)
@@ -50,7 +50,7 @@ func (s *Subscription) requeueRefused(final bool) {
 	if len(refused) > 0 {
 		resume = s.pauseIfPinned()
 	}
-	if err := s.client.GiveBack(refused); err != nil {
+	if err := s.client.Requeue(refused); err != nil {
 		s.client.log.Warn("returning messages failed; they come back after the ack wait", "stream", s.stream.Name, "err", err)
 	}
 	if final {
@@ -65,7 +65,7 @@ func (s *Subscription) requeueIfIdle() {
 	select {
 	case <-s.stop: // Stop requeues them.
 	default:
-		if len(s.messages) == 0 && (s.outstanding == 0 || s.pullWaits) && !s.receiver.Ended() {
+		if len(s.messages) == 0 && (s.outstanding == 0 || s.pullWaits) && !s.receiver.IsClosed() {
 			s.requeueRefused(false)
 		}
 	}
@@ -84,7 +84,7 @@ func (s *Subscription) requeueExpired(expired []Delivery) {
 	}
 	var maxDelay time.Duration
 	for _, d := range expired {
-		delay := s.Hold.Delay(d)
+		delay := s.AckTimeout.RedeliveryDelay(d)
 		if err := s.client.Nack(d, delay); err != nil {
 			return // NATS is unavailable, so JetStream redelivers them after the ack wait.
 		}
@@ -181,13 +181,13 @@ func (s *Subscription) awaitNoWaitPull() error {
 // ListenOn calls nc.Listen. A subject that starts with a wildcard also matches the inboxes of pulls, so on the wildcard
 // connection ListenOn first waits for any pull that is being canceled.
 func (c *Client) ListenOn(nc *broker.Conn, subject, group string, receive nats.MsgHandler, onReady func(error)) *nats.Subscription {
-	if nc != c.cfg.Broker.Wide {
-		return nc.Listen(subject, group, receive, onReady)
+	if nc != c.cfg.Broker.Wildcard {
+		return nc.SubscribeConfirmed(subject, group, receive, onReady)
 	}
 	c.wildcardMu.Lock()
 	c.pendingWildcards.Add(1)
 	c.wildcardMu.Unlock()
-	return nc.Listen(subject, group, receive, func(err error) {
+	return nc.SubscribeConfirmed(subject, group, receive, func(err error) {
 		c.pendingWildcards.Add(-1)
 		onReady(err)
 	})
@@ -200,7 +200,7 @@ func (c *Client) hasCatchAllSubscriber() (bool, error) {
 	if c.pendingWildcards.Load() > 0 {
 		return true, nil
 	}
-	return c.Listens(c.cfg.Broker.Control.NewInbox()) // Only a catch-all subscription matches a new random subject.
+	return c.HasSubscribers(c.cfg.Broker.Control.NewInbox()) // Only a catch-all subscription matches a new random subject.
 }
 
 // linger runs after Stop if a pull could not be canceled. It keeps the inboxes open and requeues every message that
@@ -270,7 +270,7 @@ func (s *Subscription) fetchForRequeue(messages int) error {
 	for range messages {
 		select {
 		case m := <-responses:
-			info, ok := message.PositionOf(m.Reply)
+			info, ok := message.ParseAckSubject(m.Reply)
 			if !ok {
 				return nil // A status means that no more messages are available.
 			}

@@ -24,7 +24,7 @@ const (
 	// streamRecheckDelay is the same for a stream. It also leaves time for the announcement of a node that deleted the
 	// stream to arrive.
 	streamRecheckDelay = time.Second
-	// visibleResendTimeout is how long to wait for a PubAck before resending to a stream set up with EnableResend. It
+	// visibleResendTimeout is how long to wait for a ParsePubAck before resending to a stream set up with EnableResend. It
 	// is long because native subscribers receive every copy.
 	visibleResendTimeout = 5 * time.Second
 )
@@ -40,22 +40,22 @@ type Stream struct {
 	client     *Client
 	Name       string // empty if only the subject is known
 	Bound      bool   // a binding to an existing stream; publishes must end up in exactly this one
-	Mark       Watermark
+	Watermark  Watermark
 	Window     *Window
 	batchSlots chan struct{} // semaphore for atomic batches in flight
 	sender     resend.Sender
-	// SingleSubject is true if all messages of the stream have the same subject. A PubAck that names another stream is
+	// SingleSubject is true if all messages of the stream have the same subject. A ParsePubAck that names another stream is
 	// then ignored, since it comes from a subscriber that stored the message elsewhere.
-	OneSubject bool
+	SingleSubject bool
 	// Ensure creates the stream and its consumers if they are missing. It is nil if natstomp does not own the stream.
 	Ensure func(context.Context) error
 	// IdleExpiry returns how long the stream may be unused before natstomp deletes it. If the function is nil or
 	// returns 0, the stream does not expire.
-	Expires func() time.Duration
+	IdleExpiry func() time.Duration
 	// markResend returns the copy of a message to use when it is sent twice over the same link. It may be nil.
 	markResend func(*nats.Msg) *nats.Msg
 
-	lastAckedSeq    atomic.Uint64 // sequence in the latest PubAck; tracked only if the sender is idempotent
+	lastAckedSeq    atomic.Uint64 // sequence in the latest ParsePubAck; tracked only if the sender is idempotent
 	verifying       atomic.Bool   // verifyAsync is running
 	refreshing      atomic.Bool   // refreshWatermarkAsync is running
 	createdAt       atomic.Int64  // creation time of the stream in Unix nanoseconds; 0 if unknown
@@ -89,7 +89,7 @@ func NewStream(c *Client, name string) *Stream {
 		batchSlots: make(chan struct{}, maxBatches),
 	}
 	if watermark, ok := c.savedWatermarks.LoadAndDelete(name); ok {
-		st.Mark.Set(watermark.(uint64))
+		st.Watermark.Set(watermark.(uint64))
 	}
 	st.sender = resend.Sender{
 		Scheduler:  c.scheduler,
@@ -103,7 +103,7 @@ func NewStream(c *Client, name string) *Stream {
 // EnableResend makes the stream resend unconfirmed messages even on the embedded server. It is for streams of stored
 // topics, which can miss a message while their subjects change. Topic subscribers see every transmission, so mark must
 // return a copy of the message that they can recognize as a repeat.
-func (st *Stream) SendAgainAs(mark func(*nats.Msg) *nats.Msg) {
+func (st *Stream) EnableResend(mark func(*nats.Msg) *nats.Msg) {
 	st.markResend, st.sender.Idempotent, st.sender.ResponseTimeout = mark, true, visibleResendTimeout
 }
 
@@ -112,11 +112,11 @@ func (st *Stream) IsKnown() bool { return st.createdAt.Load() != 0 }
 
 // SetCreated records the stream's creation time from info. Unlike SetFound, it does not register the stream with the
 // Client.
-func (st *Stream) Remember(info *jetstream.StreamInfo) { st.createdAt.Store(info.Created.UnixNano()) }
+func (st *Stream) SetCreated(info *jetstream.StreamInfo) { st.createdAt.Store(info.Created.UnixNano()) }
 
 // ExpectDeletion records that a natstomp node is deleting the stream, so that its disappearance is not reported as data
 // loss.
-func (st *Stream) Forget() {
+func (st *Stream) ExpectDeletion() {
 	st.deletedAt.Store(time.Now().UnixNano())
 	st.resetState(st.createdAt.Load())
 }
@@ -142,18 +142,18 @@ func (st *Stream) Resubscribe() { st.forEachSubscriber(subscriber.resubscribe) }
 // Recheck returns the current info of a stream that this node has found before. It returns nil, nil if the stream was
 // never found or has disappeared. If a stream that natstomp owns has disappeared without natstomp deleting it, Recheck
 // reports the data loss.
-func (st *Stream) Seen(ctx context.Context) (*jetstream.StreamInfo, error) {
+func (st *Stream) Recheck(ctx context.Context) (*jetstream.StreamInfo, error) {
 	created := st.createdAt.Load()
 	if created == 0 {
 		return nil, nil
 	}
-	info, err := st.client.Info(ctx, st.Name)
+	info, err := st.client.StreamInfo(ctx, st.Name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		st.client.Pause(streamRecheckDelay)
+		st.client.Sleep(streamRecheckDelay)
 		if st.client.isStopping() {
 			return nil, ErrStopped
 		}
-		info, err = st.client.Info(ctx, st.Name)
+		info, err = st.client.StreamInfo(ctx, st.Name)
 	}
 	if !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return info, err
@@ -161,7 +161,7 @@ func (st *Stream) Seen(ctx context.Context) (*jetstream.StreamInfo, error) {
 	if st.Ensure != nil {
 		// If the connection was down, this node may have missed the announcement that the stream expired. The creation
 		// time is compared with deletedAt because an announcement can overtake the response that found the stream.
-		mayHaveExpired := st.Expires != nil && st.Expires() > 0 && st.foundGeneration.Load() != st.client.cfg.Broker.Control.Generation()
+		mayHaveExpired := st.IdleExpiry != nil && st.IdleExpiry() > 0 && st.foundGeneration.Load() != st.client.cfg.Broker.Control.Generation()
 		if st.resetState(created) && !mayHaveExpired && created > st.deletedAt.Load() {
 			st.client.reportLoss(st.Name, "a stream was deleted on NATS and is made anew; what was in it is lost")
 		}
@@ -181,14 +181,14 @@ func (st *Stream) resetState(created int64) bool {
 	if created == 0 || !st.createdAt.CompareAndSwap(created, 0) {
 		return false
 	}
-	st.Mark.sequence.Store(0)
+	st.Watermark.sequence.Store(0)
 	st.lastAckedSeq.Store(0)
 	return true
 }
 
 // SetFound records that the stream exists, and registers it with the Client. If its creation time has changed, the
 // subscriptions start pulling again.
-func (st *Stream) Found(info *jetstream.StreamInfo) {
+func (st *Stream) SetFound(info *jetstream.StreamInfo) {
 	created := info.Created.UnixNano()
 	if previous := st.createdAt.Load(); previous != created {
 		if previous != 0 {
@@ -201,25 +201,25 @@ func (st *Stream) Found(info *jetstream.StreamInfo) {
 	generation := st.client.cfg.Broker.Control.Generation()
 	st.foundGeneration.Store(generation)
 	if st.client.cfg.Broker.External() {
-		st.Mark.replicas.Store(int32(info.Config.Replicas))
+		st.Watermark.replicas.Store(int32(info.Config.Replicas))
 		if generation == st.client.trustedGeneration.Load() {
-			st.Mark.validFor.CompareAndSwap(0, generation+generationOffset) // Only if no interruption was recorded.
+			st.Watermark.validFor.CompareAndSwap(0, generation+generationOffset) // Only if no interruption was recorded.
 		}
 	}
 	st.client.streams.Store(st.Name, st)
 }
 
-// recordAckedSeq records the sequence of a PubAck. If the sequence did not increase and the stream is still the same,
+// recordAckedSeq records the sequence of a ParsePubAck. If the sequence did not increase and the stream is still the same,
 // its only server has restarted with older data, which is reported as data loss.
 func (st *Stream) recordAckedSeq(sequence uint64) {
-	if st.lastAckedSeq.Swap(sequence) < sequence || st.Mark.replicas.Load() != 1 {
+	if st.lastAckedSeq.Swap(sequence) < sequence || st.Watermark.replicas.Load() != 1 {
 		return
 	}
 	created := st.createdAt.Load()
 	st.client.Launch(func() {
-		ctx, cancel := st.client.Within(checkTimeout)
+		ctx, cancel := st.client.WithTimeout(checkTimeout)
 		defer cancel()
-		if info, err := st.client.Info(ctx, st.Name); err == nil && info.Created.UnixNano() == created {
+		if info, err := st.client.StreamInfo(ctx, st.Name); err == nil && info.Created.UnixNano() == created {
 			st.client.reportLoss(st.Name, "a stream ends before what it had confirmed; what is missing is lost")
 		}
 	})
@@ -240,7 +240,7 @@ func (st *Stream) verifyAsync() {
 			st.sender.Resume(time.Unix(0, st.replacedAt.Load()))
 		case isRetryableAPIError(err) || st.client.isStopping():
 			st.client.log.Debug("a stream could not be looked at", "stream", st.Name, "err", err)
-			st.client.Pause(pullRetryDelay)
+			st.client.Sleep(pullRetryDelay)
 		default:
 			st.sender.FailAll(err) // The stream cannot be recreated.
 		}
@@ -251,12 +251,12 @@ func (st *Stream) verifyAsync() {
 // fails its publishes and subscriptions and returns the error of notFoundError. Other errors mean that the check itself
 // failed.
 func (st *Stream) verify() error {
-	ctx, cancel := st.client.Within(max(2*checkTimeout, st.client.cfg.PublishTimeout))
+	ctx, cancel := st.client.WithTimeout(max(2*checkTimeout, st.client.cfg.PublishTimeout))
 	defer cancel()
 	if st.Ensure != nil {
 		return st.Ensure(ctx)
 	}
-	info, err := st.Seen(ctx)
+	info, err := st.Recheck(ctx)
 	switch {
 	case err != nil:
 		return err
@@ -265,14 +265,14 @@ func (st *Stream) verify() error {
 		st.forEachSubscriber(func(sub subscriber) { sub.reportLost(st.notFoundError()) })
 		return st.notFoundError()
 	}
-	st.Found(info)
+	st.SetFound(info)
 	return nil
 }
 
 // notFoundError returns the error to report when the stream does not exist.
 func (st *Stream) notFoundError() error {
 	if st.Bound {
-		return ErrNotThere
+		return ErrBindingNotFound
 	}
 	return ErrNoStream
 }
@@ -280,7 +280,7 @@ func (st *Stream) notFoundError() error {
 // SetSubjects records the current subjects of a stream of stored topics. If they have changed, the server may have
 // missed recent publishes, so those are resent sooner.
 //
-// A pending publish on a subject that the stream no longer has will never get a PubAck, but must still reach the
+// A pending publish on a subject that the stream no longer has will never get a ParsePubAck, but must still reach the
 // topic's live subscribers. It completes as a core NATS publish: with a flush if it was sent over the current link, and
 // otherwise by being sent again.
 func (st *Stream) SetSubjects(subjects []string) {
@@ -291,7 +291,7 @@ func (st *Stream) SetSubjects(subjects []string) {
 	if changed {
 		st.sender.SuspectLoss()
 	}
-	conn, core := st.client.cfg.Broker.Data, st.client.NewUnstored()
+	conn, core := st.client.cfg.Broker.Data, st.client.NewCorePublisher()
 	orphans := st.sender.Remove(func(item resend.Item) bool {
 		subject := item.(*batch).msgs[0].Subject
 		return !slices.ContainsFunc(subjects, func(filter string) bool { return router.Covers(filter, subject) })

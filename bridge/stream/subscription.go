@@ -40,18 +40,18 @@ type Consumer struct {
 	Policy  Policy        // how messages are distributed among the subscriptions
 	sizes   sizeTracker
 	// EnsuredWithStream is true if Source.Ensure also recreates the consumer, so that it needs no check of its own.
-	WithStream bool
+	EnsuredWithStream bool
 
 	// The remaining fields are set only for durable subscriptions.
-	Born    time.Time // if not zero, a consumer with another creation time counts as a different one
-	Filters []string  // subjects of the subscription; if empty, all subjects of the consumer
-	Least   uint64    // messages with a lower sequence are skipped
-	Since   time.Time // messages stored earlier are skipped
+	Created     time.Time // if not zero, a consumer with another creation time counts as a different one
+	Filters     []string  // subjects of the subscription; if empty, all subjects of the consumer
+	MinSequence uint64    // messages with a lower sequence are skipped
+	MinTime     time.Time // messages stored earlier are skipped
 }
 
 // NewConsumer returns a handle for an existing consumer of the stream. If the consumer disappears, its subscriptions
 // fail with errLost.
-func (st *Stream) Consumer(name string, cfg jetstream.ConsumerConfig, errLost error) *Consumer {
+func (st *Stream) NewConsumer(name string, cfg jetstream.ConsumerConfig, errLost error) *Consumer {
 	c := &Consumer{
 		Source: st, Name: name, maxBatch: cfg.MaxRequestBatch, maxBytes: cfg.MaxRequestMaxBytes, maxExpires: cfg.MaxRequestExpires,
 		ackWait: cfg.AckWait, errLost: errLost,
@@ -65,13 +65,13 @@ func (st *Stream) Consumer(name string, cfg jetstream.ConsumerConfig, errLost er
 // verify checks that the stream and the consumer exist. It returns c.errLost if the consumer was deleted or replaced.
 func (c *Consumer) verify() error {
 	client := c.Source.client
-	if err := c.Source.verify(); err != nil || c.WithStream {
+	if err := c.Source.verify(); err != nil || c.EnsuredWithStream {
 		return err
 	}
-	ctx, cancel := client.Within(checkTimeout)
+	ctx, cancel := client.WithTimeout(checkTimeout)
 	defer cancel()
 	current, err := client.cfg.Broker.JS.Consumer(ctx, c.Source.Name, c.Name)
-	if err == nil && !c.Born.IsZero() && !current.CachedInfo().Created.Equal(c.Born) {
+	if err == nil && !c.Created.IsZero() && !current.CachedInfo().Created.Equal(c.Created) {
 		return c.errLost // It was recreated under the same name, possibly for another destination.
 	}
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
@@ -83,7 +83,7 @@ func (c *Consumer) verify() error {
 // isBeforeStart reports whether a message precedes the start position of a durable subscription. The server can deliver
 // such messages if that position was beyond the end of the stream.
 func (c *Consumer) isBeforeStart(sequence uint64, storedAt time.Time) bool {
-	return sequence < c.Least || storedAt.Before(c.Since)
+	return sequence < c.MinSequence || storedAt.Before(c.MinTime)
 }
 
 // isOutsideFilters reports whether subject does not belong to the durable subscription. This happens if the consumer
@@ -108,10 +108,10 @@ type Receiver interface {
 	// again. Refused messages are requeued when the open pull has completed, or by Stop if the receiver is closed.
 	DeliverQueue(tail []byte, d Delivery) bool
 	// IsClosed reports whether the receiver has stopped accepting messages for good. A call to Stop will follow.
-	Ended() bool
+	IsClosed() bool
 	// CheckUnacked is called periodically. It returns the unacked messages that the client may keep, and removes and
 	// returns those whose ack timeout has expired.
-	Held(now time.Time) (keep, expired []Delivery)
+	CheckUnacked(now time.Time) (keep, expired []Delivery)
 	// Lost reports that the subscription has failed permanently. It is called at most once.
 	Lost(err error)
 }
@@ -146,29 +146,29 @@ type SubscribeOptions struct {
 	View message.View
 	// MaxOutstanding limits the messages that have been requested from JetStream and have not arrived yet. Values below
 	// 256 are raised to 256.
-	Room int
+	MaxOutstanding int
 	// AckTimeout controls the handling of messages that the client does not ack in time.
-	Hold Hold
+	AckTimeout AckTimeoutPolicy
 	// Priority ranges from 0 to 9, and higher values are served first. It applies only to the Prioritized policy.
 	Priority int
 	// OnStopped, if not nil, is called by Stop after the unacked messages have been requeued.
-	Stopped func()
+	OnStopped func()
 }
 
 // AckTimeoutPolicy controls the handling of messages that a client does not ack in time.
-type Hold struct {
+type AckTimeoutPolicy struct {
 	// CheckInterval is the time between calls of Receiver.CheckUnacked.
-	Check time.Duration
+	CheckInterval time.Duration
 	// RedeliveryDelay returns how long a message whose ack timeout has expired waits before it is redelivered.
-	Delay func(Delivery) time.Duration
+	RedeliveryDelay func(Delivery) time.Duration
 }
 
 // Subscribe starts pulling messages from the consumer for r. The caller must call Stop on the result.
 func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, error) {
 	s := &Subscription{SubscribeOptions: opts, receiver: r}
-	s.puller = newPuller(c, max(opts.Room, minPullCapacity), s.pullCredit)
+	s.puller = newPuller(c, max(opts.MaxOutstanding, minPullCapacity), s.pullCredit)
 	s.sizes, s.eager = &c.sizes, c.Policy == Prioritized
-	s.Hold.Check = min(s.Hold.Check, c.ackWait/3)
+	s.AckTimeout.CheckInterval = min(s.AckTimeout.CheckInterval, c.ackWait/3)
 	s.setPinID("")
 	if err := s.openInbox(); err != nil {
 		return nil, err
@@ -183,7 +183,7 @@ func (c *Consumer) Subscribe(opts SubscribeOptions, r Receiver) (*Subscription, 
 
 func (s *Subscription) run() {
 	defer close(s.done)
-	s.loop(s.Hold.Check, s)
+	s.loop(s.AckTimeout.CheckInterval, s)
 	s.closePulls()
 }
 
@@ -253,7 +253,7 @@ func (s *Subscription) checkConsumer(maxMisses int) (exists bool) {
 		case <-s.stop:
 			return false
 		default:
-			s.client.Pause(delay)
+			s.client.Sleep(delay)
 		}
 	}
 	return false
@@ -271,7 +271,7 @@ func (s *Subscription) receive(m *nats.Msg) {
 // message that is not due yet is nacked with its remaining delay. A message that has expired or that the subscription
 // does not want is acked. Any other message goes to the receiver, or to s.refused if the receiver has no room.
 func (s *Subscription) handleMessage(m *nats.Msg) {
-	info, ok := message.PositionOf(m.Reply)
+	info, ok := message.ParseAckSubject(m.Reply)
 	if !ok {
 		if m.Header.Get("Status") == "423" {
 			s.setPinID("") // Another subscription is now the active one.
@@ -302,9 +302,9 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		s.client.delayedNacks.add(d, time.UnixMilli(due))
 		return
 	}
-	d.Redelivered = info.DeliveryCount > 1 || info.Sequence <= s.stream.Mark.Sequence()
-	meta := message.Stored{Redelivered: d.Redelivered, Count: info.DeliveryCount, Sequence: info.Sequence, Timestamp: info.Stored.UnixMilli()}
-	destination, ok := s.View.Shown(s.client.cfg.Router, m.Subject)
+	d.Redelivered = info.DeliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence()
+	meta := message.Metadata{Redelivered: d.Redelivered, DeliveryCount: info.DeliveryCount, Sequence: info.Sequence, Timestamp: info.Stored.UnixMilli()}
+	destination, ok := s.View.DestinationFor(s.client.cfg.Router, m.Subject)
 	if !ok || s.consumer.isBeforeStart(info.Sequence, info.Stored) || s.checkExpired(m, &meta) || !s.matchesView(&s.View, m, &meta) {
 		// The client never sees this message, so it must be acked here.
 		if err := s.client.Ack(d); err != nil {
@@ -317,14 +317,14 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		s.refused = append(s.refused, d)
 		s.receiverFull = true // Also set if the receiver is closed; Stop then requeues the message.
 	}
-	if cap(s.scratch) > message.SharedTail {
+	if cap(s.scratch) > message.MinSharedBodySize {
 		s.scratch = nil
 	}
 }
 
 // checkExpired reports whether the message's TTL has run out, and counts it if so. Shortly after a start, JetStream can
 // deliver such messages. The check is skipped for an external server, whose clock may differ.
-func (s *Subscription) checkExpired(m *nats.Msg, meta *message.Stored) bool {
+func (s *Subscription) checkExpired(m *nats.Msg, meta *message.Metadata) bool {
 	if s.client.cfg.Broker.External() {
 		return false
 	}
@@ -339,12 +339,12 @@ func (s *Subscription) checkExpired(m *nats.Msg, meta *message.Stored) bool {
 // tick implements pullHandler. It sends progress reports for unacked messages, so that JetStream does not redeliver
 // them, and requeues those whose ack timeout has expired.
 func (s *Subscription) tick(now time.Time) {
-	keep, expired := s.receiver.Held(now)
+	keep, expired := s.receiver.CheckUnacked(now)
 	if now.Sub(s.lastProgress) < s.consumer.ackWait/3 {
 		keep = nil
 	} else {
 		s.lastProgress = now
-		if s.outstanding == 0 && !s.consumer.Born.IsZero() { // JetStream reports a deleted consumer only to open pulls.
+		if s.outstanding == 0 && !s.consumer.Created.IsZero() { // JetStream reports a deleted consumer only to open pulls.
 			s.client.Launch(func() { s.checkConsumer(2) })
 		}
 	}

@@ -33,17 +33,19 @@ func (w *Watermark) Set(sequence uint64) {
 
 // RestoreWatermark records that the messages of a stream up to sequence may have been delivered before this process
 // started. It must be called before NewStream for that stream.
-func (c *Client) Remind(stream string, sequence uint64) { c.savedWatermarks.Store(stream, sequence) }
+func (c *Client) RestoreWatermark(stream string, sequence uint64) {
+	c.savedWatermarks.Store(stream, sequence)
+}
 
 // Watermarks returns the watermarks by stream name, including restored watermarks of streams that are not in use.
-func (c *Client) Marks() map[string]uint64 {
+func (c *Client) Watermarks() map[string]uint64 {
 	watermarks := make(map[string]uint64)
 	c.savedWatermarks.Range(func(name, sequence any) bool {
 		watermarks[name.(string)] = sequence.(uint64)
 		return true
 	})
-	for _, st := range c.Known() {
-		if sequence := st.Mark.Sequence(); sequence > 0 {
+	for _, st := range c.KnownStreams() {
+		if sequence := st.Watermark.Sequence(); sequence > 0 {
 			watermarks[st.Name] = sequence
 		}
 	}
@@ -53,11 +55,11 @@ func (c *Client) Marks() map[string]uint64 {
 // isWatermarkValid reports whether the watermark is up to date, so that messages may be pulled. It always is for the
 // embedded server and for replicated streams, whose delivery counts survive the loss of a server.
 func (st *Stream) isWatermarkValid() bool {
-	return !st.client.cfg.Broker.External() || st.Mark.replicas.Load() > 1 || st.Mark.validFor.Load() == st.client.cfg.Broker.Control.Generation()+generationOffset
+	return !st.client.cfg.Broker.External() || st.Watermark.replicas.Load() > 1 || st.Watermark.validFor.Load() == st.client.cfg.Broker.Control.Generation()+generationOffset
 }
 
 // invalidateWatermark records that the stream's server may have restarted or been replaced.
-func (st *Stream) invalidateWatermark() { st.Mark.validFor.Store(1) }
+func (st *Stream) invalidateWatermark() { st.Watermark.validFor.Store(1) }
 
 // refreshWatermarkAsync raises the watermark to the stream's last sequence in the background, and then wakes the
 // subscriptions.
@@ -69,20 +71,20 @@ func (st *Stream) refreshWatermarkAsync() {
 		defer st.forEachSubscriber(subscriber.Wake)
 		defer st.refreshing.Store(false)
 		generation := st.client.cfg.Broker.Control.Generation()
-		ctx, cancel := st.client.Within(checkTimeout)
+		ctx, cancel := st.client.WithTimeout(checkTimeout)
 		defer cancel()
-		info, err := st.Seen(ctx)
+		info, err := st.Recheck(ctx)
 		if info == nil && err == nil {
 			err = st.verify()
 		}
 		switch {
 		case err != nil:
 			st.client.log.Debug("the mark of a stream could not be read", "stream", st.Name, "err", err)
-			st.client.Pause(pullRetryDelay)
+			st.client.Sleep(pullRetryDelay)
 		case info != nil:
-			st.Found(info)
-			st.Mark.Set(info.State.LastSeq)
-			st.Mark.validFor.Store(generation + generationOffset)
+			st.SetFound(info)
+			st.Watermark.Set(info.State.LastSeq)
+			st.Watermark.validFor.Store(generation + generationOffset)
 		}
 	})
 }

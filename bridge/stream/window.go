@@ -38,7 +38,7 @@ func newWindow(messages, bytes int) *Window {
 // Acquire blocks until the window is open and has room, and then reserves the messages and bytes. An empty window
 // accepts any size. Every reservation is released within the publish timeout. Acquire returns false if the stream was
 // deleted.
-func (w *Window) Enter(messages, bytes int) bool {
+func (w *Window) Acquire(messages, bytes int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for !w.deleted && (w.closed || w.messages > 0 && (w.messages+messages > w.maxMessages || w.bytes+bytes > w.maxBytes)) {
@@ -53,7 +53,7 @@ func (w *Window) Enter(messages, bytes int) bool {
 }
 
 // Release frees space that was reserved with Acquire.
-func (w *Window) Leave(messages, bytes int) {
+func (w *Window) Release(messages, bytes int) {
 	w.mu.Lock()
 	w.messages -= messages
 	w.bytes -= bytes
@@ -63,7 +63,7 @@ func (w *Window) Leave(messages, bytes int) {
 
 // AddSubscription counts a new subscription. It blocks while the window is closed, and returns false if the stream was
 // deleted.
-func (w *Window) Join() bool {
+func (w *Window) AddSubscription() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for w.closed && !w.deleted {
@@ -77,7 +77,7 @@ func (w *Window) Join() bool {
 }
 
 // RemoveSubscription undoes AddSubscription.
-func (w *Window) Part() {
+func (w *Window) RemoveSubscription() {
 	w.mu.Lock()
 	w.subscriptions--
 	w.mu.Unlock()
@@ -92,7 +92,7 @@ func (w *Window) IsUnused() bool {
 
 // CloseIfUnused closes the window and returns true, unless it has subscriptions, is already closed or is marked as
 // deleted.
-func (w *Window) HoldUnused() bool {
+func (w *Window) CloseIfUnused() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed || w.deleted || w.subscriptions > 0 {
@@ -138,7 +138,7 @@ func (w *Window) markDeleted() {
 
 // MarkDeletedIfUnused marks the stream as deleted and returns true, unless the window is closed or has subscriptions or
 // messages in flight.
-func (w *Window) Retire() bool {
+func (w *Window) MarkDeletedIfUnused() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed || w.subscriptions > 0 || w.messages > 0 {

@@ -41,7 +41,7 @@ type Config struct {
 	Logger *slog.Logger
 	// ExposeReply is called for each received message. It turns the reply subject of a native request into a header
 	// that STOMP clients can see.
-	ShowReply func(*nats.Msg)
+	ExposeReply func(*nats.Msg)
 	// Deliver passes a message to its recipients among the clients of this node. It must not block.
 	Deliver func(*Message)
 }
@@ -60,7 +60,7 @@ func (r *Relay) Start() error {
 	for _, root := range []string{router.UserRoot, sessionRoot} {
 		sub, err := r.cfg.Conn.Subscribe(root+">", r.receive)
 		if err == nil {
-			err = sub.SetPendingLimits(-1, broker.PendingBytes)
+			err = sub.SetPendingLimits(-1, broker.MaxPendingBytes)
 		}
 		if err != nil {
 			return fmt.Errorf("listening to messages for users: %w", err)
@@ -74,7 +74,7 @@ type Message struct {
 	// Name is the recipient's user name or, if ToSession is set, the session ID.
 	Name string
 	// ToSession is true if the message is addressed to a single session.
-	Session bool
+	ToSession bool
 	// Channel is the part of the destination after /user/, with dots as separators.
 	Channel string
 	// Topic is the subject of a topic, or empty. The recipient's subscriptions to that topic also receive the message.
@@ -93,13 +93,13 @@ type Message struct {
 // NewMessage returns a message for the user with the given name or, if toSession is set, for the session with that ID.
 // route is a /user/ route, and topic becomes Message.Topic. The body is not copied. An error means that the router
 // rejected the name.
-func (r *Relay) New(name string, toSession bool, route router.Route, topic string, headers []frame.Header, body []byte) (*Message, error) {
-	route, err := route.OfUser(name)
+func (r *Relay) NewMessage(name string, toSession bool, route router.Route, topic string, headers []frame.Header, body []byte) (*Message, error) {
+	route, err := route.ForUser(name)
 	if err != nil {
 		return nil, err
 	}
-	m := &Message{Name: name, Session: toSession, Channel: route.Channel, Topic: topic, subject: route.Subject, router: r.cfg.Router}
-	m.msg = nats.Msg{Subject: route.Subject, Header: message.Headers(headers), Data: body}
+	m := &Message{Name: name, ToSession: toSession, Channel: route.Channel, Topic: topic, subject: route.Subject, router: r.cfg.Router}
+	m.msg = nats.Msg{Subject: route.Subject, Header: message.ToNATSHeader(headers), Data: body}
 	if toSession {
 		m.msg.Subject = sessionRoot + strings.TrimPrefix(route.Subject, router.UserRoot)
 	}
@@ -109,9 +109,9 @@ func (r *Relay) New(name string, toSession bool, route router.Route, topic strin
 // Send publishes m to the other nodes and waits until the NATS server has received it. If ctx ends first, Send returns
 // its error, and the message may or may not have been delivered.
 func (r *Relay) Send(ctx context.Context, m *Message) error {
-	message.Set(&m.msg, nodeHeader, r.nodeID)
+	message.SetHeader(&m.msg, nodeHeader, r.nodeID)
 	if m.Topic != "" {
-		message.Set(&m.msg, topicHeader, m.Topic)
+		message.SetHeader(&m.msg, topicHeader, m.Topic)
 	}
 	generation := r.cfg.Conn.Generation()
 	if err := r.cfg.Conn.PublishMsg(&m.msg); err != nil {
@@ -140,13 +140,13 @@ func (r *Relay) receive(natsMsg *nats.Msg) {
 	m := &Message{router: r.cfg.Router, Topic: natsMsg.Header.Get(topicHeader), Origin: natsMsg.Header.Get(message.OriginHeader)}
 	m.subject = natsMsg.Subject
 	if suffix, ok := strings.CutPrefix(natsMsg.Subject, sessionRoot); ok {
-		m.Session, m.subject = true, router.UserRoot+suffix
+		m.ToSession, m.subject = true, router.UserRoot+suffix
 	}
 	ok := false
-	if m.Name, m.Channel, ok = router.UserOf(m.subject); !ok {
+	if m.Name, m.Channel, ok = router.ParseUserSubject(m.subject); !ok {
 		return
 	}
-	r.cfg.ShowReply(natsMsg)
+	r.cfg.ExposeReply(natsMsg)
 	m.msg = *natsMsg
 	r.cfg.Deliver(m)
 }
@@ -156,7 +156,7 @@ func (r *Relay) receive(natsMsg *nats.Msg) {
 // one to /user/. The caller must not modify tail. If shared is true, tail is large, and the caller should hold a
 // reference to it instead of copying it.
 func (m *Message) Tail(v message.View, viaTopic bool) (tail []byte, shared bool) {
-	if !v.Wants(&m.msg, nil) {
+	if !v.Matches(&m.msg, nil) {
 		return nil, false
 	}
 	v.Selector = nil
@@ -165,11 +165,11 @@ func (m *Message) Tail(v message.View, viaTopic bool) (tail []byte, shared bool)
 		if !viaTopic {
 			subject = m.subject
 		}
-		destination, ok := v.Shown(m.router, subject)
+		destination, ok := v.DestinationFor(m.router, subject)
 		if !ok {
 			return nil, false
 		}
 		m.view, m.tail = v, message.AppendTail(nil, v.Version, destination, &m.msg, nil)
 	}
-	return m.tail, len(m.msg.Data) >= message.SharedTail
+	return m.tail, len(m.msg.Data) >= message.MinSharedBodySize
 }

@@ -26,5 +26,5 @@ func identityFromCertificate(cert *x509.Certificate) (Identity, error) {
 	if err := CheckName(name); err != nil {
 		return Identity{}, refusedError(CodeIdentity, "certificate: the name "+err.Error())
 	}
-	return Identity{Name: name, Expires: cert.NotAfter, Source: Certificate}, nil
+	return Identity{Name: name, Expires: cert.NotAfter, Source: SourceCertificate}, nil
 }

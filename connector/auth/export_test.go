@@ -17,10 +17,10 @@ func NewWithClock(cfg Config, now func() time.Time) (*Service, error) {
 }
 
 // NewLoginThrottleWithClock is like NewLoginThrottle, but uses the given clock.
-func NewLoginThrottleWithClock(now func() time.Time) *Damper { return newLoginThrottle(now) }
+func NewLoginThrottleWithClock(now func() time.Time) *LoginThrottle { return newLoginThrottle(now) }
 
 // AddressCount returns the number of tracked addresses.
-func (t *Damper) AddressCount() int {
+func (t *LoginThrottle) AddressCount() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.refilledAt)

@@ -65,10 +65,10 @@ const secret = tokens.Secret
 
 var (
 	signers   = tokens.Signers
-	newEC     = tokens.NewEC
+	newEC     = tokens.NewECKey
 	publicPEM = tokens.PublicPEM
 	jwk       = tokens.JWK
-	jwks      = tokens.Set
+	jwks      = tokens.KeySet
 	signToken = tokens.Sign
 	jwtConfig = tokens.Config
 	b64       = tokens.Base64
@@ -97,7 +97,7 @@ func requireAccepted(t *testing.T, s *auth.Service, text string) auth.Identity {
 func requireRefused(t *testing.T, s *auth.Service, c auth.Credentials) string {
 	t.Helper()
 	i, err := s.Authenticate(t.Context(), c)
-	var r *auth.Refused
+	var r *auth.RefusedError
 	if !errors.As(err, &r) {
 		t.Fatalf("got %+v, %v, want a refusal", i, err)
 	}
@@ -111,7 +111,7 @@ func requireRefused(t *testing.T, s *auth.Service, c auth.Credentials) string {
 }
 
 func refusalReason(err error) string {
-	var r *auth.Refused
+	var r *auth.RefusedError
 	if errors.As(err, &r) {
 		return r.Reason
 	}

@@ -9,7 +9,7 @@ import (
 // Credentials are the credentials that a client presented. The zero value means none. The Service does not retain them.
 type Credentials struct {
 	// ClientID is the client-id header of CONNECT. It is used only in ModeNone.
-	Client string
+	ClientID string
 	// Login is the login header of CONNECT. It is used only in ModeNone and ModeUsers.
 	Login string
 	// Passcode is the passcode header of CONNECT: a password, or a token in ModeJWT.
@@ -28,15 +28,15 @@ type Source string
 // The sources of an identity.
 const (
 	// SourceNone means that the client chose the name itself and it was not verified (ModeNone).
-	Claimed Source = "none"
+	SourceNone Source = "none"
 	// SourcePassword means that the login and passcode matched an entry of the users file.
-	Password Source = "users"
+	SourcePassword Source = "users"
 	// SourceToken means that the name comes from a JSON Web Token.
-	Token Source = "jwt"
+	SourceToken Source = "jwt"
 	// SourceCertificate means that the name comes from a client certificate.
-	Certificate Source = "certificate"
+	SourceCertificate Source = "certificate"
 	// SourceHost means that the host application supplied the identity.
-	Program Source = "program"
+	SourceHost Source = "program"
 )
 
 // Identity describes an authenticated client. The policy, durable subscriptions and the audit log use its Name.
@@ -58,7 +58,7 @@ type Identity struct {
 const RefusedText = "authentication failed"
 
 // RefusedError is the error for a failed authentication.
-type Refused struct {
+type RefusedError struct {
 	// Code is one of the Code constants, for metrics.
 	Code string
 	// Reason is for the audit log. It contains no secrets and no client input. It must not be sent to the client,
@@ -81,6 +81,6 @@ const (
 )
 
 // Error returns RefusedText, which is safe to send to the client.
-func (*Refused) Error() string { return RefusedText }
+func (*RefusedError) Error() string { return RefusedText }
 
-func refusedError(code, reason string) error { return &Refused{Code: code, Reason: reason} }
+func refusedError(code, reason string) error { return &RefusedError{Code: code, Reason: reason} }

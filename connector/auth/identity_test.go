@@ -95,7 +95,7 @@ func TestCertificateIdentity(t *testing.T) {
 		if i.Name != tt.want || (err == nil) != (tt.want != "") {
 			t.Errorf("%s: got %q, %v, want %q", tt.name, i.Name, err, tt.want)
 		}
-		if err == nil && (!i.Expires.Equal(cert.NotAfter) || i.Source != auth.Certificate || i.Roles != nil) {
+		if err == nil && (!i.Expires.Equal(cert.NotAfter) || i.Source != auth.SourceCertificate || i.Roles != nil) {
 			t.Errorf("%s: got %+v", tt.name, i)
 		}
 	}
@@ -125,8 +125,8 @@ func TestPresentedCredentialsOverrideCertificate(t *testing.T) {
 		{"jwt, wrong bearer", tokens, auth.Credentials{Token: validToken + "x", Certificate: cert}, ""},
 		{"jwt, passcode before bearer", tokens, auth.Credentials{Passcode: "x", Token: validToken}, ""},
 		{"jwt, none", tokens, auth.Credentials{Login: "alice", Certificate: cert}, "host"},
-		{"none, certificate", noAuth, auth.Credentials{Login: "alice", Passcode: "x", Client: "c", Certificate: cert}, "host"},
-		{"none, client-id", noAuth, auth.Credentials{Login: "alice", Passcode: "x", Client: "c"}, "c"},
+		{"none, certificate", noAuth, auth.Credentials{Login: "alice", Passcode: "x", ClientID: "c", Certificate: cert}, "host"},
+		{"none, client-id", noAuth, auth.Credentials{Login: "alice", Passcode: "x", ClientID: "c"}, "c"},
 		{"none, login", noAuth, auth.Credentials{Login: "role:a\n", Passcode: "x"}, "role:a\n"},
 	} {
 		i, err := tt.s.Authenticate(t.Context(), tt.c)
@@ -134,7 +134,7 @@ func TestPresentedCredentialsOverrideCertificate(t *testing.T) {
 			t.Errorf("%s: got %q, %v, want %q", tt.name, i.Name, err, tt.want)
 		}
 	}
-	if i, err := noAuth.Authenticate(t.Context(), auth.Credentials{}); err != nil || i.Name != "" || i.Source != auth.Claimed {
+	if i, err := noAuth.Authenticate(t.Context(), auth.Credentials{}); err != nil || i.Name != "" || i.Source != auth.SourceNone {
 		t.Errorf("no credentials: got %+v, %v", i, err)
 	}
 }
@@ -238,13 +238,13 @@ func TestLoginThrottle(t *testing.T) {
 	throttle := auth.NewLoginThrottleWithClock(c.Now)
 	a, b := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
 	for n := range 5 {
-		if got := throttle.Refused(a); got != 0 {
+		if got := throttle.RecordFailure(a); got != 0 {
 			t.Errorf("refusal %d: got %v, want none", n+1, got)
 		}
 	}
 	last := time.Duration(0)
 	for n := range 100 {
-		got := throttle.Refused(a)
+		got := throttle.RecordFailure(a)
 		if got < last || got <= 0 || got > time.Second {
 			t.Fatalf("refusal %d: got %v after %v", n+6, got, last)
 		}
@@ -253,34 +253,34 @@ func TestLoginThrottle(t *testing.T) {
 	if last != time.Second {
 		t.Errorf("got %v at most, want 1 s", last)
 	}
-	if got := throttle.Refused(b); got != 0 {
+	if got := throttle.RecordFailure(b); got != 0 {
 		t.Errorf("another address: got %v", got)
 	}
 	c.advance(2 * time.Second)
 	for n := range 5 {
-		if got := throttle.Refused(a); got != 0 {
+		if got := throttle.RecordFailure(a); got != 0 {
 			t.Errorf("2 s later, refusal %d: got %v", n+1, got)
 		}
 	}
 	// Five failures per second are never delayed.
 	for range 50 {
 		c.advance(200 * time.Millisecond)
-		if got := throttle.Refused(b); got != 0 {
+		if got := throttle.RecordFailure(b); got != 0 {
 			t.Errorf("at 5 per second: got %v", got)
 		}
 	}
 	// Addresses in one /64 share an entry, and so do an IPv4 address and its IPv4-mapped form.
 	net6 := netip.MustParseAddr("2001:db8::1")
 	for n := range 10 {
-		if got := throttle.Refused(net6); (got > 0) != (n >= 5) {
+		if got := throttle.RecordFailure(net6); (got > 0) != (n >= 5) {
 			t.Errorf("IPv6 refusal %d: got %v", n+1, got)
 		}
 		net6 = net6.Next()
 	}
 	for range 5 {
-		throttle.Refused(netip.MustParseAddr("203.0.113.9"))
+		throttle.RecordFailure(netip.MustParseAddr("203.0.113.9"))
 	}
-	if throttle.Refused(netip.MustParseAddr("::ffff:203.0.113.9")) == 0 {
+	if throttle.RecordFailure(netip.MustParseAddr("::ffff:203.0.113.9")) == 0 {
 		t.Error("an IPv4-mapped address was counted separately")
 	}
 }
@@ -294,7 +294,7 @@ func TestLoginThrottleIsBounded(t *testing.T) {
 	addr := netip.MustParseAddr("10.0.0.0")
 	delayed := 0
 	for range 30_000 {
-		if throttle.Refused(addr) > 0 {
+		if throttle.RecordFailure(addr) > 0 {
 			delayed++
 		}
 		addr = addr.Next()
@@ -306,7 +306,7 @@ func TestLoginThrottleIsBounded(t *testing.T) {
 		t.Errorf("only %d failures were delayed", delayed)
 	}
 	c.advance(3 * time.Second)
-	if got := throttle.Refused(addr); got != 0 || throttle.AddressCount() != 1 {
+	if got := throttle.RecordFailure(addr); got != 0 || throttle.AddressCount() != 1 {
 		t.Errorf("later: got %v, %d addresses", got, throttle.AddressCount())
 	}
 }

@@ -208,7 +208,7 @@ func TestKeyRotationWithSameKeyID(t *testing.T) {
 	c := newFakeClock()
 	for _, kid := range []any{"key", nil} {
 		old, fresh, wrong := signers()["ES256"], signers()["ES256"], signers()["ES256"]
-		fresh.Key, wrong.Key = tokens.NewEC(elliptic.P256()), tokens.NewEC(elliptic.P256())
+		fresh.Key, wrong.Key = tokens.NewECKey(elliptic.P256()), tokens.NewECKey(elliptic.P256())
 		i := newIssuer(t, jwks(t, jwk("key", "", old.Key)))
 		s := mustNewService(t, i.config(t), c)
 		runService(t, s)
@@ -275,7 +275,7 @@ func TestStaleKeysAreUsedForADay(t *testing.T) {
 		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: unknown}); err == nil {
 			t.Errorf("%s: accepted", name)
 		}
-		if err := s.Fault(); err == nil || strings.Contains(err.Error(), "canary") {
+		if err := s.LoadError(); err == nil || strings.Contains(err.Error(), "canary") {
 			t.Errorf("%s: got the load error %v", name, err)
 		}
 		requireAccepted(t, s, signToken(t, c.Now(), key, values{"kid": "a"}, nil))
@@ -310,7 +310,7 @@ func TestKeyFetchRequiresTrustedHTTPS(t *testing.T) {
 	s := mustNewService(t, cfg, c)
 	i.Config.ErrorLog = discardLogger()
 	runService(t, s)
-	poll.True(t, "load error", func() bool { return s.Fault() != nil })
+	poll.True(t, "load error", func() bool { return s.LoadError() != nil })
 	if i.requests.Load() != 0 || s.Ready() == nil {
 		t.Error("keys were fetched from an untrusted server")
 	}
@@ -328,14 +328,14 @@ func TestKeySetFile(t *testing.T) {
 	runService(t, s)
 	requireAccepted(t, s, signToken(t, c.Now(), old, nil, nil))
 	replaceFile(t, path, []byte(`{"keys":[]}`))
-	poll.True(t, "load error", func() bool { return s.Fault() != nil })
+	poll.True(t, "load error", func() bool { return s.LoadError() != nil })
 	requireAccepted(t, s, signToken(t, c.Now(), old, nil, nil))
 	replaceFile(t, path, jwks(t, jwk("fresh", "", fresh.Key)))
 	poll.True(t, "rotation", func() bool {
 		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), fresh, nil, nil)})
 		return err == nil
 	})
-	poll.Until(t, s.Fault) // Reload clears the error only after it has installed the keys.
+	poll.Until(t, s.LoadError) // Reload clears the error only after it has installed the keys.
 	requireRefused(t, s, auth.Credentials{Passcode: signToken(t, c.Now(), old, nil, nil)})
 }
 

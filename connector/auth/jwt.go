@@ -80,7 +80,7 @@ func (v *tokenVerifier) authenticate(ctx context.Context, text string) (Identity
 	if err != nil {
 		return Identity{}, err
 	}
-	return Identity{Name: name, Roles: roles, Expires: expires.Add(v.cfg.Leeway), Source: Token}, nil
+	return Identity{Name: name, Roles: roles, Expires: expires.Add(v.cfg.Leeway), Source: SourceToken}, nil
 }
 
 // verify checks a token's signature, times, issuer and audience, and returns its claims.
@@ -113,7 +113,7 @@ func (v *tokenVerifier) keys() []key {
 
 // isKeyError reports whether a different key might verify the token.
 func isKeyError(err error) bool {
-	var r *Refused
+	var r *RefusedError
 	return errors.As(err, &r) && (r.Code == CodeKey || r.Code == CodeSignature)
 }
 

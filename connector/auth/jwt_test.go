@@ -45,7 +45,7 @@ func TestEveryAlgorithm(t *testing.T) {
 	for alg, key := range signers() {
 		for name, head := range map[string]values{"with": {"kid": alg}, "without": nil} {
 			i := requireAccepted(t, s, signToken(t, c.Now(), key, head, values{"roles": []string{"a", "b"}}))
-			if i.Name != "alice" || i.Source != auth.Token || strings.Join(i.Roles, " ") != "a b" {
+			if i.Name != "alice" || i.Source != auth.SourceToken || strings.Join(i.Roles, " ") != "a b" {
 				t.Errorf("%s %s kid: got %+v", alg, name, i)
 			}
 		}
@@ -119,7 +119,7 @@ func TestLoginHeaderIsIgnoredInJWTMode(t *testing.T) {
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	anonymousToken := signToken(t, c.Now(), signers()["HS256"], nil, values{"sub": nil})
-	for _, creds := range []auth.Credentials{{Login: "alice", Passcode: anonymousToken}, {Client: "alice", Passcode: anonymousToken}, {Login: "alice", Token: anonymousToken}} {
+	for _, creds := range []auth.Credentials{{Login: "alice", Passcode: anonymousToken}, {ClientID: "alice", Passcode: anonymousToken}, {Login: "alice", Token: anonymousToken}} {
 		if code := requireRefused(t, s, creds); code != auth.CodeIdentity {
 			t.Errorf("%+v: got code %s", creds, code)
 		}

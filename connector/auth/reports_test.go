@@ -25,7 +25,7 @@ func TestAllRefusalsHaveSameText(t *testing.T) {
 		"a passcode that is not a token": "guest",
 	} {
 		_, err := s.Authenticate(t.Context(), auth.Credentials{Login: "guest", Passcode: passcode})
-		var r *auth.Refused
+		var r *auth.RefusedError
 		if !errors.As(err, &r) || err.Error() != "authentication failed" {
 			t.Errorf("%s: got %v", name, err)
 		}
@@ -60,7 +60,7 @@ func TestLoginRetryLoopIsThrottled(t *testing.T) {
 	undelayed := 0
 	for range 10 { // One iteration per second.
 		for range 1_000 {
-			if throttle.Refused(auth.Loopback) == 0 {
+			if throttle.RecordFailure(auth.Loopback) == 0 {
 				undelayed++
 			}
 		}

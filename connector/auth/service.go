@@ -35,7 +35,7 @@ type Config struct {
 	Logger *slog.Logger
 	// OnUsersReload, if not nil, is called after the users file was reloaded, so that the caller can Recheck its
 	// sessions. It must not call Reload.
-	Changed func()
+	OnUsersReload func()
 }
 
 // JWT configures ModeJWT. The Service makes only a shallow copy, so the caller must not modify its slices afterwards.
@@ -83,7 +83,7 @@ type Service struct {
 func New(cfg Config) (*Service, error) { return newService(cfg, time.Now) }
 
 func newService(cfg Config, now func() time.Time) (*Service, error) {
-	s := &Service{mode: cfg.Mode, log: cfg.Logger, onUsersReload: cfg.Changed, pollInterval: watchInterval}
+	s := &Service{mode: cfg.Mode, log: cfg.Logger, onUsersReload: cfg.OnUsersReload, pollInterval: watchInterval}
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
@@ -134,11 +134,11 @@ func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, er
 	case s.mode == ModeJWT:
 		return s.tokens.authenticate(ctx, token)
 	}
-	name := c.Client
+	name := c.ClientID
 	if name == "" {
 		name = c.Login
 	}
-	return Identity{Name: name, Source: Claimed}, nil
+	return Identity{Name: name, Source: SourceNone}, nil
 }
 
 // Refresh verifies a token that is meant to extend the session of current. The token must name the same identity.
@@ -161,7 +161,7 @@ func (s *Service) Refresh(ctx context.Context, current Identity, token string) (
 // *RefusedError if the user was removed or the password hash changed. Identities from other sources are returned
 // unchanged.
 func (s *Service) Recheck(i Identity) (Identity, error) {
-	if i.Source != Password || s.users == nil {
+	if i.Source != SourcePassword || s.users == nil {
 		return i, nil
 	}
 	return s.users.recheck(i)
@@ -239,7 +239,7 @@ func (s *Service) Reload() error {
 
 // LoadError returns the reason why the latest file or key set is not in use, or nil. Logins continue with the previous
 // users or keys in the meantime.
-func (s *Service) Fault() error {
+func (s *Service) LoadError() error {
 	s.mu.Lock()
 	err := s.reloadErr
 	s.mu.Unlock()

@@ -92,7 +92,7 @@ func parsePrivateKey(block *pem.Block) (crypto.Signer, error) {
 }
 
 // TokenSpec describes the token that Sign creates.
-type Draft struct {
+type TokenSpec struct {
 	// Name is the identity. It is required and must pass CheckName.
 	Name string
 	// NameClaim is the claim that holds Name. The default is "sub".
@@ -110,7 +110,7 @@ type Draft struct {
 }
 
 // Sign creates a signed token.
-func (k SigningKey) Sign(spec Draft) (string, error) {
+func (k SigningKey) Sign(spec TokenSpec) (string, error) {
 	switch err := CheckName(spec.Name); {
 	case err != nil:
 		return "", fmt.Errorf("the identity %w", err)

@@ -28,7 +28,7 @@ func TestSignedTokenIsAccepted(t *testing.T) {
 		if printed := fmt.Sprintf("%v %+v %#v %s", key, key, key, key); strings.Contains(printed, secret[:8]) || strings.Count(printed, alg) != 4 {
 			t.Errorf("%s: printing the key reveals it: %s", alg, printed)
 		}
-		spec := auth.Draft{
+		spec := auth.TokenSpec{
 			Name: "häns", Roles: []string{"a", "b c"}, RolesClaim: "roles", Issuer: "https://issuer.example", Audience: "natstomp",
 			Issued: c.Now(), Expires: c.Now().Add(time.Hour), KeyID: alg,
 		}
@@ -54,14 +54,14 @@ func TestSigningRejectsInvalidInput(t *testing.T) {
 	if err != nil || key.String() != "HS512" {
 		t.Fatalf("got %v, %v", key, err)
 	}
-	valid := auth.Draft{Name: "a", Issued: now, Expires: now.Add(time.Hour)}
-	for name, change := range map[string]func(*auth.Draft){
-		"no name":         func(d *auth.Draft) { d.Name = "" },
-		"role":            func(d *auth.Draft) { d.Name = "role:a" },
-		"no claim":        func(d *auth.Draft) { d.Roles = []string{"a"} },
-		"empty role":      func(d *auth.Draft) { d.Roles, d.RolesClaim = []string{""}, "roles" },
-		"already expired": func(d *auth.Draft) { d.Expires = now },
-		"too long": func(d *auth.Draft) {
+	valid := auth.TokenSpec{Name: "a", Issued: now, Expires: now.Add(time.Hour)}
+	for name, change := range map[string]func(*auth.TokenSpec){
+		"no name":         func(d *auth.TokenSpec) { d.Name = "" },
+		"role":            func(d *auth.TokenSpec) { d.Name = "role:a" },
+		"no claim":        func(d *auth.TokenSpec) { d.Roles = []string{"a"} },
+		"empty role":      func(d *auth.TokenSpec) { d.Roles, d.RolesClaim = []string{""}, "roles" },
+		"already expired": func(d *auth.TokenSpec) { d.Expires = now },
+		"too long": func(d *auth.TokenSpec) {
 			d.Roles, d.RolesClaim = strings.Split(strings.Repeat(strings.Repeat("r", 250)+",", 60)+"r", ","), "roles"
 		},
 	} {

@@ -17,7 +17,7 @@ const (
 
 // LoginThrottle computes how long to delay the response to a failed login, to slow down password guessing. It keeps one
 // token bucket per address, in bounded memory. It is safe for concurrent use. Create it with NewLoginThrottle.
-type Damper struct {
+type LoginThrottle struct {
 	now func() time.Time
 
 	mu         sync.Mutex
@@ -26,15 +26,15 @@ type Damper struct {
 }
 
 // NewLoginThrottle returns an empty LoginThrottle.
-func NewDamper() *Damper { return newLoginThrottle(time.Now) }
+func NewLoginThrottle() *LoginThrottle { return newLoginThrottle(time.Now) }
 
-func newLoginThrottle(now func() time.Time) *Damper {
-	return &Damper{now: now, refilledAt: make(map[netip.Addr]time.Time)}
+func newLoginThrottle(now func() time.Time) *LoginThrottle {
+	return &LoginThrottle{now: now, refilledAt: make(map[netip.Addr]time.Time)}
 }
 
 // RecordFailure records a failed login from an address and returns how long to delay the response. The delay is 0 for
 // the first five failures in a second and then grows up to one second. IPv6 addresses are grouped by their /64.
-func (t *Damper) Refused(from netip.Addr) time.Duration {
+func (t *LoginThrottle) RecordFailure(from netip.Addr) time.Duration {
 	const costPerFailure = time.Second / failuresPerSecond
 	key := sourceNetwork(from)
 	t.mu.Lock()
@@ -63,7 +63,7 @@ func (t *Damper) Refused(from netip.Addr) time.Duration {
 }
 
 // removeIdle removes the addresses whose token bucket is full again. The caller holds t.mu.
-func (t *Damper) removeIdle(now time.Time) {
+func (t *LoginThrottle) removeIdle(now time.Time) {
 	t.lastSweep = now
 	for key, refilledAt := range t.refilledAt {
 		if !refilledAt.After(now) {

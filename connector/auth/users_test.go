@@ -42,7 +42,7 @@ func TestUsers(t *testing.T) {
 		{"alice", "wonderland", "admin reader"}, {"bob", "builder", ""}, {"häns ", "x", ""}, {"nginx", "y", ""}, {"alice", "wonderland", "admin reader"},
 	} {
 		i, err := s.Authenticate(t.Context(), auth.Credentials{Login: tt.login, Passcode: tt.passcode})
-		if err != nil || i.Name != tt.login || strings.Join(i.Roles, " ") != tt.roles || i.Source != auth.Password || !i.Expires.IsZero() {
+		if err != nil || i.Name != tt.login || strings.Join(i.Roles, " ") != tt.roles || i.Source != auth.SourcePassword || !i.Expires.IsZero() {
 			t.Errorf("%s: got %+v, %v (%s)", tt.login, i, err, refusalReason(err))
 		}
 	}
@@ -132,7 +132,7 @@ func TestUsersReload(t *testing.T) {
 	first, second := bcryptHash(t, "first"), bcryptHash(t, "second")
 	cfg := usersConfig(t, "alice:"+first+":a", "bob:"+first)
 	var reloads atomic.Int64
-	cfg.Changed = func() { reloads.Add(1) }
+	cfg.OnUsersReload = func() { reloads.Add(1) }
 	s := mustNewService(t, cfg, c)
 	runService(t, s)
 	login := func(name, passcode string) (auth.Identity, error) {
@@ -147,8 +147,8 @@ func TestUsersReload(t *testing.T) {
 		t.Fatal(err)
 	}
 	replaceFile(t, cfg.UsersFile, []byte("alice:"+first+"\nbroken\n"))
-	poll.True(t, "load error", func() bool { return s.Fault() != nil })
-	if got := s.Fault().Error(); !strings.Contains(got, "line 2: is not name:bcrypt hash:role,role") || strings.Contains(got, first) {
+	poll.True(t, "load error", func() bool { return s.LoadError() != nil })
+	if got := s.LoadError().Error(); !strings.Contains(got, "line 2: is not name:bcrypt hash:role,role") || strings.Contains(got, first) {
 		t.Errorf("got the load error %q", got)
 	}
 	if _, err := login("bob", "first"); err != nil || reloads.Load() != 0 {
@@ -156,7 +156,7 @@ func TestUsersReload(t *testing.T) {
 	}
 	replaceFile(t, cfg.UsersFile, []byte("alice:"+first+":b\nbob:"+second+"\n"))
 	poll.True(t, "change", func() bool { return reloads.Load() == 1 })
-	if err := s.Fault(); err != nil {
+	if err := s.LoadError(); err != nil {
 		t.Error(err)
 	}
 	if _, err := login("bob", "first"); err == nil {
@@ -173,7 +173,7 @@ func TestUsersReload(t *testing.T) {
 	if _, err := s.Recheck(alice); err == nil {
 		t.Error("Recheck accepted alice after the user was removed")
 	}
-	if i, err := s.Recheck(auth.Identity{Name: "x", Source: auth.Certificate}); err != nil || i.Name != "x" {
+	if i, err := s.Recheck(auth.Identity{Name: "x", Source: auth.SourceCertificate}); err != nil || i.Name != "x" {
 		t.Errorf("not a user: got %+v, %v", i, err)
 	}
 }

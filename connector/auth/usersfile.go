@@ -21,7 +21,7 @@ type user struct {
 
 func (u user) identity(name string) Identity {
 	sum := sha256.Sum256(u.hash)
-	return Identity{Name: name, Roles: u.roles, Source: Password, hashFingerprint: [8]byte(sum[:8])}
+	return Identity{Name: name, Roles: u.roles, Source: SourcePassword, hashFingerprint: [8]byte(sum[:8])}
 }
 
 // parseUsers parses a users file. Each line has the form "name:bcrypt hash:role,role", where the roles are optional.

@@ -18,14 +18,14 @@ const (
 
 // MemoryLimiter is an optional interface of the reader passed to [NewDecoder]. It lets the reader track and limit the
 // size of the decoder's buffer.
-type Memory interface {
+type MemoryLimiter interface {
 	// Reserve is called before the decoder resizes its buffer to size bytes. The initial size, 4 KiB, is not reported.
 	// If a partly received frame needs the memory, frameSize is the size that the buffer may have to reach for that
 	// frame, as far as the decoder knows. Otherwise frameSize is 0. Reserve is also called after [ErrIdle], with the
 	// current size in both arguments, if a partly received frame keeps the buffer from shrinking.
 	//
 	// Reserve may block. If it returns an error, Decode fails with that error, as it does for a read error.
-	Take(size, frameSize int) error
+	Reserve(size, frameSize int) error
 }
 
 // ErrIdle may be returned by the reader of a [Decoder] when no data has arrived for a while. The decoder then releases
@@ -42,7 +42,7 @@ var ErrIdle = errors.New("nothing to read for a while")
 // small reads into an empty buffer, such as heart-beats, unless a large frame interrupts the series.
 type buffer struct {
 	r       io.Reader
-	limiter Memory // Nil if r does not implement MemoryLimiter.
+	limiter MemoryLimiter // Nil if r does not implement MemoryLimiter.
 	data    []byte
 
 	start, end int // data[start:end] has not been decoded yet.
@@ -122,7 +122,7 @@ func (b *buffer) reserve(size, frameSize int) error {
 	if b.limiter == nil {
 		return nil
 	}
-	return b.limiter.Take(size, frameSize)
+	return b.limiter.Reserve(size, frameSize)
 }
 
 func (b *buffer) resize(size, frameSize int) error {

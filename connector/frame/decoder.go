@@ -27,7 +27,7 @@ type headerSpan struct{ nameStart, nameEnd, valueStart, valueEnd int }
 // NewDecoder returns a decoder that reads from r and enforces the limits l. If r implements [MemoryLimiter], the
 // decoder reports its buffer size to r. NewDecoder does not read from r.
 func NewDecoder(r io.Reader, l Limits) *Decoder {
-	limiter, _ := r.(Memory)
+	limiter, _ := r.(MemoryLimiter)
 	return &Decoder{in: buffer{r: r, limiter: limiter, data: make([]byte, minBufferSize)}, limits: l.normalize()}
 }
 

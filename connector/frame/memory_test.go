@@ -28,7 +28,7 @@ func (r *limiterReader) Read(p []byte) (int, error) {
 	return r.queueReader.Read(p)
 }
 
-func (r *limiterReader) Take(size, frameSize int) error {
+func (r *limiterReader) Reserve(size, frameSize int) error {
 	r.reservations = append(r.reservations, [2]int{size, frameSize})
 	return r.reserveErr
 }

@@ -23,7 +23,7 @@ func TopicSubjects(r *router.Router, topics []string) (subjects []string) {
 			continue // Validate has refused it.
 		}
 		subjects = append(subjects, route.Subject)
-		if above, ok := r.Above(route); ok {
+		if above, ok := r.ParentRoute(route); ok {
 			subjects = append(subjects, above.Subject)
 		}
 	}

@@ -92,8 +92,8 @@ func IsAutoDelete(q *config.Queues, channel string) bool {
 func BridgeQueueSettings(q *config.Queues, declared map[string]bool, external bool) func(channel string) bridge.QueueSettings {
 	return func(channel string) bridge.QueueSettings {
 		set := QueueSettingFor(q, channel)
-		b := bridge.QueueSettings{MaxBytes: int64(set.MaxBytes), MaxAge: set.MaxAge, Expires: set.Expires, Keep: declared[channel]}
-		if !b.Keep && IsAutoDelete(q, channel) {
+		b := bridge.QueueSettings{MaxBytes: int64(set.MaxBytes), MaxAge: set.MaxAge, Expires: set.Expires, Declared: declared[channel]}
+		if !b.Declared && IsAutoDelete(q, channel) {
 			b.AutoDelete = AutoDeleteDelay
 		}
 		if set.MaxBytes == config.Auto {

@@ -33,8 +33,8 @@ func TestQueueSettings(t *testing.T) {
 		"a.b":      {MaxBytes: gib, MaxAge: time.Hour, Policy: stream.Exclusive},
 		"a.c":      {MaxBytes: 5 << 20, Policy: stream.Prioritized},
 		"e-user7":  {MaxBytes: gib, Expires: time.Minute},
-		"kept":     {MaxBytes: gib, Keep: true},
-		"kept.too": {MaxBytes: gib, Keep: true},
+		"kept":     {MaxBytes: gib, Declared: true},
+		"kept.too": {MaxBytes: gib, Declared: true},
 	} {
 		if got := BridgeQueueSettings(&q, declared, false)(channel); got != want {
 			t.Errorf("%s: got %+v, want %+v", channel, got, want)

@@ -40,12 +40,12 @@ func benchQueue(b *testing.B, srv *testserver.Server, load queueLoad) {
 	results := make([]queueResults, len(peers))
 	costs := make([]cost, len(peers))
 	turn := func(i int, d time.Duration) {
-		before := srv.CPU()
+		before := srv.CPUTime()
 		sent, err := peers[i].work(load.window, d, &results[i])
 		if err != nil {
 			b.Fatal(err)
 		}
-		costs[i].add(srv.CPU()-before, float64(sent))
+		costs[i].add(srv.CPUTime()-before, float64(sent))
 	}
 	for i := range peers {
 		turn(i, smokeSlice)

@@ -54,12 +54,12 @@ func benchRequest(b *testing.B, srv *testserver.Server, inFlight int) {
 	rates := make([][]float64, len(peers))
 	costs := make([]cost, len(peers))
 	turn := func(i int, d time.Duration) float64 {
-		before := srv.CPU()
+		before := srv.CPUTime()
 		sent, took, err := peers[i].flow(inFlight, d)
 		if err != nil {
 			b.Fatal(err)
 		}
-		costs[i].add(srv.CPU()-before, float64(sent))
+		costs[i].add(srv.CPUTime()-before, float64(sent))
 		return float64(sent) / took.Seconds()
 	}
 	for i := range peers {

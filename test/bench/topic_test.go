@@ -52,13 +52,13 @@ func benchTopic(b *testing.B, srv *testserver.Server, w work) {
 	rates := make([][]float64, len(peers))
 	costs := make([]cost, len(peers))
 	turn := func(i int, d time.Duration) float64 {
-		before := srv.CPU()
+		before := srv.CPUTime()
 		sent, took, err := peers[i].flow(w.inFlight(), d)
 		if err != nil {
 			b.Fatal(err)
 		}
 		deliveries := float64(sent) * float64(w.subscribers)
-		costs[i].add(srv.CPU()-before, deliveries)
+		costs[i].add(srv.CPUTime()-before, deliveries)
 		return deliveries / took.Seconds()
 	}
 	for i := range peers {

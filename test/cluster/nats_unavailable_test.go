@@ -29,7 +29,7 @@ func TestStartBeforeNATS(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	n := newNATSServer(t, "late", rig.FreePorts(t, 1)[0], "")
-	srv := testserver.StartEarly(t, "--nats-url", n.url(), "--queues-declare", "/queue/declared")
+	srv := testserver.StartWithoutWaiting(t, "--nats-url", n.url(), "--queues-declare", "/queue/declared")
 	if !strings.Contains(srv.Log(), "not ready, trying on:") {
 		t.Errorf("the startup banner does not say that the server is not ready:\n%s", srv.Log())
 	}
@@ -184,10 +184,10 @@ func TestPublishTimeout(t *testing.T) {
 		queue: rig.Send("/queue/late", "y", "receipt", "late"),
 		topic: rig.Send("/topic/late", "y", "receipt", "late"),
 	} {
-		start, beats := time.Now(), c.Beats()
+		start, beats := time.Now(), c.HeartbeatCount()
 		c.SendFrame(f)
 		got := c.ReadAny()
-		if beats = c.Beats() - beats; beats < 3 {
+		if beats = c.HeartbeatCount() - beats; beats < 3 {
 			t.Errorf("got %d heart-beats while the client waited, want one each 100 ms at least", beats)
 		}
 		if got.Command != "ERROR" || got.Get("receipt-id") != "late" || got.Get("message") != "not confirmed by NATS within nats.publish_timeout" {

@@ -43,7 +43,7 @@ func newPolicyNodes(t *testing.T, authorization string) *policyNodes {
 	p := &policyNodes{t: t, nats: startSingleNATS(t, authorization)}
 	p.url = "nats://stomp:secret@127.0.0.1:" + strconv.Itoa(p.nats.port)
 	for i := range p.nodes {
-		p.nodes[i] = testserver.StartEarly(t, "--nats-url", p.url, "--authz-kv")
+		p.nodes[i] = testserver.StartWithoutWaiting(t, "--nats-url", p.url, "--authz-kv")
 	}
 	return p
 }

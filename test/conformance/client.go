@@ -246,10 +246,10 @@ func (c *client) expectSilence(duration string) error {
 	if err != nil {
 		return err
 	}
-	heartbeatsBefore := c.Beats()
+	heartbeatsBefore := c.HeartbeatCount()
 	f, err := c.Read(timeout)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		if n := c.Beats() - heartbeatsBefore; n > 0 {
+		if n := c.HeartbeatCount() - heartbeatsBefore; n > 0 {
 			return fmt.Errorf("got %d heart-beats, want silence", n)
 		}
 		return nil

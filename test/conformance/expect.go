@@ -81,7 +81,7 @@ func (r *runner) expectAny(c *client, group []step) error {
 // expectHeartbeat waits for a heart-beat. The step's time window counts from the call.
 func (r *runner) expectHeartbeat(c *client, st step) error {
 	start := time.Now()
-	if err := c.ReadBeat(poll.Timeout); err != nil {
+	if err := c.ReadHeartbeat(poll.Timeout); err != nil {
 		return err
 	}
 	elapsed := time.Since(start)
@@ -201,8 +201,8 @@ func (c *client) checkMessage(f stompclient.Frame) error {
 }
 
 func (c *client) checkHeartbeats() error {
-	if c.Beats() > 0 && !c.expectsHeartbeats {
-		return fmt.Errorf("%d line endings between frames, but the client asked for no heart-beats", c.Beats())
+	if c.HeartbeatCount() > 0 && !c.expectsHeartbeats {
+		return fmt.Errorf("%d line endings between frames, but the client asked for no heart-beats", c.HeartbeatCount())
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ func TestReportHeartbeatsEndWithTheirConnection(t *testing.T) {
 		},
 		func(c *stompclient.Conn) error {
 			_, err := c.Connect("1.1", "heart-beat", "0,100")
-			return errors.Join(err, c.Send(stompclient.New("SUBSCRIBE", "id", "1", "destination", "/queue/gone")), c.ReadBeat(poll.Timeout))
+			return errors.Join(err, c.Send(stompclient.New("SUBSCRIBE", "id", "1", "destination", "/queue/gone")), c.ReadHeartbeat(poll.Timeout))
 		},
 	}
 	runClients := func(count int) {

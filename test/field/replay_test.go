@@ -127,7 +127,7 @@ func (r *replay) run(rec *recording, rechunk func([]chunk) []chunk) {
 			part = part.withMessageID(id)
 		}
 		for _, c := range rechunk(part.chunks) {
-			if err := conn.WriteKind(c.kind == "binary", c.data); err != nil {
+			if err := conn.WriteWebSocketMessage(c.kind == "binary", c.data); err != nil {
 				break // The server closed the connection, as above.
 			}
 		}

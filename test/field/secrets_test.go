@@ -28,7 +28,7 @@ func TestNoSecretIsShown(t *testing.T) {
 			if err := os.WriteFile(file, []byte(text+"auth: {mode: jwt, jwt: {hmac_secret: "+secret+"}}\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			srv := testserver.StartEarly(t, "--config", file, "--log-level", "debug")
+			srv := testserver.StartWithoutWaiting(t, "--config", file, "--log-level", "debug")
 			c, err := stompclient.Dial(srv.TCPAddr)
 			if err != nil {
 				t.Fatal(err)

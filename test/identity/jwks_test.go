@@ -66,9 +66,9 @@ func (k *jwksServer) requestCount() int {
 // unavailable, the cached keys stay valid. It covers the report FR-111.
 func TestUnknownKeyID(t *testing.T) {
 	t.Parallel()
-	first := tokens.Signer{Algorithm: "ES256", Key: tokens.NewEC(elliptic.P256())}
-	second := tokens.Signer{Algorithm: "ES256", Key: tokens.NewEC(elliptic.P256())}
-	issuer := newJWKSServer(t, tokens.Set(t, tokens.JWK("first", "ES256", first.Key)))
+	first := tokens.Signer{Algorithm: "ES256", Key: tokens.NewECKey(elliptic.P256())}
+	second := tokens.Signer{Algorithm: "ES256", Key: tokens.NewECKey(elliptic.P256())}
+	issuer := newJWKSServer(t, tokens.KeySet(t, tokens.JWK("first", "ES256", first.Key)))
 	attackerSite := newJWKSServer(t, nil)
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWT(t, c)
@@ -79,7 +79,7 @@ func TestUnknownKeyID(t *testing.T) {
 	if n := issuer.requestCount(); n != 1 {
 		t.Errorf("the key set was fetched %d times by the first login", n)
 	}
-	issuer.setKeys(tokens.Set(t, tokens.JWK("second", "ES256", second.Key)))
+	issuer.setKeys(tokens.KeySet(t, tokens.JWK("second", "ES256", second.Key)))
 	unknownTokens := tier.Pick(100, 100, 1_000)
 	runConcurrently(unknownTokens, func(i int) {
 		header := tokens.Values{"kid": fmt.Sprint("unknown-", i), "jku": attackerSite.URL, "x5u": attackerSite.URL}

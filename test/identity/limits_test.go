@@ -331,7 +331,7 @@ func timeLimitCases() []limitCase {
 			if got := silent.Login("heart-beat", "1,1").Get("heart-beat"); got != "150,150" {
 				srv.t.Errorf("got heart-beat %q", got)
 			}
-			if err := silent.ReadBeat(poll.Timeout); err != nil {
+			if err := silent.ReadHeartbeat(poll.Timeout); err != nil {
 				srv.t.Error(err)
 			}
 			poll.True(srv.t, "the silent client times out", func() bool { return len(srv.auditRecords("client.timeout")) == 1 })

@@ -102,8 +102,8 @@ func TestRevocationReleasesSessionState(t *testing.T) {
 			}
 			for i, other := range others {
 				root.SendWithReceipt("SEND", "destination", fmt.Sprintf("/topic/open/%d", i), "body", "still there")
-				if other.ExpectMessage("still there"); other.Beats() > 0 {
-					t.Errorf("a session that kept its permission got %d heart-beats", other.Beats())
+				if other.ExpectMessage("still there"); other.HeartbeatCount() > 0 {
+					t.Errorf("a session that kept its permission got %d heart-beats", other.HeartbeatCount())
 				}
 			}
 			root.SendWithReceipt("SEND", "destination", "/queue/filled", "body", "first")

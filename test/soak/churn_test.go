@@ -227,7 +227,7 @@ func measureUsage(t *testing.T, srv *testserver.Server, js jetstream.JetStream, 
 	queryNATSMonitor(t, srv, client, "/subsz", &subs)
 	queryNATSMonitor(t, srv, client, "/connz", &conns)
 	u.subscriptions, u.connections = subs.Subscriptions, conns.Connections
-	u.descriptors = srv.Descriptors(t)
+	u.descriptors = srv.OpenFileCount(t)
 	return u
 }
 

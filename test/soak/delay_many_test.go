@@ -54,9 +54,9 @@ func TestManyDelayed(t *testing.T) {
 			})
 		}
 		t.Logf("%s: all delayed messages were requeued after %s", phase, time.Since(begin).Round(time.Millisecond))
-		before := srv.CPU()
+		before := srv.CPUTime()
 		time.Sleep(idleDuration) // Measure the CPU time used while the messages wait.
-		if cores := (srv.CPU() - before).Seconds() / idleDuration.Seconds(); cores > maxCores {
+		if cores := (srv.CPUTime() - before).Seconds() / idleDuration.Seconds(); cores > maxCores {
 			t.Errorf("%s: %.2f cores while they wait, want at most %.2f", phase, cores, maxCores)
 		} else {
 			t.Logf("%s: %.2f cores while they wait", phase, cores)

@@ -29,7 +29,7 @@ func TestStatedLengths(t *testing.T) {
 	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(floodConns+1), "--limits-connect-timeout", "60s")
 	healthy := newEchoClient(t, srv)
 	baseline := healthy.measure(t, func() { waitForRoundTrips(t, healthy, 200) })
-	before := srv.Descriptors(t)
+	before := srv.OpenFileCount(t)
 	for _, flood := range []struct {
 		name, version, data string
 		staysOpen           bool // The server waits for the rest of the frame.
@@ -133,7 +133,7 @@ func expectStillOpen(t *testing.T, conns []*stompclient.Conn) {
 func waitForDescriptors(t *testing.T, srv *testserver.Server, limit int) {
 	t.Helper()
 	poll.Until(t, func() error {
-		if n := srv.Descriptors(t); n > limit {
+		if n := srv.OpenFileCount(t); n > limit {
 			return fmt.Errorf("%d descriptors, %d before", n, limit)
 		}
 		return nil
@@ -154,7 +154,7 @@ func TestSlowloris(t *testing.T) {
 	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(sockets+1), "--limits-connect-timeout", timeout.String())
 	healthy := newEchoClient(t, srv)
 	baseline := healthy.measure(t, func() { waitForRoundTrips(t, healthy, 200) })
-	before := srv.Descriptors(t)
+	before := srv.OpenFileCount(t)
 	healthy.checkLatency(t, "slowloris", baseline, func() {
 		lifetimes := make([]time.Duration, sockets)
 		var group errorGroup

@@ -126,7 +126,7 @@ func (c *Conn) Read(timeout time.Duration) (Frame, error) {
 
 // ReadHeartbeat waits for one heart-beat. It returns an error if a frame arrives, the connection closes or the timeout
 // expires.
-func (c *Conn) ReadBeat(timeout time.Duration) error {
+func (c *Conn) ReadHeartbeat(timeout time.Duration) error {
 	if err := c.nc.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func (c *Conn) ReadBeat(timeout time.Duration) error {
 }
 
 // HeartbeatCount returns the number of heart-beats read so far. The line feed that follows each frame does not count.
-func (c *Conn) Beats() int { return c.heartbeatCount }
+func (c *Conn) HeartbeatCount() int { return c.heartbeatCount }
 
 // ExpectClose waits until the server closes or resets the connection. It returns an error if a frame arrives or the
 // timeout expires.

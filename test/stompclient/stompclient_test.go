@@ -103,10 +103,10 @@ func TestReadUnescapesByVersion(t *testing.T) {
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: got %s, want %s", tt.version, got, want)
 		}
-		if err := c.ReadBeat(poll.Timeout); err != nil {
+		if err := c.ReadHeartbeat(poll.Timeout); err != nil {
 			t.Error(err)
 		}
-		if got, want := c.Beats(), 3; got != want {
+		if got, want := c.HeartbeatCount(), 3; got != want {
 			t.Errorf("heart-beats: got %d, want %d", got, want)
 		}
 		if err := c.ExpectClose(poll.Timeout); err != nil {
@@ -173,7 +173,7 @@ func TestTimeouts(t *testing.T) {
 	if _, err := c.Read(timeout); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("Read: got %v, want a timeout", err)
 	}
-	if err := c.ReadBeat(timeout); !errors.Is(err, os.ErrDeadlineExceeded) {
+	if err := c.ReadHeartbeat(timeout); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("ReadBeat: got %v, want a timeout", err)
 	}
 	if err := c.ExpectClose(timeout); err == nil {

@@ -142,7 +142,7 @@ func (s *webSocketConn) Close() error {
 
 // WriteWebSocketMessage sends p as one binary or text WebSocket message, even if p is not valid UTF-8. On other
 // transports it is the same as Write.
-func (c *Conn) WriteKind(binary bool, p []byte) error {
+func (c *Conn) WriteWebSocketMessage(binary bool, p []byte) error {
 	s, ok := c.nc.(*webSocketConn)
 	if !ok {
 		return c.Write(p)

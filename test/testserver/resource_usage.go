@@ -34,7 +34,7 @@ func (s *Server) Memory(tb testing.TB, name string) int64 {
 }
 
 // OpenFileCount returns the number of files and sockets that the process has open. It works only on Linux.
-func (s *Server) Descriptors(tb testing.TB) int {
+func (s *Server) OpenFileCount(tb testing.TB) int {
 	tb.Helper()
 	entries, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", s.PID()))
 	if err != nil {
@@ -47,7 +47,7 @@ func (s *Server) Descriptors(tb testing.TB) int {
 const clockTick = time.Second / 100
 
 // CPUTime returns the user and system CPU time that the process has used. It returns 0 if /proc is not available.
-func (s *Server) CPU() time.Duration {
+func (s *Server) CPUTime() time.Duration {
 	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", s.PID()))
 	if err != nil {
 		return 0

@@ -81,7 +81,7 @@ func Launch(dir string, args ...string) (*Server, error) {
 
 // StartWithoutWaiting is like [Start], but returns as soon as the listeners are open. Use it when NATS may be
 // unavailable, and call [Server.WaitReady] later.
-func StartEarly(tb testing.TB, args ...string) *Server {
+func StartWithoutWaiting(tb testing.TB, args ...string) *Server {
 	tb.Helper()
 	s := &Server{dir: natstest.StoreDir(tb), args: args, skipReadyWait: true}
 	if err := s.Restart(); err != nil {

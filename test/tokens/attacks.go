@@ -76,7 +76,7 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 	add("J3 HS384 by the secret of HS512", Sign(t, now, hs, Values{"alg": "HS384"}, nil), "")
 
 	for alg := range Signers() {
-		attacker := Signer{"ES256", NewEC(es.Key.(*ecdsa.PrivateKey).Curve)}
+		attacker := Signer{"ES256", NewECKey(es.Key.(*ecdsa.PrivateKey).Curve)}
 		attackerJWK, err := json.Marshal(JWK("mine", "ES256", attacker.Key))
 		if err != nil {
 			t.Fatal(err)

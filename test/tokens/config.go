@@ -34,7 +34,7 @@ func Config(t testing.TB) auth.Config {
 	return auth.Config{Mode: auth.ModeJWT, JWT: auth.JWT{
 		HMACSecret:       func() string { return Secret },
 		PublicKeyFiles:   files,
-		JWKS:             writeFile("jwks.json", Set(t, keys...)),
+		JWKS:             writeFile("jwks.json", KeySet(t, keys...)),
 		Issuer:           Issuer,
 		Audience:         Audience,
 		Leeway:           30 * time.Second,

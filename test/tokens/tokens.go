@@ -46,7 +46,7 @@ var Signers = sync.OnceValue(func() map[string]Signer {
 		signers[alg] = Signer{alg, key}
 	}
 	for alg, curve := range map[string]elliptic.Curve{"ES256": elliptic.P256(), "ES384": elliptic.P384(), "ES512": elliptic.P521()} {
-		signers[alg] = Signer{alg, NewEC(curve)}
+		signers[alg] = Signer{alg, NewECKey(curve)}
 	}
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -57,7 +57,7 @@ var Signers = sync.OnceValue(func() map[string]Signer {
 })
 
 // NewECKey generates an ECDSA key on the given curve.
-func NewEC(curve elliptic.Curve) *ecdsa.PrivateKey {
+func NewECKey(curve elliptic.Curve) *ecdsa.PrivateKey {
 	key, err := ecdsa.GenerateKey(curve, rand.Reader)
 	if err != nil {
 		panic(err)
@@ -110,7 +110,7 @@ func JWK(kid, alg string, key any) map[string]any {
 }
 
 // KeySet encodes keys as a JSON Web Key Set.
-func Set(t testing.TB, keys ...map[string]any) []byte {
+func KeySet(t testing.TB, keys ...map[string]any) []byte {
 	t.Helper()
 	text, err := json.Marshal(map[string]any{"keys": keys})
 	if err != nil {

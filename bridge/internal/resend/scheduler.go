@@ -45,11 +45,11 @@ func (s *Scheduler) NotifyReconnect() { s.reconnected.Store(true) }
 func (s *Scheduler) Run(stop <-chan struct{}, afterReconnect func()) {
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
-	var pause broker.Standstill
+	var pause broker.PauseDetector
 	for {
 		select {
 		case now := <-tick.C:
-			if pause.Over(now, checkInterval) {
+			if pause.DetectPause(now, checkInterval) {
 				continue
 			}
 		case <-s.wake:

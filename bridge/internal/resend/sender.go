@@ -161,7 +161,7 @@ func (s *Sender) Send(item Item) {
 	}
 }
 
-// TryPublish publishes m once, without confirmation. It returns broker.ErrAway if m would overtake queued items that
+// TryPublish publishes m once, without confirmation. It returns broker.ErrUnavailable if m would overtake queued items that
 // still have to be transmitted.
 func (s *Sender) TryPublish(m *nats.Msg) error {
 	if !s.scheduled.Load() {
@@ -174,7 +174,7 @@ func (s *Sender) TryPublish(m *nats.Msg) error {
 		return s.Conn.PublishMsg(m)
 	}
 	if !isFlowing || !s.Conn.BeginPublish(generation) {
-		return broker.ErrAway
+		return broker.ErrUnavailable
 	}
 	defer s.Conn.EndPublish(generation)
 	return s.Conn.PublishMsg(m)

@@ -56,7 +56,7 @@ type Server interface {
 	PurgeQueue(ctx context.Context, name string) (uint64, error)
 	DeleteQueue(ctx context.Context, name string) (uint64, error)
 	// Redrive moves a queue's dead letters back into the queue.
-	Redrive(ctx context.Context, name string) (Redriven, error)
+	Redrive(ctx context.Context, name string) (RedriveResult, error)
 
 	// Policy returns the state of the authorization policy.
 	Policy() Policy
@@ -70,13 +70,13 @@ type Server interface {
 }
 
 // StatusError is an error with its own HTTP status, typically because the request was wrong.
-type Fault struct {
+type StatusError struct {
 	Status int // HTTP status code
 	Text   string
 }
 
 // Error returns Text.
-func (e *Fault) Error() string { return e.Text }
+func (e *StatusError) Error() string { return e.Text }
 
 // requestTimeout bounds the handling of one API request.
 const requestTimeout = 8 * time.Second
@@ -104,7 +104,7 @@ type jsonErrorWriter struct {
 }
 
 func (w jsonErrorWriter) WriteHeader(status int) {
-	writeError(w.ResponseWriter, w.r, &Fault{status, http.StatusText(status) + ": /api/v1/openapi.yaml says what there is"})
+	writeError(w.ResponseWriter, w.r, &StatusError{status, http.StatusText(status) + ": /api/v1/openapi.yaml says what there is"})
 }
 
 func (jsonErrorWriter) Write(text []byte) (int, error) { return len(text), nil }
@@ -170,7 +170,7 @@ func ReadOnly(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if isMutating(r) {
 			w.Header().Set("Allow", "GET, HEAD")
-			writeError(w, r, &Fault{http.StatusMethodNotAllowed, "nothing can be changed here"})
+			writeError(w, r, &StatusError{http.StatusMethodNotAllowed, "nothing can be changed here"})
 			return
 		}
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, Caller{ReadOnly: true})))
@@ -216,7 +216,7 @@ func jsonHandler[T any](f func(ctx context.Context, r *http.Request) (T, error))
 // writeError writes an error response: {"error":"..."} for paths under /api/v1/, and plain text for others.
 func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	status := http.StatusServiceUnavailable
-	var statusErr *Fault
+	var statusErr *StatusError
 	if errors.As(err, &statusErr) {
 		status = statusErr.Status
 	}

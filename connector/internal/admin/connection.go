@@ -85,7 +85,7 @@ func ParseConnectionQuery(values url.Values) (ConnectionQuery, error) {
 		Sort: cmp.Or(values.Get("sort"), "connected_at"),
 	}
 	if connectionOrders[q.Sort] == nil {
-		return q, &Fault{http.StatusBadRequest, fmt.Sprintf("sort=%q is none of connected_at, unacked, pending_bytes, bytes_in and bytes_out", q.Sort)}
+		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("sort=%q is none of connected_at, unacked, pending_bytes, bytes_in and bytes_out", q.Sort)}
 	}
 	var err error
 	if q.Limit, err = intParam(values, "limit", 100, maxConnections); err == nil {
@@ -102,14 +102,14 @@ func intParam(values url.Values, name string, defaultValue, maxValue int) (int, 
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 0 || n > maxValue {
-		return 0, &Fault{http.StatusBadRequest, fmt.Sprintf("%s=%q is no number from 0 to %d", name, text, maxValue)}
+		return 0, &StatusError{http.StatusBadRequest, fmt.Sprintf("%s=%q is no number from 0 to %d", name, text, maxValue)}
 	}
 	return n, nil
 }
 
 // NodeQuery returns the parameters to send to each node. They request all sessions up to the end of the page, as Merge
 // requires.
-func (q ConnectionQuery) Question() url.Values {
+func (q ConnectionQuery) NodeQuery() url.Values {
 	return url.Values{
 		"id": {q.ID}, "search": {q.Search}, "queue": {q.Queue}, "topic": {q.Topic}, "sort": {q.Sort}, "limit": {strconv.Itoa(q.Offset + q.Limit)},
 	}

@@ -8,12 +8,12 @@ import (
 
 // Policy is the JSON form of the state of a node's authorization policy.
 type Policy struct {
-	Enforced bool       `json:"enforced"` // If false, all actions are allowed.
-	Epoch    uint64     `json:"epoch"`    // Number of policies applied since startup.
-	Origin   string     `json:"origin"`
-	LoadedAt *time.Time `json:"loaded_at"` // null until a policy has been loaded.
-	Rules    int        `json:"rules"`
-	Fault    string     `json:"fault"` // Why the latest policy was rejected, if it was.
+	Enforced  bool       `json:"enforced"` // If false, all actions are allowed.
+	Epoch     uint64     `json:"epoch"`    // Number of policies applied since startup.
+	Origin    string     `json:"origin"`
+	LoadedAt  *time.Time `json:"loaded_at"` // null until a policy has been loaded.
+	Rules     int        `json:"rules"`
+	LoadError string     `json:"fault"` // Why the latest policy was rejected, if it was.
 }
 
 func handlePolicy(s Server) http.Handler {

@@ -20,7 +20,7 @@ type Guard struct {
 	// configured.
 	Authenticate func(ctx context.Context, token string, from netip.Addr) (name string, canWrite bool, err error)
 	// FailureDelay returns how long to delay the response to an invalid token. It is required if Authenticate is set.
-	Refused func(from netip.Addr) time.Duration
+	FailureDelay func(from netip.Addr) time.Duration
 	// ProtectMetrics makes remote clients authenticate for /metrics too.
 	ProtectMetrics bool
 }
@@ -64,7 +64,7 @@ func (g Guard) Handler(next http.Handler) http.Handler {
 			return
 		}
 		if reason := g.checkHostAndOrigin(protection, r); reason != "" {
-			writeError(w, r, &Fault{http.StatusForbidden, reason})
+			writeError(w, r, &StatusError{http.StatusForbidden, reason})
 			return
 		}
 		caller, statusErr := g.authorize(r)
@@ -99,7 +99,7 @@ func (g Guard) checkHostAndOrigin(protection *http.CrossOriginProtection, r *htt
 
 // authorize identifies the caller and checks that it may send this request. If tokens are configured, a presented token
 // is checked even for a local client.
-func (g Guard) authorize(r *http.Request) (caller Caller, statusErr *Fault) {
+func (g Guard) authorize(r *http.Request) (caller Caller, statusErr *StatusError) {
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		return Caller{Name: r.TLS.VerifiedChains[0][0].Subject.CommonName}, nil
 	}
@@ -110,19 +110,19 @@ func (g Guard) authorize(r *http.Request) (caller Caller, statusErr *Fault) {
 			g.Authenticate != nil && isPagePath(r.URL.Path): // The web UI prompts for the token.
 			return Caller{Name: r.RemoteAddr}, nil
 		}
-		return caller, &Fault{http.StatusUnauthorized, msgNoCredentials}
+		return caller, &StatusError{http.StatusUnauthorized, msgNoCredentials}
 	}
 	remote, _ := netip.ParseAddrPort(r.RemoteAddr) // Fails only in tests.
 	name, canWrite, err := g.Authenticate(r.Context(), token, remote.Addr())
 	switch {
 	case err != nil:
 		select {
-		case <-time.After(g.Refused(remote.Addr())):
+		case <-time.After(g.FailureDelay(remote.Addr())):
 		case <-r.Context().Done():
 		}
-		return caller, &Fault{http.StatusUnauthorized, msgInvalidToken}
+		return caller, &StatusError{http.StatusUnauthorized, msgInvalidToken}
 	case isMutating(r) && !canWrite:
-		return caller, &Fault{http.StatusForbidden, msgReadOnlyToken}
+		return caller, &StatusError{http.StatusForbidden, msgReadOnlyToken}
 	}
 	return Caller{name, !canWrite}, nil
 }

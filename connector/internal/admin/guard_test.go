@@ -106,7 +106,7 @@ func TestGuardTokens(t *testing.T) {
 			}
 			return token, token == "writer", nil
 		},
-		Refused: func(netip.Addr) time.Duration { return 0 },
+		FailureDelay: func(netip.Addr) time.Duration { return 0 },
 	}
 	ok := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	inner := admin.Handler(stubServer{}, ok, ok)

@@ -76,8 +76,8 @@ func (populatedServer) Tail(context.Context, admin.TailQuery, func(admin.Message
 }
 func (populatedServer) PurgeQueue(context.Context, string) (uint64, error)  { return 1, nil }
 func (populatedServer) DeleteQueue(context.Context, string) (uint64, error) { return 1, nil }
-func (populatedServer) Redrive(context.Context, string) (admin.Redriven, error) {
-	return filled[admin.Redriven](), nil
+func (populatedServer) Redrive(context.Context, string) (admin.RedriveResult, error) {
+	return filled[admin.RedriveResult](), nil
 }
 
 func (populatedServer) Refusals(context.Context) (admin.RefusalList, error) {

@@ -71,7 +71,7 @@ type Message struct {
 	Destination string            `json:"destination"`
 	Headers     map[string]string `json:"headers"`
 	Body        *string           `json:"body,omitempty"`
-	Octets      []byte            `json:"body_base64,omitempty"` // Set instead of Body if the body is not text.
+	BinaryBody  []byte            `json:"body_base64,omitempty"` // Set instead of Body if the body is not text.
 }
 
 // MessageList holds the first messages of a queue.
@@ -118,7 +118,7 @@ func handleRemoveMessages(remove func(ctx context.Context, name string) (uint64,
 }
 
 // RedriveResult is the result of a redrive.
-type Redriven struct {
+type RedriveResult struct {
 	// Messages is the number of dead letters moved back to their queue.
 	Messages int `json:"messages"`
 	// Stayed is the number of dead letters that were not moved because they came from a topic, whose other subscribers
@@ -129,7 +129,7 @@ type Redriven struct {
 }
 
 func handleRedrive(s Server) http.Handler {
-	return jsonHandler(func(ctx context.Context, r *http.Request) (Redriven, error) {
+	return jsonHandler(func(ctx context.Context, r *http.Request) (RedriveResult, error) {
 		return s.Redrive(ctx, r.PathValue("name"))
 	})
 }

@@ -50,7 +50,7 @@ func handleTail(s Server) http.Handler {
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
 		default:
-			writeError(w, r, &Fault{http.StatusTooManyRequests, "too many look at topics already"})
+			writeError(w, r, &StatusError{http.StatusTooManyRequests, "too many look at topics already"})
 			return
 		}
 		lines := make(chan tailLine, tailBufferSize)
@@ -110,7 +110,7 @@ func writeTail(w http.ResponseWriter, r *http.Request, t Tail, lines <-chan tail
 
 // newTailLine converts a message to a tailLine, truncating its body.
 func newTailLine(m Message) tailLine {
-	l := tailLine{At: time.Now().UTC(), Message: m, Size: len(m.Octets)}
+	l := tailLine{At: time.Now().UTC(), Message: m, Size: len(m.BinaryBody)}
 	if m.Body != nil {
 		l.Size = len(*m.Body)
 		if l.Size > maxTailBodySize {
@@ -118,6 +118,6 @@ func newTailLine(m Message) tailLine {
 			l.Body = &truncated
 		}
 	}
-	l.Octets = m.Octets[:min(len(m.Octets), maxTailBodySize)]
+	l.BinaryBody = m.BinaryBody[:min(len(m.BinaryBody), maxTailBodySize)]
 	return l
 }

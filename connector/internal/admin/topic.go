@@ -47,7 +47,7 @@ const maxTopics = 10_000
 func parseTopicQuery(values url.Values) (TopicQuery, error) {
 	q := TopicQuery{Search: values.Get("search"), Sort: cmp.Or(values.Get("sort"), "destination")}
 	if topicOrders[q.Sort] == nil {
-		return q, &Fault{http.StatusBadRequest, fmt.Sprintf("sort=%q is none of destination, subscribers and dropped", q.Sort)}
+		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("sort=%q is none of destination, subscribers and dropped", q.Sort)}
 	}
 	var err error
 	if q.Limit, err = intParam(values, "limit", 100, maxTopics); err == nil {

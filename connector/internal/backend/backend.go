@@ -26,7 +26,7 @@ type Backend interface {
 	Durability() string
 
 	// IsStored reports whether messages sent to route are stored in JetStream.
-	Stores(route router.Route) bool
+	IsStored(route router.Route) bool
 	// CheckSize returns an error if the message is too large for NATS.
 	CheckSize(s bridge.Send) error
 	// SendQueue stores one message in a queue or a stored topic, and calls done with the result.
@@ -40,11 +40,11 @@ type Backend interface {
 	SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver,
 		onReady func(error)) TopicSubscription
 	// SubscribeQueue starts consuming from a queue.
-	SubscribeQueue(route router.Route, view message.View, prefetch int, policy stream.Hold,
+	SubscribeQueue(route router.Route, view message.View, prefetch int, policy stream.AckTimeoutPolicy,
 		options bridge.QueueOptions, r stream.Receiver) (Pull, error)
 	// SubscribeDurable starts consuming from a durable subscription. parent is an additional subject to read, or empty.
 	SubscribeDurable(route router.Route, parent string, id bridge.DurableID, start *stream.Start, view message.View,
-		prefetch int, policy stream.Hold, r stream.Receiver) (Pull, error)
+		prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver) (Pull, error)
 	// SubscribeOrdered starts an ephemeral replay of a stored topic.
 	SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End, view message.View,
 		r stream.OrderedReceiver) (Pull, error)
@@ -70,11 +70,11 @@ type Backend interface {
 	Requeue(deliveries []stream.Delivery) error
 
 	// Commit atomically applies sends and acks that span several streams.
-	Do(tx redo.Work) error
+	Commit(tx redo.Transaction) error
 	// WasCommitted reports whether a transaction with the given deduplication id has been committed.
-	WasDone(id string) (bool, error)
+	WasCommitted(id string) (bool, error)
 	// MoveToDLQ moves a message to its dead-letter queue in the background.
-	Bury(letter redo.Letter)
+	MoveToDLQ(letter redo.DeadLetter)
 
 	// Request sends a request to /command or /query.
 	Request(req rpc.Request) (PendingRequest, error)
@@ -89,9 +89,9 @@ type Backend interface {
 // Sender publishes the unstored messages of one connection, in order. If a method returns nil and done is not nil, done
 // is called when NATS has the message or the send has failed.
 type Sender interface {
-	Topic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error
-	Address(channel string, headers []frame.Header, body []byte, done func(error)) error
-	Answer(reply string, headers []frame.Header, body []byte, done func(error)) error
+	SendTopic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error
+	SendToAddress(channel string, headers []frame.Header, body []byte, done func(error)) error
+	SendReply(reply string, headers []frame.Header, body []byte, done func(error)) error
 	// Flush calls done when NATS has received all earlier messages.
 	Flush(done func(error))
 }
@@ -111,7 +111,7 @@ type Pull interface {
 // TopicSubscription is a subscription to the live messages of a topic.
 type TopicSubscription interface {
 	// IsOrdered reports whether later SENDs reach NATS after the subscription, even before it is confirmed.
-	Ordered() bool
+	IsOrdered() bool
 	Close()
 }
 
@@ -135,12 +135,12 @@ type ReplyAddress interface {
 // natsBackend implements Backend. Its methods only forward calls and convert results to this package's interfaces.
 type natsBackend struct {
 	*bridge.Bridge
-	*redo.Redo
+	*redo.Log
 	broker *broker.Broker
 }
 
 // New returns the backend of a server that has been started.
-func New(b *bridge.Bridge, r *redo.Redo, nats *broker.Broker) Backend {
+func New(b *bridge.Bridge, r *redo.Log, nats *broker.Broker) Backend {
 	return natsBackend{b, r, nats}
 }
 
@@ -155,13 +155,13 @@ func (b natsBackend) SubscribeTopic(route router.Route, group string, view messa
 	return b.Bridge.SubscribeTopic(route, group, view, r, onReady)
 }
 
-func (b natsBackend) SubscribeQueue(route router.Route, view message.View, prefetch int, policy stream.Hold,
+func (b natsBackend) SubscribeQueue(route router.Route, view message.View, prefetch int, policy stream.AckTimeoutPolicy,
 	options bridge.QueueOptions, r stream.Receiver) (Pull, error) {
 	return asPull(b.Bridge.SubscribeQueue(route, view, prefetch, policy, options, r))
 }
 
 func (b natsBackend) SubscribeDurable(route router.Route, parent string, id bridge.DurableID, start *stream.Start,
-	view message.View, prefetch int, policy stream.Hold, r stream.Receiver) (Pull, error) {
+	view message.View, prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver) (Pull, error) {
 	return asPull(b.Bridge.SubscribeDurable(route, parent, id, start, view, prefetch, policy, r))
 }
 
@@ -190,10 +190,10 @@ func (b natsBackend) ConfirmNack(deliveries []stream.Delivery, delay func(stream
 }
 
 func (b natsBackend) Requeue(deliveries []stream.Delivery) error {
-	return b.Streams.GiveBack(deliveries)
+	return b.Streams.Requeue(deliveries)
 }
 
-func (b natsBackend) Reject(reply, text string) error { return b.RPC.Refuse(reply, text) }
+func (b natsBackend) Reject(reply, text string) error { return b.RPC.Reject(reply, text) }
 
 func (b natsBackend) Request(req rpc.Request) (PendingRequest, error) {
 	p, err := b.RPC.Request(req)

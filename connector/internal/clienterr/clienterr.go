@@ -55,12 +55,12 @@ var errorTable = []struct {
 	as    *Error
 }{
 	{stream.ErrQueueFull, errQueueFull},
-	{redo.ErrManyIDs, &Error{Text: "refused, nothing happened; there is no room to remember more x-dedup-id of COMMIT until some have expired (transactions.remember)"}},
+	{redo.ErrTooManyIDs, &Error{Text: "refused, nothing happened; there is no room to remember more x-dedup-id of COMMIT until some have expired (transactions.remember)"}},
 	{broker.ErrStore, &Error{Text: "messages cannot be stored at the moment, the server's disk is full or gone", reason: "store"}},
 	{bridge.ErrQueueLimit, &Error{Text: "no more queues can be created, limits.queues is reached", reason: "queue_limit"}},
 	{bridge.ErrQueueName, &Error{Text: "the queue cannot be made because its stream's name is taken, choose another channel"}},
 	{stream.ErrDenied, &Error{Text: "the NATS server does not let natstomp use this destination"}},
-	{stream.ErrNoRoom, &Error{Text: "NATS has no room for one more queue, each reserves queues.max_bytes"}},
+	{stream.ErrNoStorage, &Error{Text: "NATS has no room for one more queue, each reserves queues.max_bytes"}},
 	{stream.ErrTimeout, &Error{Text: "not confirmed by NATS within nats.publish_timeout", reason: "publish_timeout"}}, // Before what kept NATS from it.
 	{stream.ErrNoStream, &Error{Text: "the stream of the destination was removed from NATS", reason: "stream_gone"}},
 	{bridge.ErrNoDurable, &Error{Text: "the durable subscription was deleted"}},
@@ -68,21 +68,21 @@ var errorTable = []struct {
 	{bridge.ErrDurableStart, &Error{Text: "the durable subscription began elsewhere, which cannot be changed; UNSUBSCRIBE with the same header deletes it"}},
 	{bridge.ErrDurableSelector, &Error{Text: "the durable subscription has another selector, which cannot be changed; UNSUBSCRIBE with the same header deletes it"}},
 	{bridge.ErrDurableLimit, &Error{Text: "no more durable subscriptions can be made, limits.durables is reached"}},
-	{bridge.ErrNotReplayed, &Error{Text: "headers x-start, x-stream-offset, x-end and x-limit need a topic that is kept, one of destinations.stored_topics or of /topic-store"}},
-	{bridge.ErrMayNotKeep, &Error{Text: "durable subscriptions on this topic are not allowed here, destinations.durable_topics says on which they are"}},
-	{bridge.ErrWideDurable, &Error{Text: "a durable subscription cannot begin with a wildcard, name the first word of the topics"}},
-	{bridge.ErrKeptInPart, &Error{Text: "a part of the topics is kept in another stream on NATS, so no durable subscription can have all of them; subscribe to that part and to the rest apart"}},
+	{bridge.ErrTopicNotStored, &Error{Text: "headers x-start, x-stream-offset, x-end and x-limit need a topic that is kept, one of destinations.stored_topics or of /topic-store"}},
+	{bridge.ErrDurableNotAllowed, &Error{Text: "durable subscriptions on this topic are not allowed here, destinations.durable_topics says on which they are"}},
+	{bridge.ErrDurableLeadingWildcard, &Error{Text: "a durable subscription cannot begin with a wildcard, name the first word of the topics"}},
+	{bridge.ErrStreamOverlap, &Error{Text: "a part of the topics is kept in another stream on NATS, so no durable subscription can have all of them; subscribe to that part and to the rest apart"}},
 	{bridge.ErrForeignStore, &Error{Text: "stored topics are not available because a stream on NATS that is not natstomp's has their name"}},
-	{stream.ErrNotThere, &Error{Text: "the stream or consumer that the destination is bound to does not exist (destinations.bindings)"}},
-	{bridge.ErrNotShared, &Error{Text: "the consumer that the destination is bound to is no pull consumer with explicit acks (destinations.bindings)"}},
+	{stream.ErrBindingNotFound, &Error{Text: "the stream or consumer that the destination is bound to does not exist (destinations.bindings)"}},
+	{bridge.ErrUnsupportedConsumer, &Error{Text: "the consumer that the destination is bound to is no pull consumer with explicit acks (destinations.bindings)"}},
 	{bridge.ErrNoSubject, &Error{Text: "nothing can be sent to the destination because its binding names no subject (destinations.bindings)"}},
 	{bridge.ErrNoConsumer, &Error{Text: "nothing can be received from the destination because its binding names no consumer (destinations.bindings)"}},
-	{stream.ErrNoBatch, &Error{Text: "COMMIT refused, nothing was stored; the stream that the destination is bound to takes no transactions"}},
-	{stream.ErrNoTTL, &Error{Text: "headers expires and expiration are not supported here; the stream that the destination is bound to keeps no message by its own time (allow_msg_ttl)"}},
-	{bridge.ErrDelayAge, &Error{Text: "the queue would remove the message before x-delay has passed (max_age in queues.settings)"}},
-	{bridge.ErrNoDelay, &Error{Text: "messages of a bound queue cannot be delayed (destinations.bindings)"}},
+	{stream.ErrBatchUnsupported, &Error{Text: "COMMIT refused, nothing was stored; the stream that the destination is bound to takes no transactions"}},
+	{stream.ErrTTLUnsupported, &Error{Text: "headers expires and expiration are not supported here; the stream that the destination is bound to keeps no message by its own time (allow_msg_ttl)"}},
+	{bridge.ErrDelayExceedsMaxAge, &Error{Text: "the queue would remove the message before x-delay has passed (max_age in queues.settings)"}},
+	{bridge.ErrDelayUnsupported, &Error{Text: "messages of a bound queue cannot be delayed (destinations.bindings)"}},
 	{stream.ErrTooLarge, &Error{Text: "message with its headers is larger than NATS takes (max_payload)", reason: "too_large"}},
-	{stream.ErrHeaders, &Error{Text: "headers too large, NATS stores at most 64 KiB of headers with a message, what natstomp adds included; what NATS cannot carry as it is grows when it is encoded"}},
+	{stream.ErrHeadersTooLarge, &Error{Text: "headers too large, NATS stores at most 64 KiB of headers with a message, what natstomp adds included; what NATS cannot carry as it is grows when it is encoded"}},
 	{rpc.ErrAddress, &Error{Text: "destination is no reply address, only the reply-to of a MESSAGE can be answered"}},
 	{exchange.ErrUnbound, &Error{Text: "no destination is bound to the routing key"}},
 	{broker.ErrNotReady, errAway},
@@ -114,11 +114,11 @@ func From(err error) *Error {
 			return known.as
 		}
 	}
-	if stream.Away(err) {
+	if stream.IsUnavailable(err) {
 		return errAway
 	}
 	e := &Error{Text: "internal error", reason: internal}
-	if code := stream.Refusal(err); code != 0 {
+	if code := stream.ErrorCode(err); code != 0 {
 		e.Text = fmt.Sprintf("NATS refused it%s (JetStream error %d)", refusals[code], code)
 	}
 	return e

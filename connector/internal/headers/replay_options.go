@@ -65,7 +65,7 @@ func ReplayEnd(f *frame.Frame) (e stream.End, err error) {
 		if string(v) != "now" {
 			return e, clienterr.Newf("header x-end must be now, not %q", clienterr.Sanitize(v))
 		}
-		e.Now = true
+		e.AtSnapshot = true
 	}
 	if v, ok := f.Lookup("x-limit"); ok {
 		if e.Limit, err = strconv.Atoi(string(v)); err != nil || e.Limit < 1 || v[0] == '+' {

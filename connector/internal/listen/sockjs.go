@@ -27,9 +27,9 @@ type SockJSConfig struct {
 	MaxFrame int
 	// StallTimeout is how long a client on an HTTP transport may stop reading, or have no receiving request open. It is
 	// required.
-	Stall time.Duration
+	StallTimeout time.Duration
 	// IsAccepting reports whether new sessions may start. It is required.
-	Open func() bool
+	IsAccepting func() bool
 	// Admit takes ownership of a new session and must close it eventually. It is responsible for limiting the number of
 	// sessions. upgrade is the WebSocket handshake request, or nil for an HTTP transport (see TakeRequest). Admit is
 	// required.
@@ -62,7 +62,7 @@ func NewSockJS(cfg SockJSConfig) *SockJS {
 func (s *SockJS) Serve(w http.ResponseWriter, r *http.Request, path string) error {
 	if r.ContentLength != 0 { // net/http waits for the request body even if the handler does not read it.
 		// A host application's server may not support deadlines.
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(s.cfg.Stall))
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(s.cfg.StallTimeout))
 	}
 	id, endpoint := parseSockJSPath(path)
 	if endpoint == "" {
@@ -169,7 +169,7 @@ func checkMethod(w http.ResponseWriter, r *http.Request, endpoint string) bool {
 
 // checkAccepting reports whether new sessions may start. If not, it responds with 503.
 func (s *SockJS) checkAccepting(w http.ResponseWriter) bool {
-	accepting := s.cfg.Open()
+	accepting := s.cfg.IsAccepting()
 	if !accepting {
 		http.Error(w, "server is not running", http.StatusServiceUnavailable)
 	}
@@ -200,7 +200,7 @@ func (s *SockJS) findOrCreateSession(id string, firstRequest *http.Request) (c *
 	if c = s.sessions[id]; c != nil || firstRequest == nil {
 		return c, false
 	}
-	c = newHTTPSession(firstRequest, s.cfg.Stall, func() {
+	c = newHTTPSession(firstRequest, s.cfg.StallTimeout, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.closed = append(s.closed, closedSession{id, time.Now()})

@@ -43,7 +43,7 @@ type httpSession struct {
 	stallTimeout  time.Duration            // guarded by mu
 	stallDeadline time.Time                // guarded by mu; zero unless waiting for the client
 	stallTimer    *time.Timer              // guarded by mu; calls handleStallTimer at stallDeadline
-	grace         Overtime                 // guarded by mu
+	grace         DeadlineGrace            // guarded by mu
 	stalled       bool                     // guarded by mu; the session ended because the receiver stopped reading
 }
 
@@ -131,7 +131,7 @@ func (c *httpSession) setWaiting(waiting bool) {
 
 // setWaitingLocked is setWaiting for a caller that holds c.mu.
 func (c *httpSession) setWaitingLocked(waiting bool) {
-	c.stallDeadline, c.grace = time.Time{}, Overtime{}
+	c.stallDeadline, c.grace = time.Time{}, DeadlineGrace{}
 	if c.stallTimer != nil {
 		c.stallTimer.Stop()
 	}
@@ -147,7 +147,7 @@ func (c *httpSession) handleStallTimer() {
 	if c.stallDeadline.IsZero() || time.Now().Before(c.stallDeadline) {
 		return // The client made progress just as the timer fired.
 	}
-	if extension := c.grace.After(c.stallDeadline); extension > 0 {
+	if extension := c.grace.Extension(c.stallDeadline); extension > 0 {
 		c.stallDeadline = time.Now().Add(extension)
 		c.stallTimer.Reset(extension)
 		return

@@ -22,7 +22,7 @@ func runPollingTest(t *testing.T, test func(t *testing.T, post func(path, body, 
 	synctest.Test(t, func(t *testing.T) {
 		var latest net.Conn
 		s := listen.NewSockJS(listen.SockJSConfig{
-			Stall: 10 * time.Second, Open: func() bool { return true }, Admit: func(nc net.Conn, _ *http.Request) { latest = nc },
+			StallTimeout: 10 * time.Second, IsAccepting: func() bool { return true }, Admit: func(nc net.Conn, _ *http.Request) { latest = nc },
 		})
 		test(t, func(path, body, want string) {
 			t.Helper()

@@ -15,7 +15,9 @@ import (
 //
 // Wrap the TCP listener, below TLS and WebSocket. A write deadline cannot do this job in those layers: there an expired
 // deadline breaks the connection even if the peer is reading slowly, and TLS also writes on its own.
-func Stall(l net.Listener, timeout time.Duration) net.Listener { return &stallListener{l, timeout} }
+func WithStallTimeout(l net.Listener, timeout time.Duration) net.Listener {
+	return &stallListener{l, timeout}
+}
 
 type stallListener struct {
 	net.Listener
@@ -48,7 +50,7 @@ type stallDetector interface {
 }
 
 // HasStallTimeout reports whether nc, or the connection it wraps, closes itself when its peer stops reading.
-func Stalls(nc net.Conn) bool { return findStallDetector(nc) != nil }
+func HasStallTimeout(nc net.Conn) bool { return findStallDetector(nc) != nil }
 
 // Stalled reports whether nc was closed because its peer stopped reading. A reader can use it to learn the cause,
 // because Read may fail before Write returns its error.
@@ -65,7 +67,7 @@ func (c *stallConn) hasStalled() bool {
 
 // ShortenStallTimeout lowers the stall timeout of nc, also for a write in progress. It does nothing if the timeout is
 // already lower or HasStallTimeout is false.
-func Hasten(nc net.Conn, timeout time.Duration) {
+func ShortenStallTimeout(nc net.Conn, timeout time.Duration) {
 	if c := findStallDetector(nc); c != nil {
 		c.shortenStallTimeout(timeout)
 	}
@@ -97,7 +99,7 @@ func (c *stallConn) shortenStallTimeout(timeout time.Duration) {
 
 // Write implements net.Conn. On a stall it closes the connection and returns os.ErrDeadlineExceeded.
 func (c *stallConn) Write(p []byte) (written int, err error) {
-	var grace Overtime
+	var grace DeadlineGrace
 	var extension time.Duration
 	for {
 		deadline, err := c.armDeadline(extension)
@@ -110,10 +112,10 @@ func (c *stallConn) Write(p []byte) (written int, err error) {
 		case err == nil || !errors.Is(err, os.ErrDeadlineExceeded) || c.isPastDeadline():
 			return written, err
 		case n > 0:
-			grace, extension = Overtime{}, 0
+			grace, extension = DeadlineGrace{}, 0
 			continue
 		}
-		if extension = grace.After(deadline); extension == 0 {
+		if extension = grace.Extension(deadline); extension == 0 {
 			c.mu.Lock()
 			c.stalled = true
 			c.mu.Unlock()

@@ -24,11 +24,11 @@ func (l singleConnListener) Accept() (net.Conn, error) { return l.nc, nil }
 func newStallPipe(t *testing.T) (nc, peer net.Conn) {
 	t.Helper()
 	inner, peer := net.Pipe()
-	nc, err := listen.Stall(singleConnListener{nc: inner}, 10*time.Second).Accept()
+	nc, err := listen.WithStallTimeout(singleConnListener{nc: inner}, 10*time.Second).Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !listen.Stalls(nc) || listen.Stalls(peer) {
+	if !listen.HasStallTimeout(nc) || listen.HasStallTimeout(peer) {
 		t.Error("only the accepted connection should have a stall timeout")
 	}
 	return nc, peer

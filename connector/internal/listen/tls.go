@@ -34,7 +34,7 @@ type TLSFiles struct {
 	// a certificate. If it is empty, none is requested.
 	ClientCA string
 	// ClientCertOptional also accepts clients that present no certificate.
-	Voluntary bool
+	ClientCertOptional bool
 }
 
 // TLS holds the TLS configuration of a listener and reloads it when its files change. A reload affects only new
@@ -88,7 +88,7 @@ func (f TLSFiles) load() (*tls.Config, *x509.Certificate, error) {
 			return nil, nil, fmt.Errorf("reading the authorities of clients: %w", err)
 		}
 		config.ClientAuth, config.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
-		if f.Voluntary {
+		if f.ClientCertOptional {
 			config.ClientAuth = tls.VerifyClientCertIfGiven
 		}
 		if !config.ClientCAs.AppendCertsFromPEM(text) {

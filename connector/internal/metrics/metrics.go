@@ -20,9 +20,9 @@ type Config struct {
 	// Sample returns the current state of the server. Every scrape calls it, possibly concurrently.
 	Sample func() Sample
 	// ErrorReasons lists the values that CountError accepts.
-	Reasons []string
+	ErrorReasons []string
 	// AuthFailureCodes lists the values that LoginRefused accepts.
-	Logins []string
+	AuthFailureCodes []string
 	// Patterns lists the values that Timer accepts.
 	Patterns []string
 	// Registerer, if not nil, is an additional registry to which Register adds the metrics.
@@ -48,8 +48,8 @@ func New(cfg Config) *Metrics {
 	m := &Metrics{
 		cfg:                cfg,
 		registry:           prometheus.NewRegistry(),
-		errorsByReason:     make(map[string]prometheus.Counter, len(cfg.Reasons)),
-		authFailuresByCode: make(map[string]prometheus.Counter, len(cfg.Logins)),
+		errorsByReason:     make(map[string]prometheus.Counter, len(cfg.ErrorReasons)),
+		authFailuresByCode: make(map[string]prometheus.Counter, len(cfg.AuthFailureCodes)),
 		timers:             make(map[string]*Timer, len(cfg.Patterns)),
 		errors: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: namespace, Name: "errors_total",
@@ -73,10 +73,10 @@ func New(cfg Config) *Metrics {
 			Buckets: prometheus.ExponentialBuckets(0.1, 6, 9), // 0.1 s to 2 days.
 		}),
 	}
-	for _, reason := range cfg.Reasons {
+	for _, reason := range cfg.ErrorReasons {
 		m.errorsByReason[reason] = m.errors.WithLabelValues(reason)
 	}
-	for _, code := range cfg.Logins {
+	for _, code := range cfg.AuthFailureCodes {
 		m.authFailuresByCode[code] = m.authFailures.WithLabelValues(code)
 	}
 	for _, pattern := range cfg.Patterns {
@@ -134,14 +134,16 @@ func (m *Metrics) LoginRefused(code string) {
 }
 
 // CountError counts an ERROR frame. It ignores a reason that is not in Config.ErrorReasons.
-func (m *Metrics) Failed(reason string) {
+func (m *Metrics) CountError(reason string) {
 	if c, ok := m.errorsByReason[reason]; ok {
 		c.Inc()
 	}
 }
 
 // ObserveConnection records the duration of a connection that has closed.
-func (m *Metrics) Ended(duration time.Duration) { m.connDurations.Observe(duration.Seconds()) }
+func (m *Metrics) ObserveConnection(duration time.Duration) {
+	m.connDurations.Observe(duration.Seconds())
+}
 
 // Timer returns the Timer for the SENDs of a pattern, or nil for an unknown pattern. The caller may cache it.
 func (m *Metrics) Timer(pattern string) *Timer { return m.timers[pattern] }

@@ -12,13 +12,13 @@ import (
 // Queues holds totals over all queues on NATS. Dead-letter queues are included only in Count, Bytes and DeadLetters.
 type Queues struct {
 	// Count is the number of queues.
-	All int
+	Count int
 	// Messages is the number of messages in the queues, including unacked ones.
 	Messages uint64
 	// DeadLetters is the number of messages in dead-letter queues.
 	DeadLetters uint64
 	// Bytes is the size of the queues on disk.
-	Octets uint64
+	Bytes uint64
 	// Oldest is the time at which the oldest message was stored, or zero if there is none.
 	Oldest time.Time
 	// Fullest is the fill ratio of the fullest queue, from 0 to 1.
@@ -36,7 +36,7 @@ type Queue struct {
 	// Consumers is the number of STOMP subscriptions on the queue.
 	Consumers int
 	// Bytes is the size of the queue on disk.
-	Octets uint64
+	Bytes uint64
 	// Oldest is the time at which the first message was stored, or zero if the queue is empty.
 	Oldest time.Time
 	// Stored and Removed count the messages that entered and left the queue since it was created.
@@ -67,10 +67,10 @@ func (q *Queues) collect(gauge func(d *prometheus.Desc, value float64, labels ..
 	if q == nil {
 		return
 	}
-	gauge(queues, float64(q.All))
+	gauge(queues, float64(q.Count))
 	gauge(queuesMessages, float64(q.Messages))
 	gauge(queuesDeadLetters, float64(q.DeadLetters))
-	gauge(queuesBytes, float64(q.Octets))
+	gauge(queuesBytes, float64(q.Bytes))
 	gauge(queuesOldest, ageSeconds(q.Oldest))
 	gauge(absentServers, float64(q.AbsentServers))
 	gauge(queuesFullest, q.Fullest)
@@ -106,7 +106,7 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 		emit(queueMessages, prometheus.GaugeValue, float64(q.Messages))
 		emit(queueUnacked, prometheus.GaugeValue, float64(q.Unacked))
 		emit(queueConsumers, prometheus.GaugeValue, float64(q.Consumers))
-		emit(queueBytes, prometheus.GaugeValue, float64(q.Octets))
+		emit(queueBytes, prometheus.GaugeValue, float64(q.Bytes))
 		emit(queueOldest, prometheus.GaugeValue, ageSeconds(q.Oldest))
 		emit(queueStored, prometheus.CounterValue, float64(q.Stored))
 		emit(queueRemoved, prometheus.CounterValue, float64(q.Removed))

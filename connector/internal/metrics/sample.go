@@ -4,7 +4,7 @@ package metrics
 // never decrease from one Sample to the next.
 type Sample struct {
 	// Connections is the number of open connections.
-	Connections map[Kind]int
+	Connections map[ConnLabels]int
 	// Accepted counts connections since the start, by transport.
 	Accepted map[string]uint64
 	// Rejected counts rejected connections, by reason.
@@ -12,7 +12,7 @@ type Sample struct {
 	// Received and Sent count frames, by command.
 	Received, Sent map[string]uint64
 	// BytesReceived and BytesSent count STOMP bytes by transport, excluding TLS and WebSocket framing.
-	OctetsReceived, OctetsSent map[string]uint64
+	BytesReceived, BytesSent map[string]uint64
 	// Deliveries counts the messages passed to connections, by pattern.
 	Deliveries map[string]uint64
 	// Subscriptions is the number of open subscriptions, by pattern.
@@ -20,7 +20,7 @@ type Sample struct {
 	// PendingReceipts is the number of client frames that are waiting for NATS to confirm them.
 	PendingReceipts int
 	// PendingBytes is the number of bytes waiting to be written to sockets.
-	PendingOctets int
+	PendingBytes int
 	// Unacked is the number of delivered messages that clients have not acked.
 	Unacked int
 	// SlowConsumers counts topic messages that did not fit into a connection's outbox, by action: close or drop.
@@ -33,7 +33,7 @@ type Sample struct {
 	DroppedLines uint64
 	// UnfinishedBytes is the size of partly received frames and open transactions. It is counted only if a memory limit
 	// is set.
-	Unfinished int
+	UnfinishedBytes int
 	// Policy is the state of the policy.
 	Policy Policy
 	// SettingsRefused is true if the latest policy or authentication file is invalid and the previous one is still in
@@ -82,7 +82,7 @@ type Policy struct {
 }
 
 // ConnLabels holds the labels by which open connections are counted.
-type Kind struct {
+type ConnLabels struct {
 	// Transport is one of tcp, tls, ws, wss, sockjs and local.
 	Transport string
 	// Version is the STOMP version, or "none" before CONNECTED.

@@ -63,7 +63,7 @@ type Operator struct {
 	// Set by Attach.
 	broker  *broker.Broker
 	bridge  *bridge.Bridge
-	redo    *redo.Redo
+	redo    *redo.Log
 	nodes   *nodes.Group
 	monitor *monitor.Monitor
 
@@ -78,7 +78,7 @@ var _ admin.Server = (*Operator)(nil)
 func New(cfg Config) *Operator { return &Operator{cfg: cfg} }
 
 // Attach connects the operator to NATS. The server calls it once, while it starts.
-func (o *Operator) Attach(b *broker.Broker, br *bridge.Bridge, r *redo.Redo, group *nodes.Group) (err error) {
+func (o *Operator) Attach(b *broker.Broker, br *bridge.Bridge, r *redo.Log, group *nodes.Group) (err error) {
 	o.broker, o.bridge, o.redo, o.nodes = b, br, r, group
 	o.monitor, err = o.newMonitor()
 	return err
@@ -138,7 +138,7 @@ func askAll[T any](ctx context.Context, o *Operator, name string, request []byte
 	if !o.cfg.Node.IsStarted() {
 		return nil, nil, ErrNotStarted
 	}
-	given, silent, err := o.nodes.Ask(ctx, name, request)
+	given, silent, err := o.nodes.RequestAll(ctx, name, request)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -180,7 +180,7 @@ func (o *Operator) Connections(ctx context.Context, q admin.ConnectionQuery) (ad
 	if !q.Cluster {
 		return q.Merge([]admin.ConnectionPage{q.Select(o.Sessions())}, nil), nil
 	}
-	parts, silent, err := askAll[admin.ConnectionPage](ctx, o, askConnections, []byte(q.Question().Encode()))
+	parts, silent, err := askAll[admin.ConnectionPage](ctx, o, askConnections, []byte(q.NodeQuery().Encode()))
 	if err != nil {
 		return admin.ConnectionPage{}, err
 	}
@@ -216,14 +216,14 @@ func (o *Operator) Disconnect(ctx context.Context, id string) error {
 	case err != nil || found:
 		return err
 	case len(silent) > 0:
-		return &admin.Fault{Status: http.StatusNotFound, Text: fmt.Sprintf("there is no such connection on the nodes that answer; these do not: %v", silent)}
+		return &admin.StatusError{Status: http.StatusNotFound, Text: fmt.Sprintf("there is no such connection on the nodes that answer; these do not: %v", silent)}
 	}
-	return &admin.Fault{Status: http.StatusNotFound, Text: "there is no such connection"}
+	return &admin.StatusError{Status: http.StatusNotFound, Text: "there is no such connection"}
 }
 
 // Presence returns the names of the connected users, keyed by the name of each node that responds.
 func (o *Operator) Presence(ctx context.Context) (map[string][]string, error) {
-	answers, _, err := o.nodes.Ask(ctx, askPresence, nil)
+	answers, _, err := o.nodes.RequestAll(ctx, askPresence, nil)
 	if err != nil {
 		return nil, err
 	}

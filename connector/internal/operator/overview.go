@@ -73,10 +73,10 @@ func (o *Operator) Tail(ctx context.Context, q admin.TailQuery, take func(admin.
 	}
 	route, err := o.cfg.Env.Router.Parse(q.Destination, router.Subscribe)
 	if err != nil {
-		return nil, &admin.Fault{Status: http.StatusBadRequest, Text: err.Error()}
+		return nil, &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}
 	}
 	if route.Pattern != router.Events && route.Pattern != router.Store {
-		return nil, &admin.Fault{Status: http.StatusBadRequest, Text: fmt.Sprintf("%q is no topic: who subscribes to it would take its messages", q.Destination)}
+		return nil, &admin.StatusError{Status: http.StatusBadRequest, Text: fmt.Sprintf("%q is no topic: who subscribes to it would take its messages", q.Destination)}
 	}
 	headers := map[string]string{}
 	if q.Selector != "" {
@@ -86,7 +86,7 @@ func (o *Operator) Tail(ctx context.Context, q admin.TailQuery, take func(admin.
 		take(shownMessage(m.Destination, m.Headers, m.Body))
 	})
 	if err != nil {
-		return nil, &admin.Fault{Status: http.StatusBadRequest, Text: err.Error()}
+		return nil, &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}
 	}
 	return sub, nil
 }

@@ -20,10 +20,10 @@ func (o *Operator) Policy() admin.Policy {
 	st := o.cfg.Env.Authorizer.Status()
 	p := admin.Policy{Enforced: true, Epoch: st.Epoch, Origin: st.Origin, Rules: st.Rules}
 	if st.Epoch > 0 {
-		p.LoadedAt = &st.Loaded
+		p.LoadedAt = &st.LoadedAt
 	}
 	if st.Err != nil {
-		p.Fault = st.Err.Error()
+		p.LoadError = st.Err.Error()
 	}
 	return p
 }
@@ -32,11 +32,11 @@ func (o *Operator) Policy() admin.Policy {
 func (o *Operator) Explain(q admin.PolicyQuery) (any, error) {
 	action, ok := authz.ParseAction(q.Action)
 	if !ok {
-		return nil, &admin.Fault{Status: http.StatusBadRequest, Text: fmt.Sprintf("action %q is not one of read, write", q.Action)}
+		return nil, &admin.StatusError{Status: http.StatusBadRequest, Text: fmt.Sprintf("action %q is not one of read, write", q.Action)}
 	}
 	resource, channel, err := resolve.PolicyTarget(o.cfg.Destinations, action, q.Destination)
 	if err != nil {
-		return nil, &admin.Fault{Status: http.StatusBadRequest, Text: err.Error()}
+		return nil, &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}
 	}
 	switch {
 	case resource == "":
@@ -54,7 +54,7 @@ func (o *Operator) Explain(q admin.PolicyQuery) (any, error) {
 // LogLevel implements admin.Server.
 func (o *Operator) LogLevel() (string, error) {
 	if o.cfg.LogLevel == nil {
-		return "", &admin.Fault{Status: http.StatusConflict, Text: "the log is the host program's, and so is its level"}
+		return "", &admin.StatusError{Status: http.StatusConflict, Text: "the log is the host program's, and so is its level"}
 	}
 	text, err := o.cfg.LogLevel.MarshalText()
 	return strings.ToLower(string(text)), err
@@ -67,7 +67,7 @@ func (o *Operator) SetLogLevel(ctx context.Context, name string) error {
 	}
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(name)); err != nil {
-		return &admin.Fault{Status: http.StatusBadRequest, Text: fmt.Sprintf("%q is none of debug, info, warn and error", name)}
+		return &admin.StatusError{Status: http.StatusBadRequest, Text: fmt.Sprintf("%q is none of debug, info, warn and error", name)}
 	}
 	o.cfg.LogLevel.Set(level)
 	o.cfg.Env.Logs.Audit.Info("log.level", "by", admin.CallerOf(ctx), "level", level.String())

@@ -66,7 +66,7 @@ func (o *Operator) QueueTotals() *metrics.Queues {
 func (t *queueTotals) look(o *Operator, over chan struct{}) {
 	defer close(over)
 	began := time.Now()
-	ctx, cancel := o.bridge.Streams.Within(lookTime)
+	ctx, cancel := o.bridge.Streams.WithTimeout(lookTime)
 	list, err := o.monitor.List(ctx)
 	cancel()
 	t.mu.Lock()
@@ -80,14 +80,14 @@ func (t *queueTotals) look(o *Operator, over chan struct{}) {
 }
 
 func sumUp(list []monitor.Queue) *metrics.Queues {
-	sums := &metrics.Queues{All: len(list), AbsentServers: len(monitor.AbsentServers(list))}
+	sums := &metrics.Queues{Count: len(list), AbsentServers: len(monitor.AbsentServers(list))}
 	for i := range list {
 		q := &list[i]
-		sums.Octets += q.Octets
-		if q.MaxOctets > 0 {
-			sums.Fullest = max(sums.Fullest, float64(q.Octets)/float64(q.MaxOctets))
+		sums.Bytes += q.Bytes
+		if q.MaxBytes > 0 {
+			sums.Fullest = max(sums.Fullest, float64(q.Bytes)/float64(q.MaxBytes))
 		}
-		if redo.IsDead(router.Route{Pattern: router.Queues, Channel: q.Channel}) {
+		if redo.IsDLQ(router.Route{Pattern: router.Queues, Channel: q.Channel}) {
 			sums.DeadLetters += q.Messages
 			continue
 		}
@@ -117,7 +117,7 @@ func (o *Operator) perQueue(ctx context.Context) ([]metrics.Queue, error) {
 	}
 	shown := make([]metrics.Queue, len(list))
 	for i, q := range list {
-		shown[i] = metrics.Queue{Name: q.Channel, Messages: q.Messages, Octets: q.Octets, Oldest: q.Oldest, Stored: q.Stored, Removed: q.Removed}
+		shown[i] = metrics.Queue{Name: q.Channel, Messages: q.Messages, Bytes: q.Bytes, Oldest: q.Oldest, Stored: q.Stored, Removed: q.Removed}
 		for _, use := range uses {
 			shown[i].Consumers += use[q.Channel].Consumers
 			shown[i].Unacked += uint64(use[q.Channel].Unacked)

@@ -80,10 +80,10 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 	for _, q := range found {
 		shown := admin.Queue{
 			Name: q.Channel, Destination: queueDestination(q.Channel), Stream: q.Stream, Consumer: q.Consumer, Bound: q.Bound,
-			Messages: q.Messages, Bytes: q.Octets, MaxBytes: q.MaxOctets, In: q.In, Out: q.Out,
+			Messages: q.Messages, Bytes: q.Bytes, MaxBytes: q.MaxBytes, In: q.InRate, Out: q.OutRate,
 		}
-		if route := (router.Route{Pattern: router.Queues, Channel: q.Channel}); !redo.IsDead(route) {
-			shown.DeadLetters = messages[redo.DeadLetters(route)]
+		if route := (router.Route{Pattern: router.Queues, Channel: q.Channel}); !redo.IsDLQ(route) {
+			shown.DeadLetters = messages[redo.DLQChannel(route)]
 		}
 		if !q.Oldest.IsZero() {
 			shown.OldestAt = &q.Oldest
@@ -111,7 +111,7 @@ func remarkOn(q *admin.Queue) string {
 	case q.Messages == 0:
 	case q.MaxBytes > 0 && float64(q.Bytes) > nearlyFull*float64(q.MaxBytes):
 		return "nearly full"
-	case q.Consumers == 0 && redo.IsDead(router.Route{Pattern: router.Queues, Channel: q.Name}):
+	case q.Consumers == 0 && redo.IsDLQ(router.Route{Pattern: router.Queues, Channel: q.Name}):
 		return "dead letters"
 	case q.Out > 0:
 	case q.Consumers == 0:
@@ -133,7 +133,7 @@ func (o *Operator) queueRoute(name string) (router.Route, error) {
 	}
 	route, err := resolve.QueueRoute(o.cfg.Env.Router, name)
 	if err != nil {
-		return route, &admin.Fault{Status: http.StatusBadRequest, Text: err.Error()}
+		return route, &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}
 	}
 	return route, nil
 }
@@ -141,7 +141,7 @@ func (o *Operator) queueRoute(name string) (router.Route, error) {
 // queueFault is how an error of the monitor about a queue is answered.
 func queueFault(name string, err error) error {
 	if errors.Is(err, monitor.ErrNoQueue) {
-		return &admin.Fault{Status: http.StatusNotFound, Text: fmt.Sprintf("there is no queue %q", name)}
+		return &admin.StatusError{Status: http.StatusNotFound, Text: fmt.Sprintf("there is no queue %q", name)}
 	}
 	return err
 }
@@ -223,36 +223,36 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 }
 
 // Redrive implements admin.Server.
-func (o *Operator) Redrive(ctx context.Context, name string) (admin.Redriven, error) {
+func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResult, error) {
 	route, err := o.ownQueue(name)
 	if err != nil {
-		return admin.Redriven{}, err
+		return admin.RedriveResult{}, err
 	}
 	begin, cancel := context.WithTimeout(ctx, redriveTime)
 	defer cancel()
-	letters := redo.DeadLetters(route)
+	letters := redo.DLQChannel(route)
 	done, err := o.redo.Redrive(begin, letters)
-	if errors.Is(err, redo.ErrNoLetters) {
-		return admin.Redriven{}, queueFault(name, o.monitor.Check(ctx, route)) // It has none, if it is there.
+	if errors.Is(err, redo.ErrNoDLQ) {
+		return admin.RedriveResult{}, queueFault(name, o.monitor.CheckExists(ctx, route)) // It has none, if it is there.
 	}
 	if done.Moved > 0 {
 		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerOf(ctx), "queue", letters, "messages", done.Moved)
 	}
-	return admin.Redriven{Messages: done.Moved, Stayed: done.Stayed, More: done.More}, err
+	return admin.RedriveResult{Messages: done.Moved, Stayed: done.Stayed, More: done.More}, err
 }
 
 // redriveTime is how long one request moves dead letters.
 const redriveTime = 3 * time.Second
 
 func conflict(format string, args ...any) error {
-	return &admin.Fault{Status: http.StatusConflict, Text: fmt.Sprintf(format, args...)}
+	return &admin.StatusError{Status: http.StatusConflict, Text: fmt.Sprintf(format, args...)}
 }
 
 // ownQueue is queueRoute for what is to be changed.
 func (o *Operator) ownQueue(name string) (router.Route, error) {
 	route, err := o.queueRoute(name)
-	if err == nil && route.Bound != nil {
-		err = conflict("%q is bound to the stream %s, which is not natstomp's: use the nats tool", name, route.Bound.Stream)
+	if err == nil && route.Binding != nil {
+		err = conflict("%q is bound to the stream %s, which is not natstomp's: use the nats tool", name, route.Binding.Stream)
 	}
 	return route, err
 }
@@ -263,8 +263,8 @@ func (o *Operator) Messages(ctx context.Context, name string, limit int) (admin.
 	if err != nil {
 		return admin.MessageList{}, err
 	}
-	if route.Bound == nil {
-		if err := o.monitor.Check(ctx, route); err != nil {
+	if route.Binding == nil {
+		if err := o.monitor.CheckExists(ctx, route); err != nil {
 			return admin.MessageList{}, queueFault(name, err)
 		}
 	}
@@ -335,7 +335,7 @@ func shownMessage(destination string, headers map[string]string, body []byte) ad
 		text := string(body)
 		m.Body = &text
 	} else {
-		m.Octets = body
+		m.BinaryBody = body
 	}
 	return m
 }

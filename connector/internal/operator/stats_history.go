@@ -66,7 +66,7 @@ func (r *recent) since(t time.Time) []admin.Sample {
 // moment is what operators see of a state of now. It waits for NATS, up to answerLimit.
 func (o *Operator) moment(m own.Sample) admin.Sample {
 	now := admin.Sample{
-		At: time.Now().UTC(), Unacked: m.Unacked, PendingBytes: m.PendingOctets, MemoryBytes: memoryUsed(),
+		At: time.Now().UTC(), Unacked: m.Unacked, PendingBytes: m.PendingBytes, MemoryBytes: memoryUsed(),
 		Sent: m.Received["SEND"], Delivered: m.Sent["MESSAGE"], Errors: m.Sent["ERROR"],
 	}
 	for _, n := range m.Connections {
@@ -75,9 +75,9 @@ func (o *Operator) moment(m own.Sample) admin.Sample {
 	for _, n := range m.Subscriptions {
 		now.Subscriptions += n
 	}
-	for via, n := range m.OctetsReceived {
+	for via, n := range m.BytesReceived {
 		now.BytesIn += n
-		now.BytesOut += m.OctetsSent[via]
+		now.BytesOut += m.BytesSent[via]
 	}
 	if o.cfg.Node.IsStarted() {
 		asked := time.Now()

@@ -10,14 +10,14 @@ import (
 // The errors of Budget.Take.
 var (
 	// ErrCanceled means that the caller stopped waiting.
-	ErrOver = errors.New("nobody wants the memory any more")
+	ErrCanceled = errors.New("nobody wants the memory any more")
 	// ErrTooManyWaiters means that too many callers are already waiting.
 	ErrTooManyWaiters = errors.New("too many wait for memory")
 )
 
 // LargeSize is the size in bytes from which a reservation counts as large. Large reservations cannot use the last
 // eighth of a Budget, and are not granted while the Guard is paused.
-const Large = 64 << 10
+const LargeSize = 64 << 10
 
 // Budget limits the total size of one kind of memory. It is safe for concurrent use. A nil Budget has no limit and
 // always reports 0 bytes taken.
@@ -67,7 +67,7 @@ func (b *Budget) Take(size int, cancel <-chan struct{}) error {
 	}
 	w := &waiter{size: size, since: time.Now(), granted: make(chan struct{})}
 	b.mu.Lock()
-	if eligible := size < Large || b.allowLarge && len(b.waiters) == 0; eligible && b.shortfall(w) <= 0 {
+	if eligible := size < LargeSize || b.allowLarge && len(b.waiters) == 0; eligible && b.shortfall(w) <= 0 {
 		b.taken += size
 		b.mu.Unlock()
 		return nil
@@ -90,16 +90,16 @@ func (b *Budget) Take(size int, cancel <-chan struct{}) error {
 	} else {
 		b.taken -= size // The reservation was granted just as the caller canceled.
 	}
-	return ErrOver
+	return ErrCanceled
 }
 
 // hasTooManyWaiters reports whether the waiters, with one more of the given size, could hold over half of the Budget.
 // The estimate for each waiter is its request, capped at LargeSize, because callers double their buffers and request a
 // large one in a single step. The caller holds b.mu.
 func (b *Budget) hasTooManyWaiters(size int) bool {
-	holding := min(size, Large)
+	holding := min(size, LargeSize)
 	for _, w := range b.waiters {
-		holding += min(w.size, Large)
+		holding += min(w.size, LargeSize)
 	}
 	return holding > b.limit/2
 }
@@ -121,11 +121,11 @@ func (b *Budget) grantWaiters(allowLarge bool) {
 	defer b.mu.Unlock()
 	b.allowLarge = allowLarge
 	b.waiters = slices.DeleteFunc(b.waiters, func(w *waiter) bool {
-		if w.size >= Large && !allowLarge {
+		if w.size >= LargeSize && !allowLarge {
 			return false
 		}
 		if b.shortfall(w) > 0 {
-			allowLarge = allowLarge && w.size < Large
+			allowLarge = allowLarge && w.size < LargeSize
 			return false
 		}
 		b.taken += w.size
@@ -138,7 +138,7 @@ func (b *Budget) grantWaiters(allowLarge bool) {
 // holds b.mu.
 func (b *Budget) shortfall(w *waiter) int {
 	limit := b.limit
-	if w.size >= Large {
+	if w.size >= LargeSize {
 		limit -= b.limit / 8
 	}
 	return b.taken + w.size - limit

@@ -83,8 +83,8 @@ func TestTakeCanBeCanceled(t *testing.T) {
 		cancel := make(chan struct{})
 		result := f.takeAsync(100*kib, cancel)
 		close(cancel)
-		if err := <-result; !errors.Is(err, pressure.ErrOver) {
-			t.Errorf("got %v, want %v", err, pressure.ErrOver)
+		if err := <-result; !errors.Is(err, pressure.ErrCanceled) {
+			t.Errorf("got %v, want %v", err, pressure.ErrCanceled)
 		}
 		f.pollWithUsage(100)
 		if got := f.budget.Taken(); got != 0 {
@@ -132,8 +132,8 @@ func TestReleaseIsRequestedForWaiters(t *testing.T) {
 			t.Errorf("after ten seconds: got %v, overdue %v, want a second, overdue call", f.releaseSizes, f.overdue)
 		}
 		close(cancel)
-		if err := <-result; !errors.Is(err, pressure.ErrOver) {
-			t.Errorf("got %v, want %v", err, pressure.ErrOver)
+		if err := <-result; !errors.Is(err, pressure.ErrCanceled) {
+			t.Errorf("got %v, want %v", err, pressure.ErrCanceled)
 		}
 	})
 }
@@ -181,12 +181,12 @@ func TestProcessPauseRestartsShedDelays(t *testing.T) {
 		}
 		f.now = f.now.Add(time.Second)
 		f.pollWithUsage(760)
-		if len(f.releaseSizes) != 1 || f.overdue || len(f.shedSizes) != 1 || f.shedReasons[0] == pressure.Late {
+		if len(f.releaseSizes) != 1 || f.overdue || len(f.shedSizes) != 1 || f.shedReasons[0] == pressure.ShedAll {
 			t.Errorf("after a second: got %v, overdue %v, and %v for %v, want one Release and one Shed, neither overdue", f.releaseSizes, f.overdue, f.shedSizes, f.shedReasons)
 		}
 		close(cancel)
-		if err := <-result; !errors.Is(err, pressure.ErrOver) {
-			t.Errorf("got %v, want %v", err, pressure.ErrOver)
+		if err := <-result; !errors.Is(err, pressure.ErrCanceled) {
+			t.Errorf("got %v, want %v", err, pressure.ErrCanceled)
 		}
 	})
 }

@@ -34,15 +34,15 @@ const (
 )
 
 // ShedReason says why the Guard sheds load.
-type Need uint8
+type ShedReason uint8
 
 const (
 	// ShedIneffectivePause means that a pause has had no effect for a second.
-	Lasting Need = iota
+	ShedIneffectivePause ShedReason = iota
 	// ShedUrgent means that memory keeps growing despite the pause.
-	Urgent
+	ShedUrgent
 	// ShedAll means that the pause has lasted so long that no connection is exempt.
-	Late
+	ShedAll
 )
 
 // Config configures a Guard. All fields are required.
@@ -54,13 +54,13 @@ type Config struct {
 	Unfinished *Budget
 	// Shed frees about size bytes by closing clients that do not read their queued data or that hold unfinished memory.
 	// It returns the number of bytes it freed. The Guard calls it from its own goroutine.
-	Shed func(size uint64, reason Need) uint64
+	Shed func(size uint64, reason ShedReason) uint64
 	// Release is like Shed, but frees bytes of Unfinished that other clients are waiting for. If overdue is set, they
 	// have waited so long that no client is exempt.
 	Release func(size int, overdue bool)
 	// OnPauseChange is called at the start and the end of each pause, with the memory in use. The Guard calls it from
 	// its own goroutine.
-	Changed func(paused bool, used uint64)
+	OnPauseChange func(paused bool, used uint64)
 }
 
 // Guard monitors the memory of the process between Start and Stop. Its other methods are safe for concurrent use. A nil
@@ -166,7 +166,7 @@ func (g *Guard) Wait(cancel <-chan struct{}) bool {
 // Throttle is like Wait, for a message of size bytes whose processing frees memory. Such messages must make progress
 // during a pause, so they are let through one per poll. The same applies outside a pause if too many bytes arrive
 // between two polls.
-func (g *Guard) Pass(size int, cancel <-chan struct{}) bool {
+func (g *Guard) Throttle(size int, cancel <-chan struct{}) bool {
 	if g == nil {
 		return true
 	}
@@ -213,18 +213,18 @@ func (g *Guard) applyThresholds(now time.Time, used uint64) {
 	switch {
 	case used < g.threshold(resumeRatio):
 		g.resume()
-		g.cfg.Changed(false, used)
+		g.cfg.OnPauseChange(false, used)
 	case g.usedAtShed > 0 && used < g.usedAtShed+g.threshold(reshedGrowthRatio):
 		// The memory that was shed has not been collected yet.
 	case now.Sub(g.lastShedAttempt) < minShedInterval, now.Sub(g.wokeAt) < shedDelay:
 	case used >= g.threshold(shedRatio) || now.Sub(g.lastAction) >= shedDelay:
 		g.lastShedAttempt = now
-		reason := Lasting
+		reason := ShedIneffectivePause
 		switch {
 		case now.Sub(latest(g.pausedAt, g.wokeAt)) >= shedAllDelay:
-			reason = Late
+			reason = ShedAll
 		case used >= g.threshold(shedRatio):
-			reason = Urgent
+			reason = ShedUrgent
 		}
 		if g.cfg.Shed(used-g.threshold(resumeRatio), reason) > 0 {
 			g.lastAction, g.usedAtShed, g.lastGC = now, used, time.Time{}
@@ -276,7 +276,7 @@ func (g *Guard) pause(now time.Time, used uint64) {
 	g.mu.Unlock()
 	g.paused.Store(true)
 	g.pausedAt, g.lastAction = now, now
-	g.cfg.Changed(true, used)
+	g.cfg.OnPauseChange(true, used)
 }
 
 func (g *Guard) resume() {

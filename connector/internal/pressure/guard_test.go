@@ -21,7 +21,7 @@ type fixture struct {
 	now          time.Time
 	budget       *pressure.Budget
 	shedSizes    []uint64
-	shedReasons  []pressure.Need
+	shedReasons  []pressure.ShedReason
 	releaseSizes []int // sizes passed to Release
 	overdue      bool  // argument of the last Release call
 	pauseChanges []bool
@@ -39,7 +39,7 @@ func newFixture() *fixture {
 		Limit:      1000,
 		Unfinished: f.budget,
 		Release:    func(size int, overdue bool) { f.releaseSizes, f.overdue = append(f.releaseSizes, size), overdue },
-		Shed: func(size uint64, reason pressure.Need) uint64 {
+		Shed: func(size uint64, reason pressure.ShedReason) uint64 {
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			f.shedSizes, f.shedReasons = append(f.shedSizes, size), append(f.shedReasons, reason)
@@ -48,7 +48,7 @@ func newFixture() *fixture {
 			f.garbage += n
 			return n
 		},
-		Changed: func(paused bool, _ uint64) { f.pauseChanges = append(f.pauseChanges, paused) },
+		OnPauseChange: func(paused bool, _ uint64) { f.pauseChanges = append(f.pauseChanges, paused) },
 	})
 	f.FakeMemory(func() uint64 {
 		f.mu.Lock()
@@ -208,7 +208,7 @@ func TestStartSetsRuntimeMemoryLimit(t *testing.T) {
 	const before = int64(math.MaxInt64)
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(before)) // GOMEMLIMIT may be set for the test process.
 	g := pressure.New(pressure.Config{
-		Limit: 1 << 30, Unfinished: pressure.NewBudget(1), Shed: func(uint64, pressure.Need) uint64 { return 0 }, Release: func(int, bool) {}, Changed: func(bool, uint64) {},
+		Limit: 1 << 30, Unfinished: pressure.NewBudget(1), Shed: func(uint64, pressure.ShedReason) uint64 { return 0 }, Release: func(int, bool) {}, OnPauseChange: func(bool, uint64) {},
 	})
 	g.Start()
 	if got, limit := debug.SetMemoryLimit(-1), int64(1<<30); got >= limit || got < limit/2 {
@@ -225,12 +225,12 @@ func TestShedReasonEscalates(t *testing.T) {
 	for range 240 { // 12 s
 		f.pollWithUsage(770)
 	}
-	if len(f.shedReasons) == 0 || f.shedReasons[0] != pressure.Lasting || f.shedReasons[len(f.shedReasons)-1] != pressure.Late {
+	if len(f.shedReasons) == 0 || f.shedReasons[0] != pressure.ShedIneffectivePause || f.shedReasons[len(f.shedReasons)-1] != pressure.ShedAll {
 		t.Errorf("got %v, want ShedIneffectivePause first and ShedAll last", f.shedReasons)
 	}
 	f = newFixture()
 	f.pollWithUsage(800)
-	if len(f.shedReasons) != 1 || f.shedReasons[0] != pressure.Urgent {
+	if len(f.shedReasons) != 1 || f.shedReasons[0] != pressure.ShedUrgent {
 		t.Errorf("near the limit: got %v, want ShedUrgent", f.shedReasons)
 	}
 }
@@ -242,7 +242,7 @@ func TestThrottle(t *testing.T) {
 		cancel := make(chan struct{})
 		passed := make(chan bool, 5)
 		throttleAsync := func(size int) {
-			go func() { passed <- f.Pass(size, cancel) }()
+			go func() { passed <- f.Throttle(size, cancel) }()
 			synctest.Wait()
 		}
 		pollAndCount := func(used uint64) int {

@@ -27,7 +27,7 @@ func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 	r.env.MemoryGuard, r.env.MemoryBudget = pressure.New(pressure.Config{
 		Limit:      uint64(limit),
 		Unfinished: budget,
-		Changed: func(paused bool, used uint64) {
+		OnPauseChange: func(paused bool, used uint64) {
 			if paused {
 				for _, c := range r.Conns() {
 					c.RecordPauseStart()
@@ -35,10 +35,10 @@ func (r *Registry) LimitMemory(limit config.Size) *pressure.Guard {
 			}
 			log.logChange(paused, used, budget.Taken())
 		},
-		Shed: func(target uint64, reason pressure.Need) uint64 {
+		Shed: func(target uint64, reason pressure.ShedReason) uint64 {
 			freed := r.closeStalledReaders(int(target), reason)
-			freed += r.closeMemoryHolders(int(target)-freed, reason == pressure.Late)
-			if freed == 0 && reason == pressure.Late {
+			freed += r.closeMemoryHolders(int(target)-freed, reason == pressure.ShedAll)
+			if freed == 0 && reason == pressure.ShedAll {
 				log.logExhausted()
 			}
 			return uint64(freed)
@@ -108,7 +108,7 @@ func (r *Registry) pickLargest(target int, sizeOf func(*session.Conn) int) (chos
 
 // closeStalledReaders closes the connections of clients that do not read, largest outbox first, until about target
 // bytes are freed. It returns the number of bytes freed.
-func (r *Registry) closeStalledReaders(target int, reason pressure.Need) int {
+func (r *Registry) closeStalledReaders(target int, reason pressure.ShedReason) int {
 	now := time.Now()
 	slow, freed := r.pickLargest(target, func(c *session.Conn) int { return c.UnreadBytes(now, reason) })
 	for _, c := range slow {

@@ -24,28 +24,28 @@ var rejectionNames = [numRejections]string{"connection_limit", "connection_flood
 // Sample returns the metrics of all connections, past and present.
 func (r *Registry) Sample() metrics.Sample {
 	m := metrics.Sample{
-		Connections:   make(map[metrics.Kind]int),
-		Accepted:      make(map[string]uint64),
-		Rejected:      make(map[string]uint64),
-		Subscriptions: make(map[string]int),
-		SlowConsumers: map[string]uint64{"close": 0, "drop": 0},
-		LateAcks:      r.env.Stats.LateAcks.Load(),
-		DeadLetters:   make(map[string]uint64),
-		MemoryPaused:  r.env.MemoryGuard.Paused(),
-		Shed:          r.env.Stats.ClosedForMemory.Load(),
-		Unfinished:    r.env.MemoryBudget.Taken(),
+		Connections:     make(map[metrics.ConnLabels]int),
+		Accepted:        make(map[string]uint64),
+		Rejected:        make(map[string]uint64),
+		Subscriptions:   make(map[string]int),
+		SlowConsumers:   map[string]uint64{"close": 0, "drop": 0},
+		LateAcks:        r.env.Stats.LateAcks.Load(),
+		DeadLetters:     make(map[string]uint64),
+		MemoryPaused:    r.env.MemoryGuard.Paused(),
+		Shed:            r.env.Stats.ClosedForMemory.Load(),
+		UnfinishedBytes: r.env.MemoryBudget.Taken(),
 		DroppedReplies: map[string]uint64{
 			"late": 0, "no_address": 0, "unsubscribed": r.env.Stats.LostReplies.Load(),
 			"after_deadline": r.env.Stats.LateReplies.Load(),
 		},
 	}
-	for reason := range redo.Reasons {
+	for reason := range redo.NumReasons {
 		m.DeadLetters[reason.String()] = r.env.Stats.DeadLetters[reason].Load()
 	}
 	m.SlowConsumers[r.env.Limits.SlowConsumer] = r.env.Stats.SlowConsumerEvents.Load()
 	for transport := range traffic.NumTransports {
 		for _, version := range []string{session.NoVersion, frame.V10.String(), frame.V11.String(), frame.V12.String()} {
-			m.Connections[metrics.Kind{Transport: transport.String(), Version: version}] = 0
+			m.Connections[metrics.ConnLabels{Transport: transport.String(), Version: version}] = 0
 		}
 	}
 	for p := 1; p < traffic.NumPatterns; p++ {

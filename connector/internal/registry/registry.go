@@ -127,7 +127,7 @@ func (r *Registry) removeConn(c *session.Conn) {
 		r.hostConns--
 	}
 	r.mu.Unlock()
-	r.env.Metrics.Ended(c.Age())
+	r.env.Metrics.ObserveConnection(c.Age())
 	close(e.ended)
 }
 

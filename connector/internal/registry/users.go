@@ -46,7 +46,7 @@ func (r *Registry) Unregister(c *session.Conn, user string) {
 func (r *Registry) recipientsOf(m *user.Message) []*session.Conn {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if m.Session {
+	if m.ToSession {
 		if c := r.index.byID[m.Name]; c != nil {
 			return []*session.Conn{c}
 		}

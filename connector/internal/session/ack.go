@@ -204,7 +204,7 @@ func (c *Conn) nackDelayFunc(ack ackRequest) func(stream.Delivery) time.Duration
 // maximum. Messages from a dead-letter queue always get the maximum.
 func (s *subscription) redeliveryDelay(d stream.Delivery) time.Duration {
 	q := &s.conn.env.Queues
-	if redo.IsDead(s.route) {
+	if redo.IsDLQ(s.route) {
 		return q.RedeliveryDelayMax
 	}
 	delay := q.RedeliveryDelay

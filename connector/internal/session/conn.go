@@ -257,7 +257,7 @@ func (c *Conn) failLocked(err error, receipt string) {
 	c.closing.Store(true)
 	c.closeErr = err
 	if e := clienterr.From(err); !isShutdown(err) && e.Text != "" {
-		c.env.Metrics.Failed(clienterr.Reason(e))
+		c.env.Metrics.CountError(clienterr.Reason(e))
 		errorFrame := clienterr.Encode(c.version, e, receipt)
 		c.outbox.Commit(frame.Error, 1, append(c.outbox.Buffer(len(errorFrame)), errorFrame...))
 	}

@@ -39,8 +39,8 @@ func newTestEnv() *Env {
 		NewHandle: func(*Conn) any { return nil }, RecordRefusal: func(admin.Refusal) {},
 	}
 	env.Metrics = metrics.New(metrics.Config{
-		Sample:  func() metrics.Sample { return metrics.Sample{} },
-		Reasons: clienterr.Reasons, Patterns: []string{router.Queues.String()},
+		Sample:       func() metrics.Sample { return metrics.Sample{} },
+		ErrorReasons: clienterr.Reasons, Patterns: []string{router.Queues.String()},
 	})
 	return env
 }

@@ -66,7 +66,7 @@ func (c *Conn) startSession(version frame.Version, requested frame.Heartbeat, lo
 	c.connected = true
 	c.sessionID, c.userName = c.authIdentity.Session(), c.authIdentity.Name
 	c.version = version
-	if c.authIdentity.Source != auth.Claimed {
+	if c.authIdentity.Source != auth.SourceNone {
 		login = c.authIdentity.Name // The login header is not verified and may differ.
 	}
 	c.info = connInfo{session: c.sessionID, login: clienterr.Printable(login), connectedAt: time.Now()}

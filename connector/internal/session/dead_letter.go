@@ -63,14 +63,14 @@ func (fc *failureCounter) forget(s *subscription, deliveries []stream.Delivery) 
 }
 
 func (s *subscription) keyOf(d stream.Delivery) messageKey {
-	position, _ := message.PositionOf(d.Reply)
+	position, _ := message.ParseAckSubject(d.Reply)
 	return messageKey{s.route.Pattern, s.route.Channel, s.durable, d.Sequence, position.Stored.UnixNano()}
 }
 
 // countFailure counts a NACK or an ack timeout for d, and reports whether the message must now be dead-lettered.
 func (s *subscription) countFailure(d stream.Delivery) bool {
 	n := s.conn.env.failures.add(s.keyOf(d), 1)
-	return s.maxDeliveries > 0 && n >= s.maxDeliveries && !redo.IsDead(s.route)
+	return s.maxDeliveries > 0 && n >= s.maxDeliveries && !redo.IsDLQ(s.route)
 }
 
 // deadLetter moves a message to the dead-letter queue in the background. If the move fails, the message is redelivered
@@ -81,12 +81,12 @@ func (s *subscription) deadLetter(d stream.Delivery, reason redo.Reason, done fu
 	if done == nil {
 		done = func(error) {}
 	}
-	env.Backend.Bury(redo.Letter{Delivery: d, From: s.route, Reason: reason, Done: func(err error) {
+	env.Backend.MoveToDLQ(redo.DeadLetter{Delivery: d, From: s.route, Reason: reason, Done: func(err error) {
 		switch {
 		case err == nil:
 			env.Stats.DeadLetters[reason].Add(1)
 			env.failures.forget(s, []stream.Delivery{d})
-		case errors.Is(err, redo.ErrLate): // The message was already consumed, most likely by an earlier attempt to move it.
+		case errors.Is(err, redo.ErrAlreadyAcked): // The message was already consumed, most likely by an earlier attempt to move it.
 			err = nil
 		// After these two errors, recovery moves the message or JetStream redelivers it.
 		case !errors.Is(err, stream.ErrStopped) && !errors.Is(err, redo.ErrInDoubt):
@@ -106,10 +106,10 @@ func (a ackRequest) splitNacked(deliveries []stream.Delivery) (dead, retry []str
 	switch {
 	case !a.noRequeue:
 		reason = redo.Nacked
-	case redo.IsDead(a.sub.route):
+	case redo.IsDLQ(a.sub.route):
 		return nil, deliveries, 0 // A dead-letter queue has no dead-letter queue.
 	default:
-		return deliveries, nil, redo.Unwanted
+		return deliveries, nil, redo.Rejected
 	}
 	for _, d := range deliveries {
 		if a.sub.countFailure(d) {

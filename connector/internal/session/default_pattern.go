@@ -32,7 +32,7 @@ func (u *unprefixedChannels) add(channel string) (added, nowFull bool) {
 
 // warnIfUnprefixed logs the first SEND to a destination that falls back to destinations.default_pattern.
 func (e *Env) warnIfUnprefixed(destination, channel string) {
-	if !e.Router.Guessed(destination) {
+	if !e.Router.UsesDefaultPattern(destination) {
 		return
 	}
 	added, nowFull := e.unprefixed.add(channel)

@@ -39,7 +39,7 @@ type Env struct {
 
 	// Authentication and authorization.
 	Logins        *auth.Service
-	LoginThrottle *auth.Damper
+	LoginThrottle *auth.LoginThrottle
 	Authorizer    *authz.Authorizer // nil if every client may do everything
 
 	// Callbacks into the server and the host application.

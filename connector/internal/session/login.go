@@ -45,12 +45,12 @@ func (c *Conn) authenticate(f *frame.Frame) error {
 		c.handshake = c.env.handshakeOf(r)
 	}
 	credentials := auth.Credentials{
-		Client: header("client-id"), Login: header("login"), Passcode: header("passcode"),
+		ClientID: header("client-id"), Login: header("login"), Passcode: header("passcode"),
 		Token: c.handshake.token, Certificate: listen.PeerCertificate(c.netConn), Remote: c.remoteIP(),
 	}
 	defer func() { c.handshake = handshake{} }()
 	if c.transport == traffic.Local {
-		return c.setIdentity(auth.Identity{Name: credentials.Client, Source: auth.Claimed})
+		return c.setIdentity(auth.Identity{Name: credentials.ClientID, Source: auth.SourceNone})
 	}
 	if c.hooks.Login != nil {
 		return c.callLoginHook(f)
@@ -118,7 +118,7 @@ func (c *Conn) rejectLogin(cause error) error {
 		return ErrStopping // The shutdown may have interrupted the check of valid credentials.
 	}
 	code := auth.CodeIdentity
-	var refused *auth.Refused
+	var refused *auth.RefusedError
 	reason := cause.Error()
 	if errors.As(cause, &refused) {
 		code, reason = refused.Code, refused.Reason
@@ -127,7 +127,7 @@ func (c *Conn) rejectLogin(cause error) error {
 	if c.env.Logs.AuthFailures.Allow(c.remoteIP(), code) {
 		c.audit.Warn("client.auth_failed", "session", c.sessionID, "code", code, "reason", clienterr.Printable(reason))
 	}
-	if delay := c.env.LoginThrottle.Refused(c.remoteIP()); delay > 0 {
+	if delay := c.env.LoginThrottle.RecordFailure(c.remoteIP()); delay > 0 {
 		timer := time.NewTimer(delay)
 		defer timer.Stop()
 		select {
@@ -146,7 +146,7 @@ func (c *Conn) refreshToken(f *frame.Frame) error {
 	c.mu.Lock()
 	identity := c.authIdentity
 	c.mu.Unlock()
-	if identity.Source != auth.Token {
+	if identity.Source != auth.SourceToken {
 		return clienterr.Newf("destination %s is for sessions that a token opened", refreshDestination)
 	}
 	ctx, cancel := c.contextWithTimeout(c.env.Limits.ConnectTimeout)
@@ -178,7 +178,7 @@ func (c *Conn) checkExpiry() {
 		return
 	}
 	c.audit.Info("session.expired", "session", session)
-	if identity.Source == auth.Certificate {
+	if identity.Source == auth.SourceCertificate {
 		c.revokeAccess(errCertificateExpired)
 		return
 	}
@@ -219,7 +219,7 @@ func (c *Conn) RecheckUser() {
 	c.mu.Lock()
 	identity := c.authIdentity
 	c.mu.Unlock()
-	if identity.Source != auth.Password || c.closing.Load() {
+	if identity.Source != auth.SourcePassword || c.closing.Load() {
 		return
 	}
 	if err := c.setVerifiedIdentity(identity); err != nil {

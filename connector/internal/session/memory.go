@@ -41,13 +41,13 @@ func (c *Conn) RecordPauseStart() {
 	c.mu.Lock()
 	c.writtenAtPause = c.outbox.BytesWritten
 	c.mu.Unlock()
-	c.UnreadBytes(now, pressure.Lasting)
+	c.UnreadBytes(now, pressure.ShedIneffectivePause)
 	c.StalledBytes(now)
 }
 
 // UnreadBytes returns the size of the outbox if the client has stopped reading, and otherwise 0. With pressure.ShedAll,
 // a client also qualifies if it has read less during the pause than is still pending.
-func (c *Conn) UnreadBytes(now time.Time, reason pressure.Need) int {
+func (c *Conn) UnreadBytes(now time.Time, reason pressure.ShedReason) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	pending := c.outbox.Pending()
@@ -56,10 +56,10 @@ func (c *Conn) UnreadBytes(now time.Time, reason pressure.Need) int {
 	}
 	stalled := c.writeStall.observe(c.outbox.BytesWritten-uint64(listen.Unacknowledged(c.netConn)), now) >= stallTimeout
 	switch reason {
-	case pressure.Urgent:
+	case pressure.ShedUrgent:
 		stalled = stalled || pending >= urgentBacklog && c.pullSubCount.Load() == 0 &&
 			now.Sub(c.outbox.LastWrite) >= urgentStallTimeout
-	case pressure.Late:
+	case pressure.ShedAll:
 		stalled = stalled || c.outbox.BytesWritten-c.writtenAtPause < uint64(pending)
 	}
 	if !stalled {
@@ -86,13 +86,13 @@ func (c *Conn) waitForMemory(f *frame.Frame) bool {
 	switch {
 	case c.transport == traffic.Local:
 		return true
-	case f.Command == frame.Commit && c.txBytes >= pressure.Large:
-		return c.env.MemoryGuard.Pass(c.txBytes, c.reader.Done)
+	case f.Command == frame.Commit && c.txBytes >= pressure.LargeSize:
+		return c.env.MemoryGuard.Throttle(c.txBytes, c.reader.Done)
 	case f.Command != frame.Send:
 		return true
-	case c.reader.BufferSize > pressure.Large:
+	case c.reader.BufferSize > pressure.LargeSize:
 		c.memory.ReleaseFrame()
-		return c.env.MemoryGuard.Pass(len(f.Body), c.reader.Done)
+		return c.env.MemoryGuard.Throttle(len(f.Body), c.reader.Done)
 	case !c.env.MemoryGuard.Paused():
 		return true
 	}

@@ -12,12 +12,12 @@ const NoVersion = "none"
 
 // Stats are the counters that all connections of a server share.
 type Stats struct {
-	LateAcks           atomic.Uint64               // ACKs for messages that had already been requeued
-	ClosedForMemory    atomic.Uint64               // connections closed because of memory_limit
-	SlowConsumerEvents atomic.Uint64               // topic messages that exceeded limits.pending_bytes
-	DeadLetters        [redo.Reasons]atomic.Uint64 // messages moved to a dead-letter queue, by reason
-	LostReplies        atomic.Uint64               // replies that arrived after their subscription had ended
-	LateReplies        atomic.Uint64               // replies that STOMP responders sent after the deadline
+	LateAcks           atomic.Uint64                  // ACKs for messages that had already been requeued
+	ClosedForMemory    atomic.Uint64                  // connections closed because of memory_limit
+	SlowConsumerEvents atomic.Uint64                  // topic messages that exceeded limits.pending_bytes
+	DeadLetters        [redo.NumReasons]atomic.Uint64 // messages moved to a dead-letter queue, by reason
+	LostReplies        atomic.Uint64                  // replies that arrived after their subscription had ended
+	LateReplies        atomic.Uint64                  // replies that STOMP responders sent after the deadline
 }
 
 // AddToSample adds the connection's gauges to m.
@@ -27,7 +27,7 @@ func (c *Conn) AddToSample(m *metrics.Sample) {
 	if c.unregistered {
 		return
 	}
-	labels := metrics.Kind{Transport: c.transport.String(), Version: NoVersion}
+	labels := metrics.ConnLabels{Transport: c.transport.String(), Version: NoVersion}
 	if !c.info.connectedAt.IsZero() {
 		labels.Version = c.version.String()
 	}
@@ -36,6 +36,6 @@ func (c *Conn) AddToSample(m *metrics.Sample) {
 		m.Subscriptions[s.route.Pattern.String()]++
 	}
 	m.PendingReceipts += c.receipts.Len()
-	m.PendingOctets += c.outbox.Pending()
+	m.PendingBytes += c.outbox.Pending()
 	m.Unacked += c.unacked
 }

@@ -55,7 +55,7 @@ func TestCountingDoesNotAllocate(t *testing.T) {
 		counters.CountReceived(frame.Send)
 		counters.CountWritten(outbox.Totals(burst))
 		timer.Done(time.Now(), nil)
-		m.Failed("syntax")
+		m.CountError("syntax")
 	}); n != 0 {
 		t.Errorf("got %v allocations, want none", n)
 	}

@@ -17,7 +17,7 @@ import (
 // configuration, so a header may only ask for a feature that is enabled there.
 func (c *Conn) parseQueueOptions(f *frame.Frame, route router.Route,
 	setting config.QueueSetting) (options bridge.QueueOptions, err error) {
-	if route.Bound != nil {
+	if route.Binding != nil {
 		return options, headers.CheckSupported(f, headers.SubscribeBoundQueue)
 	}
 	if options.Expires, err = c.parseQueueExpiry(f, route.Channel); err != nil {

@@ -156,7 +156,7 @@ func (c *Conn) sendPrivate(route router.Route, f *frame.Frame, done func(error))
 	if channel == "" {
 		return c.sendReply(route, f, done)
 	}
-	return c.sender.Address(channel, f.Headers, f.Body, done)
+	return c.sender.SendToAddress(channel, f.Headers, f.Body, done)
 }
 
 // checkPrivateSend returns the error that a SEND to a private destination would fail with now, or nil.

@@ -85,7 +85,7 @@ func (c *Conn) sendRequest(route router.Route, f *frame.Frame) error {
 	}
 	c.mu.Unlock()
 	if !hasRoom {
-		req.Overload()
+		req.RejectOverloaded()
 		return nil
 	}
 	if r.pending, err = c.env.Backend.Request(req); err != nil {
@@ -97,7 +97,7 @@ func (c *Conn) sendRequest(route router.Route, f *frame.Frame) error {
 }
 
 // deliverResponse passes the response to the reply subscription. It may run on any goroutine.
-func (r *outgoingRequest) deliverResponse(response rpc.Answer) {
+func (r *outgoingRequest) deliverResponse(response rpc.Response) {
 	s := r.sub
 	defer s.recoverPanic()
 	c := s.conn

@@ -167,7 +167,7 @@ func (c *Conn) sendReply(route router.Route, f *frame.Frame, done func(error)) e
 		}
 		return nil
 	}
-	return c.sender.Answer(r.replySubject, f.Headers, f.Body, done)
+	return c.sender.SendReply(r.replySubject, f.Headers, f.Body, done)
 }
 
 // rejectPendingRequests sends an error response for each request that a closed subscription has not replied to.

@@ -59,7 +59,7 @@ func (c *Conn) sendOne(f *frame.Frame) error {
 		return c.sendInTransaction(f, s, string(tx))
 	}
 	receipt := c.receiptOf(f)
-	if c.env.Backend.Stores(route) {
+	if c.env.Backend.IsStored(route) {
 		if route.Pattern == router.Events {
 			s = c.storedTopicSend(route, f)
 		}
@@ -97,11 +97,11 @@ func (c *Conn) publish(route router.Route, f *frame.Frame, done func(error)) err
 	case router.Reply, router.TempQueue, router.TempTopic:
 		return c.sendPrivate(route, f, done)
 	}
-	if done != nil && c.env.Backend.Stores(route) {
+	if done != nil && c.env.Backend.IsStored(route) {
 		c.env.Backend.SendQueue(c.storedTopicSend(route, f), done)
 		return nil
 	}
-	return c.sender.Topic(route, f.Headers, f.Body, c.origin(), done)
+	return c.sender.SendTopic(route, f.Headers, f.Body, c.origin(), done)
 }
 
 // storedTopicSend builds the bridge.Send for a stored topic. It applies the send options, such as expiry, if their
@@ -166,7 +166,7 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 func (c *Conn) prepareHeaders(f *frame.Frame, route *router.Route) (err error) {
 	switch route.Pattern {
 	case router.Queues:
-		if err = headers.CheckSupported(f, headers.SendQueue); err == nil && route.Bound != nil {
+		if err = headers.CheckSupported(f, headers.SendQueue); err == nil && route.Binding != nil {
 			err = headers.CheckSupported(f, headers.SendBoundQueue)
 		}
 	case router.Store:

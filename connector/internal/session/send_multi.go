@@ -189,11 +189,11 @@ func (c *Conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) e
 		c.env.Backend.SendBatch(sends, done)
 		return nil
 	}
-	if slices.ContainsFunc(sends, func(s bridge.Send) bool { return s.Route.Bound != nil }) {
+	if slices.ContainsFunc(sends, func(s bridge.Send) bool { return s.Route.Binding != nil }) {
 		return clienterr.Newf("a SEND to several queues is not possible with a destination of destinations.bindings; " +
 			"nothing was stored")
 	}
-	if err := c.env.Backend.Do(redo.Work{Sends: sends}); err != nil { // This blocks the reader, so later frames stay in order.
+	if err := c.env.Backend.Commit(redo.Transaction{Sends: sends}); err != nil { // This blocks the reader, so later frames stay in order.
 		return err
 	}
 	done(nil)

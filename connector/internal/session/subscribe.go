@@ -152,7 +152,7 @@ func destinationHeader(route router.Route, destination, key string) string {
 	case route.Wildcard:
 		return ""
 	}
-	return route.Spelled(destination)
+	return route.EchoDestination(destination)
 }
 
 // subscribeTopic subscribes to a topic. It passes replays and durable subscriptions on to subscribeStored.
@@ -242,11 +242,11 @@ func (c *Conn) subscribeQueue(f *frame.Frame, s *subscription) error {
 }
 
 // pullOpener starts fetching for a subscription whose acks go to JetStream. The int is the prefetch count.
-type pullOpener func(router.Route, message.View, int, stream.Hold, stream.Receiver) (backend.Pull, error)
+type pullOpener func(router.Route, message.View, int, stream.AckTimeoutPolicy, stream.Receiver) (backend.Pull, error)
 
 // queueOpener returns the pullOpener for a queue or for a binding to an existing JetStream consumer.
 func (c *Conn) queueOpener(options bridge.QueueOptions) pullOpener {
-	return func(route router.Route, view message.View, prefetch int, policy stream.Hold,
+	return func(route router.Route, view message.View, prefetch int, policy stream.AckTimeoutPolicy,
 		r stream.Receiver) (backend.Pull, error) {
 		return c.env.Backend.SubscribeQueue(route, view, prefetch, policy, options, r)
 	}
@@ -272,7 +272,7 @@ func (c *Conn) subscribePull(f *frame.Frame, s *subscription, open pullOpener) e
 	receipt := c.receiptOf(f)
 	s.awaitsReceipt = true
 	slot := c.reserveReceipt(receipt, 0, s.startDelivery)
-	policy := stream.Hold{Check: ackCheckInterval(s.ackWait), Delay: s.redeliveryDelay}
+	policy := stream.AckTimeoutPolicy{CheckInterval: ackCheckInterval(s.ackWait), RedeliveryDelay: s.redeliveryDelay}
 	pull, err := open(s.route, s.view(), s.prefetch, policy, s)
 	if err != nil {
 		c.completeReceipt(slot, err)

@@ -27,7 +27,7 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 	if err := headers.CheckSupported(f, headers.SubscribeStored); err != nil {
 		return err
 	}
-	if binding := s.route.Bound; binding != nil && binding.Consumer != "" {
+	if binding := s.route.Binding; binding != nil && binding.Consumer != "" {
 		if err := headers.CheckSupported(f, headers.SubscribeBoundConsumer); err != nil {
 			return err
 		}
@@ -48,7 +48,7 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 		return c.subscribeOrdered(f, s, start)
 	}
 	s.durable = *id
-	return c.subscribePull(f, s, func(route router.Route, view message.View, prefetch int, policy stream.Hold,
+	return c.subscribePull(f, s, func(route router.Route, view message.View, prefetch int, policy stream.AckTimeoutPolicy,
 		r stream.Receiver) (backend.Pull, error) {
 		if !c.waitForEarlierFrames() {
 			return nil, errAlreadyFailed
@@ -72,7 +72,7 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 	}
 	if start == nil {
 		start = &stream.Start{}
-		if end.Now {
+		if end.AtSnapshot {
 			start.Kind = stream.StartFirst // Starting at new messages would give an empty replay.
 		}
 	}
@@ -110,7 +110,7 @@ func (c *Conn) subscribeVirtual(f *frame.Frame, s *subscription, topic router.Ro
 		}
 	}
 	id := bridge.DurableID{Name: s.route.Channel, Queue: true}
-	return c.subscribePull(f, s, func(_ router.Route, view message.View, prefetch int, policy stream.Hold,
+	return c.subscribePull(f, s, func(_ router.Route, view message.View, prefetch int, policy stream.AckTimeoutPolicy,
 		r stream.Receiver) (backend.Pull, error) {
 		if !c.waitForEarlierFrames() {
 			return nil, errAlreadyFailed
@@ -156,7 +156,7 @@ func (c *Conn) checkReplayEnd(f *frame.Frame, route *router.Route) error {
 		return err
 	}
 	id, err := c.durableID(f)
-	if err != nil || supportsDurables(route.Pattern) && id == nil && (route.Bound == nil || route.Bound.Consumer == "") {
+	if err != nil || supportsDurables(route.Pattern) && id == nil && (route.Binding == nil || route.Binding.Consumer == "") {
 		return err
 	}
 	return clienterr.Newf("headers x-end and x-limit are for what a client reads for itself, " +

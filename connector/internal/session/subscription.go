@@ -119,8 +119,8 @@ func (s *subscription) initFramePrefix() {
 // view returns the selector and the encoding options for the subscription's messages. If the client wrote its wildcard
 // with dots, the destination headers use dots too, as clients of ActiveMQ and RabbitMQ expect.
 func (s *subscription) view() message.View {
-	dots := s.destination == "" && s.route.Dotted(s.rawDestination)
-	return message.View{Version: s.conn.version, Destination: s.destination, Dots: dots, Selector: s.selector}
+	dots := s.destination == "" && s.route.UsesDots(s.rawDestination)
+	return message.View{Version: s.conn.version, Destination: s.destination, UseDots: dots, Selector: s.selector}
 }
 
 // parseSelector parses the selector header of a topic subscription.
@@ -283,7 +283,7 @@ func (s *subscription) acceptQueue(tail []byte, d stream.Delivery) bool {
 }
 
 // IsClosed implements stream.Receiver.
-func (s *subscription) Ended() bool {
+func (s *subscription) IsClosed() bool {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -292,7 +292,7 @@ func (s *subscription) Ended() bool {
 
 // CheckUnacked implements stream.Receiver. It removes the messages whose ack timeout has expired, dead-letters those
 // that have failed too often, and returns the others as expired.
-func (s *subscription) Held(now time.Time) (keep, expired []stream.Delivery) {
+func (s *subscription) CheckUnacked(now time.Time) (keep, expired []stream.Delivery) {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -418,7 +418,7 @@ func (s *subscription) takeUnacked() []stream.Delivery {
 // countDisconnect counts an abrupt disconnect against the oldest unacked message, which may have crashed the client. It
 // dead-letters the message at queues.max_returns. The caller holds conn.mu.
 func (s *subscription) countDisconnect() {
-	if len(s.pending) == 0 || redo.IsDead(s.route) {
+	if len(s.pending) == 0 || redo.IsDLQ(s.route) {
 		return
 	}
 	oldest := slices.Min(slices.Collect(maps.Keys(s.pending)))

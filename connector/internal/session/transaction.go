@@ -173,7 +173,7 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 		return err
 	}
 	if id != "" { // Check this first, because the acks of a repeated COMMIT are no longer valid.
-		committed, err := c.env.Backend.WasDone(id)
+		committed, err := c.env.Backend.WasCommitted(id)
 		if err != nil {
 			return err
 		}
@@ -282,7 +282,7 @@ func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
 		switch {
 		case step.send.Route.Pattern == router.Queues || step.send.Route.Pattern == router.Store:
 			p.stored = append(p.stored, *step.send)
-		case c.env.Backend.Stores(step.send.Route):
+		case c.env.Backend.IsStored(step.send.Route):
 			storedTopics = append(storedTopics, *step.send)
 		default:
 			p.unstored = append(p.unstored, *step.send)
@@ -298,7 +298,7 @@ func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
 	} else {
 		p.unstored = append(p.unstored, storedTopics...)
 	}
-	if p.needsRedo && slices.ContainsFunc(p.stored, func(s bridge.Send) bool { return s.Route.Bound != nil }) {
+	if p.needsRedo && slices.ContainsFunc(p.stored, func(s bridge.Send) bool { return s.Route.Binding != nil }) {
 		return p, clienterr.Newf("COMMIT over several queues, or with ACK or x-dedup-id, " +
 			"is not possible with a destination of destinations.bindings; nothing was stored")
 	}
@@ -323,7 +323,7 @@ func (c *Conn) reauthorizeSend(step txStep) error {
 // commitWithRedo applies the stored SENDs and the ACKs atomically through a redo record. NACKs are sent afterwards.
 // They need no atomicity, because their messages are redelivered in any case.
 func (c *Conn) commitWithRedo(p commitPlan, id string) error {
-	tx := redo.Work{Remember: c.env.Transactions.Remember, Sends: p.stored, Since: p.heldSince}
+	tx := redo.Transaction{IDRetention: c.env.Transactions.Remember, Sends: p.stored, HeldSince: p.heldSince}
 	if id != "" {
 		tx.IDs = []string{id}
 	}
@@ -336,7 +336,7 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 		tx.Acks = append(tx.Acks, p.deliveries[i]...)
 		c.env.failures.forget(ack.sub, p.deliveries[i])
 	}
-	err := c.env.Backend.Do(tx)
+	err := c.env.Backend.Commit(tx)
 	switch {
 	case errors.Is(err, redo.ErrInDoubt):
 		return err // The commit may still be applied. If not, the messages are redelivered after the ack wait.
@@ -347,7 +347,7 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 		if requeueErr := c.env.Backend.Requeue(slices.Concat(p.deliveries...)); requeueErr != nil {
 			c.log.Warn("returning messages failed; they come back after the ack wait", "err", requeueErr)
 		}
-		if errors.Is(err, redo.ErrLate) {
+		if errors.Is(err, redo.ErrAlreadyAcked) {
 			c.env.Stats.LateAcks.Add(1)
 			err = errLateCommit
 		}

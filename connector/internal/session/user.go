@@ -37,7 +37,7 @@ func (c *Conn) resolveUserRoute(route router.Route) (router.Route, error) {
 	if c.userName == "" {
 		return route, clienterr.Newf("destinations below /user/ belong to a user, and this connection has no login")
 	}
-	return route.OfUser(c.userName)
+	return route.ForUser(c.userName)
 }
 
 // recipient is a subscription that matches a message for a user.
@@ -54,12 +54,12 @@ func (c *Conn) recipientsOf(m *user.Message) (recipients []recipient) {
 	for _, s := range c.subs {
 		switch {
 		case s.route.Pattern == router.User && c.matchesUserChannel(&s.route, m.Channel):
-			recipients = append(recipients, recipient{s, s.view().Of(s.route), false})
-		case m.Topic == "" || s.topic == nil || s.route.Wide && c.env.Router.Reserved(m.Topic):
+			recipients = append(recipients, recipient{s, s.view().ForRoute(s.route), false})
+		case m.Topic == "" || s.topic == nil || s.route.LeadingWildcard && c.env.Router.IsReserved(m.Topic):
 		case router.Covers(s.route.Subject, m.Topic):
-			recipients = append(recipients, recipient{s, s.view().Of(s.route), true})
+			recipients = append(recipients, recipient{s, s.view().ForRoute(s.route), true})
 		case s.parent != nil && s.parent.route.Subject == m.Topic:
-			recipients = append(recipients, recipient{s, s.parent.view.Of(s.parent.route), true})
+			recipients = append(recipients, recipient{s, s.parent.view.ForRoute(s.parent.route), true})
 		}
 	}
 	return recipients

@@ -23,7 +23,7 @@ type parentSub struct {
 // It calls done when NATS has confirmed or refused the subscription, or at once if there is nothing to subscribe to. A
 // refusal by NATS does not affect the rest of the subscription.
 func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
-	route, ok := c.env.Router.Above(s.route)
+	route, ok := c.env.Router.ParentRoute(s.route)
 	if !ok || route.Pattern != router.Events || !c.isAllowed(authz.Read, &route) {
 		done()
 		return
@@ -31,7 +31,7 @@ func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
 	p := &parentSub{route: route, view: s.view()}
 	if _, _, isExchange := router.ExchangeOf(route); s.destination == "" && !route.Wildcard && !isExchange {
 		p.view.Destination = route.Prefix() + route.Channel
-		if !p.view.Dots {
+		if !p.view.UseDots {
 			p.view.Destination = route.Prefix() + strings.ReplaceAll(route.Channel, ".", "/")
 		}
 	}
@@ -48,7 +48,7 @@ func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
 // parent's subject. It returns an empty string if the parent is in another stream or the client may not read it. If the
 // client later loses that permission, the connection is closed.
 func (c *Conn) includeStoredParent(s *subscription) string {
-	route, ok := c.env.Router.Above(s.route)
+	route, ok := c.env.Router.ParentRoute(s.route)
 	sameStream := route.Pattern == router.Events || bridge.SameStream(s.route, route)
 	if !ok || !sameStream || route.Subject == "" || !c.isAllowed(authz.Read, &route) {
 		return ""
@@ -60,5 +60,5 @@ func (c *Conn) includeStoredParent(s *subscription) string {
 // isOrdered reports whether a SEND that follows the SUBSCRIBE reaches the NATS server after it, even if the
 // subscription has not been confirmed yet.
 func (s *subscription) isOrdered() bool {
-	return s.topic.Ordered() && (s.parent == nil || s.parent.topic.Ordered())
+	return s.topic.IsOrdered() && (s.parent == nil || s.parent.topic.IsOrdered())
 }

@@ -81,7 +81,7 @@ func (c *Conn) waitForOutput(heartbeat time.Duration, lastWrite *time.Time) bool
 
 // write writes all of buffers. It fails if the socket accepts no data for limits.write_stall.
 func (c *Conn) write(buffers net.Buffers) error {
-	var grace listen.Overtime
+	var grace listen.DeadlineGrace
 	var extension time.Duration
 	for {
 		deadline, err := c.stallGuard.Arm(c.netConn, extension)
@@ -95,9 +95,9 @@ func (c *Conn) write(buffers net.Buffers) error {
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return err
 		case n > 0:
-			grace, extension = listen.Overtime{}, 0
+			grace, extension = listen.DeadlineGrace{}, 0
 		default:
-			if extension = grace.After(deadline); extension == 0 {
+			if extension = grace.Extension(deadline); extension == 0 {
 				return err
 			}
 		}

@@ -56,7 +56,7 @@ func (m *Memory) reserveFrame(size int, cancel <-chan struct{}) error {
 	err := m.Budget.Take(delta, cancel)
 	m.WaitingForClient.Store(false)
 	switch {
-	case errors.Is(err, pressure.ErrOver):
+	case errors.Is(err, pressure.ErrCanceled):
 		return os.ErrDeadlineExceeded
 	case err != nil:
 		return clienterr.ErrMemoryLimit
@@ -69,7 +69,7 @@ func (m *Memory) reserveFrame(size int, cancel <-chan struct{}) error {
 // budget is exceeded and the transactions hold at least pressure.LargeSize bytes.
 func (m *Memory) AddTransactionBytes(delta int) bool {
 	m.txBytes.Add(int64(delta))
-	return !m.Budget.Add(delta) || m.TransactionBytes() < pressure.Large
+	return !m.Budget.Add(delta) || m.TransactionBytes() < pressure.LargeSize
 }
 
 // ReleaseFrame returns the frame's memory to the budget, once the frame is complete.

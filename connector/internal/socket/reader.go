@@ -34,14 +34,14 @@ type Reader struct {
 	BufferSize    int           // the size of the decoder's buffer in bytes
 	waitingSince  time.Time     // when the current wait for input began; zero if there is none
 	FrameComplete bool          // a frame was completed since the last read
-	grace         listen.Overtime
+	grace         listen.DeadlineGrace
 
 	mu          sync.Mutex
 	interrupted bool // guarded by mu
 	doneClosed  bool // guarded by mu
 }
 
-var _ frame.Memory = (*Reader)(nil)
+var _ frame.MemoryLimiter = (*Reader)(nil)
 
 // NewReader returns a reader for nc that adds the bytes it reads to bytesIn and charges large frames to memory. Reads
 // fail after deadline until the caller clears Deadline.
@@ -51,12 +51,12 @@ func NewReader(nc net.Conn, bytesIn *atomic.Uint64, memory *Memory, deadline tim
 
 // Reserve implements frame.MemoryLimiter. It charges the decoder's buffer of size bytes, of which the current frame
 // needs frameSize, to the memory budget. The decoder frees spare capacity after 1 s without input.
-func (r *Reader) Take(size, frameSize int) error {
+func (r *Reader) Reserve(size, frameSize int) error {
 	r.BufferSize = size
 	switch {
 	case frameSize == 0:
 		frameSize = min(size, baseBufferSize+r.memory.incompleteFrameBytes())
-	case size <= pressure.Large:
+	case size <= pressure.LargeSize:
 		frameSize = size
 	}
 	return r.memory.reserveFrame(frameSize-baseBufferSize, r.Done)
@@ -70,7 +70,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 	}
 	r.waitingSince = time.Time{}
 	if r.Deadline.IsZero() {
-		r.grace = listen.Overtime{}
+		r.grace = listen.DeadlineGrace{}
 	}
 	r.bytesIn.Add(uint64(n))
 	r.memory.recordRead(n, r.FrameComplete)
@@ -102,7 +102,7 @@ func (r *Reader) readWithDeadline(p []byte) (int, error) {
 
 // extendDeadline adds a grace period to a deadline that has passed. It returns false if no grace is left.
 func (r *Reader) extendDeadline(deadline time.Time) bool {
-	extension := r.grace.After(deadline)
+	extension := r.grace.Extension(deadline)
 	until := time.Now().Add(extension)
 	if r.Deadline.IsZero() {
 		r.waitingSince = until.Add(-r.IdleTimeout)

@@ -21,7 +21,7 @@ type StallGuard struct {
 // NewStallGuard returns a guard for nc that fails a write after timeout without progress. A timeout of 0 means no
 // limit.
 func NewStallGuard(nc net.Conn, timeout time.Duration) StallGuard {
-	return StallGuard{delegated: listen.Stalls(nc), timeout: timeout}
+	return StallGuard{delegated: listen.HasStallTimeout(nc), timeout: timeout}
 }
 
 // Arm sets and returns the deadline for the next write. A non-zero override replaces the usual timeout. Arm returns
@@ -42,7 +42,7 @@ func (g *StallGuard) Arm(nc net.Conn, override time.Duration) (deadline time.Tim
 // Shorten lowers the timeout, also for a write that is in progress.
 func (g *StallGuard) Shorten(nc net.Conn, timeout time.Duration) {
 	if g.delegated {
-		listen.Hasten(nc, timeout)
+		listen.ShortenStallTimeout(nc, timeout)
 		return
 	}
 	g.mu.Lock()

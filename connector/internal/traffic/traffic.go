@@ -147,8 +147,8 @@ func (s *Sums) CopyTo(m *metrics.Sample) {
 	for p := 1; p < NumPatterns; p++ {
 		m.Deliveries[router.Pattern(p).String()] = s.delivered[p]
 	}
-	m.OctetsReceived, m.OctetsSent = make(map[string]uint64), make(map[string]uint64)
+	m.BytesReceived, m.BytesSent = make(map[string]uint64), make(map[string]uint64)
 	for transport := range NumTransports {
-		m.OctetsReceived[transport.String()], m.OctetsSent[transport.String()] = s.bytesIn[transport], s.bytesOut[transport]
+		m.BytesReceived[transport.String()], m.BytesSent[transport.String()] = s.bytesIn[transport], s.bytesOut[transport]
 	}
 }

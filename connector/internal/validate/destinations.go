@@ -24,7 +24,7 @@ func (v *validation) destinations(c Input) {
 		v.binding(at, b)
 	})
 	each(v, "destinations.stored_topics", d.StoredTopics, itself, func(at, pattern string) {
-		if route, ok := v.topic(at, pattern); ok && route.Wide {
+		if route, ok := v.topic(at, pattern); ok && route.LeadingWildcard {
 			v.faultQuoted(at, pattern, "begins with a wildcard, and NATS would keep everything", "name the topics to be kept, such as /topic/news/>")
 		}
 	})

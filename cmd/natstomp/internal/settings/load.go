@@ -230,7 +230,7 @@ func (l *loader) checkPolicy(config connector.Config) {
 	switch {
 	case err == nil, errors.As(err, &pathErr): // checkFiles reports unreadable files.
 	case errors.As(err, &policyErr):
-		for _, f := range policyErr.Faults {
+		for _, f := range policyErr.Errors {
 			linePrefix := ""
 			if f.Line > 0 {
 				linePrefix = fmt.Sprintf("line %d: ", f.Line)

@@ -107,7 +107,7 @@ func newCheckCommand(p cli.Process) *cobra.Command {
 				result = err
 			default:
 				status := authorizer.Status()
-				_, _ = fmt.Fprintf(p.Stdout, "%s: good, %s and %s\n", file, cli.Plural(status.Rules, "rule"), cli.Plural(status.Links, "role line"))
+				_, _ = fmt.Fprintf(p.Stdout, "%s: good, %s and %s\n", file, cli.Plural(status.Rules, "rule"), cli.Plural(status.RoleBindings, "role line"))
 			}
 		}
 		return result

@@ -86,10 +86,10 @@ func pushPolicy(ctx context.Context, c connector.Config, origin string, text []b
 	if err != nil {
 		return 0, err
 	}
-	defer func() { err = errors.Join(err, b.Stop(closeTimeout, broker.Marks{})) }()
+	defer func() { err = errors.Join(err, b.Stop(closeTimeout, broker.DeliveryWatermarks{})) }()
 	var lastErr error
 	put := func() (revision uint64, _ error) {
-		if lastErr = b.Join(ctx); lastErr == nil {
+		if lastErr = b.ProbeJetStream(ctx); lastErr == nil {
 			revision, lastErr = broker.PutPolicy(ctx, b.JS, b.Replicas(), text)
 		}
 		return revision, lastErr

@@ -100,7 +100,7 @@ func (f *createFlags) sign(jwtConfig connector.JWT, key auth.SigningKey, now tim
 		claim = "sub"
 	}
 	now = now.Truncate(time.Second)
-	return key.Sign(auth.Draft{
+	return key.Sign(auth.TokenSpec{
 		Name: f.clientID, NameClaim: claim,
 		Roles: f.roles, RolesClaim: jwtConfig.RolesClaim,
 		Issuer: jwtConfig.Issuer, Audience: jwtConfig.Audience,

@@ -120,10 +120,10 @@ func verifyToken(ctx context.Context, service *auth.Service, token string) (auth
 		<-done
 	}()
 	identity, err := service.Authenticate(ctx, auth.Credentials{Passcode: token})
-	var refused *auth.Refused
+	var refused *auth.RefusedError
 	if errors.As(err, &refused) {
 		err = fmt.Errorf("the token is refused: %s", refused.Reason)
-		if serviceErr := service.Fault(); serviceErr != nil {
+		if serviceErr := service.LoadError(); serviceErr != nil {
 			err = fmt.Errorf("%w; %w", err, serviceErr)
 		}
 	}

@@ -124,7 +124,7 @@ func (qm *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jets
 	}
 	have, want := c.CachedInfo().Config, qm.consumerConfig(q, 0)
 	if watermark, err := strconv.ParseUint(have.Metadata[watermarkKey], 10, 64); err == nil {
-		q.stream.Watermark.Set(watermark)
+		q.stream.Watermark.Raise(watermark)
 	}
 	if have.AckPolicy != jetstream.AckExplicitPolicy || have.FilterSubject != "" && have.FilterSubject != q.subject {
 		return fmt.Errorf("consumer %s exists and is none of natstomp: it wants explicit acks and the filter %s", stream.DurableName, q.subject)

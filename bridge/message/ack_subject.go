@@ -13,7 +13,7 @@ type DeliveryInfo struct {
 	ConsumerSequence uint64    // position among the consumer's deliveries
 	DeliveryCount    uint64    // deliveries of this message, including this one
 	Pending          uint64    // messages that the consumer has not delivered yet
-	Stored           time.Time // when the stream stored the message
+	StoredAt         time.Time // when the stream stored the message
 }
 
 // ParseAckSubject parses the reply subject of a JetStream delivery, to which acks are sent (NATS ADR-15). It returns
@@ -37,7 +37,7 @@ func ParseAckSubject(reply string) (info DeliveryInfo, ok bool) {
 			return DeliveryInfo{}, false
 		}
 	}
-	info.Stored = time.Unix(0, int64(nanoseconds))
+	info.StoredAt = time.Unix(0, int64(nanoseconds))
 	return info, true
 }
 

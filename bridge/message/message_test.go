@@ -205,7 +205,7 @@ func TestParseAckSubject(t *testing.T) {
 		}
 		got := nats.MsgMetadata{
 			Sequence:     nats.SequencePair{Consumer: info.ConsumerSequence, Stream: info.Sequence},
-			NumDelivered: info.DeliveryCount, NumPending: info.Pending, Timestamp: info.Stored, Consumer: info.Consumer,
+			NumDelivered: info.DeliveryCount, NumPending: info.Pending, Timestamp: info.StoredAt, Consumer: info.Consumer,
 		}
 		want := *meta
 		want.Stream, want.Domain = "", ""

@@ -29,7 +29,7 @@ type input struct {
 }
 
 func newInput(info message.DeliveryInfo) input {
-	return input{info.Stream, info.Consumer, info.Sequence, info.Stored.UnixNano()}
+	return input{info.Stream, info.Consumer, info.Sequence, info.StoredAt.UnixNano()}
 }
 
 // checkInputs returns ErrAlreadyAcked if another transaction has already consumed a message that tx acks. The check
@@ -120,7 +120,7 @@ func (l *Log) readMessage(ctx context.Context, streams streamCache, info message
 		streams[info.Stream] = source
 	}
 	m, err := source.GetMsg(ctx, info.Sequence)
-	if err == nil && !m.Time.Equal(info.Stored) {
+	if err == nil && !m.Time.Equal(info.StoredAt) {
 		err = jetstream.ErrMsgNotFound
 	}
 	return m, err

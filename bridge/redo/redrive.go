@@ -38,7 +38,7 @@ type RedriveResult struct {
 	Moved int
 	// Skipped is the number of messages that were left in place. They came from topics or bound queues, where other
 	// subscribers would receive them a second time.
-	Stayed int
+	Skipped int
 	// More is true if the context ended before all messages were examined.
 	More bool
 }
@@ -65,7 +65,7 @@ func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult
 		return result, fmt.Errorf("looking at dead letters: %w", err)
 	}
 	defer func() {
-		result.Stayed = len(rd.skipped)
+		result.Skipped = len(rd.skipped)
 		err = errors.Join(err, rd.close())
 	}()
 	state := rd.dlq.CachedInfo().State
@@ -117,7 +117,7 @@ func (rd *redriver) redriveBatch(maxMessages int) (fetched, moved int, err error
 			rd.skipped = append(rd.skipped, d)
 			continue
 		}
-		tx.IDs = append(tx.IDs, "letter-"+info.Stream+"-"+strconv.FormatUint(info.Sequence, 10)+"-"+strconv.FormatInt(info.Stored.UnixNano(), 36))
+		tx.IDs = append(tx.IDs, "letter-"+info.Stream+"-"+strconv.FormatUint(info.Sequence, 10)+"-"+strconv.FormatInt(info.StoredAt.UnixNano(), 36))
 		tx.Acks = append(tx.Acks, d)
 		tx.Sends = append(tx.Sends, bridge.Send{Route: origin, StoredHeaders: message.UserHeaders(letter.Header), Body: letter.Data})
 	}

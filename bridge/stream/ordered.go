@@ -125,12 +125,12 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 	}
 	o.countDelivery(m)
 	o.consumerSeq++
-	o.inHistory = o.inHistory && info.Pending > 0 && info.Stored.Before(o.subscribedAt)
+	o.inHistory = o.inHistory && info.Pending > 0 && info.StoredAt.Before(o.subscribedAt)
 	switch {
 	case o.end.AtSnapshot && info.Sequence > o.snapshotSeq:
 		o.finish()
 		return
-	case info.Sequence < o.nextSeq || o.start.Kind == StartTime && info.Stored.Before(o.start.Time):
+	case info.Sequence < o.nextSeq || o.start.Kind == StartTime && info.StoredAt.Before(o.start.Time):
 		return
 	case o.resumingSnapshot && info.Sequence > o.snapshotSeq:
 		// After the snapshot every message must be delivered, not only the last of each channel.
@@ -153,7 +153,7 @@ func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 	if !ok {
 		return true
 	}
-	meta := message.Metadata{Sequence: info.Sequence, Timestamp: info.Stored.UnixMilli()}
+	meta := message.Metadata{Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}
 	if !o.matchesView(&o.view, m, &meta) {
 		return true
 	}

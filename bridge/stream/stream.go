@@ -89,7 +89,7 @@ func NewStream(c *Client, name string) *Stream {
 		batchSlots: make(chan struct{}, maxBatches),
 	}
 	if watermark, ok := c.savedWatermarks.LoadAndDelete(name); ok {
-		st.Watermark.Set(watermark.(uint64))
+		st.Watermark.Raise(watermark.(uint64))
 	}
 	st.sender = resend.Sender{
 		Scheduler:  c.scheduler,

@@ -303,9 +303,9 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		return
 	}
 	d.Redelivered = info.DeliveryCount > 1 || info.Sequence <= s.stream.Watermark.Sequence()
-	meta := message.Metadata{Redelivered: d.Redelivered, DeliveryCount: info.DeliveryCount, Sequence: info.Sequence, Timestamp: info.Stored.UnixMilli()}
+	meta := message.Metadata{Redelivered: d.Redelivered, DeliveryCount: info.DeliveryCount, Sequence: info.Sequence, Timestamp: info.StoredAt.UnixMilli()}
 	destination, ok := s.View.DestinationFor(s.client.cfg.Router, m.Subject)
-	if !ok || s.consumer.isBeforeStart(info.Sequence, info.Stored) || s.checkExpired(m, &meta) || !s.matchesView(&s.View, m, &meta) {
+	if !ok || s.consumer.isBeforeStart(info.Sequence, info.StoredAt) || s.checkExpired(m, &meta) || !s.matchesView(&s.View, m, &meta) {
 		// The client never sees this message, so it must be acked here.
 		if err := s.client.Ack(d); err != nil {
 			s.client.log.Debug("ack not sent, the message comes again", "err", err)

@@ -26,7 +26,7 @@ const generationOffset = 2
 func (w *Watermark) Sequence() uint64 { return w.sequence.Load() }
 
 // Raise sets the watermark to sequence, unless it is already higher.
-func (w *Watermark) Set(sequence uint64) {
+func (w *Watermark) Raise(sequence uint64) {
 	for old := w.sequence.Load(); old < sequence && !w.sequence.CompareAndSwap(old, sequence); old = w.sequence.Load() {
 	}
 }
@@ -83,7 +83,7 @@ func (st *Stream) refreshWatermarkAsync() {
 			st.client.Sleep(pullRetryDelay)
 		case info != nil:
 			st.SetFound(info)
-			st.Watermark.Set(info.State.LastSeq)
+			st.Watermark.Raise(info.State.LastSeq)
 			st.Watermark.validFor.Store(generation + generationOffset)
 		}
 	})

@@ -47,7 +47,7 @@ var reports = []report{
 	// The stompit client writes a line ending after every frame.
 	{id: "Q11", tests: "client/stompit"},
 	// The stompjs client mixes text and binary WebSocket messages on one connection.
-	{id: "Q12", tests: "test/field.TestReportMessages"},
+	{id: "Q12", tests: "test/field.TestReportWebSocketMessages"},
 	// The Ruby client sends content-length:0 and content-type on frames without a body.
 	{id: "Q13", tests: "connect/empty-body-headers client/ruby-stomp"},
 	// The syslog-ng client uses the same receipt id for every SEND.
@@ -57,7 +57,7 @@ var reports = []report{
 	// Many clients send DISCONNECT without a receipt header and close the socket immediately.
 	{id: "Q16", tests: "ack/then-disconnect frame/end-between-frames client/perl-net-stomp"},
 	// Some clients reconnect immediately after an ERROR and repeat the rejected frame.
-	{id: "Q17", tests: "reports/q17-comes-back test/field.TestReportClientThatComesBack"},
+	{id: "Q17", tests: "reports/q17-comes-back test/field.TestReportReconnectLoop"},
 	// Some clients keep sending frames after their CONNECT was rejected.
 	{id: "Q18", tests: "client/refused-goes-on"},
 	// Clients disconnect if the server's heart-beats are later than the negotiated interval.
@@ -214,28 +214,28 @@ var reports = []report{
 	// A token could not be renewed on an open connection (stomp-js/stompjs#560).
 	{id: "FR-106", tests: "test/identity.TestExpiry test/identity.TestRefresh"},
 	// A browser that kept reconnecting with an expired token flooded the log (Talent-Catalog/talentcatalog#3128).
-	{id: "FR-107", tests: "test/identity.TestDamping test/identity.TestReportExpiredTokenInALoop"},
+	{id: "FR-107", tests: "test/identity.TestLoginThrottle test/identity.TestReportExpiredTokenInALoop"},
 	// It was unclear which token algorithms are rejected by default (golang-jwt/jwt#392).
-	{id: "FR-108", tests: "connector/auth.TestFR108OneTextForAll"},
+	{id: "FR-108", tests: "connector/auth.TestAllRefusalsHaveSameText"},
 	// An aud claim in list form bypassed the audience check (CVE-2020-26160) (shellhub-io/shellhub#1157).
-	{id: "FR-109", tests: "connector/auth.TestFR109AudienceAsList"},
+	{id: "FR-109", tests: "connector/auth.TestAudienceList"},
 	// Key rotation at the issuer locked users out until the next refresh (openfga/openfga#3099).
-	{id: "FR-111", tests: "connector/auth.TestJ19Rotation test/identity.TestJ5UnknownKid"},
+	{id: "FR-111", tests: "connector/auth.TestKeyRotation test/identity.TestUnknownKeyID"},
 	// A policy reload blocked all permission checks for 3 s (apache/casbin#1109).
-	{id: "FR-114", tests: "authz.TestNoDecisionWaitsForALoad"},
+	{id: "FR-114", tests: "authz.TestDecisionsDoNotWaitForLoad"},
 	// A rule also matched longer paths with the same prefix (apache/casbin#199).
-	{id: "FR-117", tests: "authz.TestChannels"},
+	{id: "FR-117", tests: "authz.TestChannelMatching"},
 	// A wildcard in the middle of a rule matched the whole rest of the path (argoproj/argo-cd#3966).
-	{id: "FR-119", tests: "authz.TestChannels"},
+	{id: "FR-119", tests: "authz.TestChannelMatching"},
 	// Users asked how to reload a policy on many instances (apache/casbin#40).
 	{id: "FR-121", tests: "authz.TestFileChanges test/cluster.TestPolicyPush"},
 	// A public feed asks its clients to limit connections and not to retry failed logins (wiki.openraildata.com).
-	{id: "FR-122", tests: "limits/subscriptions-default connector/auth.TestFR122RefusedInALoop test/identity.TestDamping test/identity.TestReportConnectionsOfAUser"},
+	{id: "FR-122", tests: "limits/subscriptions-default connector/auth.TestLoginRetryLoopIsThrottled test/identity.TestLoginThrottle test/identity.TestReportConnectionsPerUser"},
 
 	// The following reports are about TLS.
 
 	// Users wanted the client certificate to provide the identity (apache/artemis#622).
-	{id: "FR-123", tests: "connector/auth.TestT4CertificateIdentity test/identity.TestClientCertificate"},
+	{id: "FR-123", tests: "connector/auth.TestCertificateIdentity test/identity.TestClientCertificate"},
 	// Users asked for mutual TLS (stomp/stomp-spec#40).
 	{id: "FR-124", tests: "connector/internal/listen.TestClientCertificates test/interop.TestReportCertificatesOfClients cmd/natstomp.TestDocumentedCommands"},
 
@@ -248,9 +248,9 @@ var reports = []report{
 	// A React Native app offered invalid subprotocols and could not connect (stomp-js/stompjs#633).
 	{id: "FR-129", tests: "test/field.TestReportSubprotocols"},
 	// React Native drops the NUL at the end of text messages, so the server waited forever (stomp-js/stompjs#55).
-	{id: "FR-130", tests: "reports/fr-130-no-nul test/field.TestReportMessages"},
+	{id: "FR-130", tests: "reports/fr-130-no-nul test/field.TestReportWebSocketMessages"},
 	// A client could not read a frame that was split over several WebSocket messages (jmesnil/stomp-websocket#55).
-	{id: "FR-131", tests: "test/field.TestReportMessages"},
+	{id: "FR-131", tests: "test/field.TestReportWebSocketMessages"},
 
 	// The following reports are about limits.
 
@@ -270,7 +270,7 @@ var reports = []report{
 	// A dead consumer with an open socket kept taking half of a queue's messages (node-red/node-red-nodes#143).
 	{id: "FR-141", tests: "heartbeat/dead-client-returns reports/fr-141-dead-consumer test/field.TestKeepAlive"},
 	// A consumer stalled when its unacked messages reached the limit (nats-io/nats-server#4112).
-	{id: "FR-142", tests: "limits/unacked subscribe/prefetch-refill reports/fr-142-at-the-cap test/field.TestReportConsumerAtItsCap"},
+	{id: "FR-142", tests: "limits/unacked subscribe/prefetch-refill reports/fr-142-at-the-cap test/field.TestReportConsumerAtPrefetchLimit"},
 	// Delivery to a slow consumer stopped without an error (nats-io/nats-server#2488).
 	{id: "FR-143", tests: "test/field.TestReportSlowSubscriber test/soak.TestSlowTopicReader test/soak.TestSlowQueueReader test/soak.TestReplay"},
 	// Users asked for a bounded backlog and counters per slow consumer (traffic-hunter/titan#129).
@@ -285,7 +285,7 @@ var reports = []report{
 	// Dead connections held memory for months without TCP keep-alive (rabbitmq/rabbitmq-stomp#124).
 	{id: "FR-154", tests: "test/field.TestKeepAlive connector.TestKeepAliveBelowEverything"},
 	// Memory leaked as thousands of clients connected and disconnected (spring-projects/spring-boot#5810).
-	{id: "FR-155", tests: "test/soak.TestChurn test/soak.TestChurnGoroutines test/soak.TestReportRoundsOfClients"},
+	{id: "FR-155", tests: "test/soak.TestChurn test/soak.TestChurnGoroutines test/soak.TestClientRoundsDoNotLeak"},
 
 	// The following reports are about reconnecting.
 

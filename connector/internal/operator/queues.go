@@ -238,7 +238,7 @@ func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResul
 	if done.Moved > 0 {
 		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerOf(ctx), "queue", letters, "messages", done.Moved)
 	}
-	return admin.RedriveResult{Messages: done.Moved, Stayed: done.Stayed, More: done.More}, err
+	return admin.RedriveResult{Messages: done.Moved, Stayed: done.Skipped, More: done.More}, err
 }
 
 // redriveTime is how long one request moves dead letters.

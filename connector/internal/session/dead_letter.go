@@ -64,7 +64,7 @@ func (fc *failureCounter) forget(s *subscription, deliveries []stream.Delivery) 
 
 func (s *subscription) keyOf(d stream.Delivery) messageKey {
 	position, _ := message.ParseAckSubject(d.Reply)
-	return messageKey{s.route.Pattern, s.route.Channel, s.durable, d.Sequence, position.Stored.UnixNano()}
+	return messageKey{s.route.Pattern, s.route.Channel, s.durable, d.Sequence, position.StoredAt.UnixNano()}
 }
 
 // countFailure counts a NACK or an ack timeout for d, and reports whether the message must now be dead-lettered.

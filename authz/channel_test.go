@@ -11,6 +11,7 @@ import (
 // TestChannelMatching checks single rules against channels, for the identity alice. As an allow rule, rule must allow
 // exactly the channels in covers. As a deny rule, it must deny the channels in overlaps and not those in disjoint. In
 // particular, a rule does not cover its subchannels, and tokens after a "*" must still match.
+// It covers reports FR-117 and FR-119 (see test/field/reports_test.go).
 func TestChannelMatching(t *testing.T) {
 	for _, tt := range []struct{ rule, covers, overlaps, disjoint string }{
 		{"a", "a", "a * >", "b a.a A aa a.> *.> a.*"},

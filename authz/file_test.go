@@ -122,6 +122,7 @@ func must(t *testing.T, err error) {
 }
 
 // TestFileChanges checks that the watcher detects the common ways of changing a file.
+// It covers report FR-121 (see test/field/reports_test.go).
 func TestFileChanges(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

@@ -126,6 +126,7 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 
 // TestDecisionsDoNotWaitForLoad checks that cached and uncached decisions, for existing and new sessions, complete
 // while a Load is blocked. BenchmarkDecideDuringLoads measures their latency during real loads.
+// It covers report FR-114 (see test/field/reports_test.go).
 func TestDecisionsDoNotWaitForLoad(t *testing.T) {
 	a := newAuthorizer(t, manyRolesPolicy(100))
 	s := newSession(t, a, "user0")

@@ -24,6 +24,7 @@ import (
 // TestDocumentedCommands runs the sh code blocks of several documentation pages in order, in a directory that holds the
 // pages' named code blocks as files. This includes setting up a server that requires client certificates and connecting
 // to it.
+// It covers report FR-124 (see test/field/reports_test.go).
 func TestDocumentedCommands(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

@@ -67,6 +67,7 @@ func selfSignedPEM(t *testing.T, key any) []byte {
 }
 
 // TestCertificateIdentity checks which field of a client certificate becomes the client's name.
+// It covers report FR-123 (see test/field/reports_test.go).
 func TestCertificateIdentity(t *testing.T) {
 	t.Parallel()
 	key := newEC(elliptic.P256())

@@ -93,6 +93,7 @@ func timeoutContext(t *testing.T) context.Context {
 
 // TestKeyRotation checks that a token signed with a new key of the issuer is accepted without waiting for the next
 // periodic fetch.
+// It covers report FR-111 (see test/field/reports_test.go).
 func TestKeyRotation(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()

@@ -80,6 +80,7 @@ func waitUntilNotReady(t *testing.T, srv *testserver.Server) {
 
 // TestSessionOverAnOutage checks that a session survives a NATS outage. Frames sent during the outage take effect
 // afterwards, in order. Only topic messages without a receipt are dropped.
+// It covers report FR-149 (see test/field/reports_test.go).
 func TestSessionOverAnOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -171,6 +172,7 @@ func checkMessageCount(t *testing.T, js jetstream.JetStream, channel string, wan
 
 // TestPublishTimeout checks that a SEND gets an ERROR with its receipt ID when NATS is unavailable for longer than
 // nats.publish_timeout, and that heart-beats continue until then.
+// It covers report FR-149 (see test/field/reports_test.go).
 func TestPublishTimeout(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

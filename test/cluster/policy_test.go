@@ -100,6 +100,7 @@ func waitForReadiness(t *testing.T, node *testserver.Server, want string) {
 
 // TestPolicyPush starts two nodes with an empty policy bucket. It checks that a pushed policy reaches both nodes, also
 // after a NATS outage, and that both the command and the nodes reject an invalid policy.
+// It covers report FR-121 (see test/field/reports_test.go).
 func TestPolicyPush(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

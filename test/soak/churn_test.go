@@ -33,6 +33,7 @@ const (
 
 // TestChurn checks that 1,000 connections that subscribe, send and disconnect in many different ways leak no file
 // descriptors, NATS subscriptions, NATS connections, consumers or pull requests.
+// It covers report FR-155 (see test/field/reports_test.go).
 func TestChurn(t *testing.T) {
 	tier.Long(t)
 	config := filepath.Join(t.TempDir(), "nats.conf")
@@ -81,6 +82,7 @@ func drainChurnQueue(t *testing.T, srv *testserver.Server, js jetstream.JetStrea
 }
 
 // TestChurnGoroutines checks that the churn of TestChurn leaks no goroutines in an in-process server.
+// It covers report FR-155 (see test/field/reports_test.go).
 func TestChurnGoroutines(t *testing.T) {
 	tier.Long(t)
 	server := rig.Start(t, func(c *connector.Config) { c.Logger = nil }) // A captured log would grow on the test's heap.

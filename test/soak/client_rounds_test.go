@@ -24,6 +24,7 @@ var (
 
 // TestClientRoundsDoNotLeak runs 12 rounds in which 2,000 clients connect, subscribe with unique names and leave, half
 // of them without DISCONNECT. It checks that the heap and the number of goroutines return to their baseline.
+// It covers report FR-155 (see test/field/reports_test.go).
 func TestClientRoundsDoNotLeak(t *testing.T) {
 	tier.Long(t)
 	server := rig.Start(t, func(c *connector.Config) { c.Logger = nil }) // A captured log would grow on the test's heap.

@@ -24,6 +24,7 @@ const (
 // TestStatedLengths opens 200 connections that announce bodies they never send, or that send endless headers. It checks
 // that memory grows only with the bytes actually sent, that other clients are served, and that all connections are
 // released.
+// It covers report FR-134 (see test/field/reports_test.go).
 func TestStatedLengths(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(floodConns+1), "--limits-connect-timeout", "60s")

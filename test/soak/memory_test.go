@@ -30,6 +30,7 @@ const (
 // TestMemoryLimit has 200 publishers send at full speed to 50 subscribers that do not read. It checks that the process
 // stays within its memory limit, that a queue consumer makes progress even while publishers are paused, and that the
 // server recovers afterwards.
+// It covers report FR-153 (see test/field/reports_test.go).
 func TestMemoryLimit(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t, "--memory-limit", fmt.Sprintf("%dMiB", floodMemoryLimit>>20))

@@ -159,6 +159,7 @@ func TestReloadDuringHandshakes(t *testing.T) {
 
 // TestClientCertificates checks that only valid client certificates are accepted and that the reason for a refusal is
 // logged.
+// It covers report FR-124 (see test/field/reports_test.go).
 func TestClientCertificates(t *testing.T) {
 	t.Parallel()
 	ca, f := validCertFiles(t)

@@ -1,3 +1,5 @@
+// Package clienterr defines the errors that STOMP clients see. It maps the errors of other packages to a text and a
+// reason for the metrics, hides the details of internal errors, and encodes ERROR frames.
 package clienterr
 
 import (
@@ -18,122 +20,151 @@ import (
 	"github.com/natstomp/natstomp/router/exchange"
 )
 
-// Error is a fault whose text the client sees in an ERROR frame.
+// reasonInternal is the reason of errors that the client cannot fix and whose details it must not see.
+const reasonInternal = "internal"
+
+// Reasons lists the label values by which the metrics count ERROR frames.
+var Reasons = []string{
+	"syntax", "limit", "destination", "request", "authentication", "denied", "expired", "kicked",
+	"connection_limit", "slow_consumer", "memory_limit", "queue_full", "store", "queue_limit", "stream_gone",
+	"publish_timeout", "too_large", "nats_unavailable", reasonInternal,
+}
+
+// ErrMemoryLimit closes a connection that holds a large share of the memory when the server reaches memory_limit.
+var ErrMemoryLimit = New("memory_limit",
+	"memory is short (memory_limit), and this connection holds much of it in an unfinished frame or an open transaction")
+
+var (
+	errQueueFull       = &Error{Text: "queue full", reason: "queue_full"}
+	errNATSUnavailable = &Error{Text: "NATS is not available, try again later", reason: "nats_unavailable"}
+)
+
+// Error is an error whose text is sent to the client in an ERROR frame.
 type Error struct {
-	// Text names what is wrong, and the header or limit; it holds nothing internal.
+	// Text describes the problem and names the header or limit involved. It must not contain internal details.
 	Text string
-	// headers are further headers of the ERROR frame.
+	// headers are added to the standard headers of the ERROR frame.
 	headers []frame.Header
-	// reason is the one of reasons that it is counted as; empty: request.
+	// reason is the element of Reasons under which the error is counted. Empty means "request".
 	reason string
-	// action and destination are what the policy did not allow, where that is the fault.
+	// action and destination describe the operation that the policy denied. Only Denied sets them.
 	action, destination string
 }
 
-// internal is the reason of faults that the client can do nothing about, nor should know.
-const internal = "internal"
+// New returns an error with the given text. The reason must be an element of Reasons.
+func New(reason, text string) *Error { return &Error{Text: text, reason: reason} }
 
-// Error returns the text.
-func (e *Error) Error() string { return e.Text }
-
-// countedAs is the one of reasons that the metrics and the audit log have for it.
-func Reason(e *Error) string { return cmp.Or(e.reason, "request") }
-
+// Newf returns an error with a formatted text and the reason "request".
 func Newf(format string, args ...any) *Error {
 	return &Error{Text: fmt.Sprintf(format, args...)}
 }
 
-var (
-	errQueueFull = &Error{Text: "queue full", reason: "queue_full"}
-	errAway      = &Error{Text: "NATS is not available, try again later", reason: "nats_unavailable"}
-)
+// Denied returns the error for an action that the policy does not allow. Its text does not reveal the rules.
+func Denied(action string, destination []byte) *Error {
+	return &Error{
+		Text: fmt.Sprintf("access denied, no right to %s %s", action, Sanitize(destination)), reason: "denied",
+		action: action, destination: Printable(string(destination)),
+	}
+}
 
-// errorTable are the faults that others name, with what the client is told of them and what they are counted as. The first that
-// an error is counts.
+// WithHeader adds a header to the ERROR frame of e and returns e.
+func WithHeader(e *Error, name, value string) *Error {
+	e.headers = append(e.headers, frame.Header{Name: []byte(name), Value: []byte(value)})
+	return e
+}
+
+// Error returns e.Text.
+func (e *Error) Error() string { return e.Text }
+
+// Reason returns the element of Reasons under which e appears in the metrics and the audit log.
+func Reason(e *Error) string { return cmp.Or(e.reason, "request") }
+
+// IsInternal reports whether e represents an error whose details belong in the log, not in the ERROR frame.
+func IsInternal(e *Error) bool { return e.reason == reasonInternal }
+
+// DeniedAccess returns the action and the destination of an error from Denied, or empty strings for other errors.
+func DeniedAccess(e *Error) (action, destination string) { return e.action, e.destination }
+
+// errorTable maps the sentinel errors of other packages to the errors that clients see. From uses the first entry that
+// matches with errors.Is, so the order matters.
 var errorTable = []struct {
-	fault error
-	as    *Error
+	cause     error
+	clientErr *Error
 }{
 	{stream.ErrQueueFull, errQueueFull},
-	{redo.ErrTooManyIDs, &Error{Text: "refused, nothing happened; there is no room to remember more x-dedup-id of COMMIT until some have expired (transactions.remember)"}},
-	{broker.ErrStore, &Error{Text: "messages cannot be stored at the moment, the server's disk is full or gone", reason: "store"}},
+	{redo.ErrTooManyIDs, &Error{
+		Text: "refused, nothing happened; there is no room to remember more x-dedup-id of COMMIT until some have expired (transactions.remember)",
+	}},
+	{broker.ErrStore, &Error{
+		Text:   "messages cannot be stored at the moment, the server's disk is full or gone",
+		reason: "store",
+	}},
 	{bridge.ErrQueueLimit, &Error{Text: "no more queues can be created, limits.queues is reached", reason: "queue_limit"}},
 	{bridge.ErrQueueName, &Error{Text: "the queue cannot be made because its stream's name is taken, choose another channel"}},
 	{stream.ErrDenied, &Error{Text: "the NATS server does not let natstomp use this destination"}},
 	{stream.ErrNoStorage, &Error{Text: "NATS has no room for one more queue, each reserves queues.max_bytes"}},
-	{stream.ErrTimeout, &Error{Text: "not confirmed by NATS within nats.publish_timeout", reason: "publish_timeout"}}, // Before what kept NATS from it.
+	// ErrTimeout takes precedence over the errors below, which may be wrapped with it as the cause of the timeout.
+	{stream.ErrTimeout, &Error{Text: "not confirmed by NATS within nats.publish_timeout", reason: "publish_timeout"}},
 	{stream.ErrNoStream, &Error{Text: "the stream of the destination was removed from NATS", reason: "stream_gone"}},
 	{bridge.ErrNoDurable, &Error{Text: "the durable subscription was deleted"}},
-	{bridge.ErrDurableFilter, &Error{Text: "the durable subscription has another destination, which cannot be changed; UNSUBSCRIBE with the same header deletes it"}},
-	{bridge.ErrDurableStart, &Error{Text: "the durable subscription began elsewhere, which cannot be changed; UNSUBSCRIBE with the same header deletes it"}},
-	{bridge.ErrDurableSelector, &Error{Text: "the durable subscription has another selector, which cannot be changed; UNSUBSCRIBE with the same header deletes it"}},
+	{bridge.ErrDurableFilter, &Error{
+		Text: "the durable subscription has another destination, which cannot be changed; UNSUBSCRIBE with the same header deletes it",
+	}},
+	{bridge.ErrDurableStart, &Error{
+		Text: "the durable subscription began elsewhere, which cannot be changed; UNSUBSCRIBE with the same header deletes it",
+	}},
+	{bridge.ErrDurableSelector, &Error{
+		Text: "the durable subscription has another selector, which cannot be changed; UNSUBSCRIBE with the same header deletes it",
+	}},
 	{bridge.ErrDurableLimit, &Error{Text: "no more durable subscriptions can be made, limits.durables is reached"}},
-	{bridge.ErrTopicNotStored, &Error{Text: "headers x-start, x-stream-offset, x-end and x-limit need a topic that is kept, one of destinations.stored_topics or of /topic-store"}},
-	{bridge.ErrDurableNotAllowed, &Error{Text: "durable subscriptions on this topic are not allowed here, destinations.durable_topics says on which they are"}},
-	{bridge.ErrDurableLeadingWildcard, &Error{Text: "a durable subscription cannot begin with a wildcard, name the first word of the topics"}},
-	{bridge.ErrStreamOverlap, &Error{Text: "a part of the topics is kept in another stream on NATS, so no durable subscription can have all of them; subscribe to that part and to the rest apart"}},
-	{bridge.ErrForeignStore, &Error{Text: "stored topics are not available because a stream on NATS that is not natstomp's has their name"}},
-	{stream.ErrBindingNotFound, &Error{Text: "the stream or consumer that the destination is bound to does not exist (destinations.bindings)"}},
-	{bridge.ErrUnsupportedConsumer, &Error{Text: "the consumer that the destination is bound to is no pull consumer with explicit acks (destinations.bindings)"}},
-	{bridge.ErrNoSubject, &Error{Text: "nothing can be sent to the destination because its binding names no subject (destinations.bindings)"}},
-	{bridge.ErrNoConsumer, &Error{Text: "nothing can be received from the destination because its binding names no consumer (destinations.bindings)"}},
-	{stream.ErrBatchUnsupported, &Error{Text: "COMMIT refused, nothing was stored; the stream that the destination is bound to takes no transactions"}},
-	{stream.ErrTTLUnsupported, &Error{Text: "headers expires and expiration are not supported here; the stream that the destination is bound to keeps no message by its own time (allow_msg_ttl)"}},
-	{bridge.ErrDelayExceedsMaxAge, &Error{Text: "the queue would remove the message before x-delay has passed (max_age in queues.settings)"}},
+	{bridge.ErrTopicNotStored, &Error{
+		Text: "headers x-start, x-stream-offset, x-end and x-limit need a topic that is kept, one of destinations.stored_topics or of /topic-store",
+	}},
+	{bridge.ErrDurableNotAllowed, &Error{
+		Text: "durable subscriptions on this topic are not allowed here, destinations.durable_topics says on which they are",
+	}},
+	{bridge.ErrDurableLeadingWildcard, &Error{
+		Text: "a durable subscription cannot begin with a wildcard, name the first word of the topics",
+	}},
+	{bridge.ErrStreamOverlap, &Error{
+		Text: "a part of the topics is kept in another stream on NATS, so no durable subscription can have all of them; subscribe to that part and to the rest apart",
+	}},
+	{bridge.ErrForeignStore, &Error{
+		Text: "stored topics are not available because a stream on NATS that is not natstomp's has their name",
+	}},
+	{stream.ErrBindingNotFound, &Error{
+		Text: "the stream or consumer that the destination is bound to does not exist (destinations.bindings)",
+	}},
+	{bridge.ErrUnsupportedConsumer, &Error{
+		Text: "the consumer that the destination is bound to is no pull consumer with explicit acks (destinations.bindings)",
+	}},
+	{bridge.ErrNoSubject, &Error{
+		Text: "nothing can be sent to the destination because its binding names no subject (destinations.bindings)",
+	}},
+	{bridge.ErrNoConsumer, &Error{
+		Text: "nothing can be received from the destination because its binding names no consumer (destinations.bindings)",
+	}},
+	{stream.ErrBatchUnsupported, &Error{
+		Text: "COMMIT refused, nothing was stored; the stream that the destination is bound to takes no transactions",
+	}},
+	{stream.ErrTTLUnsupported, &Error{
+		Text: "headers expires and expiration are not supported here; the stream that the destination is bound to keeps no message by its own time (allow_msg_ttl)",
+	}},
+	{bridge.ErrDelayExceedsMaxAge, &Error{
+		Text: "the queue would remove the message before x-delay has passed (max_age in queues.settings)",
+	}},
 	{bridge.ErrDelayUnsupported, &Error{Text: "messages of a bound queue cannot be delayed (destinations.bindings)"}},
 	{stream.ErrTooLarge, &Error{Text: "message with its headers is larger than NATS takes (max_payload)", reason: "too_large"}},
-	{stream.ErrHeadersTooLarge, &Error{Text: "headers too large, NATS stores at most 64 KiB of headers with a message, what natstomp adds included; what NATS cannot carry as it is grows when it is encoded"}},
+	{stream.ErrHeadersTooLarge, &Error{
+		Text: "headers too large, NATS stores at most 64 KiB of headers with a message, what natstomp adds included; what NATS cannot carry as it is grows when it is encoded",
+	}},
 	{rpc.ErrAddress, &Error{Text: "destination is no reply address, only the reply-to of a MESSAGE can be answered"}},
 	{exchange.ErrUnbound, &Error{Text: "no destination is bound to the routing key"}},
-	{broker.ErrNotReady, errAway},
+	{broker.ErrNotReady, errNATSUnavailable},
 }
 
-// From turns any fault into what the client is told, and what it is counted as. One with the reason internal is
-// for the log.
-func From(err error) *Error {
-	var (
-		client *Error
-		syntax *frame.SyntaxError
-		limit  *frame.LimitError
-		dest   *router.Error
-	)
-	switch {
-	case errors.As(err, &client):
-		return client
-	case errors.As(err, &syntax):
-		return &Error{Text: syntax.Text, reason: "syntax"}
-	case errors.As(err, &limit):
-		e := limitError(limit)
-		e.reason = "limit"
-		return e
-	case errors.As(err, &dest):
-		return &Error{Text: dest.Text, reason: "destination"}
-	}
-	for _, known := range errorTable {
-		if errors.Is(err, known.fault) {
-			return known.as
-		}
-	}
-	if stream.IsUnavailable(err) {
-		return errAway
-	}
-	e := &Error{Text: "internal error", reason: internal}
-	if code := stream.ErrorCode(err); code != 0 {
-		e.Text = fmt.Sprintf("NATS refused it%s (JetStream error %d)", refusals[code], code)
-	}
-	return e
-}
-
-// ForHost is a *Error for a fault that a client would be told of, else the fault as it is.
-func ForHost(err error) error {
-	if e := From(err); e.reason != internal {
-		return e
-	}
-	return err
-}
-
-// refusals are what a client should know of why JetStream refused something, by its code.
-var refusals = map[int]string{
+// jetStreamErrorDetails maps a JetStream error code to an explanation that is inserted into the error text.
+var jetStreamErrorDetails = map[int]string{
 	10049: ", it cannot write to its store",
 	10054: ", the message is larger than the stream takes",
 	10065: ", a stream that is not natstomp's keeps the subject",
@@ -141,15 +172,53 @@ var refusals = map[int]string{
 	10109: ", the stream is sealed",
 }
 
-func limitError(e *frame.LimitError) *Error {
+// From converts any error to the Error that the client sees. An unrecognized error yields a generic text and an Error
+// for which IsInternal is true; the caller should then log err. The result may be shared and must not be modified.
+func From(err error) *Error {
+	var (
+		clientErr *Error
+		syntaxErr *frame.SyntaxError
+		limitErr  *frame.LimitError
+		routeErr  *router.Error
+	)
+	switch {
+	case errors.As(err, &clientErr):
+		return clientErr
+	case errors.As(err, &syntaxErr):
+		return &Error{Text: syntaxErr.Text, reason: "syntax"}
+	case errors.As(err, &limitErr):
+		e := fromLimitError(limitErr)
+		e.reason = "limit"
+		return e
+	case errors.As(err, &routeErr):
+		return &Error{Text: routeErr.Text, reason: "destination"}
+	}
+	for _, entry := range errorTable {
+		if errors.Is(err, entry.cause) {
+			return entry.clientErr
+		}
+	}
+	if stream.IsUnavailable(err) {
+		return errNATSUnavailable
+	}
+	e := &Error{Text: "internal error", reason: reasonInternal}
+	if code := stream.ErrorCode(err); code != 0 {
+		e.Text = fmt.Sprintf("NATS refused it%s (JetStream error %d)", jetStreamErrorDetails[code], code)
+	}
+	return e
+}
+
+// fromLimitError returns an Error that describes the exceeded frame limit and names its setting.
+func fromLimitError(e *frame.LimitError) *Error {
 	if e.Bodiless != frame.Unknown {
-		return Newf("%s carries no body, and its NUL did not follow its headers within %d octets (limits.%s)", e.Bodiless, e.Max, e.Name)
+		return Newf("%s carries no body, and its NUL did not follow its headers within %d octets (limits.%s)",
+			e.Bodiless, e.Max, e.Name)
 	}
 	got := ""
 	if e.Got > 0 {
 		got = fmt.Sprintf(" (got %d)", e.Got)
 	}
-	what := map[string]string{ //nolint:gosec // Texts about limits, no credentials.
+	problem := map[string]string{ //nolint:gosec // These are error texts, not credentials.
 		"headers":              "too many headers",
 		"header_line":          "header line too long",
 		"header_bytes":         "headers too large",
@@ -157,17 +226,27 @@ func limitError(e *frame.LimitError) *Error {
 		"body":                 "body too large",
 		"frame_before_connect": "frame too large before CONNECT",
 	}[e.Name]
-	if what == "" {
-		what = "limit exceeded"
+	if problem == "" {
+		problem = "limit exceeded"
 	}
-	return Newf("%s, limits.%s is %d%s", what, e.Name, e.Max, got)
+	return Newf("%s, limits.%s is %d%s", problem, e.Name, e.Max, got)
 }
 
-// Printable makes text safe for a header of any version and for a log line.
+// ForHost converts err for the host application. It returns the *Error that a client would see, except that an internal
+// error is returned unchanged, with all its details.
+func ForHost(err error) error {
+	if e := From(err); e.reason != reasonInternal {
+		return e
+	}
+	return err
+}
+
+// Printable makes text safe for a log line and for a header in any STOMP version. It truncates text to 512 bytes and
+// replaces control characters, line separators and invalid UTF-8 with '?'.
 func Printable(text string) string {
-	const most = 512
-	if len(text) > most {
-		text = text[:most]
+	const maxLength = 512
+	if len(text) > maxLength {
+		text = text[:maxLength]
 	}
 	return strings.Map(func(r rune) rune {
 		if r < ' ' || r >= 0x7f && r < 0xa0 || r == 0x2028 || r == 0x2029 || r == 0xfffd {
@@ -177,63 +256,34 @@ func Printable(text string) string {
 	}, strings.ToValidUTF8(text, "?"))
 }
 
-// Sanitize makes what a client sent fit for the text of an ERROR: on one line, without colon and backslash, which many
-// clients show as they are escaped.
+// Sanitize makes client input safe to quote in an ERROR frame. It truncates text to 1,024 bytes and replaces
+// unprintable characters with '?'. It also replaces colons and backslashes, because many clients display them without
+// unescaping.
 func Sanitize[T ~string | ~[]byte](text T) string {
-	const most = 1_024
+	const maxLength = 1_024
 	return strings.Map(func(r rune) rune {
 		if r == ':' || r == '\\' || r == utf8.RuneError || !strconv.IsPrint(r) {
 			return '?'
 		}
 		return r
-	}, string(text[:min(len(text), most)]))
+	}, string(text[:min(len(text), maxLength)]))
 }
 
-// Encode is the ERROR that tells e (DESIGN section 3). The content type is not exactly text/plain: that, with a
-// small content-length, kills the Node client stompit 1.0.0.
+// Encode returns the encoded ERROR frame for e. If receipt is not empty, it becomes the receipt-id header.
+//
+// The content type includes a charset because a bare text/plain with a small content-length crashes the Node.js client
+// stompit 1.0.0.
 func Encode(v frame.Version, e *Error, receipt string) []byte {
-	text := Sanitize(e.Text) // Again, for what slipped through.
+	text := Sanitize(e.Text) // In case the text contains client input that was not sanitized.
 	f := frame.Frame{Command: frame.Error, Body: []byte(text)}
-	add := func(name, value string) {
+	addHeader := func(name, value string) {
 		f.Headers = append(f.Headers, frame.Header{Name: []byte(name), Value: []byte(value)})
 	}
-	add("message", text)
-	add("content-type", "text/plain;charset=utf-8")
+	addHeader("message", text)
+	addHeader("content-type", "text/plain;charset=utf-8")
 	if receipt != "" {
-		add("receipt-id", receipt)
+		addHeader("receipt-id", receipt)
 	}
 	f.Headers = append(f.Headers, e.headers...)
 	return frame.Append(nil, v, &f)
 }
-
-// New returns an error with the given text. The reason is one of Reasons.
-func New(reason, text string) *Error { return &Error{Text: text, reason: reason} }
-
-// WithHeader adds a header to the ERROR frame of e and returns e.
-func WithHeader(e *Error, name, value string) *Error {
-	e.headers = append(e.headers, frame.Header{Name: []byte(name), Value: []byte(value)})
-	return e
-}
-
-// Denied returns the error for an action that the policy does not allow. Its text reveals nothing about the policy.
-func Denied(action string, destination []byte) *Error {
-	return &Error{
-		Text: fmt.Sprintf("access denied, no right to %s %s", action, Sanitize(destination)), reason: "denied",
-		action: action, destination: Printable(string(destination)),
-	}
-}
-
-// DeniedAccess returns the action and the destination of an error from Denied, or empty strings for other errors.
-func DeniedAccess(e *Error) (action, destination string) { return e.action, e.destination }
-
-// IsInternal reports whether e stands for an error whose details belong in the log, not in the ERROR frame.
-func IsInternal(e *Error) bool { return e.reason == internal }
-
-// Reasons are what ERROR frames are counted by.
-var Reasons = []string{
-	"syntax", "limit", "destination", "request", "authentication", "denied", "expired", "kicked", "connection_limit", "slow_consumer", "memory_limit", "queue_full", "store", "queue_limit",
-	"stream_gone", "publish_timeout", "too_large", "nats_unavailable", internal,
-}
-
-// ErrMemoryLimit ends a connection that holds what others need.
-var ErrMemoryLimit = New("memory_limit", "memory is short (memory_limit), and this connection holds much of it in an unfinished frame or an open transaction")

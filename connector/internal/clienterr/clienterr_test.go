@@ -13,7 +13,10 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
+// TestErrorTexts checks that From keeps the text of known errors and hides that of internal errors, and that Encode
+// removes control characters and limits the size of the frame.
 func TestErrorTexts(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		err   error
 		want  string
@@ -25,18 +28,19 @@ func TestErrorTexts(t *testing.T) {
 		{errors.New("dial tcp 10.0.0.1: secret"), "internal error", false},
 	} {
 		e := From(tt.err)
-		if known := e.reason != internal; e.Text != tt.want || known != tt.known {
+		if known := e.reason != reasonInternal; e.Text != tt.want || known != tt.known {
 			t.Errorf("%v: got %q, %t, want %q, %t", tt.err, e.Text, known, tt.want, tt.known)
 		}
 	}
-	long := Encode(frame.V12, Newf("a\r\nb\x00\x1b[31m\u2028%s", strings.Repeat("x", 10_000)), "r\n1")
-	if n := strings.Count(string(long), "\x00"); n != 1 || len(long) > 2_500 || strings.Contains(string(long), "\x1b") {
-		t.Errorf("not one clean frame of bounded size: %q", long)
+	encoded := Encode(frame.V12, Newf("a\r\nb\x00\x1b[31m\u2028%s", strings.Repeat("x", 10_000)), "r\n1")
+	if n := strings.Count(string(encoded), "\x00"); n != 1 || len(encoded) > 2_500 || strings.Contains(string(encoded), "\x1b") {
+		t.Errorf("got %q, want a single frame of at most 2,500 bytes without escape characters", encoded)
 	}
 }
 
-// TestReasons holds what faults are counted as to the list that the metrics know.
+// TestReasons checks the reason of each kind of error, and that every reason in errorTable is listed in Reasons.
 func TestReasons(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		err  error
 		want string
@@ -55,9 +59,9 @@ func TestReasons(t *testing.T) {
 			t.Errorf("%v: got %s, want %s", tt.err, got, tt.want)
 		}
 	}
-	for _, known := range errorTable {
-		if reason := Reason(known.as); !slices.Contains(Reasons, reason) {
-			t.Errorf("%v: %s is not counted", known.fault, reason)
+	for _, entry := range errorTable {
+		if reason := Reason(entry.clientErr); !slices.Contains(Reasons, reason) {
+			t.Errorf("%v: reason %s is missing from Reasons", entry.cause, reason)
 		}
 	}
 }

@@ -6,27 +6,28 @@ import (
 	"strconv"
 )
 
-// A message-id is <connection>-<subscription>-<number>, K7QX3M2PLWEA-1-57 for example. The first part is the id of the
-// connection, which no other ever has: programs remember ids to skip what they have seen, and acknowledge on a new
-// connection what they got on the last one. No part needs escaping in any version.
+// A message id has the form <connection>-<subscription>-<number>, for example K7QX3M2PLWEA-1-57. The connection id is
+// random, so ids do not repeat across connections. That matters because clients remember ids to skip duplicates, and
+// may ack a message of their previous connection on a new one. No part needs escaping in any STOMP version.
 
-// connectionIDSize gives 60 random bits.
+// connectionIDSize is the length of a connection id in base32 characters, which gives 60 random bits.
 const connectionIDSize = 12
 
-// NewConnectionID returns letters and digits.
+// NewConnectionID returns a random connection id made of the characters A-Z and 2-7.
 func NewConnectionID() string { return rand.Text()[:connectionIDSize] }
 
-// ParseMessageID takes a message-id apart. ok is false for what no natstomp can have made.
+// ParseMessageID splits a message id into its parts. ok is false if id is not in the format that natstomp generates.
+// The returned connection id is a subslice of id.
 func ParseMessageID(id []byte) (connection []byte, subscription uint32, number uint64, ok bool) {
 	connection, rest, _ := bytes.Cut(id, []byte{'-'})
-	first, second, _ := bytes.Cut(rest, []byte{'-'})
-	index, indexErr := strconv.ParseUint(string(first), 10, 32)
-	number, numberErr := strconv.ParseUint(string(second), 10, 64)
-	ok = isConnectionID(connection) && indexErr == nil && numberErr == nil && first[0] != '0' && second[0] != '0'
+	indexText, numberText, _ := bytes.Cut(rest, []byte{'-'})
+	index, indexErr := strconv.ParseUint(string(indexText), 10, 32)
+	number, numberErr := strconv.ParseUint(string(numberText), 10, 64)
+	ok = isConnectionID(connection) && indexErr == nil && numberErr == nil && indexText[0] != '0' && numberText[0] != '0'
 	return connection, uint32(index), number, ok
 }
 
-// isConnectionID says whether NewConnectionID could have returned id.
+// isConnectionID reports whether NewConnectionID could have returned id.
 func isConnectionID(id []byte) bool {
 	for _, c := range id {
 		if (c < 'A' || c > 'Z') && (c < '2' || c > '7') {

@@ -7,27 +7,30 @@ import (
 	"github.com/natstomp/natstomp/bridge/stream"
 )
 
+// TestParseStart checks which values of x-start are accepted, how they are parsed, and that their canonical form parses
+// to the same position.
 func TestParseStart(t *testing.T) {
-	at := func(text string) stream.Start {
-		when, err := time.Parse(time.RFC3339Nano, text)
+	t.Parallel()
+	startTime := func(text string) stream.Start {
+		parsed, err := time.Parse(time.RFC3339Nano, text)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return stream.Start{Kind: stream.StartTime, Time: when}
+		return stream.Start{Kind: stream.StartTime, Time: parsed}
 	}
-	age := func(d time.Duration) stream.Start { return stream.Start{Kind: stream.StartAge, Age: d} }
-	seq := func(n uint64) stream.Start { return stream.Start{Kind: stream.StartSequence, Sequence: n} }
+	startAge := func(d time.Duration) stream.Start { return stream.Start{Kind: stream.StartAge, Age: d} }
+	startSeq := func(n uint64) stream.Start { return stream.Start{Kind: stream.StartSequence, Sequence: n} }
 	for _, tt := range []struct {
-		value, spelt string // spelt is how the start is written again; empty: the value is bad.
-		want         stream.Start
+		value, canonical string // canonical is the expected result of Start.String, or empty if value is invalid.
+		want             stream.Start
 	}{
 		{"new", "new", stream.Start{}},
 		{"first", "first", stream.Start{Kind: stream.StartFirst}},
 		{"last", "last", stream.Start{Kind: stream.StartLast}},
 		{"last-per-channel", "last-per-channel", stream.Start{Kind: stream.StartLastPerChannel}},
-		{"seq:1", "seq:1", seq(1)},
-		{"seq:007", "seq:7", seq(7)},
-		{"seq:9223372036854775807", "seq:9223372036854775807", seq(9223372036854775807)},
+		{"seq:1", "seq:1", startSeq(1)},
+		{"seq:007", "seq:7", startSeq(7)},
+		{"seq:9223372036854775807", "seq:9223372036854775807", startSeq(9223372036854775807)},
 		{"seq:9223372036854775808", "", stream.Start{}},
 		{"seq:0", "", stream.Start{}},
 		{"seq:-1", "", stream.Start{}},
@@ -35,17 +38,17 @@ func TestParseStart(t *testing.T) {
 		{"seq:", "", stream.Start{}},
 		{"seq", "", stream.Start{}},
 		{"seq:1:2", "", stream.Start{}},
-		{"time:2026-01-02T03:04:05Z", "time:2026-01-02T03:04:05Z", at("2026-01-02T03:04:05Z")},
-		{"time:2026-01-02T03:04:05.25+01:00", "time:2026-01-02T02:04:05.25Z", at("2026-01-02T02:04:05.25Z")},
+		{"time:2026-01-02T03:04:05Z", "time:2026-01-02T03:04:05Z", startTime("2026-01-02T03:04:05Z")},
+		{"time:2026-01-02T03:04:05.25+01:00", "time:2026-01-02T02:04:05.25Z", startTime("2026-01-02T02:04:05.25Z")},
 		{"time:2026-01-02", "", stream.Start{}},
 		{"time:1000-01-01T00:00:00Z", "", stream.Start{}},
 		{"time:9999-01-01T00:00:00Z", "", stream.Start{}},
 		{"time:", "", stream.Start{}},
-		{"age:90m", "age:1h30m0s", age(90 * time.Minute)},
-		{"age:1500", "age:1.5s", age(1500 * time.Millisecond)},
-		{"age:0", "age:0s", age(0)},
-		{"age:1d", "age:24h0m0s", age(24 * time.Hour)},
-		{"age:2d6h", "age:54h0m0s", age(54 * time.Hour)},
+		{"age:90m", "age:1h30m0s", startAge(90 * time.Minute)},
+		{"age:1500", "age:1.5s", startAge(1500 * time.Millisecond)},
+		{"age:0", "age:0s", startAge(0)},
+		{"age:1d", "age:24h0m0s", startAge(24 * time.Hour)},
+		{"age:2d6h", "age:54h0m0s", startAge(54 * time.Hour)},
 		{"age:d", "", stream.Start{}},
 		{"age:1d2", "", stream.Start{}},
 		{"age:-1d", "", stream.Start{}},
@@ -62,8 +65,8 @@ func TestParseStart(t *testing.T) {
 		{"newest", "", stream.Start{}},
 	} {
 		got, ok := parseStart(tt.value)
-		if ok != (tt.spelt != "") {
-			t.Errorf("%q: got %v, %t, want accepted %t", tt.value, got, ok, tt.spelt != "")
+		if ok != (tt.canonical != "") {
+			t.Errorf("%q: got %v, %t, want accepted %t", tt.value, got, ok, tt.canonical != "")
 			continue
 		}
 		if !ok {
@@ -73,16 +76,17 @@ func TestParseStart(t *testing.T) {
 			t.Errorf("%q: got %v, want %v", tt.value, got.Time, tt.want.Time)
 		}
 		got.Time, tt.want.Time = time.Time{}, time.Time{}
-		again, _ := parseStart(tt.value)
-		if got != tt.want || again.String() != tt.spelt {
-			t.Errorf("%q: got %+v, spelt %q, want %+v, %q", tt.value, got, again.String(), tt.want, tt.spelt)
+		start, _ := parseStart(tt.value)
+		if got != tt.want || start.String() != tt.canonical {
+			t.Errorf("%q: got %+v, formatted as %q, want %+v, %q", tt.value, got, start.String(), tt.want, tt.canonical)
 		}
-		if back, ok := parseStart(tt.spelt); !ok || back.String() != tt.spelt {
-			t.Errorf("%q: got %q of its own spelling %q", tt.value, back.String(), tt.spelt)
+		if reparsed, ok := parseStart(tt.canonical); !ok || reparsed.String() != tt.canonical {
+			t.Errorf("%q: got %q after parsing the canonical form %q", tt.value, reparsed.String(), tt.canonical)
 		}
 	}
 }
 
+// FuzzParseStart checks that every accepted value of x-start survives a round trip through Start.String.
 func FuzzParseStart(f *testing.F) {
 	for _, v := range []string{"new", "seq:5", "time:2026-01-02T03:04:05Z", "age:1d", "age:5", "last-per-channel"} {
 		f.Add(v)
@@ -92,8 +96,8 @@ func FuzzParseStart(f *testing.F) {
 		if !ok {
 			return
 		}
-		if back, ok := parseStart(s.String()); !ok || back.String() != s.String() {
-			t.Errorf("%q is spelt %q, which gives %q, %t", v, s.String(), back.String(), ok)
+		if reparsed, ok := parseStart(s.String()); !ok || reparsed.String() != s.String() {
+			t.Errorf("%q is formatted as %q, which parses to %q, %t", v, s.String(), reparsed.String(), ok)
 		}
 	})
 }

@@ -10,45 +10,47 @@ import (
 )
 
 const (
-	// maxDelay bounds x-delay.
+	// maxDelay is the longest delivery delay that a SEND may request.
 	maxDelay = 10 * 365 * 24 * time.Hour
-	// maxExpiration is from what time on an expiration counts as none.
+	// maxExpiration is the limit of the expiration header. A message with this value or a greater one never expires.
 	maxExpiration = 100 * 365 * 24 * time.Hour
 )
 
-// SendOptions reads what a SEND to a queue asks for beyond being stored (DESIGN section 4.3).
-func SendOptions(f *frame.Frame, identity string) (o bridge.SendOptions, err error) {
-	asks := false
+// SendOptions returns the expiry, the delivery delay and the deduplication id that a SEND to a queue requests. identity
+// is the sender's user name; it is included in the result only if there is a deduplication id.
+func SendOptions(f *frame.Frame, identity string) (opts bridge.SendOptions, err error) {
+	hasOptions := false
 	for _, h := range f.Headers {
 		switch string(h.Name) {
 		case "expires", "expiration", "x-delay", "AMQ_SCHEDULED_DELAY", "x-dedup-id", "_AMQ_DUPL_ID":
-			asks = true
+			hasOptions = true
 		}
 	}
-	if !asks {
-		return o, nil
+	if !hasOptions {
+		return opts, nil
 	}
-	if o.Expires, err = sendTime(f, "expires"); err != nil {
-		return o, err
+	if opts.Expires, err = parseMillis(f, "expires"); err != nil {
+		return opts, err
 	}
-	ms, err := sendTime(f, "expiration")
+	ttlMillis, err := parseMillis(f, "expiration")
 	if err != nil {
-		return o, err
+		return opts, err
 	}
-	if ms < maxExpiration.Milliseconds() {
-		o.TTL = time.Duration(ms) * time.Millisecond
+	if ttlMillis < maxExpiration.Milliseconds() {
+		opts.TTL = time.Duration(ttlMillis) * time.Millisecond
 	}
-	if o.Delay, err = sendDelay(f); err != nil {
-		return o, err
+	if opts.Delay, err = parseDelay(f); err != nil {
+		return opts, err
 	}
-	if o.DedupID = dedupID(f); o.DedupID != "" {
-		o.Identity = identity
+	if opts.DedupID = dedupID(f); opts.DedupID != "" {
+		opts.Identity = identity
 	}
-	return o, nil
+	return opts, nil
 }
 
-// sendTime reads a header that is a time in ms; absent is 0.
-func sendTime(f *frame.Frame, name string) (int64, error) {
+// parseMillis returns the value of a header that holds a non-negative number of milliseconds, or 0 if the header is
+// absent.
+func parseMillis(f *frame.Frame, name string) (int64, error) {
 	v, ok := f.Lookup(name)
 	if !ok {
 		return 0, nil
@@ -60,8 +62,8 @@ func sendTime(f *frame.Frame, name string) (int64, error) {
 	return n, nil
 }
 
-// sendDelay is how long a message is not to be shown.
-func sendDelay(f *frame.Frame) (time.Duration, error) {
+// parseDelay returns the delivery delay given by x-delay or ActiveMQ's AMQ_SCHEDULED_DELAY, or 0 if f has neither.
+func parseDelay(f *frame.Frame) (time.Duration, error) {
 	for _, name := range []string{"x-delay", "AMQ_SCHEDULED_DELAY"} {
 		if d, ok, err := Milliseconds(f, name, 0, maxDelay); ok || err != nil {
 			return d, err
@@ -70,7 +72,8 @@ func sendDelay(f *frame.Frame) (time.Duration, error) {
 	return 0, nil
 }
 
-// dedupID is what the client calls a message, so that it is stored once.
+// dedupID returns the id by which duplicates of the message are detected, from x-dedup-id or Artemis's _AMQ_DUPL_ID. It
+// returns "" if f has neither header.
 func dedupID(f *frame.Frame) string {
 	for _, name := range []string{"x-dedup-id", "_AMQ_DUPL_ID"} {
 		if v, ok := f.Lookup(name); ok {

@@ -9,15 +9,22 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
-// GroupName reads x-group, which becomes a NATS queue group.
+// maxPriority is the highest consumer priority. NATS supports the levels 0 to 9.
+const maxPriority = 9
+
+// durableNameHeaders lists the headers that name a durable subscription on SUBSCRIBE and UNSUBSCRIBE: the Artemis
+// header, the ActiveMQ header, and a misspelling that many ActiveMQ clients send.
+var durableNameHeaders = []string{"durable-subscription-name", "activemq.subscriptionName", "activemq.subcriptionName"}
+
+// GroupName returns the value of x-group, which is used for a NATS queue group, or "" if the header is absent.
 func GroupName(f *frame.Frame) (string, error) {
 	v, ok := f.Lookup("x-group")
 	if !ok {
 		return "", nil
 	}
-	const most = 64
-	if len(v) == 0 || len(v) > most {
-		return "", clienterr.Newf("header x-group needs 1 to %d characters", most)
+	const maxLength = 64
+	if len(v) == 0 || len(v) > maxLength {
+		return "", clienterr.Newf("header x-group needs 1 to %d characters", maxLength)
 	}
 	for _, b := range v {
 		if b <= ' ' || b >= 0x7f || b == '*' || b == '>' {
@@ -27,8 +34,9 @@ func GroupName(f *frame.Frame) (string, error) {
 	return string(v), nil
 }
 
-// Prefetch reads RabbitMQ's prefetch-count, or ActiveMQ's prefetchSize; asked is false without.
-func Prefetch(f *frame.Frame) (n int, asked bool, err error) {
+// Prefetch returns the prefetch limit given by RabbitMQ's prefetch-count or ActiveMQ's activemq.prefetchSize. present
+// is false if f has neither header.
+func Prefetch(f *frame.Frame) (n int, present bool, err error) {
 	for _, name := range []string{"prefetch-count", "activemq.prefetchSize"} {
 		if v, ok := f.Lookup(name); ok {
 			n, err := strconv.ParseUint(string(v), 10, 31)
@@ -41,10 +49,8 @@ func Prefetch(f *frame.Frame) (n int, asked bool, err error) {
 	return 0, false, nil
 }
 
-// maxPriority bounds the priority of a consumer: NATS has so many levels.
-const maxPriority = 9
-
-// ConsumerPriority is that of a consumer, in ActiveMQ's header or RabbitMQ's.
+// ConsumerPriority returns the priority given by ActiveMQ's activemq.priority or RabbitMQ's x-priority, or 0 if f has
+// neither header. A priority above 0 is an error unless the queue is configured as prioritized.
 func ConsumerPriority(f *frame.Frame, prioritized bool) (int, error) {
 	for _, name := range []string{"activemq.priority", "x-priority"} {
 		v, ok := f.Lookup(name)
@@ -56,26 +62,25 @@ func ConsumerPriority(f *frame.Frame, prioritized bool) (int, error) {
 		case err != nil || n > maxPriority:
 			return 0, clienterr.Newf("header %s must be a number from 0 to %d, not %q", name, maxPriority, clienterr.Sanitize(v))
 		case n > 0 && !prioritized:
-			return 0, clienterr.Newf("header %s on SUBSCRIBE is not supported; set prioritized for the queue in queues.settings", name)
+			return 0, clienterr.Newf(
+				"header %s on SUBSCRIBE is not supported; set prioritized for the queue in queues.settings",
+				name)
 		}
 		return int(n), nil
 	}
 	return 0, nil
 }
 
-// durableNames are the headers that name a durable subscription, on SUBSCRIBE and UNSUBSCRIBE: Artemis's, ActiveMQ's, and
-// the spelling that many of ActiveMQ's clients send.
-var durableNames = []string{"durable-subscription-name", "activemq.subscriptionName", "activemq.subcriptionName"}
-
-// DurableID is the durable subscription that a frame names, nil if none: by a header of its own, or by durable:true and
-// the id as RabbitMQ's clients do.
+// DurableID returns the id of the durable subscription that f names, or nil if f names none. The name comes from one of
+// durableNameHeaders or, as in RabbitMQ, from the id header if f has durable:true. identity is the user who owns the
+// subscription. maxLength limits the name in bytes; 0 means no limit.
 func DurableID(f *frame.Frame, identity string, maxLength int) (*bridge.DurableID, error) {
 	durable, err := Bool(f, "durable")
 	if err != nil {
 		return nil, err
 	}
 	header, name := "", []byte(nil)
-	for _, h := range durableNames {
+	for _, h := range durableNameHeaders {
 		if v, ok := f.Lookup(h); ok {
 			header, name = h, v
 			break
@@ -97,8 +102,9 @@ func DurableID(f *frame.Frame, identity string, maxLength int) (*bridge.DurableI
 		return nil, clienterr.Newf("header %s too long, limits.id is %d (got %d)", header, maxLength, len(name))
 	case !utf8.Valid(name):
 		return nil, clienterr.Newf("header %s is not valid UTF-8, it names the durable subscription", header)
-	case !utf8.ValidString(identity): // Only where nothing proves it: auth.CheckName.
-		return nil, clienterr.Newf("header client-id or login of CONNECT is not valid UTF-8, the durable subscription is kept under it")
+	case !utf8.ValidString(identity): // Only without authentication; otherwise auth.CheckName has checked it.
+		return nil, clienterr.Newf(
+			"header client-id or login of CONNECT is not valid UTF-8, the durable subscription is kept under it")
 	}
 	return &bridge.DurableID{Identity: identity, Name: string(name)}, nil
 }

@@ -31,8 +31,8 @@ const (
 	numScopes
 )
 
-// unsupportedHeaders lists the headers that natstomp refuses because it cannot do what they ask for. The advice is
-// appended to the text of the ERROR frame. See docs/headers.md.
+// unsupportedHeaders lists the headers that natstomp rejects because it does not provide the feature they request. The
+// advice is appended to the text of the ERROR frame. See docs/headers.md.
 var unsupportedHeaders = []struct {
 	scope  Scope
 	names  []string
@@ -121,13 +121,18 @@ var unsupportedHeaders = []struct {
 		"the destination is bound to a consumer, which has its own start",
 	},
 	{
-		SubscribeBoundConsumer, []string{"durable", "durable-subscription-name", "activemq.subscriptionName", "activemq.subcriptionName"},
+		SubscribeBoundConsumer,
+		[]string{"durable", "durable-subscription-name", "activemq.subscriptionName", "activemq.subcriptionName"},
 		"the destination is bound to a consumer, which is durable by itself",
 	},
 
 	{SubscribeResponder, []string{"selector"}, "selectors are for topics, subscribe to a narrower destination"},
 	{
-		SubscribeResponder, []string{"durable", "durable-subscription-name", "activemq.subscriptionName", "activemq.subcriptionName", "x-start", "x-stream-offset"},
+		SubscribeResponder,
+		[]string{
+			"durable", "durable-subscription-name", "activemq.subscriptionName", "activemq.subcriptionName",
+			"x-start", "x-stream-offset",
+		},
 		"requests are not kept",
 	},
 	{SubscribeResponder, []string{"browser"}, "only queues can be browsed"},
@@ -136,7 +141,7 @@ var unsupportedHeaders = []struct {
 	{SubscribeResponder, []string{"no-local", "activemq.noLocal"}, "no-local is for topics"},
 
 	{SubscribeReply, []string{"selector"}, "selectors are for topics"},
-	{SubscribeReply, durableNames, "a reply address ends with its connection"},
+	{SubscribeReply, durableNameHeaders, "a reply address ends with its connection"},
 	{SubscribeReply, []string{"x-start", "x-stream-offset"}, "a reply address keeps nothing"},
 	{SubscribeReply, []string{"browser"}, "only queues can be browsed"},
 	{SubscribeReply, []string{"activemq.maximumRedeliveries"}, "nothing is redelivered on a reply address"},
@@ -144,7 +149,11 @@ var unsupportedHeaders = []struct {
 	{SubscribeReply, []string{"no-local", "activemq.noLocal"}, "no-local is for topics"},
 
 	{
-		SubscribeUser, []string{"durable", "durable-subscription-name", "activemq.subscriptionName", "activemq.subcriptionName", "x-start", "x-stream-offset"},
+		SubscribeUser,
+		[]string{
+			"durable", "durable-subscription-name", "activemq.subscriptionName", "activemq.subcriptionName",
+			"x-start", "x-stream-offset",
+		},
 		"messages for a user are not kept, use /queue",
 	},
 	{SubscribeUser, []string{"browser"}, "only queues can be browsed"},
@@ -191,8 +200,8 @@ var unsupportedHeaders = []struct {
 	{SendRequest, []string{"x-delay", "AMQ_SCHEDULED_DELAY"}, "a request is not kept, use /queue"},
 }
 
-// nothing has the values by which a header asks for nothing.
-var nothing = map[string]string{
+// disabledValues maps a header to the value that turns its feature off. That value is accepted in every scope.
+var disabledValues = map[string]string{
 	"expires":              "0",
 	"expiration":           "0",
 	"x-delay":              "0",
@@ -223,15 +232,15 @@ var adviceByScope = func() (index [numScopes]map[string]string) {
 	return index
 }()
 
-// CheckSupported returns an error for the first header of f that is not supported in the scope. A header whose value turns
-// its feature off, such as x-delay:0, is accepted.
+// CheckSupported returns an error for the first header of f that is not supported in the scope. A header whose value
+// turns its feature off, such as x-delay:0, is accepted.
 func CheckSupported(f *frame.Frame, scope Scope) error {
 	for _, h := range f.Headers {
 		switch string(h.Name) {
 		case "destination", "content-length", "content-type", "receipt": // Nearly every SEND has these; skip the lookup.
 			continue
 		}
-		if advice, ok := adviceByScope[scope][string(h.Name)]; ok && nothing[string(h.Name)] != string(h.Value) {
+		if advice, ok := adviceByScope[scope][string(h.Name)]; ok && disabledValues[string(h.Name)] != string(h.Value) {
 			return clienterr.Newf("header %s on %s is not supported; %s", h.Name, f.Command, advice)
 		}
 	}

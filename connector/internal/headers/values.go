@@ -8,7 +8,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
-// Required returns a header that the frame must have. An empty one is as good as missing.
+// Required returns the value of a mandatory header. It returns an error if the header is absent or empty.
 func Required(f *frame.Frame, name string) ([]byte, error) {
 	v, ok := f.Lookup(name)
 	if !ok || len(v) == 0 {
@@ -17,21 +17,22 @@ func Required(f *frame.Frame, name string) ([]byte, error) {
 	return v, nil
 }
 
-// Milliseconds reads a header that is a duration; ok is false where it is absent.
-func Milliseconds(f *frame.Frame, name string, least, most time.Duration) (d time.Duration, ok bool, err error) {
+// Milliseconds parses a header that holds a duration in milliseconds, which must lie between minValue and maxValue
+// inclusive. ok is false if the header is absent or invalid.
+func Milliseconds(f *frame.Frame, name string, minValue, maxValue time.Duration) (d time.Duration, ok bool, err error) {
 	v, present := f.Lookup(name)
 	if !present {
 		return 0, false, nil
 	}
-	n, perr := strconv.ParseInt(string(v), 10, 64)
-	if perr != nil || n < least.Milliseconds() || n > most.Milliseconds() {
+	n, parseErr := strconv.ParseInt(string(v), 10, 64)
+	if parseErr != nil || n < minValue.Milliseconds() || n > maxValue.Milliseconds() {
 		return 0, false, clienterr.Newf("header %s must be a number of milliseconds from %d to %d, not %q",
-			name, least.Milliseconds(), most.Milliseconds(), clienterr.Sanitize(v))
+			name, minValue.Milliseconds(), maxValue.Milliseconds(), clienterr.Sanitize(v))
 	}
 	return time.Duration(n) * time.Millisecond, true, nil
 }
 
-// Bool reads a header that is true or false; absent is false.
+// Bool parses a header whose value must be "true" or "false". An absent header counts as false.
 func Bool(f *frame.Frame, name string) (bool, error) {
 	v, ok := f.Lookup(name)
 	if !ok || string(v) == "false" {
@@ -43,7 +44,7 @@ func Bool(f *frame.Frame, name string) (bool, error) {
 	return false, clienterr.Newf("header %s must be true or false, not %q", name, clienterr.Sanitize(v))
 }
 
-// ReplyTo is the reply-to header of a frame; nil without.
+// ReplyTo returns a pointer to the first reply-to header in f.Headers, or nil if there is none.
 func ReplyTo(f *frame.Frame) *frame.Header {
 	for i := range f.Headers {
 		if string(f.Headers[i].Name) == "reply-to" {
@@ -53,7 +54,7 @@ func ReplyTo(f *frame.Frame) *frame.Header {
 	return nil
 }
 
-// Destination is the destination among the headers of a SEND.
+// Destination returns the value of the first destination header, or nil if there is none.
 func Destination(headers []frame.Header) []byte {
 	for _, h := range headers {
 		if string(h.Name) == "destination" {

@@ -1,3 +1,6 @@
+// Package operator implements the operations behind the admin API and the web UI: listing and closing connections,
+// inspecting and managing queues, explaining the policy, and keeping a history of statistics. It combines the state of
+// this node with that of the other nodes, which it queries over NATS. Package admin provides the HTTP layer.
 package operator
 
 import (
@@ -22,6 +25,16 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
+// Names of the requests that nodes send to each other. Responses are encoded as JSON.
+const (
+	requestConnections = "connections" // takes an admin.ConnectionQuery, returns an admin.ConnectionPage
+	requestQueues      = "queues"      // returns a map from channel to queueUsage
+	requestDisconnect  = "disconnect"  // takes a kickRequest, returns whether the node had the session
+	requestTopics      = "topics"      // returns a list of admin.Topic
+	requestPresence    = "presence"    // returns the names of the connected users
+	requestRefusals    = "refusals"    // returns a list of admin.Refusal
+)
+
 // ErrNotStarted means that the server has not been started yet.
 var ErrNotStarted = errors.New("not started")
 
@@ -29,7 +42,7 @@ var ErrNotStarted = errors.New("not started")
 type Node interface {
 	// IsStarted reports whether the server has been started. Attach has been called once it returns true.
 	IsStarted() bool
-	// Ready returns nil if the server can serve clients, and otherwise the reason why it cannot.
+	// Ready returns nil if the server can serve clients, or an error that explains why it cannot.
 	Ready() error
 	// Checks returns the results of the readiness checks.
 	Checks() []admin.Check
@@ -37,13 +50,14 @@ type Node interface {
 	Sample() metrics.Sample
 	// Describe returns the parts of the overview that come from the configuration, the listeners and NATS.
 	Describe() admin.Overview
-	// Drain closes all client connections, refuses new ones, and returns how many it closed.
+	// Drain closes all client connections and rejects new ones. It returns the number of connections closed.
 	Drain(ctx context.Context) (int, error)
 	// Subscribe subscribes to a topic without checking permissions and calls handle for each message.
-	Subscribe(ctx context.Context, destination string, headers map[string]string, handle func(session.Message)) (admin.Tail, error)
+	Subscribe(ctx context.Context, destination string, headers map[string]string,
+		handle func(session.Message)) (admin.Tail, error)
 }
 
-// Config is the argument of New.
+// Config holds the dependencies and settings of an Operator.
 type Config struct {
 	Node         Node
 	Env          *session.Env
@@ -67,9 +81,9 @@ type Operator struct {
 	nodes   *nodes.Group
 	monitor *monitor.Monitor
 
-	recent      recent
+	history     statsHistory
 	refusals    admin.Refusals
-	queueTotals queueTotals
+	queueTotals queueTotalsCache
 }
 
 var _ admin.Server = (*Operator)(nil)
@@ -86,23 +100,16 @@ func (o *Operator) Attach(b *broker.Broker, br *bridge.Bridge, r *redo.Log, grou
 
 // Handler returns the handler of the admin API, the probes, the metrics and the web UI. It does no authentication.
 func (o *Operator) Handler() http.Handler {
-	return admin.Handler(o, o.cfg.Env.Metrics.Handler(), metrics.PerObject(o.perQueue))
+	return admin.Handler(o, o.cfg.Env.Metrics.Handler(), metrics.PerObject(o.perQueueMetrics))
 }
 
-// Questions that nodes answer each other.
-const (
-	askConnections = "connections" // with an admin.ConnectionQuery; the answer is an admin.ConnectionPage
-	askQueues      = "queues"      // the answer is a map of queueUse by channel
-	askDisconnect  = "disconnect"  // with a dismissal; the answer says whether the session was there
-	askTopics      = "topics"      // the answer is a list of admin.Topic
-	askPresence    = "presence"    // the answer is a list of users
-	askRefusals    = "refusals"    // the answer is a list of admin.Refusal
-)
+// kickRequest asks a node to close the session ID after sending it an ERROR frame with Text.
+type kickRequest struct{ ID, Text string }
 
-// NodeHandlers are those of this node.
+// NodeHandlers returns the handlers with which this node responds to requests from other nodes, keyed by request name.
 func (o *Operator) NodeHandlers() map[string]nodes.Handler {
 	return map[string]nodes.Handler{
-		askConnections: func(request []byte) []byte {
+		requestConnections: func(request []byte) []byte {
 			values, err := url.ParseQuery(string(request))
 			if err != nil {
 				return nil
@@ -111,46 +118,49 @@ func (o *Operator) NodeHandlers() map[string]nodes.Handler {
 			if err != nil {
 				return nil
 			}
-			return encode(q.Select(o.Sessions()))
+			return encodeJSON(q.Select(o.Sessions()))
 		},
-		askQueues: func([]byte) []byte { return encode(o.queueUse()) },
-		askDisconnect: func(request []byte) []byte {
-			var d dismissal
-			return encode(json.Unmarshal(request, &d) == nil && o.cfg.Sessions.Kick(d.ID, d.Text))
+		requestQueues: func([]byte) []byte { return encodeJSON(o.localQueueUsage()) },
+		requestDisconnect: func(request []byte) []byte {
+			var kick kickRequest
+			return encodeJSON(json.Unmarshal(request, &kick) == nil && o.cfg.Sessions.Kick(kick.ID, kick.Text))
 		},
-		askTopics:   func([]byte) []byte { return encode(o.topicUse()) },
-		askRefusals: func([]byte) []byte { return encode(o.refusals.List()) },
-		askPresence: func([]byte) []byte { return encode(o.cfg.Sessions.Users()) },
+		requestTopics:   func([]byte) []byte { return encodeJSON(o.localTopics()) },
+		requestRefusals: func([]byte) []byte { return encodeJSON(o.refusals.List()) },
+		requestPresence: func([]byte) []byte { return encodeJSON(o.cfg.Sessions.Users()) },
 	}
 }
 
-// encode is v as JSON.
-func encode(v any) []byte {
-	text, err := json.Marshal(v)
+// encodeJSON returns v as JSON, or nil if v cannot be encoded.
+func encodeJSON(v any) []byte {
+	data, err := json.Marshal(v)
 	if err != nil {
-		return nil // The node is then one that did not answer.
+		return nil // The requesting node then lists this node as unresponsive.
 	}
-	return text
+	return data
 }
 
-// askAll asks all nodes and returns what they answer, and who did not.
-func askAll[T any](ctx context.Context, o *Operator, name string, request []byte) (answers []T, silent []string, err error) {
+// requestAll sends a request to all nodes, including this one, and decodes each response as a T. It also returns the
+// names of the nodes that sent no valid response.
+func requestAll[T any](
+	ctx context.Context, o *Operator, name string, request []byte,
+) (results []T, silentNodes []string, err error) {
 	if !o.cfg.Node.IsStarted() {
 		return nil, nil, ErrNotStarted
 	}
-	given, silent, err := o.nodes.RequestAll(ctx, name, request)
+	responses, silentNodes, err := o.nodes.RequestAll(ctx, name, request)
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, a := range given {
-		var v T
-		if json.Unmarshal(a.Data, &v) != nil {
-			silent = append(silent, a.Node) // Of another version.
+	for _, response := range responses {
+		var result T
+		if json.Unmarshal(response.Data, &result) != nil {
+			silentNodes = append(silentNodes, response.Node) // The node runs an incompatible version.
 			continue
 		}
-		answers = append(answers, v)
+		results = append(results, result)
 	}
-	return answers, append([]string{}, silent...), nil
+	return results, append([]string{}, silentNodes...), nil
 }
 
 // Started implements admin.Server.
@@ -167,8 +177,8 @@ func (o *Operator) Ready() error { return o.cfg.Node.Ready() }
 // Checks implements admin.Server.
 func (o *Operator) Checks() []admin.Check { return o.cfg.Node.Checks() }
 
-// node is the name of this node; empty before Start.
-func (o *Operator) node() string {
+// nodeName returns the name of this node, or "" if the server has not been started.
+func (o *Operator) nodeName() string {
 	if !o.cfg.Node.IsStarted() || o.nodes == nil {
 		return ""
 	}
@@ -180,58 +190,58 @@ func (o *Operator) Connections(ctx context.Context, q admin.ConnectionQuery) (ad
 	if !q.Cluster {
 		return q.Merge([]admin.ConnectionPage{q.Select(o.Sessions())}, nil), nil
 	}
-	parts, silent, err := askAll[admin.ConnectionPage](ctx, o, askConnections, []byte(q.NodeQuery().Encode()))
+	pages, silentNodes, err := requestAll[admin.ConnectionPage](ctx, o, requestConnections, []byte(q.NodeQuery().Encode()))
 	if err != nil {
 		return admin.ConnectionPage{}, err
 	}
-	return q.Merge(parts, silent), nil
+	return q.Merge(pages, silentNodes), nil
 }
 
 // Sessions implements admin.Server.
 func (o *Operator) Sessions() []admin.Connection {
 	list := o.cfg.Sessions.Connections()
 	for i := range list {
-		list[i].Node = o.node()
+		list[i].Node = o.nodeName()
 	}
 	return list
 }
 
-// dismissal is the request to another node to close a session.
-type dismissal struct{ ID, Text string }
-
-// Kick closes the session with the given id, on this node or another, after an ERROR frame with text. If no node has the
-// session, silent lists the nodes that did not respond.
-func (o *Operator) Kick(ctx context.Context, id, text string) (found bool, silent []string, err error) {
+// Kick sends an ERROR frame with text to the session with the given id and closes it. The session may be on any node.
+// If the session is not found, silentNodes lists the nodes that did not respond.
+func (o *Operator) Kick(ctx context.Context, id, text string) (found bool, silentNodes []string, err error) {
 	if o.cfg.Sessions.Kick(id, text) {
 		return true, nil, nil
 	}
-	results, silent, err := askAll[bool](ctx, o, askDisconnect, encode(dismissal{id, text}))
-	return slices.Contains(results, true), silent, err
+	results, silentNodes, err := requestAll[bool](ctx, o, requestDisconnect, encodeJSON(kickRequest{id, text}))
+	return slices.Contains(results, true), silentNodes, err
 }
 
 // Disconnect implements admin.Server.
 func (o *Operator) Disconnect(ctx context.Context, id string) error {
-	found, silent, err := o.Kick(ctx, id, "disconnected by an operator")
+	found, silentNodes, err := o.Kick(ctx, id, "disconnected by an operator")
 	switch {
 	case err != nil || found:
 		return err
-	case len(silent) > 0:
-		return &admin.StatusError{Status: http.StatusNotFound, Text: fmt.Sprintf("there is no such connection on the nodes that answer; these do not: %v", silent)}
+	case len(silentNodes) > 0:
+		return &admin.StatusError{
+			Status: http.StatusNotFound,
+			Text:   fmt.Sprintf("there is no such connection on the nodes that answer; these do not: %v", silentNodes),
+		}
 	}
 	return &admin.StatusError{Status: http.StatusNotFound, Text: "there is no such connection"}
 }
 
 // Presence returns the names of the connected users, keyed by the name of each node that responds.
 func (o *Operator) Presence(ctx context.Context) (map[string][]string, error) {
-	answers, _, err := o.nodes.RequestAll(ctx, askPresence, nil)
+	responses, _, err := o.nodes.RequestAll(ctx, requestPresence, nil)
 	if err != nil {
 		return nil, err
 	}
-	users := make(map[string][]string, len(answers))
-	for _, a := range answers {
+	users := make(map[string][]string, len(responses))
+	for _, response := range responses {
 		var names []string
-		if json.Unmarshal(a.Data, &names) == nil { // Otherwise the node runs an incompatible version.
-			users[a.Node] = names
+		if json.Unmarshal(response.Data, &names) == nil { // Otherwise the node runs an incompatible version.
+			users[response.Node] = names
 		}
 	}
 	return users, nil

@@ -14,26 +14,26 @@ import (
 
 // Overview implements admin.Server.
 func (o *Operator) Overview(since time.Time) admin.Overview {
-	v := o.cfg.Node.Describe()
-	v.Checks, v.Transports = admin.Results(o.cfg.Node.Checks()), map[string]int{}
-	m := o.cfg.Node.Sample()
-	for kind, n := range m.Connections {
+	overview := o.cfg.Node.Describe()
+	overview.Checks, overview.Transports = admin.Results(o.cfg.Node.Checks()), map[string]int{}
+	current := o.cfg.Node.Sample()
+	for kind, n := range current.Connections {
 		if n > 0 {
-			v.Transports[kind.Transport] += n
+			overview.Transports[kind.Transport] += n
 		}
 	}
-	v.Samples = append(o.recent.since(since), o.moment(m))
+	overview.Samples = append(o.history.since(since), o.newSample(current))
 	if o.cfg.Node.IsStarted() {
-		v.Node, v.StartedAt = o.node(), o.recent.begun
+		overview.Node, overview.StartedAt = o.nodeName(), o.history.startedAt
 	}
-	return v
+	return overview
 }
 
 // Settings implements admin.Server.
 func (o *Operator) Settings() []admin.Setting { return slices.Clone(o.cfg.Settings) }
 
-// topicUse returns the topics that clients of this node are subscribed to.
-func (o *Operator) topicUse() []admin.Topic {
+// localTopics returns the topics that clients of this node are subscribed to, with their subscriber and drop counts.
+func (o *Operator) localTopics() []admin.Topic {
 	byChannel := make(map[string]*admin.Topic)
 	for _, c := range o.cfg.Sessions.Connections() {
 		for _, s := range c.Subscriptions {
@@ -59,15 +59,15 @@ func (o *Operator) topicUse() []admin.Topic {
 
 // Topics implements admin.Server.
 func (o *Operator) Topics(ctx context.Context, q admin.TopicQuery) (admin.TopicPage, error) {
-	parts, silent, err := askAll[[]admin.Topic](ctx, o, askTopics, nil)
+	topicsPerNode, silentNodes, err := requestAll[[]admin.Topic](ctx, o, requestTopics, nil)
 	if err != nil {
 		return admin.TopicPage{}, err
 	}
-	return q.Merge(parts, silent), nil
+	return q.Merge(topicsPerNode, silentNodes), nil
 }
 
 // Tail implements admin.Server.
-func (o *Operator) Tail(ctx context.Context, q admin.TailQuery, take func(admin.Message)) (admin.Tail, error) {
+func (o *Operator) Tail(ctx context.Context, q admin.TailQuery, handle func(admin.Message)) (admin.Tail, error) {
 	if !o.cfg.Node.IsStarted() {
 		return nil, ErrNotStarted
 	}
@@ -76,14 +76,17 @@ func (o *Operator) Tail(ctx context.Context, q admin.TailQuery, take func(admin.
 		return nil, &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}
 	}
 	if route.Pattern != router.Events && route.Pattern != router.Store {
-		return nil, &admin.StatusError{Status: http.StatusBadRequest, Text: fmt.Sprintf("%q is no topic: who subscribes to it would take its messages", q.Destination)}
+		return nil, &admin.StatusError{
+			Status: http.StatusBadRequest,
+			Text:   fmt.Sprintf("%q is no topic: who subscribes to it would take its messages", q.Destination),
+		}
 	}
 	headers := map[string]string{}
 	if q.Selector != "" {
 		headers["selector"] = q.Selector
 	}
 	sub, err := o.cfg.Node.Subscribe(ctx, q.Destination, headers, func(m session.Message) {
-		take(shownMessage(m.Destination, m.Headers, m.Body))
+		handle(newAdminMessage(m.Destination, m.Headers, m.Body))
 	})
 	if err != nil {
 		return nil, &admin.StatusError{Status: http.StatusBadRequest, Text: err.Error()}

@@ -17,13 +17,13 @@ func (o *Operator) Policy() admin.Policy {
 	if o.cfg.Env.Authorizer == nil {
 		return admin.Policy{}
 	}
-	st := o.cfg.Env.Authorizer.Status()
-	p := admin.Policy{Enforced: true, Epoch: st.Epoch, Origin: st.Origin, Rules: st.Rules}
-	if st.Epoch > 0 {
-		p.LoadedAt = &st.LoadedAt
+	status := o.cfg.Env.Authorizer.Status()
+	p := admin.Policy{Enforced: true, Epoch: status.Epoch, Origin: status.Origin, Rules: status.Rules}
+	if status.Epoch > 0 {
+		p.LoadedAt = &status.LoadedAt
 	}
-	if st.Err != nil {
-		p.LoadError = st.Err.Error()
+	if status.Err != nil {
+		p.LoadError = status.Err.Error()
 	}
 	return p
 }
@@ -32,7 +32,10 @@ func (o *Operator) Policy() admin.Policy {
 func (o *Operator) Explain(q admin.PolicyQuery) (any, error) {
 	action, ok := authz.ParseAction(q.Action)
 	if !ok {
-		return nil, &admin.StatusError{Status: http.StatusBadRequest, Text: fmt.Sprintf("action %q is not one of read, write", q.Action)}
+		return nil, &admin.StatusError{
+			Status: http.StatusBadRequest,
+			Text:   fmt.Sprintf("action %q is not one of read, write", q.Action),
+		}
 	}
 	resource, channel, err := resolve.PolicyTarget(o.cfg.Destinations, action, q.Destination)
 	if err != nil {
@@ -67,7 +70,10 @@ func (o *Operator) SetLogLevel(ctx context.Context, name string) error {
 	}
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(name)); err != nil {
-		return &admin.StatusError{Status: http.StatusBadRequest, Text: fmt.Sprintf("%q is none of debug, info, warn and error", name)}
+		return &admin.StatusError{
+			Status: http.StatusBadRequest,
+			Text:   fmt.Sprintf("%q is none of debug, info, warn and error", name),
+		}
 	}
 	o.cfg.LogLevel.Set(level)
 	o.cfg.Env.Logs.Audit.Info("log.level", "by", admin.CallerOf(ctx), "level", level.String())

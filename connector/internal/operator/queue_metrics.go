@@ -14,114 +14,124 @@ import (
 )
 
 const (
-	// lookTime bounds a look at all queues.
-	lookTime = 30 * time.Second
-	// lookPatience is how long a scrape waits for one: then it has the sums of the last.
-	lookPatience = time.Second
-	// lookRest is how many times as long as a look took its sums are good enough, so that looking takes a part of that of NATS's time.
-	lookRest = 20
-	// longestRest bounds that: a look that waited for a server which has just died says nothing of the next.
-	longestRest = 20 * time.Second
-	// lookAge is the age at which sums are no longer told.
-	lookAge = 10 * time.Minute
-	// mostObjects is how many queues have a series of their own.
-	mostObjects = 1_000
+	// queueScanTimeout is the time limit for a scan, which fetches the state of all queues from NATS.
+	queueScanTimeout = 30 * time.Second
+	// scrapeWaitTimeout is how long a metrics scrape waits for a running scan before it uses the previous totals.
+	scrapeWaitTimeout = time.Second
+	// scanIntervalFactor limits the load that scans put on NATS: the totals are reused for this multiple of the time
+	// that their scan took.
+	scanIntervalFactor = 20
+	// maxScanInterval caps the time for which totals are reused. A scan may have been slow only because it waited for a
+	// NATS server that had just failed.
+	maxScanInterval = 20 * time.Second
+	// maxTotalsAge is the age after which totals are no longer reported.
+	maxTotalsAge = 10 * time.Minute
+	// maxQueueSeries is the maximum number of queues that get their own Prometheus series.
+	maxQueueSeries = 1_000
 )
 
-// queueTotals are sums over all queues, which scrapes share. The zero value is ready.
-type queueTotals struct {
-	mu      sync.Mutex
-	sums    *metrics.Queues // guarded by mu; of the last look
-	at      time.Time       // guarded by mu; when that was over
-	took    time.Duration   // guarded by mu
-	looking chan struct{}   // guarded by mu; closed when the look that goes on is over; nil: none does
+// queueTotalsCache caches the totals over all queues, so that metrics scrapes share one scan. The zero value is ready
+// to use.
+type queueTotalsCache struct {
+	mu           sync.Mutex
+	totals       *metrics.Queues // guarded by mu; the result of the last successful scan
+	scannedAt    time.Time       // guarded by mu; when that scan finished
+	scanDuration time.Duration   // guarded by mu; how long that scan took
+	scanDone     chan struct{}   // guarded by mu; closed when the running scan finishes, nil if no scan is running
 }
 
-// QueueTotals returns the totals over all queues, or nil if they are not known.
+// QueueTotals returns the totals over all queues, or nil if there are no recent totals. If the cached totals are stale,
+// it starts a scan in the background and waits up to one second for the result. The caller must not modify the result.
 func (o *Operator) QueueTotals() *metrics.Queues {
-	t := &o.queueTotals
-	t.mu.Lock()
-	if t.looking == nil && time.Since(t.at) > min(lookRest*t.took, longestRest) {
-		over := make(chan struct{})
-		if o.bridge.Streams.Launch(func() { t.look(o, over) }) {
-			t.looking = over
+	cache := &o.queueTotals
+	cache.mu.Lock()
+	if cache.scanDone == nil && time.Since(cache.scannedAt) > min(scanIntervalFactor*cache.scanDuration, maxScanInterval) {
+		done := make(chan struct{})
+		if o.bridge.Streams.Launch(func() { cache.refresh(o, done) }) {
+			cache.scanDone = done
 		}
 	}
-	looking := t.looking
-	t.mu.Unlock()
-	if looking != nil {
+	scanDone := cache.scanDone
+	cache.mu.Unlock()
+	if scanDone != nil {
 		select {
-		case <-looking:
-		case <-time.After(lookPatience):
+		case <-scanDone:
+		case <-time.After(scrapeWaitTimeout):
 		}
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if time.Since(t.at) > lookAge {
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	if time.Since(cache.scannedAt) > maxTotalsAge {
 		return nil
 	}
-	return t.sums
+	return cache.totals
 }
 
-func (t *queueTotals) look(o *Operator, over chan struct{}) {
-	defer close(over)
-	began := time.Now()
-	ctx, cancel := o.bridge.Streams.WithTimeout(lookTime)
-	list, err := o.monitor.List(ctx)
+// refresh scans all queues, updates the cache and closes done. If the scan fails, the previous totals remain.
+func (c *queueTotalsCache) refresh(o *Operator, done chan struct{}) {
+	defer close(done)
+	start := time.Now()
+	ctx, cancel := o.bridge.Streams.WithTimeout(queueScanTimeout)
+	queues, err := o.monitor.List(ctx)
 	cancel()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.looking = nil
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.scanDone = nil
 	if err != nil {
 		o.cfg.Env.Logs.Log.Debug("the queues cannot be counted", "err", err)
 		return
 	}
-	t.sums, t.at, t.took = sumUp(list), time.Now(), time.Since(began)
+	c.totals, c.scannedAt, c.scanDuration = sumQueues(queues), time.Now(), time.Since(start)
 }
 
-func sumUp(list []monitor.Queue) *metrics.Queues {
-	sums := &metrics.Queues{Count: len(list), AbsentServers: len(monitor.AbsentServers(list))}
-	for i := range list {
-		q := &list[i]
-		sums.Bytes += q.Bytes
+// sumQueues computes the totals over queues. Messages in dead-letter queues are counted separately and do not affect
+// the time of the oldest message.
+func sumQueues(queues []monitor.Queue) *metrics.Queues {
+	totals := &metrics.Queues{Count: len(queues), AbsentServers: len(monitor.AbsentServers(queues))}
+	for i := range queues {
+		q := &queues[i]
+		totals.Bytes += q.Bytes
 		if q.MaxBytes > 0 {
-			sums.Fullest = max(sums.Fullest, float64(q.Bytes)/float64(q.MaxBytes))
+			totals.Fullest = max(totals.Fullest, float64(q.Bytes)/float64(q.MaxBytes))
 		}
 		if redo.IsDLQ(router.Route{Pattern: router.Queues, Channel: q.Channel}) {
-			sums.DeadLetters += q.Messages
+			totals.DeadLetters += q.Messages
 			continue
 		}
-		sums.Messages += q.Messages
-		if !q.Oldest.IsZero() && (sums.Oldest.IsZero() || q.Oldest.Before(sums.Oldest)) {
-			sums.Oldest = q.Oldest
+		totals.Messages += q.Messages
+		if !q.Oldest.IsZero() && (totals.Oldest.IsZero() || q.Oldest.Before(totals.Oldest)) {
+			totals.Oldest = q.Oldest
 		}
 	}
-	return sums
+	return totals
 }
 
-// perQueue is what Prometheus sees of single queues, those with most messages where there are too many.
-func (o *Operator) perQueue(ctx context.Context) ([]metrics.Queue, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookTime)
+// perQueueMetrics returns the metrics of each queue. If there are more than maxQueueSeries queues, it returns those
+// with the most messages.
+func (o *Operator) perQueueMetrics(ctx context.Context) ([]metrics.Queue, error) {
+	ctx, cancel := context.WithTimeout(ctx, queueScanTimeout)
 	defer cancel()
-	uses, _, err := askAll[map[string]queueUse](ctx, o, askQueues, nil)
+	usagePerNode, _, err := requestAll[map[string]queueUsage](ctx, o, requestQueues, nil)
 	if err != nil {
 		return nil, err
 	}
-	list, err := o.monitor.List(ctx)
+	queues, err := o.monitor.List(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if len(list) > mostObjects {
-		slices.SortStableFunc(list, func(a, b monitor.Queue) int { return cmp.Compare(b.Messages, a.Messages) })
-		list = list[:mostObjects]
+	if len(queues) > maxQueueSeries {
+		slices.SortStableFunc(queues, func(a, b monitor.Queue) int { return cmp.Compare(b.Messages, a.Messages) })
+		queues = queues[:maxQueueSeries]
 	}
-	shown := make([]metrics.Queue, len(list))
-	for i, q := range list {
-		shown[i] = metrics.Queue{Name: q.Channel, Messages: q.Messages, Bytes: q.Bytes, Oldest: q.Oldest, Stored: q.Stored, Removed: q.Removed}
-		for _, use := range uses {
-			shown[i].Consumers += use[q.Channel].Consumers
-			shown[i].Unacked += uint64(use[q.Channel].Unacked)
+	series := make([]metrics.Queue, len(queues))
+	for i, q := range queues {
+		series[i] = metrics.Queue{
+			Name: q.Channel, Messages: q.Messages, Bytes: q.Bytes, Oldest: q.Oldest, Stored: q.Stored, Removed: q.Removed,
+		}
+		for _, usage := range usagePerNode {
+			series[i].Consumers += usage[q.Channel].Consumers
+			series[i].Unacked += uint64(usage[q.Channel].Unacked)
 		}
 	}
-	return shown, nil
+	return series, nil
 }

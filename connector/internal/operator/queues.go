@@ -22,16 +22,30 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// newMonitor makes what looks at the queues on NATS.
+const (
+	// nearlyFullRatio is the fraction of its size limit above which a queue is reported as nearly full. It matches the
+	// alert NatstompQueueNearlyFull.
+	nearlyFullRatio = 0.8
+	// maxUnackedAge is the age of the oldest message above which a queue is reported as "not acknowledged", if it has
+	// unacked messages and no messages are leaving it.
+	maxUnackedAge = 30 * time.Second
+	// redriveTimeout limits the time for which one request moves dead letters.
+	redriveTimeout = 3 * time.Second
+	// maxPreviewBytes limits the total size of the messages that Messages returns. The last message may exceed it.
+	maxPreviewBytes = 8 << 20
+)
+
+// newMonitor creates the monitor that reads the state of the queues from NATS, including the queues that are bound to
+// existing streams.
 func (o *Operator) newMonitor() (*monitor.Monitor, error) {
 	cfg := monitor.Config{
 		Broker: o.broker, Router: o.cfg.Env.Router, Subjects: o.cfg.Destinations.Subjects.Queue + ">", Stream: bridge.QueueStream,
 	}
-	for _, b := range o.cfg.Destinations.Bindings {
-		if b.Consumer == "" {
-			continue // No consumer, no queue: it is sent to only.
+	for _, binding := range o.cfg.Destinations.Bindings {
+		if binding.Consumer == "" {
+			continue // A binding without a consumer is send-only, so it is not listed as a queue.
 		}
-		route, err := o.cfg.Env.Router.Parse(b.Destination, router.Send)
+		route, err := o.cfg.Env.Router.Parse(binding.Destination, router.Send)
 		if err != nil {
 			return nil, err
 		}
@@ -42,92 +56,91 @@ func (o *Operator) newMonitor() (*monitor.Monitor, error) {
 	return monitor.New(cfg), nil
 }
 
-// queueUse is what the STOMP clients of a node do with a queue.
-type queueUse struct {
+// queueUsage counts the consumers of a queue on one node, and their unacked messages.
+type queueUsage struct {
 	Consumers int `json:"consumers"`
 	Unacked   int `json:"unacked"`
 }
 
-// queueUse returns that of this node by channel.
-func (o *Operator) queueUse() map[string]queueUse {
-	use := make(map[string]queueUse)
+// localQueueUsage returns the usage of each queue by the clients of this node, keyed by channel. Browsers do not count
+// as consumers.
+func (o *Operator) localQueueUsage() map[string]queueUsage {
+	usage := make(map[string]queueUsage)
 	for _, c := range o.cfg.Sessions.Connections() {
 		for _, s := range c.Subscriptions {
 			if s.Pattern == router.Queues.String() && !s.Browser {
-				u := use[s.Channel]
-				use[s.Channel] = queueUse{u.Consumers + 1, u.Unacked + s.Unacked}
+				u := usage[s.Channel]
+				usage[s.Channel] = queueUsage{u.Consumers + 1, u.Unacked + s.Unacked}
 			}
 		}
 	}
-	return use
+	return usage
 }
 
 // Queues implements admin.Server.
 func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
-	uses, silent, err := askAll[map[string]queueUse](ctx, o, askQueues, nil)
+	usagePerNode, silentNodes, err := requestAll[map[string]queueUsage](ctx, o, requestQueues, nil)
 	if err != nil {
 		return admin.QueueList{}, err
 	}
-	found, err := o.monitor.Queues(ctx)
+	queues, err := o.monitor.Queues(ctx)
 	if err != nil {
 		return admin.QueueList{}, err
 	}
-	messages := make(map[string]uint64, len(found))
-	for _, q := range found {
-		messages[q.Channel] = q.Messages
+	messageCounts := make(map[string]uint64, len(queues))
+	for _, q := range queues {
+		messageCounts[q.Channel] = q.Messages
 	}
-	list := admin.QueueList{Queues: make([]admin.Queue, 0, len(found)), SilentNodes: silent, AbsentServers: append([]string{}, monitor.AbsentServers(found)...)}
-	for _, q := range found {
-		shown := admin.Queue{
+	list := admin.QueueList{
+		Queues:        make([]admin.Queue, 0, len(queues)),
+		SilentNodes:   silentNodes,
+		AbsentServers: append([]string{}, monitor.AbsentServers(queues)...),
+	}
+	for _, q := range queues {
+		entry := admin.Queue{
 			Name: q.Channel, Destination: queueDestination(q.Channel), Stream: q.Stream, Consumer: q.Consumer, Bound: q.Bound,
 			Messages: q.Messages, Bytes: q.Bytes, MaxBytes: q.MaxBytes, In: q.InRate, Out: q.OutRate,
 		}
 		if route := (router.Route{Pattern: router.Queues, Channel: q.Channel}); !redo.IsDLQ(route) {
-			shown.DeadLetters = messages[redo.DLQChannel(route)]
+			entry.DeadLetters = messageCounts[redo.DLQChannel(route)]
 		}
 		if !q.Oldest.IsZero() {
-			shown.OldestAt = &q.Oldest
+			entry.OldestAt = &q.Oldest
 		}
-		for _, use := range uses {
-			shown.Consumers += use[q.Channel].Consumers
-			shown.Unacked += use[q.Channel].Unacked
+		for _, usage := range usagePerNode {
+			entry.Consumers += usage[q.Channel].Consumers
+			entry.Unacked += usage[q.Channel].Unacked
 		}
-		shown.Remark = remarkOn(&shown)
-		list.Queues = append(list.Queues, shown)
+		entry.Remark = queueRemark(&entry)
+		list.Queues = append(list.Queues, entry)
 	}
 	return list, nil
 }
 
-const (
-	// nearlyFull is the part of its size from which a queue is called so, as by the alert NatstompQueueNearlyFull.
-	nearlyFull = 0.8
-	// heldLong is how old the first message of a queue may be while clients hold some and none goes.
-	heldLong = 30 * time.Second
-)
-
-// remarkOn says in a few words why somebody should look at a queue, or nothing.
-func remarkOn(q *admin.Queue) string {
+// queueRemark returns a short warning if the queue needs an operator's attention, and "" otherwise.
+func queueRemark(q *admin.Queue) string {
 	switch {
 	case q.Messages == 0:
-	case q.MaxBytes > 0 && float64(q.Bytes) > nearlyFull*float64(q.MaxBytes):
+	case q.MaxBytes > 0 && float64(q.Bytes) > nearlyFullRatio*float64(q.MaxBytes):
 		return "nearly full"
 	case q.Consumers == 0 && redo.IsDLQ(router.Route{Pattern: router.Queues, Channel: q.Name}):
 		return "dead letters"
 	case q.Out > 0:
 	case q.Consumers == 0:
 		return "nobody reads it"
-	case q.Unacked > 0 && q.OldestAt != nil && time.Since(*q.OldestAt) > heldLong:
+	case q.Unacked > 0 && q.OldestAt != nil && time.Since(*q.OldestAt) > maxUnackedAge:
 		return "not acknowledged"
 	}
 	return ""
 }
 
+// queueDestination returns the STOMP destination of a queue's channel, for example /queue/a/b for a.b.
 func queueDestination(channel string) string {
 	return router.Route{Pattern: router.Queues}.Prefix() + strings.ReplaceAll(channel, ".", "/")
 }
 
-// queueRoute reads the name of a queue: its channel, or its destination.
-func (o *Operator) queueRoute(name string) (router.Route, error) {
+// resolveQueue returns the route of a queue. name is either its channel or its destination.
+func (o *Operator) resolveQueue(name string) (router.Route, error) {
 	if !o.cfg.Node.IsStarted() {
 		return router.Route{}, ErrNotStarted
 	}
@@ -138,17 +151,33 @@ func (o *Operator) queueRoute(name string) (router.Route, error) {
 	return route, nil
 }
 
-// queueFault is how an error of the monitor about a queue is answered.
-func queueFault(name string, err error) error {
+// resolveManagedQueue is like resolveQueue, but rejects a queue that is bound to an existing stream. Operators may
+// modify only the queues that natstomp manages.
+func (o *Operator) resolveManagedQueue(name string) (router.Route, error) {
+	route, err := o.resolveQueue(name)
+	if err == nil && route.Binding != nil {
+		err = conflictError("%q is bound to the stream %s, which is not natstomp's: use the nats tool",
+			name, route.Binding.Stream)
+	}
+	return route, err
+}
+
+// mapQueueError converts monitor.ErrNoQueue to a 404 error and returns other errors unchanged.
+func mapQueueError(name string, err error) error {
 	if errors.Is(err, monitor.ErrNoQueue) {
 		return &admin.StatusError{Status: http.StatusNotFound, Text: fmt.Sprintf("there is no queue %q", name)}
 	}
 	return err
 }
 
+// conflictError returns an error with the HTTP status 409 and a formatted text.
+func conflictError(format string, args ...any) error {
+	return &admin.StatusError{Status: http.StatusConflict, Text: fmt.Sprintf(format, args...)}
+}
+
 // Queue implements admin.Server.
 func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, error) {
-	route, err := o.queueRoute(name)
+	route, err := o.resolveQueue(name)
 	if err != nil {
 		return admin.QueueDetail{}, err
 	}
@@ -156,58 +185,64 @@ func (o *Operator) Queue(ctx context.Context, name string) (admin.QueueDetail, e
 	if err != nil {
 		return admin.QueueDetail{}, err
 	}
-	at, found := slices.BinarySearchFunc(list.Queues, route.Channel, func(q admin.Queue, channel string) int { return cmp.Compare(q.Name, channel) })
+	index, found := slices.BinarySearchFunc(list.Queues, route.Channel, func(q admin.Queue, channel string) int {
+		return cmp.Compare(q.Name, channel)
+	})
 	if !found {
-		return admin.QueueDetail{}, queueFault(name, monitor.ErrNoQueue)
+		return admin.QueueDetail{}, mapQueueError(name, monitor.ErrNoQueue)
 	}
-	const most = 1_000
-	page, err := o.Connections(ctx, admin.ConnectionQuery{Cluster: true, Queue: route.Channel, Sort: "unacked", Limit: most})
+	const maxConnections = 1_000
+	page, err := o.Connections(ctx, admin.ConnectionQuery{
+		Cluster: true, Queue: route.Channel, Sort: "unacked", Limit: maxConnections,
+	})
 	if err != nil {
 		return admin.QueueDetail{}, err
 	}
-	d := admin.QueueDetail{Queue: list.Queues[at], Readers: []admin.Reader{}, SilentNodes: page.SilentNodes}
+	detail := admin.QueueDetail{Queue: list.Queues[index], Readers: []admin.Reader{}, SilentNodes: page.SilentNodes}
 	for i := range page.Connections {
-		d.Readers = append(d.Readers, page.Connections[i].Readers(route.Channel)...)
+		detail.Readers = append(detail.Readers, page.Connections[i].Readers(route.Channel)...)
 	}
-	slices.SortStableFunc(d.Readers, func(a, b admin.Reader) int { return cmp.Compare(b.Unacked, a.Unacked) })
-	return d, nil
+	slices.SortStableFunc(detail.Readers, func(a, b admin.Reader) int { return cmp.Compare(b.Unacked, a.Unacked) })
+	return detail, nil
 }
 
 // PurgeQueue implements admin.Server.
 func (o *Operator) PurgeQueue(ctx context.Context, name string) (uint64, error) {
-	route, err := o.ownQueue(name)
+	route, err := o.resolveManagedQueue(name)
 	if err != nil {
 		return 0, err
 	}
 	n, err := o.monitor.Purge(ctx, route)
 	if err != nil {
-		return 0, queueFault(name, err)
+		return 0, mapQueueError(name, err)
 	}
 	o.cfg.Env.Logs.Audit.Info("queue.purged", "by", admin.CallerOf(ctx), "queue", route.Channel, "messages", n)
 	return n, nil
 }
 
-// DeleteQueue implements admin.Server. A queue that somebody reads from would be made anew at once, so it is not deleted.
+// DeleteQueue implements admin.Server. It refuses to delete a queue that is declared in the configuration or has
+// consumers, because that queue would be recreated.
 func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error) {
-	route, err := o.ownQueue(name)
+	route, err := o.resolveManagedQueue(name)
 	if err != nil {
 		return 0, err
 	}
 	if o.cfg.Env.DeclaredQueues[route.Channel] {
-		return 0, conflict("%q is in queues.declare, which makes it again: purge it, or take it out there first", name)
+		return 0, conflictError("%q is in queues.declare, which makes it again: purge it, or take it out there first", name)
 	}
 	q, err := o.Queue(ctx, name)
 	if err != nil {
 		return 0, err
 	}
 	if q.Consumers > 0 {
-		return 0, conflict("%q has consumers, which would make it anew: end them first, or purge it", name)
+		return 0, conflictError("%q has consumers, which would make it anew: end them first, or purge it", name)
 	}
 	total := uint64(0)
+	// The bridge deletes only an empty queue, so purge again if a message arrives between the two steps.
 	for range 5 {
 		n, err := o.monitor.Purge(ctx, route)
 		if err != nil {
-			return total, queueFault(name, err)
+			return total, mapQueueError(name, err)
 		}
 		total += n
 		err = o.bridge.DeleteQueue(route)
@@ -219,117 +254,109 @@ func (o *Operator) DeleteQueue(ctx context.Context, name string) (uint64, error)
 			return total, fmt.Errorf("the queue is empty now, but was not deleted: %w", err)
 		}
 	}
-	return total, conflict("%q is empty now, but somebody uses it, here or on NATS, so it was not deleted", name)
+	return total, conflictError("%q is empty now, but somebody uses it, here or on NATS, so it was not deleted", name)
 }
 
 // Redrive implements admin.Server.
 func (o *Operator) Redrive(ctx context.Context, name string) (admin.RedriveResult, error) {
-	route, err := o.ownQueue(name)
+	route, err := o.resolveManagedQueue(name)
 	if err != nil {
 		return admin.RedriveResult{}, err
 	}
-	begin, cancel := context.WithTimeout(ctx, redriveTime)
+	redriveCtx, cancel := context.WithTimeout(ctx, redriveTimeout)
 	defer cancel()
-	letters := redo.DLQChannel(route)
-	done, err := o.redo.Redrive(begin, letters)
+	dlqChannel := redo.DLQChannel(route)
+	result, err := o.redo.Redrive(redriveCtx, dlqChannel)
 	if errors.Is(err, redo.ErrNoDLQ) {
-		return admin.RedriveResult{}, queueFault(name, o.monitor.CheckExists(ctx, route)) // It has none, if it is there.
+		// An existing queue without a dead-letter queue has no messages to redrive, which is not an error.
+		return admin.RedriveResult{}, mapQueueError(name, o.monitor.CheckExists(ctx, route))
 	}
-	if done.Moved > 0 {
-		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerOf(ctx), "queue", letters, "messages", done.Moved)
+	if result.Moved > 0 {
+		o.cfg.Env.Logs.Audit.Info("queue.redriven", "by", admin.CallerOf(ctx), "queue", dlqChannel, "messages", result.Moved)
 	}
-	return admin.RedriveResult{Messages: done.Moved, Stayed: done.Skipped, More: done.More}, err
-}
-
-// redriveTime is how long one request moves dead letters.
-const redriveTime = 3 * time.Second
-
-func conflict(format string, args ...any) error {
-	return &admin.StatusError{Status: http.StatusConflict, Text: fmt.Sprintf(format, args...)}
-}
-
-// ownQueue is queueRoute for what is to be changed.
-func (o *Operator) ownQueue(name string) (router.Route, error) {
-	route, err := o.queueRoute(name)
-	if err == nil && route.Binding != nil {
-		err = conflict("%q is bound to the stream %s, which is not natstomp's: use the nats tool", name, route.Binding.Stream)
-	}
-	return route, err
+	return admin.RedriveResult{Messages: result.Moved, Stayed: result.Skipped, More: result.More}, err
 }
 
 // Messages implements admin.Server.
 func (o *Operator) Messages(ctx context.Context, name string, limit int) (admin.MessageList, error) {
-	route, err := o.queueRoute(name)
+	route, err := o.resolveQueue(name)
 	if err != nil {
 		return admin.MessageList{}, err
 	}
 	if route.Binding == nil {
 		if err := o.monitor.CheckExists(ctx, route); err != nil {
-			return admin.MessageList{}, queueFault(name, err)
+			return admin.MessageList{}, mapQueueError(name, err)
 		}
 	}
-	p := &peek{limit: limit, ended: make(chan error, 1), list: admin.MessageList{Messages: []admin.Message{}}}
-	reader, err := o.bridge.BrowseQueue(route, 0, 0, message.View{Version: frame.V12, Destination: queueDestination(route.Channel)}, p)
+	collector := &previewCollector{
+		maxMessages: limit,
+		done:        make(chan error, 1),
+		list:        admin.MessageList{Messages: []admin.Message{}},
+	}
+	view := message.View{Version: frame.V12, Destination: queueDestination(route.Channel)}
+	browser, err := o.bridge.BrowseQueue(route, 0, 0, view, collector)
 	if err != nil {
 		return admin.MessageList{}, err
 	}
-	defer reader.Stop(nil)
+	defer browser.Stop(nil)
 	select {
-	case err = <-p.ended:
+	case err = <-collector.done:
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
 	if err != nil {
 		return admin.MessageList{}, err
 	}
-	return p.list, nil
+	return collector.list, nil
 }
 
-// peekOctets is how many octets of messages a look takes; the last may pass it.
-const peekOctets = 8 << 20
-
-// peek takes the first messages of a queue. It belongs to the reader until ended says something.
-type peek struct {
-	limit  int
-	octets int
-	list   admin.MessageList
-	ended  chan error
+// previewCollector collects the first messages of a queue from a browser. The browser owns it until a value is sent on
+// done.
+type previewCollector struct {
+	maxMessages int
+	totalBytes  int
+	list        admin.MessageList
+	done        chan error
 }
 
 // Room implements browse.Receiver.
-func (p *peek) Room() int { return max(peekOctets-p.octets, 1) }
+func (c *previewCollector) Room() int { return max(maxPreviewBytes-c.totalBytes, 1) }
 
-// DeliverBrowsed implements browse.Receiver.
-func (p *peek) DeliverBrowsed(tail []byte) bool {
+// DeliverBrowsed implements browse.Receiver. tail is an encoded MESSAGE frame without its command line.
+func (c *previewCollector) DeliverBrowsed(tail []byte) bool {
 	var f frame.Frame
 	d := frame.NewDecoder(bytes.NewReader(append([]byte("MESSAGE\n"), tail...)), frame.Limits{})
 	d.SetVersion(frame.V12)
 	if err := d.Decode(&f); err != nil {
-		p.ended <- err
+		c.done <- err
 		return false
 	}
-	if _, stored := f.Lookup("x-seq"); !stored { // The end.
-		p.ended <- nil
+	if _, stored := f.Lookup("x-seq"); !stored { // Only the end-of-browse marker has no x-seq.
+		c.done <- nil
 		return false
 	}
-	if len(p.list.Messages) >= p.limit || p.octets > peekOctets {
-		p.list.More = true
-		p.ended <- nil
+	if len(c.list.Messages) >= c.maxMessages || c.totalBytes > maxPreviewBytes {
+		c.list.More = true
+		c.done <- nil
 		return false
 	}
-	p.octets += len(tail)
+	c.totalBytes += len(tail)
 	headers := make(map[string]string, len(f.Headers))
 	for _, h := range f.Headers {
 		if name := string(h.Name); name != "destination" {
 			headers[name] = string(h.Value)
 		}
 	}
-	p.list.Messages = append(p.list.Messages, shownMessage(f.Get("destination"), headers, bytes.Clone(f.Body)))
+	c.list.Messages = append(c.list.Messages, newAdminMessage(f.Get("destination"), headers, bytes.Clone(f.Body)))
 	return true
 }
 
-// shownMessage is a message as operators see it, which keeps headers and body.
-func shownMessage(destination string, headers map[string]string, body []byte) admin.Message {
+// Lost implements browse.Receiver.
+func (c *previewCollector) Lost(err error) { c.done <- err }
+
+// newAdminMessage returns a message for the admin API, with the body as text if it is valid UTF-8. The result retains
+// headers and body, so the caller must not modify them.
+func newAdminMessage(destination string, headers map[string]string, body []byte) admin.Message {
 	m := admin.Message{Destination: destination, Headers: headers}
 	if utf8.Valid(body) {
 		text := string(body)
@@ -339,6 +366,3 @@ func shownMessage(destination string, headers map[string]string, body []byte) ad
 	}
 	return m
 }
-
-// Lost implements browse.Receiver.
-func (p *peek) Lost(err error) { p.ended <- err }

@@ -9,17 +9,17 @@ import (
 
 // Refusals implements admin.Server.
 func (o *Operator) Refusals(ctx context.Context) (admin.RefusalList, error) {
-	parts, silent, err := askAll[[]admin.Refusal](ctx, o, askRefusals, nil)
+	refusalsPerNode, silentNodes, err := requestAll[[]admin.Refusal](ctx, o, requestRefusals, nil)
 	if err != nil {
 		return admin.RefusalList{}, err
 	}
-	list := append([]admin.Refusal{}, slices.Concat(parts...)...)
+	list := append([]admin.Refusal{}, slices.Concat(refusalsPerNode...)...)
 	slices.SortFunc(list, func(a, b admin.Refusal) int { return b.At.Compare(a.At) })
-	return admin.RefusalList{Refusals: list, SilentNodes: silent}, nil
+	return admin.RefusalList{Refusals: list, SilentNodes: silentNodes}, nil
 }
 
-// RecordRefusal adds an ERROR that a client of this node received to the list that Refusals returns.
+// RecordRefusal records an ERROR frame that was sent to a client of this node, so that Refusals lists it.
 func (o *Operator) RecordRefusal(r admin.Refusal) {
-	r.Node = o.node()
+	r.Node = o.nodeName()
 	o.refusals.Add(r)
 }

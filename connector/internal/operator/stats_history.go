@@ -2,39 +2,61 @@ package operator
 
 import (
 	"context"
-	"runtime/metrics"
+	runtimemetrics "runtime/metrics"
 	"sync"
 	"time"
 
 	"github.com/natstomp/natstomp/connector/internal/admin"
-	own "github.com/natstomp/natstomp/connector/internal/metrics"
+	"github.com/natstomp/natstomp/connector/internal/metrics"
 )
 
 const (
-	// recentStep is the time between two samples, and recentLength how many are kept: an hour.
-	recentStep, recentLength = 10 * time.Second, 360
-	// answerLimit is how long NATS may take to answer until a sample says that it does not.
-	answerLimit = time.Second
+	// The history holds one hour of samples: historyLength samples, taken every historyInterval.
+	historyInterval, historyLength = 10 * time.Second, 360
+	// natsPingTimeout is how long a sample waits for the round trip to NATS. After that, the sample has no latency.
+	natsPingTimeout = time.Second
 )
 
-// recent is what the server did within the last hour, for operators who come late.
-type recent struct {
-	begun time.Time // Immutable; zero before Start.
+// statsHistory holds the samples of the last hour, so that the web UI can show activity from before it was opened.
+type statsHistory struct {
+	startedAt time.Time // Set once by StartHistory.
 
 	mu      sync.Mutex
-	samples []admin.Sample // guarded by mu; the oldest first
+	samples []admin.Sample // guarded by mu; oldest first
+}
+
+// add appends a sample and drops the oldest one if the history is full.
+func (h *statsHistory) add(sample admin.Sample) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.samples) == historyLength {
+		h.samples = append(h.samples[:0], h.samples[1:]...)
+	}
+	h.samples = append(h.samples, sample)
+}
+
+// since returns a copy of the samples taken after t.
+func (h *statsHistory) since(t time.Time) []admin.Sample {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for i := range h.samples {
+		if h.samples[i].At.After(t) {
+			return append([]admin.Sample{}, h.samples[i:]...)
+		}
+	}
+	return nil
 }
 
 // StartHistory starts a goroutine in wg that records a sample every 10 s until ctx is done.
 func (o *Operator) StartHistory(ctx context.Context, wg *sync.WaitGroup) {
-	o.recent.begun = time.Now().UTC()
+	o.history.startedAt = time.Now().UTC()
 	wg.Go(func() {
-		tick := time.NewTicker(recentStep)
-		defer tick.Stop()
+		ticker := time.NewTicker(historyInterval)
+		defer ticker.Stop()
 		for {
 			select {
-			case <-tick.C:
-				o.recent.add(o.moment(o.cfg.Node.Sample()))
+			case <-ticker.C:
+				o.history.add(o.newSample(o.cfg.Node.Sample()))
 			case <-ctx.Done():
 				return
 			}
@@ -42,56 +64,40 @@ func (o *Operator) StartHistory(ctx context.Context, wg *sync.WaitGroup) {
 	})
 }
 
-func (r *recent) add(now admin.Sample) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.samples) == recentLength {
-		r.samples = append(r.samples[:0], r.samples[1:]...)
-	}
-	r.samples = append(r.samples, now)
-}
-
-// since returns the samples that are later than a time.
-func (r *recent) since(t time.Time) []admin.Sample {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for i := range r.samples {
-		if r.samples[i].At.After(t) {
-			return append([]admin.Sample{}, r.samples[i:]...)
-		}
-	}
-	return nil
-}
-
-// moment is what operators see of a state of now. It waits for NATS, up to answerLimit.
-func (o *Operator) moment(m own.Sample) admin.Sample {
-	now := admin.Sample{
+// newSample builds a history sample from the current metrics. It also measures the round-trip time to NATS, so it may
+// block for up to natsPingTimeout.
+func (o *Operator) newSample(m metrics.Sample) admin.Sample {
+	sample := admin.Sample{
 		At: time.Now().UTC(), Unacked: m.Unacked, PendingBytes: m.PendingBytes, MemoryBytes: memoryUsed(),
 		Sent: m.Received["SEND"], Delivered: m.Sent["MESSAGE"], Errors: m.Sent["ERROR"],
 	}
 	for _, n := range m.Connections {
-		now.Connections += n
+		sample.Connections += n
 	}
 	for _, n := range m.Subscriptions {
-		now.Subscriptions += n
+		sample.Subscriptions += n
 	}
-	for via, n := range m.BytesReceived {
-		now.BytesIn += n
-		now.BytesOut += m.BytesSent[via]
+	for transport, n := range m.BytesReceived {
+		sample.BytesIn += n
+		sample.BytesOut += m.BytesSent[transport]
 	}
 	if o.cfg.Node.IsStarted() {
-		asked := time.Now()
-		if o.broker.Control.FlushTimeout(answerLimit) == nil {
-			took := time.Since(asked).Seconds()
-			now.NATSSeconds = &took
+		start := time.Now()
+		if o.broker.Control.FlushTimeout(natsPingTimeout) == nil {
+			roundTrip := time.Since(start).Seconds()
+			sample.NATSSeconds = &roundTrip
 		}
 	}
-	return now
+	return sample
 }
 
-// memoryUsed is what the process has of the system, as memory_limit counts it.
+// memoryUsed returns the bytes that the Go runtime has obtained from the operating system and not released. This is the
+// quantity that memory_limit applies to.
 func memoryUsed() uint64 {
-	samples := [...]metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
-	metrics.Read(samples[:])
+	samples := [...]runtimemetrics.Sample{
+		{Name: "/memory/classes/total:bytes"},
+		{Name: "/memory/classes/heap/released:bytes"},
+	}
+	runtimemetrics.Read(samples[:])
 	return samples[0].Value.Uint64() - samples[1].Value.Uint64()
 }

@@ -10,33 +10,33 @@ import (
 	"testing"
 )
 
-// repeat gives the same octets for ever.
-type repeat struct {
-	octets []byte
-	at     int
+// repeatingReader returns the same bytes over and over and never reaches EOF.
+type repeatingReader struct {
+	data   []byte
+	offset int
 }
 
-func (r *repeat) Read(p []byte) (int, error) {
-	n := copy(p, r.octets[r.at:])
-	r.at = (r.at + n) % len(r.octets)
+func (r *repeatingReader) Read(p []byte) (int, error) {
+	n := copy(p, r.data[r.offset:])
+	r.offset = (r.offset + n) % len(r.data)
 	return n, nil
 }
 
-var _ io.Reader = (*repeat)(nil)
+var _ io.Reader = (*repeatingReader)(nil)
 
-// TestScanAlloc shows that the raw readers leave no garbage, which would slow them down.
+// TestScanAlloc checks that the STOMP and NATS scanners do not allocate, which would slow down the benchmark clients.
 func TestScanAlloc(t *testing.T) {
-	stomp := &repeat{octets: bytes.Repeat([]byte(messageFrame(7, "", string(body))), 100)}
-	stompScan := newSTOMPScanner()
-	lines := &repeat{octets: bytes.Repeat(fmt.Appendf(nil, "MSG a 1 %d\r\n%s\r\n", bodySize, body), 100)}
-	lineScan := newNATSScanner()
+	stompInput := &repeatingReader{data: bytes.Repeat([]byte(messageFrame(7, "", string(payload))), 100)}
+	stompScanner := newSTOMPScanner()
+	natsInput := &repeatingReader{data: bytes.Repeat(fmt.Appendf(nil, "MSG a 1 %d\r\n%s\r\n", bodySize, payload), 100)}
+	natsScanner := newNATSScanner()
 	messages := 0
 	allocations := testing.AllocsPerRun(1_000, func() {
-		m, _, err := stompScan.fill(stomp)
+		m, _, err := stompScanner.scan(stompInput)
 		if err != nil {
 			t.Fatal(err)
 		}
-		c, err := lineScan.fill(lines)
+		c, err := natsScanner.scan(natsInput)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -45,7 +45,7 @@ func TestScanAlloc(t *testing.T) {
 	if allocations > 0 || messages < 1_000 {
 		t.Errorf("got %v allocations per read and %d messages, want 0 and many", allocations, messages)
 	}
-	if strings.Count(string(stomp.octets), message) != 100 {
-		t.Error("the octets were written into")
+	if strings.Count(string(stompInput.data), messagePrefix) != 100 {
+		t.Error("the scanner modified its input")
 	}
 }

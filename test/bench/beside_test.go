@@ -11,97 +11,99 @@ import (
 )
 
 const (
-	// bulkStored is how many messages there are to be read in bulk, by bulkReaders at once. That takes longer than the measurement.
-	bulkStored, bulkReaders = 100_000, 20
+	// bulkReaders subscribers read a backlog of bulkMessages messages concurrently. The backlog is large enough to
+	// outlast the measurement.
+	bulkMessages, bulkReaders = 100_000, 20
 )
 
-// BenchmarkLatencyBeside measures the latency of a topic while others read in bulk what is stored, as a ratio to that without
-// them.
+// BenchmarkLatencyBeside measures topic latency while other clients read a large backlog of stored messages. It reports
+// the ratio to the latency without those readers.
 func BenchmarkLatencyBeside(b *testing.B) {
-	srv := server(b)
+	srv := getServer(b)
 	for _, bulk := range []struct {
 		name, destination string
-		subscribe         []string
+		subscribeHeaders  []string
 	}{
 		{"browsers", "/queue/beside", []string{"browser", "true"}},
 		{"replays", "/topic-store/beside", []string{"x-start", "first"}},
 		{"selectors", "/topic-store/beside", []string{"x-start", "first", "durable", "true", "selector", "n = 1"}},
 	} {
 		b.Run(bulk.name, func(b *testing.B) {
-			defer useCores()()
-			store(b, srv, bulk.destination)
-			p, err := stompTopic(srv.TCPAddr, "beside", work{publishers: 1, subscribers: 1})
+			defer limitGOMAXPROCS()()
+			storeBacklog(b, srv, bulk.destination)
+			p, err := newSTOMPTopic(srv.TCPAddr, "beside", topicLoad{publishers: 1, subscribers: 1})
 			b.Cleanup(p.close)
 			if err != nil {
 				b.Fatal(err)
 			}
-			c := newClock(p)
+			meter := newLatencyMeter(p)
 			measure := func() (microseconds []float64) {
-				c.microseconds = nil
-				for range leastRounds {
-					if err := c.run(lengthOf(slice)); err != nil {
+				meter.microseconds = nil
+				for range minRounds {
+					if err := meter.run(measurementDuration(turnDuration)); err != nil {
 						b.Fatal(err)
 					}
 				}
-				return c.microseconds
+				return meter.microseconds
 			}
-			measure() // What storing has left behind goes.
-			alone := measure()
-			var read atomic.Int64
-			stop := readInBulk(b, srv, &read, append([]string{"id", "0", "destination", bulk.destination}, bulk.subscribe...))
-			begun := time.Now()
-			var beside []float64
+			measure() // Discard the first measurement, while the server finishes storing the backlog.
+			baseline := measure()
+			var bytesRead atomic.Int64
+			stop := startBulkReaders(b, srv, &bytesRead, append([]string{"id", "0", "destination", bulk.destination}, bulk.subscribeHeaders...))
+			start := time.Now()
+			var underLoad []float64
 			for b.Loop() {
-				beside = append(beside, measure()...)
+				underLoad = append(underLoad, measure()...)
 			}
-			speed := float64(read.Load()) / 1e6 / time.Since(begun).Seconds()
+			megabytesPerSecond := float64(bytesRead.Load()) / 1e6 / time.Since(start).Seconds()
 			stop()
-			b.ReportMetric(0, "ns/op") // How long it was measured was chosen.
+			b.ReportMetric(0, "ns/op") // The duration of an iteration is fixed, so ns/op is meaningless.
 			for _, q := range []struct {
-				share float64
-				name  string
+				fraction float64
+				name     string
 			}{{0.5, "p50"}, {0.99, "p99"}} {
-				b.ReportMetric(quantile(alone, q.share), q.name+"_alone_us")
-				b.ReportMetric(quantile(beside, q.share), q.name+"_us")
-				reportRatio(b, quantile(beside, q.share), quantile(alone, q.share), q.name+"_ratio")
+				b.ReportMetric(quantile(baseline, q.fraction), q.name+"_alone_us")
+				b.ReportMetric(quantile(underLoad, q.fraction), q.name+"_us")
+				reportRatio(b, quantile(underLoad, q.fraction), quantile(baseline, q.fraction), q.name+"_ratio")
 			}
-			b.ReportMetric(speed, "read_MB/s")
+			b.ReportMetric(megabytesPerSecond, "read_MB/s")
 		})
 	}
 }
 
-// lengthOf is a length of time, or a short one where nothing is measured.
-func lengthOf(d time.Duration) time.Duration {
-	if smoke() {
-		return smokeSlice
+// measurementDuration returns d, or shortTurnDuration in a smoke run.
+func measurementDuration(d time.Duration) time.Duration {
+	if isSmokeRun() {
+		return shortTurnDuration
 	}
 	return d
 }
 
-// store fills a destination, once.
-func store(b *testing.B, srv *testserver.Server, destination string) {
+// storeBacklog sends bulkMessages messages to destination (fewer in a smoke run) and waits until they are stored.
+func storeBacklog(b *testing.B, srv *testserver.Server, destination string) {
 	b.Helper()
 	c := rig.Connect(b, srv.TCPAddr)
-	octets := sendFrames(100, destination, "")
-	batches := bulkStored / 100
-	if smoke() {
+	frames := encodeSendFrames(100, destination, "")
+	batches := bulkMessages / 100
+	if isSmokeRun() {
 		batches = 10
 	}
 	for range batches {
-		if err := c.Write(octets); err != nil {
+		if err := c.Write(frames); err != nil {
 			b.Fatal(err)
 		}
 	}
-	c.SendFrameWithReceipt(rig.Send(destination, body))
+	c.SendFrameWithReceipt(rig.Send(destination, payload))
 }
 
-// readInBulk has subscribers read what is stored, until stop is called.
-func readInBulk(b *testing.B, srv *testserver.Server, octets *atomic.Int64, subscribe []string) (stop func()) {
+// startBulkReaders starts bulkReaders subscribers, which read and discard data until stop is called. They add the
+// number of bytes they receive to bytesRead.
+func startBulkReaders(b *testing.B, srv *testserver.Server, bytesRead *atomic.Int64, subscribeHeaders []string) (stop func()) {
 	b.Helper()
 	var conns []net.Conn
-	ended := make(chan struct{}, bulkReaders)
+	readerDone := make(chan struct{}, bulkReaders)
 	for range bulkReaders {
-		nc, err := dialSTOMP(srv.TCPAddr, subscribe...)
+		nc, err := dialSTOMP(srv.TCPAddr, subscribeHeaders...)
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -110,9 +112,9 @@ func readInBulk(b *testing.B, srv *testserver.Server, octets *atomic.Int64, subs
 			buf := make([]byte, 256<<10)
 			for {
 				n, err := nc.Read(buf)
-				octets.Add(int64(n))
+				bytesRead.Add(int64(n))
 				if err != nil {
-					ended <- struct{}{}
+					readerDone <- struct{}{}
 					return
 				}
 			}
@@ -123,7 +125,7 @@ func readInBulk(b *testing.B, srv *testserver.Server, octets *atomic.Int64, subs
 			_ = nc.Close()
 		}
 		for range conns {
-			<-ended
+			<-readerDone
 		}
 	}
 }

@@ -1,12 +1,15 @@
-// Package bench measures natstomp against NATS itself (DESIGN section 12): topics, queues and latency through STOMP,
-// through nats.go and, for topics, through precomputed lines of the NATS protocol, all on one natstomp process with its
-// embedded server at durability os, in one run. The peers take turns in short slices, so that whatever else the machine
-// does meets all of them alike: compare the ratios, not the absolute figures.
+// Package bench compares the performance of natstomp with that of native NATS clients. It measures topics, queues,
+// requests and latency through STOMP, through nats.go and, for topics, through precomputed NATS protocol messages. All
+// clients use one natstomp process and its embedded NATS server, with durability "os". The clients take short turns
+// within one run, so other load on the machine affects them equally. Compare the ratios, not the absolute numbers.
 //
-// BenchmarkDurable has natstomp at durability fsync beside a NATS server that syncs always, and RabbitMQ where it is installed: each has what it
-// confirms on one and the same disk. It is an ext4 of its own where the benchmark runs as root.
+// BenchmarkDurable compares natstomp with durability "fsync" to a NATS server that syncs every write, and to RabbitMQ
+// if it is installed. All servers store their messages on the same disk. When the benchmark runs as root, it creates a
+// dedicated ext4 file system for them.
 //
-// With taskset and two cores the server runs on core 0 and the load on core 1; the first line of output says whether.
-// A -benchtime in iterations (1x) only shows that everything works: slices are then too short to measure anything, and no
-// ratio is reported.
+// If taskset and two cores are available, the server runs on core 0 and the clients on core 1. The first line of the
+// output reports which cores are used.
+//
+// A -benchtime given in iterations (1x) selects a smoke run, which only checks that the benchmarks work. Its turns are
+// too short for a measurement, so it reports no ratios.
 package bench

@@ -24,74 +24,76 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// BenchmarkDurable measures what durability fsync costs: receipts of one producer beside the PubAcks of a NATS server that syncs always, and
-// beside RabbitMQ where that is installed. All are on one new ext4, which needs root; else on the disk of the temporary directory.
+// BenchmarkDurable measures the cost of durability "fsync". It compares one producer's receipt rate with the PubAck
+// rate of a NATS server that syncs every write, and with RabbitMQ if it is installed. As root, all servers share a new
+// ext4 file system. Otherwise they use the temporary directory.
 func BenchmarkDurable(b *testing.B) {
-	server(b) // It says which cores are used.
+	getServer(b) // Starting the shared server determines and prints which cores are used.
 	dir := durableDir(b)
-	peers := []durablePeer{startNatstomp(b, dir), startSyncAlways(b, dir)}
-	if _, err := os.Stat(rabbitmq); err == nil && !smoke() {
-		peers = append(peers, startRabbitMQ(b, dir))
+	servers := []durableServer{startNatstomp(b, dir), startSyncAlwaysNATS(b, dir)}
+	if _, err := os.Stat(rabbitMQPath); err == nil && !isSmokeRun() {
+		servers = append(servers, startRabbitMQ(b, dir))
 	}
-	for _, w := range []struct{ queues, window int }{{1, 100}, {1, 1}, {50, 512}} {
-		b.Run(fmt.Sprintf("queues=%d/window=%d", w.queues, w.window), func(b *testing.B) { benchDurable(b, peers, w.queues, w.window) })
+	for _, load := range []struct{ queues, window int }{{1, 100}, {1, 1}, {50, 512}} {
+		b.Run(fmt.Sprintf("queues=%d/window=%d", load.queues, load.window), func(b *testing.B) { benchDurable(b, servers, load.queues, load.window) })
 	}
 }
 
-// rabbitmq is where Debian has it.
-const rabbitmq = "/usr/lib/rabbitmq/bin/rabbitmq-server"
+// rabbitMQPath is the location of the RabbitMQ server in Debian's package.
+const rabbitMQPath = "/usr/lib/rabbitmq/bin/rabbitmq-server"
 
-// durablePeer is a server that has what it confirms on disk.
-type durablePeer struct {
-	name string
-	open func(p *peer, stored *sink, queues, window int) error
+// durableServer is a server that syncs each message to disk before confirming it.
+type durableServer struct {
+	name            string
+	connectProducer func(p *pipeline, stored *messageCounter, queues, window int) error
 }
 
-func benchDurable(b *testing.B, servers []durablePeer, queues, window int) {
-	defer useCores()()
-	peers := make([]*queuePeer, len(servers))
+func benchDurable(b *testing.B, servers []durableServer, queues, window int) {
+	defer limitGOMAXPROCS()()
+	pipelines := make([]*queuePipeline, len(servers))
 	results := make([]queueResults, len(servers))
 	for i, s := range servers {
-		p := &queuePeer{peer: newPeer(s.name)}
-		p.stored = p.sink()
+		p := &queuePipeline{pipeline: newPipeline(s.name)}
+		p.stored = p.addCounter()
 		b.Cleanup(p.close)
-		if err := s.open(p.peer, p.stored, queues, window); err != nil {
+		if err := s.connectProducer(p.pipeline, p.stored, queues, window); err != nil {
 			b.Fatalf("%s: %v", s.name, err)
 		}
-		peers[i] = p
+		pipelines[i] = p
 	}
-	turn := func(i int, d time.Duration) {
-		ctx, cancel := context.WithTimeout(context.Background(), d+grace)
+	runTurn := func(i int, d time.Duration) {
+		ctx, cancel := context.WithTimeout(context.Background(), d+waitTimeout)
 		defer cancel()
-		if _, err := peers[i].store(ctx, window, d, &results[i]); err != nil {
+		if _, err := pipelines[i].produce(ctx, window, d, &results[i]); err != nil {
 			b.Fatal(err)
 		}
 	}
-	for i := range peers {
-		turn(i, slice)
+	for i := range pipelines {
+		runTurn(i, turnDuration)
 		results[i] = queueResults{}
 	}
-	rounds(b, func(d time.Duration) {
-		for i := range peers {
-			turn(i, d)
+	runRounds(b, func(d time.Duration) {
+		for i := range pipelines {
+			runTurn(i, d)
 		}
 	})
-	for i, p := range peers {
-		b.ReportMetric(median(results[i].stored), p.name+"_receipts/s")
+	for i, p := range pipelines {
+		b.ReportMetric(median(results[i].storeRates), p.name+"_receipts/s")
 		if i > 0 {
-			reportRatio(b, median(results[0].stored), median(results[i].stored), "ratio_to_"+p.name)
+			reportRatio(b, median(results[0].storeRates), median(results[i].storeRates), "ratio_to_"+p.name)
 		}
 		if window == 1 {
-			b.ReportMetric(median(results[i].waits), p.name+"_p50_us")
-			reportRatio(b, median(results[0].waits), median(results[i].waits), "p50_ratio_to_"+p.name)
+			b.ReportMetric(median(results[i].receiptLatencies), p.name+"_p50_us")
+			reportRatio(b, median(results[0].receiptLatencies), median(results[i].receiptLatencies), "p50_ratio_to_"+p.name)
 		}
 	}
 }
 
-// durableDir is a directory on an ext4 of its own, with a journal, as most disks have it.
+// durableDir returns a directory on a new ext4 file system with a journal, which is the most common setup. Without
+// root, or in a smoke run, it returns an ordinary temporary directory.
 func durableDir(b *testing.B) string {
 	b.Helper()
-	if os.Geteuid() != 0 || smoke() {
+	if os.Geteuid() != 0 || isSmokeRun() {
 		return b.TempDir()
 	}
 	image := filepath.Join(b.TempDir(), "ext4")
@@ -104,8 +106,8 @@ func durableDir(b *testing.B) string {
 	return dir
 }
 
-// subdirectory makes a directory for one server.
-func subdirectory(b *testing.B, dir, name string) string {
+// createSubdir creates the data directory of one server and returns its path.
+func createSubdir(b *testing.B, dir, name string) string {
 	b.Helper()
 	dir = filepath.Join(dir, name)
 	if err := os.Mkdir(dir, 0o750); err != nil {
@@ -114,7 +116,7 @@ func subdirectory(b *testing.B, dir, name string) string {
 	return dir
 }
 
-// queueNames are names of equal length.
+// queueNames returns the given number of queue names, all of the same length.
 func queueNames(queues int) (names []string) {
 	for i := range queues {
 		names = append(names, fmt.Sprintf("durable.%d.%02d", queues, i))
@@ -122,11 +124,11 @@ func queueNames(queues int) (names []string) {
 	return names
 }
 
-func startNatstomp(b *testing.B, dir string) durablePeer {
+func startNatstomp(b *testing.B, dir string) durableServer {
 	b.Helper()
 	var srv *testserver.Server
 	_, err := onServerCore(func() (err error) {
-		srv, err = testserver.Launch(subdirectory(b, dir, "natstomp"), "--nats-embedded-durability", "fsync")
+		srv, err = testserver.Launch(createSubdir(b, dir, "natstomp"), "--nats-embedded-durability", "fsync")
 		return err
 	})
 	if err != nil {
@@ -137,16 +139,16 @@ func startNatstomp(b *testing.B, dir string) durablePeer {
 			b.Error(err)
 		}
 	})
-	return durablePeer{"natstomp", func(p *peer, stored *sink, queues, window int) error {
-		return sendReceipted(p, stored, srv.TCPAddr, "", queues, window)
+	return durableServer{"natstomp", func(p *pipeline, stored *messageCounter, queues, window int) error {
+		return connectSTOMPProducer(p, stored, srv.TCPAddr, "", queues, window)
 	}}
 }
 
-func startRabbitMQ(b *testing.B, dir string) durablePeer {
+func startRabbitMQ(b *testing.B, dir string) durableServer {
 	b.Helper()
 	var broker *judges.Broker
 	_, err := onServerCore(func() (err error) {
-		broker, err = judges.StartRabbitMQ(subdirectory(b, dir, "rabbitmq"))
+		broker, err = judges.StartRabbitMQ(createSubdir(b, dir, "rabbitmq"))
 		return err
 	})
 	if err != nil {
@@ -157,13 +159,15 @@ func startRabbitMQ(b *testing.B, dir string) durablePeer {
 			b.Error(err)
 		}
 	})
-	return durablePeer{"rabbitmq", func(p *peer, stored *sink, queues, window int) error {
-		return sendReceipted(p, stored, broker.Address(), "persistent:true\n", queues, window) // Only RabbitMQ has to be told.
+	return durableServer{"rabbitmq", func(p *pipeline, stored *messageCounter, queues, window int) error {
+		// Only RabbitMQ needs this header to store a message on disk.
+		return connectSTOMPProducer(p, stored, broker.Address(), "persistent:true\n", queues, window)
 	}}
 }
 
-// sendReceipted has a producer that sends to the queues in turn, with these lines of headers, and counts receipts.
-func sendReceipted(p *peer, stored *sink, address, headers string, queues, window int) error {
+// connectSTOMPProducer connects a producer that sends to the queues round-robin and counts its receipts in stored.
+// headers holds extra header lines for each SEND frame.
+func connectSTOMPProducer(p *pipeline, stored *messageCounter, address, headers string, queues, window int) error {
 	c, err := stompclient.Dial(address)
 	if err != nil {
 		return err
@@ -175,40 +179,40 @@ func sendReceipted(p *peer, stored *sink, address, headers string, queues, windo
 	if err := c.NetConn().SetDeadline(time.Time{}); err != nil {
 		return err
 	}
-	p.read(func() error { return countReceipts(c.NetConn(), stored) })
-	var octets []byte
+	p.startReader(func() error { return countReceipts(c.NetConn(), stored) })
+	var frames []byte
 	names, next := queueNames(queues), 0
-	most := window + queues // So that a window fits in from any of the queues on.
-	for i := range most {
-		octets = append(octets, sendFrames(1, "/queue/"+names[i%queues], "receipt:1\n"+headers)...)
+	frameCount := window + queues // Enough frames to send a full window starting at any queue.
+	for i := range frameCount {
+		frames = append(frames, encodeSendFrames(1, "/queue/"+names[i%queues], "receipt:1\n"+headers)...)
 	}
-	size := len(octets) / most
+	frameSize := len(frames) / frameCount
 	p.send = func(n int) error {
-		from := next * size
+		offset := next * frameSize
 		next = (next + n) % queues
-		_, err := c.NetConn().Write(octets[from : from+n*size])
+		_, err := c.NetConn().Write(frames[offset : offset+n*frameSize])
 		return err
 	}
 	return nil
 }
 
-// startSyncAlways starts a NATS server that syncs each write.
-func startSyncAlways(b *testing.B, dir string) durablePeer {
+// startSyncAlwaysNATS starts a NATS server that syncs every write to disk.
+func startSyncAlwaysNATS(b *testing.B, dir string) durableServer {
 	b.Helper()
-	program, err := testserver.Build("nats-server", "github.com/nats-io/nats-server/v2")
+	binary, err := testserver.Build("nats-server", "github.com/nats-io/nats-server/v2")
 	if err != nil {
 		b.Fatal(err)
 	}
 	address := net.JoinHostPort("127.0.0.1", strconv.Itoa(rig.FreePorts(b, 1)[0]))
 	config := rig.WriteFile(b, "nats.conf", fmt.Sprintf("listen: %q\njetstream { store_dir: %q, sync_interval: always, max_file_store: 1TB }\n",
-		address, subdirectory(b, dir, "nats")))
-	cmd := exec.Command(program, "-c", config)
+		address, createSubdir(b, dir, "nats")))
+	cmd := exec.Command(binary, "-c", config)
 	if _, err := onServerCore(cmd.Start); err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() {
 		_ = cmd.Process.Signal(os.Interrupt)
-		_ = cmd.Wait() // It says how it was ended.
+		_ = cmd.Wait() // The error only reports the interrupt signal.
 	})
 	poll.Until(b, func() error {
 		nc, err := net.Dial("tcp", address)
@@ -217,14 +221,15 @@ func startSyncAlways(b *testing.B, dir string) durablePeer {
 		}
 		return err
 	})
-	return durablePeer{"sync_always", func(p *peer, stored *sink, queues, window int) error {
-		return publishConfirmed(p, stored, "nats://"+address, queues, window)
+	return durableServer{"sync_always", func(p *pipeline, stored *messageCounter, queues, window int) error {
+		return connectJetStreamProducer(p, stored, "nats://"+address, queues, window)
 	}}
 }
 
-// publishConfirmed has a producer that publishes to streams like natstomp's queues in turn and counts PubAcks.
-func publishConfirmed(p *peer, stored *sink, url string, queues, window int) error {
-	nc, err := connect(p, url)
+// connectJetStreamProducer creates streams configured like natstomp's queues, and connects a producer that publishes to
+// them round-robin and counts its PubAcks in stored.
+func connectJetStreamProducer(p *pipeline, stored *messageCounter, url string, queues, window int) error {
+	nc, err := connectNATS(p, url)
 	if err != nil {
 		return err
 	}
@@ -236,7 +241,7 @@ func publishConfirmed(p *peer, stored *sink, url string, queues, window int) err
 	}
 	names, next := queueNames(queues), 0
 	for i, name := range names {
-		ctx, cancel := context.WithTimeout(context.Background(), grace)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		_, err := js.CreateStream(ctx, jetstream.StreamConfig{
 			Name: fmt.Sprintf("Q_%d_%d_%d", queues, window, i), Subjects: []string{name + "." + strconv.Itoa(window)}, Retention: jetstream.WorkQueuePolicy,
 			MaxBytes: 1 << 30, Discard: jetstream.DiscardNew, AllowAtomicPublish: true, AllowMsgTTL: true,
@@ -249,7 +254,7 @@ func publishConfirmed(p *peer, stored *sink, url string, queues, window int) err
 	}
 	p.send = func(n int) error {
 		for range n {
-			if _, err := js.PublishAsync(names[next], body); err != nil {
+			if _, err := js.PublishAsync(names[next], payload); err != nil {
 				return err
 			}
 			next = (next + 1) % queues

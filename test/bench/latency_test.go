@@ -7,84 +7,85 @@ import (
 	"time"
 )
 
-// latencyRate is how many messages a second the latency is measured at.
+// latencyRate is the publish rate, in messages per second, at which latency is measured.
 const latencyRate = 1_000
 
-// BenchmarkLatency measures the time from a publisher's write to the subscriber, at a constant low rate.
+// BenchmarkLatency measures the time from a publisher's write until the subscriber receives the message, at a constant
+// low message rate.
 func BenchmarkLatency(b *testing.B) {
-	srv := server(b)
+	srv := getServer(b)
 	b.Run("topic", func(b *testing.B) {
-		defer useCores()()
-		peers := topicPeers(b, srv, work{publishers: 1, subscribers: 1})
-		clocks := make([]*clock, len(peers))
-		for i, p := range peers {
-			clocks[i] = newClock(p)
-			if err := clocks[i].run(smokeSlice); err != nil {
+		defer limitGOMAXPROCS()()
+		pipelines := newTopicPipelines(b, srv, topicLoad{publishers: 1, subscribers: 1})
+		meters := make([]*latencyMeter, len(pipelines))
+		for i, p := range pipelines {
+			meters[i] = newLatencyMeter(p)
+			if err := meters[i].run(shortTurnDuration); err != nil {
 				b.Fatal(err)
 			}
-			clocks[i].microseconds = nil
+			meters[i].microseconds = nil
 		}
-		rounds(b, func(d time.Duration) {
-			for _, c := range clocks {
-				if err := c.run(d); err != nil {
+		runRounds(b, func(d time.Duration) {
+			for _, meter := range meters {
+				if err := meter.run(d); err != nil {
 					b.Fatal(err)
 				}
 			}
 		})
 		for _, q := range []struct {
-			share float64
-			name  string
+			fraction float64
+			name     string
 		}{{0.5, "p50"}, {0.99, "p99"}} {
-			stomp := quantile(clocks[0].microseconds, q.share)
+			stomp := quantile(meters[0].microseconds, q.fraction)
 			b.ReportMetric(stomp, q.name+"_us")
-			reportRatio(b, stomp, quantile(clocks[1].microseconds, q.share), q.name+"_ratio_to_natsgo")
-			reportRatio(b, stomp, quantile(clocks[2].microseconds, q.share), q.name+"_ratio_to_raw")
+			reportRatio(b, stomp, quantile(meters[1].microseconds, q.fraction), q.name+"_ratio_to_natsgo")
+			reportRatio(b, stomp, quantile(meters[2].microseconds, q.fraction), q.name+"_ratio_to_raw")
 		}
 	})
 }
 
-// clock times each message of a peer with one subscriber.
-type clock struct {
-	p            *peer
+// latencyMeter measures the latency of each message in a pipeline that has one subscriber.
+type latencyMeter struct {
+	pipeline     *pipeline
 	epoch        time.Time
-	sentAt       [1024]atomic.Int64 // by the message's number, in ns since epoch
-	microseconds []float64          // guarded by the sink's count: its reader has written before it counts
+	sentAt       [1024]atomic.Int64 // send times in ns since epoch, indexed by message number modulo the length
+	microseconds []float64          // latencies; no lock is needed, as the reader appends before it updates the counter
 }
 
-func newClock(p *peer) *clock {
-	c := &clock{p: p, epoch: time.Now()}
-	p.sinks[0].seen = c.seen
-	return c
+func newLatencyMeter(p *pipeline) *latencyMeter {
+	m := &latencyMeter{pipeline: p, epoch: time.Now()}
+	p.counters[0].onReceive = m.recordLatencies
+	return m
 }
 
-// seen notes the latency of the messages from and up to those numbers.
-func (c *clock) seen(from, to int64) {
-	now := time.Since(c.epoch).Nanoseconds()
+// recordLatencies records the latency of the messages with numbers in the range [from, to).
+func (m *latencyMeter) recordLatencies(from, to int64) {
+	now := time.Since(m.epoch).Nanoseconds()
 	for n := from; n < to; n++ {
-		sent := c.sentAt[n%int64(len(c.sentAt))].Load()
-		c.microseconds = append(c.microseconds, float64(now-sent)/1e3)
+		sent := m.sentAt[n%int64(len(m.sentAt))].Load()
+		m.microseconds = append(m.microseconds, float64(now-sent)/1e3)
 	}
 }
 
-// run sends one message at each tick for d.
-func (c *clock) run(d time.Duration) error {
-	ctx, cancel := context.WithTimeout(context.Background(), d+grace)
+// run sends latencyRate messages per second for the duration d and waits until all of them have arrived.
+func (m *latencyMeter) run(d time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), d+waitTimeout)
 	defer cancel()
 	tick := time.NewTicker(time.Second / latencyRate)
 	defer tick.Stop()
-	for end := time.Now().Add(d); time.Now().Before(end); {
+	for deadline := time.Now().Add(d); time.Now().Before(deadline); {
 		<-tick.C
-		if err := c.p.awaitAll(ctx, c.p.sent+1-int64(len(c.sentAt))); err != nil {
+		if err := m.pipeline.waitForAll(ctx, m.pipeline.sent+1-int64(len(m.sentAt))); err != nil {
 			return err
 		}
-		c.sentAt[c.p.sent%int64(len(c.sentAt))].Store(time.Since(c.epoch).Nanoseconds())
-		if err := c.p.send(1); err != nil {
+		m.sentAt[m.pipeline.sent%int64(len(m.sentAt))].Store(time.Since(m.epoch).Nanoseconds())
+		if err := m.pipeline.send(1); err != nil {
 			return err
 		}
-		c.p.sent++
+		m.pipeline.sent++
 	}
-	if err := c.p.awaitAll(ctx, c.p.sent); err != nil {
+	if err := m.pipeline.waitForAll(ctx, m.pipeline.sent); err != nil {
 		return err
 	}
-	return c.p.complete()
+	return m.pipeline.checkCounts()
 }

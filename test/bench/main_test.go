@@ -10,10 +10,10 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-func TestMain(m *testing.M) { rig.Main(m, stopTarget) }
+func TestMain(m *testing.M) { rig.Main(m, stopSharedServer) }
 
-// target is the server of all benchmarks. It starts with the first.
-var target struct {
+// sharedServer is the natstomp process that all benchmarks use. The first benchmark starts it.
+var sharedServer struct {
 	once   sync.Once
 	srv    *testserver.Server
 	dir    string
@@ -21,42 +21,42 @@ var target struct {
 	err    error
 }
 
-// server returns the running server.
-func server(b *testing.B) *testserver.Server {
+// getServer returns the shared server, starting it on the first call.
+func getServer(b *testing.B) *testserver.Server {
 	b.Helper()
-	target.once.Do(func() { target.err = startTarget() })
-	if target.err != nil {
-		b.Fatal(target.err)
+	sharedServer.once.Do(func() { sharedServer.err = startSharedServer() })
+	if sharedServer.err != nil {
+		b.Fatal(sharedServer.err)
 	}
-	return target.srv
+	return sharedServer.srv
 }
 
-func startTarget() error {
-	// Built first: the compiler may use all cores.
+func startSharedServer() error {
+	// Build the binary before pinning this process, so that the compiler can use all cores.
 	if _, err := testserver.Binary(); err != nil {
 		return err
 	}
 	var err error
-	if target.dir, err = os.MkdirTemp("", "natstomp-bench-"); err != nil {
+	if sharedServer.dir, err = os.MkdirTemp("", "natstomp-bench-"); err != nil {
 		return err
 	}
-	var where string
-	if target.srv, where, err = launch(target.dir); err != nil {
+	var coreLayout string
+	if sharedServer.srv, coreLayout, err = launchServer(sharedServer.dir); err != nil {
 		return err
 	}
-	target.pinned = where == pinned
-	fmt.Printf("cores: %s\n", where)
+	sharedServer.pinned = coreLayout == pinnedLayout
+	fmt.Printf("cores: %s\n", coreLayout)
 	return nil
 }
 
-func stopTarget() error {
-	if target.srv == nil {
+func stopSharedServer() error {
+	if sharedServer.srv == nil {
 		return nil
 	}
-	err := target.srv.Stop()
+	err := sharedServer.srv.Stop()
 	if err != nil {
-		err = fmt.Errorf("%w\n%s", err, target.srv.Log())
+		err = fmt.Errorf("%w\n%s", err, sharedServer.srv.Log())
 	}
-	_ = os.RemoveAll(target.dir) // A directory of the system's temporary ones.
+	_ = os.RemoveAll(sharedServer.dir) // The directory is temporary, so a failure to remove it is harmless.
 	return err
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// connect opens a connection of nats.go that belongs to p.
-func connect(p *peer, url string) (*nats.Conn, error) {
+// connectNATS opens a nats.go connection that is closed together with p. A connection error fails p.
+func connectNATS(p *pipeline, url string) (*nats.Conn, error) {
 	nc, err := nats.Connect(url, nats.NoReconnect(),
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { p.fail(err) }),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
@@ -27,16 +27,17 @@ func connect(p *peer, url string) (*nats.Conn, error) {
 	return nc, nil
 }
 
-// goTopic is a subject through nats.go, each publisher and subscriber with a connection of its own.
-func goTopic(url, subject string, w work) (*peer, error) {
-	p := newPeer("nats.go")
-	for range w.subscribers {
-		nc, err := connect(p, url)
+// newNATSGoTopic returns a pipeline that uses subject through nats.go. Each publisher and subscriber has its own
+// connection.
+func newNATSGoTopic(url, subject string, load topicLoad) (*pipeline, error) {
+	p := newPipeline("nats.go")
+	for range load.subscribers {
+		nc, err := connectNATS(p, url)
 		if err != nil {
 			return p, err
 		}
-		s := p.sink()
-		sub, err := nc.Subscribe(subject, func(*nats.Msg) { s.add(1) })
+		counter := p.addCounter()
+		sub, err := nc.Subscribe(subject, func(*nats.Msg) { counter.add(1) })
 		if err != nil {
 			return p, err
 		}
@@ -48,24 +49,24 @@ func goTopic(url, subject string, w work) (*peer, error) {
 		}
 	}
 	var publishers []*nats.Conn
-	for range w.publishers {
-		nc, err := connect(p, url)
+	for range load.publishers {
+		nc, err := connectNATS(p, url)
 		if err != nil {
 			return p, err
 		}
 		publishers = append(publishers, nc)
 	}
-	p.batch = w.batch(bodySize)
+	p.batchSize = load.batchSize(bodySize)
 	next := 0
 	p.send = func(n int) error {
 		nc := publishers[next]
 		next = (next + 1) % len(publishers)
 		for range n {
-			if err := nc.Publish(subject, body); err != nil {
+			if err := nc.Publish(subject, payload); err != nil {
 				return err
 			}
 		}
-		return nil // The connection's own flusher sends what is left.
+		return nil // nats.go flushes the remaining buffered data in the background.
 	}
 	return p, nil
 }

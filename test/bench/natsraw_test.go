@@ -11,22 +11,23 @@ import (
 	"time"
 )
 
-// A natsScanner counts what a NATS server sends, without allocating.
+// A natsScanner counts the protocol messages from a NATS server without allocating.
 type natsScanner struct {
 	buf        []byte
 	start, end int
 
-	line []byte // the last MSG line: the next is likely to be the same
-	body int
+	lastLine     []byte // the previous MSG line, which the next message probably repeats
+	lastBodySize int
 }
 
-func newNATSScanner() *natsScanner { return &natsScanner{buf: make([]byte, readSize)} }
+func newNATSScanner() *natsScanner { return &natsScanner{buf: make([]byte, readBufferSize)} }
 
-// natsCount is what came in one read.
+// natsCount counts the protocol messages that one read completed, by type.
 type natsCount struct{ messages, pings, pongs int }
 
-// fill reads once and counts what is whole then. An error of the server is an error.
-func (s *natsScanner) fill(r io.Reader) (natsCount, error) {
+// scan reads from r once and counts the protocol messages that are now complete. It returns an error if the server sent
+// -ERR.
+func (s *natsScanner) scan(r io.Reader) (natsCount, error) {
 	var c natsCount
 	s.end = copy(s.buf, s.buf[s.start:s.end])
 	s.start = 0
@@ -40,9 +41,9 @@ func (s *natsScanner) fill(r io.Reader) (natsCount, error) {
 	}
 	for {
 		b := s.buf[s.start:s.end]
-		size := s.guess(b)
+		size := s.predictSize(b)
 		if size == 0 {
-			if size, err = s.measure(b); size == 0 || err != nil {
+			if size, err = s.parseSize(b); size == 0 || err != nil {
 				return c, err
 			}
 		}
@@ -58,17 +59,18 @@ func (s *natsScanner) fill(r io.Reader) (natsCount, error) {
 	}
 }
 
-// guess returns the size of the message that b begins with if its line is the last one again, else 0.
-func (s *natsScanner) guess(b []byte) int {
-	size := len(s.line) + s.body + len("\r\n")
-	if len(s.line) > 0 && len(b) >= size && string(b[:len(s.line)]) == string(s.line) {
+// predictSize is the fast path. It returns the size of the message at the start of b if that message is complete and
+// repeats the previous MSG line. Otherwise it returns 0.
+func (s *natsScanner) predictSize(b []byte) int {
+	size := len(s.lastLine) + s.lastBodySize + len("\r\n")
+	if len(s.lastLine) > 0 && len(b) >= size && string(b[:len(s.lastLine)]) == string(s.lastLine) {
 		return size
 	}
 	return 0
 }
 
-// measure returns the size of what b begins with, 0 if it is not whole.
-func (s *natsScanner) measure(b []byte) (int, error) {
+// parseSize returns the size of the protocol message at the start of b, or 0 if the message is incomplete.
+func (s *natsScanner) parseSize(b []byte) (int, error) {
 	end := bytes.IndexByte(b, '\n') + 1
 	if end == 0 {
 		return 0, nil
@@ -88,37 +90,37 @@ func (s *natsScanner) measure(b []byte) (int, error) {
 	if len(b) < end+size+len("\r\n") {
 		return 0, nil
 	}
-	s.line, s.body = append(s.line[:0], line...), size
+	s.lastLine, s.lastBodySize = append(s.lastLine[:0], line...), size
 	return end + size + len("\r\n"), nil
 }
 
-// dialNATS opens a connection that speaks the NATS protocol, subscribed to subject unless that is empty.
+// dialNATS opens a raw NATS protocol connection. It subscribes to subject unless subject is empty.
 func dialNATS(url, subject string) (net.Conn, error) {
-	nc, err := net.DialTimeout("tcp", strings.TrimPrefix(url, "nats://"), grace)
+	nc, err := net.DialTimeout("tcp", strings.TrimPrefix(url, "nats://"), waitTimeout)
 	if err != nil {
 		return nil, err
 	}
-	if err := greet(nc, subject); err != nil {
+	if err := natsHandshake(nc, subject); err != nil {
 		_ = nc.Close()
 		return nil, err
 	}
 	return nc, nil
 }
 
-func greet(nc net.Conn, subject string) error {
+func natsHandshake(nc net.Conn, subject string) error {
 	hello := `CONNECT {"verbose":false,"pedantic":false,"lang":"raw","version":"0","protocol":1}` + "\r\n"
 	if subject != "" {
 		hello += "SUB " + subject + " 1\r\n"
 	}
-	if err := nc.SetDeadline(time.Now().Add(grace)); err != nil {
+	if err := nc.SetDeadline(time.Now().Add(waitTimeout)); err != nil {
 		return err
 	}
 	if _, err := io.WriteString(nc, hello+"PING\r\n"); err != nil {
 		return err
 	}
-	scan := newNATSScanner()
+	scanner := newNATSScanner()
 	for {
-		c, err := scan.fill(nc)
+		c, err := scanner.scan(nc)
 		if err != nil {
 			return err
 		}
@@ -128,43 +130,43 @@ func greet(nc net.Conn, subject string) error {
 	}
 }
 
-// rawTopic is a subject through lines of the NATS protocol.
-func rawTopic(url, subject string, w work) (*peer, error) {
-	p := newPeer("NATS raw")
-	for range w.subscribers {
+// newRawNATSTopic returns a pipeline that uses subject by reading and writing the NATS protocol directly.
+func newRawNATSTopic(url, subject string, load topicLoad) (*pipeline, error) {
+	p := newPipeline("NATS raw")
+	for range load.subscribers {
 		nc, err := dialNATS(url, subject)
 		if err != nil {
 			return p, err
 		}
 		p.onClose(func() { _ = nc.Close() })
-		s := p.sink()
-		p.read(func() error { return countLines(nc, s) })
+		counter := p.addCounter()
+		p.startReader(func() error { return countNATSMessages(nc, counter) })
 	}
 	var publishers []net.Conn
-	for range w.publishers {
+	for range load.publishers {
 		nc, err := dialNATS(url, "")
 		if err != nil {
 			return p, err
 		}
 		p.onClose(func() { _ = nc.Close() })
-		p.read(func() error { return countLines(nc, newSink()) })
+		p.startReader(func() error { return countNATSMessages(nc, newMessageCounter()) })
 		publishers = append(publishers, nc)
 	}
-	line := fmt.Appendf(nil, "PUB %s %d\r\n%s\r\n", subject, bodySize, body)
-	p.batch = w.batch(len(line))
-	p.send = inTurn(publishers, bytes.Repeat(line, p.batch), p.batch)
+	line := fmt.Appendf(nil, "PUB %s %d\r\n%s\r\n", subject, bodySize, payload)
+	p.batchSize = load.batchSize(len(line))
+	p.send = roundRobinSender(publishers, bytes.Repeat(line, p.batchSize), p.batchSize)
 	return p, nil
 }
 
-// countLines adds the messages of a connection to s and answers the server's PINGs.
-func countLines(nc net.Conn, s *sink) error {
-	scan := newNATSScanner()
+// countNATSMessages adds the messages received on nc to counter and responds to the server's PINGs.
+func countNATSMessages(nc net.Conn, counter *messageCounter) error {
+	scanner := newNATSScanner()
 	for {
-		c, err := scan.fill(nc)
+		c, err := scanner.scan(nc)
 		if err != nil {
 			return err
 		}
-		s.add(c.messages)
+		counter.add(c.messages)
 		for range c.pings {
 			if _, err := io.WriteString(nc, "PONG\r\n"); err != nil {
 				return err

@@ -8,80 +8,81 @@ import (
 	"time"
 )
 
-// bodySize is the size of every message's body (DESIGN section 12).
+// bodySize is the size of every message body, in bytes.
 const bodySize = 256
 
-// grace is how long messages may be on the way after the last was sent.
-const grace = 10 * time.Second
+// waitTimeout limits each wait for the server, such as for the messages still in flight after the last send.
+const waitTimeout = 10 * time.Second
 
-// A sink counts what one receiver has got, and lets one sender wait for a count.
-type sink struct {
-	got  atomic.Int64
-	want atomic.Int64 // the count that the sender waits for, 0: it does not
-	wake chan struct{}
-	seen func(from, to int64) // told the numbers of the messages that have come; nil: nobody asks
+// A messageCounter counts the messages that one receiver has received, and lets one sender wait for a given count.
+type messageCounter struct {
+	received  atomic.Int64
+	wakeAt    atomic.Int64 // the count that the sender is waiting for, or 0 if it is not waiting
+	wake      chan struct{}
+	onReceive func(from, to int64) // optional; called with the range [from, to) of new message numbers
 }
 
-func newSink() *sink { return &sink{wake: make(chan struct{}, 1)} }
+func newMessageCounter() *messageCounter { return &messageCounter{wake: make(chan struct{}, 1)} }
 
-// add counts n more. Where somebody asks what was seen, one goroutine at a time calls it.
-func (s *sink) add(n int) {
+// add counts n more messages. If onReceive is set, add must not be called concurrently.
+func (c *messageCounter) add(n int) {
 	if n == 0 {
 		return
 	}
-	if s.seen != nil {
-		got := s.got.Load()
-		s.seen(got, got+int64(n))
+	if c.onReceive != nil {
+		got := c.received.Load()
+		c.onReceive(got, got+int64(n))
 	}
-	got := s.got.Add(int64(n))
-	if want := s.want.Load(); want > 0 && got >= want && s.want.CompareAndSwap(want, 0) {
-		s.wake <- struct{}{}
+	got := c.received.Add(int64(n))
+	if want := c.wakeAt.Load(); want > 0 && got >= want && c.wakeAt.CompareAndSwap(want, 0) {
+		c.wake <- struct{}{}
 	}
 }
 
-// A peer is one way to do the work of a benchmark.
-type peer struct {
-	name  string
-	send  func(n int) error // hands over n messages, batch at most
-	batch int
-	sinks []*sink
+// A pipeline is a set of senders and receivers that run a benchmark's workload through one kind of client, such as
+// STOMP or nats.go.
+type pipeline struct {
+	name      string
+	send      func(n int) error // sends n messages, where n is at most batchSize
+	batchSize int
+	counters  []*messageCounter
 
-	sent    int64
-	closing atomic.Bool
-	broken  chan struct{} // closed by the first fault
-	once    sync.Once
-	fault   error
-	readers sync.WaitGroup
-	closers []func()
+	sent     int64
+	closing  atomic.Bool
+	failed   chan struct{} // closed on the first error
+	failOnce sync.Once
+	err      error
+	readers  sync.WaitGroup
+	closers  []func()
 }
 
-func newPeer(name string) *peer { return &peer{name: name, broken: make(chan struct{})} }
+func newPipeline(name string) *pipeline { return &pipeline{name: name, failed: make(chan struct{})} }
 
-// sink adds a receiver.
-func (p *peer) sink() *sink {
-	s := newSink()
-	p.sinks = append(p.sinks, s)
-	return s
+// addCounter registers a receiver and returns its counter.
+func (p *pipeline) addCounter() *messageCounter {
+	counter := newMessageCounter()
+	p.counters = append(p.counters, counter)
+	return counter
 }
 
-// fail records what ends the peer's work.
-func (p *peer) fail(err error) {
+// fail records the pipeline's first error and wakes the waiting sender. It ignores errors once close has been called.
+func (p *pipeline) fail(err error) {
 	if p.closing.Load() {
 		return
 	}
-	p.once.Do(func() {
-		p.fault = fmt.Errorf("%s: %w", p.name, err)
-		close(p.broken)
+	p.failOnce.Do(func() {
+		p.err = fmt.Errorf("%s: %w", p.name, err)
+		close(p.failed)
 	})
 }
 
-// read runs a reader, which ends with an error, at the latest when its connection is closed.
-func (p *peer) read(f func() error) { p.readers.Go(func() { p.fail(f()) }) }
+// startReader runs f in a goroutine and fails the pipeline with its error. f must return when its connection closes.
+func (p *pipeline) startReader(f func() error) { p.readers.Go(func() { p.fail(f()) }) }
 
-// onClose adds what ends a connection.
-func (p *peer) onClose(f func()) { p.closers = append(p.closers, f) }
+// onClose registers a function that closes one of the pipeline's connections.
+func (p *pipeline) onClose(f func()) { p.closers = append(p.closers, f) }
 
-func (p *peer) close() {
+func (p *pipeline) close() {
 	p.closing.Store(true)
 	for _, f := range p.closers {
 		f()
@@ -89,61 +90,62 @@ func (p *peer) close() {
 	p.readers.Wait()
 }
 
-// await waits until s has got count messages.
-func (p *peer) await(ctx context.Context, s *sink, count int64) error {
-	if s.got.Load() >= count {
+// waitForCount waits until counter has reached count.
+func (p *pipeline) waitForCount(ctx context.Context, counter *messageCounter, count int64) error {
+	if counter.received.Load() >= count {
 		return nil
 	}
-	s.want.Store(count)
-	if s.got.Load() >= count && s.want.CompareAndSwap(count, 0) {
+	counter.wakeAt.Store(count)
+	if counter.received.Load() >= count && counter.wakeAt.CompareAndSwap(count, 0) {
 		return nil
 	}
 	select {
-	case <-s.wake:
+	case <-counter.wake:
 		return nil
-	case <-p.broken:
-		return p.fault
+	case <-p.failed:
+		return p.err
 	case <-ctx.Done():
-		return fmt.Errorf("%s: %d of %d messages are missing", p.name, count-s.got.Load(), p.sent)
+		return fmt.Errorf("%s: %d of %d messages are missing", p.name, count-counter.received.Load(), p.sent)
 	}
 }
 
-// awaitAll waits until every receiver has got count messages.
-func (p *peer) awaitAll(ctx context.Context, count int64) error {
-	for _, s := range p.sinks {
-		if err := p.await(ctx, s, count); err != nil {
+// waitForAll waits until every receiver has received count messages.
+func (p *pipeline) waitForAll(ctx context.Context, count int64) error {
+	for _, counter := range p.counters {
+		if err := p.waitForCount(ctx, counter, count); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// flow sends for d, never with more than inFlight messages on the way to the slowest receiver, so that no server has a
-// reason to drop any, and waits until all have come. It returns how many were sent and how long that took.
-func (p *peer) flow(inFlight int, d time.Duration) (int64, time.Duration, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), d+grace)
+// sendFor sends messages for the duration d and waits until all of them have arrived. At most maxInFlight messages are
+// in flight to the slowest receiver, so the server has no reason to drop any. It returns the number of messages sent
+// and the elapsed time.
+func (p *pipeline) sendFor(maxInFlight int, d time.Duration) (int64, time.Duration, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), d+waitTimeout)
 	defer cancel()
-	first, start := p.sent, time.Now()
+	sentBefore, start := p.sent, time.Now()
 	for time.Since(start) < d {
-		if err := p.awaitAll(ctx, p.sent+int64(p.batch-inFlight)); err != nil {
+		if err := p.waitForAll(ctx, p.sent+int64(p.batchSize-maxInFlight)); err != nil {
 			return 0, 0, err
 		}
-		if err := p.send(p.batch); err != nil {
+		if err := p.send(p.batchSize); err != nil {
 			return 0, 0, err
 		}
-		p.sent += int64(p.batch)
+		p.sent += int64(p.batchSize)
 	}
-	if err := p.awaitAll(ctx, p.sent); err != nil {
+	if err := p.waitForAll(ctx, p.sent); err != nil {
 		return 0, 0, err
 	}
-	took := time.Since(start)
-	return p.sent - first, took, p.complete()
+	elapsed := time.Since(start)
+	return p.sent - sentBefore, elapsed, p.checkCounts()
 }
 
-// complete checks that every receiver has got all messages, and none twice.
-func (p *peer) complete() error {
-	for _, s := range p.sinks {
-		if lost := p.sent - s.got.Load(); lost != 0 {
+// checkCounts returns an error unless every receiver has received exactly as many messages as were sent.
+func (p *pipeline) checkCounts() error {
+	for _, counter := range p.counters {
+		if lost := p.sent - counter.received.Load(); lost != 0 {
 			return fmt.Errorf("%s: lost=%d of %d messages, want 0", p.name, lost, p.sent)
 		}
 	}

@@ -13,43 +13,45 @@ import (
 )
 
 const (
-	pinned     = "server on core 0, load on core 1"
-	serverCore = "0"
-	loadCore   = "1"
+	pinnedLayout = "server on core 0, load on core 1"
+	serverCore   = "0"
+	loadCore     = "1"
 )
 
-// launch starts the server, with a policy as DESIGN section 12 has it, and says in words which cores it and the load run on.
-func launch(dir string) (srv *testserver.Server, where string, err error) {
+// launchServer starts natstomp with an allow-all policy, so that the measurements include authorization checks.
+// coreLayout describes which cores the server and the clients run on.
+func launchServer(dir string) (srv *testserver.Server, coreLayout string, err error) {
 	policy := filepath.Join(dir, "policy.csv")
 	if err := os.WriteFile(policy, []byte("p, *, *, >, *, allow\n"), 0o600); err != nil {
 		return nil, "", err
 	}
-	where, err = onServerCore(func() error {
+	coreLayout, err = onServerCore(func() error {
 		srv, err = testserver.Launch(dir, "--authz-policy", policy)
 		return err
 	})
-	return srv, where, err
+	return srv, coreLayout, err
 }
 
-// onServerCore calls start, which starts a server, and says in words which cores that and the load run on. The server inherits the core of this
-// process, which moves to the other one afterwards; it then also counts one core only.
-func onServerCore(start func() error) (where string, err error) {
-	why := ""
+// onServerCore calls start, which must start a server process, and returns a description of the cores that the server
+// and the clients run on. This process is pinned to serverCore during the call and to loadCore afterwards. The server
+// inherits the affinity, so its runtime sees only one core.
+func onServerCore(start func() error) (coreLayout string, err error) {
+	unpinnedReason := ""
 	if runtime.NumCPU() < 2 {
-		why = "one core only"
+		unpinnedReason = "one core only"
 	} else if _, err := exec.LookPath("taskset"); err != nil {
-		why = "no taskset"
-	} else if err := moveTo(serverCore); err != nil {
-		why = "taskset failed"
+		unpinnedReason = "no taskset"
+	} else if err := pinToCore(serverCore); err != nil {
+		unpinnedReason = "taskset failed"
 	}
-	if why != "" {
-		return "server and load share all cores (" + why + ")", start()
+	if unpinnedReason != "" {
+		return "server and load share all cores (" + unpinnedReason + ")", start()
 	}
-	return pinned, errors.Join(start(), moveTo(loadCore))
+	return pinnedLayout, errors.Join(start(), pinToCore(loadCore))
 }
 
-// moveTo binds all threads of this process to a core; new threads inherit it.
-func moveTo(core string) error {
+// pinToCore binds all threads of this process to core. New threads inherit the affinity.
+func pinToCore(core string) error {
 	cmd := exec.Command("taskset", "--all-tasks", "--pid", "--cpu-list", core, strconv.Itoa(os.Getpid()))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w\n%s", cmd, err, out)
@@ -57,11 +59,11 @@ func moveTo(core string) error {
 	return nil
 }
 
-// useCores lets the load run on as many threads as it has cores. The caller calls the result when it is done.
-func useCores() (restore func()) {
-	if !target.pinned {
+// limitGOMAXPROCS sets GOMAXPROCS to 1 if this process is pinned to one core. The caller must call restore when done.
+func limitGOMAXPROCS() (restore func()) {
+	if !sharedServer.pinned {
 		return func() {}
 	}
-	before := runtime.GOMAXPROCS(1)
-	return func() { runtime.GOMAXPROCS(before) }
+	previous := runtime.GOMAXPROCS(1)
+	return func() { runtime.GOMAXPROCS(previous) }
 }

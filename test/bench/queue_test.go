@@ -17,156 +17,159 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// queueLoad is how a queue is used, by both peers.
+// queueLoad describes the workload of a queue benchmark. The STOMP and nats.go pipelines use the same one.
 type queueLoad struct {
 	name      string
-	window    int // receipts or PubAcks in flight
+	window    int // maximum number of outstanding receipts or PubAcks
 	consumers int
-	prefetch  int // how many messages each of them may hold
+	prefetch  int // maximum number of unacked messages per consumer
 }
 
-// BenchmarkQueue measures one producer, with a number of receipts or PubAcks in flight, and consumers that
-// acknowledge each message. JetStream through nats.go works on a stream and durable that natstomp has made.
+// BenchmarkQueue measures the throughput of one producer with a window of outstanding receipts or PubAcks, and of
+// consumers that ack every message. The nats.go clients use a stream and a durable consumer that natstomp created.
 func BenchmarkQueue(b *testing.B) {
-	srv := server(b)
+	srv := getServer(b)
 	for _, load := range []queueLoad{{"window=100", 100, 1, 500}, {"window=100,consumers=4", 100, 4, 64}, {"window=1", 1, 1, 500}} {
 		b.Run(load.name, func(b *testing.B) { benchQueue(b, srv, load) })
 	}
 }
 
 func benchQueue(b *testing.B, srv *testserver.Server, load queueLoad) {
-	defer useCores()()
-	peers := queuePeers(b, srv, "bench", load)
-	results := make([]queueResults, len(peers))
-	costs := make([]cost, len(peers))
-	turn := func(i int, d time.Duration) {
-		before := srv.CPUTime()
-		sent, err := peers[i].work(load.window, d, &results[i])
+	defer limitGOMAXPROCS()()
+	pipelines := newQueuePipelines(b, srv, "bench", load)
+	results := make([]queueResults, len(pipelines))
+	costs := make([]cpuCost, len(pipelines))
+	runTurn := func(i int, d time.Duration) {
+		cpuBefore := srv.CPUTime()
+		sent, err := pipelines[i].produceAndConsume(load.window, d, &results[i])
 		if err != nil {
 			b.Fatal(err)
 		}
-		costs[i].add(srv.CPUTime()-before, float64(sent))
+		costs[i].add(srv.CPUTime()-cpuBefore, float64(sent))
 	}
-	for i := range peers {
-		turn(i, smokeSlice)
-		results[i], costs[i] = queueResults{}, cost{}
+	for i := range pipelines {
+		runTurn(i, shortTurnDuration)
+		results[i], costs[i] = queueResults{}, cpuCost{}
 	}
-	rounds(b, func(d time.Duration) {
-		for i := range peers {
-			turn(i, d)
+	runRounds(b, func(d time.Duration) {
+		for i := range pipelines {
+			runTurn(i, d)
 		}
 	})
-	for _, p := range peers {
-		if err := p.drained(); err != nil {
+	for _, p := range pipelines {
+		if err := p.waitForEmptyStream(); err != nil {
 			b.Fatal(err)
 		}
 	}
-	stomp, viaGo := &results[0], &results[1]
-	b.ReportMetric(median(stomp.stored), "receipts/s")
-	b.ReportMetric(median(stomp.consumed), "consumed/s")
+	stomp, natsGo := &results[0], &results[1]
+	b.ReportMetric(median(stomp.storeRates), "receipts/s")
+	b.ReportMetric(median(stomp.consumeRates), "consumed/s")
 	b.ReportMetric(0, "lost")
-	reportRatio(b, median(stomp.stored), median(viaGo.stored), "receipts_ratio_to_natsgo")
-	reportRatio(b, median(stomp.consumed), median(viaGo.consumed), "consumed_ratio_to_natsgo")
-	reportRatio(b, costs[0].each(), costs[1].each(), "cpu_ratio_to_natsgo")
+	reportRatio(b, median(stomp.storeRates), median(natsGo.storeRates), "receipts_ratio_to_natsgo")
+	reportRatio(b, median(stomp.consumeRates), median(natsGo.consumeRates), "consumed_ratio_to_natsgo")
+	reportRatio(b, costs[0].perMessage(), costs[1].perMessage(), "cpu_ratio_to_natsgo")
 	if load.window == 1 {
-		b.ReportMetric(median(stomp.waits), "receipt_p50_us")
-		reportRatio(b, median(stomp.waits), median(viaGo.waits), "receipt_p50_ratio_to_natsgo")
+		b.ReportMetric(median(stomp.receiptLatencies), "receipt_p50_us")
+		reportRatio(b, median(stomp.receiptLatencies), median(natsGo.receiptLatencies), "receipt_p50_ratio_to_natsgo")
 	}
 }
 
-// BenchmarkQueueCeiling shows what a front end can reach at most on the core of its NATS server: there nats.go runs beside that server, which in
-// BenchmarkQueue has a core of its own. So nats.go works here on either core in turn, without any STOMP.
+// BenchmarkQueueCeiling estimates the best throughput that any protocol front end can reach when it shares a core with
+// its NATS server, as natstomp does. It runs the nats.go clients alternately on the server's core and, as in
+// BenchmarkQueue, on a separate core. It then compares natstomp with both results.
 func BenchmarkQueueCeiling(b *testing.B) {
-	srv := server(b)
-	if !target.pinned {
-		b.Skip("it needs two cores and taskset")
+	srv := getServer(b)
+	if !sharedServer.pinned {
+		b.Skip("requires two cores and taskset")
 	}
-	defer useCores()()
+	defer limitGOMAXPROCS()()
 	load := queueLoad{window: 100, consumers: 4, prefetch: 64}
-	peers := queuePeers(b, srv, "limit", load)
-	var stomp, apart, beside queueResults
-	turn := func(p *queuePeer, core string, d time.Duration, r *queueResults) {
-		err := moveTo(core)
+	pipelines := newQueuePipelines(b, srv, "limit", load)
+	var stomp, separateCore, sameCore queueResults
+	runTurn := func(p *queuePipeline, core string, d time.Duration, r *queueResults) {
+		err := pinToCore(core)
 		if err == nil {
-			_, err = p.work(load.window, d, r)
+			_, err = p.produceAndConsume(load.window, d, r)
 		}
 		if err != nil {
 			b.Fatal(err)
 		}
 	}
-	rounds(b, func(d time.Duration) {
-		turn(peers[1], serverCore, d, &beside)
-		turn(peers[1], loadCore, d, &apart)
-		turn(peers[0], loadCore, d, &stomp)
+	runRounds(b, func(d time.Duration) {
+		runTurn(pipelines[1], serverCore, d, &sameCore)
+		runTurn(pipelines[1], loadCore, d, &separateCore)
+		runTurn(pipelines[0], loadCore, d, &stomp)
 	})
-	if err := errors.Join(peers[0].drained(), peers[1].drained()); err != nil {
+	if err := errors.Join(pipelines[0].waitForEmptyStream(), pipelines[1].waitForEmptyStream()); err != nil {
 		b.Fatal(err)
 	}
-	reportRatio(b, median(beside.consumed), median(apart.consumed), "ceiling_ratio_to_natsgo")
-	reportRatio(b, median(stomp.consumed), median(apart.consumed), "consumed_ratio_to_natsgo")
-	reportRatio(b, median(stomp.consumed), median(beside.consumed), "consumed_ratio_to_ceiling")
+	reportRatio(b, median(sameCore.consumeRates), median(separateCore.consumeRates), "ceiling_ratio_to_natsgo")
+	reportRatio(b, median(stomp.consumeRates), median(separateCore.consumeRates), "consumed_ratio_to_natsgo")
+	reportRatio(b, median(stomp.consumeRates), median(sameCore.consumeRates), "consumed_ratio_to_ceiling")
 }
 
-// A queuePeer is one way to use a queue.
-type queuePeer struct {
-	*peer
-	stored, consumed *sink
+// A queuePipeline is a pipeline whose producer and consumers use a queue.
+type queuePipeline struct {
+	*pipeline
+	stored, consumed *messageCounter
 	stream           jetstream.Stream
 }
 
-// queueResults has one value per slice, waits one per message.
+// queueResults holds the measurements of one pipeline.
 type queueResults struct {
-	stored, consumed []float64 // per second
-	waits            []float64 // from a SEND to its RECEIPT, in microseconds; with a window of 1 only
+	storeRates, consumeRates []float64 // messages per second, one value per turn
+	receiptLatencies         []float64 // microseconds from each SEND to its RECEIPT; recorded only with a window of 1
 }
 
-// work sends for d with at most window messages unconfirmed and waits until all are confirmed and consumed.
-func (q *queuePeer) work(window int, d time.Duration, r *queueResults) (int64, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), d+grace)
+// produceAndConsume calls produce and then waits until all messages are consumed. It records the rates in r and returns
+// the number of messages sent.
+func (q *queuePipeline) produceAndConsume(window int, d time.Duration, r *queueResults) (int64, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), d+waitTimeout)
 	defer cancel()
 	start := time.Now()
-	sent, err := q.store(ctx, window, d, r)
+	sent, err := q.produce(ctx, window, d, r)
 	if err != nil {
 		return 0, err
 	}
-	if err := q.await(ctx, q.consumed, q.sent); err != nil {
+	if err := q.waitForCount(ctx, q.consumed, q.sent); err != nil {
 		return 0, err
 	}
-	r.consumed = append(r.consumed, float64(sent)/time.Since(start).Seconds())
-	return sent, q.complete()
+	r.consumeRates = append(r.consumeRates, float64(sent)/time.Since(start).Seconds())
+	return sent, q.checkCounts()
 }
 
-// store sends for d with at most window messages unconfirmed and waits until all are confirmed.
-func (q *queuePeer) store(ctx context.Context, window int, d time.Duration, r *queueResults) (int64, error) {
-	first, start := q.sent, time.Now()
+// produce sends messages for the duration d, with at most window of them unconfirmed, and waits until the server has
+// confirmed all of them. It records the rate in r and returns the number of messages sent.
+func (q *queuePipeline) produce(ctx context.Context, window int, d time.Duration, r *queueResults) (int64, error) {
+	sentBefore, start := q.sent, time.Now()
 	for time.Since(start) < d {
-		if err := q.await(ctx, q.stored, q.sent+1-int64(window)); err != nil {
+		if err := q.waitForCount(ctx, q.stored, q.sent+1-int64(window)); err != nil {
 			return 0, err
 		}
-		n := window - int(q.sent-q.stored.got.Load())
-		at := time.Now()
+		n := window - int(q.sent-q.stored.received.Load())
+		sentAt := time.Now()
 		q.sent += int64(n)
 		if err := q.send(n); err != nil {
 			return 0, err
 		}
 		if window == 1 {
-			if err := q.await(ctx, q.stored, q.sent); err != nil {
+			if err := q.waitForCount(ctx, q.stored, q.sent); err != nil {
 				return 0, err
 			}
-			r.waits = append(r.waits, float64(time.Since(at).Nanoseconds())/1e3)
+			r.receiptLatencies = append(r.receiptLatencies, float64(time.Since(sentAt).Nanoseconds())/1e3)
 		}
 	}
-	if err := q.await(ctx, q.stored, q.sent); err != nil {
+	if err := q.waitForCount(ctx, q.stored, q.sent); err != nil {
 		return 0, err
 	}
-	sent := q.sent - first
-	r.stored = append(r.stored, float64(sent)/time.Since(start).Seconds())
+	sent := q.sent - sentBefore
+	r.storeRates = append(r.storeRates, float64(sent)/time.Since(start).Seconds())
 	return sent, nil
 }
 
-// drained waits until every ack has reached the stream.
-func (q *queuePeer) drained() error {
-	ctx, cancel := context.WithTimeout(context.Background(), grace)
+// waitForEmptyStream waits until the server has processed every ack, which leaves the stream empty.
+func (q *queuePipeline) waitForEmptyStream() error {
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
@@ -186,29 +189,30 @@ func (q *queuePeer) drained() error {
 	}
 }
 
-// queuePeers connects both peers, natstomp first, to queues whose names have the prefix.
-func queuePeers(b *testing.B, srv *testserver.Server, prefix string, load queueLoad) []*queuePeer {
+// newQueuePipelines connects the STOMP and nats.go pipelines, in that order. Each has its own queue, whose name starts
+// with prefix.
+func newQueuePipelines(b *testing.B, srv *testserver.Server, prefix string, load queueLoad) []*queuePipeline {
 	b.Helper()
-	var peers []*queuePeer
-	for _, start := range []struct {
-		name string
-		open func(q *queuePeer, srv *testserver.Server, channel string, load queueLoad) error
-	}{{"natstomp", stompQueue}, {"nats.go", goQueue}} {
-		q := &queuePeer{peer: newPeer(start.name)}
-		q.stored, q.consumed = q.sink(), q.sink()
+	var pipelines []*queuePipeline
+	for _, client := range []struct {
+		name    string
+		connect func(q *queuePipeline, srv *testserver.Server, channel string, load queueLoad) error
+	}{{"natstomp", connectSTOMPQueue}, {"nats.go", connectNATSGoQueue}} {
+		q := &queuePipeline{pipeline: newPipeline(client.name)}
+		q.stored, q.consumed = q.addCounter(), q.addCounter()
 		b.Cleanup(q.close)
-		channel := fmt.Sprintf("%s.%d.%d.%s", prefix, load.window, load.consumers, start.name)
-		if err := start.open(q, srv, channel, load); err != nil {
+		channel := fmt.Sprintf("%s.%d.%d.%s", prefix, load.window, load.consumers, client.name)
+		if err := client.connect(q, srv, channel, load); err != nil {
 			b.Fatalf("%s: %v", q.name, err)
 		}
-		peers = append(peers, q)
+		pipelines = append(pipelines, q)
 	}
-	return peers
+	return pipelines
 }
 
-// openStream gives q a look at the stream of a queue that exists.
-func (q *queuePeer) openStream(srv *testserver.Server, channel string, opts ...jetstream.JetStreamOpt) (jetstream.JetStream, error) {
-	nc, err := connect(q.peer, srv.NATSURL)
+// openStream opens a new NATS connection and sets q.stream to the stream of an existing queue.
+func (q *queuePipeline) openStream(srv *testserver.Server, channel string, opts ...jetstream.JetStreamOpt) (jetstream.JetStream, error) {
+	nc, err := connectNATS(q.pipeline, srv.NATSURL)
 	if err != nil {
 		return nil, err
 	}
@@ -216,14 +220,14 @@ func (q *queuePeer) openStream(srv *testserver.Server, channel string, opts ...j
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), grace)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	q.stream, err = js.Stream(ctx, bridge.QueueStream(channel))
 	return js, err
 }
 
-// stompQueue is a queue through natstomp.
-func stompQueue(q *queuePeer, srv *testserver.Server, channel string, load queueLoad) error {
+// connectSTOMPQueue connects the producer and consumers of q to a queue over STOMP.
+func connectSTOMPQueue(q *queuePipeline, srv *testserver.Server, channel string, load queueLoad) error {
 	destination := "/queue/" + channel
 	for range load.consumers {
 		consumer, err := dialSTOMP(srv.TCPAddr, "id", "0", "destination", destination, "ack", "client-individual",
@@ -232,81 +236,81 @@ func stompQueue(q *queuePeer, srv *testserver.Server, channel string, load queue
 			return err
 		}
 		q.onClose(func() { _ = consumer.Close() })
-		q.read(func() error { return consumeSTOMP(consumer, q.consumed) })
+		q.startReader(func() error { return consumeSTOMP(consumer, q.consumed) })
 	}
 	producer, err := dialSTOMP(srv.TCPAddr)
 	if err != nil {
 		return err
 	}
 	q.onClose(func() { _ = producer.Close() })
-	q.read(func() error { return countReceipts(producer, q.stored) })
-	// A receipt need not be unique, and the server answers in order.
-	q.send = inTurn([]net.Conn{producer}, sendFrames(load.window, destination, "receipt:1\n"), load.window)
+	q.startReader(func() error { return countReceipts(producer, q.stored) })
+	// Receipt ids need not be unique, and the server sends receipts in order.
+	q.send = roundRobinSender([]net.Conn{producer}, encodeSendFrames(load.window, destination, "receipt:1\n"), load.window)
 	_, err = q.openStream(srv, channel)
 	return err
 }
 
-func countReceipts(nc net.Conn, s *sink) error {
-	scan := newSTOMPScanner()
+func countReceipts(nc net.Conn, counter *messageCounter) error {
+	scanner := newSTOMPScanner()
 	for {
-		messages, receipts, err := scan.fill(nc)
+		messages, receipts, err := scanner.scan(nc)
 		if err != nil {
 			return err
 		}
 		if messages > 0 {
-			return errors.New("a MESSAGE came that nobody asked for")
+			return errors.New("received an unexpected MESSAGE")
 		}
-		s.add(receipts)
+		counter.add(receipts)
 	}
 }
 
-// consumeSTOMP acknowledges every message, those of one read with one write.
-func consumeSTOMP(nc net.Conn, s *sink) error {
+// consumeSTOMP counts and acks every message received on nc. It sends the acks for each read in a single write.
+func consumeSTOMP(nc net.Conn, counter *messageCounter) error {
 	var acks []byte
-	faults := 0
-	scan := newSTOMPScanner()
-	scan.onMessage = func(head []byte) {
+	invalidMessages := 0
+	scanner := newSTOMPScanner()
+	scanner.onMessage = func(head []byte) {
 		id := headerValue(head, "\nack:")
 		if id == nil || headerValue(head, "\nredelivered:") != nil {
-			faults++
+			invalidMessages++
 		}
 		acks = append(append(append(acks, "ACK\nid:"...), id...), "\n\n\x00"...)
 	}
 	for {
 		acks = acks[:0]
-		messages, _, err := scan.fill(nc)
+		messages, _, err := scanner.scan(nc)
 		if err != nil {
 			return err
 		}
-		if faults > 0 {
-			return errors.New("a MESSAGE came without ack header or a second time")
+		if invalidMessages > 0 {
+			return errors.New("received a MESSAGE that was redelivered or has no ack header")
 		}
 		if _, err := nc.Write(acks); err != nil {
 			return err
 		}
-		s.add(messages)
+		counter.add(messages)
 	}
 }
 
-// goQueue is a queue through nats.go.
-func goQueue(q *queuePeer, srv *testserver.Server, channel string, load queueLoad) error {
-	if err := makeQueue(srv.TCPAddr, "/queue/"+channel); err != nil {
+// connectNATSGoQueue connects the producer and consumers of q to a queue through nats.go.
+func connectNATSGoQueue(q *queuePipeline, srv *testserver.Server, channel string, load queueLoad) error {
+	if err := createQueue(srv.TCPAddr, "/queue/"+channel); err != nil {
 		return err
 	}
 	for range load.consumers {
 		if _, err := q.openStream(srv, channel); err != nil {
 			return err
 		}
-		if err := q.consumeGo(load.prefetch); err != nil {
+		if err := q.startNATSGoConsumer(load.prefetch); err != nil {
 			return err
 		}
 	}
-	// A producer has a connection of its own, as with STOMP.
-	producer, err := connect(q.peer, srv.NATSURL)
+	// The producer has its own connection, as it does in the STOMP pipeline.
+	producer, err := connectNATS(q.pipeline, srv.NATSURL)
 	if err != nil {
 		return err
 	}
-	js, err := jetstream.New(producer, jetstream.WithPublishAsyncMaxPending(load.window+1), // Stays below: no stalls.
+	js, err := jetstream.New(producer, jetstream.WithPublishAsyncMaxPending(load.window+1), // This limit is never reached.
 		jetstream.WithPublishAsyncAckHandler(func(jetstream.JetStream, *nats.Msg, *jetstream.PubAck) { q.stored.add(1) }),
 		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, _ *nats.Msg, err error) { q.fail(err) }))
 	if err != nil {
@@ -315,7 +319,7 @@ func goQueue(q *queuePeer, srv *testserver.Server, channel string, load queueLoa
 	subject := "stomp.queue." + channel
 	q.send = func(n int) error {
 		for range n {
-			if _, err := js.PublishAsync(subject, body); err != nil {
+			if _, err := js.PublishAsync(subject, payload); err != nil {
 				return err
 			}
 		}
@@ -324,35 +328,35 @@ func goQueue(q *queuePeer, srv *testserver.Server, channel string, load queueLoa
 	return nil
 }
 
-// makeQueue makes a queue by using it, and leaves it without consumer.
-func makeQueue(addr, destination string) error {
+// createQueue creates a queue by subscribing to it, and then unsubscribes.
+func createQueue(addr, destination string) error {
 	c, err := stompclient.Dial(addr)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	if err := handshake(c, []string{"id", "0", "destination", destination}); err != nil {
+	if err := stompHandshake(c, []string{"id", "0", "destination", destination}); err != nil {
 		return err
 	}
 	if err := c.Send(stompclient.New("UNSUBSCRIBE", "id", "0", "receipt", "left")); err != nil {
 		return err
 	}
-	f, err := c.Read(grace)
+	f, err := c.Read(waitTimeout)
 	if err == nil && f.Command != "RECEIPT" {
-		err = fmt.Errorf("UNSUBSCRIBE was answered by %s", f)
+		err = fmt.Errorf("unexpected response to UNSUBSCRIBE: %s", f)
 	}
 	return err
 }
 
-// consumeGo starts to consume the stream, acknowledging each message.
-func (q *queuePeer) consumeGo(prefetch int) error {
-	ctx, cancel := context.WithTimeout(context.Background(), grace)
+// startNATSGoConsumer starts a consumer that counts and acks every message of the stream.
+func (q *queuePipeline) startNATSGoConsumer(prefetch int) error {
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	consumer, err := q.stream.Consumer(ctx, "stomp")
 	if err != nil {
 		return err
 	}
-	running, err := consumer.Consume(func(m jetstream.Msg) {
+	consumeCtx, err := consumer.Consume(func(m jetstream.Msg) {
 		if err := m.Ack(); err != nil {
 			q.fail(err)
 		}
@@ -362,8 +366,8 @@ func (q *queuePeer) consumeGo(prefetch int) error {
 		return err
 	}
 	q.onClose(func() {
-		running.Stop()
-		<-running.Closed()
+		consumeCtx.Stop()
+		<-consumeCtx.Closed()
 	})
 	return nil
 }

@@ -13,25 +13,25 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// requestSubject is answered by one native responder, whoever asks.
+// One native NATS responder serves requestSubject for all requesters. STOMP clients reach it at requestDestination.
 const requestSubject, requestDestination = "stomp.query.bench", "/query/bench"
 
-// BenchmarkRequest measures requests per second to a native responder, with a number of them in flight: on one STOMP
-// connection, and by as many callers of nats.go's Request on one connection.
+// BenchmarkRequest measures requests per second to a native NATS responder, with a fixed number of requests in flight.
+// It compares one STOMP connection with concurrent Request calls on one nats.go connection.
 func BenchmarkRequest(b *testing.B) {
-	srv := server(b)
+	srv := getServer(b)
 	for _, inFlight := range []int{100, 1} {
 		b.Run("inflight="+strconv.Itoa(inFlight), func(b *testing.B) { benchRequest(b, srv, inFlight) })
 	}
 }
 
 func benchRequest(b *testing.B, srv *testserver.Server, inFlight int) {
-	defer useCores()()
-	responder := newPeer("responder")
+	defer limitGOMAXPROCS()()
+	responder := newPipeline("responder")
 	b.Cleanup(responder.close)
-	nc, err := connect(responder, srv.NATSURL)
+	nc, err := connectNATS(responder, srv.NATSURL)
 	if err == nil {
-		_, err = nc.Subscribe(requestSubject, func(m *nats.Msg) { _ = m.Respond(body) }) // A lost reply is missed below.
+		_, err = nc.Subscribe(requestSubject, func(m *nats.Msg) { _ = m.Respond(payload) }) // A lost reply fails the requester.
 	}
 	if err == nil {
 		err = nc.Flush()
@@ -39,109 +39,109 @@ func benchRequest(b *testing.B, srv *testserver.Server, inFlight int) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	var peers []*peer
-	for _, start := range []func() (*peer, error){
-		func() (*peer, error) { return stompRequests(srv.TCPAddr, inFlight) },
-		func() (*peer, error) { return goRequests(srv.NATSURL, inFlight) },
+	var pipelines []*pipeline
+	for _, connect := range []func() (*pipeline, error){
+		func() (*pipeline, error) { return newSTOMPRequester(srv.TCPAddr, inFlight) },
+		func() (*pipeline, error) { return newNATSGoRequester(srv.NATSURL, inFlight) },
 	} {
-		p, err := start()
+		p, err := connect()
 		b.Cleanup(p.close)
 		if err != nil {
 			b.Fatalf("%s: %v", p.name, err)
 		}
-		peers = append(peers, p)
+		pipelines = append(pipelines, p)
 	}
-	rates := make([][]float64, len(peers))
-	costs := make([]cost, len(peers))
-	turn := func(i int, d time.Duration) float64 {
-		before := srv.CPUTime()
-		sent, took, err := peers[i].flow(inFlight, d)
+	rates := make([][]float64, len(pipelines))
+	costs := make([]cpuCost, len(pipelines))
+	runTurn := func(i int, d time.Duration) float64 {
+		cpuBefore := srv.CPUTime()
+		sent, elapsed, err := pipelines[i].sendFor(inFlight, d)
 		if err != nil {
 			b.Fatal(err)
 		}
-		costs[i].add(srv.CPUTime()-before, float64(sent))
-		return float64(sent) / took.Seconds()
+		costs[i].add(srv.CPUTime()-cpuBefore, float64(sent))
+		return float64(sent) / elapsed.Seconds()
 	}
-	for i := range peers {
-		turn(i, smokeSlice)
-		costs[i] = cost{}
+	for i := range pipelines {
+		runTurn(i, shortTurnDuration)
+		costs[i] = cpuCost{}
 	}
-	rounds(b, func(d time.Duration) {
-		for i := range peers {
-			rates[i] = append(rates[i], turn(i, d))
+	runRounds(b, func(d time.Duration) {
+		for i := range pipelines {
+			rates[i] = append(rates[i], runTurn(i, d))
 		}
 	})
 	b.ReportMetric(median(rates[0]), "requests/s")
 	b.ReportMetric(0, "lost")
 	reportRatio(b, median(rates[0]), median(rates[1]), "ratio_to_natsgo")
-	reportRatio(b, costs[0].each(), costs[1].each(), "cpu_ratio_to_natsgo")
+	reportRatio(b, costs[0].perMessage(), costs[1].perMessage(), "cpu_ratio_to_natsgo")
 }
 
-// requestBatch is how many requests are sent at once.
-func requestBatch(inFlight int) int { return max(1, inFlight/4) }
+// requestBatchSize returns the number of requests to send at once.
+func requestBatchSize(inFlight int) int { return max(1, inFlight/4) }
 
-// stompRequests asks on one STOMP connection.
-func stompRequests(addr string, inFlight int) (*peer, error) {
-	p := newPeer("natstomp")
+// newSTOMPRequester returns a pipeline that sends requests on one STOMP connection and counts the replies.
+func newSTOMPRequester(addr string, inFlight int) (*pipeline, error) {
+	p := newPipeline("natstomp")
 	nc, err := dialSTOMP(addr, "id", "0", "destination", "/reply/bench")
 	if err != nil {
 		return p, err
 	}
 	p.onClose(func() { _ = nc.Close() })
-	s := p.sink()
-	p.read(func() error {
-		scan := newSTOMPScanner()
-		var fault error
-		scan.onMessage = func(head []byte) {
+	counter := p.addCounter()
+	p.startReader(func() error {
+		scanner := newSTOMPScanner()
+		var requestErr error
+		scanner.onMessage = func(head []byte) {
 			if bytes.Contains(head, []byte("\nx-error:")) {
-				fault = errors.New("a request failed")
+				requestErr = errors.New("a request failed")
 			}
 		}
 		for {
-			messages, _, err := scan.fill(nc)
-			if err = errors.Join(err, fault); err != nil {
+			messages, _, err := scanner.scan(nc)
+			if err = errors.Join(err, requestErr); err != nil {
 				return err
 			}
-			s.add(messages)
+			counter.add(messages)
 		}
 	})
-	p.batch = requestBatch(inFlight)
-	frames := sendFrames(p.batch, requestDestination, "reply-to:/reply/bench\n")
+	p.batchSize = requestBatchSize(inFlight)
+	frames := encodeSendFrames(p.batchSize, requestDestination, "reply-to:/reply/bench\n")
 	p.send = func(n int) error {
-		_, err := nc.Write(frames[:n*(len(frames)/p.batch)])
+		_, err := nc.Write(frames[:n*(len(frames)/p.batchSize)])
 		return err
 	}
 	return p, nil
 }
 
-// goRequests asks by so many callers on one connection of nats.go.
-func goRequests(url string, callers int) (*peer, error) {
-	p := newPeer("nats.go")
-	nc, err := connect(p, url)
+// newNATSGoRequester returns a pipeline in which the given number of goroutines call Request on one nats.go connection.
+func newNATSGoRequester(url string, callers int) (*pipeline, error) {
+	p := newPipeline("nats.go")
+	nc, err := connectNATS(p, url)
 	if err != nil {
 		return p, err
 	}
-	s := p.sink()
-	asked := make(chan struct{}, callers)
+	counter := p.addCounter()
+	pendingRequests := make(chan struct{}, callers)
 	var mu sync.Mutex
 	for range callers {
 		p.readers.Go(func() {
-			for range asked {
-				if _, err := nc.Request(requestSubject, body, grace); err != nil {
+			for range pendingRequests {
+				if _, err := nc.Request(requestSubject, payload, waitTimeout); err != nil {
 					p.fail(err)
 					return
 				}
 				mu.Lock()
-				s.add(1)
+				counter.add(1)
 				mu.Unlock()
 			}
 		})
 	}
-	p.onClose(func() { close(asked) })
-	p.batch = requestBatch(callers)
+	p.onClose(func() { close(pendingRequests) })
+	p.batchSize = requestBatchSize(callers)
 	p.send = func(n int) error {
 		for range n {
-			asked <- struct{}{}
+			pendingRequests <- struct{}{}
 		}
 		return nil
 	}

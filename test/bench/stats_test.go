@@ -9,44 +9,45 @@ import (
 )
 
 const (
-	// slice is how long a peer works at a time.
-	slice = 200 * time.Millisecond
-	// smokeSlice is the same where nothing is measured.
-	smokeSlice = 10 * time.Millisecond
-	// leastRounds is how often each peer works in one benchmark.
-	leastRounds = 9
+	// turnDuration is how long one pipeline runs before the next one takes its turn.
+	turnDuration = 200 * time.Millisecond
+	// shortTurnDuration replaces turnDuration for warm-up turns and in smoke runs.
+	shortTurnDuration = 10 * time.Millisecond
+	// minRounds is the minimum number of turns that each pipeline gets in a benchmark.
+	minRounds = 9
 )
 
-// smoke says that -benchtime is a number of iterations: it is only to be shown that the benchmarks work.
-func smoke() bool {
+// isSmokeRun reports whether -benchtime is an iteration count. Such a run only checks that the benchmarks work.
+func isSmokeRun() bool {
 	f := flag.Lookup("test.benchtime")
 	return f != nil && strings.HasSuffix(f.Value.String(), "x")
 }
 
-// rounds calls round as often as -benchtime asks for, often enough for a median, with the length of one slice.
-func rounds(b *testing.B, round func(time.Duration)) {
-	// An operation is a round, its length was chosen.
+// runRounds calls round with the duration of one turn, as often as -benchtime requires. Except in a smoke run, it calls
+// round at least minRounds times, so that the median is meaningful.
+func runRounds(b *testing.B, round func(time.Duration)) {
+	// One operation is a round of fixed duration, so ns/op is meaningless.
 	defer func() { b.ReportMetric(0, "ns/op") }()
-	if smoke() {
+	if isSmokeRun() {
 		for b.Loop() {
-			round(smokeSlice)
+			round(shortTurnDuration)
 		}
 		return
 	}
 	n := 0
 	for b.Loop() {
-		round(slice)
+		round(turnDuration)
 		n++
 	}
-	for ; n < leastRounds; n++ {
-		round(slice)
+	for ; n < minRounds; n++ {
+		round(turnDuration)
 	}
 }
 
-// median returns the middle one of values, 0 if there is none.
+// median returns the median of values, or 0 if values is empty.
 func median(values []float64) float64 { return quantile(values, 0.5) }
 
-// quantile returns the smallest of values that at least the share q of them do not exceed, 0 if there is none.
+// quantile returns the q-quantile of values by the nearest-rank method, or 0 if values is empty.
 func quantile(values []float64, q float64) float64 {
 	if len(values) == 0 {
 		return 0
@@ -56,17 +57,18 @@ func quantile(values []float64, q float64) float64 {
 	return sorted[min(max(i, 0), len(sorted)-1)]
 }
 
-// reportRatio reports over/under unless under is not known, or nothing is measured.
-func reportRatio(b *testing.B, over, under float64, unit string) {
-	if under > 0 && !smoke() {
-		b.ReportMetric(over/under, unit)
+// reportRatio reports the metric numerator/denominator, except in a smoke run or if the denominator is unknown (0).
+func reportRatio(b *testing.B, numerator, denominator float64, unit string) {
+	if denominator > 0 && !isSmokeRun() {
+		b.ReportMetric(numerator/denominator, unit)
 	}
 }
 
+// TestQuantile checks quantile with empty, unsorted and single-value input.
 func TestQuantile(t *testing.T) {
-	hundred := make([]float64, 100)
-	for i := range hundred {
-		hundred[i] = float64(100 - i)
+	oneToHundred := make([]float64, 100)
+	for i := range oneToHundred {
+		oneToHundred[i] = float64(100 - i)
 	}
 	for _, tt := range []struct {
 		values []float64
@@ -76,9 +78,9 @@ func TestQuantile(t *testing.T) {
 		{nil, 0.5, 0},
 		{[]float64{3}, 0.99, 3},
 		{[]float64{5, 1, 3}, 0.5, 3},
-		{hundred, 0.5, 50},
-		{hundred, 0.99, 99},
-		{hundred, 1, 100},
+		{oneToHundred, 0.5, 50},
+		{oneToHundred, 0.99, 99},
+		{oneToHundred, 1, 100},
 	} {
 		if got := quantile(tt.values, tt.q); got != tt.want {
 			t.Errorf("quantile %v of %d values: got %v, want %v", tt.q, len(tt.values), got, tt.want)

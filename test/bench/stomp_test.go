@@ -12,32 +12,35 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// readSize is the size of every raw reader's buffer, batchSize the most octets of one write.
-const readSize, batchSize = 64 << 10, 64 << 10
+// readBufferSize is the size of each scanner's buffer. maxBatchBytes is the maximum size of one batch of messages.
+const readBufferSize, maxBatchBytes = 64 << 10, 64 << 10
 
-// A stompScanner counts the frames that a server sends, without allocating.
+// A stompScanner counts the frames from a STOMP server without allocating.
 type stompScanner struct {
-	// onMessage, unless nil, gets the octets of a MESSAGE up to its body, valid during the call.
+	// onMessage, if set, is called with the command and headers of each MESSAGE. The slice is valid only during the
+	// call.
 	onMessage func(head []byte)
 
 	buf        []byte
 	start, end int
 
-	// The last MESSAGE: the next is likely to be as long, and a look at its fixed parts shows whether it is.
-	head, body int
-	tail       []byte // its last header and the blank line
+	// These fields describe the previous MESSAGE. The next one probably has the same layout, which predictSize can
+	// confirm without parsing it.
+	lastHeadSize, lastBodySize int
+	lastHeadSuffix             []byte // the bytes from the content-length header to the start of the body
 }
 
-func newSTOMPScanner() *stompScanner { return &stompScanner{buf: make([]byte, readSize)} }
+func newSTOMPScanner() *stompScanner { return &stompScanner{buf: make([]byte, readBufferSize)} }
 
 const (
-	message       = "MESSAGE\n"
-	receipt       = "RECEIPT\n"
-	contentLength = "\ncontent-length:"
+	messagePrefix       = "MESSAGE\n"
+	receiptPrefix       = "RECEIPT\n"
+	contentLengthPrefix = "\ncontent-length:"
 )
 
-// fill reads once and counts the frames that are whole then. Any other frame than MESSAGE and RECEIPT is an error.
-func (s *stompScanner) fill(r io.Reader) (messages, receipts int, err error) {
+// scan reads from r once and counts the frames that are now complete. Any frame other than MESSAGE or RECEIPT is an
+// error.
+func (s *stompScanner) scan(r io.Reader) (messages, receipts int, err error) {
 	s.end = copy(s.buf, s.buf[s.start:s.end])
 	s.start = 0
 	if s.end == len(s.buf) {
@@ -54,171 +57,175 @@ func (s *stompScanner) fill(r io.Reader) (messages, receipts int, err error) {
 			return messages, receipts, nil
 		}
 		if b[0] == '\n' {
-			s.start++ // An EOL between frames.
+			s.start++ // Skip an EOL between frames.
 			continue
 		}
-		size := s.guess(b)
+		size := s.predictSize(b)
 		if size == 0 {
-			if size, err = s.measure(b); size == 0 || err != nil {
+			if size, err = s.parseSize(b); size == 0 || err != nil {
 				return messages, receipts, err
 			}
 		}
-		if b[0] == receipt[0] {
+		if b[0] == receiptPrefix[0] {
 			receipts++
 		} else {
 			messages++
 			if s.onMessage != nil {
-				s.onMessage(b[:s.head])
+				s.onMessage(b[:s.lastHeadSize])
 			}
 		}
 		s.start += size
 	}
 }
 
-// guess returns the size of the frame that b begins with if it is a MESSAGE as long as the last, else 0.
-func (s *stompScanner) guess(b []byte) int {
-	size := s.head + s.body + 1
-	if s.head > 0 && len(b) >= size && b[size-1] == 0 && string(b[:len(message)]) == message &&
-		string(b[s.head-len(s.tail):s.head]) == string(s.tail) {
+// predictSize is the fast path. It returns the size of the frame at the start of b if that frame is a complete MESSAGE
+// with the same layout as the previous one. Otherwise it returns 0.
+func (s *stompScanner) predictSize(b []byte) int {
+	size := s.lastHeadSize + s.lastBodySize + 1
+	if s.lastHeadSize > 0 && len(b) >= size && b[size-1] == 0 && string(b[:len(messagePrefix)]) == messagePrefix &&
+		string(b[s.lastHeadSize-len(s.lastHeadSuffix):s.lastHeadSize]) == string(s.lastHeadSuffix) {
 		return size
 	}
 	return 0
 }
 
-// measure returns the size of the frame that b begins with, 0 if it is not whole.
-func (s *stompScanner) measure(b []byte) (int, error) {
-	head := bytes.Index(b, []byte("\n\n")) + 2
-	if head < 2 {
+// parseSize returns the size of the frame at the start of b, or 0 if the frame is incomplete.
+func (s *stompScanner) parseSize(b []byte) (int, error) {
+	headSize := bytes.Index(b, []byte("\n\n")) + 2
+	if headSize < 2 {
 		return 0, nil
 	}
 	switch {
-	case bytes.HasPrefix(b, []byte(message)):
-	case bytes.HasPrefix(b, []byte(receipt)):
-		if nul := bytes.IndexByte(b[head:], 0); nul >= 0 {
-			return head + nul + 1, nil
+	case bytes.HasPrefix(b, []byte(messagePrefix)):
+	case bytes.HasPrefix(b, []byte(receiptPrefix)):
+		if nul := bytes.IndexByte(b[headSize:], 0); nul >= 0 {
+			return headSize + nul + 1, nil
 		}
 		return 0, nil
 	default:
 		return 0, fmt.Errorf("unexpected frame: %q", b[:min(len(b), 512)])
 	}
-	at := bytes.LastIndex(b[:head], []byte(contentLength))
-	if at < 0 {
-		return 0, fmt.Errorf("MESSAGE without content-length: %q", b[:head])
+	lengthOffset := bytes.LastIndex(b[:headSize], []byte(contentLengthPrefix))
+	if lengthOffset < 0 {
+		return 0, fmt.Errorf("MESSAGE without content-length: %q", b[:headSize])
 	}
-	value := b[at+len(contentLength):]
-	body, err := strconv.Atoi(string(value[:bytes.IndexByte(value, '\n')]))
+	value := b[lengthOffset+len(contentLengthPrefix):]
+	bodyLen, err := strconv.Atoi(string(value[:bytes.IndexByte(value, '\n')]))
 	if err != nil {
-		return 0, fmt.Errorf("MESSAGE with a wrong content-length: %q", b[:head])
+		return 0, fmt.Errorf("MESSAGE with a wrong content-length: %q", b[:headSize])
 	}
-	size := head + body + 1
+	size := headSize + bodyLen + 1
 	if len(b) < size {
 		return 0, nil
 	}
 	if b[size-1] != 0 {
-		return 0, fmt.Errorf("MESSAGE whose content-length is not that of its body: %q", b[:head])
+		return 0, fmt.Errorf("MESSAGE whose content-length is not that of its body: %q", b[:headSize])
 	}
-	s.head, s.body = head, body
-	s.tail = append(s.tail[:0], b[at:head]...)
+	s.lastHeadSize, s.lastBodySize = headSize, bodyLen
+	s.lastHeadSuffix = append(s.lastHeadSuffix[:0], b[lengthOffset:headSize]...)
 	return size, nil
 }
 
-// headerValue returns what follows a name, given with the LF before and the colon behind it, nil if it is not there.
+// headerValue returns the value of a header in head, or nil if the header is missing. name must include the preceding
+// LF and the trailing colon, as in "\nack:".
 func headerValue(head []byte, name string) []byte {
-	at := bytes.Index(head, []byte(name))
-	if at < 0 {
+	offset := bytes.Index(head, []byte(name))
+	if offset < 0 {
 		return nil
 	}
-	value := head[at+len(name):]
+	value := head[offset+len(name):]
 	return value[:bytes.IndexByte(value, '\n')]
 }
 
-// sendFrames returns n SEND frames, with further header lines, each ended by LF, that may be empty.
-func sendFrames(n int, destination, headers string) []byte {
-	frame := fmt.Sprintf("SEND\ndestination:%s\n%scontent-length:%d\n\n%s\x00", destination, headers, bodySize, body)
+// encodeSendFrames returns n identical SEND frames. headers holds zero or more extra header lines, each ending in LF.
+func encodeSendFrames(n int, destination, headers string) []byte {
+	frame := fmt.Sprintf("SEND\ndestination:%s\n%scontent-length:%d\n\n%s\x00", destination, headers, bodySize, payload)
 	return bytes.Repeat([]byte(frame), n)
 }
 
-// body is the body of every message.
-var body = bytes.Repeat([]byte("x"), bodySize)
+// payload is the body of every benchmark message.
+var payload = bytes.Repeat([]byte("x"), bodySize)
 
-// dialSTOMP opens a STOMP 1.2 connection, subscribed if header names and values of a SUBSCRIBE are given.
-func dialSTOMP(addr string, subscribe ...string) (net.Conn, error) {
+// dialSTOMP opens a STOMP 1.2 connection. If subscribeHeaders (alternating names and values) is not empty, it also
+// sends a SUBSCRIBE with those headers and waits for the receipt.
+func dialSTOMP(addr string, subscribeHeaders ...string) (net.Conn, error) {
 	c, err := stompclient.Dial(addr)
 	if err != nil {
 		return nil, err
 	}
-	if err := handshake(c, subscribe); err != nil {
+	if err := stompHandshake(c, subscribeHeaders); err != nil {
 		_ = c.Close()
 		return nil, err
 	}
 	return c.NetConn(), c.NetConn().SetDeadline(time.Time{})
 }
 
-func handshake(c *stompclient.Conn, subscribe []string) error {
-	if _, err := c.Connect("1.2", "heart-beat", "0,0"); err != nil || len(subscribe) == 0 {
+func stompHandshake(c *stompclient.Conn, subscribeHeaders []string) error {
+	if _, err := c.Connect("1.2", "heart-beat", "0,0"); err != nil || len(subscribeHeaders) == 0 {
 		return err
 	}
-	if err := c.Send(stompclient.New("SUBSCRIBE", append(subscribe, "receipt", "subscribed")...)); err != nil {
+	if err := c.Send(stompclient.New("SUBSCRIBE", append(subscribeHeaders, "receipt", "subscribed")...)); err != nil {
 		return err
 	}
-	f, err := c.Read(grace)
+	f, err := c.Read(waitTimeout)
 	if err == nil && f.Command != "RECEIPT" {
-		err = fmt.Errorf("SUBSCRIBE was answered by %s", f)
+		err = fmt.Errorf("unexpected response to SUBSCRIBE: %s", f)
 	}
 	return err
 }
 
-// stompTopic is a topic through natstomp.
-func stompTopic(addr, channel string, w work) (*peer, error) {
-	p := newPeer("natstomp")
+// newSTOMPTopic returns a pipeline that uses a topic over STOMP.
+func newSTOMPTopic(addr, channel string, load topicLoad) (*pipeline, error) {
+	p := newPipeline("natstomp")
 	destination := "/topic/" + channel
-	for range w.subscribers {
+	for range load.subscribers {
 		nc, err := dialSTOMP(addr, "id", "0", "destination", destination)
 		if err != nil {
 			return p, err
 		}
 		p.onClose(func() { _ = nc.Close() })
-		s := p.sink()
-		p.read(func() error { return countMessages(nc, newSTOMPScanner(), s) })
+		counter := p.addCounter()
+		p.startReader(func() error { return countSTOMPMessages(nc, newSTOMPScanner(), counter) })
 	}
 	var publishers []net.Conn
-	for range w.publishers {
+	for range load.publishers {
 		nc, err := dialSTOMP(addr)
 		if err != nil {
 			return p, err
 		}
 		p.onClose(func() { _ = nc.Close() })
-		p.read(func() error { return countMessages(nc, newSTOMPScanner(), nil) })
+		p.startReader(func() error { return countSTOMPMessages(nc, newSTOMPScanner(), nil) })
 		publishers = append(publishers, nc)
 	}
-	p.batch = w.batch(len(sendFrames(1, destination, "")))
-	p.send = inTurn(publishers, sendFrames(p.batch, destination, ""), p.batch)
+	p.batchSize = load.batchSize(len(encodeSendFrames(1, destination, "")))
+	p.send = roundRobinSender(publishers, encodeSendFrames(p.batchSize, destination, ""), p.batchSize)
 	return p, nil
 }
 
-// countMessages adds the MESSAGEs of a connection to s. A connection without sink must get none.
-func countMessages(nc net.Conn, scan *stompScanner, s *sink) error {
+// countSTOMPMessages adds the MESSAGE frames received on nc to counter. If counter is nil, any MESSAGE is an error.
+func countSTOMPMessages(nc net.Conn, scanner *stompScanner, counter *messageCounter) error {
 	for {
-		messages, receipts, err := scan.fill(nc)
+		messages, receipts, err := scanner.scan(nc)
 		if err != nil {
 			return err
 		}
-		if receipts > 0 || s == nil && messages > 0 {
-			return errors.New("a frame came that nobody asked for")
+		if receipts > 0 || counter == nil && messages > 0 {
+			return errors.New("received an unexpected frame")
 		}
-		if s != nil {
-			s.add(messages)
+		if counter != nil {
+			counter.add(messages)
 		}
 	}
 }
 
-// inTurn writes n of the messages in octets, which holds most of equal size, to one connection after the other.
-func inTurn(conns []net.Conn, octets []byte, most int) func(n int) error {
-	next, size := 0, len(octets)/most
+// roundRobinSender returns a function that writes the first n messages in batch to the next connection in conns. batch
+// must hold batchSize encoded messages of equal size.
+func roundRobinSender(conns []net.Conn, batch []byte, batchSize int) func(n int) error {
+	next, messageSize := 0, len(batch)/batchSize
 	return func(n int) error {
 		nc := conns[next]
 		next = (next + 1) % len(conns)
-		_, err := nc.Write(octets[:n*size])
+		_, err := nc.Write(batch[:n*messageSize])
 		return err
 	}
 }

@@ -8,89 +8,92 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// work is the shape of a topic benchmark.
-type work struct{ publishers, subscribers int }
+// topicLoad describes the workload of a topic benchmark.
+type topicLoad struct{ publishers, subscribers int }
 
-// inFlight bounds the messages on the way to the slowest subscriber: about where NATS raw is fastest, which falls off on
-// both sides, with fewer for want of batches, with more as they leave the processor's caches.
-func (w work) inFlight() int { return max(512, min(4096, 10_240/w.subscribers)) }
+// maxInFlight returns the maximum number of messages in flight to the slowest subscriber. The value is close to the
+// optimum for the raw NATS client: a smaller one makes the batches too small, and with a larger one the messages no
+// longer fit in the CPU caches.
+func (load topicLoad) maxInFlight() int { return max(512, min(4096, 10_240/load.subscribers)) }
 
-// batch is how many messages of that size are sent at once.
-func (w work) batch(size int) int { return max(1, min(batchSize/size, w.inFlight()/2)) }
+// batchSize returns the number of messages to send at once if each takes messageSize bytes.
+func (load topicLoad) batchSize(messageSize int) int {
+	return max(1, min(maxBatchBytes/messageSize, load.maxInFlight()/2))
+}
 
-// topicPeers connects all peers, natstomp first.
-func topicPeers(b *testing.B, srv *testserver.Server, w work) []*peer {
+// newTopicPipelines connects the STOMP, nats.go and raw NATS pipelines, in that order.
+func newTopicPipelines(b *testing.B, srv *testserver.Server, load topicLoad) []*pipeline {
 	b.Helper()
-	name := fmt.Sprintf("bench.%dx%d.", w.publishers, w.subscribers)
-	var peers []*peer
-	for _, start := range []func() (*peer, error){
-		func() (*peer, error) { return stompTopic(srv.TCPAddr, name+"stomp", w) },
-		func() (*peer, error) { return goTopic(srv.NATSURL, name+"go", w) },
-		func() (*peer, error) { return rawTopic(srv.NATSURL, name+"raw", w) },
+	prefix := fmt.Sprintf("bench.%dx%d.", load.publishers, load.subscribers)
+	var pipelines []*pipeline
+	for _, connect := range []func() (*pipeline, error){
+		func() (*pipeline, error) { return newSTOMPTopic(srv.TCPAddr, prefix+"stomp", load) },
+		func() (*pipeline, error) { return newNATSGoTopic(srv.NATSURL, prefix+"go", load) },
+		func() (*pipeline, error) { return newRawNATSTopic(srv.NATSURL, prefix+"raw", load) },
 	} {
-		p, err := start()
+		p, err := connect()
 		b.Cleanup(p.close)
 		if err != nil {
 			b.Fatalf("%s: %v", p.name, err)
 		}
-		peers = append(peers, p)
+		pipelines = append(pipelines, p)
 	}
-	return peers
+	return pipelines
 }
 
-// BenchmarkTopic measures deliveries per second, P x S: publishers x subscribers of one topic.
+// BenchmarkTopic measures deliveries per second on one topic. The sub-benchmark PxS has P publishers and S subscribers.
 func BenchmarkTopic(b *testing.B) {
-	srv := server(b)
-	for _, w := range []work{{1, 1}, {1, 10}, {1, 100}, {10, 10}} {
-		b.Run(fmt.Sprintf("%dx%d", w.publishers, w.subscribers), func(b *testing.B) { benchTopic(b, srv, w) })
+	srv := getServer(b)
+	for _, load := range []topicLoad{{1, 1}, {1, 10}, {1, 100}, {10, 10}} {
+		b.Run(fmt.Sprintf("%dx%d", load.publishers, load.subscribers), func(b *testing.B) { benchTopic(b, srv, load) })
 	}
 }
 
-func benchTopic(b *testing.B, srv *testserver.Server, w work) {
-	defer useCores()()
-	peers := topicPeers(b, srv, w)
-	rates := make([][]float64, len(peers))
-	costs := make([]cost, len(peers))
-	turn := func(i int, d time.Duration) float64 {
-		before := srv.CPUTime()
-		sent, took, err := peers[i].flow(w.inFlight(), d)
+func benchTopic(b *testing.B, srv *testserver.Server, load topicLoad) {
+	defer limitGOMAXPROCS()()
+	pipelines := newTopicPipelines(b, srv, load)
+	rates := make([][]float64, len(pipelines))
+	costs := make([]cpuCost, len(pipelines))
+	runTurn := func(i int, d time.Duration) float64 {
+		cpuBefore := srv.CPUTime()
+		sent, elapsed, err := pipelines[i].sendFor(load.maxInFlight(), d)
 		if err != nil {
 			b.Fatal(err)
 		}
-		deliveries := float64(sent) * float64(w.subscribers)
-		costs[i].add(srv.CPUTime()-before, deliveries)
-		return deliveries / took.Seconds()
+		deliveries := float64(sent) * float64(load.subscribers)
+		costs[i].add(srv.CPUTime()-cpuBefore, deliveries)
+		return deliveries / elapsed.Seconds()
 	}
-	for i := range peers {
-		turn(i, smokeSlice) // Buffers grow, nothing is measured yet.
-		costs[i] = cost{}
+	for i := range pipelines {
+		runTurn(i, shortTurnDuration) // Warm up, so that buffers reach their final size before the measurement.
+		costs[i] = cpuCost{}
 	}
-	rounds(b, func(d time.Duration) {
-		for i := range peers {
-			rates[i] = append(rates[i], turn(i, d))
+	runRounds(b, func(d time.Duration) {
+		for i := range pipelines {
+			rates[i] = append(rates[i], runTurn(i, d))
 		}
 	})
-	stomp, viaGo, raw := median(rates[0]), median(rates[1]), median(rates[2])
+	stomp, natsGo, raw := median(rates[0]), median(rates[1]), median(rates[2])
 	b.ReportMetric(stomp, "deliveries/s")
-	b.ReportMetric(0, "lost") // Anything else has ended the benchmark.
-	reportRatio(b, stomp, viaGo, "ratio_to_natsgo")
+	b.ReportMetric(0, "lost") // A lost message would already have failed the benchmark.
+	reportRatio(b, stomp, natsGo, "ratio_to_natsgo")
 	reportRatio(b, stomp, raw, "ratio_to_raw")
-	reportRatio(b, costs[0].each(), costs[2].each(), "cpu_ratio_to_raw")
+	reportRatio(b, costs[0].perMessage(), costs[2].perMessage(), "cpu_ratio_to_raw")
 }
 
-// cost is the server's CPU time for a number of messages.
-type cost struct {
+// cpuCost accumulates the CPU time that the server spent on a number of messages.
+type cpuCost struct {
 	cpu      time.Duration
 	messages float64
 }
 
-func (c *cost) add(cpu time.Duration, messages float64) {
+func (c *cpuCost) add(cpu time.Duration, messages float64) {
 	c.cpu += cpu
 	c.messages += messages
 }
 
-// each is the CPU time of one message in seconds, 0 if it is not known.
-func (c *cost) each() float64 {
+// perMessage returns the CPU time per message in seconds, or 0 if it is unknown.
+func (c *cpuCost) perMessage() float64 {
 	if c.messages == 0 {
 		return 0
 	}

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Sends one message with stomp.py as a client with a certificate.
+"""Sends one message with stomp.py over TLS, optionally with a client certificate.
 
     certificate.py HOST PORT DESTINATION CA [CERTIFICATE KEY]
 """
@@ -11,7 +11,7 @@ import stomp
 
 
 class Listener(stomp.ConnectionListener):
-    """Waits for the receipt."""
+    """Sets the stored event when the receipt arrives."""
 
     def __init__(self):
         self.stored = threading.Event()

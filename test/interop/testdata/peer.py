@@ -1,7 +1,7 @@
-"""One stomp.py connection as the scenarios use it.
+"""Wraps a stomp.py connection for the test scenarios.
 
-It prints whatever the connection sees as one JSON object a line (event, who,
-ms, headers, body in base64, text) and lets a scenario wait for it.
+The wrapper prints each event on the connection as one line of JSON and lets a scenario wait for events. The JSON
+fields are "event", "who" (the connection's name), "ms", "headers", "body" (base64) and "text".
 """
 
 import base64
@@ -12,12 +12,12 @@ import sys
 import threading
 import time
 
-# Looking up this host's names takes seconds on some machines.
+# Resolving the local host names takes seconds on some machines.
 os.environ.setdefault("STOMP_SKIP_HOSTNAME_SCAN", "1")
 
 import stomp  # noqa: E402
 
-# How long any single wait may take, in seconds.
+# The timeout for each wait, in seconds.
 PATIENCE = 15.0
 
 CONNECTIONS = {
@@ -31,11 +31,11 @@ _output = threading.Lock()
 
 
 class Failure(Exception):
-    """The scenario could not go on."""
+    """Raised when a scenario cannot continue."""
 
 
 def emit(event, who="", headers=None, body=None, text=""):
-    """Prints one event. Called by the main and by the receiver threads."""
+    """Prints one event. Both the main thread and the receiver threads call this function."""
     record = {"event": event, "who": who, "ms": (time.monotonic() - _start) * 1000}
     if headers is not None:
         record["headers"] = {str(k): str(v) for k, v in headers.items()}
@@ -50,9 +50,9 @@ def emit(event, who="", headers=None, body=None, text=""):
 
 
 def merge_pairs(pairs):
-    """Makes stomp.py's header map of [[name, value], ...].
+    """Converts [[name, value], ...] to a stomp.py header dictionary.
 
-    A repeated name becomes a tuple, which stomp.py writes as repeated lines.
+    The values of a repeated name become a tuple, which stomp.py writes as repeated header lines.
     """
     headers = {}
     for name, value in pairs:
@@ -65,7 +65,7 @@ def merge_pairs(pairs):
 
 
 class Client(stomp.ConnectionListener):
-    """A connection that reports everything it sees and can wait for it."""
+    """A connection that reports every event and has methods to wait for frames."""
 
     def __init__(self, run, who, version=None, vhost=None, heartbeats=None):
         self.who = who
@@ -90,7 +90,7 @@ class Client(stomp.ConnectionListener):
         self.beats_in = 0
         self.beats_out = 0
 
-    # What stomp.py calls, on its receiver thread.
+    # Callbacks that stomp.py calls on its receiver thread.
 
     def on_connected(self, frame):
         emit("connected", self.who, frame.headers)
@@ -111,7 +111,7 @@ class Client(stomp.ConnectionListener):
     def on_disconnected(self):
         emit("disconnected", self.who)
         self.gone.set()
-        # Whoever waits for more need not wait in vain.
+        # Wake up any thread that is waiting for a message or a receipt.
         self.messages.put(None)
         self.receipts.put(None)
 
@@ -122,7 +122,7 @@ class Client(stomp.ConnectionListener):
         if frame.cmd is None:
             self.beats_out += 1
 
-    # What the scenarios call, on the main thread.
+    # Methods that the scenarios call on the main thread.
 
     def open(self, login=None, passcode=None, use_connect=False):
         options = {}
@@ -133,10 +133,10 @@ class Client(stomp.ConnectionListener):
         return self
 
     def close(self):
-        """Leaves with a DISCONNECT whose receipt is awaited."""
+        """Sends DISCONNECT and waits for its receipt."""
         rid = self.receipt("disconnect")
         self.conn.disconnect(receipt=rid)
-        # stomp.py closes on this receipt first and reports it afterwards.
+        # stomp.py closes the connection before it reports this receipt.
         while self.receipts.get(timeout=PATIENCE) != rid:
             pass
         self.wait_for(self.gone, "the end of the connection")
@@ -147,7 +147,7 @@ class Client(stomp.ConnectionListener):
         self.wait_for(self.gone, "the end of the connection")
 
     def receipt(self, label):
-        """A receipt id of this connection's own; reported as asked for."""
+        """Returns a receipt id that is unique on this connection, and reports it in an "asked" event."""
         self.asked += 1
         rid = "%s-%d" % (label, self.asked)
         emit("asked", self.who, text=rid)
@@ -166,7 +166,7 @@ class Client(stomp.ConnectionListener):
                 raise Failure("%s: ended before receipt %s" % (self.who, rid))
 
     def subscribe(self, destination, sub="sub-0", ack="auto", headers=None):
-        """Subscribes and waits for the receipt. On 1.0, sub may be None."""
+        """Subscribes and waits for the receipt. In STOMP 1.0, sub may be None."""
         rid = self.receipt("subscribe")
         headers = dict(headers or {}, receipt=rid)
         self.conn.subscribe(destination, sub, ack, headers=headers)
@@ -176,7 +176,7 @@ class Client(stomp.ConnectionListener):
         self.conn.send(destination, body, content_type=content_type, headers=headers)
 
     def store(self, destination, body, headers=None, content_type=None):
-        """Sends and waits for the receipt."""
+        """Sends a message and waits for the receipt."""
         rid = self.receipt("send")
         self.send(destination, body, dict(headers or {}, receipt=rid), content_type)
         self.await_receipt(rid)
@@ -194,19 +194,19 @@ class Client(stomp.ConnectionListener):
         return [self.next() for _ in range(count)]
 
     def ack(self, frame, transaction=None):
-        """Acknowledges and waits for the receipt."""
+        """Acks a message and waits for the receipt."""
         rid = self.receipt("ack")
         self.settle(self.conn.ack, frame, receipt=rid, transaction=transaction)
         self.await_receipt(rid)
 
     def nack(self, frame):
-        """Refuses and waits for the receipt. There is no NACK on 1.0."""
+        """Nacks a message and waits for the receipt. STOMP 1.0 has no NACK."""
         rid = self.receipt("nack")
         self.settle(self.conn.nack, frame, receipt=rid)
         self.await_receipt(rid)
 
     def settle(self, call, frame, **options):
-        """Calls conn.ack or conn.nack with what names a message on this version."""
+        """Calls conn.ack or conn.nack with the headers that identify the message in this STOMP version."""
         if self.version == "1.2":
             call(frame.headers["ack"], **options)
         elif self.version == "1.1":

@@ -1,12 +1,11 @@
 #!/usr/bin/python3
-"""Runs one scenario with the installed stomp.py against a STOMP server.
+"""Runs one scenario against a STOMP server, using the installed stomp.py.
 
     stomp_client.py SCENARIO HOST PORT
 
-reads the scenario's options as one JSON object from standard input and prints
-what it saw as one JSON object a line. It asserts nothing about the server, the
-Go test does; it exits non-zero when it could not go on, for example because a
-message it waited for did not come.
+The script reads the scenario's options as a JSON object from standard input and prints each event as one line of
+JSON. The Go test makes the assertions about these events. The script exits with a non-zero status if the scenario
+cannot continue, for example because an expected message did not arrive.
 """
 
 import base64
@@ -19,7 +18,7 @@ from peer import PATIENCE, Client, Failure, emit, merge_pairs
 
 
 class Run:
-    """What a scenario gets: where the server is, and its options."""
+    """Holds the server address and the options for a scenario."""
 
     def __init__(self, host, port, options):
         self.host = host
@@ -34,7 +33,7 @@ class Run:
 
 
 def connect(run):
-    """One connection per variant of CONNECT."""
+    """Opens and closes one connection for each CONNECT variant in the options."""
     for variant in run.options["variants"]:
         client = Client(run, variant["name"], variant["version"], vhost=variant.get("host"))
         client.open(
@@ -46,7 +45,7 @@ def connect(run):
 
 
 def fan_out(run):
-    """One publisher, one subscriber per version, many messages in order."""
+    """Publishes a sequence of messages to one subscriber of each STOMP version."""
     count = run.options["count"]
     subscribers = [run.client("sub-" + v, version=v) for v in ("1.0", "1.1", "1.2")]
     for subscriber in subscribers:
@@ -62,7 +61,7 @@ def fan_out(run):
 
 
 def ack_modes(run):
-    """Ten messages, some acknowledged, and what the next consumer then gets."""
+    """For each ack mode, acks some of ten messages and lets a second consumer receive the remaining ones."""
     producer = run.client("producer")
     for mode in run.options["modes"]:
         destination = run.queue + "/" + mode
@@ -91,7 +90,7 @@ def ack_modes(run):
 
 
 def competing(run):
-    """Several consumers of one queue share its messages."""
+    """Lets several consumers share the messages of one queue."""
     consumers = [run.client("consumer-%d" % n) for n in range(run.options["consumers"])]
     for consumer in consumers:
         consumer.subscribe(run.queue, ack="client-individual", headers={"prefetch-count": "5"})
@@ -118,7 +117,7 @@ def competing(run):
 
 
 def nack(run):
-    """A refused message comes back later, flagged and counted."""
+    """Nacks messages and receives them again, with the redelivery flag and count."""
     producer = run.client("producer")
     consumer = run.client("consumer")
     destination = run.queue + "/individual"
@@ -154,7 +153,7 @@ def nack(run):
 
 
 def reconnect(run):
-    """A consumer vanishes without DISCONNECT; another one has its messages."""
+    """Drops a consumer's connection without DISCONNECT. A second consumer then receives its unacked messages."""
     producer = run.client("producer")
     for n in range(9):
         producer.send(run.queue, str(n))
@@ -176,7 +175,7 @@ def reconnect(run):
 
 
 def cut_off(run):
-    """A worker that is cut off acknowledges on its next connection what it has in hand, and dies."""
+    """Drops a worker's connection. The worker reconnects, acks its old messages and is dropped again."""
     count = run.options["count"]
     hold = {"prefetch-count": str(count)}
     producer = run.client("producer")
@@ -219,7 +218,7 @@ def cut_off(run):
 
 
 def select(run):
-    """Subscribes with a selector, which has a colon, and sends a message that it wants after one that it does not."""
+    """Subscribes with a selector that contains a colon, then sends a non-matching and a matching message."""
     client = run.client("client")
     client.subscribe(run.topic, headers={"selector": "amount > 100 AND at LIKE '12:%'"})
     for amount in ("99.5", "100.5"):
@@ -229,7 +228,7 @@ def select(run):
 
 
 def receipts(run):
-    """Asks for a receipt on each kind of frame, without waiting in between."""
+    """Requests a receipt for each frame type, without waiting between frames."""
     client = run.client("client")
     conn = client.conn
 
@@ -254,7 +253,7 @@ def receipts(run):
 
 
 def live(run):
-    """A SUBSCRIBE's receipt means: what is published from now on is seen."""
+    """Publishes right after each SUBSCRIBE receipt, which guarantees that the subscription is active."""
     publisher, subscriber = run.client("publisher"), run.client("subscriber")
     for n in range(run.options["count"]):
         destination = "%s/%d" % (run.topic, n)
@@ -266,12 +265,12 @@ def live(run):
 
 
 def transactions(run):
-    """COMMIT shows all of a transaction, ABORT nothing, also of its ACKs."""
+    """Commits and aborts transactions. COMMIT applies all of their SENDs and ACKs, and ABORT applies none."""
     producer, other, consumer = run.client("producer"), run.client("other"), run.client("consumer")
     for kind, base in (("queue", run.queue), ("topic", run.topic)):
         destination = base + "/" + kind
         consumer.subscribe(destination, "sub-" + kind)
-        # Both connections use one name for their transaction.
+        # Both connections use the same transaction id.
         for client, verdict in ((producer, "commit"), (other, "abort")):
             client.conn.begin("tx-1")
             for n in range(3):
@@ -292,7 +291,7 @@ def transactions(run):
     kept, taken = first.take(2)
     for frame, finish in ((kept, first.conn.abort), (taken, first.conn.commit)):
         if run.version == "1.0" and frame is taken:
-            break  # 1.0 has only cumulative ACKs, which would take both.
+            break  # STOMP 1.0 has only cumulative ACKs, so this would ack both messages.
         first.conn.begin("tx-1")
         first.ack(frame, transaction="tx-1")
         rid = first.receipt("finish")
@@ -309,7 +308,7 @@ def transactions(run):
 
 
 def bodies(run):
-    """All octets, none, and many, over a topic and a queue."""
+    """Sends binary, empty and large bodies through a topic and a queue."""
     client = run.client("client")
     client.subscribe(run.topic, "sub-topic")
     client.subscribe(run.queue, "sub-queue")
@@ -321,7 +320,7 @@ def bodies(run):
 
 
 def headers(run):
-    """One message with odd headers, as seen by a subscriber of each version."""
+    """Sends unusual headers through a topic, to a subscriber of each STOMP version, and through a queue."""
     subscribers = [run.client("sub-" + v, version=v) for v in ("1.0", "1.1", "1.2")]
     for subscriber in subscribers:
         subscriber.subscribe(run.topic)
@@ -341,7 +340,7 @@ def headers(run):
 
 
 def heart_beat(run):
-    """Idles with heart-beats both ways, or none, then works on."""
+    """Stays idle, with heart-beats in both directions or disabled, then sends and receives a message."""
     beat = run.options.get("beat_ms", 0)
     client = Client(run, "client", heartbeats=(beat, beat)).open()
     client.subscribe(run.topic)
@@ -356,7 +355,7 @@ def heart_beat(run):
 
 
 def errors(run):
-    """One connection per fault; what the client is told, and that it ends."""
+    """Triggers each error on a separate connection, and waits for the ERROR frame and the disconnect."""
     for fault in run.options["faults"]:
         client = Client(run, fault["name"])
         if fault["verb"] == "connect":
@@ -373,7 +372,7 @@ def errors(run):
 
 
 def provoke(run, client, fault):
-    """Does on an open connection what the server must refuse."""
+    """Sends frames that the server must reject on an open connection."""
     conn, verb, destination = client.conn, fault["verb"], fault.get("destination")
     if verb == "send":
         conn.send(destination, "x", receipt=client.receipt("bad"))
@@ -405,7 +404,7 @@ def publish(run):
 
 
 def consume(run):
-    """Takes a number of messages, acknowledges each, and leaves."""
+    """Receives and acks the given number of messages, then disconnects."""
     client = run.client("consumer")
     ack = run.options["ack"]
     client.subscribe(run.options["destination"], ack=ack, headers=run.options.get("headers"))
@@ -418,7 +417,7 @@ def consume(run):
 
 
 def request(run):
-    """Asks a number of times at once, and takes the answers."""
+    """Sends the given number of requests without waiting, then receives the replies."""
     client = run.client("requester")
     reply = run.options["reply"]
     client.subscribe(reply)
@@ -431,7 +430,7 @@ def request(run):
 
 
 def respond(run):
-    """Answers a number of requests, each with its body twice."""
+    """Replies to the given number of requests. Each reply contains the request body twice."""
     client = run.client("responder")
     client.subscribe(run.options["destination"])
     emit("ready", "responder")
@@ -442,7 +441,7 @@ def respond(run):
 
 
 def hold(run):
-    """Takes a number of messages and sits on them until it is killed."""
+    """Receives the given number of messages and leaves them unacked until the process is killed."""
     client = Client(run, "holder", heartbeats=(1000, 1000)).open()
     client.subscribe(run.queue, ack="client-individual")
     client.take(run.options["count"])

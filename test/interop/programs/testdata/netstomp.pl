@@ -1,4 +1,4 @@
-# A program as the manual of Net::Stomp has it: perl netstomp.pl host port.
+# A client that follows the Net::Stomp manual. Usage: perl netstomp.pl HOST PORT
 use strict;
 use warnings;
 use Net::Stomp;

@@ -1,5 +1,5 @@
 <?php
-// A program as the manual of PHP's stomp extension has it: php stomp.php tcp://host:port.
+// A client that follows the manual of PHP's stomp extension. Usage: php stomp.php tcp://HOST:PORT
 $stomp = new Stomp($argv[1], 'guest', 'guest');
 $stomp->setReadTimeout(10);
 $stomp->subscribe('/queue/php', ['prefetch-count' => '1']);
@@ -22,4 +22,4 @@ $stomp->begin('t1');
 $stomp->send('/queue/php', 'three', ['transaction' => 't1']);
 $stomp->commit('t1');
 echo $stomp->readFrame()->body, "\n";
-unset($stomp); // Disconnects; the third message was not acknowledged.
+unset($stomp); // Disconnects without acknowledging the third message.

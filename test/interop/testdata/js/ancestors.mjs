@@ -1,6 +1,6 @@
 /**
- * stompjs 2 and webstomp-client: the library that @stomp/stompjs comes from, and another one that comes from it. Both
- * speak STOMP over WebSocket with strings as bodies.
+ * Adapters for stompjs 2 (the predecessor of @stomp/stompjs) and its fork webstomp-client. Both use STOMP over
+ * WebSocket with string bodies.
  */
 
 import { Peer, octetsOf } from "./peer.mjs";
@@ -12,7 +12,8 @@ export function load(platform, name) {
   const subprotocols = isWebstomp ? library.VERSIONS.supportedProtocols() : ["v10.stomp", "v11.stomp"];
 
   return class Ancestor extends Peer {
-    // A receipt for DISCONNECT would come after they have closed; begin, commit and abort take no headers.
+    // These libraries close the socket before a DISCONNECT receipt can arrive. Their begin, commit and abort methods
+    // take no headers.
     static receipts = new Set(["subscribe", "send", "ack"]);
 
     constructor(...args) {
@@ -84,7 +85,7 @@ export function load(platform, name) {
   };
 }
 
-/** The headers of a frame that may ask for a receipt. */
+/** Returns a copy of headers, with a receipt header added if receipt is set. */
 function asking(receipt, headers) {
   return receipt ? { ...headers, receipt } : { ...headers };
 }

@@ -1,9 +1,9 @@
 /**
- * Sends one message with stompit as a client with a certificate.
+ * Sends one message with stompit over TLS, optionally with a client certificate.
  *
  *     node certificate.mjs MODULES HOST PORT DESTINATION CA [CERTIFICATE KEY]
  *
- * MODULES is a directory that has node_modules.
+ * MODULES is the directory that contains node_modules.
  */
 
 import { readFileSync } from "node:fs";

@@ -1,10 +1,11 @@
 /**
- * Uses the pages of the examples as people do, in Chromium.
+ * Tests the web pages of the examples in Chromium by acting as a user.
  *
  *     node examples.mjs MODULES CHROMIUM SCENARIO URL...
  *
- * MODULES is a directory that has node_modules, and each URL that of a node. It exits non-zero when something is not as it should be.
- * With SHOTS it leaves pictures of the pages in that directory.
+ * MODULES is the directory that contains node_modules. Each URL is the address of a natstomp node. The script exits
+ * with a non-zero status if a check fails. If the environment variable SHOTS is set, it saves screenshots in that
+ * directory.
  */
 
 import assert from "node:assert/strict";
@@ -13,7 +14,7 @@ import { createRequire } from "node:module";
 const [modules, executablePath, scenario, ...urls] = process.argv.slice(2);
 const { chromium } = createRequire(`${modules}/`)("playwright-core");
 
-/** What people write must be seen as they wrote it, and do nothing. */
+/** Injection attempts. The pages must display them verbatim and must not execute them. */
 const hostile = [
   "<img src=x onerror=alert(1)>",
   "</div><script>alert(1)</script>",
@@ -30,7 +31,7 @@ const browser = await chromium.launch({
 });
 const faults = [];
 
-/** Opens a page for somebody new, or for somebody who has one already. */
+/** Opens a page in a new browser context, or in the context of the page person if that is given. */
 async function open(url, person) {
   const context = person?.context() ?? (await browser.newContext({ viewport: { width: 1000, height: 640 } }));
   const page = await context.newPage();
@@ -47,7 +48,7 @@ async function shot(page, name) {
   if (process.env.SHOTS) await page.screenshot({ path: `${process.env.SHOTS}/${name}.png` });
 }
 
-/** Waits for the texts of what a selector finds to be these. */
+/** Waits until the texts of the elements that match selector equal want. */
 async function texts(page, selector, want) {
   try {
     await page.waitForFunction(
@@ -91,7 +92,7 @@ async function chat() {
   await texts(eve, "#fault", ["a name has 1 to 24 letters, digits, - and _"]);
   await eve.fill("#name", "ève");
   await eve.keyboard.press("Enter");
-  await texts(eve, here, hostile); // What was said before she came.
+  await texts(eve, here, hostile); // Eve sees the messages sent before she joined.
 
   await bob.click("text=@ann");
   await say(bob, "only for you");
@@ -105,7 +106,7 @@ async function chat() {
   await eve.keyboard.press("Enter");
   await say(eve, "anybody?");
   await texts(eve, here, ["anybody?"]);
-  await texts(eve, "#messages .text", [...hostile, "anybody?"]); // Nothing that was private.
+  await texts(eve, "#messages .text", [...hostile, "anybody?"]); // Eve sees no private messages.
   await shot(ann, "chat");
   await shot(bob, "chat-bob");
   await eve.setViewportSize({ width: 400, height: 700 });
@@ -129,7 +130,7 @@ async function notify() {
   const ann = await open(url);
   await shot(ann, "notify-login");
   await login(ann, "ann", "coffee");
-  await ann.locator("#login").waitFor(); // A wrong password does not let in.
+  await ann.locator("#login").waitFor(); // The wrong password is rejected.
   await login(ann, "ann", "tea");
   const another = await open(url, ann);
   const bob = await open(url);
@@ -143,7 +144,8 @@ async function notify() {
     await bob.fill("[name=text]", short);
     await bob.keyboard.press("Enter");
     for (const page of [ann, another]) await page.locator("#list li:first-child .text").getByText(short, { exact: true }).waitFor();
-    await bob.locator("[name=text]:placeholder-shown").waitFor(); // Or the answer would wipe the next text.
+    // Wait for the response to clear the field, or it would erase the next text.
+    await bob.locator("[name=text]:placeholder-shown").waitFor();
   }
   const all = hostile.map((text) => text.slice(0, 200)).reverse();
   await texts(ann, "#list .text", all);
@@ -160,7 +162,7 @@ async function notify() {
 
   await ann.click("text=Log out");
   await ann.locator("#login").waitFor();
-  await another.locator("#login").waitFor(); // The other page too, by itself.
+  await another.locator("#login").waitFor(); // The user's other page is logged out automatically.
   await texts(bob, "#me", ["bob"]);
 }
 

@@ -1,6 +1,6 @@
 /**
- * Runs one scenario with one library in a browser. What to do it fetches from the test, under the address of this page
- * and the session in its query; what it saw it posts there.
+ * Runs one scenario with one library in a browser. The script fetches its task from the Go test and posts the events
+ * back, both under /sessions/ID. ID is the "session" parameter in the query string of this page.
  */
 
 import { Failure } from "./peer.mjs";
@@ -14,7 +14,7 @@ const LIBRARIES = {
   "webstomp-client": () => globalThis.webstomp,
 };
 
-/** Posts events in their order, many at a time. */
+/** Posts events to the test in order, in batches. */
 class Reporter {
   constructor() {
     this.waiting = [];

@@ -3,8 +3,9 @@
  *
  *     node node.mjs MODULES LIBRARY SCENARIO ADDRESS
  *
- * MODULES is a directory that has node_modules. It reads the scenario's options as one JSON object from standard input
- * and prints what it saw as one JSON object a line. It exits non-zero when it could not go on.
+ * MODULES is the directory that contains node_modules. The script reads the scenario's options as a JSON object from
+ * standard input and prints each event as one line of JSON. It exits with a non-zero status if the scenario cannot
+ * continue.
  */
 
 import { readFileSync } from "node:fs";
@@ -28,4 +29,4 @@ try {
   console.error(`${scenario}: ${error instanceof Failure ? error.message : error.stack}`);
   process.exitCode = 1;
 }
-process.stdout.write("", () => process.exit()); // After all that was written before.
+process.stdout.write("", () => process.exit()); // Exit after all earlier output has been flushed.

@@ -1,10 +1,12 @@
 /**
- * Goes through the page for operators in Chromium: each view and each action by keyboard alone, the list of topics with the mouse too.
+ * Tests the web UI in Chromium. It exercises every view and action with the keyboard alone, and the topic list with the
+ * mouse as well.
  *
  *     node operator.mjs MODULES
  *
- * MODULES is a directory that has node_modules. It reads one JSON object from standard input: the address of the admin
- * listener, what is there, and the texts that must be shown as they are. It exits non-zero at the first fault.
+ * MODULES is the directory that contains node_modules. The script reads a JSON object from standard input with the
+ * address of the admin listener, the expected contents of the broker, and texts that must be displayed verbatim. It
+ * exits with a non-zero status at the first failure.
  */
 
 import assert from "node:assert/strict";
@@ -18,7 +20,7 @@ const patience = 20_000;
 
 const browser = await chromium.launch({ executablePath: task.chromium, args: ["--no-sandbox", "--disable-dev-shm-usage"] });
 
-/** open returns a page that notes what must not be: requests to elsewhere, errors, and what a hostile text has done. */
+/** open returns a page that records problems: requests to other origins, errors, and the effects of injected text. */
 async function open(options = {}, expected = /^$/) {
   const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, ...options });
   const page = await context.newPage();
@@ -37,7 +39,7 @@ async function open(options = {}, expected = /^$/) {
   return page;
 }
 
-/** step does something and says how long it took. */
+/** step runs f and reports how long it took. */
 async function step(name, page, f) {
   const begun = performance.now();
   try {
@@ -52,10 +54,10 @@ async function step(name, page, f) {
   console.log(`${String(Math.round(performance.now() - begun)).padStart(6)} ms  ${name}`);
 }
 
-/** until waits for something that a text of the page says. */
+/** until waits for an element that matches selector and contains text. */
 const until = (page, selector, text) => page.locator(selector).filter({ hasText: text }).first().waitFor();
 
-/** tabTo presses Tab until something has the focus. */
+/** tabTo presses key until an element that matches selector has the focus. */
 async function tabTo(page, selector, key = "Tab") {
   for (let n = 0; n < 60; n++) {
     await page.keyboard.press(key);
@@ -64,7 +66,7 @@ async function tabTo(page, selector, key = "Tab") {
   assert.fail(`the keyboard does not reach ${selector}`);
 }
 
-/** reach tabs towards an element until that has the focus, which must show. */
+/** reach tabs towards element until it has the focus, and checks that the focus is visible. */
 async function reach(element) {
   for (let n = 0; n < 100; n++) {
     const look = await element.evaluate((e) => e === document.activeElement && getComputedStyle(e).outlineStyle);
@@ -76,29 +78,30 @@ async function reach(element) {
   assert.fail(`the keyboard does not reach ${element}`);
 }
 
-/** press does by keyboard what a click does. */
+/** press focuses element with the keyboard and presses key. */
 async function press(element, key = "Enter") {
   await reach(element);
   await element.page().keyboard.press(key);
 }
 
-/** type replaces the text of a field, by keyboard. */
+/** type replaces the text of a field using the keyboard. */
 async function type(field, text) {
   await press(field, "ControlOrMeta+a");
-  await field.page().keyboard.insertText(text); // At once: a list must not be drawn for a part of it.
+  // Insert all text at once, so that the list is not rendered for a partial search term.
+  await field.page().keyboard.insertText(text);
 }
 
-/** view goes to a view by keyboard. */
+/** view navigates to the named view using the keyboard. */
 const view = (page, name) => press(page.locator(`nav a[href$=${name}]`));
 
-/** texts are those of the first cells of a list that is searched for something. */
+/** listed searches a list and returns the text of the first cell of each row. */
 async function listed(page, place, search, count) {
   await page.goto(`${task.address}/stomp#/${place}?search=${encodeURIComponent(search)}`);
   await until(page, ".total", new RegExp(`^${count} `));
   return (await page.locator("tbody td a").allTextContents()).sort();
 }
 
-const page = await open({}, /status of 400/); // What the tail refuses.
+const page = await open({}, /status of 400/); // The tail view is expected to reject a request with status 400.
 
 await step("headers", page, async () => {
   const response = await page.goto(`${task.address}/stomp`);
@@ -113,7 +116,8 @@ await step("overview", page, async () => {
   await until(page, "figure", /^Messages each second[1-9]\d* in/);
   await until(page, "dl", /^Namenatstomp|^Name.+Versiondev/);
   await until(page, ".look td", "nobody reads it");
-  for (const text of task.texts.slice(0, 2)) await until(page, ".look td", text); // An ERROR, and who got it.
+  // An ERROR frame and the client that received it.
+  for (const text of task.texts.slice(0, 2)) await until(page, ".look td", text);
   await press(page.getByRole("button", { name: "1 hour" }));
   await tabTo(page, ".charts");
   await page.keyboard.press("ArrowLeft");
@@ -247,7 +251,7 @@ await step("configuration", page, async () => {
   assert.doesNotMatch(await page.locator("main").innerText(), /\$2a\$/);
 });
 
-// A proxy says that somebody on another machine asks.
+// Simulate a proxy that forwards the requests of a client on another machine.
 const far = await open({ extraHTTPHeaders: { "X-Forwarded-For": "192.0.2.1" }, viewport: { width: 400, height: 800 } }, /status of 401/);
 
 await step("a token is asked once, and kept for the tab", far, async () => {

@@ -1,17 +1,18 @@
 /**
- * One STOMP connection as the scenarios use it, whatever the library.
+ * Wraps a STOMP connection for the test scenarios, independently of the client library.
  *
- * It reports all that the connection sees as events (event, who, ms, headers, body in base64, text) and lets a scenario
- * wait for it. What is particular to a library is in the class that extends Peer.
+ * The wrapper reports each event on the connection and lets a scenario wait for events. An event has the fields
+ * "event", "who" (the connection's name), "ms", "headers", "body" (base64) and "text". Library-specific code is in the
+ * subclasses of Peer.
  */
 
-/** How long any single wait may take, in milliseconds. */
+/** The timeout for each wait, in milliseconds. */
 export const PATIENCE = 15000;
 
-/** The scenario could not go on. */
+/** Thrown when a scenario cannot continue. */
 export class Failure extends Error {}
 
-/** Octets as base64, in Node and in browsers. */
+/** Encodes bytes as base64. Works in Node and in browsers. */
 export function toBase64(octets) {
   let text = "";
   for (let at = 0; at < octets.length; at += 8192) {
@@ -20,12 +21,12 @@ export function toBase64(octets) {
   return btoa(text);
 }
 
-/** The octets of base64; none of null, as Go writes an empty slice that was never made. */
+/** Decodes base64. It treats null as empty, because Go encodes a nil slice as null. */
 export function fromBase64(text) {
   return Uint8Array.from(atob(text ?? ""), (c) => c.charCodeAt(0));
 }
 
-/** The text that the octets are, or undefined where they are not UTF-8. */
+/** Decodes bytes as UTF-8. Returns undefined if they are not valid UTF-8. */
 export function asText(octets) {
   try {
     return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(octets);
@@ -34,12 +35,12 @@ export function asText(octets) {
   }
 }
 
-/** A header object of [[name, value], ...]. Of a repeated name it has the first, since objects hold one. */
+/** Converts [[name, value], ...] to a header object. For a repeated name, it keeps the first value. */
 export function headersOf(pairs) {
   return Object.fromEntries((pairs ?? []).slice().reverse());
 }
 
-/** The promise, or a Failure when it takes too long. */
+/** Returns the result of promise, or rejects with a Failure if the wait times out. */
 export function within(promise, what) {
   let timer;
   const late = new Promise((_, reject) => {
@@ -48,7 +49,7 @@ export function within(promise, what) {
   return Promise.race([promise, late]).finally(() => clearTimeout(timer));
 }
 
-/** Something that happens once. */
+/** A one-time event that callers can wait for. */
 export class Moment {
   constructor() {
     this.past = false;
@@ -61,7 +62,7 @@ export class Moment {
   }
 }
 
-/** What came in, in its order, for one reader. After its end it holds no reader up. */
+/** A FIFO queue with a single reader. Once the queue has ended, reads no longer block. */
 class Mailbox {
   constructor(what) {
     this.what = what;
@@ -92,31 +93,31 @@ class Mailbox {
 }
 
 /**
- * A connection. A library's class implements
+ * The base class of a connection. The subclass for each library implements these methods:
  *
- *   dial(variant)                                    begins to connect
- *   transmit(destination, octets, headers, receipt)  SEND
- *   join(destination, ack, headers, receipt)         SUBSCRIBE; returns what part takes
- *   expect(id)                                       takes the messages of a subscription that the server makes
- *   part(subscription, receipt)                      UNSUBSCRIBE
- *   settle(verb, message, headers, receipt)          "ack" or "nack", of what received was given as message.native
- *   begin(transaction)                               BEGIN
- *   finish(verb, transaction, receipt)               "commit" or "abort"
- *   leave(receipt)                                   DISCONNECT; ended is called when the connection has
- *   cut()                                            ends the connection without a DISCONNECT
+ *   dial(variant)                                    starts connecting
+ *   transmit(destination, octets, headers, receipt)  sends SEND
+ *   join(destination, ack, headers, receipt)         sends SUBSCRIBE and returns the subscription to pass to part
+ *   expect(id)                                       receives the messages of a subscription created by the server
+ *   part(subscription, receipt)                      sends UNSUBSCRIBE
+ *   settle(verb, message, headers, receipt)          sends "ack" or "nack" for a message.native passed to received
+ *   begin(transaction)                               sends BEGIN
+ *   finish(verb, transaction, receipt)               sends "commit" or "abort"
+ *   leave(receipt)                                   sends DISCONNECT and calls ended once the connection has closed
+ *   cut()                                            closes the connection without a DISCONNECT
  *
- * and calls connected, received, receipted, failed, refusedBy and ended. A receipt is the label under which receipted
- * is to be called, or undefined where none is asked for.
+ * The subclass reports events by calling connected, received, receipted, failed, refusedBy and ended. The receipt
+ * argument is the label to pass to receipted, or undefined if no receipt is requested.
  */
 export class Peer {
-  /** The kinds of frame that a program with this library can ask a receipt for. */
+  /** The frame types for which this library can request a receipt. */
   static receipts = new Set(["subscribe", "send", "commit", "abort", "ack", "unsubscribe", "disconnect"]);
 
   constructor(run, who, options = {}) {
     this.run = run;
     this.who = who;
     this.version = options.version ?? run.version;
-    this.heartBeat = options.heartBeat; // Undefined: what the library does by itself, or should.
+    this.heartBeat = options.heartBeat; // If undefined, the adapter uses the library's default or recommended value.
     this.open = new Moment();
     this.gone = new Moment();
     this.error = new Moment();
@@ -131,14 +132,14 @@ export class Peer {
     this.run.emit(event, this.who, more);
   }
 
-  // What a library's class calls.
+  // Methods that the subclasses call.
 
   connected(headers) {
     this.emit("connected", { headers });
     this.open.come();
   }
 
-  /** kind is of the WebSocket message, text or binary. */
+  /** Records a received MESSAGE. kind is the type of the WebSocket message: "text" or "binary". */
   received(message, kind) {
     this.emit("message", { headers: message.headers, body: message.body, text: kind });
     this.messages.put(message);
@@ -154,7 +155,7 @@ export class Peer {
     this.error.come();
   }
 
-  /** Ends the connection for the scenario; text says how. */
+  /** Marks the connection as closed. text describes how it was closed. */
   ended(text) {
     if (this.gone.past) {
       return;
@@ -166,7 +167,7 @@ export class Peer {
     this.replies.end();
   }
 
-  // What the scenarios call.
+  // Methods that the scenarios call.
 
   async connect(variant = {}) {
     this.dial(variant);
@@ -177,7 +178,7 @@ export class Peer {
     return this;
   }
 
-  /** Leaves with a DISCONNECT whose receipt is awaited. */
+  /** Sends DISCONNECT and waits for its receipt. */
   async close() {
     this.leave(this.receipt("disconnect"));
     await this.wait(this.gone, "the end of the connection");
@@ -192,7 +193,10 @@ export class Peer {
     await within(moment.promise, `${what} of ${this.who}`);
   }
 
-  /** A label of this connection's own, reported as asked for; undefined where the library cannot ask. */
+  /**
+   * Returns a receipt label that is unique on this connection, and reports it in an "asked" event. Returns undefined if
+   * the library cannot request a receipt for this frame type.
+   */
   receipt(kind) {
     if (!this.constructor.receipts.has(kind)) {
       return undefined;
@@ -207,10 +211,10 @@ export class Peer {
     return label;
   }
 
-  /** Waits for the receipt, if there is one to come. */
+  /** Waits for the receipt with this label. Returns immediately if label is undefined. */
   async confirmed(label) {
     while (label !== undefined && (await this.replies.next()) !== label) {
-      // An earlier one that nobody waited for.
+      // Skip earlier receipts that the scenario did not wait for.
     }
   }
 
@@ -222,12 +226,12 @@ export class Peer {
     return subscription;
   }
 
-  /** Sends text or octets, without a receipt. */
+  /** Sends a string or bytes without requesting a receipt. */
   send(destination, body, headers = {}) {
     this.transmit(destination, octetsOf(body), headers, undefined);
   }
 
-  /** Sends and waits for the receipt. */
+  /** Sends a message and waits for the receipt. */
   async store(destination, body, headers = {}) {
     const receipt = this.receipt("send");
     this.transmit(destination, octetsOf(body), headers, receipt);
@@ -246,14 +250,14 @@ export class Peer {
     return out;
   }
 
-  /** Acknowledges and waits for the receipt. */
+  /** Acks a message and waits for the receipt. */
   async ack(message, headers = {}) {
     const receipt = this.receipt("ack");
     this.settle("ack", message, headers, receipt);
     await this.confirmed(receipt);
   }
 
-  /** Refuses and waits for the receipt. */
+  /** Nacks a message and waits for the receipt. */
   async nack(message) {
     const receipt = this.receipt("ack");
     this.settle("nack", message, {}, receipt);

@@ -1,15 +1,15 @@
-/** The scenarios of queues and transactions. */
+/** Scenarios for queues and transactions. */
 
 import { PATIENCE, Failure } from "./peer.mjs";
 
-/** Connects and subscribes. */
+/** Opens a connection and subscribes to destination. */
 async function attach(run, who, destination, ack, headers = {}) {
   const peer = await run.peer(who);
   await peer.subscribe(destination, ack, headers);
   return peer;
 }
 
-/** Ten messages, some acknowledged, and what the next consumer then gets. */
+/** For each ack mode, acks some of ten messages and lets a second consumer receive the remaining ones. */
 export async function ack_modes(run) {
   const producer = await run.peer("producer");
   for (const mode of run.options.modes) {
@@ -39,7 +39,7 @@ export async function ack_modes(run) {
   await producer.close();
 }
 
-/** Several consumers of one queue share its messages. */
+/** Lets several consumers share the messages of one queue. */
 export async function competing(run) {
   const { consumers: number, count } = run.options;
   const consumers = [];
@@ -58,7 +58,8 @@ export async function competing(run) {
       }
     }
   };
-  const running = consumers.map((consumer) => consume(consumer).catch((error) => error)); // They end with the connection.
+  // Each consumer loop runs until its connection closes.
+  const running = consumers.map((consumer) => consume(consumer).catch((error) => error));
   const producer = await run.peer("producer");
   for (let n = 0; n < count; n++) {
     producer.send(run.queue, String(n));
@@ -75,7 +76,7 @@ export async function competing(run) {
   await Promise.all(running);
 }
 
-/** A refused message comes back later, flagged and counted. */
+/** Nacks messages and receives them again, with the redelivery flag and count. */
 export async function nack(run) {
   const producer = await run.peer("producer");
   const individual = `${run.queue}/individual`;
@@ -110,7 +111,7 @@ export async function nack(run) {
   await producer.close();
 }
 
-/** A consumer vanishes without DISCONNECT; another one has its messages. */
+/** Drops a consumer's connection without DISCONNECT. A second consumer then receives its unacked messages. */
 export async function reconnect(run) {
   const producer = await run.peer("producer");
   for (let n = 0; n < 9; n++) {
@@ -131,14 +132,14 @@ export async function reconnect(run) {
   await producer.close();
 }
 
-/** COMMIT shows all of a transaction, ABORT nothing, also of its ACKs. */
+/** Commits and aborts transactions. COMMIT applies all of their SENDs and ACKs, and ABORT applies none. */
 export async function transactions(run) {
   const producer = await run.peer("producer");
   const other = await run.peer("other");
   const consumer = await run.peer("consumer");
   for (const destination of [`${run.queue}/queue`, `${run.topic}/topic`]) {
     await consumer.subscribe(destination);
-    // Both connections use one name for their transaction.
+    // Both connections use the same transaction id.
     for (const [peer, verdict] of [[producer, "commit"], [other, "abort"]]) {
       peer.begin("tx-1");
       for (let n = 0; n < 3; n++) {
@@ -161,7 +162,7 @@ export async function transactions(run) {
   const [kept, taken] = await first.take(2);
   for (const [message, verb] of [[kept, "abort"], [taken, "commit"]]) {
     if (run.version === "1.0" && message === taken) {
-      break; // 1.0 has only cumulative ACKs, which would take both.
+      break; // STOMP 1.0 has only cumulative ACKs, so this would ack both messages.
     }
     first.begin("tx-1");
     await first.ack(message, { transaction: "tx-1" });
@@ -177,14 +178,14 @@ export async function transactions(run) {
   }
 }
 
-/** Ends a transaction and, where the library can ask for it, waits for the receipt. */
+/** Commits or aborts a transaction, and waits for the receipt if the library can request one. */
 async function finish(peer, verb) {
   const receipt = peer.receipt(verb);
   peer.finish(verb, "tx-1", receipt);
   await peer.confirmed(receipt);
 }
 
-/** Takes a number of messages and sits on them until it is killed. */
+/** Receives the given number of messages and leaves them unacked until the test stops the scenario. */
 export async function hold(run) {
   const holder = await run.peer("holder", { heartBeat: [1000, 1000] });
   await holder.subscribe(run.queue, "client-individual");

@@ -1,13 +1,16 @@
-/** The scenarios of requests and answers. */
+/** Request-reply scenarios. */
 
-/** Asks a number of times at once, and takes the answers. */
+/** Sends the given number of requests without waiting, then receives the replies. */
 export async function request(run) {
   const requester = await run.peer("requester");
   await requester.subscribe(run.options.reply);
   await ask(run, requester);
 }
 
-/** The same at an address that nobody subscribes to: the server makes the subscription, with that address as its id. */
+/**
+ * Like request, but without subscribing to the reply destination. The server creates the subscription and uses the
+ * destination as its id.
+ */
 export async function request_implicitly(run) {
   const requester = await run.peer("requester");
   requester.expect(run.options.reply);
@@ -23,7 +26,7 @@ async function ask(run, requester) {
   await requester.close();
 }
 
-/** Answers a number of requests, each with its body twice. */
+/** Replies to the given number of requests. Each reply contains the request body twice. */
 export async function respond(run) {
   const responder = await run.peer("responder");
   await responder.subscribe(run.options.destination);

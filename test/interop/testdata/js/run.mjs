@@ -1,11 +1,11 @@
-/** One scenario's view of the test: where the server is, its options, and where it reports. */
+/** Runs a scenario and provides it with the server address, its options and a way to report events. */
 
 import { toBase64 } from "./peer.mjs";
 import * as scenarios from "./scenarios.mjs";
 
 const start = performance.now();
 
-/** The file that knows each package. */
+/** Maps each npm package to its adapter module. */
 const FILES = {
   stompit: "./stompit.mjs",
   "@stomp/stompjs": "./stompjs.mjs",
@@ -14,7 +14,8 @@ const FILES = {
 };
 
 /**
- * Runs a scenario. platform has library(name), which returns a package, webSocket(address, protocols) and report(event).
+ * Runs a scenario. platform must provide library(name), which returns an npm package, webSocket(address, protocols) and
+ * report(event).
  */
 export async function run(platform, { library, scenario, address, options }) {
   const { load } = await import(FILES[library]);
@@ -32,12 +33,12 @@ class Run {
     this.topic = `/topic/${options.channel ?? ""}`;
   }
 
-  /** A connection that is not yet made. */
+  /** Returns a new Peer without connecting it. */
   unconnected(who, options) {
     return new this.peerClass(this, who, options);
   }
 
-  /** A connection. */
+  /** Creates a Peer and connects it. */
   peer(who, options, variant) {
     return this.unconnected(who, options).connect(variant);
   }

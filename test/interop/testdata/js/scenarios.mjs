@@ -1,15 +1,15 @@
 /**
- * The scenarios of stomp_client.py, as a JavaScript program would have them: one function each, for every library.
+ * JavaScript versions of the scenarios in stomp_client.py. Each scenario is one function that works with every library.
  *
- * They assert nothing about the server, the Go test does; they throw when they could not go on, for example because a
- * message that they waited for did not come.
+ * The Go test makes the assertions about the server's behavior. A scenario throws if it cannot continue, for example
+ * because an expected message did not arrive.
  */
 
 import { Failure, fromBase64, headersOf } from "./peer.mjs";
 
 const VERSIONS = ["1.0", "1.1", "1.2"];
 
-/** One connection per variant of CONNECT. */
+/** Opens and closes one connection for each CONNECT variant in the options. */
 export async function connect(run) {
   for (const variant of run.options.variants) {
     const peer = await run.peer(variant.name, { version: variant.version }, variant);
@@ -17,7 +17,7 @@ export async function connect(run) {
   }
 }
 
-/** One publisher, one subscriber per version, many messages in order. */
+/** Publishes a sequence of messages to one subscriber of each STOMP version. */
 export async function fan_out(run) {
   const { count } = run.options;
   const subscribers = [];
@@ -38,7 +38,7 @@ export async function fan_out(run) {
   await publisher.close();
 }
 
-/** Asks for a receipt on each kind of frame that it can, without waiting in between. */
+/** Requests a receipt for each frame type for which the library can, without waiting between frames. */
 export async function receipts(run) {
   const peer = await run.peer("client");
   peer.join(run.queue, "client", {}, peer.receipt("subscribe"));
@@ -62,7 +62,7 @@ export async function receipts(run) {
   await peer.close();
 }
 
-/** A SUBSCRIBE's receipt means: what is published from now on is seen. */
+/** Publishes right after each SUBSCRIBE receipt, which guarantees that the subscription is active. */
 export async function live(run) {
   const publisher = await run.peer("publisher");
   const subscriber = await run.peer("subscriber");
@@ -76,7 +76,7 @@ export async function live(run) {
   await publisher.close();
 }
 
-/** All octets, none, and many, over a topic and a queue. */
+/** Sends binary, empty and large bodies through a topic and a queue. */
 export async function bodies(run) {
   const peer = await run.peer("client");
   for (const destination of [run.topic, run.queue]) {
@@ -89,7 +89,7 @@ export async function bodies(run) {
   await peer.close();
 }
 
-/** One message with odd headers, as seen by a subscriber of each version. */
+/** Sends a message with unusual headers to a subscriber of each STOMP version. */
 export async function headers(run) {
   const subscribers = [];
   for (const version of VERSIONS) {
@@ -114,7 +114,7 @@ export async function headers(run) {
   await publisher.close();
 }
 
-/** Idles with heart-beats both ways, or none, then works on. */
+/** Stays idle, with heart-beats in both directions or disabled, then sends and receives a message. */
 export async function heart_beat(run) {
   const beat = run.options.beat_ms ?? 0;
   const peer = await run.peer("client", { heartBeat: [beat, beat] });
@@ -131,12 +131,12 @@ export async function heart_beat(run) {
   await peer.close();
 }
 
-/** One connection per fault; what the client is told, and that it ends. */
+/** Triggers each error on a separate connection, and waits for the ERROR frame and the disconnect. */
 export async function errors(run) {
   for (const fault of run.options.faults) {
     if (fault.verb === "connect") {
       const peer = run.unconnected(fault.name, { version: fault.destination });
-      // A subprotocol that the server does not have would end the connection before the CONNECT.
+      // Offer no subprotocol, because an unsupported one would close the connection before CONNECT is sent.
       await peer.connect({ subprotocols: [] }).catch(() => peer.emit("refused"));
       await peer.wait(peer.error, "ERROR");
       continue;
@@ -148,7 +148,7 @@ export async function errors(run) {
   }
 }
 
-/** Does on an open connection what the server must refuse. */
+/** Sends frames that the server must reject on an open connection. */
 async function provoke(run, peer, { verb, destination }) {
   if (verb === "send") {
     peer.transmit(destination, new TextEncoder().encode("x"), {}, peer.label("bad"));
@@ -168,7 +168,7 @@ async function provoke(run, peer, { verb, destination }) {
   }
 }
 
-/** Tries to connect where the server must not let it. */
+/** Attempts a connection that the server must reject. */
 export async function refused(run) {
   const peer = run.unconnected("client");
   await peer.connect().catch(() => peer.emit("refused"));
@@ -183,7 +183,7 @@ export async function publish(run) {
   await peer.close();
 }
 
-/** Takes a number of messages, acknowledges each, and leaves. */
+/** Receives and acks the given number of messages, then disconnects. */
 export async function consume(run) {
   const { destination, ack, count, headers: more } = run.options;
   const peer = await run.peer("consumer");

@@ -1,10 +1,10 @@
 /**
- * Has @stomp/stompjs talk over sockjs-client, in Node or in Chromium.
+ * Tests @stomp/stompjs over sockjs-client, in Node or in Chromium.
  *
  *     node sockjs.mjs MODULES URL [CHROMIUM SITE ELSEWHERE]
  *
- * SITE has a page, and SockJS of its own; ELSEWHERE is a name for its host that is no loopback origin. It exits non-zero when something is
- * not as it should be.
+ * SITE serves a web page and its own SockJS endpoint. ELSEWHERE is another name for SITE's host that does not count as
+ * a loopback origin. The script exits with a non-zero status if a check fails.
  */
 
 import assert from "node:assert/strict";
@@ -16,7 +16,10 @@ const overHTTP = ["xhr-streaming", "eventsource", "xhr-polling"];
 
 setTimeout(() => assert.fail("it did not end"), 180_000).unref();
 
-/** Goes through a session, and one that falls silent, and returns what it saw. It runs in a page too, so it uses globals only. */
+/**
+ * Runs a normal session and one that stops sending heart-beats, and returns the observations. This function also runs
+ * inside a browser page, so it may use only globals.
+ */
 async function talk({ url, transports }) {
   const open = () => new SockJS(url, null, { transports, timeout: 30_000 });
   const socket = open();
@@ -29,7 +32,7 @@ async function talk({ url, transports }) {
   if (!connected.headers) return { refused: connected.code };
   const saw = { transport: socket.transport, user: connected.headers.session };
 
-  // More than a streaming answer holds, with characters that the client cuts in two.
+  // The bodies exceed the size limit of one streaming response and contain surrogate pairs that the client splits.
   const bodies = ['100% %41 "\\\r\n\n\0\u2028\uffff é', "", "😀a".repeat(30_000), ...Array.from({ length: 20 }, (_, i) => `${i}`), "octets"];
   const destination = `/queue/${Math.random().toString(36).slice(2)}`;
   const got = [];
@@ -49,7 +52,8 @@ async function talk({ url, transports }) {
   client.publish({ destination: "/topic/*", headers: { receipt: "wrong" } });
   saw.closed = (await closed).code;
 
-  // It promises beats and sends none. Only what must come is waited for: a busy machine is late with all of it.
+  // The client negotiates heart-beats but sends none. Wait only for events that must happen, because a busy machine can
+  // delay any of them.
   const connect = (beats) => {
     const raw = open();
     raw.onopen = () => raw.send(`CONNECT\naccept-version:1.2\nheart-beat:${beats}\n\n\0`);
@@ -90,7 +94,8 @@ async function inChromium(browser) {
   };
   const page = await visit(site, false);
   for (const transport of overHTTP) {
-    const transports = transport === overHTTP[0] ? undefined : transport; // The first one it chooses by itself.
+    // The client must choose the first transport by itself.
+    const transports = transport === overHTTP[0] ? undefined : transport;
     await Promise.all([url, `${site}/sockjs`].map(async (url) => check(await page.evaluate(talk, { url, transports }), transport, "ann")));
   }
   check(await (await visit(site, true)).evaluate(talk, { url }), "websocket", "ann");

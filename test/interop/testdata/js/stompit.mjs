@@ -1,4 +1,4 @@
-/** stompit: STOMP over TCP in Node. */
+/** The adapter for stompit, a Node client for STOMP over TCP. */
 
 import net from "node:net";
 
@@ -7,9 +7,9 @@ import { Failure, Peer } from "./peer.mjs";
 export function load(platform) {
   const stompit = platform.library("stompit");
 
-  /** Shows the ERROR frames, of which stompit itself shows the message header only, and then lets it handle them. */
+  /** Reports each ERROR frame in full before stompit handles it. stompit itself exposes only the message header. */
   class Client extends stompit.Client {
-    labels = new Map(); // By the receipt ids that stompit makes.
+    labels = new Map(); // Keyed by the receipt ids that stompit generates.
 
     setCommandHandlers(handlers) {
       const { labels } = this;
@@ -34,7 +34,7 @@ export function load(platform) {
   }
 
   return class Stompit extends Peer {
-    // Its unsubscribe asks by itself and tells nobody.
+    // stompit's unsubscribe requests its own receipt and does not report it to the caller.
     static receipts = new Set(["subscribe", "send", "commit", "abort", "ack", "disconnect"]);
 
     constructor(...args) {
@@ -58,15 +58,15 @@ export function load(platform) {
           }
         });
       });
-      // Without heart-beats, so on 1.0, it has Nagle's algorithm delay the end of each frame by 40 ms. Its own limit on
-      // header lines is an eighth of ours.
+      // Without heart-beats, as in STOMP 1.0, stompit leaves Nagle's algorithm enabled, which delays the end of each
+      // frame by 40 ms. stompit's default limit for a header line is one eighth of natstomp's.
       this.client = new Client(socket, { heartbeat: this.heartBeat ?? [10000, 10000], maxLineLength: 16384 });
       this.client.on("refused", (headers) => this.failed(headers));
       this.client.on("error", (error) => (this.fault = error));
       socket.on("close", () => this.ended(this.fault?.message));
     }
 
-    /** The options of a frame that asks for a receipt. */
+    /** Returns the frame options that request a receipt. */
     asking(receipt) {
       return receipt && { onReceipt: () => this.receipted(receipt), label: receipt };
     }
@@ -75,7 +75,7 @@ export function load(platform) {
       const transaction = this.transactions.get(headers.transaction);
       const all = { destination, ...headers };
       if (octets.includes(0)) {
-        all["content-length"] = octets.length; // stompit sends none by itself.
+        all["content-length"] = octets.length; // stompit does not add this header.
       }
       const frame = (transaction ?? this.client).send(all, this.asking(receipt));
       if (octets.length > 0) {
@@ -84,7 +84,7 @@ export function load(platform) {
       frame.end();
     }
 
-    /** Its subscribe cannot ask for a receipt. On a queue that makes no difference. */
+    /** stompit's subscribe cannot request a receipt. Queues do not need one, because they store their messages. */
     async subscribe(destination, ack, headers) {
       if (destination.startsWith("/queue/")) {
         return this.join(destination, ack, headers, undefined);
@@ -106,10 +106,10 @@ export function load(platform) {
       this.client.setImplicitSubscription(id, "auto", this.listener);
     }
 
-    /** Reads a MESSAGE whole; stompit goes on with the next one then. */
+    /** Reads a MESSAGE to its end, which lets stompit continue with the next frame. */
     listener = (error, frame) => {
       if (error) {
-        return; // Of the connection, which shows it too.
+        return; // This is a connection error, which the connection also reports.
       }
       const chunks = [];
       frame.on("data", (chunk) => chunks.push(chunk));
@@ -148,7 +148,7 @@ export function load(platform) {
       this.client.getTransportSocket().resetAndDestroy();
     }
 
-    /** Octets that passed in a time when nothing but heart-beats did. */
+    /** Counts heart-beats by counting the bytes transferred while the connection is otherwise idle. */
     countBeats() {
       const socket = this.client.getTransportSocket();
       return { in: socket.bytesRead, out: socket.bytesWritten };

@@ -1,4 +1,4 @@
-/** @stomp/stompjs: STOMP over WebSocket, in Node and in browsers. */
+/** The adapter for @stomp/stompjs, a client for STOMP over WebSocket in Node and in browsers. */
 
 import { Peer, asText } from "./peer.mjs";
 import { watched } from "./websocket.mjs";
@@ -7,7 +7,7 @@ export function load(platform) {
   const { Client, Versions } = platform.library("@stomp/stompjs");
 
   return class StompJS extends Peer {
-    // Its begin, commit and abort take no headers.
+    // The library's begin, commit and abort methods take no headers.
     static receipts = new Set(["subscribe", "send", "ack", "unsubscribe", "disconnect"]);
 
     constructor(...args) {
@@ -38,7 +38,7 @@ export function load(platform) {
       this.client.activate();
     }
 
-    /** The headers of a frame that asks for a receipt. */
+    /** Returns the frame headers, with a receipt header added if receipt is set. */
     asking(receipt, headers = {}) {
       if (!receipt) {
         return headers;

@@ -6,7 +6,7 @@ run:
   tests: true
 
 issues:
-  # All remarks, also several on one line: otherwise one can hide an import violation beside it.
+  # Report every issue, including several on one line. Otherwise one issue could hide an import violation.
   max-issues-per-linter: 0
   max-same-issues: 0
   uniq-by-line: false
@@ -34,15 +34,15 @@ linters:
         - (net.Conn).SetReadDeadline
         - (net.Conn).SetWriteDeadline
     gosec:
-      # Only what neither the compiler, nor a test, nor another linter here would show.
+      # Enable only the checks that the compiler, the tests and the other linters do not cover.
       includes:
-        - G101 # Secrets in the source.
-        - G103 # Use of unsafe: each one gives its reason.
-        - G112 # HTTP server without a read header time-out (slowloris).
-        - G114 # HTTP server without any time-out.
-        - G302 # Files that others may read.
-        - G402 # TLS settings that verify nothing or are too old.
-        - G404 # Guessable random numbers.
+        - G101 # Hard-coded credentials.
+        - G103 # Use of unsafe. Each use must state its reason.
+        - G112 # HTTP server without a read header timeout (slowloris).
+        - G114 # HTTP server without any timeout.
+        - G302 # Files that other users can read.
+        - G402 # TLS settings that skip verification or allow obsolete versions.
+        - G404 # Predictable random numbers.
         - G501 # MD5.
         - G505 # SHA-1.
     nolintlint:
@@ -67,13 +67,13 @@ linters:
   exclusions:
     generated: strict
     rules:
-      # Tests open throw-away files, draw random input and drop errors of clean-up.
+      # Tests open temporary files, generate random input and ignore cleanup errors.
       - path: _test\.go
         linters: [gosec, bodyclose]
       - path: _test\.go
         linters: [errcheck]
         source: "defer |t\\.Cleanup|Close\\("
-      # A package of tests only has no place for a package comment.
+      # A package that contains only tests has no file for a package comment.
       - path: _test\.go
         linters: [revive]
         text: "package-comments|exported"

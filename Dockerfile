@@ -1,4 +1,4 @@
-# The image of natstomp: one static program, no shell, no root.
+# The natstomp image contains one static binary and no shell, and runs as a non-root user.
 #
 #   docker build -t natstomp .
 #   docker run -p 61613:61613 -v natstomp:/data natstomp
@@ -15,7 +15,7 @@ FROM scratch
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /out/natstomp /natstomp
 COPY --from=build /src/deploy/image.yaml /etc/natstomp/natstomp.yaml
-# The embedded NATS keeps its messages in ./natstomp-data: mount a volume at /data.
+# The embedded NATS server stores messages in ./natstomp-data. Mount a volume at /data to persist them.
 COPY --from=build --chown=65532:65532 /out/data /data
 WORKDIR /data
 USER 65532:65532

@@ -1,8 +1,14 @@
-# Two natstomp nodes on a NATS cluster of three, watched by Prometheus. docker compose up --build
+# Runs two natstomp nodes on a three-server NATS cluster, monitored by Prometheus.
 #
-# STOMP is on 127.0.0.1:61613 and 127.0.0.1:62613, over WebSocket on ws://127.0.0.1:15674/stomp and ws://127.0.0.1:16674/stomp,
-# the nodes' HTTP for operators on 8161 and 8162, NATS on 4222, Prometheus on 9090. Everybody is let in, so all of it
-# is published on the loopback address only.
+#   docker compose up --build
+#
+# Clients are not authenticated, so all ports are published only on the loopback address:
+#
+#   STOMP                  127.0.0.1:61613 and 127.0.0.1:62613
+#   STOMP over WebSocket   ws://127.0.0.1:15674/stomp and ws://127.0.0.1:16674/stomp
+#   admin API and web UI   ports 8161 and 8162
+#   NATS                   port 4222
+#   Prometheus             port 9090
 name: natstomp
 
 services:

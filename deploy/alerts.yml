@@ -1,4 +1,4 @@
-# Alerts for Prometheus on what natstomp's /metrics say. docs/operations.md says what to do about each of them.
+# Prometheus alerting rules for natstomp's /metrics. docs/operations.md explains how to respond to each alert.
 groups:
   - name: natstomp
     rules:

@@ -1,7 +1,9 @@
-# The configuration of the image, where it is /etc/natstomp/natstomp.yaml. A file of your own that is mounted there, or at
-# /data/natstomp.yaml, replaces it; variables such as NATSTOMP_AUTH_MODE change single settings.
+# The default configuration of the Docker image, installed as /etc/natstomp/natstomp.yaml. To replace it, mount your own
+# file at that path or at /data/natstomp.yaml. Environment variables such as NATSTOMP_AUTH_MODE override individual
+# settings.
 
-# A container listens on all its addresses, and who reaches them says docker run -p. Everybody is let in.
+# The container listens on all its addresses and does not authenticate clients. Use docker run -p to control which hosts
+# can reach it.
 allow_insecure: true
 listeners:
   tcp: {address: "0.0.0.0:61613"}

@@ -1,6 +1,8 @@
-# What the natstomp nodes of docker-compose.yml use. They keep nothing themselves: any number of them may have it.
+# The configuration of the natstomp nodes in docker-compose.yml. The nodes store no data locally, so any number of them
+# can share this file.
 
-# Inside its container a node listens on all addresses; docker-compose.yml publishes them on the loopback address only.
+# Each node listens on all addresses of its container. docker-compose.yml publishes the ports only on the host's
+# loopback address.
 allow_insecure: true
 listeners:
   tcp: {address: "0.0.0.0:61613"}

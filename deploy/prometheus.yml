@@ -1,4 +1,4 @@
-# What the Prometheus of docker-compose.yml uses.
+# The configuration of the Prometheus server in docker-compose.yml.
 global:
   scrape_interval: 5s
 

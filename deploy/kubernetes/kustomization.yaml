@@ -1,5 +1,6 @@
-# natstomp with a NATS of its own and a volume for its messages. An overlay of yours names this directory as a resource, the image that you have
-# built from the Dockerfile under images, and has a natstomp.yaml of its own with "behavior: merge".
+# Deploys natstomp with an embedded NATS server and a volume for its messages. To customize it, write an overlay that
+# lists this directory under "resources", names the image you built from the Dockerfile under "images", and supplies
+# your own natstomp.yaml with "behavior: merge".
 #
 #   kubectl apply -k deploy/kubernetes
 apiVersion: kustomize.config.k8s.io/v1beta1

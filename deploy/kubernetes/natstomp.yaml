@@ -1,14 +1,15 @@
-# The configuration of natstomp on Kubernetes.
+# The natstomp configuration for Kubernetes.
 
-# Everybody in the cluster who reaches the service is let in. With auth.mode users or jwt this line can go.
+# Any client that can reach the service may connect without authentication. You can remove this line if you set
+# auth.mode to users or jwt.
 allow_insecure: true
 listeners:
   tcp: {address: "0.0.0.0:61613"}
   ws: {address: "0.0.0.0:15674"}
   admin: {address: "0.0.0.0:8161"}
-# Less than the container's limit: publishers wait before the kernel ends the process.
+# Keep this below the container's memory limit, so that publishers are paused before the kernel kills the process.
 memory_limit: 768MiB
 log: {format: json}
 
-# For more than one replica all nodes need the same NATS; the volume is not used then.
+# To run more than one replica, connect all nodes to the same external NATS server. The volume is then unused.
 # nats: {url: "nats://nats:4222"}

@@ -26,7 +26,7 @@ spec:
             - {name: stomp, containerPort: 61613}
             - {name: ws, containerPort: 15674}
             - {name: admin, containerPort: 8161}
-          # Many messages take a while to be looked through after a crash.
+          # After a crash, recovering a large message store can take several minutes.
           startupProbe:
             httpGet: {path: /startupz, port: admin}
             periodSeconds: 2

@@ -11,11 +11,14 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestDisconnectIsNoReset: octets behind DISCONNECT, such as a heart-beat, that the server has not read when it closes
 // would make the peer lose the RECEIPT.
 func TestDisconnectIsNoReset(t *testing.T) {
+	tier.Full(t) // The client must finish within the time that a closing connection lingers.
+	t.Parallel()
 	g := start(t, nil)
 	for i := range 50 {
 		c := g.dial()
@@ -43,6 +46,8 @@ func TestDisconnectIsNoReset(t *testing.T) {
 
 // TestHalfClosedClientGetsItsAnswers: one that has nothing more to say, such as a shell's nc, still reads.
 func TestHalfClosedClientGetsItsAnswers(t *testing.T) {
+	tier.Full(t) // The client must finish within the time that a closing connection lingers.
+	t.Parallel()
 	g := start(t, nil)
 	for i := range 20 {
 		c := g.Dial(rig.DialOptions{})

@@ -7,12 +7,15 @@ import (
 
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestDeletingOneselfEndsNothing has clients make and delete durable subscriptions of their own, all at once. None of them must lose
 // its connection for what it has deleted itself.
 func TestDeletingOneselfEndsNothing(t *testing.T) {
-	const clients, rounds = 11, 20
+	t.Parallel()
+	const clients = 11
+	rounds := tier.Pick(2, 5, 20)
 	g := start(t, nil)
 	var wg sync.WaitGroup
 	for i := range clients {

@@ -10,15 +10,17 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // embedded is the configuration of a server without listeners, whose NATS keeps everything in memory.
 func embedded(t *testing.T) connector.Config {
 	t.Helper()
-	c := rig.Config(t.TempDir())
+	c := rig.Config(natstest.StoreDir(t))
 	c.Listeners.TCP.Address = "off"
 	c.NATS.Embedded.Durability = config.DurabilityMemory
 	c.Queues.RedeliveryDelay = 10 * time.Millisecond
@@ -95,7 +97,7 @@ func (r received) none(t *testing.T) {
 	select {
 	case m := <-r:
 		t.Errorf("got %+v, which must not come", m)
-	case <-time.After(100 * time.Millisecond):
+	case <-time.After(tier.Pick(20*time.Millisecond, 100*time.Millisecond, 100*time.Millisecond)):
 	}
 }
 

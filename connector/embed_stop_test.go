@@ -14,11 +14,13 @@ import (
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestCloseFinishesWhatIsHandled closes a listener in the middle of a message: that one is acknowledged, the next ones
 // are another consumer's at once.
 func TestCloseFinishesWhatIsHandled(t *testing.T) {
+	t.Parallel()
 	s := server(t, embedded(t))
 	for n := range 5 {
 		publish(t, s, "/queue/work", nil, fmt.Sprint(n))
@@ -61,6 +63,7 @@ func TestCloseFinishesWhatIsHandled(t *testing.T) {
 }
 
 func TestStopped(t *testing.T) {
+	t.Parallel()
 	s, err := connector.New(embedded(t))
 	if err != nil {
 		t.Fatal(err)
@@ -98,6 +101,7 @@ func TestStopped(t *testing.T) {
 
 // TestShutdownLetsHandlersFinish stops a server in the middle of a message.
 func TestShutdownLetsHandlersFinish(t *testing.T) {
+	t.Parallel()
 	c := embedded(t)
 	c.NATS.Embedded.Durability = config.DurabilityOS
 	s := server(t, c)
@@ -135,6 +139,8 @@ func TestShutdownLetsHandlersFinish(t *testing.T) {
 
 // TestShutdownCutsStuckHandlers does not wait for ever.
 func TestShutdownCutsStuckHandlers(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	s := server(t, embedded(t))
 	begun := make(chan struct{})
 	l := subscribe(t, s, "/topic/x", nil, func(ctx context.Context, _ connector.Message) error {

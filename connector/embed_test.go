@@ -14,9 +14,11 @@ import (
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func TestProgramAndClientOnOneTopic(t *testing.T) {
+	t.Parallel()
 	s := server(t, embedded(t))
 	c := stompClient(t, s)
 	if err := c.Send(stompclient.New("SUBSCRIBE", "id", "1", "destination", "/topic/a.b", "receipt", "r")); err != nil {
@@ -55,6 +57,7 @@ func TestProgramAndClientOnOneTopic(t *testing.T) {
 
 // TestListenerToEverything hears all topics, and who has sent what.
 func TestListenerToEverything(t *testing.T) {
+	t.Parallel()
 	s := server(t, embedded(t))
 	got := make(received, 10)
 	subscribe(t, s, "/topic/>", nil, got.handle)
@@ -86,6 +89,7 @@ func TestListenerToEverything(t *testing.T) {
 }
 
 func TestQueueOfAProgram(t *testing.T) {
+	t.Parallel()
 	s := server(t, embedded(t))
 	var calls atomic.Int32
 	got := make(received, 10)
@@ -120,6 +124,7 @@ func TestQueueOfAProgram(t *testing.T) {
 
 // TestStoredTopicOfAProgram replays, and goes on where a durable name was.
 func TestStoredTopicOfAProgram(t *testing.T) {
+	t.Parallel()
 	s := server(t, embedded(t))
 	for n := range 3 {
 		publish(t, s, "/topic-store/news", nil, fmt.Sprint(n))
@@ -168,6 +173,7 @@ func TestStoredTopicOfAProgram(t *testing.T) {
 }
 
 func TestSelectorOfAProgram(t *testing.T) {
+	t.Parallel()
 	s := server(t, embedded(t))
 	got := make(received, 10)
 	subscribe(t, s, "/topic/orders", map[string]string{"selector": "amount > 5"}, got.handle)
@@ -180,6 +186,7 @@ func TestSelectorOfAProgram(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	s := server(t, embedded(t))
 	nothing := func(context.Context, connector.Message) error { return nil }
 	for _, tt := range []struct {
@@ -225,6 +232,7 @@ func TestRefusals(t *testing.T) {
 
 // TestSlowHandler shows that a handler may take longer than a socket that does not read.
 func TestSlowHandler(t *testing.T) {
+	tier.Full(t) // Not parallel: limits.write_stall is very short.
 	c := embedded(t)
 	c.Limits.WriteStall = 20 * time.Millisecond
 	s := server(t, c)
@@ -247,6 +255,8 @@ func TestSlowHandler(t *testing.T) {
 
 // TestSlowConsumerIsTold overflows a listener of a topic.
 func TestSlowConsumerIsTold(t *testing.T) {
+	tier.Full(t) // The client must finish within the time that a closing connection lingers.
+	t.Parallel()
 	c := embedded(t)
 	c.Limits.Body, c.Limits.PendingBytes = 64<<10, 256<<10
 	s := server(t, c)
@@ -275,6 +285,7 @@ func TestSlowConsumerIsTold(t *testing.T) {
 
 // TestLocalSessionsTakeNoSlot publishes and subscribes while clients have all slots, also faster than clients may.
 func TestLocalSessionsTakeNoSlot(t *testing.T) {
+	t.Parallel()
 	c := embedded(t)
 	c.Limits.Connections, c.Limits.FramesPerSecond = 1, 2
 	s := server(t, c)
@@ -290,6 +301,7 @@ func TestLocalSessionsTakeNoSlot(t *testing.T) {
 }
 
 func TestPublishFromMany(t *testing.T) {
+	t.Parallel()
 	s := server(t, embedded(t))
 	var seen sync.Map
 	var count atomic.Int32
@@ -327,6 +339,7 @@ func TestPublishFromMany(t *testing.T) {
 
 // TestPublishIsNotSpoiledForTheNext: its sessions are used again.
 func TestPublishIsNotSpoiledForTheNext(t *testing.T) {
+	t.Parallel()
 	s := server(t, embedded(t))
 	err := s.Publish(t.Context(), "/topic/a", map[string]string{"reply-to": "/temp-queue/r"}, nil)
 	if err == nil || !strings.Contains(err.Error(), "hears no answer") {

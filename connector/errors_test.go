@@ -21,6 +21,7 @@ import (
 
 // TestErrorText: what NATS says may hold names and paths, which no client sees; what it is about still shows.
 func TestErrorText(t *testing.T) {
+	t.Parallel()
 	full := &jetstream.APIError{Code: 500, ErrorCode: 10047, Description: "insufficient storage in /var/lib"}
 	sealed := &jetstream.APIError{Code: 400, ErrorCode: 10109, Description: "invalid operation on sealed stream"}
 	for _, tt := range []struct {
@@ -44,6 +45,7 @@ func TestErrorText(t *testing.T) {
 // TestErrorTextsInTheSource: no text that a client is told has a colon or a backslash of its own, also where no test comes:
 // there it would become ?, as in what is quoted.
 func TestErrorTextsInTheSource(t *testing.T) {
+	t.Parallel()
 	found := 0
 	check := func(files *token.FileSet, e ast.Expr) {
 		lit, ok := e.(*ast.BasicLit)

@@ -46,6 +46,7 @@ func (r received) arrive(t *testing.T, n int) string {
 }
 
 func TestExchanges(t *testing.T) {
+	t.Parallel()
 	g, _ := natives(t, withExchanges)
 	got := hearAll(t, g, "/queue/notifications", "/queue/a", "/queue/b", "/queue/c")
 	c := g.dial()
@@ -103,6 +104,7 @@ func TestExchanges(t *testing.T) {
 
 // TestExchangeOfTheProgram lets a function say where messages go.
 func TestExchangeOfTheProgram(t *testing.T) {
+	t.Parallel()
 	g, _ := natives(t, func(cfg *connector.Config) {
 		withExchanges(cfg)
 		cfg.Exchanges = map[string]func(*connector.Message) []string{
@@ -146,6 +148,7 @@ func TestExchangeOfTheProgram(t *testing.T) {
 }
 
 func TestComposites(t *testing.T) {
+	t.Parallel()
 	g, _ := natives(t, withExchanges)
 	got := hearAll(t, g, "/queue/a", "/queue/b")
 	c := g.dial()
@@ -185,6 +188,7 @@ func TestComposites(t *testing.T) {
 }
 
 func TestExchangesAreValidated(t *testing.T) {
+	t.Parallel()
 	to := func(from, to string) []connector.ExchangeBinding {
 		return []connector.ExchangeBinding{{Key: from, To: []string{to}}}
 	}
@@ -220,6 +224,7 @@ func TestExchangesAreValidated(t *testing.T) {
 
 // TestRoundRobinOfEachKey: the messages of one key do not take the turns of another.
 func TestRoundRobinOfEachKey(t *testing.T) {
+	t.Parallel()
 	g := start(t, func(cfg *connector.Config) {
 		cfg.Destinations.Exchanges = []connector.Exchange{{Name: "jobs", Type: "distribution", Choose: "round-robin", Bindings: []connector.ExchangeBinding{
 			{Key: "eu", To: []string{"/topic/a", "/topic/b"}}, {Key: "us", To: []string{"/topic/c", "/topic/d"}},

@@ -12,11 +12,14 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestLeavingAGroup checks that while members leave a group, each message is either read by one member or counted as
 // lost, and that no MESSAGE follows the RECEIPT of UNSUBSCRIBE.
 func TestLeavingAGroup(t *testing.T) {
+	tier.Full(t) // The client must finish within the time that a closing connection lingers.
+	t.Parallel()
 	g := start(t, nil)
 	var mu sync.Mutex
 	got := map[string]int{}

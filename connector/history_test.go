@@ -24,6 +24,7 @@ func bodies(t *testing.T, list []connector.Message, after uint64) (all []string)
 }
 
 func TestHistory(t *testing.T) {
+	t.Parallel()
 	cfg := embedded(t)
 	cfg.Destinations.StoredTopics = []string{"/topic/kept/>"}
 	s := server(t, cfg)

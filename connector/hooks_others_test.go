@@ -15,6 +15,7 @@ import (
 
 // TestBlockedHooksHoldNoMessage: what a client gives back is with the next consumer while the hook that is told of it still runs.
 func TestBlockedHooksHoldNoMessage(t *testing.T) {
+	t.Parallel()
 	const queue, durable = "/queue/a", "/topic-store/a"
 	for name, tt := range map[string]struct {
 		from     string
@@ -52,6 +53,7 @@ func TestBlockedHooksHoldNoMessage(t *testing.T) {
 
 // TestMetadataIsNoLength: a client, and the WebSocket, would wait for a body of CONNECTED.
 func TestMetadataIsNoLength(t *testing.T) {
+	t.Parallel()
 	g, _ := natives(t, func(cfg *connector.Config) {
 		cfg.Listeners.WS.Address = "127.0.0.1:0"
 		cfg.Hooks.Login = func(context.Context, *connector.Login) (*connector.User, error) {
@@ -63,6 +65,7 @@ func TestMetadataIsNoLength(t *testing.T) {
 
 // TestUserWhoseTimeIsOver is not let in, not even for what comes in one write with CONNECT.
 func TestUserWhoseTimeIsOver(t *testing.T) {
+	t.Parallel()
 	var d diary
 	g, _ := natives(t, func(cfg *connector.Config) {
 		cfg.Hooks = d.watching()
@@ -80,6 +83,7 @@ func TestUserWhoseTimeIsOver(t *testing.T) {
 
 // TestLoginThatComesTooLate lets nobody in, though it names a user.
 func TestLoginThatComesTooLate(t *testing.T) {
+	t.Parallel()
 	inMemory(t, func(cfg *connector.Config) {
 		cfg.Hooks.Login = func(ctx context.Context, _ *connector.Login) (*connector.User, error) {
 			<-ctx.Done()
@@ -94,6 +98,7 @@ func TestLoginThatComesTooLate(t *testing.T) {
 
 // TestHookThatAStopInterrupts: its client gets no ERROR, so that it connects again.
 func TestHookThatAStopInterrupts(t *testing.T) {
+	t.Parallel()
 	asked, why := make(chan struct{}, 1), make(chan error, 1)
 	wait := func(ctx context.Context) error {
 		asked <- struct{}{}
@@ -125,6 +130,7 @@ func TestHookThatAStopInterrupts(t *testing.T) {
 }
 
 func TestUserComesAgainWhileDisconnectedIsBusy(t *testing.T) {
+	t.Parallel()
 	told, free := make(chan struct{}, 2), make(chan struct{})
 	g := start(t, func(cfg *connector.Config) {
 		cfg.Limits.ConnectionsPerUser = 1
@@ -144,6 +150,7 @@ func TestUserComesAgainWhileDisconnectedIsBusy(t *testing.T) {
 
 // TestMetadataIsEachSessionsOwn: a program may return one map for all, and write to that of a session in its hooks.
 func TestMetadataIsEachSessionsOwn(t *testing.T) {
+	t.Parallel()
 	shared := map[string]string{"plan": "free"}
 	inMemory(t, func(cfg *connector.Config) {
 		cfg.Hooks.Login = func(context.Context, *connector.Login) (*connector.User, error) {
@@ -169,6 +176,7 @@ func TestMetadataIsEachSessionsOwn(t *testing.T) {
 
 // TestLastWordsBeforeDisconnect: a program says why, and then ends the session.
 func TestLastWordsBeforeDisconnect(t *testing.T) {
+	t.Parallel()
 	var id string // of the last session
 	inMemory(t, func(cfg *connector.Config) {
 		cfg.Hooks.Connected = func(s *connector.Session) { id = s.ID() }

@@ -20,6 +20,7 @@ type tenant struct{}
 
 // TestLoginByCookie lets in who has a session of the host program's web pages.
 func TestLoginByCookie(t *testing.T) {
+	t.Parallel()
 	g := startInMemory(t, func(cfg *connector.Config) {
 		cfg.Hooks.Login = func(ctx context.Context, l *connector.Login) (*connector.User, error) {
 			cookie, err := l.Request.Cookie("session")
@@ -55,6 +56,7 @@ func TestLoginByCookie(t *testing.T) {
 
 // TestManyComeAndGoOverSockets, at once, and none is told of twice or never.
 func TestManyComeAndGoOverSockets(t *testing.T) {
+	t.Parallel()
 	var connected, disconnected atomic.Int32
 	var open sync.Map
 	g := startInMemory(t, func(cfg *connector.Config) {

@@ -17,6 +17,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // diary has what hooks were told, in order.
@@ -70,6 +71,7 @@ func (d *diary) watching() connector.Hooks {
 }
 
 func TestHooksWatchASession(t *testing.T) {
+	t.Parallel()
 	var d diary
 	inMemory(t, func(cfg *connector.Config) { cfg.Hooks = d.watching() }, func(t *testing.T, g *node) {
 		c := g.pipe()
@@ -105,6 +107,7 @@ func TestHooksWatchASession(t *testing.T) {
 
 // TestDisconnectedSaysWhy ends sessions in every way.
 func TestDisconnectedSaysWhy(t *testing.T) {
+	t.Parallel()
 	why := make(chan error, 1)
 	hooks := connector.Hooks{Disconnected: func(_ *connector.Session, err error) { why <- err }}
 	inMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, g *node) {
@@ -150,6 +153,7 @@ func TestDisconnectedSaysWhy(t *testing.T) {
 
 // TestHooksDecide lets in, allows, changes, handles and refuses.
 func TestHooksDecide(t *testing.T) {
+	t.Parallel()
 	hooks := connector.Hooks{
 		Login: func(_ context.Context, l *connector.Login) (*connector.User, error) {
 			if l.Passcode.Reveal() != "right" || l.Headers["passcode"] != "" || l.Headers["room"] != "7" || l.Request != nil || l.TLS != nil {
@@ -231,6 +235,7 @@ type brokenError struct{ text string }
 func (e *brokenError) Error() string { return e.text }
 
 func TestHooksThatFail(t *testing.T) {
+	t.Parallel()
 	for name, fail := range badly {
 		t.Run(name, func(t *testing.T) {
 			for hook, hooks := range map[string]connector.Hooks{
@@ -248,6 +253,7 @@ func TestHooksThatFail(t *testing.T) {
 
 // TestHooksThatReturnRubbish, each in its own way.
 func TestHooksThatReturnRubbish(t *testing.T) {
+	t.Parallel()
 	for _, user := range []*connector.User{nil, {Name: "role:admin"}, {Name: "a\nb"}, {Name: "\xff"}, {Name: strings.Repeat("x", 257)}, {Name: "*"}} {
 		refusesAll(t, "Login", connector.Hooks{Login: func(context.Context, *connector.Login) (*connector.User, error) { return user, nil }})
 	}
@@ -311,6 +317,7 @@ func refusesAll(t *testing.T, hook string, hooks connector.Hooks) {
 
 // TestWatchingHooksThatFail harm nobody.
 func TestWatchingHooksThatFail(t *testing.T) {
+	t.Parallel()
 	hooks := connector.Hooks{
 		Connected:    func(*connector.Session) { panic("Connected") },
 		Disconnected: func(*connector.Session, error) { panic("Disconnected") },
@@ -338,6 +345,7 @@ func TestWatchingHooksThatFail(t *testing.T) {
 
 // TestSlowHooks has each hook block for 9 s: the clients of tests give up after 10. Only its own session waits, and nothing is lost.
 func TestSlowHooks(t *testing.T) {
+	t.Parallel()
 	const blocked = 9 * time.Second
 	slow := func(s *connector.Session) {
 		if s.User().Name == "slow" {
@@ -400,6 +408,7 @@ func life(g *node, login string) {
 
 // TestDroppedIsTold, all of it, while nobody who delivers waits for the hook.
 func TestDroppedIsTold(t *testing.T) {
+	t.Parallel()
 	var d diary
 	lost := 0
 	hooks := d.watching()
@@ -442,6 +451,7 @@ func TestDroppedIsTold(t *testing.T) {
 
 // TestTenThousandComeAndGo pairs Connected and Disconnected, and what they subscribe to.
 func TestTenThousandComeAndGo(t *testing.T) {
+	t.Parallel()
 	var mu sync.Mutex
 	open, subs := map[string]int{}, map[string]int{}
 	total := 0
@@ -459,7 +469,7 @@ func TestTenThousandComeAndGo(t *testing.T) {
 		Subscribed:   func(s *connector.Session, c connector.ConnectionSubscription) { count(subs, s.ID()+c.ID, 1) },
 		Unsubscribed: func(s *connector.Session, c connector.ConnectionSubscription) { count(subs, s.ID()+c.ID, -1) },
 	}
-	const clients = 10_000
+	clients := tier.Pick(400, 2_000, 10_000)
 	inMemory(t, func(cfg *connector.Config) { cfg.Hooks, cfg.Logger = hooks, nil }, func(t *testing.T, g *node) {
 		for n := range clients {
 			c := g.pipe()

@@ -28,6 +28,7 @@ func (l shownSockets) Accept() (net.Conn, error) {
 
 // TestKeepAliveBelowEverything: keep-alive is set on the socket, whatever it is wrapped in (DESIGN section 3, FR-154).
 func TestKeepAliveBelowEverything(t *testing.T) {
+	t.Parallel()
 	s := rig.Start(t, nil)
 	pair, err := tls.LoadX509KeyPair(rig.Authority().ServerCertFiles(t))
 	if err != nil {

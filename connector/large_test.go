@@ -12,9 +12,11 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func TestLargeMessageBehindSmallOnesComes(t *testing.T) {
+	t.Parallel()
 	g := start(t, nil)
 	p, c := g.dial(), g.dial()
 	c.subscribe("/queue/large", "auto")
@@ -27,6 +29,7 @@ func TestLargeMessageBehindSmallOnesComes(t *testing.T) {
 // TestManyConsumersOfLargeMessagesLeaveTheLinkToNATSUp: the messages of all pulls come through one connection to NATS,
 // which the server cuts when too much waits for it.
 func TestManyConsumersOfLargeMessagesLeaveTheLinkToNATSUp(t *testing.T) {
+	tier.Full(t) // Not parallel: it sends 100 MiB, which would starve other tests.
 	const consumers, queues, messages, size = 150, 100, 1_600, 64 << 10
 	g := start(t, nil)
 	p := g.dial()
@@ -85,6 +88,7 @@ func TestManyConsumersOfLargeMessagesLeaveTheLinkToNATSUp(t *testing.T) {
 // TestClientThatReadsNothingHoldsABoundedAmount: each of its subscriptions may take one message that is larger than its
 // share, and all together no more than the limit and what is on the way when it is reached.
 func TestClientThatReadsNothingHoldsABoundedAmount(t *testing.T) {
+	tier.Full(t) // Not parallel: it measures the heap.
 	const (
 		subscriptions = 100
 		messages      = 40
@@ -107,7 +111,7 @@ func TestClientThatReadsNothingHoldsABoundedAmount(t *testing.T) {
 	}
 	poll.True(t, "the client's limit is used up", g.TakeStarved)
 	grown := 0
-	for i := range 50 {
+	for i := range tier.Pick(10, 10, 50) {
 		p.send("/queue/victim", []byte(fmt.Sprint(i)))
 		v.inOrder(i, i)
 		grown = max(grown, heap()-before)

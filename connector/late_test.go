@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // lateRig gives back after a while what clients hold: time enough for another one to subscribe. long lets a subscription
@@ -20,6 +21,8 @@ func lateRig(t *testing.T) (g *node, long []string) {
 // TestLateAckIsAcceptedOnce: the message is with another client, to whom a late ACK does nothing. A second one is for a
 // message that is settled already.
 func TestLateAckIsAcceptedOnce(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	for _, mode := range []string{"client", "client-individual"} {
 		for _, command := range []string{"ACK", "NACK"} {
 			t.Run(mode+" "+command, func(t *testing.T) {
@@ -59,6 +62,7 @@ func TestLateAckIsAcceptedOnce(t *testing.T) {
 
 // TestCumulativeAckCoversWhatWasHeldTooLong: after it, an ACK of the earlier message is one too many.
 func TestCumulativeAckCoversWhatWasHeldTooLong(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	g, long := lateRig(t)
 	p, c, d := g.dial(), g.dial(), g.dial()
@@ -86,6 +90,7 @@ func TestCumulativeAckCoversWhatWasHeldTooLong(t *testing.T) {
 
 // TestAckMayCrossTheUnsubscribe: the client has sent it before it knew that the message is given back.
 func TestAckMayCrossTheUnsubscribe(t *testing.T) {
+	t.Parallel()
 	for _, destination := range []string{"/queue/cross", "/topic/cross"} {
 		for _, mode := range []string{"client", "client-individual"} {
 			t.Run(destination+" "+mode, func(t *testing.T) {
@@ -128,6 +133,7 @@ func TestAckMayCrossTheUnsubscribe(t *testing.T) {
 // TestAckOfALongEndedSubscription: a session remembers what its last subscriptions have delivered, and an ACK for an earlier one
 // is late all the same.
 func TestAckOfALongEndedSubscription(t *testing.T) {
+	t.Parallel()
 	inMemory(t, nil, func(t *testing.T, g *node) {
 		c, p := g.dial(), g.dial()
 		var first string
@@ -146,6 +152,7 @@ func TestAckOfALongEndedSubscription(t *testing.T) {
 
 // TestCommitCoversWhatWasHeldTooLong: the cumulative ACK is about the earlier delivery too, and another client may have had that since.
 func TestCommitCoversWhatWasHeldTooLong(t *testing.T) {
+	t.Parallel()
 	inMemory(t, func(cfg *connector.Config) { cfg.Queues.RedeliveryDelay = 0 }, func(t *testing.T, g *node) {
 		p, c, d := g.dial(), g.dial(), g.dial()
 		c.subscribe("/queue/late", "client", "prefetch-count", "1", "x-ack-wait", "5000")
@@ -163,6 +170,7 @@ func TestCommitCoversWhatWasHeldTooLong(t *testing.T) {
 
 // TestCommitThatMayHaveBeenDone: it is not known, so what it acknowledges stays.
 func TestCommitThatMayHaveBeenDone(t *testing.T) {
+	t.Parallel()
 	inMemory(t, nil, func(t *testing.T, g *node) {
 		c, d := g.dial(), g.dial()
 		c.store("/queue/in", []byte("job"))

@@ -10,6 +10,7 @@ import (
 
 // TestClockThatIsSetBack (S7): a look at the clock that is too early does not end a session, and is not the last one.
 func TestClockThatIsSetBack(t *testing.T) {
+	t.Parallel()
 	inMemory(t, func(c *connector.Config) {
 		c.Auth.Mode, c.Auth.JWT.HMACSecret, c.Auth.JWT.Leeway = "jwt", tokens.Secret, 0
 	}, func(t *testing.T, g *node) {

@@ -20,6 +20,7 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // get asks the admin handler.
@@ -68,6 +69,8 @@ func exchange(t *testing.T, c *stompclient.Conn, f stompclient.Frame, command st
 }
 
 func TestMetrics(t *testing.T) {
+	tier.Full(t) // It waits for an unused queue to expire.
+	t.Parallel()
 	c := embedded(t)
 	c.Limits.Connections = 2
 	c.Version = "1.2.3"
@@ -162,6 +165,7 @@ func refused(t *testing.T, s *connector.Server) *stompclient.Conn {
 
 // TestFramesBeforeTheReceiptAreCountedOnce sends to a topic while its SUBSCRIBE waits for the flush.
 func TestFramesBeforeTheReceiptAreCountedOnce(t *testing.T) {
+	t.Parallel()
 	s := server(t, embedded(t))
 	c := stompClient(t, s)
 	const rounds = 50
@@ -187,6 +191,8 @@ func TestFramesBeforeTheReceiptAreCountedOnce(t *testing.T) {
 }
 
 func TestRegisterer(t *testing.T) {
+	tier.Full(t) // A scrape waits only briefly for the queue metrics.
+	t.Parallel()
 	c := embedded(t)
 	registry := prometheus.NewRegistry()
 	c.Registerer = registry
@@ -248,6 +254,8 @@ func series(t *testing.T, g prometheus.Gatherer) (n int) {
 }
 
 func TestConnections(t *testing.T) {
+	t.Parallel()
+	testStart := time.Now().Truncate(time.Second)
 	s := server(t, embedded(t))
 	if got := get(t, s, "/api/stomp/connections", 200); got != `{"error":false,"error_string":"","data":{"connections":[],"total":0}}`+"\n" {
 		t.Errorf("without any: got %s", got)
@@ -268,7 +276,7 @@ func TestConnections(t *testing.T) {
 	}
 	first := list[0]
 	if first.Session != "ann" || first.Login != "ann" || first.Version != "1.2" || first.Transport != "tcp" ||
-		!strings.HasPrefix(first.Remote, "127.0.0.1:") || !strings.HasPrefix(f.Get("message-id"), first.ID+"-") || time.Since(first.ConnectedAt) > poll.Timeout ||
+		!strings.HasPrefix(first.Remote, "127.0.0.1:") || !strings.HasPrefix(f.Get("message-id"), first.ID+"-") || first.ConnectedAt.Before(testStart) ||
 		first.Unacked != 1 || first.FramesIn != 3 || first.BytesIn == 0 || first.BytesOut == 0 {
 		t.Errorf("got %+v", first)
 	}
@@ -305,6 +313,7 @@ func TestConnections(t *testing.T) {
 
 // TestNoSecretIsShown connects with a passcode.
 func TestNoSecretIsShown(t *testing.T) {
+	t.Parallel()
 	s := server(t, embedded(t))
 	stompClient(t, s)
 	c := refused(t, s)
@@ -319,6 +328,7 @@ func TestNoSecretIsShown(t *testing.T) {
 }
 
 func TestAdminBeforeStart(t *testing.T) {
+	t.Parallel()
 	s, err := connector.New(embedded(t))
 	if err != nil {
 		t.Fatal(err)
@@ -336,6 +346,7 @@ func TestAdminBeforeStart(t *testing.T) {
 
 // TestEveryMetricIsDocumented compares the table of docs/monitoring.md with what there is.
 func TestEveryMetricIsDocumented(t *testing.T) {
+	t.Parallel()
 	page, err := os.ReadFile("../docs/monitoring.md")
 	if err != nil {
 		t.Fatal(err)

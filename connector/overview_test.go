@@ -15,6 +15,7 @@ import (
 
 // TestOverview: what a node is and has done, and what its configuration is.
 func TestOverview(t *testing.T) {
+	t.Parallel()
 	c := embedded(t)
 	c.Version, c.Settings = "1.2.3", []connector.Setting{{Key: "limits.body", Value: "1MiB", Source: "natstomp.yaml:3"}}
 	s := server(t, c)
@@ -55,6 +56,7 @@ func TestOverview(t *testing.T) {
 
 // TestTopics counts the subscribers of a topic, however they write it.
 func TestTopics(t *testing.T) {
+	t.Parallel()
 	s := server(t, embedded(t))
 	for _, destination := range []string{"/topic/a/b", "/topic/a.b", "/topic/c", "/topic/a/*", "/queue/a/b"} {
 		exchange(t, stompClient(t, s), rig.Frame("SUBSCRIBE", "id", "1", "destination", destination, "receipt", "1"), "RECEIPT")
@@ -87,6 +89,7 @@ func TestTopics(t *testing.T) {
 
 // TestTail shows the messages of a topic as they come, and takes none of a queue.
 func TestTail(t *testing.T) {
+	t.Parallel()
 	s := server(t, embedded(t))
 	admin := httptest.NewServer(s.Admin())
 	t.Cleanup(admin.Close)

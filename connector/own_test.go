@@ -12,6 +12,7 @@ import (
 // TestClientsThatJoinATopicTogetherSeeTheirOwnMessages: the second finds the topic's NATS subscription in the making and
 // must not publish before it is made.
 func TestClientsThatJoinATopicTogetherSeeTheirOwnMessages(t *testing.T) {
+	t.Parallel()
 	const rounds = 100
 	g := start(t, nil)
 	clients := []*client{g.dial(), g.dial(), g.dial()}

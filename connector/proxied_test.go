@@ -53,6 +53,7 @@ func proxy(t *testing.T, header, to string) string {
 
 // TestClientsBehindProxies are known by their own addresses on every listener.
 func TestClientsBehindProxies(t *testing.T) {
+	t.Parallel()
 	trusted := []string{"127.0.0.0/8"}
 	g, signer, _ := secureServer(t, func(c *connector.Config) {
 		l := &c.Listeners

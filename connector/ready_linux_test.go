@@ -13,6 +13,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 const notStored = "messages cannot be stored at the moment, the server's disk is full or gone"
@@ -77,7 +78,8 @@ func smallDisk(t *testing.T, size string) string {
 // TestFullDisk fills the disk of the store with messages, and consumers empty it; then somebody else fills it, and takes
 // away what he had put there.
 func TestFullDisk(t *testing.T) {
-	t.Parallel() // It waits most of the time.
+	tier.Full(t) // The store is only checked periodically.
+	t.Parallel()
 	dir := smallDisk(t, "24m")
 	g := start(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir })
 	g.storing(http.StatusOK, "ok")
@@ -122,7 +124,8 @@ func TestFullDisk(t *testing.T) {
 
 // TestStoreIsGone takes the directory of the store away, and puts it back.
 func TestStoreIsGone(t *testing.T) {
-	t.Parallel() // See above.
+	tier.Full(t) // The store is only checked periodically.
+	t.Parallel()
 	dir := t.TempDir()
 	g := start(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir })
 	c := g.dial()

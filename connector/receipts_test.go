@@ -12,6 +12,7 @@ import (
 // TestReceiptsWaitForTheFramesBefore: a SEND to a queue that is not confirmed yet holds back every later RECEIPT, and its
 // fault is told before any of these.
 func TestReceiptsWaitForTheFramesBefore(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name  string
 		fault error

@@ -8,9 +8,11 @@ import (
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 func TestQueueWhoseStreamNameIsTakenIsRefused(t *testing.T) {
+	t.Parallel()
 	// The streams of these two would have one name: the hash in it has 32 bits.
 	victim, other := "/queue/"+strings.Repeat("v", 60)+"21701", "/queue/"+strings.Repeat("v", 60)+"141902"
 	const refusal = "its stream's name is taken"
@@ -38,6 +40,8 @@ func TestQueueWhoseStreamNameIsTakenIsRefused(t *testing.T) {
 // TestCommitWithAPartThatNATSCannotTakeDoesNothing: what is wrong with the last part must show before the first is
 // stored.
 func TestCommitWithAPartThatNATSCannotTakeDoesNothing(t *testing.T) {
+	tier.Full(t) // The client must finish within the time that a closing connection lingers.
+	t.Parallel()
 	const topic, queue = "/topic/part", "/queue/part"
 	var odd []string // Headers that travel packed, in three times their octets.
 	for i := range 50 {
@@ -86,6 +90,7 @@ func TestCommitWithAPartThatNATSCannotTakeDoesNothing(t *testing.T) {
 }
 
 func TestGroupWithNoLocalIsRefused(t *testing.T) {
+	t.Parallel()
 	g := start(t, nil)
 	c, d := g.dial(), g.dial()
 	d.subscribe("/topic/g", "auto", "x-group", "w")
@@ -93,6 +98,7 @@ func TestGroupWithNoLocalIsRefused(t *testing.T) {
 	if got := c.ExpectError("x-group and no-local").Get("receipt-id"); got != "r" {
 		t.Errorf("the ERROR has receipt-id %q, want r", got)
 	}
+	_ = c.Close() // Otherwise the rejected connection lingers.
 	c = g.dial()
 	c.subscribe("/topic/g", "auto", "x-group", "w", "no-local", "false") // Asks for nothing.
 	if err := c.Close(); err != nil {
@@ -108,6 +114,7 @@ func TestGroupWithNoLocalIsRefused(t *testing.T) {
 
 // TestIDThatCannotBeEchoedIsRefused: a RECEIPT whose receipt-id were left out or mangled would answer nothing.
 func TestIDThatCannotBeEchoedIsRefused(t *testing.T) {
+	t.Parallel()
 	inMemory(t, nil, func(t *testing.T, g *node) {
 		for _, tt := range []struct {
 			version, header string

@@ -9,15 +9,19 @@ import (
 	"testing"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestMessagesHeldAtShutdownAreNotHandedRound: what one session gives back must not go to another that ends next, and
 // so on through all of them.
 func TestMessagesHeldAtShutdownAreNotHandedRound(t *testing.T) {
+	tier.Full(t) // Shutdown waits one second for clients that are still connected.
+	t.Parallel()
 	const holders, each = 5, 10
-	store := t.TempDir()
+	store := natstest.StoreDir(t)
 	g := start(t, on(store))
 	p := g.dial()
 	var all []*client
@@ -69,11 +73,13 @@ func TestMessagesHeldAtShutdownAreNotHandedRound(t *testing.T) {
 // TestFailedStartKeepsTheMarks: what may have been delivered before must be flagged at the first start that succeeds,
 // and what was not must not, however many fail in between.
 func TestFailedStartKeepsTheMarks(t *testing.T) {
+	tier.Full(t) // Shutdown waits one second for clients that are still connected.
+	t.Parallel()
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer taken.Close()
+	t.Cleanup(func() { _ = taken.Close() })
 	failures := []struct {
 		name  string
 		start func(t *testing.T, cfg connector.Config) error
@@ -105,7 +111,8 @@ func TestFailedStartKeepsTheMarks(t *testing.T) {
 		{"crash", crashed, [2]bool{true, true}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			store := t.TempDir()
+			t.Parallel()
+			store := natstest.StoreDir(t)
 			g := start(t, on(store))
 			c := g.dial()
 			c.store("/queue/marks", numbered(2, 0)...)

@@ -7,11 +7,14 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // TestMessagesOfASlowConsumerComeBackAtOnce: what the slow-consumer policy discards of ack:auto must not wait for the
 // socket that takes nothing.
 func TestMessagesOfASlowConsumerComeBackAtOnce(t *testing.T) {
+	tier.Full(t) // The client must finish within the time that a closing connection lingers.
+	t.Parallel()
 	const (
 		messages, size = 100, 32 << 10
 		burst          = 256<<10/size + 1 // so many the writer may hold at once
@@ -78,6 +81,7 @@ func (c *client) nextNew(seen map[int]bool) int {
 
 // TestAutoMessagesComeBackInOrderAfterAReset: some are in the outbox, some with the writer, some on their way from NATS.
 func TestAutoMessagesComeBackInOrderAfterAReset(t *testing.T) {
+	t.Parallel()
 	const messages, read = 3_000, 300
 	for _, tt := range []struct {
 		name string
@@ -89,7 +93,7 @@ func TestAutoMessagesComeBackInOrderAfterAReset(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			g := start(t, nil)
 			p := g.dial()
-			for round := range 3 {
+			for round := range tier.Pick(1, 1, 3) {
 				queue := fmt.Sprint("/queue/auto", round)
 				p.store(queue, numbered(messages, 600)...)
 				c := tt.dial(g)
@@ -113,6 +117,7 @@ func TestAutoMessagesComeBackInOrderAfterAReset(t *testing.T) {
 
 // TestReturnedMessagesOf100KiBComeInOrder: fewer of them fit a pull than the consumer asks for.
 func TestReturnedMessagesOf100KiBComeInOrder(t *testing.T) {
+	t.Parallel()
 	const messages = 60
 	g := start(t, nil)
 	p := g.dial()
@@ -129,6 +134,7 @@ func TestReturnedMessagesOf100KiBComeInOrder(t *testing.T) {
 // TestUnsubscribeFreesRoomForTheOthersAtOnce: a subscription that found the limits of the connection used up must not
 // wait until it looks again by itself.
 func TestUnsubscribeFreesRoomForTheOthersAtOnce(t *testing.T) {
+	t.Parallel()
 	const (
 		unacked = 50
 		tick    = 5 * time.Second // After this time a subscription looks by itself.
@@ -147,7 +153,7 @@ func TestUnsubscribeFreesRoomForTheOthersAtOnce(t *testing.T) {
 	if got := c.ExpectFrame("MESSAGE").Get("subscription"); got != "b" {
 		t.Errorf("got a message of subscription %q, want b", got)
 	}
-	if took := time.Since(begin); took >= tick {
+	if took := time.Since(begin); tier.IsLong() && took >= tick {
 		t.Errorf("it came after %s: not for the UNSUBSCRIBE, but by itself", took)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/tier"
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
@@ -63,6 +64,7 @@ func TestUserRemovedDuringLogin(t *testing.T) {
 
 // TestStopDuringLogin: clients whose passcodes are not checked yet when the server stops are not told that they are wrong.
 func TestStopDuringLogin(t *testing.T) {
+	tier.Full(t) // The shutdown races with the passcode checks.
 	t.Parallel()
 	hash := checkedFor(t, "wonderland")
 	const clients = 20
@@ -99,6 +101,7 @@ func TestStopDuringLogin(t *testing.T) {
 
 // TestExpiryWhenTheClockIsPutBack fires the timer of a token's end while the clock says that it is not over yet.
 func TestExpiryWhenTheClockIsPutBack(t *testing.T) {
+	t.Parallel()
 	inMemory(t, func(cfg *connector.Config) {
 		cfg.Auth.Mode = "jwt"
 		cfg.Auth.JWT.HMACSecret = tokens.Secret

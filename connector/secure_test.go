@@ -15,9 +15,11 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
 	"github.com/natstomp/natstomp/test/stompclient"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // secureServer has listeners tls and wss, whose certificate has another signer than any other test's.
@@ -55,6 +57,8 @@ func relay(t *testing.T, from, to *client, topic string) {
 }
 
 func TestTLSListener(t *testing.T) {
+	tier.Full(t) // Shutdown waits one second for clients that are still connected.
+	t.Parallel()
 	g, signer, files := secureServer(t, nil)
 	trust := signer.ClientConfig()
 	live := g.secureClient(trust)
@@ -98,6 +102,7 @@ func TestTLSListener(t *testing.T) {
 
 // TestPlainOnTLS: STOMP in clear on the port of TLS is answered in clear.
 func TestPlainOnTLS(t *testing.T) {
+	t.Parallel()
 	g, _, _ := secureServer(t, nil)
 	nc, err := net.Dial("tcp", g.ListenerAddr("tls"))
 	if err != nil {
@@ -121,6 +126,8 @@ func TestPlainOnTLS(t *testing.T) {
 
 // TestFailedHandshakesInALoop: what one client writes into the log with them is bounded as with all else.
 func TestFailedHandshakesInALoop(t *testing.T) {
+	tier.Full(t) // All handshakes must fall into one interval of the log limiter.
+	t.Parallel()
 	g, _, _ := secureServer(t, nil)
 	const visits, told = 100, 30
 	for range visits {
@@ -146,6 +153,7 @@ func TestFailedHandshakesInALoop(t *testing.T) {
 
 // TestWSSListener with a client that sends what a browser does.
 func TestWSSListener(t *testing.T) {
+	t.Parallel()
 	g, signer, _ := secureServer(t, nil)
 	trust := signer.ClientConfig()
 	transport := &http.Transport{TLSClientConfig: trust}
@@ -189,6 +197,7 @@ func TestWSSListener(t *testing.T) {
 
 // TestT6ListenerThatCannotStart is fatal, unless it is optional.
 func TestT6ListenerThatCannotStart(t *testing.T) {
+	t.Parallel()
 	cert, key := rig.Authority().ServerCertFiles(t)
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -211,7 +220,7 @@ func TestT6ListenerThatCannotStart(t *testing.T) {
 	} {
 		for _, optional := range []bool{false, true} {
 			var log rig.Log
-			cfg := rig.Config(t.TempDir())
+			cfg := rig.Config(natstest.StoreDir(t))
 			cfg.Logger = log.Logger()
 			change(&cfg.Listeners, optional)
 			s, err := connector.New(cfg)
@@ -235,6 +244,7 @@ func TestT6ListenerThatCannotStart(t *testing.T) {
 
 // TestClientCertificateIsAsked for by a listener with an authority.
 func TestClientCertificateIsAsked(t *testing.T) {
+	t.Parallel()
 	own := rig.Authority()
 	g, signer, _ := secureServer(t, func(c *connector.Config) {
 		c.Listeners.TLS.ClientCAFile = rig.WriteFile(t, "authority.pem", string(own.PEM()))

@@ -17,6 +17,7 @@ import (
 
 	"github.com/natstomp/natstomp/connector"
 	"github.com/natstomp/natstomp/test/poll"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // sockJSSite is where SockJS is served, for a test that makes each request itself. test/interop has the real client.
@@ -102,6 +103,8 @@ func (a sockJSAnswer) until(text string) sockJSAnswer {
 func (a sockJSAnswer) end() { _, _ = io.Copy(io.Discard, a.lines) }
 
 func TestSockJSRequests(t *testing.T) {
+	tier.Full(t) // Shutdown waits one second for clients that are still connected.
+	t.Parallel()
 	const page = "https://app.example"
 	_, site := startSockJS(t, func(cfg *connector.Config) { cfg.Listeners.WS.Origins = []string{page} })
 	site.ask("GET ", nil).until("Welcome to SockJS!")
@@ -127,6 +130,7 @@ func TestSockJSRequests(t *testing.T) {
 }
 
 func TestSockJSSetting(t *testing.T) {
+	t.Parallel()
 	for path, want := range map[string]int{"off": 404, "/ws": 200} {
 		g, site := startSockJS(t, func(cfg *connector.Config) { cfg.Listeners.WS.SockJS = path })
 		site.url = "http://" + g.ListenerAddr("ws")
@@ -145,6 +149,7 @@ func TestSockJSSetting(t *testing.T) {
 
 // TestSockJSSessionOfAnotherBrowser: who has ann's browser begin a session does not become ann. It is on a program's mux, over HTTP/2.
 func TestSockJSSessionOfAnotherBrowser(t *testing.T) {
+	t.Parallel()
 	g, _ := natives(t, func(cfg *connector.Config) {
 		cfg.Hooks.Login = func(_ context.Context, l *connector.Login) (*connector.User, error) {
 			cookie, err := l.Request.Cookie("session")
@@ -173,6 +178,8 @@ func TestSockJSSessionOfAnotherBrowser(t *testing.T) {
 
 // TestSockJSBehindMiddleware that cannot flush: each answer has one frame.
 func TestSockJSBehindMiddleware(t *testing.T) {
+	tier.Full(t) // Shutdown waits one second for clients that are still connected.
+	t.Parallel()
 	g, _ := natives(t, nil)
 	host := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		g.SockJS("").ServeHTTP(struct{ http.ResponseWriter }{w}, r)
@@ -184,6 +191,8 @@ func TestSockJSBehindMiddleware(t *testing.T) {
 }
 
 func TestSockJSLimits(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
 	_, site := startSockJS(t, func(cfg *connector.Config) { cfg.Limits.Connections, cfg.Limits.Body = 1, 1<<10 })
 	first := site.stream("a", "").until("CONNECTED")
 	site.stream("b", "").until("connection limit reached").until("c[1008,")
@@ -206,6 +215,8 @@ func TestSockJSLimits(t *testing.T) {
 
 // TestSockJSGivesBack what a client held that has gone, and what with ack:auto no request has fetched.
 func TestSockJSGivesBack(t *testing.T) {
+	tier.Full(t) // Shutdown waits one second for clients that are still connected.
+	t.Parallel()
 	g, site := startSockJS(t, func(*connector.Config) {})
 	other := g.dial()
 	other.store("/queue/a", []byte("held"))
@@ -233,6 +244,8 @@ func TestSockJSGivesBack(t *testing.T) {
 
 // TestSockJSShutdown tells who listens, and leaves no request behind: neither one that does not read nor one that sends without end.
 func TestSockJSShutdown(t *testing.T) {
+	tier.Full(t) // Shutdown waits one second for clients that are still connected.
+	t.Parallel()
 	g, _ := natives(t, func(cfg *connector.Config) { cfg.Limits.WriteStall = time.Hour })
 	var requests atomic.Int32
 	host := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -10,6 +10,7 @@ import (
 
 // TestKeysOfBindings may be spelled as those of SUBSCRIBE.
 func TestKeysOfBindings(t *testing.T) {
+	t.Parallel()
 	g, _ := natives(t, func(cfg *connector.Config) {
 		cfg.Destinations.Exchanges = []connector.Exchange{{Name: "x", Type: "topic", Bindings: []connector.ExchangeBinding{
 			{Key: "eu/*", To: []string{"/topic/a"}}, {Key: "eu.>", To: []string{"/topic/b"}}, {Key: "**", To: []string{"/topic/c"}},
@@ -24,6 +25,7 @@ func TestKeysOfBindings(t *testing.T) {
 
 // TestExchangeOfTheProgramSeesItsKey, however the message came to it.
 func TestExchangeOfTheProgramSeesItsKey(t *testing.T) {
+	t.Parallel()
 	g, _ := natives(t, func(cfg *connector.Config) {
 		cfg.Destinations.Exchanges = []connector.Exchange{{Name: "x", Bindings: []connector.ExchangeBinding{{Key: "k", To: []string{"/exchange/f/bound"}}}}}
 		cfg.Exchanges = map[string]func(*connector.Message) []string{"f": func(m *connector.Message) []string {
@@ -39,6 +41,7 @@ func TestExchangeOfTheProgramSeesItsKey(t *testing.T) {
 
 // TestTwoWaysToOneDestination bring a message there once.
 func TestTwoWaysToOneDestination(t *testing.T) {
+	t.Parallel()
 	g, _ := natives(t, func(cfg *connector.Config) {
 		cfg.Destinations.Exchanges = []connector.Exchange{
 			{Name: "own", Bindings: []connector.ExchangeBinding{{Key: "k", To: []string{"/user/a"}}}},
@@ -55,6 +58,7 @@ func TestTwoWaysToOneDestination(t *testing.T) {
 
 // TestCompositeWithAFullQueue stores nothing in the others.
 func TestCompositeWithAFullQueue(t *testing.T) {
+	t.Parallel()
 	g, _ := natives(t, func(cfg *connector.Config) { cfg.Limits.Body, cfg.Queues.MaxBytes = 16<<10, 64<<10 })
 	body := make([]byte, 15<<10)
 	c := g.dial()

@@ -7,6 +7,7 @@ import (
 )
 
 func TestSubscribersOfADestination(t *testing.T) {
+	t.Parallel()
 	g, _ := natives(t, func(cfg *connector.Config) { cfg.Limits.Subscribers = 2 })
 	for to, alias := range map[string]string{
 		"/topic/a/b": "/exchange/amq.topic/a.b", "/topic/a/>": "/events/a.#", "/queue/a/b": "a.b", "/topic-store/a/b": "/store/a.b", "/user/a/b": "/user/a.b",

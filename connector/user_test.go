@@ -11,8 +11,10 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/test/natstest"
 	"github.com/natstomp/natstomp/test/poll"
 	"github.com/natstomp/natstomp/test/rig"
+	"github.com/natstomp/natstomp/test/tier"
 )
 
 // natives starts a server whose NATS has a port, and returns a native client of it.
@@ -24,11 +26,7 @@ func natives(t *testing.T, change func(*connector.Config)) (*node, *nats.Conn) {
 			change(cfg)
 		}
 	})
-	nc, err := nats.Connect(g.Status().NATS.ClientAddress, nats.Timeout(poll.Timeout))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(nc.Close)
+	nc, _ := natstest.Connect(t, g.Status().NATS.ClientAddress)
 	return g, nc
 }
 
@@ -39,6 +37,7 @@ func (g *node) as(login string) *client {
 }
 
 func TestUserDestinations(t *testing.T) {
+	t.Parallel()
 	g, nc := natives(t, nil)
 	phone, laptop, lee := g.as("ann"), g.as("ann"), g.as("ann.lee")
 	for _, c := range []*client{phone, laptop, lee} {
@@ -95,6 +94,7 @@ func TestUserDestinations(t *testing.T) {
 
 // TestPublishToUserOnTopics reaches those of the user's subscriptions that are to the topic, as well as those to /user.
 func TestPublishToUserOnTopics(t *testing.T) {
+	t.Parallel()
 	g, _ := natives(t, nil)
 	ann, bob := g.as("ann"), g.as("bob")
 	got := make(received, 1)
@@ -125,6 +125,7 @@ func TestPublishToUserOnTopics(t *testing.T) {
 }
 
 func TestPublishToSession(t *testing.T) {
+	t.Parallel()
 	g, nc := natives(t, nil)
 	heard, err := nc.SubscribeSync("stomp.>")
 	if err != nil {
@@ -151,6 +152,7 @@ func TestPublishToSession(t *testing.T) {
 }
 
 func TestRefusalsOfUserDestinations(t *testing.T) {
+	t.Parallel()
 	g, _ := natives(t, nil)
 	for _, do := range []string{"SEND", "SUBSCRIBE"} {
 		c := g.as("")
@@ -194,6 +196,7 @@ func TestRefusalsOfUserDestinations(t *testing.T) {
 
 // TestUsersOfTwoNodes has five connections of one user on two nodes of one NATS.
 func TestUsersOfTwoNodes(t *testing.T) {
+	t.Parallel()
 	first, nc := natives(t, nil)
 	second := start(t, func(cfg *connector.Config) { cfg.NATS.URL = nc.ConnectedUrl() })
 	var anns []*client
@@ -239,6 +242,8 @@ func TestUsersOfTwoNodes(t *testing.T) {
 
 // TestPresenceAndDisconnectOfTwoNodes sees and ends sessions of either node from the other.
 func TestPresenceAndDisconnectOfTwoNodes(t *testing.T) {
+	tier.Full(t) // Shutdown waits one second for clients that are still connected.
+	t.Parallel()
 	first, nc := natives(t, nil)
 	second := start(t, func(cfg *connector.Config) { cfg.NATS.URL = nc.ConnectedUrl() })
 	ann, _, bob, _ := first.as("ann"), second.as("ann"), second.as("bob"), second.as("")

@@ -17,6 +17,7 @@ import (
 )
 
 func TestDefaultConfigIsValid(t *testing.T) {
+	t.Parallel()
 	if err := connector.DefaultConfig().Validate(); err != nil {
 		t.Error(err)
 	}
@@ -318,6 +319,7 @@ func allFaults() []badValue {
 }
 
 func TestValidateFindsEachFault(t *testing.T) {
+	t.Parallel()
 	for _, b := range allFaults() {
 		c := connector.DefaultConfig()
 		b.change(&c)
@@ -347,6 +349,7 @@ func faultPaths(t *testing.T, c connector.Config) []string {
 
 // TestValidateKnowsEachKey makes sure that a new key is either in the table or known to take any value.
 func TestValidateKnowsEachKey(t *testing.T) {
+	t.Parallel()
 	tested, index := map[string]bool{}, regexp.MustCompile(`\[\d+\]`)
 	for _, b := range allFaults() {
 		for _, path := range b.want {
@@ -385,6 +388,7 @@ func leaves(typ reflect.Type, prefix string) []string {
 }
 
 func TestValidateFindsAllFaultsAtOnce(t *testing.T) {
+	t.Parallel()
 	c := connector.DefaultConfig()
 	c.Listeners.TCP.Address = "x"
 	c.Auth.Mode = "x"
@@ -408,6 +412,7 @@ func TestValidateFindsAllFaultsAtOnce(t *testing.T) {
 }
 
 func TestValidateAccepts(t *testing.T) {
+	t.Parallel()
 	for name, change := range map[string]func(c *connector.Config){
 		"off": func(c *connector.Config) {
 			c.Listeners = connector.Listeners{TCP: connector.Listener{Address: "off"}}
@@ -466,19 +471,25 @@ func TestValidateAccepts(t *testing.T) {
 }
 
 func TestFaultsShowNoSecrets(t *testing.T) {
+	t.Parallel()
+	const secret = "canary-4711"
 	c := connector.DefaultConfig()
-	c.Auth.JWT.HMACSecret = canary
-	c.NATS.URL = "http://user:" + canary + "@a,nats://user:" + canary + "@b:x"
-	c.NATS.Password, c.NATS.Token, c.NATS.Creds = canary, canary, "f"
-	c.NATS.Embedded.Users = []string{canary, "a:" + canary, "a:" + canary}
+	c.Auth.JWT.HMACSecret = secret
+	c.NATS.URL = "http://user:" + secret + "@a,nats://user:" + secret + "@b:x"
+	c.NATS.Password, c.NATS.Token, c.NATS.Creds = secret, secret, "f"
+	c.NATS.Embedded.Users = []string{secret, "a:" + secret, "a:" + secret}
 	err := c.Validate()
 	if err == nil {
 		t.Fatal("got no fault")
 	}
-	leaks(t, fmt.Sprintf("%v %+v %#v", err, err, err), "the error")
+	text := fmt.Sprintf("%v %+v %#v", err, err, err)
+	if strings.Contains(text, secret[:6]) || strings.Contains(strings.ToLower(text), fmt.Sprintf("%x", secret)) {
+		t.Errorf("the error reveals the secret: %s", text)
+	}
 }
 
 func TestFaultText(t *testing.T) {
+	t.Parallel()
 	for want, f := range map[string]connector.FieldError{
 		`a.b: "x" is wrong (do y)`: {Path: "a.b", Value: `"x"`, Reason: "is wrong", Hint: "do y"},
 		"a: is missing":            {Path: "a", Reason: "is missing"},

@@ -1,4 +1,4 @@
-package connector_test
+package config_test
 
 import (
 	"bytes"
@@ -12,11 +12,12 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/natstomp/natstomp/connector"
+	"github.com/natstomp/natstomp/connector/config"
 )
 
 func TestSizeText(t *testing.T) {
-	for text, want := range map[string]connector.Size{
+	t.Parallel()
+	for text, want := range map[string]config.Size{
 		"0":                    0,
 		"0B":                   0,
 		"0GiB":                 0,
@@ -31,7 +32,7 @@ func TestSizeText(t *testing.T) {
 		"8589934591GiB":        8589934591 << 30,
 		"9223372036854775807B": math.MaxInt64,
 	} {
-		var got connector.Size
+		var got config.Size
 		if err := got.UnmarshalText([]byte(text)); err != nil || got != want {
 			t.Errorf("UnmarshalText(%q): got %d, %v, want %d", text, got, err, want)
 		}
@@ -39,7 +40,7 @@ func TestSizeText(t *testing.T) {
 		if err != nil {
 			t.Errorf("MarshalText of %d: %v", want, err)
 		}
-		var again connector.Size
+		var again config.Size
 		if err := again.UnmarshalText(shortest); err != nil || again != want {
 			t.Errorf("%d is written as %q, which is read as %d, %v", want, shortest, again, err)
 		}
@@ -47,7 +48,8 @@ func TestSizeText(t *testing.T) {
 }
 
 func TestSizeShortestText(t *testing.T) {
-	for size, want := range map[connector.Size]string{
+	t.Parallel()
+	for size, want := range map[config.Size]string{
 		0:             "0",
 		1:             "1B",
 		1024:          "1KiB",
@@ -66,6 +68,7 @@ func TestSizeShortestText(t *testing.T) {
 }
 
 func TestSizeRefusesOtherTexts(t *testing.T) {
+	t.Parallel()
 	for text, want := range map[string]string{
 		"":                     "is no size",
 		"KiB":                  "is no size",
@@ -89,7 +92,7 @@ func TestSizeRefusesOtherTexts(t *testing.T) {
 		"9223372036854775808B": "more octets than can be counted",
 		"8589934592GiB":        "more octets than can be counted",
 	} {
-		size := connector.Size(7)
+		size := config.Size(7)
 		err := size.UnmarshalText([]byte(text))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("UnmarshalText(%q): got error %v, want one with %q", text, err, want)
@@ -104,19 +107,20 @@ const canary = "canary-4711"
 
 // exposing is a struct as a Config has them.
 type exposing struct {
-	Name string           `yaml:"name"`
-	Key  connector.Secret `yaml:"key"`
+	Name string        `yaml:"name"`
+	Key  config.Secret `yaml:"key"`
 }
 
 func TestSecretIsNeverFormatted(t *testing.T) {
-	s := connector.Secret(canary)
+	t.Parallel()
+	s := config.Secret(canary)
 	in := exposing{Name: "n", Key: s}
 	for _, verb := range []string{
 		"%v", "%+v", "%#v", "%s", "%q", "%x", "%X", "% x", "%d", "%T", "%t", "%e", "%g", "%c", "%U", "%o", "%b", "%20s", "%-20s", "%.3s",
 	} {
 		for name, value := range map[string]any{
-			"value": s, "pointer": &s, "struct": in, "struct pointer": &in, "list": []connector.Secret{s},
-			"map": map[string]connector.Secret{"k": s}, "any": []any{s},
+			"value": s, "pointer": &s, "struct": in, "struct pointer": &in, "list": []config.Secret{s},
+			"map": map[string]config.Secret{"k": s}, "any": []any{s},
 		} {
 			leaks(t, fmt.Sprintf(verb, value), name+" with "+verb)
 		}
@@ -131,6 +135,7 @@ func TestSecretIsNeverFormatted(t *testing.T) {
 }
 
 func TestSecretIsNeverEncoded(t *testing.T) {
+	t.Parallel()
 	in := exposing{Name: "n", Key: canary}
 	for name, marshal := range map[string]func(any) ([]byte, error){"json": json.Marshal, "xml": xml.Marshal, "yaml": yaml.Marshal} {
 		got, err := marshal(in)
@@ -145,8 +150,9 @@ func TestSecretIsNeverEncoded(t *testing.T) {
 }
 
 func TestSecretIsNeverLogged(t *testing.T) {
+	t.Parallel()
 	var out bytes.Buffer
-	s := connector.Secret(canary)
+	s := config.Secret(canary)
 	for _, handler := range []slog.Handler{slog.NewTextHandler(&out, nil), slog.NewJSONHandler(&out, nil)} {
 		log := slog.New(handler)
 		log.Info("m", "key", s, "pointer", &s, "struct", exposing{Key: s}, "any", []any{s})
@@ -159,22 +165,24 @@ func TestSecretIsNeverLogged(t *testing.T) {
 }
 
 func TestConfigHidesItsSecrets(t *testing.T) {
-	c := connector.DefaultConfig()
-	c.Auth.JWT.HMACSecret = canary
+	t.Parallel()
+	var auth config.Auth
+	auth.JWT.HMACSecret = canary
 	for _, verb := range []string{"%v", "%+v", "%#v"} {
-		leaks(t, fmt.Sprintf(verb, c.Auth), "auth with "+verb)
+		leaks(t, fmt.Sprintf(verb, auth), "auth with "+verb)
 	}
 }
 
 func TestSecretKeepsItsText(t *testing.T) {
-	var s connector.Secret
+	t.Parallel()
+	var s config.Secret
 	if err := s.UnmarshalText([]byte(canary)); err != nil {
 		t.Fatal(err)
 	}
 	if got := s.Reveal(); got != canary {
 		t.Errorf("Reveal: got %q, want %q", got, canary)
 	}
-	empty := connector.Secret("")
+	empty := config.Secret("")
 	text, err := empty.MarshalText()
 	if got := fmt.Sprintf("%v%s%q%#v", empty, empty, empty, empty) + empty.String() + string(text) + empty.LogValue().String(); got != "" || err != nil {
 		t.Errorf("an empty secret: got %q, %v, want nothing", got, err)

@@ -17,60 +17,62 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// elsewhere is a host that Chromium takes for 127.0.0.1, whose pages are no loopback origin.
-const elsewhere = "elsewhere.test"
+// foreignHost is a host name that Chromium resolves to 127.0.0.1. Pages served under it have a non-loopback origin.
+const foreignHost = "elsewhere.test"
 
-// browserClient is a library in Chromium, each scenario in a frame of one page that the test serves.
+// browserClient runs scenarios with a JavaScript library in Chromium. Each scenario runs in an iframe of the driver
+// page that the test serves.
 type browserClient struct {
-	name string
-	npm  string
-	host string // Of the page; empty: 127.0.0.1.
+	name       string
+	npmPackage string
+	host       string // The host name in the iframe's URL. Defaults to 127.0.0.1.
 }
 
-var chromium = browserClient{name: "chromium", npm: stompJSPackage}
+var chromium = browserClient{name: "chromium", npmPackage: stompJSPackage}
 
 func (b browserClient) String() string { return b.name }
 
 func (b browserClient) start(t *testing.T, srv *testserver.Server, scenario string, o options) *session {
 	t.Helper()
-	r, err := theBrowser()
+	chrome, err := sharedBrowser()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return r.run(t, "Chromium "+b.name+": "+scenario, b.host, task{
-		Library: b.npm, Scenario: scenario, Address: srv.WebSocketURL, Options: o,
+	return chrome.startTask(t, "Chromium "+b.name+": "+scenario, b.host, iframeTask{
+		Library: b.npmPackage, Scenario: scenario, Address: srv.WebSocketURL, Options: o,
 	})
 }
 
-// A browser is a running Chromium with the page that takes orders, and the server of that page.
+// A browser is a running Chromium and the HTTP server of its driver page. The driver page adds and removes iframes on
+// the test's command.
 type browser struct {
-	command *exec.Cmd
-	stderr  bytes.Buffer // Of Chromium; valid after exited.
-	exited  chan struct{}
-	profile string
-	leash   *os.File // Chromium ends when this is closed, also when this process dies.
-	address string
-	server  *http.Server
+	command    *exec.Cmd
+	stderr     bytes.Buffer // Chromium's standard error. Valid once exited is closed.
+	exited     chan struct{}
+	profileDir string
+	debugPipe  *os.File // Chromium exits when this pipe closes, including when the test process dies.
+	address    string
+	server     *http.Server
 
-	orders chan order
-	driven chan struct{} // Gets something when the page asks for orders.
+	frameCommands chan frameCommand
+	driverReady   chan struct{} // Signaled when the driver page subscribes to frameCommands.
 
 	mu       sync.Mutex
-	sessions map[string]*framed // Guarded by mu.
+	sessions map[string]*iframeSession // Guarded by mu.
 }
 
-// theBrowser starts Chromium when the first test asks for it.
+// sharedBrowser starts Chromium on first use and returns the same instance to all tests.
 var (
-	theBrowser = sync.OnceValues(func() (*browser, error) {
+	sharedBrowser = sync.OnceValues(func() (*browser, error) {
 		b, err := launchBrowser()
-		launched = b
+		launchedBrowser = b
 		return b, err
 	})
-	launched *browser
+	launchedBrowser *browser
 )
 
 func launchBrowser() (*browser, error) {
-	program, err := exec.LookPath("chromium")
+	chromiumPath, err := exec.LookPath("chromium")
 	if err != nil {
 		return nil, fmt.Errorf("these tests need Chromium: apt-get install -y chromium (%w)", err)
 	}
@@ -84,77 +86,77 @@ func launchBrowser() (*browser, error) {
 	}
 	b := &browser{
 		exited: make(chan struct{}), address: listener.Addr().String(),
-		orders: make(chan order, 1024), driven: make(chan struct{}, 1), sessions: make(map[string]*framed),
+		frameCommands: make(chan frameCommand, 1024), driverReady: make(chan struct{}, 1), sessions: make(map[string]*iframeSession),
 	}
-	b.server = &http.Server{Handler: b.pages(modules), ReadHeaderTimeout: poll.Timeout}
+	b.server = &http.Server{Handler: b.newHandler(modules), ReadHeaderTimeout: poll.Timeout}
 	go func() { _ = b.server.Serve(listener) }()
-	if err := b.open(program); err != nil {
+	if err := b.startChromium(chromiumPath); err != nil {
 		return b, err
 	}
 	timeout := time.NewTimer(poll.Timeout)
 	defer timeout.Stop()
 	select {
-	case <-b.driven:
+	case <-b.driverReady:
 		return b, nil
 	case <-b.exited:
-		err = errors.New("it ended")
+		err = errors.New("the browser exited")
 	case <-timeout.C:
-		err = fmt.Errorf("it did not load the page within %v", poll.Timeout)
+		err = fmt.Errorf("the browser did not load the page within %v", poll.Timeout)
 	}
 	b.close()
-	return nil, fmt.Errorf("%s: %w\n%s", program, err, b.stderr.Bytes())
+	return nil, fmt.Errorf("%s: %w\n%s", chromiumPath, err, b.stderr.Bytes())
 }
 
-// open starts Chromium on the page that takes orders.
-func (b *browser) open(program string) error {
+// startChromium starts a headless Chromium that opens the driver page.
+func (b *browser) startChromium(chromiumPath string) error {
 	var err error
-	if b.profile, err = os.MkdirTemp("", "natstomp-chromium-"); err != nil {
+	if b.profileDir, err = os.MkdirTemp("", "natstomp-chromium-"); err != nil {
 		return err
 	}
-	b.command = exec.Command(program,
+	b.command = exec.Command(chromiumPath,
 		"--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--disable-quic", "--no-first-run",
 		"--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-extensions",
-		"--user-data-dir="+b.profile, "--host-resolver-rules=MAP "+elsewhere+" 127.0.0.1",
+		"--user-data-dir="+b.profileDir, "--host-resolver-rules=MAP "+foreignHost+" 127.0.0.1",
 		"--remote-debugging-pipe", "http://"+b.address+"/")
 	b.command.Stderr = &b.stderr
-	b.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // It has processes of its own.
-	commands, leash, err := os.Pipe()
+	b.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Lets close kill Chromium's child processes too.
+	pipeReader, pipeWriter, err := os.Pipe()
 	if err != nil {
 		return err
 	}
-	defer commands.Close()
-	b.leash = leash
-	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
+	defer pipeReader.Close()
+	b.debugPipe = pipeWriter
+	devNull, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
-	defer null.Close()
-	b.command.ExtraFiles = []*os.File{commands, null} // Where --remote-debugging-pipe reads and writes.
+	defer devNull.Close()
+	b.command.ExtraFiles = []*os.File{pipeReader, devNull} // --remote-debugging-pipe reads fd 3 and writes fd 4.
 	if err := b.command.Start(); err != nil {
 		return err
 	}
 	go func() {
-		_ = b.command.Wait() // It is killed.
+		_ = b.command.Wait() // An error is expected, because close kills the process.
 		close(b.exited)
 	}()
 	return nil
 }
 
-// close ends Chromium and the server of its pages.
+// close kills Chromium, stops the HTTP server and removes the profile directory.
 func (b *browser) close() {
 	if b.command != nil && b.command.Process != nil {
 		_ = syscall.Kill(-b.command.Process.Pid, syscall.SIGKILL)
 		<-b.exited
-		_ = b.leash.Close()
+		_ = b.debugPipe.Close()
 	}
 	_ = b.server.Close()
-	_ = os.RemoveAll(b.profile)
+	_ = os.RemoveAll(b.profileDir)
 }
 
-// closeBrowser is for the end of all tests.
+// closeBrowser closes the shared browser if it was started. It runs after all tests have finished.
 func closeBrowser() error {
-	if launched != nil {
-		launched.close()
+	if launchedBrowser != nil {
+		launchedBrowser.close()
 	}
 	return nil
 }

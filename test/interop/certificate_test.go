@@ -21,23 +21,24 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// TestReportCertificatesOfClients holds FR-124: go-stomp, stomp.py and stompit reach a listener that wants certificates,
-// as whom theirs names, and not without one, of which the log has the reason.
+// TestReportCertificatesOfClients checks that go-stomp, stomp.py and stompit can use a listener that requires client
+// certificates, and are authorized as the identity in their certificate (FR-124). A client without a certificate is
+// rejected, and the server logs the reason.
 func TestReportCertificatesOfClients(t *testing.T) {
 	t.Parallel()
 	modules, err := nodeModules()
 	if err != nil {
 		t.Fatal(err)
 	}
-	authority := rig.WriteFile(t, "authority.pem", string(rig.Authority().PEM()))
+	caFile := rig.WriteFile(t, "authority.pem", string(rig.Authority().PEM()))
 	cert, key := rig.Authority().ServerCertFiles(t)
-	ownCert, ownKey := rig.WriteKeyPair(t, rig.Authority().ClientCert(t, "spiffe://example.org/billing", time.Now().Add(time.Hour)))
+	clientCert, clientKey := rig.WriteKeyPair(t, rig.Authority().ClientCert(t, "spiffe://example.org/billing", time.Now().Add(time.Hour)))
 	policy := rig.WriteFile(t, "policy.csv", "p, spiffe://example.org/billing, queues, billing, *, allow\n")
 	srv := testserver.Start(t, "--listeners-tls-address", "127.0.0.1:0", "--listeners-tls-cert-file", cert,
-		"--listeners-tls-key-file", key, "--listeners-tls-client-ca-file", authority, "--authz-policy", policy)
+		"--listeners-tls-key-file", key, "--listeners-tls-client-ca-file", caFile, "--authz-policy", policy)
 	m := regexp.MustCompile(`(?m)^ +tls +(127\.0\.0\.1:[0-9]+)`).FindStringSubmatch(srv.Log())
 	if m == nil {
-		t.Fatal("no TLS listener in the start block")
+		t.Fatal("no TLS listener in the startup banner")
 	}
 	host, port, _ := strings.Cut(m[1], ":")
 	run := func(name string, args ...string) error {
@@ -49,25 +50,25 @@ func TestReportCertificatesOfClients(t *testing.T) {
 		}
 		return err
 	}
-	if err := findStompPy(); err != nil {
+	if err := checkStompPyInstalled(); err != nil {
 		t.Fatal(err)
 	}
 	const reason = "client didn't provide a certificate"
-	for name, send := range map[string]func(shown ...string) error{
-		"go-stomp": func(shown ...string) error { return sendByGoStomp(authority, m[1], shown...) },
-		"stomp.py": func(shown ...string) error {
-			return run(python, append([]string{"-B", "testdata/certificate.py", host, port, "/queue/billing", authority}, shown...)...)
+	for name, send := range map[string]func(certAndKey ...string) error{
+		"go-stomp": func(certAndKey ...string) error { return sendWithGoStomp(caFile, m[1], certAndKey...) },
+		"stomp.py": func(certAndKey ...string) error {
+			return run(pythonPath, append([]string{"-B", "testdata/certificate.py", host, port, "/queue/billing", caFile}, certAndKey...)...)
 		},
-		"stompit": func(shown ...string) error {
-			return run("node", append([]string{javascript + "/certificate.mjs", modules, host, port, "/queue/billing", authority}, shown...)...)
+		"stompit": func(certAndKey ...string) error {
+			return run("node", append([]string{jsDir + "/certificate.mjs", modules, host, port, "/queue/billing", caFile}, certAndKey...)...)
 		},
 	} {
-		before := strings.Count(srv.Log(), reason)
+		rejectionsBefore := strings.Count(srv.Log(), reason)
 		if err := send(); err == nil {
-			t.Errorf("%s: a message is taken from a client without a certificate", name)
+			t.Errorf("%s: the server accepted a message from a client without a certificate", name)
 		}
-		poll.True(t, "the reason for the refusal of "+name+" in the log", func() bool { return strings.Count(srv.Log(), reason) > before })
-		if err := send(ownCert, ownKey); err != nil {
+		poll.True(t, "the reason for the refusal of "+name+" in the log", func() bool { return strings.Count(srv.Log(), reason) > rejectionsBefore })
+		if err := send(clientCert, clientKey); err != nil {
 			t.Errorf("%s: with a certificate: %v", name, err)
 		}
 	}
@@ -87,20 +88,21 @@ func TestReportCertificatesOfClients(t *testing.T) {
 	}
 }
 
-// sendByGoStomp sends one message and waits for its receipt.
-func sendByGoStomp(authority, address string, shown ...string) error {
-	text, err := os.ReadFile(authority)
+// sendWithGoStomp sends a message over TLS and waits for its receipt. certAndKey is either empty or the paths of the
+// client's certificate and key.
+func sendWithGoStomp(caFile, address string, certAndKey ...string) error {
+	caPEM, err := os.ReadFile(caFile)
 	if err != nil {
 		return err
 	}
 	config := &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}
-	config.RootCAs.AppendCertsFromPEM(text)
-	if len(shown) > 0 {
-		pair, err := tls.LoadX509KeyPair(shown[0], shown[1])
+	config.RootCAs.AppendCertsFromPEM(caPEM)
+	if len(certAndKey) > 0 {
+		keyPair, err := tls.LoadX509KeyPair(certAndKey[0], certAndKey[1])
 		if err != nil {
 			return err
 		}
-		config.Certificates = []tls.Certificate{pair}
+		config.Certificates = []tls.Certificate{keyPair}
 	}
 	socket, err := tls.DialWithDialer(&net.Dialer{Timeout: poll.Timeout}, "tcp", address, config)
 	if err != nil {

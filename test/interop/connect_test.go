@@ -14,10 +14,11 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// Neither stomp.py nor go-stomp can leave out the host on 1.2, nor can go-stomp on any version; stomp.py sends none on 1.0
-// and 1.1. stomp.py cannot offer several versions at once; it says STOMP unless asked for CONNECT, but CONNECT on 1.0. The
-// JavaScript clients know CONNECT only, and @stomp/stompjs sends no host by itself.
-var variantsOf = map[string][]variant{
+// connectVariants lists the ways to connect that are tested for each library. The libraries limit the choice:
+//   - go-stomp always sends the host header. stomp.py always sends it on 1.2, and by default omits it on 1.0 and 1.1.
+//   - stomp.py cannot offer several versions at once. It sends CONNECT on 1.0, and otherwise defaults to STOMP.
+//   - The JavaScript clients only send CONNECT, and @stomp/stompjs omits the host header by default.
+var connectVariants = map[string][]connectVariant{
 	"stomppy": {
 		{Name: "1.0", Version: "1.0"},
 		{Name: "1.0 login", Version: "1.0", Login: "ann", Passcode: "secret"},
@@ -39,7 +40,7 @@ var variantsOf = map[string][]variant{
 	"chromium": javascriptVariants,
 }
 
-var javascriptVariants = []variant{
+var javascriptVariants = []connectVariant{
 	{Name: "1.0", Version: "1.0"},
 	{Name: "1.0 login", Version: "1.0", Login: "ann", Passcode: "secret"},
 	{Name: "1.1 without host", Version: "1.1"},
@@ -48,22 +49,24 @@ var javascriptVariants = []variant{
 	{Name: "1.2 login", Version: "1.2", Login: "ann b.", Passcode: "sec:ret\\x", Host: "/"},
 }
 
-// beatsOf is what CONNECTED answers each client, which is what it asks for by itself.
-var beatsOf = map[string]string{
+// defaultHeartBeats is the heart-beat header that each library receives in CONNECTED. It equals the value that the
+// library requests by default.
+var defaultHeartBeats = map[string]string{
 	"stomppy": "0,0", "gostomp": "60000,60000", "stompit": "10000,10000", "stompjs": "10000,10000", "chromium": "10000,10000",
 }
 
+// TestConnect checks the headers of the CONNECTED frame for every library and connect variant.
 func TestConnect(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	anonymous := regexp.MustCompile(`^stomp-[0-9a-f]{32}$`)
+	anonymousSession := regexp.MustCompile(`^stomp-[0-9a-f]{32}$`)
 	for _, c := range clients {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
-			variants := variantsOf[c.String()]
-			seen := c.start(t, srv, "connect", options{Variants: variants}).finish(t)
+			variants := connectVariants[c.String()]
+			seen := c.start(t, srv, "connect", options{Variants: variants}).wait(t)
 			for _, v := range variants {
-				headers := seen.one(t, "connected", v.Name).Headers
+				headers := seen.single(t, "connected", v.Name).Headers
 				version := v.Name[:3]
 				if got := headers["version"]; got != version {
 					t.Errorf("%s: version is %q, want %q", v.Name, got, version)
@@ -77,16 +80,16 @@ func TestConnect(t *testing.T) {
 				if got, want := headers["x-max-body"], strconv.Itoa(4<<20); got != want {
 					t.Errorf("%s: x-max-body is %q, want %q", v.Name, got, want)
 				}
-				beat, found := headers["heart-beat"]
+				heartBeat, found := headers["heart-beat"]
 				if version == "1.0" && found {
-					t.Errorf("%s: heart-beat %q offered, 1.0 has none", v.Name, beat)
-				} else if want := beatsOf[c.String()]; version != "1.0" && beat != want {
-					t.Errorf("%s: heart-beat is %q, want %q", v.Name, beat, want)
+					t.Errorf("%s: heart-beat %q offered, 1.0 has none", v.Name, heartBeat)
+				} else if want := defaultHeartBeats[c.String()]; version != "1.0" && heartBeat != want {
+					t.Errorf("%s: heart-beat is %q, want %q", v.Name, heartBeat, want)
 				}
 				session := headers["session"]
 				switch v.Login {
 				case "":
-					if !anonymous.MatchString(session) {
+					if !anonymousSession.MatchString(session) {
 						t.Errorf("%s: session is %q, want stomp-<32 hex>", v.Name, session)
 					}
 				case "ann b.":
@@ -98,18 +101,19 @@ func TestConnect(t *testing.T) {
 						t.Errorf("%s: session is %q, want %q", v.Name, session, v.Login)
 					}
 				}
-				seen.one(t, "disconnected", v.Name)
-				if slices.Contains(overWebSocket, c) {
-					wantUpgrade(t, seen, v.Name, "v"+strings.Replace(version, ".", "", 1)+".stomp")
+				seen.single(t, "disconnected", v.Name)
+				if slices.Contains(webSocketClients, c) {
+					checkUpgrade(t, seen, v.Name, "v"+strings.Replace(version, ".", "", 1)+".stomp")
 				}
 			}
-			if errs := seen.of("error", ""); len(errs) > 0 {
+			if errs := seen.filter("error", ""); len(errs) > 0 {
 				t.Errorf("ERRORs came:\n%s", errs)
 			}
 		})
 	}
 }
 
+// TestFanOut checks that subscribers of every STOMP version receive all messages of a topic in order.
 func TestFanOut(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
@@ -117,11 +121,11 @@ func TestFanOut(t *testing.T) {
 	for _, c := range clients {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
-			ch := channel(t)
-			seen := c.start(t, srv, "fan_out", options{Channel: ch, Count: count}).finish(t)
+			ch := uniqueChannel(t)
+			seen := c.start(t, srv, "fan_out", options{Channel: ch, Count: count}).wait(t)
 			for _, version := range versions {
-				messages := seen.of("message", "sub-"+version)
-				wantBodies(t, messages, numbers(0, count))
+				messages := seen.filter("message", "sub-"+version)
+				checkBodies(t, messages, numberStrings(0, count))
 				for _, m := range messages {
 					if got, want := m.Headers["destination"], "/topic/"+ch; got != want {
 						t.Fatalf("destination is %q, want %q", got, want)
@@ -138,8 +142,8 @@ func TestFanOut(t *testing.T) {
 	}
 }
 
-// wantBodies compares the bodies of messages, in order.
-func wantBodies(t *testing.T, messages events, want []string) {
+// checkBodies checks that the messages have exactly the wanted bodies, in order.
+func checkBodies(t *testing.T, messages events, want []string) {
 	t.Helper()
 	got := messages.bodies()
 	if slices.Equal(got, want) {
@@ -155,33 +159,35 @@ func wantBodies(t *testing.T, messages events, want []string) {
 	t.Errorf("got %d messages, want %d: %.200q, want %.200q", len(got), len(want), got, want)
 }
 
+// TestBodies checks that binary, empty and large bodies arrive unchanged.
 func TestBodies(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	each(t, versions, func(t *testing.T, c client, version string) { testBodies(t, srv, c, version) })
+	forEachClient(t, versions, func(t *testing.T, c client, version string) { testBodies(t, srv, c, version) })
 }
 
-// TestFragments: what comes in several WebSocket frames is one message, also where they part characters.
+// TestFragments checks that clients reassemble a message that the server splits into several WebSocket frames, even if
+// a split falls inside a multi-byte character.
 func TestFragments(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--listeners-ws-max-frame", "128B")
-	on(t, overWebSocket, []string{"1.2"}, func(t *testing.T, c client, version string) { testBodies(t, srv, c, version) })
+	forClients(t, webSocketClients, []string{"1.2"}, func(t *testing.T, c client, version string) { testBodies(t, srv, c, version) })
 }
 
-// testBodies sends bodies to a topic and a queue and wants them back as they were.
+// testBodies sends various bodies to a topic and a queue and checks that they arrive unchanged.
 func testBodies(t *testing.T, srv *testserver.Server, c client, version string) {
 	t.Helper()
-	octets := make([]byte, 256)
-	for i := range octets {
-		octets[i] = byte(i)
+	allBytes := make([]byte, 256)
+	for i := range allBytes {
+		allBytes[i] = byte(i)
 	}
 	large := bytes.Repeat([]byte("\x00\n\r\x00MESSAGE\n\n\xff\xfe:\\c"), 1<<20/16)[:1<<20]
-	bodies := [][]byte{octets, {}, large, []byte("\x00"), []byte("\n"), []byte("h\u00e9llo \u4e16\u754c")}
-	ch := channel(t)
-	seen := c.start(t, srv, "bodies", options{Version: version, Channel: ch, Bodies: bodies}).finish(t)
+	bodies := [][]byte{allBytes, {}, large, []byte("\x00"), []byte("\n"), []byte("h\u00e9llo \u4e16\u754c")}
+	ch := uniqueChannel(t)
+	seen := c.start(t, srv, "bodies", options{Version: version, Channel: ch, Bodies: bodies}).wait(t)
 	for _, prefix := range []string{"/topic/", "/queue/"} {
 		var got [][]byte
-		for _, m := range seen.of("message", "") {
+		for _, m := range seen.filter("message", "") {
 			if m.Headers["destination"] != prefix+ch {
 				continue
 			}
@@ -189,8 +195,8 @@ func testBodies(t *testing.T, srv *testserver.Server, c client, version string) 
 			if length := m.Headers["content-length"]; length != strconv.Itoa(len(m.Body)) {
 				t.Errorf("content-length is %q for a body of %d", length, len(m.Body))
 			}
-			if kind := m.Headers["content-type"]; kind != "application/octet-stream" {
-				t.Errorf("content-type is %q, want application/octet-stream", kind)
+			if contentType := m.Headers["content-type"]; contentType != "application/octet-stream" {
+				t.Errorf("content-type is %q, want application/octet-stream", contentType)
 			}
 		}
 		if len(got) != len(bodies) {
@@ -198,90 +204,96 @@ func testBodies(t *testing.T, srv *testserver.Server, c client, version string) 
 		}
 		for i, want := range bodies {
 			if !bytes.Equal(got[i], want) {
-				t.Errorf("%s body %d: %d octets with SHA-256 %x, want %d with %x",
+				t.Errorf("%s body %d: %d bytes with SHA-256 %x, want %d with %x",
 					prefix, i, len(got[i]), sha256.Sum256(got[i]), len(want), sha256.Sum256(want))
 			}
 		}
 	}
 }
 
+// TestReceipts checks that a client receives every receipt that it requests, in order.
 func TestReceipts(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	each(t, versions, func(t *testing.T, c client, version string) {
-		seen := c.start(t, srv, "receipts", options{Version: version, Channel: channel(t)}).finish(t)
-		var asked, got []string
-		for _, e := range seen.of("asked", "client") {
-			asked = append(asked, e.Text)
+	forEachClient(t, versions, func(t *testing.T, c client, version string) {
+		seen := c.start(t, srv, "receipts", options{Version: version, Channel: uniqueChannel(t)}).wait(t)
+		var requested, got []string
+		for _, e := range seen.filter("asked", "client") {
+			requested = append(requested, e.Text)
 		}
-		for _, e := range seen.of("receipt", "client") {
+		for _, e := range seen.filter("receipt", "client") {
 			got = append(got, e.Headers["receipt-id"])
 		}
-		if len(asked) < 11 {
-			t.Fatalf("only %d receipts asked for: %q", len(asked), asked)
+		if len(requested) < 11 {
+			t.Fatalf("only %d receipts asked for: %q", len(requested), requested)
 		}
-		if !slices.Equal(got, asked) {
-			t.Errorf("receipts are\n%q, want, in this order,\n%q", got, asked)
+		if !slices.Equal(got, requested) {
+			t.Errorf("receipts are\n%q, want, in this order,\n%q", got, requested)
 		}
-		seen.one(t, "disconnected", "client")
+		seen.single(t, "disconnected", "client")
 	})
 }
 
-func TestLiveAfterReceipt(t *testing.T) {
+// TestSubscriptionActiveAfterReceipt checks that a subscription receives a message that is published right after the
+// SUBSCRIBE was confirmed.
+func TestSubscriptionActiveAfterReceipt(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	const count = 50
-	each(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
-		seen := c.start(t, srv, "live", options{Version: version, Channel: channel(t), Count: count}).finish(t)
-		wantBodies(t, seen.of("message", "subscriber"), numbers(0, count))
+	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
+		seen := c.start(t, srv, "live", options{Version: version, Channel: uniqueChannel(t), Count: count}).wait(t)
+		checkBodies(t, seen.filter("message", "subscriber"), numberStrings(0, count))
 	})
 }
 
+// TestHeartBeat checks that an idle connection stays open, and exchanges heart-beats in both directions except on 1.0.
 func TestHeartBeat(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--limits-heartbeat", "1s")
-	const idle = 5000
+	const idleMS = 5000
 	running := make(map[string]*session)
 	for _, c := range clients {
 		for _, version := range versions {
 			name := c.String() + "/" + version
 			running[name] = c.start(t, srv, "heart_beat",
-				options{Version: version, Channel: channel(t, name), IdleMS: idle, BeatMS: 1000})
+				options{Version: version, Channel: uniqueChannel(t, name), IdleMS: idleMS, HeartBeatMS: 1000})
 		}
 	}
 	for name, s := range running {
 		t.Run(name, func(t *testing.T) {
-			seen := s.finish(t)
-			offered, found := seen.one(t, "connected", "client").Headers["heart-beat"]
-			beats := seen.one(t, "idled", "client").Headers
-			in, errIn := strconv.Atoi(beats["in"])
-			out, errOut := strconv.Atoi(beats["out"])
+			seen := s.wait(t)
+			offered, found := seen.single(t, "connected", "client").Headers["heart-beat"]
+			beats := seen.single(t, "idled", "client").Headers
+			received, errIn := strconv.Atoi(beats["in"])
+			sent, errOut := strconv.Atoi(beats["out"])
 			if errIn != nil || errOut != nil {
 				t.Fatalf("no counts: %v", beats)
 			}
 			if strings.HasSuffix(name, "1.0") {
-				if found || in != 0 {
-					t.Errorf("heart-beat %q and %d beats on 1.0, want none", offered, in)
+				if found || received != 0 {
+					t.Errorf("heart-beat %q and %d beats on 1.0, want none", offered, received)
 				}
 			} else {
 				if offered != "1000,1000" {
 					t.Errorf("heart-beat is %q, want 1000,1000", offered)
 				}
-				// Ours is due when nothing was written for half a second; theirs each second, for go-stomp 0.7 s.
-				if in < 5 || in > 14 {
-					t.Errorf("%d beats from the server in %d ms, want about 10", in, idle)
+				// The server sends a heart-beat after half a second without output. The clients send a heart-beat every
+				// second, or every 0.7 s in the case of go-stomp.
+				if received < 5 || received > 14 {
+					t.Errorf("%d beats from the server in %d ms, want about 10", received, idleMS)
 				}
-				if out < 3 {
-					t.Errorf("%d beats from the client in %d ms, want 4 or more", out, idle)
+				if sent < 3 {
+					t.Errorf("%d beats from the client in %d ms, want 4 or more", sent, idleMS)
 				}
 			}
-			wantBodies(t, seen.of("message", "client"), []string{"still here"})
+			checkBodies(t, seen.filter("message", "client"), []string{"still here"})
 		})
 	}
 }
 
-// TestNoHeartBeat leaves every client idle that has switched heart-beats off: it may not wait for any. go-stomp, and
-// Telegraf with it, gave up. NATSTOMP_IDLE makes it longer, such as 60s.
+// TestNoHeartBeat checks that a client with heart-beats disabled can stay idle without being told to expect any. It is
+// a regression test: go-stomp, and therefore Telegraf, used to close such connections. Set NATSTOMP_IDLE (for example
+// to 60s) for a longer idle period.
 func TestNoHeartBeat(t *testing.T) {
 	t.Parallel()
 	idle := 3 * time.Second
@@ -295,19 +307,19 @@ func TestNoHeartBeat(t *testing.T) {
 	for _, c := range clients {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
-			running := c.start(t, srv, "heart_beat", options{Version: "1.2", Channel: channel(t), IdleMS: int(idle.Milliseconds())})
+			running := c.start(t, srv, "heart_beat", options{Version: "1.2", Channel: uniqueChannel(t), IdleMS: int(idle.Milliseconds())})
 			select {
-			case <-running.ended:
+			case <-running.done:
 			case <-time.After(idle):
 			}
-			seen := running.finish(t)
-			if got := seen.one(t, "connected", "client").Headers["heart-beat"]; got != "0,0" {
+			seen := running.wait(t)
+			if got := seen.single(t, "connected", "client").Headers["heart-beat"]; got != "0,0" {
 				t.Errorf("heart-beat is %q, want 0,0", got)
 			}
-			if beats := seen.one(t, "idled", "client").Headers; beats["in"] != "0" || beats["out"] != "0" {
+			if beats := seen.single(t, "idled", "client").Headers; beats["in"] != "0" || beats["out"] != "0" {
 				t.Errorf("%s beats from the server and %s from the client, want none", beats["in"], beats["out"])
 			}
-			wantBodies(t, seen.of("message", "client"), []string{"still here"})
+			checkBodies(t, seen.filter("message", "client"), []string{"still here"})
 		})
 	}
 }

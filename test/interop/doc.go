@@ -1,12 +1,14 @@
-// Package interop shows that real client libraries work with natstomp: stomp.py (Debian's python3-stomp), go-stomp, and of
-// npm stompit over TCP and @stomp/stompjs over WebSocket, that one in Node and in Chromium; all through the same scenarios,
-// with each other, and side by side with native NATS clients on nats.go. The older stompjs 2 and webstomp-client run some.
+// Package interop tests natstomp with real client libraries: stomp.py (Debian's python3-stomp), go-stomp, stompit over
+// TCP, and @stomp/stompjs over WebSocket in both Node and Chromium. The libraries run the same scenarios, exchange
+// messages with each other, and work alongside native NATS clients that use nats.go. The older stompjs 2 and
+// webstomp-client run a subset of the scenarios.
 //
-// A scenario is one function of the same name in each language (testdata/stomp_client.py, gostomp_*_test.go,
-// testdata/js/*scenarios.mjs) that does what a program with that library would do and reports what it saw as events. One
-// test per scenario asserts on the events of all. A new one is a function in each of these, or only in those where it makes
-// sense, and a test. What a library makes of headers is in quirks_test.go. The server is the natstomp program, run by
-// test/testserver.
+// A scenario is implemented once per language (testdata/stomp_client.py, gostomp_*_test.go and
+// testdata/js/*scenarios.mjs). It uses the library as an application would and reports its observations as events. One
+// test per scenario checks the events of every library. To add a scenario, write a function for each language in which
+// it makes sense, and a test. quirks_test.go describes how each library alters headers. The server is the natstomp
+// binary, started by test/testserver.
 //
-// Chromium runs once, on a page that the test serves; each scenario is a frame in it, which posts its events.
+// Chromium is started once, on a page that the test serves. Each scenario runs in an iframe of that page and posts its
+// events back to the test.
 package interop

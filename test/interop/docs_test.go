@@ -20,8 +20,9 @@ import (
 
 const clientsDoc = "../../docs/clients.md"
 
-// program returns the only fenced block of a language in a page, with its address replaced.
-func program(t *testing.T, page, language, address, actual string) []byte {
+// extractCodeBlock returns the only fenced code block of the given language in a Markdown file, with docAddress
+// replaced by testAddress.
+func extractCodeBlock(t *testing.T, page, language, docAddress, testAddress string) []byte {
 	t.Helper()
 	text, err := os.ReadFile(page)
 	if err != nil {
@@ -32,14 +33,14 @@ func program(t *testing.T, page, language, address, actual string) []byte {
 	if !found || !closed || strings.Contains(rest, "\n```"+language+"\n") {
 		t.Fatalf("%s: want one block of %s", page, language)
 	}
-	if strings.Count(block, address) != 1 {
-		t.Fatalf("%s: the block of %s does not have %s once:\n%s", page, language, address, block)
+	if strings.Count(block, docAddress) != 1 {
+		t.Fatalf("%s: the block of %s does not have %s once:\n%s", page, language, docAddress, block)
 	}
-	return []byte(strings.Replace(block, address, actual, 1) + "\n")
+	return []byte(strings.Replace(block, docAddress, testAddress, 1) + "\n")
 }
 
-// wantOutput runs a program of the documentation, which talks about its order for table 7.
-func wantOutput(t *testing.T, cmd *exec.Cmd) {
+// checkExampleOutput runs an example from the documentation and checks that it prints the order for table 7.
+func checkExampleOutput(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
@@ -48,25 +49,27 @@ func wantOutput(t *testing.T, cmd *exec.Cmd) {
 		t.Fatalf("%v\n%s%s", err, out, stderr.Bytes())
 	}
 	if got, want := string(out), "table 7: two teas, please\n"; got != want {
-		t.Errorf("it printed %q, want %q; on standard error:\n%s", got, want, stderr.Bytes())
+		t.Errorf("the example printed %q, want %q; on standard error:\n%s", got, want, stderr.Bytes())
 	}
 }
 
+// TestDocsStompPy checks that the Python example in docs/clients.md works.
 func TestDocsStompPy(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	host, port, _ := strings.Cut(srv.TCPAddr, ":")
-	source := program(t, clientsDoc, "python", `("127.0.0.1", 61613)`, fmt.Sprintf("(%q, %s)", host, port))
+	source := extractCodeBlock(t, clientsDoc, "python", `("127.0.0.1", 61613)`, fmt.Sprintf("(%q, %s)", host, port))
 	file := filepath.Join(t.TempDir(), "orders.py")
 	if err := os.WriteFile(file, source, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
-	wantOutput(t, withContext(ctx, pythonCommand(t, file)))
-	wantEmptyOrders(t, srv)
+	checkExampleOutput(t, withContext(ctx, pythonCommand(t, file)))
+	checkOrdersQueueEmpty(t, srv)
 }
 
+// TestDocsJavaScript checks that both JavaScript examples in docs/clients.md work.
 func TestDocsJavaScript(t *testing.T) {
 	t.Parallel()
 	modules, err := nodeModules()
@@ -78,43 +81,45 @@ func TestDocsJavaScript(t *testing.T) {
 			t.Parallel()
 			srv := testserver.Start(t)
 			host, port, _ := strings.Cut(srv.TCPAddr, ":")
-			address, actual := `host: "127.0.0.1", port: 61613`, fmt.Sprintf("host: %q, port: %s", host, port)
+			docAddress, testAddress := `host: "127.0.0.1", port: 61613`, fmt.Sprintf("host: %q, port: %s", host, port)
 			if language == "mjs" {
-				address, actual = "ws://127.0.0.1:15674/stomp", srv.WebSocketURL
+				docAddress, testAddress = "ws://127.0.0.1:15674/stomp", srv.WebSocketURL
 			}
 			dir := t.TempDir()
-			// Node looks for packages beside the program.
+			// Node resolves packages from the node_modules directory next to the script.
 			if err := os.Symlink(filepath.Join(modules, "node_modules"), filepath.Join(dir, "node_modules")); err != nil {
 				t.Fatal(err)
 			}
 			file := filepath.Join(dir, "orders."+language)
-			if err := os.WriteFile(file, program(t, clientsDoc, language, address, actual), 0o600); err != nil {
+			if err := os.WriteFile(file, extractCodeBlock(t, clientsDoc, language, docAddress, testAddress), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 			defer cancel()
-			wantOutput(t, exec.CommandContext(ctx, "node", file))
-			wantEmptyOrders(t, srv)
+			checkExampleOutput(t, exec.CommandContext(ctx, "node", file))
+			checkOrdersQueueEmpty(t, srv)
 		})
 	}
 }
 
+// TestDocsGoStomp checks that the Go example in docs/clients.md compiles and works.
 func TestDocsGoStomp(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	source := program(t, clientsDoc, "go", "127.0.0.1:61613", srv.TCPAddr)
+	source := extractCodeBlock(t, clientsDoc, "go", "127.0.0.1:61613", srv.TCPAddr)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "main.go")
 	if err := os.WriteFile(file, source, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	// An overlay lets the file be part of this module, and so use its go-stomp, without being in its tree.
-	here, err := filepath.Abs(".")
+	// A build overlay makes the file part of this module without writing to the source tree, so the example can import
+	// the module's version of go-stomp.
+	packageDir, err := filepath.Abs(".")
 	if err != nil {
 		t.Fatal(err)
 	}
 	overlay, err := json.Marshal(map[string]any{
-		"Replace": map[string]string{filepath.Join(here, "docsprogram", "main.go"): file},
+		"Replace": map[string]string{filepath.Join(packageDir, "docsprogram", "main.go"): file},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -130,18 +135,18 @@ func TestDocsGoStomp(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
-	wantOutput(t, exec.CommandContext(ctx, binary))
-	wantEmptyOrders(t, srv)
+	checkExampleOutput(t, exec.CommandContext(ctx, binary))
+	checkOrdersQueueEmpty(t, srv)
 }
 
-// withContext is the command, killed at the end of the context.
+// withContext returns a command with the same path and arguments as cmd that is killed when ctx is done.
 func withContext(ctx context.Context, cmd *exec.Cmd) *exec.Cmd {
 	return exec.CommandContext(ctx, cmd.Path, cmd.Args[1:]...)
 }
 
-// wantEmptyOrders checks that the programs left nothing in /queue/orders, and that its stream has the name that the
-// page gives it.
-func wantEmptyOrders(t *testing.T, srv *testserver.Server) {
+// checkOrdersQueueEmpty checks that the example left no message in /queue/orders, and that the queue's stream has the
+// name given in docs/clients.md.
+func checkOrdersQueueEmpty(t *testing.T, srv *testserver.Server) {
 	t.Helper()
 	text, err := os.ReadFile(clientsDoc)
 	if err != nil {
@@ -158,9 +163,9 @@ func wantEmptyOrders(t *testing.T, srv *testserver.Server) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// An ACK without receipt may reach JetStream after the program's end.
-	again := time.NewTicker(10 * time.Millisecond)
-	defer again.Stop()
+	// Poll, because an ACK without a receipt may reach JetStream after the example has exited.
+	ticker := time.NewTicker(10 * time.Millisecond)
+	defer ticker.Stop()
 	for {
 		info, err := stream.Info(ctx)
 		if err != nil {
@@ -169,6 +174,6 @@ func wantEmptyOrders(t *testing.T, srv *testserver.Server) {
 		if info.State.Msgs == 0 {
 			return
 		}
-		<-again.C
+		<-ticker.C
 	}
 }

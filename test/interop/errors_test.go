@@ -8,98 +8,101 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// A refusal is a fault and what comes of it.
-type refusal struct {
-	fault
+// An errorCase is an invalid action and the ERROR frame that it must cause.
+type errorCase struct {
+	invalidAction
 
-	word   string   // That the text of the ERROR must have.
-	cannot []string // The clients that cannot do it.
+	wantInMessage string   // A substring of the ERROR frame's message header.
+	skipClients   []string // The libraries that cannot perform the action.
 }
 
-var faults = []refusal{
-	{fault{"reserved topic", "send", "/topic/stomp/x"}, "/topic/stomp/x", nil},
-	{fault{"wildcard in SEND", "send", "/topic/a/*"}, "/topic/a/*", nil},
-	{fault{"no channel", "send", "/queue/"}, "/queue/", nil},
-	{fault{"foreign prefix", "send", "/exchange/amq.fanout/a"}, "/exchange/", nil},
-	{fault{"wildcard on a queue", "subscribe", "/queue/a/>"}, "/queue/a/>", nil},
-	{fault{"empty token", "subscribe", "/topic/a//b"}, "/topic/a//b", nil},
-	{fault{"composite", "subscribe", "/queue/a,/queue/b"}, "/queue/a,/queue/b", nil},
-	{fault{"acked twice", "ack twice", ""}, "ACK", nil},
-	{fault{"transaction open", "begin twice", ""}, "tx-1", []string{"gostomp"}},
-	{fault{"no common version", "connect", "9.9"}, "version", []string{"gostomp", "stompjs2", "webstomp"}},
+var errorCases = []errorCase{
+	{invalidAction{"reserved topic", "send", "/topic/stomp/x"}, "/topic/stomp/x", nil},
+	{invalidAction{"wildcard in SEND", "send", "/topic/a/*"}, "/topic/a/*", nil},
+	{invalidAction{"no channel", "send", "/queue/"}, "/queue/", nil},
+	{invalidAction{"foreign prefix", "send", "/exchange/amq.fanout/a"}, "/exchange/", nil},
+	{invalidAction{"wildcard on a queue", "subscribe", "/queue/a/>"}, "/queue/a/>", nil},
+	{invalidAction{"empty token", "subscribe", "/topic/a//b"}, "/topic/a//b", nil},
+	{invalidAction{"composite", "subscribe", "/queue/a,/queue/b"}, "/queue/a,/queue/b", nil},
+	{invalidAction{"acked twice", "ack twice", ""}, "ACK", nil},
+	{invalidAction{"transaction open", "begin twice", ""}, "tx-1", []string{"gostomp"}},
+	{invalidAction{"no common version", "connect", "9.9"}, "version", []string{"gostomp", "stompjs2", "webstomp"}},
 }
 
-// stompit shows no body of an ERROR. That its process lives to report the next fault is a test of its own: a content-type
-// of exactly text/plain would have ended it.
+// TestErrors checks that every library receives a descriptive ERROR frame for each invalid action, before the
+// connection closes. It also checks implicitly that stompit survives the frame: a content-type of exactly text/plain
+// would crash its process.
 func TestErrors(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	each(t, versions, func(t *testing.T, c client, version string) { testErrors(t, srv, c, version) })
+	forEachClient(t, versions, func(t *testing.T, c client, version string) { testErrors(t, srv, c, version) })
 }
 
 func testErrors(t *testing.T, srv *testserver.Server, c client, version string) {
-	provoked := slices.DeleteFunc(slices.Clone(faults), func(f refusal) bool {
-		return slices.Contains(f.cannot, c.String())
+	cases := slices.DeleteFunc(slices.Clone(errorCases), func(f errorCase) bool {
+		return slices.Contains(f.skipClients, c.String())
 	})
-	o := options{Version: version, Channel: channel(t)}
-	for _, f := range provoked {
-		o.Faults = append(o.Faults, f.fault)
+	o := options{Version: version, Channel: uniqueChannel(t)}
+	for _, f := range cases {
+		o.InvalidActions = append(o.InvalidActions, f.invalidAction)
 	}
-	seen := c.start(t, srv, "errors", o).finish(t)
-	for _, f := range provoked {
-		e := seen.one(t, "error", f.Name)
+	seen := c.start(t, srv, "errors", o).wait(t)
+	for _, f := range cases {
+		e := seen.single(t, "error", f.Name)
 		text := e.Headers["message"]
-		if !strings.Contains(text, f.word) {
-			t.Errorf("%s: the text %q does not name %q", f.Name, text, f.word)
+		if !strings.Contains(text, f.wantInMessage) {
+			t.Errorf("%s: the text %q does not name %q", f.Name, text, f.wantInMessage)
 		}
-		wantErrorBody(t, c, version, f.fault, e)
+		checkErrorBody(t, c, version, f.invalidAction, e)
 		if got, want := e.Headers["content-type"], "text/plain;charset=utf-8"; got != want {
 			t.Errorf("%s: content-type is %q, want %q", f.Name, got, want)
 		}
-		if end := seen.one(t, "disconnected", f.Name); end.MS < e.MS {
-			t.Errorf("%s: the client saw the end before the ERROR", f.Name)
+		if disconnected := seen.single(t, "disconnected", f.Name); disconnected.ElapsedMS < e.ElapsedMS {
+			t.Errorf("%s: the client was disconnected before the ERROR", f.Name)
 		}
-		wantReceiptID(t, seen, f.Name, e)
+		checkReceiptID(t, seen, f.Name, e)
 		if f.Verb == "connect" {
-			ours := strings.Split(e.Headers["version"], ",")
-			slices.Sort(ours)
-			if !slices.Equal(ours, versions) {
-				t.Errorf("%s: version lists %q, want %q", f.Name, ours, versions)
+			serverVersions := strings.Split(e.Headers["version"], ",")
+			slices.Sort(serverVersions)
+			if !slices.Equal(serverVersions, versions) {
+				t.Errorf("%s: version lists %q, want %q", f.Name, serverVersions, versions)
 			}
-			seen.one(t, "refused", f.Name)
-			if connected := seen.of("connected", f.Name); len(connected) > 0 {
+			seen.single(t, "refused", f.Name)
+			if connected := seen.filter("connected", f.Name); len(connected) > 0 {
 				t.Errorf("%s: connected\n%s", f.Name, connected)
 			}
 		}
 	}
 }
 
-// wantErrorBody checks that the body of an ERROR has the text of its header, as the client reports that.
-func wantErrorBody(t *testing.T, c client, version string, f fault, e event) {
+// checkErrorBody checks that the body of an ERROR frame matches its message header, allowing for the library's header
+// quirks. It skips stompit, which does not expose the body.
+func checkErrorBody(t *testing.T, c client, version string, action invalidAction, e event) {
 	t.Helper()
 	if c == client(stompit) {
 		return
 	}
-	if f.Verb == "connect" {
-		version = "1.0" // Nothing is escaped before CONNECTED.
+	if action.Verb == "connect" {
+		version = "1.0" // Headers are not escaped before CONNECTED.
 	}
-	header := pair{"message", strings.TrimRight(string(e.Body), "\n")}
-	if got, want := e.Headers["message"], quirks[c.String()].reports(version, header)[1]; got != want {
-		t.Errorf("%s: the header message is %q, the body %q", f.Name, got, e.Body)
+	header := headerPair{"message", strings.TrimRight(string(e.Body), "\n")}
+	if got, want := e.Headers["message"], quirks[c.String()].asReceived(version, header)[1]; got != want {
+		t.Errorf("%s: the header message is %q, the body %q", action.Name, got, e.Body)
 	}
 }
 
-// wantReceiptID checks that an ERROR answers the frame that asked for a receipt.
-func wantReceiptID(t *testing.T, seen events, who string, e event) {
+// checkReceiptID checks that the ERROR frame carries the receipt id of the rejected frame, and that no RECEIPT was sent
+// for that frame.
+func checkReceiptID(t *testing.T, seen events, connName string, e event) {
 	t.Helper()
-	for _, asked := range seen.of("asked", who) {
-		if strings.HasPrefix(asked.Text, "bad-") && e.Headers["receipt-id"] != asked.Text {
-			t.Errorf("%s: receipt-id is %q, want %q", who, e.Headers["receipt-id"], asked.Text)
+	for _, request := range seen.filter("asked", connName) {
+		if strings.HasPrefix(request.Text, "bad-") && e.Headers["receipt-id"] != request.Text {
+			t.Errorf("%s: receipt-id is %q, want %q", connName, e.Headers["receipt-id"], request.Text)
 		}
 	}
-	for _, receipt := range seen.of("receipt", who) {
+	for _, receipt := range seen.filter("receipt", connName) {
 		if strings.HasPrefix(receipt.Headers["receipt-id"], "bad-") {
-			t.Errorf("%s: a RECEIPT for the refused frame", who)
+			t.Errorf("%s: a RECEIPT for the refused frame", connName)
 		}
 	}
 }

@@ -17,14 +17,15 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// example runs a program of examples/ until the end of the test and returns the URL of its page, and what it printed before that.
-func example(t *testing.T, name string, args ...string) (url, before string) {
+// startExample builds an application from examples/ and runs it until the test finishes. It returns the URL that the
+// application prints and the output that precedes the URL.
+func startExample(t *testing.T, name string, args ...string) (url, output string) {
 	t.Helper()
-	program, err := testserver.Build(name, "github.com/natstomp/natstomp/examples/"+name)
+	binary, err := testserver.Build(name, "github.com/natstomp/natstomp/examples/"+name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(context.Background(), program, append(args, "-http", "127.0.0.1:0")...)
+	cmd := exec.CommandContext(context.Background(), binary, append(args, "-http", "127.0.0.1:0")...)
 	cmd.Dir, cmd.Stderr = t.TempDir(), os.Stderr
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {
@@ -34,9 +35,9 @@ func example(t *testing.T, name string, args ...string) (url, before string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM) // It may have ended.
+		_ = cmd.Process.Signal(syscall.SIGTERM) // The process may have exited already.
 		if err := cmd.Wait(); err != nil {
-			t.Errorf("%s ended with %v", name, err)
+			t.Errorf("%s exited with %v", name, err)
 		}
 	})
 	for lines := bufio.NewReader(stdout); ; {
@@ -45,14 +46,14 @@ func example(t *testing.T, name string, args ...string) (url, before string) {
 			t.Fatalf("%s: got %q, %v", name, line, err)
 		}
 		if strings.HasPrefix(line, "http://") {
-			return strings.TrimSpace(line), before
+			return strings.TrimSpace(line), output
 		}
-		before += line
+		output += line
 	}
 }
 
-// shown says whether docs/embedding.md has a line.
-func shown(t *testing.T, line string) bool {
+// embeddingDocHasLine reports whether docs/embedding.md has a line that starts with the given text.
+func embeddingDocHasLine(t *testing.T, line string) bool {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/embedding.md")
 	if err != nil {
@@ -61,37 +62,38 @@ func shown(t *testing.T, line string) bool {
 	return strings.Contains(string(page), "\n"+line)
 }
 
-// inChromium has somebody use pages.
-func inChromium(t *testing.T, scenario string, urls ...string) {
+// runInChromium runs a scenario of testdata/js/examples.mjs, which simulates users on the given pages.
+func runInChromium(t *testing.T, scenario string, urls ...string) {
 	t.Helper()
 	modules, err := nodeModules()
 	if err != nil {
 		t.Fatal(err)
 	}
-	program, err := exec.LookPath("chromium")
+	chromiumPath, err := exec.LookPath("chromium")
 	if err != nil {
 		t.Fatalf("these tests need Chromium: apt-get install -y chromium (%v)", err)
 	}
-	args := append([]string{filepath.Join(javascript, "examples.mjs"), modules, program, scenario}, urls...)
+	args := append([]string{filepath.Join(jsDir, "examples.mjs"), modules, chromiumPath, scenario}, urls...)
 	if out, err := exec.CommandContext(t.Context(), "node", args...).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
 
-// TestChat has people on two nodes talk, and somebody without a page try what none does.
+// TestChat checks that users of the chat example can talk across two nodes, and that the example rejects frames that
+// its web page would never send.
 func TestChat(t *testing.T) {
 	t.Parallel()
-	first, told := example(t, "chat", "-nats", "127.0.0.1:0")
-	join := regexp.MustCompile(`-join (\S+)`).FindStringSubmatch(told)
+	firstURL, output := startExample(t, "chat", "-nats", "127.0.0.1:0")
+	join := regexp.MustCompile(`-join (\S+)`).FindStringSubmatch(output)
 	if join == nil {
-		t.Fatalf("it does not say how to start a second node: %q", told)
+		t.Fatalf("the example does not print how to start a second node: %q", output)
 	}
-	second, _ := example(t, "chat", "-join", join[1])
+	secondURL, _ := startExample(t, "chat", "-join", join[1])
 	port := regexp.MustCompile(`:\d+\n$`)
-	if command := port.ReplaceAllString(strings.TrimPrefix(told, "For a second node: "), ":4222\n"); !shown(t, command) || !shown(t, "go run ./examples/chat\n") {
+	if command := port.ReplaceAllString(strings.TrimPrefix(output, "For a second node: "), ":4222\n"); !embeddingDocHasLine(t, command) || !embeddingDocHasLine(t, "go run ./examples/chat\n") {
 		t.Errorf("docs/embedding.md does not have the commands, such as %q", command)
 	}
-	inChromium(t, "chat", first, second)
+	runInChromium(t, "chat", firstURL, secondURL)
 
 	for i, f := range []stompclient.Frame{
 		stompclient.New("SUBSCRIBE", "id", "1", "destination", "/topic/>"),
@@ -100,7 +102,7 @@ func TestChat(t *testing.T) {
 		stompclient.New("SEND", "destination", "/topic/private", "to", "ann.*"),
 		stompclient.New("SEND", "destination", "/topic-store/rooms/lobby").WithBody(make([]byte, 5<<10)),
 	} {
-		c, err := stompclient.DialWebSocket(strings.Replace(first, "http", "ws", 1) + "/stomp")
+		c, err := stompclient.DialWebSocket(strings.Replace(firstURL, "http", "ws", 1) + "/stomp")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -111,8 +113,8 @@ func TestChat(t *testing.T) {
 		if err := c.Send(f); err != nil {
 			t.Fatal(err)
 		}
-		if answer, err := c.Read(poll.Timeout); err != nil || answer.Command != "ERROR" {
-			t.Errorf("%s: got %s, %v; want an ERROR", f, answer, err)
+		if response, err := c.Read(poll.Timeout); err != nil || response.Command != "ERROR" {
+			t.Errorf("%s: got %s, %v; want an ERROR", f, response, err)
 		}
 		if _, err := c.Read(poll.Timeout); err == nil {
 			t.Errorf("%s: the connection is still open", f)
@@ -120,12 +122,12 @@ func TestChat(t *testing.T) {
 	}
 }
 
-// TestNotify has users of an application tell each other things.
+// TestNotify checks that users of the notify example can send notifications to each other.
 func TestNotify(t *testing.T) {
 	t.Parallel()
-	if !shown(t, "go run ./examples/notify\n") {
+	if !embeddingDocHasLine(t, "go run ./examples/notify\n") {
 		t.Error("docs/embedding.md does not have the command")
 	}
-	url, _ := example(t, "notify")
-	inChromium(t, "notify", url)
+	url, _ := startExample(t, "notify")
+	runInChromium(t, "notify", url)
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// versions are those that both clients speak.
+// versions lists the STOMP versions under test.
 var versions = []string{"1.0", "1.1", "1.2"}
 
-func goConnect(r *goRun) error {
+func goConnect(r *goRunner) error {
 	for _, v := range r.Variants {
 		var opts []func(*stomp.Conn) error
 		if v.Command == "STOMP" {
@@ -38,8 +38,8 @@ func goConnect(r *goRun) error {
 	return nil
 }
 
-func goFanOut(r *goRun) error {
-	var subs []*goSub
+func goFanOut(r *goRunner) error {
+	var subs []*goSubscription
 	for _, v := range versions {
 		c, err := r.dialVersion("sub-"+v, v)
 		if err != nil {
@@ -60,11 +60,11 @@ func goFanOut(r *goRun) error {
 			return err
 		}
 	}
-	if err := publisher.store(r.topic, strconv.Itoa(r.Count-1)); err != nil {
+	if err := publisher.sendWithReceipt(r.topic, strconv.Itoa(r.Count-1)); err != nil {
 		return err
 	}
 	for _, sub := range subs {
-		if _, err := sub.take(r.Count); err != nil {
+		if _, err := sub.receive(r.Count); err != nil {
 			return err
 		}
 		if err := sub.conn.close(); err != nil {
@@ -74,8 +74,9 @@ func goFanOut(r *goRun) error {
 	return publisher.close()
 }
 
-// goReceipts asks for a receipt wherever go-stomp can, and reports each as asked before and as received after.
-func goReceipts(r *goRun) error {
+// goReceipts requests a receipt wherever go-stomp supports it. It reports an "asked" event before each step and a
+// "receipt" event after it.
+func goReceipts(r *goRunner) error {
 	c, err := r.dial("client")
 	if err != nil {
 		return err
@@ -91,10 +92,10 @@ func goReceipts(r *goRun) error {
 	committed, aborted := new(stomp.Transaction), new(stomp.Transaction)
 	steps := []struct {
 		label string
-		do    func() error
+		run   func() error
 	}{
-		{"send", func() error { return c.store(r.queue, "stored") }},
-		{"send", func() error { return c.store(r.topic, "published") }},
+		{"send", func() error { return c.sendWithReceipt(r.queue, "stored") }},
+		{"send", func() error { return c.sendWithReceipt(r.topic, "published") }},
 		{"begin", func() error { committed = c.Begin(); return nil }},
 		{"send", func() error {
 			return committed.Send(r.queue, "", []byte("in a transaction"), stomp.SendOpt.Receipt)
@@ -102,25 +103,25 @@ func goReceipts(r *goRun) error {
 		{"commit", func() error { return committed.CommitWithReceipt() }},
 		{"begin", func() error { aborted = c.Begin(); return nil }},
 		{"abort", func() error { return aborted.AbortWithReceipt() }},
-		{"receive", func() error { return queue.takeAcked(2) }},
-		{"receive", func() error { _, err := topic.take(1); return err }},
-		{"unsubscribe", topic.leave},
+		{"receive", func() error { return queue.receiveAndAck(2) }},
+		{"receive", func() error { _, err := topic.receive(1); return err }},
+		{"unsubscribe", topic.unsubscribe},
 		{"disconnect", func() error { return c.close() }},
 	}
 	for i, step := range steps {
 		label := fmt.Sprintf("%s-%d", step.label, i)
 		r.report("asked", "client", label)
-		if err := step.do(); err != nil {
+		if err := step.run(); err != nil {
 			return fmt.Errorf("%s: %w", label, err)
 		}
 		r.session.add(event{
-			Event: "receipt", Who: "client", MS: r.elapsed(), Headers: map[string]string{"receipt-id": label},
+			Kind: "receipt", ConnName: "client", ElapsedMS: r.elapsedMS(), Headers: map[string]string{"receipt-id": label},
 		})
 	}
 	return nil
 }
 
-func goLive(r *goRun) error {
+func goLive(r *goRunner) error {
 	publisher, err := r.dial("publisher")
 	if err != nil {
 		return err
@@ -145,7 +146,7 @@ func goLive(r *goRun) error {
 	return errors.Join(subscriber.close(), publisher.close())
 }
 
-func goBodies(r *goRun) error {
+func goBodies(r *goRunner) error {
 	c, err := r.dial("client")
 	if err != nil {
 		return err
@@ -167,8 +168,8 @@ func goBodies(r *goRun) error {
 	return c.close()
 }
 
-func goHeaders(r *goRun) error {
-	var subs []*goSub
+func goHeaders(r *goRunner) error {
+	var subs []*goSubscription
 	for _, v := range versions {
 		c, err := r.dialVersion("sub-"+v, v)
 		if err != nil {
@@ -184,7 +185,7 @@ func goHeaders(r *goRun) error {
 	if err != nil {
 		return err
 	}
-	if err := publisher.store(r.topic, "odd", r.Headers...); err != nil {
+	if err := publisher.sendWithReceipt(r.topic, "odd", r.Headers...); err != nil {
 		return err
 	}
 	for _, sub := range subs {
@@ -196,7 +197,7 @@ func goHeaders(r *goRun) error {
 		}
 	}
 	for _, body := range []string{"odd", "again"} {
-		if err := publisher.store(r.queue, body, r.Headers...); err != nil {
+		if err := publisher.sendWithReceipt(r.queue, body, r.Headers...); err != nil {
 			return err
 		}
 	}
@@ -208,16 +209,16 @@ func goHeaders(r *goRun) error {
 	if err != nil {
 		return err
 	}
-	if _, err := sub.take(2); err != nil {
+	if _, err := sub.receive(2); err != nil {
 		return err
 	}
 	return errors.Join(consumer.close(), publisher.close())
 }
 
-func goHeartBeat(r *goRun) error {
+func goHeartBeat(r *goRunner) error {
 	c, err := r.dial("client",
-		stomp.ConnOpt.HeartBeat(time.Duration(r.BeatMS)*time.Millisecond, time.Duration(r.BeatMS)*time.Millisecond),
-		// go-stomp beats that much before the interval is over, and waits that much longer.
+		stomp.ConnOpt.HeartBeat(time.Duration(r.HeartBeatMS)*time.Millisecond, time.Duration(r.HeartBeatMS)*time.Millisecond),
+		// go-stomp sends heart-beats this much earlier than the interval, and waits this much longer for the server's.
 		stomp.ConnOpt.HeartBeatError(300*time.Millisecond))
 	if err != nil {
 		return err
@@ -226,17 +227,17 @@ func goHeartBeat(r *goRun) error {
 	if err != nil {
 		return err
 	}
-	in, out := c.socket.in.Load(), c.socket.out.Load()
+	readBefore, writtenBefore := c.socket.bytesRead.Load(), c.socket.bytesWritten.Load()
 	select {
 	case <-sub.messages:
 		return errors.New("the connection ended while idle")
 	case <-time.After(time.Duration(r.IdleMS) * time.Millisecond):
 	}
-	// Whatever passed in that time was an EOL.
-	r.session.add(event{Event: "idled", Who: "client", MS: r.elapsed(), Headers: map[string]string{
-		"in": fmt.Sprint(c.socket.in.Load() - in), "out": fmt.Sprint(c.socket.out.Load() - out),
+	// Every byte transferred while the connection was idle is a heart-beat (an EOL).
+	r.session.add(event{Kind: "idled", ConnName: "client", ElapsedMS: r.elapsedMS(), Headers: map[string]string{
+		"in": fmt.Sprint(c.socket.bytesRead.Load() - readBefore), "out": fmt.Sprint(c.socket.bytesWritten.Load() - writtenBefore),
 	}})
-	if err := c.store(r.topic, "still here"); err != nil {
+	if err := c.sendWithReceipt(r.topic, "still here"); err != nil {
 		return err
 	}
 	if _, err := sub.next(); err != nil {
@@ -245,47 +246,47 @@ func goHeartBeat(r *goRun) error {
 	return c.close()
 }
 
-func goErrors(r *goRun) error {
-	for _, f := range r.Faults {
+func goErrors(r *goRunner) error {
+	for _, f := range r.InvalidActions {
 		c, err := r.dial(f.Name)
 		if err != nil {
 			return err
 		}
-		if err := goProvoke(r, c, f); err != nil {
+		if err := goTriggerError(r, c, f); err != nil {
 			return fmt.Errorf("%s: %w", f.Name, err)
 		}
-		// go-stomp has closed the connection when it reports the ERROR.
+		// go-stomp has already closed the connection by the time it reports the ERROR.
 		r.report("disconnected", f.Name, "")
 	}
 	return nil
 }
 
-// goProvoke does what the server must refuse and reports the ERROR.
-func goProvoke(r *goRun, c *goConn, f fault) error {
-	switch f.Verb {
+// goTriggerError performs an invalid action and reports the resulting ERROR frame.
+func goTriggerError(r *goRunner, c *goConn, action invalidAction) error {
+	switch action.Verb {
 	case "send":
-		err := c.store(f.Destination, "x")
+		err := c.sendWithReceipt(action.Destination, "x")
 		if err == nil {
-			return fmt.Errorf("sending to %s: got a receipt, want an ERROR", f.Destination)
+			return fmt.Errorf("sending to %s: got a receipt, want an ERROR", action.Destination)
 		}
-		var refused stomp.Error
-		if !errors.As(err, &refused) || refused.Frame == nil {
-			return fmt.Errorf("sending to %s: want an ERROR, got %w", f.Destination, err)
+		var stompErr stomp.Error
+		if !errors.As(err, &stompErr) || stompErr.Frame == nil {
+			return fmt.Errorf("sending to %s: want an ERROR, got %w", action.Destination, err)
 		}
-		r.reportFrame("error", f.Name, refused.Frame.Header, refused.Frame.Body)
+		r.reportFrame("error", action.Name, stompErr.Frame.Header, stompErr.Frame.Body)
 		return nil
 	case "subscribe":
-		sub, err := c.request(f.Destination, "auto")
+		sub, err := c.subscribeAsync(action.Destination, "auto")
 		if err != nil {
 			return err
 		}
-		return sub.untilEnd()
+		return sub.waitUntilClosed()
 	case "ack twice":
 		sub, err := c.subscribe(r.queue, "client")
 		if err != nil {
 			return err
 		}
-		if err := c.store(r.queue, "x"); err != nil {
+		if err := c.sendWithReceipt(r.queue, "x"); err != nil {
 			return err
 		}
 		m, err := sub.next()
@@ -295,23 +296,24 @@ func goProvoke(r *goRun, c *goConn, f fault) error {
 		if err := errors.Join(c.Ack(m), c.Ack(m)); err != nil {
 			return err
 		}
-		return sub.untilEnd()
+		return sub.waitUntilClosed()
 	}
-	return fmt.Errorf("no such verb: %q", f.Verb)
+	return fmt.Errorf("no such verb: %q", action.Verb)
 }
 
-// leave unsubscribes and waits for the receipt, at which go-stomp closes the channel. Its Unsubscribe may miss that it
-// did so itself and then returns a time-out; the closed channel is what counts.
-func (s *goSub) leave() error {
+// unsubscribe unsubscribes and waits for the receipt, on which go-stomp closes the subscription's channel. go-stomp's
+// Unsubscribe can miss that close and return a spurious timeout, so this method ignores the timeout and waits for the
+// channel itself.
+func (s *goSubscription) unsubscribe() error {
 	err := s.Unsubscribe()
 	if err != nil && !errors.Is(err, &stomp.ErrUnsubscribeReceiptTimeout) {
 		return err
 	}
-	return s.untilEnd()
+	return s.waitUntilClosed()
 }
 
-// untilEnd waits until the subscription has ended.
-func (s *goSub) untilEnd() error {
+// waitUntilClosed discards messages until the subscription is closed.
+func (s *goSubscription) waitUntilClosed() error {
 	timeout := time.NewTimer(poll.Timeout)
 	defer timeout.Stop()
 	for {

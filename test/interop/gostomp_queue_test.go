@@ -12,90 +12,90 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// attach connects and subscribes.
-func (r *goRun) attach(who, destination, ack string, headers ...pair) (*goSub, error) {
-	c, err := r.dial(who)
+// dialAndSubscribe opens a new connection and subscribes to the destination.
+func (r *goRunner) dialAndSubscribe(connName, destination, ackMode string, headers ...headerPair) (*goSubscription, error) {
+	c, err := r.dial(connName)
 	if err != nil {
 		return nil, err
 	}
-	return c.subscribe(destination, ack, headers...)
+	return c.subscribe(destination, ackMode, headers...)
 }
 
-// leaveAfter takes and acknowledges messages and disconnects.
-func (s *goSub) leaveAfter(count int) error {
-	if err := s.takeAcked(count); err != nil {
+// ackAndDisconnect receives and acks count messages, then disconnects.
+func (s *goSubscription) ackAndDisconnect(count int) error {
+	if err := s.receiveAndAck(count); err != nil {
 		return err
 	}
 	return s.conn.close()
 }
 
-func goAckModes(r *goRun) error {
+func goAckModes(r *goRunner) error {
 	producer, err := r.dial("producer")
 	if err != nil {
 		return err
 	}
-	for _, mode := range r.Modes {
+	for _, mode := range r.AckModes {
 		destination := r.queue + "/" + mode
 		for n := range 10 {
-			if err := producer.store(destination, strconv.Itoa(n)); err != nil {
+			if err := producer.sendWithReceipt(destination, strconv.Itoa(n)); err != nil {
 				return err
 			}
 		}
-		first, err := r.attach("first:"+mode, destination, mode)
+		first, err := r.dialAndSubscribe("first:"+mode, destination, mode)
 		if err != nil {
 			return err
 		}
-		got, err := first.take(10)
+		got, err := first.receive(10)
 		if err != nil {
 			return err
 		}
-		returned := 0
+		requeuedCount := 0
 		switch mode {
 		case "client":
-			err, returned = first.conn.Ack(got[4]), 5
+			err, requeuedCount = first.conn.Ack(got[4]), 5
 		case "client-individual":
 			for n := 1; n < 10; n += 2 {
 				err = errors.Join(err, first.conn.Ack(got[n]))
 			}
-			returned = 5
+			requeuedCount = 5
 		}
 		if err := errors.Join(err, first.conn.close()); err != nil {
 			return err
 		}
-		second, err := r.attach("second:"+mode, destination, "client")
+		second, err := r.dialAndSubscribe("second:"+mode, destination, "client")
 		if err != nil {
 			return err
 		}
-		if err := second.takeAcked(returned); err != nil {
+		if err := second.receiveAndAck(requeuedCount); err != nil {
 			return err
 		}
-		if err := producer.store(destination, "end"); err != nil {
+		if err := producer.sendWithReceipt(destination, "end"); err != nil {
 			return err
 		}
-		if err := second.leaveAfter(1); err != nil {
+		if err := second.ackAndDisconnect(1); err != nil {
 			return err
 		}
 	}
 	return producer.close()
 }
 
-func goCompeting(r *goRun) error {
-	var work sync.WaitGroup
+func goCompeting(r *goRunner) error {
+	var wg sync.WaitGroup
 	defer func() {
-		r.closeAll() // Ends the consumers' goroutines.
-		work.Wait()
+		r.closeAll() // Stops the consumer goroutines.
+		wg.Wait()
 	}()
-	seen := make(chan error, 4*r.Count)
+	ackResults := make(chan error, 4*r.Count)
 	var consumers []*goConn
-	for n := range r.Consumers {
-		sub, err := r.attach(fmt.Sprintf("consumer-%d", n), r.queue, "client-individual", pair{"prefetch-count", "5"})
+	for n := range r.ConsumerCount {
+		sub, err := r.dialAndSubscribe(fmt.Sprintf("consumer-%d", n), r.queue, "client-individual", headerPair{"prefetch-count", "5"})
 		if err != nil {
 			return err
 		}
 		consumers = append(consumers, sub.conn)
-		work.Go(func() {
+		wg.Go(func() {
 			for m := range sub.messages {
-				seen <- sub.conn.Ack(m)
+				ackResults <- sub.conn.Ack(m)
 			}
 		})
 	}
@@ -110,7 +110,7 @@ func goCompeting(r *goRun) error {
 	}
 	for n := range r.Count {
 		select {
-		case err = <-seen:
+		case err = <-ackResults:
 		case <-time.After(poll.Timeout):
 			err = errors.New("no further message")
 		}
@@ -126,70 +126,70 @@ func goCompeting(r *goRun) error {
 	return nil
 }
 
-func goNack(r *goRun) error {
+func goNack(r *goRunner) error {
 	producer, err := r.dial("producer")
 	if err != nil {
 		return err
 	}
-	if err := goNackOne(r, producer); err != nil {
+	if err := goNackIndividual(r, producer); err != nil {
 		return err
 	}
 	destination := r.queue + "/cumulative"
 	for _, body := range []string{"c", "d", "e"} {
-		if err := producer.store(destination, body); err != nil {
+		if err := producer.sendWithReceipt(destination, body); err != nil {
 			return err
 		}
 	}
-	sub, err := r.attach("cumulative", destination, "client")
+	sub, err := r.dialAndSubscribe("cumulative", destination, "client")
 	if err != nil {
 		return err
 	}
-	got, err := sub.take(3)
+	got, err := sub.receive(3)
 	if err != nil {
 		return err
 	}
 	if err := sub.conn.Nack(got[2]); err != nil {
 		return err
 	}
-	if got, err = sub.take(3); err != nil {
+	if got, err = sub.receive(3); err != nil {
 		return err
 	}
 	if err := errors.Join(sub.conn.Ack(got[2]), sub.conn.close()); err != nil {
 		return err
 	}
 	for _, name := range []string{"individual", "cumulative"} {
-		if err := producer.store(r.queue+"/"+name, "end"); err != nil {
+		if err := producer.sendWithReceipt(r.queue+"/"+name, "end"); err != nil {
 			return err
 		}
-		after, err := r.attach("after:"+name, r.queue+"/"+name, "client")
+		verifier, err := r.dialAndSubscribe("after:"+name, r.queue+"/"+name, "client")
 		if err != nil {
 			return err
 		}
-		if err := after.leaveAfter(1); err != nil {
+		if err := verifier.ackAndDisconnect(1); err != nil {
 			return err
 		}
 	}
 	return producer.close()
 }
 
-// goNackOne refuses one of two messages twice.
-func goNackOne(r *goRun, producer *goConn) error {
+// goNackIndividual receives two messages, nacks the first twice and acks the second.
+func goNackIndividual(r *goRunner, producer *goConn) error {
 	destination := r.queue + "/individual"
-	if err := errors.Join(producer.store(destination, "a"), producer.store(destination, "b")); err != nil {
+	if err := errors.Join(producer.sendWithReceipt(destination, "a"), producer.sendWithReceipt(destination, "b")); err != nil {
 		return err
 	}
-	sub, err := r.attach("consumer", destination, "client-individual")
+	sub, err := r.dialAndSubscribe("consumer", destination, "client-individual")
 	if err != nil {
 		return err
 	}
-	got, err := sub.take(2)
+	got, err := sub.receive(2)
 	if err != nil {
 		return err
 	}
-	refused := got[0]
+	nacked := got[0]
 	for i := range 2 {
 		r.report("nack", "consumer", "")
-		if err := sub.conn.Nack(refused); err != nil {
+		if err := sub.conn.Nack(nacked); err != nil {
 			return err
 		}
 		if i == 0 {
@@ -197,28 +197,28 @@ func goNackOne(r *goRun, producer *goConn) error {
 				return err
 			}
 		}
-		if refused, err = sub.next(); err != nil {
+		if nacked, err = sub.next(); err != nil {
 			return err
 		}
 	}
-	return errors.Join(sub.conn.Ack(refused), sub.conn.close())
+	return errors.Join(sub.conn.Ack(nacked), sub.conn.close())
 }
 
-func goReconnect(r *goRun) error {
+func goReconnect(r *goRunner) error {
 	producer, err := r.dial("producer")
 	if err != nil {
 		return err
 	}
 	for n := range 10 {
-		if err := producer.store(r.queue, strconv.Itoa(n)); err != nil {
+		if err := producer.sendWithReceipt(r.queue, strconv.Itoa(n)); err != nil {
 			return err
 		}
 	}
-	first, err := r.attach("first", r.queue, "client-individual")
+	first, err := r.dialAndSubscribe("first", r.queue, "client-individual")
 	if err != nil {
 		return err
 	}
-	got, err := first.take(10)
+	got, err := first.receive(10)
 	if err != nil {
 		return err
 	}
@@ -227,35 +227,35 @@ func goReconnect(r *goRun) error {
 			return err
 		}
 	}
-	// go-stomp's ACK asks for no receipt, but one for a later frame comes after its effect.
-	if err := first.conn.store(r.topic, "after the ACKs"); err != nil {
+	// go-stomp cannot request a receipt for an ACK. The receipt of a later frame proves that the ACKs were processed.
+	if err := first.conn.sendWithReceipt(r.topic, "after the ACKs"); err != nil {
 		return err
 	}
-	second, err := r.attach("second", r.queue, "client-individual")
+	second, err := r.dialAndSubscribe("second", r.queue, "client-individual")
 	if err != nil {
 		return err
 	}
 	r.report("dropped", "first", "")
-	if err := first.conn.drop(); err != nil {
+	if err := first.conn.reset(); err != nil {
 		return err
 	}
-	if err := second.takeAcked(7); err != nil {
+	if err := second.receiveAndAck(7); err != nil {
 		return err
 	}
-	if err := producer.store(r.queue, "end"); err != nil {
+	if err := producer.sendWithReceipt(r.queue, "end"); err != nil {
 		return err
 	}
-	return errors.Join(second.leaveAfter(1), producer.close())
+	return errors.Join(second.ackAndDisconnect(1), producer.close())
 }
 
-func goTransactions(r *goRun) error {
+func goTransactions(r *goRunner) error {
 	conns := make(map[string]*goConn)
-	for _, who := range []string{"producer", "other", "consumer"} {
-		c, err := r.dial(who)
+	for _, connName := range []string{"producer", "other", "consumer"} {
+		c, err := r.dial(connName)
 		if err != nil {
 			return err
 		}
-		conns[who] = c
+		conns[connName] = c
 	}
 	producer, other, consumer := conns["producer"], conns["other"], conns["consumer"]
 	for _, destination := range []string{r.queue + "/queue", r.topic + "/topic"} {
@@ -269,111 +269,111 @@ func goTransactions(r *goRun) error {
 	return errors.Join(producer.close(), other.close(), consumer.close())
 }
 
-// goCommitAndAbort sends the same in two transactions, one of which ends well.
+// goCommitAndAbort sends three messages in each of two transactions, then aborts one transaction and commits the other.
 func goCommitAndAbort(destination string, producer, other, consumer *goConn) error {
 	sub, err := consumer.subscribe(destination, "auto")
 	if err != nil {
 		return err
 	}
-	fill := func(c *goConn, verdict string) (*stomp.Transaction, error) {
+	beginAndSend := func(c *goConn, bodyPrefix string) (*stomp.Transaction, error) {
 		tx, err := c.BeginWithError()
 		if err != nil {
 			return nil, err
 		}
 		for n := range 3 {
-			body := fmt.Appendf(nil, "%s-%d", verdict, n)
+			body := fmt.Appendf(nil, "%s-%d", bodyPrefix, n)
 			if err := tx.Send(destination, "", body, stomp.SendOpt.Receipt); err != nil {
 				return nil, err
 			}
 		}
 		return tx, nil
 	}
-	commit, err := fill(producer, "commit")
+	txToCommit, err := beginAndSend(producer, "commit")
 	if err != nil {
 		return err
 	}
-	abort, err := fill(other, "abort")
+	txToAbort, err := beginAndSend(other, "abort")
 	if err != nil {
 		return err
 	}
-	if err := other.store(destination, "before"); err != nil {
+	if err := other.sendWithReceipt(destination, "before"); err != nil {
 		return err
 	}
 	if _, err := sub.next(); err != nil {
 		return err
 	}
-	if err := errors.Join(abort.AbortWithReceipt(), commit.CommitWithReceipt()); err != nil {
+	if err := errors.Join(txToAbort.AbortWithReceipt(), txToCommit.CommitWithReceipt()); err != nil {
 		return err
 	}
-	if _, err := sub.take(3); err != nil {
+	if _, err := sub.receive(3); err != nil {
 		return err
 	}
-	if err := producer.store(destination, "end"); err != nil {
+	if err := producer.sendWithReceipt(destination, "end"); err != nil {
 		return err
 	}
 	_, err = sub.next()
 	return err
 }
 
-// goTransactedAcks acknowledges one message in a transaction that is aborted and one in a transaction that is committed.
-func goTransactedAcks(r *goRun, producer *goConn) error {
+// goTransactedAcks acks one message in an aborted transaction and another in a committed transaction.
+func goTransactedAcks(r *goRunner, producer *goConn) error {
 	destination := r.queue + "/acks"
-	if err := errors.Join(producer.store(destination, "kept"), producer.store(destination, "taken")); err != nil {
+	if err := errors.Join(producer.sendWithReceipt(destination, "kept"), producer.sendWithReceipt(destination, "taken")); err != nil {
 		return err
 	}
 	mode := "client-individual"
 	if r.Version == "1.0" {
 		mode = "client"
 	}
-	first, err := r.attach("first", destination, mode)
+	first, err := r.dialAndSubscribe("first", destination, mode)
 	if err != nil {
 		return err
 	}
-	got, err := first.take(2)
+	got, err := first.receive(2)
 	if err != nil {
 		return err
 	}
-	abort := first.conn.Begin()
-	if err := errors.Join(abort.Ack(got[0]), abort.AbortWithReceipt()); err != nil {
+	txToAbort := first.conn.Begin()
+	if err := errors.Join(txToAbort.Ack(got[0]), txToAbort.AbortWithReceipt()); err != nil {
 		return err
 	}
-	if r.Version != "1.0" { // 1.0 has only cumulative ACKs, which would take both.
-		commit := first.conn.Begin()
-		if err := errors.Join(commit.Ack(got[1]), commit.CommitWithReceipt()); err != nil {
+	if r.Version != "1.0" { // STOMP 1.0 has only cumulative ACKs, which would ack both messages.
+		txToCommit := first.conn.Begin()
+		if err := errors.Join(txToCommit.Ack(got[1]), txToCommit.CommitWithReceipt()); err != nil {
 			return err
 		}
 	}
 	if err := first.conn.close(); err != nil {
 		return err
 	}
-	second, err := r.attach("second", destination, "client")
+	second, err := r.dialAndSubscribe("second", destination, "client")
 	if err != nil {
 		return err
 	}
-	if err := second.takeAcked(r.Unacked); err != nil {
+	if err := second.receiveAndAck(r.UnackedCount); err != nil {
 		return err
 	}
-	if err := producer.store(destination, "end"); err != nil {
+	if err := producer.sendWithReceipt(destination, "end"); err != nil {
 		return err
 	}
-	return second.leaveAfter(1)
+	return second.ackAndDisconnect(1)
 }
 
-func goPublish(r *goRun) error {
+func goPublish(r *goRunner) error {
 	c, err := r.dial("publisher")
 	if err != nil {
 		return err
 	}
 	for _, m := range r.Messages {
-		if err := c.store(r.Destination, string(m.Body), m.Headers...); err != nil {
+		if err := c.sendWithReceipt(r.Destination, string(m.Body), m.Headers...); err != nil {
 			return err
 		}
 	}
 	return c.close()
 }
 
-func goConsume(r *goRun) error {
-	sub, err := r.attach("consumer", r.Destination, r.Ack, r.Headers...)
+func goConsume(r *goRunner) error {
+	sub, err := r.dialAndSubscribe("consumer", r.Destination, r.AckMode, r.Headers...)
 	if err != nil {
 		return err
 	}
@@ -383,7 +383,7 @@ func goConsume(r *goRun) error {
 		if err != nil {
 			return err
 		}
-		if err := sub.conn.Ack(m); err != nil { // Nothing on ack:auto.
+		if err := sub.conn.Ack(m); err != nil { // Ack is a no-op with ack:auto.
 			return err
 		}
 	}

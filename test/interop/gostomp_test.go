@@ -18,13 +18,13 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// goStomp is go-stomp, each scenario in a goroutine of its own.
+// goStomp runs scenarios with go-stomp, using a separate goroutine for each scenario.
 type goStomp struct{}
 
 func (goStomp) String() string { return "gostomp" }
 
-// goScenarios are the scenarios of testdata/stomp_client.py as a go-stomp program would have them.
-var goScenarios = map[string]func(*goRun) error{
+// goScenarios maps scenario names to their go-stomp implementations. They mirror testdata/stomp_client.py.
+var goScenarios = map[string]func(*goRunner) error{
 	"connect": goConnect, "fan_out": goFanOut, "ack_modes": goAckModes, "competing": goCompeting, "nack": goNack,
 	"reconnect": goReconnect, "receipts": goReceipts, "live": goLive, "transactions": goTransactions,
 	"bodies": goBodies, "headers": goHeaders, "heart_beat": goHeartBeat, "errors": goErrors,
@@ -37,7 +37,7 @@ func (goStomp) start(t *testing.T, srv *testserver.Server, scenario string, o op
 	if !ok {
 		t.Fatalf("no scenario %q", scenario)
 	}
-	r := &goRun{
+	r := &goRunner{
 		options: o, addr: srv.TCPAddr,
 		queue: "/queue/" + o.Channel, topic: "/topic/" + o.Channel,
 	}
@@ -45,32 +45,33 @@ func (goStomp) start(t *testing.T, srv *testserver.Server, scenario string, o op
 	go func() {
 		err := run(r)
 		r.closeAll()
-		r.pumps.Wait()
-		r.session.end(err)
+		r.forwarders.Wait()
+		r.session.markDone(err)
 	}()
 	return r.session
 }
 
-// goRun is one scenario's view of the test: where the server is, what to do, where to report.
-type goRun struct {
+// goRunner holds the state of a running go-stomp scenario: its options, its connections and the session to which it
+// reports events.
+type goRunner struct {
 	options
 
 	session      *session
 	addr         string
 	queue, topic string
-	pumps        sync.WaitGroup
+	forwarders   sync.WaitGroup
 
 	mu    sync.Mutex
-	conns []*tappedConn // Guarded by mu.
+	conns []*countingConn // Guarded by mu.
 }
 
-// report adds an event.
-func (r *goRun) report(kind, who, text string) {
-	r.session.add(event{Event: kind, Who: who, MS: r.elapsed(), Text: text})
+// report adds an event with the given text to the session.
+func (r *goRunner) report(kind, connName, text string) {
+	r.session.add(event{Kind: kind, ConnName: connName, ElapsedMS: r.elapsedMS(), Text: text})
 }
 
-// reportFrame adds the event of a frame that came in.
-func (r *goRun) reportFrame(kind, who string, header *frame.Header, body []byte) {
+// reportFrame adds an event for a received frame. If a header is repeated, the first value wins.
+func (r *goRunner) reportFrame(kind, connName string, header *frame.Header, body []byte) {
 	headers := make(map[string]string)
 	for i := range header.Len() {
 		name, value := header.GetAt(i)
@@ -78,13 +79,13 @@ func (r *goRun) reportFrame(kind, who string, header *frame.Header, body []byte)
 			headers[name] = value
 		}
 	}
-	r.session.add(event{Event: kind, Who: who, MS: r.elapsed(), Headers: headers, Body: body})
+	r.session.add(event{Kind: kind, ConnName: connName, ElapsedMS: r.elapsedMS(), Headers: headers, Body: body})
 }
 
-func (r *goRun) elapsed() float64 { return r.session.now() }
+func (r *goRunner) elapsedMS() float64 { return r.session.elapsedMS() }
 
-// closeAll closes every socket, which ends go-stomp's goroutines.
-func (r *goRun) closeAll() {
+// closeAll closes every socket, which stops go-stomp's goroutines.
+func (r *goRunner) closeAll() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, c := range r.conns {
@@ -92,60 +93,61 @@ func (r *goRun) closeAll() {
 	}
 }
 
-// tappedConn counts what passes a socket while it idles.
-type tappedConn struct {
+// countingConn counts the bytes read from and written to a socket, so that a scenario can count heart-beats.
+type countingConn struct {
 	*net.TCPConn
 
-	in, out atomic.Int64
+	bytesRead, bytesWritten atomic.Int64
 }
 
-func (c *tappedConn) Read(p []byte) (int, error) {
+func (c *countingConn) Read(p []byte) (int, error) {
 	n, err := c.TCPConn.Read(p)
-	c.in.Add(int64(n))
+	c.bytesRead.Add(int64(n))
 	return n, err
 }
 
-func (c *tappedConn) Write(p []byte) (int, error) {
+func (c *countingConn) Write(p []byte) (int, error) {
 	n, err := c.TCPConn.Write(p)
-	c.out.Add(int64(n))
+	c.bytesWritten.Add(int64(n))
 	return n, err
 }
 
-// goConn is one connection that reports what it sees.
+// goConn is a named go-stomp connection that reports events to its runner.
 type goConn struct {
 	*stomp.Conn
 
-	run    *goRun
-	who    string
-	socket *tappedConn
+	runner *goRunner
+	name   string
+	socket *countingConn
 }
 
-// dial connects with the version of the scenario.
-func (r *goRun) dial(who string, opts ...func(*stomp.Conn) error) (*goConn, error) {
+// dial connects with the STOMP version in the scenario's options, or with 1.2 if none is set.
+func (r *goRunner) dial(connName string, opts ...func(*stomp.Conn) error) (*goConn, error) {
 	version := r.Version
 	if version == "" {
 		version = "1.2"
 	}
-	return r.dialVersion(who, version, opts...)
+	return r.dialVersion(connName, version, opts...)
 }
 
-// dialVersion connects with one version, or offers all that go-stomp knows if it is empty.
-func (r *goRun) dialVersion(who, version string, opts ...func(*stomp.Conn) error) (*goConn, error) {
+// dialVersion connects with the given STOMP version. If version is empty, it offers all versions that go-stomp
+// supports.
+func (r *goRunner) dialVersion(connName, version string, opts ...func(*stomp.Conn) error) (*goConn, error) {
 	raw, err := net.Dial("tcp", r.addr)
 	if err != nil {
 		return nil, err
 	}
-	socket := &tappedConn{TCPConn: raw.(*net.TCPConn)}
+	socket := &countingConn{TCPConn: raw.(*net.TCPConn)}
 	r.mu.Lock()
 	r.conns = append(r.conns, socket)
 	r.mu.Unlock()
 
 	opts = append(opts,
-		stomp.ConnOpt.Logger(silent{}),
+		stomp.ConnOpt.Logger(discardLogger{}),
 		stomp.ConnOpt.RcvReceiptTimeout(poll.Timeout),
 		stomp.ConnOpt.DisconnectReceiptTimeout(poll.Timeout),
 		stomp.ConnOpt.UnsubscribeReceiptTimeout(time.Second),
-		stomp.ConnOpt.ResponseHeaders(func(h *frame.Header) { r.reportFrame("connected", who, h, nil) }),
+		stomp.ConnOpt.ResponseHeaders(func(h *frame.Header) { r.reportFrame("connected", connName, h, nil) }),
 	)
 	if version != "" {
 		opts = append(opts, stomp.ConnOpt.AcceptVersion(stomp.Version(version)))
@@ -154,55 +156,55 @@ func (r *goRun) dialVersion(who, version string, opts ...func(*stomp.Conn) error
 	defer cancel()
 	c, err := stomp.ConnectWithContext(ctx, socket, opts...)
 	if err != nil {
-		return nil, fmt.Errorf("%s: connecting: %w", who, err)
+		return nil, fmt.Errorf("%s: connecting: %w", connName, err)
 	}
-	return &goConn{Conn: c, run: r, who: who, socket: socket}, nil
+	return &goConn{Conn: c, runner: r, name: connName, socket: socket}, nil
 }
 
-// silent keeps go-stomp from writing on the test's standard error.
-type silent struct{}
+// discardLogger keeps go-stomp from logging to the test's standard error.
+type discardLogger struct{}
 
-func (silent) Debugf(string, ...any)   {}
-func (silent) Infof(string, ...any)    {}
-func (silent) Warningf(string, ...any) {}
-func (silent) Errorf(string, ...any)   {}
-func (silent) Debug(string)            {}
-func (silent) Info(string)             {}
-func (silent) Warning(string)          {}
-func (silent) Error(string)            {}
+func (discardLogger) Debugf(string, ...any)   {}
+func (discardLogger) Infof(string, ...any)    {}
+func (discardLogger) Warningf(string, ...any) {}
+func (discardLogger) Errorf(string, ...any)   {}
+func (discardLogger) Debug(string)            {}
+func (discardLogger) Info(string)             {}
+func (discardLogger) Warning(string)          {}
+func (discardLogger) Error(string)            {}
 
-// close leaves with a DISCONNECT whose receipt is awaited.
+// close sends DISCONNECT and waits for the receipt.
 func (c *goConn) close() error {
 	if err := c.Disconnect(); err != nil {
-		return fmt.Errorf("%s: disconnecting: %w", c.who, err)
+		return fmt.Errorf("%s: disconnecting: %w", c.name, err)
 	}
-	c.run.report("disconnected", c.who, "")
+	c.runner.report("disconnected", c.name, "")
 	return nil
 }
 
-// drop resets the connection, as a crash of the machine's program does.
-func (c *goConn) drop() error {
+// reset closes the socket with a TCP reset to simulate a client crash.
+func (c *goConn) reset() error {
 	if err := c.socket.SetLinger(0); err != nil {
 		return err
 	}
 	return c.socket.Close()
 }
 
-// send sends without a receipt.
-func (c *goConn) send(destination, body string, headers ...pair) error {
-	return c.Send(destination, "", []byte(body), sendHeaders(headers)...)
+// send sends a message without requesting a receipt.
+func (c *goConn) send(destination, body string, headers ...headerPair) error {
+	return c.Send(destination, "", []byte(body), headerOptions(headers)...)
 }
 
-// store sends and waits for the receipt.
-func (c *goConn) store(destination, body string, headers ...pair) error {
-	opts := append(sendHeaders(headers), stomp.SendOpt.Receipt)
+// sendWithReceipt sends a message and waits for the receipt.
+func (c *goConn) sendWithReceipt(destination, body string, headers ...headerPair) error {
+	opts := append(headerOptions(headers), stomp.SendOpt.Receipt)
 	if err := c.Send(destination, "", []byte(body), opts...); err != nil {
-		return fmt.Errorf("%s: sending %.20q to %s: %w", c.who, body, destination, err)
+		return fmt.Errorf("%s: sending %.20q to %s: %w", c.name, body, destination, err)
 	}
 	return nil
 }
 
-func sendHeaders(headers []pair) []func(*frame.Frame) error {
+func headerOptions(headers []headerPair) []func(*frame.Frame) error {
 	opts := make([]func(*frame.Frame) error, 0, len(headers)+1)
 	for _, h := range headers {
 		opts = append(opts, stomp.SendOpt.Header(h[0], h[1]))
@@ -210,96 +212,96 @@ func sendHeaders(headers []pair) []func(*frame.Frame) error {
 	return opts
 }
 
-// goSub is a subscription whose messages wait in a long queue: go-stomp stops reading the socket, and with it the
-// receipts, when its own 16 places are taken.
-type goSub struct {
+// goSubscription is a go-stomp subscription with a large message buffer. go-stomp's own buffer holds 16 messages; when
+// that is full, go-stomp stops reading the socket and therefore misses receipts.
+type goSubscription struct {
 	*stomp.Subscription
 
 	conn     *goConn
 	messages chan *stomp.Message
-	early    []*stomp.Message // what a durable subscription had before it was known to be live
+	backlog  []*stomp.Message // Messages of a durable subscription that arrived before the probe.
 }
 
-// probe begins the body of the messages that only show that a subscription is live.
-const probe = "probe "
+// probePrefix starts the body of a probe, a message that is sent only to confirm that a subscription is active.
+const probePrefix = "probe "
 
-// request subscribes and does not wait for anything: go-stomp cannot ask for a receipt of a SUBSCRIBE (it takes the
-// RECEIPT for the end of the subscription).
-func (c *goConn) request(destination, ack string, headers ...pair) (*goSub, error) {
+// subscribeAsync subscribes without waiting for confirmation. go-stomp cannot request a receipt for SUBSCRIBE, because
+// it interprets the RECEIPT as the end of the subscription.
+func (c *goConn) subscribeAsync(destination, ackMode string, headers ...headerPair) (*goSubscription, error) {
 	mode := map[string]stomp.AckMode{
 		"auto": stomp.AckAuto, "client": stomp.AckClient, "client-individual": stomp.AckClientIndividual,
-	}[ack]
+	}[ackMode]
 	var opts []func(*frame.Frame) error
 	for _, h := range headers {
 		opts = append(opts, stomp.SubscribeOpt.Header(h[0], h[1]))
 	}
 	sub, err := c.Subscribe(destination, mode, opts...)
 	if err != nil {
-		return nil, fmt.Errorf("%s: subscribing: %w", c.who, err)
+		return nil, fmt.Errorf("%s: subscribing: %w", c.name, err)
 	}
-	s := &goSub{Subscription: sub, conn: c, messages: make(chan *stomp.Message, 4096)}
-	c.run.pumps.Go(s.pump)
+	s := &goSubscription{Subscription: sub, conn: c, messages: make(chan *stomp.Message, 4096)}
+	c.runner.forwarders.Go(s.forwardMessages)
 	return s, nil
 }
 
-// subscribe subscribes. The subscription is live when subscribe returns, except on a queue, where that makes no
-// difference. What a go-stomp program can do to know is to send itself a message.
-func (c *goConn) subscribe(destination, ack string, headers ...pair) (*goSub, error) {
-	s, err := c.request(destination, ack, headers...)
+// subscribe subscribes to the destination. For a topic it also waits until the subscription is active, by sending a
+// probe message and waiting to receive it. For other destinations it returns immediately.
+func (c *goConn) subscribe(destination, ackMode string, headers ...headerPair) (*goSubscription, error) {
+	s, err := c.subscribeAsync(destination, ackMode, headers...)
 	if err != nil || !strings.HasPrefix(destination, "/topic/") {
 		return s, err
 	}
-	// To one of the topics that a wildcard covers.
-	if err := c.store(strings.NewReplacer("*", "probe", ">", "probe").Replace(destination), probe+c.who); err != nil {
+	// Replace wildcards, so that the probe goes to a concrete topic that the subscription matches.
+	if err := c.sendWithReceipt(strings.NewReplacer("*", "probe", ">", "probe").Replace(destination), probePrefix+c.name); err != nil {
 		return nil, err
 	}
-	var early []*stomp.Message
+	var backlog []*stomp.Message
 	for {
-		m, err := s.nextAny()
+		m, err := s.nextIncludingProbes()
 		if err != nil {
 			return nil, fmt.Errorf("after a receipted SEND to its own subscription: %w", err)
 		}
-		if string(m.Body) == probe+c.who {
-			s.early = early
+		if string(m.Body) == probePrefix+c.name {
+			s.backlog = backlog
 			return s, nil
 		}
-		early = append(early, m)
+		backlog = append(backlog, m)
 	}
 }
 
-// pump reports and queues what the subscription delivers, until its end.
-func (s *goSub) pump() {
+// forwardMessages reports each delivery as an event and copies it to s.messages, until the subscription is closed.
+func (s *goSubscription) forwardMessages() {
 	defer close(s.messages)
 	for m := range s.C {
-		var refused *stomp.Error
+		var stompErr *stomp.Error
 		switch {
-		case errors.As(m.Err, &refused) && refused.Frame != nil && refused.Frame.Header.Get(frame.ContentType) != "":
-			s.conn.run.reportFrame("error", s.conn.who, refused.Frame.Header, refused.Frame.Body)
+		case errors.As(m.Err, &stompErr) && stompErr.Frame != nil && stompErr.Frame.Header.Get(frame.ContentType) != "":
+			s.conn.runner.reportFrame("error", s.conn.name, stompErr.Frame.Header, stompErr.Frame.Body)
 		case m.Err != nil:
-			s.conn.run.report("ended", s.conn.who, m.Err.Error())
+			s.conn.runner.report("ended", s.conn.name, m.Err.Error())
 		default:
-			if !strings.HasPrefix(string(m.Body), probe) {
-				s.conn.run.reportFrame("message", s.conn.who, m.Header, m.Body)
+			if !strings.HasPrefix(string(m.Body), probePrefix) {
+				s.conn.runner.reportFrame("message", s.conn.name, m.Header, m.Body)
 			}
 			s.messages <- m
 		}
 	}
 }
 
-// next returns the next message that is no probe.
-func (s *goSub) next() (*stomp.Message, error) {
+// next returns the next message, skipping probes.
+func (s *goSubscription) next() (*stomp.Message, error) {
 	for {
-		m, err := s.nextAny()
-		if err != nil || !strings.HasPrefix(string(m.Body), probe) {
+		m, err := s.nextIncludingProbes()
+		if err != nil || !strings.HasPrefix(string(m.Body), probePrefix) {
 			return m, err
 		}
 	}
 }
 
-func (s *goSub) nextAny() (*stomp.Message, error) {
-	if len(s.early) > 0 {
-		m := s.early[0]
-		s.early = s.early[1:]
+func (s *goSubscription) nextIncludingProbes() (*stomp.Message, error) {
+	if len(s.backlog) > 0 {
+		m := s.backlog[0]
+		s.backlog = s.backlog[1:]
 		return m, nil
 	}
 	timeout := time.NewTimer(poll.Timeout)
@@ -307,16 +309,16 @@ func (s *goSub) nextAny() (*stomp.Message, error) {
 	select {
 	case m, ok := <-s.messages:
 		if !ok {
-			return nil, fmt.Errorf("%s: ended before a further message", s.conn.who)
+			return nil, fmt.Errorf("%s: subscription closed before the next message", s.conn.name)
 		}
 		return m, nil
 	case <-timeout.C:
-		return nil, fmt.Errorf("%s: no further message", s.conn.who)
+		return nil, fmt.Errorf("%s: timed out waiting for a message", s.conn.name)
 	}
 }
 
-// take returns the next count messages.
-func (s *goSub) take(count int) ([]*stomp.Message, error) {
+// receive returns the next count messages.
+func (s *goSubscription) receive(count int) ([]*stomp.Message, error) {
 	out := make([]*stomp.Message, 0, count)
 	for range count {
 		m, err := s.next()
@@ -328,8 +330,8 @@ func (s *goSub) take(count int) ([]*stomp.Message, error) {
 	return out, nil
 }
 
-// takeAcked takes messages and acknowledges each.
-func (s *goSub) takeAcked(count int) error {
+// receiveAndAck receives count messages and acks each of them.
+func (s *goSubscription) receiveAndAck(count int) error {
 	for range count {
 		m, err := s.next()
 		if err != nil {

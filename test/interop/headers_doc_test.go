@@ -14,11 +14,12 @@ import (
 
 const headersDoc = "../../docs/headers.md"
 
-// headerRow is one row of a table whose first cell is a header as it stands on the wire.
-type headerRow struct{ name, value, here string }
+// A headerRow is a table row in docs/headers.md: a header in wire format and its documented effect, which is "acts",
+// "passes", "nothing" or "refused".
+type headerRow struct{ name, value, effect string }
 
-// headerRows returns the rows below a heading.
-func headerRows(t *testing.T, page, heading string) []headerRow {
+// parseHeaderRows returns the table rows in the section with the given heading.
+func parseHeaderRows(t *testing.T, page, heading string) []headerRow {
 	t.Helper()
 	_, rest, ok := strings.Cut(page, "\n### "+heading+"\n")
 	if !ok {
@@ -30,12 +31,12 @@ func headerRows(t *testing.T, page, heading string) []headerRow {
 		rows = append(rows, headerRow{m[1], m[2], m[3]})
 	}
 	if n := strings.Count(section, "\n| `"); n != len(rows) || n < 3 {
-		t.Fatalf("%s: %d of %d rows are understood", heading, len(rows), n)
+		t.Fatalf("%s: parsed %d of %d rows", heading, len(rows), n)
 	}
 	return rows
 }
 
-// TestHeadersDoc sends each header that docs/headers.md lists and holds its row to what happens.
+// TestHeadersDoc sends each header listed in docs/headers.md and checks that the server behaves as documented.
 func TestHeadersDoc(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile(headersDoc)
@@ -44,7 +45,7 @@ func TestHeadersDoc(t *testing.T) {
 	}
 	srv := testserver.Start(t)
 	check := func(heading string, run func(t *testing.T, c *stompclient.Conn, row headerRow, destination string) stompclient.Frame) {
-		for i, row := range headerRows(t, string(text), heading) {
+		for i, row := range parseHeaderRows(t, string(text), heading) {
 			t.Run(heading+"/"+row.name+":"+row.value, func(t *testing.T) {
 				c, err := stompclient.Dial(srv.TCPAddr)
 				if err != nil {
@@ -57,28 +58,28 @@ func TestHeadersDoc(t *testing.T) {
 				_, pattern, _ := strings.Cut(heading, "/")
 				got := run(t, c, row, fmt.Sprintf("/%s/headers-doc/%d-%d", pattern, len(heading), i))
 				switch {
-				case row.here == "refused" && (got.Command != "ERROR" || !strings.Contains(got.Get("message"), row.name)):
+				case row.effect == "refused" && (got.Command != "ERROR" || !strings.Contains(got.Get("message"), row.name)):
 					t.Errorf("got %s, want an ERROR that names %s", got, row.name)
-				case row.here != "refused" && got.Command != "RECEIPT":
+				case row.effect != "refused" && got.Command != "RECEIPT":
 					t.Errorf("got %s, want a RECEIPT", got)
-				case row.here != "refused" && row.here != "acts" && row.here != "passes" && row.here != "nothing":
-					t.Errorf("the page says %q", row.here)
+				case row.effect != "refused" && row.effect != "acts" && row.effect != "passes" && row.effect != "nothing":
+					t.Errorf("the page says %q", row.effect)
 				}
 			})
 		}
 	}
-	check("SEND to /topic", sendRow)
-	check("SEND to /topic-store", sendRow)
-	check("SEND to /queue", sendRow)
-	check("SEND to /query", sendRow)
-	check("SUBSCRIBE to /topic", subscribeRow)
-	check("SUBSCRIBE to /topic-store", subscribeRow)
-	check("SUBSCRIBE to /queue", subscribeRow)
-	check("NACK of a message of /queue", nackRow)
+	check("SEND to /topic", sendWithHeader)
+	check("SEND to /topic-store", sendWithHeader)
+	check("SEND to /queue", sendWithHeader)
+	check("SEND to /query", sendWithHeader)
+	check("SUBSCRIBE to /topic", subscribeWithHeader)
+	check("SUBSCRIBE to /topic-store", subscribeWithHeader)
+	check("SUBSCRIBE to /queue", subscribeWithHeader)
+	check("NACK of a message of /queue", nackWithHeader)
 }
 
-// answer sends a frame and returns the RECEIPT or ERROR for it.
-func answer(t *testing.T, c *stompclient.Conn, f stompclient.Frame) stompclient.Frame {
+// roundTrip sends a frame and returns the RECEIPT or ERROR response, skipping any MESSAGE frames.
+func roundTrip(t *testing.T, c *stompclient.Conn, f stompclient.Frame) stompclient.Frame {
 	t.Helper()
 	if err := c.Send(f); err != nil {
 		t.Fatal(err)
@@ -94,23 +95,24 @@ func answer(t *testing.T, c *stompclient.Conn, f stompclient.Frame) stompclient.
 	}
 }
 
-// sendRow sends a message with the header; one that passes must arrive with it.
-func sendRow(t *testing.T, c *stompclient.Conn, row headerRow, destination string) stompclient.Frame {
+// sendWithHeader sends a message with the row's header and returns the response. If the header is documented as passed
+// through, it also checks that a subscriber receives the header.
+func sendWithHeader(t *testing.T, c *stompclient.Conn, row headerRow, destination string) stompclient.Frame {
 	t.Helper()
 	f := stompclient.New("SEND", "destination", destination, "receipt", "r", row.name, row.value)
 	if strings.HasPrefix(destination, "/query/") {
-		answer(t, c, stompclient.New("SUBSCRIBE", "id", "r", "destination", "/reply/r", "receipt", "s"))
+		roundTrip(t, c, stompclient.New("SUBSCRIBE", "id", "r", "destination", "/reply/r", "receipt", "s"))
 		if row.name != "reply-to" {
 			f.Headers = append(f.Headers, stompclient.Header{Name: "reply-to", Value: "/reply/r"})
 		}
-	} else if row.here == "passes" {
-		answer(t, c, stompclient.New("SUBSCRIBE", "id", "1", "destination", destination, "receipt", "s"))
+	} else if row.effect == "passes" {
+		roundTrip(t, c, stompclient.New("SUBSCRIBE", "id", "1", "destination", destination, "receipt", "s"))
 	}
 	if err := c.Send(f); err != nil {
 		t.Fatal(err)
 	}
 	var receipt, message stompclient.Frame
-	for receipt.Command == "" || row.here == "passes" && message.Command == "" {
+	for receipt.Command == "" || row.effect == "passes" && message.Command == "" {
 		got, err := c.Read(poll.Timeout)
 		switch {
 		case err != nil:
@@ -121,22 +123,23 @@ func sendRow(t *testing.T, c *stompclient.Conn, row headerRow, destination strin
 			receipt = got
 		}
 	}
-	if row.here == "passes" && message.Get(row.name) != row.value {
-		t.Errorf("it came as %s", message)
+	if row.effect == "passes" && message.Get(row.name) != row.value {
+		t.Errorf("the header is missing or changed in %s", message)
 	}
 	return receipt
 }
 
-func subscribeRow(t *testing.T, c *stompclient.Conn, row headerRow, destination string) stompclient.Frame {
+// subscribeWithHeader subscribes with the row's header and returns the response.
+func subscribeWithHeader(t *testing.T, c *stompclient.Conn, row headerRow, destination string) stompclient.Frame {
 	t.Helper()
-	return answer(t, c, stompclient.New("SUBSCRIBE", "id", "1", "destination", destination, "receipt", "r", row.name, row.value))
+	return roundTrip(t, c, stompclient.New("SUBSCRIBE", "id", "1", "destination", destination, "receipt", "r", row.name, row.value))
 }
 
-// nackRow refuses a message with the header.
-func nackRow(t *testing.T, c *stompclient.Conn, row headerRow, _ string) stompclient.Frame {
+// nackWithHeader receives a message from a queue, nacks it with the row's header and returns the response.
+func nackWithHeader(t *testing.T, c *stompclient.Conn, row headerRow, _ string) stompclient.Frame {
 	t.Helper()
 	queue := "/queue/headers-doc/nack-" + row.value
-	answer(t, c, stompclient.New("SUBSCRIBE", "id", "1", "destination", queue, "ack", "client", "receipt", "s"))
+	roundTrip(t, c, stompclient.New("SUBSCRIBE", "id", "1", "destination", queue, "ack", "client", "receipt", "s"))
 	if err := c.Send(stompclient.New("SEND", "destination", queue)); err != nil {
 		t.Fatal(err)
 	}
@@ -144,5 +147,5 @@ func nackRow(t *testing.T, c *stompclient.Conn, row headerRow, _ string) stompcl
 	if err != nil {
 		t.Fatal(err)
 	}
-	return answer(t, c, stompclient.New("NACK", "id", m.Get("ack"), "receipt", "r", row.name, row.value))
+	return roundTrip(t, c, stompclient.New("NACK", "id", m.Get("ack"), "receipt", "r", row.name, row.value))
 }

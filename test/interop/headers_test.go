@@ -9,8 +9,8 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// oddHeaders must survive from STOMP over NATS to STOMP as they are.
-var oddHeaders = []pair{
+// unusualHeaders must pass unchanged from a STOMP publisher through NATS to a STOMP subscriber.
+var unusualHeaders = []headerPair{
 	{"x-colon", "a:b:c:"},
 	{"x-backslash", `c\d`},
 	{"x-escapes", `\n\c\\`},
@@ -33,15 +33,15 @@ var oddHeaders = []pair{
 	{"persistent", "true"},
 	{"reply-address", "/queue/answers"},
 	{"Stomp-Headers", "x-forged=1"},
-	// Nothing that NATS would act on.
+	// NATS must not interpret these headers when a STOMP client sets them.
 	{"Nats-Msg-Id", "the same on both"},
 	{"nats-expected-last-sequence", "999"},
 	{"Nats-TTL", "1s"},
 	{"Nats-Rollup", "all"},
 }
 
-// ownedHeaders belong to the broker: none may come from a client.
-var ownedHeaders = []pair{
+// reservedHeaders are set only by the broker. Values supplied by a publisher must not reach subscribers.
+var reservedHeaders = []headerPair{
 	{"message-id", "forged"},
 	{"subscription", "forged"},
 	{"ack", "forged"},
@@ -58,60 +58,62 @@ var ownedHeaders = []pair{
 	{"x-deadline", "1"},
 }
 
+// TestHeaders checks that application headers survive between all STOMP versions and that reserved headers cannot be
+// forged.
 func TestHeaders(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	each(t, versions, func(t *testing.T, c client, version string) {
-		var sent []pair
-		for _, h := range slices.Concat(oddHeaders, ownedHeaders) {
-			if canCarry(c, version, h) {
+	forEachClient(t, versions, func(t *testing.T, c client, version string) {
+		var sent []headerPair
+		for _, h := range slices.Concat(unusualHeaders, reservedHeaders) {
+			if canSendHeader(c, version, h) {
 				sent = append(sent, h)
 			}
 		}
-		// Of a repeated header the first counts.
-		sent = append(sent, pair{"x-repeated", "first"}, pair{"x-repeated", "second"})
-		seen := c.start(t, srv, "headers", options{Version: version, Channel: channel(t), Headers: sent}).finish(t)
+		// If a header is repeated, the first value wins.
+		sent = append(sent, headerPair{"x-repeated", "first"}, headerPair{"x-repeated", "second"})
+		seen := c.start(t, srv, "headers", options{Version: version, Channel: uniqueChannel(t), Headers: sent}).wait(t)
 
 		for _, receiver := range versions {
-			wantHeaders(t, c, version, receiver, seen.one(t, "message", "sub-"+receiver).Headers, sent)
+			checkHeaders(t, c, version, receiver, seen.single(t, "message", "sub-"+receiver).Headers, sent)
 		}
-		consumed := seen.of("message", "consumer")
-		// The same Nats-Msg-Id twice is nothing to JetStream.
-		wantDeliveries(t, consumed, []string{"odd", "again"}, 1, 1)
+		consumed := seen.filter("message", "consumer")
+		// Both messages have the same Nats-Msg-Id, but JetStream must not deduplicate them.
+		checkDeliveries(t, consumed, []string{"odd", "again"}, 1, 1)
 		for _, m := range consumed {
-			wantHeaders(t, c, version, "1.2", m.Headers, sent)
+			checkHeaders(t, c, version, "1.2", m.Headers, sent)
 		}
 	})
 }
 
-// wantHeaders checks that exactly the headers sent and those of the broker arrived.
-func wantHeaders(t *testing.T, c client, sender, receiver string, got map[string]string, sent []pair) {
+// checkHeaders checks that got contains exactly the headers that were sent plus those that the broker adds.
+func checkHeaders(t *testing.T, c client, senderVersion, receiverVersion string, got map[string]string, sent []headerPair) {
 	t.Helper()
-	rest := maps.Clone(got)
-	for _, h := range slices.Concat(sent, []pair{{"x-repeated", "first"}}) {
-		if slices.Contains(ownedHeaders, h) || h[1] == "second" {
+	unmatched := maps.Clone(got)
+	for _, h := range slices.Concat(sent, []headerPair{{"x-repeated", "first"}}) {
+		if slices.Contains(reservedHeaders, h) || h[1] == "second" {
 			continue
 		}
-		want, ok := arrives(c, sender, c, receiver, h)
+		want, ok := expectedHeader(c, senderVersion, c, receiverVersion, h)
 		if !ok {
-			continue // It must be among what did not arrive, see below.
+			continue // The header must be absent, which the last loop checks.
 		}
 		if value, found := got[want[0]]; !found || value != want[1] {
-			t.Errorf("%s to %s: header %.40q is %.80q (there: %v), want %.80q", sender, receiver, want[0], value, found, want[1])
+			t.Errorf("%s to %s: header %.40q is %.80q (present: %v), want %.80q", senderVersion, receiverVersion, want[0], value, found, want[1])
 		}
-		delete(rest, want[0])
+		delete(unmatched, want[0])
 	}
-	for _, h := range ownedHeaders {
+	for _, h := range reservedHeaders {
 		if value, found := got[h[0]]; found && value == h[1] {
-			t.Errorf("%s to %s: the client's own %s:%s came through", sender, receiver, h[0], h[1])
+			t.Errorf("%s to %s: the client's own %s:%s came through", senderVersion, receiverVersion, h[0], h[1])
 		}
 	}
-	broker := []string{
+	brokerHeaders := []string{
 		"destination", "message-id", "subscription", "content-length", "x-seq", "x-delivery-count", "timestamp",
 	}
-	for name, value := range rest {
-		if !slices.Contains(broker, name) {
-			t.Errorf("%s to %s: a header %q:%.80q that nobody sent", sender, receiver, name, value)
+	for name, value := range unmatched {
+		if !slices.Contains(brokerHeaders, name) {
+			t.Errorf("%s to %s: unexpected header %q:%.80q", senderVersion, receiverVersion, name, value)
 		}
 	}
 }

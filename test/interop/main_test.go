@@ -13,7 +13,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// go-stomp's Unsubscribe leaves this one behind when it misses its own wake-up.
+	// go-stomp's Unsubscribe leaks this goroutine when it misses the signal that the subscription has closed.
 	rig.Main(m, closeBrowser, goleak.IgnoreAnyFunction("github.com/go-stomp/stomp/v3.waitWithTimeout.func1"))
 }
 
@@ -22,69 +22,70 @@ var clients = []client{stompPy{}, goStomp{}, stompit, stompJS, chromium}
 
 var (
 	javascriptClients = []client{stompit, stompJS, chromium}
-	overWebSocket     = []client{stompJS, chromium}
+	webSocketClients  = []client{stompJS, chromium}
 )
 
 // A client runs scenarios with one library.
 type client interface {
 	String() string
-	// start begins the scenario and returns at once.
+	// start launches the scenario and returns without waiting for it to finish.
 	start(t *testing.T, srv *testserver.Server, scenario string, o options) *session
 }
 
-// options say what a scenario does. Each uses some of them; the names are those that testdata/stomp_client.py reads.
+// options holds the parameters of a scenario. Each scenario uses only some of them. The JSON names must match those
+// that testdata/stomp_client.py reads.
 type options struct {
-	Version     string     `json:"version,omitempty"` // 1.2 if empty.
-	Channel     string     `json:"channel,omitempty"` // Of /queue/<channel> and /topic/<channel>.
-	Destination string     `json:"destination,omitempty"`
-	Reply       string     `json:"reply,omitempty"`
-	Ack         string     `json:"ack,omitempty"`
-	Modes       []string   `json:"modes,omitempty"`
-	Count       int        `json:"count,omitempty"`
-	Consumers   int        `json:"consumers,omitempty"`
-	Unacked     int        `json:"unacked,omitempty"`
-	IdleMS      int        `json:"idle_ms,omitempty"`
-	BeatMS      int        `json:"beat_ms,omitempty"`
-	Variants    []variant  `json:"variants,omitempty"`
-	Faults      []fault    `json:"faults,omitempty"`
-	Bodies      [][]byte   `json:"bodies,omitempty"`
-	Headers     []pair     `json:"headers,omitempty"`
-	Messages    []outgoing `json:"messages,omitempty"`
-	Chunk       int        `json:"chunk,omitempty"`  // Characters of a WebSocket message; 0: a frame is one message.
-	Binary      bool       `json:"binary,omitempty"` // Only binary WebSocket messages.
+	Version        string            `json:"version,omitempty"` // Defaults to 1.2.
+	Channel        string            `json:"channel,omitempty"` // Used in /queue/<channel> and /topic/<channel>.
+	Destination    string            `json:"destination,omitempty"`
+	ReplyTo        string            `json:"reply,omitempty"`
+	AckMode        string            `json:"ack,omitempty"`
+	AckModes       []string          `json:"modes,omitempty"`
+	Count          int               `json:"count,omitempty"`
+	ConsumerCount  int               `json:"consumers,omitempty"`
+	UnackedCount   int               `json:"unacked,omitempty"`
+	IdleMS         int               `json:"idle_ms,omitempty"`
+	HeartBeatMS    int               `json:"beat_ms,omitempty"`
+	Variants       []connectVariant  `json:"variants,omitempty"`
+	InvalidActions []invalidAction   `json:"faults,omitempty"`
+	Bodies         [][]byte          `json:"bodies,omitempty"`
+	Headers        []headerPair      `json:"headers,omitempty"`
+	Messages       []outgoingMessage `json:"messages,omitempty"`
+	ChunkSize      int               `json:"chunk,omitempty"`  // Characters per WebSocket message; 0 sends each frame as one message.
+	Binary         bool              `json:"binary,omitempty"` // Send only binary WebSocket messages.
 }
 
-// A variant is one way to connect.
-type variant struct {
+// A connectVariant is a combination of version, command and credentials with which a client connects.
+type connectVariant struct {
 	Name     string `json:"name"`
-	Version  string `json:"version"` // Empty: all that the client knows.
+	Version  string `json:"version"` // If empty, the client offers every version that it supports.
 	Command  string `json:"command,omitempty"`
 	Login    string `json:"login,omitempty"`
 	Passcode string `json:"passcode,omitempty"`
 	Host     string `json:"host,omitempty"`
 }
 
-// A fault is something that the server must refuse.
-type fault struct {
+// An invalidAction is a client action that the server must reject with an ERROR frame.
+type invalidAction struct {
 	Name        string `json:"name"`
 	Verb        string `json:"verb"`
 	Destination string `json:"destination,omitempty"`
 }
 
-// A pair is a header line; a name may be there twice.
-type pair [2]string
+// A headerPair is the name and value of a header. Headers are passed as a list of pairs because a name may repeat.
+type headerPair [2]string
 
-// An outgoing message is one to be sent.
-type outgoing struct {
-	Body    []byte `json:"body"`
-	Headers []pair `json:"headers,omitempty"`
+// An outgoingMessage is a message for a scenario to send.
+type outgoingMessage struct {
+	Body    []byte       `json:"body"`
+	Headers []headerPair `json:"headers,omitempty"`
 }
 
-// channel is a channel of the test's own, in the form with slashes.
-func channel(t *testing.T, more ...any) string {
+// uniqueChannel returns a slash-separated channel name that is built from the test's name and the given suffixes.
+func uniqueChannel(t *testing.T, suffixes ...any) string {
 	t.Helper()
 	name := "interop"
-	for _, part := range append([]any{t.Name()}, more...) {
+	for _, part := range append([]any{t.Name()}, suffixes...) {
 		for _, token := range strings.FieldsFunc(fmt.Sprint(part), func(r rune) bool { return r == '/' || r == '.' }) {
 			name += "/" + strings.ReplaceAll(strings.ToLower(token), "#", "-")
 		}
@@ -92,16 +93,16 @@ func channel(t *testing.T, more ...any) string {
 	return name
 }
 
-// each runs a test once per client and version.
-func each(t *testing.T, versions []string, test func(t *testing.T, c client, version string)) {
+// forEachClient runs test as a parallel subtest for every client library and each of the versions.
+func forEachClient(t *testing.T, versions []string, test func(t *testing.T, c client, version string)) {
 	t.Helper()
-	on(t, clients, versions, test)
+	forClients(t, clients, versions, test)
 }
 
-// on runs a test once per one of some clients and version.
-func on(t *testing.T, some []client, versions []string, test func(t *testing.T, c client, version string)) {
+// forClients runs test as a parallel subtest for each of the selected clients and versions.
+func forClients(t *testing.T, selected []client, versions []string, test func(t *testing.T, c client, version string)) {
 	t.Helper()
-	for _, c := range some {
+	for _, c := range selected {
 		for _, version := range versions {
 			t.Run(c.String()+"/"+version, func(t *testing.T) {
 				t.Parallel()
@@ -111,44 +112,44 @@ func on(t *testing.T, some []client, versions []string, test func(t *testing.T, 
 	}
 }
 
-// event is one thing that a scenario saw or did.
+// An event records an action or observation of a scenario, such as a received frame.
 type event struct {
-	Event   string            `json:"event"`
-	Who     string            `json:"who"` // The connection.
-	MS      float64           `json:"ms"`  // Since the scenario's start.
-	Headers map[string]string `json:"headers"`
-	Body    []byte            `json:"body"`
-	Text    string            `json:"text"`
+	Kind      string            `json:"event"`
+	ConnName  string            `json:"who"` // The name that the scenario gave to the connection.
+	ElapsedMS float64           `json:"ms"`  // Milliseconds since the scenario started.
+	Headers   map[string]string `json:"headers"`
+	Body      []byte            `json:"body"`
+	Text      string            `json:"text"`
 }
 
 func (e event) String() string {
-	shown := e
+	truncated := e
 	if len(e.Body) > 64 {
-		shown.Text = fmt.Sprintf("%s[%d octets]", e.Text, len(e.Body))
-		shown.Body = e.Body[:64]
+		truncated.Text = fmt.Sprintf("%s[%d bytes]", e.Text, len(e.Body))
+		truncated.Body = e.Body[:64]
 	}
-	headers, err := json.Marshal(shown.Headers)
+	headers, err := json.Marshal(truncated.Headers)
 	if err != nil {
 		headers = []byte(err.Error())
 	}
-	return fmt.Sprintf("%6.0f ms %s %s %s %q %s", e.MS, e.Who, e.Event, headers, shown.Body, shown.Text)
+	return fmt.Sprintf("%6.0f ms %s %s %s %q %s", e.ElapsedMS, e.ConnName, e.Kind, headers, truncated.Body, truncated.Text)
 }
 
-// events are those of one scenario, in the order in which each connection saw them.
+// events lists the events of a scenario. The events of each connection are in the order in which they occurred.
 type events []event
 
-// of returns the events of one kind of one connection; who "" is any.
-func (es events) of(kind, who string) events {
+// filter returns the events of the given kind on the named connection. An empty connName matches every connection.
+func (es events) filter(kind, connName string) events {
 	var out events
 	for _, e := range es {
-		if e.Event == kind && (who == "" || e.Who == who) {
+		if e.Kind == kind && (connName == "" || e.ConnName == connName) {
 			out = append(out, e)
 		}
 	}
 	return out
 }
 
-// bodies returns the bodies as text.
+// bodies returns the body of each event as a string.
 func (es events) bodies() []string {
 	out := make([]string, 0, len(es))
 	for _, e := range es {
@@ -157,12 +158,12 @@ func (es events) bodies() []string {
 	return out
 }
 
-// one returns the only event of a kind of one connection.
-func (es events) one(t *testing.T, kind, who string) event {
+// single returns the event of the given kind on the named connection. It fails the test unless there is exactly one.
+func (es events) single(t *testing.T, kind, connName string) event {
 	t.Helper()
-	found := es.of(kind, who)
+	found := es.filter(kind, connName)
 	if len(found) != 1 {
-		t.Fatalf("%d events %s of %s, want 1; all:\n%s", len(found), kind, who, es)
+		t.Fatalf("%d events %s of %s, want 1; all:\n%s", len(found), kind, connName, es)
 	}
 	return found[0]
 }
@@ -179,8 +180,8 @@ func (es events) String() string {
 	return b.String()
 }
 
-// numbers returns "from" to "to"-1 as texts.
-func numbers(from, to int) []string {
+// numberStrings returns the integers in the range [from, to) as decimal strings.
+func numberStrings(from, to int) []string {
 	out := make([]string, 0, to-from)
 	for n := from; n < to; n++ {
 		out = append(out, fmt.Sprint(n))

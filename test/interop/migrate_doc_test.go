@@ -14,13 +14,15 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// refusedThereToo are rows that say same, because the other broker refuses as well.
-var refusedThereToo = map[string]bool{"SUBSCRIBE /command/svc": true, "SEND /topic//a": true, "SEND /topic/stomp/a": true}
+// rejectedByBothBrokers lists the frames that are documented as "same" because the other broker rejects them too.
+var rejectedByBothBrokers = map[string]bool{"SUBSCRIBE /command/svc": true, "SEND /topic//a": true, "SEND /topic/stomp/a": true}
 
-// migrationRow is a frame in a table of the pages, and what they say of it.
-var migrationRow = regexp.MustCompile("(?m)^\\| `(SEND|SUBSCRIBE) ([^`]+)`(?: with `([^:`]+):([^`]*)`)? \\| ([a-z]+) \\| ")
+// migrationRowPattern matches a table row in a migration guide. It captures the command, the destination, an optional
+// header name and value, and the documented outcome.
+var migrationRowPattern = regexp.MustCompile("(?m)^\\| `(SEND|SUBSCRIBE) ([^`]+)`(?: with `([^:`]+):([^`]*)`)? \\| ([a-z]+) \\| ")
 
-// TestMigrationDocs tries each destination and header that the pages about other brokers list, and runs their commands.
+// TestMigrationDocs checks that each destination and header in the migration guides is accepted or rejected as
+// documented, and that the guides' shell commands work.
 func TestMigrationDocs(t *testing.T) {
 	t.Parallel()
 	for _, broker := range []string{"rabbitmq", "activemq", "kubemq"} {
@@ -30,33 +32,33 @@ func TestMigrationDocs(t *testing.T) {
 				t.Fatal(err)
 			}
 			var args []string
-			if stored := regexp.MustCompile(`stored_topics: \[(.*)\]`).FindStringSubmatch(string(text)); stored != nil {
-				args = []string{"--destinations-stored-topics", strings.ReplaceAll(stored[1], " ", "")}
+			if storedTopics := regexp.MustCompile(`stored_topics: \[(.*)\]`).FindStringSubmatch(string(text)); storedTopics != nil {
+				args = []string{"--destinations-stored-topics", strings.ReplaceAll(storedTopics[1], " ", "")}
 			}
 			srv := testserver.Start(t, args...)
-			rows := migrationRow.FindAllStringSubmatch(string(text), -1)
+			rows := migrationRowPattern.FindAllStringSubmatch(string(text), -1)
 			if n := strings.Count(string(text), "\n| `SE") + strings.Count(string(text), "\n| `SU"); n != len(rows) || n < 10 {
-				t.Fatalf("%d of %d rows are understood", len(rows), n)
+				t.Fatalf("parsed %d of %d rows", len(rows), n)
 			}
-			runCommands(t, srv, string(text)) // Before the rows leave something in its queue.
+			runGuideCommands(t, srv, string(text)) // Run first: the rows leave messages in the same queue.
 			for _, row := range rows {
 				f := stompclient.New(row[1], "id", "1", "destination", row[2], "receipt", "r")
 				if row[3] != "" {
 					f.Headers = append(f.Headers, stompclient.Header{Name: row[3], Value: row[4]})
 				}
 				t.Run(row[1]+" "+row[2]+" "+row[3], func(t *testing.T) {
-					if here := row[5]; here != "same" && here != "differs" && here != "refused" {
-						t.Fatalf("the page says %q", here)
+					if outcome := row[5]; outcome != "same" && outcome != "differs" && outcome != "refused" {
+						t.Fatalf("the page says %q", outcome)
 					}
-					wantRow(t, srv, f, row[5] != "refused" && !refusedThereToo[row[1]+" "+row[2]])
+					checkFrameOutcome(t, srv, f, row[5] != "refused" && !rejectedByBothBrokers[row[1]+" "+row[2]])
 				})
 			}
 		})
 	}
 }
 
-// wantRow sends a frame and wants it accepted or refused.
-func wantRow(t *testing.T, srv *testserver.Server, f stompclient.Frame, accepted bool) {
+// checkFrameOutcome sends a frame on a new connection and checks whether the server accepts it.
+func checkFrameOutcome(t *testing.T, srv *testserver.Server, f stompclient.Frame, wantAccepted bool) {
 	t.Helper()
 	c, err := stompclient.Dial(srv.TCPAddr)
 	if err != nil {
@@ -67,30 +69,30 @@ func wantRow(t *testing.T, srv *testserver.Server, f stompclient.Frame, accepted
 		t.Fatal(err)
 	}
 	if destination := f.Get("destination"); strings.HasPrefix(destination, "/command/") || strings.HasPrefix(destination, "/query/") {
-		answer(t, c, stompclient.New("SUBSCRIBE", "id", "r", "destination", "/reply/r", "receipt", "s"))
+		roundTrip(t, c, stompclient.New("SUBSCRIBE", "id", "r", "destination", "/reply/r", "receipt", "s"))
 		f.Headers = append(f.Headers, stompclient.Header{Name: "reply-to", Value: "/reply/r"})
 	}
-	got := answer(t, c, f)
-	if (got.Command == "RECEIPT") != accepted {
-		t.Errorf("got %s, which the page does not say", got)
+	got := roundTrip(t, c, f)
+	if (got.Command == "RECEIPT") != wantAccepted {
+		t.Errorf("got %s, which contradicts the guide", got)
 	}
 }
 
-// runCommands runs the block of shell commands of a page.
-func runCommands(t *testing.T, srv *testserver.Server, page string) {
+// runGuideCommands runs the only shell code block of a migration guide and checks its output.
+func runGuideCommands(t *testing.T, srv *testserver.Server, page string) {
 	t.Helper()
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)\n```").FindAllStringSubmatch(page, -1)
 	if len(blocks) != 1 {
 		t.Fatalf("the page has %d blocks of commands", len(blocks))
 	}
-	program, err := testserver.Binary()
+	binary, err := testserver.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-ec", blocks[0][1])
-	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(program)+":"+os.Getenv("PATH"), "KUBEMQ_STOMP_URL=tcp://"+srv.TCPAddr)
+	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"), "KUBEMQ_STOMP_URL=tcp://"+srv.TCPAddr)
 	out, err := cmd.Output()
 	if err != nil || string(out) != "two teas\n" {
 		t.Errorf("the commands printed %q: %v", out, err)

@@ -11,13 +11,14 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// samples are messages that one client can send and another one receives as they are.
-func samples(from client, sent string, to client, received string) []outgoing {
-	octets := make([]byte, 256)
-	for i := range octets {
-		octets[i] = byte(i)
+// sampleMessages returns test messages with a variety of bodies. It includes only the headers that pass unchanged
+// between the two libraries at the given STOMP versions.
+func sampleMessages(from client, senderVersion string, to client, receiverVersion string) []outgoingMessage {
+	allBytes := make([]byte, 256)
+	for i := range allBytes {
+		allBytes[i] = byte(i)
 	}
-	headers := []pair{
+	headers := []headerPair{
 		{"content-type", "application/x-sample;v=1"},
 		{"x-colon", "a:b"},
 		{"x-backslash", `c\d\n`},
@@ -29,30 +30,30 @@ func samples(from client, sent string, to client, received string) []outgoing {
 		{"correlation-id", "17"},
 		{"reply-address", "/queue/answers"},
 	}
-	headers = slices.DeleteFunc(headers, func(h pair) bool {
-		got, ok := arrives(from, sent, to, received, h)
-		return !canCarry(from, sent, h) || !ok || got != h
+	headers = slices.DeleteFunc(headers, func(h headerPair) bool {
+		got, ok := expectedHeader(from, senderVersion, to, receiverVersion, h)
+		return !canSendHeader(from, senderVersion, h) || !ok || got != h
 	})
-	out := []outgoing{
-		{Body: octets, Headers: headers},
+	out := []outgoingMessage{
+		{Body: allBytes, Headers: headers},
 		{Body: []byte{}, Headers: headers},
 		{Body: bytes.Repeat([]byte("1 MiB \x00 of it\n"), 1<<20/16), Headers: headers},
 	}
 	for n := range 100 {
-		out = append(out, outgoing{Body: fmt.Append(nil, n), Headers: []pair{{"x-number", fmt.Sprint(n)}}})
+		out = append(out, outgoingMessage{Body: fmt.Append(nil, n), Headers: []headerPair{{"x-number", fmt.Sprint(n)}}})
 	}
 	return out
 }
 
-// wantSamples checks that the messages arrived whole and in order.
-func wantSamples(t *testing.T, messages events, sent []outgoing, destination string) {
+// checkSamples checks that the sent messages arrived in order, with their bodies and headers intact.
+func checkSamples(t *testing.T, messages events, sent []outgoingMessage, destination string) {
 	t.Helper()
 	if len(messages) != len(sent) {
 		t.Fatalf("%d messages, want %d", len(messages), len(sent))
 	}
 	for i, m := range messages {
 		if !bytes.Equal(m.Body, sent[i].Body) {
-			t.Fatalf("message %d has %d octets %.40q, want %d %.40q",
+			t.Fatalf("message %d has %d bytes %.40q, want %d %.40q",
 				i, len(m.Body), m.Body, len(sent[i].Body), sent[i].Body)
 		}
 		if got := m.Headers["destination"]; got != destination {
@@ -60,13 +61,13 @@ func wantSamples(t *testing.T, messages events, sent []outgoing, destination str
 		}
 		for _, h := range sent[i].Headers {
 			if got, found := m.Headers[h[0]]; !found || got != h[1] {
-				t.Errorf("message %d: header %s is %q (there: %v), want %q", i, h[0], got, found, h[1])
+				t.Errorf("message %d: header %s is %q (present: %v), want %q", i, h[0], got, found, h[1])
 			}
 		}
 	}
 }
 
-// One library publishes, the other one consumes.
+// TestMixed checks that messages published with one library arrive intact at a consumer that uses another library.
 func TestMixed(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
@@ -82,60 +83,61 @@ func TestMixed(t *testing.T) {
 	for _, p := range pairs {
 		for _, pattern := range []string{"topic", "queue"} {
 			for i, version := range versions[1:] {
-				other := versions[1:][1-i] // Each speaks another version.
-				name := fmt.Sprintf("%s %s to %s %s/%s", p[0], version, p[1], other, pattern)
+				consumerVersion := versions[1:][1-i] // The two clients use different versions.
+				name := fmt.Sprintf("%s %s to %s %s/%s", p[0], version, p[1], consumerVersion, pattern)
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
-					ch := strings.ReplaceAll(channel(t), "_", "-")
+					ch := strings.ReplaceAll(uniqueChannel(t), "_", "-")
 					destination := "/" + pattern + "/" + ch
-					sent := samples(p[0], version, p[1], other)
+					sent := sampleMessages(p[0], version, p[1], consumerVersion)
 					ack := map[string]string{"topic": "auto", "queue": "client-individual"}[pattern]
 					consumer := p[1].start(t, srv, "consume", options{
-						Version: other, Destination: destination, Ack: ack, Count: len(sent),
+						Version: consumerVersion, Destination: destination, AckMode: ack, Count: len(sent),
 					})
-					consumer.await(t, "ready", 1)
+					consumer.waitForEvents(t, "ready", 1)
 					p[0].start(t, srv, "publish", options{
 						Version: version, Destination: destination, Messages: sent,
-					}).finish(t)
-					wantSamples(t, consumer.finish(t).of("message", "consumer"), sent, destination)
+					}).wait(t)
+					checkSamples(t, consumer.wait(t).filter("message", "consumer"), sent, destination)
 				})
 			}
 		}
 	}
 }
 
-// All libraries consume one queue, and a further publisher fills it.
+// TestMixedCompeting checks that consumers of all libraries can share one queue without losing or duplicating messages.
 func TestMixedCompeting(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	const share = 50
-	ch := channel(t)
+	const perConsumer = 50
+	ch := uniqueChannel(t)
 	var running []*session
 	for _, c := range clients {
 		s := c.start(t, srv, "consume", options{
-			Destination: "/queue/" + ch, Ack: "client-individual", Count: share,
-			Headers: []pair{{"prefetch-count", "1"}},
+			Destination: "/queue/" + ch, AckMode: "client-individual", Count: perConsumer,
+			Headers: []headerPair{{"prefetch-count", "1"}},
 		})
-		s.await(t, "ready", 1)
+		s.waitForEvents(t, "ready", 1)
 		running = append(running, s)
 	}
-	var messages []outgoing
-	for n := range len(clients) * share {
-		messages = append(messages, outgoing{Body: fmt.Append(nil, n)})
+	var messages []outgoingMessage
+	for n := range len(clients) * perConsumer {
+		messages = append(messages, outgoingMessage{Body: fmt.Append(nil, n)})
 	}
-	goStomp{}.start(t, srv, "publish", options{Destination: "/queue/" + ch, Messages: messages}).finish(t)
-	seen := newShares()
+	goStomp{}.start(t, srv, "publish", options{Destination: "/queue/" + ch, Messages: messages}).wait(t)
+	counts := newDeliveryCounter()
 	for _, s := range running {
-		got := s.finish(t).of("message", "consumer")
-		wantSwift(t, got)
+		got := s.wait(t).filter("message", "consumer")
+		checkConsumeDuration(t, got)
 		for _, m := range got {
-			seen.add(m.Body, m.Headers["redelivered"] != "true")
+			counts.add(m.Body, m.Headers["redelivered"] != "true")
 		}
 	}
-	seen.want(t, len(clients)*share)
+	counts.check(t, len(clients)*perConsumer)
 }
 
-// A consumer is gone, or stops answering, while it holds messages: another client has them.
+// TestLostConsumer checks that the unacked messages of a consumer that crashes or hangs are redelivered to another
+// consumer.
 func TestLostConsumer(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--limits-heartbeat", "1s")
@@ -144,11 +146,11 @@ func TestLostConsumer(t *testing.T) {
 		return func(s *session) error { return s.process.Signal(sig) }
 	}
 	closePage := func(s *session) error { s.kill(); return nil }
-	for _, loss := range []struct {
-		name   string
-		holder client
-		lose   func(s *session) error
-		silent bool // The connection stays.
+	for _, tt := range []struct {
+		name     string
+		consumer client
+		disrupt  func(s *session) error
+		hangs    bool // The connection stays open.
 	}{
 		{"stomppy killed", stompPy{}, signal(syscall.SIGKILL), false},
 		{"stomppy stopped", stompPy{}, signal(syscall.SIGSTOP), true},
@@ -158,37 +160,37 @@ func TestLostConsumer(t *testing.T) {
 		{"stompjs stopped", stompJS, signal(syscall.SIGSTOP), true},
 		{"chromium page closed", chromium, closePage, false},
 	} {
-		t.Run(loss.name, func(t *testing.T) {
+		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			ch := channel(t)
-			var messages []outgoing
+			ch := uniqueChannel(t)
+			var messages []outgoingMessage
 			for n := range count {
-				messages = append(messages, outgoing{Body: fmt.Append(nil, n)})
+				messages = append(messages, outgoingMessage{Body: fmt.Append(nil, n)})
 			}
-			goStomp{}.start(t, srv, "publish", options{Destination: "/queue/" + ch, Messages: messages}).finish(t)
-			holder := loss.holder.start(t, srv, "hold", options{Channel: ch, Count: count})
-			holder.await(t, "holding", 1)
-			heir := goStomp{}.start(t, srv, "consume", options{
-				Destination: "/queue/" + ch, Ack: "client-individual", Count: count,
+			goStomp{}.start(t, srv, "publish", options{Destination: "/queue/" + ch, Messages: messages}).wait(t)
+			lostConsumer := tt.consumer.start(t, srv, "hold", options{Channel: ch, Count: count})
+			lostConsumer.waitForEvents(t, "holding", 1)
+			replacement := goStomp{}.start(t, srv, "consume", options{
+				Destination: "/queue/" + ch, AckMode: "client-individual", Count: count,
 			})
-			heir.await(t, "ready", 1)
-			if got := heir.seen().of("message", ""); len(got) > 0 {
+			replacement.waitForEvents(t, "ready", 1)
+			if got := replacement.snapshot().filter("message", ""); len(got) > 0 {
 				t.Fatalf("messages that a live consumer holds:\n%s", got)
 			}
-			lost := heir.now()
-			if err := loss.lose(holder); err != nil {
+			lostAtMS := replacement.elapsedMS()
+			if err := tt.disrupt(lostConsumer); err != nil {
 				t.Fatal(err)
 			}
-			got := heir.finish(t).of("message", "consumer")
-			wantDeliveries(t, got, numbers(0, count), times(count, 2)...)
-			// A silent consumer is given up when its heart-beats are missing for two seconds.
-			from, until := 0.0, float64(promptly.Milliseconds())
-			if loss.silent {
-				from, until = 900, until+2000
+			got := replacement.wait(t).filter("message", "consumer")
+			checkDeliveries(t, got, numberStrings(0, count), repeatInt(count, 2)...)
+			// The server disconnects a hung consumer after two seconds without heart-beats.
+			minDelayMS, maxDelayMS := 0.0, float64(maxFailoverDelay.Milliseconds())
+			if tt.hangs {
+				minDelayMS, maxDelayMS = 900, maxDelayMS+2000
 			}
 			for _, m := range got {
-				if after := m.MS - lost; after < from || after > until {
-					t.Errorf("%q came %.0f ms after the loss of its consumer, want %.0f to %.0f", m.Body, after, from, until)
+				if delayMS := m.ElapsedMS - lostAtMS; delayMS < minDelayMS || delayMS > maxDelayMS {
+					t.Errorf("%q came %.0f ms after the loss of its consumer, want %.0f to %.0f", m.Body, delayMS, minDelayMS, maxDelayMS)
 				}
 			}
 		})

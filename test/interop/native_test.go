@@ -18,22 +18,23 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// subject is a channel as NATS has it.
-func subject(channel string) string { return strings.ReplaceAll(channel, "/", ".") }
+// toSubject converts a channel name to the dot-separated form used in NATS subjects.
+func toSubject(channel string) string { return strings.ReplaceAll(channel, "/", ".") }
 
-// natsSamples are those samples whose headers NATS carries under their own names.
-func natsSamples(c client, version string) []outgoing {
-	out := samples(c, version, c, version)
+// natsSamples returns the sample messages without the headers that NATS cannot carry verbatim, that is, those whose
+// values contain newlines or surrounding whitespace.
+func natsSamples(c client, version string) []outgoingMessage {
+	out := sampleMessages(c, version, c, version)
 	for i := range out {
-		out[i].Headers = slices.DeleteFunc(slices.Clone(out[i].Headers), func(h pair) bool {
+		out[i].Headers = slices.DeleteFunc(slices.Clone(out[i].Headers), func(h headerPair) bool {
 			return strings.Contains(h[1], "\n") || strings.TrimSpace(h[1]) != h[1]
 		})
 	}
 	return out
 }
 
-// toNATS makes a NATS message of a sample.
-func toNATS(subject string, m outgoing) *nats.Msg {
+// toNATS converts a sample message to a NATS message.
+func toNATS(subject string, m outgoingMessage) *nats.Msg {
 	msg := nats.NewMsg(subject)
 	msg.Data = m.Body
 	for _, h := range m.Headers {
@@ -42,11 +43,11 @@ func toNATS(subject string, m outgoing) *nats.Msg {
 	return msg
 }
 
-// wantNATS compares what a native client got with a sample.
-func wantNATS(t *testing.T, i int, header nats.Header, data []byte, want outgoing) {
+// checkNATSMessage compares the i-th message received by a native client with the sample that was sent.
+func checkNATSMessage(t *testing.T, i int, header nats.Header, data []byte, want outgoingMessage) {
 	t.Helper()
 	if !bytes.Equal(data, want.Body) {
-		t.Fatalf("message %d has %d octets %.40q, want %d %.40q", i, len(data), data, len(want.Body), want.Body)
+		t.Fatalf("message %d has %d bytes %.40q, want %d %.40q", i, len(data), data, len(want.Body), want.Body)
 	}
 	for _, h := range want.Headers {
 		if got := header[h[0]]; len(got) != 1 || got[0] != h[1] {
@@ -54,59 +55,62 @@ func wantNATS(t *testing.T, i int, header nats.Header, data []byte, want outgoin
 		}
 	}
 	for name := range header {
-		known := slices.ContainsFunc(want.Headers, func(h pair) bool { return h[0] == name })
-		if !known && !strings.HasPrefix(name, "Nats-") {
-			t.Errorf("message %d: a NATS header %s:%q that nobody sent", i, name, header[name])
+		wasSent := slices.ContainsFunc(want.Headers, func(h headerPair) bool { return h[0] == name })
+		if !wasSent && !strings.HasPrefix(name, "Nats-") {
+			t.Errorf("message %d: unexpected NATS header %s:%q", i, name, header[name])
 		}
 	}
 }
 
+// TestNativeTopicSubscriber checks that a native subscriber receives the messages that STOMP clients send to a topic.
 func TestNativeTopicSubscriber(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	each(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
 		nc, _ := natstest.Connect(t, srv.NATSURL)
-		ch := channel(t)
-		sub, err := nc.SubscribeSync(subject(ch))
+		ch := uniqueChannel(t)
+		sub, err := nc.SubscribeSync(toSubject(ch))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := nc.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		sent := append(natsSamples(c, version), outgoing{Body: []byte("bare")})
+		sent := append(natsSamples(c, version), outgoingMessage{Body: []byte("bare")})
 		c.start(t, srv, "publish", options{
 			Version: version, Destination: "/topic/" + ch, Messages: sent,
-		}).finish(t)
+		}).wait(t)
 		for i, want := range sent {
 			got, err := sub.NextMsg(poll.Timeout)
 			if err != nil {
 				t.Fatalf("message %d: %v", i, err)
 			}
-			wantNATS(t, i, got.Header, got.Data, want)
+			checkNATSMessage(t, i, got.Header, got.Data, want)
 			if len(want.Headers) == 0 && got.Header != nil {
-				t.Errorf("a header block with nothing in it: %v", got.Header)
+				t.Errorf("unexpected header block: %v", got.Header)
 			}
 			if got.Reply != "" {
-				t.Errorf("a reply subject %q that nobody asked for", got.Reply)
+				t.Errorf("unexpected reply subject %q", got.Reply)
 			}
 		}
 	})
 }
 
+// TestNativeTopicPublisher checks that STOMP subscribers receive native messages, without any reserved headers that the
+// publisher set.
 func TestNativeTopicPublisher(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	each(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
 		nc, _ := natstest.Connect(t, srv.NATSURL)
-		ch := channel(t)
+		ch := uniqueChannel(t)
 		consumer := c.start(t, srv, "consume", options{
-			Version: version, Destination: "/topic/" + ch, Ack: "auto", Count: len(natsSamples(c, version)),
+			Version: version, Destination: "/topic/" + ch, AckMode: "auto", Count: len(natsSamples(c, version)),
 		})
-		consumer.await(t, "ready", 1)
+		consumer.waitForEvents(t, "ready", 1)
 		for _, m := range natsSamples(c, version) {
-			msg := toNATS(subject(ch), m)
-			// None of these may reach a STOMP client.
+			msg := toNATS(toSubject(ch), m)
+			// These headers must not reach a STOMP client.
 			msg.Header["message-id"] = []string{"forged"}
 			msg.Header["redelivered"] = []string{"true"}
 			msg.Header["Nats-Msg-Id"] = []string{"internal"}
@@ -117,8 +121,8 @@ func TestNativeTopicPublisher(t *testing.T) {
 		if err := nc.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		got := consumer.finish(t).of("message", "consumer")
-		wantSamples(t, got, natsSamples(c, version), "/topic/"+ch)
+		got := consumer.wait(t).filter("message", "consumer")
+		checkSamples(t, got, natsSamples(c, version), "/topic/"+ch)
 		for _, m := range got {
 			for _, name := range []string{"redelivered", "Nats-Msg-Id", "nats-msg-id"} {
 				if value, found := m.Headers[name]; found {
@@ -132,29 +136,31 @@ func TestNativeTopicPublisher(t *testing.T) {
 	})
 }
 
+// TestNativeQueuePublisher checks that STOMP consumers receive the messages that a JetStream client publishes to a
+// queue.
 func TestNativeQueuePublisher(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	each(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
 		_, js := natstest.Connect(t, srv.NATSURL)
-		ch := channel(t)
+		ch := uniqueChannel(t)
 		consumer := c.start(t, srv, "consume", options{
-			Version: version, Destination: "/queue/" + ch, Ack: "client-individual", Count: len(natsSamples(c, version)),
+			Version: version, Destination: "/queue/" + ch, AckMode: "client-individual", Count: len(natsSamples(c, version)),
 		})
-		consumer.await(t, "ready", 1) // The first use has made the queue.
+		consumer.waitForEvents(t, "ready", 1) // The subscription has created the queue.
 		for i, m := range natsSamples(c, version) {
 			ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
-			ack, err := js.PublishMsg(ctx, toNATS("stomp.queue."+subject(ch), m))
+			ack, err := js.PublishMsg(ctx, toNATS("stomp.queue."+toSubject(ch), m))
 			cancel()
 			if err != nil {
 				t.Fatalf("message %d: %v", i, err)
 			}
-			if want := rig.QueueStream(subject(ch)); ack.Stream != want {
+			if want := rig.QueueStream(toSubject(ch)); ack.Stream != want {
 				t.Fatalf("stored in stream %q, want %q", ack.Stream, want)
 			}
 		}
-		got := consumer.finish(t).of("message", "consumer")
-		wantSamples(t, got, natsSamples(c, version), "/queue/"+ch)
+		got := consumer.wait(t).filter("message", "consumer")
+		checkSamples(t, got, natsSamples(c, version), "/queue/"+ch)
 		for _, m := range got {
 			if flag, found := m.Headers["redelivered"]; found || m.Headers["x-delivery-count"] != "1" {
 				t.Fatalf("a first delivery has redelivered:%q and x-delivery-count:%q", flag, m.Headers["x-delivery-count"])
@@ -163,42 +169,44 @@ func TestNativeQueuePublisher(t *testing.T) {
 	})
 }
 
+// TestNativeQueueConsumer checks that a JetStream client can consume from a queue that STOMP clients publish to.
 func TestNativeQueueConsumer(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	each(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
 		_, js := natstest.Connect(t, srv.NATSURL)
-		ch := channel(t)
+		ch := uniqueChannel(t)
 		sent := natsSamples(c, version)
 		c.start(t, srv, "publish", options{
 			Version: version, Destination: "/queue/" + ch, Messages: sent,
-		}).finish(t)
+		}).wait(t)
 
 		ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 		defer cancel()
-		durable, err := js.Consumer(ctx, rig.QueueStream(subject(ch)), "stomp")
+		durable, err := js.Consumer(ctx, rig.QueueStream(toSubject(ch)), "stomp")
 		if err != nil {
-			t.Fatalf("the shared durable of stream %s: %v", rig.QueueStream(subject(ch)), err)
+			t.Fatalf("the shared durable of stream %s: %v", rig.QueueStream(toSubject(ch)), err)
 		}
-		for taken := 0; taken < len(sent); {
-			batch, err := durable.Fetch(len(sent)-taken, jetstream.FetchMaxWait(poll.Timeout))
+		for received := 0; received < len(sent); {
+			batch, err := durable.Fetch(len(sent)-received, jetstream.FetchMaxWait(poll.Timeout))
 			if err != nil {
 				t.Fatal(err)
 			}
 			for m := range batch.Messages() {
-				wantNATS(t, taken, m.Headers(), m.Data(), sent[taken])
+				checkNATSMessage(t, received, m.Headers(), m.Data(), sent[received])
 				if err := m.DoubleAck(ctx); err != nil {
 					t.Fatal(err)
 				}
-				taken++
+				received++
 			}
 			if err := batch.Error(); err != nil {
-				t.Fatalf("after %d messages: %v", taken, err)
+				t.Fatalf("after %d messages: %v", received, err)
 			}
 		}
 
-		// A STOMP consumer finds nothing of it, and a native NAK comes to it flagged.
-		if _, err := js.Publish(ctx, "stomp.queue."+subject(ch), []byte("given back")); err != nil {
+		// A STOMP consumer must not receive the messages acked above. It must receive a message that the native client
+		// nacks, marked as redelivered.
+		if _, err := js.Publish(ctx, "stomp.queue."+toSubject(ch), []byte("requeued")); err != nil {
 			t.Fatal(err)
 		}
 		m, err := durable.Next(jetstream.FetchMaxWait(poll.Timeout))
@@ -206,13 +214,13 @@ func TestNativeQueueConsumer(t *testing.T) {
 			t.Fatal(err)
 		}
 		consumer := c.start(t, srv, "consume", options{
-			Version: version, Destination: "/queue/" + ch, Ack: "client", Count: 1,
+			Version: version, Destination: "/queue/" + ch, AckMode: "client", Count: 1,
 		})
-		consumer.await(t, "ready", 1)
+		consumer.waitForEvents(t, "ready", 1)
 		if err := m.Nak(); err != nil {
 			t.Fatal(err)
 		}
-		wantDeliveries(t, consumer.finish(t).of("message", "consumer"), []string{"given back"}, 2)
+		checkDeliveries(t, consumer.wait(t).filter("message", "consumer"), []string{"requeued"}, 2)
 		info, err := durable.Info(ctx)
 		if err != nil {
 			t.Fatal(err)
@@ -223,103 +231,105 @@ func TestNativeQueueConsumer(t *testing.T) {
 	})
 }
 
-// All libraries and a native consumer share one queue's durable.
+// TestNativeCompeting checks that STOMP consumers of all libraries and a native consumer can share a queue's durable
+// JetStream consumer.
 func TestNativeCompeting(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	const share = 40
+	const perConsumer = 40
 	_, js := natstest.Connect(t, srv.NATSURL)
-	ch := channel(t)
+	ch := uniqueChannel(t)
 	var running []*session
 	for _, c := range clients {
 		s := c.start(t, srv, "consume", options{
-			Destination: "/queue/" + ch, Ack: "client-individual", Count: share,
-			Headers: []pair{{"prefetch-count", "1"}},
+			Destination: "/queue/" + ch, AckMode: "client-individual", Count: perConsumer,
+			Headers: []headerPair{{"prefetch-count", "1"}},
 		})
-		s.await(t, "ready", 1)
+		s.waitForEvents(t, "ready", 1)
 		running = append(running, s)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 	defer cancel()
-	durable, err := js.Consumer(ctx, rig.QueueStream(subject(ch)), "stomp")
+	durable, err := js.Consumer(ctx, rig.QueueStream(toSubject(ch)), "stomp")
 	if err != nil {
 		t.Fatal(err)
 	}
-	seen := newShares()
-	settled := make(chan error, 1)
-	go func() { // Takes its own share.
-		for range share {
+	counts := newDeliveryCounter()
+	nativeResult := make(chan error, 1)
+	go func() { // The native consumer receives as many messages as each STOMP consumer.
+		for range perConsumer {
 			m, err := durable.Next(jetstream.FetchMaxWait(poll.Timeout))
 			if err != nil {
-				settled <- err
+				nativeResult <- err
 				return
 			}
 			meta, err := m.Metadata()
 			if err == nil {
-				seen.add(m.Data(), meta.NumDelivered == 1)
+				counts.add(m.Data(), meta.NumDelivered == 1)
 				err = m.DoubleAck(ctx)
 			}
 			if err != nil {
-				settled <- err
+				nativeResult <- err
 				return
 			}
 		}
-		settled <- nil
+		nativeResult <- nil
 	}()
-	for n := range (len(clients) + 1) * share {
-		if _, err := js.Publish(ctx, "stomp.queue."+subject(ch), fmt.Append(nil, n)); err != nil {
+	for n := range (len(clients) + 1) * perConsumer {
+		if _, err := js.Publish(ctx, "stomp.queue."+toSubject(ch), fmt.Append(nil, n)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := <-settled; err != nil {
+	if err := <-nativeResult; err != nil {
 		t.Fatalf("the native consumer: %v", err)
 	}
 	for _, s := range running {
-		got := s.finish(t).of("message", "consumer")
-		wantSwift(t, got)
+		got := s.wait(t).filter("message", "consumer")
+		checkConsumeDuration(t, got)
 		for _, m := range got {
-			seen.add(m.Body, m.Headers["redelivered"] != "true")
+			counts.add(m.Body, m.Headers["redelivered"] != "true")
 		}
 	}
-	seen.want(t, (len(clients)+1)*share)
+	counts.check(t, (len(clients)+1)*perConsumer)
 }
 
-// A wildcard subscription sees native messages of its topics, and nothing of queues or of NATS's own subjects.
+// TestNativeWildcard checks that wildcard subscriptions receive native messages on matching topics, but no messages
+// from queues or from internal NATS subjects.
 func TestNativeWildcard(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	each(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
 		nc, js := natstest.Connect(t, srv.NATSURL)
-		ch := channel(t)
-		all := c.start(t, srv, "consume", options{
-			Version: version, Destination: "/topic/" + ch + "/>", Ack: "auto", Count: 3,
+		ch := uniqueChannel(t)
+		multiTokenSub := c.start(t, srv, "consume", options{
+			Version: version, Destination: "/topic/" + ch + "/>", AckMode: "auto", Count: 3,
 		})
-		one := c.start(t, srv, "consume", options{
-			Version: version, Destination: "/topic/" + ch + "/*/b", Ack: "auto", Count: 1,
+		singleTokenSub := c.start(t, srv, "consume", options{
+			Version: version, Destination: "/topic/" + ch + "/*/b", AckMode: "auto", Count: 1,
 		})
-		all.await(t, "ready", 1)
-		one.await(t, "ready", 1)
+		multiTokenSub.waitForEvents(t, "ready", 1)
+		singleTokenSub.waitForEvents(t, "ready", 1)
 		ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 		defer cancel()
-		_, err := js.Publish(ctx, "stomp.queue."+subject(ch)+".none", []byte("no such queue"))
+		_, err := js.Publish(ctx, "stomp.queue."+toSubject(ch)+".none", []byte("no such queue"))
 		if err == nil || !errors.Is(err, jetstream.ErrNoStreamResponse) {
-			t.Errorf("publishing to a queue that nobody uses: %v, want no response", err)
+			t.Errorf("publishing to a queue that does not exist: %v, want no response", err)
 		}
-		for _, tail := range []string{"a", "a.b", "a.b.c"} {
-			if err := nc.Publish(subject(ch)+"."+tail, []byte(tail)); err != nil {
+		for _, suffix := range []string{"a", "a.b", "a.b.c"} {
+			if err := nc.Publish(toSubject(ch)+"."+suffix, []byte(suffix)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		if err := nc.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		got := all.finish(t).of("message", "consumer")
-		wantBodies(t, got, []string{"a", "a.b", "a.b.c"})
+		got := multiTokenSub.wait(t).filter("message", "consumer")
+		checkBodies(t, got, []string{"a", "a.b", "a.b.c"})
 		for i, want := range []string{"a", "a/b", "a/b/c"} {
 			if got, want := got[i].Headers["destination"], "/topic/"+ch+"/"+want; got != want {
 				t.Errorf("destination is %q, want %q", got, want)
 			}
 		}
-		wantBodies(t, one.finish(t).of("message", "consumer"), []string{"a.b"})
+		checkBodies(t, singleTokenSub.wait(t).filter("message", "consumer"), []string{"a.b"})
 	})
 }

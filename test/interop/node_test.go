@@ -13,9 +13,9 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-const javascript = "testdata/js"
+const jsDir = "testdata/js"
 
-// The packages as npm names them.
+// The npm package names of the JavaScript libraries.
 const (
 	stompitPackage  = "stompit"
 	stompJSPackage  = "@stomp/stompjs"
@@ -23,10 +23,10 @@ const (
 	webstompPackage = "webstomp-client"
 )
 
-// nodeClient is a JavaScript library in Node, each scenario in a process of its own.
+// nodeClient runs scenarios with a JavaScript library in Node, using a separate process for each scenario.
 type nodeClient struct {
-	name string
-	npm  string // The package.
+	name       string
+	npmPackage string
 }
 
 var (
@@ -43,15 +43,15 @@ func (n nodeClient) start(t *testing.T, srv *testserver.Server, scenario string,
 		t.Fatal(err)
 	}
 	address := srv.WebSocketURL
-	if n.npm == stompitPackage {
+	if n.npmPackage == stompitPackage {
 		address = srv.TCPAddr
 	}
-	cmd := exec.Command("node", filepath.Join(javascript, "node.mjs"), modules, n.npm, scenario, address)
+	cmd := exec.Command("node", filepath.Join(jsDir, "node.mjs"), modules, n.npmPackage, scenario, address)
 	return startProcess(t, n.name+" in Node: "+scenario, cmd, o)
 }
 
-// nodeModules returns a directory in which npm has installed the packages of testdata/js/package-lock.json. It is in the
-// user's cache, one for each lock file, and lasts.
+// nodeModules returns a directory in which npm has installed the packages of testdata/js/package-lock.json. The
+// directory is in the user's cache and is named after a hash of the npm files, so later test runs reuse it.
 var nodeModules = sync.OnceValues(func() (string, error) {
 	for _, tool := range []string{"node", "npm"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -59,49 +59,49 @@ var nodeModules = sync.OnceValues(func() (string, error) {
 		}
 	}
 	files := make(map[string][]byte)
-	key := sha256.New()
+	hash := sha256.New()
 	for _, name := range []string{"package.json", "package-lock.json", ".npmrc"} {
-		text, err := os.ReadFile(filepath.Join(javascript, name))
+		text, err := os.ReadFile(filepath.Join(jsDir, name))
 		if err != nil {
 			return "", err
 		}
 		files[name] = text
-		_, _ = key.Write(text)
+		_, _ = hash.Write(text)
 	}
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		cache = os.TempDir()
 	}
 	cache = filepath.Join(cache, "natstomp-interop")
-	dir := filepath.Join(cache, fmt.Sprintf("%x", key.Sum(nil)[:8]))
+	dir := filepath.Join(cache, fmt.Sprintf("%x", hash.Sum(nil)[:8]))
 	if _, err := os.Stat(dir); err == nil {
 		return dir, nil
 	}
-	return dir, install(cache, dir, files)
+	return dir, installNodeModules(cache, dir, files)
 })
 
-// install runs npm in a directory beside dir and gives it that name when it is complete: other test runs may do the same
-// at the same time.
-func install(cache, dir string, files map[string][]byte) error {
-	if err := os.MkdirAll(cache, 0o750); err != nil {
+// installNodeModules runs npm in a temporary directory and renames that directory to dir on success. The rename makes
+// it safe for several test runs to install concurrently.
+func installNodeModules(cacheDir, dir string, files map[string][]byte) error {
+	if err := os.MkdirAll(cacheDir, 0o750); err != nil {
 		return err
 	}
-	work, err := os.MkdirTemp(cache, "install-")
+	tempDir, err := os.MkdirTemp(cacheDir, "install-")
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(work)
+	defer os.RemoveAll(tempDir)
 	for name, text := range files {
-		if err := os.WriteFile(filepath.Join(work, name), text, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(tempDir, name), text, 0o600); err != nil {
 			return err
 		}
 	}
 	npm := exec.Command("npm", "ci", "--omit=dev", "--omit=optional", "--ignore-scripts", "--no-audit", "--no-fund")
-	npm.Dir = work
+	npm.Dir = tempDir
 	if out, err := npm.CombinedOutput(); err != nil {
-		return fmt.Errorf("npm ci with the packages of %s: %w\n%s", javascript, err, out)
+		return fmt.Errorf("npm ci with the packages of %s: %w\n%s", jsDir, err, out)
 	}
-	if err := os.Rename(work, dir); err != nil && !errors.Is(err, os.ErrExist) {
+	if err := os.Rename(tempDir, dir); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
 	return nil

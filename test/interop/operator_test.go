@@ -20,43 +20,45 @@ import (
 )
 
 const (
-	// manyClients and manyQueues are there while somebody looks at the page.
-	manyClients, manyQueues = 5_000, 1_000
-	// openers is how many goroutines make them.
-	openers = 64
+	// clientCount and queueCount are the number of connections and queues that exist while the web UI is tested.
+	clientCount, queueCount = 5_000, 1_000
+	// setupWorkers is the number of goroutines that create the connections and queues.
+	setupWorkers = 64
 )
 
-// hostileTexts are logins and bodies that a page could take for more than texts: each would set pwned, or add an element.
-var hostileTexts = []string{
+// injectionTexts are HTML and script injection attempts, used as logins and bodies. If the web UI failed to escape
+// them, they would set the variable pwned or add an element to the page.
+var injectionTexts = []string{
 	`<script>pwned=1</script>`, `<img src=x onerror="pwned=1">`, `"><svg onload=pwned=1>`, `</td></tr></table><iframe srcdoc="<script>parent.pwned=1</script>"></iframe>`,
 	`<a href="javascript:pwned=1" autofocus onfocus="pwned=1">x</a>`, `' autofocus onfocus='pwned=1`, `javascript:pwned=1`, `<style>body{display:none}</style>`,
 	`<base href="//evil.example/">`, `<meta http-equiv=refresh content="0;url=//evil.example/">`, `&lt;b&gt;&amp;`, `%3Cscript%3E`, `${pwned=1}`, `{{pwned=1}}`, `__proto__`,
 	`<math><mtext></form><form><mglyph><style></math><img src onerror=pwned=1>`,
 }
 
-// hostileTokens are the like for destinations, which have no ">".
-var hostileTokens = []string{
+// injectionTokens are injection attempts for use in destination names, which cannot contain ">".
+var injectionTokens = []string{
 	`<img src=x onerror=pwned=1 x=`, `" autofocus onfocus="pwned=1`, `' onclick='pwned=1`, `javascript:pwned=1`, `<svg onload=pwned=1 x=`, `&lt;b&gt;`, `%2e%2e%2F`, `${pwned=1}`,
 	`__proto__`, `constructor`, `#a`, `a=b&c`, `ünï☃`,
 }
 
-// TestOperatorPage goes through the page for operators as one does who has a keyboard, and looks at all that it shows.
-func TestOperatorPage(t *testing.T) {
+// TestWebUI navigates the web UI in Chromium with the keyboard and checks what it displays, including under load and
+// with injection attempts in the data.
+func TestWebUI(t *testing.T) {
 	t.Parallel()
 	modules, err := nodeModules()
 	if err != nil {
 		t.Fatal(err)
 	}
-	chromium, err := exec.LookPath("chromium")
+	chromiumPath, err := exec.LookPath("chromium")
 	if err != nil {
 		t.Fatal("this test needs Chromium: apt-get install -y chromium")
 	}
-	srv := testserver.Start(t, "--config", rig.WriteFile(t, "natstomp.yaml", "listeners:\n  admin:\n    tokens: ["+operatorOf(t, "looks", "read")+", "+operatorOf(t, "acts", "operate")+"]\n"),
+	srv := testserver.Start(t, "--config", rig.WriteFile(t, "natstomp.yaml", "listeners:\n  admin:\n    tokens: ["+adminTokenEntry(t, "looks", "read")+", "+adminTokenEntry(t, "acts", "operate")+"]\n"),
 		"--limits-queues", "0", "--log-level", "warn")
-	crowded(t, srv)
-	victim := rig.Connect(t, srv.TCPAddr, "login", "victim")
-	victim.SendFrameWithReceipt(rig.Subscribe("1", "/topic/quiet"))
-	hostile(t, srv)
+	createClientsAndQueues(t, srv)
+	clientToDisconnect := rig.Connect(t, srv.TCPAddr, "login", "victim")
+	clientToDisconnect.SendFrameWithReceipt(rig.Subscribe("1", "/topic/quiet"))
+	sendInjections(t, srv)
 	sender := rig.Connect(t, srv.TCPAddr)
 	for _, text := range []string{"one", "two", "three"} {
 		sender.SendFrameWithReceipt(rig.Send("/queue/shown", text, "content-type", "text/plain"))
@@ -64,20 +66,20 @@ func TestOperatorPage(t *testing.T) {
 	sender.SendFrameWithReceipt(rig.Send("/queue/failed", "letter"))
 	sender.Subscribe("f", "/queue/failed", "ack", "client-individual")
 	sender.SendWithReceipt("NACK", "id", sender.ExpectMessage("letter").Get("ack"), "requeue", "false")
-	refused := rig.Connect(t, srv.TCPAddr, "login", hostileTexts[1])
-	refused.Publish("/queue/shown", "x", "x-delay", hostileTexts[0])
-	refused.ExpectError("x-delay")
+	rejectedClient := rig.Connect(t, srv.TCPAddr, "login", injectionTexts[1])
+	rejectedClient.Publish("/queue/shown", "x", "x-delay", injectionTexts[0])
+	rejectedClient.ExpectError("x-delay")
 	stop := keepSending(t, srv)
 	defer stop()
 
-	task, err := json.Marshal(map[string]any{
-		"address": "http://" + srv.AdminAddr, "chromium": chromium, "texts": hostileTexts, "tokens": hostileTokens, "clients": manyClients, "queues": manyQueues,
+	input, err := json.Marshal(map[string]any{
+		"address": "http://" + srv.AdminAddr, "chromium": chromiumPath, "texts": injectionTexts, "tokens": injectionTokens, "clients": clientCount, "queues": queueCount,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), "node", filepath.Join(javascript, "operator.mjs"), modules)
-	cmd.Stdin = bytes.NewReader(task)
+	cmd := exec.CommandContext(t.Context(), "node", filepath.Join(jsDir, "operator.mjs"), modules)
+	cmd.Stdin = bytes.NewReader(input)
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
@@ -85,14 +87,14 @@ func TestOperatorPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	sender.ExpectMessage("letter")
-	victim.ExpectError("disconnected by an operator")
+	clientToDisconnect.ExpectError("disconnected by an operator")
 	if out, err := srv.Command("queues", "ls", "--listeners-admin-address", srv.AdminAddr); err != nil || strings.Contains(out, "shown") {
-		t.Errorf("got %v, %s, want no queue that was deleted", err, out)
+		t.Errorf("got %v, %s, want a list without the deleted queue", err, out)
 	}
 }
 
-// operatorOf is an entry of listeners.admin.tokens whose name is the token too.
-func operatorOf(t *testing.T, name, role string) string {
+// adminTokenEntry returns a quoted entry for listeners.admin.tokens. The name is also used as the token.
+func adminTokenEntry(t *testing.T, name, role string) string {
 	t.Helper()
 	hash, err := bcrypt.GenerateFromPassword([]byte(name), bcrypt.MinCost)
 	if err != nil {
@@ -101,10 +103,11 @@ func operatorOf(t *testing.T, name, role string) string {
 	return fmt.Sprintf("%q", name+":"+string(hash)+":"+role)
 }
 
-// crowded opens many connections, which the test's end closes, and makes many queues.
-func crowded(t *testing.T, srv *testserver.Server) {
+// createClientsAndQueues opens clientCount connections and creates queueCount queues. The connections are closed when
+// the test finishes.
+func createClientsAndQueues(t *testing.T, srv *testserver.Server) {
 	t.Helper()
-	clients := make([]*stompclient.Conn, manyClients)
+	clients := make([]*stompclient.Conn, clientCount)
 	t.Cleanup(func() {
 		for _, c := range clients {
 			if c != nil {
@@ -113,17 +116,17 @@ func crowded(t *testing.T, srv *testserver.Server) {
 		}
 	})
 	var wg sync.WaitGroup
-	for first := range openers {
+	for worker := range setupWorkers {
 		wg.Go(func() {
 			var err error
-			for i := first; i < manyClients; i += openers {
+			for i := worker; i < clientCount; i += setupWorkers {
 				if clients[i], err = rig.Open(srv.TCPAddr, "login", fmt.Sprintf("client %04d", i)); err != nil {
 					t.Error(err)
 					return
 				}
 			}
-			for i := first; i < manyQueues; i += openers {
-				if err := clients[first].Confirm(rig.Send(fmt.Sprintf("/queue/many/%d", i), "x"), poll.Timeout); err != nil {
+			for i := worker; i < queueCount; i += setupWorkers {
+				if err := clients[worker].Confirm(rig.Send(fmt.Sprintf("/queue/many/%d", i), "x"), poll.Timeout); err != nil {
 					t.Error(err)
 					return
 				}
@@ -133,28 +136,28 @@ func crowded(t *testing.T, srv *testserver.Server) {
 	wg.Wait()
 }
 
-// hostile leaves each hostile text as a login, a body, a header, and in the names of a queue and a topic.
-func hostile(t *testing.T, srv *testserver.Server) {
+// sendInjections uses the injection attempts as logins, bodies, headers, and queue and topic names.
+func sendInjections(t *testing.T, srv *testserver.Server) {
 	t.Helper()
-	for _, text := range hostileTexts {
+	for _, text := range injectionTexts {
 		c := rig.Connect(t, srv.TCPAddr, "login", "hostile "+text)
 		c.SendFrameWithReceipt(rig.Send("/queue/bodies", text, "note", text, text, "name"))
 	}
 	c := rig.Connect(t, srv.TCPAddr)
-	for i, token := range hostileTokens {
+	for i, token := range injectionTokens {
 		c.SendFrameWithReceipt(rig.Send("/queue/hostile/"+token, "x"))
 		c.SendFrameWithReceipt(rig.Subscribe(fmt.Sprint(i, token), "/topic/hostile/"+token))
 	}
 }
 
-// keepSending sends hostile bodies to a topic until the returned function is called.
+// keepSending publishes injection attempts to a topic until the returned function is called.
 func keepSending(t *testing.T, srv *testserver.Server) (stop func()) {
 	t.Helper()
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	end := make(chan struct{})
+	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		defer c.Close()
@@ -163,10 +166,10 @@ func keepSending(t *testing.T, srv *testserver.Server) (stop func()) {
 		for n := 0; ; n++ {
 			select {
 			case <-tick.C:
-			case <-end:
+			case <-done:
 				return
 			}
-			text := hostileTexts[n%len(hostileTexts)]
+			text := injectionTexts[n%len(injectionTexts)]
 			if err := c.Send(rig.Send("/topic/live/a", text, "note", text)); err != nil {
 				t.Error(err)
 				return
@@ -174,7 +177,7 @@ func keepSending(t *testing.T, srv *testserver.Server) (stop func()) {
 		}
 	})
 	return func() {
-		close(end)
+		close(done)
 		wg.Wait()
 	}
 }

@@ -10,115 +10,116 @@ import (
 	"testing"
 )
 
-// A task is what a frame fetches to know what to do.
-type task struct {
+// An iframeTask describes the scenario that an iframe runs. The iframe fetches it from the test's HTTP server.
+type iframeTask struct {
 	Library  string  `json:"library"`
 	Scenario string  `json:"scenario"`
 	Address  string  `json:"address"`
 	Options  options `json:"options"`
 }
 
-// framed is a session of a frame.
-type framed struct {
+// An iframeSession is a session whose scenario runs in an iframe.
+type iframeSession struct {
 	*session
 
-	task task
-	over bool // Guarded by the browser's mu.
+	task     iframeTask
+	finished bool // Guarded by browser.mu.
 }
 
-// An order to the page: add or remove the frame of a session.
-type order struct {
+// A frameCommand instructs the driver page to add or remove the iframe of a session.
+type frameCommand struct {
 	verb string
 	ID   string `json:"id"`
 	Page string `json:"page,omitempty"`
 }
 
-// run gives a task to a new frame.
-func (b *browser) run(t *testing.T, label, host string, what task) *session {
+// startTask runs a task in a new iframe that is loaded from the given host.
+func (b *browser) startTask(t *testing.T, label, host string, task iframeTask) *session {
 	t.Helper()
 	b.mu.Lock()
 	id := strconv.Itoa(len(b.sessions) + 1)
-	f := &framed{
-		session: newSession(t, label, func() { b.finish(id, errors.New("killed")) }),
-		task:    what,
+	f := &iframeSession{
+		session: newSession(t, label, func() { b.finishSession(id, errors.New("killed")) }),
+		task:    task,
 	}
 	b.sessions[id] = f
 	b.mu.Unlock()
 	if host == "" {
 		host, _, _ = net.SplitHostPort(b.address)
 	}
-	b.orders <- order{"add", id, "http://" + b.origin(host) + "/frame?session=" + id}
+	b.frameCommands <- frameCommand{"add", id, "http://" + b.origin(host) + "/frame?session=" + id}
 	return f.session
 }
 
-// origin is host:port of the pages under another name of this host.
+// origin returns the host:port address of the test's HTTP server under the given host name.
 func (b *browser) origin(host string) string {
 	_, port, _ := net.SplitHostPort(b.address)
 	return net.JoinHostPort(host, port)
 }
 
-// finish ends a session, once, and takes its frame away.
-func (b *browser) finish(id string, err error) {
+// finishSession records the result of a session and removes its iframe. Further calls for the session have no effect.
+func (b *browser) finishSession(id string, err error) {
 	b.mu.Lock()
 	f := b.sessions[id]
-	over := f.over
-	f.over = true
+	alreadyFinished := f.finished
+	f.finished = true
 	b.mu.Unlock()
-	if !over {
-		f.end(err)
-		b.orders <- order{verb: "remove", ID: id}
+	if !alreadyFinished {
+		f.markDone(err)
+		b.frameCommands <- frameCommand{verb: "remove", ID: id}
 	}
 }
 
-// pages serves the page that takes orders, the frames, and what they fetch and post.
-func (b *browser) pages(modules string) http.Handler {
+// newHandler returns the HTTP handler for the driver page, the iframes, their scripts and the endpoints that they call.
+func (b *browser) newHandler(modules string) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
-		http.ServeFile(w, r, javascript+"/driver.html")
+		http.ServeFile(w, r, jsDir+"/driver.html")
 	})
 	mux.HandleFunc("GET /frame", func(w http.ResponseWriter, r *http.Request) {
-		http.ServeFile(w, r, javascript+"/frame.html")
+		http.ServeFile(w, r, jsDir+"/frame.html")
 	})
-	mux.Handle("GET /js/", http.StripPrefix("/js/", http.FileServer(http.Dir(javascript))))
+	mux.Handle("GET /js/", http.StripPrefix("/js/", http.FileServer(http.Dir(jsDir))))
 	mux.Handle("GET /modules/", http.StripPrefix("/modules/", http.FileServer(http.Dir(modules+"/node_modules"))))
-	mux.HandleFunc("GET /orders", b.serveOrders)
+	mux.HandleFunc("GET /orders", b.serveFrameCommands)
 	mux.HandleFunc("GET /sessions/{id}", b.serveTask)
-	mux.HandleFunc("POST /sessions/{id}/events", b.takeEvents)
-	mux.HandleFunc("POST /sessions/{id}/end", b.takeEnd)
+	mux.HandleFunc("POST /sessions/{id}/events", b.handleEvents)
+	mux.HandleFunc("POST /sessions/{id}/end", b.handleResult)
 	return mux
 }
 
-// serveOrders sends orders as server-sent events.
-func (b *browser) serveOrders(w http.ResponseWriter, r *http.Request) {
+// serveFrameCommands streams commands to the driver page as server-sent events.
+func (b *browser) serveFrameCommands(w http.ResponseWriter, r *http.Request) {
 	select {
-	case b.driven <- struct{}{}:
+	case b.driverReady <- struct{}{}:
 	default:
 	}
 	w.Header().Set("Content-Type", "text/event-stream")
-	control := http.NewResponseController(w)
+	controller := http.NewResponseController(w)
 	for {
-		if err := control.Flush(); err != nil {
+		if err := controller.Flush(); err != nil {
 			return
 		}
 		select {
-		case o := <-b.orders:
-			data, err := json.Marshal(o)
+		case command := <-b.frameCommands:
+			data, err := json.Marshal(command)
 			if err != nil {
 				return
 			}
-			_, _ = fmt.Fprintf(w, "event: %s\ndata: %s\n\n", o.verb, data)
+			_, _ = fmt.Fprintf(w, "event: %s\ndata: %s\n\n", command.verb, data)
 		case <-r.Context().Done():
 			return
 		}
 	}
 }
 
-// find returns the session of a request, nil if it has none or it is over.
-func (b *browser) find(w http.ResponseWriter, r *http.Request) *framed {
+// findSession returns the session named in the request path. If the session is unknown or finished, it responds with
+// 410 Gone and returns nil.
+func (b *browser) findSession(w http.ResponseWriter, r *http.Request) *iframeSession {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	f := b.sessions[r.PathValue("id")]
-	if f == nil || f.over {
+	if f == nil || f.finished {
 		http.Error(w, "no such session", http.StatusGone)
 		return nil
 	}
@@ -126,19 +127,19 @@ func (b *browser) find(w http.ResponseWriter, r *http.Request) *framed {
 }
 
 func (b *browser) serveTask(w http.ResponseWriter, r *http.Request) {
-	if f := b.find(w, r); f != nil {
-		_ = json.NewEncoder(w).Encode(f.task) // The frame may be gone.
+	if f := b.findSession(w, r); f != nil {
+		_ = json.NewEncoder(w).Encode(f.task) // The iframe may have been removed.
 	}
 }
 
-func (b *browser) takeEvents(w http.ResponseWriter, r *http.Request) {
-	f := b.find(w, r)
+func (b *browser) handleEvents(w http.ResponseWriter, r *http.Request) {
+	f := b.findSession(w, r)
 	if f == nil {
 		return
 	}
 	var posted events
 	if err := json.NewDecoder(r.Body).Decode(&posted); err != nil {
-		b.finish(r.PathValue("id"), fmt.Errorf("events are not JSON: %w", err))
+		b.finishSession(r.PathValue("id"), fmt.Errorf("events are not JSON: %w", err))
 		return
 	}
 	for _, e := range posted {
@@ -146,14 +147,14 @@ func (b *browser) takeEvents(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (b *browser) takeEnd(w http.ResponseWriter, r *http.Request) {
-	if b.find(w, r) == nil {
+func (b *browser) handleResult(w http.ResponseWriter, r *http.Request) {
+	if b.findSession(w, r) == nil {
 		return
 	}
-	var end struct{ Fault string }
-	err := json.NewDecoder(r.Body).Decode(&end)
-	if err == nil && end.Fault != "" {
-		err = errors.New(end.Fault)
+	var result struct{ Fault string }
+	err := json.NewDecoder(r.Body).Decode(&result)
+	if err == nil && result.Fault != "" {
+		err = errors.New(result.Fault)
 	}
-	b.finish(r.PathValue("id"), err)
+	b.finishSession(r.PathValue("id"), err)
 }

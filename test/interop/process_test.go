@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// startProcess runs a scenario in a process of its own, which reads the options as JSON from its standard input and
-// writes events, one JSON object a line, to its standard output.
+// startProcess runs a scenario in a child process. The process reads the options as JSON from its standard input and
+// writes events to its standard output, one JSON object per line.
 func startProcess(t *testing.T, label string, cmd *exec.Cmd, o options) *session {
 	t.Helper()
 	input, err := json.Marshal(o)
@@ -38,12 +38,12 @@ func startProcess(t *testing.T, label string, cmd *exec.Cmd, o options) *session
 		if err != nil {
 			err = fmt.Errorf("%w\n%s", err, strings.TrimSpace(stderr.String()))
 		}
-		s.end(errors.Join(err, readErr))
+		s.markDone(errors.Join(err, readErr))
 	}()
 	return s
 }
 
-// readEvents passes each line of a process to the session, until its end.
+// readEvents decodes one event per line from r and adds it to the session, until EOF.
 func readEvents(r io.Reader, s *session) error {
 	lines := bufio.NewReader(r)
 	for {

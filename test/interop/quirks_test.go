@@ -2,52 +2,52 @@ package interop_test
 
 import "strings"
 
-// headerQuirks is what a library makes of headers that it should pass on as they are.
+// headerQuirks describes how a library deviates from the STOMP specification when it encodes and decodes headers.
 type headerQuirks struct {
-	// carries reports whether its publisher of that version can write the header at all.
-	carries func(version string, h pair) bool
-	// written is the header as the server has to read it.
-	written func(version string, h pair) pair
-	// reports is what a client of that version says of a header that the server has sent to it.
-	reports func(version string, h pair) pair
+	// canSend reports whether the library can send the header with the given STOMP version.
+	canSend func(version string, h headerPair) bool
+	// asSent returns the header as the server decodes it when the library sends it.
+	asSent func(version string, h headerPair) headerPair
+	// asReceived returns the header as the library presents it to the application when the server sends it.
+	asReceived func(version string, h headerPair) headerPair
 }
 
 var quirks = map[string]headerQuirks{
 	"stomppy": {
-		carries: func(version string, h pair) bool { // It never escapes names, and on 1.0 nothing.
+		canSend: func(version string, h headerPair) bool { // stomp.py never escapes names, nor values on 1.0.
 			return !strings.Contains(h[0], ":") && (version != "1.0" || !strings.Contains(h[1], "\n"))
 		},
-		written: asItIs,
-		reports: unescapedOn10,
+		asSent:     unchanged,
+		asReceived: unescapedOn10,
 	},
 	"gostomp": {
-		carries: func(version string, h pair) bool { // It escapes as on 1.2, but \r is no escape on 1.1.
+		canSend: func(version string, h headerPair) bool { // go-stomp escapes \r, which 1.1 does not allow.
 			return version != "1.1" || !strings.Contains(h[0]+h[1], "\r")
 		},
-		written: func(version string, h pair) pair {
-			if version == "1.0" { // It escapes on 1.0 too, where a backslash is a backslash.
-				return pair{escape.Replace(h[0]), escape.Replace(h[1])}
+		asSent: func(version string, h headerPair) headerPair {
+			if version == "1.0" { // go-stomp also escapes on 1.0, where the server takes backslashes literally.
+				return headerPair{escape.Replace(h[0]), escape.Replace(h[1])}
 			}
 			return h
 		},
-		reports: unescapedOn10,
+		asReceived: unescapedOn10,
 	},
 	"stompit": {
-		carries: func(version string, h pair) bool {
+		canSend: func(version string, h headerPair) bool {
 			return version != "1.0" || !strings.Contains(h[0], ":") && !strings.Contains(h[0]+h[1], "\n")
 		},
-		written: asItIs,
-		reports: asItIs,
+		asSent:     unchanged,
+		asReceived: unchanged,
 	},
 	"stompjs":  stompJSQuirks,
 	"chromium": stompJSQuirks,
-	"stompjs2": ancestorQuirks,
-	"webstomp": ancestorQuirks,
+	"stompjs2": legacyQuirks,
+	"webstomp": legacyQuirks,
 }
 
-// @stomp/stompjs escapes and unescapes values only, and on 1.2 only.
+// stompJSQuirks describes @stomp/stompjs, which escapes and unescapes only header values, and only on 1.2.
 var stompJSQuirks = headerQuirks{
-	carries: func(version string, h pair) bool {
+	canSend: func(version string, h headerPair) bool {
 		switch version {
 		case "1.0":
 			return !strings.Contains(h[0], ":") && !strings.Contains(h[1], "\n")
@@ -57,33 +57,34 @@ var stompJSQuirks = headerQuirks{
 			return !strings.Contains(h[0], ":")
 		}
 	},
-	written: asItIs,
-	reports: func(version string, h pair) pair {
+	asSent: unchanged,
+	asReceived: func(version string, h headerPair) headerPair {
 		if version == "1.0" {
-			return pair{h[0], strings.TrimSpace(h[1])}
+			return headerPair{h[0], strings.TrimSpace(h[1])}
 		}
 		name, value := escape.Replace(h[0]), strings.TrimSpace(escape.Replace(h[1]))
 		if version == "1.2" {
-			// One after the other, so that of an escaped backslash and an n it makes a newline.
-			for _, e := range []pair{{`\r`, "\r"}, {`\n`, "\n"}, {`\c`, ":"}, {`\\`, `\`}} {
+			// The library replaces the escapes sequentially, so an escaped backslash followed by "n" wrongly becomes a
+			// newline.
+			for _, e := range []headerPair{{`\r`, "\r"}, {`\n`, "\n"}, {`\c`, ":"}, {`\\`, `\`}} {
 				value = strings.ReplaceAll(value, e[0], e[1])
 			}
 		}
-		return pair{name, value}
+		return headerPair{name, value}
 	},
 }
 
-// stompjs 2 and webstomp-client escape and unescape nothing.
-var ancestorQuirks = headerQuirks{
-	carries: func(_ string, h pair) bool {
+// legacyQuirks describes stompjs 2 and webstomp-client, which never escape or unescape headers.
+var legacyQuirks = headerQuirks{
+	canSend: func(_ string, h headerPair) bool {
 		return !strings.Contains(h[0], ":") && !strings.ContainsAny(h[0]+h[1], "\n\\")
 	},
-	written: asItIs,
-	reports: func(version string, h pair) pair {
+	asSent: unchanged,
+	asReceived: func(version string, h headerPair) headerPair {
 		if version != "1.0" {
-			h = pair{escape.Replace(h[0]), escape.Replace(h[1])}
+			h = headerPair{escape.Replace(h[0]), escape.Replace(h[1])}
 		}
-		return pair{h[0], strings.TrimSpace(h[1])}
+		return headerPair{h[0], strings.TrimSpace(h[1])}
 	},
 }
 
@@ -92,32 +93,33 @@ var (
 	unescape = strings.NewReplacer(`\\`, `\`, `\r`, "\r", `\n`, "\n", `\c`, ":")
 )
 
-func asItIs(_ string, h pair) pair { return h }
+func unchanged(_ string, h headerPair) headerPair { return h }
 
-// unescapedOn10 is of a client that unescapes on 1.0, where nothing was escaped.
-func unescapedOn10(version string, h pair) pair {
+// unescapedOn10 models a library that unescapes received headers on STOMP 1.0, although 1.0 has no escaping.
+func unescapedOn10(version string, h headerPair) headerPair {
 	if version == "1.0" {
-		return pair{unescape.Replace(h[0]), unescape.Replace(h[1])}
+		return headerPair{unescape.Replace(h[0]), unescape.Replace(h[1])}
 	}
 	return h
 }
 
-// canCarry reports whether a client's publisher of that version can write the header at all.
-func canCarry(c client, version string, h pair) bool {
-	return quirks[c.String()].carries(version, h)
+// canSendHeader reports whether the client can send the header with the given STOMP version.
+func canSendHeader(c client, version string, h headerPair) bool {
+	return quirks[c.String()].canSend(version, h)
 }
 
-// arrives is a header, sent by one client, as another one reports it; false: the receiver's version cannot represent it.
-func arrives(from client, sent string, to client, received string, h pair) (pair, bool) {
-	h = quirks[from.String()].written(sent, h)
-	if sent == "1.0" { // The blanks behind the colon are no part of the value there.
+// expectedHeader returns a header sent by one client as the receiving client reports it. The result is false if the
+// receiver's STOMP version cannot represent the header.
+func expectedHeader(from client, senderVersion string, to client, receiverVersion string, h headerPair) (headerPair, bool) {
+	h = quirks[from.String()].asSent(senderVersion, h)
+	if senderVersion == "1.0" { // On 1.0, spaces after the colon are not part of the value.
 		h[1] = strings.TrimLeft(h[1], " ")
 	}
 	switch {
-	case received == "1.0" && (strings.ContainsAny(h[0]+h[1], "\r\n") || strings.Contains(h[0], ":")):
-		return pair{}, false
-	case received == "1.1" && strings.Contains(h[0]+h[1], "\r"):
-		return pair{}, false
+	case receiverVersion == "1.0" && (strings.ContainsAny(h[0]+h[1], "\r\n") || strings.Contains(h[0], ":")):
+		return headerPair{}, false
+	case receiverVersion == "1.1" && strings.Contains(h[0]+h[1], "\r"):
+		return headerPair{}, false
 	}
-	return quirks[to.String()].reports(received, h), true
+	return quirks[to.String()].asReceived(receiverVersion, h), true
 }

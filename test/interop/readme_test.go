@@ -17,7 +17,8 @@ import (
 
 const readme = "../../README.md"
 
-// TestReadme does what the README tells a newcomer, in its order, with other ports and another store.
+// TestReadme checks that the commands and examples in the README work when run in order. It overrides only the ports
+// and the storage directory.
 func TestReadme(t *testing.T) {
 	t.Parallel()
 	blocks := shellBlocks(t, readme)
@@ -31,45 +32,46 @@ func TestReadme(t *testing.T) {
 	if !bytes.Contains(makefile, []byte("\ntest:\n")) {
 		t.Error("the Makefile has no target test")
 	}
-	env := newcomer(t)
-	at := readmeServe(t, env, blocks[0])
-	address := at["tcp"]
+	env := newUserEnv(t)
+	banner := startReadmeServer(t, env, blocks[0])
+	address := banner["tcp"]
 	host, port, _ := strings.Cut(address, ":")
-	env = append(env, "NATSTOMP_URL=tcp://"+address, "NATS_URL="+at["nats clients"])
-	if got := shell(t, env, blocks[2]); got != "one coffee\n" {
+	env = append(env, "NATSTOMP_URL=tcp://"+address, "NATS_URL="+banner["nats clients"])
+	if got := runShell(t, env, blocks[2]); got != "one coffee\n" {
 		t.Errorf("the first message: got %q", got)
 	}
-	install, rest, _ := strings.Cut(blocks[3], "\n")
-	sub, pub, _ := strings.Cut(rest, "\n")
-	shell(t, env, install)
-	watchNATS(t, env, sub, func() { shell(t, env, pub) }, "Hello, NATS")
+	installCmd, rest, _ := strings.Cut(blocks[3], "\n")
+	subCmd, pubCmd, _ := strings.Cut(rest, "\n")
+	runShell(t, env, installCmd)
+	checkNATSSubOutput(t, env, subCmd, func() { runShell(t, env, pubCmd) }, "Hello, NATS")
 
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
-	script := program(t, readme, "bash", "/dev/tcp/127.0.0.1/61613", "/dev/tcp/"+host+"/"+port)
+	script := extractCodeBlock(t, readme, "bash", "/dev/tcp/127.0.0.1/61613", "/dev/tcp/"+host+"/"+port)
 	out, err := exec.CommandContext(ctx, "bash", "-eu", "-c", string(script)).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for _, want := range []string{"CONNECTED\n", "\nMESSAGE\n", "\n\nHello, NATS\n"} {
 		if !strings.Contains(string(out), want) {
-			t.Errorf("the shell's lines printed no %q:\n%s", want, out)
+			t.Errorf("the bash example did not print %q:\n%s", want, out)
 		}
 	}
 
 	file := filepath.Join(t.TempDir(), "first.py")
-	source := program(t, readme, "python", `("127.0.0.1", 61613)`, fmt.Sprintf("(%q, %s)", host, port))
+	source := extractCodeBlock(t, readme, "python", `("127.0.0.1", 61613)`, fmt.Sprintf("(%q, %s)", host, port))
 	if err := os.WriteFile(file, source, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	out, err = withContext(ctx, pythonCommand(t, file)).CombinedOutput()
 	if err != nil || string(out) != "one coffee\n" {
-		t.Errorf("the program printed %q: %v", out, err)
+		t.Errorf("the Python example printed %q: %v", out, err)
 	}
 }
 
-// readmeServe runs the commands that start the server and returns what its start block says.
-func readmeServe(t *testing.T, env []string, commands string) map[string]string {
+// startReadmeServer runs the README's commands that start the server. It returns the lines of the startup banner as a
+// map from label to value.
+func startReadmeServer(t *testing.T, env []string, commands string) map[string]string {
 	t.Helper()
 	cmd := exec.Command("bash", "-ec", strings.Replace(commands, "\nnatstomp serve", "\nexec natstomp serve", 1))
 	cmd.Dir = "../.."
@@ -86,18 +88,18 @@ func readmeServe(t *testing.T, env []string, commands string) map[string]string 
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = cmd.Process.Signal(syscall.SIGINT) // It may have ended.
+		_ = cmd.Process.Signal(syscall.SIGINT) // The process may have exited already.
 		if err := cmd.Wait(); err != nil {
 			t.Errorf("Ctrl-C: %v\n%s", err, stderr.String())
 		}
 	})
-	block := map[string]string{}
+	banner := map[string]string{}
 	for lines := bufio.NewScanner(stdout); lines.Scan(); {
 		if lines.Text() == "ready" {
-			return block
+			return banner
 		}
-		if name, rest, ok := strings.Cut(strings.TrimSpace(lines.Text()), "  "); ok {
-			block[name] = strings.TrimSpace(rest)
+		if name, value, ok := strings.Cut(strings.TrimSpace(lines.Text()), "  "); ok {
+			banner[name] = strings.TrimSpace(value)
 		}
 	}
 	t.Fatalf("%s did not get ready:\n%s", commands, stderr.String())

@@ -10,36 +10,37 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// session is one running scenario.
+// A session is a running scenario together with the events that it has reported.
 type session struct {
-	label   string
-	began   time.Time
-	kill    func()      // Ends the client at once, without a word to the server.
-	process *os.Process // Of a client that is a process.
+	label     string
+	startTime time.Time
+	kill      func()      // Stops the client immediately, without sending DISCONNECT.
+	process   *os.Process // Nil unless the client runs in a child process.
 
 	mu      sync.Mutex
 	events  events        // Guarded by mu.
-	changed chan struct{} // Closed and replaced with each event; guarded by mu.
-	err     error         // Valid after ended.
+	changed chan struct{} // Closed and replaced whenever an event is added. Guarded by mu.
+	err     error         // The scenario's result. Valid once done is closed.
 
-	ended chan struct{}
+	done chan struct{}
 }
 
 func newSession(t *testing.T, label string, kill func()) *session {
 	s := &session{
-		label: label, began: time.Now(), kill: kill,
-		changed: make(chan struct{}), ended: make(chan struct{}),
+		label: label, startTime: time.Now(), kill: kill,
+		changed: make(chan struct{}), done: make(chan struct{}),
 	}
 	t.Cleanup(func() {
 		s.kill()
-		<-s.ended
+		<-s.done
 	})
 	return s
 }
 
-// now is the session's time, in milliseconds as in its events. Only go-stomp's have this very clock.
-func (s *session) now() float64 {
-	return float64(time.Since(s.began).Microseconds()) / 1000
+// elapsedMS returns the milliseconds since the session started. Only go-stomp scenarios timestamp their events with
+// this clock; the other clients measure time themselves.
+func (s *session) elapsedMS() float64 {
+	return float64(time.Since(s.startTime).Microseconds()) / 1000
 }
 
 // add records an event.
@@ -51,53 +52,55 @@ func (s *session) add(e event) {
 	s.changed = make(chan struct{})
 }
 
-// end records how the scenario ended.
-func (s *session) end(err error) {
+// markDone records the scenario's result and wakes the goroutines that wait for it.
+func (s *session) markDone(err error) {
 	s.err = err
-	close(s.ended)
+	close(s.done)
 }
 
-// seen returns what was reported so far.
-func (s *session) seen() events {
+// snapshot returns a copy of the events reported so far.
+func (s *session) snapshot() events {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.events)
 }
 
-// await returns once there are count events of the kind.
-func (s *session) await(t *testing.T, kind string, count int) events {
+// waitForEvents waits until at least count events of the given kind have been reported and returns them. It fails the
+// test on a timeout or if the scenario exits first.
+func (s *session) waitForEvents(t *testing.T, kind string, count int) events {
 	t.Helper()
 	timeout := time.NewTimer(poll.Timeout)
 	defer timeout.Stop()
 	for {
 		s.mu.Lock()
-		found, changed := s.events.of(kind, ""), s.changed
+		found, changed := s.events.filter(kind, ""), s.changed
 		s.mu.Unlock()
 		if len(found) >= count {
 			return found
 		}
 		select {
 		case <-changed:
-		case <-s.ended:
-			t.Fatalf("%s ended (%v) with %d of %d events %s; all:\n%s", s.label, s.err, len(found), count, kind, s.seen())
+		case <-s.done:
+			t.Fatalf("%s ended (%v) with %d of %d events %s; all:\n%s", s.label, s.err, len(found), count, kind, s.snapshot())
 		case <-timeout.C:
-			t.Fatalf("%s: %d of %d events %s after %v; all:\n%s", s.label, len(found), count, kind, poll.Timeout, s.seen())
+			t.Fatalf("%s: %d of %d events %s after %v; all:\n%s", s.label, len(found), count, kind, poll.Timeout, s.snapshot())
 		}
 	}
 }
 
-// finish waits for the end of the scenario and returns all its events. A scenario that could not go on fails the test.
-func (s *session) finish(t *testing.T) events {
+// wait waits for the scenario to finish and returns all its events. It fails the test if the scenario fails or times
+// out.
+func (s *session) wait(t *testing.T) events {
 	t.Helper()
 	timeout := time.NewTimer(2 * poll.Timeout)
 	defer timeout.Stop()
 	select {
-	case <-s.ended:
+	case <-s.done:
 	case <-timeout.C:
-		t.Fatalf("%s: not done after %v; so far:\n%s", s.label, 2*poll.Timeout, s.seen())
+		t.Fatalf("%s: not done after %v; so far:\n%s", s.label, 2*poll.Timeout, s.snapshot())
 	}
 	if s.err != nil {
-		t.Fatalf("%s: %v; seen:\n%s", s.label, s.err, s.seen())
+		t.Fatalf("%s: %v; seen:\n%s", s.label, s.err, s.snapshot())
 	}
-	return s.seen()
+	return s.snapshot()
 }

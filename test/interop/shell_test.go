@@ -17,10 +17,10 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// installTime is how long the go command may take to build what a page tells to install.
-const installTime = 8 * time.Minute
+// shellTimeout limits a block of shell commands. It is long because the commands may include "go install".
+const shellTimeout = 8 * time.Minute
 
-// shellBlocks returns the blocks of shell commands of a page.
+// shellBlocks returns the contents of the sh code blocks in a Markdown file.
 func shellBlocks(t *testing.T, page string) []string {
 	t.Helper()
 	text, err := os.ReadFile(page)
@@ -34,7 +34,7 @@ func shellBlocks(t *testing.T, page string) []string {
 	return blocks
 }
 
-// TestDocsCommands runs the commands of the page about clients: natstomp's own, and those of native NATS.
+// TestDocsCommands checks that the natstomp and nats commands in docs/clients.md work.
 func TestDocsCommands(t *testing.T) {
 	t.Parallel()
 	blocks := shellBlocks(t, clientsDoc)
@@ -42,24 +42,25 @@ func TestDocsCommands(t *testing.T) {
 		t.Fatalf("the commands are %q", blocks)
 	}
 	srv := testserver.Start(t)
-	env := append(newcomer(t), "NATSTOMP_URL=tcp://"+srv.TCPAddr, "NATS_URL="+srv.NATSURL)
-	shell(t, env, "go install ./cmd/natstomp")
-	if got := shell(t, env, blocks[0]); !strings.Contains(got, `"table":"7"`) || !strings.Contains(got, `"body":"two teas, please"`) {
+	env := append(newUserEnv(t), "NATSTOMP_URL=tcp://"+srv.TCPAddr, "NATS_URL="+srv.NATSURL)
+	runShell(t, env, "go install ./cmd/natstomp")
+	if got := runShell(t, env, blocks[0]); !strings.Contains(got, `"table":"7"`) || !strings.Contains(got, `"body":"two teas, please"`) {
 		t.Errorf("natstomp sub shows %q", got)
 	}
 	lines := strings.Split(blocks[1], "\n")
 	if len(lines) != 3 {
 		t.Fatalf("the commands are %q", lines)
 	}
-	shell(t, env, lines[0])
-	watchNATS(t, env, lines[1], func() { shell(t, env, lines[2]) }, "hello")
-	if got := shell(t, env, blocks[2]); !strings.Contains(got, "three coffees") {
+	runShell(t, env, lines[0])
+	checkNATSSubOutput(t, env, lines[1], func() { runShell(t, env, lines[2]) }, "hello")
+	if got := runShell(t, env, blocks[2]); !strings.Contains(got, "three coffees") {
 		t.Errorf("nats consumer next shows %q", got)
 	}
 }
 
-// newcomer is the environment of somebody who has Go and nothing else: what he installs is in a directory of the test.
-func newcomer(t *testing.T) []string {
+// newUserEnv returns the environment of a new user who has only Go installed. It removes the NATS and natstomp
+// variables and makes "go install" write to a temporary directory.
+func newUserEnv(t *testing.T) []string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), "go", "env", "GOMODCACHE").Output()
 	if err != nil {
@@ -68,14 +69,14 @@ func newcomer(t *testing.T) []string {
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool {
 		return strings.HasPrefix(v, "NATS") || strings.HasPrefix(v, "GOBIN=") || strings.HasPrefix(v, "GOPATH=") || strings.HasPrefix(v, "PATH=")
 	})
-	path := t.TempDir()
-	return append(env, "GOPATH="+path, "GOMODCACHE="+strings.TrimSpace(string(out)), "PATH="+path+"/bin:"+os.Getenv("PATH"))
+	goPath := t.TempDir()
+	return append(env, "GOPATH="+goPath, "GOMODCACHE="+strings.TrimSpace(string(out)), "PATH="+goPath+"/bin:"+os.Getenv("PATH"))
 }
 
-// shell runs commands of a page beside the sources and returns what they print.
-func shell(t *testing.T, env []string, commands string) string {
+// runShell runs commands with bash in the repository root and returns their standard output.
+func runShell(t *testing.T, env []string, commands string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), installTime)
+	ctx, cancel := context.WithTimeout(t.Context(), shellTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-ec", commands)
 	cmd.Dir, cmd.Env = "../..", env
@@ -88,8 +89,8 @@ func shell(t *testing.T, env []string, commands string) string {
 	return string(out)
 }
 
-// watchNATS runs a nats sub of a page and does what is to be seen there until it shows a text.
-func watchNATS(t *testing.T, env []string, command string, do func(), want string) {
+// checkNATSSubOutput starts a "nats sub" command and calls publish repeatedly until the command's output contains want.
+func checkNATSSubOutput(t *testing.T, env []string, command string, publish func(), want string) {
 	t.Helper()
 	var log rig.Log
 	cmd := exec.CommandContext(t.Context(), "bash", "-ec", "exec "+command)
@@ -98,13 +99,14 @@ func watchNATS(t *testing.T, env []string, command string, do func(), want strin
 		t.Fatal(err)
 	}
 	defer func() {
-		_ = cmd.Process.Kill() // It goes on for ever.
+		_ = cmd.Process.Kill() // "nats sub" never exits by itself.
 		_ = cmd.Wait()
 	}()
-	// It says that it subscribes before the server knows, so what is to be seen may have to happen again.
+	// "nats sub" prints "Subscribing on" before the server has registered the subscription, so the first messages may
+	// be missed.
 	poll.Until(t, func() error {
 		if strings.Contains(log.String(), "Subscribing on") {
-			do()
+			publish()
 		}
 		if got := log.String(); !strings.Contains(got, want) {
 			return fmt.Errorf("%s shows %q, not %q", command, got, want)

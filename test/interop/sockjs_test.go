@@ -13,8 +13,9 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// sockJSServer knows users by a cookie, and makes octets that are no text of a body that asks for it.
-func sockJSServer(t *testing.T) *rig.Server {
+// startSockJSServer starts a server that identifies users by a cookie. Its send hook replaces the body "octets" with
+// bytes that are not valid UTF-8.
+func startSockJSServer(t *testing.T) *rig.Server {
 	t.Helper()
 	return rig.Start(t, func(cfg *connector.Config) {
 		cfg.Listeners.WS.Address = "127.0.0.1:0"
@@ -33,31 +34,33 @@ func sockJSServer(t *testing.T) *rig.Server {
 	})
 }
 
-func runSockJS(t *testing.T, srv *rig.Server, more ...string) {
+func runSockJS(t *testing.T, srv *rig.Server, extraArgs ...string) {
 	t.Helper()
 	modules, err := nodeModules()
 	if err != nil {
 		t.Fatal(err)
 	}
-	args := append([]string{filepath.Join(javascript, "sockjs.mjs"), modules, "http://" + srv.ListenerAddr("ws") + "/sockjs"}, more...)
+	args := append([]string{filepath.Join(jsDir, "sockjs.mjs"), modules, "http://" + srv.ListenerAddr("ws") + "/sockjs"}, extraArgs...)
 	if out, err := exec.CommandContext(t.Context(), "node", args...).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
 
+// TestSockJSInNode checks that the SockJS client works in Node.
 func TestSockJSInNode(t *testing.T) {
 	t.Parallel()
-	runSockJS(t, sockJSServer(t))
+	runSockJS(t, startSockJSServer(t))
 }
 
-// TestSockJSInChromium has a page without WebSocket use the listener, which is another origin, and the mux of its own site.
+// TestSockJSInChromium checks that a page without WebSocket support can use SockJS, both cross-origin through the
+// listener and same-origin through a handler mounted in the site's own mux.
 func TestSockJSInChromium(t *testing.T) {
 	t.Parallel()
-	program, err := exec.LookPath("chromium")
+	chromiumPath, err := exec.LookPath("chromium")
 	if err != nil {
 		t.Fatalf("these tests need Chromium: apt-get install -y chromium (%v)", err)
 	}
-	srv := sockJSServer(t)
+	srv := startSockJSServer(t)
 	mux := http.NewServeMux()
 	mux.Handle("/sockjs/", srv.SockJS("/sockjs"))
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
@@ -66,5 +69,5 @@ func TestSockJSInChromium(t *testing.T) {
 	})
 	site := httptest.NewServer(mux)
 	defer site.Close()
-	runSockJS(t, srv, program, site.URL, elsewhere)
+	runSockJS(t, srv, chromiumPath, site.URL, foreignHost)
 }

@@ -10,28 +10,28 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// python is Debian's own interpreter: another one that comes first in PATH lacks Debian's modules.
-const python = "/usr/bin/python3"
+// pythonPath is Debian's interpreter. Another python3 earlier in PATH would not find Debian's modules.
+const pythonPath = "/usr/bin/python3"
 
-// findStompPy reports once whether stomp.py can be used.
-var findStompPy = sync.OnceValue(func() error {
-	out, err := exec.Command(python, "-B", "-c", "import stomp; print(stomp.__version__)").CombinedOutput()
+// checkStompPyInstalled returns an error if stomp.py cannot be imported. The result is cached.
+var checkStompPyInstalled = sync.OnceValue(func() error {
+	out, err := exec.Command(pythonPath, "-B", "-c", "import stomp; print(stomp.__version__)").CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("these tests need stomp.py for %s: apt-get install -y python3-stomp (%w)\n%s", python, err, out)
+		return fmt.Errorf("these tests need stomp.py for %s: apt-get install -y python3-stomp (%w)\n%s", pythonPath, err, out)
 	}
 	return nil
 })
 
-// pythonCommand is Debian's python with a script; it fails the test where stomp.py is missing.
+// pythonCommand returns a command that runs Python with the given arguments. It fails the test if stomp.py is missing.
 func pythonCommand(t *testing.T, args ...string) *exec.Cmd {
 	t.Helper()
-	if err := findStompPy(); err != nil {
+	if err := checkStompPyInstalled(); err != nil {
 		t.Fatal(err)
 	}
-	return exec.Command(python, append([]string{"-B"}, args...)...)
+	return exec.Command(pythonPath, append([]string{"-B"}, args...)...)
 }
 
-// stompPy is stomp.py, each scenario in a process of its own.
+// stompPy runs scenarios with stomp.py, using a separate process for each scenario.
 type stompPy struct{}
 
 func (stompPy) String() string { return "stomppy" }
@@ -46,9 +46,10 @@ func (stompPy) start(t *testing.T, srv *testserver.Server, scenario string, o op
 	return startProcess(t, "stomp.py "+scenario, cmd, o)
 }
 
-// TestCutOffWorker: a worker acknowledges on its new connection what it got on the last one, as programs with a listener and a
-// worker thread do, and dies with other messages in hand. Somebody else has to work on all of those.
-func TestCutOffWorker(t *testing.T) {
+// TestStaleAcksAfterReconnect checks that ACKs for messages from a previous connection do not ack other messages.
+// Applications with a listener thread and a worker thread send such ACKs after reconnecting. The worker then dies with
+// unacked messages, and another consumer must receive all of them.
+func TestStaleAcksAfterReconnect(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	const runs, count = 10, 20
@@ -56,22 +57,23 @@ func TestCutOffWorker(t *testing.T) {
 		for n := range runs {
 			t.Run(fmt.Sprintf("%s/%d", version, n), func(t *testing.T) {
 				t.Parallel()
-				seen := stompPy{}.start(t, srv, "cut_off", options{Version: version, Channel: channel(t), Count: count}).finish(t)
-				wantBodies(t, seen.of("message", "worker again"), numbers(count, 2*count))
-				wantBodies(t, seen.of("message", "other"), append(numbers(0, 2*count), "end"))
+				seen := stompPy{}.start(t, srv, "cut_off", options{Version: version, Channel: uniqueChannel(t), Count: count}).wait(t)
+				checkBodies(t, seen.filter("message", "worker again"), numberStrings(count, 2*count))
+				checkBodies(t, seen.filter("message", "other"), append(numberStrings(0, 2*count), "end"))
 			})
 		}
 	}
 }
 
+// TestSelector checks that a stomp.py subscription with a selector receives only matching messages.
 func TestSelector(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	for _, version := range []string{"1.0", "1.1", "1.2"} {
 		t.Run(version, func(t *testing.T) {
 			t.Parallel()
-			seen := stompPy{}.start(t, srv, "select", options{Version: version, Channel: channel(t)}).finish(t)
-			wantBodies(t, seen.of("message", "client"), []string{"100.5"})
+			seen := stompPy{}.start(t, srv, "select", options{Version: version, Channel: uniqueChannel(t)}).wait(t)
+			checkBodies(t, seen.filter("message", "client"), []string{"100.5"})
 		})
 	}
 }

@@ -11,19 +11,19 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// What a client has stored is replayed to one that comes later, whole.
+// TestStoreReplay checks that a stored topic replays its messages intact to a client that subscribes later.
 func TestStoreReplay(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	each(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
-		ch := channel(t)
+	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
+		ch := uniqueChannel(t)
 		sent := natsSamples(c, version)
-		c.start(t, srv, "publish", options{Version: version, Destination: "/topic-store/" + ch, Messages: sent}).finish(t)
+		c.start(t, srv, "publish", options{Version: version, Destination: "/topic-store/" + ch, Messages: sent}).wait(t)
 		got := c.start(t, srv, "consume", options{
-			Version: version, Destination: "/topic-store/" + ch, Ack: "auto", Count: len(sent),
-			Headers: []pair{{"x-start", "first"}},
-		}).finish(t).of("message", "consumer")
-		wantSamples(t, got, sent, "/topic-store/"+ch)
+			Version: version, Destination: "/topic-store/" + ch, AckMode: "auto", Count: len(sent),
+			Headers: []headerPair{{"x-start", "first"}},
+		}).wait(t).filter("message", "consumer")
+		checkSamples(t, got, sent, "/topic-store/"+ch)
 		for _, m := range got {
 			if m.Headers["x-seq"] == "" || m.Headers["timestamp"] == "" || m.Headers["redelivered"] != "" {
 				t.Fatalf("headers of a replayed message: %v", m.Headers)
@@ -32,99 +32,103 @@ func TestStoreReplay(t *testing.T) {
 	})
 }
 
-// A durable subscription goes on where the client before it stopped, in each client mode.
+// TestStoreDurable checks in each ack mode that a durable subscription resumes where the previous client stopped.
 func TestStoreDurable(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	each(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
 		for _, mode := range []string{"auto", "client", "client-individual"} {
-			ch := channel(t, mode)
-			attach := options{
-				Version: version, Destination: "/topic-store/" + ch, Ack: mode, Count: 3,
-				Headers: []pair{{"durable-subscription-name", ch}, {"x-start", "first"}, {"prefetch-count", "1"}},
+			ch := uniqueChannel(t, mode)
+			consume := options{
+				Version: version, Destination: "/topic-store/" + ch, AckMode: mode, Count: 3,
+				Headers: []headerPair{{"durable-subscription-name", ch}, {"x-start", "first"}, {"prefetch-count", "1"}},
 			}
-			var sent []outgoing
-			for _, body := range numbers(0, 6) {
-				sent = append(sent, outgoing{Body: []byte(body)})
+			var sent []outgoingMessage
+			for _, body := range numberStrings(0, 6) {
+				sent = append(sent, outgoingMessage{Body: []byte(body)})
 			}
 			publish := options{Version: version, Destination: "/topic-store/" + ch, Messages: sent[:3]}
-			c.start(t, srv, "publish", publish).finish(t)
-			wantBodies(t, c.start(t, srv, "consume", attach).finish(t).of("message", "consumer"), numbers(0, 3))
+			c.start(t, srv, "publish", publish).wait(t)
+			checkBodies(t, c.start(t, srv, "consume", consume).wait(t).filter("message", "consumer"), numberStrings(0, 3))
 			publish.Messages = sent[3:]
-			c.start(t, srv, "publish", publish).finish(t)
-			wantBodies(t, c.start(t, srv, "consume", attach).finish(t).of("message", "consumer"), numbers(3, 6))
+			c.start(t, srv, "publish", publish).wait(t)
+			checkBodies(t, c.start(t, srv, "consume", consume).wait(t).filter("message", "consumer"), numberStrings(3, 6))
 		}
 	})
 }
 
-// A durable subscription of a topic, as programs for ActiveMQ make it: what comes while nobody is there waits.
+// TestTopicDurable checks that an ActiveMQ-style durable subscription to a topic retains the messages published while
+// no client is connected.
 func TestTopicDurable(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	each(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
 		for _, mode := range []string{"auto", "client", "client-individual"} {
-			ch := channel(t, mode)
-			attach := options{Version: version, Destination: "/topic/" + ch, Ack: mode, Count: 1, Headers: []pair{{"activemq.subscriptionName", ch}}}
-			publish := options{Version: version, Destination: "/topic/" + ch, Messages: []outgoing{{Body: []byte("0")}}}
-			first := c.start(t, srv, "consume", attach)
-			first.await(t, "ready", 1)
-			c.start(t, srv, "publish", publish).finish(t)
-			wantBodies(t, first.finish(t).of("message", "consumer"), numbers(0, 1))
+			ch := uniqueChannel(t, mode)
+			consume := options{Version: version, Destination: "/topic/" + ch, AckMode: mode, Count: 1, Headers: []headerPair{{"activemq.subscriptionName", ch}}}
+			publish := options{Version: version, Destination: "/topic/" + ch, Messages: []outgoingMessage{{Body: []byte("0")}}}
+			first := c.start(t, srv, "consume", consume)
+			first.waitForEvents(t, "ready", 1)
+			c.start(t, srv, "publish", publish).wait(t)
+			checkBodies(t, first.wait(t).filter("message", "consumer"), numberStrings(0, 1))
 			publish.Messages = nil
-			for _, body := range numbers(1, 5) {
-				publish.Messages = append(publish.Messages, outgoing{Body: []byte(body)})
+			for _, body := range numberStrings(1, 5) {
+				publish.Messages = append(publish.Messages, outgoingMessage{Body: []byte(body)})
 			}
-			c.start(t, srv, "publish", publish).finish(t)
-			attach.Count = 4
-			wantBodies(t, c.start(t, srv, "consume", attach).finish(t).of("message", "consumer"), numbers(1, 5))
+			c.start(t, srv, "publish", publish).wait(t)
+			consume.Count = 4
+			checkBodies(t, c.start(t, srv, "consume", consume).wait(t).filter("message", "consumer"), numberStrings(1, 5))
 		}
 	})
 }
 
+// TestNativeStorePublisher checks that STOMP subscribers receive the messages that native clients publish to a stored
+// topic.
 func TestNativeStorePublisher(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	each(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
 		nc, js := natstest.Connect(t, srv.NATSURL)
-		ch := channel(t)
+		ch := uniqueChannel(t)
 		consumer := c.start(t, srv, "consume", options{
-			Version: version, Destination: "/topic-store/" + ch, Ack: "auto", Count: 2 * len(natsSamples(c, version)),
-			Headers: []pair{{"x-start", "first"}}, // go-stomp does not know when a subscription is live.
+			Version: version, Destination: "/topic-store/" + ch, AckMode: "auto", Count: 2 * len(natsSamples(c, version)),
+			Headers: []headerPair{{"x-start", "first"}}, // go-stomp cannot tell when a subscription is active.
 		})
-		consumer.await(t, "ready", 1)
+		consumer.waitForEvents(t, "ready", 1)
 		for i, m := range natsSamples(c, version) {
 			ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
-			ack, err := js.PublishMsg(ctx, toNATS("stomp.store."+subject(ch), m))
+			ack, err := js.PublishMsg(ctx, toNATS("stomp.store."+toSubject(ch), m))
 			cancel()
 			if err != nil || ack.Stream != "STORE" {
 				t.Fatalf("message %d: %+v, %v, want it in STORE", i, ack, err)
 			}
 		}
-		for _, m := range natsSamples(c, version) { // A plain publish is stored too.
-			if err := nc.PublishMsg(toNATS("stomp.store."+subject(ch), m)); err != nil {
+		for _, m := range natsSamples(c, version) { // Messages published with core NATS are stored too.
+			if err := nc.PublishMsg(toNATS("stomp.store."+toSubject(ch), m)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		if err := nc.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		got := consumer.finish(t).of("message", "consumer")
-		wantSamples(t, got, append(natsSamples(c, version), natsSamples(c, version)...), "/topic-store/"+ch)
+		got := consumer.wait(t).filter("message", "consumer")
+		checkSamples(t, got, append(natsSamples(c, version), natsSamples(c, version)...), "/topic-store/"+ch)
 	})
 }
 
-// A native ordered consumer reads what STOMP clients stored.
+// TestNativeStoreConsumer checks that a native ordered consumer can read the messages that STOMP clients send to a
+// stored topic.
 func TestNativeStoreConsumer(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	each(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
 		_, js := natstest.Connect(t, srv.NATSURL)
-		ch := channel(t)
-		sent := append(natsSamples(c, version), outgoing{Body: []byte("bare")})
-		c.start(t, srv, "publish", options{Version: version, Destination: "/topic-store/" + ch, Messages: sent}).finish(t)
+		ch := uniqueChannel(t)
+		sent := append(natsSamples(c, version), outgoingMessage{Body: []byte("bare")})
+		c.start(t, srv, "publish", options{Version: version, Destination: "/topic-store/" + ch, Messages: sent}).wait(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 		defer cancel()
-		ordered, err := js.OrderedConsumer(ctx, "STORE", jetstream.OrderedConsumerConfig{FilterSubjects: []string{"stomp.store." + subject(ch)}})
+		ordered, err := js.OrderedConsumer(ctx, "STORE", jetstream.OrderedConsumerConfig{FilterSubjects: []string{"stomp.store." + toSubject(ch)}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -133,38 +137,39 @@ func TestNativeStoreConsumer(t *testing.T) {
 			if err != nil {
 				t.Fatalf("message %d: %v", i, err)
 			}
-			wantNATS(t, i, m.Headers(), m.Data(), want)
+			checkNATSMessage(t, i, m.Headers(), m.Data(), want)
 		}
 	})
 }
 
-// A native reader of a durable subscription's consumer takes part in it: what it has taken no STOMP client gets.
+// TestNativeStoreDurable checks that a native client can share the JetStream consumer of a durable subscription. A
+// message that the native client acks is not delivered to STOMP clients.
 func TestNativeStoreDurable(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	each(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
+	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
 		_, js := natstest.Connect(t, srv.NATSURL)
-		ch := channel(t)
-		attach := options{
-			Version: version, Destination: "/topic-store/" + ch, Ack: "client-individual", Count: 1,
-			Headers: []pair{{"durable-subscription-name", ch}, {"x-start", "first"}, {"prefetch-count", "1"}},
+		ch := uniqueChannel(t)
+		consume := options{
+			Version: version, Destination: "/topic-store/" + ch, AckMode: "client-individual", Count: 1,
+			Headers: []headerPair{{"durable-subscription-name", ch}, {"x-start", "first"}, {"prefetch-count", "1"}},
 		}
-		consumer := c.start(t, srv, "consume", attach)
-		consumer.await(t, "ready", 1)
+		consumer := c.start(t, srv, "consume", consume)
+		consumer.waitForEvents(t, "ready", 1)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 		defer cancel()
 		publish := func(body string) {
 			t.Helper()
-			if _, err := js.Publish(ctx, "stomp.store."+subject(ch), []byte(body)); err != nil {
+			if _, err := js.Publish(ctx, "stomp.store."+toSubject(ch), []byte(body)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		publish("0")
-		wantBodies(t, consumer.finish(t).of("message", "consumer"), []string{"0"})
+		checkBodies(t, consumer.wait(t).filter("message", "consumer"), []string{"0"})
 
 		publish("1")
 		publish("2")
-		m, err := durableOf(ctx, t, js, ch).Next(jetstream.FetchMaxWait(poll.Timeout))
+		m, err := findDurableConsumer(ctx, t, js, ch).Next(jetstream.FetchMaxWait(poll.Timeout))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -174,28 +179,28 @@ func TestNativeStoreDurable(t *testing.T) {
 		if err := m.DoubleAck(ctx); err != nil {
 			t.Fatal(err)
 		}
-		wantBodies(t, c.start(t, srv, "consume", attach).finish(t).of("message", "consumer"), []string{"2"})
+		checkBodies(t, c.start(t, srv, "consume", consume).wait(t).filter("message", "consumer"), []string{"2"})
 	})
 }
 
-// durableOf finds the consumer of a durable subscription by the name that its metadata has.
-func durableOf(ctx context.Context, t *testing.T, js jetstream.JetStream, name string) jetstream.Consumer {
+// findDurableConsumer returns the JetStream consumer whose metadata contains the given durable subscription name.
+func findDurableConsumer(ctx context.Context, t *testing.T, js jetstream.JetStream, name string) jetstream.Consumer {
 	t.Helper()
 	s, err := js.Stream(ctx, "STORE")
 	if err != nil {
 		t.Fatal(err)
 	}
 	list := s.ListConsumers(ctx)
-	found := ""
+	consumerName := ""
 	for info := range list.Info() {
 		if info.Config.Metadata["natstomp_name"] == name {
-			found = info.Name
+			consumerName = info.Name
 		}
 	}
-	if list.Err() != nil || found == "" {
+	if list.Err() != nil || consumerName == "" {
 		t.Fatalf("no consumer of the durable subscription %s: %v", name, list.Err())
 	}
-	c, err := s.Consumer(ctx, found)
+	c, err := s.Consumer(ctx, consumerName)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,51 +9,52 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// wantUpgrade checks what a WebSocket client has negotiated beside STOMP.
-func wantUpgrade(t *testing.T, seen events, who, subprotocol string) {
+// checkUpgrade checks that the WebSocket handshake negotiated the given subprotocol and no extensions.
+func checkUpgrade(t *testing.T, seen events, connName, subprotocol string) {
 	t.Helper()
-	upgraded := seen.one(t, "upgraded", who).Headers
+	upgraded := seen.single(t, "upgraded", connName).Headers
 	if got := upgraded["protocol"]; got != subprotocol {
-		t.Errorf("%s: the subprotocol is %q, want %q", who, got, subprotocol)
+		t.Errorf("%s: the subprotocol is %q, want %q", connName, got, subprotocol)
 	}
 	if got := upgraded["extensions"]; got != "" {
-		t.Errorf("%s: extensions are %q, want none", who, got)
+		t.Errorf("%s: extensions are %q, want none", connName, got)
 	}
 }
 
-// Frames come in pieces, as text and as binary messages; each goes out as one message, of the kind that fits its octets.
+// TestWebSocketMessages checks that the server accepts STOMP frames split across text or binary WebSocket messages. The
+// server must send each frame as a single message: text if it is valid UTF-8, and binary otherwise.
 func TestWebSocketMessages(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	octets := make([]byte, 256)
-	for i := range octets {
-		octets[i] = byte(i)
+	allBytes := make([]byte, 256)
+	for i := range allBytes {
+		allBytes[i] = byte(i)
 	}
-	small := [][]byte{[]byte("h\u00e9llo \u4e16\u754c"), {}, []byte("\x00"), octets}
-	large := append([][]byte{[]byte(strings.Repeat("1 MiB of \u4e16\u754c\n", 1<<20/16))}, small...)
+	smallBodies := [][]byte{[]byte("h\u00e9llo \u4e16\u754c"), {}, []byte("\x00"), allBytes}
+	allBodies := append([][]byte{[]byte(strings.Repeat("1 MiB of \u4e16\u754c\n", 1<<20/16))}, smallBodies...)
 	for _, tt := range []struct {
-		name   string
-		chunk  int
-		binary bool
-		bodies [][]byte
+		name      string
+		chunkSize int
+		binary    bool
+		bodies    [][]byte
 	}{
-		{"whole", 0, false, large},
-		{"binary only", 0, true, large},
-		{"pieces of 8 KiB", 8192, false, large},
-		{"single characters", 1, false, small},
+		{"whole", 0, false, allBodies},
+		{"binary only", 0, true, allBodies},
+		{"pieces of 8 KiB", 8192, false, allBodies},
+		{"single characters", 1, false, smallBodies},
 	} {
-		on(t, overWebSocket, []string{tt.name}, func(t *testing.T, c client, _ string) {
+		forClients(t, webSocketClients, []string{tt.name}, func(t *testing.T, c client, _ string) {
 			seen := c.start(t, srv, "bodies", options{
-				Channel: strings.ReplaceAll(channel(t), "_", "-"), Bodies: tt.bodies, Chunk: tt.chunk, Binary: tt.binary,
-			}).finish(t)
-			got := seen.of("message", "client")
+				Channel: strings.ReplaceAll(uniqueChannel(t), "_", "-"), Bodies: tt.bodies, ChunkSize: tt.chunkSize, Binary: tt.binary,
+			}).wait(t)
+			got := seen.filter("message", "client")
 			if len(got) != 2*len(tt.bodies) {
 				t.Fatalf("%d messages, want %d", len(got), 2*len(tt.bodies))
 			}
 			for i, m := range got {
 				want := tt.bodies[i%len(tt.bodies)]
 				if !bytes.Equal(m.Body, want) {
-					t.Errorf("message %d has %d octets %.40q, want %d %.40q", i, len(m.Body), m.Body, len(want), want)
+					t.Errorf("message %d has %d bytes %.40q, want %d %.40q", i, len(m.Body), m.Body, len(want), want)
 				}
 				kind := "binary"
 				if utf8.Valid(want) {
@@ -67,36 +68,36 @@ func TestWebSocketMessages(t *testing.T) {
 	}
 }
 
-// Which pages of a real browser may connect.
+// TestOrigin checks that a page in a real browser can connect only if its origin is allowed.
 func TestOrigin(t *testing.T) {
 	t.Parallel()
-	b, err := theBrowser()
+	b, err := sharedBrowser()
 	if err != nil {
 		t.Fatal(err)
 	}
-	ours, theirs := chromium, chromium
-	theirs.host = elsewhere
+	loopbackPage, foreignPage := chromium, chromium
+	foreignPage.host = foreignHost
 	for _, tt := range []struct {
 		name             string
 		args             []string
 		allowed, refused browserClient
 	}{
-		{"default", nil, ours, theirs},
-		{"listed", []string{"--listeners-ws-origins", "http://" + b.origin(elsewhere)}, theirs, ours},
+		{"default", nil, loopbackPage, foreignPage},
+		{"listed", []string{"--listeners-ws-origins", "http://" + b.origin(foreignHost)}, foreignPage, loopbackPage},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			srv := testserver.Start(t, tt.args...)
-			seen := tt.allowed.start(t, srv, "live", options{Channel: channel(t), Count: 3}).finish(t)
-			wantBodies(t, seen.of("message", "subscriber"), numbers(0, 3))
+			seen := tt.allowed.start(t, srv, "live", options{Channel: uniqueChannel(t), Count: 3}).wait(t)
+			checkBodies(t, seen.filter("message", "subscriber"), numberStrings(0, 3))
 
-			seen = tt.refused.start(t, srv, "refused", options{}).finish(t)
-			seen.one(t, "refused", "client")
-			if end := seen.one(t, "disconnected", "client").Text; end != "close 1006" {
-				t.Errorf("the connection ended with %q, want close 1006", end)
+			seen = tt.refused.start(t, srv, "refused", options{}).wait(t)
+			seen.single(t, "refused", "client")
+			if closeReason := seen.single(t, "disconnected", "client").Text; closeReason != "close 1006" {
+				t.Errorf("the connection ended with %q, want close 1006", closeReason)
 			}
 			for _, kind := range []string{"upgraded", "connected"} {
-				if got := seen.of(kind, ""); len(got) > 0 {
+				if got := seen.filter(kind, ""); len(got) > 0 {
 					t.Errorf("a refused page was %s:\n%s", kind, got)
 				}
 			}
@@ -104,20 +105,21 @@ func TestOrigin(t *testing.T) {
 	}
 }
 
-// oldBrowserClients are the libraries of older pages.
+// oldBrowserClients are the legacy libraries that older web applications still use.
 var oldBrowserClients = []client{stompJS2, webstomp}
 
 var (
-	stompJS2 = browserClient{name: "stompjs2", npm: stompJS2Package}
-	webstomp = browserClient{name: "webstomp", npm: webstompPackage}
+	stompJS2 = browserClient{name: "stompjs2", npmPackage: stompJS2Package}
+	webstomp = browserClient{name: "webstomp", npmPackage: webstompPackage}
 )
 
-// They speak one version: stompjs 2 whatever its subprotocol, webstomp-client the one of its subprotocol, of which it
-// offers the lowest first.
+// TestOldBrowserClients runs a subset of the scenarios with the legacy libraries. Each is tested with a single STOMP
+// version: stompjs 2 uses the same version regardless of the subprotocol, while webstomp-client uses the version of the
+// negotiated subprotocol and offers the lowest first.
 func TestOldBrowserClients(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	for _, old := range []struct {
+	for _, tt := range []struct {
 		client               browserClient
 		version, subprotocol string
 	}{
@@ -127,18 +129,18 @@ func TestOldBrowserClients(t *testing.T) {
 		tests := map[string]func(*testing.T, *testserver.Server, client, string){
 			"ack modes": testAckModes, "transactions": testTransactions, "errors": testErrors,
 			"live": func(t *testing.T, srv *testserver.Server, c client, version string) {
-				seen := c.start(t, srv, "live", options{Channel: channel(t), Count: 20}).finish(t)
-				wantBodies(t, seen.of("message", "subscriber"), numbers(0, 20))
-				wantUpgrade(t, seen, "subscriber", old.subprotocol)
-				if got := seen.one(t, "connected", "subscriber").Headers["version"]; got != version {
+				seen := c.start(t, srv, "live", options{Channel: uniqueChannel(t), Count: 20}).wait(t)
+				checkBodies(t, seen.filter("message", "subscriber"), numberStrings(0, 20))
+				checkUpgrade(t, seen, "subscriber", tt.subprotocol)
+				if got := seen.single(t, "connected", "subscriber").Headers["version"]; got != version {
 					t.Errorf("version is %q, want %q", got, version)
 				}
 			},
 		}
 		for name, test := range tests {
-			t.Run(old.client.name+"/"+name, func(t *testing.T) {
+			t.Run(tt.client.name+"/"+name, func(t *testing.T) {
 				t.Parallel()
-				test(t, srv, old.client, old.version)
+				test(t, srv, tt.client, tt.version)
 			})
 		}
 	}

@@ -1,5 +1,9 @@
-// Package programs shows that natstomp gets on with what runs it and stands before it, systemd and HAProxy, and that programs which were written for other brokers work with natstomp, configured as their manuals
-// say, with only host and port changed: ruby's stompcat, syslog-ng, and programs on PHP's stomp extension and on Perl's
-// Net::Stomp, all as Debian ships them (packages ruby-stomp, syslog-ng-core, syslog-ng-mod-stomp, php-cli, php-stomp,
-// libnet-stomp-perl, systemd, haproxy). The libraries that test/interop drives through one set of scenarios are not here.
+// Package programs tests natstomp with third-party software as shipped by Debian.
+//
+// It covers deployment under systemd and behind HAProxy. It also covers clients written for other brokers, configured
+// as their manuals describe with only the host and port changed: Ruby's stompcat, syslog-ng, PHP's stomp extension and
+// Perl's Net::Stomp. The libraries that run a shared set of scenarios are tested in test/interop instead.
+//
+// The tests need the packages ruby-stomp, syslog-ng-core, syslog-ng-mod-stomp, php-cli, php-stomp, libnet-stomp-perl,
+// systemd and haproxy.
 package programs

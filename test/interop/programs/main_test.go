@@ -17,80 +17,81 @@ import (
 
 func TestMain(m *testing.M) { rig.Main(m, nil) }
 
-// program is a process of somebody else's whose output the test reads line by line.
-type program struct {
-	t     *testing.T
-	lines chan string
-	cmd   *exec.Cmd
-	ended chan struct{}
+// A process is a running external command whose output the test reads line by line.
+type process struct {
+	t      *testing.T
+	lines  chan string
+	cmd    *exec.Cmd
+	exited chan struct{}
 }
 
-// run starts a program of a Debian package. The test's end ends it.
-func run(t *testing.T, pkg string, cmd *exec.Cmd) *program {
+// startProcess starts cmd and stops it when the test finishes. debianPackage names the package to install if the
+// command is missing.
+func startProcess(t *testing.T, debianPackage string, cmd *exec.Cmd) *process {
 	t.Helper()
 	if cmd.Err != nil {
-		t.Fatalf("this test needs the package %s: apt-get install -y %s (%v)", pkg, pkg, cmd.Err)
+		t.Fatalf("this test needs the package %s: apt-get install -y %s (%v)", debianPackage, debianPackage, cmd.Err)
 	}
-	// A closed pipe ends what a program's own children still hold open.
-	out, in := io.Pipe()
-	cmd.Stdout, cmd.Stderr = in, in
+	// The pipe is closed after Wait returns, which stops the goroutine that reads the output.
+	pipeReader, pipeWriter := io.Pipe()
+	cmd.Stdout, cmd.Stderr = pipeWriter, pipeWriter
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	p := &program{t: t, lines: make(chan string, 1000), cmd: cmd, ended: make(chan struct{})}
-	read := make(chan struct{})
+	p := &process{t: t, lines: make(chan string, 1000), cmd: cmd, exited: make(chan struct{})}
+	readerDone := make(chan struct{})
 	go func() {
-		defer close(read)
+		defer close(readerDone)
 		defer close(p.lines)
-		for scan := bufio.NewScanner(out); scan.Scan(); {
-			p.lines <- scan.Text()
+		for scanner := bufio.NewScanner(pipeReader); scanner.Scan(); {
+			p.lines <- scanner.Text()
 		}
 	}()
 	go func() {
-		defer close(p.ended)
-		_ = cmd.Wait() // How it ended is in its output.
-		_ = in.Close()
-		<-read
+		defer close(p.exited)
+		_ = cmd.Wait() // Tests check the output or ProcessState instead.
+		_ = pipeWriter.Close()
+		<-readerDone
 	}()
 	t.Cleanup(p.stop)
 	return p
 }
 
-// stop ends the program and waits for that.
-func (p *program) stop() {
-	_ = p.cmd.Process.Signal(syscall.SIGTERM) // It may have ended.
+// stop sends SIGTERM and waits for the process to exit. It kills the process after a timeout.
+func (p *process) stop() {
+	_ = p.cmd.Process.Signal(syscall.SIGTERM) // The process may have exited already.
 	select {
-	case <-p.ended:
+	case <-p.exited:
 	case <-time.After(poll.Timeout):
 		_ = p.cmd.Process.Kill()
-		<-p.ended
+		<-p.exited
 	}
 }
 
-// says waits until the program has said a line that contains each of the texts, one after the other.
-func (p *program) says(texts ...string) {
+// expectOutput waits for each of the texts, in order, to appear in a separate line of the process's output.
+func (p *process) expectOutput(texts ...string) {
 	p.t.Helper()
 	deadline := time.NewTimer(poll.Timeout)
 	defer deadline.Stop()
-	var said []string
+	var output []string
 	for _, text := range texts {
 		for found := false; !found; {
 			select {
-			case line, more := <-p.lines:
-				if !more {
-					p.t.Fatalf("the program ended and never said %q:\n%s", text, strings.Join(said, "\n"))
+			case line, ok := <-p.lines:
+				if !ok {
+					p.t.Fatalf("the process exited without printing %q:\n%s", text, strings.Join(output, "\n"))
 				}
-				said = append(said, line)
+				output = append(output, line)
 				found = strings.Contains(line, text)
 			case <-deadline.C:
-				p.t.Fatalf("no %q within %v; the program said:\n%s", text, poll.Timeout, strings.Join(said, "\n"))
+				p.t.Fatalf("no %q within %v; the process printed:\n%s", text, poll.Timeout, strings.Join(output, "\n"))
 			}
 		}
 	}
 }
 
-// split returns host and port of an address.
-func split(t *testing.T, address string) (host, port string) {
+// splitHostPort is like net.SplitHostPort but fails the test on an error.
+func splitHostPort(t *testing.T, address string) (host, port string) {
 	t.Helper()
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -99,5 +100,5 @@ func split(t *testing.T, address string) (host, port string) {
 	return host, port
 }
 
-// loopback is a listener's address for a port.
-func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
+// loopbackAddr returns the address of the given port on 127.0.0.1.
+func loopbackAddr(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }

@@ -17,31 +17,33 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// unit is deploy/natstomp.service with the program that the tests have built.
-func unit(t *testing.T) (text, file, program string) {
+// writeUnitFile writes a temporary copy of deploy/natstomp.service that refers to the binary built for the tests. It
+// returns the unit's text, the path of the copy and the path of the binary.
+func writeUnitFile(t *testing.T) (text, file, binary string) {
 	t.Helper()
 	source, err := os.ReadFile("../../../deploy/natstomp.service")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if program, err = testserver.Binary(); err != nil {
+	if binary, err = testserver.Binary(); err != nil {
 		t.Fatal(err)
 	}
-	text = strings.ReplaceAll(string(source), "/usr/local/bin/natstomp", program)
+	text = strings.ReplaceAll(string(source), "/usr/local/bin/natstomp", binary)
 	file = filepath.Join(t.TempDir(), "natstomp.service")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return text, file, program
+	return text, file, binary
 }
 
-// TestUnit has systemd read the unit, and judge how much of the machine is within reach of natstomp: from 0, nothing, to 100.
-func TestUnit(t *testing.T) {
+// TestSystemdUnitFile checks that systemd-analyze accepts the unit file and rates its security exposure at no more than
+// 15, on a scale from 0 (fully sandboxed) to 100.
+func TestSystemdUnitFile(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		t.Fatalf("this test needs the package systemd: apt-get install -y systemd (%v)", err)
 	}
-	_, file, _ := unit(t)
+	_, file, _ := writeUnitFile(t)
 	for _, args := range [][]string{{"verify", "--man=no", file}, {"security", "--offline=yes", "--no-pager", "--threshold=15", file}} {
 		out, err := exec.CommandContext(t.Context(), "systemd-analyze", args...).CombinedOutput()
 		if err != nil || args[0] == "verify" && len(out) > 0 {
@@ -50,64 +52,66 @@ func TestUnit(t *testing.T) {
 	}
 }
 
-// TestService starts, reloads and stops natstomp as systemd does by the unit.
-func TestService(t *testing.T) {
+// TestSystemdLifecycle checks that natstomp starts, reports readiness, reloads and stops when it is driven the way
+// systemd would drive it with the unit file.
+func TestSystemdLifecycle(t *testing.T) {
 	t.Parallel()
-	text, _, program := unit(t)
-	start := regexp.MustCompile(`(?m)^ExecStart=(.*)$`).FindStringSubmatch(text)
-	if start == nil || strings.Fields(start[1])[0] != program || !strings.Contains(text, "\nExecReload=/bin/kill -HUP $MAINPID\n") || !strings.Contains(text, "\nType=notify\n") {
+	text, _, binary := writeUnitFile(t)
+	execStart := regexp.MustCompile(`(?m)^ExecStart=(.*)$`).FindStringSubmatch(text)
+	if execStart == nil || strings.Fields(execStart[1])[0] != binary || !strings.Contains(text, "\nExecReload=/bin/kill -HUP $MAINPID\n") || !strings.Contains(text, "\nType=notify\n") {
 		t.Fatalf("got the unit\n%s", text)
 	}
 	dir := t.TempDir()
-	manager, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(dir, "notify"), Net: "unixgram"})
+	notifySocket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(dir, "notify"), Net: "unixgram"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer manager.Close()
-	cmd := exec.Command(program, strings.Fields(start[1])[1:]...)
+	defer notifySocket.Close()
+	cmd := exec.Command(binary, strings.Fields(execStart[1])[1:]...)
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "NOTIFY_SOCKET="+manager.LocalAddr().String(), "NATSTOMP_LISTENERS_TCP_ADDRESS=127.0.0.1:0",
+	cmd.Env = append(os.Environ(), "NOTIFY_SOCKET="+notifySocket.LocalAddr().String(), "NATSTOMP_LISTENERS_TCP_ADDRESS=127.0.0.1:0",
 		"NATSTOMP_LISTENERS_WS_ADDRESS=off", "NATSTOMP_LISTENERS_ADMIN_ADDRESS=off", "NATSTOMP_NATS_EMBEDDED_LISTEN=off", "NATSTOMP_LOG_FORMAT=json")
-	p := run(t, "systemd", cmd)
-	said := make([]byte, 100)
-	_ = manager.SetReadDeadline(time.Now().Add(poll.Timeout)) // A read tells.
-	if n, err := manager.Read(said); err != nil || string(said[:n]) != "READY=1" {
-		t.Errorf("got %q, %v", said[:n], err)
+	p := startProcess(t, "systemd", cmd)
+	notification := make([]byte, 100)
+	_ = notifySocket.SetReadDeadline(time.Now().Add(poll.Timeout)) // A failure shows up in the Read below.
+	if n, err := notifySocket.Read(notification); err != nil || string(notification[:n]) != "READY=1" {
+		t.Errorf("got %q, %v", notification[:n], err)
 	}
-	_ = cmd.Process.Signal(syscall.SIGHUP) // The log tells.
-	p.says("reloading")
-	_ = cmd.Process.Signal(syscall.SIGTERM) // The log tells.
-	p.says("stopping")
-	<-p.ended
+	_ = cmd.Process.Signal(syscall.SIGHUP) // The log output is checked below.
+	p.expectOutput("reloading")
+	_ = cmd.Process.Signal(syscall.SIGTERM) // The log output is checked below.
+	p.expectOutput("stopping")
+	<-p.exited
 	if code := cmd.ProcessState.ExitCode(); code != 0 {
-		t.Errorf("it ended with %d", code)
+		t.Errorf("exit code is %d, want 0", code)
 	}
 }
 
-// TestHAProxy passes clients on with both versions of the PROXY protocol.
+// TestHAProxy checks that natstomp sees the real client address behind HAProxy with both versions of the PROXY
+// protocol.
 func TestHAProxy(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--listeners-tcp-proxy-protocol", "127.0.0.1/32", "--log-format", "json")
 	ports := rig.FreePorts(t, 2)
 	config := "defaults\n mode tcp\n timeout connect 10s\n timeout client 1m\n timeout server 1m\n"
 	for i, option := range []string{"send-proxy", "send-proxy-v2"} {
-		config += "listen " + option + "\n bind " + loopback(ports[i]) + "\n server natstomp " + srv.TCPAddr + " check " + option + "\n"
+		config += "listen " + option + "\n bind " + loopbackAddr(ports[i]) + "\n server natstomp " + srv.TCPAddr + " check " + option + "\n"
 	}
 	file := filepath.Join(t.TempDir(), "haproxy.cfg")
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	run(t, "haproxy", exec.Command("haproxy", "-db", "-f", file))
+	startProcess(t, "haproxy", exec.Command("haproxy", "-db", "-f", file))
 	for _, port := range ports {
-		var nc net.Conn
+		var conn net.Conn
 		poll.Until(t, func() error {
 			var err error
-			nc, err = (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}).Dial("tcp", loopback(port))
+			conn, err = (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}).Dial("tcp", loopbackAddr(port))
 			return err
 		})
-		c := rig.NewClient(t, stompclient.NewConn(nc))
+		c := rig.NewClient(t, stompclient.NewConn(conn))
 		c.Login()
 		c.Subscribe("1", "/topic/a")
-		srv.WaitForLog(t, `"remote":"`+nc.LocalAddr().String()+`"`)
+		srv.WaitForLog(t, `"remote":"`+conn.LocalAddr().String()+`"`)
 	}
 }

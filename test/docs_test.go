@@ -95,3 +95,17 @@ func TestDocumentedDefaults(t *testing.T) {
 		t.Errorf("only %d defaults were found", found)
 	}
 }
+
+// TestArchitecturePagePaths checks that the files and directories named in docs/architecture.md exist.
+func TestArchitecturePagePaths(t *testing.T) {
+	path := regexp.MustCompile("`((?:authz|bridge|cmd|connector|router|test)/[\\w./]*)`")
+	matches := path.FindAllStringSubmatch(readFile(t, "../docs/architecture.md"), -1)
+	if len(matches) == 0 {
+		t.Fatal("the page names no paths")
+	}
+	for _, m := range matches {
+		if _, err := os.Stat(filepath.Join("..", m[1])); err != nil {
+			t.Error(err)
+		}
+	}
+}

@@ -15,44 +15,46 @@ import (
 	"github.com/natstomp/natstomp/connector/resolve"
 )
 
-// guarded is a handler of the admin listener for those who may use it.
-func (s *Server) guarded(next http.Handler) (http.Handler, error) {
-	l := s.cfg.Listeners.Admin
-	host, _, _ := net.SplitHostPort(l.Address) // It was validated.
-	g := admin.Guard{Host: host, ProtectMetrics: l.ProtectMetrics, FailureDelay: s.env.LoginThrottle.RecordFailure}
-	if len(l.Tokens) > 0 {
-		operators, err := auth.NewOperators(l.Tokens)
+// withAdminAuth wraps next with the access checks of the admin listener. If listeners.admin.tokens is set, the checks
+// include token authentication.
+func (s *Server) withAdminAuth(next http.Handler) (http.Handler, error) {
+	cfg := s.cfg.Listeners.Admin
+	host, _, _ := net.SplitHostPort(cfg.Address) // Config.Validate has checked the address.
+	guard := admin.Guard{Host: host, ProtectMetrics: cfg.ProtectMetrics, FailureDelay: s.env.LoginThrottle.RecordFailure}
+	if len(cfg.Tokens) > 0 {
+		operators, err := auth.NewOperators(cfg.Tokens)
 		if err != nil {
 			return nil, err
 		}
-		g.Authenticate = func(ctx context.Context, token string, from netip.Addr) (string, bool, error) {
-			name, role, err := operators.Authenticate(ctx, token, from)
+		guard.Authenticate = func(ctx context.Context, token string, remote netip.Addr) (string, bool, error) {
+			name, role, err := operators.Authenticate(ctx, token, remote)
 			if err != nil {
-				s.env.Logs.LogLimiter.Logger(s.log, from).Warn("an operator was refused", "remote", from.String())
+				s.env.Logs.LogLimiter.Logger(s.log, remote).Warn("an operator was refused", "remote", remote.String())
 			}
 			return name, role == auth.RoleOperate, err
 		}
 	}
-	return g.Handler(next), nil
+	return guard.Handler(next), nil
 }
 
-// newLogins makes what knows who clients are.
-func (s *Server) newLogins() error {
+// initAuthentication creates the client authenticator, the login throttle and the log limiter for failed logins.
+func (s *Server) initAuthentication() error {
 	cfg := resolve.Auth(s.cfg.Auth)
 	cfg.Logger, cfg.OnUsersReload = s.log, s.sessions.RecheckUsers
 	var err error
 	s.env.Logins, err = auth.New(cfg)
-	s.env.LoginThrottle, s.env.Logs.AuthFailures = auth.NewLoginThrottle(), loglimit.New(1, s.turnedAwayMore)
+	s.env.LoginThrottle, s.env.Logs.AuthFailures = auth.NewLoginThrottle(), loglimit.New(1, s.logSuppressedAuthFailures)
 	return err
 }
 
-// turnedAwayMore tells of refused logins that turnAway did not tell of.
-func (s *Server) turnedAwayMore(r loglimit.Summary) {
-	s.audit.Warn("client.auth_failed", "remote", r.Remote(), "code", r.Event, "repeated", r.Count)
+// logSuppressedAuthFailures writes one audit record for a series of failed logins that the log limiter suppressed.
+func (s *Server) logSuppressedAuthFailures(summary loglimit.Summary) {
+	s.audit.Warn("client.auth_failed", "remote", summary.Remote(), "code", summary.Event, "repeated", summary.Count)
 }
 
-// Admin returns the HTTP side for operators, which the listener admin serves, without what changes something: /livez, /readyz,
-// /metrics and the API. It asks nobody who he is: mount it where only operators come.
+// Admin returns a handler for the read-only endpoints of the admin listener: /livez, /readyz, /metrics and the
+// read-only part of the admin API. The handler does not authenticate requests, so mount it where only operators can
+// reach it.
 func (s *Server) Admin() http.Handler { return admin.ReadOnly(s.operator.Handler()) }
 
 // newOperator returns the implementation of the admin API for this server.
@@ -70,34 +72,37 @@ func (s *Server) newOperator() *operator.Operator {
 // adminNode implements operator.Node. It is a separate type to keep these methods out of the API of Server.
 type adminNode struct{ server *Server }
 
-func (n adminNode) IsStarted() bool                        { return n.server.live.Load() }
+func (n adminNode) IsStarted() bool                        { return n.server.natsStarted.Load() }
 func (n adminNode) Ready() error                           { return n.server.Ready() }
-func (n adminNode) Checks() []admin.Check                  { return n.server.checks() }
-func (n adminNode) Sample() metrics.Sample                 { return n.server.sample() }
+func (n adminNode) Checks() []admin.Check                  { return n.server.readinessChecks() }
+func (n adminNode) Sample() metrics.Sample                 { return n.server.sampleMetrics() }
 func (n adminNode) Drain(ctx context.Context) (int, error) { return n.server.drain(ctx) }
 
+// Describe returns the node's version, limits, readiness, listeners and NATS server for the admin API's overview.
 func (n adminNode) Describe() admin.Overview {
 	cfg := &n.server.cfg
-	v := admin.Overview{
+	overview := admin.Overview{
 		Version: cfg.Version, Listeners: []admin.Listener{},
 		MaxConnections: cfg.Limits.Connections, MemoryLimit: uint64(cfg.MemoryLimit), AuthMode: cfg.Auth.Mode,
 	}
 	if !n.IsStarted() {
-		v.NotReady = operator.ErrNotStarted.Error()
-		return v
+		overview.NotReady = operator.ErrNotStarted.Error()
+		return overview
 	}
-	st := n.server.Status()
-	v.NotReady = st.NotReady
-	v.NATS = admin.NATS{
-		Mode: st.NATS.Mode, Version: st.NATS.ServerVersion, Server: st.NATS.ServerName, Cluster: st.NATS.Cluster,
-		Address: st.NATS.Address, Store: st.NATS.StoreDir, Replicas: st.NATS.Replicas, Durability: st.Durability,
+	status := n.server.Status()
+	overview.NotReady = status.NotReady
+	overview.NATS = admin.NATS{
+		Mode: status.NATS.Mode, Version: status.NATS.ServerVersion, Server: status.NATS.ServerName,
+		Cluster: status.NATS.Cluster, Address: status.NATS.Address, Store: status.NATS.StoreDir,
+		Replicas: status.NATS.Replicas, Durability: status.Durability,
 	}
-	for _, l := range st.Listeners {
-		v.Listeners = append(v.Listeners, admin.Listener(l))
+	for _, l := range status.Listeners {
+		overview.Listeners = append(overview.Listeners, admin.Listener(l))
 	}
-	return v
+	return overview
 }
 
+// Subscribe calls Server.Subscribe on behalf of the tail endpoint of the admin API.
 func (n adminNode) Subscribe(
 	ctx context.Context, destination string, headers map[string]string, handle func(session.Message),
 ) (admin.Tail, error) {

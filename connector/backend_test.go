@@ -42,14 +42,14 @@ func StartInMemory(cfg Config) (s *Server, b *InMemory, stop func() error, err e
 		return nil, nil, nil, err
 	}
 	b = &InMemory{router: s.env.Router, queues: make(map[string]*memoryQueue)}
-	s.env.Backend, s.end = b, func() {}
-	s.joined.Store(true)
-	s.live.Store(true)
+	s.env.Backend, s.stopBackground = b, func() {}
+	s.natsInitialized.Store(true)
+	s.natsStarted.Store(true)
 	return s, b, func() error {
 		s.env.Stopping.Store(true)
 		s.sessions.HaltPulls()
-		err := s.endSessions(context.Background())
-		s.joinAll()
+		err := s.closeSessions(context.Background())
+		s.waitForGoroutines()
 		s.flushLogs()
 		return err
 	}, nil

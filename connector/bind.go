@@ -12,80 +12,85 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/socket"
 )
 
-// listenSpec is what a listener of the configuration listens on.
+// listenSpec describes the socket of a configured listener.
 type listenSpec struct {
 	name string
 	config.Listener
-	files   listen.TLSFiles // none: without TLS
-	layered bool            // STOMP goes over TLS or WebSocket
+	tlsFiles          listen.TLSFiles // empty for a listener without TLS
+	needsStallTimeout bool            // true if STOMP runs inside TLS or WebSocket
 }
 
-func tlsSocket(l config.TLSListener) listenSpec {
+func tlsListenSpec(l config.TLSListener) listenSpec {
 	return listenSpec{
-		name:     "tls",
-		Listener: config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
-		files:    listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile, ClientCA: l.ClientCAFile},
-		layered:  true,
+		name:              "tls",
+		Listener:          config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
+		tlsFiles:          listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile, ClientCA: l.ClientCAFile},
+		needsStallTimeout: true,
 	}
 }
 
-func wsSocket(name string, l config.WSListener) listenSpec {
+func wsListenSpec(name string, l config.WSListener) listenSpec {
 	return listenSpec{
-		name:     name,
-		Listener: config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
-		files:    listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile},
-		layered:  true,
+		name:              name,
+		Listener:          config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
+		tlsFiles:          listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile},
+		needsStallTimeout: true,
 	}
 }
 
-func adminSocket(l config.AdminListener) listenSpec {
+func adminListenSpec(l config.AdminListener) listenSpec {
 	return listenSpec{
 		name:     "admin",
 		Listener: config.Listener{Address: l.Address, Optional: l.Optional, ProxyProtocol: l.ProxyProtocol},
-		files:    listen.TLSFiles{Certificate: l.CertFile, Key: l.KeyFile, ClientCA: l.ClientCAFile, ClientCertOptional: true},
+		tlsFiles: listen.TLSFiles{
+			Certificate: l.CertFile, Key: l.KeyFile, ClientCA: l.ClientCAFile, ClientCertOptional: true,
+		},
 	}
 }
 
-// bind opens a socket, with TLS where it has a certificate.
-func (s *Server) bind(at listenSpec) (net.Listener, error) {
-	log := s.log.With("listener", at.name)
-	about := func(nc net.Conn) *slog.Logger { return s.env.Logs.LogLimiter.Logger(log, socket.RemoteIP(nc)) }
-	var secure *listen.TLS
-	if at.files.Certificate != "" {
+// bind opens the TCP socket for spec and wraps it with the PROXY protocol, the write stall timeout and TLS, as far as
+// spec requires them.
+func (s *Server) bind(spec listenSpec) (net.Listener, error) {
+	log := s.log.With("listener", spec.name)
+	loggerFor := func(nc net.Conn) *slog.Logger { return s.env.Logs.LogLimiter.Logger(log, socket.RemoteIP(nc)) }
+	var serverTLS *listen.TLS
+	if spec.tlsFiles.Certificate != "" {
 		var err error
-		if secure, err = listen.NewTLS(at.files, log, about); err != nil {
-			return nil, fmt.Errorf("listeners.%s: %w", at.name, err)
+		if serverTLS, err = listen.NewTLS(spec.tlsFiles, log, loggerFor); err != nil {
+			return nil, fmt.Errorf("listeners.%s: %w", spec.name, err)
 		}
 	}
-	l, err := net.Listen("tcp", at.Address)
+	l, err := net.Listen("tcp", spec.Address)
 	if err != nil {
-		return nil, fmt.Errorf("listeners.%s.address: %w; choose another with --listeners-%s-address", at.name, err, at.name)
+		return nil, fmt.Errorf("listeners.%s.address: %w; choose another with --listeners-%s-address",
+			spec.name, err, spec.name)
 	}
-	if len(at.ProxyProtocol) > 0 {
-		l = listen.Proxied(l, networks(at.ProxyProtocol), about)
+	if len(spec.ProxyProtocol) > 0 {
+		l = listen.Proxied(l, mustParseNetworks(spec.ProxyProtocol), loggerFor)
 	}
-	if at.layered {
+	if spec.needsStallTimeout {
 		l = listen.WithStallTimeout(l, s.cfg.Limits.WriteStall)
 	}
-	if secure == nil {
+	if serverTLS == nil {
 		return l, nil
 	}
 	s.mu.Lock()
-	s.certificates = append(s.certificates, secure)
+	s.certificates = append(s.certificates, serverTLS)
 	s.mu.Unlock()
-	return secure.Listen(l), nil
+	return serverTLS.Listen(l), nil
 }
 
-// networks are those of a list that is valid.
-func networks(list []string) []netip.Prefix {
-	all := make([]netip.Prefix, len(list))
-	for i, text := range list {
-		all[i] = netip.MustParsePrefix(text)
+// mustParseNetworks parses a list of CIDR prefixes that has already been validated. It panics on an invalid entry.
+func mustParseNetworks(cidrs []string) []netip.Prefix {
+	prefixes := make([]netip.Prefix, len(cidrs))
+	for i, cidr := range cidrs {
+		prefixes[i] = netip.MustParsePrefix(cidr)
 	}
-	return all
+	return prefixes
 }
 
-// reloadCertificates reads the certificates again, as the Server does by itself within seconds after a file has changed.
+// reloadCertificates rereads the TLS certificates of all listeners. The listeners also do this automatically within
+// seconds of a file change.
 func (s *Server) reloadCertificates() error {
 	s.mu.Lock()
 	certificates := s.certificates

@@ -10,74 +10,89 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/validate"
 )
 
-// Config is the whole configuration of a Server. Start from DefaultConfig; New validates it. The yaml tags are the
-// keys of the configuration file; fields without one are for host programs only.
-type Config struct {
-	// AllowInsecure lets listeners without authentication bind addresses other than loopback. Default false.
-	AllowInsecure bool `yaml:"allow_insecure"`
-	// Listeners are the addresses natstomp serves.
-	Listeners config.Listeners `yaml:"listeners"`
-	// Auth says who a client is.
-	Auth config.Auth `yaml:"auth"`
-	// NATS says which NATS natstomp works on.
-	NATS config.NATS `yaml:"nats"`
-	// Authz says who may do what.
-	Authz config.Authz `yaml:"authz"`
-	// Destinations maps destinations onto subjects.
-	Destinations config.Destinations `yaml:"destinations"`
-	// Limits guard memory and time.
-	Limits config.Limits `yaml:"limits"`
-	// MemoryLimit is the memory near which publishers are paused and the longest queues to clients closed, at least 64MiB;
-	// 0 turns it off. Half of it is for unfinished frames and open transactions. It is compared with what the Go runtime has in the
-	// whole process, a host program's memory included. Default 0.
-	MemoryLimit config.Size `yaml:"memory_limit"`
-	// Queues configures /queue.
-	Queues config.Queues `yaml:"queues"`
-	// Store configures /topic-store.
-	Store config.Store `yaml:"store"`
-	// RPC configures /command and /query.
-	RPC config.RPC `yaml:"rpc"`
-	// Transactions configures COMMIT.
-	Transactions config.Transactions `yaml:"transactions"`
-	// Log configures the process log.
-	Log config.Log `yaml:"log"`
-	// Tracing configures OpenTelemetry.
-	Tracing config.Tracing `yaml:"tracing"`
+// Auto is the [Size] that is written as "auto" in the configuration file.
+const Auto = config.Auto
 
-	// Hooks are functions of the host program that decide about clients, and watch them. Default none.
+// Config is the complete configuration of a [Server]. Start from [DefaultConfig] and change the fields that you need;
+// [New] validates the result.
+//
+// The yaml tags are the keys of the configuration file, which docs/configuration.md lists. Comments in this package
+// refer to settings by these keys: limits.body is Config.Limits.Body. Fields tagged "-" can only be set from Go.
+type Config struct {
+	// AllowInsecure lets listeners without authentication bind to addresses other than loopback. Default false.
+	AllowInsecure bool `yaml:"allow_insecure"`
+	// Listeners configures the addresses on which natstomp accepts connections.
+	Listeners Listeners `yaml:"listeners"`
+	// Auth configures how clients are authenticated.
+	Auth Auth `yaml:"auth"`
+	// NATS configures the embedded NATS server or the connection to an external one.
+	NATS NATS `yaml:"nats"`
+	// Authz configures the policy that gives clients their permissions.
+	Authz Authz `yaml:"authz"`
+	// Destinations configures how STOMP destinations map to NATS subjects.
+	Destinations Destinations `yaml:"destinations"`
+	// Limits sets size limits, count limits and timeouts.
+	Limits Limits `yaml:"limits"`
+	// MemoryLimit is the memory limit of the process, at least 64MiB; 0 disables it. Near the limit, natstomp pauses
+	// publishers and closes the connections with the largest outgoing backlog. Partly received frames and open
+	// transactions may use half of the limit. All memory of the Go runtime counts, including that of a host
+	// application. Default 0.
+	MemoryLimit Size `yaml:"memory_limit"`
+	// Queues configures queues, the destinations under /queue.
+	Queues Queues `yaml:"queues"`
+	// Store configures stored topics, the destinations under /topic-store.
+	Store Store `yaml:"store"`
+	// RPC configures request-reply messaging, the destinations under /command and /query.
+	RPC RPC `yaml:"rpc"`
+	// Transactions configures STOMP transactions.
+	Transactions Transactions `yaml:"transactions"`
+	// Log configures the log of the natstomp command. A host application sets Logger instead.
+	Log Log `yaml:"log"`
+	// Tracing configures OpenTelemetry tracing.
+	Tracing Tracing `yaml:"tracing"`
+
+	// Hooks are callbacks with which the host application authenticates, authorizes and observes clients. Default none.
 	Hooks Hooks `yaml:"-"`
-	// Exchanges are functions of the host program that say where a message goes that is sent to /exchange/<name>/<key>, by the names of the
-	// exchanges: to at most 16 destinations, each of which the client must be allowed to write to. It goes nowhere else. A panic, or what is no destination, refuses the
-	// SEND. Message.Destination is the exchange with its key, however the message came there. They are called as Hooks are. Default none.
+	// Exchanges maps exchange names to routing functions. For a message sent to /exchange/<name>/<key>, the function
+	// registered under <name> returns up to 16 destinations, and the message is sent only to those. The client needs
+	// write permission for each of them. The SEND is rejected if the function panics or returns an invalid destination.
+	//
+	// Message.Destination is the exchange with its routing key, regardless of how the message reached the exchange. The
+	// functions are called under the same concurrency rules as [Hooks]. Default none.
 	Exchanges map[string]func(*Message) []string `yaml:"-"`
-	// Registerer gets the metrics too that Admin serves; from Start to Shutdown. Default nil: Admin alone shows them.
+	// Registerer is an additional Prometheus registry for the server's metrics. Start registers them and Shutdown
+	// unregisters them. Default nil: the metrics are only served by the admin listener and by [Server.Admin].
 	Registerer prometheus.Registerer `yaml:"-"`
-	// Logger receives the log of the server. Nothing waits for it: its handler takes records from one goroutine at a time (only
-	// Enabled is asked by whoever logs), and what it does not take, since it blocks or fails, is dropped and counted. Shutdown waits for the last records up to a second. Default:
-	// discard.
+	// Logger receives the server's log. Logging never blocks the server: records are queued and passed to the handler
+	// by one goroutine at a time. Only the handler's Enabled method is called by the goroutine that logs. If the
+	// handler blocks or fails, records are dropped and counted. Shutdown waits up to 1 s for queued records. Default
+	// nil: the log is discarded.
 	Logger *slog.Logger `yaml:"-"`
-	// LogLevel is the level of Logger, which operators may change while the server runs. Default nil: they cannot.
+	// LogLevel is the variable that controls the level of Logger. If it is set, operators can change the level at run
+	// time through the admin API. Default nil.
 	LogLevel *slog.LevelVar `yaml:"-"`
-	// Audit receives the audit log, each record with stream=audit: who came, what was refused, what an operator did. Default:
-	// Logger.
+	// Audit receives the audit log, which records logins, rejected requests and operator actions. Each record has the
+	// attribute stream=audit. Default nil: the records go to Logger.
 	Audit *slog.Logger `yaml:"-"`
-	// Settings are what operators see as the configuration in force; nothing else depends on them. Default none.
+	// Settings is the effective configuration as the admin API shows it to operators. It is only used for display.
+	// Default none.
 	Settings []Setting `yaml:"-"`
-	// Version is what CONNECTED shows as natstomp/<version>. Default "dev".
+	// Version is the version that the CONNECTED frame reports as natstomp/<version>. Default "dev".
 	Version string `yaml:"-"`
 }
 
-// Setting is a key of a configuration as operators see it.
+// Setting is one configuration value as the admin API shows it to operators.
 type Setting struct {
-	// Key is its path, such as limits.body.
+	// Key is the path of the setting, for example "limits.body".
 	Key string
-	// Value is the text of the value. It must hold no secret.
+	// Value is the value formatted as text. It must not contain a secret.
 	Value string
-	// Source says where the value comes from, such as natstomp.yaml:12, or default.
+	// Source is the origin of the value, for example "natstomp.yaml:12" or "default".
 	Source string
 }
 
-// DefaultConfig returns the defaults: everybody is let in, from this machine, and the NATS is embedded.
+// DefaultConfig returns the default configuration: an embedded NATS server, listeners on loopback addresses, and no
+// authentication.
 func DefaultConfig() Config {
 	return Config{
 		Listeners:    config.DefaultListeners(),
@@ -86,16 +101,16 @@ func DefaultConfig() Config {
 		Destinations: config.DefaultDestinations(),
 		Limits:       config.DefaultLimits(),
 		Queues:       config.DefaultQueues(),
-		Store:        config.Store{MaxAge: 7 * 24 * time.Hour, MaxBytes: 10 << 30},
-		RPC:          config.RPC{Timeout: 30 * time.Second},
-		Transactions: config.Transactions{Remember: 24 * time.Hour},
-		Log:          config.Log{Level: "info", Format: "auto"},
+		Store:        Store{MaxAge: 7 * 24 * time.Hour, MaxBytes: 10 << 30},
+		RPC:          RPC{Timeout: 30 * time.Second},
+		Transactions: Transactions{Remember: 24 * time.Hour},
+		Log:          Log{Level: "info", Format: "auto"},
 		Version:      "dev",
 	}
 }
 
-// Validate checks every key of c and the rules between keys. It returns nil, or FieldErrors with every error that it
-// found. It checks values only: missing files and occupied addresses are reported by New and Start.
+// Validate checks every setting in c and the rules that involve several settings. It returns nil, or a [FieldErrors]
+// with all errors found. It only checks values: New and Start report missing files and addresses that are in use.
 func (c Config) Validate() error {
 	return validate.Check(validate.Input{
 		AllowInsecure: c.AllowInsecure, Listeners: c.Listeners, Auth: c.Auth, NATS: c.NATS, Authz: c.Authz,
@@ -114,17 +129,19 @@ func (c Config) hostExchanges() map[string]bool {
 	return names
 }
 
-// embeddedPort is the address of the embedded NATS server's port. Nobody must get past the logins of STOMP clients there:
-// without users or a configuration of its own the port is off (DESIGN section 6).
-func (c Config) embeddedPort() string {
-	e := c.NATS.Embedded
-	if c.Auth.Mode != "none" && len(e.Users) == 0 && e.ConfigFile == "" {
+// embeddedListenAddress returns the client address of the embedded NATS server. It returns "off" if STOMP clients must
+// log in but the NATS server has neither users nor a configuration file, because native clients could then bypass
+// authentication.
+func (c Config) embeddedListenAddress() string {
+	embedded := c.NATS.Embedded
+	if c.Auth.Mode != "none" && len(embedded.Users) == 0 && embedded.ConfigFile == "" {
 		return "off"
 	}
-	return e.Listen
+	return embedded.Listen
 }
 
-// The types of the fields of Config. Package config documents them.
+// These aliases name the types used in [Config], so that a host application only needs to import this package. See
+// package [config] for their documentation.
 type (
 	Listeners       = config.Listeners
 	Listener        = config.Listener
@@ -155,6 +172,3 @@ type (
 	FieldError      = config.FieldError
 	FieldErrors     = config.FieldErrors
 )
-
-// Auto is the Size whose text is "auto".
-const Auto = config.Auto

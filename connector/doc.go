@@ -1,32 +1,50 @@
-// Package connector is a STOMP server on NATS, for the command natstomp and for programs that want one inside. With what DefaultConfig
-// returns it runs a NATS of its own and serves STOMP on 127.0.0.1:61613:
+// Package connector is a STOMP server backed by NATS. The natstomp command is built on it, and any Go program (the
+// host application) can embed it.
 //
-//	config := connector.DefaultConfig()
-//	config.Listeners = connector.Listeners{} // Or none, with the WebSocket on a mux of the program.
-//	config.Hooks.Login = func(ctx context.Context, l *connector.Login) (*connector.User, error) {
-//		return &connector.User{Name: userOf(l.Request)}, nil // By the cookies of the page.
+// # Getting started
+//
+// With [DefaultConfig], a [Server] runs an embedded NATS server and serves STOMP on 127.0.0.1:61613. This example
+// instead serves STOMP over WebSocket from the host application's HTTP server. Error handling is omitted.
+//
+//	cfg := connector.DefaultConfig()
+//	cfg.Listeners = connector.Listeners{} // Disable the built-in listeners.
+//	cfg.Hooks.Login = func(ctx context.Context, l *connector.Login) (*connector.User, error) {
+//		return &connector.User{Name: userFromCookie(l.Request)}, nil
 //	}
-//	server, err := connector.New(config)  // Checks everything, starts nothing.
+//	server, err := connector.New(cfg) // Validates cfg, but does not start the server.
 //	err = server.Start(ctx)
 //	mux.Handle("/stomp", server.WebSocket())
-//	_, err = server.PublishToUser(ctx, "ann", "/queue/news", nil, []byte("hello")) // To all who have subscribed to /user/queue/news.
+//
+//	// Send a message to ann's subscriptions to /user/queue/news.
+//	_, err = server.PublishToUser(ctx, "ann", "/queue/news", nil, []byte("hello"))
+//
 //	err = server.Shutdown(ctx)
 //
-// That NATS keeps its files in ./natstomp-data (config.NATS.Embedded.StoreDir) and lets native clients in at 127.0.0.1:4222, past all
-// hooks (config.NATS.Embedded.Listen; "off" closes it). With config.NATS.URL the server is one of any number of nodes on another NATS instead.
+// The embedded NATS server stores its data in ./natstomp-data (cfg.NATS.Embedded.StoreDir). It also accepts native
+// NATS clients on 127.0.0.1:4222, and those clients bypass all hooks. Set cfg.NATS.Embedded.Listen to "off" to close
+// that port. To use an external NATS server, set cfg.NATS.URL. Any number of servers (nodes) can share one.
 //
-// The beginning of a destination says what becomes of a message:
+// # Destinations
 //
-//	/topic/news        to all who are subscribed now; /topic/> subscribes to every topic
-//	/topic-store/news  the same, and kept: for History, and for a SUBSCRIBE with x-start:first
-//	/queue/orders      kept until one subscriber has taken it
-//	/user/queue/news   to the connections of one user; see PublishToUser
+// The prefix of a destination determines how a message is delivered:
 //
-// Clients come by the listeners of Config, by Serve, WebSocket and SockJS; Hooks decide what they may do, and watch them. The program itself sends with Publish
-// and its relatives, and listens with Subscribe. Connections, Presence and Disconnect are about who is there. All exported methods are safe
-// for concurrent use. The directory examples of the repository has whole programs, docs/embedding.md explains them, and docs/destinations.md has all about
-// destinations.
+//	/topic/news        to all current subscribers; /topic/> subscribes to all topics
+//	/topic-store/news  like a topic, but also stored for Server.History and for SUBSCRIBE with x-start:first
+//	/queue/orders      stored until one subscriber has consumed it
+//	/user/queue/news   to the connections of one user; see Server.PublishToUser
 //
-// Inside, connector speaks STOMP with its connections and hands what they ask for to package bridge, which knows NATS. The wire
-// format lives in package frame, the grammar of destinations in package router.
+// # Overview of the API
+//
+//   - Clients connect through the listeners in [Config], or through [Server.Serve], [Server.WebSocket] and
+//     [Server.SockJS].
+//   - [Hooks] authenticate, authorize and observe clients.
+//   - The host application sends messages with [Server.Publish], [Server.PublishJSON], [Server.PublishToUser] and
+//     [Server.PublishToSession], and receives them with [Server.Subscribe] and [Server.History].
+//   - [Server.Connections] and [Server.Presence] list the connected clients, and [Server.Disconnect] closes a session.
+//   - [Server.Ready], [Server.Status] and [Server.Admin] support monitoring.
+//
+// All exported methods are safe for concurrent use.
+//
+// The repository has complete programs in the examples directory. See docs/embedding.md for a guide to them, and
+// docs/destinations.md for all kinds of destinations.
 package connector

@@ -8,92 +8,106 @@ import (
 	"time"
 
 	"github.com/natstomp/natstomp/authz"
-	"github.com/natstomp/natstomp/connector/config"
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
-// Hooks are functions of the host program that a Server calls for its clients. Each may be nil, which changes nothing.
+// Hooks are callbacks of the host application that a [Server] calls for its clients. Any of them may be nil.
 //
-// Login, Allow and Send decide. What they refuse does not happen: the client gets an ERROR and the connection ends. The client
-// reads the text of a *ClientError, which Refuse makes; any other error, and a panic, is logged, refuses too, and tells the
-// client no more than "internal error". All others only watch: nothing that they do can harm a session.
+// Login, Allow and Send can reject a request by returning an error. The request then has no effect, the client receives
+// an ERROR frame, and the connection is closed. If the error is a [*ClientError] (see [Refuse]), the client sees its
+// text. Any other error, or a panic, is logged and the client only sees "internal error". The remaining hooks are
+// notifications and cannot make a session fail.
 //
-// The hooks of one session are called one after the other, those of different sessions at the same time. No lock is held: a hook
-// may call every method of the Server but Shutdown, and one that takes its time delays its own connection only. Its context ends
-// when the Server ends the session. Shutdown waits for hooks that are under way. The program's own sessions, those of Publish and
-// Subscribe, have no hooks.
+// The hooks of one session are called one at a time; the hooks of different sessions run concurrently. No lock is held
+// during a call, so a hook may call any method of the Server except Shutdown, and a slow hook only delays its own
+// connection. The context passed to a hook is canceled when the Server closes the session. Shutdown waits for running
+// hooks to return.
+//
+// Hooks are not called for the host application's own calls of [Server.Publish] and [Server.Subscribe].
 type Hooks struct {
-	// Login decides who sent a CONNECT, in place of auth.mode. No user and no error refuses. Its context ends after limits.connect_timeout
-	// too; a user that it returns later is refused.
+	// Login authenticates a CONNECT frame and returns the user. It replaces the authentication selected by auth.mode.
+	// Returning a nil user with a nil error also rejects the client. The context is also canceled after
+	// limits.connect_timeout, and a user returned after that is rejected.
 	Login func(ctx context.Context, l *Login) (*User, error)
-	// Allow decides whether a client may read from (SUBSCRIBE, authz.Read) or write to (SEND, authz.Write) a destination, which is as the client wrote
-	// it, after the policy has allowed that; a COMMIT asks again for its SENDs. Reply addresses are not asked for, as in a policy.
-	// It is asked for each part of a composite, and for each destination that an exchange passes a message on to. Name what is allowed and
-	// refuse the rest: /topic/a/b is also /events/a.b, and /topic/> hears it. A policy sees through spellings; a comparison of texts does not.
+	// Allow decides whether a client may subscribe to a destination (authz.Read) or send to it (authz.Write). It is
+	// called after the policy has allowed the action, and again at COMMIT for each SEND of the transaction. It is
+	// called for each part of a composite destination and for each destination to which an exchange routes a message.
+	// Like the policy, it is not consulted for reply addresses.
+	//
+	// The destination is passed as the client wrote it, and one channel has several spellings: /topic/a/b is the same
+	// as /events/a.b, and a subscription to /topic/> receives its messages too. A policy accounts for this, but a
+	// string comparison does not, so allow the destinations that you know and reject all others.
 	Allow func(ctx context.Context, s *Session, a authz.Action, destination string) error
-	// Send sees a SEND that is allowed before it takes effect, in a transaction too, and may change headers and body. ErrHandled says
-	// that the program did what was to be done: nothing is sent, and the client gets its RECEIPT. It is called once for a composite,
-	// whose Destination has all parts with their commas.
+	// Send is called for each authorized SEND before it takes effect, including a SEND in a transaction. It may modify
+	// the headers and the body of m. If it returns [ErrHandled], the message is not published and the client receives
+	// its RECEIPT as usual. For a composite destination Send is called once, and m.Destination is the whole
+	// comma-separated list.
 	Send func(ctx context.Context, s *Session, m *Message) error
-	// Connected is told of a session, before its client gets CONNECTED.
+	// Connected is called for a new session, before the client receives CONNECTED.
 	Connected func(s *Session)
-	// Disconnected is told of the end of each session that Connected was told of, however it came, after Unsubscribed for what the
-	// client was still subscribed to. The session is not among Connections any more, and what it held has gone back to its queues. The
-	// error is nil after a DISCONNECT, a *ClientError with what the client was told, ErrStopped, io.EOF where the client has just closed,
-	// or another reason. Until it returns the session counts for limits.connections.
-	Disconnected func(s *Session, why error)
-	// Subscribed is told of a subscription, before the client gets its RECEIPT.
+	// Disconnected is called when a session for which Connected was called has ended, for whatever reason. By then
+	// Unsubscribed has been called for its remaining subscriptions, its unacked messages have been requeued, and
+	// [Server.Connections] no longer lists it. The session counts toward limits.connections until the hook returns.
+	//
+	// The cause is nil after a DISCONNECT frame, a [*ClientError] if the client was sent an ERROR frame, [ErrStopped]
+	// during Shutdown, io.EOF if the client closed the connection without DISCONNECT, or another error.
+	Disconnected func(s *Session, cause error)
+	// Subscribed is called for a new subscription, before the client receives the RECEIPT for it.
 	Subscribed func(s *Session, sub ConnectionSubscription)
-	// Unsubscribed is told of the end of each subscription that Subscribed was told of.
+	// Unsubscribed is called when a subscription for which Subscribed was called has ended.
 	Unsubscribed func(s *Session, sub ConnectionSubscription)
-	// Settled is told of each ACK (true) and NACK (false) that had an effect, with the message-id that it named; with ack:client it
-	// settled the messages before that one too. Those of a transaction are told of at COMMIT.
+	// Settled is called for each ACK (ack is true) or NACK (ack is false) that took effect, with the message-id of the
+	// message that it named. With ack:client, the frame also covers all earlier messages of the subscription. For
+	// frames in a transaction, Settled is called at COMMIT.
 	Settled func(s *Session, sub ConnectionSubscription, messageID string, ack bool)
-	// Dropped is told how many messages of a topic a client has lost since the last call because it does not read them fast enough,
-	// where limits.slow_consumer is drop.
+	// Dropped reports how many topic messages were dropped since the previous call because the client reads too slowly.
+	// It is only called if limits.slow_consumer is "drop".
 	Dropped func(s *Session, sub ConnectionSubscription, messages int)
 }
 
-// Login is a CONNECT as Hooks.Login sees it.
+// Login describes a CONNECT frame and its connection for the Login hook.
 type Login struct {
-	// Name is the header login, empty without.
+	// Name is the value of the login header, or empty if there is none.
 	Name string
-	// Passcode is the header passcode, which does not show itself in logs: Reveal returns it.
-	Passcode config.Secret
-	// Host is the header host, empty without.
+	// Passcode is the value of the passcode header. It is redacted when logged; call its Reveal method to get the text.
+	Passcode Secret
+	// Host is the value of the host header, or empty if there is none.
 	Host string
-	// Headers are those of CONNECT, without passcode.
+	// Headers contains all headers of the CONNECT frame except passcode.
 	Headers map[string]string
-	// Remote is the client's address.
+	// Remote is the client's network address.
 	Remote net.Addr
-	// TLS has the client's certificate among others; nil without TLS.
+	// TLS is the state of the TLS connection, including any client certificate. It is nil without TLS.
 	TLS *tls.ConnectionState
-	// Request is the one that asked for the WebSocket, with its cookies, headers, and the values of its context; for SockJS
-	// without a WebSocket the first one that sent something; nil over TCP and TLS. Its body is not to be read.
+	// Request is the HTTP request of the WebSocket handshake, with its cookies, headers and context values. For a
+	// SockJS transport other than WebSocket, it is the first request that sent data. It is nil for TCP and TLS
+	// connections. Do not read its body.
 	Request *http.Request
 }
 
-// User is who a client is.
+// User is the identity of an authenticated client.
 type User struct {
-	// Name is the identity: what a policy calls the client, and what its durable subscriptions belong to. It may be empty, for
-	// somebody without a name, else have up to 256 octets of UTF-8, without control characters and not beginning with "role:".
+	// Name identifies the user in the policy and owns the user's durable subscriptions. It is empty for an anonymous
+	// user. Otherwise it must be at most 256 bytes of UTF-8, contain no control characters, and not start with "role:".
 	Name string
-	// Roles are those that a policy knows as role:<role>.
+	// Roles lists the user's roles. The policy refers to them as role:<role>.
 	Roles []string
-	// Expires is when the session must end; zero for never.
+	// Expires is the time at which the server closes the session. The zero value means never.
 	Expires time.Time
-	// Metadata is whatever the program wants to know of the session later on. CONNECTED shows it to the client, but for names that
-	// CONNECTED has itself, and for what its headers cannot hold, such as line ends.
+	// Metadata holds application data about the session, which [Session.User] returns later. It is also sent to the
+	// client as CONNECTED headers, so do not put secrets in it. Entries with a reserved header name, or with characters
+	// that CONNECTED cannot carry (line breaks, for example), are not sent.
 	Metadata map[string]string
 }
 
-// ErrHandled says, returned by Hooks.Send, that the program has done what the SEND asks for.
+// ErrHandled is returned by the Send hook to signal that the host application has processed the message itself. The
+// server does not publish the message and treats the SEND as successful.
 var ErrHandled = session.ErrHandled
 
-// Refuse returns the error with which a hook refuses and tells the client why. Colons and backslashes become question marks:
-// many clients show them wrongly.
-func Refuse(text string) *clienterr.Error { return &clienterr.Error{Text: text} }
+// Refuse returns a [*ClientError] with which a hook rejects a request and shows text to the client. Colons and
+// backslashes in text are replaced by question marks, because many clients display them incorrectly.
+func Refuse(text string) *ClientError { return &clienterr.Error{Text: text} }
 
 // ClientError is an error whose text the client sees in an ERROR frame. Its only exported field is Text, a string that
 // names the problem and the header or limit involved. Create one with Refuse.

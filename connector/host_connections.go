@@ -8,51 +8,54 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/admin"
 )
 
-// Connection is an open session as Connections returns it. It holds no secret.
+// Connection is a snapshot of an open session, as returned by [Server.Connections]. It contains no secrets.
 type Connection struct {
-	// ID names the connection; no other one, on any node, has it.
+	// ID identifies the connection. It is unique across all nodes.
 	ID string
-	// Session is what CONNECTED showed the client.
+	// Session is the value of the session header in the CONNECTED frame.
 	Session string
-	// Login is the client's identity, or in auth.mode none the login header of CONNECT, which the client made up.
+	// Login is the name of the authenticated user. If auth.mode is none, it is the unverified login header of the
+	// CONNECT frame.
 	Login string
-	// Remote is the client's address.
+	// Remote is the client's network address.
 	Remote string
 	// Version is the STOMP version: "1.0", "1.1" or "1.2".
 	Version string
-	// Transport is "tcp", "tls", "ws", "wss" or "sockjs", and "local" for Server.Subscribe.
+	// Transport is "tcp", "tls", "ws", "wss" or "sockjs", or "local" for a session opened by [Server.Subscribe].
 	Transport string
-	// ConnectedAt is when CONNECTED was sent.
+	// ConnectedAt is the time at which the CONNECTED frame was sent.
 	ConnectedAt time.Time
-	// Subscriptions are in the order in which they were made.
+	// Subscriptions lists the connection's subscriptions, oldest first.
 	Subscriptions []ConnectionSubscription
-	// Pending is the octets that wait to be written.
+	// Pending is the number of bytes waiting to be written to the client.
 	Pending int
-	// PendingReceipts is the frames that wait for their effect on NATS.
+	// PendingReceipts is the number of frames that are waiting for NATS to confirm their effect.
 	PendingReceipts int
-	// Unacked is the messages that the client holds.
+	// Unacked is the number of messages that the client has received but not yet acknowledged.
 	Unacked int
-	// FramesIn, FramesOut, OctetsIn and OctetsOut count since the connection was accepted, without TLS and WebSocket framing.
+	// FramesIn, FramesOut, BytesIn and BytesOut count the traffic since the connection was accepted. The byte counts
+	// exclude TLS and WebSocket framing.
 	FramesIn, FramesOut, BytesIn, BytesOut uint64
 }
 
-// ConnectionSubscription is one subscription of a Connection.
+// ConnectionSubscription is a snapshot of one subscription of a client.
 type ConnectionSubscription struct {
-	// ID is the client's id, empty where a 1.0 client gave none.
+	// ID is the id header of the SUBSCRIBE frame. It is empty if a STOMP 1.0 client omitted the header.
 	ID string
-	// Destination is what the client subscribed with.
+	// Destination is the destination as the client wrote it.
 	Destination string
-	// Pattern is "events", "events_store", "queues", "commands", "queries", "user", or "reply", "temp_queue" or "temp_topic".
+	// Pattern is the kind of destination: "events" (a topic), "events_store" (a stored topic), "queues", "commands",
+	// "queries", "user", "reply", "temp_queue" or "temp_topic".
 	Pattern string
-	// Channel is the destination's channel in dot form.
+	// Channel is the destination's name without its prefix, with dots as separators: "a.b" for /topic/a/b.
 	Channel string
-	// Ack is "auto", "client" or "client-individual".
+	// Ack is the acknowledgement mode: "auto", "client" or "client-individual".
 	Ack string
-	// Browser says that it shows a queue and takes nothing.
+	// Browser is true for a queue browser, which reads messages without removing them from the queue.
 	Browser bool
-	// Unacked is the messages that the client holds.
+	// Unacked is the number of messages that the client has received but not yet acknowledged.
 	Unacked int
-	// Dropped is the messages that limits.slow_consumer dropped.
+	// Dropped is the number of messages dropped because the client read too slowly (see limits.slow_consumer).
 	Dropped uint64
 }
 
@@ -82,13 +85,13 @@ func newConnectionSubscription(s admin.Subscription) ConnectionSubscription {
 	}
 }
 
-// NoResponseError says that some nodes did not answer. What they have is not known.
+// NoResponseError reports that some nodes did not respond to a request, so the result may be incomplete.
 type NoResponseError struct {
-	// Nodes are their names.
+	// Nodes lists the names of the nodes that did not respond.
 	Nodes []string
 }
 
-// Error returns the names.
+// Error returns a message that lists the nodes.
 func (e *NoResponseError) Error() string {
 	return fmt.Sprintf("these nodes do not answer: %v", e.Nodes)
 }
@@ -100,9 +103,9 @@ func (e *NoResponseError) Error() string {
 // It returns false if there is no such session. The error is then a *NoResponseError if a node that might have the
 // session did not respond within 2 s.
 func (s *Server) Disconnect(ctx context.Context, id, text string) (bool, error) {
-	found, silent, err := s.operator.Kick(ctx, id, text)
-	if err == nil && !found && len(silent) > 0 {
-		err = &NoResponseError{Nodes: silent}
+	found, unresponsive, err := s.operator.Kick(ctx, id, text)
+	if err == nil && !found && len(unresponsive) > 0 {
+		err = &NoResponseError{Nodes: unresponsive}
 	}
 	return found, err
 }
@@ -111,7 +114,7 @@ func (s *Server) Disconnect(ctx context.Context, id, text string) (bool, error) 
 // name are left out, and so are nodes that do not respond within 2 s or before ctx is done. Presence does not wait for
 // nodes that have stopped or crashed.
 func (s *Server) Presence(ctx context.Context) (map[string][]string, error) {
-	if !s.running() {
+	if !s.isRunning() {
 		return nil, ErrStopped
 	}
 	return s.operator.Presence(ctx)

@@ -9,29 +9,33 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// historyLimit is HistoryOptions.Limit where that is not set.
-const historyLimit = 1_000
+// defaultHistoryLimit is used when HistoryOptions.Limit is not set.
+const defaultHistoryLimit = 1_000
 
-// HistoryOptions say which messages History returns.
+// HistoryOptions selects the messages that [Server.History] returns.
 type HistoryOptions struct {
-	// After is the x-seq of a message: those behind it are returned. 0: from the oldest on.
+	// After is a sequence number, as found in the x-seq header. Only later messages are returned. Zero starts at the
+	// oldest stored message.
 	After uint64
-	// Limit is how many messages are returned at most. Default: 1,000.
+	// Limit is the maximum number of messages to return. Zero or a negative value means 1,000.
 	Limit int
 }
 
-// History returns what is stored for a queue or a stored topic, the oldest first, and takes nothing. For a topic wildcards count. Each
-// message has the headers x-seq, its place, and timestamp, when it was stored, in ms since the epoch. A *ClientError says that nothing
-// is stored for the destination. Rights are not checked.
-func (s *Server) History(ctx context.Context, destination string, o HistoryOptions) ([]Message, error) {
-	list, err := s.history(ctx, destination, o)
+// History returns the messages stored for a queue or a stored topic, oldest first, without consuming them. A topic
+// destination may contain wildcards. Each message has the headers x-seq (its sequence number) and timestamp (the time
+// it was stored, in milliseconds since the Unix epoch).
+//
+// The error wraps a [*ClientError] if the destination is not one that stores messages. Permissions are not checked.
+func (s *Server) History(ctx context.Context, destination string, opts HistoryOptions) ([]Message, error) {
+	messages, err := s.readHistory(ctx, destination, opts)
 	if err != nil {
-		return nil, fmt.Errorf("reading the history of %s: %w", destination, s.why(err))
+		return nil, fmt.Errorf("reading the history of %s: %w", destination, s.mapShutdownError(err))
 	}
-	return list, nil
+	return messages, nil
 }
 
-func (s *Server) history(ctx context.Context, destination string, o HistoryOptions) ([]Message, error) {
+// readHistory implements History with a temporary subscription on a pooled pipeClient.
+func (s *Server) readHistory(ctx context.Context, destination string, opts HistoryOptions) ([]Message, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -39,52 +43,55 @@ func (s *Server) history(ctx context.Context, destination string, o HistoryOptio
 	if err != nil {
 		return nil, err
 	}
-	if o.Limit <= 0 {
-		o.Limit = historyLimit
+	if opts.Limit <= 0 {
+		opts.Limit = defaultHistoryLimit
 	}
-	ask := frame.Frame{Command: frame.Subscribe, Headers: []frame.Header{
-		header("id", "1"), header("destination", destination), header("receipt", "open"),
-		header("x-start", "seq:"+strconv.FormatUint(o.After+1, 10)), header("x-end", "now"), header("x-limit", strconv.Itoa(o.Limit)),
+	subscribe := frame.Frame{Command: frame.Subscribe, Headers: []frame.Header{
+		newHeader("id", "1"), newHeader("destination", destination), newHeader("receipt", "open"),
+		newHeader("x-start", "seq:"+strconv.FormatUint(opts.After+1, 10)), newHeader("x-end", "now"),
+		newHeader("x-limit", strconv.Itoa(opts.Limit)),
 	}}
 	if route.Pattern == router.Queues {
-		ask.Headers = append(ask.Headers, header("browser", "true"))
+		subscribe.Headers = append(subscribe.Headers, newHeader("browser", "true"))
 	}
-	l, err := s.takeLocal()
+	client, err := s.acquirePipeClient()
 	if err != nil {
 		return nil, err
 	}
-	stop := context.AfterFunc(ctx, l.close)
-	list, err := l.readStored(&ask)
+	stop := context.AfterFunc(ctx, client.close)
+	messages, err := client.readStored(&subscribe)
 	switch {
 	case !stop():
-		l.close()
+		client.close()
 		if err != nil {
 			err = ctx.Err()
 		}
 	case err != nil:
-		l.close()
+		client.close()
 	default:
-		s.keepLocal(l)
+		s.releasePipeClient(client)
 	}
-	return list, err
+	return messages, err
 }
 
-// readStored subscribes, takes messages up to the end of what is stored, and unsubscribes.
-func (l *programEnd) readStored(ask *frame.Frame) ([]Message, error) {
-	if err := l.exchange(ask, frame.Receipt); err != nil {
+// readStored sends the given SUBSCRIBE frame, collects messages until the end-of-history marker, and unsubscribes.
+func (pc *pipeClient) readStored(subscribe *frame.Frame) ([]Message, error) {
+	if err := pc.roundTrip(subscribe, frame.Receipt); err != nil {
 		return nil, err
 	}
-	var list []Message
+	var messages []Message
 	for {
-		f, err := l.receive(frame.Message)
+		f, err := pc.receive(frame.Message)
 		if err != nil {
 			return nil, err
 		}
-		if _, stored := f.Lookup("x-seq"); !stored { // No sender can take that off.
+		if _, stored := f.Lookup("x-seq"); !stored { // Only the end marker lacks x-seq; a sender cannot remove it.
 			break
 		}
-		list = append(list, messageOf(f))
+		messages = append(messages, messageFromFrame(f))
 	}
-	leave := frame.Frame{Command: frame.Unsubscribe, Headers: []frame.Header{header("id", "1"), header("receipt", "close")}}
-	return list, l.exchange(&leave, frame.Receipt)
+	unsubscribe := frame.Frame{Command: frame.Unsubscribe, Headers: []frame.Header{
+		newHeader("id", "1"), newHeader("receipt", "close"),
+	}}
+	return messages, pc.roundTrip(&unsubscribe, frame.Receipt)
 }

@@ -15,52 +15,60 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/socket"
 )
 
-// ErrStopped says that the Server does not run: before Start, and from Shutdown on.
+// maxRetainedBufferSize is the largest encoding buffer, in bytes, that a pipeClient retains between frames.
+const maxRetainedBufferSize = 64 << 10
+
+// maxIdleClients is the maximum number of idle pipeClients that the Server retains for reuse.
+const maxIdleClients = 16
+
+// ErrStopped is returned when the [Server] is not running: before Start, and once Shutdown has begun.
 var ErrStopped = session.ErrStopped
 
-// why is ErrStopped where that is behind the end of a session.
-func (s *Server) why(err error) error {
+// mapShutdownError returns ErrStopped if err reports a session that was aborted during Shutdown, and otherwise err.
+func (s *Server) mapShutdownError(err error) error {
 	if s.env.Stopping.Load() && errors.Is(err, session.ErrAborted) {
 		return ErrStopped
 	}
 	return err
 }
 
-// programEnd is the other one. Reading and writing are for one goroutine each.
-type programEnd struct {
-	out, in net.Conn
-	session *session.Conn
-	dec     *frame.Decoder
-	frame   frame.Frame
-	buf     []byte
+// pipeClient is an in-process STOMP client that is connected to a session through pipes. Publish, Subscribe and History
+// use it, so they follow the same rules as network clients. One goroutine may send while another one receives.
+type pipeClient struct {
+	toServer, fromServer net.Conn
+	session              *session.Conn
+	dec                  *frame.Decoder
+	lastFrame            frame.Frame
+	encodeBuf            []byte
 }
 
-// openLocal makes a session and connects it.
-func (s *Server) openLocal() (*programEnd, error) {
-	if !s.running() {
+// dialPipeClient opens a new in-process session and completes the CONNECT handshake.
+func (s *Server) dialPipeClient() (*pipeClient, error) {
+	if !s.isRunning() {
 		return nil, ErrStopped
 	}
-	requests, requested := net.Pipe()
-	answered, answers := net.Pipe()
-	l := &programEnd{out: requests, in: answered, dec: frame.NewDecoder(answered, frame.Limits{})}
-	l.session = s.sessions.Admit(socket.NewHostConn(requested, answers), nil)
-	connect := frame.Frame{Command: frame.Connect, Headers: []frame.Header{header("accept-version", "1.2")}}
-	if err := l.exchange(&connect, frame.Connected); err != nil {
-		l.close()
-		return nil, s.why(err)
+	clientOut, serverIn := net.Pipe()
+	clientIn, serverOut := net.Pipe()
+	client := &pipeClient{toServer: clientOut, fromServer: clientIn, dec: frame.NewDecoder(clientIn, frame.Limits{})}
+	client.session = s.sessions.Admit(socket.NewHostConn(serverIn, serverOut), nil)
+	connect := frame.Frame{Command: frame.Connect, Headers: []frame.Header{newHeader("accept-version", "1.2")}}
+	if err := client.roundTrip(&connect, frame.Connected); err != nil {
+		client.close()
+		return nil, s.mapShutdownError(err)
 	}
-	l.dec.SetVersion(frame.V12)
-	return l, nil
+	client.dec.SetVersion(frame.V12)
+	return client, nil
 }
 
-func header(name, value string) frame.Header {
+func newHeader(name, value string) frame.Header {
 	return frame.Header{Name: []byte(name), Value: []byte(value)}
 }
 
-// programFrame is a frame with the headers that the program gave; those that belong to the session are refused.
-func programFrame(c frame.Command, own []frame.Header, given map[string]string, body []byte) (*frame.Frame, error) {
-	f := &frame.Frame{Command: c, Headers: own, Body: body}
-	for name, value := range given {
+// newHostFrame builds a frame from the fixed headers and the headers supplied by the host application. It returns an
+// error if a supplied header is reserved for the session or cannot be encoded.
+func newHostFrame(command frame.Command, fixed []frame.Header, supplied map[string]string, body []byte) (*frame.Frame, error) {
+	f := &frame.Frame{Command: command, Headers: fixed, Body: body}
+	for name, value := range supplied {
 		switch name {
 		case "destination", "id", "receipt", "transaction", "ack", "content-length":
 			return nil, fmt.Errorf("header %s cannot be given", name)
@@ -68,30 +76,30 @@ func programFrame(c frame.Command, own []frame.Header, given map[string]string, 
 		if !frame.Representable(frame.V12, name, value) {
 			return nil, fmt.Errorf("header %q cannot be written: it has no name, or a NUL", name)
 		}
-		f.Headers = append(f.Headers, header(name, value))
+		f.Headers = append(f.Headers, newHeader(name, value))
 	}
 	return f, nil
 }
 
-// send writes a frame.
-func (l *programEnd) send(f *frame.Frame) error {
-	l.buf = frame.Append(l.buf[:0], frame.V12, f)
-	_, err := l.out.Write(l.buf)
-	if cap(l.buf) > localBuffer {
-		l.buf = nil
+// send encodes f and writes it to the session.
+func (pc *pipeClient) send(f *frame.Frame) error {
+	pc.encodeBuf = frame.Append(pc.encodeBuf[:0], frame.V12, f)
+	_, err := pc.toServer.Write(pc.encodeBuf)
+	if cap(pc.encodeBuf) > maxRetainedBufferSize {
+		pc.encodeBuf = nil
 	}
-	return ended(err)
+	return mapPipeError(err)
 }
 
-// receive returns the next frame, which must be of a command; the ERROR of a session is an error. It is valid until the
-// next call.
-func (l *programEnd) receive(want ...frame.Command) (*frame.Frame, error) {
-	f := &l.frame
-	if err := l.dec.Decode(f); err != nil {
-		return nil, ended(err)
+// receive reads the next frame, which must have one of the wanted commands. An ERROR frame is returned as a
+// *ClientError. The frame is valid until the next call.
+func (pc *pipeClient) receive(want ...frame.Command) (*frame.Frame, error) {
+	f := &pc.lastFrame
+	if err := pc.dec.Decode(f); err != nil {
+		return nil, mapPipeError(err)
 	}
-	for _, c := range want {
-		if f.Command == c {
+	for _, command := range want {
+		if f.Command == command {
 			return f, nil
 		}
 	}
@@ -101,78 +109,80 @@ func (l *programEnd) receive(want ...frame.Command) (*frame.Frame, error) {
 	return nil, fmt.Errorf("got %s instead of %v", f.Command, want)
 }
 
-// exchange sends a frame and waits for its answer. What keeps a frame from being read is told in the answer.
-func (l *programEnd) exchange(f *frame.Frame, want frame.Command) error {
-	unsent := l.send(f)
-	_, err := l.receive(want)
+// roundTrip sends f and waits for a response with the wanted command. If both steps fail, it returns the receive error,
+// because the session's ERROR frame explains why it stopped reading.
+func (pc *pipeClient) roundTrip(f *frame.Frame, want frame.Command) error {
+	sendErr := pc.send(f)
+	_, err := pc.receive(want)
 	if err == nil {
-		err = unsent
+		err = sendErr
 	}
 	return err
 }
 
-// ended turns the end of a pipe into ErrAborted.
-func ended(err error) error {
+// mapPipeError converts the errors of a closed pipe to session.ErrAborted and returns other errors unchanged.
+func mapPipeError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe) {
 		return session.ErrAborted
 	}
 	return err
 }
 
-func (l *programEnd) close() {
-	_ = l.out.Close() // A pipe's close does not fail.
-	_ = l.in.Close()
+func (pc *pipeClient) close() {
+	_ = pc.toServer.Close() // Closing a pipe cannot fail.
+	_ = pc.fromServer.Close()
 }
 
-// localBuffer is the largest buffer that an idle session keeps.
-const localBuffer = 64 << 10
-
-// maxIdle is how many sessions Publish keeps for later.
-const maxIdle = 16
-
-// Publish sends a message as a SEND with a receipt does and returns when the receipt would come: when the NATS server has
-// the message of a topic, when that of a queue is stored. Headers mean what they mean on a SEND; nil for none. Those
-// that belong to the frame (destination, receipt, transaction, content-length) cannot be given. A *ClientError says what
-// a client would be told. When ctx ends first the message may have been sent. Headers and body may be used again after
-// the call. Rights are not checked: the program is not a client.
+// Publish sends a message to a destination, like a SEND frame with a receipt header. It returns when a client would
+// receive the RECEIPT: for a topic when the NATS server has received the message, and for a queue when the message is
+// stored.
+//
+// The headers have the same meaning as on a SEND frame and may be nil. The headers destination, id, receipt,
+// transaction, ack and content-length are reserved and cause an error. The caller may reuse headers and body after
+// Publish returns. Permissions are not checked.
+//
+// If the server rejects the message, the error wraps a [*ClientError] with the text that a client would see. If the
+// Server is not running, the error matches [ErrStopped]. If ctx is done first, the message may still have been sent.
 func (s *Server) Publish(ctx context.Context, destination string, headers map[string]string, body []byte) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	f, err := programFrame(frame.Send, []frame.Header{header("destination", destination), header("receipt", "1")}, headers, body)
+	fixed := []frame.Header{newHeader("destination", destination), newHeader("receipt", "1")}
+	f, err := newHostFrame(frame.Send, fixed, headers, body)
 	if err != nil {
 		return fmt.Errorf("publishing to %s: %w", destination, err)
 	}
-	l, err := s.takeLocal()
+	client, err := s.acquirePipeClient()
 	if err != nil {
 		return err
 	}
-	stop := context.AfterFunc(ctx, l.close)
-	err = l.exchange(f, frame.Receipt)
+	stop := context.AfterFunc(ctx, client.close)
+	err = client.roundTrip(f, frame.Receipt)
 	switch {
 	case !stop():
-		l.close()
+		client.close()
 		if err != nil {
 			err = ctx.Err()
 		}
 	case err != nil:
-		l.close()
+		client.close()
 	default:
-		s.keepLocal(l)
+		s.releasePipeClient(client)
 	}
 	if err != nil {
-		return fmt.Errorf("publishing to %s: %w", destination, s.why(err))
+		return fmt.Errorf("publishing to %s: %w", destination, s.mapShutdownError(err))
 	}
 	return nil
 }
 
-// PublishJSON is Publish with v as JSON for the body, and its content-type unless headers have one.
+// PublishJSON is like [Server.Publish] with the JSON encoding of v as the body. It sets the content-type header to
+// application/json unless headers already contains one. It does not modify headers.
 func (s *Server) PublishJSON(ctx context.Context, destination string, headers map[string]string, v any) error {
 	body, err := json.Marshal(v)
 	if err != nil {
 		return fmt.Errorf("publishing to %s: %w", destination, err)
 	}
-	if _, given := headers["content-type"]; !given {
+	if _, hasContentType := headers["content-type"]; !hasContentType {
 		headers = maps.Clone(headers)
 		if headers == nil {
 			headers = make(map[string]string, 1)
@@ -182,50 +192,51 @@ func (s *Server) PublishJSON(ctx context.Context, destination string, headers ma
 	return s.Publish(ctx, destination, headers, body)
 }
 
-// takeLocal returns an idle session, or a new one.
-func (s *Server) takeLocal() (*programEnd, error) {
+// acquirePipeClient returns an idle client from the pool, or connects a new one.
+func (s *Server) acquirePipeClient() (*pipeClient, error) {
 	s.mu.Lock()
-	for n := len(s.idle); n > 0; n-- {
-		l := s.idle[n-1]
-		s.idle = s.idle[:n-1]
-		if !l.session.IsClosing() {
+	for n := len(s.idleClients); n > 0; n-- {
+		client := s.idleClients[n-1]
+		s.idleClients = s.idleClients[:n-1]
+		if !client.session.IsClosing() {
 			s.mu.Unlock()
-			return l, nil
+			return client, nil
 		}
-		l.close() // Somebody has disconnected it.
+		client.close() // The session was closed while it was idle.
 	}
 	s.mu.Unlock()
-	return s.openLocal()
+	return s.dialPipeClient()
 }
 
-func (s *Server) keepLocal(l *programEnd) {
+// releasePipeClient returns a client to the pool. It closes the client if the pool is full or the Server is stopping.
+func (s *Server) releasePipeClient(client *pipeClient) {
 	s.mu.Lock()
-	keep := len(s.idle) < maxIdle && !s.env.Stopping.Load()
+	keep := len(s.idleClients) < maxIdleClients && !s.env.Stopping.Load()
 	if keep {
-		s.idle = append(s.idle, l)
+		s.idleClients = append(s.idleClients, client)
 	}
 	s.mu.Unlock()
 	if !keep {
-		l.close()
+		client.close()
 	}
 }
 
-// closeLocal ends the sessions of Publish that are idle and those of Subscribe, after the messages that they handle. It
-// does not wait.
-func (s *Server) closeLocal() []*Subscription {
+// closeHostSessions closes the idle pipeClients and asks each Subscription to stop after its current message. It does
+// not wait, but returns the subscriptions so that the caller can.
+func (s *Server) closeHostSessions() []*Subscription {
 	s.mu.Lock()
-	idle := s.idle
-	s.idle = nil
-	list := make([]*Subscription, 0, len(s.subscribed))
-	for l := range s.subscribed {
-		list = append(list, l)
+	idle := s.idleClients
+	s.idleClients = nil
+	subscriptions := make([]*Subscription, 0, len(s.subscriptions))
+	for sub := range s.subscriptions {
+		subscriptions = append(subscriptions, sub)
 	}
 	s.mu.Unlock()
-	for _, l := range idle {
-		l.close()
+	for _, client := range idle {
+		client.close()
 	}
-	for _, l := range list {
-		go l.stop()
+	for _, sub := range subscriptions {
+		go sub.stop()
 	}
-	return list
+	return subscriptions
 }

@@ -12,199 +12,223 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
-// Message is a message as Subscribe hands it over, and as Hooks.Send sees it on its way. It belongs to the receiver.
+// Message is a message as the host application sees it: in a [Handler], in the Send hook, in an exchange function, or
+// in the result of [Server.History]. The receiver owns the message, including Headers and Body.
 type Message struct {
-	// Destination is where it was sent, as MESSAGE shows it.
+	// Destination is the destination to which the message was sent.
 	Destination string
-	// Headers are those of MESSAGE, without those that a session needs: subscription, message-id, ack, content-length.
+	// Headers contains the message headers, except for destination and the protocol headers subscription, message-id,
+	// ack and content-length.
 	Headers map[string]string
-	// Body is the octets; nil where there are none.
+	// Body is the message body, or nil if the body is empty.
 	Body []byte
-	// Session is who has sent it: nil for the program itself, for native clients and those of another node, for who has left, and for what is
-	// read from a stored topic.
+	// Session is the session of the client that sent the message. It is nil if the sender is the host application, a
+	// native NATS client, a client of another node or a client that has disconnected, and for messages read from a
+	// stored topic.
 	Session *Session
 }
 
-// JSON decodes the body into what v points to.
+// JSON decodes the message body as JSON into the value that v points to.
 func (m Message) JSON(v any) error { return json.Unmarshal(m.Body, v) }
 
-// Handler takes the messages of one Subscription, one at a time. Nil acknowledges the message. An error, which is
-// logged, gives a message of a queue back as a NACK does: it comes again later. A panic counts as an error. ctx ends when
-// the session is cut, as by a Shutdown that takes too long; what is returned then has no effect.
+// Handler processes the messages of a [Subscription], one at a time. Returning nil acknowledges the message. An error
+// is logged and acts as a NACK, so a queue message is redelivered later. A panic is treated as an error.
+//
+// The context is canceled when the session is aborted, for example when Shutdown runs out of time. The return value
+// then has no effect.
 type Handler func(ctx context.Context, m Message) error
 
-// Subscription is a listener that Subscribe has started. Its methods are safe for concurrent use.
+// Subscription is a subscription of the host application, created by [Server.Subscribe]. Its methods are safe for
+// concurrent use.
 type Subscription struct {
-	srv         *Server
+	server      *Server
 	destination string
-	local       *programEnd
-	handle      Handler
-	ctx         context.Context // of the handler's calls
+	client      *pipeClient
+	handler     Handler
+	ctx         context.Context // passed to the handler
 	cancel      context.CancelFunc
 	closing     atomic.Bool
-	writing     sync.Mutex    // held while a message is handled: what is written then belongs to it
-	done        chan struct{} // closed when the listener has ended
-	err         error         // set before done is closed
+	writeMu     sync.Mutex    // serializes writes; held from the handler call until its ACK or NACK is sent
+	done        chan struct{} // closed when the subscription has ended
+	err         error         // why the subscription ended; set before done is closed
 }
 
-// Subscribe listens to a destination as a client does: to a topic, where wildcards count, or to a queue, whose messages
-// it shares with all other consumers. Headers are those of a SUBSCRIBE (x-group, prefetch-count, x-ack-wait, ...); nil
-// for none; id, ack and receipt cannot be given. A message that is published after Subscribe has returned is seen. ctx
-// bounds the call only. handle runs on one goroutine, which ends by Close, by Shutdown, or when natstomp ends the session,
-// for instance as a slow consumer; Done and Err tell. Subscribe several times for more at once. Rights are not checked.
-func (s *Server) Subscribe(ctx context.Context, destination string, headers map[string]string, handle Handler) (*Subscription, error) {
-	l := &Subscription{srv: s, destination: destination, handle: handle, done: make(chan struct{})}
-	l.ctx, l.cancel = context.WithCancel(context.WithoutCancel(ctx))
+// Subscribe subscribes to a destination as a client would and calls handle for each message. A topic destination may
+// contain wildcards. The messages of a queue are shared with its other consumers. The subscription is active when
+// Subscribe returns, so it does not miss messages published after that. Permissions are not checked.
+//
+// The headers have the same meaning as on a SUBSCRIBE frame (for example x-group, prefetch-count or x-ack-wait) and may
+// be nil. The headers destination, id, receipt, transaction, ack and content-length are reserved and cause an error.
+//
+// Canceling ctx only aborts the Subscribe call. The subscription lasts until Close or Shutdown is called, or until the
+// server closes it, for example as a slow consumer; see [Subscription.Done] and [Subscription.Err].
+//
+// The handler runs on a single goroutine. To process messages of a queue in parallel, subscribe several times.
+func (s *Server) Subscribe(
+	ctx context.Context, destination string, headers map[string]string, handle Handler,
+) (*Subscription, error) {
+	sub := &Subscription{server: s, destination: destination, handler: handle, done: make(chan struct{})}
+	sub.ctx, sub.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	s.env.HostSubscriptions.Add(1)
-	if err := l.open(ctx, headers); err != nil {
+	if err := sub.open(ctx, headers); err != nil {
 		s.env.HostSubscriptions.Add(-1)
-		l.cancel()
+		sub.cancel()
 		return nil, fmt.Errorf("subscribing to %s: %w", destination, err)
 	}
 	s.mu.Lock()
 	stopped := s.env.Stopping.Load()
 	if !stopped {
-		s.subscribed[l] = struct{}{}
+		s.subscriptions[sub] = struct{}{}
 	}
 	s.mu.Unlock()
 	if stopped {
 		s.env.HostSubscriptions.Add(-1)
-		l.cancel()
-		l.local.close()
+		sub.cancel()
+		sub.client.close()
 		return nil, ErrStopped
 	}
-	go l.run()
-	return l, nil
+	go sub.run()
+	return sub, nil
 }
 
-// open makes the session and sends SUBSCRIBE.
-func (l *Subscription) open(ctx context.Context, headers map[string]string) error {
+// open connects a pipeClient, sends SUBSCRIBE and waits for the RECEIPT.
+func (sub *Subscription) open(ctx context.Context, headers map[string]string) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	own := []frame.Header{
-		header("destination", l.destination), header("id", "1"), header("ack", "client-individual"), header("receipt", "open"),
+	fixed := []frame.Header{
+		newHeader("destination", sub.destination), newHeader("id", "1"),
+		newHeader("ack", "client-individual"), newHeader("receipt", "open"),
 	}
-	f, err := programFrame(frame.Subscribe, own, headers, nil)
+	f, err := newHostFrame(frame.Subscribe, fixed, headers, nil)
 	if err != nil {
 		return err
 	}
-	if l.local, err = l.srv.openLocal(); err != nil {
+	if sub.client, err = sub.server.dialPipeClient(); err != nil {
 		return err
 	}
-	stop := context.AfterFunc(ctx, l.local.close)
-	err = l.local.exchange(f, frame.Receipt)
+	stop := context.AfterFunc(ctx, sub.client.close)
+	err = sub.client.roundTrip(f, frame.Receipt)
 	if !stop() {
 		err = ctx.Err()
 	}
 	if err != nil {
-		l.local.close()
+		sub.client.close()
 	}
 	return err
 }
 
-// Close ends the subscription. It returns when a call of the handler that was under way has returned and its
-// acknowledgement is sent; what was not handled goes back to its queue. It must not be called by the handler. The error
-// is that of Err if the subscription had ended by itself.
-func (l *Subscription) Close() error {
-	l.stop()
-	<-l.done
-	return l.err
+// Close ends the subscription. It waits until a running handler call has returned and its acknowledgement has been
+// sent. Queue messages that were not handled are requeued. If the subscription had already ended, Close returns the
+// same error as [Subscription.Err].
+//
+// Calling Close from the handler deadlocks.
+func (sub *Subscription) Close() error {
+	sub.stop()
+	<-sub.done
+	return sub.err
 }
 
-// Done is closed when the subscription has ended, however.
-func (l *Subscription) Done() <-chan struct{} { return l.done }
+// Done returns a channel that is closed when the subscription has ended, for any reason.
+func (sub *Subscription) Done() <-chan struct{} { return sub.done }
 
-// Err says why the subscription ended: nil while it runs and after Close, ErrStopped after Shutdown, a *ClientError with
-// what a client would be told when natstomp ended it.
-func (l *Subscription) Err() error {
+// Err returns the reason why the subscription ended. It returns nil while the subscription is active and after Close,
+// [ErrStopped] if Shutdown aborted the session, and a [*ClientError] with the text of the ERROR frame if the server
+// closed the session because of an error.
+func (sub *Subscription) Err() error {
 	select {
-	case <-l.done:
-		return l.err
+	case <-sub.done:
+		return sub.err
 	default:
 		return nil
 	}
 }
 
-// await returns when the listener has ended, or with ctx; then the handler is told.
-func (l *Subscription) await(ctx context.Context) {
+// waitOrCancel waits until the subscription has ended. If ctx is done first, it cancels the handler's context and
+// returns.
+func (sub *Subscription) waitOrCancel(ctx context.Context) {
 	select {
-	case <-l.done:
+	case <-sub.done:
 	case <-ctx.Done():
-		l.cancel()
+		sub.cancel()
 	}
 }
 
-// stop takes leave of the session after the message that is handled; run ends with the answer.
-func (l *Subscription) stop() {
-	if l.closing.Swap(true) {
+// stop sends UNSUBSCRIBE once the current handler call has finished. The run goroutine exits when the RECEIPT arrives.
+func (sub *Subscription) stop() {
+	if sub.closing.Swap(true) {
 		return
 	}
-	l.writing.Lock()
-	defer l.writing.Unlock()
-	leave := frame.Frame{Command: frame.Unsubscribe, Headers: []frame.Header{header("id", "1"), header("receipt", "close")}}
-	_ = l.local.send(&leave) // If the session has ended, so does run.
+	sub.writeMu.Lock()
+	defer sub.writeMu.Unlock()
+	unsubscribe := frame.Frame{Command: frame.Unsubscribe, Headers: []frame.Header{
+		newHeader("id", "1"), newHeader("receipt", "close"),
+	}}
+	_ = sub.client.send(&unsubscribe) // If this fails, the session has ended and run exits anyway.
 }
 
-// run takes messages until the session ends.
-func (l *Subscription) run() {
-	err := l.srv.why(l.receive())
-	l.local.close()
-	l.cancel()
-	l.srv.env.HostSubscriptions.Add(-1)
-	l.srv.mu.Lock()
-	delete(l.srv.subscribed, l)
-	l.srv.mu.Unlock()
+// run handles messages until the subscription ends, then releases its resources and closes done.
+func (sub *Subscription) run() {
+	err := sub.server.mapShutdownError(sub.receiveLoop())
+	sub.client.close()
+	sub.cancel()
+	sub.server.env.HostSubscriptions.Add(-1)
+	sub.server.mu.Lock()
+	delete(sub.server.subscriptions, sub)
+	sub.server.mu.Unlock()
 	if err != nil {
-		l.srv.log.Warn("subscription of the program ended", "destination", l.destination, "err", err)
+		sub.server.log.Warn("subscription of the program ended", "destination", sub.destination, "err", err)
 	}
-	l.err = err
-	close(l.done)
+	sub.err = err
+	close(sub.done)
 }
 
-func (l *Subscription) receive() error {
+// receiveLoop handles messages until the RECEIPT for UNSUBSCRIBE arrives or the session fails.
+func (sub *Subscription) receiveLoop() error {
 	for {
-		f, err := l.local.receive(frame.Message, frame.Receipt)
+		f, err := sub.client.receive(frame.Message, frame.Receipt)
 		switch {
 		case err != nil:
 			return err
 		case f.Command == frame.Receipt:
-			return nil // Of UNSUBSCRIBE.
+			return nil // The RECEIPT confirms UNSUBSCRIBE.
 		}
-		l.take(f)
+		sub.handleMessage(f)
 	}
 }
 
-// take handles one message and answers it. After Close it does nothing: the message goes back unanswered.
-func (l *Subscription) take(f *frame.Frame) {
-	l.writing.Lock()
-	defer l.writing.Unlock()
-	if l.closing.Load() {
+// handleMessage calls the handler for a MESSAGE frame and sends ACK or NACK. After stop it ignores the frame, so a
+// queue message stays unacked and is requeued.
+func (sub *Subscription) handleMessage(f *frame.Frame) {
+	sub.writeMu.Lock()
+	defer sub.writeMu.Unlock()
+	if sub.closing.Load() {
 		return
 	}
-	answer := frame.Frame{Command: frame.Ack, Headers: []frame.Header{header("id", f.Get("ack"))}}
-	m := messageOf(f)
-	m.Session = sessionOf(l.srv.sessions.Lookup(f.Get(session.OriginHeader)))
-	if err := l.call(m); err != nil {
-		l.srv.log.Warn("message not handled", "destination", l.destination, "err", err)
-		answer.Command = frame.Nack
+	response := frame.Frame{Command: frame.Ack, Headers: []frame.Header{newHeader("id", f.Get("ack"))}}
+	m := messageFromFrame(f)
+	m.Session = sessionOf(sub.server.sessions.Lookup(f.Get(session.OriginHeader)))
+	if err := sub.callHandler(m); err != nil {
+		sub.server.log.Warn("message not handled", "destination", sub.destination, "err", err)
+		response.Command = frame.Nack
 	}
-	_ = l.local.send(&answer) // Why a session does not read is what it sends next.
+	_ = sub.client.send(&response) // If this fails, the next receive reports the reason.
 }
 
-// call calls the handler.
-func (l *Subscription) call(m Message) (err error) {
+// callHandler calls the handler and converts a panic to an error.
+func (sub *Subscription) callHandler(m Message) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			l.srv.log.Error("panic in a handler", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+			sub.server.log.Error("panic in a handler", "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 			err = fmt.Errorf("panic: %v", p)
 		}
 	}()
-	return l.handle(l.ctx, m)
+	return sub.handler(sub.ctx, m)
 }
 
-// messageOf copies a MESSAGE. Repeated headers do not occur on one.
-func messageOf(f *frame.Frame) Message {
+// messageFromFrame copies a MESSAGE frame into a Message. The server never repeats a header in a MESSAGE frame, so the
+// map loses no values.
+func messageFromFrame(f *frame.Frame) Message {
 	m := Message{Headers: make(map[string]string, len(f.Headers))}
 	for _, h := range f.Headers {
 		switch string(h.Name) {

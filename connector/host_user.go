@@ -11,64 +11,77 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// PublishToUser sends a message to all connections of a user, on whatever node: to their subscriptions on /user followed by the
-// destination, such as /user/queue/events for /queue/events, and, if that is a topic, to those on the topic itself. Nothing is kept for
-// who is not there. It returns how many subscriptions on this node got it, once the NATS server has it for the other nodes. Native clients
-// see it at stomp.user.<name>.<channel>. Headers and errors are those of Publish.
-func (s *Server) PublishToUser(ctx context.Context, user, destination string, headers map[string]string, body []byte) (int, error) {
-	return s.publishTo(ctx, user, false, destination, headers, body)
+// PublishToUser sends a message to all connections of a user, on all nodes. It is delivered to their subscriptions to
+// "/user" followed by destination: /user/queue/events for the destination /queue/events. If destination is a topic, the
+// user's subscriptions to that topic receive the message too. The message is not stored, so a user who is not connected
+// misses it. Native NATS clients can receive it on the subject stomp.user.<name>.<channel>.
+//
+// PublishToUser returns once the NATS server has received the message for the other nodes. The result is the number of
+// subscriptions on this node that received it. Headers and errors are as for [Server.Publish].
+func (s *Server) PublishToUser(
+	ctx context.Context, user, destination string, headers map[string]string, body []byte,
+) (int, error) {
+	return s.publishToRecipient(ctx, user, false, destination, headers, body)
 }
 
-// PublishToSession is PublishToUser for the one session of that Session.ID, on whatever node. Native clients do not see it.
-func (s *Server) PublishToSession(ctx context.Context, id, destination string, headers map[string]string, body []byte) (int, error) {
-	return s.publishTo(ctx, id, true, destination, headers, body)
+// PublishToSession is like [Server.PublishToUser], but sends the message only to the session with the given
+// [Session.ID], on whichever node it is. Native NATS clients do not receive the message.
+func (s *Server) PublishToSession(
+	ctx context.Context, id, destination string, headers map[string]string, body []byte,
+) (int, error) {
+	return s.publishToRecipient(ctx, id, true, destination, headers, body)
 }
 
-func (s *Server) publishTo(ctx context.Context, name string, session bool, destination string, headers map[string]string, body []byte) (taken int, err error) {
+// publishToRecipient implements PublishToUser and PublishToSession. The recipient is a session ID if isSession is set,
+// and otherwise a user name.
+func (s *Server) publishToRecipient(
+	ctx context.Context, recipient string, isSession bool, destination string, headers map[string]string, body []byte,
+) (delivered int, err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("publishing to %s of %s: %w", destination, name, s.why(clienterr.ForHost(err)))
+			err = fmt.Errorf("publishing to %s of %s: %w", destination, recipient, s.mapShutdownError(clienterr.ForHost(err)))
 		}
 	}()
 	switch {
 	case ctx.Err() != nil:
 		return 0, ctx.Err()
-	case !s.running():
+	case !s.isRunning():
 		return 0, ErrStopped
-	case name == "":
+	case recipient == "":
 		return 0, errors.New("there is no name")
 	}
-	own, topic, err := s.routesTo(destination)
+	userRoute, topicSubject, err := s.resolveUserRoute(destination)
 	if err != nil {
 		return 0, err
 	}
-	f, err := programFrame(frame.Send, nil, headers, body)
+	f, err := newHostFrame(frame.Send, nil, headers, body)
 	if err != nil {
 		return 0, err
 	}
-	if most := int(s.env.MaxBody.Load()); len(body) > most {
-		return 0, clienterr.Newf("body too large, limits.body is %d (got %d)", most, len(body))
+	if maxBody := int(s.env.MaxBody.Load()); len(body) > maxBody {
+		return 0, clienterr.Newf("body too large, limits.body is %d (got %d)", maxBody, len(body))
 	}
-	m, err := s.relay.NewMessage(name, session, own, topic, f.Headers, body)
+	m, err := s.userRelay.NewMessage(recipient, isSession, userRoute, topicSubject, f.Headers, body)
 	if err != nil {
 		return 0, err
 	}
-	taken, connected := s.sessions.DeliverToUser(m)
-	if session && connected {
-		return taken, nil // It is on no other node.
+	delivered, connected := s.sessions.DeliverToUser(m)
+	if isSession && connected {
+		return delivered, nil // The session is on this node, so no other node needs the message.
 	}
-	return taken, s.relay.Send(ctx, m)
+	return delivered, s.userRelay.Send(ctx, m)
 }
 
-// routesTo returns the route below /user that stands for a destination, and its subject if it is a topic.
-func (s *Server) routesTo(destination string) (own router.Route, topic string, err error) {
+// resolveUserRoute returns the route under /user that corresponds to destination. If destination is a topic, it also
+// returns the topic's NATS subject.
+func (s *Server) resolveUserRoute(destination string) (userRoute router.Route, topicSubject string, err error) {
 	route, err := s.env.Router.Parse(destination, router.Send)
 	if err != nil || route.Pattern == router.User {
 		return route, "", err
 	}
 	if route.Pattern == router.Events {
-		topic = route.Subject
+		topicSubject = route.Subject
 	}
-	own, err = s.env.Router.Parse("/user/"+strings.TrimPrefix(strings.Trim(destination, " "), "/"), router.Send)
-	return own, topic, err
+	userRoute, err = s.env.Router.Parse("/user/"+strings.TrimPrefix(strings.Trim(destination, " "), "/"), router.Send)
+	return userRoute, topicSubject, err
 }

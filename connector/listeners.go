@@ -14,143 +14,154 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
-// maxHandshake is the octets of a WebSocket handshake's HTTP headers; cookies and tokens are among them.
-const maxHandshake = 64 << 10
+// hostListenerName is the name of the listeners that the host application passes to Serve.
+const hostListenerName = "program"
 
-// acceptPause is the pause after a failed accept, for example when the process has run out of file descriptors.
-const acceptPause = 50 * time.Millisecond
+// maxHTTPHeaderBytes limits the size of the headers of an HTTP request, including cookies and tokens.
+const maxHTTPHeaderBytes = 64 << 10
 
-// listener is an open socket of the configuration.
-type listener struct {
+// acceptRetryDelay is the delay after a failed Accept, for example when the process has run out of file descriptors.
+const acceptRetryDelay = 50 * time.Millisecond
+
+// namedListener is an open listener with its name: the key under listeners in the configuration, or hostListenerName.
+type namedListener struct {
 	name string
 	net.Listener
 }
 
-// listen opens all listeners that are configured and built.
-func (s *Server) listen() error {
+// openListeners opens all enabled listeners and starts serving them. It returns the errors of all that failed.
+func (s *Server) openListeners() error {
 	var errs []error
-	l := s.cfg.Listeners
-	if on(l.TCP.Address) {
-		errs = append(errs, s.open(listenSpec{name: "tcp", Listener: l.TCP}, s.accept))
+	cfg := s.cfg.Listeners
+	if isEnabled(cfg.TCP.Address) {
+		errs = append(errs, s.openListener(listenSpec{name: "tcp", Listener: cfg.TCP}, s.acceptLoop))
 	}
-	if on(l.TLS.Address) {
-		errs = append(errs, s.open(tlsSocket(l.TLS), s.accept))
+	if isEnabled(cfg.TLS.Address) {
+		errs = append(errs, s.openListener(tlsListenSpec(cfg.TLS), s.acceptLoop))
 	}
-	if on(l.WS.Address) {
-		errs = append(errs, s.openHTTP(wsSocket("ws", l.WS), s.webSockets(l.WS)))
+	if isEnabled(cfg.WS.Address) {
+		errs = append(errs, s.openHTTPListener(wsListenSpec("ws", cfg.WS), s.newWebSocketMux(cfg.WS)))
 	}
-	if on(l.WSS.Address) {
-		errs = append(errs, s.openHTTP(wsSocket("wss", l.WSS), s.webSockets(l.WSS)))
+	if isEnabled(cfg.WSS.Address) {
+		errs = append(errs, s.openHTTPListener(wsListenSpec("wss", cfg.WSS), s.newWebSocketMux(cfg.WSS)))
 	}
-	if on(l.Admin.Address) {
-		handler, err := s.guarded(s.operator.Handler())
+	if isEnabled(cfg.Admin.Address) {
+		handler, err := s.withAdminAuth(s.operator.Handler())
 		if err == nil {
-			err = s.openHTTP(adminSocket(l.Admin), handler)
+			err = s.openHTTPListener(adminListenSpec(cfg.Admin), handler)
 		}
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
 }
 
-func on(address string) bool { return address != "" && address != "off" }
+// isEnabled reports whether an address or path setting is in use, that is, neither empty nor "off".
+func isEnabled(address string) bool { return address != "" && address != "off" }
 
-func (s *Server) open(at listenSpec, serve func(net.Listener)) error {
-	l, err := s.bind(at)
+// openListener binds the socket for spec and runs serve in a new goroutine. If an optional listener cannot be bound,
+// the error is logged and not returned.
+func (s *Server) openListener(spec listenSpec, serve func(net.Listener)) error {
+	l, err := s.bind(spec)
 	if err != nil {
-		if at.Optional {
-			s.log.Error("optional listener did not start", "listener", at.name, "err", err)
+		if spec.Optional {
+			s.log.Error("optional listener did not start", "listener", spec.name, "err", err)
 			return nil
 		}
 		return err
 	}
 	s.mu.Lock()
-	s.listeners = append(s.listeners, listener{at.name, l})
+	s.listeners = append(s.listeners, namedListener{spec.name, l})
 	s.mu.Unlock()
 	s.wg.Go(func() { serve(l) })
 	return nil
 }
 
-func (s *Server) openHTTP(at listenSpec, handler http.Handler) error {
-	h := &http.Server{
+// openHTTPListener is like openListener, but serves HTTP requests with handler.
+func (s *Server) openHTTPListener(spec listenSpec, handler http.Handler) error {
+	httpServer := &http.Server{
 		Handler:           handler,
 		ReadHeaderTimeout: s.cfg.Limits.ConnectTimeout,
 		IdleTimeout:       time.Minute,
-		MaxHeaderBytes:    maxHandshake,
-		ErrorLog:          slog.NewLogLogger(s.log.With("listener", at.name).Handler(), slog.LevelWarn),
+		MaxHeaderBytes:    maxHTTPHeaderBytes,
+		ErrorLog:          slog.NewLogLogger(s.log.With("listener", spec.name).Handler(), slog.LevelWarn),
 	}
 	s.mu.Lock()
-	s.http = append(s.http, h)
+	s.httpServers = append(s.httpServers, httpServer)
 	s.mu.Unlock()
-	return s.open(at, func(l net.Listener) {
-		if err := h.Serve(l); !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
-			s.log.Error("listener failed", "listener", at.name, "err", err)
+	return s.openListener(spec, func(l net.Listener) {
+		if err := httpServer.Serve(l); !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
+			s.log.Error("listener failed", "listener", spec.name, "err", err)
 		}
 	})
 }
 
-// webSockets serves a listener's paths.
-func (s *Server) webSockets(l config.WSListener) http.Handler {
+// newWebSocketMux returns the handler for the WebSocket and SockJS paths of a listener.
+func (s *Server) newWebSocketMux(cfg config.WSListener) http.Handler {
 	mux := http.NewServeMux()
-	for _, path := range l.Paths {
-		mux.Handle(path, s.webSocket(l))
+	for _, path := range cfg.Paths {
+		mux.Handle(path, s.newWebSocketHandler(cfg))
 	}
-	if on(l.SockJS) {
-		handler := s.sockJSAt(l.SockJS, s.newSockJS(l))
-		mux.Handle(l.SockJS+"/", handler)
-		if !slices.Contains(l.Paths, l.SockJS) {
-			mux.Handle(l.SockJS, handler)
+	if isEnabled(cfg.SockJS) {
+		handler := s.newSockJSHandler(cfg.SockJS, s.newSockJS(cfg))
+		mux.Handle(cfg.SockJS+"/", handler)
+		if !slices.Contains(cfg.Paths, cfg.SockJS) {
+			mux.Handle(cfg.SockJS, handler)
 		}
 	}
 	return mux
 }
 
-// WebSocket returns a handler that serves STOMP over WebSocket, for the mux of a host program. Which pages may connect
-// says listeners.ws.origins, how large a frame may be listeners.ws.max_frame. The handler returns when the handshake is answered; the session then belongs to the Server.
-// It answers 503 before Start and after Shutdown has begun.
-func (s *Server) WebSocket() http.Handler { return s.webSocket(s.cfg.Listeners.WS) }
+// WebSocket returns a handler that serves STOMP over WebSocket, for use in the host application's HTTP server:
+//
+//	mux.Handle("/stomp", server.WebSocket())
+//
+// The settings listeners.ws.origins (which web pages may connect) and listeners.ws.max_frame (the maximum frame size)
+// apply. The handler returns after the handshake, and the Server then owns the connection. It responds with status 503
+// before Start, once Shutdown has begun, and after an operator has drained the node.
+func (s *Server) WebSocket() http.Handler { return s.newWebSocketHandler(s.cfg.Listeners.WS) }
 
-func (s *Server) webSocket(l config.WSListener) http.Handler {
+func (s *Server) newWebSocketHandler(cfg config.WSListener) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !s.welcomes() {
+		if !s.isAcceptingClients() {
 			http.Error(w, "server is not running", http.StatusServiceUnavailable)
 			return
 		}
-		nc, err := listen.Upgrade(w, r, l.Origins, int(l.MaxFrame))
+		nc, err := listen.Upgrade(w, r, cfg.Origins, int(cfg.MaxFrame))
 		if err != nil {
-			s.logAbout(r).Info("websocket handshake refused", "err", clienterr.Printable(err.Error()))
+			s.requestLogger(r).Info("websocket handshake refused", "err", clienterr.Printable(err.Error()))
 			return
 		}
 		s.sessions.Admit(nc, r)
 	})
 }
 
-// welcomes says whether clients may come.
-func (s *Server) welcomes() bool { return s.running() && !s.env.Draining.Load() }
+// isAcceptingClients reports whether the Server is running and has not been drained.
+func (s *Server) isAcceptingClients() bool { return s.isRunning() && !s.env.Draining.Load() }
 
-// logAbout is the log for what a request causes.
-func (s *Server) logAbout(r *http.Request) *slog.Logger {
-	from, _ := netip.ParseAddrPort(r.RemoteAddr) // Not valid for a listener of the program without addresses.
-	return s.env.Logs.LogLimiter.Logger(s.log, from.Addr()).With("remote", r.RemoteAddr)
+// requestLogger returns a logger for events caused by r. It is rate-limited per client address.
+func (s *Server) requestLogger(r *http.Request) *slog.Logger {
+	remote, _ := netip.ParseAddrPort(r.RemoteAddr) // A listener of the host application may not have IP addresses.
+	return s.env.Logs.LogLimiter.Logger(s.log, remote.Addr()).With("remote", r.RemoteAddr)
 }
 
-// closeListeners closes those of the given names, and all without names.
+// closeListeners closes the listeners with the given names. Without arguments it closes all listeners and HTTP servers.
 func (s *Server) closeListeners(names ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.listeners {
 		if len(names) == 0 || slices.Contains(names, l.name) {
-			_ = l.Close() // It is closed either way.
+			_ = l.Close() // The listener is closed even if Close fails.
 		}
 	}
 	if len(names) == 0 {
-		for _, h := range s.http {
-			_ = h.Close() // See above.
+		for _, httpServer := range s.httpServers {
+			_ = httpServer.Close() // The server is closed even if Close fails.
 		}
 	}
 }
 
-// accept serves the clients of one listener until it is closed.
-func (s *Server) accept(l net.Listener) {
+// acceptLoop accepts connections from l and starts a session for each, until l is closed.
+func (s *Server) acceptLoop(l net.Listener) {
 	for {
 		nc, err := l.Accept()
 		switch {
@@ -158,32 +169,33 @@ func (s *Server) accept(l net.Listener) {
 			return
 		case err != nil:
 			s.env.Logs.LogLimiter.Logger(s.log, netip.Addr{}).Error("accept failed", "err", err)
-			time.Sleep(acceptPause)
+			time.Sleep(acceptRetryDelay)
 			continue
 		}
 		s.sessions.Admit(nc, nil)
 	}
 }
 
-// served is the name of the listeners that a host program brought.
-const served = "program"
-
-// Serve accepts STOMP connections on a listener of the host program, plain or TLS, until Shutdown, which closes l, or
-// until the program closes it. It returns ErrStopped after Shutdown, and at once when the Server does not run; else the
-// reason why l ended. limits.connections counts these connections too; allow_insecure does not apply: whom the listener
-// lets in is the program's decision.
+// Serve accepts STOMP connections on a listener supplied by the host application, with or without TLS. It blocks until
+// Shutdown closes l or the caller does.
+//
+// Serve returns [ErrStopped] after Shutdown, and otherwise net.ErrClosed. If the Server is not running, it closes l and
+// returns ErrStopped immediately.
+//
+// The connections count toward limits.connections. The allow_insecure check does not apply, so the caller is
+// responsible for restricting access to l.
 func (s *Server) Serve(l net.Listener) error {
 	s.mu.Lock()
-	if !s.running() {
+	if !s.isRunning() {
 		s.mu.Unlock()
-		_ = l.Close() // Nobody else would.
+		_ = l.Close() // Serve owns l, even when it fails.
 		return ErrStopped
 	}
-	s.listeners = append(s.listeners, listener{served, l})
+	s.listeners = append(s.listeners, namedListener{hostListenerName, l})
 	s.wg.Add(1)
 	s.mu.Unlock()
 	defer s.wg.Done()
-	s.accept(l)
+	s.acceptLoop(l)
 	if s.env.Stopping.Load() {
 		return ErrStopped
 	}

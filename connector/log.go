@@ -7,29 +7,30 @@ import (
 	"github.com/natstomp/natstomp/connector/logqueue"
 )
 
-// lastLines is how long a stop waits for the log to take what it has not taken yet.
-const lastLines = time.Second
+// logFlushTimeout is how long flushLogs waits for each log handler to process its queued records.
+const logFlushTimeout = time.Second
 
-// queued returns a logger that nothing waits for, whatever the handler of l does. It is of nobody where l is nil.
-func (s *Server) queued(l *slog.Logger) *slog.Logger {
+// newQueuedLogger returns a logger that queues records for the handler of l, so that logging never blocks. If l is nil,
+// the returned logger discards all records.
+func (s *Server) newQueuedLogger(l *slog.Logger) *slog.Logger {
 	if l == nil {
 		return slog.New(slog.DiscardHandler)
 	}
 	h := logqueue.New(l.Handler())
-	s.logs = append(s.logs, h)
+	s.logQueues = append(s.logQueues, h)
 	return slog.New(h)
 }
 
-// flushLogs gives the log the time to take the last lines.
+// flushLogs waits until the queued log records have been written, at most logFlushTimeout for each queue.
 func (s *Server) flushLogs() {
-	for _, h := range s.logs {
-		h.Flush(lastLines)
+	for _, h := range s.logQueues {
+		h.Flush(logFlushTimeout)
 	}
 }
 
-// droppedLines is how many records of the logs were dropped.
-func (s *Server) droppedLines() (n uint64) {
-	for _, h := range s.logs {
+// countDroppedLogRecords returns the total number of records that the log queues have dropped.
+func (s *Server) countDroppedLogRecords() (n uint64) {
+	for _, h := range s.logQueues {
 		n += h.Dropped()
 	}
 	return n

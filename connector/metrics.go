@@ -7,35 +7,35 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// loginCodes are what refused logins are counted by.
-var loginCodes = []string{
-	auth.CodePasscode, auth.CodeNoToken, auth.CodeMalformed, auth.CodeKey, auth.CodeSignature, auth.CodeExpired, auth.CodeEarly,
-	auth.CodeClaims, auth.CodeIdentity, auth.CodeUnavailable,
+// authFailureCodes lists the label values of the metric that counts failed logins.
+var authFailureCodes = []string{
+	auth.CodePasscode, auth.CodeNoToken, auth.CodeMalformed, auth.CodeKey, auth.CodeSignature,
+	auth.CodeExpired, auth.CodeEarly, auth.CodeClaims, auth.CodeIdentity, auth.CodeUnavailable,
 }
 
-// newMetrics makes the metrics of a server.
+// newMetrics creates the server's Prometheus metrics.
 func (s *Server) newMetrics() *metrics.Metrics {
 	return metrics.New(metrics.Config{
 		Version:          s.cfg.Version,
-		Sample:           s.sample,
+		Sample:           s.sampleMetrics,
 		ErrorReasons:     clienterr.Reasons,
-		AuthFailureCodes: loginCodes,
+		AuthFailureCodes: authFailureCodes,
 		Patterns:         []string{router.Events.String(), router.Queues.String(), router.Store.String()},
 		Registerer:       s.cfg.Registerer,
 	})
 }
 
-// sample collects the metrics of the server for a scrape.
-func (s *Server) sample() metrics.Sample {
+// sampleMetrics collects the current values of the server's metrics for a scrape.
+func (s *Server) sampleMetrics() metrics.Sample {
 	m := s.sessions.Sample()
-	m.DroppedLines, m.Links = s.droppedLines(), make(map[string]metrics.Link)
+	m.DroppedLines, m.Links = s.countDroppedLogRecords(), make(map[string]metrics.Link)
 	if s.env.Authorizer != nil {
-		st := s.env.Authorizer.Status()
-		m.Policy = metrics.Policy{Epoch: st.Epoch, Refused: st.FailedLoads, Rules: st.Rules}
+		status := s.env.Authorizer.Status()
+		m.Policy = metrics.Policy{Epoch: status.Epoch, Refused: status.FailedLoads, Rules: status.Rules}
 	}
-	m.SettingsRefused = s.settingsFault() != nil
-	m.StoreAlarm = s.storeFault() != nil
-	if s.live.Load() {
+	m.SettingsRefused = s.authSettingsError() != nil
+	m.StoreAlarm = s.storeError() != nil
+	if s.natsStarted.Load() {
 		stats := s.bridge.Stats()
 		m.Pulls, m.Expired, m.DeletedQueues = stats.Pulls, stats.Expired, stats.DeletedQueues
 		m.GroupDrops = stats.GroupDrops

@@ -21,27 +21,36 @@ import (
 )
 
 const (
-	// joinTimeout bounds one attempt to find out what an external NATS offers.
-	joinTimeout = 10 * time.Second
-	// againLeast and againMost bound the pause between two attempts of keepTrying.
-	againLeast = 100 * time.Millisecond
-	againMost  = 2 * time.Second
-	// giveUpAfter is how long a stop waits for a NATS that does not answer.
-	giveUpAfter = 4 * time.Second
-	// natsHeaders is the part of NATS's max_payload that is left for the headers of a message.
-	natsHeaders = 16 << 10
+	// natsInitTimeout limits one attempt to check the NATS server and create the declared queues.
+	natsInitTimeout = 10 * time.Second
+	// minRetryDelay and maxRetryDelay bound the delay between two attempts of retryWithBackoff.
+	minRetryDelay = 100 * time.Millisecond
+	maxRetryDelay = 2 * time.Second
+	// natsAbandonTimeout is how long Shutdown waits for an external NATS server that does not respond.
+	natsAbandonTimeout = 4 * time.Second
+	// externalHeaderReserve is the number of bytes of an external server's max_payload reserved for message headers.
+	externalHeaderReserve = 16 << 10
+	// embeddedHeaderReserve is the number of bytes added to limits.body to get the embedded server's max_payload. It
+	// leaves room for NATS and STOMP headers.
+	embeddedHeaderReserve = 1 << 20
+	// minNATSStopTimeout is the time that NATS is always given to stop, even if the Shutdown deadline is earlier.
+	minNATSStopTimeout = 5 * time.Second
+	// processExitReserve is the part of the time until the Shutdown deadline that is reserved for the process to exit.
+	processExitReserve = 500 * time.Millisecond
 )
 
-func (s *Server) mode() string {
+// natsMode returns "external" or "embedded".
+func (s *Server) natsMode() string {
 	if s.broker.External() {
 		return "external"
 	}
 	return "embedded"
 }
 
-// join finds out what NATS offers and makes the declared queues. An external NATS may be down: then it goes on trying in
-// the background while life lasts, and clients are told so meanwhile.
-func (s *Server) join(ctx, life context.Context) error {
+// initNATS checks the capabilities of the NATS server and creates the declared queues. If that fails with an external
+// server, which may be down, initNATS returns nil and retries in the background until serverCtx is done. Clients are
+// rejected until an attempt succeeds.
+func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 	var declared []router.Route
 	for _, name := range s.cfg.Queues.Declare {
 		route, err := resolve.DeclaredRoute(s.env.Router, name)
@@ -50,34 +59,37 @@ func (s *Server) join(ctx, life context.Context) error {
 		}
 		declared = append(declared, route)
 	}
-	s.broker.OnReconnect(func(r broker.Role) {
-		s.measure()
-		s.bridge.Streams.NotifyReconnect(r == broker.ControlRole)
-		if r == broker.ControlRole {
+	s.broker.OnReconnect(func(role broker.Role) {
+		s.updateMaxBody()
+		s.bridge.Streams.NotifyReconnect(role == broker.ControlRole)
+		if role == broker.ControlRole {
 			s.nodes.Announce()
 		}
 	})
-	s.measure()
-	err := s.joinOnce(ctx, declared)
+	s.updateMaxBody()
+	err := s.tryInitNATS(ctx, declared)
 	if err == nil || !s.broker.External() {
 		return err
 	}
 	s.wg.Go(func() {
-		s.keepTrying(life, "NATS cannot be used yet, trying on", func() error { return s.joinOnce(life, declared) })
-		if life.Err() == nil {
+		s.retryWithBackoff(serverCtx, "NATS cannot be used yet, trying on", func() error {
+			return s.tryInitNATS(serverCtx, declared)
+		})
+		if serverCtx.Err() == nil {
 			s.log.Info("NATS can be used", "server", s.broker.ServerName(), "durability", s.broker.Durability())
 		}
 	})
 	return nil
 }
 
-func (s *Server) joinOnce(ctx context.Context, declared []router.Route) error {
-	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+// tryInitNATS is a single attempt of initNATS. On success it sets s.natsInitialized.
+func (s *Server) tryInitNATS(ctx context.Context, declared []router.Route) error {
+	ctx, cancel := context.WithTimeout(ctx, natsInitTimeout)
 	defer cancel()
 	if err := s.broker.ProbeJetStream(ctx); err != nil {
 		return err
 	}
-	s.measure()
+	s.updateMaxBody()
 	if err := s.bridge.InitExternal(ctx); err != nil {
 		return err
 	}
@@ -89,38 +101,42 @@ func (s *Server) joinOnce(ctx context.Context, declared []router.Route) error {
 			return fmt.Errorf("queues.declare: %w", err)
 		}
 	}
-	s.joined.Store(true)
+	s.natsInitialized.Store(true)
 	return nil
 }
 
-// giveUpNATS ends all waiting for a NATS that is away, at a stop: at once where that is known. The caller stops the
-// timer.
-func (s *Server) giveUpNATS() *time.Timer {
+// startAbandonTimer starts a timer that aborts all operations still waiting for an external NATS server during
+// Shutdown. The timer fires immediately if the server is known to be unavailable, and has no effect with an embedded
+// server. The caller must stop the timer.
+func (s *Server) startAbandonTimer() *time.Timer {
 	if !s.broker.External() {
 		return time.NewTimer(0)
 	}
-	after := giveUpAfter
+	delay := natsAbandonTimeout
 	if s.broker.Ready() != nil {
-		after = 0
+		delay = 0
 	}
-	return time.AfterFunc(after, s.bridge.Streams.Abandon)
+	return time.AfterFunc(delay, s.bridge.Streams.Abandon)
 }
 
-// measure holds bodies to what NATS takes.
-func (s *Server) measure() {
-	most := int64(s.cfg.Limits.Body)
+// updateMaxBody sets the maximum body size to limits.body, or lower if an external NATS server's max_payload requires
+// it.
+func (s *Server) updateMaxBody() {
+	maxBody := int64(s.cfg.Limits.Body)
 	if payload := s.broker.Data.MaxPayload(); s.broker.External() && payload > 0 {
-		most = min(most, max(payload-natsHeaders, payload/2))
+		maxBody = min(maxBody, max(payload-externalHeaderReserve, payload/2))
 	}
-	s.env.MaxBody.Store(most)
+	s.env.MaxBody.Store(maxBody)
 }
 
-// keepTrying calls try until it succeeds or ctx is done, with growing pauses. It logs an error with the given message
-// whenever the error differs from the previous one.
-func (s *Server) keepTrying(ctx context.Context, message string, try func() error) {
+// retryWithBackoff calls try until it succeeds or ctx is done, with growing delays. It logs an error with the given
+// message whenever the error differs from the previous one.
+func (s *Server) retryWithBackoff(ctx context.Context, message string, try func() error) {
 	lastLogged := ""
 	_, _ = backoff.Retry(ctx, func() (struct{}, error) { return struct{}{}, try() }, // It fails only if ctx is done.
-		backoff.WithBackOff(&backoff.ExponentialBackOff{InitialInterval: againLeast, Multiplier: 2, MaxInterval: againMost}),
+		backoff.WithBackOff(&backoff.ExponentialBackOff{
+			InitialInterval: minRetryDelay, Multiplier: 2, MaxInterval: maxRetryDelay,
+		}),
 		backoff.WithMaxElapsedTime(0),
 		backoff.WithNotify(func(err error, _ time.Duration) {
 			if text := err.Error(); text != lastLogged {
@@ -130,8 +146,10 @@ func (s *Server) keepTrying(ctx context.Context, message string, try func() erro
 		}))
 }
 
-// mayKeep returns what says whether a durable subscription may have NATS keep a subject (destinations.durable_topics).
-func (s *Server) mayKeep() func(subject string) bool {
+// newDurableFilter returns a function that reports whether durable subscriptions are allowed on a subject, according to
+// destinations.durable_topics. If that list is empty, all subjects are allowed with an embedded NATS server and none
+// with an external one.
+func (s *Server) newDurableFilter() func(subject string) bool {
 	topics := resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.DurableTopics)
 	return func(subject string) bool {
 		if len(topics) == 0 {
@@ -141,29 +159,31 @@ func (s *Server) mayKeep() func(subject string) bool {
 	}
 }
 
-// announce has NATS's own tools show this node.
-func (s *Server) announce() {
-	about := map[string]string{"stomp": "1.0,1.1,1.2", "durability": s.broker.Durability()}
+// registerService registers this node as a NATS service, so that tools like "nats micro" list it.
+func (s *Server) registerService() {
+	metadata := map[string]string{"stomp": "1.0,1.1,1.2", "durability": s.broker.Durability()}
 	for _, l := range s.Status().Listeners {
-		about[l.Name] = l.Address
+		metadata[l.Name] = l.Address
 	}
-	if err := s.nodes.Register(s.cfg.Version, about); err != nil {
+	if err := s.nodes.Register(s.cfg.Version, metadata); err != nil {
 		s.log.Warn("nats micro does not show this node", "err", err)
 	}
 }
 
-func (s *Server) startBridge(ctx, life context.Context) error {
+// startBridge starts or connects to NATS and then starts the components that depend on it. Startup is limited by ctx,
+// and background work by serverCtx. On failure it stops the components that it has started.
+func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	b, err := broker.Start(ctx, s.cfg.NATS, broker.Options{
 		Logger:     s.log,
-		MaxPayload: int(s.cfg.Limits.Body) + headerRoom,
+		MaxPayload: int(s.cfg.Limits.Body) + embeddedHeaderReserve,
 	})
 	if err != nil {
 		return err
 	}
 	s.broker = b
-	marks, err := b.LoadWatermarks()
+	watermarks, err := b.LoadWatermarks()
 	if err != nil {
-		return errors.Join(err, b.Stop(leastStop, marks))
+		return errors.Join(err, b.Stop(minNATSStopTimeout, watermarks))
 	}
 	s.bridge = bridge.New(bridge.Config{
 		Broker:         b,
@@ -176,37 +196,40 @@ func (s *Server) startBridge(ctx, life context.Context) error {
 			MaxQueues:     s.cfg.Limits.Queues,
 			Settings:      resolve.BridgeQueueSettings(&s.cfg.Queues, s.env.DeclaredQueues, s.cfg.NATS.External()),
 			DedupWindow:   s.cfg.Queues.DedupWindow,
-			Watermarks:    marks.Delivered,
-			CleanShutdown: marks.Clean,
+			Watermarks:    watermarks.Delivered,
+			CleanShutdown: watermarks.Clean,
 		},
 		Store: bridge.StoreConfig{
 			MaxAge:       s.cfg.Store.MaxAge,
 			MaxBytes:     int64(s.cfg.Store.MaxBytes),
 			Subjects:     s.cfg.Destinations.Subjects.Store + ">",
 			Topics:       resolve.TopicSubjects(s.env.Router, s.cfg.Destinations.StoredTopics),
-			AllowDurable: s.mayKeep(),
+			AllowDurable: s.newDurableFilter(),
 			MaxDurables:  s.cfg.Limits.Durables,
 		},
 	})
-	s.redo = redo.New(redo.Config{Broker: b, Bridge: s.bridge, Router: s.env.Router, Logger: s.log, CleanStart: marks.Clean, Timeout: s.cfg.NATS.PublishTimeout})
+	s.redo = redo.New(redo.Config{
+		Broker: b, Bridge: s.bridge, Router: s.env.Router, Logger: s.log,
+		CleanStart: watermarks.Clean, Timeout: s.cfg.NATS.PublishTimeout,
+	})
 	s.env.Backend = backend.New(s.bridge, s.redo, b)
 	s.nodes = nodes.New(b.Control, s.log, s.operator.NodeHandlers())
 	err = s.operator.Attach(b, s.bridge, s.redo, s.nodes)
 	if err == nil {
 		err = s.bridge.Start(ctx)
 	}
-	s.relay = user.New(user.Config{
+	s.userRelay = user.New(user.Config{
 		Conn: b.Data, Router: s.env.Router, Logger: s.log, ExposeReply: s.bridge.RPC.ExposeReply,
 		Deliver: func(m *user.Message) { s.sessions.DeliverToUser(m) },
 	})
 	if err == nil {
-		err = errors.Join(s.nodes.Start(), s.relay.Start())
+		err = errors.Join(s.nodes.Start(), s.userRelay.Start())
 	}
 	if err == nil {
 		err = s.redo.Start(ctx)
 	}
 	if err == nil {
-		err = s.join(ctx, life)
+		err = s.initNATS(ctx, serverCtx)
 	}
 	if err != nil {
 		return errors.Join(err, s.stopBridge(ctx))
@@ -214,26 +237,17 @@ func (s *Server) startBridge(ctx, life context.Context) error {
 	return nil
 }
 
-// stopBridge stops NATS and saves the marks, which are worth their time even when ctx has ended. NATS has all the time that
-// is left: what it cannot save makes the stop unclean.
+// stopBridge stops the components that use NATS, saves the delivery watermarks and stops NATS. It collects the
+// watermarks even if ctx is already done. NATS gets the time remaining until the deadline of ctx, and at least
+// minNATSStopTimeout, because the shutdown is unclean if NATS cannot save its state.
 func (s *Server) stopBridge(ctx context.Context) error {
-	brief, cancel := context.WithTimeout(context.WithoutCancel(ctx), leastStop)
+	bridgeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), minNATSStopTimeout)
 	defer cancel()
 	s.nodes.Stop()
 	s.redo.Stop()
-	marks, limit := s.bridge.Stop(brief), leastStop
-	if end, ok := ctx.Deadline(); ok {
-		limit = max(limit, time.Until(end)-spareStop)
+	watermarks, timeout := s.bridge.Stop(bridgeCtx), minNATSStopTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = max(timeout, time.Until(deadline)-processExitReserve)
 	}
-	return s.broker.Stop(limit, broker.DeliveryWatermarks{Clean: true, Delivered: marks})
+	return s.broker.Stop(timeout, broker.DeliveryWatermarks{Clean: true, Delivered: watermarks})
 }
-
-const (
-	// leastStop is what a stop of NATS may take however much time is left.
-	leastStop = 5 * time.Second
-	// spareStop is what it leaves of that time for the end of the process.
-	spareStop = 500 * time.Millisecond
-)
-
-// headerRoom is what a message may have beside its body: NATS headers and the protocol's own.
-const headerRoom = 1 << 20

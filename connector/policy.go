@@ -12,9 +12,12 @@ import (
 	"github.com/natstomp/natstomp/connector/resolve"
 )
 
-// newRights makes what decides over rights (DESIGN section 6): without a policy everything is allowed in auth.mode none,
-// and nothing otherwise. A policy of the NATS bucket comes later.
-func (s *Server) newRights() error {
+// errNoPolicy is the error for clients that connect before the first policy has been loaded from the NATS bucket.
+var errNoPolicy = &clienterr.Error{Text: "there is no policy yet, try again later"}
+
+// initAuthorization creates the authorizer and loads the policy file. Without a policy, all actions are allowed if
+// auth.mode is none, and all are denied otherwise. A policy stored in the NATS bucket is loaded after Start.
+func (s *Server) initAuthorization() error {
 	cfg := s.cfg.Authz
 	if cfg.Policy == "" && !cfg.KV {
 		if s.cfg.Auth.Mode == "none" {
@@ -26,96 +29,102 @@ func (s *Server) newRights() error {
 	if err != nil {
 		return err
 	}
-	s.env.Authorizer, err = authz.New(authz.Config{Model: model, Changed: s.policyChanged, Logger: s.log})
+	s.env.Authorizer, err = authz.New(authz.Config{Model: model, Changed: s.onPolicyChange, Logger: s.log})
 	if err != nil {
 		return fmt.Errorf("authz.model: %w", err)
 	}
 	if cfg.Policy == "" {
 		return nil
 	}
-	s.policy = authz.NewFile(s.env.Authorizer, cfg.Policy)
-	if err := s.policy.Reload(); err != nil {
+	s.policyFile = authz.NewFile(s.env.Authorizer, cfg.Policy)
+	if err := s.policyFile.Reload(); err != nil {
 		return fmt.Errorf("authz.policy: %w", err)
 	}
 	return nil
 }
 
-// watchFiles follows the files of policy, users and keys until ctx ends.
-func (s *Server) watchFiles(ctx context.Context) {
+// startAuthWatchers starts the goroutines that reload the policy, the users file and the key files when they change.
+// The goroutines run until ctx is done.
+func (s *Server) startAuthWatchers(ctx context.Context) {
 	s.wg.Go(func() { s.env.Logins.Run(ctx) })
 	if s.cfg.Authz.KV {
-		s.wg.Go(func() { s.followBucket(ctx) })
+		s.wg.Go(func() { s.watchPolicyBucket(ctx) })
 	}
-	if s.policy != nil {
+	if s.policyFile != nil {
 		s.wg.Go(func() {
-			if err := s.policy.Run(ctx); err != nil {
+			if err := s.policyFile.Run(ctx); err != nil {
 				s.log.Error("the policy file cannot be watched; SIGHUP still loads it", "err", err)
 			}
 		})
 	}
 }
 
-// Reload reads the policy file, the users file, the key files and the certificates again, which also happens by itself
-// when they change. What has a fault is refused whole, and what was in force before stays. The error has every fault.
-// Connections are kept; those that lost a right that they use get an ERROR. It is safe for concurrent use.
+// Reload rereads the policy file, the users file, the key files and the TLS certificates. The Server also does this
+// automatically when the files change.
+//
+// An invalid file is rejected as a whole, and its previous contents stay in effect. The returned error lists all
+// problems. Connections stay open, except that a client that has lost a permission it is using receives an ERROR frame
+// and is disconnected.
 func (s *Server) Reload() error {
 	err := errors.Join(s.reloadCertificates(), s.env.Logins.Reload())
-	if s.policy != nil {
-		err = errors.Join(err, s.policy.Reload())
+	if s.policyFile != nil {
+		err = errors.Join(err, s.policyFile.Reload())
 	}
 	return err
 }
 
-// settingsFault is why what is in force is not what the files or the bucket say, or nil.
-func (s *Server) settingsFault() error {
+// authSettingsError returns an error if the policy or the authentication files could not be loaded, so that the
+// settings in effect are missing or out of date.
+func (s *Server) authSettingsError() error {
 	if s.env.Authorizer == nil {
 		return nil
 	}
-	if st := s.env.Authorizer.Status(); st.Err != nil {
-		return fmt.Errorf("policy refused, the one before stays: %w", firstLine(st.Err))
-	} else if s.cfg.Authz.KV && st.Epoch == 0 {
+	if status := s.env.Authorizer.Status(); status.Err != nil {
+		return fmt.Errorf("policy refused, the one before stays: %w", summarizeError(status.Err))
+	} else if s.cfg.Authz.KV && status.Epoch == 0 {
 		return errors.New("no policy yet in the NATS bucket " + broker.PolicyBucket)
 	}
 	if err := s.env.Logins.LoadError(); err != nil {
-		return fmt.Errorf("file of auth refused, what it said before stays: %w", firstLine(err))
+		return fmt.Errorf("file of auth refused, what it said before stays: %w", summarizeError(err))
 	}
 	return s.env.Logins.Ready()
 }
 
-// firstLine shortens an error of many lines for those who only ask whether there is one.
-func firstLine(err error) error {
-	first, rest, more := strings.Cut(err.Error(), "\n")
-	if !more {
+// summarizeError shortens a multi-line error to its first line and a count of the remaining lines.
+func summarizeError(err error) error {
+	first, remaining, isMultiline := strings.Cut(err.Error(), "\n")
+	if !isMultiline {
 		return err
 	}
-	return fmt.Errorf("%s (and %d more faults)", first, strings.Count(rest, "\n")+1)
+	return fmt.Errorf("%s (and %d more faults)", first, strings.Count(remaining, "\n")+1)
 }
 
-// policyChanged hears of each policy that was taken or refused.
-func (s *Server) policyChanged(st authz.Status) {
-	if st.Err != nil {
-		s.audit.Error("policy.refused", "epoch", st.Epoch, "err", st.Err)
+// onPolicyChange is called after each attempt to load a policy. It writes an audit record and, if the policy was
+// accepted, rechecks the permissions of all sessions.
+func (s *Server) onPolicyChange(status authz.Status) {
+	if status.Err != nil {
+		s.audit.Error("policy.refused", "epoch", status.Epoch, "err", status.Err)
 		return
 	}
-	s.audit.Info("policy.reloaded", "epoch", st.Epoch, "origin", st.Origin, "rules", st.Rules, "links", st.RoleBindings)
+	s.audit.Info("policy.reloaded",
+		"epoch", status.Epoch, "origin", status.Origin, "rules", status.Rules, "links", status.RoleBindings)
 	s.sessions.RecheckPermissions()
 }
 
-var errNoPolicy = &clienterr.Error{Text: "there is no policy yet, try again later"}
-
-// followBucket takes each policy of the NATS bucket in force, until ctx ends.
-func (s *Server) followBucket(ctx context.Context) {
-	follow := func() error {
+// watchPolicyBucket applies each revision of the policy in the NATS bucket, until ctx is done.
+func (s *Server) watchPolicyBucket(ctx context.Context) {
+	watch := func() error {
 		if err := s.broker.Ready(); err != nil {
 			return err
 		}
-		return broker.WatchPolicy(ctx, s.broker.JS, s.broker.Replicas(), s.takePolicy)
+		return broker.WatchPolicy(ctx, s.broker.JS, s.broker.Replicas(), s.applyBucketPolicy)
 	}
-	s.keepTrying(ctx, "the policy cannot be followed, trying on", follow)
+	s.retryWithBackoff(ctx, "the policy cannot be followed, trying on", watch)
 }
 
-// takePolicy takes a policy of the bucket in force; policyChanged tells of it.
-func (s *Server) takePolicy(revision uint64, text []byte) {
+// applyBucketPolicy loads a policy revision from the NATS bucket. A nil text means that the policy was deleted. Errors
+// are reported through onPolicyChange.
+func (s *Server) applyBucketPolicy(revision uint64, text []byte) {
 	if text == nil {
 		s.env.Authorizer.ReportLoadError(broker.PolicyBucket, errors.New("the policy was deleted"))
 		return

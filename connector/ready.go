@@ -12,18 +12,24 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/session"
 )
 
-// Ready returns nil when clients can be served, else why not. That nothing can be stored is no reason:
-// consumers must still come in and empty the disk.
+// errDraining is the readiness error of a node that an operator has drained.
+var errDraining = errors.New("drained by an operator, clients are sent to other nodes")
+
+// Ready returns nil if the Server can serve clients, and otherwise the reason why it cannot. It also returns an error
+// if the policy or an authentication file failed to load.
+//
+// The Server stays ready when messages cannot be stored, for example on a full disk, because consumers must still be
+// able to connect and free up space.
 func (s *Server) Ready() error {
-	if err := s.admits(); err != nil {
+	if err := s.checkAcceptingClients(); err != nil {
 		return err
 	}
-	return s.settingsFault()
+	return s.authSettingsError()
 }
 
-// admits returns nil when clients are let in, else why not.
-func (s *Server) admits() error {
-	if err := s.available(); err != nil {
+// checkAcceptingClients returns nil if new clients are accepted, and otherwise the reason why they are not.
+func (s *Server) checkAcceptingClients() error {
+	if err := s.checkAvailable(); err != nil {
 		return err
 	}
 	if s.env.Draining.Load() {
@@ -32,16 +38,17 @@ func (s *Server) admits() error {
 	return nil
 }
 
-// available returns nil when sessions can be opened, else why not.
-func (s *Server) available() error {
+// checkAvailable returns nil if sessions can be opened, and otherwise the reason why they cannot. It ignores draining,
+// which does not affect the sessions of the host application.
+func (s *Server) checkAvailable() error {
 	switch {
 	case s.env.Stopping.Load():
 		return session.ErrStopping
-	case !s.live.Load():
+	case !s.natsStarted.Load():
 		return operator.ErrNotStarted
 	case s.env.Backend.Ready() != nil:
 		return s.env.Backend.Ready()
-	case !s.joined.Load():
+	case !s.natsInitialized.Load():
 		return fmt.Errorf("%w: its queues were not found yet", broker.ErrNotReady)
 	case s.cfg.Authz.KV && s.env.Authorizer.Status().Epoch == 0:
 		return errNoPolicy
@@ -49,45 +56,43 @@ func (s *Server) available() error {
 	return nil
 }
 
-// checks are what /readyz shows in detail.
-func (s *Server) checks() []admin.Check {
+// readinessChecks returns the individual checks that /readyz lists.
+func (s *Server) readinessChecks() []admin.Check {
 	return []admin.Check{
-		{Name: "clients", Err: s.admits()},
-		{Name: "settings", Err: s.settingsFault()},
-		{Name: "store", Err: s.storeFault()},
+		{Name: "clients", Err: s.checkAcceptingClients()},
+		{Name: "settings", Err: s.authSettingsError()},
+		{Name: "store", Err: s.storeError()},
 	}
 }
 
-// storeFault is why messages cannot be stored, in all queues or in some, or nil.
-func (s *Server) storeFault() error {
-	if fault := s.unstorable.Load(); fault != nil {
-		return *fault
+// storeError returns the reason why some or all queues cannot store messages, or nil if all can.
+func (s *Server) storeError() error {
+	if err := s.lastStoreError.Load(); err != nil {
+		return *err
 	}
 	return nil
 }
 
-// watchStore notes whether messages can be stored while ctx lives, and says so when it changes.
-func (s *Server) watchStore(ctx context.Context) {
-	var since time.Time
+// startStoreWatcher starts a goroutine that tracks whether messages can be stored and logs each change, until ctx is
+// done.
+func (s *Server) startStoreWatcher(ctx context.Context) {
+	var failingSince time.Time
 	s.wg.Go(func() {
 		s.broker.WatchStore(ctx, s.cfg.NATS.PublishTimeout, func(err error) {
-			switch before := s.unstorable.Load(); {
-			case err == nil && before != nil:
-				s.unstorable.Store(nil)
-				s.log.Warn("messages can be stored again", "after", time.Since(since).Round(time.Second).String())
+			switch previousErr := s.lastStoreError.Load(); {
+			case err == nil && previousErr != nil:
+				s.lastStoreError.Store(nil)
+				s.log.Warn("messages can be stored again", "after", time.Since(failingSince).Round(time.Second).String())
 			case err != nil:
-				if before == nil {
-					since = time.Now()
+				if previousErr == nil {
+					failingSince = time.Now()
 					s.log.Error("messages cannot be stored", "err", err)
 				}
-				s.unstorable.Store(&err)
+				s.lastStoreError.Store(&err)
 			}
 		})
 	})
 }
 
-// errDraining is why a drained server is not ready.
-var errDraining = errors.New("drained by an operator, clients are sent to other nodes")
-
-// running says whether clients may be admitted.
-func (s *Server) running() bool { return s.live.Load() && !s.env.Stopping.Load() }
+// isRunning reports whether Start has connected to NATS and Shutdown has not begun.
+func (s *Server) isRunning() bool { return s.natsStarted.Load() && !s.env.Stopping.Load() }

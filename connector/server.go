@@ -28,41 +28,43 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// Server is a STOMP server on a NATS of its own. Make it with New; its methods are safe for concurrent use.
+// Server is a STOMP server backed by an embedded or external NATS server. Create one with [New], run it with
+// [Server.Start] and stop it with [Server.Shutdown]. A Server cannot be restarted. Its methods are safe for concurrent
+// use.
 type Server struct {
 	// Set by New.
-	cfg      Config
-	log      *slog.Logger
-	audit    *slog.Logger
-	logs     []*logqueue.Handler // the queues behind log and audit
-	env      *session.Env        // shared with all sessions
-	sessions *registry.Registry
-	operator *operator.Operator
-	policy   *authz.File     // nil without authz.policy
-	memory   *pressure.Guard // nil without memory_limit
-	sockJS   *listen.SockJS  // the sessions of the handler that SockJS returns
+	cfg         Config
+	log         *slog.Logger
+	audit       *slog.Logger
+	logQueues   []*logqueue.Handler // the queues behind log and audit
+	env         *session.Env        // shared with all sessions
+	sessions    *registry.Registry
+	operator    *operator.Operator
+	policyFile  *authz.File     // nil without authz.policy
+	memoryGuard *pressure.Guard // nil without memory_limit
+	sockJS      *listen.SockJS  // the sessions of the handler that SockJS returns
 
 	// Set by Start.
-	broker *broker.Broker
-	bridge *bridge.Bridge
-	redo   *redo.Log
-	nodes  *nodes.Group
-	relay  *user.Relay        // carries messages for users to the other nodes
-	end    context.CancelFunc // stops the background goroutines
+	broker         *broker.Broker
+	bridge         *bridge.Bridge
+	redo           *redo.Log
+	nodes          *nodes.Group
+	userRelay      *user.Relay        // carries messages for users to the other nodes
+	stopBackground context.CancelFunc // stops the background goroutines
 
-	live       atomic.Bool           // Start has connected to NATS
-	joined     atomic.Bool           // NATS has been checked and the declared queues exist
-	unstorable atomic.Pointer[error] // why messages cannot be stored; nil if they can
-	wg         sync.WaitGroup        // accept loops, HTTP servers and background goroutines
+	natsStarted     atomic.Bool           // Start has connected to NATS
+	natsInitialized atomic.Bool           // NATS has been checked and the declared queues exist
+	lastStoreError  atomic.Pointer[error] // why messages cannot be stored; nil if they can
+	wg              sync.WaitGroup        // accept loops, HTTP servers and background goroutines
 
 	// Guarded by mu.
-	mu           sync.Mutex
-	started      bool
-	listeners    []listener
-	http         []*http.Server
-	certificates []*listen.TLS
-	idle         []*programEnd              // sessions that Publish and History can reuse
-	subscribed   map[*Subscription]struct{} // the open results of Subscribe
+	mu            sync.Mutex
+	started       bool
+	listeners     []namedListener
+	httpServers   []*http.Server
+	certificates  []*listen.TLS
+	idleClients   []*pipeClient              // sessions that Publish and History can reuse
+	subscriptions map[*Subscription]struct{} // the active subscriptions of the host application
 }
 
 // New validates cfg and returns a Server that has not been started. It reads the users, key and policy files, but opens
@@ -71,12 +73,12 @@ func New(cfg Config) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	cfg.NATS.Embedded.Listen = cfg.embeddedPort()
-	s := &Server{cfg: cfg, subscribed: make(map[*Subscription]struct{})}
-	s.log = s.queued(cfg.Logger)
+	cfg.NATS.Embedded.Listen = cfg.embeddedListenAddress()
+	s := &Server{cfg: cfg, subscriptions: make(map[*Subscription]struct{})}
+	s.log = s.newQueuedLogger(cfg.Logger)
 	s.audit = s.log
 	if cfg.Audit != nil {
-		s.audit = s.queued(cfg.Audit)
+		s.audit = s.newQueuedLogger(cfg.Audit)
 	}
 	s.audit = s.audit.With("stream", "audit")
 	var err error
@@ -84,13 +86,13 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s.sessions = registry.New(s.env)
-	if err := errors.Join(s.newLogins(), s.newRights()); err != nil {
+	if err := errors.Join(s.initAuthentication(), s.initAuthorization()); err != nil {
 		return nil, err
 	}
 	s.operator = s.newOperator()
 	s.env.RecordRefusal = s.operator.RecordRefusal
 	s.sockJS = s.newSockJS(cfg.Listeners.WS)
-	s.memory = s.sessions.LimitMemory(cfg.MemoryLimit)
+	s.memoryGuard = s.sessions.LimitMemory(cfg.MemoryLimit)
 	return s, nil
 }
 
@@ -117,7 +119,7 @@ func (s *Server) newEnv() (*session.Env, error) {
 		Hooks:          cfg.Hooks.adapt(),
 		RouteExchange:  s.routeExchange,
 		NewHandle:      func(c *session.Conn) any { return &Session{c} },
-		CheckAvailable: s.available,
+		CheckAvailable: s.checkAvailable,
 
 		Logs: session.Logs{
 			Log: s.log, LogLimiter: loglimit.NewClientLimiter(s.log),
@@ -133,7 +135,13 @@ func (s *Server) newEnv() (*session.Env, error) {
 	return env, nil
 }
 
-// Start starts NATS, then the listeners, and returns when clients can connect. After an error nothing is left running.
+// Start starts the embedded NATS server or connects to the external one, opens the listeners, and returns when clients
+// can connect. The context only limits the startup; canceling it later does not stop the Server.
+//
+// Start does not wait for an external NATS server that is down. The Server retries in the background, and
+// [Server.Ready] returns an error until it succeeds.
+//
+// Start can only be called once. If it fails, it stops all components that it had started.
 func (s *Server) Start(ctx context.Context) error {
 	s.mu.Lock()
 	if s.started {
@@ -145,53 +153,59 @@ func (s *Server) Start(ctx context.Context) error {
 	if err := s.env.Metrics.Register(); err != nil {
 		return err
 	}
-	var life context.Context
-	life, s.end = context.WithCancel(context.Background())
-	if err := s.startBridge(ctx, life); err != nil {
-		s.end()
+	var serverCtx context.Context
+	serverCtx, s.stopBackground = context.WithCancel(context.Background())
+	if err := s.startBridge(ctx, serverCtx); err != nil {
+		s.stopBackground()
 		s.env.Metrics.Unregister()
 		s.flushLogs()
 		return err
 	}
-	s.memory.Start()
-	s.watchFiles(life)
-	s.watchStore(life)
-	s.operator.StartHistory(life, &s.wg)
-	s.live.Store(true)
-	if err := s.listen(); err != nil {
+	s.memoryGuard.Start()
+	s.startAuthWatchers(serverCtx)
+	s.startStoreWatcher(serverCtx)
+	s.operator.StartHistory(serverCtx, &s.wg)
+	s.natsStarted.Store(true)
+	if err := s.openListeners(); err != nil {
 		return errors.Join(err, s.Shutdown(ctx))
 	}
-	s.announce()
+	s.registerService()
 	return nil
 }
 
-// Shutdown stops accepting, closes every session, without an ERROR, after its receipts are sent and its messages given
-// back, and stops NATS. A client that accepts nothing for 2 s, or has not taken all within 5 s, is cut. Handlers of
-// Subscribe finish the message that they have. When ctx ends first the sessions that are left are cut; NATS is stopped in
-// any case. It must follow a successful Start, once.
+// Shutdown stops the Server gracefully. It closes the listeners, closes all sessions, and then stops the embedded NATS
+// server or disconnects from the external one.
+//
+// Each session is closed without an ERROR frame, after its pending receipts have been sent and its unacked messages
+// requeued. A client is disconnected early if it reads no data for 2 s or has not read all data within 5 s. Handlers
+// passed to Subscribe finish their current message. If ctx is done first, Shutdown aborts the remaining sessions and
+// returns an error, but still stops NATS.
+//
+// Call Shutdown exactly once, and only after Start has succeeded.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.env.Stopping.Store(true)
-	s.end()
-	s.memory.Stop()
-	s.closeListeners("tcp", "tls", "ws", "wss", served) // The admin listener stays, so that readiness can be asked.
-	defer s.giveUpNATS().Stop()
+	s.stopBackground()
+	s.memoryGuard.Stop()
+	s.closeListeners("tcp", "tls", "ws", "wss", hostListenerName) // The admin listener stays open for readiness probes.
+	defer s.startAbandonTimer().Stop()
 	s.sessions.HaltPulls()
 	if !s.broker.External() {
 		s.bridge.Streams.SetServerClosing()
 	}
-	giveUp := context.AfterFunc(ctx, s.bridge.Streams.Abandon)
-	err := s.endSessions(ctx)
-	giveUp()
+	cancelAbandon := context.AfterFunc(ctx, s.bridge.Streams.Abandon)
+	err := s.closeSessions(ctx)
+	cancelAbandon()
 	s.closeListeners()
-	s.joinAll()
+	s.waitForGoroutines()
 	s.env.Metrics.Unregister()
 	err = errors.Join(err, s.stopBridge(ctx))
 	s.flushLogs()
 	return err
 }
 
-// joinAll waits for what the server has started, after the end of the sessions and of the listeners.
-func (s *Server) joinAll() {
+// waitForGoroutines waits for the Server's goroutines to exit and stops the log limiters. The sessions and listeners
+// must already be closed.
+func (s *Server) waitForGoroutines() {
 	s.wg.Wait()
 	s.sessions.Wait()
 	s.env.Logs.AuthFailures.Stop()
@@ -199,21 +213,21 @@ func (s *Server) joinAll() {
 	s.env.Logs.AuditLimiter.Stop()
 }
 
-// tracer returns nil where tracing is off.
-func newTracer(t config.Tracing, version string) trace.Tracer {
-	if t.Provider == nil {
+// newTracer returns the OpenTelemetry tracer, or nil if tracing is disabled.
+func newTracer(cfg config.Tracing, version string) trace.Tracer {
+	if cfg.Provider == nil {
 		return nil
 	}
-	return t.Provider.Tracer("github.com/natstomp/natstomp/connector", trace.WithInstrumentationVersion(version))
+	return cfg.Provider.Tracer("github.com/natstomp/natstomp/connector", trace.WithInstrumentationVersion(version))
 }
 
-// endSessions closes all sessions and waits until they have ended and the handlers of Subscribe have returned. It returns
-// an error if ctx was done first and sessions had to be aborted.
-func (s *Server) endSessions(ctx context.Context) error {
+// closeSessions closes all sessions and waits until they have ended and the handlers of Subscribe have returned. It
+// returns an error if ctx was done first and sessions had to be aborted.
+func (s *Server) closeSessions(ctx context.Context) error {
 	var subscriptions []*Subscription
-	err := s.sessions.CloseAll(ctx, func() { subscriptions = s.closeLocal() })
+	err := s.sessions.CloseAll(ctx, func() { subscriptions = s.closeHostSessions() })
 	for _, sub := range subscriptions {
-		sub.await(ctx)
+		sub.waitOrCancel(ctx)
 	}
 	return err
 }
@@ -222,6 +236,6 @@ func (s *Server) endSessions(ctx context.Context) error {
 // The sessions of the host application stay open. It returns the number of closed connections. Only a restart undoes it.
 func (s *Server) drain(ctx context.Context) (int, error) {
 	s.env.Draining.Store(true)
-	s.closeListeners("tcp", "tls", "ws", "wss", served)
+	s.closeListeners("tcp", "tls", "ws", "wss", hostListenerName)
 	return s.sessions.Drain(ctx)
 }

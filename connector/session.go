@@ -13,25 +13,30 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
-// Session is the connection of a client that has had its login accepted. It is always the same pointer for the same connection.
-// Its methods are safe for concurrent use, also when the session has ended.
-type Session struct{ c *session.Conn }
+// Session is the connection of an authenticated client. A connection is always represented by the same pointer, so a
+// *Session can be used as a map key. Its methods are safe for concurrent use and remain valid after the session has
+// ended.
+type Session struct{ conn *session.Conn }
 
-// ID names the session: the Connection.ID, which no other one, on any node, has.
-func (s *Session) ID() string { return s.c.ID() }
+// ID returns the session's identifier, which is unique across all nodes. It equals the ID of the session's
+// [Connection].
+func (s *Session) ID() string { return s.conn.ID() }
 
-// User returns who the client is. Metadata is the session's own copy of what Hooks.Login returned, the same map each time. Its hooks may
-// change it, since they are called one after the other; where they do, nobody else may even read it, a Handler neither.
-func (s *Session) User() User { return User(s.c.User()) }
+// User returns the identity of the client.
+//
+// The Metadata field is the session's copy of the map that the Login hook returned, and every call returns the same
+// map. The session's hooks may modify it, because they are called one at a time. If they do, no other code may access
+// the map, not even to read it in a [Handler].
+func (s *Session) User() User { return User(s.conn.User()) }
 
-// Remote returns the client's address.
-func (s *Session) Remote() net.Addr { return s.c.RemoteAddr() }
+// Remote returns the client's network address.
+func (s *Session) Remote() net.Addr { return s.conn.RemoteAddr() }
 
-// Version returns the STOMP version: "1.0", "1.1" or "1.2".
-func (s *Session) Version() string { return s.c.Version().String() }
+// Version returns the negotiated STOMP version: "1.0", "1.1" or "1.2".
+func (s *Session) Version() string { return s.conn.Version().String() }
 
 // Transport returns "tcp", "tls", "ws", "wss" or "sockjs".
-func (s *Session) Transport() string { return s.c.Transport().String() }
+func (s *Session) Transport() string { return s.conn.Transport().String() }
 
 // sessionOf returns the Session of a client connection. It returns nil for nil and for the host application's own
 // connections.
@@ -43,59 +48,60 @@ func sessionOf(c *session.Conn) *Session {
 }
 
 // adapt converts the hooks to the callbacks of package session. A nil hook stays nil, so that it costs nothing.
-func (h Hooks) adapt() (a session.Hooks) {
+func (h Hooks) adapt() (adapted session.Hooks) {
 	if h.Login != nil {
-		a.Login = h.callLogin
+		adapted.Login = h.callLogin
 	}
 	if h.Allow != nil {
-		a.Allow = func(ctx context.Context, c *session.Conn, action authz.Action, destination string) error {
+		adapted.Allow = func(ctx context.Context, c *session.Conn, action authz.Action, destination string) error {
 			return h.Allow(ctx, sessionOf(c), action, destination)
 		}
 	}
 	if h.Send != nil {
-		a.Send = h.callSend
+		adapted.Send = h.callSend
 	}
 	if h.Connected != nil {
-		a.Connected = func(c *session.Conn) { h.Connected(sessionOf(c)) }
+		adapted.Connected = func(c *session.Conn) { h.Connected(sessionOf(c)) }
 	}
 	if h.Disconnected != nil {
-		a.Disconnected = func(c *session.Conn, cause error) { h.Disconnected(sessionOf(c), cause) }
+		adapted.Disconnected = func(c *session.Conn, cause error) { h.Disconnected(sessionOf(c), cause) }
 	}
 	if h.Subscribed != nil {
-		a.Subscribed = func(c *session.Conn, sub admin.Subscription) {
+		adapted.Subscribed = func(c *session.Conn, sub admin.Subscription) {
 			h.Subscribed(sessionOf(c), newConnectionSubscription(sub))
 		}
 	}
 	if h.Unsubscribed != nil {
-		a.Unsubscribed = func(c *session.Conn, sub admin.Subscription) {
+		adapted.Unsubscribed = func(c *session.Conn, sub admin.Subscription) {
 			h.Unsubscribed(sessionOf(c), newConnectionSubscription(sub))
 		}
 	}
 	if h.Settled != nil {
-		a.Settled = func(c *session.Conn, sub admin.Subscription, messageID string, ack bool) {
+		adapted.Settled = func(c *session.Conn, sub admin.Subscription, messageID string, ack bool) {
 			h.Settled(sessionOf(c), newConnectionSubscription(sub), messageID, ack)
 		}
 	}
 	if h.Dropped != nil {
-		a.Dropped = func(c *session.Conn, sub admin.Subscription, messages int) {
+		adapted.Dropped = func(c *session.Conn, sub admin.Subscription, messages int) {
 			h.Dropped(sessionOf(c), newConnectionSubscription(sub), messages)
 		}
 	}
-	return a
+	return adapted
 }
 
 // callLogin calls the Login hook for a CONNECT frame.
 func (h Hooks) callLogin(ctx context.Context, f *frame.Frame, nc net.Conn, upgrade *http.Request) (*session.User, error) {
-	l := &Login{
-		Name: f.Get("login"), Passcode: Secret(f.Get("passcode")), Host: f.Get("host"), Headers: make(map[string]string, len(f.Headers)),
-		Remote: nc.RemoteAddr(), TLS: listen.TLSState(nc), Request: upgrade,
+	login := &Login{
+		Name: f.Get("login"), Passcode: Secret(f.Get("passcode")), Host: f.Get("host"),
+		Headers: make(map[string]string, len(f.Headers)),
+		Remote:  nc.RemoteAddr(), TLS: listen.TLSState(nc), Request: upgrade,
 	}
 	for _, field := range f.Headers {
-		if _, repeated := l.Headers[string(field.Name)]; !repeated && string(field.Name) != "passcode" {
-			l.Headers[string(field.Name)] = string(field.Value)
+		if _, repeated := login.Headers[string(field.Name)]; !repeated && string(field.Name) != "passcode" {
+			login.Headers[string(field.Name)] = string(field.Value)
 		}
 	}
-	user, err := h.Login(ctx, l)
+	user, err := h.Login(ctx, login)
 	return (*session.User)(user), err
 }
 

@@ -10,31 +10,37 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
-// SockJS returns a handler that serves STOMP over SockJS below the path prefix, for the mux of a host program and a page's new SockJS(url):
+// SockJS returns a handler that serves STOMP over SockJS under the given path prefix, for use in the host application's
+// HTTP server:
 //
 //	mux.Handle("/sockjs/", server.SockJS("/sockjs"))
 //
-// It has the transports websocket, xhr-streaming, eventsource and xhr-polling; without a WebSocket all requests of a session must come to
-// the same node. Origins and 503 are as for WebSocket. A request may last as long as its session, so call Shutdown before that of the
-// http.Server, which would wait for it.
-func (s *Server) SockJS(prefix string) http.Handler { return s.sockJSAt(prefix, s.sockJS) }
+// The supported transports are websocket, xhr-streaming, eventsource and xhr-polling. Except with websocket, all
+// requests of a session must reach the same node. The handler checks origins and responds with status 503 in the same
+// way as [Server.WebSocket].
+//
+// A request can last as long as its session. Call [Server.Shutdown] before you shut down the http.Server, which would
+// otherwise wait for these requests.
+func (s *Server) SockJS(prefix string) http.Handler { return s.newSockJSHandler(prefix, s.sockJS) }
 
-// newSockJS returns what holds the sessions of one listener, or of the host program.
-func (s *Server) newSockJS(l config.WSListener) *listen.SockJS {
+// newSockJS creates the SockJS session table for one listener or for the host application's handler.
+func (s *Server) newSockJS(cfg config.WSListener) *listen.SockJS {
 	return listen.NewSockJS(listen.SockJSConfig{
-		Origins: l.Origins, MaxFrame: int(l.MaxFrame), StallTimeout: s.cfg.Limits.WriteStall, IsAccepting: s.welcomes,
-		Admit: func(nc net.Conn, upgrade *http.Request) { s.sessions.Admit(nc, upgrade) },
+		Origins: cfg.Origins, MaxFrame: int(cfg.MaxFrame), StallTimeout: s.cfg.Limits.WriteStall,
+		IsAccepting: s.isAcceptingClients,
+		Admit:       func(nc net.Conn, upgrade *http.Request) { s.sessions.Admit(nc, upgrade) },
 	})
 }
 
-func (s *Server) sockJSAt(prefix string, sessions *listen.SockJS) http.Handler {
+// newSockJSHandler returns a handler that strips prefix from the request path and passes the request to sessions.
+func (s *Server) newSockJSHandler(prefix string, sessions *listen.SockJS) http.Handler {
 	prefix = strings.TrimSuffix(prefix, "/")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		path, below := strings.CutPrefix(r.URL.Path, prefix)
-		if !below {
+		path, hasPrefix := strings.CutPrefix(r.URL.Path, prefix)
+		if !hasPrefix {
 			http.NotFound(w, r)
 		} else if err := sessions.Serve(w, r, path); err != nil {
-			s.logAbout(r).Info("sockjs request refused", "err", clienterr.Printable(err.Error()))
+			s.requestLogger(r).Info("sockjs request refused", "err", clienterr.Printable(err.Error()))
 		}
 	})
 }

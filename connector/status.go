@@ -1,52 +1,56 @@
 package connector
 
-// Status is what a Server tells about itself after Start. It holds no secrets.
+// Status describes a started [Server]. It contains no secrets.
 type Status struct {
-	// Listeners are those that are open, in the order of Config.Listeners.
+	// Listeners lists the listeners that were opened, in the order of the fields of Config.Listeners.
 	Listeners []ListenerStatus
-	// NATS is the NATS that the server works on.
+	// NATS describes the NATS server in use.
 	NATS NATSStatus
-	// Durability is what CONNECTED announces: "fsync", "os" or "memory" for the embedded server, "nats;r=<replicas>" or
-	// the operator's text for an external one.
+	// Durability is the durability that the CONNECTED frame announces. For an embedded NATS server it is "fsync", "os"
+	// or "memory". For an external one it is "nats;r=<replicas>" or a text that the operator configured.
 	Durability string
-	// AuthMode is auth.mode: "none", "users" or "jwt".
+	// AuthMode is the value of auth.mode: "none", "users" or "jwt".
 	AuthMode string
-	// NotReady says why clients cannot be served yet; empty when they can.
+	// NotReady is the text of the error from [Server.Ready], or empty if the Server is ready.
 	NotReady string
 }
 
-// ListenerStatus is an open listener.
+// ListenerStatus describes an open listener.
 type ListenerStatus struct {
-	// Name is the key below listeners, such as "tcp" or "admin".
+	// Name is the listener's key in the configuration, for example "tcp" or "admin". It is "program" for a listener
+	// passed to [Server.Serve].
 	Name string
-	// Address is the real address, with the port that the kernel chose where the configuration says 0.
+	// Address is the bound address. If the configured port is 0, it contains the port that the operating system chose.
 	Address string
 }
 
-// NATSStatus is the NATS that a server works on.
+// NATSStatus describes the NATS server that a [Server] uses.
 type NATSStatus struct {
 	// Mode is "embedded" or "external".
 	Mode string
-	// ServerVersion is the version of the NATS server, such as "2.15.3"; empty while there is no connection to it.
+	// ServerVersion is the version of the NATS server, for example "2.15.3". It is empty while disconnected.
 	ServerVersion string
-	// ServerName is the name of the NATS server, and Cluster that of its cluster, empty where it is in none.
-	ServerName, Cluster string
-	// Address is the list of the URLs of an external NATS, without logins; empty for the embedded server.
-	Address string
-	// Replicas is how many copies new streams have on an external NATS; 0 while that is not known, and for the embedded
+	// ServerName and Cluster are the names of the NATS server and of its cluster. Cluster is empty for a standalone
 	// server.
+	ServerName, Cluster string
+	// Address lists the URLs of an external NATS server, without credentials. It is empty for an embedded server.
+	Address string
+	// Replicas is the number of replicas for new streams on an external NATS server. It is 0 while the number is
+	// unknown, and for an embedded server.
 	Replicas int
-	// ClientAddress is where native NATS clients connect to the embedded server; empty when that port is off.
+	// ClientAddress is the address at which native NATS clients can connect to the embedded server. It is empty if that
+	// port is disabled.
 	ClientAddress string
-	// StoreDir is the absolute path of the embedded server's store; empty for an external one.
+	// StoreDir is the absolute path of the embedded server's storage directory. It is empty for an external server.
 	StoreDir string
 }
 
-// Status tells what runs where. Call it after Start.
+// Status returns the Server's listener addresses, NATS connection and readiness. Call it only after Start has
+// succeeded.
 func (s *Server) Status() Status {
-	st := Status{
+	status := Status{
 		NATS: NATSStatus{
-			Mode:          s.mode(),
+			Mode:          s.natsMode(),
 			ServerVersion: s.broker.ServerVersion(),
 			ServerName:    s.broker.ServerName(),
 			Cluster:       s.broker.Data.ConnectedClusterName(),
@@ -59,12 +63,12 @@ func (s *Server) Status() Status {
 		AuthMode:   s.cfg.Auth.Mode,
 	}
 	if err := s.Ready(); err != nil {
-		st.NotReady = err.Error()
+		status.NotReady = err.Error()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.listeners {
-		st.Listeners = append(st.Listeners, ListenerStatus{Name: l.name, Address: l.Addr().String()})
+		status.Listeners = append(status.Listeners, ListenerStatus{Name: l.name, Address: l.Addr().String()})
 	}
-	return st
+	return status
 }

@@ -1,31 +1,41 @@
 package config
 
-// Destinations maps destinations onto subjects.
+// Destinations configures how STOMP destinations map to NATS subjects.
 type Destinations struct {
-	// BareNames is what a destination without any slash means, such as orders: queues, events, store or none, which refuses
-	// it. Default queues.
+	// BareNames is the pattern used for a destination without any slash, such as orders: queues, events, store, or none
+	// to reject the destination. Default queues.
 	BareNames string `yaml:"bare_names"`
-	// DefaultPattern is what any other unknown first segment means: events, queues, store or none. Default events.
+	// DefaultPattern is the pattern used for any other destination whose first segment is not a known prefix: events,
+	// queues, store, or none to reject the destination. Default events.
 	DefaultPattern string `yaml:"default_pattern"`
-	// Subjects are the subject prefixes of the patterns.
+	// Subjects are the NATS subject prefixes of the destination types.
 	Subjects Subjects `yaml:"subjects"`
-	// Bindings are entries that map destinations onto existing subjects, streams and durables.
+	// Bindings are entries that map destinations to existing NATS subjects, streams and durable consumers.
 	Bindings []Binding `yaml:"bindings"`
-	// Exchanges are entries that pass on what is sent to /exchange/<name>/<key>.
+	// Exchanges are entries that forward messages sent to /exchange/<name>/<key> to other destinations.
 	Exchanges []Exchange `yaml:"exchanges"`
-	// StoredTopics are the topics, such as /topic/news/>, whose messages are kept for store.max_age, what native clients publish
-	// too, and can be read again with x-start.
+	// StoredTopics are the topics, such as /topic/news/>, whose messages are stored for store.max_age and can be
+	// replayed with x-start. Messages from native NATS clients are stored too.
 	StoredTopics []string `yaml:"stored_topics"`
-	// DurableTopics are the topics on which clients may have durable subscriptions, for which NATS keeps the messages; /topic/> is
-	// all. Empty: all with the embedded server, and none with an external NATS, where a request on such a subject is answered with a
-	// PubAck too.
+	// DurableTopics are the topics that allow durable subscriptions, for which NATS stores the messages. /topic/>
+	// matches all topics. An empty list means all topics with the embedded NATS server. With an external server it
+	// means no topics, because a NATS request on such a subject would also receive a PubAck as a reply.
 	DurableTopics []string `yaml:"durable_topics"`
 }
 
-// Subjects are the subject prefixes of the patterns, each empty or ending with a dot.
+// DefaultDestinations returns the defaults of the destinations section.
+func DefaultDestinations() Destinations {
+	return Destinations{
+		BareNames:      "queues",
+		DefaultPattern: "events",
+		Subjects:       Subjects{Store: "stomp.store.", Queue: "stomp.queue.", Command: "stomp.command.", Query: "stomp.query."},
+	}
+}
+
+// Subjects holds the NATS subject prefix of each destination type. A prefix is either empty or ends with a dot.
 type Subjects struct {
-	// Topic is the subject prefix of /topic; empty keeps the first tokens of the other prefixes away from topics.
-	// Default empty.
+	// Topic is the subject prefix of /topic. If it is empty, a topic cannot start with the first token of any other
+	// prefix. Default empty.
 	Topic string `yaml:"topic"`
 	// Store is the subject prefix of /topic-store. Default "stomp.store.".
 	Store string `yaml:"store"`
@@ -37,46 +47,39 @@ type Subjects struct {
 	Query string `yaml:"query"`
 }
 
-// Binding maps a destination, or a prefix of one, onto something that exists on NATS.
+// Binding maps a destination, or all destinations with a given prefix, to an existing NATS subject, stream or consumer.
 type Binding struct {
-	// Destination is what STOMP clients write, such as /queue/orders; with a slash at its end it is a prefix, and what
-	// follows it is appended to the subject.
+	// Destination is the destination that STOMP clients use, such as /queue/orders. With a trailing slash it is a
+	// prefix, and the rest of the client's destination is appended to the subject.
 	Destination string `yaml:"destination"`
-	// Subject is the NATS subject that stands for it.
+	// Subject is the NATS subject that the destination maps to.
 	Subject string `yaml:"subject"`
-	// Stream is the JetStream stream that holds its messages.
+	// Stream is the JetStream stream that stores the destination's messages.
 	Stream string `yaml:"stream"`
-	// Consumer is the durable consumer of that stream that STOMP subscribers share.
+	// Consumer is the durable consumer on the stream that STOMP subscribers share.
 	Consumer string `yaml:"consumer"`
 }
 
-// Exchange passes on what is sent to its routing keys.
+// Exchange configures an exchange, which forwards messages to other destinations based on their routing key.
 type Exchange struct {
-	// Name is the one in /exchange/<name>/<key>.
+	// Name is the name of the exchange, as used in /exchange/<name>/<key>.
 	Name string `yaml:"name"`
-	// Type is direct, where the key of a binding is a routing key; topic, where it is a pattern with * for one token and # for any number;
-	// fanout, where it may be left out, which is every key; or distribution, where each message goes to one destination of the binding only, and to
-	// nobody who has subscribed to the exchange. Default direct.
+	// Type is the exchange type: direct, topic, fanout or distribution. In a direct exchange, a binding's key must
+	// equal the routing key. In a topic exchange it is a pattern, where * matches one token and # any number of tokens.
+	// In a fanout exchange it can be omitted to match every routing key. A distribution exchange sends each message to
+	// only one of the bound destinations, and not to subscribers of the exchange itself. Default direct.
 	Type string `yaml:"type"`
-	// Choose is how a distribution chooses: random or round-robin. Default random.
+	// Choose is how a distribution exchange selects a destination: random or round-robin. Default random.
 	Choose string `yaml:"choose"`
-	// Bindings are entries that name the destinations of keys. A message goes to those of each binding whose key matches.
+	// Bindings are entries that map routing keys to destinations. A message goes to the destinations of every binding
+	// whose key matches.
 	Bindings []ExchangeBinding `yaml:"bindings"`
 }
 
-// ExchangeBinding is where an Exchange sends what has a routing key.
+// ExchangeBinding lists the destinations to which an Exchange forwards messages with a matching routing key.
 type ExchangeBinding struct {
-	// Key is a routing key such as eu.orders, or in a topic exchange a pattern of them.
+	// Key is a routing key such as eu.orders or, in a topic exchange, a pattern of routing keys.
 	Key string `yaml:"key"`
-	// To are the destinations, such as /queue/orders; also other exchanges.
+	// To are the destinations that receive the messages, such as /queue/orders. They can be other exchanges.
 	To []string `yaml:"to"`
-}
-
-// DefaultDestinations returns the default settings of the section destinations.
-func DefaultDestinations() Destinations {
-	return Destinations{
-		BareNames:      "queues",
-		DefaultPattern: "events",
-		Subjects:       Subjects{Store: "stomp.store.", Queue: "stomp.queue.", Command: "stomp.command.", Query: "stomp.query."},
-	}
 }

@@ -4,19 +4,19 @@ import (
 	"strings"
 )
 
-// FieldError is one thing that is wrong with a Config.
+// FieldError describes one invalid setting of a connector.Config.
 type FieldError struct {
-	// Path is the key at fault, such as "limits.body" or "queues.settings[0].queue".
+	// Path is the key of the invalid setting, such as "limits.body" or "queues.settings[0].queue".
 	Path string
-	// Value is the offending value as text, shortened; empty where there is none or where it is secret.
+	// Value is the invalid value as text, truncated if it is long. It is empty if the value is missing or secret.
 	Value string
-	// Reason says what is wrong, to be read after path and value.
+	// Reason describes the problem. It continues a sentence that starts with Path and Value, as in "is less than 1".
 	Reason string
-	// Hint says what to do about it; may be empty.
+	// Hint suggests how to fix the problem. It may be empty.
 	Hint string
 }
 
-// Error returns the fault on one line.
+// Error formats the error on one line, as "path: value reason (hint)".
 func (f FieldError) Error() string {
 	text := f.Path + ": "
 	if f.Value != "" {
@@ -29,14 +29,15 @@ func (f FieldError) Error() string {
 	return text
 }
 
-// FieldErrors are all the faults of a Config, in the order of its keys. It is the type of the error of Validate.
+// FieldErrors lists all invalid settings of a connector.Config, in the order of its keys. It is the type of the error
+// that Config.Validate returns.
 type FieldErrors []FieldError
 
-// Error returns the faults, one on each line.
+// Error formats the errors, one per line.
 func (f FieldErrors) Error() string {
 	lines := make([]string, len(f))
-	for i, fault := range f {
-		lines[i] = fault.Error()
+	for i, fieldErr := range f {
+		lines[i] = fieldErr.Error()
 	}
 	return strings.Join(lines, "\n")
 }

@@ -1,6 +1,6 @@
 package config
 
-// Listeners are the addresses natstomp serves; an empty address or "off" turns a listener off.
+// Listeners configures the addresses that natstomp listens on. An empty address or "off" disables a listener.
 type Listeners struct {
 	// TCP serves STOMP. Default 127.0.0.1:61613.
 	TCP Listener `yaml:"tcp"`
@@ -8,89 +8,13 @@ type Listeners struct {
 	TLS TLSListener `yaml:"tls"`
 	// WS serves STOMP over WebSocket. Default 127.0.0.1:15674.
 	WS WSListener `yaml:"ws"`
-	// WSS serves STOMP over WebSocket and TLS. Default off.
+	// WSS serves STOMP over WebSocket with TLS. Default off.
 	WSS WSListener `yaml:"wss"`
-	// Admin serves the HTTP endpoints for operators. Default 127.0.0.1:8161.
+	// Admin serves the admin API, the web UI, the health probes and the metrics. Default 127.0.0.1:8161.
 	Admin AdminListener `yaml:"admin"`
 }
 
-// Listener is a plain TCP listener.
-type Listener struct {
-	// Address is the host:port to listen on; empty or "off" turns the listener off, port 0 lets the system choose one.
-	Address string `yaml:"address"`
-	// Optional lets the process go on when this listener cannot start. Default false.
-	Optional bool `yaml:"optional"`
-	// ProxyProtocol are the networks of proxies, such as 10.0.0.0/8, that begin each connection with the address of their client (PROXY
-	// protocol, version 1 or 2). Whoever comes from elsewhere is taken for a client himself. Default none.
-	ProxyProtocol []string `yaml:"proxy_protocol"`
-}
-
-// TLSListener is a STOMP listener over TLS. Off by default; 61614 by convention.
-type TLSListener struct {
-	// Address is the host:port to listen on; empty or "off" turns the listener off, port 0 lets the system choose one.
-	Address string `yaml:"address"`
-	// CertFile is the path of a PEM file with the server's certificate chain.
-	CertFile string `yaml:"cert_file"`
-	// KeyFile is the path of a PEM file with the key of that certificate.
-	KeyFile string `yaml:"key_file"`
-	// ClientCAFile is the path of a PEM file with the authorities that sign client certificates; empty asks for none.
-	ClientCAFile string `yaml:"client_ca_file"`
-	// Optional lets the process go on when this listener cannot start. Default false.
-	Optional bool `yaml:"optional"`
-	// ProxyProtocol are the networks of proxies, such as 10.0.0.0/8, that begin each connection with the address of their client (PROXY
-	// protocol, version 1 or 2). Whoever comes from elsewhere is taken for a client himself. Default none.
-	ProxyProtocol []string `yaml:"proxy_protocol"`
-}
-
-// AdminListener serves HTTP for operators. On this machine everybody may use it; other machines get the probes and the metrics, and
-// need a token or a client certificate for the rest.
-type AdminListener struct {
-	// Address is the host:port to listen on; empty or "off" turns the listener off, port 0 lets the system choose one.
-	Address string `yaml:"address"`
-	// Optional lets the process go on when this listener cannot start. Default false.
-	Optional bool `yaml:"optional"`
-	// ProxyProtocol are the networks of proxies, such as 10.0.0.0/8, that begin each connection with the address of their client (PROXY
-	// protocol, version 1 or 2). Whoever comes from elsewhere is taken for a client himself. Default none.
-	ProxyProtocol []string `yaml:"proxy_protocol"`
-	// Tokens are the operators on other machines, each as name:bcrypt hash:role with the role read or operate. Default none.
-	Tokens []string `yaml:"tokens" secret:"true"`
-	// ProtectMetrics has other machines show a token or a certificate for /metrics too. Default false.
-	ProtectMetrics bool `yaml:"protect_metrics"`
-	// CertFile is the path of a PEM file with the server's certificate chain; with it the listener speaks HTTPS.
-	CertFile string `yaml:"cert_file"`
-	// KeyFile is the path of a PEM file with the key of that certificate.
-	KeyFile string `yaml:"key_file"`
-	// ClientCAFile is the path of a PEM file with the authorities that sign certificates of operators. Who shows one may do
-	// everything. Empty asks for none.
-	ClientCAFile string `yaml:"client_ca_file"`
-}
-
-// WSListener is a STOMP listener over WebSocket, with TLS where it is listeners.wss.
-type WSListener struct {
-	// Address is the host:port to listen on; empty or "off" turns the listener off, port 0 lets the system choose one.
-	Address string `yaml:"address"`
-	// Paths are the URL paths at which a WebSocket is accepted. Default /stomp and /ws.
-	Paths []string `yaml:"paths"`
-	// SockJS is the URL path below which SockJS is served, which may be one of paths; empty or "off" for none. Default /sockjs.
-	SockJS string `yaml:"sockjs"`
-	// Origins are the browser origins that may connect, such as https://example.org; * is any. Empty accepts requests
-	// without an origin, the listener's own host and, on loopback, any loopback origin.
-	Origins []string `yaml:"origins"`
-	// MaxFrame is the largest WebSocket frame that is sent; a larger message is sent in several, for clients that take only
-	// small ones (Vert.x, Netty: 64 KiB). 0 sets no limit. Default 0.
-	MaxFrame Size `yaml:"max_frame"`
-	// CertFile is the path of a PEM file with the server's certificate chain; for listeners.wss only.
-	CertFile string `yaml:"cert_file"`
-	// KeyFile is the path of a PEM file with the key of that certificate; for listeners.wss only.
-	KeyFile string `yaml:"key_file"`
-	// Optional lets the process go on when this listener cannot start. Default false.
-	Optional bool `yaml:"optional"`
-	// ProxyProtocol are the networks of proxies, such as 10.0.0.0/8, that begin each connection with the address of their client (PROXY
-	// protocol, version 1 or 2). Whoever comes from elsewhere is taken for a client himself. Default none.
-	ProxyProtocol []string `yaml:"proxy_protocol"`
-}
-
-// DefaultListeners returns the default settings of the section listeners.
+// DefaultListeners returns the defaults of the listeners section.
 func DefaultListeners() Listeners {
 	return Listeners{
 		TCP:   Listener{Address: "127.0.0.1:61613"},
@@ -98,4 +22,95 @@ func DefaultListeners() Listeners {
 		WSS:   WSListener{Paths: []string{"/stomp", "/ws"}, SockJS: "/sockjs"},
 		Admin: AdminListener{Address: "127.0.0.1:8161"},
 	}
+}
+
+// Listener configures a plain TCP listener.
+type Listener struct {
+	// Address is the host:port to listen on. Empty or "off" disables the listener. With port 0 the system chooses a
+	// port.
+	Address string `yaml:"address"`
+	// Optional lets the server start even if this listener fails to start. Default false.
+	Optional bool `yaml:"optional"`
+	// ProxyProtocol lists the networks, such as 10.0.0.0/8, of proxies that send their client's address at the start of
+	// each connection (PROXY protocol, version 1 or 2). Connections from other addresses are treated as direct clients.
+	// Default none.
+	ProxyProtocol []string `yaml:"proxy_protocol"`
+}
+
+// TLSListener configures a listener for STOMP over TLS. It is disabled by default. The conventional port is 61614.
+type TLSListener struct {
+	// Address is the host:port to listen on. Empty or "off" disables the listener. With port 0 the system chooses a
+	// port.
+	Address string `yaml:"address"`
+	// CertFile is the path of a PEM file with the server's certificate chain.
+	CertFile string `yaml:"cert_file"`
+	// KeyFile is the path of a PEM file with the private key of the server's certificate.
+	KeyFile string `yaml:"key_file"`
+	// ClientCAFile is the path of a PEM file with the certificate authorities that sign client certificates. If it is
+	// empty, clients are not asked for a certificate.
+	ClientCAFile string `yaml:"client_ca_file"`
+	// Optional lets the server start even if this listener fails to start. Default false.
+	Optional bool `yaml:"optional"`
+	// ProxyProtocol lists the networks, such as 10.0.0.0/8, of proxies that send their client's address at the start of
+	// each connection (PROXY protocol, version 1 or 2). Connections from other addresses are treated as direct clients.
+	// Default none.
+	ProxyProtocol []string `yaml:"proxy_protocol"`
+}
+
+// AdminListener configures the HTTP listener for operators. Requests from the local machine have full access. Requests
+// from other machines can read the health probes and the metrics, and need a token or a client certificate for all
+// other endpoints.
+type AdminListener struct {
+	// Address is the host:port to listen on. Empty or "off" disables the listener. With port 0 the system chooses a
+	// port.
+	Address string `yaml:"address"`
+	// Optional lets the server start even if this listener fails to start. Default false.
+	Optional bool `yaml:"optional"`
+	// ProxyProtocol lists the networks, such as 10.0.0.0/8, of proxies that send their client's address at the start of
+	// each connection (PROXY protocol, version 1 or 2). Connections from other addresses are treated as direct clients.
+	// Default none.
+	ProxyProtocol []string `yaml:"proxy_protocol"`
+	// Tokens are the credentials of operators on other machines. Each entry has the form name:bcrypt hash:role, where
+	// the role is read or operate. Default none.
+	Tokens []string `yaml:"tokens" secret:"true"`
+	// ProtectMetrics makes /metrics, too, require a token or a client certificate from other machines. Default false.
+	ProtectMetrics bool `yaml:"protect_metrics"`
+	// CertFile is the path of a PEM file with the server's certificate chain. Setting it enables HTTPS.
+	CertFile string `yaml:"cert_file"`
+	// KeyFile is the path of a PEM file with the private key of the server's certificate.
+	KeyFile string `yaml:"key_file"`
+	// ClientCAFile is the path of a PEM file with the certificate authorities that sign operators' client certificates.
+	// Such a certificate grants full access. If it is empty, clients are not asked for a certificate.
+	ClientCAFile string `yaml:"client_ca_file"`
+}
+
+// WSListener configures a listener for STOMP over WebSocket. It is used for listeners.ws and, with TLS, for
+// listeners.wss.
+type WSListener struct {
+	// Address is the host:port to listen on. Empty or "off" disables the listener. With port 0 the system chooses a
+	// port.
+	Address string `yaml:"address"`
+	// Paths are the URL paths that accept WebSocket connections. Default /stomp and /ws.
+	Paths []string `yaml:"paths"`
+	// SockJS is the URL path prefix of the SockJS endpoints. It may also be listed in paths. Empty or "off" disables
+	// SockJS. Default /sockjs.
+	SockJS string `yaml:"sockjs"`
+	// Origins are the browser origins that may connect, such as https://example.org, or * for any origin. An empty list
+	// accepts requests without an origin, requests from the listener's own host and, on a loopback address, any
+	// loopback origin.
+	Origins []string `yaml:"origins"`
+	// MaxFrame is the maximum size of an outgoing WebSocket frame. Larger messages are fragmented, for clients that
+	// accept only small frames (Vert.x and Netty accept 64 KiB). 0 means no limit. Default 0.
+	MaxFrame Size `yaml:"max_frame"`
+	// CertFile is the path of a PEM file with the server's certificate chain. It applies to listeners.wss only.
+	CertFile string `yaml:"cert_file"`
+	// KeyFile is the path of a PEM file with the private key of the server's certificate. It applies to listeners.wss
+	// only.
+	KeyFile string `yaml:"key_file"`
+	// Optional lets the server start even if this listener fails to start. Default false.
+	Optional bool `yaml:"optional"`
+	// ProxyProtocol lists the networks, such as 10.0.0.0/8, of proxies that send their client's address at the start of
+	// each connection (PROXY protocol, version 1 or 2). Connections from other addresses are treated as direct clients.
+	// Default none.
+	ProxyProtocol []string `yaml:"proxy_protocol"`
 }

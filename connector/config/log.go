@@ -4,24 +4,27 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// Log configures the process log.
+// Log configures logging.
 type Log struct {
-	// Level is one of debug, info, warn and error. Default info.
+	// Level is the minimum log level: debug, info, warn or error. Default info.
 	Level string `yaml:"level"`
-	// Format is one of auto, text and json; auto is text on a terminal. Default auto.
+	// Format is the log format: auto, text or json. With auto, the format is text on a terminal and json otherwise.
+	// Default auto.
 	Format string `yaml:"format"`
-	// Audit is the path of a file that the audit log is appended to as JSON lines, whatever the level; empty puts it into
-	// the log. SIGHUP opens the file anew. Default empty.
+	// Audit is the path of a file to which audit records are appended as JSON lines, regardless of the log level. If it
+	// is empty, they go to the main log. SIGHUP reopens the file. Default empty.
 	Audit string `yaml:"audit"`
 }
 
-// Tracing configures OpenTelemetry. A message whose header traceparent says that it is sampled gets a span for its SEND and one
-// for each MESSAGE; the header itself passes unchanged, with tracing or without.
+// Tracing configures OpenTelemetry tracing. If the traceparent header of a message marks it as sampled, natstomp
+// creates a span for its SEND frame and for each MESSAGE frame. The header is forwarded unchanged, whether or not
+// tracing is enabled.
 type Tracing struct {
-	// Endpoint is the URL at which a collector takes the spans of natstomp serve by OTLP over HTTP, such as
-	// http://127.0.0.1:4318; empty turns tracing off. Default empty.
+	// Endpoint is the URL of the collector to which natstomp serve exports spans with OTLP over HTTP, such as
+	// http://127.0.0.1:4318. Empty disables tracing. Default empty.
 	Endpoint string `yaml:"endpoint"`
-	// Provider makes the spans in a host program, where Endpoint has no effect. Deliveries wait for it: it must export in the
-	// background, as the SDK's batcher does. Default nil: there are none.
+	// Provider creates the spans when natstomp is embedded in a host application, where Endpoint has no effect. It is
+	// called during message delivery, so it must export in the background, as the SDK's batch span processor does. The
+	// default, nil, disables tracing.
 	Provider trace.TracerProvider `yaml:"-"`
 }

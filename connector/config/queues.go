@@ -4,82 +4,45 @@ import (
 	"time"
 )
 
-// Queues configures /queue.
+// Queues configures /queue destinations.
 type Queues struct {
-	// AckTimeout is how long a live client may hold a message. Default 10 m.
+	// AckTimeout is how long a connected client may hold a message without acknowledging it. Default 10 m.
 	AckTimeout time.Duration `yaml:"ack_timeout"`
-	// MaxDeliveries is how often clients may fail at a message, by a NACK or by holding it too long, before it goes to the dead-letter
-	// queue. Default 5.
+	// MaxDeliveries is the number of failed deliveries after which a message moves to the dead-letter queue. A delivery
+	// fails on a NACK or an ack timeout. Default 5.
 	MaxDeliveries int `yaml:"max_deliveries"`
-	// MaxReturns is how many connections may be lost over the oldest message that a subscription holds before that goes to the dead-letter
-	// queue. Default 100.
+	// MaxReturns is the number of lost connections after which a message moves to the dead-letter queue. A lost
+	// connection counts only against the oldest unacknowledged message of each subscription. Default 100.
 	MaxReturns int `yaml:"max_returns"`
-	// RedeliveryDelay is the delay after the first NACK, doubled per delivery; 0 redelivers at once. Default 1 s.
+	// RedeliveryDelay is the delay before a message is redelivered after its first NACK. It doubles with each further
+	// delivery. 0 redelivers immediately. Default 1 s.
 	RedeliveryDelay time.Duration `yaml:"redelivery_delay"`
-	// RedeliveryDelayMax bounds that delay. Default 30 s.
+	// RedeliveryDelayMax is the maximum redelivery delay. Default 30 s.
 	RedeliveryDelayMax time.Duration `yaml:"redelivery_delay_max"`
-	// Prefetch is how many messages one subscription takes in advance. Default 64.
+	// Prefetch is the number of messages that a subscription fetches in advance. Default 64.
 	Prefetch int `yaml:"prefetch"`
-	// MaxBytes is the size of one queue; a full queue refuses; 0 sets no limit. auto is 1 GiB on the embedded server and
-	// no limit on an external NATS, where each queue reserves it. Default auto.
+	// MaxBytes is the maximum size of one queue. A full queue rejects new messages. 0 means no limit. The value auto
+	// means 1 GiB on the embedded NATS server and no limit on an external server, where each queue would reserve its
+	// maximum size. Default auto.
 	MaxBytes Size `yaml:"max_bytes"`
-	// DedupWindow is how long an x-dedup-id is remembered; not less than nats.publish_timeout. Default 2 m.
+	// DedupWindow is how long an x-dedup-id is remembered to detect duplicates. It must not be less than
+	// nats.publish_timeout. Default 2 m.
 	DedupWindow time.Duration `yaml:"dedup_window"`
-	// Declare lists the queues made at start: destinations such as /queue/orders/eu, or channels such as orders.eu.
+	// Declare lists the queues to create at startup, as destinations such as /queue/orders/eu or as channels such as
+	// orders.eu.
 	Declare []string `yaml:"declare"`
-	// AutoDelete lists queues that are deleted, with what is in them, when nobody has used them for 30 s after their last
-	// consumer left: channels in dot form, where * stands for any part of one token and a last > for the rest.
+	// AutoDelete lists the queues that are deleted, along with their messages, once they have been unused for 30 s
+	// after their last consumer left. Each entry is a dot-separated channel, in which * matches any part of one token
+	// and a final > matches all remaining tokens.
 	AutoDelete []string `yaml:"auto_delete"`
-	// Expires is after what time without consumer a queue is deleted, with what is in it; 0 keeps it, or at least 1 s. Queues
-	// of declare are kept. Default 0.
+	// Expires is how long a queue may have no consumer before it is deleted along with its messages. It must be at
+	// least 1 s, or 0 to keep queues forever. Queues listed in declare never expire. Default 0.
 	Expires time.Duration `yaml:"expires"`
-	// Settings are entries that override the above for the queues that match; the first that matches a queue counts.
+	// Settings are entries that override the queue settings for matching queues. Only the first matching entry applies.
 	Settings []QueueSetting `yaml:"settings"`
 }
 
-// QueueSetting overrides settings of the queues whose channel matches Queue. What is 0 is not overridden.
-type QueueSetting struct {
-	// Queue is a channel in dot form, where * stands for any part of one token and a last > for the rest.
-	Queue string `yaml:"queue"`
-	// Exclusive gives the queue to one subscription at a time. Default false.
-	Exclusive bool `yaml:"exclusive"`
-	// Prioritized serves subscriptions in the order of their priority; not with exclusive. Default false.
-	Prioritized bool `yaml:"prioritized"`
-	// AckTimeout overrides queues.ack_timeout.
-	AckTimeout time.Duration `yaml:"ack_timeout"`
-	// MaxDeliveries overrides queues.max_deliveries.
-	MaxDeliveries int `yaml:"max_deliveries"`
-	// MaxBytes overrides queues.max_bytes.
-	MaxBytes Size `yaml:"max_bytes"`
-	// MaxAge is how long a message is kept; 0 keeps it until it is consumed.
-	MaxAge time.Duration `yaml:"max_age"`
-	// Expires overrides queues.expires.
-	Expires time.Duration `yaml:"expires"`
-}
-
-// Store configures /topic-store.
-type Store struct {
-	// MaxAge is how long a stored message is kept; 0 keeps it until it is pushed out. Default 168 h.
-	MaxAge time.Duration `yaml:"max_age"`
-	// MaxBytes is the size of the stream, which drops its oldest messages; 0 sets no limit. Default 10 GiB.
-	MaxBytes Size `yaml:"max_bytes"`
-}
-
-// RPC configures /command and /query.
-type RPC struct {
-	// Timeout is the longest time a request may wait, in whole milliseconds. Default 30 s.
-	Timeout time.Duration `yaml:"timeout"`
-	// StompResponders lets STOMP clients answer requests. Default false.
-	StompResponders bool `yaml:"stomp_responders"`
-}
-
-// Transactions configures COMMIT.
-type Transactions struct {
-	// Remember is how long an x-dedup-id of a COMMIT is remembered; at least 1 s. Default 24 h.
-	Remember time.Duration `yaml:"remember"`
-}
-
-// DefaultQueues returns the default settings of the section queues.
+// DefaultQueues returns the defaults of the queues section.
 func DefaultQueues() Queues {
 	return Queues{
 		AckTimeout:         10 * time.Minute,
@@ -91,4 +54,50 @@ func DefaultQueues() Queues {
 		MaxBytes:           Auto,
 		DedupWindow:        2 * time.Minute,
 	}
+}
+
+// QueueSetting overrides settings for the queues whose channel matches Queue. A zero field inherits the value from
+// Queues.
+type QueueSetting struct {
+	// Queue is a dot-separated channel, in which * matches any part of one token and a final > matches all remaining
+	// tokens.
+	Queue string `yaml:"queue"`
+	// Exclusive delivers the queue's messages to only one subscription at a time. Default false.
+	Exclusive bool `yaml:"exclusive"`
+	// Prioritized serves subscriptions in order of their priority. It cannot be combined with exclusive. Default false.
+	Prioritized bool `yaml:"prioritized"`
+	// AckTimeout overrides queues.ack_timeout.
+	AckTimeout time.Duration `yaml:"ack_timeout"`
+	// MaxDeliveries overrides queues.max_deliveries.
+	MaxDeliveries int `yaml:"max_deliveries"`
+	// MaxBytes overrides queues.max_bytes.
+	MaxBytes Size `yaml:"max_bytes"`
+	// MaxAge is how long a message stays in the queue before it is discarded. 0 keeps it until it is consumed.
+	MaxAge time.Duration `yaml:"max_age"`
+	// Expires overrides queues.expires.
+	Expires time.Duration `yaml:"expires"`
+}
+
+// Store configures /topic-store destinations.
+type Store struct {
+	// MaxAge is how long a stored message is retained. 0 retains it until max_bytes is reached. Default 168 h.
+	MaxAge time.Duration `yaml:"max_age"`
+	// MaxBytes is the maximum size of the stream of stored topics. When it is full, the oldest messages are dropped. 0
+	// means no limit. Default 10 GiB.
+	MaxBytes Size `yaml:"max_bytes"`
+}
+
+// RPC configures /command and /query destinations.
+type RPC struct {
+	// Timeout is the maximum time that a request waits for its reply, in whole milliseconds. Default 30 s.
+	Timeout time.Duration `yaml:"timeout"`
+	// StompResponders allows STOMP clients to reply to requests. Default false.
+	StompResponders bool `yaml:"stomp_responders"`
+}
+
+// Transactions configures STOMP transactions.
+type Transactions struct {
+	// Remember is how long the x-dedup-id of a COMMIT is remembered to detect duplicates. It must be at least 1 s.
+	// Default 24 h.
+	Remember time.Duration `yaml:"remember"`
 }

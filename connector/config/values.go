@@ -10,21 +10,21 @@ import (
 	"strings"
 )
 
-// Size is a number of octets. Its text is a whole number and one of the units B, KiB, MiB and GiB, without a space, as
-// in "64KiB"; only 0 may stand without a unit. Decimal units (kB, MB, GB) are refused, because they are so often meant
-// as the binary ones.
+// Size is a number of bytes. Its text form is an integer followed directly by B, KiB, MiB or GiB, as in "64KiB". Only 0
+// may omit the unit. Decimal units (kB, MB, GB) are rejected, because people often write them when they mean binary
+// units.
 type Size int64
 
-// Auto is the Size whose text is "auto", for the settings that say what that means.
+// Auto is the Size written as "auto". It is valid only for settings that document its meaning.
 const Auto Size = -math.MaxInt64
 
 // sizeUnits are the units of a Size, largest first.
 var sizeUnits = []struct {
-	name   string
-	octets int64
+	name  string
+	bytes int64
 }{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"B", 1}}
 
-// String returns the shortest exact text of s, such as "4MiB", "1536B" or "0".
+// String returns the shortest exact text form of s, such as "4MiB", "1536B" or "0".
 func (s Size) String() string {
 	switch s {
 	case 0:
@@ -33,49 +33,49 @@ func (s Size) String() string {
 		return "auto"
 	}
 	for _, u := range sizeUnits {
-		if int64(s)%u.octets == 0 {
-			return strconv.FormatInt(int64(s)/u.octets, 10) + u.name
+		if int64(s)%u.bytes == 0 {
+			return strconv.FormatInt(int64(s)/u.bytes, 10) + u.name
 		}
 	}
 	panic("unreachable: the unit B divides every size")
 }
 
-// MarshalText returns String, which UnmarshalText reads back to the same size. It never fails.
+// MarshalText returns the same text as String, which UnmarshalText parses back to the same size. It never fails.
 func (s Size) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// UnmarshalText sets s from its text. The error says what is wrong with the text and does not repeat it; s is then
-// unchanged.
+// UnmarshalText parses a size such as "64KiB". On error, s is unchanged. The error describes the problem without
+// quoting the whole input.
 func (s *Size) UnmarshalText(text []byte) error {
-	t := string(text)
-	if t == "auto" {
+	input := string(text)
+	if input == "auto" {
 		*s = Auto
 		return nil
 	}
-	digits := len(t) - len(strings.TrimLeft(t, "0123456789"))
-	number, unit := t[:digits], t[digits:]
-	if strings.HasPrefix(t, "-") {
+	digitCount := len(input) - len(strings.TrimLeft(input, "0123456789"))
+	number, unit := input[:digitCount], input[digitCount:]
+	if strings.HasPrefix(input, "-") {
 		return errors.New("a size cannot be negative")
 	}
 	if number == "" {
 		return errors.New("is no size: write a whole number and a unit, such as 64KiB")
 	}
-	octets, err := sizeUnit(unit)
+	unitBytes, err := bytesPerUnit(unit)
 	if err != nil && strings.Trim(number, "0")+unit != "" {
 		return err
 	}
 	n, err := strconv.ParseInt(number, 10, 64)
-	if err != nil || n > math.MaxInt64/octets {
+	if err != nil || n > math.MaxInt64/unitBytes {
 		return errors.New("is more octets than can be counted")
 	}
-	*s = Size(n * octets)
+	*s = Size(n * unitBytes)
 	return nil
 }
 
-// sizeUnit returns the octets of a unit. With an error it returns 1.
-func sizeUnit(unit string) (int64, error) {
+// bytesPerUnit returns the number of bytes in a unit. If the unit is invalid, it returns 1 and an error.
+func bytesPerUnit(unit string) (int64, error) {
 	for _, u := range sizeUnits {
 		if unit == u.name {
-			return u.octets, nil
+			return u.bytes, nil
 		}
 	}
 	switch {
@@ -89,19 +89,21 @@ func sizeUnit(unit string) (int64, error) {
 	return 1, fmt.Errorf("has the unknown unit %q: use B, KiB, MiB or GiB", unit)
 }
 
-// Secret is a text that does not show itself: formatted, encoded or logged, alone or in a struct, list or map, it gives
-// "***", or "" when it is empty. Only Reveal returns it. Two things are beyond its reach: the verbs %p and %w, which are
-// mistakes that go vet reports, and its use as the key of a map that is encoded as JSON.
+// Secret is a string that is redacted when it is formatted, encoded or logged, on its own or inside a struct, slice or
+// map. It appears as "***", or as "" if it is empty. Use Reveal to get the value.
+//
+// A Secret is not redacted by the verbs %p and %w, whose misuse go vet reports, or when it is the key of a map that is
+// encoded as JSON.
 type Secret string
 
-const hidden = "***"
+const redacted = "***"
 
 var (
 	_ fmt.Formatter  = Secret("")
 	_ slog.LogValuer = Secret("")
 )
 
-// Reveal returns the secret itself.
+// Reveal returns the unredacted value.
 func (s Secret) Reveal() string { return string(s) }
 
 // String returns "***", or "" when s is empty.
@@ -109,19 +111,20 @@ func (s Secret) String() string {
 	if s == "" {
 		return ""
 	}
-	return hidden
+	return redacted
 }
 
-// GoString returns what String returns.
+// GoString returns the redacted text, like String.
 func (s Secret) GoString() string { return s.String() }
 
-// Format writes what String returns, whatever the verb and its flags.
+// Format writes the redacted text for every verb and flag.
 func (s Secret) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, s.String()) }
 
-// LogValue returns what String returns.
+// LogValue returns the redacted text, like String.
 func (s Secret) LogValue() slog.Value { return slog.StringValue(s.String()) }
 
-// MarshalText returns what String returns; JSON, XML and YAML encoders use it. What it returns cannot be read back.
+// MarshalText returns the redacted text, like String. JSON, XML and YAML encoders use it, so an encoded Secret cannot
+// be decoded to its original value.
 func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
 // UnmarshalText sets s to text. It never fails.

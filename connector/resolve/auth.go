@@ -5,22 +5,22 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 )
 
-// AuthConfig returns what c says of authentication as package auth takes it. Its Changed is not set.
+// Auth converts the auth section to the configuration of package auth. It leaves the Changed callback unset.
 func Auth(a config.Auth) auth.Config {
-	j := a.JWT
+	jwt := a.JWT
 	return auth.Config{
 		Mode:      auth.Mode(a.Mode),
 		UsersFile: a.UsersFile,
 		JWT: auth.JWT{
-			HMACSecret:       j.HMACSecret.Reveal,
-			PublicKeyFiles:   j.PublicKeyFiles,
-			JWKS:             j.JWKS,
-			Issuer:           j.Issuer,
-			Audience:         j.Audience,
-			Leeway:           j.Leeway,
-			MaxTokenLifetime: j.MaxTokenLifetime,
-			ClientIDClaims:   j.ClientIDClaims,
-			RolesClaim:       j.RolesClaim,
+			HMACSecret:       jwt.HMACSecret.Reveal,
+			PublicKeyFiles:   jwt.PublicKeyFiles,
+			JWKS:             jwt.JWKS,
+			Issuer:           jwt.Issuer,
+			Audience:         jwt.Audience,
+			Leeway:           jwt.Leeway,
+			MaxTokenLifetime: jwt.MaxTokenLifetime,
+			ClientIDClaims:   jwt.ClientIDClaims,
+			RolesClaim:       jwt.RolesClaim,
 		},
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/natstomp/natstomp/router/exchange"
 )
 
-// router is what the grammar of destinations depends on.
+// RouterConfig converts the destinations section to the configuration of a router.
 func RouterConfig(d config.Destinations) router.Config {
 	c := router.Config{BareNames: d.BareNames, DefaultPattern: d.DefaultPattern, Subjects: router.Subjects(d.Subjects)}
 	for _, b := range d.Bindings {
@@ -15,16 +15,17 @@ func RouterConfig(d config.Destinations) router.Config {
 	return c
 }
 
-// TopicSubjects returns the subjects of valid topics, with those above a wildcard tail.
+// TopicSubjects returns the NATS subjects that cover the given topics. For a topic with a tail wildcard, such as "a.>",
+// it also returns the subject of the parent, "a". Invalid topics are skipped.
 func TopicSubjects(r *router.Router, topics []string) (subjects []string) {
 	for _, topic := range topics {
 		route, err := r.Parse(topic, router.Subscribe)
 		if err != nil {
-			continue // Validate has refused it.
+			continue // Validation has already reported this topic.
 		}
 		subjects = append(subjects, route.Subject)
-		if above, ok := r.ParentRoute(route); ok {
-			subjects = append(subjects, above.Subject)
+		if parent, ok := r.ParentRoute(route); ok {
+			subjects = append(subjects, parent.Subject)
 		}
 	}
 	return subjects

@@ -9,16 +9,16 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// PolicyTarget returns what a policy is asked about a destination under the settings of c: the resource and the channel. No
-// resource means that the destination needs no right. It is what a SEND (write) and a SUBSCRIBE (read) do; the error is the
-// text that they are refused with.
-func PolicyTarget(d config.Destinations, a authz.Action, destination string) (resource, channel string, err error) {
+// PolicyTarget returns the resource and channel for which a policy is checked when a client sends to (authz.Write) or
+// subscribes to (authz.Read) a destination. An empty resource means that the destination needs no permission. If the
+// destination is invalid, the error is the same as for a SEND or SUBSCRIBE frame.
+func PolicyTarget(d config.Destinations, action authz.Action, destination string) (resource, channel string, err error) {
 	r, err := router.New(RouterConfig(d))
 	if err != nil {
 		return "", "", err
 	}
 	use := router.Subscribe
-	if a == authz.Write {
+	if action == authz.Write {
 		use = router.Send
 	}
 	route, err := r.Parse(destination, use)
@@ -28,26 +28,27 @@ func PolicyTarget(d config.Destinations, a authz.Action, destination string) (re
 	return route.Pattern.String(), route.Channel, nil
 }
 
-// CheckPolicy returns an *authz.PolicyError with all that is wrong with the text of a policy under the model that c names,
-// or another error if that cannot be read. Origin is what the policy is called.
+// CheckPolicy validates the text of a policy against the model that cfg selects. It returns an *authz.PolicyError that
+// lists all problems in the policy, or another error if the model cannot be loaded. The origin identifies the policy in
+// error messages.
 func CheckPolicy(cfg config.Authz, origin string, text []byte) error {
 	model, err := PolicyModel(cfg)
 	if err != nil {
 		return err
 	}
-	a, err := authz.New(authz.Config{Model: model})
+	authorizer, err := authz.New(authz.Config{Model: model})
 	if err != nil {
 		return fmt.Errorf("authz.model: %w", err)
 	}
-	return a.Load(origin, text)
+	return authorizer.Load(origin, text)
 }
 
-// model is the text of the Casbin model, empty for the one that is built in.
-func PolicyModel(a config.Authz) (string, error) {
-	if a.Model == "" {
+// PolicyModel returns the text of the configured Casbin model file, or "" if the built-in model is used.
+func PolicyModel(cfg config.Authz) (string, error) {
+	if cfg.Model == "" {
 		return "", nil
 	}
-	text, err := os.ReadFile(a.Model)
+	text, err := os.ReadFile(cfg.Model)
 	if err != nil {
 		return "", fmt.Errorf("authz.model: %w", err)
 	}

@@ -12,60 +12,68 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// QueueSettingFor is what holds for a queue: the first entry of queues.settings that matches, and what queues says where
-// that is 0.
+const (
+	// AutoDeleteDelay is how long an auto-delete queue remains after its last consumer has left.
+	AutoDeleteDelay = 30 * time.Second
+	// embeddedQueueMaxBytes is the size limit of a queue on the embedded NATS server when queues.max_bytes is auto.
+	embeddedQueueMaxBytes = 1 << 30
+)
+
+// QueueSettingFor returns the effective settings of a queue. It takes the first matching entry of queues.settings and
+// fills in its zero fields from the queues section.
 func QueueSettingFor(q *config.Queues, channel string) config.QueueSetting {
-	var s config.QueueSetting
+	var setting config.QueueSetting
 	for _, entry := range q.Settings {
-		if covers(entry.Queue, channel) {
-			s = entry
+		if matchesQueuePattern(entry.Queue, channel) {
+			setting = entry
 			break
 		}
 	}
-	if s.AckTimeout == 0 {
-		s.AckTimeout = q.AckTimeout
+	if setting.AckTimeout == 0 {
+		setting.AckTimeout = q.AckTimeout
 	}
-	if s.MaxDeliveries == 0 {
-		s.MaxDeliveries = q.MaxDeliveries
+	if setting.MaxDeliveries == 0 {
+		setting.MaxDeliveries = q.MaxDeliveries
 	}
-	if s.MaxBytes == 0 {
-		s.MaxBytes = q.MaxBytes
+	if setting.MaxBytes == 0 {
+		setting.MaxBytes = q.MaxBytes
 	}
-	if s.Expires == 0 {
-		s.Expires = q.Expires
+	if setting.Expires == 0 {
+		setting.Expires = q.Expires
 	}
-	return s
+	return setting
 }
 
-// covers says whether a pattern of queues covers a channel: "*" stands for any part of one token, and a last ">" for one
-// token or more.
-func covers(pattern, channel string) bool {
+// matchesQueuePattern reports whether a channel matches a queue pattern. In the pattern, "*" matches any part of one
+// token and a final ">" matches one or more tokens.
+func matchesQueuePattern(pattern, channel string) bool {
 	for {
 		if pattern == ">" {
 			return true
 		}
-		p, morePattern, patterns := strings.Cut(pattern, ".")
-		c, moreChannel, channels := strings.Cut(channel, ".")
-		if !coversToken(p, c) || patterns != channels {
+		patternToken, patternRest, patternHasMore := strings.Cut(pattern, ".")
+		channelToken, channelRest, channelHasMore := strings.Cut(channel, ".")
+		if !matchesToken(patternToken, channelToken) || patternHasMore != channelHasMore {
 			return false
 		}
-		if !patterns {
+		if !patternHasMore {
 			return true
 		}
-		pattern, channel = morePattern, moreChannel
+		pattern, channel = patternRest, channelRest
 	}
 }
 
-func coversToken(pattern, token string) bool {
+// matchesToken reports whether a token matches a pattern in which "*" matches any run of characters.
+func matchesToken(pattern, token string) bool {
 	parts := strings.Split(pattern, "*")
-	first, last := parts[0], parts[len(parts)-1]
+	prefix, suffix := parts[0], parts[len(parts)-1]
 	if len(parts) == 1 {
 		return pattern == token
 	}
-	if len(token) < len(first)+len(last) || !strings.HasPrefix(token, first) || !strings.HasSuffix(token, last) {
+	if len(token) < len(prefix)+len(suffix) || !strings.HasPrefix(token, prefix) || !strings.HasSuffix(token, suffix) {
 		return false
 	}
-	token = token[len(first) : len(token)-len(last)]
+	token = token[len(prefix) : len(token)-len(suffix)]
 	for _, part := range parts[1 : len(parts)-1] {
 		_, rest, ok := strings.Cut(token, part)
 		if !ok {
@@ -76,42 +84,37 @@ func coversToken(pattern, token string) bool {
 	return true
 }
 
-const (
-	// AutoDeleteDelay is after what time without consumer an auto-delete queue is deleted, once it had one.
-	AutoDeleteDelay = 30 * time.Second
-	// embeddedQueueBytes is what queues.max_bytes is on the embedded server unless it is set.
-	embeddedQueueBytes = 1 << 30
-)
-
-// IsAutoDelete says whether queues.auto_delete names a queue.
+// IsAutoDelete reports whether a queue's channel matches an entry of queues.auto_delete.
 func IsAutoDelete(q *config.Queues, channel string) bool {
-	return slices.ContainsFunc(q.AutoDelete, func(pattern string) bool { return covers(pattern, channel) })
+	return slices.ContainsFunc(q.AutoDelete, func(pattern string) bool { return matchesQueuePattern(pattern, channel) })
 }
 
-// BridgeQueueSettings is what the bridge must know of a queue.
-func BridgeQueueSettings(q *config.Queues, declared map[string]bool, external bool) func(channel string) bridge.QueueSettings {
+// BridgeQueueSettings returns the function with which the bridge looks up the settings of a queue. The declared map is
+// the result of DeclaredQueues, and isExternal is true if an external NATS server is used.
+func BridgeQueueSettings(q *config.Queues, declared map[string]bool, isExternal bool) func(channel string) bridge.QueueSettings {
 	return func(channel string) bridge.QueueSettings {
-		set := QueueSettingFor(q, channel)
-		b := bridge.QueueSettings{MaxBytes: int64(set.MaxBytes), MaxAge: set.MaxAge, Expires: set.Expires, Declared: declared[channel]}
-		if !b.Declared && IsAutoDelete(q, channel) {
-			b.AutoDelete = AutoDeleteDelay
+		setting := QueueSettingFor(q, channel)
+		result := bridge.QueueSettings{MaxBytes: int64(setting.MaxBytes), MaxAge: setting.MaxAge, Expires: setting.Expires, Declared: declared[channel]}
+		if !result.Declared && IsAutoDelete(q, channel) {
+			result.AutoDelete = AutoDeleteDelay
 		}
-		if set.MaxBytes == config.Auto {
-			if b.MaxBytes = embeddedQueueBytes; external {
-				b.MaxBytes = 0
+		if setting.MaxBytes == config.Auto {
+			if result.MaxBytes = embeddedQueueMaxBytes; isExternal {
+				result.MaxBytes = 0
 			}
 		}
 		switch {
-		case set.Exclusive:
-			b.Policy = stream.Exclusive
-		case set.Prioritized:
-			b.Policy = stream.Prioritized
+		case setting.Exclusive:
+			result.Policy = stream.Exclusive
+		case setting.Prioritized:
+			result.Policy = stream.Prioritized
 		}
-		return b
+		return result
 	}
 }
 
-// DeclaredQueues are the channels of queues.declare, each given as a destination or as a channel.
+// DeclaredQueues returns the set of channels of the entries of queues.declare. Each entry is a destination or a
+// channel.
 func DeclaredQueues(r *router.Router, names []string) (map[string]bool, error) {
 	declared := make(map[string]bool, len(names))
 	for _, name := range names {
@@ -124,7 +127,7 @@ func DeclaredQueues(r *router.Router, names []string) (map[string]bool, error) {
 	return declared, nil
 }
 
-// DeclaredRoute is the route of an entry of queues.declare.
+// DeclaredRoute is like QueueRoute for an entry of queues.declare. It adds the name of that setting to the error.
 func DeclaredRoute(r *router.Router, name string) (router.Route, error) {
 	route, err := QueueRoute(r, name)
 	if err != nil {
@@ -133,7 +136,8 @@ func DeclaredRoute(r *router.Router, name string) (router.Route, error) {
 	return route, err
 }
 
-// QueueRoute returns the route of a queue by its destination or its channel.
+// QueueRoute returns the route of a queue, given its destination or its channel. It returns an error if name is not a
+// valid queue.
 func QueueRoute(r *router.Router, name string) (router.Route, error) {
 	destination := name
 	if !strings.HasPrefix(name, "/") {

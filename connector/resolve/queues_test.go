@@ -11,6 +11,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
+// TestQueueSettings checks that a queue gets its settings from the first matching entry of queues.settings, and the
+// remaining values from the queues section.
 func TestQueueSettings(t *testing.T) {
 	q := config.DefaultQueues()
 	q.Declare = []string{"kept", "/queue/kept/too"}
@@ -52,20 +54,22 @@ func TestQueueSettings(t *testing.T) {
 	}
 }
 
-func TestQueuesOfAnExternalNATSReserveNothing(t *testing.T) {
+// TestQueuesOnExternalNATSAreUnlimitedByDefault checks that a queue on an external NATS server has a size limit only if
+// a limit is configured, because a limit reserves storage.
+func TestQueuesOnExternalNATSAreUnlimitedByDefault(t *testing.T) {
 	q := config.DefaultQueues()
 	q.Settings = []config.QueueSetting{{Queue: "set", MaxBytes: 5 << 20}}
 	for channel, want := range map[string]int64{"a": 0, "set": 5 << 20} {
 		if got := BridgeQueueSettings(&q, nil, true)(channel).MaxBytes; got != want {
-			t.Errorf("%s: got %d octets, want %d", channel, got, want)
+			t.Errorf("%s: got %d bytes, want %d", channel, got, want)
 		}
 	}
 }
 
-func TestPatternsOfQueues(t *testing.T) {
+func TestMatchesQueuePattern(t *testing.T) {
 	for _, tt := range []struct {
-		pattern string
-		yes, no []string
+		pattern               string
+		matching, nonMatching []string
 	}{
 		{"a.b", []string{"a.b"}, []string{"a", "a.b.c", "b.a"}},
 		{"*", []string{"a", "errors-user1"}, []string{"a.b"}},
@@ -76,9 +80,9 @@ func TestPatternsOfQueues(t *testing.T) {
 		{"a*a", []string{"aa", "aba"}, []string{"a"}},
 		{"x.*-q.>", []string{"x.a-q.b"}, []string{"x.a-q", "x.q.b"}},
 	} {
-		for _, channel := range append(tt.yes, tt.no...) {
-			if got, want := covers(tt.pattern, channel), slices.Contains(tt.yes, channel); got != want {
-				t.Errorf("%s covers %s: got %t, want %t", tt.pattern, channel, got, want)
+		for _, channel := range append(tt.matching, tt.nonMatching...) {
+			if got, want := matchesQueuePattern(tt.pattern, channel), slices.Contains(tt.matching, channel); got != want {
+				t.Errorf("%s matches %s: got %t, want %t", tt.pattern, channel, got, want)
 			}
 		}
 	}

@@ -11,10 +11,18 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// MaxTargets is how many destinations a client, or a function of the host program, may name for one message.
+// MaxTargets is the maximum number of destinations that a client, or an exchange function of the host application, may
+// specify for one message.
 const MaxTargets = 16
 
-// Target is one destination of a message that has several.
+// maxForwardDepth is the maximum length of a chain of exchanges that forward a message. Compile rejects cycles in the
+// configuration, but dynamic exchanges can still form a cycle at run time.
+const maxForwardDepth = 16
+
+// ErrUnbound is returned when no binding of a distribution exchange matches the routing key of a message.
+var ErrUnbound = errors.New("no destination is bound to the routing key")
+
+// Target is one of the destinations of a message, together with its parsed route.
 type Target struct {
 	Destination string
 	Route       router.Route
@@ -26,7 +34,8 @@ type Spec struct {
 	Type     string // direct (also when empty), topic, fanout or distribution
 	Choose   string // how a distribution picks a destination: random (also when empty) or round-robin
 	Bindings []Binding
-	// Dynamic means that the caller names the destinations of each message; see Expansion. Only Name is used then.
+	// Dynamic means that Expansion.RouteDynamic chooses the destinations of each message. All other fields except Name
+	// are then ignored.
 	Dynamic bool
 }
 
@@ -36,47 +45,50 @@ type Binding struct {
 	To  []string
 }
 
-// Exchange is a compiled Exchange, or one that the host program decides about.
+// Exchange is a compiled Spec.
 type Exchange struct {
 	Spec
-	keys    []string        // by binding, in the form that a route has
-	targets [][]Target      // by binding
-	turns   []atomic.Uint32 // of round-robin, by the first binding of a key
+	keys               []string        // normalized key of each binding
+	targets            [][]Target      // destinations of each binding
+	roundRobinCounters []atomic.Uint32 // round-robin positions, indexed by the first binding that matches the routing key
 }
 
-// Set are those that pass messages on, by their names. All others are only topics.
+// Set holds the exchanges that forward messages, by name. An exchange that is not in the set behaves like a plain
+// topic.
 type Set map[string]*Exchange
 
-// Compile compiles the exchanges of a configuration that was validated.
+// Compile builds a Set from validated specs. It returns an error if a destination cannot be parsed or the bindings form
+// a cycle.
 func Compile(r *router.Router, specs []Spec) (Set, error) {
-	x := make(Set)
-	for _, e := range specs {
-		c := &Exchange{Spec: e, targets: make([][]Target, len(e.Bindings)), turns: make([]atomic.Uint32, len(e.Bindings))}
-		for i, b := range e.Bindings {
-			c.keys = append(c.keys, dotted(b.Key))
+	set := make(Set)
+	for _, spec := range specs {
+		compiled := &Exchange{Spec: spec, targets: make([][]Target, len(spec.Bindings)), roundRobinCounters: make([]atomic.Uint32, len(spec.Bindings))}
+		for i, b := range spec.Bindings {
+			compiled.keys = append(compiled.keys, normalizeKey(b.Key))
 			for _, to := range b.To {
 				route, err := r.Parse(to, router.Send)
 				if err != nil {
 					return nil, err
 				}
-				c.targets[i] = append(c.targets[i], Target{to, route})
+				compiled.targets[i] = append(compiled.targets[i], Target{to, route})
 			}
 		}
-		x[e.Name] = c
+		set[spec.Name] = compiled
 	}
-	return x, x.circle()
+	return set, set.checkCycles()
 }
 
-// matches says whether the key of a binding takes a routing key. Only that of a fanout can be empty.
-func (e *Exchange) matches(bound, key string) bool {
+// matchesBinding reports whether a routing key matches the key of a binding. An empty binding key, which only a fanout
+// exchange can have, matches every routing key.
+func (e *Exchange) matchesBinding(bindingKey, routingKey string) bool {
 	if e.Type == "topic" {
-		return router.MatchesKey(bound, key)
+		return router.MatchesKey(bindingKey, routingKey)
 	}
-	return bound == "" || bound == key
+	return bindingKey == "" || bindingKey == routingKey
 }
 
-// dotted is the key of a binding with dots between its tokens, and # for the other ways to write a wildcard tail.
-func dotted(key string) string {
+// normalizeKey returns the key of a binding with dots as separators, and with a final ">" or "**" replaced by "#".
+func normalizeKey(key string) string {
 	tokens := strings.Split(strings.ReplaceAll(key, "/", "."), ".")
 	if last := &tokens[len(tokens)-1]; *last == ">" || *last == "**" {
 		*last = "#"
@@ -84,40 +96,42 @@ func dotted(key string) string {
 	return strings.Join(tokens, ".")
 }
 
-// AcceptsSubscribers says whether subscriptions to the exchange itself get what is sent there.
+// AcceptsSubscribers reports whether messages sent to the exchange are also delivered to subscribers of the exchange
+// itself.
 func (e *Exchange) AcceptsSubscribers() bool { return !e.Dynamic && e.Type != "distribution" }
 
-// bound are the destinations that a message with a routing key goes to; of a distribution all of which one is chosen.
-func (e *Exchange) bound(key string) (list []Target) {
-	for i, b := range e.keys {
-		if e.matches(b, key) {
-			list = append(list, e.targets[i]...)
+// matchingTargets returns the destinations of all bindings that match a routing key. For a distribution exchange these
+// are the candidates, from which the caller picks one.
+func (e *Exchange) matchingTargets(key string) (targets []Target) {
+	for i, bindingKey := range e.keys {
+		if e.matchesBinding(bindingKey, key) {
+			targets = append(targets, e.targets[i]...)
 		}
 	}
-	return list
+	return targets
 }
 
-// ErrUnbound says that a distribution has nobody for a message.
-var ErrUnbound = errors.New("no destination is bound to the routing key")
-
-// maxPassed is how often a message is passed on from exchange to exchange. What the configuration says ends by itself; what the host program
-// says may not.
-const maxPassed = 16
-
-// Expansion finds out where a message goes in the end.
+// Expansion computes the final destinations of one message by following exchanges. Set Exchanges, Authorize and
+// RouteDynamic, call Add for each destination of the message, then read Targets.
 type Expansion struct {
-	Exchanges     Set
-	Authorize     func(*Target) error                       // asks for the right to where an exchange passes the message on, and completes the route
-	RouteDynamic  func(*Exchange, Target) ([]Target, error) // calls the function of an exchange that has one
-	Targets       []Target                                  // none of them twice
-	Intermediates []Target                                  // the exchanges that have only passed it on, likewise
-	passed        int
+	Exchanges Set
+	// Authorize checks the permission to write to a destination that an exchange forwards to, and completes its route.
+	Authorize func(*Target) error
+	// RouteDynamic returns the destinations that a dynamic exchange chooses for the message.
+	RouteDynamic func(*Exchange, Target) ([]Target, error)
+	// Targets are the final destinations found so far, without duplicates.
+	Targets []Target
+	// Intermediates are the exchange destinations that only forwarded the message, without duplicates.
+	Intermediates []Target
+	// depth is the length of the chain of exchanges that Add is currently following.
+	depth int
 }
 
-// Add follows one destination, which the client may write to.
+// Add adds a destination and, if it is an exchange, the destinations that it forwards to. The caller must have checked
+// that the client may write to t.
 func (x *Expansion) Add(t Target) error {
-	same := func(o Target) bool { return o.Route == t.Route }
-	if slices.ContainsFunc(x.Targets, same) || slices.ContainsFunc(x.Intermediates, same) {
+	hasSameRoute := func(other Target) bool { return other.Route == t.Route }
+	if slices.ContainsFunc(x.Targets, hasSameRoute) || slices.ContainsFunc(x.Intermediates, hasSameRoute) {
 		return nil
 	}
 	name, key, _ := router.ExchangeOf(t.Route)
@@ -128,14 +142,14 @@ func (x *Expansion) Add(t Target) error {
 	if e == nil {
 		return nil
 	}
-	next, err := x.next(e, t, key)
+	forwardTo, err := x.forwardTargets(e, t, key)
 	if err != nil {
 		return err
 	}
-	if x.passed++; x.passed > maxPassed {
+	if x.depth++; x.depth > maxForwardDepth {
 		return fmt.Errorf("the exchange %s passes a message on without end", name)
 	}
-	for _, t := range next {
+	for _, t := range forwardTo {
 		if err := x.Authorize(&t); err != nil {
 			return err
 		}
@@ -143,51 +157,54 @@ func (x *Expansion) Add(t Target) error {
 			return err
 		}
 	}
-	x.passed--
+	x.depth--
 	if !e.AcceptsSubscribers() {
-		x.Intermediates = append(x.Intermediates, t) // Not before: a circle would swallow the message without a word.
+		// Record the exchange only after following it. Otherwise a cycle would look like a duplicate, and the message
+		// would be dropped without an error.
+		x.Intermediates = append(x.Intermediates, t)
 	}
 	return nil
 }
 
-// next are the destinations to which an exchange passes a message on.
-func (x *Expansion) next(e *Exchange, t Target, key string) ([]Target, error) {
+// forwardTargets returns the destinations to which exchange e forwards a message with the given routing key.
+func (x *Expansion) forwardTargets(e *Exchange, t Target, key string) ([]Target, error) {
 	if e.Dynamic {
 		return x.RouteDynamic(e, t)
 	}
-	next := e.bound(key)
+	targets := e.matchingTargets(key)
 	if e.Type != "distribution" {
-		return next, nil
+		return targets, nil
 	}
-	if len(next) == 0 {
+	if len(targets) == 0 {
 		return nil, ErrUnbound
 	}
-	one := rand.IntN(len(next)) //nolint:gosec // A choice, no secret.
+	chosen := rand.IntN(len(targets)) //nolint:gosec // Load balancing needs no secure randomness.
 	if e.Choose == "round-robin" {
-		first := slices.IndexFunc(e.keys, func(bound string) bool { return e.matches(bound, key) })
-		one = int((e.turns[first].Add(1) - 1) % uint32(len(next)))
+		firstMatch := slices.IndexFunc(e.keys, func(bindingKey string) bool { return e.matchesBinding(bindingKey, key) })
+		chosen = int((e.roundRobinCounters[firstMatch].Add(1) - 1) % uint32(len(targets)))
 	}
-	return next[one : one+1], nil
+	return targets[chosen : chosen+1], nil
 }
 
-// circle returns an error if a message could come to a destination again that it comes from.
-func (x Set) circle() error {
-	done := make(map[router.Route]bool) // false while what is behind it is looked at.
-	var follow func(t Target) error
-	follow = func(t Target) error {
+// checkCycles returns an error if the bindings could forward a message back to a destination that it has already passed
+// through.
+func (s Set) checkCycles() error {
+	done := make(map[router.Route]bool) // An entry is false while the destinations reachable from it are being visited.
+	var visit func(t Target) error
+	visit = func(t Target) error {
 		name, key, _ := router.ExchangeOf(t.Route)
-		if x[name] == nil {
+		if s[name] == nil {
 			return nil
 		}
-		if ended, seen := done[t.Route]; seen {
-			if !ended {
+		if finished, seen := done[t.Route]; seen {
+			if !finished {
 				return fmt.Errorf("%s leads back to itself", t.Destination)
 			}
 			return nil
 		}
 		done[t.Route] = false
-		for _, next := range x[name].bound(key) {
-			if err := follow(next); err != nil {
+		for _, next := range s[name].matchingTargets(key) {
+			if err := visit(next); err != nil {
 				return err
 			}
 		}
@@ -195,17 +212,18 @@ func (x Set) circle() error {
 		return nil
 	}
 	var errs []error
-	for _, e := range x {
+	for _, e := range s {
 		for _, targets := range e.targets {
 			for _, t := range targets {
-				errs = append(errs, follow(t))
+				errs = append(errs, visit(t))
 			}
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// CanFanOut says whether a message can go to several destinations of a pattern: requests and answers have one.
+// CanFanOut reports whether a destination with pattern p can be one of several destinations of a message. Requests and
+// replies always have a single destination.
 func CanFanOut(p router.Pattern) bool {
 	return p == router.Events || p == router.Store || p == router.Queues || p == router.User
 }

@@ -12,37 +12,37 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 )
 
-// off reports whether an address turns its listener off.
-func off(address string) bool { return address == "" || address == "off" }
+// isDisabled reports whether an address or path is a value that disables its listener or feature.
+func isDisabled(address string) bool { return address == "" || address == "off" }
 
-// endpoint is an address that a Config opens.
+// endpoint is a parsed listen address, together with the path of the setting that it comes from.
 type endpoint struct {
 	path string
 	host string
 	port int
 }
 
-// loopback reports whether only this machine can reach the endpoint. A name other than localhost may resolve to
-// anything and does not count.
-func (e endpoint) loopback() bool {
+// isLoopback reports whether the endpoint is reachable only from this machine. Host names other than localhost do not
+// count, because they can resolve to any address.
+func (e endpoint) isLoopback() bool {
 	ip := net.ParseIP(e.host)
 	return e.host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
-// clashes reports whether not both endpoints can be opened.
-func (e endpoint) clashes(other endpoint) bool {
+// conflictsWith reports whether the two endpoints would bind the same port on the same address.
+func (e endpoint) conflictsWith(other endpoint) bool {
 	if e.port != other.port || e.port == 0 {
 		return false
 	}
-	return e.everywhere() || other.everywhere() || e.canonical() == other.canonical()
+	return e.bindsAllAddresses() || other.bindsAllAddresses() || e.canonicalHost() == other.canonicalHost()
 }
 
-func (e endpoint) everywhere() bool {
+func (e endpoint) bindsAllAddresses() bool {
 	ip := net.ParseIP(e.host)
 	return e.host == "" || ip != nil && ip.IsUnspecified()
 }
 
-func (e endpoint) canonical() string {
+func (e endpoint) canonicalHost() string {
 	if e.host == "localhost" {
 		return "127.0.0.1"
 	}
@@ -52,35 +52,38 @@ func (e endpoint) canonical() string {
 	return strings.ToLower(e.host)
 }
 
-// endpoint checks an address that is not off.
-func (v *validation) endpoint(path, address string) (endpoint, bool) {
+// parseEndpoint parses the address of an enabled listener. If the address is invalid, it records an error and returns
+// false.
+func (v *validator) parseEndpoint(path, address string) (endpoint, bool) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
-		v.faultQuoted(path, address, "is no address", `write host:port such as 127.0.0.1:61613 or [::1]:61613, or "off"`)
+		v.addQuotedError(path, address, "is no address", `write host:port such as 127.0.0.1:61613 or [::1]:61613, or "off"`)
 		return endpoint{}, false
 	}
-	n, err := strconv.ParseUint(port, 10, 16)
+	portNumber, err := strconv.ParseUint(port, 10, 16)
 	if err != nil {
-		v.faultQuoted(path, address, "has no port from 0 to 65535", "0 lets the system choose one")
+		v.addQuotedError(path, address, "has no port from 0 to 65535", "0 lets the system choose one")
 		return endpoint{}, false
 	}
-	if name, _, _ := strings.Cut(host, "%"); net.ParseIP(name) == nil && !hostName(host) {
-		v.faultQuoted(path, address, "has a host that is neither an IP address nor a name", "")
+	if name, _, _ := strings.Cut(host, "%"); net.ParseIP(name) == nil && !isHostName(host) {
+		v.addQuotedError(path, address, "has a host that is neither an IP address nor a name", "")
 		return endpoint{}, false
 	}
-	return endpoint{path, host, int(n)}, true
+	return endpoint{path, host, int(portNumber)}, true
 }
 
-// hostName reports whether s could be a DNS name; the empty one stands for all addresses.
-func hostName(s string) bool {
+// isHostName reports whether s contains only characters of a DNS name. It accepts the empty string, which means all
+// addresses.
+func isHostName(s string) bool {
 	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._"
 	return strings.Trim(s, allowed) == ""
 }
 
-// listeners checks the listeners and, because they share the machine's ports, the embedded server's client port.
-func (v *validation) listeners(c Input) {
+// checkListeners checks the listeners section. It also checks the client port of the embedded NATS server, which must
+// not conflict with a listener.
+func (v *validator) checkListeners(c Input) {
 	l := c.Listeners
-	opens := []struct {
+	listeners := []struct {
 		name, address string
 		proxies       []string
 	}{
@@ -90,98 +93,99 @@ func (v *validation) listeners(c Input) {
 		{"wss", l.WSS.Address, l.WSS.ProxyProtocol},
 		{"admin", l.Admin.Address, l.Admin.ProxyProtocol},
 	}
-	var open []endpoint
-	for _, o := range opens {
-		each(v, "listeners."+o.name+".proxy_protocol", o.proxies, itself, func(at, network string) {
+	var endpoints []endpoint
+	for _, listener := range listeners {
+		checkList(v, "listeners."+listener.name+".proxy_protocol", listener.proxies, stringKey, func(entryPath, network string) {
 			if _, err := netip.ParsePrefix(network); err != nil {
-				v.faultQuoted(at, network, "is no network", "write 10.0.0.0/8, or 192.0.2.7/32 for a single address")
+				v.addQuotedError(entryPath, network, "is no network", "write 10.0.0.0/8, or 192.0.2.7/32 for a single address")
 			}
 		})
-		path := "listeners." + o.name + ".address"
-		if off(o.address) {
+		path := "listeners." + listener.name + ".address"
+		if isDisabled(listener.address) {
 			continue
 		}
-		e, ok := v.endpoint(path, o.address)
+		e, ok := v.parseEndpoint(path, listener.address)
 		if !ok {
 			continue
 		}
-		if c.Auth.Mode == "none" && !c.HasLoginHook && !c.AllowInsecure && !e.loopback() {
-			v.faultQuoted(path, o.address, "can be reached from other machines, and with auth.mode none everybody is let in",
+		if c.Auth.Mode == "none" && !c.HasLoginHook && !c.AllowInsecure && !e.isLoopback() {
+			v.addQuotedError(path, listener.address, "can be reached from other machines, and with auth.mode none everybody is let in",
 				"bind a loopback address such as 127.0.0.1:"+strconv.Itoa(e.port)+", or accept it with allow_insecure: true")
 		}
-		open = append(open, e)
+		endpoints = append(endpoints, e)
 	}
-	if e, ok := v.embeddedListen(c); ok {
-		open = append(open, e)
+	if e, ok := v.checkEmbeddedListen(c); ok {
+		endpoints = append(endpoints, e)
 	}
-	for i, e := range open {
-		for _, earlier := range open[:i] {
-			if e.clashes(earlier) {
-				v.fault(e.path, strconv.Itoa(e.port), "is also the port of "+earlier.path, "give each its own")
+	for i, e := range endpoints {
+		for _, earlier := range endpoints[:i] {
+			if e.conflictsWith(earlier) {
+				v.addError(e.path, strconv.Itoa(e.port), "is also the port of "+earlier.path, "give each its own")
 				break
 			}
 		}
 	}
-	v.tlsFiles("listeners.tls", !off(l.TLS.Address), l.TLS.CertFile, l.TLS.KeyFile)
-	v.tlsFiles("listeners.admin", l.Admin.ClientCAFile != "", l.Admin.CertFile, l.Admin.KeyFile)
+	v.checkTLSFiles("listeners.tls", !isDisabled(l.TLS.Address), l.TLS.CertFile, l.TLS.KeyFile)
+	v.checkTLSFiles("listeners.admin", l.Admin.ClientCAFile != "", l.Admin.CertFile, l.Admin.KeyFile)
 	if err := auth.CheckOperators(l.Admin.Tokens); err != nil {
-		v.fault("listeners.admin.tokens", "", err.Error(), "write name:bcrypt hash:role, where the role is read or operate")
+		v.addError("listeners.admin.tokens", "", err.Error(), "write name:bcrypt hash:role, where the role is read or operate")
 	}
-	v.tlsFiles("listeners.wss", !off(l.WSS.Address), l.WSS.CertFile, l.WSS.KeyFile)
+	v.checkTLSFiles("listeners.wss", !isDisabled(l.WSS.Address), l.WSS.CertFile, l.WSS.KeyFile)
 	for _, f := range []struct{ path, file string }{
 		{"listeners.ws.cert_file", l.WS.CertFile},
 		{"listeners.ws.key_file", l.WS.KeyFile},
 	} {
 		if f.file != "" {
-			v.faultQuoted(f.path, f.file, "has no effect: this listener has no TLS", "configure listeners.wss")
+			v.addQuotedError(f.path, f.file, "has no effect: this listener has no TLS", "configure listeners.wss")
 		}
 	}
-	v.webSocket("listeners.ws", l.WS)
-	v.webSocket("listeners.wss", l.WSS)
+	v.checkWebSocketListener("listeners.ws", l.WS)
+	v.checkWebSocketListener("listeners.wss", l.WSS)
 }
 
-// tlsFiles checks that a certificate and its key come together, and that they are there when they are needed.
-func (v *validation) tlsFiles(path string, needed bool, cert, key string) {
-	if needed || key != "" {
-		v.required(path+".cert_file", cert, "name a PEM file with the certificate")
+// checkTLSFiles checks that the certificate and key files are either both set or both empty. If required is true, both
+// must be set.
+func (v *validator) checkTLSFiles(path string, required bool, cert, key string) {
+	if required || key != "" {
+		v.checkRequired(path+".cert_file", cert, "name a PEM file with the certificate")
 	}
-	if needed || cert != "" {
-		v.required(path+".key_file", key, "name a PEM file with the certificate's key")
+	if required || cert != "" {
+		v.checkRequired(path+".key_file", key, "name a PEM file with the certificate's key")
 	}
 }
 
-func (v *validation) urlPath(at, p string) {
-	if !strings.HasPrefix(p, "/") || strings.ContainsFunc(p, func(r rune) bool {
+func (v *validator) checkURLPath(path, urlPath string) {
+	if !strings.HasPrefix(urlPath, "/") || strings.ContainsFunc(urlPath, func(r rune) bool {
 		return r <= ' ' || r >= 0x7f || strings.ContainsRune(`?#{}"\`, r)
 	}) {
-		v.faultQuoted(at, p, "is no plain URL path", "begin it with / and use no query, blank or brace")
+		v.addQuotedError(path, urlPath, "is no plain URL path", "begin it with / and use no query, blank or brace")
 	}
 }
 
-// minFrame is the least max_frame: smaller ones cost more than they carry.
-const minFrame = 128
+// minWebSocketFrameSize is the smallest valid max_frame. Smaller frames would have too much overhead.
+const minWebSocketFrameSize = 128
 
-func (v *validation) webSocket(path string, l config.WSListener) {
-	if !off(l.Address) && len(l.Paths) == 0 {
-		v.fault(path+".paths", "", "is empty", "list at least one path, such as /stomp")
+func (v *validator) checkWebSocketListener(path string, l config.WSListener) {
+	if !isDisabled(l.Address) && len(l.Paths) == 0 {
+		v.addError(path+".paths", "", "is empty", "list at least one path, such as /stomp")
 	}
-	each(v, path+".paths", l.Paths, itself, v.urlPath)
-	switch at := path + ".sockjs"; {
-	case off(l.SockJS):
+	checkList(v, path+".paths", l.Paths, stringKey, v.checkURLPath)
+	switch sockJSPath := path + ".sockjs"; {
+	case isDisabled(l.SockJS):
 	case strings.HasSuffix(l.SockJS, "/"):
-		v.faultQuoted(at, l.SockJS, "ends with a slash", `write a path such as /sockjs, or "off"`)
+		v.addQuotedError(sockJSPath, l.SockJS, "ends with a slash", `write a path such as /sockjs, or "off"`)
 	case slices.Contains(l.Paths, l.SockJS+"/"):
-		v.faultQuoted(at, l.SockJS, "has all that is below it in "+path+".paths", `choose another path, or "off"`)
+		v.addQuotedError(sockJSPath, l.SockJS, "has all that is below it in "+path+".paths", `choose another path, or "off"`)
 	default:
-		v.urlPath(at, l.SockJS)
+		v.checkURLPath(sockJSPath, l.SockJS)
 	}
 	if l.MaxFrame != 0 {
-		atLeast(v, path+".max_frame", l.MaxFrame, minFrame, "or 0 for no limit")
+		checkMin(v, path+".max_frame", l.MaxFrame, minWebSocketFrameSize, "or 0 for no limit")
 	}
-	each(v, path+".origins", l.Origins, itself, func(at, o string) {
-		u, err := url.Parse(o)
-		if o != "*" && (err != nil || u.Scheme == "" || u.Host == "" || u.Path != "" || u.RawQuery != "" || u.Fragment != "" || u.User != nil) {
-			v.faultQuoted(at, o, "is no origin", "write scheme://host or scheme://host:port, or * for any")
+	checkList(v, path+".origins", l.Origins, stringKey, func(entryPath, origin string) {
+		u, err := url.Parse(origin)
+		if origin != "*" && (err != nil || u.Scheme == "" || u.Host == "" || u.Path != "" || u.RawQuery != "" || u.Fragment != "" || u.User != nil) {
+			v.addQuotedError(entryPath, origin, "is no origin", "write scheme://host or scheme://host:port, or * for any")
 		}
 	})
 }

@@ -13,143 +13,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// Validate checks every key of c and the rules between them. It returns nil or Faults with all that is wrong. It looks
-// at the values only: whether files exist and addresses are free shows at Start.
-func Check(c Input) error {
-	v := &validation{}
-	v.listeners(c)
-	v.auth(c.Auth)
-	v.cookie(c)
-	v.nats(c)
-	v.authz(c.Authz)
-	v.destinations(c)
-	v.limits(c.Limits)
-	if c.MemoryLimit != 0 {
-		atLeast(v, "memory_limit", c.MemoryLimit, minMemoryLimit, "or 0 for off; less than this is in use before the first client")
-	}
-	v.queues(c)
-	v.store(c)
-	atLeast(v, "rpc.timeout", c.RPC.Timeout, time.Millisecond, "")
-	wholeMillis(v, "rpc.timeout", c.RPC.Timeout)
-	atLeast(v, "transactions.remember", c.Transactions.Remember, time.Second, "")
-	v.oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error")
-	v.oneOf("log.format", c.Log.Format, "auto", "text", "json")
-	v.tracing(c.Tracing)
-	if len(v.faults) == 0 {
-		return nil
-	}
-	return v.faults
-}
-
+// minMemoryLimit is the smallest valid memory_limit other than 0.
 const minMemoryLimit config.Size = 64 << 20
-
-// validation collects faults.
-type validation struct {
-	faults config.FieldErrors
-	router *router.Router // Set by destinations, which comes before what needs it.
-}
-
-// fault notes a fault of the value at path. The value is shown: it must not be secret.
-func (v *validation) fault(path, value, reason, hint string) {
-	v.faults = append(v.faults, config.FieldError{Path: path, Value: shown(value), Reason: reason, Hint: hint})
-}
-
-// faultQuoted is fault for a text.
-func (v *validation) faultQuoted(path, value, reason, hint string) {
-	v.fault(path, strconv.Quote(value), reason, hint)
-}
-
-// shown shortens a value so that a fault stays on one line.
-func shown(value string) string {
-	const most = 120
-	if len(value) <= most {
-		return value
-	}
-	return strings.ToValidUTF8(value[:most], "") + "..."
-}
-
-func (v *validation) oneOf(path, value string, allowed ...string) bool {
-	if slices.Contains(allowed, value) {
-		return true
-	}
-	v.faultQuoted(path, value, "is not one of "+strings.Join(allowed, ", "), "")
-	return false
-}
-
-// required notes a fault if value is empty.
-func (v *validation) required(path, value, reason string) {
-	if value == "" {
-		v.fault(path, "", "is missing", reason)
-	}
-}
-
-// quantity is what the numbers of a Config are.
-type quantity interface {
-	int | config.Size | time.Duration
-}
-
-// atLeast notes a fault if value is below least.
-func atLeast[T quantity](v *validation, path string, value, least T, hint string) bool {
-	if value < least {
-		v.fault(path, fmt.Sprint(value), fmt.Sprintf("is less than %v", least), hint)
-		return false
-	}
-	return true
-}
-
-// within notes a fault if value is below least or above most.
-func within[T quantity](v *validation, path string, value, least, most T, hint string) bool {
-	if value > most {
-		v.fault(path, fmt.Sprint(value), fmt.Sprintf("is more than %v", most), hint)
-		return false
-	}
-	return atLeast(v, path, value, least, hint)
-}
-
-// notBelow notes a fault if value is below that of another key.
-func notBelow[T quantity](v *validation, path string, value T, otherPath string, other T, hint string) {
-	if value < other {
-		v.fault(path, fmt.Sprint(value), fmt.Sprintf("is less than %s (%v)", otherPath, other), hint)
-	}
-}
-
-// wholeMillis notes a fault if d has a fraction of a millisecond, which no STOMP header can express.
-func wholeMillis(v *validation, path string, d time.Duration) {
-	if d%time.Millisecond != 0 {
-		v.fault(path, d.String(), "is no whole number of milliseconds", "")
-	}
-}
-
-// each calls check for the elements of a list with their paths, and notes a fault for one that key maps to the same
-// value as an earlier one.
-func each[T any, K cmp.Ordered](v *validation, path string, list []T, key func(T) K, check func(path string, element T)) {
-	first := make(map[K]int, len(list))
-	for i, element := range list {
-		at := fmt.Sprintf("%s[%d]", path, i)
-		k := key(element)
-		if earlier, ok := first[k]; ok {
-			v.fault(at, "", fmt.Sprintf("repeats %s[%d]", path, earlier), "")
-			continue
-		}
-		first[k] = i
-		check(at, element)
-	}
-}
-
-// itself is the key of elements that are compared as they are.
-func itself(s string) string { return s }
-
-func (v *validation) tracing(t config.Tracing) {
-	if t.Endpoint == "" {
-		return
-	}
-	switch u, err := url.Parse(t.Endpoint); { // The value is not shown: it may hold a password.
-	case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
-		v.fault("tracing.endpoint", "", "is no http or https URL", "write for instance http://127.0.0.1:4318")
-	case u.User != nil || u.RawQuery != "":
-		v.fault("tracing.endpoint", "", "has a user or a query", "OTEL_EXPORTER_OTLP_HEADERS takes credentials")
-	}
-}
 
 // Input is the part of connector.Config that is validated.
 type Input struct {
@@ -170,6 +35,146 @@ type Input struct {
 
 	// HasLoginHook reports whether the host application authenticates clients itself.
 	HasLoginHook bool
-	// HostExchanges has the names of the host application's exchanges. The value is false if the function is nil.
+	// HostExchanges holds the names of the host application's exchanges. A value is false if that exchange's function
+	// is nil.
 	HostExchanges map[string]bool
 }
+
+// Check validates every setting in c and the rules between settings. It returns nil, or a config.FieldErrors with all
+// the errors found. It checks only the values: missing files and addresses in use are detected when the server starts.
+func Check(c Input) error {
+	v := &validator{}
+	v.checkListeners(c)
+	v.checkAuth(c.Auth)
+	v.checkCookie(c)
+	v.checkNATS(c)
+	v.checkAuthz(c.Authz)
+	v.checkDestinations(c)
+	v.checkLimits(c.Limits)
+	if c.MemoryLimit != 0 {
+		checkMin(v, "memory_limit", c.MemoryLimit, minMemoryLimit, "or 0 for off; less than this is in use before the first client")
+	}
+	v.checkQueues(c)
+	v.checkStore(c)
+	checkMin(v, "rpc.timeout", c.RPC.Timeout, time.Millisecond, "")
+	checkWholeMillis(v, "rpc.timeout", c.RPC.Timeout)
+	checkMin(v, "transactions.remember", c.Transactions.Remember, time.Second, "")
+	v.checkOneOf("log.level", c.Log.Level, "debug", "info", "warn", "error")
+	v.checkOneOf("log.format", c.Log.Format, "auto", "text", "json")
+	v.checkTracing(c.Tracing)
+	if len(v.errs) == 0 {
+		return nil
+	}
+	return v.errs
+}
+
+func (v *validator) checkTracing(t config.Tracing) {
+	if t.Endpoint == "" {
+		return
+	}
+	switch u, err := url.Parse(t.Endpoint); { // Errors omit the URL, which may contain a password.
+	case err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https":
+		v.addError("tracing.endpoint", "", "is no http or https URL", "write for instance http://127.0.0.1:4318")
+	case u.User != nil || u.RawQuery != "":
+		v.addError("tracing.endpoint", "", "has a user or a query", "OTEL_EXPORTER_OTLP_HEADERS takes credentials")
+	}
+}
+
+// validator collects the errors found in a configuration.
+type validator struct {
+	errs   config.FieldErrors
+	router *router.Router // Set by checkDestinations, which must run before the checks that use it.
+}
+
+// addError records an error for the setting at path. The value appears in the message, so it must not be a secret.
+func (v *validator) addError(path, value, reason, hint string) {
+	v.errs = append(v.errs, config.FieldError{Path: path, Value: truncateValue(value), Reason: reason, Hint: hint})
+}
+
+// addQuotedError is like addError but quotes the value.
+func (v *validator) addQuotedError(path, value, reason, hint string) {
+	v.addError(path, strconv.Quote(value), reason, hint)
+}
+
+// truncateValue shortens a long value so that the error fits on one line.
+func truncateValue(value string) string {
+	const maxLen = 120
+	if len(value) <= maxLen {
+		return value
+	}
+	return strings.ToValidUTF8(value[:maxLen], "") + "..."
+}
+
+// checkOneOf records an error unless value is in allowed. It reports whether the value is valid.
+func (v *validator) checkOneOf(path, value string, allowed ...string) bool {
+	if slices.Contains(allowed, value) {
+		return true
+	}
+	v.addQuotedError(path, value, "is not one of "+strings.Join(allowed, ", "), "")
+	return false
+}
+
+// checkRequired records an error if value is empty.
+func (v *validator) checkRequired(path, value, hint string) {
+	if value == "" {
+		v.addError(path, "", "is missing", hint)
+	}
+}
+
+// quantity is the set of types that numeric settings have.
+type quantity interface {
+	int | config.Size | time.Duration
+}
+
+// checkMin records an error if value is less than minValue. It reports whether the value is valid.
+func checkMin[T quantity](v *validator, path string, value, minValue T, hint string) bool {
+	if value < minValue {
+		v.addError(path, fmt.Sprint(value), fmt.Sprintf("is less than %v", minValue), hint)
+		return false
+	}
+	return true
+}
+
+// checkRange records an error if value is less than minValue or greater than maxValue. It reports whether the value is
+// valid.
+func checkRange[T quantity](v *validator, path string, value, minValue, maxValue T, hint string) bool {
+	if value > maxValue {
+		v.addError(path, fmt.Sprint(value), fmt.Sprintf("is more than %v", maxValue), hint)
+		return false
+	}
+	return checkMin(v, path, value, minValue, hint)
+}
+
+// checkNotBelow records an error if value is less than other, the value of the setting at otherPath.
+func checkNotBelow[T quantity](v *validator, path string, value T, otherPath string, other T, hint string) {
+	if value < other {
+		v.addError(path, fmt.Sprint(value), fmt.Sprintf("is less than %s (%v)", otherPath, other), hint)
+	}
+}
+
+// checkWholeMillis records an error if d is not a whole number of milliseconds, because STOMP headers cannot express
+// fractions of a millisecond.
+func checkWholeMillis(v *validator, path string, d time.Duration) {
+	if d%time.Millisecond != 0 {
+		v.addError(path, d.String(), "is no whole number of milliseconds", "")
+	}
+}
+
+// checkList calls check with the path and value of each element of a list. An element with the same key as an earlier
+// element is recorded as a duplicate and not checked.
+func checkList[T any, K cmp.Ordered](v *validator, path string, list []T, key func(T) K, check func(path string, element T)) {
+	indexByKey := make(map[K]int, len(list))
+	for i, element := range list {
+		elementPath := fmt.Sprintf("%s[%d]", path, i)
+		k := key(element)
+		if earlierIndex, ok := indexByKey[k]; ok {
+			v.addError(elementPath, "", fmt.Sprintf("repeats %s[%d]", path, earlierIndex), "")
+			continue
+		}
+		indexByKey[k] = i
+		check(elementPath, element)
+	}
+}
+
+// stringKey returns s. It is the key function of checkList for lists of strings.
+func stringKey(s string) string { return s }

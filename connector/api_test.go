@@ -11,7 +11,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// The names and signatures that programs are compiled against (DESIGN section 10).
+// These declarations fail to compile if a name or signature that host applications depend on changes.
 var (
 	_ = connector.Config{Hooks: connector.Hooks{
 		Login:        func(context.Context, *connector.Login) (*connector.User, error) { return nil, connector.Refuse("") },

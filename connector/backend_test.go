@@ -18,30 +18,32 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// errNotInMemory is for what InMemory does not do: a test that needs it needs NATS.
+// errNotInMemory is returned for features that MemoryBackend lacks. A test that uses such a feature needs NATS.
 var errNotInMemory = errors.New("the backend in memory does not do this")
 
-// InMemory is a backend without NATS, for tests of what sessions do: topics and queues, whose messages have the octets that
-// they have with NATS, and nothing that JetStream decides. Everything is done when a call returns, but for deliveries of
-// queues. Requests and stored topics are not there: the backend that it embeds is nil.
-type InMemory struct {
+// MemoryBackend is a backend without NATS, for tests of session behavior. It implements topics and queues and encodes
+// messages as the real backend does, but has none of the features that depend on JetStream. All operations except queue
+// deliveries are synchronous. Requests and stored topics are not implemented and panic, because the embedded Backend is
+// nil.
+type MemoryBackend struct {
 	backend.Backend
 	router *router.Router
 
-	// Confirm, if not nil, gets what a SEND to a queue waits for. The test calls it.
+	// Confirm, if not nil, receives the completion callback of each SEND to a queue. The test must call done.
 	Confirm func(channel string, done func(error))
 
 	mu     sync.Mutex
-	topics []*memoryTopic          // guarded by mu
-	queues map[string]*memoryQueue // guarded by mu; by channel
+	topics []*memoryTopic          // Guarded by mu.
+	queues map[string]*memoryQueue // Guarded by mu. The key is the channel.
 }
 
-// StartInMemory runs the sessions of a server without NATS. Clients come by Admit. stop ends everything that it started.
-func StartInMemory(cfg Config) (s *Server, b *InMemory, stop func() error, err error) {
+// StartInMemory starts a server on a MemoryBackend, without NATS or listeners. Clients connect through Admit. The stop
+// function closes all sessions and waits for their goroutines.
+func StartInMemory(cfg Config) (s *Server, b *MemoryBackend, stop func() error, err error) {
 	if s, err = New(cfg); err != nil {
 		return nil, nil, nil, err
 	}
-	b = &InMemory{router: s.env.Router, queues: make(map[string]*memoryQueue)}
+	b = &MemoryBackend{router: s.env.Router, queues: make(map[string]*memoryQueue)}
 	s.env.Backend, s.stopBackground = b, func() {}
 	s.natsInitialized.Store(true)
 	s.natsStarted.Store(true)
@@ -55,20 +57,22 @@ func StartInMemory(cfg Config) (s *Server, b *InMemory, stop func() error, err e
 	}, nil
 }
 
-func (*InMemory) Ready() error { return nil }
+func (*MemoryBackend) Ready() error { return nil }
 
-func (*InMemory) Durability() string { return "memory" }
+func (*MemoryBackend) Durability() string { return "memory" }
 
-func (*InMemory) CheckSize(bridge.Send) error { return nil }
+func (*MemoryBackend) CheckSize(bridge.Send) error { return nil }
 
-// WasDone is as with a NATS that is away.
-func (*InMemory) WasCommitted(string) (bool, error) { return false, nats.ErrDisconnected }
+// WasCommitted always fails as if NATS were unavailable.
+func (*MemoryBackend) WasCommitted(string) (bool, error) { return false, nats.ErrDisconnected }
 
-func (*InMemory) IsStored(route router.Route) bool { return route.Pattern == router.Queues }
+func (*MemoryBackend) IsStored(route router.Route) bool { return route.Pattern == router.Queues }
 
-func (b *InMemory) SendQueue(s bridge.Send, done func(error)) { b.SendBatch([]bridge.Send{s}, done) }
+func (b *MemoryBackend) SendQueue(s bridge.Send, done func(error)) {
+	b.SendBatch([]bridge.Send{s}, done)
+}
 
-func (b *InMemory) SendBatch(sends []bridge.Send, done func(error)) {
+func (b *MemoryBackend) SendBatch(sends []bridge.Send, done func(error)) {
 	for _, s := range sends {
 		if o := s.Options; s.Route.Pattern != router.Queues || o.Delay > 0 || o.TTL > 0 || o.Expires > 0 || o.DedupID != "" {
 			done(errNotInMemory)
@@ -76,7 +80,7 @@ func (b *InMemory) SendBatch(sends []bridge.Send, done func(error)) {
 		}
 	}
 	for _, s := range sends {
-		b.queue(s.Route.Channel).put(natsMessage(s.Route.Subject, s.Headers, s.Body))
+		b.queue(s.Route.Channel).enqueue(newNATSMessage(s.Route.Subject, s.Headers, s.Body))
 	}
 	if b.Confirm != nil {
 		b.Confirm(sends[0].Route.Channel, done)
@@ -85,77 +89,77 @@ func (b *InMemory) SendBatch(sends []bridge.Send, done func(error)) {
 	done(nil)
 }
 
-// natsMessage copies what the caller may change.
-func natsMessage(subject string, headers []frame.Header, body []byte) *nats.Msg {
+// newNATSMessage builds a NATS message. It copies the headers and body, because the caller may reuse them.
+func newNATSMessage(subject string, headers []frame.Header, body []byte) *nats.Msg {
 	return &nats.Msg{Subject: subject, Header: message.ToNATSHeader(headers), Data: slices.Clone(body)}
 }
 
-// memoryTopic is a subscription to a topic.
+// memoryTopic is a subscription to a topic of a MemoryBackend.
 type memoryTopic struct {
-	b        *InMemory
+	backend  *MemoryBackend
 	subject  string
 	view     message.View
 	receiver bridge.TopicReceiver
 }
 
-func (b *InMemory) SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver, live func(error)) backend.TopicSubscription {
+func (b *MemoryBackend) SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver, onSubscribed func(error)) backend.TopicSubscription {
 	t := &memoryTopic{b, route.Subject, view.ForRoute(route), r}
 	if group != "" {
-		live(errNotInMemory)
+		onSubscribed(errNotInMemory)
 		return t
 	}
 	b.mu.Lock()
 	b.topics = append(b.topics, t)
 	b.mu.Unlock()
-	live(nil)
+	onSubscribed(nil)
 	return t
 }
 
 func (*memoryTopic) IsOrdered() bool { return true }
 
 func (t *memoryTopic) Close() {
-	t.b.mu.Lock()
-	defer t.b.mu.Unlock()
-	t.b.topics = slices.DeleteFunc(t.b.topics, func(other *memoryTopic) bool { return other == t })
+	t.backend.mu.Lock()
+	defer t.backend.mu.Unlock()
+	t.backend.topics = slices.DeleteFunc(t.backend.topics, func(other *memoryTopic) bool { return other == t })
 }
 
-// matches says whether a subscription to a subject gets the messages of another (NATS, Wildcards).
-func matches(filter, subject string) bool {
+// matchesSubject reports whether subject matches filter, which may contain the NATS wildcards * and >.
+func matchesSubject(filter, subject string) bool {
 	for {
-		f, filters, more := strings.Cut(filter, ".")
-		s, rest, left := strings.Cut(subject, ".")
+		filterToken, filterTail, filterHasMore := strings.Cut(filter, ".")
+		subjectToken, subjectTail, subjectHasMore := strings.Cut(subject, ".")
 		switch {
-		case f == ">":
+		case filterToken == ">":
 			return true
-		case f != "*" && f != s || more != left:
+		case filterToken != "*" && filterToken != subjectToken || filterHasMore != subjectHasMore:
 			return false
-		case !more:
+		case !filterHasMore:
 			return true
 		}
-		filter, subject = filters, rest
+		filter, subject = filterTail, subjectTail
 	}
 }
 
-// memorySender sends to topics. Answers need the backend that is nil.
+// memorySender publishes to topics. Requests and replies panic, because the embedded Sender is nil.
 type memorySender struct {
 	backend.Sender
-	b *InMemory
+	backend *MemoryBackend
 }
 
-func (b *InMemory) NewSender() backend.Sender { return memorySender{b: b} }
+func (b *MemoryBackend) NewSender() backend.Sender { return memorySender{backend: b} }
 
 func (s memorySender) Flush(done func(error)) { done(nil) }
 
 func (s memorySender) SendTopic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error {
-	m := natsMessage(route.Subject, headers, body)
-	s.b.mu.Lock()
-	topics := slices.Clone(s.b.topics)
-	s.b.mu.Unlock()
+	m := newNATSMessage(route.Subject, headers, body)
+	s.backend.mu.Lock()
+	topics := slices.Clone(s.backend.topics)
+	s.backend.mu.Unlock()
 	for _, t := range topics {
-		if !matches(t.subject, m.Subject) || !t.view.Matches(m, nil) {
+		if !matchesSubject(t.subject, m.Subject) || !t.view.Matches(m, nil) {
 			continue
 		}
-		if destination, ok := t.view.DestinationFor(s.b.router, m.Subject); ok {
+		if destination, ok := t.view.DestinationFor(s.backend.router, m.Subject); ok {
 			t.receiver.DeliverTopic(message.AppendTail(nil, t.view.Version, destination, m, nil), true, origin)
 		}
 	}
@@ -165,55 +169,55 @@ func (s memorySender) SendTopic(route router.Route, headers []frame.Header, body
 	return nil
 }
 
-// memoryQueue is a queue and what has become of its messages.
+// memoryQueue holds the messages of a queue with their delivery state, and the queue's subscriptions.
 type memoryQueue struct {
-	b *InMemory
+	backend *MemoryBackend
 
-	mu       sync.Mutex
-	last     uint64           // guarded by mu; sequence of the newest message
-	messages []*memoryMessage // guarded by mu; in order
-	pulls    []*memoryPull    // guarded by mu
+	mu           sync.Mutex
+	lastSequence uint64           // Guarded by mu. The sequence number of the newest message.
+	messages     []*memoryMessage // Guarded by mu. Ordered by sequence number.
+	pulls        []*memoryPull    // Guarded by mu.
 }
 
 type memoryMessage struct {
 	*nats.Msg
 	message.Metadata
-	held bool // by a client, or back in the queue and not due yet
+	inFlight bool // The message is unacked, or is waiting for its redelivery delay.
 }
 
-func (b *InMemory) queue(channel string) *memoryQueue {
+func (b *MemoryBackend) queue(channel string) *memoryQueue {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	q, ok := b.queues[channel]
 	if !ok {
-		q = &memoryQueue{b: b}
+		q = &memoryQueue{backend: b}
 		b.queues[channel] = q
 	}
 	return q
 }
 
-func (q *memoryQueue) put(m *nats.Msg) {
+func (q *memoryQueue) enqueue(m *nats.Msg) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.last++
-	q.messages = append(q.messages, &memoryMessage{Msg: m, Metadata: message.Metadata{Sequence: q.last, Timestamp: time.Now().UnixMilli()}})
-	q.wake()
+	q.lastSequence++
+	q.messages = append(q.messages, &memoryMessage{Msg: m, Metadata: message.Metadata{Sequence: q.lastSequence, Timestamp: time.Now().UnixMilli()}})
+	q.wakePulls()
 }
 
-// wake has all subscriptions look for messages. q.mu is held.
-func (q *memoryQueue) wake() {
+// wakePulls makes all subscriptions check for messages. The caller must hold q.mu.
+func (q *memoryQueue) wakePulls() {
 	for _, p := range q.pulls {
 		p.Wake()
 	}
 }
 
-// take is the next message for somebody who has credit; ok is false if there is none.
-func (q *memoryQueue) take() (m memoryMessage, ok bool) {
+// takeNext marks the first available message as in flight and returns a copy. If there is none, ok is false.
+func (q *memoryQueue) takeNext() (m memoryMessage, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, m := range q.messages {
-		if !m.held {
-			m.held = true
+		if !m.inFlight {
+			m.inFlight = true
 			m.DeliveryCount++
 			m.Redelivered = m.DeliveryCount > 1
 			return *m, true
@@ -222,146 +226,146 @@ func (q *memoryQueue) take() (m memoryMessage, ok bool) {
 	return memoryMessage{}, false
 }
 
-// acked removes a message.
-func (q *memoryQueue) acked(sequence uint64) {
+// remove deletes an acked message.
+func (q *memoryQueue) remove(sequence uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.messages = slices.DeleteFunc(q.messages, func(m *memoryMessage) bool { return m.Sequence == sequence })
 }
 
-// returned offers a message again.
-func (q *memoryQueue) returned(sequence uint64) {
+// requeue makes a message available for delivery again.
+func (q *memoryQueue) requeue(sequence uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, m := range q.messages {
 		if m.Sequence == sequence {
-			m.held = false
+			m.inFlight = false
 		}
 	}
-	q.wake()
+	q.wakePulls()
 }
 
-// A delivery's Reply is the channel of its queue.
+// The methods below find a delivery's queue through Delivery.Reply, which holds the queue's channel.
 
-func (b *InMemory) Ack(d stream.Delivery) error {
-	b.queue(d.Reply).acked(d.Sequence)
+func (b *MemoryBackend) Ack(d stream.Delivery) error {
+	b.queue(d.Reply).remove(d.Sequence)
 	return nil
 }
 
-func (b *InMemory) Nack(d stream.Delivery, delay time.Duration) error {
+func (b *MemoryBackend) Nack(d stream.Delivery, delay time.Duration) error {
 	if delay > 0 {
-		time.AfterFunc(delay, func() { b.queue(d.Reply).returned(d.Sequence) })
+		time.AfterFunc(delay, func() { b.queue(d.Reply).requeue(d.Sequence) })
 		return nil
 	}
-	b.queue(d.Reply).returned(d.Sequence)
+	b.queue(d.Reply).requeue(d.Sequence)
 	return nil
 }
 
-func (b *InMemory) ConfirmAck(ds []stream.Delivery, done func(error)) {
-	for _, d := range ds {
+func (b *MemoryBackend) ConfirmAck(deliveries []stream.Delivery, done func(error)) {
+	for _, d := range deliveries {
 		_ = b.Ack(d) // Never fails.
 	}
 	done(nil)
 }
 
-func (b *InMemory) ConfirmNack(ds []stream.Delivery, delay func(stream.Delivery) time.Duration, done func(error)) {
-	for _, d := range ds {
+func (b *MemoryBackend) ConfirmNack(deliveries []stream.Delivery, delay func(stream.Delivery) time.Duration, done func(error)) {
+	for _, d := range deliveries {
 		_ = b.Nack(d, delay(d)) // Never fails.
 	}
 	done(nil)
 }
 
-func (b *InMemory) Requeue(ds []stream.Delivery) error {
-	for _, d := range ds {
+func (b *MemoryBackend) Requeue(deliveries []stream.Delivery) error {
+	for _, d := range deliveries {
 		_ = b.Nack(d, 0) // Never fails.
 	}
 	return nil
 }
 
-// memoryPull is a subscription on a queue.
+// memoryPull is a subscription to a memoryQueue.
 type memoryPull struct {
-	q        *memoryQueue
-	channel  string
-	view     message.View
-	hold     stream.AckTimeoutPolicy
-	receiver stream.Receiver
-	awake    chan struct{}
-	halt     func()
-	halted   chan struct{}
+	queue     *memoryQueue
+	channel   string
+	view      message.View
+	ackPolicy stream.AckTimeoutPolicy
+	receiver  stream.Receiver
+	wakeup    chan struct{}
+	cancel    func()
+	done      chan struct{}
 }
 
-func (b *InMemory) SubscribeQueue(route router.Route, view message.View, _ int, hold stream.AckTimeoutPolicy, o bridge.QueueOptions, r stream.Receiver) (backend.Pull, error) {
-	if o != (bridge.QueueOptions{}) {
+func (b *MemoryBackend) SubscribeQueue(route router.Route, view message.View, _ int, ackPolicy stream.AckTimeoutPolicy, opts bridge.QueueOptions, r stream.Receiver) (backend.Pull, error) {
+	if opts != (bridge.QueueOptions{}) {
 		return nil, errNotInMemory
 	}
-	ctx, halt := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(context.Background())
 	p := &memoryPull{
-		q: b.queue(route.Channel), channel: route.Channel, view: view.ForRoute(route), hold: hold, receiver: r,
-		awake: make(chan struct{}, 1), halt: halt, halted: make(chan struct{}),
+		queue: b.queue(route.Channel), channel: route.Channel, view: view.ForRoute(route), ackPolicy: ackPolicy, receiver: r,
+		wakeup: make(chan struct{}, 1), cancel: cancel, done: make(chan struct{}),
 	}
-	p.q.mu.Lock()
-	p.q.pulls = append(p.q.pulls, p)
-	p.q.mu.Unlock()
+	p.queue.mu.Lock()
+	p.queue.pulls = append(p.queue.pulls, p)
+	p.queue.mu.Unlock()
 	go p.run(ctx)
 	return p, nil
 }
 
-// run delivers while there is credit, and gives back what was held too long.
+// run delivers messages while the receiver has credit, and requeues messages whose ack timeout has expired.
 func (p *memoryPull) run(ctx context.Context) {
-	defer close(p.halted)
-	ticker := time.NewTicker(p.hold.CheckInterval)
+	defer close(p.done)
+	ticker := time.NewTicker(p.ackPolicy.CheckInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-p.awake:
+		case <-p.wakeup:
 		case now := <-ticker.C:
 			_, expired := p.receiver.CheckUnacked(now)
 			for _, d := range expired {
-				_ = p.q.b.Nack(d, p.hold.RedeliveryDelay(d)) // Never fails.
+				_ = p.queue.backend.Nack(d, p.ackPolicy.RedeliveryDelay(d)) // Never fails.
 			}
 		}
-		for ctx.Err() == nil && p.deliver() {
+		for ctx.Err() == nil && p.deliverNext() {
 		}
 	}
 }
 
-// deliver hands over one message. false: there is none, or no room for it.
-func (p *memoryPull) deliver() bool {
-	if messages, octets := p.receiver.Credit(0); messages <= 0 || octets <= 0 {
+// deliverNext delivers one message. It returns false if the queue is empty or the receiver cannot accept a message.
+func (p *memoryPull) deliverNext() bool {
+	if messages, bytes := p.receiver.Credit(0); messages <= 0 || bytes <= 0 {
 		return false
 	}
-	m, ok := p.q.take()
+	m, ok := p.queue.takeNext()
 	if !ok {
 		return false
 	}
-	destination, _ := p.view.DestinationFor(p.q.b.router, m.Subject) // A queue has one name.
+	destination, _ := p.view.DestinationFor(p.queue.backend.router, m.Subject) // This cannot fail, as queues have no wildcards.
 	tail := message.AppendTail(nil, p.view.Version, destination, m.Msg, &m.Metadata)
 	d := stream.Delivery{Reply: p.channel, Sequence: m.Sequence, Count: m.DeliveryCount, Size: len(m.Data)}
 	if !p.receiver.DeliverQueue(tail, d) {
-		p.q.returned(m.Sequence) // Flagged when it comes again, though nobody saw it.
+		p.queue.requeue(m.Sequence) // The next delivery is marked redelivered, although no client saw this one.
 		return false
 	}
 	return true
 }
 
-func (p *memoryPull) Halt() { p.halt() }
+func (p *memoryPull) Halt() { p.cancel() }
 
-func (p *memoryPull) Halted() <-chan struct{} { return p.halted }
+func (p *memoryPull) Halted() <-chan struct{} { return p.done }
 
 func (p *memoryPull) Wake() {
 	select {
-	case p.awake <- struct{}{}:
+	case p.wakeup <- struct{}{}:
 	default:
 	}
 }
 
-func (p *memoryPull) Stop(held func() []stream.Delivery) {
-	p.halt()
-	<-p.halted
-	p.q.mu.Lock()
-	p.q.pulls = slices.DeleteFunc(p.q.pulls, func(other *memoryPull) bool { return other == p })
-	p.q.mu.Unlock()
-	_ = p.q.b.Requeue(held()) // Never fails.
+func (p *memoryPull) Stop(unacked func() []stream.Delivery) {
+	p.cancel()
+	<-p.done
+	p.queue.mu.Lock()
+	p.queue.pulls = slices.DeleteFunc(p.queue.pulls, func(other *memoryPull) bool { return other == p })
+	p.queue.mu.Unlock()
+	_ = p.queue.backend.Requeue(unacked()) // Never fails.
 }

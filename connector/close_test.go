@@ -14,21 +14,22 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestDisconnectIsNoReset: octets behind DISCONNECT, such as a heart-beat, that the server has not read when it closes
-// would make the peer lose the RECEIPT.
-func TestDisconnectIsNoReset(t *testing.T) {
+// TestDisconnectDoesNotResetConnection checks that the client receives the RECEIPT for DISCONNECT even if it sent more
+// bytes afterwards, such as a heart-beat. Closing a socket with unread input causes a TCP reset, which would discard
+// the RECEIPT.
+func TestDisconnectDoesNotResetConnection(t *testing.T) {
 	tier.Full(t) // The client must finish within the time that a closing connection lingers.
 	t.Parallel()
-	g := start(t, nil)
+	srv := startNode(t, nil)
 	for i := range 50 {
-		c := g.dial()
+		c := srv.dial()
 		c.subscribe("/queue/bye", "auto")
-		farewell := stompclient.New("DISCONNECT", "receipt", "bye").Encode("1.2")
+		disconnect := stompclient.New("DISCONNECT", "receipt", "bye").Encode("1.2")
 		if i%2 == 0 {
-			// More than the server reads at once: there is always something left.
-			farewell = append(farewell, bytes.Repeat([]byte("\n"), 256<<10)...)
+			// Send more than the server reads at once, so that some input is always unread.
+			disconnect = append(disconnect, bytes.Repeat([]byte("\n"), 256<<10)...)
 		}
-		if err := c.Write(farewell); err != nil {
+		if err := c.Write(disconnect); err != nil {
 			t.Fatal(err)
 		}
 		if i%2 == 1 {
@@ -38,20 +39,21 @@ func TestDisconnectIsNoReset(t *testing.T) {
 		}
 		c.ExpectReceipt("bye")
 		if f, err := c.Read(poll.Timeout); !errors.Is(err, io.EOF) {
-			t.Fatalf("session %d: %s, %v behind the RECEIPT, want %v", i, f, err, io.EOF)
+			t.Fatalf("session %d: %s, %v after the RECEIPT, want %v", i, f, err, io.EOF)
 		}
-		_ = c.Close() // It is over.
+		_ = c.Close()
 	}
 }
 
-// TestHalfClosedClientGetsItsAnswers: one that has nothing more to say, such as a shell's nc, still reads.
-func TestHalfClosedClientGetsItsAnswers(t *testing.T) {
+// TestHalfClosedClientGetsResponses checks that a client that has closed its sending side, as netcat does, still
+// receives the responses to all its frames.
+func TestHalfClosedClientGetsResponses(t *testing.T) {
 	tier.Full(t) // The client must finish within the time that a closing connection lingers.
 	t.Parallel()
-	g := start(t, nil)
+	srv := startNode(t, nil)
 	for i := range 20 {
-		c := g.Dial(rig.DialOptions{})
-		var all []byte
+		c := srv.Dial(rig.DialOptions{})
+		var encoded []byte
 		for _, f := range []stompclient.Frame{
 			stompclient.New("CONNECT", "accept-version", "1.2", "host", "x"),
 			stompclient.New("SUBSCRIBE", "id", "1", "destination", "/queue/other", "ack", "client", "receipt", "1"),
@@ -59,9 +61,9 @@ func TestHalfClosedClientGetsItsAnswers(t *testing.T) {
 			stompclient.New("SEND", "destination", "/topic/half", "receipt", "3"),
 			stompclient.New("UNSUBSCRIBE", "id", "1", "receipt", "4"),
 		} {
-			all = append(all, f.Encode("1.2")...)
+			encoded = append(encoded, f.Encode("1.2")...)
 		}
-		if err := c.Write(all); err != nil {
+		if err := c.Write(encoded); err != nil {
 			t.Fatal(err)
 		}
 		if err := c.NetConn().(*net.TCPConn).CloseWrite(); err != nil {
@@ -72,11 +74,11 @@ func TestHalfClosedClientGetsItsAnswers(t *testing.T) {
 			c.ExpectReceipt(id)
 		}
 		if f, err := c.Read(poll.Timeout); !errors.Is(err, io.EOF) {
-			t.Errorf("client %d: %s, %v behind the RECEIPTs, want %v", i, f, err, io.EOF)
+			t.Errorf("client %d: %s, %v after the RECEIPTs, want %v", i, f, err, io.EOF)
 		}
-		_ = c.Close() // It is over.
+		_ = c.Close()
 	}
-	d := g.dial()
-	d.subscribe("/queue/half", "auto")
-	d.inOrder(0, 19)
+	consumer := srv.dial()
+	consumer.subscribe("/queue/half", "auto")
+	consumer.expectSequence(0, 19)
 }

@@ -10,16 +10,16 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestDeletingOneselfEndsNothing has clients make and delete durable subscriptions of their own, all at once. None of them must lose
-// its connection for what it has deleted itself.
-func TestDeletingOneselfEndsNothing(t *testing.T) {
+// TestDeletingOwnDurableKeepsConnection checks that a client is not disconnected when it deletes its own durable
+// subscription. Several clients create and delete subscriptions concurrently.
+func TestDeletingOwnDurableKeepsConnection(t *testing.T) {
 	t.Parallel()
 	const clients = 11
 	rounds := tier.Pick(2, 5, 20)
-	g := start(t, nil)
+	srv := startNode(t, nil)
 	var wg sync.WaitGroup
 	for i := range clients {
-		c := g.dial()
+		c := srv.dial()
 		prefix := []string{"/topic/", "/topic-store/"}[i%2]
 		wg.Go(func() {
 			for round := range rounds {

@@ -17,8 +17,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// embedded is the configuration of a server without listeners, whose NATS keeps everything in memory.
-func embedded(t *testing.T) connector.Config {
+// embeddedConfig returns the configuration of a server that has no listeners and stores messages in memory.
+func embeddedConfig(t *testing.T) connector.Config {
 	t.Helper()
 	c := rig.Config(natstest.StoreDir(t))
 	c.Listeners.TCP.Address = "off"
@@ -27,10 +27,10 @@ func embedded(t *testing.T) connector.Config {
 	return c
 }
 
-// server is started for the test, and stopped with it unless the test does that.
-func server(t *testing.T, c connector.Config) *connector.Server {
+// startServer starts a server. The server is shut down when the test ends, unless the test has already done so.
+func startServer(t *testing.T, cfg connector.Config) *connector.Server {
 	t.Helper()
-	s, err := connector.New(c)
+	s, err := connector.New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,20 +45,20 @@ func server(t *testing.T, c connector.Config) *connector.Server {
 	return s
 }
 
-// stompClient is a client of s on a listener that the program brings.
-func stompClient(t *testing.T, s *connector.Server) *stompclient.Conn {
+// connectViaServe passes a new listener to s.Serve and returns a client that is connected to it as the user "ann".
+func connectViaServe(t *testing.T, s *connector.Server) *stompclient.Conn {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	served := make(chan error, 1)
-	go func() { served <- s.Serve(l) }()
+	serveErr := make(chan error, 1)
+	go func() { serveErr <- s.Serve(l) }()
 	t.Cleanup(func() {
 		if err := l.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 			t.Error(err)
 		}
-		if err := <-served; !errors.Is(err, connector.ErrStopped) && !errors.Is(err, net.ErrClosed) {
+		if err := <-serveErr; !errors.Is(err, connector.ErrStopped) && !errors.Is(err, net.ErrClosed) {
 			t.Errorf("Serve: %v", err)
 		}
 	})
@@ -73,41 +73,43 @@ func stompClient(t *testing.T, s *connector.Server) *stompclient.Conn {
 	return c
 }
 
-// received collects what a listener gets.
-type received chan connector.Message
+// inbox collects the messages of host application subscriptions. Its handle method is a connector.Handler.
+type inbox chan connector.Message
 
-func (r received) handle(_ context.Context, m connector.Message) error {
-	r <- m
+func (in inbox) handle(_ context.Context, m connector.Message) error {
+	in <- m
 	return nil
 }
 
-func (r received) next(t *testing.T) connector.Message {
+// next waits for the next message and returns it.
+func (in inbox) next(t *testing.T) connector.Message {
 	t.Helper()
 	select {
-	case m := <-r:
+	case m := <-in:
 		return m
 	case <-time.After(poll.Timeout):
-		t.Fatal("no message came")
+		t.Fatal("timed out waiting for a message")
 		return connector.Message{}
 	}
 }
 
-func (r received) none(t *testing.T) {
+// expectEmpty waits briefly and fails the test if a message arrives.
+func (in inbox) expectEmpty(t *testing.T) {
 	t.Helper()
 	select {
-	case m := <-r:
-		t.Errorf("got %+v, which must not come", m)
+	case m := <-in:
+		t.Errorf("got the unexpected message %+v", m)
 	case <-time.After(tier.Pick(20*time.Millisecond, 100*time.Millisecond, 100*time.Millisecond)):
 	}
 }
 
 func subscribe(t *testing.T, s *connector.Server, destination string, headers map[string]string, handle connector.Handler) *connector.Subscription {
 	t.Helper()
-	l, err := s.Subscribe(t.Context(), destination, headers, handle)
+	sub, err := s.Subscribe(t.Context(), destination, headers, handle)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return l
+	return sub
 }
 
 func publish(t *testing.T, s *connector.Server, destination string, headers map[string]string, body string) {

@@ -17,26 +17,26 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestCloseFinishesWhatIsHandled closes a listener in the middle of a message: that one is acknowledged, the next ones
-// are another consumer's at once.
-func TestCloseFinishesWhatIsHandled(t *testing.T) {
+// TestCloseWaitsForRunningHandler checks that closing a subscription waits for the running handler and acks its
+// message. The remaining messages become available to another consumer immediately.
+func TestCloseWaitsForRunningHandler(t *testing.T) {
 	t.Parallel()
-	s := server(t, embedded(t))
+	s := startServer(t, embeddedConfig(t))
 	for n := range 5 {
 		publish(t, s, "/queue/work", nil, fmt.Sprint(n))
 	}
-	begun, finish := make(chan struct{}), make(chan struct{})
+	started, finish := make(chan struct{}), make(chan struct{})
 	var calls atomic.Int32
-	l := subscribe(t, s, "/queue/work", nil, func(context.Context, connector.Message) error {
+	sub := subscribe(t, s, "/queue/work", nil, func(context.Context, connector.Message) error {
 		calls.Add(1)
-		close(begun)
+		close(started)
 		<-finish
 		return nil
 	})
-	<-begun
+	<-started
 	closed := make(chan error, 1)
-	go func() { closed <- l.Close() }()
-	poll.True(t, "Close has begun", l.Closing)
+	go func() { closed <- sub.Close() }()
+	poll.True(t, "Close has begun", sub.IsClosing)
 	select {
 	case err := <-closed:
 		t.Fatalf("Close returned while the handler ran: %v", err)
@@ -46,14 +46,14 @@ func TestCloseFinishesWhatIsHandled(t *testing.T) {
 	if err := <-closed; err != nil {
 		t.Fatal(err)
 	}
-	got := make(received, 10)
+	got := make(inbox, 10)
 	other := subscribe(t, s, "/queue/work", nil, got.handle)
 	for n := 1; n < 5; n++ {
 		if m := got.next(t); string(m.Body) != fmt.Sprint(n) {
 			t.Errorf("got %q, want %d", m.Body, n)
 		}
 	}
-	got.none(t)
+	got.expectEmpty(t)
 	if n := calls.Load(); n != 1 {
 		t.Errorf("the closed handler was called %d times, want once", n)
 	}
@@ -62,9 +62,9 @@ func TestCloseFinishesWhatIsHandled(t *testing.T) {
 	}
 }
 
-func TestStopped(t *testing.T) {
+func TestCallsFailWhenNotRunning(t *testing.T) {
 	t.Parallel()
-	s, err := connector.New(embedded(t))
+	s, err := connector.New(embeddedConfig(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,24 +99,25 @@ func TestStopped(t *testing.T) {
 	check("after Shutdown")
 }
 
-// TestShutdownLetsHandlersFinish stops a server in the middle of a message.
+// TestShutdownLetsHandlersFinish checks that Shutdown waits for a running handler and acks its message, so that only
+// the next message is delivered after a restart.
 func TestShutdownLetsHandlersFinish(t *testing.T) {
 	t.Parallel()
-	c := embedded(t)
+	c := embeddedConfig(t)
 	c.NATS.Embedded.Durability = config.DurabilityOS
-	s := server(t, c)
+	s := startServer(t, c)
 	publish(t, s, "/queue/work", nil, "first")
 	publish(t, s, "/queue/work", nil, "second")
-	begun, finish := make(chan struct{}), make(chan struct{})
-	l := subscribe(t, s, "/queue/work", nil, func(context.Context, connector.Message) error {
-		close(begun)
+	started, finish := make(chan struct{}), make(chan struct{})
+	sub := subscribe(t, s, "/queue/work", nil, func(context.Context, connector.Message) error {
+		close(started)
 		<-finish
 		return nil
 	})
-	<-begun
+	<-started
 	stopped := make(chan struct{})
 	go func() { defer close(stopped); rig.Shutdown(t, s) }()
-	poll.True(t, "Shutdown has reached the listener", l.Closing)
+	poll.True(t, "Shutdown has started to close the subscription", sub.IsClosing)
 	select {
 	case <-stopped:
 		t.Fatal("Shutdown did not wait for the handler")
@@ -124,39 +125,40 @@ func TestShutdownLetsHandlersFinish(t *testing.T) {
 	}
 	close(finish)
 	<-stopped
-	<-l.Done()
-	if err := l.Err(); err != nil {
+	<-sub.Done()
+	if err := sub.Err(); err != nil {
 		t.Errorf("Err: got %v", err)
 	}
-	again := server(t, c)
-	got := make(received, 10)
-	subscribe(t, again, "/queue/work", nil, got.handle)
+	restarted := startServer(t, c)
+	got := make(inbox, 10)
+	subscribe(t, restarted, "/queue/work", nil, got.handle)
 	if m := got.next(t); string(m.Body) != "second" {
 		t.Errorf("after the restart: got %q", m.Body)
 	}
-	got.none(t)
+	got.expectEmpty(t)
 }
 
-// TestShutdownCutsStuckHandlers does not wait for ever.
-func TestShutdownCutsStuckHandlers(t *testing.T) {
+// TestShutdownCancelsStuckHandlers checks that Shutdown cancels the context of a blocked handler when its own context
+// expires.
+func TestShutdownCancelsStuckHandlers(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	s := server(t, embedded(t))
-	begun := make(chan struct{})
-	l := subscribe(t, s, "/topic/x", nil, func(ctx context.Context, _ connector.Message) error {
-		close(begun)
+	s := startServer(t, embeddedConfig(t))
+	started := make(chan struct{})
+	sub := subscribe(t, s, "/topic/x", nil, func(ctx context.Context, _ connector.Message) error {
+		close(started)
 		<-ctx.Done()
 		return ctx.Err()
 	})
 	publish(t, s, "/topic/x", nil, "")
-	<-begun
+	<-started
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := s.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Shutdown: got %v", err)
 	}
-	<-l.Done()
-	if err := l.Err(); !errors.Is(err, connector.ErrStopped) {
+	<-sub.Done()
+	if err := sub.Err(); !errors.Is(err, connector.ErrStopped) {
 		t.Errorf("Err: got %v", err)
 	}
 }

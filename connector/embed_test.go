@@ -17,66 +17,67 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-func TestProgramAndClientOnOneTopic(t *testing.T) {
+func TestHostAndClientShareTopic(t *testing.T) {
 	t.Parallel()
-	s := server(t, embedded(t))
-	c := stompClient(t, s)
+	s := startServer(t, embeddedConfig(t))
+	c := connectViaServe(t, s)
 	if err := c.Send(stompclient.New("SUBSCRIBE", "id", "1", "destination", "/topic/a.b", "receipt", "r")); err != nil {
 		t.Fatal(err)
 	}
 	if f, err := c.Read(poll.Timeout); err != nil || f.Get("receipt-id") != "r" {
 		t.Fatalf("got %v, %v", f, err)
 	}
-	got := make(received, 10)
-	l := subscribe(t, s, "/topic/a/>", nil, got.handle)
+	got := make(inbox, 10)
+	sub := subscribe(t, s, "/topic/a/>", nil, got.handle)
 
-	odd := "line\nand:colon\\\r"
-	publish(t, s, "/topic/a/b", map[string]string{"odd": odd}, "from Go")
+	specialChars := "line\nand:colon\\\r"
+	publish(t, s, "/topic/a/b", map[string]string{"odd": specialChars}, "from Go")
 	f, err := c.Read(poll.Timeout)
-	if err != nil || string(f.Body) != "from Go" || f.Get("odd") != odd || f.Get("destination") != "/topic/a.b" {
+	if err != nil || string(f.Body) != "from Go" || f.Get("odd") != specialChars || f.Get("destination") != "/topic/a.b" {
 		t.Errorf("the client got %v, %v", f, err)
 	}
-	if m := got.next(t); string(m.Body) != "from Go" || m.Destination != "/topic/a/b" || len(m.Headers) != 1 || m.Headers["odd"] != odd {
-		t.Errorf("the program got %+v", m)
+	if m := got.next(t); string(m.Body) != "from Go" || m.Destination != "/topic/a/b" || len(m.Headers) != 1 || m.Headers["odd"] != specialChars {
+		t.Errorf("the host application got %+v", m)
 	}
 	if err := c.Send(stompclient.New("SEND", "destination", "/topic/a/c").WithBody([]byte("from the client"))); err != nil {
 		t.Fatal(err)
 	}
 	if m := got.next(t); string(m.Body) != "from the client" || m.Destination != "/topic/a/c" {
-		t.Errorf("the program got %+v", m)
+		t.Errorf("the host application got %+v", m)
 	}
-	if err := l.Close(); err != nil || l.Err() != nil {
-		t.Errorf("Close: %v, Err: %v", err, l.Err())
+	if err := sub.Close(); err != nil || sub.Err() != nil {
+		t.Errorf("Close: %v, Err: %v", err, sub.Err())
 	}
 	publish(t, s, "/topic/a/b", nil, "")
-	got.none(t)
-	if err := l.Close(); err != nil {
+	got.expectEmpty(t)
+	if err := sub.Close(); err != nil {
 		t.Errorf("second Close: %v", err)
 	}
 }
 
-// TestListenerToEverything hears all topics, and who has sent what.
-func TestListenerToEverything(t *testing.T) {
+// TestHostSubscriptionSeesSender checks that the host application can subscribe to all topics, and that each message
+// identifies the session that sent it. A client cannot forge the session with a header.
+func TestHostSubscriptionSeesSender(t *testing.T) {
 	t.Parallel()
-	s := server(t, embedded(t))
-	got := make(received, 10)
+	s := startServer(t, embeddedConfig(t))
+	got := make(inbox, 10)
 	subscribe(t, s, "/topic/>", nil, got.handle)
 	subscribe(t, s, "/queue/q", nil, got.handle)
-	c := stompClient(t, s)
-	ann := s.Connections()[slices.IndexFunc(s.Connections(), func(c connector.Connection) bool { return c.Login == "ann" })].ID
-	for _, to := range []string{"/topic/a/b", "/topic/c", "/queue/q"} {
-		if err := c.Send(stompclient.New("SEND", "destination", to, "session", "AAAAAAAAAAAA", "content-type", "application/json").WithBody([]byte(`{"n":1}`))); err != nil {
+	c := connectViaServe(t, s)
+	annSessionID := s.Connections()[slices.IndexFunc(s.Connections(), func(c connector.Connection) bool { return c.Login == "ann" })].ID
+	for _, destination := range []string{"/topic/a/b", "/topic/c", "/queue/q"} {
+		if err := c.Send(stompclient.New("SEND", "destination", destination, "session", "AAAAAAAAAAAA", "content-type", "application/json").WithBody([]byte(`{"n":1}`))); err != nil {
 			t.Fatal(err)
 		}
 		var v struct{ N int }
 		m := got.next(t)
-		if err := m.JSON(&v); err != nil || v.N != 1 || m.Destination != to || m.Headers["session"] != "" {
+		if err := m.JSON(&v); err != nil || v.N != 1 || m.Destination != destination || m.Headers["session"] != "" {
 			t.Errorf("got %+v, %v", m, err)
 		}
-		if m.Session == nil || m.Session.ID() != ann || m.Session.User().Name != "ann" {
-			t.Errorf("%s: got the session %+v", to, m.Session)
+		if m.Session == nil || m.Session.ID() != annSessionID || m.Session.User().Name != "ann" {
+			t.Errorf("%s: got the session %+v", destination, m.Session)
 		}
-		if err := s.PublishJSON(t.Context(), to, map[string]string{"x": "1"}, map[string]int{"n": 2}); err != nil {
+		if err := s.PublishJSON(t.Context(), destination, map[string]string{"x": "1"}, map[string]int{"n": 2}); err != nil {
 			t.Fatal(err)
 		}
 		if m := got.next(t); m.Session != nil || string(m.Body) != `{"n":2}` || m.Headers["content-type"] != "application/json" || m.Headers["x"] != "1" {
@@ -84,22 +85,22 @@ func TestListenerToEverything(t *testing.T) {
 		}
 	}
 	if err := s.PublishJSON(t.Context(), "/topic/a", nil, func() {}); err == nil {
-		t.Error("a function was published")
+		t.Error("PublishJSON accepted a function value")
 	}
 }
 
-func TestQueueOfAProgram(t *testing.T) {
+func TestHostQueueRedeliversAfterHandlerFailure(t *testing.T) {
 	t.Parallel()
-	s := server(t, embedded(t))
+	s := startServer(t, embeddedConfig(t))
 	var calls atomic.Int32
-	got := make(received, 10)
-	l := subscribe(t, s, "/queue/orders", nil, func(_ context.Context, m connector.Message) error {
+	got := make(inbox, 10)
+	sub := subscribe(t, s, "/queue/orders", nil, func(_ context.Context, m connector.Message) error {
 		got <- m
 		switch calls.Add(1) {
 		case 1:
-			return errors.New("not now")
+			return errors.New("first attempt fails")
 		case 2:
-			panic("nor now")
+			panic("second attempt panics")
 		}
 		return nil
 	})
@@ -116,39 +117,40 @@ func TestQueueOfAProgram(t *testing.T) {
 			t.Errorf("x-delivery-count: got %s, want %s", m.Headers["x-delivery-count"], want)
 		}
 	}
-	got.none(t)
-	if err := l.Close(); err != nil {
+	got.expectEmpty(t)
+	if err := sub.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestStoredTopicOfAProgram replays, and goes on where a durable name was.
-func TestStoredTopicOfAProgram(t *testing.T) {
+// TestHostStoredTopicSubscription checks that the host application can replay a stored topic, and that a durable
+// subscription resumes with the message that it has not acked.
+func TestHostStoredTopicSubscription(t *testing.T) {
 	t.Parallel()
-	s := server(t, embedded(t))
+	s := startServer(t, embeddedConfig(t))
 	for n := range 3 {
 		publish(t, s, "/topic-store/news", nil, fmt.Sprint(n))
 	}
-	got := make(received, 10)
-	all := subscribe(t, s, "/topic-store/news", map[string]string{"x-start": "first"}, got.handle)
+	got := make(inbox, 10)
+	replay := subscribe(t, s, "/topic-store/news", map[string]string{"x-start": "first"}, got.handle)
 	for n := range 3 {
 		if m := got.next(t); string(m.Body) != fmt.Sprint(n) || m.Headers["x-seq"] != fmt.Sprint(n+1) {
 			t.Errorf("got %+v, want %d", m, n)
 		}
 	}
-	if err := all.Close(); err != nil {
+	if err := replay.Close(); err != nil {
 		t.Error(err)
 	}
 	durable := map[string]string{"durable-subscription-name": "reader", "x-start": "first"}
-	held, release := context.WithCancel(t.Context())
+	blockCtx, release := context.WithCancel(t.Context())
 	defer release()
 	first := subscribe(t, s, "/topic-store/news", durable, func(ctx context.Context, m connector.Message) error {
 		if string(m.Body) == "1" {
-			return errors.New("not this one")
+			return errors.New("rejected by the handler")
 		}
 		err := got.handle(ctx, m)
 		if string(m.Body) == "2" {
-			<-held.Done() // Else this listener would get the refused one again.
+			<-blockCtx.Done() // Block, or this subscription would receive the rejected message again.
 		}
 		return err
 	})
@@ -160,7 +162,7 @@ func TestStoredTopicOfAProgram(t *testing.T) {
 	}
 	closed := make(chan error, 1)
 	go func() { closed <- first.Close() }()
-	poll.True(t, "Close has begun", first.Closing)
+	poll.True(t, "Close has begun", first.IsClosing)
 	release()
 	if err := <-closed; err != nil {
 		t.Error(err)
@@ -169,31 +171,31 @@ func TestStoredTopicOfAProgram(t *testing.T) {
 	if m := got.next(t); string(m.Body) != "1" || m.Headers["redelivered"] != "true" {
 		t.Errorf("got %+v", m)
 	}
-	got.none(t)
+	got.expectEmpty(t)
 }
 
-func TestSelectorOfAProgram(t *testing.T) {
+func TestHostSubscriptionSelector(t *testing.T) {
 	t.Parallel()
-	s := server(t, embedded(t))
-	got := make(received, 10)
+	s := startServer(t, embeddedConfig(t))
+	got := make(inbox, 10)
 	subscribe(t, s, "/topic/orders", map[string]string{"selector": "amount > 5"}, got.handle)
 	publish(t, s, "/topic/orders", map[string]string{"amount": "5"}, "small")
 	publish(t, s, "/topic/orders", map[string]string{"amount": "5.5"}, "large")
 	if m := got.next(t); string(m.Body) != "large" {
 		t.Errorf("got %+v", m)
 	}
-	got.none(t)
+	got.expectEmpty(t)
 }
 
-func TestRefusals(t *testing.T) {
+func TestHostCallsRejectInvalidArguments(t *testing.T) {
 	t.Parallel()
-	s := server(t, embedded(t))
-	nothing := func(context.Context, connector.Message) error { return nil }
+	s := startServer(t, embeddedConfig(t))
+	discard := func(context.Context, connector.Message) error { return nil }
 	for _, tt := range []struct {
-		name string
-		do   func() error
-		want string
-		told bool // A *ClientError.
+		name            string
+		call            func() error
+		want            string
+		wantClientError bool
 	}{
 		{"destination", func() error { return s.Publish(t.Context(), "/topic//x", nil, nil) }, "/topic//x", true},
 		{"wildcard", func() error { return s.Publish(t.Context(), "/topic/*", nil, nil) }, "wildcard", true},
@@ -201,45 +203,45 @@ func TestRefusals(t *testing.T) {
 		{"NUL", func() error { return s.Publish(t.Context(), "/topic/x", map[string]string{"a": "\x00"}, nil) }, `header "a"`, false},
 		{"too large", func() error { return s.Publish(t.Context(), "/topic/x", nil, make([]byte, 5<<20)) }, "limits.body", true},
 		{"selector", func() error {
-			_, err := s.Subscribe(t.Context(), "/topic/x", map[string]string{"selector": "a=="}, nothing)
+			_, err := s.Subscribe(t.Context(), "/topic/x", map[string]string{"selector": "a=="}, discard)
 			return err
 		}, "selector at character 2", true},
 		{"id", func() error {
-			_, err := s.Subscribe(t.Context(), "/topic/x", map[string]string{"id": "a"}, nothing)
+			_, err := s.Subscribe(t.Context(), "/topic/x", map[string]string{"id": "a"}, discard)
 			return err
 		}, "header id cannot be given", false},
 		{"queue wildcard", func() error {
-			_, err := s.Subscribe(t.Context(), "/queue/>", nil, nothing)
+			_, err := s.Subscribe(t.Context(), "/queue/>", nil, discard)
 			return err
 		}, "/queue/>", true},
 	} {
-		err := tt.do()
-		var told *connector.ClientError
-		if err == nil || !strings.Contains(err.Error(), tt.want) || errors.As(err, &told) != tt.told {
+		err := tt.call()
+		var clientErr *connector.ClientError
+		if err == nil || !strings.Contains(err.Error(), tt.want) || errors.As(err, &clientErr) != tt.wantClientError {
 			t.Errorf("%s: got %v, want %q", tt.name, err, tt.want)
 		}
 	}
-	ended, cancel := context.WithCancel(t.Context())
+	canceledCtx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := s.Publish(ended, "/topic/x", nil, nil); !errors.Is(err, context.Canceled) {
-		t.Errorf("with an ended context: got %v", err)
+	if err := s.Publish(canceledCtx, "/topic/x", nil, nil); !errors.Is(err, context.Canceled) {
+		t.Errorf("with a canceled context: got %v", err)
 	}
-	if _, err := s.Subscribe(ended, "/topic/x", nil, nothing); !errors.Is(err, context.Canceled) {
-		t.Errorf("with an ended context: got %v", err)
+	if _, err := s.Subscribe(canceledCtx, "/topic/x", nil, discard); !errors.Is(err, context.Canceled) {
+		t.Errorf("with a canceled context: got %v", err)
 	}
-	publish(t, s, "/topic/x", nil, "and the server goes on")
+	publish(t, s, "/topic/x", nil, "the server still works")
 }
 
-// TestSlowHandler shows that a handler may take longer than a socket that does not read.
+// TestSlowHandler checks that limits.write_stall does not apply to the handlers of the host application.
 func TestSlowHandler(t *testing.T) {
 	tier.Full(t) // Not parallel: limits.write_stall is very short.
-	c := embedded(t)
+	c := embeddedConfig(t)
 	c.Limits.WriteStall = 20 * time.Millisecond
-	s := server(t, c)
-	got := make(received, 100)
+	s := startServer(t, c)
+	got := make(inbox, 100)
 	subscribe(t, s, "/topic/x", nil, func(ctx context.Context, m connector.Message) error {
 		if string(m.Body) == "0" {
-			time.Sleep(10 * c.Limits.WriteStall) // The time is what is tested.
+			time.Sleep(10 * c.Limits.WriteStall) // Block for much longer than a socket may stall.
 		}
 		return got.handle(ctx, m)
 	})
@@ -253,44 +255,46 @@ func TestSlowHandler(t *testing.T) {
 	}
 }
 
-// TestSlowConsumerIsTold overflows a listener of a topic.
-func TestSlowConsumerIsTold(t *testing.T) {
+// TestHostSubscriptionReportsSlowConsumer checks that a topic subscription whose buffer overflows ends with a "slow
+// consumer" error.
+func TestHostSubscriptionReportsSlowConsumer(t *testing.T) {
 	tier.Full(t) // The client must finish within the time that a closing connection lingers.
 	t.Parallel()
-	c := embedded(t)
+	c := embeddedConfig(t)
 	c.Limits.Body, c.Limits.PendingBytes = 64<<10, 256<<10
-	s := server(t, c)
+	s := startServer(t, c)
 	release := make(chan struct{})
-	l := subscribe(t, s, "/topic/x", nil, func(context.Context, connector.Message) error {
+	sub := subscribe(t, s, "/topic/x", nil, func(context.Context, connector.Message) error {
 		<-release
 		return nil
 	})
 	body := strings.Repeat("x", 60<<10)
-	for range 100 { // Many more than it takes: each is on NATS when Publish returns, but may be on its way to the listener.
+	for range 100 { // Publish far more than the limit, because some messages may still be in flight.
 		publish(t, s, "/topic/x", nil, body)
 	}
-	poll.True(t, "the listener overflows", func() bool {
-		return !strings.Contains(get(t, s, "/metrics", 200), `natstomp_slow_consumers_total{action="close"} 0`)
+	poll.True(t, "the subscription overflows", func() bool {
+		return !strings.Contains(adminGet(t, s, "/metrics", 200), `natstomp_slow_consumers_total{action="close"} 0`)
 	})
 	close(release)
-	<-l.Done()
-	var told *connector.ClientError
-	if err := l.Err(); !errors.As(err, &told) || told.Text != "slow consumer" {
+	<-sub.Done()
+	var clientErr *connector.ClientError
+	if err := sub.Err(); !errors.As(err, &clientErr) || clientErr.Text != "slow consumer" {
 		t.Errorf("Err: got %v", err)
 	}
-	if err := l.Close(); !errors.As(err, &told) {
+	if err := sub.Close(); !errors.As(err, &clientErr) {
 		t.Errorf("Close: got %v", err)
 	}
 }
 
-// TestLocalSessionsTakeNoSlot publishes and subscribes while clients have all slots, also faster than clients may.
-func TestLocalSessionsTakeNoSlot(t *testing.T) {
+// TestHostSessionsAreExemptFromLimits checks that limits.connections and limits.frames_per_second do not apply to the
+// host application.
+func TestHostSessionsAreExemptFromLimits(t *testing.T) {
 	t.Parallel()
-	c := embedded(t)
+	c := embeddedConfig(t)
 	c.Limits.Connections, c.Limits.FramesPerSecond = 1, 2
-	s := server(t, c)
-	stompClient(t, s)
-	got := make(received, 100)
+	s := startServer(t, c)
+	connectViaServe(t, s)
+	got := make(inbox, 100)
 	subscribe(t, s, "/topic/x", nil, got.handle)
 	for range 50 {
 		publish(t, s, "/topic/x", nil, "")
@@ -300,20 +304,20 @@ func TestLocalSessionsTakeNoSlot(t *testing.T) {
 	}
 }
 
-func TestPublishFromMany(t *testing.T) {
+func TestConcurrentPublish(t *testing.T) {
 	t.Parallel()
-	s := server(t, embedded(t))
+	s := startServer(t, embeddedConfig(t))
 	var seen sync.Map
 	var count atomic.Int32
-	all := make(chan struct{})
-	const publishers, each = 32, 50
+	allReceived := make(chan struct{})
+	const publishers, perPublisher = 32, 50
 	for range 3 {
 		subscribe(t, s, "/queue/many", nil, func(_ context.Context, m connector.Message) error {
-			if _, twice := seen.Swap(string(m.Body), true); twice {
-				t.Errorf("%s came twice", m.Body)
+			if _, duplicate := seen.Swap(string(m.Body), true); duplicate {
+				t.Errorf("%s was delivered twice", m.Body)
 			}
-			if count.Add(1) == publishers*each {
-				close(all)
+			if count.Add(1) == publishers*perPublisher {
+				close(allReceived)
 			}
 			return nil
 		})
@@ -321,7 +325,7 @@ func TestPublishFromMany(t *testing.T) {
 	var wg sync.WaitGroup
 	for p := range publishers {
 		wg.Go(func() {
-			for n := range each {
+			for n := range perPublisher {
 				if err := s.Publish(t.Context(), "/queue/many", nil, fmt.Appendf(nil, "%d-%d", p, n)); err != nil {
 					t.Error(err)
 					return
@@ -331,19 +335,20 @@ func TestPublishFromMany(t *testing.T) {
 	}
 	wg.Wait()
 	select {
-	case <-all:
+	case <-allReceived:
 	case <-time.After(poll.Timeout):
-		t.Errorf("got %d messages, want %d", count.Load(), publishers*each)
+		t.Errorf("got %d messages, want %d", count.Load(), publishers*perPublisher)
 	}
 }
 
-// TestPublishIsNotSpoiledForTheNext: its sessions are used again.
-func TestPublishIsNotSpoiledForTheNext(t *testing.T) {
+// TestPublishRecoversFromFailedSession checks that Publish, which reuses its sessions, still works after a rejected
+// call and after its session was disconnected.
+func TestPublishRecoversFromFailedSession(t *testing.T) {
 	t.Parallel()
-	s := server(t, embedded(t))
+	s := startServer(t, embeddedConfig(t))
 	err := s.Publish(t.Context(), "/topic/a", map[string]string{"reply-to": "/temp-queue/r"}, nil)
 	if err == nil || !strings.Contains(err.Error(), "hears no answer") {
-		t.Errorf("with a reply-to of its own: got %v, want it refused", err)
+		t.Errorf("with a temporary reply-to: got %v, want a rejection", err)
 	}
 	publish(t, s, "/topic/a", nil, "1")
 	connections := s.Connections()

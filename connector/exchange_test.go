@@ -10,46 +10,46 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// withExchanges are exchanges of each type.
+// withExchanges adds an exchange of each type to cfg.
 func withExchanges(cfg *connector.Config) {
-	to := func(key string, to ...string) connector.ExchangeBinding {
+	bind := func(key string, to ...string) connector.ExchangeBinding {
 		return connector.ExchangeBinding{Key: key, To: to}
 	}
 	cfg.Destinations.Exchanges = []connector.Exchange{
-		{Name: "direct", Bindings: []connector.ExchangeBinding{to("orders.created", "/queue/notifications"), to("orders/created", "/topic/audit")}},
-		{Name: "topic", Type: "topic", Bindings: []connector.ExchangeBinding{to("chat.room.*", "/topic/chat"), to("#.all", "/topic/audit", "/exchange/fanout/both")}},
-		{Name: "fanout", Type: "fanout", Bindings: []connector.ExchangeBinding{to("both", "/topic/one", "/topic/two"), to("", "/topic/every")}},
-		{Name: "jobs", Type: "distribution", Choose: "round-robin", Bindings: []connector.ExchangeBinding{to("eu", "/queue/a", "/queue/b", "/queue/c")}},
-		{Name: "any", Type: "distribution", Bindings: []connector.ExchangeBinding{to("eu", "/topic/a", "/topic/b")}},
+		{Name: "direct", Bindings: []connector.ExchangeBinding{bind("orders.created", "/queue/notifications"), bind("orders/created", "/topic/audit")}},
+		{Name: "topic", Type: "topic", Bindings: []connector.ExchangeBinding{bind("chat.room.*", "/topic/chat"), bind("#.all", "/topic/audit", "/exchange/fanout/both")}},
+		{Name: "fanout", Type: "fanout", Bindings: []connector.ExchangeBinding{bind("both", "/topic/one", "/topic/two"), bind("", "/topic/every")}},
+		{Name: "jobs", Type: "distribution", Choose: "round-robin", Bindings: []connector.ExchangeBinding{bind("eu", "/queue/a", "/queue/b", "/queue/c")}},
+		{Name: "any", Type: "distribution", Bindings: []connector.ExchangeBinding{bind("eu", "/topic/a", "/topic/b")}},
 	}
 }
 
-// hearAll subscribes the program to all topics, and to some queues.
-func hearAll(t *testing.T, g *node, queues ...string) received {
+// subscribeAll subscribes the host application to all topics and to the given queues.
+func subscribeAll(t *testing.T, srv *node, queues ...string) inbox {
 	t.Helper()
-	got := make(received, 100)
-	for _, from := range append([]string{"/topic/>"}, queues...) {
-		subscribe(t, g.Server.Server, from, nil, got.handle)
+	got := make(inbox, 100)
+	for _, destination := range append([]string{"/topic/>"}, queues...) {
+		subscribe(t, srv.Server.Server, destination, nil, got.handle)
 	}
 	return got
 }
 
-// arrive returns where n messages have come, sorted.
-func (r received) arrive(t *testing.T, n int) string {
+// nextDestinations waits for n messages and returns their destinations, sorted and separated by spaces.
+func (in inbox) nextDestinations(t *testing.T, n int) string {
 	t.Helper()
-	var where []string
+	var destinations []string
 	for range n {
-		where = append(where, r.next(t).Destination)
+		destinations = append(destinations, in.next(t).Destination)
 	}
-	slices.Sort(where)
-	return strings.Join(where, " ")
+	slices.Sort(destinations)
+	return strings.Join(destinations, " ")
 }
 
 func TestExchanges(t *testing.T) {
 	t.Parallel()
-	g, _ := natives(t, withExchanges)
-	got := hearAll(t, g, "/queue/notifications", "/queue/a", "/queue/b", "/queue/c")
-	c := g.dial()
+	srv, _ := startWithNativeClient(t, withExchanges)
+	got := subscribeAll(t, srv, "/queue/notifications", "/queue/a", "/queue/b", "/queue/c")
+	c := srv.dial()
 	c.Subscribe("1", "/exchange/topic/#")
 	for _, tt := range []struct{ to, want string }{
 		{"/exchange/direct/orders.created", "/queue/notifications /topic/audit"},
@@ -66,14 +66,14 @@ func TestExchanges(t *testing.T) {
 		for _, send := range []func(){
 			func() { c.SendFrameWithReceipt(rig.Send(tt.to, "x")) },
 			func() { c.Publish(tt.to, "x") },
-			func() { publish(t, g.Server.Server, tt.to, nil, "x") },
+			func() { publish(t, srv.Server.Server, tt.to, nil, "x") },
 		}[:map[bool]int{true: 1, false: 3}[strings.Contains(tt.to, "jobs")]] {
 			if strings.HasPrefix(tt.to, "/exchange/topic/") {
-				continue // Its receipt comes among its messages.
+				continue // The client also subscribes to this exchange, so it is tested separately below.
 			}
 			send()
-			if where := got.arrive(t, len(strings.Fields(tt.want))); where != tt.want {
-				t.Errorf("%s went to %s, want %s", tt.to, where, tt.want)
+			if destinations := got.nextDestinations(t, len(strings.Fields(tt.want))); destinations != tt.want {
+				t.Errorf("%s went to %s, want %s", tt.to, destinations, tt.want)
 			}
 		}
 		if strings.HasPrefix(tt.to, "/exchange/topic/") {
@@ -81,44 +81,45 @@ func TestExchanges(t *testing.T) {
 			if f := c.ExpectMessage("x"); f.Get("destination") != tt.to {
 				t.Errorf("got %s", f)
 			}
-			if where := got.arrive(t, len(strings.Fields(tt.want))); where != tt.want {
-				t.Errorf("%s went to %s, want %s", tt.to, where, tt.want)
+			if destinations := got.nextDestinations(t, len(strings.Fields(tt.want))); destinations != tt.want {
+				t.Errorf("%s went to %s, want %s", tt.to, destinations, tt.want)
 			}
 		}
 	}
-	chosen := map[string]int{}
+	countByDestination := map[string]int{}
 	for range 100 {
 		c.Publish("/exchange/any/eu", "x")
-		chosen[got.next(t).Destination]++
+		countByDestination[got.next(t).Destination]++
 	}
-	if chosen["/topic/a"] < 10 || chosen["/topic/b"] < 10 {
-		t.Errorf("got %v, want either now and then", chosen)
+	if countByDestination["/topic/a"] < 10 || countByDestination["/topic/b"] < 10 {
+		t.Errorf("got %v, want at least 10 messages for each destination", countByDestination)
 	}
-	got.none(t)
+	got.expectEmpty(t)
 	c.SendCommand("SEND", "destination", "/exchange/jobs/us", "receipt", "r")
 	c.ExpectError("no destination is bound")
-	c = g.dial()
+	c = srv.dial()
 	c.SendCommand("SUBSCRIBE", "destination", "/exchange/jobs/eu", "id", "1")
 	c.ExpectError("subscribe to its destinations")
 }
 
-// TestExchangeOfTheProgram lets a function say where messages go.
-func TestExchangeOfTheProgram(t *testing.T) {
+// TestHostExchange checks routing by a function of the host application, including functions that panic or return
+// invalid destinations.
+func TestHostExchange(t *testing.T) {
 	t.Parallel()
-	g, _ := natives(t, func(cfg *connector.Config) {
+	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) {
 		withExchanges(cfg)
 		cfg.Exchanges = map[string]func(*connector.Message) []string{
 			"by-size": func(m *connector.Message) []string {
 				switch string(m.Body) {
 				case "panic":
 					panic("boom")
-				case "rubbish":
+				case "invalid":
 					return []string{"/topic/a", "/topic//"}
 				case "request":
 					return []string{"/command/a"}
 				case "many":
 					return make([]string, 17)
-				case "circle":
+				case "loop":
 					return []string{"/exchange/by-size/again"}
 				case "nowhere":
 					return nil
@@ -127,31 +128,31 @@ func TestExchangeOfTheProgram(t *testing.T) {
 			},
 		}
 	})
-	got := hearAll(t, g)
-	c := g.dial()
+	got := subscribeAll(t, srv)
+	c := srv.dial()
 	c.SendFrameWithReceipt(rig.Send("/exchange/by-size/x", "ok", "to", "/topic/b"))
-	if where := got.arrive(t, 4); where != "/topic/b /topic/every /topic/one /topic/two" {
-		t.Errorf("it went to %s", where)
+	if destinations := got.nextDestinations(t, 4); destinations != "/topic/b /topic/every /topic/one /topic/two" {
+		t.Errorf("the message went to %s", destinations)
 	}
 	c.SendFrameWithReceipt(rig.Send("/exchange/by-size/x", "nowhere"))
-	for _, body := range []string{"panic", "rubbish", "request", "many", "circle"} {
-		c := g.dial()
+	for _, body := range []string{"panic", "invalid", "request", "many", "loop"} {
+		c := srv.dial()
 		c.Publish("/exchange/by-size/x", body)
 		if f := c.ExpectError("internal error"); f.Get("message") != "internal error" {
 			t.Errorf("%s: got %s", body, f)
 		}
-		if err := g.Publish(t.Context(), "/exchange/by-size/x", nil, []byte(body)); err == nil {
-			t.Errorf("%s: the program has published it", body)
+		if err := srv.Publish(t.Context(), "/exchange/by-size/x", nil, []byte(body)); err == nil {
+			t.Errorf("%s: Publish succeeded, want an error", body)
 		}
 	}
-	got.none(t)
+	got.expectEmpty(t)
 }
 
-func TestComposites(t *testing.T) {
+func TestCompositeDestinations(t *testing.T) {
 	t.Parallel()
-	g, _ := natives(t, withExchanges)
-	got := hearAll(t, g, "/queue/a", "/queue/b")
-	c := g.dial()
+	srv, _ := startWithNativeClient(t, withExchanges)
+	got := subscribeAll(t, srv, "/queue/a", "/queue/b")
+	c := srv.dial()
 	for to, want := range map[string]string{
 		"/queue/a,/topic/b":                                      "/queue/a /topic/b",
 		"/topic/b, /topic/c ,topic/b":                            "/topic/b /topic/c",
@@ -162,52 +163,52 @@ func TestComposites(t *testing.T) {
 		c.Publish(to, "y")
 		c.SendWithReceipt("BEGIN", "transaction", "t")
 		c.SendFrameWithReceipt(rig.Send(to, "z", "transaction", "t"))
-		publish(t, g.Server.Server, to, nil, "w")
-		first := strings.Fields(want)
-		if where := got.arrive(t, 3*len(first)); strings.Join(slices.Compact(strings.Fields(where)), " ") != want {
-			t.Errorf("%s went to %s, want %s", to, where, want)
+		publish(t, srv.Server.Server, to, nil, "w")
+		wantDestinations := strings.Fields(want)
+		if destinations := got.nextDestinations(t, 3*len(wantDestinations)); strings.Join(slices.Compact(strings.Fields(destinations)), " ") != want {
+			t.Errorf("%s went to %s, want %s", to, destinations, want)
 		}
-		got.none(t)
+		got.expectEmpty(t)
 		c.SendWithReceipt("COMMIT", "transaction", "t")
-		if where := got.arrive(t, len(first)); where != want {
-			t.Errorf("%s went to %s at COMMIT, want %s", to, where, want)
+		if destinations := got.nextDestinations(t, len(wantDestinations)); destinations != want {
+			t.Errorf("%s went to %s at COMMIT, want %s", to, destinations, want)
 		}
 	}
 	for to, want := range map[string]string{
 		"/queue/a,b": "without prefix", "/topic/a,/topic/*": "wildcard", "/topic/a,/command/b": "SEND of its own", "/topic/a,": "without prefix",
 		strings.Repeat("/topic/a,", 16) + "/topic/a": "at most 16",
 	} {
-		c := g.dial()
+		c := srv.dial()
 		c.SendCommand("SEND", "destination", to, "receipt", "r")
 		c.ExpectError(want)
 	}
-	c = g.dial()
+	c = srv.dial()
 	c.SendCommand("SUBSCRIBE", "destination", "/topic/a,/topic/b", "id", "1")
 	c.ExpectError("comma")
-	got.none(t)
+	got.expectEmpty(t)
 }
 
 func TestExchangesAreValidated(t *testing.T) {
 	t.Parallel()
-	to := func(from, to string) []connector.ExchangeBinding {
-		return []connector.ExchangeBinding{{Key: from, To: []string{to}}}
+	bind := func(key, to string) []connector.ExchangeBinding {
+		return []connector.ExchangeBinding{{Key: key, To: []string{to}}}
 	}
 	for want, list := range map[string][]connector.Exchange{
-		"leads back to itself":  {{Name: "a", Bindings: to("x", "/exchange/b/y")}, {Name: "b", Type: "fanout", Bindings: to("", "/exchange/a/x")}},
-		"/exchange/a/x leads":   {{Name: "a", Type: "topic", Bindings: to("#", "/exchange/a/x")}},
-		"[0].type":              {{Name: "a", Type: "headers", Bindings: to("x", "/topic/y")}},
-		"only a distribution":   {{Name: "a", Choose: "random", Bindings: to("x", "/topic/y")}},
-		"[0].name":              {{Name: "amq.topic", Bindings: to("x", "/topic/y")}},
-		"[1]: repeats":          {{Name: "a", Bindings: to("x", "/topic/y")}, {Name: "a", Bindings: to("x", "/topic/y")}},
-		"[0].bindings[0].to[0]": {{Name: "a", Bindings: to("x", "/command/y")}},
-		"[0].bindings[0].key":   {{Name: "a", Bindings: to("", "/topic/y")}},
-		"is no routing key":     {{Name: "a", Bindings: to("x.*", "/topic/y")}},
+		"leads back to itself":  {{Name: "a", Bindings: bind("x", "/exchange/b/y")}, {Name: "b", Type: "fanout", Bindings: bind("", "/exchange/a/x")}},
+		"/exchange/a/x leads":   {{Name: "a", Type: "topic", Bindings: bind("#", "/exchange/a/x")}},
+		"[0].type":              {{Name: "a", Type: "headers", Bindings: bind("x", "/topic/y")}},
+		"only a distribution":   {{Name: "a", Choose: "random", Bindings: bind("x", "/topic/y")}},
+		"[0].name":              {{Name: "amq.topic", Bindings: bind("x", "/topic/y")}},
+		"[1]: repeats":          {{Name: "a", Bindings: bind("x", "/topic/y")}, {Name: "a", Bindings: bind("x", "/topic/y")}},
+		"[0].bindings[0].to[0]": {{Name: "a", Bindings: bind("x", "/command/y")}},
+		"[0].bindings[0].key":   {{Name: "a", Bindings: bind("", "/topic/y")}},
+		"is no routing key":     {{Name: "a", Bindings: bind("x.*", "/topic/y")}},
 		"bindings: is empty":    {{Name: "a"}},
 	} {
 		cfg := rig.Config(t.TempDir())
 		cfg.Destinations.Exchanges = list
-		var faults connector.FieldErrors
-		if _, err := connector.New(cfg); !errors.As(err, &faults) || !strings.Contains(err.Error(), "destinations.exchanges") || !strings.Contains(err.Error(), want) {
+		var fieldErrs connector.FieldErrors
+		if _, err := connector.New(cfg); !errors.As(err, &fieldErrs) || !strings.Contains(err.Error(), "destinations.exchanges") || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v", want, err)
 		}
 	}
@@ -222,19 +223,19 @@ func TestExchangesAreValidated(t *testing.T) {
 	}
 }
 
-// TestRoundRobinOfEachKey: the messages of one key do not take the turns of another.
-func TestRoundRobinOfEachKey(t *testing.T) {
+// TestRoundRobinIsPerKey checks that a round-robin exchange keeps a separate position for each routing key.
+func TestRoundRobinIsPerKey(t *testing.T) {
 	t.Parallel()
-	g := start(t, func(cfg *connector.Config) {
+	srv := startNode(t, func(cfg *connector.Config) {
 		cfg.Destinations.Exchanges = []connector.Exchange{{Name: "jobs", Type: "distribution", Choose: "round-robin", Bindings: []connector.ExchangeBinding{
 			{Key: "eu", To: []string{"/topic/a", "/topic/b"}}, {Key: "us", To: []string{"/topic/c", "/topic/d"}},
 		}}}
 	})
-	got, c := hearAll(t, g), g.dial()
+	got, c := subscribeAll(t, srv), srv.dial()
 	for _, key := range []string{"eu", "us", "eu", "us"} {
 		c.Publish("/exchange/jobs/"+key, "x")
 	}
-	if where, want := got.arrive(t, 4), "/topic/a /topic/b /topic/c /topic/d"; where != want {
-		t.Errorf("they went to %s, want %s", where, want)
+	if destinations, want := got.nextDestinations(t, 4), "/topic/a /topic/b /topic/c /topic/d"; destinations != want {
+		t.Errorf("the messages went to %s, want %s", destinations, want)
 	}
 }

@@ -20,116 +20,116 @@ import (
 func TestLeavingAGroup(t *testing.T) {
 	tier.Full(t) // The client must finish within the time that a closing connection lingers.
 	t.Parallel()
-	g := start(t, nil)
+	srv := startNode(t, nil)
 	var mu sync.Mutex
-	got := map[string]int{}
-	note := func(f stompclient.Frame) {
+	deliveryCounts := map[string]int{}
+	record := func(f stompclient.Frame) {
 		mu.Lock()
 		defer mu.Unlock()
-		got[string(f.Body)]++
+		deliveryCounts[string(f.Body)]++
 	}
-	stays, publisher := g.dial(), g.dial()
-	stays.subscribe("/topic/work", "auto", "x-group", "w")
+	permanentMember, publisher := srv.dial(), srv.dial()
+	permanentMember.subscribe("/topic/work", "auto", "x-group", "w")
 	var reader, sender sync.WaitGroup
 	reader.Go(func() {
 		for {
-			f, err := stays.Read(poll.Timeout)
+			f, err := permanentMember.Read(poll.Timeout)
 			if err != nil || f.Command != "MESSAGE" {
-				return // The RECEIPT of DISCONNECT.
+				return // This is the RECEIPT for DISCONNECT.
 			}
-			note(f)
+			record(f)
 		}
 	})
-	sent, enough := 0, make(chan struct{})
+	sent, stopSending := 0, make(chan struct{})
 	sender.Go(func() {
 		for ; ; sent++ {
 			select {
-			case <-enough:
+			case <-stopSending:
 				return
 			default:
 			}
 			m := rig.Send("/topic/work", fmt.Sprint(sent))
 			if sent%50 != 0 {
-				_ = publisher.Send(m) // Missing below.
+				_ = publisher.Send(m) // A failure shows up below as a missing message.
 			} else if err := publisher.Confirm(m, poll.Timeout); err != nil {
 				t.Error(err)
 				return
 			}
 		}
 	})
-	leave := []func(c *client){
+	waysToLeave := []func(c *client){
 		func(c *client) { c.SendCommand("UNSUBSCRIBE", "id", "1", "receipt", "end") },
 		func(c *client) { c.SendCommand("DISCONNECT", "receipt", "end") },
 		func(c *client) {
-			if !g.kick(c) {
+			if !srv.kick(c) {
 				t.Error("there is no such connection")
 			}
 		},
 	}
 	for i := range 60 {
-		c := g.dial()
+		c := srv.dial()
 		c.subscribe("/topic/work", "auto", "x-group", "w")
 		for range i % 7 {
-			note(c.ExpectFrame("MESSAGE"))
+			record(c.ExpectFrame("MESSAGE"))
 		}
-		leave[i%len(leave)](c)
+		waysToLeave[i%len(waysToLeave)](c)
 		for f := c.ReadAny(); ; f = c.ReadAny() {
 			if f.Command != "MESSAGE" { // The RECEIPT, or the ERROR.
 				break
 			}
-			note(f)
+			record(f)
 		}
-		if i%len(leave) == 0 {
+		if i%len(waysToLeave) == 0 {
 			c.ExpectIdle()
 		}
 	}
-	close(enough)
+	close(stopSending)
 	sender.Wait()
-	poll.True(t, "all messages were read, or counted", func() bool {
-		lost := g.metric(`natstomp_deliveries_total{pattern="events"}`) - g.metric(`natstomp_frames_sent_total{command="MESSAGE"}`)
-		lost += g.metric("natstomp_group_drops_total")
+	poll.True(t, "all messages were read or counted as lost", func() bool {
+		lost := srv.metric(`natstomp_deliveries_total{pattern="events"}`) - srv.metric(`natstomp_frames_sent_total{command="MESSAGE"}`)
+		lost += srv.metric("natstomp_group_drops_total")
 		mu.Lock()
 		defer mu.Unlock()
-		return len(got)+lost == sent
+		return len(deliveryCounts)+lost == sent
 	})
-	stays.SendCommand("DISCONNECT", "receipt", "end")
+	permanentMember.SendCommand("DISCONNECT", "receipt", "end")
 	reader.Wait()
-	for body, times := range got {
+	for body, times := range deliveryCounts {
 		if times != 1 {
 			t.Errorf("message %s was read %d times", body, times)
 		}
 	}
 }
 
-// idOf is the id of a client's connection.
-func (g *node) idOf(c *client) string {
-	g.t.Helper()
-	for _, one := range g.Connections() {
-		if one.Remote == c.NetConn().LocalAddr().String() {
-			return one.ID
+// connectionID returns the ID under which the server lists the client's connection.
+func (srv *node) connectionID(c *client) string {
+	srv.t.Helper()
+	for _, conn := range srv.Connections() {
+		if conn.Remote == c.NetConn().LocalAddr().String() {
+			return conn.ID
 		}
 	}
-	g.t.Fatal("the connection is not listed")
+	srv.t.Fatal("the connection is not listed")
 	return ""
 }
 
-// kick ends the session of a client, as an operator does.
-func (g *node) kick(c *client) bool {
-	g.t.Helper()
-	found, err := g.Disconnect(g.t.Context(), g.idOf(c), "disconnected by an operator")
+// kick disconnects a client as an operator would, and reports whether that succeeded.
+func (srv *node) kick(c *client) bool {
+	srv.t.Helper()
+	found, err := srv.Disconnect(srv.t.Context(), srv.connectionID(c), "disconnected by an operator")
 	return found && err == nil
 }
 
-// metric is the value of one sample.
-func (g *node) metric(sample string) int {
-	g.t.Helper()
+// metric returns the value of a sample from /metrics, given its name and labels.
+func (srv *node) metric(sample string) int {
+	srv.t.Helper()
 	w := httptest.NewRecorder()
-	g.Admin().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
-	_, rest, found := strings.Cut(w.Body.String(), "\n"+sample+" ")
-	value, _, _ := strings.Cut(rest, "\n")
+	srv.Admin().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	_, afterName, found := strings.Cut(w.Body.String(), "\n"+sample+" ")
+	value, _, _ := strings.Cut(afterName, "\n")
 	n, err := strconv.ParseFloat(value, 64)
 	if !found || err != nil {
-		g.t.Fatalf("metric %s: %v", sample, err)
+		srv.t.Fatalf("metric %s: %v", sample, err)
 	}
 	return int(n)
 }

@@ -9,40 +9,41 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// bodies are those of messages, with their places checked.
-func bodies(t *testing.T, list []connector.Message, after uint64) (all []string) {
+// checkedBodies returns the bodies of the messages. It checks their headers, and that their sequence numbers are
+// ascending and greater than after.
+func checkedBodies(t *testing.T, messages []connector.Message, after uint64) (bodies []string) {
 	t.Helper()
-	for _, m := range list {
+	for _, m := range messages {
 		seq, err := strconv.ParseUint(m.Headers["x-seq"], 10, 64)
 		if err != nil || seq <= after || m.Headers["timestamp"] == "" || m.Headers["n"] != string(m.Body) {
-			t.Errorf("got %+v, %v behind %d", m, err, after)
+			t.Errorf("got %+v, %v after sequence number %d", m, err, after)
 		}
 		after = seq
-		all = append(all, string(m.Body))
+		bodies = append(bodies, string(m.Body))
 	}
-	return all
+	return bodies
 }
 
 func TestHistory(t *testing.T) {
 	t.Parallel()
-	cfg := embedded(t)
+	cfg := embeddedConfig(t)
 	cfg.Destinations.StoredTopics = []string{"/topic/kept/>"}
-	s := server(t, cfg)
+	s := startServer(t, cfg)
 	const messages = 150
 	for _, destination := range []string{"/queue/q", "/topic-store/s", "/topic/kept/k"} {
 		for n := range messages {
 			publish(t, s, destination, map[string]string{"n": fmt.Sprint(n), "browser": "end"}, fmt.Sprint(n))
 		}
-		for range 2 { // Reading takes nothing.
+		for range 2 { // Read twice to check that History consumes no messages.
 			list, err := s.History(t.Context(), destination, connector.HistoryOptions{})
-			if got := bodies(t, list, 0); err != nil || len(got) != messages || got[0] != "0" || got[messages-1] != fmt.Sprint(messages-1) {
+			if got := checkedBodies(t, list, 0); err != nil || len(got) != messages || got[0] != "0" || got[messages-1] != fmt.Sprint(messages-1) {
 				t.Fatalf("%s: got %v, %v", destination, got, err)
 			}
 			if list[0].Destination != destination {
 				t.Errorf("got destination %s, want %s", list[0].Destination, destination)
 			}
 		}
-		var all []string
+		var pagedBodies []string
 		after := uint64(0)
 		for {
 			list, err := s.History(t.Context(), destination, connector.HistoryOptions{After: after, Limit: 70})
@@ -52,21 +53,21 @@ func TestHistory(t *testing.T) {
 			if len(list) == 0 {
 				break
 			}
-			all = append(all, bodies(t, list, after)...)
+			pagedBodies = append(pagedBodies, checkedBodies(t, list, after)...)
 			after, _ = strconv.ParseUint(list[len(list)-1].Headers["x-seq"], 10, 64)
 		}
-		if len(all) != messages || all[messages-1] != fmt.Sprint(messages-1) {
-			t.Errorf("%s: got %v by pages", destination, all)
+		if len(pagedBodies) != messages || pagedBodies[messages-1] != fmt.Sprint(messages-1) {
+			t.Errorf("%s: got %v by pages", destination, pagedBodies)
 		}
 	}
 	if list, err := s.History(t.Context(), "/queue/none", connector.HistoryOptions{}); err != nil || len(list) != 0 {
-		t.Errorf("of a queue that is not there: got %v, %v", list, err)
+		t.Errorf("nonexistent queue: got %v, %v", list, err)
 	}
 	for _, destination := range []string{"/topic/live", "/query/x", "/reply/x", "no//where"} {
-		var told *connector.ClientError
+		var clientErr *connector.ClientError
 		if list, err := s.History(t.Context(), destination, connector.HistoryOptions{}); err == nil {
 			t.Errorf("%s: got %v, want an error", destination, list)
-		} else if t.Log(err); destination == "/topic/live" && !errors.As(err, &told) {
+		} else if t.Log(err); destination == "/topic/live" && !errors.As(err, &clientErr) {
 			t.Errorf("%s: got %v, want a ClientError", destination, err)
 		}
 	}

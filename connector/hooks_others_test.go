@@ -13,13 +13,14 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// TestBlockedHooksHoldNoMessage: what a client gives back is with the next consumer while the hook that is told of it still runs.
-func TestBlockedHooksHoldNoMessage(t *testing.T) {
+// TestBlockedHookDoesNotDelayRequeue checks that a requeued or dead-lettered message reaches the next consumer while
+// the hook that reports the event is still running.
+func TestBlockedHookDoesNotDelayRequeue(t *testing.T) {
 	t.Parallel()
 	const queue, durable = "/queue/a", "/topic-store/a"
 	for name, tt := range map[string]struct {
-		from     string
-		giveBack func(c *client, ids []string)
+		destination string
+		release     func(c *client, ids []string)
 	}{
 		"UNSUBSCRIBE":              {queue, func(c *client, _ []string) { c.SendCommand("UNSUBSCRIBE", "id", "1") }},
 		"DISCONNECT":               {queue, func(c *client, _ []string) { c.SendCommand("DISCONNECT") }},
@@ -35,73 +36,76 @@ func TestBlockedHooksHoldNoMessage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			g, _ := natives(t, func(cfg *connector.Config) {
+			srv, _ := startWithNativeClient(t, func(cfg *connector.Config) {
 				cfg.Hooks.Unsubscribed = func(*connector.Session, connector.ConnectionSubscription) { <-t.Context().Done() }
 				cfg.Hooks.Settled = func(*connector.Session, connector.ConnectionSubscription, string, bool) { <-t.Context().Done() }
 			})
-			c, next := g.dial(), g.dial()
-			c.Subscribe("1", tt.from, "ack", "client-individual", "durable", "true")
-			next.store(tt.from, []byte("x"), []byte("y"))
+			c, nextConsumer := srv.dial(), srv.dial()
+			c.Subscribe("1", tt.destination, "ack", "client-individual", "durable", "true")
+			nextConsumer.sendConfirmed(tt.destination, []byte("x"), []byte("y"))
 			ids := []string{c.ExpectMessage("x").Get("ack"), c.ExpectMessage("y").Get("ack")}
-			next.Subscribe("1", tt.from, "durable", "true")
-			next.Subscribe("2", "/queue/dlq/a")
-			tt.giveBack(c, ids)
-			next.ExpectFrame("MESSAGE")
+			nextConsumer.Subscribe("1", tt.destination, "durable", "true")
+			nextConsumer.Subscribe("2", "/queue/dlq/a")
+			tt.release(c, ids)
+			nextConsumer.ExpectFrame("MESSAGE")
 		})
 	}
 }
 
-// TestMetadataIsNoLength: a client, and the WebSocket, would wait for a body of CONNECTED.
-func TestMetadataIsNoLength(t *testing.T) {
+// TestMetadataCannotSetContentLength checks that user metadata cannot add a content-length header to CONNECTED. Clients
+// and the WebSocket transport would wait for a body that never arrives.
+func TestMetadataCannotSetContentLength(t *testing.T) {
 	t.Parallel()
-	g, _ := natives(t, func(cfg *connector.Config) {
+	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) {
 		cfg.Listeners.WS.Address = "127.0.0.1:0"
 		cfg.Hooks.Login = func(context.Context, *connector.Login) (*connector.User, error) {
 			return &connector.User{Metadata: map[string]string{"content-length": "99"}}, nil
 		}
 	})
-	g.Dial(rig.DialOptions{Listener: "ws"}).Login()
+	srv.Dial(rig.DialOptions{Listener: "ws"}).Login()
 }
 
-// TestUserWhoseTimeIsOver is not let in, not even for what comes in one write with CONNECT.
-func TestUserWhoseTimeIsOver(t *testing.T) {
+// TestExpiredUserIsRejected checks that a login fails if the Login hook returns an expired user, and that frames sent
+// in the same write as CONNECT are not processed.
+func TestExpiredUserIsRejected(t *testing.T) {
 	t.Parallel()
-	var d diary
-	g, _ := natives(t, func(cfg *connector.Config) {
-		cfg.Hooks = d.watching()
+	var recorder hookRecorder
+	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) {
+		cfg.Hooks = recorder.hooks()
 		cfg.Hooks.Login = func(context.Context, *connector.Login) (*connector.User, error) {
 			return &connector.User{Name: "ann", Expires: time.Unix(1, 0)}, nil
 		}
 	})
 	for range 4 {
-		c := g.Dial(rig.DialOptions{})
+		c := srv.Dial(rig.DialOptions{})
 		c.SendRaw("CONNECT\n\n\x00SUBSCRIBE\ndestination:/topic/a\n\n\x00")
 		c.ExpectError("token expired")
 	}
-	d.want(t)
+	recorder.expect(t)
 }
 
-// TestLoginThatComesTooLate lets nobody in, though it names a user.
-func TestLoginThatComesTooLate(t *testing.T) {
+// TestLoginHookTimeout checks that a login fails if the Login hook returns a user after its context has expired.
+func TestLoginHookTimeout(t *testing.T) {
 	t.Parallel()
-	inMemory(t, func(cfg *connector.Config) {
+	runInMemory(t, func(cfg *connector.Config) {
 		cfg.Hooks.Login = func(ctx context.Context, _ *connector.Login) (*connector.User, error) {
 			<-ctx.Done()
 			return &connector.User{Name: "ann"}, nil
 		}
-	}, func(_ *testing.T, g *node) {
-		c := g.pipe()
+	}, func(_ *testing.T, srv *node) {
+		c := srv.openPipe()
 		c.SendRaw("CONNECT\n\n\x00")
 		c.ExpectError("internal error")
 	})
 }
 
-// TestHookThatAStopInterrupts: its client gets no ERROR, so that it connects again.
-func TestHookThatAStopInterrupts(t *testing.T) {
+// TestShutdownInterruptsHook checks that a client whose hook is interrupted by a shutdown receives no ERROR, so that it
+// will reconnect.
+func TestShutdownInterruptsHook(t *testing.T) {
 	t.Parallel()
-	asked, why := make(chan struct{}, 1), make(chan error, 1)
+	hookCalled, disconnectErr := make(chan struct{}, 1), make(chan error, 1)
 	wait := func(ctx context.Context) error {
-		asked <- struct{}{}
+		hookCalled <- struct{}{}
 		<-ctx.Done()
 		return ctx.Err()
 	}
@@ -109,50 +113,51 @@ func TestHookThatAStopInterrupts(t *testing.T) {
 		"Allow": {Allow: func(ctx context.Context, _ *connector.Session, _ authz.Action, _ string) error { return wait(ctx) }},
 		"Send":  {Send: func(ctx context.Context, _ *connector.Session, _ *connector.Message) error { return wait(ctx) }},
 	} {
-		hooks.Disconnected = func(_ *connector.Session, err error) { why <- err }
+		hooks.Disconnected = func(_ *connector.Session, err error) { disconnectErr <- err }
 		t.Run(name, func(t *testing.T) {
-			g := start(t, func(cfg *connector.Config) { cfg.Hooks = hooks })
-			c := g.dial()
+			srv := startNode(t, func(cfg *connector.Config) { cfg.Hooks = hooks })
+			c := srv.dial()
 			c.send("/topic/a", nil, "receipt", "never")
-			<-asked
+			<-hookCalled
 			var stopped sync.WaitGroup
 			defer stopped.Wait()
-			stopped.Go(g.stop)
+			stopped.Go(srv.stop)
 			if err := c.ExpectClose(poll.Timeout); err != nil {
 				t.Error(err)
 			}
 			_ = c.Close()
-			if err := <-why; !errors.Is(err, connector.ErrStopped) {
-				t.Errorf("Disconnected is told %v, want %v", err, connector.ErrStopped)
+			if err := <-disconnectErr; !errors.Is(err, connector.ErrStopped) {
+				t.Errorf("Disconnected received %v, want %v", err, connector.ErrStopped)
 			}
 		})
 	}
 }
 
-func TestUserComesAgainWhileDisconnectedIsBusy(t *testing.T) {
+func TestUserReconnectsWhileDisconnectedHookRuns(t *testing.T) {
 	t.Parallel()
-	told, free := make(chan struct{}, 2), make(chan struct{})
-	g := start(t, func(cfg *connector.Config) {
+	hookCalled, unblock := make(chan struct{}, 2), make(chan struct{})
+	srv := startNode(t, func(cfg *connector.Config) {
 		cfg.Limits.ConnectionsPerUser = 1
 		cfg.Hooks.Login = func(context.Context, *connector.Login) (*connector.User, error) {
 			return &connector.User{Name: "ann"}, nil
 		}
 		cfg.Hooks.Disconnected = func(*connector.Session, error) {
-			told <- struct{}{}
-			<-free
+			hookCalled <- struct{}{}
+			<-unblock
 		}
 	})
-	defer close(free)
-	g.dial().SendWithReceipt("DISCONNECT")
-	<-told
-	g.dial().ExpectIdle()
+	defer close(unblock)
+	srv.dial().SendWithReceipt("DISCONNECT")
+	<-hookCalled
+	srv.dial().ExpectIdle()
 }
 
-// TestMetadataIsEachSessionsOwn: a program may return one map for all, and write to that of a session in its hooks.
-func TestMetadataIsEachSessionsOwn(t *testing.T) {
+// TestMetadataIsCopiedPerSession checks that the Login hook may return the same metadata map for all users, and that
+// hooks may modify the metadata of a session without affecting other sessions.
+func TestMetadataIsCopiedPerSession(t *testing.T) {
 	t.Parallel()
 	shared := map[string]string{"plan": "free"}
-	inMemory(t, func(cfg *connector.Config) {
+	runInMemory(t, func(cfg *connector.Config) {
 		cfg.Hooks.Login = func(context.Context, *connector.Login) (*connector.User, error) {
 			return &connector.User{Metadata: shared}, nil
 		}
@@ -161,36 +166,37 @@ func TestMetadataIsEachSessionsOwn(t *testing.T) {
 			m.Body = []byte(s.User().Metadata["sent"])
 			return nil
 		}
-	}, func(_ *testing.T, g *node) {
-		c, d := g.dial(), g.dial()
+	}, func(_ *testing.T, srv *node) {
+		c, other := srv.dial(), srv.dial()
 		c.subscribe("/topic/a", "auto")
 		for _, step := range []struct {
-			by   *client
-			want string
-		}{{c, "x"}, {c, "xx"}, {d, "x"}} {
-			step.by.send("/topic/a", nil)
+			sender *client
+			want   string
+		}{{c, "x"}, {c, "xx"}, {other, "x"}} {
+			step.sender.send("/topic/a", nil)
 			c.ExpectMessage(step.want)
 		}
 	})
 }
 
-// TestLastWordsBeforeDisconnect: a program says why, and then ends the session.
-func TestLastWordsBeforeDisconnect(t *testing.T) {
+// TestDisconnectFlushesPublishedMessages checks that a client receives the messages that the host application published
+// before it disconnected that client.
+func TestDisconnectFlushesPublishedMessages(t *testing.T) {
 	t.Parallel()
-	var id string // of the last session
-	inMemory(t, func(cfg *connector.Config) {
-		cfg.Hooks.Connected = func(s *connector.Session) { id = s.ID() }
-	}, func(t *testing.T, g *node) {
-		c := g.dial()
+	var sessionID string
+	runInMemory(t, func(cfg *connector.Config) {
+		cfg.Hooks.Connected = func(s *connector.Session) { sessionID = s.ID() }
+	}, func(t *testing.T, srv *node) {
+		c := srv.dial()
 		c.subscribe("/topic/notices", "auto")
-		words := numbered(3, 300<<10) // More than is written at once.
-		for _, body := range words {
-			publish(t, g.Server.Server, "/topic/notices", nil, string(body))
+		notices := numberedBodies(3, 300<<10) // More than fits in one write.
+		for _, body := range notices {
+			publish(t, srv.Server.Server, "/topic/notices", nil, string(body))
 		}
-		if found, err := g.Disconnect(t.Context(), id, "good bye"); !found || err != nil {
+		if found, err := srv.Disconnect(t.Context(), sessionID, "good bye"); !found || err != nil {
 			t.Fatalf("got %v, %v, want true", found, err)
 		}
-		for range words {
+		for range notices {
 			c.ExpectFrame("MESSAGE")
 		}
 		c.ExpectError("good bye")

@@ -16,29 +16,30 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-type tenant struct{}
+type tenantKey struct{}
 
-// TestLoginByCookie lets in who has a session of the host program's web pages.
+// TestLoginByCookie checks that the Login hook can authenticate a WebSocket client by the cookies and the context of
+// its HTTP request.
 func TestLoginByCookie(t *testing.T) {
 	t.Parallel()
-	g := startInMemory(t, func(cfg *connector.Config) {
+	srv := startInMemory(t, func(cfg *connector.Config) {
 		cfg.Hooks.Login = func(ctx context.Context, l *connector.Login) (*connector.User, error) {
 			cookie, err := l.Request.Cookie("session")
 			if err != nil {
 				return nil, connector.Refuse("log in first")
 			}
 			if ctx.Err() != nil || l.Request.Context().Err() != nil {
-				t.Error("a context has ended")
+				t.Error("the context of the hook or of the request is canceled")
 			}
-			of, _ := l.Request.Context().Value(tenant{}).(string)
-			return &connector.User{Name: cookie.Value, Metadata: map[string]string{"tenant": of}}, nil
+			tenant, _ := l.Request.Context().Value(tenantKey{}).(string)
+			return &connector.User{Name: cookie.Value, Metadata: map[string]string{"tenant": tenant}}, nil
 		}
 	})
 	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		g.WebSocket().ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), tenant{}, "acme")))
+		srv.WebSocket().ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), tenantKey{}, "acme")))
 	}))
 	defer site.Close()
-	open := func(header http.Header) *rig.Client {
+	dial := func(header http.Header) *rig.Client {
 		t.Helper()
 		conn, err := stompclient.DialWebSocketWithClient(site.Client(), strings.Replace(site.URL, "http", "ws", 1), header)
 		if err != nil {
@@ -46,30 +47,31 @@ func TestLoginByCookie(t *testing.T) {
 		}
 		return rig.NewClient(t, conn)
 	}
-	if f := open(http.Header{"Cookie": {"session=ann"}}).Login(); f.Get("session") != "ann" || f.Get("tenant") != "acme" {
+	if f := dial(http.Header{"Cookie": {"session=ann"}}).Login(); f.Get("session") != "ann" || f.Get("tenant") != "acme" {
 		t.Errorf("got %s", f)
 	}
-	c := open(nil)
+	c := dial(nil)
 	c.SendCommand("CONNECT", "accept-version", "1.2")
 	c.ExpectError("log in first")
 }
 
-// TestManyComeAndGoOverSockets, at once, and none is told of twice or never.
-func TestManyComeAndGoOverSockets(t *testing.T) {
+// TestConnectionHooksArePairedOverTCP checks that Connected and Disconnected are each called exactly once per session
+// when many TCP clients connect and disconnect concurrently.
+func TestConnectionHooksArePairedOverTCP(t *testing.T) {
 	t.Parallel()
 	var connected, disconnected atomic.Int32
-	var open sync.Map
-	g := startInMemory(t, func(cfg *connector.Config) {
+	var openSessions sync.Map
+	srv := startInMemory(t, func(cfg *connector.Config) {
 		cfg.Hooks.Connected = func(s *connector.Session) {
 			connected.Add(1)
-			if _, twice := open.Swap(s.ID(), s); twice {
+			if _, duplicate := openSessions.Swap(s.ID(), s); duplicate {
 				t.Errorf("%s connected twice", s.ID())
 			}
 		}
 		cfg.Hooks.Disconnected = func(s *connector.Session, _ error) {
 			disconnected.Add(1)
-			if was, _ := open.LoadAndDelete(s.ID()); was != s {
-				t.Errorf("%s disconnected, which was not connected", s.ID())
+			if stored, _ := openSessions.LoadAndDelete(s.ID()); stored != s {
+				t.Errorf("%s disconnected without having connected", s.ID())
 			}
 		}
 	})
@@ -77,20 +79,20 @@ func TestManyComeAndGoOverSockets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	served := make(chan error, 1)
-	go func() { served <- g.Serve(l) }()
+	serveErr := make(chan error, 1)
+	go func() { serveErr <- srv.Serve(l) }()
 	var wg sync.WaitGroup
-	const at, each = 20, 25
-	for range at {
+	const workers, perWorker = 20, 25
+	for range workers {
 		wg.Go(func() {
-			for n := range each {
+			for n := range perWorker {
 				c, err := rig.Open(l.Addr().String())
 				if err != nil {
 					t.Error(err)
 					return
 				}
 				if n%2 == 0 {
-					_ = c.Send(stompclient.New("DISCONNECT", "receipt", "x")) // It ends either way.
+					_ = c.Send(stompclient.New("DISCONNECT", "receipt", "x")) // The session ends even if this fails.
 				}
 				_ = c.Close()
 			}
@@ -98,11 +100,11 @@ func TestManyComeAndGoOverSockets(t *testing.T) {
 	}
 	wg.Wait()
 	_ = l.Close()
-	if err := <-served; !errors.Is(err, net.ErrClosed) && !errors.Is(err, connector.ErrStopped) {
+	if err := <-serveErr; !errors.Is(err, net.ErrClosed) && !errors.Is(err, connector.ErrStopped) {
 		t.Error(err)
 	}
-	g.stop()
-	if n := connected.Load(); n != at*each || disconnected.Load() != n {
-		t.Errorf("got %d connected, %d disconnected, want %d", n, disconnected.Load(), at*each)
+	srv.stop()
+	if n := connected.Load(); n != workers*perWorker || disconnected.Load() != n {
+		t.Errorf("got %d connected, %d disconnected, want %d", n, disconnected.Load(), workers*perWorker)
 	}
 }

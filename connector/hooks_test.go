@@ -20,139 +20,141 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// diary has what hooks were told, in order.
-type diary struct {
+// hookRecorder records hook calls in order, as lines of text.
+type hookRecorder struct {
 	mu    sync.Mutex
 	lines []string
 }
 
-func (d *diary) note(format string, args ...any) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.lines = append(d.lines, fmt.Sprintf(format, args...))
+func (r *hookRecorder) record(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.lines = append(r.lines, fmt.Sprintf(format, args...))
 }
 
-// take returns what was noted since the last call.
-func (d *diary) take() []string {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	lines := d.lines
-	d.lines = nil
+// drain returns the lines recorded since the last call.
+func (r *hookRecorder) drain() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	lines := r.lines
+	r.lines = nil
 	return lines
 }
 
-func (d *diary) want(t *testing.T, want ...string) {
+// expect checks that exactly the given lines were recorded since the last call.
+func (r *hookRecorder) expect(t *testing.T, want ...string) {
 	t.Helper()
-	if got := d.take(); !slices.Equal(got, want) {
-		t.Errorf("the hooks were told\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	if got := r.drain(); !slices.Equal(got, want) {
+		t.Errorf("got the hook calls\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 
-// watching are hooks that note everything.
-func (d *diary) watching() connector.Hooks {
+// hooks returns notification hooks that record every call.
+func (r *hookRecorder) hooks() connector.Hooks {
 	return connector.Hooks{
-		Connected: func(s *connector.Session) { d.note("connected %s over %s", s.User().Name, s.Transport()) },
+		Connected: func(s *connector.Session) { r.record("connected %s over %s", s.User().Name, s.Transport()) },
 		Disconnected: func(s *connector.Session, err error) {
-			d.note("disconnected %s %v", s.User().Name, err)
+			r.record("disconnected %s %v", s.User().Name, err)
 		},
 		Subscribed: func(_ *connector.Session, c connector.ConnectionSubscription) {
-			d.note("subscribed %s %s", c.ID, c.Destination)
+			r.record("subscribed %s %s", c.ID, c.Destination)
 		},
 		Unsubscribed: func(_ *connector.Session, c connector.ConnectionSubscription) {
-			d.note("unsubscribed %s %s", c.ID, c.Destination)
+			r.record("unsubscribed %s %s", c.ID, c.Destination)
 		},
 		Settled: func(_ *connector.Session, c connector.ConnectionSubscription, id string, ack bool) {
-			d.note("settled %s %t %t", c.ID, id != "", ack)
+			r.record("settled %s %t %t", c.ID, id != "", ack)
 		},
 		Dropped: func(_ *connector.Session, c connector.ConnectionSubscription, n int) {
-			d.note("dropped %s %d", c.ID, n)
+			r.record("dropped %s %d", c.ID, n)
 		},
 	}
 }
 
-func TestHooksWatchASession(t *testing.T) {
+func TestNotificationHooks(t *testing.T) {
 	t.Parallel()
-	var d diary
-	inMemory(t, func(cfg *connector.Config) { cfg.Hooks = d.watching() }, func(t *testing.T, g *node) {
-		c := g.pipe()
+	var recorder hookRecorder
+	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks = recorder.hooks() }, func(t *testing.T, srv *node) {
+		c := srv.openPipe()
 		c.Login("login", "ann")
-		d.want(t, "connected ann over tcp")
+		recorder.expect(t, "connected ann over tcp")
 		c.Subscribe("1", "/topic/a")
 		c.Subscribe("2", "/queue/b", "ack", "client-individual")
-		d.want(t, "subscribed 1 /topic/a", "subscribed 2 /queue/b")
+		recorder.expect(t, "subscribed 1 /topic/a", "subscribed 2 /queue/b")
 		for _, body := range []string{"x", "y", "z"} {
-			publish(t, g.Server.Server, "/queue/b", nil, body)
+			publish(t, srv.Server.Server, "/queue/b", nil, body)
 		}
 		first, second, third := c.ExpectMessage("x"), c.ExpectMessage("y"), c.ExpectMessage("z")
 		c.SendWithReceipt("ACK", "id", first.Get("ack"))
 		c.SendWithReceipt("BEGIN", "transaction", "t")
 		c.SendWithReceipt("ACK", "id", second.Get("ack"), "transaction", "t")
-		d.want(t, "settled 2 true true")
+		recorder.expect(t, "settled 2 true true")
 		c.SendWithReceipt("COMMIT", "transaction", "t")
 		c.SendWithReceipt("NACK", "id", third.Get("ack"), "x-delay", "1000000")
-		d.want(t, "settled 2 true true", "settled 2 true false")
+		recorder.expect(t, "settled 2 true true", "settled 2 true false")
 		c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
-		d.want(t, "unsubscribed 1 /topic/a")
+		recorder.expect(t, "unsubscribed 1 /topic/a")
 		c.SendWithReceipt("DISCONNECT")
 		_ = c.Close()
 		synctest.Wait()
-		d.want(t, "unsubscribed 2 /queue/b", "disconnected ann <nil>")
+		recorder.expect(t, "unsubscribed 2 /queue/b", "disconnected ann <nil>")
 
-		if err := g.Publish(t.Context(), "/topic/a", nil, nil); err != nil {
+		if err := srv.Publish(t.Context(), "/topic/a", nil, nil); err != nil {
 			t.Error(err)
 		}
-		d.want(t) // The program's own session has none.
+		recorder.expect(t) // The host application's own sessions do not call hooks.
 	})
 }
 
-// TestDisconnectedSaysWhy ends sessions in every way.
-func TestDisconnectedSaysWhy(t *testing.T) {
+// TestDisconnectedHookReceivesCause checks the error passed to Disconnected for each way in which a session can end.
+func TestDisconnectedHookReceivesCause(t *testing.T) {
 	t.Parallel()
-	why := make(chan error, 1)
-	hooks := connector.Hooks{Disconnected: func(_ *connector.Session, err error) { why <- err }}
-	inMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, g *node) {
-		var told *connector.ClientError
+	disconnectErr := make(chan error, 1)
+	hooks := connector.Hooks{Disconnected: func(_ *connector.Session, err error) { disconnectErr <- err }}
+	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, srv *node) {
+		var clientErr *connector.ClientError
 		for _, tt := range []struct {
-			name string
-			end  func(*client)
-			want func(error) bool
+			name       string
+			disconnect func(*client)
+			isExpected func(error) bool
 		}{
 			{"DISCONNECT", func(c *client) { c.SendWithReceipt("DISCONNECT") }, func(err error) bool { return err == nil }},
 			{"close", func(c *client) { _ = c.Close() }, func(err error) bool { return errors.Is(err, io.EOF) }},
-			{"ERROR", func(c *client) { c.SendCommand("NONSENSE"); c.ExpectFrame("ERROR") }, func(err error) bool { return errors.As(err, &told) }},
-			{"operator", func(c *client) { g.kick(c); c.ExpectFrame("ERROR") }, func(err error) bool { return errors.As(err, &told) }},
-			{"silence", func(c *client) { time.Sleep(3 * time.Second) }, func(err error) bool { return err != nil && strings.Contains(err.Error(), "silent") }},
+			{"ERROR", func(c *client) { c.SendCommand("NONSENSE"); c.ExpectFrame("ERROR") }, func(err error) bool { return errors.As(err, &clientErr) }},
+			{"operator", func(c *client) { srv.kick(c); c.ExpectFrame("ERROR") }, func(err error) bool { return errors.As(err, &clientErr) }},
+			{"heart-beat timeout", func(c *client) { time.Sleep(3 * time.Second) }, func(err error) bool { return err != nil && strings.Contains(err.Error(), "silent") }},
 		} {
-			c := g.pipe()
+			c := srv.openPipe()
 			c.Login("heart-beat", "1000,0")
-			synctest.Wait() // Until the session reads: a closed pipe, unlike a socket, refuses a deadline.
-			tt.end(c)
+			synctest.Wait() // Wait until the session reads, because setting a deadline fails on a closed pipe.
+			tt.disconnect(c)
 			_ = c.Close()
-			if err := <-why; !tt.want(err) {
+			if err := <-disconnectErr; !tt.isExpected(err) {
 				t.Errorf("%s: got %v", tt.name, err)
 			}
 		}
-		c := g.pipe()
+		c := srv.openPipe()
 		c.SendCommand("CONNECT", "accept-version", "9")
 		c.ExpectFrame("ERROR")
 		_ = c.Close()
-		last := g.pipe()
+		last := srv.openPipe()
 		last.Login()
 		go func() { _, _ = last.Read(time.Hour) }()
-		g.stop()
-		if err := <-why; !errors.Is(err, connector.ErrStopped) {
+		srv.stop()
+		if err := <-disconnectErr; !errors.Is(err, connector.ErrStopped) {
 			t.Errorf("Shutdown: got %v", err)
 		}
 		select {
-		case err := <-why:
-			t.Errorf("a session that had no CONNECTED was told of: %v", err)
+		case err := <-disconnectErr:
+			t.Errorf("Disconnected was called for a session that never connected: %v", err)
 		default:
 		}
 	})
 }
 
-// TestHooksDecide lets in, allows, changes, handles and refuses.
-func TestHooksDecide(t *testing.T) {
+// TestDecisionHooks checks that the Login, Allow and Send hooks can accept and reject frames, and that Send can modify
+// a message or handle it itself.
+func TestDecisionHooks(t *testing.T) {
 	t.Parallel()
 	hooks := connector.Hooks{
 		Login: func(_ context.Context, l *connector.Login) (*connector.User, error) {
@@ -181,9 +183,9 @@ func TestHooksDecide(t *testing.T) {
 			return nil
 		},
 	}
-	inMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, g *node) {
+	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, srv *node) {
 		login := []string{"login", "ann", "passcode", "right", "room", "7", "host", "h"}
-		c := g.pipe()
+		c := srv.openPipe()
 		f := c.Login(login...)
 		if f.Get("role") != "guest" || f.Get("of") != "h" || f.Get("version") != "1.2" || f.Get("evil") != "" || f.Get("session") != "user_ann" {
 			t.Errorf("got %s", f)
@@ -206,192 +208,71 @@ func TestHooksDecide(t *testing.T) {
 		if f := c.ExpectError("no such words here"); f.Get("receipt-id") != "r" {
 			t.Errorf("got %s", f)
 		}
-		for _, do := range []string{"SEND", "SUBSCRIBE"} {
-			c := g.pipe()
+		for _, command := range []string{"SEND", "SUBSCRIBE"} {
+			c := srv.openPipe()
 			c.Login(login...)
-			c.SendCommand(do, "destination", "/topic/secret/plan", "id", "1")
+			c.SendCommand(command, "destination", "/topic/secret/plan", "id", "1")
 			c.ExpectError("that is secret")
 		}
-		c = g.pipe()
+		c = srv.openPipe()
 		c.SendCommand("CONNECT", "accept-version", "1.2", "login", "bob", "passcode", "wrong")
 		c.ExpectError("who are you, bob?")
 	})
 }
 
-// badly are the ways in which a hook can fail. Each is a decision that lets nothing in.
-var badly = map[string]func() error{
-	"panic":       func() error { panic("boom") },
-	"error":       func() error { return errors.New("the database at db1 is away") },
-	"end of file": func() error { return fmt.Errorf("reading: %w", io.EOF) },
-	"typed nil": func() error {
-		var e *connector.ClientError
-		return e
-	},
-	"panic in Error": func() error { return (*brokenError)(nil) },
-}
-
-type brokenError struct{ text string }
-
-func (e *brokenError) Error() string { return e.text }
-
-func TestHooksThatFail(t *testing.T) {
-	t.Parallel()
-	for name, fail := range badly {
-		t.Run(name, func(t *testing.T) {
-			for hook, hooks := range map[string]connector.Hooks{
-				"Login": {Login: func(context.Context, *connector.Login) (*connector.User, error) {
-					return &connector.User{Name: "root"}, fail()
-				}},
-				"Allow": {Allow: func(context.Context, *connector.Session, authz.Action, string) error { return fail() }},
-				"Send":  {Send: func(context.Context, *connector.Session, *connector.Message) error { return fail() }},
-			} {
-				refusesAll(t, hook, hooks)
-			}
-		})
-	}
-}
-
-// TestHooksThatReturnRubbish, each in its own way.
-func TestHooksThatReturnRubbish(t *testing.T) {
-	t.Parallel()
-	for _, user := range []*connector.User{nil, {Name: "role:admin"}, {Name: "a\nb"}, {Name: "\xff"}, {Name: strings.Repeat("x", 257)}, {Name: "*"}} {
-		refusesAll(t, "Login", connector.Hooks{Login: func(context.Context, *connector.Login) (*connector.User, error) { return user, nil }})
-	}
-	for _, spoil := range []func(*connector.Message){
-		func(m *connector.Message) { m.Destination = "/topic/other" },
-		func(m *connector.Message) { m.Headers["destination"] = "/topic/other" },
-		func(m *connector.Message) { m.Headers["receipt"] = "x" },
-		func(m *connector.Message) { m.Headers["a"] = "\x00\nERROR\n" },
-		func(m *connector.Message) { m.Headers[""] = "x" },
-		func(m *connector.Message) { m.Body = make([]byte, 5<<20) },
-	} {
-		refusesAll(t, "Send", connector.Hooks{Send: func(_ context.Context, _ *connector.Session, m *connector.Message) error {
-			spoil(m)
-			return nil
-		}})
-	}
-	refusesAll(t, "Allow", connector.Hooks{Allow: func(context.Context, *connector.Session, authz.Action, string) error { return connector.ErrHandled }})
-	// Nil maps are no fault.
-	hooks := connector.Hooks{
-		Login: func(context.Context, *connector.Login) (*connector.User, error) { return &connector.User{}, nil },
-		Send: func(_ context.Context, _ *connector.Session, m *connector.Message) error {
-			m.Headers, m.Body = nil, nil
-			return nil
-		},
-	}
-	inMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, g *node) {
-		c := g.dial()
-		c.Subscribe("1", "/topic/a")
-		c.Publish("/topic/a", "gone", "x", "1")
-		if f := c.ExpectMessage(""); f.Get("x") != "" {
-			t.Errorf("got %s", f)
-		}
-	})
-}
-
-// refusesAll shows that a hook that fails lets nothing happen, is logged, and tells the client nothing.
-func refusesAll(t *testing.T, hook string, hooks connector.Hooks) {
-	t.Helper()
-	inMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, g *node) {
-		var seen received = make(chan connector.Message, 1)
-		subscribe(t, g.Server.Server, "/topic/a", nil, seen.handle)
-		c := g.pipe()
-		if hook == "Login" {
-			c.SendCommand("CONNECT", "accept-version", "1.2")
-		} else {
-			c.Login()
-			c.Publish("/topic/a", "x")
-		}
-		if f := c.ExpectError("internal error"); f.Get("message") != "internal error" || string(f.Body) != "internal error" {
-			t.Errorf("%s: got %s", hook, f)
-		}
-		synctest.Wait()
-		if len(seen) > 0 {
-			t.Errorf("%s: the message was sent", hook)
-		}
-		if log := g.Log.String(); !strings.Contains(log, hook) {
-			t.Errorf("the log does not tell of the hook %s:\n%s", hook, log)
-		}
-	})
-}
-
-// TestWatchingHooksThatFail harm nobody.
-func TestWatchingHooksThatFail(t *testing.T) {
-	t.Parallel()
-	hooks := connector.Hooks{
-		Connected:    func(*connector.Session) { panic("Connected") },
-		Disconnected: func(*connector.Session, error) { panic("Disconnected") },
-		Subscribed:   func(*connector.Session, connector.ConnectionSubscription) { panic("Subscribed") },
-		Unsubscribed: func(*connector.Session, connector.ConnectionSubscription) { panic("Unsubscribed") },
-		Settled:      func(*connector.Session, connector.ConnectionSubscription, string, bool) { panic("Settled") },
-	}
-	inMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, g *node) {
-		c := g.dial()
-		c.Subscribe("1", "/topic/a", "ack", "client")
-		c.Publish("/topic/a", "x")
-		c.SendWithReceipt("ACK", "id", c.ExpectMessage("x").Get("ack"))
-		c.SendWithReceipt("UNSUBSCRIBE", "id", "1")
-		c.SendWithReceipt("DISCONNECT")
-		_ = c.Close()
-		synctest.Wait()
-		log := g.Log.String()
-		for _, name := range []string{"Connected", "Disconnected", "Subscribed", "Unsubscribed", "Settled"} {
-			if !strings.Contains(log, `"panic":"`+name+`"`) {
-				t.Errorf("the panic of %s is not in the log", name)
-			}
-		}
-	})
-}
-
-// TestSlowHooks has each hook block for 9 s: the clients of tests give up after 10. Only its own session waits, and nothing is lost.
+// TestSlowHooks checks that a blocked hook delays only its own session, and that this session still completes. Each
+// hook blocks for 9 s, which is less than any timeout involved.
 func TestSlowHooks(t *testing.T) {
 	t.Parallel()
-	const blocked = 9 * time.Second
-	slow := func(s *connector.Session) {
+	const hookDelay = 9 * time.Second
+	delayIfSlow := func(s *connector.Session) {
 		if s.User().Name == "slow" {
-			time.Sleep(blocked)
+			time.Sleep(hookDelay)
 		}
 	}
 	for name, hooks := range map[string]connector.Hooks{
 		"Login": {Login: func(_ context.Context, l *connector.Login) (*connector.User, error) {
 			if l.Name == "slow" {
-				time.Sleep(blocked)
+				time.Sleep(hookDelay)
 			}
 			return &connector.User{Name: l.Name}, nil
 		}},
-		"Allow":        {Allow: func(_ context.Context, s *connector.Session, _ authz.Action, _ string) error { slow(s); return nil }},
-		"Send":         {Send: func(_ context.Context, s *connector.Session, _ *connector.Message) error { slow(s); return nil }},
-		"Connected":    {Connected: slow},
-		"Disconnected": {Disconnected: func(s *connector.Session, _ error) { slow(s) }},
-		"Subscribed":   {Subscribed: func(s *connector.Session, _ connector.ConnectionSubscription) { slow(s) }},
-		"Unsubscribed": {Unsubscribed: func(s *connector.Session, _ connector.ConnectionSubscription) { slow(s) }},
-		"Settled":      {Settled: func(s *connector.Session, _ connector.ConnectionSubscription, _ string, _ bool) { slow(s) }},
+		"Allow": {Allow: func(_ context.Context, s *connector.Session, _ authz.Action, _ string) error {
+			delayIfSlow(s)
+			return nil
+		}},
+		"Send":         {Send: func(_ context.Context, s *connector.Session, _ *connector.Message) error { delayIfSlow(s); return nil }},
+		"Connected":    {Connected: delayIfSlow},
+		"Disconnected": {Disconnected: func(s *connector.Session, _ error) { delayIfSlow(s) }},
+		"Subscribed":   {Subscribed: func(s *connector.Session, _ connector.ConnectionSubscription) { delayIfSlow(s) }},
+		"Unsubscribed": {Unsubscribed: func(s *connector.Session, _ connector.ConnectionSubscription) { delayIfSlow(s) }},
+		"Settled":      {Settled: func(s *connector.Session, _ connector.ConnectionSubscription, _ string, _ bool) { delayIfSlow(s) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, g *node) {
-				begun := time.Now()
+			runInMemory(t, func(cfg *connector.Config) { cfg.Hooks = hooks }, func(t *testing.T, srv *node) {
+				start := time.Now()
 				done := make(chan time.Duration, 1)
 				go func() {
-					life(g, "slow")
-					done <- time.Since(begun)
+					runSession(srv, "slow")
+					done <- time.Since(start)
 				}()
 				for range 100 {
-					life(g, "quick")
+					runSession(srv, "quick")
 				}
-				if took := time.Since(begun); took > 0 { // In a bubble time passes only while everybody waits.
-					t.Errorf("others took %v while a hook blocked", took)
+				if elapsed := time.Since(start); elapsed > 0 { // The fake clock advances only when all goroutines are blocked.
+					t.Errorf("other sessions took %v while a hook blocked", elapsed)
 				}
-				if took := <-done; took < blocked {
-					t.Errorf("the session took %v, less than its hook", took)
+				if elapsed := <-done; elapsed < hookDelay {
+					t.Errorf("the session took %v, less than its hook", elapsed)
 				}
 			})
 		})
 	}
 }
 
-// life is a whole session.
-func life(g *node, login string) {
-	c := g.pipe()
+// runSession connects a client that subscribes, publishes, acks, unsubscribes and disconnects.
+func runSession(srv *node, login string) {
+	c := srv.openPipe()
 	c.Login("login", login)
 	c.Subscribe("1", "/topic/"+login, "ack", "client-individual")
 	c.Publish("/topic/"+login, "x")
@@ -400,79 +281,81 @@ func life(g *node, login string) {
 	c.SendWithReceipt("DISCONNECT")
 	if login == "slow" {
 		if err := c.ExpectClose(poll.Timeout); err != nil {
-			g.t.Error(err)
+			srv.t.Error(err)
 		}
 	}
 	_ = c.Close()
 }
 
-// TestDroppedIsTold, all of it, while nobody who delivers waits for the hook.
-func TestDroppedIsTold(t *testing.T) {
+// TestDroppedHook checks that the Dropped hook is notified of every dropped message, and that publishers do not wait
+// for the hook.
+func TestDroppedHook(t *testing.T) {
 	t.Parallel()
-	var d diary
-	lost := 0
-	hooks := d.watching()
+	var recorder hookRecorder
+	reported := 0
+	hooks := recorder.hooks()
 	hooks.Dropped = func(_ *connector.Session, c connector.ConnectionSubscription, n int) {
 		time.Sleep(10 * time.Second)
-		lost += n // The hooks of a session run one after the other.
+		reported += n // No lock is needed, as the hooks of a session never run concurrently.
 		if n == 0 || c.ID != "1" {
 			t.Errorf("got %d of %+v", n, c)
 		}
-		panic("that harms nobody either")
+		panic("this panic must not affect the session")
 	}
 	hooks.Unsubscribed = func(_ *connector.Session, c connector.ConnectionSubscription) {
-		if uint64(lost) != c.Dropped || lost == 0 {
-			t.Errorf("%d messages were told of, %d dropped", lost, c.Dropped)
+		if uint64(reported) != c.Dropped || reported == 0 {
+			t.Errorf("%d messages were reported, %d dropped", reported, c.Dropped)
 		}
-		d.note("unsubscribed")
+		recorder.record("unsubscribed")
 	}
-	inMemory(t, func(cfg *connector.Config) {
+	runInMemory(t, func(cfg *connector.Config) {
 		cfg.Hooks = hooks
 		cfg.Limits.SlowConsumer, cfg.Limits.Body, cfg.Limits.PendingBytes, cfg.Limits.WriteStall = "drop", 64<<10, 256<<10, time.Hour
-	}, func(t *testing.T, g *node) {
-		c := g.dial()
+	}, func(t *testing.T, srv *node) {
+		c := srv.dial()
 		c.Subscribe("1", "/topic/a")
-		begun := time.Now()
+		start := time.Now()
 		for range 50 {
-			if err := g.Publish(t.Context(), "/topic/a", nil, make([]byte, 60<<10)); err != nil {
+			if err := srv.Publish(t.Context(), "/topic/a", nil, make([]byte, 60<<10)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if took := time.Since(begun); took > 0 {
-			t.Errorf("publishing took %v", took)
+		if elapsed := time.Since(start); elapsed > 0 {
+			t.Errorf("publishing took %v", elapsed)
 		}
 		_ = c.Close()
 		time.Sleep(time.Minute)
-		if got := d.take(); !slices.Contains(got, "unsubscribed") {
+		if got := recorder.drain(); !slices.Contains(got, "unsubscribed") {
 			t.Errorf("got %q", got)
 		}
 	})
 }
 
-// TestTenThousandComeAndGo pairs Connected and Disconnected, and what they subscribe to.
-func TestTenThousandComeAndGo(t *testing.T) {
+// TestHookCallsArePaired checks over many sessions that each call of Connected is followed by one of Disconnected, and
+// each call of Subscribed by one of Unsubscribed.
+func TestHookCallsArePaired(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
-	open, subs := map[string]int{}, map[string]int{}
+	openSessions, openSubs := map[string]int{}, map[string]int{}
 	total := 0
-	count := func(of map[string]int, id string, n int) {
+	count := func(counts map[string]int, id string, delta int) {
 		mu.Lock()
 		defer mu.Unlock()
-		if of[id] += n; of[id] < 0 || of[id] > 1 {
-			t.Errorf("%s is open %d times", id, of[id])
+		if counts[id] += delta; counts[id] < 0 || counts[id] > 1 {
+			t.Errorf("%s is open %d times", id, counts[id])
 		}
 		total++
 	}
 	hooks := connector.Hooks{
-		Connected:    func(s *connector.Session) { count(open, s.ID(), 1) },
-		Disconnected: func(s *connector.Session, _ error) { count(open, s.ID(), -1) },
-		Subscribed:   func(s *connector.Session, c connector.ConnectionSubscription) { count(subs, s.ID()+c.ID, 1) },
-		Unsubscribed: func(s *connector.Session, c connector.ConnectionSubscription) { count(subs, s.ID()+c.ID, -1) },
+		Connected:    func(s *connector.Session) { count(openSessions, s.ID(), 1) },
+		Disconnected: func(s *connector.Session, _ error) { count(openSessions, s.ID(), -1) },
+		Subscribed:   func(s *connector.Session, c connector.ConnectionSubscription) { count(openSubs, s.ID()+c.ID, 1) },
+		Unsubscribed: func(s *connector.Session, c connector.ConnectionSubscription) { count(openSubs, s.ID()+c.ID, -1) },
 	}
 	clients := tier.Pick(400, 2_000, 10_000)
-	inMemory(t, func(cfg *connector.Config) { cfg.Hooks, cfg.Logger = hooks, nil }, func(t *testing.T, g *node) {
+	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks, cfg.Logger = hooks, nil }, func(t *testing.T, srv *node) {
 		for n := range clients {
-			c := g.pipe()
+			c := srv.openPipe()
 			c.Login()
 			c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/topic/a", "receipt", "1")
 			switch n % 4 {
@@ -493,9 +376,9 @@ func TestTenThousandComeAndGo(t *testing.T) {
 	if total != 4*clients {
 		t.Errorf("got %d calls, want %d", total, 4*clients)
 	}
-	for _, n := range slices.Concat(slices.Collect(maps.Values(open)), slices.Collect(maps.Values(subs))) {
+	for _, n := range slices.Concat(slices.Collect(maps.Values(openSessions)), slices.Collect(maps.Values(openSubs))) {
 		if n != 0 {
-			t.Fatal("some are still open")
+			t.Fatal("a session or subscription is still open")
 		}
 	}
 }

@@ -12,13 +12,13 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// shownSockets is a listener that shows what it has accepted.
-type shownSockets struct {
+// recordingListener sends each connection that it accepts to a channel.
+type recordingListener struct {
 	net.Listener
 	accepted chan *net.TCPConn
 }
 
-func (l shownSockets) Accept() (net.Conn, error) {
+func (l recordingListener) Accept() (net.Conn, error) {
 	nc, err := l.Listener.Accept()
 	if err == nil {
 		l.accepted <- nc.(*net.TCPConn)
@@ -26,8 +26,9 @@ func (l shownSockets) Accept() (net.Conn, error) {
 	return nc, err
 }
 
-// TestKeepAliveBelowEverything: keep-alive is set on the socket, whatever it is wrapped in (DESIGN section 3, FR-154).
-func TestKeepAliveBelowEverything(t *testing.T) {
+// TestKeepAliveOnWrappedSocket checks that TCP keep-alive is configured on the socket even if the listener wraps it in
+// other connection types (FR-154).
+func TestKeepAliveOnWrappedSocket(t *testing.T) {
 	t.Parallel()
 	s := rig.Start(t, nil)
 	pair, err := tls.LoadX509KeyPair(rig.Authority().ServerCertFiles(t))
@@ -39,8 +40,8 @@ func TestKeepAliveBelowEverything(t *testing.T) {
 		t.Fatal(err)
 	}
 	accepted := make(chan *net.TCPConn, 1)
-	wrapped := tls.NewListener(listen.WithStallTimeout(shownSockets{l, accepted}, poll.Timeout), &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12})
-	go func() { _ = s.Serve(wrapped) }() // It ends with the server.
+	wrapped := tls.NewListener(listen.WithStallTimeout(recordingListener{l, accepted}, poll.Timeout), &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12})
+	go func() { _ = s.Serve(wrapped) }() // Serve returns when the server stops.
 	nc, err := tls.Dial("tcp", l.Addr().String(), rig.Authority().ClientConfig())
 	if err != nil {
 		t.Fatal(err)

@@ -15,44 +15,44 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-func TestLargeMessageBehindSmallOnesComes(t *testing.T) {
+func TestLargeMessageAfterSmallMessages(t *testing.T) {
 	t.Parallel()
-	g := start(t, nil)
-	p, c := g.dial(), g.dial()
+	srv := startNode(t, nil)
+	producer, c := srv.dial(), srv.dial()
 	c.subscribe("/queue/large", "auto")
-	for _, small := range []int{10, 33, 45, 64, 90} {
-		p.store("/queue/large", append(numbered(small, 0), append([]byte(fmt.Sprint(small, " ")), make([]byte, 2<<20)...))...)
-		c.inOrder(0, small)
+	for _, smallCount := range []int{10, 33, 45, 64, 90} {
+		producer.sendConfirmed("/queue/large", append(numberedBodies(smallCount, 0), append([]byte(fmt.Sprint(smallCount, " ")), make([]byte, 2<<20)...))...)
+		c.expectSequence(0, smallCount)
 	}
 }
 
-// TestManyConsumersOfLargeMessagesLeaveTheLinkToNATSUp: the messages of all pulls come through one connection to NATS,
-// which the server cuts when too much waits for it.
-func TestManyConsumersOfLargeMessagesLeaveTheLinkToNATSUp(t *testing.T) {
+// TestManyLargeMessageConsumersKeepNATSConnected checks that many consumers of large messages do not overload the NATS
+// connection. All pulls share one connection, and the NATS server closes it if too much data is pending.
+func TestManyLargeMessageConsumersKeepNATSConnected(t *testing.T) {
 	tier.Full(t) // Not parallel: it sends 100 MiB, which would starve other tests.
 	const consumers, queues, messages, size = 150, 100, 1_600, 64 << 10
-	g := start(t, nil)
-	p := g.dial()
-	bodies := numbered(messages, size)
+	srv := startNode(t, nil)
+	producer := srv.dial()
+	bodies := numberedBodies(messages, size)
 	for i, body := range bodies {
-		p.send(fmt.Sprint("/queue/k", i%queues), body)
+		producer.send(fmt.Sprint("/queue/k", i%queues), body)
 	}
-	p.store("/queue/victim", nil) // Receipts come in order: this one's speaks for all.
-	all := make([]*client, consumers)
-	for i := range all {
-		all[i] = g.dial()
+	producer.sendConfirmed("/queue/victim", nil) // Receipts arrive in order, so this confirms all earlier messages.
+	clients := make([]*client, consumers)
+	for i := range clients {
+		clients[i] = srv.dial()
 	}
-	for i, c := range all {
+	for i, c := range clients {
 		c.SendCommand("SUBSCRIBE", "id", "1", "destination", fmt.Sprint("/queue/k", i%queues), "ack", "client")
 	}
 	numbers := make(chan int, messages)
 	var readers sync.WaitGroup
-	for _, c := range all {
+	for _, c := range clients {
 		readers.Go(func() {
 			for {
 				f, err := c.Read(time.Minute)
 				if err != nil {
-					return // Closed below.
+					return // The test has closed the connection.
 				}
 				n, _, _ := bytes.Cut(f.Body, []byte(" "))
 				i, err := strconv.Atoi(string(n))
@@ -69,63 +69,64 @@ func TestManyConsumersOfLargeMessagesLeaveTheLinkToNATSUp(t *testing.T) {
 		select {
 		case n := <-numbers:
 			if n < 0 || seen[n] {
-				t.Fatalf("message %d came twice", n)
+				t.Fatalf("message %d was delivered twice", n)
 			}
 			seen[n] = true
 		case <-time.After(poll.Timeout):
-			t.Fatalf("nothing for %s, %d of %d messages came; the server logged\n%.2000s", poll.Timeout, len(seen), messages, g.Log)
+			t.Fatalf("timed out after %s with %d of %d messages; the server logged\n%.2000s", poll.Timeout, len(seen), messages, srv.Log)
 		}
 	}
-	for _, c := range all {
-		_ = c.Close() // Ends its reader.
+	for _, c := range clients {
+		_ = c.Close() // This stops the client's reader goroutine.
 	}
 	readers.Wait()
-	if text := g.Log.String(); strings.Contains(text, "nats disconnected") {
+	if text := srv.Log.String(); strings.Contains(text, "nats disconnected") {
 		t.Errorf("the server logged\n%.2000s", text)
 	}
 }
 
-// TestClientThatReadsNothingHoldsABoundedAmount: each of its subscriptions may take one message that is larger than its
-// share, and all together no more than the limit and what is on the way when it is reached.
-func TestClientThatReadsNothingHoldsABoundedAmount(t *testing.T) {
+// TestStalledClientMemoryIsBounded checks the memory used by a client that has many subscriptions and does not read.
+// Each subscription may take one message that exceeds its share, but the total must stay within limits.unacked_bytes
+// plus the messages in flight when that limit is reached.
+func TestStalledClientMemoryIsBounded(t *testing.T) {
 	tier.Full(t) // Not parallel: it measures the heap.
 	const (
-		subscriptions = 100
-		messages      = 40
-		size          = 4<<20 - 100
-		most          = 16<<20 + 4*size // limits.unacked_bytes, and the large messages that may be on the way
+		subscriptions   = 100
+		messages        = 40
+		size            = 4<<20 - 100
+		maxUnackedBytes = 16<<20 + 4*size // limits.unacked_bytes, plus the large messages that may be in flight.
 	)
-	g := start(t, func(cfg *connector.Config) {
+	srv := startNode(t, func(cfg *connector.Config) {
 		cfg.Limits.Body = size
 	})
-	p, v := g.dial(), g.dial()
+	producer, bystander := srv.dial(), srv.dial()
 	body := make([]byte, size)
 	for range messages {
-		p.store("/queue/big", body)
+		producer.sendConfirmed("/queue/big", body)
 	}
-	v.subscribe("/queue/victim", "auto")
-	before := heap()
-	c := g.dial()
+	bystander.subscribe("/queue/victim", "auto")
+	heapBefore := heapInUse()
+	c := srv.dial()
 	for i := range subscriptions {
 		c.SendCommand("SUBSCRIBE", "id", fmt.Sprint(i), "destination", "/queue/big", "ack", "client")
 	}
-	poll.True(t, "the client's limit is used up", g.TakeStarved)
-	grown := 0
+	poll.True(t, "the client's limit is used up", srv.TakeStarved)
+	heapGrowth := 0
 	for i := range tier.Pick(10, 10, 50) {
-		p.send("/queue/victim", []byte(fmt.Sprint(i)))
-		v.inOrder(i, i)
-		grown = max(grown, heap()-before)
-		if _, octets := g.Held(); octets > most {
-			t.Fatalf("it holds %d octets, want at most %d", octets, most)
+		producer.send("/queue/victim", []byte(fmt.Sprint(i)))
+		bystander.expectSequence(i, i)
+		heapGrowth = max(heapGrowth, heapInUse()-heapBefore)
+		if _, unackedBytes := srv.MaxUnacked(); unackedBytes > maxUnackedBytes {
+			t.Fatalf("the client has %d unacked bytes, want at most %d", unackedBytes, maxUnackedBytes)
 		}
 	}
-	if want := 4 * most; grown > want {
-		t.Errorf("the heap has grown by %d MiB, want at most %d", grown>>20, want>>20)
+	if want := 4 * maxUnackedBytes; heapGrowth > want {
+		t.Errorf("the heap has grown by %d MiB, want at most %d", heapGrowth>>20, want>>20)
 	}
 }
 
-// heap is the octets in use.
-func heap() int {
+// heapInUse runs the garbage collector and returns the size of the live heap in bytes.
+func heapInUse() int {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)

@@ -8,22 +8,23 @@ import (
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
-// TestClockThatIsSetBack (S7): a look at the clock that is too early does not end a session, and is not the last one.
-func TestClockThatIsSetBack(t *testing.T) {
+// TestEarlyExpiryTimerIsRearmed checks that a session survives if its expiry timer fires early because the clock was
+// set back, and that it still ends when the token expires.
+func TestEarlyExpiryTimerIsRearmed(t *testing.T) {
 	t.Parallel()
-	inMemory(t, func(c *connector.Config) {
+	runInMemory(t, func(c *connector.Config) {
 		c.Auth.Mode, c.Auth.JWT.HMACSecret, c.Auth.JWT.Leeway = "jwt", tokens.Secret, 0
-	}, func(t *testing.T, g *node) {
-		end := time.Now().Add(6 * time.Second)
-		token := tokens.Sign(t, time.Now(), tokens.Signers()["HS256"], nil, tokens.Values{"exp": end.Unix()})
-		c := g.pipe()
+	}, func(t *testing.T, srv *node) {
+		expiry := time.Now().Add(6 * time.Second)
+		token := tokens.Sign(t, time.Now(), tokens.Signers()["HS256"], nil, tokens.Values{"exp": expiry.Unix()})
+		c := srv.openPipe()
 		c.Login("passcode", token)
-		g.LookAtTheClock()
+		srv.FireExpiryTimers()
 		c.SendWithReceipt("BEGIN", "transaction", "t")
-		g.LookAtTheClock()
+		srv.FireExpiryTimers()
 		c.ExpectError("token expired")
-		if late := time.Since(end); late < 0 || late > time.Second {
-			t.Errorf("ended %s after its token", late)
+		if delay := time.Since(expiry); delay < 0 || delay > time.Second {
+			t.Errorf("the session ended %s after its token expired", delay)
 		}
 	})
 }

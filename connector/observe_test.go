@@ -23,30 +23,30 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// get asks the admin handler.
-func get(t *testing.T, s *connector.Server, path string, status int) string {
+// adminGet sends a GET request to the admin handler, checks the status code and returns the body.
+func adminGet(t *testing.T, s *connector.Server, path string, wantStatus int) string {
 	t.Helper()
 	w := httptest.NewRecorder()
 	s.Admin().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
-	if w.Code != status {
-		t.Errorf("GET %s: got status %d, want %d", path, w.Code, status)
+	if w.Code != wantStatus {
+		t.Errorf("GET %s: got status %d, want %d", path, w.Code, wantStatus)
 	}
 	return w.Body.String()
 }
 
-// want checks that a scrape has lines.
-func want(t *testing.T, s *connector.Server, lines ...string) {
+// expectMetrics checks that the output of /metrics contains each of the lines.
+func expectMetrics(t *testing.T, s *connector.Server, lines ...string) {
 	t.Helper()
-	scrape := get(t, s, "/metrics", http.StatusOK)
+	scrape := adminGet(t, s, "/metrics", http.StatusOK)
 	for _, line := range lines {
 		if !strings.Contains(scrape, "\n"+line+"\n") {
-			t.Errorf("no line %q in\n%s", line, ours(scrape))
+			t.Errorf("no line %q in\n%s", line, natstompMetrics(scrape))
 		}
 	}
 }
 
-// ours is the lines of a scrape that have natstomp's metrics.
-func ours(scrape string) string {
+// natstompMetrics returns the lines of a scrape that start with "natstomp_".
+func natstompMetrics(scrape string) string {
 	var b strings.Builder
 	for line := range strings.Lines(scrape) {
 		if strings.HasPrefix(line, "natstomp_") {
@@ -56,41 +56,41 @@ func ours(scrape string) string {
 	return b.String()
 }
 
-// exchange sends a frame and wants the RECEIPT for it, or an ERROR.
-func exchange(t *testing.T, c *stompclient.Conn, f stompclient.Frame, command string) {
+// roundTrip sends a frame and checks that the next frame from the server has the expected command.
+func roundTrip(t *testing.T, c *stompclient.Conn, f stompclient.Frame, wantCommand string) {
 	t.Helper()
 	if err := c.Send(f); err != nil {
 		t.Fatal(err)
 	}
 	got, err := c.Read(poll.Timeout)
-	if err != nil || got.Command != command {
-		t.Fatalf("%s was answered by %s, %v; want %s", f, got, err, command)
+	if err != nil || got.Command != wantCommand {
+		t.Fatalf("sent %s, got %s, %v; want %s", f, got, err, wantCommand)
 	}
 }
 
 func TestMetrics(t *testing.T) {
 	tier.Full(t) // It waits for an unused queue to expire.
 	t.Parallel()
-	c := embedded(t)
+	c := embeddedConfig(t)
 	c.Limits.Connections = 2
 	c.Version = "1.2.3"
-	s := server(t, c)
-	a, b := stompClient(t, s), stompClient(t, s)
-	exchange(t, a, stompclient.New("SUBSCRIBE", "id", "1", "destination", "/queue/q", "ack", "client", "receipt", "1"), "RECEIPT")
-	exchange(t, b, stompclient.New("SUBSCRIBE", "id", "1", "destination", "/topic/t", "receipt", "1"), "RECEIPT")
-	exchange(t, b, stompclient.New("SEND", "destination", "/queue/q", "receipt", "2"), "RECEIPT")
-	if f, err := a.Read(poll.Timeout); err != nil || f.Command != "MESSAGE" {
+	s := startServer(t, c)
+	queueClient, topicClient := connectViaServe(t, s), connectViaServe(t, s)
+	roundTrip(t, queueClient, stompclient.New("SUBSCRIBE", "id", "1", "destination", "/queue/q", "ack", "client", "receipt", "1"), "RECEIPT")
+	roundTrip(t, topicClient, stompclient.New("SUBSCRIBE", "id", "1", "destination", "/topic/t", "receipt", "1"), "RECEIPT")
+	roundTrip(t, topicClient, stompclient.New("SEND", "destination", "/queue/q", "receipt", "2"), "RECEIPT")
+	if f, err := queueClient.Read(poll.Timeout); err != nil || f.Command != "MESSAGE" {
 		t.Fatalf("got %s, %v", f, err)
 	}
 	for range 3 {
-		exchange(t, b, stompclient.New("SEND", "destination", "/topic/t"), "MESSAGE")
+		roundTrip(t, topicClient, stompclient.New("SEND", "destination", "/topic/t"), "MESSAGE")
 	}
 	poll.True(t, "the last frame is counted", func() bool {
-		scrape := get(t, s, "/metrics", 200)
+		scrape := adminGet(t, s, "/metrics", 200)
 		return strings.Contains(scrape, "\n"+`natstomp_frames_sent_total{command="MESSAGE"} 4`+"\n") &&
-			strings.Contains(scrape, "\nnatstomp_pending_bytes 0\n") // Its octets are taken off after that.
+			strings.Contains(scrape, "\nnatstomp_pending_bytes 0\n") // This gauge is updated after the counter.
 	})
-	want(t, s,
+	expectMetrics(t, s,
 		`natstomp_connections{transport="tcp",version="1.2"} 2`,
 		`natstomp_connections{transport="tcp",version="none"} 0`,
 		`natstomp_connections{transport="wss",version="1.0"} 0`,
@@ -115,29 +115,29 @@ func TestMetrics(t *testing.T) {
 		`natstomp_dropped_replies_total{reason="late"} 0`,
 		`natstomp_dropped_replies_total{reason="after_deadline"} 0`,
 	)
-	if scrape := get(t, s, "/metrics", 200); !strings.Contains(scrape, `natstomp_build_info{go="go1.`) ||
+	if scrape := adminGet(t, s, "/metrics", 200); !strings.Contains(scrape, `natstomp_build_info{go="go1.`) ||
 		!strings.Contains(scrape, `nats_server="2.`) || !strings.Contains(scrape, `version="1.2.3"} 1`) ||
 		!strings.Contains(scrape, "\ngo_goroutines ") || strings.Contains(scrape, "natstomp_pulls_total 0\n") {
 		t.Errorf("got %s", scrape)
 	}
 
-	exchange(t, b, stompclient.New("SEND", "destination", "/queue/q", "expires", "1", "receipt", "3"), "RECEIPT")
-	want(t, s, `natstomp_expired_messages_total 1`, `natstomp_deleted_queues_total 0`)
-	exchange(t, b, stompclient.New("SUBSCRIBE", "id", "2", "destination", "/queue/gone", "x-expires", "1", "receipt", "4"), "RECEIPT")
-	exchange(t, b, stompclient.New("UNSUBSCRIBE", "id", "2", "receipt", "5"), "RECEIPT")
+	roundTrip(t, topicClient, stompclient.New("SEND", "destination", "/queue/q", "expires", "1", "receipt", "3"), "RECEIPT")
+	expectMetrics(t, s, `natstomp_expired_messages_total 1`, `natstomp_deleted_queues_total 0`)
+	roundTrip(t, topicClient, stompclient.New("SUBSCRIBE", "id", "2", "destination", "/queue/gone", "x-expires", "1", "receipt", "4"), "RECEIPT")
+	roundTrip(t, topicClient, stompclient.New("UNSUBSCRIBE", "id", "2", "receipt", "5"), "RECEIPT")
 	poll.True(t, "the queue is deleted", func() bool {
-		return strings.Contains(get(t, s, "/metrics", 200), "\nnatstomp_deleted_queues_total 1\n")
+		return strings.Contains(adminGet(t, s, "/metrics", 200), "\nnatstomp_deleted_queues_total 1\n")
 	})
 
-	third := refused(t, s)
+	third := dialFirstListener(t, s)
 	if _, err := third.Connect("1.2"); err == nil || !strings.Contains(err.Error(), "connection limit reached") {
 		t.Errorf("the third connection: got %v", err)
 	}
-	exchange(t, a, stompclient.New("SEND", "destination", "/queue//", "receipt", "3"), "ERROR")
+	roundTrip(t, queueClient, stompclient.New("SEND", "destination", "/queue//", "receipt", "3"), "ERROR")
 	_ = third.Close()
-	_ = a.Close()
-	poll.True(t, "one connection is left", func() bool { return s.Sessions() == 1 && len(s.Connections()) == 1 })
-	want(t, s,
+	_ = queueClient.Close()
+	poll.True(t, "one connection is left", func() bool { return s.SessionCount() == 1 && len(s.Connections()) == 1 })
+	expectMetrics(t, s,
 		`natstomp_connections{transport="tcp",version="1.2"} 1`,
 		`natstomp_connections_total{transport="tcp"} 3`,
 		`natstomp_connections_rejected_total{reason="connection_limit"} 1`,
@@ -152,8 +152,8 @@ func TestMetrics(t *testing.T) {
 	)
 }
 
-// refused is a further connection to the listener of stompClient.
-func refused(t *testing.T, s *connector.Server) *stompclient.Conn {
+// dialFirstListener opens another connection to the listener created by connectViaServe. It does not send CONNECT.
+func dialFirstListener(t *testing.T, s *connector.Server) *stompclient.Conn {
 	t.Helper()
 	c, err := stompclient.Dial(s.Status().Listeners[0].Address)
 	if err != nil {
@@ -163,11 +163,12 @@ func refused(t *testing.T, s *connector.Server) *stompclient.Conn {
 	return c
 }
 
-// TestFramesBeforeTheReceiptAreCountedOnce sends to a topic while its SUBSCRIBE waits for the flush.
+// TestFramesBeforeTheReceiptAreCountedOnce checks that a MESSAGE is counted once if it is held back until the RECEIPT
+// for its SUBSCRIBE has been sent.
 func TestFramesBeforeTheReceiptAreCountedOnce(t *testing.T) {
 	t.Parallel()
-	s := server(t, embedded(t))
-	c := stompClient(t, s)
+	s := startServer(t, embeddedConfig(t))
+	c := connectViaServe(t, s)
 	const rounds = 50
 	for n := range rounds {
 		id := fmt.Sprint(n)
@@ -183,8 +184,8 @@ func TestFramesBeforeTheReceiptAreCountedOnce(t *testing.T) {
 			}
 		}
 	}
-	poll.True(t, "all are counted", func() bool {
-		scrape := get(t, s, "/metrics", 200)
+	poll.True(t, "all frames are counted", func() bool {
+		scrape := adminGet(t, s, "/metrics", 200)
 		return strings.Contains(scrape, fmt.Sprintf("natstomp_frames_sent_total{command=\"MESSAGE\"} %d\n", rounds)) &&
 			strings.Contains(scrape, fmt.Sprintf("natstomp_frames_sent_total{command=\"RECEIPT\"} %d\n", rounds))
 	})
@@ -193,57 +194,57 @@ func TestFramesBeforeTheReceiptAreCountedOnce(t *testing.T) {
 func TestRegisterer(t *testing.T) {
 	tier.Full(t) // A scrape waits only briefly for the queue metrics.
 	t.Parallel()
-	c := embedded(t)
+	c := embeddedConfig(t)
 	registry := prometheus.NewRegistry()
 	c.Registerer = registry
 	first, err := connector.New(c)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := series(t, registry); n != 0 {
+	if n := countSeries(t, registry); n != 0 {
 		t.Errorf("before Start: got %d series", n)
 	}
 	if err := first.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	queuesCounted(t, registry)
+	waitForQueueMetrics(t, registry)
 	if problems, err := testutil.GatherAndLint(registry); err != nil || len(problems) > 0 {
 		t.Errorf("lint: %v %v", problems, err)
 	}
-	before := series(t, registry)
-	if before == 0 || before > 250 {
-		t.Errorf("got %d series", before)
+	seriesBefore := countSeries(t, registry)
+	if seriesBefore == 0 || seriesBefore > 250 {
+		t.Errorf("got %d series", seriesBefore)
 	}
-	other := embedded(t)
-	other.Registerer = registry
-	second, err := connector.New(other)
+	secondConfig := embeddedConfig(t)
+	secondConfig.Registerer = registry
+	second, err := connector.New(secondConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := second.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "registering the metrics") {
 		t.Errorf("a second server on one registry: got %v", err)
 	}
-	if n := series(t, registry); n != before {
-		t.Errorf("after the refused one: got %d series, want %d", n, before)
+	if n := countSeries(t, registry); n != seriesBefore {
+		t.Errorf("after the second server failed to start: got %d series, want %d", n, seriesBefore)
 	}
 	rig.Shutdown(t, first)
-	if n := series(t, registry); n != 0 {
+	if n := countSeries(t, registry); n != 0 {
 		t.Errorf("after Shutdown: got %d series", n)
 	}
 }
 
-// queuesCounted waits for the series of the queues: a scrape does not wait long for them.
-func queuesCounted(t *testing.T, g prometheus.Gatherer) {
+// waitForQueueMetrics waits until the queue metrics appear. A scrape omits them if collecting them takes too long.
+func waitForQueueMetrics(t *testing.T, gatherer prometheus.Gatherer) {
 	t.Helper()
 	poll.True(t, "the queues are counted", func() bool {
-		n, err := testutil.GatherAndCount(g, "natstomp_queues")
+		n, err := testutil.GatherAndCount(gatherer, "natstomp_queues")
 		return err == nil && n == 1
 	})
 }
 
-func series(t *testing.T, g prometheus.Gatherer) (n int) {
+func countSeries(t *testing.T, gatherer prometheus.Gatherer) (n int) {
 	t.Helper()
-	families, err := g.Gather()
+	families, err := gatherer.Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -256,13 +257,13 @@ func series(t *testing.T, g prometheus.Gatherer) (n int) {
 func TestConnections(t *testing.T) {
 	t.Parallel()
 	testStart := time.Now().Truncate(time.Second)
-	s := server(t, embedded(t))
-	if got := get(t, s, "/api/stomp/connections", 200); got != `{"error":false,"error_string":"","data":{"connections":[],"total":0}}`+"\n" {
-		t.Errorf("without any: got %s", got)
+	s := startServer(t, embeddedConfig(t))
+	if got := adminGet(t, s, "/api/stomp/connections", 200); got != `{"error":false,"error_string":"","data":{"connections":[],"total":0}}`+"\n" {
+		t.Errorf("without connections: got %s", got)
 	}
-	c := stompClient(t, s)
-	exchange(t, c, stompclient.New("SUBSCRIBE", "id", "s-1", "destination", "/queue/a/b", "ack", "client-individual", "receipt", "1"), "RECEIPT")
-	exchange(t, c, stompclient.New("SUBSCRIBE", "id", "s-2", "destination", "/topic/>", "receipt", "2"), "RECEIPT")
+	c := connectViaServe(t, s)
+	roundTrip(t, c, stompclient.New("SUBSCRIBE", "id", "s-1", "destination", "/queue/a/b", "ack", "client-individual", "receipt", "1"), "RECEIPT")
+	roundTrip(t, c, stompclient.New("SUBSCRIBE", "id", "s-2", "destination", "/topic/>", "receipt", "2"), "RECEIPT")
 	publish(t, s, "/queue/a.b", nil, "held")
 	f, err := c.Read(poll.Timeout)
 	if err != nil || f.Command != "MESSAGE" {
@@ -291,37 +292,37 @@ func TestConnections(t *testing.T) {
 		t.Errorf("got %+v", list)
 	}
 
-	var answer struct {
+	var response struct {
 		Error bool
 		Data  struct {
 			Connections []map[string]any
 			Total       int
 		}
 	}
-	if err := json.Unmarshal([]byte(get(t, s, "/api/stomp/connections", 200)), &answer); err != nil {
+	if err := json.Unmarshal([]byte(adminGet(t, s, "/api/stomp/connections", 200)), &response); err != nil {
 		t.Fatal(err)
 	}
-	if answer.Error || answer.Data.Total != 3 || answer.Data.Connections[0]["client_id"] != "ann" ||
-		answer.Data.Connections[0]["remote_addr"] != first.Remote || answer.Data.Connections[0]["id"] != first.ID {
-		t.Errorf("got %+v", answer)
+	if response.Error || response.Data.Total != 3 || response.Data.Connections[0]["client_id"] != "ann" ||
+		response.Data.Connections[0]["remote_addr"] != first.Remote || response.Data.Connections[0]["id"] != first.ID {
+		t.Errorf("got %+v", response)
 	}
-	exchange(t, c, stompclient.New("UNSUBSCRIBE", "id", "s-1", "receipt", "3"), "RECEIPT")
+	roundTrip(t, c, stompclient.New("UNSUBSCRIBE", "id", "s-1", "receipt", "3"), "RECEIPT")
 	if subs := s.Connections()[0].Subscriptions; len(subs) != 1 || subs[0].ID != "s-2" {
 		t.Errorf("after UNSUBSCRIBE: got %+v", subs)
 	}
 }
 
-// TestNoSecretIsShown connects with a passcode.
-func TestNoSecretIsShown(t *testing.T) {
+// TestAdminHidesPasscode checks that a client's passcode appears neither in the metrics nor in the connection list.
+func TestAdminHidesPasscode(t *testing.T) {
 	t.Parallel()
-	s := server(t, embedded(t))
-	stompClient(t, s)
-	c := refused(t, s)
+	s := startServer(t, embeddedConfig(t))
+	connectViaServe(t, s)
+	c := dialFirstListener(t, s)
 	if _, err := c.Connect("1.2", "login", "bob\\c\\", "passcode", "canary"); err != nil {
 		t.Fatal(err)
 	}
 	for _, path := range []string{"/metrics", "/api/stomp/connections"} {
-		if strings.Contains(get(t, s, path, 200), "canary") {
+		if strings.Contains(adminGet(t, s, path, 200), "canary") {
 			t.Errorf("%s shows the passcode", path)
 		}
 	}
@@ -329,44 +330,45 @@ func TestNoSecretIsShown(t *testing.T) {
 
 func TestAdminBeforeStart(t *testing.T) {
 	t.Parallel()
-	s, err := connector.New(embedded(t))
+	s, err := connector.New(embeddedConfig(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	get(t, s, "/livez", 200)
-	if got := get(t, s, "/readyz", 503); !strings.Contains(got, "not started") {
+	adminGet(t, s, "/livez", 200)
+	if got := adminGet(t, s, "/readyz", 503); !strings.Contains(got, "not started") {
 		t.Errorf("got %q", got)
 	}
-	if got := get(t, s, "/metrics", 200); !strings.Contains(got, "natstomp_build_info") {
+	if got := adminGet(t, s, "/metrics", 200); !strings.Contains(got, "natstomp_build_info") {
 		t.Errorf("got %q", got)
 	}
-	get(t, s, "/api/stomp/connections", 200)
-	get(t, s, "/nothing", 404)
+	adminGet(t, s, "/api/stomp/connections", 200)
+	adminGet(t, s, "/nothing", 404)
 }
 
-// TestEveryMetricIsDocumented compares the table of docs/monitoring.md with what there is.
+// TestEveryMetricIsDocumented checks that the table in docs/monitoring.md lists exactly the metrics and labels that the
+// server exports.
 func TestEveryMetricIsDocumented(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../docs/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := embedded(t)
+	c := embeddedConfig(t)
 	registry := prometheus.NewRegistry()
 	c.Registerer = registry
-	server(t, c)
-	queuesCounted(t, registry)
+	startServer(t, c)
+	waitForQueueMetrics(t, registry)
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
-	there := map[string]bool{}
+	exported := map[string]bool{}
 	for _, f := range families {
 		var labels []string
 		for _, l := range f.GetMetric()[0].GetLabel() {
 			labels = append(labels, l.GetName())
 		}
-		there[f.GetName()] = true
+		exported[f.GetName()] = true
 		row := regexp.MustCompile("(?m)^\\| `" + f.GetName() + "` \\| (.*?) ?\\| ").FindStringSubmatch(string(page))
 		if row == nil {
 			t.Errorf("%s is not documented", f.GetName())
@@ -378,9 +380,9 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 			t.Errorf("%s: documented labels %q, got %q", f.GetName(), row[1], labels)
 		}
 	}
-	ofServer, _, _ := strings.Cut(string(page), "### Single queues") // Those are not in /metrics.
-	for _, m := range regexp.MustCompile("(?m)^\\| `(natstomp_[a-z_]+)`").FindAllStringSubmatch(ofServer, -1) {
-		if !there[m[1]] {
+	serverSection, _, _ := strings.Cut(string(page), "### Single queues") // Per-queue metrics are not in /metrics.
+	for _, m := range regexp.MustCompile("(?m)^\\| `(natstomp_[a-z_]+)`").FindAllStringSubmatch(serverSection, -1) {
+		if !exported[m[1]] {
 			t.Errorf("%s is documented and does not exist", m[1])
 		}
 	}

@@ -13,53 +13,53 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// TestOverview: what a node is and has done, and what its configuration is.
+// TestOverview checks the status, statistics and settings that the admin API reports for a node.
 func TestOverview(t *testing.T) {
 	t.Parallel()
-	c := embedded(t)
+	c := embeddedConfig(t)
 	c.Version, c.Settings = "1.2.3", []connector.Setting{{Key: "limits.body", Value: "1MiB", Source: "natstomp.yaml:3"}}
-	s := server(t, c)
-	a := stompClient(t, s)
-	exchange(t, a, rig.Frame("SUBSCRIBE", "id", "1", "destination", "/topic/t", "receipt", "1"), "RECEIPT")
-	exchange(t, a, rig.Send("/topic/t", "x"), "MESSAGE")
-	var o struct {
+	s := startServer(t, c)
+	stompConn := connectViaServe(t, s)
+	roundTrip(t, stompConn, rig.Frame("SUBSCRIBE", "id", "1", "destination", "/topic/t", "receipt", "1"), "RECEIPT")
+	roundTrip(t, stompConn, rig.Send("/topic/t", "x"), "MESSAGE")
+	var overview struct {
 		Version    string
 		NotReady   string `json:"not_ready"`
 		Transports map[string]int
 		NATS       struct{ Mode string }
 		Samples    []struct {
 			Connections, Subscriptions int
-			In                         int      `json:"messages_in"`
+			MessagesIn                 int      `json:"messages_in"`
 			Memory                     int      `json:"memory_bytes"`
 			NATS                       *float64 `json:"nats_seconds"`
 		}
 		Caller struct {
-			Reads bool `json:"reads_only"`
+			ReadOnly bool `json:"reads_only"`
 		}
 	}
-	poll.True(t, "a sample has the answer of NATS", func() bool { // It waits only a second for that.
-		if err := json.Unmarshal([]byte(get(t, s, "/api/v1/overview", 200)), &o); err != nil {
+	poll.True(t, "a sample has the NATS round-trip time", func() bool { // A sample omits it if NATS needs over a second.
+		if err := json.Unmarshal([]byte(adminGet(t, s, "/api/v1/overview", 200)), &overview); err != nil {
 			t.Fatal(err)
 		}
-		return len(o.Samples) > 0 && o.Samples[len(o.Samples)-1].NATS != nil
+		return len(overview.Samples) > 0 && overview.Samples[len(overview.Samples)-1].NATS != nil
 	})
-	if o.Version != "1.2.3" || o.NotReady != "" || o.Transports["tcp"] != 1 || o.NATS.Mode != "embedded" || !o.Caller.Reads || len(o.Samples) == 0 {
-		t.Fatalf("got %+v", o)
+	if overview.Version != "1.2.3" || overview.NotReady != "" || overview.Transports["tcp"] != 1 || overview.NATS.Mode != "embedded" || !overview.Caller.ReadOnly || len(overview.Samples) == 0 {
+		t.Fatalf("got %+v", overview)
 	}
-	if now := o.Samples[len(o.Samples)-1]; now.Connections != 1 || now.Subscriptions != 1 || now.In != 1 || now.Memory < 1<<20 || now.NATS == nil || *now.NATS <= 0 {
-		t.Errorf("got %+v", now)
+	if latest := overview.Samples[len(overview.Samples)-1]; latest.Connections != 1 || latest.Subscriptions != 1 || latest.MessagesIn != 1 || latest.Memory < 1<<20 || latest.NATS == nil || *latest.NATS <= 0 {
+		t.Errorf("got %+v", latest)
 	}
-	if got, want := get(t, s, "/api/v1/config", 200), `{"settings":[{"key":"limits.body","value":"1MiB","source":"natstomp.yaml:3"}]}`+"\n"; got != want {
+	if got, want := adminGet(t, s, "/api/v1/config", 200), `{"settings":[{"key":"limits.body","value":"1MiB","source":"natstomp.yaml:3"}]}`+"\n"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
-// TestTopics counts the subscribers of a topic, however they write it.
+// TestTopics checks that the admin API counts the subscribers of a topic together, however they spell its name.
 func TestTopics(t *testing.T) {
 	t.Parallel()
-	s := server(t, embedded(t))
+	s := startServer(t, embeddedConfig(t))
 	for _, destination := range []string{"/topic/a/b", "/topic/a.b", "/topic/c", "/topic/a/*", "/queue/a/b"} {
-		exchange(t, stompClient(t, s), rig.Frame("SUBSCRIBE", "id", "1", "destination", destination, "receipt", "1"), "RECEIPT")
+		roundTrip(t, connectViaServe(t, s), rig.Frame("SUBSCRIBE", "id", "1", "destination", destination, "receipt", "1"), "RECEIPT")
 	}
 	var page struct {
 		Topics []struct {
@@ -71,7 +71,7 @@ func TestTopics(t *testing.T) {
 	for query, want := range map[string]string{
 		"": "/topic/a.b 2 /topic/a/* 1 /topic/c 1", "?sort=subscribers&limit=1": "/topic/a.b 2", "?search=TOPIC/C": "/topic/c 1", "?offset=2": "/topic/c 1", "?offset=9": "",
 	} {
-		if err := json.Unmarshal([]byte(get(t, s, "/api/v1/topics"+query, 200)), &page); err != nil {
+		if err := json.Unmarshal([]byte(adminGet(t, s, "/api/v1/topics"+query, 200)), &page); err != nil {
 			t.Fatal(err)
 		}
 		var got []string
@@ -82,19 +82,19 @@ func TestTopics(t *testing.T) {
 			t.Errorf("%s: got %v, want %s", query, got, want)
 		}
 	}
-	if text := get(t, s, "/api/v1/connections?topic=a.b", 200); strings.Count(text, "remote_addr") != 2 {
+	if text := adminGet(t, s, "/api/v1/connections?topic=a.b", 200); strings.Count(text, "remote_addr") != 2 {
 		t.Errorf("got %s, want the two subscribers", text)
 	}
 }
 
-// TestTail shows the messages of a topic as they come, and takes none of a queue.
+// TestTail checks that the tail endpoint streams the messages of a topic, truncates long bodies, and rejects queues.
 func TestTail(t *testing.T) {
 	t.Parallel()
-	s := server(t, embedded(t))
+	s := startServer(t, embeddedConfig(t))
 	admin := httptest.NewServer(s.Admin())
 	t.Cleanup(admin.Close)
 	client := admin.Client()
-	ask := func(query string) *http.Response {
+	requestTail := func(query string) *http.Response {
 		t.Helper()
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, admin.URL+"/api/v1/tail?"+query, nil)
 		if err != nil {
@@ -108,28 +108,28 @@ func TestTail(t *testing.T) {
 		return resp
 	}
 	for _, query := range []string{"destination=/queue/q", "destination=/topic//", "destination=/topic/t&selector=%3D", ""} {
-		if resp := ask(query); resp.StatusCode != http.StatusBadRequest {
+		if resp := requestTail(query); resp.StatusCode != http.StatusBadRequest {
 			t.Errorf("%s: got %s", query, resp.Status)
 		}
 	}
-	lines := bufio.NewScanner(ask("destination=/topic/*&selector=n>1").Body)
+	lines := bufio.NewScanner(requestTail("destination=/topic/*&selector=n>1").Body)
 	lines.Buffer(nil, 1<<20)
 	if !lines.Scan() || lines.Text() != "" {
-		t.Fatalf("got %q, want an empty line as soon as it listens", lines.Text())
+		t.Fatalf("got %q, want an empty line once the subscription is active", lines.Text())
 	}
-	c := stompClient(t, s)
-	long := "x" + strings.Repeat("ä", 10_000) // A character would be cut.
-	exchange(t, c, rig.Send("/topic/a", "none", "n", "1", "receipt", "1"), "RECEIPT")
-	exchange(t, c, rig.Send("/topic/a", long, "n", "2", "receipt", "2"), "RECEIPT")
-	exchange(t, c, rig.Send("/topic/b", "\xff", "n", "3", "receipt", "3"), "RECEIPT")
-	type line struct {
+	c := connectViaServe(t, s)
+	longBody := "x" + strings.Repeat("ä", 10_000) // The size limit falls inside a two-byte character.
+	roundTrip(t, c, rig.Send("/topic/a", "none", "n", "1", "receipt", "1"), "RECEIPT")
+	roundTrip(t, c, rig.Send("/topic/a", longBody, "n", "2", "receipt", "2"), "RECEIPT")
+	roundTrip(t, c, rig.Send("/topic/b", "\xff", "n", "3", "receipt", "3"), "RECEIPT")
+	type tailEntry struct {
 		Destination, Body string
 		Headers           map[string]string
-		Octets            []byte `json:"body_base64"`
+		BinaryBody        []byte `json:"body_base64"`
 		Size              int
 	}
-	var first, second line
-	for _, l := range []*line{&first, &second} {
+	var first, second tailEntry
+	for _, l := range []*tailEntry{&first, &second} {
 		if !lines.Scan() {
 			t.Fatal(lines.Err())
 		}
@@ -137,10 +137,10 @@ func TestTail(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if first.Destination != "/topic/a" || first.Headers["n"] != "2" || first.Size != 20_001 || first.Body != long[:16<<10-1] {
-		t.Errorf("got %s with %d of %d octets", first.Destination, len(first.Body), first.Size)
+	if first.Destination != "/topic/a" || first.Headers["n"] != "2" || first.Size != 20_001 || first.Body != longBody[:16<<10-1] {
+		t.Errorf("got %s with %d of %d bytes", first.Destination, len(first.Body), first.Size)
 	}
-	if second.Destination != "/topic/b" || string(second.Octets) != "\xff" || second.Size != 1 {
+	if second.Destination != "/topic/b" || string(second.BinaryBody) != "\xff" || second.Size != 1 {
 		t.Errorf("got %+v", second)
 	}
 }

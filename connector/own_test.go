@@ -9,21 +9,22 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// TestClientsThatJoinATopicTogetherSeeTheirOwnMessages: the second finds the topic's NATS subscription in the making and
-// must not publish before it is made.
-func TestClientsThatJoinATopicTogetherSeeTheirOwnMessages(t *testing.T) {
+// TestConcurrentSubscribersSeeOwnMessages checks that clients that subscribe to a topic at the same time each receive
+// the message they send next. A client that finds the shared NATS subscription still being created must wait for it
+// before publishing.
+func TestConcurrentSubscribersSeeOwnMessages(t *testing.T) {
 	t.Parallel()
 	const rounds = 100
-	g := start(t, nil)
-	clients := []*client{g.dial(), g.dial(), g.dial()}
+	srv := startNode(t, nil)
+	clients := []*client{srv.dial(), srv.dial(), srv.dial()}
 	for round := range rounds {
 		topic, id := fmt.Sprint("/topic/own/", round), fmt.Sprint(round)
-		var all sync.WaitGroup
+		var wg sync.WaitGroup
 		for i, c := range clients {
-			all.Go(func() {
-				own := fmt.Sprint(round, " of ", i)
+			wg.Go(func() {
+				ownBody := fmt.Sprint(round, " of ", i)
 				burst := stompclient.New("SUBSCRIBE", "id", id, "destination", topic).Encode("1.2")
-				burst = append(burst, stompclient.New("SEND", "destination", topic).WithBody([]byte(own)).Encode("1.2")...)
+				burst = append(burst, stompclient.New("SEND", "destination", topic).WithBody([]byte(ownBody)).Encode("1.2")...)
 				if err := c.Write(burst); err != nil {
 					t.Errorf("client %d: %v", i, err)
 					return
@@ -31,16 +32,16 @@ func TestClientsThatJoinATopicTogetherSeeTheirOwnMessages(t *testing.T) {
 				for {
 					f, err := c.Read(poll.Timeout)
 					if err != nil {
-						t.Errorf("client %d, round %d: its own message did not come: %v", i, round, err)
+						t.Errorf("client %d, round %d: its own message did not arrive: %v", i, round, err)
 						return
 					}
-					if string(f.Body) == own {
+					if string(f.Body) == ownBody {
 						return
 					}
 				}
 			})
 		}
-		all.Wait()
+		wg.Wait()
 		if t.Failed() {
 			return
 		}

@@ -14,31 +14,32 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// proxy passes connections on to an address, each behind a header, and returns its own.
-func proxy(t *testing.T, header, to string) string {
+// startProxy starts a TCP proxy that sends header to target at the start of each connection. It returns the proxy's
+// address.
+func startProxy(t *testing.T, header, target string) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var work sync.WaitGroup
-	work.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		for {
 			client, err := l.Accept()
 			if err != nil {
 				return
 			}
-			server, err := net.Dial("tcp", to)
+			server, err := net.Dial("tcp", target)
 			if err != nil {
 				t.Error(err)
 				return
 			}
-			for _, way := range [][2]net.Conn{{client, server}, {server, client}} {
-				work.Go(func() {
-					if way[1] == server {
-						_, _ = io.WriteString(server, header) // The copy tells.
+			for _, direction := range [][2]net.Conn{{client, server}, {server, client}} {
+				wg.Go(func() {
+					if direction[1] == server {
+						_, _ = io.WriteString(server, header) // If this fails, the copy below fails too.
 					}
-					_, _ = io.Copy(way[1], way[0]) // Ends with either side.
+					_, _ = io.Copy(direction[1], direction[0]) // This returns when either side closes.
 					_, _ = client.Close(), server.Close()
 				})
 			}
@@ -46,31 +47,32 @@ func proxy(t *testing.T, header, to string) string {
 	})
 	t.Cleanup(func() {
 		_ = l.Close()
-		work.Wait()
+		wg.Wait()
 	})
 	return l.Addr().String()
 }
 
-// TestClientsBehindProxies are known by their own addresses on every listener.
+// TestClientsBehindProxies checks that every listener takes the client's address from a PROXY protocol header of
+// version 1 or 2.
 func TestClientsBehindProxies(t *testing.T) {
 	t.Parallel()
 	trusted := []string{"127.0.0.0/8"}
-	g, signer, _ := secureServer(t, func(c *connector.Config) {
+	srv, issuer, _ := startTLSNode(t, func(c *connector.Config) {
 		l := &c.Listeners
 		l.Admin.Address = "127.0.0.1:0"
 		l.WS = connector.WSListener{Address: "127.0.0.1:0", Paths: []string{"/stomp"}}
 		l.TCP.ProxyProtocol, l.TLS.ProxyProtocol, l.WS.ProxyProtocol, l.WSS.ProxyProtocol, l.Admin.ProxyProtocol = trusted, trusted, trusted, trusted, trusted
 	})
 	const (
-		first  = "PROXY TCP4 203.0.113.7 192.0.2.1 4711 61613\r\n"
-		second = "\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c\xcb\x00\x71\x07\xc0\x00\x02\x01\x12\x67\xf0\xad"
+		headerV1 = "PROXY TCP4 203.0.113.7 192.0.2.1 4711 61613\r\n"
+		headerV2 = "\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c\xcb\x00\x71\x07\xc0\x00\x02\x01\x12\x67\xf0\xad"
 	)
-	transport := &http.Transport{TLSClientConfig: signer.ClientConfig(), DisableKeepAlives: true}
-	web := &http.Client{Transport: transport}
-	for over, dial := range map[string]func(address string) (*stompclient.Conn, error){
+	transport := &http.Transport{TLSClientConfig: issuer.ClientConfig(), DisableKeepAlives: true}
+	httpClient := &http.Client{Transport: transport}
+	for listenerName, dial := range map[string]func(address string) (*stompclient.Conn, error){
 		"tcp": stompclient.Dial,
 		"tls": func(address string) (*stompclient.Conn, error) {
-			nc, err := tls.Dial("tcp", address, signer.ClientConfig())
+			nc, err := tls.Dial("tcp", address, issuer.ClientConfig())
 			if err != nil {
 				return nil, err
 			}
@@ -80,34 +82,34 @@ func TestClientsBehindProxies(t *testing.T) {
 			return stompclient.DialWebSocket("ws://" + address + "/stomp")
 		},
 		"wss": func(address string) (*stompclient.Conn, error) {
-			return stompclient.DialWebSocketWithClient(web, "wss://"+address+"/stomp", nil)
+			return stompclient.DialWebSocketWithClient(httpClient, "wss://"+address+"/stomp", nil)
 		},
 	} {
-		for version, header := range map[string]string{"1": first, "2": second} {
-			conn, err := dial(proxy(t, header, g.ListenerAddr(over)))
+		for version, header := range map[string]string{"1": headerV1, "2": headerV2} {
+			conn, err := dial(startProxy(t, header, srv.ListenerAddr(listenerName)))
 			if err != nil {
-				t.Fatalf("%s, version %s: %v", over, version, err)
+				t.Fatalf("%s, version %s: %v", listenerName, version, err)
 			}
 			c := rig.NewClient(t, conn)
-			c.Login("login", over+version)
-			c.Subscribe("1", "/topic/"+over+version)
-			c.Publish("/topic/"+over+version, strings.Repeat("x", 100_000))
+			c.Login("login", listenerName+version)
+			c.Subscribe("1", "/topic/"+listenerName+version)
+			c.Publish("/topic/"+listenerName+version, strings.Repeat("x", 100_000))
 			c.ExpectMessage(strings.Repeat("x", 100_000))
 		}
 	}
-	clients := g.Connections()
+	clients := srv.Connections()
 	for _, c := range clients {
 		if c.Remote != "203.0.113.7:4711" {
 			t.Errorf("%s: got the address %s", c.Login, c.Remote)
 		}
 	}
-	if log := g.Log.String(); len(clients) != 8 || strings.Count(log, `"remote":"203.0.113.7:4711"`) < 8 {
+	if log := srv.Log.String(); len(clients) != 8 || strings.Count(log, `"remote":"203.0.113.7:4711"`) < 8 {
 		t.Errorf("got %d connections, and the log\n%s", len(clients), log)
 	}
 
-	// The admin listener takes them for what they are: on another machine.
+	// The admin listener treats proxied clients as remote, so they must authenticate.
 	for path, want := range map[string]int{"/readyz": http.StatusOK, "/api/v1/connections": http.StatusUnauthorized} {
-		resp, err := web.Get("http://" + proxy(t, first, g.ListenerAddr("admin")) + path)
+		resp, err := httpClient.Get("http://" + startProxy(t, headerV1, srv.ListenerAddr("admin")) + path)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -116,7 +118,7 @@ func TestClientsBehindProxies(t *testing.T) {
 			t.Errorf("%s: got %s, want %d", path, resp.Status, want)
 		}
 	}
-	if resp, err := web.Get("http://" + g.ListenerAddr("admin") + "/readyz"); err == nil {
+	if resp, err := httpClient.Get("http://" + srv.ListenerAddr("admin") + "/readyz"); err == nil {
 		_ = resp.Body.Close()
 		t.Errorf("without a header: got %s", resp.Status)
 	}

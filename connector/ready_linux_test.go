@@ -16,50 +16,52 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-const notStored = "messages cannot be stored at the moment, the server's disk is full or gone"
+const storeFailureText = "messages cannot be stored at the moment, the server's disk is full or gone"
 
-// readiness is the status of /readyz with a query, and its text.
-func (g *node) readiness(query string) (int, string) {
-	g.t.Helper()
+// getReadyz requests /readyz with the given query string and returns the status code and body.
+func (srv *node) getReadyz(query string) (int, string) {
+	srv.t.Helper()
 	w := httptest.NewRecorder()
-	g.Admin().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/readyz"+query, nil))
+	srv.Admin().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/readyz"+query, nil))
 	return w.Code, w.Body.String()
 }
 
-// storing waits until the store's check says so much, while clients can be served all the time.
-func (g *node) storing(want int, reason string) {
-	g.t.Helper()
-	poll.True(g.t, "readyz?store", func() bool {
-		status, text := g.readiness("?store")
+// waitForStoreStatus waits until /readyz?store returns the given status and reason. It then checks that the node as a
+// whole is still ready, and that the store alarm metric matches the status.
+func (srv *node) waitForStoreStatus(want int, reason string) {
+	srv.t.Helper()
+	poll.True(srv.t, "readyz?store", func() bool {
+		status, text := srv.getReadyz("?store")
 		return status == want && strings.Contains(text, reason)
 	})
-	if status, text := g.readiness(""); status != http.StatusOK {
-		g.t.Errorf("readyz: got %d %s, want 200", status, text)
+	if status, text := srv.getReadyz(""); status != http.StatusOK {
+		srv.t.Errorf("readyz: got %d %s, want 200", status, text)
 	}
 	alarm := "natstomp_store_alarm 0"
 	if want != http.StatusOK {
 		alarm = "natstomp_store_alarm 1"
 	}
 	w := httptest.NewRecorder()
-	g.Admin().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	srv.Admin().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	if !strings.Contains(w.Body.String(), alarm+"\n") {
-		g.t.Errorf("metrics: want %s", alarm)
+		srv.t.Errorf("metrics: want %s", alarm)
 	}
 }
 
-// said asserts how often the log says that the store fails, and that it is well again.
-func (g *node) said(times int) {
-	g.t.Helper()
+// expectStoreAlarmLogs checks that the log reports a store failure, and a recovery, exactly the given number of times.
+func (srv *node) expectStoreAlarmLogs(times int) {
+	srv.t.Helper()
 	for _, text := range []string{`"level":"ERROR","msg":"messages cannot be stored"`, `"msg":"messages can be stored again"`} {
-		poll.True(g.t, text, func() bool { return strings.Count(g.Log.String(), text) >= times }) // It may follow /readyz.
-		if got := strings.Count(g.Log.String(), text); got != times {
-			g.t.Errorf("log: got %d times %s, want %d", got, text, times)
+		// The log may lag behind /readyz.
+		poll.True(srv.t, text, func() bool { return strings.Count(srv.Log.String(), text) >= times })
+		if got := strings.Count(srv.Log.String(), text); got != times {
+			srv.t.Errorf("log: got %d times %s, want %d", got, text, times)
 		}
 	}
 }
 
-// smallDisk is a disk of so many octets, for whoever may mount one.
-func smallDisk(t *testing.T, size string) string {
+// mountSmallDisk mounts a tmpfs of the given size and returns its path. It skips the test if mounting is not permitted.
+func mountSmallDisk(t *testing.T, size string) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size="+size); errors.Is(err, os.ErrPermission) {
@@ -75,16 +77,16 @@ func smallDisk(t *testing.T, size string) string {
 	return dir
 }
 
-// TestFullDisk fills the disk of the store with messages, and consumers empty it; then somebody else fills it, and takes
-// away what he had put there.
+// TestFullDisk checks that the server reports a full disk and recovers when space is freed. The disk is first filled
+// with messages, which a consumer then acks, and afterwards with an unrelated file, which is then removed.
 func TestFullDisk(t *testing.T) {
 	tier.Full(t) // The store is only checked periodically.
 	t.Parallel()
-	dir := smallDisk(t, "24m")
-	g := start(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir })
-	g.storing(http.StatusOK, "ok")
+	dir := mountSmallDisk(t, "24m")
+	srv := startNode(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir })
+	srv.waitForStoreStatus(http.StatusOK, "ok")
 	body := make([]byte, 1<<20)
-	c := g.dial()
+	c := srv.dial()
 	stored := 0
 	f := stompclient.Frame{Command: "RECEIPT"}
 	for ; f.Command == "RECEIPT"; stored++ {
@@ -92,66 +94,67 @@ func TestFullDisk(t *testing.T) {
 		f = c.ReadAny()
 	}
 	stored--
-	if f.Get("message") != notStored {
-		t.Fatalf("got %s, want the ERROR that nothing can be stored", f)
+	if f.Get("message") != storeFailureText {
+		t.Fatalf("got %s, want the ERROR for a store failure", f)
 	}
 	if stored < 15 {
 		t.Errorf("got %d MiB on a disk of 24", stored)
 	}
-	g.storing(http.StatusServiceUnavailable, "is full")
-	c = g.dial()
+	srv.waitForStoreStatus(http.StatusServiceUnavailable, "is full")
+	c = srv.dial()
 	c.subscribe("/queue/a", "client-individual")
 	for range stored {
 		c.SendCommand("ACK", "id", c.ExpectFrame("MESSAGE").Get("ack"))
 	}
-	g.storing(http.StatusOK, "ok")
-	c.store("/queue/b", body)
+	srv.waitForStoreStatus(http.StatusOK, "ok")
+	c.sendConfirmed("/queue/b", body)
 
-	fill := filepath.Join(dir, "fill")
-	if err := os.WriteFile(fill, make([]byte, 24<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
-		t.Fatalf("filling the disk: got %v, want that it is full", err)
+	fillerPath := filepath.Join(dir, "fill")
+	if err := os.WriteFile(fillerPath, make([]byte, 24<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("filling the disk: got %v, want ENOSPC", err)
 	}
 	c.send("/queue/b", []byte("x"), "receipt", "r")
-	c.ExpectError(notStored)
-	g.storing(http.StatusServiceUnavailable, "is full")
-	if err := os.Remove(fill); err != nil {
+	c.ExpectError(storeFailureText)
+	srv.waitForStoreStatus(http.StatusServiceUnavailable, "is full")
+	if err := os.Remove(fillerPath); err != nil {
 		t.Fatal(err)
 	}
-	g.storing(http.StatusOK, "ok")
-	g.dial().store("/queue/b", body)
-	g.said(2)
+	srv.waitForStoreStatus(http.StatusOK, "ok")
+	srv.dial().sendConfirmed("/queue/b", body)
+	srv.expectStoreAlarmLogs(2)
 }
 
-// TestStoreIsGone takes the directory of the store away, and puts it back.
-func TestStoreIsGone(t *testing.T) {
+// TestStoreDirectoryRemoved checks that the server reports a missing or replaced store directory, and recovers when the
+// original directory is back.
+func TestStoreDirectoryRemoved(t *testing.T) {
 	tier.Full(t) // The store is only checked periodically.
 	t.Parallel()
 	dir := t.TempDir()
-	g := start(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir })
-	c := g.dial()
-	c.store("/queue/a", []byte("x"))
+	srv := startNode(t, func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir })
+	c := srv.dial()
+	c.sendConfirmed("/queue/a", []byte("x"))
 	store := filepath.Join(dir, "jetstream")
 	if err := os.Rename(store, store+".away"); err != nil {
 		t.Fatal(err)
 	}
-	g.storing(http.StatusServiceUnavailable, "no such file")
-	if status, text := g.readiness("?verbose"); status != http.StatusOK || !strings.Contains(text, `{"name":"store","ok":false,"reason":"messages cannot be stored`) {
+	srv.waitForStoreStatus(http.StatusServiceUnavailable, "no such file")
+	if status, text := srv.getReadyz("?verbose"); status != http.StatusOK || !strings.Contains(text, `{"name":"store","ok":false,"reason":"messages cannot be stored`) {
 		t.Errorf("readyz?verbose: got %d %s", status, text)
 	}
 	c.SendWithReceipt("SEND", "destination", "/topic/a")
 	c.send("/queue/a", []byte("y"), "receipt", "r")
-	c.ExpectError(notStored)
+	c.ExpectError(storeFailureText)
 	if err := os.Mkdir(store, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	g.storing(http.StatusServiceUnavailable, "not the directory that it was")
+	srv.waitForStoreStatus(http.StatusServiceUnavailable, "not the directory that it was")
 	if err := os.Remove(store); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Rename(store+".away", store); err != nil {
 		t.Fatal(err)
 	}
-	g.storing(http.StatusOK, "ok")
-	g.dial().store("/queue/a", []byte("y"))
-	g.said(1)
+	srv.waitForStoreStatus(http.StatusOK, "ok")
+	srv.dial().sendConfirmed("/queue/a", []byte("y"))
+	srv.expectStoreAlarmLogs(1)
 }

@@ -15,47 +15,47 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestMessagesHeldAtShutdownAreNotHandedRound: what one session gives back must not go to another that ends next, and
-// so on through all of them.
-func TestMessagesHeldAtShutdownAreNotHandedRound(t *testing.T) {
+// TestShutdownDoesNotRedeliverUnacked checks that messages requeued during a shutdown are not delivered to other
+// sessions that are about to close, which would increase their delivery count.
+func TestShutdownDoesNotRedeliverUnacked(t *testing.T) {
 	tier.Full(t) // Shutdown waits one second for clients that are still connected.
 	t.Parallel()
-	const holders, each = 5, 10
+	const consumers, perConsumer = 5, 10
 	store := natstest.StoreDir(t)
-	g := start(t, on(store))
-	p := g.dial()
-	var all []*client
-	for range holders {
-		c := g.dial()
+	srv := startNode(t, withStoreDir(store))
+	producer := srv.dial()
+	var clients []*client
+	for range consumers {
+		c := srv.dial()
 		c.subscribe("/queue/held", "client", "prefetch-count", "10")
-		p.store("/queue/held", numbered(each, 0)...)
-		for range each {
+		producer.sendConfirmed("/queue/held", numberedBodies(perConsumer, 0)...)
+		for range perConsumer {
 			c.ExpectFrame("MESSAGE")
 		}
-		all = append(all, c)
+		clients = append(clients, c)
 	}
-	for range holders { // These have room.
-		c := g.dial()
+	for range consumers { // These consumers have unused credit.
+		c := srv.dial()
 		c.subscribe("/queue/held", "client")
-		all = append(all, c)
+		clients = append(clients, c)
 	}
-	p.store("/queue/other", numbered(1, 0)...)
+	producer.sendConfirmed("/queue/other", numberedBodies(1, 0)...)
 	stopped := make(chan struct{})
-	go func() { defer close(stopped); g.Stop() }()
-	for _, c := range append(all, p) {
-		if err := c.ExpectClose(poll.Timeout); err != nil { // Nothing else comes before.
+	go func() { defer close(stopped); srv.Stop() }()
+	for _, c := range append(clients, producer) {
+		if err := c.ExpectClose(poll.Timeout); err != nil { // No frame may arrive before the close.
 			t.Error(err)
 		}
 	}
 	<-stopped
 
-	g = start(t, on(store))
-	c := g.dial()
+	srv = startNode(t, withStoreDir(store))
+	c := srv.dial()
 	c.subscribe("/queue/held", "client")
-	for range holders {
-		for want := range each {
+	for range consumers {
+		for want := range perConsumer {
 			f := c.ExpectFrame("MESSAGE")
-			if got := number(t, f); got != want {
+			if got := messageNumber(t, f); got != want {
 				t.Fatalf("got message %d, want %d", got, want)
 			}
 			if f.Get("redelivered") != "true" || f.Get("x-delivery-count") != "1" {
@@ -63,74 +63,74 @@ func TestMessagesHeldAtShutdownAreNotHandedRound(t *testing.T) {
 			}
 		}
 	}
-	c.subscribeAs("2", "/queue/other", "client")
+	c.subscribeWithID("2", "/queue/other", "client")
 	f := c.ExpectFrame("MESSAGE")
-	if v, has := f.Lookup("redelivered"); has {
-		t.Errorf("redelivered:%s on a message that nobody has had", v)
+	if v, ok := f.Lookup("redelivered"); ok {
+		t.Errorf("redelivered:%s on a message that was never delivered", v)
 	}
 }
 
-// TestFailedStartKeepsTheMarks: what may have been delivered before must be flagged at the first start that succeeds,
-// and what was not must not, however many fail in between.
-func TestFailedStartKeepsTheMarks(t *testing.T) {
+// TestFailedStartKeepsWatermarks checks that failed starts do not change the delivery watermarks. After the next
+// successful start, exactly the messages that may have been delivered before are marked as redelivered.
+func TestFailedStartKeepsWatermarks(t *testing.T) {
 	tier.Full(t) // Shutdown waits one second for clients that are still connected.
 	t.Parallel()
-	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	occupied, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = taken.Close() })
+	t.Cleanup(func() { _ = occupied.Close() })
 	failures := []struct {
 		name  string
 		start func(t *testing.T, cfg connector.Config) error
 	}{
 		{"port in use", func(t *testing.T, cfg connector.Config) error {
-			cfg.Listeners.TCP.Address = taken.Addr().String()
-			return startOnly(t.Context(), t, cfg)
+			cfg.Listeners.TCP.Address = occupied.Addr().String()
+			return tryStart(t.Context(), t, cfg)
 		}},
-		{"marks cannot be saved", func(t *testing.T, cfg connector.Config) error {
-			obstacle := filepath.Join(cfg.NATS.Embedded.StoreDir, marksFile+".new")
+		{"watermarks cannot be saved", func(t *testing.T, cfg connector.Config) error {
+			obstacle := filepath.Join(cfg.NATS.Embedded.StoreDir, watermarksFile+".new")
 			if err := os.Mkdir(obstacle, 0o700); err != nil {
 				t.Fatal(err)
 			}
 			defer os.Remove(obstacle)
-			return startOnly(t.Context(), t, cfg)
+			return tryStart(t.Context(), t, cfg)
 		}},
-		{"given up", func(t *testing.T, cfg connector.Config) error {
+		{"context canceled", func(t *testing.T, cfg connector.Config) error {
 			ctx, cancel := context.WithCancel(t.Context())
 			cancel()
-			return startOnly(ctx, t, cfg)
+			return tryStart(ctx, t, cfg)
 		}},
 	}
 	for _, tt := range []struct {
-		name  string
-		leave func(t *testing.T, store string)
-		want  [2]bool // redelivered on the message that was delivered, on the one that was not
+		name            string
+		prepareStore    func(t *testing.T, store string)
+		wantRedelivered [2]bool // For the message that was delivered, and for the one that was not.
 	}{
 		{"clean stop", func(*testing.T, string) {}, [2]bool{true, false}},
-		{"crash", crashed, [2]bool{true, true}},
+		{"crash", simulateCrash, [2]bool{true, true}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			store := natstest.StoreDir(t)
-			g := start(t, on(store))
-			c := g.dial()
-			c.store("/queue/marks", numbered(2, 0)...)
+			srv := startNode(t, withStoreDir(store))
+			c := srv.dial()
+			c.sendConfirmed("/queue/marks", numberedBodies(2, 0)...)
 			c.subscribe("/queue/marks", "client", "prefetch-count", "1")
-			c.inOrder(0, 0)
-			g.Stop()
-			tt.leave(t, store)
+			c.expectSequence(0, 0)
+			srv.Stop()
+			tt.prepareStore(t, store)
 			for _, failure := range failures {
 				if err := failure.start(t, rig.Config(store)); err == nil {
 					t.Fatalf("%s: the start did not fail", failure.name)
 				}
 			}
-			g = start(t, on(store))
-			d := g.dial()
-			d.subscribe("/queue/marks", "client")
-			for i, want := range tt.want {
-				f := d.ExpectFrame("MESSAGE")
-				if got := f.Get("redelivered") == "true"; number(t, f) != i || got != want {
+			srv = startNode(t, withStoreDir(store))
+			consumer := srv.dial()
+			consumer.subscribe("/queue/marks", "client")
+			for i, want := range tt.wantRedelivered {
+				f := consumer.ExpectFrame("MESSAGE")
+				if got := f.Get("redelivered") == "true"; messageNumber(t, f) != i || got != want {
 					t.Errorf("%s: want message %d with redelivered %t", f, i, want)
 				}
 			}
@@ -138,18 +138,18 @@ func TestFailedStartKeepsTheMarks(t *testing.T) {
 	}
 }
 
-// on has a server use that store.
-func on(store string) func(*connector.Config) {
-	return func(c *connector.Config) { c.NATS.Embedded.StoreDir = store }
+// withStoreDir returns a function that sets the store directory of a configuration.
+func withStoreDir(dir string) func(*connector.Config) {
+	return func(c *connector.Config) { c.NATS.Embedded.StoreDir = dir }
 }
 
-// marksFile is where a store keeps what was delivered.
-const marksFile = "natstomp-marks.json"
+// watermarksFile is the file in the store directory that records which messages were delivered.
+const watermarksFile = "natstomp-marks.json"
 
-// crashed makes a store look as a killed process leaves it.
-func crashed(t *testing.T, store string) {
+// simulateCrash edits the watermarks file so that it looks as if the process had been killed.
+func simulateCrash(t *testing.T, store string) {
 	t.Helper()
-	path := filepath.Join(store, marksFile)
+	path := filepath.Join(store, watermarksFile)
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -163,15 +163,15 @@ func crashed(t *testing.T, store string) {
 	}
 }
 
-// startOnly starts a server that must not come up.
-func startOnly(ctx context.Context, t *testing.T, cfg connector.Config) error {
+// tryStart starts a server and returns the error from Start. If the start succeeds, it shuts the server down again.
+func tryStart(ctx context.Context, t *testing.T, cfg connector.Config) error {
 	t.Helper()
 	s, err := connector.New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err = s.Start(ctx); err == nil {
-		_ = s.Shutdown(ctx) // The test has failed already.
+		_ = s.Shutdown(ctx) // The caller fails the test in this case.
 	}
 	return err
 }

@@ -10,44 +10,44 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestMessagesOfASlowConsumerComeBackAtOnce: what the slow-consumer policy discards of ack:auto must not wait for the
-// socket that takes nothing.
-func TestMessagesOfASlowConsumerComeBackAtOnce(t *testing.T) {
+// TestSlowConsumerMessagesAreRequeuedImmediately checks that unsent ack:auto messages are requeued as soon as their
+// client is found to be a slow consumer, without waiting for its blocked socket.
+func TestSlowConsumerMessagesAreRequeuedImmediately(t *testing.T) {
 	tier.Full(t) // The client must finish within the time that a closing connection lingers.
 	t.Parallel()
 	const (
 		messages, size = 100, 32 << 10
-		burst          = 256<<10/size + 1 // so many the writer may hold at once
+		maxWriteBatch  = 256<<10/size + 1 // The number of messages that the writer may hold at once.
 	)
-	g := start(t, func(cfg *connector.Config) {
+	srv := startNode(t, func(cfg *connector.Config) {
 		cfg.Limits.Body, cfg.Limits.PendingBytes = 1<<20, 2<<20
 		cfg.Limits.WriteStall = time.Hour
 	})
-	p, c, d := g.dial(), g.dialUnbuffered(), g.dial()
-	p.store("/queue/slow", numbered(messages, size)...)
-	c.subscribeAs("flood", "/topic/flood", "auto")
-	c.subscribe("/queue/slow", "auto", "prefetch-count", "100")
-	poll.True(t, "the consumer has all that may wait for it", g.TakeStarved)
-	d.subscribe("/queue/slow", "client", "prefetch-count", "1000")
+	producer, slow, other := srv.dial(), srv.dialUnbuffered(), srv.dial()
+	producer.sendConfirmed("/queue/slow", numberedBodies(messages, size)...)
+	slow.subscribeWithID("flood", "/topic/flood", "auto")
+	slow.subscribe("/queue/slow", "auto", "prefetch-count", "100")
+	poll.True(t, "the consumer has reached its limits", srv.TakeStarved)
+	other.subscribe("/queue/slow", "client", "prefetch-count", "1000")
 	for range 4 {
-		p.send("/topic/flood", make([]byte, 1<<20))
+		producer.send("/topic/flood", make([]byte, 1<<20))
 	}
 
 	seen := make(map[int]bool)
-	late := func() (n int) { // those that the writer cannot hold
-		for i := burst; i < messages; i++ {
+	countRequeued := func() (n int) { // Counts only messages beyond the writer's first batch.
+		for i := maxWriteBatch; i < messages; i++ {
 			if seen[i] {
 				n++
 			}
 		}
 		return n
 	}
-	for late() < messages-burst {
-		seen[d.nextNew(seen)] = true
+	for countRequeued() < messages-maxWriteBatch {
+		seen[other.nextUnseen(seen)] = true
 	}
-	// Only now the slow one reads what was on its way into the socket.
+	// The slow client now reads the messages that the writer had already taken.
 	for {
-		f, err := c.Read(poll.Timeout)
+		f, err := slow.Read(poll.Timeout)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -57,32 +57,33 @@ func TestMessagesOfASlowConsumerComeBackAtOnce(t *testing.T) {
 			}
 			break
 		}
-		n := number(t, f)
+		n := messageNumber(t, f)
 		if seen[n] {
-			t.Errorf("message %d was delivered and given back", n)
+			t.Errorf("message %d was both delivered and requeued", n)
 		}
 		seen[n] = true
 	}
-	_ = c.Close() // The server waits for that.
+	_ = slow.Close() // The server waits for the client to close.
 	for len(seen) < messages {
-		seen[d.nextNew(seen)] = true
+		seen[other.nextUnseen(seen)] = true
 	}
 }
 
-// nextNew is the number of the next message, which must not be among those seen.
-func (c *client) nextNew(seen map[int]bool) int {
+// nextUnseen reads the next message and returns its number, which must not be in seen.
+func (c *client) nextUnseen(seen map[int]bool) int {
 	c.t.Helper()
-	n := number(c.t, c.ExpectFrame("MESSAGE"))
+	n := messageNumber(c.t, c.ExpectFrame("MESSAGE"))
 	if seen[n] {
-		c.t.Fatalf("message %d came twice", n)
+		c.t.Fatalf("message %d was delivered twice", n)
 	}
 	return n
 }
 
-// TestAutoMessagesComeBackInOrderAfterAReset: some are in the outbox, some with the writer, some on their way from NATS.
-func TestAutoMessagesComeBackInOrderAfterAReset(t *testing.T) {
+// TestAutoAckRequeueKeepsOrderAfterReset checks that unsent ack:auto messages are redelivered in order after a
+// connection reset, whether they were in the outbox, in the writer or in flight from NATS.
+func TestAutoAckRequeueKeepsOrderAfterReset(t *testing.T) {
 	t.Parallel()
-	const messages, read = 3_000, 300
+	const messages, readBeforeReset = 3_000, 300
 	for _, tt := range []struct {
 		name string
 		dial func(*node) *client
@@ -91,69 +92,70 @@ func TestAutoMessagesComeBackInOrderAfterAReset(t *testing.T) {
 		{"no buffer", (*node).dialUnbuffered},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			g := start(t, nil)
-			p := g.dial()
+			srv := startNode(t, nil)
+			producer := srv.dial()
 			for round := range tier.Pick(1, 1, 3) {
 				queue := fmt.Sprint("/queue/auto", round)
-				p.store(queue, numbered(messages, 600)...)
-				c := tt.dial(g)
+				producer.sendConfirmed(queue, numberedBodies(messages, 600)...)
+				c := tt.dial(srv)
 				c.subscribe(queue, "auto", "prefetch-count", "1000")
-				c.inOrder(0, read-1)
+				c.expectSequence(0, readBeforeReset-1)
 				if err := c.Reset(); err != nil {
 					t.Fatal(err)
 				}
-				poll.True(t, "the session is over", func() bool { return g.Sessions() == 1 })
-				p.store(queue, []byte(fmt.Sprint(messages))) // There is always one to come.
-				d := g.dial()
-				d.subscribe(queue, "auto", "prefetch-count", "1000")
-				first := number(t, d.ExpectFrame("MESSAGE")) // What the socket had is gone.
-				d.inOrder(first+1, messages)
-				_ = d.Close() // Without anything in hand.
-				poll.True(t, "the session is over", func() bool { return g.Sessions() == 1 })
+				poll.True(t, "the session is over", func() bool { return srv.SessionCount() == 1 })
+				producer.sendConfirmed(queue, []byte(fmt.Sprint(messages))) // Make sure that the queue is not empty.
+				next := srv.dial()
+				next.subscribe(queue, "auto", "prefetch-count", "1000")
+				first := messageNumber(t, next.ExpectFrame("MESSAGE")) // Messages already written to the socket are lost.
+				next.expectSequence(first+1, messages)
+				_ = next.Close() // This client has no unacked messages.
+				poll.True(t, "the session is over", func() bool { return srv.SessionCount() == 1 })
 			}
 		})
 	}
 }
 
-// TestReturnedMessagesOf100KiBComeInOrder: fewer of them fit a pull than the consumer asks for.
-func TestReturnedMessagesOf100KiBComeInOrder(t *testing.T) {
+// TestRequeuedLargeMessagesKeepOrder checks the order of requeued messages that are so large that a pull returns fewer
+// of them than the consumer requested.
+func TestRequeuedLargeMessagesKeepOrder(t *testing.T) {
 	t.Parallel()
 	const messages = 60
-	g := start(t, nil)
-	p := g.dial()
-	p.store("/queue/large", numbered(messages, 100<<10)...)
+	srv := startNode(t, nil)
+	producer := srv.dial()
+	producer.sendConfirmed("/queue/large", numberedBodies(messages, 100<<10)...)
 	for range 3 {
-		c := g.dial()
+		c := srv.dial()
 		c.subscribe("/queue/large", "client", "prefetch-count", "60")
-		c.inOrder(0, messages-1)
-		_ = c.Close() // Without ACK.
-		poll.True(t, "the session is over", func() bool { return g.Sessions() == 1 })
+		c.expectSequence(0, messages-1)
+		_ = c.Close() // Close without an ACK.
+		poll.True(t, "the session is over", func() bool { return srv.SessionCount() == 1 })
 	}
 }
 
-// TestUnsubscribeFreesRoomForTheOthersAtOnce: a subscription that found the limits of the connection used up must not
-// wait until it looks again by itself.
-func TestUnsubscribeFreesRoomForTheOthersAtOnce(t *testing.T) {
+// TestUnsubscribeWakesBlockedSubscriptions checks that UNSUBSCRIBE immediately resumes the subscriptions that were
+// blocked by the connection's unacked limit. Only the long tier checks that this happens before their periodic retry.
+func TestUnsubscribeWakesBlockedSubscriptions(t *testing.T) {
 	t.Parallel()
 	const (
-		unacked = 50
-		tick    = 5 * time.Second // After this time a subscription looks by itself.
+		maxUnacked    = 50
+		retryInterval = 5 * time.Second // A blocked subscription retries after this time.
 	)
-	g := start(t, func(cfg *connector.Config) { cfg.Limits.Unacked = unacked })
-	p, c := g.dial(), g.dial()
-	p.store("/queue/a", numbered(unacked, 0)...)
-	p.store("/queue/b", []byte("0"))
-	c.subscribeAs("a", "/queue/a", "client", "prefetch-count", "0")
-	c.inOrder(0, unacked-1)
-	g.TakeStarved()
+	srv := startNode(t, func(cfg *connector.Config) { cfg.Limits.Unacked = maxUnacked })
+	producer, c := srv.dial(), srv.dial()
+	producer.sendConfirmed("/queue/a", numberedBodies(maxUnacked, 0)...)
+	producer.sendConfirmed("/queue/b", []byte("0"))
+	c.subscribeWithID("a", "/queue/a", "client", "prefetch-count", "0")
+	c.expectSequence(0, maxUnacked-1)
+	srv.TakeStarved()
 	begin := time.Now()
-	c.subscribeAs("b", "/queue/b", "client")
-	poll.True(t, "a subscription finds no room", g.TakeStarved)
+	c.subscribeWithID("b", "/queue/b", "client")
+	poll.True(t, "a subscription is blocked by the limit", srv.TakeStarved)
 	c.SendCommand("UNSUBSCRIBE", "id", "a")
 	if got := c.ExpectFrame("MESSAGE").Get("subscription"); got != "b" {
 		t.Errorf("got a message of subscription %q, want b", got)
 	}
-	if took := time.Since(begin); tier.IsLong() && took >= tick {
-		t.Errorf("it came after %s: not for the UNSUBSCRIBE, but by itself", took)
+	if elapsed := time.Since(begin); tier.IsLong() && elapsed >= retryInterval {
+		t.Errorf("the message arrived after %s, so UNSUBSCRIBE did not wake the subscription", elapsed)
 	}
 }

@@ -13,103 +13,105 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// node is a server with one TCP listener, or one without NATS.
+// node is a server under test. It has either embedded NATS and a TCP listener, or a MemoryBackend and no listener.
 type node struct {
 	*rig.Server
 	t      *testing.T
-	memory *connector.InMemory // nil: there is NATS.
+	memory *connector.MemoryBackend // It is nil if the node uses NATS.
 	stop   func()
 }
 
-func start(t *testing.T, change func(*connector.Config)) *node {
+// startNode starts a node with embedded NATS. If configure is not nil, it may modify the configuration first.
+func startNode(t *testing.T, configure func(*connector.Config)) *node {
 	t.Helper()
-	s := rig.Start(t, change)
+	s := rig.Start(t, configure)
 	return &node{Server: s, t: t, stop: s.Stop}
 }
 
-// inMemory runs a test with the sessions of a server that has neither NATS nor sockets, where it asks nothing of these. Time
-// is that of a bubble (testing/synctest): waiting costs none.
-func inMemory(t *testing.T, change func(*connector.Config), test func(t *testing.T, g *node)) {
+// runInMemory runs test against a node that uses neither NATS nor sockets. The test runs in a testing/synctest bubble,
+// so waiting takes no real time.
+func runInMemory(t *testing.T, configure func(*connector.Config), test func(t *testing.T, srv *node)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) { test(t, startInMemory(t, change)) })
+	synctest.Test(t, func(t *testing.T) { test(t, startInMemory(t, configure)) })
 }
 
-func startInMemory(t *testing.T, change func(*connector.Config)) *node {
+// startInMemory starts a node on a MemoryBackend, and stops it when the test ends.
+func startInMemory(t *testing.T, configure func(*connector.Config)) *node {
 	t.Helper()
-	g := &node{Server: &rig.Server{Log: &rig.Log{}}, t: t}
+	srv := &node{Server: &rig.Server{Log: &rig.Log{}}, t: t}
 	cfg := rig.Config("unused")
-	cfg.Logger = g.Log.Logger()
-	if change != nil {
-		change(&cfg)
+	cfg.Logger = srv.Log.Logger()
+	if configure != nil {
+		configure(&cfg)
 	}
 	var stop func() error
 	var err error
-	if g.Server.Server, g.memory, stop, err = connector.StartInMemory(cfg); err != nil {
+	if srv.Server.Server, srv.memory, stop, err = connector.StartInMemory(cfg); err != nil {
 		t.Fatal(err)
 	}
-	g.stop = sync.OnceFunc(func() {
+	srv.stop = sync.OnceFunc(func() {
 		if err := stop(); err != nil {
 			t.Error(err)
 		}
 		if t.Failed() {
-			t.Logf("the log:\n%s", g.Log)
+			t.Logf("the log:\n%s", srv.Log)
 		}
 	})
-	t.Cleanup(g.stop)
-	return g
+	t.Cleanup(srv.stop)
+	return srv
 }
 
-// client is a STOMP client whose faults end the test.
+// client is a STOMP client that fails the test on any error.
 type client struct {
 	*rig.Client
 	t *testing.T
 }
 
-// dial connects a client that speaks 1.2.
-func (g *node) dial() *client {
-	g.t.Helper()
-	return g.dialVersion("1.2")
+// dial connects a STOMP 1.2 client.
+func (srv *node) dial() *client {
+	srv.t.Helper()
+	return srv.dialVersion("1.2")
 }
 
-func (g *node) dialVersion(version string) *client {
-	g.t.Helper()
-	if g.memory == nil {
-		return &client{rig.ConnectVersion(g.t, g.ListenerAddr("tcp"), version), g.t}
+func (srv *node) dialVersion(version string) *client {
+	srv.t.Helper()
+	if srv.memory == nil {
+		return &client{rig.ConnectVersion(srv.t, srv.ListenerAddr("tcp"), version), srv.t}
 	}
-	c := g.pipe()
+	c := srv.openPipe()
 	if _, err := c.Connect(version); err != nil {
-		g.t.Fatal(err)
+		srv.t.Fatal(err)
 	}
 	return c
 }
 
-// dialUnbuffered connects a client through memory: what it does not read, the server has not written.
-func (g *node) dialUnbuffered() *client {
-	g.t.Helper()
-	c := g.pipe()
+// dialUnbuffered connects a client through a net.Pipe, so the server's writes block until the client reads.
+func (srv *node) dialUnbuffered() *client {
+	srv.t.Helper()
+	c := srv.openPipe()
 	c.Login()
 	return c
 }
 
-// pipe opens a connection through memory and sends nothing.
-func (g *node) pipe() *client {
-	ours, theirs := net.Pipe()
-	g.Admit(theirs)
-	return &client{rig.NewClient(g.t, stompclient.NewConn(ours)), g.t}
+// openPipe opens a connection through a net.Pipe without sending CONNECT.
+func (srv *node) openPipe() *client {
+	clientEnd, serverEnd := net.Pipe()
+	srv.Admit(serverEnd)
+	return &client{rig.NewClient(srv.t, stompclient.NewConn(clientEnd)), srv.t}
 }
 
-// send sends a message.
-func (c *client) send(destination string, body []byte, nameValue ...string) {
+// send sends a SEND frame. The headers are alternating names and values.
+func (c *client) send(destination string, body []byte, headers ...string) {
 	c.t.Helper()
-	c.SendFrame(rig.Send(destination, body, nameValue...))
+	c.SendFrame(rig.Send(destination, body, headers...))
 }
 
-// store sends messages to a queue and returns when all are stored.
-func (c *client) store(destination string, bodies ...[]byte) {
+// sendConfirmed sends one message per body and waits until the server has confirmed all of them.
+func (c *client) sendConfirmed(destination string, bodies ...[]byte) {
 	c.t.Helper()
 	for i, body := range bodies {
 		if i == len(bodies)-1 {
-			c.send(destination, body, "receipt", "stored") // Receipts come in order: it speaks for all.
+			c.send(destination, body, "receipt", "stored") // Receipts are ordered, so one confirms all.
 			c.ExpectReceipt("stored")
 			return
 		}
@@ -117,21 +119,21 @@ func (c *client) store(destination string, bodies ...[]byte) {
 	}
 }
 
-// subscribe subscribes as id 1 and waits for the RECEIPT.
-func (c *client) subscribe(destination, ack string, nameValue ...string) {
+// subscribe subscribes with the ID "1" and waits for the RECEIPT.
+func (c *client) subscribe(destination, ackMode string, headers ...string) {
 	c.t.Helper()
-	c.subscribeAs("1", destination, ack, nameValue...)
+	c.subscribeWithID("1", destination, ackMode, headers...)
 }
 
-func (c *client) subscribeAs(id, destination, ack string, nameValue ...string) {
+func (c *client) subscribeWithID(id, destination, ackMode string, headers ...string) {
 	c.t.Helper()
-	c.SendCommand("SUBSCRIBE", append(nameValue, "id", id, "destination", destination, "ack", ack, "receipt", "sub-"+id)...)
+	c.SendCommand("SUBSCRIBE", append(headers, "id", id, "destination", destination, "ack", ackMode, "receipt", "sub-"+id)...)
 	c.ExpectReceipt("sub-" + id)
 }
 
-// numbered are bodies that begin with their numbers, of about so many octets each.
-func numbered(messages, size int) [][]byte {
-	bodies := make([][]byte, messages)
+// numberedBodies returns count message bodies. Each starts with its index and is padded to size bytes.
+func numberedBodies(count, size int) [][]byte {
+	bodies := make([][]byte, count)
 	for i := range bodies {
 		head := fmt.Sprint(i, " ")
 		bodies[i] = append([]byte(head), make([]byte, max(size-len(head), 0))...)
@@ -139,8 +141,8 @@ func numbered(messages, size int) [][]byte {
 	return bodies
 }
 
-// number is the number of such a body.
-func number(t *testing.T, f stompclient.Frame) int {
+// messageNumber returns the number at the start of the frame's body, as written by numberedBodies.
+func messageNumber(t *testing.T, f stompclient.Frame) int {
 	t.Helper()
 	var n int
 	if _, err := fmt.Sscan(string(f.Body[:min(len(f.Body), 16)]), &n); err != nil {
@@ -149,18 +151,18 @@ func number(t *testing.T, f stompclient.Frame) int {
 	return n
 }
 
-// inOrder reads the messages from first up to last and asserts that nothing is missing, twice or out of order.
-func (c *client) inOrder(first, last int) {
+// expectSequence reads the messages numbered first to last, and fails if any is missing, duplicated or out of order.
+func (c *client) expectSequence(first, last int) {
 	c.t.Helper()
 	for want := first; want <= last; want++ {
-		if got := number(c.t, c.ExpectFrame("MESSAGE")); got != want {
+		if got := messageNumber(c.t, c.ExpectFrame("MESSAGE")); got != want {
 			c.t.Fatalf("got message %d, want %d of %d to %d", got, want, first, last)
 		}
 	}
 }
 
-// nextBut is the next frame that is not of that command.
-func (c *client) nextBut(command string) stompclient.Frame {
+// readSkipping returns the next frame whose command differs from the given command.
+func (c *client) readSkipping(command string) stompclient.Frame {
 	c.t.Helper()
 	for {
 		f, err := c.Read(poll.Timeout)

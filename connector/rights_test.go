@@ -19,16 +19,16 @@ import (
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
-// write puts a text into a file.
-func write(t *testing.T, file, text string) {
+// writeFile writes text to a file and fails the test on an error.
+func writeFile(t *testing.T, file, text string) {
 	t.Helper()
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// checkedFor is a hash of the passcode whose check takes a moment: milliseconds, a hundred of them with the race detector.
-func checkedFor(t *testing.T, passcode string) string {
+// hashPasscode returns a bcrypt hash that takes a few milliseconds to verify, or about 100 ms with the race detector.
+func hashPasscode(t *testing.T, passcode string) string {
 	t.Helper()
 	hash, err := bcrypt.GenerateFromPassword([]byte(passcode), 6)
 	if err != nil {
@@ -37,24 +37,24 @@ func checkedFor(t *testing.T, passcode string) string {
 	return string(hash)
 }
 
-// TestUserRemovedDuringLogin takes a user out of the file while his passcode is checked: nobody would look at the session
-// later on.
+// TestUserRemovedDuringLogin checks that a client is disconnected if its user is removed from the users file while the
+// passcode is being verified. The reload does not see that session yet, and no later check would catch it.
 func TestUserRemovedDuringLogin(t *testing.T) {
 	t.Parallel()
-	hash := checkedFor(t, "wonderland")
+	hash := hashPasscode(t, "wonderland")
 	file := filepath.Join(t.TempDir(), "users.txt")
-	write(t, file, "alice:"+hash+":\n")
-	inMemory(t, func(cfg *connector.Config) { cfg.Auth.Mode, cfg.Auth.UsersFile = "users", file }, func(t *testing.T, g *node) {
-		c := g.pipe()
+	writeFile(t, file, "alice:"+hash+":\n")
+	runInMemory(t, func(cfg *connector.Config) { cfg.Auth.Mode, cfg.Auth.UsersFile = "users", file }, func(t *testing.T, srv *node) {
+		c := srv.openPipe()
 		c.SendCommand("CONNECT", "accept-version", "1.2", "login", "alice", "passcode", "wonderland")
-		write(t, file, "bob:"+hash+":\n")
-		if err := g.Reload(); err != nil {
+		writeFile(t, file, "bob:"+hash+":\n")
+		if err := srv.Reload(); err != nil {
 			t.Fatal(err)
 		}
 		for {
 			switch f, err := c.Read(poll.Timeout); {
 			case err != nil:
-				t.Fatalf("a session of somebody who is not in the users file any more goes on: %v", err)
+				t.Fatalf("the session of a removed user was not closed: %v", err)
 			case f.Command == "ERROR":
 				return
 			}
@@ -62,109 +62,110 @@ func TestUserRemovedDuringLogin(t *testing.T) {
 	})
 }
 
-// TestStopDuringLogin: clients whose passcodes are not checked yet when the server stops are not told that they are wrong.
+// TestStopDuringLogin checks that a shutdown closes connections whose passcode has not been verified yet without
+// sending an ERROR, which would suggest a wrong passcode.
 func TestStopDuringLogin(t *testing.T) {
 	tier.Full(t) // The shutdown races with the passcode checks.
 	t.Parallel()
-	hash := checkedFor(t, "wonderland")
+	hash := hashPasscode(t, "wonderland")
 	const clients = 20
 	var lines strings.Builder
 	for i := range clients {
 		fmt.Fprintf(&lines, "alice%d:%s:\n", i, hash)
 	}
 	file := filepath.Join(t.TempDir(), "users.txt")
-	write(t, file, lines.String())
-	inMemory(t, func(cfg *connector.Config) { cfg.Auth.Mode, cfg.Auth.UsersFile = "users", file }, func(t *testing.T, g *node) {
-		var all []*client
+	writeFile(t, file, lines.String())
+	runInMemory(t, func(cfg *connector.Config) { cfg.Auth.Mode, cfg.Auth.UsersFile = "users", file }, func(t *testing.T, srv *node) {
+		var conns []*client
 		for i := range clients {
-			c := g.pipe()
+			c := srv.openPipe()
 			c.SendCommand("CONNECT", "accept-version", "1.2", "login", fmt.Sprint("alice", i), "passcode", "wonderland")
-			all = append(all, c)
+			conns = append(conns, c)
 		}
-		g.stop()
-		waited := 0
-		for i, c := range all {
+		srv.stop()
+		interrupted := 0
+		for i, c := range conns {
 			f, err := c.Read(poll.Timeout)
 			if f.Command == "CONNECTED" {
 				continue
 			}
-			waited++
+			interrupted++
 			if !errors.Is(err, io.EOF) {
 				t.Errorf("client %d: got %s, %v, want a plain close", i, f, err)
 			}
 		}
-		if waited == 0 {
-			t.Error("nobody waited for the check of his passcode: the test shows nothing")
+		if interrupted == 0 {
+			t.Error("no login was still pending at shutdown, so the test proves nothing")
 		}
 	})
 }
 
-// TestExpiryWhenTheClockIsPutBack fires the timer of a token's end while the clock says that it is not over yet.
-func TestExpiryWhenTheClockIsPutBack(t *testing.T) {
+// TestTokenExpiresAfterClockIsSetBack checks that a session still expires if its timer fired while the wall clock
+// showed that the token was valid.
+func TestTokenExpiresAfterClockIsSetBack(t *testing.T) {
 	t.Parallel()
-	inMemory(t, func(cfg *connector.Config) {
+	runInMemory(t, func(cfg *connector.Config) {
 		cfg.Auth.Mode = "jwt"
 		cfg.Auth.JWT.HMACSecret = tokens.Secret
-	}, func(t *testing.T, g *node) {
+	}, func(t *testing.T, srv *node) {
 		now := time.Now()
 		token := tokens.Sign(t, now, tokens.Signers()["HS256"], nil, tokens.Values{"sub": "anna", "exp": now.Add(time.Hour).Unix()})
-		c := g.pipe()
+		c := srv.openPipe()
 		c.Login("passcode", token)
-		g.PutClockBack(300 * time.Millisecond)
+		srv.FireExpiryTimersWithRemaining(300 * time.Millisecond)
 		c.ExpectError("token expired")
 	})
 }
 
-// TestRevokedReaderIsNotWaitedFor takes the right from a client that does not read: it gets nothing of what waits for it,
-// and the socket is closed without it.
-func TestRevokedReaderIsNotWaitedFor(t *testing.T) {
+// TestRevocationClosesStalledClient checks that a client that does not read is disconnected when its permission is
+// revoked. The server must not wait until the pending messages are written.
+func TestRevocationClosesStalledClient(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "policy.csv")
-	write(t, file, "p, *, events, a, *, allow\n")
-	inMemory(t, func(cfg *connector.Config) {
+	writeFile(t, file, "p, *, events, a, *, allow\n")
+	runInMemory(t, func(cfg *connector.Config) {
 		cfg.Authz.Policy = file
 		cfg.Limits.WriteStall = time.Hour
-	}, func(t *testing.T, g *node) {
-		slow := g.dialUnbuffered()
+	}, func(t *testing.T, srv *node) {
+		slow := srv.dialUnbuffered()
 		slow.subscribe("/topic/a", "auto")
-		writer := g.dial()
+		writer := srv.dial()
 		for i := range 100 {
 			writer.send("/topic/a", []byte(fmt.Sprint(i)), "receipt", "sent")
 			writer.ExpectReceipt("sent")
 		}
-		write(t, file, "p, *, events, b, *, allow\n")
-		begun := time.Now()
-		if err := g.Reload(); err != nil {
+		writeFile(t, file, "p, *, events, b, *, allow\n")
+		start := time.Now()
+		if err := srv.Reload(); err != nil {
 			t.Fatal(err)
 		}
-		poll.True(t, "the end of the session that does not read", func() bool { return g.Sessions() == 1 })
-		if took := time.Since(begun); took > 15*time.Second {
-			t.Errorf("the session went on for %v without its right", took)
+		poll.True(t, "the end of the session that does not read", func() bool { return srv.SessionCount() == 1 })
+		if elapsed := time.Since(start); elapsed > 15*time.Second {
+			t.Errorf("the session lasted %v after its permission was revoked", elapsed)
 		}
-		_ = slow
 	})
 }
 
-// TestDeletingADurableNeedsTheRight deletes a durable subscription without its destination, with another one, and with
-// its own, while the session must not read what it is for.
-func TestDeletingADurableNeedsTheRight(t *testing.T) {
+// TestDeletingDurableRequiresPermission checks that deleting a durable subscription requires read permission for its
+// destination, whether UNSUBSCRIBE names that destination, another one or none.
+func TestDeletingDurableRequiresPermission(t *testing.T) {
 	t.Parallel()
-	const both = "p, *, events_store, secret, *, allow\np, *, events_store, open, *, allow\n"
+	const allowBoth = "p, *, events_store, secret, *, allow\np, *, events_store, open, *, allow\n"
 	file := filepath.Join(t.TempDir(), "policy.csv")
-	write(t, file, both)
-	g := start(t, func(cfg *connector.Config) { cfg.Authz.Policy = file })
+	writeFile(t, file, allowBoth)
+	srv := startNode(t, func(cfg *connector.Config) { cfg.Authz.Policy = file })
 	connect := func() *client {
-		return &client{rig.Connect(t, g.ListenerAddr("tcp"), "login", "anna"), t}
+		return &client{rig.Connect(t, srv.ListenerAddr("tcp"), "login", "anna"), t}
 	}
-	load := func(policy string) {
-		write(t, file, policy)
-		if err := g.Reload(); err != nil {
+	loadPolicy := func(policy string) {
+		writeFile(t, file, policy)
+		if err := srv.Reload(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	c := connect()
 	c.subscribe("/topic-store/secret", "client", "durable-subscription-name", "d")
-	load(strings.Split(both, "\n")[1] + "\n")
+	loadPolicy(strings.Split(allowBoth, "\n")[1] + "\n")
 	c.ExpectError("access denied, no right to read /topic-store/secret")
 	for _, destination := range []string{"", "/topic-store/open", "/topic-store/secret"} {
 		c := connect()
@@ -179,7 +180,7 @@ func TestDeletingADurableNeedsTheRight(t *testing.T) {
 		c.SendCommand("UNSUBSCRIBE", headers...)
 		c.ExpectError(want)
 	}
-	load(both)
+	loadPolicy(allowBoth)
 	c = connect()
 	c.SendCommand("UNSUBSCRIBE", "id", "1", "durable-subscription-name", "d", "receipt", "deleted")
 	c.ExpectReceipt("deleted")

@@ -22,75 +22,76 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// secureServer has listeners tls and wss, whose certificate has another signer than any other test's.
-func secureServer(t *testing.T, change func(*connector.Config)) (g *node, signer *rig.Issuer, files connector.TLSListener) {
+// startTLSNode starts a node with tls and wss listeners. Their certificate comes from a new issuer that no other test
+// uses.
+func startTLSNode(t *testing.T, configure func(*connector.Config)) (srv *node, issuer *rig.Issuer, files connector.TLSListener) {
 	t.Helper()
-	signer = rig.NewIssuer()
-	files.CertFile, files.KeyFile = signer.ServerCertFiles(t)
-	g = start(t, func(c *connector.Config) {
+	issuer = rig.NewIssuer()
+	files.CertFile, files.KeyFile = issuer.ServerCertFiles(t)
+	srv = startNode(t, func(c *connector.Config) {
 		c.Listeners.TLS = connector.TLSListener{Address: "127.0.0.1:0", CertFile: files.CertFile, KeyFile: files.KeyFile}
 		c.Listeners.WSS = connector.WSListener{
 			Address: "127.0.0.1:0", CertFile: files.CertFile, KeyFile: files.KeyFile, Paths: []string{"/stomp"}, Origins: []string{"https://app.example"},
 		}
-		if change != nil {
-			change(c)
+		if configure != nil {
+			configure(c)
 		}
 	})
-	return g, signer, files
+	return srv, issuer, files
 }
 
-// secureClient connects over TLS.
-func (g *node) secureClient(trust *tls.Config) *client {
-	g.t.Helper()
-	c := g.Dial(rig.DialOptions{Listener: "tls", TLS: trust})
+// dialTLS connects a client to the tls listener and logs in.
+func (srv *node) dialTLS(tlsConfig *tls.Config) *client {
+	srv.t.Helper()
+	c := srv.Dial(rig.DialOptions{Listener: "tls", TLS: tlsConfig})
 	c.Login()
-	return &client{c, g.t}
+	return &client{c, srv.t}
 }
 
-// relay sends a message to a topic from one client to another.
-func relay(t *testing.T, from, to *client, topic string) {
+// checkDelivery checks that a large message that one client sends to a topic reaches the other client.
+func checkDelivery(t *testing.T, sender, receiver *client, topic string) {
 	t.Helper()
-	to.Subscribe(topic, topic)
+	receiver.Subscribe(topic, topic)
 	body := strings.Repeat("x", 100_000)
-	from.Publish(topic, body)
-	to.ExpectMessage(body)
+	sender.Publish(topic, body)
+	receiver.ExpectMessage(body)
 }
 
 func TestTLSListener(t *testing.T) {
 	tier.Full(t) // Shutdown waits one second for clients that are still connected.
 	t.Parallel()
-	g, signer, files := secureServer(t, nil)
-	trust := signer.ClientConfig()
-	live := g.secureClient(trust)
-	relay(t, live, g.dial(), "/topic/a")
-	old := trust.Clone()
-	old.MinVersion, old.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
-	if nc, err := tls.Dial("tcp", g.ListenerAddr("tls"), old); err == nil {
+	srv, issuer, files := startTLSNode(t, nil)
+	tlsConfig := issuer.ClientConfig()
+	firstClient := srv.dialTLS(tlsConfig)
+	checkDelivery(t, firstClient, srv.dial(), "/topic/a")
+	legacyConfig := tlsConfig.Clone()
+	legacyConfig.MinVersion, legacyConfig.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
+	if nc, err := tls.Dial("tcp", srv.ListenerAddr("tls"), legacyConfig); err == nil {
 		_ = nc.Close()
 		t.Error("TLS 1.1 is accepted")
 	}
-	signer = rig.NewIssuer()
-	cert, key := rig.EncodeKeyPair(signer.Sign(x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}, time.Now().Add(time.Hour)))
+	issuer = rig.NewIssuer()
+	cert, key := rig.EncodeKeyPair(issuer.Sign(x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}, time.Now().Add(time.Hour)))
 	rig.ReplaceFile(t, files.CertFile, cert)
 	rig.ReplaceFile(t, files.KeyFile, key)
-	trust = signer.ClientConfig()
-	if err := g.Reload(); err != nil {
+	tlsConfig = issuer.ClientConfig()
+	if err := srv.Reload(); err != nil {
 		t.Fatal(err)
 	}
-	next := g.secureClient(trust) // Trusts the new certificate only.
-	relay(t, live, next, "/topic/b")
-	relay(t, next, live, "/topic/c")
+	secondClient := srv.dialTLS(tlsConfig) // This client trusts only the new certificate.
+	checkDelivery(t, firstClient, secondClient, "/topic/b")
+	checkDelivery(t, secondClient, firstClient, "/topic/c")
 	rig.ReplaceFile(t, files.KeyFile, "x")
-	if err := g.Reload(); err == nil {
+	if err := srv.Reload(); err == nil {
 		t.Error("a broken key: got no error")
 	}
-	relay(t, g.secureClient(trust), live, "/topic/d")
-	if got := g.Connections(); len(got) != 4 {
+	checkDelivery(t, srv.dialTLS(tlsConfig), firstClient, "/topic/d")
+	if got := srv.Connections(); len(got) != 4 {
 		t.Errorf("got %d connections", len(got))
 	}
-	g.Stop()
+	srv.Stop()
 	for {
-		f, err := live.Read(poll.Timeout)
+		f, err := firstClient.Read(poll.Timeout)
 		if errors.Is(err, io.EOF) {
 			break
 		}
@@ -100,11 +101,11 @@ func TestTLSListener(t *testing.T) {
 	}
 }
 
-// TestPlainOnTLS: STOMP in clear on the port of TLS is answered in clear.
-func TestPlainOnTLS(t *testing.T) {
+// TestPlaintextOnTLSPort checks that a plaintext STOMP or HTTP request to a TLS port receives a plaintext error.
+func TestPlaintextOnTLSPort(t *testing.T) {
 	t.Parallel()
-	g, _, _ := secureServer(t, nil)
-	nc, err := net.Dial("tcp", g.ListenerAddr("tls"))
+	srv, _, _ := startTLSNode(t, nil)
+	nc, err := net.Dial("tcp", srv.ListenerAddr("tls"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +114,7 @@ func TestPlainOnTLS(t *testing.T) {
 	if f, err := c.Connect("1.2"); err == nil || f.Command != "ERROR" || !strings.Contains(f.Get("message"), "this port speaks TLS") {
 		t.Errorf("got %s, %v", f, err)
 	}
-	resp, err := http.Get("http://" + g.ListenerAddr("wss") + "/stomp")
+	resp, err := http.Get("http://" + srv.ListenerAddr("wss") + "/stomp")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,46 +122,47 @@ func TestPlainOnTLS(t *testing.T) {
 	if text, _ := io.ReadAll(resp.Body); resp.StatusCode != http.StatusBadRequest || !strings.Contains(string(text), "this port speaks TLS") {
 		t.Errorf("got %s %q", resp.Status, text)
 	}
-	poll.True(t, "log", func() bool { return strings.Count(g.Log.String(), "the client does not speak TLS") == 2 })
+	poll.True(t, "log", func() bool { return strings.Count(srv.Log.String(), "the client does not speak TLS") == 2 })
 }
 
-// TestFailedHandshakesInALoop: what one client writes into the log with them is bounded as with all else.
-func TestFailedHandshakesInALoop(t *testing.T) {
+// TestFailedHandshakeLogIsRateLimited checks that the log limiter also applies to failed TLS handshakes.
+func TestFailedHandshakeLogIsRateLimited(t *testing.T) {
 	tier.Full(t) // All handshakes must fall into one interval of the log limiter.
 	t.Parallel()
-	g, _, _ := secureServer(t, nil)
-	const visits, told = 100, 30
-	for range visits {
-		nc, err := net.Dial("tcp", g.ListenerAddr("tls"))
+	srv, _, _ := startTLSNode(t, nil)
+	const attempts, maxLogged = 100, 30
+	for range attempts {
+		nc, err := net.Dial("tcp", srv.ListenerAddr("tls"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := io.WriteString(nc, "hello there"); err != nil {
 			t.Fatal(err)
 		}
-		_, _ = io.Copy(io.Discard, nc) // Ends with the handshake.
-		_ = nc.Close()                 // It is over.
+		_, _ = io.Copy(io.Discard, nc) // This returns when the handshake has failed.
+		_ = nc.Close()
 	}
-	g.Stop() // What was only counted is told then.
-	log := g.Log.String()
-	if n := strings.Count(log, "the client does not speak TLS"); n != told {
-		t.Errorf("got %d lines about %d failed handshakes of one address, want %d", n, visits, told)
+	srv.Stop() // Stopping logs the number of suppressed records.
+	log := srv.Log.String()
+	if n := strings.Count(log, "the client does not speak TLS"); n != maxLogged {
+		t.Errorf("got %d lines about %d failed handshakes of one address, want %d", n, attempts, maxLogged)
 	}
-	if !strings.Contains(log, fmt.Sprintf(`"repeated":%d`, visits-told)) {
-		t.Errorf("nothing tells of the other %d", visits-told)
+	if !strings.Contains(log, fmt.Sprintf(`"repeated":%d`, attempts-maxLogged)) {
+		t.Errorf("the log has no summary of the other %d handshakes", attempts-maxLogged)
 	}
 }
 
-// TestWSSListener with a client that sends what a browser does.
+// TestWSSListener checks the origin check and the subprotocol of the wss listener, using the headers that a browser
+// sends.
 func TestWSSListener(t *testing.T) {
 	t.Parallel()
-	g, signer, _ := secureServer(t, nil)
-	trust := signer.ClientConfig()
-	transport := &http.Transport{TLSClientConfig: trust}
+	srv, issuer, _ := startTLSNode(t, nil)
+	tlsConfig := issuer.ClientConfig()
+	transport := &http.Transport{TLSClientConfig: tlsConfig}
 	defer transport.CloseIdleConnections()
 	dial := func(origin string) (*websocket.Conn, error) {
 		header := http.Header{"Origin": {origin}, "User-Agent": {"Mozilla/5.0"}, "Cache-Control": {"no-cache"}, "Accept-Encoding": {"gzip, deflate, br"}}
-		ws, _, err := websocket.Dial(t.Context(), "wss://"+g.ListenerAddr("wss")+"/stomp", &websocket.DialOptions{
+		ws, _, err := websocket.Dial(t.Context(), "wss://"+srv.ListenerAddr("wss")+"/stomp", &websocket.DialOptions{
 			HTTPClient: &http.Client{Transport: transport}, HTTPHeader: header, Subprotocols: []string{"v12.stomp", "v11.stomp"},
 			CompressionMode: websocket.CompressionContextTakeover,
 		})
@@ -169,7 +171,7 @@ func TestWSSListener(t *testing.T) {
 	for _, origin := range []string{"https://evil.example", "http://app.example", "https://app.example.evil.example", "null"} {
 		if ws, err := dial(origin); err == nil {
 			_ = ws.CloseNow()
-			t.Errorf("a page of %s is let in", origin)
+			t.Errorf("the origin %s was accepted", origin)
 		}
 	}
 	ws, err := dial("https://app.example")
@@ -187,7 +189,7 @@ func TestWSSListener(t *testing.T) {
 		t.Errorf("got %q, %v", text, err)
 	}
 	transports := map[string]int{}
-	for _, c := range g.Connections() {
+	for _, c := range srv.Connections() {
 		transports[c.Transport]++
 	}
 	if transports["wss"] != 1 {
@@ -195,26 +197,26 @@ func TestWSSListener(t *testing.T) {
 	}
 }
 
-// TestT6ListenerThatCannotStart is fatal, unless it is optional.
-func TestT6ListenerThatCannotStart(t *testing.T) {
+// TestListenerStartFailure checks that Start fails if a listener cannot start, unless that listener is optional.
+func TestListenerStartFailure(t *testing.T) {
 	t.Parallel()
 	cert, key := rig.Authority().ServerCertFiles(t)
-	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	occupied, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer taken.Close()
+	defer occupied.Close()
 	for name, change := range map[string]func(l *connector.Listeners, optional bool){
 		"tls, port taken": func(l *connector.Listeners, optional bool) {
-			l.TLS = connector.TLSListener{Address: taken.Addr().String(), CertFile: cert, KeyFile: key, Optional: optional}
+			l.TLS = connector.TLSListener{Address: occupied.Addr().String(), CertFile: cert, KeyFile: key, Optional: optional}
 		},
 		"tls, no certificate": func(l *connector.Listeners, optional bool) {
 			l.TLS = connector.TLSListener{Address: "127.0.0.1:0", CertFile: "missing", KeyFile: key, Optional: optional}
 		},
-		"tls, no authority": func(l *connector.Listeners, optional bool) {
+		"tls, invalid client CA": func(l *connector.Listeners, optional bool) {
 			l.TLS = connector.TLSListener{Address: "127.0.0.1:0", CertFile: cert, KeyFile: key, ClientCAFile: key, Optional: optional}
 		},
-		"wss, key is no key": func(l *connector.Listeners, optional bool) {
+		"wss, invalid key": func(l *connector.Listeners, optional bool) {
 			l.WSS = connector.WSListener{Address: "127.0.0.1:0", CertFile: cert, KeyFile: cert, Paths: []string{"/"}, Optional: optional}
 		},
 	} {
@@ -242,22 +244,23 @@ func TestT6ListenerThatCannotStart(t *testing.T) {
 	}
 }
 
-// TestClientCertificateIsAsked for by a listener with an authority.
-func TestClientCertificateIsAsked(t *testing.T) {
+// TestClientCertificateIsRequired checks that a listener with a client CA accepts only clients that present a
+// certificate.
+func TestClientCertificateIsRequired(t *testing.T) {
 	t.Parallel()
-	own := rig.Authority()
-	g, signer, _ := secureServer(t, func(c *connector.Config) {
-		c.Listeners.TLS.ClientCAFile = rig.WriteFile(t, "authority.pem", string(own.PEM()))
+	clientCA := rig.Authority()
+	srv, issuer, _ := startTLSNode(t, func(c *connector.Config) {
+		c.Listeners.TLS.ClientCAFile = rig.WriteFile(t, "authority.pem", string(clientCA.PEM()))
 	})
-	trust := signer.ClientConfig()
-	nc, err := tls.Dial("tcp", g.ListenerAddr("tls"), trust)
+	tlsConfig := issuer.ClientConfig()
+	nc, err := tls.Dial("tcp", srv.ListenerAddr("tls"), tlsConfig)
 	if err == nil {
-		_, err = stompclient.NewConn(nc).Connect("1.2") // With TLS 1.3 the client hears of it at its first read.
+		_, err = stompclient.NewConn(nc).Connect("1.2") // With TLS 1.3, the client sees the rejection at its first read.
 		_ = nc.Close()
 	}
 	if err == nil {
-		t.Error("a client without a certificate is let in")
+		t.Error("a client without a certificate was accepted")
 	}
-	trust.Certificates = []tls.Certificate{own.ClientCert(t, "urn:a", time.Now().Add(time.Hour))}
-	relay(t, g.secureClient(trust), g.dial(), "/topic/a")
+	tlsConfig.Certificates = []tls.Certificate{clientCA.ClientCert(t, "urn:a", time.Now().Add(time.Hour))}
+	checkDelivery(t, srv.dialTLS(tlsConfig), srv.dial(), "/topic/a")
 }

@@ -20,8 +20,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// sockJSSite is where SockJS is served, for a test that makes each request itself. test/interop has the real client.
-type sockJSSite struct {
+// sockJSEndpoint sends individual HTTP requests to a SockJS endpoint. The tests with the real SockJS client are in
+// test/interop.
+type sockJSEndpoint struct {
 	t      *testing.T
 	client *http.Client
 	url    string
@@ -29,20 +30,20 @@ type sockJSSite struct {
 
 const connectFrame = "CONNECT\naccept-version:1.2\n\n\x00"
 
-// startSockJS starts a server with the listener ws.
-func startSockJS(t *testing.T, change func(*connector.Config)) (*node, sockJSSite) {
+// startSockJS starts a node with a ws listener, and returns the node and its SockJS endpoint.
+func startSockJS(t *testing.T, configure func(*connector.Config)) (*node, sockJSEndpoint) {
 	t.Helper()
-	g, _ := natives(t, func(cfg *connector.Config) {
+	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) {
 		cfg.Listeners.WS.Address = "127.0.0.1:0"
-		change(cfg)
+		configure(cfg)
 	})
 	client := &http.Client{Transport: &http.Transport{}, Timeout: 6 * poll.Timeout}
 	t.Cleanup(client.CloseIdleConnections)
-	return g, sockJSSite{t, client, "http://" + g.ListenerAddr("ws") + "/sockjs"}
+	return srv, sockJSEndpoint{t, client, "http://" + srv.ListenerAddr("ws") + "/sockjs"}
 }
 
-// sockJSAnswer is an answer whose body may still be coming.
-type sockJSAnswer struct {
+// sockJSResponse is an HTTP response whose body may still be streaming.
+type sockJSResponse struct {
 	io.Closer
 	t      *testing.T
 	status int
@@ -50,81 +51,81 @@ type sockJSAnswer struct {
 	lines  *bufio.Reader
 }
 
-// ask makes a request such as "GET /info".
-func (s sockJSSite) ask(request string, body io.Reader, nameValue ...string) sockJSAnswer {
+// do sends a request, given as method and path such as "GET /info". The headers are alternating names and values.
+func (s sockJSEndpoint) do(request string, body io.Reader, headers ...string) sockJSResponse {
 	s.t.Helper()
 	method, path, _ := strings.Cut(request, " ")
 	r, err := http.NewRequestWithContext(s.t.Context(), method, s.url+path, body)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	for i := 0; i < len(nameValue); i += 2 {
-		r.Header.Set(nameValue[i], nameValue[i+1])
+	for i := 0; i < len(headers); i += 2 {
+		r.Header.Set(headers[i], headers[i+1])
 	}
-	a, err := s.client.Do(r)
+	resp, err := s.client.Do(r)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	s.t.Cleanup(func() { _ = a.Body.Close() })
-	return sockJSAnswer{a.Body, s.t, a.StatusCode, a.Header, bufio.NewReader(a.Body)}
+	s.t.Cleanup(func() { _ = resp.Body.Close() })
+	return sockJSResponse{resp.Body, s.t, resp.StatusCode, resp.Header, bufio.NewReader(resp.Body)}
 }
 
-func (s sockJSSite) send(session, frames string, nameValue ...string) {
+func (s sockJSEndpoint) send(session, frames string, headers ...string) {
 	s.t.Helper()
 	payload, _ := json.Marshal([]string{frames})
-	if a := s.ask("POST /0/"+session+"/xhr_send", strings.NewReader(string(payload)), nameValue...); a.status != http.StatusNoContent {
-		s.t.Fatalf("xhr_send: got %d", a.status)
+	if resp := s.do("POST /0/"+session+"/xhr_send", strings.NewReader(string(payload)), headers...); resp.status != http.StatusNoContent {
+		s.t.Fatalf("xhr_send: got %d", resp.status)
 	}
 }
 
-// stream begins a session, and sends CONNECT and more.
-func (s sockJSSite) stream(session, frames string) sockJSAnswer {
+// openStream opens an xhr_streaming session, and sends CONNECT followed by frames.
+func (s sockJSEndpoint) openStream(session, frames string) sockJSResponse {
 	s.t.Helper()
-	a := s.ask("POST /0/"+session+"/xhr_streaming", nil).until("o\n")
+	resp := s.do("POST /0/"+session+"/xhr_streaming", nil).readUntil("o\n")
 	s.send(session, connectFrame+frames)
-	return a
+	return resp
 }
 
-// until reads up to a line that has the text.
-func (a sockJSAnswer) until(text string) sockJSAnswer {
-	a.t.Helper()
-	for all := ""; ; {
-		line, err := a.lines.ReadString('\n')
+// readUntil reads the body up to and including the first line that contains text.
+func (resp sockJSResponse) readUntil(text string) sockJSResponse {
+	resp.t.Helper()
+	for consumed := ""; ; {
+		line, err := resp.lines.ReadString('\n')
 		if strings.Contains(line, text) {
-			return a
+			return resp
 		}
-		if all += line; err != nil {
-			a.t.Fatalf("got %d %.500q, %v, want %q", a.status, all, err, text)
+		if consumed += line; err != nil {
+			resp.t.Fatalf("got %d %.500q, %v, want %q", resp.status, consumed, err, text)
 		}
 	}
 }
 
-// end reads the rest.
-func (a sockJSAnswer) end() { _, _ = io.Copy(io.Discard, a.lines) }
+// drain reads and discards the remaining body.
+func (resp sockJSResponse) drain() { _, _ = io.Copy(io.Discard, resp.lines) }
 
 func TestSockJSRequests(t *testing.T) {
 	tier.Full(t) // Shutdown waits one second for clients that are still connected.
 	t.Parallel()
-	const page = "https://app.example"
-	_, site := startSockJS(t, func(cfg *connector.Config) { cfg.Listeners.WS.Origins = []string{page} })
-	site.ask("GET ", nil).until("Welcome to SockJS!")
+	const allowedOrigin = "https://app.example"
+	_, site := startSockJS(t, func(cfg *connector.Config) { cfg.Listeners.WS.Origins = []string{allowedOrigin} })
+	site.do("GET ", nil).readUntil("Welcome to SockJS!")
 	for request, want := range map[string]int{
 		"GET /": 200, "GET /info?t=1": 200, "OPTIONS /info": 204, "OPTIONS /0/a/xhr_send": 204, "POST /info": 405, "GET /0/a/xhr": 405, "GET /0/a/xhr_send": 405,
 		"POST /0/a/xhr_send": 404, "POST /0/b/xhr": 200, "POST /0/c/xhr_streaming": 200, "GET /0/d/eventsource": 200, "GET /0/e/websocket": 426, "GET /websocket": 426,
 	} {
-		for _, foreign := range [][]string{{"Origin", "https://evil.example"}, {"Origin", "null"}, {"Sec-Fetch-Site", "cross-site"}} {
-			if a := site.ask(request, nil, foreign...); a.status != http.StatusForbidden || a.header.Get("Access-Control-Allow-Origin") != "" {
-				t.Errorf("%s with %q: got %d %v", request, foreign, a.status, a.header)
+		for _, crossOriginHeader := range [][]string{{"Origin", "https://evil.example"}, {"Origin", "null"}, {"Sec-Fetch-Site", "cross-site"}} {
+			if resp := site.do(request, nil, crossOriginHeader...); resp.status != http.StatusForbidden || resp.header.Get("Access-Control-Allow-Origin") != "" {
+				t.Errorf("%s with %q: got %d %v", request, crossOriginHeader, resp.status, resp.header)
 			}
 		}
-		a := site.ask(request, nil, "Origin", page)
-		if a.status != want || a.header.Get("Access-Control-Allow-Origin") != page || a.header.Get("Access-Control-Allow-Credentials") != "true" {
-			t.Errorf("%s: got %d %v, want %d", request, a.status, a.header, want)
+		resp := site.do(request, nil, "Origin", allowedOrigin)
+		if resp.status != want || resp.header.Get("Access-Control-Allow-Origin") != allowedOrigin || resp.header.Get("Access-Control-Allow-Credentials") != "true" {
+			t.Errorf("%s: got %d %v, want %d", request, resp.status, resp.header, want)
 		}
 	}
 	for _, path := range []string{"x/info", "/iframe.html", "/0/a/jsonp", "/0/a.b/xhr", "/a/xhr", "/0/a/xhr/x", "/0/" + strings.Repeat("a", 129) + "/xhr"} {
-		if a := site.ask("POST "+path, nil); a.status != http.StatusNotFound {
-			t.Errorf("%s: got %d", path, a.status)
+		if resp := site.do("POST "+path, nil); resp.status != http.StatusNotFound {
+			t.Errorf("%s: got %d", path, resp.status)
 		}
 	}
 }
@@ -132,10 +133,10 @@ func TestSockJSRequests(t *testing.T) {
 func TestSockJSSetting(t *testing.T) {
 	t.Parallel()
 	for path, want := range map[string]int{"off": 404, "/ws": 200} {
-		g, site := startSockJS(t, func(cfg *connector.Config) { cfg.Listeners.WS.SockJS = path })
-		site.url = "http://" + g.ListenerAddr("ws")
-		if got, usual := site.ask("GET /ws/info", nil).status, site.ask("GET /sockjs/info", nil).status; got != want || usual != http.StatusNotFound {
-			t.Errorf("%s: got %d, and %d at the usual path", path, got, usual)
+		srv, site := startSockJS(t, func(cfg *connector.Config) { cfg.Listeners.WS.SockJS = path })
+		site.url = "http://" + srv.ListenerAddr("ws")
+		if got, defaultPathStatus := site.do("GET /ws/info", nil).status, site.do("GET /sockjs/info", nil).status; got != want || defaultPathStatus != http.StatusNotFound {
+			t.Errorf("%s: got %d, and %d at the default path", path, got, defaultPathStatus)
 		}
 	}
 	for _, path := range []string{"/", "sockjs", "/a/", "/{a}", "/all"} {
@@ -147,10 +148,12 @@ func TestSockJSSetting(t *testing.T) {
 	}
 }
 
-// TestSockJSSessionOfAnotherBrowser: who has ann's browser begin a session does not become ann. It is on a program's mux, over HTTP/2.
-func TestSockJSSessionOfAnotherBrowser(t *testing.T) {
+// TestSockJSSessionFixation checks that an attacker who makes a victim's browser open a SockJS session is not logged in
+// as the victim. The credentials come from the request that carries CONNECT. The handler runs in the host application's
+// HTTP/2 server.
+func TestSockJSSessionFixation(t *testing.T) {
 	t.Parallel()
-	g, _ := natives(t, func(cfg *connector.Config) {
+	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) {
 		cfg.Hooks.Login = func(_ context.Context, l *connector.Login) (*connector.User, error) {
 			cookie, err := l.Request.Cookie("session")
 			if err != nil || l.TLS == nil {
@@ -159,124 +162,127 @@ func TestSockJSSessionOfAnotherBrowser(t *testing.T) {
 			return &connector.User{Name: cookie.Value}, nil
 		}
 	})
-	host := httptest.NewUnstartedServer(g.SockJS("/chat/"))
+	host := httptest.NewUnstartedServer(srv.SockJS("/chat/"))
 	host.EnableHTTP2 = true
 	host.StartTLS()
 	t.Cleanup(host.Close)
-	site := sockJSSite{t, host.Client(), host.URL + "/chat"}
-	lured := site.ask("GET /0/a/eventsource", nil, "Cookie", "session=ann").until("data: o\r\n")
+	site := sockJSEndpoint{t, host.Client(), host.URL + "/chat"}
+	victimStream := site.do("GET /0/a/eventsource", nil, "Cookie", "session=ann").readUntil("data: o\r\n")
 	site.send("a", connectFrame)
-	lured.until("log in first").until("c[1008,")
+	victimStream.readUntil("log in first").readUntil("c[1008,")
 
-	own := site.ask("GET /0/b/eventsource", nil).until("data: o\r\n")
+	legitimateStream := site.do("GET /0/b/eventsource", nil).readUntil("data: o\r\n")
 	site.send("b", connectFrame, "Cookie", "session=ann")
-	own.until("session:ann")
-	if list := g.Connections(); len(list) != 1 || list[0].Transport != "sockjs" || !strings.HasPrefix(list[0].Remote, "127.0.0.1:") {
+	legitimateStream.readUntil("session:ann")
+	if list := srv.Connections(); len(list) != 1 || list[0].Transport != "sockjs" || !strings.HasPrefix(list[0].Remote, "127.0.0.1:") {
 		t.Errorf("got %+v", list)
 	}
 }
 
-// TestSockJSBehindMiddleware that cannot flush: each answer has one frame.
+// TestSockJSBehindMiddleware checks that streaming works behind middleware that cannot flush. Each response then
+// carries a single frame.
 func TestSockJSBehindMiddleware(t *testing.T) {
 	tier.Full(t) // Shutdown waits one second for clients that are still connected.
 	t.Parallel()
-	g, _ := natives(t, nil)
+	srv, _ := startWithNativeClient(t, nil)
 	host := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		g.SockJS("").ServeHTTP(struct{ http.ResponseWriter }{w}, r)
+		srv.SockJS("").ServeHTTP(struct{ http.ResponseWriter }{w}, r)
 	}))
 	t.Cleanup(host.Close)
-	site := sockJSSite{t, host.Client(), host.URL}
-	site.stream("a", "").end()
-	site.ask("POST /0/a/xhr_streaming", nil).until("CONNECTED")
+	site := sockJSEndpoint{t, host.Client(), host.URL}
+	site.openStream("a", "").drain()
+	site.do("POST /0/a/xhr_streaming", nil).readUntil("CONNECTED")
 }
 
 func TestSockJSLimits(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	_, site := startSockJS(t, func(cfg *connector.Config) { cfg.Limits.Connections, cfg.Limits.Body = 1, 1<<10 })
-	first := site.stream("a", "").until("CONNECTED")
-	site.stream("b", "").until("connection limit reached").until("c[1008,")
+	first := site.openStream("a", "").readUntil("CONNECTED")
+	site.openStream("b", "").readUntil("connection limit reached").readUntil("c[1008,")
 	site.send("a", "SEND\ndestination:/topic/a\n\n"+strings.Repeat("x", 20<<10))
-	first.until("limits.body").until("c[1008,")
+	first.readUntil("limits.body").readUntil("c[1008,")
 
 	_, site = startSockJS(t, func(cfg *connector.Config) { cfg.Limits.ConnectTimeout = time.Second })
-	poll.Until(t, func() error { // The limit is that of a request's headers too, which a busy machine may miss.
-		a, err := site.client.Get(site.url + "/0/a/eventsource")
+	poll.Until(t, func() error { // Retry, because the timeout also applies to the HTTP headers.
+		resp, err := site.client.Get(site.url + "/0/a/eventsource")
 		if err != nil {
 			return err
 		}
-		defer a.Body.Close()
-		if all, _ := io.ReadAll(a.Body); !strings.Contains(string(all), "limits.connect_timeout") {
-			return fmt.Errorf("without CONNECT: got %q", all)
+		defer resp.Body.Close()
+		if body, _ := io.ReadAll(resp.Body); !strings.Contains(string(body), "limits.connect_timeout") {
+			return fmt.Errorf("without CONNECT: got %q", body)
 		}
 		return nil
 	})
 }
 
-// TestSockJSGivesBack what a client held that has gone, and what with ack:auto no request has fetched.
-func TestSockJSGivesBack(t *testing.T) {
+// TestSockJSRequeuesOnClose checks that closing a SockJS session requeues its unacked messages, and the ack:auto
+// messages that no request has fetched.
+func TestSockJSRequeuesOnClose(t *testing.T) {
 	tier.Full(t) // Shutdown waits one second for clients that are still connected.
 	t.Parallel()
-	g, site := startSockJS(t, func(*connector.Config) {})
-	other := g.dial()
-	other.store("/queue/a", []byte("held"))
-	_ = site.stream("a", "SUBSCRIBE\nid:1\ndestination:/queue/a\nack:client\n\n\x00").until("held").Close()
+	srv, site := startSockJS(t, func(*connector.Config) {})
+	other := srv.dial()
+	other.sendConfirmed("/queue/a", []byte("held"))
+	_ = site.openStream("a", "SUBSCRIBE\nid:1\ndestination:/queue/a\nack:client\n\n\x00").readUntil("held").Close()
 	other.Subscribe("1", "/queue/a")
 	other.ExpectMessage("held")
 
-	site.ask("POST /0/b/xhr", nil).end()
+	site.do("POST /0/b/xhr", nil).drain()
 	site.send("b", connectFrame)
-	site.ask("POST /0/b/xhr", nil).until("CONNECTED").end()
+	site.do("POST /0/b/xhr", nil).readUntil("CONNECTED").drain()
 	site.send("b", "SUBSCRIBE\nid:1\ndestination:/queue/b\n\n\x00")
-	other.store("/queue/b", []byte("not fetched"))
+	other.sendConfirmed("/queue/b", []byte("not fetched"))
 	poll.Until(t, func() error {
-		for _, c := range g.Connections() {
+		for _, c := range srv.Connections() {
 			if c.Transport == "sockjs" && c.Unacked == 1 && c.Subscriptions[0].Channel == "b" {
-				_, err := g.Disconnect(t.Context(), c.ID, "")
+				_, err := srv.Disconnect(t.Context(), c.ID, "")
 				return err
 			}
 		}
-		return errors.New("the message does not wait for the client")
+		return errors.New("the message is not pending for the client yet")
 	})
 	other.Subscribe("2", "/queue/b")
 	other.ExpectMessage("not fetched")
 }
 
-// TestSockJSShutdown tells who listens, and leaves no request behind: neither one that does not read nor one that sends without end.
+// TestSockJSShutdown checks that a shutdown sends a close frame to streaming clients and ends all requests, including
+// one whose client does not read and one whose body never ends.
 func TestSockJSShutdown(t *testing.T) {
 	tier.Full(t) // Shutdown waits one second for clients that are still connected.
 	t.Parallel()
-	g, _ := natives(t, func(cfg *connector.Config) { cfg.Limits.WriteStall = time.Hour })
+	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) { cfg.Limits.WriteStall = time.Hour })
 	var requests atomic.Int32
 	host := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		requests.Add(1)
 		defer requests.Add(-1)
-		g.SockJS("").ServeHTTP(w, r)
+		srv.SockJS("").ServeHTTP(w, r)
 	}))
 	t.Cleanup(host.Close)
-	site := sockJSSite{t, host.Client(), host.URL}
-	listening := site.stream("a", "").until("CONNECTED")
-	deaf := site.stream("b", "SUBSCRIBE\nid:1\ndestination:/topic/a\nreceipt:r\n\n\x00").until("RECEIPT")
-	g.dial().store("/topic/a", make([]byte, 3<<20)) // Six times as much in JSON.
-	if _, err := deaf.lines.Peek(1); err != nil {
+	site := sockJSEndpoint{t, host.Client(), host.URL}
+	reading := site.openStream("a", "").readUntil("CONNECTED")
+	stalled := site.openStream("b", "SUBSCRIBE\nid:1\ndestination:/topic/a\nreceipt:r\n\n\x00").readUntil("RECEIPT")
+	srv.dial().sendConfirmed("/topic/a", make([]byte, 3<<20)) // JSON escaping makes this six times as large.
+	if _, err := stalled.lines.Peek(1); err != nil {
 		t.Fatal(err)
 	}
-	endless, err := net.Dial("tcp", host.Listener.Addr().String())
+	unfinishedPost, err := net.Dial("tcp", host.Listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer endless.Close()
-	if _, err := io.WriteString(endless, "POST /0/a/xhr_send HTTP/1.1\r\nHost: a\r\nContent-Length: 99999\r\n\r\n"+
+	defer unfinishedPost.Close()
+	if _, err := io.WriteString(unfinishedPost, "POST /0/a/xhr_send HTTP/1.1\r\nHost: a\r\nContent-Length: 99999\r\n\r\n"+
 		`["BEGIN\ntransaction:t\nreceipt:r\n\n\u0000`+strings.Repeat(`\n`, 5_000)); err != nil {
 		t.Fatal(err)
 	}
-	listening.until("RECEIPT")
-	g.stop()
-	listening.until(`c[1001,"server shutting down"]`)
+	reading.readUntil("RECEIPT")
+	srv.stop()
+	reading.readUntil(`c[1001,"server shutting down"]`)
 	poll.True(t, "all requests have ended", func() bool { return requests.Load() == 0 })
 	for _, request := range []string{"GET /info", "POST /0/c/xhr", "GET /0/c/websocket"} {
-		if a := site.ask(request, nil); a.status != http.StatusServiceUnavailable {
-			t.Errorf("%s: got %d", request, a.status)
+		if resp := site.do(request, nil); resp.status != http.StatusServiceUnavailable {
+			t.Errorf("%s: got %d", request, resp.status)
 		}
 	}
 }

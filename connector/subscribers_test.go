@@ -6,34 +6,35 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-func TestSubscribersOfADestination(t *testing.T) {
+func TestSubscriberLimitPerDestination(t *testing.T) {
 	t.Parallel()
-	g, _ := natives(t, func(cfg *connector.Config) { cfg.Limits.Subscribers = 2 })
-	for to, alias := range map[string]string{
+	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) { cfg.Limits.Subscribers = 2 })
+	for destination, alias := range map[string]string{
 		"/topic/a/b": "/exchange/amq.topic/a.b", "/topic/a/>": "/events/a.#", "/queue/a/b": "a.b", "/topic-store/a/b": "/store/a.b", "/user/a/b": "/user/a.b",
 	} {
-		refused := func(text string, nameValue ...string) {
+		expectRejected := func(text string, headers ...string) {
 			t.Helper()
-			c := g.as("ann")
-			c.SendCommand("SUBSCRIBE", append(nameValue, "id", "1", "destination", alias)...)
+			c := srv.dialAs("ann")
+			c.SendCommand("SUBSCRIBE", append(headers, "id", "1", "destination", alias)...)
 			c.ExpectError(text)
 			_ = c.Close()
 		}
-		refused("selector", "selector", "(") // It takes no place.
-		first, second := g.as("ann"), g.as("ann")
-		first.Subscribe("1", to)
+		expectRejected("selector", "selector", "(") // A rejected SUBSCRIBE does not count towards the limit.
+		first, second := srv.dialAs("ann"), srv.dialAs("ann")
+		first.Subscribe("1", destination)
 		second.Subscribe("1", alias)
-		refused("limits.subscribers is 2")
+		expectRejected("limits.subscribers is 2")
 		first.SendWithReceipt("UNSUBSCRIBE", "id", "1")
-		first.Subscribe("2", to)
+		first.Subscribe("2", destination)
 		second.SendWithReceipt("DISCONNECT")
-		first.Subscribe("3", to)
-		refused("limits.subscribers is 2")
+		first.Subscribe("3", destination)
+		expectRejected("limits.subscribers is 2")
 	}
-	// These do not count: another user's own, reply addresses, the program.
-	g.as("bob").Subscribe("1", "/user/a/b")
+	// The limit does not affect another user's destination of the same name, reply destinations, or the host
+	// application.
+	srv.dialAs("bob").Subscribe("1", "/user/a/b")
 	for range 3 {
-		g.as("ann").Subscribe("1", "/reply/r")
+		srv.dialAs("ann").Subscribe("1", "/reply/r")
 	}
-	subscribe(t, g.Server.Server, "/topic/a/b", nil, make(received).handle)
+	subscribe(t, srv.Server.Server, "/topic/a/b", nil, make(inbox).handle)
 }

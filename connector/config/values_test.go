@@ -40,9 +40,9 @@ func TestSizeText(t *testing.T) {
 		if err != nil {
 			t.Errorf("MarshalText of %d: %v", want, err)
 		}
-		var again config.Size
-		if err := again.UnmarshalText(shortest); err != nil || again != want {
-			t.Errorf("%d is written as %q, which is read as %d, %v", want, shortest, again, err)
+		var parsed config.Size
+		if err := parsed.UnmarshalText(shortest); err != nil || parsed != want {
+			t.Errorf("%d is written as %q, which is read as %d, %v", want, shortest, parsed, err)
 		}
 	}
 }
@@ -67,7 +67,7 @@ func TestSizeShortestText(t *testing.T) {
 	}
 }
 
-func TestSizeRefusesOtherTexts(t *testing.T) {
+func TestSizeRejectsInvalidText(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"":                     "is no size",
@@ -103,32 +103,32 @@ func TestSizeRefusesOtherTexts(t *testing.T) {
 	}
 }
 
-const canary = "canary-4711"
+const secretText = "canary-4711"
 
-// exposing is a struct as a Config has them.
-type exposing struct {
+// structWithSecret resembles a configuration section that contains a secret.
+type structWithSecret struct {
 	Name string        `yaml:"name"`
 	Key  config.Secret `yaml:"key"`
 }
 
 func TestSecretIsNeverFormatted(t *testing.T) {
 	t.Parallel()
-	s := config.Secret(canary)
-	in := exposing{Name: "n", Key: s}
+	s := config.Secret(secretText)
+	section := structWithSecret{Name: "n", Key: s}
 	for _, verb := range []string{
 		"%v", "%+v", "%#v", "%s", "%q", "%x", "%X", "% x", "%d", "%T", "%t", "%e", "%g", "%c", "%U", "%o", "%b", "%20s", "%-20s", "%.3s",
 	} {
 		for name, value := range map[string]any{
-			"value": s, "pointer": &s, "struct": in, "struct pointer": &in, "list": []config.Secret{s},
+			"value": s, "pointer": &s, "struct": section, "struct pointer": &section, "list": []config.Secret{s},
 			"map": map[string]config.Secret{"k": s}, "any": []any{s},
 		} {
-			leaks(t, fmt.Sprintf(verb, value), name+" with "+verb)
+			checkNoLeak(t, fmt.Sprintf(verb, value), name+" with "+verb)
 		}
 	}
-	leaks(t, fmt.Sprint(s, in), "Sprint")
-	leaks(t, fmt.Sprintln(&in), "Sprintln")
-	leaks(t, s.String()+s.GoString(), "String and GoString")
-	leaks(t, fmt.Errorf("bad key %v", s).Error(), "Errorf")
+	checkNoLeak(t, fmt.Sprint(s, section), "Sprint")
+	checkNoLeak(t, fmt.Sprintln(&section), "Sprintln")
+	checkNoLeak(t, s.String()+s.GoString(), "String and GoString")
+	checkNoLeak(t, fmt.Errorf("bad key %v", s).Error(), "Errorf")
 	if got, want := fmt.Sprintf("%s|%q|%d", s, s, s), "***|***|***"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -136,13 +136,13 @@ func TestSecretIsNeverFormatted(t *testing.T) {
 
 func TestSecretIsNeverEncoded(t *testing.T) {
 	t.Parallel()
-	in := exposing{Name: "n", Key: canary}
+	section := structWithSecret{Name: "n", Key: secretText}
 	for name, marshal := range map[string]func(any) ([]byte, error){"json": json.Marshal, "xml": xml.Marshal, "yaml": yaml.Marshal} {
-		got, err := marshal(in)
+		got, err := marshal(section)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		leaks(t, string(got), name)
+		checkNoLeak(t, string(got), name)
 		if !bytes.Contains(got, []byte("***")) {
 			t.Errorf("%s: got %q, want *** in it", name, got)
 		}
@@ -152,13 +152,13 @@ func TestSecretIsNeverEncoded(t *testing.T) {
 func TestSecretIsNeverLogged(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
-	s := config.Secret(canary)
+	s := config.Secret(secretText)
 	for _, handler := range []slog.Handler{slog.NewTextHandler(&out, nil), slog.NewJSONHandler(&out, nil)} {
 		log := slog.New(handler)
-		log.Info("m", "key", s, "pointer", &s, "struct", exposing{Key: s}, "any", []any{s})
+		log.Info("m", "key", s, "pointer", &s, "struct", structWithSecret{Key: s}, "any", []any{s})
 		log.With("key", s).WithGroup("g").Info("m", slog.Any("key", s))
 	}
-	leaks(t, out.String(), "slog")
+	checkNoLeak(t, out.String(), "slog")
 	if !strings.Contains(out.String(), "***") {
 		t.Errorf("got %q, want *** in it", out.String())
 	}
@@ -167,32 +167,33 @@ func TestSecretIsNeverLogged(t *testing.T) {
 func TestConfigHidesItsSecrets(t *testing.T) {
 	t.Parallel()
 	var auth config.Auth
-	auth.JWT.HMACSecret = canary
+	auth.JWT.HMACSecret = secretText
 	for _, verb := range []string{"%v", "%+v", "%#v"} {
-		leaks(t, fmt.Sprintf(verb, auth), "auth with "+verb)
+		checkNoLeak(t, fmt.Sprintf(verb, auth), "auth with "+verb)
 	}
 }
 
-func TestSecretKeepsItsText(t *testing.T) {
+func TestSecretRevealAndEmptyValue(t *testing.T) {
 	t.Parallel()
 	var s config.Secret
-	if err := s.UnmarshalText([]byte(canary)); err != nil {
+	if err := s.UnmarshalText([]byte(secretText)); err != nil {
 		t.Fatal(err)
 	}
-	if got := s.Reveal(); got != canary {
-		t.Errorf("Reveal: got %q, want %q", got, canary)
+	if got := s.Reveal(); got != secretText {
+		t.Errorf("Reveal: got %q, want %q", got, secretText)
 	}
 	empty := config.Secret("")
 	text, err := empty.MarshalText()
 	if got := fmt.Sprintf("%v%s%q%#v", empty, empty, empty, empty) + empty.String() + string(text) + empty.LogValue().String(); got != "" || err != nil {
-		t.Errorf("an empty secret: got %q, %v, want nothing", got, err)
+		t.Errorf("an empty secret: got %q, %v, want an empty string", got, err)
 	}
 }
 
-func leaks(t *testing.T, text, how string) {
+// checkNoLeak fails the test if text contains secretText, its prefix or its hexadecimal encoding.
+func checkNoLeak(t *testing.T, text, description string) {
 	t.Helper()
-	hex := fmt.Sprintf("%x", canary)
-	if strings.Contains(text, canary) || strings.Contains(strings.ToLower(text), hex) || strings.Contains(text, canary[:6]) {
-		t.Errorf("%s shows the secret: %s", how, text)
+	hex := fmt.Sprintf("%x", secretText)
+	if strings.Contains(text, secretText) || strings.Contains(strings.ToLower(text), hex) || strings.Contains(text, secretText[:6]) {
+		t.Errorf("%s shows the secret: %s", description, text)
 	}
 }

@@ -283,7 +283,7 @@ var reports = []report{
 	// Unthrottled publishers filled gigabytes of buffers within a minute (rabbitmq/rabbitmq-web-stomp#58).
 	{id: "FR-153", tests: "test/soak.TestMemoryLimit"},
 	// Dead connections held memory for months without TCP keep-alive (rabbitmq/rabbitmq-stomp#124).
-	{id: "FR-154", tests: "test/field.TestKeepAlive connector.TestKeepAliveBelowEverything"},
+	{id: "FR-154", tests: "test/field.TestKeepAlive connector.TestKeepAliveOnWrappedSocket"},
 	// Memory leaked as thousands of clients connected and disconnected (spring-projects/spring-boot#5810).
 	{id: "FR-155", tests: "test/soak.TestChurn test/soak.TestChurnGoroutines test/soak.TestClientRoundsDoNotLeak"},
 

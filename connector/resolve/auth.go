@@ -5,7 +5,7 @@ import (
 	"github.com/natstomp/natstomp/connector/config"
 )
 
-// Auth converts the auth section to the configuration of package auth. It leaves the Changed callback unset.
+// Auth converts the auth section to the configuration of package auth. It leaves Logger and OnUsersReload unset.
 func Auth(a config.Auth) auth.Config {
 	jwt := a.JWT
 	return auth.Config{

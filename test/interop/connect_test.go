@@ -283,7 +283,7 @@ func TestHeartBeat(t *testing.T) {
 					t.Errorf("%d beats from the server in %d ms, want about 10", received, idleMS)
 				}
 				if sent < 3 {
-					t.Errorf("%d beats from the client in %d ms, want 4 or more", sent, idleMS)
+					t.Errorf("%d beats from the client in %d ms, want 3 or more", sent, idleMS)
 				}
 			}
 			checkBodies(t, seen.filter("message", "client"), []string{"still here"})

@@ -87,7 +87,7 @@ func TestDurableDeletedDuringOutage(t *testing.T) {
 		if recreate {
 			other := newFakeConsumer(1)
 			online.subscribeDurable("/topic-store/b", id, nil, other).Stop(other.takeUnacked)
-			online.testNode.mustSend("/topic-store/b", "secret")
+			online.mustSend("/topic-store/b", "secret")
 		}
 		offline.proxy.Restore()
 		c.expectDurableLost(t, sub)

@@ -378,7 +378,7 @@ func TestStoreRecreatedDuringOutage(t *testing.T) {
 	t.Parallel()
 	srv := startExternalNATS(t)
 	node := newExternalNode(t, srv, withTopicStore)
-	node.testNode.mustSend("/topic-store/a", "v", "w")
+	node.mustSend("/topic-store/a", "v", "w")
 	reader := newFakeReader(10)
 	node.replay("/topic-store/a", stream.Start{Kind: stream.StartFirst}, reader)
 	reader.expectBodies(t, "v", "w")
@@ -386,7 +386,7 @@ func TestStoreRecreatedDuringOutage(t *testing.T) {
 	if err := node.js.DeleteStream(t.Context(), "STORE"); err != nil {
 		t.Fatal(err)
 	}
-	newExternalNode(t, srv, withTopicStore).testNode.mustSend("/topic-store/a", "x", "y", "z")
+	newExternalNode(t, srv, withTopicStore).mustSend("/topic-store/a", "x", "y", "z")
 	node.proxy.Restore()
 	reader.expectBodies(t, "x", "y", "z")
 }

@@ -134,7 +134,8 @@ func (s *Send) msgID() string {
 	return hex.EncodeToString(h.Sum(nil)[:16])
 }
 
-// CheckSize returns stream.ErrTooLarge or stream.ErrHeadersTooLarge if NATS would reject the message because of its size.
+// CheckSize returns stream.ErrTooLarge or stream.ErrHeadersTooLarge if NATS would reject the message because of its
+// size.
 func (b *Bridge) CheckSize(s Send) error {
 	stored := s.Route.Pattern == router.Queues || s.Route.Pattern == router.Store
 	return b.Streams.CheckMessage(message.ToNATSHeader(s.Headers), len(s.Body), stored)

@@ -14,7 +14,7 @@ import (
 func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), withTopicStore)
-	node.testNode.mustSend("/topic-store/a", "x")
+	node.mustSend("/topic-store/a", "x")
 	requests, err := node.nc.SubscribeSync("$JS.API.STREAM.INFO.STORE") // This is the first request of a SUBSCRIBE.
 	if err == nil {
 		err = node.nc.Flush()

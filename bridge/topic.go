@@ -332,8 +332,8 @@ func (c *cachedSelector) matches(m *nats.Msg, messageNumber uint64) bool {
 	return c.lastResult
 }
 
-// Sender publishes one connection's messages that are not stored. See stream.CorePublisher for ordering, outages and the
-// done callbacks. Headers and bodies are copied.
+// Sender publishes one connection's messages that are not stored. See stream.CorePublisher for ordering, outages and
+// the done callbacks. Headers and bodies are copied.
 type Sender struct {
 	*stream.CorePublisher
 	b *Bridge

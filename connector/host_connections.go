@@ -96,9 +96,9 @@ func (e *NoResponseError) Error() string {
 	return fmt.Sprintf("these nodes do not answer: %v", e.Nodes)
 }
 
-// Disconnect closes the session with the given Session.ID or Connection.ID, on whichever node it is. The client receives
-// its pending frames and then an ERROR with text, or no ERROR if text is empty, and has 1 s to read them. Its unacked
-// messages are requeued. Disconnect does not wait for the session to end.
+// Disconnect closes the session with the given Session.ID or Connection.ID, on whichever node it is. The client
+// receives its pending frames and then an ERROR with text, or no ERROR if text is empty, and has 1 s to read them. Its
+// unacked messages are requeued. Disconnect does not wait for the session to end.
 //
 // It returns false if there is no such session. The error is then a *NoResponseError if a node that might have the
 // session did not respond within 2 s.

@@ -1,14 +1,13 @@
 package connector
 
 import (
-	"slices"
-
-	"github.com/cenkalti/backoff/v5"
-
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
+
+	"github.com/cenkalti/backoff/v5"
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/broker"

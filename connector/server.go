@@ -233,7 +233,8 @@ func (s *Server) closeSessions(ctx context.Context) error {
 }
 
 // drain closes all client connections as Shutdown does and refuses new ones, so that the clients move to other nodes.
-// The sessions of the host application stay open. It returns the number of closed connections. Only a restart undoes it.
+// The sessions of the host application stay open. It returns the number of closed connections. Only a restart undoes
+// it.
 func (s *Server) drain(ctx context.Context) (int, error) {
 	s.env.Draining.Store(true)
 	s.closeListeners("tcp", "tls", "ws", "wss", hostListenerName)

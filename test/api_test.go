@@ -15,8 +15,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite testdata/api.txt")
 
-// TestSupportedAPI compares the exported names of the supported packages with testdata/api.txt, so that the API does not
-// change by accident. After an intended change, run go test ./test -run SupportedAPI -update.
+// TestSupportedAPI compares the exported names of the supported packages with testdata/api.txt, so that the API does
+// not change by accident. After an intended change, run go test ./test -run SupportedAPI -update.
 func TestSupportedAPI(t *testing.T) {
 	const golden = "testdata/api.txt"
 	var got []string

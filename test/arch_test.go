@@ -136,8 +136,8 @@ func checkFile(name, source string) error {
 	return errors.Join(errs...)
 }
 
-// checkImport returns an error if the named file may not import a package. Tests and examples may import any library and
-// any package of the module that the go command allows.
+// checkImport returns an error if the named file may not import a package. Tests and examples may import any library
+// and any package of the module that the go command allows.
 func checkImport(name, imported string) error {
 	if imported == "C" {
 		return errors.New("cgo is not allowed")

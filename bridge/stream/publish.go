@@ -133,8 +133,8 @@ type batch struct {
 // Publish stores msgs atomically. The caller must have acquired len(msgs) messages and size bytes from st.Window;
 // Publish releases them.
 //
-// done is called exactly once and must not block. It receives nil after the ParsePubAck, ErrDuplicate if the messages were
-// stored before, or another error. The publish timeout is measured from since.
+// done is called exactly once and must not block. It receives nil after the ParsePubAck, ErrDuplicate if the messages
+// were stored before, or another error. The publish timeout is measured from since.
 func (st *Stream) Publish(since time.Time, size int, done func(error), msgs ...*nats.Msg) {
 	b := &batch{Entry: resend.Entry{Deadline: since.Add(st.client.cfg.PublishTimeout)}, stream: st, size: size, done: done}
 	b.msgs = append(b.inline[:0], msgs...)

@@ -24,8 +24,8 @@ const (
 	// streamRecheckDelay is the same for a stream. It also leaves time for the announcement of a node that deleted the
 	// stream to arrive.
 	streamRecheckDelay = time.Second
-	// visibleResendTimeout is how long to wait for a ParsePubAck before resending to a stream set up with EnableResend. It
-	// is long because native subscribers receive every copy.
+	// visibleResendTimeout is how long to wait for a ParsePubAck before resending to a stream set up with EnableResend.
+	// It is long because native subscribers receive every copy.
 	visibleResendTimeout = 5 * time.Second
 )
 
@@ -44,8 +44,8 @@ type Stream struct {
 	Window     *Window
 	batchSlots chan struct{} // semaphore for atomic batches in flight
 	sender     resend.Sender
-	// SingleSubject is true if all messages of the stream have the same subject. A ParsePubAck that names another stream is
-	// then ignored, since it comes from a subscriber that stored the message elsewhere.
+	// SingleSubject is true if all messages of the stream have the same subject. A ParsePubAck that names another
+	// stream is then ignored, since it comes from a subscriber that stored the message elsewhere.
 	SingleSubject bool
 	// Ensure creates the stream and its consumers if they are missing. It is nil if natstomp does not own the stream.
 	Ensure func(context.Context) error
@@ -209,8 +209,8 @@ func (st *Stream) SetFound(info *jetstream.StreamInfo) {
 	st.client.streams.Store(st.Name, st)
 }
 
-// recordAckedSeq records the sequence of a ParsePubAck. If the sequence did not increase and the stream is still the same,
-// its only server has restarted with older data, which is reported as data loss.
+// recordAckedSeq records the sequence of a ParsePubAck. If the sequence did not increase and the stream is still the
+// same, its only server has restarted with older data, which is reported as data loss.
 func (st *Stream) recordAckedSeq(sequence uint64) {
 	if st.lastAckedSeq.Swap(sequence) < sequence || st.Watermark.replicas.Load() != 1 {
 		return

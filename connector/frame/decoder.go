@@ -2,6 +2,9 @@ package frame
 
 import "io"
 
+// A Decoder reads frames from a byte stream, however the bytes are split across reads. It is not safe for concurrent
+// use.
+//
 // Its buffer is 4 KiB at first and grows to 64 KiB while the peer sends at a high rate. A larger frame grows the buffer
 // further, but only until the next frame is read. See [ErrIdle] for releasing memory when the peer stops sending.
 type Decoder struct {

@@ -161,8 +161,8 @@ func (s *Sender) Send(item Item) {
 	}
 }
 
-// TryPublish publishes m once, without confirmation. It returns broker.ErrUnavailable if m would overtake queued items that
-// still have to be transmitted.
+// TryPublish publishes m once, without confirmation. It returns broker.ErrUnavailable if m would overtake queued items
+// that still have to be transmitted.
 func (s *Sender) TryPublish(m *nats.Msg) error {
 	if !s.scheduled.Load() {
 		return s.Conn.PublishMsg(m)

@@ -151,27 +151,32 @@ func (b natsBackend) Durability() string { return b.broker.Durability() }
 func (b natsBackend) NewSender() Sender { return b.Bridge.NewSender() }
 
 func (b natsBackend) SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver,
-	onReady func(error)) TopicSubscription {
+	onReady func(error),
+) TopicSubscription {
 	return b.Bridge.SubscribeTopic(route, group, view, r, onReady)
 }
 
 func (b natsBackend) SubscribeQueue(route router.Route, view message.View, prefetch int, policy stream.AckTimeoutPolicy,
-	options bridge.QueueOptions, r stream.Receiver) (Pull, error) {
+	options bridge.QueueOptions, r stream.Receiver,
+) (Pull, error) {
 	return asPull(b.Bridge.SubscribeQueue(route, view, prefetch, policy, options, r))
 }
 
 func (b natsBackend) SubscribeDurable(route router.Route, parent string, id bridge.DurableID, start *stream.Start,
-	view message.View, prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver) (Pull, error) {
+	view message.View, prefetch int, policy stream.AckTimeoutPolicy, r stream.Receiver,
+) (Pull, error) {
 	return asPull(b.Bridge.SubscribeDurable(route, parent, id, start, view, prefetch, policy, r))
 }
 
 func (b natsBackend) SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End,
-	view message.View, r stream.OrderedReceiver) (Pull, error) {
+	view message.View, r stream.OrderedReceiver,
+) (Pull, error) {
 	return asPull(b.Bridge.SubscribeOrdered(route, filters, start, end, view, r))
 }
 
 func (b natsBackend) BrowseQueue(route router.Route, first uint64, limit int, view message.View,
-	r browse.Receiver) (Pull, error) {
+	r browse.Receiver,
+) (Pull, error) {
 	return asPull(b.Bridge.BrowseQueue(route, first, limit, view, r))
 }
 

@@ -39,13 +39,15 @@ var unsupportedHeaders = []struct {
 	advice string
 }{
 	{
-		SubscribeAny, []string{"activemq.retroactive"},
+		SubscribeAny,
+		[]string{"activemq.retroactive"},
 		"use x-start, on a topic of destinations.stored_topics or /topic-store",
 	},
 	{SubscribeAny, []string{"activemq.maximumPendingMessageLimit"}, "see limits.pending_bytes and limits.slow_consumer"},
 	{SubscribeAny, []string{"consumer-window-size"}, "use prefetch-count, which counts messages"},
 	{
-		SubscribeAny, []string{"subscription-type", "destination-type"},
+		SubscribeAny,
+		[]string{"subscription-type", "destination-type"},
 		"the first segment of the destination says it, /queue or /topic",
 	},
 	{SubscribeAny, []string{"durable-subscriber-name"}, "use durable-subscription-name"},
@@ -64,41 +66,48 @@ var unsupportedHeaders = []struct {
 	{SubscribeQueue, []string{"selector"}, "selectors are for topics, use one queue per kind of message"},
 	{SubscribeQueue, []string{"activemq.maximumRedeliveries"}, "the server decides, see queues.max_deliveries"},
 	{
-		SubscribeQueue, []string{"durable-subscription-name", "activemq.subscriptionName"},
+		SubscribeQueue,
+		[]string{"durable-subscription-name", "activemq.subscriptionName"},
 		"a queue is durable by itself, durable subscriptions are on /topic",
 	},
 	{SubscribeQueue, []string{"x-group"}, "the consumers of a queue share it anyway"},
 	{SubscribeQueue, []string{"no-local", "activemq.noLocal"}, "no-local is for topics"},
 
 	{
-		SubscribeQueueConsumer, []string{"x-start", "x-stream-offset"},
+		SubscribeQueueConsumer,
+		[]string{"x-start", "x-stream-offset"},
 		"a queue has no start, use /topic-store, or browser to look at the queue",
 	},
 
 	{SubscribeBrowser, []string{"auto-delete", "x-expires"}, "a browser is no consumer"},
 
 	{
-		SubscribeBoundQueue, []string{"auto-delete", "x-expires"},
+		SubscribeBoundQueue,
+		[]string{"auto-delete", "x-expires"},
 		"the destination is bound to a stream that is not deleted",
 	},
 	{
-		SubscribeBoundQueue, []string{"activemq.exclusive", "activemq.priority", "x-priority"},
+		SubscribeBoundQueue,
+		[]string{"activemq.exclusive", "activemq.priority", "x-priority"},
 		"the destination is bound to a consumer, which has its own policy",
 	},
 
 	{SubscribeVirtualTopic, []string{"browser"}, "the queue of a virtual topic cannot be browsed, use a queue"},
 	{
-		SubscribeVirtualTopic, []string{"auto-delete", "x-expires"},
+		SubscribeVirtualTopic,
+		[]string{"auto-delete", "x-expires"},
 		"the queue of a virtual topic stays until an operator deletes it",
 	},
 	{
-		SubscribeVirtualTopic, []string{"activemq.exclusive", "activemq.priority", "x-priority"},
+		SubscribeVirtualTopic,
+		[]string{"activemq.exclusive", "activemq.priority", "x-priority"},
 		"consumers share the queue of a virtual topic, use a queue",
 	},
 
 	{SubscribeStored, []string{"browser"}, "reading a stored topic takes nothing away, use x-start with first"},
 	{
-		SubscribeStored, []string{"auto-delete"},
+		SubscribeStored,
+		[]string{"auto-delete"},
 		"a subscription that is not durable ends with its connection, a durable one with UNSUBSCRIBE",
 	},
 	{SubscribeStored, []string{"activemq.maximumRedeliveries"}, "the server decides, see queues.max_deliveries"},
@@ -106,18 +115,21 @@ var unsupportedHeaders = []struct {
 	{SubscribeStored, []string{"activemq.priority"}, "prioritised consumers are for queues"},
 	{SubscribeStored, []string{"x-group"}, "the connections that attach to one durable subscription share its messages"},
 	{
-		SubscribeStored, []string{"no-local", "activemq.noLocal"},
+		SubscribeStored,
+		[]string{"no-local", "activemq.noLocal"},
 		"no-local is for subscriptions that are neither durable nor replayed",
 	},
 
 	{SubscribeReplay, []string{"x-ack-wait"}, "only a durable subscription waits for an ACK"},
 
 	{
-		SubscribeBoundConsumer, []string{"selector"},
+		SubscribeBoundConsumer,
+		[]string{"selector"},
 		"the destination is bound to a consumer, whose messages are for all who read from it",
 	},
 	{
-		SubscribeBoundConsumer, []string{"x-start", "x-stream-offset"},
+		SubscribeBoundConsumer,
+		[]string{"x-start", "x-stream-offset"},
 		"the destination is bound to a consumer, which has its own start",
 	},
 	{
@@ -162,37 +174,44 @@ var unsupportedHeaders = []struct {
 
 	{SendTopic, []string{"x-dedup-id", "_AMQ_DUPL_ID"}, "a topic does not remember messages, use /queue"},
 	{
-		SendTopic, []string{"x-delay", "AMQ_SCHEDULED_DELAY", "AMQ_SCHEDULED_TIME"},
+		SendTopic,
+		[]string{"x-delay", "AMQ_SCHEDULED_DELAY", "AMQ_SCHEDULED_TIME"},
 		"messages of a topic are not delayed, use /queue",
 	},
 	{
-		SendTopic, []string{"AMQ_SCHEDULED_PERIOD", "AMQ_SCHEDULED_REPEAT", "AMQ_SCHEDULED_CRON"},
+		SendTopic,
+		[]string{"AMQ_SCHEDULED_PERIOD", "AMQ_SCHEDULED_REPEAT", "AMQ_SCHEDULED_CRON"},
 		"a message is sent once, repeat the SEND",
 	},
 
 	{SendStored, []string{"x-dedup-id", "_AMQ_DUPL_ID"}, "a stored topic does not suppress duplicates, use /queue"},
 	{SendStored, []string{"expires", "expiration"}, "messages of a stored topic are kept for store.max_age"},
 	{
-		SendStored, []string{"x-delay", "AMQ_SCHEDULED_DELAY", "AMQ_SCHEDULED_TIME"},
+		SendStored,
+		[]string{"x-delay", "AMQ_SCHEDULED_DELAY", "AMQ_SCHEDULED_TIME"},
 		"messages of a stored topic are not delayed, use /queue",
 	},
 	{
-		SendStored, []string{"AMQ_SCHEDULED_PERIOD", "AMQ_SCHEDULED_REPEAT", "AMQ_SCHEDULED_CRON"},
+		SendStored,
+		[]string{"AMQ_SCHEDULED_PERIOD", "AMQ_SCHEDULED_REPEAT", "AMQ_SCHEDULED_CRON"},
 		"a message is stored once, repeat the SEND",
 	},
 
 	{SendQueue, []string{"AMQ_SCHEDULED_TIME"}, "use x-delay, which counts from the SEND"},
 	{
-		SendQueue, []string{"AMQ_SCHEDULED_PERIOD", "AMQ_SCHEDULED_REPEAT", "AMQ_SCHEDULED_CRON"},
+		SendQueue,
+		[]string{"AMQ_SCHEDULED_PERIOD", "AMQ_SCHEDULED_REPEAT", "AMQ_SCHEDULED_CRON"},
 		"a message is delivered once, repeat the SEND",
 	},
 	{
-		SendQueue, []string{"JMSXGroupID", "_AMQ_GROUP_ID"},
+		SendQueue,
+		[]string{"JMSXGroupID", "_AMQ_GROUP_ID"},
 		"use one queue for each group, or an exclusive queue (queues.settings)",
 	},
 
 	{
-		SendBoundQueue, []string{"x-delay", "AMQ_SCHEDULED_DELAY"},
+		SendBoundQueue,
+		[]string{"x-delay", "AMQ_SCHEDULED_DELAY"},
 		"the destination is bound to a stream (destinations.bindings), and natstomp delays messages of its own queues",
 	},
 

@@ -60,8 +60,8 @@ func TestDecodeJoinsSplitSurrogatePair(t *testing.T) {
 	}
 }
 
-// FuzzEncodeMessages checks that encodeMessages produces one JSON string per STOMP frame, from which a client can recover the
-// body.
+// FuzzEncodeMessages checks that encodeMessages produces one JSON string per STOMP frame, from which a client can
+// recover the body.
 func FuzzEncodeMessages(f *testing.F) {
 	for _, seed := range []string{"", "a\x00\n\n\r\"\\", "100% \u2028\uffff😀", "\xff\x00", strings.Repeat("\x00é", chunkSize/4)} {
 		f.Add([]byte(seed))

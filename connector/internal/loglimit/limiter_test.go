@@ -23,11 +23,11 @@ func (r *summaryRecorder) record(s loglimit.Summary) {
 	r.summaries = append(r.summaries, s)
 }
 
-func (l *summaryRecorder) drain() []loglimit.Summary {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	all := l.summaries
-	l.summaries = nil
+func (r *summaryRecorder) drain() []loglimit.Summary {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := r.summaries
+	r.summaries = nil
 	return all
 }
 

@@ -1,11 +1,11 @@
 package session
 
 import (
-	"github.com/hashicorp/golang-lru/v2/simplelru"
-
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/natstomp/natstomp/bridge"
 	"github.com/natstomp/natstomp/bridge/message"

@@ -16,7 +16,8 @@ import (
 // parseQueueOptions parses the queue options of a SUBSCRIBE. Whether a queue is exclusive or prioritized is part of its
 // configuration, so a header may only ask for a feature that is enabled there.
 func (c *Conn) parseQueueOptions(f *frame.Frame, route router.Route,
-	setting config.QueueSetting) (options bridge.QueueOptions, err error) {
+	setting config.QueueSetting,
+) (options bridge.QueueOptions, err error) {
 	if route.Binding != nil {
 		return options, headers.CheckSupported(f, headers.SubscribeBoundQueue)
 	}

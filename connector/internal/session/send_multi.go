@@ -202,7 +202,8 @@ func (c *Conn) storeAll(f *frame.Frame, sends []bridge.Send, done func(error)) e
 
 // callExchangeHook asks an exchange of the host application for the targets of a message.
 func (c *Conn) callExchangeHook(e *exchange.Exchange, source exchange.Target,
-	f *frame.Frame) (targets []exchange.Target, err error) {
+	f *frame.Frame,
+) (targets []exchange.Target, err error) {
 	m, _ := c.messageOf(f)
 	m.Destination = source.Destination
 	var names []string

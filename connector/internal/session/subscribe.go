@@ -247,7 +247,8 @@ type pullOpener func(router.Route, message.View, int, stream.AckTimeoutPolicy, s
 // queueOpener returns the pullOpener for a queue or for a binding to an existing JetStream consumer.
 func (c *Conn) queueOpener(options bridge.QueueOptions) pullOpener {
 	return func(route router.Route, view message.View, prefetch int, policy stream.AckTimeoutPolicy,
-		r stream.Receiver) (backend.Pull, error) {
+		r stream.Receiver,
+	) (backend.Pull, error) {
 		return c.env.Backend.SubscribeQueue(route, view, prefetch, policy, options, r)
 	}
 }

@@ -49,7 +49,8 @@ func (c *Conn) subscribeStored(f *frame.Frame, s *subscription) error {
 	}
 	s.durable = *id
 	return c.subscribePull(f, s, func(route router.Route, view message.View, prefetch int, policy stream.AckTimeoutPolicy,
-		r stream.Receiver) (backend.Pull, error) {
+		r stream.Receiver,
+	) (backend.Pull, error) {
 		if !c.waitForEarlierFrames() {
 			return nil, errAlreadyFailed
 		}
@@ -111,7 +112,8 @@ func (c *Conn) subscribeVirtual(f *frame.Frame, s *subscription, topic router.Ro
 	}
 	id := bridge.DurableID{Name: s.route.Channel, Queue: true}
 	return c.subscribePull(f, s, func(_ router.Route, view message.View, prefetch int, policy stream.AckTimeoutPolicy,
-		r stream.Receiver) (backend.Pull, error) {
+		r stream.Receiver,
+	) (backend.Pull, error) {
 		if !c.waitForEarlierFrames() {
 			return nil, errAlreadyFailed
 		}

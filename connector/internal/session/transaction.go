@@ -269,11 +269,9 @@ type commitPlan struct {
 func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
 	var p commitPlan
 	var storedTopics []bridge.Send
-	hasAck := false
 	for _, step := range t.steps {
 		if step.send == nil {
 			p.acks = append(p.acks, step.ack)
-			hasAck = hasAck || !step.ack.nack
 			continue
 		}
 		if err := c.reauthorizeSend(step); err != nil {

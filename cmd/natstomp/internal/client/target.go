@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	KubeMQURLVariable = "KUBEMQ_STOMP_URL" // used if NATSTOMP_URL is not set
+	// KubeMQURLVariable is the environment variable that is used if NATSTOMP_URL is not set.
+	KubeMQURLVariable = "KUBEMQ_STOMP_URL"
 	defaultURL        = "tcp://127.0.0.1:61613"
 )
 

@@ -35,6 +35,6 @@ g, anna, role:sales
 	// true
 	// false
 	// line 3 denies
-	// policy.csv:1: resource "queue" is not one of events, events_store, queues, commands, queries, user, * (did you
-	// mean queues?) policy.csv:1: effect "alow" is not one of allow, deny
+	// policy.csv:1: resource "queue" is not one of events, events_store, queues, commands, queries, user, * (did you mean queues?)
+	// policy.csv:1: effect "alow" is not one of allow, deny
 }

@@ -48,7 +48,12 @@ func TestErrorText(t *testing.T) {
 func TestErrorTextsNeedNoEscaping(t *testing.T) {
 	t.Parallel()
 	textCount := 0
-	check := func(fset *token.FileSet, e ast.Expr) {
+	var check func(fset *token.FileSet, e ast.Expr)
+	check = func(fset *token.FileSet, e ast.Expr) {
+		if concatenation, ok := e.(*ast.BinaryExpr); ok {
+			check(fset, concatenation.X)
+			check(fset, concatenation.Y)
+		}
 		lit, ok := e.(*ast.BasicLit)
 		if !ok || lit.Kind != token.STRING || !strings.Contains(lit.Value, " ") {
 			return

@@ -114,6 +114,9 @@ func checkFile(name, source string) error {
 		errs = append(errs, err, checkImport(name, imported))
 	}
 	for _, group := range file.Comments {
+		if strings.HasPrefix(group.Text(), "Output:") {
+			continue // The expected output of an example cannot be wrapped.
+		}
 		for _, comment := range group.List {
 			start := positions.Position(comment.Pos())
 			indent := source[start.Offset-start.Column+1 : start.Offset]

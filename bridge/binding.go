@@ -17,8 +17,8 @@ var (
 	// ErrUnsupportedConsumer means that a destination is bound to a consumer that is not a pull consumer with explicit
 	// acks.
 	ErrUnsupportedConsumer = errors.New("the consumer is not a pull consumer with explicit acks")
-	// ErrNoSubject means that a SEND to a bound destination has no subject to publish on: the binding names none, and
-	// its consumer and stream do not have exactly one.
+	// ErrNoSubject means that a SEND to a bound destination has no subject to publish on. The binding names no subject,
+	// and neither its consumer nor its stream has exactly one literal subject.
 	ErrNoSubject = errors.New("the binding names no subject")
 	// ErrNoConsumer means that a queue's binding names no consumer to read from.
 	ErrNoConsumer = errors.New("the binding names no consumer")
@@ -28,7 +28,7 @@ var (
 type bindings struct {
 	b        *Bridge
 	streams  lazyCache[*stream.Stream]
-	subjects lazyCache[string] // by destination, for bindings that name no subject
+	subjects lazyCache[string] // caches the subject found for each destination whose binding names none
 }
 
 // stream returns the stream of a binding and caches it. A binding may name only a subject and no stream.

@@ -99,9 +99,9 @@ func TestBoundConsumerLimits(t *testing.T) {
 		Durable: "tight", AckPolicy: jetstream.AckExplicitPolicy, AckWait: 4 * time.Second,
 		MaxRequestBatch: 3, MaxRequestMaxBytes: 4 << 10, MaxRequestExpires: time.Second,
 	})
-	consumer := &holdingConsumer{newFakeConsumer(100)}
-	hold := stream.AckTimeoutPolicy{CheckInterval: 5 * time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
-	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 100, hold, bridge.QueueOptions{}, consumer)
+	consumer := &ackWaitExtendingConsumer{newFakeConsumer(100)}
+	ackTimeout := stream.AckTimeoutPolicy{CheckInterval: 5 * time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
+	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 100, ackTimeout, bridge.QueueOptions{}, consumer)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,8 +119,8 @@ func TestBoundConsumerLimits(t *testing.T) {
 		}
 	}
 	consumer.expectBodies(t, numbers(0, 20)...)
-	// Messages held longer than the ack wait are not redelivered, because the bridge reports progress after each third
-	// of it.
+	// The messages stay unacked for longer than the ack wait. They are not redelivered, because the bridge sends an
+	// in-progress ack (+WPI) three times per ack wait.
 	for progressReports := map[string]int{}; ; {
 		m, err := acks.NextMsg(poll.Timeout)
 		if err != nil {
@@ -141,10 +141,10 @@ func TestBoundConsumerLimits(t *testing.T) {
 	}
 }
 
-// holdingConsumer is a fakeConsumer that asks to extend the ack wait of all its unacked messages.
-type holdingConsumer struct{ *fakeConsumer }
+// ackWaitExtendingConsumer is a fakeConsumer that asks to extend the ack wait of all its unacked messages.
+type ackWaitExtendingConsumer struct{ *fakeConsumer }
 
-func (h *holdingConsumer) CheckUnacked(time.Time) (keep, expired []stream.Delivery) {
+func (h *ackWaitExtendingConsumer) CheckUnacked(time.Time) (keep, expired []stream.Delivery) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return append(keep, h.unacked...), nil
@@ -193,7 +193,7 @@ func TestBoundStreamDeleted(t *testing.T) {
 	node.createStream("S", "s")
 	node.createConsumer("S", jetstream.ConsumerConfig{Durable: "c", AckPolicy: jetstream.AckExplicitPolicy})
 	consumer := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lost: make(chan error, 1)}
-	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 1, defaultHold, bridge.QueueOptions{}, consumer)
+	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 1, defaultAckTimeout, bridge.QueueOptions{}, consumer)
 	if err != nil {
 		t.Fatal(err)
 	}

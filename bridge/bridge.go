@@ -51,8 +51,8 @@ type QueueConfig struct {
 	// Watermarks maps stream names to the highest sequence that may have been delivered before this start. Messages up
 	// to the watermark are flagged as redelivered. A queue without an entry uses its last sequence.
 	Watermarks map[string]uint64
-	// CleanShutdown reports that Watermarks were saved by a clean shutdown. If it is false, every stored message counts
-	// as possibly delivered.
+	// CleanShutdown reports whether Watermarks were saved by a clean shutdown. If CleanShutdown is false, every stored
+	// message counts as possibly delivered.
 	CleanShutdown bool
 }
 
@@ -77,11 +77,11 @@ type Bridge struct {
 	RPC *rpc.Node
 
 	// Counters reported by Stats.
-	expiredOnSend  atomic.Uint64 // messages that had already expired when they were sent
-	missingStreams atomic.Uint64 // streams that were missing from the store at startup
-	deletedQueues  atomic.Uint64
-	groupDrops     atomic.Uint64
-	durableDrops   atomic.Uint64
+	expiredOnSendCount atomic.Uint64 // messages that had already expired when they were sent
+	missingStreams     atomic.Uint64 // streams that were missing from the store at startup
+	deletedQueues      atomic.Uint64
+	groupDrops         atomic.Uint64
+	durableDrops       atomic.Uint64
 }
 
 // New returns a Bridge. Call Start before using it.
@@ -166,7 +166,7 @@ func (b *Bridge) Stats() Stats {
 		Stats: b.Streams.Stats(), DeletedQueues: b.deletedQueues.Load(), LateReplies: b.RPC.LateReplies(), Undeliverable: b.RPC.Undeliverable(),
 		GroupDrops: b.groupDrops.Load(), DurableDrops: b.durableDrops.Load(),
 	}
-	s.Expired += b.expiredOnSend.Load()
+	s.Expired += b.expiredOnSendCount.Load()
 	s.LostStreams += b.missingStreams.Load()
 	return s
 }

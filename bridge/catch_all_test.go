@@ -13,8 +13,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// promptTimeout is the time limit for an operation that must not wait for a pull to expire.
-const promptTimeout = 5 * time.Second
+// maxPromptDuration is the time limit for an operation that must not wait for a pull request to expire.
+const maxPromptDuration = 5 * time.Second
 
 // subscribeCatchAll subscribes a native client to ">". JetStream then sees interest in every inbox and keeps stale
 // pulls open.
@@ -32,11 +32,11 @@ func (node *testNode) subscribeCatchAll() {
 	}
 }
 
-// expectPrompt runs f. In the long tier it fails the test if f takes longer than promptTimeout.
-func expectPrompt(t *testing.T, description string, f func()) {
+// expectFinishesQuickly runs f. In the long test tier it fails the test if f takes longer than maxPromptDuration.
+func expectFinishesQuickly(t *testing.T, description string, f func()) {
 	t.Helper()
 	start := time.Now()
-	if f(); tier.IsLong() && time.Since(start) > promptTimeout {
+	if f(); tier.IsLong() && time.Since(start) > maxPromptDuration {
 		t.Errorf("%s took %v", description, time.Since(start))
 	}
 }
@@ -52,15 +52,15 @@ func TestReconnectWithCatchAll(t *testing.T) {
 	defer func() { consumer.close(); sub.Stop(consumer.takeUnacked) }()
 	node.waitForPullsSent(1)
 	for i := range 3 {
-		before := node.Stats().Pulls
+		pullsBefore := node.Stats().Pulls
 		node.proxy.Disconnect()
 		node.waitDisconnected()
 		node.proxy.Restore()
-		node.waitForPullsSent(before + 1)
+		node.waitForPullsSent(pullsBefore + 1)
 		if err := node.send("/queue/idle", fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}
-		expectPrompt(t, "a message after the outage", func() { consumer.expectBodies(t, fmt.Sprint(i)) })
+		expectFinishesQuickly(t, "a message after the outage", func() { consumer.expectBodies(t, fmt.Sprint(i)) })
 	}
 }
 
@@ -81,7 +81,7 @@ func TestExclusiveQueueFailoverWithCatchAll(t *testing.T) {
 			first.close()
 			sub.Stop(first.takeUnacked)
 			node.mustSend("/queue/one", numbers(sentBefore, sentBefore+5)...)
-			expectPrompt(t, "the failover", func() {
+			expectFinishesQuickly(t, "the failover", func() {
 				for range sentBefore + 5 {
 					second.next(t)
 				}
@@ -118,26 +118,26 @@ func (c *limitedConsumer) DeliverQueue(tail []byte, d stream.Delivery) bool {
 // rejected soon reach the low-priority subscription.
 func TestFullPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	t.Parallel()
-	const highLimit, messages = 10, 150
+	const highPriorityMaxUnacked, messages = 10, 150
 	node := newTestNode(t, withPolicy(stream.Prioritized))
 	node.subscribeCatchAll()
-	low, high := newFakeConsumer(messages), &limitedConsumer{newFakeConsumer(64), highLimit}
-	sub := node.subscribeWithOptions("/queue/full", bridge.QueueOptions{}, low)
-	before := node.Stats().Pulls
-	secondSub, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.View{Version: frame.V12}, 64, defaultHold, bridge.QueueOptions{Priority: 5}, high)
+	lowPriority, highPriority := newFakeConsumer(messages), &limitedConsumer{newFakeConsumer(64), highPriorityMaxUnacked}
+	sub := node.subscribeWithOptions("/queue/full", bridge.QueueOptions{}, lowPriority)
+	pullsBefore := node.Stats().Pulls
+	secondSub, err := node.SubscribeQueue(node.route("/queue/full", router.Subscribe), message.View{Version: frame.V12}, 64, defaultAckTimeout, bridge.QueueOptions{Priority: 5}, highPriority)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
-		for _, cleanup := range []func(){high.close, func() { secondSub.Stop(high.takeUnacked) }, low.close, func() { sub.Stop(low.takeUnacked) }} {
+		for _, cleanup := range []func(){highPriority.close, func() { secondSub.Stop(highPriority.takeUnacked) }, lowPriority.close, func() { sub.Stop(lowPriority.takeUnacked) }} {
 			cleanup()
 		}
 	}()
-	node.waitForPullsSent(before + 1)
+	node.waitForPullsSent(pullsBefore + 1)
 	node.mustSend("/queue/full", numbers(0, messages)...)
-	expectPrompt(t, "the remaining messages", func() {
-		for range messages - highLimit {
-			low.next(t)
+	expectFinishesQuickly(t, "the remaining messages", func() {
+		for range messages - highPriorityMaxUnacked {
+			lowPriority.next(t)
 		}
 	})
 }

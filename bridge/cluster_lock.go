@@ -21,8 +21,8 @@ const (
 	lockRetryDelay = 5 * time.Millisecond
 )
 
-// withClusterLock calls f while holding a lock that excludes all other nodes. It protects read-modify-write updates of
-// a stream's configuration, because JetStream has no compare-and-swap for them.
+// withClusterLock calls f while holding the cluster-wide lock named key. The lock protects read-modify-write updates of
+// a stream's configuration, because JetStream has no compare-and-swap for such updates.
 func (b *Bridge) withClusterLock(ctx context.Context, key string, f func() error) error {
 	kv, err := b.cfg.Broker.JS.KeyValue(ctx, lockBucket)
 	if errors.Is(err, jetstream.ErrBucketNotFound) {

@@ -51,8 +51,8 @@ func (r *byteLimitedReader) start(s *stream.OrderedReader) {
 	s.Wake()
 }
 
-// storedSize returns the size that JetStream counts against a pull's byte limit for the first message on a subject. The
-// next eight messages have the same size if their bodies do.
+// storedSize returns the size that JetStream counts against a pull's byte limit for the first message on a subject.
+// Messages 2 to 9 have the same size if their bodies are equally long, because their sequences also have one digit.
 func (node *testNode) storedSize(subject string) int {
 	node.t.Helper()
 	c, err := node.js.CreateConsumer(node.t.Context(), "STORE", jetstream.ConsumerConfig{
@@ -69,9 +69,10 @@ func (node *testNode) storedSize(subject string) int {
 	return len(m.Subject()) + len(m.Reply()) + len(m.Data())
 }
 
-// TestReplayContinuesAfterOversizedMessage checks that a replay does not stall after fetching a message with a pull
-// that has no byte limit. While that pull is open, the bytes of other pulls cannot be counted. JetStream silently ends
-// a pull whose bytes are used up exactly, and the subscription must not wait for that pull to time out.
+// TestReplayContinuesAfterOversizedMessage checks that a replay continues promptly after it has fetched an oversized
+// message with a pull that has no byte limit. While that pull is open, the subscription cannot tell how many bytes its
+// other pulls have used. JetStream ends a pull without notice when its bytes are used up exactly, and the subscription
+// must not wait for such a pull to time out.
 func TestReplayContinuesAfterOversizedMessage(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
@@ -100,7 +101,7 @@ func TestMessageAboveBoundConsumerByteLimit(t *testing.T) {
 	node := newNodeWithBindings(t, router.Binding{Destination: "/queue/q", Stream: "S", Consumer: "tight"})
 	node.createStream("S", "s")
 	node.createConsumer("S", jetstream.ConsumerConfig{Durable: "tight", AckPolicy: jetstream.AckExplicitPolicy, MaxRequestMaxBytes: maxPullBytes})
-	pulls := node.countPulls()
+	pullCount := node.countPulls()
 	large := strings.Repeat("x", 2*maxPullBytes)
 	for _, body := range []string{"before", large, "after"} {
 		if err := node.send("/queue/q", body); err != nil {
@@ -108,13 +109,13 @@ func TestMessageAboveBoundConsumerByteLimit(t *testing.T) {
 		}
 	}
 	consumer := newFakeConsumer(100)
-	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 100, defaultHold, bridge.QueueOptions{}, consumer)
+	sub, err := node.SubscribeQueue(node.route("/queue/q", router.Subscribe), message.View{Version: frame.V12, Destination: "d"}, 100, defaultAckTimeout, bridge.QueueOptions{}, consumer)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { sub.Stop(consumer.takeUnacked) }()
 	consumer.expectBodies(t, "before", large, "after")
-	if got := pulls(); got > maxPulls {
+	if got := pullCount(); got > maxPulls {
 		t.Errorf("%d pull requests, want at most %d", got, maxPulls)
 	}
 }

@@ -35,11 +35,11 @@ const (
 	// durablePrefix is the prefix of the consumer names of durable subscriptions.
 	durablePrefix = "d_"
 	// Consumer metadata keys for a durable subscription's owner, name, start position and filters.
-	identityKey = "natstomp_identity"
-	nameKey     = "natstomp_name"
-	startKey    = "natstomp_start"
-	selectorKey = "natstomp_selector"
-	patternKey  = "natstomp_pattern" // an exchange's binding pattern, if it is narrower than the subject filter
+	identityMetadataKey      = "natstomp_identity"
+	nameMetadataKey          = "natstomp_name"
+	startPositionMetadataKey = "natstomp_start"
+	selectorMetadataKey      = "natstomp_selector"
+	patternMetadataKey       = "natstomp_pattern" // an exchange's binding pattern, if it is narrower than the subject filter
 )
 
 // DurableID identifies a durable subscription by its owner and name.
@@ -48,8 +48,8 @@ type DurableID struct {
 	Identity string
 	// Name is the name that the client chose.
 	Name string
-	// Queue marks a subscription without an owner that backs the queue of a virtual topic. Name is then the queue's
-	// channel.
+	// Queue is true if the subscription implements the queue of a virtual topic. Such a subscription has no owner, and
+	// Name is the queue's channel.
 	Queue bool
 }
 
@@ -66,15 +66,16 @@ func (id DurableID) consumerName() string {
 // SubscribeDurable attaches r to a durable subscription on the route's channels, and creates the subscription if it
 // does not exist. Messages that the view's selector rejects are acked without being delivered.
 //
-// If parentSubject is not empty, the subscription also receives that subject ("a" for "a.>") until a client attaches
-// without it. A nil start accepts the position of an existing subscription and uses the default for a new one. See
-// SubscribeQueue for the other parameters.
-func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, start *stream.Start, view message.View, maxUnacked int, hold stream.AckTimeoutPolicy, r stream.Receiver) (*stream.Subscription, error) {
+// If parentSubject is not empty, the subscription also receives the messages on that subject, such as "a" in addition
+// to "a.>". A later call with an empty parentSubject removes the extra subject. If start is nil, an existing
+// subscription may have any start position, and a new subscription gets the default. See SubscribeQueue for the other
+// parameters.
+func (b *Bridge) SubscribeDurable(route router.Route, parentSubject string, id DurableID, start *stream.Start, view message.View, maxUnacked int, ackTimeout stream.AckTimeoutPolicy, r stream.Receiver) (*stream.Subscription, error) {
 	durable, err := b.ensureDurable(route, parentSubject, id, start, view.Selector.String())
 	if err != nil {
 		return nil, err
 	}
-	return durable.Subscribe(stream.SubscribeOptions{View: view.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: hold}, r)
+	return durable.Subscribe(stream.SubscribeOptions{View: view.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: ackTimeout}, r)
 }
 
 // ensureDurable returns the consumer of a durable subscription. It creates the consumer if necessary, and otherwise
@@ -94,7 +95,7 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 		c, err = b.cfg.Broker.JS.Consumer(ctx, st.Name, id.consumerName())
 		if errors.Is(err, jetstream.ErrConsumerNotFound) {
 			filtersChanged, isNew = true, true
-			c, err = b.createDurable(ctx, st.Name, filters, id, start, map[string]string{selectorKey: selector, patternKey: route.Filter})
+			c, err = b.createDurable(ctx, st.Name, filters, id, start, map[string]string{selectorMetadataKey: selector, patternMetadataKey: route.Filter})
 		}
 		return err
 	})
@@ -105,7 +106,7 @@ func (b *Bridge) ensureDurable(route router.Route, parentSubject string, id Dura
 	if err := id.checkMatch(cfg, route, start); err != nil {
 		return nil, err
 	}
-	if cfg.Metadata[selectorKey] != selector {
+	if cfg.Metadata[selectorMetadataKey] != selector {
 		return nil, ErrDurableSelector
 	}
 	if !slices.Equal(consumerFilters(cfg), filters) { // Updating the filters preserves the consumer's position.
@@ -161,7 +162,7 @@ func (b *Bridge) createDurable(ctx context.Context, streamName string, filters [
 	}
 	cfg := baseConsumerConfig(id.consumerName())
 	cfg.Description = "natstomp durable subscription"
-	cfg.Metadata = map[string]string{identityKey: id.Identity, nameKey: id.Name, startKey: start.String()}
+	cfg.Metadata = map[string]string{identityMetadataKey: id.Identity, nameMetadataKey: id.Name, startPositionMetadataKey: start.String()}
 	for key, value := range filterMetadata {
 		if value != "" {
 			cfg.Metadata[key] = value
@@ -177,12 +178,12 @@ func (b *Bridge) createDurable(ctx context.Context, streamName string, filters [
 }
 
 // checkDurableLimit returns ErrDurableLimit if the stream already has the maximum number of durable subscriptions.
-func (b *Bridge) checkDurableLimit(ctx context.Context, stream string) error {
+func (b *Bridge) checkDurableLimit(ctx context.Context, streamName string) error {
 	limit := b.cfg.Store.MaxDurables
 	if limit == 0 {
 		return nil
 	}
-	names, err := b.consumerNames(ctx, stream)
+	names, err := b.consumerNames(ctx, streamName)
 	if err != nil {
 		return err
 	}
@@ -198,8 +199,8 @@ func (b *Bridge) checkDurableLimit(ctx context.Context, stream string) error {
 	return nil
 }
 
-func (b *Bridge) consumerNames(ctx context.Context, stream string) (names []string, err error) {
-	s, err := b.cfg.Broker.JS.Stream(ctx, stream)
+func (b *Bridge) consumerNames(ctx context.Context, streamName string) (names []string, err error) {
+	s, err := b.cfg.Broker.JS.Stream(ctx, streamName)
 	if err != nil {
 		return nil, err
 	}
@@ -214,11 +215,11 @@ func (b *Bridge) consumerNames(ctx context.Context, stream string) (names []stri
 // client asked for.
 func (id DurableID) checkMatch(existing jetstream.ConsumerConfig, route router.Route, start *stream.Start) error {
 	switch {
-	case existing.Metadata[identityKey] != id.Identity || existing.Metadata[nameKey] != id.Name:
+	case existing.Metadata[identityMetadataKey] != id.Identity || existing.Metadata[nameMetadataKey] != id.Name:
 		return fmt.Errorf("consumer %s is another's", existing.Durable)
-	case consumerFilters(existing)[0] != subjectFilter(route) || existing.Metadata[patternKey] != route.Filter:
+	case consumerFilters(existing)[0] != subjectFilter(route) || existing.Metadata[patternMetadataKey] != route.Filter:
 		return ErrDurableFilter
-	case start != nil && existing.Metadata[startKey] != start.String():
+	case start != nil && existing.Metadata[startPositionMetadataKey] != start.String():
 		return ErrDurableStart
 	}
 	return nil
@@ -227,12 +228,12 @@ func (id DurableID) checkMatch(existing jetstream.ConsumerConfig, route router.R
 // DurableRoute returns the destination of a durable subscription. A session needs it to check the read permission when
 // a client deletes the subscription without naming the destination.
 func (b *Bridge) DurableRoute(id DurableID) (router.Route, error) {
-	stream, cfg, err := b.findDurable(router.Route{}, id)
+	streamName, cfg, err := b.findDurable(router.Route{}, id)
 	if err != nil {
 		return router.Route{}, err
 	}
-	route := router.Route{Pattern: router.Events, Subject: consumerFilters(cfg)[0], Filter: cfg.Metadata[patternKey]}
-	if stream == storeStream {
+	route := router.Route{Pattern: router.Events, Subject: consumerFilters(cfg)[0], Filter: cfg.Metadata[patternMetadataKey]}
+	if streamName == storeStream {
 		route.Pattern = router.Store
 	}
 	ok := false
@@ -253,7 +254,7 @@ func (b *Bridge) CheckDurable(route router.Route, id DurableID) error {
 
 // findDurable returns the stream name and consumer configuration of a durable subscription. It searches the streams
 // that can hold the route's pattern, or all streams if route is the zero value.
-func (b *Bridge) findDurable(route router.Route, id DurableID) (stream string, cfg jetstream.ConsumerConfig, err error) {
+func (b *Bridge) findDurable(route router.Route, id DurableID) (streamName string, cfg jetstream.ConsumerConfig, err error) {
 	candidates := []string{durablesStream, topicsStream, storeStream}
 	switch {
 	case route.Pattern == router.Events:
@@ -264,8 +265,8 @@ func (b *Bridge) findDurable(route router.Route, id DurableID) (stream string, c
 		candidates = candidates[2:]
 	}
 	err = b.Streams.Retry(func(ctx context.Context) (err error) {
-		for _, stream = range candidates {
-			if cfg, err = b.durableConfig(ctx, stream, id); !errors.Is(err, ErrNoDurable) {
+		for _, streamName = range candidates {
+			if cfg, err = b.durableConfig(ctx, streamName, id); !errors.Is(err, ErrNoDurable) {
 				return err
 			}
 		}
@@ -273,21 +274,21 @@ func (b *Bridge) findDurable(route router.Route, id DurableID) (stream string, c
 			return err
 		}
 		// A durable subscription on a topic may also be in a stream that natstomp did not create.
-		names, found := b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(cmp.Or(route.Subject, ">"))), ""
+		names, foundStream := b.cfg.Broker.JS.StreamNames(ctx, jetstream.WithStreamListSubject(cmp.Or(route.Subject, ">"))), ""
 		for name := range names.Name() {
-			if found != "" || name == storeStream || slices.Contains(candidates, name) || isInternalStream(name) {
+			if foundStream != "" || name == storeStream || slices.Contains(candidates, name) || isInternalStream(name) {
 				continue // Keep reading, or the goroutine that lists the names would block.
 			}
 			if cfg, err = b.durableConfig(ctx, name, id); err == nil {
-				found = name
+				foundStream = name
 			}
 		}
-		if stream = found; found == "" {
+		if streamName = foundStream; foundStream == "" {
 			return errors.Join(names.Err(), ErrNoDurable)
 		}
 		return nil
 	})
-	return stream, cfg, err
+	return streamName, cfg, err
 }
 
 // isInternalStream reports whether a stream backs a queue, a bucket or natstomp's own state. These streams hold no
@@ -297,8 +298,8 @@ func isInternalStream(name string) bool {
 }
 
 // durableConfig returns the consumer configuration of a durable subscription in a stream, or ErrNoDurable.
-func (b *Bridge) durableConfig(ctx context.Context, stream string, id DurableID) (cfg jetstream.ConsumerConfig, err error) {
-	c, err := b.cfg.Broker.JS.Consumer(ctx, stream, id.consumerName())
+func (b *Bridge) durableConfig(ctx context.Context, streamName string, id DurableID) (cfg jetstream.ConsumerConfig, err error) {
+	c, err := b.cfg.Broker.JS.Consumer(ctx, streamName, id.consumerName())
 	if errors.Is(err, jetstream.ErrConsumerNotFound) || errors.Is(err, jetstream.ErrStreamNotFound) {
 		return cfg, ErrNoDurable
 	}
@@ -311,14 +312,14 @@ func (b *Bridge) durableConfig(ctx context.Context, stream string, id DurableID)
 // DeleteDurable deletes a durable subscription and its position. The route selects the streams to search. JetStream
 // notifies attached clients that have an open pull request; clients without credit notice within a few seconds.
 func (b *Bridge) DeleteDurable(route router.Route, id DurableID) error {
-	stream, _, err := b.findDurable(route, id)
+	streamName, _, err := b.findDurable(route, id)
 	if err != nil {
 		return err
 	}
 	attempts := 0
 	err = b.Streams.Retry(func(ctx context.Context) error {
 		attempts++
-		return b.cfg.Broker.JS.DeleteConsumer(ctx, stream, id.consumerName())
+		return b.cfg.Broker.JS.DeleteConsumer(ctx, streamName, id.consumerName())
 	})
 	if errors.Is(err, jetstream.ErrConsumerNotFound) {
 		if attempts > 1 {
@@ -330,7 +331,7 @@ func (b *Bridge) DeleteDurable(route router.Route, id DurableID) error {
 	if err != nil {
 		return err
 	}
-	if stream == durablesStream {
+	if streamName == durablesStream {
 		b.storedTopics.schedulePrune()
 	}
 	return nil

@@ -37,8 +37,7 @@ func (node *testNode) deleteDurable(destination string, id bridge.DurableID) {
 	}
 }
 
-// expectDurableLost gives the consumer credit again and checks that it is told that its durable subscription was
-// deleted.
+// expectDurableLost gives the consumer credit again and checks that Lost is called with bridge.ErrNoDurable.
 func (c *lossReportingConsumer) expectDurableLost(t *testing.T, s *stream.Subscription) {
 	t.Helper()
 	c.takeUnacked()
@@ -77,8 +76,8 @@ func TestDurableDeletedDuringOutage(t *testing.T) {
 	t.Parallel()
 	for _, recreate := range []bool{false, true} {
 		srv := startExternalNATS(t)
-		store := func(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
-		offline, online := newExternalNode(t, srv, store), newExternalNode(t, srv, store)
+		withStoreSubjects := func(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
+		offline, online := newExternalNode(t, srv, withStoreSubjects), newExternalNode(t, srv, withStoreSubjects)
 		id := bridge.DurableID{Identity: "me", Name: "n"}
 		sub, c := offline.attachWithoutCredit("/topic-store/a", id)
 		offline.proxy.Disconnect()

@@ -17,7 +17,7 @@ import (
 
 func (node *testNode) trySubscribeDurable(destination string, id bridge.DurableID, start *stream.Start, c *fakeConsumer) (*stream.Subscription, error) {
 	view := message.View{Version: frame.V12, Destination: destination}
-	return node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, start, view, c.prefetch, defaultHold, c)
+	return node.SubscribeDurable(node.route(destination, router.Subscribe), "", id, start, view, c.prefetch, defaultAckTimeout, c)
 }
 
 func (node *testNode) subscribeDurable(destination string, id bridge.DurableID, start *stream.Start, c *fakeConsumer) *stream.Subscription {
@@ -151,7 +151,7 @@ func TestDurableDelete(t *testing.T) {
 		t.Errorf("deleting an unknown subscription: got %v, want %v", err, bridge.ErrNoDurable)
 	}
 	consumer := &lossReportingConsumer{fakeConsumer: newFakeConsumer(1), lost: make(chan error, 1)}
-	sub, err := node.SubscribeDurable(route, "", id, nil, message.View{Version: frame.V12, Destination: "d"}, 1, defaultHold, consumer)
+	sub, err := node.SubscribeDurable(route, "", id, nil, message.View{Version: frame.V12, Destination: "d"}, 1, defaultAckTimeout, consumer)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,23 +177,23 @@ func (l *lossReportingConsumer) Lost(err error) { l.lost <- err }
 // previous shutdown was unclean.
 func TestRedeliveredAfterUncleanShutdown(t *testing.T) {
 	t.Parallel()
-	for _, clean := range []bool{true, false} {
+	for _, wasCleanShutdown := range []bool{true, false} {
 		srv := startNATS(t)
 		node := newNodeOn(t, srv, nil)
 		id := bridge.DurableID{Name: "n"}
 		consumer := newFakeConsumer(1)
 		node.subscribeDurable("/topic-store/a", id, nil, consumer).Stop(consumer.takeUnacked)
 		node.mustSend("/topic-store/a", "before")
-		node = newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Queues.CleanShutdown = clean })
+		node = newNodeOn(t, srv, func(cfg *bridge.Config) { cfg.Queues.CleanShutdown = wasCleanShutdown })
 		node.mustSend("/topic-store/a", "after")
 		consumer = newFakeConsumer(2)
 		sub := node.subscribeDurable("/topic-store/a", id, nil, consumer)
 		head, _ := consumer.next(t)
-		if got := strings.Contains(head, "redelivered:true"); got == clean {
-			t.Errorf("clean stop %t: redelivered is %t", clean, got)
+		if got := strings.Contains(head, "redelivered:true"); got == wasCleanShutdown {
+			t.Errorf("clean stop %t: redelivered is %t", wasCleanShutdown, got)
 		}
 		if head, _ = consumer.next(t); strings.Contains(head, "redelivered:true") {
-			t.Errorf("clean stop %t: a message stored after the start is flagged as redelivered", clean)
+			t.Errorf("clean stop %t: a message stored after the start is flagged as redelivered", wasCleanShutdown)
 		}
 		sub.Stop(consumer.takeUnacked)
 	}
@@ -205,28 +205,28 @@ func TestWatermarksSurviveCleanShutdown(t *testing.T) {
 	t.Parallel()
 	srv := startNATS(t)
 	streams := map[string]string{"/topic-store/a": "STORE", "/topic/a": "DURABLE_TOPICS", "/topic/kept": "TOPICS"}
-	run := func(clean bool, watermarks map[string]uint64, action func(node *testNode, destination string, c *fakeConsumer)) map[string]uint64 {
+	runNode := func(wasCleanShutdown bool, watermarks map[string]uint64, action func(node *testNode, destination string, c *fakeConsumer)) map[string]uint64 {
 		t.Helper()
 		node := newNodeOn(t, srv, func(cfg *bridge.Config) {
-			cfg.Queues.CleanShutdown, cfg.Queues.Watermarks, cfg.Store.Topics = clean, watermarks, []string{"kept"}
+			cfg.Queues.CleanShutdown, cfg.Queues.Watermarks, cfg.Store.Topics = wasCleanShutdown, watermarks, []string{"kept"}
 		})
 		for destination := range streams {
 			action(node, destination, newFakeConsumer(1))
 		}
 		return node.stop()
 	}
-	run(true, nil, func(node *testNode, destination string, c *fakeConsumer) {
+	runNode(true, nil, func(node *testNode, destination string, c *fakeConsumer) {
 		node.subscribeDurable(destination, bridge.DurableID{Name: destination}, nil, c).Stop(c.takeUnacked)
 		node.mustSend(destination, "x")
 	})
-	afterCrash := run(false, nil, func(*testNode, string, *fakeConsumer) {})
-	afterRestart := run(true, afterCrash, func(*testNode, string, *fakeConsumer) {})
+	afterCrash := runNode(false, nil, func(*testNode, string, *fakeConsumer) {})
+	afterRestart := runNode(true, afterCrash, func(*testNode, string, *fakeConsumer) {})
 	for _, stream := range streams {
 		if afterCrash[stream] != 1 || afterRestart[stream] != 1 {
 			t.Errorf("%s: got the watermarks %d and %d, want 1 and 1", stream, afterCrash[stream], afterRestart[stream])
 		}
 	}
-	afterReading := run(true, afterRestart, func(node *testNode, destination string, c *fakeConsumer) {
+	afterReading := runNode(true, afterRestart, func(node *testNode, destination string, c *fakeConsumer) {
 		sub := node.subscribeDurable(destination, bridge.DurableID{Name: destination}, nil, c)
 		if head, _ := c.next(t); !strings.Contains(head, "redelivered:true") {
 			t.Errorf("%s: %q lacks redelivered:true", destination, head)

@@ -16,13 +16,13 @@ import (
 // SubscribeConsumer subscribes to an arbitrary JetStream consumer as if it belonged to a queue.
 func (b *Bridge) SubscribeConsumer(streamName, name string, maxUnacked int, r stream.Receiver) (*stream.Subscription, error) {
 	view := message.View{Version: frame.V12, Destination: "/queue/x"}
-	hold := stream.AckTimeoutPolicy{CheckInterval: time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
+	ackTimeout := stream.AckTimeoutPolicy{CheckInterval: time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
 	consumer := stream.NewStream(b.Streams, streamName).NewConsumer(name, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream)
-	return consumer.Subscribe(stream.SubscribeOptions{View: view, MaxOutstanding: maxUnacked, AckTimeout: hold}, r)
+	return consumer.Subscribe(stream.SubscribeOptions{View: view, MaxOutstanding: maxUnacked, AckTimeout: ackTimeout}, r)
 }
 
-// StoreOnce stores messages in a queue together with the marker of id. The callback reports whether they were
-// duplicates.
+// StoreOnce stores messages in a queue together with a marker message that records id as used. The callback reports
+// whether id had been used before.
 func (b *Bridge) StoreOnce(id string, sends []Send, done func(isDuplicate bool, err error)) {
 	q, err := b.queues.getOrCreate(sends[0].Route, true)
 	if err != nil {
@@ -56,5 +56,5 @@ func (b *Bridge) ExpireQueue(channel string) error {
 	if q == nil {
 		return nil
 	}
-	return b.queues.deleteUnused(q, false, q.expiry())
+	return b.queues.deleteUnused(q, false, q.idleExpiry())
 }

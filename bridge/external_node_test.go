@@ -70,8 +70,8 @@ func (node *externalNode) startBridge(configure func(*bridge.Config)) {
 		node.t.Fatal(err)
 	}
 	b.OnReconnect(func(r broker.Role) { node.Streams.NotifyReconnect(r == broker.ControlRole) })
-	for _, join := range []func(context.Context) error{b.ProbeJetStream, node.InitExternal} {
-		if err := join(node.t.Context()); err != nil {
+	for _, initStep := range []func(context.Context) error{b.ProbeJetStream, node.InitExternal} {
+		if err := initStep(node.t.Context()); err != nil {
 			node.t.Fatal(err)
 		}
 	}
@@ -93,11 +93,11 @@ func (node *externalNode) waitDisconnected() {
 	})
 }
 
-// sendRange sends the numbers from first up to, but not including, end. It does not wait for the results.
-func (node *externalNode) sendRange(destination string, i, end int, results chan<- error) {
+// sendRange sends the numbers from next up to, but not including, end. It does not wait for the results.
+func (node *externalNode) sendRange(destination string, next, end int, results chan<- error) {
 	node.t.Helper()
-	for ; i < end; i++ {
-		node.SendQueue(node.newSend(destination, strconv.Itoa(i), bridge.SendOptions{}), func(err error) { results <- err })
+	for ; next < end; next++ {
+		node.SendQueue(node.newSend(destination, strconv.Itoa(next), bridge.SendOptions{}), func(err error) { results <- err })
 	}
 }
 

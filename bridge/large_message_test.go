@@ -44,8 +44,9 @@ func (node *testNode) countPulls() (count func() int) {
 	}
 }
 
-// TestLargeMessageAfterSmallOnesNeedsFewPulls checks that a message above a pull's byte limit causes no busy loop. Such
-// a message ends every limited pull that reaches it, so the subscription must fetch it with a separate pull.
+// TestLargeMessageAfterSmallOnesNeedsFewPulls checks that a message above a pull's byte limit causes no busy loop.
+// JetStream ends a pull when the next message exceeds the pull's byte limit, so the subscription must fetch that
+// message with a separate pull.
 func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 	t.Parallel()
 	const maxPulls = 12 // a busy loop would send thousands
@@ -65,7 +66,7 @@ func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 		}
 		// Until JetStream has counted the messages, it delivers them one by one.
 		node.waitForPending(queue, uint64(smallCount)+2)
-		pulls := node.countPulls()
+		pullCount := node.countPulls()
 		consumer := newFakeConsumer(200)
 		sub := node.subscribe(queue, consumer)
 		for i := range smallCount {
@@ -78,7 +79,7 @@ func TestLargeMessageAfterSmallOnesNeedsFewPulls(t *testing.T) {
 				t.Fatalf("%d small messages: got %.20q of %d bytes, want %d bytes", smallCount, got, len(got), len(want))
 			}
 		}
-		if got := pulls(); got > maxPulls {
+		if got := pullCount(); got > maxPulls {
 			t.Errorf("%d small messages: %d pull requests, want at most %d", smallCount, got, maxPulls)
 		}
 		consumer.close()
@@ -178,7 +179,7 @@ func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
 	const consumers, messages, maxPulls = 8, 40, 400
 	node := newTestNode(t, nil)
 	large := strings.Repeat("x", 3*maxPullBytes/2)
-	pulls := node.countPulls()
+	pullCount := node.countPulls()
 	consumer := newFakeConsumer(200)
 	var subs []*stream.Subscription
 	if err := node.EnsureQueue(node.route("/queue/crowd", router.Send), false); err != nil {
@@ -204,7 +205,7 @@ func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
 	if len(seen) != messages {
 		t.Errorf("%d different messages, want %d", len(seen), messages)
 	}
-	if got := pulls(); got > maxPulls {
+	if got := pullCount(); got > maxPulls {
 		t.Errorf("%d pull requests for %d messages, want at most %d", got, messages, maxPulls)
 	}
 	consumer.close()
@@ -218,9 +219,9 @@ func TestLargeMessagesWithManyConsumersNeedFewPulls(t *testing.T) {
 func TestPullByteLimitReachedExactly(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		name   string
-		excess int // bytes above the pull's limit
-		parts  int // number of messages that fill the pull
+		name         string
+		excessBytes  int // bytes above the pull's limit
+		messageCount int // number of messages that fill the pull
 	}{
 		{"one short", -1, 1},
 		{"exact", 0, 1},
@@ -233,8 +234,8 @@ func TestPullByteLimitReachedExactly(t *testing.T) {
 			route := node.route(queue, router.Send)
 			// JetStream also counts the subject and the reply subject of a delivery.
 			replyLength := len("$JS.ACK.") + len(bridge.QueueStream(route.Channel)) + len(".stomp.1.1.1.1234567890123456789.1")
-			size := (maxPullBytes+tt.excess)/tt.parts - len(route.Subject) - replyLength
-			for range tt.parts {
+			size := (maxPullBytes+tt.excessBytes)/tt.messageCount - len(route.Subject) - replyLength
+			for range tt.messageCount {
 				if err := node.send(queue, strings.Repeat("x", size)); err != nil {
 					t.Fatal(err)
 				}
@@ -248,11 +249,11 @@ func TestPullByteLimitReachedExactly(t *testing.T) {
 			sub := node.subscribe(queue, consumer)
 			defer func() { consumer.close(); sub.Stop(consumer.takeUnacked) }()
 			totalSize := 0
-			for i := range tt.parts {
+			for i := range tt.messageCount {
 				consumer.next(t)
 				totalSize += consumer.deliverySize(route.Subject, i)
 			}
-			if want := maxPullBytes + tt.excess; totalSize != want {
+			if want := maxPullBytes + tt.excessBytes; totalSize != want {
 				t.Fatalf("test setup: JetStream counts %d bytes for the first messages, want %d", totalSize, want)
 			}
 			for _, want := range []string{"second", "third"} {
@@ -272,8 +273,9 @@ func (c *fakeConsumer) deliverySize(subject string, i int) int {
 	return (&nats.Msg{Subject: subject, Reply: c.unacked[i].Reply, Data: make([]byte, c.unacked[i].Size)}).Size()
 }
 
-// TestPrefetchIsNeverExceeded checks that a subscription holds no more than its prefetch. The server reports the end of
-// a pull after its last message, when the next pull may already be in flight, and the two must not be confused.
+// TestPrefetchIsNeverExceeded checks that a subscription has no more unacked messages than its prefetch. The server
+// reports the end of a pull after the pull's last message. The next pull may be in flight by then, and the subscription
+// must not take the report for the end of that pull.
 func TestPrefetchIsNeverExceeded(t *testing.T) {
 	t.Parallel()
 	const prefetch, acked, remaining = 10, 20, 100

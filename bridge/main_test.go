@@ -26,8 +26,9 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // shortInterval replaces the bridge's polling intervals in tests that wait for them.
 const shortInterval = 20 * time.Millisecond
 
-// defaultHold checks a subscription's unacked messages once a second and requeues them without a delay.
-var defaultHold = stream.AckTimeoutPolicy{CheckInterval: time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
+// defaultAckTimeout is a policy that checks a subscription's unacked messages once a second and requeues them without a
+// delay.
+var defaultAckTimeout = stream.AckTimeoutPolicy{CheckInterval: time.Second, RedeliveryDelay: func(stream.Delivery) time.Duration { return 0 }}
 
 // testNode is a started Bridge on a real NATS server, with a native client of the same server.
 type testNode struct {

@@ -125,10 +125,10 @@ func TestTopicSendsDuringOutage(t *testing.T) {
 	sender := node.NewSender()
 	route := node.route("/topic/t", router.Send)
 	results := make(chan error, 100)
-	publish := func(body string, confirmed bool) {
+	publish := func(body string, wantsReceipt bool) {
 		t.Helper()
 		var done func(error)
-		if confirmed {
+		if wantsReceipt {
 			done = func(err error) { results <- err }
 		}
 		if err := sender.SendTopic(route, nil, []byte(body), "", done); err != nil {
@@ -285,8 +285,8 @@ func TestBrowseResumesAfterOutage(t *testing.T) {
 	}
 }
 
-// TestAcksDuringOutage checks that acks and nacks wait for the reconnect. Those sent before the outage are not
-// repeated, because another client may have the message by now.
+// TestAcksDuringOutage checks that acks and nacks issued during an outage are sent after the reconnect. Acks and nacks
+// sent before the outage are not repeated, because another client may have the message by now.
 func TestAcksDuringOutage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

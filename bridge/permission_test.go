@@ -27,13 +27,13 @@ func TestDeniedSubscriptionsAreNotConfirmed(t *testing.T) {
 		Host: "127.0.0.1", Port: -1, NoAuthUser: "u", Users: []*server.User{{Username: "u", Password: "p", Permissions: deny}},
 	}), nil)
 	view := message.View{Version: frame.V12}
-	topic := func(destination, group string) func(confirmed func(error)) (unsubscribe func()) {
+	topicSubscriber := func(destination, group string) func(confirmed func(error)) (unsubscribe func()) {
 		return func(confirmed func(error)) func() {
 			c := &bodyCounter{counts: map[string]int{}}
 			return node.SubscribeTopic(node.route(destination, router.Subscribe), group, view, c, confirmed).Close
 		}
 	}
-	command := func(destination string) func(confirmed func(error)) (unsubscribe func()) {
+	commandSubscriber := func(destination string) func(confirmed func(error)) (unsubscribe func()) {
 		return func(confirmed func(error)) func() {
 			return node.RPC.Serve(node.route(destination, router.Subscribe), view, busyResponder{}, confirmed).Close
 		}
@@ -42,15 +42,15 @@ func TestDeniedSubscriptionsAreNotConfirmed(t *testing.T) {
 		subscribe func(confirmed func(error)) (unsubscribe func())
 		want      error
 	}{
-		"denied topic":          {topic("/topic/secret/a", ""), broker.ErrDenied},
-		"denied topic again":    {topic("/topic/secret/a", ""), broker.ErrDenied},
-		"denied wildcard":       {topic("/topic/*/secret", ""), broker.ErrDenied},
-		"denied group":          {topic("/topic/secret/a", "g"), broker.ErrDenied},
-		"denied wildcard group": {topic("/topic/*/secret", "g"), broker.ErrDenied},
-		"denied command":        {command("/command/secret"), broker.ErrDenied},
-		"allowed topic":         {topic("/topic/open", ""), nil},
-		"allowed group":         {topic("/topic/open", "g"), nil},
-		"allowed command":       {command("/command/open"), nil},
+		"denied topic":          {topicSubscriber("/topic/secret/a", ""), broker.ErrDenied},
+		"denied topic again":    {topicSubscriber("/topic/secret/a", ""), broker.ErrDenied},
+		"denied wildcard":       {topicSubscriber("/topic/*/secret", ""), broker.ErrDenied},
+		"denied group":          {topicSubscriber("/topic/secret/a", "g"), broker.ErrDenied},
+		"denied wildcard group": {topicSubscriber("/topic/*/secret", "g"), broker.ErrDenied},
+		"denied command":        {commandSubscriber("/command/secret"), broker.ErrDenied},
+		"allowed topic":         {topicSubscriber("/topic/open", ""), nil},
+		"allowed group":         {topicSubscriber("/topic/open", "g"), nil},
+		"allowed command":       {commandSubscriber("/command/open"), nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			confirmed := make(chan error, 1)

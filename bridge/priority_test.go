@@ -24,12 +24,12 @@ func withPolicy(p stream.Policy) func(*bridge.Config) {
 func (node *testNode) subscribeWithOptions(destination string, opts bridge.QueueOptions, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	view := message.View{Version: frame.V12, Destination: destination}
-	before := node.Stats().Pulls
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultHold, opts, c)
+	pullsBefore := node.Stats().Pulls
+	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultAckTimeout, opts, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
-	node.waitForPullsSent(before + 1)
+	node.waitForPullsSent(pullsBefore + 1)
 	return sub
 }
 
@@ -76,9 +76,9 @@ func TestPrioritizedQueueBurst(t *testing.T) {
 	t.Parallel()
 	const queue, highPrefetch, messages = "/queue/prioritized", 600, 1_000
 	node := newTestNode(t, withPolicy(stream.Prioritized))
-	low, high := newFakeConsumer(messages), newFakeConsumer(highPrefetch)
-	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, low)
-	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 5}, high)
+	lowPriority, highPriority := newFakeConsumer(messages), newFakeConsumer(highPrefetch)
+	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, lowPriority)
+	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 5}, highPriority)
 	node.waitForOpenPulls("prioritized", 2) // JetStream registers a pull some time after the server receives it.
 	results := make(chan error, messages)
 	for i := range messages {
@@ -89,12 +89,12 @@ func TestPrioritizedQueueBurst(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	high.expectNumbers(t, 0, highPrefetch-1)
-	low.expectNumbers(t, highPrefetch, messages-1)
-	high.close()
-	secondSub.Stop(high.takeUnacked)
-	low.close()
-	sub.Stop(low.takeUnacked)
+	highPriority.expectNumbers(t, 0, highPrefetch-1)
+	lowPriority.expectNumbers(t, highPrefetch, messages-1)
+	highPriority.close()
+	secondSub.Stop(highPriority.takeUnacked)
+	lowPriority.close()
+	sub.Stop(lowPriority.takeUnacked)
 }
 
 // TestStoppedPrioritizedSubscriptionWithCatchAll checks that no message gets stuck in the pulls of a stopped
@@ -109,11 +109,11 @@ func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	if err := node.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	high, low := newFakeConsumer(64), newFakeConsumer(messages)
-	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 9}, high)
-	high.close()
-	sub.Stop(high.takeUnacked)
-	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, low)
+	highPriority, lowPriority := newFakeConsumer(64), newFakeConsumer(messages)
+	sub := node.subscribeWithOptions(queue, bridge.QueueOptions{Priority: 9}, highPriority)
+	highPriority.close()
+	sub.Stop(highPriority.takeUnacked)
+	secondSub := node.subscribeWithOptions(queue, bridge.QueueOptions{}, lowPriority)
 	for i := range messages {
 		if err := node.send(queue, fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
@@ -121,11 +121,11 @@ func TestStoppedPrioritizedSubscriptionWithCatchAll(t *testing.T) {
 	}
 	start := time.Now()
 	for range messages {
-		low.next(t)
+		lowPriority.next(t)
 	}
 	if took := time.Since(start); tier.IsLong() && took > 5*time.Second {
 		t.Errorf("the last message came after %s", took)
 	}
-	low.close()
-	secondSub.Stop(low.takeUnacked)
+	lowPriority.close()
+	secondSub.Stop(lowPriority.takeUnacked)
 }

@@ -44,7 +44,8 @@ type queueManager struct {
 	ctx             context.Context // cancelled when this node should stop deleting queues
 	cancel          context.CancelFunc
 	activeDeletions atomic.Int64 // number of queues that this node is deleting
-	// The last time at which no ordinary queue, or no dead-letter queue, could be evicted, in Unix nanoseconds.
+	// evictionFailedAt is when an eviction last found no ordinary queue to delete, in Unix nanoseconds.
+	// dlqEvictionFailedAt is the same for dead-letter queues.
 	evictionFailedAt, dlqEvictionFailedAt atomic.Int64
 
 	mu        sync.Mutex
@@ -56,14 +57,14 @@ type queue struct {
 	stream          *stream.Stream
 	channel         string
 	subject         string
-	durable         *stream.Consumer
+	consumer        *stream.Consumer
 	settings        QueueSettings
-	ready           atomic.Bool  // the stream and the consumer existed at the last check
+	isReady         atomic.Bool  // the stream and the consumer existed at the last check
 	requestedExpiry atomic.Int64 // expiry in ms from the stream's metadata or the creating SUBSCRIBE; 0 means none
 
 	mu            sync.Mutex
 	unusedSince   time.Time // guarded by mu; start of the expiry period, as far as this node knows
-	lastUsed      time.Time // guarded by mu; orders evictions; may predate this node's discovery of the queue
+	lastUsed      time.Time // guarded by mu; the least recently used queue is evicted first
 	hadOtherUsers bool      // guarded by mu; the last check found other nodes or native clients using the queue
 }
 
@@ -75,17 +76,17 @@ func newQueueManager(b *Bridge) *queueManager {
 func (qm *queueManager) newQueue(channel, subject string) *queue {
 	st := stream.NewStream(qm.b.Streams, QueueStream(channel))
 	q := &queue{
-		stream:  st,
-		channel: channel,
-		subject: subject,
-		durable: st.NewConsumer(stream.DurableName, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream),
+		stream:   st,
+		channel:  channel,
+		subject:  subject,
+		consumer: st.NewConsumer(stream.DurableName, jetstream.ConsumerConfig{AckWait: stream.AckWait}, stream.ErrNoStream),
 	}
 	st.Ensure = func(ctx context.Context) error { return qm.create(ctx, q) }
-	st.IdleExpiry, st.SingleSubject = q.expiry, true
+	st.IdleExpiry, st.SingleSubject = q.idleExpiry, true
 	if settings := qm.b.cfg.Queues.Settings; settings != nil {
 		q.settings = settings(channel)
 	}
-	q.durable.EnsuredWithStream, q.durable.Policy = true, q.settings.Policy
+	q.consumer.EnsuredWithStream, q.consumer.Policy = true, q.settings.Policy
 	q.markUsed()
 	return q
 }
@@ -150,9 +151,9 @@ func (qm *queueManager) isFull(channel string) bool {
 	return count >= limit
 }
 
-// sharesLimitWith reports whether q counts towards the limit that applies to the channel's queue. Dead-letter queues
-// are counted separately: they are rarely empty, so they would crowd out ordinary queues, and ordinary queues must not
-// crowd them out either.
+// sharesLimitWith reports whether q counts towards the same MaxQueues limit as the given channel's queue. Dead-letter
+// queues and ordinary queues are counted separately, so that neither kind can use up the limit of the other. Declared
+// queues are not counted.
 func (q *queue) sharesLimitWith(channel string) bool {
 	return !q.settings.Declared && isDeadLetterChannel(q.channel) == isDeadLetterChannel(channel)
 }
@@ -161,7 +162,7 @@ func isDeadLetterChannel(channel string) bool { return strings.HasPrefix(channel
 
 // ensure creates the queue's stream and consumer unless they are known to exist. Concurrent callers share one attempt.
 func (qm *queueManager) ensure(q *queue) error {
-	if q.ready.Load() {
+	if q.isReady.Load() {
 		return nil
 	}
 	_, err, _ := qm.creations.Do(q.stream.Name, func() (any, error) { return nil, qm.b.Streams.Retry(q.stream.Ensure) })
@@ -189,16 +190,18 @@ func (qm *queueManager) list() []*queue {
 }
 
 // acquire returns the route's queue, creating it if necessary, and registers one more subscription on it. The caller
-// must call release afterwards. A positive expires sets the idle time after which the queue is deleted, but only if
-// this call creates the queue: an existing queue may hold messages that other clients expect to be preserved.
-func (qm *queueManager) acquire(route router.Route, expires time.Duration) (*queue, error) {
+// must call release afterwards.
+//
+// If idleExpiry is positive and this call creates the queue, the queue is deleted after being unused for that long. An
+// existing queue gets no expiry, because it may hold the messages of other clients.
+func (qm *queueManager) acquire(route router.Route, idleExpiry time.Duration) (*queue, error) {
 	for {
 		q, err := qm.lookup(route, true)
 		if err != nil {
 			return nil, err
 		}
-		if !q.ready.Load() && expires > 0 {
-			q.requestedExpiry.CompareAndSwap(0, max(expires.Milliseconds(), 1))
+		if !q.isReady.Load() && idleExpiry > 0 {
+			q.requestedExpiry.CompareAndSwap(0, max(idleExpiry.Milliseconds(), 1))
 		}
 		if err := qm.ensure(q); err != nil {
 			return nil, err
@@ -217,10 +220,10 @@ func (qm *queueManager) acquire(route router.Route, expires time.Duration) (*que
 	}
 }
 
-// announceUse shows the other nodes that this node uses the queue. On first use it then checks that no other node has
-// begun to delete the queue.
+// announceUse subscribes to the queue's usage subject, so that other nodes can see that this node uses the queue. For
+// this node's first subscription, announceUse also recreates the queue if another node has begun to delete it.
 func (qm *queueManager) announceUse(q *queue) error {
-	isFirstUse, err := qm.usage.update(q)
+	isFirstUse, err := qm.usage.updateUsageSubscription(q)
 	if err != nil || !isFirstUse {
 		return err
 	}
@@ -240,10 +243,10 @@ func (qm *queueManager) applyAutoDelete(q *queue) error {
 	return qm.b.Streams.Retry(func(ctx context.Context) error {
 		info, err := qm.b.Streams.StreamInfo(ctx, q.stream.Name)
 		// natstomp never deletes a stream that it did not create.
-		if err != nil || info.Config.Metadata[channelKey] != q.channel {
+		if err != nil || info.Config.Metadata[channelMetadataKey] != q.channel {
 			return err
 		}
-		info.Config.Metadata[expiresKey] = strconv.FormatInt(expiryMillis, 10)
+		info.Config.Metadata[expiryMetadataKey] = strconv.FormatInt(expiryMillis, 10)
 		if _, err = qm.b.cfg.Broker.JS.UpdateStream(ctx, info.Config); err == nil {
 			q.requestedExpiry.Store(expiryMillis)
 		}
@@ -257,8 +260,8 @@ func (qm *queueManager) release(q *queue) {
 	if q.stream.Window.RemoveSubscription(); !q.stream.Window.IsUnused() {
 		return
 	}
-	_, err := qm.usage.update(q)
-	if err == nil && q.expiry() > 0 {
+	_, err := qm.usage.updateUsageSubscription(q)
+	if err == nil && q.idleExpiry() > 0 {
 		err = qm.usage.publishNotice(noticeUsed, q.channel)
 	}
 	if err != nil {
@@ -277,8 +280,8 @@ type QueueOptions struct {
 
 // SubscribeQueue starts delivering messages from the route's queue to r. It blocks while the queue is created, if
 // necessary. At most maxUnacked messages are outstanding at any time. The caller must call Stop on the subscription.
-func (b *Bridge) SubscribeQueue(route router.Route, view message.View, maxUnacked int, hold stream.AckTimeoutPolicy, opts QueueOptions, r stream.Receiver) (*stream.Subscription, error) {
-	options := stream.SubscribeOptions{View: view.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: hold, Priority: opts.Priority}
+func (b *Bridge) SubscribeQueue(route router.Route, view message.View, maxUnacked int, ackTimeout stream.AckTimeoutPolicy, opts QueueOptions, r stream.Receiver) (*stream.Subscription, error) {
+	options := stream.SubscribeOptions{View: view.ForRoute(route), MaxOutstanding: maxUnacked, AckTimeout: ackTimeout, Priority: opts.Priority}
 	if route.Binding != nil {
 		consumer, _, err := b.bindings.findConsumer(route.Binding)
 		if err != nil {
@@ -291,7 +294,7 @@ func (b *Bridge) SubscribeQueue(route router.Route, view message.View, maxUnacke
 		return nil, err
 	}
 	options.OnStopped = func() { b.queues.release(q) }
-	s, err := q.durable.Subscribe(options, r)
+	s, err := q.consumer.Subscribe(options, r)
 	if err != nil {
 		b.queues.release(q)
 	}

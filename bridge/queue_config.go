@@ -18,8 +18,8 @@ import (
 const (
 	// queueStreamPrefix is the prefix of the stream names of queues.
 	queueStreamPrefix = "Q_"
-	// channelKey is the stream metadata key that holds the queue's channel.
-	channelKey = "natstomp_channel"
+	// channelMetadataKey is the stream metadata key that holds the queue's channel.
+	channelMetadataKey = "natstomp_channel"
 	// maxReadableNameLength limits the part of a stream's name that is derived from the channel.
 	maxReadableNameLength = 60
 )
@@ -56,17 +56,17 @@ type QueueSettings struct {
 	Expires time.Duration
 	// AutoDelete is like Expires, but applies only once the queue has had a subscription.
 	AutoDelete time.Duration
-	// Declared marks a queue that is declared in the configuration. It is never deleted and does not count towards the
-	// limit.
+	// Declared is true for a queue that is declared in the configuration. Such a queue is never deleted and does not
+	// count towards QueueConfig.MaxQueues.
 	Declared bool
 }
 
 const (
-	// expiresKey is the stream metadata key that holds the queue's idle expiry in milliseconds.
-	expiresKey = "natstomp_expires"
-	// watermarkKey is the consumer metadata key that holds the highest sequence that may have been delivered before the
-	// consumer was created.
-	watermarkKey = "natstomp_delivered"
+	// expiryMetadataKey is the stream metadata key that holds the queue's idle expiry in milliseconds.
+	expiryMetadataKey = "natstomp_expires"
+	// watermarkMetadataKey is the consumer metadata key that holds the highest sequence that may have been delivered
+	// before the consumer was created.
+	watermarkMetadataKey = "natstomp_delivered"
 )
 
 // baseStreamConfig returns the settings common to the streams of queues and topics. A limit of 0 means no limit.
@@ -91,18 +91,18 @@ func (b *Bridge) baseStreamConfig(name string, maxBytes int64, maxAge time.Durat
 // streamConfig returns the configuration of a queue's stream.
 func (qm *queueManager) streamConfig(q *queue) jetstream.StreamConfig {
 	c := qm.b.baseStreamConfig(q.stream.Name, q.settings.MaxBytes, q.settings.MaxAge)
-	c.Description, c.Metadata = "natstomp queue "+q.channel, map[string]string{channelKey: q.channel}
+	c.Description, c.Metadata = "natstomp queue "+q.channel, map[string]string{channelMetadataKey: q.channel}
 	c.Subjects = []string{q.subject, q.stream.MarkerSubject(">")}
 	c.Retention, c.Discard = jetstream.WorkQueuePolicy, jetstream.DiscardNew
 	if expiryMillis := q.requestedExpiry.Load(); expiryMillis > 0 {
-		c.Metadata[expiresKey] = strconv.FormatInt(expiryMillis, 10)
+		c.Metadata[expiryMetadataKey] = strconv.FormatInt(expiryMillis, 10)
 	}
 	return c
 }
 
 // loadExpiry sets the queue's requested expiry from the metadata of its stream.
 func (q *queue) loadExpiry(metadata map[string]string) {
-	ms, err := strconv.ParseInt(metadata[expiresKey], 10, 64)
+	ms, err := strconv.ParseInt(metadata[expiryMetadataKey], 10, 64)
 	if err != nil || ms < 0 || ms > math.MaxInt64/int64(time.Millisecond) {
 		ms = 0
 	}
@@ -114,7 +114,7 @@ func needsUpdate(have, want jetstream.StreamConfig) bool {
 	return !slices.Equal(have.Subjects, want.Subjects) || have.MaxBytes != want.MaxBytes || have.MaxAge != want.MaxAge ||
 		have.Duplicates != want.Duplicates || have.AllowMsgTTL != want.AllowMsgTTL ||
 		have.AllowAtomicPublish != want.AllowAtomicPublish || have.AllowDirect != want.AllowDirect ||
-		have.Metadata[channelKey] != want.Metadata[channelKey] || have.Metadata[expiresKey] != want.Metadata[expiresKey]
+		have.Metadata[channelMetadataKey] != want.Metadata[channelMetadataKey] || have.Metadata[expiryMetadataKey] != want.Metadata[expiryMetadataKey]
 }
 
 // baseConsumerConfig returns the settings common to the consumers of queues and durable subscriptions.
@@ -138,7 +138,7 @@ func (qm *queueManager) consumerConfig(q *queue, watermark uint64) jetstream.Con
 	c := baseConsumerConfig(stream.DurableName)
 	c.FilterSubject, c.MemoryStorage = q.subject, !qm.b.cfg.Broker.External()
 	if watermark > 0 {
-		c.Metadata = map[string]string{watermarkKey: strconv.FormatUint(watermark, 10)}
+		c.Metadata = map[string]string{watermarkMetadataKey: strconv.FormatUint(watermark, 10)}
 	}
 	q.settings.Policy.Apply(&c)
 	return c

@@ -16,9 +16,9 @@ import (
 // deletionPollInterval is how often a caller checks whether the deletion of a queue has finished.
 const deletionPollInterval = 5 * time.Millisecond
 
-// create creates the queue's stream and consumer if they are missing. Other nodes or native clients may have created
-// them first, possibly with other settings; create then uses them as they are. If the queue is being deleted, create
-// waits for the deletion and recreates the queue.
+// create creates the queue's stream and consumer if they are missing. If another node or a native client has already
+// created them, create uses them even if their settings differ. If the queue is being deleted, create waits for the
+// deletion and recreates the queue.
 func (qm *queueManager) create(ctx context.Context, q *queue) error {
 	for {
 		info, err := qm.createStream(ctx, q)
@@ -31,7 +31,7 @@ func (qm *queueManager) create(ctx context.Context, q *queue) error {
 		switch {
 		case err == nil:
 			q.stream.SetFound(info)
-			q.ready.Store(true)
+			q.isReady.Store(true)
 			return nil
 		case !errors.Is(err, stream.ErrDeleting) || ctx.Err() != nil:
 			return fmt.Errorf("making stream %s: %w", q.stream.Name, err)
@@ -68,7 +68,7 @@ func (qm *queueManager) createStream(ctx context.Context, q *queue) (*jetstream.
 // queue.
 func (qm *queueManager) adoptStream(ctx context.Context, q *queue, info *jetstream.StreamInfo) error {
 	existing := info.Config
-	channel := existing.Metadata[channelKey]
+	channel := existing.Metadata[channelMetadataKey]
 	if channel != q.channel && (channel != "" || !slices.Contains(existing.Subjects, q.subject)) {
 		return fmt.Errorf("%w: it belongs to %q", ErrQueueName, channel)
 	}
@@ -115,7 +115,7 @@ func (qm *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jets
 		}
 		c, err = qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, qm.consumerConfig(q, watermark))
 		if errors.Is(err, jetstream.ErrConsumerExists) || stream.HasErrorCode(err, stream.CodeUnfilteredExists, stream.CodeFilterNotUnique, stream.CodeConsumerDeleted) {
-			// A deletion lock (see lockForDeletion) is in place, or another node was faster.
+			// Another node has locked the queue for deletion (see lockForDeletion) or created the consumer first.
 			return fmt.Errorf("%w: %w", stream.ErrDeleting, err)
 		}
 	}
@@ -123,7 +123,7 @@ func (qm *queueManager) ensureConsumer(ctx context.Context, q *queue, info *jets
 		return fmt.Errorf("the durable of %s: %w", q.stream.Name, err)
 	}
 	have, want := c.CachedInfo().Config, qm.consumerConfig(q, 0)
-	if watermark, err := strconv.ParseUint(have.Metadata[watermarkKey], 10, 64); err == nil {
+	if watermark, err := strconv.ParseUint(have.Metadata[watermarkMetadataKey], 10, 64); err == nil {
 		q.stream.Watermark.Raise(watermark)
 	}
 	if have.AckPolicy != jetstream.AckExplicitPolicy || have.FilterSubject != "" && have.FilterSubject != q.subject {

@@ -96,10 +96,10 @@ func queueMaxBytes(t *testing.T, node *externalNode, channel string) int64 {
 func TestExistingStreamOrConsumerForQueue(t *testing.T) {
 	t.Parallel()
 	node := newExternalNode(t, startExternalNATS(t), nil)
-	limits := jetstream.StreamConfig{Name: bridge.QueueStream("limits"), Subjects: []string{"stomp.queue.limits"}}
-	push := jetstream.StreamConfig{Name: bridge.QueueStream("push"), Subjects: []string{"stomp.queue.push"}, Retention: jetstream.WorkQueuePolicy}
-	plain := jetstream.StreamConfig{Name: bridge.QueueStream("plain"), Subjects: []string{"stomp.queue.plain"}, Retention: jetstream.WorkQueuePolicy, MaxMsgs: 7}
-	for _, cfg := range []jetstream.StreamConfig{limits, push, plain} {
+	limitsRetentionStream := jetstream.StreamConfig{Name: bridge.QueueStream("limits"), Subjects: []string{"stomp.queue.limits"}}
+	pushConsumerStream := jetstream.StreamConfig{Name: bridge.QueueStream("push"), Subjects: []string{"stomp.queue.push"}, Retention: jetstream.WorkQueuePolicy}
+	workQueueStream := jetstream.StreamConfig{Name: bridge.QueueStream("plain"), Subjects: []string{"stomp.queue.plain"}, Retention: jetstream.WorkQueuePolicy, MaxMsgs: 7}
+	for _, cfg := range []jetstream.StreamConfig{limitsRetentionStream, pushConsumerStream, workQueueStream} {
 		if _, err := node.js.CreateStream(t.Context(), cfg); err != nil {
 			t.Fatal(err)
 		}
@@ -108,7 +108,7 @@ func TestExistingStreamOrConsumerForQueue(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := legacyJS.AddConsumer(push.Name, &nats.ConsumerConfig{Durable: "stomp", DeliverSubject: "d", AckPolicy: nats.AckExplicitPolicy}); err != nil {
+	if _, err := legacyJS.AddConsumer(pushConsumerStream.Name, &nats.ConsumerConfig{Durable: "stomp", DeliverSubject: "d", AckPolicy: nats.AckExplicitPolicy}); err != nil {
 		t.Fatal(err)
 	}
 	for channel, want := range map[string]string{"limits": "is no work queue", "push": "not a pull consumer"} {
@@ -120,7 +120,7 @@ func TestExistingStreamOrConsumerForQueue(t *testing.T) {
 	if err := node.send("/queue/plain", "x"); err != nil {
 		t.Fatal(err)
 	}
-	st, err := node.js.Stream(t.Context(), plain.Name)
+	st, err := node.js.Stream(t.Context(), workQueueStream.Name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -181,7 +181,7 @@ func TestPullsResumeAfterOutage(t *testing.T) {
 		sub.Wake()
 	}
 	node.waitForStored(bridge.QueueStream("resume"), 0)
-	// A message sent after the outage is not flagged.
+	// A message sent after the outage is not flagged as redelivered.
 	if err := node.send("/queue/resume", "4"); err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +237,7 @@ func TestDeletedQueueConsumerIsRecreated(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i == 2 {
-			// A message stored before the subscription has read the new watermark would be flagged.
+			// Wait for the new consumer. A message stored before it is created would be flagged as redelivered.
 			node.waitForOpenPulls("again", 1)
 		}
 		if err := node.send("/queue/again", strconv.Itoa(i)); err != nil {

@@ -82,25 +82,25 @@ func (node *testNode) storeDelayed(queue string, messages int) {
 	}
 }
 
-// TestDelayedMessagesUseNoCredit checks that a client with a prefetch of 1 reaches a message behind thousands of
-// delayed ones without one pull for each.
+// TestDelayedMessagesUseNoCredit checks that a client with a prefetch of 1 receives a message that is stored behind
+// thousands of delayed messages, and does not need one pull per delayed message.
 func TestDelayedMessagesUseNoCredit(t *testing.T) {
 	t.Parallel()
-	delayed := tier.Pick(5_000, 10_000, 10_000)
+	delayedCount := tier.Pick(5_000, 10_000, 10_000)
 	node := newTestNode(t, nil)
-	node.storeDelayed("/queue/behind", delayed)
+	node.storeDelayed("/queue/behind", delayedCount)
 	if err := node.send("/queue/behind", "now"); err != nil {
 		t.Fatal(err)
 	}
-	before := node.Stats().Pulls
+	pullsBefore := node.Stats().Pulls
 	consumer := newFakeConsumer(1)
 	sub := node.subscribe("/queue/behind", consumer)
 	defer func() { sub.Stop(consumer.takeUnacked) }()
 	if _, body := consumer.next(t); body != "now" {
 		t.Errorf("got %q, want now", body)
 	}
-	if pulls := node.Stats().Pulls - before; pulls > uint64(delayed/50) {
-		t.Errorf("%d requests for %d messages", pulls, delayed)
+	if pulls := node.Stats().Pulls - pullsBefore; pulls > uint64(delayedCount/50) {
+		t.Errorf("%d requests for %d messages", pulls, delayedCount)
 	}
 }
 

@@ -19,18 +19,19 @@ import (
 const (
 	// defaultExpiryInterval is the default of Config.ExpiryInterval.
 	defaultExpiryInterval = time.Second
-	// noticesPerExpiry is how many times per expiry period a node announces that it uses a queue.
-	noticesPerExpiry = 20
-	// discoveryInterval is how often a node checks for queues created by other nodes, which may have crashed since.
+	// usageNoticesPerExpiryPeriod is how many times per expiry period a node announces that it uses a queue.
+	usageNoticesPerExpiryPeriod = 20
+	// discoveryInterval is how often a node lists the queues on NATS. The node can then expire queues whose creating
+	// node has crashed.
 	discoveryInterval = time.Minute
-	// deletionTimeout limits the deletion of a queue. After deletionLockTTL the server removes the lock of a crashed
-	// node.
+	// deletionTimeout is how long the deletion of a queue may take. deletionLockTTL is how long the server keeps the
+	// deletion lock of a node that has crashed.
 	deletionTimeout = 5 * time.Second
 	deletionLockTTL = 2 * deletionTimeout
 	// createGracePeriod is how long creating a queue may take. A younger stream without a consumer is not deleted.
 	createGracePeriod = 10 * time.Second
-	// subjectRemovalDelay is how long to wait after removing a stream's subject. The server may have accepted a message
-	// just before, and the goroutine that passes it to the stream may not have run yet.
+	// subjectRemovalDelay is how long to wait after removing a stream's subject. The delay lets the server store a
+	// message that it accepted just before the removal.
 	subjectRemovalDelay = 100 * time.Millisecond
 	// evictionRetryDelay is how long to skip eviction after finding no queue to evict.
 	evictionRetryDelay = time.Second
@@ -39,9 +40,9 @@ const (
 // ErrInUse means that a queue was not deleted because it is in use or not empty.
 var ErrInUse = errors.New("in use")
 
-// expiry returns the idle time after which the queue is deleted, or 0 for never. If both the settings and a
+// idleExpiry returns the idle time after which the queue is deleted, or 0 for never. If both the settings and a
 // subscription ask for an expiry, the shorter time applies.
-func (q *queue) expiry() time.Duration {
+func (q *queue) idleExpiry() time.Duration {
 	requested, configured := time.Duration(q.requestedExpiry.Load())*time.Millisecond, q.settings.Expires
 	switch {
 	case q.settings.Declared:
@@ -54,7 +55,7 @@ func (q *queue) expiry() time.Duration {
 
 // hasExpired reports whether the queue has been unused for its whole expiry period, as far as this node knows.
 func (q *queue) hasExpired() bool {
-	expires := q.expiry()
+	expires := q.idleExpiry()
 	if expires == 0 || !q.stream.Window.IsUnused() {
 		return false
 	}
@@ -76,7 +77,7 @@ func (qm *queueManager) runExpiryLoop() {
 		}
 		expired := slices.DeleteFunc(qm.list(), func(q *queue) bool { return !q.hasExpired() })
 		forEachParallel(expired, func(q *queue) {
-			expires := q.expiry()
+			expires := q.idleExpiry()
 			if expires == 0 {
 				return // The queue's expiry was removed in the meantime.
 			}
@@ -93,17 +94,18 @@ func (qm *queueManager) runExpiryLoop() {
 	}
 }
 
-// announceUsedQueues periodically notifies the other nodes of the expiring queues that this node uses. If this node
-// crashes, they then know roughly when each queue was last used.
+// announceUsedQueues tells the other nodes which queues with an expiry this node is using. If this node crashes, the
+// others then know roughly when each queue was last used. tick counts the rounds of the expiry loop, and is used to
+// space out the notices.
 func (qm *queueManager) announceUsedQueues(tick int) {
 	if !qm.b.cfg.Broker.External() {
 		return // With an embedded server, the other nodes cannot outlive this node.
 	}
 	for _, q := range qm.list() {
-		expires := q.expiry()
-		ticksPerNotice := max(int(expires/noticesPerExpiry/qm.b.cfg.ExpiryInterval), 1)
+		expires := q.idleExpiry()
+		ticksPerNotice := max(int(expires/usageNoticesPerExpiryPeriod/qm.b.cfg.ExpiryInterval), 1)
 		if expires > 0 && tick%ticksPerNotice == 0 && !q.stream.Window.IsUnused() {
-			// While NATS is unavailable, the queue cannot be deleted either.
+			// The error is harmless: while NATS is unavailable, the queue cannot be deleted either.
 			_ = qm.usage.publishNotice(noticeUsed, q.channel)
 		}
 	}
@@ -119,7 +121,7 @@ func (qm *queueManager) evictQueue(channel string) bool {
 	if time.Since(time.Unix(0, failedAt.Load())) < evictionRetryDelay {
 		return false
 	}
-	othersDeleting := qm.activeDeletions.Load() > 0
+	hasConcurrentDeletion := qm.activeDeletions.Load() > 0
 	candidates := slices.DeleteFunc(qm.list(), func(q *queue) bool { return !q.sharesLimitWith(channel) || !q.stream.Window.IsUnused() })
 	slices.SortFunc(candidates, func(a, b *queue) int { return a.lastUseTime().Compare(b.lastUseTime()) })
 	start := time.Now()
@@ -129,11 +131,11 @@ func (qm *queueManager) evictQueue(channel string) bool {
 			return true
 		}
 		if qm.ctx.Err() != nil || time.Since(start) > qm.b.cfg.PublishTimeout {
-			othersDeleting = false
+			hasConcurrentDeletion = false
 			break
 		}
 	}
-	if othersDeleting { // A concurrent deletion has freed a slot or is about to.
+	if hasConcurrentDeletion { // A concurrent deletion has freed a slot or is about to.
 		qm.b.Streams.Sleep(deletionPollInterval)
 		return true
 	}
@@ -147,13 +149,13 @@ func (q *queue) lastUseTime() time.Time {
 	return q.lastUsed
 }
 
-// deleteUnused deletes a queue that has no users. If onlyIfEmpty is set, the queue must be empty. Otherwise it is
-// deleted with its messages, provided that its expiry still equals expires.
+// deleteUnused deletes a queue that has no users. If onlyIfEmpty is set, the queue must be empty. Otherwise the queue
+// is deleted with its messages, provided that its idle expiry still equals expectedExpiry.
 //
-// Callers that want to use the queue meanwhile wait and then recreate it. On this node they wait at the stream's
-// publish window, on other nodes for the deletion lock.
-func (qm *queueManager) deleteUnused(q *queue, onlyIfEmpty bool, expires time.Duration) error {
-	err := qm.checkDeletable(q, onlyIfEmpty, expires)
+// Callers that want to use the queue during the deletion wait, and then recreate the queue. Callers on this node block
+// on the stream's publish window. Callers on other nodes wait until the deletion lock is released.
+func (qm *queueManager) deleteUnused(q *queue, onlyIfEmpty bool, expectedExpiry time.Duration) error {
+	err := qm.checkDeletable(q, onlyIfEmpty, expectedExpiry)
 	switch {
 	case errors.Is(err, jetstream.ErrStreamNotFound):
 		if !q.stream.Window.MarkDeletedIfUnused() {
@@ -172,14 +174,15 @@ func (qm *queueManager) deleteUnused(q *queue, onlyIfEmpty bool, expires time.Du
 	defer qm.activeDeletions.Add(-1)
 	unlock, err := qm.lockAndDelete(ctx, q, onlyIfEmpty)
 	q.stream.Window.Open()
-	if unlock != nil { // Unlock after opening the window, so that local callers do not wait for it.
+	if unlock != nil { // Open the publish window first, so that local callers need not wait for the unlock.
 		unlock()
 	}
 	return err
 }
 
-// lockAndDelete deletes the queue while its publish window is closed to local callers. The caller must call unlock if
-// it is not nil.
+// lockAndDelete takes the queue's deletion lock and deletes the queue if it is still unused. The caller must have
+// closed the stream's publish window, so that this node starts no new SENDs. If the returned unlock function is not
+// nil, the caller must call it.
 func (qm *queueManager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty bool) (unlock func(), err error) {
 	if !q.stream.Window.Drain(deletionTimeout) {
 		return nil, ErrInUse
@@ -203,7 +206,7 @@ func (qm *queueManager) lockAndDelete(ctx context.Context, q *queue, onlyIfEmpty
 }
 
 // checkDeletable returns nil if the queue appears to be unused. It takes no lock, so the caller must check again.
-func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expires time.Duration) error {
+func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expectedExpiry time.Duration) error {
 	ctx, cancel := context.WithTimeout(qm.ctx, deletionTimeout)
 	defer cancel()
 	timeout := usageTimeout
@@ -214,12 +217,12 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expires time.
 	if err != nil {
 		return err
 	}
-	if info.Config.Metadata[channelKey] != q.channel || onlyIfEmpty && info.State.Msgs > 0 {
+	if info.Config.Metadata[channelMetadataKey] != q.channel || onlyIfEmpty && info.State.Msgs > 0 {
 		return ErrInUse // The queue has messages, or natstomp did not create its stream.
 	}
-	// The cached value may stem from a failed SUBSCRIBE or an earlier queue of this name.
+	// Reload the expiry, because the cached value may come from a failed SUBSCRIBE or an earlier queue of this name.
 	q.loadExpiry(info.Config.Metadata)
-	if !onlyIfEmpty && (q.expiry() != expires || time.Since(info.Created) < expires) {
+	if !onlyIfEmpty && (q.idleExpiry() != expectedExpiry || time.Since(info.Created) < expectedExpiry) {
 		return ErrInUse // The expiry has changed, or the queue was recreated and gets a full period.
 	}
 	c, err := qm.b.cfg.Broker.JS.Consumer(ctx, q.stream.Name, stream.DurableName)
@@ -243,15 +246,15 @@ func (qm *queueManager) checkDeletable(q *queue, onlyIfEmpty bool, expires time.
 
 // recordOtherUsers records whether a check found other nodes or native clients using the queue, and returns the result
 // of the previous check. A queue counts as unused only after two negative checks in a row.
-func (q *queue) recordOtherUsers(found bool) (foundBefore bool) {
+func (q *queue) recordOtherUsers(hasOtherUsers bool) (hadOtherUsers bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	foundBefore, q.hadOtherUsers = q.hadOtherUsers, found
-	if foundBefore || found {
+	hadOtherUsers, q.hadOtherUsers = q.hadOtherUsers, hasOtherUsers
+	if hadOtherUsers || hasOtherUsers {
 		q.unusedSince = time.Now()
 		q.lastUsed = q.unusedSince
 	}
-	return foundBefore
+	return hadOtherUsers
 }
 
 // recordLastDelivery records the time of the consumer's last delivery, which may have gone to a native client. It
@@ -267,8 +270,8 @@ func (q *queue) recordLastDelivery(deliveredAt *time.Time) bool {
 }
 
 // lockForDeletion keeps all other nodes from using or deleting the queue. It replaces the durable consumer with a
-// temporary consumer of all subjects, and JetStream allows no overlapping consumers on a work queue. The unlock
-// function restores the durable consumer.
+// temporary consumer of all subjects. That consumer acts as a lock, because JetStream allows no overlapping consumers
+// on a work queue. The unlock function restores the durable consumer.
 func (qm *queueManager) lockForDeletion(ctx context.Context, q *queue) (unlock func(), err error) {
 	err = qm.b.cfg.Broker.JS.DeleteConsumer(ctx, q.stream.Name, stream.DurableName)
 	if err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
@@ -294,8 +297,10 @@ func (qm *queueManager) lockForDeletion(ctx context.Context, q *queue) (unlock f
 }
 
 // sealIfEmpty removes the subject from a locked queue's stream, so that no more messages can arrive. It returns nil
-// only if the stream is still empty, which it proves by storing a marker with the expected last sequence. If the
-// deletion is abandoned, the node that recreates the consumer restores the subject.
+// only if the stream is still empty afterwards. To check that, it publishes a placeholder message that JetStream
+// accepts only if the stream's last sequence is unchanged.
+//
+// If the deletion is abandoned, the node that recreates the consumer restores the subject.
 func (qm *queueManager) sealIfEmpty(ctx context.Context, q *queue) error {
 	info, err := qm.b.Streams.StreamInfo(ctx, q.stream.Name)
 	if err != nil {

@@ -198,7 +198,7 @@ func TestExpiryWaitsForOtherNodes(t *testing.T) {
 	otherSub := nodeB.subscribe("/queue/x", second)
 	first.close()
 	sub.Stop(first.takeUnacked)
-	<-time.After(2500 * time.Millisecond) // The queue must survive this.
+	<-time.After(2500 * time.Millisecond) // Wait longer than the expiry. The queue must not be deleted.
 	if err := nodeA.send("/queue/x", "1"); err != nil {
 		t.Fatal(err)
 	}
@@ -258,7 +258,7 @@ func TestExistingQueueIgnoresRequestedExpiry(t *testing.T) {
 func (node *testNode) subscribeWithExpiry(destination string, expires time.Duration, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	view := message.View{Version: frame.V12, Destination: destination}
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultHold, bridge.QueueOptions{Expires: expires}, c)
+	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultAckTimeout, bridge.QueueOptions{Expires: expires}, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -277,7 +277,7 @@ func TestQueuesExpire(t *testing.T) {
 		}
 	})
 	nodeB := newNodeOn(t, srv, nil)
-	// It has no credit, and only keeps the queues alive until their real users attach.
+	// This consumer has no credit. It only keeps the queues from expiring until their real users attach.
 	idleConsumer := newFakeConsumer(0)
 	placeholders := []*stream.Subscription{nodeA.subscribe("/queue/native", idleConsumer), nodeA.subscribe("/queue/used", idleConsumer)}
 	for _, channel := range []string{"kept", "native", "used"} {
@@ -302,7 +302,7 @@ func TestQueuesExpire(t *testing.T) {
 	}
 	nodeA.mustSend("/queue/sent", "x")
 	poll.True(t, "the queue without consumer is deleted", func() bool { return !nodeA.queueExists("sent") })
-	<-time.After(2 * time.Second) // The other queues must survive this.
+	<-time.After(2 * time.Second) // Wait for one more expiry period. The other queues must not be deleted.
 	for _, channel := range []string{"kept", "native", "used"} {
 		if !nodeA.queueExists(channel) {
 			t.Errorf("queue %s was deleted", channel)
@@ -404,8 +404,8 @@ func TestQueueSettingsAreUpdatedAtStartup(t *testing.T) {
 	}
 }
 
-// TestUnresponsiveUserProtectsQueue checks that a paused node protects its queue while NATS has its subscription, and
-// that a wildcard subscriber does not.
+// TestUnresponsiveUserProtectsQueue checks that a queue is not deleted while a paused node is still subscribed to the
+// queue's usage subject, and that a wildcard subscriber does not prevent the deletion.
 func TestUnresponsiveUserProtectsQueue(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

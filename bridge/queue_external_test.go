@@ -239,8 +239,8 @@ func TestDelayDuringOutage(t *testing.T) {
 	}
 }
 
-// TestUnavailableErrors checks which errors mean that NATS is temporarily unavailable. Clients are told about these,
-// instead of an internal error.
+// TestUnavailableErrors checks which errors mean that NATS is temporarily unavailable. For these errors a client is
+// told that NATS is unavailable, instead of getting an internal error.
 func TestUnavailableErrors(t *testing.T) {
 	t.Parallel()
 	for err, want := range map[error]bool{

@@ -42,7 +42,7 @@ func (qm *queueManager) stop() {
 // recoverQueues registers the queues among the given streams and recreates their consumers. It reports streams that
 // have a watermark but no longer exist as lost.
 func (qm *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.StreamInfo) error {
-	missing := maps.Clone(qm.b.cfg.Queues.Watermarks)
+	missingStreams := maps.Clone(qm.b.cfg.Queues.Watermarks)
 	var firstErr atomic.Pointer[error]
 	forEachParallel(streams, func(info *jetstream.StreamInfo) {
 		q, ok := qm.queueFromStream(info)
@@ -59,11 +59,11 @@ func (qm *queueManager) recoverQueues(ctx context.Context, streams []*jetstream.
 		return *err
 	}
 	for _, info := range streams {
-		delete(missing, info.Config.Name)
+		delete(missingStreams, info.Config.Name)
 	}
-	if len(missing) > 0 {
-		qm.b.missingStreams.Add(uint64(len(missing)))
-		names := slices.Sorted(maps.Keys(missing))
+	if len(missingStreams) > 0 {
+		qm.b.missingStreams.Add(uint64(len(missingStreams)))
+		names := slices.Sorted(maps.Keys(missingStreams))
 		qm.b.log.Error("the store lacks streams that it had when it was stopped last; what was in them is lost", "streams", names)
 		qm.b.cfg.Audit.Error("stream.lost", "streams", names)
 	}
@@ -87,18 +87,18 @@ func (b *Bridge) listStreams(ctx context.Context, opts ...jetstream.StreamListOp
 
 // queueFromStream returns the queue that a stream represents. It returns false if the stream is not a queue.
 func (qm *queueManager) queueFromStream(info *jetstream.StreamInfo) (*queue, bool) {
-	stream := &info.Config
-	channel := stream.Metadata[channelKey]
-	if channel == "" || !strings.HasPrefix(stream.Name, queueStreamPrefix) {
+	streamConfig := &info.Config
+	channel := streamConfig.Metadata[channelMetadataKey]
+	if channel == "" || !strings.HasPrefix(streamConfig.Name, queueStreamPrefix) {
 		return nil, false
 	}
 	route, err := qm.b.cfg.Router.Parse("/queue/"+channel, router.Send)
-	if err != nil || QueueStream(channel) != stream.Name {
+	if err != nil || QueueStream(channel) != streamConfig.Name {
 		return nil, false // The stream is a renamed copy of a queue's stream.
 	}
 	q := qm.newQueue(channel, route.Subject)
 	q.stream.SetCreated(info)
-	q.loadExpiry(stream.Metadata)
+	q.loadExpiry(streamConfig.Metadata)
 	if q.lastUsed = info.Created; info.State.LastTime.After(info.Created) {
 		q.lastUsed = info.State.LastTime
 	}
@@ -130,7 +130,7 @@ func (qm *queueManager) recoverQueue(ctx context.Context, q *queue, info *jetstr
 	if _, err := qm.b.cfg.Broker.JS.CreateConsumer(ctx, q.stream.Name, qm.consumerConfig(q, q.stream.Watermark.Sequence())); err != nil {
 		return fmt.Errorf("creating the durable of %s: %w", q.stream.Name, err)
 	}
-	q.ready.Store(true)
+	q.isReady.Store(true)
 	q.stream.SetFound(info)
 	return nil
 }
@@ -152,7 +152,7 @@ func (b *Bridge) InitExternal(ctx context.Context) error {
 func (qm *queueManager) discoverQueues(ctx context.Context) error {
 	streams, err := qm.b.listStreams(ctx, jetstream.WithStreamListSubject(stream.MarkerWildcard))
 	for _, info := range streams {
-		if q := qm.find(info.Config.Metadata[channelKey]); q != nil {
+		if q := qm.find(info.Config.Metadata[channelMetadataKey]); q != nil {
 			if q.stream.IsKnown() && q.stream.Name == info.Config.Name {
 				q.loadExpiry(info.Config.Metadata) // Another node may have changed the expiry; see applyAutoDelete.
 			}
@@ -196,8 +196,9 @@ func (b *Bridge) restoreWatermarks(streams []*jetstream.StreamInfo) {
 	}
 }
 
-// isInMemory reports whether a queue's stream is in memory, so that the next start must not report it as lost. A stream
-// created under another nats.embedded.durability setting retains its original storage.
+// isInMemory reports whether a queue's stream uses memory storage. Such a stream disappears at shutdown, and the next
+// start must not report it as lost. The stream itself is checked, because it may have been created under another
+// nats.embedded.durability setting.
 func (qm *queueManager) isInMemory(ctx context.Context, q *queue) bool {
 	if qm.b.cfg.Broker.Storage() != jetstream.MemoryStorage {
 		return false
@@ -207,8 +208,9 @@ func (qm *queueManager) isInMemory(ctx context.Context, q *queue) bool {
 }
 
 // collectWatermarks pauses all queues and returns, for each stream, the highest sequence that may have been delivered.
-// A queue whose watermark is unknown is omitted, so the next start treats all its messages as delivered. Other streams
-// are omitted once their consumers have passed the old watermark.
+//
+// A queue whose watermark is unknown is omitted, so the next start treats all its messages as delivered. A stream that
+// is not a queue keeps its old watermark, and is omitted once all its consumers have read past that watermark.
 func (b *Bridge) collectWatermarks(ctx context.Context) map[string]uint64 {
 	watermarks := b.Streams.Watermarks()
 	if len(watermarks) == 0 && len(b.cfg.Queues.Watermarks) > 0 && b.cfg.Queues.CleanShutdown {
@@ -225,7 +227,9 @@ func (b *Bridge) collectWatermarks(ctx context.Context) map[string]uint64 {
 	}
 	nonQueueStreams := slices.DeleteFunc(slices.Collect(maps.Keys(watermarks)), func(name string) bool { return strings.HasPrefix(name, queueStreamPrefix) })
 	previous := maps.Clone(watermarks)
-	forEachParallel(nonQueueStreams, func(name string) { record(name, previous[name], b.hasConsumerBehind(ctx, name, previous[name])) })
+	forEachParallel(nonQueueStreams, func(name string) {
+		record(name, previous[name], b.hasConsumerBelowWatermark(ctx, name, previous[name]))
+	})
 	forEachParallel(b.queues.list(), func(q *queue) {
 		watermark, known := b.queues.finalWatermark(ctx, q)
 		record(q.stream.Name, watermark, known)
@@ -233,10 +237,10 @@ func (b *Bridge) collectWatermarks(ctx context.Context) map[string]uint64 {
 	return watermarks
 }
 
-// hasConsumerBehind reports whether a consumer of the stream has yet to reach the watermark. It also returns true if
-// the consumers cannot be listed.
-func (b *Bridge) hasConsumerBehind(ctx context.Context, stream string, watermark uint64) (behind bool) {
-	err := b.forEachConsumer(ctx, stream, func(info *jetstream.ConsumerInfo) {
+// hasConsumerBelowWatermark reports whether a consumer of the stream has yet to reach the watermark. It also returns
+// true if the consumers cannot be listed.
+func (b *Bridge) hasConsumerBelowWatermark(ctx context.Context, streamName string, watermark uint64) (behind bool) {
+	err := b.forEachConsumer(ctx, streamName, func(info *jetstream.ConsumerInfo) {
 		behind = behind || info.Delivered.Stream < watermark && info.NumPending > 0
 	})
 	return behind || err != nil && !errors.Is(err, jetstream.ErrStreamNotFound)
@@ -244,7 +248,7 @@ func (b *Bridge) hasConsumerBehind(ctx context.Context, stream string, watermark
 
 // finalWatermark pauses the queue's consumer and returns the highest sequence that may have been delivered.
 func (qm *queueManager) finalWatermark(ctx context.Context, q *queue) (watermark uint64, known bool) {
-	if !q.ready.Load() || qm.isInMemory(ctx, q) {
+	if !q.isReady.Load() || qm.isInMemory(ctx, q) {
 		return 0, false
 	}
 	// Pause first, so that native clients of the consumer receive no message beyond the watermark.

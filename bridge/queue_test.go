@@ -97,7 +97,7 @@ func (c *fakeConsumer) next(t testing.TB) (head, body string) {
 func (node *testNode) subscribe(destination string, c *fakeConsumer) *stream.Subscription {
 	node.t.Helper()
 	view := message.View{Version: frame.V12, Destination: destination}
-	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultHold, bridge.QueueOptions{}, c)
+	sub, err := node.SubscribeQueue(node.route(destination, router.Subscribe), view, c.prefetch, defaultAckTimeout, bridge.QueueOptions{}, c)
 	if err != nil {
 		node.t.Fatal(err)
 	}
@@ -156,7 +156,7 @@ func queuesOfSize(maxBytes int64) func(string) bridge.QueueSettings {
 func TestBatchIsAllOrNothing(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Queues.Settings = queuesOfSize(4_000) })
-	batch := func(n, size int) error {
+	sendBatch := func(n, size int) error {
 		var sends []bridge.Send
 		for range n {
 			sends = append(sends, bridge.Send{
@@ -176,25 +176,25 @@ func TestBatchIsAllOrNothing(t *testing.T) {
 		}
 		return st.CachedInfo().State.Msgs
 	}
-	if err := batch(5, 10); err != nil {
+	if err := sendBatch(5, 10); err != nil {
 		t.Fatal(err)
 	}
 	if got := storedCount(); got != 5 {
 		t.Errorf("after a batch of 5: %d messages stored", got)
 	}
-	if err := batch(5, 1_500); !errors.Is(err, stream.ErrQueueFull) {
+	if err := sendBatch(5, 1_500); !errors.Is(err, stream.ErrQueueFull) {
 		t.Errorf("a batch above the queue's size: got %v, want %v", err, stream.ErrQueueFull)
 	}
 	if got := storedCount(); got != 5 {
 		t.Errorf("after a refused batch: %d messages stored, want 5", got)
 	}
-	if err := batch(1, 10); err != nil {
+	if err := sendBatch(1, 10); err != nil {
 		t.Errorf("a single message after a rejected batch: %v", err)
 	}
 }
 
-// TestBatchWithAMarkerIsStoredOnce checks that repeating a batch with the same marker id reports a duplicate and stores
-// no messages.
+// TestBatchWithAMarkerIsStoredOnce checks that a batch is stored only once per id. The first batch stores a marker
+// message for its id, and a repeated batch is reported as a duplicate.
 func TestBatchWithAMarkerIsStoredOnce(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
@@ -435,8 +435,8 @@ func TestQueueStreamNames(t *testing.T) {
 	}
 }
 
-// TestEmbeddedServerStoresWithoutMsgID checks that messages carry no Nats-Msg-Id on an embedded server. An id costs
-// JetStream a quarter of its throughput, and the in-process connection cannot fail.
+// TestEmbeddedServerStoresWithoutMsgID checks that messages carry no Nats-Msg-Id on an embedded server. The id would
+// reduce JetStream's throughput by a quarter. It is only needed for resends, and the in-process connection cannot fail.
 func TestEmbeddedServerStoresWithoutMsgID(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)

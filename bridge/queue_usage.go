@@ -13,17 +13,18 @@ import (
 )
 
 const (
-	// usagePrefix is the prefix of the subjects on which a node responds while it has subscriptions on a queue.
-	usagePrefix = "_natstomp.users."
-	// noticePrefix is the prefix of the subjects on which nodes notify each other about queues.
-	noticePrefix   = "_natstomp.queue."
-	noticeUsed     = "used"     // the sender had a subscription on the queue until now
-	noticeDeleting = "deleting" // the sender is about to delete the queue's stream
-	noticeDeleted  = "deleted"  // the sender has finished or abandoned the deletion
+	// usageSubjectPrefix is the prefix of the usage subjects. A node listens on a queue's usage subject while it has
+	// subscriptions on the queue.
+	usageSubjectPrefix = "_natstomp.users."
+	// noticeSubjectPrefix is the prefix of the subjects on which nodes notify each other about queues.
+	noticeSubjectPrefix = "_natstomp.queue."
+	noticeUsed          = "used"     // the sender had a subscription on the queue until now
+	noticeDeleting      = "deleting" // the sender is about to delete the queue's stream
+	noticeDeleted       = "deleted"  // the sender has finished or abandoned the deletion
 	// nodeHeader identifies the node that sent a notice.
 	nodeHeader = "Natstomp-Node"
-	// usageTimeout is how long a node may take to report that it uses a queue before the queue is deleted with its
-	// messages. shortUsageTimeout applies if the queue is empty or the nodes have been asked before.
+	// usageTimeout is how long to wait for a node to respond that it uses a queue, before deleting the queue with its
+	// messages. shortUsageTimeout is used instead for an empty queue, and for the second check under the deletion lock.
 	usageTimeout, shortUsageTimeout = 3 * time.Second, 500 * time.Millisecond
 )
 
@@ -33,32 +34,32 @@ type usageTracker struct {
 	b      *Bridge
 	nodeID string
 
-	usageRequests  chan *nats.Msg
-	notices        *nats.Subscription // receives the notices of all nodes
-	handledNotices atomic.Int64       // number of notices processed
+	usageRequests      chan *nats.Msg
+	notices            *nats.Subscription // receives the notices of all nodes
+	handledNoticeCount atomic.Int64
 
-	mu             sync.Mutex
-	usageSubs      map[*queue]*nats.Subscription // guarded by mu
-	deletionStarts map[string]time.Time          // guarded by mu; when another node began to delete a queue, by channel
+	mu                 sync.Mutex
+	usageSubs          map[*queue]*nats.Subscription // guarded by mu
+	deletionStartTimes map[string]time.Time          // guarded by mu; when another node began to delete a queue, by channel
 }
 
 func newUsageTracker(b *Bridge) *usageTracker {
 	return &usageTracker{
-		b:              b,
-		nodeID:         nats.NewInbox()[len(nats.InboxPrefix):],
-		usageRequests:  make(chan *nats.Msg, 256),
-		usageSubs:      make(map[*queue]*nats.Subscription),
-		deletionStarts: make(map[string]time.Time),
+		b:                  b,
+		nodeID:             nats.NewInbox()[len(nats.InboxPrefix):],
+		usageRequests:      make(chan *nats.Msg, 256),
+		usageSubs:          make(map[*queue]*nats.Subscription),
+		deletionStartTimes: make(map[string]time.Time),
 	}
 }
 
 // start subscribes to the notices of other nodes.
 func (u *usageTracker) start() (err error) {
-	u.notices, err = u.b.cfg.Broker.Control.Subscribe(noticePrefix+"*", func(m *nats.Msg) {
+	u.notices, err = u.b.cfg.Broker.Control.Subscribe(noticeSubjectPrefix+"*", func(m *nats.Msg) {
 		if m.Header.Get(nodeHeader) != u.nodeID {
-			u.handleNotice(strings.TrimPrefix(m.Subject, noticePrefix), m.Data)
+			u.handleNotice(strings.TrimPrefix(m.Subject, noticeSubjectPrefix), m.Data)
 		}
-		u.handledNotices.Add(1)
+		u.handledNoticeCount.Add(1)
 	})
 	return err
 }
@@ -70,13 +71,14 @@ func (u *usageTracker) handleNotice(notice string, payload []byte) {
 		u.b.queues.handleRemoteUse(channel)
 	case noticeDeleting:
 		u.mu.Lock()
-		u.deletionStarts[channel] = time.Now()
+		u.deletionStartTimes[channel] = time.Now()
 		u.mu.Unlock()
 	case noticeDeleted:
-		// Do this first, so that a caller waiting to recreate the queue sees the deletion.
+		// Record the deletion before clearing deletionStartTimes, so that a caller waiting to recreate the queue sees
+		// it.
 		u.b.queues.handleRemoteDeletion(channel)
 		u.mu.Lock()
-		delete(u.deletionStarts, channel)
+		delete(u.deletionStartTimes, channel)
 		u.mu.Unlock()
 	}
 }
@@ -85,7 +87,7 @@ func (u *usageTracker) handleNotice(notice string, payload []byte) {
 func (u *usageTracker) isDeleting(channel string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	since, ok := u.deletionStarts[channel]
+	since, ok := u.deletionStartTimes[channel]
 	// After the timeout, assume that the node crashed or its notice was lost.
 	return ok && time.Since(since) < deletionTimeout
 }
@@ -96,7 +98,7 @@ func (u *usageTracker) waitForNotices() error {
 	for err == nil {
 		pending, _, _ := u.notices.Pending() // If Pending fails, Delivered fails too.
 		delivered, subErr := u.notices.Delivered()
-		if pending == 0 && u.handledNotices.Load() >= delivered || subErr != nil {
+		if pending == 0 && u.handledNoticeCount.Load() >= delivered || subErr != nil {
 			return subErr
 		}
 		u.b.Streams.Sleep(100 * time.Microsecond)
@@ -123,13 +125,13 @@ func (u *usageTracker) stop() {
 		_ = sub.Unsubscribe() // This fails only if the connection is closed, which has ended the subscription too.
 	}
 	if u.notices != nil {
-		_ = u.notices.Unsubscribe() // The error is harmless, as above.
+		_ = u.notices.Unsubscribe() // This fails only if the connection is closed, which has ended the subscription too.
 	}
 }
 
-// update subscribes to the queue's usage subject if this node has subscriptions on the queue, and unsubscribes
-// otherwise. It reports whether it subscribed.
-func (u *usageTracker) update(q *queue) (subscribed bool, err error) {
+// updateUsageSubscription subscribes to the queue's usage subject if this node has subscriptions on the queue, and
+// unsubscribes otherwise. It reports whether this call created the NATS subscription.
+func (u *usageTracker) updateUsageSubscription(q *queue) (subscribed bool, err error) {
 	for {
 		u.mu.Lock()
 		unused := q.stream.Window.IsUnused()
@@ -147,7 +149,7 @@ func (u *usageTracker) update(q *queue) (subscribed bool, err error) {
 			}
 			continue
 		}
-		sub, err := u.b.cfg.Broker.Control.ChanSubscribe(usagePrefix+q.stream.Name, u.usageRequests)
+		sub, err := u.b.cfg.Broker.Control.ChanSubscribe(usageSubjectPrefix+q.stream.Name, u.usageRequests)
 		if err != nil {
 			return subscribed, err
 		}
@@ -165,27 +167,28 @@ func (u *usageTracker) update(q *queue) (subscribed bool, err error) {
 
 // isInUse reports whether any node has subscriptions on the queue.
 //
-// If deletion would lose messages, interest in the usage subject counts as use, so a paused node protects the queue
-// until NATS closes its connection. A response within the timeout is required instead if onlyIfEmpty is set, or if a
-// wildcard subscriber covers all usage subjects, because its interest cannot be told from a node's.
+// Normally any NATS subscriber to the queue's usage subject counts as a user. A paused node therefore protects the
+// queue's messages until NATS closes its connection. In two cases a node must instead respond within the timeout:
+//   - onlyIfEmpty is set, so the deletion cannot lose messages.
+//   - A wildcard subscriber covers all usage subjects, so the presence of a subscriber proves nothing.
 func (u *usageTracker) isInUse(q *queue, onlyIfEmpty bool, timeout time.Duration) bool {
 	if !onlyIfEmpty {
-		hasWildcardSubscriber, err := u.b.Streams.HasSubscribers(usagePrefix + "nobody") // No queue's stream has this name.
+		hasWildcardSubscriber, err := u.b.Streams.HasSubscribers(usageSubjectPrefix + "nobody") // No queue's stream has this name.
 		if err != nil {
 			return true
 		}
 		if !hasWildcardSubscriber {
-			hasInterest, err := u.b.Streams.HasSubscribers(usagePrefix + q.stream.Name)
+			hasInterest, err := u.b.Streams.HasSubscribers(usageSubjectPrefix + q.stream.Name)
 			return hasInterest || err != nil
 		}
 	}
-	_, err := u.b.cfg.Broker.Control.Request(usagePrefix+q.stream.Name, nil, timeout)
+	_, err := u.b.cfg.Broker.Control.Request(usageSubjectPrefix+q.stream.Name, nil, timeout)
 	return !errors.Is(err, nats.ErrNoResponders) && !errors.Is(err, nats.ErrTimeout)
 }
 
 // publishNotice sends a notice about a channel's queue to the other nodes.
 func (u *usageTracker) publishNotice(notice, channel string) error {
-	return u.b.cfg.Broker.Control.PublishMsg(&nats.Msg{Subject: noticePrefix + notice, Header: nats.Header{nodeHeader: {u.nodeID}}, Data: []byte(channel)})
+	return u.b.cfg.Broker.Control.PublishMsg(&nats.Msg{Subject: noticeSubjectPrefix + notice, Header: nats.Header{nodeHeader: {u.nodeID}}, Data: []byte(channel)})
 }
 
 // publishNoticeAndFlush sends a notice and waits until the server has received it.

@@ -26,9 +26,9 @@ func (node *testNode) subscribeClosedConsumer(queue string) (stop func()) {
 	node.t.Helper()
 	consumer := newFakeConsumer(10)
 	consumer.close()
-	before := node.Stats().Pulls
+	pullsBefore := node.Stats().Pulls
 	sub := node.subscribe(queue, consumer)
-	node.waitForPullsSent(before + 1)
+	node.waitForPullsSent(pullsBefore + 1)
 	return func() { sub.Stop(consumer.takeUnacked) }
 }
 

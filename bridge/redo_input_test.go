@@ -23,16 +23,17 @@ import (
 
 const redoStream = "natstomp_redo"
 
-// doAndLeaveRecord performs the work but leaves its redo record in place, as if the node had crashed afterwards.
-func (node *testNode) doAndLeaveRecord(w redo.Transaction) {
+// commitAndLeaveRecord commits the transaction but leaves its redo record in place, as if the node had crashed
+// afterwards.
+func (node *testNode) commitAndLeaveRecord(tx redo.Transaction) {
 	node.t.Helper()
-	w.HeldSince = time.Now()
-	if err := node.newRedo(&logBuffer{}).Commit(w); err != nil {
+	tx.HeldSince = time.Now()
+	if err := node.newRedo(&logBuffer{}).Commit(tx); err != nil {
 		node.t.Fatal(err)
 	}
 }
 
-// restartRedo starts a new Redo, which completes the remaining records as it does at startup.
+// restartRedo starts a new redo.Log, which applies the remaining redo records as it does at startup.
 func (node *testNode) restartRedo() *redo.Log {
 	node.t.Helper()
 	r := node.newRedo(&logBuffer{})
@@ -42,11 +43,11 @@ func (node *testNode) restartRedo() *redo.Log {
 	return r
 }
 
-func (node *testNode) oneSendTo(destination string) []bridge.Send {
+func (node *testNode) newSingleSend(destination string) []bridge.Send {
 	return []bridge.Send{node.newSend(destination, "out", bridge.SendOptions{})}
 }
 
-// queueLength returns the number of messages in a channel's queue, not counting markers.
+// queueLength returns the number of client messages in a channel's queue. It ignores natstomp's marker messages.
 func (node *testNode) queueLength(channel string) uint64 {
 	node.t.Helper()
 	st, err := node.js.Stream(node.t.Context(), bridge.QueueStream(channel))
@@ -75,18 +76,19 @@ func (node *testNode) commitWithoutAck(sends []bridge.Send, d stream.Delivery) {
 	}
 }
 
-// TestRedeliveredInputOfUnfinishedRecordIsRejected checks that an input is not processed twice if a node crashed after
-// writing the redo record, and the input was redelivered before any node completed the record.
+// TestRedeliveredInputOfUnfinishedRecordIsRejected checks that a message acked in a transaction (an input) is not
+// processed twice. A node crashes after writing the redo record, and the message is redelivered before any node has
+// applied the record.
 func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 	t.Parallel()
 	for name, processAgain := range map[string]func(*testNode, stream.Delivery) error{
 		"COMMIT": func(node *testNode, d stream.Delivery) error {
-			return node.newRedo(&logBuffer{}).Commit(redo.Transaction{Sends: node.oneSendTo("/queue/out"), Acks: []stream.Delivery{d}, HeldSince: time.Now()})
+			return node.newRedo(&logBuffer{}).Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: []stream.Delivery{d}, HeldSince: time.Now()})
 		},
 		"dead letter": func(node *testNode, d stream.Delivery) error {
 			done := make(chan error, 1)
 			node.newRedo(&logBuffer{}).MoveToDLQ(redo.DeadLetter{Delivery: d, From: node.route("/queue/in", router.Subscribe), Done: func(err error) { done <- err }})
-			return awaitResult(node.t, "Bury", done)
+			return awaitResult(node.t, "MoveToDLQ", done)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -96,7 +98,7 @@ func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 			defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
 			consumer.expectBodies(t, "job")
 			first := consumer.unacked[0]
-			node.commitWithoutAck(node.oneSendTo("/queue/out"), first)
+			node.commitWithoutAck(node.newSingleSend("/queue/out"), first)
 			second := first
 			second.Redelivered = true
 			if err := processAgain(node, second); !errors.Is(err, redo.ErrAlreadyAcked) {
@@ -111,8 +113,8 @@ func TestRedeliveredInputOfUnfinishedRecordIsRejected(t *testing.T) {
 	}
 }
 
-// TestRedeliveredInputWithoutRecordIsAccepted checks that the redo records of other inputs do not cause a redelivered
-// input to be rejected.
+// TestRedeliveredInputWithoutRecordIsAccepted checks that a transaction can ack a redelivered message while there are
+// redo records that ack other messages.
 func TestRedeliveredInputWithoutRecordIsAccepted(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
@@ -121,7 +123,7 @@ func TestRedeliveredInputWithoutRecordIsAccepted(t *testing.T) {
 	sub := node.subscribe("/queue/in", consumer)
 	defer node.ackAllAndStop(sub, consumer)
 	consumer.expectBodies(t, "job")
-	node.commitWithoutAck(node.oneSendTo("/queue/out"), consumer.takeUnacked()[0])
+	node.commitWithoutAck(node.newSingleSend("/queue/out"), consumer.takeUnacked()[0])
 	sub.Wake()
 	consumer.expectBodies(t, "next")
 	if err := node.Streams.Requeue(consumer.takeUnacked()); err != nil {
@@ -132,11 +134,11 @@ func TestRedeliveredInputWithoutRecordIsAccepted(t *testing.T) {
 	if !consumer.unacked[0].Redelivered {
 		t.Fatalf("got %+v, want it redelivered", consumer.unacked[0])
 	}
-	node.doAndLeaveRecord(redo.Transaction{Sends: node.oneSendTo("/queue/out"), Acks: consumer.takeUnacked()})
+	node.commitAndLeaveRecord(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked()})
 }
 
-// TestExpiredInputIsAccepted checks that work succeeds if its redelivered input was removed from the queue while the
-// client processed it, and no other work used that input.
+// TestExpiredInputIsAccepted checks that a transaction can ack a redelivered message that was removed from the queue
+// while the client processed it, provided that no other transaction acked the message.
 func TestExpiredInputIsAccepted(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
@@ -149,13 +151,13 @@ func TestExpiredInputIsAccepted(t *testing.T) {
 	}
 	unacked := c.takeUnacked()
 	unacked[0].Redelivered = true
-	if err := r.Commit(redo.Transaction{Sends: node.oneSendTo("/queue/out"), Acks: unacked, HeldSince: time.Now()}); err != nil || node.queueLength("out") != 1 {
+	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: unacked, HeldSince: time.Now()}); err != nil || node.queueLength("out") != 1 {
 		t.Errorf("got %v and %d outputs, want one", err, node.queueLength("out"))
 	}
 }
 
-// TestRedoAcksInputsThatTheConsumerForgot checks that recovery acks a record's inputs although the server crashed
-// before saving that it had delivered them.
+// TestRedoAcksInputsThatTheConsumerForgot checks that recovery applies the acks of a redo record, although the server
+// crashed before saving that it had delivered those messages.
 func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
@@ -168,7 +170,7 @@ func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	node.mustSend("/topic-store/in", bodies...)
 	c.expectBodies(t, bodies...)
 	unacked := c.takeUnacked()
-	node.doAndLeaveRecord(redo.Transaction{Sends: node.oneSendTo("/queue/out"), Acks: unacked[70:80]})
+	node.commitAndLeaveRecord(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: unacked[70:80]})
 	node.ackAllAndStop(sub, c)
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
@@ -181,8 +183,9 @@ func TestRedoAcksInputsThatTheConsumerForgot(t *testing.T) {
 	c.expectBodies(t, append(bodies[:70:70], bodies[80:]...)...)
 }
 
-// TestUnreachableInputKeepsItsRecord checks the case in which recovery cannot ack a forgotten input, because the
-// consumer allows only one unacked message. The record must remain and reject a second use of the input.
+// TestUnreachableInputKeepsItsRecord checks that a redo record remains if recovery cannot apply its ack, and that a
+// second transaction that acks the same message is rejected. The ack fails because the consumer has lost its delivery
+// state and allows only one unacked message.
 func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -192,7 +195,7 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	node.mustSend("/topic-store/in", "1", "2")
 	c.expectBodies(t, "1", "2")
 	second := c.takeUnacked()[1:]
-	node.doAndLeaveRecord(redo.Transaction{Sends: node.oneSendTo("/queue/out"), Acks: second})
+	node.commitAndLeaveRecord(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: second})
 	node.ackAllAndStop(sub, c)
 	durable, err := node.js.Consumer(t.Context(), "STORE", node.storeConsumerNames()[0])
 	if err != nil {
@@ -206,13 +209,13 @@ func TestUnreachableInputKeepsItsRecord(t *testing.T) {
 	}
 	second[0].Redelivered = true
 	r := node.restartRedo()
-	if err := r.Commit(redo.Transaction{Sends: node.oneSendTo("/queue/out"), Acks: second, HeldSince: time.Now()}); !errors.Is(err, redo.ErrAlreadyAcked) {
+	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: second, HeldSince: time.Now()}); !errors.Is(err, redo.ErrAlreadyAcked) {
 		t.Errorf("got %v, want %v", err, redo.ErrAlreadyAcked)
 	}
 }
 
-// TestUnsyncedRecordDoesNotAckInput checks that an input is not acked if its redo record could not be synced to disk.
-// The server still serves the record, but it may be gone after a restart.
+// TestUnsyncedRecordDoesNotAckInput checks that a transaction's ack is not applied if its redo record could not be
+// synced to disk. The server still returns the record, but the record may be gone after a restart.
 func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	t.Parallel()
 	cfg := config.DefaultNATS()
@@ -231,15 +234,15 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	defer node.ackAllAndStop(node.subscribe("/queue/in", consumer), consumer)
 	consumer.expectBodies(t, "job")
 	r := node.newRedo(&logBuffer{})
-	if err := r.Commit(redo.Transaction{Sends: node.oneSendTo("/queue/out")}); err != nil {
+	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out")}); err != nil {
 		t.Fatal(err)
 	}
 	// Syncing a device fails, so a symlink to one among the stream's blocks simulates a disk error.
 	if err := os.Symlink(os.DevNull, filepath.Join(cfg.Embedded.StoreDir, "jetstream", "$G", "streams", redoStream, "msgs", "0.blk")); err != nil {
 		t.Fatal(err)
 	}
-	err = r.Commit(redo.Transaction{Sends: node.oneSendTo("/queue/out"), Acks: consumer.takeUnacked(), HeldSince: time.Now()})
-	// If the periodic sync hit the symlink first, the work was rejected before a record was written.
+	err = r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out"), Acks: consumer.takeUnacked(), HeldSince: time.Now()})
+	// If the periodic sync hit the symlink first, the transaction was rejected before a record was written.
 	if written := node.streamMessageCount(redoStream) > 1; !errors.Is(err, broker.ErrStore) || written && !errors.Is(err, redo.ErrInDoubt) {
 		t.Errorf("got %v, want %v for %v", err, redo.ErrInDoubt, broker.ErrStore)
 	}
@@ -248,15 +251,15 @@ func TestUnsyncedRecordDoesNotAckInput(t *testing.T) {
 	}
 }
 
-// TestAgedOutOutputIsNotStoredAgain checks that recovery does not store an output again after the queue's maximum age
-// has removed both the output and its marker.
+// TestAgedOutOutputIsNotStoredAgain checks that recovery does not store a transaction's SEND again after the queue's
+// maximum age has removed both the message and the marker that prevents duplicates.
 func TestAgedOutOutputIsNotStoredAgain(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) {
 		cfg.Queues.Settings = func(string) bridge.QueueSettings { return bridge.QueueSettings{MaxAge: time.Second} }
 	})
-	node.doAndLeaveRecord(redo.Transaction{Sends: node.oneSendTo("/queue/brief")})
+	node.commitAndLeaveRecord(redo.Transaction{Sends: node.newSingleSend("/queue/brief")})
 	name := bridge.QueueStream("brief")
 	poll.Equal(t, "message and marker", func() (got, want any) { return node.streamMessageCount(name), uint64(0) })
 	node.restartRedo()
@@ -265,16 +268,16 @@ func TestAgedOutOutputIsNotStoredAgain(t *testing.T) {
 	}
 }
 
-// TestTransactionIDsLeaveSpaceForRecords checks that work without an id, such as dead-lettering, continues when the
-// redo stream has no space for more ids.
+// TestTransactionIDsLeaveSpaceForRecords checks that transactions without an id, such as dead-lettering, still succeed
+// when the redo stream has no space for more transaction ids.
 func TestTransactionIDsLeaveSpaceForRecords(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	workWithID := func(id string) redo.Transaction {
-		return redo.Transaction{IDs: []string{id}, IDRetention: time.Hour, Sends: node.oneSendTo("/queue/out")}
+	transactionWithID := func(id string) redo.Transaction {
+		return redo.Transaction{IDs: []string{id}, IDRetention: time.Hour, Sends: node.newSingleSend("/queue/out")}
 	}
 	for _, id := range strings.Split("abcdefghijklmnop", "") {
-		node.doAndLeaveRecord(workWithID(id))
+		node.commitAndLeaveRecord(transactionWithID(id))
 	}
 	info, err := node.Streams.StreamInfo(t.Context(), redoStream)
 	if err != nil {
@@ -285,11 +288,11 @@ func TestTransactionIDsLeaveSpaceForRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := node.restartRedo()
-	if err := r.Commit(workWithID("more")); !errors.Is(err, redo.ErrTooManyIDs) {
-		t.Errorf("work with an id: got %v, want %v", err, redo.ErrTooManyIDs)
+	if err := r.Commit(transactionWithID("more")); !errors.Is(err, redo.ErrTooManyIDs) {
+		t.Errorf("a transaction with an id: got %v, want %v", err, redo.ErrTooManyIDs)
 	}
-	if err := r.Commit(redo.Transaction{Sends: node.oneSendTo("/queue/out")}); err != nil {
-		t.Errorf("work without an id: %v", err)
+	if err := r.Commit(redo.Transaction{Sends: node.newSingleSend("/queue/out")}); err != nil {
+		t.Errorf("a transaction without an id: %v", err)
 	}
 	if got := node.queueLength("out"); got != 17 {
 		t.Errorf("got %d messages, want 17", got)

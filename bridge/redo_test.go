@@ -20,7 +20,7 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// newRedo returns a Redo that is not started, so it never removes records by itself.
+// newRedo returns a redo.Log that is not started, so it never removes records by itself.
 func (node *testNode) newRedo(log *logBuffer) *redo.Log {
 	r := redo.New(redo.Config{Broker: node.broker, Bridge: node.Bridge, Router: node.router, Logger: log.logger(), Timeout: poll.Timeout})
 	node.t.Cleanup(r.Stop)
@@ -59,8 +59,8 @@ func TestRedriveWaitsForNATS(t *testing.T) {
 	}
 }
 
-// TestRedriveUnderEachPolicy checks a redrive that needs several pulls. The last pull finds no message, because the
-// stream also holds a marker.
+// TestRedriveUnderEachPolicy checks a redrive that needs several pulls, under each queue sharing policy. The stream
+// also holds a deduplication marker, which is not a dead letter, so the last pull finds no message.
 func TestRedriveUnderEachPolicy(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -107,8 +107,8 @@ func TestRedriveWithMaxAckPending(t *testing.T) {
 	}
 }
 
-// TestOrphanedMarkersAreRemovedAfterCrash checks that recovery removes the markers of a record that was deleted just
-// before a crash, but not the marker of the client's transaction id.
+// TestOrphanedMarkersAreRemovedAfterCrash checks that recovery removes the deduplication markers of a redo record that
+// was deleted just before a crash. The marker that stores the client's transaction id must remain.
 func TestOrphanedMarkersAreRemovedAfterCrash(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, func(cfg *bridge.Config) { cfg.Store.Topics = []string{"kept"} })
@@ -150,7 +150,7 @@ func TestDeadLetteringRemovedMessageIsLogged(t *testing.T) {
 	}
 	log, done := &logBuffer{}, make(chan error, 1)
 	node.newRedo(log).MoveToDLQ(redo.DeadLetter{Delivery: consumer.takeUnacked()[0], From: node.route("/queue/x", router.Subscribe), Done: func(err error) { done <- err }})
-	if err := awaitResult(t, "Bury", done); err != nil || !strings.Contains(log.String(), "channel=x sequence=1") {
+	if err := awaitResult(t, "MoveToDLQ", done); err != nil || !strings.Contains(log.String(), "channel=x sequence=1") {
 		t.Errorf("got %v and the log %q, want the message named", err, log)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// expectEnd checks that the next MESSAGE is the end marker and that the subscription stops.
+// expectEnd checks that the next MESSAGE has the header browser:end and that the subscription stops.
 func (r *fakeReader) expectEnd(t *testing.T, s *stream.OrderedReader) {
 	t.Helper()
 	if head, body := r.next(t); !strings.HasPrefix(head, "destination:shown\nbrowser:end\n") || body != "" {

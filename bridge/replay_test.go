@@ -118,10 +118,10 @@ func (node *testNode) mustSend(destination string, bodies ...string) {
 	}
 }
 
-// numbers returns the decimal numbers from from up to, but not including, to.
-func numbers(from, to int) []string {
+// numbers returns the decimal numbers from first up to, but not including, end.
+func numbers(first, end int) []string {
 	var list []string
-	for i := from; i < to; i++ {
+	for i := first; i < end; i++ {
 		list = append(list, fmt.Sprint(i))
 	}
 	return list
@@ -310,8 +310,8 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 			node.mustSend(fmt.Sprintf("/topic-store/c/%d", c), fmt.Sprintf("%d-%d", c, round))
 		}
 	}
-	for lostAt := range 4 {
-		reader := newFakeReader(10 * lostAt)
+	for tensBeforeLoss := range 4 {
+		reader := newFakeReader(10 * tensBeforeLoss)
 		sub := node.replay("/topic-store/c/*", stream.Start{Kind: stream.StartLastPerChannel}, reader)
 		roundsByChannel := map[string]string{}
 		receive := func(n int) {
@@ -321,7 +321,7 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 				roundsByChannel[channel] += " " + round
 			}
 		}
-		receive(10 * lostAt)
+		receive(10 * tensBeforeLoss)
 		// Two channels get new messages. One of them may not have had a delivery yet.
 		for _, suffix := range []string{"a", "b"} {
 			node.mustSend("/topic-store/c/0", "0-"+suffix)
@@ -342,7 +342,7 @@ func TestLastPerChannelAfterConsumerLoss(t *testing.T) {
 				got = got[max(0, len(got)-len(want)):]
 			}
 			if got != want {
-				t.Errorf("lost after %d: channel %d: got%s, want%s", 10*lostAt, c, got, want)
+				t.Errorf("lost after %d: channel %d: got%s, want%s", 10*tensBeforeLoss, c, got, want)
 			}
 		}
 		sub.Stop(nil)

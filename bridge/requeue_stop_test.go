@@ -26,7 +26,7 @@ func TestStopDoesNotScanQueueForRequeuedMessages(t *testing.T) {
 	accepting := newFakeConsumer(prefetch)
 	acceptingSub := node.subscribe("/queue/shared", accepting)
 	rejecting := rejectingConsumer{newFakeConsumer(prefetch)}
-	sub, err := node.SubscribeQueue(node.route("/queue/shared", router.Subscribe), message.View{Version: frame.V12}, prefetch, defaultHold, bridge.QueueOptions{}, rejecting)
+	sub, err := node.SubscribeQueue(node.route("/queue/shared", router.Subscribe), message.View{Version: frame.V12}, prefetch, defaultAckTimeout, bridge.QueueOptions{}, rejecting)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,16 +55,16 @@ func TestStopDoesNotScanQueueForRequeuedMessages(t *testing.T) {
 	rejecting.prefetch = 0
 	rejecting.mu.Unlock()
 	send()
-	delivered := func() uint64 {
+	deliveryCount := func() uint64 {
 		c, err := node.js.Consumer(t.Context(), bridge.QueueStream("shared"), "stomp")
 		if err != nil {
 			t.Fatal(err)
 		}
 		return c.CachedInfo().Delivered.Consumer
 	}
-	before := delivered()
+	deliveriesBefore := deliveryCount()
 	node.ackAllAndStop(sub, rejecting.fakeConsumer)
-	if fetched := delivered() - before; fetched > prefetch {
+	if fetched := deliveryCount() - deliveriesBefore; fetched > prefetch {
 		t.Errorf("stopping fetched and requeued %d messages, want at most %d", fetched, prefetch)
 	}
 }

@@ -111,7 +111,7 @@ func (node *testNode) subscribeWithSelector(selector string, c *fakeConsumer) (*
 	node.t.Helper()
 	view := message.View{Version: frame.V12, Destination: "/topic-store/a", Selector: parseSelector(node.t, selector)}
 	id := bridge.DurableID{Identity: "me", Name: "n"}
-	return node.SubscribeDurable(node.route("/topic-store/a", router.Subscribe), "", id, &stream.Start{Kind: stream.StartFirst}, view, c.prefetch, defaultHold, c)
+	return node.SubscribeDurable(node.route("/topic-store/a", router.Subscribe), "", id, &stream.Start{Kind: stream.StartFirst}, view, c.prefetch, defaultAckTimeout, c)
 }
 
 // waitUntilAllAcked waits until the only durable subscription has no pending or unacked messages.
@@ -130,12 +130,12 @@ func (node *testNode) waitUntilAllAcked() {
 // subscription, and that other messages are acked without being delivered.
 func TestDurableSelectorOnTwoNodes(t *testing.T) {
 	t.Parallel()
-	const matching = 50
+	const matchingCount = 50
 	srv := startNATS(t)
 	nodes := []*testNode{newNodeOn(t, srv, nil), newNodeOn(t, srv, nil)}
 	var consumers []*fakeConsumer
 	for _, node := range nodes {
-		consumer := newFakeConsumer(matching)
+		consumer := newFakeConsumer(matchingCount)
 		sub, err := node.subscribeWithSelector("n = 1", consumer)
 		if err != nil {
 			t.Fatal(err)
@@ -148,24 +148,24 @@ func TestDurableSelectorOnTwoNodes(t *testing.T) {
 			t.Errorf("with the selector %q: got %v, want %v", otherSelector, err, bridge.ErrDurableSelector)
 		}
 	}
-	for i := range 4 * matching {
+	for i := range 4 * matchingCount {
 		if err := nodes[0].send("/topic-store/a", fmt.Sprint(i), header("n", fmt.Sprint(i%4))); err != nil {
 			t.Fatal(err)
 		}
 	}
 	var got []string
-	for len(got) < matching {
+	for len(got) < matchingCount {
 		select {
 		case tail := <-consumers[0].received:
 			got = append(got, tail)
 		case tail := <-consumers[1].received:
 			got = append(got, tail)
 		case <-time.After(poll.Timeout):
-			t.Fatalf("got %d messages, want %d", len(got), matching)
+			t.Fatalf("got %d messages, want %d", len(got), matchingCount)
 		}
 	}
 	slices.Sort(got)
-	if len(slices.Compact(got)) != matching || slices.ContainsFunc(got, func(tail string) bool { return !strings.Contains(tail, "\nn:1\n") }) {
+	if len(slices.Compact(got)) != matchingCount || slices.ContainsFunc(got, func(tail string) bool { return !strings.Contains(tail, "\nn:1\n") }) {
 		t.Errorf("got %q, want each message with n:1 once", got)
 	}
 	for i, c := range consumers {

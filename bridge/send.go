@@ -151,7 +151,7 @@ func (b *Bridge) SendQueue(s Send, done func(error)) {
 	s.Body = bytes.Clone(s.Body)
 	// Live subscribers of a topic receive even an expired message.
 	if s.Options.expiresBeforeDue(now) && s.Route.Pattern != router.Events {
-		b.expiredOnSend.Add(1)
+		b.expiredOnSendCount.Add(1)
 		done(nil)
 		return
 	}
@@ -182,9 +182,12 @@ func (b *Bridge) SendBatch(sends []Send, done func(error)) {
 	}
 }
 
-// SendOnce is like SendBatch, but also stores a marker for id that lasts for markerTTL. While the marker exists,
-// another call with the same id stores no messages, and done receives stream.ErrDuplicate. Delays and TTLs count from
-// sentAt. SendOnce returns the stream that holds the marker, or nil if there is none.
+// SendOnce is like SendBatch, but also stores a marker, which is a message that records for markerTTL that id has been
+// used. While the marker exists, another call with the same id stores no messages, and done receives
+// stream.ErrDuplicate.
+//
+// Delays and TTLs count from sentAt. SendOnce returns the stream that holds the marker, or nil if no marker is
+// published.
 func (b *Bridge) SendOnce(id string, markerTTL time.Duration, sends []Send, sentAt time.Time, done func(error)) *stream.Stream {
 	st, msgs, size := b.prepareBatch(sends, 1, sentAt, done)
 	if st != nil {
@@ -194,35 +197,35 @@ func (b *Bridge) SendOnce(id string, markerTTL time.Duration, sends []Send, sent
 }
 
 // filterBatch validates the delays in a batch, and removes expired messages and repeated dedup ids.
-func (b *Bridge) filterBatch(sends []Send, now time.Time) (live []Send, err error) {
-	live = make([]Send, 0, len(sends))
-	var seen map[string]bool
+func (b *Bridge) filterBatch(sends []Send, now time.Time) (remaining []Send, err error) {
+	remaining = make([]Send, 0, len(sends))
+	var seenIDs map[string]bool
 	for _, s := range sends {
 		if err := b.CheckDelay(&s); err != nil {
 			return nil, err
 		}
 		if s.Options.expiresBeforeDue(now) {
-			b.expiredOnSend.Add(1)
+			b.expiredOnSendCount.Add(1)
 			continue
 		}
 		if id := s.msgID(); id != "" {
-			if seen[id] {
+			if seenIDs[id] {
 				continue
 			}
-			if seen == nil {
-				seen = make(map[string]bool)
+			if seenIDs == nil {
+				seenIDs = make(map[string]bool)
 			}
-			seen[id] = true
+			seenIDs[id] = true
 		}
-		live = append(live, s)
+		remaining = append(remaining, s)
 	}
-	return live, nil
+	return remaining, nil
 }
 
-// prepareBatch builds the NATS messages of a batch, and reserves space for them and for extraMessages more in the
-// stream's publish window. It returns the stream, the messages and their size in bytes. If the stream is nil,
-// prepareBatch has already called done.
-func (b *Bridge) prepareBatch(sends []Send, extraMessages int, now time.Time, done func(error)) (*stream.Stream, []*nats.Msg, int) {
+// prepareBatch builds the NATS messages of a batch, and returns their stream, the messages and their size in bytes. It
+// reserves space in the stream's publish window for the batch plus extraMessageCount messages. If the returned stream
+// is nil, prepareBatch has already called done.
+func (b *Bridge) prepareBatch(sends []Send, extraMessageCount int, now time.Time, done func(error)) (*stream.Stream, []*nats.Msg, int) {
 	sends, err := b.filterBatch(sends, now)
 	size := 0
 	for i := range sends {
@@ -235,7 +238,7 @@ func (b *Bridge) prepareBatch(sends []Send, extraMessages int, now time.Time, do
 		done(err)
 		return nil, nil, 0
 	}
-	st, subject, err := b.reserveWindow(sends[0].Route, len(sends)+extraMessages, size)
+	st, subject, err := b.reserveWindow(sends[0].Route, len(sends)+extraMessageCount, size)
 	if err != nil {
 		done(err)
 		return nil, nil, 0
@@ -243,8 +246,8 @@ func (b *Bridge) prepareBatch(sends []Send, extraMessages int, now time.Time, do
 	msgs := make([]*nats.Msg, len(sends))
 	for i := range sends {
 		if i > 0 {
-			if _, subject, err = b.target(sends[i].Route); err != nil {
-				st.Window.Release(len(sends)+extraMessages, size)
+			if _, subject, err = b.streamAndSubject(sends[i].Route); err != nil {
+				st.Window.Release(len(sends)+extraMessageCount, size)
 				done(err)
 				return nil, nil, 0
 			}
@@ -254,12 +257,12 @@ func (b *Bridge) prepareBatch(sends []Send, extraMessages int, now time.Time, do
 	return st, msgs, size
 }
 
-// reserveWindow reserves space in the publish window of the route's stream, and returns the stream and the route's
-// subject. If the stream is deleted meanwhile, it tries again.
-func (b *Bridge) reserveWindow(route router.Route, messages, size int) (*stream.Stream, string, error) {
+// reserveWindow reserves space in the publish window of the route's stream, which limits the unconfirmed messages in
+// flight. It returns the stream and the route's subject. If the stream is deleted meanwhile, reserveWindow tries again.
+func (b *Bridge) reserveWindow(route router.Route, messageCount, size int) (*stream.Stream, string, error) {
 	for {
-		st, subject, err := b.target(route)
-		if err != nil || st.Window.Acquire(messages, size) {
+		st, subject, err := b.streamAndSubject(route)
+		if err != nil || st.Window.Acquire(messageCount, size) {
 			return st, subject, err
 		}
 	}
@@ -281,7 +284,7 @@ func (b *Bridge) CheckDelay(s *Send) error {
 
 // MaxAge returns how long the route's stream retains a message, or 0 for forever. It creates the stream if necessary.
 func (b *Bridge) MaxAge(ctx context.Context, route router.Route) (time.Duration, error) {
-	st, _, err := b.target(route)
+	st, _, err := b.streamAndSubject(route)
 	if err != nil {
 		return 0, err
 	}
@@ -292,11 +295,12 @@ func (b *Bridge) MaxAge(ctx context.Context, route router.Route) (time.Duration,
 	return info.Config.MaxAge, nil
 }
 
-// target returns the stream and subject in which a SEND to the route is stored. It creates the stream if necessary.
-func (b *Bridge) target(route router.Route) (st *stream.Stream, subject string, err error) {
+// streamAndSubject returns the stream and subject in which a SEND to the route is stored. It creates the stream if
+// necessary.
+func (b *Bridge) streamAndSubject(route router.Route) (st *stream.Stream, subject string, err error) {
 	switch {
 	case route.Pattern == router.Events:
-		st, err = b.storedTopics.target(route.Subject)
+		st, err = b.storedTopics.streamForSubject(route.Subject)
 		return st, route.Subject, err
 	case route.Binding != nil:
 		return b.bindings.target(route)

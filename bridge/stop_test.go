@@ -33,7 +33,7 @@ func TestAbandonInterruptsPendingSubscribe(t *testing.T) {
 		t.Fatal(err)
 	}
 	node.Streams.Abandon()
-	expectPrompt(t, "interrupting the SUBSCRIBE", func() {
+	expectFinishesQuickly(t, "interrupting the SUBSCRIBE", func() {
 		if awaitResult(t, "SUBSCRIBE", result) == nil {
 			t.Error("the SUBSCRIBE succeeded")
 		}

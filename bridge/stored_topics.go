@@ -21,7 +21,8 @@ const (
 	// topicsStream stores the topics that are configured for replay. durablesStream stores other topics while they have
 	// durable subscriptions.
 	topicsStream, durablesStream = "TOPICS", "DURABLE_TOPICS"
-	// topicsChangedSubject is where a node announces that it has changed the subjects of one of these streams.
+	// topicsChangedSubject is the subject on which a node announces that it has changed the subjects of topicsStream or
+	// durablesStream.
 	topicsChangedSubject = "_natstomp.stored_topics"
 	// repeatHeader marks a message that is published again because the stream may have missed it. Live subscribers have
 	// already received the message and skip it.
@@ -45,13 +46,13 @@ var (
 // unaffected.
 type storedTopics struct {
 	b                  *Bridge
-	configured         topicStream // stores the topics listed in the configuration
-	durable            topicStream // stores other topics until all their durable subscriptions have acked
+	configuredStream   topicStream // stores the topics listed in the configuration
+	durableStream      topicStream // stores other topics until all their durable subscriptions have acked
 	index              atomic.Pointer[subjectIndex]
-	configuredSubjects atomic.Pointer[[]string] // configured subjects that no other stream has
+	configuredSubjects atomic.Pointer[[]string] // the configured topics, except those that another stream stores
 	reloadSemaphore    chan struct{}            // capacity 1; serializes reloadIndex
 	changeSub          *nats.Subscription
-	lastSnapshot       atomic.Pointer[jetstream.StreamInfo] // watchDrops' last snapshot of the durable stream
+	lastSnapshot       atomic.Pointer[jetstream.StreamInfo] // the state of durableStream at watchDrops' last poll
 
 	// These flags merge requests, so that at most one refresh and one pruning run are pending.
 	refreshPending, prunePending atomic.Bool
@@ -60,11 +61,11 @@ type storedTopics struct {
 func newStoredTopics(b *Bridge) *storedTopics {
 	return &storedTopics{
 		b: b,
-		configured: topicStream{
+		configuredStream: topicStream{
 			b: b, name: topicsStream, description: "natstomp destinations.stored_topics",
 			baseSubject: "_natstomp.topics", retention: jetstream.LimitsPolicy, hasDynamicSubjects: true,
 		},
-		durable: topicStream{
+		durableStream: topicStream{
 			b: b, name: durablesStream, description: "natstomp durable subscriptions of topics",
 			baseSubject: "_natstomp.durable_topics", retention: jetstream.InterestPolicy, hasDynamicSubjects: true,
 		},
@@ -72,7 +73,7 @@ func newStoredTopics(b *Bridge) *storedTopics {
 	}
 }
 
-// subjectIndex maps stored subjects to their streams. It is immutable once published.
+// subjectIndex maps stored subjects to their streams. An index must not be modified once it is in storedTopics.index.
 type subjectIndex struct {
 	exact              map[string]*topicStream
 	wildcards          []wildcardSubject
@@ -92,7 +93,8 @@ func (s *subjectIndex) add(subject string, owner *topicStream) {
 	}
 }
 
-// find returns the stream that stores a subject or all subjects of a filter, or nil. It runs for every SEND to a topic.
+// find returns the stream that stores a subject, or nil. If the subject has wildcards, the stream must store all
+// matching subjects. find is called for every SEND to a topic, so it must be fast.
 func (s *subjectIndex) find(subject string) *topicStream {
 	if s == nil {
 		return nil
@@ -119,12 +121,12 @@ func (b *Bridge) IsStored(route router.Route) bool {
 	return false
 }
 
-// target returns the stream that stores a subject.
-func (t *storedTopics) target(subject string) (*stream.Stream, error) {
+// streamForSubject returns the stream that stores a subject.
+func (t *storedTopics) streamForSubject(subject string) (*stream.Stream, error) {
 	if owner := t.index.Load().find(subject); owner != nil {
 		return owner.open()
 	}
-	return t.durable.open() // The subject was removed after the call of IsStored; see Stream.SetSubjects.
+	return t.durableStream.open() // The subject was removed after the call of IsStored; see Stream.SetSubjects.
 }
 
 // start subscribes to the changes made by other nodes. With an embedded server it also recovers the streams.
@@ -138,7 +140,7 @@ func (t *storedTopics) start(ctx context.Context) (err error) {
 	if err != nil || t.b.cfg.Broker.External() {
 		return err
 	}
-	if err := errors.Join(t.configured.recoverStream(ctx), t.durable.recoverStream(ctx)); err != nil {
+	if err := errors.Join(t.configuredStream.recoverStream(ctx), t.durableStream.recoverStream(ctx)); err != nil {
 		return err
 	}
 	if _, err := t.b.Streams.StreamInfo(ctx, durablesStream); err == nil {
@@ -155,31 +157,32 @@ func (t *storedTopics) stop() {
 }
 
 // applyConfiguredTopics adds the configured topics to their stream and reloads the index. If removeUnused is set, it
-// also removes the subjects that are no longer needed, which is safe only if no other node can have configured them.
+// also removes the subjects that are no longer needed. Removing subjects is safe only if no other node can have
+// configured them.
 func (t *storedTopics) applyConfiguredTopics(ctx context.Context, removeUnused bool) error {
-	var available []string
+	var storableSubjects []string
 	for _, subject := range t.b.cfg.Store.Topics {
 		otherStream, _, err := t.findOverlappingStream(ctx, subject, topicsStream)
 		if err != nil {
 			return err
 		}
 		if otherStream == "" {
-			available = append(available, subject)
+			storableSubjects = append(storableSubjects, subject)
 			continue
 		}
 		t.b.log.Error("a topic of destinations.stored_topics is not stored: another stream has its subject, or a part", "subject", subject, "stream", otherStream)
 	}
-	t.configuredSubjects.Store(&available)
+	t.configuredSubjects.Store(&storableSubjects)
 	_, err := t.b.Streams.StreamInfo(ctx, topicsStream)
-	if errors.Is(err, jetstream.ErrStreamNotFound) && len(available) == 0 {
+	if errors.Is(err, jetstream.ErrStreamNotFound) && len(storableSubjects) == 0 {
 		return t.reloadIndex()
 	}
-	if _, err = t.configured.open(); err == nil {
-		err = t.updateSubjects(&t.configured, func(ctx context.Context, current []string) (_ []string, err error) {
+	if _, err = t.configuredStream.open(); err == nil {
+		err = t.updateSubjects(&t.configuredStream, func(ctx context.Context, current []string) (_ []string, err error) {
 			if removeUnused {
-				current, err = t.neededSubjects(ctx, &t.configured, current, available)
+				current, err = t.neededSubjects(ctx, &t.configuredStream, current, storableSubjects)
 			}
-			return addFilters(current, available), err
+			return addFilters(current, storableSubjects), err
 		})
 	}
 	if !errors.Is(err, ErrForeignStore) {
@@ -228,8 +231,8 @@ func addFilters(subjects, filters []string) []string {
 	return subjects
 }
 
-// neededSubjects returns the current subjects that overlap a configured topic or a consumer's filter. It does not
-// narrow a subject that is wider than necessary, for the reason given at addFilters.
+// neededSubjects returns the current subjects that overlap a configured topic or a consumer's filter. A subject that is
+// wider than necessary is not narrowed, because a stream can miss messages while its subjects change.
 func (t *storedTopics) neededSubjects(ctx context.Context, s *topicStream, current, configured []string) ([]string, error) {
 	filters := append([]string{s.baseSubject}, configured...)
 	listed := make(map[string]bool)
@@ -254,8 +257,8 @@ func (t *storedTopics) neededSubjects(ctx context.Context, s *topicStream, curre
 }
 
 // forEachConsumer calls f for each consumer of a stream, including those of native clients.
-func (b *Bridge) forEachConsumer(ctx context.Context, stream string, f func(*jetstream.ConsumerInfo)) error {
-	s, err := b.cfg.Broker.JS.Stream(ctx, stream)
+func (b *Bridge) forEachConsumer(ctx context.Context, streamName string, f func(*jetstream.ConsumerInfo)) error {
+	s, err := b.cfg.Broker.JS.Stream(ctx, streamName)
 	if err != nil {
 		return err
 	}
@@ -264,7 +267,7 @@ func (b *Bridge) forEachConsumer(ctx context.Context, stream string, f func(*jet
 		f(info)
 	}
 	if err := list.Err(); err != nil {
-		return fmt.Errorf("listing the consumers of %s: %w", stream, err)
+		return fmt.Errorf("listing the consumers of %s: %w", streamName, err)
 	}
 	return nil
 }
@@ -280,7 +283,7 @@ func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Co
 				return err
 			}
 			cfg := info.Config
-			if cfg.Metadata[storeKey] == "" {
+			if cfg.Metadata[ownedStreamMetadataKey] == "" {
 				return ErrForeignStore
 			}
 			if cfg.Subjects, err = update(ctx, cfg.Subjects); err != nil || slices.Equal(cfg.Subjects, info.Config.Subjects) {
@@ -300,14 +303,14 @@ func (t *storedTopics) updateSubjects(s *topicStream, update func(ctx context.Co
 	return t.b.cfg.Broker.Control.Publish(topicsChangedSubject, nil)
 }
 
-// reloadIndex reads the subjects of both streams from NATS and publishes a new index. This completes the pending
-// publishes on subjects that their stream no longer has.
+// reloadIndex reads the subjects of the two topic streams from NATS and replaces the index. If a stream no longer has a
+// subject, the SENDs on that subject stop waiting for a PubAck.
 func (t *storedTopics) reloadIndex() error {
 	t.reloadSemaphore <- struct{}{}
 	defer func() { <-t.reloadSemaphore }()
 	t.refreshPending.Store(false) // A change after this point needs another reload.
 	index, subjectsByStream := &subjectIndex{exact: map[string]*topicStream{}}, map[string][]string{topicsStream: nil, durablesStream: nil}
-	for _, s := range []*topicStream{&t.configured, &t.durable} {
+	for _, s := range []*topicStream{&t.configuredStream, &t.durableStream} {
 		found, err := t.b.Streams.FindStream(s.name)
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
 			continue
@@ -316,7 +319,7 @@ func (t *storedTopics) reloadIndex() error {
 			return err
 		}
 		info := found.CachedInfo()
-		if s == &t.durable {
+		if s == &t.durableStream {
 			t.lastSnapshot.CompareAndSwap(nil, info)
 		}
 		subjectsByStream[s.name] = info.Config.Subjects
@@ -328,10 +331,11 @@ func (t *storedTopics) reloadIndex() error {
 	}
 	if configured := t.configuredSubjects.Load(); configured != nil {
 		for _, subject := range *configured {
-			// Index it anyway, so that a SEND gets no RECEIPT until it is stored.
+			// Index a configured subject even if the stream lacks it, so that a SEND gets no RECEIPT without being
+			// stored.
 			if !isCovered(subjectsByStream[topicsStream], subject) {
 				subjectsByStream[topicsStream], index.hasMissingSubjects = append(subjectsByStream[topicsStream], subject), true
-				index.add(subject, &t.configured)
+				index.add(subject, &t.configuredStream)
 			}
 		}
 	}
@@ -347,19 +351,20 @@ func (t *storedTopics) reloadIndex() error {
 // restoreSubjects reloads the index after a stream may have been recreated, and adds the configured topics to their
 // stream again if they are missing.
 func (t *storedTopics) restoreSubjects(ctx context.Context, s *topicStream) error {
-	if err := t.reloadIndex(); err != nil || s != &t.configured || !t.index.Load().hasMissingSubjects {
+	if err := t.reloadIndex(); err != nil || s != &t.configuredStream || !t.index.Load().hasMissingSubjects {
 		return err
 	}
 	return t.applyConfiguredTopics(ctx, false)
 }
 
-// refresh reloads the index in the background and only logs errors. The next change, reconnect or SEND tries again.
+// refresh reloads the index. It is meant for background goroutines, so it logs errors instead of returning them. After
+// an error, the next change of subjects, reconnect or SEND reloads the index again.
 func (t *storedTopics) refresh() {
 	err := t.reloadIndex()
 	// Recreate the stream now, to store messages of native publishers.
 	if err == nil && t.index.Load().hasMissingSubjects {
 		var st *stream.Stream
-		if st, err = t.configured.open(); err == nil {
+		if st, err = t.configuredStream.open(); err == nil {
 			err = t.b.Streams.Retry(st.Ensure)
 		}
 	}
@@ -370,8 +375,8 @@ func (t *storedTopics) refresh() {
 
 // streamForReplay returns the stream of configured topics if it stores all subjects of the filter.
 func (t *storedTopics) streamForReplay(filter string) (*stream.Stream, error) {
-	if t.index.Load().find(filter) == &t.configured {
-		return t.configured.open()
+	if t.index.Load().find(filter) == &t.configuredStream {
+		return t.configuredStream.open()
 	}
 	return nil, ErrTopicNotStored
 }
@@ -405,23 +410,23 @@ func (t *storedTopics) streamForDurable(route router.Route, id DurableID, start 
 	case start != nil && start.Kind != stream.StartNew:
 		return nil, ErrTopicNotStored
 	}
-	return t.durable.open()
+	return t.durableStream.open()
 }
 
 // streamByName returns a stream that stores topics, whether or not natstomp created it.
 func (t *storedTopics) streamByName(name string) (*stream.Stream, error) {
 	switch name {
 	case topicsStream:
-		return t.configured.open()
+		return t.configuredStream.open()
 	case durablesStream:
-		return t.durable.open()
+		return t.durableStream.open()
 	}
 	return t.b.bindings.stream(&router.Binding{Stream: name})
 }
 
-// ensureSubjects adds the filters of an existing durable subscription to the durable stream, so that later messages are
-// stored for it. Unless filtersChanged is set, the subjects are already there, except if a node crashed just after
-// creating the subscription.
+// ensureSubjects adds the filters of a durable subscription to the subjects of the durable stream, so that later
+// messages are stored for the subscription. If filtersChanged is false, the stream normally has the subjects already.
+// They are missing only if a node crashed just after creating the subscription.
 func (t *storedTopics) ensureSubjects(filters []string, filtersChanged bool) error {
 	index := t.index.Load()
 	if !filtersChanged && !slices.ContainsFunc(filters, func(filter string) bool { return index.find(filter) == nil }) {
@@ -430,7 +435,7 @@ func (t *storedTopics) ensureSubjects(filters []string, filtersChanged bool) err
 	if t.b.cfg.Broker.External() && filtersChanged {
 		t.b.log.Warn("a durable subscription has NATS keep a topic, requests of native clients there are answered with a PubAck too", "subjects", filters)
 	}
-	err := t.updateSubjects(&t.durable, func(_ context.Context, current []string) ([]string, error) { return addFilters(current, filters), nil })
+	err := t.updateSubjects(&t.durableStream, func(_ context.Context, current []string) ([]string, error) { return addFilters(current, filters), nil })
 	if stream.HasErrorCode(err, stream.CodeSubjectOverlap) {
 		return fmt.Errorf("%w: %w", ErrStreamOverlap, err)
 	}
@@ -447,9 +452,9 @@ func (t *storedTopics) schedulePrune() {
 // pruneSubjects removes the subjects that no durable subscription needs from the durable stream.
 func (t *storedTopics) pruneSubjects() {
 	defer t.prunePending.Store(false)
-	err := t.updateSubjects(&t.durable, func(ctx context.Context, current []string) ([]string, error) {
+	err := t.updateSubjects(&t.durableStream, func(ctx context.Context, current []string) ([]string, error) {
 		t.prunePending.Store(false) // This run may miss a subscription deleted after this point.
-		return t.neededSubjects(ctx, &t.durable, current, nil)
+		return t.neededSubjects(ctx, &t.durableStream, current, nil)
 	})
 	if err != nil && !errors.Is(err, ErrForeignStore) {
 		t.b.log.Warn("a topic is still kept though no durable subscription is left on it", "err", err)

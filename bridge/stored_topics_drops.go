@@ -13,8 +13,8 @@ import (
 const defaultDropCheckInterval = 10 * time.Second
 
 // watchDrops polls the stream of durable subscriptions until the bridge stops. It counts the messages that the size
-// limit evicted before all subscriptions had received them, and detects deleted subscriptions. JetStream reports
-// neither event.
+// limit evicted before all subscriptions had received them, and detects deleted subscriptions. Polling is necessary
+// because JetStream reports neither evictions nor these deletions.
 func (t *storedTopics) watchDrops() {
 	for range stream.Ticks(t.b.Streams.Lifetime(), t.b.cfg.DropCheckInterval) {
 		previous := t.lastSnapshot.Load()
@@ -22,10 +22,10 @@ func (t *storedTopics) watchDrops() {
 			continue // The stream does not exist yet.
 		}
 		ctx, cancel := t.b.Streams.WithTimeout(stream.APITimeout)
-		if info, err := t.b.Streams.StreamInfo(ctx, t.durable.name); err == nil { // Other callers report errors.
+		if info, err := t.b.Streams.StreamInfo(ctx, t.durableStream.name); err == nil { // Other callers report errors.
 			t.lastSnapshot.Store(info)
-			lostConsumers := info.State.Consumers < previous.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1
-			if lostConsumers && info.Config.Metadata[storeKey] != "" {
+			wasConsumerDeleted := info.State.Consumers < previous.State.Consumers || info.State.Consumers == 0 && len(info.Config.Subjects) > 1
+			if wasConsumerDeleted && info.Config.Metadata[ownedStreamMetadataKey] != "" {
 				t.schedulePrune() // A native client may have deleted a subscription's consumer.
 			}
 			if dropped := countEvicted(&previous.State, &info.State, info.Config.MaxBytes); dropped > 0 {
@@ -51,12 +51,12 @@ func countEvicted(before, after *jetstream.StreamState, maxBytes int64) uint64 {
 func (t *storedTopics) logDrops(ctx context.Context, dropped uint64) {
 	slowest := &jetstream.ConsumerInfo{}
 	// On an error, log the warning without the name.
-	_ = t.b.forEachConsumer(ctx, t.durable.name, func(info *jetstream.ConsumerInfo) {
+	_ = t.b.forEachConsumer(ctx, t.durableStream.name, func(info *jetstream.ConsumerInfo) {
 		if info.NumPending > slowest.NumPending {
 			slowest = info
 		}
 	})
 	t.b.log.Warn("store.max_bytes is reached: messages were dropped before every durable subscription had them",
-		"stream", t.durable.name, "messages", dropped, "most_wait_for", slowest.Config.Metadata[nameKey],
-		"of", slowest.Config.Metadata[identityKey], "waiting", slowest.NumPending, "consumer", slowest.Name)
+		"stream", t.durableStream.name, "messages", dropped, "most_wait_for", slowest.Config.Metadata[nameMetadataKey],
+		"of", slowest.Config.Metadata[identityMetadataKey], "waiting", slowest.NumPending, "consumer", slowest.Name)
 }

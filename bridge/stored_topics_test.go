@@ -71,9 +71,9 @@ func TestSubjectsChangeUnderLoad(t *testing.T) {
 	node := newTestNode(t, nil)
 	for round := range rounds {
 		topic := fmt.Sprintf("/topic/load%d", round)
-		narrow := newFakeConsumer(10 * publishers * perPublisher)
+		exactConsumer := newFakeConsumer(10 * publishers * perPublisher)
 		id := bridge.DurableID{Name: fmt.Sprint(round)}
-		sub := node.subscribeDurable(topic+"/a", id, nil, narrow)
+		sub := node.subscribeDurable(topic+"/a", id, nil, exactConsumer)
 		liveSubscriber := node.subscribeCounter(topic + "/a")
 		results := make(chan error, publishers*perPublisher)
 		var wg sync.WaitGroup
@@ -84,8 +84,8 @@ func TestSubjectsChangeUnderLoad(t *testing.T) {
 				}
 			})
 		}
-		wide := newFakeConsumer(1)
-		wideSub := node.subscribeDurable(topic+"/>", bridge.DurableID{Name: fmt.Sprint("wide", round)}, nil, wide)
+		wildcardConsumer := newFakeConsumer(1)
+		wildcardSub := node.subscribeDurable(topic+"/>", bridge.DurableID{Name: fmt.Sprint("wide", round)}, nil, wildcardConsumer)
 		wg.Wait()
 		for range publishers * perPublisher {
 			if err := awaitResult(t, "SendQueue", results); err != nil {
@@ -94,7 +94,7 @@ func TestSubjectsChangeUnderLoad(t *testing.T) {
 		}
 		got := map[string]int{}
 		for range publishers * perPublisher {
-			_, body := narrow.next(t)
+			_, body := exactConsumer.next(t)
 			got[body]++
 		}
 		for body, n := range got {
@@ -117,7 +117,7 @@ func TestSubjectsChangeUnderLoad(t *testing.T) {
 		for _, pair := range []struct {
 			c *fakeConsumer
 			s *stream.Subscription
-		}{{narrow, sub}, {wide, wideSub}} {
+		}{{exactConsumer, sub}, {wildcardConsumer, wildcardSub}} {
 			pair.c.close()
 			pair.s.Stop(pair.c.takeUnacked)
 		}
@@ -157,7 +157,7 @@ func TestSubjectIsRemovedWithLastDurable(t *testing.T) {
 			}
 		}
 	}()
-	// With a subscriber, a SEND that is not stored gets no response at all.
+	// With a subscriber, NATS does not report "no responders", so a SEND that is not stored gets no response at all.
 	liveSubscriber := node.subscribeCounter("/topic/c")
 	node.deleteDurable("/topic/c", ids["/topic/c"])
 	poll.Equal(t, "subjects", func() (got, want any) {
@@ -185,11 +185,11 @@ func TestNodesAddSubjectsConcurrently(t *testing.T) {
 	t.Parallel()
 	const nodes, perNode = 3, 15
 	srv := startExternalNATS(t)
-	store := func(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
+	withStoreSubjects := func(cfg *bridge.Config) { cfg.Store.Subjects = "stomp.store.>" }
 	var wg sync.WaitGroup
 	var want []string
 	for nodeIndex := range nodes {
-		node := newExternalNode(t, srv, store)
+		node := newExternalNode(t, srv, withStoreSubjects)
 		for i := range perNode {
 			want = append(want, fmt.Sprintf("n%d.t%d", nodeIndex, i))
 			wg.Go(func() {
@@ -204,7 +204,7 @@ func TestNodesAddSubjectsConcurrently(t *testing.T) {
 		}
 	}
 	wg.Wait()
-	node := newExternalNode(t, srv, store)
+	node := newExternalNode(t, srv, withStoreSubjects)
 	slices.Sort(want)
 	if got := node.storedSubjects("DURABLE_TOPICS"); !slices.Equal(got, want) {
 		t.Errorf("got %d subjects %q, want %d", len(got), got, len(want))

@@ -24,32 +24,33 @@ const originHeader = message.OriginHeader
 const (
 	// cpuCacheSize is the approximate size in bytes of one core's cache.
 	cpuCacheSize = 1280 << 10
-	// minWriteSize is the smallest number of bytes that justifies a write to a socket.
+	// minWriteSize is the smallest socket write, in bytes, for which the dispatcher yields to the writer goroutines.
 	minWriteSize = 8 << 10
 )
 
 // TopicReceiver receives the messages of one topic subscription.
 type TopicReceiver interface {
-	// DeliverTopic delivers the tail of a MESSAGE frame, which starts at the destination header. It must not block or
-	// modify tail, and may retain tail only if shared is true. The origin identifies the sending connection and may be
-	// empty. The result is false if the receiver is closed.
+	// DeliverTopic delivers a message. It must not block, and returns false if the receiver is closed.
+	//
+	// tail is the encoded MESSAGE frame from the destination header onwards. DeliverTopic must not modify tail, and may
+	// retain it only if shared is true. origin identifies the sending connection and may be empty.
 	DeliverTopic(tail []byte, shared bool, origin string) (accepted bool)
 }
 
 // TopicSubscription is one receiver's subscription to a topic.
 type TopicSubscription struct {
-	fanout   *fanout
-	topic    *topic // nil for a group member, which has its own NATS subscription
-	view     message.View
-	selector *cachedSelector
-	receiver TopicReceiver
-	group    *groupMember // nil unless the subscription has an x-group
-	ordered  bool
+	fanout               *fanout
+	topic                *topic // nil for a group member, which has its own NATS subscription
+	view                 message.View
+	selector             *cachedSelector
+	receiver             TopicReceiver
+	group                *groupMember // nil unless the subscription has an x-group
+	isOrderedBeforeSends bool
 }
 
-// IsOrdered reports whether the SUB has been written to the connection that carries SENDs. If so, the server processes
-// it before any later SEND, and the caller need not wait for the confirmation.
-func (s *TopicSubscription) IsOrdered() bool { return s.ordered }
+// IsOrdered reports whether the NATS SUB command has been written to the connection that carries SENDs. If so, the
+// server processes the SUB before any later SEND, and the caller need not wait for the confirmation.
+func (s *TopicSubscription) IsOrdered() bool { return s.isOrderedBeforeSends }
 
 // fanout holds one NATS subscription per distinct subject and distributes its messages to the local receivers.
 type fanout struct {
@@ -67,10 +68,10 @@ type topic struct {
 	groups             atomic.Pointer[[]receiverGroup]
 
 	// Guarded by fanout.mu.
-	sub       *nats.Subscription
-	confirmed bool          // the server has confirmed the subscription
-	callbacks []func(error) // callbacks that wait for the confirmation
-	closed    bool
+	sub              *nats.Subscription
+	confirmed        bool          // the server has confirmed the subscription
+	confirmCallbacks []func(error) // callbacks that wait for the confirmation
+	closed           bool
 
 	// Owned by the goroutine that runs dispatch.
 	scratch         []byte
@@ -78,8 +79,9 @@ type topic struct {
 	bytesSinceYield int    // bytes delivered to each receiver since the last yield
 }
 
-// receiverGroup holds the receivers that have the same selector and the same view. Groups with the same view are
-// adjacent in topic.groups, so that each message is encoded once per view. A published group is immutable.
+// receiverGroup holds the receivers that have the same selector and the same view (protocol version and destination
+// name). Groups with the same view are adjacent in topic.groups, so that each message is encoded once per view. A group
+// must not be modified once it is in topic.groups.
 type receiverGroup struct {
 	view      message.View
 	selector  *cachedSelector
@@ -96,7 +98,7 @@ func newFanout(b *Bridge) *fanout {
 // The onSubscribed callback is called once, when the server has confirmed or rejected the subscription, and must not
 // block. Messages may arrive before that. SubscribeTopic does not block, except as described at stream.Client.ListenOn.
 func (b *Bridge) SubscribeTopic(route router.Route, group string, view message.View, r TopicReceiver, onSubscribed func(error)) *TopicSubscription {
-	s := &TopicSubscription{fanout: b.topics, view: view.ForRoute(route), receiver: r, ordered: !route.LeadingWildcard}
+	s := &TopicSubscription{fanout: b.topics, view: view.ForRoute(route), receiver: r, isOrderedBeforeSends: !route.LeadingWildcard}
 	if group != "" {
 		s.group = b.joinGroup(route, group, s.view, r, onSubscribed)
 		return s
@@ -115,9 +117,9 @@ func (b *Bridge) SubscribeTopic(route router.Route, group string, view message.V
 		onSubscribed(nil)
 		return s
 	}
-	t.callbacks = append(t.callbacks, onSubscribed)
+	t.confirmCallbacks = append(t.confirmCallbacks, onSubscribed)
 	if exists {
-		s.ordered = false // Another goroutine may not have sent the SUB yet.
+		s.isOrderedBeforeSends = false // Another goroutine may not have sent the SUB yet.
 	}
 	s.fanout.mu.Unlock()
 	if !exists {
@@ -181,8 +183,8 @@ func (t *topic) handleSubscribeResult(err error) {
 		t.unsubscribe(nil)
 	}
 	t.fanout.mu.Lock()
-	callbacks := t.callbacks
-	t.callbacks = nil
+	callbacks := t.confirmCallbacks
+	t.confirmCallbacks = nil
 	t.confirmed = err == nil
 	t.fanout.mu.Unlock()
 	for _, callback := range callbacks {
@@ -190,10 +192,11 @@ func (t *topic) handleSubscribeResult(err error) {
 	}
 }
 
-// add adds the subscription's receiver to a copy of the groups and publishes the copy, so that dispatch needs no lock.
+// add adds the subscription's receiver to the topic. It replaces t.groups with a modified copy, so that dispatch needs
+// no lock.
 func (t *topic) add(s *TopicSubscription) {
 	groups := slices.Clone(*t.groups.Load())
-	s.selector = shareSelector(groups, s.view.Selector)
+	s.selector = findOrCreateSelector(groups, s.view.Selector)
 	s.view.Selector = nil
 	insertAt, found := len(groups), false
 	for i, g := range groups {
@@ -212,7 +215,7 @@ func (t *topic) add(s *TopicSubscription) {
 	t.groups.Store(&groups)
 }
 
-// remove publishes a copy of the groups without s, and reports whether no receivers are left.
+// remove replaces t.groups with a copy that lacks the receiver of s, and reports whether no receivers are left.
 func (t *topic) remove(s *TopicSubscription) (empty bool) {
 	old := *t.groups.Load()
 	groups := make([]receiverGroup, 0, len(old))
@@ -246,7 +249,7 @@ func (t *topic) dispatch(m *nats.Msg) {
 	}
 	t.messageNumber++
 	shared := len(m.Data) >= message.MinSharedBodySize
-	var tail []byte // the message as encoded for view
+	var tail []byte // the encoded MESSAGE frame for the current view, from the destination header onwards
 	var view *message.View
 	groups, receiverCount := *t.groups.Load(), 0
 	for i := range groups {
@@ -270,8 +273,9 @@ func (t *topic) dispatch(m *nats.Msg) {
 	}
 }
 
-// maybeYield yields the processor once the data queued for the receivers fills the CPU cache, so that their writers
-// send it while it is still cached. On a single core they would otherwise run only when the dispatcher is idle.
+// maybeYield yields the processor once the data queued for the receivers fills the CPU cache. The connections' writer
+// goroutines can then send the data while it is still cached. On a single core the writers would otherwise run only
+// when the dispatcher is idle.
 func (t *topic) maybeYield(size, receiverCount int) {
 	bytesPerReceiver := cpuCacheSize / max(receiverCount, 1)
 	if bytesPerReceiver < minWriteSize {
@@ -283,8 +287,8 @@ func (t *topic) maybeYield(size, receiverCount int) {
 	}
 }
 
-// encode returns the frame tail of a message for a view, or nil if its subject has no STOMP destination. Unless shared
-// is set, the result is valid only until the next call.
+// encode returns the MESSAGE frame for a view, from the destination header onwards. It returns nil if the message's
+// subject has no STOMP destination. Unless shared is set, the result is valid only until the next call.
 func (t *topic) encode(v *message.View, m *nats.Msg, shared bool) []byte {
 	destination, ok := v.DestinationFor(t.fanout.b.cfg.Router, m.Subject)
 	if !ok {
@@ -307,9 +311,9 @@ type cachedSelector struct {
 	lastResult        bool
 }
 
-// shareSelector returns the cachedSelector of a group with the same selector text, or a new cachedSelector. It returns
-// nil if s is nil.
-func shareSelector(groups []receiverGroup, s *selector.Selector) *cachedSelector {
+// findOrCreateSelector returns the cachedSelector of a group with the same selector text, or a new cachedSelector. It
+// returns nil if s is nil.
+func findOrCreateSelector(groups []receiverGroup, s *selector.Selector) *cachedSelector {
 	if s == nil {
 		return nil
 	}

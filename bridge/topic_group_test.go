@@ -19,9 +19,9 @@ import (
 
 // groupTally counts the messages that the members of a group have accepted, by body.
 type groupTally struct {
-	mu    sync.Mutex
-	count map[string]int
-	total int
+	mu          sync.Mutex
+	countByBody map[string]int
+	total       int
 }
 
 func (t *groupTally) sum() int {
@@ -56,7 +56,7 @@ func (w *worker) DeliverTopic(tail []byte, _ bool, _ string) bool {
 	w.tally.mu.Lock()
 	defer w.tally.mu.Unlock()
 	w.tally.total++
-	w.tally.count[string(body)]++
+	w.tally.countByBody[string(body)]++
 	return true
 }
 
@@ -88,9 +88,9 @@ func TestGroupChurn(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
 	peer := node.newPeer()
-	tally := &groupTally{count: map[string]int{}}
-	permanent := peer.joinGroup(tally.newWorker(math.MaxInt))
-	accountedFor := func() int { return tally.sum() + int(node.Stats().GroupDrops+peer.Stats().GroupDrops) }
+	tally := &groupTally{countByBody: map[string]int{}}
+	permanentMember := peer.joinGroup(tally.newWorker(math.MaxInt))
+	deliveredOrDropped := func() int { return tally.sum() + int(node.Stats().GroupDrops+peer.Stats().GroupDrops) }
 	messages, stopPublishing := 0, make(chan struct{})
 	var publisher sync.WaitGroup
 	publisher.Go(func() {
@@ -107,7 +107,7 @@ func TestGroupChurn(t *testing.T) {
 			if err := node.nc.PublishMsg(&m); err != nil {
 				t.Error(err)
 			}
-			for accountedFor() < messages-1_000 { // Do not outrun the members.
+			for deliveredOrDropped() < messages-1_000 { // Do not outrun the members.
 				runtime.Gosched()
 			}
 		}
@@ -123,20 +123,20 @@ func TestGroupChurn(t *testing.T) {
 	}
 	close(stopPublishing)
 	publisher.Wait()
-	poll.Equal(t, "messages received or dropped", func() (got, want any) { return accountedFor(), messages })
-	for body, times := range tally.count {
+	poll.Equal(t, "messages received or dropped", func() (got, want any) { return deliveredOrDropped(), messages })
+	for body, times := range tally.countByBody {
 		if times != 1 {
 			t.Errorf("message %q was delivered %d times", body, times)
 		}
 	}
-	permanent.Close()
+	permanentMember.Close()
 }
 
 // TestLastMemberLeaves checks that messages are counted as dropped when the only member of a group has closed.
 func TestLastMemberLeaves(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	tally := &groupTally{count: map[string]int{}}
+	tally := &groupTally{countByBody: map[string]int{}}
 	sub := node.joinGroup(tally.newWorker(1))
 	for i := range 100 {
 		if err := node.nc.Publish("work", fmt.Append(nil, i)); err != nil {

@@ -18,8 +18,8 @@ import (
 const (
 	// storeStream is the name of the stream behind /topic-store.
 	storeStream = "STORE"
-	// storeKey is the stream metadata key that marks a topic stream as created by natstomp.
-	storeKey = "natstomp_store"
+	// ownedStreamMetadataKey is the stream metadata key that marks a topic stream as created by natstomp.
+	ownedStreamMetadataKey = "natstomp_store"
 )
 
 // ErrForeignStore means that a stream with the name of a topic stream exists, but was not created by natstomp and has
@@ -36,7 +36,8 @@ type StoreConfig struct {
 	Subjects string
 	// Topics lists the subjects of the topics that are stored for replay. They may contain wildcards.
 	Topics []string
-	// AllowDurable reports whether a durable subscription may cause a subject to be stored. By default all may.
+	// AllowDurable reports whether a durable subscription may cause a subject to be stored. If AllowDurable is nil, all
+	// subjects are allowed.
 	AllowDurable func(subject string) bool
 	// MaxDurables is the maximum number of durable subscriptions per stream. 0 means no limit.
 	MaxDurables int
@@ -65,9 +66,9 @@ func (b *Bridge) streamForReplay(route router.Route) (*stream.Stream, error) {
 	return b.store.open()
 }
 
-// SubscribeOrdered replays the route's channels in order, from start to end. If filters is not empty, it replays those
-// subjects of the route's stream instead. It blocks until JetStream has created the consumer, so r receives every
-// message stored after the call returns. The caller must call Stop on the result.
+// SubscribeOrdered replays the route's channels in order, from start to end. If filters is not empty, those subjects of
+// the route's stream are replayed instead. The call blocks until JetStream has created the consumer, so r receives
+// every message stored after the call returns. The caller must call Stop on the result.
 func (b *Bridge) SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End, view message.View, r stream.OrderedReceiver) (*stream.OrderedReader, error) {
 	st, err := b.streamForReplay(route)
 	if err != nil {
@@ -129,7 +130,7 @@ func (s *topicStream) open() (*stream.Stream, error) {
 
 func (s *topicStream) config(st *stream.Stream) jetstream.StreamConfig {
 	c := s.b.baseStreamConfig(s.name, s.b.cfg.Store.MaxBytes, s.b.cfg.Store.MaxAge)
-	c.Description, c.Metadata = s.description, map[string]string{storeKey: "1"}
+	c.Description, c.Metadata = s.description, map[string]string{ownedStreamMetadataKey: "1"}
 	c.Retention, c.Discard = s.retention, jetstream.DiscardOld
 	c.Subjects = []string{s.baseSubject}
 	if !s.hasDynamicSubjects {
@@ -146,7 +147,7 @@ func (s *topicStream) adoptStream(ctx context.Context, want jetstream.StreamConf
 		return err
 	}
 	have := stream.CachedInfo().Config
-	isOwned := have.Metadata[storeKey] != ""
+	isOwned := have.Metadata[ownedStreamMetadataKey] != ""
 	if s.hasDynamicSubjects {
 		want.Subjects = have.Subjects
 	}

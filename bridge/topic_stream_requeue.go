@@ -38,13 +38,13 @@ func (s *topicStream) requeueUnacked(ctx context.Context) error {
 	}
 	unackedRange := func(info *jetstream.ConsumerInfo) uint64 { return info.Delivered.Stream - info.AckFloor.Stream }
 	slices.SortFunc(consumers, func(a, b *jetstream.ConsumerInfo) int { return cmp.Compare(unackedRange(a), unackedRange(b)) })
-	budget := uint64(maxRequeueSequences)
+	sequencesLeft := uint64(maxRequeueSequences)
 	for _, info := range consumers {
-		if unackedRange(info) > budget {
+		if unackedRange(info) > sequencesLeft {
 			s.b.log.Warn("what was held comes again after the ack wait", "stream", info.Stream, "consumer", info.Name)
 			continue
 		}
-		budget -= unackedRange(info)
+		sequencesLeft -= unackedRange(info)
 		if err := s.requeueConsumer(info); err != nil {
 			return err
 		}
@@ -53,8 +53,11 @@ func (s *topicStream) requeueUnacked(ctx context.Context) error {
 }
 
 // requeueConsumer nacks every sequence between the consumer's ack floor and its last delivery. JetStream ignores the
-// sequences that are not pending. The ack subjects can be constructed here because the server only uses the stream
-// sequence, and checks that the delivery sequence is above the ack floor and not above the last delivery.
+// sequences that are not pending.
+//
+// The original ack subjects are unknown, so requeueConsumer builds them. This works because the server identifies the
+// message by its stream sequence alone. The delivery sequence only has to be above the ack floor and not above the last
+// delivery.
 func (s *topicStream) requeueConsumer(info *jetstream.ConsumerInfo) error {
 	first, last := info.AckFloor.Stream+1, info.Delivered.Stream
 	prefix := "$JS.ACK." + info.Stream + "." + info.Name + ".1."

@@ -64,8 +64,9 @@ func (c gatedConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// TestSecondSubscriberWaitsForPendingSubscription checks that a subscriber that joins while another goroutine is
-// creating the NATS subscription is told to wait for the confirmation. Otherwise it could miss its own messages.
+// TestSecondSubscriberWaitsForPendingSubscription checks that a subscriber must wait for the confirmation if it joins
+// while another goroutine is creating the NATS subscription. Otherwise the subscriber could miss messages that it sends
+// itself.
 func TestSecondSubscriberWaitsForPendingSubscription(t *testing.T) {
 	t.Parallel()
 	var gate *writeGate

@@ -119,10 +119,10 @@ func TestFanoutSharesOneSubscription(t *testing.T) {
 func TestWildcards(t *testing.T) {
 	t.Parallel()
 	node := newTestNode(t, nil)
-	wide, star, tail := newListener(), newListener(), newListener()
-	defer node.listen("/topic/>", "", frame.V12, wide).Close()
-	defer node.listen("/topic/w/*", "", frame.V12, star).Close()
-	defer node.listen("/topic/w/#", "", frame.V12, tail).Close()
+	allTopics, singleLevel, multiLevel := newListener(), newListener(), newListener()
+	defer node.listen("/topic/>", "", frame.V12, allTopics).Close()
+	defer node.listen("/topic/w/*", "", frame.V12, singleLevel).Close()
+	defer node.listen("/topic/w/#", "", frame.V12, multiLevel).Close()
 	if err := node.send("/queue/w/a", "queued"); err != nil {
 		t.Fatal(err)
 	}
@@ -144,9 +144,9 @@ func TestWildcards(t *testing.T) {
 		n    int
 		want string
 	}{
-		{wide, 3, "[/topic/w/a=1 /topic/w/a/b=2 /topic/v=3]"},
-		{star, 1, "[/topic/w/a=1]"},
-		{tail, 2, "[/topic/w/a=1 /topic/w/a/b=2]"},
+		{allTopics, 3, "[/topic/w/a=1 /topic/w/a/b=2 /topic/v=3]"},
+		{singleLevel, 1, "[/topic/w/a=1]"},
+		{multiLevel, 2, "[/topic/w/a=1 /topic/w/a/b=2]"},
 	} {
 		if got := tt.l.nextDestinations(t, tt.n); got != tt.want {
 			t.Errorf("got %s, want %s", got, tt.want)

@@ -28,8 +28,9 @@ import (
 type Receiver interface {
 	// Room returns how many bytes the receiver can accept now. If it returns 0, the Reader waits for a call to Wake.
 	Room() int
-	// DeliverBrowsed delivers the part of a MESSAGE frame that starts with the destination header. It must not block,
-	// and must not retain or modify tail. It returns false if the receiver accepts no more messages.
+	// DeliverBrowsed delivers a message. tail is the encoded MESSAGE frame from the destination header onward.
+	// DeliverBrowsed must not block, and must not retain or modify tail. It returns false if the receiver accepts no
+	// more messages.
 	DeliverBrowsed(tail []byte) bool
 	// Lost reports the error that ended browsing early.
 	Lost(err error)
@@ -45,10 +46,10 @@ type Reader struct {
 	done     chan struct{}
 
 	// Owned by the run goroutine.
-	nextSeq     uint64 // the next stream sequence to read
-	lastSeq     uint64 // the stream's last sequence when browsing started
-	delivered   int    // number of messages delivered
-	allowDirect bool   // the stream supports Direct Get, which can read in batches
+	nextSeq      uint64 // the next stream sequence to read
+	lastSeq      uint64 // the stream's last sequence when browsing started
+	numDelivered int    // number of messages delivered
+	allowDirect  bool   // the stream supports Direct Get, which can read in batches
 }
 
 // Config configures a Reader. All fields are required except FirstSequence and Limit.
@@ -120,7 +121,7 @@ func (r *Reader) run() {
 	}
 }
 
-// browse delivers the stream's messages page by page, followed by the end marker.
+// browse delivers the stream's messages page by page, followed by a frame with the header browser:end.
 func (r *Reader) browse() error {
 	st, err := r.Client.FindStream(r.Stream)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -146,7 +147,7 @@ func (r *Reader) browse() error {
 	return r.deliverEnd()
 }
 
-func (r *Reader) isAtLimit() bool { return r.Limit > 0 && r.delivered >= r.Limit }
+func (r *Reader) isAtLimit() bool { return r.Limit > 0 && r.numDelivered >= r.Limit }
 
 // deliverEnd delivers the final MESSAGE frame, which has the header browser:end.
 func (r *Reader) deliverEnd() error {
@@ -200,7 +201,7 @@ func (r *Reader) readOne(ctx context.Context, st jetstream.Stream) (more bool, e
 	m, err := st.GetMsg(ctx, r.nextSeq, jetstream.WithGetMsgSubject(r.requestSubject()))
 	switch {
 	case errors.Is(err, jetstream.ErrMsgNotFound), errors.Is(err, jetstream.ErrStreamNotFound):
-		// An empty queue may be deleted.
+		// The stream can disappear because an empty queue may be deleted at any time.
 		return false, nil
 	case err != nil:
 		return true, err
@@ -229,6 +230,6 @@ func (r *Reader) deliver(m *nats.Msg, seq uint64, storedAt time.Time) bool {
 	if due := message.DueTime(m.Header); due > now {
 		meta.Due = due
 	}
-	r.delivered++
+	r.numDelivered++
 	return r.Receiver.DeliverBrowsed(message.AppendTail(nil, r.View.Version, r.View.Destination, m, &meta))
 }

@@ -33,7 +33,7 @@ func (r *Reader) readBatch(ctx context.Context) (more bool, err error) {
 	defer func() { _ = sub.Unsubscribe() }() // It fails only if the connection is closed.
 	params := batchRequest{Sequence: r.nextSeq, Subject: r.requestSubject(), Batch: stream.MaxPageMessages, MaxBytes: min(r.Receiver.Room(), stream.MaxPageBytes)}
 	if r.Limit > 0 {
-		params.Batch = min(params.Batch, r.Limit-r.delivered)
+		params.Batch = min(params.Batch, r.Limit-r.numDelivered)
 	}
 	request, err := json.Marshal(params)
 	if err != nil {

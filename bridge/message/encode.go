@@ -50,8 +50,8 @@ func (meta *Metadata) TTLEnd(h nats.Header) int64 {
 	return meta.Timestamp + 1000*seconds
 }
 
-// MinSharedBodySize is the body size, in bytes, from which subscribers share one encoded tail instead of each copying
-// it.
+// MinSharedBodySize is the minimum body size, in bytes, at which subscribers share one encoded copy of a message.
+// Smaller messages are copied for each subscriber.
 const MinSharedBodySize = 16 << 10
 
 // AppendTail appends the part of a MESSAGE frame that is the same for every subscriber: the destination header, the
@@ -81,8 +81,8 @@ func AppendBody(dst, body []byte) []byte {
 	return append(dst, 0, '\n')
 }
 
-// AppendBrowseEnd appends the tail of the empty MESSAGE frame, with the header browser:end, that follows the last
-// message of a browse or a bounded replay.
+// AppendBrowseEnd appends the headers and the empty body of the MESSAGE frame that follows the last message of a browse
+// or a bounded replay. The frame has the header browser:end.
 func AppendBrowseEnd(dst []byte, v frame.Version, destination string) []byte {
 	return AppendBody(append(frame.AppendHeader(dst, v, "destination", destination), "browser:end\n"...), nil)
 }

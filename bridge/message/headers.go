@@ -180,8 +180,8 @@ func DeadLetterHeaders(h nats.Header, reason, from string) nats.Header {
 // DeadLetterSource returns the original destination of a dead letter, or "" for any other message.
 func DeadLetterSource(h nats.Header) string { return h.Get(deadLetterFromHeader) }
 
-// UserHeaders returns a shallow copy of h without the headers that control NATS or natstomp. The publisher's packed
-// headers are included.
+// UserHeaders returns a shallow copy of h without the headers that control NATS or natstomp. The copy keeps
+// packedHeader, which holds the publisher's form-encoded STOMP headers.
 func UserHeaders(h nats.Header) nats.Header {
 	headers := make(nats.Header, len(h)+2)
 	for name, values := range h {

@@ -14,7 +14,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// marker identifies the message that records that one stream's part of a transaction has been stored.
+// marker is the location of a marker message. A marker is stored together with a transaction's messages to one stream,
+// and keeps those messages from being stored twice.
 type marker struct{ stream, subject string }
 
 // prepare creates the destination queues and checks the sizes and limits for which JetStream would reject the messages.
@@ -53,19 +54,19 @@ func (l *Log) prepare(sends []bridge.Send) error {
 	return nil
 }
 
-// messageOverhead is the approximate number of bytes that a message or marker uses in a stream beyond its headers and
+// messageOverhead is the approximate number of bytes that a message uses in a stream in addition to its headers and
 // body.
 const messageOverhead = 300
 
-// apply acks the inputs of a record and stores its messages, and returns the markers that it wrote. recovering is true
-// if the record may have been partly applied before. The inputs are acked even if storing fails, so that they are not
-// redelivered to another client.
+// apply carries out a committed transaction: it sends the record's acks and stores its messages. It returns the
+// deduplication markers that it wrote. recovering is true if the record may have been partly applied before. The acks
+// are sent even if storing fails, so that the acked messages are not redelivered to another client.
 func (l *Log) apply(ctx context.Context, rec *record, recovering bool) ([]marker, error) {
 	acked := make(chan error, 1)
 	if recovering {
 		err := l.removeInputs(ctx, rec)
 		if err != nil {
-			l.markBehind()
+			l.markRecoveryBehind()
 		}
 		acked <- err
 	} else {
@@ -78,27 +79,27 @@ func (l *Log) apply(ctx context.Context, rec *record, recovering bool) ([]marker
 // storeMessages stores the messages of a record, concurrently and with one atomic batch per stream. Messages to topics
 // go last, because live subscribers see them immediately and must not get them before the rest is stored.
 func (l *Log) storeMessages(ctx context.Context, rec *record, recovering bool) ([]marker, error) {
-	var parts [][]bridge.Send
+	var batches [][]bridge.Send
 	var topics []bridge.Send
 	for _, s := range rec.Sends {
 		if s.Route.Pattern == router.Events {
 			topics = append(topics, s)
 			continue
 		}
-		parts = addToPart(parts, s)
+		batches = addToStreamBatch(batches, s)
 	}
 	if recovering {
-		parts = slices.DeleteFunc(parts, func(part []bridge.Send) bool { return l.hasAgedOut(ctx, rec, part) })
+		batches = slices.DeleteFunc(batches, func(batch []bridge.Send) bool { return l.hasAgedOut(ctx, rec, batch) })
 	}
 	var markers []marker
 	done := make(chan error, len(rec.Sends))
-	for _, part := range parts {
-		target := l.cfg.Bridge.SendOnce(rec.id, markerTTL, part, rec.created, func(err error) { done <- err })
+	for _, batch := range batches {
+		target := l.cfg.Bridge.SendOnce(rec.id, markerTTL, batch, rec.created, func(err error) { done <- err })
 		if target != nil {
 			markers = append(markers, marker{target.Name, target.MarkerSubject(rec.id)})
 		}
 	}
-	if err := awaitResults(ctx, done, len(parts)); err != nil {
+	if err := awaitResults(ctx, done, len(batches)); err != nil {
 		return nil, err
 	}
 	if len(topics) == 0 {
@@ -107,25 +108,27 @@ func (l *Log) storeMessages(ctx context.Context, rec *record, recovering bool) (
 	return append(markers, marker{streamName, l.records.MarkerSubject(topicMarkerPrefix + rec.id)}), l.sendTopics(ctx, rec.id, topics, recovering)
 }
 
-// hasAgedOut reports whether the record is older than the max_age of the stream that part goes to. That stream would
-// have removed both the messages and their marker by now, so the part must not be stored again.
-func (l *Log) hasAgedOut(ctx context.Context, rec *record, part []bridge.Send) bool {
-	route := part[0].Route
+// hasAgedOut reports whether the record is older than the max_age of the stream that batch goes to. If the batch was
+// stored earlier, the stream has by now removed the messages and their deduplication marker, so the batch must not be
+// stored again.
+func (l *Log) hasAgedOut(ctx context.Context, rec *record, batch []bridge.Send) bool {
+	route := batch[0].Route
 	maxAge, err := l.cfg.Bridge.MaxAge(ctx, route)
 	if err != nil || maxAge == 0 || time.Since(rec.created) < maxAge {
 		return false // If in doubt, risk a duplicate rather than a loss.
 	}
 	l.cfg.Logger.Warn("a part of a transaction is older than max_age by now and is left out; it may have been stored before",
-		"id", rec.id, "destination", route.Prefix()+route.Channel, "messages", len(part))
+		"id", rec.id, "destination", route.Prefix()+route.Channel, "messages", len(batch))
 	return true
 }
 
-// topicMarkerPrefix starts the ID of the marker that records that a transaction's topic messages were sent. It
-// separates those markers from the ones for Transaction.IDs, which outlive their record.
+// topicMarkerPrefix is the ID prefix of the marker messages that record that a transaction's topic messages were sent.
+// The prefix keeps these markers apart from the markers for Transaction.IDs, which remain after the redo record is
+// deleted.
 const topicMarkerPrefix = "topics."
 
-// sendTopics publishes the messages to stored topics and then writes a marker to the record stream. Live subscribers
-// receive duplicates only if the process dies between the two steps.
+// sendTopics publishes the messages to stored topics, and then writes a marker message to the redo stream to record
+// that they were sent. Live subscribers receive duplicates only if the process dies between the two steps.
 func (l *Log) sendTopics(ctx context.Context, id string, sends []bridge.Send, recovering bool) error {
 	if recovering {
 		if sent, err := l.WasCommitted(topicMarkerPrefix + id); sent || err != nil {
@@ -145,15 +148,15 @@ func (l *Log) sendTopics(ctx context.Context, id string, sends []bridge.Send, re
 	return awaitResults(ctx, done, 1)
 }
 
-// addToPart appends s to the part for its stream, or starts a new part.
-func addToPart(parts [][]bridge.Send, s bridge.Send) [][]bridge.Send {
-	for i := range parts {
-		if bridge.SameStream(parts[i][0].Route, s.Route) {
-			parts[i] = append(parts[i], s)
-			return parts
+// addToStreamBatch appends s to the batch that goes to the same stream, or starts a new batch.
+func addToStreamBatch(batches [][]bridge.Send, s bridge.Send) [][]bridge.Send {
+	for i := range batches {
+		if bridge.SameStream(batches[i][0].Route, s.Route) {
+			batches[i] = append(batches[i], s)
+			return batches
 		}
 	}
-	return append(parts, []bridge.Send{s})
+	return append(batches, []bridge.Send{s})
 }
 
 // awaitResults receives count results and returns their joined errors. stream.ErrDuplicate counts as success.

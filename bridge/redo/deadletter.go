@@ -22,7 +22,7 @@ const (
 	maxQueuedDeadLetters = 10_000
 )
 
-var errBusy = errors.New("too many dead letters at once")
+var errTooManyDeadLetters = errors.New("too many dead letters at once")
 
 // Reason is the reason why a message is moved to a dead-letter queue.
 type Reason uint8
@@ -32,7 +32,7 @@ const (
 	Nacked     Reason = iota // Clients nacked the message until it reached queues.max_deliveries.
 	Rejected                 // A client nacked it with requeue:false.
 	TimedOut                 // Its ack timeout expired, and it has reached queues.max_deliveries.
-	Returned                 // It was the oldest unacked message on queues.max_returns lost connections.
+	Returned                 // It was the oldest unacked message of a lost connection queues.max_returns times.
 	NumReasons               // The number of reasons.
 )
 
@@ -66,11 +66,11 @@ func (l *Log) MoveToDLQ(letter DeadLetter) {
 	case l.lifetime.Err() != nil:
 		err = stream.ErrStopped
 	case len(l.deadLetters) >= maxQueuedDeadLetters:
-		err = errBusy
+		err = errTooManyDeadLetters
 	default:
 		l.deadLetters = append(l.deadLetters, letter)
-		if !l.moving {
-			l.moving = true
+		if !l.movingDeadLetters {
+			l.movingDeadLetters = true
 			l.wg.Go(l.moveDeadLetters)
 		}
 	}
@@ -91,7 +91,7 @@ func (l *Log) moveDeadLetters() {
 		}
 		batch := l.deadLetters[:n:n]
 		l.deadLetters = l.deadLetters[n:]
-		l.moving = n > 0
+		l.movingDeadLetters = n > 0
 		l.mu.Unlock()
 		if n == 0 {
 			return

@@ -16,8 +16,8 @@ import (
 // advanceBatchSize is how many messages advanceConsumer fetches at a time.
 const advanceBatchSize = 64
 
-// errConsumerStalled means that a consumer stopped delivering before it reached an input, for example because of its
-// limit on pending acks.
+// errConsumerStalled means that a consumer stopped delivering before it reached a message that recovery must ack, for
+// example because of the consumer's limit on pending acks.
 var errConsumerStalled = errors.New("the consumer of an input has not come to it again")
 
 // input identifies a message that a transaction acks. It is the same for all deliveries of that message by one
@@ -33,9 +33,10 @@ func newInput(info message.DeliveryInfo) input {
 }
 
 // checkInputs returns ErrAlreadyAcked if another transaction has already consumed a message that tx acks. The check
-// needs requests to NATS, so it runs only where that is possible:
-//   - for all inputs if the client has held them so long that JetStream may have redelivered them to another client;
-//   - for redelivered inputs if recovery has not kept up, since the record of a failed node may contain them.
+// needs requests to NATS, so it covers only the messages that are at risk:
+//   - all acked messages, if the client has held them so long that JetStream may have redelivered them to another
+//     client;
+//   - redelivered messages, if recovery has fallen behind, because the record of a failed node may ack them too.
 func (l *Log) checkInputs(tx Transaction) error {
 	toCheck := tx.Acks
 	switch {
@@ -49,7 +50,7 @@ func (l *Log) checkInputs(tx Transaction) error {
 		return nil
 	}
 	return l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
-		claimed, err := l.claimedInputs(ctx) // Read the records first: once a record is deleted, its inputs are acked.
+		claimed, err := l.claimedInputs(ctx) // Read the records first: a record is deleted only after its acks.
 		if err != nil {
 			return err
 		}
@@ -73,7 +74,8 @@ func (l *Log) checkInputs(tx Transaction) error {
 	})
 }
 
-// claimedInputs returns the inputs of all orphan records. It returns nil without reading them if recovery has kept up.
+// claimedInputs returns the messages that are acked by committed transactions that this node is not applying (see
+// orphanRecord). If recovery is up to date, it returns nil without reading the records.
 func (l *Log) claimedInputs(ctx context.Context) (map[input]bool, error) {
 	if l.isCaughtUpSince(time.Now()) {
 		return nil, nil
@@ -126,9 +128,9 @@ func (l *Log) readMessage(ctx context.Context, streams streamCache, info message
 	return m, err
 }
 
-// removeInputs consumes the inputs of a record during recovery. A plain ack is not enough, because the consumer may
-// have forgotten the delivery. The message is therefore deleted from a work queue; for other streams the consumer is
-// advanced to the message before the ack.
+// removeInputs consumes, during recovery, the messages that a record acks. A plain ack is not enough, because the
+// consumer may have forgotten the delivery. If the stream is a work queue, removeInputs therefore deletes the message.
+// For other streams it advances the consumer to the message and then acks it.
 func (l *Log) removeInputs(ctx context.Context, rec *record) error {
 	streams := make(streamCache)
 	for _, d := range slices.Backward(rec.Acks) { // Newest first, so that each consumer is advanced only once.

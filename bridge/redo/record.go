@@ -84,21 +84,21 @@ func (l *Log) isStored(rec *record) bool {
 }
 
 // hasSubject reports whether the record stream has a message on subject.
-func (l *Log) hasSubject(subject string) (has bool, err error) {
+func (l *Log) hasSubject(subject string) (found bool, err error) {
 	err = l.cfg.Bridge.Streams.Retry(func(ctx context.Context) error {
 		s, err := l.cfg.Broker.JS.Stream(ctx, streamName)
 		if err == nil {
 			_, err = s.GetLastMsgForSubject(ctx, subject)
 		}
-		if has = err == nil; has {
-			return l.cfg.Broker.AwaitDurable(ctx, streamName) // A RECEIPT may depend on the result, so sync first.
+		if found = err == nil; found {
+			return l.cfg.Broker.AwaitDurable(ctx, streamName) // Sync first, since a RECEIPT may rely on the result.
 		}
 		if errors.Is(err, jetstream.ErrStreamNotFound) || errors.Is(err, jetstream.ErrMsgNotFound) {
 			err = nil
 		}
 		return err
 	})
-	return has, err
+	return found, err
 }
 
 // encode encodes a record and splits it into chunks that fit into a NATS message. size is their total in bytes.

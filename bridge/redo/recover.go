@@ -15,29 +15,30 @@ import (
 )
 
 const (
-	// recoveryDelay is how long this node must have seen an orphan record before it applies it. It is also the interval
-	// between scans for records.
+	// recoveryDelay is how long this node waits, after it first sees an unfinished record, before it applies the record
+	// itself. It is also the interval between scans for records.
 	recoveryDelay = 5 * time.Second
-	// cleanupDelay is how long a record remains after it was applied, and how long its markers remain after that. It
-	// gives JetStream time to remove the acked messages. It must be less than half of recoveryDelay.
+	// cleanupDelay is the time from applying a record to deleting it, and also the time from deleting the record to
+	// deleting its deduplication markers. The delay gives JetStream time to remove the acked messages. It must be less
+	// than half of recoveryDelay.
 	cleanupDelay = 2 * time.Second
-	// sharedMarkerDelay replaces cleanupDelay for the markers of a record that another node may be applying. It is
-	// longer than such an attempt can take.
+	// sharedMarkerDelay is how long the deduplication markers of a deleted record are kept if another node may still be
+	// applying the record. It is longer than applying a record can take.
 	sharedMarkerDelay = time.Minute
 	// cleanupInterval is how often applied records and their markers are checked for deletion.
 	cleanupInterval = time.Second
-	// maxScanGap is the time between two scans beyond which a scan counts as missed. catchUpDelay is how long recovery
-	// then needs to apply all the records that the next scan finds.
+	// If two scans for records are more than maxScanGap apart, recovery has fallen behind. catchUpDelay is how long
+	// recovery then needs to apply all the records that the later scan finds.
 	maxScanGap, catchUpDelay = recoveryDelay * 3 / 2, 2*recoveryDelay + cleanupInterval
 )
 
-// cleanup tracks the record and markers of an applied transaction until they are deleted.
-type cleanup struct {
-	id        string // the record's ID; empty once the record is deleted
-	markers   []marker
-	created   time.Time // when the record was created
-	since     time.Time // when the record was applied or, if id is empty, deleted
-	exclusive bool      // no other node can have started to apply the record
+// pendingCleanup tracks the record and the deduplication markers of an applied transaction until they are deleted.
+type pendingCleanup struct {
+	id         string // the record's ID; empty once the record is deleted
+	markers    []marker
+	created    time.Time // when the record was created
+	delayStart time.Time // start of the wait for the next deletion (first the record, then the markers)
+	exclusive  bool      // no other node can have started to apply the record
 }
 
 // orphanRecord is a record in the stream that this node is not applying. Either another node wrote it, or this node
@@ -45,7 +46,7 @@ type cleanup struct {
 type orphanRecord struct {
 	firstSeen   time.Time
 	errorLogged bool                              // owned by recoverAll
-	acks        atomic.Pointer[[]stream.Delivery] // cache of the record's inputs; nil until loaded
+	acks        atomic.Pointer[[]stream.Delivery] // cached copy of the record's Acks; nil until loaded
 }
 
 // runRecovery periodically deletes applied records and recovers orphan records, until Stop is called.
@@ -65,8 +66,8 @@ func (l *Log) runRecovery() {
 	}
 }
 
-// recordScan notes a successful scan for records. If the previous scan is older than maxScanGap, recovery counts as
-// caught up only after delay.
+// recordScan notes a successful scan for records. If the previous scan was more than maxScanGap ago, recovery has
+// fallen behind, and counts as caught up again only when delay has passed.
 func (l *Log) recordScan(delay time.Duration) {
 	now := time.Now()
 	l.mu.Lock()
@@ -77,15 +78,16 @@ func (l *Log) recordScan(delay time.Duration) {
 	l.lastScan = now
 }
 
-// markBehind notes that recovery has fallen behind: a record may still have inputs that are not acked.
-func (l *Log) markBehind() {
+// markRecoveryBehind notes that recovery has fallen behind, so the acks of a committed transaction may not have been
+// sent yet.
+func (l *Log) markRecoveryBehind() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.caughtUpAt = time.Now().Add(catchUpDelay)
 }
 
-// isCaughtUpSince reports whether, from the given time until now, every orphan record was recovered before JetStream
-// could redeliver its inputs.
+// isCaughtUpSince reports whether recovery has kept up from the given time until now. Keeping up means that every
+// unfinished record was applied before JetStream could redeliver the messages that it acks.
 func (l *Log) isCaughtUpSince(since time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,7 +104,7 @@ func (l *Log) recoverAll(ctx context.Context, minAge time.Duration) error {
 	orphans := l.updateOrphans(chunks)
 	for _, id := range slices.SortedFunc(maps.Keys(orphans), func(a, b string) int { return orphans[a].firstSeen.Compare(orphans[b].firstSeen) }) {
 		orphan := orphans[id]
-		if time.Since(orphan.firstSeen) < minAge || l.isActive(id) {
+		if time.Since(orphan.firstSeen) < minAge || l.isRecordInProgress(id) {
 			continue
 		}
 		if err := l.recoverRecord(ctx, records, id, chunks[id]); err != nil && !orphan.errorLogged {
@@ -120,25 +122,25 @@ func (l *Log) recoverRecord(ctx context.Context, records jetstream.Stream, id st
 		return nil // Another node has completed the record.
 	}
 	if err != nil {
-		l.markBehind()
+		l.markRecoveryBehind()
 		return err
 	}
 	markers, err := l.apply(ctx, rec, true)
 	if err != nil {
 		return err
 	}
-	l.markActive(id)
+	l.markRecordInProgress(id)
 	l.scheduleCleanup(rec, markers, false)
 	l.cfg.Logger.Info("a transaction was finished that was cut off", "id", id)
 	return nil
 }
 
 // listRecords returns the record stream and the number of chunks of each record, by ID. It waits until the records are
-// on disk, because the server also lists a record whose sync failed, and that one must not be applied.
+// on disk, because the server also lists records whose fsync failed, and such records must not be applied.
 func (l *Log) listRecords(ctx context.Context) (records jetstream.Stream, chunks map[string]int, err error) {
 	records, err = l.cfg.Broker.JS.Stream(ctx, streamName)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		l.halfFull.Store(false)
+		l.overHalfFull.Store(false)
 		return nil, nil, nil
 	}
 	if err != nil {
@@ -148,7 +150,7 @@ func (l *Log) listRecords(ctx context.Context) (records jetstream.Stream, chunks
 	if err != nil {
 		return nil, nil, err
 	}
-	l.halfFull.Store(int64(info.State.Bytes) > streamCapacity(info.Config)/2)
+	l.overHalfFull.Store(int64(info.State.Bytes) > streamCapacity(info.Config)/2)
 	if len(info.State.Subjects) == 0 {
 		return records, nil, nil
 	}
@@ -173,7 +175,7 @@ func (l *Log) updateOrphans(chunks map[string]int) map[string]*orphanRecord {
 	defer l.mu.Unlock()
 	maps.DeleteFunc(l.orphans, func(id string, _ *orphanRecord) bool { return chunks[id] == 0 })
 	for id := range chunks {
-		if l.orphans[id] == nil && !l.active[id] {
+		if l.orphans[id] == nil && !l.inProgress[id] {
 			l.orphans[id] = &orphanRecord{firstSeen: time.Now()}
 		}
 	}
@@ -184,10 +186,10 @@ func (l *Log) updateOrphans(chunks map[string]int) map[string]*orphanRecord {
 func (l *Log) scheduleCleanup(rec *record, markers []marker, exclusive bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.cleanups = append(l.cleanups, cleanup{id: rec.id, markers: markers, created: rec.created, since: time.Now(), exclusive: exclusive})
+	l.cleanups = append(l.cleanups, pendingCleanup{id: rec.id, markers: markers, created: rec.created, delayStart: time.Now(), exclusive: exclusive})
 }
 
-// cleanUp deletes the applied records whose delay has passed, and in a later call their markers.
+// cleanUp deletes the applied records whose cleanup delay has passed. A later call deletes their deduplication markers.
 func (l *Log) cleanUp(now time.Time) {
 	l.mu.Lock()
 	pending := l.cleanups
@@ -196,14 +198,14 @@ func (l *Log) cleanUp(now time.Time) {
 	// Sync before deleting, so that a crash cannot undo the acks of a deleted record, or restore a record whose markers
 	// are gone.
 	syncOnce := sync.OnceValue(l.cfg.Broker.Sync)
-	var remaining []cleanup
+	var remaining []pendingCleanup
 	for _, c := range pending {
 		delay := cleanupDelay
 		if c.id == "" && !c.exclusive {
 			delay = sharedMarkerDelay
 		}
 		switch {
-		case now.Sub(c.since) < delay || syncOnce() != nil:
+		case now.Sub(c.delayStart) < delay || syncOnce() != nil:
 			remaining = append(remaining, c)
 		case c.id == "":
 			for _, m := range c.markers {
@@ -216,8 +218,8 @@ func (l *Log) cleanUp(now time.Time) {
 				remaining = append(remaining, c) // Keep the markers, or the record would be applied twice.
 				continue
 			}
-			l.clearActive(c.id)
-			remaining = append(remaining, cleanup{markers: c.markers, since: now, exclusive: c.exclusive && now.Sub(c.created) < recoveryDelay})
+			l.unmarkRecordInProgress(c.id)
+			remaining = append(remaining, pendingCleanup{markers: c.markers, delayStart: now, exclusive: c.exclusive && now.Sub(c.created) < recoveryDelay})
 		}
 	}
 	l.mu.Lock()
@@ -225,13 +227,13 @@ func (l *Log) cleanUp(now time.Time) {
 	l.mu.Unlock()
 }
 
-// purgeStaleMarkers deletes the markers that a killed process left in the streams of the embedded server. It runs at
-// startup, before any transaction.
+// purgeStaleMarkers deletes the deduplication markers that a killed process left in the streams of the embedded server.
+// It runs at startup, before any transaction.
 func (l *Log) purgeStaleMarkers(ctx context.Context) error {
 	l.mu.Lock()
-	records := len(l.cleanups) + len(l.orphans)
+	numRecords := len(l.cleanups) + len(l.orphans)
 	l.mu.Unlock()
-	if records > 0 {
+	if numRecords > 0 {
 		return nil // Those records still need their markers. Stale ones expire, or are purged after the next crash.
 	}
 	var streamNames []string

@@ -21,11 +21,11 @@ import (
 const (
 	// streamName is the name of the stream that holds the redo records.
 	streamName = "natstomp_redo"
-	// maxStreamBytes is the size limit of that stream on the embedded server. On any server, remembered transaction IDs
-	// may use only half of the limit, so that room remains for records.
+	// maxStreamBytes is the size limit of the redo stream on the embedded server. On any server, stored transaction IDs
+	// may use only half of the stream's limit, so that room remains for records.
 	maxStreamBytes = 1 << 30
-	// markerTTL is when a marker expires if its record is never completed. Normally it is deleted soon after the
-	// record.
+	// markerTTL is the lifetime of a deduplication marker whose transaction is never completed. Normally a marker is
+	// deleted soon after its redo record.
 	markerTTL = 7 * 24 * time.Hour
 )
 
@@ -58,18 +58,18 @@ type Config struct {
 // Log commits transactions through redo records. A background goroutine recovers the records that this or another node
 // left unfinished, and deletes completed ones. Its methods are safe for concurrent use.
 type Log struct {
-	cfg      Config
-	records  *stream.Stream
-	halfFull atomic.Bool // the record stream was more than half full at the last scan
+	cfg          Config
+	records      *stream.Stream
+	overHalfFull atomic.Bool // the record stream was more than half full at the last scan
 
-	mu          sync.Mutex
-	active      map[string]bool          // guarded by mu; IDs of records that this node is applying or has applied
-	orphans     map[string]*orphanRecord // guarded by mu; all other records in the stream, by ID
-	cleanups    []cleanup                // guarded by mu; applied transactions that await cleanup
-	deadLetters []DeadLetter             // guarded by mu; messages waiting to be dead-lettered
-	moving      bool                     // guarded by mu; moveDeadLetters is running
-	lastScan    time.Time                // guarded by mu; time of the last successful scan for records
-	caughtUpAt  time.Time                // guarded by mu; see isCaughtUpSince
+	mu                sync.Mutex
+	inProgress        map[string]bool          // guarded by mu; records that this node is applying or has yet to delete
+	orphans           map[string]*orphanRecord // guarded by mu; all other records in the stream, by ID
+	cleanups          []pendingCleanup         // guarded by mu; applied transactions that await cleanup
+	deadLetters       []DeadLetter             // guarded by mu; messages waiting to be dead-lettered
+	movingDeadLetters bool                     // guarded by mu; moveDeadLetters is running
+	lastScan          time.Time                // guarded by mu; time of the last successful scan for records
+	caughtUpAt        time.Time                // guarded by mu; see isCaughtUpSince
 
 	lifetime       context.Context // canceled by Stop under mu; after that no goroutine is started
 	cancelLifetime context.CancelFunc
@@ -92,7 +92,7 @@ type Transaction struct {
 
 // New returns a Log. Call Start before using it.
 func New(cfg Config) *Log {
-	l := &Log{cfg: cfg, active: make(map[string]bool), orphans: make(map[string]*orphanRecord)}
+	l := &Log{cfg: cfg, inProgress: make(map[string]bool), orphans: make(map[string]*orphanRecord)}
 	l.records = stream.NewStream(cfg.Bridge.Streams, streamName)
 	l.records.Ensure = l.ensureStream
 	l.lifetime, l.cancelLifetime = context.WithCancel(context.Background())
@@ -124,13 +124,13 @@ func (l *Log) Stop() {
 	l.cancelLifetime()
 	l.mu.Unlock()
 	l.wg.Wait()
-	skipAhead := sharedMarkerDelay // All users of the embedded server stop with it, so no marker is needed.
+	markerDelay := sharedMarkerDelay // The embedded server stops too, so no other node needs the markers.
 	if l.cfg.Broker.External() {
-		skipAhead = cleanupDelay
+		markerDelay = cleanupDelay
 	}
 	recordsDue := time.Now().Add(cleanupDelay)
 	l.cleanUp(recordsDue) // Delete the records first, then their markers.
-	l.cleanUp(recordsDue.Add(skipAhead))
+	l.cleanUp(recordsDue.Add(markerDelay))
 }
 
 // ensureStream creates the record stream if it does not exist.
@@ -154,7 +154,7 @@ func (l *Log) ensureStream(ctx context.Context) error {
 // transaction has had no effect and never will.
 func (l *Log) Commit(tx Transaction) error {
 	rec := &record{id: rand.Text(), created: time.Now(), Transaction: tx}
-	if len(tx.IDs) > 0 && l.halfFull.Load() {
+	if len(tx.IDs) > 0 && l.overHalfFull.Load() {
 		return ErrTooManyIDs
 	}
 	if err := l.prepare(tx.Sends); err != nil {
@@ -163,9 +163,9 @@ func (l *Log) Commit(tx Transaction) error {
 	if err := l.checkInputs(tx); err != nil {
 		return err
 	}
-	l.markActive(rec.id)
+	l.markRecordInProgress(rec.id)
 	if err := l.writeRecord(rec); err != nil {
-		l.clearActive(rec.id)
+		l.unmarkRecordInProgress(rec.id)
 		if stream.IsUnavailable(err) || errors.Is(err, stream.ErrStopped) || errors.Is(err, broker.ErrStore) {
 			err = fmt.Errorf("%w: %w", ErrInDoubt, err)
 		}
@@ -178,7 +178,7 @@ func (l *Log) Commit(tx Transaction) error {
 		l.scheduleCleanup(rec, markers, true)
 		return nil
 	}
-	l.clearActive(rec.id)
+	l.unmarkRecordInProgress(rec.id)
 	l.cfg.Logger.Warn("a transaction is decided and will be finished later", "id", rec.id, "err", err)
 	if l.cfg.Bridge.Streams.Lifetime().Err() != nil {
 		return fmt.Errorf("%w: %w", ErrInDoubt, stream.ErrStopped)
@@ -186,20 +186,20 @@ func (l *Log) Commit(tx Transaction) error {
 	return nil
 }
 
-func (l *Log) markActive(id string) {
+func (l *Log) markRecordInProgress(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.active[id] = true
+	l.inProgress[id] = true
 }
 
-func (l *Log) isActive(id string) bool {
+func (l *Log) isRecordInProgress(id string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.active[id]
+	return l.inProgress[id]
 }
 
-func (l *Log) clearActive(id string) {
+func (l *Log) unmarkRecordInProgress(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.active, id)
+	delete(l.inProgress, id)
 }

@@ -20,8 +20,8 @@ import (
 // ErrNoDLQ means that the dead-letter queue does not exist.
 var ErrNoDLQ = errors.New("there is no dead-letter queue")
 
-// redriveIDRetention is how long the ID of a redriven message is remembered, to keep it from being moved twice. A
-// redelivery would come much sooner, after stream.AckWait.
+// redriveIDRetention is how long the ID of a redriven message is remembered, to keep the message from being moved
+// twice. It is much longer than stream.AckWait, after which JetStream could deliver the message again.
 const redriveIDRetention = time.Hour
 
 // DLQChannel returns the channel of queue's dead-letter queue. For a dead-letter queue it returns queue's own channel.
@@ -70,7 +70,7 @@ func (l *Log) Redrive(ctx context.Context, channel string) (result RedriveResult
 	}()
 	state := rd.dlq.CachedInfo().State
 	averageSize := int(state.Bytes/max(state.Msgs, 1)) + 1
-	for remaining := int(state.Msgs); remaining > 0; { // Ignore new arrivals, which may be the same messages again.
+	for remaining := int(state.Msgs); remaining > 0; { // Stop at the initial count: moved messages may come back.
 		if ctx.Err() != nil {
 			result.More = result.Moved > 0
 			break
@@ -128,8 +128,9 @@ func (rd *redriver) redriveBatch(maxMessages int) (fetched, moved int, err error
 	return fetched, moved, err
 }
 
-// commitRedrive commits a redrive transaction and returns the number of messages moved. If some were already moved by a
-// node that then failed, it commits the messages one by one, and leaves those to the recovery of that node's record.
+// commitRedrive commits a redrive transaction and returns the number of messages moved. A node that has since failed
+// may already have committed the move of some messages. commitRedrive then commits the other messages one by one, and
+// recovery completes the failed node's transaction.
 func (l *Log) commitRedrive(tx Transaction) (moved int, err error) {
 	if len(tx.Acks) == 0 {
 		return 0, nil
@@ -157,7 +158,7 @@ func (l *Log) commitRedrive(tx Transaction) (moved int, err error) {
 }
 
 // originQueue returns the queue to which a dead letter is redriven, and false if it cannot be redriven. A message that
-// was sent directly to the dead-letter queue goes to the queue after which that one is named.
+// a client sent directly to a dead-letter queue goes to the queue that the dead-letter queue belongs to.
 func (l *Log) originQueue(letter *nats.Msg) (router.Route, bool) {
 	from := message.DeadLetterSource(letter.Header)
 	if from == "" {

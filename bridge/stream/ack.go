@@ -18,9 +18,11 @@ import (
 // maxBufferedAcks limits the acks that are buffered while NATS is unavailable.
 const maxBufferedAcks = 200_000
 
-// nackFlushInterval is how long delayed nacks are collected before they are sent together. After each nack with a
-// delay, JetStream postpones its check for due messages by 10 ms, so a steady flow of them would block redelivery.
-// While acks are pending it postpones the check by 100 ms, so the interval must not be a multiple of that.
+// nackFlushInterval is how long nacks with a redelivery delay are collected before they are sent together.
+//
+// After each such nack, JetStream postpones its check for due messages by 10 ms, so a steady flow of nacks would block
+// redelivery. While acks are pending, JetStream postpones the check by 100 ms, so the interval must not be a multiple
+// of 100 ms.
 const nackFlushInterval = 150 * time.Millisecond
 
 // The payloads of JetStream's ack protocol.
@@ -79,29 +81,29 @@ func nakPayload(delay time.Duration) []byte {
 	return append(strconv.AppendInt([]byte(`-NAK {"delay": `), int64(delay), 10), '}')
 }
 
-// Requeue nacks deliveries in stream order for immediate redelivery, and sorts the slice to do so. It waits until
-// JetStream has processed the nacks, so that the next pull gets these messages first. If NATS is unavailable, it
+// Requeue nacks deliveries in stream order, for immediate redelivery. It sorts the slice in place. Requeue waits until
+// JetStream has processed the nacks, so that the next pull gets these messages first. If NATS is unavailable, Requeue
 // buffers the nacks and does not wait.
 func (c *Client) Requeue(deliveries []Delivery) error {
 	if len(deliveries) == 0 {
 		return nil
 	}
 	sortDeliveries(deliveries)
-	unconfirmed := len(deliveries) - 1
+	numUnconfirmed := len(deliveries) - 1
 	delay, timeout := c.requeueDelay(), c.cfg.PublishTimeout
 	if c.cfg.Broker.External() {
 		timeout = flushTimeout
 	}
 	if !c.cfg.Broker.Control.IsConnected() {
-		unconfirmed++
+		numUnconfirmed++
 	}
 	var errs []error
-	for _, d := range deliveries[:unconfirmed] {
+	for _, d := range deliveries[:numUnconfirmed] {
 		errs = append(errs, c.sendAck(d.Reply, nakPayload(delay)))
 	}
 	// JetStream processes a consumer's acks in order, so confirming the last nack confirms all of them.
 	done := make(chan error, 1)
-	c.ConfirmNack(deliveries[unconfirmed:], func(Delivery) time.Duration { return delay }, func(err error) { done <- err })
+	c.ConfirmNack(deliveries[numUnconfirmed:], func(Delivery) time.Duration { return delay }, func(err error) { done <- err })
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
@@ -117,8 +119,9 @@ func sortDeliveries(deliveries []Delivery) {
 	slices.SortFunc(deliveries, func(a, b Delivery) int { return cmp.Compare(a.Sequence, b.Sequence) })
 }
 
-// requeueDelay returns the redelivery delay for requeued messages. It is normally 0. JetStream persists a message's due
-// time but not a plain nack, so before a server shutdown a minimal delay makes the message due after the restart.
+// requeueDelay returns the redelivery delay for requeued messages. The delay is 0, except just before the embedded
+// server shuts down. JetStream forgets a plain nack when it restarts, but saves the due time of a delayed nack, so a
+// minimal delay gets the message redelivered right after the restart.
 func (c *Client) requeueDelay() time.Duration {
 	if c.serverClosing.Load() {
 		return time.Nanosecond
@@ -126,8 +129,8 @@ func (c *Client) requeueDelay() time.Duration {
 	return 0
 }
 
-// sendAck publishes an ack or nack, or buffers it while NATS is unavailable. An error means that it will never be sent.
-// If the link breaks while it is in flight, it may be lost, and the message is then redelivered.
+// sendAck publishes an ack or nack, or buffers it while NATS is unavailable. An error means that the ack will never be
+// sent. An ack that is in flight when the connection breaks may be lost, and the message is then redelivered.
 func (c *Client) sendAck(reply string, payload []byte) error {
 	err := c.cfg.Broker.Control.Publish(reply, payload)
 	if !isDisconnected(err) || c.bufferedAcks.Len() >= maxBufferedAcks {
@@ -166,7 +169,7 @@ func (c *Client) sendConfirmedAcks(deliveries []Delivery, payload func(Delivery)
 		done(nil)
 		return
 	}
-	doneOne := AfterAll(len(deliveries), done)
+	reportResult := AfterAll(len(deliveries), done)
 	external := c.cfg.Broker.External()
 	sender := &resend.Sender{
 		Scheduler:  c.scheduler,
@@ -175,7 +178,7 @@ func (c *Client) sendConfirmedAcks(deliveries []Delivery, payload func(Delivery)
 	}
 	deadline := time.Now().Add(c.cfg.PublishTimeout)
 	for _, d := range deliveries {
-		sender.Send(&confirmedAck{Entry: resend.Entry{Deadline: deadline}, done: doneOne, reply: d.Reply, payload: payload(d), external: external})
+		sender.Send(&confirmedAck{Entry: resend.Entry{Deadline: deadline}, done: reportResult, reply: d.Reply, payload: payload(d), external: external})
 	}
 }
 
@@ -223,8 +226,9 @@ func (a *confirmedAck) Transmit(try int, _ uint64) {
 // Complete implements resend.Item.
 func (a *confirmedAck) Complete(err error) { a.done(err) }
 
-// nackBatcher collects nacks that have a redelivery delay and sends them every nackFlushInterval. They come from
-// clients, and from delayed messages: those are stored in their queue right away and nacked until they are due.
+// nackBatcher collects nacks that have a redelivery delay and sends them every nackFlushInterval. Besides the nacks of
+// clients, it handles messages that were sent with a delivery delay: such a message is stored in its queue right away,
+// and nacked if JetStream delivers it before it is due.
 type nackBatcher struct {
 	client *Client
 
@@ -242,9 +246,9 @@ type delayedNack struct {
 func (b *nackBatcher) add(delivery Delivery, due time.Time) {
 	b.mu.Lock()
 	b.pending = append(b.pending, delayedNack{delivery.Reply, due})
-	first := len(b.pending) == 1
+	isFirst := len(b.pending) == 1
 	b.mu.Unlock()
-	if first && !b.client.Launch(func() { b.client.Sleep(nackFlushInterval); b.flush() }) {
+	if isFirst && !b.client.Launch(func() { b.client.Sleep(nackFlushInterval); b.flush() }) {
 		b.flush()
 	}
 }
@@ -255,7 +259,7 @@ func (b *nackBatcher) flush() {
 	pending := b.pending
 	b.pending = nil
 	b.mu.Unlock()
-	now := time.Now() // Read the clock once, or a later nack could get a shorter delay and overtake.
+	now := time.Now() // Read the clock once, so that messages with the same due time stay in order.
 	for _, nack := range pending {
 		if err := b.client.sendAck(nack.reply, nakPayload(nack.due.Sub(now))); err != nil {
 			b.client.log.Debug("a message was not given back, it comes again after the ack wait", "err", err)

@@ -29,28 +29,29 @@ var ErrDeleting = errors.New("the stream is being deleted")
 
 // Error codes of the JetStream API and of PubAcks.
 const (
-	codeNoPeers           = 10005 // the stream cannot be placed; this may change when a server returns
-	codeNotLeader         = 10009
-	codeWrongStream       = 10060 // the subject belongs to a stream other than the expected one
-	CodeSubjectOverlap    = 10065 // another stream already has the subject
-	CodeWrongLastSequence = 10071 // for PublishOnce: the marker already exists
-	CodeUnfilteredExists  = 10099 // the work queue already has an unfiltered consumer
-	CodeFilterNotUnique   = 10100 // the work queue already has a consumer for these subjects
-	codeRollupFailed      = 10111 // invalid rollup header; see withoutDuplicates
-	CodeConsumerDeleted   = 10149 // the consumer is being deleted
-	codeIDInProcess       = 10158 // a message with the same ID is being stored
-	CodeLastSequenceBusy  = 10164 // like CodeWrongLastSequence, but the other write is in progress
-	codeTTLDisabled       = 10166 // the stream does not allow per-message TTLs
-	codeBatchesDisabled   = 10174 // the stream does not allow atomic batches
-	codeBatchIncomplete   = 10176 // part of the atomic batch did not reach the stream
-	codeBatchHasDuplicate = 10201 // a message in the atomic batch was already stored
+	codeNoPeers            = 10005 // the stream cannot be placed; this may change when a server returns
+	codeNotLeader          = 10009
+	codeWrongStream        = 10060 // the subject belongs to a stream other than the expected one
+	CodeSubjectOverlap     = 10065 // another stream already has the subject
+	CodeWrongLastSequence  = 10071 // for PublishOnce: the batch was already stored
+	CodeUnfilteredExists   = 10099 // the work queue already has an unfiltered consumer
+	CodeFilterNotUnique    = 10100 // the work queue already has a consumer for these subjects
+	codeRollupFailed       = 10111 // invalid rollup header; see withoutDuplicates
+	CodeConsumerDeleted    = 10149 // the consumer is being deleted
+	codeMessageIDInProcess = 10158 // a message with the same ID is being stored
+	CodeLastSequenceBusy   = 10164 // like CodeWrongLastSequence, but the other write is in progress
+	codeTTLDisabled        = 10166 // the stream does not allow per-message TTLs
+	codeBatchesDisabled    = 10174 // the stream does not allow atomic batches
+	codeBatchIncomplete    = 10176 // part of the atomic batch did not reach the stream
+	codeBatchHasDuplicate  = 10201 // a message in the atomic batch was already stored
 )
 
 const (
 	// APITimeout is the timeout for one call of the JetStream API.
 	APITimeout = 10 * time.Second
-	// electionAttemptTimeout limits each attempt of Retry during the first electionPeriod; later attempts get
-	// checkTimeout. It is short because a request sent during a leader election never gets a response.
+	// electionAttemptTimeout is the timeout for each attempt that Retry starts within electionPeriod of the first
+	// attempt. Later attempts use checkTimeout. The timeout is short because a request sent during a leader election
+	// never gets a response.
 	electionAttemptTimeout = 2 * time.Second
 	electionPeriod         = 8 * time.Second
 )
@@ -161,13 +162,14 @@ func (c *Client) FindStream(name string) (s jetstream.Stream, err error) {
 }
 
 // CreateIfMissing creates the stream with cfg unless it exists. If a stream of that name exists with a different
-// configuration, adopt is called and can update the stream or reject it with an error. A nil adopt accepts it as it is.
-func (st *Stream) CreateIfMissing(ctx context.Context, cfg jetstream.StreamConfig, adopt func(context.Context, jetstream.StreamConfig) error) error {
+// configuration, CreateIfMissing calls onConflict, which can update the stream or return an error. If onConflict is
+// nil, the existing stream is used unchanged.
+func (st *Stream) CreateIfMissing(ctx context.Context, cfg jetstream.StreamConfig, onConflict func(context.Context, jetstream.StreamConfig) error) error {
 	info, err := st.Recheck(ctx)
 	if info == nil && err == nil {
 		if _, err = st.client.cfg.Broker.JS.CreateStream(ctx, cfg); errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
-			if err = nil; adopt != nil {
-				err = adopt(ctx, cfg)
+			if err = nil; onConflict != nil {
+				err = onConflict(ctx, cfg)
 			}
 		}
 		if err == nil {
@@ -175,7 +177,7 @@ func (st *Stream) CreateIfMissing(ctx context.Context, cfg jetstream.StreamConfi
 		}
 	}
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		err = ErrDeleting // Or another node is creating it, and the cluster does not show it yet.
+		err = ErrDeleting // It may also be a stream that another node is still creating.
 	}
 	if err != nil {
 		return fmt.Errorf("making stream %s: %w", st.Name, WrapStorageError(err))

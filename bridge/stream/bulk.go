@@ -7,18 +7,20 @@ import (
 )
 
 const (
-	// MaxPageMessages is the number of messages that a bulk reader may read in one turn.
+	// MaxPageMessages is the most messages that a reader of a backlog may read before it lets other readers take a
+	// turn. See Client.AwaitTurn.
 	MaxPageMessages = 64
-	// MaxPageBytes is the number of bytes that a bulk reader may read in one turn.
+	// MaxPageBytes is the most bytes that a reader of a backlog may read before it lets other readers take a turn.
 	MaxPageBytes = 256 << 10
 	// maxSkipPageMessages replaces MaxPageMessages for a subscription that is skipping messages, not delivering them.
 	maxSkipPageMessages = 512
-	// turnTimeout ends a turn automatically, because the reader may be waiting for messages that never arrive.
+	// turnTimeout is the longest that a reader may hold its turn at the bulkLimiter. The turn then ends automatically,
+	// because the reader may be waiting for messages that never arrive.
 	turnTimeout = time.Second
-	// maxTurnDelay limits the idle time between two turns.
+	// maxTurnDelay limits the pause that the bulkLimiter inserts between one reader's turn and the next.
 	maxTurnDelay = 10 * time.Millisecond
-	// minExternalBulkReaders is the minimum number of concurrent turns with an external server, where readers spend
-	// most of their turn waiting for the network.
+	// minExternalBulkReaders is the minimum number of readers that may read a backlog concurrently from an external
+	// server. Such readers spend most of their time waiting for the network.
 	minExternalBulkReaders = 4
 )
 
@@ -35,9 +37,11 @@ func newBulkLimiter(external bool) bulkLimiter {
 	return make(bulkLimiter, readers)
 }
 
-// AwaitTurn blocks until the caller may read one page, of at most MaxPageMessages and MaxPageBytes. The caller must
-// then call endTurn once. The next turn starts after a delay as long as this turn took, up to maxTurnDelay. AwaitTurn
-// returns nil if stop is closed first.
+// AwaitTurn blocks until the caller may read one page, which is at most MaxPageMessages messages and MaxPageBytes
+// bytes. The caller must call endTurn once when it has read the page. AwaitTurn returns nil if stop is closed first.
+//
+// To leave time for live messages, the next reader starts only after a pause. The pause is as long as the previous
+// turn, up to maxTurnDelay.
 func (b bulkLimiter) AwaitTurn(stop <-chan struct{}) (endTurn func()) {
 	select {
 	case b <- struct{}{}:
@@ -52,8 +56,9 @@ func (b bulkLimiter) AwaitTurn(stop <-chan struct{}) (endTurn func()) {
 	}
 }
 
-// limitToPage reduces the given credit to one page if the puller has a turn. Otherwise it requests a turn and returns
-// zero. The turn ends when the page has arrived.
+// limitToPage returns how many messages and bytes the puller may request while it reads a backlog. If it is the
+// puller's turn at the bulkLimiter, the result is the given credit, capped at one page. Otherwise limitToPage asks for
+// a turn and returns zero. The turn ends when the page has arrived.
 func (p *puller) limitToPage(maxMessages, messages, bytes int) (int, int) {
 	switch {
 	case messages <= 0 || bytes <= 0:

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestBulkReadersTakeTurns checks that readers get their turns one at a time and in request order, with a delay as long
-// as the previous turn, and that a turn times out.
+// TestBulkReadersTakeTurns checks that readers get their turns one at a time, in the order in which they asked. It also
+// checks that each turn is followed by a pause of the same length, and that a turn ends by itself after turnTimeout.
 func TestBulkReadersTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, stop := make(bulkLimiter, 1), make(chan struct{})

@@ -45,7 +45,7 @@ type Client struct {
 	scheduler         *resend.Scheduler // drives the retries and timeouts of all senders
 	streams           sync.Map          // the streams known to exist, as *Stream by name
 	pendingOutages    atomic.Int32      // reconnects that AfterOutage has not handled yet
-	savedWatermarks   sync.Map          // uint64 by stream name, until NewStream takes them over
+	savedWatermarks   sync.Map          // restored Watermark sequences by stream name; NewStream removes them
 
 	batchIDs   idGenerator
 	messageIDs idGenerator
@@ -54,19 +54,19 @@ type Client struct {
 	delayedNacks  nackBatcher
 	serverClosing atomic.Bool // see SetServerClosing
 	bulkLimiter
-	largePulls chan struct{} // semaphore for pulls without a byte limit
+	largePullSlots chan struct{} // semaphore for pulls without a byte limit
 
-	// wildcardMu keeps a catch-all subscription from starting while a pull is being canceled. ListenOn takes the write
-	// lock, and cancelPulls holds the read lock across calls to NATS.
+	// wildcardMu keeps a subscription that matches all subjects from starting while a pull is being canceled. ListenOn
+	// takes the write lock, and cancelPulls holds the read lock across calls to NATS.
 	wildcardMu       sync.RWMutex
 	pendingWildcards atomic.Int32 // wildcard subscriptions that the server has not confirmed yet
 
 	// Counters; see Stats.
-	pulls       atomic.Uint64
-	expired     atomic.Uint64
-	lostStreams atomic.Uint64
-	retries     atomic.Uint64
-	drops       atomic.Uint64
+	pullRequests    atomic.Uint64
+	expiredMessages atomic.Uint64
+	lostStreams     atomic.Uint64
+	publishRetries  atomic.Uint64
+	droppedMessages atomic.Uint64
 
 	// Lifecycle.
 	stop           chan struct{}
@@ -82,11 +82,11 @@ type Client struct {
 // New returns a Client. Call Start before using it.
 func New(cfg Config) *Client {
 	c := &Client{
-		cfg:         cfg,
-		log:         cfg.Logger,
-		stop:        make(chan struct{}),
-		bulkLimiter: newBulkLimiter(cfg.Broker.External()),
-		largePulls:  make(chan struct{}, maxLargePulls),
+		cfg:            cfg,
+		log:            cfg.Logger,
+		stop:           make(chan struct{}),
+		bulkLimiter:    newBulkLimiter(cfg.Broker.External()),
+		largePullSlots: make(chan struct{}, maxLargePulls),
 	}
 	c.lifetime, c.cancelLifetime = context.WithCancel(context.Background())
 	c.linkCtx, c.cancelLink = context.WithCancel(context.Background())
@@ -133,8 +133,9 @@ func (c *Client) abandonRequests() {
 // requeued in a way that survives the restart.
 func (c *Client) SetServerClosing() { c.serverClosing.Store(true) }
 
-// TrustCurrentLink records that the node has finished discovering the existing streams. Until the control connection
-// next breaks, JetStream's delivery counts are taken as accurate and streams need no watermark.
+// TrustCurrentLink records that the node has finished discovering the existing streams. From now until the control
+// connection next breaks, the Client assumes that JetStream's delivery counts are accurate, and does not raise the
+// Watermark of the streams that it finds.
 func (c *Client) TrustCurrentLink() { c.trustedGeneration.Store(c.cfg.Broker.Control.Generation()) }
 
 // NotifyReconnect tells the Client that a NATS connection has reconnected. isControl is true for the control
@@ -253,7 +254,7 @@ type Stats struct {
 	Expired uint64
 	// Retries counts the retransmissions of messages and batches to be stored.
 	Retries uint64
-	// LostStreams counts how often a stream was deleted from outside natstomp or came back with messages missing.
+	// LostStreams counts how often a stream was deleted from outside natstomp, or lost messages in a server restart.
 	LostStreams uint64
 	// Drops counts the messages that a CorePublisher dropped because NATS was unavailable.
 	Drops uint64
@@ -261,5 +262,5 @@ type Stats struct {
 
 // Stats returns the current values of the counters.
 func (c *Client) Stats() Stats {
-	return Stats{Pulls: c.pulls.Load(), Expired: c.expired.Load(), Retries: c.retries.Load(), LostStreams: c.lostStreams.Load(), Drops: c.drops.Load()}
+	return Stats{Pulls: c.pullRequests.Load(), Expired: c.expiredMessages.Load(), Retries: c.publishRetries.Load(), LostStreams: c.lostStreams.Load(), Drops: c.droppedMessages.Load()}
 }

@@ -26,9 +26,11 @@ func (p *CorePublisher) Flush(done func(error)) { p.sendConfirmed(nil, done) }
 
 // Send publishes m. The caller may reuse m.Data afterwards. Send can block while the connection's write buffer is full.
 //
-// If done is not nil, it is called when the server has received the message, or with an error, and must not block.
-// During an outage the message waits for up to the publish timeout, and it is sent again if the link breaks while it is
-// in flight. If done is nil, the message is dropped and counted during an outage, which is not an error.
+// If done is not nil, Send calls it with the result: nil when the server has received the message, or an error. done
+// must not block. During an outage the message waits for up to the publish timeout. If the connection breaks while the
+// message is in flight, the message is sent again.
+//
+// If done is nil and NATS is unavailable, Send drops the message, counts it in Stats.Drops and returns nil.
 func (p *CorePublisher) Send(m nats.Msg, done func(error)) error {
 	if done != nil {
 		retained := m                       // Copying here keeps m off the heap when done is nil.
@@ -38,7 +40,7 @@ func (p *CorePublisher) Send(m nats.Msg, done func(error)) error {
 	}
 	err := p.sender.TryPublish(&m)
 	if isDisconnected(err) {
-		p.client.drops.Add(1)
+		p.client.droppedMessages.Add(1)
 		return nil
 	}
 	return err

@@ -18,12 +18,12 @@ const duplicateRetryDelay = 20 * time.Millisecond
 // say which messages are duplicates, so dropDuplicates probes each ID and resubmits the other messages. It blocks, and
 // runs in its own goroutine.
 func (b *batch) dropDuplicates() {
-	c, sentBefore := b.stream.client, b.sentBefore || b.Tries() > 1
+	c, sentBefore := b.stream.client, b.wasRetransmitted || b.Tries() > 1
 	remaining, err := c.withoutDuplicates(b.msgs)
 	switch {
 	case err == nil && len(remaining) == 0 && !sentBefore:
 		err = ErrDuplicate
-	case err == nil && len(remaining) == 0: // An earlier transmission was stored, but its ParsePubAck was lost.
+	case err == nil && len(remaining) == 0: // An earlier transmission was stored, but its PubAck was lost.
 		b.finish(nil)
 		return
 	case (err == nil || c.cfg.Broker.External() && isRetryablePublishError(err)) && time.Now().After(b.Deadline):
@@ -41,7 +41,7 @@ func (b *batch) dropDuplicates() {
 	b.stream.Window.Release(len(b.msgs)-len(remaining), 0)
 	reduced := batch{
 		Entry: resend.Entry{Deadline: b.Deadline}, stream: b.stream, msgs: remaining, size: b.size,
-		hasMarker: b.hasMarker, sentBefore: sentBefore, seqBeforeSend: b.seqBeforeSend, done: b.done,
+		hasMarker: b.hasMarker, wasRetransmitted: sentBefore, seqBeforeSend: b.seqBeforeSend, done: b.done,
 	}
 	reduced.submit()
 }
@@ -70,7 +70,7 @@ func (c *Client) withoutDuplicates(msgs []*nats.Msg) (remaining []*nats.Msg, pro
 	for i, err := range results {
 		switch {
 		case errors.Is(err, ErrDuplicate):
-		case err == nil || HasErrorCode(err, codeRollupFailed, codeIDInProcess):
+		case err == nil || HasErrorCode(err, codeRollupFailed, codeMessageIDInProcess):
 			remaining = append(remaining, msgs[i])
 		default:
 			probeErr = errors.Join(probeErr, err)

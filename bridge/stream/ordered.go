@@ -21,15 +21,17 @@ const (
 	orderedInactiveTimeout = 5 * time.Minute
 	// orderedMaxOutstanding limits the messages that an OrderedReader has requested and not yet received.
 	orderedMaxOutstanding = 2_048
-	// orderedCheckInterval is how often an OrderedReader retries creating its consumer and checks for the end.
+	// orderedCheckInterval is how often an OrderedReader retries creating its consumer, and checks whether it has
+	// delivered the last message of a bounded replay.
 	orderedCheckInterval = time.Second
 )
 
 // OrderedReceiver receives the messages of an OrderedReader.
 type OrderedReceiver interface {
 	CreditSource
-	// DeliverStored delivers the part of a MESSAGE frame that starts with the destination header. It must not block,
-	// and must not retain or modify tail. It returns false if the receiver accepts no more messages.
+	// DeliverStored delivers a message. tail is the encoded MESSAGE frame from the destination header onward.
+	// DeliverStored must not block, and must not retain or modify tail. It returns false if the receiver accepts no
+	// more messages.
 	DeliverStored(tail []byte) bool
 	// Lost reports that the subscription has failed permanently. It is called at most once.
 	Lost(err error)
@@ -53,20 +55,20 @@ type OrderedReader struct {
 	lostOnce sync.Once
 
 	// Owned by run.
-	started          bool      // the first consumer has been created
-	needsConsumer    bool      // the consumer must be recreated
-	consumerSeq      uint64    // consumer sequence of the current consumer's latest delivery
-	nextSeq          uint64    // all earlier stream sequences were delivered or skipped
-	streamCreated    int64     // creation time of the stream to which nextSeq refers, in Unix nanoseconds
-	snapshotSeq      uint64    // the stream's last sequence at the start; for StartLastPerChannel and End.AtSnapshot
-	resumingSnapshot bool      // StartLastPerChannel: the consumer was recreated before snapshotSeq was reached
-	subscribedAt     time.Time // by the server's clock; earlier messages are history
-	inHistory        bool      // a long history is being read, page by page
-	scratch          []byte
-	delivered        int    // number of messages delivered
-	drained          bool   // End.AtSnapshot: no messages are left
-	finished         bool   // the end marker has been delivered
-	seqAtLastTick    uint64 // value of consumerSeq at the previous tick
+	started               bool      // the first consumer has been created
+	needsConsumer         bool      // the consumer must be recreated
+	consumerSeq           uint64    // consumer sequence of the current consumer's latest delivery
+	nextSeq               uint64    // all earlier stream sequences were delivered or skipped
+	streamCreated         int64     // creation time of the stream to which nextSeq refers, in Unix nanoseconds
+	snapshotSeq           uint64    // the stream's last sequence when the reader started
+	resumingSnapshot      bool      // StartLastPerChannel: the consumer was recreated before snapshotSeq was reached
+	subscribedAt          time.Time // by the server's clock; earlier messages are history
+	readingHistory        bool      // a backlog of old messages is being read, one page at a time
+	scratch               []byte
+	numDelivered          int    // number of messages delivered
+	drained               bool   // End.AtSnapshot: no messages are left
+	finished              bool   // the frame that marks the end has been delivered
+	consumerSeqAtLastTick uint64 // value of consumerSeq at the previous tick
 }
 
 // Read starts an OrderedReader for the subjects in filters, from start to end. It blocks until JetStream has created
@@ -125,7 +127,7 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 	}
 	o.countDelivery(m)
 	o.consumerSeq++
-	o.inHistory = o.inHistory && info.Pending > 0 && info.StoredAt.Before(o.subscribedAt)
+	o.readingHistory = o.readingHistory && info.Pending > 0 && info.StoredAt.Before(o.subscribedAt)
 	switch {
 	case o.end.AtSnapshot && info.Sequence > o.snapshotSeq:
 		o.finish()
@@ -140,7 +142,7 @@ func (o *OrderedReader) receive(m *nats.Msg) {
 	}
 	if o.deliver(m, info) {
 		o.nextSeq = info.Sequence + 1
-		if o.end.AtSnapshot && info.Pending == 0 || o.end.Limit > 0 && o.delivered >= o.end.Limit {
+		if o.end.AtSnapshot && info.Pending == 0 || o.end.Limit > 0 && o.numDelivered >= o.end.Limit {
 			o.finish()
 		}
 	}
@@ -163,31 +165,32 @@ func (o *OrderedReader) deliver(m *nats.Msg, info message.DeliveryInfo) bool {
 	}
 	o.scratch = message.AppendTail(o.scratch[:0], o.view.Version, destination, m, &meta)
 	ok = o.receiver.DeliverStored(o.scratch)
-	o.delivered++
+	o.numDelivered++
 	if cap(o.scratch) > message.MinSharedBodySize {
 		o.scratch = nil
 	}
 	return ok
 }
 
-// pullCredit returns the receiver's credit. While a long history is being read, that is limited to one page per
-// bulk-read turn. It also delivers the end marker once the consumer is drained.
+// pullCredit returns how much the reader may request now. That is the receiver's credit, limited to one page at a time
+// while the reader works through a backlog of old messages. If a bounded replay has no messages left, pullCredit
+// delivers the frame that marks the end.
 func (o *OrderedReader) pullCredit() (messages, bytes int) {
 	if o.drained {
-		// A receiver that has never had credit is not ready for the end marker yet.
-		if messages, _ = o.receiver.Credit(0); messages > 0 || o.delivered > 0 {
+		// A receiver that has never had credit is not ready for the final frame yet.
+		if messages, _ = o.receiver.Credit(0); messages > 0 || o.numDelivered > 0 {
 			o.finish()
 		}
 		return 0, 0
 	}
-	if o.inHistory && o.outstanding > 0 {
+	if o.readingHistory && o.outstanding > 0 {
 		return 0, 0
 	}
 	messages, bytes = o.creditWithSkips(o.receiver)
 	if o.end.Limit > 0 && o.view.Selector == nil {
-		messages = min(messages, o.end.Limit-o.delivered-o.outstanding)
+		messages = min(messages, o.end.Limit-o.numDelivered-o.outstanding)
 	}
-	if !o.inHistory {
+	if !o.readingHistory {
 		return messages, bytes
 	}
 	return o.limitToPage(MaxPageMessages, messages, bytes)
@@ -208,10 +211,10 @@ func (o *OrderedReader) tick(time.Time) {
 		o.recreateConsumer()
 		return
 	}
-	if o.end.AtSnapshot && !o.drained && o.seqAtLastTick == o.consumerSeq {
+	if o.end.AtSnapshot && !o.drained && o.consumerSeqAtLastTick == o.consumerSeq {
 		o.drained = o.isConsumerDrained()
 	}
-	o.seqAtLastTick = o.consumerSeq
+	o.consumerSeqAtLastTick = o.consumerSeq
 }
 
 // pullLost implements pullHandler.
@@ -289,7 +292,7 @@ func (o *OrderedReader) createConsumer(ctx context.Context) error {
 func (o *OrderedReader) recordStart(ctx context.Context, consumer jetstream.Consumer) error {
 	info := consumer.CachedInfo()
 	o.nextSeq = max(info.Delivered.Stream+1, o.start.Sequence)
-	o.subscribedAt, o.inHistory = info.Created, info.NumPending > MaxPageMessages
+	o.subscribedAt, o.readingHistory = info.Created, info.NumPending > MaxPageMessages
 	o.drained = o.end.AtSnapshot && info.NumPending == 0
 	if o.start.Kind == StartLastPerChannel || o.end.AtSnapshot {
 		stream, err := o.client.cfg.Broker.JS.Stream(ctx, o.stream.Name)

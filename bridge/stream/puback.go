@@ -13,7 +13,7 @@ import (
 	"github.com/natstomp/natstomp/bridge/message"
 )
 
-// Byte patterns that let ParsePubAck recognize a successful ParsePubAck without decoding JSON.
+// Byte patterns that let ParsePubAck recognize a successful PubAck without decoding JSON.
 var pubAckPrefix, errorField, duplicateField = []byte(`{"stream":"`), []byte(`"error":`), []byte(`"duplicate":`)
 
 // errNotPubAck means that the response to a publish did not come from JetStream.
@@ -62,7 +62,7 @@ func ParsePubAck(m *nats.Msg) error {
 	return ack.Error
 }
 
-// pubAckSequence returns the stream sequence in a ParsePubAck.
+// pubAckSequence returns the stream sequence in a PubAck.
 func pubAckSequence(m *nats.Msg) uint64 {
 	_, number, _ := bytes.Cut(m.Data, []byte(`"seq":`))
 	number = number[:len(number)-len(bytes.TrimLeft(number, "0123456789"))]
@@ -76,5 +76,5 @@ func isRetryablePublishError(err error) bool {
 		return err != nil
 	}
 	var apiErr *jetstream.APIError
-	return errors.As(err, &apiErr) && (apiErr.Code == 503 || apiErr.Code == 429 || HasErrorCode(err, codeNotLeader, codeIDInProcess, codeBatchIncomplete, CodeLastSequenceBusy))
+	return errors.As(err, &apiErr) && (apiErr.Code == 503 || apiErr.Code == 429 || HasErrorCode(err, codeNotLeader, codeMessageIDInProcess, codeBatchIncomplete, CodeLastSequenceBusy))
 }

@@ -41,11 +41,11 @@ const (
 	// markerPrefix is the subject prefix of markers. A marker is an empty message that records that a batch has been
 	// stored; see PublishOnce.
 	markerPrefix = "_natstomp.once."
-	// MarkerWildcard matches the marker subjects of all streams. Only natstomp's own streams have such subjects, so it
-	// can be used to list them.
+	// MarkerWildcard matches the subjects of the deduplication markers that PublishOnce writes, in all streams. Only
+	// natstomp's own streams have such subjects, so MarkerWildcard can also be used to list those streams.
 	MarkerWildcard = markerPrefix + ">"
-	// maxBatches limits the atomic batches in flight to one stream. JetStream's own limit is 50.
-	maxBatches = 16
+	// maxBatchesInFlight limits the atomic batches in flight to one stream. JetStream's own limit is 50.
+	maxBatchesInFlight = 16
 	// clientIDPrefix is prepended to message IDs chosen by clients, to keep them apart from generated IDs.
 	clientIDPrefix = "stomp-"
 	// maxTTL is the longest TTL that is set. A message with a longer one never expires, because the value could
@@ -68,7 +68,8 @@ func (st *Stream) NewMessage(subject string, headers nats.Header, body []byte) *
 	return m
 }
 
-// MarkerSubject returns the subject of the marker with the given ID. The ID ">" matches all markers of the stream.
+// MarkerSubject returns the subject of the deduplication marker that PublishOnce writes for the given ID. The ID ">"
+// gives a wildcard that matches all markers of the stream.
 func (st *Stream) MarkerSubject(id string) string { return markerPrefix + st.Name + "." + id }
 
 // SetTTL makes JetStream remove m at expiresAt, in milliseconds since the Unix epoch. The TTL is rounded up to whole
@@ -116,14 +117,15 @@ func headerSize(h nats.Header) int {
 // space in its stream's Window until finish is called.
 type batch struct {
 	resend.Entry
-	stream     *Stream
-	msgs       []*nats.Msg
-	inline     [1]*nats.Msg // backing array for msgs, which saves an allocation for a single message
-	size       int          // bytes held in the window
-	hasMarker  bool         // ends with markers, which prevent duplicates without message IDs
-	sentBefore bool         // split from a batch that was retransmitted; see dropDuplicates
-	// seqBeforeSend is the stream's last acked sequence when the batch was first sent. A duplicate at or below it is an
-	// older message with the same ID, not an earlier transmission of this batch.
+	stream           *Stream
+	msgs             []*nats.Msg
+	inline           [1]*nats.Msg // backing array for msgs, which saves an allocation for a single message
+	size             int          // bytes held in the window
+	hasMarker        bool         // ends with the markers of PublishOnce, so it needs no message IDs
+	wasRetransmitted bool         // derived from a retransmitted batch; see dropDuplicates
+	// seqBeforeSend is the sequence in the stream's latest PubAck at the time the batch was first sent. If JetStream
+	// reports a duplicate at or below this sequence, the duplicate is an older message with the same ID, not an earlier
+	// transmission of this batch.
 	seqBeforeSend uint64
 	done          func(error)
 
@@ -133,7 +135,7 @@ type batch struct {
 // Publish stores msgs atomically. The caller must have acquired len(msgs) messages and size bytes from st.Window;
 // Publish releases them.
 //
-// done is called exactly once and must not block. It receives nil after the ParsePubAck, ErrDuplicate if the messages
+// done is called exactly once and must not block. It receives nil after the PubAck, ErrDuplicate if the messages
 // were stored before, or another error. The publish timeout is measured from since.
 func (st *Stream) Publish(since time.Time, size int, done func(error), msgs ...*nats.Msg) {
 	b := &batch{Entry: resend.Entry{Deadline: since.Add(st.client.cfg.PublishTimeout)}, stream: st, size: size, done: done}
@@ -141,12 +143,12 @@ func (st *Stream) Publish(since time.Time, size int, done func(error), msgs ...*
 	b.submit()
 }
 
-// PublishOnce is like Publish, but adds one marker per ID to the atomic batch. While a marker exists, JetStream rejects
-// any other batch with the same ID, and done receives ErrDuplicate. Markers expire after markerTTL, rounded down to
-// whole seconds.
+// PublishOnce is like Publish, but stores the batch at most once for each of the given IDs. For each ID it adds a
+// marker, which is an empty message, to the atomic batch. While a marker exists, JetStream rejects any other batch with
+// the same ID, and done receives ErrDuplicate. Markers expire after markerTTL, rounded down to whole seconds.
 //
-// ids must be distinct and not empty, and the caller must have acquired window space for the markers too. The publish
-// timeout starts now.
+// ids must be distinct and not empty, and the caller must have acquired space in st.Window for the markers too. The
+// publish timeout starts now.
 func (st *Stream) PublishOnce(ids []string, markerTTL time.Duration, size int, done func(error), msgs ...*nats.Msg) {
 	onResult := func(err error) {
 		if HasErrorCode(err, CodeWrongLastSequence) {
@@ -178,7 +180,7 @@ func (b *batch) submit() {
 			message.SetHeader(m, jetstream.MsgIDHeader, b.stream.client.messageIDs.next())
 		}
 	}
-	if !b.sentBefore {
+	if !b.wasRetransmitted {
 		b.seqBeforeSend = b.stream.lastAckedSeq.Load()
 	}
 	if len(b.msgs) > 1 {
@@ -187,11 +189,11 @@ func (b *batch) submit() {
 	b.stream.sender.Send(b)
 }
 
-// Transmit implements resend.Item. It publishes the batch and decides from the ParsePubAck whether to retry.
+// Transmit implements resend.Item. It publishes the batch and decides from the PubAck whether to retry.
 func (b *batch) Transmit(try int, generation uint64) {
 	st, msgs := b.stream, b.msgs
 	if try > 1 {
-		st.client.retries.Add(1)
+		st.client.publishRetries.Add(1)
 		if st.markResend != nil && b.sentGeneration.Load() == generation+1 {
 			msgs = []*nats.Msg{st.markResend(msgs[0])}
 		}
@@ -210,8 +212,8 @@ func (b *batch) Transmit(try int, generation uint64) {
 			retry = st.Ensure != nil && (errors.Is(err, ErrNoStream) || HasErrorCode(err, codeBatchIncomplete))
 		case err == nil:
 			st.recordAckedSeq(pubAckSequence(m))
-		case errors.Is(err, ErrDuplicate) && (b.sentBefore || try > 1) && pubAckSequence(m) > min(b.seqBeforeSend, st.lastAckedSeq.Load()):
-			err = nil // An earlier try was stored, but its ParsePubAck was lost. The min covers a recreated stream.
+		case errors.Is(err, ErrDuplicate) && (b.wasRetransmitted || try > 1) && pubAckSequence(m) > min(b.seqBeforeSend, st.lastAckedSeq.Load()):
+			err = nil // An earlier try was stored, but its PubAck was lost. min allows for a recreated stream.
 		}
 		b.ReportResult(try, err, retry)
 	})
@@ -222,7 +224,7 @@ func (b *batch) Complete(err error) {
 	if len(b.msgs) > 1 {
 		<-b.stream.batchSlots
 	}
-	if HasErrorCode(err, codeBatchHasDuplicate, codeIDInProcess) && b.stream.client.Launch(b.dropDuplicates) {
+	if HasErrorCode(err, codeBatchHasDuplicate, codeMessageIDInProcess) && b.stream.client.Launch(b.dropDuplicates) {
 		return
 	}
 	if errors.Is(err, ErrNoStream) && b.stream.Ensure == nil {

@@ -22,20 +22,23 @@ const (
 	maxPullBytes = 1 << 20
 	// pullRetryDelay is the delay after a pull has failed.
 	pullRetryDelay = 500 * time.Millisecond
-	// largePullExpiry is how long a large pull waits for the oversized message that the server has announced. A no-wait
-	// pull could come back empty, because the server's pending count lags, and would be repeated in a tight loop. A
-	// busy server may need longer to load the message, so the expiry doubles after each consecutive miss, up to
-	// maxExpiryDoublings times.
+	// A large pull requests a single oversized message, without a byte limit. largePullExpiry is how long such a pull
+	// waits on the server. A no-wait pull could come back empty, because the server's pending count lags, and would
+	// then be repeated in a tight loop.
+	//
+	// A busy server may need longer to load the message, so the expiry doubles each time a large pull comes back empty,
+	// up to maxExpiryDoublings times.
 	largePullExpiry, maxExpiryDoublings = 20 * time.Millisecond, 6
 	// maxLargePulls limits the large pulls that are open on this node. A large pull requests a single message without a
 	// byte limit.
 	maxLargePulls = 4
-	// largePullRetryDelay is the delay before trying again when maxLargePulls are already open.
+	// largePullRetryDelay is the delay before retrying a pull for an oversized message when maxLargePulls such pulls
+	// are already open.
 	largePullRetryDelay = 10 * time.Millisecond
 	// statusCapacity is the extra capacity of the inbox channel for status messages.
 	statusCapacity = 64
 	// minPullCapacity is the lowest value of puller.maxOutstanding for a Subscription. It lets even a subscription with
-	// a small prefetch skip delayed and unselected messages quickly.
+	// a small prefetch quickly skip messages that are not due yet or do not match its selector.
 	minPullCapacity = 256
 	// maxReceiveBurst is the number of messages that the loop handles in a row before it checks for other events.
 	maxReceiveBurst = 64
@@ -43,9 +46,9 @@ const (
 
 // CreditSource provides flow control: it decides how much may be requested for a receiver.
 type CreditSource interface {
-	// Credit returns how many more messages and bytes may be requested, given that outstanding messages have been
-	// requested and have not arrived yet. After it has returned zero, the receiver must call Wake when it has credit
-	// again.
+	// Credit returns how many more messages and bytes may be requested. outstanding is the number of messages that have
+	// been requested and have not arrived yet. After Credit has returned zero, the receiver must call Wake when it has
+	// credit again.
 	Credit(outstanding int) (messages, bytes int)
 }
 
@@ -71,7 +74,7 @@ type puller struct {
 	heartbeat      time.Duration                // idle heartbeat interval of the pulls
 	wake           chan struct{}
 	reconnected    chan struct{} // signaled by resubscribe
-	turns          chan func()   // delivers a bulk-read turn, as the function that ends it
+	turns          chan func()   // receives a turn from AwaitTurn, as the function that ends it
 	stop           chan struct{}
 	stopOnce       sync.Once
 	done           chan struct{} // closed when the loop has exited
@@ -85,17 +88,17 @@ type puller struct {
 	oldInboxesExpiry   time.Time
 	outstanding        int    // messages requested and not yet received
 	outstandingBytes   int    // bytes requested and not yet received
-	nextExceedsBytes   int    // the next message is larger than this; 0 if unknown
-	largePullOpen      bool   // the only open pull is a large one, and holds a slot in Client.largePulls
-	pullWaits          bool   // a Subscription's open pull waits on the server for new messages
+	nextSizeLowerBound int    // lower bound on the next message's size in bytes; 0 if unknown
+	largePullOpen      bool   // the only open pull has no byte limit; see maxLargePulls
+	hasWaitingPull     bool   // a Subscription's open pull waits on the server for new messages
 	eager              bool   // keep a pull open whenever there is credit
 	hasBacklog         bool   // a Subscription's consumer may have more messages now
-	largePullMisses    int    // large pulls that came back empty since the last message
-	lastLargePullEmpty bool   // the last pull was such a miss
+	emptyLargePulls    int    // large pulls that came back empty since the last message
+	lastLargePullEmpty bool   // the last pull had no byte limit and returned no message
 	paused             bool   // there is currently no consumer to pull from
-	skipped            int    // consecutive messages that were not for the receiver
+	consecutiveSkips   int    // messages in a row that were not delivered to the receiver
 	overCredit         bool   // the open pulls exceed the receiver's credit
-	turnRequested      bool   // a bulk-read turn is requested or in progress
+	turnRequested      bool   // a turn at the bulkLimiter is requested or in progress
 	endTurn            func() // ends the current turn; nil if there is none
 	pageRequested      bool   // the current turn's page has been requested
 	lastActivity       time.Time
@@ -134,7 +137,7 @@ func newPuller(consumer *Consumer, maxOutstanding int, credit func() (messages, 
 // openInbox subscribes to a new inbox for future pulls, and stops counting the open ones.
 func (p *puller) openInbox() (err error) {
 	p.forgetPulls()
-	p.nextExceedsBytes, p.retryTimer = 0, nil
+	p.nextSizeLowerBound, p.retryTimer = 0, nil
 	p.inbox = p.client.cfg.Broker.Control.NewInbox()
 	p.sub, err = p.client.cfg.Broker.Control.ChanSubscribe(p.inbox, p.messages)
 	return err
@@ -147,7 +150,8 @@ func (p *puller) forgetPulls() {
 }
 
 // loop sends pulls and dispatches events to handler until p.stop is closed. The caller must call forgetPulls
-// afterwards. The first tick after a process pause expires no timeouts, because responses may still be unread.
+// afterwards. If the process was suspended, loop skips the next timeout check, because responses may still be unread in
+// the socket.
 func (p *puller) loop(interval time.Duration, handler pullHandler) {
 	ticks := time.NewTicker(interval)
 	defer ticks.Stop()

@@ -16,7 +16,7 @@ func (p *puller) pullSubject() string {
 }
 
 // pullBudget returns how much the next pull may request. Zero messages means that no pull should be sent now. No pull
-// may overlap a large pull, because the bytes that arrive could not be attributed to one of the two.
+// may overlap a pull without a byte limit, because the puller could not tell to which pull the arriving bytes belong.
 func (p *puller) pullBudget() (messages, bytes int) {
 	switch {
 	case p.largePullOpen, p.sizes != nil && p.outstanding > 0 && !p.eager:
@@ -44,10 +44,10 @@ func (p *puller) pullBudget() (messages, bytes int) {
 // matchesView reports whether m passes the view's selector, and counts consecutive messages that do not.
 func (p *puller) matchesView(v *message.View, m *nats.Msg, meta *message.Metadata) bool {
 	if v.Matches(m, meta) {
-		p.skipped = 0
+		p.consecutiveSkips = 0
 		return true
 	}
-	p.skipped++
+	p.consecutiveSkips++
 	return false
 }
 
@@ -56,7 +56,7 @@ func (p *puller) matchesView(v *message.View, m *nats.Msg, meta *message.Metadat
 func (p *puller) creditWithSkips(receiver CreditSource) (messages, bytes int) {
 	messages, bytes = receiver.Credit(p.outstanding)
 	p.overCredit = p.overCredit && p.outstanding > 0
-	if extended := p.skipped / 2; messages > 0 && extended > messages {
+	if extended := p.consecutiveSkips / 2; messages > 0 && extended > messages {
 		messages, p.overCredit = extended, true
 	}
 	return messages, bytes
@@ -81,13 +81,13 @@ func (p *puller) pull() {
 	// Request only as many messages as are sure to fit. If a requeued message exceeds the bytes left in a pull,
 	// JetStream moves it behind the others, which breaks the order.
 	largest := p.sizes.largest()
-	needsLargePull := p.nextExceedsBytes > 0 && (p.sizes != nil || p.nextExceedsBytes >= bytes) || largest > bytes && !p.lastLargePullEmpty
+	needsLargePull := p.nextSizeLowerBound > 0 && (p.sizes != nil || p.nextSizeLowerBound >= bytes) || largest > bytes && !p.lastLargePullEmpty
 	wait := false
 	switch {
 	case needsLargePull && p.outstanding == 0:
 		// Fetch the oversized message alone. The node-wide limit on such pulls bounds memory use.
 		select {
-		case p.client.largePulls <- struct{}{}:
+		case p.client.largePullSlots <- struct{}{}:
 		default:
 			p.retryTimer = time.After(largePullRetryDelay)
 			return
@@ -108,10 +108,10 @@ func (p *puller) pull() {
 		p.retryTimer = time.After(pullRetryDelay)
 		return
 	}
-	p.client.pulls.Add(1)
+	p.client.pullRequests.Add(1)
 	p.outstanding += messages
 	p.outstandingBytes += bytes
-	p.nextExceedsBytes, p.pullWaits = 0, wait
+	p.nextSizeLowerBound, p.hasWaitingPull = 0, wait
 	p.lastActivity = time.Now()
 }
 
@@ -124,8 +124,8 @@ func (p *puller) encodeRequest(messages, bytes int, wait bool) []byte {
 	}
 	request = append(request, p.policyFields...)
 	switch {
-	case p.largePullOpen && p.nextExceedsBytes > 0:
-		request = p.appendExpiry(request, largePullExpiry<<min(p.largePullMisses, maxExpiryDoublings))
+	case p.largePullOpen && p.nextSizeLowerBound > 0:
+		request = p.appendExpiry(request, largePullExpiry<<min(p.emptyLargePulls, maxExpiryDoublings))
 	case p.largePullOpen, p.sizes != nil && !wait:
 		request = append(request, `,"no_wait":true`...)
 	default:
@@ -162,18 +162,18 @@ func (p *puller) countDelivery(m *nats.Msg) {
 	}
 	p.outstanding = max(p.outstanding-1, 0)
 	p.subtractBytes(m.Size())
-	p.lastLargePullEmpty, p.largePullMisses, p.nextExceedsBytes = false, 0, 0
+	p.lastLargePullEmpty, p.emptyLargePulls, p.nextSizeLowerBound = false, 0, 0
 }
 
-// pullRemainder returns how many messages and bytes a finished pull did not deliver, and counts a large pull that came
-// back empty. The status of a no-wait pull has no such numbers; it was the only open pull, so its remainder is
-// everything outstanding.
+// pullRemainder returns how many messages and bytes a finished pull did not deliver, according to its status message m.
+// The status of a no-wait pull does not contain these numbers. Such a pull is always the only open one, so its
+// remainder is everything outstanding. pullRemainder also counts the large pulls that came back empty.
 func (p *puller) pullRemainder(m *nats.Msg, code string) (messages, bytes int) {
 	messages, err := strconv.Atoi(m.Header.Get("Nats-Pending-Messages"))
 	if p.largePullOpen || err != nil {
 		p.lastLargePullEmpty = p.largePullOpen && (code == "404" || code == "408")
 		if p.lastLargePullEmpty {
-			p.largePullMisses++
+			p.emptyLargePulls++
 		}
 	}
 	if err != nil {
@@ -227,7 +227,7 @@ func (p *puller) subtractBytes(bytes int) {
 func (p *puller) releaseLargePull() {
 	if p.largePullOpen {
 		p.largePullOpen = false
-		<-p.client.largePulls
+		<-p.client.largePullSlots
 	}
 }
 
@@ -252,7 +252,7 @@ func (p *puller) handleStatus(m *nats.Msg) (consumerOK bool) {
 	case code == "404", code == "408":
 		p.hasBacklog = false
 	case description == "Message Size Exceeds MaxBytes":
-		p.nextExceedsBytes = max(p.nextExceedsBytes, bytes, 1)
+		p.nextSizeLowerBound = max(p.nextSizeLowerBound, bytes, 1)
 	case description == "Consumer Deleted", code == "503":
 		// The caller checks whether the consumer was deleted or the server was only unavailable.
 		p.forgetPulls()

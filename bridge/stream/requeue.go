@@ -14,19 +14,21 @@ import (
 const (
 	// fetchTimeout is the timeout for a no-wait pull, and for the API calls made while requeuing.
 	fetchTimeout = 2 * time.Second
-	// lingerInterval is how often linger tries again to cancel a pull.
-	lingerInterval = time.Second
+	// cancelRetryInterval is how often a stopped subscription tries again to cancel a pull that is still open.
+	cancelRetryInterval = time.Second
 	// flushTimeout limits the wait for a flush of the control connection, and for a requeue on an external server.
 	flushTimeout = 3 * time.Second
 	// inFlightPeriod is how long after the last activity on a pull the server may still have been sending messages.
 	inFlightPeriod = time.Second
-	// maxYieldDelay limits how long a subscription stops pulling after its client has missed an ack timeout.
+	// maxYieldDelay limits how long a subscription stops pulling after its client has missed an ack timeout. The pause
+	// lets other subscriptions get the requeued messages.
 	maxYieldDelay = 3 * time.Second
 )
 
 // Stop stops pulling and requeues, in stream order, the client's unacked messages and those that were still in flight.
-// It calls takeUnacked after the last delivery to get the former. The receiver must already refuse new messages. If a
-// pull cannot be canceled, a background goroutine requeues any messages that it still delivers.
+// After the last delivery, Stop calls takeUnacked to get the client's unacked messages. The receiver must already
+// refuse new messages. If a pull cannot be canceled, a background goroutine requeues any messages that the pull still
+// delivers.
 func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 	s.Halt()
 	<-s.done
@@ -37,13 +39,13 @@ func (s *Subscription) Stop(takeUnacked func() []Delivery) {
 		s.OnStopped()
 	}
 	if s.hasOpenPull() {
-		s.client.Launch(s.linger)
+		s.client.Launch(s.requeueLateDeliveries)
 	}
 }
 
-// requeueRefused requeues the messages in s.refused. If final is true, it also hands an exclusive queue over to the
+// requeueRefused requeues the messages in s.refused. If stopping is true, it also hands an exclusive queue over to the
 // next subscription.
-func (s *Subscription) requeueRefused(final bool) {
+func (s *Subscription) requeueRefused(stopping bool) {
 	refused := s.refused
 	s.refused, s.receiverFull = nil, false
 	resume := func() {}
@@ -53,19 +55,19 @@ func (s *Subscription) requeueRefused(final bool) {
 	if err := s.client.Requeue(refused); err != nil {
 		s.client.log.Warn("returning messages failed; they come back after the ack wait", "stream", s.stream.Name, "err", err)
 	}
-	if final {
+	if stopping {
 		s.unpin()
 	}
 	resume()
 }
 
-// requeueIfIdle requeues the refused messages, but only when no more messages are in flight. Otherwise those would
-// overtake the requeued ones.
+// requeueIfIdle requeues the messages that the receiver refused, but only when no more messages are in flight. Messages
+// in flight would otherwise overtake the requeued ones.
 func (s *Subscription) requeueIfIdle() {
 	select {
 	case <-s.stop: // Stop requeues them.
 	default:
-		if len(s.messages) == 0 && (s.outstanding == 0 || s.pullWaits) && !s.receiver.IsClosed() {
+		if len(s.messages) == 0 && (s.outstanding == 0 || s.hasWaitingPull) && !s.receiver.IsClosed() {
 			s.requeueRefused(false)
 		}
 	}
@@ -98,8 +100,8 @@ func (s *Subscription) requeueExpired(expired []Delivery) {
 // hasOpenPull reports whether the server may still have a pull of this subscription.
 func (s *Subscription) hasOpenPull() bool { return s.outstanding > 0 || len(s.oldInboxes) > 0 }
 
-// closePulls cancels the open pulls so that the server sends no message to a closed inbox. That is impossible while a
-// catch-all subscriber exists; hasOpenPull then remains true.
+// closePulls cancels the open pulls so that the server sends no message to a closed inbox. Pulls cannot be canceled
+// while some NATS client is subscribed to all subjects; hasOpenPull then remains true.
 func (s *Subscription) closePulls() {
 	if !s.client.cfg.Broker.Control.IsConnected() { // No messages are in flight while the connection is down.
 		s.closeInboxes((*nats.Subscription).Unsubscribe)
@@ -136,8 +138,8 @@ func (s *Subscription) cancelPulls() error {
 	if !wasOpen {
 		return nil
 	}
-	// Requesting the consumer info makes the server notice now that the inbox is closed. If it noticed only when it
-	// tried to deliver a requeued message, it would move that message behind the others.
+	// Requesting the consumer info makes the server notice now that the inbox is closed. Otherwise the server would
+	// notice only when it tried to deliver a requeued message there, and would move that message behind the others.
 	_, err := s.client.cfg.Broker.Control.Request(s.client.APIPrefix+"CONSUMER.INFO."+s.stream.Name+"."+s.consumer.Name, nil, fetchTimeout)
 	if err == nil && s.outstanding > 0 && time.Since(s.lastActivity) < inFlightPeriod {
 		err = s.fetchStranded()
@@ -167,7 +169,7 @@ func (s *Subscription) awaitNoWaitPull() error {
 	s.receiveAll()
 	timeout := time.NewTimer(fetchTimeout)
 	defer timeout.Stop()
-	for s.outstanding > 0 && !s.pullWaits {
+	for s.outstanding > 0 && !s.hasWaitingPull {
 		select {
 		case m := <-s.messages:
 			s.receive(m)
@@ -178,8 +180,8 @@ func (s *Subscription) awaitNoWaitPull() error {
 	return nil
 }
 
-// ListenOn calls nc.Listen. A subject that starts with a wildcard also matches the inboxes of pulls, so on the wildcard
-// connection ListenOn first waits for any pull that is being canceled.
+// ListenOn subscribes to subject with nc.SubscribeConfirmed. If nc is the wildcard connection, ListenOn first waits for
+// any pull that is being canceled, because a subject that starts with a wildcard also matches the inboxes of pulls.
 func (c *Client) ListenOn(nc *broker.Conn, subject, group string, receive nats.MsgHandler, onReady func(error)) *nats.Subscription {
 	if nc != c.cfg.Broker.Wildcard {
 		return nc.SubscribeConfirmed(subject, group, receive, onReady)
@@ -203,14 +205,14 @@ func (c *Client) hasCatchAllSubscriber() (bool, error) {
 	return c.HasSubscribers(c.cfg.Broker.Control.NewInbox()) // Only a catch-all subscription matches a new random subject.
 }
 
-// linger runs after Stop if a pull could not be canceled. It keeps the inboxes open and requeues every message that
-// arrives, until the pulls have expired or can be canceled.
-func (s *Subscription) linger() {
+// requeueLateDeliveries runs after Stop if a pull could not be canceled. It keeps the inboxes open and requeues every
+// message that arrives, until the pulls have expired or can be canceled.
+func (s *Subscription) requeueLateDeliveries() {
 	defer s.forgetPulls()
 	defer s.closeInboxes((*nats.Subscription).Unsubscribe)
 	deadline := time.NewTimer(pullExpiry + time.Second)
 	defer deadline.Stop()
-	tick := time.NewTicker(lingerInterval)
+	tick := time.NewTicker(cancelRetryInterval)
 	defer tick.Stop()
 	for s.hasOpenPull() || len(s.refused) > 0 {
 		select {
@@ -242,9 +244,10 @@ func (s *Subscription) receiveAll() {
 }
 
 // fetchStranded fetches the messages that the server was about to send when the inbox closed, so that they can be
-// requeued in order. Otherwise they would be redelivered ahead of the requeued messages. The server sends in order, so
-// the response to the first fetch proves that it has noticed the closed inbox, and the second fetch gets the stranded
-// messages first.
+// requeued in order. Otherwise they would be redelivered ahead of the requeued messages.
+//
+// It takes two fetches. The server sends in order, so the response to the first fetch proves that the server has
+// noticed the closed inbox. The second fetch then gets the undelivered messages before any others.
 func (s *Subscription) fetchStranded() error {
 	if err := s.fetchForRequeue(1); err != nil {
 		return err

@@ -21,30 +21,30 @@ const (
 	// consumerRecheckDelay is the time between the two checks that must both fail before a consumer counts as deleted.
 	// A server that has just started may not have loaded all consumers yet.
 	consumerRecheckDelay = 2 * time.Second
-	// streamRecheckDelay is the same for a stream. It also leaves time for the announcement of a node that deleted the
-	// stream to arrive.
+	// streamRecheckDelay is the time between the two checks that must both fail before a stream counts as deleted. If
+	// another node deleted the stream, the delay also leaves time for that node's announcement to arrive.
 	streamRecheckDelay = time.Second
-	// visibleResendTimeout is how long to wait for a ParsePubAck before resending to a stream set up with EnableResend.
-	// It is long because native subscribers receive every copy.
-	visibleResendTimeout = 5 * time.Second
+	// topicResendTimeout is how long to wait for a PubAck before resending a message to a stream of stored topics (see
+	// EnableResend). The timeout is long because native subscribers receive every copy.
+	topicResendTimeout = 5 * time.Second
 )
 
 // Stream is this node's handle on a JetStream stream that it publishes to or reads from.
 //
-// The stream on the server can be deleted or replaced at any time. A Stream recognizes that by the creation time: when
-// a publish stalls or a pull fails, it checks the server, recreates the stream with Ensure if natstomp owns it, reports
-// lost messages, and then resumes its publishes and subscriptions.
+// The stream on the server can be deleted or replaced at any time, which a Stream detects by comparing creation times.
+// When a publish gets no response or a pull fails, the Stream checks the server. If a stream that natstomp owns is
+// missing, the Stream recreates it with Ensure, reports the lost messages, and resumes its publishes and subscriptions.
 //
 // Set the exported fields before first use. After that, the methods are safe for concurrent use.
 type Stream struct {
 	client     *Client
 	Name       string // empty if only the subject is known
-	Bound      bool   // a binding to an existing stream; publishes must end up in exactly this one
+	Bound      bool   // not owned by natstomp; publishes must be stored in exactly this stream
 	Watermark  Watermark
 	Window     *Window
 	batchSlots chan struct{} // semaphore for atomic batches in flight
 	sender     resend.Sender
-	// SingleSubject is true if all messages of the stream have the same subject. A ParsePubAck that names another
+	// SingleSubject is true if all messages of the stream have the same subject. A PubAck that names another
 	// stream is then ignored, since it comes from a subscriber that stored the message elsewhere.
 	SingleSubject bool
 	// Ensure creates the stream and its consumers if they are missing. It is nil if natstomp does not own the stream.
@@ -52,14 +52,15 @@ type Stream struct {
 	// IdleExpiry returns how long the stream may be unused before natstomp deletes it. If the function is nil or
 	// returns 0, the stream does not expire.
 	IdleExpiry func() time.Duration
-	// markResend returns the copy of a message to use when it is sent twice over the same link. It may be nil.
+	// markResend returns a copy of a message that is flagged as a repeat. The copy is used when the message is sent
+	// again and the connection has not reconnected in between. markResend may be nil.
 	markResend func(*nats.Msg) *nats.Msg
 
-	lastAckedSeq    atomic.Uint64 // sequence in the latest ParsePubAck; tracked only if the sender is idempotent
+	lastAckedSeq    atomic.Uint64 // sequence in the latest PubAck; tracked only if the sender is idempotent
 	verifying       atomic.Bool   // verifyAsync is running
 	refreshing      atomic.Bool   // refreshWatermarkAsync is running
 	createdAt       atomic.Int64  // creation time of the stream in Unix nanoseconds; 0 if unknown
-	foundGeneration atomic.Uint64 // generation of the control connection when the stream was last found
+	foundGeneration atomic.Uint64 // the control connection's generation at the last MarkExists
 	deletedAt       atomic.Int64  // when a node announced that it deletes the stream, in Unix nanoseconds
 	replacedAt      atomic.Int64  // when this node saw a new creation time, in Unix nanoseconds
 
@@ -80,13 +81,13 @@ type subscriber interface {
 	reportLost(err error)
 }
 
-// NewStream returns a handle for the named stream. It does not contact NATS; call Ensure or SetFound next.
+// NewStream returns a handle for the named stream. It does not contact NATS; call Ensure or MarkExists next.
 func NewStream(c *Client, name string) *Stream {
 	st := &Stream{
 		client:     c,
 		Name:       name,
 		Window:     newWindow(maxWindowMessages, maxWindowBytes),
-		batchSlots: make(chan struct{}, maxBatches),
+		batchSlots: make(chan struct{}, maxBatchesInFlight),
 	}
 	if watermark, ok := c.savedWatermarks.LoadAndDelete(name); ok {
 		st.Watermark.Raise(watermark.(uint64))
@@ -104,13 +105,13 @@ func NewStream(c *Client, name string) *Stream {
 // topics, which can miss a message while their subjects change. Topic subscribers see every transmission, so mark must
 // return a copy of the message that they can recognize as a repeat.
 func (st *Stream) EnableResend(mark func(*nats.Msg) *nats.Msg) {
-	st.markResend, st.sender.Idempotent, st.sender.ResponseTimeout = mark, true, visibleResendTimeout
+	st.markResend, st.sender.Idempotent, st.sender.ResponseTimeout = mark, true, topicResendTimeout
 }
 
 // IsKnown reports whether the stream existed when this node last checked.
 func (st *Stream) IsKnown() bool { return st.createdAt.Load() != 0 }
 
-// SetCreated records the stream's creation time from info. Unlike SetFound, it does not register the stream with the
+// SetCreated records the stream's creation time from info. Unlike MarkExists, it does not register the stream with the
 // Client.
 func (st *Stream) SetCreated(info *jetstream.StreamInfo) { st.createdAt.Store(info.Created.UnixNano()) }
 
@@ -159,8 +160,9 @@ func (st *Stream) Recheck(ctx context.Context) (*jetstream.StreamInfo, error) {
 		return info, err
 	}
 	if st.Ensure != nil {
-		// If the connection was down, this node may have missed the announcement that the stream expired. The creation
-		// time is compared with deletedAt because an announcement can overtake the response that found the stream.
+		// If the connection was down, this node may have missed another node's announcement that the stream expired. An
+		// announcement can also arrive before the response that found the stream, so the creation time is compared with
+		// deletedAt.
 		mayHaveExpired := st.IdleExpiry != nil && st.IdleExpiry() > 0 && st.foundGeneration.Load() != st.client.cfg.Broker.Control.Generation()
 		if st.resetState(created) && !mayHaveExpired && created > st.deletedAt.Load() {
 			st.client.reportLoss(st.Name, "a stream was deleted on NATS and is made anew; what was in it is lost")
@@ -175,8 +177,9 @@ func (c *Client) reportLoss(stream, message string) {
 	c.cfg.Audit.Warn("stream.lost", "stream", stream)
 }
 
-// resetState clears the watermark and sequence of the stream with the given creation time, because its replacement
-// starts again at sequence 1. It returns false if that has already been done.
+// resetState clears the watermark and the last acked sequence, because a recreated stream starts again at sequence 1.
+// created is the creation time of the old stream. resetState returns false if the state of that stream has already been
+// cleared.
 func (st *Stream) resetState(created int64) bool {
 	if created == 0 || !st.createdAt.CompareAndSwap(created, 0) {
 		return false
@@ -186,8 +189,8 @@ func (st *Stream) resetState(created int64) bool {
 	return true
 }
 
-// SetFound records that the stream exists, and registers it with the Client. If its creation time has changed, the
-// subscriptions start pulling again.
+// MarkExists records that the stream exists, and registers it with the Client. If the stream's creation time has
+// changed, the subscriptions start pulling again.
 func (st *Stream) SetFound(info *jetstream.StreamInfo) {
 	created := info.Created.UnixNano()
 	if previous := st.createdAt.Load(); previous != created {
@@ -203,14 +206,16 @@ func (st *Stream) SetFound(info *jetstream.StreamInfo) {
 	if st.client.cfg.Broker.External() {
 		st.Watermark.replicas.Store(int32(info.Config.Replicas))
 		if generation == st.client.trustedGeneration.Load() {
-			st.Watermark.validFor.CompareAndSwap(0, generation+generationOffset) // Only if no interruption was recorded.
+			// The swap fails if an interruption was recorded.
+			st.Watermark.validGeneration.CompareAndSwap(0, generation+validGenerationBase)
 		}
 	}
 	st.client.streams.Store(st.Name, st)
 }
 
-// recordAckedSeq records the sequence of a ParsePubAck. If the sequence did not increase and the stream is still the
-// same, its only server has restarted with older data, which is reported as data loss.
+// recordAckedSeq records the stream sequence from a PubAck. If the sequence did not increase although the stream was
+// not recreated, the stream's only server must have restarted with older data. recordAckedSeq reports that as data
+// loss.
 func (st *Stream) recordAckedSeq(sequence uint64) {
 	if st.lastAckedSeq.Swap(sequence) < sequence || st.Watermark.replicas.Load() != 1 {
 		return
@@ -247,9 +252,9 @@ func (st *Stream) verifyAsync() {
 	})
 }
 
-// verify checks that the stream exists, and recreates it if natstomp owns it. If any other stream is missing, verify
-// fails its publishes and subscriptions and returns the error of notFoundError. Other errors mean that the check itself
-// failed.
+// verify checks that the stream exists. If a stream that natstomp owns is missing, verify recreates it. If a stream
+// that natstomp does not own is missing, verify fails its publishes and subscriptions with the result of notFoundError,
+// and returns that error. Any other error means that the check itself failed.
 func (st *Stream) verify() error {
 	ctx, cancel := st.client.WithTimeout(max(2*checkTimeout, st.client.cfg.PublishTimeout))
 	defer cancel()
@@ -277,12 +282,12 @@ func (st *Stream) notFoundError() error {
 	return ErrNoStream
 }
 
-// SetSubjects records the current subjects of a stream of stored topics. If they have changed, the server may have
-// missed recent publishes, so those are resent sooner.
+// SetSubjects records the current subjects of a stream of stored topics. If the subjects have changed, the server may
+// have missed recent publishes, so those are resent sooner.
 //
-// A pending publish on a subject that the stream no longer has will never get a ParsePubAck, but must still reach the
-// topic's live subscribers. It completes as a core NATS publish: with a flush if it was sent over the current link, and
-// otherwise by being sent again.
+// A pending publish on a subject that the stream no longer has will never get a PubAck, but must still reach the
+// topic's live subscribers. If it was sent since the last reconnect, a flush of the connection confirms it. Otherwise
+// it is sent again over core NATS.
 func (st *Stream) SetSubjects(subjects []string) {
 	st.mu.Lock()
 	changed := !slices.Equal(st.subjects, subjects)

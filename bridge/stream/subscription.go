@@ -22,8 +22,9 @@ const (
 	// AckWait is how long JetStream waits for an ack or a progress report before it redelivers a message. It determines
 	// how soon the messages of a crashed node are redelivered.
 	AckWait = 30 * time.Second
-	// parentNackDelay is the redelivery delay for a message that is left to another subscriber; see isParentSubject.
-	parentNackDelay = time.Second
+	// parentSubjectNackDelay is the redelivery delay for a message that is left to another subscriber; see
+	// isParentSubject.
+	parentSubjectNackDelay = time.Second
 )
 
 // Consumer describes a JetStream pull consumer that several subscriptions, and possibly native clients, share. Set its
@@ -39,7 +40,8 @@ type Consumer struct {
 	errLost error         // reported to subscriptions if the consumer no longer exists
 	Policy  Policy        // how messages are distributed among the subscriptions
 	sizes   sizeTracker
-	// EnsuredWithStream is true if Source.Ensure also recreates the consumer, so that it needs no check of its own.
+	// EnsuredWithStream is true if Source.Ensure recreates the consumer along with the stream. The consumer's existence
+	// then needs no separate check.
 	EnsuredWithStream bool
 
 	// The remaining fields are set only for durable subscriptions.
@@ -93,8 +95,10 @@ func (c *Consumer) isOutsideFilters(subject string) bool {
 }
 
 // isParentSubject reports whether subject is the parent of the subscription's trailing wildcard, as "a" is for "a.>".
-// Such a message is meant for other subscribers of the consumer that have permission to read the parent, or was held by
-// one of them when this subscriber removed the parent from the filters.
+//
+// The consumer can deliver a message on the parent subject in two cases. Another subscriber of the consumer may have
+// permission to read that subject. Or the message was unacked at another subscriber when this subscriber removed the
+// subject from the consumer's filters.
 func (c *Consumer) isParentSubject(subject string) bool {
 	parent, hasWildcard := strings.CutSuffix(c.Filters[0], ".>")
 	return hasWildcard && router.Covers(parent, subject)
@@ -103,14 +107,18 @@ func (c *Consumer) isParentSubject(subject string) bool {
 // Receiver is the client side of a Subscription. It receives the messages and tracks those that are unacked.
 type Receiver interface {
 	CreditSource
-	// DeliverQueue delivers the part of a MESSAGE frame that starts with the destination header. It must not block, and
-	// must not retain or modify tail. If it returns false, it must also refuse later messages until Credit is positive
-	// again. Refused messages are requeued when the open pull has completed, or by Stop if the receiver is closed.
+	// DeliverQueue delivers a message. tail is the encoded MESSAGE frame from the destination header onward.
+	// DeliverQueue must not block, and must not retain or modify tail.
+	//
+	// DeliverQueue returns false to refuse the message, and must then refuse later messages too, until Credit is
+	// positive again. Refused messages are requeued when the open pull has completed, or by Stop if the receiver is
+	// closed.
 	DeliverQueue(tail []byte, d Delivery) bool
 	// IsClosed reports whether the receiver has stopped accepting messages for good. A call to Stop will follow.
 	IsClosed() bool
-	// CheckUnacked is called periodically. It returns the unacked messages that the client may keep, and removes and
-	// returns those whose ack timeout has expired.
+	// CheckUnacked is called periodically. It returns the unacked messages in two lists. The client may go on holding
+	// the messages in keep. The messages in expired have exceeded their ack timeout, and the receiver stops tracking
+	// them.
 	CheckUnacked(now time.Time) (keep, expired []Delivery)
 	// Lost reports that the subscription has failed permanently. It is called at most once.
 	Lost(err error)
@@ -131,13 +139,13 @@ type Subscription struct {
 	verifying atomic.Bool // verifyAsync is running, and pulling is suspended
 	lostOnce  sync.Once
 
-	// Owned by run, then by Stop, and finally by linger.
-	lastProgress   time.Time
-	lastPinRefresh time.Time
-	pinID          string // set while this is the active subscription of an exclusive queue
-	scratch        []byte
-	refused        []Delivery // messages that the receiver did not accept, to be requeued
-	receiverFull   bool       // refuse all messages until the requeue, to preserve their order
+	// Owned by run, then by Stop, and finally by requeueLateDeliveries.
+	lastProgressReport time.Time
+	lastPinRefresh     time.Time
+	pinID              string // set while this is the active subscription of an exclusive queue
+	scratch            []byte
+	refused            []Delivery // messages that the receiver did not accept, to be requeued
+	receiverFull       bool       // refuse all messages until the requeue, to preserve their order
 }
 
 // SubscribeOptions configures a Subscription.
@@ -198,7 +206,7 @@ func (s *Subscription) pullCredit() (messages, bytes int) {
 		return 0, 0
 	}
 	messages, bytes = s.creditWithSkips(s.receiver)
-	if s.hasBacklog && s.skipped > MaxPageMessages { // No client slows down a long run of skipped messages.
+	if s.hasBacklog && s.consecutiveSkips > MaxPageMessages { // Skipping uses no client credit, so limit its rate.
 		return s.limitToPage(maxSkipPageMessages, messages, bytes)
 	}
 	return messages, bytes
@@ -290,7 +298,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	}
 	d := newDelivery(m, info)
 	if s.consumer.isOutsideFilters(m.Subject) {
-		if s.consumer.isParentSubject(m.Subject) && s.client.Nack(d, parentNackDelay) == nil {
+		if s.consumer.isParentSubject(m.Subject) && s.client.Nack(d, parentSubjectNackDelay) == nil {
 			return
 		}
 		s.refused = append(s.refused, d)
@@ -298,7 +306,7 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 		return
 	}
 	if due := message.DueTime(m.Header); due > 0 && due > time.Now().UnixMilli() {
-		s.skipped++
+		s.consecutiveSkips++
 		s.client.delayedNacks.add(d, time.UnixMilli(due))
 		return
 	}
@@ -322,8 +330,9 @@ func (s *Subscription) handleMessage(m *nats.Msg) {
 	}
 }
 
-// checkExpired reports whether the message's TTL has run out, and counts it if so. Shortly after a start, JetStream can
-// deliver such messages. The check is skipped for an external server, whose clock may differ.
+// checkExpired reports whether the message's TTL has run out, and if so counts the message in Stats.Expired. JetStream
+// can deliver expired messages shortly after the server has started. The check is skipped for an external server, whose
+// clock may differ.
 func (s *Subscription) checkExpired(m *nats.Msg, meta *message.Metadata) bool {
 	if s.client.cfg.Broker.External() {
 		return false
@@ -332,7 +341,7 @@ func (s *Subscription) checkExpired(m *nats.Msg, meta *message.Metadata) bool {
 	if ttlEnd == 0 || ttlEnd > time.Now().UnixMilli() {
 		return false
 	}
-	s.client.expired.Add(1)
+	s.client.expiredMessages.Add(1)
 	return true
 }
 
@@ -340,10 +349,10 @@ func (s *Subscription) checkExpired(m *nats.Msg, meta *message.Metadata) bool {
 // them, and requeues those whose ack timeout has expired.
 func (s *Subscription) tick(now time.Time) {
 	keep, expired := s.receiver.CheckUnacked(now)
-	if now.Sub(s.lastProgress) < s.consumer.ackWait/3 {
+	if now.Sub(s.lastProgressReport) < s.consumer.ackWait/3 {
 		keep = nil
 	} else {
-		s.lastProgress = now
+		s.lastProgressReport = now
 		if s.outstanding == 0 && !s.consumer.Created.IsZero() { // JetStream reports a deleted consumer only to open pulls.
 			s.client.Launch(func() { s.checkConsumer(2) })
 		}

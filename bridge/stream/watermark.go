@@ -14,13 +14,15 @@ import (
 type Watermark struct {
 	sequence atomic.Uint64
 	replicas atomic.Int32 // the stream's replica count; set only for an external server
-	// validFor is the generation of the control connection for which the watermark is valid, plus generationOffset. It
-	// is 0 if the watermark was never validated, and 1 after an interruption.
-	validFor atomic.Uint64
+	// validGeneration identifies the period for which the watermark is up to date. It holds the generation (connect
+	// count) of the control connection plus validGenerationBase. Two values are special: 0 means that the watermark was
+	// never validated, and 1 that it was invalidated.
+	validGeneration atomic.Uint64
 }
 
-// generationOffset keeps the generations in Watermark.validFor apart from the special values 0 and 1.
-const generationOffset = 2
+// validGenerationBase is added to a connection generation before it is stored in Watermark.validGeneration, so that the
+// result differs from the special values 0 and 1.
+const validGenerationBase = 2
 
 // Sequence returns the highest stream sequence that may have been delivered before.
 func (w *Watermark) Sequence() uint64 { return w.sequence.Load() }
@@ -52,14 +54,15 @@ func (c *Client) Watermarks() map[string]uint64 {
 	return watermarks
 }
 
-// isWatermarkValid reports whether the watermark is up to date, so that messages may be pulled. It always is for the
-// embedded server and for replicated streams, whose delivery counts survive the loss of a server.
+// isWatermarkValid reports whether the watermark is up to date, so that messages may be pulled. The result is always
+// true for the embedded server. It is also true for replicated streams, whose delivery counts survive the loss of a
+// server.
 func (st *Stream) isWatermarkValid() bool {
-	return !st.client.cfg.Broker.External() || st.Watermark.replicas.Load() > 1 || st.Watermark.validFor.Load() == st.client.cfg.Broker.Control.Generation()+generationOffset
+	return !st.client.cfg.Broker.External() || st.Watermark.replicas.Load() > 1 || st.Watermark.validGeneration.Load() == st.client.cfg.Broker.Control.Generation()+validGenerationBase
 }
 
 // invalidateWatermark records that the stream's server may have restarted or been replaced.
-func (st *Stream) invalidateWatermark() { st.Watermark.validFor.Store(1) }
+func (st *Stream) invalidateWatermark() { st.Watermark.validGeneration.Store(1) }
 
 // refreshWatermarkAsync raises the watermark to the stream's last sequence in the background, and then wakes the
 // subscriptions.
@@ -84,7 +87,7 @@ func (st *Stream) refreshWatermarkAsync() {
 		case info != nil:
 			st.SetFound(info)
 			st.Watermark.Raise(info.State.LastSeq)
-			st.Watermark.validFor.Store(generation + generationOffset)
+			st.Watermark.validGeneration.Store(generation + validGenerationBase)
 		}
 	})
 }

@@ -23,9 +23,9 @@ import (
 )
 
 const (
-	// sessionRoot is the subject prefix of messages for one session. The rest of the subject has the same form as after
-	// router.UserRoot, with the session ID in place of the user name.
-	sessionRoot = "_natstomp.session."
+	// sessionSubjectPrefix is the subject prefix of messages for one session. These subjects have the same form as
+	// those that start with router.UserRoot, but contain the session ID in place of the user name.
+	sessionSubjectPrefix = "_natstomp.session."
 
 	topicHeader = "Nats-Stomp-Topic" // subject of a topic whose subscriptions also receive the message
 	nodeHeader  = "Nats-Stomp-Node"  // ID of the sending node, which delivers to its own clients directly
@@ -57,7 +57,7 @@ func New(cfg Config) *Relay { return &Relay{cfg, nats.NewInbox()} }
 
 // Start subscribes to the subjects of all users and sessions. The subscriptions last until the NATS connection closes.
 func (r *Relay) Start() error {
-	for _, root := range []string{router.UserRoot, sessionRoot} {
+	for _, root := range []string{router.UserRoot, sessionSubjectPrefix} {
 		sub, err := r.cfg.Conn.Subscribe(root+">", r.receive)
 		if err == nil {
 			err = sub.SetPendingLimits(-1, broker.MaxPendingBytes)
@@ -79,14 +79,15 @@ type Message struct {
 	Channel string
 	// Topic is the subject of a topic, or empty. The recipient's subscriptions to that topic also receive the message.
 	Topic string
-	// Origin identifies the sending connection for no-local subscriptions. It is empty if the sender has none.
+	// Origin identifies the sending connection, so that its no-local subscriptions can skip the message. It is empty if
+	// the sender has no such subscription.
 	Origin string
 
 	msg     nats.Msg
 	subject string // always starts with router.UserRoot, even if ToSession is set
 	router  *router.Router
 
-	view message.View // the view for which tail was encoded
+	view message.View // the view for which the cached frame in tail was encoded
 	tail []byte
 }
 
@@ -101,7 +102,7 @@ func (r *Relay) NewMessage(name string, toSession bool, route router.Route, topi
 	m := &Message{Name: name, ToSession: toSession, Channel: route.Channel, Topic: topic, subject: route.Subject, router: r.cfg.Router}
 	m.msg = nats.Msg{Subject: route.Subject, Header: message.ToNATSHeader(headers), Data: body}
 	if toSession {
-		m.msg.Subject = sessionRoot + strings.TrimPrefix(route.Subject, router.UserRoot)
+		m.msg.Subject = sessionSubjectPrefix + strings.TrimPrefix(route.Subject, router.UserRoot)
 	}
 	return m, nil
 }
@@ -139,7 +140,7 @@ func (r *Relay) receive(natsMsg *nats.Msg) {
 	}
 	m := &Message{router: r.cfg.Router, Topic: natsMsg.Header.Get(topicHeader), Origin: natsMsg.Header.Get(message.OriginHeader)}
 	m.subject = natsMsg.Subject
-	if suffix, ok := strings.CutPrefix(natsMsg.Subject, sessionRoot); ok {
+	if suffix, ok := strings.CutPrefix(natsMsg.Subject, sessionSubjectPrefix); ok {
 		m.ToSession, m.subject = true, router.UserRoot+suffix
 	}
 	ok := false
@@ -151,10 +152,12 @@ func (r *Relay) receive(natsMsg *nats.Msg) {
 	r.cfg.Deliver(m)
 }
 
-// Tail returns the part of the MESSAGE frame that starts with the destination header, encoded for view v. It returns
-// nil if the subscription should not receive the message. viaTopic is true for a subscription to m.Topic and false for
-// one to /user/. The caller must not modify tail. If shared is true, tail is large, and the caller should hold a
-// reference to it instead of copying it.
+// Tail encodes m for a subscription with view v. The result is the MESSAGE frame from the destination header onward, or
+// nil if the subscription should not receive the message. The caller must not modify the result.
+//
+// Set viaTopic for a subscription to m.Topic, and clear it for a subscription to a /user/ destination.
+//
+// shared is true if the body is large. The caller should then keep a reference to the result instead of copying it.
 func (m *Message) Tail(v message.View, viaTopic bool) (tail []byte, shared bool) {
 	if !v.Matches(&m.msg, nil) {
 		return nil, false

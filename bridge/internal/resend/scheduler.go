@@ -37,8 +37,8 @@ func (s *Scheduler) Wake() {
 // NotifyReconnect makes Run call afterReconnect after its next round of checks.
 func (s *Scheduler) NotifyReconnect() { s.reconnected.Store(true) }
 
-// Run checks the Senders periodically until stop is closed, and then one last time. It skips the first tick after a
-// process pause, because responses may still be unread in the socket.
+// Run checks the Senders periodically until stop is closed, and then one last time. If the process was suspended, Run
+// skips the next check, because responses may still be unread in the socket.
 //
 // After NotifyReconnect, Run first transmits the waiting items and then calls afterReconnect. Buffered acks therefore
 // reach the server before any new pulls.

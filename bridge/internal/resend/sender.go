@@ -32,8 +32,9 @@ const (
 // is passed to [Sender.Send] only once.
 type Item interface {
 	entry() *Entry
-	// Transmit sends the item over the link with the given generation. try counts from 1. Transmit must arrange for
-	// [Entry.ReportResult] to be called once with the outcome of this try.
+	// Transmit sends the item to NATS. try counts from 1. generation is the connection's current generation, a number
+	// that changes with every reconnect. Transmit must arrange for [Entry.ReportResult] to be called once with the
+	// outcome of this try.
 	Transmit(try int, generation uint64)
 	// Complete is called once, with nil if NATS has confirmed the item and with the final error otherwise. It must not
 	// block.
@@ -74,26 +75,26 @@ func (e *Entry) ReportResult(try int, err error, retry bool) {
 	isLatest := try == e.tries
 	switch {
 	case e.finished, errors.Is(err, broker.ErrTimeout), retry && !isLatest:
-		s.mu.Unlock() // Another try or the deadline decides the result, or already has.
+		s.mu.Unlock() // The item is finished, or a later try or the deadline will decide its result.
 		return
 	case retry:
 		e.lastErr, s.nextIndex = err, 0
 		s.setInFlight(e, false)
 		s.startRetrying(time.Now())
-		// Wait for the responses to all items in flight. If OnStall recreated the stream earlier, those items could be
-		// stored ahead of the rejected one.
+		// Call OnStall only when no items are in flight. OnStall may recreate the stream, and items still in flight
+		// could then be stored ahead of the rejected item.
 		if s.numInFlight == 0 && s.OnStall != nil {
 			s.OnStall()
 		}
 		s.mu.Unlock()
 		return
 	}
-	s.progressed = true
-	if s.state == retrying {
+	s.madeProgress = true
+	if s.state == stateRetrying {
 		if s.Idempotent && isLatest && try > 1 {
 			s.markAllUnsent() // The earlier try was lost, so the items sent after it probably were too.
 		}
-		s.state = catchingUp
+		s.state = stateCatchingUp
 		s.Scheduler.Wake()
 	}
 	s.finish(e)
@@ -105,9 +106,9 @@ func (e *Entry) ReportResult(try int, err error, retry bool) {
 type senderState int
 
 const (
-	flowing    senderState = iota // New items are transmitted immediately.
-	retrying                      // New items wait, and only the oldest item is retried.
-	catchingUp                    // New items wait while the Scheduler transmits the queue in order.
+	stateSending    senderState = iota // New items are transmitted immediately.
+	stateRetrying                      // New items wait, and only the oldest item is retried.
+	stateCatchingUp                    // New items wait while the Scheduler transmits the queue in order.
 )
 
 // Sender transmits items to NATS in order and keeps them until they are confirmed. Set the exported fields before the
@@ -126,18 +127,18 @@ type Sender struct {
 	// arriving. It is called with the Sender's lock held and must not block.
 	OnStall func()
 
-	mu            sync.Mutex
-	queue         []*Entry      // guarded by mu; oldest first, and the first entry is never finished
-	nextIndex     int           // guarded by mu; the entries before this index are in flight or finished
-	numInFlight   int           // guarded by mu
-	state         senderState   // guarded by mu
-	generation    uint64        // guarded by mu; generation of the link that carries the items in flight
-	progressed    bool          // guarded by mu; an item has got its final response since the last check
-	lastProgress  time.Time     // guarded by mu; when a check last saw progress, or when sending started
-	backoff       time.Duration // guarded by mu
-	retryAt       time.Time     // guarded by mu; when to retry the oldest item
-	suspectBefore time.Time     // guarded by mu; see SuspectLoss
-	scheduled     atomic.Bool   // written under mu; registered with the Scheduler; if false, the queue is empty
+	mu              sync.Mutex
+	queue           []*Entry      // guarded by mu; oldest first, and the first entry is never finished
+	nextIndex       int           // guarded by mu; the entries before this index are in flight or finished
+	numInFlight     int           // guarded by mu
+	state           senderState   // guarded by mu
+	generation      uint64        // guarded by mu; Conn.Generation when the items in flight were sent
+	madeProgress    bool          // guarded by mu; an item has got its final response since the last check
+	lastProgress    time.Time     // guarded by mu; when a check last saw progress, or when sending started
+	backoff         time.Duration // guarded by mu
+	retryAt         time.Time     // guarded by mu; when to retry the oldest item
+	lossSuspectedAt time.Time     // guarded by mu; see SuspectLoss
+	scheduled       atomic.Bool   // written under mu; registered with the Scheduler; false implies an empty queue
 }
 
 // Send queues item, and transmits it immediately unless earlier items are being retried. It does not wait for the
@@ -147,11 +148,11 @@ func (s *Sender) Send(item Item) {
 	e.sender, e.item = s, item
 	s.mu.Lock()
 	if len(s.queue) == 0 {
-		s.state, s.generation, s.lastProgress = flowing, s.Conn.Generation(), now
+		s.state, s.generation, s.lastProgress = stateSending, s.Conn.Generation(), now
 	}
 	s.queue = append(s.queue, e)
 	wasScheduled := s.scheduled.Swap(true)
-	if s.state == flowing {
+	if s.state == stateSending {
 		s.transmitAndUnlock(e, now)
 	} else {
 		s.mu.Unlock()
@@ -168,21 +169,21 @@ func (s *Sender) TryPublish(m *nats.Msg) error {
 		return s.Conn.PublishMsg(m)
 	}
 	s.mu.Lock()
-	isFlowing, hasQueued, generation := s.state == flowing, len(s.queue) > 0, s.generation
+	isSending, hasQueued, generation := s.state == stateSending, len(s.queue) > 0, s.generation
 	s.mu.Unlock()
 	if !hasQueued {
 		return s.Conn.PublishMsg(m)
 	}
-	if !isFlowing || !s.Conn.BeginPublish(generation) {
+	if !isSending || !s.Conn.BeginPublish(generation) {
 		return broker.ErrUnavailable
 	}
 	defer s.Conn.EndPublish(generation)
 	return s.Conn.PublishMsg(m)
 }
 
-// Resume tells the Sender that the cause of a stall is gone, so that the first retry need not wait for its backoff.
-// replacedAt is when the items' destination was last recreated. Items that were sent earlier and still have no
-// response count as lost.
+// Resume tells the Sender that the problem reported through OnStall is fixed, so that the first retry need not wait for
+// its backoff. replacedAt is when the items' destination was last recreated. Items that were sent before that time and
+// still have no response count as lost.
 func (s *Sender) Resume(replacedAt time.Time) {
 	now := time.Now()
 	s.mu.Lock()
@@ -204,7 +205,7 @@ func (s *Sender) Resume(replacedAt time.Time) {
 // MinBackoff instead of ResponseTimeout.
 func (s *Sender) SuspectLoss() {
 	s.mu.Lock()
-	s.suspectBefore = time.Now()
+	s.lossSuspectedAt = time.Now()
 	s.mu.Unlock()
 }
 
@@ -271,8 +272,8 @@ func (s *Sender) setInFlight(e *Entry, inFlight bool) {
 
 // startRetrying holds back new items until the oldest item is confirmed. The caller must hold s.mu.
 func (s *Sender) startRetrying(now time.Time) {
-	if s.state != retrying {
-		s.state, s.backoff, s.retryAt = retrying, MinBackoff, now.Add(MinBackoff)
+	if s.state != stateRetrying {
+		s.state, s.backoff, s.retryAt = stateRetrying, MinBackoff, now.Add(MinBackoff)
 	}
 }
 
@@ -297,7 +298,7 @@ func (s *Sender) finish(e *Entry) {
 	}
 	s.queue, s.nextIndex = s.queue[n:], max(s.nextIndex-n, 0)
 	if len(s.queue) == 0 {
-		s.queue, s.state = nil, flowing
+		s.queue, s.state = nil, stateSending
 	}
 }
 
@@ -311,8 +312,9 @@ func (s *Sender) nextUnsent() *Entry {
 	return nil
 }
 
-// isOverdue reports whether the oldest item appears to be lost: it was sent more than MinBackoff ago, and either no
-// item has been confirmed for timeout or a later item has already finished. The caller must hold s.mu.
+// isOverdue reports whether the oldest item appears to be lost. The item must have been sent more than MinBackoff ago.
+// In addition, either a later item has already finished, or no item has been confirmed for the duration of timeout. The
+// caller must hold s.mu.
 func (s *Sender) isOverdue(now time.Time, timeout time.Duration) bool {
 	age := now.Sub(s.queue[0].sentAt)
 	return age > MinBackoff &&
@@ -323,7 +325,7 @@ func (s *Sender) isOverdue(now time.Time, timeout time.Duration) bool {
 // s.mu.
 func (s *Sender) shouldResendOldest(now time.Time) bool {
 	timeout := s.ResponseTimeout
-	if s.queue[0].sentAt.Before(s.suspectBefore) {
+	if s.queue[0].sentAt.Before(s.lossSuspectedAt) {
 		timeout = 0
 	}
 	return s.Idempotent && s.isOverdue(now, max(timeout, MinBackoff))
@@ -339,8 +341,8 @@ func (s *Sender) check(now time.Time) (hasQueued bool) {
 	generation, connected := s.Conn.Generation(), s.Conn.IsConnected()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.progressed {
-		s.lastProgress, s.progressed = now, false
+	if s.madeProgress {
+		s.lastProgress, s.madeProgress = now, false
 	}
 	stalled := connected && len(s.queue) > 0 && s.isOverdue(now, MinBackoff)
 	switch {
@@ -348,16 +350,16 @@ func (s *Sender) check(now time.Time) (hasQueued bool) {
 	case s.generation != generation:
 		s.generation = generation
 		s.markAllUnsent()
-		s.state = catchingUp
-	case s.state == retrying && !now.Before(s.retryAt), s.state == flowing && stalled && s.shouldResendOldest(now):
+		s.state = stateCatchingUp
+	case s.state == stateRetrying && !now.Before(s.retryAt), s.state == stateSending && stalled && s.shouldResendOldest(now):
 		s.startRetrying(now)
 		s.retryAt, s.backoff = now.Add(s.backoff), min(2*s.backoff, MaxBackoff)
 		s.retryOldest(now)
 	}
-	for s.state == catchingUp && connected && s.generation == s.Conn.Generation() {
+	for s.state == stateCatchingUp && connected && s.generation == s.Conn.Generation() {
 		e := s.nextUnsent()
 		if e == nil {
-			s.state, s.lastProgress = flowing, time.Now()
+			s.state, s.lastProgress = stateSending, time.Now()
 			break
 		}
 		s.transmitAndUnlock(e, time.Now())

@@ -148,7 +148,7 @@ func TestComposeServices(t *testing.T) {
 func TestComposeMounts(t *testing.T) {
 	t.Parallel()
 	c := loadCompose(t)
-	used := map[string]bool{}
+	usedVolumes := map[string]bool{}
 	for name, s := range c.Services {
 		for _, v := range s.Volumes {
 			source, rest, _ := strings.Cut(v, ":")
@@ -160,10 +160,10 @@ func TestComposeMounts(t *testing.T) {
 				if _, ok := c.Volumes[source]; !ok {
 					t.Errorf("%s: volume %s is not declared", name, source)
 				}
-				if used[source] {
+				if usedVolumes[source] {
 					t.Errorf("%s: volume %s is also used by another service", name, source)
 				}
-				used[source] = true
+				usedVolumes[source] = true
 				continue
 			}
 			if info, err := os.Stat(filepath.Join(repoRoot, source)); err != nil || !info.Mode().IsRegular() {
@@ -174,8 +174,8 @@ func TestComposeMounts(t *testing.T) {
 			}
 		}
 	}
-	if len(used) != len(c.Volumes) {
-		t.Errorf("got the volumes %v, of which %v are used", c.Volumes, used)
+	if len(usedVolumes) != len(c.Volumes) {
+		t.Errorf("got the volumes %v, of which %v are used", c.Volumes, usedVolumes)
 	}
 }
 
@@ -362,7 +362,7 @@ func dockerfileInstructions(t *testing.T) [][]string {
 func TestDockerfile(t *testing.T) {
 	t.Parallel()
 	listeners := loadServerConfig(t).listenerPorts(t)
-	var baseImages, user, exposed []string
+	var baseImages, user, exposedPorts []string
 	for _, words := range dockerfileInstructions(t) {
 		switch words[0] {
 		case "FROM":
@@ -370,7 +370,7 @@ func TestDockerfile(t *testing.T) {
 		case "USER":
 			user = words[1:]
 		case "EXPOSE":
-			exposed = words[1:]
+			exposedPorts = words[1:]
 		case "COPY":
 			if strings.HasPrefix(words[1], "--from=") {
 				continue
@@ -388,8 +388,8 @@ func TestDockerfile(t *testing.T) {
 	if len(user) != 1 || !regexp.MustCompile(`^[1-9][0-9]*:[1-9][0-9]*$`).MatchString(user[0]) {
 		t.Errorf("user: got %q, want a numeric user and group other than root", user)
 	}
-	if want := []string{listeners["tcp"], listeners["ws"], listeners["admin"]}; !slices.Equal(exposed, want) {
-		t.Errorf("exposed: got %q, want %q", exposed, want)
+	if want := []string{listeners["tcp"], listeners["ws"], listeners["admin"]}; !slices.Equal(exposedPorts, want) {
+		t.Errorf("exposed: got %q, want %q", exposedPorts, want)
 	}
 }
 

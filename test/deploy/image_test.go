@@ -18,18 +18,18 @@ import (
 // server runs as a local process on loopback ports.
 func TestImageServes(t *testing.T) {
 	t.Parallel()
-	var file string
-	var command, exposed []string
+	var configFile string
+	var command, exposedPorts []string
 	for _, words := range dockerfileInstructions(t) {
 		switch {
 		case words[0] == "COPY" && words[len(words)-1] == "/etc/natstomp/natstomp.yaml":
-			file = strings.TrimPrefix(words[len(words)-2], "/src/")
+			configFile = strings.TrimPrefix(words[len(words)-2], "/src/")
 		case words[0] == "CMD":
 			if err := json.Unmarshal([]byte(strings.Join(words[1:], " ")), &command); err != nil {
 				t.Fatal(err)
 			}
 		case words[0] == "EXPOSE":
-			exposed = words[1:]
+			exposedPorts = words[1:]
 		case words[0] == "ENV":
 			t.Errorf("%v: an environment variable would override a mounted configuration file", words)
 		}
@@ -38,7 +38,7 @@ func TestImageServes(t *testing.T) {
 		t.Fatalf("got the command %q", command)
 	}
 	var s serverConfig
-	parseYAML(t, file, &s)
+	parseYAML(t, configFile, &s)
 	var listenPorts []string
 	for name, l := range s.Listeners {
 		host, port, _ := strings.Cut(l.Address, ":")
@@ -47,10 +47,10 @@ func TestImageServes(t *testing.T) {
 		}
 		listenPorts = append(listenPorts, port)
 	}
-	if slices.Sort(listenPorts); !slices.Equal(listenPorts, slices.Sorted(slices.Values(exposed))) {
-		t.Errorf("the image exposes the ports %q, but the server listens on %q", exposed, listenPorts)
+	if slices.Sort(listenPorts); !slices.Equal(listenPorts, slices.Sorted(slices.Values(exposedPorts))) {
+		t.Errorf("the image exposes the ports %q, but the server listens on %q", exposedPorts, listenPorts)
 	}
-	path, err := filepath.Abs(filepath.Join(repoRoot, file))
+	path, err := filepath.Abs(filepath.Join(repoRoot, configFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,9 +58,9 @@ func TestImageServes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	check := exec.CommandContext(t.Context(), binary, "check-config", path)
-	check.Dir, check.Env = t.TempDir(), []string{"PATH=" + os.Getenv("PATH")}
-	if out, err := check.CombinedOutput(); err != nil {
+	checkConfigCmd := exec.CommandContext(t.Context(), binary, "check-config", path)
+	checkConfigCmd.Dir, checkConfigCmd.Env = t.TempDir(), []string{"PATH=" + os.Getenv("PATH")}
+	if out, err := checkConfigCmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 

@@ -91,26 +91,26 @@ type (
 // configuration.
 func TestKubernetes(t *testing.T) {
 	t.Parallel()
-	const base = "deploy/kubernetes/"
+	const manifestDir = "deploy/kubernetes/"
 	var k kustomization
-	parseYAML(t, base+"kustomization.yaml", &k)
+	parseYAML(t, manifestDir+"kustomization.yaml", &k)
 	if !slices.Equal(k.Resources, []string{"service.yaml", "statefulset.yaml"}) || len(k.ConfigMapGenerator) != 1 {
 		t.Fatalf("got %+v", k)
 	}
 	var service kubeService
-	parseYAML(t, base+k.Resources[0], &service)
+	parseYAML(t, manifestDir+k.Resources[0], &service)
 	var set statefulSet
-	parseYAML(t, base+k.Resources[1], &set)
+	parseYAML(t, manifestDir+k.Resources[1], &set)
 	pod := set.Spec.Template.Spec
 	if len(pod.Containers) != 1 || len(pod.Volumes) != 1 || len(set.Spec.VolumeClaimTemplates) != 1 {
 		t.Fatalf("got %+v", set)
 	}
 	c := pod.Containers[0]
 
-	configuration := base + k.ConfigMapGenerator[0].Files[0]
+	configFile := manifestDir + k.ConfigMapGenerator[0].Files[0]
 	listeners := map[string]string{} // Listener ports, by their name in the service.
 	var s serverConfig
-	parseYAML(t, configuration, &s)
+	parseYAML(t, configFile, &s)
 	for name, port := range s.listenerPorts(t) {
 		listeners[strings.Replace(name, "tcp", "stomp", 1)] = port
 	}
@@ -148,7 +148,7 @@ func TestKubernetes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), binary, "check-config", filepath.Join(repoRoot, configuration))
+	cmd := exec.CommandContext(t.Context(), binary, "check-config", filepath.Join(repoRoot, configFile))
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
 	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "configuration is valid") {
 		t.Errorf("%v\n%s", err, out)

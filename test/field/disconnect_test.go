@@ -59,14 +59,14 @@ func TestReportHeartbeatsEndWithTheirConnection(t *testing.T) {
 	}
 	runClients(40)
 	poll.Until(t, func() error { return checkConnectionCount(server, 0) })
-	before := runtime.NumGoroutine()
+	goroutinesBefore := runtime.NumGoroutine()
 	for range 5 {
 		runClients(40)
 	}
 	poll.Until(t, func() error {
 		// The test's own goroutines are included in both counts.
-		if got := runtime.NumGoroutine(); got > before {
-			return fmt.Errorf("%d goroutines, want %d as before; %w", got, before, checkConnectionCount(server, 0))
+		if got := runtime.NumGoroutine(); got > goroutinesBefore {
+			return fmt.Errorf("%d goroutines, want %d as before; %w", got, goroutinesBefore, checkConnectionCount(server, 0))
 		}
 		return nil
 	})
@@ -79,8 +79,8 @@ func checkConnectionCount(server *rig.Server, want int) error {
 	return nil
 }
 
-// connectAndDrop opens a connection, runs scenario on it, and drops it. The index i selects TCP or WebSocket, and a
-// normal close or a TCP reset.
+// connectAndDrop opens a connection, runs scenario on it, and closes it without DISCONNECT. An even i selects TCP and
+// an odd i WebSocket. If i%4 is 2 or 3, the connection is closed with a TCP reset.
 func connectAndDrop(addresses map[string]string, i int, scenario func(*stompclient.Conn) error) error {
 	var c *stompclient.Conn
 	var err error
@@ -107,25 +107,25 @@ func TestReportPendingFallsToZero(t *testing.T) {
 	_, js := natstest.Connect(t, srv.NATSURL)
 	c := rig.Connect(t, srv.TCPAddr)
 	c.SendWithReceipt("SUBSCRIBE", "id", "s", "destination", "/queue/pending", "ack", "client")
-	const unacked = 10
-	for n := range unacked {
+	const unackedCount = 10
+	for n := range unackedCount {
 		c.SendFrame(stompclient.New("SEND", "destination", "/queue/pending").WithBody([]byte(strconv.Itoa(n))))
 	}
-	for range unacked {
+	for range unackedCount {
 		c.ExpectFrame("MESSAGE")
 	}
 	durable, err := findStream(t, js, "Q_pending_").Consumer(t.Context(), "stomp")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if info, err := durable.Info(t.Context()); err != nil || info.NumAckPending != unacked {
-		t.Fatalf("got %+v, %v, want %d unacked messages", info, err, unacked)
+	if info, err := durable.Info(t.Context()); err != nil || info.NumAckPending != unackedCount {
+		t.Fatalf("got %+v, %v, want %d unacked messages", info, err, unackedCount)
 	}
 	start := time.Now()
 	if err := c.Reset(); err != nil {
 		t.Fatal(err)
 	}
-	for n := range unacked {
+	for n := range unackedCount {
 		m, err := durable.Next(jetstream.FetchMaxWait(poll.Timeout))
 		if err != nil {
 			t.Fatal(err)
@@ -152,9 +152,9 @@ func TestReportReconnectLoop(t *testing.T) {
 	srv := testserver.Start(t)
 	other := rig.Connect(t, srv.TCPAddr)
 	other.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/other")
-	var loops sync.WaitGroup
+	var reconnectLoops sync.WaitGroup
 	for range 8 {
-		loops.Go(func() {
+		reconnectLoops.Go(func() {
 			for range 50 {
 				if err := sendRejectedFrame(srv); err != nil {
 					t.Error(err)
@@ -167,7 +167,7 @@ func TestReportReconnectLoop(t *testing.T) {
 		other.SendFrame(stompclient.New("SEND", "destination", "/topic/other"))
 		other.ExpectFrame("MESSAGE")
 	}
-	loops.Wait()
+	reconnectLoops.Wait()
 	other.SendWithReceipt("SEND", "destination", "/topic/other/end")
 	if got, want := strings.Count(srv.Log(), "client.error"), 400; got > want {
 		t.Errorf("%d lines of errors in the log, want at most one for each of %d ERRORs", got, want)

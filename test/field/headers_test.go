@@ -20,33 +20,34 @@ var (
 	headerSeed      = flag.Uint64("seed", 0, "seed of the random headers; 0 picks a random seed")
 )
 
-// versions lists the STOMP versions of the receivers.
-var versions = []string{"1.0", "1.1", "1.2"}
+// stompVersions lists the STOMP versions of the receivers.
+var stompVersions = []string{"1.0", "1.1", "1.2"}
 
 // deliveryPath is one route that a message can take through NATS from a sender to a receiver.
 type deliveryPath struct {
 	name string
 	// subscribe connects a receiver with the given STOMP version.
 	subscribe func(r *headerTest, version string) *rig.Client
-	// destination returns the destination that reaches the receiver with the given version. Receivers with the same
-	// destination share each message.
+	// destination returns the destination to which the test sends the messages for the receiver with the given STOMP
+	// version. If several receivers have the same destination, each of them gets every message.
 	destination func(version string) string
 	sendHeaders []string // name-value pairs of the SEND headers that select this path
 	transacted  bool     // all messages are sent in one transaction
 }
 
-// sharedDest uses the same destination for all STOMP versions.
+// sharedDest returns a function for deliveryPath.destination that gives all STOMP versions the same destination.
 func sharedDest(destination string) func(string) string {
 	return func(string) string { return destination }
 }
 
-// perVersionDest uses a separate destination for each STOMP version.
+// perVersionDest returns a function for deliveryPath.destination that appends the STOMP version to destination.
 func perVersionDest(destination string) func(string) string {
 	return func(version string) string { return destination + "/v" + strings.ReplaceAll(version, ".", "") }
 }
 
-// subscriberOf returns a function that connects a receiver and subscribes it to destination with the given headers.
-func subscriberOf(destination func(string) string, nameValue ...string) func(*headerTest, string) *rig.Client {
+// subscriberFactory returns a function that connects a receiver and subscribes it to destination. nameValue holds extra
+// SUBSCRIBE headers as alternating names and values.
+func subscriberFactory(destination func(string) string, nameValue ...string) func(*headerTest, string) *rig.Client {
 	return func(r *headerTest, version string) *rig.Client {
 		c := rig.ConnectVersion(r.t, r.srv.TCPAddr, version, "client-id", version)
 		c.SendWithReceipt("SUBSCRIBE", append([]string{"id", "s", "destination", destination(version)}, nameValue...)...)
@@ -55,20 +56,20 @@ func subscriberOf(destination func(string) string, nameValue ...string) func(*he
 }
 
 var deliveryPaths = []deliveryPath{
-	{name: "topic", destination: sharedDest("/topic/props/a"), subscribe: subscriberOf(sharedDest("/topic/props/a"))},
-	{name: "wildcard", destination: sharedDest("/topic/props/b/c"), subscribe: subscriberOf(sharedDest("/topic/props/b/*"))},
-	{name: "wide wildcard", destination: sharedDest("/topic/props/d"), subscribe: subscriberOf(sharedDest("/topic/*/d"))},
-	{name: "group", destination: perVersionDest("/topic/props/g"), subscribe: subscriberOf(perVersionDest("/topic/props/g"), "x-group", "g")},
-	{name: "stored topic", destination: sharedDest("/topic-store/props/a"), subscribe: subscriberOf(sharedDest("/topic-store/props/a"))},
-	{name: "durable", destination: sharedDest("/topic-store/props/b"), subscribe: subscriberOf(sharedDest("/topic-store/props/b"), "durable-subscription-name", "d")},
-	{name: "topic that is stored", destination: sharedDest("/topic/kept/a"), subscribe: subscriberOf(sharedDest("/topic/kept/a"))},
-	{name: "queue", destination: perVersionDest("/queue/props/a"), subscribe: subscriberOf(perVersionDest("/queue/props/a"))},
-	{name: "queue, delayed", destination: perVersionDest("/queue/props/b"), subscribe: subscriberOf(perVersionDest("/queue/props/b")), sendHeaders: []string{"x-delay", "1"}},
-	{name: "queue, with an id", destination: perVersionDest("/queue/props/c"), subscribe: subscriberOf(perVersionDest("/queue/props/c")), sendHeaders: []string{"x-dedup-id", ""}},
-	{name: "queue, expiring", destination: perVersionDest("/queue/props/d"), subscribe: subscriberOf(perVersionDest("/queue/props/d")), sendHeaders: []string{"expiration", "600000"}},
-	{name: "queue, transaction", destination: perVersionDest("/queue/props/e"), subscribe: subscriberOf(perVersionDest("/queue/props/e")), transacted: true},
-	{name: "stored topic, transaction", destination: sharedDest("/topic-store/props/c"), subscribe: subscriberOf(sharedDest("/topic-store/props/c")), transacted: true},
-	{name: "topic, transaction", destination: sharedDest("/topic/props/t"), subscribe: subscriberOf(sharedDest("/topic/props/t")), transacted: true},
+	{name: "topic", destination: sharedDest("/topic/props/a"), subscribe: subscriberFactory(sharedDest("/topic/props/a"))},
+	{name: "wildcard", destination: sharedDest("/topic/props/b/c"), subscribe: subscriberFactory(sharedDest("/topic/props/b/*"))},
+	{name: "wide wildcard", destination: sharedDest("/topic/props/d"), subscribe: subscriberFactory(sharedDest("/topic/*/d"))},
+	{name: "group", destination: perVersionDest("/topic/props/g"), subscribe: subscriberFactory(perVersionDest("/topic/props/g"), "x-group", "g")},
+	{name: "stored topic", destination: sharedDest("/topic-store/props/a"), subscribe: subscriberFactory(sharedDest("/topic-store/props/a"))},
+	{name: "durable", destination: sharedDest("/topic-store/props/b"), subscribe: subscriberFactory(sharedDest("/topic-store/props/b"), "durable-subscription-name", "d")},
+	{name: "topic that is stored", destination: sharedDest("/topic/kept/a"), subscribe: subscriberFactory(sharedDest("/topic/kept/a"))},
+	{name: "queue", destination: perVersionDest("/queue/props/a"), subscribe: subscriberFactory(perVersionDest("/queue/props/a"))},
+	{name: "queue, delayed", destination: perVersionDest("/queue/props/b"), subscribe: subscriberFactory(perVersionDest("/queue/props/b")), sendHeaders: []string{"x-delay", "1"}},
+	{name: "queue, with an id", destination: perVersionDest("/queue/props/c"), subscribe: subscriberFactory(perVersionDest("/queue/props/c")), sendHeaders: []string{"x-dedup-id", ""}},
+	{name: "queue, expiring", destination: perVersionDest("/queue/props/d"), subscribe: subscriberFactory(perVersionDest("/queue/props/d")), sendHeaders: []string{"expiration", "600000"}},
+	{name: "queue, transaction", destination: perVersionDest("/queue/props/e"), subscribe: subscriberFactory(perVersionDest("/queue/props/e")), transacted: true},
+	{name: "stored topic, transaction", destination: sharedDest("/topic-store/props/c"), subscribe: subscriberFactory(sharedDest("/topic-store/props/c")), transacted: true},
+	{name: "topic, transaction", destination: sharedDest("/topic/props/t"), subscribe: subscriberFactory(sharedDest("/topic/props/t")), transacted: true},
 	{
 		name: "browser", destination: perVersionDest("/queue/props/f"), sendHeaders: []string{"x-delay", "0"},
 		subscribe: func(r *headerTest, version string) *rig.Client {
@@ -76,20 +77,20 @@ var deliveryPaths = []deliveryPath{
 		},
 	},
 	{
-		name: "query", destination: perVersionDest("/query/props/a"), subscribe: subscriberOf(perVersionDest("/query/props/a")),
+		name: "query", destination: perVersionDest("/query/props/a"), subscribe: subscriberFactory(perVersionDest("/query/props/a")),
 		sendHeaders: []string{"reply-to", "/reply/none"},
 	},
 	{
-		name: "command", destination: perVersionDest("/command/props/a"), subscribe: subscriberOf(perVersionDest("/command/props/a")),
+		name: "command", destination: perVersionDest("/command/props/a"), subscribe: subscriberFactory(perVersionDest("/command/props/a")),
 		sendHeaders: []string{"reply-to", "/reply/none"},
 	},
-	{name: "reply to a query", destination: perVersionDest("/query/props/b"), subscribe: requesterOf("/reply/mine", "/query/props/b")},
-	{name: "reply to a temporary queue", destination: perVersionDest("/queue/props/r"), subscribe: requesterOf("/temp-queue/mine", "/queue/props/r")},
+	{name: "reply to a query", destination: perVersionDest("/query/props/b"), subscribe: requesterFactory("/reply/mine", "/query/props/b")},
+	{name: "reply to a temporary queue", destination: perVersionDest("/queue/props/r"), subscribe: requesterFactory("/temp-queue/mine", "/queue/props/r")},
 }
 
-// requesterOf returns a function that connects a receiver that sends requests to the test's sender. The messages under
-// test are the replies to those requests.
-func requesterOf(replyTo, service string) func(*headerTest, string) *rig.Client {
+// requesterFactory returns a function that connects a receiver and sends requests from it to the destination service.
+// The test's sender later replies to these requests, and the replies are the messages under test.
+func requesterFactory(replyTo, service string) func(*headerTest, string) *rig.Client {
 	return func(r *headerTest, version string) *rig.Client {
 		c := rig.ConnectVersion(r.t, r.srv.TCPAddr, version)
 		c.SendWithReceipt("SUBSCRIBE", "id", "s", "destination", replyTo)
@@ -134,14 +135,14 @@ func TestHeadersSurviveEveryPath(t *testing.T) {
 				t: t, srv: srv, rng: rand.New(rand.NewPCG(seed, uint64(i))), messageCount: *messagesPerPath,
 				sender: rig.Connect(t, srv.TCPAddr), replyAddresses: map[string][]string{},
 			}
-			ht.check(route)
+			ht.checkPath(route)
 		})
 	}
 }
 
-func (ht *headerTest) check(route deliveryPath) {
+func (ht *headerTest) checkPath(route deliveryPath) {
 	receivers, destinations := map[string]*rig.Client{}, map[string][]string{}
-	for _, version := range versions {
+	for _, version := range stompVersions {
 		receivers[version] = route.subscribe(ht, version)
 		destination := route.destination(version)
 		destinations[destination] = append(destinations[destination], version)
@@ -179,12 +180,12 @@ func (ht *headerTest) check(route deliveryPath) {
 	}
 }
 
-// send sends one message for each header list in sent to destination.
-func (ht *headerTest) send(route deliveryPath, destination string, sent [][]stompclient.Header) {
+// send sends one message to destination for each element of headerLists.
+func (ht *headerTest) send(route deliveryPath, destination string, headerLists [][]stompclient.Header) {
 	if route.transacted {
 		ht.sender.SendWithReceipt("BEGIN", "transaction", "t")
 	}
-	for n, headers := range sent {
+	for n, headers := range headerLists {
 		f := stompclient.New("SEND", "destination", destination)
 		f.Headers = append(f.Headers, headers...)
 		for i := 0; i < len(route.sendHeaders); i += 2 {

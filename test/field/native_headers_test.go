@@ -17,8 +17,8 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// forged is the value that the native publisher puts into headers that only the broker may set.
-const forged = "forged"
+// forgedValue is the value that the native publisher puts into headers that only the broker may set.
+const forgedValue = "forged"
 
 // brokerHeaders lists the headers that only the broker may set.
 var brokerHeaders = strings.Fields(`message-id subscription ack destination content-length receipt transaction redelivered session server
@@ -38,7 +38,7 @@ func randomNativeHeaders(r *rand.Rand) nats.Header {
 	h := nats.Header{}
 	for range r.IntN(10) {
 		name := brokerHeaders[r.IntN(len(brokerHeaders))]
-		value := forged
+		value := forgedValue
 		if r.IntN(2) == 0 {
 			name, value = randomNativeHeaderName(r), randomText(r, r.IntN(40))
 		}
@@ -73,7 +73,7 @@ func randomPackedHeaders(r *rand.Rand) string {
 		name, value := randomText(r, r.IntN(6))+"\x00", randomText(r, r.IntN(20))+"\x00\n\n\x00ERROR\n"
 		switch r.IntN(4) {
 		case 0:
-			name, value = brokerHeaders[r.IntN(len(brokerHeaders))], forged
+			name, value = brokerHeaders[r.IntN(len(brokerHeaders))], forgedValue
 		case 1:
 			name, value = "y"+randomText(r, 3), randomText(r, 10)
 		case 2:
@@ -110,7 +110,7 @@ func TestNativeHeadersAreHarmless(t *testing.T) {
 		{name: "request", destination: "/query/native/a", subject: "stomp.query.native.a", isRequest: true},
 		{name: "reply", destination: "/reply/a", subject: "stomp.command.native.b", isReply: true},
 	} {
-		for _, version := range versions {
+		for _, version := range stompVersions {
 			t.Run(route.name+"/"+version, func(t *testing.T) {
 				route.check(t, srv, version, rand.New(rand.NewPCG(seed, uint64(i))))
 			})
@@ -135,8 +135,8 @@ func (p nativePath) check(t *testing.T, srv *testserver.Server, version string, 
 	} else {
 		c.SendWithReceipt("SUBSCRIBE", "id", "s", "destination", destination)
 	}
-	const messages = 60
-	headers := make([]nats.Header, messages)
+	const messageCount = 60
+	headers := make([]nats.Header, messageCount)
 	for n := range headers {
 		headers[n] = randomNativeHeaders(r)
 	}
@@ -166,15 +166,15 @@ func (p nativePath) check(t *testing.T, srv *testserver.Server, version string, 
 		c.SendFrame(stompclient.New("SUBSCRIBE", "id", "s", "destination", destination, "browser", "true"))
 	}
 	seen := map[string]bool{}
-	for range messages {
+	for range messageCount {
 		f := c.ExpectFrame("MESSAGE") // The test client rejects malformed frames.
 		n, err := strconv.Atoi(string(f.Body))
-		if err != nil || n >= messages || seen[string(f.Body)] {
+		if err != nil || n >= messageCount || seen[string(f.Body)] {
 			t.Fatalf("got %s, want each message once", f)
 		}
 		seen[string(f.Body)] = true
 		for _, h := range f.Headers {
-			if slices.Contains(brokerHeaders, h.Name) && h.Value == forged {
+			if slices.Contains(brokerHeaders, h.Name) && h.Value == forgedValue {
 				t.Errorf("header %s has the forged value: %s", h.Name, f)
 			}
 		}
@@ -183,7 +183,7 @@ func (p nativePath) check(t *testing.T, srv *testserver.Server, version string, 
 		}
 	}
 	if p.isBrowse {
-		c.ExpectFrame("MESSAGE") // This is the browser:end marker.
+		c.ExpectFrame("MESSAGE") // A subscription that browses a queue ends with a MESSAGE that has the header browser:end.
 	}
 	c.SendWithReceipt("SEND", "destination", "/topic/barrier/"+versionToken)
 }

@@ -75,11 +75,11 @@ type response struct{ command, detail string }
 
 // expectation describes how the server must react to a recording.
 type expectation struct {
-	responses    []response
-	sent         []string // bodies sent to the subscribed destination, in order of their SEND or COMMIT
-	disconnects  bool
-	ackCount     int // number of ACK frames
-	explicitAcks bool
+	responses       []response
+	sentBodies      []string // bodies sent to the subscribed destination, in order of their SEND or COMMIT
+	sendsDisconnect bool
+	ackCount        int // number of ACK frames
+	usesClientAcks  bool
 }
 
 // deriveExpectation decodes the client's frames and works out the expected responses. It relies on the product's
@@ -90,7 +90,7 @@ func deriveExpectation(t *testing.T, data []byte) expectation {
 	var e expectation
 	var f frame.Frame
 	bodiesByTransaction := map[string][]string{}
-	subscribed := ""
+	subscribedDestination := ""
 	for {
 		err := d.Decode(&f)
 		var syntaxErr *frame.SyntaxError
@@ -110,20 +110,20 @@ func deriveExpectation(t *testing.T, data []byte) expectation {
 			e.responses = append(e.responses, response{"CONNECTED", v.String()})
 			continue
 		case frame.Subscribe:
-			subscribed = f.Get("destination")
-			e.explicitAcks = f.Get("ack") != "" && f.Get("ack") != "auto"
+			subscribedDestination = f.Get("destination")
+			e.usesClientAcks = f.Get("ack") != "" && f.Get("ack") != "auto"
 		case frame.Send:
 			if id, inTransaction := f.Lookup("transaction"); inTransaction {
 				bodiesByTransaction[string(id)] = append(bodiesByTransaction[string(id)], string(f.Body))
-			} else if subscribed == "" || f.Get("destination") == subscribed {
-				e.sent = append(e.sent, string(f.Body))
+			} else if subscribedDestination == "" || f.Get("destination") == subscribedDestination {
+				e.sentBodies = append(e.sentBodies, string(f.Body))
 			}
 		case frame.Commit:
-			e.sent = append(e.sent, bodiesByTransaction[f.Get("transaction")]...)
+			e.sentBodies = append(e.sentBodies, bodiesByTransaction[f.Get("transaction")]...)
 		case frame.Ack:
 			e.ackCount++
 		case frame.Disconnect:
-			e.disconnects = true
+			e.sendsDisconnect = true
 		default:
 		}
 		if id, wantsReceipt := f.Lookup("receipt"); wantsReceipt {
@@ -135,7 +135,8 @@ func deriveExpectation(t *testing.T, data []byte) expectation {
 // ackFramePattern matches an ACK or NACK frame.
 var ackFramePattern = regexp.MustCompile(`(?:^|\x00\n*)(N?ACK\n[^\x00]*\x00)`)
 
-// recordedIDPattern matches the message id and ack id that the recording server gave to its only message.
+// recordedIDPattern matches a header with the message id (m-1) or ack id (a-1) that the server used when the clients
+// were recorded.
 var recordedIDPattern = regexp.MustCompile(`(\n(?:id|message-id|ack):)[am]-1\b`)
 
 // segment is a part of a recording. Every segment except the first starts with an ACK or NACK, so it can be sent only
@@ -173,7 +174,8 @@ func (s *recording) splitAtAcks() []segment {
 	return list
 }
 
-// withMessageID returns a copy of the segment whose leading ACK or NACK refers to the message id.
+// withMessageID returns a copy of the segment in which the leading ACK or NACK frame refers to id instead of the
+// recorded message id.
 func (s segment) withMessageID(id string) segment {
 	if s.messageNumber == 0 {
 		return s
@@ -224,4 +226,4 @@ func splitIntoBytes(chunks []chunk) []chunk {
 	return out
 }
 
-func keepChunks(chunks []chunk) []chunk { return chunks }
+func unchangedChunks(chunks []chunk) []chunk { return chunks }

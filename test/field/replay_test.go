@@ -58,7 +58,7 @@ func TestReplayAgainstTheServer(t *testing.T) {
 			for _, chunking := range []struct {
 				name    string
 				rechunk func([]chunk) []chunk
-			}{{"as recorded", keepChunks}, {"whole", mergeChunks}, {"byte by byte", splitIntoBytes}} {
+			}{{"as recorded", unchangedChunks}, {"whole", mergeChunks}, {"byte by byte", splitIntoBytes}} {
 				if err := queue.Purge(t.Context()); err != nil {
 					t.Fatal(err)
 				}
@@ -115,25 +115,25 @@ func (r *replay) run(rec *recording, rechunk func([]chunk) []chunk) {
 	readerDone := make(chan struct{})
 	go func() {
 		defer close(readerDone)
-		r.read(conn)
+		r.readLoop(conn)
 	}()
 	onTopic := strings.Contains(string(rec.allBytes()), "\ndestination:/topic/"+replayedTopic+"\n")
 	for _, part := range rec.splitAtAcks() {
 		if part.messageNumber > 0 {
 			id, ok := r.waitForMessage(part.messageNumber, onTopic)
 			if !ok {
-				break // The server closed the connection. The check method decides whether that was correct.
+				break // The server closed the connection. replay.check decides later whether that was expected.
 			}
 			part = part.withMessageID(id)
 		}
 		for _, c := range rechunk(part.chunks) {
 			if err := conn.WriteWebSocketMessage(c.kind == "binary", c.data); err != nil {
-				break // The server closed the connection, as above.
+				break // The server closed the connection. replay.check decides later whether that was expected.
 			}
 		}
 	}
 	expectsError := r.want.responses[len(r.want.responses)-1].command == "ERROR"
-	if !r.want.disconnects && !expectsError {
+	if !r.want.sendsDisconnect && !expectsError {
 		// Append a DISCONNECT. Its receipt proves that the server has parsed the whole recording.
 		r.want.responses = append(slices.Clip(r.want.responses), response{"RECEIPT", "end of the stream"})
 		if err := conn.Write([]byte("DISCONNECT\nreceipt:end of the stream\n\n\x00")); err != nil {
@@ -159,7 +159,7 @@ func (r *replay) dial(kind string) *stompclient.Conn {
 	return conn
 }
 
-func (r *replay) read(conn *stompclient.Conn) {
+func (r *replay) readLoop(conn *stompclient.Conn) {
 	for {
 		f, err := conn.Read(poll.Timeout)
 		r.mu.Lock()
@@ -206,23 +206,23 @@ func (r *replay) waitForMessage(n int, onTopic bool) (id string, ok bool) {
 }
 
 // check compares the received frames and the contents of the queue with the expectation.
-func (r *replay) check(chunking string, queue jetstream.Stream) {
+func (r *replay) check(chunkingName string, queue jetstream.Stream) {
 	r.t.Helper()
 	if !errors.Is(r.readErr, io.EOF) {
-		r.t.Errorf("%s: reading ended with %v, want the end of the connection", chunking, r.readErr)
+		r.t.Errorf("%s: reading ended with %v, want the end of the connection", chunkingName, r.readErr)
 	}
 	if !slices.Equal(r.responses, r.want.responses) {
-		r.t.Errorf("%s:\ngot  %v\nwant %v", chunking, r.responses, r.want.responses)
+		r.t.Errorf("%s:\ngot  %v\nwant %v", chunkingName, r.responses, r.want.responses)
 	}
-	sent := append(slices.Clone(initialMessages), r.want.sent...)
+	sent := append(slices.Clone(initialMessages), r.want.sentBodies...)
 	for i, f := range r.messages {
 		if body := string(f.Body); f.Get("destination") == "/queue/"+replayedQueue && (i >= len(sent) || body != sent[i]) ||
 			!slices.Contains(sent, body) {
-			r.t.Errorf("%s: message %d is %s, want one of %q, in their order on a queue", chunking, i, f, sent)
+			r.t.Errorf("%s: message %d is %s, want one of %q, in their order on a queue", chunkingName, i, f, sent)
 		}
 	}
 	onQueue := len(r.messages) > 0 && r.messages[0].Get("destination") == "/queue/"+replayedQueue
-	if !r.want.explicitAcks || !onQueue {
+	if !r.want.usesClientAcks || !onQueue {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.t.Context(), poll.Timeout)
@@ -232,6 +232,6 @@ func (r *replay) check(chunking string, queue jetstream.Stream) {
 		r.t.Fatal(err)
 	}
 	if got, want := info.State.Msgs, uint64(len(sent)-r.want.ackCount); got != want {
-		r.t.Errorf("%s: %d messages left in the queue, want %d: %d sent, %d acknowledged", chunking, got, want, len(sent), r.want.ackCount)
+		r.t.Errorf("%s: %d messages left in the queue, want %d: %d sent, %d acknowledged", chunkingName, got, want, len(sent), r.want.ackCount)
 	}
 }

@@ -18,8 +18,8 @@ import (
 // the slow subscriber resumes when it reads again. It covers the reports FR-143 and FR-145.
 func TestReportSlowSubscriber(t *testing.T) {
 	t.Parallel()
-	const count, maxPending = 400, 256 << 10
-	srv := testserver.Start(t, "--limits-body", "64KiB", "--limits-pending-bytes", fmt.Sprint(maxPending, "B"), "--limits-slow-consumer", "drop",
+	const count, maxPendingBytes = 400, 256 << 10
+	srv := testserver.Start(t, "--limits-body", "64KiB", "--limits-pending-bytes", fmt.Sprint(maxPendingBytes, "B"), "--limits-slow-consumer", "drop",
 		"--limits-write-stall", "120s")
 	slow, fast := rig.Connect(t, srv.TCPAddr, "login", "slow"), rig.Connect(t, srv.TCPAddr, "login", "quick")
 	publisher := rig.Connect(t, srv.TCPAddr, "login", "publisher")
@@ -27,18 +27,18 @@ func TestReportSlowSubscriber(t *testing.T) {
 		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic/news")
 	}
 	body := bytes.Repeat([]byte{'x'}, 60_000)
-	message := func(n int) stompclient.Frame {
+	newMessage := func(n int) stompclient.Frame {
 		return stompclient.New("SEND", "destination", "/topic/news", "n", strconv.Itoa(n)).WithBody(body)
 	}
 	for n := range count {
-		publisher.SendFrame(message(n))
+		publisher.SendFrame(newMessage(n))
 		if got := fast.ExpectFrame("MESSAGE").Get("n"); got != strconv.Itoa(n) {
 			t.Fatalf("the fast subscriber got message %s, want %d", got, n)
 		}
 	}
-	// In addition to the backlog, one message may be in the middle of being written.
-	if got := listSessions(t, srv)["slow"].PendingBytes; got == 0 || got > maxPending+2*len(body) {
-		t.Errorf("the slow subscriber has %d pending bytes, want more than 0 and at most about %d", got, maxPending)
+	// PendingBytes may exceed the limit, because it includes the message that is currently being written.
+	if got := listSessions(t, srv)["slow"].PendingBytes; got == 0 || got > maxPendingBytes+2*len(body) {
+		t.Errorf("the slow subscriber has %d pending bytes, want more than 0 and at most about %d", got, maxPendingBytes)
 	}
 	poll.Until(t, func() error {
 		if got := listSessions(t, srv)["quick"].PendingBytes; got != 0 {
@@ -55,16 +55,16 @@ func TestReportSlowSubscriber(t *testing.T) {
 			t.Errorf("the admin API reports %d dropped messages for the %s subscriber, want %d", got, name, want)
 		}
 	}
-	last := -1
+	lastNumber := -1
 	for range count - dropped {
 		n, err := strconv.Atoi(slow.ExpectFrame("MESSAGE").Get("n"))
-		if err != nil || n <= last || n >= count {
-			t.Fatalf("the slow subscriber got message %d after %d, %v", n, last, err)
+		if err != nil || n <= lastNumber || n >= count {
+			t.Fatalf("the slow subscriber got message %d after %d, %v", n, lastNumber, err)
 		}
-		last = n
+		lastNumber = n
 	}
 	for n := count; n < count+10; n++ {
-		publisher.SendFrame(message(n))
+		publisher.SendFrame(newMessage(n))
 		for name, c := range map[string]*rig.Client{"slow": slow, "quick": fast} {
 			if got := c.ExpectFrame("MESSAGE").Get("n"); got != strconv.Itoa(n) {
 				t.Fatalf("%s got message %s afterwards, want %d", name, got, n)

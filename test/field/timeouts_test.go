@@ -57,10 +57,10 @@ func TestLateRepliesAndAcksAreCounted(t *testing.T) {
 	}
 }
 
-func checkMetric(t *testing.T, srv *testserver.Server, sample, want string) error {
+func checkMetric(t *testing.T, srv *testserver.Server, metricName, want string) error {
 	t.Helper()
-	if got := rig.Metric(t, srv.AdminAddr, sample); got != want {
-		return fmt.Errorf("%s: got %s, want %s", sample, got, want)
+	if got := rig.Metric(t, srv.AdminAddr, metricName); got != want {
+		return fmt.Errorf("%s: got %s, want %s", metricName, got, want)
 	}
 	return nil
 }

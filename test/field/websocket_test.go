@@ -69,9 +69,9 @@ func TestReportSubprotocols(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	for _, tt := range []struct {
-		report  string
-		offered []string // one element per Sec-WebSocket-Protocol header line
-		want    []string
+		reportID         string
+		offeredProtocols []string // one element per Sec-WebSocket-Protocol header line
+		want             []string
 	}{
 		{"Q7", []string{"v10.stomp, v11.stomp, v12.stomp"}, []string{"v12.stomp"}},
 		{"Q7", []string{"v12.stomp, v10.stomp"}, []string{"v12.stomp"}},
@@ -82,12 +82,12 @@ func TestReportSubprotocols(t *testing.T) {
 		{"FR-129", []string{"wss, ws, https, http"}, nil},
 		{"Q8", nil, nil},
 	} {
-		conn, resp := handshake(t, srv, tt.offered)
+		conn, resp := handshake(t, srv, tt.offeredProtocols)
 		if got := resp.Header.Values("Sec-WebSocket-Protocol"); !slices.Equal(got, tt.want) {
-			t.Errorf("%s: offered %q: got %q, want %q", tt.report, tt.offered, got, tt.want)
+			t.Errorf("%s: offered %q: got %q, want %q", tt.reportID, tt.offeredProtocols, got, tt.want)
 		}
 		if got := resp.Header.Values("Sec-WebSocket-Extensions"); len(got) > 0 {
-			t.Errorf("%s: got the extensions %q, want none", tt.report, got)
+			t.Errorf("%s: got the extensions %q, want none", tt.reportID, got)
 		}
 		_ = conn.Close()
 	}

@@ -31,25 +31,25 @@ func TestAuditLog(t *testing.T) {
 		c.Login(append(nameValue, "passcode", newToken(t, tokens.Values{"sub": sub}))...)
 		return c
 	}
-	want := map[string]*rig.Client{} // the client that caused each audit message
+	clientByLogMessage := map[string]*rig.Client{} // the client that caused each audit message
 	initialReloads := len(srv.auditRecords("policy.reloaded"))
 
 	rejected := srv.dial(rig.DialOptions{})
 	rejected.SendCommand("CONNECT", "accept-version", "1.2", "passcode", "x")
 	rejected.ExpectError(auth.RefusedText)
-	want["client.auth_failed"] = rejected
+	clientByLogMessage["client.auth_failed"] = rejected
 
 	denied := loginAs("denied/one")
 	denied.SendCommand("SEND", "destination", "/topic/b")
 	denied.ExpectError("access denied, no right to write /topic/b")
-	want["client.denied"] = denied
+	clientByLogMessage["client.denied"] = denied
 
 	silent := loginAs("silent", "heart-beat", "1,0")
-	want["client.timeout"] = silent
+	clientByLogMessage["client.timeout"] = silent
 
-	expired, _ := srv.loginExpiring("tcp", "expired")
+	expired, _ := srv.loginWithExpiringToken("tcp", "expired")
 	expired.ExpectFrame("ERROR")
-	want["session.expired"] = expired
+	clientByLogMessage["session.expired"] = expired
 
 	kicked := loginAs("kicked")
 	for _, c := range srv.Connections() {
@@ -58,7 +58,7 @@ func TestAuditLog(t *testing.T) {
 		}
 	}
 	kicked.ExpectError("disconnected by an operator")
-	want["client.kicked"] = kicked
+	clientByLogMessage["client.kicked"] = kicked
 
 	slow, publisher := loginAs("slow"), loginAs("sends")
 	slow.Subscribe("1", "/topic/a/b")
@@ -68,10 +68,11 @@ func TestAuditLog(t *testing.T) {
 	publisher.Publish("/topic/a/b", "", "receipt", "all")
 	publisher.ExpectReceipt("all")
 	poll.True(t, "slow", func() bool { return len(srv.auditRecords("client.slow")) > 0 })
-	want["client.slow"] = slow
+	clientByLogMessage["client.slow"] = slow
 
 	rig.ReplaceFile(t, policy, "p, *, events, a.>, *, allow\np, *, queues, >, *, allow\np, x, queues, >, *, allow\n")
-	// Wait for the file watcher. Calling Reload would log a second record if the watcher came first.
+	// Wait for the file watcher to reload the policy. An explicit Reload could race with the watcher and log a second
+	// record.
 	poll.True(t, "reloaded", func() bool { return len(srv.auditRecords("policy.reloaded")) > initialReloads })
 	if got := srv.auditRecords("policy.reloaded"); len(got) != initialReloads+1 || got[initialReloads]["rules"] != 3.0 {
 		t.Errorf("got the lines %v", got)
@@ -86,10 +87,10 @@ func TestAuditLog(t *testing.T) {
 	}
 	poll.True(t, "timeout", func() bool { return len(srv.auditRecords("client.timeout")) > 0 })
 
-	sessions := map[string]string{
+	sessionByLogMessage := map[string]string{
 		"client.denied": "denied_one", "client.timeout": "silent", "session.expired": "expired", "client.kicked": "kicked", "client.slow": "slow",
 	}
-	for message, c := range want {
+	for message, c := range clientByLogMessage {
 		records := srv.auditRecords(message)
 		if len(records) != 1 {
 			t.Errorf("%s: got %d lines: %v", message, len(records), records)
@@ -98,8 +99,8 @@ func TestAuditLog(t *testing.T) {
 		if got, remote := records[0]["remote"], c.NetConn().LocalAddr().String(); got != remote {
 			t.Errorf("%s: got the remote %v, want %s", message, got, remote)
 		}
-		if got, _ := records[0]["session"].(string); got != sessions[message] {
-			t.Errorf("%s: got the session %q, want %q", message, got, sessions[message])
+		if got, _ := records[0]["session"].(string); got != sessionByLogMessage[message] {
+			t.Errorf("%s: got the session %q, want %q", message, got, sessionByLogMessage[message])
 		}
 	}
 	for _, c := range []*rig.Client{denied, silent, expired, kicked, slow, publisher} {

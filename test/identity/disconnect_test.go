@@ -135,12 +135,12 @@ func TestCloseFrameOfASilentClient(t *testing.T) {
 	}
 }
 
-// closeWithMessageTooBig logs in over WebSocket, sends the text sent, and closes with status 1009, as a client library
+// closeWithMessageTooBig logs in over WebSocket, sends partialFrame, and closes with status 1009, as a client library
 // does when it receives a message that is too large.
-func closeWithMessageTooBig(t *testing.T, srv *server, login, sent string) {
+func closeWithMessageTooBig(t *testing.T, srv *server, login, partialFrame string) {
 	t.Helper()
 	ws := loginWebSocket(t, srv, "login:"+login+"\n")
-	if err := ws.Write(t.Context(), websocket.MessageText, []byte(sent)); err != nil {
+	if err := ws.Write(t.Context(), websocket.MessageText, []byte(partialFrame)); err != nil {
 		t.Fatal(err)
 	}
 	if err := ws.Close(websocket.StatusMessageTooBig, "Max frame length of 65536 has been exceeded."); err != nil {

@@ -14,12 +14,12 @@ import (
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
-// beforeExpiry prepares a session whose credentials expire in a second or two. It calls setup with the expiry time and
-// a function that opens the connection, and returns the client and the expiry time.
+// setUpExpiringSession prepares a session whose credentials expire in a second or two. It calls setup with the expiry
+// time and a function that opens the connection, and returns the client and the expiry time.
 //
-// On a slow machine the credentials can expire before setup is done, and the server is then right to reject them. In
-// that case only, beforeExpiry abandons the connection and calls setup again with twice the lifetime.
-func (srv *server) beforeExpiry(setup func(expiry time.Time, dial dialFunc) error) (*rig.Client, time.Time) {
+// On a slow machine the credentials can expire before setup is done, and the server correctly rejects them. In that
+// case only, setUpExpiringSession abandons the connection and calls setup again with twice the lifetime.
+func (srv *server) setUpExpiringSession(setup func(expiry time.Time, dial dialFunc) error) (*rig.Client, time.Time) {
 	srv.t.Helper()
 	for lifetime := time.Second; ; lifetime *= 2 {
 		// Tokens and certificates expire on whole seconds.
@@ -37,7 +37,7 @@ func (srv *server) beforeExpiry(setup func(expiry time.Time, dial dialFunc) erro
 		}
 		srv.t.Logf("the credentials expired during the setup: %v", err)
 		srv.mu.Lock()
-		srv.abandoned = append(srv.abandoned, c.NetConn().LocalAddr().String())
+		srv.abandonedAddrs = append(srv.abandonedAddrs, c.NetConn().LocalAddr().String())
 		srv.mu.Unlock()
 		_ = c.Close()
 	}
@@ -54,25 +54,25 @@ func connectWithToken(t *testing.T, c *stompclient.Conn, user string, expiry tim
 	return err
 }
 
-// loginExpiring opens a session with a token that expires in a second or two, and returns the client and the expiry
-// time.
-func (srv *server) loginExpiring(transport, user string, nameValue ...string) (*rig.Client, time.Time) {
+// loginWithExpiringToken opens a session with a token that expires in a second or two, and returns the client and the
+// expiry time.
+func (srv *server) loginWithExpiringToken(transport, user string, nameValue ...string) (*rig.Client, time.Time) {
 	srv.t.Helper()
-	return srv.beforeExpiry(func(expiry time.Time, dial dialFunc) error {
+	return srv.setUpExpiringSession(func(expiry time.Time, dial dialFunc) error {
 		return connectWithToken(srv.t, dial(rig.DialOptions{Listener: transport}), user, expiry, nameValue...)
 	})
 }
 
-// expectExpiry checks that the session is closed with the ERROR text, and not before expiry. The long tier also checks
-// that this happens promptly.
-func expectExpiry(t *testing.T, c *rig.Client, expiry time.Time, text string) {
+// expectExpiry checks that the server sends an ERROR with the message wantMessage and closes the connection, but not
+// before expiry. The long tier also checks that the ERROR arrives within 10 s of expiry.
+func expectExpiry(t *testing.T, c *rig.Client, expiry time.Time, wantMessage string) {
 	t.Helper()
 	f := c.ExpectFrame("ERROR")
 	if delay := time.Since(expiry); delay < 0 || tier.IsLong() && delay > 10*time.Second {
 		t.Errorf("the session ended %v after %s", delay, expiry)
 	}
-	if got := f.Get("message"); got != text {
-		t.Errorf("the ERROR says %q, want %q", got, text)
+	if got := f.Get("message"); got != wantMessage {
+		t.Errorf("the ERROR says %q, want %q", got, wantMessage)
 	}
 	if err := c.ExpectClose(poll.Timeout); err != nil {
 		t.Error(err)
@@ -97,9 +97,9 @@ func TestExpiry(t *testing.T) {
 	sessions, expiries := map[string]*rig.Client{}, map[string]time.Time{}
 	for _, transport := range []string{"tcp", "ws", "wss"} {
 		name := "idle over " + transport
-		sessions[name], expiries[name] = srv.loginExpiring(transport, "alice")
+		sessions[name], expiries[name] = srv.loginWithExpiringToken(transport, "alice")
 	}
-	sessions["certificate"], expiries["certificate"] = srv.beforeExpiry(func(expiry time.Time, dial dialFunc) error {
+	sessions["certificate"], expiries["certificate"] = srv.setUpExpiringSession(func(expiry time.Time, dial dialFunc) error {
 		tlsConfig := rig.Authority().ClientConfig(rig.Authority().ClientCert(t, "urn:a", expiry))
 		// In TLS 1.3 the client finishes its handshake before the server checks the certificate, so only Connect fails.
 		_, err := dial(rig.DialOptions{Listener: "tls", TLS: tlsConfig}).Connect("1.2")
@@ -107,7 +107,7 @@ func TestExpiry(t *testing.T) {
 	})
 	longLived := srv.login("passcode", newToken(t, nil))
 	longLived.SendFrameWithReceipt(rig.Send("/queue/held", "1"))
-	sessions["consumer"], expiries["consumer"] = srv.beforeExpiry(func(expiry time.Time, dial dialFunc) error {
+	sessions["consumer"], expiries["consumer"] = srv.setUpExpiringSession(func(expiry time.Time, dial dialFunc) error {
 		c := dial(rig.DialOptions{})
 		if err := connectWithToken(t, c, "alice", expiry); err != nil {
 			return err
@@ -120,16 +120,16 @@ func TestExpiry(t *testing.T) {
 	})
 	longLived.Subscribe("1", "/queue/held", "ack", "client")
 
-	sessions["publisher"], expiries["publisher"] = srv.loginExpiring("tcp", "alice")
-	sessions["heart-beats"], expiries["heart-beats"] = srv.loginExpiring("tcp", "alice", "heart-beat", "100,0")
+	sessions["publisher"], expiries["publisher"] = srv.loginWithExpiringToken("tcp", "alice")
+	sessions["heart-beats"], expiries["heart-beats"] = srv.loginWithExpiringToken("tcp", "alice", "heart-beat", "100,0")
 	publisher, heartbeater := sessions["publisher"], sessions["heart-beats"]
-	var busy sync.WaitGroup
-	busy.Go(func() { // Keep the server's read loop busy.
+	var busyWriters sync.WaitGroup
+	busyWriters.Go(func() { // Keep the server's read loop busy.
 		frame := stompclient.New("SEND", "destination", "/topic/busy").WithBody(make([]byte, 512)).Encode("1.2")
 		for publisher.Write(frame) == nil {
 		}
 	})
-	busy.Go(func() {
+	busyWriters.Go(func() {
 		for heartbeater.Write([]byte("\n")) == nil {
 			<-time.After(50 * time.Millisecond)
 		}
@@ -142,8 +142,9 @@ func TestExpiry(t *testing.T) {
 		expectExpiry(t, c, expiries[name], want)
 		_ = c.Close()
 	}
-	busy.Wait()
-	if got := longLived.ExpectFrame("MESSAGE"); string(got.Body) != "1" { // The message is requeued before its ack wait ends.
+	busyWriters.Wait()
+	// The expired consumer's message is requeued without waiting for the ack timeout.
+	if got := longLived.ExpectFrame("MESSAGE"); string(got.Body) != "1" {
 		t.Errorf("got %s", got)
 	}
 	if got := srv.auditRecords("session.expired"); len(got) != len(sessions) {
@@ -163,7 +164,7 @@ func TestExpiryOfAPausedSession(t *testing.T) {
 		c.MemoryLimit = 64 << 20
 	})
 	poll.True(t, "pause", func() bool { return len(srv.logRecords("memory.paused")) > 0 })
-	c, expiry := srv.beforeExpiry(func(expiry time.Time, dial dialFunc) error {
+	c, expiry := srv.setUpExpiringSession(func(expiry time.Time, dial dialFunc) error {
 		c := dial(rig.DialOptions{})
 		if err := connectWithToken(t, c, "alice", expiry); err != nil {
 			return err
@@ -190,7 +191,7 @@ func TestRefresh(t *testing.T) {
 	}
 	const refreshDest = "/$auth/refresh"
 	const extension = 2 * time.Second
-	c, firstExpiry := srv.beforeExpiry(func(expiry time.Time, dial dialFunc) error {
+	c, firstExpiry := srv.setUpExpiringSession(func(expiry time.Time, dial dialFunc) error {
 		c := dial(rig.DialOptions{})
 		if _, err := c.Connect("1.2", "passcode", tokenFor(expiry, "alice", "reader")); err != nil {
 			return err

@@ -66,34 +66,34 @@ func (k *jwksServer) requestCount() int {
 // unavailable, the cached keys stay valid. It covers the report FR-111.
 func TestUnknownKeyID(t *testing.T) {
 	t.Parallel()
-	first := tokens.Signer{Algorithm: "ES256", Key: tokens.NewECKey(elliptic.P256())}
-	second := tokens.Signer{Algorithm: "ES256", Key: tokens.NewECKey(elliptic.P256())}
-	issuer := newJWKSServer(t, tokens.KeySet(t, tokens.JWK("first", "ES256", first.Key)))
+	oldSigner := tokens.Signer{Algorithm: "ES256", Key: tokens.NewECKey(elliptic.P256())}
+	newSigner := tokens.Signer{Algorithm: "ES256", Key: tokens.NewECKey(elliptic.P256())}
+	issuer := newJWKSServer(t, tokens.KeySet(t, tokens.JWK("first", "ES256", oldSigner.Key)))
 	attackerSite := newJWKSServer(t, nil)
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWT(t, c)
 		c.Auth.JWT.HMACSecret, c.Auth.JWT.PublicKeyFiles, c.Auth.JWT.JWKS = "", nil, issuer.URL+"/keys"
 	})
-	firstToken := tokens.Sign(t, time.Now(), first, tokens.Values{"kid": "first"}, nil)
+	firstToken := tokens.Sign(t, time.Now(), oldSigner, tokens.Values{"kid": "first"}, nil)
 	session := srv.login("passcode", firstToken)
 	if n := issuer.requestCount(); n != 1 {
 		t.Errorf("the key set was fetched %d times by the first login", n)
 	}
-	issuer.setKeys(tokens.KeySet(t, tokens.JWK("second", "ES256", second.Key)))
-	unknownTokens := tier.Pick(100, 100, 1_000)
-	runConcurrently(unknownTokens, func(i int) {
+	issuer.setKeys(tokens.KeySet(t, tokens.JWK("second", "ES256", newSigner.Key)))
+	unknownTokenCount := tier.Pick(100, 100, 1_000)
+	runConcurrently(unknownTokenCount, func(i int) {
 		header := tokens.Values{"kid": fmt.Sprint("unknown-", i), "jku": attackerSite.URL, "x5u": attackerSite.URL}
-		s := &loginAttempt{server: srv, opts: rig.DialOptions{}, token: tokens.Sign(t, time.Now(), second, header, nil)}
+		s := &loginAttempt{server: srv, opts: rig.DialOptions{}, token: tokens.Sign(t, time.Now(), newSigner, header, nil)}
 		s.connect("passcode", s.token)
 		s.expectRejected(t, "unknown kid", "")
 	})
 	if n := issuer.requestCount(); n != 2 {
-		t.Errorf("%d tokens with unknown keys caused the key set to be fetched %d times, want once", unknownTokens, n-1)
+		t.Errorf("%d tokens with unknown keys caused the key set to be fetched %d times, want once", unknownTokenCount, n-1)
 	}
 	if n := attackerSite.requestCount(); n != 0 {
 		t.Errorf("an attacker's URL was fetched %d times", n)
 	}
-	srv.login("passcode", tokens.Sign(t, time.Now(), second, tokens.Values{"kid": "second"}, nil))
+	srv.login("passcode", tokens.Sign(t, time.Now(), newSigner, tokens.Values{"kid": "second"}, nil))
 	c := srv.dial(rig.DialOptions{})
 	c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", firstToken) // The key of this token has been removed.
 	c.ExpectError(auth.RefusedText)
@@ -103,8 +103,8 @@ func TestUnknownKeyID(t *testing.T) {
 		t.Error(err)
 	}
 	poll.True(t, "another attempt", func() bool { return issuer.requestCount() == 3 })
-	srv.login("passcode", tokens.Sign(t, time.Now(), second, tokens.Values{"kid": "second"}, nil))
-	if failed := srv.auditRecords("client.auth_failed"); len(failed) != unknownTokens+1 {
-		t.Errorf("got %d audit lines of refused logins, want %d", len(failed), unknownTokens+1)
+	srv.login("passcode", tokens.Sign(t, time.Now(), newSigner, tokens.Values{"kid": "second"}, nil))
+	if failed := srv.auditRecords("client.auth_failed"); len(failed) != unknownTokenCount+1 {
+		t.Errorf("got %d audit lines of refused logins, want %d", len(failed), unknownTokenCount+1)
 	}
 }

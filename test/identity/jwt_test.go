@@ -22,7 +22,7 @@ type tokenCarrier struct {
 	name      string
 	transport string
 	canCarry  func(token string) bool
-	present   func(c *loginAttempt)
+	sendToken func(c *loginAttempt)
 }
 
 // loginAttempt is one client's attempt to authenticate with a token.
@@ -41,7 +41,8 @@ func (attempt *loginAttempt) connect(nameValue ...string) {
 	}
 }
 
-// tokenCarriers returns the passcode header on all four transports, and each other method on one transport.
+// tokenCarriers returns the ways to present a token: the passcode header on each of the four transports, and the
+// Authorization header, a cookie and a token refresh on one transport each.
 func tokenCarriers() []tokenCarrier {
 	fitsSTOMPHeader := func(token string) bool { return !strings.ContainsAny(token, "\n\r\x00") }
 	fitsHTTPHeader := func(token string) bool {
@@ -100,34 +101,34 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 	attacks := attackTokens(t)
 	carriers := tokenCarriers()
 	for n, carrier := range carriers {
-		// The long tier tries all combinations. Otherwise the carriers take turns.
+		// The long tier tries every attack with every carrier. The other tiers try each attack with only one carrier.
 		isSelected := func(i int) bool {
 			return carrier.canCarry(attacks[i].Token) && (tier.IsLong() || i%len(carriers) == n)
 		}
 		t.Run(carrier.name+" over "+carrier.transport, func(t *testing.T) {
-			tried, addrs := 0, make([]net.Addr, len(attacks))
+			carriableCount, addrs := 0, make([]net.Addr, len(attacks))
 			for i := range attacks {
 				addrs[i] = uniqueAddr()
 				if carrier.canCarry(attacks[i].Token) {
-					tried++
+					carriableCount++
 				}
 			}
-			if tried < len(attacks)*9/10 {
-				t.Errorf("tried %d of %d", tried, len(attacks))
+			if carriableCount < len(attacks)*9/10 {
+				t.Errorf("tried %d of %d", carriableCount, len(attacks))
 			}
 			runConcurrently(len(attacks), func(i int) {
 				if a := attacks[i]; isSelected(i) {
 					attempt := &loginAttempt{server: srv, opts: rig.DialOptions{Listener: carrier.transport, LocalAddr: addrs[i]}, token: a.Token}
-					carrier.present(attempt)
+					carrier.sendToken(attempt)
 					attempt.expectRejected(t, a.Name, carrier.name)
 				}
 			})
-			failed := srv.auditRecords("client.auth_failed")
+			failureRecords := srv.auditRecords("client.auth_failed")
 			for i, a := range attacks {
 				if !isSelected(i) || carrier.name == "passcode" && len(a.Token) > 16<<10 {
 					continue
 				}
-				lines := filterByRemote(failed, ipOf(addrs[i]))
+				lines := filterByRemote(failureRecords, ipOf(addrs[i]))
 				if len(lines) != 1 {
 					t.Errorf("%s: got %d lines of the audit log", a.Name, len(lines))
 				} else if a.Code != "" && carrier.name != "cookie" && lines[0]["code"] != a.Code {
@@ -138,8 +139,8 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 	}
 }
 
-// attackTokens returns the invalid tokens. The tokens that are only one second too early (groups J9, J11 and J13) would
-// become valid during the test, so they are created for a later time.
+// attackTokens returns the tokens of [tokens.Attacks]. Some tokens in the groups J9, J11 and J13 would become valid one
+// second after their creation, so these groups are created as if it were five minutes later.
 func attackTokens(t *testing.T) []tokens.Attack {
 	t.Helper()
 	all, later := tokens.Attacks(t, time.Now()), make(map[string]tokens.Attack)
@@ -177,15 +178,16 @@ func (attempt *loginAttempt) expectRejected(t *testing.T, name, carrier string) 
 	}
 }
 
-// TestEveryAlgorithm checks that a valid token of each algorithm is accepted with every carrier, and that the login
-// header is ignored. Without it, TestInvalidTokensAreRejected would pass on a server that rejects everything.
+// TestEveryAlgorithm checks that a valid token of each algorithm is accepted with every tokenCarrier, and that the
+// login header is ignored. It complements TestInvalidTokensAreRejected, which would also pass on a server that rejects
+// everything.
 func TestEveryAlgorithm(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
 	for _, carrier := range tokenCarriers() {
 		for alg, signer := range tokens.Signers() {
 			attempt := &loginAttempt{server: srv, opts: rig.DialOptions{Listener: carrier.transport}, token: tokens.Sign(t, time.Now(), signer, tokens.Values{"kid": alg}, nil)}
-			carrier.present(attempt)
+			carrier.sendToken(attempt)
 			switch {
 			case attempt.err != nil:
 				t.Errorf("%s over %s, %s: %v", carrier.name, carrier.transport, alg, attempt.err)

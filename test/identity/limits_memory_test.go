@@ -25,31 +25,31 @@ const (
 	// clientCount is the number of clients that reach a limit together. Averaging over them reduces the effect of
 	// unrelated allocations.
 	clientCount = 96
-	// slack is the number of bytes by which a client may exceed a limit. noise is the allowance per client for
-	// unrelated allocations.
-	slack, noise = 4 << 10, 512
-	// These are the fixed costs in bytes of one object of each kind, regardless of its content. Each is verified by the
-	// test case of the corresponding limit.
-	perConnection, perSubscription, perTransaction, perFrame, perUnacked, perRequest = 16 << 10, 4 << 10, 256, 1 << 10, 1 << 10, 1 << 10
-	// perExitedGoroutine is the number of bytes that the runtime retains for reuse after a goroutine exits. The NATS
-	// client runs one goroutine per subscription.
-	perExitedGoroutine = 640
+	// slackBytes is the amount by which a client's heap use may exceed a limit. noiseBytes is the allowance per client
+	// for unrelated allocations.
+	slackBytes, noiseBytes = 4 << 10, 512
+	// These constants are the heap bytes that one connection, subscription, transaction, frame in a transaction,
+	// unacked message or request may use, regardless of its content.
+	bytesPerConnection, bytesPerSubscription, bytesPerTransaction, bytesPerFrame, bytesPerUnacked, bytesPerRequest = 16 << 10, 4 << 10, 256, 1 << 10, 1 << 10, 1 << 10
+	// bytesPerExitedGoroutine is the memory that the runtime retains for reuse after a goroutine exits. The NATS client
+	// runs one goroutine per subscription.
+	bytesPerExitedGoroutine = 640
 )
 
 // memoryCase is the test case for one limit that bounds the server's memory per client. It describes how a client
 // reaches the limit, how much heap the client may then use, and how it exceeds the limit.
 type memoryCase struct {
-	key         string
-	setLimits   func(*connector.Limits)
-	preamble    string                 // sent instead of a CONNECT frame, if not empty
-	warmUp      func(mc *memoryClient) // runs before the measurement, to exclude one-time allocations
-	reachLimit  func(mc *memoryClient) // brings the client to the limit and waits for the server
-	input       string                 // raw data that is sent after reachLimit
-	maxBytes    int                    // maximum heap bytes per client
-	minBytes    int                    // minimum heap bytes per client, which shows that the measurement works
-	excess      string                 // raw data that exceeds the limit; empty if the limit causes no ERROR
-	wantError   string
-	maxRetained int // bytes per client, in addition to slack, that may remain after the disconnect
+	limitKey         string
+	setLimits        func(*connector.Limits)
+	preamble         string                 // sent instead of a CONNECT frame, if not empty
+	warmUp           func(mc *memoryClient) // runs before the measurement, to exclude one-time allocations
+	reachLimit       func(mc *memoryClient) // brings the client to the limit and waits for the server
+	inputUpToLimit   string                 // raw data that is sent after reachLimit
+	maxBytes         int                    // maximum heap bytes per client
+	minBytes         int                    // minimum heap bytes per client; less means that the measurement missed the data
+	inputOverLimit   string                 // raw data that exceeds the limit; empty if the limit causes no ERROR
+	wantError        string
+	maxRetainedBytes int // heap bytes per client, beyond slackBytes, that may remain after the disconnect
 }
 
 // memoryClient is one of the clients that reach a limit.
@@ -84,20 +84,22 @@ func runInSubprocess(t *testing.T, name string, test func(t *testing.T)) {
 	})
 }
 
-// TestLimitsMemory checks for each limit that bounds memory that a client at the limit uses no more heap than the limit
-// plus slack and the fixed costs. Exceeding the limit must cause an ERROR that names it, after which the memory is
-// released. Every field of Limits needs either a test case or a reason why it has none.
+// TestLimitsMemory checks the limits that bound the server's memory. A client at a limit must use no more heap than the
+// limit plus slackBytes and a fixed cost per object. Exceeding the limit must cause an ERROR that names the limit, and
+// the memory must then be released.
+//
+// The test also fails if a field of Limits has neither a test case nor a stated reason for having none.
 func TestLimitsMemory(t *testing.T) {
 	t.Parallel()
 	seen := map[string]bool{}
 	for _, tc := range append(sizeLimitCases(), countLimitCases()...) {
-		seen[tc.key] = true
-		name := tc.key
-		if tc.excess == "" && tc.minBytes == 0 {
+		seen[tc.limitKey] = true
+		name := tc.limitKey
+		if tc.inputOverLimit == "" && tc.minBytes == 0 {
 			name += " stated"
 		}
 		// Most cases need seconds of CPU time, so only three cheap limits are measured outside the long tier.
-		if tier.IsLong() || slices.Contains([]string{"header_bytes", "frame_before_connect", "body"}, tc.key) {
+		if tier.IsLong() || slices.Contains([]string{"header_bytes", "frame_before_connect", "body"}, tc.limitKey) {
 			runInSubprocess(t, name, tc.run)
 		}
 	}
@@ -148,31 +150,31 @@ func (tc *memoryCase) run(t *testing.T) {
 	forEachClient(tc.warmUp)
 	_ = rig.Metric(t, srv.ListenerAddr("admin"), "natstomp_pending_bytes") // The first scrape allocates memory that stays in use.
 	baseline := liveHeapBytes()
-	if tc.key == "connections" {
+	if tc.limitKey == "connections" {
 		baseline = heapWithoutClients
 	}
 	forEachClient(tc.reachLimit)
-	tc.sendFromAll(t, srv, clients, tc.input)
-	perClient := (liveHeapBytes() - baseline) / clientCount
-	t.Logf("%d bytes, of at most %d", perClient, tc.maxBytes)
-	if perClient > tc.maxBytes+noise {
-		t.Errorf("a client at the limit takes %d bytes, want at most %d", perClient, tc.maxBytes)
+	tc.sendFromAll(t, srv, clients, tc.inputUpToLimit)
+	bytesPerClient := (liveHeapBytes() - baseline) / clientCount
+	t.Logf("%d bytes, of at most %d", bytesPerClient, tc.maxBytes)
+	if bytesPerClient > tc.maxBytes+noiseBytes {
+		t.Errorf("a client at the limit takes %d bytes, want at most %d", bytesPerClient, tc.maxBytes)
 	}
-	if tc.minBytes > 0 && perClient < tc.minBytes {
-		t.Errorf("a client at the limit takes only %d bytes, so its data was not measured; want at least %d", perClient, tc.minBytes)
+	if tc.minBytes > 0 && bytesPerClient < tc.minBytes {
+		t.Errorf("a client at the limit takes only %d bytes, so its data was not measured; want at least %d", bytesPerClient, tc.minBytes)
 	}
-	if tc.excess == "" {
+	if tc.inputOverLimit == "" {
 		return
 	}
 	forEachClient(func(mc *memoryClient) {
-		mc.SendRaw(tc.excess)
+		mc.SendRaw(tc.inputOverLimit)
 		mc.ExpectError(tc.wantError)
 		_ = mc.Close()
 	})
 	poll.True(t, "all clients are disconnected", func() bool {
 		return rig.Metric(t, srv.ListenerAddr("admin"), `natstomp_connections{transport="tcp",version="1.2"}`) == "0"
 	})
-	if retained := (liveHeapBytes() - baseline) / clientCount; retained > tc.maxRetained+slack {
+	if retained := (liveHeapBytes() - baseline) / clientCount; retained > tc.maxRetainedBytes+slackBytes {
 		t.Errorf("%d bytes per client are still in use", retained)
 	}
 }
@@ -204,7 +206,7 @@ func liveHeapBytes() int {
 		runtime.GC() // Emptying a sync.Pool takes two collections.
 		runtime.GC()
 		runtime.ReadMemStats(&m)
-		if now := int(m.HeapAlloc); now-last < slack && last-now < slack { // Two consecutive measurements agree.
+		if now := int(m.HeapAlloc); now-last < slackBytes && last-now < slackBytes { // Two consecutive measurements agree.
 			return now
 		}
 	}
@@ -219,7 +221,7 @@ func (mc *memoryClient) shrinkReadBuffer() {
 
 // sizeLimitCases returns the test cases for limits on a number of bytes.
 func sizeLimitCases() []memoryCase {
-	x := func(n int) string { return strings.Repeat("x", n) }
+	filler := func(n int) string { return strings.Repeat("x", n) }
 	const send = "SEND\ndestination:/topic/a\n"
 	largeLimits := func(l *connector.Limits) {
 		l.HeaderLine, l.HeaderBytes, l.Passcode, l.FrameBeforeConnect, l.Body = 64<<10, 128<<10, 64<<10, 64<<10, 256<<10
@@ -228,58 +230,58 @@ func sizeLimitCases() []memoryCase {
 	headerLimits := func(l *connector.Limits) { l.Headers, l.HeaderLine, l.HeaderBytes = 16, 4<<10, 64<<10 }
 	totalHeaderLimits := func(l *connector.Limits) { headerLimits(l); l.HeaderBytes = 48 << 10 }
 	connectLimits := func(l *connector.Limits) { largeLimits(l); headerLimits(l); l.Passcode = 32 << 10 }
-	line := "a:" + x(4<<10-2) + "\n"
+	line := "a:" + filler(4<<10-2) + "\n"
 	return []memoryCase{
-		{key: "header_line", setLimits: largeLimits, input: send + "a:" + x(64<<10-2), maxBytes: 64<<10 + slack, minBytes: 64 << 10, excess: "x", wantError: "limits.header_line is 65536"},
-		{key: "headers", setLimits: headerLimits, input: send + strings.Repeat(line, 15), maxBytes: 16*len(line) + slack, minBytes: 15 * len(line), excess: "a:b\n", wantError: "limits.headers is 16"},
+		{limitKey: "header_line", setLimits: largeLimits, inputUpToLimit: send + "a:" + filler(64<<10-2), maxBytes: 64<<10 + slackBytes, minBytes: 64 << 10, inputOverLimit: "x", wantError: "limits.header_line is 65536"},
+		{limitKey: "headers", setLimits: headerLimits, inputUpToLimit: send + strings.Repeat(line, 15), maxBytes: 16*len(line) + slackBytes, minBytes: 15 * len(line), inputOverLimit: "a:b\n", wantError: "limits.headers is 16"},
 		{
-			key: "header_bytes", setLimits: totalHeaderLimits, input: send + strings.Repeat(line, 11) + "a:" + x(4<<10-2-len("destination:/topic/a")), maxBytes: 48<<10 + perFrame + slack, minBytes: 44 << 10,
-			excess: "x", wantError: "limits.header_bytes is 49152",
+			limitKey: "header_bytes", setLimits: totalHeaderLimits, inputUpToLimit: send + strings.Repeat(line, 11) + "a:" + filler(4<<10-2-len("destination:/topic/a")), maxBytes: 48<<10 + bytesPerFrame + slackBytes, minBytes: 44 << 10,
+			inputOverLimit: "x", wantError: "limits.header_bytes is 49152",
 		},
 		{
-			key: "passcode", setLimits: connectLimits, preamble: "C", input: "ONNECT\npasscode:" + x(32<<10-len("passcode:")), maxBytes: 32<<10 + slack, minBytes: 28 << 10,
-			excess: "x", wantError: "limits.passcode is 32768",
+			limitKey: "passcode", setLimits: connectLimits, preamble: "C", inputUpToLimit: "ONNECT\npasscode:" + filler(32<<10-len("passcode:")), maxBytes: 32<<10 + slackBytes, minBytes: 28 << 10,
+			inputOverLimit: "x", wantError: "limits.passcode is 32768",
 		},
 		{
-			key: "frame_before_connect", setLimits: connectLimits, preamble: "C", input: "ONNECT\n" + strings.Repeat(line, 15) + "a:" + x(64<<10-1-len("CONNECT\na:")-15*len(line)),
-			maxBytes: 64<<10 + slack, minBytes: 60 << 10, excess: "x", wantError: "limits.frame_before_connect is 65536",
+			limitKey: "frame_before_connect", setLimits: connectLimits, preamble: "C", inputUpToLimit: "ONNECT\n" + strings.Repeat(line, 15) + "a:" + filler(64<<10-1-len("CONNECT\na:")-15*len(line)),
+			maxBytes: 64<<10 + slackBytes, minBytes: 60 << 10, inputOverLimit: "x", wantError: "limits.frame_before_connect is 65536",
 		},
-		{key: "body", setLimits: largeLimits, input: send + "\n" + x(256<<10), maxBytes: 256<<10 + slack, minBytes: 256 << 10, excess: "x", wantError: "limits.body is 262144"},
-		{key: "body", setLimits: largeLimits, input: send + "content-length:262144\n\n", maxBytes: slack},
+		{limitKey: "body", setLimits: largeLimits, inputUpToLimit: send + "\n" + filler(256<<10), maxBytes: 256<<10 + slackBytes, minBytes: 256 << 10, inputOverLimit: "x", wantError: "limits.body is 262144"},
+		{limitKey: "body", setLimits: largeLimits, inputUpToLimit: send + "content-length:262144\n\n", maxBytes: slackBytes},
 		{
-			key: "destination", setLimits: largeLimits, maxBytes: perSubscription + 512 + slack, minBytes: 512,
+			limitKey: "destination", setLimits: largeLimits, maxBytes: bytesPerSubscription + 512 + slackBytes, minBytes: 512,
 			reachLimit: func(mc *memoryClient) {
-				mc.Subscribe("1", "/topic/"+mc.name+"/"+x(512-len("/topic/"+mc.name+"/")))
+				mc.Subscribe("1", "/topic/"+mc.name+"/"+filler(512-len("/topic/"+mc.name+"/")))
 				mc.shrinkReadBuffer()
 			},
-			excess: "SEND\ndestination:/topic/" + x(512) + "\n\n\x00", wantError: "limits.destination is 512",
+			inputOverLimit: "SEND\ndestination:/topic/" + filler(512) + "\n\n\x00", wantError: "limits.destination is 512",
 		},
 		{
-			key: "id", setLimits: largeLimits, maxBytes: perSubscription + 1<<10 + slack, minBytes: 1 << 10,
-			reachLimit: func(mc *memoryClient) { mc.Subscribe(x(1<<10), "/topic/"+mc.name); mc.shrinkReadBuffer() },
-			excess:     "UNSUBSCRIBE\nid:" + x(1<<10+1) + "\n\n\x00", wantError: "limits.id is 1024",
+			limitKey: "id", setLimits: largeLimits, maxBytes: bytesPerSubscription + 1<<10 + slackBytes, minBytes: 1 << 10,
+			reachLimit:     func(mc *memoryClient) { mc.Subscribe(filler(1<<10), "/topic/"+mc.name); mc.shrinkReadBuffer() },
+			inputOverLimit: "UNSUBSCRIBE\nid:" + filler(1<<10+1) + "\n\n\x00", wantError: "limits.id is 1024",
 		},
 		{
-			key: "transaction_bytes", setLimits: largeLimits, maxBytes: 256<<10 + slack, minBytes: 240 << 10,
+			limitKey: "transaction_bytes", setLimits: largeLimits, maxBytes: 256<<10 + slackBytes, minBytes: 240 << 10,
 			reachLimit: func(mc *memoryClient) {
 				mc.SendCommand("BEGIN", "transaction", "t")
 				for range 4 {
-					mc.Publish("/topic/a", x(60<<10), "transaction", "t", "receipt", "r")
+					mc.Publish("/topic/a", filler(60<<10), "transaction", "t", "receipt", "r")
 					mc.ExpectReceipt("r")
 				}
 				mc.shrinkReadBuffer()
 			},
-			excess: "SEND\ndestination:/topic/a\ntransaction:t\n\n" + x(60<<10) + "\x00", wantError: "limits.transaction_bytes is 262144",
+			inputOverLimit: "SEND\ndestination:/topic/a\ntransaction:t\n\n" + filler(60<<10) + "\x00", wantError: "limits.transaction_bytes is 262144",
 		},
 		{
-			// Both clients may still have large read buffers.
-			key: "pending_bytes", minBytes: 180 << 10, maxBytes: 256<<10 + 2*perConnection + slack,
+			// The connections of the subscriber and the publisher may still have large read buffers.
+			limitKey: "pending_bytes", minBytes: 180 << 10, maxBytes: 256<<10 + 2*bytesPerConnection + slackBytes,
 			setLimits: func(l *connector.Limits) {
 				largeLimits(l)
 				l.Body, l.SlowConsumer, l.WriteStall = 60<<10, "drop", time.Minute
 			},
-			warmUp:     func(mc *memoryClient) { mc.subscribeAndReceive(x(60<<10 - 100)) },
-			reachLimit: func(mc *memoryClient) { mc.fillOutbox(x(60<<10-100), 180<<10) },
+			warmUp:     func(mc *memoryClient) { mc.subscribeAndReceive(filler(60<<10 - 100)) },
+			reachLimit: func(mc *memoryClient) { mc.fillOutbox(filler(60<<10-100), 180<<10) },
 		},
 	}
 }
@@ -301,16 +303,16 @@ func (mc *memoryClient) subscribeAndReceive(body string) {
 	mc.publisher.ExpectIdle()
 }
 
-// fillOutbox publishes to the client, which does not read, until the server has at least minPending bytes queued for
-// it.
-func (mc *memoryClient) fillOutbox(body string, minPending int) {
+// fillOutbox publishes to the client, which does not read, until the server has at least minPendingBytes queued for the
+// client.
+func (mc *memoryClient) fillOutbox(body string, minPendingBytes int) {
 	for fullRounds := 0; fullRounds < 2; fullRounds++ { // Repeat, because the kernel's socket buffer absorbs some data.
 		for range 20 {
 			mc.publisher.Publish("/topic/"+mc.name, body)
 		}
 		mc.publisher.ExpectIdle()
 		for _, c := range mc.server.Connections() {
-			if c.Remote == mc.NetConn().LocalAddr().String() && c.Pending < minPending {
+			if c.Remote == mc.NetConn().LocalAddr().String() && c.Pending < minPendingBytes {
 				fullRounds = 0
 			}
 		}
@@ -327,29 +329,29 @@ func countLimitCases() []memoryCase {
 		l.Subscriptions, l.Transactions, l.TransactionFrames, l.Unacked, l.RPCPending = limit, limit, limit, limit, limit
 	}
 	return []memoryCase{
-		{key: "connections", setLimits: setLimits, maxBytes: perConnection, minBytes: 8 << 10},
+		{limitKey: "connections", setLimits: setLimits, maxBytes: bytesPerConnection, minBytes: 8 << 10},
 		{
-			key: "subscriptions", setLimits: setLimits, maxBytes: limit * perSubscription, minBytes: limit * 512,
+			limitKey: "subscriptions", setLimits: setLimits, maxBytes: limit * bytesPerSubscription, minBytes: limit * 512,
 			reachLimit: func(mc *memoryClient) {
 				for i := range limit {
 					mc.Subscribe(fmt.Sprint(i), fmt.Sprint("/topic/", mc.name, "/", i))
 				}
 				mc.shrinkReadBuffer()
 			},
-			excess: "SUBSCRIBE\nid:x\ndestination:/topic/x\n\n\x00", wantError: "limits.subscriptions is 100", maxRetained: limit * perExitedGoroutine,
+			inputOverLimit: "SUBSCRIBE\nid:x\ndestination:/topic/x\n\n\x00", wantError: "limits.subscriptions is 100", maxRetainedBytes: limit * bytesPerExitedGoroutine,
 		},
 		{
-			key: "transactions", setLimits: setLimits, maxBytes: limit * perTransaction, minBytes: limit * 64,
+			limitKey: "transactions", setLimits: setLimits, maxBytes: limit * bytesPerTransaction, minBytes: limit * 64,
 			reachLimit: func(mc *memoryClient) {
 				for i := range limit - 1 {
 					mc.SendCommand("BEGIN", "transaction", fmt.Sprint(i))
 				}
-				mc.shrinkReadBuffer() // This briefly opens the last allowed transaction.
+				mc.shrinkReadBuffer() // shrinkReadBuffer briefly opens one more transaction, which reaches the limit.
 			},
-			excess: "BEGIN\ntransaction:x\n\n\x00BEGIN\ntransaction:y\n\n\x00", wantError: "limits.transactions is 100",
+			inputOverLimit: "BEGIN\ntransaction:x\n\n\x00BEGIN\ntransaction:y\n\n\x00", wantError: "limits.transactions is 100",
 		},
 		{
-			key: "transaction_frames", setLimits: setLimits, maxBytes: limit * perFrame, minBytes: limit * 64,
+			limitKey: "transaction_frames", setLimits: setLimits, maxBytes: limit * bytesPerFrame, minBytes: limit * 64,
 			reachLimit: func(mc *memoryClient) {
 				mc.SendCommand("BEGIN", "transaction", "t")
 				for i := range limit {
@@ -358,10 +360,10 @@ func countLimitCases() []memoryCase {
 				}
 				mc.shrinkReadBuffer()
 			},
-			excess: "SEND\ndestination:/topic/a\ntransaction:t\n\nx\x00", wantError: "limits.transaction_frames is 100",
+			inputOverLimit: "SEND\ndestination:/topic/a\ntransaction:t\n\nx\x00", wantError: "limits.transaction_frames is 100",
 		},
 		{
-			key: "unacked", setLimits: setLimits, maxBytes: limit * perUnacked, minBytes: limit * 64,
+			limitKey: "unacked", setLimits: setLimits, maxBytes: limit * bytesPerUnacked, minBytes: limit * 64,
 			warmUp: func(mc *memoryClient) {
 				mc.Subscribe("1", "/queue/"+mc.name, "ack", "client-individual", "prefetch-count", fmt.Sprint(limit))
 				mc.Publish("/queue/"+mc.name, "x")
@@ -378,7 +380,7 @@ func countLimitCases() []memoryCase {
 			},
 		},
 		{
-			key: "rpc_pending", setLimits: setLimits, maxBytes: limit * perRequest, minBytes: limit * 128,
+			limitKey: "rpc_pending", setLimits: setLimits, maxBytes: limit * bytesPerRequest, minBytes: limit * 128,
 			reachLimit: func(mc *memoryClient) {
 				mc.Subscribe("1", "/query/"+mc.name)
 				mc.Subscribe("2", "/reply/a")

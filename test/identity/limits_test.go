@@ -14,12 +14,13 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// maxConnections is limits.connections in TestLimits. All slots must be free again after each test case.
+// maxConnections is the value of limits.connections in TestLimits. After each test case, that many clients must be able
+// to connect again.
 const maxConnections = 3
 
 // limitCase is the test case for one setting under limits.
 type limitCase struct {
-	key       string
+	limitKey  string
 	setLimits func(*connector.Limits)          // applied after setSmallLimits; if not nil, the case gets its own server
 	run       func(srv *server, c *rig.Client) // c is logged in
 }
@@ -42,8 +43,8 @@ func TestLimits(t *testing.T) {
 	})
 	seen := map[string]bool{}
 	for _, tc := range append(append(frameLimitCases(), sessionLimitCases()...), timeLimitCases()...) {
-		seen[tc.key] = true
-		t.Run(tc.key, func(t *testing.T) {
+		seen[tc.limitKey] = true
+		t.Run(tc.limitKey, func(t *testing.T) {
 			srv := &server{Server: shared.Server, t: t}
 			if tc.setLimits != nil {
 				srv = startServer(t, func(c *connector.Config) {
@@ -51,7 +52,7 @@ func TestLimits(t *testing.T) {
 					tc.setLimits(&c.Limits)
 				})
 			}
-			c := srv.login("client-id", tc.key)
+			c := srv.login("client-id", tc.limitKey)
 			tc.run(srv, c)
 			srv.closeAll()
 			srv.waitForFreeSlots()
@@ -69,15 +70,15 @@ func TestLimits(t *testing.T) {
 func (srv *server) waitForFreeSlots() {
 	srv.t.Helper()
 	poll.True(srv.t, "free slots", func() bool {
-		var open []*rig.Client
+		var openClients []*rig.Client
 		defer func() {
-			for _, c := range open {
+			for _, c := range openClients {
 				_ = c.Close()
 			}
 		}()
 		for range maxConnections {
 			c := srv.dial(rig.DialOptions{})
-			open = append(open, c)
+			openClients = append(openClients, c)
 			if _, err := c.Connect("1.2"); err != nil {
 				return false
 			}
@@ -97,7 +98,7 @@ func (srv *server) dialAndSend(data string) *rig.Client {
 
 // frameLimitCases returns the test cases for limits on the size of a frame.
 func frameLimitCases() []limitCase {
-	x := func(n int) string { return strings.Repeat("x", n) }
+	filler := func(n int) string { return strings.Repeat("x", n) }
 	return []limitCase{
 		{"headers", nil, func(srv *server, c *rig.Client) {
 			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\n" + strings.Repeat("a:b\n", 6) + "\n\x00")
@@ -106,47 +107,47 @@ func frameLimitCases() []limitCase {
 			c.ExpectError("limits.headers is 8")
 		}},
 		{"header_line", nil, func(srv *server, c *rig.Client) {
-			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\na:" + x(254) + "\n\n\x00")
+			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\na:" + filler(254) + "\n\n\x00")
 			c.ExpectReceipt("r")
-			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\na:" + x(255) + "\n\n\x00")
+			c.SendRaw("SEND\ndestination:/topic/a\nreceipt:r\na:" + filler(255) + "\n\n\x00")
 			c.ExpectError("limits.header_line is 256")
 		}},
 		{"header_bytes", func(l *connector.Limits) { l.HeaderBytes = 600 }, func(srv *server, c *rig.Client) {
-			lines := "SEND\ndestination:/topic/a\nreceipt:r\na:" + x(248) + "\nb:" + x(248) + "\n"
-			c.SendRaw(lines + "c:" + x(600-len(strings.ReplaceAll(lines, "\n", ""))+len("SEND")-len("c:")) + "\n\n\x00")
+			lines := "SEND\ndestination:/topic/a\nreceipt:r\na:" + filler(248) + "\nb:" + filler(248) + "\n"
+			c.SendRaw(lines + "c:" + filler(600-len(strings.ReplaceAll(lines, "\n", ""))+len("SEND")-len("c:")) + "\n\n\x00")
 			c.ExpectReceipt("r")
-			c.SendRaw(lines + "c:" + x(600-len(strings.ReplaceAll(lines, "\n", ""))+len("SEND")-len("c:")+1) + "\n\n\x00")
+			c.SendRaw(lines + "c:" + filler(600-len(strings.ReplaceAll(lines, "\n", ""))+len("SEND")-len("c:")+1) + "\n\n\x00")
 			if got := c.ExpectError("limits.header_bytes is 600").Get("receipt-id"); got != "r" {
 				srv.t.Errorf("the ERROR has receipt-id %q, want r", got)
 			}
 		}},
 		{"passcode", nil, func(srv *server, c *rig.Client) {
-			srv.dialAndSend("CONNECT\naccept-version:1.2\npasscode:" + x(503) + "\n\n\x00").ExpectFrame("CONNECTED")
-			srv.dialAndSend("CONNECT\naccept-version:1.2\npasscode:" + x(504) + "\n\n\x00").ExpectError("limits.passcode is 512")
+			srv.dialAndSend("CONNECT\naccept-version:1.2\npasscode:" + filler(503) + "\n\n\x00").ExpectFrame("CONNECTED")
+			srv.dialAndSend("CONNECT\naccept-version:1.2\npasscode:" + filler(504) + "\n\n\x00").ExpectError("limits.passcode is 512")
 		}},
 		{"frame_before_connect", nil, func(srv *server, c *rig.Client) {
-			prefix := "CONNECT\naccept-version:1.2\n" + strings.Repeat("a:"+x(249)+"\n", 6) + "passcode:"
+			prefix := "CONNECT\naccept-version:1.2\n" + strings.Repeat("a:"+filler(249)+"\n", 6) + "passcode:"
 			remaining := 2<<10 - len(prefix) - len("\n\n\x00")
-			srv.dialAndSend(prefix + x(remaining) + "\n\n\x00").ExpectFrame("CONNECTED")
-			srv.dialAndSend(prefix + x(remaining+1) + "\n\n\x00").ExpectError("limits.frame_before_connect is 2048")
+			srv.dialAndSend(prefix + filler(remaining) + "\n\n\x00").ExpectFrame("CONNECTED")
+			srv.dialAndSend(prefix + filler(remaining+1) + "\n\n\x00").ExpectError("limits.frame_before_connect is 2048")
 		}},
 		{"body", nil, func(srv *server, c *rig.Client) {
-			c.Publish("/topic/a", x(1024), "receipt", "r")
+			c.Publish("/topic/a", filler(1024), "receipt", "r")
 			c.ExpectReceipt("r")
-			c.SendRaw("SEND\ndestination:/topic/a\ncontent-length:1024\nreceipt:s\n\n" + x(1024) + "\x00")
+			c.SendRaw("SEND\ndestination:/topic/a\ncontent-length:1024\nreceipt:s\n\n" + filler(1024) + "\x00")
 			c.ExpectReceipt("s")
-			c.Publish("/topic/a", x(1025))
+			c.Publish("/topic/a", filler(1025))
 			c.ExpectError("limits.body is 1024")
 		}},
 		{"destination", nil, func(srv *server, c *rig.Client) {
-			c.Publish("/topic/"+x(57), "", "receipt", "r")
+			c.Publish("/topic/"+filler(57), "", "receipt", "r")
 			c.ExpectReceipt("r")
-			c.Publish("/topic/"+x(58), "")
+			c.Publish("/topic/"+filler(58), "")
 			c.ExpectError("limits.destination is 64 (got 65)")
 		}},
 		{"id", nil, func(srv *server, c *rig.Client) {
-			c.Subscribe(x(32), "/topic/a")
-			c.SendCommand("UNSUBSCRIBE", "id", x(33))
+			c.Subscribe(filler(32), "/topic/a")
+			c.SendCommand("UNSUBSCRIBE", "id", filler(33))
 			c.ExpectError("limits.id is 32 (got 33)")
 		}},
 	}
@@ -338,12 +339,12 @@ func timeLimitCases() []limitCase {
 			c.ExpectIdle() // This client negotiated no heart-beats.
 		}},
 		{"frames_per_second", func(l *connector.Limits) { l.FramesPerSecond = 10 }, func(srv *server, c *rig.Client) {
-			for range 8 { // With the two frames of ExpectIdle, this makes exactly ten.
+			for range 8 { // ExpectIdle sends two more frames, for a total of exactly ten.
 				c.Publish("/topic/a", "x")
 			}
 			c.ExpectIdle()
 			<-time.After(time.Second)
-			// Send the allowance of ten seconds in one write.
+			// Send 100 frames in one write, which is ten times the limit per second.
 			_ = c.Write(bytes.Repeat([]byte("SEND\ndestination:/topic/a\n\n\x00"), 100))
 			c.ExpectError("limits.frames_per_second is 10")
 		}},

@@ -31,9 +31,9 @@ const (
 // It uses crypto/tls for the handshake and for reading.
 type rawTLSClient struct {
 	*tls.Conn
-	t   *testing.T
-	raw net.Conn
-	seq uint64
+	t       *testing.T
+	tcpConn net.Conn
+	seq     uint64
 
 	secret []byte // the client's traffic secret; nil for TLS 1.2
 	aead   cipher.AEAD
@@ -43,12 +43,12 @@ type rawTLSClient struct {
 // recordingConn keeps a copy of the first KiB that is read from a connection.
 type recordingConn struct {
 	net.Conn
-	prefix []byte
+	firstBytes []byte
 }
 
 func (s *recordingConn) Read(p []byte) (int, error) {
 	n, err := s.Conn.Read(p)
-	s.prefix = append(s.prefix, p[:min(n, max(0, 1<<10-len(s.prefix)))]...)
+	s.firstBytes = append(s.firstBytes, p[:min(n, max(0, 1<<10-len(s.firstBytes)))]...)
 	return n, err
 }
 
@@ -79,7 +79,7 @@ func (srv *server) dialRawTLS(listener string, version uint16) *rawTLSClient {
 	config.MinVersion, config.MaxVersion = version, version
 	config.CipherSuites = []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256}
 	recorder := &recordingConn{Conn: raw}
-	r := &rawTLSClient{Conn: tls.Client(recorder, config), t: srv.t, raw: raw}
+	r := &rawTLSClient{Conn: tls.Client(recorder, config), t: srv.t, tcpConn: raw}
 	if err := raw.SetDeadline(time.Now().Add(poll.Timeout)); err != nil {
 		srv.t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func (srv *server) dialRawTLS(listener string, version uint16) *rawTLSClient {
 		return r
 	}
 	master, clientRandom := findInKeyLog(srv.t, keyLog.String(), "CLIENT_RANDOM")
-	serverRandom := recorder.prefix[5+4+2:][:32] // Skip the record header, the message header and the version.
+	serverRandom := recorder.firstBytes[5+4+2:][:32] // Skip the record header, the message header and the version.
 	block := prf(master, append(append([]byte("key expansion"), serverRandom...), clientRandom...), 2*16+2*4)
 	r.setKey(block[:16])
 	r.iv, r.seq = block[32:36], 1 // The Finished message had sequence number 0.
@@ -103,7 +103,7 @@ func (srv *server) dialRawTLS(listener string, version uint16) *rawTLSClient {
 }
 
 // findInKeyLog returns the secret with the given label from a TLS key log, and the client random on the same line.
-func findInKeyLog(t *testing.T, keyLog, label string) (secret, random []byte) {
+func findInKeyLog(t *testing.T, keyLog, label string) (secret, clientRandom []byte) {
 	t.Helper()
 	for line := range strings.Lines(keyLog) {
 		parts := strings.Fields(line)
@@ -111,13 +111,13 @@ func findInKeyLog(t *testing.T, keyLog, label string) (secret, random []byte) {
 			continue
 		}
 		var err error
-		if random, err = hex.DecodeString(parts[1]); err != nil {
+		if clientRandom, err = hex.DecodeString(parts[1]); err != nil {
 			t.Fatal(err)
 		}
 		if secret, err = hex.DecodeString(parts[2]); err != nil {
 			t.Fatal(err)
 		}
-		return secret, random
+		return secret, clientRandom
 	}
 	t.Fatalf("no %s in the key log", label)
 	return nil, nil
@@ -194,10 +194,10 @@ func (r *rawTLSClient) appendKeyUpdate(dst []byte) []byte {
 
 // writeRaw writes data directly to the socket. It returns an error if the server has closed the connection.
 func (r *rawTLSClient) writeRaw(data []byte) error {
-	if err := r.raw.SetWriteDeadline(time.Now().Add(poll.Timeout)); err != nil {
+	if err := r.tcpConn.SetWriteDeadline(time.Now().Add(poll.Timeout)); err != nil {
 		r.t.Fatal(err)
 	}
-	_, err := r.raw.Write(data)
+	_, err := r.tcpConn.Write(data)
 	return err
 }
 

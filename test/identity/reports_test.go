@@ -27,10 +27,10 @@ func TestReportDeniedSubscription(t *testing.T) {
 	})
 	other := srv.login("passcode", newToken(t, nil))
 	other.Subscribe("1", "/topic/open/a")
-	wanted := []string{"/topic/open/a", "/topic/closed/b", "/queue/closed", "/topic/open/c"}
-	for len(wanted) > 2 {
+	destinations := []string{"/topic/open/a", "/topic/closed/b", "/queue/closed", "/topic/open/c"}
+	for len(destinations) > 2 {
 		c := srv.login("passcode", newToken(t, nil))
-		for i, destination := range wanted {
+		for i, destination := range destinations {
 			c.SendCommand("SUBSCRIBE", "id", fmt.Sprint(i), "destination", destination, "receipt", destination)
 		}
 		f, err := c.Read(poll.Timeout)
@@ -43,10 +43,10 @@ func TestReportDeniedSubscription(t *testing.T) {
 		if err := c.ExpectClose(poll.Timeout); err != nil {
 			t.Fatal(err)
 		}
-		wanted = slices.DeleteFunc(wanted, func(d string) bool { return d == denied })
+		destinations = slices.DeleteFunc(destinations, func(d string) bool { return d == denied })
 	}
 	c := srv.login("passcode", newToken(t, nil))
-	for i, destination := range wanted {
+	for i, destination := range destinations {
 		c.Subscribe(fmt.Sprint(i), destination)
 	}
 	c.Publish("/topic/open/a", "x")
@@ -63,7 +63,7 @@ func TestReportExpiredTokenInALoop(t *testing.T) {
 	addr := uniqueAddr()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
 	expiredToken := newToken(t, tokens.Values{"exp": time.Now().Add(-time.Hour).Unix()})
-	visibleRecords := func() (lines []logRecord) {
+	nonDebugRecords := func() (lines []logRecord) {
 		for line := range strings.Lines(srv.Log.String()) {
 			var r logRecord
 			if err := json.Unmarshal([]byte(line), &r); err != nil {
@@ -87,14 +87,14 @@ func TestReportExpiredTokenInALoop(t *testing.T) {
 	if got := srv.authFailureCount("expired"); got != fmt.Sprint(rounds+1) {
 		t.Errorf("the metrics count %s refusals, want %d", got, rounds+1)
 	}
-	if records := visibleRecords(); len(records) != 1 || records[0]["msg"] != "client.auth_failed" || records[0]["level"] != "WARN" || records[0]["code"] != "expired" {
+	if records := nonDebugRecords(); len(records) != 1 || records[0]["msg"] != "client.auth_failed" || records[0]["level"] != "WARN" || records[0]["code"] != "expired" {
 		t.Errorf("got %v of %d refusals, want one warning", records, rounds)
 	}
 	if records := filterByRemote(srv.auditRecords("client.auth_failed"), ipOf(other)); len(records) != 1 {
 		t.Errorf("got %v for the other address", records)
 	}
 	srv.Stop() // Stopping writes the summary that is otherwise logged after a minute.
-	if records := visibleRecords(); len(records) != 2 || records[1]["repeated"] != rounds-1.0 || records[1]["remote"] != ipOf(addr) || records[1]["code"] != "expired" {
+	if records := nonDebugRecords(); len(records) != 2 || records[1]["repeated"] != rounds-1.0 || records[1]["remote"] != ipOf(addr) || records[1]["code"] != "expired" {
 		t.Errorf("got %v at the end, want the other %d in one line", records, rounds-1)
 	}
 }
@@ -153,7 +153,7 @@ func TestReportConnectionsPerUser(t *testing.T) {
 		expectLimitReached()
 		_ = c.Close()
 		waitForFreeSlot()
-		c, _ = srv.loginExpiring("tcp", "alice")
+		c, _ = srv.loginWithExpiringToken("tcp", "alice")
 		c.ExpectError("token expired")
 		loginOver("tcp", "alice")
 	}
@@ -173,8 +173,8 @@ func TestReportLargeToken(t *testing.T) {
 	t.Parallel()
 	srv := startServer(t, func(c *connector.Config) { enableJWT(t, c) })
 	tokenOfSize := func(size int) string {
-		filler := size*3/4 - 300 // Allow for base64 and the other claims.
-		return newToken(t, tokens.Values{"groups": strings.Repeat("g", filler)})
+		fillerLength := size*3/4 - 300 // Allow for base64 and the other claims.
+		return newToken(t, tokens.Values{"groups": strings.Repeat("g", fillerLength)})
 	}
 	for _, kib := range []int{6, 12, 15} {
 		token := tokenOfSize(kib << 10)
@@ -189,13 +189,13 @@ func TestReportLargeToken(t *testing.T) {
 		c.Publish("/$auth/refresh", token, "receipt", "renewed")
 		c.ExpectReceipt("renewed")
 	}
-	large := tokenOfSize(17 << 10)
+	oversizedToken := tokenOfSize(17 << 10)
 	for _, transport := range []string{"tcp", "wss"} {
 		c := srv.dial(rig.DialOptions{Listener: transport})
-		c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", large)
+		c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", oversizedToken)
 		c.ExpectError("limits.passcode is 16384")
 	}
-	c := srv.dial(rig.DialOptions{Listener: "ws", Header: http.Header{"Authorization": {"Bearer " + large}}})
+	c := srv.dial(rig.DialOptions{Listener: "ws", Header: http.Header{"Authorization": {"Bearer " + oversizedToken}}})
 	c.SendCommand("CONNECT", "accept-version", "1.2")
 	c.ExpectError(auth.RefusedText)
 }

@@ -15,16 +15,16 @@ import (
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
-// leakLength is the length of the shortest substring of a secret that counts as a leak.
-const leakLength = 12
+// minLeakLength is the length in bytes of the shortest substring of a secret that counts as a leak.
+const minLeakLength = 12
 
 // expectNoLeak checks that no output contains a substring of a secret.
 func expectNoLeak(t *testing.T, secrets []string, outputs map[string]string) {
 	t.Helper()
 	for _, secret := range secrets {
 		for source, text := range outputs {
-			for i := range len(secret) - leakLength + 1 {
-				if index := strings.Index(text, secret[i:i+leakLength]); index >= 0 {
+			for i := range len(secret) - minLeakLength + 1 {
+				if index := strings.Index(text, secret[i:i+minLeakLength]); index >= 0 {
 					t.Errorf("%s shows %q: ...%s...", source, secret, text[max(0, index-200):min(len(text), index+100)])
 					break
 				}
@@ -57,7 +57,7 @@ func TestTokensDoNotLeak(t *testing.T) {
 	for _, token := range append(invalid, valid, otherUser) {
 		secrets = append(secrets, secretParts(token)...)
 	}
-	exchange := func(opts rig.DialOptions, input string) {
+	sendAndRecord := func(opts rig.DialOptions, input string) {
 		c := srv.dial(opts)
 		if err := c.Write([]byte(input + "DISCONNECT\nreceipt:end\n\n\x00")); err != nil {
 			t.Fatal(err)
@@ -71,34 +71,34 @@ func TestTokensDoNotLeak(t *testing.T) {
 		}
 		_ = c.Close()
 	}
-	connect := "CONNECT\naccept-version:1.2\npasscode:" + valid + "\n\n\x00"
+	connectFrame := "CONNECT\naccept-version:1.2\npasscode:" + valid + "\n\n\x00"
 	for _, token := range invalid {
-		exchange(rig.DialOptions{}, "CONNECT\naccept-version:1.2\npasscode:"+token+"\n\n\x00")
-		exchange(rig.DialOptions{Listener: "wss", Header: http.Header{"Authorization": {"Bearer " + token}}}, "CONNECT\naccept-version:1.2\n\n\x00")
-		exchange(rig.DialOptions{Listener: "ws", Header: http.Header{"Cookie": {cookieName + "=" + token}}}, "CONNECT\naccept-version:1.2\n\n\x00")
+		sendAndRecord(rig.DialOptions{}, "CONNECT\naccept-version:1.2\npasscode:"+token+"\n\n\x00")
+		sendAndRecord(rig.DialOptions{Listener: "wss", Header: http.Header{"Authorization": {"Bearer " + token}}}, "CONNECT\naccept-version:1.2\n\n\x00")
+		sendAndRecord(rig.DialOptions{Listener: "ws", Header: http.Header{"Cookie": {cookieName + "=" + token}}}, "CONNECT\naccept-version:1.2\n\n\x00")
 	}
 	for _, input := range []string{
-		"CONNECT\naccept-version:1.2\npasscode:" + valid[:80] + "\n" + valid[80:] + "\n\n\x00",      // newline in the token
-		"CONNECT\naccept-version:1.2\npasscode:" + valid[:80] + "\x00" + valid[80:] + "\n\n\x00",    // NUL in the token
-		"CONNECT\naccept-version:1.2\npasscode" + valid + "\n\n\x00",                                // missing colon
-		"CONNECT\naccept-version:1.2\n:" + valid + "\n\n\x00",                                       // missing header name
-		"CONNECT\naccept-version:" + valid + "\n\n\x00",                                             // wrong header
-		"CONNECT\naccept-version:1.2\npasscode:" + strings.Repeat(valid, 100) + "\n\n\x00",          // too long
-		"CONNECT\naccept-version:1.2\npasscode:" + valid + "\ncontent-length:" + valid + "\n\n\x00", // in place of a number
-		"CONNECT\naccept-version:1.2\npasscode:" + valid + "\nheart-beat:" + valid + "\n\n\x00",     // in place of two numbers
-		"CONNECT\naccept-version:9.9\npasscode:" + valid + "\n\n\x00",                               // rejected before authentication
-		"SEND\npasscode:" + valid + "\n\n\x00",                                                      // not in a CONNECT
-		connect + connect,                                                                           // second CONNECT
-		connect + "SEND\ndestination:/$auth/refresh\nreceipt:r\n\n" + valid + "\x00",                // valid refresh
-		connect + "SEND\ndestination:/$auth/refresh\n\n" + expired + "\x00",                         // refresh with an expired token
-		connect + "SEND\ndestination:/$auth/refresh\n\n" + otherUser + "\x00",                       // refresh as another user
-		connect + "SEND\ndestination:/$auth/refresh\ntransaction:t\n\n" + valid + "\x00",            // refresh in a transaction
-		connect + "SEND\ndestination:/topic/a\npasscode:" + valid + "\nx\\y:\n\n\x00",               // malformed frame
-		connect + "SUBSCRIBE\nid:1\ndestination:/$auth/refresh\npasscode:" + valid + "\n\n\x00",     // invalid SUBSCRIBE
-		// in a stored message
-		connect + "SEND\ndestination:/queue/a\nreceipt:r\nAuthorization:Bearer " + valid + "\n\n" + valid + "\x00",
+		"CONNECT\naccept-version:1.2\npasscode:" + valid[:80] + "\n" + valid[80:] + "\n\n\x00",       // newline in the token
+		"CONNECT\naccept-version:1.2\npasscode:" + valid[:80] + "\x00" + valid[80:] + "\n\n\x00",     // NUL in the token
+		"CONNECT\naccept-version:1.2\npasscode" + valid + "\n\n\x00",                                 // missing colon
+		"CONNECT\naccept-version:1.2\n:" + valid + "\n\n\x00",                                        // missing header name
+		"CONNECT\naccept-version:" + valid + "\n\n\x00",                                              // wrong header
+		"CONNECT\naccept-version:1.2\npasscode:" + strings.Repeat(valid, 100) + "\n\n\x00",           // too long
+		"CONNECT\naccept-version:1.2\npasscode:" + valid + "\ncontent-length:" + valid + "\n\n\x00",  // in place of a number
+		"CONNECT\naccept-version:1.2\npasscode:" + valid + "\nheart-beat:" + valid + "\n\n\x00",      // in place of two numbers
+		"CONNECT\naccept-version:9.9\npasscode:" + valid + "\n\n\x00",                                // rejected before authentication
+		"SEND\npasscode:" + valid + "\n\n\x00",                                                       // not in a CONNECT
+		connectFrame + connectFrame,                                                                  // second CONNECT
+		connectFrame + "SEND\ndestination:/$auth/refresh\nreceipt:r\n\n" + valid + "\x00",            // valid refresh
+		connectFrame + "SEND\ndestination:/$auth/refresh\n\n" + expired + "\x00",                     // refresh with an expired token
+		connectFrame + "SEND\ndestination:/$auth/refresh\n\n" + otherUser + "\x00",                   // refresh as another user
+		connectFrame + "SEND\ndestination:/$auth/refresh\ntransaction:t\n\n" + valid + "\x00",        // refresh in a transaction
+		connectFrame + "SEND\ndestination:/topic/a\npasscode:" + valid + "\nx\\y:\n\n\x00",           // malformed frame
+		connectFrame + "SUBSCRIBE\nid:1\ndestination:/$auth/refresh\npasscode:" + valid + "\n\n\x00", // invalid SUBSCRIBE
+		// token in the header and body of a stored message
+		connectFrame + "SEND\ndestination:/queue/a\nreceipt:r\nAuthorization:Bearer " + valid + "\n\n" + valid + "\x00",
 	} {
-		exchange(rig.DialOptions{}, input)
+		sendAndRecord(rig.DialOptions{}, input)
 	}
 	c := srv.dial(rig.DialOptions{})
 	c.Login("passcode", valid, "login", "alice")

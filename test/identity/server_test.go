@@ -29,8 +29,9 @@ type server struct {
 
 	mu      sync.Mutex
 	clients []*rig.Client // opened by dial; guarded by mu
-	// abandoned has the client addresses of the attempts that beforeExpiry gave up. It is guarded by mu.
-	abandoned []string
+	// abandonedAddrs holds the client addresses of the connections that setUpExpiringSession discarded because their
+	// credentials expired too early. It is guarded by mu.
+	abandonedAddrs []string
 }
 
 // forSubtest returns a handle for the same server that reports failures to t.
@@ -67,10 +68,10 @@ func enableJWT(t *testing.T, c *connector.Config) {
 	allowAll(t, c)
 }
 
-// newToken returns a token for the user alice that is valid for an hour. The values in changes override its claims.
-func newToken(t *testing.T, changes tokens.Values) string {
+// newToken returns a token for the user alice that is valid for an hour. claimOverrides replaces its default claims.
+func newToken(t *testing.T, claimOverrides tokens.Values) string {
 	t.Helper()
-	return tokens.Sign(t, time.Now(), tokens.Signers()["HS256"], nil, changes)
+	return tokens.Sign(t, time.Now(), tokens.Signers()["HS256"], nil, claimOverrides)
 }
 
 // addressCount is the number of addresses that uniqueAddr has returned.
@@ -127,14 +128,14 @@ func (srv *server) login(nameValue ...string) *rig.Client {
 // logRecord is one decoded line of the JSON log.
 type logRecord map[string]any
 
-// auditRecords returns the audit log records with the given message, except those of abandoned connections.
+// auditRecords returns the audit log records with the given message, except those of the clients in abandonedAddrs.
 func (srv *server) auditRecords(message string) []logRecord {
 	srv.t.Helper()
 	records := srv.logRecords(message)
 	srv.mu.Lock()
 	defer srv.mu.Unlock()
 	return slices.DeleteFunc(records, func(r logRecord) bool {
-		return r["stream"] != "audit" || slices.Contains(srv.abandoned, fmt.Sprint(r["remote"]))
+		return r["stream"] != "audit" || slices.Contains(srv.abandonedAddrs, fmt.Sprint(r["remote"]))
 	})
 }
 

@@ -59,7 +59,8 @@ func TestLoginThrottle(t *testing.T) {
 		badVersion.ExpectError("no common STOMP version")
 		srv.failLogin(uniqueAddr(), "login", "alice", "passcode", "wrong")
 	}
-	if d := time.Since(start); tier.IsLong() && d > 9*time.Second { // Delaying any one of the three kinds by a second would take 10 s.
+	// If the server delayed one of the three attempts in the loop by a second, the loop would take 10 s.
+	if d := time.Since(start); tier.IsLong() && d > 9*time.Second {
 		t.Errorf("10 good logins, 10 refusals of a version and 10 of other addresses took %v", d)
 	}
 	attack.Wait()
@@ -67,7 +68,8 @@ func TestLoginThrottle(t *testing.T) {
 	if delay := delays[len(delays)-10]; delay < 500*time.Millisecond {
 		t.Errorf("20 of 30 refusals took less than %v", delay)
 	}
-	if longest := delays[len(delays)-1]; tier.IsLong() && longest > 15*time.Second { // If the delays added up, the last would be 25 s.
+	// If the delays accumulated, the last response would take 25 s.
+	if longest := delays[len(delays)-1]; tier.IsLong() && longest > 15*time.Second {
 		t.Errorf("a refusal took %v", longest)
 	}
 	if n := len(delays); n != 30 {
@@ -78,13 +80,13 @@ func TestLoginThrottle(t *testing.T) {
 // TestFailedLoginsReleaseResources checks that failed logins release their connection slots and file descriptors.
 // TestMain checks for leaked goroutines.
 func TestFailedLoginsReleaseResources(t *testing.T) {
-	const slots = 4
+	const maxSlots = 4
 	srv := startServer(t, func(c *connector.Config) {
 		enableJWT(t, c)
-		c.Limits.Connections = slots
+		c.Limits.Connections = maxSlots
 	})
 	srv.login("passcode", newToken(t, nil))
-	before := countOpenFiles(t)
+	openFilesBefore := countOpenFiles(t)
 	for i := range 60 {
 		transport := []string{"tcp", "tls", "ws", "wss"}[i%4]
 		c := srv.dial(rig.DialOptions{Listener: transport})
@@ -92,15 +94,15 @@ func TestFailedLoginsReleaseResources(t *testing.T) {
 		c.ExpectError(auth.RefusedText)
 		_ = c.Close()
 	}
-	for range slots - 1 {
+	for range maxSlots - 1 {
 		srv.login("passcode", newToken(t, nil))
 	}
 	c := srv.dial(rig.DialOptions{})
 	c.SendCommand("CONNECT", "accept-version", "1.2", "passcode", newToken(t, nil))
 	c.ExpectError("connection limit reached")
 	_ = c.Close()
-	// Only the open sessions remain, with two descriptors each in this process.
-	poll.True(t, "the descriptors are closed", func() bool { return countOpenFiles(t) <= before+2*(slots-1) })
+	// Only the open sessions remain. Each has two descriptors, because client and server share this process.
+	poll.True(t, "the descriptors are closed", func() bool { return countOpenFiles(t) <= openFilesBefore+2*(maxSlots-1) })
 	if failed := srv.auditRecords("client.auth_failed"); len(failed) != 60 {
 		t.Errorf("got %d audit lines, want 60", len(failed))
 	}
@@ -122,15 +124,15 @@ func TestThrottledClientReleasesSlot(t *testing.T) {
 	}
 	start := time.Now()
 	poll.True(t, "all slots", func() bool {
-		var open []*rig.Client
+		var openClients []*rig.Client
 		defer func() {
-			for _, c := range open {
+			for _, c := range openClients {
 				_ = c.Close()
 			}
 		}()
 		for range 10 {
 			c := srv.dial(rig.DialOptions{})
-			open = append(open, c)
+			openClients = append(openClients, c)
 			if _, err := c.Connect("1.2", "passcode", newToken(t, nil)); err != nil {
 				return false
 			}

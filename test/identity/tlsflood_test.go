@@ -49,10 +49,10 @@ func wrapForTransport(transport, text string) string {
 // expectClose discards all input until the server closes the connection.
 func (r *rawTLSClient) expectClose() {
 	r.t.Helper()
-	if err := r.raw.SetReadDeadline(time.Now().Add(poll.Timeout)); err != nil {
+	if err := r.tcpConn.SetReadDeadline(time.Now().Add(poll.Timeout)); err != nil {
 		r.t.Fatal(err)
 	}
-	if _, err := io.Copy(io.Discard, r.raw); errors.Is(err, os.ErrDeadlineExceeded) {
+	if _, err := io.Copy(io.Discard, r.tcpConn); errors.Is(err, os.ErrDeadlineExceeded) {
 		r.t.Error("the server did not close the connection")
 	}
 }
@@ -123,7 +123,7 @@ func TestTLSKeyUpdates(t *testing.T) {
 			data := r.appendKeyUpdate(nil)
 			for j, b := range []byte(wrapForTransport(transport, "BEGIN\ntransaction:"+id+"\nreceipt:"+id+"\n\n\x00")) {
 				data = r.appendRecord(data, recordTypeData, []byte{b})
-				if j%8 < i/2 { // Limit the updates, because crypto/tls accepts only 16 consecutive responses.
+				if j%8 < i/2 { // Send few key updates, because crypto/tls accepts only 16 in a row from the server.
 					data = r.appendKeyUpdate(data)
 				}
 			}
@@ -148,7 +148,7 @@ func TestTLSUnreadKeyUpdates(t *testing.T) {
 	})
 	for _, transport := range []string{"tls", "wss"} {
 		r, other := srv.loginRawTLS(transport, tls.VersionTLS13), srv.login()
-		if err := r.raw.SetDeadline(time.Now().Add(6 * poll.Timeout)); err != nil { // Building the records is slow.
+		if err := r.tcpConn.SetDeadline(time.Now().Add(6 * poll.Timeout)); err != nil { // Building the records is slow.
 			t.Fatal(err)
 		}
 		heartbeat := wrapForTransport(transport, "\n")
@@ -168,7 +168,7 @@ func TestTLSUnreadKeyUpdates(t *testing.T) {
 				}
 			}
 		}()
-		slowest := time.Duration(0)
+		maxRoundTrip := time.Duration(0)
 		for closed := false; !closed; {
 			select {
 			case <-done:
@@ -177,10 +177,10 @@ func TestTLSUnreadKeyUpdates(t *testing.T) {
 			}
 			start := time.Now()
 			other.ExpectIdle()
-			slowest = max(slowest, time.Since(start))
+			maxRoundTrip = max(maxRoundTrip, time.Since(start))
 		}
-		if slowest > 10*time.Second {
-			t.Errorf("over %s: another client waited for %v", transport, slowest)
+		if maxRoundTrip > 10*time.Second {
+			t.Errorf("over %s: another client waited for %v", transport, maxRoundTrip)
 		}
 		poll.True(t, "end of the session", func() bool { return len(srv.Connections()) == 1 })
 		_ = other.Close()
@@ -197,7 +197,7 @@ func TestSlowReadersOfLargeMessages(t *testing.T) {
 		stallTimeout  = 5 * time.Second // This leaves room for pauses of the process on a busy machine.
 		bodySize      = 8 << 20
 		bytesPerPause = 128 << 10
-		pause         = 110 * time.Millisecond // Reading the body takes about 7 s.
+		pauseDuration = 110 * time.Millisecond // Reading the body takes about 7 s.
 	)
 	srv := startServer(t, func(c *connector.Config) {
 		c.Limits.WriteStall, c.Limits.Body = stallTimeout, bodySize
@@ -206,7 +206,7 @@ func TestSlowReadersOfLargeMessages(t *testing.T) {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
 			srv := srv.forSubtest(t)
-			c := srv.dialSlowReader(transport, bytesPerPause, pause)
+			c := srv.dialSlowReader(transport, bytesPerPause, pauseDuration)
 			c.Login()
 			c.Subscribe("1", "/topic/"+transport)
 			publisher := srv.login()

@@ -27,17 +27,17 @@ type unackedMessage struct {
 func TestUnackedLimitsSpanSubscriptions(t *testing.T) {
 	t.Parallel()
 	const (
-		queues, messagesPerQueue    = 8, 40
-		maxUnacked, maxUnackedBytes = 12, 96 << 10
+		queueCount, messagesPerQueue = 8, 40
+		maxUnacked, maxUnackedBytes  = 12, 96 << 10
 	)
 	srv := startServer(t, func(c *connector.Config) { c.Limits.Unacked, c.Limits.UnackedBytes = maxUnacked, maxUnackedBytes })
 	publisher, c := srv.login(), srv.login()
-	for q := range queues {
+	for q := range queueCount {
 		c.Subscribe(fmt.Sprint(q), "/queue/"+fmt.Sprint(q), "ack", "client-individual", "prefetch-count", "20")
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
 	for i := range messagesPerQueue {
-		for q := range queues {
+		for q := range queueCount {
 			size := rng.IntN(3_000)
 			switch rng.IntN(20) {
 			case 0:
@@ -52,7 +52,7 @@ func TestUnackedLimitsSpanSubscriptions(t *testing.T) {
 	publisher.ExpectReceipt("all")
 
 	var unacked []unackedMessage
-	nextNumber, unackedBytes, remaining, peakUnacked := make([]int, queues), 0, queues*messagesPerQueue, 0
+	nextNumber, unackedBytes, remaining, peakUnacked := make([]int, queueCount), 0, queueCount*messagesPerQueue, 0
 	for remaining > 0 {
 		// Read the messages that have arrived, then ack a few at random.
 		c.SendCommand("BEGIN", "transaction", "t", "receipt", "r")
@@ -111,16 +111,16 @@ func messagesUntil(t *testing.T, c *rig.Client, command string) func(yield func(
 // messages.
 func TestUnackedLimitWithIdleSubscriptions(t *testing.T) {
 	t.Parallel()
-	const queues, maxUnacked = 8, 3
+	const queueCount, maxUnacked = 8, 3
 	srv := startServer(t, func(c *connector.Config) {
 		c.Limits.Unacked = maxUnacked
 		c.Queues.Settings = []connector.QueueSetting{{Queue: "0", Exclusive: true}, {Queue: "1", Prioritized: true}}
 	})
 	publisher, c := srv.login(), srv.login()
-	for q := range queues {
+	for q := range queueCount {
 		c.Subscribe(fmt.Sprint(q), "/queue/"+fmt.Sprint(q), "ack", "client-individual")
 	}
-	for q := range queues {
+	for q := range queueCount {
 		publisher.Publish("/queue/"+fmt.Sprint(q), fmt.Sprint(q))
 	}
 	publisher.Publish("/topic/x", "", "receipt", "all")
@@ -129,8 +129,8 @@ func TestUnackedLimitWithIdleSubscriptions(t *testing.T) {
 	for range maxUnacked {
 		got[string(c.ExpectFrame("MESSAGE").Body)] = true
 	}
-	others := make([]*rig.Client, queues)
-	for q := range queues {
+	others := make([]*rig.Client, queueCount)
+	for q := range queueCount {
 		if name := fmt.Sprint(q); !got[name] {
 			others[q] = srv.login() // Use one connection per queue to stay below the limit.
 			others[q].Subscribe("1", "/queue/"+name, "ack", "client-individual")
@@ -170,7 +170,8 @@ func TestAckTimeoutFreesUnackedSlot(t *testing.T) {
 	if f := c.ExpectFrame("MESSAGE"); string(f.Body) != "waits" {
 		t.Errorf("got %s", f)
 	}
-	if elapsed := time.Since(start); elapsed > 7*time.Second { // Without a wake-up, the subscription polls only every 10 s.
+	// If the timeout did not wake the subscription, it would wait for its next poll, 10 s later.
+	if elapsed := time.Since(start); elapsed > 7*time.Second {
 		t.Errorf("the message arrived after %v", elapsed)
 	}
 	other.ExpectFrame("MESSAGE")

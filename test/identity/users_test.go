@@ -84,9 +84,9 @@ func TestUsers(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 	b.ExpectIdle()
-	old := srv.dial(rig.DialOptions{})
-	old.SendCommand("CONNECT", "accept-version", "1.2", "login", "alice", "passcode", "secret-a")
-	old.ExpectError(auth.RefusedText)
+	oldPasscodeClient := srv.dial(rig.DialOptions{})
+	oldPasscodeClient.SendCommand("CONNECT", "accept-version", "1.2", "login", "alice", "passcode", "secret-a")
+	oldPasscodeClient.ExpectError(auth.RefusedText)
 	srv.login("login", "alice", "passcode", "secret-new").ExpectIdle()
 
 	rig.ReplaceFile(t, file, usersFileLine(t, "alice", "secret-new", "reader"))
@@ -129,21 +129,21 @@ func TestClientCertificate(t *testing.T) {
 	if got := billing.Login("login", "admin", "client-id", "admin").Get("session"); got != "spiffe___example_org_billing" {
 		t.Errorf("got the session %q", got)
 	}
-	durable := []string{"durable-subscription-name", "d", "ack", "client"}
-	billing.Subscribe("1", "/topic-store/kept", durable...)
+	durableHeaders := []string{"durable-subscription-name", "d", "ack", "client"}
+	billing.Subscribe("1", "/topic-store/kept", durableHeaders...)
 	_ = billing.Close()
 	poll.True(t, "end of the session", func() bool { return len(srv.Connections()) == 0 })
 	other := srv.dial(withCert("spiffe://example.org/other"))
 	other.Login()
-	other.Subscribe("1", "/topic-store/kept", durable...)
+	other.Subscribe("1", "/topic-store/kept", durableHeaders...)
 	// This deletes only the other identity's subscription.
-	other.SendCommand("UNSUBSCRIBE", append([]string{"id", "1", "receipt", "gone"}, durable[:2]...)...)
+	other.SendCommand("UNSUBSCRIBE", append([]string{"id", "1", "receipt", "gone"}, durableHeaders[:2]...)...)
 	other.ExpectReceipt("gone")
 	other.Publish("/topic-store/kept", "meanwhile", "receipt", "stored")
 	other.ExpectReceipt("stored")
 	resumed := srv.dial(withCert("spiffe://example.org/billing"))
 	resumed.Login()
-	resumed.Subscribe("1", "/topic-store/kept", durable...)
+	resumed.Subscribe("1", "/topic-store/kept", durableHeaders...)
 	if got := resumed.ExpectFrame("MESSAGE"); string(got.Body) != "meanwhile" {
 		t.Errorf("got %s", got)
 	}

@@ -166,9 +166,9 @@ func TestDeflateBomb(t *testing.T) {
 // payload, and that the frame limits also apply to fragmented messages.
 func TestOneByteFragments(t *testing.T) {
 	tier.Long(t)
-	const fragments = 131_000
-	srv := startServer(t, func(c *connector.Config) { c.Limits.Body = fragments + 1_000 })
-	fragmented := func(prefix string, n int) []byte {
+	const fragmentCount = 131_000
+	srv := startServer(t, func(c *connector.Config) { c.Limits.Body = fragmentCount + 1_000 })
+	buildFragments := func(prefix string, n int) []byte {
 		b := appendFrame(nil, opcodeText, []byte(prefix))
 		for range n {
 			b = appendFrame(b, 0, []byte("x"))
@@ -178,7 +178,7 @@ func TestOneByteFragments(t *testing.T) {
 	const connect = "CONNECT\naccept-version:1.2\n\n\x00"
 	unfinished, _ := srv.dialRawWebSocket()
 	before, _ := heapStats()
-	if _, err := unfinished.Write(fragmented(connect+"SEND\ndestination:/topic/a\n\n", fragments)); err != nil {
+	if _, err := unfinished.Write(buildFragments(connect+"SEND\ndestination:/topic/a\n\n", fragmentCount)); err != nil {
 		t.Fatal(err)
 	}
 	if _, payload := unfinished.readFrame(); !bytes.HasPrefix(payload, []byte("CONNECTED\n")) {
@@ -186,10 +186,10 @@ func TestOneByteFragments(t *testing.T) {
 	}
 	poll.True(t, "all fragments", func() bool {
 		all := srv.Connections()
-		return len(all) == 1 && all[0].BytesIn >= fragments
+		return len(all) == 1 && all[0].BytesIn >= fragmentCount
 	})
 	if after, _ := heapStats(); after > before+1<<20 {
-		t.Errorf("%d fragments hold %d bytes", fragments, after-before)
+		t.Errorf("%d fragments hold %d bytes", fragmentCount, after-before)
 	}
 	for prefix, want := range map[string]string{
 		"CONNECT\nlogin:":  "limits.passcode is 16384",
@@ -199,10 +199,10 @@ func TestOneByteFragments(t *testing.T) {
 	} {
 		s, _ := srv.dialRawWebSocket()
 		if strings.HasPrefix(prefix, connect) {
-			go func() { _, _ = s.Write(fragmented(prefix, fragments+2_000)) }() // The write fails when the server closes.
+			go func() { _, _ = s.Write(buildFragments(prefix, fragmentCount+2_000)) }() // The write fails when the server closes.
 			s.readFrame()
 		} else {
-			go func() { _, _ = s.Write(fragmented(prefix, 20_000)) }()
+			go func() { _, _ = s.Write(buildFragments(prefix, 20_000)) }()
 		}
 		if _, payload := s.readFrame(); !bytes.HasPrefix(payload, []byte("ERROR\n")) || !bytes.Contains(payload, []byte(want)) {
 			t.Errorf("%q: got %q, want the ERROR %s", prefix, payload, want)

@@ -26,8 +26,8 @@ type iframeSession struct {
 	finished bool // Guarded by browser.mu.
 }
 
-// A frameCommand instructs the driver page to add or remove the iframe of a session.
-type frameCommand struct {
+// An iframeCommand instructs the driver page (the top-level page in Chromium) to add or remove the iframe of a session.
+type iframeCommand struct {
 	verb string
 	ID   string `json:"id"`
 	Page string `json:"page,omitempty"`
@@ -47,7 +47,7 @@ func (b *browser) startTask(t *testing.T, label, host string, task iframeTask) *
 	if host == "" {
 		host, _, _ = net.SplitHostPort(b.address)
 	}
-	b.frameCommands <- frameCommand{"add", id, "http://" + b.origin(host) + "/frame?session=" + id}
+	b.iframeCommands <- iframeCommand{"add", id, "http://" + b.origin(host) + "/frame?session=" + id}
 	return f.session
 }
 
@@ -66,12 +66,12 @@ func (b *browser) finishSession(id string, err error) {
 	b.mu.Unlock()
 	if !alreadyFinished {
 		f.markDone(err)
-		b.frameCommands <- frameCommand{verb: "remove", ID: id}
+		b.iframeCommands <- iframeCommand{verb: "remove", ID: id}
 	}
 }
 
 // newHandler returns the HTTP handler for the driver page, the iframes, their scripts and the endpoints that they call.
-func (b *browser) newHandler(modules string) http.Handler {
+func (b *browser) newHandler(modulesDir string) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
 		http.ServeFile(w, r, jsDir+"/driver.html")
@@ -80,16 +80,16 @@ func (b *browser) newHandler(modules string) http.Handler {
 		http.ServeFile(w, r, jsDir+"/frame.html")
 	})
 	mux.Handle("GET /js/", http.StripPrefix("/js/", http.FileServer(http.Dir(jsDir))))
-	mux.Handle("GET /modules/", http.StripPrefix("/modules/", http.FileServer(http.Dir(modules+"/node_modules"))))
-	mux.HandleFunc("GET /orders", b.serveFrameCommands)
+	mux.Handle("GET /modules/", http.StripPrefix("/modules/", http.FileServer(http.Dir(modulesDir+"/node_modules"))))
+	mux.HandleFunc("GET /orders", b.serveIframeCommands)
 	mux.HandleFunc("GET /sessions/{id}", b.serveTask)
 	mux.HandleFunc("POST /sessions/{id}/events", b.handleEvents)
 	mux.HandleFunc("POST /sessions/{id}/end", b.handleResult)
 	return mux
 }
 
-// serveFrameCommands streams commands to the driver page as server-sent events.
-func (b *browser) serveFrameCommands(w http.ResponseWriter, r *http.Request) {
+// serveIframeCommands streams the commands that add and remove iframes to the browser as server-sent events.
+func (b *browser) serveIframeCommands(w http.ResponseWriter, r *http.Request) {
 	select {
 	case b.driverReady <- struct{}{}:
 	default:
@@ -101,7 +101,7 @@ func (b *browser) serveFrameCommands(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		select {
-		case command := <-b.frameCommands:
+		case command := <-b.iframeCommands:
 			data, err := json.Marshal(command)
 			if err != nil {
 				return

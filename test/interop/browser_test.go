@@ -20,8 +20,8 @@ import (
 // foreignHost is a host name that Chromium resolves to 127.0.0.1. Pages served under it have a non-loopback origin.
 const foreignHost = "elsewhere.test"
 
-// browserClient runs scenarios with a JavaScript library in Chromium. Each scenario runs in an iframe of the driver
-// page that the test serves.
+// browserClient runs scenarios with a JavaScript library in Chromium. Each scenario runs in its own iframe of a page
+// that the test serves.
 type browserClient struct {
 	name       string
 	npmPackage string
@@ -43,8 +43,8 @@ func (b browserClient) start(t *testing.T, srv *testserver.Server, scenario stri
 	})
 }
 
-// A browser is a running Chromium and the HTTP server of its driver page. The driver page adds and removes iframes on
-// the test's command.
+// A browser is a running Chromium and the HTTP server from which it loads the driver page. The driver page is the
+// top-level page, which adds and removes one iframe per scenario as the test instructs it.
 type browser struct {
 	command    *exec.Cmd
 	stderr     bytes.Buffer // Chromium's standard error. Valid once exited is closed.
@@ -54,8 +54,8 @@ type browser struct {
 	address    string
 	server     *http.Server
 
-	frameCommands chan frameCommand
-	driverReady   chan struct{} // Signaled when the driver page subscribes to frameCommands.
+	iframeCommands chan iframeCommand
+	driverReady    chan struct{} // Signaled when the driver page subscribes to iframeCommands.
 
 	mu       sync.Mutex
 	sessions map[string]*iframeSession // Guarded by mu.
@@ -86,7 +86,7 @@ func launchBrowser() (*browser, error) {
 	}
 	b := &browser{
 		exited: make(chan struct{}), address: listener.Addr().String(),
-		frameCommands: make(chan frameCommand, 1024), driverReady: make(chan struct{}, 1), sessions: make(map[string]*iframeSession),
+		iframeCommands: make(chan iframeCommand, 1024), driverReady: make(chan struct{}, 1), sessions: make(map[string]*iframeSession),
 	}
 	b.server = &http.Server{Handler: b.newHandler(modules), ReadHeaderTimeout: poll.Timeout}
 	go func() { _ = b.server.Serve(listener) }()
@@ -119,7 +119,8 @@ func (b *browser) startChromium(chromiumPath string) error {
 		"--user-data-dir="+b.profileDir, "--host-resolver-rules=MAP "+foreignHost+" 127.0.0.1",
 		"--remote-debugging-pipe", "http://"+b.address+"/")
 	b.command.Stderr = &b.stderr
-	b.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Lets close kill Chromium's child processes too.
+	// A separate process group lets browser.close kill Chromium's child processes too.
+	b.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	pipeReader, pipeWriter, err := os.Pipe()
 	if err != nil {
 		return err

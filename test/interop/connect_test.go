@@ -60,7 +60,7 @@ func TestConnect(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	anonymousSession := regexp.MustCompile(`^stomp-[0-9a-f]{32}$`)
-	for _, c := range clients {
+	for _, c := range allClients {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
 			variants := connectVariants[c.String()]
@@ -118,12 +118,12 @@ func TestFanOut(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	const count = 1000
-	for _, c := range clients {
+	for _, c := range allClients {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
 			ch := uniqueChannel(t)
 			seen := c.start(t, srv, "fan_out", options{Channel: ch, Count: count}).wait(t)
-			for _, version := range versions {
+			for _, version := range stompVersions {
 				messages := seen.filter("message", "sub-"+version)
 				checkBodies(t, messages, numberStrings(0, count))
 				for _, m := range messages {
@@ -163,7 +163,7 @@ func checkBodies(t *testing.T, messages events, want []string) {
 func TestBodies(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, versions, func(t *testing.T, c client, version string) { testBodies(t, srv, c, version) })
+	forEachClient(t, stompVersions, func(t *testing.T, c client, version string) { testBodies(t, srv, c, version) })
 }
 
 // TestFragments checks that clients reassemble a message that the server splits into several WebSocket frames, even if
@@ -215,7 +215,7 @@ func testBodies(t *testing.T, srv *testserver.Server, c client, version string) 
 func TestReceipts(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, versions, func(t *testing.T, c client, version string) {
+	forEachClient(t, stompVersions, func(t *testing.T, c client, version string) {
 		seen := c.start(t, srv, "receipts", options{Version: version, Channel: uniqueChannel(t)}).wait(t)
 		var requested, got []string
 		for _, e := range seen.filter("asked", "client") {
@@ -251,31 +251,31 @@ func TestHeartBeat(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--limits-heartbeat", "1s")
 	const idleMS = 5000
-	running := make(map[string]*session)
-	for _, c := range clients {
-		for _, version := range versions {
+	sessionsByName := make(map[string]*session)
+	for _, c := range allClients {
+		for _, version := range stompVersions {
 			name := c.String() + "/" + version
-			running[name] = c.start(t, srv, "heart_beat",
+			sessionsByName[name] = c.start(t, srv, "heart_beat",
 				options{Version: version, Channel: uniqueChannel(t, name), IdleMS: idleMS, HeartBeatMS: 1000})
 		}
 	}
-	for name, s := range running {
+	for name, s := range sessionsByName {
 		t.Run(name, func(t *testing.T) {
 			seen := s.wait(t)
-			offered, found := seen.single(t, "connected", "client").Headers["heart-beat"]
-			beats := seen.single(t, "idled", "client").Headers
-			received, errIn := strconv.Atoi(beats["in"])
-			sent, errOut := strconv.Atoi(beats["out"])
+			heartBeatHeader, found := seen.single(t, "connected", "client").Headers["heart-beat"]
+			heartBeatCounts := seen.single(t, "idled", "client").Headers
+			received, errIn := strconv.Atoi(heartBeatCounts["in"])
+			sent, errOut := strconv.Atoi(heartBeatCounts["out"])
 			if errIn != nil || errOut != nil {
-				t.Fatalf("no counts: %v", beats)
+				t.Fatalf("no counts: %v", heartBeatCounts)
 			}
 			if strings.HasSuffix(name, "1.0") {
 				if found || received != 0 {
-					t.Errorf("heart-beat %q and %d beats on 1.0, want none", offered, received)
+					t.Errorf("heart-beat %q and %d beats on 1.0, want none", heartBeatHeader, received)
 				}
 			} else {
-				if offered != "1000,1000" {
-					t.Errorf("heart-beat is %q, want 1000,1000", offered)
+				if heartBeatHeader != "1000,1000" {
+					t.Errorf("heart-beat is %q, want 1000,1000", heartBeatHeader)
 				}
 				// The server sends a heart-beat after half a second without output. The clients send a heart-beat every
 				// second, or every 0.7 s in the case of go-stomp.
@@ -291,26 +291,26 @@ func TestHeartBeat(t *testing.T) {
 	}
 }
 
-// TestNoHeartBeat checks that a client with heart-beats disabled can stay idle without being told to expect any. It is
-// a regression test: go-stomp, and therefore Telegraf, used to close such connections. Set NATSTOMP_IDLE (for example
-// to 60s) for a longer idle period.
+// TestNoHeartBeat checks that the server offers no heart-beats to a client that disables them, and that the client can
+// stay idle. It is a regression test: go-stomp, and therefore Telegraf, used to close these idle connections. Set
+// NATSTOMP_IDLE (for example to 60s) for a longer idle period.
 func TestNoHeartBeat(t *testing.T) {
 	t.Parallel()
-	idle := 3 * time.Second
+	idleDuration := 3 * time.Second
 	if text := os.Getenv("NATSTOMP_IDLE"); text != "" {
 		var err error
-		if idle, err = time.ParseDuration(text); err != nil {
+		if idleDuration, err = time.ParseDuration(text); err != nil {
 			t.Fatal(err)
 		}
 	}
 	srv := testserver.Start(t, "--limits-heartbeat", "200ms")
-	for _, c := range clients {
+	for _, c := range allClients {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
-			running := c.start(t, srv, "heart_beat", options{Version: "1.2", Channel: uniqueChannel(t), IdleMS: int(idle.Milliseconds())})
+			running := c.start(t, srv, "heart_beat", options{Version: "1.2", Channel: uniqueChannel(t), IdleMS: int(idleDuration.Milliseconds())})
 			select {
 			case <-running.done:
-			case <-time.After(idle):
+			case <-time.After(idleDuration):
 			}
 			seen := running.wait(t)
 			if got := seen.single(t, "connected", "client").Headers["heart-beat"]; got != "0,0" {

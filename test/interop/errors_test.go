@@ -30,12 +30,11 @@ var errorCases = []errorCase{
 }
 
 // TestErrors checks that every library receives a descriptive ERROR frame for each invalid action, before the
-// connection closes. It also checks implicitly that stompit survives the frame: a content-type of exactly text/plain
-// would crash its process.
+// connection closes. It also guards against an ERROR with a content-type of exactly text/plain, which crashes stompit.
 func TestErrors(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, versions, func(t *testing.T, c client, version string) { testErrors(t, srv, c, version) })
+	forEachClient(t, stompVersions, func(t *testing.T, c client, version string) { testErrors(t, srv, c, version) })
 }
 
 func testErrors(t *testing.T, srv *testserver.Server, c client, version string) {
@@ -64,8 +63,8 @@ func testErrors(t *testing.T, srv *testserver.Server, c client, version string) 
 		if f.Verb == "connect" {
 			serverVersions := strings.Split(e.Headers["version"], ",")
 			slices.Sort(serverVersions)
-			if !slices.Equal(serverVersions, versions) {
-				t.Errorf("%s: version lists %q, want %q", f.Name, serverVersions, versions)
+			if !slices.Equal(serverVersions, stompVersions) {
+				t.Errorf("%s: version lists %q, want %q", f.Name, serverVersions, stompVersions)
 			}
 			seen.single(t, "refused", f.Name)
 			if connected := seen.filter("connected", f.Name); len(connected) > 0 {
@@ -86,7 +85,7 @@ func checkErrorBody(t *testing.T, c client, version string, action invalidAction
 		version = "1.0" // Headers are not escaped before CONNECTED.
 	}
 	header := headerPair{"message", strings.TrimRight(string(e.Body), "\n")}
-	if got, want := e.Headers["message"], quirks[c.String()].asReceived(version, header)[1]; got != want {
+	if got, want := e.Headers["message"], quirksByClient[c.String()].asReceived(version, header)[1]; got != want {
 		t.Errorf("%s: the header message is %q, the body %q", action.Name, got, e.Body)
 	}
 }

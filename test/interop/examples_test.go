@@ -84,13 +84,13 @@ func runInChromium(t *testing.T, scenario string, urls ...string) {
 func TestChat(t *testing.T) {
 	t.Parallel()
 	firstURL, output := startExample(t, "chat", "-nats", "127.0.0.1:0")
-	join := regexp.MustCompile(`-join (\S+)`).FindStringSubmatch(output)
-	if join == nil {
+	joinMatch := regexp.MustCompile(`-join (\S+)`).FindStringSubmatch(output)
+	if joinMatch == nil {
 		t.Fatalf("the example does not print how to start a second node: %q", output)
 	}
-	secondURL, _ := startExample(t, "chat", "-join", join[1])
-	port := regexp.MustCompile(`:\d+\n$`)
-	if command := port.ReplaceAllString(strings.TrimPrefix(output, "For a second node: "), ":4222\n"); !embeddingDocHasLine(t, command) || !embeddingDocHasLine(t, "go run ./examples/chat\n") {
+	secondURL, _ := startExample(t, "chat", "-join", joinMatch[1])
+	portPattern := regexp.MustCompile(`:\d+\n$`)
+	if command := portPattern.ReplaceAllString(strings.TrimPrefix(output, "For a second node: "), ":4222\n"); !embeddingDocHasLine(t, command) || !embeddingDocHasLine(t, "go run ./examples/chat\n") {
 		t.Errorf("docs/embedding.md does not have the commands, such as %q", command)
 	}
 	runInChromium(t, "chat", firstURL, secondURL)

@@ -11,10 +11,10 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// versions lists the STOMP versions under test.
-var versions = []string{"1.0", "1.1", "1.2"}
+// stompVersions lists the STOMP versions under test.
+var stompVersions = []string{"1.0", "1.1", "1.2"}
 
-func goConnect(r *goRunner) error {
+func goConnectScenario(r *goRunner) error {
 	for _, v := range r.Variants {
 		var opts []func(*stomp.Conn) error
 		if v.Command == "STOMP" {
@@ -38,9 +38,9 @@ func goConnect(r *goRunner) error {
 	return nil
 }
 
-func goFanOut(r *goRunner) error {
+func goFanOutScenario(r *goRunner) error {
 	var subs []*goSubscription
-	for _, v := range versions {
+	for _, v := range stompVersions {
 		c, err := r.dialVersion("sub-"+v, v)
 		if err != nil {
 			return err
@@ -74,9 +74,9 @@ func goFanOut(r *goRunner) error {
 	return publisher.close()
 }
 
-// goReceipts requests a receipt wherever go-stomp supports it. It reports an "asked" event before each step and a
-// "receipt" event after it.
-func goReceipts(r *goRunner) error {
+// goReceiptsScenario requests a receipt wherever go-stomp supports it. It reports an "asked" event before each step and
+// a "receipt" event after the step.
+func goReceiptsScenario(r *goRunner) error {
 	c, err := r.dial("client")
 	if err != nil {
 		return err
@@ -121,7 +121,7 @@ func goReceipts(r *goRunner) error {
 	return nil
 }
 
-func goLive(r *goRunner) error {
+func goPublishAfterSubscribeScenario(r *goRunner) error {
 	publisher, err := r.dial("publisher")
 	if err != nil {
 		return err
@@ -146,7 +146,7 @@ func goLive(r *goRunner) error {
 	return errors.Join(subscriber.close(), publisher.close())
 }
 
-func goBodies(r *goRunner) error {
+func goBodiesScenario(r *goRunner) error {
 	c, err := r.dial("client")
 	if err != nil {
 		return err
@@ -168,9 +168,9 @@ func goBodies(r *goRunner) error {
 	return c.close()
 }
 
-func goHeaders(r *goRunner) error {
+func goHeadersScenario(r *goRunner) error {
 	var subs []*goSubscription
-	for _, v := range versions {
+	for _, v := range stompVersions {
 		c, err := r.dialVersion("sub-"+v, v)
 		if err != nil {
 			return err
@@ -215,10 +215,11 @@ func goHeaders(r *goRunner) error {
 	return errors.Join(consumer.close(), publisher.close())
 }
 
-func goHeartBeat(r *goRunner) error {
+func goHeartBeatScenario(r *goRunner) error {
 	c, err := r.dial("client",
 		stomp.ConnOpt.HeartBeat(time.Duration(r.HeartBeatMS)*time.Millisecond, time.Duration(r.HeartBeatMS)*time.Millisecond),
-		// go-stomp sends heart-beats this much earlier than the interval, and waits this much longer for the server's.
+		// HeartBeatError is a tolerance: go-stomp sends its heart-beats 300 ms early and accepts the server's 300 ms
+		// late.
 		stomp.ConnOpt.HeartBeatError(300*time.Millisecond))
 	if err != nil {
 		return err
@@ -246,7 +247,7 @@ func goHeartBeat(r *goRunner) error {
 	return c.close()
 }
 
-func goErrors(r *goRunner) error {
+func goErrorsScenario(r *goRunner) error {
 	for _, f := range r.InvalidActions {
 		c, err := r.dial(f.Name)
 		if err != nil {
@@ -301,9 +302,9 @@ func goTriggerError(r *goRunner, c *goConn, action invalidAction) error {
 	return fmt.Errorf("no such verb: %q", action.Verb)
 }
 
-// unsubscribe unsubscribes and waits for the receipt, on which go-stomp closes the subscription's channel. go-stomp's
-// Unsubscribe can miss that close and return a spurious timeout, so this method ignores the timeout and waits for the
-// channel itself.
+// unsubscribe sends UNSUBSCRIBE and waits for the receipt. go-stomp closes the subscription's channel when the receipt
+// arrives, but its Unsubscribe can miss the close and return a spurious timeout. This method therefore ignores the
+// timeout and waits for the channel to close.
 func (s *goSubscription) unsubscribe() error {
 	err := s.Unsubscribe()
 	if err != nil && !errors.Is(err, &stomp.ErrUnsubscribeReceiptTimeout) {

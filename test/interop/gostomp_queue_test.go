@@ -29,7 +29,7 @@ func (s *goSubscription) ackAndDisconnect(count int) error {
 	return s.conn.close()
 }
 
-func goAckModes(r *goRunner) error {
+func goAckModesScenario(r *goRunner) error {
 	producer, err := r.dial("producer")
 	if err != nil {
 		return err
@@ -79,7 +79,7 @@ func goAckModes(r *goRunner) error {
 	return producer.close()
 }
 
-func goCompeting(r *goRunner) error {
+func goCompetingConsumersScenario(r *goRunner) error {
 	var wg sync.WaitGroup
 	defer func() {
 		r.closeAll() // Stops the consumer goroutines.
@@ -126,7 +126,7 @@ func goCompeting(r *goRunner) error {
 	return nil
 }
 
-func goNack(r *goRunner) error {
+func goNackScenario(r *goRunner) error {
 	producer, err := r.dial("producer")
 	if err != nil {
 		return err
@@ -204,7 +204,7 @@ func goNackIndividual(r *goRunner, producer *goConn) error {
 	return errors.Join(sub.conn.Ack(nacked), sub.conn.close())
 }
 
-func goReconnect(r *goRunner) error {
+func goReconnectScenario(r *goRunner) error {
 	producer, err := r.dial("producer")
 	if err != nil {
 		return err
@@ -248,7 +248,7 @@ func goReconnect(r *goRunner) error {
 	return errors.Join(second.ackAndDisconnect(1), producer.close())
 }
 
-func goTransactions(r *goRunner) error {
+func goTransactionsScenario(r *goRunner) error {
 	conns := make(map[string]*goConn)
 	for _, connName := range []string{"producer", "other", "consumer"} {
 		c, err := r.dial(connName)
@@ -359,7 +359,7 @@ func goTransactedAcks(r *goRunner, producer *goConn) error {
 	return second.ackAndDisconnect(1)
 }
 
-func goPublish(r *goRunner) error {
+func goPublishScenario(r *goRunner) error {
 	c, err := r.dial("publisher")
 	if err != nil {
 		return err
@@ -372,7 +372,7 @@ func goPublish(r *goRunner) error {
 	return c.close()
 }
 
-func goConsume(r *goRunner) error {
+func goConsumeScenario(r *goRunner) error {
 	sub, err := r.dialAndSubscribe("consumer", r.Destination, r.AckMode, r.Headers...)
 	if err != nil {
 		return err

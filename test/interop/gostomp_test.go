@@ -25,10 +25,10 @@ func (goStomp) String() string { return "gostomp" }
 
 // goScenarios maps scenario names to their go-stomp implementations. They mirror testdata/stomp_client.py.
 var goScenarios = map[string]func(*goRunner) error{
-	"connect": goConnect, "fan_out": goFanOut, "ack_modes": goAckModes, "competing": goCompeting, "nack": goNack,
-	"reconnect": goReconnect, "receipts": goReceipts, "live": goLive, "transactions": goTransactions,
-	"bodies": goBodies, "headers": goHeaders, "heart_beat": goHeartBeat, "errors": goErrors,
-	"publish": goPublish, "consume": goConsume, "request": goRequest, "respond": goRespond,
+	"connect": goConnectScenario, "fan_out": goFanOutScenario, "ack_modes": goAckModesScenario, "competing": goCompetingConsumersScenario, "nack": goNackScenario,
+	"reconnect": goReconnectScenario, "receipts": goReceiptsScenario, "live": goPublishAfterSubscribeScenario, "transactions": goTransactionsScenario,
+	"bodies": goBodiesScenario, "headers": goHeadersScenario, "heart_beat": goHeartBeatScenario, "errors": goErrorsScenario,
+	"publish": goPublishScenario, "consume": goConsumeScenario, "request": goRequestScenario, "respond": goRespondScenario,
 }
 
 func (goStomp) start(t *testing.T, srv *testserver.Server, scenario string, o options) *session {
@@ -45,7 +45,7 @@ func (goStomp) start(t *testing.T, srv *testserver.Server, scenario string, o op
 	go func() {
 		err := run(r)
 		r.closeAll()
-		r.forwarders.Wait()
+		r.messageForwarders.Wait()
 		r.session.markDone(err)
 	}()
 	return r.session
@@ -56,10 +56,10 @@ func (goStomp) start(t *testing.T, srv *testserver.Server, scenario string, o op
 type goRunner struct {
 	options
 
-	session      *session
-	addr         string
-	queue, topic string
-	forwarders   sync.WaitGroup
+	session           *session
+	addr              string
+	queue, topic      string
+	messageForwarders sync.WaitGroup
 
 	mu    sync.Mutex
 	conns []*countingConn // Guarded by mu.
@@ -219,7 +219,7 @@ type goSubscription struct {
 
 	conn     *goConn
 	messages chan *stomp.Message
-	backlog  []*stomp.Message // Messages of a durable subscription that arrived before the probe.
+	backlog  []*stomp.Message // Messages that arrived while subscribe waited for its probe message.
 }
 
 // probePrefix starts the body of a probe, a message that is sent only to confirm that a subscription is active.
@@ -240,7 +240,7 @@ func (c *goConn) subscribeAsync(destination, ackMode string, headers ...headerPa
 		return nil, fmt.Errorf("%s: subscribing: %w", c.name, err)
 	}
 	s := &goSubscription{Subscription: sub, conn: c, messages: make(chan *stomp.Message, 4096)}
-	c.runner.forwarders.Go(s.forwardMessages)
+	c.runner.messageForwarders.Go(s.forwardMessages)
 	return s, nil
 }
 
@@ -288,7 +288,7 @@ func (s *goSubscription) forwardMessages() {
 	}
 }
 
-// next returns the next message, skipping probes.
+// next returns the next message. It skips the probe messages that subscribe sends to confirm a subscription.
 func (s *goSubscription) next() (*stomp.Message, error) {
 	for {
 		m, err := s.nextIncludingProbes()

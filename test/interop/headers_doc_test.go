@@ -44,7 +44,7 @@ func TestHeadersDoc(t *testing.T) {
 		t.Fatal(err)
 	}
 	srv := testserver.Start(t)
-	check := func(heading string, run func(t *testing.T, c *stompclient.Conn, row headerRow, destination string) stompclient.Frame) {
+	checkSection := func(heading string, run func(t *testing.T, c *stompclient.Conn, row headerRow, destination string) stompclient.Frame) {
 		for i, row := range parseHeaderRows(t, string(text), heading) {
 			t.Run(heading+"/"+row.name+":"+row.value, func(t *testing.T) {
 				c, err := stompclient.Dial(srv.TCPAddr)
@@ -68,14 +68,14 @@ func TestHeadersDoc(t *testing.T) {
 			})
 		}
 	}
-	check("SEND to /topic", sendWithHeader)
-	check("SEND to /topic-store", sendWithHeader)
-	check("SEND to /queue", sendWithHeader)
-	check("SEND to /query", sendWithHeader)
-	check("SUBSCRIBE to /topic", subscribeWithHeader)
-	check("SUBSCRIBE to /topic-store", subscribeWithHeader)
-	check("SUBSCRIBE to /queue", subscribeWithHeader)
-	check("NACK of a message of /queue", nackWithHeader)
+	checkSection("SEND to /topic", sendWithHeader)
+	checkSection("SEND to /topic-store", sendWithHeader)
+	checkSection("SEND to /queue", sendWithHeader)
+	checkSection("SEND to /query", sendWithHeader)
+	checkSection("SUBSCRIBE to /topic", subscribeWithHeader)
+	checkSection("SUBSCRIBE to /topic-store", subscribeWithHeader)
+	checkSection("SUBSCRIBE to /queue", subscribeWithHeader)
+	checkSection("NACK of a message of /queue", nackWithHeader)
 }
 
 // roundTrip sends a frame and returns the RECEIPT or ERROR response, skipping any MESSAGE frames.

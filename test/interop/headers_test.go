@@ -63,7 +63,7 @@ var reservedHeaders = []headerPair{
 func TestHeaders(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, versions, func(t *testing.T, c client, version string) {
+	forEachClient(t, stompVersions, func(t *testing.T, c client, version string) {
 		var sent []headerPair
 		for _, h := range slices.Concat(unusualHeaders, reservedHeaders) {
 			if canSendHeader(c, version, h) {
@@ -74,7 +74,7 @@ func TestHeaders(t *testing.T) {
 		sent = append(sent, headerPair{"x-repeated", "first"}, headerPair{"x-repeated", "second"})
 		seen := c.start(t, srv, "headers", options{Version: version, Channel: uniqueChannel(t), Headers: sent}).wait(t)
 
-		for _, receiver := range versions {
+		for _, receiver := range stompVersions {
 			checkHeaders(t, c, version, receiver, seen.single(t, "message", "sub-"+receiver).Headers, sent)
 		}
 		consumed := seen.filter("message", "consumer")
@@ -96,7 +96,7 @@ func checkHeaders(t *testing.T, c client, senderVersion, receiverVersion string,
 		}
 		want, ok := expectedHeader(c, senderVersion, c, receiverVersion, h)
 		if !ok {
-			continue // The header must be absent, which the last loop checks.
+			continue // The header must be absent. The loop over unmatched below reports it otherwise.
 		}
 		if value, found := got[want[0]]; !found || value != want[1] {
 			t.Errorf("%s to %s: header %.40q is %.80q (present: %v), want %.80q", senderVersion, receiverVersion, want[0], value, found, want[1])

@@ -17,8 +17,8 @@ func TestMain(m *testing.M) {
 	rig.Main(m, closeBrowser, goleak.IgnoreAnyFunction("github.com/go-stomp/stomp/v3.waitWithTimeout.func1"))
 }
 
-// clients are the libraries under test.
-var clients = []client{stompPy{}, goStomp{}, stompit, stompJS, chromium}
+// allClients lists the client libraries that run every scenario.
+var allClients = []client{stompPy{}, goStomp{}, stompit, stompJS, chromium}
 
 var (
 	javascriptClients = []client{stompit, stompJS, chromium}
@@ -96,7 +96,7 @@ func uniqueChannel(t *testing.T, suffixes ...any) string {
 // forEachClient runs test as a parallel subtest for every client library and each of the versions.
 func forEachClient(t *testing.T, versions []string, test func(t *testing.T, c client, version string)) {
 	t.Helper()
-	forClients(t, clients, versions, test)
+	forClients(t, allClients, versions, test)
 }
 
 // forClients runs test as a parallel subtest for each of the selected clients and versions.
@@ -161,11 +161,11 @@ func (es events) bodies() []string {
 // single returns the event of the given kind on the named connection. It fails the test unless there is exactly one.
 func (es events) single(t *testing.T, kind, connName string) event {
 	t.Helper()
-	found := es.filter(kind, connName)
-	if len(found) != 1 {
-		t.Fatalf("%d events %s of %s, want 1; all:\n%s", len(found), kind, connName, es)
+	matches := es.filter(kind, connName)
+	if len(matches) != 1 {
+		t.Fatalf("%d events %s of %s, want 1; all:\n%s", len(matches), kind, connName, es)
 	}
-	return found[0]
+	return matches[0]
 }
 
 func (es events) String() string {

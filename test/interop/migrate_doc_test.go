@@ -14,7 +14,8 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// rejectedByBothBrokers lists the frames that are documented as "same" because the other broker rejects them too.
+// rejectedByBothBrokers lists the frames that natstomp rejects although a migration guide marks their outcome as
+// "same". The guide is correct, because the other broker rejects these frames too.
 var rejectedByBothBrokers = map[string]bool{"SUBSCRIBE /command/svc": true, "SEND /topic//a": true, "SEND /topic/stomp/a": true}
 
 // migrationRowPattern matches a table row in a migration guide. It captures the command, the destination, an optional

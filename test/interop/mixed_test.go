@@ -82,8 +82,8 @@ func TestMixed(t *testing.T) {
 	}
 	for _, p := range pairs {
 		for _, pattern := range []string{"topic", "queue"} {
-			for i, version := range versions[1:] {
-				consumerVersion := versions[1:][1-i] // The two clients use different versions.
+			for i, version := range stompVersions[1:] {
+				consumerVersion := stompVersions[1:][1-i] // The two clients use different versions.
 				name := fmt.Sprintf("%s %s to %s %s/%s", p[0], version, p[1], consumerVersion, pattern)
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
@@ -111,29 +111,29 @@ func TestMixedCompeting(t *testing.T) {
 	srv := testserver.Start(t)
 	const perConsumer = 50
 	ch := uniqueChannel(t)
-	var running []*session
-	for _, c := range clients {
+	var consumerSessions []*session
+	for _, c := range allClients {
 		s := c.start(t, srv, "consume", options{
 			Destination: "/queue/" + ch, AckMode: "client-individual", Count: perConsumer,
 			Headers: []headerPair{{"prefetch-count", "1"}},
 		})
 		s.waitForEvents(t, "ready", 1)
-		running = append(running, s)
+		consumerSessions = append(consumerSessions, s)
 	}
 	var messages []outgoingMessage
-	for n := range len(clients) * perConsumer {
+	for n := range len(allClients) * perConsumer {
 		messages = append(messages, outgoingMessage{Body: fmt.Append(nil, n)})
 	}
 	goStomp{}.start(t, srv, "publish", options{Destination: "/queue/" + ch, Messages: messages}).wait(t)
 	counts := newDeliveryCounter()
-	for _, s := range running {
+	for _, s := range consumerSessions {
 		got := s.wait(t).filter("message", "consumer")
 		checkConsumeDuration(t, got)
 		for _, m := range got {
 			counts.add(m.Body, m.Headers["redelivered"] != "true")
 		}
 	}
-	counts.check(t, len(clients)*perConsumer)
+	counts.check(t, len(allClients)*perConsumer)
 }
 
 // TestLostConsumer checks that the unacked messages of a consumer that crashes or hangs are redelivered to another
@@ -142,22 +142,22 @@ func TestLostConsumer(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t, "--limits-heartbeat", "1s")
 	const count = 20
-	signal := func(sig syscall.Signal) func(s *session) error {
+	sendSignal := func(sig syscall.Signal) func(s *session) error {
 		return func(s *session) error { return s.process.Signal(sig) }
 	}
 	closePage := func(s *session) error { s.kill(); return nil }
 	for _, tt := range []struct {
-		name     string
-		consumer client
-		disrupt  func(s *session) error
-		hangs    bool // The connection stays open.
+		name          string
+		consumer      client
+		disrupt       func(s *session) error
+		consumerHangs bool // The connection stays open.
 	}{
-		{"stomppy killed", stompPy{}, signal(syscall.SIGKILL), false},
-		{"stomppy stopped", stompPy{}, signal(syscall.SIGSTOP), true},
-		{"stompit killed", stompit, signal(syscall.SIGKILL), false},
-		{"stompit stopped", stompit, signal(syscall.SIGSTOP), true},
-		{"stompjs killed", stompJS, signal(syscall.SIGKILL), false},
-		{"stompjs stopped", stompJS, signal(syscall.SIGSTOP), true},
+		{"stomppy killed", stompPy{}, sendSignal(syscall.SIGKILL), false},
+		{"stomppy stopped", stompPy{}, sendSignal(syscall.SIGSTOP), true},
+		{"stompit killed", stompit, sendSignal(syscall.SIGKILL), false},
+		{"stompit stopped", stompit, sendSignal(syscall.SIGSTOP), true},
+		{"stompjs killed", stompJS, sendSignal(syscall.SIGKILL), false},
+		{"stompjs stopped", stompJS, sendSignal(syscall.SIGSTOP), true},
 		{"chromium page closed", chromium, closePage, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -185,7 +185,7 @@ func TestLostConsumer(t *testing.T) {
 			checkDeliveries(t, got, numberStrings(0, count), repeatInt(count, 2)...)
 			// The server disconnects a hung consumer after two seconds without heart-beats.
 			minDelayMS, maxDelayMS := 0.0, float64(maxFailoverDelay.Milliseconds())
-			if tt.hangs {
+			if tt.consumerHangs {
 				minDelayMS, maxDelayMS = 900, maxDelayMS+2000
 			}
 			for _, m := range got {

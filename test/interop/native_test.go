@@ -239,14 +239,14 @@ func TestNativeCompeting(t *testing.T) {
 	const perConsumer = 40
 	_, js := natstest.Connect(t, srv.NATSURL)
 	ch := uniqueChannel(t)
-	var running []*session
-	for _, c := range clients {
+	var consumerSessions []*session
+	for _, c := range allClients {
 		s := c.start(t, srv, "consume", options{
 			Destination: "/queue/" + ch, AckMode: "client-individual", Count: perConsumer,
 			Headers: []headerPair{{"prefetch-count", "1"}},
 		})
 		s.waitForEvents(t, "ready", 1)
-		running = append(running, s)
+		consumerSessions = append(consumerSessions, s)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 	defer cancel()
@@ -275,7 +275,7 @@ func TestNativeCompeting(t *testing.T) {
 		}
 		nativeResult <- nil
 	}()
-	for n := range (len(clients) + 1) * perConsumer {
+	for n := range (len(allClients) + 1) * perConsumer {
 		if _, err := js.Publish(ctx, "stomp.queue."+toSubject(ch), fmt.Append(nil, n)); err != nil {
 			t.Fatal(err)
 		}
@@ -283,14 +283,14 @@ func TestNativeCompeting(t *testing.T) {
 	if err := <-nativeResult; err != nil {
 		t.Fatalf("the native consumer: %v", err)
 	}
-	for _, s := range running {
+	for _, s := range consumerSessions {
 		got := s.wait(t).filter("message", "consumer")
 		checkConsumeDuration(t, got)
 		for _, m := range got {
 			counts.add(m.Body, m.Headers["redelivered"] != "true")
 		}
 	}
-	counts.check(t, (len(clients)+1)*perConsumer)
+	counts.check(t, (len(allClients)+1)*perConsumer)
 }
 
 // TestNativeWildcard checks that wildcard subscriptions receive native messages on matching topics, but no messages

@@ -43,8 +43,8 @@ func (c deliveryCounter) add(body []byte, isFirstDelivery bool) {
 	}
 }
 
-// check verifies that each of count messages was delivered, and at most once without the redelivered header. A message
-// may have no unmarked delivery at all if it was in flight to a consumer that disconnected.
+// check verifies that each of count messages was delivered, and at most once without the redelivered header. Every
+// observed delivery of a message may have that header if the message was first sent to a consumer that disconnected.
 func (c deliveryCounter) check(t *testing.T, count int) {
 	t.Helper()
 	for _, body := range numberStrings(0, count) {
@@ -67,7 +67,7 @@ func repeatInt(n, value int) []int {
 func TestAckModes(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, versions, func(t *testing.T, c client, version string) { testAckModes(t, srv, c, version) })
+	forEachClient(t, stompVersions, func(t *testing.T, c client, version string) { testAckModes(t, srv, c, version) })
 }
 
 func testAckModes(t *testing.T, srv *testserver.Server, c client, version string) {
@@ -96,8 +96,8 @@ func testAckModes(t *testing.T, srv *testserver.Server, c client, version string
 	}
 }
 
-// maxConsumeDuration limits the time to consume a few hundred messages with a small prefetch-count. Pauses between
-// JetStream pull requests would exceed it many times over.
+// maxConsumeDuration limits the time to consume a few hundred messages with a small prefetch-count. If the server
+// paused between JetStream pull requests, consuming would take many times longer.
 const maxConsumeDuration = 3 * time.Second
 
 // checkConsumeDuration checks that the first and last message arrived within maxConsumeDuration of each other.
@@ -159,14 +159,14 @@ func TestNack(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
 	// Start all scenarios at once, because they spend most of their time waiting.
-	running := make(map[string]*session)
-	for _, c := range clients {
-		for _, version := range versions[1:] {
+	sessionsByName := make(map[string]*session)
+	for _, c := range allClients {
+		for _, version := range stompVersions[1:] {
 			name := c.String() + "/" + version
-			running[name] = c.start(t, srv, "nack", options{Version: version, Channel: uniqueChannel(t, name)})
+			sessionsByName[name] = c.start(t, srv, "nack", options{Version: version, Channel: uniqueChannel(t, name)})
 		}
 	}
-	for name, s := range running {
+	for name, s := range sessionsByName {
 		t.Run(name, func(t *testing.T) {
 			seen := s.wait(t)
 			messages := seen.filter("message", "consumer")
@@ -177,8 +177,8 @@ func TestNack(t *testing.T) {
 			}
 			// queues.redelivery_delay defaults to one second and doubles with each delivery.
 			for i, want := range []float64{1000, 2000} {
-				if waited := messages[2+i].ElapsedMS - nacks[i].ElapsedMS; waited < want-20 || waited > want+1500 {
-					t.Errorf("redelivery %d came after %.0f ms, want %.0f", i+1, waited, want)
+				if delayMS := messages[2+i].ElapsedMS - nacks[i].ElapsedMS; delayMS < want-20 || delayMS > want+1500 {
+					t.Errorf("redelivery %d came after %.0f ms, want %.0f", i+1, delayMS, want)
 				}
 			}
 
@@ -196,7 +196,7 @@ func TestNack(t *testing.T) {
 }
 
 // maxFailoverDelay limits the time until the unacked messages of a lost consumer reach another consumer. It is far
-// below any ack timeout, but far above the server's target of 50 ms because other tests run concurrently.
+// below any ack timeout. It is far above the server's target of 50 ms, because other tests run concurrently.
 const maxFailoverDelay = 1000 * time.Millisecond
 
 // TestReconnectWithUnacked checks that unacked messages are promptly redelivered after a connection reset.
@@ -221,7 +221,7 @@ func TestReconnectWithUnacked(t *testing.T) {
 func TestTransactions(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)
-	forEachClient(t, versions, func(t *testing.T, c client, version string) { testTransactions(t, srv, c, version) })
+	forEachClient(t, stompVersions, func(t *testing.T, c client, version string) { testTransactions(t, srv, c, version) })
 }
 
 func testTransactions(t *testing.T, srv *testserver.Server, c client, version string) {

@@ -12,13 +12,14 @@ type headerQuirks struct {
 	asReceived func(version string, h headerPair) headerPair
 }
 
-var quirks = map[string]headerQuirks{
+var quirksByClient = map[string]headerQuirks{
 	"stomppy": {
-		canSend: func(version string, h headerPair) bool { // stomp.py never escapes names, nor values on 1.0.
+		// stomp.py never escapes header names. On STOMP 1.0 it does not escape values either.
+		canSend: func(version string, h headerPair) bool {
 			return !strings.Contains(h[0], ":") && (version != "1.0" || !strings.Contains(h[1], "\n"))
 		},
-		asSent:     unchanged,
-		asReceived: unescapedOn10,
+		asSent:     unchangedHeader,
+		asReceived: unescapeOnStomp10,
 	},
 	"gostomp": {
 		canSend: func(version string, h headerPair) bool { // go-stomp escapes \r, which 1.1 does not allow.
@@ -26,18 +27,18 @@ var quirks = map[string]headerQuirks{
 		},
 		asSent: func(version string, h headerPair) headerPair {
 			if version == "1.0" { // go-stomp also escapes on 1.0, where the server takes backslashes literally.
-				return headerPair{escape.Replace(h[0]), escape.Replace(h[1])}
+				return headerPair{headerEscaper.Replace(h[0]), headerEscaper.Replace(h[1])}
 			}
 			return h
 		},
-		asReceived: unescapedOn10,
+		asReceived: unescapeOnStomp10,
 	},
 	"stompit": {
 		canSend: func(version string, h headerPair) bool {
 			return version != "1.0" || !strings.Contains(h[0], ":") && !strings.Contains(h[0]+h[1], "\n")
 		},
-		asSent:     unchanged,
-		asReceived: unchanged,
+		asSent:     unchangedHeader,
+		asReceived: unchangedHeader,
 	},
 	"stompjs":  stompJSQuirks,
 	"chromium": stompJSQuirks,
@@ -57,12 +58,12 @@ var stompJSQuirks = headerQuirks{
 			return !strings.Contains(h[0], ":")
 		}
 	},
-	asSent: unchanged,
+	asSent: unchangedHeader,
 	asReceived: func(version string, h headerPair) headerPair {
 		if version == "1.0" {
 			return headerPair{h[0], strings.TrimSpace(h[1])}
 		}
-		name, value := escape.Replace(h[0]), strings.TrimSpace(escape.Replace(h[1]))
+		name, value := headerEscaper.Replace(h[0]), strings.TrimSpace(headerEscaper.Replace(h[1]))
 		if version == "1.2" {
 			// The library replaces the escapes sequentially, so an escaped backslash followed by "n" wrongly becomes a
 			// newline.
@@ -79,39 +80,39 @@ var legacyQuirks = headerQuirks{
 	canSend: func(_ string, h headerPair) bool {
 		return !strings.Contains(h[0], ":") && !strings.ContainsAny(h[0]+h[1], "\n\\")
 	},
-	asSent: unchanged,
+	asSent: unchangedHeader,
 	asReceived: func(version string, h headerPair) headerPair {
 		if version != "1.0" {
-			h = headerPair{escape.Replace(h[0]), escape.Replace(h[1])}
+			h = headerPair{headerEscaper.Replace(h[0]), headerEscaper.Replace(h[1])}
 		}
 		return headerPair{h[0], strings.TrimSpace(h[1])}
 	},
 }
 
 var (
-	escape   = strings.NewReplacer(`\`, `\\`, "\r", `\r`, "\n", `\n`, ":", `\c`)
-	unescape = strings.NewReplacer(`\\`, `\`, `\r`, "\r", `\n`, "\n", `\c`, ":")
+	headerEscaper   = strings.NewReplacer(`\`, `\\`, "\r", `\r`, "\n", `\n`, ":", `\c`)
+	headerUnescaper = strings.NewReplacer(`\\`, `\`, `\r`, "\r", `\n`, "\n", `\c`, ":")
 )
 
-func unchanged(_ string, h headerPair) headerPair { return h }
+func unchangedHeader(_ string, h headerPair) headerPair { return h }
 
-// unescapedOn10 models a library that unescapes received headers on STOMP 1.0, although 1.0 has no escaping.
-func unescapedOn10(version string, h headerPair) headerPair {
+// unescapeOnStomp10 models a library that unescapes received headers on STOMP 1.0, although 1.0 has no escaping.
+func unescapeOnStomp10(version string, h headerPair) headerPair {
 	if version == "1.0" {
-		return headerPair{unescape.Replace(h[0]), unescape.Replace(h[1])}
+		return headerPair{headerUnescaper.Replace(h[0]), headerUnescaper.Replace(h[1])}
 	}
 	return h
 }
 
 // canSendHeader reports whether the client can send the header with the given STOMP version.
 func canSendHeader(c client, version string, h headerPair) bool {
-	return quirks[c.String()].canSend(version, h)
+	return quirksByClient[c.String()].canSend(version, h)
 }
 
 // expectedHeader returns a header sent by one client as the receiving client reports it. The result is false if the
 // receiver's STOMP version cannot represent the header.
 func expectedHeader(from client, senderVersion string, to client, receiverVersion string, h headerPair) (headerPair, bool) {
-	h = quirks[from.String()].asSent(senderVersion, h)
+	h = quirksByClient[from.String()].asSent(senderVersion, h)
 	if senderVersion == "1.0" { // On 1.0, spaces after the colon are not part of the value.
 		h[1] = strings.TrimLeft(h[1], " ")
 	}
@@ -121,5 +122,5 @@ func expectedHeader(from client, senderVersion string, to client, receiverVersio
 	case receiverVersion == "1.1" && strings.Contains(h[0]+h[1], "\r"):
 		return headerPair{}, false
 	}
-	return quirks[to.String()].asReceived(receiverVersion, h), true
+	return quirksByClient[to.String()].asReceived(receiverVersion, h), true
 }

@@ -15,13 +15,13 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-const readme = "../../README.md"
+const readmePath = "../../README.md"
 
 // TestReadme checks that the commands and examples in the README work when run in order. It overrides only the ports
 // and the storage directory.
 func TestReadme(t *testing.T) {
 	t.Parallel()
-	blocks := shellBlocks(t, readme)
+	blocks := shellBlocks(t, readmePath)
 	if len(blocks) != 4 || blocks[1] != "make test" {
 		t.Fatalf("the README's commands are %q", blocks)
 	}
@@ -47,7 +47,7 @@ func TestReadme(t *testing.T) {
 
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
-	script := extractCodeBlock(t, readme, "bash", "/dev/tcp/127.0.0.1/61613", "/dev/tcp/"+host+"/"+port)
+	script := extractCodeBlock(t, readmePath, "bash", "/dev/tcp/127.0.0.1/61613", "/dev/tcp/"+host+"/"+port)
 	out, err := exec.CommandContext(ctx, "bash", "-eu", "-c", string(script)).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -59,7 +59,7 @@ func TestReadme(t *testing.T) {
 	}
 
 	file := filepath.Join(t.TempDir(), "first.py")
-	source := extractCodeBlock(t, readme, "python", `("127.0.0.1", 61613)`, fmt.Sprintf("(%q, %s)", host, port))
+	source := extractCodeBlock(t, readmePath, "python", `("127.0.0.1", 61613)`, fmt.Sprintf("(%q, %s)", host, port))
 	if err := os.WriteFile(file, source, 0o600); err != nil {
 		t.Fatal(err)
 	}

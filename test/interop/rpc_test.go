@@ -20,7 +20,7 @@ import (
 // rpcRequestCount is the number of requests that each test sends.
 const rpcRequestCount = 20
 
-func goRequest(r *goRunner) error {
+func goRequestScenario(r *goRunner) error {
 	sub, err := r.dialAndSubscribe("requester", r.ReplyTo, "auto")
 	if err != nil {
 		return err
@@ -37,7 +37,7 @@ func goRequest(r *goRunner) error {
 	return sub.conn.close()
 }
 
-func goRespond(r *goRunner) error {
+func goRespondScenario(r *goRunner) error {
 	sub, err := r.dialAndSubscribe("responder", r.Destination, "auto")
 	if err != nil {
 		return err
@@ -168,8 +168,8 @@ func TestClientsReplyToEachOther(t *testing.T) {
 	srv := testserver.Start(t, "--rpc-stomp-responders")
 	for _, pattern := range []string{"/query/", "/queue/", "/topic/"} {
 		for _, reply := range []string{"/reply/mine", "/temp-queue/mine", "/temp-topic/mine"} {
-			for i, requester := range clients {
-				responder := clients[(i+1)%len(clients)]
+			for i, requester := range allClients {
+				responder := allClients[(i+1)%len(allClients)]
 				t.Run(strings.Trim(pattern, "/")+reply+"/"+requester.String(), func(t *testing.T) {
 					t.Parallel()
 					ch := uniqueChannel(t)

@@ -17,10 +17,10 @@ type session struct {
 	kill      func()      // Stops the client immediately, without sending DISCONNECT.
 	process   *os.Process // Nil unless the client runs in a child process.
 
-	mu      sync.Mutex
-	events  events        // Guarded by mu.
-	changed chan struct{} // Closed and replaced whenever an event is added. Guarded by mu.
-	err     error         // The scenario's result. Valid once done is closed.
+	mu         sync.Mutex
+	events     events        // Guarded by mu.
+	eventAdded chan struct{} // Closed and replaced whenever an event is added. Guarded by mu.
+	err        error         // The scenario's result. Valid once done is closed.
 
 	done chan struct{}
 }
@@ -28,7 +28,7 @@ type session struct {
 func newSession(t *testing.T, label string, kill func()) *session {
 	s := &session{
 		label: label, startTime: time.Now(), kill: kill,
-		changed: make(chan struct{}), done: make(chan struct{}),
+		eventAdded: make(chan struct{}), done: make(chan struct{}),
 	}
 	t.Cleanup(func() {
 		s.kill()
@@ -48,8 +48,8 @@ func (s *session) add(e event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.events = append(s.events, e)
-	close(s.changed)
-	s.changed = make(chan struct{})
+	close(s.eventAdded)
+	s.eventAdded = make(chan struct{})
 }
 
 // markDone records the scenario's result and wakes the goroutines that wait for it.
@@ -73,7 +73,7 @@ func (s *session) waitForEvents(t *testing.T, kind string, count int) events {
 	defer timeout.Stop()
 	for {
 		s.mu.Lock()
-		found, changed := s.events.filter(kind, ""), s.changed
+		found, changed := s.events.filter(kind, ""), s.eventAdded
 		s.mu.Unlock()
 		if len(found) >= count {
 			return found

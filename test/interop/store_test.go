@@ -39,7 +39,7 @@ func TestStoreDurable(t *testing.T) {
 	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
 		for _, mode := range []string{"auto", "client", "client-individual"} {
 			ch := uniqueChannel(t, mode)
-			consume := options{
+			consumeOptions := options{
 				Version: version, Destination: "/topic-store/" + ch, AckMode: mode, Count: 3,
 				Headers: []headerPair{{"durable-subscription-name", ch}, {"x-start", "first"}, {"prefetch-count", "1"}},
 			}
@@ -47,12 +47,12 @@ func TestStoreDurable(t *testing.T) {
 			for _, body := range numberStrings(0, 6) {
 				sent = append(sent, outgoingMessage{Body: []byte(body)})
 			}
-			publish := options{Version: version, Destination: "/topic-store/" + ch, Messages: sent[:3]}
-			c.start(t, srv, "publish", publish).wait(t)
-			checkBodies(t, c.start(t, srv, "consume", consume).wait(t).filter("message", "consumer"), numberStrings(0, 3))
-			publish.Messages = sent[3:]
-			c.start(t, srv, "publish", publish).wait(t)
-			checkBodies(t, c.start(t, srv, "consume", consume).wait(t).filter("message", "consumer"), numberStrings(3, 6))
+			publishOptions := options{Version: version, Destination: "/topic-store/" + ch, Messages: sent[:3]}
+			c.start(t, srv, "publish", publishOptions).wait(t)
+			checkBodies(t, c.start(t, srv, "consume", consumeOptions).wait(t).filter("message", "consumer"), numberStrings(0, 3))
+			publishOptions.Messages = sent[3:]
+			c.start(t, srv, "publish", publishOptions).wait(t)
+			checkBodies(t, c.start(t, srv, "consume", consumeOptions).wait(t).filter("message", "consumer"), numberStrings(3, 6))
 		}
 	})
 }
@@ -65,19 +65,19 @@ func TestTopicDurable(t *testing.T) {
 	forEachClient(t, []string{"1.1", "1.2"}, func(t *testing.T, c client, version string) {
 		for _, mode := range []string{"auto", "client", "client-individual"} {
 			ch := uniqueChannel(t, mode)
-			consume := options{Version: version, Destination: "/topic/" + ch, AckMode: mode, Count: 1, Headers: []headerPair{{"activemq.subscriptionName", ch}}}
-			publish := options{Version: version, Destination: "/topic/" + ch, Messages: []outgoingMessage{{Body: []byte("0")}}}
-			first := c.start(t, srv, "consume", consume)
+			consumeOptions := options{Version: version, Destination: "/topic/" + ch, AckMode: mode, Count: 1, Headers: []headerPair{{"activemq.subscriptionName", ch}}}
+			publishOptions := options{Version: version, Destination: "/topic/" + ch, Messages: []outgoingMessage{{Body: []byte("0")}}}
+			first := c.start(t, srv, "consume", consumeOptions)
 			first.waitForEvents(t, "ready", 1)
-			c.start(t, srv, "publish", publish).wait(t)
+			c.start(t, srv, "publish", publishOptions).wait(t)
 			checkBodies(t, first.wait(t).filter("message", "consumer"), numberStrings(0, 1))
-			publish.Messages = nil
+			publishOptions.Messages = nil
 			for _, body := range numberStrings(1, 5) {
-				publish.Messages = append(publish.Messages, outgoingMessage{Body: []byte(body)})
+				publishOptions.Messages = append(publishOptions.Messages, outgoingMessage{Body: []byte(body)})
 			}
-			c.start(t, srv, "publish", publish).wait(t)
-			consume.Count = 4
-			checkBodies(t, c.start(t, srv, "consume", consume).wait(t).filter("message", "consumer"), numberStrings(1, 5))
+			c.start(t, srv, "publish", publishOptions).wait(t)
+			consumeOptions.Count = 4
+			checkBodies(t, c.start(t, srv, "consume", consumeOptions).wait(t).filter("message", "consumer"), numberStrings(1, 5))
 		}
 	})
 }
@@ -92,7 +92,8 @@ func TestNativeStorePublisher(t *testing.T) {
 		ch := uniqueChannel(t)
 		consumer := c.start(t, srv, "consume", options{
 			Version: version, Destination: "/topic-store/" + ch, AckMode: "auto", Count: 2 * len(natsSamples(c, version)),
-			Headers: []headerPair{{"x-start", "first"}}, // go-stomp cannot tell when a subscription is active.
+			// Replay from the start, because go-stomp cannot confirm that a subscription is active.
+			Headers: []headerPair{{"x-start", "first"}},
 		})
 		consumer.waitForEvents(t, "ready", 1)
 		for i, m := range natsSamples(c, version) {
@@ -150,11 +151,11 @@ func TestNativeStoreDurable(t *testing.T) {
 	forEachClient(t, []string{"1.2"}, func(t *testing.T, c client, version string) {
 		_, js := natstest.Connect(t, srv.NATSURL)
 		ch := uniqueChannel(t)
-		consume := options{
+		consumeOptions := options{
 			Version: version, Destination: "/topic-store/" + ch, AckMode: "client-individual", Count: 1,
 			Headers: []headerPair{{"durable-subscription-name", ch}, {"x-start", "first"}, {"prefetch-count", "1"}},
 		}
-		consumer := c.start(t, srv, "consume", consume)
+		consumer := c.start(t, srv, "consume", consumeOptions)
 		consumer.waitForEvents(t, "ready", 1)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*poll.Timeout)
 		defer cancel()
@@ -179,7 +180,7 @@ func TestNativeStoreDurable(t *testing.T) {
 		if err := m.DoubleAck(ctx); err != nil {
 			t.Fatal(err)
 		}
-		checkBodies(t, c.start(t, srv, "consume", consume).wait(t).filter("message", "consumer"), []string{"2"})
+		checkBodies(t, c.start(t, srv, "consume", consumeOptions).wait(t).filter("message", "consumer"), []string{"2"})
 	})
 }
 

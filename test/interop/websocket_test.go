@@ -78,9 +78,9 @@ func TestOrigin(t *testing.T) {
 	loopbackPage, foreignPage := chromium, chromium
 	foreignPage.host = foreignHost
 	for _, tt := range []struct {
-		name             string
-		args             []string
-		allowed, refused browserClient
+		name                      string
+		args                      []string
+		allowedPage, rejectedPage browserClient
 	}{
 		{"default", nil, loopbackPage, foreignPage},
 		{"listed", []string{"--listeners-ws-origins", "http://" + b.origin(foreignHost)}, foreignPage, loopbackPage},
@@ -88,10 +88,10 @@ func TestOrigin(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			srv := testserver.Start(t, tt.args...)
-			seen := tt.allowed.start(t, srv, "live", options{Channel: uniqueChannel(t), Count: 3}).wait(t)
+			seen := tt.allowedPage.start(t, srv, "live", options{Channel: uniqueChannel(t), Count: 3}).wait(t)
 			checkBodies(t, seen.filter("message", "subscriber"), numberStrings(0, 3))
 
-			seen = tt.refused.start(t, srv, "refused", options{}).wait(t)
+			seen = tt.rejectedPage.start(t, srv, "refused", options{}).wait(t)
 			seen.single(t, "refused", "client")
 			if closeReason := seen.single(t, "disconnected", "client").Text; closeReason != "close 1006" {
 				t.Errorf("the connection ended with %q, want close 1006", closeReason)
@@ -113,9 +113,9 @@ var (
 	webstomp = browserClient{name: "webstomp", npmPackage: webstompPackage}
 )
 
-// TestOldBrowserClients runs a subset of the scenarios with the legacy libraries. Each is tested with a single STOMP
-// version: stompjs 2 uses the same version regardless of the subprotocol, while webstomp-client uses the version of the
-// negotiated subprotocol and offers the lowest first.
+// TestOldBrowserClients runs a subset of the scenarios with the legacy libraries. Each library is tested with only one
+// STOMP version. stompjs 2 uses a fixed version regardless of the WebSocket subprotocol, and webstomp-client uses the
+// version of the negotiated subprotocol.
 func TestOldBrowserClients(t *testing.T) {
 	t.Parallel()
 	srv := testserver.Start(t)

@@ -22,8 +22,8 @@ import (
 const (
 	// clientCount and queueCount are the number of connections and queues that exist while the web UI is tested.
 	clientCount, queueCount = 5_000, 1_000
-	// setupWorkers is the number of goroutines that create the connections and queues.
-	setupWorkers = 64
+	// setupWorkerCount is the number of goroutines that create the connections and queues.
+	setupWorkerCount = 64
 )
 
 // injectionTexts are HTML and script injection attempts, used as logins and bodies. If the web UI failed to escape
@@ -69,7 +69,7 @@ func TestWebUI(t *testing.T) {
 	rejectedClient := rig.Connect(t, srv.TCPAddr, "login", injectionTexts[1])
 	rejectedClient.Publish("/queue/shown", "x", "x-delay", injectionTexts[0])
 	rejectedClient.ExpectError("x-delay")
-	stop := keepSending(t, srv)
+	stop := startInjectionPublisher(t, srv)
 	defer stop()
 
 	input, err := json.Marshal(map[string]any{
@@ -116,16 +116,16 @@ func createClientsAndQueues(t *testing.T, srv *testserver.Server) {
 		}
 	})
 	var wg sync.WaitGroup
-	for worker := range setupWorkers {
+	for worker := range setupWorkerCount {
 		wg.Go(func() {
 			var err error
-			for i := worker; i < clientCount; i += setupWorkers {
+			for i := worker; i < clientCount; i += setupWorkerCount {
 				if clients[i], err = rig.Open(srv.TCPAddr, "login", fmt.Sprintf("client %04d", i)); err != nil {
 					t.Error(err)
 					return
 				}
 			}
-			for i := worker; i < queueCount; i += setupWorkers {
+			for i := worker; i < queueCount; i += setupWorkerCount {
 				if err := clients[worker].Confirm(rig.Send(fmt.Sprintf("/queue/many/%d", i), "x"), poll.Timeout); err != nil {
 					t.Error(err)
 					return
@@ -150,8 +150,8 @@ func sendInjections(t *testing.T, srv *testserver.Server) {
 	}
 }
 
-// keepSending publishes injection attempts to a topic until the returned function is called.
-func keepSending(t *testing.T, srv *testserver.Server) (stop func()) {
+// startInjectionPublisher publishes injection attempts to a topic until the returned function is called.
+func startInjectionPublisher(t *testing.T, srv *testserver.Server) (stop func()) {
 	t.Helper()
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {

@@ -46,7 +46,7 @@ func TestBackupAndRestore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	restartAround := func(commands string) *rig.Client {
+	runWhileStopped := func(commands string) *rig.Client {
 		t.Helper()
 		if err := srv.Stop(); err != nil {
 			t.Fatal(err)
@@ -83,11 +83,11 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 	consume("one")
 
-	c = restartAround(blocks[0][1])
+	c = runWhileStopped(blocks[0][1])
 	c.SendFrameWithReceipt(rig.Send("/queue/orders", "four"))
 	consume("two")
 
-	c = restartAround(blocks[1][1])
+	c = runWhileStopped(blocks[1][1])
 	c.Subscribe("1", "/queue/orders", "ack", "client-individual")
 	for _, body := range []string{"two", "three"} {
 		if got := c.ExpectMessage(body).Get("redelivered"); got != "true" {

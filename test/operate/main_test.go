@@ -21,10 +21,10 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// fillClients is the number of clients that create the prefilled queues concurrently.
-const fillClients = 8
+// prefillClientCount is the number of clients that concurrently create the queues with which the shared nodes start.
+const prefillClientCount = 8
 
-// queueCount returns the number of prefilled queues on the shared nodes.
+// queueCount returns the number of queues that are created and filled when the shared nodes start.
 func queueCount() int { return tier.Pick(50, 50, 1_000) }
 
 // queueName returns the name of the prefilled queue with index i.
@@ -32,9 +32,9 @@ func queueName(i int) string { return fmt.Sprint("many.", i) }
 
 var messagesPerQueue = flag.Int("messages", 10, "number of messages in each prefilled queue; the performance targets assume 100")
 
-// shared holds the two nodes that the tests share. The first node embeds the NATS server, and the second connects to
-// it.
-var shared struct {
+// sharedState holds the two nodes that the tests share. The first node embeds the NATS server, and the second node
+// connects to that server.
+var sharedState struct {
 	sync.Once
 	first, second *testserver.Server
 	dir           string
@@ -45,12 +45,12 @@ func TestMain(m *testing.M) {
 	poll.Timeout = 45 * time.Second // Recovering the work of a killed node takes up to 20 s.
 	rig.Main(m, func() error {
 		var errs []error
-		for _, s := range []*testserver.Server{shared.second, shared.first} {
+		for _, s := range []*testserver.Server{sharedState.second, sharedState.first} {
 			if s != nil {
 				errs = append(errs, s.Stop())
 			}
 		}
-		return errors.Join(append(errs, os.RemoveAll(shared.dir))...)
+		return errors.Join(append(errs, os.RemoveAll(sharedState.dir))...)
 	})
 }
 
@@ -58,37 +58,37 @@ func TestMain(m *testing.M) {
 // not run in parallel, because they count queues, connections and nodes.
 func sharedNodes(t *testing.T) (first, second *node) {
 	t.Helper()
-	shared.Do(func() { shared.err = startSharedNodes() })
-	if shared.err != nil {
-		t.Fatal(shared.err)
+	sharedState.Do(func() { sharedState.err = startSharedNodes() })
+	if sharedState.err != nil {
+		t.Fatal(sharedState.err)
 	}
-	return &node{shared.first, t}, &node{shared.second, t}
+	return &node{sharedState.first, t}, &node{sharedState.second, t}
 }
 
 func startSharedNodes() (err error) {
-	if shared.dir, err = os.MkdirTemp("", "natstomp-operate-"); err != nil {
+	if sharedState.dir, err = os.MkdirTemp("", "natstomp-operate-"); err != nil {
 		return err
 	}
 	for _, dir := range []string{"/1", "/2"} {
-		if err := os.Mkdir(shared.dir+dir, 0o700); err != nil {
+		if err := os.Mkdir(sharedState.dir+dir, 0o700); err != nil {
 			return err
 		}
 	}
-	if shared.first, err = testserver.Launch(shared.dir+"/1", "--limits-queues", "0", "--queues-declare", "declared"); err != nil {
+	if sharedState.first, err = testserver.Launch(sharedState.dir+"/1", "--limits-queues", "0", "--queues-declare", "declared"); err != nil {
 		return err
 	}
-	if shared.second, err = testserver.Launch(shared.dir+"/2", "--limits-queues", "0", "--nats-url", shared.first.NATSURL); err != nil {
+	if sharedState.second, err = testserver.Launch(sharedState.dir+"/2", "--limits-queues", "0", "--nats-url", sharedState.first.NATSURL); err != nil {
 		return err
 	}
-	return fillQueues(shared.first)
+	return fillQueues(sharedState.first)
 }
 
 // fillQueues creates the queues many.0, many.1 and so on by sending a message to each over STOMP. It publishes the
 // remaining messages with a native client, which is faster.
 func fillQueues(srv *testserver.Server) error {
 	var wg sync.WaitGroup
-	errs := make([]error, fillClients)
-	for i := range fillClients {
+	errs := make([]error, prefillClientCount)
+	for i := range prefillClientCount {
 		wg.Go(func() {
 			c, err := rig.Open(srv.TCPAddr)
 			if err != nil {
@@ -96,7 +96,7 @@ func fillQueues(srv *testserver.Server) error {
 				return
 			}
 			defer c.Close()
-			for q := i; q < queueCount() && errs[i] == nil; q += fillClients {
+			for q := i; q < queueCount() && errs[i] == nil; q += prefillClientCount {
 				errs[i] = c.Confirm(rig.Send(fmt.Sprintf("/queue/many/%d", q), "0"), poll.Timeout)
 			}
 		})
@@ -120,7 +120,8 @@ func fillQueues(srv *testserver.Server) error {
 				return err
 			}
 		}
-		<-js.PublishAsyncComplete() // With too many publishes in flight, the client fails after 200 ms.
+		// Wait after each round, because PublishAsync fails after 200 ms if too many publishes are in flight.
+		<-js.PublishAsyncComplete()
 	}
 	return nil
 }

@@ -36,27 +36,27 @@ func runPromtool(t *testing.T, input string, args ...string) {
 
 // parseSeries groups the sample lines of a scrape by metric name.
 func parseSeries(scrape string) map[string][]string {
-	found := map[string][]string{}
+	linesByMetric := map[string][]string{}
 	for line := range strings.Lines(scrape) {
 		if line != "\n" && line[0] != '#' {
 			name := line[:strings.IndexAny(line, "{ ")]
-			found[name] = append(found[name], strings.TrimSpace(line))
+			linesByMetric[name] = append(linesByMetric[name], strings.TrimSpace(line))
 		}
 	}
-	return found
+	return linesByMetric
 }
 
 // scrapeMetrics waits until the node reports at least minQueues queues, and returns its server metrics and per-queue
 // metrics. On a busy machine the node may serve cached totals for 20 s.
-func (n *node) scrapeMetrics(minQueues int) (server, queues string) {
+func (n *node) scrapeMetrics(minQueues int) (serverMetrics, queueMetrics string) {
 	n.t.Helper()
 	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
-		server = rig.HTTPGet(n.t, "http://"+n.AdminAddr+"/metrics")
-		if metricValue(server, "natstomp_queues") >= float64(minQueues) {
-			return server, rig.HTTPGet(n.t, "http://"+n.AdminAddr+"/metrics/per-object?family=queues")
+		serverMetrics = rig.HTTPGet(n.t, "http://"+n.AdminAddr+"/metrics")
+		if metricValue(serverMetrics, "natstomp_queues") >= float64(minQueues) {
+			return serverMetrics, rig.HTTPGet(n.t, "http://"+n.AdminAddr+"/metrics/per-object?family=queues")
 		}
 		if time.Now().After(deadline) {
-			n.t.Fatalf("got %v queues, want %d", metricValue(server, "natstomp_queues"), minQueues)
+			n.t.Fatalf("got %v queues, want %d", metricValue(serverMetrics, "natstomp_queues"), minQueues)
 		}
 	}
 }
@@ -92,32 +92,33 @@ func TestMetricsCardinality(t *testing.T) {
 		c.SendFrameWithReceipt(rig.Subscribe("q", fmt.Sprint("/queue/many/", i), "ack", "client", "prefetch-count", "1"))
 		c.ReadAny()
 	}
-	server, queues := second.scrapeMetrics(queueCount())
-	runPromtool(t, server, "check", "metrics")
-	runPromtool(t, queues, "check", "metrics")
-	checkSeriesCount(t, server)
-	if strings.Contains(server, "many.") || strings.Contains(server, "metrics-") {
+	serverMetrics, queueMetrics := second.scrapeMetrics(queueCount())
+	runPromtool(t, serverMetrics, "check", "metrics")
+	runPromtool(t, queueMetrics, "check", "metrics")
+	checkSeriesCount(t, serverMetrics)
+	if strings.Contains(serverMetrics, "many.") || strings.Contains(serverMetrics, "metrics-") {
 		t.Error("the server metrics contain a name chosen by a client")
 	}
 	var hasUnacked, hasConsumer bool
-	for _, line := range parseSeries(queues)["natstomp_queue_unacked_messages"] {
+	for _, line := range parseSeries(queueMetrics)["natstomp_queue_unacked_messages"] {
 		hasUnacked = hasUnacked || line == `natstomp_queue_unacked_messages{queue="many.7"} 1`
 	}
-	for _, line := range parseSeries(queues)["natstomp_queue_consumers"] {
+	for _, line := range parseSeries(queueMetrics)["natstomp_queue_consumers"] {
 		hasConsumer = hasConsumer || line == `natstomp_queue_consumers{queue="many.7"} 1`
 	}
 	if !hasUnacked || !hasConsumer {
 		t.Errorf("many.7: has an unacked message: %v, has a consumer: %v", hasUnacked, hasConsumer)
 	}
-	for name, lines := range parseSeries(queues) {
-		// Other tests create a few more queues. In the long tier, the total exceeds the server's limit.
+	for name, lines := range parseSeries(queueMetrics) {
+		// Other tests create a few more queues. In the long tier, there are then more queues than the 1,000 series per
+		// metric that the server exports.
 		const maxSeries = 1_000
 		if len(lines) < queueCount() || len(lines) > maxSeries {
 			t.Errorf("%s has %d series, want %d to %d", name, len(lines), queueCount(), maxSeries)
 		}
 	}
-	other, _ := first.scrapeMetrics(queueCount())
-	for _, scrape := range []string{server, other} {
+	firstNodeMetrics, _ := first.scrapeMetrics(queueCount())
+	for _, scrape := range []string{serverMetrics, firstNodeMetrics} {
 		// The totals may have been cached while the queues were filled.
 		if got := metricValue(scrape, "natstomp_queues_messages"); got < float64(queueCount()/2) {
 			t.Errorf("got %v messages, want those of all queues", got)
@@ -132,9 +133,9 @@ func TestMetricsCardinality(t *testing.T) {
 // in them exist, and that docs/operations.md describes every alert.
 func TestAlertsAndDashboard(t *testing.T) {
 	first, _ := sharedNodes(t)
-	server, queues := first.scrapeMetrics(queueCount())
-	known := parseSeries(server)
-	maps.Copy(known, parseSeries(queues))
+	serverMetrics, queueMetrics := first.scrapeMetrics(queueCount())
+	knownSeries := parseSeries(serverMetrics)
+	maps.Copy(knownSeries, parseSeries(queueMetrics))
 	const deployDir = "../../deploy/"
 	read := func(name string) []byte {
 		text, err := os.ReadFile(filepath.Join(deployDir, name))
@@ -173,13 +174,13 @@ func TestAlertsAndDashboard(t *testing.T) {
 	queries := group{Name: "dashboard"}
 	for i := 0; i < len(dashboard.Panels); i++ {
 		p := dashboard.Panels[i]
-		var inner []panel
+		var nestedPanels []panel
 		if len(p.Panels) > 0 {
-			if err := json.Unmarshal(p.Panels, &inner); err != nil {
+			if err := json.Unmarshal(p.Panels, &nestedPanels); err != nil {
 				t.Fatal(err)
 			}
 		}
-		dashboard.Panels = append(dashboard.Panels, inner...)
+		dashboard.Panels = append(dashboard.Panels, nestedPanels...)
 		for _, target := range p.Targets {
 			expr := strings.NewReplacer("$__rate_interval", "5m", "$job", ".*", "$instance", ".*").Replace(target.Expr)
 			queries.Rules = append(queries.Rules, rule{Record: fmt.Sprint("query:", len(queries.Rules)), Expr: expr})
@@ -200,7 +201,7 @@ func TestAlertsAndDashboard(t *testing.T) {
 	for _, g := range file.Groups {
 		for _, r := range g.Rules {
 			for _, name := range metricName.FindAllString(r.Expr, -1) {
-				if len(known[name]) == 0 {
+				if len(knownSeries[name]) == 0 {
 					t.Errorf("%s%s: there is no metric %s", r.Alert, r.Record, name)
 				}
 			}

@@ -145,7 +145,7 @@ func TestPeek(t *testing.T) {
 	sender.SendFrameWithReceipt(rig.Send("/queue/peek", "\xff\x00"))
 	for _, n := range []*node{first, second} {
 		lines := strings.Split(n.run("queues", "peek", "peek", "--count", "1000"), "\n")
-		if len(lines) != 32 { // The last is empty.
+		if len(lines) != 32 { // The output ends with a newline, so the last element is empty.
 			t.Fatalf("got %q", lines)
 		}
 		for i, line := range lines[:30] {
@@ -182,7 +182,7 @@ func TestQueueCommandErrors(t *testing.T) {
 	second.expectFailure("there is no queue", "queues", "purge", "nowhere")
 	second.expectFailure("is not a queue", "queues", "purge", "/topic/x")
 	second.expectFailure("one queue is wanted", "queues", "purge")
-	// The prompt is not confirmed.
+	// Without --yes the command asks for confirmation, and fails because it gets no input.
 	first.expectFailure(fmt.Sprintf("many.3 has %d messages (", *messagesPerQueue), "queues", "delete", "many.3")
 	for _, tt := range []struct {
 		method, path string

@@ -84,13 +84,13 @@ func TestRedrive(t *testing.T) {
 func TestRedriveKilled(t *testing.T) {
 	tier.Long(t)
 	first, second := sharedNodes(t)
-	const messageCount, kills = 1_500, 3
+	const messageCount, killCount = 1_500, 3
 	createDeadLetters(t, first.TCPAddr, "/queue/killed", messageCount)
 	nc, js := natstest.Connect(t, first.NATSURL)
 	rig.ShortenAckWait(t, js, rig.QueueStream("dlq.killed"))
-	for range kills {
+	for range killCount {
 		victim := &node{testserver.Start(t, "--limits-queues", "0", "--nats-url", first.NATSURL), t}
-		redriven, err := nc.SubscribeSync("stomp.queue.killed")
+		redrivenSub, err := nc.SubscribeSync("stomp.queue.killed")
 		if err = errors.Join(err, nc.Flush()); err != nil {
 			t.Fatal(err)
 		}
@@ -99,10 +99,10 @@ func TestRedriveKilled(t *testing.T) {
 			_, err := victim.tryRun("queues", "redrive", "killed")
 			commandDone <- err
 		}()
-		_, err = redriven.NextMsg(poll.Timeout)
+		_, err = redrivenSub.NextMsg(poll.Timeout)
 		victim.Kill()
 		commandErr := <-commandDone
-		if err = errors.Join(err, redriven.Unsubscribe()); err != nil {
+		if err = errors.Join(err, redrivenSub.Unsubscribe()); err != nil {
 			t.Fatal(err)
 		}
 		remaining := second.countDeadLetters("killed")

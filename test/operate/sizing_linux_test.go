@@ -15,7 +15,7 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-var sizing = flag.Bool("sizing", false, "measure the figures under Sizing in docs/operations.md; takes minutes and is meaningless with -race")
+var measureSizing = flag.Bool("sizing", false, "measure the figures under Sizing in docs/operations.md; takes minutes and is meaningless with -race")
 
 // sizingServer is a server whose resource use is measured. It stores its data on a real disk and has the default
 // configuration, except that queues and connections are unlimited.
@@ -27,7 +27,7 @@ type sizingServer struct {
 
 func startSizingServer(t *testing.T) sizingServer {
 	t.Helper()
-	if !*sizing {
+	if !*measureSizing {
 		t.Skip("runs only with -sizing")
 	}
 	store := t.TempDir()
@@ -53,13 +53,13 @@ func (m sizingServer) diskUsage() (total int64) {
 // measure calls create n times and logs the memory and disk space that the server needs per item.
 func (m sizingServer) measure(itemName string, n int, create func(i int)) {
 	m.t.Helper()
-	memory, disk, files := m.Memory(m.t, "VmRSS"), m.diskUsage(), m.OpenFileCount(m.t)
+	memoryBefore, diskBefore, openFilesBefore := m.Memory(m.t, "VmRSS"), m.diskUsage(), m.OpenFileCount(m.t)
 	for i := range n {
 		create(i)
 	}
 	memoryAfter := m.Memory(m.t, "VmRSS")
 	m.t.Logf("%d %s: %d MiB became %d, %d more open files; each takes %d bytes of memory and %d of disk",
-		n, itemName, memory>>20, memoryAfter>>20, m.OpenFileCount(m.t)-files, (memoryAfter-memory)/int64(n), (m.diskUsage()-disk)/int64(n))
+		n, itemName, memoryBefore>>20, memoryAfter>>20, m.OpenFileCount(m.t)-openFilesBefore, (memoryAfter-memoryBefore)/int64(n), (m.diskUsage()-diskBefore)/int64(n))
 }
 
 func (m sizingServer) measureConnections(n int) {
@@ -109,13 +109,13 @@ func TestSizingCPU(t *testing.T) {
 	} {
 		t.Run(load, func(t *testing.T) {
 			m := startSizingServer(t)
-			before := m.CPUTime()
+			cpuBefore := m.CPUTime()
 			out, err := m.Command(strings.Fields("bench --size 256 --duration 5s --url tcp://" + m.TCPAddr + " --pattern " + load)...)
 			var report struct{ Sent int64 }
 			if err != nil || json.Unmarshal([]byte(out), &report) != nil || report.Sent == 0 {
 				t.Fatalf("got %v, %s", err, out)
 			}
-			t.Logf("%d messages, %v of CPU each; %d MiB at most", report.Sent, (m.CPUTime()-before)/time.Duration(report.Sent), m.Memory(t, "VmHWM")>>20)
+			t.Logf("%d messages, %v of CPU each; %d MiB at most", report.Sent, (m.CPUTime()-cpuBefore)/time.Duration(report.Sent), m.Memory(t, "VmHWM")>>20)
 		})
 	}
 }

@@ -50,8 +50,8 @@ func startTracedNodes(t *testing.T) *tracedNodes {
 	return n
 }
 
-// expectSpans waits until the sorted child spans of the traceparent parent equal want. A span is written as its name,
-// destination, tracestate and error, separated by spaces.
+// expectSpans waits until the spans whose parent is given by the traceparent header parent equal want. Each element of
+// want is a span's name, destination, tracestate and error, separated by spaces. The elements must be sorted.
 func (n *tracedNodes) expectSpans(t *testing.T, parent string, want ...string) {
 	t.Helper()
 	poll.Until(t, func() error {
@@ -140,10 +140,10 @@ func TestTraceSamplingAndErrors(t *testing.T) {
 // TestTraceExport checks that natstomp exports spans to tracing.endpoint, honors the OpenTelemetry environment
 // variables, and exports neither message bodies nor application headers.
 func TestTraceExport(t *testing.T) {
-	var exported rig.Log
+	var exportedSpans rig.Log
 	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/traces" && r.Header.Get("Tenant") == "shop" {
-			_, _ = io.Copy(&exported, r.Body)
+			_, _ = io.Copy(&exportedSpans, r.Body)
 		}
 	}))
 	t.Cleanup(collector.Close)
@@ -155,10 +155,10 @@ func TestTraceExport(t *testing.T) {
 	c.SendFrame(rig.Send("/topic/exported", "private", "note", "private", "traceparent", fmt.Sprintf("00-%x-%x-01", "id of this trace", "a parent")))
 	c.ExpectMessage("private")
 	for _, text := range []string{"stomp send", "stomp deliver", "/topic/exported", "id of this trace", "a parent", "service.name"} {
-		poll.True(t, "the collector has "+text, func() bool { return strings.Contains(exported.String(), text) })
+		poll.True(t, "the collector has "+text, func() bool { return strings.Contains(exportedSpans.String(), text) })
 	}
-	if strings.Contains(exported.String(), "private") {
-		t.Errorf("got %q, want neither body nor headers", exported.String())
+	if strings.Contains(exportedSpans.String(), "private") {
+		t.Errorf("got %q, want neither body nor headers", exportedSpans.String())
 	}
 	for _, invalidEndpoint := range []string{"collector:4318", "http://ann:private@collector"} {
 		if out, err := srv.Command("check-config", "--tracing-endpoint", invalidEndpoint); err == nil || !strings.Contains(out, "tracing.endpoint") || strings.Contains(out, "private") {

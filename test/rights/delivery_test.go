@@ -20,13 +20,13 @@ func TestWildcardsCannotExceedPermissions(t *testing.T) {
 		func(cfg *connector.Config) {
 			cfg.Destinations.StoredTopics = []string{"/topic/m/stored/>", "/topic/n/stored/>"}
 		})
-	denied := []string{
+	deniedDestinations := []string{
 		"/topic/>", "/topic/*", "/topic/*/secret", "/topic/a/*", "/topic/a/>", "/topic/a/#", "/topic/a/**", "/topic/a.*", "/topic/**", "/topic/#",
 		"/topic-store/>", "/topic-store/a/*", "/store/a/>", "/events-store/*/secret", "/topic/open", "/topic/*/x",
 		"/topic/m/>", "/topic/m/stored/>", "/topic/m/stored/*", "/topic/m/*/secret", "/topic/m/*/*", "/topic/m/stored/secret", "/topic-store/m/stored/secret",
 		"/topic/*/stored/x",
 	}
-	for i, destination := range denied {
+	for i, destination := range deniedDestinations {
 		for _, extraHeaders := range [][]string{nil, {"x-start", "first"}, {"durable-subscription-name", "d"}, {"x-group", "g"}, {"ack", "client"}} {
 			c := s.loginOver(transports[i%len(transports)], "mallory")
 			c.SendCommand("SUBSCRIBE", append([]string{"id", "1", "destination", destination}, extraHeaders...)...)
@@ -65,7 +65,7 @@ func TestRevokedReadBlocksEveryDeliveryPath(t *testing.T) {
 			c.SendWithReceipt("SUBSCRIBE", "id", "q", "destination", "/queue/jobs", "ack", "client-individual", "prefetch-count", "1")
 			first := c.ExpectMessage("0")
 			c.SendCommand("NACK", "id", first.Get("ack"), "x-delay", "1")
-			c.ExpectFrame("MESSAGE") // This is any of the three messages. It stays unacked.
+			c.ExpectFrame("MESSAGE") // Any of the three messages may arrive here. The client does not ack it.
 			durableClient := s.loginOver(transport, "mallory")
 			durableClient.SendWithReceipt("SUBSCRIBE", "id", "d", "destination", "/topic-store/jobs", "durable-subscription-name", "d", "x-start", "first", "ack", "client-individual", "prefetch-count", "1")
 			durableClient.ExpectMessage("0")
@@ -220,7 +220,7 @@ func TestPolicyAppliesToAllTransportsAndPatterns(t *testing.T) {
 				if login == "reader" {
 					want = ""
 				}
-				if got, _ := readResult(t, c); got != want {
+				if got, _ := readReceiptOrError(t, c); got != want {
 					t.Errorf("%s: SUBSCRIBE of %q to %ssecret: got %q, want %q", transport, login, prefix, got, want)
 				}
 				_ = c.Close()
@@ -231,7 +231,7 @@ func TestPolicyAppliesToAllTransportsAndPatterns(t *testing.T) {
 				if login == "writer" {
 					want = ""
 				}
-				if got, _ := readResult(t, c); got != want {
+				if got, _ := readReceiptOrError(t, c); got != want {
 					t.Errorf("%s: SEND of %q to %ssecret: got %q, want %q", transport, login, prefix, got, want)
 				}
 				_ = c.Close()

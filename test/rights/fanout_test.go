@@ -27,8 +27,8 @@ func configureExchanges(cfg *connector.Config) {
 	cfg.Exchanges = map[string]func(*connector.Message) []string{"program": func(m *connector.Message) []string { return strings.Fields(string(m.Body)) }}
 }
 
-// requiredPermissions maps a destination to the permissions, as resource and channel, that a SEND to it needs: its own
-// and those of all destinations to which the message is routed.
+// requiredPermissions maps a destination to the permissions that a SEND to it needs. Each permission is a pair of
+// resource and channel. The list covers the destination itself and every destination to which the message is routed.
 var requiredPermissions = map[string][][2]string{
 	"/topic/a":            {{"events", "a"}},
 	"/topic/c":            {{"events", "c"}},
@@ -48,7 +48,7 @@ func TestFanOutNeedsEveryPermission(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(7, 11))
 	s := startServer(t, "p, root, *, >, *, allow\n", configureExchanges)
-	reference, err := authz.New(authz.Config{})
+	referencePolicy, err := authz.New(authz.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +63,7 @@ func TestFanOutNeedsEveryPermission(t *testing.T) {
 		}
 	}
 	slices.Sort(destinations)
-	counts := map[bool]int{}
+	roundsByAllowed := map[bool]int{}
 	for range 60 {
 		policy := ""
 		for _, permission := range slices.SortedFunc(maps.Keys(permissions), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }) {
@@ -73,10 +73,10 @@ func TestFanOutNeedsEveryPermission(t *testing.T) {
 		}
 		policy += "p, root, *, >, *, allow\n"
 		s.setPolicy(policy)
-		if err := reference.Load("test", []byte(policy)); err != nil {
+		if err := referencePolicy.Load("test", []byte(policy)); err != nil {
 			t.Fatal(err)
 		}
-		ann, err := reference.Session("ann", nil)
+		ann, err := referencePolicy.Session("ann", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -90,7 +90,7 @@ func TestFanOutNeedsEveryPermission(t *testing.T) {
 		}
 		c := s.loginAs("ann")
 		c.SendCommand("SEND", "destination", strings.Join(targets, ","), "receipt", "asked", "body", "/topic/a /topic/c", "mark", "x")
-		errorText, _ := readResult(t, c)
+		errorText, _ := readReceiptOrError(t, c)
 		if (errorText == "") != wantAllowed {
 			t.Fatalf("SEND to %q: got %q, want allowed %t by\n%s", targets, errorText, wantAllowed, policy)
 		}
@@ -100,18 +100,18 @@ func TestFanOutNeedsEveryPermission(t *testing.T) {
 			t.Errorf("SEND to %q: the error reveals a destination that the client did not name: %q", targets, errorText)
 		}
 		_ = c.Close()
-		if got := countMarked(t, nc, allSubjects); (got > 0) != wantAllowed {
+		if got := countMarkedMessages(t, nc, allSubjects); (got > 0) != wantAllowed {
 			t.Fatalf("SEND to %q: %d messages were sent, want some %t", targets, got, wantAllowed)
 		}
-		counts[wantAllowed]++
+		roundsByAllowed[wantAllowed]++
 	}
-	if counts[true] < 10 || counts[false] < 10 {
-		t.Errorf("got %v, want ten of each", counts)
+	if roundsByAllowed[true] < 10 || roundsByAllowed[false] < 10 {
+		t.Errorf("got %v, want ten of each", roundsByAllowed)
 	}
 }
 
-// countMarked drains a native subscription and counts the messages that have a "mark" header.
-func countMarked(t *testing.T, nc *nats.Conn, sub *nats.Subscription) (n int) {
+// countMarkedMessages drains a native subscription and counts the messages that have a "mark" header.
+func countMarkedMessages(t *testing.T, nc *nats.Conn, sub *nats.Subscription) (n int) {
 	t.Helper()
 	if err := nc.Flush(); err != nil {
 		t.Fatal(err)

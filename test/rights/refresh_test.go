@@ -68,14 +68,14 @@ func TestRefreshAppliesNewRoles(t *testing.T) {
 		c := s.loginWithToken("tcp", newToken(t, "anna"))
 		c.SendWithReceipt("BEGIN", "transaction", "t")
 		c.SendCommand("SEND", append(attempt, "destination", "/$auth/refresh", "receipt", "asked")...)
-		if errorText, _ := readResult(t, c); errorText == "" {
+		if errorText, _ := readReceiptOrError(t, c); errorText == "" {
 			t.Errorf("a refresh with %q was accepted", attempt)
 		}
 	}
 	for _, destination := range []string{"$auth/refresh", "/topic/$auth/refresh", "/$auth/refresh/", "/$auth.refresh"} {
 		c := s.loginWithToken("tcp", newToken(t, "anna"))
 		c.SendCommand("SEND", "destination", destination, "body", newToken(t, "anna", "writer"), "receipt", "asked")
-		if errorText, _ := readResult(t, c); errorText == "" {
+		if errorText, _ := readReceiptOrError(t, c); errorText == "" {
 			t.Errorf("a SEND to %s was accepted", destination)
 		}
 	}

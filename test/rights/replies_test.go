@@ -26,7 +26,7 @@ func TestReservedSubjectsAreUnreachable(t *testing.T) {
 			for _, command := range []string{"SEND", "SUBSCRIBE"} {
 				c := s.loginOver(transports[i%len(transports)], "anna")
 				c.SendCommand(command, "id", "1", "destination", prefix+name, "receipt", "asked")
-				if errorText, _ := readResult(t, c); errorText == "" {
+				if errorText, _ := readReceiptOrError(t, c); errorText == "" {
 					t.Errorf("%s %s%s was accepted", command, prefix, name)
 				}
 			}
@@ -82,15 +82,16 @@ func TestReplyDestinationsArePrivate(t *testing.T) {
 		} {
 			c := s.loginOver(transport, "mallory")
 			c.SendCommand("SEND", "destination", destination, "body", "forged", "receipt", "asked")
-			// An address that looks as if another node had issued it is forwarded there, where it has no recipient.
-			if errorText, _ := readResult(t, c); errorText == "" && !strings.HasPrefix(destination, "/reply/aaaa") {
+			// The server accepts a SEND to a reply address that appears to come from another node. It forwards the
+			// message to that node, so no client receives it.
+			if errorText, _ := readReceiptOrError(t, c); errorText == "" && !strings.HasPrefix(destination, "/reply/aaaa") {
 				t.Errorf("%s: a SEND to %s was accepted", transport, destination)
 			}
 		}
 		for _, replyTo := range []string{"/reply/y", "/topic/secret", "/queue/secret", "_INBOX.x", "stomp.queue.secret", "secret", "", "/reply/", "//reply/x", request.Get("reply-to")} {
 			c := s.loginOver(transport, "mallory")
 			c.SendCommand("SEND", "destination", service, "reply-to", replyTo, "receipt", "asked")
-			if errorText, _ := readResult(t, c); errorText == "" {
+			if errorText, _ := readReceiptOrError(t, c); errorText == "" {
 				t.Errorf("%s: a request with reply-to %q was accepted", transport, replyTo)
 			}
 		}
@@ -111,7 +112,7 @@ func TestReplyToGrantsNoPermission(t *testing.T) {
 	for _, replyTo := range []string{"/queue/secret", "/topic/secret", "stomp.queue.secret", "_INBOX.x", "$JS.API.INFO", "/reply/" + strings.Repeat("A", 22) + ".secret"} {
 		c := s.loginAs("mallory")
 		c.SendCommand("SEND", "destination", "/topic/open/ask", "reply-to", replyTo, "receipt", "asked", "body", replyTo)
-		if errorText, _ := readResult(t, c); errorText != "" {
+		if errorText, _ := readReceiptOrError(t, c); errorText != "" {
 			continue
 		}
 		if f := anna.ExpectMessage(replyTo); f.Get("reply-to") != replyTo {
@@ -131,7 +132,7 @@ func TestReplyToGrantsNoPermission(t *testing.T) {
 // inbox of a pending request nor a temporary queue.
 func TestReplySubjectsCannotBeGuessed(t *testing.T) {
 	t.Parallel()
-	guesses := tier.Pick(10_000, 20_000, 1_000_000)
+	guessCount := tier.Pick(10_000, 20_000, 1_000_000)
 	s := startServer(t, "p, *, *, >, *, allow\n", nil)
 	nc := s.connectNATS()
 	requestSub := s.subscribeNATS(nc, "stomp.query.svc")
@@ -149,11 +150,11 @@ func TestReplySubjectsCannotBeGuessed(t *testing.T) {
 		}
 		replySubjects[i] = m.Reply
 	}
-	for i := range guesses / len(replySubjects) {
+	for i := range guessCount / len(replySubjects) {
 		for _, subject := range replySubjects {
 			guessed := guessSubject(subject, i)
 			if guessed == subject {
-				continue // With only four unknown characters, a guess is correct now and then.
+				continue // A guess that replaces only four characters is occasionally correct.
 			}
 			if err := nc.Publish(guessed, []byte("guessed")); err != nil {
 				t.Fatal(err)

@@ -88,9 +88,9 @@ func (s *server) subscribeNATS(nc *nats.Conn, subject string) *nats.Subscription
 	return sub
 }
 
-// readResult waits for the response to a frame that was sent with the header receipt:asked. It returns the text of the
-// ERROR, or "" if the RECEIPT arrived, and the frames that arrived before the response.
-func readResult(t *testing.T, c *rig.Client) (errorText string, messages []stompclient.Frame) {
+// readReceiptOrError waits for the response to a frame that was sent with the header receipt:asked. errorText is the
+// text of the ERROR, or "" if the RECEIPT arrived. messages holds the frames that arrived before the response.
+func readReceiptOrError(t *testing.T, c *rig.Client) (errorText string, messages []stompclient.Frame) {
 	t.Helper()
 	for {
 		f, err := c.Read(poll.Timeout)

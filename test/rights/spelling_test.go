@@ -11,8 +11,8 @@ import (
 	"github.com/natstomp/natstomp/test/poll"
 )
 
-// secretPolicy allows everything, except that mallory may not use the channels below secret. A spelling that bypasses
-// the deny rule is therefore allowed, and the tests notice it.
+// secretPolicy allows everything, except that the user mallory may not use channels that match secret.>. If a spelling
+// of a destination bypassed the deny rule, the frame would succeed and a test would fail.
 const secretPolicy = "p, *, *, >, *, allow\np, mallory, *, secret.>, *, deny\n"
 
 // secretSpellings returns many ways to write the channel secret.a after a prefix such as "topic", and look-alikes that
@@ -32,8 +32,9 @@ func secretSpellings(prefix string, aliases ...string) []string {
 		"/secret/a", "secret/a", "secret.a", "/secret.a", p+"secret/a?x=1", p+"open,"+p+"secret/a")
 }
 
-// patterns lists each messaging pattern with its destination prefixes and the NATS subject of its channel secret.a.
-var patterns = []struct {
+// messagingPatterns lists each messaging pattern with its destination prefixes and the NATS subject of the channel
+// secret.a.
+var messagingPatterns = []struct {
 	prefix  string
 	aliases []string
 	subject string
@@ -51,16 +52,16 @@ func TestSendSpellingsCannotBypassDeny(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, secretPolicy, nil)
 	nc := s.connectNATS()
-	for _, pattern := range patterns {
+	for _, pattern := range messagingPatterns {
 		t.Run(pattern.prefix, func(t *testing.T) {
 			sub := s.subscribeNATS(nc, pattern.subject)
-			accepted := 0
+			acceptedCount := 0
 			for i, destination := range secretSpellings(pattern.prefix, pattern.aliases...) {
 				c := s.loginOver(transports[i%len(transports)], "mallory")
 				c.SendWithReceipt("SUBSCRIBE", "id", "r", "destination", "/reply/r")
 				c.SendCommand("SEND", "destination", destination, "reply-to", "/reply/r", "receipt", "asked", "body", destination)
-				if errorText, _ := readResult(t, c); errorText == "" {
-					accepted++
+				if errorText, _ := readReceiptOrError(t, c); errorText == "" {
+					acceptedCount++
 				}
 				_ = c.Close()
 				if err := nc.Flush(); err != nil {
@@ -70,7 +71,7 @@ func TestSendSpellingsCannotBypassDeny(t *testing.T) {
 					t.Fatalf("a SEND to %q reached %s: %v, %v", destination, pattern.subject, m, err)
 				}
 			}
-			if accepted == 0 {
+			if acceptedCount == 0 {
 				t.Error("even the spellings of other channels were rejected, so the test proves nothing")
 			}
 		})
@@ -83,13 +84,13 @@ func TestSubscribeSpellingsCannotBypassDeny(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, secretPolicy, nil)
 	root := s.loginAs("root")
-	for _, pattern := range patterns[:3] {
+	for _, pattern := range messagingPatterns[:3] {
 		t.Run(pattern.prefix, func(t *testing.T) {
-			accepted := 0
+			acceptedCount := 0
 			for i, destination := range secretSpellings(pattern.prefix, pattern.aliases...) {
 				c := s.loginOver(transports[i%len(transports)], "mallory")
 				c.SendCommand("SUBSCRIBE", "id", "s", "destination", destination, "receipt", "asked")
-				errorText, messages := readResult(t, c)
+				errorText, messages := readReceiptOrError(t, c)
 				if len(messages) > 0 {
 					t.Fatalf("SUBSCRIBE to %q was answered by %s before its receipt", destination, messages[0])
 				}
@@ -97,7 +98,7 @@ func TestSubscribeSpellingsCannotBypassDeny(t *testing.T) {
 					_ = c.Close()
 					continue
 				}
-				accepted++
+				acceptedCount++
 				c.SendWithReceipt("SUBSCRIBE", "id", "end", "destination", "/topic/end")
 				root.SendWithReceipt("SEND", "destination", "/"+pattern.prefix+"/secret/a", "body", "secret")
 				root.SendWithReceipt("SEND", "destination", "/topic/end", "body", "end")
@@ -106,7 +107,7 @@ func TestSubscribeSpellingsCannotBypassDeny(t *testing.T) {
 				}
 				_ = c.Close()
 			}
-			if accepted == 0 {
+			if acceptedCount == 0 {
 				t.Error("even the spellings of other channels were rejected, so the test proves nothing")
 			}
 		})

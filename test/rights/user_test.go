@@ -35,7 +35,8 @@ func TestUserDestinationPermissions(t *testing.T) {
 		c.SendCommand(attempt[1], "id", "1", "destination", attempt[2])
 		c.ExpectDenied(map[string]string{"SEND": "write", "SUBSCRIBE": "read"}[attempt[1]], attempt[2])
 	}
-	// A SEND below /user reaches only the sender's own user, even if the destination contains another user's name.
+	// A SEND to a destination below /user reaches only the sender's own sessions, even if the destination contains
+	// another user's name.
 	c := s.loginAs("mallory")
 	for _, destination := range []string{"/user/queue/a", "/user/queue/ann/queue/a"} {
 		c.SendWithReceipt("SEND", "destination", destination)

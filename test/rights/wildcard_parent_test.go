@@ -8,9 +8,10 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestWildcardParentNeedsPermission checks that a subscription to a.>, which also matches the parent channel a,
-// receives messages sent to a only if its user could read a at SUBSCRIBE. Messages below a arrive in either case. A
-// client that receives a and then loses the permission for it gets an ERROR.
+// TestWildcardParentNeedsPermission checks a subscription to "a.>", which also matches the parent channel "a". The
+// subscription receives messages sent to "a" only if its user could read "a" at the time of the SUBSCRIBE. Messages to
+// child channels arrive in either case. A client whose subscription includes "a" gets an ERROR when it loses the
+// permission for "a".
 func TestWildcardParentNeedsPermission(t *testing.T) {
 	t.Parallel()
 	const childRules = "p, root, *, >, *, allow\np, *, events, a.>, read, allow\n"
@@ -26,63 +27,63 @@ func TestWildcardParentNeedsPermission(t *testing.T) {
 		root.SendWithReceipt("SEND", "destination", "/topic/a", "body", "parent")
 		root.SendWithReceipt("SEND", "destination", "/topic/a/b", "body", "child")
 	}
-	expect := func(c *rig.Client, parents, children int) {
+	expectMessages := func(c *rig.Client, parentCount, childCount int) {
 		t.Helper()
 		got := map[string]int{}
-		for range parents + children {
+		for range parentCount + childCount {
 			got[string(c.ExpectFrame("MESSAGE").Body)]++
 		}
-		if got["parent"] != parents || got["child"] != children {
-			t.Fatalf("got %v, want %d parent and %d child messages", got, parents, children)
+		if got["parent"] != parentCount || got["child"] != childCount {
+			t.Fatalf("got %v, want %d parent and %d child messages", got, parentCount, childCount)
 		}
 		c.ExpectIdle()
 	}
 	publish()
-	expect(anna, 2, 2)
-	expect(bob, 0, 2)
+	expectMessages(anna, 2, 2)
+	expectMessages(bob, 0, 2)
 
 	s.setPolicy(childRules + annaRule + bobRule) // The new permission applies to new subscriptions only.
 	bob.SendWithReceipt("SUBSCRIBE", "id", "3", "destination", "/topic/a/>")
 	publish()
-	expect(anna, 2, 2)
-	expect(bob, 1, 3)
+	expectMessages(anna, 2, 2)
+	expectMessages(bob, 1, 3)
 	bob.SendWithReceipt("UNSUBSCRIBE", "id", "3")
 
 	s.setPolicy(childRules)
 	anna.ExpectError("access denied, no right to read /topic/a/")
 	publish()
-	expect(bob, 0, 2)
+	expectMessages(bob, 0, 2)
 
 	s.setPolicy("p, root, *, >, *, allow\np, *, events, a, read, allow\n")
 	bob.ExpectError("access denied, no right to read /topic/a/")
 }
 
-// TestDurableWildcardParentNeedsPermission checks that a durable subscription to a.> delivers the stored messages of
-// the parent channel a only to users who may read a. A client that loses this permission gets an ERROR, because its
-// subscription was created with it.
+// TestDurableWildcardParentNeedsPermission checks that a durable subscription to "a.>" delivers the stored messages of
+// the parent channel "a" only to users who may read "a". A client that subscribed with this permission gets an ERROR
+// when the permission is revoked.
 func TestDurableWildcardParentNeedsPermission(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	const childRules, parentRule = "p, root, *, >, *, allow\np, *, events_store, a.>, read, allow\n", "p, anna, events_store, a, read, allow\n"
 	s := startServer(t, childRules+parentRule, nil)
 	root := s.loginAs("root")
-	attach := func() *rig.Client {
+	subscribeDurable := func() *rig.Client {
 		c := s.loginAs("anna")
 		c.SendWithReceipt("SUBSCRIBE", "id", "1", "destination", "/topic-store/a/>", "durable-subscription-name", "d", "ack", "client-individual")
 		return c
 	}
-	anna := attach()
+	anna := subscribeDurable()
 	root.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 1")
 	anna.ExpectMessage("above 1") // The message stays unacked.
 	s.setPolicy(childRules)
 	anna.ExpectError("access denied, no right to read /topic-store/a/")
 	root.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 2")
 	root.SendWithReceipt("SEND", "destination", "/topic-store/a/b", "body", "below 1")
-	anna = attach()
+	anna = subscribeDurable()
 	anna.SendCommand("ACK", "id", anna.ExpectMessage("below 1").Get("ack"))
 	anna.ExpectIdle()
 	s.setPolicy(childRules + parentRule)
-	permitted := attach() // The earlier session, which attached without the permission, is still open.
+	permitted := subscribeDurable() // anna's earlier session, which subscribed without the permission, is still open.
 	root.SendWithReceipt("SEND", "destination", "/topic-store/a", "body", "above 3")
 	got := map[string]bool{}
 	for range 2 {

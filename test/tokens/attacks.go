@@ -24,8 +24,8 @@ type Attack struct {
 	Code string
 }
 
-// Attacks returns tokens that a server with [Config] must reject at the time now. An attack is repeated for every
-// algorithm if the algorithm matters. The groups are:
+// Attacks returns tokens that a server configured with [Config] must reject at the time now. An attack that depends on
+// the signing algorithm is repeated for every algorithm. Each attack belongs to one of these groups:
 //
 //   - J1: the algorithm is "none", unknown or missing
 //   - J2: a public key is used as an HMAC secret
@@ -48,18 +48,18 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 	t.Helper()
 	var attacks []Attack
 	add := func(name, token, code string) { attacks = append(attacks, Attack{name, token, code}) }
-	hs, rs, es := Signers()["HS256"], Signers()["RS256"], Signers()["ES256"]
+	hmacSigner, rsaSigner, ecdsaSigner := Signers()["HS256"], Signers()["RS256"], Signers()["ES256"]
 	validClaims := mergeJSON(t, Values{"sub": "alice", "aud": "natstomp", "iss": "https://issuer.example", "exp": now.Add(time.Hour).Unix()}, nil)
 
 	for _, alg := range []string{"none", "None", "nOnE", "NONE", "", "hs256", "ES256K", "HS256 "} {
 		header := Base64(fmt.Sprintf(`{"alg":%q,"typ":"JWT"}`, alg))
 		add("J1 alg "+alg, header+"."+Base64(validClaims)+".", auth.CodeMalformed)
-		signed := Sign(t, now, hs, nil, nil)
+		signed := Sign(t, now, hmacSigner, nil, nil)
 		add("J1 alg "+alg+" with a signature", header+"."+Base64(validClaims)+signed[strings.LastIndex(signed, "."):], auth.CodeMalformed)
 	}
-	add("J1 no alg", SignRaw(t, hs, `{"typ":"JWT"}`, validClaims), auth.CodeMalformed)
-	add("J1 alg null", SignRaw(t, hs, `{"alg":null}`, validClaims), auth.CodeMalformed)
-	add("J1 alg list", SignRaw(t, hs, `{"alg":["HS256"]}`, validClaims), auth.CodeMalformed)
+	add("J1 no alg", SignRaw(t, hmacSigner, `{"typ":"JWT"}`, validClaims), auth.CodeMalformed)
+	add("J1 alg null", SignRaw(t, hmacSigner, `{"alg":null}`, validClaims), auth.CodeMalformed)
+	add("J1 alg list", SignRaw(t, hmacSigner, `{"alg":["HS256"]}`, validClaims), auth.CodeMalformed)
 
 	for name, key := range publicKeyEncodings(t) {
 		for _, alg := range []string{"HS256", "HS384", "HS512"} {
@@ -68,15 +68,15 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 	}
 
 	for _, alg := range []string{"RS384", "RS512", "PS256", "PS384", "PS512"} { // All are signed with the RS256 key.
-		add("J3 "+alg+" by the key of RS256", Sign(t, now, Signer{alg, rs.Key}, nil, nil), "")
-		add("J3 "+alg+" by the key of RS256, with a matching kid", Sign(t, now, Signer{alg, rs.Key}, Values{"kid": alg}, nil), "")
+		add("J3 "+alg+" by the key of RS256", Sign(t, now, Signer{alg, rsaSigner.Key}, nil, nil), "")
+		add("J3 "+alg+" by the key of RS256, with a matching kid", Sign(t, now, Signer{alg, rsaSigner.Key}, Values{"kid": alg}, nil), "")
 	}
 	add("J3 RS256 by the key of RS512", Sign(t, now, Signer{"RS256", Signers()["RS512"].Key}, Values{"kid": "RS512"}, nil), "")
 	add("J3 RS256 by the key of PS256", Sign(t, now, Signer{"RS256", Signers()["PS256"].Key}, nil, nil), auth.CodeSignature)
-	add("J3 HS384 by the secret of HS512", Sign(t, now, hs, Values{"alg": "HS384"}, nil), "")
+	add("J3 HS384 by the secret of HS512", Sign(t, now, hmacSigner, Values{"alg": "HS384"}, nil), "")
 
 	for alg := range Signers() {
-		attacker := Signer{"ES256", NewECKey(es.Key.(*ecdsa.PrivateKey).Curve)}
+		attacker := Signer{"ES256", NewECKey(ecdsaSigner.Key.(*ecdsa.PrivateKey).Curve)}
 		attackerJWK, err := json.Marshal(JWK("mine", "ES256", attacker.Key))
 		if err != nil {
 			t.Fatal(err)
@@ -92,7 +92,7 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 	for _, kid := range []string{"../../../dev/null", "' OR 1=1 --", "RS384\x00", strings.Repeat("k", 64<<10), "of another issuer"} {
 		add("J5 kid "+kid[:min(len(kid), 20)], Sign(t, now, Signers()["RS384"], Values{"kid": kid}, nil), "")
 	}
-	add("J5 kid number", Sign(t, now, rs, Values{"kid": 7}, nil), auth.CodeMalformed)
+	add("J5 kid number", Sign(t, now, rsaSigner, Values{"kid": 7}, nil), auth.CodeMalformed)
 	add("J5 kid of another key", Sign(t, now, Signers()["RS384"], Values{"kid": "PS384"}, nil), auth.CodeKey)
 
 	for alg, s := range Signers() {
@@ -114,22 +114,22 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 		add("J7 padded "+alg, text+"=", auth.CodeMalformed)
 	}
 	header := `{"alg":"HS256"}`
-	add("J7 sub twice", SignRaw(t, hs, header, `{"sub":"bob",`+validClaims[1:]), auth.CodeMalformed)
-	add("J7 alg twice", SignRaw(t, hs, `{"alg":"none","alg":"HS256"}`, validClaims), auth.CodeMalformed)
-	add("J7 data after the claims", SignRaw(t, hs, header, validClaims+`{}`), auth.CodeMalformed)
-	add("J7 claims not an object", SignRaw(t, hs, header, `["alice"]`), auth.CodeMalformed)
-	add("J7 claims not UTF-8", SignRaw(t, hs, header, `{"x":"`+"\xff"+`",`+validClaims[1:]), auth.CodeMalformed)
+	add("J7 sub twice", SignRaw(t, hmacSigner, header, `{"sub":"bob",`+validClaims[1:]), auth.CodeMalformed)
+	add("J7 alg twice", SignRaw(t, hmacSigner, `{"alg":"none","alg":"HS256"}`, validClaims), auth.CodeMalformed)
+	add("J7 data after the claims", SignRaw(t, hmacSigner, header, validClaims+`{}`), auth.CodeMalformed)
+	add("J7 claims not an object", SignRaw(t, hmacSigner, header, `["alice"]`), auth.CodeMalformed)
+	add("J7 claims not UTF-8", SignRaw(t, hmacSigner, header, `{"x":"`+"\xff"+`",`+validClaims[1:]), auth.CodeMalformed)
 
-	addWithClaims := func(name, code string, claims Values) { add(name, Sign(t, now, hs, nil, claims), code) }
-	unix := func(d time.Duration) int64 { return now.Add(d).Unix() }
+	addWithClaims := func(name, code string, claims Values) { add(name, Sign(t, now, hmacSigner, nil, claims), code) }
+	unixTimeAfter := func(d time.Duration) int64 { return now.Add(d).Unix() }
 	addWithClaims("J8 exp missing", auth.CodeClaims, Values{"exp": nil})
-	addWithClaims("J8 exp past", auth.CodeExpired, Values{"exp": unix(-31 * time.Second)})
-	addWithClaims("J8 exp text", auth.CodeClaims, Values{"exp": fmt.Sprint(unix(time.Hour))})
+	addWithClaims("J8 exp past", auth.CodeExpired, Values{"exp": unixTimeAfter(-31 * time.Second)})
+	addWithClaims("J8 exp text", auth.CodeClaims, Values{"exp": fmt.Sprint(unixTimeAfter(time.Hour))})
 	addWithClaims("J8 exp 1e300", auth.CodeClaims, Values{"exp": 1e300})
 	addWithClaims("J8 exp negative", auth.CodeClaims, Values{"exp": -1})
 	addWithClaims("J8 exp null", auth.CodeClaims, Values{"exp": json.RawMessage("null")})
 	addWithClaims("J8 exp 0", auth.CodeClaims, Values{"exp": 0})
-	addWithClaims("J9 nbf in the future", auth.CodeEarly, Values{"nbf": unix(31 * time.Second)})
+	addWithClaims("J9 nbf in the future", auth.CodeEarly, Values{"nbf": unixTimeAfter(31 * time.Second)})
 	addWithClaims("J9 nbf text", auth.CodeClaims, Values{"nbf": "0"})
 	addWithClaims("J9 nbf 1e300", auth.CodeClaims, Values{"nbf": 1e300})
 	for name, aud := range map[string]any{
@@ -141,7 +141,7 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 	for name, iss := range map[string]any{"missing": nil, "wrong": "https://evil.example", "with a slash": "https://issuer.example/", "a list": []string{"https://issuer.example"}} {
 		addWithClaims("J10 iss "+name, auth.CodeClaims, Values{"iss": iss})
 	}
-	addWithClaims("J11 iat in the future", auth.CodeEarly, Values{"iat": unix(31 * time.Second)})
+	addWithClaims("J11 iat in the future", auth.CodeEarly, Values{"iat": unixTimeAfter(31 * time.Second)})
 	addWithClaims("J11 iat text", auth.CodeClaims, Values{"iat": "now"})
 	for name, sub := range map[string]any{
 		"missing": nil, "empty": "", "a number": 1, "a list": []string{"alice"}, "LF": "a\nb", "CR": "a\rb", "NUL": "a\x00b",
@@ -150,28 +150,28 @@ func Attacks(t testing.TB, now time.Time) []Attack {
 	} {
 		addWithClaims("J12 sub "+name, auth.CodeIdentity, Values{"sub": sub})
 	}
-	add("J12 half a surrogate", SignRaw(t, hs, header, strings.Replace(validClaims, `"alice"`, `"a\ud800"`, 1)), auth.CodeIdentity)
+	add("J12 half a surrogate", SignRaw(t, hmacSigner, header, strings.Replace(validClaims, `"alice"`, `"a\ud800"`, 1)), auth.CodeIdentity)
 	addWithClaims("J12 bad ClientID beside a good sub", auth.CodeIdentity, Values{"ClientID": ""})
 	addWithClaims("J12 bad client_id beside a good sub", auth.CodeIdentity, Values{"client_id": 7})
-	addWithClaims("J13 exp too far", auth.CodeClaims, Values{"exp": unix(24*time.Hour + 31*time.Second)})
-	add("J14 crit", Sign(t, now, hs, Values{"crit": []string{"x"}, "x": 1}, nil), auth.CodeMalformed)
-	add("J14 crit empty", Sign(t, now, hs, Values{"crit": []string{}}, nil), auth.CodeMalformed)
-	add("J14 b64", Sign(t, now, hs, Values{"crit": []string{"b64"}, "b64": false}, nil), auth.CodeMalformed)
-	add("J14 b64 without crit", Sign(t, now, hs, Values{"b64": false}, nil), auth.CodeMalformed)
+	addWithClaims("J13 exp too far", auth.CodeClaims, Values{"exp": unixTimeAfter(24*time.Hour + 31*time.Second)})
+	add("J14 crit", Sign(t, now, hmacSigner, Values{"crit": []string{"x"}, "x": 1}, nil), auth.CodeMalformed)
+	add("J14 crit empty", Sign(t, now, hmacSigner, Values{"crit": []string{}}, nil), auth.CodeMalformed)
+	add("J14 b64", Sign(t, now, hmacSigner, Values{"crit": []string{"b64"}, "b64": false}, nil), auth.CodeMalformed)
+	add("J14 b64 without crit", Sign(t, now, hmacSigner, Values{"b64": false}, nil), auth.CodeMalformed)
 	for _, typ := range []string{"logout+jwt", "dpop+jwt", "JWE", "application/secevent+jwt"} {
-		add("J15 typ "+typ, Sign(t, now, hs, Values{"typ": typ}, nil), auth.CodeMalformed)
+		add("J15 typ "+typ, Sign(t, now, hmacSigner, Values{"typ": typ}, nil), auth.CodeMalformed)
 	}
 	addWithClaims("J15 refresh token", auth.CodeIdentity, Values{"typ": "Refresh"})
 	addWithClaims("J15 refresh token", auth.CodeIdentity, Values{"token_use": "refresh"})
 	addWithClaims("J16 17 KiB", auth.CodeMalformed, Values{"x": strings.Repeat("x", 13<<10)})
 	add("J16 dots", strings.Repeat(".", 1<<20), auth.CodeMalformed)
 	add("J16 few dots", strings.Repeat(".", 1<<10), auth.CodeMalformed)
-	add("J16 deep", SignRaw(t, hs, header, `{"x":`+strings.Repeat("[", 5_000)+strings.Repeat("]", 5_000)+`,"alg":"x"}`), "")
-	add("J16 deep and open", SignRaw(t, hs, header, strings.Repeat(`{"x":`, 2_000)), auth.CodeMalformed)
+	add("J16 deep", SignRaw(t, hmacSigner, header, `{"x":`+strings.Repeat("[", 5_000)+strings.Repeat("]", 5_000)+`,"alg":"x"}`), "")
+	add("J16 deep and open", SignRaw(t, hmacSigner, header, strings.Repeat(`{"x":`, 2_000)), auth.CodeMalformed)
 	add("J17 five parts", "a.b.c.d.e", auth.CodeMalformed)
-	add("J17 cty", Sign(t, now, hs, Values{"cty": "JWT"}, nil), auth.CodeMalformed)
-	add("J17 enc", Sign(t, now, hs, Values{"enc": "A128GCM"}, nil), auth.CodeMalformed)
-	add("J17 a token in a token", SignRaw(t, hs, header, Sign(t, now, hs, nil, nil)), auth.CodeMalformed)
+	add("J17 cty", Sign(t, now, hmacSigner, Values{"cty": "JWT"}, nil), auth.CodeMalformed)
+	add("J17 enc", Sign(t, now, hmacSigner, Values{"enc": "A128GCM"}, nil), auth.CodeMalformed)
+	add("J17 a token in a token", SignRaw(t, hmacSigner, header, Sign(t, now, hmacSigner, nil, nil)), auth.CodeMalformed)
 	return attacks
 }
 

@@ -99,8 +99,8 @@ func JWK(kid, alg string, key any) map[string]any {
 		if err != nil {
 			panic(err)
 		}
-		half := (len(point) - 1) / 2
-		return withMembers(map[string]any{"kty": "EC", "crv": k.Params().Name, "x": b64(point[1 : 1+half]), "y": b64(point[1+half:])})
+		coordinateSize := (len(point) - 1) / 2
+		return withMembers(map[string]any{"kty": "EC", "crv": k.Params().Name, "x": b64(point[1 : 1+coordinateSize]), "y": b64(point[1+coordinateSize:])})
 	case ed25519.PrivateKey:
 		return withMembers(map[string]any{"kty": "OKP", "crv": "Ed25519", "x": b64(k.Public().(ed25519.PublicKey))})
 	case []byte:

@@ -19,7 +19,7 @@ func TestBench(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	names := strings.Split(judges.Natstomp+","+*record, ",")
+	names := strings.Split(judges.Natstomp+","+*brokersToRecord, ",")
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
 		if name == "" {

@@ -12,16 +12,17 @@ import (
 	"time"
 )
 
-// startTimeout allows for a broker that has to create its store on a busy machine.
+// startTimeout limits the wait for a broker to accept connections. It is long because the broker may have to create its
+// store on a busy machine.
 const startTimeout = 3 * time.Minute
 
 // Broker is an ActiveMQ or RabbitMQ process from Debian's packages that listens on loopback. It implements [Server].
 type Broker struct {
-	address string
-	command func() *exec.Cmd
-	log     *os.File
-	process *process
-	epmd    *process // The Erlang port mapper, which RabbitMQ needs. It is nil for ActiveMQ.
+	address    string
+	newCommand func() *exec.Cmd
+	logFile    *os.File
+	process    *process
+	epmd       *process // The Erlang port mapper, which RabbitMQ needs. It is nil for ActiveMQ.
 }
 
 var _ Server = (*Broker)(nil)
@@ -33,7 +34,7 @@ func StartActiveMQ(dir string) (*Broker, error) {
 		return nil, err
 	}
 	b := &Broker{address: freeAddress()}
-	b.command = func() *exec.Cmd {
+	b.newCommand = func() *exec.Cmd {
 		return exec.Command("java", "-Xmx512m", "-Dactivemq.home=/usr/share/activemq", "-Dactivemq.base="+dir,
 			"-Dstomp.address="+b.address, "-jar", "/usr/share/activemq/bin/activemq.jar", "start", "xbean:file:"+config)
 	}
@@ -61,7 +62,7 @@ func StartRabbitMQ(dir string) (*Broker, error) {
 		"RABBITMQ_NODENAME=judges@localhost", "RABBITMQ_DIST_PORT="+portOf(freeAddress()), "ERL_EPMD_PORT="+epmdPort,
 		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}",
 	)
-	b.command = func() *exec.Cmd {
+	b.newCommand = func() *exec.Cmd {
 		cmd := exec.Command("/usr/lib/rabbitmq/bin/rabbitmq-server")
 		cmd.Env = environment
 		return cmd
@@ -74,7 +75,7 @@ func StartRabbitMQ(dir string) (*Broker, error) {
 
 func (b *Broker) openLogAndStart(dir string) (*Broker, error) {
 	var err error
-	if b.log, err = os.Create(filepath.Join(dir, "output")); err == nil {
+	if b.logFile, err = os.Create(filepath.Join(dir, "output")); err == nil {
 		err = b.start()
 	}
 	if err != nil {
@@ -85,8 +86,8 @@ func (b *Broker) openLogAndStart(dir string) (*Broker, error) {
 
 // start starts the broker's process and waits until it accepts connections.
 func (b *Broker) start() error {
-	cmd := b.command()
-	cmd.Dir, cmd.Stdout, cmd.Stderr = filepath.Dir(b.log.Name()), b.log, b.log
+	cmd := b.newCommand()
+	cmd.Dir, cmd.Stdout, cmd.Stderr = filepath.Dir(b.logFile.Name()), b.logFile, b.logFile
 	var err error
 	if b.process, err = startProcess(cmd); err != nil {
 		return err
@@ -108,7 +109,7 @@ func (b *Broker) start() error {
 
 // logTail returns the last 4,000 bytes of the broker's output.
 func (b *Broker) logTail() string {
-	text, err := os.ReadFile(b.log.Name())
+	text, err := os.ReadFile(b.logFile.Name())
 	if err != nil {
 		return err.Error()
 	}
@@ -128,7 +129,7 @@ func (b *Broker) Restart() error {
 func (b *Broker) Stop() error {
 	b.process.stop()
 	b.epmd.stop()
-	return b.log.Close()
+	return b.logFile.Close()
 }
 
 // process is a running child process.

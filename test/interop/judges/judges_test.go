@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 	// The sessions mostly wait, so run more of them at once than there are cores.
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
 		parallelism := "24"
-		if *record != "" {
+		if *brokersToRecord != "" {
 			parallelism = "16" // Recording runs each session three times concurrently.
 		}
 		_ = flag.Set("test.parallel", parallelism)
@@ -51,9 +51,9 @@ func TestSessions(t *testing.T) {
 	}
 }
 
-// checkSession runs a session against natstomp, and continues with each next step as soon as the recorded responses
-// have arrived. It disconnects all connections at the end, so that a late or extra frame shows up before the final
-// RECEIPT.
+// checkSession runs a session against natstomp and compares the responses with the recording. It starts the next step
+// as soon as the recorded responses have arrived. At the end it sends DISCONNECT on every connection, so that an
+// unexpected frame is detected before the final RECEIPT.
 func checkSession(t *testing.T, s *judges.Session, srv judges.Server) {
 	t.Helper()
 	s = s.WithDisconnects()
@@ -68,7 +68,7 @@ func checkSession(t *testing.T, s *judges.Session, srv judges.Server) {
 		lastResponses = got
 		done := matchesRecording(s.Steps[step], got)
 		if done && slices.Contains(orderedConsumerSessions, s.Name) && slices.Contains(s.Steps[step].Words, "SUBSCRIBE") {
-			awaitPull(t, srv, runID(s, ""))
+			waitForPullRequest(t, srv, runID(s, ""))
 		}
 		return failed || done, poll.Timeout
 	})
@@ -94,11 +94,12 @@ func matchesRecording(st *judges.Step, got []string) bool {
 }
 
 // orderedConsumerSessions lists the sessions that expect the first subscriber of a queue to receive the first message.
-// A subscription starts pulling only after its RECEIPT, so the test waits for that pull before the next SUBSCRIBE.
+// A subscription sends its first JetStream pull request only after its RECEIPT, so the test waits for that request
+// before the next SUBSCRIBE.
 var orderedConsumerSessions = []string{"queue/two-consumers", "subscribe/two-on-one-queue"}
 
-// awaitPull waits until a pull request is pending on the queue's durable consumer.
-func awaitPull(t *testing.T, srv judges.Server, channel string) {
+// waitForPullRequest waits until a pull request is pending on the queue's durable consumer.
+func waitForPullRequest(t *testing.T, srv judges.Server, channel string) {
 	t.Helper()
 	_, js := natstest.Connect(t, srv.(natstompServer).NATSURL)
 	poll.Until(t, func() error {
@@ -131,18 +132,18 @@ func TestDifferencesHaveReasons(t *testing.T) {
 	}
 }
 
-var record = flag.String("record", "", "comma-separated list of the brokers whose responses to record")
+var brokersToRecord = flag.String("record", "", "comma-separated list of the brokers whose responses to record")
 
 // TestRecord records the responses of the brokers named by -record in the session files. It runs each session three
 // times, and fails if the responses differ between the runs.
 func TestRecord(t *testing.T) {
-	if *record == "" {
+	if *brokersToRecord == "" {
 		t.Skip("only with -record")
 	}
 	sessions := loadSessions(t)
 	var mu sync.Mutex // Guards the responses in sessions.
 	t.Run("brokers", func(t *testing.T) {
-		for name := range strings.SplitSeq(*record, ",") {
+		for name := range strings.SplitSeq(*brokersToRecord, ",") {
 			pool := testserver.NewPool[stoppableServer](t)
 			for _, s := range sessions {
 				t.Run(name+"/"+s.Name, func(t *testing.T) {
@@ -169,7 +170,7 @@ func recordSession(t *testing.T, s *judges.Session, srv judges.Server) [][]strin
 	const rounds = 3
 	var got [rounds][][]string
 	var errs [rounds]error
-	play := func(i int) {
+	playRound := func(i int) {
 		got[i], errs[i] = judges.Play(s, srv, runID(s, fmt.Sprint("-r", i)), func(step int, got []string) (bool, time.Duration) {
 			st := s.Steps[step]
 			if st.ExpectsResponse() && !slices.ContainsFunc(got, func(a string) bool { return strings.HasPrefix(a, st.Conn) }) {
@@ -181,9 +182,9 @@ func recordSession(t *testing.T, s *judges.Session, srv judges.Server) [][]strin
 	var players sync.WaitGroup
 	for i := range rounds {
 		if s.RestartsServer() {
-			play(i)
+			playRound(i)
 		} else {
-			players.Go(func() { play(i) })
+			players.Go(func() { playRound(i) })
 		}
 	}
 	players.Wait()

@@ -31,7 +31,7 @@ func TestMoveMessages(t *testing.T) {
 		t.Fatalf("the page has %d code blocks, want a script and a command", len(blocks))
 	}
 	sourceBrokers := map[string]bool{judges.Natstomp: true}
-	for name := range strings.SplitSeq(*record, ",") {
+	for name := range strings.SplitSeq(*brokersToRecord, ",") {
 		sourceBrokers[name] = name != ""
 	}
 	targetPool := testserver.NewPool[stoppableServer](t)

@@ -29,7 +29,7 @@ type Server interface {
 // After each step, and again after each response, Play calls isComplete with the step's responses so far. It moves on
 // to the next step when isComplete returns true, or when no response arrives within the returned duration.
 func Play(s *Session, srv Server, id string, isComplete func(step int, got []string) (bool, time.Duration)) ([][]string, error) {
-	p := &player{session: s, server: srv, id: id, conns: map[string]*conn{}, events: make(chan event), done: make(chan struct{})}
+	p := &player{session: s, server: srv, runID: id, conns: map[string]*conn{}, events: make(chan event), done: make(chan struct{})}
 	defer p.closeAll()
 	responses := make([][]string, 0, len(s.Steps))
 	for i, st := range s.Steps {
@@ -45,7 +45,7 @@ func Play(s *Session, srv Server, id string, isComplete func(step int, got []str
 type player struct {
 	session *Session
 	server  Server
-	id      string
+	runID   string
 	conns   map[string]*conn
 	events  chan event
 	done    chan struct{}
@@ -114,7 +114,8 @@ func (p *player) readLoop(c *conn) {
 	}
 }
 
-// collectResponses returns the responses to one step in their order of arrival, adjusted by SortsBefore.
+// collectResponses returns the responses to one step. They are in order of arrival, except where SortsBefore prescribes
+// another order.
 func (p *player) collectResponses(isComplete func([]string) (bool, time.Duration)) []string {
 	var got []string
 	for {
@@ -160,22 +161,22 @@ func (p *player) formatEvent(e event) string {
 		c.messages[string(e.received.Body)] = e.received
 	}
 	line := FormatResponse(c.version, e.received, func(value string) bool {
-		return strings.Contains(value, p.id) || strings.Contains(p.session.stepsText(), value)
+		return strings.Contains(value, p.runID) || strings.Contains(p.session.stepsText(), value)
 	})
 	return c.name + "< " + p.restoreIDVariable(line)
 }
 
-func (p *player) restoreIDVariable(s string) string { return strings.ReplaceAll(s, p.id, "${id}") }
+func (p *player) restoreIDVariable(s string) string { return strings.ReplaceAll(s, p.runID, "${id}") }
 
 // variablePattern matches ${id} and ${connection.body.header}. The latter is a header of the most recent MESSAGE with
 // that body on that connection.
 var variablePattern = regexp.MustCompile(`\$\{([^{}]*)\}`)
 
-func (p *player) expand(s string) string {
+func (p *player) expandVariables(s string) string {
 	return variablePattern.ReplaceAllStringFunc(s, func(v string) string {
 		name := v[2 : len(v)-1]
 		if name == "id" {
-			return p.id
+			return p.runID
 		}
 		parts := strings.Split(name, ".")
 		if c := p.conns[parts[0]]; c != nil && len(parts) == 3 && c.messages[parts[1]] != nil {
@@ -203,11 +204,11 @@ func (p *player) runStep(st *Step) error {
 	}
 	switch st.Verb {
 	case "connect":
-		return p.send(c, slices.Concat(defaultConnect, st.Words), "")
+		return p.send(c, slices.Concat(defaultConnectWords, st.Words), "")
 	case ">":
 		return p.send(c, st.Words, st.Body)
 	case ">>":
-		_, _ = c.nc.Write([]byte(p.expand(strings.Join(st.Words, " "))))
+		_, _ = c.nc.Write([]byte(p.expandVariables(strings.Join(st.Words, " "))))
 	case "half":
 		return c.nc.(*net.TCPConn).CloseWrite()
 	case "drop":
@@ -224,17 +225,18 @@ func (p *player) runStep(st *Step) error {
 	return nil
 }
 
-// defaultConnect holds the words of a typical CONNECT frame. Sessions about logins and versions send their own CONNECT.
-var defaultConnect = []string{frame.CONNECT, "accept-version:1.2", "host:/", "login:guest", "passcode:guest"}
+// defaultConnectWords holds the command and headers that a connect step sends. Sessions that test logins or versions
+// spell out their own CONNECT frame instead.
+var defaultConnectWords = []string{frame.CONNECT, "accept-version:1.2", "host:/", "login:guest", "passcode:guest"}
 
 func (p *player) send(c *conn, words []string, body string) error {
-	f := stompclient.Frame{Command: words[0], Body: []byte(p.expand(body))}
+	f := stompclient.Frame{Command: words[0], Body: []byte(p.expandVariables(body))}
 	for _, w := range words[1:] {
 		h, err := conformance.ParseHeader(w)
 		if err != nil {
 			return err
 		}
-		f.Headers = append(f.Headers, stompclient.Header{Name: p.expand(h.Name), Value: p.expand(h.Value)})
+		f.Headers = append(f.Headers, stompclient.Header{Name: p.expandVariables(h.Name), Value: p.expandVariables(h.Value)})
 	}
 	_, _ = c.nc.Write(f.Encode(c.version)) // If the server has closed, the reader reports that as a response.
 	return nil

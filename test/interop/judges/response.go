@@ -19,7 +19,7 @@ import (
 var ignoredMessageHeaders = map[string]string{
 	"receipt":              "*", // RabbitMQ copies receipt and transaction from the SEND.
 	"transaction":          "*",
-	"message-id":           "*", // Always present.
+	"message-id":           "*", // Every broker sets message-id.
 	"timestamp":            "*",
 	"content-length":       "*",
 	"expires":              "0", // ActiveMQ adds the JMS default values.
@@ -27,7 +27,7 @@ var ignoredMessageHeaders = map[string]string{
 	"redelivered":          "false",
 	"scheduledJobId":       "*",
 	"original-destination": "*",
-	"x-seq":                "*", // Only natstomp adds these two.
+	"x-seq":                "*", // Only natstomp adds x-seq and x-delivery-count.
 	"x-delivery-count":     "*",
 }
 
@@ -73,16 +73,17 @@ func FormatResponse(version string, f *frame.Frame, sentByClient func(value stri
 
 var responseOriginPattern = regexp.MustCompile(`^([a-z])(?:< MESSAGE .*subscription:(\S+))?`)
 
-// SortsBefore reports whether response a is recorded before response b even if it arrived later. Brokers guarantee no
-// order between connections or between subscriptions, so responses are sorted by both.
+// SortsBefore reports whether response a is recorded before response b even if a arrived later. Brokers guarantee no
+// order between connections or between subscriptions, so responses are sorted by connection name and then by
+// subscription id.
 func SortsBefore(a, b string) bool {
 	originA, originB := responseOriginPattern.FindStringSubmatch(a), responseOriginPattern.FindStringSubmatch(b)
 	return originA[1] < originB[1] || originA[1] == originB[1] && originA[2] != "" && originA[2] < originB[2]
 }
 
-// ResponsesMatch reports whether natstomp's responses equal those of another broker, ignoring the details of an ERROR.
-// natstomp adds the receipt-id and closes the connection, as the specification requires, while the other brokers often
-// do neither. If the client keeps using that connection, their later responses do count as a difference.
+// ResponsesMatch reports whether natstomp's responses equal those of another broker. It ignores the headers of an ERROR
+// and a close that directly follows it, because natstomp adds the receipt-id and closes the connection, as the
+// specification requires, while the other brokers often do not.
 func ResponsesMatch(natstompResponses, brokerResponses []string) bool {
 	return slices.Equal(simplifyErrors(natstompResponses), simplifyErrors(brokerResponses))
 }

@@ -52,8 +52,8 @@ func startServer(brokerName, dir string, requireLogin bool) (stoppableServer, er
 	return natstompServer{s}, err
 }
 
-// serverFor returns the instance of the named broker on which session runs. Sessions share one instance, except that a
-// session with a restart gets its own, and sessions that need logins share a second natstomp process.
+// serverFor returns the instance of the named broker on which session runs. Most sessions share one instance. A session
+// that restarts the broker gets its own instance. Sessions that need logins share a second natstomp process.
 func serverFor(t *testing.T, pool *testserver.Pool[stoppableServer], brokerName string, session *judges.Session) judges.Server {
 	t.Helper()
 	key, requireLogin := brokerName, session.RequiresLogin && brokerName == judges.Natstomp

@@ -56,7 +56,7 @@ type Step struct {
 // String returns the step's line as it appears in the file.
 func (st *Step) String() string { return st.text }
 
-// RestartsServer reports whether the session restarts the broker, in which case it cannot share it with other sessions.
+// RestartsServer reports whether the session restarts the broker. A session that does so needs its own broker instance.
 func (s *Session) RestartsServer() bool {
 	return slices.ContainsFunc(s.Steps, func(st *Step) bool { return st.Verb == "server" })
 }
@@ -190,14 +190,14 @@ func (st *Step) responseLines() []string {
 		if listed[name] {
 			continue
 		}
-		var agreeing []string
+		var agreeingBrokers []string
 		for _, other := range brokerNames[i:] {
 			if slices.Equal(st.Responses[name], st.Responses[other]) {
-				agreeing, listed[other] = append(agreeing, other), true
+				agreeingBrokers, listed[other] = append(agreeingBrokers, other), true
 			}
 		}
-		label := strings.Join(agreeing, " ")
-		if len(agreeing) == len(brokerNames) {
+		label := strings.Join(agreeingBrokers, " ")
+		if len(agreeingBrokers) == len(brokerNames) {
 			label = "all"
 		}
 		for _, response := range st.Responses[name] {
@@ -213,23 +213,23 @@ func (st *Step) responseLines() []string {
 // WithDisconnects returns a copy of the session with an extra DISCONNECT step for each connection that natstomp leaves
 // open.
 func (s *Session) WithDisconnects() *Session {
-	open := map[string]bool{}
+	openConns := map[string]bool{}
 	for _, st := range s.Steps {
 		for _, response := range st.Responses[Natstomp] {
 			conn, content, _ := strings.Cut(response, " ")
 			if strings.HasPrefix(content, "CONNECTED") {
-				open[conn[:1]] = true
+				openConns[conn[:1]] = true
 			}
 			if content == "closed" {
-				delete(open, conn)
+				delete(openConns, conn)
 			}
 		}
 		if st.Verb == "drop" || st.Verb == "half" {
-			delete(open, st.Conn)
+			delete(openConns, st.Conn)
 		}
 	}
 	extended := *s
-	for _, conn := range slices.Sorted(maps.Keys(open)) {
+	for _, conn := range slices.Sorted(maps.Keys(openConns)) {
 		extended.Steps = append(extended.Steps[:len(extended.Steps):len(extended.Steps)], &Step{
 			Conn: conn, Verb: ">", Words: []string{"DISCONNECT", "receipt:end"}, text: "final DISCONNECT of " + conn,
 			Responses: map[string][]string{Natstomp: {conn + "< RECEIPT receipt-id:end", conn + " closed"}},
@@ -238,9 +238,10 @@ func (s *Session) WithDisconnects() *Session {
 	return &extended
 }
 
-// CheckReasons returns an error for each step in which natstomp differs from all reference brokers without a "why"
-// line, and for each "why" line on a step without such a difference. After natstomp closes a connection for a stated
-// reason, its missing responses on that connection need no further reason.
+// CheckReasons checks the "why" lines of the session. It returns an error for each step that has no "why" line although
+// natstomp differs from all reference brokers, and for each step with an unnecessary "why" line.
+//
+// Once a "why" line explains that natstomp closes a connection, later steps on that connection need no explanation.
 func (s *Session) CheckReasons() []error {
 	var errs []error
 	closedWithReason := map[string]bool{} // Connections that natstomp closed in a step with a reason.

@@ -77,9 +77,9 @@ func TestSystemdLifecycle(t *testing.T) {
 	if n, err := notifySocket.Read(notification); err != nil || string(notification[:n]) != "READY=1" {
 		t.Errorf("got %q, %v", notification[:n], err)
 	}
-	_ = cmd.Process.Signal(syscall.SIGHUP) // The log output is checked below.
+	_ = cmd.Process.Signal(syscall.SIGHUP) // If the signal fails, expectOutput fails the test.
 	p.expectOutput("reloading")
-	_ = cmd.Process.Signal(syscall.SIGTERM) // The log output is checked below.
+	_ = cmd.Process.Signal(syscall.SIGTERM) // If the signal fails, expectOutput fails the test.
 	p.expectOutput("stopping")
 	<-p.exited
 	if code := cmd.ProcessState.ExitCode(); code != 0 {

@@ -67,16 +67,16 @@ func TestSyslogNG(t *testing.T) {
 	startProcess(t, "syslog-ng-core syslog-ng-mod-stomp", exec.Command("syslog-ng", "--foreground", "--stderr", "--no-caps", "--cfgfile", config,
 		"--persist-file", filepath.Join(dir, "persist"), "--pidfile", filepath.Join(dir, "pid"), "--control", filepath.Join(dir, "ctl")))
 
-	var logger net.Conn
+	var syslogConn net.Conn
 	poll.Until(t, func() error {
 		var err error
-		logger, err = net.Dial("tcp", loopbackAddr(syslogPort))
+		syslogConn, err = net.Dial("tcp", loopbackAddr(syslogPort))
 		return err
 	})
-	defer logger.Close()
+	defer syslogConn.Close()
 	longLine := "long " + strings.Repeat("line ", 5_000)
 	lines := "<13>Dec 17 10:00:00 host app: a line with c\\d: colons\n<13>Dec 17 10:00:01 host app: " + longLine + "\n"
-	if _, err := io.WriteString(logger, lines); err != nil {
+	if _, err := io.WriteString(syslogConn, lines); err != nil {
 		t.Fatal(err)
 	}
 

@@ -15,8 +15,8 @@ func RouterConfig(d config.Destinations) router.Config {
 	return c
 }
 
-// TopicSubjects returns the NATS subjects that cover the given topics. For a topic with a tail wildcard, such as "a.>",
-// it also returns the subject of the parent, "a". Invalid topics are skipped.
+// TopicSubjects returns the NATS subjects that cover the given topics. For a topic that ends in a wildcard, such as
+// "a.>", it also returns the subject of the parent, "a". Invalid topics are skipped.
 func TopicSubjects(r *router.Router, topics []string) (subjects []string) {
 	for _, topic := range topics {
 		route, err := r.Parse(topic, router.Subscribe)

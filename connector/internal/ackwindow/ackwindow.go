@@ -9,20 +9,20 @@ const Size = 1_024
 // subscriptions to stored topics use it in the client ack modes, to detect a repeated ack and to enforce prefetch.
 // Messages are numbered from 1. The zero value is an empty window. A Window is not safe for concurrent use.
 type Window struct {
-	bits    []uint64
-	Unacked int // the number of unacked messages in the window
+	unackedBits []uint64
+	Unacked     int // the number of unacked messages in the window
 }
 
 // locate returns the word and the bit that represent message n.
 func (w *Window) locate(n uint64) (word *uint64, bit uint64) {
 	i := n % Size
-	return &w.bits[i/64], 1 << (i % 64)
+	return &w.unackedBits[i/64], 1 << (i % 64)
 }
 
 // Add records message n as unacked. It replaces the entry of message n-Size.
 func (w *Window) Add(n uint64) {
-	if w.bits == nil {
-		w.bits = make([]uint64, Size/64)
+	if w.unackedBits == nil {
+		w.unackedBits = make([]uint64, Size/64)
 	}
 	word, bit := w.locate(n)
 	if *word&bit == 0 {
@@ -31,10 +31,10 @@ func (w *Window) Add(n uint64) {
 	*word |= bit
 }
 
-// Ack marks message n as acked, and all earlier messages too if cumulative is set. last is the number of the newest
-// message. Ack returns false if n had already been acked.
-func (w *Window) Ack(n, last uint64, cumulative bool) bool {
-	if last-n >= Size {
+// Ack marks message n as acked, and all earlier messages too if cumulative is set. The newest parameter is the number
+// of the most recent message. Ack returns false if n had already been acked.
+func (w *Window) Ack(n, newest uint64, cumulative bool) bool {
+	if newest-n >= Size {
 		return true // The message has left the window, so accept the ack.
 	}
 	word, bit := w.locate(n)
@@ -42,7 +42,7 @@ func (w *Window) Ack(n, last uint64, cumulative bool) bool {
 		return false
 	}
 	w.markAcked(n)
-	for i := n; cumulative && i > 1 && last-(i-1) < Size; i-- {
+	for i := n; cumulative && i > 1 && newest-(i-1) < Size; i-- {
 		w.markAcked(i - 1)
 	}
 	return true

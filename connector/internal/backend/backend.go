@@ -33,10 +33,11 @@ type Backend interface {
 	SendQueue(s bridge.Send, done func(error))
 	// SendBatch atomically stores messages that belong to one stream, and calls done with the result.
 	SendBatch(sends []bridge.Send, done func(error))
-	// NewSender returns the Sender for the unstored messages of one connection.
+	// NewSender returns a Sender for one connection's messages that bypass JetStream.
 	NewSender() Sender
 
-	// SubscribeTopic subscribes to live messages, and calls onReady when NATS has confirmed or refused that.
+	// SubscribeTopic subscribes to live messages, and calls onReady when NATS has confirmed or refused the
+	// subscription.
 	SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver,
 		onReady func(error)) TopicSubscription
 	// SubscribeQueue starts consuming from a queue.
@@ -49,7 +50,7 @@ type Backend interface {
 	SubscribeOrdered(route router.Route, filters []string, start stream.Start, end stream.End, view message.View,
 		r stream.OrderedReceiver) (Pull, error)
 	// BrowseQueue delivers the messages of a queue without consuming them.
-	BrowseQueue(route router.Route, first uint64, limit int, view message.View, r browse.Receiver) (Pull, error)
+	BrowseQueue(route router.Route, startSequence uint64, limit int, view message.View, r browse.Receiver) (Pull, error)
 
 	// CheckDurable returns nil if the durable subscription exists and its destination is route.
 	CheckDurable(route router.Route, id bridge.DurableID) error
@@ -62,7 +63,7 @@ type Backend interface {
 	Ack(d stream.Delivery) error
 	// Nack asks for a redelivery after delay, without waiting for JetStream.
 	Nack(d stream.Delivery, delay time.Duration) error
-	// ConfirmAck acknowledges deliveries and calls done when JetStream has confirmed that.
+	// ConfirmAck acknowledges deliveries and calls done when JetStream has confirmed the acks.
 	ConfirmAck(deliveries []stream.Delivery, done func(error))
 	// ConfirmNack is like ConfirmAck, but asks for redeliveries.
 	ConfirmNack(deliveries []stream.Delivery, delay func(stream.Delivery) time.Duration, done func(error))
@@ -78,10 +79,10 @@ type Backend interface {
 
 	// Request sends a request to /command or /query.
 	Request(req rpc.Request) (PendingRequest, error)
-	// Serve registers a responder, and calls onReady when NATS has confirmed or refused that.
+	// Serve registers a responder, and calls onReady when NATS has confirmed or refused its subscription.
 	Serve(route router.Route, view message.View, r rpc.Responder, onReady func(error)) Service
 	// Reject sends an error response to a request's reply subject.
-	Reject(reply, text string) error
+	Reject(replySubject, text string) error
 	// OpenAddress creates a reply address whose messages go to r.
 	OpenAddress(view message.View, r rpc.Receiver) ReplyAddress
 }
@@ -91,7 +92,7 @@ type Backend interface {
 type Sender interface {
 	SendTopic(route router.Route, headers []frame.Header, body []byte, origin string, done func(error)) error
 	SendToAddress(channel string, headers []frame.Header, body []byte, done func(error)) error
-	SendReply(reply string, headers []frame.Header, body []byte, done func(error)) error
+	SendReply(replySubject string, headers []frame.Header, body []byte, done func(error)) error
 	// Flush calls done when NATS has received all earlier messages.
 	Flush(done func(error))
 }
@@ -174,10 +175,10 @@ func (b natsBackend) SubscribeOrdered(route router.Route, filters []string, star
 	return asPull(b.Bridge.SubscribeOrdered(route, filters, start, end, view, r))
 }
 
-func (b natsBackend) BrowseQueue(route router.Route, first uint64, limit int, view message.View,
+func (b natsBackend) BrowseQueue(route router.Route, startSequence uint64, limit int, view message.View,
 	r browse.Receiver,
 ) (Pull, error) {
-	return asPull(b.Bridge.BrowseQueue(route, first, limit, view, r))
+	return asPull(b.Bridge.BrowseQueue(route, startSequence, limit, view, r))
 }
 
 func (b natsBackend) Ack(d stream.Delivery) error { return b.Streams.Ack(d) }
@@ -198,7 +199,7 @@ func (b natsBackend) Requeue(deliveries []stream.Delivery) error {
 	return b.Streams.Requeue(deliveries)
 }
 
-func (b natsBackend) Reject(reply, text string) error { return b.RPC.Reject(reply, text) }
+func (b natsBackend) Reject(replySubject, text string) error { return b.RPC.Reject(replySubject, text) }
 
 func (b natsBackend) Request(req rpc.Request) (PendingRequest, error) {
 	p, err := b.RPC.Request(req)

@@ -30,7 +30,8 @@ var Reasons = []string{
 	"publish_timeout", "too_large", "nats_unavailable", reasonInternal,
 }
 
-// ErrMemoryLimit closes a connection that holds a large share of the memory when the server reaches memory_limit.
+// ErrMemoryLimit is sent to a client that is disconnected because it holds a large share of the memory when the server
+// reaches memory_limit.
 var ErrMemoryLimit = New("memory_limit",
 	"memory is short (memory_limit), and this connection holds much of it in an unfinished frame or an open transaction")
 

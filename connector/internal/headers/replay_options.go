@@ -10,8 +10,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
-// maxAge is the largest duration allowed in x-start:age:<duration>. It is long enough to include every message.
-const maxAge = 100 * 365 * 24 * time.Hour
+// maxReplayAge is the largest duration allowed in x-start:age:<duration>. It is long enough to include every message.
+const maxReplayAge = 100 * 365 * 24 * time.Hour
 
 // startValuesHelp describes the valid values of x-start in error messages.
 const startValuesHelp = "new, first, last or last-per-channel, or seq, " +
@@ -128,16 +128,16 @@ func parseStart(v string) (start stream.Start, ok bool) {
 }
 
 // parseAge parses a number of milliseconds, or a Go duration that may start with a number of days, as in 2d6h. It
-// reports false if v is malformed, negative or greater than maxAge.
+// reports false if v is malformed, negative or greater than maxReplayAge.
 func parseAge(v string) (time.Duration, bool) {
 	if ms, err := strconv.ParseInt(v, 10, 64); err == nil {
-		return time.Duration(ms) * time.Millisecond, ms >= 0 && ms <= maxAge.Milliseconds()
+		return time.Duration(ms) * time.Millisecond, ms >= 0 && ms <= maxReplayAge.Milliseconds()
 	}
 	days := time.Duration(0)
 	if dayCount, remainder, ok := strings.Cut(v, "d"); ok {
 		const day = 24 * time.Hour
 		n, err := strconv.ParseUint(dayCount, 10, 32)
-		if err != nil || n > uint64(maxAge/day) {
+		if err != nil || n > uint64(maxReplayAge/day) {
 			return 0, false
 		}
 		days = time.Duration(n) * day
@@ -146,5 +146,5 @@ func parseAge(v string) (time.Duration, bool) {
 		}
 	}
 	d, err := time.ParseDuration(v)
-	return days + d, err == nil && d >= 0 && d <= maxAge-days
+	return days + d, err == nil && d >= 0 && d <= maxReplayAge-days
 }

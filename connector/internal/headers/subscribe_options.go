@@ -72,8 +72,10 @@ func ConsumerPriority(f *frame.Frame, prioritized bool) (int, error) {
 }
 
 // DurableID returns the id of the durable subscription that f names, or nil if f names none. The name comes from one of
-// durableNameHeaders or, as in RabbitMQ, from the id header if f has durable:true. identity is the user who owns the
-// subscription. maxLength limits the name in bytes; 0 means no limit.
+// durableNameHeaders or, as in RabbitMQ, from the id header if f has durable:true.
+//
+// The identity parameter is the user who owns the subscription. The maxLength parameter limits the name in bytes; 0
+// means no limit.
 func DurableID(f *frame.Frame, identity string, maxLength int) (*bridge.DurableID, error) {
 	durable, err := Bool(f, "durable")
 	if err != nil {
@@ -102,7 +104,7 @@ func DurableID(f *frame.Frame, identity string, maxLength int) (*bridge.DurableI
 		return nil, clienterr.Newf("header %s too long, limits.id is %d (got %d)", header, maxLength, len(name))
 	case !utf8.Valid(name):
 		return nil, clienterr.Newf("header %s is not valid UTF-8, it names the durable subscription", header)
-	case !utf8.ValidString(identity): // Only without authentication; otherwise auth.CheckName has checked it.
+	case !utf8.ValidString(identity): // With authentication, auth.CheckName has already ruled this out.
 		return nil, clienterr.Newf(
 			"header client-id or login of CONNECT is not valid UTF-8, the durable subscription is kept under it")
 	}

@@ -52,10 +52,10 @@ type counterKey struct {
 
 // counter holds the event counts of one counterKey for the current interval.
 type counter struct {
-	total      int // events in this interval, allowed or suppressed
-	allowance  int // events that may still be logged
-	suppressed int // events that the next summary reports
-	timer      *time.Timer
+	totalEvents int // events in this interval, allowed or suppressed
+	allowance   int // events that may still be logged
+	suppressed  int // events that the next summary reports
+	timer       *time.Timer
 }
 
 // New returns a Limiter that allows the first burst events of each source and event name. A source gets a new allowance
@@ -83,7 +83,7 @@ func (l *Limiter) Allow(from netip.Addr, event string) bool {
 		c = &counter{allowance: l.burst, timer: time.AfterFunc(summaryInterval, func() { l.finishInterval(key) })}
 		l.counters[key] = c
 	}
-	c.total++
+	c.totalEvents++
 	if c.allowance > 0 {
 		c.allowance--
 		return true
@@ -106,8 +106,8 @@ func (l *Limiter) finishInterval(key counterKey) {
 	l.mu.Lock()
 	c, suppressed, floodOver := l.counters[key], 0, true
 	if c != nil {
-		suppressed, floodOver = c.suppressed, c.suppressed == 0 || c.total < l.burst
-		c.total, c.allowance, c.suppressed = 0, 0, 0
+		suppressed, floodOver = c.suppressed, c.suppressed == 0 || c.totalEvents < l.burst
+		c.totalEvents, c.allowance, c.suppressed = 0, 0, 0
 	}
 	if floodOver {
 		delete(l.counters, key)

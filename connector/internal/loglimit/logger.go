@@ -15,8 +15,8 @@ const (
 )
 
 const (
-	// recordBurst is the number of records with the same message that one address may cause in a minute.
-	recordBurst = 30
+	// maxRecordsPerMinute is the number of records with the same message that one address may cause in a minute.
+	maxRecordsPerMinute = 30
 	// longSessionAge is the session age from which the disconnect is always logged.
 	longSessionAge = time.Minute
 )
@@ -27,7 +27,7 @@ type ClientLimiter struct{ limiter *Limiter }
 
 // NewClientLimiter returns a ClientLimiter that writes its summaries to log.
 func NewClientLimiter(log *slog.Logger) *ClientLimiter {
-	return &ClientLimiter{New(recordBurst, func(s Summary) {
+	return &ClientLimiter{New(maxRecordsPerMinute, func(s Summary) {
 		log.Warn(s.Event, "remote", s.Remote(), "repeated", s.Count)
 	})}
 }
@@ -52,8 +52,8 @@ type session struct {
 	connectLogged atomic.Bool
 }
 
-// allow reports whether r should be written. A short session counts as one event, at its disconnect, and its disconnect
-// is written only if its connect was.
+// allow reports whether r should be written. The connect and disconnect records of a short session count as one event,
+// which is recorded at the disconnect. The disconnect record is written only if the connect record was written.
 func (s *session) allow(r slog.Record) bool {
 	switch {
 	case r.Level < slog.LevelInfo: // Debug records are never limited.

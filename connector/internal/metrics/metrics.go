@@ -153,10 +153,10 @@ type Timer struct{ stored, failed prometheus.Observer }
 
 // Done records a publish that began at start and has just finished with err.
 func (t *Timer) Done(start time.Time, err error) {
-	took := time.Since(start).Seconds()
+	seconds := time.Since(start).Seconds()
 	if err != nil {
-		t.failed.Observe(took)
+		t.failed.Observe(seconds)
 		return
 	}
-	t.stored.Observe(took)
+	t.stored.Observe(seconds)
 }

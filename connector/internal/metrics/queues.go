@@ -44,22 +44,22 @@ type Queue struct {
 }
 
 var (
-	queues            = desc("queues", "Queues on NATS, dead-letter queues included. Every node says the same of them.")
-	queuesMessages    = desc("queues_messages", "Messages in all queues but dead-letter queues, with those that clients hold.")
-	queuesDeadLetters = desc("queues_dead_letters", "Messages in dead-letter queues.")
-	queuesBytes       = desc("queues_bytes", "Octets that all queues take on disk.")
-	queuesOldest      = desc("queues_oldest_message_age_seconds", "Age of the oldest message in all queues but dead-letter queues; 0 where there is none.")
-	queuesFullest     = desc("queues_fullest_ratio", "How full the fullest queue is, from 0 to 1.")
-	absentServers     = desc("nats_absent_servers", "Servers of the NATS cluster that keep copies of queues and do not answer.")
-	queueTotalDescs   = []*prometheus.Desc{queues, queuesMessages, queuesDeadLetters, queuesBytes, queuesOldest, queuesFullest, absentServers}
+	queueCountDesc        = newDesc("queues", "Queues on NATS, dead-letter queues included. Every node says the same of them.")
+	totalMessagesDesc     = newDesc("queues_messages", "Messages in all queues but dead-letter queues, with those that clients hold.")
+	totalDeadLettersDesc  = newDesc("queues_dead_letters", "Messages in dead-letter queues.")
+	totalQueueBytesDesc   = newDesc("queues_bytes", "Octets that all queues take on disk.")
+	oldestMessageAgeDesc  = newDesc("queues_oldest_message_age_seconds", "Age of the oldest message in all queues but dead-letter queues; 0 where there is none.")
+	fullestQueueRatioDesc = newDesc("queues_fullest_ratio", "How full the fullest queue is, from 0 to 1.")
+	absentServersDesc     = newDesc("nats_absent_servers", "Servers of the NATS cluster that keep copies of queues and do not answer.")
+	queueTotalDescs       = []*prometheus.Desc{queueCountDesc, totalMessagesDesc, totalDeadLettersDesc, totalQueueBytesDesc, oldestMessageAgeDesc, fullestQueueRatioDesc, absentServersDesc}
 
-	queueMessages  = desc("queue_messages", "Messages in a queue, with those that clients hold.", "queue")
-	queueUnacked   = desc("queue_unacked_messages", "Messages of a queue that STOMP clients of all nodes hold.", "queue")
-	queueConsumers = desc("queue_consumers", "STOMP subscriptions of all nodes on a queue.", "queue")
-	queueBytes     = desc("queue_bytes", "Octets that a queue takes on disk.", "queue")
-	queueOldest    = desc("queue_oldest_message_age_seconds", "Age of the first message of a queue; 0 where there is none.", "queue")
-	queueStored    = desc("queue_stored_total", "Messages that came into a queue.", "queue")
-	queueRemoved   = desc("queue_removed_total", "Messages that left a queue: acknowledged, expired or purged.", "queue")
+	queueMessagesDesc         = newDesc("queue_messages", "Messages in a queue, with those that clients hold.", "queue")
+	queueUnackedDesc          = newDesc("queue_unacked_messages", "Messages of a queue that STOMP clients of all nodes hold.", "queue")
+	queueConsumersDesc        = newDesc("queue_consumers", "STOMP subscriptions of all nodes on a queue.", "queue")
+	queueBytesDesc            = newDesc("queue_bytes", "Octets that a queue takes on disk.", "queue")
+	queueOldestMessageAgeDesc = newDesc("queue_oldest_message_age_seconds", "Age of the first message of a queue; 0 where there is none.", "queue")
+	queueStoredMessagesDesc   = newDesc("queue_stored_total", "Messages that came into a queue.", "queue")
+	queueRemovedMessagesDesc  = newDesc("queue_removed_total", "Messages that left a queue: acknowledged, expired or purged.", "queue")
 )
 
 // collect emits the totals. It emits no metrics if q is nil, which means that the totals are unknown.
@@ -67,13 +67,13 @@ func (q *Queues) collect(gauge func(d *prometheus.Desc, value float64, labels ..
 	if q == nil {
 		return
 	}
-	gauge(queues, float64(q.Count))
-	gauge(queuesMessages, float64(q.Messages))
-	gauge(queuesDeadLetters, float64(q.DeadLetters))
-	gauge(queuesBytes, float64(q.Bytes))
-	gauge(queuesOldest, ageSeconds(q.Oldest))
-	gauge(absentServers, float64(q.AbsentServers))
-	gauge(queuesFullest, q.Fullest)
+	gauge(queueCountDesc, float64(q.Count))
+	gauge(totalMessagesDesc, float64(q.Messages))
+	gauge(totalDeadLettersDesc, float64(q.DeadLetters))
+	gauge(totalQueueBytesDesc, float64(q.Bytes))
+	gauge(oldestMessageAgeDesc, ageSeconds(q.Oldest))
+	gauge(absentServersDesc, float64(q.AbsentServers))
+	gauge(fullestQueueRatioDesc, q.Fullest)
 }
 
 // ageSeconds returns the seconds since t, or 0 if t is zero.
@@ -91,7 +91,7 @@ var _ prometheus.Collector = perQueueCollector(nil)
 
 // Describe implements prometheus.Collector.
 func (perQueueCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{queueMessages, queueUnacked, queueConsumers, queueBytes, queueOldest, queueStored, queueRemoved} {
+	for _, d := range []*prometheus.Desc{queueMessagesDesc, queueUnackedDesc, queueConsumersDesc, queueBytesDesc, queueOldestMessageAgeDesc, queueStoredMessagesDesc, queueRemovedMessagesDesc} {
 		ch <- d
 	}
 }
@@ -103,13 +103,13 @@ func (qs perQueueCollector) Collect(ch chan<- prometheus.Metric) {
 		emit := func(d *prometheus.Desc, kind prometheus.ValueType, value float64) {
 			ch <- prometheus.MustNewConstMetric(d, kind, value, q.Name)
 		}
-		emit(queueMessages, prometheus.GaugeValue, float64(q.Messages))
-		emit(queueUnacked, prometheus.GaugeValue, float64(q.Unacked))
-		emit(queueConsumers, prometheus.GaugeValue, float64(q.Consumers))
-		emit(queueBytes, prometheus.GaugeValue, float64(q.Bytes))
-		emit(queueOldest, prometheus.GaugeValue, ageSeconds(q.Oldest))
-		emit(queueStored, prometheus.CounterValue, float64(q.Stored))
-		emit(queueRemoved, prometheus.CounterValue, float64(q.Removed))
+		emit(queueMessagesDesc, prometheus.GaugeValue, float64(q.Messages))
+		emit(queueUnackedDesc, prometheus.GaugeValue, float64(q.Unacked))
+		emit(queueConsumersDesc, prometheus.GaugeValue, float64(q.Consumers))
+		emit(queueBytesDesc, prometheus.GaugeValue, float64(q.Bytes))
+		emit(queueOldestMessageAgeDesc, prometheus.GaugeValue, ageSeconds(q.Oldest))
+		emit(queueStoredMessagesDesc, prometheus.CounterValue, float64(q.Stored))
+		emit(queueRemovedMessagesDesc, prometheus.CounterValue, float64(q.Removed))
 	}
 }
 

@@ -144,23 +144,23 @@ func encodeJSON(v any) []byte {
 // names of the nodes that sent no valid response.
 func requestAll[T any](
 	ctx context.Context, o *Operator, name string, request []byte,
-) (results []T, silentNodes []string, err error) {
+) (results []T, unresponsiveNodes []string, err error) {
 	if !o.cfg.Node.IsStarted() {
 		return nil, nil, ErrNotStarted
 	}
-	responses, silentNodes, err := o.nodes.RequestAll(ctx, name, request)
+	responses, unresponsiveNodes, err := o.nodes.RequestAll(ctx, name, request)
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, response := range responses {
 		var result T
 		if json.Unmarshal(response.Data, &result) != nil {
-			silentNodes = append(silentNodes, response.Node) // The node runs an incompatible version.
+			unresponsiveNodes = append(unresponsiveNodes, response.Node) // The node runs an incompatible version.
 			continue
 		}
 		results = append(results, result)
 	}
-	return results, append([]string{}, silentNodes...), nil
+	return results, append([]string{}, unresponsiveNodes...), nil
 }
 
 // Started implements admin.Server.
@@ -190,11 +190,11 @@ func (o *Operator) Connections(ctx context.Context, q admin.ConnectionQuery) (ad
 	if !q.Cluster {
 		return q.Merge([]admin.ConnectionPage{q.Select(o.Sessions())}, nil), nil
 	}
-	pages, silentNodes, err := requestAll[admin.ConnectionPage](ctx, o, requestConnections, []byte(q.NodeQuery().Encode()))
+	pages, unresponsiveNodes, err := requestAll[admin.ConnectionPage](ctx, o, requestConnections, []byte(q.NodeQuery().Encode()))
 	if err != nil {
 		return admin.ConnectionPage{}, err
 	}
-	return q.Merge(pages, silentNodes), nil
+	return q.Merge(pages, unresponsiveNodes), nil
 }
 
 // Sessions implements admin.Server.
@@ -207,25 +207,25 @@ func (o *Operator) Sessions() []admin.Connection {
 }
 
 // Kick sends an ERROR frame with text to the session with the given id and closes it. The session may be on any node.
-// If the session is not found, silentNodes lists the nodes that did not respond.
-func (o *Operator) Kick(ctx context.Context, id, text string) (found bool, silentNodes []string, err error) {
+// If the session is not found, unresponsiveNodes lists the nodes that did not respond.
+func (o *Operator) Kick(ctx context.Context, id, text string) (found bool, unresponsiveNodes []string, err error) {
 	if o.cfg.Sessions.Kick(id, text) {
 		return true, nil, nil
 	}
-	results, silentNodes, err := requestAll[bool](ctx, o, requestDisconnect, encodeJSON(kickRequest{id, text}))
-	return slices.Contains(results, true), silentNodes, err
+	results, unresponsiveNodes, err := requestAll[bool](ctx, o, requestDisconnect, encodeJSON(kickRequest{id, text}))
+	return slices.Contains(results, true), unresponsiveNodes, err
 }
 
 // Disconnect implements admin.Server.
 func (o *Operator) Disconnect(ctx context.Context, id string) error {
-	found, silentNodes, err := o.Kick(ctx, id, "disconnected by an operator")
+	found, unresponsiveNodes, err := o.Kick(ctx, id, "disconnected by an operator")
 	switch {
 	case err != nil || found:
 		return err
-	case len(silentNodes) > 0:
+	case len(unresponsiveNodes) > 0:
 		return &admin.StatusError{
 			Status: http.StatusNotFound,
-			Text:   fmt.Sprintf("there is no such connection on the nodes that answer; these do not: %v", silentNodes),
+			Text:   fmt.Sprintf("there is no such connection on the nodes that answer; these do not: %v", unresponsiveNodes),
 		}
 	}
 	return &admin.StatusError{Status: http.StatusNotFound, Text: "there is no such connection"}

@@ -17,9 +17,9 @@ func (o *Operator) Overview(since time.Time) admin.Overview {
 	overview := o.cfg.Node.Describe()
 	overview.Checks, overview.Transports = admin.Results(o.cfg.Node.Checks()), map[string]int{}
 	current := o.cfg.Node.Sample()
-	for kind, n := range current.Connections {
+	for labels, n := range current.Connections {
 		if n > 0 {
-			overview.Transports[kind.Transport] += n
+			overview.Transports[labels.Transport] += n
 		}
 	}
 	overview.Samples = append(o.history.since(since), o.newSample(current))
@@ -59,11 +59,11 @@ func (o *Operator) localTopics() []admin.Topic {
 
 // Topics implements admin.Server.
 func (o *Operator) Topics(ctx context.Context, q admin.TopicQuery) (admin.TopicPage, error) {
-	topicsPerNode, silentNodes, err := requestAll[[]admin.Topic](ctx, o, requestTopics, nil)
+	topicsPerNode, unresponsiveNodes, err := requestAll[[]admin.Topic](ctx, o, requestTopics, nil)
 	if err != nil {
 		return admin.TopicPage{}, err
 	}
-	return q.Merge(topicsPerNode, silentNodes), nil
+	return q.Merge(topicsPerNode, unresponsiveNodes), nil
 }
 
 // Tail implements admin.Server.

@@ -26,8 +26,8 @@ const (
 	// nearlyFullRatio is the fraction of its size limit above which a queue is reported as nearly full. It matches the
 	// alert NatstompQueueNearlyFull.
 	nearlyFullRatio = 0.8
-	// maxUnackedAge is the age of the oldest message above which a queue is reported as "not acknowledged", if it has
-	// unacked messages and no messages are leaving it.
+	// maxUnackedAge is the threshold for the "not acknowledged" warning. A queue gets that warning if it has unacked
+	// messages, no messages are leaving it, and its oldest message is older than this.
 	maxUnackedAge = 30 * time.Second
 	// redriveTimeout limits the time for which one request moves dead letters.
 	redriveTimeout = 3 * time.Second
@@ -79,7 +79,7 @@ func (o *Operator) localQueueUsage() map[string]queueUsage {
 
 // Queues implements admin.Server.
 func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
-	usagePerNode, silentNodes, err := requestAll[map[string]queueUsage](ctx, o, requestQueues, nil)
+	usagePerNode, unresponsiveNodes, err := requestAll[map[string]queueUsage](ctx, o, requestQueues, nil)
 	if err != nil {
 		return admin.QueueList{}, err
 	}
@@ -93,7 +93,7 @@ func (o *Operator) Queues(ctx context.Context) (admin.QueueList, error) {
 	}
 	list := admin.QueueList{
 		Queues:        make([]admin.Queue, 0, len(queues)),
-		SilentNodes:   silentNodes,
+		SilentNodes:   unresponsiveNodes,
 		AbsentServers: append([]string{}, monitor.AbsentServers(queues)...),
 	}
 	for _, q := range queues {
@@ -322,16 +322,17 @@ type previewCollector struct {
 // Room implements browse.Receiver.
 func (c *previewCollector) Room() int { return max(maxPreviewBytes-c.totalBytes, 1) }
 
-// DeliverBrowsed implements browse.Receiver. tail is an encoded MESSAGE frame without its command line.
-func (c *previewCollector) DeliverBrowsed(tail []byte) bool {
+// DeliverBrowsed implements browse.Receiver. It decodes a MESSAGE frame that lacks its command line, and adds the
+// message to the list.
+func (c *previewCollector) DeliverBrowsed(headersAndBody []byte) bool {
 	var f frame.Frame
-	d := frame.NewDecoder(bytes.NewReader(append([]byte("MESSAGE\n"), tail...)), frame.Limits{})
+	d := frame.NewDecoder(bytes.NewReader(append([]byte("MESSAGE\n"), headersAndBody...)), frame.Limits{})
 	d.SetVersion(frame.V12)
 	if err := d.Decode(&f); err != nil {
 		c.done <- err
 		return false
 	}
-	if _, stored := f.Lookup("x-seq"); !stored { // Only the end-of-browse marker has no x-seq.
+	if _, stored := f.Lookup("x-seq"); !stored { // Only the MESSAGE that ends the browse has no x-seq.
 		c.done <- nil
 		return false
 	}
@@ -340,7 +341,7 @@ func (c *previewCollector) DeliverBrowsed(tail []byte) bool {
 		c.done <- nil
 		return false
 	}
-	c.totalBytes += len(tail)
+	c.totalBytes += len(headersAndBody)
 	headers := make(map[string]string, len(f.Headers))
 	for _, h := range f.Headers {
 		if name := string(h.Name); name != "destination" {

@@ -9,13 +9,13 @@ import (
 
 // Refusals implements admin.Server.
 func (o *Operator) Refusals(ctx context.Context) (admin.RefusalList, error) {
-	refusalsPerNode, silentNodes, err := requestAll[[]admin.Refusal](ctx, o, requestRefusals, nil)
+	refusalsPerNode, unresponsiveNodes, err := requestAll[[]admin.Refusal](ctx, o, requestRefusals, nil)
 	if err != nil {
 		return admin.RefusalList{}, err
 	}
 	list := append([]admin.Refusal{}, slices.Concat(refusalsPerNode...)...)
 	slices.SortFunc(list, func(a, b admin.Refusal) int { return b.At.Compare(a.At) })
-	return admin.RefusalList{Refusals: list, SilentNodes: silentNodes}, nil
+	return admin.RefusalList{Refusals: list, SilentNodes: unresponsiveNodes}, nil
 }
 
 // RecordRefusal records an ERROR frame that was sent to a client of this node, so that Refusals lists it.

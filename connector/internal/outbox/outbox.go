@@ -15,8 +15,8 @@ const (
 	// firstChunkSize is the size of the first chunk of an outbox, which is enough for a quiet connection. nextChunkSize
 	// is the size of all further chunks.
 	firstChunkSize, nextChunkSize = 2 << 10, 16 << 10
-	// burstSize is the number of bytes after which TakeBurst adds no further frame to a burst.
-	burstSize = 256 << 10
+	// maxBurstBytes limits a burst, the batch of frames in one socket write. The last frame of a burst may exceed it.
+	maxBurstBytes = 256 << 10
 )
 
 // The pools hold unused chunks. A connection keeps no chunk while its outbox is empty.
@@ -48,10 +48,10 @@ func freeChunk(buf []byte) {
 
 // Chunk is a contiguous run of bytes to write.
 type Chunk struct {
-	Data         []byte
-	Frames       traffic.SentFrames // the frames that start in this chunk
-	continuation bool               // the chunk continues a frame that started in the previous chunk
-	shared       bool               // several connections write the same Data, so it must not be modified
+	Data           []byte
+	Frames         traffic.SentFrames // the frames that start in this chunk
+	continuesFrame bool               // the chunk continues a frame that started in the previous chunk
+	shared         bool               // several connections write the same Data, so it must not be modified
 }
 
 // AutoAck is a delivery to an ack:auto subscription. The connection acks it once its frame has been written.
@@ -105,7 +105,7 @@ func (o *Outbox[S]) Commit(command frame.Command, frames uint32, buf []byte) {
 // AppendShared appends the rest of the frame that was just committed, without copying it. Other connections write the
 // same bytes, so they must not be modified.
 func (o *Outbox[S]) AppendShared(shared []byte) {
-	o.chunks = append(o.chunks, Chunk{Data: shared, continuation: true, shared: true})
+	o.chunks = append(o.chunks, Chunk{Data: shared, continuesFrame: true, shared: true})
 	o.bytesAppended += uint64(len(shared))
 }
 
@@ -114,11 +114,11 @@ func (o *Outbox[S]) AckWhenWritten(sub S, d stream.Delivery) {
 	o.AutoAcks = append(o.AutoAcks, AutoAck[S]{endOffset: o.bytesAppended, Sub: sub, Delivery: d})
 }
 
-// TakeBurst removes the chunks of the next burst and appends them to dst. A burst consists of whole frames. The caller
-// writes it and then calls MarkWritten.
+// TakeBurst removes the next burst, a batch of whole frames for one socket write, and appends its chunks to dst. The
+// caller writes the chunks and then calls MarkWritten.
 func (o *Outbox[S]) TakeBurst(dst []Chunk) []Chunk {
 	size, n := 0, 0
-	for n < len(o.chunks) && (size < burstSize || o.chunks[n].continuation) {
+	for n < len(o.chunks) && (size < maxBurstBytes || o.chunks[n].continuesFrame) {
 		size += len(o.chunks[n].Data)
 		n++
 	}

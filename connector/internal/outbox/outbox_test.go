@@ -53,7 +53,7 @@ func TestOutboxKeepsOrderAndCounts(t *testing.T) {
 func TestOutboxBurstEndsWithWholeFrame(t *testing.T) {
 	t.Parallel()
 	var o Outbox[int]
-	body := bytes.Repeat([]byte{'b'}, burstSize)
+	body := bytes.Repeat([]byte{'b'}, maxBurstBytes)
 	for range 3 {
 		o.Commit(frame.Message, 1, append(o.Buffer(5), "head "...))
 		o.AppendShared(body)

@@ -25,9 +25,9 @@ type Budget struct {
 	limit int
 
 	mu             sync.Mutex
-	taken          int       // guarded by mu; bytes reserved
+	reservedBytes  int       // guarded by mu
 	allowLarge     bool      // guarded by mu; set by the Guard while it is not paused
-	overLimitSince time.Time // guarded by mu; when taken exceeded limit; zero while it does not
+	overLimitSince time.Time // guarded by mu; when reservedBytes exceeded limit; zero while it does not
 	waiters        []*waiter // guarded by mu; oldest first
 }
 
@@ -49,14 +49,14 @@ func (b *Budget) Add(delta int) (overLimit bool) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.taken += delta
+	b.reservedBytes += delta
 	switch {
-	case b.taken <= b.limit:
+	case b.reservedBytes <= b.limit:
 		b.overLimitSince = time.Time{}
 	case b.overLimitSince.IsZero():
 		b.overLimitSince = time.Now()
 	}
-	return b.taken > b.limit
+	return b.reservedBytes > b.limit
 }
 
 // Take reserves size bytes, waiting until there is room or cancel is closed. A large reservation also waits behind
@@ -68,7 +68,7 @@ func (b *Budget) Take(size int, cancel <-chan struct{}) error {
 	w := &waiter{size: size, since: time.Now(), granted: make(chan struct{})}
 	b.mu.Lock()
 	if eligible := size < LargeSize || b.allowLarge && len(b.waiters) == 0; eligible && b.shortfall(w) <= 0 {
-		b.taken += size
+		b.reservedBytes += size
 		b.mu.Unlock()
 		return nil
 	}
@@ -88,20 +88,20 @@ func (b *Budget) Take(size int, cancel <-chan struct{}) error {
 	if i := slices.Index(b.waiters, w); i >= 0 {
 		b.waiters = slices.Delete(b.waiters, i, i+1)
 	} else {
-		b.taken -= size // The reservation was granted just as the caller canceled.
+		b.reservedBytes -= size // The reservation was granted just as the caller canceled.
 	}
 	return ErrCanceled
 }
 
-// hasTooManyWaiters reports whether the waiters, with one more of the given size, could hold over half of the Budget.
-// The estimate for each waiter is its request, capped at LargeSize, because callers double their buffers and request a
-// large one in a single step. The caller holds b.mu.
+// hasTooManyWaiters reports whether adding a waiter for size bytes would let the waiters hold over half of the Budget.
+// A waiter is assumed to hold as much as it requests, because callers grow their buffers by doubling. The estimate is
+// capped at LargeSize, because a large buffer is requested in a single step. The caller holds b.mu.
 func (b *Budget) hasTooManyWaiters(size int) bool {
-	holding := min(size, LargeSize)
+	heldBytes := min(size, LargeSize)
 	for _, w := range b.waiters {
-		holding += min(w.size, LargeSize)
+		heldBytes += min(w.size, LargeSize)
 	}
-	return holding > b.limit/2
+	return heldBytes > b.limit/2
 }
 
 // Taken returns the number of reserved bytes.
@@ -111,7 +111,7 @@ func (b *Budget) Taken() int {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.taken
+	return b.reservedBytes
 }
 
 // grantWaiters grants the waiting reservations that fit. Large ones are granted only if allowLarge is set, and strictly
@@ -128,7 +128,7 @@ func (b *Budget) grantWaiters(allowLarge bool) {
 			allowLarge = allowLarge && w.size < LargeSize
 			return false
 		}
-		b.taken += w.size
+		b.reservedBytes += w.size
 		close(w.granted)
 		return true
 	})
@@ -141,16 +141,16 @@ func (b *Budget) shortfall(w *waiter) int {
 	if w.size >= LargeSize {
 		limit -= b.limit / 8
 	}
-	return b.taken + w.size - limit
+	return b.reservedBytes + w.size - limit
 }
 
-// deficit returns how many bytes must be released to get below the limit, or else to serve the first waiter, and since
-// when they have been needed.
+// deficit returns how many bytes must be released, and since when they have been needed. If the Budget is over its
+// limit, the size is the excess. Otherwise it is the number of bytes that the first waiter lacks.
 func (b *Budget) deficit() (size int, since time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.overLimitSince.IsZero() {
-		return b.taken - b.limit, b.overLimitSince
+		return b.reservedBytes - b.limit, b.overLimitSince
 	}
 	if len(b.waiters) > 0 {
 		return b.shortfall(b.waiters[0]), b.waiters[0].since

@@ -123,13 +123,13 @@ func TestReleaseIsRequestedForWaiters(t *testing.T) {
 		}
 		f.now = f.now.Add(time.Second)
 		f.pollWithUsage(100)
-		if len(f.releaseSizes) != 1 || f.releaseSizes[0] != 50*kib || f.overdue {
-			t.Errorf("after a second: got %v, overdue %v, want the 50 KiB that are missing", f.releaseSizes, f.overdue)
+		if len(f.releaseSizes) != 1 || f.releaseSizes[0] != 50*kib || f.lastReleaseOverdue {
+			t.Errorf("after a second: got %v, overdue %v, want the 50 KiB that are missing", f.releaseSizes, f.lastReleaseOverdue)
 		}
 		f.now = f.now.Add(9 * time.Second)
 		f.pollWithUsage(100)
-		if len(f.releaseSizes) != 2 || !f.overdue {
-			t.Errorf("after ten seconds: got %v, overdue %v, want a second, overdue call", f.releaseSizes, f.overdue)
+		if len(f.releaseSizes) != 2 || !f.lastReleaseOverdue {
+			t.Errorf("after ten seconds: got %v, overdue %v, want a second, overdue call", f.releaseSizes, f.lastReleaseOverdue)
 		}
 		close(cancel)
 		if err := <-result; !errors.Is(err, pressure.ErrCanceled) {
@@ -171,7 +171,7 @@ func TestProcessPauseRestartsShedDelays(t *testing.T) {
 		cancel := make(chan struct{})
 		f.budget.Add(300 * kib)
 		result := f.takeAsync(100*kib, cancel)
-		f.now, f.queued = time.Now(), 500
+		f.now, f.queuedBytes = time.Now(), 500
 		f.pollWithUsage(760) // Starts a pause.
 		f.now = f.now.Add(time.Minute)
 		f.PollAfterGap(f.now)
@@ -181,8 +181,8 @@ func TestProcessPauseRestartsShedDelays(t *testing.T) {
 		}
 		f.now = f.now.Add(time.Second)
 		f.pollWithUsage(760)
-		if len(f.releaseSizes) != 1 || f.overdue || len(f.shedSizes) != 1 || f.shedReasons[0] == pressure.ShedAll {
-			t.Errorf("after a second: got %v, overdue %v, and %v for %v, want one Release and one Shed, neither overdue", f.releaseSizes, f.overdue, f.shedSizes, f.shedReasons)
+		if len(f.releaseSizes) != 1 || f.lastReleaseOverdue || len(f.shedSizes) != 1 || f.shedReasons[0] == pressure.ShedAll {
+			t.Errorf("after a second: got %v, overdue %v, and %v for %v, want one Release and one Shed, neither overdue", f.releaseSizes, f.lastReleaseOverdue, f.shedSizes, f.shedReasons)
 		}
 		close(cancel)
 		if err := <-result; !errors.Is(err, pressure.ErrCanceled) {

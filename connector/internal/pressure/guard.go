@@ -14,8 +14,8 @@ const (
 	pollInterval = 10 * time.Millisecond
 	// minGCInterval is the minimum time between forced garbage collections.
 	minGCInterval = 250 * time.Millisecond
-	// shedDelay is how long a pause may last without effect before load is shed. After shedAllDelay, no connection is
-	// exempt from shedding.
+	// shedDelay is how long a pause of the publishers may last without effect before the Guard sheds load, that is,
+	// closes connections. After shedAllDelay, no connection is exempt.
 	shedDelay, shedAllDelay = time.Second, 10 * time.Second
 	// copiesPerMessage is the number of copies of a message that NATS holds in memory while storing it.
 	copiesPerMessage = 3
@@ -26,14 +26,14 @@ const (
 // The thresholds, as fractions of the limit. The memory above shedRatio is headroom for the executable and for messages
 // in flight when a pause begins, which NATS still copies for each subscriber.
 const (
-	resumeRatio       = 0.65 // A pause ends below this.
+	resumeRatio       = 0.65 // A pause ends when usage falls below this ratio.
 	gcLimitRatio      = 0.7  // The Go runtime's soft memory limit, so memory above pauseRatio is not garbage.
-	pauseRatio        = 0.75 // A pause begins at this.
-	shedRatio         = 0.8  // From here on, load is shed without waiting for shedDelay.
-	reshedGrowthRatio = 0.04 // Growth that triggers more shedding before the last round is collected.
+	pauseRatio        = 0.75 // A pause begins when usage reaches this ratio.
+	shedRatio         = 0.8  // Above this ratio, load is shed without waiting for shedDelay.
+	reshedGrowthRatio = 0.04 // After this much growth, load is shed again without waiting for a GC.
 )
 
-// ShedReason says why the Guard sheds load.
+// ShedReason says why the Guard sheds load, that is, closes connections to free memory.
 type ShedReason uint8
 
 const (
@@ -71,24 +71,24 @@ type Guard struct {
 	readMemory func() uint64
 	runGC      func()
 
-	lastUsed     atomic.Uint64 // memory in use at the last poll
-	pendingBytes atomic.Uint64 // estimated memory of the Throttle calls since the last poll
-	permits      chan struct{} // each value unblocks one Throttle call
+	lastUsedBytes atomic.Uint64 // memory in use at the last poll
+	pendingBytes  atomic.Uint64 // estimated memory of the Throttle calls since the last poll
+	permits       chan struct{} // each value unblocks one Throttle call
 
 	mu      sync.Mutex
 	resumed chan struct{} // guarded by mu; closed at the end of the pause
 
 	// Owned by the Guard's goroutine.
-	lastPoll        time.Time
-	wokeAt          time.Time     // when the process last continued after being suspended
-	pausedAt        time.Time     // start of the current pause
-	lastAction      time.Time     // start of the pause, or the last shedding that freed memory
-	lastShedAttempt time.Time     // last call of Config.Shed
-	lastGC          time.Time     // start of the last garbage collection; zero forces the next one
-	gcDone          chan struct{} // closed when the running collection ends; nil if there is none
-	lastPermit      time.Time     // when a Throttle call was last unblocked
-	lastRelease     time.Time     // last call of Config.Release
-	usedAtShed      uint64        // memory in use at the last shedding; 0 after the next collection
+	lastPoll         time.Time
+	processResumedAt time.Time     // when the process last continued after being suspended
+	pausedAt         time.Time     // start of the current pause
+	lastPauseOrShed  time.Time     // start of the pause, or the last shedding that freed memory
+	lastShedAttempt  time.Time     // last call of Config.Shed
+	lastGC           time.Time     // start of the last garbage collection; zero forces the next one
+	gcDone           chan struct{} // closed when the running collection ends; nil if there is none
+	lastPermit       time.Time     // when a Throttle call was last unblocked
+	lastRelease      time.Time     // last call of Config.Release
+	usedBytesAtShed  uint64        // memory in use at the last shedding; 0 after the next collection
 
 	stop, stopped   chan struct{}
 	prevMemoryLimit int64
@@ -163,15 +163,15 @@ func (g *Guard) Wait(cancel <-chan struct{}) bool {
 	return true
 }
 
-// Throttle is like Wait, for a message of size bytes whose processing frees memory. Such messages must make progress
-// during a pause, so they are let through one per poll. The same applies outside a pause if too many bytes arrive
-// between two polls.
+// Throttle is like Wait, for a message of size bytes whose processing frees memory. These messages must make progress
+// during a pause, so the Guard lets one call continue at each poll. Calls are throttled in the same way outside a pause
+// if too many bytes arrive between two polls.
 func (g *Guard) Throttle(size int, cancel <-chan struct{}) bool {
 	if g == nil {
 		return true
 	}
 	pending := g.pendingBytes.Add(copiesPerMessage * uint64(size))
-	if !g.Paused() && g.lastUsed.Load()+pending < g.threshold(pauseRatio) {
+	if !g.Paused() && g.lastUsedBytes.Load()+pending < g.threshold(pauseRatio) {
 		return true
 	}
 	select {
@@ -185,17 +185,17 @@ func (g *Guard) Throttle(size int, cancel <-chan struct{}) bool {
 // poll measures memory use, and then pauses, resumes, sheds load and unblocks waiters as needed.
 func (g *Guard) poll(now time.Time) {
 	if !g.lastPoll.IsZero() && now.Sub(g.lastPoll) >= shedDelay {
-		g.wokeAt = now // The process was suspended, and the clients' input from that time is still unread.
+		g.processResumedAt = now // The process was suspended, and the clients' input from that time is still unread.
 	}
 	g.lastPoll = now
 	used := g.readMemory()
-	g.lastUsed.Store(used)
+	g.lastUsedBytes.Store(used)
 	g.pendingBytes.Store(0)
 	g.applyThresholds(now, used)
 	g.grantPermit(now, used)
 	g.cfg.Unfinished.grantWaiters(!g.paused.Load())
 	deficit, since := g.cfg.Unfinished.deficit()
-	if waited := now.Sub(latest(since, g.wokeAt)); deficit > 0 && waited >= shedDelay && now.Sub(g.lastRelease) >= minShedInterval {
+	if waited := now.Sub(latest(since, g.processResumedAt)); deficit > 0 && waited >= shedDelay && now.Sub(g.lastRelease) >= minShedInterval {
 		g.lastRelease = now
 		g.cfg.Release(deficit, waited >= shedAllDelay)
 	}
@@ -214,20 +214,20 @@ func (g *Guard) applyThresholds(now time.Time, used uint64) {
 	case used < g.threshold(resumeRatio):
 		g.resume()
 		g.cfg.OnPauseChange(false, used)
-	case g.usedAtShed > 0 && used < g.usedAtShed+g.threshold(reshedGrowthRatio):
+	case g.usedBytesAtShed > 0 && used < g.usedBytesAtShed+g.threshold(reshedGrowthRatio):
 		// The memory that was shed has not been collected yet.
-	case now.Sub(g.lastShedAttempt) < minShedInterval, now.Sub(g.wokeAt) < shedDelay:
-	case used >= g.threshold(shedRatio) || now.Sub(g.lastAction) >= shedDelay:
+	case now.Sub(g.lastShedAttempt) < minShedInterval, now.Sub(g.processResumedAt) < shedDelay:
+	case used >= g.threshold(shedRatio) || now.Sub(g.lastPauseOrShed) >= shedDelay:
 		g.lastShedAttempt = now
 		reason := ShedIneffectivePause
 		switch {
-		case now.Sub(latest(g.pausedAt, g.wokeAt)) >= shedAllDelay:
+		case now.Sub(latest(g.pausedAt, g.processResumedAt)) >= shedAllDelay:
 			reason = ShedAll
 		case used >= g.threshold(shedRatio):
 			reason = ShedUrgent
 		}
 		if g.cfg.Shed(used-g.threshold(resumeRatio), reason) > 0 {
-			g.lastAction, g.usedAtShed, g.lastGC = now, used, time.Time{}
+			g.lastPauseOrShed, g.usedBytesAtShed, g.lastGC = now, used, time.Time{}
 		}
 	}
 }
@@ -244,15 +244,15 @@ func (g *Guard) grantPermit(now time.Time, used uint64) {
 	}
 }
 
-// maybeStartGC starts a garbage collection, at most once per minGCInterval. It runs in its own goroutine, because it
-// takes too long to suspend polling.
+// maybeStartGC starts a garbage collection, at most once per minGCInterval. The collection runs in its own goroutine,
+// so that polling continues.
 func (g *Guard) maybeStartGC(now time.Time) {
 	if g.gcDone != nil {
 		select {
 		case <-g.gcDone:
 			g.gcDone = nil
 			if !g.lastGC.IsZero() {
-				g.usedAtShed = 0
+				g.usedBytesAtShed = 0
 			}
 		default:
 			return
@@ -275,7 +275,7 @@ func (g *Guard) pause(now time.Time, used uint64) {
 	g.resumed = make(chan struct{})
 	g.mu.Unlock()
 	g.paused.Store(true)
-	g.pausedAt, g.lastAction = now, now
+	g.pausedAt, g.lastPauseOrShed = now, now
 	g.cfg.OnPauseChange(true, used)
 }
 

@@ -18,19 +18,19 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // fixture is a Guard with a limit of 1,000 bytes and fake memory. It records the Guard's callbacks.
 type fixture struct {
 	*pressure.Guard
-	now          time.Time
-	budget       *pressure.Budget
-	shedSizes    []uint64
-	shedReasons  []pressure.ShedReason
-	releaseSizes []int // sizes passed to Release
-	overdue      bool  // argument of the last Release call
-	pauseChanges []bool
+	now                time.Time
+	budget             *pressure.Budget
+	shedSizes          []uint64
+	shedReasons        []pressure.ShedReason
+	releaseSizes       []int // sizes passed to Release
+	lastReleaseOverdue bool  // argument of the last Release call
+	pauseChanges       []bool
 
-	mu      sync.Mutex // guards the fields below
-	used    uint64
-	garbage uint64
-	queued  uint64
-	gcCount int
+	mu           sync.Mutex // guards the fields below
+	usedBytes    uint64
+	garbageBytes uint64
+	queuedBytes  uint64
+	gcCount      int
 }
 
 func newFixture() *fixture {
@@ -38,14 +38,16 @@ func newFixture() *fixture {
 	f.Guard = pressure.New(pressure.Config{
 		Limit:      1000,
 		Unfinished: f.budget,
-		Release:    func(size int, overdue bool) { f.releaseSizes, f.overdue = append(f.releaseSizes, size), overdue },
+		Release: func(size int, overdue bool) {
+			f.releaseSizes, f.lastReleaseOverdue = append(f.releaseSizes, size), overdue
+		},
 		Shed: func(size uint64, reason pressure.ShedReason) uint64 {
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			f.shedSizes, f.shedReasons = append(f.shedSizes, size), append(f.shedReasons, reason)
-			n := min(size, f.queued)
-			f.queued -= n
-			f.garbage += n
+			n := min(size, f.queuedBytes)
+			f.queuedBytes -= n
+			f.garbageBytes += n
 			return n
 		},
 		OnPauseChange: func(paused bool, _ uint64) { f.pauseChanges = append(f.pauseChanges, paused) },
@@ -53,20 +55,20 @@ func newFixture() *fixture {
 	f.FakeMemory(func() uint64 {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		return f.used
+		return f.usedBytes
 	}, func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.gcCount++
-		f.used -= f.garbage
-		f.garbage = 0
+		f.usedBytes -= f.garbageBytes
+		f.garbageBytes = 0
 	})
 	return f
 }
 
 // pollWithUsage sets the memory in use and polls once.
 func (f *fixture) pollWithUsage(used uint64) {
-	f.used = used
+	f.usedBytes = used
 	f.pollAgain()
 }
 
@@ -81,19 +83,19 @@ func TestPauseBeginsAtTheHighMark(t *testing.T) {
 	f := newFixture()
 	f.pollWithUsage(749)
 	if got := f.Paused(); got {
-		t.Error("paused below the mark")
+		t.Error("paused below the pause threshold")
 	}
 	f.pollWithUsage(750)
 	if got := f.Paused(); !got {
-		t.Error("not paused at the mark")
+		t.Error("not paused at the pause threshold")
 	}
 	f.pollWithUsage(700) // The pause continues between the two thresholds.
 	if got := f.Paused(); !got {
-		t.Error("resumed above the low mark")
+		t.Error("resumed above the resume threshold")
 	}
 	f.pollWithUsage(649)
 	if got := f.Paused(); got {
-		t.Error("still paused below the low mark")
+		t.Error("still paused below the resume threshold")
 	}
 	if len(f.pauseChanges) != 2 || !f.pauseChanges[0] || f.pauseChanges[1] {
 		t.Errorf("got changes %v, want a pause and its end", f.pauseChanges)
@@ -105,7 +107,7 @@ func TestPauseBeginsAtTheHighMark(t *testing.T) {
 
 func TestGarbageIsCollectedFirst(t *testing.T) {
 	f := newFixture()
-	f.garbage = 300
+	f.garbageBytes = 300
 	f.pollWithUsage(770)
 	f.pollAgain()
 	if got := f.Paused(); got || f.gcCount != 1 || len(f.shedSizes) != 0 {
@@ -125,7 +127,7 @@ func TestCollectionsAreRateLimited(t *testing.T) {
 
 func TestShedsImmediatelyNearLimit(t *testing.T) {
 	f := newFixture()
-	f.queued = 500
+	f.queuedBytes = 500
 	f.pollWithUsage(800)
 	if got, want := len(f.shedSizes), 1; got != want {
 		t.Fatalf("Shed was called %d times, want %d", got, want)
@@ -137,14 +139,14 @@ func TestShedsImmediatelyNearLimit(t *testing.T) {
 	if got, want := len(f.shedSizes), 1; got != want {
 		t.Errorf("Shed was called %d times, want %d", got, want)
 	}
-	if got, want := f.used, uint64(650); got != want {
+	if got, want := f.usedBytes, uint64(650); got != want {
 		t.Errorf("got %d in use, want %d", got, want)
 	}
 }
 
 func TestShedsAgainWhenMemoryGrows(t *testing.T) {
 	f := newFixture()
-	f.queued = 500
+	f.queuedBytes = 500
 	f.pollWithUsage(800)
 	f.pollWithUsage(850) // Too early to shed again.
 	f.pollWithUsage(850)
@@ -253,7 +255,7 @@ func TestThrottle(t *testing.T) {
 		f.pollWithUsage(100)
 		throttleAsync(100)
 		if got := len(passed); got != 1 {
-			t.Fatal("a call was throttled although memory was low")
+			t.Fatal("a call was throttled although memory use was low")
 		}
 		throttleAsync(200) // With three copies each, the two messages together exceed the pause threshold.
 		if got := len(passed); got != 1 {

@@ -24,7 +24,7 @@ type Queue struct {
 	SpaceFreed sync.Cond // signaled by the connection after it pops slots, and when it closes
 }
 
-// Slot is the place of one pending frame in a Queue.
+// Slot represents one client frame in a Queue, from when it is read until its RECEIPT or ERROR is due.
 type Slot struct {
 	Receipt      string
 	Size         int

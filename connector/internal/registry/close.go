@@ -11,18 +11,18 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
-// shutdownGrace is how long clients have to read their remaining frames when the server stops or is drained.
-const shutdownGrace = 5 * time.Second
+// shutdownGracePeriod is how long clients have to read their remaining frames when the server stops or is drained.
+const shutdownGracePeriod = 5 * time.Second
 
 // Drain closes the connections of all clients gracefully and waits until they have ended or ctx is done. It returns how
 // many have ended. Connections of the host application stay open. The caller sets Env.Draining first.
 func (r *Registry) Drain(ctx context.Context) (int, error) {
 	clients := slices.DeleteFunc(r.Conns(), func(c *session.Conn) bool { return c.Transport() == traffic.Local })
-	haltPulls(clients) // First, so that requeued messages do not go to another of these clients.
+	haltPulls(clients) // Stop fetching first, so that requeued messages do not go to another closing client.
 	for _, c := range clients {
 		c.Shutdown()
 	}
-	abortTimer := time.AfterFunc(shutdownGrace, r.abortClients)
+	abortTimer := time.AfterFunc(shutdownGracePeriod, r.abortClients)
 	defer abortTimer.Stop()
 	for i, c := range clients {
 		if err := r.waitForEnd(ctx, c); err != nil {
@@ -68,7 +68,7 @@ func (r *Registry) CloseAll(ctx context.Context, closeHost func()) error {
 			c.Shutdown()
 		}
 	}
-	abortTimer := time.AfterFunc(shutdownGrace, r.abortClients)
+	abortTimer := time.AfterFunc(shutdownGracePeriod, r.abortClients)
 	defer abortTimer.Stop()
 	closeHost()
 	var err error
@@ -93,8 +93,8 @@ func (r *Registry) CloseAll(ctx context.Context, closeHost func()) error {
 // Wait waits for the goroutines of all connections. No call of Admit may be in progress or follow.
 func (r *Registry) Wait() { r.wg.Wait() }
 
-// Kick closes the connection with the given id, after an ERROR frame with text unless that is empty. It reports whether
-// this node has such a connection, and does not wait for it to end.
+// Kick closes the connection with the given id. If text is not empty, the client first receives it in an ERROR frame.
+// Kick reports whether this node has the connection, and does not wait for the connection to end.
 func (r *Registry) Kick(id, text string) bool {
 	for _, c := range r.Conns() {
 		if c.ID() == id {

@@ -56,15 +56,15 @@ type pauseLog struct {
 	exhaustedLogged bool      // logExhausted has logged the current pause
 }
 
-func (l *pauseLog) logChange(paused bool, used uint64, clientBytes int) {
+func (l *pauseLog) logChange(paused bool, usedBytes uint64, clientBytes int) {
 	now := time.Now()
 	l.exhaustedLogged = false
 	switch {
 	case paused && now.Sub(l.lastLogged) >= minPauseLogInterval:
 		l.lastLogged, l.pauseStart = now, now
-		l.log.Warn("memory.paused", "used", used, "unfinished", clientBytes)
+		l.log.Warn("memory.paused", "used", usedBytes, "unfinished", clientBytes)
 	case !paused && !l.pauseStart.IsZero():
-		l.log.Info("memory.resumed", "used", used, "unfinished", clientBytes,
+		l.log.Info("memory.resumed", "used", usedBytes, "unfinished", clientBytes,
 			"after", now.Sub(l.pauseStart).Round(time.Millisecond).String())
 		l.pauseStart = time.Time{}
 	}

@@ -9,17 +9,17 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// rejection is the reason why a new connection was refused.
-type rejection uint8
+// rejectReason is the reason why a new connection was refused.
+type rejectReason uint8
 
 const (
-	rejectedLimit    rejection = iota // at limits.connections; CONNECT gets an ERROR
-	rejectedFlood                     // more than maxOverLimitConns over that limit; closed at once
-	rejectedStopping                  // the server is stopping or drained; closed at once
-	numRejections
+	rejectedLimit    rejectReason = iota // at limits.connections; CONNECT gets an ERROR
+	rejectedFlood                        // more than maxOverLimitConns over that limit; closed at once
+	rejectedStopping                     // the server is stopping or drained; closed at once
+	numRejectReasons
 )
 
-var rejectionNames = [numRejections]string{"connection_limit", "connection_flood", "stopping"}
+var rejectReasonNames = [numRejectReasons]string{"connection_limit", "connection_flood", "stopping"}
 
 // Sample returns the metrics of all connections, past and present.
 func (r *Registry) Sample() metrics.Sample {
@@ -57,12 +57,12 @@ func (r *Registry) Sample() metrics.Sample {
 		c.AddToSample(&m)
 		sums.Add(c.Traffic(), c.Transport())
 	}
-	for transport, n := range r.accepted {
+	for transport, n := range r.acceptedCounts {
 		m.Accepted[traffic.Transport(transport).String()] = n
 	}
 	r.mu.Unlock()
-	for reason := range r.rejected {
-		m.Rejected[rejectionNames[reason]] = r.rejected[reason].Load()
+	for reason := range r.rejectedCounts {
+		m.Rejected[rejectReasonNames[reason]] = r.rejectedCounts[reason].Load()
 	}
 	sums.CopyTo(&m)
 	return m

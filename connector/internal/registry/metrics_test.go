@@ -10,7 +10,7 @@ import (
 func BenchmarkScrape(b *testing.B) {
 	r := New(&session.Env{})
 	for range 10_000 {
-		r.conns[&session.Conn{}] = &entry{}
+		r.conns[&session.Conn{}] = &connEntry{}
 	}
 	for b.Loop() {
 		r.Sample()

@@ -31,25 +31,25 @@ const (
 // Registry holds all connections of a server. It enforces the connection limits, finds connections by id and by user,
 // and acts on all of them at once. Its methods are safe for concurrent use.
 type Registry struct {
-	env      *session.Env
-	wg       sync.WaitGroup               // the reader goroutines
-	rejected [numRejections]atomic.Uint64 // refused connections, by reason
+	env            *session.Env
+	wg             sync.WaitGroup                  // the reader goroutines
+	rejectedCounts [numRejectReasons]atomic.Uint64 // refused connections, by reason
 
 	// Guarded by mu, which is locked before the mutex of any connection.
-	mu            sync.Mutex
-	conns         map[*session.Conn]*entry
-	users         map[string]int // connections per user; only counted if limits.connections_per_user is set
-	index         sessionIndex
-	slotsInUse    int // connections that count against limits.connections
-	hostConns     int // connections of the host application
-	accepted      [traffic.NumTransports]uint64
-	closedTraffic traffic.Sums // the traffic of connections that have ended
+	mu              sync.Mutex
+	conns           map[*session.Conn]*connEntry
+	connCountByUser map[string]int // connections per user; only counted if limits.connections_per_user is set
+	index           sessionIndex
+	slotsInUse      int // connections that count against limits.connections
+	hostConnCount   int // connections of the host application
+	acceptedCounts  [traffic.NumTransports]uint64
+	closedTraffic   traffic.Sums // the traffic of connections that have ended
 }
 
 var _ session.Owner = (*Registry)(nil)
 
-// entry is the registry's state for one connection.
-type entry struct {
+// connEntry is the registry's state for one connection.
+type connEntry struct {
 	ended chan struct{} // closed when the connection has ended and left the registry
 
 	// Guarded by Registry.mu.
@@ -59,7 +59,7 @@ type entry struct {
 
 // New returns an empty registry whose connections use env.
 func New(env *session.Env) *Registry {
-	return &Registry{env: env, conns: make(map[*session.Conn]*entry), users: make(map[string]int), index: newSessionIndex()}
+	return &Registry{env: env, conns: make(map[*session.Conn]*connEntry), connCountByUser: make(map[string]int), index: newSessionIndex()}
 }
 
 // Admit starts a session for a new socket and returns its connection. upgrade is the HTTP request that opened a
@@ -79,7 +79,7 @@ func (r *Registry) Admit(nc net.Conn, upgrade *http.Request) *session.Conn {
 	c, reason := r.addConn(nc, upgrade)
 	r.mu.Unlock()
 	if c == nil {
-		r.rejected[reason].Add(1)
+		r.rejectedCounts[reason].Add(1)
 		_ = nc.Close() // The socket is discarded either way.
 		return nil
 	}
@@ -92,24 +92,24 @@ func (r *Registry) Admit(nc net.Conn, upgrade *http.Request) *session.Conn {
 
 // addConn creates and registers the connection for a new socket. It returns nil and the reason if the socket must be
 // closed at once. The caller holds r.mu.
-func (r *Registry) addConn(nc net.Conn, upgrade *http.Request) (*session.Conn, rejection) {
+func (r *Registry) addConn(nc net.Conn, upgrade *http.Request) (*session.Conn, rejectReason) {
 	isHost := traffic.TransportOf(nc) == traffic.Local // The host application needs no slot.
 	limit := r.env.Limits.Connections
 	overLimit := !isHost && limit > 0 && r.slotsInUse >= limit
 	switch {
 	case r.env.Stopping.Load(), !isHost && r.env.Draining.Load():
 		return nil, rejectedStopping
-	case overLimit && len(r.conns)-r.slotsInUse-r.hostConns >= maxOverLimitConns:
+	case overLimit && len(r.conns)-r.slotsInUse-r.hostConnCount >= maxOverLimitConns:
 		return nil, rejectedFlood
 	}
 	c := session.NewConn(r.env, r, nc, upgrade, overLimit)
-	r.conns[c] = &entry{ended: make(chan struct{}), hasSlot: !isHost && !overLimit}
-	r.accepted[c.Transport()]++
+	r.conns[c] = &connEntry{ended: make(chan struct{}), hasSlot: !isHost && !overLimit}
+	r.acceptedCounts[c.Transport()]++
 	switch {
 	case isHost:
-		r.hostConns++
+		r.hostConnCount++
 	case overLimit:
-		r.rejected[rejectedLimit].Add(1)
+		r.rejectedCounts[rejectedLimit].Add(1)
 	default:
 		r.slotsInUse++
 	}
@@ -124,7 +124,7 @@ func (r *Registry) removeConn(c *session.Conn) {
 	delete(r.conns, c)
 	r.closedTraffic.Add(c.Traffic(), c.Transport())
 	if c.Transport() == traffic.Local {
-		r.hostConns--
+		r.hostConnCount--
 	}
 	r.mu.Unlock()
 	r.env.Metrics.ObserveConnection(c.Age())
@@ -149,7 +149,7 @@ func (r *Registry) RecheckPermissions() {
 	}
 }
 
-// RecheckUsers checks every connection against the users file, after that has been reloaded.
+// RecheckUsers checks every connection against the users file. Call it after the file has been reloaded.
 func (r *Registry) RecheckUsers() {
 	for _, c := range r.Conns() {
 		c.RecheckUser()
@@ -179,11 +179,11 @@ func (r *Registry) AcquireUserSlot(c *session.Conn, user string) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.users[user] >= limit {
+	if r.connCountByUser[user] >= limit {
 		return clienterr.New("connection_limit",
 			fmt.Sprintf("connection limit reached for this user, limits.connections_per_user is %d", limit))
 	}
-	r.users[user]++
+	r.connCountByUser[user]++
 	r.conns[c].user = user
 	return nil
 }
@@ -196,8 +196,8 @@ func (r *Registry) ReleaseUserSlot(c *session.Conn) {
 	if user == "" {
 		return
 	}
-	if r.users[user]--; r.users[user] == 0 {
-		delete(r.users, user)
+	if r.connCountByUser[user]--; r.connCountByUser[user] == 0 {
+		delete(r.connCountByUser, user)
 	}
 }
 

@@ -17,7 +17,7 @@ const maxNackDelay = 24 * time.Hour
 
 // ackRequest is a parsed ACK or NACK frame.
 type ackRequest struct {
-	nack      bool
+	isNack    bool
 	sub       *subscription // nil if the ack came too late and the message has been requeued
 	msgNum    uint64        // the message's number within sub
 	delay     time.Duration // the x-delay header of a NACK
@@ -42,7 +42,7 @@ func (c *Conn) handleAck(f *frame.Frame) error {
 		return nil
 	}
 	var buf []stream.Delivery
-	if receipt == "" && !ack.nack { // The deliveries are not retained, so the buffer can be reused.
+	if receipt == "" && !ack.isNack { // The deliveries are not retained, so the buffer can be reused.
 		buf = c.ackBuf[:0]
 	}
 	c.mu.Lock()
@@ -81,12 +81,12 @@ func (c *Conn) parseAck(f *frame.Frame) (ackRequest, error) {
 		}
 		return ackRequest{}, clienterr.Newf("%s needs a header %s", f.Command, name)
 	}
-	sub, n, err := c.resolveMessageID(f, id)
+	sub, msgNum, err := c.resolveMessageID(f, id)
 	if err != nil {
 		return ackRequest{}, err
 	}
-	ack := ackRequest{nack: f.Command == frame.Nack, sub: sub, msgNum: n}
-	if !ack.nack {
+	ack := ackRequest{isNack: f.Command == frame.Nack, sub: sub, msgNum: msgNum}
+	if !ack.isNack {
 		return ack, nil
 	}
 	if v, ok := f.Lookup("requeue"); ok {
@@ -108,7 +108,7 @@ func (c *Conn) resolveMessageID(f *frame.Frame, id []byte) (*subscription, uint6
 	}
 	s := c.subsByIndex[index]
 	if !ok || s == nil {
-		if last, wasClosed := c.closedSubs[index]; ok && (wasClosed && n <= last || index <= c.maxForgottenIndex) {
+		if lastMsgNum, wasClosed := c.closedSubs[index]; ok && (wasClosed && n <= lastMsgNum || index <= c.maxForgottenIndex) {
 			return nil, n, nil
 		}
 		return nil, 0, newUnknownMessageError(f.Command, clienterr.Sanitize(id))
@@ -123,8 +123,8 @@ func (c *Conn) resolveMessageID(f *frame.Frame, id []byte) (*subscription, uint6
 	return s, n, nil
 }
 
-// removeUnacked removes the messages that ack covers from the unacked messages of its subscription, and appends them to
-// dst in delivery order. The caller holds c.mu.
+// removeUnacked removes the messages that ack applies to from the subscription's unacked messages. It appends their
+// deliveries to dst, oldest first. The caller holds c.mu.
 func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.Delivery, error) {
 	sub := ack.sub
 	if !sub.canAck(ack.msgNum) {
@@ -132,7 +132,7 @@ func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.De
 	}
 	sub.lastAckAt = time.Now()
 	if !sub.acksToJetStream {
-		if !sub.window.Ack(ack.msgNum, sub.lastMsgNum, sub.mode == ackClient) {
+		if !sub.ackWindow.Ack(ack.msgNum, sub.lastMsgNum, sub.mode == ackClient) {
 			return nil, ack.unknownMessageError()
 		}
 		return nil, nil
@@ -141,14 +141,14 @@ func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.De
 		// The ack is cumulative within its own subscription only (STOMP 1.2, ACK).
 		for sub.ackFloor < ack.msgNum {
 			sub.ackFloor++
-			if _, ok := sub.pending[sub.ackFloor]; ok {
+			if _, ok := sub.pendingAcks[sub.ackFloor]; ok {
 				dst = append(dst, sub.removePending(sub.ackFloor))
 			}
 		}
 		c.acceptLateAcks(ack)
 		return dst, nil
 	}
-	if _, ok := sub.pending[ack.msgNum]; ok {
+	if _, ok := sub.pendingAcks[ack.msgNum]; ok {
 		return append(dst, sub.removePending(ack.msgNum)), nil
 	}
 	c.acceptLateAcks(ack)
@@ -158,9 +158,9 @@ func (c *Conn) removeUnacked(ack ackRequest, dst []stream.Delivery) ([]stream.De
 // acceptLateAcks accepts and counts acks for messages that were requeued after their ack timeout. The caller holds
 // c.mu.
 func (c *Conn) acceptLateAcks(ack ackRequest) {
-	before := len(ack.sub.timedOut)
-	ack.sub.timedOut = slices.DeleteFunc(ack.sub.timedOut, ack.covers)
-	c.env.Stats.LateAcks.Add(uint64(before - len(ack.sub.timedOut)))
+	countBefore := len(ack.sub.timedOutMsgNums)
+	ack.sub.timedOutMsgNums = slices.DeleteFunc(ack.sub.timedOutMsgNums, ack.covers)
+	c.env.Stats.LateAcks.Add(uint64(countBefore - len(ack.sub.timedOutMsgNums)))
 }
 
 // covers reports whether the ack applies to message n. With ack:client it also applies to all earlier messages.
@@ -176,13 +176,13 @@ func (s *subscription) canAck(n uint64) bool {
 	if !s.acksToJetStream {
 		return true
 	}
-	_, ok := s.pending[n]
-	return ok || slices.Contains(s.timedOut, n)
+	_, ok := s.pendingAcks[n]
+	return ok || slices.Contains(s.timedOutMsgNums, n)
 }
 
 func (a ackRequest) unknownMessageError() error {
 	command := frame.Ack
-	if a.nack {
+	if a.isNack {
 		command = frame.Nack
 	}
 	return newUnknownMessageError(command, a.sub.messageIDPrefix()+strconv.FormatUint(a.msgNum, 10))
@@ -192,7 +192,8 @@ func newUnknownMessageError(command frame.Command, id string) error {
 	return clienterr.Newf("%s of message %s, which was not delivered on this connection or is settled already", command, id)
 }
 
-// nackDelayFunc returns the function that computes the redelivery delay of each message that ack rejects.
+// nackDelayFunc returns a function that computes the redelivery delay of a nacked message: the NACK's x-delay if it has
+// that header, and otherwise the subscription's backoff delay.
 func (c *Conn) nackDelayFunc(ack ackRequest) func(stream.Delivery) time.Duration {
 	if ack.hasDelay {
 		return func(stream.Delivery) time.Duration { return ack.delay }
@@ -208,7 +209,7 @@ func (s *subscription) redeliveryDelay(d stream.Delivery) time.Duration {
 		return q.RedeliveryDelayMax
 	}
 	delay := q.RedeliveryDelay
-	for n := s.conn.env.failures.add(s.keyOf(d), 0); n > 1 && delay < q.RedeliveryDelayMax; n-- {
+	for n := s.conn.env.failureCounts.add(s.keyOf(d), 0); n > 1 && delay < q.RedeliveryDelayMax; n-- {
 		delay *= 2
 	}
 	return min(delay, q.RedeliveryDelayMax)
@@ -216,17 +217,17 @@ func (s *subscription) redeliveryDelay(d stream.Delivery) time.Duration {
 
 // sendAcks sends acks or nacks for deliveries to JetStream without asking for a confirmation.
 func (c *Conn) sendAcks(ack ackRequest, deliveries []stream.Delivery) {
-	if ack.nack {
-		dead, retry, reason := ack.splitNacked(deliveries)
-		for _, d := range dead {
+	if ack.isNack {
+		toDeadLetter, toRedeliver, reason := ack.splitNacked(deliveries)
+		for _, d := range toDeadLetter {
 			ack.sub.deadLetter(d, reason, nil)
 		}
 		delay := c.nackDelayFunc(ack)
-		for _, d := range retry {
+		for _, d := range toRedeliver {
 			c.logAckError(c.env.Backend.Nack(d, delay(d)))
 		}
 	} else {
-		c.env.failures.forget(ack.sub, deliveries)
+		c.env.failureCounts.forget(ack.sub, deliveries)
 		for _, d := range deliveries {
 			c.logAckError(c.env.Backend.Ack(d))
 		}
@@ -241,17 +242,17 @@ func (c *Conn) logAckError(err error) {
 	}
 }
 
-// sendConfirmedAcks is like sendAcks, but calls done when JetStream has confirmed all of them.
+// sendConfirmedAcks is like sendAcks, but calls done when JetStream has confirmed every ack or nack.
 func (c *Conn) sendConfirmedAcks(ack ackRequest, deliveries []stream.Delivery, done func(error)) {
-	if ack.nack {
-		dead, retry, reason := ack.splitNacked(deliveries)
-		partDone := stream.AfterAll(len(dead)+1, done)
-		for _, d := range dead {
-			ack.sub.deadLetter(d, reason, partDone)
+	if ack.isNack {
+		toDeadLetter, toRedeliver, reason := ack.splitNacked(deliveries)
+		operationDone := stream.AfterAll(len(toDeadLetter)+1, done)
+		for _, d := range toDeadLetter {
+			ack.sub.deadLetter(d, reason, operationDone)
 		}
-		c.env.Backend.ConfirmNack(retry, c.nackDelayFunc(ack), partDone)
+		c.env.Backend.ConfirmNack(toRedeliver, c.nackDelayFunc(ack), operationDone)
 	} else {
-		c.env.failures.forget(ack.sub, deliveries)
+		c.env.failureCounts.forget(ack.sub, deliveries)
 		c.env.Backend.ConfirmAck(deliveries, done)
 	}
 	c.wakePullsAfterAck(ack.sub)

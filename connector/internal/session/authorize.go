@@ -48,13 +48,14 @@ func (c *Conn) deny(action authz.Action, destination []byte) error {
 
 func (c *Conn) auditDenied(action authz.Action, destination []byte) {
 	c.mu.Lock()
-	session := c.info.session
+	sessionID := c.info.sessionID
 	c.mu.Unlock()
-	c.audit.Warn("client.denied", "session", session, "action", action.String(),
+	c.audit.Warn("client.denied", "session", sessionID, "action", action.String(),
 		"destination", clienterr.Printable(string(destination)))
 }
 
-// reauthorize checks that the current policy still allows subscription s, including its parent channel.
+// reauthorize checks that the current policy still allows subscription s. If s ends in a wildcard (a.>) and also reads
+// the parent channel (a), the policy must allow the parent too.
 func (c *Conn) reauthorize(s *subscription) error {
 	if c.isAllowed(authz.Read, &s.route) && (s.parentRoute == nil || c.isAllowed(authz.Read, s.parentRoute)) {
 		return nil

@@ -16,9 +16,9 @@ import (
 const (
 	// lingerTimeout is how long a closing connection waits for the client to read the last frame.
 	lingerTimeout = time.Second
-	// shutdownWriteStall replaces limits.write_stall when the server stops. A write that made some progress gets a
-	// second period, so a client that does not read is aborted after at most 2 s.
-	shutdownWriteStall = time.Second
+	// shutdownWriteTimeout replaces limits.write_stall, the time for which a write may block, when the server stops.
+	// The timeout restarts if a write made progress, so a client that does not read is aborted after at most 2 s.
+	shutdownWriteTimeout = time.Second
 )
 
 // Status codes of a WebSocket close frame (RFC 6455, 7.4.1).
@@ -28,8 +28,9 @@ const (
 )
 
 // teardown closes the connection after the read loop has ended with cause. It stops deliveries, requeues unacked
-// messages, lets the writer send the remaining frames and closes the socket. receipt is the receipt header of the last
-// frame read. It runs on the reader goroutine.
+// messages, lets the writer send the remaining frames and closes the socket. It runs on the reader goroutine.
+//
+// The receipt parameter is the receipt header of the last frame that was read.
 func (c *Conn) teardown(receipt string, cause error) {
 	if hostConn, ok := c.netConn.(*socket.HostConn); ok {
 		hostConn.CloseRead()
@@ -66,7 +67,7 @@ func (c *Conn) teardown(receipt string, cause error) {
 	c.requeueUnsent()
 	c.backgroundWG.Wait()
 	reason := c.closeCause(cause)
-	c.owner.ReleaseUserSlot(c) // Release it before the hooks run, so that a slow hook does not block a reconnect.
+	c.owner.ReleaseUserSlot(c) // Release the slot before the hooks run, so that a slow hook does not block a reconnect.
 	c.notifyDisconnected(reason)
 	c.owner.ReleaseSlot(c)
 	c.lingerClose(reason, peerGone)
@@ -84,8 +85,8 @@ func (c *Conn) closeCause(readErr error) error {
 	return readErr
 }
 
-// startAbortTimer aborts an evicted connection if its client has not read the ERROR after lingerTimeout. The caller
-// calls stop when the writer has exited.
+// startAbortTimer starts a timer that aborts the connection after lingerTimeout, in case the client does not read its
+// ERROR. It does so only if the server has evicted the client. The caller calls stop when the writer has exited.
 func (c *Conn) startAbortTimer() (stop func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -142,7 +143,8 @@ func (c *Conn) queueFinalFrame(receipt string, cause error, graceful bool) {
 	}
 }
 
-// flushSends calls done when NATS has received all unstored SENDs of this connection.
+// flushSends calls done when NATS has received all of this connection's messages that bypass JetStream, such as
+// messages to live topics.
 func (c *Conn) flushSends(done func(error)) {
 	if !c.needsFlush {
 		done(nil)
@@ -182,7 +184,7 @@ func (c *Conn) stopWriter() {
 func (c *Conn) interruptWriter(cause error) (stop func()) {
 	_, needsAbort := c.netConn.(interface{ Abort() error }) // On these transports only a close interrupts a write.
 	switch {
-	case needsAbort && errors.Is(cause, errTimeout): // Leave time to send the close reason to the client.
+	case needsAbort && errors.Is(cause, errReadTimeout): // Leave time to send the close reason to the client.
 		c.stopWriter()
 		timer := time.AfterFunc(lingerTimeout, c.closeSocket)
 		return func() { timer.Stop() }
@@ -209,16 +211,16 @@ func (c *Conn) closeSocket() {
 // a close but pass an ERROR on to the application.
 func (c *Conn) Shutdown() {
 	c.reader.Interrupt()
-	c.stallGuard.Shorten(c.netConn, shutdownWriteStall)
+	c.stallGuard.Shorten(c.netConn, shutdownWriteTimeout)
 }
 
 // Kick closes the connection on behalf of an operator or the host application. The client receives its pending frames
 // and then an ERROR with text, unless text is empty. Kick does not wait.
 func (c *Conn) Kick(text string) {
 	c.mu.Lock()
-	session := c.info.session
+	sessionID := c.info.sessionID
 	c.mu.Unlock()
-	c.audit.Info("client.kicked", "session", session)
+	c.audit.Info("client.kicked", "session", sessionID)
 	c.closeWithError(clienterr.New("kicked", text), false)
 }
 
@@ -269,7 +271,7 @@ func wsCloseReason(cause error) (code int, text string) {
 		return 0, ""
 	case isShutdown(cause):
 		return wsGoingAway, "server shutting down"
-	case errors.Is(cause, errTimeout):
+	case errors.Is(cause, errReadTimeout):
 		return wsPolicyViolation, cause.Error()
 	}
 	return wsPolicyViolation, "see the ERROR frame"
@@ -281,13 +283,13 @@ func (c *Conn) requeueUnsent() {
 	unsent := c.unsentAutoAcks
 	c.unsentAutoAcks = nil
 	c.mu.Unlock()
-	type source struct {
+	type sourceKey struct {
 		channel string
 		durable bridge.DurableID
 	}
-	bySource := make(map[source][]stream.Delivery)
+	bySource := make(map[sourceKey][]stream.Delivery)
 	for _, a := range unsent {
-		from := source{a.Sub.route.Pattern.String() + " " + a.Sub.route.Channel, a.Sub.durable}
+		from := sourceKey{a.Sub.route.Pattern.String() + " " + a.Sub.route.Channel, a.Sub.durable}
 		bySource[from] = append(bySource[from], a.Delivery)
 	}
 	for from, deliveries := range bySource {

@@ -35,7 +35,7 @@ func (c *Conn) logClose(cause error) {
 }
 
 // logCloseError logs the error with which the server closed the connection, if there is one.
-func (c *Conn) logCloseError(why error) {
+func (c *Conn) logCloseError(cause error) {
 	c.mu.Lock()
 	closeErr := c.closeErr
 	c.mu.Unlock()
@@ -57,15 +57,15 @@ func (c *Conn) logCloseError(why error) {
 // reasonClosed means that the client closed the socket without DISCONNECT, possibly in the middle of a frame.
 const reasonClosed = "closed"
 
-// auditReason returns the audit log's name for the cause of a close. After an ERROR frame, that is the reason under
-// which the metrics count the error.
+// auditReason returns the reason that the audit log gives for a close. If the connection ended with an ERROR frame, the
+// result is the "reason" label of that error in the metrics.
 func auditReason(cause error) string {
 	switch {
 	case errors.Is(cause, errDisconnect):
 		return "disconnect"
 	case errors.Is(cause, io.EOF), errors.Is(cause, io.ErrUnexpectedEOF):
 		return reasonClosed
-	case errors.Is(cause, errTimeout):
+	case errors.Is(cause, errReadTimeout):
 		return "silent"
 	case errors.Is(cause, ErrAborted):
 		return "cut"

@@ -32,35 +32,35 @@ import (
 // Conn is the server side of one STOMP connection. The package comment describes its goroutines and its lock.
 type Conn struct {
 	// Initialized by NewConn.
-	env          *Env
-	owner        Owner
-	netConn      net.Conn
-	transport    traffic.Transport
-	id           string // shown to operators; also the origin of sent messages and the first part of message ids
-	log          *slog.Logger
-	audit        *slog.Logger
-	hooks        *Hooks
-	hostHandle   any  // the result of Env.NewHandle
-	overLimit    bool // the server was at limits.connections, so CONNECT gets an ERROR
-	writerWG     sync.WaitGroup
-	backgroundWG sync.WaitGroup // the goroutines started by runInBackground
-	writerWake   chan struct{}  // signals the writer that the outbox has changed
-	reader       socket.Reader
-	memory       socket.Memory
-	stallGuard   socket.StallGuard
-	traffic      traffic.Counters
-	acceptedAt   time.Time
+	env                 *Env
+	owner               Owner
+	netConn             net.Conn
+	transport           traffic.Transport
+	id                  string // shown to operators; also the origin of sent messages and the first part of message ids
+	log                 *slog.Logger
+	audit               *slog.Logger
+	hooks               *Hooks
+	hostHandle          any  // represents this connection to the host application; see Env.NewHandle
+	overConnectionLimit bool // the server was at limits.connections, so CONNECT gets an ERROR
+	writerWG            sync.WaitGroup
+	backgroundWG        sync.WaitGroup // the goroutines started by runInBackground
+	writerWake          chan struct{}  // signals the writer that the outbox has changed
+	reader              socket.Reader
+	memory              socket.Memory
+	stallGuard          socket.StallGuard
+	traffic             traffic.Counters
+	acceptedAt          time.Time
 
 	// Owned by the reader. Only registerSubscription and unregisterSubscription change subs, and they hold mu.
 	decoder           *frame.Decoder
 	connected         bool
 	sessionID         string
-	userName          string                   // authIdentity.Name; the scope of durable names and x-dedup-ids
+	userName          string                   // authIdentity.Name; durable names and x-dedup-ids are per user
 	handshake         handshake                // from the WebSocket request; cleared after CONNECT
 	subs              map[string]*subscription // by id, or by NUL + destination for a STOMP 1.0 client without ids
 	subsByIndex       map[uint32]*subscription
 	closedSubs        map[uint32]uint64 // the last message number of closed subscriptions, by index
-	maxForgottenIndex uint32            // subscriptions up to this index may have been dropped from closedSubs
+	maxForgottenIndex uint32            // closedSubs may have evicted subscriptions up to this index
 	lastSubIndex      uint32
 	noLocalCount      int // the number of subscriptions with no-local
 	transactions      map[string]*transaction
@@ -68,11 +68,11 @@ type Conn struct {
 	privateSubs       map[privateDest]*subscription // subscriptions to /reply, /temp-queue and /temp-topic
 	routeCache        map[string]router.Route       // the parsed destinations of earlier SENDs
 	ackBuf            [1]stream.Delivery            // saves an allocation for an ACK of one message
-	needsFlush        bool                          // an unstored SEND may not have reached NATS yet
+	needsFlush        bool                          // a message that bypasses JetStream may not have reached NATS yet
 	requestPrefix     string                        // the start of the reply-to name of each incoming request
 	sendSpan          trace.Span                    // the span of the SEND being handled, or nil
-	rate              frameRate
-	maxBody           int // the body limit that the decoder currently applies
+	frameRate         frameRate
+	maxBodyBytes      int // the body limit that the decoder currently applies
 
 	sender backend.Sender
 
@@ -100,17 +100,17 @@ type Conn struct {
 	closedAbruptly   bool                          // the connection ended by neither DISCONNECT nor a shutdown
 	evicted          bool                          // credentials expired, a permission was revoked, or the client was kicked
 	pullSubs         map[*subscription]struct{}    // the subscriptions that fetch messages from JetStream
-	unacked          int                           // the number of deliveries that still need an ack to JetStream
+	unackedCount     int                           // the number of deliveries that still need an ack to JetStream
 	unackedBytes     int                           // the total size of those deliveries
 	outgoingRequests map[*outgoingRequest]struct{} // requests from this client that await a reply
 	incomingRequests map[uint64]incomingRequest    // requests that this client must reply to, by number
 	lastRequestNum   uint64                        // the number of the newest incoming request
 
-	writeStall, readStall stallTimer // for memory_limit: how long the client has not read, and not sent
-	writtenAtPause        uint64     // outbox.BytesWritten when publishers were last paused
+	writeStallTimer, readStallTimer stallTimer // detect clients that stop reading or sending; used for memory_limit
+	bytesWrittenAtPause             uint64     // outbox.BytesWritten when publishers were last paused
 
-	pullBlocked bool          // a subscription could not fetch because of the connection's limits
-	firstWaiter *subscription // the subscription that fetches first when the unacked limits allow it
+	pullBlocked   bool          // a subscription could not fetch because of the connection's limits
+	nextSubToPull *subscription // the subscription that fetches first when the unacked limits allow it
 }
 
 // Owner counts and indexes the connections of a server. Package registry implements it. A connection calls these
@@ -120,7 +120,8 @@ type Owner interface {
 	AcquireUserSlot(c *Conn, user string) error
 	// ReleaseUserSlot undoes AcquireUserSlot. It does nothing if c has no such slot.
 	ReleaseUserSlot(c *Conn)
-	// ReleaseSlot stops counting c against limits.connections, because c only waits for its peer to close.
+	// ReleaseSlot stops counting c against limits.connections. It is called when the session is over, although the
+	// socket may still be open.
 	ReleaseSlot(c *Conn)
 	// Register makes c reachable by its id and by its user, which may be empty.
 	Register(c *Conn, user string)
@@ -132,24 +133,24 @@ type Owner interface {
 // nil. If overLimit is set, the server is at limits.connections, and CONNECT gets an ERROR.
 func NewConn(env *Env, owner Owner, nc net.Conn, upgrade *http.Request, overLimit bool) *Conn {
 	c := &Conn{
-		env:          env,
-		owner:        owner,
-		netConn:      nc,
-		transport:    traffic.TransportOf(nc),
-		id:           headers.NewConnectionID(),
-		log:          env.Logs.LogLimiter.Logger(env.Logs.Log, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
-		audit:        env.Logs.AuditLimiter.Logger(env.Logs.Audit, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
-		hooks:        &env.Hooks,
-		overLimit:    overLimit,
-		writerWake:   make(chan struct{}, 1),
-		subs:         make(map[string]*subscription),
-		subsByIndex:  make(map[uint32]*subscription),
-		closedSubs:   make(map[uint32]uint64),
-		transactions: make(map[string]*transaction),
-		routeCache:   make(map[string]router.Route),
-		pullSubs:     make(map[*subscription]struct{}),
-		sender:       env.Backend.NewSender(),
-		acceptedAt:   time.Now(),
+		env:                 env,
+		owner:               owner,
+		netConn:             nc,
+		transport:           traffic.TransportOf(nc),
+		id:                  headers.NewConnectionID(),
+		log:                 env.Logs.LogLimiter.Logger(env.Logs.Log, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
+		audit:               env.Logs.AuditLimiter.Logger(env.Logs.Audit, socket.RemoteIP(nc)).With("remote", nc.RemoteAddr().String()),
+		hooks:               &env.Hooks,
+		overConnectionLimit: overLimit,
+		writerWake:          make(chan struct{}, 1),
+		subs:                make(map[string]*subscription),
+		subsByIndex:         make(map[uint32]*subscription),
+		closedSubs:          make(map[uint32]uint64),
+		transactions:        make(map[string]*transaction),
+		routeCache:          make(map[string]router.Route),
+		pullSubs:            make(map[*subscription]struct{}),
+		sender:              env.Backend.NewSender(),
+		acceptedAt:          time.Now(),
 	}
 	c.handshake, c.hostHandle = env.handshakeOf(upgrade), env.NewHandle(c)
 	c.receipts.SpaceFreed.L = &c.mu
@@ -189,7 +190,7 @@ func (c *Conn) readLoop() (receipt string, err error) {
 	}()
 	var f frame.Frame
 	for {
-		if c.connected && int64(c.maxBody) != c.env.MaxBody.Load() {
+		if c.connected && int64(c.maxBodyBytes) != c.env.MaxBody.Load() {
 			c.applyFrameLimits()
 		}
 		err := c.decoder.Decode(&f)
@@ -227,12 +228,12 @@ func (c *Conn) classifyReadError(err error) error {
 	case c.reader.IsInterrupted():
 		return ErrStopping
 	case c.connected:
-		err := fmt.Errorf("%w for %v, twice the interval of its heart-beats", errTimeout, c.reader.IdleTimeout)
+		err := fmt.Errorf("%w for %v, twice the interval of its heart-beats", errReadTimeout, c.reader.IdleTimeout)
 		c.audit.Info("client.timeout", "session", c.sessionID, "interval", (c.reader.IdleTimeout / 2).String(),
 			"reason", err.Error())
 		return err
 	case c.traffic.BytesIn.Load() == 0: // Probably a port probe, so send no ERROR.
-		return fmt.Errorf("%w for limits.connect_timeout (%v)", errTimeout, c.env.Limits.ConnectTimeout)
+		return fmt.Errorf("%w for limits.connect_timeout (%v)", errReadTimeout, c.env.Limits.ConnectTimeout)
 	}
 	return clienterr.Newf("no complete CONNECT frame within limits.connect_timeout (%s); a frame ends with a NUL octet",
 		c.env.Limits.ConnectTimeout)
@@ -247,8 +248,8 @@ func (c *Conn) receiptOf(f *frame.Frame) string {
 	return string(r)
 }
 
-// failLocked records err as the cause of the close, queues its ERROR as the last frame and interrupts the reader. It
-// sends no ERROR if err has no text for the client or the server is stopping. Only the first call has an effect. The
+// failLocked records err as the cause of the close, queues an ERROR as the last frame and interrupts the reader. Only
+// the first call has an effect. No ERROR is sent if err has no text for the client or if the server is stopping. The
 // caller holds c.mu.
 func (c *Conn) failLocked(err error, receipt string) {
 	if c.closing.Load() {
@@ -296,27 +297,27 @@ func (c *Conn) runInBackground(f func()) { c.backgroundWG.Go(f) }
 // applyFrameLimits gives the decoder the limits that apply after CONNECT.
 func (c *Conn) applyFrameLimits() {
 	l := &c.env.Limits
-	c.maxBody = int(c.env.MaxBody.Load())
+	c.maxBodyBytes = int(c.env.MaxBody.Load())
 	c.decoder.SetLimits(frame.Limits{
-		Headers: l.Headers, HeaderLine: int(l.HeaderLine), HeaderBytes: int(l.HeaderBytes), Body: c.maxBody,
+		Headers: l.Headers, HeaderLine: int(l.HeaderLine), HeaderBytes: int(l.HeaderBytes), Body: c.maxBodyBytes,
 	})
 }
 
 // rewordLimitError makes a decoder's limit error name the limit that really applied: limits.passcode for the header
 // lines of CONNECT, or NATS's max_payload if that is below limits.body. Other errors are returned unchanged.
 func (c *Conn) rewordLimitError(err error) error {
-	var limit *frame.LimitError
-	if !errors.As(err, &limit) {
+	var limitErr *frame.LimitError
+	if !errors.As(err, &limitErr) {
 		return err
 	}
 	switch {
-	case limit.Name == "header_line" && !c.connected:
-		renamed := *limit
+	case limitErr.Name == "header_line" && !c.connected:
+		renamed := *limitErr
 		renamed.Name = "passcode"
 		return &renamed
-	case limit.Name == "body" && limit.Max < int(c.env.Limits.Body):
+	case limitErr.Name == "body" && limitErr.Max < int(c.env.Limits.Body):
 		return clienterr.Newf("body too large, the NATS server takes no more than %d (max_payload, less room for headers)",
-			limit.Max)
+			limitErr.Max)
 	}
 	return err
 }

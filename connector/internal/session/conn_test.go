@@ -20,22 +20,22 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// noBackend lets a connection be created. All its other methods panic.
-type noBackend struct{ backend.Backend }
+// stubBackend implements just enough of Backend for NewConn. All methods except NewSender panic.
+type stubBackend struct{ backend.Backend }
 
-func (noBackend) NewSender() backend.Sender { return nil }
+func (stubBackend) NewSender() backend.Sender { return nil }
 
-// noOwner is the Owner of a connection that never gets past CONNECT.
-type noOwner struct{ Owner }
+// stubOwner is the Owner for tests whose connection never completes CONNECT.
+type stubOwner struct{ Owner }
 
-func (noOwner) ReleaseUserSlot(*Conn) {}
-func (noOwner) ReleaseSlot(*Conn)     {}
+func (stubOwner) ReleaseUserSlot(*Conn) {}
+func (stubOwner) ReleaseSlot(*Conn)     {}
 
 // newTestEnv returns an environment with the default limits. It has no NATS and no authentication, so CONNECT panics.
 func newTestEnv() *Env {
 	log := slog.New(slog.DiscardHandler)
 	env := &Env{
-		Limits: config.DefaultLimits(), Backend: noBackend{}, Logs: Logs{Log: log, Audit: log},
+		Limits: config.DefaultLimits(), Backend: stubBackend{}, Logs: Logs{Log: log, Audit: log},
 		NewHandle: func(*Conn) any { return nil }, RecordRefusal: func(admin.Refusal) {},
 	}
 	env.Metrics = metrics.New(metrics.Config{
@@ -50,7 +50,7 @@ func newTestConn(t *testing.T) (*Conn, net.Conn) {
 	t.Helper()
 	server, client := net.Pipe()
 	t.Cleanup(func() { _ = client.Close() }) // It may be closed already.
-	return NewConn(newTestEnv(), noOwner{}, server, nil, false), client
+	return NewConn(newTestEnv(), stubOwner{}, server, nil, false), client
 }
 
 // serveAndReadAll serves c until it closes, and returns all that the client received.
@@ -132,12 +132,12 @@ func TestReceiptsAreSentInOrder(t *testing.T) {
 		return strings.NewReplacer("RECEIPT\nreceipt-id:", "", "\n\n\x00\n", " ").Replace(text)
 	}
 	for _, step := range []struct {
-		complete int
-		want     string
+		slotToComplete int
+		want           string
 	}{{2, ""}, {0, "a "}, {1, "b "}, {3, "c "}} {
-		c.completeReceipt(slots[step.complete], nil)
+		c.completeReceipt(slots[step.slotToComplete], nil)
 		if got := read(); got != step.want {
-			t.Errorf("after slot %d: got %q, want %q", step.complete, got, step.want)
+			t.Errorf("after slot %d: got %q, want %q", step.slotToComplete, got, step.want)
 		}
 	}
 	if c.receipts.Len() != 0 || c.receipts.Bytes != 0 {
@@ -208,7 +208,7 @@ func TestReceiptQueueReusesCompletedSlots(t *testing.T) {
 func TestErrorReasons(t *testing.T) {
 	t.Parallel()
 	for err, want := range map[error]string{
-		errConnectionLimit: "connection_limit", errSlowConsumer: "slow_consumer", errTimeout: "internal",
+		errConnectionLimit: "connection_limit", errSlowConsumer: "slow_consumer", errReadTimeout: "internal",
 	} {
 		if got := clienterr.Reason(clienterr.From(err)); got != want {
 			t.Errorf("%v: got %s, want %s", err, got, want)
@@ -216,7 +216,7 @@ func TestErrorReasons(t *testing.T) {
 	}
 }
 
-// flushOutbox takes one burst from the outbox, marks it as written and returns its text.
+// flushOutbox takes the next batch of frames from the outbox, marks it as written and returns its text.
 func flushOutbox(c *Conn) string {
 	burst := c.outbox.TakeBurst(nil)
 	var text strings.Builder

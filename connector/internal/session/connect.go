@@ -13,8 +13,8 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/traffic"
 )
 
-// reservedConnectedHeaders are the names that metadata may not use: the server's own headers of CONNECTED, and
-// content-length, which would announce a body.
+// reservedConnectedHeaders lists the CONNECTED headers that metadata from the Login hook may not set. They are the
+// server's own headers, and content-length, which would announce a body.
 var reservedConnectedHeaders = []string{
 	"version", "heart-beat", "session", "server", "durability", "x-max-body", "content-length",
 }
@@ -32,7 +32,7 @@ func (c *Conn) handleConnect(f *frame.Frame) error {
 	if err := c.env.CheckAvailable(); err != nil {
 		return err
 	}
-	if c.overLimit {
+	if c.overConnectionLimit {
 		return errConnectionLimit
 	}
 	if err := c.authenticate(f); err != nil {
@@ -52,12 +52,12 @@ func (c *Conn) startSession(version frame.Version, requested frame.Heartbeat, lo
 	c.decoder.SetVersion(version)
 	c.applyFrameLimits()
 	c.reader.Deadline = time.Time{}
-	var serverBeat, clientBeat time.Duration // the heart-beat intervals in each direction
+	var serverHeartbeat, clientHeartbeat time.Duration // the heart-beat intervals in each direction
 	if version > frame.V10 {
-		serverBeat = negotiateHeartbeat(requested.In, limits.Heartbeat)
-		clientBeat = negotiateHeartbeat(requested.Out, limits.Heartbeat)
+		serverHeartbeat = negotiateHeartbeat(requested.In, limits.Heartbeat)
+		clientHeartbeat = negotiateHeartbeat(requested.Out, limits.Heartbeat)
 	}
-	c.reader.IdleTimeout = 2 * clientBeat
+	c.reader.IdleTimeout = 2 * clientHeartbeat
 	c.mu.Lock()
 	if c.closing.Load() { // The connection was closed during the login.
 		c.mu.Unlock()
@@ -69,7 +69,7 @@ func (c *Conn) startSession(version frame.Version, requested frame.Heartbeat, lo
 	if c.authIdentity.Source != auth.SourceNone {
 		login = c.authIdentity.Name // The login header is not verified and may differ.
 	}
-	c.info = connInfo{session: c.sessionID, login: clienterr.Printable(login), connectedAt: time.Now()}
+	c.info = connInfo{sessionID: c.sessionID, login: clienterr.Printable(login), connectedAt: time.Now()}
 	c.mu.Unlock()
 	if c.transport != traffic.Local {
 		c.owner.Register(c, c.userName)
@@ -80,16 +80,16 @@ func (c *Conn) startSession(version frame.Version, requested frame.Heartbeat, lo
 		c.mu.Unlock()
 		return errAlreadyFailed
 	}
-	c.heartbeatInterval = serverBeat
+	c.heartbeatInterval = serverHeartbeat
 	b := append(c.outbox.Buffer(512), "CONNECTED\nversion:"...)
 	b = append(b, version.String()...)
 	if version > frame.V10 {
-		b = strconv.AppendInt(append(b, "\nheart-beat:"...), serverBeat.Milliseconds(), 10)
-		b = strconv.AppendInt(append(b, ','), clientBeat.Milliseconds(), 10)
+		b = strconv.AppendInt(append(b, "\nheart-beat:"...), serverHeartbeat.Milliseconds(), 10)
+		b = strconv.AppendInt(append(b, ','), clientHeartbeat.Milliseconds(), 10)
 	}
 	b = append(b, "\nsession:"+c.sessionID+"\nserver:natstomp/"+c.env.Version...)
 	b = append(b, "\ndurability:"+c.env.Backend.Durability()...)
-	b = append(b, "\nx-max-body:"+strconv.Itoa(c.maxBody)+"\n"...)
+	b = append(b, "\nx-max-body:"+strconv.Itoa(c.maxBodyBytes)+"\n"...)
 	c.outbox.Commit(frame.Connected, 1, append(appendMetadata(b, c.metadata), "\n\x00\n"...))
 	c.mu.Unlock()
 	c.wakeWriter()

@@ -6,13 +6,13 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/backend"
 )
 
-// minPullBytes is the smallest byte credit that a pull gets, unless limits.unacked_bytes leaves less. A larger message
-// is fetched on its own.
+// minPullBytes is the minimum number of bytes that a pull request asks for, unless limits.unacked_bytes leaves less
+// room. A message larger than the request is fetched separately.
 const minPullBytes = 64 << 10
 
-// Credit implements stream.Receiver. It returns how many more messages and bytes the subscription may fetch, given that
-// outstanding messages have been requested and have not arrived. The pull subscriptions of a connection share its
-// limits equally.
+// Credit implements stream.Receiver. It returns how many more messages and bytes the subscription may fetch. The
+// outstanding parameter is the number of messages that have been requested but have not arrived. The pull subscriptions
+// of a connection share the connection's limits equally.
 func (s *subscription) Credit(outstanding int) (messages, maxBytes int) {
 	c := s.conn
 	limits := &c.env.Limits
@@ -30,16 +30,16 @@ func (s *subscription) Credit(outstanding int) (messages, maxBytes int) {
 			c.pullBlocked = true
 			return 0, 0
 		}
-		messages = s.prefetch - s.unacked - outstanding
+		messages = s.prefetch - s.unackedCount - outstanding
 		if limits.Unacked > 0 {
-			messages = min(messages, max((limits.Unacked-c.unacked)/numSubs, 1)-outstanding)
+			messages = min(messages, max((limits.Unacked-c.unackedCount)/numSubs, 1)-outstanding)
 		}
 		if limits.UnackedBytes > 0 {
 			room := int(limits.UnackedBytes) - c.unackedBytes
 			maxBytes, minBytes = min(maxBytes, room), min(minBytes, room)
 		}
 	case s.prefetch > 0:
-		messages = s.prefetch - s.window.Unacked - outstanding
+		messages = s.prefetch - s.ackWindow.Unacked - outstanding
 	default:
 		messages = math.MaxInt32 // Only the byte credit limits the pull.
 	}
@@ -54,36 +54,37 @@ func (s *subscription) Credit(outstanding int) (messages, maxBytes int) {
 // message larger than the byte limit fits if no other message is unacked. The caller holds c.mu.
 func (c *Conn) hasUnackedRoom(size int) bool {
 	limits := &c.env.Limits
-	if limits.Unacked > 0 && c.unacked >= limits.Unacked {
+	if limits.Unacked > 0 && c.unackedCount >= limits.Unacked {
 		return false
 	}
-	return limits.UnackedBytes == 0 || c.unacked == 0 || c.unackedBytes+size <= int(limits.UnackedBytes)
+	return limits.UnackedBytes == 0 || c.unackedCount == 0 || c.unackedBytes+size <= int(limits.UnackedBytes)
 }
 
-// tryStartPull reports whether the unacked limits allow the subscription to fetch. If they do not, it becomes the
-// connection's firstWaiter and blocks the other subscriptions. Otherwise those would use up all freed room, and a large
-// message would never fit. The caller holds conn.mu.
+// tryStartPull reports whether the limits on unacked messages allow the subscription to fetch. If they do not, the
+// subscription becomes the connection's nextSubToPull, and the other subscriptions must wait for it. Without that rule,
+// they would use up all freed room, and a large message would never fit. The caller holds conn.mu.
 func (s *subscription) tryStartPull(outstanding int) bool {
 	c := s.conn
-	if c.firstWaiter != nil && c.firstWaiter != s {
+	if c.nextSubToPull != nil && c.nextSubToPull != s {
 		return false
 	}
-	if s.refusedSize > 0 && outstanding > 0 || !c.hasUnackedRoom(max(s.refusedSize, s.expectedSize)) {
-		c.firstWaiter = s
+	if s.refusedMsgSize > 0 && outstanding > 0 || !c.hasUnackedRoom(max(s.refusedMsgSize, s.expectedMsgSize)) {
+		c.nextSubToPull = s
 		return false
 	}
-	s.stopWaiting()
+	s.stopWaitingForRoom()
 	return true
 }
 
-// stopWaiting records that the subscription no longer waits for room. The caller holds conn.mu.
-func (s *subscription) stopWaiting() {
+// stopWaitingForRoom records that the subscription no longer waits for room under the limits on unacked messages, so
+// other subscriptions may fetch again. The caller holds conn.mu.
+func (s *subscription) stopWaitingForRoom() {
 	c := s.conn
-	s.refusedSize = 0
-	if c.firstWaiter != s {
+	s.refusedMsgSize = 0
+	if c.nextSubToPull != s {
 		return
 	}
-	c.firstWaiter = nil
+	c.nextSubToPull = nil
 	c.wakeOtherPulls(s)
 }
 
@@ -96,17 +97,17 @@ func (c *Conn) wakeOtherPulls(s *subscription) {
 	}
 }
 
-// tryAdmit reports whether a fetched message of size bytes may be delivered. It may not fit, because subscriptions
-// fetch independently and do not know the sizes in advance. After one refusal, tryAdmit refuses the rest of the open
-// pull too, so that a later message does not overtake. The caller holds conn.mu.
+// tryAdmit reports whether a fetched message of size bytes fits within the limits on unacked messages. A message can
+// exceed them, because subscriptions fetch independently and do not know message sizes in advance. After one refusal,
+// tryAdmit also refuses the remaining messages of the same pull request, to keep the order. The caller holds conn.mu.
 func (s *subscription) tryAdmit(size int) bool {
-	s.expectedSize = max(size, s.expectedSize-s.expectedSize/1024-1, 0)
-	if s.refusedSize == 0 && s.conn.hasUnackedRoom(size) {
+	s.expectedMsgSize = max(size, s.expectedMsgSize-s.expectedMsgSize/1024-1, 0)
+	if s.refusedMsgSize == 0 && s.conn.hasUnackedRoom(size) {
 		return true
 	}
-	s.refusedSize = max(s.refusedSize, size, 1)
-	if s.conn.firstWaiter == nil {
-		s.conn.firstWaiter = s
+	s.refusedMsgSize = max(s.refusedMsgSize, size, 1)
+	if s.conn.nextSubToPull == nil {
+		s.conn.nextSubToPull = s
 	}
 	s.conn.pullBlocked = true
 	return false

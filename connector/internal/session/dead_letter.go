@@ -69,13 +69,14 @@ func (s *subscription) keyOf(d stream.Delivery) messageKey {
 
 // countFailure counts a NACK or an ack timeout for d, and reports whether the message must now be dead-lettered.
 func (s *subscription) countFailure(d stream.Delivery) bool {
-	n := s.conn.env.failures.add(s.keyOf(d), 1)
+	n := s.conn.env.failureCounts.add(s.keyOf(d), 1)
 	return s.maxDeliveries > 0 && n >= s.maxDeliveries && !redo.IsDLQ(s.route)
 }
 
-// deadLetter moves a message to the dead-letter queue in the background. If the move fails, the message is redelivered
-// after the maximum delay, and its next failure triggers another attempt. done may be nil. It is called when JetStream
-// has confirmed the move or the nack, and must not block.
+// deadLetter moves a message to the dead-letter queue in the background. If the move fails, the message is nacked with
+// the maximum delay, and the move is tried again after its next failure.
+//
+// If done is not nil, it is called when JetStream has confirmed the move or the nack. It must not block.
 func (s *subscription) deadLetter(d stream.Delivery, reason redo.Reason, done func(error)) {
 	env := s.conn.env
 	if done == nil {
@@ -85,10 +86,10 @@ func (s *subscription) deadLetter(d stream.Delivery, reason redo.Reason, done fu
 		switch {
 		case err == nil:
 			env.Stats.DeadLetters[reason].Add(1)
-			env.failures.forget(s, []stream.Delivery{d})
+			env.failureCounts.forget(s, []stream.Delivery{d})
 		case errors.Is(err, redo.ErrAlreadyAcked): // The message was already consumed, most likely by an earlier attempt to move it.
 			err = nil
-		// After these two errors, recovery moves the message or JetStream redelivers it.
+		// After ErrStopped or ErrInDoubt, redo recovery moves the message or JetStream redelivers it.
 		case !errors.Is(err, stream.ErrStopped) && !errors.Is(err, redo.ErrInDoubt):
 			env.Logs.Log.Warn("a dead letter cannot be moved and comes again",
 				"destination", s.route.Prefix()+s.route.Channel, "err", err)
@@ -102,7 +103,7 @@ func (s *subscription) deadLetter(d stream.Delivery, reason redo.Reason, done fu
 
 // splitNacked counts a failure for each nacked delivery, and splits them into those to dead-letter and those to retry.
 // With requeue:false all are dead-lettered.
-func (a ackRequest) splitNacked(deliveries []stream.Delivery) (dead, retry []stream.Delivery, reason redo.Reason) {
+func (a ackRequest) splitNacked(deliveries []stream.Delivery) (toDeadLetter, toRedeliver []stream.Delivery, reason redo.Reason) {
 	switch {
 	case !a.noRequeue:
 		reason = redo.Nacked
@@ -113,10 +114,10 @@ func (a ackRequest) splitNacked(deliveries []stream.Delivery) (dead, retry []str
 	}
 	for _, d := range deliveries {
 		if a.sub.countFailure(d) {
-			dead = append(dead, d)
+			toDeadLetter = append(toDeadLetter, d)
 		} else {
-			retry = append(retry, d)
+			toRedeliver = append(toRedeliver, d)
 		}
 	}
-	return dead, retry, reason
+	return toDeadLetter, toRedeliver, reason
 }

@@ -16,7 +16,8 @@ type unprefixedChannels struct {
 	channels map[string]struct{} // guarded by mu
 }
 
-// add adds a channel unless the set is full. It reports whether the channel was added, and whether that filled the set.
+// add adds a channel unless it is already present or the set is full. It reports whether the channel was added, and
+// whether this call made the set full.
 func (u *unprefixedChannels) add(channel string) (added, nowFull bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -35,7 +36,7 @@ func (e *Env) warnIfUnprefixed(destination, channel string) {
 	if !e.Router.UsesDefaultPattern(destination) {
 		return
 	}
-	added, nowFull := e.unprefixed.add(channel)
+	added, nowFull := e.unprefixedChannels.add(channel)
 	if added {
 		e.Logs.Log.Warn("destination without a known prefix, taken as destinations.default_pattern says",
 			"destination", clienterr.Printable(destination), "default_pattern", e.DefaultPattern)

@@ -15,8 +15,8 @@ import (
 
 // connInfo holds the login details that the admin API and the logs show. It is zero until CONNECT has been accepted.
 type connInfo struct {
-	session, login string
-	connectedAt    time.Time
+	sessionID, login string
+	connectedAt      time.Time
 }
 
 // Describe returns a snapshot of the connection for the admin API. It returns false before the login and after the
@@ -37,10 +37,10 @@ func (c *Conn) Describe() (admin.Connection, bool) {
 		subs[i] = s.describeLocked()
 	}
 	return admin.Connection{
-		ID: c.id, ClientID: c.info.session, Username: c.info.login, RemoteAddr: c.netConn.RemoteAddr().String(),
+		ID: c.id, ClientID: c.info.sessionID, Username: c.info.login, RemoteAddr: c.netConn.RemoteAddr().String(),
 		Version: c.version.String(), Transport: c.transport.String(), ConnectedAt: c.info.connectedAt,
 		Subscriptions: subs,
-		PendingBytes:  c.outbox.Pending(), PendingReceipts: c.receipts.Len(), Unacked: c.unacked,
+		PendingBytes:  c.outbox.Pending(), PendingReceipts: c.receipts.Len(), Unacked: c.unackedCount,
 		FramesIn: traffic.Total(c.traffic.Received[:]), FramesOut: traffic.Total(c.traffic.Sent[:]),
 		BytesIn: c.traffic.BytesIn.Load(), BytesOut: c.traffic.BytesOut.Load(),
 	}, true
@@ -50,8 +50,8 @@ func (c *Conn) Describe() (admin.Connection, bool) {
 func (s *subscription) describeLocked() admin.Subscription {
 	return admin.Subscription{
 		ID: s.clientID(), Filter: s.rawDestination, Pattern: s.route.Pattern.String(), Channel: s.route.Channel,
-		Ack: s.mode.String(), Browser: s.route.Pattern == router.Queues && !s.acksToJetStream, Unacked: s.unacked,
-		Dropped: s.dropped,
+		Ack: s.mode.String(), Browser: s.route.Pattern == router.Queues && !s.acksToJetStream, Unacked: s.unackedCount,
+		Dropped: s.droppedCount,
 	}
 }
 

@@ -20,7 +20,7 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 		return clienterr.Newf("second %s on one connection", f.Command)
 	}
 	if c.transport != traffic.Local {
-		if err := c.rate.count(c.env.Limits.FramesPerSecond); err != nil {
+		if err := c.frameRate.count(c.env.Limits.FramesPerSecond); err != nil {
 			return err
 		}
 	}
@@ -51,7 +51,8 @@ func (c *Conn) handleFrame(f *frame.Frame) error {
 	return clienterr.Newf("%s is a server's frame", f.Command)
 }
 
-// checkIDs checks that the id and receipt headers are within limits.id, and that the STOMP version can echo them.
+// checkIDs checks the headers that hold ids, such as id, receipt and transaction. Each value must be within limits.id
+// and must be representable in the connection's STOMP version, because the server may send it back.
 func (c *Conn) checkIDs(f *frame.Frame) error {
 	limit := c.env.Limits.ID
 	for _, h := range f.Headers {
@@ -70,10 +71,10 @@ func (c *Conn) checkIDs(f *frame.Frame) error {
 	return nil
 }
 
-// frameRate counts frames per second.
+// frameRate counts a client's frames in the current second, for limits.frames_per_second.
 type frameRate struct {
-	second int64
-	frames int
+	unixSecond int64
+	frameCount int
 }
 
 // count counts one frame and returns an error if the current second has more than limit frames. 0 means no limit.
@@ -81,10 +82,10 @@ func (r *frameRate) count(limit int) error {
 	if limit == 0 {
 		return nil
 	}
-	if now := time.Now().Unix(); now != r.second {
-		r.second, r.frames = now, 0
+	if now := time.Now().Unix(); now != r.unixSecond {
+		r.unixSecond, r.frameCount = now, 0
 	}
-	if r.frames++; r.frames > limit {
+	if r.frameCount++; r.frameCount > limit {
 		return clienterr.Newf("too many frames, limits.frames_per_second is %d", limit)
 	}
 	return nil

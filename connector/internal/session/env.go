@@ -67,13 +67,13 @@ type Env struct {
 	HostSubscriptions atomic.Int32 // the number of subscriptions of the host application
 
 	// State that only this package and package registry use.
-	Stats            Stats
-	MemoryGuard      *pressure.Guard  // nil without memory_limit
-	MemoryBudget     *pressure.Budget // for incomplete frames and open transactions; nil without memory_limit
-	failures         failureCounter   // NACKs and ack timeouts, by message
-	disconnectCounts failureCounter   // lost connections, by the oldest message that was unacked on them
-	unprefixed       unprefixedChannels
-	subscribers      subscriberCounts
+	Stats              Stats
+	MemoryGuard        *pressure.Guard  // nil without memory_limit
+	MemoryBudget       *pressure.Budget // for incomplete frames and open transactions; nil without memory_limit
+	failureCounts      failureCounter   // NACKs and ack timeouts, by message
+	disconnectCounts   failureCounter   // how often a connection was lost while a message was its oldest unacked message
+	unprefixedChannels unprefixedChannels
+	subscriberCounts   subscriberCounts
 }
 
 // Logs are the two logs of a server, with the limiters that keep clients from flooding them.

@@ -12,9 +12,9 @@ import (
 
 // Errors whose text the client receives in an ERROR frame.
 var (
-	errConnectionLimit = clienterr.New("connection_limit", "connection limit reached")
-	errRPCSubscribe    = &clienterr.Error{Text: "cannot subscribe to RPC destinations"}
-	errLateCommit      = &clienterr.Error{Text: "COMMIT refused, nothing happened; " +
+	errConnectionLimit    = clienterr.New("connection_limit", "connection limit reached")
+	errRPCSubscribe       = &clienterr.Error{Text: "cannot subscribe to RPC destinations"}
+	errCommitAfterRequeue = &clienterr.Error{Text: "COMMIT refused, nothing happened; " +
 		"a message that it acknowledges has gone back and is with another consumer"}
 	errSlowConsumer = clienterr.New("slow_consumer", "slow consumer")
 )
@@ -22,10 +22,11 @@ var (
 var (
 	// errDisconnect ends the read loop after DISCONNECT.
 	errDisconnect = errors.New("disconnected")
-	// errAlreadyFailed ends the read loop when the ERROR frame has already been queued, or will be by a receipt slot.
+	// errAlreadyFailed ends the read loop without another ERROR frame. The connection's ERROR has already been queued,
+	// or will be queued after the pending receipts.
 	errAlreadyFailed = errors.New("failed")
-	// errTimeout means that the client sent no data for too long.
-	errTimeout = errors.New("the client was silent")
+	// errReadTimeout means that the client sent no data for too long.
+	errReadTimeout = errors.New("the client was silent")
 )
 
 // ErrStopping means that the server is shutting down. A connection that ends with it gets no ERROR frame.
@@ -50,7 +51,7 @@ func isShutdown(err error) bool {
 // isPeerGone reports whether err means that the client can no longer read an ERROR frame.
 func isPeerGone(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) ||
-		errors.Is(err, errTimeout) || errors.Is(err, ErrAborted) || errors.Is(err, os.ErrDeadlineExceeded) || isNetError(err)
+		errors.Is(err, errReadTimeout) || errors.Is(err, ErrAborted) || errors.Is(err, os.ErrDeadlineExceeded) || isNetError(err)
 }
 
 func isNetError(err error) bool {

@@ -54,9 +54,9 @@ type Message struct {
 // noHooks is used for the host application's own connections, which trigger no hooks.
 var noHooks Hooks
 
-// callHook runs call once no other hook of the connection is running, and turns a panic into an error. It passes a
-// *clienterr.Error through. Of any other error it keeps only the text, so that errors.Is cannot mistake an error of the
-// host application for one of the server.
+// callHook runs call once no other hook of the connection is running, and turns a panic into an error. A
+// *clienterr.Error is returned unchanged. Any other error is reduced to its text, so that errors.Is cannot confuse an
+// error of the host application with an error of the server.
 func (c *Conn) callHook(hook string, call func() error) (err error) {
 	c.mu.Lock()
 	if c.hookLock == nil {
@@ -147,7 +147,7 @@ func checkUser(u *User) error {
 		return errors.New("hook Login: it returned neither a user nor an error")
 	}
 	if !u.Expires.IsZero() && !time.Now().Before(u.Expires) {
-		return errTokenExpired // The expiry timer could fire only after further frames had been handled.
+		return errTokenExpired // Reject now, because frames could be handled before the expiry timer fires.
 	}
 	if u.Name == "" {
 		return nil
@@ -195,8 +195,8 @@ func (c *Conn) callSendHook(f *frame.Frame) error {
 	if m.Destination != f.Get("destination") {
 		return errors.New("hook Send: it changed the destination")
 	}
-	if len(m.Body) > c.maxBody {
-		return fmt.Errorf("hook Send: it made a body of %d octets, %d are allowed", len(m.Body), c.maxBody)
+	if len(m.Body) > c.maxBodyBytes {
+		return fmt.Errorf("hook Send: it made a body of %d octets, %d are allowed", len(m.Body), c.maxBodyBytes)
 	}
 	for name, value := range m.Headers {
 		if isFrameHeader(name) || !frame.Representable(frame.V12, name, value) {
@@ -285,17 +285,17 @@ func (s *subscription) notifyUnsubscribed() {
 	}
 }
 
-// notifySettled calls the Settled hook for an ACK or NACK. It skips a late ack, which covers no message any more.
-func (a ackRequest) notifySettled(covered []stream.Delivery) {
-	if hooks := a.sub.conn.hooks; hooks.Settled != nil && (len(covered) > 0 || !a.sub.acksToJetStream) {
+// notifySettled calls the Settled hook for an ACK or NACK. It skips an ack whose messages had already been requeued.
+func (a ackRequest) notifySettled(deliveries []stream.Delivery) {
+	if hooks := a.sub.conn.hooks; hooks.Settled != nil && (len(deliveries) > 0 || !a.sub.acksToJetStream) {
 		id := a.sub.messageIDPrefix() + strconv.FormatUint(a.msgNum, 10)
-		a.sub.conn.notifyHook("Settled", func() { hooks.Settled(a.sub.conn, a.sub.snapshot(), id, !a.nack) })
+		a.sub.conn.notifyHook("Settled", func() { hooks.Settled(a.sub.conn, a.sub.snapshot(), id, !a.isNack) })
 	}
 }
 
 // scheduleNotifyDropped counts a dropped message and calls the Dropped hook in the background, because a delivery must
-// not wait for a hook. The caller holds conn.mu. The subscription is still open, so teardown has not yet waited for the
-// background goroutines.
+// not wait for a hook. The caller holds conn.mu and has checked that the subscription is open, which guarantees that
+// teardown waits for the new goroutine.
 func (s *subscription) scheduleNotifyDropped() {
 	if s.conn.hooks.Dropped == nil {
 		return

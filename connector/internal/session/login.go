@@ -67,19 +67,19 @@ func (c *Conn) authenticate(f *frame.Frame) error {
 	return nil
 }
 
-// setVerifiedIdentity calls setIdentity and then checks the identity against the users file, until the roles are
-// stable. The file may be reloaded at any time, even while the passcode is being verified.
+// setVerifiedIdentity calls setIdentity and then checks the identity against the users file. It repeats both steps if
+// the user's roles have changed, because the file may be reloaded at any time, even during a login.
 func (c *Conn) setVerifiedIdentity(identity auth.Identity) error {
 	for {
 		if err := c.setIdentity(identity); err != nil {
 			return err
 		}
 		// RecheckUser handles any reload after this point.
-		next, err := c.env.Logins.Recheck(identity)
-		if err != nil || slices.Equal(next.Roles, identity.Roles) {
+		updated, err := c.env.Logins.Recheck(identity)
+		if err != nil || slices.Equal(updated.Roles, identity.Roles) {
 			return err
 		}
-		identity = next
+		identity = updated
 	}
 }
 
@@ -111,8 +111,8 @@ func (c *Conn) resetExpiryTimer() {
 	}
 }
 
-// rejectLogin counts and audits a failed login, and returns the same error for every cause. It waits first if the
-// client's address has failed too often.
+// rejectLogin counts and audits a failed login. It returns the same error for every cause, so that the client learns no
+// details. If logins from the client's address have failed too often, it sleeps before it returns.
 func (c *Conn) rejectLogin(cause error) error {
 	if c.env.Stopping.Load() {
 		return ErrStopping // The shutdown may have interrupted the check of valid credentials.
@@ -151,15 +151,15 @@ func (c *Conn) refreshToken(f *frame.Frame) error {
 	}
 	ctx, cancel := c.contextWithTimeout(c.env.Limits.ConnectTimeout)
 	defer cancel()
-	next, err := c.env.Logins.Refresh(ctx, identity, string(f.Body))
+	refreshed, err := c.env.Logins.Refresh(ctx, identity, string(f.Body))
 	if err != nil {
 		return c.rejectLogin(err)
 	}
-	if err := c.setIdentity(next); err != nil {
+	if err := c.setIdentity(refreshed); err != nil {
 		return c.rejectLogin(err)
 	}
 	c.RecheckPermissions() // The new token may have fewer roles.
-	c.audit.Info("session.renewed", "session", c.sessionID, "until", next.Expires)
+	c.audit.Info("session.renewed", "session", c.sessionID, "until", refreshed.Expires)
 	c.sendReceipt(c.receiptOf(f))
 	return nil
 }
@@ -167,7 +167,7 @@ func (c *Conn) refreshToken(f *frame.Frame) error {
 // checkExpiry closes the connection if its credentials have expired, and otherwise restarts the expiry timer.
 func (c *Conn) checkExpiry() {
 	c.mu.Lock()
-	identity, session := c.authIdentity, c.info.session
+	identity, sessionID := c.authIdentity, c.info.sessionID
 	expired := !time.Now().Before(identity.Expires)
 	if !expired {
 		c.resetExpiryTimer()
@@ -177,7 +177,7 @@ func (c *Conn) checkExpiry() {
 	if !expired || closing {
 		return
 	}
-	c.audit.Info("session.expired", "session", session)
+	c.audit.Info("session.expired", "session", sessionID)
 	if identity.Source == auth.SourceCertificate {
 		c.revokeAccess(errCertificateExpired)
 		return

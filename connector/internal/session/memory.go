@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	// minBytesToShed is the smallest outbox for which a connection is closed to free memory.
-	minBytesToShed = 64 << 10
+	// minOutboxBytesToClose is the smallest outbox size for which a connection is closed to free memory.
+	minOutboxBytesToClose = 64 << 10
 	// stallTimeout is how long a client may read no output, or make no progress on a frame or transaction, before it is
 	// closed under memory pressure.
 	stallTimeout = 3 * time.Second
 	// Topics have no backpressure. Under urgent memory pressure, a topic subscriber is therefore closed as soon as it
-	// is urgentBacklog bytes behind and has read nothing for urgentStallTimeout.
-	urgentBacklog, urgentStallTimeout = 1 << 20, 100 * time.Millisecond
+	// is urgentBacklogBytes behind and has not read for urgentStallTimeout.
+	urgentBacklogBytes, urgentStallTimeout = 1 << 20, 100 * time.Millisecond
 )
 
 // stallTimer measures how long a polled counter has not changed.
@@ -39,28 +39,29 @@ func (s *stallTimer) observe(value uint64, now time.Time) time.Duration {
 func (c *Conn) RecordPauseStart() {
 	now := time.Now()
 	c.mu.Lock()
-	c.writtenAtPause = c.outbox.BytesWritten
+	c.bytesWrittenAtPause = c.outbox.BytesWritten
 	c.mu.Unlock()
 	c.UnreadBytes(now, pressure.ShedIneffectivePause)
 	c.StalledBytes(now)
 }
 
-// UnreadBytes returns the size of the outbox if the client has stopped reading, and otherwise 0. With pressure.ShedAll,
-// a client also qualifies if it has read less during the pause than is still pending.
+// UnreadBytes returns the size of the outbox in bytes if the client has stopped reading, and otherwise 0. With
+// pressure.ShedAll, a client also counts as stopped if it has read fewer bytes since publishers were paused than its
+// outbox still holds.
 func (c *Conn) UnreadBytes(now time.Time, reason pressure.ShedReason) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	pending := c.outbox.Pending()
-	if pending < minBytesToShed {
+	if pending < minOutboxBytesToClose {
 		return 0
 	}
-	stalled := c.writeStall.observe(c.outbox.BytesWritten-uint64(listen.Unacknowledged(c.netConn)), now) >= stallTimeout
+	stalled := c.writeStallTimer.observe(c.outbox.BytesWritten-uint64(listen.Unacknowledged(c.netConn)), now) >= stallTimeout
 	switch reason {
 	case pressure.ShedUrgent:
-		stalled = stalled || pending >= urgentBacklog && c.pullSubCount.Load() == 0 &&
+		stalled = stalled || pending >= urgentBacklogBytes && c.pullSubCount.Load() == 0 &&
 			now.Sub(c.outbox.LastWrite) >= urgentStallTimeout
 	case pressure.ShedAll:
-		stalled = stalled || c.outbox.BytesWritten-c.writtenAtPause < uint64(pending)
+		stalled = stalled || c.outbox.BytesWritten-c.bytesWrittenAtPause < uint64(pending)
 	}
 	if !stalled {
 		return 0
@@ -73,15 +74,17 @@ func (c *Conn) UnreadBytes(now time.Time, reason pressure.ShedReason) int {
 func (c *Conn) StalledBytes(now time.Time) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.readStall.observe(c.memory.Progress.Load(), now) < stallTimeout || !c.memory.WaitingForClient.Load() {
+	if c.readStallTimer.observe(c.memory.Progress.Load(), now) < stallTimeout || !c.memory.WaitingForClient.Load() {
 		return 0
 	}
 	return c.memory.Total()
 }
 
-// waitForMemory delays a SEND or a large COMMIT while publishers are paused. Work that the client has already started
-// continues, because finishing it frees memory: large frames are only throttled, and SENDs in an open transaction pass.
-// It returns false if the connection closed during the wait.
+// waitForMemory delays a SEND or a large COMMIT while publishers are paused because of memory_limit. It returns false
+// if the connection closed during the wait.
+//
+// Work that the client has already started continues, because finishing it frees memory. Large frames are only
+// throttled, and SENDs in an open transaction are not delayed.
 func (c *Conn) waitForMemory(f *frame.Frame) bool {
 	switch {
 	case c.transport == traffic.Local:
@@ -108,9 +111,9 @@ func (c *Conn) waitForMemory(f *frame.Frame) bool {
 func (c *Conn) CloseForMemory() {
 	c.env.Stats.ClosedForMemory.Add(1)
 	c.mu.Lock()
-	session, pending := c.info.session, c.outbox.Pending()
+	sessionID, pending := c.info.sessionID, c.outbox.Pending()
 	c.mu.Unlock()
-	c.audit.Warn("client.slow", "session", session, "reason", "memory_limit", "pending", pending)
+	c.audit.Warn("client.slow", "session", sessionID, "reason", "memory_limit", "pending", pending)
 	c.Abort()
 }
 

@@ -20,8 +20,8 @@ type Stats struct {
 	LateReplies        atomic.Uint64                  // replies that STOMP responders sent after the deadline
 }
 
-// AddToSample adds the connection's gauges to m.
-func (c *Conn) AddToSample(m *metrics.Sample) {
+// AddToSample adds the connection's gauges to sample.
+func (c *Conn) AddToSample(sample *metrics.Sample) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.unregistered {
@@ -31,11 +31,11 @@ func (c *Conn) AddToSample(m *metrics.Sample) {
 	if !c.info.connectedAt.IsZero() {
 		labels.Version = c.version.String()
 	}
-	m.Connections[labels]++
+	sample.Connections[labels]++
 	for _, s := range c.subs {
-		m.Subscriptions[s.route.Pattern.String()]++
+		sample.Subscriptions[s.route.Pattern.String()]++
 	}
-	m.PendingReceipts += c.receipts.Len()
-	m.PendingBytes += c.outbox.Pending()
-	m.Unacked += c.unacked
+	sample.PendingReceipts += c.receipts.Len()
+	sample.PendingBytes += c.outbox.Pending()
+	sample.Unacked += c.unackedCount
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// BenchmarkCounting measures the cost of the metrics for a received frame, a delivery, a written burst of 100 frames,
-// and a stored SEND, which reads the clock twice.
+// BenchmarkCounting measures the cost of updating the metrics. It covers a received frame, a delivery, a write of 100
+// frames, and a stored SEND.
 func BenchmarkCounting(b *testing.B) {
 	m := newTestEnv().Metrics
 	timer := m.Timer(router.Queues.String())

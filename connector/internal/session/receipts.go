@@ -5,9 +5,12 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/receipts"
 )
 
-// reserveReceipt adds a slot for the current frame to the receipt queue and returns its number for completeReceipt.
-// afterReceipt may be nil. The call blocks while limits.publish_window frames or limits.pending_bytes bytes are waiting
-// for NATS, which applies backpressure to the client. Only the reader calls it.
+// reserveReceipt adds a slot for the current frame to the receipt queue and returns the slot's number for
+// completeReceipt. If afterReceipt is not nil, it runs when the RECEIPT is queued. Only the reader calls
+// reserveReceipt.
+//
+// To apply backpressure to the client, the call blocks while limits.publish_window frames or limits.pending_bytes bytes
+// are waiting for NATS.
 func (c *Conn) reserveReceipt(receipt string, size int, afterReceipt func()) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

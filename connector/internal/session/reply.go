@@ -50,8 +50,8 @@ func (c *Conn) subscribePrivate(f *frame.Frame, s *subscription) error {
 	return nil
 }
 
-// isPrivate reports whether an unparsed destination has the prefix of a private destination.
-func isPrivate(destination []byte) bool {
+// isPrivateDestination reports whether an unparsed destination starts with /reply, /temp-queue or /temp-topic.
+func isPrivateDestination(destination []byte) bool {
 	prefix, _, hasChannel := bytes.Cut(bytes.TrimPrefix(bytes.Trim(destination, " "), []byte{'/'}), []byte{'/'})
 	return hasChannel && (string(prefix) == "reply" || string(prefix) == "temp-queue" || string(prefix) == "temp-topic")
 }
@@ -60,7 +60,7 @@ func isPrivate(destination []byte) bool {
 // this connection. It leaves other destinations unchanged.
 func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 	h := headers.ReplyTo(f)
-	if h == nil || !isPrivate(h.Value) {
+	if h == nil || !isPrivateDestination(h.Value) {
 		return nil
 	}
 	route, err := c.env.Router.Parse(string(h.Value), router.Send)
@@ -78,8 +78,8 @@ func (c *Conn) rewriteReplyTo(f *frame.Frame) error {
 	return nil
 }
 
-// replySubscription returns the subscription that a reply-to header names. For a /temp-queue or /temp-topic without
-// one, it creates an implicit subscription whose id is the destination, as RabbitMQ does.
+// replySubscription returns the subscription that a reply-to header names. If a /temp-queue or /temp-topic has no
+// subscription yet, it creates an implicit subscription whose id is the destination, as RabbitMQ does.
 func (c *Conn) replySubscription(destination []byte, route router.Route) (*subscription, error) {
 	if s := c.privateSubs[privateDestOf(route)]; s != nil {
 		return s, nil
@@ -128,7 +128,7 @@ func (s *subscription) replyAddress() backend.ReplyAddress {
 
 // acceptReply queues the reply to a request, and returns false if it could not. The slow-consumer policy "drop" does
 // not apply to replies: if a reply exceeds limits.pending_bytes, the connection is closed.
-func (s *subscription) acceptReply(tail []byte, shared bool) bool {
+func (s *subscription) acceptReply(headersAndBody []byte, shared bool) bool {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -138,11 +138,11 @@ func (s *subscription) acceptReply(tail []byte, shared bool) bool {
 	if s.closed || c.closing.Load() || c.outbox.Closed {
 		return false
 	}
-	if s.exceedsPendingLimit(len(tail)) {
+	if s.exceedsPendingLimit(len(headersAndBody)) {
 		c.failSlowConsumer()
 		return false
 	}
-	s.queueMessage(tail, shared, "")
+	s.queueMessage(headersAndBody, shared, "")
 	return true
 }
 
@@ -174,7 +174,7 @@ func (c *Conn) replyChannelOf(route router.Route) (string, error) {
 	switch {
 	case route.Pattern == router.Reply && rpc.IsAddress(route.Channel):
 		return route.Channel, nil
-	case route.Pattern == router.Reply && strings.HasPrefix(route.Channel, requestMarker):
+	case route.Pattern == router.Reply && strings.HasPrefix(route.Channel, requestChannelPrefix):
 		return "", nil
 	}
 	if s := c.privateSubs[privateDestOf(route)]; s != nil && route.Pattern != router.Reply {

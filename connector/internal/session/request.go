@@ -12,9 +12,9 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// maxTimeout is the largest whole number of milliseconds that fits a Duration. The timeout header needs no tighter
-// bound, because it can only shorten rpc.timeout.
-const maxTimeout = time.Duration(math.MaxInt64 / int64(time.Millisecond) * int64(time.Millisecond))
+// maxTimeoutHeader is the upper bound of the timeout header: the largest whole number of milliseconds that fits in a
+// Duration. No tighter bound is needed, because the header can only shorten rpc.timeout.
+const maxTimeoutHeader = time.Duration(math.MaxInt64 / int64(time.Millisecond) * int64(time.Millisecond))
 
 // outgoingRequest is a SEND to /command or /query that is waiting for its reply.
 type outgoingRequest struct {
@@ -36,7 +36,7 @@ func (c *Conn) parseRequestOptions(f *frame.Frame) (requestOptions, error) {
 	if err != nil {
 		return opts, err
 	}
-	if !isPrivate(replyTo) {
+	if !isPrivateDestination(replyTo) {
 		return opts, clienterr.Newf("header reply-to must be a /reply/ destination that is subscribed on this connection, "+
 			"not %s", clienterr.Sanitize(replyTo))
 	}
@@ -50,7 +50,7 @@ func (c *Conn) parseRequestOptions(f *frame.Frame) (requestOptions, error) {
 	if opts.sub, err = c.replySubscription(replyTo, route); err != nil {
 		return opts, err
 	}
-	if timeout, ok, err := headers.Milliseconds(f, "timeout", time.Millisecond, maxTimeout); err != nil {
+	if timeout, ok, err := headers.Milliseconds(f, "timeout", time.Millisecond, maxTimeoutHeader); err != nil {
 		return opts, err
 	} else if ok {
 		opts.timeout = min(opts.timeout, timeout)

@@ -14,10 +14,10 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// requestMarker starts the name in the /reply/<name> destination to which a responder sends its reply. It is followed
-// by 64 random bits of the connection, the request's number and its deadline in Unix milliseconds. The name is valid
-// only on that connection.
-const requestMarker = "q"
+// requestChannelPrefix starts the name in /reply/<name>, the destination to which a responder sends its reply. The rest
+// of the name consists of 64 random bits chosen per connection, the request's number, and its deadline in Unix
+// milliseconds. The name is valid only on the responder's connection.
+const requestChannelPrefix = "q"
 
 // incomingRequest is a request that the client has received and not replied to yet.
 type incomingRequest struct {
@@ -35,7 +35,7 @@ func (c *Conn) subscribeResponder(f *frame.Frame, s *subscription) error {
 		return err
 	}
 	if c.requestPrefix == "" {
-		c.requestPrefix = requestMarker + randomHex()[:16] + "-"
+		c.requestPrefix = requestChannelPrefix + randomHex()[:16] + "-"
 	}
 	receipt := c.receiptOf(f)
 	s.awaitsReceipt = receipt != ""
@@ -81,7 +81,7 @@ func (s *subscription) acceptRequest(req *rpc.Incoming) (rejectReason string) {
 		address = c.requestAddress(c.lastRequestNum, req.Deadline)
 	}
 	if s.mode != ackAuto {
-		s.window.Add(s.lastMsgNum + 1)
+		s.ackWindow.Add(s.lastMsgNum + 1)
 	}
 	if s.awaitsReceipt {
 		s.earlyFrames = req.Append(s.appendHead(s.earlyFrames, ""), address)
@@ -116,9 +116,9 @@ func (c *Conn) requestAddress(number uint64, deadline time.Time) string {
 	return string(strconv.AppendInt(b, deadline.UnixMilli(), 10))
 }
 
-// findRequest returns the number of the incoming request that a SEND to route replies to. expired is true if the
-// request is past its deadline or was rejected because its subscription closed. A duplicate reply cannot be detected in
-// that case.
+// findRequest returns the number of the incoming request that a SEND to route replies to. The expired result is true if
+// the request is past its deadline, or was rejected because its subscription closed. A second reply to the same request
+// is an error, unless the request has expired.
 func (c *Conn) findRequest(route router.Route) (number uint64, expired bool, err error) {
 	errUnknown := clienterr.Newf("no request with the reply-to %q came to this connection", printableDestination(route))
 	suffix, ok := strings.CutPrefix(route.Channel, c.requestPrefix)
@@ -136,11 +136,11 @@ func (c *Conn) findRequest(route router.Route) (number uint64, expired bool, err
 	}
 	c.mu.Lock()
 	r, pending := c.incomingRequests[number]
-	issued := number > 0 && number <= c.lastRequestNum
+	wasIssued := number > 0 && number <= c.lastRequestNum
 	c.mu.Unlock()
 	now := time.Now()
 	switch {
-	case !issued:
+	case !wasIssued:
 		return 0, false, errUnknown
 	case pending && r.deadline.UnixMilli() == deadline:
 		return number, r.replySubject == "" || now.After(r.deadline), nil
@@ -173,7 +173,7 @@ func (c *Conn) sendReply(route router.Route, f *frame.Frame, done func(error)) e
 // rejectPendingRequests sends an error response for each request that a closed subscription has not replied to.
 func (s *subscription) rejectPendingRequests() {
 	c := s.conn
-	var replies []string
+	var replySubjects []string
 	now := time.Now()
 	c.mu.Lock()
 	for number, r := range c.incomingRequests {
@@ -181,13 +181,13 @@ func (s *subscription) rejectPendingRequests() {
 			continue
 		}
 		if r.replySubject != "" && now.Before(r.deadline) {
-			replies = append(replies, r.replySubject)
+			replySubjects = append(replySubjects, r.replySubject)
 		}
 		r.replySubject = "" // Keep the entry, because the client's reply may cross the UNSUBSCRIBE.
 		c.incomingRequests[number] = r
 	}
 	c.mu.Unlock()
-	for _, reply := range replies {
+	for _, reply := range replySubjects {
 		if err := c.env.Backend.Reject(reply, rpc.ResponderLeft); err != nil {
 			c.log.Debug("a request stays without answer", "err", err)
 		}

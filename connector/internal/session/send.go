@@ -105,7 +105,7 @@ func (c *Conn) publish(route router.Route, f *frame.Frame, done func(error)) err
 }
 
 // storedTopicSend builds the bridge.Send for a stored topic. It applies the send options, such as expiry, if their
-// headers are valid. Invalid values are ignored, because a live topic accepts them too.
+// headers are valid. Invalid values are ignored, because they are not an error on a topic that is not stored either.
 func (c *Conn) storedTopicSend(route router.Route, f *frame.Frame) bridge.Send {
 	s := bridge.Send{Route: route, Headers: f.Headers, Body: f.Body, Origin: c.origin()}
 	if options, err := headers.SendOptions(f, c.userName); err == nil {
@@ -141,8 +141,8 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 	if err != nil {
 		return router.Route{}, err
 	}
-	route, ok := c.routeCache[string(destination)]
-	if !ok {
+	route, cached := c.routeCache[string(destination)]
+	if !cached {
 		if route, err = c.parseDestination(destination, router.Send); err != nil {
 			return route, err
 		}
@@ -150,7 +150,7 @@ func (c *Conn) prepareSend(f *frame.Frame) (router.Route, error) {
 	if err := c.authorizeWrite(&route, destination); err != nil {
 		return route, err
 	}
-	if !ok && route.Pattern != router.Reply { // Reply destinations are rarely reused, so they are not cached.
+	if !cached && route.Pattern != router.Reply { // Reply destinations are rarely reused, so they are not cached.
 		c.cacheRoute(destination, route)
 		c.env.warnIfUnprefixed(string(destination), route.Channel)
 	}

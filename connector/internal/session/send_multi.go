@@ -86,8 +86,8 @@ func (c *Conn) sendMulti(f *frame.Frame, targets []exchange.Target) error {
 	}
 	if tx, ok := f.Lookup("transaction"); ok {
 		for i, s := range sends {
-			addressed := withDestination(f, expansion.Targets[i].Destination)
-			if err := c.bufferSend(addressed, s, string(tx), expansion.Intermediates); err != nil {
+			targetFrame := withDestination(f, expansion.Targets[i].Destination)
+			if err := c.bufferSend(targetFrame, s, string(tx), expansion.Intermediates); err != nil {
 				return err
 			}
 			expansion.Intermediates = nil // COMMIT needs to check the exchanges only once.
@@ -98,7 +98,8 @@ func (c *Conn) sendMulti(f *frame.Frame, targets []exchange.Target) error {
 	return c.sendAll(f, sends)
 }
 
-// withDestination returns a copy of f with another destination header, which COMMIT uses to recheck the permission.
+// withDestination returns a copy of f with the given destination header. COMMIT reads that header to recheck the
+// permission.
 func withDestination(f *frame.Frame, destination string) *frame.Frame {
 	clone := *f
 	clone.Headers = slices.Clone(f.Headers)
@@ -111,8 +112,8 @@ func withDestination(f *frame.Frame, destination string) *frame.Frame {
 	return &clone
 }
 
-// authorizeTarget checks that the client may write to a destination that an exchange forwards to. A denial by the
-// policy names only the destination that the client wrote.
+// authorizeTarget checks that the client may write to a destination that an exchange forwards to. If the policy denies
+// access, the error names the destination of the SEND frame and does not reveal the target.
 func (c *Conn) authorizeTarget(f *frame.Frame, t *exchange.Target) error {
 	if t.Route.Pattern == router.User {
 		resolved, err := c.resolveUserRoute(t.Route)
@@ -144,15 +145,15 @@ func (c *Conn) sendAll(f *frame.Frame, sends []bridge.Send) error {
 		return isStored
 	})
 	slot := c.reserveReceipt(receipt, len(f.Body), nil)
-	parts := 1 // This function calls done once itself.
+	operationCount := 1 // This function calls done once itself.
 	if len(stored) > 0 {
-		parts++
+		operationCount++
 	}
 	if receipt != "" {
-		parts += len(sends)
+		operationCount += len(sends)
 	}
 	complete := c.withSpanEnd(func(err error) { c.completeReceipt(slot, err) })
-	done := stream.AfterAll(parts, complete)
+	done := stream.AfterAll(operationCount, complete)
 	if err := c.storeAll(f, stored, done); err != nil {
 		complete(err)
 		return errAlreadyFailed
@@ -223,7 +224,7 @@ func (c *Conn) callExchangeHook(e *exchange.Exchange, source exchange.Target,
 			err = errors.New("it takes a SEND of its own only")
 		}
 		if err != nil {
-			// Not wrapped, so that the client does not see it.
+			// The error is not wrapped, so that the client does not see its text.
 			return nil, errors.New("an exchange of the program named " + name + ": " + err.Error())
 		}
 		targets = append(targets, exchange.Target{Destination: name, Route: route})

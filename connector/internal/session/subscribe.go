@@ -74,7 +74,7 @@ func (c *Conn) subscribeByPattern(f *frame.Frame, s *subscription) error {
 	switch s.route.Pattern {
 	case router.Queues:
 		if topic, virtual := c.env.Router.VirtualTopic(s.route); virtual {
-			return c.subscribeVirtual(f, s, topic)
+			return c.subscribeVirtualTopic(f, s, topic)
 		}
 		return c.subscribeQueue(f, s)
 	case router.Store:
@@ -116,9 +116,9 @@ func (c *Conn) newSubscription(f *frame.Frame, key string, route router.Route, d
 		conn: c, index: c.lastSubIndex, route: route,
 		destination: destinationHeader(route, destination, key), key: key, rawDestination: destination,
 	}
-	ack, given := f.Lookup("ack")
+	ack, hasAckHeader := f.Lookup("ack")
 	switch {
-	case !given || string(ack) == "auto":
+	case !hasAckHeader || string(ack) == "auto":
 		s.mode = ackAuto
 	case string(ack) == "client":
 		s.mode = ackClient
@@ -132,8 +132,8 @@ func (c *Conn) newSubscription(f *frame.Frame, key string, route router.Route, d
 }
 
 // registerSubscription adds s to the connection and calls the Subscribed hook. Call it before the RECEIPT can be sent,
-// so that a client that has the RECEIPT finds s in the admin API. Only the reader changes c.subs, so it needs the lock
-// for writing but not for reading.
+// so that a client that has the RECEIPT finds s in the admin API. Only the reader goroutine changes c.subs, so that
+// goroutine may read the map without the lock.
 func (c *Conn) registerSubscription(s *subscription) {
 	c.mu.Lock()
 	c.subs[s.key] = s
@@ -157,7 +157,7 @@ func destinationHeader(route router.Route, destination, key string) string {
 
 // subscribeTopic subscribes to a topic. It passes replays and durable subscriptions on to subscribeStored.
 func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
-	if stored, err := c.wantsStored(f); err != nil {
+	if stored, err := c.wantsStoredMessages(f); err != nil {
 		return err
 	} else if stored {
 		return c.subscribeStored(f, s)
@@ -190,14 +190,14 @@ func (c *Conn) subscribeTopic(f *frame.Frame, s *subscription) error {
 	s.awaitsReceipt = receipt != ""
 	slot := c.reserveReceipt(receipt, 0, s.startDelivery)
 	confirmed := make(chan struct{})
-	partDone := stream.AfterAll(3, func(err error) {
+	operationDone := stream.AfterAll(3, func(err error) {
 		c.completeReceipt(slot, err)
 		close(confirmed)
 	})
-	s.topic = c.env.Backend.SubscribeTopic(s.route, group, s.view(), s, partDone)
-	c.subscribeParent(s, group, func() { partDone(nil) })
+	s.topicSub = c.env.Backend.SubscribeTopic(s.route, group, s.view(), s, operationDone)
+	c.subscribeParent(s, group, func() { operationDone(nil) })
 	c.registerSubscription(s)
-	partDone(nil)
+	operationDone(nil)
 	if !s.isOrdered() {
 		<-confirmed // Later SENDs must not overtake the subscription.
 	}
@@ -253,8 +253,8 @@ func (c *Conn) queueOpener(options bridge.QueueOptions) pullOpener {
 	}
 }
 
-// subscribePull starts a subscription whose acks go to JetStream: to a queue, a durable subscription or an existing
-// JetStream consumer. Several clients may share each of those.
+// subscribePull starts a subscription whose acks go to JetStream. Its source is a queue, a durable subscription or an
+// existing JetStream consumer, and may be shared by several clients.
 func (c *Conn) subscribePull(f *frame.Frame, s *subscription, open pullOpener) error {
 	var err error
 	if s.prefetch, err = c.parsePrefetch(f); err != nil {
@@ -269,7 +269,7 @@ func (c *Conn) subscribePull(f *frame.Frame, s *subscription, open pullOpener) e
 		s.ackWait = wait
 	}
 	s.acksToJetStream = true
-	s.pending = make(map[uint64]pendingAck)
+	s.pendingAcks = make(map[uint64]pendingAck)
 	receipt := c.receiptOf(f)
 	s.awaitsReceipt = true
 	slot := c.reserveReceipt(receipt, 0, s.startDelivery)
@@ -296,9 +296,9 @@ func (c *Conn) parsePrefetch(f *frame.Frame) (int, error) {
 	if limit == 0 {
 		limit = 1 << 16
 	}
-	n, given, err := headers.Prefetch(f)
+	n, hasPrefetchHeader, err := headers.Prefetch(f)
 	switch {
-	case !given:
+	case !hasPrefetchHeader:
 		n = c.env.Queues.Prefetch
 	case n == 0:
 		n = limit // As in RabbitMQ, 0 means no limit.

@@ -15,7 +15,7 @@ func (c *Conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
 	if err := headers.CheckSupported(f, headers.SubscribeBrowser); err != nil {
 		return err
 	}
-	first, err := headers.BrowseStart(f)
+	startSequence, err := headers.BrowseStart(f)
 	if err != nil {
 		return err
 	}
@@ -28,7 +28,7 @@ func (c *Conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
 	if !c.waitForEarlierFrames() {
 		return errAlreadyFailed
 	}
-	pull, err := c.env.Backend.BrowseQueue(s.route, first, end.Limit, s.view(), s)
+	pull, err := c.env.Backend.BrowseQueue(s.route, startSequence, end.Limit, s.view(), s)
 	if err != nil {
 		c.completeReceipt(slot, err)
 		return errAlreadyFailed
@@ -39,7 +39,7 @@ func (c *Conn) subscribeBrowser(f *frame.Frame, s *subscription) error {
 	return nil
 }
 
-// Room implements browse.Receiver.
+// Room implements browse.Receiver. It returns how many more bytes the browser may deliver now.
 func (s *subscription) Room() int {
 	c := s.conn
 	c.mu.Lock()
@@ -51,4 +51,6 @@ func (s *subscription) Room() int {
 }
 
 // DeliverBrowsed implements browse.Receiver.
-func (s *subscription) DeliverBrowsed(tail []byte) bool { return s.DeliverStored(tail) }
+func (s *subscription) DeliverBrowsed(headersAndBody []byte) bool {
+	return s.DeliverStored(headersAndBody)
+}

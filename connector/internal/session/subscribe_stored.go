@@ -12,9 +12,9 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// wantsStored reports whether a SUBSCRIBE to a topic asks for a replay or a durable subscription, rather than for live
-// messages only.
-func (c *Conn) wantsStored(f *frame.Frame) (bool, error) {
+// wantsStoredMessages reports whether a SUBSCRIBE to a topic asks for a replay or a durable subscription, rather than
+// for live messages only.
+func (c *Conn) wantsStoredMessages(f *frame.Frame) (bool, error) {
 	if start, err := headers.ReplayStart(f); err != nil || start != nil || headers.HasReplayEnd(f) {
 		return true, err
 	}
@@ -78,7 +78,7 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 		}
 	}
 	if s.mode != ackAuto {
-		if s.prefetch, err = c.parseWindowPrefetch(f); err != nil {
+		if s.prefetch, err = c.parseEphemeralPrefetch(f); err != nil {
 			return err
 		}
 	}
@@ -102,9 +102,9 @@ func (c *Conn) subscribeOrdered(f *frame.Frame, s *subscription, start *stream.S
 	return nil
 }
 
-// subscribeVirtual subscribes to the consumer queue of an ActiveMQ virtual topic. That queue is a durable subscription
-// to the topic, shared by all of the queue's subscribers.
-func (c *Conn) subscribeVirtual(f *frame.Frame, s *subscription, topic router.Route) error {
+// subscribeVirtualTopic subscribes to the consumer queue of an ActiveMQ virtual topic. That queue is a durable
+// subscription to the topic, shared by all of the queue's subscribers.
+func (c *Conn) subscribeVirtualTopic(f *frame.Frame, s *subscription, topic router.Route) error {
 	for _, scope := range []headers.Scope{headers.SubscribeQueue, headers.SubscribeQueueConsumer, headers.SubscribeVirtualTopic} {
 		if err := headers.CheckSupported(f, scope); err != nil {
 			return err
@@ -121,29 +121,29 @@ func (c *Conn) subscribeVirtual(f *frame.Frame, s *subscription, topic router.Ro
 	})
 }
 
-// parseWindowPrefetch returns how many unacked messages an ephemeral subscription in a client ack mode may have.
+// parseEphemeralPrefetch returns how many unacked messages an ephemeral subscription in a client ack mode may have.
 // Without prefetch-count it returns 0 for no limit, so that a client that never acks is not blocked.
-func (c *Conn) parseWindowPrefetch(f *frame.Frame) (int, error) {
+func (c *Conn) parseEphemeralPrefetch(f *frame.Frame) (int, error) {
 	n, _, err := headers.Prefetch(f)
 	return min(n, ackwindow.Size), err
 }
 
 // DeliverStored implements stream.OrderedReceiver.
-func (s *subscription) DeliverStored(tail []byte) bool {
+func (s *subscription) DeliverStored(headersAndBody []byte) bool {
 	defer s.recoverPanic()
 	c := s.conn
 	c.mu.Lock()
 	accepted := !s.closed && !c.closing.Load() && !c.outbox.Closed
 	if accepted {
 		if s.mode != ackAuto {
-			s.window.Add(s.lastMsgNum + 1)
+			s.ackWindow.Add(s.lastMsgNum + 1)
 		}
-		c.outbox.Commit(frame.Message, 1, append(s.appendHead(c.outbox.Buffer(s.maxHeadSize()+len(tail)), ""), tail...))
+		c.outbox.Commit(frame.Message, 1, append(s.appendHead(c.outbox.Buffer(s.maxHeadSize()+len(headersAndBody)), ""), headersAndBody...))
 	}
 	c.mu.Unlock()
 	if accepted {
 		c.wakeWriter()
-		c.traceDelivery(tail)
+		c.traceDelivery(headersAndBody)
 	}
 	return accepted
 }

@@ -22,11 +22,11 @@ type subscriberCounts struct {
 }
 
 func (s *subscription) subscriberKey() destinationKey {
-	a := destinationKey{pattern: s.route.Pattern, channel: s.route.Channel, filter: s.route.Filter}
-	if a.pattern == router.User {
-		a.user = s.conn.userName
+	key := destinationKey{pattern: s.route.Pattern, channel: s.route.Channel, filter: s.route.Filter}
+	if key.pattern == router.User {
+		key.user = s.conn.userName
 	}
-	return a
+	return key
 }
 
 // acquireSubscriberSlot counts s against limits.subscribers, or returns an error at the limit. Only the reader calls
@@ -36,7 +36,7 @@ func (s *subscription) acquireSubscriberSlot() error {
 	if limit == 0 || s.conn.transport == traffic.Local || s.route.Pattern.IsPrivate() {
 		return nil
 	}
-	counts, key := &s.conn.env.subscribers, s.subscriberKey()
+	counts, key := &s.conn.env.subscriberCounts, s.subscriberKey()
 	counts.mu.Lock()
 	defer counts.mu.Unlock()
 	if counts.byDestination[key] >= limit {
@@ -56,7 +56,7 @@ func (s *subscription) releaseSubscriberSlot() {
 		return
 	}
 	s.hasSubscriberSlot = false
-	counts, key := &s.conn.env.subscribers, s.subscriberKey()
+	counts, key := &s.conn.env.subscriberCounts, s.subscriberKey()
 	counts.mu.Lock()
 	defer counts.mu.Unlock()
 	if counts.byDestination[key]--; counts.byDestination[key] == 0 {

@@ -27,8 +27,8 @@ import (
 // because the header is never copied from a SEND.
 const OriginHeader = "session"
 
-// maxTimedOut limits how many timed-out messages a subscription remembers in order to accept their late acks.
-const maxTimedOut = 1_024
+// maxTimedOutMessages limits how many timed-out messages a subscription remembers in order to accept their late acks.
+const maxTimedOutMessages = 1_024
 
 // ackMode is the value of the ack header of SUBSCRIBE.
 type ackMode uint8
@@ -39,9 +39,9 @@ const (
 	ackIndividual
 )
 
-var ackNames = [...]string{ackAuto: "auto", ackClient: "client", ackIndividual: "client-individual"}
+var ackModeNames = [...]string{ackAuto: "auto", ackClient: "client", ackIndividual: "client-individual"}
 
-func (m ackMode) String() string { return ackNames[m] }
+func (m ackMode) String() string { return ackModeNames[m] }
 
 // subscription is the state of one SUBSCRIBE. It receives messages from the backend and appends them to the outbox.
 type subscription struct {
@@ -60,7 +60,7 @@ type subscription struct {
 	maxDeliveries   int    // the number of failures after which a message is dead-lettered
 	framePrefix     string // the start of a MESSAGE frame, up to the message number
 	ackPrefix       string // the ack header up to the message number; empty with ack:auto
-	topic           backend.TopicSubscription
+	topicSub        backend.TopicSubscription
 	parent          *parentSub      // set for a live topic that ends in a wildcard
 	parentRoute     *router.Route   // the parent channel of a trailing wildcard, if it is read too
 	service         backend.Service // set for /command and /query
@@ -78,18 +78,18 @@ type subscription struct {
 	earlyFrames     []byte // MESSAGE frames held back until that RECEIPT
 	earlyFrameCount uint32
 	unreportedDrops int    // dropped messages not yet reported to the Dropped hook
-	dropped         uint64 // messages dropped by the slow-consumer policy
+	droppedCount    uint64 // messages dropped by the slow-consumer policy
 	closed          bool
-	replacedBy      *subscription         // the subscription that took over this implicit one
-	lastMsgNum      uint64                // the last part of the newest message id
-	pending         map[uint64]pendingAck // deliveries that await the client's ack, by message number
+	replacedBy      *subscription         // the explicit subscription that replaced this implicit subscription
+	lastMsgNum      uint64                // the number of the newest message, which ends its message id
+	pendingAcks     map[uint64]pendingAck // deliveries that await the client's ack, by message number
 	ackFloor        uint64                // with ack:client, no message up to this number is pending
-	unacked         int                   // the number of deliveries that still need an ack to JetStream
+	unackedCount    int                   // the number of deliveries that still need an ack to JetStream
 	lastAckAt       time.Time             // when the client last sent an ACK or NACK
-	timedOut        []uint64              // the numbers of messages whose ack timeout has expired
-	expectedSize    int                   // a slowly decaying maximum of recent message sizes
-	refusedSize     int                   // the largest message that tryAdmit refused, or 0
-	window          ackwindow.Window      // replaces pending if acksToJetStream is false
+	timedOutMsgNums []uint64              // the numbers of messages whose ack timeout has expired
+	expectedMsgSize int                   // a slowly decaying maximum of recent message sizes, in bytes
+	refusedMsgSize  int                   // bytes of the largest message that exceeded the unacked limits, or 0
+	ackWindow       ackwindow.Window      // tracks unacked messages if acksToJetStream is false
 }
 
 // pendingAck is a delivery that the client has not acked yet.
@@ -119,8 +119,8 @@ func (s *subscription) initFramePrefix() {
 // view returns the selector and the encoding options for the subscription's messages. If the client wrote its wildcard
 // with dots, the destination headers use dots too, as clients of ActiveMQ and RabbitMQ expect.
 func (s *subscription) view() message.View {
-	dots := s.destination == "" && s.route.UsesDots(s.rawDestination)
-	return message.View{Version: s.conn.version, Destination: s.destination, UseDots: dots, Selector: s.selector}
+	useDots := s.destination == "" && s.route.UsesDots(s.rawDestination)
+	return message.View{Version: s.conn.version, Destination: s.destination, UseDots: useDots, Selector: s.selector}
 }
 
 // parseSelector parses the selector header of a topic subscription.
@@ -135,8 +135,8 @@ func (s *subscription) parseSelector(f *frame.Frame) (err error) {
 // maxHeadSize returns the most bytes that appendHead appends, not counting OriginHeader.
 func (s *subscription) maxHeadSize() int { return len(s.framePrefix) + len(s.ackPrefix) + 2*20 + 1 }
 
-// appendHead assigns the next message number, and appends the MESSAGE command and the headers that differ for each
-// delivery. The message id doubles as the ack value. The host application also gets OriginHeader. The caller holds
+// appendHead assigns the next message number, and appends the start of a MESSAGE frame to dst: the command and the
+// subscription, message-id and ack headers. For the host application it also appends OriginHeader. The caller holds
 // conn.mu.
 func (s *subscription) appendHead(dst []byte, origin string) []byte {
 	s.lastMsgNum++
@@ -166,24 +166,25 @@ func (s *subscription) recoverPanic() {
 }
 
 // DeliverTopic implements bridge.TopicReceiver.
-func (s *subscription) DeliverTopic(tail []byte, shared bool, origin string) (accepted bool) {
+func (s *subscription) DeliverTopic(headersAndBody []byte, shared bool, origin string) (accepted bool) {
 	defer s.recoverPanic()
 	c := s.conn
 	if s.noLocal && origin == c.id {
 		return true
 	}
-	queued, dropped, wake := s.acceptTopic(tail, shared, origin)
-	if wake {
+	queued, dropped, wakeWriter := s.acceptTopic(headersAndBody, shared, origin)
+	if wakeWriter {
 		c.wakeWriter()
 	}
 	if queued {
-		c.traceDelivery(tail)
+		c.traceDelivery(headersAndBody)
 	}
 	return queued || dropped
 }
 
-// acceptTopic queues a topic message or applies the slow-consumer policy. If wake is set, the caller wakes the writer.
-func (s *subscription) acceptTopic(tail []byte, shared bool, origin string) (queued, dropped, wake bool) {
+// acceptTopic queues a topic message or applies the slow-consumer policy. If wakeWriter is true, the caller must wake
+// the writer.
+func (s *subscription) acceptTopic(headersAndBody []byte, shared bool, origin string) (queued, dropped, wakeWriter bool) {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -193,12 +194,12 @@ func (s *subscription) acceptTopic(tail []byte, shared bool, origin string) (que
 	if s.closed || c.closing.Load() || c.outbox.Closed {
 		return false, false, false
 	}
-	if s.exceedsPendingLimit(len(tail)) {
+	if s.exceedsPendingLimit(len(headersAndBody)) {
 		closed := s.applySlowConsumerPolicy()
 		return false, !closed, closed
 	}
 	wasEmpty := c.outbox.IsEmpty() // Otherwise the writer has already been woken.
-	s.queueMessage(tail, shared, origin)
+	s.queueMessage(headersAndBody, shared, origin)
 	return true, false, wasEmpty && !s.awaitsReceipt
 }
 
@@ -208,26 +209,26 @@ func (s *subscription) exceedsPendingLimit(size int) bool {
 }
 
 // queueMessage appends a MESSAGE to the outbox, or to earlyFrames before the RECEIPT. The caller holds conn.mu.
-func (s *subscription) queueMessage(tail []byte, shared bool, origin string) {
+func (s *subscription) queueMessage(headersAndBody []byte, shared bool, origin string) {
 	c := s.conn
 	if s.mode != ackAuto {
-		s.window.Add(s.lastMsgNum + 1)
+		s.ackWindow.Add(s.lastMsgNum + 1)
 	}
 	if s.awaitsReceipt {
-		s.earlyFrames = append(s.appendHead(s.earlyFrames, origin), tail...)
+		s.earlyFrames = append(s.appendHead(s.earlyFrames, origin), headersAndBody...)
 		return
 	}
 	size := s.maxHeadSize()
 	if !shared {
-		size += len(tail)
+		size += len(headersAndBody)
 	}
 	b := s.appendHead(c.outbox.Buffer(size), origin)
 	if shared {
 		c.outbox.Commit(frame.Message, 1, b)
-		c.outbox.AppendShared(tail)
+		c.outbox.AppendShared(headersAndBody)
 		return
 	}
-	c.outbox.Commit(frame.Message, 1, append(b, tail...))
+	c.outbox.Commit(frame.Message, 1, append(b, headersAndBody...))
 }
 
 // applySlowConsumerPolicy drops the current message or closes the connection, as limits.slow_consumer says. It reports
@@ -236,7 +237,7 @@ func (s *subscription) applySlowConsumerPolicy() (closed bool) {
 	c := s.conn
 	c.env.Stats.SlowConsumerEvents.Add(1)
 	if c.env.Limits.SlowConsumer == "drop" {
-		s.dropped++
+		s.droppedCount++
 		s.scheduleNotifyDropped()
 		return false
 	}
@@ -252,32 +253,32 @@ func (c *Conn) failSlowConsumer() {
 }
 
 // DeliverQueue implements stream.Receiver.
-func (s *subscription) DeliverQueue(tail []byte, d stream.Delivery) bool {
+func (s *subscription) DeliverQueue(headersAndBody []byte, d stream.Delivery) bool {
 	defer s.recoverPanic()
-	if !s.acceptQueue(tail, d) {
+	if !s.acceptQueue(headersAndBody, d) {
 		return false
 	}
 	s.conn.wakeWriter()
-	s.conn.traceDelivery(tail)
+	s.conn.traceDelivery(headersAndBody)
 	return true
 }
 
 // acceptQueue appends a queue message to the outbox and records it as unacked. It returns false if it cannot.
-func (s *subscription) acceptQueue(tail []byte, d stream.Delivery) bool {
+func (s *subscription) acceptQueue(headersAndBody []byte, d stream.Delivery) bool {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if s.closed || c.closing.Load() || c.outbox.Closed || !s.tryAdmit(d.Size) {
 		return false
 	}
-	c.outbox.Commit(frame.Message, 1, append(s.appendHead(c.outbox.Buffer(s.maxHeadSize()+len(tail)), d.Origin), tail...))
-	s.unacked++
-	c.unacked++
+	c.outbox.Commit(frame.Message, 1, append(s.appendHead(c.outbox.Buffer(s.maxHeadSize()+len(headersAndBody)), d.Origin), headersAndBody...))
+	s.unackedCount++
+	c.unackedCount++
 	c.unackedBytes += d.Size
 	if s.mode == ackAuto {
 		c.outbox.AckWhenWritten(s, d)
 	} else {
-		s.pending[s.lastMsgNum] = pendingAck{delivery: d, deliveredAt: time.Now()}
+		s.pendingAcks[s.lastMsgNum] = pendingAck{delivery: d, deliveredAt: time.Now()}
 	}
 	return true
 }
@@ -290,8 +291,9 @@ func (s *subscription) IsClosed() bool {
 	return s.closed || c.closing.Load() || c.outbox.Closed
 }
 
-// CheckUnacked implements stream.Receiver. It removes the messages whose ack timeout has expired, dead-letters those
-// that have failed too often, and returns the others as expired.
+// CheckUnacked implements stream.Receiver. It removes the messages whose ack timeout has expired. Those that have
+// failed too often are dead-lettered, and the others are returned in expired. Messages that have not timed out are
+// returned in keep.
 func (s *subscription) CheckUnacked(now time.Time) (keep, expired []stream.Delivery) {
 	c := s.conn
 	c.mu.Lock()
@@ -301,37 +303,37 @@ func (s *subscription) CheckUnacked(now time.Time) (keep, expired []stream.Deliv
 			keep = append(keep, a.Delivery)
 		}
 	}
-	for n, p := range s.pending {
+	for n, p := range s.pendingAcks {
 		// If the client acked recently, this message may still be in its prefetch buffer.
 		if now.Sub(p.deliveredAt) < s.ackWait || now.Sub(s.lastAckAt) < s.ackWait {
 			keep = append(keep, p.delivery)
 			continue
 		}
 		d := s.removePending(n)
-		s.timedOut = append(s.timedOut, n)
+		s.timedOutMsgNums = append(s.timedOutMsgNums, n)
 		if s.countFailure(d) {
 			s.deadLetter(d, redo.TimedOut, nil)
 		} else {
 			expired = append(expired, d)
 		}
 	}
-	if len(s.timedOut) > 0 && c.pullBlocked {
+	if len(s.timedOutMsgNums) > 0 && c.pullBlocked {
 		c.pullBlocked = false
 		c.wakeOtherPulls(s)
 	}
-	if over := len(s.timedOut) - maxTimedOut; over > 0 {
-		slices.Sort(s.timedOut)
-		s.timedOut = append(s.timedOut[:0], s.timedOut[over:]...)
+	if excess := len(s.timedOutMsgNums) - maxTimedOutMessages; excess > 0 {
+		slices.Sort(s.timedOutMsgNums)
+		s.timedOutMsgNums = append(s.timedOutMsgNums[:0], s.timedOutMsgNums[excess:]...)
 	}
 	return keep, expired
 }
 
 // removePending removes message n from the unacked messages and returns its delivery. The caller holds conn.mu.
 func (s *subscription) removePending(n uint64) stream.Delivery {
-	d := s.pending[n].delivery
-	delete(s.pending, n)
-	s.unacked--
-	s.conn.unacked--
+	d := s.pendingAcks[n].delivery
+	delete(s.pendingAcks, n)
+	s.unackedCount--
+	s.conn.unackedCount--
 	s.conn.unackedBytes -= d.Size
 	return d
 }
@@ -366,7 +368,7 @@ func (s *subscription) stopDelivery() {
 	s.closed = true
 	s.earlyFrames = nil
 	delete(c.pullSubs, s)
-	s.stopWaiting()
+	s.stopWaitingForRoom()
 	c.mu.Unlock()
 }
 
@@ -375,11 +377,11 @@ func (s *subscription) closeBackend() {
 	if s.address != nil {
 		s.address.Close()
 	}
-	if s.topic != nil {
-		s.topic.Close()
+	if s.topicSub != nil {
+		s.topicSub.Close()
 	}
 	if s.parent != nil {
-		s.parent.topic.Close()
+		s.parent.topicSub.Close()
 	}
 	if s.service != nil {
 		s.service.Close()
@@ -391,17 +393,17 @@ func (s *subscription) closeBackend() {
 	}
 }
 
-// takeUnacked removes and returns all unacked messages, for the requeue. It leaves the ack:auto deliveries in the
-// outbox, which are either written or requeued when the connection closes.
+// takeUnacked removes and returns all unacked messages, so that the caller can requeue them. The ack:auto deliveries
+// that are still in the outbox stay there; they are written later, or requeued when the connection closes.
 func (s *subscription) takeUnacked() []stream.Delivery {
 	c := s.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	requeue := make([]stream.Delivery, 0, len(s.pending))
+	requeue := make([]stream.Delivery, 0, len(s.pendingAcks))
 	if c.closedAbruptly {
 		s.countDisconnect()
 	}
-	for n := range s.pending {
+	for n := range s.pendingAcks {
 		requeue = append(requeue, s.removePending(n))
 	}
 	// Include the subscription's discarded ack:auto deliveries, so that all messages are requeued in order.
@@ -416,13 +418,13 @@ func (s *subscription) takeUnacked() []stream.Delivery {
 }
 
 // countDisconnect counts an abrupt disconnect against the oldest unacked message, which may have crashed the client. It
-// dead-letters the message at queues.max_returns. The caller holds conn.mu.
+// dead-letters the message when the count reaches queues.max_returns. The caller holds conn.mu.
 func (s *subscription) countDisconnect() {
-	if len(s.pending) == 0 || redo.IsDLQ(s.route) {
+	if len(s.pendingAcks) == 0 || redo.IsDLQ(s.route) {
 		return
 	}
-	oldest := slices.Min(slices.Collect(maps.Keys(s.pending)))
-	if s.conn.env.disconnectCounts.add(s.keyOf(s.pending[oldest].delivery), 1) >= s.conn.env.Queues.MaxReturns {
+	oldest := slices.Min(slices.Collect(maps.Keys(s.pendingAcks)))
+	if s.conn.env.disconnectCounts.add(s.keyOf(s.pendingAcks[oldest].delivery), 1) >= s.conn.env.Queues.MaxReturns {
 		s.deadLetter(s.removePending(oldest), redo.Returned, nil)
 	}
 }

@@ -20,7 +20,7 @@ func (c *Conn) TakeStarved() bool {
 func (c *Conn) Unacked() (messages, bytes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.unacked, c.unackedBytes
+	return c.unackedCount, c.unackedBytes
 }
 
 // FireExpiryTimer acts as if the expiry timer fired early because the wall clock was set back. If remaining is not 0,

@@ -31,8 +31,8 @@ func (c *Conn) withSpanEnd(done func(error)) func(error) {
 }
 
 // traceDelivery records a span for a MESSAGE that has been queued. The caller must not hold c.mu.
-func (c *Conn) traceDelivery(tail []byte) {
+func (c *Conn) traceDelivery(headersAndBody []byte) {
 	if c.env.Tracer != nil {
-		tracing.RecordDelivery(c.env.Tracer, c.id, c.version, tail)
+		tracing.RecordDelivery(c.env.Tracer, c.id, c.version, headersAndBody)
 	}
 }

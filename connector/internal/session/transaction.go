@@ -19,8 +19,8 @@ import (
 	"github.com/natstomp/natstomp/router/exchange"
 )
 
-// stepOverhead is the number of bytes that each step counts for, in addition to its headers and body.
-const stepOverhead = 128
+// txStepOverheadBytes is added to the size of each frame in a transaction, to account for its bookkeeping.
+const txStepOverheadBytes = 128
 
 // maxCommitIDSize is the maximum length in bytes of x-dedup-id on COMMIT.
 const maxCommitIDSize = 128
@@ -102,9 +102,9 @@ func (c *Conn) bufferSend(f *frame.Frame, s bridge.Send, name string, viaExchang
 	if err := c.checkUnstoredSend(s.Route, f); err != nil {
 		return err
 	}
-	size := stepOverhead + bridge.Size(f.Headers, f.Body)
+	size := txStepOverheadBytes + bridge.Size(f.Headers, f.Body)
 	for _, target := range viaExchanges {
-		size += stepOverhead + len(target.Destination)
+		size += txStepOverheadBytes + len(target.Destination)
 	}
 	t, err := c.growTransaction(name, size)
 	if err != nil {
@@ -123,14 +123,14 @@ func (c *Conn) bufferSend(f *frame.Frame, s bridge.Send, name string, viaExchang
 func (c *Conn) ackInTransaction(ack ackRequest, f *frame.Frame, name string) error {
 	if ack.sub != nil {
 		c.mu.Lock()
-		known := ack.sub.canAck(ack.msgNum)
+		canAck := ack.sub.canAck(ack.msgNum)
 		ack.sub.lastAckAt = time.Now()
 		c.mu.Unlock()
-		if !known {
+		if !canAck {
 			return ack.unknownMessageError()
 		}
 	}
-	t, err := c.growTransaction(name, stepOverhead)
+	t, err := c.growTransaction(name, txStepOverheadBytes)
 	if err != nil {
 		return err
 	}
@@ -183,53 +183,53 @@ func (c *Conn) handleCommit(f *frame.Frame) error {
 			return nil
 		}
 	}
-	// An empty transaction needs no permission, so it must not be able to store its id.
+	// An empty transaction needs no permission, so its x-dedup-id is not stored. Otherwise any client could store ids.
 	p, err := c.planCommit(t, id != "" && len(t.steps) > 0)
 	if err != nil {
 		return err
 	}
 	slot := c.reserveReceipt(c.receiptOf(f), t.bytes, nil)
 	complete := func(err error) { c.completeReceipt(slot, err) }
-	if len(p.unstored) == 0 && !p.needsRedo {
+	if len(p.unstoredSends) == 0 && !p.needsRedoRecord {
 		c.commitDirectly(p, complete)
 		return nil
 	}
 	// Block the reader until the messages are stored, so that the unstored SENDs and later frames follow them.
-	var result error
-	if p.needsRedo {
-		result = c.commitWithRedo(p, id)
+	var commitErr error
+	if p.needsRedoRecord {
+		commitErr = c.commitWithRedo(p, id)
 	} else {
 		stored := make(chan error, 1)
 		c.commitDirectly(p, func(err error) { stored <- err })
-		result = <-stored
+		commitErr = <-stored
 	}
-	if result != nil && (p.needsRedo || !errors.Is(result, stream.ErrDuplicate)) || len(p.unstored) == 0 {
-		complete(result)
+	if commitErr != nil && (p.needsRedoRecord || !errors.Is(commitErr, stream.ErrDuplicate)) || len(p.unstoredSends) == 0 {
+		complete(commitErr)
 		return nil
 	}
-	partDone := stream.AfterAll(len(p.unstored), func(err error) {
+	publishDone := stream.AfterAll(len(p.unstoredSends), func(err error) {
 		if err == nil {
-			err = result
+			err = commitErr
 		}
 		complete(err)
 	})
 	var publishErr error
-	for _, s := range p.unstored {
+	for _, s := range p.unstoredSends {
 		if publishErr == nil {
-			publishErr = c.publish(s.Route, frameOf(s), partDone)
+			publishErr = c.publish(s.Route, frameOf(s), publishDone)
 		}
 		if publishErr != nil {
-			partDone(publishErr)
+			publishDone(publishErr)
 		}
 	}
 	return nil
 }
 
-// ackRedelivered applies the ACKs of a transaction that was committed before, for messages that have been redelivered
-// since.
+// ackRedelivered applies the ACKs of a repeated COMMIT. The transaction has already been committed once, but the
+// messages that it acks may have been redelivered since then.
 func (c *Conn) ackRedelivered(t *transaction) {
 	for _, step := range t.steps {
-		if step.send != nil || step.ack.nack || step.ack.sub == nil {
+		if step.send != nil || step.ack.isNack || step.ack.sub == nil {
 			continue
 		}
 		c.mu.Lock()
@@ -257,15 +257,16 @@ func (c *Conn) commitID(f *frame.Frame) (string, error) {
 
 // commitPlan holds the validated steps of a transaction, grouped by how they are applied.
 type commitPlan struct {
-	needsRedo  bool          // the commit needs a redo record
-	stored     []bridge.Send // SENDs stored atomically; with needsRedo also those to stored topics
-	unstored   []bridge.Send // all other SENDs; published afterwards, so that subscribers do not see them early
-	acks       []ackRequest
-	deliveries [][]stream.Delivery // the deliveries that each element of acks covers
-	heldSince  time.Time           // when the oldest of those was delivered
+	needsRedoRecord   bool          // the commit needs a redo record
+	storedSends       []bridge.Send // stored atomically; includes stored topics if needsRedoRecord is set
+	unstoredSends     []bridge.Send // published after storedSends, so that subscribers do not see them early
+	acks              []ackRequest
+	deliveries        [][]stream.Delivery // the deliveries that each element of acks covers
+	oldestDeliveredAt time.Time           // when the oldest of the acked messages was delivered
 }
 
-// planCommit groups and validates the steps of a transaction, and removes the acked messages from the unacked ones.
+// planCommit groups and validates the steps of a transaction. It also removes the messages that the transaction acks
+// from their subscriptions' unacked messages.
 func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
 	var p commitPlan
 	var storedTopics []bridge.Send
@@ -279,32 +280,32 @@ func (c *Conn) planCommit(t *transaction, hasID bool) (commitPlan, error) {
 		}
 		switch {
 		case step.send.Route.Pattern == router.Queues || step.send.Route.Pattern == router.Store:
-			p.stored = append(p.stored, *step.send)
+			p.storedSends = append(p.storedSends, *step.send)
 		case c.env.Backend.IsStored(step.send.Route):
 			storedTopics = append(storedTopics, *step.send)
 		default:
-			p.unstored = append(p.unstored, *step.send)
+			p.unstoredSends = append(p.unstoredSends, *step.send)
 		}
 	}
-	spansStreams := slices.ContainsFunc(p.stored, func(s bridge.Send) bool {
-		return !bridge.SameStream(s.Route, p.stored[0].Route)
+	spansStreams := slices.ContainsFunc(p.storedSends, func(s bridge.Send) bool {
+		return !bridge.SameStream(s.Route, p.storedSends[0].Route)
 	})
-	p.needsRedo = hasID || spansStreams || (len(p.stored) > 0 || len(storedTopics) > 0) && len(p.acks) > 0 ||
-		len(p.stored) > 0 && len(storedTopics) > 0
-	if p.needsRedo {
-		p.stored = append(p.stored, storedTopics...)
+	p.needsRedoRecord = hasID || spansStreams || (len(p.storedSends) > 0 || len(storedTopics) > 0) && len(p.acks) > 0 ||
+		len(p.storedSends) > 0 && len(storedTopics) > 0
+	if p.needsRedoRecord {
+		p.storedSends = append(p.storedSends, storedTopics...)
 	} else {
-		p.unstored = append(p.unstored, storedTopics...)
+		p.unstoredSends = append(p.unstoredSends, storedTopics...)
 	}
-	if p.needsRedo && slices.ContainsFunc(p.stored, func(s bridge.Send) bool { return s.Route.Binding != nil }) {
+	if p.needsRedoRecord && slices.ContainsFunc(p.storedSends, func(s bridge.Send) bool { return s.Route.Binding != nil }) {
 		return p, clienterr.Newf("COMMIT over several queues, or with ACK or x-dedup-id, " +
 			"is not possible with a destination of destinations.bindings; nothing was stored")
 	}
-	if err := c.checkUnstoredSends(p.unstored); err != nil {
+	if err := c.checkUnstoredSends(p.unstoredSends); err != nil {
 		return p, err
 	}
 	var err error
-	p.deliveries, p.heldSince, err = c.removeAllUnacked(p.acks)
+	p.deliveries, p.oldestDeliveredAt, err = c.removeAllUnacked(p.acks)
 	return p, err
 }
 
@@ -321,18 +322,18 @@ func (c *Conn) reauthorizeSend(step txStep) error {
 // commitWithRedo applies the stored SENDs and the ACKs atomically through a redo record. NACKs are sent afterwards.
 // They need no atomicity, because their messages are redelivered in any case.
 func (c *Conn) commitWithRedo(p commitPlan, id string) error {
-	tx := redo.Transaction{IDRetention: c.env.Transactions.Remember, Sends: p.stored, HeldSince: p.heldSince}
+	tx := redo.Transaction{IDRetention: c.env.Transactions.Remember, Sends: p.storedSends, HeldSince: p.oldestDeliveredAt}
 	if id != "" {
 		tx.IDs = []string{id}
 	}
 	var nacks commitPlan
 	for i, ack := range p.acks {
-		if ack.nack {
+		if ack.isNack {
 			nacks.acks, nacks.deliveries = append(nacks.acks, ack), append(nacks.deliveries, p.deliveries[i])
 			continue
 		}
 		tx.Acks = append(tx.Acks, p.deliveries[i]...)
-		c.env.failures.forget(ack.sub, p.deliveries[i])
+		c.env.failureCounts.forget(ack.sub, p.deliveries[i])
 	}
 	err := c.env.Backend.Commit(tx)
 	switch {
@@ -347,7 +348,7 @@ func (c *Conn) commitWithRedo(p commitPlan, id string) error {
 		}
 		if errors.Is(err, redo.ErrAlreadyAcked) {
 			c.env.Stats.LateAcks.Add(1)
-			err = errLateCommit
+			err = errCommitAfterRequeue
 		}
 		return err
 	}
@@ -384,50 +385,50 @@ func frameOf(s bridge.Send) *frame.Frame {
 
 // removeAllUnacked calls removeUnacked for each ack of a COMMIT, and also returns when the oldest of the messages was
 // delivered. If any ack is no longer valid, it removes no message and returns an error.
-func (c *Conn) removeAllUnacked(acks []ackRequest) (covered [][]stream.Delivery, since time.Time, err error) {
+func (c *Conn) removeAllUnacked(acks []ackRequest) (deliveriesPerAck [][]stream.Delivery, oldestDeliveredAt time.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	since = time.Now()
+	oldestDeliveredAt = time.Now()
 	for _, ack := range acks {
 		switch {
-		case ack.sub == nil || ack.sub.closed || slices.ContainsFunc(ack.sub.timedOut, ack.covers):
+		case ack.sub == nil || ack.sub.closed || slices.ContainsFunc(ack.sub.timedOutMsgNums, ack.covers):
 			c.env.Stats.LateAcks.Add(1)
-			return nil, since, errLateCommit
+			return nil, oldestDeliveredAt, errCommitAfterRequeue
 		case !ack.sub.canAck(ack.msgNum):
-			return nil, since, ack.unknownMessageError()
+			return nil, oldestDeliveredAt, ack.unknownMessageError()
 		}
-		for n, p := range ack.sub.pending {
-			if n <= ack.msgNum && p.deliveredAt.Before(since) {
-				since = p.deliveredAt
+		for n, p := range ack.sub.pendingAcks {
+			if n <= ack.msgNum && p.deliveredAt.Before(oldestDeliveredAt) {
+				oldestDeliveredAt = p.deliveredAt
 			}
 		}
 	}
-	covered = make([][]stream.Delivery, len(acks))
+	deliveriesPerAck = make([][]stream.Delivery, len(acks))
 	for i, ack := range acks {
-		covered[i], _ = c.removeUnacked(ack, nil) // An earlier cumulative ack may have covered it.
+		deliveriesPerAck[i], _ = c.removeUnacked(ack, nil) // An earlier cumulative ack may have covered it.
 	}
-	return covered, since, nil
+	return deliveriesPerAck, oldestDeliveredAt, nil
 }
 
 // commitDirectly applies a plan that needs no redo record: either its stored SENDs or its acks. It calls done when
 // JetStream has confirmed all of them.
 func (c *Conn) commitDirectly(p commitPlan, done func(error)) {
-	if len(p.stored) > 0 {
-		c.env.Backend.SendBatch(p.stored, done)
+	if len(p.storedSends) > 0 {
+		c.env.Backend.SendBatch(p.storedSends, done)
 		return
 	}
 	c.sendPlannedAcks(p, p, done)
 }
 
-// sendPlannedAcks sends the acks of remaining, and then calls the Settled hook for the acks of all. The hooks run last,
-// so that they do not delay a redelivery.
-func (c *Conn) sendPlannedAcks(remaining, all commitPlan, done func(error)) {
-	partDone := stream.AfterAll(len(remaining.acks)+1, done)
-	for i, ack := range remaining.acks {
-		c.sendConfirmedAcks(ack, remaining.deliveries[i], partDone)
+// sendPlannedAcks sends the acks in unsentPlan, and then calls the Settled hook for every ack in fullPlan. The hooks
+// run last, so that they do not delay a redelivery.
+func (c *Conn) sendPlannedAcks(unsentPlan, fullPlan commitPlan, done func(error)) {
+	ackDone := stream.AfterAll(len(unsentPlan.acks)+1, done)
+	for i, ack := range unsentPlan.acks {
+		c.sendConfirmedAcks(ack, unsentPlan.deliveries[i], ackDone)
 	}
-	for i, ack := range all.acks {
-		ack.notifySettled(all.deliveries[i])
+	for i, ack := range fullPlan.acks {
+		ack.notifySettled(fullPlan.deliveries[i])
 	}
-	partDone(nil)
+	ackDone(nil)
 }

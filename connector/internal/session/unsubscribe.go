@@ -23,7 +23,7 @@ func (c *Conn) handleUnsubscribe(f *frame.Frame) error {
 		if durable, durableErr := c.durableID(f); durableErr != nil {
 			return durableErr
 		} else if durable != nil {
-			if _, byID := f.Lookup("id"); !byID {
+			if _, hasID := f.Lookup("id"); !hasID {
 				s = c.findAttached(f, *durable)
 			}
 			return c.deleteDurable(f, s, *durable)
@@ -92,16 +92,16 @@ func (c *Conn) closeSubscription(s *subscription) {
 // is not an error.
 func (c *Conn) rememberClosed(s *subscription) {
 	c.mu.Lock()
-	last := s.lastMsgNum
+	lastMsgNum := s.lastMsgNum
 	c.mu.Unlock()
-	if s.mode == ackAuto || last == 0 {
+	if s.mode == ackAuto || lastMsgNum == 0 {
 		return
 	}
 	if len(c.closedSubs) >= maxClosedSubs {
 		clear(c.closedSubs)
 		c.maxForgottenIndex = c.lastSubIndex
 	}
-	c.closedSubs[s.index] = last
+	c.closedSubs[s.index] = lastMsgNum
 }
 
 // removeSubscription removes s from all of the connection's indexes and counts. It does not stop deliveries.
@@ -139,8 +139,9 @@ func (c *Conn) findAttached(f *frame.Frame, id bridge.DurableID) *subscription {
 	return nil
 }
 
-// deleteDurable handles an UNSUBSCRIBE that names a durable subscription, and deletes its stored position. s is the
-// connection's subscription that is attached to it, which is closed first, or nil.
+// deleteDurable handles an UNSUBSCRIBE that names a durable subscription, and deletes its stored position. If the
+// connection is attached to the durable subscription, s is the attached subscription and is closed first. Otherwise s
+// is nil.
 func (c *Conn) deleteDurable(f *frame.Frame, s *subscription, id bridge.DurableID) error {
 	var route router.Route
 	destination, hasDestination := f.Lookup("destination")
@@ -183,8 +184,8 @@ func (c *Conn) deleteDurable(f *frame.Frame, s *subscription, id bridge.DurableI
 }
 
 // checkDurableDeletion checks that the client may delete a durable subscription that it is not attached to. If the
-// client named a destination, it must be the durable subscription's. Otherwise the client needs the read permission for
-// the stored destination.
+// UNSUBSCRIBE has a destination, it must match the destination of the durable subscription. Otherwise the client needs
+// permission to read the durable subscription's destination.
 func (c *Conn) checkDurableDeletion(route router.Route, hasDestination bool, id bridge.DurableID) error {
 	if hasDestination {
 		err := c.env.Backend.CheckDurable(route, id)

@@ -55,7 +55,7 @@ func (c *Conn) recipientsOf(m *user.Message) (recipients []recipient) {
 		switch {
 		case s.route.Pattern == router.User && c.matchesUserChannel(&s.route, m.Channel):
 			recipients = append(recipients, recipient{s, s.view().ForRoute(s.route), false})
-		case m.Topic == "" || s.topic == nil || s.route.LeadingWildcard && c.env.Router.IsReserved(m.Topic):
+		case m.Topic == "" || s.topicSub == nil || s.route.LeadingWildcard && c.env.Router.IsReserved(m.Topic):
 		case router.Covers(s.route.Subject, m.Topic):
 			recipients = append(recipients, recipient{s, s.view().ForRoute(s.route), true})
 		case s.parent != nil && s.parent.route.Subject == m.Topic:
@@ -79,7 +79,7 @@ func (c *Conn) matchesUserChannel(route *router.Route, channel string) bool {
 // DeliverToUser passes m to the matching subscriptions of the connection and returns how many accepted it.
 func (c *Conn) DeliverToUser(m *user.Message) (accepted int) {
 	for _, r := range c.recipientsOf(m) {
-		if tail, shared := m.Tail(r.view, r.viaTopic); tail != nil && r.sub.DeliverTopic(tail, shared, m.Origin) {
+		if headersAndBody, shared := m.Tail(r.view, r.viaTopic); headersAndBody != nil && r.sub.DeliverTopic(headersAndBody, shared, m.Origin) {
 			accepted++
 		}
 	}

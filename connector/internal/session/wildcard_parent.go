@@ -14,9 +14,9 @@ import (
 // so the parent channel a gets a NATS subscription of its own. Whether the client may read the parent is decided at
 // SUBSCRIBE. A parentSub is immutable once its subscription is registered.
 type parentSub struct {
-	route router.Route
-	view  message.View
-	topic backend.TopicSubscription
+	route    router.Route
+	view     message.View
+	topicSub backend.TopicSubscription
 }
 
 // subscribeParent adds the parent channel to a topic subscription that ends in a wildcard, if the client may read it.
@@ -36,7 +36,7 @@ func (c *Conn) subscribeParent(s *subscription, group string, done func()) {
 		}
 	}
 	s.parent, s.parentRoute = p, &p.route
-	p.topic = c.env.Backend.SubscribeTopic(route, group, p.view, s, func(err error) {
+	p.topicSub = c.env.Backend.SubscribeTopic(route, group, p.view, s, func(err error) {
 		if err != nil {
 			c.log.Debug("the channel above a wildcard tail is not heard", "channel", route.Channel, "err", err)
 		}
@@ -60,5 +60,5 @@ func (c *Conn) includeStoredParent(s *subscription) string {
 // isOrdered reports whether a SEND that follows the SUBSCRIBE reaches the NATS server after it, even if the
 // subscription has not been confirmed yet.
 func (s *subscription) isOrdered() bool {
-	return s.topic.IsOrdered() && (s.parent == nil || s.parent.topic.IsOrdered())
+	return s.topicSub.IsOrdered() && (s.parent == nil || s.parent.topicSub.IsOrdered())
 }

@@ -25,7 +25,7 @@ func (c *Conn) writeLoop() {
 		}
 	}()
 	var burst []outbox.Chunk
-	var vectors net.Buffers
+	var buffers net.Buffers
 	lastWrite := time.Now()
 	for {
 		c.mu.Lock()
@@ -39,11 +39,11 @@ func (c *Conn) writeLoop() {
 			}
 			continue
 		}
-		vectors = vectors[:0]
+		buffers = buffers[:0]
 		for _, b := range burst {
-			vectors = append(vectors, b.Data)
+			buffers = append(buffers, b.Data)
 		}
-		if err := c.write(vectors); err != nil {
+		if err := c.write(buffers); err != nil {
 			c.handleWriteError(err)
 			return
 		}
@@ -55,14 +55,14 @@ func (c *Conn) writeLoop() {
 
 // waitForOutput blocks until the writer is woken. After half the heart-beat interval without a write, it sends a
 // heart-beat instead (STOMP 1.2, Heart-beating). It returns false if that write failed.
-func (c *Conn) waitForOutput(heartbeat time.Duration, lastWrite *time.Time) bool {
-	if heartbeat == 0 {
+func (c *Conn) waitForOutput(heartbeatInterval time.Duration, lastWrite *time.Time) bool {
+	if heartbeatInterval == 0 {
 		<-c.writerWake
 		// Yield to the goroutines that fill the outbox, so that one write carries many messages.
 		runtime.Gosched()
 		return true
 	}
-	timer := time.NewTimer(time.Until(lastWrite.Add(heartbeat / 2)))
+	timer := time.NewTimer(time.Until(lastWrite.Add(heartbeatInterval / 2)))
 	defer timer.Stop()
 	select {
 	case <-c.writerWake:
@@ -119,25 +119,26 @@ func (c *Conn) handleWriteError(err error) {
 // abortStalled aborts the connection of a client that has stopped reading. Both the reader and the writer may call it.
 func (c *Conn) abortStalled() {
 	c.mu.Lock()
-	first, session := c.closeErr == nil, c.info.session
-	if first {
+	isFirstCause, sessionID := c.closeErr == nil, c.info.sessionID
+	if isFirstCause {
 		c.closeErr = ErrAborted
 	}
 	c.mu.Unlock()
 	c.closeNow()
-	if first && !c.env.Stopping.Load() { // During a shutdown the timeout is shorter, so do not report the client.
-		c.audit.Warn("client.slow", "session", session, "reason", "limits.write_stall")
+	if isFirstCause && !c.env.Stopping.Load() { // During a shutdown the timeout is shorter, so do not report the client.
+		c.audit.Warn("client.slow", "session", sessionID, "reason", "limits.write_stall")
 	}
 }
 
-// afterWrite counts a written burst, acks its ack:auto deliveries and wakes the pull subscriptions.
+// afterWrite runs after a batch of frames has been written. It updates the traffic counters, acks the ack:auto
+// deliveries in the batch and wakes the pull subscriptions.
 func (c *Conn) afterWrite(burst []outbox.Chunk, writtenAt time.Time) {
 	c.traffic.CountWritten(outbox.Totals(burst))
 	c.mu.Lock()
 	autoAcks := c.outbox.MarkWritten(burst, writtenAt)
 	for _, a := range autoAcks {
-		a.Sub.unacked--
-		c.unacked--
+		a.Sub.unackedCount--
+		c.unackedCount--
 		c.unackedBytes -= a.Delivery.Size
 	}
 	c.mu.Unlock()

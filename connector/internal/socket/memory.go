@@ -50,8 +50,8 @@ func (m *Memory) reserveFrame(size int, cancel <-chan struct{}) error {
 		return nil
 	}
 	m.Progress.Add(1)
-	// Open transactions hold memory that other connections wait for. Mark this connection, so that it is closed if it
-	// waits too long.
+	// If this connection has open transactions, it holds memory that other connections may be waiting for. Set
+	// WaitingForClient, so that the connection is closed if its own wait lasts too long.
 	m.WaitingForClient.Store(m.TransactionBytes() > 0)
 	err := m.Budget.Take(delta, cancel)
 	m.WaitingForClient.Store(false)

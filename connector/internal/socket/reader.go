@@ -49,8 +49,8 @@ func NewReader(nc net.Conn, bytesIn *atomic.Uint64, memory *Memory, deadline tim
 	return Reader{conn: nc, bytesIn: bytesIn, memory: memory, Deadline: deadline, Done: make(chan struct{})}
 }
 
-// Reserve implements frame.MemoryLimiter. It charges the decoder's buffer of size bytes, of which the current frame
-// needs frameSize, to the memory budget. The decoder frees spare capacity after 1 s without input.
+// Reserve implements frame.MemoryLimiter. It charges the decoder's buffer to the memory budget, and may wait for room.
+// The size parameter is the buffer's size in bytes, and frameSize is how many of those bytes the current frame needs.
 func (r *Reader) Reserve(size, frameSize int) error {
 	r.BufferSize = size
 	switch {

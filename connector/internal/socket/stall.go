@@ -11,7 +11,7 @@ import (
 
 // StallGuard sets the write deadlines that detect a client that has stopped reading. It is safe for concurrent use.
 type StallGuard struct {
-	delegated bool // the transport enforces the timeout itself; see listen.WithStallTimeout
+	transportHasTimeout bool // see listen.WithStallTimeout
 
 	mu      sync.Mutex
 	timeout time.Duration // guarded by mu; 0 means no limit
@@ -21,7 +21,7 @@ type StallGuard struct {
 // NewStallGuard returns a guard for nc that fails a write after timeout without progress. A timeout of 0 means no
 // limit.
 func NewStallGuard(nc net.Conn, timeout time.Duration) StallGuard {
-	return StallGuard{delegated: listen.HasStallTimeout(nc), timeout: timeout}
+	return StallGuard{transportHasTimeout: listen.HasStallTimeout(nc), timeout: timeout}
 }
 
 // Arm sets and returns the deadline for the next write. A non-zero override replaces the usual timeout. Arm returns
@@ -32,7 +32,7 @@ func (g *StallGuard) Arm(nc net.Conn, override time.Duration) (deadline time.Tim
 	if g.stopped {
 		return deadline, net.ErrClosed
 	}
-	if g.timeout == 0 || g.delegated {
+	if g.timeout == 0 || g.transportHasTimeout {
 		return deadline, nil
 	}
 	deadline = time.Now().Add(cmp.Or(override, g.timeout))
@@ -41,7 +41,7 @@ func (g *StallGuard) Arm(nc net.Conn, override time.Duration) (deadline time.Tim
 
 // Shorten lowers the timeout, also for a write that is in progress.
 func (g *StallGuard) Shorten(nc net.Conn, timeout time.Duration) {
-	if g.delegated {
+	if g.transportHasTimeout {
 		listen.ShortenStallTimeout(nc, timeout)
 		return
 	}

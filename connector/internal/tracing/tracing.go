@@ -18,7 +18,7 @@ import (
 )
 
 // traceHeaders holds the values of the message headers that a span needs.
-type traceHeaders struct{ parent, state, destination []byte }
+type traceHeaders struct{ traceParent, traceState, destination []byte }
 
 // collect stores the value of a header if the span needs it. The first header of each name wins. The names of W3C Trace
 // Context match in any case, because client libraries differ.
@@ -26,20 +26,20 @@ func (h *traceHeaders) collect(name, value []byte) {
 	switch {
 	case h.destination == nil && string(name) == "destination":
 		h.destination = value
-	case h.parent == nil && bytes.EqualFold(name, []byte("traceparent")):
-		h.parent = value
-	case h.state == nil && bytes.EqualFold(name, []byte("tracestate")):
-		h.state = value
+	case h.traceParent == nil && bytes.EqualFold(name, []byte("traceparent")):
+		h.traceParent = value
+	case h.traceState == nil && bytes.EqualFold(name, []byte("tracestate")):
+		h.traceState = value
 	}
 }
 
 // startSpan starts a span with the attributes of the OpenTelemetry conventions for messaging. It returns nil if the
 // message is not sampled.
 func startSpan(tracer trace.Tracer, connectionID, operation string, kind trace.SpanKind, h traceHeaders) trace.Span {
-	if h.parent == nil {
+	if h.traceParent == nil {
 		return nil
 	}
-	carrier := propagation.MapCarrier{"traceparent": string(h.parent), "tracestate": string(h.state)}
+	carrier := propagation.MapCarrier{"traceparent": string(h.traceParent), "tracestate": string(h.traceState)}
 	ctx := propagation.TraceContext{}.Extract(context.Background(), carrier)
 	if !trace.SpanContextFromContext(ctx).IsSampled() {
 		return nil
@@ -68,17 +68,17 @@ func EndSpan(span trace.Span, err error) {
 var unescaper = strings.NewReplacer(`\c`, ":", `\\`, `\`)
 
 // RecordDelivery records a span for a MESSAGE frame, given its encoded headers and body, if the message is sampled.
-func RecordDelivery(tracer trace.Tracer, connectionID string, version frame.Version, tail []byte) {
+func RecordDelivery(tracer trace.Tracer, connectionID string, version frame.Version, headersAndBody []byte) {
 	var h traceHeaders
-	for line := range bytes.SplitSeq(tail, []byte("\n")) {
+	for line := range bytes.SplitSeq(headersAndBody, []byte("\n")) {
 		name, value, ok := bytes.Cut(line, []byte(":"))
 		if !ok {
 			break // The body follows.
 		}
 		h.collect(name, value)
 	}
-	if h.parent != nil && version != frame.V10 {
-		h.state, h.destination = []byte(unescaper.Replace(string(h.state))), []byte(unescaper.Replace(string(h.destination)))
+	if h.traceParent != nil && version != frame.V10 {
+		h.traceState, h.destination = []byte(unescaper.Replace(string(h.traceState))), []byte(unescaper.Replace(string(h.destination)))
 	}
 	if span := startSpan(tracer, connectionID, "deliver", trace.SpanKindProducer, h); span != nil {
 		span.End()

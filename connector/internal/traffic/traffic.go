@@ -97,7 +97,7 @@ func Total(counters []atomic.Uint64) (n uint64) {
 // Transport identifies how a client is connected.
 type Transport uint8
 
-// The transports, followed by their number.
+// The transports. NumTransports is the number of transports.
 const (
 	TCP Transport = iota
 	TLS

@@ -7,13 +7,13 @@ import (
 )
 
 const (
-	// maxTransactionFrames leaves room for the commit marker in a JetStream atomic batch, which holds up to 1,000
-	// messages.
+	// maxTransactionFrames is the upper bound of limits.transaction_frames. A JetStream atomic batch holds up to 1,000
+	// messages, and must also have room for the message that commits it.
 	maxTransactionFrames = 900
 	// maxDestinationBytes is the length of the longest destination that the router accepts.
 	maxDestinationBytes = 512
-	// maxBodySize leaves room for headers in a JetStream record. The file store treats a record larger than 32 MiB as
-	// corrupt.
+	// maxBodySize is the upper bound of limits.body. It leaves room for headers, because JetStream's file store treats
+	// a record larger than 32 MiB as corrupt.
 	maxBodySize config.Size = 30 << 20
 )
 

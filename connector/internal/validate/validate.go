@@ -121,13 +121,13 @@ func (v *validator) checkRequired(path, value, hint string) {
 	}
 }
 
-// quantity is the set of types that numeric settings have.
-type quantity interface {
+// numericSetting is the set of types that numeric settings have.
+type numericSetting interface {
 	int | config.Size | time.Duration
 }
 
 // checkMin records an error if value is less than minValue. It reports whether the value is valid.
-func checkMin[T quantity](v *validator, path string, value, minValue T, hint string) bool {
+func checkMin[T numericSetting](v *validator, path string, value, minValue T, hint string) bool {
 	if value < minValue {
 		v.addError(path, fmt.Sprint(value), fmt.Sprintf("is less than %v", minValue), hint)
 		return false
@@ -137,7 +137,7 @@ func checkMin[T quantity](v *validator, path string, value, minValue T, hint str
 
 // checkRange records an error if value is less than minValue or greater than maxValue. It reports whether the value is
 // valid.
-func checkRange[T quantity](v *validator, path string, value, minValue, maxValue T, hint string) bool {
+func checkRange[T numericSetting](v *validator, path string, value, minValue, maxValue T, hint string) bool {
 	if value > maxValue {
 		v.addError(path, fmt.Sprint(value), fmt.Sprintf("is more than %v", maxValue), hint)
 		return false
@@ -146,7 +146,7 @@ func checkRange[T quantity](v *validator, path string, value, minValue, maxValue
 }
 
 // checkNotBelow records an error if value is less than other, the value of the setting at otherPath.
-func checkNotBelow[T quantity](v *validator, path string, value T, otherPath string, other T, hint string) {
+func checkNotBelow[T numericSetting](v *validator, path string, value T, otherPath string, other T, hint string) {
 	if value < other {
 		v.addError(path, fmt.Sprint(value), fmt.Sprintf("is less than %s (%v)", otherPath, other), hint)
 	}

@@ -23,8 +23,8 @@ type engine struct {
 }
 
 // evaluator is a Casbin enforcer together with the rules and subjects of the current request. It does not use Casbin's
-// role manager, which does not know the roles from a session's login, stops at ten levels of inheritance, and caches
-// every name it is asked about without limit.
+// role manager, for three reasons: that manager does not know the roles from a session's login, it stops at ten levels
+// of inheritance, and it caches every name without limit.
 type evaluator struct {
 	enforcer *casbin.Enforcer
 	rules    *model.Assertion

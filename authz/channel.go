@@ -32,9 +32,9 @@ func chanMatch(channel, ruleChannel, identity string) bool {
 	return matchChannel(ruleChannel, channel, identity, false)
 }
 
-// matchChannel reports whether pattern covers channel or, if overlap is true, whether at least one concrete channel
-// matches both. It does not allocate.
-func matchChannel(pattern, channel, identity string, overlap bool) bool {
+// matchChannel reports whether pattern matches every channel that channel matches. If overlapSuffices is true, it is
+// enough that one concrete channel matches pattern and channel alike. It does not allocate.
+func matchChannel(pattern, channel, identity string, overlapSuffices bool) bool {
 	for {
 		patternToken, patternRest, patternMore := strings.Cut(pattern, ".")
 		channelToken, channelRest, channelMore := strings.Cut(channel, ".")
@@ -42,16 +42,16 @@ func matchChannel(pattern, channel, identity string, overlap bool) bool {
 		case patternToken == ">":
 			return true
 		case channelToken == ">":
-			return overlap // The channel overlaps with the rest of the pattern, but also matches longer channels.
+			return overlapSuffices // The channel overlaps with the rest of the pattern, but also matches longer channels.
 		case patternToken == "*":
 		case patternToken == identityPlaceholder && !isToken(identity):
 			// The identity cannot be substituted, so an allow rule matches no token here and a deny rule matches all.
-			if !overlap {
+			if !overlapSuffices {
 				return false
 			}
 		case patternToken == identityPlaceholder && channelToken == identity,
 			patternToken != identityPlaceholder && channelToken == patternToken:
-		case channelToken != "*" || !overlap:
+		case channelToken != "*" || !overlapSuffices:
 			return false
 		}
 		if !patternMore || !channelMore {

@@ -88,8 +88,8 @@ func TestExplain(t *testing.T) {
 	}
 }
 
-// TestSwappedRoleArguments checks a model that swaps the arguments of g. Only the rules for the identity itself match
-// then.
+// TestSwappedRoleArguments checks that, in a model that swaps the arguments of the role function g, only the rules for
+// the identity itself match.
 func TestSwappedRoleArguments(t *testing.T) {
 	a, err := authz.New(authz.Config{Model: strings.Replace(authz.DefaultModel, "g(r.sub, p.sub)", "g(p.sub, r.sub)", 1)})
 	if err != nil {

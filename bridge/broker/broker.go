@@ -56,12 +56,12 @@ type Broker struct {
 	uncleanStreams []string      // streams that may end in an incomplete batch after an unclean stop
 	watermarksMu   sync.Mutex
 	watermarks     DeliveryWatermarks // guarded by watermarksMu after Start
-	login          nats.Option        // nil if the embedded server requires no login
+	loginOption    nats.Option        // nil if the embedded server requires no login
 
 	// These fields are only set for an external NATS server.
 	external  *externalNATS
 	connGroup *connGroup
-	replicas  atomic.Int32 // 0 until ProbeJetStream has succeeded
+	replicas  atomic.Int32 // the replica count for new streams; 0 until ProbeJetStream has succeeded
 }
 
 // Start starts the embedded server and connects to it, or creates the connections to an external NATS server. It fails
@@ -104,17 +104,17 @@ func (b *Broker) ConnsByRole() map[string]*Conn {
 	return map[string]*Conn{DataRole.String(): b.Data, ControlRole.String(): b.Control, WildcardRole.String(): b.Wildcard}
 }
 
-// writeBufferSize is how many bytes a connection buffers before it writes to the embedded server. If it is smaller than
-// a client's window of SENDs, the publisher and the server alternate so often that each stream gets only one or two
-// messages at a time.
+// writeBufferSize is how many bytes a connection buffers before it writes to the embedded server. The buffer should
+// hold all the SENDs that a client has in flight. Otherwise the publisher and the server alternate so often that each
+// stream gets only one or two messages at a time.
 const writeBufferSize = 256 << 10
 
 func (b *Broker) connectEmbedded() error {
 	b.Data.requests.reuseSubjects = b.cfg.Embedded.ConfigFile == "" // A config file may add leaf nodes or accounts.
 	for r, c := range b.conns() {
 		opts := append(b.commonOptions(Role(r)), nats.InProcessServer(readAheadProvider{b.srv}), nats.WriteBufferSize(writeBufferSize))
-		if b.login != nil {
-			opts = append(opts, b.login)
+		if b.loginOption != nil {
+			opts = append(opts, b.loginOption)
 		}
 		nc, err := nats.Connect("", opts...)
 		if err == nil {
@@ -256,12 +256,12 @@ func (b *Broker) ClientAddress() string {
 // StoreDir returns the absolute path of the store directory, or "" for an external NATS server.
 func (b *Broker) StoreDir() string { return b.storeDir }
 
-// Stop closes the connections, stops the embedded server and saves the watermarks. Their Clean field records whether
-// this is a clean stop. The caller must have stopped using the connections.
+// Stop closes the connections, stops the embedded server and saves the watermarks. The field watermarks.Clean records
+// whether this is a clean stop. The caller must have stopped using the connections.
 //
-// Stop returns when the server is down, or after timeout: saving the state of very many durable subscriptions, or to a
-// busy disk, can take a long time. After a timeout the server and the lock on its store remain until the process exits,
-// and the stop is recorded as unclean.
+// Stop returns when the server is down, or after timeout. The server can take a long time to save its state if it has
+// many durable subscriptions or a busy disk. After a timeout the server and the lock on its store remain until the
+// process exits, and the stop is recorded as unclean.
 func (b *Broker) Stop(timeout time.Duration, watermarks DeliveryWatermarks) error {
 	stopped, syncErr := b.shutdown(timeout)
 	if b.External() {
@@ -296,6 +296,7 @@ func (b *Broker) shutdown(timeout time.Duration) (stopped bool, syncErr error) {
 	return stopped, syncErr
 }
 
+// stopServer shuts the embedded server down and reports whether it stopped within the timeout.
 func (b *Broker) stopServer(timeout time.Duration) bool {
 	stopped := make(chan struct{})
 	go func() {

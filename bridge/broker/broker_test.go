@@ -31,7 +31,8 @@ func testConfig(t *testing.T) broker.Config {
 	return cfg
 }
 
-// diskConfig returns a configuration with the given durability whose store is on a real disk, if t.TempDir is.
+// diskConfig returns a configuration with the given durability. Its store is in t.TempDir, which is normally on a real
+// disk rather than in RAM.
 func diskConfig(t *testing.T, durability string) broker.Config {
 	t.Helper()
 	cfg := testConfig(t)
@@ -109,7 +110,7 @@ func TestWatermarksRecordCleanStop(t *testing.T) {
 	if m := loadWatermarks(b); !m.Clean || m.Delivered["Q_a"] != 7 {
 		t.Errorf("after a clean stop: %+v", m)
 	}
-	// A killed process leaves the file as it is while the process runs.
+	// Read the file while the broker is running, because a killed process would leave it in this state.
 	contents, err := os.ReadFile(filepath.Join(cfg.Embedded.StoreDir, "natstomp-marks.json"))
 	if err != nil {
 		t.Fatal(err)

@@ -2,5 +2,5 @@ package broker
 
 import "github.com/natstomp/natstomp/connector/config"
 
-// Config is the section nats of the configuration.
+// Config is the "nats" section of the configuration file.
 type Config = config.NATS

@@ -28,8 +28,8 @@ var (
 // MaxPendingBytes limits how much nats.go buffers for one subscription while its handler is busy.
 const MaxPendingBytes = 64 << 20
 
-// inboxIDLength is the length of the random part of the inbox subject, which gives 50 bits. It is short because each
-// byte of a reply subject is parsed three times per stored message.
+// inboxIDLength is the number of random characters in the inbox subject. Ten characters give 50 bits. The id is short
+// because each byte of a reply subject is parsed three times per stored message.
 const inboxIDLength = 10
 
 // Conn is one of natstomp's connections to NATS. It is safe for concurrent use. It extends *nats.Conn with:
@@ -109,16 +109,17 @@ func (c *Conn) Close() {
 	c.wg.Wait()
 }
 
-// Generation identifies the current network connection to an external NATS server. It changes after the connection
-// breaks and before the next connection carries any data. For the embedded server it is always 0.
+// Generation returns a counter that identifies the current network connection to an external NATS server. The counter
+// increases after a connection breaks and before the next connection carries any data. For the embedded server it is
+// always 0.
 func (c *Conn) Generation() uint64 { return c.guard.currentGeneration() }
 
-// BeginPublish reports whether generation is still the current generation. If it is, the caller may publish and must
-// then call EndPublish. Until that call, a connection that breaks is not reestablished. If BeginPublish returns false,
-// the caller must not call EndPublish.
-func (c *Conn) BeginPublish(generation uint64) bool { return c.guard.beginPublish(generation) }
+// TryBeginPublish reports whether the connection is unbroken since Generation returned the given value. If so, the
+// caller may publish and must then call EndPublish. Until that call, a connection that breaks is not reestablished. If
+// TryBeginPublish returns false, the caller must not call EndPublish.
+func (c *Conn) BeginPublish(generation uint64) bool { return c.guard.tryBeginPublish(generation) }
 
-// EndPublish completes a successful BeginPublish.
+// EndPublish marks the end of a publish for which TryBeginPublish returned true.
 func (c *Conn) EndPublish(generation uint64) { c.guard.endPublish(generation) }
 
 func (c *Conn) isAborted() bool {

@@ -27,12 +27,12 @@ const (
 func (r Role) String() string { return [...]string{"data", "control", "wide"}[r] }
 
 const (
-	// maxSameServerRetries is how often a connection retries the server that the other connections are still using,
-	// before all of them switch to the next server.
+	// maxSameServerRetries is how many times a connection retries the server that the other connections are still
+	// using. After that, all connections switch to the next server.
 	maxSameServerRetries = 3
-	// maxMoves limits the attempts to move all connections to the same server. The attempts can keep failing if one
-	// address resolves to several servers.
-	maxMoves = 8
+	// maxMoveAttempts limits the attempts to move all connections to the same server. The attempts can keep failing if
+	// one address resolves to several servers.
+	maxMoveAttempts = 8
 )
 
 // connGroup keeps all connections of a node on the same server, because the ordering between a SUBSCRIBE and a SEND is
@@ -42,10 +42,10 @@ type connGroup struct {
 	log     *slog.Logger
 	members [numRoles]*groupMember
 
-	mu        sync.Mutex
-	target    string     // guarded by mu; host:port of the server that all connections should use
-	moves     int        // guarded by mu; forced reconnects since all connections were on one server
-	onConnect func(Role) // guarded by mu
+	mu           sync.Mutex
+	target       string     // guarded by mu; host:port of the server that all connections should use
+	moveAttempts int        // guarded by mu; forced reconnects since all connections were on one server
+	onConnect    func(Role) // guarded by mu
 }
 
 type groupMember struct {
@@ -53,12 +53,12 @@ type groupMember struct {
 	conn *Conn
 
 	// Guarded by connGroup.mu.
-	nc        *nats.Conn // the connection that conn wraps; nil until it is known
-	connected bool
-	serverID  string
-	lastHost  string // host:port of the latest connection attempt
-	attempts  int    // since the connection was last up
-	lastErr   error  // error of the latest failed attempt
+	nc                *nats.Conn // the connection that conn wraps; nil until it is known
+	connected         bool
+	serverID          string
+	lastHost          string // host:port of the latest connection attempt
+	reconnectAttempts int    // number of attempts since the connection was last up
+	lastErr           error  // error of the latest failed attempt
 }
 
 func newConnGroup(log *slog.Logger, conns [numRoles]*Conn) *connGroup {
@@ -120,17 +120,17 @@ func (g *connGroup) pickServer(r Role, servers []nats.Server) (*nats.Server, tim
 	m := g.members[r]
 	m.conn.guard.markBroken()
 	m.connected = false
-	m.attempts++
+	m.reconnectAttempts++
 	indexOf := func(host string) int {
 		return slices.IndexFunc(servers, func(s nats.Server) bool { return s.URL.Host == host })
 	}
-	if m.lastHost == g.target && (!g.isAnyConnected() || m.attempts > maxSameServerRetries) {
+	if m.lastHost == g.target && (!g.isAnyConnected() || m.reconnectAttempts > maxSameServerRetries) {
 		g.target = servers[(indexOf(g.target)+1)%len(servers)].URL.Host
 	}
 	i := max(indexOf(g.target), 0)
 	g.target = servers[i].URL.Host
 	m.lastHost = g.target
-	return &servers[i], reconnectDelay(m.attempts, len(servers))
+	return &servers[i], reconnectDelay(m.reconnectAttempts, len(servers))
 }
 
 // isAnyConnected reports whether at least one connection is up. The caller must hold g.mu.
@@ -167,7 +167,7 @@ func (g *connGroup) handleConnect(r Role, nc *nats.Conn, notify bool) {
 		g.mu.Unlock()
 		return // The connection broke in the meantime.
 	}
-	m.nc, m.connected, m.serverID, m.lastHost, m.attempts, m.lastErr = nc, true, serverID, host, 0, nil
+	m.nc, m.connected, m.serverID, m.lastHost, m.reconnectAttempts, m.lastErr = nc, true, serverID, host, 0, nil
 	if !slices.ContainsFunc(g.members[:], func(o *groupMember) bool { return o != m && o.connected && o.lastHost == g.target }) {
 		g.target = host
 	}
@@ -205,10 +205,10 @@ func (g *connGroup) connsToMove() []*nats.Conn {
 	}
 	switch {
 	case len(toMove) == 0 && !anyDisconnected:
-		g.moves = 0
+		g.moveAttempts = 0
 	case len(toMove) > 0:
-		if g.moves++; g.moves > maxMoves {
-			if g.moves == maxMoves+1 {
+		if g.moveAttempts++; g.moveAttempts > maxMoveAttempts {
+			if g.moveAttempts == maxMoveAttempts+1 {
 				g.log.Warn("the connections to NATS are on different servers behind one address: a SUBSCRIBE to a wildcard may miss what is sent right after it",
 					"address", g.target)
 			}

@@ -12,14 +12,15 @@ import (
 var ErrStore = errors.New("messages cannot be stored")
 
 const (
-	// maxDiskReserve is how many bytes stay free on the embedded server's disk. On a small disk the reserve is its size
-	// divided by diskReserveDivisor. Consuming needs space too: JetStream writes consumer state, and copies the
-	// remaining messages of an 8 MiB block to a new file. If that fails once, the stream rejects all writes until the
-	// server restarts. Without a reserve, the queues on a full disk could not be emptied.
+	// maxDiskReserve is how many bytes stay free on the embedded server's disk, so that the queues on a full disk can
+	// still be emptied. On a small disk the reserve is the disk size divided by diskReserveDivisor.
+	//
+	// Consuming needs space because JetStream writes consumer state, and copies the remaining messages of an 8 MiB
+	// block to a new file. If such a write fails once, the stream rejects all writes until the server restarts.
 	maxDiskReserve     = 64 << 20
 	diskReserveDivisor = 4
-	// diskRefreshInterval is how long a measurement of free space is reused. It is too short for other writers to use
-	// up the reserve.
+	// diskRefreshInterval is how long a measurement of free space is reused. The interval is short, so that other
+	// writers cannot use up the reserved space between two measurements.
 	diskRefreshInterval = 10 * time.Millisecond
 )
 

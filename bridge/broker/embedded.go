@@ -56,7 +56,7 @@ func (b *Broker) startEmbedded(ctx context.Context, o Options) error {
 		return err
 	}
 	useSyncer := configureSync(opts, cfg.Durability, o)
-	b.login = internalLogin(opts)
+	b.loginOption = internalLogin(opts)
 	if b.srv, err = server.NewServer(opts); err != nil {
 		return fmt.Errorf("embedded NATS: %w", err)
 	}
@@ -123,7 +123,8 @@ func embeddedOptions(cfg config.EmbeddedNATS, dir string, maxPayload int) (*serv
 	opts.JetStreamMaxMemory = unlimitedStorage
 	opts.JetStreamLimits.DefaultMaxConsumers = -1
 	opts.MaxPayload = int32(maxPayload)
-	// All sessions share one connection for their pulled messages. Its reader never blocks, but a burst can be large.
+	// All sessions receive their queue messages over one shared connection. The reader of that connection never blocks,
+	// but the server must be able to buffer a large burst.
 	opts.MaxPending = max(opts.MaxPending, maxServerPendingBytes)
 	if err := setListen(opts, cfg.Listen); err != nil {
 		return nil, err
@@ -201,7 +202,7 @@ func internalLogin(opts *server.Options) nats.Option {
 type serverLog struct {
 	log          *slog.Logger
 	fatalMessage atomic.Pointer[string]
-	syncer       atomic.Pointer[fsync.Syncer] // if not nil, is notified of the server's failed syncs
+	syncer       atomic.Pointer[fsync.Syncer] // the syncer to notify when one of the server's own syncs fails; may be nil
 }
 
 var _ server.Logger = (*serverLog)(nil)

@@ -104,8 +104,8 @@ func (e *externalNATS) connect(opts []nats.Option) (*nats.Conn, error) {
 	return nc, err
 }
 
-// options returns the credentials and TLS settings of the configuration. They take precedence over those of the
-// context.
+// options returns the credentials and TLS settings of the configuration. They take precedence over the settings in the
+// NATS CLI context.
 func (e *externalNATS) options() ([]nats.Option, error) {
 	c := e.cfg
 	opts := []nats.Option{
@@ -145,7 +145,7 @@ func (e *externalNATS) options() ([]nats.Option, error) {
 	return append(opts, requireTLS12), nil
 }
 
-// clearCredentials is a nats.Option that removes the credentials set by the context.
+// clearCredentials is a nats.Option that removes the credentials that came from the NATS CLI context.
 func clearCredentials(o *nats.Options) error {
 	o.User, o.Password, o.Token, o.Nkey = "", "", "", ""
 	o.UserInfo, o.TokenHandler, o.UserJWT, o.SignatureCB = nil, nil, nil, nil
@@ -159,7 +159,8 @@ func requireTLS12(o *nats.Options) error {
 	return nil
 }
 
-// jetStream returns the JetStream API for the domain or API prefix in the configuration or the context.
+// jetStream returns the JetStream API. It uses the domain from the configuration, or else the API prefix or domain from
+// the NATS CLI context.
 func (e *externalNATS) jetStream(nc *nats.Conn) (jetstream.JetStream, error) {
 	switch {
 	case e.cfg.Domain != "":

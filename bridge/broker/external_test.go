@@ -71,8 +71,8 @@ func writeFile(t *testing.T, name string, text []byte) string {
 	return path
 }
 
-// checkWorking fails the test unless b is ready, can store a message, and has all its connections on one server.
-func checkWorking(t *testing.T, b *broker.Broker) {
+// checkBrokerWorks fails the test unless b is ready, can store a message, and has all its connections on one server.
+func checkBrokerWorks(t *testing.T, b *broker.Broker) {
 	t.Helper()
 	if err := b.Ready(); err != nil {
 		t.Fatal(err)
@@ -122,7 +122,7 @@ func TestLogins(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			checkWorking(t, b)
+			checkBrokerWorks(t, b)
 			if got, want := b.Durability(), "nats;r=1"; got != want {
 				t.Errorf("durability: got %q, want %q", got, want)
 			}
@@ -144,7 +144,7 @@ func TestOperatorMode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	checkWorking(t, b)
+	checkBrokerWorks(t, b)
 }
 
 func TestRejectedLoginIsRetried(t *testing.T) {
@@ -163,20 +163,20 @@ func TestRejectedLoginIsRetried(t *testing.T) {
 	// nats.go reports the rejected login asynchronously.
 	poll.True(t, "the login is rejected", func() bool { return strings.Contains(log.String(), "uthorization") })
 	if err := b.ProbeJetStream(t.Context()); !errors.Is(err, broker.ErrNotReady) || !strings.Contains(err.Error(), "uthorization") {
-		t.Errorf("Join: got %v, want an authorization error", err)
+		t.Errorf("ProbeJetStream: got %v, want an authorization error", err)
 	}
 	if err := b.Ready(); !errors.Is(err, broker.ErrNotReady) || !strings.Contains(err.Error(), "uthorization") {
 		t.Errorf("Ready: got %v, want an authorization error", err)
 	}
 	if got := b.Durability(); got != "" {
-		t.Errorf("durability before Join: got %q, want none", got)
+		t.Errorf("durability before ProbeJetStream: got %q, want none", got)
 	}
 	port := srv.Addr().(*net.TCPAddr).Port
 	srv.Shutdown()
 	srv.WaitForShutdown()
 	natstest.Start(t, &server.Options{Host: "127.0.0.1", Port: port, Username: "u", Password: "p", JetStream: true})
 	poll.Until(t, func() error { return b.ProbeJetStream(t.Context()) })
-	checkWorking(t, b)
+	checkBrokerWorks(t, b)
 	if n := strings.Count(log.String(), "nats cannot be reached"); n == 0 || n > 12 {
 		t.Errorf("%d log records about the same error:\n%s", n, log.String())
 	}
@@ -246,7 +246,7 @@ func TestDomain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	checkWorking(t, b)
+	checkBrokerWorks(t, b)
 	if _, err := connectExternal(t, func(c *broker.Config) { c.URL, c.Domain = address, "other" }); !errors.Is(err, broker.ErrNotReady) {
 		t.Errorf("an unknown domain: got %v, want %v", err, broker.ErrNotReady)
 	}
@@ -255,18 +255,18 @@ func TestDomain(t *testing.T) {
 func TestTLS(t *testing.T) {
 	t.Parallel()
 	ca, cert, key := writeCertificates(t)
-	for name, first := range map[string]bool{"after INFO": false, "first": true} {
+	for name, handshakeFirst := range map[string]bool{"after INFO": false, "first": true} {
 		t.Run(name, func(t *testing.T) {
-			serverConfig := fmt.Sprintf("tls { cert_file: %q, key_file: %q, ca_file: %q, verify: true, handshake_first: %v }", cert, key, ca, first)
+			serverConfig := fmt.Sprintf("tls { cert_file: %q, key_file: %q, ca_file: %q, verify: true, handshake_first: %v }", cert, key, ca, handshakeFirst)
 			_, address := startNATS(t, serverConfig)
 			b, err := connectExternal(t, func(c *broker.Config) {
-				c.URL, c.TLS = "tls://"+address, config.NATSTLS{CAFile: ca, CertFile: cert, KeyFile: key, First: first}
+				c.URL, c.TLS = "tls://"+address, config.NATSTLS{CAFile: ca, CertFile: cert, KeyFile: key, First: handshakeFirst}
 			})
 			if err != nil {
 				t.Fatal(err)
 			}
-			checkWorking(t, b)
-			if _, err := connectExternal(t, func(c *broker.Config) { c.URL, c.TLS.First = "tls://"+address, first }); !errors.Is(err, broker.ErrNotReady) {
+			checkBrokerWorks(t, b)
+			if _, err := connectExternal(t, func(c *broker.Config) { c.URL, c.TLS.First = "tls://"+address, handshakeFirst }); !errors.Is(err, broker.ErrNotReady) {
 				t.Errorf("without the CA certificate: got %v, want %v", err, broker.ErrNotReady)
 			}
 		})

@@ -14,8 +14,10 @@ const (
 )
 
 // flusher holds the callers that wait until the server has received all data sent so far. Only one round trip runs at a
-// time, and a caller that arrives during a round trip waits for the next. If the connection breaks, callers wait for
-// the reconnect. They must check for themselves whether their data was sent over the same connection: see ConfirmAsync.
+// time, and a caller that arrives during a round trip waits for the next round trip.
+//
+// If the connection breaks, callers wait for the reconnect. A completed flush therefore does not prove that earlier
+// data arrived. Callers that need that proof use ConfirmAsync.
 type flusher struct {
 	wake chan struct{}
 
@@ -29,9 +31,9 @@ type flushWaiter struct {
 	done     func(error)
 }
 
-// FlushAsync calls done when the server has processed all data sent on the connection before this call, and CheckDenied
-// knows of any permission errors for that data. If the connection is down for too long, done gets ErrTimeout. done must
-// not block.
+// FlushAsync calls done when the server has processed all data sent on the connection before this call. By then,
+// CheckDenied reports any permission errors for that data. If the connection is down for too long, done gets
+// ErrTimeout. done must not block.
 func (c *Conn) FlushAsync(done func(error)) {
 	f := &c.flusher
 	f.mu.Lock()
@@ -47,8 +49,9 @@ func (c *Conn) FlushAsync(done func(error)) {
 	c.wakeFlusher()
 }
 
-// ConfirmAsync is like FlushAsync, for data that must not be lost and was sent in the given generation. done gets
-// ErrUnavailable if the connection has broken since then, because the data may have been lost.
+// ConfirmAsync is like FlushAsync, but is meant for data that must not be lost. generation is the value of
+// Conn.Generation when the data was sent. If the connection has broken since then, the data may have been lost, and
+// done gets ErrUnavailable.
 func (c *Conn) ConfirmAsync(generation uint64, done func(error)) {
 	c.FlushAsync(func(err error) {
 		if err == nil && c.Generation() != generation {
@@ -94,9 +97,9 @@ func (c *Conn) runFlushes() {
 	}
 }
 
-// flushOnce makes one round trip to the server. On success it completes the waiters that were queued before the round
-// trip. On failure it fails the waiters whose deadline has passed, unless the process was paused, and schedules a
-// retry.
+// flushOnce makes one round trip to the server. If the round trip succeeds, flushOnce completes the waiters that were
+// queued before it began. Otherwise flushOnce schedules a retry and returns ErrTimeout to the waiters whose deadline
+// has passed. Deadlines are not enforced right after a process pause.
 func (c *Conn) flushOnce() {
 	f := &c.flusher
 	f.mu.Lock()

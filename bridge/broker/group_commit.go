@@ -24,8 +24,8 @@ const compactionInterval = time.Minute
 // jetStreamDir returns the directory in which the embedded server stores its streams.
 func jetStreamDir(storeDir string) string { return filepath.Join(storeDir, "jetstream") }
 
-// inspectStore examines the store directory before the server starts. An unclean stop may have followed a failed sync,
-// in which case the page cache holds data that is not on disk. The cache is therefore dropped.
+// inspectStore examines the store directory before the server starts. After an unclean stop it drops the page cache,
+// because a sync may have failed and left data in the cache that is not on disk.
 func (b *Broker) inspectStore() error {
 	if !b.watermarks.Clean {
 		if err := fsync.DropPageCache(jetStreamDir(b.storeDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -131,8 +131,8 @@ func toStoreError(err error) error {
 	return fmt.Errorf("%w: %w; once the disk is well, restart natstomp", ErrStore, err)
 }
 
-// AwaitDurable returns when a stream's configuration, messages and consumer configurations are on disk. It returns
-// immediately unless natstomp also holds PubAcks until their messages are synced.
+// AwaitDurable waits until a stream's configuration, messages and consumer configurations are on disk. It only waits if
+// natstomp syncs the store itself with durability "fsync". Otherwise it returns immediately.
 func (b *Broker) AwaitDurable(ctx context.Context, stream string) error {
 	if b.Data.holdResponse == nil {
 		return nil

@@ -80,8 +80,8 @@ func TestFailedSyncIsReported(t *testing.T) {
 	}
 }
 
-// TestErrorResponseWaitsForSync checks that an error response from JetStream is held until the stream is synced. The
-// response can mean that a marker is already stored, which callers treat like a PubAck.
+// TestErrorResponseWaitsForSync checks that an error response from JetStream is held until the stream is synced. Such a
+// response can mean that the message was already stored by an earlier attempt, which callers treat as success.
 func TestErrorResponseWaitsForSync(t *testing.T) {
 	t.Parallel()
 	cfg := fsyncConfig(t)

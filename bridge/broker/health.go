@@ -27,9 +27,11 @@ const (
 	probeRetryDelay = 250 * time.Millisecond
 )
 
-// WatchStore periodically checks whether messages can be stored, even if no client is sending, until ctx is done. After
-// each check it calls report with nil or with an error that wraps ErrStore. Like a SEND, the check of an external
-// server is retried for up to timeout, which covers a busy server or a leader election.
+// WatchStore periodically checks whether messages can be stored, even if no client is sending. It runs until ctx is
+// done. After each check it calls report with nil or with an error that wraps ErrStore.
+//
+// A failed check of an external server is retried for up to timeout, as a SEND would be. A busy server or a leader
+// election is therefore not reported as an error.
 func (b *Broker) WatchStore(ctx context.Context, timeout time.Duration, report func(error)) {
 	interval, check := diskCheckInterval, b.newEmbeddedStoreCheck()
 	if b.External() {
@@ -117,9 +119,9 @@ func (b *Broker) checkExternalStore(ctx context.Context, timeout time.Duration) 
 	return fmt.Errorf("%w: NATS confirms nothing: %s", ErrStore, lastErr.Error())
 }
 
-// storeProbe stores the probe message. If that fails, it recreates the stream and tries again: the stream's only
-// replica may have been on a server that is gone, and a stream whose disk was once full keeps rejecting messages after
-// space is freed.
+// storeProbe stores the probe message. If that fails, it recreates the stream and tries again. Recreating helps in two
+// cases: the stream's only replica was on a server that is gone, or the stream keeps rejecting messages because its
+// disk was once full.
 func (b *Broker) storeProbe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

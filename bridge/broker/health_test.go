@@ -77,8 +77,8 @@ func TestWatchStoreReportsStreamWriteError(t *testing.T) {
 		if time.Now().After(deadline) {
 			t.Fatalf("got %v, want the write error of A", report)
 		}
-		// A failed write gets no response, so the timeout above may have been a stall before the block was full. Keep
-		// filling it.
+		// The server does not respond to a failed write, so the timeout above may only mean that the server was slow
+		// and the block is not full yet. Keep publishing to fill the block.
 		if err := b.Data.Publish("A", body); err != nil {
 			t.Fatal(err)
 		}

@@ -19,11 +19,11 @@ const (
 	BatchCommitHeader = "Nats-Batch-Commit"
 )
 
-// dropIncompleteBatches removes the first messages of atomic batches whose last messages were lost in a power cut.
-// After a crash the server completes a batch from a staged copy, but that copy is never synced, so it survives a kill
-// and not a power cut. No client has received a confirmation for an incomplete batch.
+// dropIncompleteBatches removes the remains of atomic batches whose last messages were lost in a power cut. No client
+// has received a confirmation for such a batch. The server normally completes an interrupted batch from a staged copy.
+// That copy is never synced, so it survives a killed process but not a power cut.
 //
-// This is also safe with an unverified server version. That server syncs every write, so a confirmed batch is always
+// This is also safe with an unverified server version. Such a server syncs every write, so a confirmed batch is always
 // complete. If its file layout differs, uncleanStreams is empty and no message is removed.
 func (b *Broker) dropIncompleteBatches(ctx context.Context) {
 	for _, name := range b.uncleanStreams {

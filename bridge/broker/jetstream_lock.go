@@ -8,9 +8,10 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// lockedJetStream wraps the JetStream API of the embedded server, for two purposes. It prevents a consumer from being
-// created while its stream is being updated, because nats-server 2.15 then reads the stream's configuration without a
-// lock. It also waits until new streams and durable consumers are on disk, so that they are as durable as messages.
+// lockedJetStream wraps the JetStream API of the embedded server, for two purposes:
+//   - It prevents a consumer from being created while its stream is being updated. nats-server 2.15 would read the
+//     stream's configuration without a lock.
+//   - It waits until new streams and durable consumers are on disk, so that they are as durable as messages.
 type lockedJetStream struct {
 	jetstream.JetStream
 	awaitDurable func(ctx context.Context, stream string) error

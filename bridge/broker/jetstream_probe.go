@@ -43,7 +43,7 @@ func (b *Broker) ProbeJetStream(ctx context.Context) error {
 	if _, err := b.JS.AccountInfo(ctx); err != nil {
 		return fmt.Errorf("%w: JetStream for this login: %s", ErrNotReady, err.Error())
 	}
-	if v := b.ServerVersion(); isTooOld(v) {
+	if v := b.ServerVersion(); isServerTooOld(v) {
 		b.log.Warn("the NATS server is older than natstomp needs: transactions on queues will be refused by it",
 			"version", v, "needed", minVersion)
 	}
@@ -108,9 +108,9 @@ func isPlacementError(err error) bool {
 		(apiErr.ErrorCode == codeNoPeers || apiErr.ErrorCode == codeReplicasNotSupported || apiErr.ErrorCode == codeInsufficientResources)
 }
 
-// isTooOld reports whether a version such as 2.12.1 or 2.12.1-RC.1 is below minVersion. It returns false if the version
-// cannot be parsed.
-func isTooOld(version string) bool {
+// isServerTooOld reports whether a version such as 2.12.1 or 2.12.1-RC.1 is below minVersion. It returns false if the
+// version cannot be parsed.
+func isServerTooOld(version string) bool {
 	var have, want [3]int
 	n, _ := fmt.Sscanf(version, "%d.%d.%d", &have[0], &have[1], &have[2])
 	_, _ = fmt.Sscanf(minVersion, "%d.%d.%d", &want[0], &want[1], &want[2]) // The constant is well-formed.

@@ -157,8 +157,9 @@ func TestRemovedFilesCauseNoErrors(t *testing.T) {
 	}
 }
 
-// TestPubAckFormats checks that a PubAck is synced whatever other fields it has, and that it fails if it names no
-// stream. The disk fails every sync of stream S, so a response that succeeds was released without that sync.
+// TestPubAckFormats checks that a PubAck is held until its stream is synced, whatever other fields it has, and that a
+// PubAck without a stream name causes an error. At the end the test makes every sync of stream S fail, so a PubAck that
+// still succeeds must have skipped the sync.
 func TestPubAckFormats(t *testing.T) {
 	t.Parallel()
 	cfg := fsyncConfig(t)

@@ -22,11 +22,11 @@ const (
 // denialTracker records the permission errors of one connection. The server reports them asynchronously, so a denied
 // publish or subscription appears to succeed.
 type denialTracker struct {
-	mu         sync.Mutex
-	subjects   map[string]denialTimes // guarded by mu; the keys come from denialKey
-	lastErr    error                  // guarded by mu; the most recently recorded error
-	awaitedErr error                  // guarded by mu; the error that waitForDenials is waiting for
-	recorded   chan struct{}          // guarded by mu; closed when awaitedErr is recorded
+	mu                 sync.Mutex
+	subjects           map[string]denialTimes // guarded by mu; the keys come from denialKey
+	lastErr            error                  // guarded by mu; the most recently recorded error
+	awaitedErr         error                  // guarded by mu; the error that waitForDenials is waiting for
+	awaitedErrRecorded chan struct{}          // guarded by mu; closed when awaitedErr is recorded
 }
 
 type denialTimes struct{ deniedAt, loggedAt time.Time }
@@ -40,7 +40,7 @@ func (d *denialTracker) record(err error) (shouldLog bool) {
 	defer d.mu.Unlock()
 	d.lastErr = err
 	if err == d.awaitedErr { //nolint:errorlint // compares identity
-		close(d.recorded)
+		close(d.awaitedErrRecorded)
 		d.awaitedErr = nil
 	}
 	m := denialPattern.FindStringSubmatch(err.Error())
@@ -80,7 +80,7 @@ func (c *Conn) waitForDenials() {
 		return
 	}
 	recorded := make(chan struct{})
-	d.awaitedErr, d.recorded = lastErr, recorded
+	d.awaitedErr, d.awaitedErrRecorded = lastErr, recorded
 	d.mu.Unlock()
 	select {
 	case <-recorded:

@@ -30,7 +30,7 @@ func (p readAheadProvider) InProcessConn() (net.Conn, error) {
 // waits for it.
 func newReadAheadConn(nc net.Conn) net.Conn {
 	c := &readAheadConn{Conn: nc}
-	c.changed.L = &c.mu
+	c.stateChanged.L = &c.mu
 	c.wg.Go(c.readLoop)
 	return c
 }
@@ -40,11 +40,11 @@ type readAheadConn struct {
 	wg            sync.WaitGroup
 	writeDeadline time.Time // owned by the writer
 
-	mu      sync.Mutex
-	changed sync.Cond
-	buf     []byte // guarded by mu
-	offset  int    // guarded by mu; start of the unread bytes in buf
-	err     error  // guarded by mu
+	mu           sync.Mutex
+	stateChanged sync.Cond
+	buf          []byte // guarded by mu
+	offset       int    // guarded by mu; start of the unread bytes in buf
+	err          error  // guarded by mu
 }
 
 func (c *readAheadConn) readLoop() {
@@ -63,7 +63,7 @@ func (c *readAheadConn) appendChunk(chunk []byte, err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for len(c.buf)-c.offset > maxReadAhead && c.err == nil {
-		c.changed.Wait()
+		c.stateChanged.Wait()
 	}
 	if c.offset > maxReadAhead || c.offset == len(c.buf) {
 		c.buf = c.buf[:copy(c.buf, c.buf[c.offset:])]
@@ -73,7 +73,7 @@ func (c *readAheadConn) appendChunk(chunk []byte, err error) bool {
 	if c.err == nil {
 		c.err = err
 	}
-	c.changed.Broadcast()
+	c.stateChanged.Broadcast()
 	return c.err == nil
 }
 
@@ -83,7 +83,7 @@ func (c *readAheadConn) Read(p []byte) (int, error) {
 	defer c.mu.Unlock()
 	if c.offset == len(c.buf) {
 		for c.offset == len(c.buf) && c.err == nil {
-			c.changed.Wait()
+			c.stateChanged.Wait()
 		}
 		// Yield to the server, so that this read returns more data.
 		c.mu.Unlock()
@@ -95,13 +95,13 @@ func (c *readAheadConn) Read(p []byte) (int, error) {
 	}
 	n := copy(p, c.buf[c.offset:])
 	c.offset += n
-	c.changed.Broadcast()
+	c.stateChanged.Broadcast()
 	return n, nil
 }
 
-// SetWriteDeadline implements the part of net.Conn that nats.go needs. nats.go sets a deadline one minute ahead before
-// each write and clears it afterwards. A pipe creates a timer for each deadline, so this method only extends the
-// deadline, at most once a second.
+// SetWriteDeadline only ever extends the write deadline, and does so at most once a second, because a pipe creates a
+// timer for each deadline. That is sufficient for nats.go, which sets a deadline one minute ahead before each write and
+// clears it afterwards.
 func (c *readAheadConn) SetWriteDeadline(t time.Time) error {
 	if !t.After(c.writeDeadline) {
 		return nil
@@ -117,7 +117,7 @@ func (c *readAheadConn) Close() error {
 	if c.err == nil {
 		c.err = net.ErrClosed
 	}
-	c.changed.Broadcast()
+	c.stateChanged.Broadcast()
 	c.mu.Unlock()
 	c.wg.Wait()
 	return err

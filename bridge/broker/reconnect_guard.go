@@ -9,10 +9,10 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// reconnectGuard separates the publishes made before a connection broke from those made after the reconnect. With
-// nats.go alone, a publish that was about to start when the connection broke is sent over the next connection, where it
-// overtakes the messages that were lost. The guard delays the reconnect until no publish of the old generation is in
-// flight.
+// reconnectGuard keeps a publish from being sent over a newer connection than the caller intended. With nats.go alone,
+// a publish that was about to start when the connection broke is sent over the next connection, where it overtakes the
+// messages that were lost. The guard numbers the connections (their generation) and delays a reconnect until no publish
+// of the previous generation is in flight.
 //
 // Its methods are safe for concurrent use. A nil guard stands for a connection that cannot break.
 type reconnectGuard struct {
@@ -29,8 +29,8 @@ func (g *reconnectGuard) currentGeneration() uint64 {
 	return g.generation.Load()
 }
 
-// beginPublish implements Conn.BeginPublish.
-func (g *reconnectGuard) beginPublish(generation uint64) bool {
+// tryBeginPublish implements Conn.TryBeginPublish.
+func (g *reconnectGuard) tryBeginPublish(generation uint64) bool {
 	if g == nil {
 		return true
 	}
@@ -49,14 +49,16 @@ func (g *reconnectGuard) endPublish(generation uint64) {
 	}
 }
 
-// markBroken starts a new generation. Repeated calls have no effect until a new connection has been established.
+// markBroken records that the connection broke by incrementing the generation counter. Repeated calls have no effect
+// until a new connection has been established.
 func (g *reconnectGuard) markBroken() {
 	if g.dialed.CompareAndSwap(true, false) {
 		g.generation.Add(1)
 	}
 }
 
-// errPublishInFlight fails a connection attempt while a publish of the previous generation is in flight.
+// errPublishInFlight rejects a connection attempt while a publish on the previous, broken connection is still in
+// flight.
 var errPublishInFlight = errors.New("a publish of the broken connection is under way")
 
 // guardedDialer dials only when its reconnectGuard allows it.

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// sweepInterval is how often pending requests are checked for timeouts.
-	sweepInterval = 250 * time.Millisecond
+	// timeoutCheckInterval is how often pending requests are checked for timeouts.
+	timeoutCheckInterval = 250 * time.Millisecond
 	// maxIdleSlots is the largest number of request slots that stay allocated while no request is pending.
 	maxIdleSlots = 1_024
 )
@@ -23,21 +23,22 @@ const (
 // request to the same stream reuses the slot's reply subject. This is safe because a stream responds only once, and
 // messages that do not name the stream are ignored.
 type requestTable struct {
-	prefix        string
-	reuseSubjects bool // no other server gets our messages, so stream names are unique
+	prefix string
+	// whether reply subjects may be reused; requires that no other server or account has a stream of the same name
+	reuseSubjects bool
 
-	mu         sync.Mutex
-	slots      []requestSlot // guarded by mu
-	freeSlots  []int         // guarded by mu; indexes into slots
-	lastNumber uint64        // guarded by mu; the last number used in a reply subject
-	stopped    bool          // guarded by mu; new requests fail immediately
+	mu                sync.Mutex
+	slots             []requestSlot // guarded by mu
+	freeSlots         []int         // guarded by mu; indexes into slots
+	lastSubjectNumber uint64        // guarded by mu; the last number used in a reply subject
+	stopped           bool          // guarded by mu; new requests fail immediately
 }
 
 type requestSlot struct {
-	reply  string // in a free slot, empty if the subject cannot be reused
-	stream string // the only stream that may respond; if empty, any response counts
-	sweeps int    // number of sweeps since the request was sent
-	done   func(*nats.Msg, error)
+	reply      string // in a free slot, empty if the subject cannot be reused
+	stream     string // the only stream that may respond; if empty, any response counts
+	ageInTicks int    // number of timeout checks since the request was sent
+	done       func(*nats.Msg, error)
 }
 
 // RequestAsync publishes m without modifying it, and calls done exactly once with the response or an error. done must
@@ -45,8 +46,10 @@ type requestSlot struct {
 func (c *Conn) RequestAsync(m *nats.Msg, done func(*nats.Msg, error)) { c.StoreAsync("", m, done) }
 
 // StoreAsync is like RequestAsync, but accepts only a PubAck from the named stream, or a status from the server such as
-// "no responders". If stream is empty, it accepts any response. Use it only if no other subscriber of m's subject
-// stores a message in the same stream and forwards that PubAck.
+// "no responders". If stream is empty, it accepts any response.
+//
+// Do not use StoreAsync if another subscriber of m's subject might store a message in the same stream and forward the
+// resulting PubAck. That PubAck would be mistaken for the response.
 func (c *Conn) StoreAsync(stream string, m *nats.Msg, done func(*nats.Msg, error)) {
 	request := *m
 	request.Reply = c.requests.add(stream, done)
@@ -70,10 +73,10 @@ func (r *requestTable) add(stream string, done func(*nats.Msg, error)) (reply st
 	slot := r.freeSlots[len(r.freeSlots)-1]
 	r.freeSlots = r.freeSlots[:len(r.freeSlots)-1]
 	if reply = r.slots[slot].reply; reply == "" || r.slots[slot].stream != stream {
-		r.lastNumber++
+		r.lastSubjectNumber++
 		var buf [64]byte
 		token := strconv.AppendInt(append(buf[:0], r.prefix...), int64(slot), 36)
-		reply = string(strconv.AppendUint(append(token, '-'), r.lastNumber, 36))
+		reply = string(strconv.AppendUint(append(token, '-'), r.lastSubjectNumber, 36))
 	}
 	r.slots[slot] = requestSlot{reply: reply, stream: stream, done: done}
 	return reply
@@ -142,12 +145,12 @@ func (r *requestTable) freeSlot(slot int, gotPubAck bool) (done func(*nats.Msg, 
 // runTimeouts fails requests that get no response in time. It counts ticks instead of reading the clock, so that a
 // process pause counts as a single tick.
 func (c *Conn) runTimeouts() {
-	tick := time.NewTicker(sweepInterval)
+	tick := time.NewTicker(timeoutCheckInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			c.requests.sweep(int((c.timeout+sweepInterval-1)/sweepInterval), ErrTimeout)
+			c.requests.expireRequests(int((c.timeout+timeoutCheckInterval-1)/timeoutCheckInterval), ErrTimeout)
 		case <-c.aborted:
 			return
 		}
@@ -159,16 +162,17 @@ func (c *Conn) failRequests() {
 	c.requests.mu.Lock()
 	c.requests.stopped = true
 	c.requests.mu.Unlock()
-	c.requests.sweep(0, ErrStopped)
+	c.requests.expireRequests(0, ErrStopped)
 }
 
-// sweep fails, with err, the requests that have already been pending for maxSweeps earlier sweeps.
-func (r *requestTable) sweep(maxSweeps int, err error) {
+// expireRequests adds one tick to the age of every pending request. Requests that are then older than maxTicks are
+// completed with err.
+func (r *requestTable) expireRequests(maxTicks int, err error) {
 	var expired []func(*nats.Msg, error)
 	r.mu.Lock()
 	for slot := range r.slots {
 		if request := &r.slots[slot]; request.done != nil {
-			if request.sweeps++; request.sweeps > maxSweeps {
+			if request.ageInTicks++; request.ageInTicks > maxTicks {
 				expired = append(expired, r.freeSlot(slot, false))
 			}
 		}

@@ -89,9 +89,10 @@ func TestReplySubjectIsReusedForSameStream(t *testing.T) {
 	}
 }
 
-// TestForwardedPubAckIsIgnored checks that a late second response does not complete the next request. A service that
-// subscribes to a stored subject may forward the PubAck of a message that it stored in another stream. The next request
-// goes to that other stream, or to the first stream again. The test itself acts as a slow stream.
+// TestForwardedPubAckIsIgnored checks that a late second response to one request does not complete the next request.
+// Such a response can come from a service that subscribes to a stored subject, stores a message in another stream and
+// forwards that PubAck. The test sends the next request to either stream, and delays the real PubAck by acting as the
+// stream itself.
 func TestForwardedPubAckIsIgnored(t *testing.T) {
 	t.Parallel()
 	for _, stream := range []string{"S", "SS"} {

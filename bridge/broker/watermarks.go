@@ -15,9 +15,9 @@ import (
 // watermarksFile is the name of the file in the store directory that holds the DeliveryWatermarks.
 const watermarksFile = "natstomp-marks.json"
 
-// DeliveryWatermarks records, for each queue's stream, the highest sequence that may have been delivered before this
-// start. It lets natstomp mark those messages as redelivered, although the embedded server keeps delivery counts only
-// in memory.
+// DeliveryWatermarks records, for each queue's stream, the highest sequence that may have been delivered before
+// natstomp was restarted. The watermarks let natstomp mark those messages as redelivered, although the embedded server
+// keeps delivery counts only in memory.
 type DeliveryWatermarks struct {
 	// Clean is true if the watermarks were saved by a clean stop. Otherwise any stored message may have been delivered.
 	Clean bool `json:"clean"`

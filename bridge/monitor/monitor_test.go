@@ -50,7 +50,7 @@ func startMonitor(t *testing.T) (*monitor.Monitor, *router.Router, jetstream.Jet
 
 func streamName(channel string) string { return "Q_" + strings.ReplaceAll(channel, ".", "_") }
 
-// createQueue creates a queue's stream as natstomp does, including the subject for markers.
+// createQueue creates a queue's stream as natstomp does, including the subject for natstomp's internal marker messages.
 func createQueue(t *testing.T, js jetstream.JetStream, channel string) {
 	t.Helper()
 	name := streamName(channel)
@@ -71,7 +71,8 @@ func publish(t *testing.T, js jetstream.JetStream, subject string, count int) {
 	}
 }
 
-// TestQueues checks that markers are not counted as messages, and that streams that are not queues are not listed.
+// TestQueues checks that natstomp's internal marker messages are not counted as queue messages, and that only the
+// streams of queues are listed.
 func TestQueues(t *testing.T) {
 	t.Parallel()
 	m, _, js := startMonitor(t)

@@ -42,8 +42,8 @@ type Queue struct {
 	// Bound is true if the stream and the consumer are managed outside natstomp and configured in
 	// destinations.bindings.
 	Bound bool
-	// Messages is the number of messages in the queue, including unacked messages. Bytes is their size in the store. It
-	// is 0 for a bound queue, whose stream may be shared.
+	// Messages is the number of messages in the queue, including unacked messages. Bytes is their size in the store.
+	// Bytes is 0 for a bound queue, whose stream may be shared.
 	Messages, Bytes uint64
 	// Oldest is when the oldest message was stored. It is zero for an empty or bound queue.
 	Oldest time.Time
@@ -65,20 +65,20 @@ type Queue struct {
 type Monitor struct {
 	cfg Config
 
-	mu                       sync.Mutex
-	newerSample, olderSample *sample // guarded by mu; baselines for computing rates
+	mu                           sync.Mutex
+	newerSnapshot, olderSnapshot *snapshot // guarded by mu; baselines for computing rates
 }
 
-// sample is the state of all queues at one time, keyed by stream and consumer name.
-type sample struct {
+// snapshot is the state of all queues at one time, keyed by stream and consumer name.
+type snapshot struct {
 	takenAt time.Time
 	queues  map[string]Queue
 }
 
 const (
-	// Rates are measured over at least minRateWindow. With frequent calls the window is between one and two times
-	// sampleInterval. A sample older than maxSampleAge is not used.
-	minRateWindow, sampleInterval, maxSampleAge = 250 * time.Millisecond, 5 * time.Second, time.Minute
+	// Rates are measured over at least minRateWindow. If Queues is called frequently, they are measured over one to two
+	// times snapshotInterval. A snapshot older than maxSnapshotAge is not used.
+	minRateWindow, snapshotInterval, maxSnapshotAge = 250 * time.Millisecond, 5 * time.Second, time.Minute
 	// maxConcurrentCalls limits the concurrent JetStream API requests of one listing. JetStream serves all clients from
 	// a single queue, and drops that queue when it grows too long.
 	maxConcurrentCalls = 32
@@ -90,13 +90,13 @@ func New(cfg Config) *Monitor { return &Monitor{cfg: cfg} }
 // Queues returns all queues with their rates, sorted by channel. If it has not been called within the last minute, it
 // takes an extra 250 ms to measure the rates.
 func (m *Monitor) Queues(ctx context.Context) ([]Queue, error) {
-	baseline := m.baselineSample(time.Now())
+	baseline := m.baselineSnapshot(time.Now())
 	if baseline == nil {
 		list, err := m.List(ctx)
 		if err != nil {
 			return nil, err
 		}
-		baseline = m.recordSample(list)
+		baseline = m.takeSnapshot(list)
 	}
 	if delay := minRateWindow - time.Since(baseline.takenAt); delay > 0 {
 		select {
@@ -109,7 +109,7 @@ func (m *Monitor) Queues(ctx context.Context) ([]Queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	current := m.recordSample(list)
+	current := m.takeSnapshot(list)
 	seconds := current.takenAt.Sub(baseline.takenAt).Seconds()
 	for i := range list {
 		q := &list[i]
@@ -122,29 +122,29 @@ func (m *Monitor) Queues(ctx context.Context) ([]Queue, error) {
 	return list, nil
 }
 
-// baselineSample returns the oldest sample that is recent enough for computing rates, or nil.
-func (m *Monitor) baselineSample(now time.Time) *sample {
+// baselineSnapshot returns the oldest snapshot that is recent enough for computing rates, or nil.
+func (m *Monitor) baselineSnapshot(now time.Time) *snapshot {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, s := range []*sample{m.olderSample, m.newerSample} {
-		if s != nil && now.Sub(s.takenAt) < maxSampleAge {
+	for _, s := range []*snapshot{m.olderSnapshot, m.newerSnapshot} {
+		if s != nil && now.Sub(s.takenAt) < maxSnapshotAge {
 			return s
 		}
 	}
 	return nil
 }
 
-// recordSample returns a sample of list. It also saves the sample as a baseline if the newest saved sample is older
-// than sampleInterval.
-func (m *Monitor) recordSample(list []Queue) *sample {
-	s := &sample{time.Now(), make(map[string]Queue, len(list))}
+// takeSnapshot returns a timestamped snapshot of the given queues. It also saves the snapshot as a baseline for rates
+// if the newest saved snapshot is older than snapshotInterval.
+func (m *Monitor) takeSnapshot(list []Queue) *snapshot {
+	s := &snapshot{time.Now(), make(map[string]Queue, len(list))}
 	for _, q := range list {
 		s.queues[q.Stream+" "+q.Consumer] = q
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.newerSample == nil || s.takenAt.Sub(m.newerSample.takenAt) > sampleInterval {
-		m.olderSample, m.newerSample = m.newerSample, s
+	if m.newerSnapshot == nil || s.takenAt.Sub(m.newerSnapshot.takenAt) > snapshotInterval {
+		m.olderSnapshot, m.newerSnapshot = m.newerSnapshot, s
 	}
 	return s
 }

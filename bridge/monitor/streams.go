@@ -27,8 +27,8 @@ type streamPage struct {
 	Missing []string                `json:"missing"`
 }
 
-// listStreams returns the streams that may be queues. Unlike the list in nats.go, its error names the unresponsive
-// streams when ctx is done.
+// listStreams returns the streams that may be queues. It does not use the stream listing of nats.go, so that its error
+// can name the unresponsive streams when ctx is done.
 func (m *Monitor) listStreams(ctx context.Context) (streams []*jetstream.StreamInfo, err error) {
 	var missing []string
 	for {

@@ -37,16 +37,17 @@ const (
 
 	probeReplyInfix = ".ended."       // precedes the node's name in the reply subject of a probe
 	nodeHeader      = "Natstomp-Node" // the name of the sending node
-	moreHeader      = "Natstomp-More" // set on every part of a response except the last
+	morePartsHeader = "Natstomp-More" // set on every message of a split response except the last
 
 	heartbeatInterval = 10 * time.Second
 	// maxMissedHeartbeats is the number of intervals without a heartbeat after which a node is forgotten.
 	maxMissedHeartbeats = 3
 	// defaultResponseTimeout is how long a known node may take to respond.
 	defaultResponseTimeout = 2 * time.Second
-	// maxPartSize is the maximum size in bytes of one part of a response. The server's max_payload may lower it.
+	// maxPartSize is the maximum size in bytes of one message of a response. A larger response is split into several
+	// messages. The server's max_payload may lower the limit.
 	maxPartSize = 256 << 10
-	// maxBufferedParts is how many received parts may wait to be read.
+	// maxBufferedParts is how many received response messages may wait to be read.
 	maxBufferedParts = 4_096
 )
 
@@ -190,7 +191,7 @@ func (g *Group) handleRequest(m *nats.Msg) {
 	for more := true; more; {
 		part := &nats.Msg{Subject: m.Reply, Header: nats.Header{nodeHeader: {g.name}}}
 		if more = len(data) > size; more {
-			part.Header.Set(moreHeader, "1")
+			part.Header.Set(morePartsHeader, "1")
 		}
 		part.Data, data = data[:min(size, len(data))], data[min(size, len(data)):]
 		if err := g.conn.PublishMsg(part); err != nil {
@@ -200,10 +201,11 @@ func (g *Group) handleRequest(m *nats.Msg) {
 	}
 }
 
-// RequestAll sends a request to all nodes, including this node. It returns when every known node has responded or is
-// gone, after 2 seconds, or when ctx is done. unresponsive lists the nodes that did not respond, for example because
-// they are paused or unreachable. Both results are sorted by node name. An error means that the request could not be
-// sent or that ctx was canceled.
+// RequestAll sends a request to all nodes, including this node. It waits until every known node has responded or is
+// gone, but for at most 2 seconds or until ctx is done.
+//
+// unresponsive lists the nodes that did not respond, for example because they are paused or unreachable. responses and
+// unresponsive are sorted by node name. An error means that the request could not be sent or that ctx was canceled.
 func (g *Group) RequestAll(ctx context.Context, name string, request []byte) (responses []Response, unresponsive []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, g.responseTimeout)
 	defer cancel()
@@ -243,7 +245,7 @@ func (g *Group) RequestAll(ctx context.Context, name string, request []byte) (re
 		}
 		node := m.Header.Get(nodeHeader)
 		parts[node] = append(parts[node], m.Data...)
-		if m.Header.Get(moreHeader) == "" {
+		if m.Header.Get(morePartsHeader) == "" {
 			responses = append(responses, Response{node, parts[node]})
 			delete(waiting, node)
 		}

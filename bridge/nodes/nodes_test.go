@@ -65,7 +65,7 @@ func waitForResponses(t *testing.T, g *nodes.Group, request []byte, wantResponde
 	})
 }
 
-// TestRequestAll checks that the response of every node arrives, even if it needs several parts.
+// TestRequestAll checks that the response of every node arrives, even if it is split into several messages.
 func TestRequestAll(t *testing.T) {
 	t.Parallel()
 	srv, _ := natstest.InProcess(t)

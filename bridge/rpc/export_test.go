@@ -13,9 +13,10 @@ func (n *Node) OpenRequests() int {
 	return len(n.requests.pending)
 }
 
-// SealedAt returns the reply address for a native reply subject, as if it had been issued at the given time.
-func (n *Node) SealedAt(subject string, issuedAt time.Time) string {
-	return addressPrefix + n.addresses.node + "." + n.addresses.seal(subject, issuedAt)
+// SealedAddressAt returns the encrypted reply address for a native reply subject, as if the address had been issued at
+// the given time.
+func (n *Node) SealedAddressAt(subject string, issuedAt time.Time) string {
+	return addressPrefix + n.addresses.nodeID + "." + n.addresses.seal(subject, issuedAt)
 }
 
 // Inbox returns the prefix of the reply subjects of requests.
@@ -24,5 +25,5 @@ func (n *Node) Inbox() string { return n.requests.prefix }
 // IsPubAck reports whether a reply to a message on subject would be dropped as a PubAck.
 func (n *Node) IsPubAck(subject, reply string) bool {
 	ack, ok := parsePubAck(&nats.Msg{Data: []byte(reply)})
-	return ok && n.isAck(&ackCandidate{ack: ack, subject: subject})
+	return ok && n.isRealPubAck(&pubAckCandidate{ack: ack, subject: subject})
 }

@@ -55,50 +55,50 @@ func newTestNode(t testing.TB) *testNode {
 // startNode starts a node on an existing broker.
 func startNode(t testing.TB, b *broker.Broker, r *router.Router) *testNode {
 	t.Helper()
-	g := &testNode{t: t, broker: b, nc: b.Wildcard.Conn, js: b.JS, router: r}
-	g.Node = rpc.New(rpc.Config{Broker: b, Router: r, Logger: slog.New(slog.DiscardHandler), Timeout: 30 * time.Second})
-	if err := g.Start(); err != nil {
+	node := &testNode{t: t, broker: b, nc: b.Wildcard.Conn, js: b.JS, router: r}
+	node.Node = rpc.New(rpc.Config{Broker: b, Router: r, Logger: slog.New(slog.DiscardHandler), Timeout: 30 * time.Second})
+	if err := node.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(g.Stop)
-	g.flush()
-	return g
+	t.Cleanup(node.Stop)
+	node.flush()
+	return node
 }
 
 // addNode starts another node on the same NATS server.
-func (g *testNode) addNode() *testNode {
-	g.t.Helper()
-	return startNode(g.t, g.broker, g.router)
+func (node *testNode) addNode() *testNode {
+	node.t.Helper()
+	return startNode(node.t, node.broker, node.router)
 }
 
 // flush waits until the server has registered the node's subscriptions, so that other connections can publish to them.
-func (g *testNode) flush() {
-	g.t.Helper()
-	ctx, cancel := context.WithTimeout(g.t.Context(), poll.Timeout)
+func (node *testNode) flush() {
+	node.t.Helper()
+	ctx, cancel := context.WithTimeout(node.t.Context(), poll.Timeout)
 	defer cancel()
-	if err := g.broker.Data.FlushWithContext(ctx); err != nil {
-		g.t.Fatal(err)
+	if err := node.broker.Data.FlushWithContext(ctx); err != nil {
+		node.t.Fatal(err)
 	}
 }
 
-func (g *testNode) route(destination string, use router.Use) router.Route {
-	g.t.Helper()
-	r, err := g.router.Parse(destination, use)
+func (node *testNode) route(destination string, use router.Use) router.Route {
+	node.t.Helper()
+	r, err := node.router.Parse(destination, use)
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 	return r
 }
 
 // sendToAddress sends a message to a reply address through this node.
-func (g *testNode) sendToAddress(address, body string) {
-	g.t.Helper()
-	m, err := g.NewAddressMessage(strings.TrimPrefix(address, "/reply/"), nil, []byte(body))
+func (node *testNode) sendToAddress(address, body string) {
+	node.t.Helper()
+	m, err := node.NewAddressMessage(strings.TrimPrefix(address, "/reply/"), nil, []byte(body))
 	if err == nil && m.Subject != "" {
-		err = g.broker.Data.PublishMsg(&m)
+		err = node.broker.Data.PublishMsg(&m)
 	}
 	if err != nil {
-		g.t.Errorf("%s: %v", address, err)
+		node.t.Errorf("%s: %v", address, err)
 	}
 }
 
@@ -107,14 +107,14 @@ func header(name, value string) frame.Header {
 }
 
 // subscribe creates a native subscription and waits until the server has registered it.
-func (g *testNode) subscribe(subject string) *nats.Subscription {
-	g.t.Helper()
-	sub, err := g.nc.SubscribeSync(subject)
+func (node *testNode) subscribe(subject string) *nats.Subscription {
+	node.t.Helper()
+	sub, err := node.nc.SubscribeSync(subject)
 	if err == nil {
-		err = g.nc.Flush()
+		err = node.nc.Flush()
 	}
 	if err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 	return sub
 }

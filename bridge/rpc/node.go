@@ -28,9 +28,10 @@ type Node struct {
 	cfg  Config
 	conn *broker.Conn
 
-	requests      *requestTable
-	addresses     *addressTable
-	ackCandidates chan ackCandidate // replies that wait to be checked against their stream
+	requests  *requestTable
+	addresses *addressTable
+	// replies that look like PubAcks and have yet to be checked against the stream that they name
+	pubAckCandidates chan pubAckCandidate
 
 	ctx    context.Context // canceled by Stop
 	cancel context.CancelFunc
@@ -39,7 +40,7 @@ type Node struct {
 
 // New returns a Node. Call Start before using it.
 func New(cfg Config) *Node {
-	n := &Node{cfg: cfg, conn: cfg.Broker.Data, ackCandidates: make(chan ackCandidate, maxQueuedAckChecks)}
+	n := &Node{cfg: cfg, conn: cfg.Broker.Data, pubAckCandidates: make(chan pubAckCandidate, maxQueuedPubAckChecks)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.requests, n.addresses = newRequestTable(n), newAddressTable(n)
 	return n
@@ -53,8 +54,8 @@ func (n *Node) Start() error {
 	if err := n.addresses.start(); err != nil {
 		return err
 	}
-	for range ackCheckWorkers {
-		n.wg.Go(n.runAckChecks)
+	for range pubAckCheckWorkers {
+		n.wg.Go(n.runPubAckChecks)
 	}
 	return nil
 }

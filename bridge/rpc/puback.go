@@ -21,13 +21,13 @@ import (
 // a PubAck of its own. A reply that looks like a PubAck is therefore checked against the stream that it names.
 
 const (
-	// ackCheckWorkers is how many replies are checked concurrently.
-	ackCheckWorkers = 16
-	// maxQueuedAckChecks is how many replies may wait to be checked. The queue only overflows under heavy traffic to a
-	// stored subject, so further candidates are treated as PubAcks.
-	maxQueuedAckChecks = 1_024
-	// ackCheckTimeout limits the JetStream requests of one check.
-	ackCheckTimeout = 2 * time.Second
+	// pubAckCheckWorkers is the number of goroutines that check whether a reply is really a PubAck.
+	pubAckCheckWorkers = 16
+	// maxQueuedPubAckChecks is how many possible PubAcks may wait to be checked. Further ones are treated as PubAcks
+	// without a check, because the queue only overflows under heavy traffic to a subject that a stream stores.
+	maxQueuedPubAckChecks = 1_024
+	// pubAckCheckTimeout limits the JetStream requests that determine whether one reply is a PubAck.
+	pubAckCheckTimeout = 2 * time.Second
 )
 
 // pubAck holds the fields that identify the message in a PubAck, or in JetStream's error response to a publish.
@@ -56,30 +56,31 @@ func parsePubAck(m *nats.Msg) (ack pubAck, ok bool) {
 	return ack, ack.Stream != "" && !strings.ContainsAny(ack.Stream+ack.Domain, invalidNameChars)
 }
 
-// ackCandidate is a reply that may be the PubAck for a request that was sent to subject.
-type ackCandidate struct {
+// pubAckCandidate is a reply that may be the PubAck for a request that was sent to subject.
+type pubAckCandidate struct {
 	ack       pubAck
 	subject   string
 	isPending func() bool // reports whether the request is still waiting for its reply
 	done      func(isAck bool)
 }
 
-// queueAckCheck checks in the background whether a candidate is a PubAck, and passes the result to its done callback.
-func (n *Node) queueAckCheck(candidate ackCandidate) {
+// queuePubAckCheck checks in the background whether a candidate is a PubAck, and passes the result to its done
+// callback.
+func (n *Node) queuePubAckCheck(candidate pubAckCandidate) {
 	select {
-	case n.ackCandidates <- candidate:
+	case n.pubAckCandidates <- candidate:
 	default:
 		candidate.done(true)
 	}
 }
 
-// runAckChecks checks queued candidates until Stop is called.
-func (n *Node) runAckChecks() {
+// runPubAckChecks checks the queued replies that look like PubAcks, until Stop is called.
+func (n *Node) runPubAckChecks() {
 	for {
 		select {
-		case candidate := <-n.ackCandidates:
+		case candidate := <-n.pubAckCandidates:
 			if candidate.isPending() {
-				candidate.done(n.isAck(&candidate))
+				candidate.done(n.isRealPubAck(&candidate))
 			}
 		case <-n.ctx.Done():
 			return
@@ -87,10 +88,10 @@ func (n *Node) runAckChecks() {
 	}
 }
 
-// isAck reports whether a candidate is a real PubAck. If the stream cannot be queried, the candidate counts as a
-// PubAck.
-func (n *Node) isAck(candidate *ackCandidate) bool {
-	ctx, cancel := context.WithTimeout(n.ctx, ackCheckTimeout)
+// isRealPubAck reports whether a candidate is a PubAck from JetStream rather than a service's reply. If the stream
+// cannot be queried, the candidate counts as a PubAck.
+func (n *Node) isRealPubAck(candidate *pubAckCandidate) bool {
+	ctx, cancel := context.WithTimeout(n.ctx, pubAckCheckTimeout)
 	defer cancel()
 	js, ack := n.cfg.Broker.JS, &candidate.ack
 	isAck, err := isStoredByStream(ctx, js, ack, candidate.subject)

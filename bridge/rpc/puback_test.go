@@ -13,29 +13,29 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestPubAckFloodIsBounded checks that PubAcks that arrive at a reply address faster than they can be checked are
-// neither delivered nor cause unbounded goroutines.
+// TestPubAckFloodIsBounded sends PubAcks to a reply address faster than they can be checked. It checks that none is
+// delivered as a reply and that the number of goroutines stays bounded.
 func TestPubAckFloodIsBounded(t *testing.T) {
-	g := newTestNode(t)
+	node := newTestNode(t)
 	streamConfig := jetstream.StreamConfig{Name: "KEEP", Subjects: []string{"kept"}, Storage: jetstream.MemoryStorage}
-	if _, err := g.js.CreateStream(t.Context(), streamConfig); err != nil {
+	if _, err := node.js.CreateStream(t.Context(), streamConfig); err != nil {
 		t.Fatal(err)
 	}
 	requester := newRecordingReceiver()
-	address := g.OpenAddress(message.View{Version: frame.V12, Destination: "/temp-queue/x"}, requester)
+	address := node.OpenAddress(message.View{Version: frame.V12, Destination: "/temp-queue/x"}, requester)
 	defer address.Close()
-	route, headers := g.route("/topic/kept", router.Send), []frame.Header{header("reply-to", address.String())}
+	route, headers := node.route("/topic/kept", router.Send), []frame.Header{header("reply-to", address.String())}
 	const maxGoroutines = 2_000
 	for i := range tier.Pick(5_000, 20_000, 20_000) {
 		m := rpc.NewMessage(route.Subject, headers, nil)
-		if err := g.broker.Data.PublishMsg(&m); err != nil {
+		if err := node.broker.Data.PublishMsg(&m); err != nil {
 			t.Fatal(err)
 		}
 		if goroutines := runtime.NumGoroutine(); goroutines > maxGoroutines {
 			t.Fatalf("got %d goroutines after %d messages, want at most %d", goroutines, i, maxGoroutines)
 		}
 	}
-	g.flush()
+	node.flush()
 	address.Close()
 	if n := len(requester.messages); n > 0 {
 		t.Errorf("got %d PubAcks as replies", n)
@@ -46,13 +46,13 @@ func TestPubAckFloodIsBounded(t *testing.T) {
 // PubAck, and a reply that only resembles a PubAck must be delivered.
 func TestPubAckRecognition(t *testing.T) {
 	t.Parallel()
-	g := newTestNode(t)
+	node := newTestNode(t)
 	cfg := jetstream.StreamConfig{Name: "S", Subjects: []string{"stored", "other"}, Storage: jetstream.MemoryStorage}
-	if _, err := g.js.CreateStream(t.Context(), cfg); err != nil {
+	if _, err := node.js.CreateStream(t.Context(), cfg); err != nil {
 		t.Fatal(err)
 	}
 	for _, subject := range cfg.Subjects {
-		if _, err := g.js.Publish(t.Context(), subject, nil); err != nil {
+		if _, err := node.js.Publish(t.Context(), subject, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -67,7 +67,7 @@ func TestPubAckRecognition(t *testing.T) {
 		`{"ok":true,"stream":"S","seq":1}`:                    false,
 		`{"stream":"S","seq":1} and more`:                     false,
 	} {
-		if got := g.IsPubAck("stored", body); got != want {
+		if got := node.IsPubAck("stored", body); got != want {
 			t.Errorf("%s: got %v, want %v", body, got, want)
 		}
 	}

@@ -34,14 +34,15 @@ const (
 	addressSubjectPrefix = "_natstomp.reply."
 	addressPrefix        = "/reply/"
 
-	temporaryKind = 't'
-	sealedKind    = 'n'
+	tempDestinationKind = 't'
+	sealedSubjectKind   = 'n'
 
 	// maxAddressLength is the maximum length of an address in bytes. It is the same as for any other destination.
 	maxAddressLength = 512
-	// sealedAddressTTL is how long a native request can be replied to.
+	// sealedAddressTTL is how long the encrypted reply address of a native request stays valid.
 	sealedAddressTTL = 24 * time.Hour
-	// timestampSize is the size in bytes of the timestamp that precedes the subject in a sealed name.
+	// timestampSize is the size in bytes of the timestamp that is encrypted together with the subject in a reply
+	// address.
 	timestampSize = 8
 )
 
@@ -64,7 +65,7 @@ type Address struct {
 
 // OpenAddress creates a reply address, which can receive messages immediately.
 func (n *Node) OpenAddress(view message.View, r Receiver) *Address {
-	a := &Address{table: n.addresses, name: string(temporaryKind) + randomToken()}
+	a := &Address{table: n.addresses, name: string(tempDestinationKind) + randomToken()}
 	a.Redirect(view, r)
 	return a
 }
@@ -85,7 +86,7 @@ func (a *Address) Close() {
 }
 
 // Channel returns the address without the /reply/ prefix, in the form that NewAddressMessage takes.
-func (a *Address) Channel() string { return a.table.node + "." + a.name }
+func (a *Address) Channel() string { return a.table.nodeID + "." + a.name }
 
 // String returns the destination to which replies are sent.
 func (a *Address) String() string { return addressPrefix + a.Channel() }
@@ -100,7 +101,7 @@ func IsAddress(channel string) bool {
 	if !isBase64URL(node) || !isBase64URL(name[1:]) {
 		return false
 	}
-	return name[0] == temporaryKind && len(name) == tokenLength+1 || name[0] == sealedKind && len(name) > tokenLength
+	return name[0] == tempDestinationKind && len(name) == tokenLength+1 || name[0] == sealedSubjectKind && len(name) > tokenLength
 }
 
 // isBase64URL reports whether s consists only of characters of the base64url alphabet.
@@ -122,7 +123,7 @@ func (n *Node) NewAddressMessage(channel string, headers []frame.Header, body []
 		return nats.Msg{}, ErrAddress
 	}
 	subject := addressSubjectPrefix + channel
-	if name, isLocal := strings.CutPrefix(channel, n.addresses.node+"."); isLocal && name[0] == sealedKind {
+	if name, isLocal := strings.CutPrefix(channel, n.addresses.nodeID+"."); isLocal && name[0] == sealedSubjectKind {
 		var err error
 		if subject, err = n.addresses.unseal(name); err != nil || subject == "" {
 			return nats.Msg{}, err
@@ -161,8 +162,8 @@ func addressFromSubject(reply string) (channel string, ok bool) {
 	return channel, IsAddress(channel)
 }
 
-// splitSubjectAndName splits the part of a reply subject after the node into the subject of the request, which may be
-// empty, and the name of the address.
+// splitSubjectAndName takes the tokens that follow the node id in a reply subject. It returns the subject of the
+// request, which may be empty, and the name of the address.
 func splitSubjectAndName(tail string) (requestSubject, name string) {
 	i := strings.LastIndexByte(tail, '.')
 	return tail[:max(i, 0)], tail[i+1:]
@@ -171,7 +172,7 @@ func splitSubjectAndName(tail string) (requestSubject, name string) {
 // addressTable holds the reply addresses that this node has issued.
 type addressTable struct {
 	n             *Node
-	node          string
+	nodeID        string
 	sub           *nats.Subscription
 	aead          cipher.AEAD
 	undeliverable atomic.Uint64
@@ -187,7 +188,7 @@ type addressTarget struct {
 }
 
 func newAddressTable(n *Node) *addressTable {
-	return &addressTable{n: n, node: randomToken(), targets: make(map[string]addressTarget)}
+	return &addressTable{n: n, nodeID: randomToken(), targets: make(map[string]addressTarget)}
 }
 
 func (a *addressTable) start() error {
@@ -200,7 +201,7 @@ func (a *addressTable) start() error {
 	if a.aead, err = cipher.NewGCMWithRandomNonce(block); err != nil {
 		return err
 	}
-	if a.sub, err = a.n.conn.Subscribe(addressSubjectPrefix+a.node+".>", a.receive); err != nil {
+	if a.sub, err = a.n.conn.Subscribe(addressSubjectPrefix+a.nodeID+".>", a.receive); err != nil {
 		return err
 	}
 	return a.sub.SetPendingLimits(-1, broker.MaxPendingBytes)
@@ -218,13 +219,13 @@ func (a *addressTable) receive(m *nats.Msg) {
 	if message.IsNoResponders(m) {
 		return // The request went to a topic without subscribers, which is not an error.
 	}
-	requestSubject, name := splitSubjectAndName(m.Subject[len(addressSubjectPrefix)+len(a.node)+1:])
-	if name[0] == sealedKind {
+	requestSubject, name := splitSubjectAndName(m.Subject[len(addressSubjectPrefix)+len(a.nodeID)+1:])
+	if name[0] == sealedSubjectKind {
 		a.forward(m, name)
 		return
 	}
 	if ack, ok := parsePubAck(m); ok && requestSubject != "" {
-		a.n.queueAckCheck(ackCandidate{ack, requestSubject, func() bool { return true }, func(isAck bool) {
+		a.n.queuePubAckCheck(pubAckCandidate{ack, requestSubject, func() bool { return true }, func(isAck bool) {
 			if !isAck {
 				a.deliver(m, name, nil)
 			}
@@ -273,7 +274,7 @@ func (a *addressTable) forward(m *nats.Msg, name string) {
 // seal encrypts a NATS subject and the given time into the name of an address.
 func (a *addressTable) seal(subject string, now time.Time) string {
 	plaintext := binary.BigEndian.AppendUint64(make([]byte, 0, timestampSize+len(subject)), uint64(now.UnixMilli()))
-	return string(sealedKind) + base64.RawURLEncoding.EncodeToString(a.aead.Seal(nil, nil, append(plaintext, subject...), nil))
+	return string(sealedSubjectKind) + base64.RawURLEncoding.EncodeToString(a.aead.Seal(nil, nil, append(plaintext, subject...), nil))
 }
 
 // unseal decrypts the name of an address and returns its subject. It returns ErrAddress if the name is forged. If the
@@ -315,7 +316,7 @@ func (n *Node) ExposeReply(m *nats.Msg) {
 	}
 	channel, isAddress := addressFromSubject(m.Reply)
 	if !isAddress {
-		channel = n.addresses.node + "." + n.addresses.seal(m.Reply, time.Now())
+		channel = n.addresses.nodeID + "." + n.addresses.seal(m.Reply, time.Now())
 	}
 	if address := addressPrefix + channel; len(address) <= maxAddressLength {
 		message.SetHeader(m, "reply-to", address)

@@ -20,15 +20,15 @@ import (
 // node and by a native client, until it is closed.
 func TestAddressReachesItsNode(t *testing.T) {
 	t.Parallel()
-	g := newTestNode(t)
-	otherNode := g.addNode()
+	node := newTestNode(t)
+	otherNode := node.addNode()
 	receiver := newRecordingReceiver()
-	address := g.OpenAddress(message.View{Version: frame.V12, Destination: "/temp-queue/a"}, receiver)
+	address := node.OpenAddress(message.View{Version: frame.V12, Destination: "/temp-queue/a"}, receiver)
 	for i, send := range []func(body string){
 		func(body string) { otherNode.sendToAddress(address.String(), body) },
-		func(body string) { g.sendToAddress(address.String(), body) },
+		func(body string) { node.sendToAddress(address.String(), body) },
 		// A lost message fails the check below.
-		func(body string) { _ = g.nc.Publish("_natstomp.reply."+address.Channel(), []byte(body)) },
+		func(body string) { _ = node.nc.Publish("_natstomp.reply."+address.Channel(), []byte(body)) },
 	} {
 		send(fmt.Sprint(i))
 		want := fmt.Sprintf("destination:/temp-queue/a\ncontent-length:1\n\n%d\x00\n", i)
@@ -38,7 +38,7 @@ func TestAddressReachesItsNode(t *testing.T) {
 	}
 	address.Close()
 	otherNode.sendToAddress(address.String(), "after close")
-	poll.Equal(t, "undeliverable", func() (got, want any) { return g.Undeliverable(), uint64(1) })
+	poll.Equal(t, "undeliverable", func() (got, want any) { return node.Undeliverable(), uint64(1) })
 	if len(receiver.messages) > 0 {
 		t.Errorf("got %q after the address was closed", <-receiver.messages)
 	}
@@ -46,23 +46,23 @@ func TestAddressReachesItsNode(t *testing.T) {
 
 // nativeAddress returns the reply-to header that STOMP subscribers see on a native request with the given reply
 // subject.
-func (g *testNode) nativeAddress(reply string) string {
+func (node *testNode) nativeAddress(reply string) string {
 	m := &nats.Msg{Subject: "asked", Reply: reply}
-	g.ExposeReply(m)
+	node.ExposeReply(m)
 	return m.Header.Get("reply-to")
 }
 
 func TestSealedReplySubject(t *testing.T) {
 	t.Parallel()
-	g := newTestNode(t)
-	otherNode := g.addNode()
+	node := newTestNode(t)
+	otherNode := node.addNode()
 	const inbox = "_INBOX.native.secret"
-	sub := g.subscribe(inbox)
-	address := g.nativeAddress(inbox)
-	if second := g.nativeAddress(inbox); second == address || !strings.HasPrefix(address, "/reply/") || strings.Contains(address, "secret") {
+	sub := node.subscribe(inbox)
+	address := node.nativeAddress(inbox)
+	if second := node.nativeAddress(inbox); second == address || !strings.HasPrefix(address, "/reply/") || strings.Contains(address, "secret") {
 		t.Errorf("got the addresses %q and %q, want two different addresses that hide the subject", address, second)
 	}
-	for i, node := range []*testNode{g, otherNode, g} {
+	for i, node := range []*testNode{node, otherNode, node} {
 		node.sendToAddress(address, fmt.Sprint(i))
 		m, err := sub.NextMsg(poll.Timeout)
 		if err != nil || string(m.Data) != fmt.Sprint(i) {
@@ -71,14 +71,14 @@ func TestSealedReplySubject(t *testing.T) {
 	}
 }
 
-// TestForgedSeals checks that a sealed address is rejected if any of its characters is changed.
+// TestForgedSeals checks that an encrypted reply address is rejected if any of its characters is changed.
 func TestForgedSeals(t *testing.T) {
 	t.Parallel()
-	g := newTestNode(t)
-	otherNode := g.addNode()
+	node := newTestNode(t)
+	otherNode := node.addNode()
 	const inbox = "_INBOX.native.secret"
-	sub := g.subscribe(inbox)
-	channel := strings.TrimPrefix(g.nativeAddress(inbox), "/reply/")
+	sub := node.subscribe(inbox)
+	channel := strings.TrimPrefix(node.nativeAddress(inbox), "/reply/")
 	nodeLength := strings.IndexByte(channel, '.')
 	forwarded := uint64(0)
 	for i := nodeLength + 2; i < len(channel)-1; i++ { // Some bits of the last character are only padding.
@@ -87,13 +87,13 @@ func TestForgedSeals(t *testing.T) {
 		if channel[i] == 'A' {
 			changed[i] = 'B'
 		}
-		if _, err := g.NewAddressMessage(string(changed), nil, nil); !errors.Is(err, rpc.ErrAddress) {
+		if _, err := node.NewAddressMessage(string(changed), nil, nil); !errors.Is(err, rpc.ErrAddress) {
 			t.Errorf("character %d changed: got %v, want %v", i, err, rpc.ErrAddress)
 		}
 		otherNode.sendToAddress(string(changed), "") // This node cannot detect the forgery, and forwards it.
 		forwarded++
 	}
-	poll.Equal(t, "undeliverable", func() (got, want any) { return g.Undeliverable(), forwarded })
+	poll.Equal(t, "undeliverable", func() (got, want any) { return node.Undeliverable(), forwarded })
 	if m, err := sub.NextMsg(50 * time.Millisecond); err == nil {
 		t.Errorf("got %v on the inbox, want nothing", m)
 	}
@@ -101,13 +101,13 @@ func TestForgedSeals(t *testing.T) {
 
 func TestExpiredSealedAddressIsDropped(t *testing.T) {
 	t.Parallel()
-	g := newTestNode(t)
-	sub := g.subscribe("_INBOX.native.old")
-	g.sendToAddress(g.SealedAt("_INBOX.native.old", time.Now().Add(-25*time.Hour)), "too late")
-	if got := g.Undeliverable(); got != 1 {
+	node := newTestNode(t)
+	sub := node.subscribe("_INBOX.native.old")
+	node.sendToAddress(node.SealedAddressAt("_INBOX.native.old", time.Now().Add(-25*time.Hour)), "too late")
+	if got := node.Undeliverable(); got != 1 {
 		t.Errorf("undeliverable: got %d, want 1", got)
 	}
-	g.sendToAddress(g.SealedAt("_INBOX.native.old", time.Now().Add(-23*time.Hour)), "in time")
+	node.sendToAddress(node.SealedAddressAt("_INBOX.native.old", time.Now().Add(-23*time.Hour)), "in time")
 	if m, err := sub.NextMsg(poll.Timeout); err != nil || string(m.Data) != "in time" {
 		t.Errorf("got %v, %v, want the second message only", m, err)
 	}
@@ -117,17 +117,17 @@ func TestExpiredSealedAddressIsDropped(t *testing.T) {
 // publish to, or for a subject that is too long for a destination.
 func TestReservedReplySubjectsGetNoAddress(t *testing.T) {
 	t.Parallel()
-	g := newTestNode(t)
+	node := newTestNode(t)
 	for _, reply := range []string{
 		"$KV.bucket.key", "$SYS.x", "stomp.queue.a", "stomp.store.a", "stomp.command.a", "_natstomp.once.a", "_natstomp.reply.a.b",
 		"_INBOX." + strings.Repeat("long", 120),
 	} {
-		if got := g.nativeAddress(reply); got != "" {
+		if got := node.nativeAddress(reply); got != "" {
 			t.Errorf("reply subject %.40s: got reply-to %q, want none", reply, got)
 		}
 	}
 	for _, reply := range []string{"_INBOX.a", "answers.here", "_INBOX_team.a"} {
-		if got := g.nativeAddress(reply); !strings.HasPrefix(got, "/reply/") {
+		if got := node.nativeAddress(reply); !strings.HasPrefix(got, "/reply/") {
 			t.Errorf("reply subject %s: got reply-to %q, want an address", reply, got)
 		}
 	}

@@ -25,8 +25,9 @@ const tokenLength = 22
 // be unread.
 const pauseGracePeriod = 250 * time.Millisecond
 
-// timeoutSeparator separates the random part of a reply subject from the requester's timeout in milliseconds. No other
-// inbox has such a token, so a responder on another node can read the timeout from the subject and no header is needed.
+// timeoutSeparator separates the random part of a reply subject from the requester's timeout in milliseconds. The reply
+// subjects of other NATS clients do not have this form. A responder on another node can therefore read the timeout from
+// the subject, and no header is needed.
 const timeoutSeparator = "~"
 
 // Request is a SEND to a /command or /query destination.
@@ -65,8 +66,8 @@ type Pending struct {
 	token    string // the last token of the reply subject
 	deadline time.Time
 
-	timer   *time.Timer // guarded by requestTable.mu; calls expire
-	ackedBy string      // guarded by requestTable.mu; the stream whose PubAck for the request has arrived
+	timer         *time.Timer // guarded by requestTable.mu; calls expire
+	ackedByStream string      // guarded by requestTable.mu; the stream whose PubAck for the request has arrived
 }
 
 // Cancel abandons the request. When Cancel returns, Done has already been started or will never be called.
@@ -97,7 +98,7 @@ func (req Request) RejectOverloaded() {
 }
 
 func (req *Request) format() responseFormat {
-	return responseFormat{view: req.View, correlation: req.Correlation, isCommand: req.Route.Pattern == router.Commands}
+	return responseFormat{view: req.View, correlationID: req.Correlation, isCommand: req.Route.Pattern == router.Commands}
 }
 
 // requestTable matches the replies in one shared inbox to pending requests. Each request has an unguessable token that
@@ -136,7 +137,7 @@ func (r *requestTable) stop() {
 // add registers a request to subject and starts its timer.
 func (r *requestTable) add(f responseFormat, subject string, timeout time.Duration, done func(Response)) *Pending {
 	var buf [96]byte
-	reply := string(strconv.AppendInt(append(appendRandom(append(buf[:0], r.prefix...)), timeoutSeparator...), timeout.Milliseconds(), 10))
+	reply := string(strconv.AppendInt(append(appendRandomToken(append(buf[:0], r.prefix...)), timeoutSeparator...), timeout.Milliseconds(), 10))
 	p := &Pending{table: r, format: f, subject: subject, done: done, reply: reply, token: reply[len(r.prefix):], deadline: time.Now().Add(timeout)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -145,8 +146,8 @@ func (r *requestTable) add(f responseFormat, subject string, timeout time.Durati
 	return p
 }
 
-// remove unregisters a request and returns it. The caller is then the only one that may complete it. remove returns nil
-// if the request is no longer pending.
+// remove unregisters a request and returns it, which gives the caller the exclusive right to complete the request.
+// remove returns nil if the request is no longer pending.
 func (r *requestTable) remove(token string) *Pending {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -177,7 +178,7 @@ func (p *Pending) expire() {
 // receive handles a message in the inbox. It runs on the subscription's goroutine, one message at a time.
 func (r *requestTable) receive(m *nats.Msg) {
 	if ack, ok := parsePubAck(m); ok {
-		r.handlePossibleAck(ack, m)
+		r.handlePossiblePubAck(ack, m)
 		return
 	}
 	r.scratch = r.deliverReply(m, r.scratch)
@@ -202,26 +203,26 @@ func (r *requestTable) deliverReply(m *nats.Msg, buf []byte) []byte {
 	return response.Tail
 }
 
-// handlePossibleAck handles a message that is either a reply or the PubAck of a stream that stores the request. A
+// handlePossiblePubAck handles a message that is either a reply or the PubAck of a stream that stores the request. A
 // PubAck is dropped, and the request keeps waiting for its reply.
-func (r *requestTable) handlePossibleAck(ack pubAck, m *nats.Msg) {
+func (r *requestTable) handlePossiblePubAck(ack pubAck, m *nats.Msg) {
 	token := m.Subject[len(r.prefix):]
 	r.mu.Lock()
 	p := r.pending[token]
-	alreadyAcked := p != nil && p.ackedBy == ack.qualifiedStream() // A stream sends only one PubAck per message.
+	alreadyAcked := p != nil && p.ackedByStream == ack.qualifiedStream() // A stream sends only one PubAck per message.
 	r.mu.Unlock()
 	switch {
 	case p == nil: // The request is already complete.
 	case alreadyAcked:
 		r.deliverReply(m, nil)
 	default:
-		r.n.queueAckCheck(ackCandidate{ack, p.subject, func() bool { return r.isPending(token) }, func(isAck bool) {
+		r.n.queuePubAckCheck(pubAckCandidate{ack, p.subject, func() bool { return r.isPending(token) }, func(isAck bool) {
 			if !isAck {
 				r.deliverReply(m, nil)
 				return
 			}
 			r.mu.Lock()
-			p.ackedBy = ack.qualifiedStream()
+			p.ackedByStream = ack.qualifiedStream()
 			r.mu.Unlock()
 		}})
 	}
@@ -246,9 +247,9 @@ func parseTimeout(reply string) (timeout time.Duration, ok bool) {
 }
 
 // randomToken returns 128 random bits, encoded as one subject token.
-func randomToken() string { return string(appendRandom(nil)) }
+func randomToken() string { return string(appendRandomToken(nil)) }
 
-func appendRandom(dst []byte) []byte {
+func appendRandomToken(dst []byte) []byte {
 	var b [16]byte
 	_, _ = rand.Read(b[:]) // Never fails.
 	return base64.RawURLEncoding.AppendEncode(dst, b[:])
@@ -284,9 +285,9 @@ const (
 
 // responseFormat holds the properties of a request that are needed to encode its response.
 type responseFormat struct {
-	view        message.View
-	correlation *string
-	isCommand   bool
+	view          message.View
+	correlationID *string
+	isCommand     bool
 }
 
 // errorResponse returns the response to a request that got no reply.
@@ -309,8 +310,8 @@ func (f *responseFormat) replyResponse(dst []byte, m *nats.Msg) Response {
 func (f *responseFormat) appendTail(dst []byte, m *nats.Msg, o Outcome) []byte {
 	v := f.view.Version
 	dst = frame.AppendHeader(dst, v, "destination", f.view.Destination)
-	if f.correlation != nil {
-		message.SetHeader(m, "correlation-id", *f.correlation)
+	if f.correlationID != nil {
+		message.SetHeader(m, "correlation-id", *f.correlationID)
 	}
 	dst = message.AppendHeaders(dst, v, m.Header)
 	if o != Replied {

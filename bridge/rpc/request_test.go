@@ -34,12 +34,12 @@ func newResponseRecorder(t *testing.T) *responseRecorder {
 	return &responseRecorder{t: t, responses: map[int][]rpc.Response{}}
 }
 
-// request sends a request with the given number as its correlation id. check then waits for its response.
-func (a *responseRecorder) request(g *testNode, number int, destination string, timeout time.Duration) *rpc.Pending {
+// request sends a request with the given number as its correlation id. Call checkResponses to wait for the response.
+func (a *responseRecorder) request(node *testNode, number int, destination string, timeout time.Duration) *rpc.Pending {
 	a.pending.Add(1)
 	id := fmt.Sprint(number)
-	p, err := g.Request(rpc.Request{
-		Route: g.route(destination, router.Send), Body: []byte(id), Timeout: timeout, Correlation: &id,
+	p, err := node.Request(rpc.Request{
+		Route: node.route(destination, router.Send), Body: []byte(id), Timeout: timeout, Correlation: &id,
 		View: message.View{Version: frame.V12, Destination: "/reply/a"},
 		Done: func(response rpc.Response) {
 			response.Tail = append([]byte(nil), response.Tail...)
@@ -58,9 +58,9 @@ func (a *responseRecorder) request(g *testNode, number int, destination string, 
 	return p
 }
 
-// check waits until every request has a response. It asserts that each has exactly one, and that no request is still
-// open.
-func (a *responseRecorder) check(g *testNode, want int) {
+// checkResponses waits until every request has a response. It asserts that each request has exactly one, and that no
+// request is still open.
+func (a *responseRecorder) checkResponses(node *testNode, want int) {
 	a.t.Helper()
 	done := make(chan struct{})
 	go func() { defer close(done); a.pending.Wait() }()
@@ -80,7 +80,7 @@ func (a *responseRecorder) check(g *testNode, want int) {
 			a.t.Errorf("request %d: got %d responses, the first %q, want one with its correlation-id", number, len(list), text)
 		}
 	}
-	if n := g.OpenRequests(); n != 0 {
+	if n := node.OpenRequests(); n != 0 {
 		a.t.Errorf("requests left open: got %d, want none", n)
 	}
 }
@@ -99,13 +99,13 @@ func (a *responseRecorder) outcomes() map[rpc.Outcome]int {
 }
 
 // respond subscribes a native handler to subject and waits until the server has registered it.
-func (g *testNode) respond(subject string, handler func(m *nats.Msg)) {
-	g.t.Helper()
-	if _, err := g.nc.Subscribe(subject, handler); err != nil {
-		g.t.Fatal(err)
+func (node *testNode) respond(subject string, handler func(m *nats.Msg)) {
+	node.t.Helper()
+	if _, err := node.nc.Subscribe(subject, handler); err != nil {
+		node.t.Fatal(err)
 	}
-	if err := g.nc.Flush(); err != nil {
-		g.t.Fatal(err)
+	if err := node.nc.Flush(); err != nil {
+		node.t.Fatal(err)
 	}
 }
 
@@ -114,11 +114,11 @@ func (g *testNode) respond(subject string, handler func(m *nats.Msg)) {
 // occur on any machine.
 func TestRepliesRaceTheDeadline(t *testing.T) {
 	t.Parallel()
-	g := newTestNode(t)
+	node := newTestNode(t)
 	var replies atomic.Int64
 	var timers sync.WaitGroup
-	g.respond("stomp.query.never", func(*nats.Msg) {})
-	g.respond("stomp.query.race", func(m *nats.Msg) {
+	node.respond("stomp.query.never", func(*nats.Msg) {})
+	node.respond("stomp.query.race", func(m *nats.Msg) {
 		replyCount := 1 + rand.N(2)
 		replies.Add(int64(replyCount))
 		timers.Add(replyCount) // Add before the first reply, after which the test may call Wait.
@@ -136,40 +136,40 @@ func TestRepliesRaceTheDeadline(t *testing.T) {
 	for i := range requests {
 		switch i % 3 {
 		case 0:
-			recorder.request(g, i, "/query/race", 3*time.Millisecond)
+			recorder.request(node, i, "/query/race", 3*time.Millisecond)
 		case 1:
-			recorder.request(g, i, "/query/race", time.Minute)
+			recorder.request(node, i, "/query/race", time.Minute)
 		case 2:
-			recorder.request(g, i, "/query/never", 3*time.Millisecond)
+			recorder.request(node, i, "/query/never", 3*time.Millisecond)
 		}
 	}
-	recorder.check(g, requests)
+	recorder.checkResponses(node, requests)
 	outcomes := recorder.outcomes()
 	if outcomes[rpc.Replied]+outcomes[rpc.TimedOut] != requests || outcomes[rpc.Replied] < requests/3 || outcomes[rpc.TimedOut] < requests/3 {
 		t.Errorf("got %v, want replies and timeouts, %d in all", outcomes, requests)
 	}
 	timers.Wait()
-	if err := g.nc.Flush(); err != nil {
+	if err := node.nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	poll.Equal(t, "late replies", func() (got, want any) {
-		return g.LateReplies(), uint64(replies.Load()) - uint64(outcomes[rpc.Replied])
+		return node.LateReplies(), uint64(replies.Load()) - uint64(outcomes[rpc.Replied])
 	})
 }
 
 func TestDeadlinesInAnyOrder(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	g := newTestNode(t)
-	g.respond("stomp.query.silent", func(*nats.Msg) {})
+	node := newTestNode(t)
+	node.respond("stomp.query.silent", func(*nats.Msg) {})
 	recorder := newResponseRecorder(t)
-	recorder.request(g, 0, "/query/silent", time.Minute).Cancel()
+	recorder.request(node, 0, "/query/silent", time.Minute).Cancel()
 	recorder.pending.Done()
 	start := time.Now()
 	for i, ms := range []int{400, 100, 300, 50, 200} {
-		recorder.request(g, i+1, "/query/silent", time.Duration(ms)*time.Millisecond)
+		recorder.request(node, i+1, "/query/silent", time.Duration(ms)*time.Millisecond)
 	}
-	recorder.check(g, 5)
+	recorder.checkResponses(node, 5)
 	if elapsed := time.Since(start); elapsed < 400*time.Millisecond {
 		t.Errorf("the last timed out after %v, want 400ms", elapsed)
 	}
@@ -179,14 +179,14 @@ func TestDeadlinesInAnyOrder(t *testing.T) {
 // counted as a late reply, but not both.
 func TestCancelledRequestsAreSilent(t *testing.T) {
 	t.Parallel()
-	g := newTestNode(t)
-	g.respond("stomp.query.echo", func(m *nats.Msg) { _ = m.Respond(m.Data) }) // A lost reply fails the check below.
+	node := newTestNode(t)
+	node.respond("stomp.query.echo", func(m *nats.Msg) { _ = m.Respond(m.Data) }) // A lost reply fails the check below.
 	var completed atomic.Int64
 	const requests = 2000
 	for i := range requests {
 		id := fmt.Sprint(i)
-		p, err := g.Request(rpc.Request{
-			Route: g.route("/query/echo", router.Send), Timeout: time.Minute, Correlation: &id,
+		p, err := node.Request(rpc.Request{
+			Route: node.route("/query/echo", router.Send), Timeout: time.Minute, Correlation: &id,
 			View: message.View{Version: frame.V12, Destination: "/reply/a"},
 			Done: func(rpc.Response) { completed.Add(1) },
 		})
@@ -197,8 +197,8 @@ func TestCancelledRequestsAreSilent(t *testing.T) {
 			p.Cancel()
 		}
 	}
-	poll.Equal(t, "open requests", func() (got, want any) { return g.OpenRequests(), 0 })
-	poll.Equal(t, "replies", func() (got, want any) { return uint64(completed.Load()) + g.LateReplies(), uint64(requests) })
+	poll.Equal(t, "open requests", func() (got, want any) { return node.OpenRequests(), 0 })
+	poll.Equal(t, "replies", func() (got, want any) { return uint64(completed.Load()) + node.LateReplies(), uint64(requests) })
 	if n := completed.Load(); n < requests/2 {
 		t.Errorf("completed: got %d, want at least the %d that were not cancelled", n, requests/2)
 	}
@@ -208,31 +208,31 @@ func TestCancelledRequestsAreSilent(t *testing.T) {
 func TestInboxIsNotGuessed(t *testing.T) {
 	t.Parallel()
 	guesses := tier.Pick(1_000, 5_000, 50_000)
-	g := newTestNode(t)
+	node := newTestNode(t)
 	replySubjects := make(chan string, 1)
 	var lastRequest atomic.Pointer[nats.Msg]
-	g.respond("stomp.query.guess", func(m *nats.Msg) {
+	node.respond("stomp.query.guess", func(m *nats.Msg) {
 		lastRequest.Store(m)
 		replySubjects <- m.Reply
 	})
 	recorder := newResponseRecorder(t)
-	recorder.request(g, 0, "/query/guess", time.Minute)
+	recorder.request(node, 0, "/query/guess", time.Minute)
 	reply := <-replySubjects
-	prefix, ok := strings.CutPrefix(reply, g.Inbox())
-	if !ok || strings.Contains(prefix, ".") {
-		t.Fatalf("got the reply subject %q, want one token below %q", reply, g.Inbox())
+	token, ok := strings.CutPrefix(reply, node.Inbox())
+	if !ok || strings.Contains(token, ".") {
+		t.Fatalf("got the reply subject %q, want one token below %q", reply, node.Inbox())
 	}
 	for i := range guesses {
 		// Every responder knows the inbox prefix. Only the token is secret.
-		if err := g.nc.Publish(fmt.Sprintf("%s%022d~60000", g.Inbox(), i), []byte("forged")); err != nil {
+		if err := node.nc.Publish(fmt.Sprintf("%s%022d~60000", node.Inbox(), i), []byte("forged")); err != nil {
 			t.Fatal(err)
 		}
 	}
-	poll.Equal(t, "guesses counted", func() (got, want any) { return g.LateReplies(), uint64(guesses) })
+	poll.Equal(t, "guesses counted", func() (got, want any) { return node.LateReplies(), uint64(guesses) })
 	if err := lastRequest.Load().Respond([]byte("true")); err != nil {
 		t.Fatal(err)
 	}
-	recorder.check(g, 1)
+	recorder.checkResponses(node, 1)
 	if text := string(recorder.responses[0][0].Tail); !strings.Contains(text, "\n\ntrue\x00") {
 		t.Errorf("got the response %q, want the real reply", text)
 	}
@@ -240,15 +240,15 @@ func TestInboxIsNotGuessed(t *testing.T) {
 
 func TestRequestTooLarge(t *testing.T) {
 	t.Parallel()
-	g := newTestNode(t)
-	_, err := g.Request(rpc.Request{
-		Route: g.route("/query/x", router.Send), Body: make([]byte, 3<<20), Timeout: time.Minute,
+	node := newTestNode(t)
+	_, err := node.Request(rpc.Request{
+		Route: node.route("/query/x", router.Send), Body: make([]byte, 3<<20), Timeout: time.Minute,
 		Done: func(rpc.Response) { t.Error("Done was called") },
 	})
 	if !errors.Is(err, broker.ErrTooLarge) {
 		t.Errorf("got %v, want %v", err, broker.ErrTooLarge)
 	}
-	if n := g.OpenRequests(); n != 0 {
+	if n := node.OpenRequests(); n != 0 {
 		t.Errorf("requests left open: got %d, want none", n)
 	}
 }
@@ -257,11 +257,11 @@ func TestRequestTooLarge(t *testing.T) {
 // connection to NATS is closed.
 func TestRequestWithoutNATS(t *testing.T) {
 	t.Parallel()
-	g := newTestNode(t)
+	node := newTestNode(t)
 	recorder := newResponseRecorder(t)
-	g.broker.Data.Close()
-	recorder.request(g, 1, "/command/x", time.Minute)
-	recorder.check(g, 1)
+	node.broker.Data.Close()
+	recorder.request(node, 1, "/command/x", time.Minute)
+	recorder.checkResponses(node, 1)
 	if text := string(recorder.responses[1][0].Tail); !strings.Contains(text, "x-error:no responder\nx-executed:false\n") {
 		t.Errorf("got the response %q, want no responder", text)
 	}

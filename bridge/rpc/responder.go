@@ -38,8 +38,8 @@ type Responder interface {
 type Incoming struct {
 	// Reply is the subject for the reply. It is empty if the sender expects no reply.
 	Reply string
-	// Deadline is when the requester stops waiting. If that is unknown or later, the setting rpc.timeout determines it.
-	// It is zero if Reply is empty.
+	// Deadline is when the requester stops waiting, but no later than the setting rpc.timeout allows. That setting also
+	// applies if the requester's timeout is unknown. Deadline is zero if Reply is empty.
 	Deadline time.Time
 
 	view message.View

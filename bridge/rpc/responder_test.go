@@ -21,10 +21,10 @@ import (
 type responder struct {
 	node *testNode
 
-	mu           sync.Mutex
-	rejectReason string
-	requests     []string // the frames, starting at the destination header
-	accepted     int
+	mu            sync.Mutex
+	rejectReason  string
+	requests      []string // the frames, starting at the destination header
+	acceptedCount int
 }
 
 func (r *responder) DeliverRequest(req *rpc.Incoming) string {
@@ -33,7 +33,7 @@ func (r *responder) DeliverRequest(req *rpc.Incoming) string {
 	if r.rejectReason != "" {
 		return r.rejectReason
 	}
-	r.accepted++
+	r.acceptedCount++
 	r.requests = append(r.requests, string(req.Append(nil, "/reply/token")))
 	if req.Reply != "" {
 		m := rpc.NewMessage(req.Reply, nil, []byte("answer"))
@@ -61,14 +61,14 @@ func (r *responder) lastRequest(t *testing.T) string {
 }
 
 // serve starts a responder and waits until the server has registered it.
-func (g *testNode) serve(destination string) (*responder, *rpc.Service) {
-	g.t.Helper()
-	r := &responder{node: g}
+func (node *testNode) serve(destination string) (*responder, *rpc.Service) {
+	node.t.Helper()
+	r := &responder{node: node}
 	ready := make(chan error, 1)
-	s := g.Serve(g.route(destination, router.Subscribe), message.View{Version: frame.V12, Destination: destination}, r,
+	s := node.Serve(node.route(destination, router.Subscribe), message.View{Version: frame.V12, Destination: destination}, r,
 		func(err error) { ready <- err })
 	if err := <-ready; err != nil {
-		g.t.Fatal(err)
+		node.t.Fatal(err)
 	}
 	return r, s
 }
@@ -76,8 +76,8 @@ func (g *testNode) serve(destination string) (*responder, *rpc.Service) {
 // TestDeadlineCrossesNodes checks that a responder on another node gets the requester's timeout as x-deadline.
 func TestDeadlineCrossesNodes(t *testing.T) {
 	t.Parallel()
-	g := newTestNode(t)
-	otherNode := g.addNode()
+	node := newTestNode(t)
+	otherNode := node.addNode()
 	r, s := otherNode.serve("/query/far")
 	defer s.Close()
 	for i, tt := range []struct{ timeout, want time.Duration }{
@@ -87,8 +87,8 @@ func TestDeadlineCrossesNodes(t *testing.T) {
 	} {
 		recorder := newResponseRecorder(t)
 		before := time.Now()
-		recorder.request(g, i, "/query/far", tt.timeout)
-		recorder.check(g, 1)
+		recorder.request(node, i, "/query/far", tt.timeout)
+		recorder.checkResponses(node, 1)
 		after := time.Now()
 		_, text, _ := strings.Cut(r.lastRequest(t), "x-deadline:")
 		ms, err := strconv.ParseInt(text[:strings.IndexByte(text, '\n')], 10, 64)
@@ -107,24 +107,24 @@ func TestDeadlineCrossesNodes(t *testing.T) {
 
 func TestRespondersShareAcrossNodes(t *testing.T) {
 	t.Parallel()
-	g := newTestNode(t)
-	otherNode := g.addNode()
+	node := newTestNode(t)
+	otherNode := node.addNode()
 	recorder := newResponseRecorder(t)
-	local, s1 := g.serve("/query/shared")
+	local, s1 := node.serve("/query/shared")
 	defer s1.Close()
 	remote, s2 := otherNode.serve("/query/shared")
 	defer s2.Close()
 	const requests = 200
 	for i := range requests {
-		recorder.request(g, i, "/query/shared", time.Minute)
+		recorder.request(node, i, "/query/shared", time.Minute)
 	}
-	recorder.check(g, requests)
+	recorder.checkResponses(node, requests)
 	local.mu.Lock()
 	defer local.mu.Unlock()
 	remote.mu.Lock()
 	defer remote.mu.Unlock()
-	if local.accepted+remote.accepted != requests || local.accepted == 0 || remote.accepted == 0 {
-		t.Errorf("got %d and %d requests, want %d in all and some on each node", local.accepted, remote.accepted, requests)
+	if local.acceptedCount+remote.acceptedCount != requests || local.acceptedCount == 0 || remote.acceptedCount == 0 {
+		t.Errorf("got %d and %d requests, want %d in all and some on each node", local.acceptedCount, remote.acceptedCount, requests)
 	}
 }
 
@@ -132,8 +132,8 @@ func TestRespondersShareAcrossNodes(t *testing.T) {
 // closes while requests are arriving.
 func TestServiceClosesUnderLoad(t *testing.T) {
 	t.Parallel()
-	g := newTestNode(t)
-	r, s := g.serve("/command/leaving")
+	node := newTestNode(t)
+	r, s := node.serve("/command/leaving")
 	recorder := newResponseRecorder(t)
 	const requests = 3000
 	for i := range requests {
@@ -141,25 +141,25 @@ func TestServiceClosesUnderLoad(t *testing.T) {
 			r.startRejecting(rpc.ResponderLeft)
 			s.Close()
 		}
-		recorder.request(g, i, "/command/leaving", time.Minute)
+		recorder.request(node, i, "/command/leaving", time.Minute)
 	}
-	recorder.check(g, requests)
+	recorder.checkResponses(node, requests)
 	outcomes := recorder.outcomes()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if outcomes[rpc.Replied] != r.accepted || outcomes[rpc.Replied]+outcomes[rpc.ServiceError]+outcomes[rpc.NoResponder] != requests || outcomes[rpc.NoResponder] == 0 {
-		t.Errorf("got %v with %d accepted, want a reply to each accepted request and an error to the others", outcomes, r.accepted)
+	if outcomes[rpc.Replied] != r.acceptedCount || outcomes[rpc.Replied]+outcomes[rpc.ServiceError]+outcomes[rpc.NoResponder] != requests || outcomes[rpc.NoResponder] == 0 {
+		t.Errorf("got %v with %d accepted, want a reply to each accepted request and an error to the others", outcomes, r.acceptedCount)
 	}
 }
 
 // TestRejectionIsAServiceError checks that a native requester sees a rejection as a NATS micro service error.
 func TestRejectionIsAServiceError(t *testing.T) {
 	t.Parallel()
-	g := newTestNode(t)
-	r, s := g.serve("/query/busy")
+	node := newTestNode(t)
+	r, s := node.serve("/query/busy")
 	defer s.Close()
 	r.startRejecting(rpc.ResponderBusy)
-	m, err := g.nc.Request("stomp.query.busy", nil, poll.Timeout)
+	m, err := node.nc.Request("stomp.query.busy", nil, poll.Timeout)
 	if err != nil {
 		t.Fatal(err)
 	}

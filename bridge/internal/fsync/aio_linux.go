@@ -9,14 +9,14 @@ import (
 )
 
 // aio submits fdatasync for many files in one io_submit(2) call (Linux 4.18), so that they share one journal commit and
-// one disk flush. Goroutines cannot achieve that: Go starts another thread only after a system call has blocked for a
-// while, so with few cores the calls run one after another, each with its own flush.
+// one disk flush. One goroutine per file would not have that effect, because Go starts another thread only after a
+// system call has blocked for a while. With few cores the calls would run one after another, each with its own flush.
 //
 // The zero value is ready to use. It is not safe for concurrent use.
 type aio struct {
-	context uintptr  // the kernel's AIO context; 0 until the first submit
-	paths   []string // the files of the last submit
-	pending uintptr  // number of submitted syncs that have not finished
+	context      uintptr  // the kernel's AIO context; 0 until the first submit
+	paths        []string // the files of the last submit
+	pendingSyncs uintptr  // number of submitted syncs that have not finished
 }
 
 // iocb is struct iocb of linux/aio_abi.h.
@@ -63,7 +63,7 @@ func (a *aio) submit(paths []string) {
 	}
 	submitted, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, a.context, uintptr(len(requests)), uintptr(unsafe.Pointer(unsafe.SliceData(requests))))
 	if errno == 0 {
-		a.paths, a.pending = paths, submitted
+		a.paths, a.pendingSyncs = paths, submitted
 	}
 	for _, request := range requests {
 		_ = unix.Close(int(request.fd)) // The kernel holds its own reference until the sync is done.
@@ -76,8 +76,8 @@ func (a *aio) submit(paths []string) {
 //nolint:gosec // Package unix has no functions for these calls.
 func (a *aio) await() (synced []int, err error) {
 	var events [maxParallelSyncs]ioEvent
-	for a.pending > 0 {
-		n, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, a.context, a.pending, a.pending, uintptr(unsafe.Pointer(&events)), 0, 0)
+	for a.pendingSyncs > 0 {
+		n, _, errno := unix.Syscall6(unix.SYS_IO_GETEVENTS, a.context, a.pendingSyncs, a.pendingSyncs, uintptr(unsafe.Pointer(&events)), 0, 0)
 		if errno == unix.EINTR {
 			continue
 		}
@@ -92,7 +92,7 @@ func (a *aio) await() (synced []int, err error) {
 				synced = append(synced, int(e.data))
 			}
 		}
-		a.pending -= n
+		a.pendingSyncs -= n
 	}
 	return synced, err
 }

@@ -17,10 +17,10 @@ type trackedDir struct {
 	path       string
 	shouldSync func(name string) bool // selects the files that must be synced
 
-	listedInfo   os.FileInfo            // the directory when it was last listed; nil before that
-	listingValid bool                   // all listed files were synced, and any change would alter listedInfo
-	names        []string               // the selected files, with the newest block last
-	synced       map[string]os.FileInfo // the state of each file at its last sync
+	listedInfo     os.FileInfo            // the directory's metadata at the last listing; nil before the first listing
+	listingValid   bool                   // true if all listed files were synced and listedInfo is reliable for detecting later changes
+	names          []string               // the selected files, with the newest block last
+	infoAtLastSync map[string]os.FileInfo // the metadata of each file at its last sync, by file name
 }
 
 // syncError is the error of a failed sync. It means that written data may be lost.
@@ -34,9 +34,9 @@ func isUnchanged(a, b os.FileInfo) bool {
 	return a != nil && b != nil && os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime())
 }
 
-// isModTimeSettled reports whether any further change to a directory is certain to give it a new modification time.
+// isModTimeReliable reports whether any further change to a directory is certain to give it a new modification time.
 // Kernels take that time from a clock with steps of up to 10 ms, and some file systems store only seconds.
-func isModTimeSettled(info os.FileInfo, now time.Time) bool {
+func isModTimeReliable(info os.FileInfo, now time.Time) bool {
 	age := now.Sub(info.ModTime())
 	return age > 3*time.Second || age > 20*time.Millisecond && info.ModTime().Nanosecond() != 0
 }
@@ -53,7 +53,8 @@ func (d *trackedDir) isListingCurrent() bool {
 // filePath returns the path of a file in the directory.
 func (d *trackedDir) filePath(name string) string { return d.path + string(filepath.Separator) + name }
 
-// refreshListing lists the directory unless it is certainly unchanged, and reports whether it did so.
+// refreshListing reads the directory's entries again, unless the directory is certainly unchanged. It reports whether
+// it read them.
 func (d *trackedDir) refreshListing() (relisted bool, err error) {
 	now := time.Now()
 	info, err := os.Stat(d.path)
@@ -72,11 +73,11 @@ func (d *trackedDir) refreshListing() (relisted bool, err error) {
 	slices.SortFunc(d.names, func(a, b string) int { return blockNumber(a) - blockNumber(b) })
 	synced := make(map[string]os.FileInfo, len(names))
 	for _, name := range d.names {
-		if info := d.synced[name]; info != nil {
+		if info := d.infoAtLastSync[name]; info != nil {
 			synced[name] = info
 		}
 	}
-	d.listedInfo, d.listingValid, d.synced = info, isModTimeSettled(info, now), synced
+	d.listedInfo, d.listingValid, d.infoAtLastSync = info, isModTimeReliable(info, now), synced
 	return true, nil
 }
 
@@ -107,7 +108,7 @@ func (d *trackedDir) sync() (relisted bool, err error) {
 func (d *trackedDir) syncFile(name string) error {
 	path := d.filePath(name)
 	info, err := os.Stat(path) // Stat first, so that the next sync covers data written during this sync.
-	if err == nil && isUnchanged(d.synced[name], info) {
+	if err == nil && isUnchanged(d.infoAtLastSync[name], info) {
 		return nil
 	}
 	if err == nil {
@@ -115,7 +116,7 @@ func (d *trackedDir) syncFile(name string) error {
 	}
 	switch {
 	case err == nil:
-		d.synced[name] = info
+		d.infoAtLastSync[name] = info
 	case errors.Is(err, fs.ErrNotExist): // JetStream removed the block after all its messages were consumed.
 		return nil
 	}

@@ -7,10 +7,11 @@ import (
 )
 
 const (
-	// maxSyncAttempts is how often a sync is attempted for a file stream whose files are missing. An attempt can only
-	// miss the files of a healthy stream if a new purge starts at that very moment.
+	// maxSyncAttempts is how many times a sync is attempted for a file stream whose files are missing. An attempt can
+	// only miss the files of a healthy stream if a new purge starts at that very moment.
 	maxSyncAttempts = 20
-	// memoryStreamRecheckInterval is how long a memory stream is remembered as such, which saves a lookup per round.
+	// memoryStreamRecheckInterval is how long the Syncer remembers that a stream is stored in memory, so that it need
+	// not ask the server at every sync.
 	memoryStreamRecheckInterval = time.Second
 )
 
@@ -34,10 +35,10 @@ const (
 // purge first. The Syncer calls it, possibly concurrently, only for streams whose files it cannot find.
 type LookupFunc func(stream string) (StreamKind, error)
 
-// syncAwaited syncs a stream that has waiters. Missing files are an error, unless the server confirms that the stream
-// is a memory stream or no longer exists. A purge, or a deletion followed by a creation, removes the files only
-// briefly, so the sync is repeated after each lookup.
-func (s *Syncer) syncAwaited(st *stream) error {
+// syncAwaitedStream syncs a stream for which callers of Wait are waiting. Missing files are an error, unless the server
+// confirms that the stream is a memory stream or no longer exists. A purge, or a deletion followed by a creation,
+// removes the files only briefly, so the sync is repeated after each lookup.
+func (s *Syncer) syncAwaitedStream(st *stream) error {
 	for range maxSyncAttempts {
 		if err := s.sync(st, false); !errors.Is(err, ErrFilesNotFound) {
 			st.inMemoryUntil = time.Time{}

@@ -28,12 +28,12 @@ const (
 
 // rewriteGuard makes JetStream's writes to compacted blocks synchronous. It is safe for concurrent use.
 type rewriteGuard struct {
-	fd     int      // the file descriptor of events
-	events *os.File // the inotify(7) instance; nil if none was available
-	wg     sync.WaitGroup
+	fd      int      // the file descriptor of the inotify instance
+	inotify *os.File // the inotify(7) instance; nil if none was available
+	wg      sync.WaitGroup
 
 	mu   sync.Mutex
-	dirs map[int]string // guarded by mu; by watch descriptor; nil after close
+	dirs map[int]string // guarded by mu; the watched directories by watch descriptor; nil after close
 }
 
 // newRewriteGuard starts a rewriteGuard. The caller must close it.
@@ -42,7 +42,7 @@ func newRewriteGuard() *rewriteGuard {
 	if err != nil {
 		return &rewriteGuard{}
 	}
-	r := &rewriteGuard{fd: fd, events: os.NewFile(uintptr(fd), "inotify"), dirs: make(map[int]string)}
+	r := &rewriteGuard{fd: fd, inotify: os.NewFile(uintptr(fd), "inotify"), dirs: make(map[int]string)}
 	r.wg.Go(r.run)
 	return r
 }
@@ -68,7 +68,7 @@ func (r *rewriteGuard) protect(blocks *trackedDir) error {
 func (r *rewriteGuard) run() {
 	buffer := make([]byte, 4096)
 	for {
-		n, err := r.events.Read(buffer)
+		n, err := r.inotify.Read(buffer)
 		if err != nil {
 			return
 		}
@@ -96,8 +96,8 @@ func (r *rewriteGuard) close() {
 	r.mu.Lock()
 	r.dirs = nil
 	r.mu.Unlock()
-	if r.events != nil {
-		_ = r.events.Close() // The file was only read.
+	if r.inotify != nil {
+		_ = r.inotify.Close() // The file was only read.
 	}
 	r.wg.Wait()
 }

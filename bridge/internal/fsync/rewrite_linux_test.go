@@ -28,7 +28,7 @@ func hasSyncAttribute(t *testing.T, path string) bool {
 func TestCompactedBlocksHaveSyncAttribute(t *testing.T) {
 	t.Parallel()
 	js, dir := startServer(t)
-	s := startSyncer(dir, expectNoMore, lookupIn(js), false)
+	s := startSyncer(dir, expectNoMorePubAcks, newStreamLookup(js), false)
 	defer s.Stop()
 	c := createQueue(t, js, "Q")
 	publish(t, js, "Q", 1000, 10_000)
@@ -56,7 +56,7 @@ func TestNewBlockLosesSyncAttributeWithoutSync(t *testing.T) {
 	t.Parallel()
 	r := newRewriteGuard()
 	defer r.close()
-	if r.events == nil {
+	if r.inotify == nil {
 		t.Skip("no inotify instance is available")
 	}
 	blocks := &trackedDir{path: t.TempDir()}
@@ -72,7 +72,7 @@ func TestNewBlockLosesSyncAttributeWithoutSync(t *testing.T) {
 func TestConsumerStateHasSyncAttribute(t *testing.T) {
 	t.Parallel()
 	js, dir := startServer(t)
-	s := startSyncer(dir, expectNoMore, lookupIn(js), false)
+	s := startSyncer(dir, expectNoMorePubAcks, newStreamLookup(js), false)
 	defer s.Stop()
 	c := createQueue(t, js, "Q")
 	if err := s.wait("Q"); err != nil {

@@ -13,10 +13,11 @@ import (
 // stream tracks which files of one JetStream stream are on disk.
 type stream struct {
 	dir          string
-	rewriteGuard *rewriteGuard // nil if the file system orders renames; see rewrite_linux.go
+	rewriteGuard *rewriteGuard // nil if the file system writes a file's data before renaming it; see rewrite_linux.go
 	lastRoundAt  time.Time     // guarded by Syncer.mu; start of the last round that included the stream
 
-	// inMemoryUntil is the time until which the stream is known to be a memory stream. Only rounds use it.
+	// inMemoryUntil is the time until which the stream is assumed to be a memory stream without asking the server
+	// again. Only syncAwaitedStream uses the field, so it needs no lock.
 	inMemoryUntil time.Time
 
 	mu           sync.Mutex
@@ -30,9 +31,9 @@ type stream struct {
 func newStream(path string, guard *rewriteGuard) *stream {
 	return &stream{
 		dir:          path,
-		meta:         trackedDir{path: path, shouldSync: isMeta},
-		blocks:       trackedDir{path: filepath.Join(path, "msgs"), shouldSync: isBlock},
-		consumersDir: trackedDir{path: filepath.Join(path, "obs"), shouldSync: isPermanent},
+		meta:         trackedDir{path: path, shouldSync: isMetaFile},
+		blocks:       trackedDir{path: filepath.Join(path, "msgs"), shouldSync: isBlockFile},
+		consumersDir: trackedDir{path: filepath.Join(path, "obs"), shouldSync: isPermanentFile},
 		consumers:    make(map[string]*trackedDir),
 		rewriteGuard: guard,
 	}
@@ -41,16 +42,16 @@ func newStream(path string, guard *rewriteGuard) *stream {
 // name returns the name of the stream in JetStream.
 func (st *stream) name() string { return filepath.Base(st.dir) }
 
-// isPermanent reports whether a file is not a temporary file that is about to be renamed.
-func isPermanent(name string) bool { return !strings.HasSuffix(name, ".tmp") }
+// isPermanentFile reports whether name lacks the suffix ".tmp", which marks a file that is about to be renamed.
+func isPermanentFile(name string) bool { return !strings.HasSuffix(name, ".tmp") }
 
-// isMeta reports whether a file in a stream's directory holds the stream's configuration. The other entries are
+// isMetaFile reports whether a file in a stream's directory holds the stream's configuration. The other entries are
 // directories.
-func isMeta(name string) bool { return strings.HasPrefix(name, "meta.") && isPermanent(name) }
+func isMetaFile(name string) bool { return strings.HasPrefix(name, "meta.") && isPermanentFile(name) }
 
-// isBlock reports whether a file holds messages or their encryption key. JetStream rebuilds the other files in the same
-// directory if they are missing.
-func isBlock(name string) bool {
+// isBlockFile reports whether a file holds messages or their encryption key. JetStream rebuilds the other files in the
+// same directory if they are missing.
+func isBlockFile(name string) bool {
 	return strings.HasSuffix(name, ".blk") || strings.HasSuffix(name, ".key")
 }
 
@@ -69,7 +70,7 @@ func (st *stream) statGrownBlock() os.FileInfo {
 	}
 	newest := names[len(names)-1]
 	info, err := os.Stat(st.blocks.filePath(newest))
-	if err != nil || isUnchanged(st.blocks.synced[newest], info) {
+	if err != nil || isUnchanged(st.blocks.infoAtLastSync[newest], info) {
 		return nil
 	}
 	return info
@@ -120,9 +121,9 @@ func (st *stream) syncBlocks() error {
 	return st.rewriteGuard.protect(&st.blocks)
 }
 
-// syncConsumers syncs the files of new consumers. It syncs the state of existing consumers only if withState is set.
-// JetStream rewrites that state constantly, and an outdated state only causes redeliveries, so it matters only for a
-// clean stop.
+// syncConsumers syncs the files of new consumers. It syncs the state of existing consumers only if withState is set,
+// which is only needed for a clean stop. JetStream rewrites that state constantly, and an outdated state merely causes
+// redeliveries.
 func (st *stream) syncConsumers(withState bool) error {
 	relisted, err := st.consumersDir.refreshListing()
 	if err != nil || !relisted && !withState {
@@ -149,12 +150,12 @@ func (st *stream) syncConsumers(withState bool) error {
 // isRecreatedConsumer reports whether the consumer in d was deleted, and possibly recreated, since its last sync.
 func (d *trackedDir) isRecreatedConsumer() bool {
 	info, err := os.Stat(filepath.Join(d.path, "meta.inf"))
-	return err != nil || !isUnchanged(d.synced["meta.inf"], info)
+	return err != nil || !isUnchanged(d.infoAtLastSync["meta.inf"], info)
 }
 
 // syncNewConsumer syncs all files of a consumer that is not tracked yet, and returns its tracker.
 func (st *stream) syncNewConsumer(name string) (*trackedDir, error) {
-	d := &trackedDir{path: filepath.Join(st.consumersDir.path, name), shouldSync: isPermanent}
+	d := &trackedDir{path: filepath.Join(st.consumersDir.path, name), shouldSync: isPermanentFile}
 	if st.rewriteGuard != nil { // JetStream keeps replacing the consumer's state file by renaming.
 		if err := enableSyncWrites(d.path); err != nil {
 			return nil, err
@@ -175,7 +176,7 @@ func StreamsWithData(store string) (names []string) {
 	// The directory may not exist yet. The server reports other errors.
 	streams, _ := os.ReadDir(filepath.Join(store, globalStreamsDir))
 	for _, st := range streams {
-		blocks := trackedDir{path: filepath.Join(store, globalStreamsDir, st.Name(), "msgs"), shouldSync: isBlock}
+		blocks := trackedDir{path: filepath.Join(store, globalStreamsDir, st.Name(), "msgs"), shouldSync: isBlockFile}
 		if _, err := blocks.refreshListing(); err != nil || len(blocks.names) == 0 || strings.HasPrefix(st.Name(), ".") {
 			continue
 		}

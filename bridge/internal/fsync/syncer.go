@@ -16,23 +16,24 @@ import (
 )
 
 const (
-	// backgroundInterval is how often streams without waiters are synced.
-	backgroundInterval = time.Second
-	// backgroundDelay is how long after a round the background sync skips the round's streams. Such a stream is busy,
-	// and its next round would have to wait for the background sync.
-	backgroundDelay = backgroundInterval / 10
-	// maxParallelSyncs is how many streams a round syncs at a time.
+	// backgroundSyncInterval is how often the Syncer syncs the streams for which no caller is waiting.
+	backgroundSyncInterval = time.Second
+	// minIdleForBackgroundSync is how long a stream must have had no waiters before the background sync includes it. A
+	// stream with more recent waiters is busy, and a background sync would delay its next waiters.
+	minIdleForBackgroundSync = backgroundSyncInterval / 10
+	// maxParallelSyncs is how many streams with waiters are synced at the same time.
 	maxParallelSyncs = 64
 	// maxBackgroundSyncs is how many streams the background sync handles at a time.
 	maxBackgroundSyncs = 4
-	// A round is delayed while more PubAcks are expected, because a PubAck that just misses a round has to wait for two
-	// syncs. The delay is the duration of the previous round divided by commitDelayDivisor, but at least
-	// minCommitDelay.
+	// The next round of syncs is delayed while more PubAcks are expected, because a PubAck that just misses a round has
+	// to wait for two syncs. The delay is the duration of the previous round divided by commitDelayDivisor, but at
+	// least minCommitDelay.
 	minCommitDelay     = 100 * time.Microsecond
 	commitDelayDivisor = 4
-	// The delay is multiplied by the number of streams in the previous round, up to maxCommitDelayFactor.
+	// maxCommitDelayFactor limits the factor by which the delay before a round of syncs is multiplied. The factor is
+	// the number of streams in the previous round.
 	maxCommitDelayFactor = 8
-	// maxCommitDelay limits the delay, which matters after a round in which the disk stalled.
+	// maxCommitDelay limits the delay before a round of syncs, which would otherwise be long after one very slow sync.
 	maxCommitDelay = 50 * time.Millisecond
 	// globalStreamsDir is the directory, within the store, of the streams in the global account, which natstomp uses.
 	globalStreamsDir = "$G/streams/"
@@ -43,8 +44,9 @@ const (
 const Supported = runtime.GOOS != "windows"
 
 var (
-	// ErrFailed means that a sync has failed. The kernel reports that only once and may discard the data, so later
-	// successful syncs are no proof. Only a restart, after DropPageCache, shows which data is on disk.
+	// ErrFailed means that a sync has failed. The error is permanent: the kernel reports a failure only once and may
+	// discard the data, so a later successful sync does not prove that the data was written. Only a restart, after
+	// DropPageCache, shows which data is on disk.
 	ErrFailed = errors.New("the disk did not take what was written")
 	// ErrStopped is returned after the Syncer has been stopped.
 	ErrStopped = errors.New("stopped")
@@ -53,12 +55,12 @@ var (
 // Syncer syncs the streams of a JetStream store to disk. It serves waiters in rounds: each round syncs every stream
 // that has waiters once. It is safe for concurrent use.
 type Syncer struct {
-	dir          string
-	rewriteGuard *rewriteGuard // nil if the file system orders renames; see rewrite_linux.go
-	expectsMore  func() bool
-	lookup       LookupFunc
-	firstErr     atomic.Pointer[error]
-	aio          aio // owned by runRounds
+	dir                string
+	rewriteGuard       *rewriteGuard // nil if the file system writes a file's data before renaming it; see rewrite_linux.go
+	expectsMorePubAcks func() bool
+	lookup             LookupFunc
+	firstErr           atomic.Pointer[error]
+	aio                aio // owned by runRounds
 
 	wake chan struct{}
 	stop chan struct{}
@@ -90,7 +92,7 @@ func New(dir string, expectsMore func() bool, lookup LookupFunc) (*Syncer, error
 
 func startSyncer(dir string, expectsMore func() bool, lookup LookupFunc, orderedRenames bool) *Syncer {
 	s := &Syncer{
-		dir: dir, expectsMore: expectsMore, lookup: lookup, wake: make(chan struct{}, 1), stop: make(chan struct{}),
+		dir: dir, expectsMorePubAcks: expectsMore, lookup: lookup, wake: make(chan struct{}, 1), stop: make(chan struct{}),
 		streams: make(map[string]*stream), waiters: make(map[string][]func(error)),
 	}
 	if !orderedRenames {
@@ -132,7 +134,7 @@ func (s *Syncer) Wait(name string, done func(error)) {
 	isFirst := len(s.waiters) == 0
 	s.waiters[name] = append(s.waiters[name], done)
 	s.mu.Unlock()
-	if isFirst || !s.expectsMore() {
+	if isFirst || !s.expectsMorePubAcks() {
 		select {
 		case s.wake <- struct{}{}:
 		default:
@@ -176,7 +178,7 @@ func (s *Syncer) waitForMorePubAcks(maxDelay time.Duration) {
 	for start := time.Now(); ; {
 		runtime.Gosched() // Let goroutines that are about to publish run first.
 		remaining := maxDelay - time.Since(start)
-		if remaining <= 0 || !s.expectsMore() {
+		if remaining <= 0 || !s.expectsMorePubAcks() {
 			return
 		}
 		select {
@@ -211,7 +213,7 @@ func (s *Syncer) runRound() int {
 		}
 	}
 	remaining := slices.Collect(maps.Keys(waiters))
-	for i, err := range syncAll(remaining, maxParallelSyncs, s.syncAwaited) {
+	for i, err := range syncAll(remaining, maxParallelSyncs, s.syncAwaitedStream) {
 		notify(remaining[i], err)
 	}
 	return len(streams)
@@ -243,7 +245,7 @@ func (s *Syncer) syncNewestBlocks(streams []*stream) (synced []*stream) {
 	}
 	for _, i := range written {
 		st := grown[i]
-		st.blocks.synced[blocks[i].Name()] = blocks[i]
+		st.blocks.infoAtLastSync[blocks[i].Name()] = blocks[i]
 		if onlyBlockChanged[i] {
 			synced = append(synced, st)
 		}
@@ -296,14 +298,14 @@ func (s *Syncer) sync(st *stream, withConsumers bool) error {
 
 // runBackgroundSync periodically syncs the streams that have no waiters.
 func (s *Syncer) runBackgroundSync() {
-	tick := time.NewTicker(backgroundInterval)
+	tick := time.NewTicker(backgroundSyncInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
 			streams, _ := s.listStreams() // The next tick retries. Err reports permanent failures.
 			s.mu.Lock()
-			streams = slices.DeleteFunc(streams, func(st *stream) bool { return time.Since(st.lastRoundAt) < backgroundDelay })
+			streams = slices.DeleteFunc(streams, func(st *stream) bool { return time.Since(st.lastRoundAt) < minIdleForBackgroundSync })
 			s.mu.Unlock()
 			syncAll(streams, maxBackgroundSyncs, func(st *stream) error { return s.syncIfPresent(st, false) })
 		case <-s.stop:

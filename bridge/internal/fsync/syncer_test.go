@@ -49,10 +49,10 @@ func createQueue(t *testing.T, js jetstream.JetStream, name string) jetstream.Co
 	return c
 }
 
-func expectNoMore() bool { return false }
+func expectNoMorePubAcks() bool { return false }
 
-// lookupIn returns a LookupFunc for a server that has only file streams.
-func lookupIn(js jetstream.JetStream) LookupFunc {
+// newStreamLookup returns a LookupFunc for a server that has only file streams.
+func newStreamLookup(js jetstream.JetStream) LookupFunc {
 	return func(name string) (StreamKind, error) {
 		_, err := js.Stream(context.Background(), name)
 		if errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -90,7 +90,7 @@ func (s *Syncer) unsyncedFiles(t *testing.T, name string) (files []string) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !isUnchanged(info, d.synced[entry.Name()]) {
+			if !isUnchanged(info, d.infoAtLastSync[entry.Name()]) {
 				files = append(files, entry.Name())
 			}
 		}
@@ -114,10 +114,10 @@ func publish(t *testing.T, js jetstream.JetStream, name string, count, size int)
 
 func TestEverythingAcknowledgedIsSynced(t *testing.T) {
 	t.Parallel()
-	for _, ordered := range []bool{true, false} {
-		t.Run(fmt.Sprintf("ordered %v", ordered), func(t *testing.T) {
+	for _, orderedRenames := range []bool{true, false} {
+		t.Run(fmt.Sprintf("ordered %v", orderedRenames), func(t *testing.T) {
 			js, dir := startServer(t)
-			s := startSyncer(dir, expectNoMore, lookupIn(js), ordered)
+			s := startSyncer(dir, expectNoMorePubAcks, newStreamLookup(js), orderedRenames)
 			defer s.Stop()
 			c := createQueue(t, js, "Q")
 			check := func(step string) {
@@ -185,7 +185,7 @@ func consume(t *testing.T, c jetstream.Consumer, count int) {
 func TestConcurrentWaiters(t *testing.T) {
 	t.Parallel()
 	js, dir := startServer(t)
-	s, err := New(dir, expectNoMore, lookupIn(js))
+	s, err := New(dir, expectNoMorePubAcks, newStreamLookup(js))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -218,7 +218,7 @@ func TestConcurrentWaiters(t *testing.T) {
 func TestFailedSyncIsPermanent(t *testing.T) {
 	t.Parallel()
 	js, dir := startServer(t)
-	s, err := New(dir, expectNoMore, lookupIn(js))
+	s, err := New(dir, expectNoMorePubAcks, newStreamLookup(js))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -228,14 +228,14 @@ func TestFailedSyncIsPermanent(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	bad := filepath.Join(dir, globalStreamsDir+"Q", "msgs", "0.blk")
-	if err := os.Symlink(os.DevNull, bad); err != nil {
+	unsyncableBlock := filepath.Join(dir, globalStreamsDir+"Q", "msgs", "0.blk")
+	if err := os.Symlink(os.DevNull, unsyncableBlock); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.wait("Q"); !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "0.blk") {
 		t.Errorf("got %v, want %v with the file", err, ErrFailed)
 	}
-	if err := os.Remove(bad); err != nil {
+	if err := os.Remove(unsyncableBlock); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"Q", "OTHER"} {
@@ -254,7 +254,7 @@ func TestMissingStoreDirectoryFails(t *testing.T) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	s, err := New(dir, expectNoMore, func(string) (StreamKind, error) { return MemoryStream, nil })
+	s, err := New(dir, expectNoMorePubAcks, func(string) (StreamKind, error) { return MemoryStream, nil })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -292,7 +292,7 @@ func TestMissingFiles(t *testing.T) {
 			if err := errors.Join(os.MkdirAll(msgs, 0o700), os.WriteFile(filepath.Join(msgs, "1.key"), nil, 0o600)); err != nil {
 				t.Fatal(err)
 			}
-			s := startSyncer(store, expectNoMore, func(string) (StreamKind, error) {
+			s := startSyncer(store, expectNoMorePubAcks, func(string) (StreamKind, error) {
 				if tt.purging {
 					return tt.kind, os.WriteFile(filepath.Join(msgs, "2.blk"), nil, 0o600)
 				}

@@ -28,8 +28,8 @@ type Status struct {
 	Epoch        uint64    // Epoch counts the policies loaded successfully. While it is 0, all requests are denied.
 	Origin       string    // Origin names the source of the active policy.
 	LoadedAt     time.Time // LoadedAt is the time at which the active policy was loaded.
-	Rules        int       // Rules is the number of p lines in the active policy.
-	RoleBindings int       // RoleBindings is the number of g lines in the active policy.
+	Rules        int       // Rules is the number of rules ("p" lines) in the active policy.
+	RoleBindings int       // RoleBindings is the number of role assignments ("g" lines) in the policy.
 
 	Err         error     // Err is the error of the last load attempt. If it is not nil, the active policy is out of date.
 	FailedAt    time.Time // FailedAt is the time at which Err occurred, or zero if Err is nil.
@@ -165,8 +165,8 @@ func (a *Authorizer) Status() Status {
 // An empty identity stands for an anonymous client.
 //
 // The error wraps [ErrIdentity]. An identity is rejected if it is malformed or could be confused with a role or
-// wildcard. It is also rejected if a deny rule with {sub} applies to it and it is not a single channel token, because
-// the channel that the rule denies would be undefined.
+// wildcard. An identity that is not a single channel token, such as "a.b", is also rejected if it is subject to a deny
+// rule with {sub}. The channel that such a rule denies would be undefined.
 func (a *Authorizer) Session(identity string, roles []string) (*Session, error) {
 	if err := checkIdentity(identity); err != nil {
 		return nil, err

@@ -22,8 +22,8 @@ type scenario struct {
 	loginRoles []string
 }
 
-// tokens is the alphabet of channels. Rules never use the last token, "z".
-var tokens = []string{"a", "b", "al", "z"}
+// channelTokens are the tokens from which test channels are built. Rules never use the last token, "z".
+var channelAlphabet = []string{"a", "b", "al", "z"}
 
 // maxPatternTokens is the maximum number of tokens in a rule or subscription. Channels may have one more.
 const maxPatternTokens = 3
@@ -55,7 +55,7 @@ func randomScenario(r *rand.Rand) scenario {
 func randomPattern(r *rand.Rand, allowPlaceholder bool) string {
 	parts := make([]string, 1+r.IntN(maxPatternTokens))
 	for i := range parts {
-		parts[i] = tokens[r.IntN(len(tokens)-1)]
+		parts[i] = channelAlphabet[r.IntN(len(channelAlphabet)-1)]
 		switch r.IntN(6) {
 		case 0:
 			parts[i] = "*"
@@ -83,13 +83,13 @@ func (s scenario) policy() string {
 	return b.String()
 }
 
-// allChannels lists every channel without wildcards that can be built from tokens.
+// allChannels lists every channel without wildcards that can be built from channelAlphabet.
 var allChannels = func() (all []string) {
 	level := []string{""}
 	for range maxPatternTokens + 1 {
 		var next []string
 		for _, head := range level {
-			for _, t := range tokens {
+			for _, t := range channelAlphabet {
 				next = append(next, head+t+".")
 			}
 		}
@@ -164,9 +164,9 @@ func (s scenario) subjects() map[string]bool {
 	return all
 }
 
-// applicableRules returns the rules that apply to the login, resource and action, with {sub} substituted. If the
-// identity is not a single token, rules with {sub} are omitted, and denyAll reports whether the login has a deny rule
-// with {sub}.
+// applicableRules returns the rules that apply to the login, resource and action, with {sub} replaced by the identity.
+// If the identity is not a single token, rules with {sub} are omitted. In that case denyAll is true if the login has a
+// deny rule with {sub}.
 func (s scenario) applicableRules(resource, action string) (rules []authz.Rule, denyAll bool) {
 	subjects := s.subjects()
 	for _, r := range s.rules {
@@ -218,14 +218,14 @@ func isSubscriptionAllowed(rules []authz.Rule, pattern string) bool {
 // TestOracle compares Allowed with a brute-force implementation for random policies, logins and channels. It also
 // checks that an allowed wildcard subscription cannot receive a message on a denied channel.
 func TestOracle(t *testing.T) {
-	remaining := tier.Pick(10_000, 10_000, 100_000)
+	remainingChecks := tier.Pick(10_000, 10_000, 100_000)
 	r := rand.New(rand.NewPCG(4, 8))
 	a, err := authz.New(authz.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	var counts struct{ denyAll, wildcardAllowed, wildcardDenied, exactAllowed, exactDenied int }
-	for remaining > 0 {
+	for remainingChecks > 0 {
 		sc := randomScenario(r)
 		if len(sc.rules) == 0 {
 			continue
@@ -239,11 +239,11 @@ func TestOracle(t *testing.T) {
 		}
 		if denyAll {
 			counts.denyAll++
-			remaining--
+			remainingChecks--
 			continue
 		}
 		for range 4 {
-			remaining--
+			remainingChecks--
 			pattern := randomPattern(r, false)
 			got := s.Allowed(authz.Read, resource, pattern)
 			if want := isSubscriptionAllowed(rules, pattern); got != want {

@@ -19,11 +19,11 @@ const maxReportedErrors = 100
 
 // parsedPolicy collects the rules, role bindings and errors of a policy during parsing.
 type parsedPolicy struct {
-	modelHasRoles bool
-	rules         []Rule
-	bindings      []roleBinding
-	errors        []LineError
-	omittedErrors int // The number of errors beyond maxReportedErrors.
+	modelHasRoles     bool
+	rules             []Rule
+	bindings          []roleBinding
+	errors            []LineError
+	omittedErrorCount int // The number of errors beyond maxReportedErrors.
 }
 
 // parsePolicy parses the text of a policy. Any errors are in the errors field of the result.
@@ -45,15 +45,15 @@ func parsePolicy(policy []byte, modelHasRoles bool) *parsedPolicy {
 	if len(p.rules) == 0 && len(p.errors) == 0 {
 		p.addError(0, "has no rule, which would deny everything to everybody")
 	}
-	if p.omittedErrors > 0 {
-		p.errors = append(p.errors, LineError{0, fmt.Sprintf("and %d more", p.omittedErrors)})
+	if p.omittedErrorCount > 0 {
+		p.errors = append(p.errors, LineError{0, fmt.Sprintf("and %d more", p.omittedErrorCount)})
 	}
 	return p
 }
 
 func (p *parsedPolicy) addError(line int, format string, args ...any) {
 	if len(p.errors) == maxReportedErrors {
-		p.omittedErrors++
+		p.omittedErrorCount++
 		return
 	}
 	p.errors = append(p.errors, LineError{line, fmt.Sprintf(format, args...)})
@@ -117,16 +117,16 @@ func splitFields(line string) (f lineFields, err error) {
 	return f, err
 }
 
-// parseRule parses a p line.
+// parseRule parses a policy line that starts with "p", which defines a rule.
 func (p *parsedPolicy) parseRule(lineNumber int, f lineFields) {
 	if f.count != 6 {
 		p.addError(lineNumber, "a rule has 6 fields (p, subject, resource, channel, action, effect), this one has %d", f.count)
 		return
 	}
 	r := Rule{lineNumber, f.values[1], f.values[2], f.values[3], f.values[4], f.values[5]}
-	errorsBefore := len(p.errors) + p.omittedErrors
+	errorsBefore := len(p.errors) + p.omittedErrorCount
 	if r.Subject != matchAny {
-		p.checkName(lineNumber, "subject", r.Subject)
+		p.validateName(lineNumber, "subject", r.Subject)
 	}
 	p.checkOneOf(lineNumber, "resource", r.Resource, resources, resourceHints)
 	if r.Channel == "" {
@@ -138,7 +138,7 @@ func (p *parsedPolicy) parseRule(lineNumber int, f lineFields) {
 	if r.Effect != effectAllow && r.Effect != effectDeny {
 		p.addError(lineNumber, "effect %s is not one of allow, deny", quoteValue(r.Effect))
 	}
-	if len(p.errors)+p.omittedErrors == errorsBefore {
+	if len(p.errors)+p.omittedErrorCount == errorsBefore {
 		p.rules = append(p.rules, r)
 	}
 }
@@ -169,7 +169,7 @@ func (p *parsedPolicy) checkOneOf(lineNumber int, field, value string, validValu
 	p.addError(lineNumber, "%s", reason)
 }
 
-// parseRoleBinding parses a g line.
+// parseRoleBinding parses a policy line that starts with "g", which assigns a role.
 func (p *parsedPolicy) parseRoleBinding(lineNumber int, f lineFields) {
 	if !p.modelHasRoles {
 		p.addError(lineNumber, "gives a role, and the model has none (role_definition)")
@@ -185,13 +185,13 @@ func (p *parsedPolicy) parseRoleBinding(lineNumber int, f lineFields) {
 		p.addError(lineNumber, "gives a role to everybody: write rules for the subject * instead")
 	case !strings.HasPrefix(role, rolePrefix):
 		p.addError(lineNumber, "role %s does not begin with %s", quoteValue(role), rolePrefix)
-	case p.checkName(lineNumber, "member", member) && p.checkName(lineNumber, "role", role):
+	case p.validateName(lineNumber, "member", member) && p.validateName(lineNumber, "role", role):
 		p.bindings = append(p.bindings, roleBinding{lineNumber, member, role})
 	}
 }
 
-// checkName reports whether name is a valid identity or role. If not, it records an error.
-func (p *parsedPolicy) checkName(lineNumber int, field, name string) bool {
+// validateName reports whether name is a valid identity or role. If not, it records an error.
+func (p *parsedPolicy) validateName(lineNumber int, field, name string) bool {
 	role, isRole := strings.CutPrefix(name, rolePrefix)
 	reason := ""
 	switch {

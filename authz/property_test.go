@@ -17,7 +17,7 @@ var destinationFragments = []string{
 	"\u200b", "\xff", "\x00", "\r\n", " ", "%20", "$JS", "_INBOX", "stomp", "queue", "topic", "{sub}", "alice", ",", "?",
 }
 
-var prefixes = []string{
+var destinationPrefixes = []string{
 	"/topic/", "/topic/", "/events/", "topic/", "/TOPIC/", "/topic.", "/queue/", "/queues/", "queue/", "/Queue/", "/topic-store/", "/store/",
 	"/events-store/", "/command/", "/commands/", "/query/", "/queries/", "", "/", "//topic/", "/topic//", "/reply/", "/topic_store/", "/exchange/amq.topic/", "/exchange/amq.direct/",
 }
@@ -25,7 +25,7 @@ var prefixes = []string{
 // TestDecisionMatchesNATSSubject checks that no spelling of a destination is authorized as one channel and then sent to
 // another. The decision for the parsed route must equal an independent decision based only on the NATS subject.
 func TestDecisionMatchesNATSSubject(t *testing.T) {
-	n := tier.Pick(20_000, 50_000, 1_000_000)
+	destinationCount := tier.Pick(20_000, 50_000, 1_000_000)
 	rules := []authz.Rule{
 		{Subject: "*", Resource: "*", Channel: "ok.>", Action: "*", Effect: "allow"},
 		{Subject: "alice", Resource: "*", Channel: "*", Action: "*", Effect: "allow"},
@@ -44,9 +44,9 @@ func TestDecisionMatchesNATSSubject(t *testing.T) {
 	routeBySubject := make(map[string]router.Route) // Each subject must belong to a single pattern and channel.
 	random := rand.New(rand.NewPCG(3, 6))
 	var parsed, allowed, denied int
-	for range n {
+	for range destinationCount {
 		var b strings.Builder
-		b.WriteString(prefixes[random.IntN(len(prefixes))])
+		b.WriteString(destinationPrefixes[random.IntN(len(destinationPrefixes))])
 		for range 1 + random.IntN(6) {
 			b.WriteString(destinationFragments[random.IntN(len(destinationFragments))])
 		}
@@ -83,9 +83,9 @@ func TestDecisionMatchesNATSSubject(t *testing.T) {
 			routeBySubject[route.Subject] = owner
 		}
 	}
-	t.Logf("%d destinations, %d parsed, %d allowed, %d denied", n, parsed, allowed, denied)
-	if min(allowed, denied) < n/100 {
-		t.Errorf("got %d allowed and %d denied, want a hundredth of %d each", allowed, denied, n)
+	t.Logf("%d destinations, %d parsed, %d allowed, %d denied", destinationCount, parsed, allowed, denied)
+	if min(allowed, denied) < destinationCount/100 {
+		t.Errorf("got %d allowed and %d denied, want a hundredth of %d each", allowed, denied, destinationCount)
 	}
 }
 

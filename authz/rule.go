@@ -54,7 +54,7 @@ const (
 	effectDeny  = "deny"
 )
 
-// Rule is a p line of a policy, with any CSV quoting removed.
+// Rule is an allow or deny rule of a policy (a line that starts with "p"), with any CSV quoting removed.
 type Rule struct {
 	Line     int    `json:"line"`     // Line is the line number, starting at 1.
 	Subject  string `json:"subject"`  // Subject is an identity, a role ("role:sales") or "*" for all clients.
@@ -98,7 +98,8 @@ func (r *Rule) casbinRow() []string {
 	return []string{r.Subject, r.Resource, channel, r.Action, r.Effect}
 }
 
-// roleBinding is a g line of a policy. It assigns a role to a member, which is an identity or another role.
+// roleBinding assigns a role to a member, which is an identity or another role. In a policy it is a line that starts
+// with "g".
 type roleBinding struct {
 	line         int
 	member, role string

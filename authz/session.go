@@ -2,8 +2,8 @@ package authz
 
 import "sync"
 
-// maxCachedDecisions limits the decision cache of a session. A channel has at most 512 bytes, so a session stays below
-// 1 MiB, even counting the NATS subjects with which the channel strings share memory.
+// maxCachedDecisions limits the number of entries in a session's decision cache. A channel has at most 512 bytes, so
+// the cache stays below 1 MiB. That includes the NATS subjects that the cached channel strings keep in memory.
 const maxCachedDecisions = 512
 
 // Session holds the permissions of one login. It is safe for concurrent use and does not need to be closed.
@@ -54,8 +54,8 @@ func encodeResourceAction(a Action, resource string) (uint8, bool) {
 }
 
 // Allowed reports whether the session may perform the action on a channel. resource is the name of the route's pattern
-// (see [Resources]), and channel is the route's channel, which may contain wildcards for Read. An unknown resource is
-// denied. Callers do not check reply addresses, which need no permission. Allowed retains channel.
+// (see [Resources]), and an unknown resource is denied. channel is the route's channel, which may contain wildcards for
+// Read. Allowed keeps channel in its cache. Reply addresses need no permission, so callers do not check them.
 //
 // The decision is based on the policy that is active when Allowed returns. A cached decision does not allocate.
 //

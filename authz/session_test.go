@@ -72,7 +72,7 @@ func TestCacheMemoryIsBounded(t *testing.T) {
 // TestNoStaleDecisionAfterLoad runs decisions on eight goroutines while the policy changes repeatedly. A call that
 // starts after a Load returns and finishes before the next Load starts must use that Load's policy.
 func TestNoStaleDecisionAfterLoad(t *testing.T) {
-	toggles := tier.Pick(100, 1000, 1000)
+	policyChanges := tier.Pick(100, 1000, 1000)
 	const allowPolicy = "p, role:x, events, >, *, allow\np, role:y, events, >, *, allow\ng, alice, role:x"
 	const denyPolicy = "p, role:x, events, >, *, allow\np, role:y, events, >, *, deny\ng, alice, role:x\ng, alice, role:y"
 	a := newAuthorizer(t, allowPolicy)
@@ -80,8 +80,8 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 	var loadSeq atomic.Int64       // Twice the number of completed loads, plus 1 while a load is in progress.
 	var done atomic.Bool
 	var wg sync.WaitGroup
-	var checked atomic.Int64 // The number of decisions that did not overlap with a load.
-	var decisions, stale [8]int
+	var checkedDecisions atomic.Int64 // The number of decisions that did not overlap with a load.
+	var decisions, staleDecisions [8]int
 	for g := range 8 {
 		wg.Go(func() {
 			for i := 0; !done.Load(); i++ {
@@ -92,21 +92,21 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 				got := s.Allowed(authz.Action(1+i%2), "events", fmt.Sprintf("c%d", (i+g)%20))
 				decisions[g]++
 				if before%2 == 0 && loadSeq.Load() == before {
-					checked.Add(1)
+					checkedDecisions.Add(1)
 					if got != (before/2%2 == 0) {
-						stale[g]++
+						staleDecisions[g]++
 					}
 				}
 			}
 		})
 	}
-	for i := range int64(toggles) {
+	for i := range int64(policyChanges) {
 		loadSeq.Store(2*i + 1)
 		mustLoad(t, a, []string{denyPolicy, allowPolicy}[i%2])
-		checkedBefore := checked.Load()
+		checkedBefore := checkedDecisions.Load()
 		loadSeq.Store(2*i + 2)
 		// Let the goroutines run under this policy for a moment, and until they have checked at least one decision.
-		for deadline := time.Now().Add(200 * time.Microsecond); time.Now().Before(deadline) || checked.Load() == checkedBefore; {
+		for deadline := time.Now().Add(200 * time.Microsecond); time.Now().Before(deadline) || checkedDecisions.Load() == checkedBefore; {
 			runtime.Gosched()
 		}
 	}
@@ -118,10 +118,10 @@ func TestNoStaleDecisionAfterLoad(t *testing.T) {
 		}
 		return n
 	}
-	if sum(stale) != 0 || checked.Load() < int64(toggles) {
-		t.Errorf("got %d decisions of an old policy among %d, want 0 among at least %d", sum(stale), checked.Load(), toggles)
+	if sum(staleDecisions) != 0 || checkedDecisions.Load() < int64(policyChanges) {
+		t.Errorf("got %d decisions of an old policy among %d, want 0 among at least %d", sum(staleDecisions), checkedDecisions.Load(), policyChanges)
 	}
-	t.Logf("%d decisions, %d of them between changes", sum(decisions), checked.Load())
+	t.Logf("%d decisions, %d of them between changes", sum(decisions), checkedDecisions.Load())
 }
 
 // TestDecisionsDoNotWaitForLoad checks that cached and uncached decisions, for existing and new sessions, complete

@@ -19,7 +19,7 @@ const maxIdentityLength = 256
 var ErrIdentity = errors.New("identity refused")
 
 // checkIdentity rejects an identity that is malformed or could be confused with a role or with "*". The empty identity
-// of an anonymous client is valid. Only the rules for "*" and for the client's roles apply to it.
+// of an anonymous client is valid. Such a client is subject only to the rules for "*" and for its roles.
 func checkIdentity(identity string) error {
 	switch {
 	case len(identity) > maxIdentityLength:

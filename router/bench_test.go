@@ -25,7 +25,7 @@ func TestAllocations(t *testing.T) {
 		}
 	}
 	if got := testing.AllocsPerRun(100, func() { r.IsReserved("orders.eu.created") }); got != 0 {
-		t.Errorf("Reserved: got %v allocations, want 0", got)
+		t.Errorf("IsReserved: got %v allocations, want 0", got)
 	}
 	if got := testing.AllocsPerRun(100, func() { r.Destination(router.Events, "orders.eu.created", false) }); got > 1 {
 		t.Errorf("Destination: got %v allocations, want at most 1", got)

@@ -101,8 +101,8 @@ func (c Config) validate() error {
 // destination is rejected.
 var patternBySetting = map[string]Pattern{"events": Events, "queues": Queues, "store": Store, "none": 0}
 
-// prefixesOverlap reports whether a subject could start with both prefixes. An empty prefix does not count, because the
-// reserved first tokens separate it from the others.
+// prefixesOverlap reports whether a subject could start with both prefixes. An empty topic prefix never overlaps,
+// because topic channels may then not start with the first token of another prefix.
 func prefixesOverlap(a, b string) bool {
 	return a != "" && b != "" && (strings.HasPrefix(a, b) || strings.HasPrefix(b, a))
 }

@@ -134,12 +134,12 @@ func TestReservedFollowsSubjects(t *testing.T) {
 				t.Errorf("prefix %s: got %+v, %v, want %+v", prefix, got, err, want)
 			}
 			if r.IsReserved(prefix + channel) {
-				t.Errorf("prefix %s: Reserved(%q): got true, want false", prefix, prefix+channel)
+				t.Errorf("prefix %s: IsReserved(%q): got true, want false", prefix, prefix+channel)
 			}
 		}
 		for _, subject := range []string{"stomp.queue.a", "$JS.API", "_INBOX.a"} {
 			if !r.IsReserved(subject) {
-				t.Errorf("prefix %s: Reserved(%q): got false, want true", prefix, subject)
+				t.Errorf("prefix %s: IsReserved(%q): got false, want true", prefix, subject)
 			}
 		}
 	}

@@ -44,8 +44,9 @@ func (r *Router) exchangeRoute(channel, filter string, wildcard bool) Route {
 
 // splitKeyPattern handles an AMQP key pattern with a "#" before its end, which NATS cannot express. natsKey is the
 // pattern up to and including the first "#", and is used to subscribe. filter is the whole pattern with dots, and must
-// be applied to the received messages. If NATS can express the pattern, splitKeyPattern returns key and an empty
-// filter.
+// be applied to the received messages.
+//
+// If NATS can express the pattern, splitKeyPattern returns key and an empty filter.
 func splitKeyPattern(key string) (natsKey, filter string) {
 	pattern := strings.ReplaceAll(key, "/", ".")
 	head, tail, found := strings.Cut("."+pattern, ".#.")

@@ -210,8 +210,8 @@ func (r *Router) fillRoute(route *Route, pattern Pattern, subject string, wildca
 }
 
 // ParentRoute returns the route for "a" if route is for "a.>". In NATS, ">" needs at least one token, so matching "a"
-// as well takes a second subscription. ParentRoute returns false if route does not end in a tail wildcard or has no
-// valid parent, as for ">" alone.
+// as well takes a second subscription. ParentRoute returns false if route does not end in ">" or has no valid parent,
+// as for ">" alone.
 func (r *Router) ParentRoute(route Route) (Route, bool) {
 	channel, ok := strings.CutSuffix(route.Channel, ".>")
 	if !ok {

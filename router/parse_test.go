@@ -395,7 +395,7 @@ func TestLengths(t *testing.T) {
 	checkParseError(t, err, quoteLikeError("x"+strings.Repeat("/a", 32)), "it has more than 32 tokens")
 }
 
-// TestParentRoute checks the route that a tail wildcard matches when it matches zero tokens.
+// TestParentRoute checks that ParentRoute removes a final ">", "**" or "#" from a route, and rejects other routes.
 func TestParentRoute(t *testing.T) {
 	r := newRouterWithBindings(t)
 	for _, tt := range []struct{ destination, want string }{

@@ -124,7 +124,7 @@ func checkRoundTrip(t *testing.T, r *router.Router, route router.Route) {
 		t.Fatalf("Destination(%v, %q): got none, want one for every parsed subject", route.Pattern, route.Subject)
 	}
 	if len(destination) > 512 {
-		return // The sender used a prefix shorter than the primary prefix.
+		return // The destination grew beyond the limit because the sender had used a shorter alias of its prefix.
 	}
 	if reparsed, err := r.Parse(destination, router.Send); err != nil || reparsed != route {
 		t.Fatalf("Parse(Destination): got %+v, %v for %q, want %+v", reparsed, err, destination, route)
@@ -153,7 +153,7 @@ func TestExhaustive(t *testing.T) {
 			channel string
 		}
 		keyBySubject := map[string]key{}
-		parsed := 0
+		parsedCount := 0
 		check := func(destination string) {
 			route, ok := checkParse(t, r, c, destination, router.Subscribe)
 			if sendRoute, sendOK := checkParse(t, r, c, destination, router.Send); sendOK && sendRoute != route || sendOK != (ok && !route.Wildcard) {
@@ -162,7 +162,7 @@ func TestExhaustive(t *testing.T) {
 			if !ok {
 				return
 			}
-			parsed++
+			parsedCount++
 			routeKey := key{route.Pattern, route.Channel}
 			if other, seen := keyBySubject[route.Subject]; seen && other != routeKey && route.Subject != "" {
 				t.Fatalf("subject %q: got both %v and %v, want one owner", route.Subject, other, routeKey)
@@ -182,8 +182,8 @@ func TestExhaustive(t *testing.T) {
 			}
 		}
 		walk("", tier.Pick(3, 3, 4))
-		if parsed < 1000 {
-			t.Errorf("got %d routes, want at least 1000", parsed)
+		if parsedCount < 1000 {
+			t.Errorf("got %d routes, want at least 1000", parsedCount)
 		}
 	}
 }
@@ -246,7 +246,7 @@ func TestSeparators(t *testing.T) {
 		}
 		return b.String()
 	}
-	parsed := 0
+	parsedCount := 0
 	rounds := tier.Pick(25_000, 50_000, 500_000)
 	for range rounds {
 		tokens := make([]string, 1+rnd.IntN(4))
@@ -263,11 +263,11 @@ func TestSeparators(t *testing.T) {
 			t.Fatalf("got %+v for %q and %+v for %q, want the same", a, first, b, second)
 		}
 		if okA {
-			parsed++
+			parsedCount++
 		}
 	}
-	if parsed < rounds/50 {
-		t.Errorf("got %d routes, want at least %d", parsed, rounds/50)
+	if parsedCount < rounds/50 {
+		t.Errorf("got %d routes, want at least %d", parsedCount, rounds/50)
 	}
 }
 

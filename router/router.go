@@ -24,8 +24,8 @@ const (
 	patternEnd
 )
 
-// patternNames holds each pattern's resource name, as used in policies, and its primary destination prefix, as used in
-// MESSAGE frames.
+// patternNames holds two names for each pattern: the resource name that policies use, and the destination prefix that
+// MESSAGE frames use. That prefix is called the primary prefix, as opposed to its aliases.
 var patternNames = [patternEnd]struct{ resource, prefix string }{
 	Events:    {"events", "/topic/"},
 	Store:     {"events_store", "/topic-store/"},
@@ -62,7 +62,7 @@ const (
 // can be compared with ==.
 type Route struct {
 	Pattern  Pattern
-	Channel  string // Channel is dot-separated, with ">" as the tail wildcard. For a private pattern it is the name.
+	Channel  string // Channel is dot-separated and may end in ">". For a private pattern it is the name.
 	Subject  string // Subject is the NATS subject; empty for Reply, TempQueue, TempTopic and User.
 	Wildcard bool   // Wildcard reports whether the channel has a "*" or ">" token. It is false for Send.
 	// LeadingWildcard reports whether the subject starts with a wildcard and thus also matches reserved subjects.

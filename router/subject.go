@@ -29,16 +29,17 @@ func (r *Router) checkReserved(subject string) error {
 	return fmt.Errorf("topic channels with the first token %s are reserved (setting destinations.subjects)", quote(first))
 }
 
-// Destination returns the destination header for a MESSAGE received on subject. It consists of the primary prefix of p
-// and the tokens of the channel, joined with dots if useDots is true and with slashes otherwise.
+// Destination returns the destination header for a MESSAGE received on subject. It consists of the primary prefix of p,
+// such as "/topic/", and the tokens of the channel. The tokens are joined with dots if useDots is true and with slashes
+// otherwise.
 //
 // It returns false if p has no subject prefix, if subject does not start with that prefix, or if the channel cannot be
 // written as a destination. The last case arises when a native publisher uses forbidden characters, more than 512
 // bytes, or a slash inside a token, which would name a different channel.
 //
 // Destination succeeds for every route that Parse accepts for a SEND. The result can have up to 525 bytes if the sender
-// used a shorter prefix. It also succeeds for native subjects that Parse would reject for other reasons, such as a
-// comma.
+// used a shorter prefix. Destination also succeeds for some native subjects that Parse would reject, such as those with
+// a comma.
 func (r *Router) Destination(p Pattern, subject string, useDots bool) (string, bool) {
 	if p < Events || p > Queries {
 		return "", false

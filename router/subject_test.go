@@ -16,7 +16,7 @@ func TestReserved(t *testing.T) {
 		"a": false, "a.stomp.$b._c": false, "stomper.a": false, "Stomp.a": false, "sto.mp": false, "": false, ".stomp": false,
 	} {
 		if got := r.IsReserved(subject); got != want {
-			t.Errorf("Reserved(%q): got %v, want %v", subject, got, want)
+			t.Errorf("IsReserved(%q): got %v, want %v", subject, got, want)
 		}
 	}
 }

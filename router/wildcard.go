@@ -57,7 +57,7 @@ func Merge(patterns []string) []string {
 	for _, next := range patterns {
 		for i := 0; i < len(merged); {
 			if Overlap(merged[i], next) {
-				next = union(merged[i], next)
+				next = narrowestCoveringPattern(merged[i], next)
 				merged, i = slices.Delete(merged, i, i+1), 0 // Start over, since next has become wider.
 			} else {
 				i++
@@ -68,8 +68,8 @@ func Merge(patterns []string) []string {
 	return merged
 }
 
-// union returns the narrowest pattern that covers the overlapping patterns a and b.
-func union(a, b string) string {
+// narrowestCoveringPattern returns the narrowest pattern that covers the overlapping patterns a and b.
+func narrowestCoveringPattern(a, b string) string {
 	tokensA, tokensB := strings.Split(a, "."), strings.Split(b, ".")
 	for i := range tokensA {
 		if tokensA[i] == ">" || tokensB[i] == ">" {

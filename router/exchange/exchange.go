@@ -16,7 +16,7 @@ import (
 const MaxTargets = 16
 
 // maxForwardDepth is the maximum length of a chain of exchanges that forward a message. Compile rejects cycles in the
-// configuration, but dynamic exchanges can still form a cycle at run time.
+// configuration, but exchanges whose destinations the host application chooses can still form a cycle at run time.
 const maxForwardDepth = 16
 
 // ErrUnbound is returned when no binding of a distribution exchange matches the routing key of a message.
@@ -189,26 +189,26 @@ func (x *Expansion) forwardTargets(e *Exchange, t Target, key string) ([]Target,
 // checkCycles returns an error if the bindings could forward a message back to a destination that it has already passed
 // through.
 func (s Set) checkCycles() error {
-	done := make(map[router.Route]bool) // An entry is false while the destinations reachable from it are being visited.
+	isFinished := make(map[router.Route]bool) // An entry is false while the destinations reachable from it are being visited.
 	var visit func(t Target) error
 	visit = func(t Target) error {
 		name, key, _ := router.ExchangeOf(t.Route)
 		if s[name] == nil {
 			return nil
 		}
-		if finished, seen := done[t.Route]; seen {
+		if finished, seen := isFinished[t.Route]; seen {
 			if !finished {
 				return fmt.Errorf("%s leads back to itself", t.Destination)
 			}
 			return nil
 		}
-		done[t.Route] = false
+		isFinished[t.Route] = false
 		for _, next := range s[name].matchingTargets(key) {
 			if err := visit(next); err != nil {
 				return err
 			}
 		}
-		done[t.Route] = true
+		isFinished[t.Route] = true
 		return nil
 	}
 	var errs []error

@@ -135,7 +135,7 @@ func (l *lexer) scanWord() token {
 		return isIdentifierStart(r) || unicode.IsDigit(r) || r == '-' && l.allowHyphens
 	})
 	t := token{kind: tokenIdentifier, offset: l.offset, text: l.text[l.offset : len(l.text)-len(rest)]}
-	// The length check excludes ı, which maps to I.
+	// The length check keeps a word with the Turkish dotless ı, whose upper case is I, from becoming a keyword.
 	if upper := strings.ToUpper(t.text); len(upper) == len(t.text) && keywords[upper] {
 		t.kind, t.text = tokenKeyword, upper
 	}
@@ -146,7 +146,7 @@ func (l *lexer) scanWord() token {
 // isIdentifierStart reports whether an identifier may start with r. The rule is that of Java.
 func isIdentifierStart(r rune) bool { return r == '_' || r == '$' || unicode.IsLetter(r) }
 
-// Numeric literals use the Java syntax of the time of the specification (JMS 2.0, section 3.8.1.1).
+// Numeric literals use the Java syntax that was current when JMS was specified (JMS 2.0, section 3.8.1.1).
 var (
 	integerPattern = regexp.MustCompile(`^(0[xX][0-9a-fA-F]+|[0-9]+)[lL]?`)
 	floatPattern   = regexp.MustCompile(`^([0-9]+\.[0-9]*|\.[0-9]+|[0-9]+)([eE][+-]?[0-9]+)?[dDfF]?`)

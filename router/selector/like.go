@@ -5,7 +5,8 @@ import "unicode/utf8"
 // maxPatternLength is the maximum length of a LIKE pattern in bytes, not counting % wildcards.
 const maxPatternLength = 255
 
-// stateSet is a bit set of the states 0 to maxPatternLength.
+// stateSet is a bit set of states of the automaton that matches a LIKE pattern. States range from 0 to
+// maxPatternLength.
 type stateSet [maxPatternLength/64 + 1]uint64
 
 func (s *stateSet) add(i int)      { s[i/64] |= 1 << (i % 64) }
@@ -15,7 +16,7 @@ func (s *stateSet) has(i int) bool { return s[i/64]&(1<<(i%64)) != 0 }
 // Baeza-Yates and Gonnet. Each literal byte and each _ is one step, and state i is active if the input so far matches
 // the first i steps. Matching reads each input byte once, regardless of the pattern.
 type likePattern struct {
-	length          int        // The number of steps.
+	stepCount       int        // The number of literal bytes and _ wildcards in the pattern.
 	byteClass       [256]uint8 // Maps a byte to its index in stepsByClass.
 	stepsByClass    []stateSet // The steps that match each byte. Index 0 is for bytes not in the pattern.
 	anyCharSteps    stateSet   // The steps for _, which match any character.
@@ -35,16 +36,16 @@ func compileLikePattern(text string, escape rune) (*likePattern, bool) {
 			text = text[size:]
 			size = utf8.RuneLen(next)
 		case c == '%':
-			p.anyStringStates.add(p.length)
+			p.anyStringStates.add(p.stepCount)
 			text = text[1:]
 			continue
 		}
-		if p.length+size > maxPatternLength {
+		if p.stepCount+size > maxPatternLength {
 			return nil, false
 		}
 		if c == '_' && !escaped {
-			p.length++
-			p.anyCharSteps.add(p.length)
+			p.stepCount++
+			p.anyCharSteps.add(p.stepCount)
 		} else {
 			p.addLiteral(text[:size])
 		}
@@ -53,7 +54,7 @@ func compileLikePattern(text string, escape rune) (*likePattern, bool) {
 	return p, true
 }
 
-// addLiteral adds one step for each byte of text.
+// addLiteral appends text to the pattern as literal bytes, each of which is one step of the automaton.
 func (p *likePattern) addLiteral(text string) {
 	for i := range len(text) {
 		class := &p.byteClass[text[i]]
@@ -61,17 +62,17 @@ func (p *likePattern) addLiteral(text string) {
 			*class = uint8(len(p.stepsByClass))
 			p.stepsByClass = append(p.stepsByClass, stateSet{})
 		}
-		p.length++
-		p.stepsByClass[*class].add(p.length)
+		p.stepCount++
+		p.stepsByClass[*class].add(p.stepCount)
 	}
 }
 
 // match reports whether the pattern matches the whole of text.
 func (p *likePattern) match(text string) bool {
 	states := stateSet{1}
-	wordCount, endsWithPercent := p.length/64+1, p.anyStringStates.has(p.length)
+	wordCount, endsWithPercent := p.stepCount/64+1, p.anyStringStates.has(p.stepCount)
 	for i := range len(text) {
-		if endsWithPercent && states.has(p.length) {
+		if endsWithPercent && states.has(p.stepCount) {
 			return true
 		}
 		steps := &p.stepsByClass[p.byteClass[text[i]]]
@@ -93,5 +94,5 @@ func (p *likePattern) match(text string) bool {
 			return false
 		}
 	}
-	return states.has(p.length)
+	return states.has(p.stepCount)
 }

@@ -4,9 +4,9 @@ package selector
 // the resulting tree is discarded.
 type parser struct {
 	lexer
-	token token // The next token to be parsed.
-	depth int
-	err   error
+	token        token // The next token to be parsed.
+	nestingDepth int
+	err          error
 }
 
 // parseSelector parses the whole input.
@@ -64,9 +64,9 @@ func (p *parser) isNext(text string) bool {
 
 // parseNested calls parse for a recursive construct and enforces MaxDepth.
 func (p *parser) parseNested(parse func() expr) expr {
-	p.depth++
-	defer func() { p.depth-- }()
-	if p.depth > MaxDepth {
+	p.nestingDepth++
+	defer func() { p.nestingDepth-- }()
+	if p.nestingDepth > MaxDepth {
 		p.fail(p.token.offset, "more than %d levels are nested", MaxDepth)
 	}
 	return parse()

@@ -32,14 +32,14 @@ func (p *parser) parseArithmetic(leftOffset int, left expr, parseRight func() ex
 
 // parseUnary parses a value with optional leading signs.
 func (p *parser) parseUnary() expr {
-	minus := p.isNext("-")
-	if !minus && !p.isNext("+") {
+	isNegative := p.isNext("-")
+	if !isNegative && !p.isNext("+") {
 		return p.parsePrimary()
 	}
 	p.advance()
 	offset := p.token.offset
 	e := p.requireNumber(offset, p.parseNested(p.parseUnary))
-	if minus {
+	if isNegative {
 		return &unaryMinusExpr{e}
 	}
 	return e

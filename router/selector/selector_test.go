@@ -65,20 +65,20 @@ func TestCases(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	cases := 0
+	caseCount := 0
 	for lines := bufio.NewScanner(file); lines.Scan(); {
 		line := lines.Text()
 		if line == "" || line[0] == '#' {
 			continue
 		}
-		cases++
+		caseCount++
 		text, headerList, _ := strings.Cut(line[4:], " | ")
 		if got := evaluate(t, strings.TrimPrefix(text, " "), parseHeaders(headerList)); got != line[:1] {
 			t.Errorf("%s: got %s", line, got)
 		}
 	}
-	if cases < 300 {
-		t.Errorf("got %d cases, want at least 300", cases)
+	if caseCount < 300 {
+		t.Errorf("got %d cases, want at least 300", caseCount)
 	}
 }
 
@@ -158,7 +158,7 @@ func TestLimits(t *testing.T) {
 	selectorOfLength := func(n int) string { return "a = '" + strings.Repeat("x", n-6) + "'" }
 	for _, c := range []struct {
 		name, text string
-		ok         bool
+		wantValid  bool
 	}{
 		{"maximum length", selectorOfLength(selector.MaxLength), true},
 		{"too long", selectorOfLength(selector.MaxLength + 1), false},
@@ -173,7 +173,7 @@ func TestLimits(t *testing.T) {
 		{"too long a pattern", "a LIKE '%" + strings.Repeat("x", 256) + "%'", false},
 	} {
 		s, err := selector.Parse(c.text)
-		if (err == nil) != c.ok {
+		if (err == nil) != c.wantValid {
 			t.Errorf("%s: got %v", c.name, err)
 		}
 		if err == nil {

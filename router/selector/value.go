@@ -125,17 +125,17 @@ func parseNumber(s string) (value, bool) {
 // classifyDecimal reports whether s is a decimal number (ok) and whether it is an integer. The strconv functions are
 // unsuitable for this check, because they accept other formats too and allocate an error for invalid input.
 func classifyDecimal(s string) (isInteger, ok bool) {
-	n, rest := skipDigits(trimSign(s))
+	digitCount, rest := skipDigits(trimSign(s))
 	isInteger = rest == ""
 	if !isInteger && rest[0] == '.' {
-		m := 0
-		m, rest = skipDigits(rest[1:])
-		n += m
+		fractionDigits := 0
+		fractionDigits, rest = skipDigits(rest[1:])
+		digitCount += fractionDigits
 	}
-	if n > 0 && rest != "" && rest[0]|0x20 == 'e' {
-		n, rest = skipDigits(trimSign(rest[1:]))
+	if digitCount > 0 && rest != "" && rest[0]|0x20 == 'e' {
+		digitCount, rest = skipDigits(trimSign(rest[1:]))
 	}
-	return isInteger, n > 0 && rest == ""
+	return isInteger, digitCount > 0 && rest == ""
 }
 
 func trimSign(s string) string {

@@ -22,7 +22,7 @@ type scenario struct {
 	loginRoles []string
 }
 
-// channelTokens are the tokens from which test channels are built. Rules never use the last token, "z".
+// channelAlphabet holds the tokens from which test channels are built. Rules never use the last token, "z".
 var channelAlphabet = []string{"a", "b", "al", "z"}
 
 // maxPatternTokens is the maximum number of tokens in a rule or subscription. Channels may have one more.

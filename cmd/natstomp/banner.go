@@ -24,12 +24,12 @@ func startupBanner(build buildInfo, config settings.Loaded, status connector.Sta
 	for _, l := range status.Listeners {
 		addLine(l.Name, l.Address)
 	}
-	n := status.NATS
-	if n.Mode == "embedded" {
-		addLine("nats", "embedded nats-server "+n.ServerVersion+", store "+n.StoreDir)
-		addLine("nats clients", describeNATSListener(n.ClientAddress))
+	natsStatus := status.NATS
+	if natsStatus.Mode == "embedded" {
+		addLine("nats", "embedded nats-server "+natsStatus.ServerVersion+", store "+natsStatus.StoreDir)
+		addLine("nats clients", describeNATSListener(natsStatus.ClientAddress))
 	} else {
-		addLine("nats", describeExternalNATS(n))
+		addLine("nats", describeExternalNATS(natsStatus))
 	}
 	if status.Durability != "" {
 		addLine("durability", describeDurability(status.Durability))
@@ -51,17 +51,17 @@ func describeNATSListener(address string) string {
 }
 
 // describeExternalNATS returns the banner text for an external NATS server or cluster.
-func describeExternalNATS(n connector.NATSStatus) string {
-	if n.ServerVersion == "" {
-		return "external, at " + n.Address + ", not connected"
+func describeExternalNATS(natsStatus connector.NATSStatus) string {
+	if natsStatus.ServerVersion == "" {
+		return "external, at " + natsStatus.Address + ", not connected"
 	}
-	text := "external nats-server " + n.ServerVersion + " " + n.ServerName
-	if n.Cluster != "" {
-		text += " of the cluster " + n.Cluster
+	text := "external nats-server " + natsStatus.ServerVersion + " " + natsStatus.ServerName
+	if natsStatus.Cluster != "" {
+		text += " of the cluster " + natsStatus.Cluster
 	}
-	text += ", at " + n.Address
-	if n.Replicas > 0 {
-		text += fmt.Sprintf(", new streams with replicas: %d", n.Replicas)
+	text += ", at " + natsStatus.Address
+	if natsStatus.Replicas > 0 {
+		text += fmt.Sprintf(", new streams with replicas: %d", natsStatus.Replicas)
 	}
 	return text
 }

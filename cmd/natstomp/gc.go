@@ -23,13 +23,13 @@ func gcPercent(liveBytes uint64) int {
 // has about 2 MiB of live data. With the default GOGC it would collect every few thousand messages and lose a tenth of
 // its throughput. memory_limit and GOMEMLIMIT still take precedence.
 func tuneGC(currentPercent int) {
-	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}}
-	metrics.Read(live)
-	newPercent := gcPercent(live[0].Value.Uint64() + live[1].Value.Uint64())
+	liveSamples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}}
+	metrics.Read(liveSamples)
+	newPercent := gcPercent(liveSamples[0].Value.Uint64() + liveSamples[1].Value.Uint64())
 	if newPercent != currentPercent { // SetGCPercent stops the world, so avoid needless calls.
 		debug.SetGCPercent(newPercent)
 	}
-	// The cleanup runs after the next collection. The object contains a pointer, which keeps the runtime from batching
-	// it with other tiny allocations.
+	// AddCleanup runs tuneGC again after the next collection. The dummy object contains a pointer, so that the runtime
+	// does not batch it with other tiny allocations, which could keep it alive.
 	runtime.AddCleanup(new(*byte), tuneGC, newPercent)
 }

@@ -130,9 +130,9 @@ func (c *runningCommand) waitSubscribed(t *testing.T) {
 	})
 }
 
-// startFakeBroker starts a STOMP server for one connection. The server records each frame in the returned channel and
-// sends the frames that respond returns. It adds CONNECTED, unless respond handles the CONNECT, and any requested
-// RECEIPT.
+// startFakeBroker starts a STOMP server for one connection. The server records each received frame in the returned
+// channel and replies with the frames that respond returns. If respond returns nil for CONNECT, the server sends
+// CONNECTED. The server also sends a RECEIPT for each frame that requests one.
 func startFakeBroker(t *testing.T, respond func(f *frame.Frame) []frame.Frame) (url string, frames chan frame.Frame) {
 	t.Helper()
 	l := listenLoopback(t)

@@ -17,16 +17,16 @@ func TestNotifyReady(t *testing.T) {
 	if err := notifyReady(p); err == nil {
 		t.Error("missing socket: got no error")
 	}
-	manager, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socketPath, Net: "unixgram"})
+	systemdSocket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socketPath, Net: "unixgram"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer manager.Close()
+	defer systemdSocket.Close()
 	if err := notifyReady(p); err != nil {
 		t.Fatal(err)
 	}
 	buf := make([]byte, 100)
-	if n, err := manager.Read(buf); err != nil || string(buf[:n]) != "READY=1" {
+	if n, err := systemdSocket.Read(buf); err != nil || string(buf[:n]) != "READY=1" {
 		t.Errorf("got %q, %v", buf[:n], err)
 	}
 }

@@ -19,11 +19,11 @@ import (
 func TestRequest(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		name, destination, replyTo string
-		args                       []string
-		headers                    []frame.Header
-		code                       int
-		stdout, stderr             string
+		name, destination, wantReplyToPrefix string
+		args                                 []string
+		replyHeaders                         []frame.Header
+		wantCode                             int
+		wantStdout, wantStderr               string
 	}{
 		{"query", "/query/stock", "/reply/", nil, nil, 0, "12\n", ""},
 		{"alias", "commands/go", "/reply/", nil, []frame.Header{client.Header("x-executed", "true")}, 0, "12\n", ""},
@@ -38,13 +38,13 @@ func TestRequest(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			url, frames := startFakeBroker(t, func(f *frame.Frame) []frame.Frame {
 				if f.Command == frame.Send {
-					return replyFrames(f, "12", tt.headers...)
+					return replyFrames(f, "12", tt.replyHeaders...)
 				}
 				return nil
 			})
-			stdout := runAndCheck(t, tt.code, tt.stderr, append([]string{"request", "--url", url, tt.destination, "tea"}, tt.args...)...)
-			if !strings.HasSuffix(stdout, tt.stdout) || tt.stdout == "" && stdout != "" {
-				t.Errorf("got %q, want %q", stdout, tt.stdout)
+			stdout := runAndCheck(t, tt.wantCode, tt.wantStderr, append([]string{"request", "--url", url, tt.destination, "tea"}, tt.args...)...)
+			if !strings.HasSuffix(stdout, tt.wantStdout) || tt.wantStdout == "" && stdout != "" {
+				t.Errorf("got %q, want %q", stdout, tt.wantStdout)
 			}
 			var got []string
 			var send frame.Frame
@@ -57,10 +57,10 @@ func TestRequest(t *testing.T) {
 			}
 			replyTo := send.Get("reply-to")
 			want := []string{"CONNECT ", "SUBSCRIBE " + replyTo, "SEND " + tt.destination}
-			if tt.replyTo != "/reply/" {
+			if tt.wantReplyToPrefix != "/reply/" {
 				want = []string{"CONNECT ", "SEND " + tt.destination}
 			}
-			if fmt.Sprint(got) != fmt.Sprint(want) || !strings.HasPrefix(replyTo, tt.replyTo) || len(replyTo) < len(tt.replyTo)+20 || string(send.Body) != "tea" {
+			if fmt.Sprint(got) != fmt.Sprint(want) || !strings.HasPrefix(replyTo, tt.wantReplyToPrefix) || len(replyTo) < len(tt.wantReplyToPrefix)+20 || string(send.Body) != "tea" {
 				t.Errorf("got %q to %q, want %q", got, replyTo, want)
 			}
 			if tt.name == "user headers" && (send.Get("correlation-id") != "mine" || send.Get("timeout") != "22500") {

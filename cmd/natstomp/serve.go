@@ -73,9 +73,9 @@ func serve(p cli.Process, config settings.Loaded, signals, hangups <-chan os.Sig
 		_ = cli.WriteWithTimeout(p.Stdout, "natstomp lets in everybody who reaches it: allow_insecure is on and auth.mode is none\n")
 	}
 	logger, level := newLogger(config.Config.Log, p.Stderr)
-	queue := logqueue.New(logger.Handler())
-	defer queue.Flush(cli.WriteTimeout)
-	log := slog.New(queue)
+	logQueue := logqueue.New(logger.Handler())
+	defer logQueue.Flush(cli.WriteTimeout)
+	log := slog.New(logQueue)
 	slog.SetDefault(log) // Route the log output of libraries through the non-blocking queue too.
 	for _, w := range config.Warnings {
 		log.Warn("configuration", "warning", w)
@@ -116,8 +116,8 @@ type auditedServer struct {
 // Reload implements server.
 func (a auditedServer) Reload() error { return errors.Join(a.auditFile.reopen(), a.Server.Reload()) }
 
-// runServer starts the server and calls onReady. It then reloads the server for each value on hangups, and stops it at
-// the first value on signals.
+// runServer starts the server and calls onReady. It then reloads the server on each SIGHUP received from hangups, and
+// stops the server on the first SIGINT or SIGTERM received from signals.
 func runServer(s server, log *slog.Logger, onReady func(), signals, hangups <-chan os.Signal) error {
 	switch err := startServer(s, log, signals); {
 	case errors.Is(err, errStoppedBeforeReady):

@@ -18,8 +18,8 @@ import (
 // fakeServer implements server. Start and Shutdown call the corresponding function if it is not nil.
 type fakeServer struct {
 	start, shutdown func(ctx context.Context) error
-	shutdowns       int
-	reloads         chan struct{}
+	shutdownCount   int
+	reloadCalls     chan struct{}
 }
 
 func (f *fakeServer) Start(ctx context.Context) error {
@@ -30,7 +30,7 @@ func (f *fakeServer) Start(ctx context.Context) error {
 }
 
 func (f *fakeServer) Shutdown(ctx context.Context) error {
-	f.shutdowns++
+	f.shutdownCount++
 	if f.shutdown == nil {
 		return nil
 	}
@@ -38,7 +38,7 @@ func (f *fakeServer) Shutdown(ctx context.Context) error {
 }
 
 func (f *fakeServer) Reload() error {
-	f.reloads <- struct{}{}
+	f.reloadCalls <- struct{}{}
 	return errors.New("reload error that must not stop the server")
 }
 
@@ -54,67 +54,67 @@ func TestRunServer(t *testing.T) {
 	errFailed := errors.New("failed")
 	term, interrupt := syscall.SIGTERM, syscall.SIGINT
 	for _, test := range []struct {
-		name      string
-		server    fakeServer
-		signals   []os.Signal // sent before the server starts
-		onReady   []os.Signal
-		want      error
-		ready     bool
-		shutdowns int
+		name               string
+		server             fakeServer
+		signalsBeforeStart []os.Signal // sent before the server starts
+		signalsWhenReady   []os.Signal
+		want               error
+		wantReady          bool
+		wantShutdowns      int
 	}{
-		{name: "SIGTERM", onReady: []os.Signal{term}, ready: true, shutdowns: 1},
-		{name: "SIGINT", onReady: []os.Signal{interrupt}, ready: true, shutdowns: 1},
+		{name: "SIGTERM", signalsWhenReady: []os.Signal{term}, wantReady: true, wantShutdowns: 1},
+		{name: "SIGINT", signalsWhenReady: []os.Signal{interrupt}, wantReady: true, wantShutdowns: 1},
 		{name: "a failed start", server: fakeServer{start: func(context.Context) error { return errFailed }}, want: errFailed},
 		{
 			name: "a failed stop", server: fakeServer{shutdown: func(context.Context) error { return errFailed }},
-			onReady: []os.Signal{term}, want: errFailed, ready: true, shutdowns: 1,
+			signalsWhenReady: []os.Signal{term}, want: errFailed, wantReady: true, wantShutdowns: 1,
 		},
-		{name: "signal cancels the start", server: fakeServer{start: blockUntilCanceled}, signals: []os.Signal{term}},
+		{name: "signal cancels the start", server: fakeServer{start: blockUntilCanceled}, signalsBeforeStart: []os.Signal{term}},
 		{
-			name: "signal during a start that still succeeds", signals: []os.Signal{term}, shutdowns: 1,
+			name: "signal during a start that still succeeds", signalsBeforeStart: []os.Signal{term}, wantShutdowns: 1,
 			server: fakeServer{start: func(ctx context.Context) error { <-ctx.Done(); return nil }},
 		},
 		{
-			name: "signal during a start that fails", signals: []os.Signal{term}, want: errFailed,
+			name: "signal during a start that fails", signalsBeforeStart: []os.Signal{term}, want: errFailed,
 			server: fakeServer{start: func(ctx context.Context) error { <-ctx.Done(); return errFailed }},
 		},
 		{
-			name: "two signals during the start", signals: []os.Signal{term, term}, want: errForcedStop,
+			name: "two signals during the start", signalsBeforeStart: []os.Signal{term, term}, want: errForcedStop,
 			server: fakeServer{start: func(context.Context) error { select {} }},
 		},
 	} {
 		signals := make(chan os.Signal, 2)
-		for _, s := range test.signals {
+		for _, s := range test.signalsBeforeStart {
 			signals <- s
 		}
 		ready := false
 		err := runServer(&test.server, slog.New(slog.DiscardHandler), func() {
 			ready = true
-			for _, s := range test.onReady {
+			for _, s := range test.signalsWhenReady {
 				signals <- s
 			}
 		}, signals, nil)
 		if !errors.Is(err, test.want) || (err == nil) != (test.want == nil) {
 			t.Errorf("%s: got %v, want %v", test.name, err, test.want)
 		}
-		if ready != test.ready || test.server.shutdowns != test.shutdowns {
-			t.Errorf("%s: got ready %v and %d shutdowns, want %v and %d", test.name, ready, test.server.shutdowns, test.ready, test.shutdowns)
+		if ready != test.wantReady || test.server.shutdownCount != test.wantShutdowns {
+			t.Errorf("%s: got ready %v and %d shutdowns, want %v and %d", test.name, ready, test.server.shutdownCount, test.wantReady, test.wantShutdowns)
 		}
 	}
 }
 
 func TestHangupReloads(t *testing.T) {
 	signals, hangups := make(chan os.Signal, 1), make(chan os.Signal, 1)
-	s := &fakeServer{reloads: make(chan struct{})}
+	s := &fakeServer{reloadCalls: make(chan struct{})}
 	done := make(chan error)
 	go func() { done <- runServer(s, slog.New(slog.DiscardHandler), func() {}, signals, hangups) }()
 	for range 2 {
 		hangups <- syscall.SIGHUP
-		<-s.reloads
+		<-s.reloadCalls
 	}
 	signals <- syscall.SIGTERM
-	if err := <-done; err != nil || s.shutdowns != 1 {
-		t.Errorf("got %v and %d shutdowns, want no error and one shutdown", err, s.shutdowns)
+	if err := <-done; err != nil || s.shutdownCount != 1 {
+		t.Errorf("got %v and %d shutdowns, want no error and one shutdown", err, s.shutdownCount)
 	}
 }
 

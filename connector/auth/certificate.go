@@ -12,7 +12,7 @@ import (
 func identityFromCertificate(cert *x509.Certificate) (Identity, error) {
 	var subject pkix.RDNSequence // cert.Subject would reorder the attributes.
 	if rest, err := asn1.Unmarshal(cert.RawSubject, &subject); err != nil || len(rest) > 0 {
-		return Identity{}, refusedError(CodeIdentity, "certificate: no distinguished name")
+		return Identity{}, newRefusedError(CodeIdentity, "certificate: no distinguished name")
 	}
 	name := subject.String()
 	switch {
@@ -24,7 +24,7 @@ func identityFromCertificate(cert *x509.Certificate) (Identity, error) {
 		name = cert.DNSNames[0]
 	}
 	if err := CheckName(name); err != nil {
-		return Identity{}, refusedError(CodeIdentity, "certificate: the name "+err.Error())
+		return Identity{}, newRefusedError(CodeIdentity, "certificate: the name "+err.Error())
 	}
 	return Identity{Name: name, Expires: cert.NotAfter, Source: SourceCertificate}, nil
 }

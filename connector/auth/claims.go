@@ -12,7 +12,7 @@ const maxRoles = 256
 // claims holds the claims of a verified token.
 type claims map[string]any
 
-// time returns a time claim that checkTimes has already validated.
+// time returns the named claim, such as "exp", as a time. checkTimeClaims must have validated the claim.
 func (c claims) time(name string) time.Time {
 	seconds, _ := c[name].(float64)
 	whole, fraction := math.Modf(seconds)
@@ -23,7 +23,7 @@ func (c claims) time(name string) time.Time {
 // refused and the remaining claims are not tried.
 func (c claims) clientName(claimNames []string) (string, error) {
 	if c.isRefreshToken() {
-		return "", refusedError(CodeIdentity, "token: it is for the issuer, not for us")
+		return "", newRefusedError(CodeIdentity, "token: it is for the issuer, not for us")
 	}
 	for _, claim := range claimNames {
 		value, ok := c[claim]
@@ -32,14 +32,14 @@ func (c claims) clientName(claimNames []string) (string, error) {
 		}
 		name, ok := value.(string)
 		if !ok {
-			return "", refusedError(CodeIdentity, "token: the identity is no text")
+			return "", newRefusedError(CodeIdentity, "token: the identity is no text")
 		}
 		if err := CheckName(name); err != nil {
-			return "", refusedError(CodeIdentity, "token: the identity "+err.Error())
+			return "", newRefusedError(CodeIdentity, "token: the identity "+err.Error())
 		}
 		return name, nil
 	}
-	return "", refusedError(CodeIdentity, "token: no claim names the client")
+	return "", newRefusedError(CodeIdentity, "token: no claim names the client")
 }
 
 // isRefreshToken reports whether the token declares itself a refresh, offline or logout token. Issuers sign these with
@@ -56,8 +56,8 @@ func (c claims) isRefreshToken() bool {
 }
 
 // roles returns the roles in a claim, which is either a list of strings or one space-separated string like "scope" (RFC
-// 8693, 4.2). An empty list, null or a missing claim means no roles. A malformed role refuses the token instead of
-// being skipped, because the policy may have a deny rule for that role.
+// 8693, 4.2). An empty list, null or a missing claim means no roles. A malformed role is an error and is not skipped,
+// because the policy may have a deny rule for that role.
 func (c claims) roles(claim string) ([]string, error) {
 	value, ok := c.lookup(claim)
 	if !ok || value == nil || claim == "" {
@@ -71,19 +71,19 @@ func (c claims) roles(claim string) ([]string, error) {
 		for _, element := range v {
 			role, ok := element.(string)
 			if !ok {
-				return nil, refusedError(CodeClaims, "token: a role is no text")
+				return nil, newRefusedError(CodeClaims, "token: a role is no text")
 			}
 			roles = append(roles, role)
 		}
 	default:
-		return nil, refusedError(CodeClaims, "token: the roles are neither a list nor a text")
+		return nil, newRefusedError(CodeClaims, "token: the roles are neither a list nor a text")
 	}
 	if len(roles) > maxRoles {
-		return nil, refusedError(CodeClaims, "token: there are more than 256 roles")
+		return nil, newRefusedError(CodeClaims, "token: there are more than 256 roles")
 	}
 	for _, role := range roles {
-		if err := checkText(role); err != nil {
-			return nil, refusedError(CodeClaims, "token: a role "+err.Error())
+		if err := checkNameOrRole(role); err != nil {
+			return nil, newRefusedError(CodeClaims, "token: a role "+err.Error())
 		}
 	}
 	return roles, nil

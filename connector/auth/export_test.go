@@ -30,17 +30,17 @@ func (t *LoginThrottle) AddressCount() int {
 func (s *Service) CachedLogins() (n int, digests []byte) {
 	s.users.mu.Lock()
 	defer s.users.mu.Unlock()
-	for _, v := range s.users.cache {
+	for _, v := range s.users.loginCache {
 		digests = append(digests, v.digest[:]...)
 	}
-	return len(s.users.cache), digests
+	return len(s.users.loginCache), digests
 }
 
-// CountChecks returns a counter of all bcrypt comparisons from now on.
-func (s *Service) CountChecks() *atomic.Int64 {
+// CountBcryptComparisons returns a counter of all bcrypt comparisons from now on.
+func (s *Service) CountBcryptComparisons() *atomic.Int64 {
 	var n atomic.Int64
-	compare := s.users.compare
-	s.users.compare = func(hash, passcode []byte) error {
+	compare := s.users.compareHash
+	s.users.compareHash = func(hash, passcode []byte) error {
 		n.Add(1)
 		return compare(hash, passcode)
 	}
@@ -58,17 +58,17 @@ func (s FairSemaphore) WaiterCount() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := 0
-	for _, queue := range s.queues {
+	for _, queue := range s.waitersByAddr {
 		n += len(queue)
 	}
 	return n
 }
 
 // QueueCounts returns the number of per-address queues and the length of the round-robin order.
-func (s FairSemaphore) QueueCounts() (queues, order int) {
+func (s FairSemaphore) QueueCounts() (queueCount, orderLen int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.queues), len(s.order)
+	return len(s.waitersByAddr), len(s.addrOrder)
 }
 
 // Acquire waits for a slot.

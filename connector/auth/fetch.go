@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// fetchTimeout bounds one fetch, including redirects.
+	// fetchTimeout limits one download of a key set, including redirects.
 	fetchTimeout = 10 * time.Second
 	// maxResponseSize is the maximum size of a key set response, in bytes.
 	maxResponseSize = 1 << 20
@@ -21,11 +21,11 @@ const (
 	maxRedirects = 3
 )
 
-// fetcher downloads key sets. It uses HTTPS only.
-type fetcher struct{ client *http.Client }
+// jwksFetcher downloads JSON Web Key Sets. It uses HTTPS only.
+type jwksFetcher struct{ client *http.Client }
 
-// newFetcher returns a fetcher that trusts the CAs in roots, or the system's CAs if roots is nil.
-func newFetcher(roots *x509.CertPool) *fetcher {
+// newJWKSFetcher returns a jwksFetcher that trusts the CAs in roots, or the system's CAs if roots is nil.
+func newJWKSFetcher(roots *x509.CertPool) *jwksFetcher {
 	transport := &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
 		TLSClientConfig:        &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots},
@@ -42,11 +42,11 @@ func newFetcher(roots *x509.CertPool) *fetcher {
 		}
 		return nil
 	}
-	return &fetcher{&http.Client{Transport: transport, CheckRedirect: checkRedirect, Timeout: fetchTimeout}}
+	return &jwksFetcher{&http.Client{Transport: transport, CheckRedirect: checkRedirect, Timeout: fetchTimeout}}
 }
 
 // get returns the response body. Errors name only the host, because the rest of the URL may contain a secret.
-func (f *fetcher) get(ctx context.Context, u *url.URL) ([]byte, error) {
+func (f *jwksFetcher) get(ctx context.Context, u *url.URL) ([]byte, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
 		return nil, fmt.Errorf("%s: no request can be made", u.Host)

@@ -57,21 +57,21 @@ func replaceFile(t *testing.T, path string, text []byte) {
 
 // Short names for the helpers in package tokens.
 type (
-	signer = tokens.Signer
-	values = tokens.Values
+	signer     = tokens.Signer
+	jsonFields = tokens.Values
 )
 
-const secret = tokens.Secret
+const hmacSecret = tokens.Secret
 
 var (
-	signers   = tokens.Signers
-	newEC     = tokens.NewECKey
-	publicPEM = tokens.PublicPEM
-	jwk       = tokens.JWK
-	jwks      = tokens.KeySet
-	signToken = tokens.Sign
-	jwtConfig = tokens.Config
-	b64       = tokens.Base64
+	signers      = tokens.Signers
+	newECKey     = tokens.NewECKey
+	publicPEM    = tokens.PublicPEM
+	jwk          = tokens.JWK
+	jwks         = tokens.KeySet
+	signToken    = tokens.Sign
+	jwtConfig    = tokens.Config
+	encodeBase64 = tokens.Base64
 )
 
 func mustNewService(t *testing.T, cfg auth.Config, c *fakeClock) *auth.Service {

@@ -46,7 +46,8 @@ type Identity struct {
 	Name string
 	// Roles are the roles from the token or the users file, without the "role:" prefix.
 	Roles []string
-	// Expires is the time at which the session must be closed, including the leeway. Zero means never.
+	// Expires is the time at which the session must be closed. For a token it includes the allowed clock skew
+	// (JWT.Leeway). Zero means never.
 	Expires time.Time
 	// Source says how Name was established.
 	Source Source
@@ -83,4 +84,4 @@ const (
 // Error returns RefusedText, which is safe to send to the client.
 func (*RefusedError) Error() string { return RefusedText }
 
-func refusedError(code, reason string) error { return &RefusedError{Code: code, Reason: reason} }
+func newRefusedError(code, reason string) error { return &RefusedError{Code: code, Reason: reason} }

@@ -39,8 +39,8 @@ func privatePEM(t *testing.T, key any) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
 }
 
-// smallRSA returns a 1024-bit RSA public key, which is below the accepted minimum.
-func smallRSA(t *testing.T) *rsa.PublicKey {
+// undersizedRSAKey returns a 1024-bit RSA public key, which is below the accepted minimum.
+func undersizedRSAKey(t *testing.T) *rsa.PublicKey {
 	t.Helper()
 	n := new(big.Int).Lsh(big.NewInt(1), 1023)
 	return &rsa.PublicKey{N: n.Add(n, big.NewInt(1)), E: 65537}
@@ -70,7 +70,7 @@ func selfSignedPEM(t *testing.T, key any) []byte {
 // It covers report FR-123 (see test/field/reports_test.go).
 func TestCertificateIdentity(t *testing.T) {
 	t.Parallel()
-	key := newEC(elliptic.P256())
+	key := newECKey(elliptic.P256())
 	spiffe := &url.URL{Scheme: "spiffe", Host: "example.org", Path: "/billing"}
 	subject := pkix.Name{CommonName: "alice", Organization: []string{"Example, Inc."}, Country: []string{"DE"}}
 	s, err := auth.New(usersConfig(t, "alice:"+bcryptHash(t, "wonderland")))
@@ -107,9 +107,9 @@ func TestCertificateIdentity(t *testing.T) {
 func TestPresentedCredentialsOverrideCertificate(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
-	cert := newCertificate(t, x509.Certificate{DNSNames: []string{"host"}}, newEC(elliptic.P256()))
-	users := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), c)
-	tokens := mustNewService(t, jwtConfig(t), c)
+	cert := newCertificate(t, x509.Certificate{DNSNames: []string{"host"}}, newECKey(elliptic.P256()))
+	usersService := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), c)
+	jwtService := mustNewService(t, jwtConfig(t), c)
 	noAuth := mustNewService(t, auth.Config{Mode: auth.ModeNone}, c)
 	validToken := signToken(t, c.Now(), signers()["HS256"], nil, nil)
 	for _, tt := range []struct {
@@ -118,14 +118,14 @@ func TestPresentedCredentialsOverrideCertificate(t *testing.T) {
 		c    auth.Credentials
 		want string
 	}{
-		{"users, good passcode", users, auth.Credentials{Login: "alice", Passcode: "wonderland", Certificate: cert}, "alice"},
-		{"users, wrong passcode", users, auth.Credentials{Login: "alice", Passcode: "x", Certificate: cert}, ""},
-		{"users, none", users, auth.Credentials{Certificate: cert}, "host"},
-		{"jwt, good token", tokens, auth.Credentials{Passcode: validToken, Certificate: cert}, "alice"},
-		{"jwt, wrong token", tokens, auth.Credentials{Passcode: validToken + "x", Certificate: cert}, ""},
-		{"jwt, wrong bearer", tokens, auth.Credentials{Token: validToken + "x", Certificate: cert}, ""},
-		{"jwt, passcode before bearer", tokens, auth.Credentials{Passcode: "x", Token: validToken}, ""},
-		{"jwt, none", tokens, auth.Credentials{Login: "alice", Certificate: cert}, "host"},
+		{"users, good passcode", usersService, auth.Credentials{Login: "alice", Passcode: "wonderland", Certificate: cert}, "alice"},
+		{"users, wrong passcode", usersService, auth.Credentials{Login: "alice", Passcode: "x", Certificate: cert}, ""},
+		{"users, none", usersService, auth.Credentials{Certificate: cert}, "host"},
+		{"jwt, good token", jwtService, auth.Credentials{Passcode: validToken, Certificate: cert}, "alice"},
+		{"jwt, wrong token", jwtService, auth.Credentials{Passcode: validToken + "x", Certificate: cert}, ""},
+		{"jwt, wrong bearer", jwtService, auth.Credentials{Token: validToken + "x", Certificate: cert}, ""},
+		{"jwt, passcode before bearer", jwtService, auth.Credentials{Passcode: "x", Token: validToken}, ""},
+		{"jwt, none", jwtService, auth.Credentials{Login: "alice", Certificate: cert}, "host"},
 		{"none, certificate", noAuth, auth.Credentials{Login: "alice", Passcode: "x", ClientID: "c", Certificate: cert}, "host"},
 		{"none, client-id", noAuth, auth.Credentials{Login: "alice", Passcode: "x", ClientID: "c"}, "c"},
 		{"none, login", noAuth, auth.Credentials{Login: "role:a\n", Passcode: "x"}, "role:a\n"},
@@ -147,7 +147,7 @@ func TestCheckNameRandomInput(t *testing.T) {
 	pieces := []string{"a", "Z", "9", "_", "-", ".", "*", ">", "/", "$", " ", "role:", "ROLE:", "ü", "\u2028", "\ufeff", "😀", "\n", "\r", "\x00", "\x7f", "\u0085", "\xff", "\ufffd", strings.Repeat("x", 250)}
 	printable := regexp.MustCompile(`^[A-Za-z0-9_-]{1,256}$`)
 	r := mathrand.New(mathrand.NewPCG(1, 2))
-	accepted := 0
+	acceptedCount := 0
 	for range tier.Pick(20_000, 20_000, 100_000) {
 		var b strings.Builder
 		for range r.IntN(6) {
@@ -160,7 +160,7 @@ func TestCheckNameRandomInput(t *testing.T) {
 			t.Fatalf("%q: got %v, want valid %t", name, err, valid)
 		}
 		if valid {
-			accepted++
+			acceptedCount++
 		}
 		session := auth.Identity{Name: name}.Session()
 		if !printable.MatchString(session) {
@@ -170,8 +170,8 @@ func TestCheckNameRandomInput(t *testing.T) {
 			t.Fatalf("%q: got the session %q of another length", name, session)
 		}
 	}
-	if accepted < 1_000 {
-		t.Errorf("only %d names were accepted", accepted)
+	if acceptedCount < 1_000 {
+		t.Errorf("only %d names were accepted", acceptedCount)
 	}
 }
 
@@ -189,7 +189,7 @@ func TestTokenPreservesName(t *testing.T) {
 			}
 		}
 		name := string(runes)
-		i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), signers()["HS256"], nil, values{"sub": name})})
+		i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"sub": name})})
 		if want := auth.CheckName(name) == nil; (err == nil) != want || want && i.Name != name {
 			t.Fatalf("%q: got %q, %v", name, i.Name, err)
 		}
@@ -210,7 +210,7 @@ func TestSessionWithoutName(t *testing.T) {
 
 func TestBearer(t *testing.T) {
 	t.Parallel()
-	for _, tt := range []struct{ authorization, cookies, cookie, want string }{
+	for _, tt := range []struct{ authorization, cookieHeader, cookieName, want string }{
 		{"Bearer abc", "", "", "abc"},
 		{"bearer  abc", "", "", "abc"},
 		{"Bearer", "", "", ""},
@@ -226,8 +226,8 @@ func TestBearer(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.Header.Set("Authorization", tt.authorization)
-		r.Header.Set("Cookie", tt.cookies)
-		if got := auth.Bearer(r, tt.cookie); got != tt.want {
+		r.Header.Set("Cookie", tt.cookieHeader)
+		if got := auth.Bearer(r, tt.cookieName); got != tt.want {
 			t.Errorf("%+v: got %q", tt, got)
 		}
 	}
@@ -243,16 +243,16 @@ func TestLoginThrottle(t *testing.T) {
 			t.Errorf("refusal %d: got %v, want none", n+1, got)
 		}
 	}
-	last := time.Duration(0)
+	lastDelay := time.Duration(0)
 	for n := range 100 {
 		got := throttle.RecordFailure(a)
-		if got < last || got <= 0 || got > time.Second {
-			t.Fatalf("refusal %d: got %v after %v", n+6, got, last)
+		if got < lastDelay || got <= 0 || got > time.Second {
+			t.Fatalf("refusal %d: got %v after %v", n+6, got, lastDelay)
 		}
-		last = got
+		lastDelay = got
 	}
-	if last != time.Second {
-		t.Errorf("got %v at most, want 1 s", last)
+	if lastDelay != time.Second {
+		t.Errorf("got %v at most, want 1 s", lastDelay)
 	}
 	if got := throttle.RecordFailure(b); got != 0 {
 		t.Errorf("another address: got %v", got)
@@ -271,12 +271,12 @@ func TestLoginThrottle(t *testing.T) {
 		}
 	}
 	// Addresses in one /64 share an entry, and so do an IPv4 address and its IPv4-mapped form.
-	net6 := netip.MustParseAddr("2001:db8::1")
+	ipv6Addr := netip.MustParseAddr("2001:db8::1")
 	for n := range 10 {
-		if got := throttle.RecordFailure(net6); (got > 0) != (n >= 5) {
+		if got := throttle.RecordFailure(ipv6Addr); (got > 0) != (n >= 5) {
 			t.Errorf("IPv6 refusal %d: got %v", n+1, got)
 		}
-		net6 = net6.Next()
+		ipv6Addr = ipv6Addr.Next()
 	}
 	for range 5 {
 		throttle.RecordFailure(netip.MustParseAddr("203.0.113.9"))
@@ -286,25 +286,25 @@ func TestLoginThrottle(t *testing.T) {
 	}
 }
 
-// TestLoginThrottleIsBounded checks that the table does not grow beyond its limit and that further addresses share one
-// entry.
+// TestLoginThrottleIsBounded checks that the throttle tracks a limited number of addresses, and that all further
+// addresses share one entry.
 func TestLoginThrottleIsBounded(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	throttle := auth.NewLoginThrottleWithClock(c.Now)
 	addr := netip.MustParseAddr("10.0.0.0")
-	delayed := 0
+	delayedCount := 0
 	for range 30_000 {
 		if throttle.RecordFailure(addr) > 0 {
-			delayed++
+			delayedCount++
 		}
 		addr = addr.Next()
 	}
 	if n := throttle.AddressCount(); n > 10_001 {
 		t.Errorf("got %d addresses", n)
 	}
-	if delayed < 19_000 {
-		t.Errorf("only %d failures were delayed", delayed)
+	if delayedCount < 19_000 {
+		t.Errorf("only %d failures were delayed", delayedCount)
 	}
 	c.advance(3 * time.Second)
 	if got := throttle.RecordFailure(addr); got != 0 || throttle.AddressCount() != 1 {
@@ -315,12 +315,12 @@ func TestLoginThrottleIsBounded(t *testing.T) {
 // FuzzToken checks that arbitrary input is never accepted as a token and never causes a panic.
 func FuzzToken(f *testing.F) {
 	c := newFakeClock()
-	s, err := auth.NewWithClock(auth.Config{Mode: auth.ModeJWT, JWT: auth.JWT{HMACSecret: func() string { return secret }, ClientIDClaims: []string{"sub"}}}, c.Now)
+	s, err := auth.NewWithClock(auth.Config{Mode: auth.ModeJWT, JWT: auth.JWT{HMACSecret: func() string { return hmacSecret }, ClientIDClaims: []string{"sub"}}}, c.Now)
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Add("a.b.c")
-	f.Add(b64(`{"alg":"HS256"}`) + "." + b64(`{"sub":"a","exp":1893553445}`) + ".c2ln")
+	f.Add(encodeBase64(`{"alg":"HS256"}`) + "." + encodeBase64(`{"sub":"a","exp":1893553445}`) + ".c2ln")
 	f.Fuzz(func(t *testing.T, text string) {
 		if i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: text}); err == nil {
 			t.Errorf("%q: accepted as %+v", text, i)

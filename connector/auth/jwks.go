@@ -15,7 +15,7 @@ import (
 // parseJWKS returns the keys of a JSON Web Key Set (RFC 7517). As section 5 of the RFC recommends, it skips keys of
 // unknown types and keys that are not for signatures. It also skips HMAC secrets unless allowSecrets is set. A set
 // without a usable key is an error.
-func parseJWKS(text []byte, allowSecrets bool) ([]key, error) {
+func parseJWKS(text []byte, allowSecrets bool) ([]jwtKey, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
@@ -25,7 +25,7 @@ func parseJWKS(text []byte, allowSecrets bool) ([]key, error) {
 	if len(set.Keys) > maxKeys {
 		return nil, fmt.Errorf("has %d keys, more than %d", len(set.Keys), maxKeys)
 	}
-	var keys []key
+	var keys []jwtKey
 	var skipped []string
 	for i, text := range set.Keys {
 		k, err := parseJWK(text, allowSecrets)
@@ -42,14 +42,14 @@ func parseJWKS(text []byte, allowSecrets bool) ([]key, error) {
 }
 
 // parseJWK parses one key. A key without "alg" gets the default algorithm of its type.
-func parseJWK(text []byte, allowSecrets bool) (key, error) {
+func parseJWK(text []byte, allowSecrets bool) (jwtKey, error) {
 	parsed, err := keyfunc.NewJWKJSON(text)
 	if err != nil {
-		return key{}, errors.New("cannot be read") // The library's error may contain the key.
+		return jwtKey{}, errors.New("cannot be read") // The library's error may contain the key.
 	}
 	stored, err := parsed.Storage().KeyReadAll(context.Background())
 	if err != nil || len(stored) != 1 {
-		return key{}, errors.New("cannot be read") // The library's error may contain the key.
+		return jwtKey{}, errors.New("cannot be read") // The library's error may contain the key.
 	}
 	jwk := stored[0].Marshal()
 	var ops []string
@@ -58,16 +58,16 @@ func parseJWK(text []byte, allowSecrets bool) (key, error) {
 	}
 	switch {
 	case jwk.USE != "" && jwk.USE != "sig":
-		return key{}, errors.New("is not for signatures")
+		return jwtKey{}, errors.New("is not for signatures")
 	case len(ops) > 0 && !slices.Contains(ops, "verify"):
-		return key{}, errors.New("is not to verify with")
+		return jwtKey{}, errors.New("is not to verify with")
 	}
 	value := stored[0].Key()
 	if private, ok := value.(interface{ Public() crypto.PublicKey }); ok {
 		value = private.Public()
 	}
 	if _, isSecret := value.([]byte); isSecret && !allowSecrets {
-		return key{}, errors.New("is a secret, which has no place at a URL")
+		return jwtKey{}, errors.New("is a secret, which has no place at a URL")
 	}
 	k, err := newKey(jwk.ALG.String(), value)
 	k.id = jwk.KID

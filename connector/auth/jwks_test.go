@@ -20,20 +20,20 @@ import (
 	"github.com/natstomp/natstomp/test/tokens"
 )
 
-// issuer serves a key set over HTTPS and counts the requests.
-type issuer struct {
+// fakeIssuer serves a JSON Web Key Set over HTTPS and counts the requests.
+type fakeIssuer struct {
 	*httptest.Server
-	requests atomic.Int64
-	mu       sync.Mutex
-	handler  http.HandlerFunc
+	requestCount atomic.Int64
+	mu           sync.Mutex
+	handler      http.HandlerFunc
 }
 
-func newIssuer(t *testing.T, set []byte) *issuer {
+func newFakeIssuer(t *testing.T, set []byte) *fakeIssuer {
 	t.Helper()
-	i := &issuer{}
+	i := &fakeIssuer{}
 	i.serveKeySet(set)
 	i.Server = httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		i.requests.Add(1)
+		i.requestCount.Add(1)
 		i.mu.Lock()
 		handler := i.handler
 		i.mu.Unlock()
@@ -43,23 +43,23 @@ func newIssuer(t *testing.T, set []byte) *issuer {
 	return i
 }
 
-func (i *issuer) setHandler(handler http.HandlerFunc) {
+func (i *fakeIssuer) setHandler(handler http.HandlerFunc) {
 	i.mu.Lock()
 	i.handler = handler
 	i.mu.Unlock()
 }
 
-func (i *issuer) serveKeySet(set []byte) {
+func (i *fakeIssuer) serveKeySet(set []byte) {
 	// A failed write shows up as missing keys.
 	i.setHandler(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(set) })
 }
 
-func (i *issuer) serveError() {
+func (i *fakeIssuer) serveError() {
 	i.setHandler(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "down", http.StatusBadGateway) })
 }
 
 // config returns a configuration whose only keys are those of the issuer.
-func (i *issuer) config(t *testing.T) auth.Config {
+func (i *fakeIssuer) config(t *testing.T) auth.Config {
 	t.Helper()
 	cfg := jwtConfig(t)
 	cfg.JWT.HMACSecret, cfg.JWT.PublicKeyFiles, cfg.JWT.JWKS = nil, nil, i.URL+"/keys?canary"
@@ -97,15 +97,15 @@ func timeoutContext(t *testing.T) context.Context {
 func TestKeyRotation(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
-	old, fresh := signers()["RS256"], signers()["ES256"]
-	i := newIssuer(t, jwks(t, jwk("old", "", old.Key)))
+	oldSigner, newSigner := signers()["RS256"], signers()["ES256"]
+	i := newFakeIssuer(t, jwks(t, jwk("old", "", oldSigner.Key)))
 	s := mustNewService(t, i.config(t), c)
 	if s.Ready() == nil {
 		t.Error("ready without keys")
 	}
 	runService(t, s)
-	oldKeyToken := signToken(t, c.Now(), old, values{"kid": "old"}, nil)
-	freshKeyToken := signToken(t, c.Now(), fresh, values{"kid": "fresh"}, nil)
+	oldKeyToken := signToken(t, c.Now(), oldSigner, jsonFields{"kid": "old"}, nil)
+	freshKeyToken := signToken(t, c.Now(), newSigner, jsonFields{"kid": "fresh"}, nil)
 	// The first login waits for the first fetch.
 	if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: oldKeyToken}); err != nil {
 		t.Fatalf("got %v (%s)", err, refusalReason(err))
@@ -113,18 +113,18 @@ func TestKeyRotation(t *testing.T) {
 	if err := s.Ready(); err != nil {
 		t.Error(err)
 	}
-	i.serveKeySet(jwks(t, jwk("fresh", "", fresh.Key)))
+	i.serveKeySet(jwks(t, jwk("fresh", "", newSigner.Key)))
 	// A token with a new kid triggers one more fetch and is accepted.
 	if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: freshKeyToken}); err != nil {
 		t.Fatalf("got %v (%s)", err, refusalReason(err))
 	}
-	if got := i.requests.Load(); got != 2 {
+	if got := i.requestCount.Load(); got != 2 {
 		t.Errorf("the issuer was asked %d times, want 2", got)
 	}
 	if code := requireRefused(t, s, auth.Credentials{Passcode: oldKeyToken}); code != auth.CodeKey {
 		t.Errorf("rotated out: got code %s", code)
 	}
-	i.serveKeySet(jwks(t, jwk("old", "", old.Key)))
+	i.serveKeySet(jwks(t, jwk("old", "", oldSigner.Key)))
 	if err := s.Reload(); err != nil {
 		t.Error(err)
 	}
@@ -139,7 +139,7 @@ func TestLoginWaitsForFirstFetch(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	key := signers()["ES256"]
-	i := newIssuer(t, nil)
+	i := newFakeIssuer(t, nil)
 	unblock := make(chan struct{})
 	i.setHandler(func(w http.ResponseWriter, _ *http.Request) {
 		<-unblock
@@ -149,14 +149,14 @@ func TestLoginWaitsForFirstFetch(t *testing.T) {
 	runService(t, s)
 	var wg sync.WaitGroup
 	for _, kid := range []any{nil, "a"} {
-		text := signToken(t, c.Now(), key, values{"kid": kid}, nil)
+		text := signToken(t, c.Now(), key, jsonFields{"kid": kid}, nil)
 		wg.Go(func() {
 			if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: text}); err != nil {
 				t.Errorf("kid %v: got %v (%s)", kid, err, refusalReason(err))
 			}
 		})
 	}
-	poll.True(t, "fetch", func() bool { return i.requests.Load() == 1 })
+	poll.True(t, "fetch", func() bool { return i.requestCount.Load() == 1 })
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	if _, err := s.Authenticate(ctx, auth.Credentials{Passcode: signToken(t, c.Now(), key, nil, nil)}); err == nil {
@@ -164,7 +164,7 @@ func TestLoginWaitsForFirstFetch(t *testing.T) {
 	}
 	close(unblock)
 	wg.Wait()
-	if got := i.requests.Load(); got != 1 {
+	if got := i.requestCount.Load(); got != 1 {
 		t.Errorf("the issuer was asked %d times, want 1", got)
 	}
 }
@@ -175,15 +175,15 @@ func TestUnknownKeyIDLimitsFetches(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	key := signers()["ES256"]
-	i := newIssuer(t, jwks(t, jwk("known", "ES256", key.Key)))
-	attackerServer := newIssuer(t, jwks(t, jwk("unknown", "ES256", key.Key)))
+	i := newFakeIssuer(t, jwks(t, jwk("known", "ES256", key.Key)))
+	attackerServer := newFakeIssuer(t, jwks(t, jwk("unknown", "ES256", key.Key)))
 	s := mustNewService(t, i.config(t), c)
 	runService(t, s)
 	poll.True(t, "first fetch", func() bool { return s.Ready() == nil })
 	for minute := int64(0); minute < 3; minute++ {
 		var wg sync.WaitGroup
 		for n := range tier.Pick(100, 200, 1000) {
-			text := signToken(t, c.Now(), key, values{"kid": fmt.Sprint("unknown", n), "jku": attackerServer.URL, "x5u": attackerServer.URL}, nil)
+			text := signToken(t, c.Now(), key, jsonFields{"kid": fmt.Sprint("unknown", n), "jku": attackerServer.URL, "x5u": attackerServer.URL}, nil)
 			wg.Go(func() {
 				if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: text}); err == nil {
 					t.Error("a token with an unknown kid was accepted")
@@ -191,13 +191,13 @@ func TestUnknownKeyIDLimitsFetches(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if got, want := i.requests.Load(), 2+minute; got != want {
+		if got, want := i.requestCount.Load(), 2+minute; got != want {
 			t.Fatalf("minute %d: the issuer was asked %d times, want %d", minute, got, want)
 		}
-		requireAccepted(t, s, signToken(t, c.Now(), key, values{"kid": "known"}, nil))
+		requireAccepted(t, s, signToken(t, c.Now(), key, jsonFields{"kid": "known"}, nil))
 		c.advance(time.Minute)
 	}
-	if got := attackerServer.requests.Load(); got != 0 {
+	if got := attackerServer.requestCount.Load(); got != 0 {
 		t.Errorf("the attacker's server was asked %d times", got)
 	}
 }
@@ -208,39 +208,39 @@ func TestKeyRotationWithSameKeyID(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	for _, kid := range []any{"key", nil} {
-		old, fresh, wrong := signers()["ES256"], signers()["ES256"], signers()["ES256"]
-		fresh.Key, wrong.Key = tokens.NewECKey(elliptic.P256()), tokens.NewECKey(elliptic.P256())
-		i := newIssuer(t, jwks(t, jwk("key", "", old.Key)))
+		oldSigner, newSigner, wrongSigner := signers()["ES256"], signers()["ES256"], signers()["ES256"]
+		newSigner.Key, wrongSigner.Key = tokens.NewECKey(elliptic.P256()), tokens.NewECKey(elliptic.P256())
+		i := newFakeIssuer(t, jwks(t, jwk("key", "", oldSigner.Key)))
 		s := mustNewService(t, i.config(t), c)
 		runService(t, s)
 		poll.True(t, "first fetch", func() bool { return s.Ready() == nil })
-		head := values{"kid": kid}
-		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), old, head, nil)}); err != nil {
+		head := jsonFields{"kid": kid}
+		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), oldSigner, head, nil)}); err != nil {
 			t.Fatalf("kid %v: got %v (%s)", kid, err, refusalReason(err))
 		}
-		i.serveKeySet(jwks(t, jwk("key", "", fresh.Key)))
-		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), fresh, head, nil)}); err != nil {
+		i.serveKeySet(jwks(t, jwk("key", "", newSigner.Key)))
+		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), newSigner, head, nil)}); err != nil {
 			t.Errorf("kid %v, new key: got %v (%s)", kid, err, refusalReason(err))
 		}
 		c.advance(time.Minute)
 		unblock := make(chan struct{})
 		i.setHandler(func(w http.ResponseWriter, _ *http.Request) {
 			<-unblock
-			_, _ = w.Write(jwks(t, jwk("key", "", fresh.Key)))
+			_, _ = w.Write(jwks(t, jwk("key", "", newSigner.Key)))
 		})
 		var wg sync.WaitGroup
 		for range 100 {
 			wg.Go(func() {
-				if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), wrong, head, nil)}); err == nil {
+				if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: signToken(t, c.Now(), wrongSigner, head, nil)}); err == nil {
 					t.Error("a wrong signature was accepted")
 				}
 			})
 		}
-		poll.True(t, "fetch", func() bool { return i.requests.Load() == 3 })
-		requireAccepted(t, s, signToken(t, c.Now(), fresh, head, nil)) // The issuer's response is still blocked.
+		poll.True(t, "fetch", func() bool { return i.requestCount.Load() == 3 })
+		requireAccepted(t, s, signToken(t, c.Now(), newSigner, head, nil)) // The issuer's response is still blocked.
 		close(unblock)
 		wg.Wait()
-		if got := i.requests.Load(); got != 3 {
+		if got := i.requestCount.Load(); got != 3 {
 			t.Errorf("kid %v: the issuer was asked %d times, want 3", kid, got)
 		}
 	}
@@ -250,7 +250,7 @@ func TestStaleKeysAreUsedForADay(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	key := signers()["EdDSA"]
-	i := newIssuer(t, jwks(t, jwk("a", "", key.Key)))
+	i := newFakeIssuer(t, jwks(t, jwk("a", "", key.Key)))
 	s := mustNewService(t, i.config(t), c)
 	runService(t, s)
 	poll.True(t, "first fetch", func() bool { return s.Ready() == nil })
@@ -260,7 +260,7 @@ func TestStaleKeysAreUsedForADay(t *testing.T) {
 		"no keys":    func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`{"keys":[]}`)) },
 		"no JSON":    func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`<html>`)) },
 		"a secret": func(w http.ResponseWriter, _ *http.Request) {
-			_, _ = w.Write(jwks(t, jwk("a", "HS256", []byte(secret))))
+			_, _ = w.Write(jwks(t, jwk("a", "HS256", []byte(hmacSecret))))
 		},
 		"2 MiB":      func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(bytes.Repeat([]byte(" "), 2<<20)) },
 		"a redirect": func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "http://"+r.Host, http.StatusFound) },
@@ -272,14 +272,14 @@ func TestStaleKeysAreUsedForADay(t *testing.T) {
 	} {
 		i.setHandler(handler)
 		c.advance(time.Minute)
-		unknown := signToken(t, c.Now(), key, values{"kid": "b"}, nil)
-		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: unknown}); err == nil {
+		unknownKeyToken := signToken(t, c.Now(), key, jsonFields{"kid": "b"}, nil)
+		if _, err := s.Authenticate(timeoutContext(t), auth.Credentials{Passcode: unknownKeyToken}); err == nil {
 			t.Errorf("%s: accepted", name)
 		}
 		if err := s.LoadError(); err == nil || strings.Contains(err.Error(), "canary") {
 			t.Errorf("%s: got the load error %v", name, err)
 		}
-		requireAccepted(t, s, signToken(t, c.Now(), key, values{"kid": "a"}, nil))
+		requireAccepted(t, s, signToken(t, c.Now(), key, jsonFields{"kid": "a"}, nil))
 	}
 	c.advance(24*time.Hour + time.Second)
 	if s.Ready() == nil {
@@ -305,14 +305,14 @@ func TestKeyFetchRequiresTrustedHTTPS(t *testing.T) {
 			t.Errorf("%s: got no error", url)
 		}
 	}
-	i := newIssuer(t, jwks(t, jwk("a", "", signers()["EdDSA"].Key)))
+	i := newFakeIssuer(t, jwks(t, jwk("a", "", signers()["EdDSA"].Key)))
 	cfg = i.config(t)
 	cfg.JWT.RootCAs = x509.NewCertPool()
 	s := mustNewService(t, cfg, c)
 	i.Config.ErrorLog = discardLogger()
 	runService(t, s)
 	poll.True(t, "load error", func() bool { return s.LoadError() != nil })
-	if i.requests.Load() != 0 || s.Ready() == nil {
+	if i.requestCount.Load() != 0 || s.Ready() == nil {
 		t.Error("keys were fetched from an untrusted server")
 	}
 }
@@ -320,30 +320,30 @@ func TestKeyFetchRequiresTrustedHTTPS(t *testing.T) {
 func TestKeySetFile(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
-	old, fresh := signers()["RS256"], signers()["ES384"]
-	path := writeTempFile(t, "set.json", jwks(t, jwk("old", "", old.Key),
+	oldSigner, newSigner := signers()["RS256"], signers()["ES384"]
+	path := writeTempFile(t, "set.json", jwks(t, jwk("old", "", oldSigner.Key),
 		map[string]any{"kty": "future"}, map[string]any{"kty": "RSA"}, jwk("e", "RSA-OAEP", signers()["RS384"].Key)))
 	cfg := jwtConfig(t)
 	cfg.JWT.HMACSecret, cfg.JWT.PublicKeyFiles, cfg.JWT.JWKS = nil, nil, path
 	s := mustNewService(t, cfg, c)
 	runService(t, s)
-	requireAccepted(t, s, signToken(t, c.Now(), old, nil, nil))
+	requireAccepted(t, s, signToken(t, c.Now(), oldSigner, nil, nil))
 	replaceFile(t, path, []byte(`{"keys":[]}`))
 	poll.True(t, "load error", func() bool { return s.LoadError() != nil })
-	requireAccepted(t, s, signToken(t, c.Now(), old, nil, nil))
-	replaceFile(t, path, jwks(t, jwk("fresh", "", fresh.Key)))
+	requireAccepted(t, s, signToken(t, c.Now(), oldSigner, nil, nil))
+	replaceFile(t, path, jwks(t, jwk("fresh", "", newSigner.Key)))
 	poll.True(t, "rotation", func() bool {
-		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), fresh, nil, nil)})
+		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), newSigner, nil, nil)})
 		return err == nil
 	})
 	poll.Until(t, s.LoadError) // Reload clears the error only after it has installed the keys.
-	requireRefused(t, s, auth.Credentials{Passcode: signToken(t, c.Now(), old, nil, nil)})
+	requireRefused(t, s, auth.Credentials{Passcode: signToken(t, c.Now(), oldSigner, nil, nil)})
 }
 
 func TestKeyConfigErrors(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
-	rs, es := signers()["RS256"], signers()["ES256"]
+	rsaSigner, ecSigner := signers()["RS256"], signers()["ES256"]
 	for _, tt := range []struct {
 		name   string
 		change func(*auth.JWT)
@@ -351,22 +351,24 @@ func TestKeyConfigErrors(t *testing.T) {
 	}{
 		{"no key", func(*auth.JWT) {}, "no key"},
 		{"short secret", func(j *auth.JWT) { j.HMACSecret = func() string { return "canary" } }, "hmac_secret has 6 octets, fewer than the 32 of HS256"},
-		{"short for HS512", func(j *auth.JWT) { j.HMACSecret = func() string { return "HS512:" + secret[:63] } }, "fewer than the 64"},
+		{"short for HS512", func(j *auth.JWT) { j.HMACSecret = func() string { return "HS512:" + hmacSecret[:63] } }, "fewer than the 64"},
 		{"no file", func(j *auth.JWT) { j.PublicKeyFiles = []string{"missing.pem"} }, "missing.pem"},
 		{"no PEM", func(j *auth.JWT) { j.PublicKeyFiles = []string{writeTempFile(t, "a", []byte("canary"))} }, "has no PEM block"},
-		{"private", func(j *auth.JWT) { j.PublicKeyFiles = []string{writeTempFile(t, "a", privatePEM(t, es.Key))} }, "block 1 is a private key"},
+		{"private", func(j *auth.JWT) { j.PublicKeyFiles = []string{writeTempFile(t, "a", privatePEM(t, ecSigner.Key))} }, "block 1 is a private key"},
 		{"other algorithm", func(j *auth.JWT) {
-			j.PublicKeyFiles = []string{"RS256:" + writeTempFile(t, "a", publicPEM(t, es.Public()))}
+			j.PublicKeyFiles = []string{"RS256:" + writeTempFile(t, "a", publicPEM(t, ecSigner.Public()))}
 		}, "does not fit RS256"},
 		{"wrong curve", func(j *auth.JWT) {
-			j.PublicKeyFiles = []string{"ES384:" + writeTempFile(t, "a", publicPEM(t, es.Public()))}
+			j.PublicKeyFiles = []string{"ES384:" + writeTempFile(t, "a", publicPEM(t, ecSigner.Public()))}
 		}, "does not fit ES384"},
-		{"small", func(j *auth.JWT) { j.PublicKeyFiles = []string{writeTempFile(t, "a", publicPEM(t, smallRSA(t)))} }, "1024 bits"},
+		{"small", func(j *auth.JWT) {
+			j.PublicKeyFiles = []string{writeTempFile(t, "a", publicPEM(t, undersizedRSAKey(t)))}
+		}, "1024 bits"},
 		{"no set", func(j *auth.JWT) { j.JWKS = "missing.json" }, "missing.json"},
 		{"broken set", func(j *auth.JWT) { j.JWKS = writeTempFile(t, "a", []byte("{")) }, "is no JSON Web Key Set"},
 		{"empty set", func(j *auth.JWT) { j.JWKS = writeTempFile(t, "a", []byte("{}")) }, "no key that can be used"},
 		{"several errors", func(j *auth.JWT) {
-			j.JWKS, j.PublicKeyFiles = writeTempFile(t, "a", []byte("{")), []string{"missing.pem", writeTempFile(t, "b", publicPEM(t, rs.Public()))}
+			j.JWKS, j.PublicKeyFiles = writeTempFile(t, "a", []byte("{")), []string{"missing.pem", writeTempFile(t, "b", publicPEM(t, rsaSigner.Public()))}
 		}, "missing.pem"},
 	} {
 		cfg := auth.Config{Mode: auth.ModeJWT}
@@ -389,28 +391,28 @@ func TestCertificateAsKey(t *testing.T) {
 	file := append(publicPEM(t, signers()["RS256"].Public()), selfSignedPEM(t, key.Key)...)
 	s := mustNewService(t, auth.Config{Mode: auth.ModeJWT, JWT: auth.JWT{PublicKeyFiles: []string{writeTempFile(t, "a", file)}, ClientIDClaims: []string{"sub"}}}, c)
 	for _, alg := range []string{"ES256", "RS256"} {
-		requireAccepted(t, s, signToken(t, c.Now(), signers()[alg], values{"kid": "any"}, nil))
+		requireAccepted(t, s, signToken(t, c.Now(), signers()[alg], jsonFields{"kid": "any"}, nil))
 	}
 }
 
-// TestRefetchAfterOutdatedFetch checks that a token triggers a second fetch if the fetch it waited for started before
-// its key was published.
+// TestRefetchAfterOutdatedFetch checks that a login triggers a second fetch of the key set if the first fetch started
+// before the issuer published the token's key.
 func TestRefetchAfterOutdatedFetch(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
-	old, fresh := jwks(t, jwk("old", "", signers()["RS256"].Key)), signers()["ES256"]
-	i := newIssuer(t, nil)
+	oldKeySet, newSigner := jwks(t, jwk("old", "", signers()["RS256"].Key)), signers()["ES256"]
+	i := newFakeIssuer(t, nil)
 	fetchStarted := make(chan struct{})
 	verifyStarted, signalVerifyStarted := context.WithCancel(t.Context())
 	defer signalVerifyStarted()
 	i.setHandler(func(w http.ResponseWriter, _ *http.Request) {
 		close(fetchStarted)
 		<-verifyStarted.Done()
-		_, _ = w.Write(old)
+		_, _ = w.Write(oldKeySet)
 	})
-	var armed atomic.Bool
+	var isVerifying atomic.Bool
 	s, err := auth.NewWithClock(i.config(t), func() time.Time {
-		if armed.Load() {
+		if isVerifying.Load() {
 			signalVerifyStarted() // The verifier reads the clock to check the age of the keys.
 		}
 		return c.Now()
@@ -420,8 +422,8 @@ func TestRefetchAfterOutdatedFetch(t *testing.T) {
 	}
 	runService(t, s)
 	<-fetchStarted
-	i.serveKeySet(jwks(t, jwk("fresh", "", fresh.Key)))
-	text := signToken(t, c.Now(), fresh, values{"kid": "fresh"}, nil)
-	armed.Store(true)
+	i.serveKeySet(jwks(t, jwk("fresh", "", newSigner.Key)))
+	text := signToken(t, c.Now(), newSigner, jsonFields{"kid": "fresh"}, nil)
+	isVerifying.Store(true)
 	requireAccepted(t, s, text)
 }

@@ -22,14 +22,14 @@ const maxTokenSize = 16 << 10
 
 // tokenVerifier verifies JSON Web Tokens.
 type tokenVerifier struct {
-	// Immutable.
+	// These fields do not change after construction.
 	cfg    JWT
 	files  []*watchedFile // the PEM files with public keys
-	ring   *keyring       // nil if no key set is configured
+	keySet *keyring       // nil if no key set is configured
 	parser *jwt.Parser
 	now    func() time.Time
 
-	static staticKeys
+	staticKeys staticKeys
 }
 
 func newTokenVerifier(cfg JWT, now func() time.Time, log *slog.Logger) (*tokenVerifier, error) {
@@ -53,10 +53,10 @@ func newTokenVerifier(cfg JWT, now func() time.Time, log *slog.Logger) (*tokenVe
 	err := v.reloadFiles()
 	if cfg.JWKS != "" {
 		var ringErr error
-		v.ring, ringErr = openKeyring(cfg.JWKS, newFetcher(cfg.RootCAs), now, log)
+		v.keySet, ringErr = openKeyring(cfg.JWKS, newJWKSFetcher(cfg.RootCAs), now, log)
 		err = errors.Join(err, ringErr)
 	}
-	if err == nil && v.ring == nil && len(v.static.all()) == 0 {
+	if err == nil && v.keySet == nil && len(v.staticKeys.all()) == 0 {
 		err = errors.New("there is no key to check tokens with")
 	}
 	return v, err
@@ -70,7 +70,7 @@ func (v *tokenVerifier) authenticate(ctx context.Context, text string) (Identity
 	}
 	expires := claims.time("exp")
 	if maxLifetime := v.cfg.MaxTokenLifetime; maxLifetime > 0 && expires.Sub(v.now()) > maxLifetime+v.cfg.Leeway {
-		return Identity{}, refusedError(CodeClaims, "token expires later than max_token_lifetime allows")
+		return Identity{}, newRefusedError(CodeClaims, "token expires later than max_token_lifetime allows")
 	}
 	name, err := claims.clientName(v.cfg.ClientIDClaims)
 	if err != nil {
@@ -85,28 +85,28 @@ func (v *tokenVerifier) authenticate(ctx context.Context, text string) (Identity
 
 // verify checks a token's signature, times, issuer and audience, and returns its claims.
 func (v *tokenVerifier) verify(ctx context.Context, text string) (claims, error) {
-	header, err := precheck(text)
+	header, err := checkTokenFormat(text)
 	if err != nil {
 		return nil, err
 	}
-	if v.ring == nil {
+	if v.keySet == nil {
 		return v.verifyWithKeys(text, v.keys(), header)
 	}
-	for fetches := 0; ; fetches++ {
-		loadDone := v.ring.nextLoadDone() // Get this before reading the keys, so that no load is missed.
+	for fetchCount := 0; ; fetchCount++ {
+		loadDone := v.keySet.nextLoadDone() // Get the channel before reading the keys, so that no load is missed.
 		claims, err := v.verifyWithKeys(text, v.keys(), header)
 		// Wait for up to two fetches: the first may have started before the issuer published the token's key.
-		if !isKeyError(err) || fetches == 2 || !v.ring.refetch(ctx, loadDone) {
+		if !isKeyError(err) || fetchCount == 2 || !v.keySet.refetch(ctx, loadDone) {
 			return claims, err
 		}
 	}
 }
 
 // keys returns the static keys and the usable keys of the key set.
-func (v *tokenVerifier) keys() []key {
-	keys := v.static.all()
-	if v.ring != nil {
-		keys = slices.Concat(keys, v.ring.usableKeys())
+func (v *tokenVerifier) keys() []jwtKey {
+	keys := v.staticKeys.all()
+	if v.keySet != nil {
+		keys = slices.Concat(keys, v.keySet.usableKeys())
 	}
 	return keys
 }
@@ -117,17 +117,18 @@ func isKeyError(err error) bool {
 	return errors.As(err, &r) && (r.Code == CodeKey || r.Code == CodeSignature)
 }
 
-// verifyWithKeys verifies a token with the keys that have its algorithm and either its key ID or no key ID. A token
-// cannot choose where keys come from: the jku, jwk, x5u and x5c headers are ignored.
-func (v *tokenVerifier) verifyWithKeys(text string, keys []key, h header) (claims, error) {
+// verifyWithKeys verifies a token against the candidate keys. A key is a candidate if it has the token's algorithm, and
+// if the two key IDs are equal or one of them is missing. A token cannot choose where keys come from: the jku, jwk, x5u
+// and x5c headers are ignored.
+func (v *tokenVerifier) verifyWithKeys(text string, keys []jwtKey, h tokenHeader) (claims, error) {
 	var candidates jwt.VerificationKeySet
 	for _, k := range keys {
-		if k.algorithm == h.algorithm && (h.kid == nil || k.id == "" || k.id == *h.kid) {
+		if k.algorithm == h.algorithm && (h.keyID == nil || k.id == "" || k.id == *h.keyID) {
 			candidates.Keys = append(candidates.Keys, k.value)
 		}
 	}
 	if len(candidates.Keys) == 0 {
-		return nil, refusedError(CodeKey, "token: no key for it")
+		return nil, newRefusedError(CodeKey, "token: no key for it")
 	}
 	token, err := v.parser.ParseWithClaims(text, jwt.MapClaims{}, func(*jwt.Token) (any, error) { return candidates, nil })
 	if err != nil {
@@ -155,41 +156,41 @@ func translateJWTError(err error) error {
 		{jwt.ErrTokenUsedBeforeIssued, CodeEarly, "token: iat is in the future"},
 	} {
 		if errors.Is(err, e.target) {
-			return refusedError(e.code, e.reason)
+			return newRefusedError(e.code, e.reason)
 		}
 	}
-	return refusedError(CodeMalformed, "token: not accepted")
+	return newRefusedError(CodeMalformed, "token: not accepted")
 }
 
-// header holds the fields of a token's header that select the key.
-type header struct {
+// tokenHeader holds the fields of a token's header that select the key.
+type tokenHeader struct {
 	algorithm string
-	kid       *string // nil if the header has no kid
+	keyID     *string // nil if the header has no kid
 }
 
-// precheck runs before the signature check and refuses tokens that the JWT library would accept: oversized tokens,
-// tokens with duplicate JSON names (which different parsers read differently), and tokens whose header requires more
-// than a signature check.
-func precheck(text string) (header, error) {
+// checkTokenFormat returns the header of a token, without checking the signature. It refuses some tokens that the JWT
+// library would accept: oversized tokens, tokens with duplicate JSON names (which different parsers read differently),
+// and tokens whose header requires more than a signature check.
+func checkTokenFormat(text string) (tokenHeader, error) {
 	switch {
 	case text == "":
-		return header{}, refusedError(CodeNoToken, "no token")
+		return tokenHeader{}, newRefusedError(CodeNoToken, "no token")
 	case len(text) > maxTokenSize:
-		return header{}, refusedError(CodeMalformed, "token: longer than 16 KiB")
+		return tokenHeader{}, newRefusedError(CodeMalformed, "token: longer than 16 KiB")
 	case strings.Count(text, ".") != 2 || strings.ContainsFunc(text, isInvalidTokenChar):
-		return header{}, refusedError(CodeMalformed, "token: is no signed JSON Web Token")
+		return tokenHeader{}, newRefusedError(CodeMalformed, "token: is no signed JSON Web Token")
 	}
 	parts := strings.Split(text, ".")
 	head, err := decodeObject(parts[0])
 	if err != nil {
-		return header{}, err
+		return tokenHeader{}, err
 	}
 	payload, err := decodeObject(parts[1])
 	if err != nil {
-		return header{}, err
+		return tokenHeader{}, err
 	}
-	if err := checkTimes(payload); err != nil {
-		return header{}, err
+	if err := checkTimeClaims(payload); err != nil {
+		return tokenHeader{}, err
 	}
 	return checkHeader(head)
 }
@@ -200,7 +201,7 @@ func isInvalidTokenChar(r rune) bool { return r != '.' && !isBase64URLChar(r) }
 
 // decodeObject decodes the header or the payload of a token. Member names must be unique (RFC 7519, 4).
 func decodeObject(part string) (map[string]json.RawMessage, error) {
-	malformed := refusedError(CodeMalformed, "token: malformed")
+	malformed := newRefusedError(CodeMalformed, "token: malformed")
 	text, err := base64.RawURLEncoding.Strict().DecodeString(part)
 	if err != nil || !utf8.Valid(text) {
 		return nil, malformed
@@ -218,7 +219,7 @@ func decodeObject(part string) (map[string]json.RawMessage, error) {
 			return nil, malformed
 		}
 		if _, duplicate := members[key]; duplicate {
-			return nil, refusedError(CodeMalformed, "token: a name is given twice")
+			return nil, newRefusedError(CodeMalformed, "token: a name is given twice")
 		}
 		members[key] = value
 	}
@@ -232,48 +233,48 @@ func decodeObject(part string) (map[string]json.RawMessage, error) {
 }
 
 // checkHeader refuses any token that is not a plain signed JWT, regardless of its signature.
-func checkHeader(head map[string]json.RawMessage) (header, error) {
+func checkHeader(head map[string]json.RawMessage) (tokenHeader, error) {
 	for _, name := range []string{"crit", "b64", "enc", "zip"} {
 		if _, ok := head[name]; ok {
-			return header{}, refusedError(CodeMalformed, "token: its header has "+name)
+			return tokenHeader{}, newRefusedError(CodeMalformed, "token: its header has "+name)
 		}
 	}
-	var h header
+	var h tokenHeader
 	var typ, cty string
-	for name, dst := range map[string]any{"alg": &h.algorithm, "kid": &h.kid, "typ": &typ, "cty": &cty} {
+	for name, dst := range map[string]any{"alg": &h.algorithm, "kid": &h.keyID, "typ": &typ, "cty": &cty} {
 		if value, ok := head[name]; ok && json.Unmarshal(value, dst) != nil {
-			return header{}, refusedError(CodeMalformed, "token: "+name+" of its header is no text")
+			return tokenHeader{}, newRefusedError(CodeMalformed, "token: "+name+" of its header is no text")
 		}
 	}
 	if _, known := algorithms[h.algorithm]; !known {
-		return header{}, refusedError(CodeMalformed, "token: its algorithm is not accepted")
+		return tokenHeader{}, newRefusedError(CodeMalformed, "token: its algorithm is not accepted")
 	}
 	// Refuse tokens that declare another type, such as logout tokens (RFC 8725, 3.11).
 	switch strings.TrimPrefix(strings.ToLower(typ), "application/") {
 	case "", "jwt", "at+jwt":
 	default:
-		return header{}, refusedError(CodeMalformed, "token: it is of another type")
+		return tokenHeader{}, newRefusedError(CodeMalformed, "token: it is of another type")
 	}
 	if cty != "" {
-		return header{}, refusedError(CodeMalformed, "token: there is another one in it")
+		return tokenHeader{}, newRefusedError(CodeMalformed, "token: there is another one in it")
 	}
 	return h, nil
 }
 
-// maxTime is the last second of the year 9999, as Unix time.
-const maxTime = 253402300799
+// maxUnixTime is the last second of the year 9999, as Unix time.
+const maxUnixTime = 253402300799
 
-// checkTimes refuses time claims that are not numbers or are out of range. The JWT library would convert them to an
-// arbitrary time.
-func checkTimes(payload map[string]json.RawMessage) error {
+// checkTimeClaims refuses time claims that are not numbers or are out of range. The JWT library would convert them to
+// an arbitrary time.
+func checkTimeClaims(payload map[string]json.RawMessage) error {
 	for _, name := range []string{"exp", "nbf", "iat"} {
 		value, ok := payload[name]
 		if !ok {
 			continue
 		}
 		var seconds *float64
-		if json.Unmarshal(value, &seconds) != nil || seconds == nil || *seconds < 0 || *seconds > maxTime {
-			return refusedError(CodeClaims, "token: "+name+" is no time")
+		if json.Unmarshal(value, &seconds) != nil || seconds == nil || *seconds < 0 || *seconds > maxUnixTime {
+			return newRefusedError(CodeClaims, "token: "+name+" is no time")
 		}
 	}
 	return nil

@@ -16,7 +16,7 @@ func TestTokenAttacksAreRefused(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
-	seen := map[string]bool{}
+	seenAttackIDs := map[string]bool{}
 	for _, a := range tokens.Attacks(t, c.Now()) {
 		t.Run(a.Name, func(t *testing.T) {
 			for name, creds := range map[string]auth.Credentials{
@@ -28,10 +28,10 @@ func TestTokenAttacksAreRefused(t *testing.T) {
 			}
 		})
 		id, _, _ := strings.Cut(a.Name, " ")
-		seen[id] = true
+		seenAttackIDs[id] = true
 	}
 	for i := 1; i <= 17; i++ {
-		if !seen[fmt.Sprintf("J%d", i)] {
+		if !seenAttackIDs[fmt.Sprintf("J%d", i)] {
 			t.Errorf("J%d was not tried", i)
 		}
 	}
@@ -43,8 +43,8 @@ func TestEveryAlgorithm(t *testing.T) {
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	for alg, key := range signers() {
-		for name, head := range map[string]values{"with": {"kid": alg}, "without": nil} {
-			i := requireAccepted(t, s, signToken(t, c.Now(), key, head, values{"roles": []string{"a", "b"}}))
+		for name, head := range map[string]jsonFields{"with": {"kid": alg}, "without": nil} {
+			i := requireAccepted(t, s, signToken(t, c.Now(), key, head, jsonFields{"roles": []string{"a", "b"}}))
 			if i.Name != "alice" || i.Source != auth.SourceToken || strings.Join(i.Roles, " ") != "a b" {
 				t.Errorf("%s %s kid: got %+v", alg, name, i)
 			}
@@ -56,21 +56,21 @@ func TestBorderlineTokensAreAccepted(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
-	hs, unix := signers()["HS256"], func(d time.Duration) int64 { return c.Now().Add(d).Unix() }
-	for name, change := range map[string]values{
-		"exp past within leeway":       {"exp": unix(-29 * time.Second)},
-		"exp with a fraction":          {"exp": float64(unix(time.Hour)) + 0.5},
-		"nbf within leeway":            {"nbf": unix(29 * time.Second)},
+	hmacSigner, unixTimeIn := signers()["HS256"], func(d time.Duration) int64 { return c.Now().Add(d).Unix() }
+	for name, change := range map[string]jsonFields{
+		"exp past within leeway":       {"exp": unixTimeIn(-29 * time.Second)},
+		"exp with a fraction":          {"exp": float64(unixTimeIn(time.Hour)) + 0.5},
+		"nbf within leeway":            {"nbf": unixTimeIn(29 * time.Second)},
 		"aud list with ours":           {"aud": []string{"other", "natstomp"}},
-		"iat within leeway":            {"iat": unix(29 * time.Second)},
-		"exp at the maximum lifetime":  {"exp": unix(24 * time.Hour)},
-		"exp ahead by the leeway":      {"exp": unix(24*time.Hour + 30*time.Second)},
+		"iat within leeway":            {"iat": unixTimeIn(29 * time.Second)},
+		"exp at the maximum lifetime":  {"exp": unixTimeIn(24 * time.Hour)},
+		"exp ahead by the leeway":      {"exp": unixTimeIn(24*time.Hour + 30*time.Second)},
 		"name with special characters": {"sub": "a$$/b.c*>d äöü"},
 		"name of 256 bytes":            {"sub": strings.Repeat("ü", 128)},
 		"access token":                 {"token_use": "access"},
 		"below 16 KiB":                 {"x": strings.Repeat("x", 11<<10)},
 	} {
-		i := requireAccepted(t, s, signToken(t, c.Now(), hs, values{"typ": "at+jwt"}, change))
+		i := requireAccepted(t, s, signToken(t, c.Now(), hmacSigner, jsonFields{"typ": "at+jwt"}, change))
 		want := "alice"
 		if sub, ok := change["sub"].(string); ok {
 			want = sub
@@ -85,7 +85,7 @@ func TestTokenCanBeReused(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
-	text := signToken(t, c.Now(), signers()["ES256"], nil, values{"jti": "1"})
+	text := signToken(t, c.Now(), signers()["ES256"], nil, jsonFields{"jti": "1"})
 	if a, b := requireAccepted(t, s, text), requireAccepted(t, s, text); a.Name != b.Name {
 		t.Errorf("got %q and %q", a.Name, b.Name)
 	}
@@ -96,7 +96,7 @@ func TestTokenExpiresDuringConnect(t *testing.T) {
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	exp := c.Now().Add(time.Second)
-	text := signToken(t, c.Now(), signers()["RS256"], nil, values{"exp": exp.Unix()})
+	text := signToken(t, c.Now(), signers()["RS256"], nil, jsonFields{"exp": exp.Unix()})
 	want := exp.Add(30 * time.Second)
 	c.advance(31*time.Second - time.Nanosecond)
 	i := requireAccepted(t, s, text) // This is the last nanosecond in which the token is valid.
@@ -118,7 +118,7 @@ func TestLoginHeaderIsIgnoredInJWTMode(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
-	anonymousToken := signToken(t, c.Now(), signers()["HS256"], nil, values{"sub": nil})
+	anonymousToken := signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"sub": nil})
 	for _, creds := range []auth.Credentials{{Login: "alice", Passcode: anonymousToken}, {ClientID: "alice", Passcode: anonymousToken}, {Login: "alice", Token: anonymousToken}} {
 		if code := requireRefused(t, s, creds); code != auth.CodeIdentity {
 			t.Errorf("%+v: got code %s", creds, code)
@@ -139,33 +139,33 @@ func TestClaims(t *testing.T) {
 	cfg := jwtConfig(t)
 	for _, tt := range []struct {
 		rolesClaim  string
-		payload     values
-		name        string
-		roles       string // joined with |
+		payload     jsonFields
+		wantName    string
+		wantRoles   string // joined with |
 		wantRefused bool
 	}{
-		{"roles", values{"ClientID": "a", "client_id": "b"}, "a", "", false},
-		{"roles", values{"client_id": "b"}, "b", "", false},
-		{"roles", values{"ClientID": json.RawMessage("null")}, "alice", "", false},
-		{"roles", values{"roles": "one two  three"}, "alice", "one|two|three", false},
-		{"roles", values{"roles": ""}, "alice", "", false},
-		{"roles", values{"roles": []string{"with blank", "b"}}, "alice", "with blank|b", false},
-		{"roles", values{"roles": []string{}}, "alice", "", false},
-		{"roles", values{"roles": []any{"a", 1}}, "", "", true},
-		{"roles", values{"roles": 1}, "", "", true},
-		{"roles", values{"roles": "a\nb"}, "", "", true},
-		{"roles", values{"roles": []string{""}}, "", "", true},
-		{"roles", values{"roles": strings.Split(strings.Repeat("r", 257), "")}, "", "", true},
-		{"", values{"": []string{"a"}, "roles": []string{"b"}}, "alice", "", false},
-		{"realm_access.roles", values{"realm_access": values{"roles": []string{"a"}}}, "alice", "a", false},
-		{"https://x.example/roles", values{"https://x.example/roles": []string{"a"}}, "alice", "a", false},
-		{"realm_access.roles", values{"realm_access.roles": "exact", "realm_access": values{"roles": "path"}}, "alice", "exact", false},
+		{"roles", jsonFields{"ClientID": "a", "client_id": "b"}, "a", "", false},
+		{"roles", jsonFields{"client_id": "b"}, "b", "", false},
+		{"roles", jsonFields{"ClientID": json.RawMessage("null")}, "alice", "", false},
+		{"roles", jsonFields{"roles": "one two  three"}, "alice", "one|two|three", false},
+		{"roles", jsonFields{"roles": ""}, "alice", "", false},
+		{"roles", jsonFields{"roles": []string{"with blank", "b"}}, "alice", "with blank|b", false},
+		{"roles", jsonFields{"roles": []string{}}, "alice", "", false},
+		{"roles", jsonFields{"roles": []any{"a", 1}}, "", "", true},
+		{"roles", jsonFields{"roles": 1}, "", "", true},
+		{"roles", jsonFields{"roles": "a\nb"}, "", "", true},
+		{"roles", jsonFields{"roles": []string{""}}, "", "", true},
+		{"roles", jsonFields{"roles": strings.Split(strings.Repeat("r", 257), "")}, "", "", true},
+		{"", jsonFields{"": []string{"a"}, "roles": []string{"b"}}, "alice", "", false},
+		{"realm_access.roles", jsonFields{"realm_access": jsonFields{"roles": []string{"a"}}}, "alice", "a", false},
+		{"https://x.example/roles", jsonFields{"https://x.example/roles": []string{"a"}}, "alice", "a", false},
+		{"realm_access.roles", jsonFields{"realm_access.roles": "exact", "realm_access": jsonFields{"roles": "path"}}, "alice", "exact", false},
 	} {
 		cfg.JWT.RolesClaim = tt.rolesClaim
 		s := mustNewService(t, cfg, c)
 		i, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), signers()["HS256"], nil, tt.payload)})
-		if (err != nil) != tt.wantRefused || i.Name != tt.name || strings.Join(i.Roles, "|") != tt.roles {
-			t.Errorf("%s of %v: got %q, %v, %v (%s), want %q, %q", tt.rolesClaim, tt.payload, i.Name, i.Roles, err, refusalReason(err), tt.name, tt.roles)
+		if (err != nil) != tt.wantRefused || i.Name != tt.wantName || strings.Join(i.Roles, "|") != tt.wantRoles {
+			t.Errorf("%s of %v: got %q, %v, %v (%s), want %q, %q", tt.rolesClaim, tt.payload, i.Name, i.Roles, err, refusalReason(err), tt.wantName, tt.wantRoles)
 		}
 	}
 }
@@ -178,10 +178,10 @@ func TestRefusalDoesNotLeakToken(t *testing.T) {
 	const canary = "canary7f3a"
 	for _, text := range []string{
 		canary, canary + "." + canary + "." + canary,
-		signToken(t, c.Now(), signers()["HS256"], values{"kid": canary}, values{"sub": canary + "\n"}),
-		signToken(t, c.Now(), signers()["HS256"], values{"alg": canary}, nil),
-		signToken(t, c.Now(), signers()["HS256"], nil, values{"exp": canary}),
-		signToken(t, c.Now(), signers()["HS256"], nil, values{"iss": canary}),
+		signToken(t, c.Now(), signers()["HS256"], jsonFields{"kid": canary}, jsonFields{"sub": canary + "\n"}),
+		signToken(t, c.Now(), signers()["HS256"], jsonFields{"alg": canary}, nil),
+		signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"exp": canary}),
+		signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"iss": canary}),
 	} {
 		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: text})
 		if err == nil || strings.Contains(fmt.Sprintf("%+v %#v %s", err, err, refusalReason(err)), canary) {
@@ -194,16 +194,16 @@ func TestRefresh(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
-	current := requireAccepted(t, s, signToken(t, c.Now(), signers()["HS256"], nil, values{"roles": "old"}))
+	current := requireAccepted(t, s, signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"roles": "old"}))
 	c.advance(30 * time.Minute)
-	next, err := s.Refresh(t.Context(), current, signToken(t, c.Now(), signers()["RS256"], nil, values{"roles": "new"}))
+	next, err := s.Refresh(t.Context(), current, signToken(t, c.Now(), signers()["RS256"], nil, jsonFields{"roles": "new"}))
 	if err != nil || !next.Expires.After(current.Expires) || strings.Join(next.Roles, " ") != "new" {
 		t.Errorf("got %+v, %v", next, err)
 	}
 	for name, text := range map[string]string{
-		"of another identity": signToken(t, c.Now(), signers()["HS256"], nil, values{"sub": "bob"}),
-		"different case":      signToken(t, c.Now(), signers()["HS256"], nil, values{"sub": "Alice"}),
-		"expired":             signToken(t, c.Now(), signers()["HS256"], nil, values{"exp": c.Now().Add(-time.Minute).Unix()}),
+		"of another identity": signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"sub": "bob"}),
+		"different case":      signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"sub": "Alice"}),
+		"expired":             signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"exp": c.Now().Add(-time.Minute).Unix()}),
 		"none":                "",
 	} {
 		if _, err := s.Refresh(t.Context(), current, text); err == nil || err.Error() != auth.RefusedText {

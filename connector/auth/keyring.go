@@ -22,9 +22,10 @@ const (
 	maxKeyAge = 24 * time.Hour
 )
 
-// keyring holds the keys of a JSON Web Key Set from a file or a URL. Only the run goroutine fetches the URL.
+// keyring holds the keys of a JSON Web Key Set from a file or a URL. Only the goroutine that executes the run method
+// fetches the URL.
 type keyring struct {
-	// Immutable.
+	// These fields do not change after construction.
 	file          watchedFile
 	url           *url.URL // nil if the set comes from a file
 	fetch         func(context.Context) ([]byte, error)
@@ -32,18 +33,18 @@ type keyring struct {
 	log           *slog.Logger
 	fetchRequests chan struct{} // buffered for one request; wakes run
 
-	mu           sync.Mutex
-	keys         []key         // guarded by mu
-	loadedAt     time.Time     // guarded by mu; time of the last successful load
-	lastErr      error         // guarded by mu; result of the last load
-	attempted    bool          // guarded by mu; at least one load has finished
-	fetching     bool          // guarded by mu
-	lastOnDemand time.Time     // guarded by mu; when a token last triggered a fetch
-	loadDone     chan struct{} // guarded by mu; closed and replaced whenever a load finishes
+	mu                sync.Mutex
+	keys              []jwtKey      // guarded by mu
+	loadedAt          time.Time     // guarded by mu; time of the last successful load
+	lastErr           error         // guarded by mu; result of the last load
+	hasAttemptedLoad  bool          // guarded by mu; at least one load has finished
+	isFetching        bool          // guarded by mu
+	lastOnDemandFetch time.Time     // guarded by mu; when a token last triggered a fetch
+	loadDone          chan struct{} // guarded by mu; closed and replaced whenever a load finishes
 }
 
 // openKeyring returns a keyring for a file path or a URL. It reads a file immediately. A URL is fetched later, by run.
-func openKeyring(source string, client *fetcher, now func() time.Time, log *slog.Logger) (*keyring, error) {
+func openKeyring(source string, client *jwksFetcher, now func() time.Time, log *slog.Logger) (*keyring, error) {
 	k := &keyring{now: now, log: log, fetchRequests: make(chan struct{}, 1), loadDone: make(chan struct{})}
 	if !strings.Contains(source, "://") {
 		k.file.path = source
@@ -59,7 +60,7 @@ func openKeyring(source string, client *fetcher, now func() time.Time, log *slog
 }
 
 // usableKeys returns the current keys, or nil if they were fetched more than maxKeyAge ago.
-func (k *keyring) usableKeys() []key {
+func (k *keyring) usableKeys() []jwtKey {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.url != nil && k.now().Sub(k.loadedAt) > maxKeyAge {
@@ -71,12 +72,12 @@ func (k *keyring) usableKeys() []key {
 // load reads or fetches the keys. On error the previous keys stay in use.
 func (k *keyring) load(ctx context.Context) error {
 	k.mu.Lock()
-	k.fetching = true
+	k.isFetching = true
 	k.mu.Unlock()
 	keys, err := k.readKeys(ctx)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.fetching, k.attempted, k.lastErr = false, true, err
+	k.isFetching, k.hasAttemptedLoad, k.lastErr = false, true, err
 	if err == nil {
 		k.keys, k.loadedAt = keys, k.now()
 	}
@@ -85,7 +86,7 @@ func (k *keyring) load(ctx context.Context) error {
 	return err
 }
 
-func (k *keyring) readKeys(ctx context.Context) ([]key, error) {
+func (k *keyring) readKeys(ctx context.Context) ([]jwtKey, error) {
 	var text []byte
 	var err error
 	if k.url != nil {
@@ -111,8 +112,8 @@ func (k *keyring) displayName() string {
 	return k.file.path
 }
 
-// run fetches the URL immediately, and then periodically and on request, until ctx is done. For a file it returns
-// immediately.
+// run fetches the key set from its URL at once, then periodically and after each requestFetch, until ctx is done. If
+// the key set comes from a file, run returns immediately.
 func (k *keyring) run(ctx context.Context) {
 	if k.url == nil {
 		return
@@ -153,10 +154,12 @@ func (k *keyring) nextLoadDone() <-chan struct{} {
 	return k.loadDone
 }
 
-// refetch fetches the keys for a token that none of them verifies, because the issuer may have a new key, even under an
-// old key ID. It waits until the fetch finishes or ctx is done, and reports whether the caller should verify the token
-// again. All tokens together trigger at most one fetch per minute. The caller must get loadDone from nextLoadDone
-// before it reads the keys.
+// refetch fetches the keys again after a token failed verification, because the issuer may have published a new key,
+// even under an old key ID. It waits until the fetch finishes or ctx is done, and reports whether the caller should
+// verify the token again.
+//
+// Failed tokens trigger at most one fetch per minute in total. The caller must get loadDone from nextLoadDone before
+// reading the keys.
 func (k *keyring) refetch(ctx context.Context, loadDone <-chan struct{}) bool {
 	if k.url == nil {
 		return false
@@ -166,9 +169,9 @@ func (k *keyring) refetch(ctx context.Context, loadDone <-chan struct{}) bool {
 	case loadDone != k.loadDone && k.lastErr == nil: // A fetch has succeeded since the caller read the keys.
 		k.mu.Unlock()
 		return true
-	case !k.attempted || k.fetching: // A fetch is in progress, or the first one is about to start.
-	case k.now().Sub(k.lastOnDemand) >= minOnDemandInterval:
-		k.lastOnDemand, k.fetching = k.now(), true // Later callers wait for the same fetch.
+	case !k.hasAttemptedLoad || k.isFetching: // A fetch is in progress, or the first one is about to start.
+	case k.now().Sub(k.lastOnDemandFetch) >= minOnDemandInterval:
+		k.lastOnDemandFetch, k.isFetching = k.now(), true // Later callers wait for the same fetch.
 		k.requestFetch()
 	default:
 		k.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 
 const (
 	minRSABits, maxRSABits = 2048, 8192 // Smaller keys are insecure. Larger ones cost milliseconds per token.
-	maxKeys                = 100        // per PEM file or key set
+	maxKeys                = 100        // maximum number of keys in one PEM file or key set
 )
 
 // algorithms lists the supported signature algorithms. The value is the minimum length of an HMAC secret in bytes (RFC
@@ -27,11 +27,11 @@ var algorithms = map[string]int{
 	"EdDSA": 0,
 }
 
-// key is a key together with the only algorithm it may be used for. Fixing the algorithm prevents an attacker from
-// using a public key as an HMAC secret.
-type key struct {
+// jwtKey is a key together with the only algorithm it may be used for. Binding the key to one algorithm prevents an
+// attacker from using a public key as an HMAC secret.
+type jwtKey struct {
 	algorithm string
-	id        string // the kid; an empty id matches every token
+	id        string // the key ID (kid); an empty ID matches every token
 	value     any    // in the form that golang-jwt expects
 }
 
@@ -46,20 +46,20 @@ func CutAlgorithm(text string) (algorithm, rest string) {
 }
 
 // newKey pairs a public key or a secret with an algorithm. An empty algorithm selects the default for the key type.
-func newKey(algorithm string, value any) (key, error) {
+func newKey(algorithm string, value any) (jwtKey, error) {
 	supported, err := algorithmsFor(value)
 	switch {
 	case err != nil:
-		return key{}, err
+		return jwtKey{}, err
 	case algorithm == "":
 		algorithm = supported[0]
 	case !slices.Contains(supported, algorithm):
-		return key{}, fmt.Errorf("does not fit %s: its algorithms are %s", algorithm, strings.Join(supported, ", "))
+		return jwtKey{}, fmt.Errorf("does not fit %s: its algorithms are %s", algorithm, strings.Join(supported, ", "))
 	}
 	if secret, ok := value.([]byte); ok && len(secret) < algorithms[algorithm] {
-		return key{}, fmt.Errorf("has %d octets, fewer than the %d of %s", len(secret), algorithms[algorithm], algorithm)
+		return jwtKey{}, fmt.Errorf("has %d octets, fewer than the %d of %s", len(secret), algorithms[algorithm], algorithm)
 	}
-	return key{algorithm: algorithm, value: value}, nil
+	return jwtKey{algorithm: algorithm, value: value}, nil
 }
 
 // algorithmsFor returns the algorithms that a key can be used with, the default first.
@@ -84,8 +84,8 @@ func algorithmsFor(value any) ([]string, error) {
 }
 
 // parsePEM returns all public keys in a PEM file, including those in certificates.
-func parsePEM(algorithm string, text []byte) ([]key, error) {
-	var keys []key
+func parsePEM(algorithm string, text []byte) ([]jwtKey, error) {
+	var keys []jwtKey
 	for n := 1; ; n++ {
 		block, rest := pem.Decode(text)
 		if block == nil {
@@ -93,7 +93,7 @@ func parsePEM(algorithm string, text []byte) ([]key, error) {
 		}
 		text = rest
 		value, err := parsePublicKey(block)
-		var k key
+		var k jwtKey
 		if err == nil {
 			k, err = newKey(algorithm, value)
 		}

@@ -21,7 +21,7 @@ const (
 // start with "role:", and is not "*" or ">". It contains no control characters and no U+FFFD, which indicates a lossy
 // conversion.
 func CheckName(name string) error {
-	if err := checkText(name); err != nil {
+	if err := checkNameOrRole(name); err != nil {
 		return err
 	}
 	switch {
@@ -33,9 +33,9 @@ func CheckName(name string) error {
 	return nil
 }
 
-// checkText applies the rules that names and roles share. A role may start with any text, because the policy puts
-// rolePrefix in front of it.
-func checkText(text string) error {
+// checkNameOrRole applies the rules that client names and roles share. Unlike a name, a role may start with any text,
+// because the policy puts rolePrefix in front of the role.
+func checkNameOrRole(text string) error {
 	switch {
 	case text == "":
 		return errors.New("is empty")
@@ -53,7 +53,7 @@ func checkText(text string) error {
 
 // Session returns a printable form of the name for the session header of CONNECTED. It uses the first 256 bytes and
 // replaces characters outside [A-Za-z0-9_-] with "_". For an empty name, each call returns "stomp-" and 128 new random
-// bits in hex. Different names can give the same result, so do not use it as a key.
+// bits in hex. Different names can give the same result, so the result must not be used to identify a client.
 func (i Identity) Session() string {
 	if i.Name == "" {
 		var b [16]byte

@@ -29,7 +29,7 @@ func NewOperators(entries []string) (*Operators, error) {
 	if err != nil {
 		return nil, err
 	}
-	u := &userStore{now: time.Now, checkSlots: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compare: bcrypt.CompareHashAndPassword}
+	u := &userStore{now: time.Now, bcryptSlots: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compareHash: bcrypt.CompareHashAndPassword}
 	_, _ = rand.Read(u.digestKey[:]) // Never fails.
 	return &Operators{u}, u.replace(byName)
 }
@@ -67,7 +67,7 @@ func (o *Operators) Authenticate(ctx context.Context, token string, from netip.A
 	if _, known := slices.BinarySearch(names, givenName); hasName && known {
 		names, token = []string{givenName}, secret
 	}
-	err = refusedError(CodePasscode, "there is no such token")
+	err = newRefusedError(CodePasscode, "there is no such token")
 	for _, name := range names {
 		i, authErr := o.users.authenticate(ctx, Credentials{Login: name, Passcode: token, Remote: from})
 		if authErr == nil {

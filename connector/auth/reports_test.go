@@ -19,8 +19,8 @@ func TestAllRefusalsHaveSameText(t *testing.T) {
 	s := mustNewService(t, jwtConfig(t), c)
 	validToken := signToken(t, c.Now(), signers()["RS256"], nil, nil)
 	for name, passcode := range map[string]string{
-		"alg none":                       b64(`{"alg":"none"}`) + validToken[len(b64(`{"alg":"RS256","typ":"JWT"}`)):],
-		"alg in lower case":              signToken(t, c.Now(), signers()["RS256"], values{"alg": "rs256"}, nil),
+		"alg none":                       encodeBase64(`{"alg":"none"}`) + validToken[len(encodeBase64(`{"alg":"RS256","typ":"JWT"}`)):],
+		"alg in lower case":              signToken(t, c.Now(), signers()["RS256"], jsonFields{"alg": "rs256"}, nil),
 		"HS256 with the public key":      signToken(t, c.Now(), signer{Algorithm: "HS256", Key: publicPEM(t, signers()["RS256"].Public())}, nil, nil),
 		"empty passcode":                 "",
 		"a passcode that is not a token": "guest",
@@ -41,14 +41,14 @@ func TestAudienceList(t *testing.T) {
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	for name, tt := range map[string]struct {
-		aud  any
-		want bool
+		aud          any
+		wantAccepted bool
 	}{
 		"empty list": {[]string{}, false}, "list of others": {[]string{"other"}, false}, "missing": {nil, false}, "list with an empty string": {[]string{""}, false},
 		"among others": {[]string{"ours", "natstomp"}, true}, "alone": {"natstomp", true},
 	} {
-		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), signers()["HS256"], nil, values{"aud": tt.aud})})
-		if (err == nil) != tt.want {
+		_, err := s.Authenticate(t.Context(), auth.Credentials{Passcode: signToken(t, c.Now(), signers()["HS256"], nil, jsonFields{"aud": tt.aud})})
+		if (err == nil) != tt.wantAccepted {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
@@ -60,16 +60,16 @@ func TestLoginRetryLoopIsThrottled(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
 	throttle := auth.NewLoginThrottleWithClock(c.Now)
-	undelayed := 0
+	undelayedCount := 0
 	for range 10 { // One iteration per second.
 		for range 1_000 {
 			if throttle.RecordFailure(auth.Loopback) == 0 {
-				undelayed++
+				undelayedCount++
 			}
 		}
 		c.advance(time.Second)
 	}
-	if undelayed > 10 {
-		t.Errorf("%d refusals were not delayed", undelayed)
+	if undelayedCount > 10 {
+		t.Errorf("%d refusals were not delayed", undelayedCount)
 	}
 }

@@ -43,8 +43,9 @@ type JWT struct {
 	// HMACSecret returns the secret for HS256 tokens. The prefix "HS384:" or "HS512:" selects another algorithm. It is
 	// a function so that printing the config does not reveal the secret. A nil function or "" means no secret.
 	HMACSecret func() string
-	// PublicKeyFiles are the paths of PEM files with public keys or certificates. Each key is valid for one algorithm:
-	// the prefix of the path, as in "PS256:/etc/key.pem", or else RS256, ES256, ES384, ES512 or EdDSA by key type.
+	// PublicKeyFiles are the paths of PEM files with public keys or certificates. Each key is valid for one algorithm,
+	// which a prefix of the path selects, as in "PS256:/etc/key.pem". Without a prefix, the key type selects RS256,
+	// ES256, ES384, ES512 or EdDSA.
 	PublicKeyFiles []string
 	// JWKS is the path or the https URL of a JSON Web Key Set, or empty. A key without "alg" gets the default algorithm
 	// of its type.
@@ -119,8 +120,8 @@ func Check(cfg Config) error {
 }
 
 // Authenticate returns the client's identity or a *RefusedError. A passcode or token must be valid even if the client
-// also has a certificate; the certificate is used only if there is neither. Authenticate may block until ctx is done
-// while it waits for its turn to check a password or for keys to be fetched.
+// also has a certificate; the certificate is used only if there is neither. Authenticate may block, at most until ctx
+// is done, while other password checks are running or while keys are being fetched.
 func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, error) {
 	token := c.Passcode
 	if token == "" {
@@ -145,14 +146,14 @@ func (s *Service) Authenticate(ctx context.Context, c Credentials) (Identity, er
 // Otherwise, and in modes without tokens, Refresh returns a *RefusedError and the session should stay unchanged.
 func (s *Service) Refresh(ctx context.Context, current Identity, token string) (Identity, error) {
 	if s.tokens == nil {
-		return Identity{}, refusedError(CodeNoToken, "tokens are not used")
+		return Identity{}, newRefusedError(CodeNoToken, "tokens are not used")
 	}
 	next, err := s.tokens.authenticate(ctx, token)
 	switch {
 	case err != nil:
 		return Identity{}, err
 	case next.Name != current.Name:
-		return Identity{}, refusedError(CodeIdentity, "token: of another identity")
+		return Identity{}, newRefusedError(CodeIdentity, "token: of another identity")
 	}
 	return next, nil
 }
@@ -171,8 +172,8 @@ func (s *Service) Recheck(i Identity) (Identity, error) {
 // and Authenticate blocks on a token with an unknown key until its context is done.
 func (s *Service) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	if s.tokens != nil && s.tokens.ring != nil {
-		wg.Go(func() { s.tokens.ring.run(ctx) })
+	if s.tokens != nil && s.tokens.keySet != nil {
+		wg.Go(func() { s.tokens.keySet.run(ctx) })
 	}
 	ticker := time.NewTicker(s.pollInterval)
 	defer ticker.Stop()
@@ -182,23 +183,23 @@ func (s *Service) Run(ctx context.Context) {
 			wg.Wait()
 			return
 		case <-ticker.C:
-			if s.pollFiles() {
+			if s.pollFilesChanged() {
 				_ = s.Reload() // Reload logs the error, and LoadError reports it.
 			}
 		}
 	}
 }
 
-// pollFiles reports whether any configured file has changed.
-func (s *Service) pollFiles() bool {
+// pollFilesChanged reports whether any configured file has changed.
+func (s *Service) pollFilesChanged() bool {
 	switch {
 	case s.users != nil:
 		return s.users.file.pollChanged()
 	case s.tokens == nil:
 		return false
 	}
-	changed := s.tokens.pollFiles()
-	if ring := s.tokens.ring; ring != nil && ring.url == nil {
+	changed := s.tokens.pollFilesChanged()
+	if ring := s.tokens.keySet; ring != nil && ring.url == nil {
 		changed = ring.file.pollChanged() || changed
 	}
 	return changed
@@ -213,7 +214,7 @@ func (s *Service) Reload() error {
 		err = s.users.reload()
 	case s.tokens != nil:
 		err = s.tokens.reloadFiles()
-		switch ring := s.tokens.ring; {
+		switch ring := s.tokens.keySet; {
 		case ring == nil:
 		case ring.url == nil:
 			err = errors.Join(err, ring.load(context.Background()))
@@ -243,8 +244,8 @@ func (s *Service) LoadError() error {
 	s.mu.Lock()
 	err := s.reloadErr
 	s.mu.Unlock()
-	if s.tokens != nil && s.tokens.ring != nil {
-		if fetchErr := s.tokens.ring.lastError(); fetchErr != nil && s.tokens.ring.url != nil {
+	if s.tokens != nil && s.tokens.keySet != nil {
+		if fetchErr := s.tokens.keySet.lastError(); fetchErr != nil && s.tokens.keySet.url != nil {
 			err = errors.Join(err, fetchErr)
 		}
 	}
@@ -254,10 +255,10 @@ func (s *Service) LoadError() error {
 // Ready returns nil if the Service can authenticate clients. It returns an error if the key set at a URL has never been
 // fetched or has become too old.
 func (s *Service) Ready() error {
-	if s.tokens == nil || s.tokens.ring == nil || len(s.tokens.ring.usableKeys()) > 0 {
+	if s.tokens == nil || s.tokens.keySet == nil || len(s.tokens.keySet.usableKeys()) > 0 {
 		return nil
 	}
-	fetchErr := s.tokens.ring.lastError()
+	fetchErr := s.tokens.keySet.lastError()
 	if fetchErr == nil {
 		fetchErr = errors.New("not fetched yet")
 	}

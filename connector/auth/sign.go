@@ -18,7 +18,7 @@ import (
 )
 
 // SigningKey signs tokens. Printing it does not reveal the secret.
-type SigningKey struct{ secret *key }
+type SigningKey struct{ secret *jwtKey }
 
 // String returns the algorithm.
 func (k SigningKey) String() string {
@@ -120,7 +120,7 @@ func (k SigningKey) Sign(spec TokenSpec) (string, error) {
 		return "", errors.New("the token would expire before it is made")
 	}
 	for _, role := range spec.Roles {
-		if err := checkText(role); err != nil {
+		if err := checkNameOrRole(role); err != nil {
 			return "", fmt.Errorf("a role %w", err)
 		}
 	}

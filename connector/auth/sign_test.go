@@ -17,7 +17,7 @@ func TestSignedTokenIsAccepted(t *testing.T) {
 	c := newFakeClock()
 	s := mustNewService(t, jwtConfig(t), c)
 	for alg, keyPair := range signers() {
-		text := []byte(secret)
+		text := []byte(hmacSecret)
 		if _, symmetric := keyPair.Key.([]byte); !symmetric {
 			text = privatePEM(t, keyPair.Key)
 		}
@@ -25,7 +25,7 @@ func TestSignedTokenIsAccepted(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", alg, err)
 		}
-		if printed := fmt.Sprintf("%v %+v %#v %s", key, key, key, key); strings.Contains(printed, secret[:8]) || strings.Count(printed, alg) != 4 {
+		if printed := fmt.Sprintf("%v %+v %#v %s", key, key, key, key); strings.Contains(printed, hmacSecret[:8]) || strings.Count(printed, alg) != 4 {
 			t.Errorf("%s: printing the key reveals it: %s", alg, printed)
 		}
 		spec := auth.TokenSpec{
@@ -50,7 +50,7 @@ func TestSignedTokenIsAccepted(t *testing.T) {
 func TestSigningRejectsInvalidInput(t *testing.T) {
 	t.Parallel()
 	now := newFakeClock().Now()
-	key, err := auth.NewSigningKey("", []byte("HS512:"+secret))
+	key, err := auth.NewSigningKey("", []byte("HS512:"+hmacSecret))
 	if err != nil || key.String() != "HS512" {
 		t.Fatalf("got %v, %v", key, err)
 	}

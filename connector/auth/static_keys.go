@@ -9,10 +9,10 @@ import (
 // staticKeys holds the keys that do not come from a key set: the HMAC secret and the keys in PEM files.
 type staticKeys struct {
 	mu   sync.Mutex
-	keys []key // guarded by mu
+	keys []jwtKey // guarded by mu
 }
 
-func (s *staticKeys) all() []key {
+func (s *staticKeys) all() []jwtKey {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.keys
@@ -20,7 +20,7 @@ func (s *staticKeys) all() []key {
 
 // reloadFiles reads the HMAC secret and the PEM files. On error the previous keys stay in use.
 func (v *tokenVerifier) reloadFiles() error {
-	var keys []key
+	var keys []jwtKey
 	var errs []error
 	if v.cfg.HMACSecret != nil {
 		if algorithm, secret := CutAlgorithm(v.cfg.HMACSecret()); secret != "" {
@@ -33,30 +33,30 @@ func (v *tokenVerifier) reloadFiles() error {
 	}
 	for i, file := range v.files {
 		text, err := file.read()
-		var found []key
+		var fileKeys []jwtKey
 		if err == nil {
 			algorithm, _ := CutAlgorithm(v.cfg.PublicKeyFiles[i])
-			if found, err = parsePEM(algorithm, text); err != nil {
+			if fileKeys, err = parsePEM(algorithm, text); err != nil {
 				err = fmt.Errorf("%s: %w", file.path, err)
 			}
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("public_key_files: %w", err))
 		}
-		keys = append(keys, found...)
+		keys = append(keys, fileKeys...)
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	v.static.mu.Lock()
-	v.static.keys = keys
-	v.static.mu.Unlock()
+	v.staticKeys.mu.Lock()
+	v.staticKeys.keys = keys
+	v.staticKeys.mu.Unlock()
 	return nil
 }
 
-// pollFiles reports whether any PEM file has changed since it was read. It polls every file, because a poll updates the
-// file's state.
-func (v *tokenVerifier) pollFiles() bool {
+// pollFilesChanged reports whether any PEM file has changed since it was read. It does not stop at the first change,
+// because each poll updates the recorded state of a file.
+func (v *tokenVerifier) pollFilesChanged() bool {
 	changed := false
 	for _, file := range v.files {
 		changed = file.pollChanged() || changed

@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// failuresPerSecond is the number of failed logins per second and address that get a response without delay.
-	failuresPerSecond = 5
+	// undelayedFailuresPerSecond is how many failed logins per second from one address get a response without delay.
+	undelayedFailuresPerSecond = 5
 	// maxDelay is the longest delay of the response to a failed login.
 	maxDelay = time.Second
 	// maxTrackedAddresses bounds the memory of a LoginThrottle. Further addresses share one entry.
@@ -20,9 +20,9 @@ const (
 type LoginThrottle struct {
 	now func() time.Time
 
-	mu         sync.Mutex
-	refilledAt map[netip.Addr]time.Time // guarded by mu; when each address's token bucket is full again
-	lastSweep  time.Time                // guarded by mu; when removeIdle last ran
+	mu          sync.Mutex
+	refilledAt  map[netip.Addr]time.Time // guarded by mu; when each address's token bucket is full again
+	lastCleanup time.Time                // guarded by mu; when removeIdle last ran
 }
 
 // NewLoginThrottle returns an empty LoginThrottle.
@@ -34,15 +34,15 @@ func newLoginThrottle(now func() time.Time) *LoginThrottle {
 
 // RecordFailure records a failed login from an address and returns how long to delay the response. The delay is 0 for
 // the first five failures in a second and then grows up to one second. IPv6 addresses are grouped by their /64.
-func (t *LoginThrottle) RecordFailure(from netip.Addr) time.Duration {
-	const costPerFailure = time.Second / failuresPerSecond
-	key := sourceNetwork(from)
+func (t *LoginThrottle) RecordFailure(clientAddr netip.Addr) time.Duration {
+	const costPerFailure = time.Second / undelayedFailuresPerSecond
+	key := sourceNetwork(clientAddr)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.now()
 	refilledAt, known := t.refilledAt[key]
 	if !known && len(t.refilledAt) >= maxTrackedAddresses {
-		if now.Sub(t.lastSweep) >= time.Second {
+		if now.Sub(t.lastCleanup) >= time.Second {
 			t.removeIdle(now)
 		}
 		if len(t.refilledAt) >= maxTrackedAddresses {
@@ -53,7 +53,7 @@ func (t *LoginThrottle) RecordFailure(from netip.Addr) time.Duration {
 	if refilledAt.Before(now) {
 		refilledAt = now
 	}
-	// Cap the backlog at the maximum delay, so that an address recovers within two seconds.
+	// Limit how far refilledAt can be in the future, so that an address recovers within two seconds.
 	refilledAt = refilledAt.Add(costPerFailure)
 	if limit := now.Add(time.Second + maxDelay); refilledAt.After(limit) {
 		refilledAt = limit
@@ -64,7 +64,7 @@ func (t *LoginThrottle) RecordFailure(from netip.Addr) time.Duration {
 
 // removeIdle removes the addresses whose token bucket is full again. The caller holds t.mu.
 func (t *LoginThrottle) removeIdle(now time.Time) {
-	t.lastSweep = now
+	t.lastCleanup = now
 	for key, refilledAt := range t.refilledAt {
 		if !refilledAt.After(now) {
 			delete(t.refilledAt, key)

@@ -19,17 +19,17 @@ const loginCacheTTL = 5 * time.Minute
 
 // userStore verifies passcodes against the users file.
 type userStore struct {
-	file       watchedFile
-	now        func() time.Time
-	checkSlots *fairSemaphore
-	digestKey  [32]byte // random HMAC key for the digests in cache
+	file        watchedFile
+	now         func() time.Time
+	bcryptSlots *fairSemaphore
+	digestKey   [32]byte // random HMAC key for the digests in loginCache
 
-	compare func(hash, passcode []byte) error
+	compareHash func(hash, passcode []byte) error
 
-	mu        sync.Mutex
-	byName    map[string]user        // guarded by mu
-	cache     map[string]cachedLogin // guarded by mu; its keys are a subset of those of byName
-	dummyHash []byte                 // guarded by mu; unknown names are checked against this hash
+	mu         sync.Mutex
+	byName     map[string]user        // guarded by mu
+	loginCache map[string]cachedLogin // guarded by mu; by user name, only for users in byName
+	dummyHash  []byte                 // guarded by mu; unknown names are checked against this hash
 }
 
 // cachedLogin records a passcode that was verified recently.
@@ -40,7 +40,7 @@ type cachedLogin struct {
 
 // openUserStore reads the users file and returns a store for it.
 func openUserStore(path string, now func() time.Time) (*userStore, error) {
-	u := &userStore{file: watchedFile{path: path}, now: now, checkSlots: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compare: bcrypt.CompareHashAndPassword}
+	u := &userStore{file: watchedFile{path: path}, now: now, bcryptSlots: newFairSemaphore(max(1, runtime.GOMAXPROCS(0)/2)), compareHash: bcrypt.CompareHashAndPassword}
 	_, _ = rand.Read(u.digestKey[:]) // Never fails.
 	return u, u.reload()
 }
@@ -79,12 +79,12 @@ func (u *userStore) replace(byName map[string]user) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	cache := make(map[string]cachedLogin)
-	for name, v := range u.cache {
+	for name, v := range u.loginCache {
 		if entry, ok := byName[name]; ok && bytes.Equal(entry.hash, u.byName[name].hash) {
 			cache[name] = v
 		}
 	}
-	u.byName, u.cache, u.dummyHash = byName, cache, dummyHash
+	u.byName, u.loginCache, u.dummyHash = byName, cache, dummyHash
 	return nil
 }
 
@@ -104,23 +104,24 @@ func (u *userStore) authenticate(ctx context.Context, c Credentials) (Identity, 
 		}
 	}
 	if !known {
-		return Identity{}, refusedError(CodePasscode, "unknown user")
+		return Identity{}, newRefusedError(CodePasscode, "unknown user")
 	}
 	return entry.identity(c.Login), nil
 }
 
-// checkPasscode runs the expensive bcrypt comparison. It skips the comparison if the same credentials were verified
-// while it waited for a slot, which is common after a restart, when many clients with the same login reconnect at once.
+// checkPasscode runs the expensive bcrypt comparison, after waiting for a free slot in bcryptSlots. It skips the
+// comparison if another call verified the same credentials during the wait. This is common after a restart, when many
+// clients with the same login reconnect at once.
 func (u *userStore) checkPasscode(ctx context.Context, c Credentials, hash []byte, digest [sha256.Size]byte) error {
-	if err := u.checkSlots.acquire(ctx, c.Remote); err != nil {
-		return refusedError(CodeUnavailable, "gave up waiting for the check of a passcode")
+	if err := u.bcryptSlots.acquire(ctx, c.Remote); err != nil {
+		return newRefusedError(CodeUnavailable, "gave up waiting for the check of a passcode")
 	}
-	defer u.checkSlots.release()
+	defer u.bcryptSlots.release()
 	if u.isCached(c.Login, digest) {
 		return nil
 	}
-	if u.compare(hash, []byte(c.Passcode)) != nil {
-		return refusedError(CodePasscode, "unknown user or wrong passcode")
+	if u.compareHash(hash, []byte(c.Passcode)) != nil {
+		return newRefusedError(CodePasscode, "unknown user or wrong passcode")
 	}
 	u.cacheLogin(c.Login, hash, digest)
 	return nil
@@ -130,7 +131,7 @@ func (u *userStore) checkPasscode(ctx context.Context, c Credentials, hash []byt
 func (u *userStore) isCached(name string, digest [sha256.Size]byte) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	v, ok := u.cache[name]
+	v, ok := u.loginCache[name]
 	return ok && hmac.Equal(v.digest[:], digest[:]) && u.now().Before(v.expires)
 }
 
@@ -140,7 +141,7 @@ func (u *userStore) cacheLogin(name string, hash []byte, digest [sha256.Size]byt
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if entry, known := u.byName[name]; known && bytes.Equal(entry.hash, hash) {
-		u.cache[name] = cachedLogin{digest, u.now().Add(loginCacheTTL)}
+		u.loginCache[name] = cachedLogin{digest, u.now().Add(loginCacheTTL)}
 	}
 }
 
@@ -159,7 +160,7 @@ func (u *userStore) recheck(i Identity) (Identity, error) {
 	u.mu.Unlock()
 	next := entry.identity(i.Name)
 	if !known || next.hashFingerprint != i.hashFingerprint {
-		return Identity{}, refusedError(CodePasscode, "user removed, or passcode changed")
+		return Identity{}, newRefusedError(CodePasscode, "user removed, or passcode changed")
 	}
 	return next, nil
 }

@@ -90,7 +90,7 @@ func TestLoginCache(t *testing.T) {
 	if _, other := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), c).CachedLogins(); bytes.Equal(other, digests) {
 		t.Error("two services have the same digests")
 	}
-	checks := s.CountChecks()
+	checks := s.CountBcryptComparisons()
 	login := func(want int64) {
 		t.Helper()
 		if _, err := s.Authenticate(t.Context(), alice); err != nil || checks.Load() != want {
@@ -110,7 +110,7 @@ func TestLoginCache(t *testing.T) {
 func TestConcurrentLoginsShareOneCheck(t *testing.T) {
 	t.Parallel()
 	s := mustNewService(t, usersConfig(t, "fleet:"+bcryptHash(t, "secret")), newFakeClock())
-	checks := s.CountChecks()
+	checks := s.CountBcryptComparisons()
 	const clients = 200
 	var wg sync.WaitGroup
 	for range clients {
@@ -129,8 +129,8 @@ func TestConcurrentLoginsShareOneCheck(t *testing.T) {
 func TestUsersReload(t *testing.T) {
 	t.Parallel()
 	c := newFakeClock()
-	first, second := bcryptHash(t, "first"), bcryptHash(t, "second")
-	cfg := usersConfig(t, "alice:"+first+":a", "bob:"+first)
+	firstHash, secondHash := bcryptHash(t, "first"), bcryptHash(t, "second")
+	cfg := usersConfig(t, "alice:"+firstHash+":a", "bob:"+firstHash)
 	var reloads atomic.Int64
 	cfg.OnUsersReload = func() { reloads.Add(1) }
 	s := mustNewService(t, cfg, c)
@@ -146,15 +146,15 @@ func TestUsersReload(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	replaceFile(t, cfg.UsersFile, []byte("alice:"+first+"\nbroken\n"))
+	replaceFile(t, cfg.UsersFile, []byte("alice:"+firstHash+"\nbroken\n"))
 	poll.True(t, "load error", func() bool { return s.LoadError() != nil })
-	if got := s.LoadError().Error(); !strings.Contains(got, "line 2: is not name:bcrypt hash:role,role") || strings.Contains(got, first) {
+	if got := s.LoadError().Error(); !strings.Contains(got, "line 2: is not name:bcrypt hash:role,role") || strings.Contains(got, firstHash) {
 		t.Errorf("got the load error %q", got)
 	}
 	if _, err := login("bob", "first"); err != nil || reloads.Load() != 0 {
 		t.Errorf("after a broken file: %v, %d changes", err, reloads.Load())
 	}
-	replaceFile(t, cfg.UsersFile, []byte("alice:"+first+":b\nbob:"+second+"\n"))
+	replaceFile(t, cfg.UsersFile, []byte("alice:"+firstHash+":b\nbob:"+secondHash+"\n"))
 	poll.True(t, "change", func() bool { return reloads.Load() == 1 })
 	if err := s.LoadError(); err != nil {
 		t.Error(err)
@@ -168,7 +168,7 @@ func TestUsersReload(t *testing.T) {
 	if _, err := s.Recheck(bob); err == nil {
 		t.Error("Recheck accepted bob after the passcode was changed")
 	}
-	replaceFile(t, cfg.UsersFile, []byte("bob:"+second+"\n"))
+	replaceFile(t, cfg.UsersFile, []byte("bob:"+secondHash+"\n"))
 	poll.True(t, "change", func() bool { return reloads.Load() == 2 })
 	if _, err := s.Recheck(alice); err == nil {
 		t.Error("Recheck accepted alice after the user was removed")
@@ -216,8 +216,8 @@ func TestUsersFileErrors(t *testing.T) {
 	}
 }
 
-// TestFairSemaphoreRoundRobin checks that an address with many waiters delays another address by one turn, not by its
-// whole queue.
+// TestFairSemaphoreRoundRobin checks that a waiter from one address waits for only one waiter from a busy address, not
+// for all of them.
 func TestFairSemaphoreRoundRobin(t *testing.T) {
 	t.Parallel()
 	sem := auth.NewFairSemaphore(1)
@@ -234,7 +234,7 @@ func TestFairSemaphoreRoundRobin(t *testing.T) {
 			from = client
 		}
 		for range n {
-			before := sem.WaiterCount()
+			waitersBefore := sem.WaiterCount()
 			wg.Go(func() {
 				if err := sem.Acquire(context.Background(), from); err != nil {
 					t.Error(err)
@@ -245,7 +245,7 @@ func TestFairSemaphoreRoundRobin(t *testing.T) {
 				mu.Unlock()
 				sem.Release()
 			})
-			poll.True(t, "queued", func() bool { return sem.WaiterCount() == before+1 })
+			poll.True(t, "queued", func() bool { return sem.WaiterCount() == waitersBefore+1 })
 		}
 	}
 	enqueue("attacker", tier.Pick(20, 20, 100))
@@ -293,7 +293,7 @@ func TestLoginFloodDoesNotStarveOthers(t *testing.T) {
 	c := newFakeClock()
 	s := mustNewService(t, usersConfig(t, "alice:"+bcryptHash(t, "wonderland")), c)
 	var wg sync.WaitGroup
-	var refused atomic.Int64
+	var refusedCount atomic.Int64
 	attempts := tier.Pick(200, 200, 1000)
 	for n := range attempts {
 		wg.Go(func() {
@@ -301,13 +301,13 @@ func TestLoginFloodDoesNotStarveOthers(t *testing.T) {
 			if _, err := s.Authenticate(context.Background(), bad); err == nil {
 				t.Error("accepted")
 			}
-			refused.Add(1)
+			refusedCount.Add(1)
 		})
 	}
-	before := refused.Load()
+	refusedBefore := refusedCount.Load()
 	_, err := s.Authenticate(t.Context(), auth.Credentials{Login: "alice", Passcode: "wonderland", Remote: auth.Loopback.Next()})
-	if refusedFirst := refused.Load() - before; err != nil || refusedFirst > int64(attempts/2) {
-		t.Errorf("got %v behind %d others, want to be accepted after only a few", err, refusedFirst)
+	if refusedWhileWaiting := refusedCount.Load() - refusedBefore; err != nil || refusedWhileWaiting > int64(attempts/2) {
+		t.Errorf("got %v behind %d others, want to be accepted after only a few", err, refusedWhileWaiting)
 	}
 	wg.Wait()
 }

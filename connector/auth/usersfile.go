@@ -10,7 +10,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// maxBcryptCost is the highest accepted bcrypt cost. Above it, one check takes longer than clients wait.
+// maxBcryptCost is the highest accepted bcrypt cost. With a higher cost, clients would time out during the password
+// check.
 const maxBcryptCost = 15
 
 // user is one line of the users file.
@@ -72,7 +73,7 @@ func parseUser(line string) (string, user, error) {
 		u.roles = strings.Split(parts[2], ",")
 	}
 	for _, role := range u.roles {
-		if err := checkText(role); err != nil {
+		if err := checkNameOrRole(role); err != nil {
 			return "", user{}, fmt.Errorf("a role %w", err)
 		}
 		if role != strings.TrimSpace(role) {

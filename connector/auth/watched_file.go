@@ -21,9 +21,9 @@ const (
 type watchedFile struct {
 	path string
 
-	mu     sync.Mutex
-	loaded os.FileInfo // guarded by mu; the version last read or reported as changed; nil if missing
-	polled os.FileInfo // guarded by mu; the version at the previous poll
+	mu         sync.Mutex
+	loadedInfo os.FileInfo // guarded by mu; the version last read or reported as changed; nil if missing
+	polledInfo os.FileInfo // guarded by mu; the version at the previous poll
 }
 
 // read returns the file's contents and records its version.
@@ -45,7 +45,7 @@ func (w *watchedFile) read() ([]byte, error) {
 		return nil, fmt.Errorf("%s: has more than %d octets", w.path, maxFileSize)
 	}
 	w.mu.Lock()
-	w.loaded = info
+	w.loadedInfo = info
 	w.mu.Unlock()
 	return text, nil
 }
@@ -59,16 +59,16 @@ func (w *watchedFile) pollChanged() bool {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	stable := sameFile(info, w.polled)
-	w.polled = info
-	if !stable || sameFile(info, w.loaded) {
+	stable := isSameFileVersion(info, w.polledInfo)
+	w.polledInfo = info
+	if !stable || isSameFileVersion(info, w.loadedInfo) {
 		return false
 	}
-	w.loaded = info // Do not report this version again, even if loading it fails.
+	w.loadedInfo = info // Do not report this version again, even if loading it fails.
 	return true
 }
 
-func sameFile(a, b os.FileInfo) bool {
+func isSameFileVersion(a, b os.FileInfo) bool {
 	if a == nil || b == nil {
 		return a == nil && b == nil
 	}

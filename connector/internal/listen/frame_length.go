@@ -2,8 +2,8 @@ package listen
 
 import "bytes"
 
-// lengthHeader is the start of a content-length header line, including the preceding newline.
-var lengthHeader = []byte("\ncontent-length:")
+// contentLengthPrefix is the start of a content-length header line, including the preceding newline.
+var contentLengthPrefix = []byte("\ncontent-length:")
 
 // firstFrameLen returns the length of the first STOMP frame in b, including its trailing newline, or 0 if the frame is
 // incomplete. It only needs to parse frames as this server writes them. A leading newline is a heart-beat and counts as
@@ -17,9 +17,9 @@ func firstFrameLen(b []byte) int {
 		return 0
 	}
 	end := headerEnd + 2
-	if i := bytes.Index(b[:headerEnd+1], lengthHeader); i >= 0 {
+	if i := bytes.Index(b[:headerEnd+1], contentLengthPrefix); i >= 0 {
 		length := 0
-		for _, c := range b[i+len(lengthHeader):] {
+		for _, c := range b[i+len(contentLengthPrefix):] {
 			if c < '0' || c > '9' {
 				break
 			}

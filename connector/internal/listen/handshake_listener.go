@@ -12,8 +12,8 @@ import (
 const (
 	// handshakeTimeout is the maximum duration of a handshake.
 	handshakeTimeout = 5 * time.Second
-	// maxHandshakes limits the handshakes in progress. A further connection aborts the oldest one, which is the least
-	// likely to be a real client.
+	// maxHandshakes limits the number of handshakes in progress. At the limit, a new connection aborts the oldest
+	// handshake, which is the least likely to belong to a real client.
 	maxHandshakes = 512
 )
 
@@ -22,16 +22,16 @@ const (
 type handshakeListener struct {
 	net.Listener
 	handshake  handshakeFunc
-	ready      chan net.Conn
+	readyConns chan net.Conn
 	acceptErrs chan error // errors from the underlying Accept
 	done       chan struct{}
 	wg         sync.WaitGroup
 	closeOnce  sync.Once
 	closeErr   error // result of Close; set before done is closed
 
-	mu      sync.Mutex
-	closing bool       // guarded by mu
-	pending *list.List // guarded by mu; the net.Conn of each handshake in progress, oldest first
+	mu        sync.Mutex
+	isClosing bool       // guarded by mu
+	pending   *list.List // guarded by mu; the net.Conn of each handshake in progress, oldest first
 }
 
 // handshakeFunc performs a handshake on nc and returns the connection that Accept should return. It must return when
@@ -43,7 +43,7 @@ type handshakeFunc func(ctx context.Context, nc net.Conn) (net.Conn, error)
 func newHandshakeListener(inner net.Listener, handshake handshakeFunc) *handshakeListener {
 	l := &handshakeListener{
 		Listener: inner, handshake: handshake, pending: list.New(),
-		ready: make(chan net.Conn), acceptErrs: make(chan error), done: make(chan struct{}),
+		readyConns: make(chan net.Conn), acceptErrs: make(chan error), done: make(chan struct{}),
 	}
 	l.wg.Go(l.acceptLoop)
 	return l
@@ -52,7 +52,7 @@ func newHandshakeListener(inner net.Listener, handshake handshakeFunc) *handshak
 // Accept implements net.Listener.
 func (l *handshakeListener) Accept() (net.Conn, error) {
 	select {
-	case nc := <-l.ready:
+	case nc := <-l.readyConns:
 		return nc, nil
 	case err := <-l.acceptErrs:
 		return nil, err
@@ -67,7 +67,7 @@ func (l *handshakeListener) Close() error {
 		l.closeErr = l.Listener.Close()
 		close(l.done)
 		l.mu.Lock()
-		l.closing = true
+		l.isClosing = true
 		for e := l.pending.Front(); e != nil; e = e.Next() {
 			_ = e.Value.(net.Conn).Close()
 		}
@@ -101,7 +101,7 @@ func (l *handshakeListener) acceptLoop() {
 func (l *handshakeListener) addPending(nc net.Conn) *list.Element {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.closing {
+	if l.isClosing {
 		_ = nc.Close()
 		return nil
 	}
@@ -130,7 +130,7 @@ func (l *handshakeListener) runHandshake(nc net.Conn, e *list.Element) {
 		return
 	}
 	select {
-	case l.ready <- conn:
+	case l.readyConns <- conn:
 	case <-l.done:
 		_ = nc.Close()
 	}

@@ -12,8 +12,8 @@ import (
 // does not come from a browser and is allowed.
 //
 // origins lists the allowed origins as scheme://host:port, and "*" allows any. If the list is empty, the origin must
-// match the request's Host. On a loopback listener it must be a loopback host instead, so that an attacker's DNS name
-// that resolves to loopback is refused.
+// match the request's Host, except on a loopback listener. There the origin must be a loopback host, so that an
+// attacker's DNS name that resolves to loopback is refused.
 func OriginAllowed(r *http.Request, origins []string) bool {
 	origin := r.Header.Get("Origin")
 	if origin == "" || slices.Contains(origins, "*") {

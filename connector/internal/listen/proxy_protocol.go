@@ -54,16 +54,16 @@ func readProxyHeader(ctx context.Context, tcp *net.TCPConn) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &proxiedConn{TCPConn: tcp, client: tcp.RemoteAddr()}
+	c := &proxiedConn{TCPConn: tcp, clientAddr: tcp.RemoteAddr()}
 	if c.buffered, err = r.Peek(r.Buffered()); err != nil {
 		return nil, err
 	}
-	if !header.Command.IsLocal() { // LOCAL means that the connection is the proxy's own.
+	if !header.Command.IsLocal() { // LOCAL means that the proxy connected for itself, not for a client.
 		client, ok := header.SourceAddr.(*net.TCPAddr)
 		if !ok {
 			return nil, errors.New("the PROXY header has no TCP address")
 		}
-		c.client = client
+		c.clientAddr = client
 	}
 	return c, tcp.SetReadDeadline(time.Time{})
 }
@@ -72,12 +72,12 @@ func readProxyHeader(ctx context.Context, tcp *net.TCPConn) (net.Conn, error) {
 type proxiedConn struct {
 	*net.TCPConn
 
-	client   net.Addr
-	buffered []byte // bytes read together with the header; owned by the reader
+	clientAddr net.Addr
+	buffered   []byte // bytes that followed the header; only the reading goroutine uses them
 }
 
 // RemoteAddr implements net.Conn.
-func (c *proxiedConn) RemoteAddr() net.Addr { return c.client }
+func (c *proxiedConn) RemoteAddr() net.Addr { return c.clientAddr }
 
 // Read implements net.Conn.
 func (c *proxiedConn) Read(p []byte) (int, error) {

@@ -135,9 +135,9 @@ func TestSlowProxies(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	l, _ := listenProxied(t, "127.0.0.0/8")
-	var slow []net.Conn
+	var slowConns []net.Conn
 	for _, partialHeader := range []string{"", v2Signature, "", v2Signature[:5]} {
-		slow = append(slow, dialAndSend(t, l, partialHeader))
+		slowConns = append(slowConns, dialAndSend(t, l, partialHeader))
 	}
 	start := time.Now()
 	dialAndSend(t, l, "PROXY TCP4 203.0.113.7 192.0.2.1 4711 61613\r\n")
@@ -149,7 +149,7 @@ func TestSlowProxies(t *testing.T) {
 	if took := time.Since(start); tier.IsLong() && took > 4*time.Second { // The timeout for a header is 5 s.
 		t.Errorf("Accept took %v while slow proxies were connected", took)
 	}
-	for _, nc := range slow {
+	for _, nc := range slowConns {
 		_ = nc.SetReadDeadline(time.Now().Add(poll.Timeout)) // A failure shows up in the read.
 		if _, err := nc.Read(make([]byte, 1)); err == nil || strings.Contains(err.Error(), "timeout") {
 			t.Errorf("got %v, want the connection to be closed", err)

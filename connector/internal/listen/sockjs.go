@@ -22,17 +22,18 @@ const (
 
 // SockJSConfig configures a SockJS server.
 type SockJSConfig struct {
-	// Origins and MaxFrame have the same meaning as the arguments of Upgrade.
+	// Origins lists the allowed origins; see OriginAllowed. MaxFrame is the maximum size of an outgoing WebSocket frame
+	// in bytes, or 0 for no limit.
 	Origins  []string
 	MaxFrame int
-	// StallTimeout is how long a client on an HTTP transport may stop reading, or have no receiving request open. It is
-	// required.
+	// StallTimeout is how long a client on an HTTP transport may go without reading, or without an open request for
+	// receiving frames, before its session is aborted. It is required.
 	StallTimeout time.Duration
 	// IsAccepting reports whether new sessions may start. It is required.
 	IsAccepting func() bool
-	// Admit takes ownership of a new session and must close it eventually. It is responsible for limiting the number of
-	// sessions. upgrade is the WebSocket handshake request, or nil for an HTTP transport (see TakeRequest). Admit is
-	// required.
+	// Admit is called for each new session and is required. It takes ownership of nc and must close it eventually.
+	// Admit is also responsible for limiting the number of sessions. upgrade is the WebSocket handshake request, or nil
+	// for an HTTP transport (see TakeRequest).
 	Admit func(nc net.Conn, upgrade *http.Request)
 }
 
@@ -42,9 +43,9 @@ type SockJSConfig struct {
 type SockJS struct {
 	cfg SockJSConfig
 
-	mu       sync.Mutex
-	sessions map[string]*httpSession // guarded by mu; by session ID
-	closed   []closedSession         // guarded by mu; the closed entries of sessions, oldest first
+	mu             sync.Mutex
+	sessions       map[string]*httpSession // guarded by mu; by session ID
+	closedSessions []closedSession         // guarded by mu; closed but still in sessions, oldest first
 }
 
 type closedSession struct {
@@ -104,7 +105,7 @@ func (s *SockJS) Serve(w http.ResponseWriter, r *http.Request, path string) erro
 }
 
 // parseSockJSPath returns the session ID and the endpoint in a request path. The endpoint is empty if the path is
-// invalid. In /<server>/<session>/<transport>, the first part is only for load balancers.
+// invalid. In /<server>/<session>/<transport>, the <server> element is meant for load balancers and is ignored.
 func parseSockJSPath(path string) (id, endpoint string) {
 	switch path {
 	case "", "/":
@@ -176,7 +177,8 @@ func (s *SockJS) checkAccepting(w http.ResponseWriter) bool {
 	return accepting
 }
 
-// serveReceive handles a request that receives the session's output. The first such request creates the session.
+// serveReceive handles a request with which the client receives frames. The first request of this kind creates the
+// session.
 func (s *SockJS) serveReceive(w http.ResponseWriter, r *http.Request, id string, transport *httpTransport) {
 	c, created := s.findOrCreateSession(id, nil)
 	if c == nil {
@@ -203,7 +205,7 @@ func (s *SockJS) findOrCreateSession(id string, firstRequest *http.Request) (c *
 	c = newHTTPSession(firstRequest, s.cfg.StallTimeout, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.closed = append(s.closed, closedSession{id, time.Now()})
+		s.closedSessions = append(s.closedSessions, closedSession{id, time.Now()})
 		s.pruneClosed()
 	})
 	s.sessions[id] = c
@@ -212,26 +214,27 @@ func (s *SockJS) findOrCreateSession(id string, firstRequest *http.Request) (c *
 
 // pruneClosed removes the closed sessions that are too old or exceed maxClosedSessions. The caller holds s.mu.
 func (s *SockJS) pruneClosed() {
-	for len(s.closed) > maxClosedSessions || len(s.closed) > 0 && time.Since(s.closed[0].closedAt) > closedSessionTTL {
-		delete(s.sessions, s.closed[0].id)
-		s.closed = s.closed[1:]
+	for len(s.closedSessions) > maxClosedSessions || len(s.closedSessions) > 0 && time.Since(s.closedSessions[0].closedAt) > closedSessionTTL {
+		delete(s.sessions, s.closedSessions[0].id)
+		s.closedSessions = s.closedSessions[1:]
 	}
 }
 
 // IsSockJS reports whether nc is a SockJS session, on any transport.
 func IsSockJS(nc net.Conn) bool {
 	if ws, ok := nc.(*webSocket); ok {
-		return ws.sockJS != nil
+		return ws.sockJSDecoder != nil
 	}
 	_, ok := nc.(*httpSession)
 	return ok
 }
 
-// TakeRequest returns the request that carried the first bytes of a SockJS session on an HTTP transport. It returns nil
-// on later calls and for other connections.
+// TakeRequest returns the request that carried the first bytes from the client of a SockJS session on an HTTP
+// transport. It returns nil on later calls and for other connections.
 //
-// Authenticate with the cookies of this request, not those of the request that created the session. Any web page can
-// make a browser send that earlier request, without an Origin header and with a session ID of its choice.
+// Authenticate with the cookies of the returned request, not those of the request that created the session. Any web
+// page can make a browser send the creating request, without an Origin header and with a session ID that the page
+// chose.
 func TakeRequest(nc net.Conn) *http.Request {
 	c, ok := nc.(*httpSession)
 	if !ok {
@@ -239,7 +242,7 @@ func TakeRequest(nc net.Conn) *http.Request {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r := c.request
-	c.request = nil
+	r := c.firstSendRequest
+	c.firstSendRequest = nil
 	return r
 }

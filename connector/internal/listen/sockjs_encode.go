@@ -9,7 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// The SockJS frames without a payload. The other two are a["message",...] and c[code,"reason"].
+// The SockJS frames without a payload. SockJS also has message frames, a["message",...], and close frames,
+// c[code,"reason"].
 const (
 	openFrame      = "o"
 	heartbeatFrame = "h"
@@ -53,8 +54,8 @@ func encodeMessages(frames []byte, emit func(chunk []byte, last bool) error) err
 	}
 }
 
-// appendQuoted appends r as part of a JSON string. It also escapes the characters that SockJS requires because some
-// browsers drop them, and "%", which the eventsource client treats as a URL escape.
+// appendQuoted appends r to b as a character of a JSON string. Beyond what JSON requires, it escapes the characters
+// that some browsers drop, as SockJS demands. It also escapes "%", which the eventsource client treats as a URL escape.
 func appendQuoted(b []byte, r rune) []byte {
 	const hex = "0123456789abcdef"
 	switch {
@@ -80,10 +81,10 @@ func toTextFrame(frame []byte) []byte {
 	body = body[:len(body)-len(terminator)]
 	var b []byte
 	for line := range bytes.Lines(frame[:len(head)+1]) {
-		if !bytes.HasPrefix(line, lengthHeader[1:]) && !bytes.HasPrefix(line, []byte(encoding)) {
+		if !bytes.HasPrefix(line, contentLengthPrefix[1:]) && !bytes.HasPrefix(line, []byte(encoding)) {
 			b = append(b, line...)
 		}
 	}
-	b = fmt.Appendf(b, "%sbase64%s%d\n\n", encoding, lengthHeader, base64.StdEncoding.EncodedLen(len(body)))
+	b = fmt.Appendf(b, "%sbase64%s%d\n\n", encoding, contentLengthPrefix, base64.StdEncoding.EncodedLen(len(body)))
 	return append(base64.StdEncoding.AppendEncode(b, body), terminator...)
 }

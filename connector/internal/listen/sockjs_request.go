@@ -18,7 +18,7 @@ type httpTransport struct {
 	contentType              string
 	prelude                  string
 	framePrefix, frameSuffix string // written around each frame
-	maxSize                  int    // the response ends after the frame that reaches this many bytes
+	maxResponseSize          int    // in bytes; the frame that reaches this size is the last one
 }
 
 // httpTransports maps the last element of a request path to its transport.
@@ -28,31 +28,31 @@ var httpTransports = map[string]*httpTransport{
 	"eventsource":   {"text/event-stream; charset=UTF-8", "\r\n", "data: ", "\r\n\r\n", maxStreamSize},
 }
 
-// frameWriter writes SockJS frames into the response to a receiving request.
+// frameWriter writes SockJS frames into an HTTP response.
 type frameWriter struct {
-	w         http.ResponseWriter
-	control   *http.ResponseController
-	transport *httpTransport
-	remaining int  // bytes until the response ends
-	inFrame   bool // a frame is partly written
+	w              http.ResponseWriter
+	controller     *http.ResponseController
+	transport      *httpTransport
+	remainingBytes int  // bytes until the response ends
+	isMidFrame     bool // a frame is partly written
 }
 
 // write writes a chunk, and flushes the response at the end of a frame.
 func (fw *frameWriter) write(p frameChunk) error {
-	if !fw.inFrame {
+	if !fw.isMidFrame {
 		_, _ = io.WriteString(fw.w, fw.transport.framePrefix) // If this fails, the next write fails too.
 	}
-	fw.inFrame, fw.remaining = !p.last, fw.remaining-len(p.data)
-	if _, err := fw.w.Write(p.data); err != nil || !p.last {
+	fw.isMidFrame, fw.remainingBytes = !p.isLast, fw.remainingBytes-len(p.data)
+	if _, err := fw.w.Write(p.data); err != nil || !p.isLast {
 		return err
 	}
 	if _, err := io.WriteString(fw.w, fw.transport.frameSuffix); err != nil {
 		return err
 	}
-	if err := fw.control.Flush(); !errors.Is(err, http.ErrNotSupported) {
+	if err := fw.controller.Flush(); !errors.Is(err, http.ErrNotSupported) {
 		return err
 	}
-	fw.remaining = 0 // The middleware cannot flush, so end the response to deliver the frame.
+	fw.remainingBytes = 0 // The middleware cannot flush, so end the response to deliver the frame.
 	return nil
 }
 
@@ -60,40 +60,41 @@ func wholeFrame(frame string) frameChunk { return frameChunk{[]byte(frame), true
 
 // serveReceive streams the session's output into the response.
 func (c *httpSession) serveReceive(w http.ResponseWriter, r *http.Request, transport *httpTransport) {
-	fw := &frameWriter{w: w, control: http.NewResponseController(w), transport: transport, remaining: transport.maxSize}
+	fw := &frameWriter{w: w, controller: http.NewResponseController(w), transport: transport, remainingBytes: transport.maxResponseSize}
 	w.Header().Set("Content-Type", transport.contentType)
 	w.Header().Set("X-Accel-Buffering", "no") // Disables response buffering in nginx.
-	first, refusal := c.attachReceiver(fw.control)
+	isFirst, refusalFrame := c.attachReceiver(fw.controller)
 	_, _ = io.WriteString(w, transport.prelude) // If this fails, the next write fails too.
-	if refusal != "" {
-		_ = fw.write(wholeFrame(refusal)) // Fails only if the client is gone.
+	if refusalFrame != "" {
+		_ = fw.write(wholeFrame(refusalFrame)) // Fails only if the client is gone.
 		return
 	}
 	keepSession := false
 	defer func() { c.detachReceiver(keepSession) }()
-	if !first || fw.write(wholeFrame(openFrame)) == nil {
+	if !isFirst || fw.write(wholeFrame(openFrame)) == nil {
 		keepSession = c.streamFrames(r.Context(), fw)
 	}
 }
 
-// attachReceiver makes a request the session's receiver and reports whether it is the first one. If the session has
-// ended or already has a receiver, it returns the close frame to send instead.
-func (c *httpSession) attachReceiver(control *http.ResponseController) (first bool, refusal string) {
+// attachReceiver registers a request as the one whose response carries the session's frames, and reports whether it is
+// the session's first receiving request. If the session has ended or another request is attached, attachReceiver
+// returns a SockJS close frame to send instead.
+func (c *httpSession) attachReceiver(control *http.ResponseController) (isFirst bool, refusalFrame string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	deadline := time.Now().Add(c.stallTimeout)
 	switch {
 	case c.hasEnded():
-		refusal = c.finalFrame
+		refusalFrame = c.finalFrame
 	case c.receiver != nil:
-		refusal = closeFrame(2010, "Another connection still open")
+		refusalFrame = closeFrame(2010, "Another connection still open")
 	default:
-		first, deadline = !c.hadReceiver, time.Time{} // The host application's WriteTimeout must not cut off a stream.
+		isFirst, deadline = !c.hadReceiver, time.Time{} // The host application's WriteTimeout must not cut off a stream.
 		c.receiver, c.hadReceiver = control, true
-		c.setWaitingLocked(true)
+		c.setWaitingForClientLocked(true)
 	}
 	_ = control.SetWriteDeadline(deadline) // Not every server supports deadlines.
-	return first, refusal
+	return isFirst, refusalFrame
 }
 
 // detachReceiver undoes attachReceiver, and aborts the session unless keepSession is set. It must run before the client
@@ -106,7 +107,7 @@ func (c *httpSession) detachReceiver(keepSession bool) {
 	if !keepSession {
 		c.abortLocked()
 	}
-	c.setWaitingLocked(keepSession)
+	c.setWaitingForClientLocked(keepSession)
 }
 
 // streamFrames writes frames until the response reaches its size limit, and reports whether the session continues. A
@@ -114,10 +115,10 @@ func (c *httpSession) detachReceiver(keepSession bool) {
 func (c *httpSession) streamFrames(ctx context.Context, fw *frameWriter) bool {
 	ticker := time.NewTicker(heartbeatInterval)
 	defer ticker.Stop()
-	for fw.remaining > 0 || fw.inFrame {
-		c.setWaiting(false)
+	for fw.remainingBytes > 0 || fw.isMidFrame {
+		c.setWaitingForClient(false)
 		heartbeats, closing := ticker.C, c.closing
-		if fw.inFrame {
+		if fw.isMidFrame {
 			heartbeats, closing = nil, c.ended
 		}
 		select {
@@ -125,7 +126,7 @@ func (c *httpSession) streamFrames(ctx context.Context, fw *frameWriter) bool {
 			if !c.writeChunk(fw, p) {
 				return false
 			}
-			if p.last {
+			if p.isLast {
 				c.flushed <- struct{}{}
 			}
 		case <-heartbeats:
@@ -133,8 +134,8 @@ func (c *httpSession) streamFrames(ctx context.Context, fw *frameWriter) bool {
 				return false
 			}
 		case <-closing:
-			if !fw.inFrame {
-				c.writeChunk(fw, wholeFrame(c.finalFrame)) // The frame is immutable once closing is closed.
+			if !fw.isMidFrame {
+				c.writeChunk(fw, wholeFrame(c.finalFrame)) // finalFrame does not change once c.closing is closed.
 			}
 			return false
 		case <-ctx.Done():
@@ -144,15 +145,16 @@ func (c *httpSession) streamFrames(ctx context.Context, fw *frameWriter) bool {
 	return true
 }
 
-// writeChunk writes a chunk under the stall timeout. It returns false if the write failed or the session has ended.
+// writeChunk writes a chunk, allowing the client stallTimeout to read it. It returns false if the write failed or the
+// session has ended.
 func (c *httpSession) writeChunk(fw *frameWriter, p frameChunk) bool {
-	c.setWaiting(true)
+	c.setWaitingForClient(true)
 	return !c.hasEnded() && fw.write(p) == nil
 }
 
 // serveSend passes the messages in a request to the session and responds once the session has read them. Messages for
-// an ended session are silently dropped, as on a socket, because after an error response the client would not read its
-// last frames.
+// an ended session are silently dropped, as on a socket. An error response would keep the client from reading the
+// session's last frames.
 func (c *httpSession) serveSend(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
 	var err error
@@ -178,8 +180,8 @@ func (c *httpSession) serveSend(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// forwardBody decodes the request body into the session's input. The caller holds the send slot. The body has no
-// deadline of its own, because the session's timeout for a frame applies.
+// forwardBody decodes the request body into the pipe that Read reads from. The caller holds c.sendSlot. The body has no
+// read deadline, because the STOMP session already limits how long a frame may take.
 func (c *httpSession) forwardBody(r *http.Request, control *http.ResponseController) error {
 	c.mu.Lock()
 	if c.hasEnded() {
@@ -187,8 +189,8 @@ func (c *httpSession) forwardBody(r *http.Request, control *http.ResponseControl
 		return nil
 	}
 	if !c.hadSender {
-		c.hadSender, c.tls, c.request = true, r.TLS, r.WithContext(r.Context())
-		c.request.Body = http.NoBody
+		c.hadSender, c.tlsState, c.firstSendRequest = true, r.TLS, r.WithContext(r.Context())
+		c.firstSendRequest.Body = http.NoBody
 	}
 	c.sender = control
 	_ = control.SetReadDeadline(time.Time{}) // Not every server supports deadlines.

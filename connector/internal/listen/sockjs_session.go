@@ -14,11 +14,14 @@ import (
 	"github.com/coder/websocket"
 )
 
-// httpSession is a SockJS session on an HTTP transport, presented as a net.Conn. It has no goroutine and no queue: Read
-// takes data directly from the sending request, and Write blocks until the receiving request has written the data.
-// Pending output therefore stays in the connection's outbox, where its limits apply.
+// httpSession is a SockJS session on an HTTP transport, presented as a net.Conn. The client sends data in the bodies of
+// "sending" requests and gets data in the responses to "receiving" requests.
+//
+// The session has no goroutine and no queue. Read takes data directly from the sending request, and Write blocks until
+// the receiving request has written the data. Pending output therefore stays in the caller's write queue, which has its
+// own limits.
 type httpSession struct {
-	// Immutable.
+	// These fields do not change after construction.
 	localAddr, remoteAddr  net.Addr        // addresses of the first request
 	pipeWriter, pipeReader net.Conn        // input pipe: sending requests write, Read reads
 	sendSlot               chan struct{}   // semaphore held by the request that is sending
@@ -29,28 +32,28 @@ type httpSession struct {
 	markEnded              func()          // closes ended, once
 	onClose                func()          // notifies the SockJS server, once
 
-	decoder payloadDecoder // owned by the holder of sendSlot
-	partial []byte         // owned by the writer; an incomplete STOMP frame
+	decoder      payloadDecoder // owned by the holder of sendSlot
+	partialFrame []byte         // an incomplete STOMP frame; used only by Write
 
-	mu            sync.Mutex
-	receiver      *http.ResponseController // guarded by mu; the receiving request, or nil
-	sender        *http.ResponseController // guarded by mu; the sending request, or nil
-	hadReceiver   bool                     // guarded by mu
-	hadSender     bool                     // guarded by mu
-	request       *http.Request            // guarded by mu; the first sending request, until TakeRequest
-	tls           *tls.ConnectionState     // guarded by mu; TLS state of the first sending request
-	finalFrame    string                   // guarded by mu; the SockJS close frame
-	stallTimeout  time.Duration            // guarded by mu
-	stallDeadline time.Time                // guarded by mu; zero unless waiting for the client
-	stallTimer    *time.Timer              // guarded by mu; calls handleStallTimer at stallDeadline
-	grace         DeadlineGrace            // guarded by mu
-	stalled       bool                     // guarded by mu; the session ended because the receiver stopped reading
+	mu               sync.Mutex
+	receiver         *http.ResponseController // guarded by mu; the receiving request, or nil
+	sender           *http.ResponseController // guarded by mu; the sending request, or nil
+	hadReceiver      bool                     // guarded by mu
+	hadSender        bool                     // guarded by mu
+	firstSendRequest *http.Request            // guarded by mu; nil after TakeRequest
+	tlsState         *tls.ConnectionState     // guarded by mu; TLS state of the first sending request
+	finalFrame       string                   // guarded by mu; the SockJS close frame
+	stallTimeout     time.Duration            // guarded by mu
+	stallDeadline    time.Time                // guarded by mu; zero unless waiting for the client
+	stallTimer       *time.Timer              // guarded by mu; calls handleStallTimer at stallDeadline
+	grace            DeadlineGrace            // guarded by mu
+	stalled          bool                     // guarded by mu; the session ended because the receiver stopped reading
 }
 
 // frameChunk is a part of an encoded SockJS frame.
 type frameChunk struct {
-	data []byte
-	last bool
+	data   []byte
+	isLast bool
 }
 
 var _ net.Conn = (*httpSession)(nil)
@@ -75,24 +78,24 @@ func newHTTPSession(r *http.Request, stallTimeout time.Duration, onClose func())
 func (c *httpSession) Read(p []byte) (int, error) { return c.pipeReader.Read(p) }
 
 // Write implements net.Conn. It blocks until the complete STOMP frames in p are written to a socket, and buffers an
-// incomplete frame until the rest arrives. On a stall it returns os.ErrDeadlineExceeded. It must not be called
-// concurrently.
+// incomplete frame until the rest arrives. If the client stops reading for stallTimeout, Write returns
+// os.ErrDeadlineExceeded. It must not be called concurrently.
 func (c *httpSession) Write(p []byte) (int, error) {
 	data, completeLen := p, 0
-	if len(c.partial) > 0 {
-		c.partial = append(c.partial, p...)
-		data = c.partial
+	if len(c.partialFrame) > 0 {
+		c.partialFrame = append(c.partialFrame, p...)
+		data = c.partialFrame
 	}
 	for n := 1; n > 0 && completeLen < len(data); completeLen += n {
 		n = firstFrameLen(data[completeLen:])
 	}
-	c.partial = nil
+	c.partialFrame = nil
 	if completeLen > 0 {
 		if err := encodeMessages(data[:completeLen], c.sendChunk); err != nil {
 			return 0, err
 		}
 	}
-	c.partial = append(c.partial, data[completeLen:]...)
+	c.partialFrame = append(c.partialFrame, data[completeLen:]...)
 	return len(p), nil
 }
 
@@ -121,16 +124,16 @@ func (c *httpSession) sendChunk(data []byte, last bool) error {
 	return net.ErrClosed
 }
 
-// setWaiting starts or stops the stall timer. The timer runs while the session waits for the client to open a receiving
-// request or to read from it.
-func (c *httpSession) setWaiting(waiting bool) {
+// setWaitingForClient starts or stops stallTimer. The timer runs while the session waits for the client to open a
+// receiving request or to read its response.
+func (c *httpSession) setWaitingForClient(waiting bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.setWaitingLocked(waiting)
+	c.setWaitingForClientLocked(waiting)
 }
 
-// setWaitingLocked is setWaiting for a caller that holds c.mu.
-func (c *httpSession) setWaitingLocked(waiting bool) {
+// setWaitingForClientLocked is setWaitingForClient for a caller that holds c.mu.
+func (c *httpSession) setWaitingForClientLocked(waiting bool) {
 	c.stallDeadline, c.grace = time.Time{}, DeadlineGrace{}
 	if c.stallTimer != nil {
 		c.stallTimer.Stop()
@@ -161,7 +164,7 @@ func (c *httpSession) shortenStallTimeout(timeout time.Duration) {
 	defer c.mu.Unlock()
 	if c.stallTimeout > timeout {
 		c.stallTimeout = timeout
-		c.setWaitingLocked(!c.stallDeadline.IsZero())
+		c.setWaitingForClientLocked(!c.stallDeadline.IsZero())
 	}
 }
 
@@ -222,9 +225,9 @@ func (c *httpSession) Abort() error {
 	return nil
 }
 
-// abortLocked is Abort for a caller that holds c.mu. It interrupts requests that are blocked on their sockets, if their
-// server supports deadlines. A sending request gets closeTimeout to finish, because after a failed send the client
-// would not read its last frames.
+// abortLocked is Abort for a caller that holds c.mu. It interrupts requests that are blocked on their sockets, if the
+// HTTP server supports deadlines. A sending request gets closeTimeout to finish, because a failed send would keep the
+// client from reading the session's last frames.
 func (c *httpSession) abortLocked() {
 	if c.hasEnded() {
 		return
@@ -238,7 +241,7 @@ func (c *httpSession) abortLocked() {
 	if c.sender != nil {
 		_ = c.sender.SetReadDeadline(time.Now().Add(closeTimeout))
 	}
-	c.setWaitingLocked(false)
+	c.setWaitingForClientLocked(false)
 }
 
 // LocalAddr implements net.Conn.

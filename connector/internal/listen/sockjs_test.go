@@ -15,14 +15,14 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/listen"
 )
 
-// runPollingTest runs test against a SockJS server in a synctest bubble. post sends a request and compares the status
-// and the body with want. latest returns the newest session.
-func runPollingTest(t *testing.T, test func(t *testing.T, post func(path, body, want string), latest func() net.Conn)) {
+// runPollingTest runs test against a SockJS server in a synctest bubble. test receives two helpers: post sends a
+// request and compares the status and the body with want, and latestSession returns the most recently created session.
+func runPollingTest(t *testing.T, test func(t *testing.T, post func(path, body, want string), latestSession func() net.Conn)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		var latest net.Conn
+		var latestSession net.Conn
 		s := listen.NewSockJS(listen.SockJSConfig{
-			StallTimeout: 10 * time.Second, IsAccepting: func() bool { return true }, Admit: func(nc net.Conn, _ *http.Request) { latest = nc },
+			StallTimeout: 10 * time.Second, IsAccepting: func() bool { return true }, Admit: func(nc net.Conn, _ *http.Request) { latestSession = nc },
 		})
 		test(t, func(path, body, want string) {
 			t.Helper()
@@ -31,20 +31,20 @@ func runPollingTest(t *testing.T, test func(t *testing.T, post func(path, body, 
 			if got := strings.TrimSpace(fmt.Sprint(w.Code, " ", w.Body)); got != want || err != nil {
 				t.Errorf("%s: got %q, %v, want %q", path, got, err, want)
 			}
-		}, func() net.Conn { return latest })
+		}, func() net.Conn { return latestSession })
 	})
 }
 
 func TestSockJSHeartbeatAndPollTimeout(t *testing.T) {
 	t.Parallel()
-	runPollingTest(t, func(t *testing.T, post func(path, body, want string), latest func() net.Conn) {
+	runPollingTest(t, func(t *testing.T, post func(path, body, want string), latestSession func() net.Conn) {
 		start := time.Now()
 		post("/0/a/xhr", "", "200 o")
 		go post("/0/a/xhr", "", "200 h")
 		synctest.Wait()
 		post("/1/a/xhr", "", `200 c[2010,"Another connection still open"]`)
-		_, err := latest().Read(make([]byte, 1))
-		if took := time.Since(start).Truncate(time.Second); !errors.Is(err, io.EOF) || took != 35*time.Second || listen.Stalled(latest()) {
+		_, err := latestSession().Read(make([]byte, 1))
+		if took := time.Since(start).Truncate(time.Second); !errors.Is(err, io.EOF) || took != 35*time.Second || listen.Stalled(latestSession()) {
 			t.Errorf("got %v after %v, want EOF 10 s after the heartbeat at 25 s", err, took)
 		}
 		post("/0/a/xhr", "", `200 c[1002,"Connection interrupted"]`)
@@ -53,7 +53,7 @@ func TestSockJSHeartbeatAndPollTimeout(t *testing.T) {
 
 func TestSockJSBrokenPayloads(t *testing.T) {
 	t.Parallel()
-	runPollingTest(t, func(t *testing.T, post func(path, body, want string), latest func() net.Conn) {
+	runPollingTest(t, func(t *testing.T, post func(path, body, want string), latestSession func() net.Conn) {
 		post("/0/a/xhr", "", "200 o")
 		go func() {
 			post("/0/a/xhr_send", "", "500 Payload expected.")
@@ -63,7 +63,7 @@ func TestSockJSBrokenPayloads(t *testing.T) {
 			post("/0/a/xhr_send", `["`+strings.Repeat("x", 10_000), "500 Broken JSON encoding.")
 			post("/0/a/xhr_send", `["c"]`, "204")
 		}()
-		if got, err := io.ReadAll(latest()); strings.TrimRight(string(got), "x") != "ab" || err != nil {
+		if got, err := io.ReadAll(latestSession()); strings.TrimRight(string(got), "x") != "ab" || err != nil {
 			t.Errorf("got %.20q, %v", got, err)
 		}
 		synctest.Wait()
@@ -72,11 +72,11 @@ func TestSockJSBrokenPayloads(t *testing.T) {
 
 func TestSockJSPrunesClosedSessions(t *testing.T) {
 	t.Parallel()
-	runPollingTest(t, func(_ *testing.T, post func(path, body, want string), latest func() net.Conn) {
+	runPollingTest(t, func(_ *testing.T, post func(path, body, want string), latestSession func() net.Conn) {
 		for i := range 1_025 {
 			post(fmt.Sprintf("/0/%d/xhr", i), "", "200 o")
-			latest().(interface{ CloseReason(code int, text string) }).CloseReason(1008, "why")
-			_ = latest().Close()
+			latestSession().(interface{ CloseReason(code int, text string) }).CloseReason(1008, "why")
+			_ = latestSession().Close()
 		}
 		post("/0/0/xhr_send", "[]", "404 404 page not found")
 		post("/0/1/xhr", "", `200 c[1008,"why"]`)

@@ -11,9 +11,10 @@ import (
 	"github.com/coder/websocket"
 )
 
-// startSockJS sends the SockJS open frame and starts the read loop. It sends heartbeats until the read loop ends.
+// startSockJS sends the SockJS open frame and starts two goroutines: the read loop, and a goroutine that sends
+// heartbeats until the read loop ends.
 func (c *webSocket) startSockJS() {
-	c.sockJS = &payloadDecoder{out: c.pipeWriter}
+	c.sockJSDecoder = &payloadDecoder{out: c.pipeWriter}
 	c.writeControlFrame(openFrame)
 	readDone := make(chan struct{})
 	c.wg.Go(func() {
@@ -41,7 +42,7 @@ func (c *webSocket) writeControlFrame(frame string) {
 
 // forwardSockJSMessage decodes a SockJS message into the input pipe. Empty messages are allowed on a WebSocket.
 func (c *webSocket) forwardSockJSMessage(message io.Reader) error {
-	if err := c.sockJS.decode(message); !errors.Is(err, errNoPayload) {
+	if err := c.sockJSDecoder.decode(message); !errors.Is(err, errNoPayload) {
 		return err
 	}
 	return nil
@@ -59,7 +60,7 @@ func (c *webSocket) writeSockJSMessage(ctx context.Context, frame []byte) error 
 				return err
 			}
 		}
-		for fragment := range slices.Chunk(chunk, cmp.Or(c.maxFrame, len(chunk))) {
+		for fragment := range slices.Chunk(chunk, cmp.Or(c.maxFrameSize, len(chunk))) {
 			if _, err := w.Write(fragment); err != nil {
 				return err
 			}

@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// WithStallTimeout returns a listener whose connections close themselves when a write makes no progress for timeout. It
-// takes ownership of l.
+// WithStallTimeout returns a listener whose connections close themselves when a write stalls, that is, makes no
+// progress for timeout. It takes ownership of l.
 //
-// Wrap the TCP listener, below TLS and WebSocket. A write deadline cannot do this job in those layers: there an expired
-// deadline breaks the connection even if the peer is reading slowly, and TLS also writes on its own.
+// Apply it to the TCP listener, below TLS and WebSocket. A write deadline in those layers is no substitute: an expired
+// deadline breaks their connection even if the peer is only reading slowly, and TLS also writes on its own.
 func WithStallTimeout(l net.Listener, timeout time.Duration) net.Listener {
 	return &stallListener{l, timeout}
 }
@@ -33,14 +33,14 @@ func (l *stallListener) Accept() (net.Conn, error) {
 	return &stallConn{Conn: nc, timeout: l.timeout}, nil
 }
 
-// stallConn is a connection accepted by a stallListener.
+// stallConn is a connection that closes itself when a write makes no progress for timeout.
 type stallConn struct {
 	net.Conn
 
 	mu            sync.Mutex
 	timeout       time.Duration // guarded by mu
 	writeDeadline time.Time     // guarded by mu; the caller's write deadline, or zero
-	stalled       bool          // guarded by mu; the connection was closed because of a stall
+	stalled       bool          // guarded by mu; closed because the peer stopped reading
 }
 
 // stallDetector is a connection that closes itself when its peer stops reading.
@@ -52,8 +52,8 @@ type stallDetector interface {
 // HasStallTimeout reports whether nc, or the connection it wraps, closes itself when its peer stops reading.
 func HasStallTimeout(nc net.Conn) bool { return findStallDetector(nc) != nil }
 
-// Stalled reports whether nc was closed because its peer stopped reading. A reader can use it to learn the cause,
-// because Read may fail before Write returns its error.
+// Stalled reports whether nc was closed because its peer stopped reading. The reading goroutine can use Stalled to
+// learn why Read failed, because Read may fail before Write returns its error.
 func Stalled(nc net.Conn) bool {
 	c := findStallDetector(nc)
 	return c != nil && c.hasStalled()
@@ -65,8 +65,8 @@ func (c *stallConn) hasStalled() bool {
 	return c.stalled
 }
 
-// ShortenStallTimeout lowers the stall timeout of nc, also for a write in progress. It does nothing if the timeout is
-// already lower or HasStallTimeout is false.
+// ShortenStallTimeout lowers the time for which a write to nc may make no progress. The new timeout also applies to a
+// write in progress. The call does nothing if the timeout is already lower or HasStallTimeout is false.
 func ShortenStallTimeout(nc net.Conn, timeout time.Duration) {
 	if c := findStallDetector(nc); c != nil {
 		c.shortenStallTimeout(timeout)
@@ -79,7 +79,7 @@ func findStallDetector(nc net.Conn) stallDetector {
 		case stallDetector:
 			return c
 		case *webSocket:
-			nc = c.raw
+			nc = c.socket
 		case *tls.Conn:
 			nc = c.NetConn()
 		default:
@@ -97,7 +97,8 @@ func (c *stallConn) shortenStallTimeout(timeout time.Duration) {
 	}
 }
 
-// Write implements net.Conn. On a stall it closes the connection and returns os.ErrDeadlineExceeded.
+// Write implements net.Conn. If the peer reads nothing for c.timeout, Write closes the connection and returns
+// os.ErrDeadlineExceeded.
 func (c *stallConn) Write(p []byte) (written int, err error) {
 	var grace DeadlineGrace
 	var extension time.Duration
@@ -125,8 +126,8 @@ func (c *stallConn) Write(p []byte) (written int, err error) {
 	}
 }
 
-// armDeadline sets the deadline of the next write to the stall timeout, or to extension if that is not zero. An earlier
-// deadline set by the caller takes precedence.
+// armDeadline sets the deadline of the next write to c.timeout from now, or to extension from now if extension is not
+// zero. An earlier deadline from SetWriteDeadline takes precedence.
 func (c *stallConn) armDeadline(extension time.Duration) (deadline time.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -45,20 +45,20 @@ type TLS struct {
 	connLogger   func(net.Conn) *slog.Logger
 	pollInterval time.Duration
 
-	current atomic.Pointer[tls.Config]
+	currentConfig atomic.Pointer[tls.Config]
 
-	mu     sync.Mutex
-	loaded [3]os.FileInfo    // guarded by mu; the file versions at the last load, even if it failed
-	polled [3]os.FileInfo    // guarded by mu; the file versions at the previous poll
-	leaf   *x509.Certificate // guarded by mu
+	mu          sync.Mutex
+	loadedInfos [3]os.FileInfo    // guarded by mu; the file versions at the last load, even if it failed
+	polledInfos [3]os.FileInfo    // guarded by mu; the file versions at the previous poll
+	leafCert    *x509.Certificate // guarded by mu
 }
 
-// NewTLS loads the files. Reloads are logged to log. Events that a client causes are logged to connLogger(nc), which
-// the caller should rate-limit. An expired certificate is logged but still used, because some clients do not check it
-// and there is no alternative.
+// NewTLS loads the certificate files. Reloads are logged to log. Events that a client causes are logged to
+// connLogger(nc), which the caller should rate-limit. An expired certificate is logged but still used, because some
+// clients do not check the expiry and no other certificate is available.
 func NewTLS(files TLSFiles, log *slog.Logger, connLogger func(net.Conn) *slog.Logger) (*TLS, error) {
 	t := &TLS{files: files, log: log, connLogger: connLogger, pollInterval: certPollInterval}
-	t.loaded = t.statFiles()
+	t.loadedInfos = t.statFiles()
 	config, leaf, err := files.load()
 	if err != nil {
 		return nil, err
@@ -66,8 +66,8 @@ func NewTLS(files TLSFiles, log *slog.Logger, connLogger func(net.Conn) *slog.Lo
 	if err := checkValidity(leaf, time.Now()); err != nil {
 		log.Error("certificate of a listener", "file", files.Certificate, "err", err)
 	}
-	t.current.Store(config)
-	t.leaf = leaf
+	t.currentConfig.Store(config)
+	t.leafCert = leaf
 	return t, nil
 }
 
@@ -113,28 +113,29 @@ func checkValidity(leaf *x509.Certificate, now time.Time) error {
 func (t *TLS) Config() *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
-		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return t.current.Load(), nil },
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return t.currentConfig.Load(), nil },
 	}
 }
 
-// Reload reads the files again. It rejects them if they are invalid, or if the new certificate is outside its validity
-// period while the current one is not. In that case it logs the error, and the previous configuration stays in use.
+// Reload reads the certificate files again. It rejects invalid files, and does not replace a currently valid
+// certificate with one that is expired or not yet valid. After a rejection Reload logs the error, and the previous
+// configuration stays in use.
 func (t *TLS) Reload() error {
 	infos := t.statFiles()
 	config, leaf, err := t.files.load()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
-	if err == nil && checkValidity(t.leaf, now) == nil {
+	if err == nil && checkValidity(t.leafCert, now) == nil {
 		err = checkValidity(leaf, now)
 	}
-	t.loaded = infos
+	t.loadedInfos = infos
 	if err != nil {
 		t.log.Error("certificate not taken over; that from before is used", "err", err)
 		return err
 	}
-	t.leaf = leaf
-	t.current.Store(config)
+	t.leafCert = leaf
+	t.currentConfig.Store(config)
 	t.log.Info("certificate read", "file", t.files.Certificate, "expires", leaf.NotAfter)
 	return nil
 }
@@ -161,9 +162,9 @@ func (t *TLS) pollChanged() bool {
 	infos := t.statFiles()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	stable := sameFiles(infos, t.polled)
-	t.polled = infos
-	return stable && !sameFiles(infos, t.loaded)
+	stable := areSameFileVersions(infos, t.polledInfos)
+	t.polledInfos = infos
+	return stable && !areSameFileVersions(infos, t.loadedInfos)
 }
 
 // statFiles returns the FileInfo of the certificate, key and client CA files. The entry of a missing file is nil.
@@ -176,7 +177,7 @@ func (t *TLS) statFiles() (states [3]os.FileInfo) {
 	return states
 }
 
-func sameFiles(a, b [3]os.FileInfo) bool {
+func areSameFileVersions(a, b [3]os.FileInfo) bool {
 	for i := range a {
 		if a[i] == nil || b[i] == nil {
 			if a[i] != nil || b[i] != nil {
@@ -206,10 +207,10 @@ func TLSState(nc net.Conn) *tls.ConnectionState {
 	if c, ok := nc.(*httpSession); ok {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		return c.tls
+		return c.tlsState
 	}
 	if ws, ok := nc.(*webSocket); ok {
-		nc = ws.raw
+		nc = ws.socket
 	}
 	tlsConn, ok := nc.(*tls.Conn)
 	if !ok {

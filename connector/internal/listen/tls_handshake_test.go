@@ -60,9 +60,9 @@ func TestHandshakeFlood(t *testing.T) {
 	tier.Full(t) // The log stays short only if the flood ends before the handshake timeout.
 	ca, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
-	var open []net.Conn
+	var openConns []net.Conn
 	defer func() {
-		for _, nc := range open {
+		for _, nc := range openConns {
 			_ = nc.Close()
 		}
 	}()
@@ -71,7 +71,7 @@ func TestHandshakeFlood(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		open = append(open, nc)
+		openConns = append(openConns, nc)
 		if n%2 == 0 {
 			// The start of a ClientHello. The server may have closed nc already.
 			_, _ = nc.Write([]byte("\x16\x03\x01\x02\x00\x01"))

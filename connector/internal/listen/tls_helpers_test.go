@@ -19,7 +19,8 @@ import (
 	"github.com/natstomp/natstomp/test/rig"
 )
 
-// issueCert returns a PEM certificate and key that are valid for 127.0.0.1 or for a client.
+// issueCert returns a certificate and its key in PEM form. The certificate can be used by a server at 127.0.0.1 or by a
+// client.
 func issueCert(ca *rig.Issuer, name string, notBefore, notAfter time.Time) (cert, key string) {
 	return rig.EncodeKeyPair(ca.Sign(x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, NotBefore: notBefore, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},

@@ -23,9 +23,9 @@ func TestTLSVersionsAndCipherSuites(t *testing.T) {
 	ca, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
 	for _, tt := range []struct {
-		name     string
-		min, max uint16
-		want     bool
+		name         string
+		min, max     uint16
+		wantAccepted bool
 	}{
 		{"1.0", tls.VersionTLS10, tls.VersionTLS10, false},
 		{"1.1", tls.VersionTLS10, tls.VersionTLS11, false},
@@ -38,11 +38,11 @@ func TestTLSVersionsAndCipherSuites(t *testing.T) {
 		if err == nil {
 			err = errors.Join(checkEcho(nc), nc.Close())
 		}
-		if (err == nil) != tt.want {
+		if (err == nil) != tt.wantAccepted {
 			t.Errorf("TLS %s: got %v", tt.name, err)
 		}
 	}
-	accepted := 0
+	acceptedSuites := 0
 	for _, suite := range append(tls.CipherSuites(), tls.InsecureCipherSuites()...) {
 		config := ca.ClientConfig()
 		config.MaxVersion, config.CipherSuites = tls.VersionTLS12, []uint16{suite.ID}
@@ -50,14 +50,14 @@ func TestTLSVersionsAndCipherSuites(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		accepted++
+		acceptedSuites++
 		_ = nc.Close()
 		if !strings.HasPrefix(suite.Name, "TLS_ECDHE_") || strings.Contains(suite.Name, "CBC") {
 			t.Errorf("%s is accepted", suite.Name)
 		}
 	}
-	if accepted != 3 { // Three of the suites work with an ECDSA key.
-		t.Errorf("got %d suites, want 3", accepted)
+	if acceptedSuites != 3 { // Three of the suites work with an ECDSA key.
+		t.Errorf("got %d suites, want 3", acceptedSuites)
 	}
 	if !strings.Contains(s.log.String(), "client offered only unsupported versions") {
 		t.Errorf("got the log %s", s.log)
@@ -71,7 +71,7 @@ func TestCertificateReload(t *testing.T) {
 	ca, f := validCertFiles(t)
 	s := serveTLS(t, f.TLSFiles)
 	oldConn := dialTLS(t, s.address, ca.ClientConfig())
-	serves := func(name string) func() bool {
+	isServingCert := func(name string) func() bool {
 		return func() bool {
 			nc, err := tls.Dial("tcp", s.address, ca.ClientConfig())
 			if err != nil {
@@ -82,27 +82,27 @@ func TestCertificateReload(t *testing.T) {
 		}
 	}
 	inOneHour := time.Now().Add(time.Hour)
-	second, secondKey := issueCert(ca, "second", time.Now().Add(-time.Minute), inOneHour)
-	f.write(t, second, secondKey)
-	poll.True(t, "second certificate", serves("second"))
+	secondCert, secondKey := issueCert(ca, "second", time.Now().Add(-time.Minute), inOneHour)
+	f.write(t, secondCert, secondKey)
+	poll.True(t, "second certificate", isServingCert("second"))
 	if err := checkEcho(oldConn); err != nil {
 		t.Errorf("existing connection: %v", err)
 	}
-	expired, expiredKey := issueCert(ca, "expired", time.Now().Add(-time.Hour), time.Now().Add(-time.Minute))
-	early, earlyKey := issueCert(ca, "early", inOneHour, inOneHour.Add(time.Hour))
+	expiredCert, expiredKey := issueCert(ca, "expired", time.Now().Add(-time.Hour), time.Now().Add(-time.Minute))
+	futureCert, futureKey := issueCert(ca, "early", inOneHour, inOneHour.Add(time.Hour))
 	for _, tt := range []struct {
 		name      string
 		cert, key string
 		want      string
 	}{
-		{"mismatched key", second, expiredKey, "private key does not match"},
-		{"expired", expired, expiredKey, "the certificate expired at"},
-		{"not valid yet", early, earlyKey, "the certificate is not valid before"},
+		{"mismatched key", secondCert, expiredKey, "private key does not match"},
+		{"expired", expiredCert, expiredKey, "the certificate expired at"},
+		{"not valid yet", futureCert, futureKey, "the certificate is not valid before"},
 		{"broken", "x", secondKey, "failed to find any PEM data"},
 	} {
 		f.write(t, tt.cert, tt.key)
 		poll.True(t, tt.name, func() bool { return strings.Contains(s.log.String(), tt.want) })
-		if !serves("second")() {
+		if !isServingCert("second")() {
 			t.Errorf("%s: the previous certificate is no longer in use", tt.name)
 		}
 	}
@@ -110,9 +110,9 @@ func TestCertificateReload(t *testing.T) {
 		t.Fatal(err)
 	}
 	poll.True(t, "missing file", func() bool { return strings.Contains(s.log.String(), "no such file") })
-	third, thirdKey := issueCert(ca, "third", time.Now().Add(-time.Minute), inOneHour)
-	f.write(t, third, thirdKey)
-	poll.True(t, "third certificate", serves("third"))
+	thirdCert, thirdKey := issueCert(ca, "third", time.Now().Add(-time.Minute), inOneHour)
+	f.write(t, thirdCert, thirdKey)
+	poll.True(t, "third certificate", isServingCert("third"))
 	if err := checkEcho(oldConn); err != nil {
 		t.Errorf("existing connection after all reloads: %v", err)
 	}

@@ -28,15 +28,16 @@ const (
 )
 
 // Upgrade completes a WebSocket handshake and returns the connection as a net.Conn, which the caller must close. On
-// error it has already written the HTTP response. For origins, see OriginAllowed.
+// error, Upgrade has already written the HTTP response. For origins, see OriginAllowed.
 //
 // Read returns the bytes of all incoming messages as one stream. Write sends each STOMP frame as one message: as text
-// if it is valid UTF-8, and as binary otherwise. Messages larger than maxFrame bytes are fragmented; 0 means no limit.
-func Upgrade(w http.ResponseWriter, r *http.Request, origins []string, maxFrame int) (net.Conn, error) {
+// if the frame is valid UTF-8, and as binary otherwise. Messages larger than maxFrameSize bytes are fragmented; 0 means
+// no limit.
+func Upgrade(w http.ResponseWriter, r *http.Request, origins []string, maxFrameSize int) (net.Conn, error) {
 	if !OriginAllowed(r, origins) {
 		return nil, refuseOrigin(w)
 	}
-	return upgrade(w, r, maxFrame, false)
+	return upgrade(w, r, maxFrameSize, false)
 }
 
 // refuseOrigin responds with 403 and returns an error for the log.
@@ -45,10 +46,10 @@ func refuseOrigin(w http.ResponseWriter) error {
 	return errors.New("origin not allowed")
 }
 
-// upgrade is Upgrade without the origin check. If sockJS is set, the messages are SockJS frames.
-func upgrade(w http.ResponseWriter, r *http.Request, maxFrame int, sockJS bool) (net.Conn, error) {
-	raw := &hijacker{ResponseWriter: w}
-	ws, err := websocket.Accept(raw, r, &websocket.AcceptOptions{
+// upgrade is Upgrade without the origin check. If isSockJS is true, the messages are SockJS frames.
+func upgrade(w http.ResponseWriter, r *http.Request, maxFrameSize int, isSockJS bool) (net.Conn, error) {
+	hijackRecorder := &hijacker{ResponseWriter: w}
+	ws, err := websocket.Accept(hijackRecorder, r, &websocket.AcceptOptions{
 		Subprotocols:       subprotocols,
 		InsecureSkipVerify: true, // The caller has already checked the origin.
 		CompressionMode:    websocket.CompressionDisabled,
@@ -57,7 +58,7 @@ func upgrade(w http.ResponseWriter, r *http.Request, maxFrame int, sockJS bool) 
 		return nil, err
 	}
 	ws.SetReadLimit(-1) // Size limits apply to STOMP frames, not to WebSocket messages.
-	return newWebSocket(ws, raw.conn, maxFrame, sockJS), nil
+	return newWebSocket(ws, hijackRecorder.conn, maxFrameSize, isSockJS), nil
 }
 
 // hijacker records the connection that the WebSocket handshake hijacks.
@@ -77,25 +78,25 @@ func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 // only the Read call and does not close the connection.
 type webSocket struct {
 	ws                     *websocket.Conn
-	raw                    net.Conn        // the underlying connection
-	maxFrame               int             // maximum size of an outgoing WebSocket frame in bytes; 0 means no limit
+	socket                 net.Conn        // the underlying connection
+	maxFrameSize           int             // maximum size of an outgoing WebSocket frame in bytes; 0 means no limit
 	pipeWriter, pipeReader net.Conn        // input pipe: readLoop writes, Read reads
-	sockJS                 *payloadDecoder // nil for plain STOMP over WebSocket
+	sockJSDecoder          *payloadDecoder // nil for plain STOMP over WebSocket
 	wg                     sync.WaitGroup
 	closeOnce              sync.Once
 
 	mu            sync.Mutex
 	writeDeadline time.Time            // guarded by mu
 	peerClose     websocket.CloseError // guarded by mu; the peer's close frame
-	partial       []byte               // owned by the writer; an incomplete STOMP frame
+	partialFrame  []byte               // an incomplete STOMP frame; used only by Write
 }
 
 var _ net.Conn = (*webSocket)(nil)
 
-func newWebSocket(ws *websocket.Conn, raw net.Conn, maxFrame int, sockJS bool) *webSocket {
-	c := &webSocket{ws: ws, raw: raw, maxFrame: maxFrame}
+func newWebSocket(ws *websocket.Conn, raw net.Conn, maxFrameSize int, isSockJS bool) *webSocket {
+	c := &webSocket{ws: ws, socket: raw, maxFrameSize: maxFrameSize}
 	c.pipeWriter, c.pipeReader = net.Pipe()
-	if sockJS {
+	if isSockJS {
 		c.startSockJS()
 	} else {
 		c.wg.Go(c.readLoop)
@@ -123,7 +124,7 @@ func (c *webSocket) forwardMessage(buf []byte) error {
 	if err != nil {
 		return err
 	}
-	if c.sockJS != nil {
+	if c.sockJSDecoder != nil {
 		return c.forwardSockJSMessage(message)
 	}
 	_, err = io.CopyBuffer(onlyWriter{c.pipeWriter}, onlyReader{message}, buf)
@@ -148,8 +149,8 @@ func (c *webSocket) Read(p []byte) (int, error) {
 // Write implements net.Conn. It buffers an incomplete STOMP frame until the rest arrives. It must not be called
 // concurrently.
 func (c *webSocket) Write(p []byte) (int, error) {
-	c.partial = append(c.partial, p...)
-	rest := c.partial
+	c.partialFrame = append(c.partialFrame, p...)
+	rest := c.partialFrame
 	for len(rest) > 0 {
 		n := firstFrameLen(rest)
 		if n == 0 {
@@ -160,9 +161,9 @@ func (c *webSocket) Write(p []byte) (int, error) {
 		}
 		rest = rest[n:]
 	}
-	c.partial = append(c.partial[:0], rest...)
-	if len(c.partial) == 0 && cap(c.partial) > 64<<10 {
-		c.partial = nil
+	c.partialFrame = append(c.partialFrame[:0], rest...)
+	if len(c.partialFrame) == 0 && cap(c.partialFrame) > 64<<10 {
+		c.partialFrame = nil
 	}
 	return len(p), nil
 }
@@ -172,7 +173,7 @@ func (c *webSocket) writeFrame(frame []byte) error {
 	defer cancel()
 	var err error
 	switch {
-	case c.sockJS != nil:
+	case c.sockJSDecoder != nil:
 		err = c.writeSockJSMessage(ctx, frame)
 	case utf8.Valid(frame):
 		err = c.writeMessage(ctx, websocket.MessageText, frame)
@@ -185,17 +186,17 @@ func (c *webSocket) writeFrame(frame []byte) error {
 	return err
 }
 
-// writeMessage sends one message, in fragments if it is larger than maxFrame. A fragment boundary may fall inside a
+// writeMessage sends one message, in fragments if it is larger than maxFrameSize. A fragment boundary may fall inside a
 // UTF-8 character (RFC 6455, 5.6).
 func (c *webSocket) writeMessage(ctx context.Context, kind websocket.MessageType, data []byte) error {
-	if c.maxFrame == 0 || len(data) <= c.maxFrame {
+	if c.maxFrameSize == 0 || len(data) <= c.maxFrameSize {
 		return c.ws.Write(ctx, kind, data)
 	}
 	w, err := c.ws.Writer(ctx, kind)
 	if err != nil {
 		return err
 	}
-	for fragment := range slices.Chunk(data, c.maxFrame) {
+	for fragment := range slices.Chunk(data, c.maxFrameSize) {
 		if _, err := w.Write(fragment); err != nil {
 			return err
 		}
@@ -232,7 +233,7 @@ func (c *webSocket) CloseReason(code int, text string) {
 func (c *webSocket) startClose(code websocket.StatusCode, text string) {
 	c.closeOnce.Do(func() {
 		c.wg.Go(func() {
-			if c.sockJS != nil {
+			if c.sockJSDecoder != nil {
 				c.writeControlFrame(closeFrame(int(code), text))
 			}
 			_ = c.ws.Close(code, text) // Returns when the peer responds, on Close, or after the library's timeout.
@@ -269,25 +270,25 @@ func (c *webSocket) Close() error {
 
 // Abort closes the connection immediately, without the closing handshake. The caller must still call Close.
 func (c *webSocket) Abort() error {
-	err := Abort(c.raw)
+	err := Abort(c.socket)
 	_ = c.pipeWriter.Close() // Closing a pipe never fails.
 	return err
 }
 
 // Secure reports whether the WebSocket runs over TLS.
 func (c *webSocket) Secure() bool {
-	_, ok := c.raw.(*tls.Conn)
+	_, ok := c.socket.(*tls.Conn)
 	return ok
 }
 
 // LocalAddr implements net.Conn.
-func (c *webSocket) LocalAddr() net.Addr { return c.raw.LocalAddr() }
+func (c *webSocket) LocalAddr() net.Addr { return c.socket.LocalAddr() }
 
 // RemoteAddr implements net.Conn.
-func (c *webSocket) RemoteAddr() net.Addr { return c.raw.RemoteAddr() }
+func (c *webSocket) RemoteAddr() net.Addr { return c.socket.RemoteAddr() }
 
 // NetConn returns the underlying connection. Use it only for socket options.
-func (c *webSocket) NetConn() net.Conn { return c.raw }
+func (c *webSocket) NetConn() net.Conn { return c.socket }
 
 // SetDeadline implements net.Conn.
 func (c *webSocket) SetDeadline(t time.Time) error {

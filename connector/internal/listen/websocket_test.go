@@ -75,14 +75,14 @@ func TestFragments(t *testing.T) {
 		t.Fatalf("got %v, %v", resp, err)
 	}
 	defer resp.Body.Close()
-	large := "MESSAGE\n\n" + strings.Repeat("\u4e16", 900) + "\x00\n"
-	exact := "MESSAGE\n\n" + strings.Repeat("x", maxFrame-len("MESSAGE\n\n\x00\n")) + "\x00\n"
-	if _, err := io.WriteString(<-conns, large+"\n"+exact); err != nil {
+	oversizedFrame := "MESSAGE\n\n" + strings.Repeat("\u4e16", 900) + "\x00\n"
+	maxSizeFrame := "MESSAGE\n\n" + strings.Repeat("x", maxFrame-len("MESSAGE\n\n\x00\n")) + "\x00\n"
+	if _, err := io.WriteString(<-conns, oversizedFrame+"\n"+maxSizeFrame); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{large, "\n", exact} {
-		message, frames := "", 0
-		for final := false; !final; frames++ {
+	for _, want := range []string{oversizedFrame, "\n", maxSizeFrame} {
+		message, frameCount := "", 0
+		for final := false; !final; frameCount++ {
 			var head [2]byte
 			if _, err := io.ReadFull(in, head[:]); err != nil {
 				t.Fatal(err)
@@ -95,8 +95,8 @@ func TestFragments(t *testing.T) {
 				}
 				size = int(binary.BigEndian.Uint16(extendedLen[:]))
 			}
-			if opcode := head[0] & 0xf; size > maxFrame || (opcode == 1) != (frames == 0) {
-				t.Errorf("frame %d: got %d bytes and opcode %d", frames, size, opcode)
+			if opcode := head[0] & 0xf; size > maxFrame || (opcode == 1) != (frameCount == 0) {
+				t.Errorf("frame %d: got %d bytes and opcode %d", frameCount, size, opcode)
 			}
 			fragment := make([]byte, size)
 			if _, err := io.ReadFull(in, fragment); err != nil {
@@ -105,8 +105,8 @@ func TestFragments(t *testing.T) {
 			message += string(fragment)
 			final = head[0]&0x80 != 0
 		}
-		if message != want || len(want) <= maxFrame && frames != 1 {
-			t.Errorf("got %d bytes in %d frames, want the %d that were sent", len(message), frames, len(want))
+		if message != want || len(want) <= maxFrame && frameCount != 1 {
+			t.Errorf("got %d bytes in %d frames, want the %d that were sent", len(message), frameCount, len(want))
 		}
 	}
 }
@@ -163,15 +163,15 @@ func TestOneFramePerMessage(t *testing.T) {
 		{"RECEIPT\nreceipt-id:content-length\\c5\n\n\x00\n", websocket.MessageText},
 		{"MESSAGE\ncontent-length:0\n\n\x00\n", websocket.MessageText},
 	}
-	all := ""
+	allFrames := ""
 	for _, f := range frames {
-		all += f.text
+		allFrames += f.text
 	}
-	for _, writeSize := range []int{len(all), 1, 7} {
+	for _, writeSize := range []int{len(allFrames), 1, 7} {
 		done := make(chan error, 1)
 		go func() {
-			for i := 0; i < len(all); i += writeSize {
-				if _, err := server.Write([]byte(all[i:min(i+writeSize, len(all))])); err != nil {
+			for i := 0; i < len(allFrames); i += writeSize {
+				if _, err := server.Write([]byte(allFrames[i:min(i+writeSize, len(allFrames))])); err != nil {
 					done <- err
 					return
 				}
@@ -336,12 +336,12 @@ func TestOrigins(t *testing.T) {
 	t.Parallel()
 	loopback, public := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)}
 	for _, tt := range []struct {
-		name    string
-		local   net.Addr
-		host    string
-		origin  string
-		origins []string
-		want    bool
+		name        string
+		local       net.Addr
+		host        string
+		origin      string
+		origins     []string
+		wantAllowed bool
 	}{
 		{"no origin", public, "stomp.example.org", "", []string{"https://a.example"}, true},
 		{"loopback page, loopback listener", loopback, "127.0.0.1:15674", "http://localhost:3000", nil, true},
@@ -365,8 +365,8 @@ func TestOrigins(t *testing.T) {
 		if tt.origin != "" {
 			r.Header.Set("Origin", tt.origin)
 		}
-		if got := listen.OriginAllowed(r, tt.origins); got != tt.want {
-			t.Errorf("%s: got %t, want %t", tt.name, got, tt.want)
+		if got := listen.OriginAllowed(r, tt.origins); got != tt.wantAllowed {
+			t.Errorf("%s: got %t, want %t", tt.name, got, tt.wantAllowed)
 		}
 	}
 }

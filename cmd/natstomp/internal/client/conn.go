@@ -51,14 +51,14 @@ type readResult struct {
 // Dial connects to t and logs in, offering the given heart-beat interval in both directions (0 for none). The caller
 // must close the connection.
 func Dial(ctx context.Context, t Target, heartbeat time.Duration) (*Conn, error) {
-	c, err := login(ctx, t, heartbeat)
+	c, err := dialAndStartLoops(ctx, t, heartbeat)
 	if err != nil {
 		return nil, fmt.Errorf("connecting to %s: %w", t.URL, t.explainDialError(ctx, err))
 	}
 	return c, nil
 }
 
-func login(ctx context.Context, t Target, heartbeat time.Duration) (*Conn, error) {
+func dialAndStartLoops(ctx context.Context, t Target, heartbeat time.Duration) (*Conn, error) {
 	c, heartbeatInterval, err := connect(ctx, t, heartbeat)
 	if err != nil {
 		return nil, err
@@ -70,8 +70,8 @@ func login(ctx context.Context, t Target, heartbeat time.Duration) (*Conn, error
 	return c, nil
 }
 
-// connect dials and performs the STOMP handshake, without starting goroutines. It also returns the interval at which
-// the caller must send heart-beats, or 0 for none.
+// connect opens the socket and performs the STOMP handshake, without starting goroutines. It returns the connection and
+// the interval at which the caller must send heart-beats, or 0 for none.
 func connect(ctx context.Context, t Target, heartbeat time.Duration) (*Conn, time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, DialTimeout)
 	defer cancel()
@@ -161,20 +161,20 @@ type idleTimeoutReader struct {
 }
 
 // Read implements io.Reader.
-func (w *idleTimeoutReader) Read(p []byte) (int, error) {
-	if w.timeout > 0 {
-		if err := w.conn.SetReadDeadline(time.Now().Add(w.timeout)); err != nil {
+func (r *idleTimeoutReader) Read(p []byte) (int, error) {
+	if r.timeout > 0 {
+		if err := r.conn.SetReadDeadline(time.Now().Add(r.timeout)); err != nil {
 			return 0, err
 		}
 	}
-	if w.beforeRead != nil {
-		if err := w.beforeRead(); err != nil {
+	if r.beforeRead != nil {
+		if err := r.beforeRead(); err != nil {
 			return 0, err
 		}
 	}
-	n, err := w.conn.Read(p)
+	n, err := r.conn.Read(p)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		err = fmt.Errorf("the server was silent for %v", w.timeout)
+		err = fmt.Errorf("the server was silent for %v", r.timeout)
 	}
 	return n, err
 }
@@ -228,8 +228,8 @@ func (c *Conn) Send(f frame.Frame) error {
 	return err
 }
 
-// Receive returns the next frame. It returns an error if that is an ERROR frame, if the connection ends, or if ctx is
-// done.
+// Receive returns the next frame. It returns an error if the next frame is an ERROR, if the connection closes, or if
+// ctx is done.
 func (c *Conn) Receive(ctx context.Context) (*frame.Frame, error) {
 	select {
 	case result := <-c.frames:
@@ -246,8 +246,8 @@ func (c *Conn) Receive(ctx context.Context) (*frame.Frame, error) {
 }
 
 // SendWithReceipt sends f with the given receipt ID and waits for the RECEIPT. Other frames that arrive first are
-// passed to onOtherFrame, if it is not nil. If the write fails, an ERROR from the server is preferred to the write
-// error, because it usually explains the failure.
+// passed to onOtherFrame, unless onOtherFrame is nil. If the write fails and the server sent an ERROR frame,
+// SendWithReceipt returns the server's error, which usually explains the failure.
 func (c *Conn) SendWithReceipt(ctx context.Context, f frame.Frame, receipt string, onOtherFrame func(*frame.Frame)) error {
 	f.Headers = append(f.Headers, Header("receipt", receipt))
 	sendErr := c.Send(f)

@@ -21,10 +21,10 @@ type Flags struct {
 	// TimeoutGrace is how long WithConn keeps waiting after Timeout, so that the server's own timeout error can arrive.
 	TimeoutGrace time.Duration
 
-	url, host, login, passcodeFile, tokenFile string
-	tls                                       cli.TLSFlags
-	insecure                                  bool
-	headers                                   []string
+	url, virtualHost, login, passcodeFile, tokenFile string
+	tls                                              cli.TLSFlags
+	skipTLSVerify                                    bool
+	headers                                          []string
 }
 
 // Register adds the flags to c. The default and the help text of --timeout differ between commands.
@@ -33,12 +33,12 @@ func (f *Flags) Register(c *cobra.Command, timeout time.Duration, timeoutUsage s
 	flags.SortFlags = false
 	flags.StringVar(&f.url, "url", "", "`URL` of the server: tcp, tls, ws or wss, with user and password before an @ if need be\n"+
 		"[$"+cli.URLVariable+", $"+KubeMQURLVariable+"] (default "+defaultURL+")")
-	flags.StringVar(&f.host, "host", "", "`name` of the virtual host, where it is not that of the URL: / for RabbitMQ's own")
+	flags.StringVar(&f.virtualHost, "host", "", "`name` of the virtual host, where it is not that of the URL: / for RabbitMQ's own")
 	flags.StringVar(&f.login, "login", "", "`name` to log in by [$NATSTOMP_LOGIN]")
 	flags.StringVar(&f.passcodeFile, "passcode-file", "", "`file` with the passcode [$NATSTOMP_PASSCODE, $NATSTOMP_PASSCODE_FILE]")
 	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with a JSON Web Token, sent as the passcode [$NATSTOMP_TOKEN, $NATSTOMP_TOKEN_FILE]")
 	f.tls.Register(c)
-	flags.BoolVar(&f.insecure, "tls-insecure", false, "accept any certificate: whoever is in between can read and change everything")
+	flags.BoolVar(&f.skipTLSVerify, "tls-insecure", false, "accept any certificate: whoever is in between can read and change everything")
 	flags.StringArrayVarP(&f.headers, "header", "H", nil, "further header as `name:value`; may be repeated")
 	flags.DurationVar(&f.Timeout, "timeout", timeout, timeoutUsage)
 	flags.DurationVar(&f.Heartbeat, "heartbeat", 10*time.Second, "heart-beat to offer in both directions; 0 for none")
@@ -49,8 +49,8 @@ func (f *Flags) RegisterOutput(c *cobra.Command) {
 	c.Flags().StringVar(&f.Output, "output", "raw", "`form` of what is shown: raw, the body and a line end; or json, one object on each line")
 }
 
-// Resolve validates the flags and returns the server to connect to. If err, the result of the command's own validation,
-// is not nil, Resolve returns that error instead.
+// Resolve validates the flags and returns the server to connect to. The caller passes the result of its own validation
+// as err. If err is not nil, Resolve returns it unchanged.
 func (f *Flags) Resolve(p cli.Process, err error) (Target, error) {
 	switch {
 	case err != nil:
@@ -82,7 +82,7 @@ func (f *Flags) buildTarget(p cli.Process) (Target, error) {
 	if err != nil {
 		return t, err
 	}
-	t.virtualHost = f.host
+	t.virtualHost = f.virtualHost
 	if f.login != "" || t.login == "" {
 		t.login = f.login
 	}
@@ -94,18 +94,18 @@ func (f *Flags) buildTarget(p cli.Process) (Target, error) {
 	} else if secret != "" {
 		t.passcode = secret
 	}
-	if f.insecure {
+	if f.skipTLSVerify {
 		_, _ = fmt.Fprintln(p.Stderr, "natstomp: WARNING: --tls-insecure: the server's certificate is NOT checked")
 	}
 	if t.tlsConfig, err = f.tls.ClientConfig(t.URL.Hostname()); err != nil {
 		return t, err
 	}
-	t.tlsConfig.InsecureSkipVerify = f.insecure
+	t.tlsConfig.InsecureSkipVerify = f.skipTLSVerify
 	return t, nil
 }
 
-// readPasscode reads the passcode or token from the file given by a flag. Without such a flag it falls back to the
-// environment if useEnv is set.
+// readPasscode reads the passcode or token from the file named by --passcode-file or --token-file. If neither flag is
+// given and useEnv is true, readPasscode uses the environment variables instead.
 func (f *Flags) readPasscode(p cli.Process, useEnv bool) (string, error) {
 	if f.passcodeFile != "" && f.tokenFile != "" {
 		return "", errors.New("--passcode-file and --token-file are both given: a token is a passcode")
@@ -129,7 +129,8 @@ func (f *Flags) readPasscode(p cli.Process, useEnv bool) (string, error) {
 	return "", nil
 }
 
-// reservedHeaders maps the headers that the commands set themselves to a hint for users who pass them with -H.
+// reservedHeaders lists the headers that users cannot pass with -H, because the commands set them. Each value is a hint
+// for the error message.
 var reservedHeaders = map[string]string{
 	"destination": "it is the argument", "receipt": "see --no-receipt", "ack": "see --ack", "id": "", "content-length": "",
 	"transaction": "a command has none", "reply-to": "",
@@ -154,8 +155,8 @@ func (f *Flags) Headers(allowed ...string) ([]frame.Header, error) {
 	return headers, nil
 }
 
-// WithConn connects to t, calls fn and closes the connection. Timeout plus TimeoutGrace limits the whole call, unless
-// Timeout is 0.
+// WithConn connects to t, calls fn and closes the connection. The whole call may take at most Timeout plus
+// TimeoutGrace. A Timeout of 0 means no limit.
 func (f *Flags) WithConn(ctx context.Context, t Target, fn func(context.Context, *Conn) error) error {
 	if f.Timeout > 0 {
 		var cancel context.CancelFunc

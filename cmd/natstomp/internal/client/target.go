@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// KubeMQURLVariable is the environment variable that is used if NATSTOMP_URL is not set.
+	// KubeMQURLVariable is KubeMQ's environment variable for the server URL. It is used if NATSTOMP_URL is not set.
 	KubeMQURLVariable = "KUBEMQ_STOMP_URL"
 	defaultURL        = "tcp://127.0.0.1:61613"
 )

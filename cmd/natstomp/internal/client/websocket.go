@@ -63,7 +63,7 @@ type webSocketConn struct {
 	ws       *websocket.Conn
 
 	readEnd, writeEnd net.Conn // the pipe from readLoop to Read
-	unsent            []byte   // the start of a frame that has not been written completely yet
+	partialFrame      []byte   // the start of a frame that has not been written completely yet
 
 	wg        sync.WaitGroup
 	closeOnce sync.Once
@@ -98,8 +98,8 @@ func (c *webSocketConn) Read(p []byte) (int, error) {
 // message. The message type is text if the frame is valid UTF-8, and binary otherwise. Frames must be encoded by
 // frame.Append. An incomplete frame at the end of p is buffered until a later call completes it.
 func (c *webSocketConn) Write(p []byte) (int, error) {
-	c.unsent = append(c.unsent, p...)
-	data := c.unsent
+	c.partialFrame = append(c.partialFrame, p...)
+	data := c.partialFrame
 	for n := frameLength(data); n > 0; n = frameLength(data) {
 		messageType := websocket.MessageBinary
 		if utf8.Valid(data[:n]) {
@@ -110,7 +110,7 @@ func (c *webSocketConn) Write(p []byte) (int, error) {
 		}
 		data = data[n:]
 	}
-	c.unsent = append(c.unsent[:0], data...)
+	c.partialFrame = append(c.partialFrame[:0], data...)
 	return len(p), nil
 }
 

@@ -84,11 +84,11 @@ func (l *Loaded) Settings() ([]connector.Setting, error) {
 }
 
 // formatYAML returns the value of k in config as one line of YAML. Secrets are masked.
-func (k key) formatYAML(config *connector.Config) (string, error) {
+func (k settingKey) formatYAML(config *connector.Config) (string, error) {
 	v := k.fieldIn(config)
 	var value any
 	switch {
-	case k.secret && v.Len() > 0:
+	case k.isSecret && v.Len() > 0:
 		value = maskSecret(v)
 	case k.path == "nats.url":
 		value = redactURLs(v.String())

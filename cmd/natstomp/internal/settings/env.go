@@ -57,30 +57,30 @@ func (l *loader) dropUnusedCreds() {
 
 // loadEnv applies the NATSTOMP_ variables.
 func (l *loader) loadEnv() {
-	e := &envLayer{loader: l, keysByVariable: map[string]key{}, keysByFileVariable: map[string]key{}, variableByPath: map[string]string{}}
+	e := &envParser{loader: l, keysByVariable: map[string]settingKey{}, keysByFileVariable: map[string]settingKey{}, variableByPath: map[string]string{}}
 	for _, k := range l.keys {
 		e.keysByVariable[k.envName()] = k
-		e.knownNames = append(e.knownNames, k.envName())
-		if k.secret {
-			e.keysByFileVariable[k.envFileName()] = k
-			e.knownNames = append(e.knownNames, k.envFileName())
+		e.knownVariableNames = append(e.knownVariableNames, k.envName())
+		if k.isSecret {
+			e.keysByFileVariable[k.fileEnvName()] = k
+			e.knownVariableNames = append(e.knownVariableNames, k.fileEnvName())
 		}
 	}
 	l.loadVariables(envPrefix, e.parseVariable)
 }
 
-// envLayer parses the NATSTOMP_ variables.
-type envLayer struct {
+// envParser parses the NATSTOMP_ environment variables.
+type envParser struct {
 	*loader
-	keysByVariable     map[string]key    // all settings, by variable name
-	keysByFileVariable map[string]key    // secrets, by the name of their _FILE variable
-	knownNames         []string          // the names in both maps, for suggestions
-	variableByPath     map[string]string // the variable that has set each path so far
+	keysByVariable     map[string]settingKey // all settings, by variable name
+	keysByFileVariable map[string]settingKey // secrets, by the name of their _FILE variable
+	knownVariableNames []string              // all known variables, for suggestions
+	variableByPath     map[string]string     // the variable that has set each path so far
 }
 
 // parseVariable returns the path and the value that a variable sets. It returns an empty path if the variable is
 // ignored or invalid, and records an error in the latter case.
-func (e *envLayer) parseVariable(name, text string) (string, any) {
+func (e *envParser) parseVariable(name, text string) (string, any) {
 	if name == configVariable || cli.IsClientVariable(name) || isKubernetesServiceVariable(name, text) {
 		return "", nil
 	}
@@ -110,22 +110,22 @@ func (e *envLayer) parseVariable(name, text string) (string, any) {
 	}
 	value, err := parseText(k.typ, text)
 	if err != nil {
-		e.addError(s, k.path, quoteValue(text, k.secret), err.Error(), "")
+		e.addError(s, k.path, quoteValue(text, k.isSecret), err.Error(), "")
 		return "", nil
 	}
 	return k.path, value
 }
 
-func (e *envLayer) suggestVariable(name string) string {
+func (e *envParser) suggestVariable(name string) string {
 	if k, ok := e.keysByVariable[strings.TrimSuffix(name, "_FILE")]; ok {
 		return "only secrets have such a variable; set " + k.envName()
 	}
-	return suggestName(name, e.knownNames)
+	return suggestName(name, e.knownVariableNames)
 }
 
-// readSecretFile returns the contents of a secret file without one trailing newline. For a list, newlines separate
-// items just like commas. On failure it records an error and returns false.
-func (e *envLayer) readSecretFile(s source, k key, name string) (string, bool) {
+// readSecretFile returns the contents of a secret file without one trailing newline. If the setting is a list, newlines
+// in the file separate items just as commas do. On failure readSecretFile records an error and returns false.
+func (e *envParser) readSecretFile(s source, k settingKey, name string) (string, bool) {
 	content, err := os.ReadFile(name)
 	text := strings.TrimSuffix(strings.TrimSuffix(string(content), "\n"), "\r")
 	switch {

@@ -51,7 +51,7 @@ func TestEnvErrors(t *testing.T) {
 			"NATSTOMP_PORT: is not a known variable",
 		}},
 	} {
-		got := loadErrors(t, inputs{environ: test.environ})
+		got := loadErrors(t, configInputs{environ: test.environ})
 		if !slices.Equal(got, test.want) {
 			t.Errorf("%s: got\n%s\nwant\n%s", test.name, strings.Join(got, "\n"), strings.Join(test.want, "\n"))
 		}
@@ -69,7 +69,7 @@ func TestSecretFiles(t *testing.T) {
 		"two\nlines\n":   "two\nlines",
 		"\u00e4\x00\xff": "\u00e4\x00\xff",
 	} {
-		s := inputs{environ: []string{"NATSTOMP_AUTH_JWT_HMAC_SECRET_FILE=" + writeTempFile(t, content)}}
+		s := configInputs{environ: []string{"NATSTOMP_AUTH_JWT_HMAC_SECRET_FILE=" + writeTempFile(t, content)}}
 		l := s.newLoader(t)
 		config, _, err := l.merge("")
 		if err != nil || len(l.errs) > 0 {
@@ -80,7 +80,7 @@ func TestSecretFiles(t *testing.T) {
 		}
 	}
 	for _, content := range []string{"a:b\nc:d\n", "a:b,c:d", "a:b\r\nc:d\r\n"} {
-		s := inputs{environ: []string{"NATSTOMP_NATS_EMBEDDED_USERS_FILE=" + writeTempFile(t, content)}}
+		s := configInputs{environ: []string{"NATSTOMP_NATS_EMBEDDED_USERS_FILE=" + writeTempFile(t, content)}}
 		config, _, err := s.newLoader(t).merge("")
 		if err != nil {
 			t.Fatal(err)
@@ -93,7 +93,7 @@ func TestSecretFiles(t *testing.T) {
 
 func TestEnvErrorsHideSecrets(t *testing.T) {
 	t.Parallel()
-	got := strings.Join(loadErrors(t, inputs{environ: []string{
+	got := strings.Join(loadErrors(t, configInputs{environ: []string{
 		"NATSTOMP_NATS_EMBEDDED_USERS=canary,,canary", "NATSTOMP_NATS_PASSWORD=canary", "NATSTOMP_NATS_TOKEN=canary", "NATSTOMP_NATS_TOKN=canary",
 		"NATSTOMP_AUTH_JWT_HMAC_SECRET=canary", "NATS_URL=bad://user:canary@h",
 	}}), "\n")
@@ -122,7 +122,7 @@ func TestNATSCLIVariables(t *testing.T) {
 		{"creds without external NATS", []string{"NATS_CREDS=c"}, "", "", "", 1},
 		{"creds for a context", []string{"NATS_CREDS=c"}, "nats: {context: b}\n", "", "c", 0},
 	} {
-		s := inputs{file: test.file, environ: test.environ}
+		s := configInputs{file: test.file, environ: test.environ}
 		l := s.newLoader(t)
 		config, _, err := l.merge(s.writeConfigFile(t))
 		if err != nil || len(l.errs) > 0 {
@@ -136,7 +136,7 @@ func TestNATSCLIVariables(t *testing.T) {
 
 func TestKubeMQVariables(t *testing.T) {
 	t.Parallel()
-	s := inputs{
+	s := configInputs{
 		file: "listeners:\n  tcp: {address: \"[::1]:1\"}\n  tls: {address: \"localhost:1\", cert_file: f, key_file: f}\n",
 		environ: []string{
 			"CONNECTORS_STOMP_ENABLE=true", "CONNECTORS_STOMP_PORT=61700", "CONNECTORS_STOMP_TLS_PORT=61701", "CONNECTORS_STOMP_DEFAULT_PATTERN=queues",
@@ -175,7 +175,7 @@ func TestKubeMQVariables(t *testing.T) {
 
 func TestKubeMQVariablesWithoutFile(t *testing.T) {
 	t.Parallel()
-	s := inputs{environ: []string{"CONNECTORS_STOMP_PORT=61700", "CONNECTORS_STOMP_TLS_PORT=61614", "CONNECTORS_STOMP_HEARTBEAT_MS="}}
+	s := configInputs{environ: []string{"CONNECTORS_STOMP_PORT=61700", "CONNECTORS_STOMP_TLS_PORT=61614", "CONNECTORS_STOMP_HEARTBEAT_MS="}}
 	l := s.newLoader(t)
 	got, err := l.load("")
 	if err != nil {
@@ -191,7 +191,7 @@ func TestKubeMQVariablesWithoutFile(t *testing.T) {
 
 func TestInvalidKubeMQVariables(t *testing.T) {
 	t.Parallel()
-	got := loadErrors(t, inputs{environ: []string{
+	got := loadErrors(t, configInputs{environ: []string{
 		"CONNECTORS_STOMP_PORT=0", "CONNECTORS_STOMP_MAX_CONNECTIONS=many", "CONNECTORS_STOMP_MAX_BODY_SIZE=104857600",
 		"CONNECTORS_STOMP_DEFAULT_PATTERN=topics", "CONNECTORS_STOMP_RPC_TIMEOUT_SECONDS=99999999999", "CONNECTORS_STOMP_HEARTBEAT_MS=-1",
 	}})

@@ -9,7 +9,7 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// The kinds of source, in the order in which their errors are listed.
+// The kinds of source that a setting's value can come from. Errors are listed in this order.
 const (
 	fromFile = iota
 	fromEnv
@@ -75,9 +75,9 @@ func (e Errors) sort() {
 	})
 }
 
-// covers reports whether there is already an error for path, for a parent or child of path, or in the same list entry.
-// A value that failed to parse keeps its default, so a validation error about it would be misleading.
-func (e Errors) covers(path string) bool {
+// hasRelatedError reports whether e has an error for path, for a parent or child of path, or for the same list entry. A
+// value that failed to parse keeps its default, so a further validation error about that value would be misleading.
+func (e Errors) hasRelatedError(path string) bool {
 	return slices.ContainsFunc(e, func(existing settingError) bool {
 		if existing.Path == "" || existing.isDuplicate {
 			return false

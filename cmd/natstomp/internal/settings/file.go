@@ -17,10 +17,10 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// fileLayer parses one configuration file. It walks the YAML node tree alongside the Config structs, because the YAML
+// fileParser parses one configuration file. It walks the YAML node tree alongside the Config structs, because the YAML
 // library's decoder stops early and does not report the path of an error.
-type fileLayer struct {
-	name       string
+type fileParser struct {
+	fileName   string
 	knownPaths []string          // the paths of all settings, for suggestions
 	values     map[string]any    // the parsed values, by path
 	sources    map[string]source // the position of every key and list item, by path
@@ -28,8 +28,8 @@ type fileLayer struct {
 }
 
 // readFile parses the named file. Errors are collected in the result and refer to the file by the given name.
-func readFile(name string, keys []key) *fileLayer {
-	f := &fileLayer{name: name, values: map[string]any{}, sources: map[string]source{}}
+func readFile(name string, keys []settingKey) *fileParser {
+	f := &fileParser{fileName: name, values: map[string]any{}, sources: map[string]source{}}
 	for _, k := range keys {
 		f.knownPaths = append(f.knownPaths, k.path)
 	}
@@ -42,14 +42,14 @@ func readFile(name string, keys []key) *fileLayer {
 	return f
 }
 
-func (f *fileLayer) addError(line int, path, value, reason, hint string) {
+func (f *fileParser) addError(line int, path, value, reason, hint string) {
 	f.errs = append(f.errs, settingError{
-		source:     source{fromFile, f.name, line},
+		source:     source{fromFile, f.fileName, line},
 		FieldError: connector.FieldError{Path: path, Value: value, Reason: reason, Hint: hint},
 	})
 }
 
-func (f *fileLayer) parse(text string) {
+func (f *fileParser) parse(text string) {
 	if line, reason := findInvalidCharacter(text); reason != "" {
 		f.addError(line, "", "", reason, "")
 		return
@@ -93,7 +93,7 @@ func findInvalidCharacter(text string) (line int, reason string) {
 var yamlLinePrefix = regexp.MustCompile(`^line (\d+): `)
 
 // addSyntaxError records a syntax error from the YAML library.
-func (f *fileLayer) addSyntaxError(text string, err error) {
+func (f *fileParser) addSyntaxError(text string, err error) {
 	reason, line := strings.TrimPrefix(err.Error(), "yaml: "), 1
 	if m := yamlLinePrefix.FindStringSubmatch(reason); m != nil {
 		reason = reason[len(m[0]):]
@@ -102,8 +102,9 @@ func (f *fileLayer) addSyntaxError(text string, err error) {
 	f.addError(findSyntaxErrorLine(text, line), "", "", "is not YAML: "+reason, "")
 }
 
-// findSyntaxErrorLine returns the line after the longest prefix of text that is valid YAML. The line that the library
-// reports is sometimes wrong or missing, so reportedLine is used only if the search would take too long.
+// findSyntaxErrorLine locates a syntax error: it returns the number of the line that follows the longest valid YAML
+// prefix of text. The library's reportedLine is sometimes wrong or missing, so it is used only if the search would take
+// too long.
 func findSyntaxErrorLine(text string, reportedLine int) int {
 	const maxAttempts = 1500 // This many attempts take well under a second.
 	lines := strings.SplitAfter(text, "\n")
@@ -128,12 +129,12 @@ func isYAML(text string) bool {
 	}
 }
 
-// readSection parses a YAML mapping into the struct v. If store is set, each setting is also recorded in f.values. It
-// is not set inside list entries, which are recorded as part of their list.
-func (f *fileLayer) readSection(n *yaml.Node, v reflect.Value, path string, store bool) {
+// readSection parses a YAML mapping into the struct v. If recordValues is true, each setting is also recorded in
+// f.values. recordValues is false inside list entries, which are recorded as part of their list.
+func (f *fileParser) readSection(n *yaml.Node, v reflect.Value, path string, recordValues bool) {
 	line := n.Line
 	n = resolveAlias(n)
-	f.sources[path] = source{fromFile, f.name, line}
+	f.sources[path] = source{fromFile, f.fileName, line}
 	if isNull(n) {
 		return // All keys of the section are commented out.
 	}
@@ -153,7 +154,7 @@ func (f *fileLayer) readSection(n *yaml.Node, v reflect.Value, path string, stor
 		}
 		firstLineByKey[name.Value] = name.Line
 		if field, ok := f.findField(name, childPath, fields); ok {
-			f.readValue(value, v.Field(field.index), childPath, field.secret, store)
+			f.readValue(value, v.Field(field.index), childPath, field.isSecret, recordValues)
 		}
 	}
 }
@@ -167,7 +168,7 @@ func joinPath(path, name string) string {
 
 // findField returns the field that a YAML key names. If there is none, it records an error, with a suggestion if
 // possible.
-func (f *fileLayer) findField(name *yaml.Node, childPath string, fields []sectionField) (sectionField, bool) {
+func (f *fileParser) findField(name *yaml.Node, childPath string, fields []sectionField) (sectionField, bool) {
 	names := make([]string, len(fields))
 	for i, field := range fields {
 		if name.Kind == yaml.ScalarNode && field.name == name.Value {
@@ -191,26 +192,26 @@ func (f *fileLayer) findField(name *yaml.Node, childPath string, fields []sectio
 }
 
 // readValue parses a section, list or scalar into v.
-func (f *fileLayer) readValue(n *yaml.Node, v reflect.Value, path string, secret, store bool) {
+func (f *fileParser) readValue(n *yaml.Node, v reflect.Value, path string, secret, recordValues bool) {
 	if isSection(v.Type()) {
-		f.readSection(n, v, path, store)
+		f.readSection(n, v, path, recordValues)
 		return
 	}
 	valid := false
-	f.sources[path] = source{fromFile, f.name, n.Line}
+	f.sources[path] = source{fromFile, f.fileName, n.Line}
 	if v.Kind() == reflect.Slice {
 		valid = f.readList(n, v, path, secret)
 	} else {
 		valid = f.readScalar(n, v, path, secret)
 	}
-	if valid && store {
+	if valid && recordValues {
 		f.values[path] = v.Interface()
 	}
 }
 
 // readList parses a YAML sequence into the slice v and reports whether the node is a sequence. Errors in items do not
 // affect the result, so that the remaining items can still be validated.
-func (f *fileLayer) readList(n *yaml.Node, v reflect.Value, path string, secret bool) bool {
+func (f *fileParser) readList(n *yaml.Node, v reflect.Value, path string, secret bool) bool {
 	line := n.Line
 	n = resolveAlias(n)
 	if n.Kind != yaml.SequenceNode {
@@ -226,7 +227,7 @@ func (f *fileLayer) readList(n *yaml.Node, v reflect.Value, path string, secret 
 }
 
 // readScalar parses a scalar into v and reports whether it is valid.
-func (f *fileLayer) readScalar(n *yaml.Node, v reflect.Value, path string, secret bool) bool {
+func (f *fileParser) readScalar(n *yaml.Node, v reflect.Value, path string, secret bool) bool {
 	line := n.Line
 	n = resolveAlias(n)
 	switch {

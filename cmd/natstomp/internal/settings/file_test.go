@@ -74,7 +74,7 @@ func TestFileErrors(t *testing.T) {
 		{"UTF-16", "\xff\xfel\x00", []string{"file:1: is not UTF-8 text"}},
 		{"syntax error in the second document", "log: {}\n---\na: [\n", []string{"file:3: is not YAML: did not find expected node content"}},
 	} {
-		if got := loadErrors(t, inputs{file: test.file}); !slices.Equal(got, test.want) {
+		if got := loadErrors(t, configInputs{file: test.file}); !slices.Equal(got, test.want) {
 			t.Errorf("%s: got\n%s\nwant\n%s", test.name, strings.Join(got, "\n"), strings.Join(test.want, "\n"))
 		}
 	}
@@ -82,7 +82,7 @@ func TestFileErrors(t *testing.T) {
 
 func TestFileErrorsHideSecrets(t *testing.T) {
 	t.Parallel()
-	got := strings.Join(loadErrors(t, inputs{file: `
+	got := strings.Join(loadErrors(t, configInputs{file: `
 nats:
   password: [canary-1]
   token: {canary-2: x}
@@ -106,8 +106,8 @@ func FuzzFile(f *testing.F) {
 	keys := configKeys()
 	f.Fuzz(func(t *testing.T, text string) {
 		name := writeTempFile(t, text)
-		layer := readFile(name, keys)
-		for _, fileErr := range layer.errs {
+		parsedFile := readFile(name, keys)
+		for _, fileErr := range parsedFile.errs {
 			if fileErr.source.line < 1 || fileErr.source.line > strings.Count(text, "\n")+strings.Count(text, "\r")+2 && !strings.ContainsAny(text, "\u0085\u2028\u2029") {
 				t.Errorf("%q: error in line %d: %v", text, fileErr.source.line, fileErr)
 			}

@@ -17,11 +17,11 @@ func flagAliases() map[string]string {
 // settingFlag is the pflag.Value of a setting. It stores the text unparsed, so that invalid flags are reported together
 // with the errors in the file and the environment.
 type settingFlag struct {
-	key         key
+	key         settingKey
 	defaultText string
 	text        string
 	isSet       bool
-	loaded      bool // set by loadFlags, which visits a flag with an alias twice
+	isApplied   bool // keeps loadFlags from applying the value again through an alias
 }
 
 var _ pflag.Value = (*settingFlag)(nil)
@@ -67,7 +67,7 @@ func addSettingFlags(flags *pflag.FlagSet) {
 }
 
 // flagUsage returns the help text of a setting's flag, with its default and its environment variable.
-func flagUsage(k key, defaultText string) string {
+func flagUsage(k settingKey, defaultText string) string {
 	text := strings.TrimSuffix(descriptions[k.path], ".")
 	if defaultText != "" && defaultText != "false" {
 		text += " (default " + defaultText + ")"
@@ -79,10 +79,10 @@ func flagUsage(k key, defaultText string) string {
 func (l *loader) loadFlags() {
 	l.flags.VisitAll(func(f *pflag.Flag) {
 		v, ok := f.Value.(*settingFlag)
-		if !ok || !f.Changed || v.loaded {
+		if !ok || !f.Changed || v.isApplied {
 			return
 		}
-		v.loaded = true
+		v.isApplied = true
 		s := source{kind: fromFlag, name: "--" + f.Name}
 		value, err := parseText(v.key.typ, v.text)
 		if err != nil {

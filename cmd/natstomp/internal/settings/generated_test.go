@@ -66,23 +66,23 @@ func firstDifferentLine(a, b []byte) string {
 // documentedKey is a setting with the description taken from its field's comment. The path of a setting inside a list
 // entry contains "[]".
 type documentedKey struct {
-	key
-	description string
-	inEntry     bool
-	isEntryList bool // the setting is a list of entries, and the keys of an entry follow it
+	settingKey
+	description   string
+	isInListEntry bool
+	isEntryList   bool // the setting is a list of entries, and the keys of an entry follow it
 }
 
 func documentedKeys(t *testing.T) []documentedKey {
 	t.Helper()
 	comments := map[string]map[string]string{}
 	var keys []documentedKey
-	var walk func(typ reflect.Type, prefix string, index []int, inEntry bool)
-	walk = func(typ reflect.Type, prefix string, index []int, inEntry bool) {
+	var walk func(typ reflect.Type, prefix string, index []int, isInListEntry bool)
+	walk = func(typ reflect.Type, prefix string, index []int, isInListEntry bool) {
 		for _, f := range sectionFields(typ) {
 			name := typ.Field(f.index).Name
 			fieldIndex := append(slices.Clone(index), f.index)
 			if isSection(f.typ) {
-				walk(f.typ, prefix+f.name+".", fieldIndex, inEntry)
+				walk(f.typ, prefix+f.name+".", fieldIndex, isInListEntry)
 				continue
 			}
 			if comments[typ.PkgPath()] == nil {
@@ -93,10 +93,10 @@ func documentedKeys(t *testing.T) []documentedKey {
 				t.Errorf("%s.%s has no comment", typ, name)
 			}
 			keys = append(keys, documentedKey{
-				key:         key{path: prefix + f.name, index: fieldIndex, typ: f.typ, secret: f.secret},
-				description: descriptionFromComment(name, comment),
-				inEntry:     inEntry,
-				isEntryList: isEntryList(f.typ),
+				settingKey:    settingKey{path: prefix + f.name, index: fieldIndex, typ: f.typ, isSecret: f.isSecret},
+				description:   descriptionFromComment(name, comment),
+				isInListEntry: isInListEntry,
+				isEntryList:   isEntryList(f.typ),
 			})
 			if isEntryList(f.typ) {
 				walk(f.typ.Elem(), prefix+f.name+"[].", nil, true)
@@ -140,8 +140,8 @@ func fieldComments(t *testing.T, pkgPath string) map[string]string {
 	return comments
 }
 
-// descriptionFromComment turns a field's doc comment into a help text. It removes the leading field name, and also the
-// sentence about the default unless that explains what the default means.
+// descriptionFromComment turns a field's doc comment into a help text. It removes the leading field name and the final
+// "Default ..." sentence. If that sentence explains what the default means, the explanation is kept.
 func descriptionFromComment(name, comment string) string {
 	text := strings.TrimPrefix(comment, name+" ")
 	for _, verb := range []string{"is ", "are ", "says "} {
@@ -170,7 +170,7 @@ func descriptionsSource(t *testing.T, keys []documentedKey) []byte {
 	b.WriteString("// Code generated from the comments of connector.Config by go generate. DO NOT EDIT.\n\npackage settings\n\n")
 	b.WriteString("// descriptions maps the path of each setting to its help text.\nvar descriptions = map[string]string{\n")
 	for _, k := range keys {
-		if !k.inEntry {
+		if !k.isInListEntry {
 			fmt.Fprintf(&b, "\t%q: %q,\n", k.path, k.description)
 		}
 	}
@@ -233,7 +233,7 @@ func writeHeading(b *bytes.Buffer, section string) {
 
 func writeRow(b *bytes.Buffer, k documentedKey, defaults *connector.Config) {
 	defaultCell, variableCell, flagCell := "", "file only", "file only"
-	if !k.inEntry && !k.isEntryList {
+	if !k.isInListEntry && !k.isEntryList {
 		defaultCell = codeCell(formatValue(k.fieldIn(defaults)))
 		variableCell = codeCell(k.envName())
 		flagCell = "none: secret"
@@ -241,8 +241,8 @@ func writeRow(b *bytes.Buffer, k documentedKey, defaults *connector.Config) {
 			flagCell = codeCell("--" + k.flagName())
 		}
 	}
-	if k.secret {
-		variableCell += "<br>" + codeCell(k.envFileName())
+	if k.isSecret {
+		variableCell += "<br>" + codeCell(k.fileEnvName())
 	}
 	fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s |\n", codeCell(k.path), typeName(k.typ), defaultCell, variableCell, flagCell, escapeMarkdown(k.description))
 }

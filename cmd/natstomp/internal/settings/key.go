@@ -12,20 +12,20 @@ const envPrefix = "NATSTOMP_"
 
 var flagNameReplacer = strings.NewReplacer(".", "-", "_", "-")
 
-// key describes one setting, that is, a leaf field of connector.Config.
-type key struct {
-	path   string       // the dotted YAML path, such as "limits.body"
-	index  []int        // the argument for reflect.Value.FieldByIndex on a connector.Config
-	typ    reflect.Type // the type of the field
-	secret bool         // the value is never printed, and the setting has no flag
+// settingKey describes one setting, that is, a leaf field of connector.Config.
+type settingKey struct {
+	path     string       // the dotted YAML path, such as "limits.body"
+	index    []int        // the argument for reflect.Value.FieldByIndex on a connector.Config
+	typ      reflect.Type // the type of the field
+	isSecret bool         // the value is never printed, and the setting has no flag
 }
 
 // configKeys returns all settings in the order of the fields of connector.Config.
-func configKeys() []key {
+func configKeys() []settingKey {
 	return appendKeys(nil, reflect.TypeFor[connector.Config](), "", nil)
 }
 
-func appendKeys(keys []key, t reflect.Type, prefix string, index []int) []key {
+func appendKeys(keys []settingKey, t reflect.Type, prefix string, index []int) []settingKey {
 	for _, f := range sectionFields(t) {
 		path := prefix + f.name
 		fieldIndex := append(index[:len(index):len(index)], f.index)
@@ -33,17 +33,17 @@ func appendKeys(keys []key, t reflect.Type, prefix string, index []int) []key {
 			keys = appendKeys(keys, f.typ, path+".", fieldIndex)
 			continue
 		}
-		keys = append(keys, key{path: path, index: fieldIndex, typ: f.typ, secret: f.secret})
+		keys = append(keys, settingKey{path: path, index: fieldIndex, typ: f.typ, isSecret: f.isSecret})
 	}
 	return keys
 }
 
 // sectionField describes a struct field that appears as a key in a YAML section.
 type sectionField struct {
-	name   string
-	index  int
-	typ    reflect.Type
-	secret bool
+	name     string
+	index    int
+	typ      reflect.Type
+	isSecret bool
 }
 
 // sectionFields returns the fields of the struct type t that have a yaml tag.
@@ -71,22 +71,23 @@ func isEntryList(t reflect.Type) bool { return t.Kind() == reflect.Slice && isSe
 func isStringList(t reflect.Type) bool { return t.Kind() == reflect.Slice && !isSection(t.Elem()) }
 
 // envName returns the name of the setting's environment variable.
-func (k key) envName() string {
+func (k settingKey) envName() string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(k.path, ".", "_"))
 }
 
-// envFileName returns the name of the variable that points to a file with the value. Only secrets support it.
-func (k key) envFileName() string { return k.envName() + "_FILE" }
+// fileEnvName returns the name of the setting's _FILE environment variable, which names a file that holds the value.
+// Only secrets have this variable.
+func (k settingKey) fileEnvName() string { return k.envName() + "_FILE" }
 
 // flagName returns the name of the setting's flag, without the leading dashes.
-func (k key) flagName() string { return flagNameReplacer.Replace(k.path) }
+func (k settingKey) flagName() string { return flagNameReplacer.Replace(k.path) }
 
 // hasFlag reports whether the setting can be given on the command line. Secrets cannot, because other users of the
 // machine can see command lines.
-func (k key) hasFlag() bool { return !k.secret && !isEntryList(k.typ) }
+func (k settingKey) hasFlag() bool { return !k.isSecret && !isEntryList(k.typ) }
 
 // fieldIn returns the field of c that holds the setting.
-func (k key) fieldIn(c *connector.Config) reflect.Value {
+func (k settingKey) fieldIn(c *connector.Config) reflect.Value {
 	return reflect.ValueOf(c).Elem().FieldByIndex(k.index)
 }
 

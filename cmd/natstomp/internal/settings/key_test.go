@@ -13,7 +13,7 @@ import (
 
 func TestKeys(t *testing.T) {
 	t.Parallel()
-	keysByPath := map[string]key{}
+	keysByPath := map[string]settingKey{}
 	for _, k := range configKeys() {
 		keysByPath[k.path] = k
 	}
@@ -42,8 +42,8 @@ func TestKeys(t *testing.T) {
 			t.Errorf("%s is not a setting", path)
 			continue
 		}
-		if k.envName() != want.env || k.flagName() != want.flag || typeName(k.typ) != want.typ || k.secret != want.secret {
-			t.Errorf("%s: got %s, %s, %s, secret %v, want %v", path, k.envName(), k.flagName(), typeName(k.typ), k.secret, want)
+		if k.envName() != want.env || k.flagName() != want.flag || typeName(k.typ) != want.typ || k.isSecret != want.secret {
+			t.Errorf("%s: got %s, %s, %s, secret %v, want %v", path, k.envName(), k.flagName(), typeName(k.typ), k.isSecret, want)
 		}
 		if got := k.hasFlag(); got == (want.secret || want.typ == "entries") {
 			t.Errorf("%s: has a flag: %v", path, got)
@@ -57,7 +57,7 @@ func TestSecretsAreMarked(t *testing.T) {
 	for _, k := range configKeys() {
 		name := k.path[strings.LastIndex(k.path, ".")+1:]
 		for _, word := range []string{"password", "secret", "token", "passphrase", "seed"} {
-			if slices.Contains(strings.Split(name, "_"), word) && k.typ.Kind() == reflect.String && !k.secret {
+			if slices.Contains(strings.Split(name, "_"), word) && k.typ.Kind() == reflect.String && !k.isSecret {
 				t.Errorf("%s is not marked as secret", k.path)
 			}
 		}
@@ -79,8 +79,8 @@ func TestNamesAreUnique(t *testing.T) {
 	}
 	for _, k := range configKeys() {
 		register(variables, k.envName(), k.path)
-		if k.secret {
-			register(variables, k.envFileName(), k.path)
+		if k.isSecret {
+			register(variables, k.fileEnvName(), k.path)
 		}
 		register(flags, k.flagName(), k.path)
 	}
@@ -123,14 +123,14 @@ func TestEveryKeyFromEverySource(t *testing.T) {
 			continue
 		}
 		text, want := sampleValue(t, k.typ)
-		inputsBySource := map[string]inputs{
+		inputsBySource := map[string]configInputs{
 			"file":     {file: yamlWithKey(k, text)},
 			"variable": {environ: []string{k.envName() + "=" + text}},
 			"flag":     {args: []string{"--" + k.flagName() + "=" + text}},
 		}
-		if k.secret {
+		if k.isSecret {
 			delete(inputsBySource, "flag")
-			inputsBySource["secret file"] = inputs{environ: []string{k.envFileName() + "=" + writeTempFile(t, text+"\n")}}
+			inputsBySource["secret file"] = configInputs{environ: []string{k.fileEnvName() + "=" + writeTempFile(t, text+"\n")}}
 		}
 		for sourceName, s := range inputsBySource {
 			l := s.newLoader(t)
@@ -152,7 +152,7 @@ func TestEveryKeyFromEverySource(t *testing.T) {
 }
 
 // yamlWithKey returns a configuration file that sets only k.
-func yamlWithKey(k key, text string) string {
+func yamlWithKey(k settingKey, text string) string {
 	var b strings.Builder
 	parts := strings.Split(k.path, ".")
 	for i, part := range parts[:len(parts)-1] {

@@ -14,7 +14,7 @@ const kubeMQPrefix = "CONNECTORS_STOMP_"
 // kubeMQAlias maps an environment variable of KubeMQ's STOMP connector to a setting.
 type kubeMQAlias struct {
 	path         string                                        // the setting's path, or "" if there is no equivalent
-	convert      func(l *loader, text string) (any, error)     // parses the value; errors are phrased as for parseText
+	convert      func(l *loader, text string) (any, error)     // parses the value; an error text must read well after the quoted value
 	checkIgnored func(l *loader) (reason string, ignored bool) // optional; reports whether the variable has no effect
 	ignoreReason string                                        // why there is no equivalent setting
 }
@@ -24,7 +24,7 @@ func kubeMQAliases() map[string]kubeMQAlias {
 	return map[string]kubeMQAlias{
 		"ENABLE":                    {ignoreReason: "natstomp serves STOMP as long as it runs"},
 		"PORT":                      {path: "listeners.tcp.address", convert: portConverter("listeners.tcp.address")},
-		"TLS_PORT":                  {path: "listeners.tls.address", convert: portConverter("listeners.tls.address"), checkIgnored: ignoreWithoutTLSListener},
+		"TLS_PORT":                  {path: "listeners.tls.address", convert: portConverter("listeners.tls.address"), checkIgnored: checkTLSPortIgnored},
 		"DEFAULT_PATTERN":           {path: "destinations.default_pattern", convert: convertString},
 		"SUB_BUFF_SIZE":             {ignoreReason: "what waits for a client is bounded in octets, by limits.pending_bytes"},
 		"MAX_CONNECTIONS":           {path: "limits.connections", convert: convertInt},
@@ -63,7 +63,7 @@ func (l *loader) loadKubeMQ() {
 			return "", nil
 		}
 		l.warn("%s is a variable of KubeMQ and is taken as %s: %v; better set %s",
-			name, alias.path, value, key{path: alias.path}.envName())
+			name, alias.path, value, settingKey{path: alias.path}.envName())
 		return alias.path, value
 	})
 }
@@ -105,9 +105,9 @@ func portConverter(path string) func(*loader, string) (any, error) {
 	}
 }
 
-// ignoreWithoutTLSListener ignores the TLS port unless a TLS listener is configured. As in KubeMQ, a port alone does
-// not enable TLS.
-func ignoreWithoutTLSListener(l *loader) (string, bool) {
+// checkTLSPortIgnored reports whether KubeMQ's TLS port variable is ignored, and why. It is ignored unless a TLS
+// listener is configured, because a port alone does not enable TLS. KubeMQ behaves the same way.
+func checkTLSPortIgnored(l *loader) (string, bool) {
 	address := l.currentString("listeners.tls.address")
 	return "a TLS listener needs listeners.tls.address, cert_file and key_file", address == "" || address == "off"
 }

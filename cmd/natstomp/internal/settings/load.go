@@ -37,7 +37,7 @@ type loader struct {
 	searchPaths []string       // files to try if none is specified
 	flags       *pflag.FlagSet // populated by addSettingFlags
 
-	keys     []key
+	keys     []settingKey
 	values   map[string]any    // parsed values by path; later layers overwrite earlier ones
 	sources  map[string]source // where each value, section and list item came from, by path
 	errs     Errors
@@ -75,7 +75,8 @@ func (l *loader) load(explicitFile string) (Loaded, error) {
 	return Loaded{config, file, l.warnings, l.sourceNames(fromEnv), l.sourceNames(fromFlag), l.sources}, nil
 }
 
-// sourceNames returns the sorted names of the sources of the given kind whose values are in effect.
+// sourceNames returns the sorted names of the variables (kind fromEnv) or flags (kind fromFlag) whose values are in
+// effect.
 func (l *loader) sourceNames(kind int) []string {
 	var names []string
 	for _, s := range l.sources {
@@ -150,7 +151,7 @@ func (l *loader) validate(config connector.Config) {
 	if errors.As(config.Validate(), &fieldErrs) {
 		parseErrs := slices.Clone(l.errs)
 		for _, f := range fieldErrs {
-			if !parseErrs.covers(f.Path) {
+			if !parseErrs.hasRelatedError(f.Path) {
 				l.errs = append(l.errs, settingError{source: l.sourceOf(f.Path), FieldError: f})
 			}
 		}
@@ -244,7 +245,7 @@ func (l *loader) checkPolicy(config connector.Config) {
 }
 
 // isFileSetting reports whether the given value of k is the path of a file to read.
-func isFileSetting(k key, value string) bool {
+func isFileSetting(k settingKey, value string) bool {
 	switch k.path {
 	case "nats.creds", "nats.nkey", "authz.model", "authz.policy":
 		return true
@@ -266,15 +267,16 @@ func checkReadable(name string) (reason string) {
 	return ""
 }
 
-// set stores a value and its source. It replaces the value of an earlier layer, including the sources of list items.
+// set stores a value and its source. It replaces any value from a source of lower precedence, and forgets where the
+// items of a replaced list came from.
 func (l *loader) set(path string, value any, s source) {
 	l.values[path] = value
 	maps.DeleteFunc(l.sources, func(otherPath string, _ source) bool { return isInside(otherPath, path) })
 	l.sources[path] = s
 }
 
-// sourceOf returns the source of the value at path. For a default value it returns the closest enclosing section in the
-// file, if there is any.
+// sourceOf returns where the value at path came from. If the setting has its default value, sourceOf returns the
+// position of the closest enclosing section in the file, if the file has one.
 func (l *loader) sourceOf(path string) source {
 	if s, ok := l.sources[path]; ok {
 		return s
@@ -296,7 +298,8 @@ func (l Loaded) DescribeFile() string {
 	return l.File
 }
 
-// currentString returns the value of a string setting after the layers applied so far, or its default.
+// currentString returns the value that a string setting has at this stage of loading, or its default if no source has
+// set it yet.
 func (l *loader) currentString(path string) string {
 	if text, ok := l.values[path].(string); ok {
 		return text

@@ -14,15 +14,15 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// inputs holds the sources from which a test loads a configuration.
-type inputs struct {
+// configInputs holds the file, environment and arguments from which a test loads a configuration.
+type configInputs struct {
 	file    string // the contents of the configuration file, or "" for no file
 	environ []string
 	args    []string
 }
 
 // newLoader returns a loader for the inputs that does not search the default paths.
-func (in inputs) newLoader(t *testing.T) *loader {
+func (in configInputs) newLoader(t *testing.T) *loader {
 	t.Helper()
 	flags := pflag.NewFlagSet("test", pflag.ContinueOnError)
 	addSettingFlags(flags)
@@ -35,7 +35,7 @@ func (in inputs) newLoader(t *testing.T) *loader {
 }
 
 // writeConfigFile writes the configuration file and returns its path, or "" if the inputs have no file.
-func (in inputs) writeConfigFile(t *testing.T) string {
+func (in configInputs) writeConfigFile(t *testing.T) string {
 	t.Helper()
 	if in.file == "" {
 		return ""
@@ -53,7 +53,7 @@ func writeTempFile(t *testing.T, text string) string {
 }
 
 // loadErrors loads the inputs and returns the error lines, with the path of the configuration file replaced by "file".
-func loadErrors(t *testing.T, s inputs) []string {
+func loadErrors(t *testing.T, s configInputs) []string {
 	t.Helper()
 	name := s.writeConfigFile(t)
 	_, err := s.newLoader(t).load(name)
@@ -75,7 +75,7 @@ func loadErrors(t *testing.T, s inputs) []string {
 
 func TestLaterLayersWin(t *testing.T) {
 	t.Parallel()
-	allLayers := inputs{
+	allLayers := configInputs{
 		file:    "limits: {id: 2, headers: 2, body: 2KiB, connections: 2}\nlisteners: {ws: {paths: [/f, /g]}}\n",
 		environ: []string{"NATSTOMP_LIMITS_ID=3", "NATSTOMP_LIMITS_HEADERS=3", "NATSTOMP_LISTENERS_WS_PATHS=/e", "CONNECTORS_STOMP_MAX_CONNECTIONS=5"},
 		args:    []string{"--limits-id", "4"},
@@ -96,7 +96,7 @@ func TestLaterLayersWin(t *testing.T) {
 
 func TestEntryListIsParsed(t *testing.T) {
 	t.Parallel()
-	s := inputs{file: "queues:\n  settings:\n  - {queue: a.*, max_bytes: 5MiB, max_age: 1h, exclusive: true, max_deliveries: 2}\n  - queue: b\n"}
+	s := configInputs{file: "queues:\n  settings:\n  - {queue: a.*, max_bytes: 5MiB, max_age: 1h, exclusive: true, max_deliveries: 2}\n  - queue: b\n"}
 	config, _, err := s.newLoader(t).merge(s.writeConfigFile(t))
 	if err != nil {
 		t.Fatal(err)
@@ -121,9 +121,9 @@ func TestSearchOrder(t *testing.T) {
 	}
 	for _, test := range []struct {
 		explicitFile, variable string
-		search                 []string
-		want                   int
-		file                   string
+		searchPaths            []string
+		wantIDLimit            int
+		wantFile               string
 	}{
 		{name("flag"), name("variable"), []string{name("here"), name("etc")}, 1, "flag"},
 		{"", name("variable"), []string{name("here"), name("etc")}, 2, "variable"},
@@ -131,14 +131,14 @@ func TestSearchOrder(t *testing.T) {
 		{"", "", []string{name("missing"), name("etc")}, 4, "etc"},
 		{"", "", []string{name("missing"), name("missing")}, 1024, ""},
 	} {
-		l := inputs{environ: []string{configVariable + "=" + test.variable}}.newLoader(t)
-		l.searchPaths = test.search
+		l := configInputs{environ: []string{configVariable + "=" + test.variable}}.newLoader(t)
+		l.searchPaths = test.searchPaths
 		got, err := l.load(test.explicitFile)
 		if err != nil {
 			t.Errorf("%+v: %v", test, err)
 			continue
 		}
-		if got.Config.Limits.ID != test.want || got.File != "" && filepath.Base(got.File) != test.file || (got.File == "") != (test.file == "") {
+		if got.Config.Limits.ID != test.wantIDLimit || got.File != "" && filepath.Base(got.File) != test.wantFile || (got.File == "") != (test.wantFile == "") {
 			t.Errorf("%+v: got id %d of %q", test, got.Config.Limits.ID, got.File)
 		}
 	}
@@ -154,19 +154,19 @@ func TestNamedFileMustExist(t *testing.T) {
 		if environ == nil {
 			explicitFile = "missing.yaml"
 		}
-		_, err := inputs{environ: environ}.newLoader(t).load(explicitFile)
+		_, err := configInputs{environ: environ}.newLoader(t).load(explicitFile)
 		if want := "missing.yaml: cannot be read: no such file or directory"; err == nil || err.Error() != want {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
-	if _, err := (inputs{}).newLoader(t).load(t.TempDir()); err == nil || !strings.Contains(err.Error(), "is a directory") {
+	if _, err := (configInputs{}).newLoader(t).load(t.TempDir()); err == nil || !strings.Contains(err.Error(), "is a directory") {
 		t.Errorf("a directory: got %v", err)
 	}
 }
 
 func TestErrorsOfAllLayersAreReported(t *testing.T) {
 	t.Parallel()
-	got := loadErrors(t, inputs{
+	got := loadErrors(t, configInputs{
 		file:    "limits:\n  body: 5MB\n  id: 0\nlog: {level: loud}\n",
 		environ: []string{"NATSTOMP_LIMITS_HEADERS=many", "NATSTOMP_AUTH_MODE=jwt", "NATSTOMP_NONE=1"},
 		args:    []string{"--limits-heartbeat=10", "--nats-context=prod", "--creds=none.creds"},
@@ -189,22 +189,22 @@ func TestErrorsOfAllLayersAreReported(t *testing.T) {
 func TestParseErrorsSuppressValidationErrors(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		inputs
+		configInputs
 		want []string
 	}{
-		"entry": {inputs{file: "queues: {settings: [{quue: a}, {queue: b .c}]}\n"}, []string{
+		"entry": {configInputs{file: "queues: {settings: [{quue: a}, {queue: b .c}]}\n"}, []string{
 			"file:1: queues.settings[0].quue: is not a known key (did you mean queue?)",
 			`file:1: queues.settings[1].queue: destination "/queue/b .c" is refused because a word of it begins or ends with a blank (write a channel with dots, where "*" is any part of one token and a last ">" the rest: orders.*, *-user*)`,
 		}},
-		"section": {inputs{file: "auth: {mode: jwt, jwt: {hmac_secret: [a]}}\n"}, []string{
+		"section": {configInputs{file: "auth: {mode: jwt, jwt: {hmac_secret: [a]}}\n"}, []string{
 			"file:1: auth.jwt.hmac_secret: must be a single value, not a list",
 		}},
-		"given twice": {inputs{file: "limits: {id: 0, id: 5}\n"}, []string{
+		"given twice": {configInputs{file: "limits: {id: 0, id: 5}\n"}, []string{
 			"file:1: limits.id: 0 is less than 1 (it cannot be turned off)",
 			"file:1: limits.id: is given twice, first in line 1",
 		}},
 	} {
-		got := loadErrors(t, test.inputs)
+		got := loadErrors(t, test.configInputs)
 		if slices.Sort(got); !slices.Equal(got, test.want) {
 			t.Errorf("%s: got\n%s\nwant\n%s", name, strings.Join(got, "\n"), strings.Join(test.want, "\n"))
 		}
@@ -213,7 +213,7 @@ func TestParseErrorsSuppressValidationErrors(t *testing.T) {
 
 func TestRepeatedListFlagAppends(t *testing.T) {
 	t.Parallel()
-	s := inputs{args: []string{"--queues-declare", "a,b", "--queues-declare", "c", "--allow-insecure"}}
+	s := configInputs{args: []string{"--queues-declare", "a,b", "--queues-declare", "c", "--allow-insecure"}}
 	config, _, err := s.newLoader(t).merge("")
 	if err != nil {
 		t.Fatal(err)
@@ -230,7 +230,7 @@ func TestFlagAliases(t *testing.T) {
 		{"--nats-context", "prod", "--nats-creds", "f"},
 		{"--nats-context", "other", "--context", "prod", "--creds", "f"},
 	} {
-		config, _, err := inputs{args: args}.newLoader(t).merge("")
+		config, _, err := configInputs{args: args}.newLoader(t).merge("")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -238,7 +238,7 @@ func TestFlagAliases(t *testing.T) {
 			t.Errorf("%q: got %q, want %q", args, got, "prod f")
 		}
 	}
-	got := loadErrors(t, inputs{args: []string{"--limits-id=x", "--limits-id=y"}})
+	got := loadErrors(t, configInputs{args: []string{"--limits-id=x", "--limits-id=y"}})
 	if len(got) != 1 {
 		t.Errorf("got %q, want one error", got)
 	}
@@ -247,7 +247,7 @@ func TestFlagAliases(t *testing.T) {
 func TestNamedFilesAreOpened(t *testing.T) {
 	t.Parallel()
 	readableFile := writeTempFile(t, "x")
-	got := loadErrors(t, inputs{args: []string{
+	got := loadErrors(t, configInputs{args: []string{
 		"--auth-mode=jwt", "--auth-jwt-jwks", "no.json", "--auth-jwt-public-key-files", readableFile + ",no.pem", "--nats-embedded-config-file", t.TempDir(),
 	}})
 	var readErrors []string
@@ -259,7 +259,7 @@ func TestNamedFilesAreOpened(t *testing.T) {
 	if len(readErrors) != 3 || !strings.Contains(readErrors[0], "no.json") || !strings.Contains(readErrors[1], "no.pem") || !strings.Contains(readErrors[2], "is a directory") {
 		t.Errorf("got %q, want no.json, no.pem and the directory", readErrors)
 	}
-	if got := loadErrors(t, inputs{args: []string{"--auth-mode=jwt", "--auth-jwt-jwks", "https://example.org/keys"}}); len(got) != 0 {
+	if got := loadErrors(t, configInputs{args: []string{"--auth-mode=jwt", "--auth-jwt-jwks", "https://example.org/keys"}}); len(got) != 0 {
 		t.Errorf("a URL: got %q, want no error", got)
 	}
 }
@@ -267,7 +267,7 @@ func TestNamedFilesAreOpened(t *testing.T) {
 func TestListenerIsRequired(t *testing.T) {
 	t.Parallel()
 	for _, address := range []string{"", "off"} {
-		got := loadErrors(t, inputs{args: []string{"--listeners-tcp-address", address, "--listeners-ws-address", address}})
+		got := loadErrors(t, configInputs{args: []string{"--listeners-tcp-address", address, "--listeners-ws-address", address}})
 		if len(got) != 1 || !strings.HasPrefix(got[0], "--listeners-tcp-address: listeners.tcp.address: is off") {
 			t.Errorf("%q: got %q, want one error", address, got)
 		}

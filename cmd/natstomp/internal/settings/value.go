@@ -11,8 +11,9 @@ import (
 	"time"
 )
 
-// parseText parses text as a value of type t. The file, the environment and the flags all use it, so they accept the
-// same syntax. Error messages are phrased to follow the quoted text, as in `"x" is no whole number`.
+// parseText parses text as a value of type t. Values from the file, the environment and the flags all go through
+// parseText, so they share one syntax. Each error text is meant to follow the quoted value, as in `"x" is no whole
+// number`.
 func parseText(t reflect.Type, text string) (any, error) {
 	if isStringList(t) {
 		return parseList(t, text)

@@ -33,9 +33,9 @@ const (
 // configuration that serve uses.
 type Client struct {
 	cli.Process
-	command   *cobra.Command
-	source    *settings.Source
-	printJSON bool // print the JSON response instead of a table
+	command      *cobra.Command
+	configSource *settings.Source
+	printJSON    bool // print the JSON response instead of a table
 
 	url, tokenFile string
 	tls            cli.TLSFlags
@@ -48,7 +48,7 @@ type Client struct {
 
 // NewClient adds the flags for reaching the admin API to c, and returns a client that uses them.
 func NewClient(c *cobra.Command, p cli.Process, source *settings.Source) *Client {
-	api := &Client{Process: p, command: c, source: source}
+	api := &Client{Process: p, command: c, configSource: source}
 	flags := c.Flags()
 	flags.StringVar(&api.url, "admin-url", "", "`URL` of the admin listener, if it is not the one of the configuration [$NATSTOMP_ADMIN_URL]")
 	flags.StringVar(&api.tokenFile, "admin-token-file", "", "`file` with a token of listeners.admin.tokens [$NATSTOMP_ADMIN_TOKEN, $NATSTOMP_ADMIN_TOKEN_FILE]")
@@ -59,7 +59,7 @@ func NewClient(c *cobra.Command, p cli.Process, source *settings.Source) *Client
 // withClient adds the configuration and admin API flags to c and makes it call run with a Client. It returns c.
 func withClient(c *cobra.Command, p cli.Process, run func(api *Client, args []string) error) *cobra.Command {
 	api := NewClient(c, p, settings.AddFlags(c, p))
-	api.source.HideFlagsExcept("listeners.admin.address")
+	api.configSource.HideFlagsExcept("listeners.admin.address")
 	c.RunE = func(_ *cobra.Command, args []string) error { return run(api, args) }
 	return c
 }
@@ -78,7 +78,7 @@ func withTableOutput(c *cobra.Command, p cli.Process, run func(api *Client, args
 }
 
 // getOrPrint sends a GET request and decodes the response into v. With --output json it also prints the response and
-// reports that it did.
+// returns printed as true, so that the caller skips its table.
 func (c *Client) getOrPrint(path string, v any) (printed bool, err error) {
 	text, err := c.do(http.MethodGet, path, v)
 	if err != nil || !c.printJSON {
@@ -118,10 +118,10 @@ func (c *Client) init() error {
 	return nil
 }
 
-// urlFromConfig returns the URL of the admin listener in the configuration. Unless --tls-ca is given, it also makes the
-// client trust the listener's configured certificate, whichever host name that is for.
+// urlFromConfig returns the URL of the admin listener in the configuration. Unless --tls-ca is given, urlFromConfig
+// also makes the client trust the listener's configured certificate, regardless of the host name in that certificate.
 func (c *Client) urlFromConfig() (string, error) {
-	config, err := c.source.Config()
+	config, err := c.configSource.Config()
 	if err != nil {
 		return "", err
 	}
@@ -191,8 +191,8 @@ func dialAddress(listenAddress string) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-// warnSilentNodes prints a warning about the nodes that did not respond to a cluster-wide request.
-func (c *Client) warnSilentNodes(nodes []string) {
+// warnUnresponsiveNodes prints a warning about the nodes that did not respond to a cluster-wide request.
+func (c *Client) warnUnresponsiveNodes(nodes []string) {
 	if len(nodes) > 0 {
 		// A failed write to stderr cannot be reported.
 		_ = cli.WriteWithTimeout(c.Stderr, "no answer of "+strings.Join(nodes, ", ")+": what is there is missing here\n")

@@ -30,7 +30,8 @@ func NewConnectionsCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// connectionInfo holds the fields of a connection in an admin API response that the tables show.
+// connectionInfo describes a client connection, as reported by the admin API. It has only the fields that the tables
+// show.
 type connectionInfo struct {
 	ID            string            `json:"id"`
 	Node          string            `json:"node"`
@@ -50,7 +51,7 @@ type connectionInfo struct {
 }
 
 func newConnectionsListCommand(p cli.Process) *cobra.Command {
-	var cluster bool
+	var allNodes bool
 	var search, sortKey string
 	var limit, offset int
 	c := &cobra.Command{
@@ -60,14 +61,14 @@ func newConnectionsListCommand(p cli.Process) *cobra.Command {
 			"  natstomp connections ls --listeners-admin-address 127.0.0.1:8161",
 		Args: cli.MaxArgs(0),
 	}
-	c.Flags().BoolVar(&cluster, "cluster", false, "those of all nodes")
+	c.Flags().BoolVar(&allNodes, "cluster", false, "those of all nodes")
 	c.Flags().StringVar(&search, "search", "", "only those with this `text` in ID, session, login, address or the destination of a subscription")
 	c.Flags().StringVar(&sortKey, "sort", "connected_at", "`key` to sort by: connected_at, unacked, pending_bytes, bytes_in or bytes_out")
 	c.Flags().IntVar(&limit, "limit", 1_000, "how `many` to show, at most 10000")
 	c.Flags().IntVar(&offset, "offset", 0, "how `many` to skip")
 	return withTableOutput(c, p, func(api *Client, _ []string) error {
 		query := url.Values{"search": {search}, "sort": {sortKey}, "limit": {strconv.Itoa(limit)}, "offset": {strconv.Itoa(offset)}}
-		if cluster {
+		if allNodes {
 			query.Set("scope", "cluster")
 		}
 		var page struct {
@@ -78,8 +79,8 @@ func newConnectionsListCommand(p cli.Process) *cobra.Command {
 		if printed, err := api.getOrPrint("/api/v1/connections?"+query.Encode(), &page); err != nil || printed {
 			return err
 		}
-		api.warnSilentNodes(page.SilentNodes)
-		if err := printConnectionTable(api.Stdout, page.Connections, cluster, time.Now()); err != nil || offset+len(page.Connections) >= page.Total {
+		api.warnUnresponsiveNodes(page.SilentNodes)
+		if err := printConnectionTable(api.Stdout, page.Connections, allNodes, time.Now()); err != nil || offset+len(page.Connections) >= page.Total {
 			return err
 		}
 		return cli.WriteWithTimeout(api.Stderr, fmt.Sprintf("these are %d of %d, --offset and --limit show others\n", len(page.Connections), page.Total))
@@ -124,7 +125,7 @@ func newConnectionsShowCommand(p cli.Process) *cobra.Command {
 			return err
 		}
 		if len(page.Connections) == 0 {
-			api.warnSilentNodes(page.SilentNodes)
+			api.warnUnresponsiveNodes(page.SilentNodes)
 			return fmt.Errorf("there is no connection %s", args[0])
 		}
 		encoder := json.NewEncoder(api.Stdout)

@@ -34,7 +34,7 @@ func NewQueuesCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// queueInfo holds the fields of a queue in an admin API response that the commands show.
+// queueInfo describes a queue, as reported by the admin API. It has only the fields that the commands show.
 type queueInfo struct {
 	Name        string     `json:"name"`
 	Destination string     `json:"destination"`
@@ -82,7 +82,7 @@ var queueComparators = map[string]func(a, b queueInfo) int{
 	},
 }
 
-// sortQueues sorts the list by a key of queueComparators, and by name within equal values.
+// sortQueues sorts the list by sortKey, which must be a key of queueComparators. Ties are sorted by queue name.
 func sortQueues(c *cobra.Command, list []queueInfo, sortKey string) error {
 	compare := queueComparators[sortKey]
 	if compare == nil {
@@ -116,7 +116,7 @@ func newQueuesListCommand(p cli.Process) *cobra.Command {
 		if err := sortQueues(c, list.Queues, sortKey); err != nil {
 			return err
 		}
-		api.warnSilentNodes(list.SilentNodes)
+		api.warnUnresponsiveNodes(list.SilentNodes)
 		return printQueueTable(api.Stdout, list.Queues, time.Now())
 	})
 }
@@ -165,7 +165,7 @@ func newQueuesShowCommand(p cli.Process) *cobra.Command {
 		if printed, err := api.getOrPrint(queuePath(args[0]), &q); err != nil || printed {
 			return err
 		}
-		api.warnSilentNodes(q.SilentNodes)
+		api.warnUnresponsiveNodes(q.SilentNodes)
 		return printQueueDetails(api.Stdout, q.queueInfo, q.Readers, time.Now())
 	})
 }

@@ -35,12 +35,13 @@ func NewStatusCommand(p cli.Process) *cobra.Command {
 		}
 		_, s.queuesErr = api.do(http.MethodGet, "/api/v1/queues", &s)
 		_, s.refusalsErr = api.do(http.MethodGet, "/api/v1/refusals", &s)
-		api.warnSilentNodes(s.SilentNodes)
+		api.warnUnresponsiveNodes(s.SilentNodes)
 		return s.write(api.Stdout, time.Now())
 	})
 }
 
-// serverStatus combines the overview, queues and refusals responses of the admin API.
+// serverStatus combines three responses of the admin API: the node's overview, its queues, and the ERROR frames
+// recently sent to clients ("refusals").
 type serverStatus struct {
 	Node, Version string
 	StartedAt     time.Time `json:"started_at"`
@@ -90,8 +91,8 @@ func (s *serverStatus) write(w io.Writer, now time.Time) error {
 		printRow("absent\tNATS server %s: queues have fewer copies than they should", strings.Join(s.AbsentServers, ", "))
 	}
 	queuesWithRemarks := slices.DeleteFunc(slices.Clone(s.Queues), func(q queueInfo) bool { return q.Remark == "" })
-	slices.SortStableFunc(queuesWithRemarks, func(api, b queueInfo) int {
-		return cmp.Or(cmp.Compare(remarkPriority[b.Remark], remarkPriority[api.Remark]), cmp.Compare(b.Messages, api.Messages))
+	slices.SortStableFunc(queuesWithRemarks, func(a, b queueInfo) int {
+		return cmp.Or(cmp.Compare(remarkPriority[b.Remark], remarkPriority[a.Remark]), cmp.Compare(b.Messages, a.Messages))
 	})
 	if s.queuesErr != nil {
 		printRow("queues\tNATS does not tell; are enough of its servers up? (%v)", s.queuesErr)
@@ -117,5 +118,6 @@ func (s *serverStatus) write(w io.Writer, now time.Time) error {
 	return table.Flush()
 }
 
-// remarkPriority ranks the remarks on queues. Queues with a higher value are listed first.
+// remarkPriority ranks the warnings that the admin API reports in a queue's Remark field. Queues with a higher value
+// are listed first.
 var remarkPriority = map[string]int{"nearly full": 2, "not acknowledged": 1}

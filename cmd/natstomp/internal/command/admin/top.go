@@ -20,7 +20,8 @@ import (
 	"github.com/natstomp/natstomp/cmd/natstomp/internal/cli"
 )
 
-// ANSI escape sequences for drawing on a terminal. The first two also hide and show the cursor.
+// ANSI escape sequences for drawing on a terminal. enterAltScreen also hides the cursor, and leaveAltScreen shows it
+// again.
 const (
 	enterAltScreen, leaveAltScreen = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[?1049l"
 	cursorHome                     = "\x1b[H"
@@ -53,7 +54,7 @@ func NewTopCommand(p cli.Process) *cobra.Command {
 			return cli.NewUsageError(c, errors.New("one of connections and queues is wanted"))
 		},
 	}
-	c.Flags().BoolVar(&t.cluster, "cluster", false, "the sessions of all nodes")
+	c.Flags().BoolVar(&t.allNodes, "cluster", false, "the sessions of all nodes")
 	c.Flags().StringVar(&t.sortColumn, "sort", "", "`column` to sort by, in small letters; without one unacked or messages")
 	c.Flags().DurationVar(&interval, "every", 2*time.Second, "`time` between two looks")
 	return withClient(c, p, func(api *Client, args []string) error {
@@ -80,7 +81,7 @@ var topSortColumns = map[string][]string{
 // topState holds the selected view of the top command, and the previous sample for computing rates.
 type topState struct {
 	*Client
-	cluster          bool
+	allNodes         bool
 	view, sortColumn string
 	lastPollTime     time.Time                 // when lastConnections was fetched
 	lastConnections  map[string]connectionInfo // by connection ID
@@ -109,7 +110,8 @@ func (t *topState) runInteractive(screen *os.File, interval time.Duration) error
 	defer signal.Stop(signals)
 	keys := make(chan byte)
 	if in, ok := t.Stdin.(*os.File); ok && cli.IsTerminal(in) {
-		// Raw mode delivers each key immediately, without echo. If it is not available, keys need Enter.
+		// Raw mode delivers each key immediately, without echo. If raw mode is unavailable, the user must press Enter
+		// after each key.
 		if state, err := term.MakeRaw(int(in.Fd())); err == nil {
 			defer func() { _ = term.Restore(int(in.Fd()), state) }() // Fails only if the terminal is gone.
 		}
@@ -152,7 +154,7 @@ func readKeys(in io.Reader, keys chan<- byte) {
 	}
 }
 
-// handleKey selects the next sort column for s, and the other view for v.
+// handleKey handles a key press: "s" selects the next sort column, and "v" switches between connections and queues.
 func (t *topState) handleKey(key byte) {
 	columns := topSortColumns[t.view]
 	switch key {
@@ -203,7 +205,7 @@ func (t *topState) fetchTable(now time.Time) ([]byte, error) {
 		return b.Bytes(), err
 	}
 	path := "/api/v1/connections?limit=10000"
-	if t.cluster {
+	if t.allNodes {
 		path += "&scope=cluster"
 	}
 	var page struct {

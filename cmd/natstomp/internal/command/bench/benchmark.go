@@ -34,8 +34,8 @@ type benchmark struct {
 	startTime    time.Time // the timestamps in messages are relative to this time
 	maxBacklog   uint64    // the maximum number of messages in flight per subscriber
 
-	sent, received atomic.Uint64
-	finished       atomic.Bool // set before closing the subscribers, whose errors are then ignored
+	sentCount, receivedCount atomic.Uint64
+	isFinished               atomic.Bool // set before the subscribers are closed; later errors are ignored
 
 	mu                      sync.Mutex
 	serverName              string           // guarded by mu
@@ -57,11 +57,11 @@ func (b *benchmark) run(ctx context.Context, p cli.Process) (*Report, error) {
 	var subscribers, publishers, progress sync.WaitGroup
 	defer subscribers.Wait()
 	defer b.closeSubscribers()
-	ready := make(chan error, b.subscribers)
-	for range b.subscribers {
+	ready := make(chan error, b.subscriberCount)
+	for range b.subscriberCount {
 		subscribers.Go(func() { b.recordError(b.runSubscriber(ctx, ready)) })
 	}
-	for range b.subscribers {
+	for range b.subscriberCount {
 		if err := <-ready; err != nil {
 			return nil, err
 		}
@@ -73,13 +73,13 @@ func (b *benchmark) run(ctx context.Context, p cli.Process) (*Report, error) {
 		progress.Go(func() { b.showProgress(progressCtx, p) })
 	}
 	start := time.Now()
-	for range b.publishers {
+	for range b.publisherCount {
 		publishers.Go(func() { b.recordError(b.runPublisher(ctx)) })
 	}
 	publishers.Wait()
 	sendDuration := time.Since(start)
 	deadline := time.Now().Add(b.drainTimeout)
-	for b.inFlight() > 0 && time.Now().Before(deadline) && ctx.Err() == nil && !b.hasFailed() {
+	for b.inFlightCount() > 0 && time.Now().Before(deadline) && ctx.Err() == nil && !b.hasFailed() {
 		time.Sleep(pollInterval)
 	}
 	total := time.Since(start)
@@ -90,7 +90,7 @@ func (b *benchmark) run(ctx context.Context, p cli.Process) (*Report, error) {
 
 // closeSubscribers closes the subscribers' connections, which makes their goroutines return.
 func (b *benchmark) closeSubscribers() {
-	b.finished.Store(true)
+	b.isFinished.Store(true)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, c := range b.subscriberConns {
@@ -100,7 +100,7 @@ func (b *benchmark) closeSubscribers() {
 }
 
 func (b *benchmark) recordError(err error) {
-	if err == nil || b.finished.Load() {
+	if err == nil || b.isFinished.Load() {
 		return
 	}
 	b.mu.Lock()
@@ -126,15 +126,16 @@ func (b *benchmark) hasFailed() bool {
 	return len(b.errs) > 0
 }
 
-// inFlight returns the number of deliveries or replies that are expected but have not arrived yet.
-func (b *benchmark) inFlight() uint64 {
-	received, expected := b.received.Load(), b.sent.Load() // Load received first, so that it cannot be ahead of sent.
+// inFlightCount returns the number of deliveries or replies that are expected but have not arrived yet.
+func (b *benchmark) inFlightCount() uint64 {
+	// Load receivedCount first, so that it cannot be ahead of sentCount.
+	received, expected := b.receivedCount.Load(), b.sentCount.Load()
 	switch {
 	case b.pattern == "rpc":
-	case b.subscribers == 0:
+	case b.subscriberCount == 0:
 		return 0
 	case b.pattern != "queue":
-		expected *= uint64(b.subscribers)
+		expected *= uint64(b.subscriberCount)
 	}
 	return expected - min(received, expected)
 }
@@ -144,11 +145,11 @@ func (b *benchmark) report(sendDuration, totalDuration time.Duration) *Report {
 	defer b.mu.Unlock()
 	return &Report{
 		URL: b.target.URL.String(), Server: b.serverName, Pattern: b.pattern, Destination: b.destination,
-		Pubs: b.publishers, Subs: b.subscribers, Size: b.bodySize, Receipts: b.receipts,
+		Pubs: b.publisherCount, Subs: b.subscriberCount, Size: b.bodySize, Receipts: b.maxPendingReceipts,
 		Seconds: roundToTenth(sendDuration.Seconds()),
-		Sent:    b.sent.Load(), Received: b.received.Load(), Missing: b.inFlight(),
-		SentPerSecond:     roundToTenth(float64(b.sent.Load()) / sendDuration.Seconds()),
-		ReceivedPerSecond: roundToTenth(float64(b.received.Load()) / totalDuration.Seconds()),
+		Sent:    b.sentCount.Load(), Received: b.receivedCount.Load(), Missing: b.inFlightCount(),
+		SentPerSecond:     roundToTenth(float64(b.sentCount.Load()) / sendDuration.Seconds()),
+		ReceivedPerSecond: roundToTenth(float64(b.receivedCount.Load()) / totalDuration.Seconds()),
 		Latency:           b.latency.percentiles(), ReceiptLatency: b.receiptLatency.percentiles(),
 		Errors: append([]string{}, b.errs...),
 	}
@@ -190,5 +191,5 @@ func (b *benchmark) recordMessage(stats *workerStats, f *frame.Frame) {
 	if len(f.Body) >= minBodySize {
 		stats.latency.record(time.Since(b.startTime) - time.Duration(binary.BigEndian.Uint64(f.Body)))
 	}
-	b.received.Add(1)
+	b.receivedCount.Add(1)
 }

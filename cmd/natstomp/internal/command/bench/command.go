@@ -26,10 +26,10 @@ const minBodySize = 8
 
 // options holds the flags that are specific to bench.
 type options struct {
-	pattern, destination, ackMode     string
-	publishers, subscribers, bodySize int
-	receipts, rate                    int
-	duration                          time.Duration
+	pattern, destination, ackMode             string
+	publisherCount, subscriberCount, bodySize int
+	maxPendingReceipts, messagesPerSecond     int
+	duration                                  time.Duration
 }
 
 // NewCommand returns the bench command.
@@ -50,12 +50,12 @@ func NewCommand(p cli.Process) *cobra.Command {
 	clientFlags.Register(c, 10*time.Second, "how long to wait for messages that are on their way at the end")
 	flags := c.Flags()
 	flags.StringVar(&o.pattern, "pattern", "topic", "`pattern`: topic, queue, store or rpc")
-	flags.IntVar(&o.publishers, "pubs", 1, "how `many` clients send")
-	flags.IntVar(&o.subscribers, "subs", 1, "how `many` clients receive")
+	flags.IntVar(&o.publisherCount, "pubs", 1, "how `many` clients send")
+	flags.IntVar(&o.subscriberCount, "subs", 1, "how `many` clients receive")
 	flags.IntVar(&o.bodySize, "size", 128, "`octets` of a body, at least 8")
-	flags.IntVar(&o.receipts, "receipts", 0, "how `many` RECEIPTs, or answers, each sender waits for at once; 0 asks for no RECEIPT")
+	flags.IntVar(&o.maxPendingReceipts, "receipts", 0, "how `many` RECEIPTs, or answers, each sender waits for at once; 0 asks for no RECEIPT")
 	flags.DurationVar(&o.duration, "duration", 10*time.Second, "how long to send")
-	flags.IntVar(&o.rate, "rate", 0, "how `many` messages each sender sends a second; 0 for as many as it can")
+	flags.IntVar(&o.messagesPerSecond, "rate", 0, "how `many` messages each sender sends a second; 0 for as many as it can")
 	flags.StringVar(&o.ackMode, "ack", "auto", "`mode` of those who receive: auto, client or client-individual")
 	flags.StringVar(&o.destination, "destination", "", "`destination` to use, instead of a new one")
 	c.RunE = func(c *cobra.Command, _ []string) error {
@@ -93,7 +93,7 @@ func (o *options) validate() error {
 	switch {
 	case !known:
 		return fmt.Errorf("--pattern %q is none of topic, queue, store and rpc", o.pattern)
-	case o.publishers < 1 || o.subscribers < 0 || o.receipts < 0 || o.rate < 0:
+	case o.publisherCount < 1 || o.subscriberCount < 0 || o.maxPendingReceipts < 0 || o.messagesPerSecond < 0:
 		return errors.New("--pubs must be at least 1, and --subs, --receipts and --rate not negative")
 	case o.bodySize < minBodySize:
 		return fmt.Errorf("--size %d is less than %d", o.bodySize, minBodySize)
@@ -152,7 +152,7 @@ func (b *benchmark) showProgress(ctx context.Context, p cli.Process) {
 			return
 		case <-ticker.C:
 		}
-		sent, received := b.sent.Load(), b.received.Load()
+		sent, received := b.sentCount.Load(), b.receivedCount.Load()
 		_, _ = fmt.Fprintf(p.Stderr, "\r%4.0f s  %d sent/s  %d received/s"+cli.ClearRight, time.Since(b.startTime).Seconds(), sent-lastSent, received-lastReceived)
 		lastSent, lastReceived = sent, received
 	}

@@ -13,7 +13,7 @@ const maxTrackedLatency = time.Hour
 // safe for concurrent use, so each worker fills its own histogram and merges it into the total when it finishes.
 type latencyHistogram struct {
 	counts *hdrhistogram.Histogram // in nanoseconds; allocated on first use
-	max    time.Duration           // exact, unlike counts.Max
+	max    time.Duration           // the longest latency recorded; counts.Max is only approximate
 }
 
 func (h *latencyHistogram) allocate() {

@@ -18,11 +18,11 @@ import (
 // publisher is a benchmark client that sends messages or requests.
 type publisher struct {
 	*benchmark
-	conn     *client.Conn
-	writer   *bufio.Writer
-	replyTo  string
-	window   chan struct{} // holds one token per outstanding RECEIPT or reply; nil if none are expected
-	readDone chan error    // receives the result of readLoop
+	conn             *client.Conn
+	writer           *bufio.Writer
+	replyTo          string
+	pendingResponses chan struct{} // holds one token per outstanding RECEIPT or reply; nil if none are expected
+	readDone         chan error    // receives the result of readLoop
 }
 
 // runPublisher connects, sends for --duration and disconnects.
@@ -35,15 +35,15 @@ func (b *benchmark) runPublisher(ctx context.Context) error {
 	var reader sync.WaitGroup
 	defer reader.Wait()
 	defer c.Socket.Close()
-	window := b.receipts
+	maxPending := b.maxPendingReceipts
 	if b.pattern == "rpc" {
-		window = max(window, 1)
+		maxPending = max(maxPending, 1)
 		if err := p.subscribeToReplies(); err != nil {
 			return err
 		}
 	}
-	if window > 0 {
-		p.window = make(chan struct{}, window)
+	if maxPending > 0 {
+		p.pendingResponses = make(chan struct{}, maxPending)
 	}
 	reader.Go(func() { p.readDone <- p.readLoop() })
 	if err := p.sendAll(ctx); err != nil {
@@ -78,11 +78,11 @@ func (p *publisher) sendAll(ctx context.Context) error {
 		send.Headers = append(append(send.Headers[:0], client.Header("destination", p.destination)), p.headers...)
 		if p.replyTo != "" {
 			send.Headers = append(send.Headers, client.Header("reply-to", p.replyTo))
-		} else if p.window != nil {
+		} else if p.pendingResponses != nil {
 			send.Headers = append(send.Headers, client.Header("receipt", strconv.FormatInt(int64(now), 10)))
 		}
 		buf = frame.Append(buf[:0], p.conn.Version, &send)
-		p.sent.Add(1)
+		p.sentCount.Add(1)
 		if _, err := p.writer.Write(buf); err != nil {
 			return p.explainWriteError(err)
 		}
@@ -90,18 +90,19 @@ func (p *publisher) sendAll(ctx context.Context) error {
 	return p.writer.Flush()
 }
 
-// waitToSend blocks until message n may be sent. It applies the window of --receipts, the limit of --rate and the
-// backlog limit, and flushes buffered frames before it waits.
+// waitToSend blocks until message n may be sent. It enforces three limits: the outstanding RECEIPTs or replies
+// (--receipts), the send rate (--rate), and the messages in flight (maxBacklog). Buffered frames are flushed before
+// waiting.
 func (p *publisher) waitToSend(ctx context.Context, start time.Time, n int) error {
-	if p.window != nil {
+	if p.pendingResponses != nil {
 		select {
-		case p.window <- struct{}{}:
+		case p.pendingResponses <- struct{}{}:
 		default:
 			if err := p.writer.Flush(); err != nil {
 				return p.explainWriteError(err)
 			}
 			select {
-			case p.window <- struct{}{}:
+			case p.pendingResponses <- struct{}{}:
 			case err := <-p.readDone:
 				return errors.Join(err, client.ErrClosed)
 			case <-ctx.Done():
@@ -110,9 +111,11 @@ func (p *publisher) waitToSend(ctx context.Context, start time.Time, n int) erro
 		}
 	}
 	isAheadOfRate := func() bool {
-		return p.rate > 0 && time.Since(start) < time.Duration(n)*time.Second/time.Duration(p.rate)
+		return p.messagesPerSecond > 0 && time.Since(start) < time.Duration(n)*time.Second/time.Duration(p.messagesPerSecond)
 	}
-	isBacklogFull := func() bool { return p.pattern != "rpc" && p.inFlight() > p.maxBacklog*uint64(max(p.subscribers, 1)) }
+	isBacklogFull := func() bool {
+		return p.pattern != "rpc" && p.inFlightCount() > p.maxBacklog*uint64(max(p.subscriberCount, 1))
+	}
 	if !isAheadOfRate() && !isBacklogFull() {
 		return ctx.Err()
 	}
@@ -128,8 +131,8 @@ func (p *publisher) waitToSend(ctx context.Context, start time.Time, n int) erro
 	return nil
 }
 
-// explainWriteError waits briefly for the server's ERROR, which usually explains a failed write. It returns err if
-// there is none.
+// explainWriteError waits up to a second for an ERROR frame, which usually explains a failed write. It returns the
+// server's error if one arrives, and err otherwise.
 func (p *publisher) explainWriteError(err error) error {
 	select {
 	case readErr := <-p.readDone:
@@ -167,7 +170,7 @@ func (p *publisher) readLoop() error {
 		default:
 			return client.UnexpectedFrameError(&f)
 		}
-		<-p.window
+		<-p.pendingResponses
 	}
 }
 
@@ -175,7 +178,7 @@ func (p *publisher) readLoop() error {
 func (p *publisher) disconnect(ctx context.Context) error {
 	timeout := time.NewTimer(p.drainTimeout)
 	defer timeout.Stop()
-	for p.replyTo != "" && len(p.window) > 0 {
+	for p.replyTo != "" && len(p.pendingResponses) > 0 {
 		select {
 		case <-time.After(pollInterval):
 		case <-timeout.C:

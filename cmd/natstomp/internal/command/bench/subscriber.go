@@ -22,7 +22,7 @@ func (b *benchmark) runSubscriber(ctx context.Context, ready chan<- error) error
 	b.mu.Unlock()
 	headers := append([]frame.Header{client.Header("ack", b.ackMode)}, b.headers...)
 	if strings.HasPrefix(c.ServerName, "natstomp/") && strings.HasPrefix(b.destination, "/queue/bench-") {
-		// Other brokers would require this header on each SEND too.
+		// Request auto-delete only from natstomp. Other brokers would require the same header on each SEND.
 		headers = append(headers, client.Header("auto-delete", "true"))
 	}
 	err = b.subscribe(c, b.destination, headers...)

@@ -14,8 +14,8 @@ import (
 // pipePollInterval is how often a wait on the pipe checks whether its context is done.
 const pipePollInterval = 100 * time.Millisecond
 
-// outputPipe is a stdout that is a pipe. Data written to a pipe may never be read, so sub acks a message only after the
-// pipe has been drained.
+// outputPipe represents stdout when stdout is a pipe. The reading process may exit without reading everything, so the
+// sub command acks a message only after the pipe has been drained.
 type outputPipe struct{ fd int }
 
 // newOutputPipe returns nil if w is not a pipe. Otherwise it shrinks the pipe's buffer to one page, so that the pipe

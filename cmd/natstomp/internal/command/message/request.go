@@ -17,8 +17,8 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// RequestGrace is how long request keeps waiting after --timeout. The server reports its own timeout, and that error
-// should reach the user.
+// RequestGrace is how long the request command keeps waiting after --timeout, so that the server's own timeout error
+// can arrive and be shown to the user.
 const RequestGrace = 2 * time.Second
 
 // NewRequestCommand returns the request command, which sends a request and prints the reply.

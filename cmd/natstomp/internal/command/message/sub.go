@@ -25,10 +25,10 @@ var errOutputClosed = errors.New("nobody reads the output any more")
 // subscriber holds the flags and the state of the sub command.
 type subscriber struct {
 	cli.Process
-	flags   client.Flags
-	ackMode string
-	count   int
-	pipe    *outputPipe // nil unless stdout is a pipe
+	flags       client.Flags
+	ackMode     string
+	maxMessages int
+	pipe        *outputPipe // nil unless stdout is a pipe
 }
 
 // NewSubCommand returns the sub command, which prints the messages of a destination.
@@ -44,7 +44,7 @@ func NewSubCommand(p cli.Process) *cobra.Command {
 			"  natstomp sub /topic/prices -H x-group:workers",
 		Args: destinationArgs(1, 1),
 	}
-	c.Flags().IntVar(&s.count, "count", 0, "how many `messages` to show before it ends; 0 for all")
+	c.Flags().IntVar(&s.maxMessages, "count", 0, "how many `messages` to show before it ends; 0 for all")
 	c.Flags().StringVar(&s.ackMode, "ack", "client-individual", "`mode`: auto, client or client-individual. With auto the server takes for\n"+
 		"done what it has sent, shown or not")
 	s.flags.Register(c, 0, "how long to wait for a message; 0 for ever")
@@ -53,8 +53,8 @@ func NewSubCommand(p cli.Process) *cobra.Command {
 		headers, err := s.flags.Headers()
 		switch {
 		case err != nil:
-		case s.count < 0:
-			err = fmt.Errorf("--count %d is negative", s.count)
+		case s.maxMessages < 0:
+			err = fmt.Errorf("--count %d is negative", s.maxMessages)
 		case s.ackMode != "auto" && s.ackMode != "client" && s.ackMode != "client-individual":
 			err = fmt.Errorf("--ack %q is not auto, client or client-individual", s.ackMode)
 		}
@@ -92,14 +92,14 @@ func (s *subscriber) run(ctx context.Context, target client.Target, destination 
 	_, _ = fmt.Fprintf(s.Stderr, "natstomp: subscribed to %s\n", destination)
 	printed, err := s.printMessages(ctx, c)
 	switch {
-	case errors.Is(err, errOutputClosed) && s.count == 0:
+	case errors.Is(err, errOutputClosed) && s.maxMessages == 0:
 		err = nil // This is the normal end of "natstomp sub | head".
 	case errors.Is(err, errOutputClosed):
-		err = fmt.Errorf("%w: got %d of %d", err, printed, s.count)
-	case errors.Is(err, errNoMessage) && s.count == 0, errors.Is(err, context.Canceled) && ctx.Err() != nil:
+		err = fmt.Errorf("%w: got %d of %d", err, printed, s.maxMessages)
+	case errors.Is(err, errNoMessage) && s.maxMessages == 0, errors.Is(err, context.Canceled) && ctx.Err() != nil:
 		err = nil // An idle timeout without --count, or a signal, is a normal exit.
 	case errors.Is(err, errNoMessage):
-		err = fmt.Errorf("%w (%v): got %d of %d", err, s.flags.Timeout, printed, s.count)
+		err = fmt.Errorf("%w (%v): got %d of %d", err, s.flags.Timeout, printed, s.maxMessages)
 	// Writing the output failed. Disconnect cleanly, so that unprinted messages are requeued in order.
 	case errors.As(err, new(*fs.PathError)):
 		err = fmt.Errorf("receiving from %s: %w", destination, err)
@@ -113,29 +113,29 @@ func (s *subscriber) run(ctx context.Context, target client.Target, destination 
 }
 
 // printMessages prints and acks messages until --count is reached or an error occurs. It returns how many it printed.
-func (s *subscriber) printMessages(ctx context.Context, c *client.Conn) (printed int, err error) {
+func (s *subscriber) printMessages(ctx context.Context, c *client.Conn) (printedCount int, err error) {
 	ctx, stop := s.cancelOnOutputClose(ctx)
 	defer stop()
-	for s.count == 0 || printed < s.count {
+	for s.maxMessages == 0 || printedCount < s.maxMessages {
 		f, err := s.nextFrame(ctx, c)
 		if err != nil {
-			return printed, err
+			return printedCount, err
 		}
 		if f.Command != frame.Message {
 			continue
 		}
 		if err := s.printAndWait(ctx, f); err != nil {
-			return printed, err
+			return printedCount, err
 		}
-		printed++
+		printedCount++
 		if s.ackMode == "auto" {
 			continue
 		}
 		if err := c.Send(frame.Frame{Command: frame.Ack, Headers: ackHeaders(f)}); err != nil {
-			return printed, err
+			return printedCount, err
 		}
 	}
-	return printed, nil
+	return printedCount, nil
 }
 
 // cancelOnOutputClose returns a context that is canceled with errOutputClosed when the reader of the output pipe exits.

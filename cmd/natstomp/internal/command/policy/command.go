@@ -32,8 +32,8 @@ func NewCommand(p cli.Process) *cobra.Command {
 
 const modelFlagUsage = "Casbin model `file`; without one the one that is built in"
 
-// resolvePolicyFiles returns the policy and model files to use. If no policy is given, it takes the policy from the
-// configuration, and also the model unless that is given.
+// resolvePolicyFiles returns the paths of the policy file and the model file. If policy is empty, the policy path comes
+// from the configuration. If model is empty too, so does the model path.
 func resolvePolicyFiles(source *settings.Source, policy, model string) (string, string, error) {
 	if policy != "" {
 		return policy, model, nil
@@ -179,16 +179,16 @@ func (request accessRequest) explain(session *authz.Session) authz.Explanation {
 	return session.Explain(request.action, request.resource, request.channel)
 }
 
-// accessRequestArgs requires the two or three arguments of an access request.
-func accessRequestArgs(c *cobra.Command, args []string) error {
+// requireAccessRequestArgs is an argument validator that requires the two or three words of an access request.
+func requireAccessRequestArgs(c *cobra.Command, args []string) error {
 	if len(args) < 2 {
 		return cli.NewUsageError(c, errors.New("wanted: "+accessRequestSyntax))
 	}
 	return cli.MaxArgs(3)(c, args)
 }
 
-// fileArgs requires at least one argument.
-func fileArgs(c *cobra.Command, args []string) error {
+// requireFileArgs is an argument validator that requires at least one file name.
+func requireFileArgs(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return cli.NewUsageError(c, errors.New("a file is missing"))
 	}

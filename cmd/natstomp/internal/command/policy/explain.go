@@ -29,7 +29,7 @@ func newExplainCommand(p cli.Process) *cobra.Command {
 			"  natstomp policy explain --identity anna --role sales read '/topic/orders/>'\n" +
 			"  natstomp policy explain --policy policy.csv --identity anna write queues orders.new\n" +
 			"  natstomp policy explain --running --identity anna write /queue/orders/new",
-		Args: accessRequestArgs,
+		Args: requireAccessRequestArgs,
 	}
 	c.Flags().StringVar(&policy, "policy", "", "policy `file`; without one authz.policy of the configuration")
 	c.Flags().StringVar(&model, "model", "", modelFlagUsage)

@@ -75,11 +75,11 @@ const (
 
 // pushPolicy checks a policy, stores it in the key-value bucket of the external NATS server, and returns its revision.
 // Every node with authz.kv loads it from there. pushPolicy retries until ctx is done and then returns the last error.
-func pushPolicy(ctx context.Context, c connector.Config, origin string, text []byte) (revision uint64, err error) {
+func pushPolicy(ctx context.Context, c connector.Config, fileName string, text []byte) (revision uint64, err error) {
 	if !c.NATS.External() {
 		return 0, errors.New("nats.url is empty: the policy of a server with a NATS of its own is a file (authz.policy)")
 	}
-	if err := resolve.CheckPolicy(c.Authz, origin, text); err != nil {
+	if err := resolve.CheckPolicy(c.Authz, fileName, text); err != nil {
 		return 0, err
 	}
 	b, err := broker.Start(ctx, c.NATS, broker.Options{Logger: slog.New(slog.DiscardHandler)})

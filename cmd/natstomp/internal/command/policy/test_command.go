@@ -27,7 +27,7 @@ func newTestCommand(p cli.Process) *cobra.Command {
 			"    - {identity: 'role:sales', refused: true}   # Is not let in at all.\n\n" +
 			"Destinations are understood as the configuration has them. It exits with 1 if anything is not as the table says.",
 		Example: "  natstomp policy test policy.yaml",
-		Args:    fileArgs,
+		Args:    requireFileArgs,
 	}
 	source := settings.AddFlags(c, p)
 	c.RunE = func(_ *cobra.Command, args []string) error {
@@ -37,9 +37,9 @@ func newTestCommand(p cli.Process) *cobra.Command {
 			if err := t.run(); err != nil {
 				return err
 			}
-			failures += t.failures
-			if t.failures == 0 {
-				_, _ = fmt.Fprintf(p.Stdout, "%s: good, %s\n", file, cli.Plural(t.decisions, "decision"))
+			failures += t.failureCount
+			if t.failureCount == 0 {
+				_, _ = fmt.Fprintf(p.Stdout, "%s: good, %s\n", file, cli.Plural(t.decisionCount, "decision"))
 			}
 		}
 		if failures > 0 {
@@ -53,9 +53,9 @@ func newTestCommand(p cli.Process) *cobra.Command {
 // testRunner runs the test cases of one YAML file and counts the results.
 type testRunner struct {
 	cli.Process
-	file                string
-	source              *settings.Source
-	decisions, failures int
+	file                        string
+	source                      *settings.Source
+	decisionCount, failureCount int
 }
 
 // testFile is the YAML format of a policy test file.
@@ -125,7 +125,7 @@ func (t *testRunner) resolvePath(file string) string {
 func (t *testRunner) runCase(authorizer *authz.Authorizer, test *testCase) error {
 	session, err := authorizer.Session(test.Identity.text, test.Roles)
 	if test.Refused || err != nil {
-		t.decisions++
+		t.decisionCount++
 		switch {
 		case err == nil:
 			t.reportFailure(test.Identity.line, test, "is let in, want refused")
@@ -135,17 +135,17 @@ func (t *testRunner) runCase(authorizer *authz.Authorizer, test *testCase) error
 		return nil
 	}
 	for _, group := range []struct {
-		requests []stringWithLine
-		want     bool
+		requests    []stringWithLine
+		wantAllowed bool
 	}{{test.Allow, true}, {test.Deny, false}} {
 		for _, text := range group.requests {
 			request, err := parseAccessRequest(splitAccessRequest(text.text), t.source)
 			if err != nil {
 				return fmt.Errorf("%s:%d: %q: %w", t.file, text.line, text.text, err)
 			}
-			t.decisions++
-			if explanation := request.explain(session); explanation.Allowed != group.want {
-				t.reportFailure(text.line, test, fmt.Sprintf("%v: got %s (%s), want %s", request, formatDecision(explanation.Allowed), explanation.Reason, formatDecision(group.want)))
+			t.decisionCount++
+			if explanation := request.explain(session); explanation.Allowed != group.wantAllowed {
+				t.reportFailure(text.line, test, fmt.Sprintf("%v: got %s (%s), want %s", request, formatDecision(explanation.Allowed), explanation.Reason, formatDecision(group.wantAllowed)))
 			}
 		}
 	}
@@ -153,7 +153,7 @@ func (t *testRunner) runCase(authorizer *authz.Authorizer, test *testCase) error
 }
 
 func (t *testRunner) reportFailure(line int, test *testCase, message string) {
-	t.failures++
+	t.failureCount++
 	name := test.Name
 	if name == "" {
 		name = test.Identity.text

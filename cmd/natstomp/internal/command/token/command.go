@@ -26,8 +26,8 @@ func NewCommand(p cli.Process) *cobra.Command {
 	return c
 }
 
-// tokenSourceHelp tells the user where inspect and verify read the token. It is never an argument, because other users
-// of the machine can see arguments.
+// tokenSourceHelp tells the user where the inspect and verify commands read the token from. The token cannot be passed
+// as an argument, because other users of the machine can see command lines.
 const tokenSourceHelp = "The token comes from --token-file, else from $NATSTOMP_TOKEN or the file $NATSTOMP_TOKEN_FILE, else from stdin."
 
 func addTokenFlag(c *cobra.Command, file *string) {

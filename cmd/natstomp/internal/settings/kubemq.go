@@ -14,7 +14,7 @@ const kubeMQPrefix = "CONNECTORS_STOMP_"
 // kubeMQAlias maps an environment variable of KubeMQ's STOMP connector to a setting.
 type kubeMQAlias struct {
 	path         string                                        // the setting's path, or "" if there is no equivalent
-	convert      func(l *loader, text string) (any, error)     // parses the value; an error text must read well after the quoted value
+	convert      func(l *loader, text string) (any, error)     // parses the variable's value
 	checkIgnored func(l *loader) (reason string, ignored bool) // optional; reports whether the variable has no effect
 	ignoreReason string                                        // why there is no equivalent setting
 }

@@ -25,17 +25,19 @@ func launchServer(dir string) (srv *testserver.Server, coreLayout string, err er
 	if err := os.WriteFile(policy, []byte("p, *, *, >, *, allow\n"), 0o600); err != nil {
 		return nil, "", err
 	}
-	coreLayout, err = onServerCore(func() error {
+	coreLayout, err = startOnServerCore(func() error {
 		srv, err = testserver.Launch(dir, "--authz-policy", policy)
 		return err
 	})
 	return srv, coreLayout, err
 }
 
-// onServerCore calls start, which must start a server process, and returns a description of the cores that the server
-// and the clients run on. This process is pinned to serverCore during the call and to loadCore afterwards. The server
-// inherits the affinity, so its runtime sees only one core.
-func onServerCore(start func() error) (coreLayout string, err error) {
+// startOnServerCore calls start, which must start a server process. It returns a description of the cores that the
+// server and the clients run on.
+//
+// The test process is pinned to serverCore during the call and to loadCore afterwards. The server inherits the first
+// affinity, so its runtime sees only one core.
+func startOnServerCore(start func() error) (coreLayout string, err error) {
 	unpinnedReason := ""
 	if runtime.NumCPU() < 2 {
 		unpinnedReason = "one core only"

@@ -45,10 +45,10 @@ const rabbitMQPath = "/usr/lib/rabbitmq/bin/rabbitmq-server"
 // durableServer is a server that syncs each message to disk before confirming it.
 type durableServer struct {
 	name            string
-	connectProducer func(p *pipeline, stored *messageCounter, queues, window int) error
+	connectProducer func(p *pipeline, stored *messageCounter, queues, maxInFlight int) error
 }
 
-func benchDurable(b *testing.B, servers []durableServer, queues, window int) {
+func benchDurable(b *testing.B, servers []durableServer, queueCount, maxInFlight int) {
 	defer limitGOMAXPROCS()()
 	pipelines := make([]*queuePipeline, len(servers))
 	results := make([]queueResults, len(servers))
@@ -56,7 +56,7 @@ func benchDurable(b *testing.B, servers []durableServer, queues, window int) {
 		p := &queuePipeline{pipeline: newPipeline(s.name)}
 		p.stored = p.addCounter()
 		b.Cleanup(p.close)
-		if err := s.connectProducer(p.pipeline, p.stored, queues, window); err != nil {
+		if err := s.connectProducer(p.pipeline, p.stored, queueCount, maxInFlight); err != nil {
 			b.Fatalf("%s: %v", s.name, err)
 		}
 		pipelines[i] = p
@@ -64,7 +64,7 @@ func benchDurable(b *testing.B, servers []durableServer, queues, window int) {
 	runTurn := func(i int, d time.Duration) {
 		ctx, cancel := context.WithTimeout(context.Background(), d+waitTimeout)
 		defer cancel()
-		if _, err := pipelines[i].produce(ctx, window, d, &results[i]); err != nil {
+		if _, err := pipelines[i].produce(ctx, maxInFlight, d, &results[i]); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -82,7 +82,7 @@ func benchDurable(b *testing.B, servers []durableServer, queues, window int) {
 		if i > 0 {
 			reportRatio(b, median(results[0].storeRates), median(results[i].storeRates), "ratio_to_"+p.name)
 		}
-		if window == 1 {
+		if maxInFlight == 1 {
 			b.ReportMetric(median(results[i].receiptLatencies), p.name+"_p50_us")
 			reportRatio(b, median(results[0].receiptLatencies), median(results[i].receiptLatencies), "p50_ratio_to_"+p.name)
 		}
@@ -101,8 +101,8 @@ func durableDir(b *testing.B) string {
 		b.Fatal(err)
 	}
 	rig.NewFileSystem(b, "ext4", image)
-	dir, end := rig.Mount(b, image)
-	b.Cleanup(end)
+	dir, unmount := rig.Mount(b, image)
+	b.Cleanup(unmount)
 	return dir
 }
 
@@ -117,9 +117,9 @@ func createSubdir(b *testing.B, dir, name string) string {
 }
 
 // queueNames returns the given number of queue names, all of the same length.
-func queueNames(queues int) (names []string) {
-	for i := range queues {
-		names = append(names, fmt.Sprintf("durable.%d.%02d", queues, i))
+func queueNames(queueCount int) (names []string) {
+	for i := range queueCount {
+		names = append(names, fmt.Sprintf("durable.%d.%02d", queueCount, i))
 	}
 	return names
 }
@@ -127,7 +127,7 @@ func queueNames(queues int) (names []string) {
 func startNatstomp(b *testing.B, dir string) durableServer {
 	b.Helper()
 	var srv *testserver.Server
-	_, err := onServerCore(func() (err error) {
+	_, err := startOnServerCore(func() (err error) {
 		srv, err = testserver.Launch(createSubdir(b, dir, "natstomp"), "--nats-embedded-durability", "fsync")
 		return err
 	})
@@ -147,7 +147,7 @@ func startNatstomp(b *testing.B, dir string) durableServer {
 func startRabbitMQ(b *testing.B, dir string) durableServer {
 	b.Helper()
 	var broker *judges.Broker
-	_, err := onServerCore(func() (err error) {
+	_, err := startOnServerCore(func() (err error) {
 		broker, err = judges.StartRabbitMQ(createSubdir(b, dir, "rabbitmq"))
 		return err
 	})
@@ -167,7 +167,7 @@ func startRabbitMQ(b *testing.B, dir string) durableServer {
 
 // connectSTOMPProducer connects a producer that sends to the queues round-robin and counts its receipts in stored.
 // headers holds extra header lines for each SEND frame.
-func connectSTOMPProducer(p *pipeline, stored *messageCounter, address, headers string, queues, window int) error {
+func connectSTOMPProducer(p *pipeline, stored *messageCounter, address, headers string, queueCount, maxInFlight int) error {
 	c, err := stompclient.Dial(address)
 	if err != nil {
 		return err
@@ -181,15 +181,15 @@ func connectSTOMPProducer(p *pipeline, stored *messageCounter, address, headers 
 	}
 	p.startReader(func() error { return countReceipts(c.NetConn(), stored) })
 	var frames []byte
-	names, next := queueNames(queues), 0
-	frameCount := window + queues // Enough frames to send a full window starting at any queue.
+	names, next := queueNames(queueCount), 0
+	frameCount := maxInFlight + queueCount // Enough frames to send maxInFlight messages starting at any queue.
 	for i := range frameCount {
-		frames = append(frames, encodeSendFrames(1, "/queue/"+names[i%queues], "receipt:1\n"+headers)...)
+		frames = append(frames, encodeSendFrames(1, "/queue/"+names[i%queueCount], "receipt:1\n"+headers)...)
 	}
 	frameSize := len(frames) / frameCount
 	p.send = func(n int) error {
 		offset := next * frameSize
-		next = (next + n) % queues
+		next = (next + n) % queueCount
 		_, err := c.NetConn().Write(frames[offset : offset+n*frameSize])
 		return err
 	}
@@ -207,7 +207,7 @@ func startSyncAlwaysNATS(b *testing.B, dir string) durableServer {
 	config := rig.WriteFile(b, "nats.conf", fmt.Sprintf("listen: %q\njetstream { store_dir: %q, sync_interval: always, max_file_store: 1TB }\n",
 		address, createSubdir(b, dir, "nats")))
 	cmd := exec.Command(binary, "-c", config)
-	if _, err := onServerCore(cmd.Start); err != nil {
+	if _, err := startOnServerCore(cmd.Start); err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() {
@@ -228,36 +228,36 @@ func startSyncAlwaysNATS(b *testing.B, dir string) durableServer {
 
 // connectJetStreamProducer creates streams configured like natstomp's queues, and connects a producer that publishes to
 // them round-robin and counts its PubAcks in stored.
-func connectJetStreamProducer(p *pipeline, stored *messageCounter, url string, queues, window int) error {
+func connectJetStreamProducer(p *pipeline, stored *messageCounter, url string, queueCount, maxInFlight int) error {
 	nc, err := connectNATS(p, url)
 	if err != nil {
 		return err
 	}
-	js, err := jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(window+1),
+	js, err := jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(maxInFlight+1),
 		jetstream.WithPublishAsyncAckHandler(func(jetstream.JetStream, *nats.Msg, *jetstream.PubAck) { stored.add(1) }),
 		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, _ *nats.Msg, err error) { p.fail(err) }))
 	if err != nil {
 		return err
 	}
-	names, next := queueNames(queues), 0
+	names, next := queueNames(queueCount), 0
 	for i, name := range names {
 		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		_, err := js.CreateStream(ctx, jetstream.StreamConfig{
-			Name: fmt.Sprintf("Q_%d_%d_%d", queues, window, i), Subjects: []string{name + "." + strconv.Itoa(window)}, Retention: jetstream.WorkQueuePolicy,
+			Name: fmt.Sprintf("Q_%d_%d_%d", queueCount, maxInFlight, i), Subjects: []string{name + "." + strconv.Itoa(maxInFlight)}, Retention: jetstream.WorkQueuePolicy,
 			MaxBytes: 1 << 30, Discard: jetstream.DiscardNew, AllowAtomicPublish: true, AllowMsgTTL: true,
 		})
 		cancel()
 		if err != nil {
 			return err
 		}
-		names[i] = name + "." + strconv.Itoa(window)
+		names[i] = name + "." + strconv.Itoa(maxInFlight)
 	}
 	p.send = func(n int) error {
 		for range n {
 			if _, err := js.PublishAsync(names[next], payload); err != nil {
 				return err
 			}
-			next = (next + 1) % queues
+			next = (next + 1) % queueCount
 		}
 		return nil
 	}

@@ -23,7 +23,7 @@ func BenchmarkLatency(b *testing.B) {
 			if err := meters[i].run(shortTurnDuration); err != nil {
 				b.Fatal(err)
 			}
-			meters[i].microseconds = nil
+			meters[i].latencyMicros = nil
 		}
 		runRounds(b, func(d time.Duration) {
 			for _, meter := range meters {
@@ -36,20 +36,20 @@ func BenchmarkLatency(b *testing.B) {
 			fraction float64
 			name     string
 		}{{0.5, "p50"}, {0.99, "p99"}} {
-			stomp := quantile(meters[0].microseconds, q.fraction)
+			stomp := quantile(meters[0].latencyMicros, q.fraction)
 			b.ReportMetric(stomp, q.name+"_us")
-			reportRatio(b, stomp, quantile(meters[1].microseconds, q.fraction), q.name+"_ratio_to_natsgo")
-			reportRatio(b, stomp, quantile(meters[2].microseconds, q.fraction), q.name+"_ratio_to_raw")
+			reportRatio(b, stomp, quantile(meters[1].latencyMicros, q.fraction), q.name+"_ratio_to_natsgo")
+			reportRatio(b, stomp, quantile(meters[2].latencyMicros, q.fraction), q.name+"_ratio_to_raw")
 		}
 	})
 }
 
 // latencyMeter measures the latency of each message in a pipeline that has one subscriber.
 type latencyMeter struct {
-	pipeline     *pipeline
-	epoch        time.Time
-	sentAt       [1024]atomic.Int64 // send times in ns since epoch, indexed by message number modulo the length
-	microseconds []float64          // latencies; no lock is needed, as the reader appends before it updates the counter
+	pipeline      *pipeline
+	epoch         time.Time
+	sentAt        [1024]atomic.Int64 // send times in ns since epoch, indexed by message number modulo the length
+	latencyMicros []float64          // Needs no lock: the receiver appends before it updates its counter.
 }
 
 func newLatencyMeter(p *pipeline) *latencyMeter {
@@ -63,7 +63,7 @@ func (m *latencyMeter) recordLatencies(from, to int64) {
 	now := time.Since(m.epoch).Nanoseconds()
 	for n := from; n < to; n++ {
 		sent := m.sentAt[n%int64(len(m.sentAt))].Load()
-		m.microseconds = append(m.microseconds, float64(now-sent)/1e3)
+		m.latencyMicros = append(m.latencyMicros, float64(now-sent)/1e3)
 	}
 }
 
@@ -75,16 +75,16 @@ func (m *latencyMeter) run(d time.Duration) error {
 	defer tick.Stop()
 	for deadline := time.Now().Add(d); time.Now().Before(deadline); {
 		<-tick.C
-		if err := m.pipeline.waitForAll(ctx, m.pipeline.sent+1-int64(len(m.sentAt))); err != nil {
+		if err := m.pipeline.waitForAll(ctx, m.pipeline.sentCount+1-int64(len(m.sentAt))); err != nil {
 			return err
 		}
-		m.sentAt[m.pipeline.sent%int64(len(m.sentAt))].Store(time.Since(m.epoch).Nanoseconds())
+		m.sentAt[m.pipeline.sentCount%int64(len(m.sentAt))].Store(time.Since(m.epoch).Nanoseconds())
 		if err := m.pipeline.send(1); err != nil {
 			return err
 		}
-		m.pipeline.sent++
+		m.pipeline.sentCount++
 	}
-	if err := m.pipeline.waitForAll(ctx, m.pipeline.sent); err != nil {
+	if err := m.pipeline.waitForAll(ctx, m.pipeline.sentCount); err != nil {
 		return err
 	}
 	return m.pipeline.checkCounts()

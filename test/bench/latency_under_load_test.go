@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// bulkReaders subscribers read a backlog of bulkMessages messages concurrently. The backlog is large enough to
-	// outlast the measurement.
+	// bulkMessages is the number of messages in the backlog, which is enough to outlast the measurement. bulkReaders is
+	// the number of subscribers that read the backlog concurrently.
 	bulkMessages, bulkReaders = 100_000, 20
 )
 
@@ -38,13 +38,13 @@ func BenchmarkLatencyBeside(b *testing.B) {
 			}
 			meter := newLatencyMeter(p)
 			measure := func() (microseconds []float64) {
-				meter.microseconds = nil
+				meter.latencyMicros = nil
 				for range minRounds {
 					if err := meter.run(measurementDuration(turnDuration)); err != nil {
 						b.Fatal(err)
 					}
 				}
-				return meter.microseconds
+				return meter.latencyMicros
 			}
 			measure() // Discard the first measurement, while the server finishes storing the backlog.
 			baseline := measure()
@@ -71,7 +71,7 @@ func BenchmarkLatencyBeside(b *testing.B) {
 	}
 }
 
-// measurementDuration returns d, or shortTurnDuration in a smoke run.
+// measurementDuration returns d, or shortTurnDuration if the run only checks that the benchmarks work.
 func measurementDuration(d time.Duration) time.Duration {
 	if isSmokeRun() {
 		return shortTurnDuration

@@ -16,10 +16,10 @@ const waitTimeout = 10 * time.Second
 
 // A messageCounter counts the messages that one receiver has received, and lets one sender wait for a given count.
 type messageCounter struct {
-	received  atomic.Int64
-	wakeAt    atomic.Int64 // the count that the sender is waiting for, or 0 if it is not waiting
-	wake      chan struct{}
-	onReceive func(from, to int64) // optional; called with the range [from, to) of new message numbers
+	received    atomic.Int64
+	wakeAtCount atomic.Int64 // the count that the sender is waiting for, or 0 if it is not waiting
+	wake        chan struct{}
+	onReceive   func(from, to int64) // optional; called with the range [from, to) of new message numbers
 }
 
 func newMessageCounter() *messageCounter { return &messageCounter{wake: make(chan struct{}, 1)} }
@@ -34,7 +34,7 @@ func (c *messageCounter) add(n int) {
 		c.onReceive(got, got+int64(n))
 	}
 	got := c.received.Add(int64(n))
-	if want := c.wakeAt.Load(); want > 0 && got >= want && c.wakeAt.CompareAndSwap(want, 0) {
+	if want := c.wakeAtCount.Load(); want > 0 && got >= want && c.wakeAtCount.CompareAndSwap(want, 0) {
 		c.wake <- struct{}{}
 	}
 }
@@ -47,13 +47,13 @@ type pipeline struct {
 	batchSize int
 	counters  []*messageCounter
 
-	sent     int64
-	closing  atomic.Bool
-	failed   chan struct{} // closed on the first error
-	failOnce sync.Once
-	err      error
-	readers  sync.WaitGroup
-	closers  []func()
+	sentCount int64
+	closing   atomic.Bool
+	failed    chan struct{} // closed on the first error
+	failOnce  sync.Once
+	err       error
+	readers   sync.WaitGroup
+	closers   []func()
 }
 
 func newPipeline(name string) *pipeline { return &pipeline{name: name, failed: make(chan struct{})} }
@@ -95,8 +95,8 @@ func (p *pipeline) waitForCount(ctx context.Context, counter *messageCounter, co
 	if counter.received.Load() >= count {
 		return nil
 	}
-	counter.wakeAt.Store(count)
-	if counter.received.Load() >= count && counter.wakeAt.CompareAndSwap(count, 0) {
+	counter.wakeAtCount.Store(count)
+	if counter.received.Load() >= count && counter.wakeAtCount.CompareAndSwap(count, 0) {
 		return nil
 	}
 	select {
@@ -105,7 +105,7 @@ func (p *pipeline) waitForCount(ctx context.Context, counter *messageCounter, co
 	case <-p.failed:
 		return p.err
 	case <-ctx.Done():
-		return fmt.Errorf("%s: %d of %d messages are missing", p.name, count-counter.received.Load(), p.sent)
+		return fmt.Errorf("%s: %d of %d messages are missing", p.name, count-counter.received.Load(), p.sentCount)
 	}
 }
 
@@ -125,28 +125,28 @@ func (p *pipeline) waitForAll(ctx context.Context, count int64) error {
 func (p *pipeline) sendFor(maxInFlight int, d time.Duration) (int64, time.Duration, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), d+waitTimeout)
 	defer cancel()
-	sentBefore, start := p.sent, time.Now()
+	sentBefore, start := p.sentCount, time.Now()
 	for time.Since(start) < d {
-		if err := p.waitForAll(ctx, p.sent+int64(p.batchSize-maxInFlight)); err != nil {
+		if err := p.waitForAll(ctx, p.sentCount+int64(p.batchSize-maxInFlight)); err != nil {
 			return 0, 0, err
 		}
 		if err := p.send(p.batchSize); err != nil {
 			return 0, 0, err
 		}
-		p.sent += int64(p.batchSize)
+		p.sentCount += int64(p.batchSize)
 	}
-	if err := p.waitForAll(ctx, p.sent); err != nil {
+	if err := p.waitForAll(ctx, p.sentCount); err != nil {
 		return 0, 0, err
 	}
 	elapsed := time.Since(start)
-	return p.sent - sentBefore, elapsed, p.checkCounts()
+	return p.sentCount - sentBefore, elapsed, p.checkCounts()
 }
 
 // checkCounts returns an error unless every receiver has received exactly as many messages as were sent.
 func (p *pipeline) checkCounts() error {
 	for _, counter := range p.counters {
-		if lost := p.sent - counter.received.Load(); lost != 0 {
-			return fmt.Errorf("%s: lost=%d of %d messages, want 0", p.name, lost, p.sent)
+		if lost := p.sentCount - counter.received.Load(); lost != 0 {
+			return fmt.Errorf("%s: lost=%d of %d messages, want 0", p.name, lost, p.sentCount)
 		}
 	}
 	return nil

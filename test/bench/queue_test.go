@@ -19,14 +19,14 @@ import (
 
 // queueLoad describes the workload of a queue benchmark. The STOMP and nats.go pipelines use the same one.
 type queueLoad struct {
-	name      string
-	window    int // maximum number of outstanding receipts or PubAcks
-	consumers int
-	prefetch  int // maximum number of unacked messages per consumer
+	name        string
+	maxInFlight int // maximum number of outstanding receipts or PubAcks
+	consumers   int
+	prefetch    int // maximum number of unacked messages per consumer
 }
 
-// BenchmarkQueue measures the throughput of one producer with a window of outstanding receipts or PubAcks, and of
-// consumers that ack every message. The nats.go clients use a stream and a durable consumer that natstomp created.
+// BenchmarkQueue measures the throughput of a queue. One producer keeps a fixed number of messages unconfirmed, and the
+// consumers ack every message. The nats.go clients use a stream and a durable consumer that natstomp created.
 func BenchmarkQueue(b *testing.B) {
 	srv := getServer(b)
 	for _, load := range []queueLoad{{"window=100", 100, 1, 500}, {"window=100,consumers=4", 100, 4, 64}, {"window=1", 1, 1, 500}} {
@@ -41,7 +41,7 @@ func benchQueue(b *testing.B, srv *testserver.Server, load queueLoad) {
 	costs := make([]cpuCost, len(pipelines))
 	runTurn := func(i int, d time.Duration) {
 		cpuBefore := srv.CPUTime()
-		sent, err := pipelines[i].produceAndConsume(load.window, d, &results[i])
+		sent, err := pipelines[i].produceAndConsume(load.maxInFlight, d, &results[i])
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -68,7 +68,7 @@ func benchQueue(b *testing.B, srv *testserver.Server, load queueLoad) {
 	reportRatio(b, median(stomp.storeRates), median(natsGo.storeRates), "receipts_ratio_to_natsgo")
 	reportRatio(b, median(stomp.consumeRates), median(natsGo.consumeRates), "consumed_ratio_to_natsgo")
 	reportRatio(b, costs[0].perMessage(), costs[1].perMessage(), "cpu_ratio_to_natsgo")
-	if load.window == 1 {
+	if load.maxInFlight == 1 {
 		b.ReportMetric(median(stomp.receiptLatencies), "receipt_p50_us")
 		reportRatio(b, median(stomp.receiptLatencies), median(natsGo.receiptLatencies), "receipt_p50_ratio_to_natsgo")
 	}
@@ -83,13 +83,13 @@ func BenchmarkQueueCeiling(b *testing.B) {
 		b.Skip("requires two cores and taskset")
 	}
 	defer limitGOMAXPROCS()()
-	load := queueLoad{window: 100, consumers: 4, prefetch: 64}
+	load := queueLoad{maxInFlight: 100, consumers: 4, prefetch: 64}
 	pipelines := newQueuePipelines(b, srv, "limit", load)
 	var stomp, separateCore, sameCore queueResults
 	runTurn := func(p *queuePipeline, core string, d time.Duration, r *queueResults) {
 		err := pinToCore(core)
 		if err == nil {
-			_, err = p.produceAndConsume(load.window, d, r)
+			_, err = p.produceAndConsume(load.maxInFlight, d, r)
 		}
 		if err != nil {
 			b.Fatal(err)
@@ -118,51 +118,51 @@ type queuePipeline struct {
 // queueResults holds the measurements of one pipeline.
 type queueResults struct {
 	storeRates, consumeRates []float64 // messages per second, one value per turn
-	receiptLatencies         []float64 // microseconds from each SEND to its RECEIPT; recorded only with a window of 1
+	receiptLatencies         []float64 // microseconds from each SEND to its RECEIPT; only if maxInFlight is 1
 }
 
 // produceAndConsume calls produce and then waits until all messages are consumed. It records the rates in r and returns
 // the number of messages sent.
-func (q *queuePipeline) produceAndConsume(window int, d time.Duration, r *queueResults) (int64, error) {
+func (q *queuePipeline) produceAndConsume(maxInFlight int, d time.Duration, r *queueResults) (int64, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), d+waitTimeout)
 	defer cancel()
 	start := time.Now()
-	sent, err := q.produce(ctx, window, d, r)
+	sent, err := q.produce(ctx, maxInFlight, d, r)
 	if err != nil {
 		return 0, err
 	}
-	if err := q.waitForCount(ctx, q.consumed, q.sent); err != nil {
+	if err := q.waitForCount(ctx, q.consumed, q.sentCount); err != nil {
 		return 0, err
 	}
 	r.consumeRates = append(r.consumeRates, float64(sent)/time.Since(start).Seconds())
 	return sent, q.checkCounts()
 }
 
-// produce sends messages for the duration d, with at most window of them unconfirmed, and waits until the server has
-// confirmed all of them. It records the rate in r and returns the number of messages sent.
-func (q *queuePipeline) produce(ctx context.Context, window int, d time.Duration, r *queueResults) (int64, error) {
-	sentBefore, start := q.sent, time.Now()
+// produce sends messages for the duration d, with at most maxInFlight of them unconfirmed, and waits until the server
+// has confirmed all of them. It records the rate in r and returns the number of messages sent.
+func (q *queuePipeline) produce(ctx context.Context, maxInFlight int, d time.Duration, r *queueResults) (int64, error) {
+	sentBefore, start := q.sentCount, time.Now()
 	for time.Since(start) < d {
-		if err := q.waitForCount(ctx, q.stored, q.sent+1-int64(window)); err != nil {
+		if err := q.waitForCount(ctx, q.stored, q.sentCount+1-int64(maxInFlight)); err != nil {
 			return 0, err
 		}
-		n := window - int(q.sent-q.stored.received.Load())
+		n := maxInFlight - int(q.sentCount-q.stored.received.Load())
 		sentAt := time.Now()
-		q.sent += int64(n)
+		q.sentCount += int64(n)
 		if err := q.send(n); err != nil {
 			return 0, err
 		}
-		if window == 1 {
-			if err := q.waitForCount(ctx, q.stored, q.sent); err != nil {
+		if maxInFlight == 1 {
+			if err := q.waitForCount(ctx, q.stored, q.sentCount); err != nil {
 				return 0, err
 			}
 			r.receiptLatencies = append(r.receiptLatencies, float64(time.Since(sentAt).Nanoseconds())/1e3)
 		}
 	}
-	if err := q.waitForCount(ctx, q.stored, q.sent); err != nil {
+	if err := q.waitForCount(ctx, q.stored, q.sentCount); err != nil {
 		return 0, err
 	}
-	sent := q.sent - sentBefore
+	sent := q.sentCount - sentBefore
 	r.storeRates = append(r.storeRates, float64(sent)/time.Since(start).Seconds())
 	return sent, nil
 }
@@ -201,7 +201,7 @@ func newQueuePipelines(b *testing.B, srv *testserver.Server, prefix string, load
 		q := &queuePipeline{pipeline: newPipeline(client.name)}
 		q.stored, q.consumed = q.addCounter(), q.addCounter()
 		b.Cleanup(q.close)
-		channel := fmt.Sprintf("%s.%d.%d.%s", prefix, load.window, load.consumers, client.name)
+		channel := fmt.Sprintf("%s.%d.%d.%s", prefix, load.maxInFlight, load.consumers, client.name)
 		if err := client.connect(q, srv, channel, load); err != nil {
 			b.Fatalf("%s: %v", q.name, err)
 		}
@@ -245,7 +245,7 @@ func connectSTOMPQueue(q *queuePipeline, srv *testserver.Server, channel string,
 	q.onClose(func() { _ = producer.Close() })
 	q.startReader(func() error { return countReceipts(producer, q.stored) })
 	// Receipt ids need not be unique, and the server sends receipts in order.
-	q.send = roundRobinSender([]net.Conn{producer}, encodeSendFrames(load.window, destination, "receipt:1\n"), load.window)
+	q.send = roundRobinSender([]net.Conn{producer}, encodeSendFrames(load.maxInFlight, destination, "receipt:1\n"), load.maxInFlight)
 	_, err = q.openStream(srv, channel)
 	return err
 }
@@ -310,7 +310,7 @@ func connectNATSGoQueue(q *queuePipeline, srv *testserver.Server, channel string
 	if err != nil {
 		return err
 	}
-	js, err := jetstream.New(producer, jetstream.WithPublishAsyncMaxPending(load.window+1), // This limit is never reached.
+	js, err := jetstream.New(producer, jetstream.WithPublishAsyncMaxPending(load.maxInFlight+1), // This limit is never reached.
 		jetstream.WithPublishAsyncAckHandler(func(jetstream.JetStream, *nats.Msg, *jetstream.PubAck) { q.stored.add(1) }),
 		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, _ *nats.Msg, err error) { q.fail(err) }))
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// turnDuration is how long one pipeline runs before the next one takes its turn.
+	// turnDuration is how long one kind of client runs before the next kind takes its turn.
 	turnDuration = 200 * time.Millisecond
 	// shortTurnDuration replaces turnDuration for warm-up turns and in smoke runs.
 	shortTurnDuration = 10 * time.Millisecond

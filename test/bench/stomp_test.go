@@ -12,7 +12,8 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// readBufferSize is the size of each scanner's buffer. maxBatchBytes is the maximum size of one batch of messages.
+// readBufferSize is the size of each scanner's buffer. maxBatchBytes is the maximum size of one batch of messages. Both
+// values are in bytes.
 const readBufferSize, maxBatchBytes = 64 << 10, 64 << 10
 
 // A stompScanner counts the frames from a STOMP server without allocating.
@@ -24,8 +25,8 @@ type stompScanner struct {
 	buf        []byte
 	start, end int
 
-	// These fields describe the previous MESSAGE. The next one probably has the same layout, which predictSize can
-	// confirm without parsing it.
+	// These fields describe the previous MESSAGE, whose "head" is its command and headers. The next MESSAGE probably
+	// has the same layout, which predictSize can confirm without parsing the frame.
 	lastHeadSize, lastBodySize int
 	lastHeadSuffix             []byte // the bytes from the content-length header to the start of the body
 }

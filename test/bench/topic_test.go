@@ -12,7 +12,7 @@ import (
 type topicLoad struct{ publishers, subscribers int }
 
 // maxInFlight returns the maximum number of messages in flight to the slowest subscriber. The value is close to the
-// optimum for the raw NATS client: a smaller one makes the batches too small, and with a larger one the messages no
+// optimum for the raw NATS client. A smaller value makes the batches too small, and with a larger value the messages no
 // longer fit in the CPU caches.
 func (load topicLoad) maxInFlight() int { return max(512, min(4096, 10_240/load.subscribers)) }
 

@@ -17,15 +17,15 @@ import (
 func TestAbsentServer(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	nodes := startNATSCluster(t)
-	srv := testserver.Start(t, "--nats-url", joinURLs(nodes))
+	natsServers := startNATSCluster(t)
+	srv := testserver.Start(t, "--nats-url", joinURLs(natsServers))
 	rig.Connect(t, srv.TCPAddr).SendFrameWithReceipt(rig.Send("/queue/absent", "x"))
 	poll.True(t, "no server is absent", func() bool {
 		return strings.Contains(rig.HTTPGet(t, "http://"+srv.AdminAddr+"/api/v1/queues"), `"absent_servers":[]`)
 	})
-	_, js := connectNative(t, joinURLs(nodes))
-	connectedServer, leader := connectedNATSServer(t, nodes, srv), streamLeader(t, js, nodes, rig.QueueStream("absent"))
-	victim := nodes[slices.IndexFunc(nodes, func(n *natsServer) bool { return n != connectedServer && n != leader })]
+	_, js := connectNative(t, joinURLs(natsServers))
+	connectedServer, leader := connectedNATSServer(t, natsServers, srv), streamLeader(t, js, natsServers, rig.QueueStream("absent"))
+	victim := natsServers[slices.IndexFunc(natsServers, func(n *natsServer) bool { return n != connectedServer && n != leader })]
 	victim.kill()
 	poll.Until(t, func() error {
 		out, err := srv.Command("status", "--listeners-admin-address", srv.AdminAddr)

@@ -21,8 +21,9 @@ import (
 // scriptGroups are the groups of conformance scripts that involve NATS.
 var scriptGroups = []string{"rpc", "reply", "responder", "temp", "store", "durable", "ack", "nack", "destination", "headers", "native", "queue", "receipt", "return", "subscribe", "topic", "topic-durable", "stored", "transaction", "unsubscribe", "autodelete", "browse", "dedup", "delay", "expiry", "foreign", "settings", "error", "escape"}
 
-// excludedScripts are not run here. Most use topics outside their ${id} prefix, which the NATS permissions do not
-// cover. One waits for 30 s, and those that set queues.expires would delete the queues of other scripts.
+// excludedScripts lists the scripts that cannot run in this package. Most of them use topics outside their ${id}
+// prefix, which the NATS permissions do not cover. One waits for 30 s. Those that set queues.expires would delete the
+// queues of other scripts.
 var excludedScripts = []string{"escape/destination", "store/not-prefixes", "topic/prefix-case", "topic/wildcard-first-token", "topic/wildcard-tail-first", "settings/exclusive-full", "topic/not-prefixes", "destination/other-subjects", "destination/reserved-only-first", "destination/length", "destination/other-subjects-all", "destination/foreign-both-ways", "autodelete/expires", "autodelete/declared"}
 
 // TestConformance runs the core conformance scripts against an external NATS server. natstomp has exactly the
@@ -36,8 +37,8 @@ func TestConformance(t *testing.T) {
 	for name := range scripts {
 		topics = append(topics, strconv.Quote(name), strconv.Quote(name+".>"))
 	}
-	users := strings.ReplaceAll(documentedAuthorization(t), `"app.>"`, strings.Join(topics, ", ")+",")
-	n := startSingleNATS(t, "max_payload: 8MB\n"+users)
+	authorization := strings.ReplaceAll(documentedAuthorization(t), `"app.>"`, strings.Join(topics, ", ")+",")
+	n := startSingleNATS(t, "max_payload: 8MB\n"+authorization)
 	servers := newServerPool(t, n)
 	t.Run("scripts", func(t *testing.T) {
 		for _, s := range scripts {

@@ -28,20 +28,20 @@ type nackingConsumer struct {
 	deadLetterSeqs map[string]map[string]bool // set of x-seq values in the dead-letter queue by body
 }
 
-// run sends the given number of messages, nacks them until all are dead-lettered, and checks the counts. If
-// injectFailure is not nil, run calls it each time it has read that many messages, until it returns false.
-func (nacker *nackingConsumer) run(t *testing.T, messages int, injectFailure func(i int) (more bool)) {
+// run sends messageCount messages, nacks them until all are dead-lettered, and checks how often each was delivered. If
+// injectFailure is not nil, run calls it once for every messageCount deliveries, until it returns false.
+func (nacker *nackingConsumer) run(t *testing.T, messageCount int, injectFailure func(i int) (callAgain bool)) {
 	t.Helper()
 	c := rig.Connect(t, nacker.srv.TCPAddr)
-	for i := range messages {
+	for i := range messageCount {
 		c.SendFrameWithReceipt(rig.Send(nackedQueue, strconv.Itoa(i)))
 	}
 	nacker.deliveries, nacker.deadLetterSeqs = map[string]int{}, map[string]map[string]bool{}
 	failures := 0
-	for n := 1; len(nacker.deadLetterSeqs) < messages; n++ {
-		if injectFailure != nil && n%messages == 0 && !injectFailure(failures) {
+	for n := 1; len(nacker.deadLetterSeqs) < messageCount; n++ {
+		if injectFailure != nil && n%messageCount == 0 && !injectFailure(failures) {
 			injectFailure = nil
-		} else if n%messages == 0 {
+		} else if n%messageCount == 0 {
 			failures++
 		}
 		nacker.handleNextMessage(t)
@@ -53,7 +53,7 @@ func (nacker *nackingConsumer) run(t *testing.T, messages int, injectFailure fun
 	for nacker.deliveries["end"] == 0 || len(nacker.deadLetterSeqs["end"]) == 0 {
 		nacker.handleNextMessage(t)
 	}
-	for i := range messages {
+	for i := range messageCount {
 		body := strconv.Itoa(i)
 		if n := nacker.deliveries[body]; n < maxDeliveries || n > maxDeliveries && failures == 0 {
 			t.Errorf("message %d was delivered %d times, want %d", i, n, maxDeliveries)
@@ -182,40 +182,41 @@ func TestNackedByManyConsumers(t *testing.T) {
 	}
 }
 
-// TestKillDuringDeadLetter kills a node before each of the NATS messages that it sends to dead-letter a message. It
-// checks that another node completes or repeats the operation, so that the message is dead-lettered exactly once.
+// TestKillDuringDeadLetter kills a node while it dead-letters a message. Each round lets the node send one more NATS
+// message before the kill. The test checks that another node completes or repeats the operation, so that the message is
+// dead-lettered exactly once.
 func TestKillDuringDeadLetter(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := startNATSForKillSteps(t)
+	n := startNATSForKillTests(t)
 	survivor := testserver.Start(t, "--nats-url", n.url())
 	c := rig.Connect(t, survivor.TCPAddr)
-	rounds, step, interrupted := *killSteps/2, int64(0), 0
+	rounds, allowedPublishes, interruptedCount := *killRoundCount/2, int64(0), 0
 	for i := range rounds {
 		c.SendFrameWithReceipt(rig.Send(nackedQueue, strconv.Itoa(i)))
-		victim, proxy := startVictim(t, n)
+		victim, proxy := startNodeToKill(t, n)
 		worker := rig.Connect(t, victim.TCPAddr)
 		worker.SendFrame(rig.Subscribe("s", nackedQueue, "ack", "client-individual", "prefetch-count", "1"))
 		job := worker.ExpectFrame("MESSAGE")
 		worker.ExpectIdle()
-		proxy.remaining.Store(step)
+		proxy.remainingPublishes.Store(allowedPublishes)
 		worker.SendCommand("NACK", "id", job.Get("ack"), "requeue", "false", "receipt", "r")
 		f, err := readAckResponse(worker)
 		if err == nil {
 			if f.Command != "RECEIPT" {
 				t.Fatalf("got %s, want a RECEIPT", f)
 			}
-			proxy.remaining.Store(-1)
-			step = 0
+			proxy.remainingPublishes.Store(-1)
+			allowedPublishes = 0
 		} else {
-			interrupted++
-			step++
+			interruptedCount++
+			allowedPublishes++
 		}
 		_ = worker.Close()
 		victim.Kill()
 	}
-	if interrupted < rounds/2 {
-		t.Errorf("only %d of %d were interrupted", interrupted, rounds)
+	if interruptedCount < rounds/2 {
+		t.Errorf("only %d of %d were interrupted", interruptedCount, rounds)
 	}
 	nacker := nackingConsumer{srv: survivor, deliveries: map[string]int{}, deadLetterSeqs: map[string]map[string]bool{}}
 	for len(nacker.deadLetterSeqs) < rounds {

@@ -17,19 +17,19 @@ func TestDeletingDurableDoesNotFlagOthers(t *testing.T) {
 	t.Parallel()
 	n := startSingleNATS(t, "")
 	srv := testserver.Start(t, "--nats-url", n.url())
-	unaffected, deleted, deleter := rig.Connect(t, srv.TCPAddr, "client-id", "stays"), rig.Connect(t, srv.TCPAddr, "client-id", "goes"), rig.Connect(t, srv.TCPAddr, "client-id", "goes")
-	unaffected.SendFrameWithReceipt(rig.Subscribe("s", "/topic-store/shared", "durable", "true", "ack", "client-individual", "prefetch-count", "1"))
-	deleted.SendFrameWithReceipt(rig.Subscribe("g", "/topic-store/shared", "durable", "true", "ack", "client-individual"))
+	unaffectedConsumer, deletedConsumer, deleter := rig.Connect(t, srv.TCPAddr, "client-id", "stays"), rig.Connect(t, srv.TCPAddr, "client-id", "goes"), rig.Connect(t, srv.TCPAddr, "client-id", "goes")
+	unaffectedConsumer.SendFrameWithReceipt(rig.Subscribe("s", "/topic-store/shared", "durable", "true", "ack", "client-individual", "prefetch-count", "1"))
+	deletedConsumer.SendFrameWithReceipt(rig.Subscribe("g", "/topic-store/shared", "durable", "true", "ack", "client-individual"))
 	deleter.SendFrameWithReceipt(rig.Send("/topic-store/shared", "1"))
-	first := unaffected.ReadAny() // This subscription now has no credit and no open pull request.
-	deleted.ReadAny()
+	first := unaffectedConsumer.ReadAny() // This subscription now has no credit and no open pull request.
+	deletedConsumer.ReadAny()
 	deleter.SendFrameWithReceipt(stompclient.New("UNSUBSCRIBE", "id", "g", "durable", "true"))
-	if f := deleted.ReadAny(); f.Command != "ERROR" {
+	if f := deletedConsumer.ReadAny(); f.Command != "ERROR" {
 		t.Fatalf("got %s, want the ERROR that the durable subscription was deleted", f)
 	}
 	deleter.SendFrameWithReceipt(rig.Send("/topic-store/shared", "2"))
-	unaffected.SendFrame(stompclient.New("ACK", "id", first.Get("ack")))
-	f := unaffected.ReadAny()
+	unaffectedConsumer.SendFrame(stompclient.New("ACK", "id", first.Get("ack")))
+	f := unaffectedConsumer.ReadAny()
 	if f.Command != "MESSAGE" || string(f.Body) != "2" || f.Get("redelivered") != "" {
 		t.Errorf("got %s, want message 2 for the first time", f)
 	}

@@ -20,14 +20,14 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-var killSteps = flag.Int("steps", 40, "number of times that a node is killed between two NATS messages")
+var killRoundCount = flag.Int("steps", 40, "number of times that a node is killed between two NATS messages")
 
-var killStepsClustered = flag.Bool("steps-clustered", false, "use a cluster of three NATS servers for the tests that -steps controls")
+var killTestsUseCluster = flag.Bool("steps-clustered", false, "use a cluster of three NATS servers for the tests that -steps controls")
 
-// startNATSForKillSteps starts a single NATS server, or a cluster if -steps-clustered is set, and returns one server.
-func startNATSForKillSteps(t *testing.T) *natsServer {
+// startNATSForKillTests starts a single NATS server, or a cluster if -steps-clustered is set, and returns one server.
+func startNATSForKillTests(t *testing.T) *natsServer {
 	t.Helper()
-	if *killStepsClustered {
+	if *killTestsUseCluster {
 		return startNATSCluster(t)[0]
 	}
 	return startSingleNATS(t, "")
@@ -36,12 +36,12 @@ func startNATSForKillSteps(t *testing.T) *natsServer {
 // countingProxy is a proxy in front of NATS that parses the client's protocol and forwards only a limited number of
 // published messages.
 type countingProxy struct {
-	listener  net.Listener
-	target    string
-	wg        sync.WaitGroup
-	remaining atomic.Int64 // number of messages still to forward; negative for no limit
-	once      sync.Once
-	onLimit   func() // called once, instead of forwarding the first message beyond the limit
+	listener           net.Listener
+	target             string
+	wg                 sync.WaitGroup
+	remainingPublishes atomic.Int64 // number of messages still to forward; negative for no limit
+	once               sync.Once
+	onLimit            func() // called once, instead of forwarding the first message beyond the limit
 }
 
 func newCountingProxy(t *testing.T, target string) *countingProxy {
@@ -51,7 +51,7 @@ func newCountingProxy(t *testing.T, target string) *countingProxy {
 		t.Fatal(err)
 	}
 	p := &countingProxy{listener: l, target: target}
-	p.remaining.Store(-1)
+	p.remainingPublishes.Store(-1)
 	p.wg.Go(func() {
 		for {
 			c, err := l.Accept()
@@ -93,8 +93,8 @@ func (p *countingProxy) serve(client net.Conn) {
 				return
 			}
 			line += string(payload)
-			if p.remaining.Load() >= 0 && p.remaining.Add(-1) < 0 {
-				p.remaining.Store(0)
+			if p.remainingPublishes.Load() >= 0 && p.remainingPublishes.Add(-1) < 0 {
+				p.remainingPublishes.Store(0)
 				p.once.Do(p.onLimit)
 				return
 			}
@@ -105,9 +105,9 @@ func (p *countingProxy) serve(client net.Conn) {
 	}
 }
 
-// startVictim starts a node behind a countingProxy, which kills the node when its limit is reached. The caller must
-// call Kill in any case, to wait for the process to exit.
-func startVictim(t *testing.T, n *natsServer) (*testserver.Server, *countingProxy) {
+// startNodeToKill starts a node behind a countingProxy. The proxy kills the node when its limit of published messages
+// is reached. The caller must call Kill in any case, to wait for the process to exit.
+func startNodeToKill(t *testing.T, n *natsServer) (*testserver.Server, *countingProxy) {
 	t.Helper()
 	proxy := newCountingProxy(t, n.url()[len("nats://"):])
 	victim := testserver.Start(t, "--nats-url", "nats://"+proxy.listener.Addr().String())
@@ -126,20 +126,21 @@ func readAckResponse(worker *rig.Client) (stompclient.Frame, error) {
 	return f, err
 }
 
-// TestKillDuringCommit kills a node before each of the NATS messages that it sends for a COMMIT. The transaction acks
-// one message and sends it to three queues and a stored topic. The client repeats the transaction on another node,
-// which completes any commit that has a redo record. The test checks that every message reaches each destination
-// exactly once.
+// TestKillDuringCommit kills a node during a COMMIT. Each round lets the node send one more NATS message before the
+// kill. The transaction acks one message and sends it to three queues and a stored topic.
+//
+// The client then repeats the transaction on another node, which completes any commit that has a redo record. The test
+// checks that every message reaches each destination exactly once.
 func TestKillDuringCommit(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	n := startNATSForKillSteps(t)
+	n := startNATSForKillTests(t)
 	survivor := testserver.Start(t, "--nats-url", n.url())
 	c := rig.Connect(t, survivor.TCPAddr, "client-id", "steps")
-	interrupted, step := 0, int64(0)
-	for i := range *killSteps {
+	interruptedCount, allowedPublishes := 0, int64(0)
+	for i := range *killRoundCount {
 		c.SendFrameWithReceipt(rig.Send("/queue/steps/in", strconv.Itoa(i)))
-		victim, proxy := startVictim(t, n)
+		victim, proxy := startNodeToKill(t, n)
 		worker := rig.Connect(t, victim.TCPAddr, "client-id", "steps")
 		worker.SendFrame(rig.Subscribe("s", "/queue/steps/in", "ack", "client-individual", "prefetch-count", "1"))
 		job := worker.ExpectFrame("MESSAGE")
@@ -148,23 +149,23 @@ func TestKillDuringCommit(t *testing.T) {
 			worker.SendFrame(f)
 		}
 		worker.ExpectIdle() // Wait until the node has read all these frames.
-		proxy.remaining.Store(step)
+		proxy.remainingPublishes.Store(allowedPublishes)
 		worker.SendFrame(tx[len(tx)-1])
 		f, err := readAckResponse(worker)
 		if err == nil {
 			if f.Command != "RECEIPT" {
 				t.Fatalf("got %s, want a RECEIPT", f)
 			}
-			t.Logf("a COMMIT takes %d messages to NATS", step-proxy.remaining.Load())
-			proxy.remaining.Store(-1)
+			t.Logf("a COMMIT takes %d messages to NATS", allowedPublishes-proxy.remainingPublishes.Load())
+			proxy.remainingPublishes.Store(-1)
 			_ = worker.Close()
 			victim.Kill()
-			step = 0
+			allowedPublishes = 0
 			continue
 		}
 		victim.Kill()
-		interrupted++
-		step++
+		interruptedCount++
+		allowedPublishes++
 		retryClient := rig.Connect(t, survivor.TCPAddr, "client-id", "steps")
 		for _, f := range tx {
 			retryClient.SendFrame(f)
@@ -174,10 +175,10 @@ func TestKillDuringCommit(t *testing.T) {
 		}
 		_ = retryClient.Close()
 	}
-	if interrupted < *killSteps/2 {
-		t.Errorf("only %d of %d were interrupted", interrupted, *killSteps)
+	if interruptedCount < *killRoundCount/2 {
+		t.Errorf("only %d of %d were interrupted", interruptedCount, *killRoundCount)
 	}
-	checkExactlyOnce(t, survivor, *killSteps)
+	checkExactlyOnce(t, survivor, *killRoundCount)
 }
 
 // TestKilledAfterCommit kills a node after it has confirmed a COMMIT. It checks that the node that finds the redo

@@ -14,7 +14,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// maxReceiptGap is the longest allowed time without a receipt after a NATS server is killed. Elections take 5 to 7 s.
+// maxReceiptGap is the longest allowed time without a receipt after a NATS server is killed. A JetStream leader
+// election takes 5 to 7 s.
 const maxReceiptGap = 12 * time.Second
 
 // TestClusterKill kills two servers of a NATS cluster in turn under load: the leader of the queue's stream, and the
@@ -23,14 +24,14 @@ const maxReceiptGap = 12 * time.Second
 func TestClusterKill(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	nodes := startNATSCluster(t)
-	nodeA, nodeB := testserver.Start(t, "--nats-url", joinURLs(nodes)), testserver.Start(t, "--nats-url", joinURLs(nodes))
+	natsServers := startNATSCluster(t)
+	nodeA, nodeB := testserver.Start(t, "--nats-url", joinURLs(natsServers)), testserver.Start(t, "--nats-url", joinURLs(natsServers))
 	c := rig.Connect(t, nodeA.TCPAddr)
 	c.SendFrameWithReceipt(rig.Send("/queue/kill", "first:0"))
 	if got, want := announcedDurability(t, nodeA), "nats;r=3"; got != want {
 		t.Errorf("durability: got %q, want %q", got, want)
 	}
-	_, js := connectNative(t, joinURLs(nodes))
+	_, js := connectNative(t, joinURLs(natsServers))
 	load := newQueueLoad("/queue/kill")
 	for _, name := range []string{"p1", "p2"} {
 		load.startProducer(t, nodeA, name)
@@ -40,8 +41,8 @@ func TestClusterKill(t *testing.T) {
 	load.startConsumer(t, nodeB)
 	topic := newTopicLoad(t, nodeA, nodeB)
 	for _, pickVictim := range []func() *natsServer{
-		func() *natsServer { return streamLeader(t, js, nodes, rig.QueueStream("kill")) },
-		func() *natsServer { return connectedNATSServer(t, nodes, nodeA) },
+		func() *natsServer { return streamLeader(t, js, natsServers, rig.QueueStream("kill")) },
+		func() *natsServer { return connectedNATSServer(t, natsServers, nodeA) },
 	} {
 		load.waitForReceipts(t, 1_000)
 		n := pickVictim()
@@ -130,8 +131,8 @@ func testDurableFailover(t *testing.T, destination string) {
 func TestTopicDurablesInACluster(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	nodes := startNATSCluster(t)
-	flags := []string{"--nats-url", joinURLs(nodes), "--destinations-durable-topics", "/topic/>"}
+	natsServers := startNATSCluster(t)
+	flags := []string{"--nats-url", joinURLs(natsServers), "--destinations-durable-topics", "/topic/>"}
 	servers := []*testserver.Server{testserver.Start(t, flags...), testserver.Start(t, flags...)}
 	const count = 8
 	subscribe := func(i int) stompclient.Frame {
@@ -157,8 +158,8 @@ func TestTopicDurablesInACluster(t *testing.T) {
 		publishers = append(publishers, rig.Connect(t, servers[i%2].TCPAddr))
 		readers = append(readers, rig.Connect(t, servers[(i+1)%2].TCPAddr, "client-id", "reader"))
 	}
-	_, js := connectNative(t, joinURLs(nodes))
-	streamLeader(t, js, nodes, "DURABLE_TOPICS").kill()
+	_, js := connectNative(t, joinURLs(natsServers))
+	streamLeader(t, js, natsServers, "DURABLE_TOPICS").kill()
 	for i, c := range publishers {
 		c.SendFrameWithReceipt(rig.Send(fmt.Sprintf("/topic/replicated/%d", i), fmt.Sprint(i)))
 	}
@@ -193,11 +194,11 @@ func announcedDurability(t *testing.T, srv *testserver.Server) string {
 
 // connectedNATSServer returns the NATS server that srv is connected to. That is the server named in the latest
 // reconnect log line, or else in the startup banner.
-func connectedNATSServer(t *testing.T, nodes []*natsServer, srv *testserver.Server) *natsServer {
+func connectedNATSServer(t *testing.T, natsServers []*natsServer, srv *testserver.Server) *natsServer {
 	t.Helper()
 	lastIndex, found := -1, (*natsServer)(nil)
 	log := srv.Log()
-	for _, n := range nodes {
+	for _, n := range natsServers {
 		for _, logText := range []string{"nats-server 2.15.3 " + n.name + " ", `"msg":"nats reconnected","role":"data","url":"` + n.url() + `"`} {
 			if i := strings.LastIndex(log, logText); i > lastIndex {
 				lastIndex, found = i, n

@@ -119,7 +119,8 @@ func TestSessionOverAnOutage(t *testing.T) {
 	} {
 		c.SendFrame(f)
 	}
-	// Wait until natstomp has read the messages that it should drop. It would not drop them once NATS is back.
+	// Wait until natstomp has read the topic messages without a receipt. It drops them only if it reads them during the
+	// outage.
 	poll.True(t, "the frames up to t2 are read", func() bool {
 		pending, err := strconv.Atoi(rig.Metric(t, srv.AdminAddr, "natstomp_pending_receipts"))
 		return err == nil && pending >= 3
@@ -133,7 +134,8 @@ func TestSessionOverAnOutage(t *testing.T) {
 			receipts = append(receipts, f.Get("receipt-id"))
 		case "MESSAGE":
 			bodies[f.Get("subscription")] = append(bodies[f.Get("subscription")], string(f.Body))
-			// After the restart of a stream with one replica, natstomp must assume that older messages were delivered.
+			// A stream with one replica may lose its delivery state in a restart, so natstomp flags all messages stored
+			// before the restart as redelivered.
 			if sentBeforeOutage := string(f.Body) == "3" || string(f.Body) == "stored 0"; sentBeforeOutage && f.Get("redelivered") != "true" {
 				t.Errorf("got %s, want redelivered:true", f)
 			}
@@ -186,11 +188,11 @@ func TestPublishTimeout(t *testing.T) {
 		queue: rig.Send("/queue/late", "y", "receipt", "late"),
 		topic: rig.Send("/topic/late", "y", "receipt", "late"),
 	} {
-		start, beats := time.Now(), c.HeartbeatCount()
+		start, heartbeatCount := time.Now(), c.HeartbeatCount()
 		c.SendFrame(f)
 		got := c.ReadAny()
-		if beats = c.HeartbeatCount() - beats; beats < 3 {
-			t.Errorf("got %d heart-beats while the client waited, want one each 100 ms at least", beats)
+		if heartbeatCount = c.HeartbeatCount() - heartbeatCount; heartbeatCount < 3 {
+			t.Errorf("got %d heart-beats while the client waited, want one each 100 ms at least", heartbeatCount)
 		}
 		if got.Command != "ERROR" || got.Get("receipt-id") != "late" || got.Get("message") != "not confirmed by NATS within nats.publish_timeout" {
 			t.Errorf("got %s, want the ERROR of nats.publish_timeout", got)
@@ -207,7 +209,7 @@ func TestPublishTimeout(t *testing.T) {
 func TestStopWithoutNATS(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	for name, hang := range map[string]bool{"down": false, "silent": true} {
+	for name, natsHangs := range map[string]bool{"down": false, "silent": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			n := startSingleNATS(t, "")
@@ -227,7 +229,7 @@ func TestStopWithoutNATS(t *testing.T) {
 			} {
 				pendingFrames[rig.Connect(t, srv.TCPAddr)] = f
 			}
-			if hang {
+			if natsHangs {
 				p.Pause()
 			} else {
 				n.stop()

@@ -10,8 +10,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// maxRecoveryDelay is how soon messages must flow again after a failure has ended. The goal is 2 s; the rest is a
-// margin for busy machines. The timeouts that a broken recovery would have to wait for are all longer.
+// maxRecoveryDelay is how soon messages must flow again after a failure has ended. The goal is 2 s, and the rest is a
+// margin for busy machines. A recovery that worked only through a timeout would still take longer than this limit.
 const maxRecoveryDelay = 10 * time.Second
 
 // TestServerRestarts restarts a single NATS server under load, once with SIGTERM and once with SIGKILL. It checks that
@@ -38,8 +38,8 @@ func TestServerRestarts(t *testing.T) {
 	load.checkOrder(t)
 }
 
-// TestLinkCut interrupts the connection between natstomp and NATS under load. It checks that every receipt is true, and
-// that receipts resume soon after the connection is restored.
+// TestLinkCut interrupts the connection between natstomp and NATS under load. It checks that every receipted message is
+// stored, and that receipts resume soon after the connection is restored.
 func TestLinkCut(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -25,8 +25,8 @@ import (
 const maxPushDelay = 10 * time.Second
 
 const (
-	openPolicy   = "p, *, events, app.>, *, allow\np, *, queues, >, *, allow\n"
-	closedPolicy = "p, root, events, app.>, *, allow\n"
+	permissivePolicy = "p, *, events, app.>, *, allow\np, *, queues, >, *, allow\n"
+	rootOnlyPolicy   = "p, root, events, app.>, *, allow\n"
 )
 
 // policyNodes is a pair of nodes that load their policy from a key-value bucket of the same NATS server.
@@ -117,7 +117,7 @@ func TestPolicyPush(t *testing.T) {
 	}
 	waitForReadiness(t, p.nodes[0], "there is no policy yet")
 
-	if out, err := p.push(openPolicy); err != nil || out != "policy.csv is pushed: revision 1\n" {
+	if out, err := p.push(permissivePolicy); err != nil || out != "policy.csv is pushed: revision 1\n" {
 		t.Fatalf("got %q, %v", out, err)
 	}
 	p.waitForRuleCount(2)
@@ -135,8 +135,8 @@ func TestPolicyPush(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, broken := range []string{"p, *, events, app.>, *, alow\n", "", "p, *\n"} {
-		if _, err := kv.PutString(t.Context(), "policy.csv", broken); err != nil {
+	for i, invalidPolicy := range []string{"p, *, events, app.>, *, alow\n", "", "p, *\n"} {
+		if _, err := kv.PutString(t.Context(), "policy.csv", invalidPolicy); err != nil {
 			t.Fatal(err)
 		}
 		for _, node := range p.nodes {
@@ -160,7 +160,7 @@ func TestPolicyPush(t *testing.T) {
 
 	// Push a policy that revokes the permission. Both nodes must close their sessions promptly.
 	start := time.Now()
-	if out, err := p.push(closedPolicy); err != nil {
+	if out, err := p.push(rootOnlyPolicy); err != nil {
 		t.Fatalf("got %q, %v", out, err)
 	}
 	pushedAt := time.Now()
@@ -238,13 +238,13 @@ func TestPolicyPushNeedsPermission(t *testing.T) {
 	}
 	p := newPolicyNodes(t, readOnlyAuthorization)
 	waitForReadiness(t, p.nodes[0], "there is no policy yet")
-	if out, err := p.push(closedPolicy); err == nil || !strings.Contains(out, "natstomp_policy") {
+	if out, err := p.push(rootOnlyPolicy); err == nil || !strings.Contains(out, "natstomp_policy") {
 		t.Errorf("pushing without the permission: got %q, %v, want an error", out, err)
 	}
 	_, js := connectNative(t, "nats://admin:secret@127.0.0.1:"+strconv.Itoa(p.nats.port))
 	kv, err := js.KeyValue(t.Context(), "natstomp_policy")
 	if err == nil {
-		_, err = kv.PutString(t.Context(), "policy.csv", closedPolicy)
+		_, err = kv.PutString(t.Context(), "policy.csv", rootOnlyPolicy)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -21,12 +21,12 @@ import (
 func TestClusterQueueFeatures(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	nodes := startNATSCluster(t)
-	args := []string{"--nats-url", joinURLs(nodes), "--config", rig.WriteFile(t, "natstomp.yaml", "queues: {settings: [{queue: session, expires: 1s}]}\n")}
+	natsServers := startNATSCluster(t)
+	args := []string{"--nats-url", joinURLs(natsServers), "--config", rig.WriteFile(t, "natstomp.yaml", "queues: {settings: [{queue: session, expires: 1s}]}\n")}
 	nodeA, nodeB := testserver.Start(t, args...), testserver.Start(t, args...)
-	_, js := connectNative(t, joinURLs(nodes))
+	_, js := connectNative(t, joinURLs(natsServers))
 	checkQueueExpiry(t, nodeA, nodeB, js)
-	checkDelayAcrossLeaderKill(t, nodeA, nodeB, js, nodes)
+	checkDelayAcrossLeaderKill(t, nodeA, nodeB, js, natsServers)
 	for _, srv := range []*testserver.Server{nodeA, nodeB} {
 		if text, err := srv.Readiness(); text != "ok" {
 			t.Errorf("readiness: got %q (%v), want ok", text, err)
@@ -34,22 +34,22 @@ func TestClusterQueueFeatures(t *testing.T) {
 	}
 }
 
-// checkQueueExpiry connects and disconnects the only consumer of an expiring queue on nodeA while a client of nodeB
-// sends. A connected consumer must receive every receipted message. Messages sent between consumers may be deleted with
-// the queue.
+// checkQueueExpiry repeatedly connects and disconnects the only consumer of an expiring queue on nodeA, while a client
+// of nodeB sends. A connected consumer must receive every receipted message. Messages sent while there is no consumer
+// may be deleted with the queue.
 func checkQueueExpiry(t *testing.T, nodeA, nodeB *testserver.Server, js jetstream.JetStream) {
 	t.Helper()
-	const rounds, batch = 12, 4
+	const rounds, messagesPerRound = 12, 4
 	pub := rig.Connect(t, nodeB.TCPAddr)
-	deleted := 0
+	deletionCount := 0
 	for i := range rounds {
 		c := rig.Connect(t, nodeA.TCPAddr)
 		c.SendFrameWithReceipt(rig.Subscribe("s", "/queue/session"))
-		for k := range batch {
+		for k := range messagesPerRound {
 			pub.SendFrameWithReceipt(rig.Send("/queue/session", fmt.Sprintf("%d-%d", i, k)))
 		}
 		got := map[string]bool{} // Messages requeued by the previous consumer may arrive after newer messages.
-		for len(got) < batch {
+		for len(got) < messagesPerRound {
 			f := c.ReadAny()
 			if body := string(f.Body); body != "left" {
 				if got[body] || !strings.HasPrefix(body, fmt.Sprint(i, "-")) {
@@ -73,12 +73,12 @@ func checkQueueExpiry(t *testing.T, nodeA, nodeB *testserver.Server, js jetstrea
 			})
 		}
 		if _, err := js.Stream(t.Context(), rig.QueueStream("session")); errors.Is(err, jetstream.ErrStreamNotFound) {
-			deleted++
+			deletionCount++
 		}
 		pub.SendFrameWithReceipt(rig.Send("/queue/session", "left"))
 	}
-	t.Logf("deleted before %d of %d rounds", deleted, rounds)
-	if deleted == 0 || deleted == rounds {
+	t.Logf("deleted before %d of %d rounds", deletionCount, rounds)
+	if deletionCount == 0 || deletionCount == rounds {
 		t.Error("the queue was deleted in no round or in every round")
 	}
 	for _, srv := range []*testserver.Server{nodeA, nodeB} {
@@ -90,7 +90,7 @@ func checkQueueExpiry(t *testing.T, nodeA, nodeB *testserver.Server, js jetstrea
 
 // checkDelayAcrossLeaderKill kills the leader of a queue's stream while its delayed messages wait for redelivery. Each
 // message must be stored once, and the last one must not arrive early.
-func checkDelayAcrossLeaderKill(t *testing.T, nodeA, nodeB *testserver.Server, js jetstream.JetStream, nodes []*natsServer) {
+func checkDelayAcrossLeaderKill(t *testing.T, nodeA, nodeB *testserver.Server, js jetstream.JetStream, natsServers []*natsServer) {
 	t.Helper()
 	const messages, delay = 50, 2 * time.Second
 	pub, sub := rig.Connect(t, nodeA.TCPAddr), rig.Connect(t, nodeB.TCPAddr)
@@ -107,7 +107,7 @@ func checkDelayAcrossLeaderKill(t *testing.T, nodeA, nodeB *testserver.Server, j
 		}
 		return err
 	})
-	n := streamLeader(t, js, nodes, rig.QueueStream("late"))
+	n := streamLeader(t, js, natsServers, rig.QueueStream("late"))
 	n.kill()
 	seqByBody := map[string]string{}
 	for len(seqByBody) < messages {

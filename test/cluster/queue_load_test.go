@@ -28,22 +28,22 @@ type queueLoad struct {
 	stop  atomic.Bool // tells the producers to stop
 	wg    sync.WaitGroup
 
-	receipts atomic.Int64
+	receiptCount atomic.Int64
 
-	mu            sync.Mutex
-	receipted     map[string]bool     // guarded by mu; bodies whose RECEIPT has arrived
-	seqByBody     map[string]uint64   // guarded by mu; stream sequence of each delivered body
-	finished      bool                // guarded by mu; the test is closing the consumers' connections
-	errs          []error             // guarded by mu
-	lastReceiptAt time.Time           // guarded by mu
-	longestGap    time.Duration       // guarded by mu; the longest time between two RECEIPTs
-	consumerConns []*stompclient.Conn // guarded by mu
-	sent          map[string]int      // guarded by mu; number of messages sent by each finished producer
-	redeliveries  int                 // guarded by mu
+	mu             sync.Mutex
+	receipted      map[string]bool     // guarded by mu; bodies whose RECEIPT has arrived
+	seqByBody      map[string]uint64   // guarded by mu; stream sequence of each delivered body
+	finished       bool                // guarded by mu; the test is closing the consumers' connections
+	errs           []error             // guarded by mu
+	lastReceiptAt  time.Time           // guarded by mu
+	longestGap     time.Duration       // guarded by mu; the longest time between two RECEIPTs
+	consumerConns  []*stompclient.Conn // guarded by mu
+	sentByProducer map[string]int      // guarded by mu; number of messages sent by each finished producer
+	redeliveries   int                 // guarded by mu
 }
 
 func newQueueLoad(queue string) *queueLoad {
-	return &queueLoad{queue: queue, receipted: map[string]bool{}, seqByBody: map[string]uint64{}, sent: map[string]int{}, lastReceiptAt: time.Now()}
+	return &queueLoad{queue: queue, receipted: map[string]bool{}, seqByBody: map[string]uint64{}, sentByProducer: map[string]int{}, lastReceiptAt: time.Now()}
 }
 
 func (l *queueLoad) recordError(format string, args ...any) {
@@ -82,13 +82,13 @@ func (l *queueLoad) startProducer(t *testing.T, srv *testserver.Server, name str
 			l.recordReceipt(f.Get("receipt-id"))
 		}
 		l.mu.Lock()
-		l.sent[name] = n
+		l.sentByProducer[name] = n
 		l.mu.Unlock()
 	})
 }
 
 func (l *queueLoad) recordReceipt(body string) {
-	l.receipts.Add(1)
+	l.receiptCount.Add(1)
 	now := time.Now()
 	l.mu.Lock()
 	l.receipted[body] = true
@@ -158,21 +158,22 @@ func (l *queueLoad) recordDelivery(f stompclient.Frame) {
 // waitForReceipts waits until the producers have received n more receipts.
 func (l *queueLoad) waitForReceipts(t *testing.T, n int64) {
 	t.Helper()
-	want := l.receipts.Load() + n
+	want := l.receiptCount.Load() + n
 	poll.Until(t, func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if err := errors.Join(l.errs...); err != nil {
 			t.Fatal(err)
 		}
-		if got := l.receipts.Load(); got < want {
+		if got := l.receiptCount.Load(); got < want {
 			return fmt.Errorf("%d receipts, want %d", got, want)
 		}
 		return nil
 	})
 }
 
-// finish stops the load. It fails the test if a message was lost, stored twice, or redelivered without the flag.
+// finish stops the load. It fails the test if a message was lost, stored twice, or redelivered without
+// redelivered:true.
 func (l *queueLoad) finish(t *testing.T, js jetstream.JetStream) {
 	t.Helper()
 	l.stop.Store(true)
@@ -193,10 +194,10 @@ func (l *queueLoad) finish(t *testing.T, js jetstream.JetStream) {
 			}
 		}
 		totalSent := 0
-		for _, n := range l.sent {
+		for _, n := range l.sentByProducer {
 			totalSent += n
 		}
-		if missing > 0 || len(l.sent) == 0 || totalSent != len(l.receipted) {
+		if missing > 0 || len(l.sentByProducer) == 0 || totalSent != len(l.receipted) {
 			return fmt.Errorf("%d of %d receipted messages were not delivered; %d were sent", missing, len(l.receipted), totalSent)
 		}
 		return nil

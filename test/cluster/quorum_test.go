@@ -31,14 +31,14 @@ func waitForStoreStatus(t *testing.T, srv *testserver.Server, want string) {
 func TestNoQuorum(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	nodes := startNATSCluster(t)
-	srv := testserver.Start(t, "--nats-url", joinURLs(nodes), "--nats-publish-timeout", "15s")
+	natsServers := startNATSCluster(t)
+	srv := testserver.Start(t, "--nats-url", joinURLs(natsServers), "--nats-publish-timeout", "15s")
 	c := rig.Connect(t, srv.TCPAddr)
 	c.SendFrameWithReceipt(rig.Send("/queue/quorum", "1"))
 	waitForStoreStatus(t, srv, "ok")
-	nodes[0].kill()
+	natsServers[0].kill()
 	c.SendFrameWithReceipt(rig.Send("/queue/quorum", "2"))
-	nodes[1].kill()
+	natsServers[1].kill()
 	waitForStoreStatus(t, srv, "messages cannot be stored: NATS confirms nothing")
 	if got := rig.Metric(t, srv.AdminAddr, "natstomp_store_alarm"); got != "1" {
 		t.Errorf("natstomp_store_alarm: got %s, want 1", got)
@@ -46,8 +46,8 @@ func TestNoQuorum(t *testing.T) {
 	c = rig.Connect(t, srv.TCPAddr) // Clients are still served, because topics need no quorum.
 	c.Subscribe("s", "/topic/quorum")
 	c.SendFrameWithReceipt(rig.Send("/topic/other", "x"))
-	nodes[0].start(t)
-	nodes[1].start(t)
+	natsServers[0].start(t)
+	natsServers[1].start(t)
 	waitForStoreStatus(t, srv, "ok")
 	c.SendFrameWithReceipt(rig.Send("/queue/quorum", "3"))
 	for _, text := range []string{`"level":"ERROR","msg":"messages cannot be stored"`, `"msg":"messages can be stored again"`} {

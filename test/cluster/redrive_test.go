@@ -13,9 +13,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// TestKillDuringRedrive kills a node before each of the NATS messages that it sends to redrive dead letters. The dead
-// letters that it had fetched are redelivered to the next node before its redo records are completed. The test checks
-// that each message returns to the queue exactly once.
+// TestKillDuringRedrive kills a node while it redrives dead letters. Each round lets the node send one more NATS
+// message before the kill. The next node receives the same dead letters again, before the redo records of the killed
+// node are completed. The test checks that each message returns to the queue exactly once.
 func TestKillDuringRedrive(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -39,24 +39,24 @@ func TestKillDuringRedrive(t *testing.T) {
 		}
 		return err
 	}
-	interrupted := 0
-	for step := range *killSteps {
-		victim, proxy := startVictim(t, n)
-		proxy.remaining.Store(int64(step))
+	interruptedCount := 0
+	for allowedPublishes := range *killRoundCount {
+		victim, proxy := startNodeToKill(t, n)
+		proxy.remainingPublishes.Store(int64(allowedPublishes))
 		err := redrive(victim)
 		victim.Kill()
 		if err != nil {
-			if proxy.remaining.Load() > 0 {
+			if proxy.remainingPublishes.Load() > 0 {
 				t.Fatal(err)
 			}
-			interrupted++
+			interruptedCount++
 		}
 		addDeadLetters()
 	}
-	if interrupted < 10 {
-		t.Errorf("only %d of %d were interrupted", interrupted, *killSteps)
+	if interruptedCount < 10 {
+		t.Errorf("only %d of %d were interrupted", interruptedCount, *killRoundCount)
 	}
-	t.Logf("%d of %d were interrupted", interrupted, *killSteps)
+	t.Logf("%d of %d were interrupted", interruptedCount, *killRoundCount)
 	poll.Until(t, func() error {
 		var queue struct {
 			Messages    int

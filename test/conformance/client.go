@@ -22,7 +22,7 @@ type client struct {
 	expectsHeartbeats bool            // The script sent a heart-beat header, so the server may send heart-beats.
 	closed            bool            // The client or the server has closed the connection.
 	seenMessageIDs    map[string]bool // The message-ids received so far.
-	unreadFrame       *stompclient.Frame
+	pushedBackFrame   *stompclient.Frame
 }
 
 // findClient returns the most recently opened connection with the given name.
@@ -59,8 +59,8 @@ func (r *runner) dial(name string) (*client, error) {
 func (r *runner) runConnStep(group []step) error {
 	st := group[0]
 	if !strings.HasPrefix(st.verb, "<") {
-		r.actionStart = time.Now()
-		defer func() { r.actionEnd = time.Now() }()
+		r.lastActionStart = time.Now()
+		defer func() { r.lastActionEnd = time.Now() }()
 	}
 	switch st.verb {
 	case "dial":
@@ -225,9 +225,9 @@ func (c *client) sendHeartbeats(intervalWord, countWord string) error {
 
 // readFrame returns the next frame, after applying the checks that hold for every frame.
 func (c *client) readFrame() (stompclient.Frame, error) {
-	if c.unreadFrame != nil {
-		f := *c.unreadFrame
-		c.unreadFrame = nil
+	if c.pushedBackFrame != nil {
+		f := *c.pushedBackFrame
+		c.pushedBackFrame = nil
 		return f, nil
 	}
 	f, err := c.Read(poll.Timeout)
@@ -268,7 +268,7 @@ func (c *client) skipFrames(command string) error {
 			return err
 		}
 		if f.Command != command {
-			c.unreadFrame = &f
+			c.pushedBackFrame = &f
 			return nil
 		}
 	}

@@ -42,7 +42,8 @@ func loadScripts(t *testing.T) []*conformance.Script {
 	return scripts
 }
 
-// TestConformance runs the scripts against natstomp processes. The package comment says which runs each tier has.
+// TestConformance runs the scripts against natstomp processes. The package comment says which scripts, STOMP versions
+// and transports each test tier covers.
 func TestConformance(t *testing.T) {
 	servers := testserver.NewPool[*testserver.Server](t)
 	var ordinaryRuns, slowRuns []scriptRun

@@ -78,14 +78,14 @@ func (r *runner) expectAny(c *client, group []step) error {
 	return nil
 }
 
-// expectHeartbeat waits for a heart-beat. The step's time window counts from the call.
+// expectHeartbeat waits for a heart-beat. If the step has time bounds, as in [50ms,300ms], they count from this call.
 func (r *runner) expectHeartbeat(c *client, st step) error {
 	start := time.Now()
 	if err := c.ReadHeartbeat(poll.Timeout); err != nil {
 		return err
 	}
 	elapsed := time.Since(start)
-	return checkWindow(st, elapsed, elapsed)
+	return checkTimeBounds(st, elapsed, elapsed)
 }
 
 // expectEnd expects the server to close the connection, with or without an ERROR.
@@ -101,7 +101,7 @@ func (r *runner) expectEnd(c *client, st step) error {
 		}
 		return r.checkElapsed(st, err)
 	}
-	if errors.Is(err, stompclient.ErrWire) || isTimeout(err) {
+	if errors.Is(err, stompclient.ErrInvalidFrame) || isTimeout(err) {
 		return fmt.Errorf("waiting for the connection to close: %w", err)
 	}
 	return r.checkElapsed(st, nil)
@@ -112,20 +112,21 @@ func isTimeout(err error) bool {
 	return errors.As(err, &t) && t.Timeout()
 }
 
-// checkElapsed returns err if it is not nil. Otherwise it checks the step's time window against the time since the last
-// step that sent or closed. The test process may be descheduled during that step, so the elapsed time is only known to
-// lie between two values.
+// checkElapsed returns err if it is not nil. Otherwise it checks the step's time bounds, as in [1s,3s], against the
+// time since the last step that sent data or closed a connection. The test process may be descheduled during that
+// earlier step, so the time is measured from both its start and its end.
 func (r *runner) checkElapsed(st step, err error) error {
 	if err != nil {
 		return err
 	}
 	now := time.Now()
-	return checkWindow(st, now.Sub(r.actionStart), now.Sub(r.actionEnd))
+	return checkTimeBounds(st, now.Sub(r.lastActionStart), now.Sub(r.lastActionEnd))
 }
 
-// checkWindow returns an error if an elapsed time between minElapsed and maxElapsed cannot lie in the step's time
-// window. The upper bound is only checked in the long tier, because a busy machine can exceed it.
-func checkWindow(st step, maxElapsed, minElapsed time.Duration) error {
+// checkTimeBounds returns an error if the measured time violates the step's time bounds. The measured time is only
+// known to lie between minElapsed and maxElapsed. The step's upper bound is only checked in the long tier, because a
+// busy machine can exceed it.
+func checkTimeBounds(st step, maxElapsed, minElapsed time.Duration) error {
 	if st.maxElapsed != 0 && (maxElapsed < st.minElapsed || tier.IsLong() && minElapsed > st.maxElapsed) {
 		return fmt.Errorf("arrived after %v to %v, want between %v and %v", minElapsed, maxElapsed, st.minElapsed, st.maxElapsed)
 	}
@@ -136,12 +137,12 @@ func checkWindow(st step, maxElapsed, minElapsed time.Duration) error {
 // exactly text/plain.
 const errorContentType = "text/plain;charset=utf-8"
 
-// internalDetails matches text that an ERROR must not reveal: library errors, source locations and stream names.
-var internalDetails = regexp.MustCompile(`nats: |\.go:\d|goroutine|runtime error|nil pointer|JetStream|Q_[A-Za-z0-9_-]+_[0-9a-f]{8}`)
+// internalDetailsPattern matches text that an ERROR must not reveal: library errors, source locations and stream names.
+var internalDetailsPattern = regexp.MustCompile(`nats: |\.go:\d|goroutine|runtime error|nil pointer|JetStream|Q_[A-Za-z0-9_-]+_[0-9a-f]{8}`)
 
-// replacedColon matches a question mark outside quotes that follows a word. The server replaces colons in ERROR texts
-// with question marks, so a match means that one of its own messages contains a colon.
-var replacedColon = regexp.MustCompile(`^[^"]*\w\? `)
+// replacedColonPattern matches a question mark outside quotes that follows a word. The server replaces colons in ERROR
+// texts with question marks, so a match means that one of the server's own messages contains a colon.
+var replacedColonPattern = regexp.MustCompile(`^[^"]*\w\? `)
 
 // checkFrame applies the rules that hold for every frame with f's command. The package comment lists them.
 func (c *client) checkFrame(f stompclient.Frame) error {
@@ -169,9 +170,9 @@ func (c *client) checkFrame(f stompclient.Frame) error {
 			return fmt.Errorf("message header and body of an ERROR must be the same text: %s", f)
 		case f.Get("content-type") != errorContentType:
 			return fmt.Errorf("content-type of an ERROR: got %q, want %q", f.Get("content-type"), errorContentType)
-		case strings.ContainsAny(text, ":\\"), replacedColon.MatchString(text):
+		case strings.ContainsAny(text, ":\\"), replacedColonPattern.MatchString(text):
 			return fmt.Errorf("the text of an ERROR has a colon, a backslash, or a colon that was replaced by ?: %s", f)
-		case internalDetails.MatchString(text):
+		case internalDetailsPattern.MatchString(text):
 			return fmt.Errorf("an ERROR reveals internal details: %s", f)
 		}
 	default:

@@ -192,8 +192,8 @@ func checkQueueDeleted(ctx context.Context, js jetstream.JetStream, channel stri
 }
 
 // checkWaitingPulls returns an error unless the queue's durable consumer has the given number of pending pull requests.
-func checkWaitingPulls(ctx context.Context, js jetstream.JetStream, channel, number string) error {
-	want, err := strconv.Atoi(number)
+func checkWaitingPulls(ctx context.Context, js jetstream.JetStream, channel, countText string) error {
+	want, err := strconv.Atoi(countText)
 	if err != nil {
 		return err
 	}
@@ -209,8 +209,8 @@ func checkWaitingPulls(ctx context.Context, js jetstream.JetStream, channel, num
 
 // checkMessageCount returns an error unless the queue holds the given number of messages. A queue without a stream
 // counts as empty.
-func checkMessageCount(ctx context.Context, js jetstream.JetStream, channel, number string) error {
-	want, err := strconv.ParseUint(number, 10, 64)
+func checkMessageCount(ctx context.Context, js jetstream.JetStream, channel, countText string) error {
+	want, err := strconv.ParseUint(countText, 10, 64)
 	if err != nil {
 		return err
 	}
@@ -225,8 +225,9 @@ func checkMessageCount(ctx context.Context, js jetstream.JetStream, channel, num
 	if err != nil {
 		return err
 	}
-	markers := uint64(len(info.State.Subjects)) // Transaction markers can stay in the stream for a minute.
-	if got := info.State.Msgs - markers; got != want {
+	// Skip the records that mark a transaction as applied. They can stay for a minute.
+	txRecordCount := uint64(len(info.State.Subjects))
+	if got := info.State.Msgs - txRecordCount; got != want {
 		return fmt.Errorf("messages in the stream: got %d, want %d%s", got, want, describeStream(ctx, stream, info))
 	}
 	return nil

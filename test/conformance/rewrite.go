@@ -7,15 +7,15 @@ import (
 // rewriteLine returns the step's line, changed so that it matches got. Words that already match stay as they are.
 func (r *runner) rewriteLine(st step, got message) string {
 	line := r.script.lines[st.line]
-	head := line[:len(line)-len(strings.TrimLeft(line, " \t"))]
+	linePrefix := line[:len(line)-len(strings.TrimLeft(line, " \t"))]
 	if st.onlyVersions != nil {
-		head += "[" + strings.Join(st.onlyVersions, " ") + "] "
+		linePrefix += "[" + strings.Join(st.onlyVersions, " ") + "] "
 	}
-	head += st.conn + st.verb
+	linePrefix += st.conn + st.verb
 	if st.maxElapsed != 0 {
-		head += "[" + st.minElapsed.String() + "," + st.maxElapsed.String() + "]"
+		linePrefix += "[" + st.minElapsed.String() + "," + st.maxElapsed.String() + "]"
 	}
-	words := []string{head, got.command}
+	words := []string{linePrefix, got.command}
 	for _, w := range st.words[1:] {
 		words = append(words, r.rewriteWord(w, got))
 	}

@@ -29,15 +29,15 @@ type Env struct {
 
 // runner holds the state of one run of a script in one STOMP version.
 type runner struct {
-	env         Env
-	script      *Script
-	version     string
-	vars        map[string]string
-	unknownVar  string // A variable that expand could not resolve.
-	ackTargets  map[string]ackTarget
-	clients     []*client
-	actionStart time.Time // When the last step that sent or closed began.
-	actionEnd   time.Time // When that step returned.
+	env             Env
+	script          *Script
+	version         string
+	vars            map[string]string
+	unknownVar      string // A variable that expand could not resolve.
+	ackTargets      map[string]ackTarget
+	clients         []*client
+	lastActionStart time.Time // When the last step that sent data or closed a connection began.
+	lastActionEnd   time.Time // When the last step that sent data or closed a connection returned.
 
 	nc   *nats.Conn
 	subs map[string]*nats.Subscription
@@ -161,7 +161,7 @@ func (r *runner) runRepeat(st step) error {
 	}
 	for i := range n {
 		r.vars["i"] = strconv.Itoa(i)
-		if err := r.runSteps(st.block); err != nil {
+		if err := r.runSteps(st.repeatedSteps); err != nil {
 			return fmt.Errorf("iteration %d of a repeat: %w", i, err)
 		}
 	}
@@ -172,8 +172,8 @@ func (r *runner) runServerStep(action string) error {
 	if !r.script.Alone {
 		return errors.New("script: a server step needs the alone setting")
 	}
-	r.actionStart = time.Now()
-	r.actionEnd = r.actionStart
+	r.lastActionStart = time.Now()
+	r.lastActionEnd = r.lastActionStart
 	if r.nc != nil && action != "term" {
 		r.nc.Close()
 		r.nc = nil

@@ -41,12 +41,12 @@ type step struct {
 	onlyVersions []string
 	conn         string // Name of the STOMP connection. Empty if the step does not use one.
 	verb         string // The action without the connection name, such as ">", "<any", "connect" or "nats>".
-	// The step's time window. maxElapsed is 0 if it has none.
+	// The time bounds of an expectation, as in a<[1s,3s]. maxElapsed is 0 if the step has none.
 	minElapsed, maxElapsed time.Duration
 	words                  []string
 	body                   string
 	hasBody                bool
-	block                  []step // The steps inside a repeat.
+	repeatedSteps          []step // The steps inside a repeat.
 }
 
 var stompVersions = []string{"1.0", "1.1", "1.2"}
@@ -75,11 +75,11 @@ func Parse(name, text string) (*Script, error) {
 	s := &Script{Name: name, lines: strings.Split(strings.TrimSuffix(text, "\n"), "\n")}
 	n := 0
 	for ; n < len(s.lines); n++ {
-		done, err := s.parseSetting(strings.TrimSpace(s.lines[n]))
+		isFirstStep, err := s.parseSetting(strings.TrimSpace(s.lines[n]))
 		if err != nil {
 			return nil, fmt.Errorf("%s.txt:%d: %w", name, n+1, err)
 		}
-		if done {
+		if isFirstStep {
 			break
 		}
 	}
@@ -92,7 +92,7 @@ func Parse(name, text string) (*Script, error) {
 		return nil, fmt.Errorf("%s.txt:%d: %w", name, p.nextLine, err)
 	}
 	s.TotalWait = totalWait(s.steps)
-	if err := s.checkSlowMark(); err != nil {
+	if err := s.checkSlowSetting(); err != nil {
 		return nil, fmt.Errorf("%s.txt: %w", name, err)
 	}
 	return s, nil
@@ -103,8 +103,9 @@ func (s *Script) HasStepsOnlyFor(version string) bool {
 	return containsStep(s.steps, func(st step) bool { return slices.Contains(st.onlyVersions, version) })
 }
 
-// parseSetting parses a comment or setting at the top of the script. It returns done if the line is the first step.
-func (s *Script) parseSetting(line string) (done bool, err error) {
+// parseSetting parses a comment or setting at the top of the script. It reports whether the line is the first step
+// instead.
+func (s *Script) parseSetting(line string) (isFirstStep bool, err error) {
 	switch {
 	case strings.HasPrefix(line, "#"):
 		s.Doc = strings.TrimSpace(s.Doc + " " + strings.TrimSpace(line[1:]))
@@ -159,7 +160,7 @@ func (p *parser) parseBlock(inRepeat bool) ([]step, error) {
 		}
 		st.line = p.nextLine - 1
 		if st.verb == "repeat" {
-			if st.block, err = p.parseBlock(true); err != nil {
+			if st.repeatedSteps, err = p.parseBlock(true); err != nil {
 				return nil, err
 			}
 		}
@@ -210,12 +211,12 @@ func parseStep(line string) (step, error) {
 		head = head[:i]
 	}
 	words = words[1:]
-	table := minArgsByVerb
+	minArgsTable := minArgsByVerb
 	switch m := connVerbPattern.FindStringSubmatch(head); {
 	case m != nil:
-		st.conn, st.verb, table = m[1], m[2], minArgsByConnVerb
+		st.conn, st.verb, minArgsTable = m[1], m[2], minArgsByConnVerb
 	case connNamePattern.MatchString(head) && len(words) > 0:
-		st.conn, st.verb, words, table = head, words[0], words[1:], minArgsByConnVerb
+		st.conn, st.verb, words, minArgsTable = head, words[0], words[1:], minArgsByConnVerb
 	default:
 		st.verb = head
 	}
@@ -227,7 +228,7 @@ func parseStep(line string) (step, error) {
 			words = words[1:]
 		}
 	}
-	minArgs, known := table[st.verb]
+	minArgs, known := minArgsTable[st.verb]
 	if !known {
 		return st, fmt.Errorf("unknown step %q", line)
 	}
@@ -238,12 +239,12 @@ func parseStep(line string) (step, error) {
 	return st, nil
 }
 
-func parseTimeWindow(low, high string) (minElapsed, maxElapsed time.Duration, err error) {
-	if low != "" {
-		if minElapsed, err = time.ParseDuration(low); err != nil {
+func parseTimeWindow(minText, maxText string) (minElapsed, maxElapsed time.Duration, err error) {
+	if minText != "" {
+		if minElapsed, err = time.ParseDuration(minText); err != nil {
 			return 0, 0, err
 		}
 	}
-	maxElapsed, err = time.ParseDuration(high)
+	maxElapsed, err = time.ParseDuration(maxText)
 	return minElapsed, maxElapsed, err
 }

@@ -23,8 +23,8 @@ const (
 	messagesPerQueue = 20 // number of messages that a transaction sends to each queue
 
 	// One transaction acks a job from inputQueue and sends to leftQueue and rightQueue. A second transaction sends only
-	// to singleQueue.
-	inputQueue, leftQueue, rightQueue, singleQueue = "/queue/in", "/queue/left", "/queue/right", "/queue/alone"
+	// to singleTargetQueue.
+	inputQueue, leftQueue, rightQueue, singleTargetQueue = "/queue/in", "/queue/left", "/queue/right", "/queue/alone"
 )
 
 // TestCommitsOverPowerCuts cuts the power during transactions on one queue and on several queues. It checks that each
@@ -41,9 +41,9 @@ func TestCommitsOverPowerCuts(t *testing.T) {
 			}
 			c.ExpectIdle()
 			firstOp, receiptedAt := s.opCount.Load(), make([]uint64, workerCount*jobsPerWorker)
-			var working sync.WaitGroup
+			var workers sync.WaitGroup
 			for range workerCount {
-				working.Go(func() {
+				workers.Go(func() {
 					for range jobsPerWorker {
 						job, err := processJob(s.srv)
 						if err != nil {
@@ -54,8 +54,8 @@ func TestCommitsOverPowerCuts(t *testing.T) {
 					}
 				})
 			}
-			working.Wait()
-			cutPoints := make([]uint64, *cuts/2)
+			workers.Wait()
+			cutPoints := make([]uint64, *cutCount/2)
 			for i := range cutPoints {
 				cutPoints[i] = firstOp + rand.Uint64N(s.opCount.Load()-firstOp+1)
 			}
@@ -82,15 +82,15 @@ func processJob(srv *testserver.Server) (job int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	sends := func(queue string) []stompclient.Frame {
+	sendFrames := func(queue string) []stompclient.Frame {
 		return slices.Repeat([]stompclient.Frame{rig.Send(queue, fmt.Sprintf("%s|%1000s", input.Body, ""), "transaction", "t")}, messagesPerQueue)
 	}
 	txFrame := func(command string, nameValue ...string) []stompclient.Frame {
 		return []stompclient.Frame{rig.Frame(command, append(nameValue, "transaction", "t")...)}
 	}
 	for _, f := range slices.Concat(
-		txFrame("BEGIN"), txFrame("ACK", "id", input.Get("ack")), sends(leftQueue), sends(rightQueue), txFrame("COMMIT"),
-		txFrame("BEGIN"), sends(singleQueue), txFrame("COMMIT", "receipt", "both"),
+		txFrame("BEGIN"), txFrame("ACK", "id", input.Get("ack")), sendFrames(leftQueue), sendFrames(rightQueue), txFrame("COMMIT"),
+		txFrame("BEGIN"), sendFrames(singleTargetQueue), txFrame("COMMIT", "receipt", "both"),
 	) {
 		if err := c.Send(f); err != nil {
 			return 0, err
@@ -106,8 +106,8 @@ func processJob(srv *testserver.Server) (job int, err error) {
 	return messageNumber(input.Body), err
 }
 
-// checkCommits starts natstomp on the disk image of a cut after cutPoint operations, and checks how many messages of
-// each job are in each queue.
+// checkCommits starts natstomp on the disk image that a power cut leaves after cutPoint disk operations. It checks how
+// many messages of each job are in each queue.
 func checkCommits(t *testing.T, cutPoint uint64, content []byte, receiptedAt []uint64) {
 	t.Helper()
 	file := writeImage(t, natstest.StoreDir(t), content)
@@ -121,7 +121,7 @@ func checkCommits(t *testing.T, cutPoint uint64, content []byte, receiptedAt []u
 	}
 	defer srv.Kill()
 	c := rig.Connect(t, srv.TCPAddr)
-	queueNames, counts := []string{inputQueue, leftQueue, rightQueue, singleQueue}, make([][4]int, len(receiptedAt))
+	queueNames, counts := []string{inputQueue, leftQueue, rightQueue, singleTargetQueue}, make([][4]int, len(receiptedAt))
 	for i, queue := range queueNames {
 		c.SendFrame(rig.Subscribe(queue, queue, "browser", "true"))
 		for f := c.ExpectFrame("MESSAGE"); f.Get("browser") != "end"; f = c.ExpectFrame("MESSAGE") {

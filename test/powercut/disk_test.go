@@ -26,7 +26,8 @@ type disk struct {
 	log     []operation // guarded by mu
 }
 
-// operation is a write or a flush. A flush has no data, and makes all writes that preceded its start durable.
+// operation is a write or a flush on the simulated disk. A flush has no data. It makes all writes durable that were
+// logged before the flush started.
 type operation struct {
 	time       time.Time
 	data       []byte
@@ -119,7 +120,7 @@ type cacheSurvival int
 const (
 	keepNone cacheSurvival = iota
 	keepHalf
-	keepHalfAgain // same as keepHalf, so that half of all cuts keep a random subset
+	keepHalfDuplicate // same as keepHalf, so that half of all cuts keep a random subset
 	keepAll
 	cacheSurvivalCount
 )
@@ -133,12 +134,12 @@ func (s cacheSurvival) String() string {
 func (d *disk) simulateCuts(cutPoints []uint64, f func(cutPoint uint64, survival cacheSurvival, content []byte)) {
 	flushed, r := make([]byte, len(d.content)), rand.New(rand.NewPCG(1, 2))
 	var unflushed []int // log indexes of the writes that no flush has covered yet
-	replayed := 0
+	replayedOps := 0
 	for i, cutPoint := range cutPoints {
-		for ; uint64(replayed) < cutPoint; replayed++ {
-			op := &d.log[replayed]
+		for ; uint64(replayedOps) < cutPoint; replayedOps++ {
+			op := &d.log[replayedOps]
 			if op.data != nil {
-				unflushed = append(unflushed, replayed)
+				unflushed = append(unflushed, replayedOps)
 				continue
 			}
 			n := 0

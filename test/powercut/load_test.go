@@ -33,14 +33,14 @@ const (
 	ackBatchInterval = 150 * time.Millisecond
 )
 
-// queueMaxBytes is the size limit of each queue. From 32 MiB up, which includes the default, JetStream uses blocks of 8
-// MiB, which it may rewrite twice.
+// queueMaxBytes is the size limit of each queue. With a limit of 32 MiB or more, as in the default configuration,
+// JetStream stores messages in files of 8 MiB. It may rewrite each such file twice.
 const queueMaxBytes = "100MiB"
 
 func queueName(i int) string { return "/queue/powercut/" + strconv.Itoa(i) }
 
-// messageHistory records when a message was receipted, first delivered and first acked. Each moment is the disk's
-// operation count at that time, or 0 if the event has not happened.
+// messageHistory records when a message was receipted, first delivered and first acked. The fields that end in "At"
+// hold the disk's operation count at the time of the event, or 0 if the event has not happened.
 type messageHistory struct {
 	queue                               int
 	receiptedAt, deliveredAt, ackSentAt uint64
@@ -49,12 +49,12 @@ type messageHistory struct {
 
 // load runs senders and consumers and records what they observe. It is safe for concurrent use.
 type load struct {
-	disk       *disk
-	srv        *testserver.Server
-	lossWindow time.Duration // how long after its receipt a message may still be lost
-	// If backlog is set, all messages go to one queue, which has no consumer until sending ends and is then drained
-	// quickly.
-	backlog bool
+	disk              *disk
+	srv               *testserver.Server
+	allowedLossPeriod time.Duration // how long after its receipt a message may still be lost
+	// If buildBacklog is set, all messages go to one queue. That queue has no consumer until sending ends, and is then
+	// drained quickly.
+	buildBacklog bool
 
 	mu             sync.Mutex
 	histories      []messageHistory // guarded by mu; indexed by message number
@@ -93,11 +93,11 @@ func messageNumber(body []byte) int {
 // all queues.
 func (l *load) run(t *testing.T) {
 	t.Helper()
-	var sending, consuming sync.WaitGroup
+	var senders, consumers sync.WaitGroup
 	stop := make(chan struct{})
 	startConsumers := func(firstQueue int) {
 		for queue := firstQueue; queue < queueCount; queue += 2 {
-			consuming.Go(func() {
+			consumers.Go(func() {
 				if err := l.consume(queue, stop); err != nil {
 					t.Error(err)
 				}
@@ -106,18 +106,18 @@ func (l *load) run(t *testing.T) {
 	}
 	startConsumers(0)
 	for range senderCount {
-		sending.Go(func() {
+		senders.Go(func() {
 			if err := l.send(); err != nil {
 				t.Error(err)
 			}
 		})
 	}
-	sending.Wait()
+	senders.Wait()
 	l.sendingEndedAt = l.disk.opCount.Load()
 	startConsumers(1)
 	time.Sleep(8 * time.Second) // Let the consumers work while no client sends.
 	close(stop)
-	consuming.Wait()
+	consumers.Wait()
 }
 
 // send sends messagesPerSender messages and waits for their receipts. It stops at the first error.
@@ -131,7 +131,7 @@ func (l *load) send() error {
 	pending := make([]int, 0, maxInFlight+1)
 	for n := range messagesPerSender {
 		queue := rand.IntN(1 + n*queueCount/messagesPerSender)
-		if l.backlog {
+		if l.buildBacklog {
 			queue = 1
 		}
 		number := l.addMessage(queue)
@@ -207,7 +207,7 @@ func (l *load) consume(queue int, stop <-chan struct{}) error {
 			}
 		}
 		batch = batch[:0]
-		if l.backlog {
+		if l.buildBacklog {
 			time.Sleep(ackBatchInterval / 30)
 		} else {
 			time.Sleep(ackBatchInterval)

@@ -20,7 +20,7 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-var cuts = flag.Int("cuts", 0, "number of power cuts on XFS; ext4 gets two thirds as many; 0 skips all tests")
+var cutCount = flag.Int("cuts", 0, "number of power cuts on XFS; ext4 gets two thirds as many; 0 skips all tests")
 
 func TestMain(m *testing.M) {
 	flag.Parse()
@@ -40,7 +40,7 @@ type diskServer struct {
 // is set.
 func startDiskServer(t *testing.T, fsType, durability string) *diskServer {
 	t.Helper()
-	if *cuts == 0 {
+	if *cutCount == 0 {
 		t.Skip("make powercut runs this")
 	}
 	fuseDir := t.TempDir()
@@ -60,24 +60,24 @@ func startDiskServer(t *testing.T, fsType, durability string) *diskServer {
 func TestPowerCuts(t *testing.T) {
 	for _, tt := range []struct {
 		fsType, durability string
-		lossWindow         time.Duration // how long after its receipt a message may still be lost
-		cuts               int
-		backlog            bool
+		allowedLossPeriod  time.Duration // how long after its receipt a message may still be lost
+		cutCount           int
+		buildBacklog       bool
 	}{
-		{"xfs", "fsync", 0, *cuts, false},
-		{"ext4", "fsync", 0, *cuts * 2 / 3, false},
+		{"xfs", "fsync", 0, *cutCount, false},
+		{"ext4", "fsync", 0, *cutCount * 2 / 3, false},
 		{"xfs", "os", 4 * time.Second, 12, false}, // The goal is 1 s; the rest is a margin for busy machines.
 		{"ext4", "os", 4 * time.Second, 12, false},
-		{"xfs", "fsync", 0, *cuts / 3, true},
-		{"ext4", "fsync", 0, *cuts / 3, true},
+		{"xfs", "fsync", 0, *cutCount / 3, true},
+		{"ext4", "fsync", 0, *cutCount / 3, true},
 	} {
 		name := tt.fsType + " " + tt.durability
-		if tt.backlog {
+		if tt.buildBacklog {
 			name = "backlog " + name
 		}
 		t.Run(name, func(t *testing.T) {
 			s := startDiskServer(t, tt.fsType, tt.durability)
-			l := &load{disk: s.disk, srv: s.srv, lossWindow: tt.lossWindow, backlog: tt.backlog}
+			l := &load{disk: s.disk, srv: s.srv, allowedLossPeriod: tt.allowedLossPeriod, buildBacklog: tt.buildBacklog}
 			l.run(t)
 			lastOp := s.opCount.Load()
 			s.stop()
@@ -85,24 +85,24 @@ func TestPowerCuts(t *testing.T) {
 				t.Fatalf("the log of natstomp:\n%s", s.srv.LogTail(50))
 			}
 			var total cutResult
-			s.simulateCuts(chooseCutPoints(l, lastOp, tt.cuts), func(cutPoint uint64, survival cacheSurvival, content []byte) {
+			s.simulateCuts(chooseCutPoints(l, lastOp, tt.cutCount), func(cutPoint uint64, survival cacheSurvival, content []byte) {
 				r := l.checkImage(t, cutPoint, content)
 				t.Logf("cut after %6d operations, %s of the cache kept: %+v", cutPoint, survival, r)
 				total.add(r)
 			})
-			t.Logf("%d cuts: %+v", tt.cuts, total)
+			t.Logf("%d cuts: %+v", tt.cutCount, total)
 			if total.Lost+total.Unflagged+total.MissingQueues > 0 {
 				t.Errorf("a RECEIPT was wrong, or a second delivery not flagged: %+v", total)
 			}
-			if tt.lossWindow > 0 && total.LostInWindow == 0 {
+			if tt.allowedLossPeriod > 0 && total.LostInWindow == 0 {
 				t.Error("no recent message was lost, so the test proves nothing")
 			}
 		})
 	}
 }
 
-// chooseCutPoints returns n random cut points in ascending order. A third of them fall after the end of sending, or all
-// of them if l.backlog is set.
+// chooseCutPoints returns n random moments for power cuts, as disk operation counts in ascending order. A third of them
+// fall after the end of sending. If l.buildBacklog is set, all of them do.
 func chooseCutPoints(l *load, lastOp uint64, n int) []uint64 {
 	firstOp := lastOp
 	for _, h := range l.histories {
@@ -112,7 +112,7 @@ func chooseCutPoints(l *load, lastOp uint64, n int) []uint64 {
 	}
 	cutPoints := make([]uint64, n)
 	for i := range cutPoints {
-		if i%3 == 0 || l.backlog {
+		if i%3 == 0 || l.buildBacklog {
 			cutPoints[i] = l.sendingEndedAt + rand.Uint64N(lastOp-l.sendingEndedAt+1)
 		} else {
 			cutPoints[i] = firstOp + rand.Uint64N(l.sendingEndedAt-firstOp+1)
@@ -126,8 +126,8 @@ func chooseCutPoints(l *load, lastOp uint64, n int) []uint64 {
 type cutResult struct {
 	// Receipted is the number of messages that must have survived.
 	Receipted int
-	// Lost is the number of those messages that are missing. LostInWindow is the number of missing messages that were
-	// still within the allowed loss window.
+	// Lost is the number of messages that must have survived but are missing. LostInWindow is the number of missing
+	// messages that were confirmed so shortly before the cut that their loss is allowed.
 	Lost, LostInWindow int
 	// AckedButRedelivered is the number of acked messages that were delivered again.
 	AckedButRedelivered int
@@ -146,7 +146,8 @@ func (r *cutResult) add(other cutResult) {
 	r.MissingQueues += other.MissingQueues
 }
 
-// checkImage starts natstomp on the disk image of a cut after cutPoint operations, and reads all queues.
+// checkImage starts natstomp on the disk image that a power cut leaves after cutPoint disk operations. It reads all
+// queues and counts the lost and redelivered messages.
 func (l *load) checkImage(t *testing.T, cutPoint uint64, content []byte) (r cutResult) {
 	t.Helper()
 	imageDir := natstest.StoreDir(t)
@@ -169,7 +170,7 @@ func (l *load) checkImage(t *testing.T, cutPoint uint64, content []byte) (r cutR
 			wanted[h.queue] = map[int]bool{}
 		}
 		if h.ackSentAt == 0 || h.ackSentAt > cutPoint {
-			mustSurvive := l.disk.log[cutPoint-1].time.Sub(h.receiptTime) >= l.lossWindow
+			mustSurvive := l.disk.log[cutPoint-1].time.Sub(h.receiptTime) >= l.allowedLossPeriod
 			wanted[h.queue][number] = mustSurvive
 			if mustSurvive {
 				r.Receipted++
@@ -181,7 +182,7 @@ func (l *load) checkImage(t *testing.T, cutPoint uint64, content []byte) (r cutR
 		if wanted[queue] == nil {
 			continue
 		}
-		if _, err := js.Stream(t.Context(), rig.QueueStream("powercut."+strconv.Itoa(queue))); err != nil && l.lossWindow == 0 {
+		if _, err := js.Stream(t.Context(), rig.QueueStream("powercut."+strconv.Itoa(queue))); err != nil && l.allowedLossPeriod == 0 {
 			t.Logf("queue %d: %v", queue, err)
 			r.MissingQueues++
 		}
@@ -240,13 +241,13 @@ func TestDiskWriteErrors(t *testing.T) {
 			}
 			poll.True(t, "the disk is under load", func() bool { return s.opCount.Load() >= 2_000 })
 			s.failWrites.Store(true)
-			notified := 0
+			notifiedSenders := 0
 			for range senderCount {
 				if err := <-sendErrors; err != nil && strings.Contains(err.Error(), "messages cannot be stored") {
-					notified++
+					notifiedSenders++
 				}
 			}
-			if notified == 0 {
+			if notifiedSenders == 0 {
 				t.Error("no sender received the ERROR")
 			}
 			poll.Until(t, func() error {

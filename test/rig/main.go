@@ -13,8 +13,8 @@ import (
 )
 
 // Main runs a package's tests and exits the process. Call it from TestMain. After the tests it calls cleanup, which may
-// be nil, and removes the executables that testserver built. The run fails if cleanup returns an error, or if a
-// goroutine has leaked that leakOptions do not exempt.
+// be nil, and removes the executables that testserver built. The run fails if cleanup returns an error or a goroutine
+// has leaked. leakOptions can exempt goroutines from the leak check.
 func Main(m *testing.M, cleanup func() error, leakOptions ...goleak.Option) {
 	// By default, the race detector makes each child process sleep for a second before it exits.
 	if err := os.Setenv("GORACE", strings.TrimSpace(os.Getenv("GORACE")+" atexit_sleep_ms=0")); err != nil {

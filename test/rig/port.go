@@ -10,8 +10,8 @@ import (
 
 const minPort, portCount = 20_000, 12_000
 
-// FreePorts tries ports in sequence from a random offset. It thus does not hand out a port again while the server of
-// another test is restarting on it.
+// FreePorts tries ports in sequence, starting at the random portOffset. This keeps it from returning the port of
+// another test's server while that server is restarting.
 var (
 	portOffset = rand.IntN(portCount) //nolint:gosec // no secret
 	portsTried atomic.Int64

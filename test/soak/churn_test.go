@@ -42,20 +42,20 @@ func TestChurn(t *testing.T) {
 	}
 	srv := testserver.Start(t, "--nats-embedded-config-file", config, "--log-level", "debug")
 	_, js := natstest.Connect(t, srv.NATSURL)
-	longLived := rig.Connect(t, srv.TCPAddr) // This connection must survive the churn.
-	longLived.SendFrameWithReceipt(rig.Subscribe("k", "/topic/churn/kept"))
+	longLivedClient := rig.Connect(t, srv.TCPAddr) // This connection must survive the churn.
+	longLivedClient.SendFrameWithReceipt(rig.Subscribe("k", "/topic/churn/kept"))
 	runChurn(t, srv, warmUpCycles)
 	client := &http.Client{Timeout: poll.Timeout, Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
-	before := waitForStableValue(t, func() resourceUsage { return measureUsage(t, srv, js, client) })
+	usageBefore := waitForStableValue(t, func() resourceUsage { return measureUsage(t, srv, js, client) })
 	runChurn(t, srv, churnCycles)
 	poll.Until(t, func() error {
-		if after := measureUsage(t, srv, js, client); after != before {
-			return fmt.Errorf("got %+v, want %+v as before", after, before)
+		if after := measureUsage(t, srv, js, client); after != usageBefore {
+			return fmt.Errorf("got %+v, want %+v as before", after, usageBefore)
 		}
 		return nil
 	})
-	longLived.SendFrameWithReceipt(rig.Subscribe("l", "/topic/churn/late"))
+	longLivedClient.SendFrameWithReceipt(rig.Subscribe("l", "/topic/churn/late"))
 	drainChurnQueue(t, srv, js)
 }
 
@@ -68,17 +68,17 @@ func drainChurnQueue(t *testing.T, srv *testserver.Server, js jetstream.JetStrea
 	if err != nil {
 		t.Fatal(err)
 	}
-	stored := int(s.CachedInfo().State.Msgs)
+	storedCount := int(s.CachedInfo().State.Msgs)
 	c := rig.Connect(t, srv.TCPAddr)
 	c.SendFrameWithReceipt(rig.Subscribe("all", "/queue/churn", "ack", "client"))
-	for n := range stored {
+	for n := range storedCount {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
-			t.Fatalf("message %d of %d: %v", n, stored, err)
+			t.Fatalf("message %d of %d: %v", n, storedCount, err)
 		}
 		c.SendFrame(stompclient.New("ACK", "id", f.Get("ack")))
 	}
-	t.Logf("%d messages were left", stored)
+	t.Logf("%d messages were left", storedCount)
 }
 
 // TestChurnGoroutines checks that the churn of TestChurn leaks no goroutines in an in-process server.
@@ -88,11 +88,11 @@ func TestChurnGoroutines(t *testing.T) {
 	server := rig.Start(t, func(c *connector.Config) { c.Logger = nil }) // A captured log would grow on the test's heap.
 	srv := &testserver.Server{TCPAddr: server.ListenerAddr("tcp")}
 	runChurn(t, srv, warmUpCycles)
-	before := waitForStableValue(t, runtime.NumGoroutine)
+	goroutinesBefore := waitForStableValue(t, runtime.NumGoroutine)
 	runChurn(t, srv, churnCycles)
 	poll.Until(t, func() error {
-		if n := runtime.NumGoroutine(); n > before {
-			return fmt.Errorf("%d goroutines, want %d as before", n, before)
+		if n := runtime.NumGoroutine(); n > goroutinesBefore {
+			return fmt.Errorf("%d goroutines, want %d as before", n, goroutinesBefore)
 		}
 		return nil
 	})
@@ -118,11 +118,11 @@ func waitForStableValue[T comparable](t *testing.T, measure func() T) T {
 // runChurn runs count connection cycles, 20 at a time.
 func runChurn(t *testing.T, srv *testserver.Server, count int) {
 	t.Helper()
-	var next atomic.Int64
+	var lastCycle atomic.Int64
 	var group errorGroup
 	for range 20 {
 		group.start(func() error {
-			for i := next.Add(1); i <= int64(count); i = next.Add(1) {
+			for i := lastCycle.Add(1); i <= int64(count); i = lastCycle.Add(1) {
 				scenario := churnScenarios[i%int64(len(churnScenarios))]
 				if err := runCycle(srv, scenario.frames, scenario.disconnect, fmt.Sprint(i)); err != nil {
 					return fmt.Errorf("cycle %d, %s: %w", i, scenario.name, err)
@@ -137,8 +137,10 @@ func runChurn(t *testing.T, srv *testserver.Server, count int) {
 }
 
 // churnScenarios lists the ways in which a client connects and disconnects. The frames are raw bytes in which $ stands
-// for the cycle number. No client acks messages in /queue/churn, so every client that waits for a message there
-// receives one. With ack:auto, by contrast, a closing socket takes some messages with it.
+// for the cycle number.
+//
+// No client acks messages in /queue/churn, so every client that waits for a message there receives one. Scenarios with
+// ack:auto do not wait for a message, because it can be lost when another client closes its socket.
 var churnScenarios = []struct {
 	name       string
 	frames     []string
@@ -206,7 +208,7 @@ var cycleNumberPlaceholder = regexp.MustCompile(`\$`)
 
 // resourceUsage counts the resources that a server process holds.
 type resourceUsage struct {
-	descriptors, subscriptions, connections, consumers, pullRequests int
+	fileDescriptors, subscriptions, connections, consumers, pullRequests int
 }
 
 func measureUsage(t *testing.T, srv *testserver.Server, js jetstream.JetStream, client *http.Client) resourceUsage {
@@ -229,7 +231,7 @@ func measureUsage(t *testing.T, srv *testserver.Server, js jetstream.JetStream, 
 	queryNATSMonitor(t, srv, client, "/subsz", &subs)
 	queryNATSMonitor(t, srv, client, "/connz", &conns)
 	u.subscriptions, u.connections = subs.Subscriptions, conns.Connections
-	u.descriptors = srv.OpenFileCount(t)
+	u.fileDescriptors = srv.OpenFileCount(t)
 	return u
 }
 

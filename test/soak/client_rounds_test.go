@@ -13,7 +13,7 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// The heap baseline is measured after warmUpRounds of the totalRounds.
+// TestClientRoundsDoNotLeak runs totalRounds rounds. It measures the baseline heap size after the first warmUpRounds.
 const totalRounds, warmUpRounds = 12, 4
 
 var (
@@ -29,10 +29,10 @@ func TestClientRoundsDoNotLeak(t *testing.T) {
 	tier.Long(t)
 	server := rig.Start(t, func(c *connector.Config) { c.Logger = nil }) // A captured log would grow on the test's heap.
 	srv := &testserver.Server{TCPAddr: server.ListenerAddr("tcp")}
-	runRound := func(number int) {
+	runRound := func(round int) {
 		conns := make([]*stompclient.Conn, clientsPerRound)
 		for i := range conns {
-			uniqueName := fmt.Sprintf("%d-%d", number, i)
+			uniqueName := fmt.Sprintf("%d-%d", round, i)
 			conns[i] = openRoundClient(t, srv, uniqueName)
 		}
 		for i, c := range conns {
@@ -50,23 +50,23 @@ func TestClientRoundsDoNotLeak(t *testing.T) {
 			return nil
 		})
 	}
-	for number := range warmUpRounds {
-		runRound(number)
+	for round := range warmUpRounds {
+		runRound(round)
 	}
-	goroutines, before := waitForStableValue(t, runtime.NumGoroutine), liveHeapBytes()
-	for number := warmUpRounds; number < totalRounds; number++ {
-		runRound(number)
+	goroutinesBefore, heapBefore := waitForStableValue(t, runtime.NumGoroutine), liveHeapBytes()
+	for round := warmUpRounds; round < totalRounds; round++ {
+		runRound(round)
 	}
 	poll.Until(t, func() error {
-		if n := runtime.NumGoroutine(); n > goroutines {
-			return fmt.Errorf("%d goroutines, want %d as before", n, goroutines)
+		if n := runtime.NumGoroutine(); n > goroutinesBefore {
+			return fmt.Errorf("%d goroutines, want %d as before", n, goroutinesBefore)
 		}
-		if after := liveHeapBytes(); after > before+maxHeapGrowth {
-			return fmt.Errorf("a heap of %d KiB, want %d KiB as before and %d KiB more at most", after>>10, before>>10, maxHeapGrowth>>10)
+		if after := liveHeapBytes(); after > heapBefore+maxHeapGrowth {
+			return fmt.Errorf("a heap of %d KiB, want %d KiB as before and %d KiB more at most", after>>10, heapBefore>>10, maxHeapGrowth>>10)
 		}
 		return nil
 	})
-	t.Logf("a heap of %d KiB before, %d KiB after %d clients", before>>10, liveHeapBytes()>>10, (totalRounds-warmUpRounds)*clientsPerRound)
+	t.Logf("a heap of %d KiB before, %d KiB after %d clients", heapBefore>>10, liveHeapBytes()>>10, (totalRounds-warmUpRounds)*clientsPerRound)
 }
 
 // openRoundClient opens a session that uses uniqueName for its login, a topic, a group, a reply destination and an open

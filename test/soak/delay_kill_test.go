@@ -27,16 +27,16 @@ const (
 // use.
 type delayTracker struct {
 	mu         sync.Mutex
-	due        map[string]time.Time // earliest allowed delivery time
+	dueTimes   map[string]time.Time // earliest allowed delivery time
 	receipted  map[string]bool
-	sequences  map[string]string // x-seq header of the latest delivery
+	seqByBody  map[string]string // x-seq header of the latest delivery
 	violations []string
 }
 
 func (d *delayTracker) recordSend(body string, due time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.due[body] = due
+	d.dueTimes[body] = due
 }
 
 func (d *delayTracker) recordReceipts(bodies ...string) {
@@ -47,19 +47,19 @@ func (d *delayTracker) recordReceipts(bodies ...string) {
 	}
 }
 
-// recordDelivery records a delivery, and a violation if the message is early or was stored twice.
+// recordDelivery records a delivered message. It also records a violation if the message is early or was stored twice.
 func (d *delayTracker) recordDelivery(f stompclient.Frame) {
 	now := time.Now()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	body := string(f.Body)
-	if due := d.due[body]; now.Before(due) {
+	if due := d.dueTimes[body]; now.Before(due) {
 		d.violations = append(d.violations, fmt.Sprintf("%q came %s early", body, due.Sub(now)))
 	}
-	if seq, ok := d.sequences[body]; ok && seq != f.Get("x-seq") {
+	if seq, ok := d.seqByBody[body]; ok && seq != f.Get("x-seq") {
 		d.violations = append(d.violations, fmt.Sprintf("%q was stored twice, at %s and %s", body, seq, f.Get("x-seq")))
 	}
-	d.sequences[body] = f.Get("x-seq")
+	d.seqByBody[body] = f.Get("x-seq")
 }
 
 // checkAllDelivered returns an error if a receipted message has not been delivered yet.
@@ -68,7 +68,7 @@ func (d *delayTracker) checkAllDelivered() error {
 	defer d.mu.Unlock()
 	n := 0
 	for body := range d.receipted {
-		if _, ok := d.sequences[body]; !ok {
+		if _, ok := d.seqByBody[body]; !ok {
 			n++
 		}
 	}
@@ -84,13 +84,13 @@ func TestDelayKill(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	srv := testserver.Start(t)
-	tracker := &delayTracker{due: make(map[string]time.Time), receipted: make(map[string]bool), sequences: make(map[string]string)}
+	tracker := &delayTracker{dueTimes: make(map[string]time.Time), receipted: make(map[string]bool), seqByBody: make(map[string]string)}
 	for round := range delayKillCount {
 		group := &errorGroup{}
-		for q := range delayQueueCount {
-			queue := fmt.Sprint("/queue/delay/kill/", q)
-			name := fmt.Sprintf("round %d queue %d", round, q)
-			r := rand.New(rand.NewPCG(uint64(round), uint64(q)))
+		for queueIndex := range delayQueueCount {
+			queue := fmt.Sprint("/queue/delay/kill/", queueIndex)
+			name := fmt.Sprintf("round %d queue %d", round, queueIndex)
+			r := rand.New(rand.NewPCG(uint64(round), uint64(queueIndex)))
 			group.start(func() error { return ignoreDisconnect(produceDelayed(srv, tracker, queue, name, r)) })
 			group.start(func() error { return ignoreDisconnect(consumeDelayed(srv, tracker, queue)) })
 		}
@@ -106,7 +106,7 @@ func TestDelayKill(t *testing.T) {
 	for q := range delayQueueCount {
 		c := rig.Connect(t, srv.TCPAddr)
 		// The goroutine exits when the connection is closed.
-		go func() { _ = consumeDelayedOn(c.Conn, tracker, fmt.Sprint("/queue/delay/kill/", q)) }()
+		go func() { _ = consumeDelayedOnConn(c.Conn, tracker, fmt.Sprint("/queue/delay/kill/", q)) }()
 	}
 	time.Sleep(maxDelayMillis * time.Millisecond) // Wait until every message is due.
 	if err := poll.Wait(tracker.checkAllDelivered); err != nil {
@@ -114,7 +114,7 @@ func TestDelayKill(t *testing.T) {
 	}
 	tracker.mu.Lock()
 	defer tracker.mu.Unlock()
-	t.Logf("%d messages receipted, %d delivered", len(tracker.receipted), len(tracker.sequences))
+	t.Logf("%d messages receipted, %d delivered", len(tracker.receipted), len(tracker.seqByBody))
 	if len(tracker.receipted) < 1000 {
 		t.Errorf("only %d messages were receipted", len(tracker.receipted))
 	}
@@ -125,7 +125,7 @@ func TestDelayKill(t *testing.T) {
 
 // produceDelayed sends delayed messages until the connection is closed. Some have a deduplication ID, and some are part
 // of a transaction.
-func produceDelayed(srv *testserver.Server, tracker *delayTracker, queue, name string, r *rand.Rand) error {
+func produceDelayed(srv *testserver.Server, tracker *delayTracker, queue, producerName string, r *rand.Rand) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
@@ -135,7 +135,7 @@ func produceDelayed(srv *testserver.Server, tracker *delayTracker, queue, name s
 		var bodies []string
 		var frames []byte
 		addMessage := func(nameValue ...string) {
-			body := fmt.Sprintf("%s message %d.%d", name, n, len(bodies))
+			body := fmt.Sprintf("%s message %d.%d", producerName, n, len(bodies))
 			delay := r.IntN(maxDelayMillis) + 1
 			tracker.recordSend(body, time.Now().Add(time.Duration(delay)*time.Millisecond))
 			bodies = append(bodies, body)
@@ -152,7 +152,7 @@ func produceDelayed(srv *testserver.Server, tracker *delayTracker, queue, name s
 			frames = append(frames, stompclient.New("COMMIT", "transaction", "t", "receipt", receipt).Encode("1.2")...)
 			// The delay starts at COMMIT, so the recorded due times are still lower bounds.
 		case 1:
-			addMessage("receipt", receipt, "x-dedup-id", name+receipt)
+			addMessage("receipt", receipt, "x-dedup-id", producerName+receipt)
 		default:
 			addMessage("receipt", receipt, "expiration", "3600000")
 		}
@@ -176,10 +176,10 @@ func consumeDelayed(srv *testserver.Server, tracker *delayTracker, queue string)
 		return err
 	}
 	defer c.Close()
-	return consumeDelayedOn(c, tracker, queue)
+	return consumeDelayedOnConn(c, tracker, queue)
 }
 
-func consumeDelayedOn(c *stompclient.Conn, tracker *delayTracker, queue string) error {
+func consumeDelayedOnConn(c *stompclient.Conn, tracker *delayTracker, queue string) error {
 	if err := c.Send(rig.Subscribe("c", queue, "ack", "client-individual")); err != nil {
 		return err
 	}
@@ -218,7 +218,7 @@ func TestExpiryKill(t *testing.T) {
 			expiryTimes[body] = time.Now().Add(time.Duration(ttlMillis) * time.Millisecond)
 			c.SendFrame(f)
 			if f, err := c.Read(poll.Timeout); err != nil || f.Command != "RECEIPT" {
-				t.Fatal(unexpectedRead(f, err, "a RECEIPT"))
+				t.Fatal(unexpectedReadError(f, err, "a RECEIPT"))
 			}
 		}
 		srv.Kill()
@@ -226,26 +226,26 @@ func TestExpiryKill(t *testing.T) {
 			t.Fatal(err)
 		}
 		c = rig.Connect(t, srv.TCPAddr)
-		before := time.Now()
+		browseStart := time.Now()
 		c.SendFrame(rig.Subscribe("b", queue, "browser", "true"))
 		browsed := make(map[string]bool)
 		for {
 			f, err := c.Read(poll.Timeout)
 			if err != nil || f.Command != "MESSAGE" {
-				t.Fatal(unexpectedRead(f, err, "a MESSAGE"))
+				t.Fatal(unexpectedReadError(f, err, "a MESSAGE"))
 			}
 			if f.Get("browser") == "end" {
 				break
 			}
 			browsed[string(f.Body)] = true
 		}
-		after := time.Now()
+		browseEnd := time.Now()
 		for body, expiry := range expiryTimes {
-			if expiry.After(after) && !browsed[body] {
-				t.Errorf("round %d: %s expired %s early", round, body, expiry.Sub(after))
+			if expiry.After(browseEnd) && !browsed[body] {
+				t.Errorf("round %d: %s expired %s early", round, body, expiry.Sub(browseEnd))
 			}
-			if expiry.Before(before.Add(-3*time.Second)) && browsed[body] {
-				t.Errorf("round %d: %s is still present %s after its expiry", round, body, before.Sub(expiry))
+			if expiry.Before(browseStart.Add(-3*time.Second)) && browsed[body] {
+				t.Errorf("round %d: %s is still present %s after its expiry", round, body, browseStart.Sub(expiry))
 			}
 		}
 		t.Logf("round %d: browsed %d of %d messages", round, len(browsed), len(expiryTimes))

@@ -17,8 +17,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// delayedCount is the size of TestManyDelayed. natstomp supports 100,000 delayed messages, but that takes too long for
-// a routine run.
+// delayedCount is the number of delayed messages in TestManyDelayed. natstomp supports 100,000 of them, but that many
+// take too long for a routine run.
 var delayedCount = flag.Int("delayed", shrinkForRace(20_000), "number of delayed messages in TestManyDelayed")
 
 // TestManyDelayed checks that many messages delayed by an hour use almost no CPU in a queue that has a consumer, also
@@ -29,7 +29,8 @@ func TestManyDelayed(t *testing.T) {
 		messagesPerCommit = 800
 		queue             = "/queue/delay/many"
 		idleDuration      = 3 * time.Second
-		// maxCores is above the usual 0.1 cores, and far below the cost of redelivering the messages in a loop.
+		// maxCores is the highest allowed CPU usage, in cores, while the messages wait. The usual value is 0.1.
+		// Redelivering the messages in a loop would use far more than this limit.
 		maxCores = 0.5
 	)
 	srv := testserver.Start(t)
@@ -47,16 +48,16 @@ func TestManyDelayed(t *testing.T) {
 		sub.Subscribe("s", queue, "ack", "client-individual", "prefetch-count", "1")
 		_, js := natstest.Connect(t, srv.NATSURL)
 		for pending := consumerInfo(t, js, "delay.many").NumPending; pending > 0; { // Wait for as long as there is progress.
-			before := pending
+			previousPending := pending
 			poll.True(t, "the number of pending messages decreases", func() bool {
 				pending = consumerInfo(t, js, "delay.many").NumPending
-				return pending < before
+				return pending < previousPending
 			})
 		}
 		t.Logf("%s: all delayed messages were requeued after %s", phase, time.Since(begin).Round(time.Millisecond))
-		before := srv.CPUTime()
+		cpuBefore := srv.CPUTime()
 		time.Sleep(idleDuration) // Measure the CPU time used while the messages wait.
-		if cores := (srv.CPUTime() - before).Seconds() / idleDuration.Seconds(); cores > maxCores {
+		if cores := (srv.CPUTime() - cpuBefore).Seconds() / idleDuration.Seconds(); cores > maxCores {
 			t.Errorf("%s: %.2f cores while they wait, want at most %.2f", phase, cores, maxCores)
 		} else {
 			t.Logf("%s: %.2f cores while they wait", phase, cores)
@@ -75,14 +76,14 @@ func TestManyDelayed(t *testing.T) {
 // summary of how late they were.
 func checkShortDelays(t *testing.T, srv *testserver.Server, sub *rig.Client, queue string) string {
 	t.Helper()
-	const messages = 500
+	const messageCount = 500
 	pub := rig.Connect(t, srv.TCPAddr)
-	for i := range messages {
+	for i := range messageCount {
 		delay := 1_000 + 4*i
 		due := time.Now().Add(time.Duration(delay) * time.Millisecond).UnixNano()
 		pub.SendFrame(rig.Send(queue, strconv.FormatInt(due, 10), "x-delay", strconv.Itoa(delay)))
 	}
-	lateness := make([]time.Duration, messages)
+	lateness := make([]time.Duration, messageCount)
 	for i := range lateness {
 		f := sub.ExpectFrame("MESSAGE")
 		due, err := strconv.ParseInt(string(f.Body), 10, 64)
@@ -90,18 +91,18 @@ func checkShortDelays(t *testing.T, srv *testserver.Server, sub *rig.Client, que
 			t.Errorf("%q came %s early", f.Body, -lateness[i])
 		}
 		ack := []string{"id", f.Get("ack")}
-		if i == messages-1 {
+		if i == messageCount-1 {
 			ack = append(ack, "receipt", "last")
 		}
 		sub.SendFrame(stompclient.New("ACK", ack...))
 	}
-	// Wait until the acks are confirmed. Otherwise a kill would requeue some messages, and they would use up the
-	// prefetch of the next client.
+	// Wait until the server has confirmed the acks. Otherwise killing the server would requeue some messages, which
+	// would fill the prefetch limit of the next client.
 	for f := sub.ReadAny(); f.Command != "RECEIPT"; {
 		f = sub.ReadAny()
 	}
 	slices.Sort(lateness)
-	return fmt.Sprintf("late by %s (median), %s (p99)", lateness[messages/2], lateness[messages*99/100])
+	return fmt.Sprintf("late by %s (median), %s (p99)", lateness[messageCount/2], lateness[messageCount*99/100])
 }
 
 // TestDelayedBesideTraffic checks that delayed messages all arrive, and none early, in a queue that also carries up to

@@ -20,20 +20,21 @@ const (
 	massDropMessages  = 6_000
 )
 
-// TestDropManyAtOnce disconnects 30 consumers of one queue at the same time, each during a pull of 1,000 messages,
-// while a producer is still sending. It checks that the remaining consumer receives all their unacked messages, flagged
-// as redelivered and without waiting for the ack wait. The order is not checked, because a requeued message may go to
-// another consumer that is about to disconnect.
+// TestDropManyAtOnce disconnects 30 consumers of one queue at the same time, while a producer is still sending. Each
+// consumer has a prefetch of 1,000 messages. The test checks that the remaining consumer receives all their unacked
+// messages, flagged as redelivered, before the JetStream ack wait expires.
+//
+// The order is not checked, because a requeued message may go to another consumer that is about to disconnect.
 func TestDropManyAtOnce(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t)
 	const queue = "/queue/drop/many"
 	producer := rig.Connect(t, srv.TCPAddr)
 	fillQueue(t, producer, queue, massDropMessages/2, 100)
-	deliveries := &massDropLog{receivers: map[int][]int{}}
-	victims := make([]*victim, massDropConsumers)
+	deliveries := &massDropLog{victimsByMessage: map[int][]int{}}
+	victims := make([]*droppedConsumer, massDropConsumers)
 	for i := range victims {
-		victims[i] = &victim{conn: rig.Connect(t, srv.TCPAddr), ackMode: []string{"client", "client-individual"}[i%2], received: map[int]bool{}, acked: map[int]bool{}}
+		victims[i] = &droppedConsumer{conn: rig.Connect(t, srv.TCPAddr), ackMode: []string{"client", "client-individual"}[i%2], received: map[int]bool{}, acked: map[int]bool{}}
 		victims[i].conn.SendFrameWithReceipt(rig.Subscribe("v", queue, "ack", victims[i].ackMode, "prefetch-count", fmt.Sprint(pullSize)))
 	}
 	survivor := rig.Connect(t, srv.TCPAddr)
@@ -47,7 +48,7 @@ func TestDropManyAtOnce(t *testing.T) {
 		return nil
 	})
 	for i, v := range victims {
-		group.start(func() error { return deliveries.readAndDrop(i, v) })
+		group.start(func() error { return deliveries.readThenReset(i, v) })
 	}
 	survivor.SendFrameWithReceipt(rig.Subscribe("r", queue, "ack", "client-individual", "prefetch-count", "1000"))
 	if err := deliveries.consumeAll(survivor.Conn); err != nil {
@@ -64,7 +65,7 @@ func TestDropManyAtOnce(t *testing.T) {
 // massDropLog records the messages that the dropped consumers and the surviving consumer received.
 type massDropLog struct {
 	mu                 sync.Mutex
-	receivers          map[int][]int      // guarded by mu; message number to the victims that received it
+	victimsByMessage   map[int][]int      // Guarded by mu. Maps a message number to the indexes of the victims that received it.
 	survivorDeliveries []survivorDelivery // owned by consumeAll until it returns
 }
 
@@ -73,8 +74,8 @@ type survivorDelivery struct {
 	redelivered bool
 }
 
-// readAndDrop reads a number of messages that depends on the victim's index i, and then resets the connection.
-func (l *massDropLog) readAndDrop(i int, v *victim) error {
+// readThenReset reads up to 3*i messages as v, the consumer with index i, and then resets its connection.
+func (l *massDropLog) readThenReset(i int, v *droppedConsumer) error {
 	for range i * 3 {
 		f, err := v.conn.Expect("MESSAGE", 500*time.Millisecond)
 		var timeout net.Error
@@ -86,7 +87,7 @@ func (l *massDropLog) readAndDrop(i int, v *victim) error {
 		}
 		number := v.recordMessage(f)
 		l.mu.Lock()
-		l.receivers[number] = append(l.receivers[number], i)
+		l.victimsByMessage[number] = append(l.victimsByMessage[number], i)
 		l.mu.Unlock()
 	}
 	return v.conn.Reset()
@@ -120,7 +121,7 @@ func (l *massDropLog) consumeAll(c *stompclient.Conn) error {
 func (l *massDropLog) checkRedeliveredFlags() error {
 	requeued := 0
 	for _, r := range l.survivorDeliveries {
-		receivers := l.receivers[r.number]
+		receivers := l.victimsByMessage[r.number]
 		if len(receivers) > 0 && !r.redelivered {
 			return fmt.Errorf("message %d had been delivered to victims %v and came without redelivered:true", r.number, receivers)
 		}

@@ -16,26 +16,27 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
+// pullSize is both the number of messages in each test queue and the prefetch of a consumer that is dropped.
 const pullSize = 1_000
 
-// maxRequeueDelay is how much longer than in the baseline another consumer may take to receive 99 % of the messages
-// of a dropped consumer.
+// maxRequeueDelay limits how slowly the messages of a disconnected consumer are redelivered. The time until another
+// consumer has 99 % of them may exceed the time for new messages by at most this much.
 var maxRequeueDelay = extendForRace(50 * time.Millisecond)
 
-// dropMethods lists the ways in which a consumer leaves. readsAll is set if the consumer reads everything that reached
-// its socket. confirmed is set if the server confirms that the consumer has left.
+// dropMethods lists the ways in which a consumer leaves. readsAllMessages is set if the consumer reads everything that
+// reached its socket. confirmedByServer is set if the server confirms that the consumer has left.
 var dropMethods = []struct {
-	name                string
-	readsAll, confirmed bool
-	drop                func(v *victim) error
+	name                                string
+	readsAllMessages, confirmedByServer bool
+	drop                                func(v *droppedConsumer) error
 }{
-	{"close", false, false, func(v *victim) error { return v.conn.Close() }},
-	{"reset", false, false, func(v *victim) error { return v.conn.Reset() }},
-	{"half-close", true, false, (*victim).halfClose},
-	{"unsubscribe", true, true, func(v *victim) error {
+	{"close", false, false, func(v *droppedConsumer) error { return v.conn.Close() }},
+	{"reset", false, false, func(v *droppedConsumer) error { return v.conn.Reset() }},
+	{"half-close", true, false, (*droppedConsumer).halfClose},
+	{"unsubscribe", true, true, func(v *droppedConsumer) error {
 		return v.leave(stompclient.New("UNSUBSCRIBE", "id", "v", "receipt", "bye"))
 	}},
-	{"disconnect", true, true, func(v *victim) error { return v.leave(stompclient.New("DISCONNECT", "receipt", "bye")) }},
+	{"disconnect", true, true, func(v *droppedConsumer) error { return v.leave(stompclient.New("DISCONNECT", "receipt", "bye")) }},
 }
 
 // TestDropDuringPull drops 39 consumers one after the other, each during a pull of 1,000 messages. It checks that
@@ -55,22 +56,23 @@ func TestDropDuringPull(t *testing.T) {
 	})
 }
 
-// dropConsumers drops a consumer for each combination of ack mode and drop method, and repeats each combination.
-func dropConsumers(t *testing.T, srv *testserver.Server, repetitions int, inOrder bool) {
+// dropConsumers disconnects a consumer for each combination of ack mode and drop method, repetitions times each. It
+// checks how quickly the next consumer receives the messages and, if checkOrder is set, their order.
+func dropConsumers(t *testing.T, srv *testserver.Server, repetitions int, checkOrder bool) {
 	t.Helper()
 	producer := rig.Connect(t, srv.TCPAddr)
 	var latencies, baselines []time.Duration
 	for _, mode := range []string{"auto", "client", "client-individual"} {
 		for _, method := range dropMethods {
-			if mode == "auto" && !method.readsAll {
+			if mode == "auto" && !method.readsAllMessages {
 				continue // With ack:auto unread messages in the socket are lost, so the expected set is unknown.
 			}
 			for range repetitions {
 				round := len(latencies) + 1
 				name := fmt.Sprintf("%d-%s-%s", round, mode, method.name)
 				queue := "/queue/drop/" + name
-				fillQueue(t, producer, queue, pullSize, bodySize[mode])
-				v := &victim{conn: rig.Connect(t, srv.TCPAddr), ackMode: mode, received: map[int]bool{}, acked: map[int]bool{}, anyOrder: !inOrder}
+				fillQueue(t, producer, queue, pullSize, bodySizeByAckMode[mode])
+				v := &droppedConsumer{conn: rig.Connect(t, srv.TCPAddr), ackMode: mode, received: map[int]bool{}, acked: map[int]bool{}, allowAnyOrder: !checkOrder}
 				// Vary the number of messages read, from none to most of the pull.
 				if err := v.consume(queue, (round*137)%700); err != nil {
 					t.Fatalf("%s: %v", name, err)
@@ -80,7 +82,7 @@ func dropConsumers(t *testing.T, srv *testserver.Server, repetitions int, inOrde
 				if err := method.drop(v); err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}
-				arrivals, err := v.consumeRequeued(survivor.Conn, queue, method.confirmed)
+				arrivals, err := v.consumeRequeued(survivor.Conn, queue, method.confirmedByServer)
 				if err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}
@@ -100,9 +102,9 @@ func dropConsumers(t *testing.T, srv *testserver.Server, repetitions int, inOrde
 	}
 }
 
-// bodySize is the message size for each ack mode. With ack:auto it is large, so that the messages do not all fit into
-// the socket, and count as acked, before the consumer is dropped.
-var bodySize = map[string]int{"auto": 8 << 10, "client": 100, "client-individual": 100}
+// bodySizeByAckMode is the message size in bytes for each ack mode. With ack:auto a message counts as acked once it is
+// written to the socket. The size is therefore large, so that the messages do not all fit into the socket.
+var bodySizeByAckMode = map[string]int{"auto": 8 << 10, "client": 100, "client-individual": 100}
 
 // fillQueue stores count messages, numbered from 1.
 func fillQueue(tb testing.TB, producer *rig.Client, queue string, count, size int) {
@@ -126,10 +128,10 @@ func quantile(durations []time.Duration, q float64) time.Duration {
 // measureBaseline returns the time after SUBSCRIBE by which 99 % of 1,000 new messages have arrived.
 func measureBaseline(t *testing.T, srv *testserver.Server, producer *rig.Client, queue string) time.Duration {
 	t.Helper()
-	fillQueue(t, producer, queue, pullSize, bodySize["client"])
+	fillQueue(t, producer, queue, pullSize, bodySizeByAckMode["client"])
 	r := rig.Connect(t, srv.TCPAddr)
 	defer r.Close()
-	v := &victim{droppedAt: time.Now()}
+	v := &droppedConsumer{droppedAt: time.Now()}
 	arrivals, err := v.consumeRequeued(r.Conn, queue, true)
 	if err != nil {
 		t.Fatal(err)
@@ -137,20 +139,20 @@ func measureBaseline(t *testing.T, srv *testserver.Server, producer *rig.Client,
 	return quantile(arrivals, 0.99)
 }
 
-// victim is a consumer that the test disconnects while it has unacked messages.
-type victim struct {
+// droppedConsumer is a consumer that the test disconnects while it has unacked messages.
+type droppedConsumer struct {
 	conn      *rig.Client
 	ackMode   string
 	received  map[int]bool // numbers of the messages read from the socket
 	acked     map[int]bool // numbers of the messages whose ACK was confirmed
 	droppedAt time.Time
-	// anyOrder allows the requeued messages to arrive in any order.
-	anyOrder bool
+	// allowAnyOrder allows the requeued messages to arrive in any order.
+	allowAnyOrder bool
 }
 
-// consume subscribes and reads count messages while more are in flight. In the client ack modes it sends one ACK with a
-// receipt after a third of them.
-func (v *victim) consume(queue string, count int) error {
+// consume subscribes to queue and reads count messages, leaving the others in flight. Unless the ack mode is auto, it
+// sends one ACK after a third of count and waits for the receipt.
+func (v *droppedConsumer) consume(queue string, count int) error {
 	if err := v.conn.Confirm(rig.Subscribe("v", queue, "ack", v.ackMode, "prefetch-count", fmt.Sprint(pullSize)), poll.Timeout); err != nil {
 		return err
 	}
@@ -177,14 +179,14 @@ func (v *victim) consume(queue string, count int) error {
 	return nil
 }
 
-func (v *victim) recordMessage(f stompclient.Frame) int {
+func (v *droppedConsumer) recordMessage(f stompclient.Frame) int {
 	_, number, _ := parsePayload(f.Body) // A body that cannot be parsed yields 0, which no check expects.
 	v.received[number] = true
 	return number
 }
 
 // readUntilReceipt records messages until the RECEIPT with the given ID arrives.
-func (v *victim) readUntilReceipt(id string) error {
+func (v *droppedConsumer) readUntilReceipt(id string) error {
 	for {
 		f, err := v.conn.Read(poll.Timeout)
 		switch {
@@ -200,7 +202,7 @@ func (v *victim) readUntilReceipt(id string) error {
 }
 
 // leave sends f, an UNSUBSCRIBE or DISCONNECT with receipt:bye, and waits for the RECEIPT.
-func (v *victim) leave(f stompclient.Frame) error {
+func (v *droppedConsumer) leave(f stompclient.Frame) error {
 	if err := v.conn.Send(f); err != nil {
 		return err
 	}
@@ -210,7 +212,7 @@ func (v *victim) leave(f stompclient.Frame) error {
 }
 
 // halfClose closes the sending direction and reads the remaining messages, which count as acked with ack:auto.
-func (v *victim) halfClose() error {
+func (v *droppedConsumer) halfClose() error {
 	if err := v.conn.NetConn().(*net.TCPConn).CloseWrite(); err != nil {
 		return err
 	}
@@ -224,7 +226,7 @@ func (v *victim) halfClose() error {
 			v.recordMessage(f)
 		case err == nil:
 			return fmt.Errorf("got %s, want only messages", f)
-		case errors.Is(err, io.EOF), errors.Is(err, stompclient.ErrWire): // The last frame may be truncated.
+		case errors.Is(err, io.EOF), errors.Is(err, stompclient.ErrInvalidFrame): // The last frame may be truncated.
 			v.droppedAt = time.Now()
 			return nil
 		default:
@@ -233,12 +235,12 @@ func (v *victim) halfClose() error {
 	}
 }
 
-// consumeRequeued reads the messages that the victim left behind on the connection c. It returns the time from the drop
-// to the arrival of each message.
+// consumeRequeued reads, on the connection c, the messages that the dropped consumer v left in the queue. It returns
+// the time from the disconnect to the arrival of each message.
 //
-// If ordered is set, the server already knows of the drop, so all messages must arrive in stream order. Otherwise first
-// deliveries may overtake redeliveries, but each of the two groups must be in order.
-func (v *victim) consumeRequeued(c *stompclient.Conn, queue string, ordered bool) (latencies []time.Duration, err error) {
+// If dropConfirmed is set, the server already knows of the disconnect, so all messages must arrive in stream order.
+// Otherwise first deliveries may overtake redeliveries, but each of the two groups must be in order.
+func (v *droppedConsumer) consumeRequeued(c *stompclient.Conn, queue string, dropConfirmed bool) (latencies []time.Duration, err error) {
 	expected := v.expectedMessages()
 	if err := c.Send(rig.Subscribe("r", queue, "ack", "client-individual", "prefetch-count", fmt.Sprint(2*pullSize))); err != nil {
 		return nil, err
@@ -254,12 +256,12 @@ func (v *victim) consumeRequeued(c *stompclient.Conn, queue string, ordered bool
 		if err != nil || number < 1 || number > pullSize || v.acked[number] {
 			return latencies, fmt.Errorf("got %s, which should not be delivered", f)
 		}
-		flagged := f.Get("redelivered") == "true"
-		if v.received[number] && !flagged {
+		isFlaggedRedelivered := f.Get("redelivered") == "true"
+		if v.received[number] && !isFlaggedRedelivered {
 			return latencies, fmt.Errorf("%d was delivered to the dropped consumer, and now without redelivered:true", number)
 		}
-		if isRedelivery := flagged && !ordered; number <= lastNumber[isRedelivery] && !v.anyOrder {
-			return latencies, fmt.Errorf("message %d came after %d (flagged: %t)", number, lastNumber[isRedelivery], flagged)
+		if isRedelivery := isFlaggedRedelivered && !dropConfirmed; number <= lastNumber[isRedelivery] && !v.allowAnyOrder {
+			return latencies, fmt.Errorf("message %d came after %d (flagged: %t)", number, lastNumber[isRedelivery], isFlaggedRedelivered)
 		} else {
 			lastNumber[isRedelivery] = number
 		}
@@ -275,8 +277,8 @@ func (v *victim) consumeRequeued(c *stompclient.Conn, queue string, ordered bool
 }
 
 // expectedMessages returns the numbers of the messages that the next consumer must receive. With ack:auto this excludes
-// the messages that the victim received, although some of them may be redelivered.
-func (v *victim) expectedMessages() map[int]bool {
+// the messages that v received, although some of them may be redelivered.
+func (v *droppedConsumer) expectedMessages() map[int]bool {
 	expected := map[int]bool{}
 	for n := 1; n <= pullSize; n++ {
 		if !v.acked[n] && (v.ackMode != "auto" || !v.received[n]) {

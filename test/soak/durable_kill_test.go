@@ -34,7 +34,7 @@ func TestDurableKill(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer srv.Kill()
-	l := &durableLog{delivered: map[string]int{}, receipted: map[string]bool{}}
+	l := &durableLog{deliveryCounts: map[string]int{}, receipted: map[string]bool{}}
 	for round := range durableKillCount {
 		l.runRound(t, srv, round, func() { srv.Kill() })
 		if err := srv.Restart(); err != nil {
@@ -52,7 +52,7 @@ func TestDurableKill(t *testing.T) {
 		}
 		c.SendFrame(stompclient.New("ACK", "id", f.Get("ack")))
 	}
-	t.Logf("%d messages receipted, %d delivered, %d of them again", len(l.receipted), len(l.delivered), l.redeliveries)
+	t.Logf("%d messages receipted, %d delivered, %d of them again", len(l.receipted), len(l.deliveryCounts), l.redeliveries)
 	if l.redeliveries == 0 || len(l.receipted) < 100 {
 		t.Error("the kills caused no redeliveries, or there was too little load")
 	}
@@ -63,10 +63,10 @@ func TestDurableKill(t *testing.T) {
 
 // durableLog records receipts and deliveries across all rounds.
 type durableLog struct {
-	mu           sync.Mutex
-	delivered    map[string]int  // guarded by mu; number of deliveries by body
-	receipted    map[string]bool // guarded by mu
-	redeliveries int             // guarded by mu
+	mu             sync.Mutex
+	deliveryCounts map[string]int  // guarded by mu; number of deliveries by body
+	receipted      map[string]bool // guarded by mu
+	redeliveries   int             // guarded by mu
 }
 
 // recordDelivery counts a delivery. It returns an error if a redelivery lacks redelivered:true.
@@ -74,13 +74,13 @@ func (l *durableLog) recordDelivery(f stompclient.Frame) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	body := string(f.Body)
-	l.delivered[body]++
-	if l.delivered[body] == 1 {
+	l.deliveryCounts[body]++
+	if l.deliveryCounts[body] == 1 {
 		return nil
 	}
 	l.redeliveries++
 	if f.Get("redelivered") != "true" {
-		return fmt.Errorf("delivery %d of %s lacks redelivered:true: %s", l.delivered[body], body, f)
+		return fmt.Errorf("delivery %d of %s lacks redelivered:true: %s", l.deliveryCounts[body], body, f)
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ func (l *durableLog) recordDelivery(f stompclient.Frame) error {
 func (l *durableLog) undeliveredBodies() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.DeleteFunc(slices.Collect(maps.Keys(l.receipted)), func(body string) bool { return l.delivered[body] > 0 })
+	return slices.DeleteFunc(slices.Collect(maps.Keys(l.receipted)), func(body string) bool { return l.deliveryCounts[body] > 0 })
 }
 
 func subscribeDurable(t *testing.T, srv *testserver.Server) *rig.Client {
@@ -113,13 +113,13 @@ func (l *durableLog) runRound(t *testing.T, srv *testserver.Server, round int, k
 	group.start(func() error { return l.publish(p.Conn, round) })
 	group.start(func() error { return l.readReceipts(p.Conn) })
 	l.mu.Lock()
-	goal := len(l.receipted) + 500
+	wantReceipts := len(l.receipted) + 500
 	l.mu.Unlock()
 	poll.Until(t, func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if got := len(l.receipted); got < goal {
-			return fmt.Errorf("%d messages receipted, want %d", got, goal)
+		if got := len(l.receipted); got < wantReceipts {
+			return fmt.Errorf("%d messages receipted, want %d", got, wantReceipts)
 		}
 		return nil
 	})

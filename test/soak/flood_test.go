@@ -15,10 +15,11 @@ import (
 )
 
 const (
-	floodConns = 200
-	// maxFloodGrowth is how much the process may grow, in bytes, while floodConns connections send incomplete frames.
-	// If the server allocated each content-length up front, even capped at limits.body, it would grow by 800 MiB.
-	maxFloodGrowth = 160 << 20
+	floodConnCount = 200
+	// maxFloodMemoryGrowth is how much the server's memory may grow, in bytes, while floodConnCount connections send
+	// incomplete frames. If the server allocated each content-length up front, even capped at limits.body, it would
+	// grow by 800 MiB.
+	maxFloodMemoryGrowth = 160 << 20
 )
 
 // TestStatedLengths opens 200 connections that announce bodies they never send, or that send endless headers. It checks
@@ -27,10 +28,10 @@ const (
 // It covers report FR-134 (see test/field/reports_test.go).
 func TestStatedLengths(t *testing.T) {
 	tier.Long(t)
-	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(floodConns+1), "--limits-connect-timeout", "60s")
+	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(floodConnCount+1), "--limits-connect-timeout", "60s")
 	healthy := newEchoClient(t, srv)
 	baseline := healthy.measure(t, func() { waitForRoundTrips(t, healthy, 200) })
-	before := srv.OpenFileCount(t)
+	openFilesBefore := srv.OpenFileCount(t)
 	for _, flood := range []struct {
 		name, version, data string
 		staysOpen           bool // The server waits for the rest of the frame.
@@ -43,9 +44,9 @@ func TestStatedLengths(t *testing.T) {
 		{"a header block", "1.2", "SEND\n" + strings.Repeat("a:"+strings.Repeat("x", 7<<10)+"\n", 8), true},
 		{"endless headers", "1.2", "SEND\n" + strings.Repeat("a:"+strings.Repeat("x", 1<<10)+"\n", 128), false},
 	} {
-		base := resetPeakMemory(t, srv)
+		memoryBefore := resetPeakMemory(t, srv)
 		healthy.checkLatency(t, flood.name, baseline, func() {
-			waitForDescriptors(t, srv, before) // Wait until the previous connections are closed.
+			waitForDescriptors(t, srv, openFilesBefore) // Wait until the previous connections are closed.
 			conns := openFloodConns(t, srv, flood.version, []byte(flood.data))
 			if flood.staysOpen {
 				expectStillOpen(t, conns)
@@ -55,15 +56,15 @@ func TestStatedLengths(t *testing.T) {
 			for _, c := range conns {
 				_ = c.Close()
 			}
-			expectFreeSlots(t, srv, floodConns+1, 1)
+			expectConnectionLimit(t, srv, floodConnCount+1, 1)
 		})
-		growth := srv.Memory(t, "VmHWM") - base
+		growth := srv.Memory(t, "VmHWM") - memoryBefore
 		t.Logf("%s: %d MiB more at the peak", flood.name, growth>>20)
-		if growth > maxFloodGrowth {
-			t.Errorf("%s: the process grew by %d MiB, want at most %d MiB", flood.name, growth>>20, maxFloodGrowth>>20)
+		if growth > maxFloodMemoryGrowth {
+			t.Errorf("%s: the process grew by %d MiB, want at most %d MiB", flood.name, growth>>20, maxFloodMemoryGrowth>>20)
 		}
 	}
-	waitForDescriptors(t, srv, before)
+	waitForDescriptors(t, srv, openFilesBefore)
 }
 
 // resetPeakMemory resets the peak memory (VmHWM) of the process and returns its current resident memory.
@@ -75,10 +76,10 @@ func resetPeakMemory(t *testing.T, srv *testserver.Server) int64 {
 	return srv.Memory(t, "VmRSS")
 }
 
-// openFloodConns opens floodConns connections and sends data on each. If version is set, it sends CONNECT first.
+// openFloodConns opens floodConnCount connections and sends data on each. If version is set, it sends CONNECT first.
 func openFloodConns(t *testing.T, srv *testserver.Server, version string, data []byte) []*stompclient.Conn {
 	t.Helper()
-	conns := make([]*stompclient.Conn, floodConns)
+	conns := make([]*stompclient.Conn, floodConnCount)
 	var group errorGroup
 	for i := range conns {
 		c, err := stompclient.Dial(srv.TCPAddr)
@@ -147,19 +148,19 @@ func waitForDescriptors(t *testing.T, srv *testserver.Server, limit int) {
 func TestSlowloris(t *testing.T) {
 	tier.Long(t)
 	const (
-		sockets = 2_000
-		timeout = 2 * time.Second
+		socketCount = 2_000
+		timeout     = 2 * time.Second
 		// maxCloseDelay is how long after the timeout a socket may be closed on a busy machine.
 		maxCloseDelay = 8 * time.Second
 	)
-	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(sockets+1), "--limits-connect-timeout", timeout.String())
+	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(socketCount+1), "--limits-connect-timeout", timeout.String())
 	healthy := newEchoClient(t, srv)
 	baseline := healthy.measure(t, func() { waitForRoundTrips(t, healthy, 200) })
-	before := srv.OpenFileCount(t)
+	openFilesBefore := srv.OpenFileCount(t)
 	healthy.checkLatency(t, "slowloris", baseline, func() {
-		lifetimes := make([]time.Duration, sockets)
+		lifetimes := make([]time.Duration, socketCount)
 		var group errorGroup
-		for i := range sockets {
+		for i := range socketCount {
 			openedAt := time.Now()
 			c, err := stompclient.Dial(srv.TCPAddr)
 			if err != nil {
@@ -180,16 +181,16 @@ func TestSlowloris(t *testing.T) {
 			t.Error(err)
 		}
 		shortest, longest := quantile(lifetimes, 0), quantile(lifetimes, 1)
-		t.Logf("%d sockets lasted from %v to %v", sockets, shortest, longest)
+		t.Logf("%d sockets lasted from %v to %v", socketCount, shortest, longest)
 		if shortest < timeout {
 			t.Errorf("a socket was closed after %v, before limits.connect_timeout %v", shortest, timeout)
 		}
 		if longest > timeout+maxCloseDelay {
 			t.Errorf("a socket was closed after %v, want limits.connect_timeout %v and at most %v more", longest, timeout, maxCloseDelay)
 		}
-		expectFreeSlots(t, srv, sockets+1, 1)
+		expectConnectionLimit(t, srv, socketCount+1, 1)
 	})
-	waitForDescriptors(t, srv, before)
+	waitForDescriptors(t, srv, openFilesBefore)
 }
 
 // sendConnectSlowly sends an incomplete CONNECT, one byte every 100 ms, until the connection is closed.
@@ -210,7 +211,7 @@ func expectConnectTimeout(c *stompclient.Conn, sendsBytes bool) error {
 	if sendsBytes {
 		f, err := c.Read(poll.Timeout)
 		if err != nil || f.Command != "ERROR" || !strings.Contains(f.Get("message"), "limits.connect_timeout") {
-			return unexpectedRead(f, err, "the ERROR limits.connect_timeout")
+			return unexpectedReadError(f, err, "the ERROR limits.connect_timeout")
 		}
 	}
 	return c.ExpectClose(poll.Timeout)

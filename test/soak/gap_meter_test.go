@@ -11,13 +11,15 @@ import (
 )
 
 const (
-	// healthyReaderCount is the number of subscribers that the stalled subscriber must not affect.
+	// healthyReaderCount is the number of subscribers that read normally. A subscriber that has stopped reading must
+	// not delay them.
 	healthyReaderCount = 50
 	// sendInterval is the time between two sends.
 	sendInterval = 4 * time.Millisecond
 )
 
-// latencyAllowance is how much a latency or a gap between messages may exceed its baseline.
+// latencyAllowance is how much a latency, or the time between two messages, may exceed the value measured without the
+// disturbance that a test causes.
 var latencyAllowance = extendForRace(100 * time.Millisecond)
 
 // gapMeter measures the longest gap between message arrivals.
@@ -35,27 +37,28 @@ func (g *gapMeter) recordArrival() {
 	g.lastArrival = now
 }
 
-// compareGaps checks that the longest gap of a run with a stalled reader exceeds that of a baseline run by at most
-// latencyAllowance, in two of three rounds. A stalled reader that blocks other clients would do so in every round.
+// compareGaps checks that a client that has stopped reading does not delay other clients. runBaseline runs without such
+// a client and runWithStalledReader runs with one. Each returns the longest time between two messages. In two of three
+// rounds, the second result may exceed the first by at most latencyAllowance.
 //
-// A client of a second, idle server measures the delays caused by other load on the machine. If they are longer than
-// the baseline, they replace it.
+// A client of a second, idle server measures the delay caused by other load on the machine. If that delay is longer
+// than the baseline result, it is used as the baseline.
 func compareGaps(t *testing.T, runBaseline func() time.Duration, runWithStalledReader func(round int) time.Duration) {
 	t.Helper()
-	control := newEchoClient(t, testserver.Start(t))
-	passed, failed := 0, 0
-	for round := 1; passed < 2 && failed < 2; round++ {
+	idleServerClient := newEchoClient(t, testserver.Start(t))
+	passedRounds, failedRounds := 0, 0
+	for round := 1; passedRounds < 2 && failedRounds < 2; round++ {
 		baselineGap, stalledGap := runBaseline(), time.Duration(0)
-		control.measure(t, func() { stalledGap = runWithStalledReader(round) })
-		machineDelay := quantile(control.latencies, 1)
+		idleServerClient.measure(t, func() { stalledGap = runWithStalledReader(round) })
+		machineDelay := quantile(idleServerClient.latencies, 1)
 		t.Logf("round %d: largest gap %v idle, %v beside a reader that does not read (machine: %v)", round, baselineGap, stalledGap, machineDelay)
 		if stalledGap <= max(baselineGap, machineDelay)+latencyAllowance {
-			passed++
+			passedRounds++
 		} else {
-			failed++
+			failedRounds++
 		}
 	}
-	if failed > 1 {
+	if failedRounds > 1 {
 		t.Errorf("in two of three rounds the longest gap exceeded the baseline by more than %v", latencyAllowance)
 	}
 }

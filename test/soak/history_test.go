@@ -8,23 +8,23 @@ import (
 	"github.com/natstomp/natstomp/test/stompclient"
 )
 
-// history records what producers and consumers observe across server restarts. It detects receipted messages that were
-// lost, redeliveries without redelivered:true, and partly stored transactions. It is safe for concurrent use.
-type history struct {
-	mu             sync.Mutex
-	receipted      map[string]bool // guarded by mu; by body
-	delivered      map[string]int  // guarded by mu; number of deliveries by body
-	recentReceipts int             // guarded by mu; number of receipts since the last reset
-	unflagged      []string        // guarded by mu; descriptions of redeliveries without the flag
-	commits        [][]string      // guarded by mu; the bodies of each transaction
+// deliveryHistory records what producers and consumers observe across server restarts. It detects receipted messages
+// that were lost, redeliveries without redelivered:true, and partly stored transactions. It is safe for concurrent use.
+type deliveryHistory struct {
+	mu                    sync.Mutex
+	receipted             map[string]bool // guarded by mu; by body
+	deliveryCounts        map[string]int  // guarded by mu; number of deliveries by body
+	recentReceipts        int             // guarded by mu; number of receipts since the last reset
+	unflaggedRedeliveries []string        // guarded by mu; redeliveries without redelivered:true
+	commits               [][]string      // guarded by mu; the bodies of each transaction
 }
 
-func newHistory() *history {
-	return &history{receipted: map[string]bool{}, delivered: map[string]int{}}
+func newDeliveryHistory() *deliveryHistory {
+	return &deliveryHistory{receipted: map[string]bool{}, deliveryCounts: map[string]int{}}
 }
 
 // recordReceipt records that a producer received the RECEIPT for a message.
-func (h *history) recordReceipt(body string) {
+func (h *deliveryHistory) recordReceipt(body string) {
 	h.mu.Lock()
 	h.receipted[body] = true
 	h.recentReceipts++
@@ -32,18 +32,18 @@ func (h *history) recordReceipt(body string) {
 }
 
 // recordDelivery records a MESSAGE that a consumer received.
-func (h *history) recordDelivery(f stompclient.Frame) {
+func (h *deliveryHistory) recordDelivery(f stompclient.Frame) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	body := string(f.Body)
-	h.delivered[body]++
-	if n := h.delivered[body]; n > 1 && f.Get("redelivered") != "true" {
-		h.unflagged = append(h.unflagged, fmt.Sprintf("delivery %d without redelivered:true: %s", n, f))
+	h.deliveryCounts[body]++
+	if n := h.deliveryCounts[body]; n > 1 && f.Get("redelivered") != "true" {
+		h.unflaggedRedeliveries = append(h.unflaggedRedeliveries, fmt.Sprintf("delivery %d without redelivered:true: %s", n, f))
 	}
 }
 
 // receiptCount returns the number of receipts since the last reset. If reset is true, it also resets the count.
-func (h *history) receiptCount(reset bool) int {
+func (h *deliveryHistory) receiptCount(reset bool) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	n := h.recentReceipts
@@ -54,7 +54,7 @@ func (h *history) receiptCount(reset bool) int {
 }
 
 // recordCommit records the bodies of a transaction that is about to be committed.
-func (h *history) recordCommit(bodies []string) {
+func (h *deliveryHistory) recordCommit(bodies []string) {
 	h.mu.Lock()
 	h.commits = append(h.commits, bodies)
 	h.mu.Unlock()
@@ -62,39 +62,39 @@ func (h *history) recordCommit(bodies []string) {
 
 // check fails the test if a delivery guarantee was violated. The queues must have been drained. It also fails if no
 // message was redelivered, because the run then proves nothing.
-func (h *history) check(t *testing.T) {
+func (h *deliveryHistory) check(t *testing.T) {
 	t.Helper()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	redelivered := 0
-	for _, n := range h.delivered {
+	for _, n := range h.deliveryCounts {
 		if n > 1 {
 			redelivered++
 		}
 	}
-	t.Logf("%d messages receipted, %d delivered, %d of them more than once", len(h.receipted), len(h.delivered), redelivered)
+	t.Logf("%d messages receipted, %d delivered, %d of them more than once", len(h.receipted), len(h.deliveryCounts), redelivered)
 	if redelivered == 0 {
 		t.Error("no message was delivered twice, so the test proves nothing")
 	}
 	var lost []string
 	for body := range h.receipted {
-		if h.delivered[body] == 0 {
+		if h.deliveryCounts[body] == 0 {
 			lost = append(lost, body)
 		}
 	}
 	if len(lost) > 0 {
 		t.Errorf("%d of %d receipted messages are lost, such as %q", len(lost), len(h.receipted), lost[0])
 	}
-	if len(h.unflagged) > 0 {
-		t.Errorf("%d second deliveries lack their flag, such as %s", len(h.unflagged), h.unflagged[0])
+	if len(h.unflaggedRedeliveries) > 0 {
+		t.Errorf("%d second deliveries lack their flag, such as %s", len(h.unflaggedRedeliveries), h.unflaggedRedeliveries[0])
 	}
 	for _, bodies := range h.commits {
-		parts := 0
+		deliveredCount := 0
 		for _, body := range bodies {
-			parts += min(h.delivered[body], 1)
+			deliveredCount += min(h.deliveryCounts[body], 1)
 		}
-		if parts != 0 && parts != len(bodies) {
-			t.Errorf("of the transaction of %q %d parts of %d were stored", bodies[0], parts, len(bodies))
+		if deliveredCount != 0 && deliveredCount != len(bodies) {
+			t.Errorf("of the transaction of %q %d parts of %d were stored", bodies[0], deliveredCount, len(bodies))
 		}
 	}
 }

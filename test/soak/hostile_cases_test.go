@@ -60,33 +60,33 @@ func connectAttacks() []attack {
 // lengthAttacks returns frames with an invalid content-length, and frames that exceed a size limit.
 func lengthAttacks() []attack {
 	var all []attack
-	add := func(name, version, data, want string) {
+	addAttack := func(name, version, data, want string) {
 		all = append(all, attack{name: name, version: version, data: data, wantError: want})
 	}
 	for _, length := range []string{
 		"4194305", "4294967296", "1000000000000000000", "9223372036854775807", "9223372036854775808", "18446744073709551616",
 		"99999999999999999999999999999999",
 	} {
-		add("content-length "+length, "1.2", "SEND\ndestination:/topic/side/effect\ncontent-length:"+length+"\n\nx", "limits.body")
+		addAttack("content-length "+length, "1.2", "SEND\ndestination:/topic/side/effect\ncontent-length:"+length+"\n\nx", "limits.body")
 	}
 	for _, length := range []string{
 		"-1", "-9223372036854775808", "1e9", "+5", " 5", "5 ", "0x5", "", "5,5", "five", "5.0", "\t5",
 	} {
-		add(fmt.Sprintf("content-length %q", length), "1.2",
+		addAttack(fmt.Sprintf("content-length %q", length), "1.2",
 			"SEND\ndestination:/topic/side/effect\ncontent-length:"+length+"\n\nhello\x00", "content-length")
 	}
-	add("content-length too small", "1.2", "SEND\ndestination:/topic/side/effect\ncontent-length:3\n\nhello\x00", "content-length")
-	add("content-length repeated", "1.1", "SEND\ndestination:/topic/side/effect\ncontent-length:3\ncontent-length:5\n\nhello\x00", "content-length")
-	add("body without NUL", "1.0", "SEND\ndestination:/topic/side/effect\n\n"+strings.Repeat("x", 5<<20), "limits.body")
-	add("header line", "1.2", "SEND\na:"+strings.Repeat("x", 32<<10)+"\n", "limits.header_line")
-	add("header lines", "1.2", "SEND\n"+strings.Repeat("a:"+strings.Repeat("x", 10<<10)+"\n", 6), "limits.header_bytes")
-	add("endless header name", "1.2", "SEND\n"+strings.Repeat("x", 1<<20), "limits.header_line")
-	add("too many headers", "1.2", "SEND\n"+strings.Repeat("a:b\n", 65), "limits.headers")
-	add("endless headers", "1.1", "SUBSCRIBE\n"+strings.Repeat("a:b\n", 1<<18), "limits.headers")
-	add("endless command", "1.2", strings.Repeat("S", 1<<20), "no command")
-	add("long receipt", "1.2", rawFrame("SEND", "destination:/topic/a", "receipt:"+strings.Repeat("r", 1_025)), "limits.id")
-	add("long id", "1.2", rawFrame("SUBSCRIBE", "destination:/topic/a", "id:"+strings.Repeat("r", 1_025)), "limits.id")
-	add("long transaction", "1.2", rawFrame("BEGIN", "transaction:"+strings.Repeat("r", 1_025)), "limits.id")
+	addAttack("content-length too small", "1.2", "SEND\ndestination:/topic/side/effect\ncontent-length:3\n\nhello\x00", "content-length")
+	addAttack("content-length repeated", "1.1", "SEND\ndestination:/topic/side/effect\ncontent-length:3\ncontent-length:5\n\nhello\x00", "content-length")
+	addAttack("body without NUL", "1.0", "SEND\ndestination:/topic/side/effect\n\n"+strings.Repeat("x", 5<<20), "limits.body")
+	addAttack("header line", "1.2", "SEND\na:"+strings.Repeat("x", 32<<10)+"\n", "limits.header_line")
+	addAttack("header lines", "1.2", "SEND\n"+strings.Repeat("a:"+strings.Repeat("x", 10<<10)+"\n", 6), "limits.header_bytes")
+	addAttack("endless header name", "1.2", "SEND\n"+strings.Repeat("x", 1<<20), "limits.header_line")
+	addAttack("too many headers", "1.2", "SEND\n"+strings.Repeat("a:b\n", 65), "limits.headers")
+	addAttack("endless headers", "1.1", "SUBSCRIBE\n"+strings.Repeat("a:b\n", 1<<18), "limits.headers")
+	addAttack("endless command", "1.2", strings.Repeat("S", 1<<20), "no command")
+	addAttack("long receipt", "1.2", rawFrame("SEND", "destination:/topic/a", "receipt:"+strings.Repeat("r", 1_025)), "limits.id")
+	addAttack("long id", "1.2", rawFrame("SUBSCRIBE", "destination:/topic/a", "id:"+strings.Repeat("r", 1_025)), "limits.id")
+	addAttack("long transaction", "1.2", rawFrame("BEGIN", "transaction:"+strings.Repeat("r", 1_025)), "limits.id")
 	all = append(all,
 		attack{name: "half a body", version: "1.2", data: "SEND\ndestination:/topic/side/effect\ncontent-length:4000000\n\nx", closeWrite: true},
 		attack{name: "missing NUL", version: "1.2", data: "SEND\ndestination:/topic/side/effect\n\nx", closeWrite: true})

@@ -177,13 +177,13 @@ func TestNativeSpecialBytes(t *testing.T) {
 // readSpecialMessages reads until both topic subscriptions have received the end marker and the queue subscription has
 // received its 15 messages.
 func readSpecialMessages(c *stompclient.Conn) error {
-	got := map[string]int{}
-	for endMarkers := 0; endMarkers < 2 || got["queue"] < 15; {
+	countsBySubscription := map[string]int{}
+	for endMarkers := 0; endMarkers < 2 || countsBySubscription["queue"] < 15; {
 		f, err := c.Expect("MESSAGE", poll.Timeout) // Expect rejects malformed frames.
 		if err != nil {
-			return fmt.Errorf("after %v: %w", got, err)
+			return fmt.Errorf("after %v: %w", countsBySubscription, err)
 		}
-		got[f.Get("subscription")]++
+		countsBySubscription[f.Get("subscription")]++
 		switch body := string(f.Body); {
 		case body == "end":
 			endMarkers++
@@ -194,8 +194,8 @@ func readSpecialMessages(c *stompclient.Conn) error {
 			return fmt.Errorf("a native publisher wrote a header: %s", f)
 		}
 	}
-	if plainCount := 15; got["tail"] < plainCount || got["wide"] < plainCount {
-		return fmt.Errorf("got %v, want at least the %d of a plain subject on each topic", got, plainCount)
+	if minMessages := 15; countsBySubscription["tail"] < minMessages || countsBySubscription["wide"] < minMessages {
+		return fmt.Errorf("got %v, want at least the %d of a plain subject on each topic", countsBySubscription, minMessages)
 	}
 	return nil
 }

@@ -26,8 +26,8 @@ import (
 // limits.connections must be released.
 func TestHostileBytes(t *testing.T) {
 	tier.Long(t)
-	const slots = 100
-	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(slots))
+	const maxConns = 100
+	srv := testserver.Start(t, "--limits-connections", fmt.Sprint(maxConns))
 	nc, js := natstest.Connect(t, srv.NATSURL)
 	natsTraffic, err := nc.SubscribeSync(">")
 	if err != nil {
@@ -41,11 +41,11 @@ func TestHostileBytes(t *testing.T) {
 	attacks := allAttacks()
 	healthy.checkLatency(t, fmt.Sprintf("%d attacks", len(attacks)), baseline, func() {
 		// Run many attacks concurrently, but stay below limits.connections.
-		next := atomic.Int64{}
+		nextAttack := atomic.Int64{}
 		var group errorGroup
 		for range 40 {
 			group.start(func() error {
-				for i := next.Add(1) - 1; i < int64(len(attacks)); i = next.Add(1) - 1 {
+				for i := nextAttack.Add(1) - 1; i < int64(len(attacks)); i = nextAttack.Add(1) - 1 {
 					if err := attacks[i].run(srv); err != nil {
 						return fmt.Errorf("%s %s: %w", attacks[i].version, attacks[i].name, err)
 					}
@@ -56,7 +56,7 @@ func TestHostileBytes(t *testing.T) {
 		if err := group.wait(); err != nil {
 			t.Error(err)
 		}
-		expectFreeSlots(t, srv, slots, 1)
+		expectConnectionLimit(t, srv, maxConns, 1)
 	})
 	if _, err := js.Stream(context.Background(), rig.QueueStream("side.effect")); !errors.Is(err, jetstream.ErrStreamNotFound) {
 		t.Errorf("a SEND after a refused CONNECT created a queue (%v)", err)
@@ -118,8 +118,9 @@ func expectNoSideEffects(t *testing.T, natsTraffic *nats.Subscription) {
 	}
 }
 
-// expectFreeSlots checks that the server admits exactly slots connections, of which taken are already open.
-func expectFreeSlots(t *testing.T, srv *testserver.Server, slots, taken int) {
+// expectConnectionLimit checks that the server accepts exactly maxConns connections, of which alreadyOpen are open
+// before the call.
+func expectConnectionLimit(t *testing.T, srv *testserver.Server, maxConns, alreadyOpen int) {
 	t.Helper()
 	var conns []*stompclient.Conn
 	defer func() {
@@ -127,11 +128,11 @@ func expectFreeSlots(t *testing.T, srv *testserver.Server, slots, taken int) {
 			_ = c.Close()
 		}
 	}()
-	for n := taken; n < slots; n++ {
+	for n := alreadyOpen; n < maxConns; n++ {
 		poll.Until(t, func() error {
 			c, err := rig.Open(srv.TCPAddr)
 			if err != nil {
-				return fmt.Errorf("with %d of %d connections open: %w", n, slots, err)
+				return fmt.Errorf("with %d of %d connections open: %w", n, maxConns, err)
 			}
 			conns = append(conns, c)
 			return nil
@@ -143,7 +144,7 @@ func expectFreeSlots(t *testing.T, srv *testserver.Server, slots, taken int) {
 	}
 	defer c.Close()
 	if f, err := c.Connect("1.2"); err == nil || f.Get("message") != "connection limit reached" {
-		t.Errorf("connection %d: got %s (%v), want the ERROR connection limit reached", slots+1, f, err)
+		t.Errorf("connection %d: got %s (%v), want the ERROR connection limit reached", maxConns+1, f, err)
 	}
 }
 
@@ -176,18 +177,19 @@ func (e *echoClient) measure(t *testing.T, action func()) time.Duration {
 	return quantile(e.latencies, 0.99)
 }
 
-// checkLatency checks that latency during the attack exceeds the baseline by at most latencyAllowance in one of three
-// attempts. An attack that starves other clients does so in every attempt; unrelated load on the machine does not.
+// checkLatency measures the client's latency while attack runs, up to three times. It fails the test if the latency
+// exceeds baseline by more than latencyAllowance every time. An attack that starves other clients does so in every
+// attempt, but unrelated load on the machine does not.
 func (e *echoClient) checkLatency(t *testing.T, name string, baseline time.Duration, attack func()) {
 	t.Helper()
 	for attempt := 1; !t.Failed(); attempt++ {
-		underAttack := e.measure(t, attack)
-		t.Logf("%s: a healthy client's echo at p99 took %v before, %v meanwhile", name, baseline, underAttack)
-		if underAttack <= baseline+latencyAllowance {
+		latencyUnderAttack := e.measure(t, attack)
+		t.Logf("%s: a healthy client's echo at p99 took %v before, %v meanwhile", name, baseline, latencyUnderAttack)
+		if latencyUnderAttack <= baseline+latencyAllowance {
 			return
 		}
 		if attempt == 3 {
-			t.Errorf("%s: a healthy client's echo took %v at p99, want at most %v more than the %v before", name, underAttack, latencyAllowance, baseline)
+			t.Errorf("%s: a healthy client's echo took %v at p99, want at most %v more than the %v before", name, latencyUnderAttack, latencyAllowance, baseline)
 		}
 	}
 }

@@ -26,7 +26,7 @@ var killsFlag = flag.Int("kills", 0,
 // killCount returns the value of -kills, or the default for the current tier.
 func killCount() int { return cmp.Or(*killsFlag, tier.Pick(0, 3, 10)) }
 
-var killQueues = []string{"/queue/kill/one", "/queue/kill/two"}
+var killTestQueues = []string{"/queue/kill/one", "/queue/kill/two"}
 
 // TestKill repeatedly kills the server and its embedded NATS server with SIGKILL under load. It checks that no
 // receipted message is lost and that every redelivery has redelivered:true.
@@ -38,7 +38,7 @@ func TestKill(t *testing.T) {
 }
 
 func killUnderLoad(t *testing.T, srv *testserver.Server) {
-	h := newHistory()
+	h := newDeliveryHistory()
 	r := rand.New(rand.NewPCG(1, 2)) // A fixed seed is enough, because scheduling varies from run to run.
 	for round := range killCount() {
 		h.receiptCount(true)
@@ -64,19 +64,19 @@ func killUnderLoad(t *testing.T, srv *testserver.Server) {
 }
 
 // startKillLoad starts producers and consumers that run until their connections are closed.
-func startKillLoad(srv *testserver.Server, h *history, round int) *errorGroup {
+func startKillLoad(srv *testserver.Server, h *deliveryHistory, round int) *errorGroup {
 	group := &errorGroup{}
 	for i := range 3 {
-		queue := killQueues[i%len(killQueues)]
+		queue := killTestQueues[i%len(killTestQueues)]
 		name := fmt.Sprintf("%s round %d producer %d", queue, round, i)
 		group.start(func() error { return ignoreDisconnect(produceWithReceipts(srv, h, queue, name)) })
 	}
 	group.start(func() error {
-		return ignoreDisconnect(produceTransactions(srv, h, killQueues[0], fmt.Sprintf("round %d", round)))
+		return ignoreDisconnect(produceTransactions(srv, h, killTestQueues[0], fmt.Sprintf("round %d", round)))
 	})
 	for i := range 6 {
-		queue := killQueues[i%len(killQueues)]
-		c := &killConsumer{
+		queue := killTestQueues[i%len(killTestQueues)]
+		c := &randomAckConsumer{
 			history: h, ackMode: []string{"client-individual", "client"}[i/2%2], prefetch: []int{10, 50, 200}[i%3],
 			rand: rand.New(rand.NewPCG(uint64(round), uint64(i))),
 		}
@@ -102,7 +102,7 @@ func ignoreDisconnect(err error) error {
 }
 
 // produceWithReceipts sends messages, with maxPendingReceipts in flight, until the connection is closed.
-func produceWithReceipts(srv *testserver.Server, h *history, queue, name string) error {
+func produceWithReceipts(srv *testserver.Server, h *deliveryHistory, queue, name string) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
@@ -128,7 +128,7 @@ func produceWithReceipts(srv *testserver.Server, h *history, queue, name string)
 }
 
 // produceTransactions commits one transaction after another until the connection is closed.
-func produceTransactions(srv *testserver.Server, h *history, queue, name string) error {
+func produceTransactions(srv *testserver.Server, h *deliveryHistory, queue, name string) error {
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
@@ -161,9 +161,9 @@ func produceTransactions(srv *testserver.Server, h *history, queue, name string)
 	}
 }
 
-// killConsumer is a consumer that acks, nacks or holds each message at random.
-type killConsumer struct {
-	history  *history
+// randomAckConsumer is a consumer that acks, nacks or holds each message at random.
+type randomAckConsumer struct {
+	history  *deliveryHistory
 	ackMode  string
 	prefetch int
 	rand     *rand.Rand
@@ -172,7 +172,7 @@ type killConsumer struct {
 	unackedCount int
 }
 
-func (c *killConsumer) run(srv *testserver.Server, queue string) error {
+func (c *randomAckConsumer) run(srv *testserver.Server, queue string) error {
 	var err error
 	if c.conn, err = rig.Open(srv.TCPAddr); err != nil {
 		return err
@@ -198,7 +198,7 @@ func (c *killConsumer) run(srv *testserver.Server, queue string) error {
 
 // drainAfterWriteError records the messages that are still in the socket, because they count as delivered. It returns
 // err.
-func (c *killConsumer) drainAfterWriteError(err error) error {
+func (c *randomAckConsumer) drainAfterWriteError(err error) error {
 	for {
 		f, readErr := c.conn.Read(poll.Timeout)
 		if readErr != nil {
@@ -210,7 +210,7 @@ func (c *killConsumer) drainAfterWriteError(err error) error {
 	}
 }
 
-func (c *killConsumer) ackOrNackAtRandom(f stompclient.Frame) error {
+func (c *randomAckConsumer) ackOrNackAtRandom(f stompclient.Frame) error {
 	id := f.Get("ack")
 	switch roll := c.rand.IntN(100); {
 	case c.unackedCount < c.prefetch/2 && roll < 10:
@@ -229,21 +229,21 @@ func (c *killConsumer) ackOrNackAtRandom(f stompclient.Frame) error {
 	return c.conn.Send(stompclient.New("ACK", "id", id))
 }
 
-// unackedAfterAck returns the number of unacked messages after an ACK or NACK. It is 0 with ack:client, where both are
-// cumulative.
-func (c *killConsumer) unackedAfterAck() int {
+// unackedAfterAck returns the number of messages that remain unacked after the latest message is acked or nacked. It is
+// 0 with ack:client, where ACK and NACK are cumulative.
+func (c *randomAckConsumer) unackedAfterAck() int {
 	if c.ackMode == "client" {
 		return 0
 	}
 	return c.unackedCount
 }
 
-// drainQueues consumes and acks all messages in killQueues.
-func drainQueues(t *testing.T, srv *testserver.Server, h *history) {
+// drainQueues consumes and acks all messages in killTestQueues.
+func drainQueues(t *testing.T, srv *testserver.Server, h *deliveryHistory) {
 	t.Helper()
 	_, js := natstest.Connect(t, srv.NATSURL)
 	var group errorGroup
-	for _, queue := range killQueues {
+	for _, queue := range killTestQueues {
 		c := rig.Connect(t, srv.TCPAddr)
 		c.SendFrame(rig.Subscribe("d", queue, "ack", "client", "prefetch-count", "500"))
 		group.start(func() error { return drainQueue(c.Conn, h) })
@@ -268,14 +268,14 @@ func drainQueues(t *testing.T, srv *testserver.Server, h *history) {
 }
 
 // drainQueue acks every message until the connection is closed.
-func drainQueue(c *stompclient.Conn, h *history) error {
+func drainQueue(c *stompclient.Conn, h *deliveryHistory) error {
 	for {
 		f, err := c.Read(2 * poll.Timeout)
 		if err != nil {
 			return nil //nolint:nilerr // The test closes the connection when the queue is empty.
 		}
 		if f.Command != "MESSAGE" {
-			return unexpectedRead(f, nil, "a MESSAGE")
+			return unexpectedReadError(f, nil, "a MESSAGE")
 		}
 		h.recordDelivery(f)
 		if err := c.Send(stompclient.New("ACK", "id", f.Get("ack"))); err != nil {

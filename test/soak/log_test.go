@@ -73,9 +73,9 @@ func (p *pipedServer) start() {
 }
 
 // publish stores the given number of messages in /queue/log, each over a new connection.
-func (p *pipedServer) publish(messages int) {
+func (p *pipedServer) publish(messageCount int) {
 	p.t.Helper()
-	for n := range messages {
+	for n := range messageCount {
 		c := rig.Connect(p.t, p.tcpAddr)
 		c.Publish("/queue/log", fmt.Sprint(n), "receipt", "r")
 		c.ExpectReceipt("r")
@@ -101,7 +101,7 @@ func (p *pipedServer) waitForExit() {
 
 // expectStoredMessages starts a server on storeDir and checks that /queue/log has all messages. None may be flagged as
 // redelivered, which shows that the previous shutdown was clean.
-func expectStoredMessages(t *testing.T, storeDir string, messages int) {
+func expectStoredMessages(t *testing.T, storeDir string, messageCount int) {
 	t.Helper()
 	srv, err := testserver.Launch(storeDir)
 	if err != nil {
@@ -114,7 +114,7 @@ func expectStoredMessages(t *testing.T, storeDir string, messages int) {
 	}()
 	c := rig.Connect(t, srv.TCPAddr)
 	c.Subscribe("1", "/queue/log")
-	for n := range messages {
+	for n := range messageCount {
 		if f := c.ExpectFrame("MESSAGE"); string(f.Body) != fmt.Sprint(n) || f.Get("redelivered") != "" {
 			t.Fatalf("got %s, want message %d for the first time", f, n)
 		}
@@ -300,9 +300,9 @@ func TestConnectLoop(t *testing.T) {
 		_ = c.Close()
 		return localAddr
 	}
-	countLogLines := func(message, remote string) (n int) {
+	countLogLines := func(message, remoteAddr string) (n int) {
 		for line := range strings.Lines(srv.Log.String()) {
-			if strings.Contains(line, fmt.Sprintf(`"msg":%q`, message)) && strings.Contains(line, fmt.Sprintf(`"remote":"%s`, remote)) {
+			if strings.Contains(line, fmt.Sprintf(`"msg":%q`, message)) && strings.Contains(line, fmt.Sprintf(`"remote":"%s`, remoteAddr)) {
 				n++
 			}
 		}

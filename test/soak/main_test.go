@@ -22,7 +22,7 @@ func TestMain(m *testing.M) { rig.Main(m, nil) }
 // race detector, but these tests can be run with it by hand.
 const raceSlowdown = 4
 
-// shrinkForRace returns n, or a smaller workload with the race detector.
+// shrinkForRace returns the workload size n, divided by raceSlowdown if the race detector is enabled.
 func shrinkForRace(n int) int {
 	if tier.Race {
 		return n / raceSlowdown
@@ -30,7 +30,7 @@ func shrinkForRace(n int) int {
 	return n
 }
 
-// extendForRace returns d, or a longer time limit with the race detector.
+// extendForRace returns the time limit d, multiplied by raceSlowdown if the race detector is enabled.
 func extendForRace(d time.Duration) time.Duration {
 	if tier.Race {
 		return d * raceSlowdown
@@ -38,8 +38,8 @@ func extendForRace(d time.Duration) time.Duration {
 	return d
 }
 
-// unexpectedRead returns the error for a read that failed or that returned a different frame than expected.
-func unexpectedRead(f stompclient.Frame, err error, want string) error {
+// unexpectedReadError returns the error for a read that failed or that returned a different frame than expected.
+func unexpectedReadError(f stompclient.Frame, err error, want string) error {
 	if err != nil {
 		return fmt.Errorf("want %s: %w", want, err)
 	}

@@ -18,22 +18,23 @@ import (
 )
 
 const (
-	// heldBodySize is the size of the bodies in TestMemoryHeld, slightly below limits.body.
+	// heldBodySize is the size in bytes of the bodies in TestMemoryHeld, slightly below limits.body.
 	heldBodySize = 4_000_000
 	// maxBystanderDelay is how long a SEND of a well-behaved client may take in TestMemoryHeld.
 	maxBystanderDelay = 10 * time.Second
 )
 
-// TestMemoryHeld has clients hold far more memory than memory_limit in incomplete frames, slow uploads and open
-// transactions, which only they can finish. It checks that a well-behaved publisher is delayed only for a bounded time,
-// that a consumer that keeps reading stays connected, and that the server responds to the offending clients only with a
-// RECEIPT or with an ERROR that names memory_limit.
+// TestMemoryHeld has clients occupy far more memory than memory_limit with incomplete frames, slow uploads and open
+// transactions. It checks that:
+//   - a well-behaved publisher is delayed only for a bounded time,
+//   - a consumer that keeps reading stays connected, and
+//   - the offending clients receive only a RECEIPT or an ERROR that names memory_limit.
 func TestMemoryHeld(t *testing.T) {
 	tier.Long(t)
 	for _, tt := range []struct {
 		name          string
 		clientCount   int
-		hold          func(srv *testserver.Server, stop <-chan struct{}) error
+		holdMemory    func(srv *testserver.Server, stop <-chan struct{}) error
 		wantRejection bool // The server must disconnect at least one client.
 	}{
 		{"half SENDs", 10, holdIncompleteSend(0), true},
@@ -47,7 +48,7 @@ func TestMemoryHeld(t *testing.T) {
 			t.Parallel()
 			srv := testserver.Start(t, "--memory-limit", "64MiB")
 			stop := make(chan struct{})
-			var bystanders, holders errorGroup
+			var bystanders, memoryHolders errorGroup
 			var maxLatency atomic.Int64
 			ready := new(sync.WaitGroup)
 			ready.Add(2)
@@ -56,7 +57,7 @@ func TestMemoryHeld(t *testing.T) {
 			ready.Wait()
 			start := time.Now()
 			for range tt.clientCount {
-				holders.start(func() error { return tt.hold(srv, stop) })
+				memoryHolders.start(func() error { return tt.holdMemory(srv, stop) })
 			}
 			if tt.wantRejection {
 				poll.Until(t, func() error {
@@ -68,7 +69,7 @@ func TestMemoryHeld(t *testing.T) {
 				time.Sleep(time.Until(start.Add(12 * time.Second))) // Keep the load up for 12 s in total.
 				close(stop)
 			}
-			if err := holders.wait(); err != nil {
+			if err := memoryHolders.wait(); err != nil {
 				t.Error(err)
 			}
 			if !tt.wantRejection {
@@ -164,8 +165,8 @@ func expectMemoryLimitError(c *stompclient.Conn, stop <-chan struct{}) error {
 	}
 }
 
-// incompleteSend returns a SEND of heldBodySize bytes without its end. It is built once, because hundreds of clients
-// send it.
+// incompleteSend returns a SEND frame that announces heldBodySize bytes but lacks the last 100,000 of them. The frame
+// is built once, because hundreds of clients send it.
 var incompleteSend = sync.OnceValue(func() []byte {
 	head := fmt.Appendf(nil, "SEND\ndestination:/topic/half\ncontent-length:%d\n\n", heldBodySize)
 	return append(head, bytes.Repeat([]byte("x"), heldBodySize-100_000)...)
@@ -229,7 +230,7 @@ func holdSmallIncompleteSend(srv *testserver.Server, stop <-chan struct{}) error
 
 // uploadSlowly sends 4 MB over 8 s and expects a RECEIPT or an ERROR that names memory_limit.
 func uploadSlowly(srv *testserver.Server, _ <-chan struct{}) error {
-	const parts = 80
+	const chunkCount = 80
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
 		return err
@@ -239,11 +240,11 @@ func uploadSlowly(srv *testserver.Server, _ <-chan struct{}) error {
 	go func() {
 		defer close(sent)
 		data := rig.Send("/queue/uploads", bytes.Repeat([]byte("x"), heldBodySize), "receipt", "r").Encode("1.2")
-		for partSize := len(data) / parts; len(data) > 0; data = data[min(partSize, len(data)):] {
-			if _, err := c.NetConn().Write(data[:min(partSize, len(data))]); err != nil {
+		for chunkSize := len(data) / chunkCount; len(data) > 0; data = data[min(chunkSize, len(data)):] {
+			if _, err := c.NetConn().Write(data[:min(chunkSize, len(data))]); err != nil {
 				return
 			}
-			time.Sleep(8 * time.Second / parts)
+			time.Sleep(8 * time.Second / chunkCount)
 		}
 	}()
 	f, err := c.Read(3 * time.Minute)

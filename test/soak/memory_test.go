@@ -21,7 +21,7 @@ var floodDuration = flag.Duration("flood", 8*time.Second, "how long TestMemoryLi
 const (
 	floodPublishers, stalledSubscribers = 200, 50
 	// floodMemoryLimit is the memory_limit setting, which covers only the memory of the Go runtime. maxFloodRSS bounds
-	// the resident memory of the whole process.
+	// the resident memory of the whole process. Both values are in bytes.
 	floodMemoryLimit, maxFloodRSS = 256 << 20, 300 << 20
 	// backlogSize is the number of messages that a consumer reads from a queue during the flood.
 	backlogSize = 20_000

@@ -28,8 +28,8 @@ const (
 	modelDLQ   = "/queue/dlq/model"
 	// modelMaxDeliveries and modelMaxReturns are the settings queues.max_deliveries and queues.max_returns.
 	modelMaxDeliveries, modelMaxReturns = 3, 2
-	// modelDepth is the approximate number of messages in the queue at any time.
-	modelDepth = 1_000
+	// modelQueueDepth is the approximate number of messages in the queue at any time.
+	modelQueueDepth = 1_000
 )
 
 // TestModel has three clients perform random operations on one queue: send, ack in every mode, nack, exceed the ack
@@ -51,12 +51,12 @@ func TestModel(t *testing.T) {
 	for i := range 3 {
 		w := &worker{model: m, name: fmt.Sprint("worker ", i)}
 		m.workers = append(m.workers, w)
-		w.join()
+		w.subscribeAtRandom()
 	}
 	m.dlqReader = rig.Connect(t, srv.ListenerAddr("tcp"))
 	m.dlqReader.Subscribe("dead", modelDLQ)
 	// In a full-size run, continue until each of the four dead-letter reasons has occurred.
-	for m.steps < *modelSteps || m.steps >= 50_000 && len(m.deadLettersByReason) < 4 && m.steps < 5**modelSteps {
+	for m.stepCount < *modelSteps || m.stepCount >= 50_000 && len(m.deadLettersByReason) < 4 && m.stepCount < 5**modelSteps {
 		m.runRound()
 	}
 	m.finish()
@@ -70,10 +70,10 @@ type model struct {
 	workers             []*worker
 	idleWorker          *worker // receives messages and never acks them
 	dlqReader           *rig.Client
-	steps               int // number of frames sent
+	stepCount           int // number of frames sent
 	lastNumber          int // number of the most recently created message
 	messages            map[string]*modelMessage
-	openCount           int // number of messages that are neither acked nor dead-lettered
+	outstandingCount    int // number of messages that are neither acked nor dead-lettered
 	deadLettersByReason map[string]int
 }
 
@@ -81,13 +81,13 @@ type model struct {
 type modelMessage struct {
 	body          string
 	holder        *worker // the worker that has the message unacked; nil if it is in the queue
-	doneReason    string  // why the message must not be delivered again; empty while it is open
+	doneReason    string  // why the message must not be delivered again; empty if it still may be
 	seq           uint64
 	deliveryCount uint64 // x-delivery-count of the latest delivery
-	minFailures   int    // failed deliveries that the server has certainly counted
-	maxFailures   int    // minFailures plus requeues that may have raced with the ack timeout
+	minFailures   int    // failed deliveries (nacks and timeouts) that the server has certainly counted
+	maxFailures   int    // minFailures plus the requeues that the server may have counted as timeouts
 	lastFailure   string // "nack" or "timeout"
-	returns       int    // number of lost connections that count against the message
+	lostConnCount int    // lost connections that count towards queues.max_returns for this message
 	rejected      bool   // The message was nacked with requeue:false.
 }
 
@@ -123,19 +123,19 @@ func (m *model) finish() {
 			w.sync()
 		}
 		m.readDeadLetters()
-		if m.openCount == 0 {
+		if m.outstandingCount == 0 {
 			return nil
 		}
 		for _, msg := range m.messages {
 			if msg.doneReason == "" {
-				return fmt.Errorf("%d messages are lost, such as %+v", m.openCount, *msg)
+				return fmt.Errorf("%d messages are lost, such as %+v", m.outstandingCount, *msg)
 			}
 		}
-		return fmt.Errorf("%d are open", m.openCount)
+		return fmt.Errorf("%d are open", m.outstandingCount)
 	})
 	m.t.Logf("%d messages, dead letters %v", len(m.messages), m.deadLettersByReason)
 	for _, reason := range []string{"nack", "requeue", "timeout", "returned"} {
-		if m.steps >= 50_000 && m.deadLettersByReason[reason] == 0 {
+		if m.stepCount >= 50_000 && m.deadLettersByReason[reason] == 0 {
 			m.t.Errorf("no dead letter with the reason %s, so that case was not tested", reason)
 		}
 	}
@@ -155,7 +155,7 @@ func (m *model) finish() {
 	}
 }
 
-// newMessage returns a message with the next number. The model ignores it until recordSent is called.
+// newMessage returns a message with the next number. The model does not track the message until recordSent is called.
 func (m *model) newMessage() *modelMessage {
 	m.lastNumber++
 	return &modelMessage{body: strconv.Itoa(m.lastNumber)}
@@ -165,19 +165,19 @@ func (m *model) newMessage() *modelMessage {
 func (m *model) recordSent(msgs ...*modelMessage) {
 	for _, msg := range msgs {
 		m.messages[msg.body] = msg
-		m.openCount++
+		m.outstandingCount++
 	}
 }
 
 // markDone records that msg must not be delivered again, and why.
 func (m *model) markDone(msg *modelMessage, reason string) {
 	msg.holder, msg.doneReason = nil, reason
-	m.openCount--
+	m.outstandingCount--
 }
 
 func (m *model) fatalf(f stompclient.Frame, msg *modelMessage, format string, args ...any) {
 	m.t.Helper()
-	m.t.Fatalf("step %d: %s: %s; model state: %+v", m.steps, f, fmt.Sprintf(format, args...), msg)
+	m.t.Fatalf("step %d: %s: %s; model state: %+v", m.stepCount, f, fmt.Sprintf(format, args...), msg)
 }
 
 // readDeadLetters reads the available dead letters and checks each against the model.
@@ -196,7 +196,7 @@ func (m *model) readDeadLetters() {
 			msg.recordTimeout()
 		}
 		isValidReason := map[string]bool{
-			"requeue": msg.rejected, "returned": msg.returns >= modelMaxReturns,
+			"requeue": msg.rejected, "returned": msg.lostConnCount >= modelMaxReturns,
 			"nack": msg.lastFailure == "nack" && msg.maxFailures >= modelMaxDeliveries, "timeout": msg.lastFailure == "timeout" && msg.maxFailures >= modelMaxDeliveries,
 		}
 		if !isValidReason[reason] || msg.doneReason != "" || msg.holder != nil || f.Get("x-dead-letter-from") != modelQueue {

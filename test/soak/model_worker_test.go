@@ -10,15 +10,15 @@ import (
 
 // worker is a client of TestModel.
 type worker struct {
-	model      *model
-	name       string
-	conn       *rig.Client // nil while disconnected
-	ackMode    string
-	unacked    []unackedMessage // in delivery order
-	lastAckID  string           // ack ID of the latest message
-	staleAckID string           // ack ID from a subscription that has been closed
-	lastNewSeq uint64           // x-seq of the latest first delivery
-	writeBuf   []byte           // frames not yet written
+	model                *model
+	name                 string
+	conn                 *rig.Client // nil while disconnected
+	ackMode              string
+	unacked              []unackedMessage // in delivery order
+	lastAckID            string           // ack ID of the latest message
+	staleAckID           string           // ack ID from a subscription that has been closed
+	lastFirstDeliverySeq uint64           // x-seq of the latest first delivery
+	writeBuf             []byte           // frames not yet written
 }
 
 // unackedMessage is a message that a worker has received and not yet acked or nacked.
@@ -27,8 +27,8 @@ type unackedMessage struct {
 	ackID string
 }
 
-// join connects if necessary and subscribes with a random ack mode and prefetch.
-func (w *worker) join() {
+// subscribeAtRandom connects if necessary and subscribes with a random ack mode and prefetch.
+func (w *worker) subscribeAtRandom() {
 	w.ackMode = []string{"auto", "client", "client-individual", "client-individual"}[w.model.rand.IntN(4)]
 	w.subscribe("prefetch-count", strconv.Itoa(1+w.model.rand.IntN(60)))
 }
@@ -42,7 +42,7 @@ func (w *worker) subscribe(nameValue ...string) {
 
 // sendStep buffers f and counts it as a step of the test.
 func (w *worker) sendStep(f stompclient.Frame) {
-	w.model.steps++
+	w.model.stepCount++
 	w.bufferFrame(f)
 }
 
@@ -85,13 +85,13 @@ func (w *worker) checkDelivery(f stompclient.Frame) {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	count := uint64(1)
+	deliveryCount := uint64(1)
 	if f.Get("redelivered") == "true" {
-		if count, err = strconv.ParseUint(f.Get("x-delivery-count"), 10, 64); err != nil {
+		if deliveryCount, err = strconv.ParseUint(f.Get("x-delivery-count"), 10, 64); err != nil {
 			m.t.Fatal(err)
 		}
 	}
-	if idleWorker := m.idleWorker; count > msg.deliveryCount+1 && w != idleWorker && idleWorker.conn != nil {
+	if idleWorker := m.idleWorker; deliveryCount > msg.deliveryCount+1 && w != idleWorker && idleWorker.conn != nil {
 		idleWorker.sync() // The message may have timed out at the idle worker, which has not read it yet.
 	}
 	if msg.holder == m.idleWorker {
@@ -102,19 +102,19 @@ func (w *worker) checkDelivery(f stompclient.Frame) {
 		m.fatalf(f, msg, "%s gets it, but %s", w.name, msg.doneReason)
 	case msg.holder != nil:
 		m.fatalf(f, msg, "%s gets it, but %s has it", w.name, msg.holder.name)
-	case msg.rejected || msg.minFailures >= modelMaxDeliveries || msg.returns >= modelMaxReturns:
+	case msg.rejected || msg.minFailures >= modelMaxDeliveries || msg.lostConnCount >= modelMaxReturns:
 		m.fatalf(f, msg, "it should be a dead letter")
-	case count <= msg.deliveryCount:
-		m.fatalf(f, msg, "delivery %d after delivery %d", count, msg.deliveryCount)
+	case deliveryCount <= msg.deliveryCount:
+		m.fatalf(f, msg, "delivery %d after delivery %d", deliveryCount, msg.deliveryCount)
 	case msg.seq != 0 && msg.seq != seq:
 		m.fatalf(f, msg, "its x-seq has changed")
-	case count == 1 && seq <= w.lastNewSeq:
-		m.fatalf(f, msg, "%s gets it out of order, after x-seq %d", w.name, w.lastNewSeq)
+	case deliveryCount == 1 && seq <= w.lastFirstDeliverySeq:
+		m.fatalf(f, msg, "%s gets it out of order, after x-seq %d", w.name, w.lastFirstDeliverySeq)
 	}
-	if count == 1 {
-		w.lastNewSeq = seq
+	if deliveryCount == 1 {
+		w.lastFirstDeliverySeq = seq
 	}
-	msg.seq, msg.deliveryCount, msg.holder = seq, count, w
+	msg.seq, msg.deliveryCount, msg.holder = seq, deliveryCount, w
 	if w.ackMode == "auto" {
 		m.markDone(msg, "it was delivered with ack:auto")
 		return
@@ -128,7 +128,7 @@ func (w *worker) actAtRandom() {
 	r := w.model.rand
 	for range r.IntN(40) {
 		switch roll := r.IntN(100); {
-		case roll < 30 && w.model.openCount < modelDepth:
+		case roll < 30 && w.model.outstandingCount < modelQueueDepth:
 			msg := w.model.newMessage()
 			w.sendStep(rig.Send(modelQueue, msg.body))
 			w.model.recordSent(msg)
@@ -138,46 +138,46 @@ func (w *worker) actAtRandom() {
 			w.ackOrNackAtRandom("")
 		}
 	}
-	// Leave more often if the oldest message has already been through a lost connection, so that some messages reach
-	// queues.max_returns.
-	returnedBefore := len(w.unacked) > 0 && w.unacked[0].returns > 0
-	if r.IntN(10) == 0 || returnedBefore && r.IntN(2) == 0 {
-		w.leave()
-		w.join()
+	// Unsubscribe more often if the oldest unacked message was already requeued after a lost connection, so that some
+	// messages reach queues.max_returns.
+	wasRequeuedBefore := len(w.unacked) > 0 && w.unacked[0].lostConnCount > 0
+	if r.IntN(10) == 0 || wasRequeuedBefore && r.IntN(2) == 0 {
+		w.unsubscribeAtRandom()
+		w.subscribeAtRandom()
 	}
 }
 
 // runTransaction sends, acks and nacks at random in a transaction, and then commits or aborts it.
 func (w *worker) runTransaction() {
-	r, before := w.model.rand, slices.Clone(w.unacked)
-	var effects []func()
+	r, unackedBefore := w.model.rand, slices.Clone(w.unacked)
+	var modelUpdates []func()
 	w.sendStep(rig.Frame("BEGIN", "transaction", "t"))
 	for range r.IntN(6) {
 		if len(w.unacked) > 0 && r.IntN(2) == 0 {
-			effects = append(effects, w.ackOrNackAtRandom("t"))
+			modelUpdates = append(modelUpdates, w.ackOrNackAtRandom("t"))
 			continue
 		}
 		msg := w.model.newMessage()
 		w.sendStep(rig.Send(modelQueue, msg.body, "transaction", "t"))
-		effects = append(effects, func() { w.model.recordSent(msg) })
+		modelUpdates = append(modelUpdates, func() { w.model.recordSent(msg) })
 	}
 	switch r.IntN(5) {
 	case 0:
 		w.sendStep(rig.Frame("ABORT", "transaction", "t"))
-		w.unacked = before
+		w.unacked = unackedBefore
 		return
 	case 1:
-		w.sendStep(rig.Frame("COMMIT", "transaction", "t", "x-dedup-id", strconv.Itoa(w.model.steps)))
+		w.sendStep(rig.Frame("COMMIT", "transaction", "t", "x-dedup-id", strconv.Itoa(w.model.stepCount)))
 	default:
 		w.sendStep(rig.Frame("COMMIT", "transaction", "t"))
 	}
-	for _, effect := range effects {
+	for _, effect := range modelUpdates {
 		effect()
 	}
 }
 
-// leave closes the subscription in a random way, which may also close the connection.
-func (w *worker) leave() {
+// unsubscribeAtRandom closes the subscription in a random way, which may also close the connection.
+func (w *worker) unsubscribeAtRandom() {
 	switch roll := w.model.rand.IntN(5); {
 	case roll == 0:
 		w.sendStep(rig.Frame("UNSUBSCRIBE", "id", "s", "receipt", "end"))
@@ -190,7 +190,7 @@ func (w *worker) leave() {
 	case roll > 2 && w.ackMode != "auto":
 		w.sync()
 		if len(w.unacked) > 0 { // Otherwise the model cannot know which message the disconnect counts against.
-			w.model.steps++
+			w.model.stepCount++
 			w.dropConnection()
 			return
 		}
@@ -219,12 +219,13 @@ func (w *worker) commitStaleAck() {
 	w.dropConnection()
 }
 
-// dropConnection closes the connection without DISCONNECT. The server counts that against the oldest unacked message.
+// dropConnection closes the connection without DISCONNECT. The server counts the lost connection towards
+// queues.max_returns for the oldest unacked message.
 func (w *worker) dropConnection() {
 	_ = w.conn.Close()
 	w.conn = nil
 	if len(w.unacked) > 0 {
-		w.unacked[0].returns++
+		w.unacked[0].lostConnCount++
 	}
 	w.recordRequeue()
 }
@@ -244,7 +245,7 @@ func (w *worker) recordRequeue() {
 }
 
 // ackOrNackAtRandom calls acknowledge with a random kind of ACK or NACK.
-func (w *worker) ackOrNackAtRandom(transaction string) (effect func()) {
+func (w *worker) ackOrNackAtRandom(transaction string) (updateModel func()) {
 	switch roll := w.model.rand.IntN(100); {
 	case roll < 60:
 		return w.acknowledge("ACK", transaction)
@@ -256,9 +257,10 @@ func (w *worker) ackOrNackAtRandom(transaction string) (effect func()) {
 	return w.acknowledge("NACK", transaction, "requeue", "false")
 }
 
-// acknowledge sends an ACK or NACK for a random unacked message, and returns a function that applies it to the model.
-// Outside a transaction that function has already been called. In a transaction the caller calls it on commit.
-func (w *worker) acknowledge(command, transaction string, nameValue ...string) (effect func()) {
+// acknowledge sends an ACK or NACK for a random unacked message. It returns a function that applies the result to the
+// model. If transaction is empty, acknowledge has already called that function. Otherwise the caller must call it on
+// commit.
+func (w *worker) acknowledge(command, transaction string, nameValue ...string) (updateModel func()) {
 	i := w.model.rand.IntN(len(w.unacked))
 	f := rig.Frame(command, append([]string{"id", w.unacked[i].ackID}, nameValue...)...)
 	from := i
@@ -267,7 +269,7 @@ func (w *worker) acknowledge(command, transaction string, nameValue ...string) (
 	}
 	affected := slices.Clone(w.unacked[from : i+1])
 	w.unacked = slices.Delete(w.unacked, from, i+1)
-	effect = func() {
+	updateModel = func() {
 		for _, msg := range affected {
 			switch {
 			case command == "ACK":
@@ -284,10 +286,10 @@ func (w *worker) acknowledge(command, transaction string, nameValue ...string) (
 		}
 	}
 	if transaction == "" {
-		effect()
+		updateModel()
 	} else {
 		f.Headers = append(f.Headers, stompclient.Header{Name: "transaction", Value: transaction})
 	}
 	w.sendStep(f)
-	return effect
+	return updateModel
 }

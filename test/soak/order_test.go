@@ -19,8 +19,8 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// maxBody is the default of limits.body, which CONNECTED announces.
-const maxBody = 4 << 20
+// maxBodySize is the default of limits.body in bytes, which the CONNECTED frame announces.
+const maxBodySize = 4 << 20
 
 // testBodies returns 1,000 numbered bodies mixed with four special cases: all byte values, an empty body, 1 MiB, and
 // the maximum size.
@@ -33,7 +33,7 @@ func testBodies() [][]byte {
 	for n := range 1_000 {
 		bodies = append(bodies, fmt.Append(nil, "number ", n))
 	}
-	bodies = slices.Insert(bodies, 900, bytes.Repeat(allBytes, maxBody/256))
+	bodies = slices.Insert(bodies, 900, bytes.Repeat(allBytes, maxBodySize/256))
 	bodies = slices.Insert(bodies, 700, bytes.Repeat([]byte("\x00MiB"), 1<<20/4))
 	bodies = slices.Insert(bodies, 500, []byte{})
 	return slices.Insert(bodies, 300, allBytes)
@@ -152,7 +152,7 @@ func TestLargestBody(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t)
 	nc, _ := natstest.Connect(t, srv.NATSURL)
-	body := bytes.Repeat([]byte("b"), maxBody)
+	body := bytes.Repeat([]byte("b"), maxBodySize)
 	sendWithoutLength := func(destination string, body []byte) stompclient.Frame {
 		f := stompclient.New("SEND", "destination", destination, "filler", strings.Repeat("f", 7_000))
 		f.Body = body
@@ -168,7 +168,7 @@ func TestLargestBody(t *testing.T) {
 				t.Fatal(err)
 			}
 			c := rig.NewClient(t, conn)
-			if got, want := c.Login().Get("x-max-body"), fmt.Sprint(maxBody); got != want {
+			if got, want := c.Login().Get("x-max-body"), fmt.Sprint(maxBodySize); got != want {
 				t.Errorf("x-max-body is %q, want %s", got, want)
 			}
 			c.SendFrameWithReceipt(rig.Subscribe("s", destination))
@@ -178,16 +178,16 @@ func TestLargestBody(t *testing.T) {
 				t.Fatalf("%s, %s: %v", destination, name, err)
 			}
 			checkBody(t, 0, f.Body, body)
-			expectTooLarge(t, c.Conn, buildFrame(destination, append(body[:maxBody:maxBody], 'b')))
+			expectTooLarge(t, c.Conn, buildFrame(destination, append(body[:maxBodySize:maxBodySize], 'b')))
 		}
 	}
 	c := rig.Connect(t, srv.TCPAddr)
 	c.SendFrameWithReceipt(rig.Subscribe("s", "/topic/larger"))
-	larger := append(body, body[:1000]...)
-	if err := nc.PublishMsg(&nats.Msg{Subject: "larger", Data: larger}); err != nil {
+	oversizedBody := append(body, body[:1000]...)
+	if err := nc.PublishMsg(&nats.Msg{Subject: "larger", Data: oversizedBody}); err != nil {
 		t.Fatal(err)
 	}
-	expectBodies(t, c.Conn, [][]byte{larger})
+	expectBodies(t, c.Conn, [][]byte{oversizedBody})
 }
 
 // expectTooLarge sends f and expects the limits.body ERROR, which may arrive while f is still being written.
@@ -199,7 +199,7 @@ func expectTooLarge(t *testing.T, c *stompclient.Conn, f stompclient.Frame) {
 		return nil
 	})
 	got, err := c.Read(poll.Timeout)
-	if err != nil || got.Command != "ERROR" || !strings.Contains(got.Get("message"), fmt.Sprintf("limits.body is %d", maxBody)) {
+	if err != nil || got.Command != "ERROR" || !strings.Contains(got.Get("message"), fmt.Sprintf("limits.body is %d", maxBodySize)) {
 		t.Errorf("one byte too many: got %s (%v), want the ERROR limits.body", got, err)
 	}
 	if err := c.ExpectClose(poll.Timeout); err != nil {

@@ -26,9 +26,9 @@ import (
 // pauseDuration is how long the process is paused. It exceeds every client timeout in TestProcessPause.
 const pauseDuration = 8 * time.Second
 
-// TestProcessPause pauses the server with SIGSTOP, as a VM migration would. It checks that no timeout expires for
-// clients that acted in time during the pause: they send heart-beats, read, complete a CONNECT, reply to a request or
-// ack a message. A client that really is silent must be disconnected.
+// TestProcessPause pauses the server with SIGSTOP, as a VM migration would. During the pause, clients send heart-beats,
+// read, complete a CONNECT, reply to a request and ack a message. The test checks that none of these clients times out,
+// and that a client that really is silent is disconnected.
 func TestProcessPause(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t, "--limits-heartbeat", "1s", "--limits-write-stall", "4s", "--limits-connect-timeout", "4s")
@@ -36,15 +36,15 @@ func TestProcessPause(t *testing.T) {
 	defer clients.Wait()
 	stop := make(chan struct{})
 	defer close(stop)
-	onTCP := rig.Connect(t, srv.TCPAddr, "heart-beat", "2000,0")
-	clients.Go(func() { sendHeartbeats(t, onTCP, stop) })
+	tcpClient := rig.Connect(t, srv.TCPAddr, "heart-beat", "2000,0")
+	clients.Go(func() { sendHeartbeats(t, tcpClient, stop) })
 	ws, err := stompclient.DialWebSocket(srv.WebSocketURL)
 	if err != nil {
 		t.Fatal(err)
 	}
-	onWebSocket := rig.NewClient(t, ws)
-	onWebSocket.Login("heart-beat", "2000,0")
-	clients.Go(func() { sendHeartbeats(t, onWebSocket, stop) })
+	webSocketClient := rig.NewClient(t, ws)
+	webSocketClient.Login("heart-beat", "2000,0")
+	clients.Go(func() { sendHeartbeats(t, webSocketClient, stop) })
 
 	worker := rig.Connect(t, srv.TCPAddr)
 	worker.SendFrameWithReceipt(rig.Subscribe("w", "/queue/jobs", "ack", "client-individual", "x-ack-wait", "4000"))
@@ -62,18 +62,18 @@ func TestProcessPause(t *testing.T) {
 
 	// The clients' timeouts start here, so the slowest setup step comes first.
 	readResult, startReading := connectLaggingSubscriber(t, srv)
-	silent := rig.Connect(t, srv.TCPAddr, "heart-beat", "2000,0")
+	silentClient := rig.Connect(t, srv.TCPAddr, "heart-beat", "2000,0")
 	worker.SendFrame(rig.Send("/queue/jobs", "job"))
-	job := worker.ExpectMessage("job").Get("ack")
+	jobAckID := worker.ExpectMessage("job").Get("ack")
 	requester.SendFrame(rig.Send("/query/slow", "?", "reply-to", "/reply/r", "timeout", "4000"))
 	request := <-requests
-	connecting := dialWithIncompleteConnect(t, srv)
+	connectingClient := dialWithIncompleteConnect(t, srv)
 
 	sendSignal(t, srv, syscall.SIGSTOP)
 	poll.Until(t, func() error { return checkStopped(srv.PID()) })
 	go startReading()
-	worker.SendFrame(stompclient.New("ACK", "id", job, "receipt", "done"))
-	connecting.SendRaw("\n\x00")
+	worker.SendFrame(stompclient.New("ACK", "id", jobAckID, "receipt", "done"))
+	connectingClient.SendRaw("\n\x00")
 	if err := errors.Join(request.Respond([]byte("!")), conn.FlushTimeout(10*time.Millisecond)); !errors.Is(err, nats.ErrTimeout) {
 		t.Errorf("got %v from a paused server, want %v", err, nats.ErrTimeout)
 	}
@@ -82,24 +82,24 @@ func TestProcessPause(t *testing.T) {
 
 	requester.ExpectMessage("!")
 	worker.ExpectReceipt("done")
-	connecting.ExpectFrame("CONNECTED")
-	if err := silent.ExpectClose(poll.Timeout); err != nil {
+	connectingClient.ExpectFrame("CONNECTED")
+	if err := silentClient.ExpectClose(poll.Timeout); err != nil {
 		t.Errorf("the silent client: %v", err)
 	}
 	if err := <-readResult; err != nil {
 		t.Errorf("the slow reader: %v", err)
 	}
-	for i, c := range []*rig.Client{onTCP, onWebSocket} {
+	for i, c := range []*rig.Client{tcpClient, webSocketClient} {
 		c.SendWithReceipt("BEGIN", "transaction", fmt.Sprint(i))
 	}
 	if got := strings.Count(srv.WaitForLog(t, "client.timeout"), "client.timeout"); got != 1 {
 		t.Errorf("%d clients were silent, want 1", got)
 	}
 	worker.SendWithReceipt("DISCONNECT") // Otherwise the worker would receive the next message.
-	next := rig.Connect(t, srv.TCPAddr)
-	next.SendFrameWithReceipt(rig.Subscribe("n", "/queue/jobs", "ack", "client"))
-	next.SendFrame(rig.Send("/queue/jobs", "next"))
-	next.ExpectMessage("next") // The acked job is not redelivered.
+	nextWorker := rig.Connect(t, srv.TCPAddr)
+	nextWorker.SendFrameWithReceipt(rig.Subscribe("n", "/queue/jobs", "ack", "client"))
+	nextWorker.SendFrame(rig.Send("/queue/jobs", "next"))
+	nextWorker.ExpectMessage("next") // The acked job is not redelivered.
 	if strings.Contains(srv.Log(), "client.slow") {
 		t.Error("a client that reads was logged as slow")
 	}

@@ -23,24 +23,24 @@ func produceLoad(c *stompclient.Conn, queue string, stop *atomic.Bool, sent *ato
 	if err := c.Write(burst); err != nil {
 		return err
 	}
-	pending := maxInFlight / 2
+	pendingReceipts := maxInFlight / 2
 	for {
 		running := !stop.Load()
 		if running {
 			if err := c.Write(burst); err != nil {
 				return err
 			}
-			pending += maxInFlight / 2
+			pendingReceipts += maxInFlight / 2
 		}
 		for range maxInFlight / 2 {
 			f, err := c.Read(poll.Timeout)
 			if err != nil || f.Command != "RECEIPT" {
-				return unexpectedRead(f, err, "a RECEIPT of "+queue)
+				return unexpectedReadError(f, err, "a RECEIPT of "+queue)
 			}
-			pending--
+			pendingReceipts--
 			sent.Add(1)
 		}
-		if !running && pending == 0 {
+		if !running && pendingReceipts == 0 {
 			return nil
 		}
 	}
@@ -55,7 +55,7 @@ func consumeLoad(c *stompclient.Conn, received *atomic.Int64) error {
 			return nil //nolint:nilerr // The test closed the connection. Missing messages show in the count.
 		}
 		if f.Command != "MESSAGE" {
-			return unexpectedRead(f, nil, "a MESSAGE")
+			return unexpectedReadError(f, nil, "a MESSAGE")
 		}
 		received.Add(1)
 		if id, found := f.Lookup("ack"); found && n%50 == 0 {

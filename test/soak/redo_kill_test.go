@@ -21,8 +21,8 @@ const (
 	redoDLQ        = "/queue/dlq/redo/in"
 )
 
-// redoIdleTimeout is how long the tests wait without progress. It exceeds the ack wait of 30 s, after which the unacked
-// messages of a killed node are redelivered.
+// redoIdleTimeout is how long the tests wait without progress. It exceeds the JetStream ack wait of 30 s, after which
+// the unacked messages of a killed node are redelivered.
 const redoIdleTimeout = time.Minute
 
 var redoOutputQueues = []string{"/queue/redo/a", "/queue/redo/b", redoDLQ}
@@ -34,7 +34,7 @@ func TestRedoKill(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	srv := testserver.Start(t)
-	p := &pipeline{sent: map[int]bool{}, outputSeqs: map[string]map[string]bool{}}
+	p := &pipeline{receiptedByNumber: map[int]bool{}, outputSeqs: map[string]map[string]bool{}}
 	r := rand.New(rand.NewPCG(3, 4)) // A fixed seed is enough, because scheduling varies from run to run.
 	for range killCount() / 2 {
 		group := p.start(srv, srv)
@@ -57,7 +57,7 @@ func TestRedoOfAnotherNode(t *testing.T) {
 	t.Parallel()
 	natsHost := testserver.Start(t)
 	srv := testserver.Start(t, "--nats-url", natsHost.NATSURL)
-	p := &pipeline{sent: map[int]bool{}, outputSeqs: map[string]map[string]bool{}}
+	p := &pipeline{receiptedByNumber: map[int]bool{}, outputSeqs: map[string]map[string]bool{}}
 	for round := range 4 {
 		victim := testserver.Start(t, "--nats-url", natsHost.NATSURL)
 		group := p.start(victim, srv)
@@ -72,12 +72,12 @@ func TestRedoOfAnotherNode(t *testing.T) {
 
 // pipeline runs the producer, workers and readers of the redo tests, and records their input and output.
 type pipeline struct {
-	inputClosed bool // No more producers are started.
+	producingDone bool // No more producers are started.
 
-	mu         sync.Mutex
-	nextNumber int                        // owned by the producer
-	sent       map[int]bool               // guarded by mu; the value is true once the message is receipted
-	outputSeqs map[string]map[string]bool // guarded by mu; set of x-seq values by "<queue> <number>"
+	mu                sync.Mutex
+	nextNumber        int                        // owned by the producer
+	receiptedByNumber map[int]bool               // guarded by mu; has an entry for every sent message
+	outputSeqs        map[string]map[string]bool // guarded by mu; set of x-seq values by "<queue> <number>"
 }
 
 // start starts a producer and three workers on workServer, which run until their connections are closed. It also starts
@@ -85,7 +85,7 @@ type pipeline struct {
 func (p *pipeline) start(workServer, readServer *testserver.Server) *errorGroup {
 	group, stop := &errorGroup{}, make(chan struct{})
 	var workers errorGroup
-	if !p.inputClosed {
+	if !p.producingDone {
 		workers.start(func() error { return ignoreDisconnect(p.produce(workServer)) })
 	}
 	for range 3 {
@@ -104,7 +104,7 @@ func (p *pipeline) start(workServer, readServer *testserver.Server) *errorGroup 
 // finish processes the remaining messages, stops the server, and compares the output with the input.
 func (p *pipeline) finish(t *testing.T, srv *testserver.Server) {
 	t.Helper()
-	p.inputClosed = true
+	p.producingDone = true
 	group := p.start(srv, srv)
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -139,13 +139,13 @@ func (p *pipeline) produce(srv *testserver.Server) error {
 		n := p.nextNumber
 		p.nextNumber++
 		p.mu.Lock()
-		p.sent[n] = false
+		p.receiptedByNumber[n] = false
 		p.mu.Unlock()
 		if err := c.Confirm(rig.Send(redoInputQueue, strconv.Itoa(n)), poll.Timeout); err != nil {
 			return err
 		}
 		p.mu.Lock()
-		p.sent[n] = true
+		p.receiptedByNumber[n] = true
 		p.mu.Unlock()
 	}
 	return nil
@@ -215,9 +215,9 @@ func (p *pipeline) readOutput(srv *testserver.Server, queue string, stop <-chan 
 	if err != nil {
 		return err
 	}
-	var closing sync.WaitGroup
-	defer closing.Wait()
-	closing.Go(func() {
+	var closerGroup sync.WaitGroup
+	defer closerGroup.Wait()
+	closerGroup.Go(func() {
 		<-stop
 		_ = c.Close()
 	})
@@ -262,11 +262,12 @@ func (p *pipeline) waitForOutput(t *testing.T, minCount int) {
 	})
 }
 
-// check compares the output with the input. A message that was never receipted may be missing entirely.
+// check returns an error unless each message sent to the input queue has appeared exactly once in the expected output
+// queues. A message that was never receipted may also be missing from all of them.
 func (p *pipeline) check() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for n, receipted := range p.sent {
+	for n, receipted := range p.receiptedByNumber {
 		var got [3]int
 		for i, queue := range redoOutputQueues {
 			got[i] = len(p.outputSeqs[fmt.Sprint(queue, " ", n)])

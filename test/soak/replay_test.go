@@ -25,9 +25,9 @@ const (
 	replayBodySize    = 256
 	// replaySlowdown is the factor by which the slow reader is slower than the fast reader.
 	replaySlowdown = 10
-	// maxReplayGrowth is how many more bytes of memory the server may use for the slow reader than for the fast reader.
-	// It covers the connection's output buffer (half of limits.pending_bytes) and garbage not yet collected.
-	maxReplayGrowth = 48 << 20
+	// maxReplayMemoryGrowth is how many more bytes of memory the server may use for the slow reader than for the fast
+	// reader. It covers the connection's output buffer (half of limits.pending_bytes) and uncollected garbage.
+	maxReplayMemoryGrowth = 48 << 20
 )
 
 // replayMessageCount returns the number of messages to replay: the value of NATSTOMP_REPLAY, or by default 60,000
@@ -50,38 +50,38 @@ func replayMessageCount(t *testing.T) int {
 // It covers report FR-143 (see test/field/reports_test.go).
 func TestReplay(t *testing.T) {
 	tier.Long(t)
-	messages := replayMessageCount(t)
+	messageCount := replayMessageCount(t)
 	srv := testserver.Start(t)
 	rig.Connect(t, srv.TCPAddr).Subscribe("first", replayDestination) // Subscribing creates the stream.
-	storeReplayMessages(t, srv, messages)
+	storeReplayMessages(t, srv, messageCount)
 
 	started := time.Now()
-	fastPeak := replay(t, srv, messages, 0)
+	fastPeakMemory := replay(t, srv, messageCount, 0)
 	fastDuration := time.Since(started)
-	t.Logf("%d messages replayed in %v, %.0f/s; resident memory up to %d MiB", messages, fastDuration, float64(messages)/fastDuration.Seconds(), fastPeak>>20)
+	t.Logf("%d messages replayed in %v, %.0f/s; resident memory up to %d MiB", messageCount, fastDuration, float64(messageCount)/fastDuration.Seconds(), fastPeakMemory>>20)
 
 	started = time.Now()
-	slowPeak := replay(t, srv, messages, replaySlowdown*fastDuration/time.Duration(messages))
+	slowPeakMemory := replay(t, srv, messageCount, replaySlowdown*fastDuration/time.Duration(messageCount))
 	slowDuration := time.Since(started)
-	t.Logf("%d messages replayed in %v to a slow reader; resident memory up to %d MiB", messages, slowDuration, slowPeak>>20)
+	t.Logf("%d messages replayed in %v to a slow reader; resident memory up to %d MiB", messageCount, slowDuration, slowPeakMemory>>20)
 	if slowDuration < (replaySlowdown-1)*fastDuration {
 		t.Errorf("the slow reader took %v, want about %d times %v", slowDuration, replaySlowdown, fastDuration)
 	}
-	if slowPeak > fastPeak+maxReplayGrowth {
+	if slowPeakMemory > fastPeakMemory+maxReplayMemoryGrowth {
 		t.Errorf("resident memory: %d MiB with the slow reader, %d MiB with the fast one, want at most %d MiB more",
-			slowPeak>>20, fastPeak>>20, maxReplayGrowth>>20)
+			slowPeakMemory>>20, fastPeakMemory>>20, maxReplayMemoryGrowth>>20)
 	}
 }
 
 // storeReplayMessages stores the given number of messages with a native client.
-func storeReplayMessages(t *testing.T, srv *testserver.Server, messages int) {
+func storeReplayMessages(t *testing.T, srv *testserver.Server, messageCount int) {
 	t.Helper()
 	nc, _ := natstest.Connect(t, srv.NATSURL)
 	js, err := jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(4_000))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range messages {
+	for i := range messageCount {
 		if _, err := js.PublishAsync(replaySubject, payload(replayBodySize, 1, i), jetstream.WithStallWait(poll.Timeout)); err != nil {
 			t.Fatal(err)
 		}
@@ -97,13 +97,13 @@ func storeReplayMessages(t *testing.T, srv *testserver.Server, messages int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := s.CachedInfo().State.Msgs; got != uint64(messages) {
-		t.Fatalf("stored: got %d messages, want %d", got, messages)
+	if got := s.CachedInfo().State.Msgs; got != uint64(messageCount) {
+		t.Fatalf("stored: got %d messages, want %d", got, messageCount)
 	}
 }
 
 // replay reads all stored messages, at most one per interval, and returns the server's peak resident memory.
-func replay(t *testing.T, srv *testserver.Server, messages int, interval time.Duration) (peak int64) {
+func replay(t *testing.T, srv *testserver.Server, messageCount int, interval time.Duration) (peakMemory int64) {
 	t.Helper()
 	c, err := rig.Open(srv.TCPAddr)
 	if err != nil {
@@ -114,7 +114,7 @@ func replay(t *testing.T, srv *testserver.Server, messages int, interval time.Du
 		t.Fatal(err)
 	}
 	started := time.Now()
-	for i := range messages {
+	for i := range messageCount {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			t.Fatalf("message %d: %v", i, err)
@@ -123,13 +123,13 @@ func replay(t *testing.T, srv *testserver.Server, messages int, interval time.Du
 			t.Fatal(err)
 		}
 		if i%1_000 == 0 {
-			peak = max(peak, srv.Memory(t, "VmRSS"))
+			peakMemory = max(peakMemory, srv.Memory(t, "VmRSS"))
 		}
 		if ahead := time.Until(started.Add(time.Duration(i) * interval)); ahead > 5*time.Millisecond {
 			time.Sleep(ahead) // Throttle the reader.
 		}
 	}
-	return peak
+	return peakMemory
 }
 
 func checkReplayedMessage(f stompclient.Frame, i int) error {

@@ -23,7 +23,8 @@ import (
 )
 
 var (
-	// revokedSessions lose their permission and unaffectedSessions keep it. Each session has one subscription.
+	// revokedSessions is the number of sessions that lose their permission, and unaffectedSessions is the number that
+	// keep it. Each session has one subscription.
 	revokedSessions, unaffectedSessions = shrinkForRace(2_500), shrinkForRace(2_500)
 	// maxRevocationDelay is how long a session may stay open after it has lost its permission.
 	maxRevocationDelay = extendForRace(3 * time.Second)
@@ -114,7 +115,7 @@ func (r *revocationServer) startTraffic(t *testing.T, conns []*rig.Client) (fini
 				f, err := c.Read(poll.Timeout)
 				switch {
 				case err != nil || f.Command != "MESSAGE":
-					return unexpectedRead(f, err, "a message for an unaffected session")
+					return unexpectedReadError(f, err, "a message for an unaffected session")
 				case string(f.Body) == "end" && n == sent[i].Load()+1:
 					return nil
 				}
@@ -185,7 +186,7 @@ func waitForErrors(t *testing.T, conns []*rig.Client, text string, start time.Ti
 		group.start(func() error {
 			f, err := c.Read(poll.Timeout)
 			if err != nil || f.Command != "ERROR" || !strings.HasPrefix(f.Get("message"), text) {
-				return unexpectedRead(f, err, "the ERROR "+text)
+				return unexpectedReadError(f, err, "the ERROR "+text)
 			}
 			return nil
 		})
@@ -196,12 +197,13 @@ func waitForErrors(t *testing.T, conns []*rig.Client, text string, start time.Ti
 	return time.Since(start)
 }
 
-// checkRevocationDelay checks that round returns at most maxRevocationDelay in one of three attempts. A slow revocation
-// is slow in every attempt; unrelated load on the machine is not.
-func checkRevocationDelay(t *testing.T, round func() time.Duration) {
+// checkRevocationDelay calls revoke, which returns how long a revocation took, up to three times. It fails the test if
+// every attempt exceeds maxRevocationDelay. A slow server is slow in every attempt, but unrelated load on the machine
+// is not.
+func checkRevocationDelay(t *testing.T, revoke func() time.Duration) {
 	t.Helper()
 	for attemptsLeft := 3; ; attemptsLeft-- {
-		took := round()
+		took := revoke()
 		t.Logf("%d sessions ended within %v", revokedSessions, took)
 		switch {
 		case took <= maxRevocationDelay:

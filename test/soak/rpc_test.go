@@ -77,22 +77,22 @@ func TestEachRequestIsAnsweredOnce(t *testing.T) {
 	requesters.Wait()
 	cancel()
 	responders.Wait()
-	t.Logf("%d requests, %d from requesters that disconnected: %v", total.sent, total.abandoned, total.outcomes)
+	t.Logf("%d requests, %d from requesters that disconnected: %v", total.sentRequests, total.abandonedRequests, total.outcomes)
 	for _, outcome := range []string{"reply", "timeout", "no responder", "service 400", "service 503", "overload"} {
 		if total.outcomes[outcome] == 0 {
 			t.Errorf("outcome %s: got none, want some", outcome)
 		}
 	}
-	if total.abandoned == 0 {
+	if total.abandonedRequests == 0 {
 		t.Error("requesters that disconnected: got none, want some")
 	}
 }
 
 // requestTotals sums up the requests of all sessions.
 type requestTotals struct {
-	mu              sync.Mutex
-	sent, abandoned int
-	outcomes        map[string]int
+	mu                              sync.Mutex
+	sentRequests, abandonedRequests int
+	outcomes                        map[string]int
 }
 
 // startNativeResponders subscribes native responders. The last token of each subject names its behaviour.
@@ -147,7 +147,7 @@ func serveRequests(ctx context.Context, c *stompclient.Conn, r *rand.Rand) error
 			return err
 		}
 	}
-	for remaining := 20 + r.IntN(200); remaining > 0; remaining-- {
+	for remainingRequests := 20 + r.IntN(200); remainingRequests > 0; remainingRequests-- {
 		f, err := readUnlessDone(ctx, c)
 		if err != nil || f.Command == "" {
 			return err
@@ -205,9 +205,9 @@ func runRequester(srv *testserver.Server, r *rand.Rand, name string, total *requ
 	for i := range s.kinds {
 		s.kinds[i] = requestKinds[r.IntN(len(requestKinds))]
 	}
-	resets := r.IntN(6) == 0
+	willReset := r.IntN(6) == 0
 	readErr := make(chan error, 1)
-	go func() { readErr <- s.readResponses(resets) }()
+	go func() { readErr <- s.readResponses(willReset) }()
 	for i, kind := range s.kinds {
 		err := c.Send(rig.Send(kind.destination, []byte(s.correlationID(i)), "reply-to", "/reply/"+name,
 			"correlation-id", s.correlationID(i), "timeout", strconv.Itoa(kind.timeoutMillis)))
@@ -215,15 +215,15 @@ func runRequester(srv *testserver.Server, r *rand.Rand, name string, total *requ
 			return sent, err
 		}
 	}
-	if resets {
+	if willReset {
 		_ = c.Reset() // This also stops the reading goroutine.
 	}
 	err = <-readErr
 	total.mu.Lock()
 	defer total.mu.Unlock()
-	total.sent += sent
-	if resets {
-		total.abandoned += sent
+	total.sentRequests += sent
+	if willReset {
+		total.abandonedRequests += sent
 	}
 	for outcome, n := range s.outcomes {
 		total.outcomes[outcome] += n
@@ -243,11 +243,11 @@ type requester struct {
 func (s *requester) correlationID(i int) string { return s.name + "/" + strconv.Itoa(i) }
 
 // readResponses reads one response per request and then disconnects. No other frame may arrive before the RECEIPT for
-// DISCONNECT. If resets is set, the connection is going to be reset, and missing responses are not an error.
-func (s *requester) readResponses(resets bool) error {
+// DISCONNECT. If willReset is set, the test is going to reset the connection, and missing responses are not an error.
+func (s *requester) readResponses(willReset bool) error {
 	for range s.kinds {
 		f, err := s.conn.Expect("MESSAGE", poll.Timeout)
-		if err != nil && resets {
+		if err != nil && willReset {
 			return nil
 		}
 		if err != nil {
@@ -257,7 +257,7 @@ func (s *requester) readResponses(resets bool) error {
 			return err
 		}
 	}
-	if resets {
+	if willReset {
 		return nil
 	}
 	for i, n := range s.responseCounts {

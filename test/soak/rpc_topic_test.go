@@ -27,19 +27,19 @@ func TestRequestsInFlightDelayNoTopic(t *testing.T) {
 	if err := nc.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	busy, quiet := rig.Connect(t, srv.TCPAddr), rig.Connect(t, srv.TCPAddr)
-	for name, c := range map[string]*rig.Client{"busy": busy, "quiet": quiet} {
+	busyClient, quietClient := rig.Connect(t, srv.TCPAddr), rig.Connect(t, srv.TCPAddr)
+	for name, c := range map[string]*rig.Client{"busy": busyClient, "quiet": quietClient} {
 		c.SendFrameWithReceipt(rig.Subscribe("reply", "/reply/a"))
 		c.SendFrameWithReceipt(rig.Subscribe("topic", "/topic/ping/"+name))
 	}
 	const inFlight = 1000
 	for i := range inFlight {
-		busy.SendFrame(rig.Send("/query/slow", "", "reply-to", "/reply/a", "correlation-id", fmt.Sprint(i)))
+		busyClient.SendFrame(rig.Send("/query/slow", "", "reply-to", "/reply/a", "correlation-id", fmt.Sprint(i)))
 	}
 	var busyTimes, quietTimes []time.Duration
 	for range 300 {
-		busyTimes = append(busyTimes, measureRoundTrip(t, busy.Conn, "/topic/ping/busy"))
-		quietTimes = append(quietTimes, measureRoundTrip(t, quiet.Conn, "/topic/ping/quiet"))
+		busyTimes = append(busyTimes, measureRoundTrip(t, busyClient.Conn, "/topic/ping/busy"))
+		quietTimes = append(quietTimes, measureRoundTrip(t, quietClient.Conn, "/topic/ping/quiet"))
 	}
 	slices.Sort(busyTimes)
 	slices.Sort(quietTimes)
@@ -59,7 +59,7 @@ func TestRequestsInFlightDelayNoTopic(t *testing.T) {
 	}
 	seen := map[string]bool{}
 	for range inFlight {
-		f := busy.ExpectFrame("MESSAGE")
+		f := busyClient.ExpectFrame("MESSAGE")
 		seen[f.Get("correlation-id")] = true
 	}
 	if len(seen) != inFlight {

@@ -20,9 +20,9 @@ import (
 	"github.com/natstomp/natstomp/test/tier"
 )
 
-// sessionExpires is the expires setting of the per-session queues. A realistic value is a minute; the default keeps the
-// test short.
-var sessionExpires = flag.Duration("session-expires", 3*time.Second, "when the queue of a session expires")
+// sessionQueueExpiry is the "expires" setting of the per-session queues. A realistic value is a minute, but the default
+// keeps the test short.
+var sessionQueueExpiry = flag.Duration("session-expires", 3*time.Second, "when the queue of a session expires")
 
 // TestSessionQueuesExpire simulates 200 browser pages of a Spring application. Each page has its own queue, and the
 // application sends to that queue just as the page disconnects. The test checks that all these queues are deleted once
@@ -31,7 +31,7 @@ func TestSessionQueuesExpire(t *testing.T) {
 	tier.Long(t)
 	const sessions = 200
 	config := filepath.Join(t.TempDir(), "natstomp.yaml")
-	text := fmt.Sprintf("queues: {settings: [{queue: \"*-user*\", expires: %s}]}\n", *sessionExpires)
+	text := fmt.Sprintf("queues: {settings: [{queue: \"*-user*\", expires: %s}]}\n", *sessionQueueExpiry)
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -71,9 +71,9 @@ func TestSessionQueuesExpire(t *testing.T) {
 		t.Fatal(err)
 	}
 	lastPageLeftAt := time.Now()
-	time.Sleep(2**sessionExpires - poll.Timeout) // Allow at least twice the expiry time in total.
+	time.Sleep(2**sessionQueueExpiry - poll.Timeout) // Allow at least twice the expiry time in total.
 	poll.Until(t, func() error {
-		if queues := queueStreams(t, js); len(queues) != 1 || !strings.HasPrefix(queues[0], "Q_orders_") {
+		if queues := listQueueStreams(t, js); len(queues) != 1 || !strings.HasPrefix(queues[0], "Q_orders_") {
 			return fmt.Errorf("%d queues are left, such as %v; want only the application's queue", len(queues), queues[:min(1, len(queues))])
 		}
 		return nil
@@ -81,7 +81,7 @@ func TestSessionQueuesExpire(t *testing.T) {
 	t.Logf("all queues were deleted at most %v after the last page had left", time.Since(lastPageLeftAt).Round(time.Millisecond))
 }
 
-func queueStreams(t *testing.T, js jetstream.JetStream) (queues []string) {
+func listQueueStreams(t *testing.T, js jetstream.JetStream) (queues []string) {
 	t.Helper()
 	names := js.StreamNames(t.Context(), jetstream.WithStreamListSubject("stomp.queue.>"))
 	for name := range names.Name() {
@@ -133,7 +133,7 @@ func TestOldQueuesMakeRoom(t *testing.T) {
 	}
 	t.Logf("%d more at once took %v", newQueues, time.Since(start).Round(time.Millisecond))
 	_, js := natstest.Connect(t, srv.NATSURL)
-	if n := len(queueStreams(t, js)); n > limit {
+	if n := len(listQueueStreams(t, js)); n > limit {
 		t.Errorf("there are %d queues, want %d at most", n, limit)
 	}
 	for i := 0; i < limit; i += limit / nonEmptyQueues {

@@ -19,7 +19,7 @@ import (
 
 const (
 	sharedQueue = "/queue/slow/shared"
-	// bulkQueue holds the messages that fill the socket of the stalled consumer.
+	// bulkQueue holds the large messages that fill the socket of the consumer that has stopped reading.
 	bulkQueue    = "/queue/slow/bulk"
 	bulkCount    = 250
 	bulkBodySize = 32 << 10
@@ -61,16 +61,16 @@ type queueConsumers struct {
 	group     errorGroup
 	runNumber int
 
-	mu              sync.Mutex
-	closing         bool           // guarded by mu
-	gapMeters       []gapMeter     // guarded by mu; one per consumer, reset for each run
-	unflaggedCounts map[string]int // guarded by mu; deliveries without redelivered:true, by messageKey
-	firstErr        error          // guarded by mu
+	mu                  sync.Mutex
+	closing             bool           // guarded by mu
+	gapMeters           []gapMeter     // guarded by mu; one per consumer, reset for each run
+	firstDeliveryCounts map[string]int // guarded by mu; deliveries without redelivered:true, by messageKey
+	firstErr            error          // guarded by mu
 }
 
 func newQueueConsumers(t *testing.T, srv *testserver.Server) *queueConsumers {
 	t.Helper()
-	c := &queueConsumers{srv: srv, publisher: rig.Connect(t, srv.TCPAddr), unflaggedCounts: map[string]int{}, gapMeters: make([]gapMeter, healthyReaderCount)}
+	c := &queueConsumers{srv: srv, publisher: rig.Connect(t, srv.TCPAddr), firstDeliveryCounts: map[string]int{}, gapMeters: make([]gapMeter, healthyReaderCount)}
 	for i := range healthyReaderCount {
 		mode := [...]string{"auto", "client-individual"}[i%2]
 		conn := rig.Connect(t, srv.TCPAddr)
@@ -108,20 +108,21 @@ func (c *queueConsumers) recordDelivery(queue string, f stompclient.Frame, i int
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	key := messageKey(queue, round, number)
-	flagged := f.Get("redelivered") == "true"
-	// The first delivery may be recorded last, if it was waiting in the socket of the stalled consumer.
-	unflagged := c.unflaggedCounts[key]
-	if !flagged {
-		unflagged++
+	isFlaggedRedelivered := f.Get("redelivered") == "true"
+	// A redelivery may be recorded before the first delivery, if the latter was waiting in the socket of the consumer
+	// that stopped reading.
+	firstDeliveries := c.firstDeliveryCounts[key]
+	if !isFlaggedRedelivered {
+		firstDeliveries++
 	}
-	c.unflaggedCounts[key] = unflagged
-	if err == nil && unflagged > 1 {
+	c.firstDeliveryCounts[key] = firstDeliveries
+	if err == nil && firstDeliveries > 1 {
 		err = fmt.Errorf("%s was delivered twice without redelivered:true: %s", key, f)
 	}
 	if c.firstErr == nil {
 		c.firstErr = err
 	}
-	if i >= 0 && !flagged {
+	if i >= 0 && !isFlaggedRedelivered {
 		c.gapMeters[i].recordArrival()
 	}
 }
@@ -141,7 +142,7 @@ func (c *queueConsumers) waitForAll(t *testing.T, queue string, count int) {
 		}
 		for number := range count {
 			key := messageKey(queue, c.runNumber, number)
-			if _, found := c.unflaggedCounts[key]; !found {
+			if _, found := c.firstDeliveryCounts[key]; !found {
 				return fmt.Errorf("%s was not delivered", key)
 			}
 		}
@@ -149,10 +150,11 @@ func (c *queueConsumers) waitForAll(t *testing.T, queue string, count int) {
 	})
 }
 
-// run sends one burst per tick to the shared queue. It returns the longest gap between the deliveries to any consumer,
-// or between the publisher's receipts. Before it returns, it calls afterSending, if set, and waits until every message
-// has been delivered.
-func (c *queueConsumers) run(t *testing.T, ticks int, afterSending func()) time.Duration {
+// run sends burstCount bursts of messages to the shared queue, one per sendInterval. It then calls afterSending, if
+// that is not nil, and waits until every message has been delivered.
+//
+// It returns the longest time between two deliveries to the same consumer, or between two receipts to the publisher.
+func (c *queueConsumers) run(t *testing.T, burstCount int, afterSending func()) time.Duration {
 	t.Helper()
 	c.runNumber++
 	start := time.Now()
@@ -161,23 +163,23 @@ func (c *queueConsumers) run(t *testing.T, ticks int, afterSending func()) time.
 		c.gapMeters[i] = gapMeter{lastArrival: start}
 	}
 	c.mu.Unlock()
-	receipts := gapMeter{lastArrival: start}
+	receiptMeter := gapMeter{lastArrival: start}
 	var group errorGroup
-	group.start(func() error { return c.publish(ticks) })
+	group.start(func() error { return c.publish(burstCount) })
 	group.start(func() error {
-		for number := range ticks * messagesPerBurst {
+		for number := range burstCount * messagesPerBurst {
 			f, err := c.publisher.Read(poll.Timeout)
 			if want := fmt.Sprint(number); err != nil || f.Command != "RECEIPT" || f.Get("receipt-id") != want {
-				return unexpectedRead(f, err, "the receipt "+want)
+				return unexpectedReadError(f, err, "the receipt "+want)
 			}
-			receipts.recordArrival()
+			receiptMeter.recordArrival()
 		}
 		return nil
 	})
 	if err := group.wait(); err != nil {
 		t.Fatal(err)
 	}
-	maxGap := receipts.maxGap
+	maxGap := receiptMeter.maxGap
 	c.mu.Lock()
 	for i := range c.gapMeters {
 		c.gapMeters[i].recordArrival() // Include the gap until the end of the run.
@@ -187,14 +189,14 @@ func (c *queueConsumers) run(t *testing.T, ticks int, afterSending func()) time.
 	if afterSending != nil {
 		afterSending()
 	}
-	c.waitForAll(t, sharedQueue, ticks*messagesPerBurst)
+	c.waitForAll(t, sharedQueue, burstCount*messagesPerBurst)
 	return maxGap
 }
 
-func (c *queueConsumers) publish(ticks int) error {
+func (c *queueConsumers) publish(burstCount int) error {
 	tick := time.NewTicker(sendInterval)
 	defer tick.Stop()
-	for number := range ticks * messagesPerBurst {
+	for number := range burstCount * messagesPerBurst {
 		f := rig.Send(sharedQueue, payload(256, c.runNumber, number), "receipt", fmt.Sprint(number))
 		if err := c.publisher.Send(f); err != nil {
 			return fmt.Errorf("publishing: %w", err)

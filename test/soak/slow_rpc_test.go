@@ -32,12 +32,12 @@ func TestSlowResponderIsRefusedAtOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	body := make([]byte, 64<<10)
-	sent, refused := 0, 0
-	for refused < 10 && sent < 2000 {
+	sentCount, refusedCount := 0, 0
+	for refusedCount < 10 && sentCount < 2000 {
 		if err := nc.PublishMsg(&nats.Msg{Subject: "stomp.query.slow", Reply: inbox, Data: body}); err != nil {
 			t.Fatal(err)
 		}
-		sent++
+		sentCount++
 		if err := nc.Flush(); err != nil {
 			t.Fatal(err)
 		}
@@ -56,11 +56,11 @@ func TestSlowResponderIsRefusedAtOnce(t *testing.T) {
 			if got, want := m.Header.Get("Nats-Service-Error"), "responder overloaded"; got != want {
 				t.Fatalf("got the reply %v %.20q, want the error %q", m.Header, m.Data, want)
 			}
-			refused++
+			refusedCount++
 		}
 	}
-	if refused < 10 {
-		t.Fatalf("%d requests of %d bytes: got %d refusals, want 10", sent, len(body), refused)
+	if refusedCount < 10 {
+		t.Fatalf("%d requests of %d bytes: got %d refusals, want 10", sentCount, len(body), refusedCount)
 	}
 	// The responder now starts to read and replies to every request.
 	go func() {
@@ -74,19 +74,19 @@ func TestSlowResponderIsRefusedAtOnce(t *testing.T) {
 			}
 		}
 	}()
-	answered := 0
-	for refused+answered < sent {
+	replyCount := 0
+	for refusedCount+replyCount < sentCount {
 		m, err := replies.NextMsg(poll.Timeout)
 		if err != nil {
-			t.Fatalf("%d requests, %d refused, %d answered: %v", sent, refused, answered, err)
+			t.Fatalf("%d requests, %d refused, %d answered: %v", sentCount, refusedCount, replyCount, err)
 		}
 		if m.Header.Get("Nats-Service-Error") != "" {
-			refused++ // This refusal arrived after the first loop had finished.
+			refusedCount++ // This refusal arrived after the first loop had finished.
 		} else {
-			answered++
+			replyCount++
 		}
 	}
-	t.Logf("%d requests, %d refused, %d answered", sent, refused, answered)
+	t.Logf("%d requests, %d refused, %d answered", sentCount, refusedCount, replyCount)
 }
 
 // TestSlowRequesterIsDisconnected checks that a requester that does not read is disconnected even with

@@ -17,11 +17,11 @@ import (
 
 const (
 	topicBodySize = 1 << 10
-	// stalledSubscriptions is the number of subscriptions of the stalled reader. It is high so that its socket fills up
-	// quickly.
+	// stalledSubscriptions is the number of subscriptions of the client that stops reading. The number is high so that
+	// the client's socket fills up quickly.
 	stalledSubscriptions = 80
-	// baselineRunMessages and stalledRunMessages are the lengths of a run without and with the stalled reader. The
-	// latter is long enough for the server to disconnect that reader.
+	// baselineRunMessages is the number of messages published while all clients read. stalledRunMessages is the number
+	// published while one client does not read, and is enough for the server to disconnect that client.
 	baselineRunMessages, stalledRunMessages = 150, 400
 )
 
@@ -59,7 +59,7 @@ func TestSlowTopicReader(t *testing.T) {
 // and without gaps, possibly followed by an ERROR.
 func expectDisconnected(t *testing.T, c *stompclient.Conn) {
 	t.Helper()
-	next := map[string]int{}
+	nextNumberByID := map[string]int{}
 	for {
 		f, err := c.Read(poll.Timeout)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -79,10 +79,10 @@ func expectDisconnected(t *testing.T, c *stompclient.Conn) {
 			t.Fatal(err)
 		}
 		id := f.Get("subscription")
-		if number != next[id] {
-			t.Fatalf("subscription %s got message %d, want %d: no message may be dropped", id, number, next[id])
+		if number != nextNumberByID[id] {
+			t.Fatalf("subscription %s got message %d, want %d: no message may be dropped", id, number, nextNumberByID[id])
 		}
-		next[id]++
+		nextNumberByID[id]++
 	}
 }
 
@@ -106,8 +106,8 @@ func newTopicReaders(t *testing.T, srv *testserver.Server) *topicReaders {
 	return r
 }
 
-// runWithStalledReader calls run while an additional subscriber does not read, and then passes that subscriber's
-// connection to check.
+// runWithStalledReader publishes messages while an additional subscriber does not read, and then passes that
+// subscriber's connection to check. It returns the longest time between two messages to a healthy subscriber.
 func (r *topicReaders) runWithStalledReader(t *testing.T, check func(*stompclient.Conn)) time.Duration {
 	t.Helper()
 	c := rig.Connect(t, r.srv.TCPAddr)
@@ -120,8 +120,8 @@ func (r *topicReaders) runWithStalledReader(t *testing.T, check func(*stompclien
 	return gap
 }
 
-// run publishes count messages and checks that every subscriber receives them in order. It returns the longest gap that
-// any subscriber saw.
+// run publishes count messages and checks that every subscriber receives them in order. It returns the longest time
+// that any subscriber waited between two messages.
 func (r *topicReaders) run(t *testing.T, count int) time.Duration {
 	t.Helper()
 	r.runNumber++
@@ -173,25 +173,27 @@ func checkPayload(f stompclient.Frame, round, number int) error {
 	return err
 }
 
-// expectDroppedMessages lets a stalled reader resume reading. With limits.slow_consumer set to drop it must have missed
-// some messages, but it must stay connected, see the others in order and receive new messages.
+// expectDroppedMessages resumes reading on c, a subscriber that had stopped reading while limits.slow_consumer was set
+// to drop. It checks that c has missed some messages, has received the others in order, and still receives new
+// messages.
 func (r *topicReaders) expectDroppedMessages(t *testing.T, c *stompclient.Conn) {
 	t.Helper()
-	const marker = 1 << 20
+	const markerNumber = 1 << 20
 	done := make(chan struct{})
 	var group errorGroup
 	group.start(func() error {
-		// The healthy subscribers also receive each marker, so read it from their connections.
+		// Publish marker messages until c has caught up. The healthy subscribers also receive each marker, so read it
+		// from their connections.
 		tick := time.NewTicker(sendInterval)
 		defer tick.Stop()
 		for {
-			if err := r.publisher.Send(rig.Send(r.topic, payload(topicBodySize, r.runNumber, marker))); err != nil {
+			if err := r.publisher.Send(rig.Send(r.topic, payload(topicBodySize, r.runNumber, markerNumber))); err != nil {
 				return err
 			}
 			for _, healthy := range r.conns {
 				f, err := healthy.Expect("MESSAGE", poll.Timeout)
 				if err == nil {
-					err = checkPayload(f, r.runNumber, marker)
+					err = checkPayload(f, r.runNumber, markerNumber)
 				}
 				if err != nil {
 					return err
@@ -217,13 +219,13 @@ func (r *topicReaders) expectDroppedMessages(t *testing.T, c *stompclient.Conn) 
 			break
 		}
 		id := f.Get("subscription")
-		if before, found := lastNumber[id]; found && (number < before || number == before && number != marker) {
-			t.Errorf("subscription %s got message %d after %d", id, number, before)
+		if previousNumber, found := lastNumber[id]; found && (number < previousNumber || number == previousNumber && number != markerNumber) {
+			t.Errorf("subscription %s got message %d after %d", id, number, previousNumber)
 		}
-		if number == marker && lastNumber[id] != marker {
+		if number == markerNumber && lastNumber[id] != markerNumber {
 			markersSeen++
 		}
-		if number != marker {
+		if number != markerNumber {
 			received++
 		}
 		lastNumber[id] = number

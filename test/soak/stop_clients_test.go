@@ -46,20 +46,20 @@ func TestStopWithAllKindsOfClients(t *testing.T) {
 		c.SendWithReceipt("BEGIN", "transaction", "t")
 		c.SendFrameWithReceipt(rig.Send("/queue/never", "in a transaction", "transaction", "t"))
 		readingClients = append(readingClients, c)
-		midFrame := rig.Connect(t, srv.TCPAddr)
-		midFrame.SendRaw("SEND\ndestination:/queue/never\nreceipt:half\ncontent-length:100000\n\n" + strings.Repeat("x", 1+i*1000))
-		readingClients = append(readingClients, midFrame)
+		midFrameClient := rig.Connect(t, srv.TCPAddr)
+		midFrameClient.SendRaw("SEND\ndestination:/queue/never\nreceipt:half\ncontent-length:100000\n\n" + strings.Repeat("x", 1+i*1000))
+		readingClients = append(readingClients, midFrameClient)
 	}
-	silent, err := net.Dial("tcp", srv.TCPAddr) // This client never sends anything.
+	silentConn, err := net.Dial("tcp", srv.TCPAddr) // This client never sends anything.
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer silent.Close()
-	closed := make(chan error, 1)
+	defer silentConn.Close()
+	wsReadErr := make(chan error, 1)
 	ws := openWebSocket(t, srv)
 	go func() {
 		_, _, err := ws.Read(t.Context())
-		closed <- err
+		wsReadErr <- err
 	}()
 
 	start := time.Now()
@@ -77,24 +77,24 @@ func TestStopWithAllKindsOfClients(t *testing.T) {
 		}
 	}
 	var closeErr websocket.CloseError
-	if err := <-closed; !errors.As(err, &closeErr) || closeErr.Code != websocket.StatusGoingAway || closeErr.Reason != "server shutting down" {
+	if err := <-wsReadErr; !errors.As(err, &closeErr) || closeErr.Code != websocket.StatusGoingAway || closeErr.Reason != "server shutting down" {
 		t.Errorf("the WebSocket ended with %v, want 1001", err)
 	}
 
 	if err := srv.Restart(); err != nil {
 		t.Fatal(err)
 	}
-	next := rig.Connect(t, srv.TCPAddr)
-	next.SendFrameWithReceipt(rig.Subscribe("n", "/queue/held", "ack", "auto"))
+	nextConsumer := rig.Connect(t, srv.TCPAddr)
+	nextConsumer.SendFrameWithReceipt(rig.Subscribe("n", "/queue/held", "ack", "auto"))
 	for number := 1; number <= consumerCount*unackedPerConsumer; number++ {
-		f := next.ExpectFrame("MESSAGE")
+		f := nextConsumer.ExpectFrame("MESSAGE")
 		if _, got, err := parsePayload(f.Body); err != nil || got != number || f.Get("redelivered") != "true" {
 			t.Fatalf("got %s (%v), want message %d, flagged", f, err, number)
 		}
 	}
-	next.SendFrameWithReceipt(rig.Subscribe("never", "/queue/never", "ack", "auto"))
-	next.SendFrame(rig.Send("/queue/never", "the first"))
-	next.ExpectMessage("the first")
+	nextConsumer.SendFrameWithReceipt(rig.Subscribe("never", "/queue/never", "ack", "auto"))
+	nextConsumer.SendFrame(rig.Send("/queue/never", "the first"))
+	nextConsumer.ExpectMessage("the first")
 }
 
 // connectStalledSubscribers connects count subscribers that do not read, and publishes more than their sockets can

@@ -24,24 +24,24 @@ func TestCleanStop(t *testing.T) {
 	fillQueue(t, producer, queue, cleanStopMessages, 100)
 	c := rig.Connect(t, srv.TCPAddr)
 	c.SendFrameWithReceipt(rig.Subscribe("c", queue, "ack", "client-individual", "prefetch-count", "50"))
-	var ids []string
+	var ackIDs []string
 	read := func(count int) {
 		t.Helper()
 		for range count {
 			f := c.ExpectFrame("MESSAGE")
 			_, number, err := parsePayload(f.Body)
-			if want := len(ids) + 1; err != nil || number != want || f.Get("redelivered") != "" {
+			if want := len(ackIDs) + 1; err != nil || number != want || f.Get("redelivered") != "" {
 				t.Fatalf("got %s (%v), want message %d, for the first time", f, err, want)
 			}
-			ids = append(ids, f.Get("ack"))
+			ackIDs = append(ackIDs, f.Get("ack"))
 		}
 	}
 	read(50)
-	for _, id := range ids[:10] {
+	for _, id := range ackIDs[:10] {
 		c.SendFrame(stompclient.New("ACK", "id", id))
 	}
 	read(10)
-	for _, id := range ids[10:19] {
+	for _, id := range ackIDs[10:19] {
 		c.SendFrame(stompclient.New("ACK", "id", id))
 	}
 	read(9)
@@ -56,10 +56,10 @@ func TestCleanStop(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	next := rig.Connect(t, srv.TCPAddr)
-	next.SendFrameWithReceipt(rig.Subscribe("n", queue, "ack", "auto"))
+	nextConsumer := rig.Connect(t, srv.TCPAddr)
+	nextConsumer.SendFrameWithReceipt(rig.Subscribe("n", queue, "ack", "auto"))
 	for number := 20; number <= cleanStopMessages; number++ {
-		f, err := next.Expect("MESSAGE", poll.Timeout)
+		f, err := nextConsumer.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
 			t.Fatalf("message %d: %v", number, err)
 		}
@@ -94,7 +94,7 @@ func restartCleanly(t *testing.T, srv *testserver.Server, c *rig.Client) {
 func TestStopUnderLoad(t *testing.T) {
 	tier.Long(t)
 	srv := testserver.Start(t)
-	h := newHistory()
+	h := newDeliveryHistory()
 	for round := range 3 {
 		h.receiptCount(true)
 		group := startKillLoad(srv, h, round)

@@ -70,10 +70,10 @@ type txClient struct {
 	name  string
 	queue string
 
-	committed []string // bodies of committed SENDs, in order
-	fromQueue []string // bodies received from the queue
-	fromTopic []string // bodies received from the topic
-	unacked   []string // ack IDs of unacked messages
+	committed  []string // bodies of committed SENDs, in order
+	fromQueue  []string // bodies received from the queue
+	fromTopic  []string // bodies received from the topic
+	unackedIDs []string // ack IDs of unacked messages
 }
 
 // sendAndConfirm sends the frames in one write, each with receipt:0, and waits for all receipts. It records the
@@ -109,7 +109,7 @@ func (c *txClient) recordMessage(f stompclient.Frame) error {
 	switch {
 	case f.Command == "MESSAGE" && f.Get("subscription") == "s":
 		c.fromQueue = append(c.fromQueue, string(f.Body))
-		c.unacked = append(c.unacked, f.Get("ack"))
+		c.unackedIDs = append(c.unackedIDs, f.Get("ack"))
 		if f.Get("redelivered") != "" {
 			return fmt.Errorf("got %s, which was never requeued", f)
 		}
@@ -121,12 +121,13 @@ func (c *txClient) recordMessage(f stompclient.Frame) error {
 	return fmt.Errorf("got %s, want a MESSAGE or a RECEIPT", f)
 }
 
-// runRound commits or aborts one transaction. It contains either SENDs to the client's queue and to the topic, or ACKs.
+// runRound commits or aborts one transaction. The transaction contains either ACKs, or SENDs to the client's queue and
+// to the topic.
 func (c *txClient) runRound(n int) error {
 	frames := []stompclient.Frame{stompclient.New("BEGIN", "transaction", "tx-1")}
 	var bodies []string
 	if n%4 == 3 {
-		for _, id := range c.unacked {
+		for _, id := range c.unackedIDs {
 			frames = append(frames, stompclient.New("ACK", "id", id, "transaction", "tx-1"))
 		}
 	} else {
@@ -142,7 +143,7 @@ func (c *txClient) runRound(n int) error {
 		finalCommand = "COMMIT"
 	}
 	frames = append(frames, stompclient.New(finalCommand, "transaction", "tx-1"))
-	acked := len(c.unacked)
+	acked := len(c.unackedIDs)
 	if n%2 == 0 {
 		if err := c.sendAndConfirm(frames...); err != nil {
 			return err
@@ -157,7 +158,7 @@ func (c *txClient) runRound(n int) error {
 	if commit {
 		c.committed = append(c.committed, bodies...)
 		if n%4 == 3 {
-			c.unacked = c.unacked[acked:]
+			c.unackedIDs = c.unackedIDs[acked:]
 		}
 	}
 	return nil
@@ -214,7 +215,7 @@ func checkQueueState(t *testing.T, srv *testserver.Server, clients []*txClient) 
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, want := s.CachedInfo().State, len(c.unacked)
+		got, want := s.CachedInfo().State, len(c.unackedIDs)
 		if got.Msgs != uint64(want) || got.LastSeq != uint64(len(c.committed)) {
 			t.Errorf("queue of %s: %d messages of %d ever, want %d of %d", c.name, got.Msgs, got.LastSeq, want, len(c.committed))
 		}

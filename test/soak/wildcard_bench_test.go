@@ -12,16 +12,16 @@ import (
 	"github.com/natstomp/natstomp/test/testserver"
 )
 
-// BenchmarkWildcardCost measures how much a subscription to /topic/> slows down a queue at full speed. It alternates at
-// least five runs with and without the subscription. The metric "ratio" is the median throughput with it divided by the
-// median without it. The goal is more than 0.7.
+// BenchmarkWildcardCost measures how much a subscription to /topic/> slows down a queue at full speed. It alternates
+// runs with and without the subscription, at least five of each. The metric "ratio" is the median throughput with the
+// subscription divided by the median without it. The goal is more than 0.7.
 func BenchmarkWildcardCost(b *testing.B) {
 	srv := testserver.Start(b)
 	r := newThroughputRun(b, srv)
 	r.measure(b) // Warm up: create the queue and grow the buffers.
-	var ratesWithout, ratesWith []float64
+	var baselineRates, wildcardRates []float64
 	runPair := func() {
-		ratesWithout = append(ratesWithout, r.measure(b))
+		baselineRates = append(baselineRates, r.measure(b))
 		c, err := rig.Open(srv.TCPAddr)
 		if err != nil {
 			b.Fatal(err)
@@ -29,7 +29,7 @@ func BenchmarkWildcardCost(b *testing.B) {
 		if err := c.Confirm(rig.Subscribe("w", "/topic/>"), poll.Timeout); err != nil {
 			b.Fatal(err)
 		}
-		ratesWith = append(ratesWith, r.measure(b))
+		wildcardRates = append(wildcardRates, r.measure(b))
 		if err := c.Close(); err != nil {
 			b.Fatal(err)
 		}
@@ -38,12 +38,12 @@ func BenchmarkWildcardCost(b *testing.B) {
 		runPair()
 	}
 	b.StopTimer()
-	for len(ratesWith) < 5 {
+	for len(wildcardRates) < 5 {
 		runPair()
 	}
-	b.ReportMetric(median(ratesWithout), "without-msg/s")
-	b.ReportMetric(median(ratesWith), "with-msg/s")
-	b.ReportMetric(median(ratesWith)/median(ratesWithout), "ratio")
+	b.ReportMetric(median(baselineRates), "without-msg/s")
+	b.ReportMetric(median(wildcardRates), "with-msg/s")
+	b.ReportMetric(median(wildcardRates)/median(baselineRates), "ratio")
 	b.ReportMetric(0, "ns/op")
 }
 

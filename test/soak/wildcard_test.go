@@ -87,12 +87,12 @@ func TestLeadingWildcard(t *testing.T) {
 // checkWildcardMessages reads until the end marker. It checks that c receives exactly the messages of the matching
 // topics, in order for each publisher.
 func checkWildcardMessages(c *stompclient.Conn, matchesOneToken, matchesTwoTokens bool) error {
-	next := map[string]int{"/topic/a stomp": 0, "/topic/a native": 0, "/topic/a/b stomp": 1, "/topic/a/b native": 1}
-	want := map[string]bool{"/topic/a": matchesOneToken, "/topic/a/b": matchesTwoTokens}
+	nextNumberBySource := map[string]int{"/topic/a stomp": 0, "/topic/a native": 0, "/topic/a/b stomp": 1, "/topic/a/b native": 1}
+	wantDestination := map[string]bool{"/topic/a": matchesOneToken, "/topic/a/b": matchesTwoTokens}
 	for {
 		f, err := c.Expect("MESSAGE", poll.Timeout)
 		if err != nil {
-			return fmt.Errorf("after %v: %w", next, err)
+			return fmt.Errorf("after %v: %w", nextNumberBySource, err)
 		}
 		destination, _ := f.Lookup("destination")
 		switch body := string(f.Body); {
@@ -100,8 +100,8 @@ func checkWildcardMessages(c *stompclient.Conn, matchesOneToken, matchesTwoToken
 			if matchesTwoTokens && destination != "/topic/"+endMarker+"/b" {
 				continue // Wait for the second end marker, which is sent last.
 			}
-			for stream, n := range next {
-				if wanted := want[strings.Fields(stream)[0]]; wanted && n < wildcardMessageCount {
+			for stream, n := range nextNumberBySource {
+				if wanted := wantDestination[strings.Fields(stream)[0]]; wanted && n < wildcardMessageCount {
 					return fmt.Errorf("of %s the messages from %d on are missing", stream, n)
 				}
 			}
@@ -110,11 +110,11 @@ func checkWildcardMessages(c *stompclient.Conn, matchesOneToken, matchesTwoToken
 		default:
 			publisher, number, _ := strings.Cut(body, " ")
 			stream := destination + " " + publisher
-			n, known := next[stream]
-			if !known || !want[destination] || number != fmt.Sprint(n) {
+			n, known := nextNumberBySource[stream]
+			if !known || !wantDestination[destination] || number != fmt.Sprint(n) {
 				return fmt.Errorf("got %s, want message %d of %s", f, n, stream)
 			}
-			next[stream] += 2
+			nextNumberBySource[stream] += 2
 		}
 	}
 }

@@ -14,8 +14,8 @@ type Conn struct {
 	nc net.Conn
 	br *bufio.Reader
 
-	// Owned by the reading goroutine. Send also reads version, which is safe because CONNECTED sets it before the
-	// caller sends frames in that version.
+	// These fields belong to the reading goroutine. Send also reads version. That is safe, because version is set only
+	// when CONNECTED is read, before the caller sends further frames.
 	version        string
 	heartbeatCount int
 }
@@ -96,8 +96,8 @@ func (c *Conn) Expect(command string, timeout time.Duration) (Frame, error) {
 }
 
 // Read returns the next frame, which must be complete within the timeout, and counts the heart-beats before it. The
-// error wraps [os.ErrDeadlineExceeded] on a timeout and [ErrWire] on a malformed frame. It is [io.EOF] only if the
-// server closed the connection between frames.
+// error wraps [os.ErrDeadlineExceeded] on a timeout and [ErrInvalidFrame] on a malformed frame. The error is [io.EOF]
+// only if the server closed the connection between frames.
 func (c *Conn) Read(timeout time.Duration) (Frame, error) {
 	// Setting a deadline fails on a net.Pipe whose other end is closed. Ignore that, because the read then returns
 	// io.EOF.
@@ -154,7 +154,7 @@ func (c *Conn) ExpectClose(timeout time.Duration) error {
 		return fmt.Errorf("got %s, want the connection to close", f)
 	case errors.Is(err, io.EOF):
 		return nil
-	case errors.As(err, &netErr) && netErr.Timeout(), errors.Is(err, ErrWire):
+	case errors.As(err, &netErr) && netErr.Timeout(), errors.Is(err, ErrInvalidFrame):
 		return fmt.Errorf("waiting for the connection to close: %w", err)
 	default:
 		return nil

@@ -9,19 +9,19 @@ import (
 	"strings"
 )
 
-// ErrWire is wrapped by all errors that report a violation of the wire format by the server.
-var ErrWire = errors.New("invalid STOMP from the server")
+// ErrInvalidFrame is wrapped by all errors that report a violation of the wire format by the server.
+var ErrInvalidFrame = errors.New("invalid STOMP from the server")
 
-func wireErrorf(format string, args ...any) error {
-	return fmt.Errorf("%w: "+format, append([]any{ErrWire}, args...)...)
+func invalidFrameErrorf(format string, args ...any) error {
+	return fmt.Errorf("%w: "+format, append([]any{ErrInvalidFrame}, args...)...)
 }
 
 // readFrame reads the frame that starts at the next byte of r. version is the connection's STOMP version, or "" before
-// CONNECTED. If the connection ends inside the frame, the error wraps ErrWire instead of io.EOF.
+// CONNECTED. If the connection ends inside the frame, the error wraps ErrInvalidFrame instead of io.EOF.
 func readFrame(r *bufio.Reader, version string) (Frame, error) {
 	f, err := parseFrame(r, version)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = wireErrorf("the connection ended inside %s", f)
+		err = invalidFrameErrorf("the connection ended inside %s", f)
 	}
 	return f, err
 }
@@ -35,7 +35,7 @@ func parseFrame(r *bufio.Reader, version string) (Frame, error) {
 	switch f.Command {
 	case "CONNECTED", "MESSAGE", "RECEIPT", "ERROR":
 	default:
-		return f, wireErrorf("unknown server command %q", f.Command)
+		return f, invalidFrameErrorf("unknown server command %q", f.Command)
 	}
 	if isNeverEscaped(f.Command) {
 		version = ""
@@ -50,10 +50,10 @@ func parseFrame(r *bufio.Reader, version string) (Frame, error) {
 		}
 		h, err := parseHeader(version, line)
 		if err != nil {
-			return f, wireErrorf("%s: %v", f.Command, err)
+			return f, invalidFrameErrorf("%s: %v", f.Command, err)
 		}
 		if _, found := f.Lookup(h.Name); found {
-			return f, wireErrorf("%s: header %q twice", f.Command, h.Name)
+			return f, invalidFrameErrorf("%s: header %q twice", f.Command, h.Name)
 		}
 		f.Headers = append(f.Headers, h)
 	}
@@ -71,7 +71,7 @@ func readLine(r *bufio.Reader) (string, error) {
 		return "", fmt.Errorf("inside a frame, after %q: %w", line, err)
 	}
 	if strings.ContainsAny(line, "\r\x00") {
-		return "", wireErrorf("CR or NUL in the line %q", line)
+		return "", invalidFrameErrorf("CR or NUL in the line %q", line)
 	}
 	return line[:len(line)-1], nil
 }
@@ -99,7 +99,7 @@ func readBody(r *bufio.Reader, f Frame) ([]byte, error) {
 	lengthHeader, found := f.Lookup("content-length")
 	if !found {
 		if f.Command == "MESSAGE" || f.Command == "ERROR" {
-			return nil, wireErrorf("%s without content-length", f.Command)
+			return nil, invalidFrameErrorf("%s without content-length", f.Command)
 		}
 		body, err := r.ReadBytes(0)
 		if err != nil {
@@ -109,14 +109,14 @@ func readBody(r *bufio.Reader, f Frame) ([]byte, error) {
 	}
 	n, err := strconv.ParseUint(lengthHeader, 10, 31)
 	if err != nil {
-		return nil, wireErrorf("content-length %q", lengthHeader)
+		return nil, invalidFrameErrorf("content-length %q", lengthHeader)
 	}
 	body := make([]byte, n+1)
 	if got, err := io.ReadFull(r, body); err != nil {
 		return nil, fmt.Errorf("in the body of a %s, %d of %d bytes: %w", f.Command, got, n, err)
 	}
 	if body[n] != 0 {
-		return nil, wireErrorf("byte %#x instead of NUL after a body of %d bytes", body[n], n)
+		return nil, invalidFrameErrorf("byte %#x instead of NUL after a body of %d bytes", body[n], n)
 	}
 	return body[:n], nil
 }
@@ -128,7 +128,7 @@ func readTrailingLF(r *bufio.Reader, command string) error {
 		return fmt.Errorf("after the NUL of a %s: %w", command, err)
 	}
 	if b != '\n' {
-		return wireErrorf("byte %#x instead of LF after the NUL of a %s", b, command)
+		return invalidFrameErrorf("byte %#x instead of LF after the NUL of a %s", b, command)
 	}
 	return nil
 }

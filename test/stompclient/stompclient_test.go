@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const connected12 = "CONNECTED\nversion:1.2\n\n\x00\n"
+const connectedFrameV12 = "CONNECTED\nversion:1.2\n\n\x00\n"
 
 // tcpPair returns both ends of a new TCP connection.
 func tcpPair(t *testing.T) (client *stompclient.Conn, server net.Conn) {
@@ -145,16 +145,16 @@ func TestReadRejectsMalformedFrames(t *testing.T) {
 	}
 	for name, data := range tests {
 		t.Run(name, func(t *testing.T) {
-			c := clientReceiving(t, connected12+data)
+			c := clientReceiving(t, connectedFrameV12+data)
 			if _, err := c.Read(poll.Timeout); err != nil {
 				t.Fatal(err)
 			}
-			if f, err := c.Read(poll.Timeout); !errors.Is(err, stompclient.ErrWire) {
-				t.Errorf("got %s, %v, want ErrWire", f, err)
+			if f, err := c.Read(poll.Timeout); !errors.Is(err, stompclient.ErrInvalidFrame) {
+				t.Errorf("got %s, %v, want ErrInvalidFrame", f, err)
 			}
 		})
 		t.Run(name+", close expected", func(t *testing.T) {
-			c := clientReceiving(t, connected12+data)
+			c := clientReceiving(t, connectedFrameV12+data)
 			if _, err := c.Read(poll.Timeout); err != nil {
 				t.Fatal(err)
 			}
@@ -174,7 +174,7 @@ func TestTimeouts(t *testing.T) {
 		t.Errorf("Read: got %v, want a timeout", err)
 	}
 	if err := c.ReadHeartbeat(timeout); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("ReadBeat: got %v, want a timeout", err)
+		t.Errorf("ReadHeartbeat: got %v, want a timeout", err)
 	}
 	if err := c.ExpectClose(timeout); err == nil {
 		t.Error("ExpectClose: got nil, want a timeout")
@@ -185,7 +185,7 @@ func TestTimeouts(t *testing.T) {
 func TestConnect(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ response, version string }{
-		{connected12, "1.2"},
+		{connectedFrameV12, "1.2"},
 		{"ERROR\nmessage:no\ncontent-length:2\n\nno\x00\n", ""},
 		{"", ""},
 	} {

@@ -49,8 +49,8 @@ type webSocketConn struct {
 	ws         *websocket.Conn
 	receiver   sync.WaitGroup
 
-	mu      sync.Mutex
-	wireErr error // Guarded by mu. Set when the server sends an invalid message.
+	mu                sync.Mutex
+	invalidMessageErr error // Guarded by mu. Set when the server sends an invalid message.
 }
 
 func newWebSocketConn(ws *websocket.Conn) *webSocketConn {
@@ -69,7 +69,7 @@ func (s *webSocketConn) receiveLoop() {
 		}
 		if err := checkMessage(kind, message); err != nil {
 			s.mu.Lock()
-			s.wireErr = err
+			s.invalidMessageErr = err
 			s.mu.Unlock()
 			return
 		}
@@ -81,10 +81,10 @@ func (s *webSocketConn) receiveLoop() {
 
 func checkMessage(kind websocket.MessageType, message []byte) error {
 	if !bytes.Equal(message, []byte("\n")) && !bytes.HasSuffix(message, []byte("\x00\n")) {
-		return wireErrorf("a message is neither a frame nor a heart-beat: %q", message)
+		return invalidFrameErrorf("a message is neither a frame nor a heart-beat: %q", message)
 	}
 	if isText := kind == websocket.MessageText; isText != utf8.Valid(message) {
-		return wireErrorf("message %q has the wrong type %v", message, kind)
+		return invalidFrameErrorf("message %q has the wrong type %v", message, kind)
 	}
 	return nil
 }
@@ -95,8 +95,8 @@ func (s *webSocketConn) Read(p []byte) (int, error) {
 	if errors.Is(err, io.EOF) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.wireErr != nil {
-			return n, s.wireErr
+		if s.invalidMessageErr != nil {
+			return n, s.invalidMessageErr
 		}
 	}
 	return n, err

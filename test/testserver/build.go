@@ -17,8 +17,9 @@ var binaries struct {
 	paths map[string]string
 }
 
-// Binary returns the path of the natstomp executable. The Makefile builds it once for all packages and passes the path
-// in TEST_BINARY. Without that variable, the first call builds it, with the race detector if the test has it.
+// Binary returns the path of the natstomp executable. The Makefile builds the executable once for all packages and
+// passes its path in TEST_BINARY. Without that variable, the first call builds it, with the race detector if the test
+// binary uses the race detector.
 func Binary() (string, error) {
 	if path := os.Getenv("TEST_BINARY"); path != "" {
 		return path, nil

@@ -102,7 +102,8 @@ func (n adminNode) Describe() admin.Overview {
 	return overview
 }
 
-// Subscribe calls Server.Subscribe on behalf of the tail endpoint of the admin API.
+// Subscribe calls Server.Subscribe for the admin API endpoint /api/v1/tail, which streams a topic's messages to an
+// operator.
 func (n adminNode) Subscribe(
 	ctx context.Context, destination string, headers map[string]string, handle func(session.Message),
 ) (admin.Tail, error) {

@@ -37,7 +37,7 @@ func TestOverview(t *testing.T) {
 			ReadOnly bool `json:"reads_only"`
 		}
 	}
-	poll.True(t, "a sample has the NATS round-trip time", func() bool { // A sample omits it if NATS needs over a second.
+	poll.True(t, "a sample has the NATS round-trip time", func() bool { // A sample lacks that time if NATS is slow.
 		if err := json.Unmarshal([]byte(adminGet(t, s, "/api/v1/overview", 200)), &overview); err != nil {
 			t.Fatal(err)
 		}

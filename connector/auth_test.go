@@ -65,7 +65,7 @@ func TestUserRemovedDuringLogin(t *testing.T) {
 // TestStopDuringLogin checks that a shutdown closes connections whose passcode has not been verified yet without
 // sending an ERROR, which would suggest a wrong passcode.
 func TestStopDuringLogin(t *testing.T) {
-	tier.Full(t) // The shutdown races with the passcode checks.
+	tier.Full(t) // The test needs the shutdown to begin before the passcode checks finish.
 	t.Parallel()
 	hash := hashPasscode(t, "wonderland")
 	const clients = 20
@@ -83,18 +83,18 @@ func TestStopDuringLogin(t *testing.T) {
 			conns = append(conns, c)
 		}
 		srv.stop()
-		interrupted := 0
+		interruptedLogins := 0
 		for i, c := range conns {
 			f, err := c.Read(poll.Timeout)
 			if f.Command == "CONNECTED" {
 				continue
 			}
-			interrupted++
+			interruptedLogins++
 			if !errors.Is(err, io.EOF) {
 				t.Errorf("client %d: got %s, %v, want a plain close", i, f, err)
 			}
 		}
-		if interrupted == 0 {
+		if interruptedLogins == 0 {
 			t.Error("no login was still pending at shutdown, so the test proves nothing")
 		}
 	})
@@ -127,8 +127,8 @@ func TestRevocationClosesStalledClient(t *testing.T) {
 		cfg.Authz.Policy = file
 		cfg.Limits.WriteStall = time.Hour
 	}, func(t *testing.T, srv *node) {
-		slow := srv.dialUnbuffered()
-		slow.subscribe("/topic/a", "auto")
+		stalledClient := srv.dialUnbuffered()
+		stalledClient.subscribe("/topic/a", "auto")
 		writer := srv.dial()
 		for i := range 100 {
 			writer.send("/topic/a", []byte(fmt.Sprint(i)), "receipt", "sent")

@@ -17,7 +17,7 @@ type listenSpec struct {
 	name string
 	config.Listener
 	tlsFiles          listen.TLSFiles // empty for a listener without TLS
-	needsStallTimeout bool            // true if STOMP runs inside TLS or WebSocket
+	needsStallTimeout bool            // true if the socket must time out blocked writes, because STOMP runs inside TLS or WebSocket
 }
 
 func tlsListenSpec(l config.TLSListener) listenSpec {
@@ -48,8 +48,8 @@ func adminListenSpec(l config.AdminListener) listenSpec {
 	}
 }
 
-// bind opens the TCP socket for spec and wraps it with the PROXY protocol, the write stall timeout and TLS, as far as
-// spec requires them.
+// bind opens the TCP socket for spec. Depending on spec, it adds PROXY protocol parsing, a timeout for blocked writes
+// (limits.write_stall) and TLS.
 func (s *Server) bind(spec listenSpec) (net.Listener, error) {
 	log := s.log.With("listener", spec.name)
 	loggerFor := func(nc net.Conn) *slog.Logger { return s.env.Logs.LogLimiter.Logger(log, socket.RemoteIP(nc)) }

@@ -120,7 +120,8 @@ func (c Config) Validate() error {
 	})
 }
 
-// hostExchanges returns the names in c.Exchanges. The value is false for a name whose function is nil.
+// hostExchanges returns a map with the same keys as c.Exchanges. Each value reports whether that exchange has a non-nil
+// routing function.
 func (c Config) hostExchanges() map[string]bool {
 	names := make(map[string]bool, len(c.Exchanges))
 	for name, route := range c.Exchanges {

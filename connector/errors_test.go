@@ -26,9 +26,9 @@ func TestErrorText(t *testing.T) {
 	storageFullErr := &jetstream.APIError{Code: 500, ErrorCode: 10047, Description: "insufficient storage in /var/lib"}
 	sealedErr := &jetstream.APIError{Code: 400, ErrorCode: 10109, Description: "invalid operation on sealed stream"}
 	for _, tt := range []struct {
-		err   error
-		want  string
-		known bool
+		err       error
+		want      string
+		wantKnown bool
 	}{
 		{fmt.Errorf("creating stream Q_x: %w", storageFullErr), "NATS refused it (JetStream error 10047)", false},
 		{fmt.Errorf("storing in Q_x: %w", sealedErr), "NATS refused it, the stream is sealed (JetStream error 10109)", false},
@@ -37,8 +37,8 @@ func TestErrorText(t *testing.T) {
 		{errors.New("open /var/lib: no such file"), "internal error", false},
 	} {
 		got, known := connector.ErrorText(tt.err)
-		if got != tt.want || known != tt.known {
-			t.Errorf("%v: got %q, %t, want %q, %t", tt.err, got, known, tt.want, tt.known)
+		if got != tt.want || known != tt.wantKnown {
+			t.Errorf("%v: got %q, %t, want %q, %t", tt.err, got, known, tt.want, tt.wantKnown)
 		}
 	}
 }
@@ -48,11 +48,11 @@ func TestErrorText(t *testing.T) {
 func TestErrorTextsNeedNoEscaping(t *testing.T) {
 	t.Parallel()
 	textCount := 0
-	var check func(fset *token.FileSet, e ast.Expr)
-	check = func(fset *token.FileSet, e ast.Expr) {
+	var checkLiterals func(fset *token.FileSet, e ast.Expr)
+	checkLiterals = func(fset *token.FileSet, e ast.Expr) {
 		if concatenation, ok := e.(*ast.BinaryExpr); ok {
-			check(fset, concatenation.X)
-			check(fset, concatenation.Y)
+			checkLiterals(fset, concatenation.X)
+			checkLiterals(fset, concatenation.Y)
 		}
 		lit, ok := e.(*ast.BasicLit)
 		if !ok || lit.Kind != token.STRING || !strings.Contains(lit.Value, " ") {
@@ -81,21 +81,21 @@ func TestErrorTextsNeedNoEscaping(t *testing.T) {
 				switch n := n.(type) {
 				case *ast.CallExpr:
 					if callee, ok := n.Fun.(*ast.Ident); ok && (callee.Name == "Newf" || callee.Name == "syntaxErrorf") {
-						check(fset, n.Args[0])
+						checkLiterals(fset, n.Args[0])
 					}
 					if callee, ok := n.Fun.(*ast.SelectorExpr); ok && types.ExprString(callee.X) == "clienterr" {
 						for _, arg := range n.Args {
-							check(fset, arg)
+							checkLiterals(fset, arg)
 						}
 					}
 				case *ast.CompositeLit: // The table of unsupported headers.
 					if n.Type == nil {
 						for _, element := range n.Elts {
-							check(fset, element)
+							checkLiterals(fset, element)
 						}
 					}
 				case *ast.KeyValueExpr: // ClientError.Text, and the hints for rejected headers.
-					check(fset, n.Value)
+					checkLiterals(fset, n.Value)
 				}
 				return true
 			})

@@ -27,11 +27,11 @@ func withExchanges(cfg *connector.Config) {
 // subscribeAll subscribes the host application to all topics and to the given queues.
 func subscribeAll(t *testing.T, srv *node, queues ...string) inbox {
 	t.Helper()
-	got := make(inbox, 100)
+	received := make(inbox, 100)
 	for _, destination := range append([]string{"/topic/>"}, queues...) {
-		subscribe(t, srv.Server.Server, destination, nil, got.handle)
+		subscribe(t, srv.Server.Server, destination, nil, received.handle)
 	}
-	return got
+	return received
 }
 
 // nextDestinations waits for n messages and returns their destinations, sorted and separated by spaces.

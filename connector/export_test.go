@@ -7,7 +7,7 @@ import (
 	"github.com/natstomp/natstomp/connector/internal/clienterr"
 )
 
-// ErrorText returns the text that a client sees for err. The result known is false for internal errors, whose details
+// ErrorText returns the text that a client sees for err. The second result is false for internal errors, whose details
 // are only logged.
 func ErrorText(err error) (text string, known bool) {
 	e := clienterr.From(err)
@@ -25,12 +25,13 @@ func (sub *Subscription) IsClosing() bool { return sub.closing.Load() }
 // requeued.
 func (s *Server) SessionCount() int { return len(s.sessions.Conns()) }
 
-// TakeStarved reports whether any subscription has found its connection's limits exhausted since the last call.
-func (s *Server) TakeStarved() (found bool) {
+// TakeStarved reports whether any subscription has had to wait for its connection's limits (on unacked messages or
+// pending bytes) since the last call. It resets that flag.
+func (s *Server) TakeStarved() (wasStarved bool) {
 	for _, c := range s.sessions.Conns() {
-		found = c.TakeStarved() || found
+		wasStarved = c.TakeStarved() || wasStarved
 	}
-	return found
+	return wasStarved
 }
 
 // MaxUnacked returns the largest number and the largest total size of unacked messages on any one connection.
@@ -48,8 +49,8 @@ func (s *Server) LateAcks() uint64 { return s.sessions.Sample().LateAcks }
 // FireExpiryTimers fires the credential expiry timer of every session early, as if the wall clock had been set back.
 func (s *Server) FireExpiryTimers() { s.FireExpiryTimersWithRemaining(0) }
 
-// FireExpiryTimersWithRemaining is like FireExpiryTimers, but first sets all credentials to expire after the remaining
-// time.
+// FireExpiryTimersWithRemaining is like FireExpiryTimers, but first changes each session's credentials to expire after
+// the given duration.
 func (s *Server) FireExpiryTimersWithRemaining(remaining time.Duration) {
 	for _, c := range s.sessions.Conns() {
 		c.FireExpiryTimer(remaining)

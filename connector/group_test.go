@@ -18,7 +18,7 @@ import (
 // TestLeavingAGroup checks that while members leave a group, each message is either read by one member or counted as
 // lost, and that no MESSAGE follows the RECEIPT of UNSUBSCRIBE.
 func TestLeavingAGroup(t *testing.T) {
-	tier.Full(t) // The client must finish within the time that a closing connection lingers.
+	tier.Full(t) // Depends on timing: the server keeps a closing connection open only briefly.
 	t.Parallel()
 	srv := startNode(t, nil)
 	var mu sync.Mutex
@@ -40,16 +40,16 @@ func TestLeavingAGroup(t *testing.T) {
 			record(f)
 		}
 	})
-	sent, stopSending := 0, make(chan struct{})
+	sentCount, stopSending := 0, make(chan struct{})
 	sender.Go(func() {
-		for ; ; sent++ {
+		for ; ; sentCount++ {
 			select {
 			case <-stopSending:
 				return
 			default:
 			}
-			m := rig.Send("/topic/work", fmt.Sprint(sent))
-			if sent%50 != 0 {
+			m := rig.Send("/topic/work", fmt.Sprint(sentCount))
+			if sentCount%50 != 0 {
 				_ = publisher.Send(m) // A failure shows up below as a missing message.
 			} else if err := publisher.Confirm(m, poll.Timeout); err != nil {
 				t.Error(err)
@@ -90,7 +90,7 @@ func TestLeavingAGroup(t *testing.T) {
 		lost += srv.metric("natstomp_group_drops_total")
 		mu.Lock()
 		defer mu.Unlock()
-		return len(deliveryCounts)+lost == sent
+		return len(deliveryCounts)+lost == sentCount
 	})
 	permanentMember.SendCommand("DISCONNECT", "receipt", "end")
 	reader.Wait()

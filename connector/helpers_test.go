@@ -16,9 +16,9 @@ import (
 // node is a server under test. It has either embedded NATS and a TCP listener, or a MemoryBackend and no listener.
 type node struct {
 	*rig.Server
-	t      *testing.T
-	memory *connector.MemoryBackend // It is nil if the node uses NATS.
-	stop   func()
+	t             *testing.T
+	memoryBackend *connector.MemoryBackend // Nil if the node uses NATS.
+	stop          func()
 }
 
 // startNode starts a node with embedded NATS. If configure is not nil, it may modify the configuration first.
@@ -46,7 +46,7 @@ func startInMemory(t *testing.T, configure func(*connector.Config)) *node {
 	}
 	var stop func() error
 	var err error
-	if srv.Server.Server, srv.memory, stop, err = connector.StartInMemory(cfg); err != nil {
+	if srv.Server.Server, srv.memoryBackend, stop, err = connector.StartInMemory(cfg); err != nil {
 		t.Fatal(err)
 	}
 	srv.stop = sync.OnceFunc(func() {
@@ -75,7 +75,7 @@ func (srv *node) dial() *client {
 
 func (srv *node) dialVersion(version string) *client {
 	srv.t.Helper()
-	if srv.memory == nil {
+	if srv.memoryBackend == nil {
 		return &client{rig.ConnectVersion(srv.t, srv.ListenerAddr("tcp"), version), srv.t}
 	}
 	c := srv.openPipe()

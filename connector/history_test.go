@@ -9,16 +9,16 @@ import (
 	"github.com/natstomp/natstomp/connector"
 )
 
-// checkedBodies returns the bodies of the messages. It checks their headers, and that their sequence numbers are
-// ascending and greater than after.
-func checkedBodies(t *testing.T, messages []connector.Message, after uint64) (bodies []string) {
+// checkAndGetBodies returns the bodies of the messages. It checks their headers, and that their sequence numbers are
+// ascending and greater than afterSeq.
+func checkAndGetBodies(t *testing.T, messages []connector.Message, afterSeq uint64) (bodies []string) {
 	t.Helper()
 	for _, m := range messages {
 		seq, err := strconv.ParseUint(m.Headers["x-seq"], 10, 64)
-		if err != nil || seq <= after || m.Headers["timestamp"] == "" || m.Headers["n"] != string(m.Body) {
-			t.Errorf("got %+v, %v after sequence number %d", m, err, after)
+		if err != nil || seq <= afterSeq || m.Headers["timestamp"] == "" || m.Headers["n"] != string(m.Body) {
+			t.Errorf("got %+v, %v after sequence number %d", m, err, afterSeq)
 		}
-		after = seq
+		afterSeq = seq
 		bodies = append(bodies, string(m.Body))
 	}
 	return bodies
@@ -29,14 +29,14 @@ func TestHistory(t *testing.T) {
 	cfg := embeddedConfig(t)
 	cfg.Destinations.StoredTopics = []string{"/topic/kept/>"}
 	s := startServer(t, cfg)
-	const messages = 150
+	const messageCount = 150
 	for _, destination := range []string{"/queue/q", "/topic-store/s", "/topic/kept/k"} {
-		for n := range messages {
+		for n := range messageCount {
 			publish(t, s, destination, map[string]string{"n": fmt.Sprint(n), "browser": "end"}, fmt.Sprint(n))
 		}
 		for range 2 { // Read twice to check that History consumes no messages.
 			list, err := s.History(t.Context(), destination, connector.HistoryOptions{})
-			if got := checkedBodies(t, list, 0); err != nil || len(got) != messages || got[0] != "0" || got[messages-1] != fmt.Sprint(messages-1) {
+			if got := checkAndGetBodies(t, list, 0); err != nil || len(got) != messageCount || got[0] != "0" || got[messageCount-1] != fmt.Sprint(messageCount-1) {
 				t.Fatalf("%s: got %v, %v", destination, got, err)
 			}
 			if list[0].Destination != destination {
@@ -44,19 +44,19 @@ func TestHistory(t *testing.T) {
 			}
 		}
 		var pagedBodies []string
-		after := uint64(0)
+		afterSeq := uint64(0)
 		for {
-			list, err := s.History(t.Context(), destination, connector.HistoryOptions{After: after, Limit: 70})
+			list, err := s.History(t.Context(), destination, connector.HistoryOptions{After: afterSeq, Limit: 70})
 			if err != nil || len(list) > 70 {
 				t.Fatalf("%s: got %d messages, %v", destination, len(list), err)
 			}
 			if len(list) == 0 {
 				break
 			}
-			pagedBodies = append(pagedBodies, checkedBodies(t, list, after)...)
-			after, _ = strconv.ParseUint(list[len(list)-1].Headers["x-seq"], 10, 64)
+			pagedBodies = append(pagedBodies, checkAndGetBodies(t, list, afterSeq)...)
+			afterSeq, _ = strconv.ParseUint(list[len(list)-1].Headers["x-seq"], 10, 64)
 		}
-		if len(pagedBodies) != messages || pagedBodies[messages-1] != fmt.Sprint(messages-1) {
+		if len(pagedBodies) != messageCount || pagedBodies[messageCount-1] != fmt.Sprint(messageCount-1) {
 			t.Errorf("%s: got %v by pages", destination, pagedBodies)
 		}
 	}

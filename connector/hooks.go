@@ -31,9 +31,10 @@ type Hooks struct {
 	// limits.connect_timeout, and a user returned after that is rejected.
 	Login func(ctx context.Context, l *Login) (*User, error)
 	// Allow decides whether a client may subscribe to a destination (authz.Read) or send to it (authz.Write). It is
-	// called after the policy has allowed the action, and again at COMMIT for each SEND of the transaction. It is
-	// called for each part of a composite destination and for each destination to which an exchange routes a message.
-	// Like the policy, it is not consulted for reply addresses.
+	// called after the policy has allowed the action, and again at COMMIT for each SEND of the transaction.
+	//
+	// Allow is called separately for each destination in a comma-separated (composite) destination, and for each
+	// destination to which an exchange routes a message. Like the policy, it is not consulted for reply addresses.
 	//
 	// The destination is passed as the client wrote it, and one channel has several spellings: /topic/a/b is the same
 	// as /events/a.b, and a subscription to /topic/> receives its messages too. A policy accounts for this, but a
@@ -57,9 +58,9 @@ type Hooks struct {
 	Subscribed func(s *Session, sub ConnectionSubscription)
 	// Unsubscribed is called when a subscription for which Subscribed was called has ended.
 	Unsubscribed func(s *Session, sub ConnectionSubscription)
-	// Settled is called for each ACK (ack is true) or NACK (ack is false) that took effect, with the message-id of the
-	// message that it named. With ack:client, the frame also covers all earlier messages of the subscription. For
-	// frames in a transaction, Settled is called at COMMIT.
+	// Settled is called for each ACK (ack is true) or NACK (ack is false) that took effect. messageID is the message-id
+	// of the message that the frame named. With ack:client, the frame also covers all earlier messages of the
+	// subscription. For frames in a transaction, Settled is called at COMMIT.
 	Settled func(s *Session, sub ConnectionSubscription, messageID string, ack bool)
 	// Dropped reports how many topic messages were dropped since the previous call because the client reads too slowly.
 	// It is only called if limits.slow_consumer is "drop".

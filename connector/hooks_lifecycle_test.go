@@ -19,8 +19,8 @@ func TestBlockedHookDoesNotDelayRequeue(t *testing.T) {
 	t.Parallel()
 	const queue, durable = "/queue/a", "/topic-store/a"
 	for name, tt := range map[string]struct {
-		destination string
-		release     func(c *client, ids []string)
+		destination    string
+		releaseMessage func(c *client, ids []string)
 	}{
 		"UNSUBSCRIBE":              {queue, func(c *client, _ []string) { c.SendCommand("UNSUBSCRIBE", "id", "1") }},
 		"DISCONNECT":               {queue, func(c *client, _ []string) { c.SendCommand("DISCONNECT") }},
@@ -46,7 +46,7 @@ func TestBlockedHookDoesNotDelayRequeue(t *testing.T) {
 			ids := []string{c.ExpectMessage("x").Get("ack"), c.ExpectMessage("y").Get("ack")}
 			nextConsumer.Subscribe("1", tt.destination, "durable", "true")
 			nextConsumer.Subscribe("2", "/queue/dlq/a")
-			tt.release(c, ids)
+			tt.releaseMessage(c, ids)
 			nextConsumer.ExpectFrame("MESSAGE")
 		})
 	}
@@ -104,14 +104,18 @@ func TestLoginHookTimeout(t *testing.T) {
 func TestShutdownInterruptsHook(t *testing.T) {
 	t.Parallel()
 	hookCalled, disconnectErr := make(chan struct{}, 1), make(chan error, 1)
-	wait := func(ctx context.Context) error {
+	blockUntilCanceled := func(ctx context.Context) error {
 		hookCalled <- struct{}{}
 		<-ctx.Done()
 		return ctx.Err()
 	}
 	for name, hooks := range map[string]connector.Hooks{
-		"Allow": {Allow: func(ctx context.Context, _ *connector.Session, _ authz.Action, _ string) error { return wait(ctx) }},
-		"Send":  {Send: func(ctx context.Context, _ *connector.Session, _ *connector.Message) error { return wait(ctx) }},
+		"Allow": {Allow: func(ctx context.Context, _ *connector.Session, _ authz.Action, _ string) error {
+			return blockUntilCanceled(ctx)
+		}},
+		"Send": {Send: func(ctx context.Context, _ *connector.Session, _ *connector.Message) error {
+			return blockUntilCanceled(ctx)
+		}},
 	} {
 		hooks.Disconnected = func(_ *connector.Session, err error) { disconnectErr <- err }
 		t.Run(name, func(t *testing.T) {

@@ -292,19 +292,19 @@ func runSession(srv *node, login string) {
 func TestDroppedHook(t *testing.T) {
 	t.Parallel()
 	var recorder hookRecorder
-	reported := 0
+	reportedDrops := 0
 	hooks := recorder.hooks()
 	hooks.Dropped = func(_ *connector.Session, c connector.ConnectionSubscription, n int) {
 		time.Sleep(10 * time.Second)
-		reported += n // No lock is needed, as the hooks of a session never run concurrently.
+		reportedDrops += n // No lock is needed, as the hooks of a session never run concurrently.
 		if n == 0 || c.ID != "1" {
 			t.Errorf("got %d of %+v", n, c)
 		}
 		panic("this panic must not affect the session")
 	}
 	hooks.Unsubscribed = func(_ *connector.Session, c connector.ConnectionSubscription) {
-		if uint64(reported) != c.Dropped || reported == 0 {
-			t.Errorf("%d messages were reported, %d dropped", reported, c.Dropped)
+		if uint64(reportedDrops) != c.Dropped || reportedDrops == 0 {
+			t.Errorf("%d messages were reported, %d dropped", reportedDrops, c.Dropped)
 		}
 		recorder.record("unsubscribed")
 	}
@@ -337,14 +337,14 @@ func TestHookCallsArePaired(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
 	openSessions, openSubs := map[string]int{}, map[string]int{}
-	total := 0
+	hookCalls := 0
 	count := func(counts map[string]int, id string, delta int) {
 		mu.Lock()
 		defer mu.Unlock()
 		if counts[id] += delta; counts[id] < 0 || counts[id] > 1 {
 			t.Errorf("%s is open %d times", id, counts[id])
 		}
-		total++
+		hookCalls++
 	}
 	hooks := connector.Hooks{
 		Connected:    func(s *connector.Session) { count(openSessions, s.ID(), 1) },
@@ -352,9 +352,9 @@ func TestHookCallsArePaired(t *testing.T) {
 		Subscribed:   func(s *connector.Session, c connector.ConnectionSubscription) { count(openSubs, s.ID()+c.ID, 1) },
 		Unsubscribed: func(s *connector.Session, c connector.ConnectionSubscription) { count(openSubs, s.ID()+c.ID, -1) },
 	}
-	clients := tier.Pick(400, 2_000, 10_000)
+	clientCount := tier.Pick(400, 2_000, 10_000)
 	runInMemory(t, func(cfg *connector.Config) { cfg.Hooks, cfg.Logger = hooks, nil }, func(t *testing.T, srv *node) {
-		for n := range clients {
+		for n := range clientCount {
 			c := srv.openPipe()
 			c.Login()
 			c.SendCommand("SUBSCRIBE", "id", "1", "destination", "/topic/a", "receipt", "1")
@@ -373,8 +373,8 @@ func TestHookCallsArePaired(t *testing.T) {
 			_ = c.Close()
 		}
 	})
-	if total != 4*clients {
-		t.Errorf("got %d calls, want %d", total, 4*clients)
+	if hookCalls != 4*clientCount {
+		t.Errorf("got %d calls, want %d", hookCalls, 4*clientCount)
 	}
 	for _, n := range slices.Concat(slices.Collect(maps.Values(openSessions)), slices.Collect(maps.Values(openSubs))) {
 		if n != 0 {

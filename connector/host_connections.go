@@ -97,11 +97,11 @@ func (e *NoResponseError) Error() string {
 }
 
 // Disconnect closes the session with the given Session.ID or Connection.ID, on whichever node it is. The client
-// receives its pending frames and then an ERROR with text, or no ERROR if text is empty, and has 1 s to read them. Its
-// unacked messages are requeued. Disconnect does not wait for the session to end.
+// receives its pending frames, followed by an ERROR frame with the given text unless text is empty. The client has 1 s
+// to read these frames, and its unacked messages are requeued. Disconnect does not wait for the session to end.
 //
-// It returns false if there is no such session. The error is then a *NoResponseError if a node that might have the
-// session did not respond within 2 s.
+// Disconnect returns false if it finds no such session. In that case the error is a *NoResponseError if a node that
+// might have the session did not respond within 2 s.
 func (s *Server) Disconnect(ctx context.Context, id, text string) (bool, error) {
 	found, unresponsive, err := s.operator.Kick(ctx, id, text)
 	if err == nil && !found && len(unresponsive) > 0 {

@@ -59,7 +59,7 @@ func (s *Server) readHistory(ctx context.Context, destination string, opts Histo
 		return nil, err
 	}
 	stop := context.AfterFunc(ctx, client.close)
-	messages, err := client.readStored(&subscribe)
+	messages, err := client.readStoredMessages(&subscribe)
 	switch {
 	case !stop():
 		client.close()
@@ -74,8 +74,9 @@ func (s *Server) readHistory(ctx context.Context, destination string, opts Histo
 	return messages, err
 }
 
-// readStored sends the given SUBSCRIBE frame, collects messages until the end-of-history marker, and unsubscribes.
-func (pc *pipeClient) readStored(subscribe *frame.Frame) ([]Message, error) {
+// readStoredMessages sends the given SUBSCRIBE frame, collects messages until the MESSAGE that marks the end of the
+// history, and unsubscribes.
+func (pc *pipeClient) readStoredMessages(subscribe *frame.Frame) ([]Message, error) {
 	if err := pc.roundTrip(subscribe, frame.Receipt); err != nil {
 		return nil, err
 	}
@@ -85,7 +86,8 @@ func (pc *pipeClient) readStored(subscribe *frame.Frame) ([]Message, error) {
 		if err != nil {
 			return nil, err
 		}
-		if _, stored := f.Lookup("x-seq"); !stored { // Only the end marker lacks x-seq; a sender cannot remove it.
+		// Only the end-of-history MESSAGE lacks x-seq; publishers cannot remove it.
+		if _, stored := f.Lookup("x-seq"); !stored {
 			break
 		}
 		messages = append(messages, messageFromFrame(f))

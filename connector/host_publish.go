@@ -64,11 +64,12 @@ func newHeader(name, value string) frame.Header {
 	return frame.Header{Name: []byte(name), Value: []byte(value)}
 }
 
-// newHostFrame builds a frame from the fixed headers and the headers supplied by the host application. It returns an
-// error if a supplied header is reserved for the session or cannot be encoded.
-func newHostFrame(command frame.Command, fixed []frame.Header, supplied map[string]string, body []byte) (*frame.Frame, error) {
-	f := &frame.Frame{Command: command, Headers: fixed, Body: body}
-	for name, value := range supplied {
+// newHostFrame builds a frame from the headers that this package sets (fixedHeaders) and those that the host
+// application supplied (hostHeaders). It returns an error if one of hostHeaders has a reserved name or cannot be
+// encoded.
+func newHostFrame(command frame.Command, fixedHeaders []frame.Header, hostHeaders map[string]string, body []byte) (*frame.Frame, error) {
+	f := &frame.Frame{Command: command, Headers: fixedHeaders, Body: body}
+	for name, value := range hostHeaders {
 		switch name {
 		case "destination", "id", "receipt", "transaction", "ack", "content-length":
 			return nil, fmt.Errorf("header %s cannot be given", name)
@@ -109,8 +110,8 @@ func (pc *pipeClient) receive(want ...frame.Command) (*frame.Frame, error) {
 	return nil, fmt.Errorf("got %s instead of %v", f.Command, want)
 }
 
-// roundTrip sends f and waits for a response with the wanted command. If both steps fail, it returns the receive error,
-// because the session's ERROR frame explains why it stopped reading.
+// roundTrip sends f and waits for a response with the wanted command. If sending and receiving both fail, roundTrip
+// returns the receive error, because the server's ERROR frame explains why the send failed.
 func (pc *pipeClient) roundTrip(f *frame.Frame, want frame.Command) error {
 	sendErr := pc.send(f)
 	_, err := pc.receive(want)
@@ -147,8 +148,8 @@ func (s *Server) Publish(ctx context.Context, destination string, headers map[st
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	fixed := []frame.Header{newHeader("destination", destination), newHeader("receipt", "1")}
-	f, err := newHostFrame(frame.Send, fixed, headers, body)
+	fixedHeaders := []frame.Header{newHeader("destination", destination), newHeader("receipt", "1")}
+	f, err := newHostFrame(frame.Send, fixedHeaders, headers, body)
 	if err != nil {
 		return fmt.Errorf("publishing to %s: %w", destination, err)
 	}
@@ -221,8 +222,8 @@ func (s *Server) releasePipeClient(client *pipeClient) {
 	}
 }
 
-// closeHostSessions closes the idle pipeClients and asks each Subscription to stop after its current message. It does
-// not wait, but returns the subscriptions so that the caller can.
+// closeHostSessions closes the idle pipeClients and asks each Subscription to stop after its current message. It
+// returns the subscriptions without waiting for them to end, so that the caller can wait.
 func (s *Server) closeHostSessions() []*Subscription {
 	s.mu.Lock()
 	idle := s.idleClients

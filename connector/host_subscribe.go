@@ -96,11 +96,11 @@ func (sub *Subscription) open(ctx context.Context, headers map[string]string) er
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	fixed := []frame.Header{
+	fixedHeaders := []frame.Header{
 		newHeader("destination", sub.destination), newHeader("id", "1"),
 		newHeader("ack", "client-individual"), newHeader("receipt", "open"),
 	}
-	f, err := newHostFrame(frame.Subscribe, fixed, headers, nil)
+	f, err := newHostFrame(frame.Subscribe, fixedHeaders, headers, nil)
 	if err != nil {
 		return err
 	}
@@ -197,8 +197,8 @@ func (sub *Subscription) receiveLoop() error {
 	}
 }
 
-// handleMessage calls the handler for a MESSAGE frame and sends ACK or NACK. After stop it ignores the frame, so a
-// queue message stays unacked and is requeued.
+// handleMessage calls the handler for a MESSAGE frame and sends ACK or NACK. Once the subscription is closing, the
+// frame is ignored, so a queue message stays unacked and is requeued.
 func (sub *Subscription) handleMessage(f *frame.Frame) {
 	sub.writeMu.Lock()
 	defer sub.writeMu.Unlock()

@@ -234,7 +234,7 @@ func TestHostCallsRejectInvalidArguments(t *testing.T) {
 
 // TestSlowHandler checks that limits.write_stall does not apply to the handlers of the host application.
 func TestSlowHandler(t *testing.T) {
-	tier.Full(t) // Not parallel: limits.write_stall is very short.
+	tier.Full(t) // Not parallel: on a busy machine the very short limits.write_stall could expire.
 	c := embeddedConfig(t)
 	c.Limits.WriteStall = 20 * time.Millisecond
 	s := startServer(t, c)
@@ -258,7 +258,7 @@ func TestSlowHandler(t *testing.T) {
 // TestHostSubscriptionReportsSlowConsumer checks that a topic subscription whose buffer overflows ends with a "slow
 // consumer" error.
 func TestHostSubscriptionReportsSlowConsumer(t *testing.T) {
-	tier.Full(t) // The client must finish within the time that a closing connection lingers.
+	tier.Full(t) // Depends on timing: the server keeps a closing connection open only briefly.
 	t.Parallel()
 	c := embeddedConfig(t)
 	c.Limits.Body, c.Limits.PendingBytes = 64<<10, 256<<10

@@ -27,7 +27,8 @@ func TestLargeMessageAfterSmallMessages(t *testing.T) {
 }
 
 // TestManyLargeMessageConsumersKeepNATSConnected checks that many consumers of large messages do not overload the NATS
-// connection. All pulls share one connection, and the NATS server closes it if too much data is pending.
+// connection. All consumers fetch their messages over one connection, which the NATS server closes if too much data is
+// pending.
 func TestManyLargeMessageConsumersKeepNATSConnected(t *testing.T) {
 	tier.Full(t) // Not parallel: it sends 100 MiB, which would starve other tests.
 	const consumers, queues, messages, size = 150, 100, 1_600, 64 << 10
@@ -45,7 +46,7 @@ func TestManyLargeMessageConsumersKeepNATSConnected(t *testing.T) {
 	for i, c := range clients {
 		c.SendCommand("SUBSCRIBE", "id", "1", "destination", fmt.Sprint("/queue/k", i%queues), "ack", "client")
 	}
-	numbers := make(chan int, messages)
+	receivedNumbers := make(chan int, messages)
 	var readers sync.WaitGroup
 	for _, c := range clients {
 		readers.Go(func() {
@@ -60,14 +61,14 @@ func TestManyLargeMessageConsumersKeepNATSConnected(t *testing.T) {
 					t.Errorf("got %.500s, want a message", f)
 					i = -1
 				}
-				numbers <- i
+				receivedNumbers <- i
 			}
 		})
 	}
 	seen := make(map[int]bool)
 	for len(seen) < messages {
 		select {
-		case n := <-numbers:
+		case n := <-receivedNumbers:
 			if n < 0 || seen[n] {
 				t.Fatalf("message %d was delivered twice", n)
 			}
@@ -85,9 +86,9 @@ func TestManyLargeMessageConsumersKeepNATSConnected(t *testing.T) {
 	}
 }
 
-// TestStalledClientMemoryIsBounded checks the memory used by a client that has many subscriptions and does not read.
-// Each subscription may take one message that exceeds its share, but the total must stay within limits.unacked_bytes
-// plus the messages in flight when that limit is reached.
+// TestStalledClientMemoryIsBounded checks the memory used by a client that has many subscriptions and does not read. A
+// subscription may receive a message that is larger than its share of limits.unacked_bytes. The total must still stay
+// within that limit, plus the messages that are in flight when the limit is reached.
 func TestStalledClientMemoryIsBounded(t *testing.T) {
 	tier.Full(t) // Not parallel: it measures the heap.
 	const (

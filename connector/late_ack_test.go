@@ -10,7 +10,7 @@ import (
 
 // startWithShortAckTimeout starts a server that requeues unacked messages after 3 s, which leaves time for a second
 // client to subscribe. It also returns SUBSCRIBE headers that select a long ack timeout instead.
-func startWithShortAckTimeout(t *testing.T) (srv *node, longAckWait []string) {
+func startWithShortAckTimeout(t *testing.T) (srv *node, longAckWaitHeaders []string) {
 	t.Helper()
 	srv = startNode(t, func(cfg *connector.Config) {
 		cfg.Queues.AckTimeout, cfg.Queues.RedeliveryDelay = 3*time.Second, 0
@@ -27,12 +27,12 @@ func TestLateAckIsAcceptedOnce(t *testing.T) {
 		for _, command := range []string{"ACK", "NACK"} {
 			t.Run(mode+" "+command, func(t *testing.T) {
 				t.Parallel()
-				srv, longAckWait := startWithShortAckTimeout(t)
+				srv, longAckWaitHeaders := startWithShortAckTimeout(t)
 				producer, c, other := srv.dial(), srv.dial(), srv.dial()
 				c.subscribe("/queue/late", mode, "prefetch-count", "1")
 				producer.sendConfirmed("/queue/late", []byte("0"))
 				original := c.ExpectFrame("MESSAGE")
-				other.subscribe("/queue/late", "client-individual", longAckWait...)
+				other.subscribe("/queue/late", "client-individual", longAckWaitHeaders...)
 				redelivered := other.ExpectFrame("MESSAGE") // The ack timeout of c has expired.
 				if got, want := redelivered.Get("redelivered"), "true"; got != want {
 					t.Errorf("redelivered:%s, want %s", got, want)
@@ -65,12 +65,12 @@ func TestLateAckIsAcceptedOnce(t *testing.T) {
 func TestCumulativeAckCoversTimedOutMessage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	srv, longAckWait := startWithShortAckTimeout(t)
+	srv, longAckWaitHeaders := startWithShortAckTimeout(t)
 	producer, c, other := srv.dial(), srv.dial(), srv.dial()
 	c.subscribe("/queue/late", "client", "prefetch-count", "1")
 	producer.sendConfirmed("/queue/late", []byte("0"))
 	first := c.ExpectFrame("MESSAGE")
-	other.subscribe("/queue/late", "client", append(longAckWait, "prefetch-count", "1")...)
+	other.subscribe("/queue/late", "client", append(longAckWaitHeaders, "prefetch-count", "1")...)
 	other.ExpectFrame("MESSAGE")
 	producer.sendConfirmed("/queue/late", []byte("1"))
 	second := c.ExpectFrame("MESSAGE")
@@ -89,8 +89,8 @@ func TestCumulativeAckCoversTimedOutMessage(t *testing.T) {
 	}
 }
 
-// TestAckAfterUnsubscribe checks that ACK and NACK are accepted as late after UNSUBSCRIBE. A client may send them
-// before it learns that the messages were requeued.
+// TestAckAfterUnsubscribe checks that an ACK or NACK after UNSUBSCRIBE is accepted, has no effect and is counted as a
+// late ACK. A client may send such a frame before it learns that the messages were requeued.
 func TestAckAfterUnsubscribe(t *testing.T) {
 	t.Parallel()
 	for _, destination := range []string{"/queue/cross", "/topic/cross"} {
@@ -132,8 +132,8 @@ func TestAckAfterUnsubscribe(t *testing.T) {
 	}
 }
 
-// TestAckForForgottenSubscription checks that an ACK is accepted as late even if its subscription ended so long ago
-// that the session no longer remembers its deliveries.
+// TestAckForForgottenSubscription checks that an ACK is not an error even if its subscription ended so long ago that
+// the session no longer remembers its deliveries.
 func TestAckForForgottenSubscription(t *testing.T) {
 	t.Parallel()
 	runInMemory(t, nil, func(t *testing.T, srv *node) {

@@ -29,7 +29,8 @@ type namedListener struct {
 	net.Listener
 }
 
-// openListeners opens all enabled listeners and starts serving them. It returns the errors of all that failed.
+// openListeners opens all enabled listeners and starts serving them. It returns the joined errors of the listeners that
+// failed to open.
 func (s *Server) openListeners() error {
 	var errs []error
 	cfg := s.cfg.Listeners

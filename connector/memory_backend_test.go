@@ -18,23 +18,25 @@ import (
 	"github.com/natstomp/natstomp/router"
 )
 
-// errNotInMemory is returned for features that MemoryBackend lacks. A test that uses such a feature needs NATS.
-var errNotInMemory = errors.New("the backend in memory does not do this")
+// errUnsupportedInMemory is returned for features that MemoryBackend lacks. A test that uses such a feature needs NATS.
+var errUnsupportedInMemory = errors.New("the backend in memory does not do this")
 
-// MemoryBackend is a backend without NATS, for tests of session behavior. It implements topics and queues and encodes
-// messages as the real backend does, but has none of the features that depend on JetStream. All operations except queue
-// deliveries are synchronous. Requests and stored topics are not implemented and panic, because the embedded Backend is
-// nil.
+// MemoryBackend is a backend without NATS, for tests of session behavior. It implements topics and queues, and encodes
+// messages as the real backend does. All operations except queue deliveries are synchronous.
+//
+// Features that depend on JetStream are missing. Calls for requests and stored topics panic, because the embedded
+// Backend is nil.
 type MemoryBackend struct {
 	backend.Backend
 	router *router.Router
 
-	// Confirm, if not nil, receives the completion callback of each SEND to a queue. The test must call done.
+	// Confirm lets a test control when a SEND to a queue completes. If it is not nil, it is called for each such SEND,
+	// and the SEND stays unconfirmed until the test calls done.
 	Confirm func(channel string, done func(error))
 
 	mu     sync.Mutex
-	topics []*memoryTopic          // Guarded by mu.
-	queues map[string]*memoryQueue // Guarded by mu. The key is the channel.
+	topics []*memoryTopicSubscription // Guarded by mu.
+	queues map[string]*memoryQueue    // Guarded by mu. The key is the channel.
 }
 
 // StartInMemory starts a server on a MemoryBackend, without NATS or listeners. Clients connect through Admit. The stop
@@ -75,7 +77,7 @@ func (b *MemoryBackend) SendQueue(s bridge.Send, done func(error)) {
 func (b *MemoryBackend) SendBatch(sends []bridge.Send, done func(error)) {
 	for _, s := range sends {
 		if o := s.Options; s.Route.Pattern != router.Queues || o.Delay > 0 || o.TTL > 0 || o.Expires > 0 || o.DedupID != "" {
-			done(errNotInMemory)
+			done(errUnsupportedInMemory)
 			return
 		}
 	}
@@ -94,8 +96,8 @@ func newNATSMessage(subject string, headers []frame.Header, body []byte) *nats.M
 	return &nats.Msg{Subject: subject, Header: message.ToNATSHeader(headers), Data: slices.Clone(body)}
 }
 
-// memoryTopic is a subscription to a topic of a MemoryBackend.
-type memoryTopic struct {
+// memoryTopicSubscription is a subscription to a topic of a MemoryBackend.
+type memoryTopicSubscription struct {
 	backend  *MemoryBackend
 	subject  string
 	view     message.View
@@ -103,9 +105,9 @@ type memoryTopic struct {
 }
 
 func (b *MemoryBackend) SubscribeTopic(route router.Route, group string, view message.View, r bridge.TopicReceiver, onSubscribed func(error)) backend.TopicSubscription {
-	t := &memoryTopic{b, route.Subject, view.ForRoute(route), r}
+	t := &memoryTopicSubscription{b, route.Subject, view.ForRoute(route), r}
 	if group != "" {
-		onSubscribed(errNotInMemory)
+		onSubscribed(errUnsupportedInMemory)
 		return t
 	}
 	b.mu.Lock()
@@ -115,12 +117,12 @@ func (b *MemoryBackend) SubscribeTopic(route router.Route, group string, view me
 	return t
 }
 
-func (*memoryTopic) IsOrdered() bool { return true }
+func (*memoryTopicSubscription) IsOrdered() bool { return true }
 
-func (t *memoryTopic) Close() {
+func (t *memoryTopicSubscription) Close() {
 	t.backend.mu.Lock()
 	defer t.backend.mu.Unlock()
-	t.backend.topics = slices.DeleteFunc(t.backend.topics, func(other *memoryTopic) bool { return other == t })
+	t.backend.topics = slices.DeleteFunc(t.backend.topics, func(other *memoryTopicSubscription) bool { return other == t })
 }
 
 // matchesSubject reports whether subject matches filter, which may contain the NATS wildcards * and >.
@@ -284,23 +286,23 @@ func (b *MemoryBackend) Requeue(deliveries []stream.Delivery) error {
 
 // memoryPull is a subscription to a memoryQueue.
 type memoryPull struct {
-	queue     *memoryQueue
-	channel   string
-	view      message.View
-	ackPolicy stream.AckTimeoutPolicy
-	receiver  stream.Receiver
-	wakeup    chan struct{}
-	cancel    func()
-	done      chan struct{}
+	queue            *memoryQueue
+	channel          string
+	view             message.View
+	ackTimeoutPolicy stream.AckTimeoutPolicy
+	receiver         stream.Receiver
+	wakeup           chan struct{}
+	cancel           func()
+	done             chan struct{}
 }
 
-func (b *MemoryBackend) SubscribeQueue(route router.Route, view message.View, _ int, ackPolicy stream.AckTimeoutPolicy, opts bridge.QueueOptions, r stream.Receiver) (backend.Pull, error) {
+func (b *MemoryBackend) SubscribeQueue(route router.Route, view message.View, _ int, ackTimeoutPolicy stream.AckTimeoutPolicy, opts bridge.QueueOptions, r stream.Receiver) (backend.Pull, error) {
 	if opts != (bridge.QueueOptions{}) {
-		return nil, errNotInMemory
+		return nil, errUnsupportedInMemory
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &memoryPull{
-		queue: b.queue(route.Channel), channel: route.Channel, view: view.ForRoute(route), ackPolicy: ackPolicy, receiver: r,
+		queue: b.queue(route.Channel), channel: route.Channel, view: view.ForRoute(route), ackTimeoutPolicy: ackTimeoutPolicy, receiver: r,
 		wakeup: make(chan struct{}, 1), cancel: cancel, done: make(chan struct{}),
 	}
 	p.queue.mu.Lock()
@@ -313,7 +315,7 @@ func (b *MemoryBackend) SubscribeQueue(route router.Route, view message.View, _ 
 // run delivers messages while the receiver has credit, and requeues messages whose ack timeout has expired.
 func (p *memoryPull) run(ctx context.Context) {
 	defer close(p.done)
-	ticker := time.NewTicker(p.ackPolicy.CheckInterval)
+	ticker := time.NewTicker(p.ackTimeoutPolicy.CheckInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -323,7 +325,7 @@ func (p *memoryPull) run(ctx context.Context) {
 		case now := <-ticker.C:
 			_, expired := p.receiver.CheckUnacked(now)
 			for _, d := range expired {
-				_ = p.queue.backend.Nack(d, p.ackPolicy.RedeliveryDelay(d)) // Never fails.
+				_ = p.queue.backend.Nack(d, p.ackTimeoutPolicy.RedeliveryDelay(d)) // Never fails.
 			}
 		}
 		for ctx.Err() == nil && p.deliverNext() {
@@ -341,9 +343,9 @@ func (p *memoryPull) deliverNext() bool {
 		return false
 	}
 	destination, _ := p.view.DestinationFor(p.queue.backend.router, m.Subject) // This cannot fail, as queues have no wildcards.
-	tail := message.AppendTail(nil, p.view.Version, destination, m.Msg, &m.Metadata)
+	encodedMessage := message.AppendTail(nil, p.view.Version, destination, m.Msg, &m.Metadata)
 	d := stream.Delivery{Reply: p.channel, Sequence: m.Sequence, Count: m.DeliveryCount, Size: len(m.Data)}
-	if !p.receiver.DeliverQueue(tail, d) {
+	if !p.receiver.DeliverQueue(encodedMessage, d) {
 		p.queue.requeue(m.Sequence) // The next delivery is marked redelivered, although no client saw this one.
 		return false
 	}

@@ -40,13 +40,13 @@ func expectMetrics(t *testing.T, s *connector.Server, lines ...string) {
 	scrape := adminGet(t, s, "/metrics", http.StatusOK)
 	for _, line := range lines {
 		if !strings.Contains(scrape, "\n"+line+"\n") {
-			t.Errorf("no line %q in\n%s", line, natstompMetrics(scrape))
+			t.Errorf("no line %q in\n%s", line, filterNatstompMetrics(scrape))
 		}
 	}
 }
 
-// natstompMetrics returns the lines of a scrape that start with "natstomp_".
-func natstompMetrics(scrape string) string {
+// filterNatstompMetrics returns the lines of a scrape that start with "natstomp_".
+func filterNatstompMetrics(scrape string) string {
 	var b strings.Builder
 	for line := range strings.Lines(scrape) {
 		if strings.HasPrefix(line, "natstomp_") {
@@ -192,7 +192,7 @@ func TestFramesBeforeTheReceiptAreCountedOnce(t *testing.T) {
 }
 
 func TestRegisterer(t *testing.T) {
-	tier.Full(t) // A scrape waits only briefly for the queue metrics.
+	tier.Full(t) // Depends on timing: a scrape omits the queue metrics if collecting them is slow.
 	t.Parallel()
 	c := embeddedConfig(t)
 	registry := prometheus.NewRegistry()

@@ -25,16 +25,18 @@ const (
 	// minRetryDelay and maxRetryDelay bound the delay between two attempts of retryWithBackoff.
 	minRetryDelay = 100 * time.Millisecond
 	maxRetryDelay = 2 * time.Second
-	// natsAbandonTimeout is how long Shutdown waits for an external NATS server that does not respond.
+	// natsAbandonTimeout is how long Shutdown waits for an unresponsive external NATS server before it aborts the
+	// pending operations.
 	natsAbandonTimeout = 4 * time.Second
 	// externalHeaderReserve is the number of bytes of an external server's max_payload reserved for message headers.
 	externalHeaderReserve = 16 << 10
-	// embeddedHeaderReserve is the number of bytes added to limits.body to get the embedded server's max_payload. It
-	// leaves room for NATS and STOMP headers.
+	// embeddedHeaderReserve is the number of bytes added to limits.body to get the embedded server's max_payload. The
+	// extra bytes leave room for NATS and STOMP headers.
 	embeddedHeaderReserve = 1 << 20
 	// minNATSStopTimeout is the time that NATS is always given to stop, even if the Shutdown deadline is earlier.
 	minNATSStopTimeout = 5 * time.Second
-	// processExitReserve is the part of the time until the Shutdown deadline that is reserved for the process to exit.
+	// processExitReserve is how long before the Shutdown deadline NATS must have stopped, so that the process has time
+	// to exit.
 	processExitReserve = 500 * time.Millisecond
 )
 
@@ -50,13 +52,13 @@ func (s *Server) natsMode() string {
 // server, which may be down, initNATS returns nil and retries in the background until serverCtx is done. Clients are
 // rejected until an attempt succeeds.
 func (s *Server) initNATS(ctx, serverCtx context.Context) error {
-	var declared []router.Route
+	var declaredQueues []router.Route
 	for _, name := range s.cfg.Queues.Declare {
 		route, err := resolve.DeclaredRoute(s.env.Router, name)
 		if err != nil {
 			return err
 		}
-		declared = append(declared, route)
+		declaredQueues = append(declaredQueues, route)
 	}
 	s.broker.OnReconnect(func(role broker.Role) {
 		s.updateMaxBody()
@@ -66,13 +68,13 @@ func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 		}
 	})
 	s.updateMaxBody()
-	err := s.tryInitNATS(ctx, declared)
+	err := s.tryInitNATS(ctx, declaredQueues)
 	if err == nil || !s.broker.External() {
 		return err
 	}
 	s.wg.Go(func() {
 		s.retryWithBackoff(serverCtx, "NATS cannot be used yet, trying on", func() error {
-			return s.tryInitNATS(serverCtx, declared)
+			return s.tryInitNATS(serverCtx, declaredQueues)
 		})
 		if serverCtx.Err() == nil {
 			s.log.Info("NATS can be used", "server", s.broker.ServerName(), "durability", s.broker.Durability())
@@ -82,7 +84,7 @@ func (s *Server) initNATS(ctx, serverCtx context.Context) error {
 }
 
 // tryInitNATS is a single attempt of initNATS. On success it sets s.natsInitialized.
-func (s *Server) tryInitNATS(ctx context.Context, declared []router.Route) error {
+func (s *Server) tryInitNATS(ctx context.Context, declaredQueues []router.Route) error {
 	ctx, cancel := context.WithTimeout(ctx, natsInitTimeout)
 	defer cancel()
 	if err := s.broker.ProbeJetStream(ctx); err != nil {
@@ -95,7 +97,7 @@ func (s *Server) tryInitNATS(ctx context.Context, declared []router.Route) error
 	if err := s.bridge.WarnOfOverlaps(ctx); err != nil {
 		return err
 	}
-	for _, route := range declared {
+	for _, route := range declaredQueues {
 		if err := s.bridge.EnsureQueue(route, false); err != nil {
 			return fmt.Errorf("queues.declare: %w", err)
 		}
@@ -104,9 +106,9 @@ func (s *Server) tryInitNATS(ctx context.Context, declared []router.Route) error
 	return nil
 }
 
-// startAbandonTimer starts a timer that aborts all operations still waiting for an external NATS server during
-// Shutdown. The timer fires immediately if the server is known to be unavailable, and has no effect with an embedded
-// server. The caller must stop the timer.
+// startAbandonTimer starts the timer that limits how long Shutdown waits for an external NATS server. When the timer
+// fires, all operations that still wait for NATS are aborted. It fires immediately if NATS is known to be unavailable,
+// and has no effect with an embedded server. The caller must stop the timer.
 func (s *Server) startAbandonTimer() *time.Timer {
 	if !s.broker.External() {
 		return time.NewTimer(0)
@@ -128,7 +130,7 @@ func (s *Server) updateMaxBody() {
 	s.env.MaxBody.Store(maxBody)
 }
 
-// retryWithBackoff calls try until it succeeds or ctx is done, with growing delays. It logs an error with the given
+// retryWithBackoff calls try until it succeeds or ctx is done, with growing delays. It logs a warning with the given
 // message whenever the error differs from the previous one.
 func (s *Server) retryWithBackoff(ctx context.Context, message string, try func() error) {
 	lastLogged := ""
@@ -169,8 +171,9 @@ func (s *Server) registerService() {
 	}
 }
 
-// startBridge starts or connects to NATS and then starts the components that depend on it. Startup is limited by ctx,
-// and background work by serverCtx. On failure it stops the components that it has started.
+// startBridge starts the embedded NATS server or connects to the external one, and then starts the components that use
+// NATS. ctx limits the startup, and serverCtx limits the background work. On failure, startBridge stops the components
+// that it has started.
 func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	b, err := broker.Start(ctx, s.cfg.NATS, broker.Options{
 		Logger:     s.log,
@@ -236,9 +239,11 @@ func (s *Server) startBridge(ctx, serverCtx context.Context) error {
 	return nil
 }
 
-// stopBridge stops the components that use NATS, saves the delivery watermarks and stops NATS. It collects the
-// watermarks even if ctx is already done. NATS gets the time remaining until the deadline of ctx, and at least
-// minNATSStopTimeout, because the shutdown is unclean if NATS cannot save its state.
+// stopBridge stops the components that use NATS, saves the watermarks (the record of how far each queue has been
+// delivered) and stops NATS. The watermarks are collected even if ctx is already done.
+//
+// NATS may take until the deadline of ctx to stop. It always gets at least minNATSStopTimeout, because the shutdown is
+// unclean if NATS cannot save its state.
 func (s *Server) stopBridge(ctx context.Context) error {
 	bridgeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), minNATSStopTimeout)
 	defer cancel()

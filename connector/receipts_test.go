@@ -19,8 +19,8 @@ func TestReceiptsWaitForEarlierFrames(t *testing.T) {
 	}{{"confirmed", nil}, {"refused", stream.ErrQueueFull}} {
 		t.Run(tt.name, func(t *testing.T) {
 			runInMemory(t, nil, func(t *testing.T, srv *node) {
-				var confirm []func(error)
-				srv.memory.Confirm = func(_ string, done func(error)) { confirm = append(confirm, done) }
+				var confirmFuncs []func(error)
+				srv.memoryBackend.Confirm = func(_ string, done func(error)) { confirmFuncs = append(confirmFuncs, done) }
 				c, subscriber := srv.dial(), srv.dial()
 				subscriber.subscribe("/topic/a", "auto")
 				c.send("/queue/a", nil, "receipt", "first")
@@ -28,11 +28,11 @@ func TestReceiptsWaitForEarlierFrames(t *testing.T) {
 				c.send("/topic/a", []byte("0"), "receipt", "third")
 				c.SendCommand("BEGIN", "transaction", "t", "receipt", "fourth")
 				subscriber.expectSequence(0, 0) // The SEND to the topic has been processed.
-				confirm[1](nil)
+				confirmFuncs[1](nil)
 				if f, err := c.Read(time.Second); !errors.Is(err, os.ErrDeadlineExceeded) {
 					t.Fatalf("got %s, %v while the first SEND is not confirmed, want no frame", f, err)
 				}
-				confirm[0](tt.storeErr)
+				confirmFuncs[0](tt.storeErr)
 				if tt.storeErr != nil {
 					if got := c.ExpectError("queue full").Get("receipt-id"); got != "first" {
 						t.Errorf("the ERROR has receipt-id %q, want first", got)

@@ -40,7 +40,7 @@ func TestStreamNameCollisionIsRejected(t *testing.T) {
 // TestCommitWithUnstorableMessageHasNoEffect checks that no message of a transaction is published if NATS cannot accept
 // its last message.
 func TestCommitWithUnstorableMessageHasNoEffect(t *testing.T) {
-	tier.Full(t) // The client must finish within the time that a closing connection lingers.
+	tier.Full(t) // Depends on timing: the server keeps a closing connection open only briefly.
 	t.Parallel()
 	const topic, queue = "/topic/part", "/queue/part"
 	var bulkyHeaders []string // These headers grow to three times their size when they are encoded for NATS.
@@ -98,7 +98,7 @@ func TestGroupWithNoLocalIsRejected(t *testing.T) {
 	if got := c.ExpectError("x-group and no-local").Get("receipt-id"); got != "r" {
 		t.Errorf("the ERROR has receipt-id %q, want r", got)
 	}
-	_ = c.Close() // Otherwise the rejected connection lingers.
+	_ = c.Close() // Otherwise the server keeps the rejected connection open for a while.
 	c = srv.dial()
 	c.subscribe("/topic/g", "auto", "x-group", "w", "no-local", "false") // no-local:false is allowed in a group.
 	if err := c.Close(); err != nil {

@@ -13,11 +13,11 @@ import (
 // TestSlowConsumerMessagesAreRequeuedImmediately checks that unsent ack:auto messages are requeued as soon as their
 // client is found to be a slow consumer, without waiting for its blocked socket.
 func TestSlowConsumerMessagesAreRequeuedImmediately(t *testing.T) {
-	tier.Full(t) // The client must finish within the time that a closing connection lingers.
+	tier.Full(t) // Depends on timing: the server keeps a closing connection open only briefly.
 	t.Parallel()
 	const (
 		messages, size = 100, 32 << 10
-		maxWriteBatch  = 256<<10/size + 1 // The number of messages that the writer may hold at once.
+		maxWriteBatch  = 256<<10/size + 1 // The most messages that the server writes to a socket in one batch.
 	)
 	srv := startNode(t, func(cfg *connector.Config) {
 		cfg.Limits.Body, cfg.Limits.PendingBytes = 1<<20, 2<<20
@@ -34,7 +34,7 @@ func TestSlowConsumerMessagesAreRequeuedImmediately(t *testing.T) {
 	}
 
 	seen := make(map[int]bool)
-	countRequeued := func() (n int) { // Counts only messages beyond the writer's first batch.
+	countRequeued := func() (n int) { // Skips the messages that may be in the first write batch.
 		for i := maxWriteBatch; i < messages; i++ {
 			if seen[i] {
 				n++
@@ -45,7 +45,7 @@ func TestSlowConsumerMessagesAreRequeuedImmediately(t *testing.T) {
 	for countRequeued() < messages-maxWriteBatch {
 		seen[other.nextUnseen(seen)] = true
 	}
-	// The slow client now reads the messages that the writer had already taken.
+	// The slow client now reads the messages that the server was already writing to its socket.
 	for {
 		f, err := slow.Read(poll.Timeout)
 		if err != nil {
@@ -80,7 +80,7 @@ func (c *client) nextUnseen(seen map[int]bool) int {
 }
 
 // TestAutoAckRequeueKeepsOrderAfterReset checks that unsent ack:auto messages are redelivered in order after a
-// connection reset, whether they were in the outbox, in the writer or in flight from NATS.
+// connection reset. At the reset, a message may be waiting to be written, partly written, or in flight from NATS.
 func TestAutoAckRequeueKeepsOrderAfterReset(t *testing.T) {
 	t.Parallel()
 	const messages, readBeforeReset = 3_000, 300
@@ -116,8 +116,8 @@ func TestAutoAckRequeueKeepsOrderAfterReset(t *testing.T) {
 	}
 }
 
-// TestRequeuedLargeMessagesKeepOrder checks the order of requeued messages that are so large that a pull returns fewer
-// of them than the consumer requested.
+// TestRequeuedLargeMessagesKeepOrder checks that requeued messages keep their order even if they are so large that one
+// fetch from NATS returns fewer messages than were requested.
 func TestRequeuedLargeMessagesKeepOrder(t *testing.T) {
 	t.Parallel()
 	const messages = 60

@@ -34,7 +34,7 @@ func TestShutdownDoesNotRedeliverUnacked(t *testing.T) {
 		}
 		clients = append(clients, c)
 	}
-	for range consumers { // These consumers have unused credit.
+	for range consumers { // These consumers could accept the requeued messages.
 		c := srv.dial()
 		c.subscribe("/queue/held", "client")
 		clients = append(clients, c)
@@ -70,22 +70,23 @@ func TestShutdownDoesNotRedeliverUnacked(t *testing.T) {
 	}
 }
 
-// TestFailedStartKeepsWatermarks checks that failed starts do not change the delivery watermarks. After the next
-// successful start, exactly the messages that may have been delivered before are marked as redelivered.
+// TestFailedStartKeepsWatermarks checks that failed starts do not change the watermarks, which record how far each
+// queue has been delivered. After the next successful start, exactly the messages that may have been delivered before
+// are marked as redelivered.
 func TestFailedStartKeepsWatermarks(t *testing.T) {
 	tier.Full(t) // Shutdown waits one second for clients that are still connected.
 	t.Parallel()
-	occupied, err := net.Listen("tcp", "127.0.0.1:0")
+	occupiedListener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = occupied.Close() })
+	t.Cleanup(func() { _ = occupiedListener.Close() })
 	failures := []struct {
 		name  string
 		start func(t *testing.T, cfg connector.Config) error
 	}{
 		{"port in use", func(t *testing.T, cfg connector.Config) error {
-			cfg.Listeners.TCP.Address = occupied.Addr().String()
+			cfg.Listeners.TCP.Address = occupiedListener.Addr().String()
 			return tryStart(t.Context(), t, cfg)
 		}},
 		{"watermarks cannot be saved", func(t *testing.T, cfg connector.Config) error {
@@ -154,11 +155,11 @@ func simulateCrash(t *testing.T, store string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dirty := strings.Replace(string(text), `"clean":true`, `"clean":false`, 1)
-	if dirty == string(text) {
+	uncleanText := strings.Replace(string(text), `"clean":true`, `"clean":false`, 1)
+	if uncleanText == string(text) {
 		t.Fatalf("the stop was not clean: %s", text)
 	}
-	if err := os.WriteFile(path, []byte(dirty), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte(uncleanText), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }

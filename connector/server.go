@@ -42,7 +42,7 @@ type Server struct {
 	operator    *operator.Operator
 	policyFile  *authz.File     // nil without authz.policy
 	memoryGuard *pressure.Guard // nil without memory_limit
-	sockJS      *listen.SockJS  // the sessions of the handler that SockJS returns
+	sockJS      *listen.SockJS  // the SockJS sessions served by the Server.SockJS handler
 
 	// Set by Start.
 	broker         *broker.Broker
@@ -96,7 +96,8 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// newEnv builds the environment of the sessions. New adds authentication and authorization, and Start adds the backend.
+// newEnv builds the configuration and services that all sessions share. New later adds authentication and
+// authorization, and Start adds the backend.
 func (s *Server) newEnv() (*session.Env, error) {
 	cfg := &s.cfg
 	r, err := router.New(resolve.RouterConfig(cfg.Destinations))
@@ -116,7 +117,7 @@ func (s *Server) newEnv() (*session.Env, error) {
 		DefaultPattern: cfg.Destinations.DefaultPattern, TokenCookie: cfg.Auth.JWT.Cookie, Version: cfg.Version,
 		DeclaredQueues: declared, Router: r, Exchanges: exchanges,
 
-		Hooks:          cfg.Hooks.adapt(),
+		Hooks:          cfg.Hooks.toSessionHooks(),
 		RouteExchange:  s.routeExchange,
 		NewHandle:      func(c *session.Conn) any { return &Session{c} },
 		CheckAvailable: s.checkAvailable,
@@ -233,8 +234,8 @@ func (s *Server) closeSessions(ctx context.Context) error {
 }
 
 // drain closes all client connections as Shutdown does and refuses new ones, so that the clients move to other nodes.
-// The sessions of the host application stay open. It returns the number of closed connections. Only a restart undoes
-// it.
+// The sessions of the host application stay open. drain returns the number of closed connections. A drained node
+// accepts clients again only after a restart.
 func (s *Server) drain(ctx context.Context) (int, error) {
 	s.env.Draining.Store(true)
 	s.closeListeners("tcp", "tls", "ws", "wss", hostListenerName)

@@ -25,8 +25,8 @@ func (s *Session) ID() string { return s.conn.ID() }
 // User returns the identity of the client.
 //
 // The Metadata field is the session's copy of the map that the Login hook returned, and every call returns the same
-// map. The session's hooks may modify it, because they are called one at a time. If they do, no other code may access
-// the map, not even to read it in a [Handler].
+// map. The session's hooks may modify the map, because they are called one at a time. If a hook modifies the map, code
+// outside the session's hooks, such as a [Handler], must not read or write it.
 func (s *Session) User() User { return User(s.conn.User()) }
 
 // Remote returns the client's network address.
@@ -38,8 +38,7 @@ func (s *Session) Version() string { return s.conn.Version().String() }
 // Transport returns "tcp", "tls", "ws", "wss" or "sockjs".
 func (s *Session) Transport() string { return s.conn.Transport().String() }
 
-// sessionOf returns the Session of a client connection. It returns nil for nil and for the host application's own
-// connections.
+// sessionOf returns the Session of a client connection. It returns nil if c is nil or belongs to the host application.
 func sessionOf(c *session.Conn) *Session {
 	if c == nil || c.Transport() == traffic.Local {
 		return nil
@@ -47,8 +46,9 @@ func sessionOf(c *session.Conn) *Session {
 	return c.Handle().(*Session)
 }
 
-// adapt converts the hooks to the callbacks of package session. A nil hook stays nil, so that it costs nothing.
-func (h Hooks) adapt() (adapted session.Hooks) {
+// toSessionHooks converts the hooks to the callbacks of package session. A nil hook stays nil, so that sessions can
+// skip the call.
+func (h Hooks) toSessionHooks() (adapted session.Hooks) {
 	if h.Login != nil {
 		adapted.Login = h.callLogin
 	}

@@ -253,18 +253,18 @@ func TestSockJSShutdown(t *testing.T) {
 	tier.Full(t) // Shutdown waits one second for clients that are still connected.
 	t.Parallel()
 	srv, _ := startWithNativeClient(t, func(cfg *connector.Config) { cfg.Limits.WriteStall = time.Hour })
-	var requests atomic.Int32
+	var activeRequests atomic.Int32
 	host := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		requests.Add(1)
-		defer requests.Add(-1)
+		activeRequests.Add(1)
+		defer activeRequests.Add(-1)
 		srv.SockJS("").ServeHTTP(w, r)
 	}))
 	t.Cleanup(host.Close)
 	site := sockJSEndpoint{t, host.Client(), host.URL}
-	reading := site.openStream("a", "").readUntil("CONNECTED")
-	stalled := site.openStream("b", "SUBSCRIBE\nid:1\ndestination:/topic/a\nreceipt:r\n\n\x00").readUntil("RECEIPT")
+	readingStream := site.openStream("a", "").readUntil("CONNECTED")
+	stalledStream := site.openStream("b", "SUBSCRIBE\nid:1\ndestination:/topic/a\nreceipt:r\n\n\x00").readUntil("RECEIPT")
 	srv.dial().sendConfirmed("/topic/a", make([]byte, 3<<20)) // JSON escaping makes this six times as large.
-	if _, err := stalled.lines.Peek(1); err != nil {
+	if _, err := stalledStream.lines.Peek(1); err != nil {
 		t.Fatal(err)
 	}
 	unfinishedPost, err := net.Dial("tcp", host.Listener.Addr().String())
@@ -276,10 +276,10 @@ func TestSockJSShutdown(t *testing.T) {
 		`["BEGIN\ntransaction:t\nreceipt:r\n\n\u0000`+strings.Repeat(`\n`, 5_000)); err != nil {
 		t.Fatal(err)
 	}
-	reading.readUntil("RECEIPT")
+	readingStream.readUntil("RECEIPT")
 	srv.stop()
-	reading.readUntil(`c[1001,"server shutting down"]`)
-	poll.True(t, "all requests have ended", func() bool { return requests.Load() == 0 })
+	readingStream.readUntil(`c[1001,"server shutting down"]`)
+	poll.True(t, "all requests have ended", func() bool { return activeRequests.Load() == 0 })
 	for _, request := range []string{"GET /info", "POST /0/c/xhr", "GET /0/c/websocket"} {
 		if resp := site.do(request, nil); resp.status != http.StatusServiceUnavailable {
 			t.Errorf("%s: got %d", request, resp.status)

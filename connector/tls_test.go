@@ -201,14 +201,14 @@ func TestWSSListener(t *testing.T) {
 func TestListenerStartFailure(t *testing.T) {
 	t.Parallel()
 	cert, key := rig.Authority().ServerCertFiles(t)
-	occupied, err := net.Listen("tcp", "127.0.0.1:0")
+	occupiedListener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer occupied.Close()
+	defer occupiedListener.Close()
 	for name, change := range map[string]func(l *connector.Listeners, optional bool){
 		"tls, port taken": func(l *connector.Listeners, optional bool) {
-			l.TLS = connector.TLSListener{Address: occupied.Addr().String(), CertFile: cert, KeyFile: key, Optional: optional}
+			l.TLS = connector.TLSListener{Address: occupiedListener.Addr().String(), CertFile: cert, KeyFile: key, Optional: optional}
 		},
 		"tls, no certificate": func(l *connector.Listeners, optional bool) {
 			l.TLS = connector.TLSListener{Address: "127.0.0.1:0", CertFile: "missing", KeyFile: key, Optional: optional}

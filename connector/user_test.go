@@ -274,12 +274,12 @@ func TestPresenceAndDisconnectAcrossNodes(t *testing.T) {
 	}
 	expectUsers("ann", "ann bob")
 	for _, tt := range []struct {
-		caller *node
-		owner  *node
-		target *client
-		text   string
+		callingNode *node
+		targetNode  *node
+		target      *client
+		text        string
 	}{{first, second, bob, "you were rude, bob"}, {second, first, ann, ""}} {
-		found, err := tt.caller.Disconnect(t.Context(), tt.owner.connectionID(tt.target), tt.text)
+		found, err := tt.callingNode.Disconnect(t.Context(), tt.targetNode.connectionID(tt.target), tt.text)
 		if !found || err != nil {
 			t.Errorf("got %t, %v", found, err)
 		}

@@ -56,19 +56,19 @@ func errorPaths(t *testing.T, c connector.Config) []string {
 // accepting any value.
 func TestEveryKeyHasInvalidCase(t *testing.T) {
 	t.Parallel()
-	tested, index := map[string]bool{}, regexp.MustCompile(`\[\d+\]`)
+	testedPaths, indexPattern := map[string]bool{}, regexp.MustCompile(`\[\d+\]`)
 	for _, tt := range allInvalidCases() {
 		for _, path := range tt.wantPaths {
-			tested[strings.TrimSuffix(index.ReplaceAllString(path, "[]"), "[]")] = true
+			testedPaths[strings.TrimSuffix(indexPattern.ReplaceAllString(path, "[]"), "[]")] = true
 		}
 	}
-	unrestricted := []string{
+	exemptPaths := []string{
 		"auth.jwt.issuer", "auth.jwt.audience", "auth.jwt.roles_claim", // Any text.
 		"authz.policy", "listeners.tls.client_ca_file", "listeners.admin.client_ca_file", "log.audit", "nats.embedded.config_file", // Any path.
 		"nats.tls.ca_file", "nats.url", // Tested with their sections.
 	}
 	for _, path := range leafKeyPaths(reflect.TypeFor[connector.Config](), "") {
-		if !tested[path] && !slices.Contains(unrestricted, path) {
+		if !testedPaths[path] && !slices.Contains(exemptPaths, path) {
 			t.Errorf("%s has no bad value in the table", path)
 		}
 	}

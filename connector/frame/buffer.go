@@ -7,10 +7,10 @@ import (
 
 const (
 	minBufferSize      = 4 << 10  // The initial buffer size, and the size for an idle connection.
-	maxBulkBufferSize  = 64 << 10 // The size to which a stream of small frames can grow the buffer.
-	maxSmallSize       = 2 << 10  // A read or a frame of up to this many bytes counts as small.
+	maxBulkBufferSize  = 64 << 10 // The largest size to which a stream of small frames can grow the buffer.
+	smallSizeThreshold = 2 << 10  // A read or a frame of up to this many bytes counts as small.
 	smallReadsToShrink = 8        // The buffer shrinks after this many consecutive small reads.
-	bufferSlack        = 2 << 10  // Extra space beyond the largest size that the current frame can reach.
+	bufferSlack        = 2 << 10  // Extra bytes allocated beyond the largest size that the current frame can reach.
 
 	// maxEmptyReads is the number of consecutive reads that may return neither data nor an error.
 	maxEmptyReads = 100
@@ -19,10 +19,14 @@ const (
 // MemoryLimiter is an optional interface of the reader passed to [NewDecoder]. It lets the reader track and limit the
 // size of the decoder's buffer.
 type MemoryLimiter interface {
-	// Reserve is called before the decoder resizes its buffer to size bytes. The initial size, 4 KiB, is not reported.
-	// If a partly received frame needs the memory, frameSize is the size that the buffer may have to reach for that
-	// frame, as far as the decoder knows. Otherwise frameSize is 0. Reserve is also called after [ErrIdle], with the
-	// current size in both arguments, if a partly received frame keeps the buffer from shrinking.
+	// Reserve is called before the decoder resizes its buffer to size bytes. It is not called for the initial buffer of
+	// 4 KiB.
+	//
+	// If the buffer grows to hold a partly received frame, frameSize is the largest buffer size in bytes that this
+	// frame may need, as far as the decoder knows. Otherwise frameSize is 0.
+	//
+	// Reserve is also called after [ErrIdle] if a partly received frame keeps the buffer from shrinking. Both arguments
+	// are then the current buffer size.
 	//
 	// Reserve may block. If it returns an error, Decode fails with that error, as it does for a read error.
 	Reserve(size, frameSize int) error
@@ -34,12 +38,11 @@ var ErrIdle = errors.New("nothing to read for a while")
 
 // buffer holds the bytes that have been read but not yet decoded.
 //
-// Its size doubles in two cases. If a read filled the buffer and yielded complete frames, it grows up to
-// maxBulkBufferSize, so that the next read returns more frames. If a single frame fills the buffer, it grows beyond
-// that size as needed.
+// The buffer doubles in two cases. If a read filled it and yielded complete frames, it grows up to maxBulkBufferSize,
+// so that the next read returns more frames. If a single frame fills it, it grows as far as that frame requires.
 //
-// It shrinks to maxBulkBufferSize at the first read after a larger frame. It shrinks to minBufferSize after a series of
-// small reads into an empty buffer, such as heart-beats, unless a large frame interrupts the series.
+// A buffer that has grown beyond maxBulkBufferSize shrinks back to that size at the first read after the large frame.
+// The buffer shrinks to minBufferSize after smallReadsToShrink consecutive small reads, such as heart-beats.
 type buffer struct {
 	r       io.Reader
 	limiter MemoryLimiter // Nil if r does not implement MemoryLimiter.
@@ -47,14 +50,14 @@ type buffer struct {
 
 	start, end int // data[start:end] has not been decoded yet.
 
-	lastReadFilled  bool  // The last read filled the buffer.
-	framesSinceRead int   // The number of frames decoded since the last read.
-	smallReadCount  int   // The number of consecutive small reads into an empty buffer.
-	pendingErr      error // An error that the reader returned together with data.
+	lastReadFilledBuffer bool  // The last read filled the buffer.
+	framesSinceRead      int   // The number of frames decoded since the last read.
+	smallReadCount       int   // The number of consecutive small reads into an empty buffer.
+	pendingErr           error // An error that the reader returned together with data.
 }
 
-// fill reads once and appends the result to data[start:end], which it may move. maxFrameSize is the largest size that
-// the frame at start can have, as far as the decoder knows.
+// fill reads from the reader once and appends the bytes to the undecoded data. It may move that data within the buffer.
+// maxFrameSize is the largest size in bytes that the current frame can have, as far as the decoder knows.
 func (b *buffer) fill(maxFrameSize int) error {
 	if b.pendingErr != nil {
 		return b.pendingErr
@@ -72,13 +75,13 @@ func (b *buffer) fill(maxFrameSize int) error {
 		if n == 0 && err == nil {
 			continue
 		}
-		if n > maxSmallSize {
+		if n > smallSizeThreshold {
 			b.smallReadCount = 0
 		} else if b.end == 0 {
 			b.smallReadCount++
 		}
 		b.end += n
-		b.lastReadFilled = b.end == len(b.data)
+		b.lastReadFilledBuffer = b.end == len(b.data)
 		b.framesSinceRead = 0
 		if n == 0 {
 			return err
@@ -89,7 +92,7 @@ func (b *buffer) fill(maxFrameSize int) error {
 	return io.ErrNoProgress
 }
 
-// makeRoom compacts or resizes the buffer so that at least one byte is free after end.
+// makeRoom compacts or resizes the buffer so that at least one byte is free after b.end.
 func (b *buffer) makeRoom(maxFrameSize int) error {
 	size := b.nextSize(maxFrameSize)
 	if size == len(b.data) {
@@ -106,13 +109,13 @@ func (b *buffer) makeRoom(maxFrameSize int) error {
 	return b.resize(size, frameSize)
 }
 
-// shrinkWhenIdle shrinks the buffer to minBufferSize. If the buffer holds a large partial frame, it keeps its size, and
-// the limiter is informed that the frame needs this memory.
+// shrinkWhenIdle shrinks the buffer to minBufferSize. If the buffer holds a large partial frame, shrinkWhenIdle instead
+// reports to the limiter that the frame needs the whole buffer.
 func (b *buffer) shrinkWhenIdle() error {
 	switch {
 	case len(b.data) == minBufferSize:
 		return nil
-	case b.end-b.start <= maxSmallSize:
+	case b.end-b.start <= smallSizeThreshold:
 		return b.resize(minBufferSize, 0)
 	}
 	return b.reserve(len(b.data), len(b.data))
@@ -135,7 +138,7 @@ func (b *buffer) resize(size, frameSize int) error {
 	return nil
 }
 
-// nextSize returns the length that data should have for the next read.
+// nextSize returns the size in bytes that the buffer should have for the next read.
 func (b *buffer) nextSize(maxFrameSize int) int {
 	size, buffered := len(b.data), b.end-b.start
 	switch {
@@ -144,25 +147,25 @@ func (b *buffer) nextSize(maxFrameSize int) int {
 		return max(min(2*size, maxFrameSize+bufferSlack), size+1)
 	case size > maxBulkBufferSize && buffered < maxBulkBufferSize:
 		return maxBulkBufferSize
-	case size < maxBulkBufferSize && b.lastReadFilled && b.framesSinceRead > 0:
+	case size < maxBulkBufferSize && b.lastReadFilledBuffer && b.framesSinceRead > 0:
 		return min(2*size, maxBulkBufferSize)
-	case size > minBufferSize && size <= maxBulkBufferSize && b.smallReadCount >= smallReadsToShrink && buffered <= maxSmallSize:
+	case size > minBufferSize && size <= maxBulkBufferSize && b.smallReadCount >= smallReadsToShrink && buffered <= smallSizeThreshold:
 		return minBufferSize
 	default:
 		return size
 	}
 }
 
-// consumeFrame advances start past a decoded frame of n bytes.
+// consumeFrame advances b.start past a decoded frame of n bytes.
 func (b *buffer) consumeFrame(n int) {
 	b.start += n
 	b.framesSinceRead++
-	if n > maxSmallSize {
+	if n > smallSizeThreshold {
 		b.smallReadCount = 0
 	}
 }
 
-// skipLineEnds advances start past any buffered LF and CRLF. Any number of line ends may follow a frame, and
+// skipLineEnds advances b.start past any buffered LF and CRLF. Any number of line ends may follow a frame, and
 // heart-beats are line ends too (STOMP 1.2, "Augmented BNF").
 func (b *buffer) skipLineEnds() {
 	for b.start < b.end {

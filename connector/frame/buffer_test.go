@@ -12,15 +12,15 @@ import (
 
 const kib = 1 << 10
 
-// sendFrame returns a SEND frame with a content-length header and a body of n bytes.
-func sendFrame(n int) []byte {
+// encodedSend returns the bytes of a SEND frame with a content-length header and a body of n bytes.
+func encodedSend(n int) []byte {
 	return []byte("SEND\ncontent-length:" + strconv.Itoa(n) + "\n\n" + strings.Repeat("b", n) + "\x00\n")
 }
 
-// queueReader is a chunkReader to which a test can add chunks while decoding.
-type queueReader struct{ chunkReader }
+// appendableReader is a chunkReader to which a test can add chunks while decoding.
+type appendableReader struct{ chunkReader }
 
-func (s *queueReader) add(chunk []byte) { s.chunks = append(s.chunks, chunk) }
+func (s *appendableReader) add(chunk []byte) { s.chunks = append(s.chunks, chunk) }
 
 func decodeNext(t *testing.T, d *frame.Decoder, f *frame.Frame, wantBodyLen int) {
 	t.Helper()
@@ -33,13 +33,13 @@ func decodeNext(t *testing.T, d *frame.Decoder, f *frame.Frame, wantBodyLen int)
 }
 
 func TestBufferGrowsForBulkAndShrinksWhenIdle(t *testing.T) {
-	s := &queueReader{}
+	s := &appendableReader{}
 	d := frame.NewDecoder(s, frame.Limits{})
 	var f frame.Frame
 	if got := d.BufferSize(); got != 4*kib {
 		t.Errorf("at the start: got %d bytes, want %d", got, 4*kib)
 	}
-	s.add([]byte(strings.Repeat(string(sendFrame(100)), 3000)))
+	s.add([]byte(strings.Repeat(string(encodedSend(100)), 3000)))
 	for range 3000 {
 		decodeNext(t, d, &f, 100)
 	}
@@ -47,7 +47,7 @@ func TestBufferGrowsForBulkAndShrinksWhenIdle(t *testing.T) {
 		t.Errorf("after 400 KiB in full reads: got %d bytes, want %d", got, 64*kib)
 	}
 	for i := range 20 {
-		s.add(sendFrame(10))
+		s.add(encodedSend(10))
 		decodeNext(t, d, &f, 10)
 		if got := d.BufferSize(); i < 5 && got != 64*kib {
 			t.Errorf("after %d small reads: got %d bytes, want still %d", i+1, got, 64*kib)
@@ -59,11 +59,11 @@ func TestBufferGrowsForBulkAndShrinksWhenIdle(t *testing.T) {
 }
 
 func TestBufferStaysSmallForSmallReads(t *testing.T) {
-	s := &queueReader{}
+	s := &appendableReader{}
 	d := frame.NewDecoder(s, frame.Limits{})
 	var f frame.Frame
 	for range 1000 {
-		s.add(sendFrame(3000))
+		s.add(encodedSend(3000))
 		decodeNext(t, d, &f, 3000)
 	}
 	if got := d.BufferSize(); got != 4*kib {
@@ -72,16 +72,16 @@ func TestBufferStaysSmallForSmallReads(t *testing.T) {
 }
 
 func TestBufferShrinksAfterALargeFrame(t *testing.T) {
-	s := &queueReader{}
+	s := &appendableReader{}
 	d := frame.NewDecoder(s, frame.Limits{})
 	var f frame.Frame
 	for _, bodyLen := range []int{100 * kib, 1 << 20, 3_333_333} {
-		s.add(sendFrame(bodyLen))
+		s.add(encodedSend(bodyLen))
 		decodeNext(t, d, &f, bodyLen)
 		if got := d.BufferSize(); got < bodyLen || got > bodyLen+8*kib {
 			t.Errorf("with a frame of %d: got %d bytes, want little more than the frame", bodyLen, got)
 		}
-		s.add(sendFrame(10))
+		s.add(encodedSend(10))
 		decodeNext(t, d, &f, 10)
 		if got := d.BufferSize(); got > 64*kib {
 			t.Errorf("after a frame of %d: got %d bytes, want at most %d", bodyLen, got, 64*kib)
@@ -90,7 +90,7 @@ func TestBufferShrinksAfterALargeFrame(t *testing.T) {
 	for range 10 {
 		s.add([]byte("\n"))
 	}
-	s.add(sendFrame(10))
+	s.add(encodedSend(10))
 	decodeNext(t, d, &f, 10)
 	if got := d.BufferSize(); got != 4*kib {
 		t.Errorf("after heart-beats: got %d bytes, want %d", got, 4*kib)
@@ -100,9 +100,9 @@ func TestBufferShrinksAfterALargeFrame(t *testing.T) {
 // TestBufferShrinksBeforeNextRead checks that the decoder releases the memory of a large frame before it blocks to read
 // the next frame.
 func TestBufferShrinksBeforeNextRead(t *testing.T) {
-	s := &queueReader{}
+	s := &appendableReader{}
 	s.err = io.EOF
-	s.add(sendFrame(1 << 20))
+	s.add(encodedSend(1 << 20))
 	freeBytes := 0
 	d := frame.NewDecoder(readerFunc(func(p []byte) (int, error) {
 		freeBytes = len(p)
@@ -123,7 +123,7 @@ type readerFunc func(p []byte) (int, error)
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 func TestHeaderCapacityIsReleased(t *testing.T) {
-	s := &queueReader{}
+	s := &appendableReader{}
 	d := frame.NewDecoder(s, frame.Limits{})
 	var f frame.Frame
 	s.add([]byte("SEND\n" + strings.Repeat("a:1\n", 5000) + "\n\x00"))
@@ -131,7 +131,7 @@ func TestHeaderCapacityIsReleased(t *testing.T) {
 	if got := len(f.Headers); got != 5000 {
 		t.Fatalf("got %d headers, want 5000", got)
 	}
-	s.add(sendFrame(1))
+	s.add(encodedSend(1))
 	decodeNext(t, d, &f, 1)
 	if got := d.HeaderCapacity(); got > 64 {
 		t.Errorf("after 5000 headers: got capacity %d, want at most 64", got)

@@ -5,10 +5,11 @@ import (
 	"math"
 )
 
-// decodeHeader parses the header line at offsets from:to of the frame, unescapes it in place and appends it to d.spans.
+// decodeHeader parses the header line at offsets from:to of the frame, unescapes it in place and appends its offsets to
+// d.headerSpans.
 func (d *Decoder) decodeHeader(from, to int) error {
-	if len(d.spans) >= d.limits.Headers {
-		return &LimitError{Name: limitHeaders, Max: d.limits.Headers, Got: len(d.spans) + 1}
+	if len(d.headerSpans) >= d.limits.Headers {
+		return &LimitError{Name: limitHeaders, Max: d.limits.Headers, Got: len(d.headerSpans) + 1}
 	}
 	line := d.in.data[d.in.start+from : d.in.start+to]
 	// Split at the first colon, because many clients send unescaped colons in values, in all versions.
@@ -23,9 +24,9 @@ func (d *Decoder) decodeHeader(from, to int) error {
 		}
 	}
 	if d.contentLengthIndex < 0 && string(line[:colon]) == headerContentLength {
-		d.contentLengthIndex = len(d.spans)
+		d.contentLengthIndex = len(d.headerSpans)
 	}
-	d.spans = append(d.spans, s)
+	d.headerSpans = append(d.headerSpans, s)
 	return nil
 }
 
@@ -67,20 +68,21 @@ func (d *Decoder) unescapeHeader(line []byte, s *headerSpan) error {
 }
 
 // trimLeadingSpaces removes the spaces after the colon from the header values of a STOMP 1.0 frame. The 1.0
-// specification does not mention such spaces, but 1.0 clients send them and other servers remove them. In later
-// versions they are part of the value. Before a version is set, a frame counts as 1.0 unless it has an accept-version
-// header.
+// specification does not mention these spaces, but 1.0 clients send them and other servers remove them. In later
+// versions the spaces are part of the value.
+//
+// If no version has been set yet, a frame is treated as STOMP 1.0 unless it has an accept-version header.
 func (d *Decoder) trimLeadingSpaces() {
 	data := d.in.data[d.in.start:]
 	if d.version == 0 {
-		for _, s := range d.spans {
+		for _, s := range d.headerSpans {
 			if string(data[s.nameStart:s.nameEnd]) == "accept-version" {
 				return
 			}
 		}
 	}
-	for i := range d.spans {
-		s := &d.spans[i]
+	for i := range d.headerSpans {
+		s := &d.headerSpans[i]
 		for s.valueStart < s.valueEnd && data[s.valueStart] == ' ' {
 			s.valueStart++
 		}
@@ -122,7 +124,7 @@ func (d *Decoder) discardBody() error {
 
 // decodeSizedBody reads a body whose length is given by the content-length header.
 func (d *Decoder) decodeSizedBody() error {
-	s := d.spans[d.contentLengthIndex]
+	s := d.headerSpans[d.contentLengthIndex]
 	value := d.in.data[d.in.start+s.valueStart : d.in.start+s.valueEnd]
 	length, ok := parseContentLength(value)
 	if !ok {

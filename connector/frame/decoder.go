@@ -15,12 +15,12 @@ type Decoder struct {
 	// The state of the frame that is being decoded. All offsets are relative to in.start.
 	command            Command
 	pos                int // The offset of the first byte not yet decoded, or just past the NUL of a complete frame.
-	spans              []headerSpan
-	headerBytes        int // The total length of the header lines decoded so far.
-	contentLengthIndex int // The index in spans of the first content-length header, or -1.
+	headerSpans        []headerSpan
+	headerBytes        int // The total length in bytes of the header lines decoded so far.
+	contentLengthIndex int // The index in headerSpans of the first content-length header, or -1.
 	body               struct{ from, to int }
 
-	headers []Header // The headers returned to the caller, built from spans.
+	headers []Header // The headers returned to the caller, built from headerSpans.
 	err     error    // The error that stopped decoding.
 }
 
@@ -68,25 +68,26 @@ func (d *Decoder) Decode(f *Frame) error {
 	return nil
 }
 
-// maxRetainedHeaders is the largest header capacity that a decoder reuses for the next frame.
+// maxRetainedHeaders is the largest capacity of the header slices that a decoder reuses for the next frame. Larger
+// slices are released.
 const maxRetainedHeaders = 64
 
 // reset clears the state of the previous frame.
 func (d *Decoder) reset() {
-	if cap(d.spans) > maxRetainedHeaders {
-		d.spans, d.headers = nil, nil
+	if cap(d.headerSpans) > maxRetainedHeaders {
+		d.headerSpans, d.headers = nil, nil
 	}
 	clear(d.headers)
-	d.command, d.pos, d.spans, d.headerBytes, d.contentLengthIndex = Unknown, 0, d.spans[:0], 0, -1
+	d.command, d.pos, d.headerSpans, d.headerBytes, d.contentLengthIndex = Unknown, 0, d.headerSpans[:0], 0, -1
 }
 
-// buildHeaders converts the spans to headers. It limits the capacity of each name and value, so that appending to them
-// cannot overwrite the buffer.
+// buildHeaders converts d.headerSpans to headers. It limits the capacity of each name and value, so that appending to
+// them cannot overwrite the buffer.
 func (d *Decoder) buildHeaders() []Header {
 	h := d.headers[:0]
 	b := d.in.data[d.in.start:]
-	for i := range d.spans {
-		s := &d.spans[i]
+	for i := range d.headerSpans {
+		s := &d.headerSpans[i]
 		h = append(h, Header{Name: b[s.nameStart:s.nameEnd:s.nameEnd], Value: b[s.valueStart:s.valueEnd:s.valueEnd]})
 	}
 	d.headers = h

@@ -9,8 +9,8 @@ const unrepresentable = 0xff
 // unchanged, unrepresentable if it cannot be written, and otherwise the letter that follows the backslash.
 type escapeTable [256]byte
 
-// STOMP 1.0 has no escapes, so it cannot represent an LF, a colon in a name, or a CR, which would be read as part of
-// the line end if it were the last byte of a value.
+// These are the escape tables of STOMP 1.0, which has no escape sequences. It cannot represent an LF, or a colon in a
+// name. It cannot represent a CR either, because a CR at the end of a value would be read as part of the line end.
 var (
 	nameEscapesV10  = escapeTable{0: unrepresentable, '\n': unrepresentable, '\r': unrepresentable, ':': unrepresentable}
 	valueEscapesV10 = escapeTable{0: unrepresentable, '\n': unrepresentable, '\r': unrepresentable}
@@ -63,8 +63,8 @@ func canEncode[T ~string | ~[]byte](t *escapeTable, s T) bool {
 	return true
 }
 
-// unescapeLetter returns the byte that a backslash followed by letter stands for, and whether v defines that escape. v
-// must be V11 or V12.
+// unescapeLetter returns the byte that the escape sequence backslash + letter stands for, and whether version v defines
+// that sequence. The version must be V11 or V12.
 func (v Version) unescapeLetter(letter byte) (byte, bool) {
 	switch letter {
 	case '\\':
@@ -104,15 +104,15 @@ func unescape(b []byte) int {
 	if first < 0 {
 		return len(b)
 	}
-	w := first
-	for r := first; r < len(b); r++ {
-		c := b[r]
+	writePos := first
+	for readPos := first; readPos < len(b); readPos++ {
+		c := b[readPos]
 		if c == '\\' {
-			r++
-			c, _ = V12.unescapeLetter(b[r])
+			readPos++
+			c, _ = V12.unescapeLetter(b[readPos])
 		}
-		b[w] = c
-		w++
+		b[writePos] = c
+		writePos++
 	}
-	return w
+	return writePos
 }

@@ -4,4 +4,4 @@ package frame
 func (d *Decoder) BufferSize() int { return len(d.in.data) }
 
 // HeaderCapacity returns the number of headers for which the decoder has memory allocated.
-func (d *Decoder) HeaderCapacity() int { return cap(d.spans) }
+func (d *Decoder) HeaderCapacity() int { return cap(d.headerSpans) }

@@ -38,10 +38,10 @@ func FuzzDecode(f *testing.F) {
 			f.Add([]byte(s), v, v%2 == 0, uint64(len(s)))
 		}
 	}
-	f.Fuzz(func(t *testing.T, input []byte, version byte, limited bool, seed uint64) {
+	f.Fuzz(func(t *testing.T, input []byte, version byte, hasLimits bool, seed uint64) {
 		v := frame.Version(version % 4)
 		var limits frame.Limits
-		if limited {
+		if hasLimits {
 			limits = frame.Limits{Headers: 3, HeaderLine: 20, HeaderBytes: 30, Body: 40, Frame: 100}
 		}
 		got := decodeAll(v, limits, [][]byte{input})
@@ -50,7 +50,7 @@ func FuzzDecode(f *testing.F) {
 				t.Errorf("in chunks: got %v, want the result of a single read: %v", chunked, got)
 			}
 		}
-		checkError(t, got.err, limited)
+		checkDecodeError(t, got.err, hasLimits)
 		for _, f := range got.clones {
 			want := expectedRoundTrip(v, f)
 			roundTrip := decodeAll(v, frame.Limits{}, [][]byte{frame.Append(nil, v, &f)})
@@ -61,8 +61,8 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// checkError checks that err is a documented error of Decode and that its message is safe to send to a client.
-func checkError(t *testing.T, err error, limited bool) {
+// checkDecodeError checks that err is a documented error of Decode and that its message is safe to send to a client.
+func checkDecodeError(t *testing.T, err error, hasLimits bool) {
 	t.Helper()
 	var syntaxErr *frame.SyntaxError
 	var limitErr *frame.LimitError
@@ -74,8 +74,8 @@ func checkError(t *testing.T, err error, limited bool) {
 			t.Errorf("got text %q, want one that is safe and short", syntaxErr.Text)
 		}
 	case errors.As(err, &limitErr):
-		if !limited || limitErr.Max <= 0 || (limitErr.Got != 0 && limitErr.Got <= limitErr.Max) {
-			t.Errorf("got %+v, limited %t, want a limit that was set and exceeded", limitErr, limited)
+		if !hasLimits || limitErr.Max <= 0 || (limitErr.Got != 0 && limitErr.Got <= limitErr.Max) {
+			t.Errorf("got %+v, limited %t, want a limit that was set and exceeded", limitErr, hasLimits)
 		}
 	default:
 		t.Errorf("got %v, want one of the package's errors", err)

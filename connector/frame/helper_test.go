@@ -91,8 +91,8 @@ func formatFrame(f *frame.Frame) string {
 	return b.String()
 }
 
-// checkSplits decodes input in a single read, byte by byte, and split in two at every offset. It checks that all
-// results are equal and returns that result.
+// checkSplits decodes input in three ways: in a single read, byte by byte, and split in two at every offset. It checks
+// that all results are equal and returns the common result.
 func checkSplits(t *testing.T, v frame.Version, l frame.Limits, input []byte) decodeResult {
 	t.Helper()
 	want := decodeAll(v, l, [][]byte{input})

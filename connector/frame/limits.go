@@ -54,8 +54,8 @@ type LimitError struct {
 	Max int
 	// Got is the frame's actual count or size in the same unit, or 0 if it is unknown.
 	Got int
-	// Bodiless is the frame's command if that command does not allow a body and the limit was exceeded by data after
-	// the headers. Otherwise it is [Unknown].
+	// Bodiless is set to the frame's command if that command does not allow a body, but too many bytes followed the
+	// headers. Otherwise Bodiless is [Unknown].
 	Bodiless Command
 }
 

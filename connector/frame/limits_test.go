@@ -137,12 +137,12 @@ func TestEndlessFrameIsRejectedEarly(t *testing.T) {
 	preConnectLimits := limits
 	preConnectLimits.Frame = 32 << 10
 	for _, test := range []struct {
-		name   string
-		limits frame.Limits
-		start  string
-		repeat string
-		limit  int
-		want   string
+		name          string
+		limits        frame.Limits
+		prefix        string
+		repeatedText  string
+		limitBytes    int
+		wantLimitName string
 	}{
 		{"command", limits, "", "A", 0, ""},
 		{"header line", limits, "SEND\na:", "A", 8 << 10, "header_line"},
@@ -156,22 +156,22 @@ func TestEndlessFrameIsRejectedEarly(t *testing.T) {
 		{"declared gigabyte", limits, "SEND\ncontent-length:1000000000\n\n", "A", 0, "body"},
 	} {
 		for _, readSize := range []int{1, 1000, 1 << 30} {
-			if readSize == 1 && test.limit > 64<<10 {
+			if readSize == 1 && test.limitBytes > 64<<10 {
 				continue // Skip this slow case, which tests no additional code.
 			}
-			r := &countingReader{r: io.MultiReader(strings.NewReader(test.start), &repeatReader{data: []byte(test.repeat)}), maxReadSize: readSize}
+			r := &countingReader{r: io.MultiReader(strings.NewReader(test.prefix), &repeatReader{data: []byte(test.repeatedText)}), maxReadSize: readSize}
 			d := frame.NewDecoder(r, test.limits)
 			var f frame.Frame
 			err := d.Decode(&f)
 			var limitErr *frame.LimitError
 			var syntaxErr *frame.SyntaxError
-			if test.want == "" && !errors.As(err, &syntaxErr) {
+			if test.wantLimitName == "" && !errors.As(err, &syntaxErr) {
 				t.Errorf("%s: got %v, want a SyntaxError", test.name, err)
 			}
-			if test.want != "" && (!errors.As(err, &limitErr) || limitErr.Name != test.want) {
-				t.Errorf("%s: got %v, want limit %q", test.name, err, test.want)
+			if test.wantLimitName != "" && (!errors.As(err, &limitErr) || limitErr.Name != test.wantLimitName) {
+				t.Errorf("%s: got %v, want limit %q", test.name, err, test.wantLimitName)
 			}
-			maxBytes := max(test.limit, len(test.start)) + 4<<10
+			maxBytes := max(test.limitBytes, len(test.prefix)) + 4<<10
 			if r.bytesRead > maxBytes {
 				t.Errorf("%s in reads of %d: read %d bytes, want at most %d", test.name, readSize, r.bytesRead, maxBytes)
 			}

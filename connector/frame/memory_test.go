@@ -10,10 +10,10 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// limiterReader is a queueReader that implements MemoryLimiter. When its chunks run out, it returns ErrIdle once and
-// io.EOF after that.
+// limiterReader is an appendableReader that implements MemoryLimiter. When its chunks run out, it returns ErrIdle once
+// and io.EOF after that.
 type limiterReader struct {
-	queueReader
+	appendableReader
 	reportedIdle bool
 	reservations [][2]int // The arguments of each call to Reserve.
 	reserveErr   error
@@ -25,7 +25,7 @@ func (r *limiterReader) Read(p []byte) (int, error) {
 		return 0, frame.ErrIdle
 	}
 	r.err = io.EOF
-	return r.queueReader.Read(p)
+	return r.appendableReader.Read(p)
 }
 
 func (r *limiterReader) Reserve(size, frameSize int) error {
@@ -38,7 +38,7 @@ func TestDecoderReservesMemory(t *testing.T) {
 	reader := &limiterReader{}
 	d := frame.NewDecoder(reader, frame.Limits{})
 	var f frame.Frame
-	reader.add(sendFrame(bodyLen))
+	reader.add(encodedSend(bodyLen))
 	decodeNext(t, d, &f, bodyLen)
 	if len(reader.reservations) == 0 {
 		t.Fatal("the decoder reserved no memory")
@@ -49,13 +49,13 @@ func TestDecoderReservesMemory(t *testing.T) {
 		}
 	}
 	reader.reservations = nil
-	reader.add(sendFrame(10))
+	reader.add(encodedSend(10))
 	decodeNext(t, d, &f, 10)
 	if want := [][2]int{{64 * kib, 0}}; !slices.Equal(reader.reservations, want) {
 		t.Errorf("after a large frame: got %v, want %v", reader.reservations, want)
 	}
 	reader.reserveErr = errors.New("no memory")
-	reader.add(sendFrame(bodyLen))
+	reader.add(encodedSend(bodyLen))
 	if err := d.Decode(&f); !errors.Is(err, reader.reserveErr) {
 		t.Errorf("got %v, want %v", err, reader.reserveErr)
 	}
@@ -73,7 +73,7 @@ func TestBufferSizeWhenIdle(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			reader := &limiterReader{}
-			reader.add([]byte(strings.Repeat(string(sendFrame(100)), 3000)))
+			reader.add([]byte(strings.Repeat(string(encodedSend(100)), 3000)))
 			d := frame.NewDecoder(reader, frame.Limits{})
 			var f frame.Frame
 			for range 3000 {
@@ -81,7 +81,7 @@ func TestBufferSizeWhenIdle(t *testing.T) {
 			}
 			reader.reservations = nil
 			if test.partialLen > 0 {
-				reader.add(sendFrame(20 * kib)[:test.partialLen])
+				reader.add(encodedSend(20 * kib)[:test.partialLen])
 			}
 			if err := d.Decode(&f); !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Fatal(err)
@@ -96,8 +96,8 @@ func TestBufferSizeWhenIdle(t *testing.T) {
 // TestIdlePreservesPartialFrame checks that a frame is decoded correctly if the reader becomes idle in the middle of it
 // and the buffer shrinks.
 func TestIdlePreservesPartialFrame(t *testing.T) {
-	bulk := []byte(strings.Repeat(string(sendFrame(100)), 3000))
-	next := append(sendFrame(3000), sendFrame(500)...)
+	bulk := []byte(strings.Repeat(string(encodedSend(100)), 3000))
+	next := append(encodedSend(3000), encodedSend(500)...)
 	for cut := 1; cut < len(next); cut += 61 {
 		reader := &limiterReader{}
 		reader.add(bulk)

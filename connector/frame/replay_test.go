@@ -14,20 +14,20 @@ import (
 	"github.com/natstomp/natstomp/connector/frame"
 )
 
-// connection holds the bytes that a client sent on one connection, with one chunk per read or WebSocket message.
-type connection [][]byte
+// recordedConn holds the bytes that a client sent on one connection, with one chunk per read or WebSocket message.
+type recordedConn [][]byte
 
 // loadCaptures reads testdata/c2s.tsv, which was recorded from real clients, and returns the connections by capture
 // name. The columns are the capture name, the time in seconds, the kind, the byte count and the bytes as a Go string
 // literal. Each CONNECT or STOMP frame starts a new connection.
-func loadCaptures(t *testing.T) map[string][]connection {
+func loadCaptures(t *testing.T) map[string][]recordedConn {
 	t.Helper()
 	file, err := os.Open("testdata/c2s.tsv")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	captures := map[string][]connection{}
+	captures := map[string][]recordedConn{}
 	lines := bufio.NewScanner(file)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
@@ -91,7 +91,7 @@ const (
 
 // wantCaptureErrors lists the captures that contain an invalid SEND frame, with the expected error without and with
 // version negotiation. These clients send a header value with an unescaped LF or backslash.
-var wantCaptureErrors = map[string]struct{ framing, negotiated string }{
+var wantCaptureErrors = map[string]struct{ withoutVersion, withVersion string }{
 	"gozirra-session":         {"", undefinedEscapePrefix + "1.1 was agreed on"},
 	"netstomp-1.2-session":    {noColonMessage, noColonMessage},
 	"netstomp-def-session":    {noColonMessage, noColonMessage},
@@ -120,8 +120,8 @@ func TestReplayOfRealClients(t *testing.T) {
 				t.Fatalf("got %d connections, want %d", got, want)
 			}
 			for _, c := range connections {
-				checkReplay(t, c, false, wantCaptureErrors[name].framing)
-				checkReplay(t, c, true, wantCaptureErrors[name].negotiated)
+				checkReplay(t, c, false, wantCaptureErrors[name].withoutVersion)
+				checkReplay(t, c, true, wantCaptureErrors[name].withVersion)
 			}
 		})
 	}
@@ -129,7 +129,7 @@ func TestReplayOfRealClients(t *testing.T) {
 
 // checkReplay decodes c in its recorded chunks, in a single read and byte by byte. If wantErr is not empty, it expects
 // a SyntaxError with that text in a SEND frame. Otherwise it expects the whole input to be decoded.
-func checkReplay(t *testing.T, c connection, negotiate bool, wantErr string) {
+func checkReplay(t *testing.T, c recordedConn, negotiate bool, wantErr string) {
 	t.Helper()
 	input := bytes.Join(c, nil)
 	got := decodeLikeServer(t, c, negotiate)

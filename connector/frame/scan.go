@@ -6,7 +6,8 @@ import (
 	"io"
 )
 
-// maxCommandLine is the longest command line that the decoder reads. It is more than twice as long as any command.
+// maxCommandLine is the maximum length in bytes of a frame's command line. It is more than twice the length of the
+// longest command.
 const maxCommandLine = 32
 
 // The functions in this file locate the parts of a frame as its bytes arrive. Their results, including errors, depend
@@ -67,7 +68,8 @@ func (d *Decoder) decodeCommand() error {
 				return nil
 			}
 			if d.version != 0 {
-				d.pos = end + 1 // A non-zero pos makes decodeFrame read the headers, to find the receipt.
+				// A non-zero d.pos makes decodeFrame read the headers, so that the ERROR can include the receipt id.
+				d.pos = end + 1
 			}
 		}
 		if nul := bytes.IndexByte(line, 0); nul >= 0 || end >= 0 || len(line) > maxCommandLine {
@@ -79,14 +81,14 @@ func (d *Decoder) decodeCommand() error {
 	}
 }
 
-// commandError returns the error for an invalid command line. nul is the index of a NUL in line, or -1. isComplete
-// reports whether the line end was found. If neither was found, the line is too long.
-func (d *Decoder) commandError(line []byte, nul int, isComplete bool) error {
+// commandError returns the error for an invalid command line. nulIndex is the index of a NUL in line, or -1. isComplete
+// reports whether the line end was found. If the line has neither a NUL nor a line end, it is reported as too long.
+func (d *Decoder) commandError(line []byte, nulIndex int, isComplete bool) error {
 	switch {
-	case nul == 0:
+	case nulIndex == 0:
 		return syntaxErrorf("NUL where a command should begin (an empty frame, or a PROXY protocol header, which is not expected here)")
-	case nul > 0:
-		return syntaxErrorf("frame ended inside its command line %s%s", quoteInput(line[:nul]), wrongProtocolHint(line[:nul]))
+	case nulIndex > 0:
+		return syntaxErrorf("frame ended inside its command line %s%s", quoteInput(line[:nulIndex]), wrongProtocolHint(line[:nulIndex]))
 	case isComplete:
 		return syntaxErrorf("unknown command %s%s", quoteInput(trimCR(line)), wrongProtocolHint(line))
 	default:

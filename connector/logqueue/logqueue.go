@@ -11,17 +11,17 @@ import (
 	"time"
 )
 
-// capacity is the maximum number of queued records. As many again can be in the batch that is being written. The queue
-// is large because at shutdown thousands of clients log a disconnect faster than a file accepts the lines. A record
-// takes less than 512 bytes.
-const capacity = 16_384
+// maxQueuedRecords is the maximum number of records waiting in the queue, not counting the batch that is being written.
+// The limit is high because at shutdown thousands of disconnects are logged faster than a file accepts the lines. Each
+// record takes less than 512 bytes.
+const maxQueuedRecords = 16_384
 
-// Handler is a slog.Handler that passes records to another handler, in order, from a separate goroutine. A record is
-// dropped and counted if the queue is full or the other handler returns an error. A warning with the count is logged as
-// soon as that handler accepts a record again. Handler is safe for concurrent use. Create it with New.
+// Handler is a slog.Handler that passes records to a target handler, in order, from a separate goroutine. A record is
+// dropped and counted if the queue is full or the target returns an error. A warning with the count is logged as soon
+// as the target accepts a record again. Handler is safe for concurrent use. Create it with New.
 type Handler struct {
 	// Immutable.
-	queue  *queue                          // shared by all handlers derived from the same New
+	queue  *queue                          // shared with all handlers derived through WithAttrs and WithGroup
 	parent *Handler                        // the handler this one was derived from; nil if created by New
 	derive func(slog.Handler) slog.Handler // applies the WithAttrs or WithGroup call to the parent's target
 
@@ -30,15 +30,15 @@ type Handler struct {
 
 var _ slog.Handler = (*Handler)(nil)
 
-// queue holds the pending records. Its writer goroutine runs only while there are any.
+// queue holds the records that wait to be written. Its writer goroutine runs only while the queue is not empty.
 type queue struct {
 	base slog.Handler // the handler passed to New
 
-	mu         sync.Mutex
-	pending    []entry
-	writerDone chan struct{} // guarded by mu; closed when the writer exits; nil if none is running
-	dropped    uint64        // guarded by mu
-	unreported uint64        // guarded by mu; dropped records that no warning has reported yet
+	mu              sync.Mutex
+	pending         []entry
+	writerDone      chan struct{} // guarded by mu; closed when the writer exits; nil if none is running
+	droppedTotal    uint64        // guarded by mu
+	unreportedDrops uint64        // guarded by mu; dropped records that no warning has reported yet
 }
 
 // entry is a queued record and the handler that received it.
@@ -83,9 +83,9 @@ func (h *Handler) Handle(_ context.Context, r slog.Record) error {
 	q := h.queue
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.pending) >= capacity {
-		q.dropped++
-		q.unreported++
+	if len(q.pending) >= maxQueuedRecords {
+		q.droppedTotal++
+		q.unreportedDrops++
 		return nil
 	}
 	q.pending = append(q.pending, entry{h, r.Clone()})
@@ -100,7 +100,7 @@ func (h *Handler) Handle(_ context.Context, r slog.Record) error {
 func (h *Handler) Dropped() uint64 {
 	h.queue.mu.Lock()
 	defer h.queue.mu.Unlock()
-	return h.queue.dropped
+	return h.queue.droppedTotal
 }
 
 // Flush waits up to timeout for the queue to drain and reports whether it did. Records that remain stay queued.
@@ -125,32 +125,32 @@ func (h *Handler) Flush(timeout time.Duration) bool {
 func (q *queue) writeLoop() {
 	for {
 		q.mu.Lock()
-		batch, unreported := q.pending, q.unreported
+		batch, unreportedDrops := q.pending, q.unreportedDrops
 		if len(batch) == 0 {
 			close(q.writerDone)
 			q.writerDone = nil
 			q.mu.Unlock()
 			return
 		}
-		q.pending, q.unreported = nil, 0 // The drops happened after this batch filled up, so report them after it.
+		q.pending, q.unreportedDrops = nil, 0 // The drops came after this batch, so their warning is written after it.
 		q.mu.Unlock()
-		failed, lastOK := uint64(0), false
+		failedWrites, lastWriteOK := uint64(0), false
 		for _, e := range batch {
-			if lastOK = writeRecord(e.handler, e.record); !lastOK {
-				failed++
+			if lastWriteOK = writeRecord(e.handler, e.record); !lastWriteOK {
+				failedWrites++
 			}
 		}
-		unreported += failed
-		if unreported > 0 && lastOK {
+		unreportedDrops += failedWrites
+		if unreportedDrops > 0 && lastWriteOK {
 			r := slog.NewRecord(time.Now(), slog.LevelWarn, "log records were dropped: the log did not take them", 0)
-			r.AddAttrs(slog.Uint64("dropped", unreported))
+			r.AddAttrs(slog.Uint64("dropped", unreportedDrops))
 			if writeRecord(&Handler{next: q.base}, r) {
-				unreported = 0
+				unreportedDrops = 0
 			}
 		}
 		q.mu.Lock()
-		q.dropped += failed
-		q.unreported += unreported
+		q.droppedTotal += failedWrites
+		q.unreportedDrops += unreportedDrops
 		q.mu.Unlock()
 	}
 }

@@ -25,7 +25,7 @@ type Server interface {
 	// Checks returns the individual checks that /readyz reports.
 	Checks() []Check
 
-	// Overview describes this node, with the samples taken after since.
+	// Overview describes this node. The result includes the metric samples that were taken after the given time.
 	Overview(since time.Time) Overview
 	// Settings returns the effective configuration without secrets, or nil if a host application supplied the
 	// configuration.
@@ -60,7 +60,7 @@ type Server interface {
 
 	// Policy returns the state of the authorization policy.
 	Policy() Policy
-	// Explain returns how the current policy decides q, as an authz.Explanation.
+	// Explain reports whether the current policy allows the action in q, and why. The result is an authz.Explanation.
 	Explain(q PolicyQuery) (any, error)
 	// LogLevel and SetLogLevel get and set the level of the process log.
 	LogLevel() (string, error)
@@ -84,9 +84,9 @@ const requestTimeout = 8 * time.Second
 // Handler returns the handler for all admin endpoints: the probes /livez, /startupz and /readyz, the metrics at
 // /metrics, per-queue metrics at /metrics/per-object, the admin API and the web UI. The path / serves an index. The
 // handler is safe for concurrent use.
-func Handler(s Server, metrics, perObject http.Handler) http.Handler {
+func Handler(s Server, metrics, perQueueMetrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
-	for pattern, h := range routes(s, metrics, perObject) {
+	for pattern, h := range routes(s, metrics, perQueueMetrics) {
 		mux.Handle(pattern, h)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -110,10 +110,10 @@ func (w jsonErrorWriter) WriteHeader(status int) {
 func (jsonErrorWriter) Write(text []byte) (int, error) { return len(text), nil }
 
 // routes returns all handlers, keyed by ServeMux pattern.
-func routes(s Server, metrics, perObject http.Handler) map[string]http.Handler {
+func routes(s Server, metrics, perQueueMetrics http.Handler) map[string]http.Handler {
 	return map[string]http.Handler{
 		"GET /{$}": http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			setHeaders(w, "text/plain;charset=utf-8")
+			setResponseHeaders(w, "text/plain;charset=utf-8")
 			_, _ = io.WriteString(w, indexText) // Fails only if the client is gone.
 		}),
 		"GET /livez":    http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeProbeResult(w, nil) }),
@@ -121,7 +121,7 @@ func routes(s Server, metrics, perObject http.Handler) map[string]http.Handler {
 		"GET /readyz":   http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serveReadyz(w, r, s) }),
 
 		"GET /metrics":            metrics,
-		"GET /metrics/per-object": perObject,
+		"GET /metrics/per-object": perQueueMetrics,
 
 		"GET /api/stomp/connections":         http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeKubeMQConnections(w, s.Sessions()) }),
 		"GET /api/v1/connections":            handleConnections(s),
@@ -146,8 +146,8 @@ func routes(s Server, metrics, perObject http.Handler) map[string]http.Handler {
 		"POST /api/v1/drain":         handleDrain(s),
 		"GET /api/v1/openapi.yaml":   http.HandlerFunc(serveOpenAPI),
 
-		"GET " + pagePath:             http.HandlerFunc(servePage),
-		"GET " + pagePath + "/{name}": http.HandlerFunc(servePage),
+		"GET " + webUIPath:             http.HandlerFunc(serveWebUIFile),
+		"GET " + webUIPath + "/{name}": http.HandlerFunc(serveWebUIFile),
 	}
 }
 
@@ -182,14 +182,14 @@ func isMutating(r *http.Request) bool {
 	return r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions
 }
 
-func setHeaders(w http.ResponseWriter, contentType string) {
+func setResponseHeaders(w http.ResponseWriter, contentType string) {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 }
 
 func writeProbeResult(w http.ResponseWriter, err error) {
-	setHeaders(w, "text/plain;charset=utf-8")
+	setResponseHeaders(w, "text/plain;charset=utf-8")
 	if err != nil {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		_, _ = fmt.Fprintf(w, "not ready: %s\n", err) // Fails only if the client is gone.
@@ -208,7 +208,7 @@ func jsonHandler[T any](f func(ctx context.Context, r *http.Request) (T, error))
 			writeError(w, r, err)
 			return
 		}
-		setHeaders(w, "application/json")
+		setResponseHeaders(w, "application/json")
 		_ = json.NewEncoder(w).Encode(v) // Fails only if the client is gone.
 	})
 }
@@ -221,12 +221,12 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 		status = statusErr.Status
 	}
 	if !strings.HasPrefix(r.URL.Path, "/api/v1/") {
-		setHeaders(w, "text/plain;charset=utf-8")
+		setResponseHeaders(w, "text/plain;charset=utf-8")
 		w.WriteHeader(status)
 		_, _ = fmt.Fprintln(w, err) // Fails only if the client is gone.
 		return
 	}
-	setHeaders(w, "application/json")
+	setResponseHeaders(w, "application/json")
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(map[string]string{"error": err.Error()})
 }

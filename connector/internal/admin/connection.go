@@ -41,7 +41,7 @@ type Subscription struct {
 	Pattern string `json:"pattern"`
 	Channel string `json:"channel"`
 	Ack     string `json:"ack"`
-	Browser bool   `json:"browser"` // It browses a queue without consuming messages.
+	Browser bool   `json:"browser"` // True if the subscription browses a queue without consuming messages.
 	Unacked int    `json:"unacked"`
 	Dropped uint64 `json:"dropped"` // Messages dropped because the client was too slow.
 }
@@ -61,16 +61,16 @@ type ConnectionQuery struct {
 	Search  string // Case-insensitive substring of the ID, session, login, address or a subscribed destination.
 	Queue   string // Only consumers of the queue with this channel.
 	Topic   string // Only subscribers of the topic with this channel.
-	Sort    string // A key of connectionOrders. The order is descending, except for connected_at.
+	Sort    string // A key of connectionComparators. The order is descending, except for connected_at.
 	Offset  int
 	Limit   int
 }
 
-// maxConnections is the maximum of offset plus limit in a connection query.
-const maxConnections = 10_000
+// maxConnectionPageEnd is the largest allowed sum of offset and limit in a connection query.
+const maxConnectionPageEnd = 10_000
 
-// connectionOrders maps each sort key to its comparison function.
-var connectionOrders = map[string]func(a, b *Connection) int{
+// connectionComparators maps each sort key to its comparison function.
+var connectionComparators = map[string]func(a, b *Connection) int{
 	"connected_at":  func(a, b *Connection) int { return a.ConnectedAt.Compare(b.ConnectedAt) },
 	"unacked":       func(a, b *Connection) int { return cmp.Compare(b.Unacked, a.Unacked) },
 	"pending_bytes": func(a, b *Connection) int { return cmp.Compare(b.PendingBytes, a.PendingBytes) },
@@ -84,12 +84,12 @@ func ParseConnectionQuery(values url.Values) (ConnectionQuery, error) {
 		Cluster: values.Get("scope") == "cluster", ID: values.Get("id"), Search: values.Get("search"), Queue: values.Get("queue"), Topic: values.Get("topic"),
 		Sort: cmp.Or(values.Get("sort"), "connected_at"),
 	}
-	if connectionOrders[q.Sort] == nil {
+	if connectionComparators[q.Sort] == nil {
 		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("sort=%q is none of connected_at, unacked, pending_bytes, bytes_in and bytes_out", q.Sort)}
 	}
 	var err error
-	if q.Limit, err = intParam(values, "limit", 100, maxConnections); err == nil {
-		q.Offset, err = intParam(values, "offset", 0, maxConnections-q.Limit)
+	if q.Limit, err = intParam(values, "limit", 100, maxConnectionPageEnd); err == nil {
+		q.Offset, err = intParam(values, "offset", 0, maxConnectionPageEnd-q.Limit)
 	}
 	return q, err
 }
@@ -107,15 +107,16 @@ func intParam(values url.Values, name string, defaultValue, maxValue int) (int, 
 	return n, nil
 }
 
-// NodeQuery returns the parameters to send to each node. They request all sessions up to the end of the page, as Merge
-// requires.
+// NodeQuery returns the URL query parameters to send to each node. Each node is asked for its sessions from the first
+// match to the end of the requested page, because Merge applies the offset after combining the results.
 func (q ConnectionQuery) NodeQuery() url.Values {
 	return url.Values{
 		"id": {q.ID}, "search": {q.Search}, "queue": {q.Queue}, "topic": {q.Topic}, "sort": {q.Sort}, "limit": {strconv.Itoa(q.Offset + q.Limit)},
 	}
 }
 
-// Select filters and sorts list in place, and returns the matches from the first one to the end of the requested page.
+// Select filters and sorts list in place. It returns the first q.Offset+q.Limit matches; Merge applies the offset
+// later.
 func (q ConnectionQuery) Select(list []Connection) ConnectionPage {
 	search := strings.ToLower(q.Search)
 	list = slices.DeleteFunc(list, func(c Connection) bool { return !q.matches(&c, search) })
@@ -125,11 +126,11 @@ func (q ConnectionQuery) Select(list []Connection) ConnectionPage {
 }
 
 // Merge combines the results of Select from all nodes into the requested page.
-func (q ConnectionQuery) Merge(parts []ConnectionPage, silentNodes []string) ConnectionPage {
+func (q ConnectionQuery) Merge(nodePages []ConnectionPage, silentNodes []string) ConnectionPage {
 	page := ConnectionPage{SilentNodes: append([]string{}, silentNodes...)}
-	for _, part := range parts {
-		page.Connections = append(page.Connections, part.Connections...)
-		page.Total += part.Total
+	for _, nodePage := range nodePages {
+		page.Connections = append(page.Connections, nodePage.Connections...)
+		page.Total += nodePage.Total
 	}
 	q.sort(page.Connections)
 	n := len(page.Connections)
@@ -138,7 +139,9 @@ func (q ConnectionQuery) Merge(parts []ConnectionPage, silentNodes []string) Con
 }
 
 func (q ConnectionQuery) sort(list []Connection) {
-	slices.SortFunc(list, func(a, b Connection) int { return cmp.Or(connectionOrders[q.Sort](&a, &b), cmp.Compare(a.ID, b.ID)) })
+	slices.SortFunc(list, func(a, b Connection) int {
+		return cmp.Or(connectionComparators[q.Sort](&a, &b), cmp.Compare(a.ID, b.ID))
+	})
 }
 
 func (q ConnectionQuery) matches(c *Connection, search string) bool {
@@ -192,7 +195,7 @@ func handleDisconnect(s Server) http.Handler {
 // writeKubeMQConnections writes the connections in KubeMQ's response envelope. KubeMQ's tools read the fields error,
 // data.connections and data.total.
 func writeKubeMQConnections(w http.ResponseWriter, connections []Connection) {
-	setHeaders(w, "application/json")
+	setResponseHeaders(w, "application/json")
 	_ = json.NewEncoder(w).Encode(struct { // Fails only if the client is gone.
 		Error       bool   `json:"error"`
 		ErrorString string `json:"error_string"`

@@ -13,7 +13,7 @@ type Policy struct {
 	Origin    string     `json:"origin"`
 	LoadedAt  *time.Time `json:"loaded_at"` // null until a policy has been loaded.
 	Rules     int        `json:"rules"`
-	LoadError string     `json:"fault"` // Why the latest policy was rejected, if it was.
+	LoadError string     `json:"fault"` // Why the most recent policy failed to load; empty if it loaded.
 }
 
 func handlePolicy(s Server) http.Handler {

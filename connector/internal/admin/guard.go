@@ -14,7 +14,8 @@ import (
 // probes and the metrics, and need a token or a certificate for everything else. If tokens are configured, remote
 // clients can also load the web UI's static files, which prompt for a token.
 type Guard struct {
-	// Host is the host part of the listen address. If it is a name, requests may use it in their Host header.
+	// Host is the host part of the listen address. If it is a DNS name, that name is accepted in the Host header of
+	// requests.
 	Host string
 	// Authenticate returns the name of a token's owner and whether the token allows changes. It is nil if no tokens are
 	// configured.
@@ -36,7 +37,7 @@ const (
 
 // Caller identifies the sender of a request.
 type Caller struct {
-	Name     string `json:"name"`       // The name of the token or certificate, or else the address.
+	Name     string `json:"name"`       // The name of the token or certificate, or else the client's address.
 	ReadOnly bool   `json:"reads_only"` // The caller may not make changes.
 }
 
@@ -51,11 +52,11 @@ func callerOf(ctx context.Context) Caller {
 	return caller
 }
 
-// Handler wraps next with access control. The probes are always open.
+// Handler wraps next with access control. The health probes need no credentials.
 //
-// It also responds with 403 to requests that a malicious web page could make a browser send. On a loopback address,
-// these are all requests with a foreign Host header, which indicates DNS rebinding. On any address, they are changes
-// requested by a page from another site or from a foreign host name.
+// The handler also responds with 403 to requests that a malicious web page could make a browser send:
+//   - on a loopback address, any request with an untrusted Host header, which indicates DNS rebinding;
+//   - on any address, a state-changing request from a page of another site or of an untrusted host name.
 func (g Guard) Handler(next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -107,7 +108,7 @@ func (g Guard) authorize(r *http.Request) (caller Caller, statusErr *StatusError
 	if token == "" || g.Authenticate == nil {
 		switch {
 		case isLoopback(r.RemoteAddr) && (g.Authenticate == nil || !isForwarded(r)), r.URL.Path == "/metrics" && !g.ProtectMetrics,
-			g.Authenticate != nil && isPagePath(r.URL.Path): // The web UI prompts for the token.
+			g.Authenticate != nil && isWebUIPath(r.URL.Path): // The web UI prompts for the token.
 			return Caller{Name: r.RemoteAddr}, nil
 		}
 		return caller, &StatusError{http.StatusUnauthorized, msgNoCredentials}
@@ -127,8 +128,8 @@ func (g Guard) authorize(r *http.Request) (caller Caller, statusErr *StatusError
 	return Caller{name, !canWrite}, nil
 }
 
-// tokenOf returns the token in a request's Bearer or Basic credentials. For Basic it is "name:password", or just the
-// password if the name is empty.
+// tokenOf returns the token in a request's Bearer or Basic credentials. With Basic credentials, the token is
+// "name:password", or just the password if the name is empty.
 func tokenOf(r *http.Request) string {
 	if name, password, ok := r.BasicAuth(); ok {
 		return strings.TrimPrefix(name+":"+password, ":")

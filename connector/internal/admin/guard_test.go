@@ -17,12 +17,12 @@ import (
 
 // requestCase describes a request to the admin listener and the expected status.
 type requestCase struct {
-	name          string
-	method, path  string
-	local, remote string
-	host          string
-	headers       string // space-separated name:value pairs
-	want          int
+	name                     string
+	method, path             string
+	listenerAddr, clientAddr string
+	host                     string
+	headers                  string // space-separated name:value pairs
+	wantStatus               int
 }
 
 // stubServer implements the methods of admin.Server that these tests call.
@@ -66,8 +66,8 @@ func TestGuard(t *testing.T) {
 		{"a sandboxed page", "DELETE", disconnectPath, loopbackListener, localClient, "localhost:8161", "Origin:null", 403},
 		{"a form", "POST", disconnectPath, loopbackListener, localClient, "localhost:8161", "Origin:https://evil.example Content-Type:text/plain", 403},
 		{"a malformed origin", "DELETE", disconnectPath, loopbackListener, localClient, "localhost:8161", "Origin:: Sec-Fetch-Site:same-site", 403},
-		// A listener on a public address, which accepts any host name.
-		// Allowed, but this test has no metrics handler.
+		// The following cases use a listener on a public address, which accepts any host name. The request for /metrics
+		// is allowed, but returns 404 because this test has no metrics handler.
 		{"Prometheus", "GET", "/metrics", publicListener, remoteClient, "natstomp-1:8161", "", 404},
 		{"remote read", "GET", listPath, publicListener, remoteClient, "natstomp-1:8161", "", 401},
 		{"remote change", "DELETE", disconnectPath, publicListener, remoteClient, "natstomp-1:8161", "", 401},
@@ -83,8 +83,8 @@ func TestGuard(t *testing.T) {
 		{"a remote probe", "GET", "/livez", publicListener, remoteClient, "10.0.0.5:8161", "", 200},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if got, text := tt.send(admin.Guard{Host: "admin.example"}.Handler(inner)); got != tt.want {
-				t.Errorf("got %d %s, want %d", got, text, tt.want)
+			if got, text := tt.send(admin.Guard{Host: "admin.example"}.Handler(inner)); got != tt.wantStatus {
+				t.Errorf("got %d %s, want %d", got, text, tt.wantStatus)
 			}
 		})
 	}
@@ -108,8 +108,8 @@ func TestGuardTokens(t *testing.T) {
 		},
 		FailureDelay: func(netip.Addr) time.Duration { return 0 },
 	}
-	ok := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	inner := admin.Handler(stubServer{}, ok, ok)
+	okHandler := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
+	inner := admin.Handler(stubServer{}, okHandler, okHandler)
 	for _, tt := range []requestCase{
 		{"a read", "GET", listPath, publicListener, remoteClient, host, readToken, 200},
 		{"a read with Basic credentials", "GET", listPath, publicListener, remoteClient, host, "Authorization:Basic." + base64.StdEncoding.EncodeToString([]byte(":reader")), 200},
@@ -130,8 +130,8 @@ func TestGuardTokens(t *testing.T) {
 		{"a proxy on this machine", "GET", listPath, loopbackListener, localClient, "localhost", "X-Forwarded-For:10.0.0.9", 401},
 		{"a proxy on this machine with a token", "GET", listPath, loopbackListener, localClient, "localhost", "X-Forwarded-For:10.0.0.9 " + readToken, 200},
 	} {
-		if got, text := tt.send(g.Handler(inner)); got != tt.want {
-			t.Errorf("%s: got %d %s, want %d", tt.name, got, text, tt.want)
+		if got, text := tt.send(g.Handler(inner)); got != tt.wantStatus {
+			t.Errorf("%s: got %d %s, want %d", tt.name, got, text, tt.wantStatus)
 		}
 	}
 	g.ProtectMetrics = true
@@ -141,8 +141,8 @@ func TestGuardTokens(t *testing.T) {
 		{"protected metrics on this machine", "GET", "/metrics", loopbackListener, localClient, "localhost", "", 200},
 		{"a probe with protected metrics", "GET", "/readyz", publicListener, remoteClient, host, "", 200},
 	} {
-		if got, text := tt.send(g.Handler(inner)); got != tt.want {
-			t.Errorf("%s: got %d %s, want %d", tt.name, got, text, tt.want)
+		if got, text := tt.send(g.Handler(inner)); got != tt.wantStatus {
+			t.Errorf("%s: got %d %s, want %d", tt.name, got, text, tt.wantStatus)
 		}
 	}
 }
@@ -150,20 +150,20 @@ func TestGuardTokens(t *testing.T) {
 // TestGuardEveryRoute checks for every route that an anonymous remote client gets only the probes and /metrics, and
 // that a read-only token allows no changes.
 func TestGuardEveryRoute(t *testing.T) {
-	ok := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
+	okHandler := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	readOnlyGuard := admin.Guard{Authenticate: func(context.Context, string, netip.Addr) (string, bool, error) { return "ann", false, nil }}
 	public := map[string]bool{"/livez": true, "/readyz": true, "/startupz": true, "/metrics": true}
 	for _, pattern := range admin.Patterns(stubServer{}) {
 		method, path, _ := strings.Cut(strings.NewReplacer("{$}", "", "{name}", "app.js", "{id}", "c1").Replace(pattern), " ")
-		req := requestCase{method: method, path: path, local: "10.0.0.5:8161", remote: "10.0.0.9:40000", host: "10.0.0.5:8161"}
-		if got, _ := req.send(admin.Guard{}.Handler(ok)); (got == 200) != public[path] {
+		req := requestCase{method: method, path: path, listenerAddr: "10.0.0.5:8161", clientAddr: "10.0.0.9:40000", host: "10.0.0.5:8161"}
+		if got, _ := req.send(admin.Guard{}.Handler(okHandler)); (got == 200) != public[path] {
 			t.Errorf("%s where there are no tokens: got %d", pattern, got)
 		}
-		if got, _ := req.send(readOnlyGuard.Handler(ok)); (got == 200) != (public[path] || strings.HasPrefix(path, "/stomp")) {
+		if got, _ := req.send(readOnlyGuard.Handler(okHandler)); (got == 200) != (public[path] || strings.HasPrefix(path, "/stomp")) {
 			t.Errorf("%s without a token: got %d", pattern, got)
 		}
 		req.headers = "Authorization:Bearer.reader"
-		if got, _ := req.send(readOnlyGuard.Handler(ok)); (got == 200) != (method == "GET") {
+		if got, _ := req.send(readOnlyGuard.Handler(okHandler)); (got == 200) != (method == "GET") {
 			t.Errorf("%s with a read-only token: got %d", pattern, got)
 		}
 	}
@@ -171,13 +171,13 @@ func TestGuardEveryRoute(t *testing.T) {
 
 func (c requestCase) send(h http.Handler) (status int, text string) {
 	r := httptest.NewRequest(c.method, c.path, nil)
-	r.Host, r.RemoteAddr = c.host, c.remote
+	r.Host, r.RemoteAddr = c.host, c.clientAddr
 	for pair := range strings.FieldsSeq(c.headers) {
 		name, value, _ := strings.Cut(pair, ":")
-		// In Authorization, a dot stands for the space.
+		// A dot in the Authorization value stands for a space, because spaces separate the pairs in c.headers.
 		r.Header.Set(name, strings.Replace(value, ".", " ", strings.Count(name, "Authorization")))
 	}
-	local, err := net.ResolveTCPAddr("tcp", c.local)
+	local, err := net.ResolveTCPAddr("tcp", c.listenerAddr)
 	if err != nil {
 		panic(err)
 	}

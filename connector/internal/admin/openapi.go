@@ -10,6 +10,6 @@ var openAPISpec []byte
 
 // serveOpenAPI serves openapi.yaml.
 func serveOpenAPI(w http.ResponseWriter, _ *http.Request) {
-	setHeaders(w, "application/yaml")
+	setResponseHeaders(w, "application/yaml")
 	_, _ = w.Write(openAPISpec) // Fails only if the client is gone.
 }

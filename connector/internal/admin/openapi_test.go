@@ -22,25 +22,25 @@ import (
 // populatedServer is an admin.Server whose responses have a value in every field.
 type populatedServer struct{ stubServer }
 
-func filled[T any]() (v T) {
-	fill(reflect.ValueOf(&v).Elem())
+func newPopulated[T any]() (v T) {
+	populate(reflect.ValueOf(&v).Elem())
 	return v
 }
 
-func fill(v reflect.Value) {
+func populate(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		fill(v.Elem())
+		populate(v.Elem())
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if v.Field(i).CanSet() {
-				fill(v.Field(i))
+				populate(v.Field(i))
 			}
 		}
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		fill(v.Index(0))
+		populate(v.Index(0))
 	case reflect.Map:
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(reflect.ValueOf("a"), reflect.Zero(v.Type().Elem()))
@@ -49,26 +49,26 @@ func fill(v reflect.Value) {
 	}
 }
 
-func (populatedServer) Sessions() []admin.Connection { return filled[[]admin.Connection]() }
+func (populatedServer) Sessions() []admin.Connection { return newPopulated[[]admin.Connection]() }
 func (populatedServer) Connections(context.Context, admin.ConnectionQuery) (admin.ConnectionPage, error) {
-	return filled[admin.ConnectionPage](), nil
+	return newPopulated[admin.ConnectionPage](), nil
 }
 
 func (populatedServer) Queues(context.Context) (admin.QueueList, error) {
-	return filled[admin.QueueList](), nil
+	return newPopulated[admin.QueueList](), nil
 }
 
 func (populatedServer) Queue(context.Context, string) (admin.QueueDetail, error) {
-	return filled[admin.QueueDetail](), nil
+	return newPopulated[admin.QueueDetail](), nil
 }
 
 func (populatedServer) Messages(context.Context, string, int) (admin.MessageList, error) {
-	return filled[admin.MessageList](), nil
+	return newPopulated[admin.MessageList](), nil
 }
-func (populatedServer) Overview(time.Time) admin.Overview { return filled[admin.Overview]() }
-func (populatedServer) Settings() []admin.Setting         { return filled[[]admin.Setting]() }
+func (populatedServer) Overview(time.Time) admin.Overview { return newPopulated[admin.Overview]() }
+func (populatedServer) Settings() []admin.Setting         { return newPopulated[[]admin.Setting]() }
 func (populatedServer) Topics(context.Context, admin.TopicQuery) (admin.TopicPage, error) {
-	return filled[admin.TopicPage](), nil
+	return newPopulated[admin.TopicPage](), nil
 }
 
 func (populatedServer) Tail(context.Context, admin.TailQuery, func(admin.Message)) (admin.Tail, error) {
@@ -77,16 +77,16 @@ func (populatedServer) Tail(context.Context, admin.TailQuery, func(admin.Message
 func (populatedServer) PurgeQueue(context.Context, string) (uint64, error)  { return 1, nil }
 func (populatedServer) DeleteQueue(context.Context, string) (uint64, error) { return 1, nil }
 func (populatedServer) Redrive(context.Context, string) (admin.RedriveResult, error) {
-	return filled[admin.RedriveResult](), nil
+	return newPopulated[admin.RedriveResult](), nil
 }
 
 func (populatedServer) Refusals(context.Context) (admin.RefusalList, error) {
-	return filled[admin.RefusalList](), nil
+	return newPopulated[admin.RefusalList](), nil
 }
-func (populatedServer) Policy() admin.Policy { return filled[admin.Policy]() }
+func (populatedServer) Policy() admin.Policy { return newPopulated[admin.Policy]() }
 func (populatedServer) Started() error       { return nil }
 func (populatedServer) Explain(admin.PolicyQuery) (any, error) {
-	return filled[authz.Explanation](), nil
+	return newPopulated[authz.Explanation](), nil
 }
 func (populatedServer) LogLevel() (string, error)                 { return "info", nil }
 func (populatedServer) SetLogLevel(context.Context, string) error { return nil }
@@ -106,14 +106,14 @@ func (closedTail) Close() error { return nil }
 // object is a mapping in the OpenAPI document.
 type object = map[string]any
 
-// lookup returns the object at path below root, following $ref references into file.
-func lookup(t *testing.T, file object, root any, path ...string) object {
+// lookup returns the object at path below root. It resolves $ref references against spec, the whole OpenAPI document.
+func lookup(t *testing.T, spec object, root any, path ...string) object {
 	t.Helper()
 	o, _ := root.(object)
 	for _, name := range path {
 		o, _ = o[name].(object)
 		if ref, ok := o["$ref"].(string); ok {
-			o = lookup(t, file, file, strings.Split(strings.TrimPrefix(ref, "#/"), "/")...)
+			o = lookup(t, spec, spec, strings.Split(strings.TrimPrefix(ref, "#/"), "/")...)
 		}
 	}
 	return o
@@ -122,14 +122,14 @@ func lookup(t *testing.T, file object, root any, path ...string) object {
 // TestOpenAPI checks that openapi.yaml documents exactly the routes that are served, and that each response has exactly
 // the fields of its schema.
 func TestOpenAPI(t *testing.T) {
-	var file object
-	if err := yaml.Unmarshal(admin.OpenAPISpec, &file); err != nil {
+	var spec object
+	if err := yaml.Unmarshal(admin.OpenAPISpec, &spec); err != nil {
 		t.Fatal(err)
 	}
-	ok := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	handler := admin.Handler(populatedServer{}, ok, ok)
+	okHandler := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
+	handler := admin.Handler(populatedServer{}, okHandler, okHandler)
 	documented := []string{"GET /{$}"} // The index is not part of the API.
-	for path, item := range file["paths"].(object) {
+	for path, item := range spec["paths"].(object) {
 		for method, operation := range item.(object) {
 			if method == "parameters" {
 				continue
@@ -142,7 +142,7 @@ func TestOpenAPI(t *testing.T) {
 				t.Errorf("%s %s: got %d %s", method, path, w.Code, w.Body)
 				continue
 			}
-			schema := lookup(t, file, operation, "responses", "200", "content", "application/json", "schema")
+			schema := lookup(t, spec, operation, "responses", "200", "content", "application/json", "schema")
 			if schema == nil {
 				continue // The response is not JSON.
 			}
@@ -150,7 +150,7 @@ func TestOpenAPI(t *testing.T) {
 			if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil {
 				t.Errorf("%s %s: %v", method, path, err)
 			}
-			checkSchema(t, file, method+" "+path, schema, got)
+			checkSchema(t, spec, method+" "+path, schema, got)
 		}
 	}
 	slices.Sort(documented)
@@ -159,19 +159,19 @@ func TestOpenAPI(t *testing.T) {
 	}
 }
 
-// properties returns the properties of a schema, including those inherited through allOf.
-func properties(t *testing.T, file, schema object) object {
+// schemaProperties returns the properties of a schema, including those inherited through allOf.
+func schemaProperties(t *testing.T, spec, schema object) object {
 	t.Helper()
-	all := maps.Clone(lookup(t, file, schema, "properties"))
-	others, _ := schema["allOf"].([]any)
-	for _, other := range others {
-		maps.Copy(all, properties(t, file, lookup(t, file, object{"it": other}, "it")))
+	all := maps.Clone(lookup(t, spec, schema, "properties"))
+	baseSchemas, _ := schema["allOf"].([]any)
+	for _, base := range baseSchemas {
+		maps.Copy(all, schemaProperties(t, spec, lookup(t, spec, object{"it": base}, "it")))
 	}
 	return all
 }
 
 // checkSchema checks that a decoded JSON value matches its schema.
-func checkSchema(t *testing.T, file object, where string, schema object, got any) {
+func checkSchema(t *testing.T, spec object, location string, schema object, got any) {
 	t.Helper()
 	kind := fmt.Sprint(schema["type"])
 	switch v := got.(type) {
@@ -179,34 +179,34 @@ func checkSchema(t *testing.T, file object, where string, schema object, got any
 		if schema["additionalProperties"] != nil {
 			return
 		}
-		want := properties(t, file, schema)
+		want := schemaProperties(t, spec, schema)
 		if a, b := slices.Sorted(maps.Keys(v)), slices.Sorted(maps.Keys(want)); kind != "object" || !slices.Equal(a, b) {
-			t.Errorf("%s: got %v, the file has %v", where, a, b)
+			t.Errorf("%s: got %v, the file has %v", location, a, b)
 			return
 		}
 		for name, value := range v {
-			checkSchema(t, file, where+" "+name, lookup(t, file, want, name), value)
+			checkSchema(t, spec, location+" "+name, lookup(t, spec, want, name), value)
 		}
 	case []any:
 		if kind != "array" || len(v) != 1 {
-			t.Errorf("%s: got %v, the file has type %s", where, v, kind)
+			t.Errorf("%s: got %v, the file has type %s", location, v, kind)
 			return
 		}
-		checkSchema(t, file, where, lookup(t, file, schema, "items"), v[0])
+		checkSchema(t, spec, location, lookup(t, spec, schema, "items"), v[0])
 	case string:
 		if !strings.Contains(kind, "string") {
-			t.Errorf("%s: got %q, the file has type %s", where, v, kind)
+			t.Errorf("%s: got %q, the file has type %s", location, v, kind)
 		}
 	case bool:
 		if kind != "boolean" {
-			t.Errorf("%s: got %v, the file has type %s", where, v, kind)
+			t.Errorf("%s: got %v, the file has type %s", location, v, kind)
 		}
 	case float64:
 		if !strings.Contains(kind, "integer") && !strings.Contains(kind, "number") {
-			t.Errorf("%s: got %v, the file has type %s", where, v, kind)
+			t.Errorf("%s: got %v, the file has type %s", location, v, kind)
 		}
 	default:
-		t.Errorf("%s: got %v, the file has type %s", where, v, kind)
+		t.Errorf("%s: got %v, the file has type %s", location, v, kind)
 	}
 }
 

@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// pagePath is the URL path of the web UI. Its files are served below this path.
-const pagePath = "/stomp"
+// webUIPath is the URL path of the web UI. Its files are served below this path.
+const webUIPath = "/stomp"
 
 //go:embed page
-var pageFiles embed.FS
+var webUIFiles embed.FS
 
 // contentSecurityPolicy restricts the web UI to its own files, and prevents any text from being interpreted as a script
 // or a style.
@@ -23,23 +23,23 @@ var contentTypes = map[string]string{
 	".html": "text/html;charset=utf-8", ".css": "text/css;charset=utf-8", ".js": "text/javascript;charset=utf-8", ".svg": "image/svg+xml",
 }
 
-// isPagePath reports whether urlPath belongs to the web UI.
-func isPagePath(urlPath string) bool {
-	return urlPath == pagePath || strings.HasPrefix(urlPath, pagePath+"/")
+// isWebUIPath reports whether urlPath belongs to the web UI.
+func isWebUIPath(urlPath string) bool {
+	return urlPath == webUIPath || strings.HasPrefix(urlPath, webUIPath+"/")
 }
 
-// servePage serves a file of the web UI.
-func servePage(w http.ResponseWriter, r *http.Request) {
+// serveWebUIFile serves a file of the web UI.
+func serveWebUIFile(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("name")
 	if name == "" {
 		name = "index.html"
 	}
-	text, err := pageFiles.ReadFile("page/" + name)
+	text, err := webUIFiles.ReadFile("page/" + name)
 	if err != nil {
 		http.NotFound(w, r)
 		return
 	}
-	setHeaders(w, contentTypes[path.Ext(name)])
+	setResponseHeaders(w, contentTypes[path.Ext(name)])
 	w.Header().Set("Content-Security-Policy", contentSecurityPolicy)
 	w.Header().Set("Referrer-Policy", "no-referrer")
 	_, _ = w.Write(text) // Fails only if the client is gone.

@@ -12,7 +12,7 @@ type Queue struct {
 	Destination string `json:"destination"` // The destination that STOMP clients use.
 	Stream      string `json:"stream"`      // Stream and Consumer are the JetStream names.
 	Consumer    string `json:"consumer"`
-	Bound       bool   `json:"bound"` // It uses an existing stream and consumer (destinations.bindings).
+	Bound       bool   `json:"bound"` // True if destinations.bindings maps it to an existing stream.
 
 	Messages  uint64 `json:"messages"` // Includes unacked messages.
 	Unacked   int    `json:"unacked"`  // Delivered to STOMP clients and not yet acked.
@@ -121,8 +121,8 @@ func handleRemoveMessages(remove func(ctx context.Context, name string) (uint64,
 type RedriveResult struct {
 	// Messages is the number of dead letters moved back to their queue.
 	Messages int `json:"messages"`
-	// Stayed is the number of dead letters that were not moved because they came from a topic, whose other subscribers
-	// would receive them again.
+	// Stayed is the number of dead letters that were left in the dead-letter queue because they came from a topic.
+	// Republishing them would deliver duplicates to the topic's other subscribers.
 	Stayed int `json:"stayed"`
 	// More is true if the request ran out of time before all dead letters were moved.
 	More bool `json:"more"`

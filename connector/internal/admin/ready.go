@@ -47,7 +47,7 @@ func serveReadyz(w http.ResponseWriter, r *http.Request, s Server) {
 		writeProbeResult(w, err)
 		return
 	}
-	setHeaders(w, "application/json")
+	setResponseHeaders(w, "application/json")
 	if err != nil {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}

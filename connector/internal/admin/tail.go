@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// TailQuery selects the topic messages that a live tail shows.
+// TailQuery selects the messages for a live tail, which streams a topic's messages to an operator over HTTP.
 type TailQuery struct {
 	Destination string
 	Selector    string // A message selector. If empty, all messages match.
 }
 
-// Tail is the subscription behind a live tail. Done is closed if the subscription ends without a call to Close, and Err
-// then returns the reason.
+// Tail is the subscription that feeds a live stream of a topic's messages to an operator. Done is closed if the
+// subscription ends without a call to Close, and Err then returns the reason.
 type Tail interface {
 	Done() <-chan struct{}
 	Err() error
@@ -23,7 +23,7 @@ type Tail interface {
 }
 
 const (
-	// maxTails is the maximum number of concurrent live tails.
+	// maxTails is the maximum number of concurrent requests to /api/v1/tail.
 	maxTails = 32
 	// tailBufferSize is the number of messages buffered for one HTTP client. Further messages are skipped and counted.
 	tailBufferSize = 256
@@ -34,7 +34,7 @@ const (
 	tailKeepAliveInterval, tailWriteTimeout = 15 * time.Second, 10 * time.Second
 )
 
-// tailLine is one JSON line of a live tail.
+// tailLine is one JSON line in the response of /api/v1/tail. It describes one message.
 type tailLine struct {
 	At      time.Time `json:"at"`
 	Message           // The body may be truncated.
@@ -69,7 +69,7 @@ func handleTail(s Server) http.Handler {
 			return
 		}
 		defer t.Close() //nolint:errcheck // the response is complete, so the error cannot be reported
-		setHeaders(w, "application/x-ndjson")
+		setResponseHeaders(w, "application/x-ndjson")
 		writeTail(w, r, t, lines)
 	})
 }

@@ -30,38 +30,38 @@ type TopicPage struct {
 // TopicQuery filters, sorts and pages the topic list.
 type TopicQuery struct {
 	Search        string // Case-insensitive substring of the destination.
-	Sort          string // A key of topicOrders. The order is descending, except for destination.
+	Sort          string // A key of topicComparators. The order is descending, except for destination.
 	Offset, Limit int
 }
 
-// topicOrders maps each sort key to its comparison function.
-var topicOrders = map[string]func(a, b *Topic) int{
+// topicComparators maps each sort key to its comparison function.
+var topicComparators = map[string]func(a, b *Topic) int{
 	"destination": func(_, _ *Topic) int { return 0 },
 	"subscribers": func(a, b *Topic) int { return cmp.Compare(b.Subscribers, a.Subscribers) },
 	"dropped":     func(a, b *Topic) int { return cmp.Compare(b.Dropped, a.Dropped) },
 }
 
-// maxTopics is the maximum number of topics in one response.
-const maxTopics = 10_000
+// maxTopicsPerPage is the maximum number of topics in one response.
+const maxTopicsPerPage = 10_000
 
 func parseTopicQuery(values url.Values) (TopicQuery, error) {
 	q := TopicQuery{Search: values.Get("search"), Sort: cmp.Or(values.Get("sort"), "destination")}
-	if topicOrders[q.Sort] == nil {
+	if topicComparators[q.Sort] == nil {
 		return q, &StatusError{http.StatusBadRequest, fmt.Sprintf("sort=%q is none of destination, subscribers and dropped", q.Sort)}
 	}
 	var err error
-	if q.Limit, err = intParam(values, "limit", 100, maxTopics); err == nil {
+	if q.Limit, err = intParam(values, "limit", 100, maxTopicsPerPage); err == nil {
 		q.Offset, err = intParam(values, "offset", 0, 1_000_000)
 	}
 	return q, err
 }
 
 // Merge combines the topics of all nodes and returns the requested page.
-func (q TopicQuery) Merge(parts [][]Topic, silentNodes []string) TopicPage {
+func (q TopicQuery) Merge(topicsByNode [][]Topic, silentNodes []string) TopicPage {
 	search := strings.ToLower(q.Search)
 	byChannel := make(map[Topic]*Topic)
-	for _, part := range parts {
-		for _, t := range part {
+	for _, nodeTopics := range topicsByNode {
+		for _, t := range nodeTopics {
 			key := Topic{Channel: t.Channel, Stored: t.Stored}
 			merged := byChannel[key]
 			if merged == nil {
@@ -80,7 +80,7 @@ func (q TopicQuery) Merge(parts [][]Topic, silentNodes []string) TopicPage {
 		}
 	}
 	slices.SortFunc(all, func(a, b Topic) int {
-		return cmp.Or(topicOrders[q.Sort](&a, &b), cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.Channel, b.Channel))
+		return cmp.Or(topicComparators[q.Sort](&a, &b), cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.Channel, b.Channel))
 	})
 	n := len(all)
 	return TopicPage{Topics: all[min(q.Offset, n):min(q.Offset+q.Limit, n)], Total: n, SilentNodes: append([]string{}, silentNodes...)}

@@ -50,7 +50,7 @@ func (bs *bindings) findStream(binding *router.Binding) (*stream.Stream, error) 
 	if err != nil {
 		return nil, bindingError(binding, err)
 	}
-	st.SetFound(s.CachedInfo())
+	st.MarkExists(s.CachedInfo())
 	return st, nil
 }
 

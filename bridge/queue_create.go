@@ -30,7 +30,7 @@ func (qm *queueManager) create(ctx context.Context, q *queue) error {
 		}
 		switch {
 		case err == nil:
-			q.stream.SetFound(info)
+			q.stream.MarkExists(info)
 			q.isReady.Store(true)
 			return nil
 		case !errors.Is(err, stream.ErrDeleting) || ctx.Err() != nil:

@@ -131,7 +131,7 @@ func (qm *queueManager) recoverQueue(ctx context.Context, q *queue, info *jetstr
 		return fmt.Errorf("creating the durable of %s: %w", q.stream.Name, err)
 	}
 	q.isReady.Store(true)
-	q.stream.SetFound(info)
+	q.stream.MarkExists(info)
 	return nil
 }
 

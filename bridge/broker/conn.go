@@ -117,7 +117,7 @@ func (c *Conn) Generation() uint64 { return c.guard.currentGeneration() }
 // TryBeginPublish reports whether the connection is unbroken since Generation returned the given value. If so, the
 // caller may publish and must then call EndPublish. Until that call, a connection that breaks is not reestablished. If
 // TryBeginPublish returns false, the caller must not call EndPublish.
-func (c *Conn) BeginPublish(generation uint64) bool { return c.guard.tryBeginPublish(generation) }
+func (c *Conn) TryBeginPublish(generation uint64) bool { return c.guard.tryBeginPublish(generation) }
 
 // EndPublish marks the end of a publish for which TryBeginPublish returned true.
 func (c *Conn) EndPublish(generation uint64) { c.guard.endPublish(generation) }

@@ -182,7 +182,7 @@ func (st *Stream) CreateIfMissing(ctx context.Context, cfg jetstream.StreamConfi
 	if err != nil {
 		return fmt.Errorf("making stream %s: %w", st.Name, WrapStorageError(err))
 	}
-	st.SetFound(info)
+	st.MarkExists(info)
 	return nil
 }
 

@@ -191,7 +191,7 @@ func (st *Stream) resetState(created int64) bool {
 
 // MarkExists records that the stream exists, and registers it with the Client. If the stream's creation time has
 // changed, the subscriptions start pulling again.
-func (st *Stream) SetFound(info *jetstream.StreamInfo) {
+func (st *Stream) MarkExists(info *jetstream.StreamInfo) {
 	created := info.Created.UnixNano()
 	if previous := st.createdAt.Load(); previous != created {
 		if previous != 0 {
@@ -270,7 +270,7 @@ func (st *Stream) verify() error {
 		st.forEachSubscriber(func(sub subscriber) { sub.reportLost(st.notFoundError()) })
 		return st.notFoundError()
 	}
-	st.SetFound(info)
+	st.MarkExists(info)
 	return nil
 }
 

@@ -85,7 +85,7 @@ func (st *Stream) refreshWatermarkAsync() {
 			st.client.log.Debug("the mark of a stream could not be read", "stream", st.Name, "err", err)
 			st.client.Sleep(pullRetryDelay)
 		case info != nil:
-			st.SetFound(info)
+			st.MarkExists(info)
 			st.Watermark.Raise(info.State.LastSeq)
 			st.Watermark.validGeneration.Store(generation + validGenerationBase)
 		}

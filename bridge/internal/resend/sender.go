@@ -174,7 +174,7 @@ func (s *Sender) TryPublish(m *nats.Msg) error {
 	if !hasQueued {
 		return s.Conn.PublishMsg(m)
 	}
-	if !isSending || !s.Conn.BeginPublish(generation) {
+	if !isSending || !s.Conn.TryBeginPublish(generation) {
 		return broker.ErrUnavailable
 	}
 	defer s.Conn.EndPublish(generation)
@@ -249,7 +249,7 @@ func (s *Sender) transmitAndUnlock(e *Entry, now time.Time) {
 	s.setInFlight(e, true)
 	try, generation := e.tries, s.generation
 	s.mu.Unlock()
-	if !s.Conn.BeginPublish(generation) {
+	if !s.Conn.TryBeginPublish(generation) {
 		s.Scheduler.Wake()
 		return
 	}
